@@ -132,8 +132,10 @@ func TestPluginVerifyPrintsTheChecksum(t *testing.T) {
 }
 
 func TestPluginTestOfABuiltinClass(t *testing.T) {
-	r := command(t, environ(t), "plugin", "test", "subprocess", "--run", "^(handshake|worker)/")
-	r.want(t, exitOK, "ok    handshake/health", "ok    worker/cancel", "all 18 cases passed")
+	file := write(t, "c.yaml", "plugins: {worker: {python: {cmd: /no/such/python}}}")
+	r := command(t, environ(t), "plugin", "test", "subprocess", "--config", file, "--run", "^(handshake|worker)/")
+	r.want(t, exitOK, "ok    handshake/health", "ok    worker/cancel", "no Python tasks were run", "/no/such/python",
+		"18 cases passed, 1 not checked: worker/python")
 	if strings.Contains(r.out, "only checks that tasks are rejected") || strings.Contains(r.out, "static/") {
 		t.Error(r.out)
 	}

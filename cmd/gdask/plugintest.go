@@ -20,11 +20,12 @@ import (
 	"github.com/gdask/gdask/sdk/conformance/suite"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// registerFunctions registers the conformance suite's functions so that the builtin
-// worker classes can pass the suite. It must be called before cluster.Main.
+// registerFunctions registers the conformance suite's functions so that this
+// executable can be the program whose tasks workers run. It must be called before cluster.Main.
 func registerFunctions() {
 	for name, fn := range suite.Functions() {
 		gdask.Func[any](name, fn)
@@ -39,6 +40,8 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			"handshake, configuration, startup and shutdown, followed by tasks and data, connections, or jobs.\n" +
 			"Prints one line per case, and for each failure the violated rule and how to fix it. Stops early\n" +
 			"if the remaining cases would fail for the same reason. Exits with code 1 if any case fails.\n\n" +
+			"A worker class runs real Go tasks, and Python tasks if it supports them and an interpreter with\n" +
+			"Dask is found; GDASK_PYTHON selects one. The summary lists the cases that were not checked.\n\n" +
 			"The plugin receives its settings, including its own config section, from the configuration file:\n\n" +
 			"  gdask --config FILE plugin test NAME\n\n" +
 			"worker/NAME, comm/NAME and cluster/NAME select a plugin by kind and name. Any other argument\n" +
@@ -55,6 +58,12 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			p, err := a.findProgram(cmd.Context(), s, args[0])
 			if err != nil {
 				return err
+			}
+			if p.TaskProgram, err = os.Executable(); err != nil {
+				return err
+			}
+			if python := s.Options.Plugins.Classes[worker.Python]; python.Command != "" && !python.Override { // otherwise it names a plugin
+				p.Env = append(p.Env, interpreter.PythonEnv+"="+python.Command)
 			}
 			return a.runSuite(cmd.Context(), p.Path, only, suite.Names(p.Kind), func(r *testReport) { suite.Plugin(r, p) })
 		},
@@ -164,8 +173,8 @@ func (a *app) runSuite(ctx context.Context, path string, only *regexp.Regexp, na
 		return fmt.Errorf("%d of %d cases failed", r.failures, r.cases)
 	}
 	summary := fmt.Sprintf("all %d cases passed", r.cases)
-	if r.unchecked > 0 {
-		summary = fmt.Sprintf("%d cases passed, %d had nothing to check", r.cases-r.unchecked, r.unchecked)
+	if n := len(r.unchecked); n > 0 {
+		summary = fmt.Sprintf("%d cases passed, %d %s: %s", r.cases-n, n, suite.NotChecked, strings.Join(r.unchecked, ", "))
 	}
 	_, err := fmt.Fprintln(a.out, summary)
 	return err
@@ -178,8 +187,8 @@ type testReport struct {
 	only            *regexp.Regexp
 	noted           map[string]bool
 	cases, failures int
-	unchecked       int      // number of cases with nothing to check
-	checksNothing   bool     // whether the current case has nothing to check
+	unchecked       []string // cases that could not check their rule
+	checksNothing   bool     // whether the current case is one of them
 	errors, notes   []string // messages from the current case
 }
 
@@ -204,7 +213,7 @@ func (r *testReport) Run(name string, f func(*testReport)) bool {
 		r.failures++
 	case r.checksNothing:
 		word = "-   "
-		r.unchecked++
+		r.unchecked = append(r.unchecked, name)
 	}
 	r.checksNothing = false
 	_, _ = fmt.Fprintf(r.app.out, "%s  %-30s %6.2f s\n", word, name, time.Since(began).Seconds())

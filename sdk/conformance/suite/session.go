@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -89,8 +91,11 @@ func (w *session) compute(key, runtime string, spec wire.Opaque, dependencies ..
 		Key: wire.StrKey(key), RunID: w.runs, Priority: wire.Priority{0, 1, float64(w.runs)}, StimulusID: "suite",
 		RunSpec: spec, Runtime: runtime, WhoHas: dependencies,
 	}
-	if runtime == goRuntime {
+	switch runtime {
+	case goRuntime:
 		m.Program = w.program
+	case "": // Dask workers require a map
+		m.Annotations = wire.Opaque{Raw: msgp.AppendMapHeader(nil, 0)}
 	}
 	for _, d := range dependencies {
 		m.Nbytes = append(m.Nbytes, wire.KeySize{Key: d.Key, Nbytes: 64})

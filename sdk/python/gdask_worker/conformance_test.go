@@ -14,12 +14,12 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// withoutTasks skips the task cases, which need Dask pickles, and the encryption case,
-// which applies only to third-party plugins.
+// withoutTasks skips the worker cases other than the one with Python tasks, and the
+// encryption case, which applies only to third-party plugins.
 type withoutTasks struct{ *testing.T }
 
 func (t withoutTasks) Run(name string, f func(withoutTasks)) bool {
-	if strings.HasPrefix(name, "worker/") || name == "handshake/mtls" {
+	if strings.HasPrefix(name, "worker/") && name != "worker/python" || name == "handshake/mtls" {
 		return true
 	}
 	return t.T.Run(name, func(t *testing.T) { f(withoutTasks{t}) })
