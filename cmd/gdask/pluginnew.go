@@ -15,12 +15,15 @@ import (
 
 func (a *app) pluginNewCommand() *cobra.Command {
 	var m skeleton.Module
+	var language string
 	cmd := &cobra.Command{
-		Use: "new [KIND] NAME", Short: "Create a Go module for a new plugin", Args: arguments(1, 2, "a plugin name, optionally preceded by its kind"),
+		Use: "new [KIND] NAME", Short: "Create a Go module or Python package for a new plugin",
+		Args: arguments(1, 2, "a plugin name, optionally preceded by its kind"),
 		Long: "Create a Go module for a new plugin, containing the program, a test that runs the conformance\n" +
 			"suite, and a README. KIND is worker for a worker class (the default), comm for a comm protocol,\n" +
 			"or cluster for a cluster manager, which starts workers. The command fails if any of the files\n" +
-			"already exists.",
+			"already exists.\n\n" +
+			"With --language python, create a Python package with a worker class, its tests and a README.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), nil)
 			if err != nil {
@@ -32,6 +35,9 @@ func (a *app) pluginNewCommand() *cobra.Command {
 			} else if skeleton.HasKind(m.Name) {
 				return usagef("%q is a plugin kind; add a name after it, such as `gdask plugin new %s mine`", m.Name, m.Name)
 			}
+			if err := setLanguage(&m, language); err != nil {
+				return err
+			}
 			return a.newPlugin(s, m)
 		},
 	}
@@ -39,7 +45,25 @@ func (a *app) pluginNewCommand() *cobra.Command {
 	f.StringVar(&m.Dir, "dir", "", "output `directory` (default gdask-plugin-KIND-NAME)")
 	f.StringVar(&m.Path, "module", "", "module `path` (default gdask-plugin-KIND-NAME)")
 	f.StringVar(&m.Replace, "replace", "", "build against the gdask checkout in this `directory`")
+	f.StringVar(&language, "language", "go", "`language` of the plugin: go, or python for a worker class")
 	return cmd
+}
+
+// setLanguage applies the --language flag, and rejects flags that the language has no use for.
+func setLanguage(m *skeleton.Module, language string) error {
+	m.Python = language == "python"
+	switch {
+	case language == "go":
+	case !m.Python:
+		return usagef("invalid --language %q: must be go or python", language)
+	case m.Kind != pluginhandshake.KindWorker:
+		return usagef("--language python creates only worker classes, not %q plugins; omit the flag to create a Go module", m.Kind)
+	case m.Path != "" || m.Replace != "":
+		return usagef("--module and --replace apply only to Go modules; a Python package uses the gdask that is installed beside it")
+	case strings.HasSuffix(m.Name, "-"):
+		return usagef("invalid plugin name %q: the name of a Python package must end with a letter or digit", m.Name)
+	}
+	return nil
 }
 
 // modulePath matches the paths that Go accepts for a local module.

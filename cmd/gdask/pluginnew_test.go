@@ -46,6 +46,9 @@ func TestNewPluginsBuildAndConform(t *testing.T) {
 			}
 			command(t, environ(t), "plugin", "test", binary, "--run", c.only).want(t, exitOK, c.passed)
 			command(t, environ(t), "plugin", "test", startForDebugger(t, binary), "--run", c.only).want(t, exitOK, c.passed)
+			if c.kind == "worker" {
+				command(t, environ(t), "plugin", "test", binary, "--run", "worker/(tasks|error|cancel)").want(t, exitOK, "all 3 cases passed")
+			}
 			if c.kind == "cluster" {
 				checkStartsWorkers(t, binary)
 			}
@@ -121,6 +124,10 @@ func TestNewPluginRefusesWrongNames(t *testing.T) {
 		{[]string{"graph", "x"}, "must be worker, comm or cluster"},
 		{[]string{"cluster"}, "add a name after it, such as `gdask plugin new cluster mine`"},
 		{[]string{"x", "--module", "a b"}, `invalid --module "a b"`},
+		{[]string{"x", "--language", "rust"}, "must be go or python"},
+		{[]string{"comm", "x", "--language", "python"}, "only worker classes"},
+		{[]string{"x", "--language", "python", "--module", "x"}, "only to Go modules"},
+		{[]string{"x-", "--language", "python"}, "must end with a letter or digit"},
 		{[]string{}, "requires a plugin name"},
 	} {
 		t.Run(strings.Join(c.args, " "), func(t *testing.T) {

@@ -1,4 +1,4 @@
-// Package skeleton generates Go modules for new plugins.
+// Package skeleton generates Go modules and Python packages for new plugins.
 package skeleton
 
 import (
@@ -17,10 +17,10 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-// templates holds the files for each plugin kind. The placeholders NAME and COMMANDS are
-// substituted.
+// templates holds the files for each plugin kind, and for a worker class in Python. The
+// placeholders NAME, COMMANDS, PACKAGE and CLASS are substituted, also in file names.
 //
-//go:embed templates
+//go:embed all:templates
 var templates embed.FS
 
 // flags maps each plugin kind to the gdask flag that selects a plugin of that kind.
@@ -40,6 +40,7 @@ type Module struct {
 	Dir        string // output directory
 	Path       string // module path
 	Replace    string // gdask checkout to build against; empty to use a release
+	Python     bool   // write a Python package instead; only for worker classes
 }
 
 // Write writes the module's files. It writes nothing if any of them already exists.
@@ -54,11 +55,12 @@ func (m *Module) Write() error {
 			return errors.Join(fmt.Errorf("%s already exists; remove it or choose another --dir", path), err)
 		}
 	}
-	if err := os.MkdirAll(m.Dir, 0o755); err != nil {
-		return err
-	}
 	for name, text := range files {
-		w, err := os.OpenFile(filepath.Join(m.Dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+		path := filepath.Join(m.Dir, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			return err
+		}
+		w, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 		if err != nil {
 			return err
 		}
@@ -72,19 +74,22 @@ func (m *Module) Write() error {
 
 // files returns the contents of all files by name.
 func (m *Module) files() (map[string]string, error) {
-	dir := "templates/" + m.Kind
-	list, err := templates.ReadDir(dir)
+	dir, files := "templates/python", map[string]string{}
+	if !m.Python {
+		dir, files["go.mod"] = "templates/"+m.Kind, "module "+m.Path+"\n\ngo "+goVersion+"\n"
+	}
+	pythonPackage := strings.ReplaceAll(pluginhandshake.BinaryPrefix(m.Kind)+m.Name, "-", "_")
+	fill := strings.NewReplacer("NAME", m.Name, "COMMANDS", Indent(m.Commands()), "PACKAGE", pythonPackage, "CLASS", m.pythonClass())
+	err := fs.WalkDir(templates, dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		text, err := templates.ReadFile(path)
+		files[fill.Replace(strings.TrimSuffix(path[len(dir)+1:], ".tmpl"))] = fill.Replace(string(text))
+		return err
+	})
 	if err != nil {
 		return nil, err
-	}
-	fill := strings.NewReplacer("NAME", m.Name, "COMMANDS", Indent(m.Commands()))
-	files := map[string]string{"go.mod": "module " + m.Path + "\n\ngo " + goVersion + "\n"}
-	for _, f := range list {
-		text, err := templates.ReadFile(dir + "/" + f.Name())
-		if err != nil {
-			return nil, err
-		}
-		files[strings.TrimSuffix(f.Name(), ".tmpl")] = fill.Replace(string(text))
 	}
 	if m.Replace != "" {
 		module, err := m.moduleFiles()
@@ -96,10 +101,25 @@ func (m *Module) files() (map[string]string, error) {
 	return files, nil
 }
 
+// pythonClass returns the name of a Python class, such as MyCacheWorker for my-cache. The
+// suffix keeps it from being a keyword, such as None.
+func (m *Module) pythonClass() string {
+	var b strings.Builder
+	for word := range strings.FieldsFuncSeq(m.Name, func(r rune) bool { return r == '-' }) {
+		b.WriteString(strings.ToUpper(word[:1]) + word[1:])
+	}
+	return b.String() + "Worker"
+}
+
 // Commands returns the commands that the user should run next.
 func (m *Module) Commands() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "cd %s\n", Quoted(m.Dir))
+	if m.Python {
+		b.WriteString("pip install -e '.[test]'                 # once, in the environment that has gdask\n")
+		b.WriteString("pytest\n")
+		return b.String() + "gdask " + Flag(m.Kind, m.Name)
+	}
 	if m.Replace == "" {
 		b.WriteString("go mod tidy                              # once, to add gdask to go.mod and go.sum\n")
 	}
