@@ -1,5 +1,6 @@
-// Command gdask-plugin-worker-container is a worker class that runs user functions in
-// Docker containers.
+// Command gdask-plugin-worker-container is a worker class that runs the functions of Go
+// programs in Docker containers. Like every class with a ProgramCommand, it does not accept
+// Python tasks, which would otherwise run outside the container.
 package main
 
 import (

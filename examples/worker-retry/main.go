@@ -1,5 +1,5 @@
-// Command gdask-plugin-worker-retry is a worker class that retries functions after
-// transient errors.
+// Command gdask-plugin-worker-retry is a worker class that retries Go and Python tasks
+// after transient errors.
 package main
 
 import (
@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
 // retry holds the configuration and state of one worker.
 type retry struct {
-	Errors   []string      `json:"errors" default:"[\"connection refused\"]" doc:"substrings that identify transient errors"`
+	Errors   []string      `json:"errors" default:"[\"connection refused\"]" doc:"substrings that identify transient errors, in any case"`
 	Attempts int           `json:"attempts" default:"3" doc:"maximum number of attempts per task"`
 	Wait     time.Duration `json:"wait" default:"1s" doc:"delay between attempts"`
 
@@ -48,10 +49,11 @@ func (r *retry) Execute(ctx context.Context, t worker.Task) (worker.Result, erro
 }
 
 func (r *retry) mayPass(err error) bool {
-	if errors.Is(err, worker.ErrCalledLater) { // not a failure: Execute receives the task again later
+	if errors.Is(err, worker.ErrCalledLater) || errors.Is(err, task.ErrReschedule) { // not failures: the task runs again later
 		return false
 	}
-	return slices.ContainsFunc(r.Errors, func(text string) bool { return strings.Contains(err.Error(), text) })
+	message := strings.ToLower(err.Error()) // Python capitalizes the messages of system errors, and Go does not
+	return slices.ContainsFunc(r.Errors, func(text string) bool { return strings.Contains(message, strings.ToLower(text)) })
 }
 
 // Metrics returns the retry count, which is served at the worker's and the scheduler's

@@ -27,6 +27,7 @@ func TestFunctionsRunAgainAfterErrorsThatMayPass(t *testing.T) {
 		succeeds            bool
 	}{
 		{"once", "dial tcp: connection refused", 1, 2, 1, true},
+		{"as Python spells it", "ConnectionRefusedError(111, 'Connection refused')", 1, 2, 1, true},
 		{"too often", "dial tcp: connection refused", 9, 3, 2, false},
 		{"another error", "no such table", 1, 1, 0, false},
 	} {
