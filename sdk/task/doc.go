@@ -11,7 +11,8 @@
 //
 // # Lost data
 //
-// Values are encoded as msgpack, and struct fields are matched by name. A value that
+// Values are encoded as msgpack, and struct fields are matched by name. A key that names
+// no field exactly matches a json tag, or a name that differs in case. A value that
 // would lose data on its way to another process is rejected with a [*LostDataError] that
 // identifies the affected part. This applies to arguments, results, scattered values,
 // queues, variables and so on. It also applies when all workers share one process and

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -24,6 +25,7 @@ type layout struct {
 
 type structField struct {
 	name     string
+	jsonName string // name in the json tag, if any
 	head     []byte // msgpack-encoded name
 	index    []int
 	embedded bool // behind an embedded pointer, which stays nil if all its fields are absent
@@ -58,6 +60,25 @@ func tagOf(f *reflect.StructField) (name string, options []string) {
 	return parts[0], parts[1:]
 }
 
+func jsonNameOf(f *reflect.StructField) string {
+	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+	return name
+}
+
+// similar returns the position of the field for a key that names none exactly, or -1. Values
+// from other languages use a field's json name, or its name in another case.
+func (l *layout) similar(key string) int {
+	if i := slices.IndexFunc(l.fields, func(f structField) bool { return f.jsonName == key && key != "" && key != "-" }); i >= 0 {
+		return i
+	}
+	key = withoutSeparators.Replace(key)
+	return slices.IndexFunc(l.fields, func(f structField) bool {
+		return f.jsonName != "-" && strings.EqualFold(withoutSeparators.Replace(cmp.Or(f.jsonName, f.name)), key)
+	})
+}
+
+var withoutSeparators = strings.NewReplacer("-", "", "_", "")
+
 // add adds the fields of the last type in types.
 func (l *layout) add(types []reflect.Type) {
 	t := l.typ
@@ -82,7 +103,7 @@ func (l *layout) add(types []reflect.Type) {
 			continue
 		}
 		l.addField(structField{
-			name: encodedName(f), index: f.Index, codec: codecOf(f.Type), omitZero: omitAll || slices.Contains(options, "omitempty"),
+			name: encodedName(f), jsonName: jsonNameOf(&f), index: f.Index, codec: codecOf(f.Type), omitZero: omitAll || slices.Contains(options, "omitempty"),
 		})
 		for _, o := range options {
 			if alias, ok := strings.CutPrefix(o, "alias:"); ok {
@@ -186,7 +207,8 @@ func (l *layout) decode(d *decoder, v reflect.Value) error {
 	if err != nil {
 		return err
 	}
-	next := 0 // fields usually arrive in order
+	next := 0        // fields usually arrive in order
+	var exact uint64 // bit set of the fields that arrived under their own name, which takes precedence
 	for range n {
 		name, err := d.content()
 		if err != nil {
@@ -195,6 +217,12 @@ func (l *layout) decode(d *decoder, v reflect.Value) error {
 		i, ok := next, next < len(l.fields) && l.fields[next].name == string(name)
 		if !ok {
 			i, ok = l.byName[string(name)]
+		}
+		if ok {
+			exact |= 1 << i
+		} else {
+			i = l.similar(string(name))
+			ok = i >= 0 && exact&(1<<i) == 0
 		}
 		if !ok { // field from another version of the type
 			if d.b, err = msgp.Skip(d.b); err != nil {
