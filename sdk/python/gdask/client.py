@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import abc
 import importlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 import distributed
@@ -46,7 +46,7 @@ _BASES = {
     "client startup": "gdask.client.Startup",
     "in-process workers": "gdask.client.InProcessWorkers",
     "reconnection": "gdask.reconnect.ReconnectingClient",
-    "short calls": "gdask.shortcalls.ShortCalls",
+    "short calls": "gdask.runtimetasks.RuntimeTasks",
 }
 
 
@@ -94,6 +94,47 @@ class Client(_Base, metaclass=abc.ABCMeta):
             if error.args != ("dashboard",):
                 raise
             return ""
+
+    def submit_runtime(
+        self,
+        runtime: str,
+        spec: Any,
+        *,
+        key: Any = None,
+        pure: bool = False,
+        workers: Any = None,
+        allow_other_workers: bool = False,
+        resources: Mapping[str, float] | None = None,
+        retries: int | None = None,
+        priority: float = 0,
+        timeout: Any = None,
+        fifo_timeout: Any = "100 ms",
+    ) -> Any:
+        """Submit a task to a runtime that a worker class defines, and return its future.
+
+        >>> rows = client.submit_runtime("sql", {"sql": "select ? as n", "args": [future]}, retries=2)
+
+        `spec` is usually a dict or dataclass. It may hold None, booleans, numbers, strings, bytes, datetimes with a
+        time zone, timedeltas, lists and dicts. Futures at any depth are dependencies, and are replaced by their values.
+
+        Each call has its own task, because a runtime may have side effects. With `pure=True`, calls with equal specs
+        share one. Like any task, it can run more than once: after an error if it has `retries`, or if its worker or its
+        result is lost. `timeout` limits each attempt, as seconds, a timedelta or a string such as "5m". The other
+        options are those of `submit`.
+
+        Raises ValueError or TypeError, and sends nothing, if the cluster has no such runtime or the spec does not match
+        its schema. Fetching a schema occasionally blocks for one round trip, even in an asynchronous client.
+        """
+        if problem := gdask_compat.problem("short calls"):
+            raise RuntimeError(f"submit_runtime does not support this version of Dask: {problem}")
+        from gdask import runtimetasks
+
+        options = {
+            "workers": workers, "allow_other_workers": allow_other_workers, "resources": resources, "retries": retries,
+            "user_priority": priority, "fifo_timeout": fifo_timeout, "key": key, "pure": pure, "timeout": timeout,
+        }
+        assert isinstance(self, runtimetasks.RuntimeTasks)
+        return self._submit_spec(runtime, spec, options)
 
     def subscribe_topic(self, topic: str, handler: Callable[..., Any]) -> None:
         """Subscribe to a topic. See `distributed.Client.subscribe_topic`."""

@@ -22,13 +22,14 @@ class State(FutureState):
     Any thread may mark the task as done.
     """
 
-    __slots__ = ("_callbacks", "_client", "small_result")
+    __slots__ = ("_callbacks", "_client", "has_spec", "small_result")
 
     def __init__(self, key: Any, client: Any) -> None:
         super().__init__(key)
         self._client = client
         self._event: Any = asyncio.Event()
         self.small_result: bytes | None = None  # kept pickled so that each caller gets a separate copy
+        self.has_spec = False  # the task was submitted with submit_runtime
         self._callbacks: list[Callable[[State], None]] = []
 
     def has_small_result(self) -> bool:

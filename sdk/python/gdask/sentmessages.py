@@ -193,7 +193,7 @@ def data_size(message: Message) -> int:
         size += sum(map(frame_size, graph.frames))
     for task in message.get("gdask_tasks", ()):
         spec = task["run_spec"]
-        size += len(spec.header["pickled-obj"]) + sum(map(frame_size, spec.frames))
+        size += len(spec.header.get("pickled-obj", b"")) + sum(map(frame_size, spec.frames))
     return size
 
 

@@ -10,7 +10,7 @@ import os
 import pickle
 import warnings
 from collections import deque
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -152,7 +152,7 @@ class ShortCalls(distributed.Client):
     def _graph_to_futures(self, expr: Any, keys: Any, *args: Any, **options: Any) -> Any:
         if not self._takes_tasks or args:
             return super()._graph_to_futures(expr, keys, *args, **options)
-        keys, annotations = list(dict.fromkeys(keys)), _annotations(options)
+        keys, annotations = list(dict.fromkeys(keys)), annotations_of(options)
         for key in keys:
             validate_key(key)
         tasks.check_keys(keys)
@@ -256,7 +256,7 @@ class ShortCalls(distributed.Client):
         return await super()._gather(futures, errors=errors, direct=direct, local_worker=local_worker)
 
 
-def _annotations(options: dict[str, Any]) -> dict[str, Any]:
+def annotations_of(options: Mapping[str, Any]) -> dict[str, Any]:
     """Merge the annotations from `dask.annotate` with the options of a call, which take precedence."""
     if options.get("allow_other_workers") not in (True, False, None):
         raise TypeError(f"allow_other_workers= must be True, False, or None, got {options['allow_other_workers']!r}")

@@ -100,6 +100,11 @@ def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any]
     return tasks, large
 
 
+def fields_of(key: Any, annotations: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a single task with these annotations."""
+    return _fields(_annotations_of(key, annotations, Graph({})))
+
+
 def _annotations_of(key: Any, general: Mapping[str, Any], graph: Graph) -> dict[str, Any]:
     found = {name: value(key) if callable(value) else value for name, value in general.items()}
     found.update((name, values[key]) for name, values in graph.annotations.items() if values.get(key) is not None)

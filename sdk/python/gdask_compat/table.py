@@ -73,13 +73,14 @@ PARTS = {
         distributed.client.Client: _ensure_connected(timeout) _graph_to_futures(expr, keys, span_metadata, workers, allow_other_workers,
                 internal_priority, user_priority, resources, retries, fifo_timeout, actors) _handle_key_in_memory(key, type, workers)
             _gather(futures, errors, direct, local_worker) _send_to_scheduler(msg) _dec_ref(key) _stream_handlers _expand_key(k)
-            _get_computation_code(stacklevel, nframes) _deserializers
+            _get_computation_code(stacklevel, nframes) _deserializers _gather_remote(direct, local_worker) connection_args
         distributed.client.Future: __init__(key, client, state, _id) _verify_initialized() _client _state _cleared _generation
         distributed.client.FutureState: __init__(key) finish(type) cancel(reason, msg) set_error(exception, traceback) wait(timeout) done()
             lose() retry() reset() _event
         distributed.protocol.pickle: dumps(x, buffer_callback, protocol)
         distributed.protocol.serialize: serialize to_serialize
         distributed.protocol.serialize.Pickled: __init__(header, frames)
+        distributed.protocol.serialize.Serialized: __init__(header, frames)
         distributed.protocol.serialize.ToPickle: __init__(data)
         distributed.utils: ensure_memoryview nbytes thread_state wait_for
         distributed.utils_comm: pack_data(o, d, key_types) unpack_remotedata(o, byte_keys)

@@ -31,6 +31,7 @@ GUARDS = {
     "gdask.forks": ["direct TCP"],
     "gdask.reconnect": ["reconnection"],
     "gdask.shortcalls": ["short calls"],
+    "gdask.runtimetasks": ["short calls"],
     "gdask.functions": ["short calls"],
     "gdask.futures": ["short calls"],
     "gdask.task*": ["short calls"],
