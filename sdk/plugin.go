@@ -40,6 +40,8 @@ type Description struct {
 	Capabilities []string        `json:"capabilities,omitempty"`  // optional features
 	ConfigSchema json.RawMessage `json:"config_schema,omitempty"` // JSON schema, if it takes a configuration
 	Runtimes     []string        `json:"runtimes,omitempty"`      // task runtimes that its workers support, such as "go"
+	// RuntimeSchemas holds the JSON schema of each runtime that a worker class defines, by name.
+	RuntimeSchemas map[string]json.RawMessage `json:"runtime_schemas,omitempty"`
 }
 
 // Describe returns the description of p.
@@ -53,6 +55,11 @@ func newService(p Plugin) (Description, *pluginprocess.Service, error) {
 	if !pluginhandshake.ValidName(p.Name()) {
 		return Description{}, nil, fmt.Errorf("invalid plugin name %q: must be a lowercase letter followed by up to 62 "+
 			"letters, digits and dashes", p.Name())
+	}
+	if c, ok := p.(*worker.Class); ok {
+		if err := c.Err(); err != nil {
+			return Description{}, nil, fmt.Errorf("worker class %s: %w", c.Name(), err)
+		}
 	}
 	d, s := serviceOf(p)
 	if s == nil {
@@ -97,7 +104,7 @@ func serveWorkers(c WorkerClass) (Description, *pluginprocess.Service) {
 	}
 	d, workers := c.Describe(), service.NewWorkerServer(c.StartWorker)
 	description := describe(pluginhandshake.WorkerV1, d.Version, d.Capabilities, d.ConfigSchema)
-	description.Runtimes = d.Runtimes
+	description.Runtimes, description.RuntimeSchemas = d.Runtimes, d.RuntimeSchemas
 	return description, &pluginprocess.Service{
 		Config: c, Stop: workers.StopAll,
 		Register: func(s *grpc.Server, l hclog.Logger) {
@@ -117,9 +124,13 @@ func describe(service, version string, capabilities []string, schema json.RawMes
 
 // proto converts d to a Describe RPC response.
 func (d Description) proto() *pluginv1.DescribeResponse {
+	schemas := make(map[string]string, len(d.RuntimeSchemas))
+	for name, schema := range d.RuntimeSchemas {
+		schemas[name] = string(schema)
+	}
 	return &pluginv1.DescribeResponse{
 		Kind: d.Kind, Name: d.Name, Version: d.Version, SdkVersion: d.SDKVersion,
 		Services: d.Services, Capabilities: d.Capabilities,
-		ConfigSchema: string(d.ConfigSchema), Runtimes: d.Runtimes,
+		ConfigSchema: string(d.ConfigSchema), Runtimes: d.Runtimes, RuntimeSchemas: schemas,
 	}
 }

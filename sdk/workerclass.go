@@ -51,7 +51,7 @@ var _ WorkerClass = runtimeClass{}
 func (c runtimeClass) Describe() Description {
 	d := c.Class.Describe()
 	return Description{
-		Version: d.Version, Capabilities: d.Capabilities, Runtimes: d.Runtimes, ConfigSchema: d.ConfigSchema,
+		Version: d.Version, Capabilities: d.Capabilities, Runtimes: d.Runtimes, RuntimeSchemas: d.RuntimeSchemas, ConfigSchema: d.ConfigSchema,
 	}
 }
 

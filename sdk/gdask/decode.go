@@ -10,9 +10,22 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/internal/runtimespec"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
+
+// decode decodes the future's result.
+func (f *Future[R]) decode(o wire.Opaque) (R, error) {
+	if !f.untypedFuture.IsRuntimeTask() {
+		return decode[R](f.c, f.untypedFuture.Key(), o)
+	}
+	r, err := runtimespec.DecodeResult[R](o)
+	if err != nil {
+		err = fmt.Errorf("gdask: result of %s: %w", f.Key(), err)
+	}
+	return r, err
+}
 
 // decode decodes a task's result and binds any futures and actors in it to c.
 func decode[R any](c *Client, k wire.Key, o wire.Opaque) (R, error) {

@@ -116,7 +116,7 @@ func (f *Future[R]) Result(ctx context.Context) (R, error) {
 		var zero R
 		return zero, err
 	}
-	return decode[R](f.c, f.untypedFuture.Key(), o)
+	return f.decode(o)
 }
 
 // Exception waits for the task to complete and returns nil if it produced a result.

@@ -39,7 +39,7 @@ func Gather[R any](ctx context.Context, fs []*Future[R], options ...GatherOption
 		if o.Err != nil {
 			continue
 		}
-		r, err := decode[R](fs[i].c, fs[i].untypedFuture.Key(), o.Value)
+		r, err := fs[i].decode(o.Value)
 		if err != nil {
 			return nil, err
 		}

@@ -59,6 +59,8 @@ type classOptions struct {
 	version      string
 	capabilities []string
 	runtimes     []string // nil for the default
+	functions    []*runtimeFunction
+	err          error // mistakes in the options
 	oneCall      bool
 	python       engine.PythonSettings
 	registry     *task.Registry
@@ -106,7 +108,17 @@ func New[C any](name string, build func(cfg *C) (Executor, error), options ...Cl
 	if build == nil {
 		build = func(*C) (Executor, error) { return nil, nil }
 	}
-	c := &Class{core: pluginclass.New("worker class", name, build), process: engine.NewProcess()}
+	c := &Class{process: engine.NewProcess()}
+	c.core = pluginclass.New("worker class", name, func(cfg *C) (Executor, error) {
+		if c.opts.err != nil {
+			return nil, c.opts.err
+		}
+		ex, err := build(cfg)
+		if err != nil {
+			return nil, err
+		}
+		return ex, c.opts.checkReceivers(ex)
+	})
 	c.configured, _ = any((*C)(nil)).(Executor)
 	for _, o := range options {
 		o(&c.opts)
@@ -136,9 +148,10 @@ type Description struct {
 // Describe returns the description of the class.
 func (c *Class) Describe() Description {
 	ex, known := c.sampleExecutor()
+	runtimes := c.runtimes(ex)
 	d := Description{
 		Kind: Kind, Name: c.Name(), Version: c.core.Version(), Capabilities: c.opts.capabilities,
-		Runtimes: c.runtimes(ex).Names(), ConfigSchema: c.core.Schema(),
+		Runtimes: runtimes.Names(), RuntimeSchemas: runtimes.Schemas(), ConfigSchema: c.core.Schema(),
 	}
 	if _, wraps := ex.(ProgramCommand); known && !wraps && slices.Contains(d.Runtimes, exec.RuntimePython) {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonNanny)

@@ -16,7 +16,7 @@ func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 		return nil, err
 	}
 	i := &instance.Instance{
-		OneCallPerThread: c.opts.oneCall, Runtimes: c.runtimes(ex).Names(), Teardown: func() error { return teardown(ex) },
+		OneCallPerThread: c.opts.oneCall, Runtimes: c.runtimes(ex), Teardown: func() error { return teardown(ex) },
 	}
 	if ex != nil {
 		i.Execute = func(ctx context.Context, run *exec.Run) (any, error) { return c.execute(ctx, ex, run) }

@@ -28,7 +28,8 @@ const CapabilityPythonNanny = "python-nanny"
 // exception. A worker starts its Python process when a task first needs it, so Python
 // need not be installed until then.
 //
-// Execute must handle any other runtime listed here itself, using [Task.Spec].
+// Runtimes defined with [Runtime] are always added, so listing only those limits the class
+// to them. Execute must handle any other runtime listed here itself, using [Task.Spec].
 func Runtimes(names ...string) ClassOption {
 	return func(o *classOptions) { o.runtimes = append(o.runtimes, names...) }
 }
@@ -70,6 +71,13 @@ func (c *Class) runtimes(ex Executor) exec.Runtimes {
 			table = append(table, exec.Runtime{Name: name, Host: engine.PythonHost})
 		default:
 			table = append(table, exec.Runtime{Name: name})
+		}
+	}
+	for _, f := range c.opts.functions {
+		if listed := table.Find(f.name); listed != nil {
+			*listed = f.runtime(ex)
+		} else {
+			table = append(table, f.runtime(ex))
 		}
 	}
 	return table

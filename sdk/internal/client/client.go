@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -103,6 +104,7 @@ type Client struct {
 	background sync.WaitGroup // goroutines that Close waits for
 	callbacks  callbacks
 	refused    refusedCalls
+	runtimes   atomic.Pointer[runtimeTable] // nil until first needed
 
 	mu      sync.Mutex // guards the fields below
 	err     error      // why the client is unusable; nil while it is usable

@@ -39,6 +39,21 @@ func (f *Future) Typename() string {
 	return f.state.resultType
 }
 
+// MarkRuntimeTask records that the task belongs to a runtime that a worker class defines,
+// which determines how its result is decoded.
+func (f *Future) MarkRuntimeTask() {
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	f.state.hasSpec = true
+}
+
+// IsRuntimeTask reports whether MarkRuntimeTask was called on a future for the same key.
+func (f *Future) IsRuntimeTask() bool {
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	return f.state.hasSpec
+}
+
 // Wait blocks until the future is done. It fails only if ctx is done first; use Exception
 // to get the task's error.
 func (f *Future) Wait(ctx context.Context) error {

@@ -48,6 +48,7 @@ type keyState struct {
 	status     Status
 	inTable    bool
 	neverSent  bool   // the task failed before it was sent
+	hasSpec    bool   // see Future.MarkRuntimeTask
 	version    uint32 // incremented on each status change
 	nbytes     int64
 	workers    []string

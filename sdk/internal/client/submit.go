@@ -64,7 +64,11 @@ func (c *Client) refuseGraph(g *Graph, n int) []Future {
 	if n == 0 {
 		return nil
 	}
-	return c.RefuseCalls(keys[0].Prefix(), errPythonScheduler, keys...)
+	reason := errPythonScheduler
+	if len(g.Tasks) > 0 && g.Tasks[0].Runtime != "go" {
+		reason = fmt.Errorf("client: connected to a Dask scheduler, which has no runtime %q; run `gdask scheduler` instead", g.Tasks[0].Runtime)
+	}
+	return c.RefuseCalls(keys[0].Prefix(), reason, keys...)
 }
 
 // errPythonScheduler is returned for tasks submitted to a Dask scheduler, which only

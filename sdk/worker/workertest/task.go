@@ -9,7 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/internal/runtimespec"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -41,7 +44,7 @@ type startedTask struct {
 func (w *Worker) add(ctx context.Context, o Task) (*startedTask, error) {
 	t := &startedTask{ctx: ctx, functions: task.NewRegistry(), outcome: make(chan Outcome, 1)}
 	t.msg = &wire.ComputeTask{Timeout: o.Timeout.Seconds()}
-	if err := t.setWork(o, w.instance.Runtimes); err != nil {
+	if err := t.setWork(o, w.instance.Runtimes.Names()); err != nil {
 		return nil, err
 	}
 	if len(o.Annotations) > 0 {
@@ -50,7 +53,7 @@ func (w *Worker) add(ctx context.Context, o Task) (*startedTask, error) {
 			return nil, fmt.Errorf("invalid annotations: %w", err)
 		}
 	}
-	if o.CalledLater && !w.instance.OneCallPerThread {
+	if o.CalledLater && t.msg.Program != "" && !w.instance.OneCallPerThread {
 		t.msg.Program = busyProgram
 	}
 	w.mu.Lock()
@@ -96,8 +99,7 @@ func (t *startedTask) setWork(o Task, runtimes []string) (err error) {
 			return fmt.Errorf("unsupported runtime %q: the class supports %s; see worker.Runtimes", o.Runtime, strings.Join(runtimes, ", "))
 		}
 		t.msg.Runtime = o.Runtime
-		t.msg.RunSpec, err = wire.OpaqueOf(o.Spec)
-		return err
+		return t.setSpec(o.Spec)
 	}
 	if reflect.ValueOf(o.Function).Kind() != reflect.Func {
 		return fmt.Errorf("task requires a function, got %T", o.Function)
@@ -121,6 +123,25 @@ func (t *startedTask) setWork(o Task, runtimes []string) (err error) {
 	t.msg.Runtime, t.msg.Program = exec.RuntimeGo, otherProgram
 	t.msg.RunSpec, err = call.Encode()
 	return err
+}
+
+// setSpec sets the run spec and inputs of a task whose runtime the class defines.
+func (t *startedTask) setSpec(value any) (err error) {
+	if _, encodesItself := value.(msgp.Marshaler); encodesItself {
+		t.msg.RunSpec, err = wire.OpaqueOf(value)
+		return err
+	}
+	spec, err := runtimespec.New(value, nil)
+	if err != nil {
+		return err
+	}
+	t.msg.RunSpec = spec.Encoded
+	for _, d := range spec.Dependencies {
+		if r, ok := d.(*result); ok {
+			t.inputs = append(t.inputs, &state.Task{Key: r.TaskKey(), Data: &hostedValue{value: r.value}})
+		}
+	}
+	return nil
 }
 
 // nameOf returns a function's name without its package, such as "ToUpper".
@@ -241,7 +262,7 @@ func valueOf(stored any) (any, error) {
 	case *values.Large:
 		return v.As(v.Type())
 	case values.Convertible:
-		return v.As(nil)
+		return v.As(reflect.TypeFor[any]())
 	}
 	return stored, nil
 }

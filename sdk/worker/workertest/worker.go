@@ -62,7 +62,7 @@ func Start(ctx context.Context, class *worker.Class, o Options) (*Worker, error)
 	}
 	w.functions = &programHost{worker: w, running: make(map[uint64]*exec.Run)}
 	w.executor = exec.New(exec.Settings{
-		Slots: host.threads, Execute: w.execute, Post: w.post, Spiller: spill.New(spill.Settings{}), Worker: host,
+		Slots: host.threads, Runtimes: w.instance.Runtimes, Execute: w.execute, Post: w.post, Spiller: spill.New(spill.Settings{}), Worker: host,
 	})
 	sender := calls.New(w.executor, calls.Settings{
 		Program: func() string { return "" }, OneCallPerSlot: w.instance.OneCallPerThread,
@@ -123,7 +123,8 @@ type Task struct {
 	// the task. It has no effect on classes that use [worker.OneCallPerThread].
 	CalledLater bool
 	// Runtime and Spec replace Function for classes that support runtimes other than Go.
-	// Spec may contain strings, numbers, slices and maps.
+	// Spec is what a client would submit, usually a struct or a map. It may include
+	// dependencies at any depth; see [ResultOf].
 	Runtime string
 	Spec    any
 }
@@ -132,7 +133,8 @@ type Task struct {
 type Outcome struct {
 	Key string
 	// Value is the result that clients would receive. If it is a function's result, it is
-	// the original value.
+	// the original value. The result of a [worker.Runtime] consists of plain values, such
+	// as int, []any and map[string]any.
 	Value any
 	// Err is the task's error, and wraps the error returned by Execute. As with a real
 	// program host, errors.Is and errors.As match a function's error only if it can cross

@@ -156,6 +156,13 @@ func (w *Worker) startupInformation() map[string]any {
 	if w.settings.Page != nil {
 		all[wire.WorkerPage] = true
 	}
+	if schemas := w.settings.Runtimes.Schemas(); schemas != nil {
+		texts := make(map[string]any, len(schemas))
+		for name, schema := range schemas {
+			texts[name] = string(schema)
+		}
+		all["gdask_runtime_schemas"] = texts
+	}
 	maps.Copy(all, w.plugins.userMetrics.startup)
 	maps.Copy(all, w.python.startupInformation())
 	return all

@@ -3,6 +3,7 @@ package exec
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -18,6 +19,8 @@ const (
 // A Runtime interprets the run specs of one kind of task.
 type Runtime struct {
 	Name string
+	// Schema is the JSON schema of the run specs, if the worker class provides one.
+	Schema json.RawMessage
 	// Host is the ID of the program host that runs all of the runtime's tasks, if any.
 	Host string
 	// Call runs a task in the current goroutine. It is nil if the runtime has a Host, or
@@ -48,6 +51,21 @@ func (t Runtimes) Names() []string {
 		names[i] = t[i].Name
 	}
 	return names
+}
+
+// Schemas returns the schemas by runtime name, or nil if there are none.
+func (t Runtimes) Schemas() map[string]json.RawMessage {
+	var schemas map[string]json.RawMessage
+	for _, runtime := range t {
+		if runtime.Schema == nil {
+			continue
+		}
+		if schemas == nil {
+			schemas = map[string]json.RawMessage{}
+		}
+		schemas[runtime.Name] = runtime.Schema
+	}
+	return schemas
 }
 
 // Route completes a task's runtime and program. Dask's protocol has neither field, so a
