@@ -39,7 +39,7 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -151,12 +151,16 @@ $(ECOSYSTEM)/.ready: sdk/python/tests/ecosystem/requirements.txt
 simulate: ## simulate clusters under faults for EVENTS events (default 10 million), seeded with today's date
 	$(GO) test -count=1 -timeout 60m -run 'TestClustersSettleCorrectlyUnderFaults' -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%Y%m%d0000)
 
-conformance: build plugins ## run the conformance suites on the example and built-in plugins
+conformance: build plugins sql-example ## run the conformance suites on the example and built-in plugins
 	$(BIN)/gdask plugin test mycustom
 	$(BIN)/gdask plugin test threadpool
 	$(BIN)/gdask plugin test quic
 	$(BIN)/gdask plugin test comm/tcp
 	for m in $(MODULES); do (cd $$m && $(GO) vet ./... && $(GO) test ./...); done
+
+# SQLite takes a minute to compile, so only this target builds it, and go vet does not analyze it.
+sql-example: venv ## test examples/worker-sql from Go and from Python
+	$(WORKSPACE) $(STATIC) GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -vet=off -timeout 15m ./examples/worker-sql
 
 lint: $(TOOLS)/golangci-lint ## run golangci-lint and gdask-vet
 	$(TOOLS)/golangci-lint run $(PKGS)
@@ -184,7 +188,7 @@ generate-check: generate ## fail if generated code is stale
 
 tidy-check: ## fail if go.mod or go.sum is not tidy
 	$(GO) mod tidy -diff
-	for m in $(MODULES); do (cd $$m && $(GO) mod tidy -diff); done
+	for m in $(MODULES) examples/worker-sql; do (cd $$m && $(GO) mod tidy -diff); done
 
 cross: ## check that the code compiles for macOS (with tests) and Windows (without)
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath $(PKGS) # -trimpath shares the build cache with dist

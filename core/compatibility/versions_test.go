@@ -143,7 +143,7 @@ func buildGuests(t *testing.T, tree, old string) (binaries string) {
 func keepOneModule(t *testing.T, module string) {
 	t.Helper()
 	var remove []string
-	for _, pattern := range []string{"*/go.mod", "*/go.sum", "examples/comm-quic", "examples/worker-minimal", "examples/*/*_test.go"} {
+	for _, pattern := range []string{"*/go.mod", "*/go.sum", "examples/comm-quic", "examples/worker-minimal", "examples/worker-sql", "examples/*/*_test.go"} {
 		found, err := filepath.Glob(filepath.Join(module, pattern))
 		if err != nil {
 			t.Fatal(err)
