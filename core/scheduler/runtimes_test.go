@@ -86,7 +86,8 @@ func TestAWithdrawalIsLoggedOnceAndExplained(t *testing.T) {
 	if lines := slices.DeleteFunc(s.log.Newest(0), func(l logs.Line) bool { return !strings.HasPrefix(l.Text, "worker could not start") }); len(lines) != 1 {
 		t.Errorf("the log has %v", lines)
 	}
-	if status := mustRequest(t, s, "status").(string); !strings.Contains(status, `"runtime_problem":"python: no python3"`) || !strings.Contains(status, "runtime-problem") {
+	status := mustRequest(t, s, "status").(string)
+	if !strings.Contains(status, `"runtime_problem":"python: no python3"`) || !strings.Contains(status, "runtime-problem") {
 		t.Errorf("the status is %s", status)
 	}
 }
@@ -143,4 +144,57 @@ func TestALateStartCompletesTheRegistration(t *testing.T) {
 	joinLazily(t, s, "tcp://127.0.0.1:2", nil)
 	mustRequest(t, s, "worker_runtime", "address", "tcp://127.0.0.1:2", "runtime", "python", "versions", packages(t, "2020.1.0", "3.12"))
 	eventually(t, s, "an unsupported release withdraws Python", func() bool { return !s.loop.Workers["tcp://127.0.0.1:2"].Runs("python") })
+}
+
+// Admin.ForwardLogging registers a Python plugin, also in clusters that are used only from Go.
+func TestForwardingLogsDoesNotStartPython(t *testing.T) {
+	s := start(t, nil)
+	requests := make(chan string, 10)
+	address := servePeer(t, s, func(op string) any {
+		requests <- op
+		return map[string]any{"status": "OK"}
+	})
+	expect := func(when string, n int) {
+		t.Helper()
+		if len(requests) != n {
+			t.Errorf("%s, the worker got %d requests, want %d", when, len(requests), n)
+		}
+		for len(requests) > 0 {
+			<-requests
+		}
+	}
+	joinLazily(t, s, address, nil)
+	add := []any{"name", "forward-logging-<root>", "plugin", []byte("pickle")}
+	mustRequest(t, s, "register_worker_plugin", add...)
+	mustRequest(t, s, "unregister_worker_plugin", add[:2]...)
+	mustRequest(t, s, "register_worker_plugin", add...)
+	expect("before Python has started", 3) // only the Go plugin
+	_, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", Runtimes: []string{"go", "python"}, Python: true})
+	if plugins, _ := reply["gdask_python"].(map[string]any); len(plugins) > 0 {
+		t.Errorf("a new worker got the Python plugins %v", plugins)
+	}
+	for range 2 {
+		mustRequest(t, s, "worker_runtime", "address", address, "runtime", "python", "versions", packages(t, "2026.1.0", "3.12"))
+	}
+	expect("when Python started", 1)
+}
+
+func TestPythonClientsSubmitTasksOfOtherRuntimes(t *testing.T) {
+	s := start(t, nil)
+	w := joinLazily(t, s, "tcp://127.0.0.1:1", nil)
+	c := &peer{t: t, s: s, name: "Dask client", conn: dialAsDask(t, s)}
+	if err := c.conn.Send(&wire.RegisterClient{Client: "c"}); err != nil {
+		t.Fatal(err)
+	}
+	c.run()
+	key := wire.StrKey("query")
+	c.send(&wire.UpdateGraph{Keys: []wire.Key{key}, Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("select 1"), Runtime: "sql", Timeout: 3}}})
+	run := next[*wire.ComputeTask](w)
+	if run.Runtime != "sql" || run.Timeout != 3 || run.RunSpec.Text() != "select 1" {
+		t.Errorf("the worker got %+v", run)
+	}
+	w.send(&wire.TaskErred{Key: key, RunID: run.RunID, ExceptionText: "no such table"})
+	if e := next[*wire.TaskErred](c); e.Exception.Text() != "no such table" {
+		t.Errorf("the client got %+v", e)
+	}
 }

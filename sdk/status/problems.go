@@ -53,7 +53,8 @@ func (w *Worker) problems() (problems []Reason) {
 		add("paused-worker", "Give workers more memory, or keep fewer results.", "is paused because it is using %v of memory", memory)
 	}
 	if w.RuntimeProblem != "" {
-		add("runtime-problem", "Fix the problem on that machine, then run `gdask restart`.", "could not start the runtime %v", w.RuntimeProblem)
+		add("runtime-problem", "Fix the problem on that machine and run `gdask restart`, or limit the worker's runtimes with `--runtimes`.",
+			"could not start the runtime %v", w.RuntimeProblem)
 	}
 	if w.OverdueFunctions != "" {
 		add("overdue-functions", "Make the functions return when their context is cancelled.", "is still running functions that timed out: %v", w.OverdueFunctions)

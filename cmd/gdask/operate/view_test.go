@@ -81,7 +81,7 @@ func TestFieldsOfJSONStay(t *testing.T) {
 			"minimum minimum_cores minimum_memory_bytes target_duration_seconds wait_count",
 		&newWorkerViews(s, pools)[0]: "address class class_version cpu_percent disk_problem in_memory " +
 			"last_exit managed_bytes memory_bytes memory_limit_bytes name occupancy_seconds overdue_functions pool " +
-			"processing reason restarts silent_python silent_seconds slow slowdown spilled_bytes status threads unmanaged_bytes unresponsive",
+			"processing reason restarts runtime_problem silent_python silent_seconds slow slowdown spilled_bytes status threads unmanaged_bytes unresponsive",
 	} {
 		b, err := json.Marshal(v)
 		fields := map[string]any{}

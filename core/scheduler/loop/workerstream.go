@@ -34,7 +34,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	if err != nil {
 		return
 	}
-	if !l.answerRegistration(w, refusal, interval) {
+	if !l.answerRegistration(w, m, refusal, interval) {
 		return
 	}
 	c.SetWriteTimeout(l.readTimeout())
@@ -61,13 +61,13 @@ func (l *Loop) workerJoined(w *Worker, st *wire.Stream) {
 // answerRegistration sends the registration reply, which Dask expects as a plain map
 // before the first batch. It reports whether the worker was accepted and the reply was
 // sent.
-func (l *Loop) answerRegistration(w *Worker, refusal string, interval float64) bool {
+func (l *Loop) answerRegistration(w *Worker, m *wire.RegisterWorker, refusal string, interval float64) bool {
 	reply := &wire.RegisterWorkerReply{Status: "OK", Time: message.UnixNow(), HeartbeatInterval: interval}
 	if refusal != "" {
 		reply.Status, reply.Message = "error", refusal
 		l.Log.Warn("worker rejected", "address", w.Address, "name", w.Name, "reason", refusal)
 	}
-	l.Requests.AssignPlugins(w, reply)
+	l.Requests.AssignPlugins(&Worker{GDask: w.GDask, Registration: m}, reply) // the loop may already be changing w
 	if err := w.conn.SendValue(reply); err != nil {
 		if refusal == "" {
 			l.Post(func() { l.RemoveWorker(w, "disconnected during registration") })

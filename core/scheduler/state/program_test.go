@@ -131,7 +131,8 @@ func TestOnlyGoTasksHaveAProgram(t *testing.T) {
 	query := defOf("sql", "query")
 	query.Timeout = 3
 	s.do(UpdateGraph{Client: "c", Program: program, Tasks: []wire.TaskDef{goDef("x"), taskDef("y"), query}, Keys: ks("x", "y", "query")})
-	if x, y, q := s.run("amd", "x"), s.run("arm", "y"), s.run("arm", "query"); x.Program != program || y.Program+q.Program != "" || q.Runtime != "sql" || q.Timeout != 3 {
+	x, y, q := s.run("amd", "x"), s.run("arm", "y"), s.run("arm", "query")
+	if x.Program != program || y.Program+q.Program != "" || q.Runtime != "sql" || q.Timeout != 3 {
 		t.Errorf("the workers got %+v, %+v and %+v", x, y, q)
 	}
 }

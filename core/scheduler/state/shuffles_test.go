@@ -323,3 +323,23 @@ func TestWorkersInAShuffleAreNotClosed(t *testing.T) {
 		t.Errorf("would close %q after the shuffle", got)
 	}
 }
+
+func TestAShuffleRestartsWithoutAWorkerThatCannotStartPython(t *testing.T) {
+	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
+	s.do(ofBoth("w"))
+	s.submit("out1 out2", shuffleTasks...)
+	s.do(ofBoth("v"))
+	first := s.startShuffle("s", "in1")
+	s.finish("w", "in1")
+	stale := s.run("w", "in2")
+	s.withdraw("v") // when it received its first shard
+	s.do(TaskErred{Worker: "w", TaskErred: &wire.TaskErred{Key: stale.Key, RunID: stale.RunID, ExceptionText: "failed to send a shard"}})
+	s.states("in1 processing", "in2 processing", "out1 waiting")
+	s.do(StartShuffle{ID: "s", RunID: first.RunID + 1, OutputWorkers: first.Workers})
+	if _, active := s.m.Shuffle("s"); active {
+		t.Error("a plan from before the withdrawal was started")
+	}
+	if p := s.startShuffle("s", "in1"); !slices.Equal(p.Workers, []string{"w"}) {
+		t.Errorf("the shuffle has the workers %v", p.Workers)
+	}
+}

@@ -53,12 +53,12 @@ func pluginWithSource(source, class string) []byte {
 func (w *Workers) AssignPlugins(worker *loop.Worker, answer *wire.RegisterWorkerReply) {
 	if !worker.GDask {
 		ours := map[string][]byte{"shuffle": shufflePlugin, "small-results": smallResultsPlugin, "returning": returningPlugin}
-		answer.WorkerPlugins = w.plugins.python.message(ours)
+		answer.WorkerPlugins = w.plugins.python.message(ours, nil)
 		return
 	}
-	answer.WorkerPlugins, answer.PluginPrograms = w.plugins.golang.message(nil), w.plugins.golang.programsByName()
+	answer.WorkerPlugins, answer.PluginPrograms = w.plugins.golang.message(nil, nil), w.plugins.golang.programsByName()
 	if worker.SpeaksPython() {
-		answer.PythonPlugins = w.plugins.python.message(nil)
+		answer.PythonPlugins = w.plugins.python.message(nil, func(name string) bool { return worker.StartedPython() || !forwardsLogs(name) })
 	}
 }
 
@@ -112,11 +112,11 @@ func (p *plugins) register(c *request.Call) (any, error) {
 	if program != "" {
 		fields = append(fields, hook.ProgramField, program)
 	}
-	answers, err := p.sendToPeers(c, gdask, p.addOp, fields...)
+	answers, err := p.sendToPeers(c, peerSet{gdask: gdask, started: forwardsLogs(name) && !c.FromDask()}, p.addOp, fields...)
 	if !gdask && !p.nannies {
 		switch missing := c.MissingPython(); {
 		case missing == nil:
-		case strings.HasPrefix(name, forwardLoggingPrefix): // the workers forward their logs without Python
+		case forwardsLogs(name): // the workers forward their logs without Python
 			return message.NewResponse(message.OrderedMap{}), nil
 		default:
 			return nil, missing
@@ -140,20 +140,26 @@ func (p *plugins) unregister(c *request.Call) (any, error) {
 	if gdask { // the peer may also have a Python plugin with this name
 		fields = append(fields, hook.GoField, true)
 	}
-	return p.sendToPeers(c, gdask, p.removeOp, fields...)
+	return p.sendToPeers(c, peerSet{gdask: gdask, started: forwardsLogs(name)}, p.removeOp, fields...)
 }
 
-// sendToPeers sends a request to all workers or nannies that accept the given type of
-// plugin, Go or Python, and returns their responses. Peers that leave in the meantime are
-// omitted.
-func (p *plugins) sendToPeers(c *request.Call, gdask bool, op string, fields ...any) (any, error) {
+// peerSet selects the recipients of a plugin request.
+type peerSet struct {
+	gdask   bool // peers that accept Go plugins, instead of Python plugins
+	started bool // skip the workers that would have to start Python for it
+}
+
+// sendToPeers sends a request to the selected workers or nannies and returns their
+// responses. Peers that leave in the meantime are omitted.
+func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...any) (any, error) {
 	var targets []request.Target
+	gdask := to.gdask
 	err := c.Read(func(l *loop.Loop) {
 		for _, w := range l.ListWorkers() {
 			switch {
 			case p.nannies && w.Nanny != "" && (w.GDask == gdask || w.NannyOfBoth):
 				targets = append(targets, c.ToNanny(w))
-			case !p.nannies && (gdask && w.GDask || !gdask && w.SpeaksPython()):
+			case !p.nannies && (gdask && w.GDask || !gdask && w.SpeaksPython() && (!to.started || w.StartedPython())):
 				targets = append(targets, request.ToWorker(w))
 			}
 		}
@@ -199,7 +205,7 @@ func hasLeft(c *request.Call, t request.Target, err error) bool {
 // until its worker joins, so that it also receives plugins registered in the meantime.
 func (p *plugins) registerNanny(c *request.Call) (any, error) {
 	gdask, both := !c.FromDask(), c.Bool(hook.PythonField, false)
-	known, ofPython := p.forPeers(gdask).message(nil), p.python.message(nil)
+	known, ofPython := p.forPeers(gdask).message(nil, nil), p.python.message(nil, nil)
 	answer := message.OrderedMap{{"status", "OK"}, {"nanny-plugins", &known}}
 	if both {
 		answer = append(answer, message.Entry{hook.PythonField, &ofPython})
@@ -217,10 +223,24 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 // Client.forward_logging.
 const forwardLoggingPrefix = "forward-logging-"
 
+// forwardsLogs reports whether a plugin forwards logs. Go clients register such Python
+// plugins too, so they must not make a worker start Python.
+func forwardsLogs(name string) bool { return strings.HasPrefix(name, forwardLoggingPrefix) }
+
+// installLogForwarding sends a worker the plugins that were withheld until it started Python.
+func (p *plugins) installLogForwarding(c *request.Call, worker request.Target) error {
+	var errs []error
+	err := p.python.message(nil, forwardsLogs).Each(func(name string, plugin wire.Opaque) {
+		_, failed := c.CallAll(c.Ctx, []request.Target{worker}, p.addOp, "name", name, "plugin", plugin)
+		errs = append(errs, failed...)
+	})
+	return errors.Join(append(errs, err)...)
+}
+
 // forwardLogs enables or disables log forwarding on gdask workers as well. They cannot
 // run the Python plugin, but its name carries all the information they need.
 func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
-	if !strings.HasPrefix(name, forwardLoggingPrefix) {
+	if !forwardsLogs(name) {
 		return nil
 	}
 	nothing := wire.Opaque{Raw: msgp.AppendBytes(nil, nil)}
@@ -231,7 +251,7 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 	} else {
 		p.golang.remove(name)
 	}
-	_, err := p.sendToPeers(c, true, op, "name", name, hook.PluginField, nothing, hook.GoField, true)
+	_, err := p.sendToPeers(c, peerSet{gdask: true}, op, "name", name, hook.PluginField, nothing, hook.GoField, true)
 	return err
 }
 
@@ -280,15 +300,17 @@ func (p *pluginList) delete(name string) {
 	p.order = slices.DeleteFunc(p.order, func(n string) bool { return n == name })
 }
 
-// message encodes all plugins by name, starting with those in first.
-func (p *pluginList) message(first map[string][]byte) wire.Opaque {
+// message encodes the plugins by name, starting with those in first. If keep is not nil,
+// it selects the registered plugins.
+func (p *pluginList) message(first map[string][]byte, keep func(name string) bool) wire.Opaque {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	b := msgp.AppendMapHeader(nil, uint32(len(p.byName)+len(first)))
+	names := slices.DeleteFunc(slices.Clone(p.order), func(name string) bool { return keep != nil && !keep(name) })
+	b := msgp.AppendMapHeader(nil, uint32(len(names)+len(first)))
 	for _, name := range slices.Sorted(maps.Keys(first)) {
 		b = msgp.AppendBytes(msgp.AppendString(b, name), first[name])
 	}
-	for _, name := range p.order {
+	for _, name := range names {
 		b = append(msgp.AppendString(b, name), p.byName[name]...)
 	}
 	return wire.Opaque{Raw: b}

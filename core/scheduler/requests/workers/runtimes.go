@@ -10,9 +10,11 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 )
 
-var runtimeHandlers = request.Handlers{
-	"runtimes":       request.Find(listRuntimes),
-	"worker_runtime": workerRuntime,
+func (w *Workers) runtimeHandlers() request.Handlers {
+	return request.Handlers{
+		"runtimes":       request.Find(listRuntimes),
+		"worker_runtime": w.workerRuntime,
+	}
 }
 
 // listRuntimes describes the cluster's runtimes, so that clients can check a task before
@@ -29,24 +31,33 @@ func listRuntimes(l *loop.Loop) any {
 // workerRuntime handles a worker's report that it started a runtime after registering, or
 // failed to. A report from a disconnected worker succeeds too, since that worker's next
 // registration carries the outcome.
-func workerRuntime(c *request.Call) (any, error) {
+func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	address, runtime := c.Text("address"), c.Text("runtime")
 	if address == "" || runtime == "" {
 		return nil, message.PythonError("ValueError", "worker_runtime: the fields address and runtime are required")
 	}
 	versions, extra := message.Clone(c.Opaque("versions")), message.Clone(c.Opaque("extra"))
 	var invalid error
+	var started *request.Target // set if the worker has just started Python
 	err := c.Change(func(l *loop.Loop) {
-		switch w := l.Workers[address]; {
-		case w == nil:
+		switch worker := l.Workers[address]; {
+		case worker == nil:
 		case c.Has("error"):
-			l.WithdrawRuntime(w, runtime, cmp.Or(c.Text("error"), "no reason given"))
+			l.WithdrawRuntime(worker, runtime, cmp.Or(c.Text("error"), "no reason given"))
 		default:
-			invalid = l.StartedRuntime(w, runtime, versions, extra)
+			before := worker.StartedPython()
+			if invalid = l.StartedRuntime(worker, runtime, versions, extra); !before && worker.StartedPython() {
+				started = new(request.ToWorker(worker))
+			}
 		}
 	})
 	if err != nil {
 		return nil, err
+	}
+	if started != nil { // before responding, since the worker's first task waits for the response
+		if err := w.plugins.installLogForwarding(c, *started); err != nil {
+			c.Log.Warn("failed to forward the logs of a worker's Python process", "worker", address, "error", err)
+		}
 	}
 	return "OK", invalid
 }

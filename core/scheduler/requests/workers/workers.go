@@ -39,8 +39,8 @@ func New(s *request.Scheduler) *Workers {
 // Handlers returns the package's request handlers.
 func (w *Workers) Handlers() []request.Handlers {
 	return []request.Handlers{
-		workerHandlers, broadcastHandlers, restartHandlers, scaleDownHandlers, poolHandlers, runtimeHandlers,
-		w.retireHandlers(), w.pluginHandlers(), w.programHandlers(),
+		workerHandlers, broadcastHandlers, restartHandlers, scaleDownHandlers, poolHandlers,
+		w.retireHandlers(), w.pluginHandlers(), w.programHandlers(), w.runtimeHandlers(),
 	}
 }
 

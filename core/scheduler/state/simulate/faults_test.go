@@ -1,6 +1,11 @@
 package simulate
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+)
 
 // planFaults schedules the faults at random times within Span.
 func (w *World) planFaults() {
@@ -31,6 +36,8 @@ func (w *World) causeFault() {
 		n.post(n.endProgram)
 	case x < 52:
 		n.pause(w.between(0, 3*time.Second))
+	case x < 58 && slices.Contains(n.runtimes, "rare"):
+		n.post(n.withdrawRuntime)
 	case x < 58:
 		w.startWorker(0)
 	case x < 68:
@@ -48,6 +55,20 @@ func (w *World) causeFault() {
 	default:
 		w.scheduler.changeRestrictions()
 	}
+}
+
+// withdrawRuntime gives up the rare runtime. The request has its own connection, so it may
+// overtake the worker's stream or reach the scheduler in another session.
+func (n *worker) withdrawRuntime() {
+	n.runtimes = []string{goRuntime}
+	n.world.after(n.world.between(0, 10*time.Millisecond), func() {
+		s := n.world.scheduler
+		s.flush()
+		s.apply(state.WithdrawRuntime{Worker: n.address, Runtime: "rare", Reason: "simulated"})
+		if ses := s.sessions[n.address]; ses != nil {
+			ses.withdrew = true
+		}
+	})
 }
 
 // pause pauses the worker for d.

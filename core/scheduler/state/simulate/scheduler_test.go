@@ -26,10 +26,11 @@ type scheduler struct {
 
 // session is a registered worker.
 type session struct {
-	worker  *worker
-	link    *link
-	gone    bool
-	closing bool // the worker is expected to exit
+	withdrew bool // the worker has withdrawn the rare runtime
+	worker   *worker
+	link     *link
+	gone     bool
+	closing  bool // the worker is expected to exit
 }
 
 func newScheduler(w *World) *scheduler {
@@ -112,6 +113,9 @@ func (s *scheduler) toWorker(address string, m wire.Msg) {
 	ses := s.sessions[address]
 	if ses == nil {
 		return // still registering; see register
+	}
+	if c, ok := m.(*wire.ComputeTask); ok && c.Runtime == "rare" && ses.withdrew {
+		s.world.fail(c.Key, "%s receives %v after withdrawing its runtime", ses.worker.name, c.Key)
 	}
 	s.world.record("scheduler> ", address, m)
 	s.world.stats.Messages++

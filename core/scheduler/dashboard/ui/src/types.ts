@@ -28,6 +28,7 @@ export interface Worker {
   disk_problem: string;
   silent_python: string;
   overdue_functions: string;
+  runtime_problem: string;
   managed_bytes: number;
   unmanaged_bytes: number;
   spilled_bytes: number;
