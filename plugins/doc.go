@@ -15,7 +15,7 @@
 //  1. Find: package catalog resolves the name to a built-in class or an executable, and rejects
 //     files that other users could have modified.
 //  2. Check: launchSpec enforces the configured checksum policy and selects the environment
-//     variables that the process may see.
+//     variables that the process may see. Its tasks get the others in step 5.
 //  3. Launch: package launch executes the file and connects to it with go-plugin.
 //  4. Configure: the plugin receives its class's configuration.
 //  5. Start: package workerplugin asks the plugin to start a worker, which joins the scheduler.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -32,20 +33,22 @@ type workerNanny struct {
 }
 
 // startNanny starts a worker's nanny and stores its address in the worker's options. A
-// Python worker's nanny gets a directory, which contains the worker's directory.
+// nanny that may run Python code gets a directory, which contains the worker's directory.
 func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, spec *launch.Spec, o *worker.StartOptions) (*workerNanny, error) {
 	if c.settings.Transports == nil || o.Nanny != "" {
 		return nil, nil
 	}
 	started := &workerNanny{}
 	var python *nanny.PythonSettings
-	if program, ok := c.pythonNanny(plugin, *spec); ok {
+	switch runsPython, refusal := c.pythonOnNanny(ctx, plugin, *o); {
+	case refusal != nil: // clients must not be left to assume that their plugins took effect
+		python = &nanny.PythonSettings{Launch: func(context.Context) (*launch.Process, error) { return nil, refusal }}
+	case runsPython:
 		var err error
 		if started.remove, err = makeNannyDirectory(spec, o); err != nil {
 			return nil, err
 		}
-		program.Env = spec.Env
-		python = &nanny.PythonSettings{Worker: *o, Launch: started.pythonLauncher(program)}
+		python = &nanny.PythonSettings{Worker: *o, Launch: started.pythonLauncher(c.nannyProgram(plugin, *spec))}
 	}
 	var err error
 	started.Nanny, err = nanny.Start(ctx, nanny.Settings{
@@ -60,19 +63,46 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 	return started, nil
 }
 
-// pythonNanny returns the launch spec for a nanny's Python process, or false if the
-// worker does not run Python tasks.
-func (c *WorkerClasses) pythonNanny(plugin catalog.Entry, spec launch.Spec) (launch.Spec, bool) {
-	if c.hasPythonProcess(plugin) {
-		spec = c.withScript(worker.Dask, spec)
+// pythonOnNanny reports whether a worker's nanny runs Python code. If the worker may run
+// Python tasks but its nanny must not, refusal says why.
+func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry, o worker.StartOptions) (runs bool, refusal error) {
+	if plugin.Builtin && c.settings.Scripts[plugin.Name] != nil {
+		return true, nil
 	}
-	return spec, plugin.Builtin && spec.Script != nil
+	if c.settings.Scripts[worker.Dask] == nil || len(o.Runtimes) > 0 && !slices.Contains(o.Runtimes, pythonRuntime) {
+		return false, nil
+	}
+	d, err := c.DescribeClass(ctx, plugin.Name)
+	switch {
+	case err != nil: // usually the worker then fails to start, with a better error
+		return false, fmt.Errorf("cannot tell whether worker class %q allows Python code on its nannies: %w", plugin.Name, err)
+	case slices.Contains(d.Capabilities, worker.CapabilityPythonNanny):
+		return true, nil
+	case slices.Contains(d.Runtimes, pythonRuntime):
+		return false, fmt.Errorf("worker class %q may isolate its tasks, so its nannies run no Python code; use a WorkerPlugin "+
+			"instead, or rebuild the class with the capability %q", plugin.Name, worker.CapabilityPythonNanny)
+	}
+	return false, nil
+}
+
+// nannyProgram returns the launch spec for a nanny's Python process, given its worker's.
+func (c *WorkerClasses) nannyProgram(plugin catalog.Entry, spec launch.Spec) launch.Spec {
+	if plugin.Builtin && c.settings.Scripts[plugin.Name] != nil {
+		return spec
+	}
+	if !plugin.Builtin {
+		spec.Checksum, spec.MTLS = "", false // these are about the plugin's executable
+	}
+	if !plugin.Builtin || plugin.Name != worker.Python {
+		spec.Env = process.WithOverrides(spec.Env, map[string]string{fixedClassEnv: plugin.Name})
+	}
+	return c.withScript(worker.Dask, spec)
 }
 
 const (
-	nannyDirectoryEnv = "GDASK_NANNY_DIRECTORY" // passes the nanny's directory to a Python worker; see sdk/python/gdask_worker/changes.py
-	scratchSpace      = "dask-scratch-space"    // Dask's directory for worker files and nanny plugin uploads
-	hashSeedEnv       = "PYTHONHASHSEED"
+	pythonRuntime = "python"
+	scratchSpace  = "dask-scratch-space"      // Dask's directory for worker files and nanny plugin uploads
+	fixedClassEnv = "GDASK_NANNY_FIXED_CLASS" // names a class that Dask's worker must not replace; see sdk/python/gdask_worker/nanny.py
 )
 
 // makeNannyDirectory creates a nanny's directory, with the worker's directory inside it.
@@ -85,10 +115,7 @@ func makeNannyDirectory(spec *launch.Spec, o *worker.StartOptions) (remove func(
 	if err := os.Mkdir(o.LocalDirectory, 0o700); err != nil {
 		return nil, errors.Join(err, remove())
 	}
-	spec.Env = process.WithOverrides(spec.Env, map[string]string{nannyDirectoryEnv: path})
-	if seed := environment(spec.Env).get(hashSeedEnv); seed == "" || seed == "0" { // as in Dask, so that all workers compute the same hashes
-		spec.Env = process.WithOverrides(spec.Env, map[string]string{hashSeedEnv: "6640"})
-	}
+	spec.Env = process.WithOverrides(spec.Env, map[string]string{process.NannyDirectoryEnv: path})
 	return remove, nil
 }
 
@@ -100,7 +127,7 @@ func (n *workerNanny) removeDirectory() error {
 }
 
 // pythonLauncher returns a function that starts the nanny's Python process, which is the
-// worker's program with an extra argument.
+// program of Dask's workers with an extra argument.
 func (n *workerNanny) pythonLauncher(spec launch.Spec) func(ctx context.Context) (*launch.Process, error) {
 	script := spec.Script
 	spec.Script = func(ctx context.Context, dir string, env []string) (path string, args []string, err error) {

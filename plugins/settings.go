@@ -94,7 +94,7 @@ func (s *Settings) Mismatch(path string) string {
 type NannySettings struct {
 	Environ         map[string]string // worker environment defaults; overridden by PreSpawn and this process
 	PreSpawn        map[string]string // worker environment defaults; overridden by this process
-	Env             map[string]string // worker environment; overrides this process
+	Env             map[string]string // worker environment; overrides this process and the class's Env
 	BlockedHandlers []string          // operations that nannies reject
 	Preload         hook.Preload      // functions and executables run at nanny startup and shutdown
 }

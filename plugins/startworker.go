@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/plugins/workerplugin"
-	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
@@ -29,7 +27,8 @@ const joinTimeout = 5 * time.Minute
 // StartWorker starts a worker of the given class and waits until it has joined the
 // scheduler. ctx applies only to startup. If inProcess is set, the worker runs in this
 // process, which only built-in classes support. Otherwise it runs in a separate process
-// that is restarted if it exits unexpectedly.
+// that is restarted if it exits unexpectedly. StartWorker sets o.Index, and adds to
+// o.Environment the variables that the worker's own process does not get.
 func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess bool, o worker.StartOptions) (worker.Handle, error) {
 	plugin, err := c.catalog.Resolve(class)
 	if err != nil {
@@ -57,13 +56,24 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 	if inProcess {
 		start = c.startInProcess
 	}
+	index, err := c.indexes.take(ctx, plugin.Name, o)
+	if err != nil {
+		if !inProcess {
+			return nil, err
+		}
+		c.settings.Logger.Warn("starting worker with index 0", "error", err) // it needs no sockets or files otherwise
+		index = &workerIndex{release: func() {}}
+	}
+	o.Index = index.number
 	w, err := start(ctx, plugin, o)
 	if err != nil {
+		index.release()
 		if c.closing.Err() != nil {
 			err = fmt.Errorf("%w: %w", ErrClosed, err)
 		}
 		return nil, err
 	}
+	c.indexes.holdFor(w, index, &c.background)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.workers = append(slices.DeleteFunc(c.workers, hasEnded), w)
@@ -94,6 +104,7 @@ func (c *WorkerClasses) beginStart() error {
 func (c *WorkerClasses) startInProcess(ctx context.Context, plugin catalog.Entry, o worker.StartOptions) (worker.Handle, error) {
 	class := c.builtins[plugin.Name]
 	class.SetDefaultLogger(c.settings.Logger.Named(plugin.Name))
+	o.Environment = withEntries(o.Environment, c.withInterpreter(plugin, launch.Spec{Env: withHashSeed(nil)}).Env)
 	w, err := class.Start(ctx, o)
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
@@ -108,6 +119,8 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 	if err != nil {
 		return nil, err
 	}
+	withheld := c.withheldFrom(plugin, spec.Env)
+	spec.Env = withHashSeed(process.WithDefaults(spec.Env, withheld)) // the tasks' environment, which nanny plugins see and change
 	output := c.workerOutput(plugin.Name, o.Name)
 	spec.Print = output.print()
 	c.mu.Lock()
@@ -129,7 +142,12 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 			if err != nil {
 				return nil, err
 			}
-			spec = c.daskIfNeeded(plugin, spec, nanny)
+			if plugin.Name == worker.Python {
+				spec = c.daskIfNeeded(plugin, spec, nanny)
+			}
+			o := o
+			own, forTasks := withheld.split(spec.Env)
+			spec.Env, o.Environment = own, withEntries(o.Environment, forTasks)
 			w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)
 			if err == nil && o.Name == "" {
 				output.setName(w.Address())
@@ -185,8 +203,7 @@ func (c *WorkerClasses) launchWorker(
 	return w, nil
 }
 
-// launchSpec returns the launch spec for a worker process. Environment variables from
-// Settings.Nanny override a built-in class's, but are overridden by an external class's.
+// launchSpec returns the launch spec for a worker process.
 func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	spec, err := c.launcher.launchSpec(plugin)
 	if err != nil {
@@ -195,19 +212,7 @@ func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	if spec.Dir, err = c.runDir.get(c.environ); err != nil {
 		return spec, err
 	}
-	class, nanny := c.classes[plugin.Name], c.settings.Nanny
-	own := map[string]string{}
-	if protocols := c.settings.CommPlugins; protocols != nil {
-		own[pluginsocket.SocketsEnv] = protocols.Sockets()
-	}
-	if plugin.Builtin {
-		maps.Copy(own, class.Env)
-		maps.Copy(own, nanny.Env)
-	} else {
-		maps.Copy(own, nanny.Env)
-		maps.Copy(own, class.Env)
-	}
-	spec.Env = process.WithDefaults(c.environment(plugin, own), nanny.PreSpawn, nanny.Environ)
+	spec.Env = c.processEnvironment(plugin)
 	return c.withInterpreter(plugin, spec), nil
 }
 

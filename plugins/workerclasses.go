@@ -24,6 +24,7 @@ type WorkerClasses struct {
 	closing context.Context // cancelled by Close
 	cancel  context.CancelFunc
 	turns   turns // serializes worker replacement
+	indexes workerIndexes
 
 	mu               sync.Mutex // guards the fields below
 	workers          []worker.Handle

@@ -14,10 +14,10 @@
 //
 // # Python code
 //
-// Dask's nanny plugins and run(nanny=True) require a distributed.Nanny. For the python
-// and dask worker classes, python.go starts a process that hosts one when such code first
-// arrives (sdk/python/gdask_worker/nanny.py). That Nanny starts no worker; it requests
-// restarts from this one over Dask's protocol.
+// Dask's nanny plugins and run(nanny=True) require a distributed.Nanny. If the worker
+// class allows it (worker.CapabilityPythonNanny), python.go starts a process that hosts one
+// when such code first arrives (sdk/python/gdask_worker/nanny.py). That Nanny starts no
+// worker; it requests restarts from this one over Dask's protocol.
 //
 // Changes made by plugins reach the next worker process as environment variables, or in a
 // file for everything else (sdk/python/gdask_worker/changes.py). If the Python process

@@ -61,7 +61,7 @@ type Nanny struct {
 	server   *wire.Server
 	log      *logs.Logger
 	plugins  *hook.Set[hook.Nanny]
-	python   *python // nil for a Go worker
+	python   *python // nil unless the worker runs Python
 
 	olderScheduler atomic.Bool // see SchedulerIsOlder
 

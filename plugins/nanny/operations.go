@@ -171,9 +171,15 @@ func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 
 func (n *Nanny) removePlugin(ctx context.Context, m wire.Opaque) (any, error) {
 	name, _ := m.Field("name")
-	if _, isGo := m.Field(hook.GoField); isGo || n.python == nil || !n.python.has(name.Text()) {
-		return hook.RemovePlugin(ctx, n.plugins, m), nil
+	if _, isGo := m.Field(hook.GoField); !isGo && n.python != nil {
+		_, skipped := n.python.skipped.LoadAndDelete(name.Text())
+		if n.python.has(name.Text()) {
+			defer n.python.forget(name.Text())
+			return n.callPython(ctx, "plugin_remove", m)
+		}
+		if skipped {
+			return map[string]any{"status": "OK"}, nil
+		}
 	}
-	defer n.python.forget(name.Text())
-	return n.callPython(ctx, "plugin_remove", m)
+	return hook.RemovePlugin(ctx, n.plugins, m), nil
 }

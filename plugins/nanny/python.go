@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -27,7 +28,7 @@ const (
 	exitDelay = time.Second
 )
 
-// PythonSettings enables a Python worker's nanny to run code from Dask clients: nanny
+// PythonSettings enables a nanny to run code from Dask clients: nanny
 // plugins, and functions passed to run(nanny=True).
 type PythonSettings struct {
 	// Launch starts the process that runs the code. It is not called until there is code to run.
@@ -47,6 +48,8 @@ type python struct {
 	starting *pythonStart   // nil unless a process is starting
 	plugins  []pythonPlugin // in installation order
 	changes  *workerv1.ChangesResponse
+
+	skipped sync.Map // names of the plugins that were not installed because the process did not start
 }
 
 type pythonPlugin struct {
@@ -187,6 +190,14 @@ func (p *python) forget(name string) {
 func (p *python) addPlugin(ctx context.Context, plugin pythonPlugin, starting bool) (wire.Opaque, error) {
 	process, err := p.running(ctx)
 	if err != nil {
+		p.skipped.Store(plugin.name, true)
+	}
+	if _, missing := errors.AsType[*interpreter.MissingError](err); missing {
+		// The worker cannot run Python tasks either, and must not keep the plugin from those that can.
+		p.nanny.log.Warn("skipping Python plugin", "plugin", plugin.name, "error", err)
+		return wire.OpaqueOf(map[string]any{"status": "OK"})
+	}
+	if err != nil {
 		return wire.Opaque{}, err
 	}
 	p.mu.Lock() // record it first: the plugin may restart the worker, which installs missing plugins
@@ -279,5 +290,6 @@ func (p *python) close(ctx context.Context) {
 	process.Close()
 }
 
-// errNoPython is returned when Python code is sent to the nanny of a Go worker.
-var errNoPython = errors.New("a Go worker's nanny runs only registered functions, not Python code; start workers with --worker-class=python instead")
+// errNoPython is returned when Python code is sent to the nanny of a worker without the
+// Python runtime.
+var errNoPython = errors.New("this worker does not run Python tasks, so its nanny runs no Python code; use a worker class and pool with the python runtime")

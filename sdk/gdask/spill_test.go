@@ -35,10 +35,11 @@ func smallMemoryTarget(t *testing.T, o cluster.LocalOptions) cluster.LocalOption
 func filesOnDisk(t *testing.T, o cluster.LocalOptions) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(o.Worker.LocalDirectory, "worker-*", "storage", "*"))
-	if err != nil {
-		t.Fatal(err)
+	withNanny, nannyErr := filepath.Glob(filepath.Join(o.Worker.LocalDirectory, "worker-*", "dask-scratch-space", "worker-*", "storage", "*"))
+	if err != nil || nannyErr != nil {
+		t.Fatal(err, nannyErr)
 	}
-	return files
+	return append(files, withNanny...)
 }
 
 func moreDataThanMemory(t *testing.T, o cluster.LocalOptions) {

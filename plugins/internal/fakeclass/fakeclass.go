@@ -4,11 +4,15 @@
 package fakeclass
 
 import (
+	"bytes"
 	"context"
+	"encoding/gob"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
+	"strconv"
 	"syscall"
 
 	"github.com/hashicorp/go-hclog"
@@ -27,7 +31,15 @@ const (
 	Ends   = "ends"   // exits immediately without an error
 	Fails  = "fails"  // exits immediately with an error
 	Deaf   = "deaf"   // ignores Stop and SIGTERM
+	Tells  = "tells"  // writes a Start to a file in its local directory, named after its PID
 )
+
+// Start describes how a worker was started. It is encoded with gob.
+type Start struct {
+	Index    int
+	Own      []string          // the process's environment
+	ForTasks map[string]string // StartOptions.Environment
+}
 
 // Errors returned by the workers.
 var (
@@ -88,6 +100,10 @@ func (c *class) StartWorker(ctx context.Context, o worker.StartOptions) (sdk.Run
 	case Fails:
 		w.err = ErrFailed
 		close(w.done)
+	case Tells:
+		var told bytes.Buffer
+		err := gob.NewEncoder(&told).Encode(Start{o.Index, os.Environ(), o.Environment})
+		return w, errors.Join(err, os.WriteFile(filepath.Join(o.LocalDirectory, strconv.Itoa(os.Getpid())), told.Bytes(), 0o600))
 	case Deaf:
 		signal.Ignore(syscall.SIGTERM)
 	}

@@ -5,14 +5,16 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
 // leftovers tracks the files that a killed parent cannot clean up: this process's private
 // directory, the parent's run directory and lock file (removed by the last child to
-// exit), and the parent's scheduler file, which contains the token and certificates. The
-// next process to start plugins would remove them, but there may never be one.
+// exit), the directory of a worker's nanny, and the parent's scheduler file, which contains
+// the token and certificates. The next process to start plugins would remove them, but
+// there may never be one.
 type leftovers struct {
 	dir    string // this process's private directory
 	parent int    // parent PID
@@ -28,6 +30,9 @@ func (l leftovers) remove() {
 		return
 	}
 	schedulerfile.RemoveAbandoned()
+	if nanny := os.Getenv(process.NannyDirectoryEnv); filepath.IsAbs(nanny) {
+		_ = lockeddir.RemoveAbandoned(filepath.Dir(nanny), "worker-", ".lock") // as in worker.PurgeLeftovers, which only worker plugins link
+	}
 	if os.RemoveAll(l.dir) != nil {
 		return
 	}

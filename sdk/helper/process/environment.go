@@ -2,6 +2,7 @@ package process
 
 import (
 	"maps"
+	"path"
 	"slices"
 	"strings"
 )
@@ -16,12 +17,16 @@ func parentVariables() []string {
 
 // Environment returns a minimal environment for a child that is a different program. It
 // contains a few basic variables from parent, variables prefixed with LC_, SSL_CERT_ or
-// GDASK_ (except secrets), the variables named in passthrough, and own. Nothing else is
-// inherited.
+// GDASK_ (except secrets), the variables that match passthrough, and own. Nothing else is
+// inherited. Each element of passthrough is a name or a [path.Match] pattern such as AWS_*.
 func Environment(parent, passthrough []string, own map[string]string) []string {
 	names := append(parentVariables(), passthrough...)
 	return build(parent, own, func(name string) bool {
-		return slices.Contains(names, name) || strings.HasPrefix(name, "LC_") || strings.HasPrefix(name, "SSL_CERT_") ||
+		matches := func(pattern string) bool {
+			matched, _ := path.Match(pattern, name) // a malformed pattern can still equal the name
+			return matched || pattern == name
+		}
+		return slices.ContainsFunc(names, matches) || strings.HasPrefix(name, "LC_") || strings.HasPrefix(name, "SSL_CERT_") ||
 			strings.HasPrefix(name, "GDASK_") && !isSecret(name)
 	})
 }

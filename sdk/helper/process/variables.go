@@ -38,6 +38,10 @@ const (
 	ExecFDEnv = "GDASK_EXEC_FD"
 )
 
+// NannyDirectoryEnv holds the private directory of a worker's nanny. The worker's Python
+// process inherits it; see sdk/python/gdask_worker/changes.py.
+const NannyDirectoryEnv = "GDASK_NANNY_DIRECTORY"
+
 // isStartVariable reports whether name is specific to the startup of one process and must
 // not be inherited by its children.
 func isStartVariable(name string) bool {

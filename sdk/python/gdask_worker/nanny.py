@@ -28,6 +28,8 @@ UNCOMPRESSED = {"compression": None}  # messages stay on this machine
 # Whether the present code runs because a process of the worker is about to start: there is nothing to restart then.
 STARTING: ContextVar[bool] = ContextVar("STARTING", default=False)
 
+FIXED_CLASS = "GDASK_NANNY_FIXED_CLASS"  # names the worker class if Dask's worker must not replace it
+
 ARGUMENTS = ("nthreads", "resources", "preload", "preload_argv")  # of workers, which are also attributes of nannies
 
 
@@ -61,6 +63,7 @@ class Nanny(distributed.Nanny):
     """A nanny of Dask whose worker is started, watched and ended by gdask."""
 
     def __init__(self, request: StartRequest) -> None:
+        self.fixed_class = os.environ.pop(FIXED_CLASS, "")
         arguments = request.arguments()
         names = ("name", "nthreads", "resources", "host", "protocol", "security", "preload", "preload_argv", "memory_limit")
         super().__init__(
@@ -89,6 +92,21 @@ class Nanny(distributed.Nanny):
         path = [directory for directory in sys.path if directory not in self.first_path]
         return Changes(path, config, arguments, None if self.Worker is self.first_worker else self.Worker)
 
+    def reject_worker_changes(self) -> None:
+        """Undo the changes that only Dask's worker can follow, and raise an error, unless it may replace this worker."""
+        if not self.fixed_class:
+            return
+        changes = self.changes()
+        if not (names := [*changes.arguments, *(["Worker"] if changes.worker else [])]):
+            return
+        self.Worker, self.worker_kwargs = self.first_worker, copy.deepcopy(self.first_arguments)
+        for name in ARGUMENTS:
+            setattr(self, name, self.worker_kwargs.pop(name))
+        raise RuntimeError(
+            f"code on the nanny changed the worker's {', '.join(names)}, which worker class {self.fixed_class!r} does not support; "
+            "set this when starting the workers, or use the worker class python or dask"
+        )
+
     def set_worker(self, address: str, pid: int) -> None:
         self.process = WorkerProcess(self.local_directory, address or None, python_of(pid)) if pid else None  # type: ignore[assignment]
 
@@ -97,10 +115,10 @@ class Nanny(distributed.Nanny):
         op = message.pop("op")
         for name in ("reply", "close"):  # about the connection
             message.pop(name, None)
-        if op == "run":
-            return await self.run(None, **message)
         operations: dict[str, Any] = {"plugin_add": self.plugin_add, "plugin_remove": self.plugin_remove}
-        return await operations[op](**message)
+        result = await (self.run(None, **message) if op == "run" else operations[op](**message))
+        self.reject_worker_changes()
+        return result
 
     async def close_plugins(self) -> None:
         for name in reversed(list(self.plugins)):
@@ -120,10 +138,12 @@ class Nanny(distributed.Nanny):
         return Status.running
 
     async def kill(self, timeout: float = 5, reason: str = "nanny-kill") -> None:
+        self.reject_worker_changes()
         if not STARTING.get():
             await self.ask("kill", timeout=timeout, reason=reason)
 
     async def restart(self, timeout: float = 30, reason: str = "nanny-restart") -> Any:
+        self.reject_worker_changes()
         return "OK" if STARTING.get() else await self.ask("restart", timeout=timeout, reason=reason)
 
     def close_gracefully(self, reason: str = "nanny-close-gracefully") -> None:

@@ -30,7 +30,7 @@ def small(tmp_path):
 
 
 def files(directory):
-    return list(directory.glob("worker-*/storage/*"))
+    return list(directory.rglob("worker-*/storage/*"))
 
 
 def test_spilled_values_come_back(small):

@@ -3,15 +3,33 @@ package workerv1
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/gdask/gdask/sdk/worker"
 )
 
+// otherOptions is the content of options_json: the options that have no dedicated field.
+type otherOptions struct {
+	worker.Options
+	// BinaryEnvironment holds the NAME=VALUE entries that are not valid UTF-8, which a
+	// protobuf string must be.
+	BinaryEnvironment [][]byte `json:"binary_environment,omitempty"`
+}
+
 // NewStartRequest returns the request that starts a worker with the given options. It
 // omits NannyListen, which only the process that starts the nanny needs.
 func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
-	others := o.Options // minus the options that have dedicated fields
+	others := otherOptions{Options: o.Options}
+	environment := maps.Clone(o.Environment)
+	for name, value := range o.Environment {
+		if entry := name + "=" + value; !utf8.ValidString(entry) {
+			delete(environment, name)
+			others.BinaryEnvironment = append(others.BinaryEnvironment, []byte(entry))
+		}
+	}
 	others.Resources, others.LocalDirectory, others.DashboardAddress, others.DeathTimeout, others.Memory = nil, "", "", 0, nil
 	options, err := json.Marshal(others)
 	if err != nil {
@@ -22,7 +40,7 @@ func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
 		Resources: o.Resources, LocalDirectory: o.LocalDirectory, ListenAddress: o.ListenAddress,
 		ContactAddress: o.ContactAddress, DashboardAddress: o.DashboardAddress,
 		DeathTimeoutMs: o.DeathTimeout.Milliseconds(), Nanny: o.Nanny, Memory: newMemory(o.Memory), OptionsJson: options, Program: o.Program,
-		Pool: o.Pool, Index: int32(o.Index), Environment: o.Environment,
+		Pool: o.Pool, Index: int32(o.Index), Environment: environment,
 	}, nil
 }
 
@@ -31,7 +49,7 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	o := worker.StartOptions{
 		Scheduler: x.Scheduler, Name: x.Name, NThreads: max(1, int(x.Nthreads)), MemoryLimit: x.MemoryLimit,
 		ListenAddress: x.ListenAddress, ContactAddress: x.ContactAddress, Nanny: x.Nanny, Program: x.Program,
-		Pool: x.Pool, Index: int(x.Index), Environment: x.Environment,
+		Pool: x.Pool, Index: int(x.Index), Environment: maps.Clone(x.Environment),
 		Options: worker.Options{
 			Resources: x.Resources, LocalDirectory: x.LocalDirectory, DashboardAddress: x.DashboardAddress,
 			DeathTimeout: time.Duration(x.DeathTimeoutMs) * time.Millisecond, Memory: x.Memory.options(),
@@ -40,8 +58,17 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	if len(x.OptionsJson) == 0 {
 		return o, nil
 	}
-	if err := json.Unmarshal(x.OptionsJson, &o.Options); err != nil {
+	others := otherOptions{Options: o.Options}
+	if err := json.Unmarshal(x.OptionsJson, &others); err != nil {
 		return o, fmt.Errorf("decode options_json for worker %s: %w", o.Name, err)
+	}
+	o.Options = others.Options
+	for _, entry := range others.BinaryEnvironment {
+		if o.Environment == nil {
+			o.Environment = map[string]string{}
+		}
+		name, value, _ := strings.Cut(string(entry), "=")
+		o.Environment[name] = value
 	}
 	return o, nil
 }

@@ -1,0 +1,24 @@
+//go:build !linux
+
+package plugins
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/gdask/gdask/sdk/helper/lockeddir"
+)
+
+// lockOnHost takes the named lock until unlock is called or the process exits, or returns
+// errLocked. The lock is a file in the user's temporary directory.
+func lockOnHost(name string) (unlock func(), err error) {
+	once, cancel := context.WithCancel(context.Background())
+	cancel()
+	unlock, err = lockeddir.Lock(once, filepath.Join(lockeddir.UserPaths(os.TempDir(), "gdask")[0], name+".index"))
+	if errors.Is(err, context.Canceled) {
+		return nil, errLocked
+	}
+	return unlock, err
+}

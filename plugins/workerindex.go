@@ -1,0 +1,108 @@
+package plugins
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/worker"
+)
+
+// workerIndexes assigns the indexes described at [worker.Info]. A worker's supervisor
+// holds a host-wide lock for its index, which the kernel releases if the supervisor dies.
+type workerIndexes struct {
+	mu   sync.Mutex
+	held map[worker.Handle]*workerIndex
+}
+
+// workerIndex is a locked index.
+type workerIndex struct {
+	number  int
+	release func() // safe to call more than once
+}
+
+// errLocked is returned by lockOnHost if the lock is held.
+var errLocked = errors.New("lock is held")
+
+// take locks the lowest free index for a worker of the given class.
+func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOptions) (*workerIndex, error) {
+	group := sha256.Sum256(fmt.Appendf(nil, "%d %q %q %q", os.Getuid(), schedulerIdentity(ctx, o.Scheduler), o.Pool, class))
+	x.mu.Lock()
+	for w, index := range x.held {
+		if hasEnded(w) { // its replacement can get here before the goroutine in holdFor wakes up
+			index.release()
+		}
+	}
+	x.mu.Unlock()
+	for number := 0; ; number++ {
+		unlock, err := lockOnHost(fmt.Sprintf("worker-%x-%d", group[:12], number))
+		if err == nil {
+			return &workerIndex{number, sync.OnceFunc(unlock)}, nil
+		}
+		if !errors.Is(err, errLocked) {
+			return nil, fmt.Errorf("failed to reserve an index for the worker on this host: %w", err)
+		}
+	}
+}
+
+// holdFor releases index once w has permanently exited. The goroutine belongs to owner.
+func (x *workerIndexes) holdFor(w worker.Handle, index *workerIndex, owner *sync.WaitGroup) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.held == nil {
+		x.held = map[worker.Handle]*workerIndex{}
+	}
+	x.held[w] = index
+	owner.Go(func() {
+		<-w.Done()
+		index.release()
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		delete(x.held, w)
+	})
+}
+
+// lookupTimeout limits the resolution of the scheduler's host name.
+const lookupTimeout = 10 * time.Second
+
+// schedulerIdentity returns the same string for the various ways to write a scheduler's
+// address, since workers that are started separately may not agree on one.
+func schedulerIdentity(ctx context.Context, address string) string {
+	_, location := comm.Split(address, "")
+	host, port, err := net.SplitHostPort(location)
+	if err != nil {
+		return location
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil || len(ips) == 0 {
+		return location
+	}
+	for i := range ips {
+		ips[i] = ips[i].Unmap()
+	}
+	if slices.ContainsFunc(ips, isOfThisHost) {
+		return ":" + port
+	}
+	return net.JoinHostPort(slices.MinFunc(ips, netip.Addr.Compare).String(), port)
+}
+
+func isOfThisHost(ip netip.Addr) bool {
+	if ip.IsLoopback() || ip.IsUnspecified() {
+		return true
+	}
+	own, _ := net.InterfaceAddrs() // without them, the host is identified by its address like any other
+	return slices.ContainsFunc(own, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(ip.AsSlice())
+	})
+}
