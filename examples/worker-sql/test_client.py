@@ -66,6 +66,16 @@ def test_errors(client):
         select(client, client.submit(lambda: {1})).result(WAIT)
 
 
+def test_tasks_are_sent_after_reconnecting(client):
+    async def submit_while_disconnected():
+        client.scheduler_comm.abort()
+        while client.status == "running":
+            await asyncio.sleep(0)
+        return select(client, 1)
+
+    assert client.sync(submit_while_disconnected, callback_timeout=WAIT).result(WAIT) == [{"v": 1}]
+
+
 def test_asynchronous_client():
     async def main():
         async with gdask.Client(asynchronous=True, timeout=WAIT) as client:

@@ -51,9 +51,9 @@ class RuntimeTasks(shortcalls.ShortCalls):
     def _submit_spec(self, runtime: str, value: Any, options: dict[str, Any]) -> Any:
         if not isinstance(runtime, str) or runtime in ("", "go", "python"):
             raise ValueError(f"runtime {runtime!r} does not take specs; name one that a worker class defines, or use submit for a function")
-        if self.status == "newly-created" or self.status == "connecting" and self.scheduler_comm is None:
-            raise RuntimeError("the client is not connected yet; await it before calling submit_runtime")
         if not self._takes_tasks:
+            if self.status != "running":
+                raise RuntimeError(f"cannot submit to runtime {runtime}: the client is {self.status}; await it first if it is asynchronous")
             raise RuntimeError(
                 f"cannot submit to runtime {runtime}: the scheduler is Dask's or an early gdask's; run a current `gdask scheduler`")
         spec = runtimespec.Spec(runtime, value)
