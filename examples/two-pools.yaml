@@ -37,4 +37,8 @@ pools:
     memory-limit: 2GiB
     resources:
       GPU: 1
+    # A pool can also choose its class and configure it:
+    # worker-class: gpu
+    # config: {devices: [0, 1]}
+    # runtimes: [python]
     adapt: 0:2

@@ -190,7 +190,7 @@ func TestMistakesOfDaskUsersNameTheLineAndTheRemedy(t *testing.T) {
 				`choose another port, or set protocol to ws, which can share a port`},
 		{"a module of Python as preload", "distributed:\n  worker:\n    preload: setup.py\n",
 			`cluster.yaml:3: distributed.worker.preload: "setup.py" is neither a registered function nor an ` +
-				`executable (Python modules are supported only on Python workers and the scheduler): executable file not found in $PATH`},
+				`executable, and Python cannot load it: no such file or directory`},
 		{"a plugin that was not built", "plugins:\n  worker:\n    mine:\n      cmd: /no/mine\n",
 			`cluster.yaml:3: plugins.worker.mine: worker plugin "mine": /no/mine does not exist; build the plugin there or fix the path`},
 		{"paths in place of certificates with keys", "distributed:\n  comm:\n    tls:\n      ca-file: /no/ca.pem\n      scheduler: s.pem\n",

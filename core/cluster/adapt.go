@@ -9,7 +9,6 @@ import (
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -106,10 +105,9 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 	ctx, cancel := context.WithTimeout(c.ctx, loadTimeout)
 	defer cancel()
 	pools := c.allPools()
-	host, _, _ := comm.SplitHostPort(c.scheduler.Address(), 0) // "" if the address has no host
 	described := make([]state.WorkerPool, len(pools))
 	for i, p := range pools {
-		described[i] = p.describe(host)
+		described[i] = p.describe()
 	}
 	loads, err := c.scheduler.PoolLoads(ctx, described)
 	if err != nil && c.ctx.Err() == nil {
@@ -127,17 +125,10 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 	return next
 }
 
-// describe returns the pool's current and potential workers for the scheduler. host is
-// the cluster's host.
-func (p *workerPool) describe(host string) state.WorkerPool {
-	s := p.snapshot()
-	d := state.WorkerPool{
-		Name: p.settings.Name, Maximum: s.Target,
-		Next: state.AddWorker{NThreads: p.settings.worker.NThreads, MemoryLimit: p.settings.worker.MemoryLimit, Resources: p.settings.worker.Resources},
-	}
-	if p.settings.onThisMachine() {
-		d.Next.Host = host
-	}
+// describe returns the pool's current and potential workers for the scheduler.
+func (p *workerPool) describe() state.WorkerPool {
+	s, d := p.snapshot(), p.settings.described(p.settings.worker.Scheduler)
+	d.Maximum = s.Target
 	joined := 0
 	for _, w := range s.Workers {
 		if w.State == scaling.Retiring || w.State == scaling.Closing {

@@ -15,11 +15,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/usercode"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/comm"
-	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/field"
-	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/security"
-	"github.com/gdask/gdask/sdk/worker"
 )
 
 // Check returns the errors that would prevent [Local] from starting a cluster with these
@@ -38,18 +35,22 @@ func Check(ctx context.Context, o LocalOptions) error {
 	check := func(option field.Name, err error) { errs = append(errs, mistakesOf(option, err)...) }
 	errs = append(errs, c.checkAddresses()...)
 	errs = append(errs, c.checkMachine(ctx)...)
-	errs = append(errs, c.checkPreloads()...)
-	p := c.options.Plugins
-	for _, s := range c.settings {
-		if _, configured := p.Classes[s.WorkerClass]; !configured {
-			check(s.field("WorkerClass"), classes.Validate(ctx, s.WorkerClass))
+	errs = append(errs, c.checkPreloads(ctx)...)
+	p, inUse := c.options.Plugins, map[string]bool{}
+	for i, err := range c.resolveClasses(ctx) {
+		s := &c.settings[i]
+		if err == nil {
+			err = c.checkClass(ctx, s)
 		}
+		errs, inUse[s.WorkerClass] = append(errs, err), true
 		if _, configured := p.Managers[s.Manager]; !configured && !s.isLocal() {
 			check(s.field("Manager"), managers.Validate(ctx, s.Manager))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Classes)) {
-		check(field.Name("Plugins.Classes["+name+"]"), classes.Validate(ctx, name))
+		if !inUse[name] { // otherwise the settings may be complete only with a pool's
+			check(field.Name("Plugins.Classes["+name+"]"), classes.Validate(ctx, name))
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Protocols)) {
 		check(field.Name("Plugins.Protocols["+name+"]"), classes.CommPlugins().Validate(ctx, name))
@@ -57,7 +58,21 @@ func Check(ctx context.Context, o LocalOptions) error {
 	for _, name := range slices.Sorted(maps.Keys(p.Managers)) {
 		check(field.Name("Plugins.Managers["+name+"]"), managers.Validate(ctx, name))
 	}
-	return errors.Join(append(errs, classes.Close(ctx), managers.Close(ctx))...)
+	return errors.Join(append(errs, c.closeClasses(ctx), managers.Close(ctx))...)
+}
+
+// checkClass asks a pool's class to validate the configuration that its workers get.
+func (c *LocalCluster) checkClass(ctx context.Context, s *poolSettings) error {
+	option := s.field("WorkerClass")
+	if _, configured := c.options.Plugins.Classes[s.WorkerClass]; configured && !s.overridesClass() {
+		option = s.classOption()
+	}
+	err := c.classesOf(s).(*plugins.WorkerClasses).Validate(ctx, s.WorkerClass)
+	if err == nil && s.onThisMachine() && s.hasDefaultClass() && slices.Contains(s.Runtimes, pythonRuntime) {
+		option = s.runtimesOption(c.options.Worker.Runtimes)
+		_, err = c.options.askPython(ctx, "")
+	}
+	return errors.Join(mistakesOf(option, s.attribute(err, c.options.Plugins))...)
 }
 
 // mistakesOf splits a plugin's validation error and attributes each part to the option
@@ -85,25 +100,13 @@ func mistakesOf(option field.Name, err error) []error {
 	return errs
 }
 
-// checkPreloads reports preload functions and executables that are missing from this
-// program or machine. Worker preloads are skipped if the workers may run elsewhere.
-func (c *LocalCluster) checkPreloads() []error {
-	o, reg := &c.options, gdask.Functions()
-	preloads := map[field.Name]hook.Preload{}
-	isElsewhere := func(s poolSettings) bool {
-		return !s.onThisMachine() || s.WorkerClass != worker.Subprocess && s.WorkerClass != worker.Threadpool
-	}
-	if !slices.ContainsFunc(c.settings, isElsewhere) {
-		preloads["Worker.Preload.Names"], preloads["Plugins.Nanny.Preload.Names"] = o.Worker.Preload, o.Plugins.Nanny.Preload
-	}
-	var errs []error
-	if err := usercode.CheckPreloads(&o.Scheduler); err != nil {
+// checkPreloads reports preloads that are missing from this program or machine.
+func (c *LocalCluster) checkPreloads(ctx context.Context) (errs []error) {
+	if err := usercode.CheckPreloads(&c.options.Scheduler); err != nil {
 		errs = append(errs, field.Within("Scheduler", err))
 	}
-	for option, p := range preloads {
-		if err := p.Check(reg); err != nil {
-			errs = append(errs, field.Errorf("%s: %w", option, err))
-		}
+	if err := c.options.CheckPreloads(ctx); err != nil {
+		errs = append(errs, splitErrors(err)...)
 	}
 	return errs
 }

@@ -52,6 +52,8 @@ type LocalCluster struct {
 	managers  clusterManagers
 	log       *logs.Logger
 
+	newClasses func(p *PoolOptions) (workerClasses, error) // for a pool with its own settings for its class
+
 	ctx      context.Context // cancelled when the cluster closes
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup // startup and the goroutine that watches workers
@@ -94,6 +96,7 @@ type schedulerServer interface {
 // workerClasses starts a cluster's workers. Tests substitute a fake.
 type workerClasses interface {
 	StartWorker(ctx context.Context, class string, inProcess bool, o worker.StartOptions) (worker.Handle, error)
+	DescribeClass(ctx context.Context, class string) (worker.Description, error)
 	Printed(worker string, n int) []string
 	Close(ctx context.Context) error
 }
@@ -168,6 +171,15 @@ func prepare(o LocalOptions) (*LocalCluster, error) {
 	}
 	c := newCluster(o, pools, s, classes)
 	c.managers = managers
+	c.newClasses = func(p *PoolOptions) (workerClasses, error) {
+		own := p.withOverrides(settings)
+		own.Scripts = o.Plugins.Scripts // the defaults depend on the configuration
+		classes, err := NewHost(own)
+		if err != nil {
+			return nil, err // avoid a typed nil in the interface
+		}
+		return classes, nil
+	}
 	return c, nil
 }
 
@@ -245,7 +257,7 @@ func (c *LocalCluster) shutDown(ctx context.Context, last string) error {
 		withdrawErr = c.withdraw()
 	}
 	c.scheduler.SkipRetirement()
-	err := errors.Join(withdrawErr, c.endWorkers(ctx), c.scheduler.Close(ctx), c.classes.Close(ctx))
+	err := errors.Join(withdrawErr, c.endWorkers(ctx), c.scheduler.Close(ctx), c.closeClasses(ctx))
 	if c.managers != nil {
 		err = errors.Join(err, within(ctx, func() error { return c.managers.Close(ctx) }))
 	}

@@ -68,6 +68,10 @@ func (s *fakeScheduler) Workers(context.Context) (workers []scheduler.ConnectedW
 	return workers, s.workers.changed.Next(), nil
 }
 
+func (*fakeWorkers) DescribeClass(context.Context, string) (worker.Description, error) {
+	return worker.Description{}, nil
+}
+
 func hasEnded(w worker.Handle) bool {
 	select {
 	case <-w.Done():

@@ -26,11 +26,11 @@ type LocalOptions struct {
 	// on remote machines. Set Workers to [NoWorkers] to start an empty cluster.
 	Workers, Threads int
 	// WorkerClass is worker.Subprocess (the default), worker.Threadpool, worker.Python,
-	// worker.Dask or the name of a plugin. Every class runs this program's functions
-	// except worker.Dask, which starts Dask's own workers. worker.Dask and worker.Python
-	// run tasks submitted by Python clients. worker.Threadpool workers run in this
-	// process and pass values by reference. The Dask names Nanny and Worker are also
-	// accepted.
+	// worker.Dask, the name of a plugin, or the import path of a Python class. The
+	// built-in classes run tasks from Python clients, and all but worker.Dask, which
+	// starts Dask's own workers, run this program's functions. worker.Threadpool workers
+	// run in this process and pass values by reference. The Dask names Nanny and Worker
+	// are also accepted.
 	WorkerClass string
 	// MemoryLimit is the memory limit per worker: "auto" or "" for an even share of the
 	// machine's memory, "0" for no limit, a fraction of the machine's memory such as
@@ -123,6 +123,10 @@ type PoolOptions struct {
 	// every runtime of their class, except that they leave Python tasks to the cluster's
 	// pools of class worker.Python or worker.Dask, if it has any.
 	Runtimes []string
+	// Config is merged over the worker class's configuration in Plugins.Classes. Version
+	// replaces its version, and selects among the installed files of the class.
+	Config  map[string]any
+	Version string
 	// TimeLimit is how long each worker may run; zero means no limit. Before the limit
 	// expires, the worker transfers its results to other workers and is replaced.
 	TimeLimit time.Duration

@@ -10,6 +10,7 @@ import (
 	"github.com/gdask/gdask/core/cluster/adaptive"
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/machine"
+	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/worker"
@@ -25,6 +26,11 @@ type poolSettings struct {
 	sharedMemory int64               // bytes split evenly among local workers; 0 with an explicit limit
 	maximum      int                 // number of workers that fit in this machine's memory; 0 if unknown
 	allCores     bool                // use one thread per core of the worker's machine
+
+	// Set by resolveClasses.
+	classes  workerClasses       // nil unless the pool has its own settings for its class
+	runtimes map[string]string   // see state.WorkerPool
+	redactor configjson.Redactor // for text from the pool's manager
 }
 
 // limits returns the worker size and count limit for adaptive scaling.
@@ -113,6 +119,10 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 		var err error
 		p.WorkerClass, err = o.chooseClass(p)
 		errs = append(errs, err)
+		if p.inThisProcess() && len(p.Config) > 0 {
+			errs = append(errs, field.Errorf("cluster: %s has no effect, because class %s takes no configuration; remove it or set %s",
+				p.field("Config"), p.WorkerClass, p.field("WorkerClass")))
+		}
 		p.Workers, p.Threads = cmp.Or(p.Workers, o.Workers), cmp.Or(p.Threads, o.Threads)
 		p.MemoryLimit = cmp.Or(p.MemoryLimit, o.MemoryLimit)
 		if p.Adapt == nil {

@@ -47,13 +47,13 @@ func (c *LocalCluster) JobLogs(ctx context.Context, name string, lines int) ([]s
 		if job == "" {
 			continue
 		}
-		printed, err := readJobLog(ctx, p.manager, p.jobs.ID, job, lines)
+		printed, err := p.readJobLog(ctx, job, lines)
 		if err != nil || len(printed) > 0 || address == "" {
 			return printed, err
 		}
 		logged := slices.Clone(c.scheduler.WorkerLogs(ctx)[address])
 		slices.Reverse(logged)
-		return logged[max(0, len(logged)-lines):], nil
+		return p.settings.redactor.Lines(logged[max(0, len(logged)-lines):]), nil
 	}
 	return nil, fmt.Errorf("cluster %s has no worker %s; run \"gdask workers\" to list workers", c.options.Name, name)
 }

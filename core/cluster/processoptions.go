@@ -6,7 +6,16 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+
+	"github.com/gdask/gdask/plugins/configjson"
 )
+
+// optionsJSON is the encoding of LocalOptions.
+type optionsJSON struct {
+	LocalOptions
+
+	PoolConfigs []any // each pool's configuration, if plain JSON would change it
+}
 
 // encodeOptions serializes the options for another process. It rejects options that are
 // valid only in this process.
@@ -19,7 +28,11 @@ func encodeOptions(o LocalOptions) ([]byte, error) {
 		rules.WorkerSaturation = math.MaxFloat64 // JSON cannot represent infinity; this is equivalent
 		o.Scheduler.State = &rules
 	}
-	text, err := json.Marshal(o)
+	all := optionsJSON{LocalOptions: o}
+	for _, p := range o.Pools {
+		all.PoolConfigs = append(all.PoolConfigs, configjson.Written(p.Config))
+	}
+	text, err := json.Marshal(all)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: encoding options for the scheduler process: %w", err)
 	}
@@ -27,13 +40,18 @@ func encodeOptions(o LocalOptions) ([]byte, error) {
 }
 
 func decodeOptions(text []byte) (LocalOptions, error) {
-	var o LocalOptions
+	var o optionsJSON
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber() // plugin configurations may contain large integers
 	if err := d.Decode(&o); err != nil {
 		return LocalOptions{}, fmt.Errorf("cluster: decoding options: %w", err)
 	}
-	return o, nil
+	for i, written := range o.PoolConfigs {
+		if config, ok := configjson.Read(written).(map[string]any); ok {
+			o.Pools[i].Config = config
+		}
+	}
+	return o.LocalOptions, nil
 }
 
 // partOfProgram returns the name of the first option that cannot be serialized, such as a

@@ -36,10 +36,25 @@ func (c *LocalCluster) refusedConfig() error {
 			m.mu.Lock()
 			err := m.refusedConfig
 			m.mu.Unlock()
+			if start, ok := errors.AsType[*process.StartError](err); ok && p.settings.overridesClass() {
+				ofPool := *start
+				ofPool.Err = p.settings.attribute(mistakesIn(start), c.options.Plugins)
+				return &ofPool
+			}
 			if err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// mistakesIn returns the errors of the individual fields, if the plugin named any.
+func mistakesIn(start *process.StartError) error {
+	for e := start.Err; e != nil; e = errors.Unwrap(e) {
+		if _, joined := e.(interface{ Unwrap() []error }); joined {
+			return e
+		}
+	}
+	return start.Err
 }

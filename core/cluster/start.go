@@ -47,7 +47,7 @@ func (c *LocalCluster) start(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
-	if causes := append(c.checkMachine(ctx), c.checkPreloads()...); len(causes) > 0 && ctx.Err() == nil {
+	if causes := append(c.checkMachine(ctx), c.checkPreloads(ctx)...); len(causes) > 0 && ctx.Err() == nil {
 		err = causes[0] // unlike the component's error, this one names the option
 	} else if refused := c.refusedConfig(); refused != nil {
 		err = refused
@@ -64,8 +64,14 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)() //nolint:contextcheck // closing the cluster also aborts startup
+	if err := errors.Join(c.resolveClasses(ctx)...); err != nil {
+		return err
+	}
 	if err := c.scheduler.Start(ctx); err != nil {
 		return field.Within("Scheduler", err)
+	}
+	if err := c.declarePools(ctx); err != nil {
+		return err
 	}
 	c.scheduler.SetPools(clientPools{c}) // before the cluster is discoverable by name
 	c.publish(ctx)
@@ -187,7 +193,7 @@ func (c *LocalCluster) startPools(ctx context.Context) error {
 // managerOf returns a pool's cluster manager and a function that describes the pool's jobs.
 func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clustermanager.Manager, describeJobs, error) {
 	if s.isLocal() {
-		return newLocalManager(c.classes, s.WorkerClass, s.worker), func(memoryLimit int64) (clustermanager.Pool, error) {
+		return newLocalManager(c.classesOf(s), s.WorkerClass, s.worker), func(memoryLimit int64) (clustermanager.Pool, error) {
 			return clustermanager.Pool{Name: s.Name, Memory: memoryLimit}, nil
 		}, nil
 	}
@@ -201,7 +207,7 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 		}
 	}
 	id := newPoolID(s.Name)
-	o := jobOptionsOf(s, &c.options)
+	o := jobOptionsOf(s, s.forJobs(c.options))
 	o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, jobDeathTimeout)
 	return m, func(memoryLimit int64) (clustermanager.Pool, error) {
 		o := o

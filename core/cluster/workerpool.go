@@ -92,6 +92,7 @@ func (p *workerPool) start() {
 		p.wg.Go(func() {
 			err := within(p.ctx, func() error { return w.Watch(p.ctx, func() { p.apply(pool.JobsChanged{}) }) })
 			if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
+				err = p.settings.redactor.Error(err)
 				p.log.Warn("cluster manager watch failed, falling back to polling", "manager", p.settings.Manager, "error", err)
 			}
 		})
@@ -111,19 +112,19 @@ func (p *workerPool) checkJobs() {
 			if _, isWarning := errors.AsType[clustermanager.Warning](err); isWarning {
 				message = "job check returned a warning"
 			}
-			p.log.Warn(message, "pool", p.settings.Name, "error", err)
+			p.log.Warn(message, "pool", p.settings.Name, "error", p.settings.redactor.Error(err))
 		}
 	}
 	if m, ok := p.manager.(clustermanager.Renderer); ok && p.log.IsDebug() {
 		err := within(ctx, func() error {
 			text, err := m.Render(ctx, p.jobs, newJob("job-1", "NAME"))
 			if err == nil {
-				p.log.Debug("rendered worker job", "pool", p.settings.Name, "text", text)
+				p.log.Debug("rendered worker job", "pool", p.settings.Name, "text", p.settings.redactor.Text(text))
 			}
 			return err
 		})
 		if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
-			p.log.Debug("failed to render worker job", "pool", p.settings.Name, "error", err)
+			p.log.Debug("failed to render worker job", "pool", p.settings.Name, "error", p.settings.redactor.Error(err))
 		}
 	}
 }
@@ -217,6 +218,9 @@ func (p *workerPool) begin(a pool.Action) {
 			if err != nil {
 				return pool.Listed{Err: err} // an abandoned call may still write to jobs
 			}
+			for i := range jobs {
+				jobs[i].Reason = p.settings.redactor.Text(jobs[i].Reason)
+			}
 			return pool.Listed{Jobs: jobs}
 		})
 	case pool.Cancel:
@@ -226,7 +230,7 @@ func (p *workerPool) begin(a pool.Action) {
 	case pool.ReadLog:
 		var lines []string
 		p.call(managerTimeout, func(ctx context.Context) (err error) {
-			lines, err = readJobLog(ctx, p.manager, p.jobs.ID, a.Job, failureLogLines)
+			lines, err = p.readJobLog(ctx, a.Job, failureLogLines)
 			return err
 		}, func(err error) pool.Event {
 			if err != nil {
@@ -281,7 +285,7 @@ func (p *workerPool) call(limit time.Duration, call func(ctx context.Context) er
 	p.wg.Go(func() {
 		ctx, cancel := context.WithTimeoutCause(p.ctx, limit, fmt.Errorf("no response within %v", limit))
 		defer cancel()
-		p.apply(result(within(ctx, func() error { return call(ctx) })))
+		p.apply(result(p.settings.redactor.Error(within(ctx, func() error { return call(ctx) }))))
 	})
 }
 
@@ -362,14 +366,14 @@ func (p *workerPool) close() {
 
 // readJobLog returns the last lines of a job's output, or nil if the manager does not
 // support reading logs.
-func readJobLog(ctx context.Context, m clustermanager.Manager, poolID, job string, n int) ([]string, error) {
-	r, ok := m.(clustermanager.LogReader)
+func (p *workerPool) readJobLog(ctx context.Context, job string, n int) ([]string, error) {
+	r, ok := p.manager.(clustermanager.LogReader)
 	if !ok {
 		return nil, nil
 	}
-	lines, err := r.Logs(ctx, poolID, job, n)
+	lines, err := r.Logs(ctx, p.jobs.ID, job, n)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil, nil
 	}
-	return slices.Clone(lines), err
+	return p.settings.redactor.Lines(slices.Clone(lines)), p.settings.redactor.Error(err)
 }

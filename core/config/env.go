@@ -1,6 +1,7 @@
 package config
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -96,10 +97,16 @@ func mappingOf(v any) (map[string]any, bool) {
 // [unquoted.Value] if the type depends on the key, as for a number or a YAML list. Quotes
 // around a string are removed.
 func variableValue(key, text string, of *Key) any {
-	if secrets.IsSecret(key) {
+	isMapping := of != nil && of.mapping && of.name == key
+	if secrets.IsSecret(key) && !isMapping {
 		return text
 	}
 	value := textValue(text)
+	if _, isText := value.(string); isText && isMapping && json.Valid([]byte(text)) { // YAML parsers do not accept all JSON
+		if d := (&document{lines: map[string]int{}, lastWins: true}); d.readJSON([]byte(text)) == nil {
+			return unquoted.Value{Text: text, YAML: d.values}
+		}
+	}
 	if s, ok := value.(string); ok && (of == nil || !of.mapping) {
 		return strings.TrimSpace(s)
 	}

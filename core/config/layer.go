@@ -237,7 +237,7 @@ func (l *layer) unknown(path string, n *node, v any) {
 	if l.ofDask || strings.HasPrefix(path, "x-") { // x- keys hold anchors, as in Docker Compose files
 		return
 	}
-	if c := n.children["config"]; c != nil && c.key != nil && c.key.mapping && !n.isLike(path) {
+	if c := n.children["config"]; c != nil && c.key != nil && c.key.mapping && strings.HasPrefix(path, "plugins.") && !n.isLike(path) {
 		l.fail(path, " is not a gdask key; if it belongs to the plugin, move it under %s", join(parent(path), "config"))
 		return
 	}

@@ -114,6 +114,9 @@ func (k *Key) understood(v any) any {
 func indent(depth int) string { return strings.Repeat("  ", depth) }
 
 func (p *printer) value(path string, v any) string {
+	if m, ok := v.(map[string]any); ok && len(m) == 0 {
+		return "{}"
+	}
 	if secrets.IsSecret(path) && v != nil && v != "" {
 		return secrets.Redacted
 	}

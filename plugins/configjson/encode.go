@@ -23,16 +23,24 @@ func Encode(config map[string]any, schema []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if value, _, err = reveal(value); err != nil {
+		return nil, err
+	}
 	return json.Marshal(convert(value, parseSchema(schema), false))
 }
 
-// plain converts v, which can be any Go value, to maps, lists, strings, numbers and
-// booleans. Durations become strings such as "2s", because JSON would encode them as
-// nanoseconds and plugins read bare numbers as seconds.
+// plain converts v, which can be any Go value, to maps, lists, strings, numbers,
+// booleans and secrets. Durations become strings such as "2s", because JSON would encode
+// them as nanoseconds and plugins read bare numbers as seconds.
 func plain(v any) (any, error) {
 	switch x := v.(type) {
-	case nil, string, bool, json.Number, unquoted.Value:
+	case nil, string, bool, json.Number, unquoted.Value, Secret:
 		return v, nil
+	case *Secret: // would otherwise match json.Marshaler
+		if x == nil {
+			return nil, nil
+		}
+		return *x, nil
 	case time.Duration:
 		return x.String(), nil
 	case float64:

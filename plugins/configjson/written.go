@@ -1,7 +1,9 @@
 package configjson
 
 import (
+	"errors"
 	"slices"
+	"time"
 
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
@@ -11,19 +13,24 @@ const (
 	textName    = "text"    // the text of an unquoted.Value
 	yamlName    = "yaml"    // its YAML interpretation
 	mappingName = "mapping" // wraps a mapping, whose keys are arbitrary
+	secretName  = "secret"  // the value of a Secret
+	problemName = "problem" // why a Secret could not be read
 )
 
-// Written encodes a configuration in a form that preserves input such as 3.10 in JSON,
-// for use with [Read]. It returns nil if plain JSON loses nothing.
+// Written encodes a configuration in a form that preserves secrets and input such as 3.10
+// in JSON, for use with [Read]. It returns nil if plain JSON loses nothing.
 func Written(config map[string]any) any {
-	if !losesTexts(config) {
+	v, err := plain(config)
+	if err != nil || !losesTexts(config) && !losesTexts(v) { // package json reports the error
 		return nil
 	}
-	return write(config)
+	return write(v)
 }
 
 func losesTexts(v any) bool {
 	switch x := v.(type) {
+	case Secret, time.Duration:
+		return true
 	case unquoted.Value:
 		return x.YAML == nil || jsonText(x) != x.Text
 	case map[string]any:
@@ -40,6 +47,12 @@ func losesTexts(v any) bool {
 
 func write(v any) any {
 	switch x := v.(type) {
+	case Secret:
+		value, err := x.value()
+		if err != nil {
+			return map[string]any{problemName: err.Error()}
+		}
+		return map[string]any{secretName: value}
 	case unquoted.Value:
 		return map[string]any{textName: x.Text, yamlName: write(x.YAML)}
 	case map[string]any:
@@ -56,6 +69,12 @@ func Read(v any) any {
 	case map[string]any:
 		if text, ok := x[textName].(string); ok {
 			return unquoted.Value{Text: text, YAML: Read(x[yamlName])}
+		}
+		if value, ok := x[secretName].(string); ok {
+			return NewSecret(func() (string, error) { return value, nil })
+		}
+		if problem, ok := x[problemName].(string); ok {
+			return NewSecret(func() (string, error) { return "", errors.New(problem) })
 		}
 		object, _ := x[mappingName].(map[string]any)
 		return eachOf(object, Read)

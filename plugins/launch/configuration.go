@@ -25,7 +25,7 @@ func (p *Process) encodeConfig(ctx context.Context) ([]byte, error) {
 	}
 	config, err := configjson.Encode(p.spec.Config, []byte(d.ConfigSchema))
 	if err != nil {
-		return nil, p.StartFailed(ctx, process.ReasonConfig, field.Errorf("%s: %w", p.spec.ConfigName, err))
+		return nil, p.StartFailed(ctx, process.ReasonConfig, ConfigError(p.spec.ConfigName, p.spec.Config, err))
 	}
 	return config, nil
 }
@@ -49,15 +49,19 @@ func (p *Process) Validate(ctx context.Context, config []byte) error {
 
 // ConfigError rewrites a class's validation errors in the user's terms. Field names are
 // qualified with the option that holds the configuration, and spelled as the user wrote
-// them.
+// them. Secrets are redacted.
 func ConfigError(option field.Name, config map[string]any, err error) error {
+	if err == nil {
+		return nil
+	}
 	var errs []error
+	redactor := configjson.NewRedactor(config)
 	for _, e := range field.Errors(err) {
 		name := option
 		if e.Field != "" {
 			name += field.Name("." + written(config, e.Field))
 		}
-		errs = append(errs, field.At(option, field.Errorf("%s: %w", name, e.Err)))
+		errs = append(errs, field.At(option, field.Errorf("%s: %w", name, redactor.Error(e.Err))))
 	}
 	return errors.Join(errs...)
 }

@@ -19,7 +19,7 @@ import (
 // logs at the level of the Spec's logger. On failure, the process has exited and the
 // error is a *process.StartError.
 func StartConfigured(ctx context.Context, spec Spec) (*Process, error) {
-	p, err := Start(ctx, spec)
+	p, err := Start(ctx, spec.redacted())
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (p *Process) Configure(ctx context.Context, config []byte, logLevel string)
 // Validate starts a temporary plugin process to validate the Spec's configuration, and
 // returns all problems as a joined error.
 func Validate(ctx context.Context, spec Spec) error {
-	p, err := Start(ctx, spec)
+	p, err := Start(ctx, spec.redacted())
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err e
 		err = cause
 	}
 	text := strings.Replace(err.Error(), fmt.Sprintf("rpc error: code = %s desc = ", status.Code(err)), "", 1)
-	text = p.withoutStack(text)
+	text = p.Redactor().Text(p.withoutStack(text))
 	if errors.Is(err, context.DeadlineExceeded) || text == context.DeadlineExceeded.Error() {
 		text = lateText(refused, text)
 	}

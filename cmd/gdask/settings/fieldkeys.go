@@ -3,8 +3,11 @@ package settings
 import (
 	"errors"
 	"reflect"
+	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
@@ -15,7 +18,13 @@ func (s *Settings) Explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	return s.loaded.Explain(refusedConfig(err), s.keyOf)
+	errs := config.Split(refusedConfig(err))
+	for i, e := range errs {
+		if missing, ok := errors.AsType[*missingSecret](e); ok {
+			errs[i] = missing.error
+		}
+	}
+	return s.loaded.Explain(errors.Join(errs...), s.keyOf)
 }
 
 // refusedConfig unwraps the configuration errors that a plugin reported at startup, so
@@ -71,7 +80,10 @@ func (s *Settings) keyOf(n field.Name) string {
 	} {
 		member, ok := strings.CutPrefix(name, group)
 		if plugin, below, isConfig := strings.Cut(member, "].Config"); ok && isConfig { // the plugin defines these fields
-			return key + plugin + ".config" + below
+			return s.configKey(key+plugin, below)
+		}
+		if ok && strings.HasSuffix(member, "]") && s.isConfiguredAtTop(key+strings.TrimSuffix(member, "]")) {
+			return "worker-class"
 		}
 		if ok && strings.HasSuffix(member, "]") {
 			return key + strings.TrimSuffix(member, "]")
@@ -82,6 +94,33 @@ func (s *Settings) keyOf(n field.Name) string {
 		return ""
 	}
 	return s.keyTree.NameOf(fieldPointer(reflect.ValueOf(options).Elem(), strings.Split(path, ".")))
+}
+
+// isSelected reports whether key holds the settings of the class that worker-class selects.
+func (s *Settings) isSelected(key string) bool {
+	return key == "plugins.worker."+cluster.WorkerClass(s.Options.WorkerClass)
+}
+
+// isConfiguredAtTop reports whether the class under key has no settings but worker-config.
+func (s *Settings) isConfiguredAtTop(key string) bool {
+	return s.isSelected(key) && s.classes[cluster.WorkerClass(s.Options.WorkerClass)] == nil
+}
+
+// configKey returns the key that sets a field in the configuration of the plugin or pool
+// under owner. below is the field's path with a leading dot, or "".
+func (s *Settings) configKey(owner, below string) string {
+	configs, secrets := []string{owner + ".config"}, []string{owner + ".secrets"}
+	if s.isSelected(owner) && (len(s.selected.Config)+len(s.selected.secrets) > 0 || strings.Contains(s.Options.WorkerClass, ".")) {
+		configs, secrets = append([]string{"worker-config"}, configs...), append(secrets, "worker-secrets")
+	}
+	for path := below; path != ""; path = path[:max(0, strings.LastIndexAny(path, ".["))] {
+		for _, key := range slices.Concat(configs[:1], secrets, configs[1:]) {
+			if s.loaded.Given(key + path) {
+				return key + below
+			}
+		}
+	}
+	return s.firstGiven(configs...) + below
 }
 
 // firstGiven returns the first key that the user set, or keys[0] if none is set.

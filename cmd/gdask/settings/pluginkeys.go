@@ -3,8 +3,10 @@ package settings
 import (
 	"errors"
 
+	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
@@ -14,6 +16,7 @@ import (
 type classSettings struct {
 	plugins.ClassSettings
 	configFile string
+	secrets    map[string]any
 	run        string // comm protocols and cluster managers only
 }
 
@@ -25,6 +28,9 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 	k.Text("plugins.graph.python.cmd",
 		`absolute path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`,
 		&s.Python).AbsolutePath()
+	config.Map(k, "worker-config", "configuration of the class that worker-class selects, merged over its config under plugins.worker; "+
+		"use it for names such as mypackage.MyClass", config.Any, &s.selected.Config)
+	config.Map(k, "worker-secrets", secretsMeaning("worker-config"), config.Any, &s.selected.secrets)
 	k.Named("plugins.worker", "worker plugins, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
 		s.classes[name] = c
@@ -78,6 +84,7 @@ func (c *classSettings) keys(k *config.Keys) {
 	k.Duration("restart.window", "time window in which restarts count toward restart.max; 0 means 1m", &c.Restart.Window)
 	k.Bool("override", "allow the plugin to replace the built-in class of the same name", &c.Override)
 	config.Map(k, "config", "the plugin's own configuration, validated by the plugin", config.Any, &c.Config)
+	config.Map(k, "secrets", secretsMeaning("config"), config.Any, &c.secrets)
 	k.Text("config-file", "JSON or YAML file containing the plugin's own configuration, as an alternative to config", &c.configFile)
 }
 
@@ -92,6 +99,7 @@ func (s *Settings) setClasses() error {
 		errs = append(errs, s.completeClass(c, "plugins.worker."+name, name))
 		p.Classes[name] = c.ClassSettings
 	}
+	errs = append(errs, s.configureSelectedClass())
 	for name, c := range s.protocols {
 		errs = append(errs, s.completeClass(c, "plugins.comm."+name, name))
 		p.Protocols[name] = plugins.ProtocolSettings{ClassSettings: c.ClassSettings, Run: c.run}
@@ -101,6 +109,25 @@ func (s *Settings) setClasses() error {
 		p.Managers[name] = plugins.ManagerSettings{ClassSettings: c.ClassSettings, Run: c.run}
 	}
 	return errors.Join(errs...)
+}
+
+// configureSelectedClass applies worker-config and worker-secrets.
+func (s *Settings) configureSelectedClass() error {
+	values, err := s.withSecrets(s.selected.Config, "worker-config", s.selected.secrets, "worker-secrets")
+	if len(values) == 0 {
+		return err
+	}
+	name := cluster.WorkerClass(s.Options.WorkerClass)
+	if key := field.Name(s.firstGiven("worker-config", "worker-secrets")); name == "" && !s.loaded.IsWrong("worker-class") {
+		return field.Errorf("%s configures the class that %s selects, but none is selected; set one, or use a pool's config",
+			key, field.Name("worker-class"))
+	} else if name == "" {
+		return err
+	}
+	class := s.Options.Plugins.Classes[name]
+	class.Config = configjson.Merge(class.Config, values)
+	s.Options.Plugins.Classes[name] = class
+	return err
 }
 
 // completeClass validates one plugin's settings and reads its configuration file. key is
@@ -122,5 +149,7 @@ func (s *Settings) completeClass(c *classSettings, key, name string) error {
 			errs = append(errs, err)
 		}
 	}
-	return errors.Join(errs...)
+	var err error
+	c.Config, err = s.withSecrets(c.Config, key+".config", c.secrets, key+".secrets")
+	return errors.Join(append(errs, err)...)
 }

@@ -25,6 +25,7 @@ type adaptSettings struct {
 type poolSettings struct {
 	cluster.PoolOptions
 	adapt      adaptSettings
+	secrets    map[string]any
 	typedLimit string // the time limit as the user wrote it
 }
 
@@ -61,11 +62,11 @@ func managerName(v any) (string, error) {
 	return cmp.Or(cluster.ManagerOf(text), strings.ToLower(text)), err
 }
 
-// className parses a worker class name. Only Dask's names, such as Nanny, keep their
-// uppercase letters.
+// className parses a worker class name. Only Dask's names, such as Nanny, and Python
+// import paths keep their uppercase letters.
 func className(v any) (string, error) {
 	text, err := config.Text(v)
-	if _, isDasks := worker.Aliases()[text]; !isDasks && cluster.ManagerOf(text) == "" {
+	if _, isDasks := worker.Aliases()[text]; !isDasks && cluster.ManagerOf(text) == "" && !strings.Contains(text, ".") {
 		text = strings.ToLower(text)
 	}
 	return text, err
@@ -76,10 +77,13 @@ func (p *poolSettings) keys(k *config.Keys) {
 		"cluster manager that starts the pool's workers: local, subprocess, ssh, slurm, kubernetes or a plugin name",
 		managerName, &p.Manager).OrElse("cluster.manager").
 		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
-	config.Var(k, "worker-class", "built-in worker class or plugin", className, &p.WorkerClass).OrElse("worker-class").
+	config.Var(k, "worker-class", "built-in worker class, plugin, or Python class such as mypackage.MyClass", className, &p.WorkerClass).OrElse("worker-class").
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
 	config.Var(k, "runtimes", "the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
 		"does not offer python", runtimeNames, &p.Runtimes).OrElse("cluster.runtimes")
+	config.Map(k, "config", "configuration of the pool's worker class, merged over its config under plugins.worker", config.Any, &p.Config)
+	config.Map(k, "secrets", secretsMeaning("config"), config.Any, &p.secrets)
+	k.Text("version", "required version of the pool's worker class, such as 1.2.0 or 1.2; selects among multiple installed files", &p.Version)
 	config.Var(k, "n-workers", "initial number of workers", workerCount, &p.Workers).Accepts(countSchema()).OrElse("cluster.n-workers")
 	k.Int("threads-per-worker", "number of tasks each worker runs concurrently", &p.Threads).OrElse("cluster.threads-per-worker").AtLeast(1)
 	config.Var(k, "memory-limit", "memory limit per worker, in the same format as cluster.memory-limit", memoryLimit,
@@ -171,6 +175,8 @@ func (s *Settings) setPools() error {
 	for _, name := range slices.Sorted(maps.Keys(s.pools)) {
 		p, key := s.pools[name], "pools."+name
 		p.Adapt, err = p.adapt.choose(key+".adapt", s.loaded, adapt, p.Workers)
+		errs = append(errs, err)
+		p.Config, err = s.withSecrets(p.Config, key+".config", p.secrets, key+".secrets")
 		errs = append(errs, err)
 		o.Pools = append(o.Pools, p.PoolOptions)
 	}

@@ -64,6 +64,7 @@ type Settings struct {
 	hostIsIP                     bool // Options.Host was set by the deprecated cluster.ip key
 	taskStreamLengths            [2]int
 	classes, protocols, managers map[string]*classSettings // worker, comm and cluster plugins by name
+	selected                     classSettings             // worker-config and worker-secrets
 	adapt                        adaptSettings
 	adaptiveDefaults             scaling.Adaptive
 	pools                        map[string]*poolSettings // by name

@@ -272,7 +272,7 @@ func TestWrongValuesAreExplained(t *testing.T) {
 	for yaml, want := range map[string][]string{
 		"zzz: 1": {"valid keys: allow-unauthenticated, cluster, " +
 			"distributed, log-file, log-format, log-level, plugins, pools, programs, protocol, scheduler, security, " +
-			"temporary-directory, token, token-file, websocket-headers, worker-class"},
+			"temporary-directory, token, token-file, websocket-headers, worker-class, worker-config, worker-secrets"},
 		"worker-class: My_Class":                                                            {"worker-class is", "lowercase letters"},
 		"cluster: {n-workers: -1}":                                                          {"cluster.n-workers", "must be at least 0"},
 		"cluster: {threads-per-worker: 0}":                                                  {"cluster.threads-per-worker is 0; must be at least 1"},

@@ -1,17 +1,14 @@
 package settings
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
 
-	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/comm"
-	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/field"
-	"github.com/gdask/gdask/sdk/hook"
-	"github.com/gdask/gdask/sdk/worker"
 )
 
 // WithoutDask returns the settings without the values from Dask's files and environment
@@ -76,17 +73,14 @@ func namesListen(err error) (found bool) {
 	return found
 }
 
-// CheckPreloads rejects preloads that Go worker classes cannot run.
+// CheckPreloads rejects preloads that the default worker classes cannot find.
 func (s *Settings) CheckPreloads() error {
-	o := &s.Options
-	if class := cluster.WorkerClass(o.WorkerClass); class != "" && class != worker.Subprocess && class != worker.Threadpool || len(o.Pools) > 0 {
-		return nil // other classes may support them
+	o := s.Options
+	if len(o.Pools) == 0 {
+		o.Manager = "" // `gdask worker` ignores it
 	}
-	var errs []error
-	for key, p := range map[field.Name]hook.Preload{"distributed.worker.preload": o.Worker.Preload, "distributed.nanny.preload": o.Plugins.Nanny.Preload} {
-		if err := p.Check(gdask.Functions()); err != nil {
-			errs = append(errs, field.Errorf("%s: %w", key, err))
-		}
+	if o.Plugins.Environ == nil {
+		o.Plugins.Environ = s.sources.Env
 	}
-	return errors.Join(errs...)
+	return o.CheckPreloads(context.Background())
 }

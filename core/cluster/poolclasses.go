@@ -1,0 +1,195 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/plugins/configjson"
+	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/worker"
+)
+
+// Names of the built-in runtimes.
+const (
+	goRuntime     = "go"
+	pythonRuntime = "python"
+)
+
+// resolveClasses completes each pool's settings with what only its worker class can tell.
+// It returns one error per pool, which is nil if the pool can start.
+func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
+	errs := make([]error, len(c.settings))
+	hasPythonPool := slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask })
+	var resolving sync.WaitGroup
+	for i := range c.settings {
+		resolving.Go(func() { errs[i] = c.resolveClass(ctx, &c.settings[i], hasPythonPool) })
+	}
+	resolving.Wait()
+	c.dividePreloads()
+	return errs
+}
+
+func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, hasPythonPool bool) error {
+	all := c.options.Plugins
+	config, managerConfig := s.withOverrides(all).Classes[s.WorkerClass].Config, all.Managers[s.Manager].Config
+	err := errors.Join(
+		cmp.Or(checkSecrets(field.Name("Pools["+s.Name+"]"), s.Config), checkSecrets(s.classOption(), config)),
+		checkSecrets(field.Name("Plugins.Managers["+s.Manager+"]"), managerConfig),
+		s.checkLockedVersion(all),
+	)
+	if err != nil {
+		return err
+	}
+	s.redactor = configjson.NewRedactor(config, managerConfig)
+	if s.overridesClass() {
+		if s.classes, err = c.newClasses(&s.PoolOptions); err != nil {
+			return err
+		}
+	}
+	d, err := c.classesOf(s).DescribeClass(ctx, s.WorkerClass)
+	switch {
+	case err != nil && (ctx.Err() != nil || s.Version != "" && s.onThisMachine()):
+		return errors.Join(mistakesOf(s.field("WorkerClass"), s.attribute(err, all))...)
+	case err != nil: // its workers report the error, unless their hosts have the class
+		c.log.Debug("cannot describe worker class", "class", s.WorkerClass, "error", err)
+		if hasPythonPool && len(s.Runtimes) == 0 && !s.onThisMachine() && !isPythonClass(s.WorkerClass) {
+			s.worker.Runtimes = []string{goRuntime}
+			c.log.Warn("worker class cannot be described on this machine, so the pool runs only Go functions; set the pool's runtimes to "+
+				"choose others", "pool", s.Name, "class", s.WorkerClass)
+		}
+		return nil
+	case !catalog.HasVersion(d.Version, s.Version): // plugins are checked when they are described
+		return field.Errorf("%s is %s, but the built-in class %s is part of gdask and has no other versions; remove it",
+			s.field("Version"), s.Version, s.WorkerClass)
+	case len(d.Runtimes) == 0: // optional for plugins that do not use the SDK
+		return nil
+	}
+	if err := s.checkRuntimes(d, c.options.Worker.Runtimes); err != nil {
+		return err
+	}
+	s.chooseRuntimes(d, hasPythonPool)
+	return nil
+}
+
+// isPythonClass reports whether a class is named by its Python import path.
+func isPythonClass(name string) bool { return strings.Contains(name, ".") }
+
+// checkLockedVersion rejects a version that the lock file rules out. Otherwise the user
+// would be advised to reinstall the plugin, which breaks the other pools.
+func (s *PoolOptions) checkLockedVersion(all plugins.Settings) error {
+	if s.Version == "" || all.Classes[s.WorkerClass].Checksum != "" {
+		return nil
+	}
+	f, err := lockfile.Read(all.LockFile)
+	if err != nil {
+		return err
+	}
+	locked := f.Plugins[lockfile.Key(worker.Kind, s.WorkerClass)].Version
+	if locked == "" || catalog.HasVersion(locked, s.Version) {
+		return nil
+	}
+	return field.Errorf("%s is %s, but %s pins %s at version %s and allows one version per name; to run both, give version %s "+
+		"another name with plugins.worker.NAME.cmd and checksum, and use that name as %s",
+		s.field("Version"), s.Version, all.LockFile, s.WorkerClass, locked, s.Version, s.field("WorkerClass"))
+}
+
+// runtimesOption returns the option that limits the pool's runtimes. inherited is the
+// cluster's limit.
+func (s *PoolOptions) runtimesOption(inherited []string) field.Name {
+	if slices.Equal(s.Runtimes, inherited) {
+		return "Worker.Runtimes"
+	}
+	return s.field("Runtimes")
+}
+
+// checkRuntimes rejects a limit that names runtimes which the class does not have.
+func (s *PoolOptions) checkRuntimes(d worker.Description, inherited []string) error {
+	option := s.runtimesOption(inherited)
+	var errs []error
+	for _, name := range s.Runtimes {
+		if slices.Contains(d.Runtimes, name) {
+			continue
+		}
+		advice := suggest.DidYouMean(name, d.Runtimes)
+		if name == pythonRuntime {
+			advice = `; rebuild the plugin with the current SDK, and if it implements ProgramCommand or calls worker.Runtimes, ` +
+				`list "python" in worker.Runtimes`
+		} else if advice == "" {
+			advice = "; remove it, or use another class"
+		}
+		errs = append(errs, field.Errorf("%s lists %q, but worker class %s offers only %s%s", option, name, s.WorkerClass, strings.Join(d.Runtimes, ", "), advice))
+	}
+	return errors.Join(errs...)
+}
+
+// chooseRuntimes sets the runtimes that the pool's workers offer. A cluster has a pool of
+// a Python class in order to run Python tasks there, so the others leave them to it.
+func (s *poolSettings) chooseRuntimes(d worker.Description, hasPythonPool bool) {
+	offered := s.Runtimes
+	if len(offered) == 0 {
+		offered = d.Runtimes
+	}
+	others := slices.DeleteFunc(slices.Clone(offered), func(name string) bool { return name == pythonRuntime })
+	keepsPython := !hasPythonPool || len(s.Runtimes) > 0 || s.WorkerClass == worker.Python || isPythonClass(s.WorkerClass)
+	if !keepsPython && len(others) > 0 && len(others) < len(offered) {
+		offered, s.worker.Runtimes = others, others
+		if !slices.Contains(d.Capabilities, worker.CapabilityPythonNanny) && len(d.RuntimeSchemas) == 0 {
+			return // the plugin may predate limits, so only its workers can tell
+		}
+	}
+	s.runtimes = make(map[string]string, len(offered))
+	for _, name := range offered {
+		s.runtimes[name] = string(d.RuntimeSchemas[name])
+	}
+}
+
+// described returns the pool as the scheduler must know it before any worker has been
+// requested. address is the scheduler's.
+func (s *poolSettings) described(address string) state.WorkerPool {
+	d := state.WorkerPool{
+		Name: s.Name, Maximum: s.Workers, Runtimes: s.runtimes,
+		Next: state.AddWorker{Class: s.WorkerClass, NThreads: s.worker.NThreads, MemoryLimit: s.worker.MemoryLimit, Resources: s.worker.Resources},
+	}
+	if s.Adapt != nil {
+		d.Maximum = max(s.Workers, 1)
+	}
+	if s.onThisMachine() {
+		d.Next.Host, _, _ = comm.SplitHostPort(address, 0) // "" if the address has no host
+	}
+	return d
+}
+
+// declarePools tells the scheduler which workers to expect, so that it knows from the
+// first task on whether anything can run it.
+func (c *LocalCluster) declarePools(ctx context.Context) error {
+	pools := make([]state.WorkerPool, len(c.settings))
+	for i := range c.settings {
+		pools[i] = c.settings[i].described(c.scheduler.Address())
+	}
+	_, err := c.scheduler.PoolLoads(ctx, pools)
+	return err
+}
+
+// closeClasses closes the worker classes of the cluster and of its pools.
+func (c *LocalCluster) closeClasses(ctx context.Context) error {
+	errs := make([]error, len(c.settings))
+	var closing sync.WaitGroup
+	for i, s := range c.settings {
+		if s.classes != nil {
+			closing.Go(func() { errs[i] = s.classes.Close(ctx) })
+		}
+	}
+	err := c.classes.Close(ctx)
+	closing.Wait()
+	return errors.Join(append(errs, err)...)
+}

@@ -1,0 +1,126 @@
+package cluster
+
+import (
+	"errors"
+	"maps"
+	"strings"
+
+	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/configjson"
+	"github.com/gdask/gdask/plugins/launch"
+	"github.com/gdask/gdask/sdk/helper/field"
+)
+
+// overridesClass reports whether the pool has its own settings for its worker class.
+func (s *PoolOptions) overridesClass() bool { return len(s.Config) > 0 || s.Version != "" }
+
+// withOverrides returns the cluster's plugin settings with the pool's applied.
+func (s *PoolOptions) withOverrides(all plugins.Settings) plugins.Settings {
+	if !s.overridesClass() {
+		return all
+	}
+	class := all.Classes[s.WorkerClass]
+	class.Config = configjson.Merge(class.Config, s.Config)
+	if s.Version != "" {
+		class.Version = s.Version
+	}
+	classes := map[string]plugins.ClassSettings{}
+	maps.Copy(classes, all.Classes)
+	classes[s.WorkerClass], all.Classes = class, classes
+	return all
+}
+
+// forJobs returns the options for the pool's jobs. They exclude the secrets of plugins
+// that do not run there.
+func (s *PoolOptions) forJobs(o LocalOptions) *LocalOptions {
+	p := s.withOverrides(o.Plugins)
+	p.Classes, p.Managers = maps.Clone(p.Classes), maps.Clone(p.Managers)
+	for name, class := range p.Classes {
+		if name != s.WorkerClass {
+			class.Config = configjson.WithoutSecrets(class.Config)
+			p.Classes[name] = class
+		}
+	}
+	for name, manager := range p.Managers {
+		manager.Config = configjson.WithoutSecrets(manager.Config)
+		p.Managers[name] = manager
+	}
+	o.Plugins = p
+	return &o
+}
+
+// classesOf returns the worker classes that start a pool's workers.
+func (c *LocalCluster) classesOf(s *poolSettings) workerClasses {
+	if s.classes != nil {
+		return s.classes
+	}
+	return c.classes
+}
+
+// checkSecrets reports the secrets in a plugin's configuration that cannot be read.
+func checkSecrets(option field.Name, config map[string]any) error {
+	return launch.ConfigError(option+".Config", config, configjson.CheckSecrets(config))
+}
+
+// classOption returns the name of the option that holds the settings of the pool's class.
+func (s *PoolOptions) classOption() field.Name {
+	return field.Name("Plugins.Classes[" + s.WorkerClass + "]")
+}
+
+// attribute rewrites errors from the pool's class, which knows only the merged settings,
+// so that they name the pool's options unless the value came from the cluster's.
+func (s *PoolOptions) attribute(err error, all plugins.Settings) error {
+	if err == nil || !s.overridesClass() {
+		return err
+	}
+	inherited := all.Classes[s.WorkerClass].Config
+	rename := func(n field.Name) field.Name {
+		below, ok := strings.CutPrefix(string(n), string(s.classOption())+".Config")
+		path := strings.FieldsFunc(below, func(r rune) bool { return r == '.' || r == '[' })
+		if !ok || len(s.Config) == 0 || len(path) > 0 && !configjson.Has(s.Config, path) && configjson.Has(inherited, path) {
+			return n
+		}
+		return s.field(field.Name("Config" + below))
+	}
+	var errs []error
+	for _, e := range splitErrors(err) {
+		errs = append(errs, s.renameFields(e, rename))
+	}
+	return errors.Join(errs...)
+}
+
+// renameFields returns err with other field names.
+func (s *PoolOptions) renameFields(err error, rename func(field.Name) field.Name) error {
+	const mark = "\x00"
+	var last field.Name
+	text := field.Text(err, func(n field.Name) string {
+		last = rename(n)
+		return mark + string(last) + mark
+	})
+	if s.Version != "" { // the catalog's advice names the class's key
+		text = strings.ReplaceAll(text, "plugins.worker."+s.WorkerClass+".version", mark+string(s.field("Version"))+mark)
+	}
+	var parts []any
+	for i, part := range strings.Split(text, mark) {
+		if parts = append(parts, part); i%2 == 1 {
+			parts[i] = field.Name(part)
+		}
+	}
+	renamed := field.Errorf(strings.Repeat("%s", len(parts)), parts...)
+	if last == "" {
+		return renamed
+	}
+	return field.At(last, renamed)
+}
+
+// splitErrors returns the errors that errors.Join combined.
+func splitErrors(err error) (errs []error) {
+	joined, ok := err.(interface{ Unwrap() []error })
+	if !ok || len(joined.Unwrap()) == 0 || errors.Join(joined.Unwrap()...).Error() != err.Error() {
+		return []error{err}
+	}
+	for _, e := range joined.Unwrap() {
+		errs = append(errs, splitErrors(e)...)
+	}
+	return errs
+}

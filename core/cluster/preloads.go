@@ -1,0 +1,118 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/python/interpreter"
+	"github.com/gdask/gdask/sdk/worker"
+)
+
+// findModules prints the first argument that is not a module. It imports nothing, since
+// preloads have side effects.
+const findModules = `import importlib.util, os
+sys.path.append(os.getcwd())
+for name in sys.argv[1:]:
+    if not importlib.util.find_spec(name.split(".")[0] or "?"):
+        print(name)
+        break
+`
+
+// CheckPreloads reports worker and nanny preloads that the built-in worker classes cannot
+// find on this machine. It reports nothing if some workers have another class or run
+// elsewhere. [Check] includes it.
+func (o LocalOptions) CheckPreloads(ctx context.Context) error {
+	pools, _ := o.pools() // Check reports invalid pools
+	isOther := func(p PoolOptions) bool { return !p.onThisMachine() || !p.hasDefaultClass() }
+	if len(pools) == 0 || slices.ContainsFunc(pools, isOther) {
+		return nil
+	}
+	var errs []error
+	offersPython := slices.ContainsFunc(pools, func(p PoolOptions) bool { return len(p.Runtimes) == 0 || slices.Contains(p.Runtimes, pythonRuntime) })
+	if err := o.checkWorkerPreloads(ctx, offersPython); err != nil {
+		errs = append(errs, field.Errorf("%s: %w", field.Name("Worker.Preload.Names"), err))
+	}
+	if err := o.Plugins.Nanny.Preload.Check(gdask.Functions()); err != nil {
+		errs = append(errs, field.Errorf("%s: %w", field.Name("Plugins.Nanny.Preload.Names"), err))
+	}
+	return errors.Join(errs...)
+}
+
+// hasDefaultClass reports whether the pool's class starts Python only when it is needed.
+func (s *PoolOptions) hasDefaultClass() bool {
+	return s.WorkerClass == worker.Subprocess || s.WorkerClass == worker.Threadpool
+}
+
+// isGoPreload reports whether name is a registered function or an executable.
+func isGoPreload(name string) bool {
+	return hook.Preload{Names: []string{name}}.Check(gdask.Functions()) == nil
+}
+
+// checkWorkerPreloads asks Python about the preloads that Go cannot run, if there are any.
+func (o *LocalOptions) checkWorkerPreloads(ctx context.Context, offersPython bool) error {
+	inPython := slices.DeleteFunc(slices.Clone(o.Worker.Preload.Names), isGoPreload)
+	if len(inPython) == 0 {
+		return nil
+	}
+	const notInGo = "%q is neither a registered function nor an executable, and "
+	if !offersPython {
+		return fmt.Errorf(notInGo+"the workers' runtimes do not include python", inPython[0])
+	}
+	const notInPython = notInGo + "Python cannot load it: %w"
+	var modules []string
+	for _, name := range inPython { // Dask also accepts URLs and source code
+		switch {
+		case strings.Contains(name, "://"):
+		case strings.HasSuffix(name, ".py"):
+			if _, err := os.Stat(name); err != nil {
+				return fmt.Errorf(notInPython, name, errors.Unwrap(err))
+			}
+		case !strings.Contains(name, " "):
+			modules = append(modules, name)
+		}
+	}
+	missing, err := o.askPython(ctx, findModules, modules...)
+	if err != nil {
+		return fmt.Errorf(notInPython, inPython[0], err)
+	}
+	if missing = strings.TrimSpace(missing); missing != "" {
+		return fmt.Errorf(notInPython, missing, errors.New("no such module"))
+	}
+	return nil
+}
+
+// askPython runs a script with the interpreter that local workers would use.
+func (o *LocalOptions) askPython(ctx context.Context, script string, args ...string) (string, error) {
+	p := &o.Plugins
+	env := p.Environ
+	if env == nil {
+		env = os.Environ()
+	}
+	env = process.WithDefaults(process.WithOverrides(env, p.Nanny.Env), p.Nanny.PreSpawn, p.Nanny.Environ)
+	return interpreter.Ask(ctx, p.Classes[worker.Python].Command, interpreter.WorkerKey, env, script, args...)
+}
+
+// dividePreloads removes the Python preloads from local pools without Python if another
+// pool runs them, because all pools share one list.
+func (c *LocalCluster) dividePreloads() {
+	offersPython := func(s poolSettings) bool {
+		_, ok := s.runtimes[pythonRuntime]
+		return ok
+	}
+	if !slices.ContainsFunc(c.settings, offersPython) {
+		return
+	}
+	for i := range c.settings {
+		if s := &c.settings[i]; s.onThisMachine() && s.hasDefaultClass() && !offersPython(*s) {
+			s.worker.Preload.Names = slices.DeleteFunc(slices.Clone(s.worker.Preload.Names), func(name string) bool { return !isGoPreload(name) })
+		}
+	}
+}

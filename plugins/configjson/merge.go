@@ -1,0 +1,63 @@
+package configjson
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/gdask/gdask/sdk/helper/unquoted"
+)
+
+// Merge returns base with the values from over. Mappings are merged, and other values
+// are replaced. It modifies neither argument.
+func Merge(base, over map[string]any) map[string]any {
+	if len(over) == 0 {
+		return base
+	}
+	out := make(map[string]any, len(base)+len(over))
+	maps.Copy(out, base)
+	for name, v := range over {
+		if old, ok := keyIn(base, name); ok {
+			if _, distinct := over[old]; !distinct || old == name {
+				name = old
+			}
+		}
+		if below, above := mappingOf(base[name]), mappingOf(v); below != nil && above != nil {
+			v = Merge(below, above)
+		}
+		out[name] = v
+	}
+	return out
+}
+
+// Has reports whether config sets the field at path, or one of its parents to something
+// other than a mapping.
+func Has(config map[string]any, path []string) bool {
+	name, ok := keyIn(config, path[0])
+	if below := mappingOf(config[name]); ok && below != nil && len(path) > 1 {
+		return Has(below, path[1:])
+	}
+	return ok
+}
+
+// keyIn returns the spelling that name has in m.
+func keyIn(m map[string]any, name string) (string, bool) {
+	if _, ok := m[name]; ok {
+		return name, true
+	}
+	for _, other := range slices.Sorted(maps.Keys(m)) {
+		if SameKey(other, name) {
+			return other, true
+		}
+	}
+	return "", false
+}
+
+// mappingOf returns v as a mapping, or nil if it is not one.
+func mappingOf(v any) map[string]any {
+	if text, ok := v.(unquoted.Value); ok { // from an environment variable
+		v = text.YAML
+	}
+	v, _ = plain(v) // Encode reports values that are not JSON
+	m, _ := v.(map[string]any)
+	return m
+}
