@@ -41,6 +41,9 @@ func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker
 	if err != nil {
 		return worker.Description{}, err
 	}
+	if plugin.Python != nil {
+		return DescribePythonClass(plugin), nil
+	}
 	if builtin := c.builtins[plugin.Name]; plugin.Builtin && builtin != nil {
 		return builtin.Describe(), nil
 	}
@@ -61,6 +64,18 @@ func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker
 		described.RuntimeSchemas[name] = json.RawMessage(schema)
 	}
 	return described, nil
+}
+
+// DescribePythonClass returns the description of an entry whose Python field is set.
+func DescribePythonClass(e catalog.Entry) worker.Description {
+	d := worker.Description{
+		Kind: worker.Kind, Name: e.Name, Version: e.Python.Version, ConfigSchema: e.Python.Schema,
+		Runtimes: []string{"go", "python"}, Capabilities: []string{worker.CapabilityPythonNanny},
+	}
+	if e.Python.Dask != "" {
+		d.Runtimes = []string{"python"}
+	}
+	return d
 }
 
 // versionOf returns the version of the named plugin's executable at path. It is used when

@@ -40,18 +40,32 @@ func (c *WorkerClasses) addScripts() {
 // hasPythonProcess reports whether a plugin's workers are built-in Go workers that start
 // a process for Python tasks.
 func (c *WorkerClasses) hasPythonProcess(plugin catalog.Entry) bool {
+	if plugin.Python != nil {
+		return plugin.Python.Dask == ""
+	}
 	class := c.builtins[plugin.Name]
 	return plugin.Builtin && class != nil && class.RequiresPython()
 }
 
+// interpreter returns the configured interpreter of all classes, or "". It is the command of
+// the python class, unless that names a plugin.
+func (c *WorkerClasses) interpreter() string {
+	if c.catalog.Commands[worker.Python] != "" {
+		return ""
+	}
+	return c.classes[worker.Python].Command
+}
+
 // withInterpreter adds the user's chosen interpreter if the plugin needs one.
 func (c *WorkerClasses) withInterpreter(plugin catalog.Entry, spec launch.Spec) launch.Spec {
-	// Unless it names a plugin, the command of the python class is every class's interpreter.
-	if python := c.classes[worker.Python].Command; python != "" && c.catalog.Commands[worker.Python] == "" {
+	if python := c.interpreter(); python != "" {
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{interpreter.PythonEnv: python})
 	}
 	if !plugin.Builtin {
 		return spec
+	}
+	if plugin.Python != nil {
+		return c.withPythonClass(plugin, spec)
 	}
 	return c.withScript(plugin.Name, spec)
 }
@@ -71,7 +85,7 @@ func (c *WorkerClasses) withScript(class string, spec launch.Spec) launch.Spec {
 
 // daskIfNeeded switches to a Dask worker if the Go worker cannot meet the requirements.
 func (c *WorkerClasses) daskIfNeeded(plugin catalog.Entry, spec launch.Spec, n *workerNanny) launch.Spec {
-	if n == nil || !c.hasPythonProcess(plugin) {
+	if n == nil || plugin.Python != nil || !c.hasPythonProcess(plugin) { // Dask's worker would bypass a Python class
 		return spec
 	}
 	switch changed := environment(spec.Env).get(nannyChangesEnv); {
@@ -87,10 +101,9 @@ func (c *WorkerClasses) daskIfNeeded(plugin catalog.Entry, spec launch.Spec, n *
 
 // checkPython returns an error if a class's workers need Python and cannot find it. spec
 // returns their launch spec.
-func (c *WorkerClasses) checkPython(ctx context.Context, class string, spec func(catalog.Entry) (launch.Spec, error)) error {
-	plugin, err := c.catalog.Resolve(class)
-	if err != nil || !c.hasPythonProcess(plugin) {
-		return err
+func (c *WorkerClasses) checkPython(ctx context.Context, plugin catalog.Entry, spec func(catalog.Entry) (launch.Spec, error)) error {
+	if !c.hasPythonProcess(plugin) {
+		return c.checkDaskSubclass(ctx, plugin)
 	}
 	s, err := spec(plugin)
 	if err != nil {

@@ -26,6 +26,8 @@ type WorkerClasses struct {
 	turns   turns // serializes worker replacement
 	indexes workerIndexes
 
+	packaged packagedClasses
+
 	mu               sync.Mutex // guards the fields below
 	workers          []worker.Handle
 	printed          map[string]*lastLines // by worker name
@@ -63,6 +65,10 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 		c.catalog.Builtins = append(c.catalog.Builtins, worker.Subprocess)
 	}
 	c.addScripts()
+	if err := c.addPackagedClasses(); err != nil {
+		c.cancel()
+		return nil, err
+	}
 	return c, nil
 }
 
@@ -76,6 +82,13 @@ func (c *WorkerClasses) Validate(ctx context.Context, class string) error {
 		return err
 	}
 	defer c.starts.Done()
+	plugin, err := c.Resolve(class)
+	if err != nil {
+		return err
+	}
+	if plugin.Python != nil {
+		return c.validatePythonClass(ctx, plugin)
+	}
 	spec := func(plugin catalog.Entry) (launch.Spec, error) {
 		spec, err := c.launchSpec(plugin)
 		spec.Print = c.workerOutput(class, "").print()
@@ -84,7 +97,7 @@ func (c *WorkerClasses) Validate(ctx context.Context, class string) error {
 	if err := c.validate(ctx, class, spec); err != nil {
 		return err
 	}
-	return c.checkPython(ctx, class, spec)
+	return c.checkPython(ctx, plugin, spec)
 }
 
 // Transports returns the protocols from the settings, or nil if there are none.

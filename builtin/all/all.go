@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/comm/transports"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -40,6 +41,9 @@ func Managers() []*clustermanager.Class {
 func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin, error) {
 	switch kind {
 	case worker.Kind:
+		if name == interpreter.ClassPlugin {
+			return python.RequestedClass(reg, set)
+		}
 		for _, c := range Workers(reg, set) {
 			if c.Name() == name {
 				return c, nil

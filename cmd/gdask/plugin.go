@@ -27,6 +27,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 func (a *app) pluginCommand() *cobra.Command {
@@ -116,11 +117,13 @@ type listedPlugin struct {
 	Kind      string   `json:"kind"`
 	Name      string   `json:"name"`
 	Builtin   bool     `json:"builtin"`
-	Path      string   `json:"path"`    // empty if builtin or missing
-	Version   string   `json:"version"` // empty if the plugin fails to start
-	Problem   string   `json:"problem"` // why the plugin is unusable, if it is
-	Locked    string   `json:"locked"`  // match with plugins.lock: yes, no (not locked), differs or missing
-	abilities []string `json:"-"`       // for example "encrypted"
+	Path      string   `json:"path"`               // empty if builtin or missing
+	Version   string   `json:"version"`            // empty if the plugin fails to start
+	Problem   string   `json:"problem"`            // why the plugin is unusable, if it is
+	Locked    string   `json:"locked"`             // match with plugins.lock: yes, no (not locked), differs or missing
+	Runtimes  []string `json:"runtimes,omitempty"` // the task runtimes of a worker class
+	Class     string   `json:"class,omitempty"`    // import path, if the plugin is a Python class
+	abilities []string `json:"-"`                  // for example "encrypted"
 }
 
 func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string, asJSON bool) error {
@@ -141,7 +144,16 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 	for _, e := range append(entries, known.UnknownKinds()...) {
 		list = append(list, listedPlugin{Kind: e.Kind, Name: e.Name, Builtin: e.Builtin, Path: e.Path, Problem: e.Problem, Locked: compareWithLock(lock, e)})
 	}
+	var inPython []catalog.Entry
+	var listing sync.WaitGroup
+	listing.Go(func() { inPython, err = known.ListPythonClasses(ctx) })
 	known.describeAll(ctx, list)
+	listing.Wait()
+	if err != nil {
+		_, _ = fmt.Fprintf(a.err, "gdask: cannot list the worker classes of Python packages: %v\n", err)
+	}
+	workers := slices.IndexFunc(list, func(p listedPlugin) bool { return p.Kind != pluginhandshake.KindWorker }) // built-in protocols follow
+	list = slices.Insert(list, workers, listedPythonClasses(inPython)...)
 	for _, e := range missing {
 		list = append(list, listedPlugin{Kind: e.Kind, Name: e.Name, Problem: e.Problem, Locked: lockMissing})
 	}
@@ -152,18 +164,37 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 	return err
 }
 
+// listedPythonClasses converts the worker classes of Python packages, sorted by name.
+func listedPythonClasses(entries []catalog.Entry) (list []listedPlugin) {
+	for _, e := range entries {
+		p := listedPlugin{Kind: e.Kind, Name: e.Name, Class: e.Python.Target, Version: e.Python.Version, Problem: e.Problem, Locked: lockNot}
+		if e.Problem == "" {
+			p.Runtimes = plugins.DescribePythonClass(e).Runtimes
+		}
+		list = append(list, p)
+	}
+	slices.SortStableFunc(list, func(a, b listedPlugin) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
 // describeAll queries the versions of all plugins concurrently.
 func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 	var describing sync.WaitGroup
 	for i := range list {
-		if p := &list[i]; !p.Builtin && p.Problem == "" {
+		p := &list[i]
+		if p.Builtin && p.Kind == pluginhandshake.KindWorker {
+			d, _ := k.DescribeClass(ctx, p.Name) // fails only if a file conflicts with it, which is listed too
+			p.Runtimes = d.Runtimes
+		}
+		if !p.Builtin && p.Problem == "" {
 			describing.Go(func() {
 				d, err := k.describe(ctx, catalog.Entry{Kind: p.Kind, Name: p.Name, Path: p.Path})
 				if err != nil {
 					p.Problem = inOneLine(err)
 					return
 				}
-				p.Version, p.abilities = d.Version, d.Capabilities
+				p.Version, p.Runtimes = d.Version, d.Runtimes
+				p.abilities = slices.DeleteFunc(d.Capabilities, func(c string) bool { return c == worker.CapabilityPythonNanny }) // internal
 			})
 		}
 	}
@@ -177,7 +208,7 @@ func pluginTable(list []listedPlugin, hasLock bool) [][]string {
 		rows[0] = []string{"KIND", "NAME", "LOCATION", "VERSION", "LOCKED", "STATE"}
 	}
 	for _, p := range list {
-		where, version, locked := cmp.Or(p.Path, "-"), cmp.Or(p.Version, "-"), p.Locked
+		where, version, locked := cmp.Or(p.Path, p.Class, "-"), cmp.Or(p.Version, "-"), p.Locked
 		if p.Builtin {
 			where, locked = "builtin", "-"
 		}
@@ -241,9 +272,18 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 	var found []catalog.Entry
 	var titles, choices []string
 	var problem error
+	lists := func(kind pluginKind) bool {
+		return slices.ContainsFunc(kind.list(), func(e catalog.Entry) bool { return e.Name == name })
+	}
+	isListed := slices.ContainsFunc(k.kinds(), lists)
 	for _, kind := range k.kinds() {
 		if short, ok := strings.CutPrefix(name, kind.name+"/"); ok {
 			return kind.resolve(short)
+		}
+	}
+	for _, kind := range k.kinds() {
+		if isListed && !lists(kind) { // resolving an unknown worker class would start Python
+			continue
 		}
 		e, err := kind.resolve(name)
 		switch {
@@ -285,6 +325,7 @@ func (a *app) findPlugin(s *settings.Settings, name string) (k knownPlugins, e c
 type inspectedPlugin struct {
 	Path    string `json:"path"` // empty if builtin
 	Builtin bool   `json:"builtin"`
+	Class   string `json:"class,omitempty"` // import path, if the plugin is a Python class
 	sdk.Description
 }
 
@@ -292,6 +333,12 @@ func (a *app) inspectPlugin(ctx context.Context, s *settings.Settings, args []st
 	known, e, err := a.findPlugin(s, args[0])
 	if err != nil {
 		return err
+	}
+	if e.Python != nil {
+		d := plugins.DescribePythonClass(e)
+		return a.printInspected(asJSON, inspectedPlugin{Class: e.Python.Target, Description: sdk.Description{
+			Kind: d.Kind, Name: d.Name, Version: d.Version, Services: []string{}, Runtimes: d.Runtimes, ConfigSchema: d.ConfigSchema,
+		}})
 	}
 	if e.Builtin && asJSON {
 		return operate.WriteJSON(a.out, inspectedPlugin{
@@ -306,14 +353,19 @@ func (a *app) inspectPlugin(ctx context.Context, s *settings.Settings, args []st
 	if err != nil {
 		return err
 	}
+	return a.printInspected(asJSON, inspectedPlugin{Path: e.Path, Description: d})
+}
+
+// printInspected prints the location and description of a plugin that is not built in.
+func (a *app) printInspected(asJSON bool, p inspectedPlugin) error {
 	if asJSON {
-		return operate.WriteJSON(a.out, inspectedPlugin{Path: e.Path, Description: d})
+		return operate.WriteJSON(a.out, p)
 	}
-	b, err := json.MarshalIndent(d, "", "  ")
+	b, err := json.MarshalIndent(p.Description, "", "  ")
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(a.out, "%s\n%s\n", e.Path, b)
+	_, err = fmt.Fprintf(a.out, "%s\n%s\n", cmp.Or(p.Path, p.Class), b)
 	return err
 }
 
@@ -356,6 +408,9 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 	_, e, err := a.findPlugin(s, args[0])
 	if err != nil {
 		return err
+	}
+	if e.Python != nil {
+		return fmt.Errorf("%s is a Python class, which has no executable to verify; pin its package with pip instead", e.Name)
 	}
 	p := verifiedPlugin{Kind: e.Kind, Name: e.Name, Builtin: e.Builtin, Path: e.Path, Locked: compareWithLock(lock, e)}
 	if e.Builtin && !asJSON {

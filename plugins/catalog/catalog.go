@@ -1,6 +1,7 @@
 // Package catalog finds plugins by kind and name. A plugin is either a built-in class or
-// an executable named gdask-plugin-<kind>-<name> in a plugin directory. The current
-// directory and PATH are never searched.
+// an executable named gdask-plugin-<kind>-<name> in a plugin directory, and a worker class
+// can also be a Python class. The current directory and PATH are never searched for
+// executables.
 package catalog
 
 import (
@@ -21,6 +22,9 @@ type Entry struct {
 	Builtin    bool
 	Path       string // executable path with symlinks resolved; "" for a built-in class
 	Problem    string // why the plugin is unusable; "" if it is usable
+	// Python is set for a worker class from a Python package or module. Builtin is then set
+	// too, because this program runs its workers.
+	Python *PythonClass
 }
 
 // Catalog finds the plugins of one kind. It caches nothing: each call rescans the plugin
@@ -48,6 +52,9 @@ type Catalog struct {
 	// VersionOf returns the version of the named plugin's executable at path. It is
 	// required if Versions is set.
 	VersionOf func(name, path string) (string, error)
+	// FindInPython, if non-nil, looks up dotted names and names that are otherwise unknown.
+	// For an unknown name, it returns a *NotInPythonError.
+	FindInPython func(name string) (Entry, error)
 }
 
 // A Place is a group of plugin directories with equal precedence. Two files with the same
@@ -59,14 +66,23 @@ type Place []string
 // built-in class and Override does not allow it, or if two directories in one place
 // contain the plugin.
 func (c *Catalog) Resolve(name string) (Entry, error) {
+	if c.FindInPython != nil && IsDotted(name) {
+		return c.FindInPython(name)
+	}
 	if !pluginhandshake.ValidName(name) {
 		return Entry{}, c.invalidName(name)
 	}
 	e, err := c.find(name)
-	if errors.Is(err, ErrNotFound) {
-		err = c.notFound(name)
+	if !errors.Is(err, ErrNotFound) {
+		return e, err
 	}
-	return e, err
+	inPython := &NotInPythonError{}
+	if c.FindInPython != nil && c.NotInstalled[name] == "" { // a package must not stand in for a locked executable
+		if e, err = c.FindInPython(name); !errors.As(err, &inPython) {
+			return e, err
+		}
+	}
+	return Entry{}, c.notFound(name, inPython)
 }
 
 // ErrNotFound is returned for an unknown plugin name. Resolve adds the known names to the
@@ -132,15 +148,15 @@ func (c *Catalog) invalidName(name string) error {
 	case strings.Contains(name, "/"):
 		return fmt.Errorf("%s plugin %q: expected a name, not a path; available plugins: %s; external plugins are executables named %s<name>",
 			c.Kind, name, c.known(), pluginhandshake.BinaryPrefix(c.Kind))
-	case strings.Contains(name, "."):
+	case strings.Contains(name, ".") && c.FindInPython == nil:
 		return fmt.Errorf("%s plugin %q: Python import paths are not supported; available plugins: %s; external plugins are "+
 			"executables named %s<name>",
 			c.Kind, name, c.known(), pluginhandshake.BinaryPrefix(c.Kind))
 	}
-	return fmt.Errorf("%s plugin %q: %s%s", c.Kind, name, nameRule, c.hint(name))
+	return fmt.Errorf("%s plugin %q: %s%s", c.Kind, name, nameRule, c.hint(name, nil))
 }
 
-func (c *Catalog) notFound(name string) error {
+func (c *Catalog) notFound(name string, inPython *NotInPythonError) error {
 	for _, e := range c.List() {
 		if !e.Builtin && e.Name != name && c.Commands[e.Name] == "" && validNameFor(e.Name) == name {
 			return &notFoundError{fmt.Sprintf("no %s plugin %q: %s is misnamed; %s", c.Kind, name, e.Path, e.Problem)}
@@ -150,12 +166,16 @@ func (c *Catalog) notFound(name string) error {
 		return &notFoundError{fmt.Sprintf("%s plugin %q is not installed, but %s", c.Kind, name, advice)}
 	}
 	known := "; available"
-	hint := c.hint(name)
+	hint := c.hint(name, inPython.Names)
 	if hint != "" { // the hint ends with a question mark
 		known = " Available"
 	}
+	searched := strings.Join(slices.Concat(c.Places...), ", ")
+	if inPython.Searched != "" {
+		searched += "; " + inPython.Searched
+	}
 	return &notFoundError{fmt.Sprintf("no %s plugin %q%s%s plugins: %s; searched for %s in %s",
-		c.Kind, name, hint, known, c.known(), pluginhandshake.BinaryName(c.Kind, name), strings.Join(slices.Concat(c.Places...), ", "))}
+		c.Kind, name, hint, known, c.known(inPython.Names...), pluginhandshake.BinaryName(c.Kind, name), searched)}
 }
 
 // notFoundError wraps ErrNotFound with a message that lists the known names.
@@ -164,8 +184,8 @@ type notFoundError struct{ text string }
 func (e *notFoundError) Error() string { return e.text }
 func (e *notFoundError) Unwrap() error { return ErrNotFound }
 
-func (c *Catalog) hint(name string) string {
-	var names []string
+func (c *Catalog) hint(name string, others []string) string {
+	names := slices.Clone(others)
 	for _, e := range c.List() {
 		if pluginhandshake.ValidName(e.Name) {
 			names = append(names, e.Name)
@@ -177,12 +197,13 @@ func (c *Catalog) hint(name string) string {
 	return ""
 }
 
-func (c *Catalog) known() string {
-	var names []string
+func (c *Catalog) known(others ...string) string {
+	names := slices.Clone(others)
 	for _, e := range c.List() {
 		if e.Problem == "" {
 			names = append(names, e.Name)
 		}
 	}
+	slices.Sort(names)
 	return strings.Join(slices.Compact(names), ", ")
 }

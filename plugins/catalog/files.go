@@ -20,15 +20,16 @@ func absoluteDirs(v string) []string {
 	return out
 }
 
-func executableDir() []string {
+// executableDir returns the directory of the running executable, or "" if it is unknown.
+func executableDir() string {
 	exe, err := os.Executable()
 	if err != nil {
-		return nil
+		return ""
 	}
 	if resolved, err := filepath.EvalSymlinks(exe); err == nil {
 		exe = resolved
 	}
-	return []string{filepath.Join(filepath.Dir(exe), "plugins")}
+	return filepath.Dir(exe)
 }
 
 // checkFile returns an error if the file is not executable, or if another user owns it or
@@ -48,7 +49,8 @@ func (c *Catalog) checkFile(name, path string) error {
 
 // DefaultPlaces returns this machine's plugin directories in order of precedence: given,
 // then GDASK_PLUGIN_PATH, then the install locations. Those are gdask/plugins in the
-// user's data directory and the plugins directory next to the running executable.
+// user's data directory and the plugins directory next to the running executable. Last
+// comes that executable's own directory, where package managers such as pip put commands.
 func DefaultPlaces(given []string, pluginPath, dataHome, home string) []Place {
 	var installed Place
 	switch {
@@ -57,5 +59,9 @@ func DefaultPlaces(given []string, pluginPath, dataHome, home string) []Place {
 	case filepath.IsAbs(home):
 		installed = append(installed, filepath.Join(home, ".local/share/gdask/plugins"))
 	}
-	return []Place{given, absoluteDirs(pluginPath), append(installed, executableDir()...)}
+	own := executableDir()
+	if own == "" {
+		return []Place{given, absoluteDirs(pluginPath), installed}
+	}
+	return []Place{given, absoluteDirs(pluginPath), append(installed, filepath.Join(own, "plugins")), {own}}
 }

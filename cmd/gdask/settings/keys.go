@@ -9,6 +9,7 @@ import (
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/core/machine"
 	dashboard "github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	worker "github.com/gdask/gdask/sdk/worker/options"
 )
@@ -35,8 +36,8 @@ func (s *Settings) keys() *config.Keys {
 // Patterns for plugin names. Whether a plugin exists is not known until plugins are looked up.
 const (
 	pluginNamePattern = `^[a-z][a-z0-9-]{0,62}$`
-	classPattern      = `^([a-z][a-z0-9-]{0,62}|([A-Za-z_.]+\.)?(Worker|Nanny))$`
-	classHint         = "must name a built-in class or a plugin, using lowercase letters, digits and dashes"
+	classPattern      = `^([a-z][a-z0-9-]{0,62}|Worker|Nanny|` + catalog.DottedPattern + `)$`
+	classHint         = "must name a built-in class or a plugin, using lowercase letters, digits and dashes, or a Python class such as mypackage.MyClass"
 	protocolPattern   = `^([a-z][a-z0-9-]{0,62})?$`
 	protocolHint      = "must be tcp, tls, ws, wss, unix, inproc or a comm plugin name of lowercase letters, digits and dashes"
 )
@@ -71,8 +72,9 @@ func logLevel(v any) (string, error) {
 func (s *Settings) clusterKeys(k *config.Keys) {
 	o := &s.Options
 	config.Var(k, "worker-class", `worker class: subprocess, threadpool, python for tasks from Dask clients, `+
-		`dask for Dask's own workers, or a plugin name; "" means subprocess, or threadpool if cluster.processes is false`,
-		className, &o.WorkerClass).
+		`dask for Dask's own workers, a plugin name, or the dotted name of a Python class; `+
+		`"" means subprocess, or threadpool if cluster.processes is false`,
+		workerClassName, &o.WorkerClass).
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
 	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; `+
 		`"" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
@@ -156,6 +158,15 @@ func memoryMeasure(v any) (string, error) {
 		text = "spilled"
 	}
 	return text, err
+}
+
+// workerClassName parses the name of a worker class. The names of Python classes are case
+// sensitive.
+func workerClassName(v any) (string, error) {
+	if text, err := config.Text(v); err == nil && catalog.IsDotted(text) {
+		return text, nil
+	}
+	return className(v)
 }
 
 // scheme parses a protocol name, with or without a trailing "://".

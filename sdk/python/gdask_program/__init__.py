@@ -27,6 +27,7 @@ __all__ = ["Reschedule", "Task", "current_task", "function", "main"]
 
 _functions = Functions()
 _host: Optional[Host] = None  # of this process, once it serves
+_dask_task: Optional[Callable[[], Optional[Task]]] = None  # set by gdask_tasks, whose process has no Host
 
 
 def function(name: Union[str, Callable]) -> Any:
@@ -50,6 +51,8 @@ def current_task() -> Task:
 
     This is for the thread in which the function was called; give others what they need of it.
     """
+    if _dask_task is not None and (task := _dask_task()) is not None:
+        return task
     run = _host.run if _host is not None and threading.current_thread() is threading.main_thread() else None
     if run is None:
         raise ValueError(

@@ -23,6 +23,10 @@ def level_name(level: int) -> str:
     return names.get(level, "error" if level >= logging.ERROR else "trace" if level < logging.DEBUG else "info")
 
 
+def level_number(name: str) -> int:
+    return {"trace": 5, "debug": logging.DEBUG, "warn": logging.WARNING, "error": logging.ERROR}.get(name, logging.INFO)
+
+
 def log_to_worker(level: str) -> None:
     """Send the program's log to the worker's, unless the program has decided otherwise."""
     root = logging.getLogger()
@@ -30,4 +34,4 @@ def log_to_worker(level: str) -> None:
         handler = logging.StreamHandler()
         handler.setFormatter(WorkerFormat())
         root.addHandler(handler)
-        root.setLevel({"trace": 5, "debug": logging.DEBUG, "warn": logging.WARNING, "error": logging.ERROR}.get(level, logging.INFO))
+        root.setLevel(level_number(level))

@@ -14,7 +14,7 @@ the following:
 
     process.current_run() -> Run | None
         Return the run that the calling thread is executing. A Run has an id (int), key, priority (list),
-        annotations (dict), start (Unix time), and seceded flag.
+        annotations (dict), assigned (dict), start (Unix time), and seceded flag.
 
     process.values: Mapping[key, value]
         The task results in this process by key, including inputs fetched from other workers. Values that were
@@ -31,6 +31,8 @@ the following:
     process.secede() -> None
         Notify the worker that the calling thread's run continues without occupying a worker thread.
 
+If the worker's class is a gdask.WorkerClass, startup.py loads it, and userclass.py passes every task through it.
+
 In turn, the process calls these functions in taskworker.py:
 
     started(process: Process) -> None
@@ -39,7 +41,7 @@ In turn, the process calls these functions in taskworker.py:
     begin(process: Process, run: Run) -> None
         Called before each task, in the task's thread. It must be fast.
 
-    new_context() -> contextvars.Context
+    new_context(run: Run) -> contextvars.Context
         Called once a task is unpickled. Returns the context in which its function runs.
 
     end(process: Process, run: Run) -> None

@@ -46,6 +46,7 @@ class RunSpec(TypedDict, total=False):
     priority: tuple[float, ...]
     annotations: Any
     actor: bool
+    assigned: dict[str, str]
 
 
 class Cancel(TypedDict):

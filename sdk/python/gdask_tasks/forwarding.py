@@ -79,6 +79,12 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
         return encode(error_message(e, status="uncaught-error"))
     if message["op"] == "gdask-start":
         return encode(startup.start(worker, list(message["preload"] or ()), list(message["preload_argv"] or ())))
+    if message["op"] == "gdask-load-class":
+        return encode(startup.load_class(worker, message))
+    if message["op"] in ("gdask-execute", "gdask-resume", "gdask-abandon"):
+        return encode(worker.process.user_class.step(message))
+    if message["op"] == "gdask-teardown":
+        return encode(worker.process.user_class.close())
     if message["op"] == "versions":  # does not need the distributed.Worker
         return encode(get_versions(message.get("packages")))
     if message["op"] == "gdask-ping":  # probes the event loop, which refreshes lock leases

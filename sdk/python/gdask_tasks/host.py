@@ -34,6 +34,7 @@ from .values import Actors, Values
 
 if TYPE_CHECKING:
     from .contract import Answer, Request, RunSpec, ToHost, Welcome
+    from .userclass import UserClass
 
 LOST_PATIENCE = 2.0  # seconds to let running tasks finish after the worker exits
 
@@ -56,6 +57,7 @@ class Process:
         self.cancelling = threading.Lock()  # guards changes to cancelled
         self.groups: queue.SimpleQueue[tuple[TaskThread, int, float]] = queue.SimpleQueue()  # batches of several runs; see watch_groups
         self.actor_calls: dict[int, str] = {}  # names of running actor methods, by thread ID
+        self.user_class: UserClass | None = None  # set once its setup has returned
         self.trimmer = memory.Trimmer()
         self.status = "running"  # status of the Go worker
         self.profile = Profile(self.work)
@@ -245,6 +247,8 @@ class Process:
     def stop(self, patience: float) -> None:
         """Exit once no tasks are running, or after `patience` seconds."""
         deadline = time.monotonic() + patience
+        if self.user_class is not None:
+            self.user_class.close(patience)  # the worker has already asked for this, unless it failed to start or was killed
         while self.running and time.monotonic() < deadline:
             time.sleep(0.01)
         taskworker.stop(self, max(0.1, deadline - time.monotonic()))
@@ -312,10 +316,11 @@ class Process:
                 run.unreadable = i["key"]
                 raise
         annotations = run.annotations if run._message.get("annotations") else None
-        context = taskworker.new_context()  # after unpickling, since a module may set context variables when it is imported
-        if annotations and "span" in annotations:
-            return context.run(self.execute_in_span, task, inputs, annotations)
-        return context.run(self.execute, task, inputs, annotations)
+        context = taskworker.new_context(run)  # after unpickling, since a module may set context variables when it is imported
+        execute: Any = self.execute_in_span if annotations and "span" in annotations else self.execute
+        if self.user_class is not None:
+            return context.run(self.user_class.execute, run, execute, task, inputs, annotations)
+        return context.run(execute, task, inputs, annotations)
 
     def execute_in_span(self, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any]) -> Any:
         with annotate(span=annotations["span"]):  # tasks submitted by this one join its span

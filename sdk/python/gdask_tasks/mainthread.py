@@ -77,22 +77,22 @@ def decode(load: Callable[..., T], /, *args: Any) -> T:
             pass
         finally:
             _decoder = outer
-        return _call(load, *args)
+        return call(load, *args)
 
 
-def _call(function: Callable[..., T], *args: Any) -> T:
+def call(function: Callable[..., T], *args: Any) -> T:
     """Call a function on the main thread, in task_context, and wait for its result."""
     if _loop is None:
         return function(*args)
     future: Future[T] = Future()
 
-    def call() -> None:
+    def run() -> None:
         try:
             future.set_result(forks.call(function, *args))
         except BaseException as e:  # includes SystemExit, which must only fail the task
             future.set_exception(e)
 
-    _loop.call_soon_threadsafe(call, context=task_context)
+    _loop.call_soon_threadsafe(run, context=task_context)
     return future.result()
 
 
@@ -109,7 +109,7 @@ def _redirect_imports() -> None:
 
     def find_and_load(name: str, *args: Any) -> Any:
         if _decoder == threading.get_ident() and name not in sys.modules:
-            return _call(original, name, *args)
+            return call(original, name, *args)
         return original(name, *args)
 
     # Tracebacks and the stacklevel of warnings skip the import machinery by its file name.

@@ -57,6 +57,10 @@ class Run:
     def annotations(self) -> dict[str, Any]:
         return messages.load_value(self._message.get("annotations"), self._frames) or {}
 
+    @property
+    def assigned(self) -> dict[str, str]:
+        return self._message.get("assigned") or {}
+
 
 class TaskThread:
     """A thread that reads tasks from a work connection and runs them sequentially."""

@@ -11,3 +11,9 @@ const Name = "gdask_tasks"
 //
 //go:embed *.py
 var Source embed.FS
+
+// FindClass is the source of a module that describes worker classes written in Python. It
+// runs without the rest of the package.
+//
+//go:embed findclass.py
+var FindClass string

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 from typing import TYPE_CHECKING, Any
 
 import dask.config
@@ -11,7 +12,8 @@ import distributed.worker
 from distributed.core import error_message
 
 import gdask_token
-from gdask_tasks import mainthread
+from gdask_program.failures import sendable
+from gdask_tasks import findclass, mainthread
 from gdask_worker.options import NUMBERED, StartRequest
 
 if TYPE_CHECKING:
@@ -37,6 +39,26 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
     versions = distributed.worker.get_versions()  # type: ignore[attr-defined]  # looked up the same way as in Dask workers
     return answer | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
+
+
+def load_class(worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:
+    """Set up the user's gdask.WorkerClass, and return its version and its effects on the worker."""
+    before, stage = dict(os.environ), "cannot load the class"
+    try:
+        cls, version = mainthread.call(findclass.find, request["name"])
+        if not findclass.is_gdask_class(cls):
+            raise findclass.ClassError(f"{cls.__name__} is not a subclass of gdask.WorkerClass")
+        from gdask_tasks.userclass import UserClass
+
+        stage = "setup failed"
+        resources = mainthread.call(UserClass(worker.process).setup, cls, request)
+    except BaseException as e:  # includes SystemExit
+        return {"status": "error", "exception_text": sendable(f"{stage} with {sys.executable}: {findclass.explain(e)}")}
+    resources |= worker.process.request("identity")["resources"] or {}  # as for classes in Go, options take precedence
+    if worker.made is not None:
+        worker.made.state.total_resources.update(resources)
+    changed = {name: os.environ.get(name) for name in {*before, *os.environ} if before.get(name) != os.environ.get(name)}
+    return {"status": "OK", "version": version, "resources": resources, "environment": changed}
 
 
 def options_of(welcome: Welcome) -> StartRequest:

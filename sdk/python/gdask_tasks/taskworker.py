@@ -9,9 +9,9 @@ This module also contains the hooks that the process calls.
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from contextvars import Context, ContextVar, Token
+from contextvars import Context, ContextVar, Token, copy_context
 from typing import TYPE_CHECKING, Any
 
 import distributed.worker
@@ -19,7 +19,9 @@ import msgpack
 from dask.context import thread_state
 from distributed import threadpoolexecutor
 from distributed.protocol.serialize import msgpack_encode_default
+from distributed.utils import set_thread_state
 
+import gdask_program
 from gdask_tasks import mainthread
 from gdask_tasks.seceding import ThreadState
 from gdask_worker import changes
@@ -65,7 +67,7 @@ class WorkerVariable:
     def get(self) -> Any:
         if (worker := self.variable.get(None)) is not None:  # set by an in-process cluster that a task started
             return worker
-        if not _in_task.get():
+        if _run.get() is None:
             raise LookupError("not running in a task")
         return self.worker.get()
 
@@ -91,7 +93,8 @@ class ExecutionState(Mapping[str, Any]):
 
 _execution_state = ExecutionState()
 
-_in_task: ContextVar[bool] = ContextVar("_in_task", default=False)  # propagates to other threads when a task copies its context
+_run: ContextVar[Run | None] = ContextVar("_run", default=None)  # propagates to other threads when a task copies its context
+_assigned: ContextVar[dict[str, str] | None] = ContextVar("_assigned", default=None)  # by a class in Python
 
 _worker: LazyWorker
 
@@ -104,6 +107,7 @@ def started(process: Process) -> None:
     dask: Any = distributed.worker
     dask._worker_cvar = WorkerVariable(dask._worker_cvar, _worker)
     threadpoolexecutor.thread_state = ThreadState(process)
+    gdask_program._dask_task = current_task
 
 
 def stop(process: Process, timeout: float) -> None:
@@ -115,21 +119,40 @@ def stop(process: Process, timeout: float) -> None:
 def begin(process: Process, run: Run) -> None:
     """Prepare the calling thread for a task."""
     thread_state.key, thread_state.start_time, thread_state.execution_state = run.key, run.start, _execution_state
-    _in_task.set(True)
+    _run.set(run)
     if _worker.made is not None and _worker.made.follows_tasks:
         _worker.made.transitions.await_beginning(run)
 
 
-def new_context() -> Context:
+def new_context(run: Run) -> Context:
     """Return the context variables for one task. As in Dask, its changes are invisible to other tasks."""
     context = mainthread.task_context.copy()
-    context.run(_in_task.set, True)
+    context.run(_run.set, run)
     return context
+
+
+def current_task() -> gdask_program.Task | None:
+    """Return the task that the caller is running in, if any."""
+    run, assigned = _run.get(), _assigned.get()
+    return run and gdask_program.Task(run.key, run.priority, run.annotations, dict(run.assigned if assigned is None else assigned))
+
+
+def is_current(run: Run) -> bool:
+    """Return whether the caller has the thread and the context of a run."""
+    return _run.get() is run and _worker.process.current_run() is run
+
+
+def call_as(run: Run, assigned: dict[str, str], function: Callable[..., Any], *args: Any) -> Any:
+    """Call a run's function with assigned values. A worker class may do this from any thread."""
+    context = copy_context() if _run.get() is run else new_context(run)
+    context.run(_assigned.set, assigned)
+    with set_thread_state(key=run.key, start_time=run.start, execution_state=_execution_state):
+        return context.run(function, *args)
 
 
 def end(process: Process, run: Run) -> None:
     """Undo the effects of `begin`."""
-    _in_task.set(False)
+    _run.set(None)
     del thread_state.key, thread_state.start_time, thread_state.execution_state
 
 

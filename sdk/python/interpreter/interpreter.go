@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -70,7 +71,8 @@ if sys.version_info >= (3, 8):
 
 // Find returns the path of the first usable interpreter, or a *MissingError. named is the
 // path or name configured under key. If it is empty, Find uses GDASK_PYTHON, or else
-// python3 or python from PATH. env is the interpreter's environment.
+// python3 or python from PATH, or else the virtual environment that gdask is installed in.
+// env is the interpreter's environment.
 func Find(ctx context.Context, named, key string, env []string) (path string, err error) {
 	i, err := find(ctx, named, key, env)
 	return i.path, err
@@ -83,7 +85,7 @@ type found struct {
 }
 
 func find(ctx context.Context, named, key string, env []string) (found, error) {
-	candidates := []string{"python3", "python"}
+	candidates := append([]string{"python3", "python"}, ownEnvironment()...)
 	if named := cmp.Or(named, os.Getenv(PythonEnv)); named != "" {
 		if slices.Contains(env, checkedEnv+"="+named) {
 			return found{path: named}, nil
@@ -102,6 +104,19 @@ func find(ctx context.Context, named, key string, env []string) (found, error) {
 		}
 	}
 	return found{}, missing
+}
+
+// ownEnvironment returns the interpreter of the virtual environment that contains this
+// executable, if there is one.
+func ownEnvironment() []string {
+	exe, err := os.Executable()
+	if err != nil {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(exe, "..", "..", "pyvenv.cfg")); err != nil {
+		return nil
+	}
+	return []string{filepath.Join(filepath.Dir(exe), "python")}
 }
 
 // lackingError indicates that an interpreter is missing required packages.

@@ -87,6 +87,7 @@ func (w *Worker) giveUpLostValues() {
 // closePrograms stops the program hosts, which also terminates functions that ignore
 // their context.
 func (w *Worker) closePrograms() {
+	w.python.tearDownClass()
 	ctx, cancel := context.WithTimeout(context.Background(), closeProgramsTimeout)
 	defer cancel()
 	w.programs.Close(ctx)

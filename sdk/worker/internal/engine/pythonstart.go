@@ -43,6 +43,9 @@ type PythonSettings struct {
 	// Required makes the process start before the worker registers, so that a broken
 	// interpreter fails startup. Otherwise it starts when a task or request needs it.
 	Required bool
+	// Class, if non-nil, wraps the tasks of every runtime. It requires the process even if
+	// the worker does not offer the "python" runtime.
+	Class *PythonClass
 
 	preloads []string
 }
@@ -61,6 +64,8 @@ type pythonProcess struct {
 	started    atomic.Pointer[pythonStart]      // nil until the process is ready for tasks
 	exit       atomic.Pointer[parent.ExitError] // nil until the process dies
 	follows    atomic.Bool                      // a Python plugin observes task transitions
+
+	lastExecution atomic.Int64 // identifies calls to the execute method of a PythonClass
 
 	mu      sync.Mutex
 	plugins wire.Opaque    // Python plugins assigned at the last registration
@@ -112,7 +117,7 @@ func (p *pythonProcess) hasFailed() bool {
 // startIfRequired starts the process if the worker must not register without it.
 func (p *pythonProcess) startIfRequired(ctx context.Context) error {
 	s := &p.w.settings.Python
-	if !p.isEnabled() || !s.Required && len(s.preloads) == 0 {
+	if s.Class == nil && (!p.isEnabled() || !s.Required && len(s.preloads) == 0) {
 		return nil
 	}
 	err := p.start(ctx)
@@ -154,6 +159,11 @@ func (p *pythonProcess) launch(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("worker: failed to start Python process: %w", err)
 	}
+	if class := w.settings.Python.Class; class != nil {
+		if err := p.loadClass(ctx, class, started); err != nil {
+			return err
+		}
+	}
 	w.inbox.Do(func(s *taskState) { s.prefetch.Seconds = pythonPrefetch })
 	p.started.Store(started)
 	p.notifyStatus()
@@ -167,11 +177,7 @@ func (p *pythonProcess) launch(ctx context.Context) error {
 // prepare sends the initial request to the process.
 func (p *pythonProcess) prepare(ctx context.Context) (*pythonStart, error) {
 	s := &p.w.settings
-	m, err := wire.NewRequest("gdask-start", "preload", s.Python.preloads, "preload_argv", s.Preload.Args)
-	if err != nil {
-		return nil, err
-	}
-	answer, err := p.send(ctx, m)
+	answer, err := p.ask(ctx, "gdask-start", "preload", s.Python.preloads, "preload_argv", s.Preload.Args)
 	if err == nil {
 		err = pluginError(answer)
 	}

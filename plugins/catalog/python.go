@@ -1,0 +1,37 @@
+package catalog
+
+import (
+	"encoding/json"
+	"regexp"
+	"strings"
+	"sync"
+)
+
+// PythonClass describes a worker class that is written in Python.
+type PythonClass struct {
+	Target  string // dotted name, or the value of the entry point
+	Version string
+	Schema  json.RawMessage // JSON schema of its configuration, if known
+	// Dask is the import path of a subclass of Dask's worker. It is "" for a subclass of
+	// gdask.WorkerClass.
+	Dask string
+	// Directory is the working directory, if Dask needs it to import the class.
+	Directory string
+}
+
+// DottedPattern matches the names of Python classes: package.Class or package:Class.
+const DottedPattern = `[A-Za-z_]\w*(\.[A-Za-z_]\w*)*[.:][A-Za-z_]\w*(\.[A-Za-z_]\w*)*`
+
+var dotted = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile("^" + DottedPattern + "$") })
+
+// IsDotted reports whether name has the form of a Python class's import path.
+func IsDotted(name string) bool { return strings.ContainsAny(name, ".:") && dotted().MatchString(name) }
+
+// NotInPythonError indicates that no Python package provides a name.
+type NotInPythonError struct {
+	Names    []string // the names that packages do provide
+	Searched string   // where the name was looked up
+}
+
+// Error implements error.
+func (e *NotInPythonError) Error() string { return e.Searched }

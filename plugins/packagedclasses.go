@@ -1,0 +1,245 @@
+package plugins
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/plugins/launch"
+	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
+	gdasktasks "github.com/gdask/gdask/sdk/python/gdask_tasks"
+	"github.com/gdask/gdask/sdk/python/interpreter"
+	"github.com/gdask/gdask/sdk/worker"
+)
+
+// classConfigEnv holds the JSON configuration of a Python class. The Python package sets
+// it for a class that it has already checked, which may exist only in its main module.
+const classConfigEnv = "GDASK_PYTHON_CLASS_CONFIG"
+
+// entryPointGroup is the group of the entry points that name worker classes.
+const entryPointGroup = "gdask.worker_classes"
+
+// packagedClasses holds what is known about worker classes in Python packages and modules.
+type packagedClasses struct {
+	checkedConfig map[string]any // from classConfigEnv; nil if it is not set
+
+	mu    sync.Mutex               // held while Python runs, so that concurrent starts share one probe
+	found map[string]catalog.Entry // by name
+}
+
+// addPackagedClasses makes the catalog ask Python for the names that it does not know.
+func (c *WorkerClasses) addPackagedClasses() error {
+	if text := c.environ.get(classConfigEnv); text != "" {
+		d := json.NewDecoder(strings.NewReader(text))
+		d.UseNumber()
+		if err := d.Decode(&c.packaged.checkedConfig); err != nil {
+			return fmt.Errorf("%s is not a JSON object: %w", classConfigEnv, err)
+		}
+	}
+	c.environ = slices.DeleteFunc(slices.Clone(c.environ), func(e string) bool { return strings.HasPrefix(e, classConfigEnv+"=") })
+	if c.settings.Scripts[worker.Dask] != nil { // otherwise this program has no Python classes at all
+		c.packaged.found, c.catalog.FindInPython = map[string]catalog.Entry{}, c.findInPython
+	}
+	return nil
+}
+
+// probed is the output of findclass.py.
+type probed struct {
+	Python    string
+	Installed []struct{ Name, Target, Version string }
+	Error     string // why the requested class is unusable
+	Class     *struct {
+		catalog.PythonClass
+		Problems [][2]string // field and message
+	}
+}
+
+// probeScript runs findclass.py. It exits abruptly because an imported module may have
+// started threads.
+var probeScript = gdasktasks.FindClass + fmt.Sprintf("\nprobe(sys.argv[1])\nprint(%q, flush=True)\nos._exit(0)", "\n"+interpreter.Marker)
+
+// probe asks the workers' interpreter about the named class, or only for the installed
+// ones if name is empty. It uses the environment of the selected class. If config is not
+// nil, the class checks it.
+func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config []byte) (p probed, err error) {
+	nanny := c.settings.Nanny
+	env := process.WithDefaults(process.WithOverrides(process.WithOverrides(c.environ, c.classes[selected].Env), nanny.Env), nanny.PreSpawn, nanny.Environ)
+	if config != nil { // not an argument, which other users could read
+		env = process.WithOverrides(env, map[string]string{classConfigEnv: string(config)})
+	}
+	python := cmp.Or(c.interpreter(), environment(env).get(interpreter.PythonEnv))
+	out, err := interpreter.Ask(ctx, python, interpreter.WorkerKey, env, probeScript, name)
+	if err == nil {
+		err = json.Unmarshal([]byte(out), &p)
+	}
+	return p, err
+}
+
+// findInPython implements catalog.Catalog.FindInPython.
+func (c *WorkerClasses) findInPython(name string) (catalog.Entry, error) {
+	if c.packaged.checkedConfig != nil && catalog.IsDotted(name) {
+		return pythonEntry(name, catalog.PythonClass{Target: name}), nil
+	}
+	c.packaged.mu.Lock()
+	defer c.packaged.mu.Unlock()
+	if e, ok := c.packaged.found[name]; ok {
+		return e, nil
+	}
+	e, err := c.describeInPython(c.closing, name)
+	if err == nil {
+		c.packaged.found[name] = e
+	}
+	return e, err
+}
+
+func pythonEntry(name string, class catalog.PythonClass) catalog.Entry {
+	return catalog.Entry{Kind: worker.Kind, Name: name, Builtin: true, Python: &class}
+}
+
+// describeInPython imports a class and checks that its settings apply to it.
+func (c *WorkerClasses) describeInPython(ctx context.Context, name string) (catalog.Entry, error) {
+	p, err := c.probe(ctx, name, name, nil)
+	host, _ := os.Hostname() // only for messages
+	_, noPython := errors.AsType[*interpreter.MissingError](err)
+	switch {
+	case noPython && !catalog.IsDotted(name):
+		return catalog.Entry{}, &catalog.NotInPythonError{Searched: "no Python interpreter with Dask was found to search for entry points"}
+	case err != nil:
+		return catalog.Entry{}, fmt.Errorf("worker class %s on %s: %w", name, host, err)
+	case p.Error != "":
+		return catalog.Entry{}, fmt.Errorf("worker class %s cannot be loaded by %s on %s: %s", name, p.Python, host, p.Error)
+	}
+	missing := &catalog.NotInPythonError{Searched: fmt.Sprintf("%s on %s has no such entry point in %s", p.Python, host, entryPointGroup)}
+	target := name
+	for _, installed := range p.Installed {
+		missing.Names = append(missing.Names, installed.Name)
+		if installed.Name == name {
+			target = installed.Target
+		}
+	}
+	if p.Class == nil {
+		return catalog.Entry{}, missing
+	}
+	p.Class.Target = target
+	switch s := c.classes[name]; {
+	case s.Checksum != "" || len(s.Args) > 0:
+		err = fmt.Errorf("worker class %s is a Python class, so checksum and args do not apply to it; remove them", name)
+	case !catalog.HasVersion(p.Class.Version, s.Version):
+		err = fmt.Errorf("worker class %s is version %s for %s on %s, but the configuration requires %s; install that version or change the requirement",
+			name, p.Class.Version, p.Python, host, s.Version)
+	}
+	return pythonEntry(name, p.Class.PythonClass), err
+}
+
+// ListPythonClasses returns the worker classes that installed Python packages provide,
+// including unusable ones. Without Python, there are none.
+func (c *WorkerClasses) ListPythonClasses(ctx context.Context) ([]catalog.Entry, error) {
+	p, err := c.probe(ctx, "", "", nil)
+	if _, noPython := errors.AsType[*interpreter.MissingError](err); noPython {
+		return nil, nil
+	}
+	others, entries := c.List(), make([]catalog.Entry, len(p.Installed))
+	var importing sync.WaitGroup // separate processes, so that a broken class hides no other
+	for i, installed := range p.Installed {
+		e := &entries[i]
+		*e = pythonEntry(installed.Name, catalog.PythonClass{Target: installed.Target, Version: installed.Version})
+		switch {
+		case !pluginhandshake.ValidName(e.Name):
+			e.Problem = "invalid name; rename the entry point, using lowercase letters, digits and hyphens"
+		case slices.ContainsFunc(others, func(other catalog.Entry) bool { return other.Name == e.Name }):
+			e.Problem = "not used: a built-in class or an executable of the same name takes precedence"
+		default:
+			importing.Go(func() {
+				if described, err := c.describeInPython(ctx, e.Name); err != nil {
+					e.Problem, _, _ = strings.Cut(err.Error(), "\n")
+				} else {
+					*e = described
+				}
+			})
+		}
+	}
+	importing.Wait()
+	return entries, err
+}
+
+// withPythonClass makes spec serve a class from a Python package: with Dask's worker if it
+// is a subclass of that, and otherwise with the Go worker.
+func (c *WorkerClasses) withPythonClass(plugin catalog.Entry, spec launch.Spec) launch.Spec {
+	class := plugin.Python
+	spec.Version = "" // checked when the class was found
+	if class.Dask == "" {
+		if c.packaged.checkedConfig != nil && catalog.IsDotted(plugin.Name) {
+			spec.Config = c.packaged.checkedConfig
+		}
+		described, _ := json.Marshal(interpreter.Class{Name: plugin.Name, Version: class.Version, Schema: class.Schema}) // the schema is valid JSON
+		spec.Env = process.WithOverrides(spec.Env, map[string]string{pluginhandshake.NameEnv: interpreter.ClassPlugin, interpreter.ClassEnv: string(described)})
+		return spec
+	}
+	config := map[string]any{"class": class.Dask}
+	if len(spec.Config) > 0 {
+		config["options"] = spec.Config
+	}
+	spec.Config = config
+	if class.Directory != "" {
+		const pathEnv = "PYTHONPATH"
+		path := strings.TrimPrefix(environment(spec.Env).get(pathEnv)+string(os.PathListSeparator)+class.Directory, string(os.PathListSeparator))
+		spec.Env = process.WithOverrides(spec.Env, map[string]string{pathEnv: path})
+	}
+	return c.withScript(worker.Dask, spec)
+}
+
+// validatePythonClass asks a subclass of gdask.WorkerClass to check its configuration. A
+// subclass of Dask's worker takes any keyword arguments.
+func (c *WorkerClasses) validatePythonClass(ctx context.Context, plugin catalog.Entry) error {
+	if len(plugin.Python.Schema) == 0 {
+		return nil
+	}
+	return c.applyConfig(plugin, plugin.Python.Schema, func(config []byte) error {
+		if config == nil {
+			config = []byte("{}")
+		}
+		p, err := c.probe(ctx, plugin.Name, plugin.Name, config)
+		if err != nil || p.Class == nil {
+			return cmp.Or(err, errors.New(p.Error))
+		}
+		var errs []error
+		for _, problem := range p.Class.Problems {
+			errs = append(errs, &field.Error{Field: problem[0], Err: errors.New(problem[1])})
+		}
+		return errors.Join(errs...)
+	})
+}
+
+// checkDaskSubclass returns an error if the configuration of a class that runs Dask's
+// workers names a subclass that they cannot import.
+func (c *WorkerClasses) checkDaskSubclass(ctx context.Context, plugin catalog.Entry) error {
+	if !plugin.Builtin || c.settings.Scripts[plugin.Name] == nil || c.classes[plugin.Name].Config["class"] == nil {
+		return nil
+	}
+	return c.applyConfig(plugin, nil, func(text []byte) error {
+		var config struct{ Class string }
+		if err := json.Unmarshal(text, &config); err != nil {
+			return err
+		}
+		p, err := c.probe(ctx, plugin.Name, config.Class, nil)
+		switch {
+		case err != nil:
+		case p.Class == nil:
+			err = fmt.Errorf("%s cannot be loaded by %s: %s", config.Class, p.Python, cmp.Or(p.Error, "expected a dotted name, such as package.Worker"))
+		case p.Class.Dask == "" || p.Class.Directory != "" || !catalog.IsDotted(config.Class):
+			err = fmt.Errorf("must name a subclass of distributed.Worker on the module path; select this class with worker-class: %s", config.Class)
+		default:
+			return nil
+		}
+		return &field.Error{Field: "class", Err: err}
+	})
+}

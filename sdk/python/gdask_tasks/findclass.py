@@ -1,0 +1,127 @@
+"""Find a worker class by its dotted name or entry point.
+
+gdask also runs this file by itself to describe classes (see plugins/packagedclasses.go), so it must
+not import the rest of this package.
+"""
+
+import importlib.machinery
+import json
+import os
+import sys
+import traceback
+from importlib import metadata
+from typing import Any
+
+GROUP = "gdask.worker_classes"
+
+
+class ClassError(Exception):
+    """A class cannot be used. The message is complete, so no traceback is shown."""
+
+
+def entry_points() -> list[dict[str, str]]:
+    """Return the classes that installed packages provide, without importing them."""
+    return [
+        {"name": e.name, "target": f"{e.module}:{e.attr or ''}", "version": e.dist.version, "package": e.dist.name}
+        for e in metadata.entry_points(group=GROUP)
+        if e.dist is not None
+    ]
+
+
+def is_dotted(name: str) -> bool:
+    return "." in name or ":" in name
+
+
+def find(name: str) -> tuple[Any, str]:
+    """Import a class, and return it with its version."""
+    if is_dotted(name):
+        if os.getcwd() not in sys.path:
+            sys.path.append(os.getcwd())  # last, so that it cannot shadow the modules that Dask imports later
+        cls = import_class(name)
+        version = getattr(sys.modules.get(name.replace(":", ".").partition(".")[0]), "__version__", None)
+        return cls, version if isinstance(version, str) else "0.0.0"
+    found = [e for e in entry_points() if e["name"] == name]
+    if len(found) > 1:
+        raise ClassError(f"the packages {' and '.join(e['package'] for e in found)} both provide it; uninstall one, or use a dotted name")
+    if not found:
+        raise ClassError(f"no installed package has it as an entry point in {GROUP}")
+    return import_class(found[0]["target"]), found[0]["version"]
+
+
+def import_class(path: str) -> type:
+    """Import "module.Class" or "module:Class"."""
+    module, _, attributes = path.partition(":") if ":" in path else path.rpartition(".")
+    while True:
+        try:
+            found: Any = importlib.import_module(module)
+            break
+        except ModuleNotFoundError as e:
+            if not f"{module}.".startswith(f"{e.name}."):
+                raise  # the module exists, but one of its imports does not
+            module, _, outer = module.rpartition(".")
+            if not hasattr(sys.modules.get(module), outer):  # otherwise it is a nested class
+                raise ClassError(f"no module named {e.name!r}; install its package for this interpreter, or add it to PYTHONPATH") from None
+            attributes = f"{outer}.{attributes}"
+    for attribute in attributes.split("."):
+        if not hasattr(found, attribute):
+            raise ClassError(f"{getattr(found, '__file__', None) or found.__name__} has no class {attribute!r}")
+        found = getattr(found, attribute)
+    if not isinstance(found, type):
+        raise ClassError(f"{path} is a {type(found).__name__}, not a class")
+    return found
+
+
+def explain(error: BaseException) -> str:
+    """Format an exception with the frames of the user's code."""
+    if isinstance(error, ClassError) or hasattr(error, "problems"):
+        return str(error)
+    own = (os.path.dirname(explain.__code__.co_filename), os.path.dirname(importlib.machinery.__file__))
+    stack = [f for f in traceback.extract_tb(error.__traceback__) if f.filename[0] != "<" and os.path.dirname(f.filename) not in own]
+    text = "".join(traceback.format_exception_only(error)).strip()
+    return "".join([text, "\nTraceback (most recent call last):\n", *traceback.format_list(stack)]).rstrip() if stack else text
+
+
+def is_gdask_class(cls: type) -> bool:
+    return issubclass(cls, getattr(sys.modules.get("gdask.classes"), "WorkerClass", ()))
+
+
+def describe(name: str, config: str | None) -> dict[str, Any]:
+    """Describe a class, and check its JSON configuration if there is one."""
+    path = list(sys.path)
+    cls, version = find(name)
+    if is_gdask_class(cls):
+        from gdask import classconfig
+
+        described = {"version": version, "schema": classconfig.schema_of(cls)}
+        try:
+            if config is not None:
+                classconfig.convert(cls, json.loads(config))  # a subclass's constructor may skip this
+                cls(**json.loads(config))
+        except classconfig.ConfigError as e:
+            described["problems"] = e.problems
+        except Exception as e:
+            described["problems"] = [("", explain(e))]
+        return described
+    import distributed
+
+    if not issubclass(cls, (distributed.Worker, distributed.Nanny)):
+        raise ClassError(f"{cls.__name__} is not a subclass of gdask.WorkerClass or distributed.Worker")
+    is_local = importlib.machinery.PathFinder.find_spec(top := name.replace(":", ".").partition(".")[0], path) is None
+    is_local = is_local and is_dotted(name) and importlib.machinery.PathFinder.find_spec(top, [os.getcwd()]) is not None
+    return {"version": version, "dask": f"{cls.__module__}.{cls.__qualname__}", "directory": os.getcwd() if is_local else ""}
+
+
+def probe(name: str) -> None:
+    """Print the installed classes as JSON, with a description of the named one if it exists."""
+    config = os.environ.pop("GDASK_PYTHON_CLASS_CONFIG", None)
+    sys.stdout.flush()
+    out = os.fdopen(os.dup(1), "w")
+    os.dup2(2, 1)  # modules may print when they are imported
+    answer: dict[str, Any] = {"python": sys.executable, "installed": [] if is_dotted(name) else entry_points()}
+    if is_dotted(name) or any(e["name"] == name for e in answer["installed"]):
+        try:
+            answer["class"] = describe(name, config)
+        except BaseException as e:  # includes SystemExit
+            answer["error"] = explain(e)
+    sys.stdout = out
+    print(json.dumps(answer))

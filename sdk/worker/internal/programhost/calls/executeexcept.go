@@ -1,0 +1,33 @@
+package calls
+
+import (
+	"context"
+
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
+)
+
+// ExecuteExcept makes every task go through execute, except those of the given program,
+// whose host wraps them itself. Each slot calls execute for one task at a time, so it
+// never sees [exec.ErrCalledLater]. ExecuteExcept must be called before the first run.
+func (s *Sender) ExecuteExcept(program string, execute func(ctx context.Context, r *exec.Run) (any, error)) {
+	s.executor.SetExecute(execute)
+	s.executor.SetRemote(exceptProgram{s, program})
+}
+
+// exceptProgram is a Sender that skips Execute for one program.
+type exceptProgram struct {
+	*Sender
+	program string
+}
+
+// RunInSlot implements exec.Remote.
+func (s exceptProgram) RunInSlot(r *exec.Run) {
+	switch {
+	case r.Message().Program != s.program:
+		s.execute([]*exec.Run{r})
+	case s.nextIsAlone(s.program):
+		s.call([]*exec.Run{r})
+	default:
+		s.call(s.executor.TakeWaiting(r))
+	}
+}
