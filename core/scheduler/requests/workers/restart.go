@@ -4,15 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -88,6 +93,9 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 	if err := c.Loop.Do(ctx, func() { r.selectWorkers(names) }); err != nil {
 		return nil, err
 	}
+	if names != nil {
+		r.saveResults(ctx)
+	}
 	if err := r.killWorkers(ctx); err != nil {
 		return nil, err
 	}
@@ -118,6 +126,35 @@ func (r *workerRestart) selectWorkers(names []string) {
 		r.Log.Warn("closing workers that have no nanny to restart them", "workers", r.withoutNanny)
 	}
 	l.RecordFields("all", message.OrderedMap{{"action", "restart-workers"}, {"workers", strings.Join(restarted, " ")}})
+}
+
+// saveRound is how often saveResults checks whether it is worth waiting longer.
+const saveRound = time.Second
+
+// saveResults copies the results of gdask workers to the workers that stay, using at most
+// half of the timeout. A worker does this itself when it is killed, but has only a few
+// seconds then. Running tasks are not awaited, since a stuck task is a reason to restart.
+func (r *workerRestart) saveResults(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, r.timeout/2)
+	defer cancel()
+	l, copied := r.Loop, time.Now()
+	for again := true; again && time.Since(copied) < r.Options.RequestTimeout; {
+		ends, err := l.RunOperations(ctx, func() (events []func(int64) state.Event) {
+			silence := time.Duration(2*loop.WorkerHeartbeat(len(l.Workers))*float64(time.Second)) + 3*saveRound
+			for _, w := range r.workers {
+				if w.GDask && len(l.Workers) > len(r.workers) && time.Since(time.Unix(0, w.LastSeen.Load())) < silence {
+					events = append(events, func(id int64) state.Event {
+						return state.Retire{ID: id, Address: w.Address, Timeout: saveRound, Leaves: true, WhileCopying: true, StimulusID: "restart-workers"}
+					})
+				}
+			}
+			return events
+		})
+		again = err == nil && slices.ContainsFunc(ends, func(e state.OperationResult) bool { return e.Status == state.OperationTimeout && len(e.Keys) > 0 })
+		if slices.ContainsFunc(ends, func(e state.OperationResult) bool { return e.Copied > 0 }) {
+			copied = time.Now()
+		}
+	}
 }
 
 // killWorkers asks the nannies to kill their workers, then removes the workers. In strict
@@ -157,8 +194,18 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 	return err
 }
 
-// awaitWorkers waits until there are as many workers as before.
+// awaitWorkers waits until there are as many workers as before, or a nanny gives up.
 func (r *workerRestart) awaitWorkers(ctx context.Context) error {
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	watching, cancel := context.WithCancel(ctx)
+	defer cancel()
+	givenUp := make(chan error, len(r.workers))
+	for _, w := range r.workers {
+		if w.GDask || w.NannyOfBoth { // a Dask nanny would start a second process
+			watchers.Go(func() { r.watchNanny(watching, w, givenUp) })
+		}
+	}
 	var nannies []string // nannies of the connected workers
 	var have int
 	for {
@@ -175,8 +222,32 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 		}
 		select {
 		case <-changed:
+		case err := <-givenUp:
+			return err
 		case <-ctx.Done():
 			return r.reportMissing(have, nannies)
+		}
+	}
+}
+
+// watchPause is the delay before asking a nanny again after an inconclusive response.
+const watchPause = time.Second
+
+// watchNanny sends an error to givenUp if a gdask nanny stops trying to start its worker.
+func (r *workerRestart) watchNanny(ctx context.Context, w *loop.Worker, givenUp chan<- error) {
+	for pause := time.Duration(0); wait.Sleep(ctx, pause) == nil; pause = watchPause {
+		_, errs := r.CallAll(ctx, []request.Target{r.ToNanny(w)}, "instantiate") // only waits for the process
+		remote, answered := errors.AsType[*wire.RemoteError](errs[0])
+		switch {
+		case errs[0] == nil:
+			return
+		case answered && strings.Contains(remote.ExceptionText, supervise.ErrEnded.Error()):
+			givenUp <- fmt.Errorf("worker %s did not come back: %s", w.Name, remote.ExceptionText)
+			return
+		case errors.Is(errs[0], syscall.ECONNREFUSED), errors.Is(errs[0], fs.ErrNotExist):
+			givenUp <- fmt.Errorf("worker %s did not come back, and its nanny has exited; run \"gdask logs cluster\" or read "+
+				"the output of \"gdask worker\" for the reason", w.Name)
+			return
 		}
 	}
 }
