@@ -13,7 +13,8 @@
 // WorkerClasses.startProcess shows the lifecycle of a plugin process:
 //
 //  1. Find: package catalog resolves the name to a built-in class or an executable, and rejects
-//     files that other users could have modified.
+//     files that other users could have modified. In a job, the cluster chooses the file; see
+//     [WorkerClasses.JoinCluster].
 //  2. Check: launchSpec enforces the configured checksum policy and selects the environment
 //     variables that the process may see. Its tasks get the others in step 5.
 //  3. Launch: package launch executes the file and connects to it with go-plugin.

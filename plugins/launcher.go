@@ -9,12 +9,12 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/plugins/launch"
-	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/printer"
@@ -35,6 +35,8 @@ type launcher[C builtinClass] struct {
 	printer   *printer.Printer // nil if plugin output is only logged
 	runDir    *runDirectory
 	described *descriptions
+	builds    *builds       // files offered to jobs
+	fetched   *fetchedClass // nil except in a job; see [WorkerClasses.JoinCluster]
 
 	frozenAfter time.Duration // see supervise.Settings
 }
@@ -78,7 +80,7 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 		return launcher[C]{}, errors.New("plugins: Settings.Logger is required")
 	}
 	l := launcher[C]{settings: s, environ: environmentOf(s), classes: classes, builtins: map[string]C{}, runDir: &runDirectory{}}
-	l.described = &descriptions{}
+	l.described, l.builds = &descriptions{}, &builds{}
 	if s.Output != nil && !s.HideOutput {
 		l.printer = printer.New(s.Output)
 	}
@@ -88,13 +90,13 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 		VersionOf: l.versionOf,
 		Places:    catalog.DefaultPlaces(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"), l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME")),
 	}
-	locked, err := lockfile.Read(s.LockFile)
+	locked, err := s.readLock()
 	if err != nil {
 		return launcher[C]{}, err
 	}
 	for _, key := range locked.Keys() {
 		if lockedKind, name, _ := strings.Cut(key, "/"); lockedKind == kind {
-			l.catalog.NotInstalled[name] = fmt.Sprintf("it is listed in %s; run \"%s\" to install it", s.LockFile, s.installCommand())
+			l.catalog.NotInstalled[name] = s.notInstalled(kind, name, l.Directories())
 			l.catalog.HasChecksum[name] = locked.Checksum(kind, name) != ""
 		}
 	}
@@ -157,25 +159,71 @@ func (l *launcher[C]) checkRun(option, noun string, takesConfig bool) error {
 // gets its own directory because it may outlive this process.
 func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	class := l.classes[plugin.Name].ClassSettings
-	mismatch := ""
-	if !plugin.Builtin && class.Checksum == "" {
-		locked, err := lockfile.Read(l.settings.LockFile)
-		if err != nil {
-			return launch.Spec{}, err
-		}
-		class.Checksum, mismatch = locked.Checksum(plugin.Kind, plugin.Name), l.settings.Mismatch(plugin.Path)
-	}
-	if !plugin.Builtin && l.settings.Strict && class.Checksum == "" {
-		return launch.Spec{}, fmt.Errorf("%s plugin %q: plugins.strict is set but %s has no checksum; pin it with: gdask plugin verify %s",
-			plugin.Kind, plugin.Name, plugin.Path, plugin.Name)
-	}
-	return launch.Spec{
+	spec := launch.Spec{
 		Kind: plugin.Kind, Name: plugin.Name, AnyName: class.Command != "", // the user chose both the file and its name
-		Path: plugin.Path, Args: class.Args, Checksum: class.Checksum, Mismatch: mismatch, Version: class.Version,
+		Path: plugin.Path, Args: class.Args, Checksum: class.Checksum, Version: class.Version,
 		MTLS: class.MTLS == "on" || class.MTLS != "off" && !plugin.Builtin, TLSOptional: class.MTLS != "on", StartTimeout: class.StartTimeout,
 		Env: l.environment(plugin, class.Env), Config: class.Config, ConfigName: configName(plugin), Dirs: process.RunDirBases(l.environ.get("XDG_RUNTIME_DIR")),
 		Logger: l.settings.Logger.Named(plugin.Name),
-	}, nil
+	}
+	if plugin.Builtin {
+		return spec, nil
+	}
+	// The first start runs the file that the caller chose. Restarts pick up upgrades.
+	var started atomic.Bool
+	spec.Locate = func(ctx context.Context, s *launch.Spec) error {
+		if !started.Swap(true) {
+			return nil
+		}
+		return l.relocate(ctx, plugin, s)
+	}
+	return spec, l.pin(plugin, &spec)
+}
+
+// relocate updates spec with the file that now provides a plugin.
+func (l *launcher[C]) relocate(ctx context.Context, plugin catalog.Entry, spec *launch.Spec) error {
+	if err := l.fetched.update(ctx, plugin.Name); err != nil {
+		return err
+	}
+	if !l.fetched.provides(plugin.Name) {
+		// After an error, the previous path is still worth trying, and is verified as usual.
+		if now, err := l.catalog.Resolve(plugin.Name); err == nil && !now.Builtin {
+			plugin = now
+		}
+	}
+	return l.pin(plugin, spec)
+}
+
+// pin sets the path of an external plugin in spec, and the checksum that the file must have.
+func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
+	if l.fetched.provides(plugin.Name) {
+		l.fetched.pin(spec)
+		return nil
+	}
+	spec.Path, spec.Checksum, spec.Mismatch = plugin.Path, l.classes[plugin.Name].Checksum, ""
+	if spec.Checksum != "" {
+		return nil
+	}
+	locked, err := l.settings.readLock()
+	if err != nil {
+		return err
+	}
+	spec.Checksum, spec.Mismatch = locked.Checksum(plugin.Kind, plugin.Name), l.settings.Mismatch(plugin.Path)
+	if spec.Checksum == "" && l.settings.inJob() {
+		if spec.Checksum, err = l.settings.lockedElsewhere(plugin); err != nil {
+			return err
+		}
+	}
+	if l.settings.Strict && spec.Checksum == "" {
+		return strictError(plugin)
+	}
+	return nil
+}
+
+// strictError returns the error for a plugin that plugins.strict rejects.
+func strictError(plugin catalog.Entry) error {
+	return fmt.Errorf("%s plugin %q: plugins.strict is set but %s has no checksum; pin it with: gdask plugin verify %s",
+		plugin.Kind, plugin.Name, plugin.Path, plugin.Name)
 }
 
 // environment returns a plugin's environment, including the variables in own. A built-in
@@ -241,7 +289,7 @@ func (l *launcher[C]) close(ctx context.Context) error {
 	if l.printer != nil {
 		l.printer.Flush(ctx)
 	}
-	return l.runDir.close()
+	return errors.Join(l.fetched.close(), l.runDir.close())
 }
 
 // environment is this process's environment, as name=value entries.

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/plugins/launch"
+	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/supervise"
@@ -32,6 +33,10 @@ type Settings struct {
 	// each time a plugin starts, so plugins can be replaced while a cluster is running.
 	// If LockFile is empty or does not exist, nothing is locked.
 	LockFile string `json:",omitempty"`
+	// Checksums takes the place of LockFile in a job, whose machine may not have that
+	// file. It holds the locked checksums by plugin, such as "comm/quic", and then by
+	// platform, such as "linux/amd64". See [Settings.ForJob].
+	Checksums map[string]map[string]string `json:",omitzero"`
 	// InstallCommand is the command that error messages suggest for installing the
 	// plugins in the lock file. The default is "gdask plugin install".
 	InstallCommand string `json:",omitempty"`
@@ -86,6 +91,9 @@ func (s *Settings) installCommand() string { return cmp.Or(s.InstallCommand, "gd
 
 // Mismatch returns the error message for a file whose checksum does not match the lock file.
 func (s *Settings) Mismatch(path string) string {
+	if s.inJob() {
+		return fmt.Sprintf("%s does not match the cluster's %s; replace it with the locked build for %s", path, s.LockFile, lockfile.Platform())
+	}
 	return fmt.Sprintf("%s does not match %s; run \"%s\" to restore the locked file, or \"%s %s\" to accept this one",
 		path, s.LockFile, s.installCommand(), s.installCommand(), path)
 }

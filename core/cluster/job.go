@@ -7,17 +7,21 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/machine"
+	"github.com/gdask/gdask/core/scheduler/programs"
+	"github.com/gdask/gdask/core/scheduler/requests/workers"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -70,6 +74,9 @@ func (o jobOptions) pool(id, name string, timeLimit time.Duration) (clustermanag
 	exe, err := os.Executable()
 	if err != nil {
 		return clustermanager.Pool{}, fmt.Errorf("cluster: cannot locate this executable to run worker jobs: %w", err)
+	}
+	if o.Plugins, err = o.Plugins.ForJob(); err != nil {
+		return clustermanager.Pool{}, fmt.Errorf("cluster: %w", err)
 	}
 	text, err := json.Marshal(o)
 	if err != nil {
@@ -164,21 +171,40 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 		defer cancel()
 		err = errors.Join(err, classes.Close(ctx))
 	}()
-	e, err := classes.Resolve(o.Class)
-	if err != nil {
-		return err
-	}
-	w, err := classes.StartWorker(ctx, o.Class, e.Name == worker.Threadpool, o.Worker)
+	w, err := o.start(ctx, classes)
 	if err != nil {
 		if ctx.Err() != nil { // cancelled before the worker joined
 			return nil
 		}
-		return err
+		return classes.ExplainInJob(err)
 	}
 	select {
 	case <-w.Done():
-		return w.Err()
+		return classes.ExplainInJob(w.Err())
 	case <-ctx.Done():
 		return nil
 	}
+}
+
+// start obtains the job's worker class and starts its worker.
+func (o jobOptions) start(ctx context.Context, classes *plugins.WorkerClasses) (worker.Handle, error) {
+	if err := classes.JoinCluster(ctx, o.Class, o.Worker); err != nil {
+		return nil, err
+	}
+	e, err := classes.Resolve(o.Class)
+	if err != nil {
+		return nil, err
+	}
+	return classes.StartWorker(ctx, o.Class, e.Name == worker.Threadpool, o.Worker)
+}
+
+var _ workers.PluginSource = clientPools{}
+
+// FindPlugin tells a job which file to run for its worker class.
+func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Reader) {
+	classes, ok := c.classes.(*plugins.WorkerClasses)
+	if !ok || !slices.ContainsFunc(c.settings, func(s poolSettings) bool { return !s.isLocal() && s.WorkerClass == m.Class }) {
+		return nil, nil
+	}
+	return classes.PluginForJob(m)
 }

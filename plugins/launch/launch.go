@@ -47,6 +47,10 @@ type Spec struct {
 	Dirs         []string             // where to create that directory; see process.NewRunDir
 	Logger       hclog.Logger         // receives the plugin's logs; required
 	Print        func(lines []string) // receives its other output; see process.Command
+
+	// Locate, if not nil, is called before each start of an executable to update Path,
+	// Checksum and Mismatch, which change when the plugin is upgraded.
+	Locate func(ctx context.Context, s *Spec) error
 }
 
 // A Script returns the command that runs an interpreted plugin with environment env. It
@@ -73,6 +77,11 @@ type Process struct {
 func Start(ctx context.Context, spec Spec) (*Process, error) {
 	if spec.StartTimeout <= 0 {
 		spec.StartTimeout = DefaultStartTimeout
+	}
+	if spec.Locate != nil && spec.Script == nil {
+		if err := spec.Locate(ctx, &spec); err != nil {
+			return nil, &process.StartError{Name: spec.title(), Reason: process.ReasonSpawn, Err: err}
+		}
 	}
 	dir, err := spec.makeDir()
 	if err != nil {

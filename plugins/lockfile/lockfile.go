@@ -55,6 +55,11 @@ func Key(kind, name string) string { return kind + "/" + name }
 // Platform returns this program's OS and architecture, such as linux/amd64.
 func Platform() string { return runtime.GOOS + "/" + runtime.GOARCH }
 
+// BuildPath returns where a plugin directory keeps a plugin's build for another platform.
+func BuildPath(dir, platform, kind, name string) string {
+	return filepath.Join(dir, strings.ReplaceAll(platform, "/", "_"), pluginhandshake.BinaryName(kind, name))
+}
+
 // Read reads the lock file at path. A missing file is treated as empty.
 func Read(path string) (*File, error) {
 	f := &File{Format: Format, Plugins: map[string]Plugin{}}

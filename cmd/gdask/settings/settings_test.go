@@ -89,6 +89,7 @@ func TestEveryOptionHasAKey(t *testing.T) {
 		"Plugins.Protocols":              "made of the keys below plugins.comm",
 		"Plugins.Managers":               "made of the keys below plugins.cluster",
 		"Plugins.LockFile":               "beside the configuration file",
+		"Plugins.Checksums":              "copied from the lock file, for jobs",
 		"Plugins.InstallCommand":         "for errors, with the flags of the command",
 		"Plugins.Nanny.Env":              "for programs in Go: users have variables",
 		"Preload.Limit":                  "Dask has no key for it",

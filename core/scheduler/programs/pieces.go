@@ -10,18 +10,44 @@ import (
 
 // Read returns a chunk of an executable to a worker.
 func (p *Programs) Read(m *delivery.Read) (*delivery.ReadReply, error) {
-	if !p.mayRead(m.ID) {
-		return nil, fmt.Errorf("program %.12s has not been accepted by the scheduler", m.ID)
+	read, err := p.readerOf(m.ID)
+	if err != nil {
+		return nil, err
+	}
+	data, err := p.pieces.get(pieceName{m.ID, m.Offset}, func() ([]byte, error) { return read(m.Offset, delivery.PieceSize) })
+	if err != nil {
+		return nil, err
+	}
+	return &delivery.ReadReply{Data: data}, nil
+}
+
+// A Reader returns up to size bytes of an executable, starting at offset.
+type Reader = func(offset int64, size int) ([]byte, error)
+
+// AddPlugin lets jobs download a worker plugin. The plugin belongs to the operator, so
+// the limits on clients' programs do not apply, and tasks cannot name it as their program.
+func (p *Programs) AddPlugin(id string, read Reader) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.plugins[id] = read
+}
+
+// readerOf returns the reader of a plugin, or of an accepted program's executable.
+func (p *Programs) readerOf(id string) (Reader, error) {
+	p.mu.Lock()
+	read := p.plugins[id]
+	p.mu.Unlock()
+	if read != nil {
+		return read, nil
+	}
+	if !p.mayRead(id) {
+		return nil, fmt.Errorf("program %.12s has not been accepted by the scheduler", id)
 	}
 	store, err := p.openStore()
 	if err != nil {
 		return nil, err
 	}
-	data, err := p.pieces.get(pieceName{m.ID, m.Offset}, func() ([]byte, error) { return store.ReadAt(m.ID, m.Offset, delivery.PieceSize) })
-	if err != nil {
-		return nil, err
-	}
-	return &delivery.ReadReply{Data: data}, nil
+	return func(offset int64, size int) ([]byte, error) { return store.ReadAt(id, offset, size) }, nil
 }
 
 // mayRead reports whether an executable belongs to an accepted program.

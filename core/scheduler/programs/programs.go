@@ -43,6 +43,7 @@ type Programs struct {
 	mu      sync.Mutex // guards the fields below and all entries
 	entries map[string]*entry
 	uploads map[string]*upload // keyed by executable ID
+	plugins map[string]Reader  // worker plugins that jobs were told to run, by executable ID
 }
 
 // entry is a program that has been accepted, or requested by a worker.
@@ -84,7 +85,7 @@ const (
 func New(o options.Programs, cluster Cluster, log hclog.Logger) *Programs {
 	return &Programs{
 		options: o, cluster: cluster, log: log,
-		entries: make(map[string]*entry), uploads: make(map[string]*upload),
+		entries: make(map[string]*entry), uploads: make(map[string]*upload), plugins: make(map[string]Reader),
 	}
 }
 

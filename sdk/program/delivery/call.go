@@ -26,15 +26,25 @@ const (
 // untilAnswered sends an idempotent request, retrying while the scheduler is unreachable.
 // Errors reported by the scheduler are returned without the op and address prefix.
 func (c Call) untilAnswered(ctx context.Context, request wire.Msg, reply wire.Body) error {
+	return c.retry(ctx, lostTimeout, request, reply)
+}
+
+// refusal is an error reported by the scheduler.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+// retry is like untilAnswered, but gives up once the scheduler has been unreachable for patience.
+func (c Call) retry(ctx context.Context, patience time.Duration, request wire.Msg, reply wire.Body) error {
 	for start := time.Now(); ; {
 		err := c.once(ctx, request, reply)
 		if answer, ok := errors.AsType[*wire.RemoteError](err); ok && answer.ExceptionText != "" {
-			return errors.New(answer.ExceptionText)
+			return refusal(answer.ExceptionText)
 		}
 		if err == nil {
 			return nil
 		}
-		if ctx.Err() != nil || errors.Is(err, wire.ErrPoolClosed) || wire.IsFinal(err) || time.Since(start) > lostTimeout {
+		if ctx.Err() != nil || errors.Is(err, wire.ErrPoolClosed) || wire.IsFinal(err) || time.Since(start) > patience {
 			return fmt.Errorf("request to scheduler failed: %w", err)
 		}
 		_ = wait.Sleep(ctx, lostPause) // the next attempt reports cancellation

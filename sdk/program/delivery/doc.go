@@ -7,4 +7,7 @@
 // its own store, unless they share one.
 //
 // Workers that are already running the program skip all of this.
+//
+// Worker plugins reach a cluster's jobs the same way, except that they come from the
+// scheduler's machine instead of a client.
 package delivery

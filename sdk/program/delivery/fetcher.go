@@ -34,7 +34,7 @@ func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, err
 		if err != nil {
 			return nil, err
 		}
-		e, err := f.openFound(ctx, found)
+		e, err := f.OpenFound(ctx, found)
 		if err == nil {
 			e.Name = found.Name
 			return e, nil
@@ -50,9 +50,22 @@ func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, err
 // time, from the local store or the scheduler's.
 const maxTries = 3
 
-// openFound opens an executable from this worker's store, downloading it from the
-// scheduler if necessary.
-func (f *Fetcher) openFound(ctx context.Context, x Executable) (*program.Executable, error) {
+// FindPlugin asks which file to run for a worker class, retrying for the duration of
+// patience while the scheduler is unreachable. It returns nil if the scheduler does not
+// start jobs of that class, or rejects the request, as older releases do.
+func (f *Fetcher) FindPlugin(ctx context.Context, class, version string, patience time.Duration) (*Plugin, error) {
+	reply := new(FindReply)
+	err := f.Call.retry(ctx, patience, &Find{Class: class, Version: version, Worker: f.Worker, OS: runtime.GOOS, Arch: runtime.GOARCH}, reply)
+	if _, refused := errors.AsType[refusal](err); refused {
+		f.Logger.Warn("scheduler does not provide plugins", "class", class, "error", err)
+		return nil, nil
+	}
+	return reply.Plugin, err
+}
+
+// OpenFound opens an executable from this worker's store, downloading it from the
+// scheduler if necessary. The caller must close it.
+func (f *Fetcher) OpenFound(ctx context.Context, x Executable) (*program.Executable, error) {
 	store, err := program.OpenStore(f.Store)
 	if err != nil {
 		return nil, err

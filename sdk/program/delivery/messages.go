@@ -55,15 +55,18 @@ type UploadReply struct {
 	Done bool  `msg:"done,omitempty"`
 }
 
-// Find (worker to scheduler, "program_find") requests a program's executable.
+// Find (worker to scheduler, "program_find") requests a program's executable. A job sets
+// Class instead of Program, to request the plugin that provides its worker class.
 type Find struct {
 	Program string `msg:"program"`
 	Worker  string `msg:"worker"` // worker address
 	OS      string `msg:"os"`
 	Arch    string `msg:"arch"`
+	Class   string `msg:"class,omitempty"`
+	Version string `msg:"version,omitempty"` // the version of Class that the job's pool requires, if any
 }
 
-// FindReply is the response to Find. Exactly one field is set.
+// FindReply is the response to Find. At most one field is set.
 type FindReply struct {
 	// Pending indicates that the scheduler is still fetching the program. The worker
 	// should retry.
@@ -72,6 +75,22 @@ type FindReply struct {
 	// this one's. The scheduler runs the task on one of those workers.
 	Elsewhere  bool       `msg:"elsewhere,omitempty"`
 	Executable Executable `msg:"executable"`
+	// Plugin is the response to a request with a Class. It is nil if the scheduler does
+	// not start jobs of that class.
+	Plugin *Plugin `msg:"plugin,omitempty"`
+}
+
+// Plugin tells a job which file to run for its worker class. If neither the executable's
+// ID nor Problem is set, the cluster has no such plugin and the job uses its machine's.
+type Plugin struct {
+	// Executable has an ID if the job must run a particular file, and also a Size if the
+	// scheduler can send that file.
+	Executable Executable `msg:"executable"`
+	// Pinned indicates that the lock file or the configuration restricts which files may
+	// run. Otherwise, a job that cannot run the cluster's file may use its machine's.
+	Pinned bool `msg:"pinned,omitempty"`
+	// Problem explains why the scheduler cannot send a file, and how to fix that.
+	Problem string `msg:"problem,omitempty"`
 }
 
 // Read (worker to scheduler, "program_read") requests one chunk of an executable.

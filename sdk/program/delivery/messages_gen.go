@@ -97,19 +97,46 @@ func (z *Executable) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Find) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
-	// string "program"
-	o = append(o, 0x84, 0xa7, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d)
-	o = msgp.AppendString(o, z.Program)
-	// string "worker"
-	o = append(o, 0xa6, 0x77, 0x6f, 0x72, 0x6b, 0x65, 0x72)
-	o = msgp.AppendString(o, z.Worker)
-	// string "os"
-	o = append(o, 0xa2, 0x6f, 0x73)
-	o = msgp.AppendString(o, z.OS)
-	// string "arch"
-	o = append(o, 0xa4, 0x61, 0x72, 0x63, 0x68)
-	o = msgp.AppendString(o, z.Arch)
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.Class == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Version == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "program"
+		o = append(o, 0xa7, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d)
+		o = msgp.AppendString(o, z.Program)
+		// string "worker"
+		o = append(o, 0xa6, 0x77, 0x6f, 0x72, 0x6b, 0x65, 0x72)
+		o = msgp.AppendString(o, z.Worker)
+		// string "os"
+		o = append(o, 0xa2, 0x6f, 0x73)
+		o = msgp.AppendString(o, z.OS)
+		// string "arch"
+		o = append(o, 0xa4, 0x61, 0x72, 0x63, 0x68)
+		o = msgp.AppendString(o, z.Arch)
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "class"
+			o = append(o, 0xa5, 0x63, 0x6c, 0x61, 0x73, 0x73)
+			o = msgp.AppendString(o, z.Class)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "version"
+			o = append(o, 0xa7, 0x76, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+			o = msgp.AppendString(o, z.Version)
+		}
+	}
 	return
 }
 
@@ -155,6 +182,18 @@ func (z *Find) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Arch")
 				return
 			}
+		case "class":
+			z.Class, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Class")
+				return
+			}
+		case "version":
+			z.Version, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Version")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -169,7 +208,7 @@ func (z *Find) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Find) Msgsize() (s int) {
-	s = 1 + 8 + msgp.StringPrefixSize + len(z.Program) + 7 + msgp.StringPrefixSize + len(z.Worker) + 3 + msgp.StringPrefixSize + len(z.OS) + 5 + msgp.StringPrefixSize + len(z.Arch)
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Program) + 7 + msgp.StringPrefixSize + len(z.Worker) + 3 + msgp.StringPrefixSize + len(z.OS) + 5 + msgp.StringPrefixSize + len(z.Arch) + 6 + msgp.StringPrefixSize + len(z.Class) + 8 + msgp.StringPrefixSize + len(z.Version)
 	return
 }
 
@@ -177,8 +216,8 @@ func (z *Find) Msgsize() (s int) {
 func (z *FindReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Pending == false {
 		zb0001Len--
@@ -187,6 +226,10 @@ func (z *FindReply) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Elsewhere == false {
 		zb0001Len--
 		zb0001Mask |= 0x2
+	}
+	if z.Plugin == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -209,6 +252,49 @@ func (z *FindReply) MarshalMsg(b []byte) (o []byte, err error) {
 		if err != nil {
 			err = msgp.WrapError(err, "Executable")
 			return
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "plugin"
+			o = append(o, 0xa6, 0x70, 0x6c, 0x75, 0x67, 0x69, 0x6e)
+			if z.Plugin == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// check for omitted fields
+				zb0002Len := uint32(3)
+				var zb0002Mask uint8 /* 3 bits */
+				_ = zb0002Mask
+				if z.Plugin.Pinned == false {
+					zb0002Len--
+					zb0002Mask |= 0x2
+				}
+				if z.Plugin.Problem == "" {
+					zb0002Len--
+					zb0002Mask |= 0x4
+				}
+				// variable map header, size zb0002Len
+				o = append(o, 0x80|uint8(zb0002Len))
+
+				// skip if no fields are to be emitted
+				if zb0002Len != 0 {
+					// string "executable"
+					o = append(o, 0xaa, 0x65, 0x78, 0x65, 0x63, 0x75, 0x74, 0x61, 0x62, 0x6c, 0x65)
+					o, err = z.Plugin.Executable.MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Plugin", "Executable")
+						return
+					}
+					if (zb0002Mask & 0x2) == 0 { // if not omitted
+						// string "pinned"
+						o = append(o, 0xa6, 0x70, 0x69, 0x6e, 0x6e, 0x65, 0x64)
+						o = msgp.AppendBool(o, z.Plugin.Pinned)
+					}
+					if (zb0002Mask & 0x4) == 0 { // if not omitted
+						// string "problem"
+						o = append(o, 0xa7, 0x70, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+						o = msgp.AppendString(o, z.Plugin.Problem)
+					}
+				}
+			}
 		}
 	}
 	return
@@ -250,6 +336,58 @@ func (z *FindReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Executable")
 				return
 			}
+		case "plugin":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Plugin = nil
+			} else {
+				if z.Plugin == nil {
+					z.Plugin = new(Plugin)
+				}
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Plugin")
+					return
+				}
+				for zb0002 > 0 {
+					zb0002--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Plugin")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "executable":
+						bts, err = z.Plugin.Executable.UnmarshalMsg(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Plugin", "Executable")
+							return
+						}
+					case "pinned":
+						z.Plugin.Pinned, bts, err = msgp.ReadBoolBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Plugin", "Pinned")
+							return
+						}
+					case "problem":
+						z.Plugin.Problem, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Plugin", "Problem")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Plugin")
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -264,7 +402,12 @@ func (z *FindReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *FindReply) Msgsize() (s int) {
-	s = 1 + 8 + msgp.BoolSize + 10 + msgp.BoolSize + 11 + z.Executable.Msgsize()
+	s = 1 + 8 + msgp.BoolSize + 10 + msgp.BoolSize + 11 + z.Executable.Msgsize() + 7
+	if z.Plugin == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 11 + z.Plugin.Executable.Msgsize() + 7 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Plugin.Problem)
+	}
 	return
 }
 
@@ -799,6 +942,101 @@ func (z *OfferReply) Msgsize() (s int) {
 		s += msgp.StringPrefixSize + len(z.Missing[za0001])
 	}
 	s += 6 + msgp.StringPrefixSize + len(z.Store) + 7 + msgp.StringPrefixSize + len(z.Ticket)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Plugin) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Pinned == false {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Problem == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "executable"
+		o = append(o, 0xaa, 0x65, 0x78, 0x65, 0x63, 0x75, 0x74, 0x61, 0x62, 0x6c, 0x65)
+		o, err = z.Executable.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Executable")
+			return
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "pinned"
+			o = append(o, 0xa6, 0x70, 0x69, 0x6e, 0x6e, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Pinned)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "problem"
+			o = append(o, 0xa7, 0x70, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+			o = msgp.AppendString(o, z.Problem)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Plugin) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "executable":
+			bts, err = z.Executable.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Executable")
+				return
+			}
+		case "pinned":
+			z.Pinned, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Pinned")
+				return
+			}
+		case "problem":
+			z.Problem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problem")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Plugin) Msgsize() (s int) {
+	s = 1 + 11 + z.Executable.Msgsize() + 7 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem)
 	return
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/programs"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/program/delivery"
@@ -54,6 +55,9 @@ func (p programCluster) Address() string { return p.s.Address() }
 func (w *Workers) programHandlers() request.Handlers {
 	return request.Handlers{
 		"program_find": typed(func(c *request.Call, m *delivery.Find) (any, error) {
+			if m.Class != "" {
+				return w.findPlugin(c, m), nil
+			}
 			defer c.EndWithCaller()()
 			return w.Programs.Find(c.Ctx, m)
 		}),
@@ -65,6 +69,26 @@ func (w *Workers) programHandlers() request.Handlers {
 		"program_remove": w.removeProgram,
 		"programs":       w.listPrograms,
 	}
+}
+
+// PluginSource is implemented by pools whose jobs fetch their worker plugin from the scheduler.
+type PluginSource interface {
+	// FindPlugin answers a job's request, or returns nil if no pool has jobs of that
+	// class. read is nil unless the file can be sent.
+	FindPlugin(m *delivery.Find) (plugin *delivery.Plugin, read programs.Reader)
+}
+
+// findPlugin tells a job which file to run for its worker class.
+func (w *Workers) findPlugin(c *request.Call, m *delivery.Find) *delivery.FindReply {
+	source, ok := c.Pools().(PluginSource)
+	if !ok {
+		return &delivery.FindReply{}
+	}
+	plugin, read := source.FindPlugin(m)
+	if read != nil {
+		w.Programs.AddPlugin(plugin.Executable.ID, read)
+	}
+	return &delivery.FindReply{Plugin: plugin}
 }
 
 // typed returns a handler that decodes the whole request into a Go struct.

@@ -1,0 +1,222 @@
+package plugins
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
+	"github.com/gdask/gdask/sdk/program"
+	"github.com/gdask/gdask/sdk/program/delivery"
+)
+
+// checksumPrefix turns a program ID into a plugin checksum.
+const checksumPrefix = "sha256:"
+
+// PluginForJob decides which file a job runs for its worker class. It rereads the lock
+// file and the plugin directories, so that jobs follow upgrades. read returns parts of
+// the file, and is nil if this machine cannot send it. See [WorkerClasses.JoinCluster]
+// for the job's side.
+func (c *WorkerClasses) PluginForJob(m *delivery.Find) (plugin *delivery.Plugin, read func(offset int64, size int) ([]byte, error)) {
+	plugin = &delivery.Plugin{Pinned: true}
+	b, err := c.chooseBuild(m, plugin)
+	if err != nil {
+		plugin.Problem = err.Error()
+	}
+	if b == nil {
+		return plugin, nil
+	}
+	plugin.Executable = b.Executable
+	plugin.Executable.Name = pluginhandshake.BinaryName(pluginhandshake.KindWorker, m.Class)
+	return plugin, b.read
+}
+
+// chooseBuild returns the file for a job, or nil if there is none. In either case, it
+// records in plugin what the job is allowed to run.
+func (c *WorkerClasses) chooseBuild(m *delivery.Find, plugin *delivery.Plugin) (*build, error) {
+	lock, err := c.settings.readLock()
+	if err != nil {
+		return nil, err
+	}
+	platform, locked := m.OS+"/"+m.Arch, lock.Plugins[lockfile.Key(pluginhandshake.KindWorker, m.Class)].Files
+	own, ownErr := c.ownBuild(m)
+	if own == nil && ownErr == nil {
+		plugin.Pinned = false
+		return nil, nil
+	}
+	if checksum := c.classes[m.Class].Checksum; checksum != "" {
+		plugin.Executable.ID = idOf(checksum)
+		return c.configuredBuild(m, plugin.Executable.ID, own, ownErr)
+	}
+	entry, ok := locked[platform]
+	if !ok && own != nil && own.runsOn(platform) { // a script is locked only for the platform that installed it
+		entry, ok = locked[lockfile.Platform()]
+	}
+	switch {
+	case ok:
+		plugin.Executable.ID = idOf(entry.Checksum)
+		return c.lockedBuild(m, entry, own, ownErr)
+	case len(locked) > 0 && (own == nil || !own.runsOn(platform)):
+		return nil, errors.New(c.settings.noBuild(platform, slices.Sorted(maps.Keys(locked))))
+	case own != nil && c.settings.Strict:
+		return nil, strictError(catalog.Entry{Kind: pluginhandshake.KindWorker, Name: m.Class, Path: own.path})
+	}
+	plugin.Pinned = false
+	switch {
+	case errors.Is(ownErr, catalog.ErrNotFound):
+		return nil, nil
+	case own == nil:
+		return nil, fmt.Errorf("on the cluster's machine: %w", ownErr)
+	case !own.runsOn(platform):
+		return nil, fmt.Errorf("this machine is %s, but the cluster's %s is built for %s/%s; on the cluster's machine, run "+
+			"\"%s %[2]s\" and then \"%[5]s --platform %[1]s FILE\" with a build for this machine",
+			platform, own.path, own.OS, own.Arch, c.settings.installCommand())
+	}
+	return own, nil
+}
+
+// ownBuild returns the file that this machine would run for a job's class. Both results
+// are nil if the class is built in.
+func (c *WorkerClasses) ownBuild(m *delivery.Find) (*build, error) {
+	search := c.catalog
+	search.Versions = map[string]string{m.Class: m.Version} // pools may differ
+	e, err := search.Resolve(m.Class)
+	if err != nil || e.Builtin {
+		return nil, err
+	}
+	return c.builds.at(e.Path)
+}
+
+// configuredBuild returns the file that matches the checksum in a class's settings.
+func (c *WorkerClasses) configuredBuild(m *delivery.Find, id string, own *build, ownErr error) (*build, error) {
+	platform, key := m.OS+"/"+m.Arch, "plugins.worker."+m.Class+".checksum"
+	switch {
+	case own == nil:
+		return nil, fmt.Errorf("no file matches %s, and on the cluster's machine: %w", key, ownErr)
+	case own.ID != id:
+		return nil, fmt.Errorf("no file matches %s, not even the cluster's %s; restore that file or change the key", key, own.path)
+	case !own.runsOn(platform):
+		return nil, fmt.Errorf("this machine is %s, but %s pins a build for %s/%s; on the cluster's machine, remove that key, and run "+
+			"\"%s %s\" and then \"%[5]s --platform %[1]s FILE\" with a build for this machine",
+			platform, key, own.OS, own.Arch, c.settings.installCommand(), own.path)
+	}
+	return own, nil
+}
+
+// lockedBuild returns the file that matches a lock file entry. It is this machine's own,
+// one that was installed for the job's platform, or the entry's source.
+func (c *WorkerClasses) lockedBuild(m *delivery.Find, entry lockfile.Binary, own *build, ownErr error) (*build, error) {
+	platform, id := m.OS+"/"+m.Arch, idOf(entry.Checksum)
+	switch {
+	case own != nil && own.ID == id:
+		return own, nil
+	case own != nil && platform == lockfile.Platform():
+		return nil, fmt.Errorf("on the cluster's machine: %s", c.settings.Mismatch(own.path))
+	case platform == lockfile.Platform():
+		return nil, fmt.Errorf("on the cluster's machine: %w", ownErr)
+	}
+	var paths []string
+	for _, dir := range c.Directories() {
+		paths = append(paths, lockfile.BuildPath(dir, platform, pluginhandshake.KindWorker, m.Class))
+	}
+	if !filepath.IsAbs(entry.Source) {
+		entry.Source = filepath.Join(filepath.Dir(c.settings.LockFile), entry.Source)
+	}
+	for _, path := range append(paths, entry.Source) {
+		if b, err := c.builds.at(path); err == nil && b.ID == id {
+			return b, nil
+		}
+	}
+	return nil, fmt.Errorf("this machine is %s, and the cluster's machine (%s) has not installed the build that %s locks for it; "+
+		"run \"%s --platform %[1]s\" there", platform, lockfile.Platform(), c.settings.LockFile, c.settings.installCommand())
+}
+
+// idOf returns the program ID of a file with the given checksum.
+func idOf(checksum string) string {
+	return strings.TrimPrefix(strings.ToLower(checksum), checksumPrefix)
+}
+
+// build is a plugin executable on this machine.
+type build struct {
+	delivery.Executable
+	path string
+	file os.FileInfo // as of hashing
+}
+
+// runsOn reports whether the build is a script, or a binary for the platform.
+func (b *build) runsOn(platform string) bool { return b.OS == "" || b.OS+"/"+b.Arch == platform }
+
+// is reports whether file is the one that was hashed.
+func (b *build) is(file os.FileInfo) bool {
+	return os.SameFile(b.file, file) && b.file.Size() == file.Size() && b.file.ModTime().Equal(file.ModTime())
+}
+
+// read returns up to size bytes from offset. It reads the installed file instead of a
+// copy, so the scheduler needs no writable directory.
+func (b *build) read(offset int64, size int) ([]byte, error) {
+	f, err := os.Open(b.path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	if file, err := f.Stat(); err != nil || !b.is(file) {
+		return nil, errors.Join(fmt.Errorf("%s was replaced during the transfer", b.path), err)
+	}
+	data := make([]byte, size)
+	n, err := f.ReadAt(data, offset)
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return data[:n], err
+}
+
+// builds caches the hashes of executables, because many jobs ask at the same time.
+type builds struct {
+	mu     sync.Mutex // held while hashing, so that each file is read once
+	byPath map[string]*build
+}
+
+// at returns the executable at path.
+func (all *builds) at(path string) (*build, error) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	file, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if b := all.byPath[path]; b != nil && b.is(file) {
+		return b, nil
+	}
+	if !file.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	b := &build{path: path}
+	if b.file, err = f.Stat(); err == nil { // the file may have been replaced since the first call
+		b.OS, b.Arch, err = program.Platform(f)
+	}
+	if err == nil {
+		b.ID, err = program.Hash(f)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	b.Size = b.file.Size()
+	if all.byPath == nil {
+		all.byPath = map[string]*build{}
+	}
+	all.byPath[path] = b
+	return b, nil
+}

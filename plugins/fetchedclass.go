@@ -1,0 +1,257 @@
+package plugins
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/plugins/launch"
+	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
+	"github.com/gdask/gdask/sdk/program"
+	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/security"
+	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker"
+)
+
+// JoinCluster prepares a job to start the worker described by o. It verifies the comm
+// plugin that connects to the scheduler, if any, and makes class resolve to the file that
+// the cluster chooses, downloading it unless this machine has it. The cluster is asked
+// again before each restart. JoinCluster must be called before any other method.
+func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.StartOptions) error {
+	if !c.settings.inJob() { // started by an older release
+		return nil
+	}
+	o, err := o.WithReadAddresses()
+	if err != nil {
+		return err
+	}
+	if err := c.settings.CommPlugins.verify(comm.SchemeName(o.Scheduler)); err != nil {
+		return fmt.Errorf("%w; jobs need this plugin to reach the scheduler, so it must be installed on each machine", err)
+	}
+	if !pluginhandshake.ValidName(class) || slices.Contains(c.catalog.Builtins, class) && !c.catalog.Override[class] {
+		return nil
+	}
+	f := &fetchedClass{name: class, worker: o, settings: &c.settings}
+	if command := c.catalog.Commands[class]; command != "" {
+		f.installed = []string{command}
+	} else {
+		for _, dir := range c.Directories() {
+			f.installed = append(f.installed, filepath.Join(dir, pluginhandshake.BinaryName(pluginhandshake.KindWorker, class)))
+		}
+	}
+	c.fetched = f
+	if err := f.update(ctx, class); err != nil {
+		return fmt.Errorf("worker plugin %q: %w", class, err)
+	}
+	if f.provides(class) {
+		c.catalog.Commands[class], c.catalog.HasChecksum[class] = f.current.path, true
+	}
+	return nil
+}
+
+// ExplainInJob adds to the error of a job's worker what a user on another machine needs
+// to know. It returns nil if err is nil.
+func (c *WorkerClasses) ExplainInJob(err error) error {
+	if err == nil {
+		return nil
+	}
+	host, _ := os.Hostname()
+	return fmt.Errorf("on host %s: %w%s", cmp.Or(host, "unknown"), err, c.fetched.hint(err))
+}
+
+// verify returns an error if this machine lacks a protocol's plugin, or has the wrong
+// file. Dialing would report that only after retrying for the whole death timeout.
+func (c *CommPlugins) verify(scheme string) error {
+	if c == nil || scheme == "" {
+		return nil
+	}
+	if _, builtin := c.builtins[scheme]; builtin && !c.catalog.Override[scheme] {
+		return nil
+	}
+	e, err := c.Resolve(scheme)
+	if errors.Is(err, catalog.ErrNotFound) && slices.Contains(c.running.Schemes(), scheme) {
+		return nil
+	}
+	if err != nil || e.Builtin {
+		return err
+	}
+	spec, err := c.launchSpec(e)
+	if err != nil || spec.Checksum == "" {
+		return err
+	}
+	got, err := process.Checksum(e.Path)
+	if err == nil && idOf(got) != idOf(spec.Checksum) {
+		err = fmt.Errorf("comm plugin %q: %w: got %s, expected %s: %s", scheme, process.ErrChecksum, got, spec.Checksum,
+			cmp.Or(spec.Mismatch, fmt.Sprintf("replace %s with the file that plugins.comm.%s.checksum pins", e.Path, scheme)))
+	}
+	return err
+}
+
+// fetchedClass tracks the file that the cluster has chosen for a job's worker class. A nil
+// fetchedClass provides no class.
+type fetchedClass struct {
+	name      string
+	worker    worker.StartOptions
+	settings  *Settings
+	installed []string // where this machine may have its own copy
+
+	mu      sync.Mutex // guards the fields below
+	told    *delivery.Plugin
+	current fetchedFile // zero if this machine's own plugin is used, whatever it contains
+}
+
+// fetchedFile is a file that matches the cluster's choice.
+type fetchedFile struct {
+	path     string
+	checksum string              // "" for a script that must run by path
+	stored   *program.Executable // keeps the file in the store; nil for this machine's own copy
+}
+
+// provides reports whether the cluster has chosen the named class's file.
+func (f *fetchedClass) provides(name string) bool {
+	if f == nil || name != f.name {
+		return false
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.current.path != ""
+}
+
+// pin makes spec run the chosen file.
+func (f *fetchedClass) pin(spec *launch.Spec) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	spec.Path, spec.Checksum, spec.Mismatch = f.current.path, f.current.checksum, f.current.path+" changed after it was verified"
+}
+
+// fetchTries is the number of attempts to obtain a file, which can be replaced on the
+// cluster's machine at any time.
+const fetchTries = 3
+
+// update asks the cluster which file to run for the named class, and obtains that file.
+func (f *fetchedClass) update(ctx context.Context, name string) error {
+	if f == nil || name != f.name {
+		return nil
+	}
+	transports, err := f.settings.Transports.WithSecurity(f.worker.Security, security.Worker)
+	if err != nil {
+		return err
+	}
+	pool := wire.NewPool(transports.Dial, wire.Settings{WriteTimeout: time.Minute, Access: transports.Access()}, 1)
+	defer func() { _ = pool.Close() }()
+	fetcher := &delivery.Fetcher{
+		Worker: f.worker.Name, Store: f.worker.Programs, Logger: f.settings.Logger,
+		Call: func(ctx context.Context, request wire.Msg, reply wire.Body) error {
+			return pool.Call(ctx, f.worker.Scheduler, request, reply)
+		},
+	}
+	for try := 1; ; try++ {
+		plugin, err := fetcher.FindPlugin(ctx, name, f.settings.Classes[name].Version, cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout))
+		if err != nil {
+			return err
+		}
+		if plugin = f.remember(plugin); plugin == nil {
+			return nil
+		}
+		file, err := f.obtain(ctx, fetcher, plugin)
+		if err == nil {
+			return f.use(file)
+		}
+		if try == fetchTries || plugin.Executable.Size == 0 || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// remember returns the cluster's latest choice. plugin is nil if a scheduler that knows
+// nothing about this job has replaced the one that started it.
+func (f *fetchedClass) remember(plugin *delivery.Plugin) *delivery.Plugin {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.told = cmp.Or(plugin, f.told)
+	return f.told
+}
+
+// obtain returns a file on this machine that matches the cluster's choice.
+func (f *fetchedClass) obtain(ctx context.Context, fetcher *delivery.Fetcher, plugin *delivery.Plugin) (fetchedFile, error) {
+	x := plugin.Executable
+	file := fetchedFile{checksum: checksumPrefix + x.ID}
+	isScript := x.Size > 0 && x.OS == ""
+	if isScript && !plugin.Pinned { // as on the cluster's machine, it can find the files next to it
+		file.checksum = ""
+	}
+	hasOwn := false
+	for _, path := range f.installed {
+		opened, err := process.OpenExecutable(path, x.ID != "" && file.checksum != "")
+		if err != nil {
+			continue
+		}
+		id, err := program.Hash(opened)
+		_ = opened.Close()
+		if hasOwn = true; err == nil && id == x.ID && process.ExecutableProblem(path, nil) == "" {
+			file.path, err = filepath.EvalSymlinks(path)
+			return file, err
+		}
+	}
+	mayUseOwn := hasOwn && !plugin.Pinned
+	switch {
+	case x.Size == 0 && (plugin.Problem == "" || mayUseOwn):
+		return fetchedFile{}, nil
+	case x.Size == 0:
+		return file, errors.New(plugin.Problem)
+	}
+	var err error
+	if file.stored, err = fetcher.OpenFound(ctx, x); err != nil {
+		return file, fmt.Errorf("fetch %s: %w", x.Name, err)
+	}
+	file.path = file.stored.Path
+	if mayUseOwn && process.ExecutableProblem(file.path, environmentOf(*f.settings)) != "" { // it needs another interpreter or C library
+		return fetchedFile{}, file.stored.Close()
+	}
+	return file, nil
+}
+
+// use replaces the current file. A running process is not affected.
+func (f *fetchedClass) use(file fetchedFile) error {
+	f.mu.Lock()
+	old := f.current
+	f.current = file
+	f.mu.Unlock()
+	if old.stored == nil {
+		return nil
+	}
+	return old.stored.Close()
+}
+
+// close allows the store to evict the file.
+func (f *fetchedClass) close() error {
+	if f == nil {
+		return nil
+	}
+	return f.use(fetchedFile{})
+}
+
+// hint returns advice to append to err if a downloaded script failed to start.
+func (f *fetchedClass) hint(err error) string {
+	if _, failed := errors.AsType[*process.StartError](err); f == nil || !failed {
+		return ""
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.current.stored == nil || f.current.stored.OS != "" {
+		return ""
+	}
+	return fmt.Sprintf("; only the script itself was copied from the cluster's machine, so if it needs other files, install "+
+		"the same script with them at %s", strings.Join(f.installed, " or "))
+}
