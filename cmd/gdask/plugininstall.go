@@ -29,6 +29,7 @@ type installation struct {
 	settings *settings.Settings
 	getter   install.Getter
 	dirs     []string // candidate install directories, in order of preference
+	platform string   // another platform to install builds for; "" for this machine's
 	json     bool
 }
 
@@ -41,7 +42,8 @@ type installedPlugin struct {
 	Source   string `json:"source"`
 	Checksum string `json:"checksum"`
 	LockFile string `json:"lock_file"`
-	Changed  bool   `json:"changed"` // false if the same file was already installed
+	Changed  bool   `json:"changed"`            // false if the same file was already installed
+	Platform string `json:"platform,omitempty"` // set for a build for other machines
 
 	replaced string // checksum of the previous file, if any
 }
@@ -59,10 +61,13 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 			"using the old file. The plugin's version, source and checksum are recorded in plugins.lock, which\n" +
 			"is stored next to the --config file or in your configuration directory. Clusters refuse to run a\n" +
 			"plugin that does not match the lock file.\n\n" +
-			"Without a SOURCE, install exactly the plugins in the lock file, for example on another machine.",
+			"Without a SOURCE, install exactly the plugins in the lock file, for example on another machine.\n\n" +
+			"With --platform, keep builds for workers on another operating system or architecture. Go source is\n" +
+			"cross-compiled. For any other plugin, SOURCE is the file or URL of that platform's build.",
 		Example: "  gdask plugin install ./gdask-plugin-worker-mine\n" +
 			"  gdask plugin install example.com/gdask-plugin-worker-mine@latest\n" +
-			"  gdask --config cluster.yaml plugin install",
+			"  gdask --config cluster.yaml plugin install\n" +
+			"  gdask --config cluster.yaml plugin install --platform linux/arm64",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
 			if err != nil {
@@ -82,6 +87,7 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 	f.StringVar(&in.getter.Checksum, "sha256", "", "expected `checksum` of the file, as published by its author; for an "+
 		"archive, the checksum of the archive")
 	f.BoolVar(&in.getter.AllowHTTP, "allow-http", false, "allow unencrypted downloads from other hosts")
+	f.StringVar(&in.platform, "platform", "", "install builds for workers on this `OS/ARCH`, such as linux/arm64")
 	addJSONFlag(f, &in.json)
 	return cmd
 }
@@ -103,6 +109,12 @@ func (in *installation) prepare(s *settings.Settings, given bool, sources int) e
 			return usagef("--sha256 requires exactly one source, got %d", sources)
 		}
 		in.getter.Checksum = "sha256:" + strings.ToLower(strings.TrimPrefix(sum, "sha256:"))
+	}
+	if in.platform != "" && !platformText.MatchString(in.platform) {
+		return usagef("invalid --platform %q: must be GOOS/GOARCH, such as linux/arm64", in.platform)
+	}
+	if in.platform == lockfile.Platform() {
+		in.platform = ""
 	}
 	if s.LockFile == "" {
 		return errNoLockFile
@@ -134,15 +146,15 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 	done, errs := []installedPlugin{}, []error(nil)
 	for _, text := range sources {
 		source, err := install.ParseSource(text, here)
-		var p installedPlugin
+		var files []installedPlugin
 		if err == nil {
-			p, err = in.install(ctx, source, "", lockfile.Binary{})
+			files, err = in.installSource(ctx, source)
 		}
-		if err == nil {
-			err = in.tell(p)
-			done = append(done, p)
-		} else {
+		if err != nil {
 			err = fmt.Errorf("failed to install %s: %w", text, err)
+		}
+		for _, p := range files {
+			done, err = append(done, p), errors.Join(err, in.tell(p))
 		}
 		if errs = append(errs, err); ctx.Err() != nil {
 			break
@@ -167,6 +179,10 @@ func (in *installation) tell(p installedPlugin) error {
 	done := "installed"
 	if !p.Changed {
 		done = "already installed"
+	}
+	if p.Platform != "" {
+		_, err := fmt.Fprintf(in.out, "%s %s %s for %s\n  file       %s\n", done, lockfile.Key(p.Kind, p.Name), p.Version, p.Platform, p.Path)
+		return err
 	}
 	_, err := fmt.Fprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", done,
 		lockfile.Key(p.Kind, p.Name), p.Version, p.Path, p.LockFile,
@@ -196,12 +212,12 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 	if err != nil {
 		return p, err
 	}
-	if err := in.compare(e, key, locked); err != nil {
+	if err := in.compare(e, key, locked, ""); err != nil {
 		return p, err
 	}
 	about, err := install.Describe(ctx, e.Path, in.environ)
 	if err != nil {
-		return p, err
+		return p, withScriptHint(err, e.Path, "KIND.NAME")
 	}
 	if found := lockfile.Key(about.Kind, about.Name); key != "" && found != key {
 		return p, fmt.Errorf("source provides plugin %s, expected %s", found, key)
@@ -219,12 +235,22 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 	}
 	if p.Version, err = in.check(ctx, p, checked); err != nil {
 		// The staged path no longer exists by the time the error is shown.
-		return p, errors.New(strings.ReplaceAll(inOneLine(err), checked, "the file"))
+		return p, withScriptHint(errors.New(strings.ReplaceAll(inOneLine(err), checked, "the file")), checked, p.Kind+"."+p.Name)
 	}
 	if err := in.place(ctx, &p, checked, e.Binary); err != nil {
 		return p, err
 	}
 	return p, in.warn(p)
+}
+
+// withScriptHint adds advice to the error of a plugin that failed to run from path, if it
+// is a script. key is the plugin's part of its configuration keys.
+func withScriptHint(err error, path, key string) error {
+	if platform, platformErr := platformOf(path); platformErr != nil || platform != "" {
+		return err
+	}
+	return fmt.Errorf("%w\nonly the script itself is installed; if it needs files next to it, such as node_modules, leave it in "+
+		"place and set plugins.%s.cmd to its path", err, key)
 }
 
 // stagePrefix is the name prefix of the staging directories in which plugins are checked.

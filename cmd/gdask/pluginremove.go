@@ -69,6 +69,12 @@ func (a *app) removePlugin(ctx context.Context, s *settings.Settings, name strin
 		}
 		delete(lock.Plugins, lockfile.Key(p.Kind, p.Name))
 		return func() error {
+			for _, path := range keptBuilds(known.Directories(), p.Kind, p.Name) {
+				if err := os.Remove(path); err != nil {
+					return err
+				}
+				_ = os.Remove(filepath.Dir(path)) // fails if other plugins have builds there
+			}
 			if p.Path == "" {
 				return nil
 			}

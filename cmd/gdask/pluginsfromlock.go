@@ -29,6 +29,9 @@ func (in *installation) installLocked(ctx context.Context) error {
 	done, errs := []installedPlugin{}, []error(nil)
 	for _, key := range lock.Keys() {
 		p, err := in.installKey(ctx, known, key, lock.Plugins[key])
+		if err == nil && in.platform != "" {
+			p, err = in.installLockedBuild(ctx, p, lock.Plugins[key])
+		}
 		if err == nil {
 			done, err = append(done, p), in.tell(p)
 		} else {
@@ -75,9 +78,13 @@ func anyModule(p lockfile.Plugin) lockfile.Binary {
 	return lockfile.Binary{}
 }
 
-// compare returns an error if an executable does not match the lock file.
-func (in *installation) compare(e install.Executable, key string, locked lockfile.Binary) error {
+// compare returns an error if an executable does not match the lock file. platform is ""
+// for this machine's.
+func (in *installation) compare(e install.Executable, key string, locked lockfile.Binary, platform string) error {
 	again := in.commandLine("plugin install " + locked.Source)
+	if platform != "" {
+		again += " --platform " + platform
+	}
 	switch {
 	case key == "":
 		return nil

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"debug/buildinfo"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -40,8 +40,20 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 		cmd = exec.CommandContext(ctx, program, "build", "-trimpath", "-buildvcs=false", "-o", bin+string(filepath.Separator), ".")
 		cmd.Dir = from.text
 	}
+	platform := cmp.Or(g.Platform, lockfile.Platform())
+	system, arch, _ := strings.Cut(platform, "/")
 	cmd.Env = process.WithOverrides(process.WithDefaults(g.Environ, map[string]string{"CGO_ENABLED": "0"}),
-		map[string]string{"GOBIN": bin, "GOOS": runtime.GOOS, "GOARCH": runtime.GOARCH})
+		map[string]string{"GOBIN": bin, "GOOS": system, "GOARCH": arch})
+	if from.kind == module && platform != lockfile.Platform() { // go install puts such builds only under GOPATH
+		ask := exec.CommandContext(ctx, program, "env", "GOMODCACHE")
+		ask.Env = g.Environ
+		cache, err := process.Output(ctx, ask)
+		if err != nil {
+			return buildError(from, err)
+		}
+		cmd.Env = process.WithOverrides(cmd.Env, map[string]string{"GOBIN": "", "GOPATH": filepath.Dir(bin), "GOMODCACHE": strings.TrimSpace(string(cache))})
+		bin = filepath.Join(bin, system+"_"+arch)
+	}
 	if built.Go != "" {
 		cmd.Env = process.WithOverrides(cmd.Env, map[string]string{"GOTOOLCHAIN": built.Go})
 	}

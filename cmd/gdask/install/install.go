@@ -26,6 +26,7 @@ type Getter struct {
 	AllowHTTP bool      // allow HTTP for any host, not just loopback
 	LockDir   string    // lock file directory; paths under it are recorded as relative
 	Checksum  string    // optional expected "sha256:..." of the file or download
+	Platform  string    // platform to build source code for, such as linux/arm64; default this machine's
 
 	stalled time.Duration // idle timeout for downloads; default 1 minute
 	largest int64         // size limit in bytes for downloads and executables; default 1 GiB

@@ -36,6 +36,9 @@ func (s Source) String() string {
 	return u.Redacted()
 }
 
+// IsCode reports whether the source is Go code, which can be built for any platform.
+func (s Source) IsCode() bool { return s.kind == folder || s.kind == module }
+
 // ParseSource parses a source from the command line or a lock file. Relative paths are
 // resolved against dir.
 func ParseSource(text, dir string) (Source, error) {

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/cmd/gdask/install"
+	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
+	"github.com/gdask/gdask/sdk/program"
+)
+
+// This file installs plugin builds for other platforms, which a cluster sends to its jobs.
+
+// platformText matches a platform, such as linux/arm64.
+var platformText = regexp.MustCompile(`^[a-z0-9]+/[a-z0-9]+$`)
+
+// platformOf returns the platform of an executable, or "" for a script.
+func platformOf(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = f.Close() }()
+	system, arch, err := program.Platform(f)
+	return strings.TrimPrefix(system+"/"+arch, "/"), err
+}
+
+// keptBuilds returns the paths of a plugin's builds for other platforms, by platform.
+func keptBuilds(dirs []string, kind, name string) map[string]string {
+	paths := map[string]string{}
+	for _, dir := range slices.Backward(dirs) {
+		entries, _ := os.ReadDir(dir) // most plugin directories do not exist
+		for _, e := range entries {
+			platform := strings.Replace(e.Name(), "_", "/", 1)
+			path := lockfile.BuildPath(dir, platform, kind, name)
+			if built, err := platformOf(path); err == nil && built == platform && platform != lockfile.Platform() {
+				paths[platform] = path
+			}
+		}
+	}
+	return paths
+}
+
+// installSource installs a plugin from a source given on the command line. Go code is
+// also built for every other platform in use, so that one command upgrades all machines.
+func (in *installation) installSource(ctx context.Context, source install.Source) ([]installedPlugin, error) {
+	if in.platform != "" && !source.IsCode() {
+		p, err := in.pluginOf(source)
+		if err == nil {
+			p, err = in.installBuild(ctx, p, in.platform, source, lockfile.Binary{})
+		}
+		if err != nil {
+			return nil, err
+		}
+		return []installedPlugin{p}, nil
+	}
+	p, err := in.install(ctx, source, "", lockfile.Binary{})
+	if err != nil {
+		return nil, err
+	}
+	done, platforms := []installedPlugin{p}, map[string]string{}
+	if p.Changed {
+		platforms = keptBuilds(in.dirs, p.Kind, p.Name)
+	}
+	if in.platform != "" {
+		platforms[in.platform] = ""
+	}
+	for _, platform := range slices.Sorted(maps.Keys(platforms)) {
+		if !source.IsCode() {
+			_, _ = fmt.Fprintf(in.err, "gdask: the build of %s for %s is outdated; before restarting workers, run: %s\n",
+				p.Name, platform, in.commandLine("plugin install --platform "+platform+" SOURCE"))
+			continue
+		}
+		same, err := install.ParseSource(p.Source, in.getter.LockDir) // the exact version, even if the user gave a branch
+		if err != nil {
+			return done, err
+		}
+		other, err := in.installBuild(ctx, p, platform, same, lockfile.Binary{})
+		if err != nil {
+			return done, fmt.Errorf("for %s: %w", platform, err)
+		}
+		done = append(done, other)
+	}
+	return done, nil
+}
+
+// pluginOf returns the locked plugin that a file for another platform belongs to. The file
+// cannot be asked, because it does not run here. Workers check its identity when they start.
+func (in *installation) pluginOf(source install.Source) (p installedPlugin, err error) {
+	lock, err := lockfile.Read(in.settings.LockFile)
+	if err != nil {
+		return p, err
+	}
+	if len(lock.Plugins) == 0 {
+		return p, fmt.Errorf("no plugins in %s; install the plugin for this machine first", in.settings.LockFile)
+	}
+	file := filepath.Base(source.String())
+	for _, key := range lock.Keys() { // sorted, so the longest matching name comes last
+		kind, name, _ := strings.Cut(key, "/")
+		if strings.Contains(file, pluginhandshake.BinaryName(kind, name)) || len(lock.Plugins) == 1 && !strings.Contains(file, "gdask-plugin-") {
+			p = installedPlugin{Kind: kind, Name: name, Version: lock.Plugins[key].Version}
+		}
+	}
+	if p.Name == "" {
+		return p, fmt.Errorf("cannot tell which plugin this is a build of: its file name must contain gdask-plugin-KIND-NAME for one of %s; "+
+			"rename it, or install the plugin for this machine first", strings.Join(lock.Keys(), ", "))
+	}
+	return p, nil
+}
+
+// installLockedBuild installs the build for --platform of the installed plugin p, from the
+// source that the lock file has for that platform, or else from the plugin's Go code. It
+// returns p if the plugin needs no other build.
+func (in *installation) installLockedBuild(ctx context.Context, p installedPlugin, locked lockfile.Plugin) (installedPlugin, error) {
+	b, isLocked := locked.Files[in.platform]
+	if built, err := platformOf(p.Path); err == nil && built == "" && !isLocked || p.Kind == pluginhandshake.KindCluster {
+		return p, nil // scripts run anywhere, and cluster managers run only here
+	}
+	if path := keptBuilds(in.dirs, p.Kind, p.Name)[in.platform]; path != "" {
+		if sum, err := process.Checksum(path); err == nil && sum == b.Checksum {
+			p.Path, p.Source, p.Checksum, p.Platform, p.Changed = path, b.Source, sum, in.platform, false
+			return p, nil
+		}
+	}
+	if !isLocked {
+		b = locked.Files[lockfile.Platform()]
+		b.Source = p.Source
+	}
+	source, err := install.ParseSource(b.Source, in.getter.LockDir)
+	if !isLocked && (err != nil || !source.IsCode()) {
+		return p, fmt.Errorf("%s has no file for %s; add one with: %s", in.settings.LockFile, in.platform,
+			in.commandLine("plugin install --platform "+in.platform+" SOURCE"))
+	}
+	if err == nil && !isLocked {
+		if b.ModuleChecksum == "" && b.Checksum != "" { // only rebuilding shows that a directory still has the locked code
+			_, err = in.install(ctx, source, lockfile.Key(p.Kind, p.Name), b)
+		}
+		b.Checksum, b.ModuleChecksum = "", cmp.Or(b.ModuleChecksum, anyModule(locked).ModuleChecksum)
+	}
+	if err != nil {
+		return p, err
+	}
+	return in.installBuild(ctx, p, in.platform, source, b)
+}
+
+// installBuild keeps a build of plugin p for another platform and adds it to the lock
+// file. If locked is non-empty, the build must match it.
+func (in *installation) installBuild(
+	ctx context.Context, p installedPlugin, platform string, source install.Source, locked lockfile.Binary,
+) (_ installedPlugin, err error) {
+	dir, staged, err := in.stage()
+	if err != nil {
+		return p, err
+	}
+	defer func() { err = errors.Join(err, staged.Close()) }()
+	getter, key := in.getter, lockfile.Key(p.Kind, p.Name)
+	getter.Platform = platform
+	e, err := getter.Get(ctx, source, staged.Path(), locked)
+	if err == nil && locked.Source != "" {
+		err = in.compare(e, key, locked, platform)
+	}
+	if err != nil {
+		return p, err
+	}
+	if built, err := platformOf(e.Path); err != nil {
+		return p, err
+	} else if built != platform {
+		return p, fmt.Errorf("the file is for %s, not %s; pass a binary built for that platform", cmp.Or(built, "an interpreter"), platform)
+	}
+	p.Path, p.Platform, p.LockFile = lockfile.BuildPath(dir, platform, p.Kind, p.Name), platform, in.settings.LockFile
+	replaced, _ := process.Checksum(p.Path) // empty if the file does not exist
+	p.Source, p.Checksum, p.Changed = e.Source, e.Checksum, replaced != e.Checksum
+	return p, in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {
+		now := lock.Plugins[key]
+		if now.Files == nil || now.Version != p.Version {
+			return nil, fmt.Errorf("another command changed %s in %s; try again", key, in.settings.LockFile)
+		}
+		now.Files[platform] = e.Binary
+		return func() error { return os.Rename(e.Path, p.Path) }, os.MkdirAll(filepath.Dir(p.Path), 0o755)
+	})
+}
