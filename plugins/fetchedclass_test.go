@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/plugins/internal/fakeclass"
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/program"
@@ -192,5 +193,26 @@ func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", name, err, c.fails)
 		}
 		must(t, classes.Close(t.Context()))
+	}
+}
+
+func TestARestartRunsTheNewlyLockedFileAtItsNewPath(t *testing.T) {
+	self, err := os.Executable()
+	must(t, err)
+	first, second := t.TempDir(), t.TempDir()
+	install := func(dir string) string {
+		script := fmt.Sprintf("#!/bin/sh\n: >'%s/ran'\nexec '%s'\n", dir, self)
+		putFile(t, filepath.Join(dir, "gdask-plugin-worker-mycustom"), script)
+		return lockIn(t, first, "worker/mycustom", map[string]string{lockfile.Platform(): script})
+	}
+	f := newFixture(t, func(s *Settings, c *ClassSettings) {
+		s.Dirs, s.LockFile, c.Command = []string{first}, install(second), ""
+		s.Environ = append(s.Environ, "GDASK_PLUGIN_PATH="+second)
+	})
+	w := f.start(t, "mycustom", fakeclass.Plain)
+	install(first)
+	must(t, w.(worker.Restarter).Restart(t.Context(), "upgrade"))
+	if _, err := os.Stat(filepath.Join(first, "ran")); err != nil {
+		t.Errorf("the new file did not run: %v", err)
 	}
 }
