@@ -2,7 +2,6 @@ package suite
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,16 +30,15 @@ func checkPython(ctx context.Context, e *env, p *pluginWithWorker) error {
 // explainPython returns the error of the Python case, given that of one of its tasks. A
 // class is not to blame if this machine has no usable interpreter.
 func (e *env) explainPython(ctx context.Context, s *scheduler, err error) error {
+	reason := s.withdrawn.Load()
+	if reason == nil {
+		return err
+	}
 	environ := e.taskEnvironment()
-	_, findErr := interpreter.Find(ctx, lookup(environ, interpreter.PythonEnv), interpreter.WorkerKey, environ)
-	withdrawn := s.withdrawn.Load()
-	if missing, ok := errors.AsType[*interpreter.MissingError](findErr); ok && (withdrawn != nil || strings.Contains(err.Error(), "no Python interpreter")) {
-		return fmt.Errorf("%w: no Python tasks were run: %w", errNotChecked, missing)
+	if _, err := interpreter.Find(ctx, lookup(environ, interpreter.PythonEnv), interpreter.WorkerKey, environ); err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%w: no Python tasks were run: %w", errNotChecked, err)
 	}
-	if withdrawn != nil {
-		return fmt.Errorf("the worker could not start Python: %s", *withdrawn)
-	}
-	return err
+	return fmt.Errorf("the worker could not start Python: %s", *reason)
 }
 
 func checkPythonResults(ctx context.Context, w *session) error {
