@@ -1,0 +1,94 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/sdk/conformance"
+	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/worker"
+)
+
+func TestMain(m *testing.M) { cluster.RunTests(m) }
+
+func TestWorkersSelectTheirDevice(t *testing.T) {
+	bin := t.TempDir()
+	if err := os.WriteFile(filepath.Join(bin, "nvidia-smi"), []byte("#!/bin/sh\necho 0; echo 1; echo 2\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", bin)
+	t.Setenv(visibleDevices, "") // restores the variable afterward
+	if err := os.Unsetenv(visibleDevices); err != nil {
+		t.Fatal(err)
+	}
+	visible := func(list string) map[string]string { return map[string]string{visibleDevices: list} }
+	for name, c := range map[string]struct {
+		config      gpu
+		environment map[string]string
+		index       int
+		want, fails string
+	}{
+		"configured":  {config: gpu{Devices: []string{"4", "GPU-5a"}}, environment: visible("0,1"), index: 1, want: "GPU-5a"},
+		"inherited":   {environment: visible("6, 3"), index: 1, want: "3"},
+		"discovered":  {index: 2, want: "2"},
+		"shared":      {config: gpu{Share: true}, environment: visible("6,3"), index: 2, want: "6"},
+		"too many":    {environment: visible("6,3"), index: 2, fails: "lists only 6,3; start at most 2"},
+		"all hidden":  {environment: visible(""), fails: "CUDA_VISIBLE_DEVICES lists no GPUs"},
+		"some hidden": {environment: visible("6,-1,3"), index: 1, fails: "lists only 6;"},
+	} {
+		err := c.config.Setup(worker.WithInfo(t.Context(), worker.Info{Index: c.index, Environment: c.environment}))
+		if got := os.Getenv(visibleDevices); got != c.want || (err != nil) != (c.fails != "") || err != nil && !strings.Contains(err.Error(), c.fails) {
+			t.Errorf("%s: got device %q and error %v, want %q and %q", name, got, err, c.want, c.fails)
+		}
+		if err != nil {
+			continue
+		}
+		if err := new(gpu).Setup(t.Context()); err == nil || !strings.Contains(err.Error(), "already has a worker") {
+			t.Errorf("%s: a second worker in the process got error %v", name, err)
+		}
+		if err := c.config.Teardown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestInvalidDevicesAreRejected(t *testing.T) {
+	for _, config := range []string{`{"devices": ["0,1"]}`, `{"devices": ["0", "0"]}`, `{"devices": [""]}`} {
+		if err := class.Validate([]byte(config)); err == nil {
+			t.Errorf("%s was accepted", config)
+		}
+	}
+}
+
+var getenv = gdask.Func[string]("getenv", os.Getenv)
+
+// sdk/python/tests/interop/test_example_classes.py has the same test for Python tasks.
+func TestGoTasksSeeTheGPUOfTheirWorker(t *testing.T) {
+	t.Setenv(visibleDevices, "5,7")
+	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
+		WorkerClass: "gpu", Workers: 2, Threads: 1, Plugins: plugins.Settings{Dirs: []string{filepath.Dir(conformance.Build(t, ".", "gpu"))}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	var got []string
+	for _, name := range []string{"0", "1"} {
+		there := getenv.With(gdask.Options{Workers: []string{name}, Resources: map[string]float64{"GPU": 1}, Impure: true})
+		device, err := there.Submit(client, visibleDevices).Result(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, device)
+	}
+	if slices.Sort(got); !slices.Equal(got, []string{"5", "7"}) {
+		t.Errorf("the workers have devices %q, want 5 and 7", got)
+	}
+}

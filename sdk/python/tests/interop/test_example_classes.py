@@ -1,0 +1,71 @@
+"""Tests for Python tasks under the example worker classes."""
+
+import contextlib
+import os
+import subprocess
+import sys
+
+import pytest
+from distributed import Client
+
+from conftest import ROOT, START, Process
+
+BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
+PYTHON = os.environ.get("GDASK_PYTHON", sys.executable)
+
+
+@pytest.fixture(scope="module")
+def plugins(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("plugins")
+    names = ["worker-gpu", "worker-retry", "worker-container"]
+    as_make = {"CGO_ENABLED": "0"} | os.environ  # same as make, to reuse its build cache
+    subprocess.run(["go", "build", "-o", f"{directory}/", *(f"./examples/{name}" for name in names)], cwd=ROOT, check=True, env=as_make)
+    for name in names:
+        (directory / name).rename(directory / f"gdask-plugin-{name}")
+    return directory
+
+
+@contextlib.contextmanager
+def cluster_of(plugins, worker_class, workers=1, **env):
+    p = Process("gdask", BINARY, "--worker-class", worker_class, "--plugin-dir", plugins, "--port", "0", "--n-workers", workers,
+                "--threads-per-worker", "1", "--dashboard-address", "none", GDASK_PYTHON=PYTHON, **env)  # fmt: skip
+    try:
+        address = p.wait_for(r"tcp://127\.0\.0\.1:\d+")
+        p.wait_for("Ctrl-C")
+        with Client(address, timeout=START, set_as_default=False) as client:
+            yield client
+    finally:
+        p.stop()
+
+
+def test_each_worker_has_its_own_gpu(plugins):
+    with cluster_of(plugins, "gpu", workers=2, CUDA_VISIBLE_DEVICES="5,7") as client:
+        futures = [client.submit(os.getenv, "CUDA_VISIBLE_DEVICES", workers=name, resources={"GPU": 1}, pure=False) for name in "01"]
+        assert sorted(future.result(timeout=START) for future in futures) == ["5", "7"]
+
+
+def test_transient_errors_are_retried(plugins, tmp_path):
+    def connect(path, error):
+        with path.open("a") as attempts:
+            attempts.write("x")
+        if path.read_text() == "x":
+            raise error
+        return path.read_text()
+
+    with cluster_of(plugins, "retry") as client:
+        assert client.submit(connect, tmp_path / "a", ConnectionRefusedError(111, "Connection refused")).result(timeout=START) == "xx"
+        with pytest.raises(KeyError):
+            client.submit(connect, tmp_path / "b", KeyError("table")).result(timeout=START)
+
+
+def test_python_tasks_do_not_bypass_containers(plugins, tmp_path):
+    with cluster_of(plugins, "container") as client:
+        with pytest.raises(Exception, match=r"(?i)python"):
+            client.submit((tmp_path / "escaped").touch).result(timeout=START)
+        assert not (tmp_path / "escaped").exists()
+
+
+def test_the_conformance_suite_runs_python_tasks(plugins):
+    command = [BINARY, "plugin", "test", "retry", "--plugin-dir", plugins, "--run", "worker/python"]
+    done = subprocess.run(command, capture_output=True, text=True, env=os.environ | {"GDASK_PYTHON": PYTHON}, check=False)
+    assert "all 1 cases passed" in done.stdout, done
