@@ -58,6 +58,13 @@ func Check(ctx context.Context, o LocalOptions) error {
 	for _, name := range slices.Sorted(maps.Keys(p.Managers)) {
 		check(field.Name("Plugins.Managers["+name+"]"), managers.Validate(ctx, name))
 	}
+	reported := map[string]bool{}
+	errs = slices.DeleteFunc(errs, func(err error) bool { // pools may share a class
+		text := fmt.Sprint(err)
+		repeated := reported[text]
+		reported[text] = true
+		return repeated
+	})
 	return errors.Join(append(errs, c.closeClasses(ctx), managers.Close(ctx))...)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/gdask"
@@ -96,6 +97,7 @@ type schedulerServer interface {
 // workerClasses starts a cluster's workers. Tests substitute a fake.
 type workerClasses interface {
 	StartWorker(ctx context.Context, class string, inProcess bool, o worker.StartOptions) (worker.Handle, error)
+	Resolve(class string) (catalog.Entry, error)
 	DescribeClass(ctx context.Context, class string) (worker.Description, error)
 	Printed(worker string, n int) []string
 	Close(ctx context.Context) error

@@ -17,6 +17,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -66,6 +67,10 @@ func (s *fakeScheduler) Workers(context.Context) (workers []scheduler.ConnectedW
 		}
 	}
 	return workers, s.workers.changed.Next(), nil
+}
+
+func (*fakeWorkers) Resolve(class string) (catalog.Entry, error) {
+	return catalog.Entry{Name: class, Builtin: class == worker.Python || class == "entry-point"}, nil
 }
 
 func (*fakeWorkers) DescribeClass(context.Context, string) (worker.Description, error) {

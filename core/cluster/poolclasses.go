@@ -57,12 +57,13 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, hasPyt
 		}
 	}
 	d, err := c.classesOf(s).DescribeClass(ctx, s.WorkerClass)
+	leavesPython := hasPythonPool && len(s.Runtimes) == 0 && !c.hasPythonClass(s)
 	switch {
 	case err != nil && (ctx.Err() != nil || s.Version != "" && s.onThisMachine()):
 		return errors.Join(mistakesOf(s.field("WorkerClass"), s.attribute(err, all))...)
 	case err != nil: // its workers report the error, unless their hosts have the class
 		c.log.Debug("cannot describe worker class", "class", s.WorkerClass, "error", err)
-		if hasPythonPool && len(s.Runtimes) == 0 && !s.onThisMachine() && !isPythonClass(s.WorkerClass) {
+		if leavesPython && !s.onThisMachine() {
 			s.worker.Runtimes = []string{goRuntime}
 			c.log.Warn("worker class cannot be described on this machine, so the pool runs only Go functions; set the pool's runtimes to "+
 				"choose others", "pool", s.Name, "class", s.WorkerClass)
@@ -77,12 +78,18 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, hasPyt
 	if err := s.checkRuntimes(d, c.options.Worker.Runtimes); err != nil {
 		return err
 	}
-	s.chooseRuntimes(d, hasPythonPool)
+	s.chooseRuntimes(d, leavesPython)
 	return nil
 }
 
-// isPythonClass reports whether a class is named by its Python import path.
-func isPythonClass(name string) bool { return strings.Contains(name, ".") }
+// hasPythonClass reports whether the pool's class is python, dask or written in Python.
+func (c *LocalCluster) hasPythonClass(s *poolSettings) bool {
+	if strings.ContainsAny(s.WorkerClass, ".:") { // an import path, which need not be valid on this machine
+		return true
+	}
+	e, err := c.classesOf(s).Resolve(s.WorkerClass)
+	return err == nil && e.Builtin && !s.hasDefaultClass()
+}
 
 // checkLockedVersion rejects a version that the lock file rules out. Otherwise the user
 // would be advised to reinstall the plugin, which breaks the other pools.
@@ -127,21 +134,21 @@ func (s *PoolOptions) checkRuntimes(d worker.Description, inherited []string) er
 		} else if advice == "" {
 			advice = "; remove it, or use another class"
 		}
-		errs = append(errs, field.Errorf("%s lists %q, but worker class %s offers only %s%s", option, name, s.WorkerClass, strings.Join(d.Runtimes, ", "), advice))
+		errs = append(errs, field.Errorf("%s lists %q, but worker class %s offers only %s%s",
+			option, name, s.WorkerClass, strings.Join(d.Runtimes, ", "), advice))
 	}
 	return errors.Join(errs...)
 }
 
 // chooseRuntimes sets the runtimes that the pool's workers offer. A cluster has a pool of
 // a Python class in order to run Python tasks there, so the others leave them to it.
-func (s *poolSettings) chooseRuntimes(d worker.Description, hasPythonPool bool) {
+func (s *poolSettings) chooseRuntimes(d worker.Description, leavesPython bool) {
 	offered := s.Runtimes
 	if len(offered) == 0 {
 		offered = d.Runtimes
 	}
 	others := slices.DeleteFunc(slices.Clone(offered), func(name string) bool { return name == pythonRuntime })
-	keepsPython := !hasPythonPool || len(s.Runtimes) > 0 || s.WorkerClass == worker.Python || isPythonClass(s.WorkerClass)
-	if !keepsPython && len(others) > 0 && len(others) < len(offered) {
+	if leavesPython && len(others) > 0 && len(others) < len(offered) {
 		offered, s.worker.Runtimes = others, others
 		if !slices.Contains(d.Capabilities, worker.CapabilityPythonNanny) && len(d.RuntimeSchemas) == 0 {
 			return // the plugin may predate limits, so only its workers can tell

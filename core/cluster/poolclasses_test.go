@@ -86,6 +86,7 @@ func TestPoolsLeavePythonToPythonPools(t *testing.T) {
 		{PoolOptions{Runtimes: []string{"go", "python"}}, worker.Python, "go python", "go python"},
 		{PoolOptions{WorkerClass: worker.Python}, worker.Dask, "", "go python"},
 		{PoolOptions{WorkerClass: "my.Class"}, worker.Python, "", "go python"},
+		{PoolOptions{WorkerClass: "entry-point"}, worker.Python, "", "go python"},
 		{PoolOptions{WorkerClass: "only-python"}, worker.Python, "", "python"},
 		{PoolOptions{WorkerClass: "old-python"}, worker.Python, "go", ""},
 		{PoolOptions{WorkerClass: "sql"}, worker.Python, "go sql", "go sql{}"},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
@@ -24,7 +25,14 @@ func (s *Settings) Explain(err error) error {
 			errs[i] = missing.error
 		}
 	}
-	return s.loaded.Explain(errors.Join(errs...), s.keyOf)
+	errs = config.Split(s.loaded.Explain(errors.Join(errs...), s.keyOf))
+	for _, m := range s.Options.Plugins.Managers { // a batch system may quote the job that it rejects
+		redactor := configjson.NewRedactor(m.Config)
+		for i := range errs {
+			errs[i] = redactor.Error(errs[i])
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // refusedConfig unwraps the configuration errors that a plugin reported at startup, so
@@ -110,7 +118,7 @@ func (s *Settings) isConfiguredAtTop(key string) bool {
 // under owner. below is the field's path with a leading dot, or "".
 func (s *Settings) configKey(owner, below string) string {
 	configs, secrets := []string{owner + ".config"}, []string{owner + ".secrets"}
-	if s.isSelected(owner) && (len(s.selected.Config)+len(s.selected.secrets) > 0 || strings.Contains(s.Options.WorkerClass, ".")) {
+	if s.isSelected(owner) && (len(s.selected.Config)+len(s.selected.secrets) > 0 || strings.ContainsAny(s.Options.WorkerClass, ".:")) {
 		configs, secrets = append([]string{"worker-config"}, configs...), append(secrets, "worker-secrets")
 	}
 	for path := below; path != ""; path = path[:max(0, strings.LastIndexAny(path, ".["))] {

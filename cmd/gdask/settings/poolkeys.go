@@ -66,7 +66,7 @@ func managerName(v any) (string, error) {
 // import paths keep their uppercase letters.
 func className(v any) (string, error) {
 	text, err := config.Text(v)
-	if _, isDasks := worker.Aliases()[text]; !isDasks && cluster.ManagerOf(text) == "" && !strings.Contains(text, ".") {
+	if _, isDasks := worker.Aliases()[text]; !isDasks && cluster.ManagerOf(text) == "" && !strings.ContainsAny(text, ".:") {
 		text = strings.ToLower(text)
 	}
 	return text, err

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -46,5 +47,22 @@ func TestInvalidSecretsAreExplainedWithoutTheirValues(t *testing.T) {
 		if _, err := configured(t, yaml); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter") {
 			t.Errorf("%s: %v, want %q", yaml, err, want)
 		}
+	}
+}
+
+func TestErrorsOfBatchSystemsAreRedacted(t *testing.T) {
+	file := write(t, "c.yaml", "plugins: {cluster: {slurm: {secrets: {account: {env: X}}}}}")
+	s, err := Load(config.Sources{Files: []string{file}, Env: []string{"X=hunter2"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := s.Explain(errors.New("invalid account hunter2")).Error(); got != "invalid account <redacted>" {
+		t.Error(got)
+	}
+}
+
+func TestPoolsKeepTheCaseOfPythonClasses(t *testing.T) {
+	if got := options(t, "pools: {a: {worker-class: my_package.Worker}}").Pools[0].WorkerClass; got != "my_package.Worker" {
+		t.Error(got)
 	}
 }
