@@ -101,7 +101,7 @@ func TestBroadcastsOmitWorkersThatCannotStartPython(t *testing.T) {
 			s := start(t, nil)
 			joinWithoutPython(t, s)
 			for range 2 { // during and after the withdrawal
-				if _, err := askAsDask(t, s, op, fields...); err == nil || !strings.Contains(err.Error(), "no python3") {
+				if _, err := askAsDask(t, s, op, fields...); err == nil || !strings.Contains(err.Error(), "could not start it: no python3") {
 					t.Errorf("without Python: %v", err)
 				}
 			}

@@ -165,13 +165,22 @@ func (p *workerPool) title() string {
 	return "pool " + p.Name
 }
 
+// ManagedWorkers reports that the cluster starts its own workers even though it has no
+// pools, as Python's LocalCluster does.
+type ManagedWorkers struct{}
+
+func (ManagedWorkers) apply(m *Machine) {
+	m.workers.managed = true
+	m.placement.workersChanged()
+}
+
 // failsUnsupported reports whether tasks fail immediately if the cluster does not support
 // their runtime. The default defers to the other settings that make tasks wait.
 func (p *placement) failsUnsupported() bool {
 	if p.config.UnsupportedTasks != "" {
 		return p.config.UnsupportedTasks == FailUnsupported
 	}
-	return p.config.FailFast && p.config.NoWorkersTimeout <= 0 && p.workers.ownPools() != nil
+	return p.config.FailFast && p.config.NoWorkersTimeout <= 0 && (p.workers.managed || p.workers.ownPools() != nil)
 }
 
 // hasWaitingTasks reports whether any ready task of the runtime has no worker yet.

@@ -187,6 +187,7 @@ func TestPolicyForUnsupportedTasks(t *testing.T) {
 	}{
 		"own workers":             {nil, []WorkerPool{own}, nil, "erred", true},
 		"bare scheduler":          {nil, nil, nil, "warned", false},
+		"managed from Python":     {nil, nil, func(s *script) { s.do(ManagedWorkers{}) }, "erred", true},
 		"pool without workers":    {nil, []WorkerPool{empty("go python")}, nil, "warned", false},
 		"fail on a bare one":      {fail, []WorkerPool{empty("go python")}, nil, "erred", true},
 		"fail without any worker": {fail, nil, func(s *script) { s.leave("w") }, "waits", false},

@@ -89,6 +89,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self.process = self._spawn()
         try:
             await self._started
+            await self._announce_workers()
             await self._add_plugins()
         except BaseException:
             self.process.end()
@@ -105,6 +106,17 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         read = self._in_loop(lambda output: self._read(*output))
         with thisprogram.described(config.pickled, {"stdout": 1}) as (variables, files):
             return ChildProcess(arguments, environment | variables, lambda *output: read(output), self._in_loop(self._end), files)
+
+    async def _announce_workers(self) -> None:
+        """Tell the scheduler that its cluster starts identical workers, so that tasks which they cannot run fail instead of waiting."""
+        cluster = self._cluster()
+        if not isinstance(cluster, distributed.LocalCluster) or not cluster.worker_spec:
+            return
+        try:
+            async with rpc(self.address, connection_args=self.security.get_connection_args("client")) as scheduler:
+                await scheduler.managed_workers()
+        except Exception:  # an earlier release, or a blocked handler; such tasks then wait with a warning
+            logger.debug("the scheduler did not accept managed_workers", exc_info=True)
 
     async def _add_plugins(self) -> None:
         """Register the plugins passed in the `plugins` keyword argument."""

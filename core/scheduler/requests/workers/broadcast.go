@@ -48,6 +48,11 @@ func broadcast(c *request.Call) (any, error) {
 	omitted := make([]bool, len(targets))
 	if _, callsGo := m.Map.Field(hook.CallField); toAll && !callsGo {
 		omitted = withoutPython(c, targets, errs)
+		if m.Name == "run" && onError != "ignore" && len(errs) > 0 && !slices.Contains(errs, nil) {
+			if missing := c.MissingPython(); missing != nil { // Dask would report it as a lost connection
+				return nil, missing
+			}
+		}
 	}
 	out := message.OrderedMap{}
 	for i, t := range targets {

@@ -8,12 +8,14 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/state"
 )
 
 func (w *Workers) runtimeHandlers() request.Handlers {
 	return request.Handlers{
-		"runtimes":       request.Find(listRuntimes),
-		"worker_runtime": w.workerRuntime,
+		"runtimes":        request.Find(listRuntimes),
+		"worker_runtime":  w.workerRuntime,
+		"managed_workers": func(c *request.Call) (any, error) { return "OK", c.Apply(state.ManagedWorkers{}) },
 	}
 }
 

@@ -34,6 +34,10 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
         yield c
 
 
+def test_tasks_of_unsupported_runtimes_fail_instead_of_waiting(cluster: LocalCluster) -> None:
+    assert cluster.sync(cluster.scheduler_comm.runtimes)["complete"]
+
+
 def test_the_name_is_shown_once(cluster: LocalCluster) -> None:
     assert repr(cluster) == f"LocalCluster(mine, '{cluster.scheduler_address}', workers=1, threads=1, memory=1.00 GiB)"
     assert "mine" in cluster._repr_html_() and cluster.dashboard_link in cluster._repr_html_()
