@@ -34,8 +34,9 @@ def client():
     with Client(scheduler.address, timeout=START, set_as_default=False) as c:
         c.register_plugin(Marking())  # before any worker has joined
         for name in CLASSES:
+            limit = ["--runtimes=go"] if name == "threadpool" else []
             workers.append(Process(name, BINARY, "worker", scheduler.address, "--worker-class", name, "--name", name, "--nthreads", "2",
-                                   "--host", "127.0.0.1", GDASK_PYTHON=os.environ.get("GDASK_PYTHON", sys.executable)))  # fmt: skip
+                                   "--host", "127.0.0.1", *limit, GDASK_PYTHON=os.environ.get("GDASK_PYTHON", sys.executable)))  # fmt: skip
         c.wait_for_workers(len(workers), timeout=START)
         yield c
     for p in (*workers, scheduler):

@@ -120,7 +120,7 @@ def test_everything_works_with_a_go_worker_in_the_cluster(tmp_path):
     try:
         processes.append(start_worker(address, "snake", "--no-nanny"))
         binary = os.environ.get("GDASK_BIN", "gdask")
-        processes.append(Process("gdask worker", binary, "worker", address, "--name", "gopher", "--worker-class", "threadpool"))
+        processes.append(Process("gdask worker", binary, "worker", address, "--name", "gopher", "--runtimes=go"))
         with Client(address, timeout=START, set_as_default=False) as client:
             client.wait_for_workers(2, timeout=START)
             workers = client.scheduler_info()["workers"]
