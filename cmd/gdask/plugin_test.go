@@ -154,6 +154,16 @@ func TestPluginTestOfAFileThatIsNoPlugin(t *testing.T) {
 	command(t, environ(t), "plugin", "test", "no-such-name").want(t, exitFailed, `plugin "no-such-name" not found; `, "--plugin-dir")
 }
 
+func TestPluginTestHidesSecrets(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "gdask-plugin-worker-demo"), []byte("#!/bin/sh\necho \"login $DB_PASSWORD\" >&2\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	file := write(t, "c.yaml", "plugins: {worker: {demo: {env-passthrough: [DB_*], secrets: {password: {env: DB_PASSWORD}}}}}")
+	r := command(t, environ(t, "DB_PASSWORD=open-sesame"), "plugin", "test", "demo", "--plugin-dir", dir, "--config", file, "--run", "handshake/line")
+	r.want(t, exitFailed, "login <redacted>")
+}
+
 func TestPluginTestGivesThePluginItsSettings(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "gdask-plugin-worker-demo")

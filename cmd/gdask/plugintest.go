@@ -1,9 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/cmd/gdask/skeleton"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/configjson"
@@ -32,6 +36,10 @@ func registerFunctions() {
 	}
 }
 
+// pythonClassCases matches the cases that depend on the code of a Python class. The rest
+// would test gdask's own worker, and each of them would start Python.
+const pythonClassCases = "^worker/(tasks|error|cancel|dependency|large|python)$"
+
 func (a *app) pluginTestCommand() *cobra.Command {
 	var pattern string
 	cmd := &cobra.Command{
@@ -41,7 +49,8 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			"Prints one line per case, and for each failure the violated rule and how to fix it. Stops early\n" +
 			"if the remaining cases would fail for the same reason. Exits with code 1 if any case fails.\n\n" +
 			"A worker class runs real Go tasks, and Python tasks if it supports them and an interpreter with\n" +
-			"Dask is found; GDASK_PYTHON selects one. The summary lists the cases that were not checked.\n\n" +
+			"Dask is found; GDASK_PYTHON selects one. The summary lists the cases that were not checked.\n" +
+			"For a worker class written in Python, only the cases with tasks run by default.\n\n" +
 			"The plugin receives its settings, including its own config section, from the configuration file:\n\n" +
 			"  gdask --config FILE plugin test NAME\n\n" +
 			"worker/NAME, comm/NAME and cluster/NAME select a plugin by kind and name. Any other argument\n" +
@@ -55,9 +64,15 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			if err != nil {
 				return usagef("--run %q: %w", pattern, err)
 			}
-			p, err := a.findProgram(cmd.Context(), s, args[0])
+			p, secrets, err := a.findProgram(cmd.Context(), s, args[0])
 			if err != nil {
 				return err
+			}
+			title := p.Path
+			if p.Class == interpreter.ClassPlugin {
+				if title = args[0] + " (Python class)"; pattern == "" {
+					only = regexp.MustCompile(pythonClassCases)
+				}
 			}
 			if p.TaskProgram, err = os.Executable(); err != nil {
 				return err
@@ -65,7 +80,10 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			if python := s.Options.Plugins.Classes[worker.Python]; python.Command != "" && !python.Override { // otherwise it names a plugin
 				p.Env = append(p.Env, interpreter.PythonEnv+"="+python.Command)
 			}
-			return a.runSuite(cmd.Context(), p.Path, only, suite.Names(p.Kind), func(r *testReport) { suite.Plugin(r, p) })
+			return a.runSuite(cmd.Context(), title, only, suite.Names(p.Kind), func(r *testReport) {
+				r.secrets = secrets
+				suite.Plugin(r, p)
+			})
 		},
 	}
 	settings.AddPluginDirFlag(cmd.Flags())
@@ -74,37 +92,43 @@ func (a *app) pluginTestCommand() *cobra.Command {
 }
 
 // findProgram returns the program to run for arg, which is a path or the name of a plugin
-// or builtin class.
-func (a *app) findProgram(ctx context.Context, s *settings.Settings, arg string) (suite.Program, error) {
+// or builtin class, and the secrets in its configuration.
+func (a *app) findProgram(ctx context.Context, s *settings.Settings, arg string) (p suite.Program, secrets configjson.Redactor, err error) {
 	first, _, _ := strings.Cut(filepath.ToSlash(arg), "/")
-	kinds := []string{pluginhandshake.KindWorker, pluginhandshake.KindComm, pluginhandshake.KindCluster}
-	if first != arg && !slices.Contains(kinds, first) {
-		path, err := filepath.Abs(arg)
-		if err != nil {
-			return suite.Program{}, err
-		}
-		info, err := os.Stat(path)
-		if err == nil && info.IsDir() { // a module from "plugin new" builds an executable with the same name
-			if _, err = os.Stat(filepath.Join(path, filepath.Base(path))); err != nil {
-				return suite.Program{}, fmt.Errorf("%s is a directory; build the plugin and pass the path to its executable", path)
-			}
-			path = filepath.Join(path, filepath.Base(path))
-		}
-		p := suite.Program{Kind: pluginhandshake.KindWorker, Path: path}
-		for _, kind := range kinds {
-			if strings.HasPrefix(filepath.Base(path), pluginhandshake.BinaryPrefix(kind)) {
-				p.Kind = kind
-			}
-		}
-		return p, err
+	if first != arg && !skeleton.HasKind(first) {
+		p, err = programAt(arg)
+		return p, secrets, err
 	}
 	known, e, err := a.findPlugin(s, arg)
 	if err != nil {
+		return p, secrets, err
+	}
+	class := settingsOf(s, e)
+	if p, err = a.pluginProgram(e, class); err == nil {
+		p.Config, err = encodeConfig(ctx, known, e, class.Config)
+	}
+	return p, configjson.NewRedactor(class.Config), err
+}
+
+// programAt returns the program for an executable, or for the directory it was built in.
+func programAt(file string) (suite.Program, error) {
+	file, err := filepath.Abs(file)
+	if err != nil {
 		return suite.Program{}, err
 	}
-	p, err := a.pluginProgram(e, settingsOf(s, e))
-	if err == nil {
-		p.Config, err = encodeConfig(ctx, known, e, settingsOf(s, e).Config)
+	info, err := os.Stat(file)
+	if err == nil && info.IsDir() { // a module from "plugin new" builds an executable with the same name
+		if _, err = os.Stat(filepath.Join(file, filepath.Base(file))); err != nil {
+			return suite.Program{}, fmt.Errorf("%s is a directory; build the plugin and pass the path to its executable, or "+
+				"install a Python class with pip and pass its name", file)
+		}
+		file = filepath.Join(file, filepath.Base(file))
+	}
+	p := suite.Program{Kind: pluginhandshake.KindWorker, Path: file}
+	for _, kind := range []string{pluginhandshake.KindComm, pluginhandshake.KindCluster} {
+		if strings.HasPrefix(filepath.Base(file), pluginhandshake.BinaryPrefix(kind)) {
+			p.Kind = kind
+		}
 	}
 	return p, err
 }
@@ -113,26 +137,55 @@ func (a *app) findProgram(ctx context.Context, s *settings.Settings, arg string)
 // is run by this executable.
 func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Program, error) {
 	p := suite.Program{Kind: e.Kind, Path: e.Path, Args: s.Args, RequireTLS: s.MTLS == "on"}
+	for _, variable := range a.environ {
+		name, _, _ := strings.Cut(variable, "=")
+		if slices.ContainsFunc(s.EnvPassthrough, func(pattern string) bool {
+			matched, _ := path.Match(pattern, name) // a malformed pattern can still equal the name
+			return matched || pattern == name
+		}) {
+			p.Env = append(p.Env, variable)
+		}
+	}
 	for k, v := range s.Env {
 		p.Env = append(p.Env, k+"="+v)
-	}
-	for _, k := range s.EnvPassthrough {
-		if v := a.getenv(k); v != "" {
-			p.Env = append(p.Env, k+"="+v)
-		}
 	}
 	if !e.Builtin {
 		return p, nil
 	}
-	if e.Kind == pluginhandshake.KindWorker && e.Name == worker.Dask {
-		return p, usagef("worker class %s runs Dask workers, which the suite has no tasks for", e.Name)
+	if e.Kind == pluginhandshake.KindWorker && e.Name == worker.Dask || e.Python != nil && e.Python.Dask != "" {
+		return p, usagef("worker class %s is Dask's own worker, not a plugin that the suite can test; to try it, run a "+
+			"Dask program with: gdask run --worker-class=%[1]s -- python PROGRAM", e.Name)
 	}
 	if p.Class = e.Name; e.Kind == pluginhandshake.KindWorker && e.Name == worker.Subprocess { // threadpool in a separate process
 		p.Class = worker.Threadpool
 	}
 	var err error
-	p.Path, err = os.Executable()
-	return p, err
+	if p.Path, err = os.Executable(); err != nil || e.Python == nil {
+		return p, err
+	}
+	return a.withPythonClass(p, e, s)
+}
+
+// withPythonClass makes p, which runs this executable, serve the Python class e.
+func (a *app) withPythonClass(p suite.Program, e catalog.Entry, s plugins.ClassSettings) (suite.Program, error) {
+	class, err := json.Marshal(interpreter.Class{Name: e.Name, Version: e.Python.Version, Schema: e.Python.Schema})
+	if err != nil {
+		return p, err
+	}
+	// The suite starts workers in other directories, where they would not find a module in
+	// the current one.
+	modules := filepath.SplitList(cmp.Or(s.Env["PYTHONPATH"], a.getenv("PYTHONPATH")))
+	if catalog.IsDotted(e.Name) {
+		modules = append(modules, ".")
+	}
+	for i := range modules {
+		if modules[i], err = filepath.Abs(modules[i]); err != nil {
+			return p, err
+		}
+	}
+	p.Class = interpreter.ClassPlugin
+	p.Env = append(p.Env, interpreter.ClassEnv+"="+string(class), "PYTHONPATH="+strings.Join(modules, string(os.PathListSeparator)))
+	return p, nil
 }
 
 // encodeConfig encodes a plugin's configuration in the form that gdask passes to the plugin.
@@ -141,7 +194,9 @@ func encodeConfig(ctx context.Context, known knownPlugins, e catalog.Entry, conf
 		return nil, nil
 	}
 	schema := managerSchema(e)
-	if !e.Builtin {
+	if e.Python != nil {
+		schema = e.Python.Schema
+	} else if !e.Builtin {
 		if says, err := schemaOf(ctx, known, e); err == nil { // the suite reports a failure to describe the plugin
 			schema = says.Config
 		}
@@ -185,6 +240,7 @@ type testReport struct {
 	app             *app
 	ctx             context.Context
 	only            *regexp.Regexp
+	secrets         configjson.Redactor
 	noted           map[string]bool
 	cases, failures int
 	unchecked       []string // cases that could not check their rule
@@ -225,7 +281,7 @@ func (r *testReport) Run(name string, f func(*testReport)) bool {
 // printNotes prints the messages reported since the last call.
 func (r *testReport) printNotes(indent string) {
 	for _, text := range append(r.notes, r.errors...) {
-		_, _ = fmt.Fprintf(r.app.out, "%s%s\n", indent, strings.ReplaceAll(text, "\n", "\n"+indent))
+		_, _ = fmt.Fprintf(r.app.out, "%s%s\n", indent, strings.ReplaceAll(r.secrets.Text(text), "\n", "\n"+indent))
 	}
 	r.errors, r.notes = nil, nil
 }

@@ -113,7 +113,7 @@ func (p *plugin) configure(ctx context.Context, config []byte) error {
 	ctx, cancel := withTimeout(ctx, "Configure")
 	defer cancel()
 	if _, err := p.pluginClient.Configure(ctx, &pluginv1.ConfigureRequest{ConfigJson: config, LogLevel: "info"}); err != nil {
-		return fmt.Errorf("Configure(%q): %w", config, err)
+		return fmt.Errorf("calling Configure: %w", err) // the configuration may hold secrets
 	}
 	return nil
 }

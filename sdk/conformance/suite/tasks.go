@@ -90,6 +90,11 @@ func checkTasks(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+	for _, name := range p.session.runtimes() {
+		if name != s.Runtime && name != pythonRuntime {
+			e.logf("no tasks were sent for the runtime %s; a Go test can select the tasks with Program.Specs", name)
+		}
+	}
 	for i := range manyTasks {
 		spec := s.Quick
 		if s.own { // distinct results reveal a class that mixes them up
