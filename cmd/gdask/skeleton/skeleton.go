@@ -117,7 +117,7 @@ func (m *Module) Commands() string {
 	fmt.Fprintf(&b, "cd %s\n", Quoted(m.Dir))
 	if m.Python {
 		b.WriteString("pip install -e '.[test]'                 # once, in the environment that has gdask\n")
-		b.WriteString("pytest\n")
+		b.WriteString("pytest\ngdask plugin test " + m.Name + "\n")
 		return b.String() + "gdask " + Flag(m.Kind, m.Name)
 	}
 	if m.Replace == "" {

@@ -15,8 +15,8 @@ def run(directory, *command, modules=()):
         "GDASK_BIN": str(BINARY), "GDASK_PYTHON": sys.executable,
         "PYTHONPATH": os.pathsep.join(map(str, [ROOT / "sdk" / "python", *modules])),
     }  # fmt: skip
-    done = subprocess.run(command, cwd=directory, env=os.environ | env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-    return done.returncode, done.stdout
+    done = subprocess.run(command, cwd=directory, env=os.environ | env, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout + done.stderr
 
 
 def test_a_new_package_passes_its_tests_and_the_suite(tmp_path):
