@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/conformance"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/scaling"
 )
 
 func TestMain(m *testing.M) { cluster.RunTests(m) }
@@ -49,7 +50,9 @@ var otherClients = map[string]func(t *testing.T, address string){}
 func TestCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	local, err := cluster.Local(ctx, clusterOptions(t))
+	options := clusterOptions(t)
+	t.Run("scaling from zero", func(t *testing.T) { testScalingFromZero(t, ctx, options) })
+	local, err := cluster.Local(ctx, options)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,6 +75,24 @@ func expect[R any](t *testing.T, ctx context.Context, f *gdask.Future[R], want R
 	if got, err := f.Result(ctx); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%s: got %v, %v; want %v", f.Key(), got, err, want)
 	}
+}
+
+// The pool for SQL has no worker yet, so its runtimes and schema come from the class's description.
+func testScalingFromZero(t *testing.T, ctx context.Context, o cluster.LocalOptions) {
+	o.Workers, o.WorkerClass = 0, ""
+	o.Pools = []cluster.PoolOptions{
+		{Name: "general", Workers: 1},
+		{Name: "sql", WorkerClass: "sql", Workers: cluster.NoWorkers, Adapt: &scaling.Adaptive{Maximum: 1, Interval: 100 * time.Millisecond}},
+	}
+	c, err := gdask.NewClient(ctx, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := sql.Submit(c, map[string]any{"sqll": ""}).Exception(ctx); err == nil || !strings.HasPrefix(err.Error(), "gdask: runtime sql: spec has") {
+		t.Errorf("got %v, want an error from the client", err)
+	}
+	expect(t, ctx, sql.Submit(c, query{SQL: "SELECT 1 AS total_cents"}), []sale{{Cents: 1}})
 }
 
 func testDependencies(t *testing.T, ctx context.Context, c *gdask.Client) {
