@@ -41,7 +41,7 @@ func TestPluginsAreStoredByName(t *testing.T) {
 	if !p.add("b", pickle("4"), "", false) {
 		t.Error("a plugin that replaces another is not sent")
 	}
-	got, err := message.SplitMap(p.message(map[string][]byte{"shuffle": []byte("s")}))
+	got, err := message.SplitMap(p.message(map[string][]byte{"shuffle": []byte("s")}, nil))
 	if err != nil || len(got) != 3 || message.Text(got["a"]) != "2" || message.Text(got["b"]) != "4" || message.Text(got["shuffle"]) != "s" {
 		t.Errorf("a new worker gets %v", got)
 	}
