@@ -71,8 +71,7 @@ var probeScript = gdasktasks.FindClass + fmt.Sprintf("\nprobe(sys.argv[1])\nprin
 // ones if name is empty. It uses the environment of the selected class. If config is not
 // nil, the class checks it.
 func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config []byte) (p probed, err error) {
-	nanny := c.settings.Nanny
-	env := process.WithDefaults(process.WithOverrides(process.WithOverrides(c.environ, c.classes[selected].Env), nanny.Env), nanny.PreSpawn, nanny.Environ)
+	env := c.processEnvironment(pythonEntry(selected, catalog.PythonClass{}))
 	if config != nil { // not an argument, which other users could read
 		env = process.WithOverrides(env, map[string]string{classConfigEnv: string(config)})
 	}

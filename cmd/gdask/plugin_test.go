@@ -114,7 +114,7 @@ func TestPluginInspectPrintsWhatThePluginSaysOfItself(t *testing.T) {
 	command(t, environ(t), "plugin", "inspect", "threadpool").want(t, exitOK, "built-in worker class")
 	command(t, environ(t), "plugin", "inspect", "ssh").want(t, exitOK, "plugins.cluster.ssh.config", "hosts to run workers on")
 	command(t, environ(t), "plugin", "inspect", "demmo", "--plugin-dir", dir).want(t, exitFailed, `plugin "demmo" not found; did you mean "demo"?`)
-	command(t, environ(t), "plugin", "inspect", "my.module.Class").want(t, exitFailed, "Python import paths")
+	command(t, environ(t), "plugin", "inspect", "my.module.Class").want(t, exitFailed, "worker class my.module.Class")
 	command(t, environ(t), "plugin", "inspect", "mute", "--plugin-dir", dir).want(t, exitFailed, "is not a handshake")
 }
 

@@ -245,8 +245,8 @@ func TestPlacesOfPluginsInTheirOrder(t *testing.T) {
 		{nil, "", "data", "/home/u", []Place{nil, nil, {"/home/u/.local/share/gdask/plugins", beside}}},
 		{nil, "", "data", "home", []Place{nil, nil, {beside}}},
 	} {
-		if got := DefaultPlaces(tt.given, tt.path, tt.data, tt.home); !reflect.DeepEqual(got, tt.want) {
-			t.Errorf("got %q, want %q", got, tt.want)
+		if got := DefaultPlaces(tt.given, tt.path, tt.data, tt.home); !reflect.DeepEqual(got, append(tt.want, Place{filepath.Dir(exe)})) {
+			t.Errorf("got %q, want %q and the executable's directory", got, tt.want)
 		}
 	}
 }

@@ -19,13 +19,13 @@ type PythonClass struct {
 	Directory string
 }
 
-// DottedPattern matches the names of Python classes: package.Class or package:Class.
-const DottedPattern = `[A-Za-z_]\w*(\.[A-Za-z_]\w*)*[.:][A-Za-z_]\w*(\.[A-Za-z_]\w*)*`
+// DottedPattern matches the import paths of Python classes, such as package.Class.
+const DottedPattern = `[A-Za-z_]\w*(\.[A-Za-z_]\w*)+`
 
 var dotted = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile("^" + DottedPattern + "$") })
 
 // IsDotted reports whether name has the form of a Python class's import path.
-func IsDotted(name string) bool { return strings.ContainsAny(name, ".:") && dotted().MatchString(name) }
+func IsDotted(name string) bool { return strings.Contains(name, ".") && dotted().MatchString(name) }
 
 // NotInPythonError indicates that no Python package provides a name.
 type NotInPythonError struct {

@@ -74,7 +74,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	config.Var(k, "worker-class", `worker class: subprocess, threadpool, python for tasks from Dask clients, `+
 		`dask for Dask's own workers, a plugin name, or the dotted name of a Python class; `+
 		`"" means subprocess, or threadpool if cluster.processes is false`,
-		workerClassName, &o.WorkerClass).
+		className, &o.WorkerClass).
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
 	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; `+
 		`"" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
@@ -158,15 +158,6 @@ func memoryMeasure(v any) (string, error) {
 		text = "spilled"
 	}
 	return text, err
-}
-
-// workerClassName parses the name of a worker class. The names of Python classes are case
-// sensitive.
-func workerClassName(v any) (string, error) {
-	if text, err := config.Text(v); err == nil && catalog.IsDotted(text) {
-		return text, nil
-	}
-	return className(v)
 }
 
 // scheme parses a protocol name, with or without a trailing "://".

@@ -23,6 +23,7 @@ SCALARS: dict[Any, tuple[str, str]] = {  # the JSON type and its description
 LISTS = (list, tuple, abc.Sequence)
 MAPPINGS = (dict, abc.Mapping)
 UNIONS = (Union, types.UnionType)
+NOT_FINITE = ("inf", "infinity", ".inf", "nan")  # sent as strings, since JSON has no such numbers
 
 
 class ConfigError(TypeError):
@@ -107,7 +108,12 @@ def schema_of(cls: type) -> dict[str, Any]:
 
 
 def _plain(value: Any) -> Any:
-    return json.loads(json.dumps(value, default=lambda v: v.value if isinstance(v, enum.Enum) else os.fspath(v)))
+    def encode(v: Any) -> Any:
+        if isinstance(v, (enum.Enum, os.PathLike)):
+            return v.value if isinstance(v, enum.Enum) else os.fspath(v)
+        raise TypeError(f"a value of type {type(v).__name__} cannot be configuration; use an attribute that starts with an underscore")
+
+    return json.loads(json.dumps(value, default=encode), parse_constant=str)
 
 
 def _choices(kind: Any) -> list[Any] | None:
@@ -157,8 +163,10 @@ def _convert(value: Any, kind: Any) -> Any:
         return tuple(items) if origin is tuple else items
     elif origin in MAPPINGS and isinstance(value, abc.Mapping) and all(isinstance(key, str) for key in value):
         return {key: _convert_item(f"entry {key!r}", item, args[1] if args else Any) for key, item in value.items()}
-    elif kind is pathlib.Path and isinstance(value, (str, os.PathLike)) or kind is float and type(value) is int:
-        return kind(value)
+    elif kind is pathlib.Path and isinstance(value, (str, os.PathLike)):
+        return pathlib.Path(value)
+    elif kind is float and (type(value) is int or isinstance(value, str) and value.lower().lstrip("+-") in NOT_FINITE):
+        return float(value.replace(".", "") if isinstance(value, str) else value)
     elif kind in SCALARS and isinstance(value, kind) and isinstance(value, bool) == (kind is bool):
         return value
     raise ConfigError(f"must be {_describe(kind)}" + ("" if _choices(kind) else f", not {type(value).__name__}"))

@@ -29,7 +29,7 @@ def entry_points() -> list[dict[str, str]]:
 
 
 def is_dotted(name: str) -> bool:
-    return "." in name or ":" in name
+    return "." in name
 
 
 def find(name: str) -> tuple[Any, str]:
@@ -38,7 +38,7 @@ def find(name: str) -> tuple[Any, str]:
         if os.getcwd() not in sys.path:
             sys.path.append(os.getcwd())  # last, so that it cannot shadow the modules that Dask imports later
         cls = import_class(name)
-        version = getattr(sys.modules.get(name.replace(":", ".").partition(".")[0]), "__version__", None)
+        version = getattr(sys.modules.get(name.partition(".")[0]), "__version__", None)
         return cls, version if isinstance(version, str) else "0.0.0"
     found = [e for e in entry_points() if e["name"] == name]
     if len(found) > 1:
@@ -92,7 +92,7 @@ def describe(name: str, config: str | None) -> dict[str, Any]:
     if is_gdask_class(cls):
         from gdask import classconfig
 
-        described = {"version": version, "schema": classconfig.schema_of(cls)}
+        described: dict[str, Any] = {"version": version, "schema": classconfig.schema_of(cls)}
         try:
             if config is not None:
                 classconfig.convert(cls, json.loads(config))  # a subclass's constructor may skip this
@@ -106,7 +106,7 @@ def describe(name: str, config: str | None) -> dict[str, Any]:
 
     if not issubclass(cls, (distributed.Worker, distributed.Nanny)):
         raise ClassError(f"{cls.__name__} is not a subclass of gdask.WorkerClass or distributed.Worker")
-    is_local = importlib.machinery.PathFinder.find_spec(top := name.replace(":", ".").partition(".")[0], path) is None
+    is_local = importlib.machinery.PathFinder.find_spec(top := name.partition(".")[0], path) is None
     is_local = is_local and is_dotted(name) and importlib.machinery.PathFinder.find_spec(top, [os.getcwd()]) is not None
     return {"version": version, "dask": f"{cls.__module__}.{cls.__qualname__}", "directory": os.getcwd() if is_local else ""}
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 import sys
 from typing import TYPE_CHECKING, Any
 
@@ -43,7 +44,7 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
 
 def load_class(worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:
     """Set up the user's gdask.WorkerClass, and return its version and its effects on the worker."""
-    before, stage = dict(os.environ), "cannot load the class"
+    before, stage = dict(os.environ), f"cannot be loaded by {sys.executable} on {socket.gethostname()}"
     try:
         cls, version = mainthread.call(findclass.find, request["name"])
         if not findclass.is_gdask_class(cls):
@@ -53,7 +54,8 @@ def load_class(worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:
         stage = "setup failed"
         resources = mainthread.call(UserClass(worker.process).setup, cls, request)
     except BaseException as e:  # includes SystemExit
-        return {"status": "error", "exception_text": sendable(f"{stage} with {sys.executable}: {findclass.explain(e)}")}
+        text = str(e) if hasattr(e, "problems") else f"{stage}: {findclass.explain(e)}"  # a ConfigError says it all
+        return {"status": "error", "exception_text": sendable(text)}
     resources |= worker.process.request("identity")["resources"] or {}  # as for classes in Go, options take precedence
     if worker.made is not None:
         worker.made.state.total_resources.update(resources)

@@ -134,7 +134,9 @@ def new_context(run: Run) -> Context:
 def current_task() -> gdask_program.Task | None:
     """Return the task that the caller is running in, if any."""
     run, assigned = _run.get(), _assigned.get()
-    return run and gdask_program.Task(run.key, run.priority, run.annotations, dict(run.assigned if assigned is None else assigned))
+    if run is None:
+        return None
+    return gdask_program.Task(run.key, run.priority, run.annotations, dict(run.assigned if assigned is None else assigned))
 
 
 def is_current(run: Run) -> bool:

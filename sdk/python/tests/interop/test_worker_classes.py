@@ -8,8 +8,9 @@ import subprocess
 import sys
 
 import pytest
-from conftest import ROOT, START, Process, start_scheduler
 from distributed import Client, get_worker
+
+from conftest import ROOT, START, Process, start_scheduler
 
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 

@@ -1,0 +1,28 @@
+package catalog
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestPythonIsAskedOnlyForDottedAndUnknownNames(t *testing.T) {
+	var asked []string
+	c := Catalog{Kind: "worker", Builtins: []string{"threadpool"}, NotInstalled: map[string]string{"locked": "it is locked"}}
+	c.FindInPython = func(name string) (Entry, error) {
+		if asked = append(asked, name); name == "timd" {
+			return Entry{}, &NotInPythonError{Names: []string{"timed"}, Searched: "python has no such entry point"}
+		}
+		return Entry{Name: name, Python: &PythonClass{}}, nil
+	}
+	for name, inPython := range map[string]bool{"threadpool": false, "locked": false, "./a.b": false, "timed": true, "my.Class": true} {
+		if e, _ := c.Resolve(name); (e.Python != nil) != inPython || slices.Contains(asked, name) != inPython {
+			t.Errorf("%s is %+v, and Python was asked for %q", name, e, asked)
+		}
+	}
+	_, err := c.Resolve("timd")
+	if !errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), `did you mean "timed"`) || !strings.HasSuffix(err.Error(), "no such entry point") {
+		t.Errorf("a misspelled entry point gives %v", err)
+	}
+}
