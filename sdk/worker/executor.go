@@ -7,10 +7,8 @@ import (
 	"os/exec"
 	"reflect"
 
-	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	workerexec "github.com/gdask/gdask/sdk/worker/internal/exec"
-	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
 // An Executor runs the tasks of one worker. It may also implement any of the optional
@@ -41,7 +39,8 @@ type Executor interface {
 	//
 	// Most task functions belong to a user's program rather than to the class. The worker
 	// runs that program as a child process, the program host, and [Task.Run] calls the
-	// function there. This is mostly transparent to Execute, with these exceptions:
+	// function there. Python tasks likewise run in the worker's Python process. This is
+	// mostly transparent to Execute, with these exceptions:
 	//
 	//   - Execute is called concurrently for several short tasks, although each thread
 	//     still runs their functions sequentially. [OneCallPerThread] disables this at
@@ -139,55 +138,6 @@ type ProgramCommand interface {
 	ProgramCommand(cmd *exec.Cmd) error
 }
 
-// A Result holds the result of a task.
-type Result struct {
-	// Value is the value that the task produced. The worker stores it and shares it with
-	// other tasks, so it must not be modified afterward; see package task. If the
-	// function ran in a program host, Value is a *[HostedValue].
-	//
-	// For a task that calls a function, a nil Value is an error unless [Task.Run] called
-	// the function and it returned nil or no value.
-	Value any
-}
-
-// A HostedValue refers to the result of a function that ran in a program host. The value
-// stays in that process until it is needed elsewhere. A HostedValue is valid only until
-// Execute returns. Execute can keep the value by returning the HostedValue in its Result,
-// or return a different value instead.
-type HostedValue struct{ result *workerexec.Result }
-
-// Type returns the name of the value's type in the user's program, such as "[]float64" or
-// "main.Report".
-func (v *HostedValue) Type() string { return v.result.Type }
-
-// Nbytes returns the in-memory size of the value in bytes.
-func (v *HostedValue) Nbytes() int64 { return v.result.Nbytes }
-
-// Decode copies the value into the variable that into points to. The variable may have
-// any type with a compatible encoding. For example, decoding a struct into an *any yields
-// a map[string]any keyed by field name.
-func (v *HostedValue) Decode(into any) error {
-	target := reflect.ValueOf(into)
-	if target.Kind() != reflect.Pointer || target.IsNil() {
-		return fmt.Errorf("worker: Decode requires a non-nil pointer, got %T", into)
-	}
-	encoded, err := values.Encode(v.result.Data)
-	if err != nil {
-		return err
-	}
-	t := target.Type().Elem()
-	value, err := task.DecodeValue(encoded, t)
-	if err != nil {
-		return fmt.Errorf("worker: cannot decode result of type %s into %s: %w", v.Type(), t, err)
-	}
-	if value == nil {
-		target.Elem().SetZero()
-		return nil
-	}
-	target.Elem().Set(reflect.ValueOf(value))
-	return nil
-}
-
 // A Task represents a single run of a task. It is valid only until Execute returns.
 type Task struct{ run *workerexec.Run }
 
@@ -197,7 +147,13 @@ func (t Task) Key() wire.Key { return t.run.Key() }
 // String returns the task's key formatted for logging.
 func (t Task) String() string { return t.run.Key().String() }
 
-// Function returns the name of the task's Go function, or "" if the task uses another runtime.
+// Prefix returns the part of the task's key that names its kind, as shown on the
+// dashboard. It is the function's name unless the client chose the key. Every runtime has
+// prefixes, so use it to label logs and metrics.
+func (t Task) Prefix() string { return t.run.Key().Prefix() }
+
+// Function returns the name of the task's Go function, or "" if the task uses another
+// runtime. A Python task is a pickle that may call many functions; see [Task.Prefix].
 func (t Task) Function() string {
 	c, err := t.run.Call()
 	if err != nil {
@@ -213,12 +169,66 @@ func (t Task) Function() string {
 // lists are returned as []any, structs as map[string]any keyed by field name, and
 // integers possibly as int64. Results of other tasks are copied out of the program host,
 // so avoid calling Args unnecessarily.
-func (t Task) Args() ([]any, error) { return t.run.Args() }
+//
+// Args returns an error for tasks of other runtimes. The arguments of a Python task are
+// pickled; to pass settings to the class, use [Task.Annotations].
+func (t Task) Args() ([]any, error) {
+	if t.Runtime() == workerexec.RuntimePython {
+		return nil, fmt.Errorf("worker: the arguments of Python task %s are pickled, so Go cannot read them; "+
+			"use Task.Prefix, Task.Inputs, Task.Annotations or Task.Fingerprint instead", t)
+	}
+	return t.run.Args()
+}
+
+// Program identifies the build that contains the task's function, as the hexadecimal
+// SHA-256 hash of an executable. For a Go function it is the user's program. For a
+// function or runtime of the class, it is the worker's own executable. It is "" for a
+// Python task, which carries its function in its spec or imports it on the worker.
+func (t Task) Program() string { return t.run.Program() }
+
+// Pure reports whether the client submitted the task as a pure call: one whose key is a
+// hash of its function and arguments. It is false for gdask.Options.Impure, pure=False,
+// dask.delayed without pure=True, keys chosen by the user, actors and calls that take
+// their handles, P2P shuffles, and Dask's tasks that write files. It is also false
+// whenever the worker cannot tell, as for the tasks of a class's own runtime.
+//
+// The worker verifies the hash of a Go call, which may start its program host. It cannot
+// recompute Dask's tokens, so it trusts a Python key that ends in "-" and 32 hexadecimal
+// digits.
+//
+// The key of a pure task does not identify its result, because its dependencies may be
+// impure. Use [Task.Fingerprint] for that.
+func (t Task) Pure() bool { return t.run.CheckPure() == nil }
+
+// Fingerprint returns 64 hexadecimal digits that identify the result of a pure task,
+// across workers and cluster restarts. It is a hash of the runtime, the program, the key,
+// the function and its arguments, and the values of all inputs, which are copied out of
+// the process that holds them. If the result must not be reused, the error says why; the
+// task can still run.
+//
+// Tasks with equal fingerprints have the same result, unless it depends on something that
+// the worker cannot see:
+//
+//   - files, databases, clocks or environment variables that the function reads
+//   - the source of a Python function that is pickled by reference because workers can
+//     import its module, and the versions of Python packages
+//   - values that the class passes with [Task.RunWith]
+//
+// Equal calls can have different fingerprints if they are not serialized
+// deterministically. Examples are inputs that are Go maps without string keys, Python
+// sets of strings, and Python classes defined in __main__.
+func (t Task) Fingerprint() (string, error) {
+	fingerprint, err := t.run.Fingerprint()
+	if err != nil {
+		return "", fmt.Errorf("worker: task %s has no fingerprint: %w", t, err)
+	}
+	return fingerprint, nil
+}
 
 // Run calls the task's function in the current goroutine. If the function belongs to
-// another program, Run calls it in the program host, blocks until it returns, and yields
-// a *[HostedValue]. Run may be called more than once, for example to retry after an error
-// other than [ErrCalledLater], but calls must not overlap.
+// another program or the task is a Python task, Run calls it in that process, blocks
+// until it returns, and yields a *[HostedValue]. Run may be called more than once, for
+// example to retry after an error other than [ErrCalledLater], but calls must not overlap.
 func (t Task) Run(ctx context.Context) (Result, error) {
 	v, err := t.run.Invoke(ctx)
 	if result, ok := v.(*workerexec.Result); ok {
@@ -230,7 +240,7 @@ func (t Task) Run(ctx context.Context) (Result, error) {
 // RunWith is like [Task.Run] but also passes the function values assigned to this call,
 // such as a GPU or an account reserved for the task. The class defines the keys. Go
 // functions read the values from the TaskInfo.Assigned field returned by
-// gdask.CurrentTask, and Python functions from gdask_program.current_task().assigned.
+// gdask.CurrentTask, and Python tasks from gdask.current_task().assigned.
 //
 // The values are not set as environment variables, because several functions may run
 // concurrently in one process. A function that starts a command can set the variable
@@ -246,21 +256,27 @@ func (t Task) RunWith(ctx context.Context, assigned map[string]string) (Result, 
 func (t Task) Runtime() string { return t.run.Runtime() }
 
 // Spec returns the specification of a non-Go task, in the encoding used by its runtime.
+// For a Python task, it is a pickle.
 func (t Task) Spec() wire.Opaque { return t.run.Spec() }
 
-// Annotations returns the annotations that the client attached to the task.
+// Annotations returns the annotations that the client attached to the task with
+// gdask.Options.Annotations or dask.annotate. Look one up with [wire.Opaque.Field], and
+// decode it with task.DecodeValue.
 func (t Task) Annotations() wire.Opaque { return t.run.Annotations() }
 
 // Inputs returns the results of the task's dependencies, by key. They are decoded without
 // type information; see task.DecodeValue. Results held by program hosts are copied out,
 // so avoid calling Inputs unnecessarily.
+//
+// Python tuples and NumPy arrays are converted to slices. An input that Go cannot read,
+// such as a DataFrame, is nil in the map, and the error describes the first such input.
 func (t Task) Inputs() (map[wire.Key]any, error) {
 	in := make(map[wire.Key]any)
 	var first error
 	t.run.Inputs(func(k wire.Key, decode func(reflect.Type) (any, error)) {
 		v, err := decode(reflect.TypeFor[any]())
 		if err != nil && first == nil {
-			first = err
+			first = fmt.Errorf("worker: cannot decode input %s of task %s: %w", k, t, err)
 		}
 		in[k] = v
 	})

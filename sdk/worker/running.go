@@ -100,9 +100,12 @@ func (c *Class) execute(ctx context.Context, ex Executor, run *exec.Run) (any, e
 		return hosted.result, err
 	}
 	if err == nil && r.Value == nil && !run.ReturnedNothing() && run.CallsFunction() {
-		return nil, fmt.Errorf("worker class %s: Execute returned an empty Result for task %s (function %q); return the "+
-			"result of Task.Run or set Result.Value",
-			c.Name(), run.Key(), Task{run}.Function())
+		kind := fmt.Sprintf("runtime %q", run.Runtime())
+		if run.Runtime() == exec.RuntimeGo {
+			kind = fmt.Sprintf("function %q", Task{run}.Function())
+		}
+		return nil, fmt.Errorf("worker class %s: Execute returned an empty Result for task %s (%s); return the result of "+
+			"Task.Run or Result.UnmarshalBinary, or set Result.Value", c.Name(), run.Key(), kind)
 	}
 	return r.Value, err
 }

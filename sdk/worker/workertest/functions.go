@@ -162,6 +162,15 @@ func (v *hostedValue) Encode() (wire.Opaque, error) {
 	return task.EncodeValue(v.value)
 }
 
+// Export is like Encode, but keeps the Go types. Encode omits them because a real worker
+// class does not know the types of the user's program.
+func (v *hostedValue) Export() (wire.Opaque, error) {
+	if v.err != nil {
+		return wire.Opaque{}, v.err
+	}
+	return task.EncodeLarge(v.value)
+}
+
 // EncodeExact implements values.Hosted.
 func (v *hostedValue) EncodeExact() (wire.Opaque, error) { return v.Encode() }
 

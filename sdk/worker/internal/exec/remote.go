@@ -41,12 +41,12 @@ type RemoteCall interface {
 	Finish(start, stop float64, value any, err error)
 }
 
-// Result is the result of a function in another program.
+// Result is the result of a function in another program, or one from [RestoreResult].
 type Result struct {
 	Data   any // value stored by the worker
 	Type   string
 	Nbytes int64
-	Run    *Run // run that called the function
+	Run    *Run // run that called the function; nil if restored
 
 	// Fields for Python clients; see programhost.Result.
 	Python  *state.PythonReport
@@ -117,15 +117,24 @@ func (r *Run) SetStart(at int64) { r.startedAt.Store(at) }
 // setRemoteResult stores the result of a function in another program.
 func (r *Run) setRemoteResult(v *Result) {
 	d := &r.result
-	if v.Run != r {
+	if v.Run == nil && r.msg.Actor {
+		d.Failure = failureOf(fmt.Errorf("worker: Execute returned a restored result for task %s, which creates an actor; call Task.Run instead", r.key))
+		return
+	}
+	if v.Run != nil && v.Run != r {
 		d.Failure = failureOf(fmt.Errorf("worker: Execute returned the result of task %s for task %s; return the result of "+
-			"the task's own Run call", v.Run.key, r.key))
+			"the task's own Run call, or copy it with Result.MarshalBinary", v.Run.key, r.key))
 		return
 	}
 	d.Data, d.Type, d.Nbytes, d.Python = v.Data, v.Type, v.Nbytes, v.Python
 	if !v.Pickled.IsZero() && r.executor.sendsResults() {
 		pickled := v.Pickled // copy, because v is reused
 		d.Encoded = &pickled
+	}
+	if v.Run == nil {
+		r.convertForPython()
+		r.spillLarge()
+		return
 	}
 	hosted, ok := v.Data.(values.Hosted)
 	d.Hosted = ok

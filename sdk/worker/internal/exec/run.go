@@ -334,6 +334,7 @@ func (r *Run) setValue(value any) {
 	}
 	d.Nbytes = task.Sizeof(value) // first, because it may panic
 	d.Data, d.Type = values.Store(value, d.Nbytes), values.TypeName(value)
+	r.convertForPython()
 	r.spillLarge()
 }
 

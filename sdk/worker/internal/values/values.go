@@ -79,6 +79,9 @@ func (e *Encoded) EncodeShared() (wire.Opaque, error) {
 func (e *Encoded) As(t reflect.Type) (any, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if t == nil {
+		t = reflect.TypeFor[any]()
+	}
 	if e.typ == t {
 		return e.decoded, nil
 	}
@@ -122,6 +125,21 @@ func Encode(v any) (wire.Opaque, error) {
 		return c.Encode()
 	}
 	return task.EncodeLarge(v)
+}
+
+// Export encodes a stored value with its types, as another worker would receive it. It
+// returns an error instead of a substitute for a value that Python cannot serialize.
+func Export(v any) (o wire.Opaque, err error) {
+	if e, ok := v.(interface{ Export() (wire.Opaque, error) }); ok {
+		return e.Export()
+	}
+	if o, err = Encode(v); err == nil && o.Ref != nil {
+		o, err = Encode(o.Ref)
+	}
+	if err != nil {
+		return o, err
+	}
+	return o, CheckReceived(o)
 }
 
 // EncodeByReference wraps a stored value for an in-process peer, which receives Go values

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/internal/stdstreams"
 	"github.com/gdask/gdask/sdk/programhost"
+	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -92,6 +93,7 @@ func operations() map[string]func(h *programHost, body wire.Opaque) (any, error)
 		programhost.OpCallStack:    (*programHost).callStack,
 		programhost.OpProfile:      func(h *programHost, b wire.Opaque) (any, error) { return h.profile.Answer(b), nil },
 		programhost.OpGather:       (*programHost).gather,
+		exec.OpHashCall:            (*programHost).hashCall,
 		programhost.OpCollectGarbage: func(*programHost, wire.Opaque) (any, error) {
 			sharedmemory.FreeOSMemory()
 			return nil, nil
@@ -158,6 +160,21 @@ func encodeReply(reply any) (wire.Opaque, error) {
 		return wire.BodyOpaque(r)
 	}
 	return wire.OpaqueOf(reply)
+}
+
+// hashCall handles exec.OpHashCall.
+func (h *programHost) hashCall(request wire.Opaque) (any, error) {
+	program, _ := request.Field("program")
+	field, _ := request.Field("call")
+	packed, _, err := msgp.ReadBytesZC(field.Raw)
+	if err != nil {
+		return nil, err
+	}
+	call, err := task.Unpack(packed)
+	if err != nil {
+		return nil, err
+	}
+	return exec.HashCall(h.settings.Registry, call, program.Text())
 }
 
 func (h *programHost) addPlugin(request wire.Opaque) (any, error) {

@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
 // A programHost is a process that runs a program's functions.
@@ -39,6 +40,7 @@ type programHost struct {
 	logger    hclog.Logger
 	heapLimit atomic.Int64 // last limit sent to the process, in bytes
 	killedBy  atomic.Pointer[killCause]
+	hashes    atomic.Bool // it supports exec.OpHashCall
 	gathers   atomic.Bool // it can fetch results from other workers
 	loading   atomic.Bool // see Connection.IsStarting
 	isWorkers bool        // it is part of the worker and never idles out; set before ready is closed
@@ -204,6 +206,7 @@ func (h *programHost) welcome(first hello) error {
 			m.OldestVersion, m.Version, programhost.OldestVersion, programhost.Version)
 	}
 	h.gathers.Store(m.MaxRuns == 0 && slices.Contains(m.Operations, programhost.OpGather))
+	h.hashes.Store(slices.Contains(m.Operations, exec.OpHashCall))
 	h.loading.Store(len(m.Functions) == 0)
 	p := h.programs
 	p.mu.Lock()

@@ -2,10 +2,13 @@ package parent
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
+	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
 // Request sends a request to one of the program's hosts, starting one if necessary. The
@@ -22,6 +25,27 @@ func (p *Programs) Request(ctx context.Context, program, op string, body wire.Op
 // Request sends a request about v, such as an actor method call, to its program host.
 func (v *Value) Request(ctx context.Context, op string, body wire.Opaque) (wire.Opaque, error) {
 	return v.programHost.request(ctx, op, v.handle, body)
+}
+
+// HashCall asks the program host for the hash of a task's call; see [exec.HashCall].
+func (c *Connection) HashCall(ctx context.Context, msg *wire.ComputeTask) (string, error) {
+	if !c.programHost.hashes.Load() {
+		return "", errors.ErrUnsupported
+	}
+	call, err := task.DecodeCall(msg.RunSpec)
+	if err != nil {
+		return "", err
+	}
+	packed, err := call.Pack()
+	if err != nil {
+		return "", err
+	}
+	body, err := wire.OpaqueOf(map[string]any{"program": msg.Program, "call": packed})
+	if err != nil {
+		return "", err
+	}
+	answer, err := c.programHost.request(ctx, exec.OpHashCall, 0, body)
+	return answer.Text(), err
 }
 
 func (h *programHost) request(ctx context.Context, op string, run uint64, body wire.Opaque) (wire.Opaque, error) {

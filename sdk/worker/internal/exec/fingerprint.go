@@ -1,0 +1,77 @@
+package exec
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"hash"
+	"slices"
+
+	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/program"
+	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/internal/values"
+)
+
+// Program returns the ID of the executable that contains the task's function, or "" for
+// a Python task or if this executable cannot be read.
+func (r *Run) Program() string {
+	switch {
+	case r.msg.Runtime == RuntimePython:
+		return ""
+	case r.msg.Runtime == RuntimeGo && r.msg.Program != "":
+		return r.msg.Program
+	}
+	id, _ := program.Self()
+	return id
+}
+
+// Fingerprint returns a hash of everything that determines the result of a pure task.
+// Inputs count by value, because their keys may be reused for other values.
+func (r *Run) Fingerprint() (string, error) {
+	if err := r.CheckPure(); err != nil {
+		return "", err
+	}
+	h := sha256.New()
+	hashParts(h, []byte(r.msg.Runtime), []byte(r.Program()), []byte(r.key))
+	if r.msg.Runtime == RuntimePython { // a Go key is a verified hash of the run spec, whose encoding can vary
+		hashParts(h, partsOf(r.msg.RunSpec)...)
+	} else if r.Program() == "" {
+		_, err := program.Self()
+		return "", err
+	}
+	order := make([]int, len(r.inputs))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(r.inputs[a].key, r.inputs[b].key) })
+	for _, i := range order {
+		if err := r.EncodeInput(i, func(key wire.Key, value any) error { return hashInput(h, key, value) }); err != nil {
+			return "", fmt.Errorf("input %s: %w", r.inputs[i].key, err)
+		}
+	}
+	return hex.EncodeToString(h.Sum(nil)), nil
+}
+
+func hashInput(h hash.Hash, key wire.Key, value any) error {
+	return sharedmemory.CatchReadError(func() error {
+		o, err := values.Export(value)
+		if err != nil {
+			return err
+		}
+		hashParts(h, []byte(key))
+		hashParts(h, partsOf(o)...)
+		return checkStateless(o)
+	})
+}
+
+// hashParts writes parts with their lengths, so that different lists cannot collide.
+func hashParts(h hash.Hash, parts ...[]byte) {
+	_, _ = h.Write(binary.LittleEndian.AppendUint64(nil, uint64(len(parts))))
+	for _, p := range parts {
+		_, _ = h.Write(binary.LittleEndian.AppendUint64(nil, uint64(len(p))))
+		_, _ = h.Write(p)
+	}
+}

@@ -1,0 +1,43 @@
+package exec
+
+import (
+	"fmt"
+
+	"github.com/gdask/gdask/sdk/helper/pickle"
+	"github.com/gdask/gdask/sdk/task"
+	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/internal/values"
+)
+
+// convertForPython makes a Go value that a worker class returned for a Python task look
+// like the result of a Python function. A value that cannot be pickled keeps its Go
+// encoding, which Python also reads.
+func (r *Run) convertForPython() {
+	d := &r.result
+	if r.msg.Runtime != RuntimePython || d.Python != nil {
+		return
+	}
+	o, err := values.Encode(d.Data)
+	if err != nil { // Python does not need the Go types, which may have no names
+		var value any
+		if value, err = values.As(d.Data, nil); err == nil {
+			o, err = task.EncodeValue(value)
+		}
+	}
+	if err != nil { // Dask's client would retry the fetch forever
+		d.Data, d.Failure = nil, failureOf(fmt.Errorf("worker: Execute returned a %s for Python task %s: %w", d.Type, r.key, err))
+		d.Nbytes = 0
+		return
+	}
+	pickled, class, err := values.Pickle(o)
+	if err != nil || class == "" {
+		d.Data = values.NewEncoded(o)
+		return
+	}
+	d.Data, d.Type = values.NewPickled(pickled), class
+	d.Python = pythonReport(wire.BytesOpaque(pickle.Class("builtins", class).Bytes()))
+	if len(pickled) <= maxSentResult && r.executor.sendsResults() {
+		small := wire.BytesOpaque(pickled)
+		d.Encoded = &small
+	}
+}

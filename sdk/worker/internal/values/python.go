@@ -1,0 +1,174 @@
+package values
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// IsPlainPython reports whether a value from the Python process consists only of None,
+// bools, numbers, strings, bytes, lists, dicts and Arrow tables. These are the types that
+// are unchanged after being decoded into an any and sent back to Python.
+func IsPlainPython(o wire.Opaque) bool {
+	if len(o.Frames) == 0 {
+		return true
+	}
+	header, _, err := msgp.ReadIntfBytes(o.Frames[0])
+	return err == nil && isPlainPart(header, o.Frames[1:])
+}
+
+// isPlainPart implements IsPlainPython for a value or an element of a collection.
+func isPlainPart(header any, frames [][]byte) bool {
+	h, _ := header.(map[string]any)
+	if _, compositeKey := h["key"].([]any); compositeKey {
+		return false
+	}
+	switch {
+	case h["is-collection"] == true:
+		return (h["type-serialized"] == "list" || h["type-serialized"] == "dict") && arePlainElements(h, frames)
+	case h["serializer"] == "pickle":
+		return len(frames) == 1 && isPlainPickle(frames[0])
+	}
+	return h["serializer"] == "gdask" || h["serializer"] == "dask" && (h["type"] == "bytes" || h["type"] == "pyarrow.lib.Table")
+}
+
+func arePlainElements(h map[string]any, frames [][]byte) bool {
+	elements, _ := h["sub-headers"].([]any)
+	lengths, _ := h["frame-lengths"].([]any)
+	if len(lengths) != len(elements) {
+		return false
+	}
+	for i, element := range elements {
+		n, ok := lengths[i].(int64)
+		if !ok || n < 0 || n > int64(len(frames)) || !isPlainPart(element, frames[:n]) {
+			return false
+		}
+		frames = frames[n:]
+	}
+	return true
+}
+
+// isPlainPickle reports whether a pickle has only the opcodes of plain values.
+func isPlainPickle(b []byte) bool {
+	for len(b) > 0 {
+		op, skip, lengthSize := b[0], uint64(0), 0
+		switch b = b[1:]; op {
+		case '.':
+			return true
+		case 'N', '(', ']', '}', 'a', 'e', 's', 'u', 0x88, 0x89, 0x94:
+		case 'K', 'h', 0x80:
+			skip = 1
+		case 'M':
+			skip = 2
+		case 'J', 'j':
+			skip = 4
+		case 'G', 0x95:
+			skip = 8
+		case 'C', 0x8a, 0x8c:
+			lengthSize = 1
+		case 'B', 'X':
+			lengthSize = 4
+		case 0x8d, 0x8e:
+			lengthSize = 8
+		default:
+			return false
+		}
+		if lengthSize > 0 {
+			var length [8]byte
+			b = b[copy(length[:lengthSize], b):]
+			skip = binary.LittleEndian.Uint64(length[:])
+		}
+		b = b[min(skip, uint64(len(b))):]
+	}
+	return false
+}
+
+// Pickle converts an encoded Go value to a pickle, and returns the name of its Python
+// type. Dask's client would otherwise read every msgpack array as a tuple. Pickle fails
+// for values with a serializer of their own, such as arrays and tables, and for times.
+func Pickle(o wire.Opaque) (pickled []byte, class string, err error) {
+	raw, err := o.WithoutNotes().Msgpack()
+	if err != nil {
+		return nil, "", err
+	}
+	class = pythonClasses[msgp.NextType(raw)]
+	pickled, _, err = appendPickle([]byte{0x80, 4}, raw, maxPickleDepth)
+	return append(pickled, '.'), class, err
+}
+
+var pythonClasses = map[msgp.Type]string{
+	msgp.BoolType: "bool", msgp.IntType: "int", msgp.UintType: "int", msgp.Float32Type: "float", msgp.Float64Type: "float",
+	msgp.StrType: "str", msgp.BinType: "bytes", msgp.ArrayType: "list", msgp.MapType: "dict",
+}
+
+const maxPickleDepth = 512
+
+// appendPickle appends the opcodes for the first msgpack value in raw.
+func appendPickle(b, raw []byte, depth int) (out, rest []byte, err error) {
+	switch t := msgp.NextType(raw); t {
+	case msgp.NilType:
+		return append(b, 'N'), raw[1:], nil
+	case msgp.BoolType:
+		v, rest, err := msgp.ReadBoolBytes(raw)
+		if v {
+			return append(b, 0x88), rest, err
+		}
+		return append(b, 0x89), rest, err
+	case msgp.IntType:
+		v, rest, err := msgp.ReadInt64Bytes(raw)
+		return binary.LittleEndian.AppendUint64(append(b, 0x8a, 8), uint64(v)), rest, err
+	case msgp.UintType:
+		v, rest, err := msgp.ReadUint64Bytes(raw)
+		if v <= math.MaxInt64 {
+			return binary.LittleEndian.AppendUint64(append(b, 0x8a, 8), v), rest, err
+		}
+		return append(binary.LittleEndian.AppendUint64(append(b, 0x8a, 9), v), 0), rest, err
+	case msgp.Float32Type, msgp.Float64Type:
+		v, rest, err := msgp.ReadFloat64Bytes(raw)
+		return binary.BigEndian.AppendUint64(append(b, 'G'), math.Float64bits(v)), rest, err
+	case msgp.StrType:
+		v, rest, err := msgp.ReadStringZC(raw)
+		return append(binary.LittleEndian.AppendUint32(append(b, 'X'), uint32(len(v))), v...), rest, err
+	case msgp.BinType:
+		v, rest, err := msgp.ReadBytesZC(raw)
+		return append(binary.LittleEndian.AppendUint32(append(b, 'B'), uint32(len(v))), v...), rest, err
+	case msgp.ArrayType, msgp.MapType:
+		return appendCollection(b, raw, depth)
+	default:
+		return b, raw, fmt.Errorf("cannot pickle msgpack type %s", t)
+	}
+}
+
+func appendCollection(b, raw []byte, depth int) (out, rest []byte, err error) {
+	if depth == 0 {
+		return b, raw, errors.New("value is nested too deeply")
+	}
+	read, empty, fill, perItem := msgp.ReadArrayHeaderBytes, byte(']'), byte('e'), 1
+	if msgp.NextType(raw) == msgp.MapType {
+		read, empty, fill, perItem = msgp.ReadMapHeaderBytes, '}', 'u', 2
+	}
+	n, raw, err := read(raw)
+	b = append(b, empty, '(')
+	for i := 0; i < perItem*int(n) && err == nil; i++ {
+		if t := msgp.NextType(raw); perItem == 2 && i%2 == 0 && (t == msgp.ArrayType || t == msgp.MapType) {
+			return b, raw, errors.New("a list or dict cannot be a dict key")
+		}
+		b, raw, err = appendPickle(b, raw, depth-1)
+	}
+	return append(b, fill), raw, err
+}
+
+// NewPickled returns the stored form of a pickle, as Dask's serializer would write it.
+func NewPickled(pickled []byte) *Encoded {
+	h := msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(nil, 4), "serializer"), "pickle")
+	h = msgp.AppendInt(msgp.AppendString(h, "num-sub-frames"), 1)
+	h = msgp.AppendArrayHeader(msgp.AppendString(h, "writeable"), 0)
+	h = msgp.AppendNil(msgp.AppendArrayHeader(msgp.AppendString(h, "compression"), 1))
+	placeholder := msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "__Serialized__"), 0)
+	return NewEncoded(wire.Opaque{Raw: placeholder, Frames: [][]byte{h, pickled}})
+}
