@@ -1,0 +1,86 @@
+//go:build python
+
+// This test requires GDASK_PYTHON to point to a Python with Dask, pandas and PyArrow. Run
+// it with "make interop".
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/sdk/worker"
+)
+
+// probe is the cache, except for tasks whose annotation "probe" asks for something else.
+type probe struct{ *cache }
+
+func init() {
+	served["probe"] = worker.New("probe", func(c *cache) (worker.Executor, error) { return probe{c}, nil })
+}
+
+func (p probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
+	action, _ := t.Annotations().Field("probe")
+	switch action.Text() {
+	case "":
+		return p.cache.Execute(ctx, t)
+	case "go-value":
+		return worker.Result{Value: []any{struct{ Sizes []int }{[]int{1, -2}}, make([]float64, 1<<17), "é", []byte{1}, nil, true, uint64(1 << 63)}}, nil
+	case "channel":
+		return worker.Result{Value: make(chan int)}, nil
+	case "empty":
+		return worker.Result{}, nil
+	case "describe":
+		_, argsErr := t.Args()
+		inputs, err := t.Inputs()
+		return worker.Result{Value: fmt.Sprint(t.Prefix(), "|", t.Function(), t.Program(), "|", t.Pure(), "|", inputs, "|", argsErr)}, err
+	}
+	result, err := t.Run(ctx)
+	if action.Text() == "twice" {
+		return t.Run(ctx)
+	}
+	if err != nil {
+		return result, err
+	}
+	var value any
+	if action.Text() == "marshal" {
+		_, err = result.MarshalBinary()
+	} else {
+		err = result.Value.(*worker.HostedValue).Decode(&value)
+	}
+	if err != nil {
+		value = err.Error()
+	}
+	return worker.Result{Value: value}, nil
+}
+
+func TestPythonResultsSurviveARestart(t *testing.T) {
+	options, directory := cachedCluster(t, "probe", 2), t.TempDir()
+	packages, err := filepath.Abs("../../sdk/python")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, run := range []string{"1", "2"} {
+		t.Run("cluster "+run, func(t *testing.T) {
+			c, err := cluster.Local(t.Context(), options)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+			defer cancel()
+			script := exec.CommandContext(ctx, os.Getenv("GDASK_PYTHON"), "testdata/client.py", c.SchedulerAddress(), directory, run)
+			script.Env = append(os.Environ(), "PYTHONPATH="+packages, "PYTHONHASHSEED="+run)
+			script.Stdout, script.Stderr = t.Output(), t.Output()
+			if err := script.Run(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
