@@ -189,12 +189,13 @@ func (t Task) Program() string { return t.run.Program() }
 // Pure reports whether the client submitted the task as a pure call: one whose key is a
 // hash of its function and arguments. It is false for gdask.Options.Impure, pure=False,
 // dask.delayed without pure=True, keys chosen by the user, actors and calls that take
-// their handles, P2P shuffles, and Dask's tasks that write files. It is also false
-// whenever the worker cannot tell, as for the tasks of a class's own runtime.
+// their handles, P2P shuffles, and Dask's tasks that write files. Tasks of a class's own
+// runtime are pure only if the client says so. Pure is false whenever the worker cannot
+// tell.
 //
-// The worker verifies the hash of a Go call, which may start its program host. It cannot
-// recompute Dask's tokens, so it trusts a Python key that ends in "-" and 32 hexadecimal
-// digits.
+// The worker verifies the hash, which may start the program host of a Go function. The
+// exception is Python: the worker cannot recompute Dask's tokens, so it trusts a key that
+// ends in "-" and 32 hexadecimal digits.
 //
 // The key of a pure task does not identify its result, because its dependencies may be
 // impure. Use [Task.Fingerprint] for that.
@@ -212,7 +213,7 @@ func (t Task) Pure() bool { return t.run.CheckPure() == nil }
 //   - files, databases, clocks or environment variables that the function reads
 //   - the source of a Python function that is pickled by reference because workers can
 //     import its module, and the versions of Python packages
-//   - values that the class passes with [Task.RunWith]
+//   - the class's configuration, and values that it passes with [Task.RunWith]
 //
 // Equal calls can have different fingerprints if they are not serialized
 // deterministically. Examples are inputs that are Go maps without string keys, Python

@@ -15,6 +15,12 @@ import (
 // [worker.Task.Pure] is true and [worker.Task.Fingerprint] succeeds. Other tasks are
 // impure. An invalid task is returned unchanged, for [Worker.Run] to report.
 func Pure(t Task) Task {
+	if t.Runtime != "" && t.Runtime != exec.RuntimeGo {
+		if s := (&startedTask{msg: &wire.ComputeTask{}}); s.setSpec(t.Spec) == nil {
+			t.Key = exec.PureSpecKey(t.Runtime, s.msg.RunSpec).String()
+		}
+		return t
+	}
 	if reflect.ValueOf(t.Function).Kind() != reflect.Func {
 		return t
 	}
@@ -44,5 +50,16 @@ func (h *programHost) HashCall(_ context.Context, msg *wire.ComputeTask) (string
 	if err != nil {
 		return "", err
 	}
-	return exec.HashCall(t.functions, call, msg.Program)
+	return exec.HashCall(t.functions, call, otherProgram)
+}
+
+var _ exec.CallHasher = (*laterCall)(nil)
+
+// HashCall implements exec.CallHasher, so that a deferred task is pure in both of its runs.
+func (c *laterCall) HashCall(ctx context.Context) (string, error) {
+	t := c.worker.find(c.key)
+	if t == nil {
+		return "", context.DeadlineExceeded
+	}
+	return c.worker.functions.HashCall(ctx, t.msg)
 }

@@ -36,7 +36,7 @@ func (r *Run) Fingerprint() (string, error) {
 	}
 	h := sha256.New()
 	hashParts(h, []byte(r.msg.Runtime), []byte(r.Program()), []byte(r.key))
-	if r.msg.Runtime == RuntimePython { // a Go key is a verified hash of the run spec, whose encoding can vary
+	if r.msg.Runtime == RuntimePython { // the keys of other runtimes are verified hashes of the run spec
 		hashParts(h, partsOf(r.msg.RunSpec)...)
 	} else if r.Program() == "" {
 		_, err := program.Self()

@@ -3,6 +3,7 @@ package exec
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"reflect"
@@ -41,7 +42,19 @@ func (r *Run) CheckPure() error {
 	case r.msg.Runtime == RuntimePython:
 		return r.checkPurePython()
 	}
-	return fmt.Errorf("tasks of runtime %q may depend on state that the worker cannot see", r.msg.Runtime)
+	if r.key != PureSpecKey(r.msg.Runtime, r.msg.RunSpec) {
+		return errKeyNotDerived
+	}
+	return checkStateless(r.msg.RunSpec)
+}
+
+// PureSpecKey returns the key that clients give a pure task of a class's own runtime.
+func PureSpecKey(runtime string, spec wire.Opaque) wire.Key {
+	h := sha256.New()
+	for _, part := range partsOf(spec) {
+		_, _ = h.Write(part)
+	}
+	return wire.StrKey(fmt.Sprintf("%s-%x", runtime, h.Sum(nil)[:16]))
 }
 
 func (r *Run) checkPureGo() error {
