@@ -14,7 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/builtin/graph/python"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/plugins/graphplugin"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -22,7 +24,10 @@ import (
 type probe struct{ *cache }
 
 func init() {
-	served["probe"] = worker.New("probe", func(c *cache) (worker.Executor, error) { return probe{c}, nil })
+	served["probe"] = worker.New("probe", func(c *cache) (worker.Executor, error) { return probe{c}, nil },
+		worker.Runtime("logged", func(_ context.Context, _ worker.Task, spec struct{ Path, Name string }) (string, error) {
+			return spec.Name, callLog{spec.Path}.add(spec.Name)
+		}))
 }
 
 func (p probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
@@ -68,6 +73,9 @@ func TestPythonResultsSurviveARestart(t *testing.T) {
 	}
 	for _, run := range []string{"1", "2"} {
 		t.Run("cluster "+run, func(t *testing.T) {
+			reader := graphplugin.New(graphplugin.Settings{Script: python.Program{}.Script, Env: python.Environment(os.Environ())})
+			defer func() { _ = reader.Close(t.Context()) }()
+			options.Scheduler.GraphReader = reader
 			c, err := cluster.Local(t.Context(), options)
 			if err != nil {
 				t.Fatal(err)

@@ -146,6 +146,8 @@ def main() -> None:
         check_keys(client)
         check_collections(client, "gdask")
         check_side_effects()
+        for name, pure in [("pure-spec", True), ("impure-spec", False)]:
+            assert client.submit_runtime("logged", {"Path": LOG, "Name": name}, pure=pure).result() == name
         if RUN == 1:
             check_task_methods(client)
     with distributed.Client(ADDRESS) as client:
@@ -155,9 +157,9 @@ def main() -> None:
     with open(LOG) as f:
         calls = dict(collections.Counter(f.read().split()))
     os.remove(LOG)
-    want = {"named": 1, "changed": 2, "impure": 1, "annotated": 2}
+    want = {"named": 1, "changed": 2, "impure": 1, "annotated": 2, "impure-spec": 1}
     if RUN == 1:
-        want |= {"make": len(NAMES), "twice": 2}
+        want |= {"make": len(NAMES), "twice": 2, "pure-spec": 1}
         for name in ("gdask", "dask"):
             want |= {f"array-{name}": 4, f"frame-{name}": 2, f"delayed-{name}": 1}
     assert calls == want, calls
