@@ -40,7 +40,7 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 	}
 	started := &workerNanny{}
 	var python *nanny.PythonSettings
-	switch runsPython, refusal := c.pythonOnNanny(ctx, plugin, *o); {
+	switch runsPython, refusal := c.pythonOnNanny(ctx, plugin, *spec, *o); {
 	case refusal != nil: // clients must not be left to assume that their plugins took effect
 		python = &nanny.PythonSettings{Launch: func(context.Context) (*launch.Process, error) { return nil, refusal }}
 	case runsPython:
@@ -65,8 +65,8 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 
 // pythonOnNanny reports whether a worker's nanny runs Python code. If the worker may run
 // Python tasks but its nanny must not, refusal says why.
-func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry, o worker.StartOptions) (runs bool, refusal error) {
-	if plugin.Builtin && c.settings.Scripts[plugin.Name] != nil {
+func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry, spec launch.Spec, o worker.StartOptions) (runs bool, refusal error) {
+	if spec.Script != nil { // Dask's worker
 		return true, nil
 	}
 	if c.settings.Scripts[worker.Dask] == nil || len(o.Runtimes) > 0 && !slices.Contains(o.Runtimes, pythonRuntime) {
@@ -87,7 +87,7 @@ func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry,
 
 // nannyProgram returns the launch spec for a nanny's Python process, given its worker's.
 func (c *WorkerClasses) nannyProgram(plugin catalog.Entry, spec launch.Spec) launch.Spec {
-	if plugin.Builtin && c.settings.Scripts[plugin.Name] != nil {
+	if spec.Script != nil {
 		return spec
 	}
 	if !plugin.Builtin {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import inspect
+import os
 import warnings
 from contextlib import suppress
 from typing import Any
@@ -16,12 +17,32 @@ from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import command, commandline, pythonoptions, security, thisprogram, workerchoice, workerclass, workershere
+from gdask import command, commandline, pythonoptions, security, thisprogram, workerchoice, workershere
+from gdask.childprocess import ChildProcess
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
 _KNOWN_CLASSES = (  # worker classes whose keyword arguments can be validated
     None, "python", "dask", "Nanny", "Worker", "distributed.Nanny", "distributed.Worker", distributed.Nanny, distributed.Worker)
+_UNSUPPORTED_TASKS = "GDASK_SCHEDULER__UNSUPPORTED_TASKS"
+
+
+class _SchedulerOfOneClass(Scheduler):
+    """A scheduler that fails the tasks that its workers cannot run, since the cluster starts no other kind of worker."""
+
+    def _spawn(self) -> ChildProcess:
+        if _UNSUPPORTED_TASKS in os.environ:
+            return super()._spawn()
+        os.environ[_UNSUPPORTED_TASKS] = "fail"
+        try:
+            return super()._spawn()
+        finally:
+            os.environ.pop(_UNSUPPORTED_TASKS, None)
+
+
+def _has_string_names(worker: type) -> bool:
+    """Return whether workers register with strings as their names. Only a Python process turns them into numbers."""
+    return issubclass(worker, PythonWorker) and not worker.runs_python()
 
 
 class ClusterWithScheduler(SpecCluster):
@@ -32,12 +53,13 @@ class ClusterWithScheduler(SpecCluster):
     """
 
     def __init__(self, scheduler: dict[str, Any], workers: dict[Any, Any], worker: dict[str, Any], **options: Any) -> None:
-        if issubclass(worker["cls"], workerclass.GdaskWorker):  # gdask worker names are strings
+        if _has_string_names(worker["cls"]):
             workers = {str(name): spec for name, spec in workers.items()}
-        super().__init__(scheduler={**scheduler, "cls": Scheduler}, workers=workers, worker=worker, **options)
+        cls = _SchedulerOfOneClass if issubclass(worker["cls"], PythonWorker) else Scheduler
+        super().__init__(scheduler={**scheduler, "cls": cls}, workers=workers, worker=worker, **options)
 
     def _new_worker_name(self, worker_number: int) -> int | str:
-        return str(worker_number) if issubclass(self.new_spec["cls"], workerclass.GdaskWorker) else worker_number
+        return str(worker_number) if _has_string_names(self.new_spec["cls"]) else worker_number
 
     @property
     def _cluster_class_name(self) -> str:
@@ -80,8 +102,9 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
     workers run as threads in this process, as in Dask, but the scheduler still runs in a separate
     process.
 
-    `worker_class` can also name a built-in gdask worker class, such as `"threadpool"`, or an
-    installed plugin. Those workers run Go functions, or whatever the plugin supports.
+    `worker_class` can also be a subclass of `gdask.WorkerClass`, its dotted name, or the name of a
+    built-in class, an installed plugin or an entry point. Pass the class's configuration as
+    `worker_config={...}`.
     """
 
     @functools.wraps(distributed.LocalCluster.__init__)  # type: ignore[misc]  # for help(LocalCluster)
@@ -106,6 +129,10 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
         given["threads_per_worker"] = CPU_COUNT if given.get("n_workers") else None
     if given.get("worker_dashboard_address") is False:
         given["worker_dashboard_address"] = None
+    if given.get("worker_config") is None:
+        given.pop("worker_config", None)
+    elif given.get("worker_class") in _KNOWN_CLASSES:
+        raise TypeError("worker_config requires a custom worker class; pass worker_class too")
     if given.get("worker_class") in _KNOWN_CLASSES:  # custom classes may accept any keyword
         known = _keywords()
         for name in given:
@@ -118,12 +145,12 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     if protocol is None and not (host and "://" in host):
         given["protocol"] = "tls://" if given["security"].require_encryption else "tcp://"
     given["worker_class"] = _worker_class(given)
-    if issubclass(given["worker_class"], (PythonWorker, workerclass.GdaskWorker)) and given.get("processes") is None:
+    if issubclass(given["worker_class"], PythonWorker) and given.get("processes") is None:
         given["processes"] = True
     in_threads = not given.get("processes") and issubclass(given["worker_class"], distributed.Worker)
     if inproc and in_threads and gdask_compat.usable("in-process workers"):
         given["plugins"] = (*(given.get("plugins") or ()), workershere.ShareObjects())
-    if given["worker_class"] is PythonWorker and given.get("n_workers") != 0:
+    if issubclass(given["worker_class"], PythonWorker) and given["worker_class"].imports_main and given.get("n_workers") != 0:
         thisprogram.main_module()  # in a worker that imports a script without a guard, fail before starting anything
     return given
 
@@ -143,12 +170,13 @@ def _worker_class(given: dict[str, Any]) -> type:
         return distributed.Worker
     own = {*inspect.signature(distributed.LocalCluster).parameters, "dashboard"}  # Dask warns about "dashboard" and overrides it
     options = {name: value for name, value in given.items() if name not in own or name in ("host", "protocol", "security")}
-    if in_threads:
-        options["processes=False"] = True
     if given.get("worker_services"):
         options["worker_services"] = True
-    if given.get("worker_dashboard_address") is not None:
-        options["worker_dashboard_address"] = True
+    if wanted in (None, "python"):
+        if in_threads:
+            options["processes=False"] = True
+        if given.get("worker_dashboard_address") is not None:
+            options["worker_dashboard_address"] = True
     return workerchoice.choose(wanted, options)
 
 

@@ -1,4 +1,4 @@
-"""Translate the keyword arguments of Dask's Nanny for the python worker class."""
+"""Translate the keyword arguments of Dask's Nanny for gdask's worker classes."""
 
 from __future__ import annotations
 
@@ -26,14 +26,22 @@ _OTHERS = (
 )
 KEYWORDS = frozenset(_FLAGS + _DURATIONS + _OTHERS)
 
+# Keywords that only the other classes accept. With the python class they select Dask's
+# workers, because programs that were written for Dask expect Python code and Bokeh pages.
+NOT_FOR_PYTHON = frozenset({"dashboard", "dashboard_address", "preload_nanny", "worker_config"})
+
 _PROTOCOLS = ("tcp", "tls", "ws", "wss")
 _LISTS = ("plugins", "preload_nanny", "preload_nanny_argv", "services")  # an empty value is equivalent to the default
 
 
 def only_for_dask(options: Mapping[str, Any]) -> list[str]:
     """Return the given keywords and configuration settings that only Dask workers support."""
-    found = [name for name, value in options.items() if name not in KEYWORDS and not _is_default(name, value)]
-    return [*found, *_values_for_dask(options), *_settings_for_dask(options)]
+    return [*unknown_keywords(options), *_protocol_for_dask(options), *values_for_dask(options), *settings_for_dask(options)]
+
+
+def unknown_keywords(options: Mapping[str, Any]) -> list[str]:
+    """Return the given keywords that the python class does not support."""
+    return [name for name, value in options.items() if name not in KEYWORDS and not _is_default(name, value)]
 
 
 def _is_default(name: str, value: Any) -> bool:
@@ -43,9 +51,13 @@ def _is_default(name: str, value: Any) -> bool:
     return False
 
 
-def _values_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
+def _protocol_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
     if (protocol := _protocol(options)) and protocol not in _PROTOCOLS:
         yield f"protocol={protocol!r}"
+
+
+def values_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the values of supported keywords that the command cannot take."""
     for name in ("port", "worker_port"):
         if not isinstance(options.get(name) or 0, (int, str)):
             yield f"{name}={options[name]!r}"
@@ -56,7 +68,8 @@ def _values_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
         yield "a Security subclass or extra_conn_args"
 
 
-def _settings_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
+def settings_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the settings that gdask's workers cannot apply to Python tasks."""
     if thisprogram.is_frozen():
         yield "a frozen program"  # multiprocessing can start it again, but the command cannot
     settings = config(options)
@@ -92,6 +105,7 @@ def flags(options: Mapping[str, Any]) -> dict[str, Any]:
     values |= {name.replace("_", "-"): given[name] for name in _FLAGS if name in given}
     values |= {name.replace("_", "-"): f"{parse_timedelta(given[name]):f}s" for name in _DURATIONS if given.get(name)}
     return values | {
+        "preload-nanny": given.get("preload_nanny"), "worker-dashboard-address": given.get("dashboard_address"),
         "config": None if isinstance(given.get("config"), Mapping) else given.get("config"),  # path of a gdask config file
         "host": given.get("host", "").rpartition("://")[2], "protocol": _protocol(given), "worker-port": given.get("worker_port") or None,
         "local-directory": os.path.abspath(given["local_directory"]) if given.get("local_directory") else None,

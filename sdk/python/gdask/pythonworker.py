@@ -1,16 +1,17 @@
-"""Workers of the python class for Dask's cluster managers."""
+"""Workers of any gdask worker class for Dask's cluster managers."""
 
 from __future__ import annotations
 
 import asyncio
+import enum
 import json
 import logging
 import os
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, ClassVar
 
 from dask.system import CPU_COUNT
 from distributed.core import Status, rpc
@@ -33,12 +34,50 @@ class PythonWorker(ProcessWorker):
     It accepts the keyword arguments of `distributed.Nanny` and has its commonly used attributes. As
     in Dask, `address` is the nanny's address, and the program's main module is imported in the
     process that runs tasks.
+
+    The worker class is `python`. For other classes, `workerchoice` creates subclasses.
     """
 
-    imports_main = True
+    worker_class: ClassVar[str] = "python"
+    runtimes: ClassVar[tuple[str, ...]] = ()  # empty if the class is known to start Python by itself, or is not installed
+    imports_main: ClassVar[bool] = True
+
+    @classmethod
+    def runs_python(cls) -> bool:
+        """Return whether the worker class runs Python tasks."""
+        return not cls.runtimes or "python" in cls.runtimes
+
+    @classmethod
+    def check(cls, options: dict[str, Any]) -> None:
+        """Raise TypeError for keywords and settings that the worker class does not support."""
+        if cls.worker_class == "python":
+            found = pythonoptions.only_for_dask(options)
+        else:
+            for name in pythonoptions.unknown_keywords(options):
+                commandline.check_keyword(f"worker class {cls.worker_class}", name, pythonoptions.KEYWORDS | pythonoptions.NOT_FOR_PYTHON)
+            found = [*pythonoptions.values_for_dask(options), *(pythonoptions.settings_for_dask(options) if cls.runs_python() else ())]
+        if found:
+            raise TypeError(
+                f"the {cls.worker_class} worker class does not support {', '.join(found)}; omit it, "
+                'or pass worker_class="dask" to use Dask workers')
+        cls._config_variable(options)
+
+    @classmethod
+    def _config_variable(cls, options: dict[str, Any]) -> dict[str, str]:
+        """Return the environment variable that holds `worker_config`. Other users could read it in an argument."""
+        config = options.get("worker_config")
+        if not isinstance(config, Mapping | None):
+            raise TypeError(f"worker_config must be a dict, got {type(config).__name__}")
+        try:
+            text = json.dumps(dict(config or {}), default=as_json, ensure_ascii=False, allow_nan=False)  # YAML rejects surrogate pairs
+        except (TypeError, ValueError) as error:
+            raise TypeError(f"worker_config for worker class {cls.worker_class} cannot be sent as JSON: {error}") from None
+        if "." in cls.worker_class or ":" in cls.worker_class:
+            return {"GDASK_PYTHON_CLASS_CONFIG": text}  # also tells the command that the class exists
+        return {f"GDASK_PLUGINS__WORKER__{cls.worker_class.upper()}__CONFIG": text} if config else {}
 
     def __init__(self, scheduler: str, name: Any = None, **options: Any) -> None:
-        check(options)
+        self.check(options)
         super().__init__(scheduler, name, **options)
         self.scheduler_addr = scheduler
         self.nthreads: int = options.get("nthreads") or CPU_COUNT
@@ -48,6 +87,7 @@ class PythonWorker(ProcessWorker):
         self.security = pythonoptions.security(options)
         limit = parse_memory_limit(options.get("memory_limit", "auto"), self.nthreads, logger=logger)
         self.memory_manager = SimpleNamespace(memory_limit=limit)
+        self._first_address: str | None = None
         # Each new task process writes its identity to this file before the worker
         # registers, so the file is never staler than the scheduler.
         self._report = thisprogram.unnamed_file()
@@ -59,29 +99,39 @@ class PythonWorker(ProcessWorker):
     def command(self) -> tuple[list[str], dict[str, str]]:
         """Return the command line and environment variables for `gdask worker`."""
         flags = pythonoptions.flags(self.options) | {
-            "worker-class": "python", "name": self.name, "nthreads": self.nthreads, "memory-limit": self.memory_manager.memory_limit or 0,
+            "worker-class": self.worker_class, "name": self.name, "nthreads": self.nthreads,
+            "memory-limit": self.memory_manager.memory_limit or 0,
+            "runtimes": ",".join(self.runtimes) if self.runs_python() else "",  # listing python starts it before the worker joins
         }
-        variables = self.env | security.scheduler_environment(self.security) | thisprogram.interpreter() | {
+        variables = self.env | self._config_variable(self.options) | security.scheduler_environment(self.security)
+        variables |= thisprogram.interpreter() | {
             "GDASK_PYTHON_WORKER_NUMBERED": "1" if isinstance(self.name, int) else "",
         }
         return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], variables
 
     def _spawn(self, on_line: Callable[[str, int], None], on_end: Callable[[int], None]) -> ChildProcess:
         arguments, variables = self.command()
-        config = daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON)
+        config = daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON if self.runs_python() else ())
         config.warn(self._owner())
         passed = {"stdout": 1, "stderr": 2, "report": self._report}
         with thisprogram.described(config.pickled, passed, self.imports_main) as (description, files):
             return ChildProcess(arguments, config.environment() | variables | description, on_line, on_end, files)
 
     async def _own_address(self, worker_address: str) -> str:
-        return str((await self._ask(worker_address, "identity"))["nanny"])
+        self._first_address = worker_address
+        if self.worker_class == "python":
+            return str((await self._ask(worker_address, "identity"))["nanny"])
+        workers = (await self._ask(self.scheduler, "identity"))["workers"]  # a plugin's worker may not answer that request
+        return str(workers.get(worker_address, {}).get("nanny") or worker_address)  # threadpool workers have no nanny
 
     def _failure(self, status: int) -> Exception:
         if script := self._read_report().get("unguarded"):
             return thisprogram.MissingGuardError(
                 f'each worker imports {script}, so move the code that starts the cluster under `if __name__ == "__main__":`')
-        return super()._failure(status)
+        message = str(super()._failure(status))
+        for variable in self._config_variable(self.options):  # the user has never seen its name
+            message = message.replace(variable, "worker_config")
+        return RuntimeError(message)
 
     async def _ask(self, address: str, operation: str, **arguments: Any) -> Any:
         async with rpc(address, connection_args=self.security.get_connection_args("worker")) as server:
@@ -99,14 +149,19 @@ class PythonWorker(ProcessWorker):
     @property
     def worker_address(self) -> str | None:
         """The worker's address, which changes on every restart."""
+        if self.status != Status.running:
+            return None
+        # There is no current report if the class runs no Python, its wrapper has closed
+        # the file, or a nanny plugin has switched to a Dask worker.
         address: str | None = self._reported("address")
-        if address and not self.is_alive() and (cluster := self._cluster()):  # a nanny plugin can switch to a Dask worker
-            return next((a for a, worker in cluster.scheduler_info["workers"].items() if worker["nanny"] == self.address), None)
-        return address
+        if not (address and self.is_alive()) and (cluster := self._cluster()):
+            workers = cluster.scheduler_info["workers"]
+            return next((a for a, worker in workers.items() if worker["nanny"] == self.address), None if address else self._first_address)
+        return address or self._first_address
 
     @property
     def pid(self) -> int | None:
-        """The ID of the process that runs tasks."""
+        """The ID of the process that runs Python tasks."""
         pid: int | None = self._reported("pid")
         return pid
 
@@ -123,23 +178,29 @@ class PythonWorker(ProcessWorker):
         return directory and os.path.dirname(directory)
 
     def is_alive(self) -> bool:
-        """Return whether the task process is running."""
-        if (pid := self.pid) is not None:
-            with suppress(OSError):
-                os.kill(pid, 0)
-                return True
+        """Return whether the task process is running, or the worker if that process is unknown."""
+        if (pid := self.pid) is None:
+            return bool(self.status == Status.running)
+        with suppress(OSError):
+            os.kill(pid, 0)
+            return True
         return False
 
     async def kill(self, timeout: float = 5, reason: str = "nanny-kill") -> None:
         """Kill the worker. The nanny starts a new one."""
         if self.status == Status.running:
-            await self._ask(str(self.address), "kill", timeout=timeout, reason=reason)
+            await self._ask(self._nanny(), "kill", timeout=timeout, reason=reason)
 
     async def restart(self, timeout: float = 30, reason: str = "nanny-restart") -> Any:
         """Restart the worker. Return "OK" once the new worker has registered, or "timed out"."""
         if self.status != Status.running:
             return "OK"  # as in Dask
-        return await self._ask(str(self.address), "restart", timeout=timeout, reason=reason)
+        return await self._ask(self._nanny(), "restart", timeout=timeout, reason=reason)
+
+    def _nanny(self) -> str:
+        if self.address == self._first_address:
+            raise RuntimeError(f'{self.worker_class} workers have no nanny to restart them; use worker_class="subprocess"')
+        return str(self.address)
 
     async def close(self, timeout: float = 5, reason: str = "nanny-close") -> None:
         """Shut down the worker and its nanny.
@@ -173,7 +234,8 @@ class PythonWorker(ProcessWorker):
 
     async def _leave(self, address: str, reason: str) -> None:
         with suppress(Exception):  # the worker is restarting or has exited, or these handlers are blocked
-            await self._ask(str(self.address), "close_gracefully", reason=reason)
+            if self.address != address:
+                await self._ask(str(self.address), "close_gracefully", reason=reason)
             await self._ask(address, "terminate", reason=reason)
             await asyncio.shield(self._ended)
 
@@ -184,8 +246,12 @@ class PythonWorkerWithoutMain(PythonWorker):
     imports_main = False
 
 
-def check(options: dict[str, Any]) -> None:
-    """Raise TypeError for keywords and settings that the python worker class does not support."""
-    if found := pythonoptions.only_for_dask(options):
-        raise TypeError(
-            f"the python worker class does not support {', '.join(found)}; omit it, or pass worker_class=\"dask\" to use Dask workers")
+def as_json(value: object) -> Any:
+    """Convert the other types that a worker class's configuration can have."""
+    if isinstance(value, enum.Enum):
+        return value.value
+    if isinstance(value, Mapping):
+        return dict(value)
+    if isinstance(value, os.PathLike):
+        return os.fsdecode(value)
+    raise TypeError(f"it contains a {type(value).__name__}; use strings, numbers, lists and dicts")

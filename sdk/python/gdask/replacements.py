@@ -15,7 +15,7 @@ from gdask import sshcluster, workerchoice
 from gdask.client import Client
 from gdask.localcluster import LocalCluster
 from gdask.patch import is_patched
-from gdask.pythonworker import PythonWorkerWithoutMain
+from gdask.pythonworker import PythonWorker, PythonWorkerWithoutMain
 from gdask.scheduler import Scheduler
 
 
@@ -65,8 +65,10 @@ def _subprocess_worker(scheduler: str, worker_class: Any = None, name: Any = Non
     options = {"name": name} | (worker_kwargs or {})
     # Compare by identity: if the program asked for Dask's Nanny explicitly, the string
     # is equal to the default but is a different object.
-    if worker_class == "python" or (worker_class is default and workerchoice.choose(None, options) is not distributed.Nanny):
-        return PythonWorkerWithoutMain(scheduler, **options)
+    if worker_class is default or workerchoice.is_for_gdask(worker_class):
+        cls = workerchoice.choose(None if worker_class is default else worker_class, options, PythonWorkerWithoutMain)
+        if issubclass(cls, PythonWorker):
+            return cls(scheduler, **options)
     return object.__new__(subprocess.SubprocessWorker)
 
 

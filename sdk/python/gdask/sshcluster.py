@@ -15,7 +15,7 @@ from distributed.deploy import ssh
 from distributed.deploy.spec import SpecCluster
 from distributed.security import Security
 
-from gdask import command, daskconfig, scheduleroptions, security
+from gdask import command, daskconfig, pythonworker, scheduleroptions, security, workerchoice
 from gdask.scheduler import ClosesWithCluster
 
 logger = logging.getLogger("distributed.deploy.ssh")  # so that existing logging configuration applies
@@ -66,7 +66,7 @@ class Scheduler(ClosesWithCluster, ssh.Scheduler):
 
 
 class Worker(ssh.Worker):
-    """A Dask worker on a remote machine that uses its cluster's certificates."""
+    """A worker on a remote machine that uses its cluster's certificates."""
 
     async def start(self) -> None:
         """Start the worker processes and wait until they have registered with the scheduler."""
@@ -74,14 +74,42 @@ class Worker(ssh.Worker):
         settings = daskconfig.current(_certificates(cluster.security if cluster else Security()))
         config = daskconfig.Handover(settings, with_python=False, complete=True)
         config.warn(cluster)
-        spec = {i: {"cls": self.worker_class, "opts": self.kwargs} for i in range(self.n_workers)}
+        worker = {"cls": self.worker_class, "opts": self.kwargs}
+        if workerchoice.is_for_gdask(self.worker_class):
+            worker = {"cls": "gdask.sshcluster.remote_worker", "opts": {**self.kwargs, "worker_class": _name_of(self.worker_class)}}
+        spec = dict.fromkeys(range(self.n_workers), worker)
         await _run(self, f'-c "{_WORKER}"', {
-            "arguments": [self.scheduler, "--spec", json.dumps(spec)],
+            "arguments": [self.scheduler, "--spec", json.dumps(spec, default=pythonworker.as_json)],
             "environment": {daskconfig.VARIABLE: config.variable}})
         for _ in range(self.n_workers):
             await _wait_for(self, "worker at", str(self.address))
         self.log = asyncio.create_task(_log(self))
         await ssh.Process.start(self)
+
+
+def _name_of(worker_class: str | type) -> str:
+    name = worker_class if isinstance(worker_class, str) else workerchoice.dotted_name(worker_class)
+    if name.startswith("__main__"):
+        raise TypeError(f"the hosts cannot import worker class {name}; move it to a module that is installed there")
+    return name
+
+
+class _RemoteWorker(pythonworker.PythonWorkerWithoutMain):
+    """A gdask worker that `dask spec` runs on a host."""
+
+    async def start(self) -> None:
+        await super().start()
+        print("Started worker at", self.worker_address, flush=True)  # Worker.start waits for this
+
+    def _end(self, status: int) -> None:
+        super()._end(status)
+        self._event_finished.set()  # there is no cluster here to close it
+
+
+def remote_worker(scheduler: str, worker_class: str, **options: Any) -> Any:
+    """Create a worker of a gdask class. This runs on the worker's host, where the class is installed."""
+    cls = workerchoice.choose(worker_class, options, _RemoteWorker)
+    return cls(scheduler, **options)
 
 
 _from_dask = types.FunctionType(
@@ -92,7 +120,8 @@ _from_dask = types.FunctionType(
 def SSHCluster(*arguments: Any, **keywords: Any) -> SpecCluster:
     """Start a gdask scheduler on the first host and workers on the others.
 
-    Accepts the same arguments as Dask's `SSHCluster`.
+    Accepts the same arguments as Dask's `SSHCluster`. `worker_class` can also be a gdask worker
+    class, as for `LocalCluster`, with `worker_config` in `worker_options`.
     """
     command.check_platform("SSHCluster")
     if old := sorted(ssh.old_cluster_kwargs.intersection(keywords) - {"remote_python"}):

@@ -13,7 +13,7 @@ from distributed.worker_memory import parse_memory_limit
 
 from gdask import command, workerchoice, workerclass
 from gdask.localcluster import ClusterWithScheduler
-from gdask.pythonworker import PythonWorkerWithoutMain
+from gdask.pythonworker import PythonWorker, PythonWorkerWithoutMain
 
 logger = logging.getLogger("distributed.deploy.subprocess")
 
@@ -36,8 +36,8 @@ class SubprocessCluster(ClusterWithScheduler):
         Address of the dashboard, such as 'localhost:8787', or ':0' for a free port. Use `None` to
         disable the dashboard.
     worker_class:
-        Import path of a Dask worker class, or the name of a gdask worker class or plugin. Defaults
-        to `"python"`, or to Dask's Nanny if `worker_kwargs` require a Dask worker.
+        A worker class of gdask or Dask, or its name, as for `LocalCluster`. Defaults to
+        `"python"`, or to Dask's Nanny if `worker_kwargs` require a Dask worker.
     n_workers:
         Number of workers to start.
     threads_per_worker:
@@ -46,6 +46,8 @@ class SubprocessCluster(ClusterWithScheduler):
         Keyword arguments for the worker class.
     silence_logs:
         Minimum level of the log messages that workers print.
+    worker_config:
+        Configuration of a custom gdask worker class.
     **kwargs:
         Keyword arguments for `distributed.SpecCluster`.
     """
@@ -61,6 +63,7 @@ class SubprocessCluster(ClusterWithScheduler):
         threads_per_worker: int | None = None,
         worker_kwargs: dict[str, Any] | None = None,
         silence_logs: int = logging.WARNING,
+        worker_config: dict[str, Any] | None = None,
         **kwargs: Any,
     ) -> None:
         command.check_platform("starting a local cluster")
@@ -73,6 +76,8 @@ class SubprocessCluster(ClusterWithScheduler):
         if n_workers:
             options["memory_limit"] = parse_memory_limit("auto", 1, n_workers, logger=logger)
         options |= worker_kwargs or {}
+        if worker_config is not None:
+            options["worker_config"] = worker_config
         worker = _worker(worker_class, options)
         super().__init__(
             workers=dict.fromkeys(range(n_workers), worker), worker=worker, scheduler={"options": scheduler},
@@ -90,11 +95,11 @@ class SubprocessCluster(ClusterWithScheduler):
 
 
 def _worker(worker_class: str | type | None, options: dict[str, Any]) -> dict[str, Any]:
-    if isinstance(worker_class, str) and "." in worker_class:  # imported in the worker process
-        found: str | type = worker_class
+    if isinstance(worker_class, str) and "." in worker_class and not workerchoice.is_for_gdask(worker_class):
+        found: str | type = worker_class  # imported in the worker process
     else:
         found = workerchoice.choose(worker_class, options, PythonWorkerWithoutMain)
-    if isinstance(found, type) and issubclass(found, (PythonWorkerWithoutMain, workerclass.GdaskWorker)):
+    if isinstance(found, type) and issubclass(found, PythonWorker):
         return {"cls": found, "options": options}
     return {"cls": workerclass.DaskWorker, "options": {"worker_class": found, "worker_kwargs": options}}
 

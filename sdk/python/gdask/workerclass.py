@@ -1,43 +1,23 @@
-"""Subprocess workers for Dask's cluster managers: gdask worker classes, plugins and Dask workers."""
+"""Subprocess workers for Dask's cluster managers: the common base class, and Dask workers."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import re
-import subprocess
 import threading
-from collections.abc import Callable, Mapping
-from typing import Any, ClassVar
+from collections.abc import Callable
+from typing import Any
 
-import distributed
 from distributed.core import Status
 from distributed.deploy.spec import SpecCluster
-from distributed.utils import import_term
 
-from gdask import command, commandline, daskconfig, security, thisprogram, workerprocess
+from gdask import daskconfig, thisprogram, workerprocess
 from gdask.childprocess import ChildProcess
 from gdask.commandoutput import MESSAGE, NOTE, show
 from gdask.serverprocess import ServerProcess
 
-LIST_TIMEOUT = 60  # seconds to wait for `gdask plugin list`
-
 _JOINED = re.compile(r"Worker at: (\S+) \(process \d+\)$")  # follows any unfinished line that a preload printed
 _MOST_LINES = 200  # of a failed command's error
-
-# Maps the keyword arguments of Dask workers to the flags of `gdask worker`.
-_FLAGS = {
-    name: name.replace("_", "-")
-    for name in (
-        "contact_address", "death_timeout", "host", "interface", "lifetime", "lifetime_restart", "lifetime_stagger", "local_directory",
-        "memory_limit", "name", "nthreads", "preload", "preload_argv", "preload_nanny",
-        # gdask only
-        "config", "listen_address", "log_file", "log_level", "nanny_port", "plugin_dir", "worker_port")
-}
-
-# Keywords that LocalCluster passes to every worker, and that are either translated
-# separately or ignored.
-_OTHERS = {"dashboard", "dashboard_address", "env", "protocol", "resources", "security", "services", "silence_logs"}
 
 
 class ProcessWorker(ServerProcess):
@@ -49,10 +29,6 @@ class ProcessWorker(ServerProcess):
         self._has_joined = self._in_note = False
         self._held: list[str] = []  # standard error from a line that looks like the command's failure
         super().__init__()
-
-    def command(self) -> tuple[list[str], dict[str, str]]:
-        """Return the command line, and the environment variables to add to the inherited ones."""
-        raise NotImplementedError
 
     async def start(self) -> None:
         """Start the process and wait until the worker has registered with the scheduler."""
@@ -69,10 +45,7 @@ class ProcessWorker(ServerProcess):
         await super().start()
 
     def _spawn(self, on_line: Callable[[str, int], None], on_end: Callable[[int], None]) -> ChildProcess:
-        arguments, variables = self.command()
-        config = daskconfig.Handover(daskconfig.current(), with_python=False)
-        config.warn(self._owner())
-        return ChildProcess(arguments, config.environment() | variables, on_line, on_end)
+        raise NotImplementedError
 
     async def _own_address(self, worker_address: str) -> str:
         """Return the value for `address` once the worker has registered."""
@@ -148,27 +121,6 @@ class ProcessWorker(ServerProcess):
             cluster._correct_state()
 
 
-class GdaskWorker(ProcessWorker):
-    """A worker of a built-in or plugin worker class, run by `gdask worker`."""
-
-    worker_class: ClassVar[str]
-
-    def command(self) -> tuple[list[str], dict[str, str]]:
-        """Return the command line and environment variables for `gdask worker`."""
-        options = self.options
-        for name in options:
-            commandline.check_keyword(f"worker class {self.worker_class}", name, [*_FLAGS, *_OTHERS])
-        flags = {flag: options.get(name) for name, flag in _FLAGS.items()} | {
-            "worker-class": self.worker_class, "name": self.name, "worker-dashboard-address": options.get("dashboard_address"),
-            "protocol": (options.get("protocol") or "").removesuffix("://"), "memory-limit": options.get("memory_limit") or 0,
-            "resources": " ".join(f"{name}={amount}" for name, amount in (options.get("resources") or {}).items()),
-        }
-        variables = {name: str(value) for name, value in (options.get("env") or {}).items()}
-        if options.get("security"):
-            variables |= security.scheduler_environment(options["security"])  # includes the certificates for all roles
-        return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], thisprogram.interpreter(checked=False) | variables
-
-
 class DaskWorker(ProcessWorker):
     """A Dask worker in a subprocess, including its nanny if any. `worker_class` is a class or an import path."""
 
@@ -185,24 +137,3 @@ class DaskWorker(ProcessWorker):
         with workerprocess.encode(config.pickled, self.worker_class, self.scheduler, **{"name": self.name} | self.options) as file:
             environment = config.environment() | {workerprocess.OPTIONS: str(file.fileno())}
             return ChildProcess(arguments, environment, on_line, on_end, files=[file.fileno()])
-
-
-def is_plugin(name: str, options: dict[str, Any]) -> bool:
-    """Return whether a worker started with these options would find an installed plugin called `name`."""
-    file = None if isinstance(options.get("config"), Mapping) else options.get("config")  # a mapping is Dask configuration
-    where = commandline.flags({"plugin-dir": options.get("plugin_dir"), "config": file})
-    listed = subprocess.run([command.find(), "plugin", "list", "--json", *where], capture_output=True, check=False, timeout=LIST_TIMEOUT)
-    classes = json.loads(listed.stdout or "[]")
-    return any(one["kind"] == "worker" and one["name"] == name and not one["builtin"] for one in classes)
-
-
-def find(name: str, options: dict[str, Any]) -> type:
-    """Resolve a worker class name: the import path of a Dask class, or a gdask worker class or plugin."""
-    if name == "Nanny" or name == "dask" and not is_plugin(name, options):
-        return distributed.Nanny
-    if name == "Worker":
-        return distributed.Worker
-    if "." in name:
-        found: type = import_term(name)
-        return found
-    return type("GdaskWorker", (GdaskWorker,), {"worker_class": name, "__module__": __name__})

@@ -165,7 +165,7 @@ func waitForFiles(t *testing.T, ctx context.Context, directory string, n int) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		files, err := filepath.Glob(filepath.Join(directory, "worker-*", "storage", "*"))
+		files, err := filepath.Glob(filepath.Join(directory, "worker-*", "dask-scratch-space", "worker-*", "storage", "*"))
 		if len(files) >= n {
 			return
 		}

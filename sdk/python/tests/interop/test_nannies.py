@@ -1,6 +1,7 @@
 """Tests for Dask client operations on gdask nannies and Dask nannies."""
 
 import os
+import pathlib
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
@@ -12,14 +13,15 @@ from conftest import ROOT, START, Process, start_scheduler, start_worker, until
 
 LIMIT = 60  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
+PLUGIN = pathlib.Path(BINARY).parent / "plugins" / "gdask-plugin-worker-mycustom"
 GDASK, DASK = "of gdask", "of Dask"
 
 
 class Workers:
     """A scheduler and one worker with a nanny; more can be added."""
 
-    def __init__(self, nannies: str) -> None:
-        self.nannies = nannies
+    def __init__(self, nannies: str, worker_class: str = "python", **env: str) -> None:
+        self.nannies, self.worker_class, self.env = nannies, worker_class, env
         self.scheduler = start_scheduler()
         self.processes = []
         self.add()
@@ -31,8 +33,8 @@ class Workers:
         if self.nannies == DASK:
             p = start_worker(self.scheduler.address, name, "--nanny")
         else:
-            options = ("--name", name, "--nthreads", "1", "--worker-class", "python")
-            p = Process("gdask worker", BINARY, "worker", self.scheduler.address, *options)
+            options = ("--name", name, "--nthreads", "1", "--worker-class", self.worker_class)
+            p = Process("gdask worker", BINARY, "worker", self.scheduler.address, *options, **self.env)
         self.processes.append(p)
 
     def __call__(self, function, *arguments):
@@ -198,5 +200,48 @@ def test_plugins_change_the_options_of_the_worker():
     try:
         workers.client.register_plugin(MoreThreads(), name="threads")
         until(lambda: list(workers.client.nthreads().values()) == [3], what="a worker with three threads")
+    finally:
+        workers.close()
+
+
+@pytest.mark.parametrize("worker_class", ["subprocess", "mycustom"])
+def test_other_classes_have_python_nannies_but_are_never_replaced(worker_class, tmp_path):
+    if worker_class == "mycustom" and not PLUGIN.exists():
+        pytest.skip("make plugins builds the plugin mycustom")
+
+    class MoreThreads(NannyPlugin):
+        restart = True
+
+        def setup(self, nanny) -> None:
+            nanny.nthreads = 3
+
+    (tmp_path / "uploaded").mkdir()
+    (tmp_path / "uploaded" / "__init__.py").write_text("colour = 'green'")
+    workers = Workers(GDASK, worker_class)
+    try:
+        client = workers.client
+        with pytest.raises(Exception, match=f"changed the worker's nthreads, which worker class '{worker_class}' does not support"):
+            client.register_plugin(MoreThreads(), name="threads")
+        client.unregister_worker_plugin("threads", nanny=True)
+        client.register_plugin(UploadDirectory(str(tmp_path / "uploaded")))
+        client.register_plugin(Environ({"COLOUR": "red"}))
+        assert workers(lambda: (os.environ["COLOUR"], os.environ["PYTHONHASHSEED"], __import__("uploaded").colour)) == (
+            "red", os.environ.get("PYTHONHASHSEED", "6640"), "green")
+        assert list(client.run(lambda dask_worker: dask_worker.nthreads, nanny=True).values()) == [1]
+        (worker,) = client.scheduler_info()["workers"].values()
+        assert worker["gdask_class"] == worker_class.replace("subprocess", "threadpool")
+    finally:
+        workers.close()
+
+
+def test_a_nanny_without_python_skips_plugins():
+    workers = Workers(GDASK, "subprocess", GDASK_PYTHON="/nonexistent/python")
+    try:
+        before = set(workers.client.nthreads())
+        workers.client.register_plugin(Environ({"COLOUR": "red"}), name="colour")
+        workers.add()
+        workers.client.wait_for_workers(2, timeout=START)
+        workers.client.unregister_worker_plugin("colour", nanny=True)
+        assert before < set(workers.client.nthreads())
     finally:
         workers.close()

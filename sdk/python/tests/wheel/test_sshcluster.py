@@ -58,6 +58,13 @@ def test_the_first_host_has_the_scheduler_and_the_others_have_workers(
     until(lambda: not processes(login), what="the end of all processes")
 
 
+def test_hosts_run_gdask_worker_classes(login: dict[str, Any]) -> None:
+    with gdask.SSHCluster(HOSTS[:2], connect_options=login, worker_class="subprocess", **OPTIONS) as cluster, Client(cluster) as client:
+        assert client.submit(pow, 3, 2).result(60) == 9
+        assert [worker["gdask_class"] for worker in client.scheduler_info()["workers"].values()] == ["threadpool"]
+    until(lambda: not processes(login), what="the end of all processes")
+
+
 def test_a_host_without_gdask_is_named(login: dict[str, Any], tmp_path: Path) -> None:
     python = tmp_path / "python"
     python.write_text("#!/bin/sh\necho No module named gdask >&2\nexit 1\n")

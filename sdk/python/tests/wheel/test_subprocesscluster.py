@@ -51,8 +51,8 @@ def test_a_worker_that_dies_is_replaced(cluster: SubprocessCluster) -> None:
         assert client.submit(int, "3", workers=[0]).result(WAIT) == 3
 
 
-@pytest.mark.parametrize("start", [LocalCluster, SubprocessCluster])
-@pytest.mark.parametrize("worker_class", ["threadpool", "subprocess", "mycustom"])
+@pytest.mark.parametrize(
+    ("start", "worker_class"), [(LocalCluster, "threadpool"), (SubprocessCluster, "subprocess"), (LocalCluster, "mycustom")])
 def test_workers_can_be_of_a_class_of_gdask(start: Any, worker_class: str, gdask_command: str, capfd: pytest.CaptureFixture[str]) -> None:
     plugin = pathlib.Path(gdask_command).parent / "plugins/gdask-plugin-worker-mycustom"
     if worker_class == "mycustom" and not plugin.exists():
@@ -60,10 +60,10 @@ def test_workers_can_be_of_a_class_of_gdask(start: Any, worker_class: str, gdask
     with start(n_workers=1, threads_per_worker=3, worker_class=worker_class, dashboard_address=":0") as c:
         until(lambda: len(info(c)) == 1, what="a worker")
         # The subprocess class reports the class that runs inside the subprocess.
-        assert info(c)["0"]["gdask_class"] == ("threadpool" if worker_class == "subprocess" else worker_class)
-        assert info(c)["0"]["nthreads"] == 3 and c.plan == {"0"}
+        assert info(c)[0]["gdask_class"] == ("threadpool" if worker_class == "subprocess" else worker_class)
+        assert info(c)[0]["nthreads"] == 3 and c.plan == {0}
         c.scale(2)
-        until(lambda: set(info(c)) == {"0", "1"}, what="a second worker")
+        until(lambda: set(info(c)) == {0, 1}, what="a second worker")
         c.scale(0)
         until(lambda: not info(c), what="the end of all workers")
     assert capfd.readouterr().err == ""

@@ -1,0 +1,56 @@
+"""Tests for cluster managers with a worker class that is written in Python."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from conftest import TEST
+from gdask import LocalCluster, SubprocessCluster, WorkerClass
+
+SCRIPT = """
+import pathlib, psutil
+import gdask
+
+class Prefix(gdask.WorkerClass):
+    text: str
+    where: pathlib.Path
+
+    def execute(self, task):
+        return f"{self.text} {self.where.name} {self.worker.index} {task.run()}"
+
+if __name__ == "__main__":
+    config = {"text": "hidden", "where": pathlib.Path("/a/b")}
+    for start, cls in (gdask.LocalCluster, Prefix), (gdask.SubprocessCluster, "__main__.Prefix"):
+        with start(n_workers=1, dashboard_address=None, worker_class=cls, worker_config=config) as cluster, gdask.Client(cluster) as client:
+            print(client.submit(pow, 3, 2).result())
+            assert "hidden" not in str(psutil.Process(cluster.workers[0].process.pid).cmdline())
+"""
+
+
+class Sized(WorkerClass):
+    size: int = 1
+
+
+def test_a_class_in_the_script_wraps_tasks(tmp_path: Path) -> None:
+    (tmp_path / "main.py").write_text(SCRIPT)
+    done = subprocess.run([sys.executable, tmp_path / "main.py"], capture_output=True, text=True, timeout=TEST, check=False)
+    assert (done.returncode, done.stdout) == (0, "hidden b 0 9\n" * 2), done.stderr
+
+
+@pytest.mark.parametrize("start", [LocalCluster, SubprocessCluster])
+def test_mistakes_are_found_before_anything_starts(start: Any) -> None:
+    class Local(WorkerClass):
+        pass
+
+    mistakes: list[tuple[Any, Any, str]] = [
+        (Sized, {"sise": 1}, "sise"), (f"{__name__}.Sized", {"size": "big"}, "size"), (Sized, {"size": object()}, "JSON"),
+        (Sized, ["size"], "must be a dict"), (Local, None, "top level"), (None, {"size": 1}, "requires a custom worker class"),
+    ]
+    for worker_class, config, message in mistakes:
+        with pytest.raises(TypeError, match=message):
+            start(n_workers=1, worker_class=worker_class, worker_config=config)
