@@ -10,6 +10,9 @@
 // The cache cannot see the files that a function reads, or the source of a Python module
 // that workers import. Change version when those change. To keep a single task out of the
 // cache, make it impure or give it the annotation cache=false.
+//
+// Run Python programs with a fixed PYTHONHASHSEED. Otherwise Dask builds some tasks of
+// arrays and dataframes differently each time, and those miss the cache.
 package main
 
 import (

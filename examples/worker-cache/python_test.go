@@ -73,7 +73,8 @@ func TestPythonResultsSurviveARestart(t *testing.T) {
 	}
 	for _, run := range []string{"1", "2"} {
 		t.Run("cluster "+run, func(t *testing.T) {
-			reader := graphplugin.New(graphplugin.Settings{Script: python.Program{}.Script, Env: python.Environment(os.Environ())})
+			seed := "PYTHONHASHSEED=" + run // differs between the runs, as it does by default
+			reader := graphplugin.New(graphplugin.Settings{Script: python.Program{}.Script, Env: append(python.Environment(os.Environ()), seed)})
 			defer func() { _ = reader.Close(t.Context()) }()
 			options.Scheduler.GraphReader = reader
 			c, err := cluster.Local(t.Context(), options)
@@ -84,7 +85,7 @@ func TestPythonResultsSurviveARestart(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
 			script := exec.CommandContext(ctx, os.Getenv("GDASK_PYTHON"), "testdata/client.py", c.SchedulerAddress(), directory, run)
-			script.Env = append(os.Environ(), "PYTHONPATH="+packages, "PYTHONHASHSEED="+run)
+			script.Env = append(os.Environ(), "PYTHONPATH="+packages, seed)
 			script.Stdout, script.Stderr = t.Output(), t.Output()
 			if err := script.Run(); err != nil {
 				t.Error(err)

@@ -216,8 +216,10 @@ func (t Task) Pure() bool { return t.run.CheckPure() == nil }
 //   - the class's configuration, and values that it passes with [Task.RunWith]
 //
 // Equal calls can have different fingerprints if they are not serialized
-// deterministically. Examples are inputs that are Go maps without string keys, Python
-// sets of strings, and Python classes defined in __main__.
+// deterministically. Examples are inputs that are Go maps without string keys, and Python
+// classes defined in __main__. Dask tasks with several inputs are pickled in set order,
+// so set PYTHONHASHSEED for the process that expands the graph: the program if it uses
+// gdask.Client, and otherwise the scheduler.
 func (t Task) Fingerprint() (string, error) {
 	fingerprint, err := t.run.Fingerprint()
 	if err != nil {
