@@ -76,13 +76,14 @@ func (c *Catalog) Resolve(name string) (Entry, error) {
 	if !errors.Is(err, ErrNotFound) {
 		return e, err
 	}
-	inPython := &NotInPythonError{}
-	if c.FindInPython != nil && c.NotInstalled[name] == "" { // a package must not stand in for a locked executable
-		if e, err = c.FindInPython(name); !errors.As(err, &inPython) {
-			return e, err
-		}
+	if c.FindInPython == nil || c.NotInstalled[name] != "" { // a package must not stand in for a locked executable
+		return Entry{}, c.notFound(name, &NotInPythonError{})
 	}
-	return Entry{}, c.notFound(name, inPython)
+	e, err = c.FindInPython(name)
+	if inPython, ok := errors.AsType[*NotInPythonError](err); ok {
+		err = c.notFound(name, inPython)
+	}
+	return e, err
 }
 
 // ErrNotFound is returned for an unknown plugin name. Resolve adds the known names to the
