@@ -93,12 +93,6 @@ def convert(cls: type, config: abc.Mapping[str, Any]) -> dict[str, Any]:
     return values
 
 
-def config_of(instance: object) -> dict[str, Any]:
-    """Return the JSON-compatible configuration that recreates an instance."""
-    fields = fields_of(type(instance))
-    return {name: _plain(value) for name, field in fields.items() if (value := getattr(instance, name)) != field.default or field.required}
-
-
 def schema_of(cls: type) -> dict[str, Any]:
     """Return the JSON schema of a class's configuration."""
     fields = fields_of(cls)
