@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,7 +16,6 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/security"
-	"github.com/gdask/gdask/sdk/worker"
 )
 
 const (
@@ -161,7 +159,10 @@ func (a *app) banner(c *cluster.LocalCluster) {
 			_, _ = fmt.Fprintf(a.out, "                 %s\n", reason)
 		}
 	}
-	runsPython := slices.ContainsFunc(c.Pools(), func(p scaling.Pool) bool { return p.WorkerClass == worker.Python || p.WorkerClass == worker.Dask })
+	class := ""
+	if pools := c.Pools(); len(pools) == 1 {
+		class = pools[0].WorkerClass
+	}
 	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\nInterrupt (Ctrl-C) to close.\n",
-		howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), runsPython))
+		howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), class))
 }

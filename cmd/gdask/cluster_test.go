@@ -262,17 +262,13 @@ func TestACommandSaysHowToConnect(t *testing.T) {
 	const want = `from a shell on any machine:
 
   GDASK_TOKEN=t GDASK_SCHEDULER_ADDRESS=tcp://10.0.0.7:8786 go run .
-  GDASK_TOKEN=t gdask worker tcp://10.0.0.7:8786  # adds a worker
+  GDASK_TOKEN=t gdask worker --worker-class=gpu tcp://10.0.0.7:8786  # adds a worker
 
 or from Python (on other machines, set the same GDASK_TOKEN):
 
   from gdask import Client; client = Client("tcp://10.0.0.7:8786")
-
-Python tasks need Python workers. Start them in an environment that has your packages:
-
-  gdask worker --worker-class=python tcp://10.0.0.7:8786
 `
-	if got := howToConnect(protocols, "tcp://10.0.0.7:8786", security.Options{Token: "t"}, false); got != want {
+	if got := howToConnect(protocols, "tcp://10.0.0.7:8786", security.Options{Token: "t"}, "gpu"); got != want {
 		t.Errorf("it says\n%s, want\n%s", got, want)
 	}
 }
@@ -297,7 +293,7 @@ func TestHowToConnectIsPossible(t *testing.T) {
 		{"secure://10.0.0.7:8786", withToken, false, true},
 		{"secure://10.0.0.7:8786", certificates, false, false},
 	} {
-		got, shell := howToConnect(protocols, c.address, c.security, false), "  GDASK_SCHEDULER_ADDRESS="+c.address+" go run .\n"
+		got, shell := howToConnect(protocols, c.address, c.security, ""), "  GDASK_SCHEDULER_ADDRESS="+c.address+" go run .\n"
 		if c.token {
 			shell = "  GDASK_TOKEN=t" + shell[1:]
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/security"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 // startOptions returns the options for a cluster that is about to start. They include a
@@ -36,7 +37,7 @@ func startOptions(s *settings.Settings) (o cluster.LocalOptions, err error) {
 type connection struct {
 	Address, Scheme string
 	Token           string // token assignment plus a trailing space; empty if no token is needed
-	RunsPython      bool   // whether any workers are Dask workers
+	Class           string // --worker-class flag plus a trailing space; empty for the default class
 }
 
 // IsDasks reports whether Dask clients can connect. They need certificates for tls and
@@ -47,18 +48,12 @@ func (c connection) IsDasks() bool { return c.Scheme == "tcp" || c.Scheme == "ws
 func (c connection) IsEncrypted() bool { return c.Scheme == "tls" || c.Scheme == "wss" }
 
 var connectTexts = template.Must(template.New("").Parse(`
-{{- define "python"}}  from {{if .Token}}gdask{{else}}dask.distributed{{end}} import Client; client = Client({{printf "%q" .Address}})
-{{- if not .RunsPython}}
-
-Python tasks need Python workers. Start them in an environment that has your packages:
-
-  gdask worker --worker-class=python {{.Address}}
-{{- end}}{{end}}
+{{- define "python"}}  from {{if .Token}}gdask{{else}}dask.distributed{{end}} import Client; client = Client({{printf "%q" .Address}}){{end}}
 
 {{- if and .IsDasks .Token}}from a shell on any machine:
 
   {{.Token}}GDASK_SCHEDULER_ADDRESS={{.Address}} go run .
-  {{.Token}}gdask worker {{if .RunsPython}}--worker-class=python {{end}}{{.Address}}  # adds a worker
+  {{.Token}}gdask worker {{.Class}}{{.Address}}  # adds a worker
 
 or from Python (on other machines, set the same GDASK_TOKEN):
 
@@ -77,7 +72,7 @@ or from Python (on other machines, set the same GDASK_TOKEN):
 {{- else if .Token}}from a shell on any machine that also has the {{.Scheme}} plugin:
 
   {{.Token}}GDASK_SCHEDULER_ADDRESS={{.Address}} go run .
-  {{.Token}}gdask worker {{.Address}}  # adds a worker
+  {{.Token}}gdask worker {{.Class}}{{.Address}}  # adds a worker
 
 {{- else}}from a shell:
 
@@ -86,9 +81,12 @@ or from Python (on other machines, set the same GDASK_TOKEN):
 `))
 
 // howToConnect returns instructions for connecting to a scheduler that uses the given
-// protocols. runsPython indicates that some of its workers are Dask workers.
-func howToConnect(protocols *comm.Set, address string, o security.Options, runsPython bool) string {
-	c := connection{Address: address, RunsPython: runsPython}
+// protocols. class is the worker class that additional workers should have, or "".
+func howToConnect(protocols *comm.Set, address string, o security.Options, class string) string {
+	c := connection{Address: address}
+	if class != "" && class != worker.Subprocess && class != worker.Threadpool {
+		c.Class = "--worker-class=" + class + " "
+	}
 	c.Scheme, _ = comm.Split(address, "")
 	if o.Token != "" && scheduler.NeedsToken(protocols, o, address) {
 		c.Token = security.TokenEnv + "=" + o.Token + " "

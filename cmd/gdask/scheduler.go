@@ -137,7 +137,7 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	}
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
 	if scheduler.NeedsToken(o.Transports, o.Security, s.Address()) || o.Transports.IsReadable(s.Address()) {
-		_, _ = fmt.Fprintf(a.out, "Run programs on this cluster %s", howToConnect(o.Transports, s.Address(), o.Security, false))
+		_, _ = fmt.Fprintf(a.out, "Run programs on this cluster %s", howToConnect(o.Transports, s.Address(), o.Security, ""))
 	}
 	if link := s.DashboardLink(); link != "" {
 		_, _ = fmt.Fprintf(a.out, "Dashboard at: %s\n", link)

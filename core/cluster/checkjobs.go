@@ -47,7 +47,7 @@ func (c *LocalCluster) checkJobs(ctx context.Context, s *poolSettings) error {
 		return nil
 	}
 	s.worker.Scheduler = c.options.Scheduler.Listen[0]
-	o := jobOptionsOf(s, &c.options)
+	o := jobOptionsOf(s, s.forJobs(c.options))
 	jobs, err := o.pool("gdask-check", s.Name, s.TimeLimit)
 	if err != nil {
 		return err

@@ -175,7 +175,8 @@ func sameDescription(call, command sdk.Description) error {
 	if (len(call.ConfigSchema) > 0) != (len(command.ConfigSchema) > 0) {
 		return errors.New("only one of the Describe call and the describe command includes a configuration schema")
 	}
-	call.ConfigSchema, command.ConfigSchema = nil, nil
+	call.ConfigSchema, command.ConfigSchema = nil, nil // the same schema can be formatted differently
+	call.RuntimeSchemas, command.RuntimeSchemas = nil, nil
 	for _, d := range []*sdk.Description{&call, &command} { // nil and empty are the same on the wire
 		d.Capabilities, d.Runtimes, d.Services = append([]string{}, d.Capabilities...), append([]string{}, d.Runtimes...), append([]string{}, d.Services...)
 	}
