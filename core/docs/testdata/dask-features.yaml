@@ -424,7 +424,7 @@ sections:
       tests: core/scheduler/state.TestLooseRestrictionsDoNotApplyToResources
     - name: Tasks that no worker can run
       status: differs
-      note: Tasks from Go clients fail with the reason, unless `scheduler.unsatisfiable` is `wait`. Tasks from Python clients wait, as in Dask.
+      note: Tasks from Go clients fail with the reason, unless `scheduler.unsatisfiable` is `wait`. Python tasks wait, as in Dask, unless no worker or pool runs Python; see `scheduler.unsupported-tasks`.
       tests: core/scheduler/state.TestUnsatisfiableTasksFailWithTheReason cmd/gdask.TestUnsatisfiableTasksFailOrWait
     - name: '`set_resources`'
       status: same
@@ -579,7 +579,7 @@ sections:
       tests: TestWorkerPlugins sdk/worker/internal/engine.TestPluginsAreSetUpReplacedAndTornDown core/scheduler.TestPluginsTakeAsLongAsTheyNeed sdk/helper/supervise.TestAProcessMayWaitForOthers test_interop.py::test_worker_plugins test_nannies.py::test_other_requests_wait_for_a_plugin_that_holds_the_interpreter
     - name: '`NannyPlugin`'
       status: same
-      note: Python nanny plugins work with the `python` and `dask` worker classes.
+      note: Python nanny plugins work with every worker class that runs Python tasks without isolating them.
       tests: TestNannyPluginRestartsItsWorker TestUnregisteringANannyPluginUndoesIt core/scheduler.TestAStartingNannyGetsNewPlugins plugins/nanny.TestPluginsChangeTheEnvironmentAndRestart test_interop.py::test_nanny_plugins test_nannies.py::test_plugins_come_and_go test_nannies.py::test_later_workers_get_the_plugins test_nannies.py::test_the_next_python_process_of_a_nanny_has_the_same_plugins
     - name: Scheduler preloads
       status: same
@@ -716,7 +716,7 @@ sections:
       tests: TestTasksRunInTheRightProcesses cmd/gdask.TestFlagsOfTheWorkerCommandBecomeOptions
     - name: '`preload`'
       status: differs
-      note: A preload is an executable or a registered function. For the `python` and `dask` worker classes, it is a module.
+      note: A preload is a Python module, an executable or a registered function. For the `python` and `dask` worker classes, it cannot be an executable.
       tests: test_worker_class.py::test_preloads_run_before_the_worker_joins TestPreloads sdk/hook.TestPreloadsThatFailAreLogged
     - name: '`local_directory`'
       status: differs
@@ -771,7 +771,7 @@ sections:
       tests: sdk/worker/internal/engine.TestResultsStayInTheirProgramHost sdk/worker/internal/engine.TestHostedValuesGoToDiskAndComeBack sdk/worker/internal/engine.TestActorInAProgramHost
     - name: Go workers that run Python tasks
       status: only in gdask
-      note: Use the `python` worker class. It also works with Dask's scheduler.
+      note: This is the default for every worker class. They also work with Dask's scheduler.
       tests: test_task_worker.py::test_tasks_and_functions_see_their_worker test_task_faults.py::test_only_the_task_that_crashes_fails test_dask_scheduler.py::test_workers_for_python_tasks_join
     - name: Dask workers supervised by gdask
       status: only in gdask
