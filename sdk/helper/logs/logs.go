@@ -21,10 +21,11 @@ const DefaultLength = 10_000
 
 // Line is a single log entry.
 type Line struct {
-	Time   time.Time
-	Logger string
-	Level  string // Python logging level name: INFO, WARNING or ERROR
-	Text   string // message and arguments
+	Time    time.Time
+	Logger  string
+	Level   string // Python logging level name: INFO, WARNING or ERROR
+	Text    string // message and arguments
+	Relayed bool   // written through [Logger.Relay]
 }
 
 // String formats the line in Dask's log format.
@@ -45,7 +46,8 @@ func LevelOf(line string) string {
 // regardless of the wrapped logger's level.
 type Logger struct {
 	hclog.Logger
-	recent *recent
+	recent  *recent
+	relayed bool
 }
 
 // recent is the buffer shared by a Logger and the loggers derived from it.
@@ -61,7 +63,7 @@ var _ hclog.Logger = (*Logger)(nil)
 // New returns a Logger that wraps to and retains up to length lines, labeled with name.
 // If onLine is not nil, it is called for each line.
 func New(to hclog.Logger, name string, length int, onLine func(Line)) *Logger {
-	return &Logger{to, &recent{name: name, onLine: onLine, lines: ring.New[Line](length)}}
+	return &Logger{Logger: to, recent: &recent{name: name, onLine: onLine, lines: ring.New[Line](length)}}
 }
 
 // Newest returns the n most recent lines, newest first. If n <= 0, it returns all lines.
@@ -97,7 +99,7 @@ func (l *Logger) Reply(request wire.Opaque) any {
 // Log implements [hclog.Logger], as do the methods below.
 func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	if level >= hclog.Info { // retain first, so a line can be fetched as soon as it is visible in the log
-		l.recent.add(level, msg, slices.Concat(l.ImpliedArgs(), args))
+		l.recent.add(level, msg, slices.Concat(l.ImpliedArgs(), args), l.relayed)
 	}
 	l.Logger.Log(level, msg, args...)
 }
@@ -112,15 +114,18 @@ func (l *Logger) Warn(msg string, args ...any) { l.Log(hclog.Warn, msg, args...)
 func (l *Logger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
 // With returns a logger that adds args to every line.
-func (l *Logger) With(args ...any) hclog.Logger { return &Logger{l.Logger.With(args...), l.recent} }
+func (l *Logger) With(args ...any) hclog.Logger { return l.derive(l.Logger.With(args...)) }
 
 // Named returns a logger with name appended to the current name.
-func (l *Logger) Named(name string) hclog.Logger { return &Logger{l.Logger.Named(name), l.recent} }
+func (l *Logger) Named(name string) hclog.Logger { return l.derive(l.Logger.Named(name)) }
 
 // ResetNamed returns a logger with the current name replaced by name.
-func (l *Logger) ResetNamed(name string) hclog.Logger {
-	return &Logger{l.Logger.ResetNamed(name), l.recent}
-}
+func (l *Logger) ResetNamed(name string) hclog.Logger { return l.derive(l.Logger.ResetNamed(name)) }
+
+// Relay returns a logger for the entries of another process, whose lines are marked as such.
+func (l *Logger) Relay() *Logger { return &Logger{l.Logger, l.recent, true} }
+
+func (l *Logger) derive(to hclog.Logger) *Logger { return &Logger{to, l.recent, l.relayed} }
 
 // Text formats msg followed by args, which are alternating keys and values.
 func Text(msg string, args []any) string {
@@ -132,8 +137,8 @@ func Text(msg string, args []any) string {
 	return text.String()
 }
 
-func (r *recent) add(level hclog.Level, msg string, args []any) {
-	line := Line{time.Now(), r.name, pythonLevel(level), Text(msg, args)}
+func (r *recent) add(level hclog.Level, msg string, args []any, relayed bool) {
+	line := Line{time.Now(), r.name, pythonLevel(level), Text(msg, args), relayed}
 	if r.onLine != nil {
 		r.onLine(line)
 	}

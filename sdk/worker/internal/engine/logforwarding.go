@@ -56,6 +56,11 @@ var pythonLevels = map[string]int{"DEBUG": 10, "INFO": 20, "WARNING": 30, "ERROR
 // forwardLine publishes line, formatted as a Python log record, to the matching
 // forwarding plugins.
 func (w *Worker) forwardLine(line logs.Line) {
+	// The Python process runs the same plugin for its own logs. Those are all that the
+	// clients of a dedicated Python worker expect.
+	if line.Relayed || w.settings.Python.Required {
+		return
+	}
 	var topics []string
 	for plugin := range w.plugins.logForwarders.Range {
 		if name, _ := plugin.(string); forwardsLogger(name, line.Logger) {

@@ -29,7 +29,7 @@ func (w *Worker) newPrograms() *parent.Programs {
 		Open: w.openAnyProgram, Args: func(string) []string { return w.python.args }, Environ: w.taskEnvironment,
 		Command: w.settings.ProgramCommand, Slots: w.settings.NThreads,
 		Answer: w.answerProgram, Ended: w.giveUpLostValues, Died: w.python.died, Blocked: w.setBlocked, Print: w.printHosted, Logger: w.logs,
-		IdleTimeout: w.settings.Tuning.ProgramIdleTimeout,
+		OwnLogger: w.logs.Relay(), IdleTimeout: w.settings.Tuning.ProgramIdleTimeout,
 		Welcome: func() programhost.Welcome {
 			return programhost.Welcome{
 				Worker: w.address, Name: w.name, Scheduler: w.settings.Scheduler, LocalDirectory: w.directory.Path(),

@@ -153,7 +153,6 @@ func (p *pythonProcess) changePlugin(ctx context.Context, m wire.Msg) (answer wi
 	}
 	name, _ := request.Field("name")
 	if m.Op() == "plugin-add" {
-		p.w.plugins.forwardLogs(name.Text(), false) // Python forwards the logs of its tasks itself
 		return p.w.programs.AddPlugin(ctx, PythonHost, name.Text(), body)
 	}
 	answer, found, err := p.w.programs.RemovePlugin(ctx, name.Text(), body)
@@ -207,11 +206,7 @@ func (p *pythonProcess) installPlugins() {
 		w.logs.Warn("failed to install scheduler-assigned Python plugins", "error", err)
 	}
 	for i, name := range names {
-		if !p.isEnabled() || name == shufflePlugin {
-			continue
-		}
-		if w.programs.HasPlugin(PythonHost, name) {
-			w.plugins.forwardLogs(name, false) // the registration enabled it again
+		if !p.isEnabled() || name == shufflePlugin || w.programs.HasPlugin(PythonHost, name) {
 			continue
 		}
 		if err := p.installPlugin(name, pickled[i]); err != nil {

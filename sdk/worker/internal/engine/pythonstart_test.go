@@ -96,6 +96,27 @@ func TestAWorkerThatRequiresPythonDoesNotStartWithoutIt(t *testing.T) {
 	}
 }
 
+// Python forwards its own log entries, but not those of Go functions on the same worker.
+func TestGoLogsAreStillForwardedOncePythonRuns(t *testing.T) {
+	settings, _ := onDemand(nil)
+	w, session := newScheduler(t, tcpTransport(t)).start(settings)
+	w.plugins.forwardLogs(forwardPlugin+rootLogger, true)
+	mustRequest(t, w, "plugin-add", map[string]any{"name": forwardPlugin + rootLogger, "plugin": []byte("pickled")})
+	w.logs.Relay().Warn("from Python")
+	w.logs.Warn("from Go")
+	session.WaitFor("the Go entry", func(m wire.Msg) bool {
+		event, ok := m.(*wire.LogEvent)
+		if !ok {
+			return false
+		}
+		text, _ := event.Msg.Field("msg")
+		if text.Text() == "from Python" {
+			t.Error("an entry of the Python process was forwarded twice")
+		}
+		return text.Text() == "from Go"
+	})
+}
+
 func TestTheTaskEnvironmentYieldsToTheWorkersOwn(t *testing.T) {
 	t.Setenv("SET_BY_CLASS", "class")
 	w := &Worker{}

@@ -54,6 +54,8 @@ type Settings struct {
 	Print func(program string, lines []string)
 	// Logger receives log entries from program hosts.
 	Logger hclog.Logger
+	// OwnLogger, if non-nil, receives the entries of a program that has no File instead.
+	OwnLogger hclog.Logger
 	// FrozenAfter is how long a program host may be stopped by the OS before it is
 	// killed. The default is [supervise.FrozenAfter].
 	FrozenAfter time.Duration

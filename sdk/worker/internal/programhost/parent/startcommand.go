@@ -25,6 +25,9 @@ func (h *programHost) command(exe *program.Executable, token string) (process.Co
 	} else if args := h.programs.settings.Args; args != nil {
 		c.Args = args(h.program.id)
 	}
+	if own := h.programs.settings.OwnLogger; exe.File == nil && own != nil {
+		c.Logger = own
+	}
 	if show := h.programs.settings.Print; show != nil {
 		c.Print = func(lines []string) { show(h.program.id, lines) }
 	}
