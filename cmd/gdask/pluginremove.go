@@ -105,7 +105,9 @@ func (k knownPlugins) removable(lock *lockfile.File, name string) (p removedPlug
 	}
 	switch len(found) {
 	case 0:
-		if e, err := k.find(name); err == nil && e.Builtin {
+		if e, err := k.find(name); err == nil && e.Python != nil {
+			return p, fmt.Errorf("%s is a Python class; remove its package with pip uninstall", name)
+		} else if err == nil && e.Builtin {
 			return p, fmt.Errorf("%s is built in and cannot be removed", name)
 		} else if err == nil {
 			return p, fmt.Errorf("%s is not in a plugin directory: it is configured by plugins.%s.%s.cmd; remove that key", name, e.Kind, e.Name)

@@ -22,9 +22,9 @@ type keyGroup struct {
 // keyGroups lists the sections, most commonly needed first.
 var keyGroups = []keyGroup{
 	{"Worker count, class and size", "",
-		`cluster.n-workers cluster.threads-per-worker cluster.memory-limit worker-class cluster.processes
-		cluster.manager distributed.worker.resources cluster.name cluster.local-directory temporary-directory
-		distributed.worker.lifetime`},
+		`cluster.n-workers cluster.threads-per-worker cluster.memory-limit worker-class worker-config worker-secrets
+		cluster.runtimes cluster.processes cluster.manager distributed.worker.resources cluster.name
+		cluster.local-directory temporary-directory distributed.worker.lifetime`},
 	{"Adaptive scaling", "See [Start and scale a cluster](clusters.md).",
 		`cluster.adapt.minimum cluster.adapt.maximum cluster.adapt.minimum-cores cluster.adapt.maximum-cores
 		cluster.adapt.minimum-memory cluster.adapt.maximum-memory cluster.adapt.target-duration

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import inspect
-import os
 import warnings
 from contextlib import suppress
 from typing import Any
@@ -18,26 +17,11 @@ from distributed.utils import Log, Logs
 
 import gdask_compat
 from gdask import command, commandline, pythonoptions, security, thisprogram, workerchoice, workershere
-from gdask.childprocess import ChildProcess
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
 _KNOWN_CLASSES = (  # worker classes whose keyword arguments can be validated
     None, "python", "dask", "Nanny", "Worker", "distributed.Nanny", "distributed.Worker", distributed.Nanny, distributed.Worker)
-_UNSUPPORTED_TASKS = "GDASK_SCHEDULER__UNSUPPORTED_TASKS"
-
-
-class _SchedulerOfOneClass(Scheduler):
-    """A scheduler that fails the tasks that its workers cannot run, since the cluster starts no other kind of worker."""
-
-    def _spawn(self) -> ChildProcess:
-        if _UNSUPPORTED_TASKS in os.environ:
-            return super()._spawn()
-        os.environ[_UNSUPPORTED_TASKS] = "fail"
-        try:
-            return super()._spawn()
-        finally:
-            os.environ.pop(_UNSUPPORTED_TASKS, None)
 
 
 def _has_string_names(worker: type) -> bool:
@@ -55,8 +39,7 @@ class ClusterWithScheduler(SpecCluster):
     def __init__(self, scheduler: dict[str, Any], workers: dict[Any, Any], worker: dict[str, Any], **options: Any) -> None:
         if _has_string_names(worker["cls"]):
             workers = {str(name): spec for name, spec in workers.items()}
-        cls = _SchedulerOfOneClass if issubclass(worker["cls"], PythonWorker) else Scheduler
-        super().__init__(scheduler={**scheduler, "cls": cls}, workers=workers, worker=worker, **options)
+        super().__init__(scheduler={**scheduler, "cls": Scheduler}, workers=workers, worker=worker, **options)
 
     def _new_worker_name(self, worker_number: int) -> int | str:
         return str(worker_number) if _has_string_names(self.new_spec["cls"]) else worker_number

@@ -110,7 +110,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
     async def _announce_workers(self) -> None:
         """Tell the scheduler that its cluster starts identical workers, so that tasks which they cannot run fail instead of waiting."""
         cluster = self._cluster()
-        if not isinstance(cluster, distributed.LocalCluster) or not cluster.worker_spec:
+        if cluster is None or not cluster.new_spec:
             return
         try:
             async with rpc(self.address, connection_args=self.security.get_connection_args("client")) as scheduler:

@@ -31,6 +31,8 @@ def choose(wanted: str | type | None, options: dict[str, Any], python: type[Pyth
         if options.get("worker_config") is not None:
             raise TypeError("worker_config requires a custom worker class; pass worker_class too")
         return distributed.Nanny if pythonoptions.only_for_dask(options) or not gdask_compat.usable("python workers") else python
+    if not isinstance(wanted, (str, type)):
+        raise TypeError(f"worker_class must be a class or its name, not {wanted!r}; pass its configuration as worker_config={{...}}")
     if wanted in ("Nanny", "Worker"):
         return distributed.Nanny if wanted == "Nanny" else distributed.Worker
     if isinstance(wanted, str) and _is_dotted(wanted):

@@ -88,6 +88,6 @@ os.environ["GDASK_BIN"] = {str(command)!r}
 with pytest.warns(UserWarning, match="mycustom runs only Go functions"):
     cluster = LocalCluster(worker_class="mycustom", {OPTIONS})
 with cluster, Client(cluster) as client:
-    assert list(cluster.workers) == ["0"] and "GDASK_SCHEDULER__UNSUPPORTED_TASKS" not in os.environ
+    assert list(cluster.workers) == ["0"]
     assert "python" in str(client.submit(pow, 3, 2).exception(timeout=60)).lower()
 """)
