@@ -31,7 +31,7 @@ def addresses(client):
 def mixed():
     """Start a Python worker and a Go worker, each with a nanny."""
     s = start_scheduler()
-    workers = [start_worker(s.address, "python", "--nanny"), start_go_worker(s.address, "golang")]
+    workers = [start_worker(s.address, "python", "--nanny"), start_go_worker(s.address, "golang", "--runtimes=go")]
     client = Client(s.address, timeout=START, set_as_default=False)
     client.wait_for_workers(2, timeout=START)
     yield client

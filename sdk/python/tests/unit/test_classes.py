@@ -83,4 +83,5 @@ def test_a_class_runs_without_a_cluster():
 
 def test_names_neither_hide_nor_import_dask():
     assert not {"Task", "WorkerClass", "WorkerInfo", "current_task"} & set(dir(distributed))
-    subprocess.run([sys.executable, "-c", "import gdask, sys; gdask.WorkerClass(); assert 'dask' not in sys.modules"], check=True)
+    script = "import gdask, sys; gdask.WorkerClass(); assert 'dask' not in sys.modules"
+    subprocess.run([sys.executable, "-c", script], cwd=Path(gdask.__file__).parents[1], check=True)

@@ -51,9 +51,9 @@ SOURCES = {
     for package in sorted({pattern.partition(".")[0] for pattern in GUARDS})
     for path in sorted((ROOT / package).glob("*.py"))
 }
-NOT_OF_DASK = {  # of the standard library and dask-jobqueue
+NOT_OF_DASK = {  # of the standard library, dask-jobqueue and gdask_program
     "_current_frames", "_exit", "_getframe", "_inheriting", "_run_exitfuncs", "_run_module_as_main", "_get_worker_security", "_job_kwargs",
-    "_args_from_interpreter_flags", "_bootstrap", "_find_and_load",
+    "_args_from_interpreter_flags", "_bootstrap", "_find_and_load", "_dask_task",
 }  # fmt: skip
 
 
