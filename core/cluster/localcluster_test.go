@@ -42,6 +42,7 @@ func TestMain(m *testing.M) {
 
 // fakeScheduler is a scheduler without tasks. Its workers come from fakeWorkers.
 type fakeScheduler struct {
+	reports  sync.Mutex // guards exits and removed, since pools report concurrently
 	workers  *fakeWorkers
 	fail     error
 	ending   bool
@@ -100,8 +101,19 @@ func (s *fakeScheduler) RetireWorkers(ctx context.Context, names []string, _ tim
 	}
 	return s.retire(ctx, names)
 }
-func (s *fakeScheduler) WorkerExited(e state.WorkerExit)                { s.exits = append(s.exits, e) }
-func (s *fakeScheduler) RemoveWorker(address string)                    { s.removed = append(s.removed, address) }
+
+func (s *fakeScheduler) WorkerExited(e state.WorkerExit) {
+	s.reports.Lock()
+	defer s.reports.Unlock()
+	s.exits = append(s.exits, e)
+}
+
+func (s *fakeScheduler) RemoveWorker(address string) {
+	s.reports.Lock()
+	defer s.reports.Unlock()
+	s.removed = append(s.removed, address)
+}
+
 func (s *fakeScheduler) SetPools(scheduler.Pools)                       {}
 func (s *fakeScheduler) Assigned(context.Context) map[string][]string   { return s.tasks }
 func (s *fakeScheduler) Logs() []string                                 { return nil }

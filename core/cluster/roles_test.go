@@ -91,8 +91,8 @@ func TestABusyProgramAnswersTheFirstInterrupt(t *testing.T) {
 func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 	const (
 		user = "the user's program\n"
-		host = "/no/socket" // unreachable
-		job  = `worker one: no worker plugin "missing"`
+		host = "/no/socket"                   // unreachable
+		job  = `: no worker plugin "missing"` // follows the names of the worker and its host
 	)
 	var wg sync.WaitGroup
 	for _, c := range []struct{ main, start, want string }{
