@@ -15,8 +15,9 @@ func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
+	table := c.runtimes(ex)
 	i := &instance.Instance{
-		OneCallPerThread: c.opts.oneCall, Runtimes: c.runtimes(ex), Teardown: func() error { return teardown(ex) },
+		OneCallPerThread: c.opts.oneCall, Runtimes: table.Names(), Table: table, Teardown: func() error { return teardown(ex) },
 	}
 	if ex != nil {
 		i.Execute = func(ctx context.Context, run *exec.Run) (any, error) { return c.execute(ctx, ex, run) }

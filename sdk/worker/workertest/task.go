@@ -44,7 +44,7 @@ type startedTask struct {
 func (w *Worker) add(ctx context.Context, o Task) (*startedTask, error) {
 	t := &startedTask{ctx: ctx, functions: task.NewRegistry(), outcome: make(chan Outcome, 1)}
 	t.msg = &wire.ComputeTask{Timeout: o.Timeout.Seconds()}
-	if err := t.setWork(o, w.instance.Runtimes.Names()); err != nil {
+	if err := t.setWork(o, w.instance.Runtimes); err != nil {
 		return nil, err
 	}
 	if len(o.Annotations) > 0 {

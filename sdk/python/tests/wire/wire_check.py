@@ -155,7 +155,7 @@ async def ask_gdask(binary: str, ops) -> dict[str, set[str]]:
         try:
             address = await scheduler.address()
             missing = {"scheduler stream": await unserved_on_streams(address, ops["scheduler stream"])}
-            peers.append(Peer(binary, "worker", address, "--name", "checked", "--host", "127.0.0.1"))
+            peers.append(Peer(binary, "worker", address, "--name", "checked", "--host", "127.0.0.1", "--runtimes=go"))
             worker = await find_worker(address)
             missing["worker"] = await unserved(worker["address"], ops["worker"])
             missing["scheduler"] = await unserved(address, ops["scheduler"])

@@ -12,7 +12,8 @@ import (
 type Instance struct {
 	Execute          func(ctx context.Context, r *exec.Run) (any, error) // if nil, [exec.Run.Invoke] is used
 	OneCallPerThread bool
-	Runtimes         exec.Runtimes
+	Runtimes         []string // names of the runtimes in Table
+	Table            exec.Runtimes
 	Pause            func(paused bool)                              // nil if not implemented
 	Metrics          func(ctx context.Context) []usermetrics.Metric // nil if not implemented
 	Teardown         func() error
