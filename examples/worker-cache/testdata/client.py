@@ -19,9 +19,10 @@ import dask
 import dask.array as da
 import dask.dataframe as dd
 import distributed
-import gdask
 import numpy as np
 import pandas as pd
+
+import gdask
 
 ADDRESS, DIRECTORY, RUN = sys.argv[1], sys.argv[2], int(sys.argv[3])
 LOG = os.path.join(DIRECTORY, "calls")

@@ -133,7 +133,7 @@ func (p *pythonProcess) start(ctx context.Context) error {
 	if p.isRunning() {
 		return nil
 	}
-	p.once.Do(func() { //nolint:contextcheck // the process outlives the caller
+	p.once.Do(func() {
 		p.w.wg.Go(func() {
 			defer close(p.attempted)
 			p.err = p.launch(p.w.ctx)
