@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
@@ -30,16 +31,18 @@ const (
 func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
 	errs := make([]error, len(c.settings))
 	hasPythonPool := slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask })
+	// Python tasks carry their code, so they must not get around a ban on programs.
+	pythonIsOptIn := hasPythonPool || c.options.Scheduler.Programs.Senders == options.Nobody
 	var resolving sync.WaitGroup
 	for i := range c.settings {
-		resolving.Go(func() { errs[i] = c.resolveClass(ctx, &c.settings[i], hasPythonPool) })
+		resolving.Go(func() { errs[i] = c.resolveClass(ctx, &c.settings[i], pythonIsOptIn) })
 	}
 	resolving.Wait()
 	c.dividePreloads()
 	return errs
 }
 
-func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, hasPythonPool bool) error {
+func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, pythonIsOptIn bool) error {
 	all := c.options.Plugins
 	config, managerConfig := s.withOverrides(all).Classes[s.WorkerClass].Config, all.Managers[s.Manager].Config
 	err := errors.Join(
@@ -57,7 +60,7 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, hasPyt
 		}
 	}
 	d, err := c.classesOf(s).DescribeClass(ctx, s.WorkerClass)
-	leavesPython := hasPythonPool && len(s.Runtimes) == 0 && !c.hasPythonClass(s)
+	leavesPython := pythonIsOptIn && len(s.Runtimes) == 0 && !c.hasPythonClass(s)
 	switch {
 	case err != nil && (ctx.Err() != nil || s.Version != "" && s.onThisMachine()):
 		return errors.Join(mistakesOf(s.field("WorkerClass"), s.attribute(err, all))...)

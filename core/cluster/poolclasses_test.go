@@ -110,6 +110,15 @@ func TestPoolsLeavePythonToPythonPools(t *testing.T) {
 	}
 }
 
+func TestPythonIsOptInIfProgramsAreBanned(t *testing.T) {
+	o := LocalOptions{Pools: []PoolOptions{{Name: "default"}, {Name: "listed", Runtimes: []string{"go", "python"}}}}
+	o.Scheduler.Programs.Senders = "nobody"
+	settings, _, err := startDescribed(t, o)
+	if err != nil || !slices.Equal(settings[0].worker.Runtimes, []string{"go"}) || len(settings[1].worker.Runtimes) != 2 {
+		t.Errorf("got runtimes %q and %q, %v", settings[0].worker.Runtimes, settings[1].worker.Runtimes, err)
+	}
+}
+
 func TestAPluginWithoutPythonGetsAdvice(t *testing.T) {
 	_, _, err := startDescribed(t, LocalOptions{WorkerClass: "old", Worker: worker.Options{Runtimes: []string{"python"}}})
 	if want := `Worker.Runtimes lists "python", but worker class old offers only go; rebuild`; err == nil || !strings.Contains(err.Error(), want) {

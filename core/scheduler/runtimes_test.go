@@ -71,6 +71,16 @@ func TestRuntimesRequest(t *testing.T) {
 	}
 }
 
+func TestWorkersAreNotAskedToStartPythonIfProgramsAreBanned(t *testing.T) {
+	s := start(t, func(o *Options) { o.Programs.Senders = "nobody" })
+	joinLazily(t, s, "tcp://127.0.0.1:1", message.OrderedMap{})
+	entry := map[string]any{"schema": "", "workers": int64(1)}
+	want := map[string]any{"complete": false, "runtimes": map[string]any{"go": entry, "sql": entry}}
+	if got := mustRequest(t, s, "runtimes"); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 func TestAWithdrawalIsLoggedOnceAndExplained(t *testing.T) {
 	s := start(t, func(o *Options) { o.UnsupportedTasks = "fail" })
 	const address = "tcp://127.0.0.1:1"

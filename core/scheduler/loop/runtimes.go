@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/wire"
@@ -27,6 +28,19 @@ func runtimeSchemas(m *wire.RegisterWorker) map[string]string {
 		schemas[name] = message.Text(schema)
 	}
 	return schemas
+}
+
+// declinePythonIfBanned ignores a new worker's offer to start Python if clients may not
+// send programs, because Python tasks carry their code. A worker that was started with
+// Python keeps it, since that was the operator's choice.
+func (l *Loop) declinePythonIfBanned(w *Worker) {
+	if l.options.Programs.Senders != options.Nobody || w.StartedPython() || len(w.Registration.Runtimes) < 2 {
+		return
+	}
+	r := *w.Registration
+	r.Runtimes = slices.DeleteFunc(slices.Clone(r.Runtimes), func(name string) bool { return name == runtimes.Python })
+	r.Python = false
+	w.Registration = &r
 }
 
 // WithdrawRuntime stops sending a worker the work of a runtime that it cannot start. It

@@ -97,6 +97,7 @@ func (l *Loop) addWorker(w *Worker) (refusal string) {
 		}
 		l.RemoveWorker(old, "registered again")
 	}
+	l.declinePythonIfBanned(w)
 	l.Flush()
 	l.rejected = l.rejected[:0]
 	l.Workers[w.Address] = w // the state machine may send to it immediately
