@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -32,10 +33,10 @@ func build(r *retry) (worker.Executor, error) {
 	return r, nil
 }
 
-// Execute runs a task, retrying it after transient errors.
+// Execute runs a task, retrying it after transient errors. The task can read which attempt it is.
 func (r *retry) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
 	for attempt := 1; ; attempt++ {
-		result, err := t.Run(ctx)
+		result, err := t.RunWith(ctx, map[string]string{"attempt": strconv.Itoa(attempt)})
 		if err == nil || attempt == r.Attempts || !r.mayPass(err) {
 			return result, err
 		}

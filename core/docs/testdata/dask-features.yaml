@@ -781,6 +781,10 @@ sections:
       status: only in gdask
       note: See `worker.OneCallPerThread`.
       tests: sdk/worker/internal/programhost/calls.TestExecuteIsCalledForAGroup TestExecutorSeesTasksOfAnotherProgram
+    - name: Running Python tasks on a third-party worker class
+      status: only in gdask
+      note: See [Write a worker class](write-a-worker-class.md).
+      tests: sdk/worker/internal/engine.TestPythonStartsOnceWhenItIsFirstNeeded test_example_classes.py::test_each_worker_has_its_own_gpu
     - name: Passing per-thread state, such as a GPU, from a worker class to functions
       status: only in gdask
       note: See `worker.Task.RunWith`.

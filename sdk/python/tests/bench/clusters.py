@@ -59,9 +59,11 @@ class Cluster:
 
     def start(self, command: list[str], saturation: str) -> subprocess.Popen[bytes]:
         log = self.stack.enter_context(open(os.path.join(self.directory, "log"), "a"))
+        here = os.path.dirname(os.path.abspath(__file__))
         env = {
             **os.environ, "HOME": self.directory, "XDG_RUNTIME_DIR": self.directory, "GDASK_PYTHON": sys.executable,
-            "PYTHONPATH": os.path.dirname(__file__), "DASK_DISTRIBUTED__SCHEDULER__WORKER_SATURATION": saturation,
+            "PYTHONPATH": os.pathsep.join([here, os.path.dirname(os.path.dirname(here))]),
+            "DASK_DISTRIBUTED__SCHEDULER__WORKER_SATURATION": saturation,
         }  # fmt: skip
         process = self.stack.enter_context(subprocess.Popen(command, stdout=log, stderr=log, env=env))
         self.stack.callback(process.terminate)

@@ -50,10 +50,13 @@ def test_transient_errors_are_retried(plugins, tmp_path):
             attempts.write("x")
         if path.read_text() == "x":
             raise error
-        return path.read_text()
+        import gdask_program  # provided by the worker
+
+        return path.read_text(), dict(gdask_program.current_task().assigned)
 
     with cluster_of(plugins, "retry") as client:
-        assert client.submit(connect, tmp_path / "a", ConnectionRefusedError(111, "Connection refused")).result(timeout=START) == "xx"
+        future = client.submit(connect, tmp_path / "a", ConnectionRefusedError(111, "Connection refused"))
+        assert future.result(timeout=START) == ("xx", {"attempt": "2"})
         with pytest.raises(KeyError):
             client.submit(connect, tmp_path / "b", KeyError("table")).result(timeout=START)
 
