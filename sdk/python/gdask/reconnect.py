@@ -174,10 +174,12 @@ class ReconnectingClient(distributed.Client):
                 self._ask_what_arrived()
 
     def _send(self, *messages: Message) -> None:
+        comm = self._comm  # the event loop may drop it after a sending thread has checked the status
         try:
-            self._comm.send(*messages)
+            if comm is not None:
+                comm.send(*messages)
         except CommClosedError:
-            pass  # resent after reconnecting
+            pass  # in either case, the messages are resent after reconnecting
 
     def _ask_what_arrived(self) -> None:
         sent = self._link.sent
