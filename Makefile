@@ -238,7 +238,7 @@ golden: venv ## regenerate the wire protocol's golden vectors with distributed, 
 	$(VENV)/bin/python sdk/python/tests/golden/make_golden.py --check $(BIN)/golden
 	@git diff --exit-code --stat -- sdk/wire/testdata/golden || { echo "the golden vectors changed; review the difference and commit it"; exit 1; }
 
-interop: build venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
+interop: build plugins venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache
 	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 2400 $(VENV)/bin/python -m pytest -q sdk/python/tests/unit sdk/python/tests/interop
 
