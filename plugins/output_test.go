@@ -29,7 +29,8 @@ func TestWhatWorkerProcessesPrintIsShownWithTheNameOfTheWorker(t *testing.T) {
 		}
 		for _, want := range []string{
 			"worker plain: worker plain of mycustom starts\n", "worker refuse: worker refuse of mycustom starts\n",
-			"worker class subprocess: worker  of threadpool starts\n", "worker plain: worker stops\n",
+			": worker  of threadpool starts\n", // labeled with the class or the address, whichever is known when the line is read
+			"worker plain: worker stops\n",
 		} {
 			if strings.Contains(w.String(), want) == hidden {
 				t.Errorf("hidden is %v; %q is there or not in\n%s", hidden, want, w.String())
