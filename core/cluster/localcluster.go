@@ -152,6 +152,7 @@ func prepare(o LocalOptions) (*LocalCluster, error) {
 	if o.Scheduler.Transports == nil {
 		o.Scheduler.Transports = settings.Transports
 	}
+	o.Scheduler.DisableJournal = o.Scheduler.DisableJournal || o.Scheduler.StateDirectory == ""
 	s, err := NewScheduler(o.Scheduler)
 	if err != nil {
 		return nil, field.Within("Scheduler", err)

@@ -10,14 +10,41 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// closeTimeout limits how long Close may take.
-const closeTimeout = 10 * time.Second
+const (
+	// closeTimeout limits how long each part of Close or Suspend may take.
+	closeTimeout = 10 * time.Second
+	// answersTimeout limits the time spent replying to pending callers that they should
+	// retry with the next scheduler.
+	answersTimeout = time.Second
+)
 
-// Close shuts down the workers, notifies clients, stops listening, and waits for all of
-// the scheduler's goroutines to exit. It closes any remaining connections once ctx is
-// done or 10 seconds have passed. It is safe to call more than once.
-func (s *Scheduler) Close(ctx context.Context) error {
-	s.closeOnce.Do(func() { s.closeErr = s.shutdown(ctx) })
+// Close shuts down the workers, notifies clients, stops listening, deletes the journal,
+// and waits for all of the scheduler's goroutines to exit. It closes any remaining
+// connections once ctx is done or 10 seconds have passed. It is safe to call more than once.
+func (s *Scheduler) Close(ctx context.Context) error { return s.stop(ctx, s.endSession) }
+
+// Suspend stops the scheduler for a restart. Workers and clients wait for the next
+// scheduler at the same address, which continues from the journal as it does after a
+// crash. waiting is how long they are expected to wait, for the log. Suspend returns an
+// error if the journal could not be written.
+//
+// Close, in contrast, terminates the session. Only the first call to either method takes
+// effect.
+func (s *Scheduler) Suspend(ctx context.Context, waiting time.Duration) error {
+	return s.stop(ctx, func(ctx context.Context) error {
+		if workers, _, err := s.Workers(ctx); err == nil && len(workers) > 0 {
+			s.log.Warn("scheduler stopping; workers will keep running and wait for a new scheduler at the same address. To "+
+				"stop them too, run `gdask stop` while a scheduler is running, or stop `gdask worker`",
+				"address", s.Address(), "workers", len(workers), "waiting for up to", waiting.String())
+		}
+		return s.keepSession(ctx)
+	})
+}
+
+// stop stops the scheduler, unless another call does. leavePeers disconnects the workers
+// and clients.
+func (s *Scheduler) stop(ctx context.Context, leavePeers func(context.Context) error) error {
+	s.closeOnce.Do(func() { s.closeErr = s.shutdown(ctx, leavePeers) })
 	select {
 	case <-s.done:
 		return s.closeErr
@@ -26,27 +53,65 @@ func (s *Scheduler) Close(ctx context.Context) error {
 	}
 }
 
-func (s *Scheduler) shutdown(ctx context.Context) error {
+func (s *Scheduler) shutdown(ctx context.Context, leavePeers func(context.Context) error) error {
 	defer close(s.done)
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	started := s.enterClosing()
 	err := s.info.Dashboard.Close(ctx)
 	if started {
-		s.loop.SchedulerPlugins.BeforeClose(ctx)
-		s.loop.FlushAndClose(ctx)
-		s.loop.SchedulerPlugins.Close(ctx)
-		s.preloads.End(ctx, s.info)
+		err = errors.Join(err, leavePeers(ctx))
 	}
 	s.cancel(loop.ErrClosed)
 	s.closeConns()
 	err = errors.Join(err, s.pool.Close(), s.waitForGoroutines(ctx))
 	s.requests.Close()
 	s.loop.Close()
-	if !started {
-		return err
+	if started {
+		err = errors.Join(err, s.loop.Wait(ctx))
 	}
-	return errors.Join(err, s.loop.Wait(ctx))
+	return errors.Join(err, s.closeJournal(ctx))
+}
+
+// endSession tells the workers to exit and the clients that their futures are gone.
+func (s *Scheduler) endSession(ctx context.Context) error {
+	s.loop.SchedulerPlugins.BeforeClose(ctx)
+	s.sessionEnded = s.loop.FlushAndClose(ctx)
+	s.loop.SchedulerPlugins.Close(ctx)
+	s.preloads.End(ctx, s.info)
+	return nil
+}
+
+// keepSession tells the workers and clients to wait for the next scheduler.
+func (s *Scheduler) keepSession(ctx context.Context) error {
+	s.loop.SchedulerPlugins.BeforeClose(ctx)
+	s.loop.SchedulerPlugins.Close(ctx)
+	s.preloads.End(ctx, s.info)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout) // user code may have used up the time
+	defer cancel()
+	err := s.loop.Suspend(ctx)
+	s.cancel(loop.ErrClosed)
+	answering, stop := context.WithTimeout(ctx, answersTimeout)
+	defer stop()
+	s.requests.AwaitAnswers(answering)
+	return err
+}
+
+// closeJournal deletes the journal if the session has ended, and otherwise leaves it to the
+// next scheduler. It has its own deadline, so that slow user code cannot cause data loss.
+func (s *Scheduler) closeJournal(ctx context.Context) error {
+	s.mu.Lock()
+	j := s.journal
+	s.mu.Unlock()
+	if j == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	defer cancel()
+	if s.sessionEnded {
+		return j.Remove(ctx)
+	}
+	return j.Close(ctx)
 }
 
 // enterClosing stops accepting new connections. It reports whether Start was called.

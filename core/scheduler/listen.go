@@ -67,7 +67,7 @@ func (s *Scheduler) warnOfStrangers() {
 
 func (s *Scheduler) listen(ctx context.Context) error {
 	for _, a := range s.options.Listen {
-		if _, err := s.listenOn(ctx, a); err != nil {
+		if err := s.listenAfterPrevious(ctx, a); err != nil {
 			return field.Errorf("scheduler: %s: listen on %q: %w", field.Name("Listen"), a, err)
 		}
 	}

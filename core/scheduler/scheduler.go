@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/options"
@@ -63,14 +64,16 @@ type Scheduler struct {
 
 // lifecycle holds the scheduler's run state and the resources that Close must release.
 type lifecycle struct {
-	mu        sync.Mutex
-	state     int // fresh, running or closing
-	listeners []*comm.Listener
-	inProcess *comm.Listener // the in-process entry of listeners; nil if inproc is unavailable
-	conns     map[net.Conn]struct{}
-	closeOnce sync.Once
-	closeErr  error
-	done      chan struct{} // closed when the scheduler has closed
+	mu           sync.Mutex
+	state        int // fresh, running or closing
+	listeners    []*comm.Listener
+	inProcess    *comm.Listener // the in-process entry of listeners; nil if inproc is unavailable
+	conns        map[net.Conn]struct{}
+	journal      *journal.Journal // nil if there is none
+	sessionEnded bool             // peers were told not to wait for another scheduler; used only while closing
+	closeOnce    sync.Once
+	closeErr     error
+	done         chan struct{} // closed when the scheduler has closed
 }
 
 // Scheduler states: not yet started, started, and closing or closed.
@@ -125,7 +128,7 @@ func (s *Scheduler) newExporter() *tracing.Exporter {
 
 // Start binds the listen addresses, starts the HTTP server, and returns once clients and
 // workers can connect. The context applies only to startup. If Start fails, the scheduler
-// is closed.
+// is closed, and its journal is left to the next one.
 func (s *Scheduler) Start(ctx context.Context) error {
 	if err := usercode.CheckPreloads(&s.options); err != nil {
 		return errors.Join(field.Errorf("scheduler: %w", err), s.Close(ctx))
@@ -143,19 +146,32 @@ func (s *Scheduler) Start(ctx context.Context) error {
 	if s.traces != nil {
 		s.wg.Go(func() { s.traces.Run(s.ctx) })
 	}
-	if err := s.listen(ctx); err != nil {
-		return errors.Join(err, s.Close(ctx))
+	if err := s.serve(ctx); err != nil {
+		if s.options.DisableJournal {
+			return errors.Join(err, s.Close(ctx))
+		}
+		return errors.Join(err, s.stop(ctx, s.keepSession))
 	}
-	s.restore(ctx)
+	s.log.Info("scheduler started", "address", s.Address(), "dashboard", s.DashboardLink())
+	return nil
+}
+
+// serve performs the steps of Start that can fail.
+func (s *Scheduler) serve(ctx context.Context) error {
+	if err := s.listen(ctx); err != nil {
+		return err
+	}
+	if err := s.recoverState(ctx); err != nil {
+		return err
+	}
 	s.accept()
 	s.warnOfStrangers()
 	if err := s.info.Dashboard.Start(ctx, s.options.DashboardAddress, s.pageListeners()...); err != nil {
-		return errors.Join(err, s.Close(ctx))
+		return err
 	}
 	if err := s.preloads.Start(ctx, s.info); err != nil {
-		return errors.Join(field.Errorf("scheduler: %w", err), s.Close(ctx))
+		return field.Errorf("scheduler: %w", err)
 	}
-	s.log.Info("scheduler started", "address", s.Address(), "dashboard", s.DashboardLink())
 	return nil
 }
 

@@ -80,6 +80,8 @@ const (
 	Retired       EventType = "retired"
 	Restarted     EventType = "restarted"
 	Cancelled     EventType = "cancelled"
+	Recovered     EventType = "recovered"  // a new scheduler continued from the journal
+	StateLost     EventType = "state-lost" // something did not survive a scheduler restart
 )
 
 // IsDeath reports whether t indicates that a process exited unexpectedly, or appears to have.

@@ -12,12 +12,33 @@ type RegisterClient struct {
 	Worker string `msg:"gdask_worker,omitempty"`
 	// Process describes the client's program, user and host, for display.
 	Process string `msg:"gdask_process,omitempty"`
+	// Weight is the client's share of the threads relative to other clients. Zero means 1.
+	Weight float64 `msg:"gdask_weight,omitempty"`
+}
+
+// Epoch identifies one of the successive schedulers that share a journal. It is zero for
+// a scheduler without a journal.
+type Epoch struct {
+	Cluster string `msg:"cluster"` // random ID of the journal
+	Number  int64  `msg:"number"`  // 1 for the first scheduler
+}
+
+// IsZero reports whether the scheduler has no journal.
+func (e Epoch) IsZero() bool { return e == Epoch{} }
+
+// Precedes reports whether e belongs to a scheduler that other has replaced. A peer that
+// has seen other must not use it.
+func (e Epoch) Precedes(other Epoch) bool {
+	return e.Cluster == other.Cluster && e.Number < other.Number
 }
 
 // StreamStart (scheduler to client, "stream-start") must be the only message in the first batch.
 type StreamStart struct {
 	Warning string `msg:"warning"`
 	Error   string `msg:"error"`
+	Epoch   Epoch  `msg:"gdask_epoch,omitzero"`
+	// Lost explains why the scheduler may lack changes that its predecessor acknowledged.
+	Lost string `msg:"gdask_lost,omitempty"`
 }
 
 // UpdateGraph (client to scheduler, "update-graph") submits tasks. Python clients set

@@ -732,6 +732,67 @@ func (z *ConfirmMessages) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z Epoch) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 2
+	// string "cluster"
+	o = append(o, 0x82, 0xa7, 0x63, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72)
+	o = msgp.AppendString(o, z.Cluster)
+	// string "number"
+	o = append(o, 0xa6, 0x6e, 0x75, 0x6d, 0x62, 0x65, 0x72)
+	o = msgp.AppendInt64(o, z.Number)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Epoch) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "cluster":
+			z.Cluster, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Cluster")
+				return
+			}
+		case "number":
+			z.Number, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Number")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Epoch) Msgsize() (s int) {
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Cluster) + 7 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z Error) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// map header, size 1
@@ -1224,8 +1285,8 @@ func (z *MessagesConfirmed) Msgsize() (s int) {
 func (z *RegisterClient) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Worker == "" {
 		zb0001Len--
@@ -1234,6 +1295,10 @@ func (z *RegisterClient) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Process == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Weight == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1262,6 +1327,11 @@ func (z *RegisterClient) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_process"
 			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x70, 0x72, 0x6f, 0x63, 0x65, 0x73, 0x73)
 			o = msgp.AppendString(o, z.Process)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "gdask_weight"
+			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x77, 0x65, 0x69, 0x67, 0x68, 0x74)
+			o = msgp.AppendFloat64(o, z.Weight)
 		}
 	}
 	return
@@ -1315,6 +1385,12 @@ func (z *RegisterClient) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Process")
 				return
 			}
+		case "gdask_weight":
+			z.Weight, bts, err = readNumber(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Weight")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1329,7 +1405,7 @@ func (z *RegisterClient) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *RegisterClient) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Client) + 9 + z.Versions.Msgsize() + 6 + msgp.BoolSize + 13 + msgp.StringPrefixSize + len(z.Worker) + 14 + msgp.StringPrefixSize + len(z.Process)
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Client) + 9 + z.Versions.Msgsize() + 6 + msgp.BoolSize + 13 + msgp.StringPrefixSize + len(z.Worker) + 14 + msgp.StringPrefixSize + len(z.Process) + 13 + msgp.Float64Size
 	return
 }
 
@@ -1600,15 +1676,48 @@ func (z *ResumeClient) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 2
-	// string "warning"
-	o = append(o, 0x82, 0xa7, 0x77, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67)
-	o = msgp.AppendString(o, z.Warning)
-	// string "error"
-	o = append(o, 0xa5, 0x65, 0x72, 0x72, 0x6f, 0x72)
-	o = msgp.AppendString(o, z.Error)
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Epoch.IsZero() {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Lost == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "warning"
+		o = append(o, 0xa7, 0x77, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67)
+		o = msgp.AppendString(o, z.Warning)
+		// string "error"
+		o = append(o, 0xa5, 0x65, 0x72, 0x72, 0x6f, 0x72)
+		o = msgp.AppendString(o, z.Error)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "gdask_epoch"
+			o = append(o, 0xab, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x70, 0x6f, 0x63, 0x68)
+			// map header, size 2
+			// string "cluster"
+			o = append(o, 0x82, 0xa7, 0x63, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72)
+			o = msgp.AppendString(o, z.Epoch.Cluster)
+			// string "number"
+			o = append(o, 0xa6, 0x6e, 0x75, 0x6d, 0x62, 0x65, 0x72)
+			o = msgp.AppendInt64(o, z.Epoch.Number)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "gdask_lost"
+			o = append(o, 0xaa, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6c, 0x6f, 0x73, 0x74)
+			o = msgp.AppendString(o, z.Lost)
+		}
+	}
 	return
 }
 
@@ -1642,6 +1751,47 @@ func (z *StreamStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Error")
 				return
 			}
+		case "gdask_epoch":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Epoch")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Epoch")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "cluster":
+					z.Epoch.Cluster, bts, err = readText(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Epoch", "Cluster")
+						return
+					}
+				case "number":
+					z.Epoch.Number, bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Epoch", "Number")
+						return
+					}
+				default:
+					bts, err = skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Epoch")
+						return
+					}
+				}
+			}
+		case "gdask_lost":
+			z.Lost, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Lost")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1655,8 +1805,8 @@ func (z *StreamStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z StreamStart) Msgsize() (s int) {
-	s = 1 + 8 + msgp.StringPrefixSize + len(z.Warning) + 6 + msgp.StringPrefixSize + len(z.Error)
+func (z *StreamStart) Msgsize() (s int) {
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Warning) + 6 + msgp.StringPrefixSize + len(z.Error) + 12 + 1 + 8 + msgp.StringPrefixSize + len(z.Epoch.Cluster) + 7 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.Lost)
 	return
 }
 

@@ -34,6 +34,16 @@ type RegisterWorker struct {
 	// schedulers send to Dask workers, such as running a function, and accepts Python
 	// plugins in addition to Go plugins. gdask only; Dask workers do both implicitly.
 	Python bool `msg:"gdask_python,omitempty"`
+	// Running lists the tasks whose outcome a reconnecting worker has yet to report. The
+	// scheduler frees those that it no longer needs. gdask only.
+	Running []RunningTask `msg:"gdask_running,omitempty,allownil"`
+}
+
+// RunningTask is a run that began before the worker lost its connection.
+type RunningTask struct {
+	Key     Key   `msg:"key"`
+	RunID   int64 `msg:"run_id"`
+	Seceded bool  `msg:"seceded,omitempty"`
 }
 
 // RegisterWorkerReply is the response to RegisterWorker, sent as a plain map.
@@ -51,6 +61,7 @@ type RegisterWorkerReply struct {
 	// PythonPlugins maps names to pickled Python plugins, as WorkerPlugins does for Dask
 	// workers. It is only sent to workers that registered with Python set. gdask only.
 	PythonPlugins Opaque `msg:"gdask_python,omitzero"`
+	Epoch         Epoch  `msg:"gdask_epoch,omitzero"`
 }
 
 // WorkerStatusChange (both directions, "worker-status-change") reports or requests a new

@@ -530,8 +530,8 @@ func (z *LogEvent) Msgsize() (s int) {
 func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(22)
-	var zb0001Mask uint32 /* 22 bits */
+	zb0001Len := uint32(23)
+	var zb0001Mask uint32 /* 23 bits */
 	_ = zb0001Mask
 	if z.Runtimes == nil {
 		zb0001Len--
@@ -552,6 +552,10 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Python == false {
 		zb0001Len--
 		zb0001Mask |= 0x200000
+	}
+	if z.Running == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -672,6 +676,42 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_python"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x70, 0x79, 0x74, 0x68, 0x6f, 0x6e)
 			o = msgp.AppendBool(o, z.Python)
+		}
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+			// string "gdask_running"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x75, 0x6e, 0x6e, 0x69, 0x6e, 0x67)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Running)))
+			for za0002 := range z.Running {
+				// check for omitted fields
+				zb0002Len := uint32(3)
+				var zb0002Mask uint8 /* 3 bits */
+				_ = zb0002Mask
+				if z.Running[za0002].Seceded == false {
+					zb0002Len--
+					zb0002Mask |= 0x4
+				}
+				// variable map header, size zb0002Len
+				o = append(o, 0x80|uint8(zb0002Len))
+
+				// skip if no fields are to be emitted
+				if zb0002Len != 0 {
+					// string "key"
+					o = append(o, 0xa3, 0x6b, 0x65, 0x79)
+					o, err = z.Running[za0002].Key.MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Running", za0002, "Key")
+						return
+					}
+					// string "run_id"
+					o = append(o, 0xa6, 0x72, 0x75, 0x6e, 0x5f, 0x69, 0x64)
+					o = msgp.AppendInt64(o, z.Running[za0002].RunID)
+					if (zb0002Mask & 0x4) == 0 { // if not omitted
+						// string "seceded"
+						o = append(o, 0xa7, 0x73, 0x65, 0x63, 0x65, 0x64, 0x65, 0x64)
+						o = msgp.AppendBool(o, z.Running[za0002].Seceded)
+					}
+				}
+			}
 		}
 	}
 	return
@@ -845,6 +885,65 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Python")
 				return
 			}
+		case "gdask_running":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Running = nil
+			} else {
+				var zb0003 uint32
+				zb0003, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Running")
+					return
+				}
+				if z.Running != nil && cap(z.Running) >= int(zb0003) {
+					z.Running = (z.Running)[:zb0003]
+				} else {
+					z.Running = make([]RunningTask, zb0003)
+				}
+				for za0002 := range z.Running {
+					var zb0004 uint32
+					zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Running", za0002)
+						return
+					}
+					for zb0004 > 0 {
+						zb0004--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Running", za0002)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "key":
+							bts, err = z.Running[za0002].Key.UnmarshalMsg(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Running", za0002, "Key")
+								return
+							}
+						case "run_id":
+							z.Running[za0002].RunID, bts, err = readInt64(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Running", za0002, "RunID")
+								return
+							}
+						case "seceded":
+							z.Running[za0002].Seceded, bts, err = readBool(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Running", za0002, "Seceded")
+								return
+							}
+						default:
+							bts, err = skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Running", za0002)
+								return
+							}
+						}
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -863,7 +962,10 @@ func (z *RegisterWorker) Msgsize() (s int) {
 	for za0001 := range z.Runtimes {
 		s += msgp.StringPrefixSize + len(z.Runtimes[za0001])
 	}
-	s += 5 + z.Held.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Program) + 9 + msgp.StringPrefixSize + len(z.Platform) + 13 + msgp.BoolSize
+	s += 5 + z.Held.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Program) + 9 + msgp.StringPrefixSize + len(z.Platform) + 13 + msgp.BoolSize + 14 + msgp.ArrayHeaderSize
+	for za0002 := range z.Running {
+		s += 1 + 4 + z.Running[za0002].Key.Msgsize() + 7 + msgp.Int64Size + 8 + msgp.BoolSize
+	}
 	return
 }
 
@@ -871,8 +973,8 @@ func (z *RegisterWorker) Msgsize() (s int) {
 func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.Message == "" {
 		zb0001Len--
@@ -893,6 +995,10 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.PythonPlugins.IsZero() {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Epoch.IsZero() {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -945,6 +1051,15 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 			o, err = z.PythonPlugins.MarshalMsg(o)
 			if err != nil {
 				err = msgp.WrapError(err, "PythonPlugins")
+				return
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "gdask_epoch"
+			o = append(o, 0xab, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x70, 0x6f, 0x63, 0x68)
+			o, err = z.Epoch.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Epoch")
 				return
 			}
 		}
@@ -1046,6 +1161,12 @@ func (z *RegisterWorkerReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "PythonPlugins")
 				return
 			}
+		case "gdask_epoch":
+			bts, err = z.Epoch.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Epoch")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1067,7 +1188,7 @@ func (z *RegisterWorkerReply) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
 		}
 	}
-	s += 13 + z.PythonPlugins.Msgsize()
+	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize()
 	return
 }
 
@@ -1129,6 +1250,95 @@ func (z *RemoveWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z RemoveWorker) Msgsize() (s int) {
 	s = 1 + 7 + msgp.StringPrefixSize + len(z.Worker) + 12 + msgp.StringPrefixSize + len(z.StimulusID)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *RunningTask) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Seceded == false {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "key"
+		o = append(o, 0xa3, 0x6b, 0x65, 0x79)
+		o, err = z.Key.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Key")
+			return
+		}
+		// string "run_id"
+		o = append(o, 0xa6, 0x72, 0x75, 0x6e, 0x5f, 0x69, 0x64)
+		o = msgp.AppendInt64(o, z.RunID)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "seceded"
+			o = append(o, 0xa7, 0x73, 0x65, 0x63, 0x65, 0x64, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Seceded)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *RunningTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "key":
+			bts, err = z.Key.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Key")
+				return
+			}
+		case "run_id":
+			z.RunID, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RunID")
+				return
+			}
+		case "seceded":
+			z.Seceded, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Seceded")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *RunningTask) Msgsize() (s int) {
+	s = 1 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 8 + msgp.BoolSize
 	return
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/hook"
@@ -29,8 +30,9 @@ type Client struct {
 	disconnectedAt time.Time  // valid while Conn is nil
 	restored       bool       // restored from the previous scheduler and not yet reconnected
 	Versions       wire.Opaque
-	host           string          // peer host of the latest connection
-	taskWorker     string          // if the client was created inside a task, the worker running that task
+	host           string // peer host of the latest connection
+	taskWorker     string // if the client was created inside a task, the worker running that task
+	weight         float64
 	lastSeen       *atomic.Int64   // arrival time of the last message, in Unix nanoseconds
 	missesEvents   bool            // reading too slowly, so events are dropped
 	warned         map[string]bool // subjects of the warnings it has received
@@ -69,7 +71,9 @@ const maxProcessText = 200
 
 func (l *Loop) describeClient(client *Client, m *wire.RegisterClient) {
 	client.Program = fmt.Sprintf("%.*s", maxProcessText, m.Process)
-	l.Apply(state.AddClient{ID: m.Client, Program: client.Program})
+	client.weight = m.Weight
+	l.Apply(state.AddClient{ID: m.Client, Program: client.Program, Weight: m.Weight})
+	l.recordClient(client)
 }
 
 func (l *Loop) resumeClient(client *Client, c *wire.Conn) {
@@ -129,6 +133,7 @@ func (l *Loop) removeClient(client *Client, reason string) {
 	client.removed = true
 	client.out.drop()
 	delete(l.Clients, client.id)
+	l.Record(record.Clients.Delete(client.id))
 	l.Totals.ClientsRemoved++
 	l.Topics.unsubscribeAll(client.id)
 	l.Apply(state.RemoveClient{ID: client.id})

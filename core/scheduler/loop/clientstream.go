@@ -44,7 +44,8 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 		return
 	}
 	// Dask requires the first batch to contain exactly one message, so bypass the stream.
-	if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Warning: l.warnOfVersions(c.Peer(), m.Versions, onWorkers)}}); err != nil {
+	start := &wire.StreamStart{Warning: l.warnOfVersions(c.Peer(), m.Versions, onWorkers), Epoch: l.Epoch, Lost: l.Incomplete}
+	if err := c.SendBatch([]wire.Msg{start}); err != nil {
 		l.Log.Debug("client disconnected during registration", "client", m.Client, "error", err)
 		l.Post(func() { l.clientDisconnected(m.Client, c, false) })
 		return
@@ -141,9 +142,11 @@ func (r *clientReader) handle(m wire.Msg) {
 		r.apply(state.ReportKey{Client: r.id, Key: m.Key})
 	case *wire.HeartbeatClient:
 		r.do(func() {
-			if r.isCurrent() {
-				l.toClient(r.id, r.nextHeartbeat())
-			}
+			l.AfterSync(false, func() { // the reply acknowledges the earlier messages
+				if r.isCurrent() {
+					l.toClient(r.id, r.nextHeartbeat())
+				}
+			})
 		})
 	case *wire.SubscribeTopic:
 		r.do(func() {

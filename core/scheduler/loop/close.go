@@ -2,6 +2,7 @@ package loop
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -11,8 +12,9 @@ import (
 // FlushAndClose notifies all workers and clients of the shutdown and waits up to
 // flushTimeout for the messages to be written. A peer that is still registering is
 // notified as soon as it has a stream; otherwise it would treat the closed connection as
-// a failure and reconnect.
-func (l *Loop) FlushAndClose(ctx context.Context) {
+// a failure and reconnect. It returns false if the loop had stopped, as it does after a
+// panic, so that no peer was notified.
+func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -27,18 +29,18 @@ func (l *Loop) FlushAndClose(ctx context.Context) {
 		})
 		if err != nil {
 			l.Log.Warn("failed to notify workers and clients of shutdown", "error", err)
-			return
+			return notified || !errors.Is(err, ErrClosed)
 		}
 		for _, st := range streams {
 			wg.Go(func() { _ = st.Close(ctx, st.notify) })
 		}
-		if !registering {
-			return
+		if notified = true; !registering {
+			return true
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return
+			return true
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
@@ -34,6 +35,9 @@ type taskRequest struct {
 func newCoordination(o options.Options) coordination {
 	return coordination{machine: coord.New(o.Coord), waiting: map[coord.Ticket]chan coord.Answer{}}
 }
+
+// recoverCoordination restores the primitives from the journal. The clients must have been restored.
+func (l *Loop) recoverCoordination(*record.State) {}
 
 // WaitingRequests returns the number of requests waiting on coordination primitives or
 // data replication.

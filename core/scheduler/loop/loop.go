@@ -56,6 +56,7 @@ type Loop struct {
 	shuffleRuns  map[int64]runContext // shuffle runs that requests are waiting on
 	statistics
 	environment
+	journaling
 	packages     schedulerPackages
 	failures     failure.Logger
 	Computations ring.Ring[*Computation] // recent computations of Python clients
@@ -176,6 +177,7 @@ func (l *Loop) Run() {
 		}
 		l.now = time.Now()
 		l.processBatch(items)
+		l.commit()
 		if l.suspended {
 			return
 		}
@@ -302,5 +304,6 @@ func (l *Loop) closeAfterPanic() {
 	l.Log.Error("panic while updating state, shutting down scheduler", "panic", r, "stack", string(debug.Stack()))
 	l.panicked = fmt.Errorf("scheduler: shut down after a panic while updating state: %v; see the scheduler log for the stack trace", r)
 	l.inbox.close()
+	l.notifyAfterSync() // the batch's records are dropped, since they may be inconsistent too
 	go l.closeScheduler()
 }

@@ -48,7 +48,10 @@ func (r *clientReader) addCount() {
 	}
 	n := r.handled
 	r.handled = 0
-	r.do(func() { r.client.received += n })
+	r.do(func() {
+		r.client.received += n
+		r.l.recordClient(r.client)
+	})
 }
 
 // resume replies with the state of the client's futures. It first waits until the
@@ -104,6 +107,7 @@ func (r *resumedReader) awaitPrevious() {
 func (l *Loop) answerResume(client *Client, keys []wire.Key) {
 	answer := &wire.ClientResumed{Known: client.resumes, Received: client.received, Unknown: []wire.Key{}, Unfinished: []wire.Key{}}
 	client.resumes = true
+	l.recordClient(client)
 	known := make([]wire.Key, 0, len(keys))
 	for _, k := range keys {
 		s, ok := l.Machine.State(k)
@@ -134,6 +138,11 @@ func (r *clientReader) confirm(m *wire.ConfirmMessages) {
 				needed = append(needed, k)
 			}
 		}
-		r.l.toClient(r.id, &wire.MessagesConfirmed{Received: r.client.received, Needed: needed})
+		confirmed := &wire.MessagesConfirmed{Received: r.client.received, Needed: needed}
+		r.l.AfterSync(false, func() {
+			if r.isCurrent() {
+				r.l.toClient(r.id, confirmed)
+			}
+		})
 	})
 }

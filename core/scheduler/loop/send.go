@@ -42,6 +42,9 @@ func (l *Loop) deliver(out *state.Output) {
 	if len(out.EndedShuffles)+len(out.FailedShuffles) > 0 {
 		l.shufflesChanged(out)
 	}
+	if r := out.Recovery; r != nil {
+		l.Post(func() { l.reportRecovery(r) })
+	}
 	for _, e := range out.Errors {
 		l.reportDefect(&e)
 	}

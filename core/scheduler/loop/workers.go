@@ -142,7 +142,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		Address: m.Address, Name: w.Name, Host: message.Host(m.Address), NThreads: m.NThreads,
 		MemoryLimit: int64(m.MemoryLimit), Resources: m.Resources, Runtimes: m.Runtimes,
 		Nanny: w.Nanny, Status: m.Status, LocalDirectory: m.LocalDirectory, ServerID: m.ServerID,
-		Pid: m.Pid, Services: m.Services, Versions: m.Versions, Held: m.Held, StimulusID: m.StimulusID,
+		Pid: m.Pid, Services: m.Services, Versions: m.Versions, Held: m.Held, Running: m.Running, StimulusID: m.StimulusID,
 		Program: m.Program, Platform: m.Platform, GDask: w.GDask, Class: class, Schemas: runtimeSchemas(m),
 	}
 }

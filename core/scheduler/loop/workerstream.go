@@ -62,7 +62,7 @@ func (l *Loop) workerJoined(w *Worker, st *wire.Stream) {
 // before the first batch. It reports whether the worker was accepted and the reply was
 // sent.
 func (l *Loop) answerRegistration(w *Worker, m *wire.RegisterWorker, refusal string, interval float64) bool {
-	reply := &wire.RegisterWorkerReply{Status: "OK", Time: message.UnixNow(), HeartbeatInterval: interval}
+	reply := &wire.RegisterWorkerReply{Status: "OK", Time: message.UnixNow(), HeartbeatInterval: interval, Epoch: l.Epoch}
 	if refusal != "" {
 		reply.Status, reply.Message = "error", refusal
 		l.Log.Warn("worker rejected", "address", w.Address, "name", w.Name, "reason", refusal)

@@ -91,9 +91,12 @@ type Options struct {
 	// message unread before it is considered lost; zero means 60 seconds.
 	Wire wire.Settings
 
-	// StateDirectory is where the scheduler saves its state for a planned restart. If
-	// empty, it is the gdask directory in the user's cache directory.
+	// StateDirectory is where the scheduler keeps its journal, from which the next
+	// scheduler at the same address continues after a restart or a crash. If empty, it is
+	// the gdask directory in the user's cache directory.
 	StateDirectory string
+	// DisableJournal keeps the state in memory only, so it does not outlive the scheduler.
+	DisableJournal bool
 
 	// Security holds the scheduler's certificates and controls who may connect.
 	Security security.Options

@@ -5,12 +5,14 @@
 package requests
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net"
 	"runtime/debug"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/coordination"
@@ -21,6 +23,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/usercode"
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
 	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -58,6 +61,13 @@ func New(scheduler *Scheduler) (s *Server, err error) {
 	return s, err
 }
 
+// AwaitAnswers waits until all pending responses have been sent or ctx is done. The
+// scheduler must already be rejecting new requests.
+func (s *Server) AwaitAnswers(ctx context.Context) {
+	for s.answering.Load() > 0 && wait.Sleep(ctx, 5*time.Millisecond) == nil {
+	}
+}
+
 // Close releases the handlers' resources. No requests may be served afterward.
 func (s *Server) Close() { s.Programs.Close() }
 
@@ -86,6 +96,9 @@ func (s *Server) answer(conn *request.Conn, m wire.Msg) (answer any, undo func()
 		}
 	}
 	value, err := h(c)
+	if c.AwaitSync {
+		s.scheduler.Loop.Sync()
+	}
 	if c.CallerGone && c.Undo != nil {
 		c.Undo()
 		c.Undo = nil

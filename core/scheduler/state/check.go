@@ -114,6 +114,7 @@ func (t *task) checkState(report reportFunc) {
 // checkNeed verifies that a task is computed and kept in memory if and only if it is needed.
 func (t *task) checkNeed(report reportFunc) {
 	switch {
+	case t.is(flagRecovering):
 	case t.state == Released && t.needed():
 		report("needed but not computed", t.key)
 	case t.state.active() && !t.needed():

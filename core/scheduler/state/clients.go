@@ -22,12 +22,13 @@ type client struct {
 	connectedAt time.Time
 	program     string // see AddClient
 	cancelled   cancellation
+	journal     *recorder
 }
 
 func (m *Machine) getOrAddClient(id string) *client {
 	c := m.clients.byID[id]
 	if c == nil {
-		c = &client{id: id, connectedAt: m.event.now}
+		c = &client{id: id, connectedAt: m.event.now, journal: m.journal}
 		m.clients.byID[id] = c
 	}
 	return c
@@ -37,6 +38,9 @@ func (c *client) addWant(t *task) {
 	if t.whoWants.find(c) == nil {
 		t.whoWants.add(c, len(c.wantsWhat))
 		c.wantsWhat = append(c.wantsWhat, t)
+		if c.journal != nil {
+			c.journal.want(c, t)
+		}
 	}
 }
 
@@ -56,6 +60,9 @@ func (c *client) removeWant(t *task) bool {
 	}
 	c.wantsWhat[end] = nil
 	c.wantsWhat = c.wantsWhat[:end]
+	if c.journal != nil {
+		c.journal.release(c, t)
+	}
 	return true
 }
 
@@ -77,6 +84,7 @@ func (m *Machine) releaseFireAndForget(t *task) {
 type AddClient struct {
 	ID      string
 	Program string // human-readable description of the client process, if provided
+	Weight  float64
 }
 
 func (e AddClient) apply(m *Machine) { m.getOrAddClient(e.ID).program = e.Program }

@@ -26,6 +26,9 @@ func (m *Machine) toErred(t *task) {
 	}
 	m.setState(t, Erred)
 	m.recordFailure(t, c)
+	if c != nil && t.failedItself() {
+		m.journal.amend(t)
+	}
 	t.waitingOn = 0
 	for i := range t.dependents {
 		if d := t.dependents[i].task; d.state != Memory && d.state != Erred && d.state != Forgotten {
@@ -85,13 +88,16 @@ func (m *Machine) memoryErred(t *task) {
 // erredReleased prepares to retry t and the dependents that failed because of it.
 func (m *Machine) erredReleased(t *task) {
 	m.freeErred(t)
-	old := t.cause()
+	old, recorded := t.cause(), t.failedItself()
 	t.rare.cause = nil
 	if old != nil && old.Key == t.key {
 		t.rare.retried += max(len(t.rare.deaths), 1)
 	}
 	t.suspicious, t.rare.deaths = 0, nil
 	m.setState(t, Released)
+	if recorded {
+		m.journal.amend(t)
+	}
 	for i := range t.dependents {
 		if d := t.dependents[i].task; d.state == Erred && d.inputErred() == nil {
 			m.transitions.recommend(d, Waiting)
@@ -243,6 +249,7 @@ func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) bool {
 		m.addFailure(t, failure.NewTask(c, m.event.now, submitterOf(t), w.addressList), true)
 		x.retries--
 		x.retried++
+		m.journal.amend(t)
 		m.transitions.recommend(t, Released)
 		return false
 	}

@@ -20,6 +20,7 @@
 //   - operations.go: replicate, rebalance and retire, which span many events
 //   - neighbours.go: placing tasks that feed the same dependent on one worker
 //   - processing.go: tasks waiting for results from a process that holds the GIL
+//   - recovery.go: what the journal records, and continuing from it
 //   - runtimes.go: runtimes that workers withdraw or that the cluster does not support
 //   - unreadable.go: inputs that cannot be transferred to a worker
 //   - shuffles.go: P2P shuffles
@@ -52,6 +53,7 @@ type Machine struct {
 
 	records  records
 	watchdog watchdog
+	recovery *recovery // nil unless recovered tasks are waiting for their workers
 }
 
 // shared holds the state common to all components. Each component has a pointer to it,
@@ -63,6 +65,7 @@ type shared struct {
 	tasks       taskIndex
 	workers     workerIndex
 	transitions transitionEngine
+	journal     *recorder
 }
 
 // currentEvent describes the event that Apply is handling.
@@ -145,8 +148,8 @@ type Tick struct{}
 
 func (e Tick) apply(m *Machine) {
 	m.sampleLoad()
-	if m.forgetAway(m.event.now) {
-		m.runTransitions() // so that the steps below skip lost or unneeded results
+	if m.recovery != nil {
+		m.checkRecoveryTimeout()
 	}
 	if m.placement.unrunnable.length > 0 || len(m.placement.queues) > 0 {
 		m.placement.workersChanged() // lost workers may no longer be expected to reconnect
@@ -209,6 +212,8 @@ type Output struct {
 	UnsupportedTasks []UnsupportedTasks
 	// FailedTasks lists the directly failed tasks, for logging.
 	FailedTasks []*failure.Task
+	// Recovery is set when a recovery has finished.
+	Recovery *Recovery
 	// GraphSpans and RunSpans hold trace spans. See Config.Trace.
 	GraphSpans []GraphSpan
 	RunSpans   []RunSpan
@@ -362,6 +367,8 @@ func (s *shared) stimulusName() string {
 		return "set-restrictions"
 	case Restart:
 		return "restart"
+	case Recover:
+		return "recover"
 	case Tick:
 		return "tick"
 	}

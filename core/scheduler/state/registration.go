@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -36,29 +37,26 @@ type AddWorker struct {
 	Platform            string        // such as "linux/amd64"; empty if unknown
 	StimulusID          string
 
-	GDask     bool              // supports gdask's protocol extensions; implied by any runtime other than Python
-	Class     string            // worker class; empty if unknown
-	Schemas   map[string]string // JSON schemas of the runtimes that have one
-	Withdrawn map[string]string // runtimes that the worker could not start, with the reasons; they are not in Runtimes
+	GDask     bool               // supports gdask's protocol extensions; implied by any runtime other than Python
+	Class     string             // worker class; empty if unknown
+	Schemas   map[string]string  // JSON schemas of the runtimes that have one
+	Running   []wire.RunningTask // tasks that a reconnecting worker is still running
+	Withdrawn map[string]string  // runtimes that the worker could not start, with the reasons; they are not in Runtimes
 }
 
 func (e AddWorker) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
-	if other := m.workers.byAddress[e.Address]; other != nil && other.status != statusAway {
+	if other := m.workers.byAddress[e.Address]; other != nil {
 		m.rejectWorker(e, "a worker with address "+e.Address+" is already connected")
 		return
 	}
 	w := m.newWorker(e)
 	name := w.registration.Name
-	if other := m.workers.byName[name]; other != nil && other.status != statusAway {
+	if other := m.workers.byName[name]; other != nil {
 		m.rejectWorker(e, fmt.Sprintf("name taken, %s: the worker at %s has it; choose another name", name, other.address))
 		return
 	}
 	m.workers.recallWithdrawals(w)
-	predecessors := m.awayWorkersMatching(e.Address, name, e.Nanny)
-	for _, old := range predecessors {
-		m.replaceAway(old)
-	}
 	m.workers.byAddress[e.Address], m.workers.byName[w.registration.Name] = w, w
 	m.workers.list = append(m.workers.list, w)
 	m.workers.threads += w.nthreads
@@ -71,9 +69,10 @@ func (e AddWorker) apply(m *Machine) {
 	for _, h := range e.Held {
 		m.adoptReplica(w, h)
 	}
-	for _, old := range predecessors { // after adoptReplica, so that results w still holds are not lost
-		m.resultsOfAway(old, w)
+	for _, run := range e.Running {
+		m.adoptRun(w, run)
 	}
+	m.workerReturned(w)
 	m.placement.workersChanged()
 }
 
@@ -85,8 +84,9 @@ func (s *shared) rejectWorker(e AddWorker, reason string) {
 func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	t := m.tasks.Get(h.Key)
 	switch {
-	case t == nil || t.state == Erred || t.state == Released && !t.needed() || t.returnsShuffleRun():
+	case t == nil || t.state == Erred || t.state == Released && !t.needed() && !t.is(flagRecovering) || t.returnsShuffleRun():
 		m.freeKey(w, h.Key)
+	case t.is(flagRecovering) && m.recovery.holdsBack(t, heldResult{w, h}):
 	case t.state == Memory:
 		m.replicas.add(t, w)
 	default:
@@ -110,6 +110,9 @@ func (e RemoveWorker) apply(m *Machine) {
 	w := m.workers.byAddress[e.Address]
 	if w == nil {
 		return
+	}
+	if !w.isDasks() {
+		m.journal.add(record.Workers.Delete(e.Address))
 	}
 	delete(m.workers.byAddress, e.Address)
 	delete(m.workers.byName, w.registration.Name)

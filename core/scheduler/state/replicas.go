@@ -141,6 +141,9 @@ func (r *replicas) setTarget(t *task, n int) {
 		t.rare.replicaTarget = 0
 		r.targeted.remove(t)
 	}
+	if t.rare != nil {
+		r.journal.amend(t)
+	}
 }
 
 // allAddresses returns the addresses of all workers that hold the result. The slice may
@@ -165,10 +168,9 @@ func (t *task) isUsedOn(w *worker) bool {
 	return slices.ContainsFunc(w.processing, func(d *task) bool { return d.dependsOn(t) })
 }
 
-// isResponsive reports whether w sent a message recently. An unresponsive worker may be
-// dead, or may never reconnect after a scheduler restart.
+// isResponsive reports whether w sent a message recently. An unresponsive worker may be dead.
 func (r *replicas) isResponsive(w *worker) bool {
-	return w.status != statusAway && r.event.now.Sub(w.lastSeen) <= unresponsiveAfter
+	return r.event.now.Sub(w.lastSeen) <= unresponsiveAfter
 }
 
 // canDrop reports whether w can drop its replica of t. This requires that another
@@ -206,13 +208,9 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 	// The leaving and staying counts cover the workers that cannot drop their replica
 	// because their tasks need it.
 	responsive, leaving, staying := 0, 0, 0
-	connected := 0
+	holders := t.whoHas.len()
 	for i := range t.whoHas.len() {
 		w := t.whoHas.at(i)
-		if w.status == statusAway { // may never reconnect
-			continue
-		}
-		connected++
 		if r.isResponsive(w) {
 			responsive++
 		}
@@ -232,10 +230,10 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 		// If the only remaining replicas were on departing workers, the result would soon
 		// have to be copied again.
 		keep := i == len(candidates)-1 && w.running() && leaving > 0 && staying == 0
-		if n == 0 || keep || connected == 1 {
+		if n == 0 || keep || holders == 1 {
 			break
 		}
-		connected--
+		holders--
 		if r.isResponsive(w) {
 			if responsive == 1 {
 				break // the remaining holders may be dead

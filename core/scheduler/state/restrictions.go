@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -213,7 +214,7 @@ func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 			later = true
 		}
 	}
-	return false, later || slices.ContainsFunc(p.workers.pools, func(p *workerPool) bool { return p.mayRun(l) })
+	return false, later || p.workers.returning || slices.ContainsFunc(p.workers.pools, func(p *workerPool) bool { return p.mayRun(l) })
 }
 
 // describe formats the restrictions for error messages.
@@ -287,8 +288,12 @@ const maxPlatforms = 1000
 func (e ProgramPlatforms) apply(m *Machine) {
 	p := &m.placement
 	if p.platforms == nil || len(p.platforms) >= maxPlatforms {
+		for _, program := range slices.Sorted(maps.Keys(p.platforms)) {
+			m.journal.add(record.Platforms.Delete(program))
+		}
 		p.platforms = make(map[string][]string)
 	}
+	m.journal.add(record.Platforms.Put(e.Program, e.Platforms))
 	p.platforms[e.Program] = e.Platforms
 	for _, l := range p.restrictions {
 		if l.program == e.Program {
@@ -320,6 +325,7 @@ func (e SetRestrictions) apply(m *Machine) {
 			continue // pure data is never computed
 		}
 		m.restrictWorkers(t, e.Workers[k], t.restrictions.loose)
+		m.journal.amend(t)
 	}
 	m.placement.workersChanged()
 }

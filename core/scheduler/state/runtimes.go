@@ -240,11 +240,7 @@ func (m *Machine) Runtimes() (all map[string]RuntimeInfo, complete bool) {
 		add(p.next, 0)
 	}
 	for _, w := range ix.list {
-		if w.status == statusAway {
-			add(w, 0)
-		} else {
-			add(w, 1)
-		}
+		add(w, 1)
 	}
 	pools := ix.ownPools()
 	unknown := slices.ContainsFunc(pools, func(p *workerPool) bool { return !p.knowsRuntimes() })

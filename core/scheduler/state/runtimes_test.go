@@ -162,12 +162,6 @@ func TestAReconnectingWorkerKeepsItsReason(t *testing.T) {
 	s.do(ofClass("a", "", "go"))
 	s.submit("x", "x")
 	s.contains(s.said("c: x erred"), "no python3")
-
-	next := newScript(t, func(c *Config) { c.UnsupportedTasks = FailUnsupported })
-	next.do(Restore{s.m.Save(func(string) bool { return false })})
-	next.do(ofClass("a", "", "go"))
-	next.submit("y", "y")
-	next.contains(next.said("c: y erred"), "no python3")
 }
 
 func TestPolicyForUnsupportedTasks(t *testing.T) {

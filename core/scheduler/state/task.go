@@ -22,6 +22,7 @@ const (
 	flagShuffleOutput              // output task of a shuffle; see placeShuffleOutput
 	flagUnreadable                 // a worker failed to read the result; see canRead
 	flagAssumedDuration            // assigned before any task with its prefix had finished; see assumedDurations
+	flagRecovering                 // read from the journal, and a worker that has not reconnected yet may hold the result
 )
 
 // taskIndex holds all known tasks and their counters.

@@ -154,6 +154,8 @@ func (t *task) reviseRecommendation(s State) State {
 	switch {
 	case t.state == Forgotten:
 		return noRecommendation
+	case t.is(flagRecovering):
+		return t.reviseWhileRecovering(s)
 	case t.is(flagLostDependencies) && t.state == Released:
 		return Forgotten // the only remaining option
 	case s == releasedIfUnneeded:
@@ -341,6 +343,7 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 	m.replicas.add(t, w)
 	if t.is(flagActor) {
 		t.setActorHome(w)
+		m.journal.amend(t)
 	}
 	m.setState(t, Memory)
 	t.waitingOn = 0
@@ -387,6 +390,9 @@ func (m *Machine) memoryReleased(t *task) {
 	}
 	m.replicas.free(t)
 	m.setState(t, Released)
+	if t.is(flagActor) {
+		m.journal.amend(t)
+	}
 	for i := range t.whoWants.len() {
 		m.output.sendToClient(t.whoWants.at(i), &wire.LostData{Key: t.key})
 	}
@@ -424,6 +430,8 @@ func (m *Machine) toForgotten(t *task) {
 		d.removeDependency(int(e.index))
 		if d.state != Memory && d.state != Erred {
 			m.transitions.recommend(d, Forgotten)
+		} else {
+			m.journal.amend(d)
 		}
 	}
 	m.tasks.addWaiters(t, -t.waiters)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -31,6 +32,7 @@ func (e UpdateGraph) apply(m *Machine) {
 	}
 	generation := m.nextGeneration(&e)
 	created := m.createTasks(e.Tasks, e.Program, generation)
+	m.journal.graph(record.Graph{Client: e.Client, Program: e.Program, Generation: generation, Tasks: e.Tasks}, created)
 	m.linkAllDependencies(created, e.Tasks)
 	m.markCycles(created)
 	m.records.history.AddGraph(m.event.now, len(created))
@@ -97,29 +99,35 @@ func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation fl
 			m.warnIfRedefined(t, d, programOf(d, program))
 			continue
 		}
-		t.set(flagRunSpec | flagNewInGraph)
-		t.runSpec = d.RunSpec
-		t.restrictions = m.placement.restrictionsOf(d, programOf(d, program))
-		t.restrictions.tasks++
-		t.priority = [3]float64{-d.Priority, generation, float64(d.Order)}
-		if math.IsNaN(d.Priority) { // NaN cannot be ordered
-			t.priority[0] = 0
-		}
-		if d.Actor {
-			t.set(flagActor)
-		}
-		if d.Retries > 0 {
-			t.rareFields().retries = d.Retries
-		}
-		if d.Timeout > 0 {
-			t.rareFields().timeout = d.Timeout
-		}
-		if !d.Annotations.IsNil() {
-			t.rareFields().annotations = d.Annotations
-		}
+		m.defineTask(t, d, program, generation)
+		t.set(flagNewInGraph)
 		created = append(created, t)
 	}
 	return created
+}
+
+// defineTask copies a definition into t, except for the dependencies.
+func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generation float64) {
+	t.set(flagRunSpec)
+	t.runSpec = d.RunSpec
+	t.restrictions = m.placement.restrictionsOf(d, programOf(d, program))
+	t.restrictions.tasks++
+	t.priority = [3]float64{-d.Priority, generation, float64(d.Order)}
+	if math.IsNaN(d.Priority) { // NaN cannot be ordered
+		t.priority[0] = 0
+	}
+	if d.Actor {
+		t.set(flagActor)
+	}
+	if d.Retries > 0 {
+		t.rareFields().retries = d.Retries
+	}
+	if d.Timeout > 0 {
+		t.rareFields().timeout = d.Timeout
+	}
+	if !d.Annotations.IsNil() {
+		t.rareFields().annotations = d.Annotations
+	}
 }
 
 // programOf returns the program that defines a task's function, given the program of its
@@ -178,6 +186,7 @@ func (e UpdateData) apply(m *Machine) {
 		t := m.tasks.Get(h.Key)
 		if t == nil {
 			t = m.newTask(h.Key)
+			m.journal.add(&record.Data{Keys: []wire.Key{h.Key}})
 		}
 		if n, ok := sizes[h.Key]; ok {
 			m.setNbytes(t, n)

@@ -30,6 +30,7 @@ type workerIndex struct {
 	departed  map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
 	pools     []*workerPool
 	managed   bool // see ManagedWorkers
+	returning bool // workers of the previous scheduler are expected to reconnect
 	lastJoin  time.Time
 	bandwidth float64 // mean bandwidth between workers, in bytes per second
 }
@@ -200,7 +201,8 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		registration: e, address: e.Address, addressList: []string{e.Address}, status: e.Status,
 		nthreads: e.NThreads, registeredAt: s.event.now, lastSeen: s.event.now, lastHeartbeat: s.event.now, availability: availability{list: -1},
 	}
-	w.registration.Held, w.history = nil, &history.Worker{Name: e.Name, Address: e.Address, Threads: e.NThreads}
+	w.registration.Held, w.registration.Running = nil, nil
+	w.history = &history.Worker{Name: e.Name, Address: e.Address, Threads: e.NThreads}
 	w.startedPython = wire.PackageVersions(e.Versions)["distributed"] != ""
 	_, w.hostPort, _ = strings.Cut(e.Address, "://")
 	w.slots = math.MaxInt

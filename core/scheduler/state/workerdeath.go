@@ -80,6 +80,7 @@ func (m *Machine) blame(t *task, w *worker, death *failure.Death) (failed bool) 
 	t.prefix.suspicious++
 	x := t.rareFields()
 	x.deaths = append(x.deaths, death)
+	m.journal.amend(t)
 	if int(t.suspicious) <= m.config.AllowedFailures {
 		return false
 	}
@@ -156,6 +157,7 @@ func (m *Machine) clearSuspicion(w *worker) {
 			t.rare.deaths = slices.Delete(t.rare.deaths, i, i+1)
 			t.suspicious--
 			t.prefix.suspicious--
+			m.journal.amend(t)
 		}
 	}
 	w.death.blamedTasks = nil

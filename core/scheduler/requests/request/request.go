@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -26,6 +27,8 @@ type Call struct {
 	// Confirm is set if the caller will acknowledge the response. Undo is also called if
 	// no acknowledgment arrives.
 	Confirm bool
+	// AwaitSync delays the response until the journal holds all changes made so far.
+	AwaitSync bool
 }
 
 // Handler handles a request and returns the response. Errors are sent in the format that
@@ -108,6 +111,18 @@ func (c *Call) Change(change func(l *loop.Loop)) error {
 // Apply applies a single event to the scheduler's state.
 func (c *Call) Apply(e state.Event) error {
 	return c.Loop.Do(c.Ctx, func() { c.Loop.Apply(e) })
+}
+
+// Commit is like Change, for changes that the journal records. The response waits until
+// they are synced.
+func (c *Call) Commit(change func(l *loop.Loop)) error {
+	c.AwaitSync = true
+	return c.Change(change)
+}
+
+// Record adds records to the journal. The response waits until they are synced.
+func (c *Call) Record(records ...record.Record) error {
+	return c.Commit(func(l *loop.Loop) { l.Record(records...) })
 }
 
 // FromDask reports whether the request came from a Dask peer rather than a gdask peer.

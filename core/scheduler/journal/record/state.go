@@ -1,0 +1,183 @@
+package record
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// State is the sum of a sequence of records. The zero value is empty.
+type State struct {
+	tasks  map[wire.Key]*Task
+	order  []*Task // in order of first definition
+	tables map[string]map[string]tableEntry
+	puts   uint64
+}
+
+// Task is a task that clients have defined.
+type Task struct {
+	Key        wire.Key
+	Definition *wire.TaskDef // nil for scattered data
+	Graph      *Graph        // the graph that defined it; nil for scattered data. Its Tasks are not valid.
+	Amendment  *Amendment    // nil if there is none
+	Clients    []string      // clients that want the result
+	reached    bool
+}
+
+// Dependencies returns the keys of the tasks that t needs in order to run.
+func (t *Task) Dependencies() []wire.Key {
+	if t.Definition == nil || t.Amendment != nil && t.Amendment.Lost != "" {
+		return nil
+	}
+	return t.Definition.Dependencies
+}
+
+// Apply adds records to the state.
+func (s *State) Apply(records ...Record) {
+	for _, r := range records {
+		r.apply(s)
+	}
+}
+
+// task returns the task with key k, which it adds as scattered data if necessary.
+func (s *State) task(k wire.Key) *Task {
+	t := s.tasks[k]
+	if t == nil {
+		if s.tasks == nil {
+			s.tasks = map[wire.Key]*Task{}
+		}
+		t = &Task{Key: k}
+		s.tasks[k], s.order = t, append(s.order, t)
+	}
+	return t
+}
+
+func (r *Graph) apply(s *State) {
+	for i := range r.Tasks {
+		t := s.task(r.Tasks[i].Key)
+		t.Definition, t.Graph, t.Amendment = &r.Tasks[i], r, nil
+	}
+}
+
+func (r *Data) apply(s *State) {
+	for _, k := range r.Keys {
+		t := s.task(k)
+		t.Definition, t.Graph, t.Amendment = nil, nil, nil
+	}
+}
+
+func (r *Want) apply(s *State) {
+	for _, k := range r.Keys {
+		if t := s.task(k); !slices.Contains(t.Clients, r.Client) {
+			t.Clients = append(t.Clients, r.Client)
+		}
+	}
+}
+
+func (r *Release) apply(s *State) {
+	for _, k := range r.Keys {
+		if t := s.tasks[k]; t != nil {
+			t.Clients = slices.DeleteFunc(t.Clients, func(c string) bool { return c == r.Client })
+		}
+	}
+}
+
+func (r *Amend) apply(s *State) {
+	if t := s.tasks[r.Key]; t != nil {
+		t.Amendment = &r.Amendment
+	}
+}
+
+// Tasks returns the tasks that clients want and their transitive dependencies, in order
+// of definition, and drops all others. A dependency that has no definition is returned as
+// scattered data.
+func (s *State) Tasks() []*Task {
+	var stack []*Task
+	for _, t := range s.order {
+		if t.reached = len(t.Clients) > 0; t.reached {
+			stack = append(stack, t)
+		}
+	}
+	for len(stack) > 0 {
+		t := stack[len(stack)-1]
+		stack = stack[:len(stack)-1]
+		for _, k := range t.Dependencies() {
+			if d := s.task(k); !d.reached {
+				d.reached, stack = true, append(stack, d)
+			}
+		}
+	}
+	s.order = slices.DeleteFunc(s.order, func(t *Task) bool {
+		if !t.reached {
+			delete(s.tasks, t.Key)
+		}
+		return !t.reached
+	})
+	return s.order
+}
+
+// tableEntry is the latest value of a key in a table.
+type tableEntry struct {
+	value any
+	added uint64 // sequence number of the Put that added the key
+}
+
+func (r *Put) apply(s *State) {
+	if s.tables == nil {
+		s.tables = map[string]map[string]tableEntry{}
+	}
+	table := s.tables[r.Table]
+	if table == nil {
+		table = map[string]tableEntry{}
+		s.tables[r.Table] = table
+	}
+	s.puts++
+	table[r.Key] = tableEntry{r.Value, cmp.Or(table[r.Key].added, s.puts)}
+}
+
+func (r *Delete) apply(s *State) { delete(s.tables[r.Table], r.Key) }
+
+// Table is a named collection of entries of type T, in which the latest value of each key
+// counts. Keys may hold any bytes. Values are stored as msgpack.
+type Table[T any] struct{ name string }
+
+// valueTypes maps the name of each table to a function that allocates one of its values.
+var valueTypes = map[string]func() any{}
+
+func newTable[T any](name string) Table[T] {
+	valueTypes[name] = func() any { return new(T) }
+	return Table[T]{name}
+}
+
+// Put returns a record that stores v under key.
+func (t Table[T]) Put(key string, v T) Record { return &Put{t.name, key, &v} }
+
+// Delete returns a record that removes key.
+func (t Table[T]) Delete(key string) Record { return &Delete{t.name, key} }
+
+// Entry is a key in a table, and its value.
+type Entry[T any] struct {
+	Key   string
+	Value T
+}
+
+// Get returns the value of key, and whether there is one.
+func (t Table[T]) Get(s *State, key string) (v T, ok bool) {
+	if p, ok := s.tables[t.name][key].value.(*T); ok {
+		return *p, true
+	}
+	return v, false
+}
+
+// All returns the table's entries, in the order in which their keys were added.
+func (t Table[T]) All(s *State) []Entry[T] {
+	table := s.tables[t.name]
+	all := make([]Entry[T], 0, len(table))
+	for key := range table {
+		v, _ := t.Get(s, key)
+		all = append(all, Entry[T]{key, v})
+	}
+	slices.SortFunc(all, func(a, b Entry[T]) int { return cmp.Compare(table[a.Key].added, table[b.Key].added) })
+	return all
+}

@@ -1,0 +1,84 @@
+package record
+
+import (
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Clients holds the registered clients, by ID. An ID that wants results but is not listed
+// belongs to a dataset, a queue, a variable or fire-and-forget tasks.
+var Clients = newTable[Client]("client")
+
+// Client is a registered client.
+type Client struct {
+	Host       string  `msgpack:"host"`
+	Process    string  `msgpack:"process,omitempty"`     // description of its program, for display
+	TaskWorker string  `msgpack:"task_worker,omitempty"` // worker running the task that created it, if any
+	Weight     float64 `msgpack:"weight,omitempty"`
+	Go         bool    `msgpack:"go,omitempty"`
+	Resumes    bool    `msgpack:"resumes,omitempty"` // it numbers its messages
+	Received   int64   `msgpack:"received,omitempty"`
+}
+
+// Workers holds the connected workers that will reconnect with their results, by address.
+var Workers = newTable[Worker]("worker")
+
+// Worker identifies a worker, so that its return or replacement can be recognized.
+type Worker struct {
+	Name  string `msgpack:"name"`
+	Nanny string `msgpack:"nanny,omitempty"`
+	Pid   int    `msgpack:"pid,omitempty"`
+}
+
+// Platforms holds the platforms that programs were built for, by program ID.
+var Platforms = newTable[[]string]("platforms")
+
+// Datasets holds the published datasets, by encoded name.
+var Datasets = newTable[Dataset]("dataset")
+
+// Dataset is a published dataset.
+type Dataset struct {
+	Data Value      `msgpack:"data"`
+	Keys []wire.Key `msgpack:"keys"`
+}
+
+// Metadata holds the leaves of the metadata tree. The key is the concatenation of the
+// encoded keys on the path.
+var Metadata = newTable[Value]("metadata")
+
+// These tables hold the plugins for workers and nannies that join later, by name.
+var (
+	GoWorkerPlugins     = newTable[Plugin]("go-worker-plugin")
+	PythonWorkerPlugins = newTable[Plugin]("python-worker-plugin")
+	GoNannyPlugins      = newTable[Plugin]("go-nanny-plugin")
+	PythonNannyPlugins  = newTable[Plugin]("python-nanny-plugin")
+)
+
+// Plugin is a worker or nanny plugin.
+type Plugin struct {
+	Program string `msgpack:"program,omitempty"`
+	Plugin  []byte `msgpack:"plugin"`
+}
+
+// SchedulerPlugins holds the requests that registered scheduler plugins, by plugin name.
+var SchedulerPlugins = newTable[Value]("scheduler-plugin")
+
+// Programs holds the accepted programs, by ID. Their executables are in the program store.
+var Programs = newTable[Program]("program")
+
+// Program is an accepted program.
+type Program struct {
+	Executables []Executable `msgpack:"executables"`
+	Since       time.Time    `msgpack:"since"`
+	Clients     []string     `msgpack:"clients"`
+}
+
+// Executable is the build of a program for one platform.
+type Executable struct {
+	ID   string `msgpack:"id"`
+	Name string `msgpack:"name"`
+	OS   string `msgpack:"os"`
+	Arch string `msgpack:"arch"`
+	Size int64  `msgpack:"size"`
+}

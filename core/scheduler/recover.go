@@ -1,0 +1,99 @@
+package scheduler
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/statefile"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+const (
+	// portTimeout is how long the previous scheduler may take to notice a signal and
+	// release its port. After that, it is assumed to be staying.
+	portTimeout = 3 * time.Second
+	// lockTimeout is how long it may then take to release the journal.
+	lockTimeout = 3 * closeTimeout
+)
+
+// stateAddress returns the address that identifies the scheduler's journal. It is the
+// configured listen address, because the contact address may differ on another host or in
+// another container. If the port is chosen automatically, it is the contact address.
+func (s *Scheduler) stateAddress() string {
+	if a := s.options.Listen[0]; !strings.HasSuffix(a, ":0") {
+		return a
+	}
+	return s.Address()
+}
+
+// previousIsRunning reports whether another scheduler has this one's journal open.
+func (s *Scheduler) previousIsRunning() bool {
+	if s.options.DisableJournal || s.stateAddress() == "" {
+		return false
+	}
+	directory, err := statefile.JournalDirectory(s.options.StateDirectory, s.stateAddress())
+	return err == nil && journal.IsLocked(directory)
+}
+
+// listenAfterPrevious listens on address, giving a scheduler that is stopping there time
+// to release it.
+func (s *Scheduler) listenAfterPrevious(ctx context.Context, address string) error {
+	deadline := time.Now().Add(portTimeout)
+	for {
+		running := s.previousIsRunning() // checked first, since it may exit at any time
+		_, err := s.listenOn(ctx, address)
+		if err == nil || !running || time.Now().After(deadline) || wait.Sleep(ctx, 20*time.Millisecond) != nil {
+			return err
+		}
+	}
+}
+
+// recoverState opens the journal and continues the previous scheduler's session. It runs
+// before any peer connects.
+func (s *Scheduler) recoverState(ctx context.Context) error {
+	if s.options.DisableJournal {
+		return nil
+	}
+	directory, err := statefile.JournalDirectory(s.options.StateDirectory, s.stateAddress(), s.Address())
+	if err != nil {
+		return err
+	}
+	locking, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+	j, found, err := journal.Open(locking, journal.Options{Directory: directory, Log: s.log})
+	if err != nil {
+		return fmt.Errorf("scheduler: %w", err)
+	}
+	s.mu.Lock()
+	s.journal = j
+	s.mu.Unlock()
+	epoch := j.Begin()
+	// The state is only consistent once it is complete, so do not give up halfway.
+	return s.loop.Do(context.WithoutCancel(ctx), func() {
+		s.loop.Recover(j, epoch, found)
+		s.reportRestart(found)
+	})
+}
+
+// reportRestart logs the restart and adds it to the history. It must be called on the loop.
+func (s *Scheduler) reportRestart(found journal.Recovered) {
+	if !found.Found {
+		return
+	}
+	how := "crashed or was killed"
+	if found.Clean {
+		how = "was stopped"
+	}
+	l := s.loop
+	s.log.Info("restored state from the previous scheduler, which "+how, "last write", time.Since(found.Last).Round(time.Millisecond).String()+" ago",
+		"tasks", len(found.State.Tasks()), "clients", len(l.Clients), "workers", len(l.Machine.AbsentWorkers()))
+	l.Apply(state.Changed{Type: status.Recovered, By: "scheduler", Text: "continued after the previous scheduler " + how})
+	if found.Incomplete != "" {
+		l.ReportLoss(found.Incomplete)
+	}
+}

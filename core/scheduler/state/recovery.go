@@ -1,0 +1,360 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// recorder collects the journal records of the changes that the machine makes. A nil
+// recorder, in a scheduler without a journal, records nothing.
+type recorder struct{ records []record.Record }
+
+// TakeRecords returns the journal records produced since the previous call.
+func (m *Machine) TakeRecords() []record.Record {
+	if m.journal == nil {
+		return nil
+	}
+	taken := m.journal.records
+	m.journal.records = nil
+	return taken
+}
+
+func (r *recorder) add(x record.Record) {
+	if r != nil {
+		r.records = append(r.records, x)
+	}
+}
+
+// last returns the most recent record, to which more keys can be appended.
+func (r *recorder) last() record.Record {
+	if len(r.records) == 0 {
+		return nil
+	}
+	return r.records[len(r.records)-1]
+}
+
+func (r *recorder) want(c *client, t *task) {
+	if w, ok := r.last().(*record.Want); ok && w.Client == c.id {
+		w.Keys = append(w.Keys, t.key)
+		return
+	}
+	r.add(&record.Want{Client: c.id, Keys: []wire.Key{t.key}})
+}
+
+func (r *recorder) release(c *client, t *task) {
+	if w, ok := r.last().(*record.Release); ok && w.Client == c.id {
+		w.Keys = append(w.Keys, t.key)
+		return
+	}
+	r.add(&record.Release{Client: c.id, Keys: []wire.Key{t.key}})
+}
+
+// graph records the tasks that a graph created. The others keep their earlier definition.
+func (r *recorder) graph(g record.Graph, created []*task) {
+	if r == nil || len(created) == 0 {
+		return
+	}
+	if all := g.Tasks; len(all) > len(created) {
+		g.Tasks = make([]wire.TaskDef, 0, len(created))
+		for i := range all {
+			if n := len(g.Tasks); n < len(created) && created[n].key == all[i].Key {
+				g.Tasks = append(g.Tasks, all[i])
+			}
+		}
+	}
+	r.add(new(g))
+}
+
+// amend records everything about t that can change after its definition.
+func (r *recorder) amend(t *task) {
+	if r == nil {
+		return
+	}
+	x := t.rareFields()
+	a := record.Amendment{Retries: x.retries, Deaths: int(t.suspicious), Replicas: x.replicaTarget, Lost: x.lostReason}
+	if u := x.unbound; u != nil {
+		a.Workers, a.AllowOther = u.workers, u.loose
+	} else if l := t.restrictions; l != nil {
+		a.Workers, a.AllowOther = l.workers, l.loose
+	}
+	if x.actorHome != nil {
+		a.ActorHome = x.actorHome.address
+	}
+	if t.failedItself() {
+		a.Failure = x.cause.Record()
+	}
+	r.add(&record.Amend{Key: t.key, Amendment: a})
+}
+
+// failedItself reports whether t is erred for a reason that its dependencies do not show.
+func (t *task) failedItself() bool {
+	return t.state == Erred && (t.cause().Key == t.key || t.is(flagLostDependencies))
+}
+
+// recovery is the phase in which a restarted scheduler waits for its workers. The journal
+// does not say which tasks had finished, so recovered tasks are neither started nor
+// released until the workers have reported what they hold. Other tasks are not delayed.
+type recovery struct {
+	tasks      []*task
+	absent     map[string]record.Worker // by address
+	actorHomes map[*task]string         // addresses, until the actor is found there
+	handles    []heldResult             // actor handles that were reported before their actor
+	waited     time.Duration
+	lastTick   time.Time
+}
+
+type heldResult struct {
+	worker *worker
+	wire.KeySize
+}
+
+// recoveryTimeout is how long workers have to reconnect after a scheduler restart.
+const recoveryTimeout = rejoinTimeout
+
+// idsPerEpoch keeps the run IDs of successive schedulers apart.
+const idsPerEpoch = 1 << 40
+
+// Recover loads the journal into a new machine, and makes the machine produce records
+// from then on. See [Machine.TakeRecords].
+type Recover struct {
+	State *record.State
+	Epoch int64
+}
+
+func (e Recover) apply(m *Machine) {
+	m.placement.lastRunID = max(e.Epoch-1, 0) * idsPerEpoch
+	m.shuffles.lastRunID = m.placement.lastRunID
+	for _, p := range record.Platforms.All(e.State) {
+		ProgramPlatforms{Program: p.Key, Platforms: p.Value}.apply(m)
+	}
+	r := &recovery{absent: map[string]record.Worker{}, actorHomes: map[*task]string{}}
+	m.recovery, m.workers.returning = r, true
+	for _, w := range record.Workers.All(e.State) {
+		r.absent[w.Key] = w.Value
+	}
+	saved := e.State.Tasks()
+	r.tasks = make([]*task, len(saved))
+	for i, s := range saved {
+		r.tasks[i] = m.recoverTask(s)
+	}
+	for i, t := range r.tasks {
+		m.linkDependencies(t, saved[i].Dependencies())
+	}
+	for i, t := range r.tasks {
+		if a := saved[i].Amendment; a != nil {
+			m.recoverAmendment(t, a)
+		}
+	}
+	m.journal = &recorder{}
+	for _, c := range m.clients.byID {
+		c.journal = m.journal
+	}
+	if len(r.absent) == 0 || len(r.tasks) == 0 {
+		m.finishRecovery()
+	}
+}
+
+// recoverTask creates a task, without linking it to its dependencies.
+func (m *Machine) recoverTask(s *record.Task) *task {
+	t := m.newTask(s.Key)
+	if s.Definition != nil {
+		m.defineTask(t, s.Definition, s.Graph.Program, s.Graph.Generation)
+		m.tasks.generation = max(m.tasks.generation, s.Graph.Generation)
+	}
+	t.set(flagRecovering)
+	for _, id := range s.Clients {
+		m.getOrAddClient(id).addWant(t)
+	}
+	return t
+}
+
+func (m *Machine) recoverAmendment(t *task, a *record.Amendment) {
+	t.rareFields().retries, t.suspicious = a.Retries, uint8(min(a.Deaths, 255))
+	m.replicas.setTarget(t, a.Replicas)
+	if t.restrictions != nil {
+		m.restrictWorkers(t, a.Workers, a.AllowOther)
+	}
+	if a.Lost != "" {
+		t.markLostDependencies(a.Lost)
+	}
+	if a.Failure != nil {
+		t.setCause(failure.FromRecord(a.Failure))
+		t.clear(flagRecovering)
+		m.setState(t, Erred)
+	} else if a.ActorHome != "" {
+		m.recovery.actorHomes[t] = a.ActorHome
+	}
+}
+
+// reviseWhileRecovering drops the recommendations that depend on knowing which results exist.
+func (t *task) reviseWhileRecovering(s State) State {
+	if s == Waiting && t.state.active() {
+		return Released // it lost an input
+	}
+	if s == Waiting || s == releasedIfUnneeded || s == Forgotten && !t.unreferenced() {
+		return noRecommendation
+	}
+	return s
+}
+
+// holdsBack reports whether h is the handle of an actor whose home has not reconnected
+// yet. Such a handle is adopted at the end of the recovery.
+func (r *recovery) holdsBack(t *task, h heldResult) bool {
+	home, missing := r.actorHomes[t]
+	if missing && home != h.worker.address {
+		r.handles = append(r.handles, h)
+		return true
+	}
+	delete(r.actorHomes, t)
+	return false
+}
+
+// adoptRun handles a task that a reconnecting worker is still running.
+func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
+	t := m.tasks.Get(run.Key)
+	if t == nil || !m.canAdoptRun(t, w) {
+		if t == nil || t.whoHas.find(w) == nil && t.processingOn != w {
+			m.freeKey(w, run.Key)
+		}
+		return
+	}
+	if t.state != Released {
+		m.placement.removeFromQueue(t)
+	}
+	m.setState(t, Processing)
+	expected, _ := m.placement.estimateOn(t, w)
+	t.runID = run.RunID
+	m.placement.addProcessing(t, w, expected)
+	if run.Seceded {
+		LongRunning{Worker: w.address, LongRunning: &wire.LongRunning{Key: run.Key, RunID: run.RunID, StimulusID: m.event.stimulus}}.apply(m)
+	}
+}
+
+func (m *Machine) canAdoptRun(t *task, w *worker) bool {
+	unassigned := t.state == Queued || t.state == NoWorker || t.state == Released && t.is(flagRecovering)
+	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.allows(w) || t.returnsShuffleRun() {
+		return false
+	}
+	if m.recovery != nil && m.recovery.actorHomes[t] != "" {
+		return false
+	}
+	return !slices.ContainsFunc(t.dependencies, func(e edge) bool { return e.task.state != Memory })
+}
+
+// workerReturned stops waiting for the workers that w is or replaces: those with its
+// address, its name or its nanny.
+func (m *Machine) workerReturned(w *worker) {
+	now := &w.registration
+	if r := m.recovery; r != nil {
+		for _, address := range slices.Sorted(maps.Keys(r.absent)) {
+			if old := r.absent[address]; address == w.address || old.Name == now.Name || old.Nanny != "" && old.Nanny == now.Nanny {
+				delete(r.absent, address)
+				m.journal.add(record.Workers.Delete(address))
+			}
+		}
+	}
+	if !w.isDasks() { // a Dask worker exits when it loses its scheduler
+		m.journal.add(record.Workers.Put(w.address, record.Worker{Name: now.Name, Nanny: now.Nanny, Pid: now.Pid}))
+	}
+	if m.recovery != nil && len(m.recovery.absent) == 0 {
+		m.finishRecovery()
+	}
+}
+
+// checkRecoveryTimeout gives up on the absent workers once they have had enough time.
+// Time during which the scheduler was too busy to accept them does not count.
+func (m *Machine) checkRecoveryTimeout() {
+	r := m.recovery
+	if !r.lastTick.IsZero() {
+		r.waited += min(m.event.now.Sub(r.lastTick), 2*time.Second)
+	}
+	if r.lastTick = m.event.now; r.waited > recoveryTimeout {
+		m.finishRecovery()
+		m.runTransitions()
+	}
+}
+
+// Recovery describes the end of a recovery.
+type Recovery struct {
+	Tasks, Results, Running int
+	AbsentWorkers           []string   // names of the workers that did not reconnect
+	Lost                    []wire.Key // scattered data and actors that no worker has
+}
+
+// finishRecovery starts the tasks that are needed and releases the results that are not.
+func (m *Machine) finishRecovery() {
+	r := m.recovery
+	m.recovery, m.workers.returning = nil, false
+	tasks := slices.DeleteFunc(r.tasks, func(t *task) bool { return t.state == Forgotten || !t.is(flagRecovering) })
+	summary := &Recovery{Tasks: len(tasks), AbsentWorkers: r.absentNames()}
+	for _, address := range slices.Sorted(maps.Keys(r.absent)) {
+		m.journal.add(record.Workers.Delete(address))
+	}
+	for _, t := range tasks { // recommendations are LIFO, so these run after the ones below
+		t.clear(flagRecovering)
+		m.settleRecovered(t, r.actorHomes[t] != "", summary)
+	}
+	for _, t := range slices.Backward(tasks) {
+		if t.state == Released && t.needed() && t.hasRunSpec() {
+			m.transitions.recommend(t, Waiting)
+		}
+	}
+	for _, h := range r.handles {
+		if t := m.tasks.Get(h.Key); m.workers.byAddress[h.worker.address] != h.worker {
+			continue
+		} else if t != nil && t.state == Memory {
+			m.replicas.add(t, h.worker)
+		} else {
+			m.freeKey(h.worker, h.Key)
+		}
+	}
+	m.placement.workersChanged()
+	m.output.Recovery = summary
+}
+
+// settleRecovered decides what happens to a task unless a wanted task turns out to need it.
+func (m *Machine) settleRecovered(t *task, lostActor bool, summary *Recovery) {
+	switch {
+	case t.state == Erred:
+	case t.state == Memory:
+		summary.Results++
+		m.transitions.recommend(t, releasedIfUnneeded)
+		m.releaseFireAndForget(t)
+	case t.state == Processing:
+		summary.Running++
+		m.transitions.recommend(t, releasedIfUnneeded)
+	case lostActor && t.whoWants.len() > 0:
+		summary.Lost = append(summary.Lost, t.key)
+		t.setCause(failure.ActorLost(t.key))
+		m.toErred(t)
+	case !t.hasRunSpec():
+		summary.Lost = append(summary.Lost, t.key)
+		t.markLostDependencies(fmt.Sprintf("the scheduler restarted, and no worker that holds %s reconnected; scatter it again", t.key))
+		m.transitions.recommend(t, Forgotten)
+	case t.is(flagLostDependencies):
+		m.transitions.recommend(t, Forgotten)
+	}
+}
+
+func (r *recovery) absentNames() (names []string) {
+	for address, w := range r.absent {
+		names = append(names, cmp.Or(w.Name, address))
+	}
+	slices.Sort(names)
+	return names
+}
+
+// AbsentWorkers returns the names of the workers that recovered tasks are waiting for.
+func (m *Machine) AbsentWorkers() []string {
+	if m.recovery == nil {
+		return nil
+	}
+	return m.recovery.absentNames()
+}
