@@ -88,12 +88,22 @@ func (s *Set) WithSecurity(o security.Options, role security.Role) (*Set, error)
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
+	access := o.Access()
+	if role != security.Client && access.ReadOnly() { // its servers would give readers full access
+		return nil, &security.ReadOnlyError{Operation: "starting a " + string(role)}
+	}
 	certificates, err := o.TLS(role)
+	if err != nil {
+		return nil, err
+	}
+	withReaders, err := access.TLSForReaders(certificates, role)
 	if err != nil {
 		return nil, err
 	}
 	secure := func(t Transport) Transport {
 		switch t := t.(type) {
+		case *tlsTransport:
+			return t.WithTLS(withReaders)
 		case securityReceiver:
 			return t.WithSecurity(o, role)
 		case SecureTransport:
@@ -102,7 +112,7 @@ func (s *Set) WithSecurity(o security.Options, role security.Role) (*Set, error)
 		return withHeaders(t, o.Headers)
 	}
 	secured := *s
-	secured.access, secured.secure, secured.found = o.Access(), secure, new(sync.Map)
+	secured.access, secured.secure, secured.found = access, secure, new(sync.Map)
 	secured.byScheme = make(map[string]Transport, len(s.byScheme))
 	for scheme, t := range s.byScheme {
 		secured.byScheme[scheme] = secure(t)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,11 +17,14 @@ import (
 // Access controls who may use a cluster component's servers, and holds the token with
 // which the component authenticates to others.
 //
-// Anyone who may use a server can run code on the cluster, so there is only one rule: a
-// connection is either authenticated or rejected.
+// A connection is either authenticated, and can then run code on the cluster, or rejected.
+// The only exception is that a scheduler lets holders of the [ReadOnlyToken] observe it.
 type Access struct {
 	options    Options
 	lastReport atomic.Int64 // Unix time at which a rejection was last logged
+
+	inspectToken sync.Once // sets readOnly
+	readOnly     bool
 }
 
 // Access returns the access policy defined by o.

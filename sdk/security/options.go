@@ -32,7 +32,7 @@ type Options struct {
 	Worker    Certificate `json:"worker,omitzero"`
 
 	// Token authenticates peers that run on another machine or as another user. If empty,
-	// it is read from TokenFile.
+	// it is read from TokenFile. A client may use the cluster's [ReadOnlyToken] instead.
 	Token string `json:"token,omitempty"`
 	// TokenFile is the path of the token file, which is created if it does not exist. The
 	// default is gdask/token in the user's configuration directory.

@@ -23,6 +23,8 @@ func ExplainTLS(err error) error {
 	var plain tls.RecordHeaderError
 	var problem error
 	switch {
+	case errors.Is(err, errNoReaders):
+		problem = errors.New("check that the address is a scheduler's, and upgrade the scheduler if it is of an older release")
 	case errors.As(err, &plain):
 		problem = errors.New("peer is not using TLS; use tls:// on both sides, or tcp:// on both sides")
 	case errors.As(err, &authority):

@@ -60,10 +60,20 @@ func (o Options) Check() error {
 	return nil
 }
 
+// configuredToken returns o.Token, which must not be empty.
+func (o Options) configuredToken() (string, error) {
+	err := o.Check()
+	if err == nil {
+		secrets.Hide(o.Token)
+	}
+	return o.Token, err
+}
+
 // ReadToken returns the token with which a cluster component authenticates to others.
+// From then on, the token is redacted from the logs and errors that this process serves.
 func (o Options) ReadToken() (string, error) {
 	if o.Token != "" {
-		return o.Token, o.Check()
+		return o.configuredToken()
 	}
 	path, err := o.TokenPath()
 	if err != nil {
@@ -77,7 +87,7 @@ func (o Options) ReadToken() (string, error) {
 // it does not exist.
 func (o Options) ReadOrCreateToken() (string, error) {
 	if o.Token != "" {
-		return o.Token, o.Check()
+		return o.configuredToken()
 	}
 	path, err := o.TokenPath()
 	if err != nil {
@@ -123,17 +133,19 @@ func readTokenFile(path string) (text string, owner int, err error) {
 	if err != nil {
 		return "", -1, fmt.Errorf("read token file: %w", err)
 	}
-	if st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" {
-		return "", -1, fmt.Errorf("token file %s is accessible by other users (mode %04o); run chmod 600 on it", path, st.Mode().Perm())
-	}
 	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
 	if err != nil {
 		return "", -1, fmt.Errorf("read token file: %w", err)
 	}
-	if text = strings.TrimSpace(string(b)); len(text) < minToken {
+	text = strings.TrimSpace(string(b))
+	if st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" && !IsReadOnlyToken(text) { // a read-only token is meant to be shared
+		return "", -1, fmt.Errorf("token file %s is accessible by other users (mode %04o); run chmod 600 on it", path, st.Mode().Perm())
+	}
+	if len(text) < minToken {
 		return "", -1, fmt.Errorf("token in %s is too short: got %d characters, need at least %d; remove the file to generate a new token",
 			path, len(text), minToken)
 	}
+	secrets.Hide(text)
 	return text, process.OwnerUID(st), nil
 }
 

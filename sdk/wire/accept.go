@@ -25,7 +25,7 @@ func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 		return NewConn(ctx, nc, s)
 	}
 	c := NewPlainConn(nc, s)
-	c.connections = s.Connections
+	c.connections, c.readers.admits = s.Connections, s.AdmitsReaders && s.Access != nil
 	if c.connections == nil {
 		c.connections = connectionsOfProcess()
 	}
@@ -47,14 +47,35 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 			return err
 		}
 	}
-	c.asksForProof = !access.AdmitsAll()
-	if access.Authenticated(c.nc) {
-		return c.exchangeHandshakes(nil)
+	anonymous := security.IsAnonymous(c.nc)
+	if anonymous && !c.readers.admits {
+		return &UnauthenticatedError{Reason: errReader}
 	}
-	challenge := access.Challenge()
+	c.asksForProof = !access.AdmitsAll()
+	var challenge []byte
+	if anonymous || !access.Authenticated(c.nc) {
+		challenge = access.Challenge()
+	}
 	if err := c.exchangeHandshakes(challenge); err != nil {
 		return err
 	}
+	c.readers.readOnly = anonymous || c.readers.peerAsks
+	switch {
+	case c.readers.readOnly && !c.readers.admits:
+		return &UnauthenticatedError{Reason: errReader}
+	case challenge == nil && !c.readers.readOnly:
+		return nil
+	case challenge == nil: // a read-only token is verified even where no token is required
+		challenge = access.Challenge()
+		if err := c.SendValue(map[string]any{challengeField: challenge}); err != nil {
+			return err
+		}
+	}
+	return c.awaitProof(access, challenge)
+}
+
+// awaitProof reads the peer's response to a challenge and sends the verdict.
+func (c *Conn) awaitProof(access *security.Access, challenge []byte) error {
 	b, err := c.next()
 	if err != nil {
 		return &UnauthenticatedError{Reason: err}
@@ -64,19 +85,83 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 	if !isProof {
 		return c.refuseRequest(b)
 	}
-	err = access.CheckProof(challenge, proof)
+	confirmation, err := c.checkProof(access, challenge, proof)
 	verdict := ""
-	var confirmation []byte
-	if err == nil {
-		confirmation = access.Confirm(challenge, proof)
-	} else {
+	switch {
+	case errors.Is(err, security.ErrOtherToken):
+		verdict = "this program uses a different token"
+	case errors.Is(err, errReader):
+		verdict = errReader.Error()
+	case err != nil:
 		verdict = "the server cannot verify tokens; see its log for details"
-		if errors.Is(err, security.ErrOtherToken) {
-			verdict = "this program uses a different token"
-		}
+	}
+	if err != nil {
 		err = &UnauthenticatedError{Reason: err}
 	}
 	return errors.Join(err, c.SendValue(map[string]any{verdictField: verdict, macField: confirmation}))
+}
+
+// checkProof verifies a proof of the token or the read-only token, and returns the
+// server's own proof. Older releases prove a read-only token without announcing it.
+func (c *Conn) checkProof(access *security.Access, challenge []byte, proof security.Proof) (confirmation []byte, err error) {
+	if !c.readers.readOnly {
+		if err = access.CheckProof(challenge, proof); err == nil {
+			return access.Confirm(challenge, proof), nil
+		}
+	}
+	c.readers.readOnly = true
+	if access, err = access.ForReaders(); err != nil {
+		return nil, err
+	}
+	if challenge, err = security.BindChallenge(c.nc, challenge); err != nil {
+		return nil, err
+	}
+	if err = access.CheckProof(challenge, proof); err != nil {
+		return nil, err
+	}
+	if !c.readers.admits {
+		return nil, errReader
+	}
+	return access.Confirm(challenge, proof), nil
+}
+
+// readerHandshake holds what a handshake establishes about the read-only token.
+type readerHandshake struct {
+	readOnly   bool // the client of this connection has only the read-only token
+	admits     bool // this side is a server with Settings.AdmitsReaders
+	peerAsks   bool // the peer sent readOnlyField
+	peerAdmits bool // the peer sent admitsReadersField
+}
+
+var errReader = errors.New("the token is read-only, and only the scheduler accepts it")
+
+// ReadOnly reports whether the connection was authenticated with the read-only token.
+func (c *Conn) ReadOnly() bool { return c.readers.readOnly }
+
+// proveReadOnly authenticates a client with the read-only token. It rejects servers that
+// might not restrict the connection, since the token's holder relies on changing nothing.
+func (c *Conn) proveReadOnly(access *security.Access) error {
+	if !c.readers.peerAdmits {
+		return &security.ReadOnlyError{Operation: "connecting to a worker, a nanny, a Dask scheduler or a scheduler of an older release"}
+	}
+	challenge := c.challenge
+	if challenge == nil {
+		b, err := c.next()
+		if err != nil {
+			return err
+		}
+		challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil) // prove rejects an invalid one
+		c.reader.release()
+	}
+	challenge, err := security.BindChallenge(c.nc, challenge)
+	if err != nil {
+		return err
+	}
+	confirmed, err := c.prove(access, challenge)
+	if err == nil && !confirmed {
+		err = &security.TokenError{Server: c.nc.RemoteAddr().String(), Problem: "the server did not prove that it knows the token"}
+	}
+	return err
 }
 
 // Message fields used for token authentication between a server and a gdask peer.
@@ -89,6 +174,10 @@ const (
 	randomField       = "gdask-random"  // proof
 	macField          = "gdask-proof"   // proof, and the reply, where it authenticates the server
 	verdictField      = "gdask-verdict" // reply; "" if the proof is valid
+	// readOnlyField, in the client's handshake, announces a read-only token. A server whose
+	// handshake has no challenge then sends one as its next message.
+	readOnlyField      = "gdask-read-only"
+	admitsReadersField = "gdask-admits-readers" // server handshake
 )
 
 // prove responds to a server's challenge and waits for the verdict. The confirmed result

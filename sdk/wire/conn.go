@@ -29,6 +29,9 @@ type Settings struct {
 	// Access controls who may connect to a server, and holds the token for connecting to
 	// other servers. If nil, a server accepts all peers.
 	Access *security.Access
+	// AdmitsReaders lets peers with the read-only token connect to a server, which must
+	// then check [Conn.ReadOnly] for every request. By default, they are rejected.
+	AdmitsReaders bool
 	// Connections limits the idle connections to a server. If nil, a limit shared by all
 	// servers in the process applies.
 	Connections *Connections
@@ -58,6 +61,7 @@ type Conn struct {
 	writer *frameWriter
 	broken error // set by a write that may have sent a partial message
 
+	readers        readerHandshake
 	runtimeUpdates bool // see TakesRuntimeUpdates
 }
 
@@ -74,12 +78,19 @@ type ValueConn interface {
 // or *VersionError; see [IsFinal].
 func NewConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	if v, ok := nc.(ValueConn); ok {
+		if s.Access.ReadOnly() { // there is no handshake that could restrict the connection
+			return nil, errors.Join(&security.ReadOnlyError{Operation: "an in-process connection"}, nc.Close())
+		}
 		return &Conn{nc: nc, values: v, peer: Peer{GDask: protocolVersion}}, nil
 	}
 	c := NewPlainConn(nc, s)
+	c.readers.readOnly = s.Access.ReadOnly()
 	err := c.establish(ctx, s.HandshakeTimeout, func(context.Context) error {
 		if err := c.exchangeHandshakes(nil); err != nil {
 			return err
+		}
+		if c.readers.readOnly {
+			return c.proveReadOnly(s.Access)
 		}
 		if c.challenge != nil {
 			if confirmed, err := c.prove(s.Access, c.challenge); err != nil || confirmed {

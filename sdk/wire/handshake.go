@@ -94,12 +94,13 @@ func IsFinal(err error) bool {
 	var fatal *comm.FatalError
 	var token *security.TokenError
 	var user *security.OtherUserError
+	var readOnly *security.ReadOnlyError
 	var version *VersionError
 	var address *comm.AddressError
 	if errors.As(err, &address) && address.Err == nil { // a cause, such as an unresponsive plugin, may be temporary
 		return true
 	}
-	return errors.As(err, &fatal) || errors.As(err, &token) || errors.As(err, &user) || errors.As(err, &version)
+	return errors.As(err, &fatal) || errors.As(err, &token) || errors.As(err, &user) || errors.As(err, &readOnly) || errors.As(err, &version)
 }
 
 // exchangeHandshakes sends this side's supported versions and reads the peer's. The
@@ -137,6 +138,7 @@ func (c *Conn) readHandshake() error {
 		}
 		c.writer.peer, c.writer.notes = readerFor(&c.peer, b), fieldOf(b, notesField) != nil
 		c.runtimeUpdates = fieldOf(b, runtimeUpdatesField) != nil
+		c.readers.peerAsks, c.readers.peerAdmits = fieldOf(b, readOnlyField) != nil, fieldOf(b, admitsReadersField) != nil
 		// A server only sends a challenge if it cannot otherwise authenticate this side.
 		c.challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil)
 	}
@@ -147,12 +149,17 @@ func (c *Conn) readHandshake() error {
 // Python version because Python peers require one.
 func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	fields := uint32(9)
-	sharesMemory := c.files != nil && canReceiveFiles()
-	if sharesMemory {
-		fields++
+	flags := [...]struct {
+		field string
+		set   bool
+	}{
+		{sharesMemoryField, c.files != nil && canReceiveFiles()}, {asksForProofField, c.asksForProof},
+		{readOnlyField, c.readers.readOnly}, {admitsReadersField, c.readers.admits},
 	}
-	if c.asksForProof {
-		fields++
+	for _, f := range flags {
+		if f.set {
+			fields++
+		}
 	}
 	if challenge != nil {
 		fields++
@@ -168,11 +175,10 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	b = msgp.AppendBool(msgp.AppendString(b, notesField), true)
 	b = msgp.AppendBool(msgp.AppendString(b, takesTasksField), true)
 	b = msgp.AppendBool(msgp.AppendString(b, runtimeUpdatesField), true)
-	if sharesMemory {
-		b = msgp.AppendBool(msgp.AppendString(b, sharesMemoryField), true)
-	}
-	if c.asksForProof {
-		b = msgp.AppendBool(msgp.AppendString(b, asksForProofField), true)
+	for _, f := range flags {
+		if f.set {
+			b = msgp.AppendBool(msgp.AppendString(b, f.field), true)
+		}
 	}
 	if challenge != nil {
 		b = msgp.AppendBytes(msgp.AppendString(b, challengeField), challenge)

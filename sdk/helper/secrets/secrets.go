@@ -4,6 +4,7 @@ package secrets
 import (
 	"regexp"
 	"strings"
+	"sync"
 )
 
 // names is a regular expression for substrings that mark a name as secret.
@@ -42,9 +43,19 @@ var secretTexts = []struct {
 	{regexp.MustCompile(`(?i)(^|\s)(--?[\w-]*(?:` + names + `)[\w-]*\s+)\S+`), "${1}${2}" + Redacted}, // --password x
 }
 
+// hidden holds the strings passed to Hide, as keys.
+var hidden sync.Map
+
+// Hide makes [RedactText] redact a secret that this process holds, wherever it appears.
+// The secret must be too long to occur by chance.
+func Hide(secret string) { hidden.LoadOrStore(secret, true) }
+
 // RedactText redacts the secrets in text: passwords in connection strings, URLs and
-// command lines, and PEM private keys.
+// command lines, PEM private keys, and the strings passed to [Hide].
 func RedactText(text string) string {
+	for secret := range hidden.Range {
+		text = strings.ReplaceAll(text, secret.(string), Redacted)
+	}
 	for _, s := range secretTexts {
 		text = s.pattern.ReplaceAllString(text, s.text)
 	}

@@ -33,11 +33,15 @@ type File struct {
 
 // ForClient returns the options that a client needs to connect. The scheduler's options
 // take precedence over others, the user's general settings. If the file has no client
-// certificate, the user's settings take precedence instead.
+// certificate, the user's settings take precedence instead. A read-only token in others
+// always does, so that a client that presents it never gets full access.
 func (f *File) ForClient(others security.Options) security.Options {
 	written := f.Security.ForClients()
 	if written.Client == (security.Certificate{}) {
 		return others.WithDefaults(written)
+	}
+	if (others.Token != "" || others.TokenFile != "") && others.Access().ReadOnly() {
+		written.Token, written.TokenFile = "", ""
 	}
 	return written.WithDefaults(others)
 }
