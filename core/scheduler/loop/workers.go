@@ -103,6 +103,7 @@ func (l *Loop) addWorker(w *Worker) (refusal string) {
 	l.Workers[w.Address] = w // the state machine may send to it immediately
 	event := addWorkerEvent(w)
 	event.GDaskNanny = l.startingNannies[w.Nanny].gdask
+	l.checkLastEpoch(w, &event)
 	l.Apply(event)
 	l.Flush()
 	if len(l.rejected) > 0 {
@@ -143,7 +144,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		MemoryLimit: int64(m.MemoryLimit), Resources: m.Resources, Runtimes: m.Runtimes,
 		Nanny: w.Nanny, Status: m.Status, LocalDirectory: m.LocalDirectory, ServerID: m.ServerID,
 		Pid: m.Pid, Services: m.Services, Versions: m.Versions, Held: m.Held, Running: m.Running, StimulusID: m.StimulusID,
-		Program: m.Program, Platform: m.Platform, GDask: w.GDask, Class: class, Schemas: runtimeSchemas(m),
+		Program: m.Program, Platform: m.Platform, GDask: w.GDask, Class: class, Schemas: runtimeSchemas(m), Withdrawn: withdrawnRuntimes(m),
 	}
 }
 
@@ -336,7 +337,7 @@ func (w *Worker) extra(known message.OrderedMap) (more message.OrderedMap) {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if known.Get(name) == nil && name != runtimeSchemasField {
+		if known.Get(name) == nil && name != runtimeSchemasField && name != lastEpochField && name != withdrawnField {
 			v := fields[name]
 			more = append(more, message.Entry{name, &v})
 		}

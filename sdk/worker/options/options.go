@@ -57,8 +57,10 @@ type Options struct {
 	DashboardHosts []string `json:"dashboard_hosts,omitempty"`
 	// DeathTimeout is how long a worker waits for a scheduler before exiting with an
 	// error. It applies at startup and after losing the scheduler, for example during an
-	// upgrade; the worker keeps its results in the meantime. If zero, the worker waits
-	// indefinitely at startup and for DefaultDeathTimeout after that.
+	// upgrade; the worker keeps its results in the meantime. If the scheduler has a
+	// journal, running tasks continue, and the timeout starts when each has finished or
+	// seceded. If zero, the worker waits indefinitely at startup and for
+	// DefaultDeathTimeout after that.
 	DeathTimeout time.Duration `json:"death_timeout,omitempty"`
 	// Memory configures the response to memory pressure. If nil, [DefaultMemory] is used.
 	Memory *Memory `json:"memory,omitempty"`

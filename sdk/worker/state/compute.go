@@ -187,6 +187,10 @@ func (m *Machine) handleDone(e *Done) {
 	}
 	m.endRun(t)
 	m.handleLost(e.Lost)
+	if t.foreign {
+		m.discardResult(e)
+		t.foreign, e = false, &Done{Key: e.Key, Reschedule: true}
+	}
 	replacement := t.replacement
 	t.replacement = nil
 	switch {

@@ -14,7 +14,7 @@ import (
 //   - transfer events: *Gathered, *PeerRetry, FindMissing, *UpdateData
 //   - memory and disk events: *MemorySample, *Spilled, *SpillFailed, *Unspilled, []Lost,
 //     ForceResume
-//   - worker events: Pause, Unpause, Blocked, Reset
+//   - worker events: Pause, Unpause, Blocked, Reset, Disconnect, Clear
 type Event any
 
 // Done reports that a run has completed. It has exactly one outcome: a value, Failure,
@@ -126,8 +126,8 @@ type Secede struct {
 // slot is granted.
 type Rejoin struct{ Key wire.Key }
 
-// Reset reports that the scheduler connection was lost. The machine keeps its values and
-// discards everything else.
+// Reset reports that the scheduler connection was lost, and that the scheduler will assign
+// the worker's tasks again. The machine keeps its values and discards everything else.
 type Reset struct{}
 
 // SetPrefetch sets the number of tasks given to the executor beyond those that have a

@@ -149,7 +149,7 @@ func (m *Machine) handleGathered(e *Gathered) {
 // storeCopy handles one value in a peer's response.
 func (m *Machine) storeCopy(item *Item, p *peer) {
 	t := m.tasks.Get(item.Key)
-	if t == nil || t.source != p {
+	if t == nil || t.source != p || t.foreign { // copyFailed handles a foreign transfer
 		m.discardCopy(item)
 		return
 	}
@@ -230,8 +230,9 @@ func (m *Machine) reportCopies() {
 
 // copyFailed handles a key that was requested from a peer but not received.
 func (m *Machine) copyFailed(t *Task, p *peer, e *Gathered) {
-	t.source = nil
-	if !e.Busy {
+	foreign := t.foreign
+	t.source, t.foreign = nil, false
+	if !e.Busy && !foreign {
 		m.removeHolder(t, p)
 	}
 	switch {

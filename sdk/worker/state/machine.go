@@ -278,7 +278,13 @@ func (m *Machine) handleOther(e Event) error {
 		m.setResources(e)
 	case Reset:
 		m.stimulus = "reset"
-		m.reset()
+		m.reset(false)
+	case Disconnect:
+		m.stimulus = "disconnect"
+		m.reset(true)
+	case Clear:
+		m.stimulus = "clear"
+		m.clearAll()
 	default:
 		return fmt.Errorf("worker state: unknown event %T", e)
 	}

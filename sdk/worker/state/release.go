@@ -184,24 +184,3 @@ func (m *Machine) updateData(e *UpdateData) {
 		}
 	}
 }
-
-// reset discards everything except values after the scheduler connection is lost.
-func (m *Machine) reset() {
-	all := make([]*Task, 0, m.tasks.Len())
-	for t := range m.tasks.All() {
-		all = append(all, t)
-	}
-	sortTasks(all)          // for a deterministic message order
-	for _, t := range all { // tasks first, then their inputs
-		if t.queued() || t.Running() || t.State == Error {
-			m.cancel(t)
-		}
-	}
-	for _, t := range all {
-		t.replicaWanted = false
-		if t.State != Memory && t.State != Forgotten {
-			m.cancel(t)
-		}
-	}
-	m.copies.keysToLocate = nil
-}

@@ -77,6 +77,7 @@ type Task struct {
 	next          State // in Resumed: Waiting or Fetch
 	hasSlot       bool  // occupies a slot
 	replicaWanted bool  // the scheduler requested a replica, regardless of dependents
+	foreign       bool  // the run or transfer in progress belongs to another cluster; see Clear
 	location      valueLocation
 	sendFailures  uint8          // number of times a holder failed to send it
 	epoch         uint32         // incremented on each wait, fetch or spill to invalidate stale list entries

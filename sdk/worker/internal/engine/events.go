@@ -20,6 +20,9 @@ type taskState struct {
 	gathers  map[string]context.CancelFunc // cancels in-flight fetches, by peer
 	prefetch exec.PrefetchTuner
 
+	registering bool       // a registration is in progress
+	unsent      []wire.Msg // messages since that registration's snapshot
+
 	// State for plugins that observe task transitions.
 	sendTransitions bool   // at least one such plugin is installed
 	transitionsSent uint64 // number of transitions delivered so far
@@ -121,6 +124,8 @@ func (w *Worker) afterBatch(s *taskState) {
 			adaptForDask(o.Send)
 		}
 		stream.Send(o.Send...)
+	} else if s.registering {
+		s.unsent = append(s.unsent, o.Send...)
 	}
 	for _, g := range o.Gather {
 		w.startGather(s, g)

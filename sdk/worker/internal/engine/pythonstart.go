@@ -210,7 +210,7 @@ func (p *pythonProcess) startOrWithdraw(ctx context.Context) error {
 	if err == nil || !p.hasFailed() || p.w.leaving.Load() || !p.w.schedulerTakesRuntimeUpdates() {
 		return err
 	}
-	if p.report(ctx, "error", err.Error()) != nil {
+	if p.report(ctx, "error", err.Error()) != nil && p.w.session.stream.Load() != nil { // otherwise the next registration says it
 		return err
 	}
 	return &withdrawnError{err}

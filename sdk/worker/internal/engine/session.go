@@ -12,11 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/wire"
-	"github.com/gdask/gdask/sdk/worker/options"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
@@ -26,6 +25,7 @@ type session struct {
 	conn              atomic.Pointer[wire.Conn]   // most recent connection
 	heartbeatInterval chan time.Duration          // passes a new interval to the heartbeat loop
 	latency           latency
+	epoch             atomic.Pointer[wire.Epoch] // of the most recent scheduler; nil before the first
 }
 
 func newSession() session { return session{heartbeatInterval: make(chan time.Duration, 1)} }
@@ -42,58 +42,70 @@ func (e *refusedError) Error() string { return "registration rejected: " + e.rea
 // join registers with the scheduler and starts a session. It retries until it succeeds,
 // the scheduler rejects the worker, or ctx is done.
 func (w *Worker) join(ctx context.Context) error {
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
-		c, err := w.register(ctx)
+	var logged time.Time
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, maxJoinPause) {
+		c, epoch, err := w.register(ctx)
 		if err == nil {
-			w.beginSession(c) //nolint:contextcheck // the session outlives ctx
+			w.beginSession(c, epoch) //nolint:contextcheck // the session outlives ctx
 			return nil
 		}
+		w.inbox.Do(func(s *taskState) { s.registering, s.unsent = false, nil })
 		_, refused := errors.AsType[*refusedError](err)
 		if refused || wire.IsFinal(err) || ctx.Err() != nil {
-			return fmt.Errorf("worker: failed to join %s: %w", w.settings.Scheduler, errors.Join(err, context.Cause(ctx)))
+			return fmt.Errorf("worker: failed to join %s: %w", w.Scheduler(), errors.Join(err, context.Cause(ctx)))
 		}
-		w.logs.Warn("failed to join scheduler; retrying", "scheduler", w.settings.Scheduler, "error", err)
+		if time.Since(logged) >= joinWarningInterval {
+			logged = time.Now()
+			w.logs.Warn("failed to join scheduler; retrying", "scheduler", w.Scheduler(), "error", err)
+		}
 		_ = wait.Sleep(ctx, pause/2+rand.N(pause))
 	}
 }
 
 // register connects to the scheduler and registers the worker.
-func (w *Worker) register(ctx context.Context) (*wire.Conn, error) {
+func (w *Worker) register(ctx context.Context) (_ *wire.Conn, epoch wire.Epoch, _ error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, registerTimeout, errSlowRegistration)
 	defer cancel()
-	nc, err := w.settings.Transports.Dial(ctx, w.settings.Scheduler)
+	nc, err := w.settings.Transports.Dial(ctx, w.Scheduler())
 	if err != nil {
-		return nil, err
+		return nil, epoch, err
 	}
 	settings := w.settings.Wire
 	settings.WriteTimeout = schedulerWriteTimeout
 	c, err := wire.NewConn(ctx, nc, settings)
 	if err != nil {
-		return nil, err
+		return nil, epoch, err
 	}
 	if err := w.checkScheduler(ctx, c.Peer()); err != nil {
-		return nil, errors.Join(err, c.Close())
+		return nil, epoch, errors.Join(err, c.Close())
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	reply, err := w.sendRegistration(c)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
+	if last := w.lastEpoch(); err == nil && reply.Epoch.Precedes(last) {
+		err = fmt.Errorf("the scheduler has epoch %d and was replaced by one with epoch %d; stop the older scheduler", reply.Epoch.Number, last.Number)
+	}
 	if err != nil {
-		return nil, errors.Join(err, c.Close())
+		return nil, epoch, errors.Join(err, c.Close())
 	}
 	if reply.HeartbeatInterval > 0 {
 		w.setHeartbeatInterval(reply.HeartbeatInterval)
 	}
 	w.assignPlugins(c.Peer(), reply.WorkerPlugins, reply.PluginPrograms)
 	w.python.assignPlugins(c.Peer(), reply)
-	return c, nil
+	return c, reply.Epoch, nil
 }
 
 func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, error) {
 	m := w.registration()
 	if c.Peer().GDask > 0 {
-		m.Runtimes, m.Held = w.settings.Runtimes.Names(), w.storedKeys()
+		m.Runtimes = w.settings.Runtimes.Names()
+		w.inbox.Do(func(s *taskState) {
+			m.Held, m.Running = s.machine.Snapshot()
+			s.registering = true
+		})
 		m.Program, m.Platform = program.KnownSelf(), runtime.GOOS+"/"+runtime.GOARCH
 	}
 	w.python.completeRegistration(m, c)
@@ -163,6 +175,12 @@ func (w *Worker) startupInformation() map[string]any {
 		}
 		all["gdask_runtime_schemas"] = texts
 	}
+	if last := w.lastEpoch(); !last.IsZero() {
+		all["gdask_last_epoch"] = map[string]any{"cluster": last.Cluster, "number": last.Number}
+	}
+	if w.python.isEnabled() && w.python.hasFailed() {
+		all["gdask_withdrawn"] = map[string]any{exec.RuntimePython: w.python.err.Error()}
+	}
 	maps.Copy(all, w.plugins.userMetrics.startup)
 	maps.Copy(all, w.python.startupInformation())
 	return all
@@ -200,11 +218,18 @@ func (w *Worker) storedKeys() (keys wire.KeySizes) {
 }
 
 // beginSession starts streaming on a connection after successful registration.
-func (w *Worker) beginSession(c *wire.Conn) {
+func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 	stream := wire.NewStream(c)
-	w.inbox.Do(func(s *taskState) { s.machine.SetReportFreedKeys(c.Peer().GDask == 0) })
-	w.session.conn.Store(c)
-	w.session.stream.Store(stream)
+	w.inbox.Do(func(s *taskState) {
+		s.machine.SetReportFreedKeys(c.Peer().GDask == 0)
+		w.enterEpoch(s, epoch)
+		if !w.leaving.Load() { // failures caused by the shutdown are not the tasks' fault
+			stream.Send(s.unsent...)
+		}
+		s.registering, s.unsent = false, nil
+		w.session.conn.Store(c)
+		w.session.stream.Store(stream)
+	})
 	w.sendStatus()
 	w.wg.Go(func() { w.readStream(c, stream) })
 }
@@ -257,33 +282,6 @@ func (w *Worker) handleOrder(msg wire.Msg) {
 		}
 		w.logs.Warn("ignoring unknown scheduler message", "op", msg.Op())
 	}
-}
-
-// handleLostSession reconnects to the scheduler. The worker keeps its values and reports
-// them when it registers again.
-func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
-	// Process the messages already received, since one may be a shutdown request.
-	w.inbox.Do(func(*taskState) {})
-	w.session.stream.Store(nil)
-	if isLeaving(w.Status()) {
-		w.startLeaving(nil)
-		return
-	}
-	scheduler, timeout := w.settings.Scheduler, w.settings.Rejoin
-	if timeout < 0 || c.Peer().GDask == 0 {
-		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler %s: %w", scheduler, cause))
-		return
-	}
-	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting", "scheduler", scheduler, "error", cause, "timeout", timeout.String())
-	w.post(state.Reset{})
-	w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
-	ctx, cancel := context.WithTimeout(w.ctx, timeout)
-	defer cancel()
-	if err := w.join(ctx); err != nil {
-		w.startLeaving(fmt.Errorf("worker: %w (%w); the connection %s %v: %w", knownerrors.ErrSchedulerLost, cause, options.GaveUp, timeout, err))
-		return
-	}
-	w.installPlugins()
 }
 
 // PublishEvent sends msg to the clients subscribed to any of the topics.

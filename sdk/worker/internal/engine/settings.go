@@ -64,17 +64,19 @@ const (
 	keepAliveInterval     = 60 * time.Second
 	findMissingInterval   = time.Second // between lookups of missing inputs
 	defaultHeartbeat      = 500 * time.Millisecond
-	registerTimeout       = 30 * time.Second // per registration attempt
-	heartbeatTimeout      = 30 * time.Second // a scheduler unresponsive for this long is considered lost
-	retireTimeout         = 30 * time.Second // for handing off data during Stop
-	restartTimeout        = time.Minute      // for the nanny to stop this process
-	closeStreamTimeout    = 2 * time.Second  // for flushing the final messages to the scheduler
-	slowDirectory         = time.Second      // a disk that takes longer to create a directory is too slow for spilling
-	transferTimeout       = time.Minute      // per fetch, plus the payload's transfer time at slowestTransfer
-	callStackTimeout      = 5 * time.Second  // for program hosts to return call stacks
-	collectionTimeout     = 5 * time.Second  // for program hosts to collect garbage
-	closeProgramsTimeout  = 5 * time.Second  // for program hosts to exit
-	slowestTransfer       = 1e6              // bytes per second
+	registerTimeout       = 30 * time.Second       // per registration attempt
+	maxJoinPause          = 500 * time.Millisecond // between registration attempts; recovered tasks wait for the slowest worker
+	joinWarningInterval   = 10 * time.Second       // between warnings about failed attempts
+	heartbeatTimeout      = 30 * time.Second       // a scheduler unresponsive for this long is considered lost
+	retireTimeout         = 30 * time.Second       // for handing off data during Stop
+	restartTimeout        = time.Minute            // for the nanny to stop this process
+	closeStreamTimeout    = 2 * time.Second        // for flushing the final messages to the scheduler
+	slowDirectory         = time.Second            // a disk that takes longer to create a directory is too slow for spilling
+	transferTimeout       = time.Minute            // per fetch, plus the payload's transfer time at slowestTransfer
+	callStackTimeout      = 5 * time.Second        // for program hosts to return call stacks
+	collectionTimeout     = 5 * time.Second        // for program hosts to collect garbage
+	closeProgramsTimeout  = 5 * time.Second        // for program hosts to exit
+	slowestTransfer       = 1e6                    // bytes per second
 )
 
 func (s Settings) withDefaults() (Settings, error) {

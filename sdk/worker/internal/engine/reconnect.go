@@ -1,0 +1,102 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/options"
+	"github.com/gdask/gdask/sdk/worker/state"
+)
+
+// lastEpoch returns the epoch of the most recent scheduler. It is zero if that scheduler
+// has no journal.
+func (w *Worker) lastEpoch() wire.Epoch {
+	if e := w.session.epoch.Load(); e != nil {
+		return *e
+	}
+	return wire.Epoch{}
+}
+
+// handleLostSession reconnects to the scheduler. The worker keeps its values and reports
+// them when it registers again. If the scheduler has a journal, running tasks continue.
+func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
+	// Process the messages already received, since one may be a shutdown request.
+	w.inbox.Do(func(*taskState) {})
+	w.session.stream.Store(nil)
+	if isLeaving(w.Status()) {
+		w.startLeaving(nil)
+		return
+	}
+	timeout := w.settings.Rejoin
+	if timeout < 0 || c.Peer().GDask == 0 {
+		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler %s: %w", w.Scheduler(), cause))
+		return
+	}
+	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting", "scheduler", w.Scheduler(), "error", cause, "timeout", timeout.String())
+	running := w.disconnect()
+	w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
+	ctx, cancel := context.WithCancelCause(w.ctx)
+	w.wg.Go(func() {
+		w.awaitTasks(ctx, running)
+		_ = wait.Sleep(ctx, timeout)
+		cancel(context.DeadlineExceeded)
+	})
+	err := w.join(ctx)
+	cancel(nil)
+	if err != nil {
+		w.startLeaving(fmt.Errorf("worker: %w (%w); the connection %s %v: %w", knownerrors.ErrSchedulerLost, cause, options.GaveUp, timeout, err))
+		return
+	}
+	w.installPlugins()
+}
+
+// disconnect cancels the tasks that the next scheduler cannot use, and returns those that
+// continue in a slot.
+func (w *Worker) disconnect() (running []wire.Key) {
+	if w.lastEpoch().IsZero() {
+		w.post(state.Reset{})
+		return nil
+	}
+	w.inbox.Do(func(s *taskState) {
+		w.apply(s, state.Disconnect{})
+		s.machine.Each(func(t *state.Task) {
+			if t.State == state.Executing {
+				running = append(running, t.Key)
+			}
+		})
+	})
+	return running
+}
+
+// awaitTasks waits until each task has finished or seceded, or ctx is done. Seceded tasks
+// usually wait for the scheduler themselves, so they would keep the worker alive forever.
+func (w *Worker) awaitTasks(ctx context.Context, keys []wire.Key) {
+	for len(keys) > 0 && wait.Sleep(ctx, time.Second) == nil {
+		w.inbox.Do(func(s *taskState) {
+			keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
+				t := s.machine.Task(k)
+				return t == nil || t.State != state.Executing
+			})
+		})
+	}
+}
+
+// enterEpoch discards what the scheduler that accepted the registration did not adopt.
+func (w *Worker) enterEpoch(s *taskState, epoch wire.Epoch) {
+	last := w.lastEpoch()
+	w.session.epoch.Store(&epoch)
+	switch {
+	case last.IsZero():
+	case epoch.Cluster != last.Cluster:
+		w.logs.Warn("the scheduler does not continue the previous one's journal; discarding results and running tasks")
+		w.apply(s, state.Clear{})
+		s.unsent = nil
+	case epoch == last: // only the connection was lost, so the scheduler has reassigned the tasks
+		w.apply(s, state.Reset{})
+	}
+}

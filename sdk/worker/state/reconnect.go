@@ -1,0 +1,87 @@
+package state
+
+import "github.com/gdask/gdask/sdk/wire"
+
+// Disconnect reports that the connection to a scheduler with a journal was lost. The
+// machine keeps its values, its failures and the tasks that it has started, since the next
+// scheduler will ask for the same results. It discards everything else.
+type Disconnect struct{}
+
+// Clear reports that the worker has joined a different cluster, in which the same keys may
+// denote other values. The machine discards everything, including the outcomes of the runs
+// and transfers that are still in progress.
+type Clear struct{}
+
+// Snapshot returns the results and the runs to list in a registration. It replaces the
+// undrained messages, so every message drained from now on is relative to the snapshot
+// and must be sent on the stream that the registration opens. If the registration fails,
+// the caller drops those messages and takes a new snapshot.
+//
+// A failed task is listed as running and its failure is reported again, because the
+// previous scheduler may not have recorded it.
+func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
+	m.out.Send = nil
+	var unfinished []*Task
+	for t := range m.tasks.All() {
+		if t.State == Memory {
+			held = append(held, wire.KeySize{Key: t.Key, Nbytes: t.Nbytes})
+		} else if t.started() || t.queued() { // the executor may have returned a task since Disconnect
+			unfinished = append(unfinished, t)
+		}
+	}
+	sortTasks(unfinished)
+	for _, t := range unfinished {
+		running = append(running, wire.RunningTask{Key: t.Key, RunID: t.RunID, Seceded: t.State == LongRunning})
+		if t.State == Error {
+			m.sendErred(t, nil)
+		}
+	}
+	return held, running
+}
+
+// started reports whether t is running or has failed, and has not been cancelled.
+func (t *Task) started() bool {
+	return t.State == Executing || t.State == LongRunning || t.State == Error
+}
+
+// reset cancels every task that has no value, except for started tasks if keepStarted is set.
+func (m *Machine) reset(keepStarted bool) {
+	var all []*Task
+	for t := range m.tasks.All() {
+		t.replicaWanted = false
+		if t.State != Memory && !(keepStarted && t.started()) {
+			all = append(all, t)
+		}
+	}
+	sortTasks(all)          // for a deterministic message order
+	for _, t := range all { // tasks first, then their inputs
+		if t.queued() || t.Running() || t.State == Error {
+			m.cancel(t)
+		}
+	}
+	for _, t := range all {
+		if t.State != Forgotten {
+			m.cancel(t)
+		}
+	}
+	m.copies.keysToLocate = nil
+}
+
+// clearAll handles Clear.
+func (m *Machine) clearAll() {
+	m.reset(false)
+	m.out.Send = nil
+	var all []*Task
+	for t := range m.tasks.All() {
+		all = append(all, t)
+	}
+	sortTasks(all)
+	for _, t := range all {
+		if t.State == Memory { // an older scheduler may have adopted it
+			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: t.Key, StimulusID: m.stimulus})
+			m.release(t)
+		} else {
+			t.foreign = t.Running() || t.source != nil
+		}
+	}
+}
