@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,6 +36,9 @@ type ClientOptions struct {
 	Name string
 	// NotDefault prevents [DefaultClient] from returning this client.
 	NotDefault bool
+	// Weight is the program's share of the threads relative to other programs whose tasks
+	// have the same priority. The default is 1; a program with weight 2 gets twice as much.
+	Weight float64
 	// Timeout limits how long NewClient waits to connect. The default is 30 seconds.
 	Timeout time.Duration
 	// ReconnectTimeout is how long the client tries to reconnect to a lost scheduler
@@ -223,7 +227,7 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 	connecting, stop := scheduler.UntilReplaced(ctx)
 	c.client, err = client.Dial(connecting, scheduler.Address, client.Settings{
 		Transports: set, InProcessAddress: inProcess, Name: cmp.Or(o.Name, filepath.Base(os.Args[0])),
-		ReconnectTimeout: o.ReconnectTimeout, SchedulerFile: o.SchedulerFile,
+		ReconnectTimeout: o.ReconnectTimeout, SchedulerFile: o.SchedulerFile, Weight: o.Weight,
 		Logger: c.logger, Report: func(text string) { c.logger.Warn(text) },
 		CallsRefused: c.logRefusedCalls,
 	})
@@ -261,7 +265,9 @@ func parseTarget(args []any) (connectionTarget, error) {
 			t.starter = a
 			given++
 		case ClientOptions:
-			t.options = a
+			if t.options = a; !(a.Weight >= 0) || math.IsInf(a.Weight, 1) {
+				return t, fmt.Errorf("gdask: ClientOptions.Weight is %v: must be a positive, finite number, or 0 for the default of 1", a.Weight)
+			}
 		case Cluster:
 			t.cluster = a
 			given++

@@ -38,6 +38,8 @@ type Settings struct {
 	// Worker is the address of the worker whose task created the client, or "" outside
 	// tasks. The scheduler closes the client's session if that worker is lost.
 	Worker string
+	// Weight is the client's share of the threads relative to other clients. Zero means 1.
+	Weight float64
 	// Logger receives warnings about the connection. If nil, they are discarded.
 	Logger hclog.Logger
 	// Wire holds the connection limits.

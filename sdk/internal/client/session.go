@@ -51,7 +51,7 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 func (c *Client) register(conn *wire.Conn) error {
 	m := &wire.RegisterClient{Client: c.id, Worker: c.settings.Worker}
 	if conn.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
-		m.Process = describeProcess()
+		m.Process, m.Weight = describeProcess(), c.settings.Weight
 	}
 	if err := conn.Send(m); err != nil {
 		return err

@@ -11,6 +11,7 @@ import distributed
 
 import gdask_compat
 from gdask import findscheduler, thisprogram, versions, workershere
+from gdask import weight as weights
 
 
 class Startup(distributed.Client):
@@ -70,15 +71,25 @@ class Client(_Base, metaclass=abc.ABCMeta):
     The client turns calls and collections into tasks itself, so the scheduler needs none of the
     program's modules. Small results arrive with the message that reports the task as finished.
     When connected to a Dask scheduler, it behaves like `distributed.Client`.
+
+    `weight` is the program's share of the threads relative to other programs whose tasks have the
+    same priority. It defaults to `gdask.client.weight` in Dask's configuration, or 1.
     """
 
-    def __init__(self, *args: Any, **options: Any) -> None:
+    _weight = 1.0
+
+    def __init__(self, *args: Any, weight: float | None = None, **options: Any) -> None:
         for part in _BASES:
             gdask_compat.usable(part)
+        self._weight = weights.resolve(weight)
         try:
             super().__init__(*args, **options)
         except thisprogram.MissingGuardError as error:
             raise error.with_traceback(None) from None  # only the script's own line is of interest
+
+    async def _ensure_connected(self, timeout: float | None = None) -> None:
+        with weights.registering(self._weight):
+            await super()._ensure_connected(timeout=timeout)
 
     @classmethod
     def __subclasshook__(cls, other: type) -> Any:

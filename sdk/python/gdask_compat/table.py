@@ -36,6 +36,14 @@ PARTS = {
         """,
         essential=True,
     ),
+    "client weights": Part(
+        "clients cannot set a weight",
+        """
+        distributed.client: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
+        distributed.client.Client: _ensure_connected(timeout)
+        """,
+        essential=True,
+    ),
     "in-process workers": Part(
         "workers with processes=False copy objects instead of sharing them",
         """

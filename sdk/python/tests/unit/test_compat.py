@@ -22,7 +22,8 @@ ROOT = pathlib.Path(__file__).parents[2]
 
 # The parts that are checked before a module is used. The first match applies.
 GUARDS = {
-    "gdask.client": ["client startup", "in-process workers"],
+    "gdask.client": ["client startup", "in-process workers", "client weights"],
+    "gdask.weight": ["client weights"],
     "gdask.findscheduler": ["client startup"],
     "gdask.versions": ["client startup"],
     "gdask.workershere": ["in-process workers"],
