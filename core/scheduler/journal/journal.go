@@ -1,10 +1,19 @@
 // Package journal stores the scheduler's records in a directory, so that the next
-// scheduler can continue after a crash or a planned restart.
+// scheduler can continue after a crash or a planned restart. The format is described in
+// core/docs/journal-format.md.
+//
+// Callers only touch a queue in memory. One goroutine, the [writer], takes records from it
+// and supervises the I/O, which runs on other goroutines because it may hang.
 package journal
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -13,6 +22,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// syncDelay is how long records are collected if nobody is waiting for them urgently.
+const syncDelay = 20 * time.Millisecond
+
 // Options configures a journal.
 type Options struct {
 	Directory string // created if necessary; belongs to this journal alone
@@ -20,7 +32,35 @@ type Options struct {
 }
 
 // Journal appends records to files. It is safe for concurrent use.
-type Journal struct{ epoch wire.Epoch }
+type Journal struct {
+	writer writer
+	due    *time.Timer   // fires when the queue has waited for syncDelay
+	urgent chan struct{} // the queue should be taken now
+	done   chan struct{} // closed when the writer has exited
+	err    error         // the result of Close or Remove, once done
+
+	mu      sync.Mutex
+	queue   batch
+	writing bool // the writer has taken a batch and not yet called its waiters
+	begun   bool
+	ending  ending
+	stopped bool
+	status  Status
+}
+
+// batch is what the writer takes from the queue. It is written as one group.
+type batch struct {
+	records []record.Record
+	waiters []func()
+}
+
+type ending int
+
+const (
+	running ending = iota
+	closing
+	removing
+)
 
 // Recovered is what the previous schedulers left.
 type Recovered struct {
@@ -33,28 +73,154 @@ type Recovered struct {
 	Incomplete string
 }
 
-// Open locks the directory and reads the journal in it, without changing any file. While
-// another process has the lock, Open waits until ctx is done. It fails if the journal is
-// damaged, has a newer format, or is not private to the user. A directory that is merely
-// full or read-only is not an error; see Status.
-func Open(_ context.Context, _ Options) (*Journal, Recovered, error) {
-	return &Journal{wire.Epoch{Cluster: "unsaved", Number: 1}}, Recovered{State: &record.State{}}, nil
+// Open locks the directory and reads the journal in it, without changing the content of any
+// file. While another process has the lock, Open waits until ctx is done. It fails if the
+// journal is damaged, has a newer format, or could have been written by other users. A
+// directory that is merely full or read-only is not an error; see Status.
+func Open(ctx context.Context, o Options) (*Journal, Recovered, error) {
+	if o.Log == nil {
+		o.Log = hclog.NewNullLogger()
+	}
+	dir := &directory{path: filepath.Clean(o.Directory), log: o.Log}
+	if err := dir.waitForLock(ctx); err != nil {
+		return nil, Recovered{}, err
+	}
+	repair, err := dir.checkFiles()
+	if err != nil {
+		dir.unlock()
+		return nil, Recovered{}, err
+	}
+	j, r, err := open(context.WithoutCancel(ctx), dir, o)
+	if err == nil {
+		repair()
+	}
+	return j, r, err
+}
+
+// open reads a locked directory. ctx must outlive the journal.
+func open(ctx context.Context, fs fileSystem, o Options) (*Journal, Recovered, error) {
+	d := &disk{fs: fs, log: o.Log}
+	r, err := d.load(ctx)
+	if err != nil {
+		d.release()
+		return nil, Recovered{}, fmt.Errorf("cannot read the journal in %s: %w. Nothing was changed; to start without the saved state, "+
+			"move the directory aside", o.Directory, err)
+	}
+	j := &Journal{
+		due: time.NewTimer(syncDelay), urgent: make(chan struct{}, 1), done: make(chan struct{}),
+		status: Status{Directory: o.Directory, Bytes: totalSize(d.files)},
+	}
+	j.due.Stop()
+	j.writer = writer{ctx: ctx, journal: j, disk: d, log: o.Log, used: r.Found, suspect: r.Incomplete != ""}
+	return j, r, nil
 }
 
 // IsLocked reports whether a process has the journal in directory open.
-func IsLocked(_ string) bool { return false }
+func IsLocked(directory string) bool {
+	f, err := os.Open(filepath.Clean(directory) + string(filepath.Separator)) // fails for anything but a directory
+	if err != nil {
+		return false
+	}
+	defer unlockAndClose(f)
+	return !tryLock(f, false)
+}
 
 // Begin starts the next epoch. It must be called once, before Append.
-func (j *Journal) Begin() wire.Epoch { return j.epoch }
+func (j *Journal) Begin() wire.Epoch {
+	j.mu.Lock()
+	ended := j.ending != running
+	j.begun = true
+	j.mu.Unlock()
+	if ended {
+		return wire.Epoch{}
+	}
+	epoch := &j.writer.disk.epoch
+	if epoch.Number++; epoch.Cluster == "" {
+		epoch.Cluster = rand.Text()
+	}
+	j.writer.begin()
+	go func() { j.exit(j.writer.run()) }()
+	return *epoch
+}
 
 // Append adds records as one atomic group: a reader finds all of them or none. It takes
 // ownership of the slice and never blocks. The records are synced within some milliseconds.
-func (j *Journal) Append([]record.Record) {}
+func (j *Journal) Append(records []record.Record) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.stopped || len(records) == 0 {
+		return
+	}
+	if len(j.queue.records) == 0 {
+		j.due.Reset(syncDelay)
+	}
+	j.queue.records = append(j.queue.records, records...)
+}
 
 // AfterSync calls fn once all records appended so far are synced, or the journal has a
 // problem and keeps them in memory only. Calls are made in order, possibly before
 // AfterSync returns, and fn must not block. If urgent is set, the sync starts immediately.
-func (j *Journal) AfterSync(_ bool, fn func()) { fn() }
+func (j *Journal) AfterSync(urgent bool, fn func()) {
+	j.mu.Lock()
+	queued := len(j.queue.records) > 0
+	if !queued && !j.writing && len(j.queue.waiters) == 0 {
+		j.mu.Unlock()
+		fn()
+		return
+	}
+	j.queue.waiters = append(j.queue.waiters, fn)
+	j.mu.Unlock()
+	if urgent || !queued {
+		j.wake()
+	}
+}
+
+func (j *Journal) wake() {
+	select {
+	case j.urgent <- struct{}{}:
+	default:
+	}
+}
+
+// take empties the queue. The caller must pass the batch to acknowledge.
+func (j *Journal) take() (batch, ending) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	b := j.queue
+	j.queue, j.writing = batch{}, true
+	j.due.Stop()
+	return b, j.ending
+}
+
+func (j *Journal) acknowledge(b batch) {
+	for _, fn := range b.waiters {
+		fn()
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.writing = false
+}
+
+// queued returns the records in the queue, and leaves them there.
+func (j *Journal) queued() []record.Record {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.queue.records
+}
+
+// exit releases the callers that came after the last batch.
+func (j *Journal) exit(err error) {
+	j.mu.Lock()
+	j.stopped, j.err = true, err
+	for len(j.queue.records)+len(j.queue.waiters) > 0 {
+		j.mu.Unlock()
+		b, _ := j.take()
+		j.acknowledge(b)
+		j.mu.Lock()
+	}
+	j.mu.Unlock()
+	close(j.done)
+}
 
 // Status describes a journal.
 type Status struct {
@@ -65,13 +231,52 @@ type Status struct {
 }
 
 // Status returns the journal's status. It performs no I/O.
-func (j *Journal) Status() Status { return Status{} }
+func (j *Journal) Status() Status {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.status
+}
+
+func (j *Journal) updateStatus(update func(*Status)) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	update(&j.status)
+}
 
 // ErrNotSaved is wrapped by the error that Close returns if some records are not on disk.
 var ErrNotSaved = errors.New("the scheduler's state was not saved")
 
-// Close syncs the remaining records and unlocks the directory.
-func (j *Journal) Close(context.Context) error { return nil }
+// Close syncs the remaining records and unlocks the directory. It deletes a new journal
+// that has no records. If the disk hangs, the lock is held until it responds.
+func (j *Journal) Close(ctx context.Context) error {
+	if !j.end(ctx, closing) {
+		return fmt.Errorf("%w in %s: %w", ErrNotSaved, j.Status().Directory, context.Cause(ctx))
+	}
+	return j.err
+}
 
 // Remove deletes the journal and unlocks the directory. It is called instead of Close.
-func (j *Journal) Remove(context.Context) error { return nil }
+func (j *Journal) Remove(ctx context.Context) error {
+	if !j.end(ctx, removing) {
+		return fmt.Errorf("delete the journal in %s: %w", j.Status().Directory, context.Cause(ctx))
+	}
+	return j.err
+}
+
+// end tells the writer to exit, and reports whether it did before ctx was done.
+func (j *Journal) end(ctx context.Context, how ending) bool {
+	j.mu.Lock()
+	if j.ending == running {
+		if j.ending = how; !j.begun {
+			go func() { j.exit(j.writer.end(how)) }()
+		}
+	}
+	j.mu.Unlock()
+	j.wake()
+	select {
+	case <-j.done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

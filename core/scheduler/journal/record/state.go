@@ -13,6 +13,9 @@ type State struct {
 	order  []*Task // in order of first definition
 	tables map[string]map[string]tableEntry
 	puts   uint64
+	kept   int      // number of tasks after the last call of Tasks
+	spare  []Task   // allocated together
+	single []string // the latest list of one client, which tasks share
 }
 
 // Task is a task that clients have defined.
@@ -21,7 +24,8 @@ type Task struct {
 	Definition *wire.TaskDef // nil for scattered data
 	Graph      *Graph        // the graph that defined it; nil for scattered data. Its Tasks are not valid.
 	Amendment  *Amendment    // nil if there is none
-	Clients    []string      // clients that want the result
+	Clients    []string      // clients that want the result; may be shared with other tasks
+	index      int32         // of Definition in its graph
 	reached    bool
 }
 
@@ -47,7 +51,11 @@ func (s *State) task(k wire.Key) *Task {
 		if s.tasks == nil {
 			s.tasks = map[wire.Key]*Task{}
 		}
-		t = &Task{Key: k}
+		if len(s.spare) == 0 {
+			s.spare = make([]Task, 32)
+		}
+		t, s.spare = &s.spare[0], s.spare[1:]
+		t.Key = k
 		s.tasks[k], s.order = t, append(s.order, t)
 	}
 	return t
@@ -56,7 +64,7 @@ func (s *State) task(k wire.Key) *Task {
 func (r *Graph) apply(s *State) {
 	for i := range r.Tasks {
 		t := s.task(r.Tasks[i].Key)
-		t.Definition, t.Graph, t.Amendment = &r.Tasks[i], r, nil
+		t.Definition, t.Graph, t.Amendment, t.index = &r.Tasks[i], r, nil, int32(i)
 	}
 }
 
@@ -68,8 +76,13 @@ func (r *Data) apply(s *State) {
 }
 
 func (r *Want) apply(s *State) {
+	if len(s.single) == 0 || s.single[0] != r.Client {
+		s.single = []string{r.Client}
+	}
 	for _, k := range r.Keys {
-		if t := s.task(k); !slices.Contains(t.Clients, r.Client) {
+		if t := s.task(k); len(t.Clients) == 0 {
+			t.Clients = s.single
+		} else if !slices.Contains(t.Clients, r.Client) {
 			t.Clients = append(t.Clients, r.Client)
 		}
 	}
@@ -77,16 +90,26 @@ func (r *Want) apply(s *State) {
 
 func (r *Release) apply(s *State) {
 	for _, k := range r.Keys {
-		if t := s.tasks[k]; t != nil {
+		if t := s.tasks[k]; t == nil {
+			continue
+		} else if len(t.Clients) == 1 && t.Clients[0] == r.Client {
+			t.Clients = nil // the list may be shared
+		} else {
 			t.Clients = slices.DeleteFunc(t.Clients, func(c string) bool { return c == r.Client })
 		}
 	}
 }
 
 func (r *Amend) apply(s *State) {
-	if t := s.tasks[r.Key]; t != nil {
-		t.Amendment = &r.Amendment
+	t := s.tasks[r.Key]
+	if t == nil {
+		return
 	}
+	a := r.Amendment
+	if t.Amendment != nil && t.Definition != nil && len(t.Definition.RunSpec.Raw) == 0 && t.Definition.RunSpec.Ref == nil {
+		a.Lost = cmp.Or(a.Lost, t.Amendment.Lost) // the scheduler does not know that the run spec could not be saved
+	}
+	t.Amendment = &a
 }
 
 // Tasks returns the tasks that clients want and their transitive dependencies, in order
@@ -111,9 +134,11 @@ func (s *State) Tasks() []*Task {
 	s.order = slices.DeleteFunc(s.order, func(t *Task) bool {
 		if !t.reached {
 			delete(s.tasks, t.Key)
+			*t = Task{} // its neighbors in memory must not keep its definition alive
 		}
 		return !t.reached
 	})
+	s.kept = len(s.order)
 	return s.order
 }
 

@@ -1,0 +1,130 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+)
+
+const (
+	// Logs are compacted once they exceed compactionSize and twice the snapshot, or there
+	// are more than maxFiles.
+	compactionSize = 32 << 20
+	maxFiles       = 8
+
+	// A large snapshot may become obsolete through a few small records. So a large journal
+	// is also compacted after any release, but only for a small share of the time.
+	minCompactionPause = 10 * time.Second
+	pausePerDuration   = 50
+
+	pauseAfterFailure = 30 * time.Second
+)
+
+// compactor decides when the writer's files are folded into a snapshot.
+type compactor struct {
+	compaction *compaction // nil unless one is running
+	released   bool        // the state may have shrunk since the last compaction began
+	nextByTime time.Time
+	notBefore  time.Time
+}
+
+type compaction struct {
+	*job
+	cancel   context.CancelFunc
+	began    time.Time
+	snapshot file // the result
+}
+
+// close closes the result of a compaction that has finished, or does nothing if c is nil.
+func (c *compaction) close() {
+	if c != nil {
+		closeAll([]file{c.snapshot})
+	}
+}
+
+func releases(r record.Record) bool {
+	switch r.(type) {
+	case *record.Release, *record.Delete:
+		return true
+	}
+	return false
+}
+
+func (w *writer) compactionIsDue() bool {
+	total, snapshot, now := totalSize(w.files), int64(0), time.Now()
+	if w.files[0].kind == snapshotFile {
+		snapshot = w.files[0].size
+	}
+	if w.compaction != nil || now.Before(w.notBefore) {
+		return false
+	}
+	return w.suspect || len(w.files) > maxFiles || total-snapshot > max(compactionSize, 2*snapshot) ||
+		total > compactionSize && w.released && now.After(w.nextByTime)
+}
+
+func (w *writer) compactIfDue() {
+	if !w.compactionIsDue() {
+		return
+	}
+	if !w.disk.unused {
+		if err := w.do(func() error { return w.disk.rotate(w.ctx) }); err != nil {
+			w.beginOutage(err)
+			return
+		}
+	}
+	n := len(w.files) - 1
+	if w.suspect, w.released = false, false; n == 0 || w.files[n-1].kind == snapshotFile {
+		return
+	}
+	files, number := w.files[:n], w.files[n].number
+	ctx, cancel := context.WithCancel(w.ctx)
+	c := &compaction{cancel: cancel, began: time.Now()}
+	c.job = w.spawn(func() error {
+		defer cancel()
+		var progress atomic.Int64 // not the disk's, so that it cannot hide a sync that hangs
+		state, err := fold(ctx, &progress, files)
+		if err != nil {
+			return err
+		}
+		if c.snapshot, err = w.disk.writeSnapshot(ctx, &progress, number, state.Records()); err == nil {
+			w.disk.removeBefore(number)
+		}
+		return err
+	})
+	w.compaction = c
+}
+
+func (w *writer) finishCompaction() {
+	c := w.compaction
+	w.compaction = nil
+	switch {
+	case errors.Is(c.err, errDamaged): // the next scheduler could not start
+		w.beginOutage(c.err)
+	case c.err != nil:
+		if w.notBefore.IsZero() {
+			w.log.Warn("could not compact the journal; will try again", "directory", w.journal.Status().Directory, "error", c.err)
+		}
+		w.notBefore, w.released = time.Now().Add(pauseAfterFailure), true
+	default:
+		w.notBefore, w.nextByTime = time.Time{}, time.Now().Add(max(minCompactionPause, pausePerDuration*time.Since(c.began)))
+		replaced := w.disk.adopt(c.snapshot)
+		w.noteFiles()
+		w.spawn(func() error { // freeing their blocks takes time
+			closeAll(replaced)
+			return nil
+		})
+	}
+}
+
+// abandonCompaction cancels and returns the running compaction, if any. The caller must
+// close it once it has finished.
+func (w *writer) abandonCompaction() *compaction {
+	c := w.compaction
+	if w.compaction = nil; c != nil {
+		c.cancel()
+	}
+	return c
+}

@@ -1,0 +1,311 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/tinylib/msgp/msgp"
+	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// unknownValue is the encoded value of an entry in a table that only a later release has.
+type unknownValue []byte
+
+// errMalformed means that frames with correct checksums do not hold valid records.
+var errMalformed = errors.New("malformed record")
+
+const (
+	// Small values share blocks of blockSize bytes. That saves allocations, and a value
+	// that stays alive pins little else.
+	blockSize = 4 << 10
+	// A large graph is read as several graphs of graphPart tasks, for the same reasons.
+	graphPart = 1024
+)
+
+// decoder reads groups of records from frames.
+type decoder struct {
+	frameReader
+	epoch wire.Epoch
+
+	b    []byte // rest of the current frame
+	last bool   // the current frame ends the group
+	err  error
+
+	tag  byte // the current field; 0 at the end of the group and after an error
+	n    int64
+	data []byte // valid until the next field
+	own  bool   // data was allocated for this field
+
+	records []record.Record
+	names   map[string]string
+	texts   strings.Builder
+	block   []byte
+	keys    []wire.Key
+	deps    []wire.Key
+}
+
+// group returns the records of the next group. The slice is valid until the next call.
+func (d *decoder) group() ([]record.Record, error) {
+	clear(d.records)
+	d.records, d.last = d.records[:0], false
+	for d.advance(); d.tag != 0; {
+		d.record()
+	}
+	return d.records, d.err
+}
+
+// fill reports whether the group has more bytes, and makes some available.
+func (d *decoder) fill() bool {
+	for len(d.b) == 0 && !d.last && d.err == nil {
+		d.b, d.last, d.err = d.next()
+	}
+	return len(d.b) > 0 && d.err == nil
+}
+
+func (d *decoder) fail(err error) {
+	if d.tag = 0; d.err == nil {
+		d.err = fmt.Errorf("%w: %w", errMalformed, err)
+	}
+}
+
+// advance reads the next field.
+func (d *decoder) advance() {
+	if d.tag, d.data, d.own = 0, nil, false; !d.fill() {
+		return
+	}
+	var err error
+	d.tag = d.b[0]
+	switch d.n, d.b, err = msgp.ReadInt64Bytes(d.b[1:]); {
+	case err != nil:
+		d.fail(err)
+	case d.tag >= firstNumberTag:
+	case d.tag == 0 || d.n < 0:
+		d.fail(fmt.Errorf("field %d has length %d", d.tag, d.n))
+	case d.n <= int64(len(d.b)):
+		d.data, d.b = d.b[:d.n], d.b[d.n:]
+	default:
+		d.readAcrossFrames()
+	}
+}
+
+func (d *decoder) readAcrossFrames() {
+	// The length is not trusted beyond the size of the file.
+	d.data, d.own = make([]byte, 0, min(d.n, int64(len(d.b))+d.size-d.at.offset)), true
+	for int64(len(d.data)) < d.n {
+		if !d.fill() {
+			d.fail(errors.New("the group ends within a value"))
+			return
+		}
+		n := min(int64(len(d.b)), d.n-int64(len(d.data)))
+		d.data, d.b = append(d.data, d.b[:n]...), d.b[n:]
+	}
+}
+
+// inRecord advances, and reports whether the field belongs to the current record.
+func (d *decoder) inRecord() bool {
+	d.advance()
+	return d.tag > tagDelete
+}
+
+func (d *decoder) float() float64 { return math.Float64frombits(uint64(d.n)) }
+
+// name returns a string that is likely to repeat.
+func (d *decoder) name() string {
+	s, ok := d.names[string(d.data)]
+	if !ok {
+		if d.names == nil || len(d.names) > 4096 {
+			d.names = map[string]string{}
+		}
+		s = string(d.data)
+		d.names[s] = s
+	}
+	return s
+}
+
+func (d *decoder) key() wire.Key {
+	if len(d.data) > blockSize/8 {
+		return wire.Key(d.data)
+	}
+	if d.texts.Cap()-d.texts.Len() < len(d.data) {
+		d.texts.Reset()
+		d.texts.Grow(blockSize)
+	}
+	start := d.texts.Len()
+	d.texts.Write(d.data)
+	return wire.Key(d.texts.String()[start:])
+}
+
+func (d *decoder) bytes() []byte {
+	if d.own {
+		return d.data
+	}
+	return carve(&d.block, d.data, blockSize)
+}
+
+// carve returns a copy of s. If s is small, the copy is taken from block.
+func carve[T any](block *[]T, s []T, size int) []T {
+	if len(s) == 0 || len(s) > size/8 {
+		return append(make([]T, 0, len(s)), s...)
+	}
+	if len(*block) < len(s) {
+		*block = make([]T, size)
+	}
+	c := (*block)[:len(s):len(s)]
+	*block = (*block)[copy(c, s):]
+	return c
+}
+
+// record reads the record that begins at the current field.
+func (d *decoder) record() {
+	var r record.Record
+	switch d.tag {
+	case tagGraph:
+		r = d.graph()
+	case tagData:
+		r = &record.Data{Keys: d.keyList()}
+	case tagWant:
+		r = &record.Want{Client: d.name(), Keys: d.keyList()}
+	case tagRelease:
+		r = &record.Release{Client: d.name(), Keys: d.keyList()}
+	case tagAmend:
+		a := &record.Amend{Key: d.key()}
+		d.entry(&a.Amendment)
+		r = a
+	case tagPut:
+		r = d.put()
+	case tagDelete:
+		r = &record.Delete{Table: d.name(), Key: d.entry(nil)}
+	default:
+		if d.tag == tagCluster {
+			d.epoch.Cluster = string(d.data)
+		} else if d.tag == tagEpoch {
+			d.epoch.Number = d.n
+		}
+		d.advance()
+		return
+	}
+	d.records = append(d.records, r)
+}
+
+func (d *decoder) keyList() (keys []wire.Key) {
+	for d.inRecord() {
+		if d.tag == tagCount && keys == nil {
+			keys = make([]wire.Key, 0, max(min(d.n, d.size/2), 0))
+		} else if d.tag == tagKey {
+			keys = append(keys, d.key())
+		}
+	}
+	return keys
+}
+
+func (d *decoder) put() *record.Put {
+	p := &record.Put{Table: d.name()}
+	if p.Value = record.NewValue(p.Table); p.Value != nil {
+		p.Key = d.entry(p.Value)
+		return p
+	}
+	var v unknownValue
+	p.Key = d.entry(&v)
+	p.Value = v
+	return p
+}
+
+// entry reads a key, and decodes the value that follows it.
+func (d *decoder) entry(value any) (key string) {
+	for d.inRecord() {
+		if d.tag == tagKey {
+			key = string(d.data)
+		} else if d.tag != tagValue || value == nil {
+			continue
+		} else if v, ok := value.(*unknownValue); ok {
+			*v = d.bytes()
+		} else if _, err := msgp.Skip(d.data); err != nil { // Unmarshal would allocate whatever a length claims
+			d.fail(err)
+		} else if err := msgpack.Unmarshal(d.data, value); err != nil {
+			d.fail(fmt.Errorf("%T: %w", value, err))
+		}
+	}
+	return key
+}
+
+// graph returns the last part of a graph, and adds the others to the records.
+func (d *decoder) graph() *record.Graph {
+	g := &record.Graph{Client: d.name()}
+	var remaining int64
+	for d.inRecord() && d.tag != tagTask {
+		switch d.tag {
+		case tagGraphProgram:
+			g.Program = d.name()
+		case tagGeneration:
+			g.Generation = d.float()
+		case tagCount:
+			remaining = d.n
+		}
+	}
+	for ; d.tag == tagTask; remaining-- {
+		if len(g.Tasks) == cap(g.Tasks) {
+			if len(g.Tasks) > 0 {
+				d.records, g = append(d.records, g), new(*g)
+			}
+			g.Tasks = make([]wire.TaskDef, 0, max(min(remaining, graphPart), 1))
+		}
+		g.Tasks = g.Tasks[:len(g.Tasks)+1]
+		d.task(&g.Tasks[len(g.Tasks)-1])
+	}
+	return g
+}
+
+func (d *decoder) task(t *wire.TaskDef) {
+	t.Key, d.deps = d.key(), d.deps[:0]
+	var resource string
+	for d.inRecord() && d.tag != tagTask {
+		switch d.tag {
+		case tagRunSpec:
+			t.RunSpec.Raw = d.bytes()
+		case tagRunSpecFrame:
+			t.RunSpec.Frames = append(t.RunSpec.Frames, d.bytes())
+		case tagRuntime:
+			t.Runtime = d.name()
+		case tagProgram:
+			t.Program = d.name()
+		case tagDependency:
+			d.deps = append(d.deps, d.key())
+		case tagOrder:
+			t.Order = d.n
+		case tagPriority:
+			t.Priority = d.float()
+		case tagRetries:
+			t.Retries = int(d.n)
+		case tagWorker:
+			t.Workers = append(t.Workers, d.name())
+		case tagAllowOther:
+			t.AllowOther = d.n != 0
+		case tagResource, tagAmount:
+			if t.Resources == nil {
+				t.Resources = wire.Resources{}
+			}
+			if d.tag == tagAmount {
+				t.Resources[resource] = d.float()
+			} else {
+				resource = d.name()
+				t.Resources[resource] = 0
+			}
+		case tagActor:
+			t.Actor = d.n != 0
+		case tagTimeout:
+			t.Timeout = d.float()
+		case tagAnnotations:
+			t.Annotations.Raw = d.bytes()
+		case tagAnnotationFrame:
+			t.Annotations.Frames = append(t.Annotations.Frames, d.bytes())
+		}
+	}
+	if len(d.deps) > 0 {
+		t.Dependencies = carve(&d.keys, d.deps, blockSize/16)
+	}
+}

@@ -1,0 +1,280 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/wait"
+)
+
+// fileSystem is a journal's directory. It is safe for concurrent use.
+type fileSystem interface {
+	// claim prepares the directory for writing. isNew reports that it had to be created.
+	claim() (isNew bool, err error)
+	list() ([]fs.FileInfo, error) // sorted by name
+	open(name string) (handle, error)
+	create(name string) (handle, error) // fails if the file exists
+	stat(name string) error
+	truncate(name string, size int64) error // also syncs the file
+	rename(from, to string) error
+	remove(name string) error
+	sync() error
+	destroy() error // atomically deletes the directory
+	unlock()
+}
+
+type handle interface {
+	io.ReaderAt
+	io.WriteCloser
+	Sync() error
+}
+
+var (
+	errLocked    = errors.New("the directory is locked by another scheduler")
+	errNotLocked = fmt.Errorf("the directory could not be created: %w", fs.ErrNotExist)
+)
+
+// directory is the real fileSystem. It locks the directory itself, which also works if
+// that is read-only. Network file systems enforce such a lock on one host only, so it
+// locks a file in it too.
+type directory struct {
+	path string
+	log  hclog.Logger
+
+	mu       sync.Mutex // not held during I/O
+	self     *os.File   // nil unless locked
+	lockFile *os.File   // may be nil
+}
+
+// waitForLock locks the directory, unless it cannot be created.
+func (d *directory) waitForLock(ctx context.Context) error {
+	for logged := false; ; logged = true {
+		err := d.lock()
+		if errors.Is(err, errCannotCreate) {
+			return nil // Begin tries again, and reports the problem
+		}
+		if !errors.Is(err, errLocked) {
+			return err
+		}
+		if !logged {
+			d.log.Info("waiting for the previous scheduler to release the journal", "directory", d.path, "holder", d.holder())
+		}
+		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
+			return fmt.Errorf("the journal in %s is still in use by %s; stop that scheduler, or use another state directory: %w",
+				d.path, d.holder(), context.Cause(ctx))
+		}
+	}
+}
+
+func (d *directory) holder() string {
+	b, err := os.ReadFile(d.join(lockName))
+	if line, _, ok := strings.Cut(string(b), "\n"); err == nil && ok {
+		return fmt.Sprintf("%.300s", line)
+	}
+	return "another process"
+}
+
+var errCannotCreate = errors.New("create the directory")
+
+// lock creates and locks the directory without waiting.
+func (d *directory) lock() error {
+	if err := checkDirectories(d.path); err != nil {
+		return err
+	}
+	if _, err := os.Lstat(d.path); err != nil {
+		if err := os.MkdirAll(d.path, 0o700); err != nil {
+			return fmt.Errorf("%w: %w", errCannotCreate, err)
+		}
+		if err := checkDirectories(d.path); err != nil {
+			return err
+		}
+	}
+	self, err := os.Open(d.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return errLocked // its holder has just removed it
+	} else if err != nil {
+		return err
+	}
+	if !tryLock(self, true) || !isAt(self, d.path) {
+		unlockAndClose(self)
+		return errLocked
+	}
+	lockFile, err := d.openFile(lockName, os.O_RDWR)
+	if err == nil && !tryLock(lockFile, true) {
+		unlockAndClose(self, lockFile)
+		return errLocked
+	}
+	d.setLocks(self, lockFile)
+	return nil
+}
+
+func isAt(f *os.File, path string) bool {
+	opened, err1 := f.Stat()
+	named, err2 := os.Lstat(path)
+	return err1 == nil && err2 == nil && os.SameFile(opened, named)
+}
+
+func (d *directory) locks() (self, lockFile *os.File) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.self, d.lockFile
+}
+
+func (d *directory) setLocks(self, lockFile *os.File) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.self, d.lockFile = self, lockFile
+}
+
+func (d *directory) unlock() {
+	self, lockFile := d.locks()
+	d.setLocks(nil, nil)
+	unlockAndClose(lockFile, self)
+}
+
+// owned returns the directory, if it is still the one that was locked.
+func (d *directory) owned() (*os.File, error) {
+	if self, _ := d.locks(); self != nil && isAt(self, d.path) {
+		return self, nil
+	}
+	return nil, errNotLocked
+}
+
+func (d *directory) claim() (isNew bool, err error) {
+	if _, err := d.owned(); err != nil {
+		if err := d.lockNew(); err != nil {
+			return false, err
+		}
+		isNew = true
+	}
+	self, lockFile := d.locks()
+	if lockFile == nil { // if it cannot be created, neither can a log
+		if lockFile, err = d.openFile(lockName, os.O_RDWR|os.O_CREATE); err == nil && !tryLock(lockFile, true) {
+			unlockAndClose(lockFile)
+			return isNew, errLocked
+		}
+		d.setLocks(self, lockFile)
+	}
+	if lockFile != nil {
+		host, _ := os.Hostname() // for messages only
+		_, _ = lockFile.WriteAt(fmt.Appendf(nil, "process %d on %s\n", os.Getpid(), host), 0)
+	}
+	_ = syncPath(filepath.Dir(d.path)) // it need not be readable
+	_ = os.RemoveAll(d.removedPath())  // left by a crash in destroy
+	return isNew, nil
+}
+
+// lockNew locks a directory that did not exist in Open or has been deleted since.
+func (d *directory) lockNew() error {
+	d.unlock()
+	if err := d.lock(); err != nil {
+		return err
+	}
+	entries, err := d.list()
+	for _, e := range entries {
+		if _, ok := parseName(e.Name()); ok {
+			err = errReplaced
+		}
+	}
+	if err != nil {
+		d.unlock()
+	}
+	return err
+}
+
+func (d *directory) join(name string) string { return filepath.Join(d.path, name) }
+
+// openFile uses a root because, on Windows, only files opened that way can be renamed while they are open.
+func (d *directory) openFile(name string, flag int) (*os.File, error) {
+	root, err := os.OpenRoot(d.path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = root.Close() }()
+	return root.OpenFile(name, flag, 0o600)
+}
+
+func (d *directory) list() ([]fs.FileInfo, error) {
+	if self, _ := d.locks(); self == nil {
+		return nil, nil
+	}
+	entries, err := os.ReadDir(d.path)
+	infos := make([]fs.FileInfo, 0, len(entries))
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			infos = append(infos, info)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return infos, err
+}
+
+func (d *directory) open(name string) (handle, error) { return d.openFile(name, os.O_RDONLY) }
+
+func (d *directory) create(name string) (handle, error) {
+	if _, err := d.owned(); err != nil {
+		return nil, err
+	}
+	return d.openFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL)
+}
+
+// change calls fn unless the directory has been replaced, possibly by another scheduler's.
+func (d *directory) change(fn func() error) error {
+	if _, err := d.owned(); err != nil {
+		return err
+	}
+	return fn()
+}
+
+func (d *directory) stat(name string) error {
+	return d.change(func() error {
+		_, err := os.Lstat(d.join(name))
+		return err
+	})
+}
+
+func (d *directory) truncate(name string, size int64) error {
+	return d.change(func() error {
+		f, err := d.openFile(name, os.O_RDWR)
+		if err != nil {
+			return err
+		}
+		return errors.Join(f.Truncate(size), f.Sync(), f.Close())
+	})
+}
+
+func (d *directory) rename(from, to string) error {
+	return d.change(func() error { return os.Rename(d.join(from), d.join(to)) })
+}
+
+func (d *directory) remove(name string) error {
+	return d.change(func() error { return os.Remove(d.join(name)) })
+}
+
+func (d *directory) sync() error { return syncPath(d.path) }
+
+func (d *directory) removedPath() string { return d.path + ".removed" }
+
+func (d *directory) destroy() error {
+	if _, err := d.owned(); err != nil {
+		return nil //nolint:nilerr // there is nothing of this journal to delete
+	}
+	if err := os.Rename(d.path, d.removedPath()); err != nil {
+		return err
+	}
+	_ = syncPath(filepath.Dir(d.path)) // it need not be readable
+	d.unlock()                         // NFS cannot delete open files
+	_ = os.RemoveAll(d.removedPath())  // the next scheduler tries again
+	return nil
+}

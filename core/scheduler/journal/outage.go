@@ -1,0 +1,273 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+)
+
+const (
+	markerTimeout = time.Second
+	minRetryPause = 100 * time.Millisecond
+	maxRetryPause = 5 * time.Second
+)
+
+// outage is a period in which records are kept in memory. It ends when a snapshot of them
+// has been written. Its jobs run in this order, and start over after a pause if one fails:
+// read the files (only once), create an empty log, write the snapshot.
+type outage struct {
+	marker marker
+	cause  error // the latest
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	state *record.State // nil until the files have been read
+	// backlog holds the records that the running job does not know: those that are not in
+	// the files that it reads, or in the snapshot that it writes.
+	backlog     []record.Record
+	backlogSize int64
+	collecting  bool
+	hopeless    bool // records were dropped, so nothing can be saved anymore
+
+	job   *job
+	then  func() error // called on the writer's goroutine if job succeeds
+	began time.Time    // of the current attempt
+	retry *time.Timer
+	pause time.Duration
+}
+
+func (o *outage) finished() <-chan struct{} {
+	if o.job == nil {
+		return nil
+	}
+	return o.job.done
+}
+
+// takeBacklog returns the backlog and stops collecting it.
+func (o *outage) takeBacklog() []record.Record {
+	backlog := o.backlog
+	o.backlog, o.backlogSize, o.collecting = nil, 0, false
+	return backlog
+}
+
+// beginOutage leaves a marker, so that records can be acknowledged without being saved.
+func (w *writer) beginOutage(cause error) {
+	o := &outage{marker: marker{time.Now(), w.disk.epoch, reasonFor(cause)}, cause: cause, collecting: true, retry: time.NewTimer(maxRetryPause)}
+	o.ctx, o.cancel = context.WithCancel(w.ctx)
+	o.retry.Stop()
+	w.outage = o
+	if c := w.abandonCompaction(); c != nil {
+		w.spawn(func() error {
+			<-c.done
+			c.close()
+			return nil
+		})
+	}
+	w.reportOutage(reasons[o.marker.reason].advice + ", and saving resumes by itself")
+	timeout := time.NewTimer(markerTimeout)
+	defer timeout.Stop()
+	select {
+	case <-w.spawn(func() error { return w.disk.mark(o.marker) }).done: // each attempt repeats it
+	case <-timeout.C:
+	}
+	w.retry()
+}
+
+func (w *writer) reportOutage(advice string) {
+	o := w.outage
+	problem := fmt.Sprintf("the scheduler cannot save its state in %s (%v), so a restart would lose recent changes; %s",
+		w.journal.Status().Directory, o.cause, advice)
+	w.journal.updateStatus(func(s *Status) { s.Problem, s.Since = problem, o.marker.since })
+	w.log.Error(problem)
+}
+
+// giveUp stops keeping records.
+func (w *writer) giveUp(cause error) {
+	o := w.outage
+	o.cause, o.hopeless, o.job = cause, true, nil
+	o.takeBacklog()
+	o.cancel()
+	o.retry.Stop()
+	w.reportOutage("saving cannot resume; let the running work finish, then stop the cluster with `gdask stop` and start it again")
+}
+
+// keep holds records in memory.
+func (w *writer) keep(records []record.Record) {
+	o := w.outage
+	if o.state != nil {
+		o.state.Apply(records...)
+		o.state.Trim()
+	}
+	if !o.collecting {
+		return
+	}
+	// One large graph must not count as a backlog, and reading a large journal takes time.
+	if len(o.backlog) > 0 && o.backlogSize+memoryOf(records) > maxBacklog+4*totalSize(w.files) && time.Since(o.began) > stallTicks*tick {
+		if o.takeBacklog(); o.state == nil {
+			w.giveUp(fmt.Errorf("%w, and the journal could not be read either", o.cause))
+		}
+		return
+	}
+	if len(o.backlog) > 0 {
+		o.backlogSize += memoryOf(records)
+	}
+	o.backlog = append(o.backlog, records...)
+}
+
+// retry starts an attempt to end the outage.
+func (w *writer) retry() {
+	o := w.outage
+	if o.began = time.Now(); o.state != nil {
+		w.createEmptyLog()
+		return
+	}
+	var state *record.State
+	files := w.files
+	o.job = w.spawn(func() (err error) {
+		state, err = fold(o.ctx, &w.disk.progress, files)
+		return err
+	})
+	o.then = func() error {
+		state.Apply(o.takeBacklog()...)
+		o.state = state
+		w.createEmptyLog()
+		return nil
+	}
+}
+
+func (w *writer) createEmptyLog() {
+	o := w.outage
+	o.job = w.spawnLast(func() error {
+		err := w.disk.prepareToStartOver(w.ctx)
+		_ = w.disk.mark(o.marker) // in case the first try failed
+		return err
+	})
+	o.then = func() error {
+		records := o.state.Records()
+		o.collecting = true
+		o.job, o.then = w.spawn(func() error { return w.disk.startOver(o.ctx, records) }), w.endOutage
+		return nil
+	}
+}
+
+// endOutage adds the records that arrived while the snapshot was being written.
+func (w *writer) endOutage() error {
+	o := w.outage
+	if !o.collecting {
+		return errBehind
+	}
+	backlog := o.takeBacklog()
+	err := w.do(func() error {
+		if err := w.disk.append(backlog); err != nil {
+			return err
+		}
+		return w.disk.unmark(o.marker)
+	})
+	if err != nil {
+		return err
+	}
+	o.cancel()
+	w.outage, w.suspect, w.released = nil, false, true
+	w.journal.updateStatus(func(s *Status) { s.Problem, s.Since = "", time.Time{} })
+	w.log.Info("the scheduler is saving its state again, and nothing was lost", "after", time.Since(o.marker.since).Round(time.Millisecond).String())
+	return nil
+}
+
+// continueOutage takes the next step after the outage's job has finished.
+func (w *writer) continueOutage() {
+	o := w.outage
+	err := o.job.err
+	if o.job = nil; err == nil {
+		err = o.then()
+	}
+	if err == nil {
+		return
+	}
+	if o.cause = err; o.state == nil && errors.Is(err, errDamaged) {
+		w.giveUp(err)
+		return
+	}
+	if o.state != nil {
+		o.takeBacklog()
+	}
+	o.pause = min(max(2*o.pause, minRetryPause), maxRetryPause)
+	// A large state takes long to write, so leave most of the time to other work.
+	o.retry.Reset(max(o.pause, min(4*time.Since(o.began), time.Minute)))
+}
+
+// lastTry finishes the running attempt, and makes one more if that fails.
+func (w *writer) lastTry() error {
+	o := w.outage
+	for again := true; w.outage != nil; {
+		if o.job == nil {
+			if !again || o.hopeless {
+				return o.cause
+			}
+			again = false
+			w.retry()
+		}
+		if err := w.await(o.job); err != nil && !o.job.finished() {
+			return err
+		}
+		w.continueOutage()
+	}
+	return nil
+}
+
+// memoryOf estimates the memory that records keep alive.
+func memoryOf(records []record.Record) (size int64) {
+	const perRecord, perTask, perKey = 128, 384, 64
+	for _, r := range records {
+		size += perRecord
+		switch r := r.(type) {
+		case *record.Graph:
+			for i := range r.Tasks {
+				t := &r.Tasks[i]
+				size += int64(perTask + perKey*len(t.Dependencies) + len(t.RunSpec.Raw))
+				for _, f := range t.RunSpec.Frames {
+					size += int64(len(f))
+				}
+			}
+		case *record.Data:
+			size += perKey * int64(len(r.Keys))
+		case *record.Want:
+			size += perKey * int64(len(r.Keys))
+		case *record.Release:
+			size += perKey * int64(len(r.Keys))
+		case *record.Amend:
+			size += bytesIn(reflect.ValueOf(r.Failure))
+		case *record.Put:
+			size += bytesIn(reflect.ValueOf(r.Value))
+		}
+	}
+	return size
+}
+
+// bytesIn returns the total length of the strings and byte slices in v.
+func bytesIn(v reflect.Value) (size int64) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		return bytesIn(v.Elem())
+	case reflect.String:
+		return int64(v.Len())
+	case reflect.Slice:
+		if v.Type().Elem().Kind() == reflect.Uint8 {
+			return int64(v.Len())
+		}
+		for i := range v.Len() {
+			size += bytesIn(v.Index(i))
+		}
+	case reflect.Struct:
+		if v.Type() == reflect.TypeFor[time.Time]() {
+			return 0
+		}
+		for i := range v.NumField() {
+			size += bytesIn(v.Field(i))
+		}
+	}
+	return size
+}

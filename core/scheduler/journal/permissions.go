@@ -1,0 +1,88 @@
+package journal
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/gdask/gdask/sdk/helper/process"
+)
+
+// checkPrivate returns an error if another user could have written to a file or directory.
+// The group is trusted, because Kubernetes gives it access whenever it mounts a volume.
+func checkPrivate(path string, info fs.FileInfo, want fs.FileMode) error {
+	var problem string
+	switch owner := process.OwnerUID(info); {
+	case info.Mode().Type() == fs.ModeSymlink:
+		problem = "is a symbolic link"
+	case info.Mode().Type() != want:
+		problem = fmt.Sprintf("has the wrong file type (%s)", info.Mode())
+	case owner < 0:
+		return nil
+	case owner != os.Getuid():
+		problem = fmt.Sprintf("is owned by another user (uid %d)", owner)
+	case info.Mode().Perm()&0o002 != 0:
+		problem = fmt.Sprintf("is writable by all users (mode %04o)", info.Mode().Perm())
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s %s, and the journal holds code that workers run; if you trust its content, make it private (chown, chmod go-rwx), "+
+		"or else move it aside to start without it", path, problem)
+}
+
+// ownDirectories returns a journal's directory and its parent, as far as they exist. It
+// leaves out a parent like /tmp, in which users cannot replace each other's entries.
+func ownDirectories(path string) (paths []string, infos []fs.FileInfo) {
+	for _, p := range []string{filepath.Dir(path), path} {
+		if info, err := os.Lstat(p); err == nil && (p == path || info.Mode()&fs.ModeSticky == 0) {
+			paths, infos = append(paths, p), append(infos, info)
+		}
+	}
+	return paths, infos
+}
+
+func checkDirectories(path string) error {
+	paths, infos := ownDirectories(path)
+	for i, p := range paths {
+		if err := checkPrivate(p, infos[i], fs.ModeDir); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkFiles checks the journal's files, and returns a function that takes away the access
+// of other users to them and to the directories.
+func (d *directory) checkFiles() (repair func(), err error) {
+	paths, infos := ownDirectories(d.path)
+	entries, err := d.list()
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		_, numbered := parseName(e.Name())
+		if _, marks := parseMarker(e.Name()); !numbered && !marks && e.Name() != lockName && e.Name() != spareName && e.Name() != reserveName {
+			continue
+		}
+		if err := checkPrivate(d.join(e.Name()), e, 0); err != nil {
+			return nil, err
+		}
+		paths, infos = append(paths, d.join(e.Name())), append(infos, e)
+	}
+	return func() {
+		var repaired []string
+		for i, p := range paths {
+			if mode := infos[i].Mode().Perm(); mode&0o077 == 0 || process.OwnerUID(infos[i]) < 0 {
+				continue
+			} else if err := os.Chmod(p, mode&0o700); err != nil {
+				d.log.Warn("other users have access to the journal, and its permissions could not be changed", "error", err)
+				return
+			}
+			repaired = append(repaired, p)
+		}
+		if len(repaired) > 0 {
+			d.log.Info("removed the access of other users to the journal", "path", repaired[0], "files", len(repaired))
+		}
+	}, nil
+}

@@ -1,0 +1,195 @@
+package journal
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// errDamaged is wrapped by errors about files that do not hold what was written.
+var errDamaged = errors.New("damaged")
+
+func (f file) damaged(offset int64, why error) error {
+	return fmt.Errorf("%s is %w at offset %d: %w", f.name(), errDamaged, offset, why)
+}
+
+func (f file) checkVersion() error {
+	b := make([]byte, 32)
+	n, err := f.handle.ReadAt(b, 0)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if strings.HasPrefix(string(b[:n]), versionLine) {
+		return nil
+	}
+	line, _, _ := strings.Cut(string(b[:n]), "\n")
+	if v, err := strconv.Atoi(strings.TrimPrefix(line, versionPrefix)); err == nil && v > formatVersion {
+		return fmt.Errorf("%s was written by a newer release of gdask (format version %d; this release reads version %d)", f.name(), v, formatVersion)
+	}
+	return f.damaged(0, errors.New("the version line is missing"))
+}
+
+// read passes each group of f to apply. It returns the epoch that wrote f, and the size of
+// f without a torn tail, which it accepts only if mayBeTorn is set.
+func (f file) read(ctx context.Context, progress *atomic.Int64, mayBeTorn bool, apply func(...record.Record)) (wire.Epoch, int64, error) {
+	if err := f.checkVersion(); err != nil {
+		return wire.Epoch{}, 0, err
+	}
+	end := int64(len(versionLine))
+	d := decoder{frameReader: frameReader{
+		ctx: ctx, progress: progress, at: position{f.number, end}, size: f.size,
+		from: bufio.NewReaderSize(io.NewSectionReader(f.handle, end, f.size-end), int(min(f.size, 64<<10))),
+	}}
+	required := 1 // the first group is synced before the file gets its name
+	if f.kind == snapshotFile {
+		required = 2
+	}
+	for ; end < f.size || required > 0; required-- {
+		records, err := d.group()
+		if errors.Is(err, errBadFrame) && mayBeTorn && required <= 0 {
+			if synced, err := wasSynced(f.handle, d.at, f.size); err != nil || !synced {
+				return d.epoch, end, err
+			}
+		}
+		if errors.Is(err, errBadFrame) || errors.Is(err, errMalformed) {
+			err = f.damaged(d.at.offset, err)
+		}
+		if err != nil {
+			return d.epoch, end, err
+		}
+		apply(records...)
+		end = d.at.offset
+	}
+	return d.epoch, end, nil
+}
+
+// fold returns the sum of files that are known to be intact up to their size.
+func fold(ctx context.Context, progress *atomic.Int64, files []file) (*record.State, error) {
+	state := &record.State{}
+	apply := func(group ...record.Record) {
+		state.Apply(group...)
+		state.Trim()
+	}
+	for _, f := range files {
+		if _, _, err := f.read(ctx, progress, false, apply); err != nil {
+			return nil, err
+		}
+	}
+	return state, nil
+}
+
+// load reads what the previous schedulers left, and changes nothing.
+func (d *disk) load(ctx context.Context) (Recovered, error) {
+	r := Recovered{State: &record.State{}}
+	entries, err := d.fs.list()
+	if err != nil {
+		return r, err
+	}
+	if err := d.findFiles(entries); err != nil {
+		return r, err
+	}
+	for i := range d.files {
+		f := &d.files[i]
+		epoch, size, err := f.read(ctx, &d.progress, f.kind == openLog, r.State.Apply)
+		if err != nil {
+			return r, err
+		}
+		if i > 0 && epoch.Cluster != d.epoch.Cluster {
+			return r, fmt.Errorf("%s belongs to another journal than %s", f.name(), d.files[0].name())
+		}
+		if size < f.size {
+			d.log.Info("ignoring the unfinished last write in the journal", "file", f.name(), "offset", size, "bytes", f.size-size)
+		}
+		d.epoch, f.size = epoch, size
+		r.Found, r.Clean = true, f.kind == closedLog
+	}
+	for _, e := range entries { // oldest marker first
+		if m, ok := parseMarker(e.Name()); ok {
+			if len(d.oldMarkers) == 0 {
+				r.Incomplete = m.explain()
+			}
+			if m.epoch.Number > d.epoch.Number {
+				d.epoch = m.epoch
+			}
+			r.Found, r.Clean, d.oldMarkers = true, false, append(d.oldMarkers, e.Name())
+			if m.since.After(r.Last) {
+				r.Last = m.since
+			}
+		} else if _, ok := parseName(e.Name()); ok && e.ModTime().After(r.Last) {
+			r.Last = e.ModTime()
+		}
+	}
+	return r, nil
+}
+
+// findFiles opens the latest snapshot and the logs that follow it.
+func (d *disk) findFiles(entries []fs.FileInfo) error {
+	var logs []file
+	next := uint64(1)
+	for _, e := range entries { // sorted by number
+		f, ok := parseName(e.Name())
+		if f.kind == openLog || f.kind == snapshotFile {
+			f.size = e.Size()
+		}
+		switch {
+		case !ok:
+		case f.kind == unfinishedFile:
+			d.leftovers = append(d.leftovers, f.name())
+		case f.kind == snapshotFile:
+			if len(d.files) > 0 {
+				d.leftovers = append(d.leftovers, d.files[0].name())
+			}
+			d.files, next = []file{f}, f.number
+		default:
+			logs = append(logs, f)
+		}
+	}
+	for _, f := range logs {
+		if len(d.files) > 0 && f.number < d.files[0].number {
+			d.leftovers = append(d.leftovers, f.name())
+		} else {
+			d.files = append(d.files, f)
+		}
+	}
+	for i := range d.files {
+		f := &d.files[i]
+		h, err := d.fs.open(f.name())
+		if err != nil {
+			return err
+		}
+		f.handle = h
+		if err := f.checkVersion(); err != nil { // first, since another format may have other rules
+			return err
+		}
+	}
+	return checkSequence(d.files, next)
+}
+
+// checkSequence checks that the logs are numbered from next on, and that the last one is there.
+func checkSequence(files []file, next uint64) error {
+	for _, f := range files {
+		if f.kind == snapshotFile {
+			continue
+		}
+		if f.number < next {
+			return fmt.Errorf("%s has the same number as another log", f.name())
+		}
+		if f.number > next {
+			return fmt.Errorf("log number %d, which precedes %s, is missing", next, f.name())
+		}
+		next++
+	}
+	if n := len(files); n > 0 && files[n-1].kind != openLog && files[n-1].kind != closedLog {
+		return fmt.Errorf("log number %d, which follows %s, is missing", next, files[n-1].name())
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package record
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// minTrim is the number of tasks below which Trim does nothing.
+const minTrim = 1 << 14
+
+// Trim drops the tasks that nobody needs, if the number of tasks has doubled since that
+// was last done. Like [State.Tasks], it must only be called between groups of records.
+func (s *State) Trim() {
+	if len(s.order) > max(2*s.kept, minTrim) {
+		s.Tasks()
+	}
+}
+
+// Records returns records that add up to the state. Later changes do not affect them.
+func (s *State) Records() []Record {
+	tasks := s.Tasks()
+	var records []Record
+	for rest := tasks; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && rest[n].Graph == rest[0].Graph {
+			n++
+		}
+		records, rest = append(records, define(rest[:n])), rest[n:]
+	}
+	var want *Want
+	for _, t := range tasks {
+		if t.Amendment != nil {
+			records = append(records, &Amend{t.Key, *t.Amendment})
+		}
+		for _, c := range t.Clients {
+			if want == nil || want.Client != c {
+				want = &Want{Client: c}
+				records = append(records, want)
+			}
+			want.Keys = append(want.Keys, t.Key)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
+		table := s.tables[name]
+		for _, key := range slices.SortedFunc(maps.Keys(table), func(a, b string) int { return cmp.Compare(table[a].added, table[b].added) }) {
+			records = append(records, &Put{name, key, table[key].value})
+		}
+	}
+	return records
+}
+
+// define returns the record that defines tasks, which all have the same Graph.
+func define(tasks []*Task) Record {
+	if tasks[0].Graph == nil {
+		keys := make([]wire.Key, len(tasks))
+		for i, t := range tasks {
+			keys[i] = t.Key
+		}
+		return &Data{keys}
+	}
+	g := *tasks[0].Graph
+	if len(g.Tasks) != len(tasks) || !slices.IsSortedFunc(tasks, func(a, b *Task) int { return cmp.Compare(a.index, b.index) }) {
+		g.Tasks = make([]wire.TaskDef, len(tasks))
+		for i, t := range tasks {
+			g.Tasks[i] = *t.Definition
+		}
+	}
+	return &g
+}
+
+// NewValue returns a pointer to a new value of a table's type, or nil if the table is unknown.
+func NewValue(table string) any {
+	if allocate := valueTypes[table]; allocate != nil {
+		return allocate()
+	}
+	return nil
+}

@@ -1,0 +1,245 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+)
+
+const (
+	// The disk is given up on after stallTicks ticks without progress. Counting ticks
+	// leaves out the time in which the whole process was suspended.
+	tick       = 500 * time.Millisecond
+	stallTicks = 8
+
+	// maxBacklog limits the estimated memory of records that wait for the disk.
+	maxBacklog = 512 << 20
+
+	// choreInterval is how often an idle journal checks whether it should be compacted.
+	choreInterval = 5 * time.Second
+	// lossReportPeriod is how long a scheduler must run for a loss to count as reported.
+	// If it crashes earlier, its clients may not have reconnected, and the next one reports it again.
+	lossReportPeriod = time.Minute
+)
+
+var (
+	errStalled = fmt.Errorf("the disk did not respond for %s", stallTicks*tick)
+	errBehind  = errors.New("the disk is too slow for the rate of changes")
+)
+
+// job is I/O on a goroutine of its own.
+type job struct {
+	done chan struct{}
+	err  error
+}
+
+func (j *job) finished() bool {
+	select {
+	case <-j.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// writer is the state of the goroutine that empties the journal's queue. It performs no
+// I/O itself, and only touches the disk's fields while no job that uses them is running.
+type writer struct {
+	ctx     context.Context
+	journal *Journal
+	disk    *disk
+	log     hclog.Logger
+
+	files   []file // a copy of the disk's files after the last success
+	jobs    []*job // that may still be running
+	began   time.Time
+	used    bool // the journal has records, or is not new
+	suspect bool // a sync of the files may have failed, so they should be rewritten
+	outage  *outage
+	compactor
+}
+
+func (w *writer) spawn(fn func() error) *job {
+	j := &job{done: make(chan struct{})}
+	w.jobs = append(slices.DeleteFunc(w.jobs, (*job).finished), j)
+	go func() {
+		defer close(j.done)
+		j.err = fn()
+	}()
+	return j
+}
+
+// spawnLast is like spawn, but fn waits for all other jobs.
+func (w *writer) spawnLast(fn func() error) *job {
+	others := slices.Clone(w.jobs)
+	return w.spawn(func() error {
+		for _, j := range others {
+			<-j.done
+		}
+		return fn()
+	})
+}
+
+// await waits for a job, as long as the disk makes progress and keeps up.
+func (w *writer) await(j *job) error {
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for ticks, idle, progress := 1, 0, w.disk.progress.Load(); ; ticks++ {
+		select {
+		case <-j.done:
+			return j.err
+		case <-ticker.C:
+		}
+		if now := w.disk.progress.Load(); now != progress {
+			idle, progress = 0, now
+		} else if idle++; idle >= stallTicks && !j.finished() {
+			return errStalled
+		}
+		if ticks%stallTicks == 0 && memoryOf(w.journal.queued()) > maxBacklog {
+			return errBehind
+		}
+	}
+}
+
+// do runs I/O that uses the disk's fields. After an error, it may still be running.
+func (w *writer) do(fn func() error) error {
+	err := w.await(w.spawn(fn))
+	if err == nil {
+		w.noteFiles()
+	}
+	return err
+}
+
+func (w *writer) noteFiles() {
+	w.files = slices.Clone(w.disk.files)
+	w.journal.updateStatus(func(s *Status) { s.Bytes = totalSize(w.files) })
+}
+
+func (w *writer) begin() {
+	w.began = time.Now()
+	w.compactor = compactor{nextByTime: w.began.Add(minCompactionPause), released: true}
+	w.noteFiles()
+	if err := w.do(func() error { return w.disk.start(w.ctx) }); err != nil {
+		w.beginOutage(err)
+	}
+}
+
+// run saves records until the journal is closed or removed.
+func (w *writer) run() error {
+	chores := time.NewTicker(choreInterval)
+	defer chores.Stop()
+	for {
+		var retry <-chan time.Time
+		var finished <-chan struct{}
+		if w.outage == nil {
+			w.compactIfDue()
+		}
+		if o := w.outage; o != nil {
+			retry, finished = o.retry.C, o.finished()
+		} else if w.compaction != nil {
+			finished = w.compaction.done
+		}
+		select {
+		case <-w.journal.due.C:
+		case <-w.journal.urgent:
+		case <-retry:
+			w.retry()
+			continue
+		case <-finished:
+			if w.outage != nil {
+				w.continueOutage()
+			} else {
+				w.finishCompaction()
+			}
+			continue
+		case <-chores.C:
+			w.doChores()
+			continue
+		}
+		b, how := w.journal.take()
+		if how != removing {
+			w.save(b.records)
+		}
+		w.journal.acknowledge(b)
+		if how != running {
+			return w.end(how)
+		}
+	}
+}
+
+// save puts records on the disk, or else in memory.
+func (w *writer) save(records []record.Record) {
+	if len(records) == 0 {
+		return
+	}
+	w.used = true
+	if w.outage == nil {
+		w.released = w.released || slices.ContainsFunc(records, releases)
+		err := w.do(func() error { return w.disk.append(records) })
+		if err == nil {
+			return
+		}
+		w.beginOutage(err)
+	}
+	w.keep(records)
+}
+
+func (w *writer) doChores() {
+	if w.outage != nil {
+		return
+	}
+	err := w.do(func() error {
+		if time.Since(w.began) >= lossReportPeriod {
+			w.disk.forgetLosses()
+		}
+		if err := w.disk.fs.stat(w.disk.current().name()); err != nil {
+			return fmt.Errorf("the journal was deleted or moved: %w", err)
+		}
+		return nil
+	})
+	if err != nil {
+		w.beginOutage(err)
+	}
+}
+
+// end closes or deletes the journal.
+func (w *writer) end(how ending) error {
+	directory := w.journal.Status().Directory
+	remove := how == removing || !w.used // no peer depends on the epoch of a journal without records
+	var unsaved error
+	if o := w.outage; o != nil {
+		if !remove {
+			unsaved = w.lastTry()
+		}
+		o.cancel()
+	}
+	c := w.abandonCompaction()
+	finish := !w.began.IsZero() && unsaved == nil
+	err := w.await(w.spawnLast(func() error {
+		defer w.disk.release()
+		c.close()
+		if remove {
+			closeAll(w.disk.files)
+			w.disk.files = nil
+			return w.disk.fs.destroy()
+		} else if finish {
+			return w.disk.finish()
+		}
+		return nil
+	}))
+	switch {
+	case unsaved != nil:
+		return fmt.Errorf("%w in %s: %w", ErrNotSaved, directory, unsaved)
+	case err != nil && how == removing:
+		return fmt.Errorf("delete the journal in %s: %w", directory, err)
+	case err != nil && !remove:
+		w.log.Warn("the state is saved, but the journal could not be closed", "directory", directory, "error", err)
+	}
+	return nil
+}
