@@ -37,6 +37,7 @@ func (m *Machine) validate() {
 		{"clients", m.clients.check},
 		{"transitions", m.transitions.check},
 		{"placement", m.placement.check},
+		{"shares", m.placement.shares.check},
 		{"stealing", m.stealing.check},
 		{"replicas", m.replicas.check},
 		{"operations", m.operations.check},

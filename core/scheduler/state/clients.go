@@ -21,6 +21,7 @@ type client struct {
 	wantsWhat   []*task
 	connectedAt time.Time
 	program     string // see AddClient
+	weight      float64
 	cancelled   cancellation
 	journal     *recorder
 }
@@ -83,11 +84,15 @@ func (m *Machine) releaseFireAndForget(t *task) {
 // AddClient reports that a client connected.
 type AddClient struct {
 	ID      string
-	Program string // human-readable description of the client process, if provided
-	Weight  float64
+	Program string  // human-readable description of the client process, if provided
+	Weight  float64 // share of the threads relative to other clients; 1 unless positive
 }
 
-func (e AddClient) apply(m *Machine) { m.getOrAddClient(e.ID).program = e.Program }
+func (e AddClient) apply(m *Machine) {
+	c := m.getOrAddClient(e.ID)
+	c.program, c.weight = e.Program, e.Weight
+	m.describeShare(c)
+}
 
 // RemoveClient reports that a client disconnected. All of its keys are released.
 type RemoveClient struct{ ID string }

@@ -29,6 +29,9 @@ type clusterRun struct {
 	workers map[string]*runWorker
 	serial  int
 
+	secondsOf func(wire.Key) float64 // overrides workload.seconds, if set
+	finished  func(wire.Key)         // called after each task, if set
+
 	transfers  int // number of values transferred between workers
 	maxResults int // peak number of values on any one worker
 	steals     int
@@ -172,15 +175,21 @@ func (r *clusterRun) start(w *runWorker) {
 		}
 		w.running++
 		c.state = "executing"
-		began := r.now.Seconds()
-		r.after(r.seconds, func() {
+		began, seconds := r.now.Seconds(), r.seconds
+		if r.secondsOf != nil {
+			seconds = r.secondsOf(c.Key)
+		}
+		r.after(seconds, func() {
 			w.running--
 			delete(w.tasks, c.Key)
 			w.has[c.Key] = true
 			r.maxResults = max(r.maxResults, len(w.has))
 			r.start(w)
 			r.do(TaskFinished{Worker: w.name, TaskFinished: &wire.TaskFinished{Key: c.Key, RunID: c.RunID, Status: "OK", Nbytes: r.nbytes,
-				StartStops: []wire.StartStop{{Action: "compute", Start: began, Stop: began + r.seconds}}}})
+				StartStops: []wire.StartStop{{Action: "compute", Start: began, Stop: began + seconds}}}})
+			if r.finished != nil {
+				r.finished(c.Key)
+			}
 		})
 	}
 }

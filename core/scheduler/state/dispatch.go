@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
 // place assigns a ready task to a worker, queues it, or marks it as no-worker. All of the
@@ -12,20 +13,20 @@ import (
 func (p *placement) place(t *task) {
 	l := t.restrictions
 	p.updateAnyPlatform(l) // the restrictions may be new
-	if t.is(flagShuffleOutput) && p.placeShuffleOutput(t) || p.tasks.unreadable > 0 && p.placeAtReader(t) {
+	if t.is(flagShuffleOutput) && !p.rivalsWait(t) && p.placeShuffleOutput(t) || p.tasks.unreadable > 0 && p.placeAtReader(t) {
 		return
 	}
 	if t.state == Waiting {
 		if p.placeAtInputs(t) {
 			return
 		}
-		if p.transitions.placing > p.workers.threads && p.hasNeighbours(t) {
+		if p.rivalsQueued(t) || p.transitions.placing > p.workers.threads && p.hasNeighbours(t) {
 			if now, _ := p.placeable(l); now {
-				p.enqueue(t) // dispatchQueued sends neighbors to the same worker
+				p.enqueue(t) // dispatchQueued lets lanes take turns, and sends neighbors to the same worker
 				return
 			}
 		}
-		if first := l.queue.peek(); first != nil && comparePriority(first, t) <= 0 {
+		if first := l.queue.peek(); first != nil && !p.runsBefore(t, first) {
 			p.warnIfUnsupported(t)
 			p.enqueue(t)
 			return
@@ -84,8 +85,7 @@ func (p *placement) addUnrunnable(t *task) {
 func (p *placement) enqueue(t *task) {
 	l := t.restrictions
 	p.machine.setState(t, Queued)
-	p.lastStamp++
-	l.queue.push(t, p.lastStamp)
+	p.pushQueued(t)
 	if !l.inQueues {
 		l.inQueues, l.noWorkerSince = true, time.Time{}
 		p.queues = append(p.queues, l)
@@ -100,21 +100,19 @@ func (p *placement) removeFromQueue(t *task) {
 			delete(p.unrunnableRestrictions, t.restrictions)
 		}
 	} else {
-		t.restrictions.queue.remove(t)
+		p.removeQueued(t)
 	}
 }
 
-// dispatchQueued assigns queued tasks to available workers in priority order.
+// dispatchQueued assigns queued tasks to workers, by priority and then in turns.
 func (p *placement) dispatchQueued() {
 	if len(p.queues) > len(p.restrictions) {
 		p.dropEmptyQueues() // some restrictions no longer have tasks
 	}
-	if len(p.queues) == 0 || !p.workers.anyAvailable() {
+	if len(p.queues) == 0 || !p.workers.anyAvailable() && p.shares.activeLanes < 2 {
 		return
 	}
-	for _, l := range p.queues {
-		p.divideAmongThreads(&l.queue)
-	}
+	p.dispatches++
 	for len(p.queues) == 1 { // common case
 		l := p.queues[0]
 		t := l.queue.peek()
@@ -133,27 +131,31 @@ func (p *placement) dispatchQueued() {
 	p.dispatchByPriority()
 }
 
-// dispatchByPriority assigns tasks from multiple queues in priority order. A queue is
-// skipped once no worker is available for the task at its head.
+// maxFailedOvertakes is the number of queues that a dispatch tries while all workers are full.
+const maxFailedOvertakes = 8
+
+// dispatchByPriority assigns tasks from multiple queues. A queue is skipped once no worker
+// is available for the task at its head.
 func (p *placement) dispatchByPriority() {
 	p.dropEmptyQueues()
-	queues := slices.Clone(p.queues)
-	for len(queues) > 0 {
-		best := 0
-		for i, l := range queues {
-			if t := l.queue.peek(); comparePriority(t, queues[best].queue.peek()) < 0 {
-				best = i
-			}
+	first := make([]*task, len(p.queues))
+	for i, l := range p.queues {
+		first[i] = l.queue.peek()
+	}
+	heads := heap.New(p.runsBefore)
+	heads.Fill(first)
+	for failed := 0; heads.Len() > 0 && (failed < maxFailedOvertakes || p.workers.anyAvailable()); {
+		l := heads.Pop().restrictions
+		t := l.queue.peek() // an assignment from another queue may have changed whose turn it is
+		w := p.decideWorker(t)
+		if w == nil {
+			failed++
+			continue
 		}
-		l := queues[best]
-		t := l.queue.peek()
-		if w := p.decideWorker(t); w != nil {
-			p.assignNeighbours(t, w)
-			if l.queue.peek() != nil {
-				continue
-			}
+		p.assignNeighbours(t, w)
+		if next := l.queue.peek(); next != nil {
+			heads.Push(next)
 		}
-		queues = slices.Delete(queues, best, best+1)
 	}
 }
 
@@ -258,6 +260,18 @@ func (p *placement) checkNoWorkerTimeouts() {
 	})
 }
 
+// withRoomFor returns a worker that could start the task, or nil.
+func (p *placement) withRoomFor(t *task) *worker {
+	for _, workers := range p.workers.available[:withPipelineRoom] {
+		for _, w := range workers {
+			if w.running() && t.restrictions.allows(w) && t.restrictions.hasResourcesLeft(w) && (w.usedSlots() < w.sharedSlots || !p.hasRivals(t)) {
+				return w
+			}
+		}
+	}
+	return nil
+}
+
 // check verifies that each ready task is in exactly one queue, that no task is queued
 // while a worker could start it, and that no-worker tasks really cannot run.
 func (p *placement) check(m *Machine, report reportFunc) {
@@ -269,7 +283,7 @@ func (p *placement) check(m *Machine, report reportFunc) {
 		listed[l] = true
 		l.queue.check(queued, report)
 		if t := l.queue.peek(); t != nil {
-			if w := m.workers.withRoomFor(t); w != nil {
+			if w := p.withRoomFor(t); w != nil {
 				report("queued, but "+w.address+" could start it", t.key)
 			}
 		}

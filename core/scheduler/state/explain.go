@@ -1,7 +1,9 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,9 +15,10 @@ import (
 
 const (
 	// An explanation is limited to maxExplanationLines lines, and to maxExplainedInputs
-	// missing dependencies per task.
-	maxExplanationLines = 20
-	maxExplainedInputs  = 3
+	// missing dependencies and maxExplainedPrograms competing programs per task.
+	maxExplanationLines  = 20
+	maxExplainedInputs   = 3
+	maxExplainedPrograms = 3
 )
 
 // Explain returns a human-readable explanation of why a task is not running, or of its
@@ -165,14 +168,15 @@ func (x *explainer) stoppedWorkers(t *task) {
 func (x *explainer) queued(t *task) {
 	before := 0
 	t.restrictions.queue.each(func(other *task) {
-		if other != t && comparePriority(other, t) < 0 {
+		if other.priority[0] < t.priority[0] || other.lane == t.lane && comparePriority(other, t) < 0 {
 			before++
 		}
 	})
-	allowed, withoutResources := 0, 0
+	var allowed []*worker
+	withoutResources := 0
 	for _, w := range x.m.workers.list {
 		if w.running() && t.restrictions.allows(w) {
-			allowed++
+			allowed = append(allowed, w)
 			if w.usedSlots() < w.slots && !t.restrictions.hasResourcesLeft(w) {
 				withoutResources++
 			}
@@ -183,12 +187,51 @@ func (x *explainer) queued(t *task) {
 		after = " behind " + units.Count(before, "task") + " with the same restrictions"
 	}
 	x.addLine("%v is queued%s%s: its dependencies are in memory, but all eligible workers are busy (%d)",
-		t.key, x.enteredText(t), after, allowed)
+		t.key, x.enteredText(t), after, len(allowed))
+	x.programs(t, allowed)
 	if withoutResources > 0 {
 		x.addLine("%d of these workers could take %v, but the resources it requires are in use by other tasks: %s",
 			withoutResources, t.key, t.restrictions.describe())
 	}
 	x.stoppedWorkers(t)
+}
+
+// programs says whose tasks occupy the workers that t is waiting for, unless they all belong to
+// its own program.
+func (x *explainer) programs(t *task, workers []*worker) {
+	own := t.lane.share
+	assigned, urgent := map[*share]int{}, map[*share]int{}
+	for _, w := range workers {
+		for _, other := range w.processing {
+			if other == t || other.is(flagSeceded) {
+				continue
+			}
+			if assigned[other.lane.share]++; other.priority[0] < t.priority[0] {
+				urgent[other.lane.share]++
+			}
+		}
+	}
+	others := slices.DeleteFunc(slices.Collect(maps.Keys(assigned)), func(s *share) bool { return s == own })
+	if len(others) == 0 {
+		return
+	}
+	slices.SortFunc(others, func(a, b *share) int {
+		return cmp.Or(cmp.Compare(assigned[b], assigned[a]), cmp.Compare(a.client, b.client))
+	})
+	describe := func(s *share) string {
+		text := fmt.Sprintf("%s (weight %g), which has %s running or about to run there", s.name(), s.weight, units.Count(assigned[s], "task"))
+		if urgent[s] > 0 {
+			text += fmt.Sprintf(" (%d with a higher priority)", urgent[s])
+		}
+		return fmt.Sprintf("%s and %d queued", text, s.main.queued+s.express.queued)
+	}
+	for _, s := range others[:min(len(others), maxExplainedPrograms)] {
+		x.addLine("%v is waiting for threads used by %s", t.key, describe(s))
+	}
+	if n := len(others) - maxExplainedPrograms; n > 0 {
+		x.addLine("%v is also waiting for threads used by %s", t.key, units.Count(n, "other program"))
+	}
+	x.addLine("%v belongs to %s; at equal priority, programs share threads by weight", t.key, describe(own))
 }
 
 func (x *explainer) processing(t *task) {
@@ -199,7 +242,9 @@ func (x *explainer) processing(t *task) {
 		x.addLine("%v is processing on %s%s, which has %s and %s", t.key, w.address, x.enteredText(t),
 			units.Count(len(w.processing)-w.seceded-1, "other task"), units.Count(w.nthreads, "thread"))
 	}
-	x.executing(t, w)
+	if !x.executing(t, w) && !t.is(flagSeceded) && w.usedSlots() > w.nthreads {
+		x.programs(t, []*worker{w})
+	}
 	if holder := t.silentHolder(); holder != nil && holder != w {
 		x.addLine("an input of %v is on %s, where a task has held the GIL for %s", t.key, holder.address, holder.metrics.ExtraText(wire.SilentPython))
 	}
@@ -225,19 +270,20 @@ func (x *explainer) processing(t *task) {
 	}
 }
 
-// executing adds what the worker's last heartbeat reported about t.
-func (x *explainer) executing(t *task, w *worker) {
+// executing adds what the worker's last heartbeat reported about t, and reports whether t had started.
+func (x *explainer) executing(t *task, w *worker) bool {
 	for _, r := range w.executing {
 		if r.Key == t.key {
 			x.addLine("worker %s reported %v ago that it had been executing %v for %v", w.address,
 				x.m.event.now.Sub(w.lastHeartbeat).Round(time.Millisecond), t.key, seconds(min(r.Seconds, maxSeconds)).Round(time.Millisecond))
-			return
+			return true
 		}
 	}
 	if ago := x.m.event.now.Sub(w.lastHeartbeat); len(w.executing) > 0 && ago < minSilence {
 		x.addLine("worker %s reported %v ago that it was executing %s, but not %v", w.address,
 			ago.Round(time.Millisecond), units.Count(len(w.executing), "other task"), t.key)
 	}
+	return false
 }
 
 // minSilence is how long a worker must be unresponsive before explanations mention it.

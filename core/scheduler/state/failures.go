@@ -235,6 +235,7 @@ func (e TaskErred) apply(m *Machine) {
 		ExceptionText: e.ExceptionText, TracebackText: e.TracebackText, KnownErrors: e.KnownErrors,
 	}
 	m.addRun(t, w, e.StartStops, 0, cause)
+	m.placement.charge(t, e.StartStops)
 	w.forgetExecuting(t)
 	if m.taskFailed(t, w, cause) && m.records.taskStream != nil {
 		m.records.taskStream.erred(e.TaskErred, w.address, m.event.now)

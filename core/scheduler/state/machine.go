@@ -22,6 +22,7 @@
 //   - processing.go: tasks waiting for results from a process that holds the GIL
 //   - recovery.go: what the journal records, and continuing from it
 //   - runtimes.go: runtimes that workers withdraw or that the cluster does not support
+//   - shares.go: how programs, and small and large graphs, share the threads
 //   - unreadable.go: inputs that cannot be transferred to a worker
 //   - shuffles.go: P2P shuffles
 package state
@@ -101,7 +102,7 @@ func New(c Config) *Machine {
 	s := &m.shared
 	m.clients = clientIndex{byID: map[string]*client{}}
 	m.placement = placement{
-		shared: s, machine: m,
+		shared: s, machine: m, shares: shareIndex{byClient: map[string]*share{}},
 		restrictions: map[string]*restrictions{}, unrunnable: newTaskQueue(), unrunnableRestrictions: map[*restrictions]bool{},
 	}
 	m.stealing = stealing{shared: s, placement: &m.placement, inFlight: map[*task]*steal{}}
@@ -148,6 +149,7 @@ type Tick struct{}
 
 func (e Tick) apply(m *Machine) {
 	m.sampleLoad()
+	m.fadeShares()
 	if m.recovery != nil {
 		m.checkRecoveryTimeout()
 	}

@@ -63,7 +63,7 @@ func (p *placement) placeAtInputs(t *task) bool {
 	p.decisionID++
 	c.sumInputs()
 	for _, w := range p.holders {
-		if w.running() && w.hasRoomAtInputs() && l.allows(w) {
+		if w.running() && w.hasRoomAtInputs() && l.allows(w) && p.mayJoinLine(t, w) {
 			c.compare(w)
 		}
 	}
@@ -89,13 +89,11 @@ func (p *placement) queuedBefore(t *task, w *worker) *task {
 	if next == nil || p.unlimitedSlots() {
 		return nil
 	}
-	if p.hasNeighbours(next) && slices.Compare(next.priority[:2], t.priority[:2]) >= 0 {
-		if w.neighbours.restrictions != l {
-			return nil
-		}
-		next = l.queue.firstOf(&w.neighbours)
+	if next.lane == t.lane && p.hasNeighbours(next) && slices.Compare(next.priority[:2], t.priority[:2]) >= 0 {
+		q := l.queue.of(t.lane)
+		next = q.firstOf(w.rangeIn(q))
 	}
-	if next == nil || comparePriority(next, t) >= 0 {
+	if next == nil || !p.runsBefore(next, t) {
 		return nil
 	}
 	return next
@@ -108,19 +106,24 @@ func (w *worker) hasRoomAtInputs() bool {
 }
 
 // assignNeighbours assigns queued tasks to an available worker: as many from its range as
-// it has room for, or failing that the head of the queue.
+// it has room for, or failing that the head of the queue. It assigns only one if other
+// lanes are waiting for their turn.
 func (p *placement) assignNeighbours(first *task, w *worker) {
+	q := first.restrictions.queue.of(first.lane)
+	if q.dispatch != p.dispatches {
+		q.dispatch = p.dispatches
+		p.divideAmongThreads(&q.taskQueue)
+	}
 	if !p.hasNeighbours(first) {
 		p.assign(first, w)
 		return
 	}
-	q, r := &first.restrictions.queue, &w.neighbours
-	if r.restrictions != first.restrictions || q.firstOf(r) == nil {
+	r := w.rangeIn(q)
+	if q.firstOf(r) == nil {
 		limit := maxNeighbours * w.nthreads
 		if p.unlimitedSlots() {
 			limit = q.length
 		}
-		r.restrictions = first.restrictions
 		r.next, r.end = q.claim(w.nthreads, limit)
 	}
 	t := q.firstOf(r)
@@ -128,22 +131,52 @@ func (p *placement) assignNeighbours(first *task, w *worker) {
 		t = first
 	}
 	for ; t != nil && (t == first || p.mayPrecede(t, w)); t = q.firstOf(r) {
-		p.assign(t, w)
+		if p.assign(t, w); p.rivalsQueued(t) {
+			return
+		}
 	}
+}
+
+// rangeIn returns the range that w has claimed in q, which may be empty. A worker that serves
+// several queues keeps its place in each, or it would skip ahead at every turn.
+func (w *worker) rangeIn(q *laneQueue) *queueRange {
+	r := &w.neighbours
+	if old := r.queue; old != q {
+		if old != nil && old.length > 0 && r.next < r.end {
+			if old.parked == nil {
+				old.parked = map[*worker]queueRange{}
+			}
+			old.parked[w] = *r
+		}
+		*r = q.parked[w]
+		r.queue = q
+		delete(q.parked, w)
+	}
+	return r
 }
 
 // mayPrecede reports whether w may receive task t from its range ahead of the head of the queue.
 func (p *placement) mayPrecede(t *task, w *worker) bool {
-	q := &t.restrictions.queue
+	q := t.restrictions.queue.of(t.lane)
 	outOfOrder := q.outOfOrder.Len() > 0 && comparePriority(q.outOfOrder.First().t, t) < 0
-	return len(t.dependents) > 0 && !outOfOrder && p.hasRoom(w, t, p.canPipeline(t))
+	return len(t.dependents) > 0 && !outOfOrder && (p.hasRoom(w, t, p.canPipeline(t)) || p.mayOvertake(t, w))
 }
 
 // giveUpRange releases the range claimed by a stopped worker so that other workers can claim it.
 func (w *worker) giveUpRange() {
-	if l := w.neighbours.restrictions; l != nil {
-		l.queue.unclaimed = 0
+	if q := w.neighbours.queue; q != nil {
+		q.unclaimed = 0
 		w.neighbours = queueRange{}
+	}
+}
+
+// dropStoppedRanges does the same as giveUpRange for the parked ranges.
+func (q *laneQueue) dropStoppedRanges() {
+	for w := range q.parked {
+		if !w.running() {
+			q.unclaimed = 0
+			delete(q.parked, w)
+		}
 	}
 }
 

@@ -20,6 +20,10 @@ type placement struct {
 	queues           []*restrictions          // restrictions that have queued tasks
 	platforms        map[string][]string      // build platforms of the programs that were not built for every worker
 
+	shares     shareIndex
+	dispatches uint64  // sequence number of the latest dispatch
+	lastFreed  *worker // the worker that a task most recently left
+
 	unrunnable             taskQueue              // tasks in the no-worker state
 	unrunnableRestrictions map[*restrictions]bool // restrictions of the unrunnable tasks
 	nextNoWorkerTimeout    time.Time              // when the earliest unrunnable task times out
@@ -81,6 +85,7 @@ type workerChoice struct {
 	cost                 cost
 	found                bool // whether any available worker can run the task
 	pipelined, namedOnly bool
+	overtaking           bool // no worker has room, so those where the task may overtake are compared
 }
 
 // decideWorker returns the worker that can start t soonest, or nil if no worker is
@@ -89,7 +94,7 @@ type workerChoice struct {
 func (p *placement) decideWorker(t *task) *worker {
 	c := workerChoice{placement: p, task: t, pipelined: p.canPipeline(t), namedOnly: t.restrictions.loose}
 	free := len(p.workers.available[withIdleThread]) + len(p.workers.available[withFreeSlot])
-	if free == 0 && !(c.pipelined && len(p.workers.available[withPipelineRoom]) > 0) {
+	if free == 0 && !(c.pipelined && len(p.workers.available[withPipelineRoom]) > 0) && !p.hasRivals(t) {
 		return nil
 	}
 	p.decisionID++
@@ -102,11 +107,14 @@ func (p *placement) decideWorker(t *task) *worker {
 		c.namedOnly = false // no named worker is available, so fall back to any worker
 		c.considerFree()
 	}
+	if !c.found && p.hasRivals(t) {
+		c.considerOvertaking()
+	}
 	if !c.found {
 		return nil
 	}
 	for _, w := range p.holders { // the sampling above may have skipped some
-		if w.availability.list >= 0 {
+		if w.availability.list >= 0 || c.overtaking {
 			c.consider(w)
 		}
 	}
@@ -118,6 +126,23 @@ func (p *placement) decideWorker(t *task) *worker {
 func (c *workerChoice) considerFree() {
 	for list := withIdleThread; list <= withFreeSlot && !c.found; list++ {
 		c.considerAll(c.workers.available[list])
+	}
+}
+
+// considerOvertaking compares the full workers, or a sample of them. The sample includes the
+// worker that just finished a task, so that every eligible worker comes up eventually.
+func (c *workerChoice) considerOvertaking() {
+	c.overtaking = true
+	ws, n := c.workers.list, len(c.workers.list)
+	if n > maxComparedWorkers {
+		n = maxComparedIdle
+		c.workers.nextAvailable++
+		if c.lastFreed != nil {
+			c.consider(c.lastFreed)
+		}
+	}
+	for i := range n {
+		c.consider(ws[(c.workers.nextAvailable*n+i)%len(ws)])
 	}
 }
 
@@ -169,11 +194,13 @@ func (c *workerChoice) considerAll(ws []*worker) {
 }
 
 func (c *workerChoice) consider(w *worker) {
-	if !c.task.restrictions.allows(w) || c.namedOnly && !c.task.restrictions.names(w) || !c.hasRoom(w, c.task, c.pipelined) {
+	if !c.task.restrictions.allows(w) || c.namedOnly && !c.task.restrictions.names(w) {
 		return
 	}
-	c.found = true
-	c.compare(w)
+	if c.overtaking && c.mayOvertake(c.task, w) || !c.overtaking && c.hasRoom(w, c.task, c.pipelined) {
+		c.found = true
+		c.compare(w)
+	}
 }
 
 func (c *workerChoice) compare(w *worker) {
@@ -183,6 +210,9 @@ func (c *workerChoice) compare(w *worker) {
 	}
 	n := float64(w.nthreads)
 	x := cost{startSeconds: w.occupancy / n, tasksPerThread: float64(w.usedSlots()) / n, nbytes: w.nbytes}
+	if c.overtaking { // the backlog does not delay the task
+		x.startSeconds = float64(w.line.long) * c.estimateSeconds(c.task) / n
+	}
 	if c.task.is(flagActor) {
 		x.actors = w.actors
 	}
@@ -227,8 +257,11 @@ func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 	if !t.restrictions.hasResourcesLeft(w) {
 		return false
 	}
-	n := w.usedSlots()
-	return n < w.slots || pipelined && p.fitsPipeline(w, t, n)
+	n, slots := w.usedSlots(), w.slots
+	if slots > w.sharedSlots && p.rivalsWait(t) && t.priority[0] >= w.line.lowestPriority {
+		slots = w.sharedSlots
+	}
+	return n < slots || pipelined && p.fitsPipeline(w, t, n, slots)
 }
 
 // estimateSeconds returns the expected duration of t in seconds.
@@ -282,8 +315,10 @@ func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, input
 func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 	p.lastRunID++
 	t.runID = p.lastRunID
+	position := p.joinLine(t, w)
+	p.shares.takeTurn(t.lane.share)
 	p.addProcessing(t, w, expected)
-	p.output.sendToWorker(w, p.computeMessage(t, w))
+	p.output.sendToWorker(w, p.computeMessage(t, w, position))
 }
 
 // computeTaskWithPriority combines a message and its priority in a single allocation.
@@ -292,8 +327,8 @@ type computeTaskWithPriority struct {
 	priority [3]float64
 }
 
-func (p *placement) computeMessage(t *task, w *worker) *wire.ComputeTask {
-	b := &computeTaskWithPriority{priority: t.priority}
+func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.ComputeTask {
+	b := &computeTaskWithPriority{priority: [3]float64{t.priority[0], position, t.priority[2]}}
 	c := &b.ComputeTask
 	c.Key, c.RunID, c.Priority, c.StimulusID = t.key, t.runID, b.priority[:], p.stimulusName()
 	c.RunSpec, c.Actor = t.runSpec, t.is(flagActor)
@@ -376,12 +411,12 @@ func (p *placement) hasPipelineRoom(w *worker) bool {
 // Users of Dask workers expect worker-saturation to bound the number of intermediate
 // results in memory, so tasks with dependents are never pipelined to those workers. The
 // same applies to Python tasks on other workers when worker-saturation is 1 or less.
-func (p *placement) fitsPipeline(w *worker, t *task, n int) bool {
+func (p *placement) fitsPipeline(w *worker, t *task, n, slots int) bool {
 	stats := t.prefix
 	isStrict := func() bool {
 		return w.isDasks() || p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime
 	}
-	return (len(t.dependents) == 0 || !isStrict()) && p.hasPipelineRoom(w) && n < w.slots+stats.samples &&
+	return (len(t.dependents) == 0 || !isStrict()) && p.hasPipelineRoom(w) && n < slots+stats.samples &&
 		float64(n+1)*stats.meanBytes <= float64(p.config.PipelineBytes) &&
 		w.pipelinedSeconds+stats.meanDuration <= float64(w.nthreads)*p.config.PipelineDuration.Seconds()
 }

@@ -139,6 +139,9 @@ func (e Recover) apply(m *Machine) {
 	for _, w := range record.Workers.All(e.State) {
 		r.absent[w.Key] = w.Value
 	}
+	for _, w := range record.Weights.All(e.State) {
+		m.shareOf(w.Key).weight = w.Value
+	}
 	saved := e.State.Tasks()
 	r.tasks = make([]*task, len(saved))
 	for i, s := range saved {
@@ -165,7 +168,7 @@ func (e Recover) apply(m *Machine) {
 func (m *Machine) recoverTask(s *record.Task) *task {
 	t := m.newTask(s.Key)
 	if s.Definition != nil {
-		m.defineTask(t, s.Definition, s.Graph.Program, s.Graph.Generation)
+		m.defineTask(t, s.Definition, s.Graph.Program, s.Graph.Generation, m.shareOf(s.Graph.Client))
 		m.tasks.generation = max(m.tasks.generation, s.Graph.Generation)
 	}
 	t.set(flagRecovering)

@@ -30,7 +30,7 @@ type restrictions struct {
 	loose          bool // workers is only a preference
 	tasks          int
 	unrunnable     int // number of these tasks in the no-worker state
-	queue          taskQueue
+	queue          sharedQueue
 	inQueues       bool      // whether this is listed in placement.queues
 	noWorkerSince  time.Time // when the last worker able to run the queued tasks left; zero if one exists
 	platforms      []string  // platforms the program was built for; nil if irrelevant or unknown
@@ -60,7 +60,7 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 	}
 	l := p.restrictions[id]
 	if l == nil {
-		l = &restrictions{id: id, queue: newTaskQueue(), runtime: strings.Clone(runtime), program: strings.Clone(program), workers: slices.Clone(d.Workers),
+		l = &restrictions{id: id, queue: newSharedQueue(), runtime: strings.Clone(runtime), program: strings.Clone(program), workers: slices.Clone(d.Workers),
 			resources: maps.Clone(needs), loose: loose, platforms: p.platforms[program]}
 		p.restrictions[id] = l
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/state/usage"
 	"github.com/gdask/gdask/sdk/helper/keytable"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -22,6 +23,9 @@ const (
 	flagShuffleOutput              // output task of a shuffle; see placeShuffleOutput
 	flagUnreadable                 // a worker failed to read the result; see canRead
 	flagAssumedDuration            // assigned before any task with its prefix had finished; see assumedDurations
+	flagOvertaking                 // sent to the front of its worker's line; see mayOvertake
+	flagOvertakingShort            // counted in line.short
+	flagVisited                    // temporary mark of neededFor
 	flagRecovering                 // read from the journal, and a worker that has not reconnected yet may hold the result
 )
 
@@ -47,6 +51,7 @@ type task struct {
 	prefix             *prefix
 	group              *group
 	restrictions       *restrictions
+	lane               *lane // nil for pure data
 	dependencies       []edge
 	dependents         []edge
 	whoHas             links[*worker]
@@ -64,6 +69,7 @@ type task struct {
 	stamp              uint32
 	state, recommended State
 	flags              taskFlags
+	claim              usage.Claim // valid in the processing state
 	suspicious         uint8
 }
 

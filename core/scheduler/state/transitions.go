@@ -245,6 +245,7 @@ func (m *Machine) setState(t *task, s State) {
 		if was {
 			d = -1
 		}
+		t.lane.unfinished += int(d)
 		for i := range t.dependencies {
 			m.tasks.addWaiters(t.dependencies[i].task, d)
 		}
@@ -452,6 +453,7 @@ func (m *Machine) toForgotten(t *task) {
 	}
 	m.tasks.removeFromGroup(t)
 	m.placement.releaseRestrictions(t)
+	t.setLane(nil)
 	m.tasks.Remove(t)
 	// Tasks are allocated in slabs, so t itself is not freed yet. Drop its references.
 	t.runSpec, t.rare, t.resultType = wire.Opaque{}, nil, nil

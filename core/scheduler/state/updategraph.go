@@ -30,11 +30,14 @@ func (e UpdateGraph) apply(m *Machine) {
 	for _, collector := range m.records.collectors {
 		collector.add(e.Keys)
 	}
-	generation := m.nextGeneration(&e)
-	created := m.createTasks(e.Tasks, e.Program, generation)
-	m.journal.graph(record.Graph{Client: e.Client, Program: e.Program, Generation: generation, Tasks: e.Tasks}, created)
+	parent, s := m.submitter(&e)
+	generation := m.nextGeneration(parent, e.FifoTimeout)
+	created := m.createTasks(e.Tasks, e.Program, generation, s)
+	m.journal.graph(record.Graph{Client: s.client, Program: e.Program, Generation: generation, Tasks: e.Tasks}, created)
 	m.linkAllDependencies(created, e.Tasks)
 	m.markCycles(created)
+	m.placement.joinRivals(s)
+	m.chooseLane(s, parent, created, e.Keys)
 	m.records.history.AddGraph(m.event.now, len(created))
 	m.traceGraph(c, created, e.Keys)
 	unfinished := m.wantKeys(c, e.Keys, created)
@@ -49,6 +52,17 @@ func (e UpdateGraph) apply(m *Machine) {
 	for _, t := range unfinished {
 		m.transitions.recommend(t, Waiting)
 	}
+}
+
+// submitter returns the task that submitted a graph, or nil, and the share that the graph belongs
+// to. Nested graphs belong to the program of their parent, whichever client sends them.
+func (m *Machine) submitter(e *UpdateGraph) (*task, *share) {
+	if e.SubmittingTask != "" {
+		if parent := m.tasks.Get(e.SubmittingTask); parent != nil && parent.lane != nil {
+			return parent, parent.lane.share
+		}
+	}
+	return nil, m.shareOf(e.Client)
 }
 
 // linkAllDependencies links the new tasks to their dependencies. created must be in the
@@ -87,7 +101,7 @@ func (m *Machine) wantKeys(c *client, keys []wire.Key, created []*task) (unfinis
 
 // createTasks creates and returns the tasks that do not exist yet. Existing tasks keep
 // their definition. program is the default for tasks that do not specify one.
-func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation float64) []*task {
+func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation float64, s *share) []*task {
 	created := make([]*task, 0, len(defs))
 	for i := range defs {
 		d := &defs[i]
@@ -99,7 +113,7 @@ func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation fl
 			m.warnIfRedefined(t, d, programOf(d, program))
 			continue
 		}
-		m.defineTask(t, d, program, generation)
+		m.defineTask(t, d, program, generation, s)
 		t.set(flagNewInGraph)
 		created = append(created, t)
 	}
@@ -107,8 +121,9 @@ func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation fl
 }
 
 // defineTask copies a definition into t, except for the dependencies.
-func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generation float64) {
+func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generation float64, s *share) {
 	t.set(flagRunSpec)
+	t.setLane(&s.main)
 	t.runSpec = d.RunSpec
 	t.restrictions = m.placement.restrictionsOf(d, programOf(d, program))
 	t.restrictions.tasks++
@@ -277,15 +292,13 @@ func (t *task) hasDependencies(keys []wire.Key) bool {
 
 // nextGeneration returns the generation for a new graph. Later graphs have lower
 // priority, unless they are submitted within FifoTimeout of each other. As in Dask, a
-// graph submitted by a task takes precedence over all client graphs, and more deeply
+// graph submitted by a task takes precedence over its program's other graphs, and more deeply
 // nested graphs take precedence over that, so nested work finishes first.
-func (m *Machine) nextGeneration(e *UpdateGraph) float64 {
-	if e.SubmittingTask != "" {
-		if parent := m.tasks.Get(e.SubmittingTask); parent != nil {
-			return min(parent.priority[0], parent.priority[1], 0) - 0.01
-		}
+func (m *Machine) nextGeneration(parent *task, fifoTimeout time.Duration) float64 {
+	if parent != nil {
+		return min(parent.priority[0], parent.priority[1], 0) - 0.01
 	}
-	if m.tasks.lastGraph.IsZero() || m.event.now.Sub(m.tasks.lastGraph) > e.FifoTimeout {
+	if m.tasks.lastGraph.IsZero() || m.event.now.Sub(m.tasks.lastGraph) > fifoTimeout {
 		m.tasks.generation++
 		m.tasks.lastGraph = m.event.now
 	}

@@ -209,31 +209,19 @@ func fetchingText(t *task) string {
 func (d *watchdog) checkUnassignedTasks() {
 	for _, l := range d.placement.queues {
 		if t := l.queue.peek(); t != nil {
-			if w := d.workers.withRoomFor(t); w != nil {
+			if w := d.placement.withRoomFor(t); w != nil {
 				d.suspect(t, "it is still queued, although worker %s has a free slot", w.address)
 			}
 		}
 	}
 	looked := 0
 	d.placement.unrunnable.eachWhile(func(t *task) bool {
-		if w := d.workers.withRoomFor(t); w != nil {
+		if w := d.placement.withRoomFor(t); w != nil {
 			d.suspect(t, "it is still in the no-worker state, although worker %s can run it", w.address)
 		}
 		looked++
 		return looked < maxTasksPerList
 	})
-}
-
-// withRoomFor returns a worker that could start the task, or nil.
-func (ix *workerIndex) withRoomFor(t *task) *worker {
-	for _, workers := range ix.available[:withPipelineRoom] {
-		for _, w := range workers {
-			if w.running() && t.restrictions.allows(w) && t.restrictions.hasResourcesLeft(w) {
-				return w
-			}
-		}
-	}
-	return nil
 }
 
 // checkWaitingTask checks that the dependencies of a waiting task are being computed.

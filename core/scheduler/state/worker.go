@@ -44,6 +44,7 @@ type worker struct {
 	status       string
 	nthreads     int
 	slots        int // number of queued tasks the worker accepts
+	sharedSlots  int // the same while several lanes are waiting for threads
 	registeredAt time.Time
 	lastSeen     time.Time
 
@@ -62,6 +63,7 @@ type worker struct {
 
 	availability availability
 	neighbours   queueRange // claimed range of related queued tasks
+	line         line
 	inputs       heldInputs
 	holderMark   uint64 // see markHolders
 
@@ -209,6 +211,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	if s := math.Ceil(s.config.WorkerSaturation * float64(e.NThreads)); s < math.MaxInt32 {
 		w.slots = max(int(s), 1)
 	}
+	w.sharedSlots = min(w.slots, e.NThreads+e.NThreads/10+1)
 	return w
 }
 

@@ -21,6 +21,10 @@ type Client struct {
 	Received   int64   `msgpack:"received,omitempty"`
 }
 
+// Weights holds the weights of the programs that have tasks, by client ID. They outlast the
+// clients, as fire-and-forget tasks do. The default is 1.
+var Weights = newTable[float64]("weight")
+
 // Workers holds the connected workers that will reconnect with their results, by address.
 var Workers = newTable[Worker]("worker")
 
