@@ -228,6 +228,10 @@ func TestOtherUsersOfTheMachineCannotUseACluster(t *testing.T) {
 		if _, err := ask(t.Context(), otherUser, server, &token, "identity"); err != nil {
 			t.Errorf("the token at %s: %v", server, err)
 		}
+		readOnly := security.Options{Token: security.ReadOnlyToken(token.Token)}
+		if _, err := ask(t.Context(), otherUser, server, &readOnly, "identity"); (err == nil) != (server == scheduler) {
+			t.Errorf("the read-only token at %s: %v", server, err)
+		}
 	}
 	compute(t, scheduler, 1)
 	r.close(t)

@@ -140,7 +140,7 @@ func (a *app) root() *cobra.Command {
 	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil, "YAML or JSON configuration `file`; may be repeated, with "+
 		"later files taking precedence")
 	addCommands(cmd, "start", "Start a cluster:", a.runCommand(), a.schedulerCommand(), a.workerCommand(), a.sshCommand())
-	addCommands(cmd, "operate", "Operate a running cluster:", append(a.operator().Commands(), a.programsCommand(), a.envCommand())...)
+	addCommands(cmd, "operate", "Operate a running cluster:", append(a.operator().Commands(), a.programsCommand(), a.envCommand(), a.tokenCommand())...)
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)
 	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), operate.ExitCodesHelp())

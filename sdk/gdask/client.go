@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
@@ -67,6 +68,10 @@ type ClientOptions struct {
 	// user's token, and the certificates default to Dask's environment variables:
 	// DASK_DISTRIBUTED__COMM__TLS__CA_FILE, and CLIENT__CERT and CLIENT__KEY with the
 	// same prefix.
+	//
+	// With the cluster's [security.ReadOnlyToken], the client can only use the [Admin]
+	// methods that report status, history, errors and logs. Everything else fails with an
+	// error that matches fs.ErrPermission.
 	Security security.Options
 	// Transports lists additional comm protocols that the client can use, such as those
 	// created by comm.NewTransport. Each replaces any existing transport of the same
@@ -203,6 +208,10 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 			return err
 		}
 	}
+	if errors.Is(c.client.Err(), fs.ErrPermission) { // a read-only client has no tasks whose output it could print
+		c.client.WatchCluster(ctx)
+		return nil
+	}
 	if err := c.startPrinting(ctx, cmp.Or(o.Stdout, io.Writer(os.Stdout)), cmp.Or(o.Stderr, io.Writer(os.Stderr))); err != nil {
 		return errors.Join(err, c.client.Close(ctx))
 	}
@@ -224,8 +233,12 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 	if with, ok := c.cluster.(ClusterInProcess); ok {
 		inProcess = with.InProcessAddress()
 	}
+	dial := client.Dial
+	if set.Access().ReadOnly() {
+		dial = client.DialReadOnly
+	}
 	connecting, stop := scheduler.UntilReplaced(ctx)
-	c.client, err = client.Dial(connecting, scheduler.Address, client.Settings{
+	c.client, err = dial(connecting, scheduler.Address, client.Settings{
 		Transports: set, InProcessAddress: inProcess, Name: cmp.Or(o.Name, filepath.Base(os.Args[0])),
 		ReconnectTimeout: o.ReconnectTimeout, SchedulerFile: o.SchedulerFile, Weight: o.Weight,
 		Logger: c.logger, Report: func(text string) { c.logger.Warn(text) },

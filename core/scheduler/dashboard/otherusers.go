@@ -12,7 +12,8 @@ const refusal = `Access denied. The dashboard shows task logs and errors, so it 
 If you are that user, the request may have come through a proxy that runs under another account, or gdask may be running in a
 user namespace where your user is not mapped. To allow other local users, start gdask with --dashboard-allow-other-users
 or set cluster.dashboard-allow-other-users: true in its configuration.
-Programs can instead send the cluster token in an "Authorization: Bearer TOKEN" header.
+With the cluster's token or its read-only token (gdask token --read-only), open /login and enter it as the password.
+Programs can send either token in an "Authorization: Bearer TOKEN" header.
 /health, /ready and /metrics are available to all users.
 `
 
@@ -25,17 +26,19 @@ func (d *Dashboard) withoutOtherUsers(pages http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, d.options.Prefix)
 		forAll := path == "/health" || path == "/metrics" || path == "/ready" && d.options.Handlers[path] == nil
-		if !forAll && !d.mayRead(r) {
+		switch {
+		case forAll || d.mayRead(r):
+			pages.ServeHTTP(w, r)
+		case path == "/login" || strings.Contains(r.Header.Get("Accept"), "text/html"): // a browser
+			askForToken(w, refusal)
+		default:
 			write(w, http.StatusForbidden, plainText, []byte(refusal))
-			return
 		}
-		pages.ServeHTTP(w, r)
 	})
 }
 
 func (d *Dashboard) mayRead(r *http.Request) bool {
-	token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	if hasToken && d.options.Access.CheckToken(token) {
+	if token := presentedToken(r); isReadOnly(r.Context()) || token != "" && d.options.Access.CheckToken(token) {
 		return true
 	}
 	c := httpserver.Conn(r)

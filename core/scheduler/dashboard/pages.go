@@ -7,6 +7,7 @@ import (
 	"html/template"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -111,6 +112,7 @@ type frame struct {
 	Links       []status.Part
 	Body        template.HTML
 	TitleHidden bool
+	ReadOnly    bool // the viewer has only the read-only token
 }
 
 func (d *Dashboard) newFrame(ctx context.Context, address *url.URL) *frame {
@@ -120,6 +122,10 @@ func (d *Dashboard) newFrame(ctx context.Context, address *url.URL) *frame {
 		{Text: "Programs", Page: programsPath}, {Text: "Logs", Page: "info/main/logs.html"},
 	}}
 	f.Root, f.Self = "./"+strings.Repeat("../", strings.Count(f.Path, "/")), strings.TrimSuffix(f.Path+"?"+address.RawQuery, "?")
+	if f.ReadOnly = isReadOnly(ctx); f.ReadOnly {
+		f.Links = slices.DeleteFunc(f.Links, func(l status.Part) bool { return !slices.Contains(readOnlyPages, l.Page) })
+		return f
+	}
 	for _, name := range d.pluginsWithPages(ctx) {
 		f.Links = append(f.Links, status.Part{Text: name, Page: "info/plugin/" + url.PathEscape(name) + ".html"})
 	}

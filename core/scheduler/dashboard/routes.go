@@ -126,6 +126,7 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 		"info/plugin/{name}":    d.htmlPage(d.pluginPage),
 		"info/assets/{name}":    http.HandlerFunc(serveAsset),
 		"favicon.ico":           redirect("info/assets/icon.svg"),
+		"login":                 http.HandlerFunc(d.serveLogin),
 		"ready":                 http.HandlerFunc(d.serveReady),
 		"json/history.json":     sinceLast(d.History),
 		"json/errors.json":      sinceLast(d.Errors),
@@ -191,6 +192,10 @@ func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			r = r.Clone(r.Context())
 			r.URL.RawPath = m.prefix + "/info/" + folder + "/" + url.PathEscape(name)
 		}
+	}
+	if isReadOnly(r.Context()) && !m.openToReaders(r) {
+		refuseReader(w, r)
+		return
 	}
 	m.mux.ServeHTTP(w, r)
 }

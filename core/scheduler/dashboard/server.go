@@ -166,7 +166,7 @@ func (d *Dashboard) handler(address string) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return httpserver.Protect(d.withoutOtherUsers(pages), "cluster.dashboard-hosts", append([]string{host}, d.options.Hosts...)...), nil
+	return httpserver.Protect(d.withReaders(d.withoutOtherUsers(pages)), "cluster.dashboard-hosts", append([]string{host}, d.options.Hosts...)...), nil
 }
 
 func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, error) {

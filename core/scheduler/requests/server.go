@@ -135,10 +135,16 @@ func (s *Server) unknownOp(op string) error {
 // ServeConn performs the handshake, then serves requests until the peer disconnects or
 // registers as a worker or client.
 func (s *Server) ServeConn(nc net.Conn) {
-	c, err := wire.AcceptConn(s.scheduler.Lifetime, nc, s.scheduler.Options.Wire)
+	settings := s.scheduler.Options.Wire
+	settings.AdmitsReaders = true
+	c, err := wire.AcceptConn(s.scheduler.Lifetime, nc, settings)
 	if err != nil {
 		wire.LogRefusal(s.scheduler.Log, s.scheduler.Options.Wire.Access, nc.RemoteAddr(), err)
 		return
+	}
+	dispatch := s.dispatch
+	if c.ReadOnly() {
+		dispatch = s.serveReader
 	}
 	r := s.scheduler.NewConn(c)
 	defer s.scheduler.Finish(r)
@@ -154,7 +160,7 @@ func (s *Server) ServeConn(nc net.Conn) {
 			}
 			continue
 		}
-		if s.dispatch(r, in) {
+		if dispatch(r, in) {
 			return
 		}
 	}

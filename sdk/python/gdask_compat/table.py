@@ -130,6 +130,7 @@ PARTS = {
         distributed.comm.tcp.BaseTCPListener: comm_handler
         distributed.comm.tcp.TCP: stream
         distributed.comm.tcp.TCPBackend: _connector_class _listener_class
+        distributed.comm.tcp.TLSBackend: _connector_class
         distributed.comm.ws.WSBackend: _connector_class
         distributed.core: error_message
         distributed.nanny.Nanny: _instances config

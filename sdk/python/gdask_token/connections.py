@@ -15,10 +15,16 @@ from gdask_token import peers, tokens
 from gdask_token.server import CheckingListener
 from gdask_token.tokens import TokenError
 
+# Every Dask client and worker registers, so it is refused here, even where the scheduler would not ask for a token.
+_READ_ONLY = (
+    "registering a client or worker at {} is not allowed: the token is read-only; use it with `gdask status` or the dashboard, "
+    "or use the cluster's full token, or, as the user who runs the cluster, unset GDASK_TOKEN and GDASK_TOKEN_FILE"
+)
+
 
 def use() -> None:
     """Enable token authentication for the connections that this process opens and accepts from now on."""
-    for scheme in ("tcp", "ws", "wss"):  # tls peers authenticate with certificates
+    for scheme in ("tcp", "tls", "ws", "wss"):
         backend: Any = backends.get(scheme)
         if backend and not issubclass(backend._connector_class, _ProvingConnector):
             backend._connector_class = type("Connector", (_ProvingConnector, backend._connector_class), {})
@@ -38,12 +44,14 @@ class _ProvingConnector:
             del comm.read  # restore the class's method
             handshake = await read(*args, **options)
             try:
+                if "gdask" in handshake and tokens.is_read_only(comm.peer_address):
+                    raise TokenError(_READ_ONLY.format(comm.peer_address))
                 if challenge := handshake.get("gdask-challenge"):
                     await _prove(comm, challenge)
             except BaseException:
                 comm.abort()
                 raise
-            if handshake.get("gdask-wants-token"):
+            if handshake.get("gdask-wants-token") and not comm.peer_address.startswith("tls://"):  # tls peers have certificates
                 tokens.asking.add(comm.peer_address)
                 _pass_on_to_workers(comm.peer_address)
             return handshake

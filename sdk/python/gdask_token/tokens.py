@@ -11,6 +11,7 @@ RANDOM_BYTES = 32  # length of the nonce that each side of a connection chooses
 
 _LEAST_CHARACTERS = 20
 _MOST_CHARACTERS = 4096
+_READ_ONLY_PREFIX = "gdask-read-only-"
 
 _remembered: dict[str, str] = {}  # by scheduler address
 
@@ -35,13 +36,26 @@ def find(address: str) -> str:
     """Return the token for a server, looking in the same places as Go programs do."""
     if token := _remembered.get(address):
         return token
-    if token := os.environ.get("GDASK_TOKEN", "").strip():
+    if token := _from_environment():
         return token
-    if path := os.environ.get("GDASK_TOKEN_FILE"):
-        return _read(path)
     if _remembered:  # the server may be a worker of the most recent scheduler
         return next(reversed(_remembered.values()))
     return _read(_own_path())
+
+
+def is_read_only(address: str) -> bool:
+    """Return whether this program presents a read-only token. One in the environment overrides a scheduler file's token."""
+    try:
+        return any(token.startswith(_READ_ONLY_PREFIX) for token in (_from_environment(), find(address)))
+    except (OSError, ValueError):  # reported if the server asks for a token
+        return False
+
+
+def _from_environment() -> str:
+    if token := os.environ.get("GDASK_TOKEN", "").strip():
+        return token
+    path = os.environ.get("GDASK_TOKEN_FILE")
+    return _read(path) if path else ""
 
 
 def own() -> str | None:
@@ -58,9 +72,9 @@ def _own_path() -> str:
 
 def _read(path: str) -> str:
     with open(path, encoding="utf-8") as f:
-        if os.name == "posix" and stat.S_IMODE(os.fstat(f.fileno()).st_mode) & 0o077:
-            raise ValueError(f"token file {path} is accessible to other users; run chmod 600 on it")
         token = f.read(_MOST_CHARACTERS).strip()
+        if os.name == "posix" and stat.S_IMODE(os.fstat(f.fileno()).st_mode) & 0o077 and not token.startswith(_READ_ONLY_PREFIX):
+            raise ValueError(f"token file {path} is accessible to other users; run chmod 600 on it")
     if len(token) < _LEAST_CHARACTERS:
         raise ValueError(f"token file {path} is invalid: got {len(token)} characters, expected at least {_LEAST_CHARACTERS}")
     return token
