@@ -56,7 +56,7 @@ func checkReadOnlyCommands(t *testing.T, address, readOnly, token, failedKey str
 		}
 	}
 	for line, part := range map[string]string{
-		"status @": "1 with 1 thread", "workers --json @": `"running"`, "history @": "leakText", "errors @": "leaked <redacted>",
+		"status @": ", 1 client\n", "workers --json @": `"running"`, "history @": "leakText", "errors @": "leaked <redacted>",
 		"explain @ " + failedKey: "leaked <redacted>", "logs @": "==> scheduler <==", "logs @ 0": "", "programs @": "", "env @": readOnly,
 	} {
 		ask(line, exitOK, part)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
@@ -208,7 +207,7 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 			return err
 		}
 	}
-	if errors.Is(c.client.Err(), fs.ErrPermission) { // a read-only client has no tasks whose output it could print
+	if c.isReadOnly() { // it has no tasks whose output it could print
 		c.client.WatchCluster(ctx)
 		return nil
 	}
@@ -254,6 +253,12 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 		return schedulerfile.Unreachable(scheduler.Path, err)
 	}
 	return err
+}
+
+// isReadOnly reports whether the client connected with the read-only token.
+func (c *Client) isReadOnly() bool {
+	_, readOnly := errors.AsType[*security.ReadOnlyError](c.client.Err())
+	return readOnly
 }
 
 // connectionTarget holds the parsed arguments of NewClient.

@@ -17,7 +17,11 @@ import (
 // scheduler's load.
 func (a Admin) Status(ctx context.Context) (*status.Cluster, error) {
 	s := new(status.Cluster)
-	return s, a.c.callForJSON(ctx, "status", s)
+	err := a.c.callForJSON(ctx, "status", s)
+	if err == nil && a.c.isReadOnly() {
+		s.Clients++ // the count always includes the caller, but this one has no session
+	}
+	return s, err
 }
 
 // Pools returns the cluster's worker pools and their recent scaling decisions. A pool is

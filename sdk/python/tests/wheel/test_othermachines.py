@@ -95,19 +95,20 @@ def test_a_client_without_the_token_learns_what_to_do(start: Start, monkeypatch:
     assert "xxx" not in str(refused.value)
 
 
-@pytest.mark.parametrize("flag", ["--protocol=tcp", "--security"])
+@pytest.mark.parametrize("scheme", ["tcp", "tls"])
 def test_the_read_only_token_is_refused_for_the_same_user_too(
-    start: Start, gdask_command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flag: str
+    start: Start, gdask_command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scheme: str
 ) -> None:
     scheduler_file = tmp_path / "scheduler.json"
-    address = start(flag, f"--scheduler-file={scheduler_file}", knows_user=True, GDASK_TOKEN=TOKEN)
+    address = start(f"--scheduler-file={scheduler_file}", knows_user=True, GDASK_TOKEN=TOKEN, GDASK_SECURITY=str(scheme == "tls").lower())
+    assert address.startswith(scheme)
     shared = tmp_path / "shared"
     shared.write_text(run([gdask_command, "token", "--read-only", address], check=True).stdout)
     shared.chmod(0o644)
     monkeypatch.setenv("GDASK_TOKEN_FILE", str(shared))
     with pytest.raises(gdask_token.TokenError, match="registering a client.*the token is read-only"):
         gdask.Client(scheduler_file=str(scheduler_file))
-    if address.startswith("tcp://"):
+    if scheme == "tcp":
         with pytest.raises(gdask_token.TokenError, match="the token is read-only"):
             Client(address)
 
