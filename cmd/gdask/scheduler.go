@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
@@ -34,8 +35,8 @@ func (a *app) schedulerCommand() *cobra.Command {
 		Use: "scheduler", Version: versionText(), Short: "Run a scheduler for Go and Python workers and clients",
 		Long: "Run a scheduler for Go and Python workers and clients. The scheduler and dashboard addresses are\n" +
 			"printed at startup.\n\n" +
-			"Ctrl-C, SIGTERM and SIGHUP stop only the scheduler. Workers keep their results and Go programs\n" +
-			"wait, so a new scheduler at the same address, even a newer release, can resume their tasks.\n" +
+			"The scheduler keeps a journal in its state directory. After Ctrl-C, SIGTERM, SIGHUP or a crash, workers\n" +
+			"and programs wait, and a new scheduler at the same address, even a newer release, continues their tasks.\n" +
 			"Use `gdask stop` to shut down the scheduler together with its workers.",
 		Args: arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -122,18 +123,18 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 		return field.Within("Scheduler", err)
 	}
 	started()
-	defer func() { err = errors.Join(err, closeInTime(ctx, s.Close)) }()
 	withdraw, err := cluster.Publish(start, s, o.Security)
 	if err != nil {
 		log.Debug("failed to publish token and certificates for local processes", "error", err)
 	} else {
 		defer func() { err = errors.Join(err, withdraw()) }()
 	}
+	defer func() { err = errors.Join(err, stopScheduler(ctx, s, cmp.Or(all.Worker.DeathTimeout, worker.DefaultDeathTimeout))) }()
 	if file != "" {
 		if err := writeSchedulerFile(start, s, file, o.Security); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, os.Remove(file)) }()
+		defer func() { err = errors.Join(err, os.Remove(file)) }() // first, while the next scheduler still waits for this one
 	}
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
 	if scheduler.NeedsToken(o.Transports, o.Security, s.Address()) || o.Transports.IsReadable(s.Address()) {
@@ -146,12 +147,16 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	select {
 	case <-ctx.Done():
 	case <-s.Done():
-		return nil
 	}
+	return nil
+}
+
+// stopScheduler leaves the session to the next scheduler, also after a failed start,
+// unless there will be none. It has no effect if a client has shut the scheduler down.
+func stopScheduler(ctx context.Context, s *scheduler.Scheduler, waiting time.Duration) error {
 	if errors.Is(context.Cause(ctx), process.ErrParentEnded) {
-		return nil // no scheduler will replace this one
+		return closeInTime(ctx, s.Close)
 	}
-	waiting := cmp.Or(all.Worker.DeathTimeout, worker.DefaultDeathTimeout)
 	return closeInTime(ctx, func(ctx context.Context) error { return s.Suspend(ctx, waiting) })
 }
 

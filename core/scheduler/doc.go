@@ -8,19 +8,14 @@
 //
 // # Restarts and shutdown
 //
-// [Scheduler.Close] tells the workers to exit. It is called for "gdask stop",
-// Admin.Shutdown, Dask's client.shutdown(), the idle timeout, and when a whole cluster
-// closes.
+// The scheduler records what clients ask for in a journal (see package journal), and the
+// next scheduler at the same address continues from it. Workers keep running their tasks
+// in the meantime, and report what they hold when they reconnect.
 //
-// [Scheduler.Suspend] prepares a restart instead. Peers receive their pending messages,
-// are disconnected, and wait for the next scheduler at the same address; workers wait for
-// up to their DeathTimeout. Clients resend only unconfirmed messages, so tasks, locks,
-// queues, datasets, plugins and accepted programs are saved to a file (see package
-// statefile). A request that received no reply was not handled, so clients repeat it to
-// the next scheduler even if it is not idempotent.
+// [Scheduler.Suspend] stops the scheduler for a restart. It differs from a crash only in
+// that peers receive their pending messages and the last records are synced.
 //
-// The next scheduler lists the workers as away until they reconnect. Their results count
-// as available in the meantime, since other workers can still copy them. A task that was
-// running while the scheduler was down runs again. The history, task streams, logs,
-// events and duration estimates are reset.
+// [Scheduler.Close] tells the workers to exit and deletes the journal. It is called for
+// "gdask stop", Admin.Shutdown, Dask's client.shutdown(), the idle timeout, and when a
+// whole cluster closes.
 package scheduler

@@ -38,13 +38,13 @@ func testOptions(t testing.TB) Options {
 	}
 	machine := state.DefaultConfig()
 	machine.Validate = true
-	return Options{State: &machine, Transports: transports, Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: "none"}
+	return Options{State: &machine, Transports: transports, Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: "none", StateDirectory: t.TempDir()}
 }
 
 // inMemory makes the scheduler and its fake peers use the pipes transport, so that the
 // test can run in a synctest bubble.
 func inMemory(set *Options) {
-	set.Listen = []string{"pipe://"}
+	set.Listen, set.DisableJournal = []string{"pipe://"}, true
 	set.Security.AllowUnauthenticated = true // a pipe has no loopback address
 }
 

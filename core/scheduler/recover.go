@@ -2,7 +2,9 @@ package scheduler
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/statefile"
 	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -72,12 +75,40 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	s.mu.Lock()
 	s.journal = j
 	s.mu.Unlock()
+	s.awaitOldRelease(locking)
+	old, err := statefile.ReadOld(s.options.StateDirectory, found.State, s.stateAddress(), s.Address())
+	if err != nil {
+		return fmt.Errorf("scheduler: %w", err)
+	}
 	epoch := j.Begin()
-	// The state is only consistent once it is complete, so do not give up halfway.
-	return s.loop.Do(context.WithoutCancel(ctx), func() {
+	if old != nil {
+		found.Found, found.Clean, found.Last = true, true, old.Saved
+		found.State.Apply(old.Records...)
+		j.Append(old.Records)
+	}
+	err = s.loop.Do(context.WithoutCancel(ctx), func() {
 		s.loop.Recover(j, epoch, found)
 		s.reportRestart(found)
 	})
+	if err = errors.Join(err, s.requests.Recover(ctx, found.State)); err != nil || old == nil {
+		return err
+	}
+	if s.loop.Sync(); j.Status().Problem != "" {
+		return nil // the file is still the only copy
+	}
+	if err := os.Remove(old.Path); err != nil {
+		s.log.Warn("failed to remove a state file that is now part of the journal", "error", err)
+	}
+	return nil
+}
+
+// awaitOldRelease waits for a scheduler of a release without a journal to exit. It releases
+// the port before it writes its state file, and holds no lock, but it stays published.
+func (s *Scheduler) awaitOldRelease(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+	defer cancel()
+	for schedulerfile.Find(s.Address()) != nil && wait.Sleep(ctx, 20*time.Millisecond) == nil {
+	}
 }
 
 // reportRestart logs the restart and adds it to the history. It must be called on the loop.

@@ -24,9 +24,14 @@ func WithPidFile(file string, run func() error) (err error) {
 	if file == "" {
 		return run()
 	}
-	if err := os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644); err != nil {
+	pid := strconv.Itoa(os.Getpid()) + "\n"
+	if err := os.WriteFile(file, []byte(pid), 0o644); err != nil {
 		return fmt.Errorf("pid file: %w", err)
 	}
-	defer func() { err = errors.Join(err, os.Remove(file)) }()
+	defer func() {
+		if now, _ := os.ReadFile(file); string(now) == pid { // a successor may have replaced it already
+			err = errors.Join(err, os.Remove(file))
+		}
+	}()
 	return run()
 }

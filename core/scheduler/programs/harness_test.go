@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
@@ -92,6 +93,8 @@ func (c *cluster) UsePlatforms(_ context.Context, _ string, platforms []string) 
 }
 
 // Address implements Cluster.
+func (c *cluster) Record(record.Record) {}
+
 func (c *cluster) Address() string { return "tcp://10.0.0.1:8786" }
 
 // addClient adds a client with its own store.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
@@ -67,6 +68,7 @@ func (p *Programs) Remove(name string) (delivery.Info, error) {
 	p.mu.Lock()
 	e := p.entries[found[0].ID]
 	delete(p.entries, found[0].ID)
+	p.cluster.Record(record.Programs.Delete(found[0].ID))
 	p.changed.Notify()
 	p.mu.Unlock()
 	if e == nil {

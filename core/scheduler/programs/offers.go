@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/program"
@@ -149,6 +150,7 @@ func (p *Programs) add(m *delivery.Offer, needed []string) (wanted []delivery.Ex
 		}
 	}
 	e.clients = remember(e.clients, m.Client)
+	p.cluster.Record(e.record())
 	for _, platform := range slices.Concat(needed, slices.Collect(maps.Keys(e.waiting))) {
 		if x, ok := choose(e.executables, platform); ok && !slices.Contains(wanted, x) {
 			wanted = append(wanted, x)
@@ -171,5 +173,6 @@ func (p *Programs) forgetOldest() {
 	}
 	if oldest != nil {
 		delete(p.entries, oldest.id)
+		p.cluster.Record(record.Programs.Delete(oldest.id))
 	}
 }

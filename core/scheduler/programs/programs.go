@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/program"
@@ -28,6 +29,8 @@ type Cluster interface {
 	// UsePlatforms restricts a program's tasks to workers on the given platforms. It
 	// reports whether any such worker is running; if none is, it has no effect.
 	UsePlatforms(ctx context.Context, program string, platforms []string) (possible bool, err error)
+	// Record adds a record to the journal without blocking.
+	Record(r record.Record)
 	// Address returns the scheduler's address.
 	Address() string
 }

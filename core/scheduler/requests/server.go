@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/coordination"
 	"github.com/gdask/gdask/core/scheduler/requests/data"
@@ -44,7 +45,7 @@ type Server struct {
 
 // New returns a server that handles requests for the given scheduler.
 func New(scheduler *Scheduler) (s *Server, err error) {
-	s = &Server{scheduler: scheduler, Data: data.New(), Workers: workers.New(scheduler)}
+	s = &Server{scheduler: scheduler, Data: data.New(scheduler.Loop), Workers: workers.New(scheduler)}
 	s.code = usercode.New(scheduler, func(conn *request.Conn, m wire.Msg) any {
 		answer, _, _ := s.answer(conn, m)
 		return answer
@@ -59,6 +60,15 @@ func New(scheduler *Scheduler) (s *Server, err error) {
 	s.code.IsBuiltIn = func(op string) bool { return s.handlers[op] != nil }
 	s.pythonHandlers, err = request.Join(s.code.PythonHandlers()...)
 	return s, err
+}
+
+// Recover restores the handlers' state from the journal. It must be called before any
+// request is served, and not on the loop.
+func (s *Server) Recover(ctx context.Context, saved *record.State) error {
+	s.Workers.Recover(saved)
+	err := s.scheduler.Loop.Do(ctx, func() { s.Data.Recover(saved) })
+	s.code.Recover(ctx, saved)
+	return err
 }
 
 // AwaitAnswers waits until all pending responses have been sent or ctx is done. The

@@ -47,9 +47,27 @@ type Dataset struct {
 	Keys []wire.Key `msgpack:"keys"`
 }
 
-// Metadata holds the leaves of the metadata tree. The key is the concatenation of the
-// encoded keys on the path.
-var Metadata = newTable[Value]("metadata")
+// Metadata holds the assignments to the metadata tree that still have an effect, in
+// order.
+var Metadata = newTable[Assignment]("metadata")
+
+// Assignment stores a value at a path in the metadata tree.
+type Assignment struct {
+	Path  []wire.Key `msgpack:"path"`
+	Value Value      `msgpack:"value"`
+}
+
+// Key returns the assignment's key in the Metadata table.
+func (a *Assignment) Key() string {
+	var key []byte
+	for _, k := range a.Path {
+		key = append(key, k...)
+	}
+	return string(key)
+}
+
+// Migrations holds the state files of earlier releases that were converted, by checksum.
+var Migrations = newTable[bool]("migration")
 
 // These tables hold the plugins for workers and nannies that join later, by name.
 var (

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/options"
@@ -18,12 +19,14 @@ import (
 type metadata struct {
 	mu   sync.Mutex
 	root *metadataNode
+	loop *loop.Loop
 }
 
 // metadataNode is either a map or a value.
 type metadataNode struct {
 	children map[wire.Key]*metadataNode // nil for a value
 	value    wire.Opaque
+	recorded bool // the journal has an assignment to this node's path
 }
 
 // maxMetadataDepth is the maximum length of a path.
@@ -36,24 +39,52 @@ func (m *metadata) handlers() request.Handlers {
 	}
 }
 
-func newMetadata() *metadata {
-	return &metadata{root: &metadataNode{children: map[wire.Key]*metadataNode{}}}
+func newMetadata(l *loop.Loop) *metadata {
+	return &metadata{loop: l, root: &metadataNode{children: map[wire.Key]*metadataNode{}}}
 }
 
-// set stores value at path, creating intermediate maps as needed.
-func (m *metadata) set(path []wire.Key, value wire.Opaque) {
+// set stores value at path, creating intermediate maps as needed. It returns the new
+// node and the one it replaced, if any.
+func (m *metadata) set(path []wire.Key, value wire.Opaque) (node, old *metadataNode) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := m.root
 	for _, k := range path[:len(path)-1] {
 		next := n.children[k]
 		if next == nil || next.children == nil {
-			next = &metadataNode{children: map[wire.Key]*metadataNode{}}
+			next = &metadataNode{children: map[wire.Key]*metadataNode{}, recorded: next != nil && next.recorded}
 			n.children[k] = next
 		}
 		n = next
 	}
-	n.children[path[len(path)-1]] = newMetadataNode(value, 0)
+	last := path[len(path)-1]
+	node, old = newMetadataNode(value, 0), n.children[last]
+	n.children[last] = node
+	return node, old
+}
+
+// assign is like set, for a value from a client. It must be called on the loop.
+func (m *metadata) assign(path []wire.Key, value wire.Opaque) (replaced *metadataNode) {
+	node, replaced := m.set(path, value)
+	m.mu.Lock()
+	node.recorded = true
+	m.mu.Unlock()
+	m.loop.Machine.ReportForgotten(path[0])
+	return replaced
+}
+
+// unrecord removes the assignments to n and its descendants from the journal. n must no
+// longer be in the tree.
+func (m *metadata) unrecord(key string, n *metadataNode) {
+	if n == nil {
+		return
+	}
+	if n.recorded {
+		m.loop.Record(record.Metadata.Delete(key))
+	}
+	for k, child := range n.children {
+		m.unrecord(key+string(k), child)
+	}
 }
 
 // newMetadataNode converts maps to nodes so that paths can descend into them.
@@ -130,9 +161,10 @@ func (m *metadata) setMetadata(c *request.Call, path []wire.Key) (any, error) {
 		return nil, message.PythonError("ValueError", "set_metadata: invalid path of %d keys: must have between 1 and %d", len(path), maxMetadataDepth)
 	}
 	value := message.Clone(c.Opaque("value"))
-	return nil, c.Change(func(l *loop.Loop) {
-		m.set(path, value)
-		l.Machine.ReportForgotten(path[0])
+	assignment := record.Assignment{Path: path, Value: record.ValueOf(value)}
+	return nil, c.Commit(func(l *loop.Loop) {
+		m.unrecord(assignment.Key(), m.assign(path, value))
+		l.Record(record.Metadata.Put(assignment.Key(), assignment))
 	})
 }
 
@@ -140,6 +172,7 @@ func (m *metadata) setMetadata(c *request.Call, path []wire.Key) (any, error) {
 func (m *metadata) TaskForgotten(k wire.Key) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.unrecord(string(k), m.root.children[k])
 	delete(m.root.children, k)
 }
 

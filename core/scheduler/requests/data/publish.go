@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
@@ -95,7 +96,7 @@ func (p *published) put(c *request.Call) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := p.publish(c.Loop, wire.Key(names[i].Raw), d, c.Bool("override", false)); err != nil {
+		if err := p.publish(c, wire.Key(names[i].Raw), d, c.Bool("override", false)); err != nil {
 			return nil, err
 		}
 	}
@@ -117,23 +118,28 @@ func newDataset(keys, data wire.Opaque) (d dataset, err error) {
 	return d, nil
 }
 
-func (p *published) publish(l *loop.Loop, name wire.Key, d dataset, override bool) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	old, exists := p.byName[name]
-	if exists && !override {
-		return message.PythonError("KeyError", "Dataset %s already exists", name.String())
-	}
-	p.byName[name] = d
-	owner := publishingClient(name)
-	l.Post(func() {
+func (p *published) publish(c *request.Call, name wire.Key, d dataset, override bool) (refusal error) {
+	err := c.Commit(func(l *loop.Loop) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		old, exists := p.byName[name]
+		if exists && !override {
+			refusal = message.PythonError("KeyError", "Dataset %s already exists", name.String())
+			return
+		}
+		p.byName[name] = d
+		l.Record(record.Datasets.Put(string(name), record.Dataset{Data: record.ValueOf(d.data), Keys: d.keys}))
+		owner := publishingClient(name)
 		l.Apply(state.AddClient{ID: owner})
 		l.Apply(state.ClientDesiresKeys{Client: owner, Keys: d.keys})
 		if gone := slices.DeleteFunc(slices.Clone(old.keys), func(k wire.Key) bool { return slices.Contains(d.keys, k) }); len(gone) > 0 {
 			l.Apply(state.ClientReleasesKeys{Client: owner, Keys: gone})
 		}
 	})
-	return nil
+	if err != nil {
+		return err
+	}
+	return refusal
 }
 
 func publishingClient(name wire.Key) string { return "published-" + name.String() }
@@ -146,18 +152,18 @@ func (p *published) delete(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range names {
-		name := wire.Key(n.Raw)
-		if _, ok := p.byName[name]; !ok {
-			continue
+	return nil, c.Commit(func(l *loop.Loop) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for _, n := range names {
+			name := wire.Key(n.Raw)
+			if _, ok := p.byName[name]; ok {
+				delete(p.byName, name)
+				l.Record(record.Datasets.Delete(string(name)))
+				l.Apply(state.RemoveClient{ID: publishingClient(name)})
+			}
 		}
-		delete(p.byName, name)
-		owner, l := publishingClient(name), c.Loop
-		l.Post(func() { l.Apply(state.RemoveClient{ID: owner}) })
-	}
-	return nil, nil
+	})
 }
 
 func (p *published) list(*request.Call) (any, error) { return message.NewResponse(p.Datasets()), nil }

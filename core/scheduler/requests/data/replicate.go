@@ -20,6 +20,7 @@ func replicate(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.AwaitSync = true
 	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event { e.ID = id; return e })
 	if err != nil {
 		return nil, err

@@ -189,7 +189,7 @@ func registerScattered(c *request.Call, shares []scatterShare) error {
 		e.Nbytes = append(e.Nbytes, s.sizes...)
 	}
 	var lost error
-	err := c.Change(func(l *loop.Loop) {
+	err := c.Commit(func(l *loop.Loop) {
 		for i := range shares {
 			if to := shares[i].to; to.Ctx.Err() != nil {
 				lost = fmt.Errorf("scatter to %s: %w; scatter the values again", to.Address, context.Cause(to.Ctx))

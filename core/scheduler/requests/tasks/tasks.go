@@ -107,7 +107,7 @@ func story(c *request.Call) (any, error) {
 // retry reruns tasks. The response lists only the keys that are not done, because Dask
 // clients wait for a new result for every key in it.
 func retry(c *request.Call, keys []wire.Key) (any, error) {
-	err := c.Change(func(l *loop.Loop) {
+	err := c.Commit(func(l *loop.Loop) {
 		l.Apply(state.RetryKeys{Keys: keys})
 		keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
 			now, known := l.Machine.State(k)
@@ -125,7 +125,7 @@ func setRestrictions(c *request.Call) (any, error) {
 		return nil, fmt.Errorf("operation %s: field worker: %w", c.Operation, err)
 	}
 	var refusal error
-	err = c.Change(func(l *loop.Loop) {
+	err = c.Commit(func(l *loop.Loop) {
 		for k := range e.Workers {
 			if _, known := l.Machine.State(k); !known {
 				refusal = message.PythonError("KeyError", "set_restrictions: unknown key %v; no restrictions were changed", k)

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/requests/operators"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
@@ -24,10 +25,11 @@ func (u *Code) schedulerPluginHandlers() request.Handlers {
 
 func (u *Code) registerSchedulerPlugin(c *request.Call) (any, error) {
 	answer, err := u.startSchedulerPlugin(c)
-	if err == nil {
-		u.registered.add(c)
+	if err != nil {
+		return nil, err
 	}
-	return answer, err
+	c.Ctx = c.Lifetime // the plugin is running, even if its caller has left
+	return answer, recordPlugin(c)
 }
 
 // startSchedulerPlugin starts a plugin whose constructor is registered in this program.
@@ -65,7 +67,9 @@ func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 }
 
 func (u *Code) unregisterSchedulerPlugin(c *request.Call) (any, error) {
-	u.registered.remove(c.Text("name"))
+	if err := c.Record(record.SchedulerPlugins.Delete(c.Text("name"))); err != nil {
+		return nil, err
+	}
 	r := c.Loop.SchedulerPlugins.Get(c.Text("name"))
 	if r == nil || c.Text("name") == pythonPluginsName {
 		return nil, u.unregisterPythonPlugin(c)

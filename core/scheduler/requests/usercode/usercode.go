@@ -25,7 +25,6 @@ type Code struct {
 	plugins     pythonPlugins
 	handlers    atomic.Pointer[[]string] // operations added by Python plugins
 	onStreams   atomic.Pointer[[]string] // stream messages that Python plugins handle
-	registered  registrations            // saved for the next scheduler
 }
 
 // New returns an empty Code for s. The respond function handles requests from Python code.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
@@ -69,6 +70,16 @@ type plugins struct {
 	nannies         bool
 }
 
+// Recover restores the plugins and programs from the journal.
+func (w *Workers) Recover(s *record.State) {
+	for _, list := range []*pluginList{&w.plugins.golang, &w.plugins.python, &w.nannyPlugins.golang, &w.nannyPlugins.python} {
+		for _, e := range list.table.All(s) {
+			list.add(e.Key, e.Value.Plugin, e.Value.Program, false)
+		}
+	}
+	w.Programs.Recover(s)
+}
+
 func (w *Workers) pluginHandlers() request.Handlers {
 	return request.Handlers{
 		"register_worker_plugin":   w.plugins.register,
@@ -99,8 +110,8 @@ func (p *plugins) register(c *request.Call) (any, error) {
 		return nil, errors.New("missing name or plugin field: a plugin requires a name and a pickle")
 	}
 	program := c.Text(hook.ProgramField)
-	if !p.forPeers(gdask).add(name, plugin.Raw, program, c.Bool("idempotent", false)) {
-		return message.NewResponse(message.OrderedMap{}), nil
+	if added, err := p.forPeers(gdask).register(c, name, plugin.Raw, program, c.Bool("idempotent", false)); err != nil || !added {
+		return message.NewResponse(message.OrderedMap{}), err
 	}
 	defer c.EndWithCaller()()
 	if !gdask && !p.nannies {
@@ -127,7 +138,9 @@ func (p *plugins) register(c *request.Call) (any, error) {
 
 func (p *plugins) unregister(c *request.Call) (any, error) {
 	name, gdask := c.Text("name"), c.Bool("gdask", false)
-	if !p.forPeers(gdask).remove(name) {
+	if known, err := p.forPeers(gdask).unregister(c, name); err != nil {
+		return nil, err
+	} else if !known {
 		return nil, message.PythonError("ValueError", "no plugin %q is registered; use the name it was registered with", name)
 	}
 	defer c.EndWithCaller()()
@@ -245,13 +258,17 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 	}
 	nothing := wire.Opaque{Raw: msgp.AppendBytes(nil, nil)}
 	op := p.removeOp
+	var err error
 	if on {
 		op = p.addOp
-		p.golang.add(name, nothing.Raw, "", false)
+		_, err = p.golang.register(c, name, nothing.Raw, "", false)
 	} else {
-		p.golang.remove(name)
+		_, err = p.golang.unregister(c, name)
 	}
-	_, err := p.sendToPeers(c, peerSet{gdask: true}, op, "name", name, hook.PluginField, nothing, hook.GoField, true)
+	if err != nil {
+		return err
+	}
+	_, err = p.sendToPeers(c, peerSet{gdask: true}, op, "name", name, hook.PluginField, nothing, hook.GoField, true)
 	return err
 }
 
@@ -259,10 +276,31 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 // for Python peers, and encoded constructor calls for Go peers. As in Dask, peers that
 // join later also receive them.
 type pluginList struct {
+	table record.Table[record.Plugin]
+
 	mu       sync.Mutex
 	byName   map[string][]byte // msgpack-encoded pickle or call
 	programs map[string]string // program of each call; see hook.ProgramField
 	order    []string          // names in registration order
+}
+
+// register is like add, and records the plugin in the journal.
+func (p *pluginList) register(c *request.Call, name string, plugin []byte, program string, idempotent bool) (added bool, err error) {
+	err = c.Commit(func(l *loop.Loop) {
+		if added = p.add(name, plugin, program, idempotent); added { // deleting it first moves it to the end, as add does
+			l.Record(p.table.Delete(name), p.table.Put(name, record.Plugin{Program: program, Plugin: slices.Clone(plugin)}))
+		}
+	})
+	return added, err
+}
+
+// unregister is like remove, and removes the plugin from the journal.
+func (p *pluginList) unregister(c *request.Call, name string) (known bool, err error) {
+	err = c.Commit(func(l *loop.Loop) {
+		known = p.remove(name)
+		l.Record(p.table.Delete(name))
+	})
+	return known, err
 }
 
 // add adds or replaces a plugin. It returns false if the plugin is idempotent and already

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/programs"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
@@ -49,6 +50,9 @@ func (p programCluster) UsePlatforms(ctx context.Context, program string, platfo
 	return possible, err
 }
 
+// Record implements programs.Cluster.
+func (p programCluster) Record(r record.Record) { p.s.Loop.Post(func() { p.s.Loop.Record(r) }) }
+
 // Address implements programs.Cluster.
 func (p programCluster) Address() string { return p.s.Address() }
 
@@ -63,6 +67,7 @@ func (w *Workers) programHandlers() request.Handlers {
 		}),
 		"program_read": typed(func(_ *request.Call, m *delivery.Read) (any, error) { return w.Programs.Read(m) }),
 		"program_offer": typed(func(c *request.Call, m *delivery.Offer) (any, error) {
+			c.AwaitSync = true
 			return w.Programs.Offer(c.Ctx, c.Conn.Owner.Host, m)
 		}),
 		"program_upload": typed(func(c *request.Call, m *delivery.Upload) (any, error) { return w.Programs.Upload(c.Ctx, m) }),
@@ -130,6 +135,7 @@ func (w *Workers) ListPrograms(c *request.Call) ([]delivery.Info, error) {
 
 // removeProgram removes and returns the program named in the program field.
 func (w *Workers) removeProgram(c *request.Call) (any, error) {
+	c.AwaitSync = true
 	removed, err := w.Programs.Remove(c.Text("program"))
 	return &removed, err
 }

@@ -54,7 +54,7 @@ var restartHandlers = request.Handlers{
 // restart forgets all tasks, notifies the clients, and restarts all workers.
 func restart(c *request.Call) (any, error) {
 	c.RecordChange(status.Restarted, "restarted the cluster, clearing all tasks")
-	err := c.Change(func(l *loop.Loop) {
+	err := c.Commit(func(l *loop.Loop) {
 		l.Apply(state.Restart{StimulusID: c.Text("stimulus_id")})
 		loop.NotifyPlugins(l, "restart", hook.Restarter.Restart)
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/programs"
@@ -28,12 +29,15 @@ type Workers struct {
 
 // New returns a Workers for the given scheduler.
 func New(s *request.Scheduler) *Workers {
-	return &Workers{
+	w := &Workers{
 		scheduler:    s,
 		plugins:      &plugins{addOp: "plugin-add", removeOp: "plugin-remove"},
 		nannyPlugins: &plugins{addOp: "plugin_add", removeOp: "plugin_remove", nannies: true},
 		Programs:     programs.New(s.Options.Programs, programCluster{s}, s.Log),
 	}
+	w.plugins.golang.table, w.plugins.python.table = record.GoWorkerPlugins, record.PythonWorkerPlugins
+	w.nannyPlugins.golang.table, w.nannyPlugins.python.table = record.GoNannyPlugins, record.PythonNannyPlugins
+	return w
 }
 
 // Handlers returns the package's request handlers.

@@ -1,0 +1,196 @@
+package state
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// journaled is a script whose machine can crash.
+type journaled struct {
+	*script
+	journal record.State
+	epoch   int64
+}
+
+func newJournaled(t *testing.T, workers ...string) *journaled {
+	t.Helper()
+	s := &journaled{script: newScript(t)}
+	s.crash()
+	for _, w := range workers {
+		s.rejoin(w, "")
+	}
+	return s
+}
+
+// crash replaces the machine with one that continues from its records.
+func (s *journaled) crash() {
+	s.t.Helper()
+	s.journal.Apply(s.m.TakeRecords()...)
+	s.m = New(s.m.config)
+	s.epoch++
+	s.do(Recover{State: &s.journal, Epoch: s.epoch})
+	s.skip()
+}
+
+// rejoin registers a worker that holds a result, unless held is empty, and is still running tasks.
+func (s *journaled) rejoin(worker, held string, running ...string) {
+	s.t.Helper()
+	e := AddWorker{Address: worker, NThreads: 1, Status: "running", GDask: true}
+	if held != "" {
+		e.Held = wire.KeySizes{{Key: wire.StrKey(held), Nbytes: 8}}
+	}
+	for _, key := range running {
+		e.Running = append(e.Running, wire.RunningTask{Key: wire.StrKey(key), RunID: s.run(worker, key).RunID})
+	}
+	s.do(e)
+}
+
+func (s *journaled) timeOut() {
+	s.t.Helper()
+	for range recoveryTimeout/time.Second + 2 {
+		s.wait(time.Second)
+	}
+}
+
+func (s *journaled) has(key string, want State) {
+	s.t.Helper()
+	got, known := s.m.State(wire.StrKey(key))
+	if !known {
+		got = Forgotten
+	}
+	if got != want {
+		s.t.Fatalf("%s is %v, want %v", key, got, want)
+	}
+}
+
+func TestRecoveryRunsNothingTwice(t *testing.T) {
+	s := newJournaled(t, "a")
+	s.submit("z", "x", "y<-x", "z<-y")
+	s.finish("a", "x")
+	s.finish("a", "y")
+	s.rejoin("b", "")
+	s.crash()
+	s.rejoin("b", "")
+	s.expect()
+	if absent := s.m.AbsentWorkers(); !slices.Equal(absent, []string{"a"}) {
+		t.Errorf("absent workers = %v", absent)
+	}
+	s.rejoin("a", "y", "z")
+	s.expect()
+	s.finish("a", "z")
+	s.has("z", Memory)
+	s.has("y", Released)
+}
+
+func TestNewTasksDoNotWaitForAbsentWorkers(t *testing.T) {
+	s := newJournaled(t, "a")
+	s.submit("x", "x")
+	old := s.run("a", "x").RunID
+	s.crash()
+	s.rejoin("b", "")
+	s.submit("y z", "y", "z<-x")
+	s.expect("b: compute y")
+	if run := s.run("b", "y").RunID; run <= old {
+		t.Errorf("run ID %d follows %d", run, old)
+	}
+	s.finish("b", "y")
+	s.timeOut()
+	s.has("x", Processing)
+}
+
+func TestReplacementEndsTheWaitForAWorker(t *testing.T) {
+	s := newJournaled(t, "a")
+	s.submit("x", "x")
+	s.crash()
+	s.do(AddWorker{Address: "other", Name: "a", NThreads: 1, Status: "running"})
+	s.expect("other: compute x")
+}
+
+func TestReleasingDuringRecoveryKeepsInputs(t *testing.T) {
+	s := newJournaled(t, "a", "b")
+	s.scatter("c", "a", "x")
+	s.submit("y", "y<-x")
+	s.crash()
+	s.rejoin("a", "x")
+	s.release("x")
+	s.rejoin("b", "")
+	s.has("y", Processing)
+}
+
+func TestLostDataIsNamedAfterRecovery(t *testing.T) {
+	s := newJournaled(t, "a")
+	s.scatter("c", "a", "x")
+	s.submit("y", "y<-x")
+	s.crash()
+	s.timeOut()
+	s.contains(s.said("c: y cancelled"), "scheduler restarted", "holds x")
+}
+
+func TestActorsSurviveACrash(t *testing.T) {
+	s := newJournaled(t, "a")
+	s.submit("x", actorDef("x"))
+	s.finish("a", "x")
+	s.rejoin("b", "")
+	s.crash()
+	s.rejoin("b", "x") // only a handle
+	s.rejoin("a", "x")
+	if a, b := s.m.Actors("a"), s.m.Actors("b"); a != 1 || b != 0 || s.holding("x") != "a b" {
+		t.Errorf("a has %d actors, b has %d; holders are %s", a, b, s.holding("x"))
+	}
+	s.crash()
+	s.rejoin("b", "x")
+	s.timeOut()
+	s.contains(s.said("c: x erred"), "Actor was lost")
+}
+
+func TestFailuresAndRetriesSurviveACrash(t *testing.T) {
+	s := newJournaled(t, "a")
+	x := taskDef("x")
+	x.Retries = 1
+	s.submit("y", x, "y<-x")
+	s.fail("a", "x")
+	s.crash()
+	s.rejoin("a", "")
+	s.fail("a", "x")
+	s.crash()
+	s.rejoin("a", "")
+	s.expect("c: y erred: boom x")
+	s.do(RetryKeys{Keys: ks("y")})
+	s.crash()
+	s.rejoin("a", "")
+	s.expect("a: compute x")
+}
+
+func TestFinishedFireAndForgetTasksAreNotRecovered(t *testing.T) {
+	s := newJournaled(t, "a")
+	s.submit("x y z", "x", "y", "z")
+	s.do(ClientDesiresKeys{Client: fireAndForget, Keys: ks("x", "y", "z")})
+	s.do(RemoveClient{ID: "c"})
+	s.finish("a", "x")
+	s.crash()
+	s.rejoin("a", "y") // finished while the scheduler was down
+	s.has("x", Forgotten)
+	s.has("y", Forgotten)
+	s.has("z", Processing)
+}
+
+func TestRecoveryUsesTheDefinitionInEffect(t *testing.T) {
+	s := newJournaled(t)
+	for _, spec := range []string{"released", "in effect", "ignored"} {
+		x := taskDef("x")
+		x.RunSpec = wire.StringOpaque(spec)
+		s.submit("x", x, "unused")
+		if spec == "released" {
+			s.release("x")
+		}
+	}
+	s.crash()
+	s.rejoin("a", "")
+	if spec := s.run("a", "x").RunSpec.Text(); spec != "in effect" {
+		t.Errorf("x runs with the definition %q", spec)
+	}
+}
