@@ -17,6 +17,8 @@ type client struct {
 	link        *link
 	connecting  *link
 	backlog     []any
+	unconfirmed []any // sent on link, but not in the journal yet
+	crashes     int
 	futures     map[wire.Key]*future
 	futureList  []*future // futures in creation order
 	inbox       []func()  // messages received while the client is frozen
@@ -107,7 +109,7 @@ func (c *client) connected(l *link) {
 	for _, m := range unsaid {
 		c.send(m)
 	}
-	if c.disconnects > 0 {
+	if c.disconnects+c.crashes > 0 {
 		c.refreshFutures()
 	}
 }
@@ -140,6 +142,7 @@ func (c *client) send(m any) {
 		c.backlog = append(c.backlog, m)
 		return
 	}
+	c.unconfirmed = append(c.unconfirmed, m)
 	l.send(&l.up, func() { c.world.scheduler.fromClient(c, l, m) })
 }
 
@@ -156,8 +159,13 @@ func (c *client) disconnected(l *link) {
 	if c.link != l {
 		return
 	}
-	c.link = nil
+	c.unconfirmed = nil
 	c.disconnects++
+	c.reconnect()
+}
+
+func (c *client) reconnect() {
+	c.link = nil
 	for _, f := range c.futureList {
 		f.outOfOrder = true
 	}

@@ -279,6 +279,7 @@ func (s *scheduler) registerScattered(c *client, model *taskModel, have []*sessi
 		Client: c.id, WhoHas: wire.KeyAddresses{{Key: model.key, Addresses: addresses}},
 		Nbytes: wire.KeySizes{{Key: model.key, Nbytes: model.nbytes}},
 	})
+	s.sync() // before the response
 	s.world.after(s.world.delay(), func() {
 		c.post(func() {
 			f := c.want(model)

@@ -24,7 +24,9 @@ func (w *World) causeFault() {
 	n := w.workers[w.rng.IntN(len(w.workers))]
 	c := w.currentClient(w.clients[w.rng.IntN(len(w.clients))])
 	slow := w.chance(30) // the scheduler takes seconds to notice a lost connection
-	switch x := w.rng.IntN(100); {
+	switch x := w.rng.IntN(110); {
+	case x >= 100:
+		w.scheduler.planCrash()
 	case x < 14:
 		n.disconnect(slow)
 	case x < 28 && !n.dead:

@@ -12,7 +12,9 @@ import (
 // and client sessions, timers and message delivery.
 type scheduler struct {
 	world          *World
+	config         state.Config
 	machine        *state.Machine
+	journal        journal
 	sessions       map[string]*session
 	list           []*session // sessions in registration order
 	clients        map[string]*clientSession
@@ -34,10 +36,12 @@ type session struct {
 }
 
 func newScheduler(w *World) *scheduler {
-	return &scheduler{
-		world: w, machine: state.New(w.schedulerConfig()),
+	s := &scheduler{
+		world: w, config: w.schedulerConfig(),
 		sessions: map[string]*session{}, clients: map[string]*clientSession{}, lostInputs: map[lostInput]bool{},
 	}
+	s.recover()
+	return s
 }
 
 // apply passes an event to the state machine. The resulting messages are sent either
@@ -63,6 +67,7 @@ func (s *scheduler) handle(e state.Event) {
 		s.noteLostInputs(e.Worker, e.Keys...)
 	}
 	s.machine.Apply(s.world.clock(), e)
+	s.collect()
 	if s.world.stats.Events%int64(s.world.CheckEvery) == 0 {
 		s.check()
 	}
@@ -267,6 +272,7 @@ func (w *World) restartCluster() {
 		model.cancelledForAll = true
 	}
 	w.scheduler.apply(state.Restart{})
+	w.scheduler.sync()
 }
 
 // startOperation starts an operation and passes its result to the callback.
@@ -407,6 +413,7 @@ func (s *scheduler) fromClient(c *client, l *link, m any) {
 	}
 	switch m := m.(type) {
 	case state.Event:
+		s.journal.handled = append(s.journal.handled, handledMessage{c, l})
 		s.apply(m)
 	case *wire.CloseClient:
 		delete(s.clients, c.id)

@@ -13,30 +13,31 @@ import (
 
 // worker wraps the worker's state machine in a minimal runtime.
 type worker struct {
-	world        *World
-	host         string
-	address      string
-	name         string
-	machine      *workerstate.Machine
-	executor     executor
-	threads      int
-	resources    map[string]float64
-	runtimes     []string
-	python       bool         // a Python worker, which confirms freed keys and exits when it is disconnected
-	dask         daskInputs   // used only by Python workers
-	program      *programHost // nil if functions run in the worker's own process
-	prefetch     int
-	bandwidth    float64
-	status       string
-	link         *link // nil while disconnected
-	joining      *link // connection with a pending registration
-	calls        map[string]*call
-	priorities   map[int64][]float64 // keyed by run ID, like runResources
-	runResources map[int64]wire.Resources
-	inbox        []func() // messages received while the worker is frozen
-	unflushed    int      // events since the last flush
-	frozen       bool
-	dead         bool
+	world         *World
+	host          string
+	address       string
+	name          string
+	machine       *workerstate.Machine
+	executor      executor
+	threads       int
+	resources     map[string]float64
+	runtimes      []string
+	python        bool         // a Python worker, which confirms freed keys and exits when it is disconnected
+	dask          daskInputs   // used only by Python workers
+	program       *programHost // nil if functions run in the worker's own process
+	prefetch      int
+	bandwidth     float64
+	status        string
+	link          *link      // nil while disconnected
+	joining       *link      // connection with a pending registration
+	sinceSnapshot []wire.Msg // sent once the registration is answered
+	calls         map[string]*call
+	priorities    map[int64][]float64 // keyed by run ID, like runResources
+	runResources  map[int64]wire.Resources
+	inbox         []func() // messages received while the worker is frozen
+	unflushed     int      // events since the last flush
+	frozen        bool
+	dead          bool
 }
 
 // startWorker adds a new worker that joins after d.
@@ -146,6 +147,9 @@ func (n *worker) flush() {
 // resulted from a single event, it must be consistent with the state machine.
 func (n *worker) send(m wire.Msg, alone bool) {
 	l := n.link
+	if l == nil && n.joining != nil {
+		n.sinceSnapshot = append(n.sinceSnapshot, m)
+	}
 	if l == nil || n.dask.hold(m) {
 		return
 	}
@@ -169,8 +173,11 @@ func (n *worker) join() {
 	n.joining = l
 	e := state.AddWorker{
 		Address: n.address, Name: n.name, Host: n.host,
-		NThreads: n.threads, Resources: n.resources, Runtimes: n.runtimes, Status: n.status, Held: n.held(),
+		NThreads: n.threads, Resources: n.resources, Runtimes: n.runtimes, Status: n.status,
 	}
+	n.sinceSnapshot = nil
+	e.Held, e.Running = n.machine.Snapshot()
+	slices.SortFunc(e.Held, func(a, b wire.KeySize) int { return cmp.Compare(a.Key, b.Key) })
 	l.send(&l.up, func() { n.world.scheduler.register(n, l, e) })
 }
 
@@ -195,6 +202,9 @@ func (n *worker) registered(l *link) {
 			n.status = "running"
 		}
 		n.send(&wire.WorkerStatusChange{Status: n.status}, true)
+		for _, m := range n.sinceSnapshot {
+			n.send(m, false)
+		}
 	})
 }
 
@@ -211,7 +221,7 @@ func (n *worker) disconnected(l *link) {
 		n.world.startWorker(n.world.between(0, time.Second))
 		return
 	}
-	n.apply(workerstate.Reset{})
+	n.apply(workerstate.Disconnect{})
 	n.world.after(n.world.between(0, 500*time.Millisecond), func() { n.post(n.join) })
 }
 

@@ -5,7 +5,8 @@
 //
 // The simulated network delays messages and drops connections. Workers are killed,
 // frozen, paused, retired and restarted. Clients submit graphs, release and cancel tasks,
-// and lose their connections.
+// and lose their connections. The scheduler crashes after any event, and continues from the
+// records that were synced.
 //
 // An oracle knows the correct result of every task and which tasks may fail, and the
 // state machines are checked against it after each step. At the end, every future must
@@ -53,6 +54,7 @@ type Stats struct {
 	Tasks       int
 	Runs        int64 // runs started on workers
 	Faults      int
+	Crashes     int // of the scheduler
 	Steals      int64
 	Lost        int // workers lost
 	Time        time.Duration
@@ -66,6 +68,7 @@ func (s *Stats) add(o Stats) {
 	s.Tasks += o.Tasks
 	s.Runs += o.Runs
 	s.Faults += o.Faults
+	s.Crashes += o.Crashes
 	s.Steals += o.Steals
 	s.Lost += o.Lost
 	s.Time += o.Time
@@ -74,8 +77,9 @@ func (s *Stats) add(o Stats) {
 
 // String formats the counters as a single line.
 func (s Stats) String() string {
-	return fmt.Sprintf("%d graphs with %d tasks, %d runs, %d messages, %d faults, %d workers lost, %d steals asked for, %d values fetched, %v of simulated time",
-		s.Graphs, s.Tasks, s.Runs, s.Messages, s.Faults, s.Lost, s.Steals, s.FinalValues, s.Time.Round(1e9))
+	return fmt.Sprintf("%d graphs with %d tasks, %d runs, %d messages, %d faults, %d crashes, %d workers lost, "+
+		"%d steals asked for, %d values fetched, %v of simulated time",
+		s.Graphs, s.Tasks, s.Runs, s.Messages, s.Faults, s.Crashes, s.Lost, s.Steals, s.FinalValues, s.Time.Round(1e9))
 }
 
 // Result is the outcome of a simulation.
@@ -128,6 +132,7 @@ func Run(s Settings) Result {
 		}
 		w.now = d.at
 		d.run()
+		w.scheduler.crashIfDue()
 		if w.stats.Events > w.MaxEvents {
 			w.fail("", "not settled after %d events", w.stats.Events)
 		}
