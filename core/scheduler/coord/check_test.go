@@ -30,14 +30,14 @@ func (m *Machine) check() error {
 		if q.putters.len() > 0 && (q.max <= 0 || q.items.len() < q.max) {
 			return fmt.Errorf("queue %s: %d of %d items and %d that wait for room", q.name, q.items.len(), q.max, q.putters.len())
 		}
-		want(q.client(), q.items.all()...)
+		want(queueClient(q.name), q.items.all()...)
 		for _, g := range q.getters.all() {
 			lines[g.Ticket]++
-			want(q.client(), g.got...)
+			want(queueClient(q.name), g.got...)
 		}
 		for _, p := range q.putters.all() {
 			lines[p.Ticket]++
-			want(q.client(), p.record)
+			want(queueClient(q.name), p.record)
 		}
 	}
 	for _, v := range m.variables {
@@ -68,6 +68,14 @@ func (m *Machine) check() error {
 			want(p.client, Record{Key: p.key})
 		}
 	}
+	for _, r := range m.receipts {
+		want(queueClient(r.queue), r.items...)
+	}
+	for t := range m.openRequests {
+		if m.waiting[t] == nil {
+			return fmt.Errorf("request %d is open, but does not wait", t)
+		}
+	}
 	for _, t := range m.tokens {
 		want(t.client, Record{Key: t.key})
 	}
@@ -87,8 +95,9 @@ func (m *Machine) check() error {
 
 func (m *Machine) checkSemaphores(lines map[Ticket]int) error {
 	for _, s := range m.semaphores {
-		tooMany := len(s.leases) > s.max && s.timeout == 0 // late refreshes from Dask holders may exceed the maximum
-		if tooMany || s.waiting.len() > 0 && len(s.leases) < s.max || len(s.waitingFor) != s.waiting.len() {
+		// Late refreshes from Dask holders may exceed the maximum, and so may leases whose release was not saved.
+		tooMany := len(s.leases) > s.max && s.timeout == 0 && m.recovery.incomplete == ""
+		if tooMany || s.waiting.len() > 0 && len(s.leases) < s.max && !m.recovery.awaitsClaims || len(s.waitingFor) != s.waiting.len() {
 			return fmt.Errorf("semaphore %s: %d of %d leases, %d wait", s.name, len(s.leases), s.max, s.waiting.len())
 		}
 		for _, a := range s.waiting.all() {
@@ -133,7 +142,8 @@ func (m *Machine) checkLocks(lines map[Ticket]int) error {
 
 func (m *Machine) checkEmpty() error {
 	n := len(m.queues) + len(m.variables) + len(m.flags) + len(m.semaphores) + len(m.locks) + len(m.multiLocks) +
-		len(m.waiting) + len(m.holdings) + len(m.disconnected) + len(m.retainedKeys) + len(m.pendingFutures) + len(m.tokens) + len(m.lostHosts)
+		len(m.waiting) + len(m.holdings) + len(m.disconnected) + len(m.retainedKeys) + len(m.pendingFutures) + len(m.tokens) + len(m.lostHosts) +
+		len(m.receipts) + len(m.openRequests) + len(m.openLanes)
 	if n > 0 {
 		return fmt.Errorf("left over: %+v", m)
 	}

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -51,6 +52,9 @@ func (m *Machine) flag(name wire.Key) *flag {
 
 func (e FlagSet) apply(m *Machine) {
 	f := m.flag(e.Name)
+	if !f.set {
+		put(m, record.Events, string(f.name), true)
+	}
 	f.set = true
 	waiters := f.waiters
 	f.waiters = nil
@@ -63,8 +67,9 @@ func (e FlagSet) apply(m *Machine) {
 }
 
 func (e FlagClear) apply(m *Machine) {
-	if f := m.flags[e.Name]; f != nil {
+	if f := m.flags[e.Name]; f != nil && f.set {
 		f.set = false
+		remove(m, record.Events, string(f.name))
 		f.deleteIfUnused(m)
 	}
 	m.ok(e.Ticket)

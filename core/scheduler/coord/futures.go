@@ -86,7 +86,7 @@ func (p pendingFuture) ownerLost(m *Machine, o Owner) {
 }
 
 func (e FutureReceived) apply(m *Machine) {
-	p := pendingFuture{"queue-" + e.Name.String(), e.Key}
+	p := pendingFuture{queueClient(e.Name), e.Key}
 	if m.removePendingFuture(p, Owner{Client: e.Client}) {
 		m.releaseKey(p.client, p.key)
 	}

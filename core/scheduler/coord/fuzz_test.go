@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -19,6 +20,7 @@ type driver struct {
 	tokens   []string
 	waitsFor map[Ticket]string // the primitive that each request is waiting for
 	history  strings.Builder
+	records  []record.Record
 }
 
 var fuzzOwners = []Owner{
@@ -129,6 +131,7 @@ func (d *driver) checkServedInOrder(t *testing.T, a Answer) {
 
 func (d *driver) readAnswers(t *testing.T) {
 	out := d.m.Drain()
+	d.records = append(d.records, out.Records...)
 	fmt.Fprintf(&d.history, "%+v\n", out)
 	for _, a := range out.Answers {
 		d.checkServedInOrder(t, a)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -30,8 +31,8 @@ type SemaphoreAcquire struct {
 	Lease string
 }
 
-// SemaphoreRelease releases a lease. Releasing an unknown lease is an error only if
-// Strict is set.
+// SemaphoreRelease releases a lease. Releasing a lease that has already ended is an error
+// only if Strict is set. It is always an error if the lease was lost in a restart.
 type SemaphoreRelease struct {
 	Caller
 	Name   wire.Key
@@ -73,9 +74,17 @@ type semaphore struct {
 }
 
 type lease struct {
-	owner Owner
-	until time.Time // expiry time; zero if the lease lasts as long as its owner
+	id        string
+	owner     Owner
+	until     time.Time // expiry time; zero if the lease lasts as long as its owner
+	request   Request   // the request that acquired it
+	ticket    Ticket    // the latest response to that request
+	lost      bool      // its holder carried on while the scheduler did not know of it
+	unclaimed bool      // recovered, and its holder has not been heard from
 }
+
+// usualLeaseTimeout is Dask's default, which applies until a semaphore's own is known.
+const usualLeaseTimeout = 30 * time.Second
 
 type waiter struct {
 	Caller
@@ -90,30 +99,45 @@ func (e SemaphoreRegister) apply(m *Machine) {
 		m.refuse(e.Ticket, "ValueError", "semaphore %s: invalid max leases %d: must be at least 1", e.Name, e.Max)
 		return
 	case s == nil:
-		s = &semaphore{name: e.Name, max: e.Max, timeout: e.Timeout, users: map[Owner]struct{}{}, leases: map[string]*lease{}, waitingFor: map[string]Ticket{}}
-		m.semaphores[e.Name] = s
-	case s.idle():
+		s = m.addSemaphore(e.Name, e.Max, e.Timeout)
+	case s.idle(), s.max == 0:
 		s.max, s.timeout = e.Max, e.Timeout
 	case s.max != e.Max:
 		m.refuse(e.Ticket, "ValueError", "Inconsistent max leases: %d, expected: %d", e.Max, s.max)
 		return
 	}
-	o := e.Owner.identity()
+	s.addUser(m, e.Owner.identity())
+	m.ok(e.Ticket)
+}
+
+func (m *Machine) addSemaphore(name wire.Key, limit int, timeout time.Duration) *semaphore {
+	s := &semaphore{
+		name: name, max: limit, timeout: timeout, unusedSince: m.now,
+		users: map[Owner]struct{}{}, leases: map[string]*lease{}, waitingFor: map[string]Ticket{},
+	}
+	m.semaphores[name] = s
+	return s
+}
+
+func (s *semaphore) addUser(m *Machine, o Owner) {
 	if _, known := s.users[o]; !known {
 		s.users[o] = struct{}{}
 		m.addHolding(o, s)
+		s.record(m)
 	}
-	m.ok(e.Ticket)
 }
 
 func (e SemaphoreAcquire) apply(m *Machine) {
 	s := m.semaphores[e.Name]
-	if s == nil {
-		m.refuse(e.Ticket, "RuntimeError", "Semaphore or Lock `%s` not known.", e.Name)
+	if s == nil || s.max == 0 {
+		m.refuse(e.Ticket, "RuntimeError", "Semaphore or Lock `%s` not known. Create it again: %s", e.Name, m.orLostInCrash("it was closed"))
 		return
 	}
 	s.unusedSince = m.now
-	if l := s.leases[e.Lease]; l != nil { // retry after a lost response
+	if l := s.leases[e.Lease]; l != nil && l.unclaimed && m.recovery.awaitsClaims { // it may have passed to another holder since
+		s.endLease(m, e.Lease, expired)
+	} else if l != nil { // retry after a lost response
+		l.ticket = e.Ticket
 		s.renew(m, l, e.Owner)
 		m.ok(e.Ticket)
 		return
@@ -138,13 +162,11 @@ func (s *semaphore) cancelEarlierWait(m *Machine, id string) {
 
 // grant hands out free leases to waiting callers in FIFO order.
 func (s *semaphore) grant(m *Machine) {
-	for s.waiting.len() > 0 && len(s.leases) < s.max {
+	for s.waiting.len() > 0 && len(s.leases) < s.max && !m.recovery.awaitsClaims {
 		a := s.waiting.pop()
 		delete(s.waitingFor, a.lease)
 		m.removeHolding(a.Owner, s)
-		l := &lease{}
-		s.leases[a.lease] = l
-		s.renew(m, l, a.Owner)
+		s.addLease(m, &lease{id: a.lease, request: a.Request, ticket: a.Ticket}, a.Owner)
 		s.acquired++
 		s.recordWait(m, a)
 		m.doneWaiting(a.Ticket)
@@ -156,13 +178,22 @@ func (s *semaphore) recordWait(m *Machine, a waiter) {
 	s.averageWait = (s.averageWait + m.now.Sub(a.since)) / 2
 }
 
+func (s *semaphore) addLease(m *Machine, l *lease, o Owner) {
+	s.leases[l.id] = l
+	s.renew(m, l, o)
+}
+
 // renew assigns a lease to o and resets its expiry. A lease owned by a client session
 // does not need refreshing; it is released when the session closes.
 func (s *semaphore) renew(m *Machine, l *lease, o Owner) {
 	if l.owner != (Owner{}) {
 		m.removeHolding(l.owner, s)
 	}
-	l.owner, l.until = o.identity(), time.Time{}
+	changed := l.owner == (Owner{}) || l.owner.recorded() != o.recorded()
+	l.owner, l.until, l.unclaimed = o.identity(), time.Time{}, false
+	if changed {
+		s.recordLease(m, l)
+	}
 	m.addHolding(o, s)
 	if o.Client == "" && s.timeout > 0 {
 		l.until = m.now.Add(s.timeout)
@@ -181,24 +212,35 @@ func (s *semaphore) shortenLeases(m *Machine, o Owner) {
 }
 
 func (e SemaphoreRelease) apply(m *Machine) {
-	s := m.semaphores[e.Name]
-	switch {
+	id := lockID{e.Name, e.Lease}
+	switch s := m.semaphores[e.Name]; {
 	case s != nil && s.leases[e.Lease] != nil:
-		s.endLease(m, e.Lease)
+		lost := s.leases[e.Lease].lost
+		s.endLease(m, e.Lease, released)
 		s.grant(m)
-		m.ok(e.Ticket)
-	case e.Strict:
-		m.refuse(e.Ticket, "RuntimeError", "semaphore or lock %s: lease %s does not exist: it was already released, or its "+
-			"holder was presumed dead", e.Name, e.Lease)
+		if lost {
+			m.refuse(e.Ticket, "RuntimeError", "semaphore or lock %s: lease %s was not held all along, so others may have held it too: %s",
+				e.Name, e.Lease, m.orLostInCrash("it expired"))
+			return
+		}
+	case m.mayLackGrant(id): // nothing has been granted since the restart, so it was held all along
+		m.ended.add(id, released)
+	case e.Strict || m.ended.how[id] == unknown:
+		m.refuse(e.Ticket, "RuntimeError", "semaphore or lock %s: lease %s does not exist: %s",
+			e.Name, e.Lease, m.orLostInCrash("it was already released, or its holder was presumed dead"))
+		return
 	default:
 		m.logf("released unknown lease %s of %s: it was already released, or was not refreshed in time", e.Lease, e.Name)
-		m.ok(e.Ticket)
+		m.ended.add(id, released)
 	}
+	m.ok(e.Ticket)
 }
 
-func (s *semaphore) endLease(m *Machine, id string) {
+func (s *semaphore) endLease(m *Machine, id string, how ending) {
 	m.removeHolding(s.leases[id].owner, s)
 	delete(s.leases, id)
+	remove(m, record.Leases, record.LeaseKey(s.name, id))
+	m.ended.add(lockID{s.name, id}, how)
 	s.released++
 	s.unusedSince = m.now
 }
@@ -210,17 +252,19 @@ func (e SemaphoreRefresh) apply(m *Machine) {
 		s.endExpired(m)
 	}
 	for _, id := range e.Leases {
-		switch {
-		case s == nil:
-			a.Lost = append(a.Lost, id)
-		case s.leases[id] != nil:
+		switch how := m.ended.how[lockID{e.Name, id}]; {
+		case s != nil && s.leases[id] != nil:
 			s.renew(m, s.leases[id], e.Owner)
+		case m.mayLackGrant(lockID{e.Name, id}): // for Dask's clients, a refresh is the claim
+			s = m.recreateSemaphore(e.Name, 0, usualLeaseTimeout)
+			s.addLease(m, &lease{id: id}, e.Owner)
+		case s == nil, how == released: // a release can overtake a refresh
+			a.Lost = append(a.Lost, id)
 		case s.waiting.len() == 0 && len(s.leases) < s.max, e.Owner.Client == "" && s.timeout > 0:
 			// The lease expired. Reinstate it if a lease is still free, or if the holder
 			// is a Dask client, which carries on regardless. Counting that lease blocks
 			// new grants until the total is back under the limit.
-			s.leases[id] = &lease{}
-			s.renew(m, s.leases[id], e.Owner)
+			s.addLease(m, &lease{id: id, lost: how == unknown}, e.Owner)
 		default:
 			a.Lost = append(a.Lost, id)
 			m.logf("lease %s of %s was not refreshed in time and now belongs to another client", id, e.Name)
@@ -243,17 +287,19 @@ func (e SemaphoreClose) apply(m *Machine) {
 			m.logf("semaphore %s closed with %d unreleased leases", s.name, n)
 		}
 		s.close(m)
+		m.ended.add(lockID{semaphore: s.name}, released)
 	}
 	m.ok(e.Ticket)
 }
 
 func (s *semaphore) close(m *Machine) {
 	delete(m.semaphores, s.name)
+	remove(m, record.Semaphores, string(s.name))
 	for o := range s.users {
 		m.removeHolding(o, s)
 	}
-	for _, l := range s.leases {
-		m.removeHolding(l.owner, s)
+	for _, id := range slices.Sorted(maps.Keys(s.leases)) {
+		s.endLease(m, id, expired)
 	}
 	for _, a := range s.waiting.all() {
 		m.removeHolding(a.Owner, s)
@@ -277,7 +323,10 @@ func (s *semaphore) removeWaiter(m *Machine, t Ticket) {
 // ownerLost releases the leases of a closed client session. An unnamed owner's leases are
 // kept until they expire, since the owner may still be alive.
 func (s *semaphore) ownerLost(m *Machine, o Owner) {
-	delete(s.users, o)
+	if _, known := s.users[o]; known {
+		delete(s.users, o)
+		s.record(m)
+	}
 	var tickets []Ticket
 	for _, a := range s.waiting.all() {
 		if a.Owner.identity() == o {
@@ -288,11 +337,11 @@ func (s *semaphore) ownerLost(m *Machine, o Owner) {
 	if o.Client == "" {
 		s.shortenLeases(m, o)
 	}
-	for id, l := range s.leases {
-		switch {
+	for _, id := range slices.Sorted(maps.Keys(s.leases)) {
+		switch l := s.leases[id]; {
 		case l.owner != o:
 		case o.Client != "" || l.until.IsZero():
-			s.endLease(m, id)
+			s.endLease(m, id, expired)
 		default:
 			m.addHolding(o, s)
 		}
@@ -340,7 +389,7 @@ func (s *semaphore) endExpired(m *Machine) {
 	for _, id := range slices.Sorted(maps.Keys(s.leases)) { // sorted for deterministic log output
 		if l := s.leases[id]; !l.until.IsZero() && m.now.After(l.until) {
 			m.logf("lease %s of %s was not refreshed in time", id, s.name)
-			s.endLease(m, id)
+			s.endLease(m, id, expired)
 		}
 	}
 	s.grant(m)

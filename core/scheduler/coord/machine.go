@@ -4,7 +4,8 @@
 // and it must be owned by a single goroutine.
 //
 // Waiting callers are served in FIFO order. Anything they acquire belongs to their
-// [Owner] and is released when that owner goes away.
+// [Owner] and is released when that owner goes away. After [Recover], every change also
+// produces journal records, which must be synced before any later response is sent.
 package coord
 
 import (
@@ -13,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -47,6 +49,14 @@ type Machine struct {
 	lastCheck      time.Time
 	lastTick       time.Time
 
+	receipts     map[string]*receipt // by lane
+	openRequests map[Ticket]openRequest
+	openLanes    map[string]Ticket
+	ended        endedLocks
+	recovery     recovery
+	journaled    bool
+	lastItem     uint64 // number of the latest queue item in the journal
+
 	out Output
 }
 
@@ -70,6 +80,8 @@ func New(c Config) *Machine {
 		waiting: map[Ticket]waitList{}, holdings: map[Owner]map[holding]int{}, disconnected: map[Owner]time.Time{},
 		lostHosts: map[string]time.Time{}, retainedKeys: map[string]map[wire.Key]int{},
 		pendingFutures: map[pendingFuture][]Owner{}, tokens: map[string]futureToken{},
+		receipts: map[string]*receipt{}, openRequests: map[Ticket]openRequest{}, openLanes: map[string]Ticket{},
+		ended: endedLocks{how: map[lockID]ending{}},
 	}
 }
 
@@ -84,12 +96,16 @@ type Caller struct {
 	Ticket Ticket
 	Owner  Owner
 	NoWait bool // respond with TimedOut instead of waiting if the request cannot be granted immediately
+	// Request is zero unless the sender repeats the request if its response is lost.
+	Request Request
 }
 
 // Record is an item in a queue or variable: either the key of a future or a value.
 type Record struct {
 	Key   wire.Key // empty for a value
 	Value wire.Opaque
+
+	number uint64 // position among the queue items in the journal; 0 if it is not there
 }
 
 // Answer is the response to a request. Apart from Err and TimedOut, only the fields
@@ -102,7 +118,10 @@ type Answer struct {
 	N        int
 	Records  []Record
 	Token    string
-	Lost     []string // lease IDs
+	Lost     []string   // lease IDs
+	Locks    []wire.Key // the locks that a multi-lock acquired
+	// Unsynced is for the machine's caller to set if the response must wait for the journal.
+	Unsynced bool
 }
 
 // Error describes a rejected request. Class is the exception class for Python clients.
@@ -122,6 +141,7 @@ type KeyReference struct {
 // Output holds the actions that the machine's caller must carry out, in field order.
 type Output struct {
 	References []KeyReference
+	Records    []record.Record
 	Answers    []Answer
 	Log        []string // messages to log about conditions that may surprise users
 }
@@ -130,7 +150,9 @@ type Output struct {
 // call to Drain.
 func (m *Machine) Apply(now time.Time, e Event) {
 	m.now = now
-	e.apply(m)
+	if o, hasID := openRequestOf(e); !hasID || m.admit(o) {
+		e.apply(m)
+	}
 }
 
 // Drain returns the output produced since the previous call.
@@ -140,7 +162,10 @@ func (m *Machine) Drain() Output {
 	return o
 }
 
-func (m *Machine) answer(a Answer) { m.out.Answers = append(m.out.Answers, a) }
+func (m *Machine) answer(a Answer) {
+	m.closeRequest(a)
+	m.out.Answers = append(m.out.Answers, a)
+}
 
 func (m *Machine) ok(t Ticket) { m.answer(Answer{Ticket: t, OK: true}) }
 
@@ -170,7 +195,10 @@ func (e Expire) apply(m *Machine) {
 	}
 }
 
-func (e Leave) apply(m *Machine) { m.stopWaiting(e.Ticket) }
+func (e Leave) apply(m *Machine) {
+	m.stopWaiting(e.Ticket)
+	m.closeRequest(Answer{Ticket: e.Ticket})
+}
 
 func (m *Machine) stopWaiting(t Ticket) bool {
 	l := m.waiting[t]
@@ -222,10 +250,12 @@ func (e Tick) apply(m *Machine) {
 			s.keepSilentLeases(m, e.SilentHosts)
 		}
 	}
+	m.settle(e)
 	if m.now.Sub(m.lastCheck) < m.c.CheckInterval {
 		return
 	}
 	m.lastCheck = m.now
+	m.expireReceipts()
 	for _, k := range slices.Sorted(maps.Keys(m.semaphores)) {
 		m.semaphores[k].cleanUp(m)
 	}

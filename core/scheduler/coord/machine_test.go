@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -17,6 +18,7 @@ type fixture struct {
 	next       Ticket
 	answers    map[Ticket]Answer
 	references []KeyReference
+	records    []record.Record
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -45,6 +47,7 @@ func (w *fixture) apply(e Event) Ticket {
 		w.answers[a.Ticket] = a
 	}
 	w.references = append(w.references, o.References...)
+	w.records = append(w.records, o.Records...)
 	mustCheck(w.t, w.m)
 	return w.next
 }

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -25,29 +26,50 @@ type MultiRelease struct {
 // is at the head of the queue.
 type multiLock struct {
 	Caller
-	id       string
-	locks    []wire.Key
-	missing  int // number of locks still needed
-	acquired bool
+	id        string
+	locks     []wire.Key
+	missing   int // number of locks still needed
+	acquired  bool
+	wanted    []wire.Key // set instead of locks while the request is kept out of the queues
+	unclaimed bool       // recovered, and its holder has not been heard from
 }
 
 func (e MultiAcquire) apply(m *Machine) {
 	locks := slices.Clone(e.Locks)
 	slices.Sort(locks)
 	locks = slices.Compact(locks)
+	old := m.multiLocks[e.ID]
 	switch {
 	case e.Need < 1 || e.Need > len(locks):
 		m.refuse(e.Ticket, "ValueError", "multi-lock: cannot acquire %d of %d locks: must request at least 1 and at most all of them", e.Need, len(locks))
 		return
-	case m.multiLocks[e.ID] != nil:
+	case old == nil:
+	case old.unclaimed && m.recovery.awaitsClaims: // the journal may lack its release
+		old.end(m)
+	case old.acquired && old.Request == e.Request && e.Request != Request{}:
+		old.renew(m, e.Caller)
+		m.answer(Answer{Ticket: e.Ticket, OK: true, Locks: old.locks})
+		return
+	default:
 		m.refuse(e.Ticket, "ValueError", "multi-lock %s is already acquired or waiting; release it first", e.ID)
 		return
 	}
-	slices.SortStableFunc(locks, func(a, b wire.Key) int { return len(m.locks[a]) - len(m.locks[b]) })
-	r := &multiLock{Caller: e.Caller, id: e.ID, locks: locks, missing: e.Need}
+	r := &multiLock{Caller: e.Caller, id: e.ID, wanted: locks, missing: e.Need}
 	m.multiLocks[r.id] = r
 	m.addHolding(r.Owner, r)
-	for _, l := range locks {
+	if !m.recovery.awaitsClaims {
+		r.enqueue(m)
+	}
+	if !r.acquired {
+		m.wait(e.Caller, r)
+	}
+}
+
+// enqueue adds r to the queues of the locks it wants, and grants it if enough are free.
+func (r *multiLock) enqueue(m *Machine) {
+	r.locks, r.wanted = r.wanted, nil
+	slices.SortStableFunc(r.locks, func(a, b wire.Key) int { return len(m.locks[a]) - len(m.locks[b]) })
+	for _, l := range r.locks {
 		m.locks[l] = append(m.locks[l], r)
 		if len(m.locks[l]) == 1 {
 			r.missing--
@@ -55,9 +77,29 @@ func (e MultiAcquire) apply(m *Machine) {
 	}
 	if r.missing <= 0 {
 		r.grant(m)
-		return
 	}
-	m.wait(e.Caller, r)
+}
+
+// addHeldMultiLock adds a multi-lock that an earlier scheduler granted. Its locks must be free.
+func (m *Machine) addHeldMultiLock(r *multiLock) {
+	r.acquired = true
+	m.multiLocks[r.id] = r
+	m.addHolding(r.Owner, r)
+	for _, l := range r.locks {
+		m.locks[l] = append(m.locks[l], r)
+	}
+	r.record(m)
+}
+
+// renew assigns an acquired multi-lock to the connection on which its holder was last heard from.
+func (r *multiLock) renew(m *Machine, c Caller) {
+	changed := r.Owner.recorded() != c.Owner.recorded()
+	m.removeHolding(r.Owner, r)
+	r.Caller, r.unclaimed = c, false
+	m.addHolding(r.Owner, r)
+	if changed {
+		r.record(m)
+	}
 }
 
 // grant responds to the request and withdraws from the locks it no longer needs: any
@@ -65,7 +107,6 @@ func (e MultiAcquire) apply(m *Machine) {
 func (r *multiLock) grant(m *Machine) {
 	r.acquired = true
 	m.doneWaiting(r.Ticket)
-	m.ok(r.Ticket)
 	surplus := -r.missing
 	var keep, quit []wire.Key
 	for _, l := range slices.Backward(r.locks) {
@@ -80,6 +121,8 @@ func (r *multiLock) grant(m *Machine) {
 		quit = append(quit, l)
 	}
 	r.locks, r.missing = keep, 0
+	r.record(m)
+	m.answer(Answer{Ticket: r.Ticket, OK: true, Locks: keep})
 	for _, l := range quit {
 		r.leaveLock(m, l)
 	}
@@ -107,6 +150,9 @@ func (r *multiLock) leaveLock(m *Machine, l wire.Key) {
 
 func (r *multiLock) release(m *Machine) {
 	delete(m.multiLocks, r.id)
+	if r.acquired {
+		remove(m, record.MultiLocks, r.id)
+	}
 	locks := r.locks
 	r.locks, r.acquired = nil, true
 	for _, l := range locks {
@@ -114,24 +160,30 @@ func (r *multiLock) release(m *Machine) {
 	}
 }
 
-func (e MultiRelease) apply(m *Machine) {
-	r := m.multiLocks[e.ID]
-	if r == nil || !r.acquired {
-		m.refuse(e.Ticket, "KeyError", "multi-lock %s is not acquired: it was already released, or its holder was presumed dead", e.ID)
-		return
-	}
+// end releases r on behalf of an owner that keeps its other holdings.
+func (r *multiLock) end(m *Machine) {
 	m.removeHolding(r.Owner, r)
 	r.release(m)
+}
+
+func (e MultiRelease) apply(m *Machine) {
+	id := lockID{id: e.ID}
+	if r := m.multiLocks[e.ID]; r != nil && r.acquired {
+		r.end(m)
+	} else if !m.mayLackGrant(id) {
+		m.refuse(e.Ticket, "KeyError", "multi-lock %s is not acquired: %s", e.ID, m.orLostInCrash("it was already released, or its holder was presumed dead"))
+		return
+	}
+	if m.recovery.awaitsClaims {
+		m.ended.add(id, released)
+	}
 	m.ok(e.Ticket)
 }
 
-func (r *multiLock) removeWaiter(m *Machine, _ Ticket) {
-	m.removeHolding(r.Owner, r)
-	r.release(m)
-}
+func (r *multiLock) removeWaiter(m *Machine, _ Ticket) { r.end(m) }
 
 func (r *multiLock) ownerLost(m *Machine, _ Owner) {
-	if m.waiting[r.Ticket] != nil {
+	if !r.acquired {
 		m.failWaits([]Ticket{r.Ticket})
 		return
 	}

@@ -98,7 +98,7 @@ func (e ConnEnded) apply(m *Machine) {
 // sessionEnded releases the holdings of unnamed owners on host whose connections just
 // closed, on the assumption that they belonged to the same process.
 func (m *Machine) sessionEnded(host string) {
-	if host == "" {
+	if host == "" || m.now.Equal(m.recovery.at) { // a session that a restart ended says nothing about its process
 		return
 	}
 	m.lostHosts[host] = m.now
@@ -116,7 +116,7 @@ func (m *Machine) sessionEnded(host string) {
 
 // compareAge orders owners by the age of their connections, oldest first.
 func compareAge(a, b Owner) int {
-	return cmp.Or(cmp.Compare(a.Conn, b.Conn), strings.Compare(a.Host, b.Host), strings.Compare(a.Client, b.Client))
+	return cmp.Or(cmp.Compare(a.Conn^earlierConns, b.Conn^earlierConns), strings.Compare(a.Host, b.Host), strings.Compare(a.Client, b.Client))
 }
 
 // releaseAll releases all of an owner's holdings.

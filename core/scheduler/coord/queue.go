@@ -3,6 +3,7 @@ package coord
 import (
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -77,7 +78,8 @@ type putter struct {
 	record Record
 }
 
-func (q *queue) client() string { return "queue-" + q.name.String() }
+// queueClient returns the name of a queue's pseudo-client.
+func queueClient(name wire.Key) string { return "queue-" + name.String() }
 
 func (e QueueCreate) apply(m *Machine) {
 	q := m.queues[e.Name]
@@ -87,6 +89,7 @@ func (e QueueCreate) apply(m *Machine) {
 	}
 	q.users[e.Owner.identity()]++
 	m.addHolding(e.Owner, q)
+	q.record(m)
 	m.ok(e.Ticket)
 }
 
@@ -95,7 +98,7 @@ func (e QueueCreate) apply(m *Machine) {
 func (m *Machine) findQueue(c Caller, name wire.Key) *queue {
 	q := m.queues[name]
 	if q == nil {
-		m.refuse(c.Ticket, "KeyError", "queue %s does not exist: it was never created, or its last user closed it", name)
+		m.refuse(c.Ticket, "KeyError", "queue %s does not exist: %s", name, m.orLostInCrash("it was never created, or its last user closed it"))
 	}
 	return q
 }
@@ -106,7 +109,7 @@ func (e QueuePut) apply(m *Machine) {
 		return
 	}
 	if e.Record.Key != "" {
-		m.retainKey(q.client(), e.Record.Key)
+		m.retainKey(queueClient(q.name), e.Record.Key)
 	}
 	q.putters.push(putter{e.Caller, e.Record})
 	m.addHolding(e.Owner, q)
@@ -161,7 +164,7 @@ func (q *queue) serve(m *Machine) {
 			}
 		case q.putters.len() > 0 && (q.max <= 0 || q.items.len() < q.max):
 			p := q.putters.pop()
-			q.items.push(p.record)
+			q.items.push(q.recordItem(m, p.record))
 			m.removeHolding(p.Owner, q)
 			m.doneWaiting(p.Ticket)
 			m.ok(p.Ticket)
@@ -171,15 +174,23 @@ func (q *queue) serve(m *Machine) {
 	}
 }
 
-// answerGetter sends items to a getter. Futures are retained until the getter confirms them.
+// answerGetter sends items to a getter. If the request has an ID, its receipt keeps them.
 func (q *queue) answerGetter(m *Machine, c Caller, got []Record) {
-	for _, r := range got {
-		if r.Key != "" {
-			m.addPendingFuture(pendingFuture{q.client(), r.Key}, c.Owner)
-		}
+	if c.Request == (Request{}) {
+		m.deliverItems(q.name, got, c.Owner)
 	}
 	m.doneWaiting(c.Ticket)
 	m.answer(Answer{Ticket: c.Ticket, OK: true, Records: got})
+}
+
+// deliverItems passes items to o. Futures are retained until o has its own reference.
+func (m *Machine) deliverItems(queue wire.Key, items []Record, o Owner) {
+	m.removeItems(items)
+	for _, r := range items {
+		if r.Key != "" {
+			m.addPendingFuture(pendingFuture{queueClient(queue), r.Key}, o)
+		}
+	}
 }
 
 func (q *queue) removeWaiter(m *Machine, t Ticket) {
@@ -191,14 +202,16 @@ func (q *queue) removeWaiter(m *Machine, t Ticket) {
 	}
 	if p, ok := q.putters.remove(func(p putter) bool { return p.Ticket == t }); ok {
 		m.removeHolding(p.Owner, q)
-		q.releaseFutures(m, p.record)
+		m.dropItems(q.name, []Record{p.record})
 	}
 }
 
-func (q *queue) releaseFutures(m *Machine, rs ...Record) {
-	for _, r := range rs {
+// dropItems discards items that nobody will receive.
+func (m *Machine) dropItems(queue wire.Key, items []Record) {
+	m.removeItems(items)
+	for _, r := range items {
 		if r.Key != "" {
-			m.releaseKey(q.client(), r.Key)
+			m.releaseKey(queueClient(queue), r.Key)
 		}
 	}
 }
@@ -209,12 +222,15 @@ func (e QueueReturn) apply(m *Machine) {
 		if r.Key == "" {
 			continue
 		}
-		p := pendingFuture{"queue-" + e.Name.String(), r.Key}
+		p := pendingFuture{queueClient(e.Name), r.Key}
 		if m.removePendingFuture(p, e.Owner) && q == nil {
 			m.releaseKey(p.client, r.Key)
 		}
 	}
 	if q != nil {
+		for _, r := range e.Records {
+			q.recordItem(m, r)
+		}
 		q.items.pushFront(e.Records...)
 		q.serve(m)
 	}
@@ -245,6 +261,7 @@ func (e QueueRelease) apply(m *Machine) {
 	if len(q.users) == 0 {
 		q.close(m)
 	}
+	q.record(m)
 }
 
 // oldestUnnamedUser returns the oldest user that has no client session, if any.
@@ -259,26 +276,30 @@ func (q *queue) oldestUnnamedUser() (first Owner) {
 
 func (q *queue) close(m *Machine) {
 	delete(m.queues, q.name)
+	remove(m, record.Queues, string(q.name))
 	for _, g := range q.getters.all() {
 		m.removeHolding(g.Owner, q)
 		m.doneWaiting(g.Ticket)
-		q.releaseFutures(m, g.got...)
+		m.dropItems(q.name, g.got)
 		m.refuse(g.Ticket, "RuntimeError", "queue %s was closed while waiting for an item", q.name)
 	}
 	for _, p := range q.putters.all() {
 		m.removeHolding(p.Owner, q)
 		m.doneWaiting(p.Ticket)
-		q.releaseFutures(m, p.record)
+		m.dropItems(q.name, []Record{p.record})
 		m.refuse(p.Ticket, "RuntimeError", "queue %s was closed while waiting for room", q.name)
 	}
-	q.releaseFutures(m, q.items.all()...)
+	m.dropItems(q.name, q.items.all())
 	q.items.clear()
 	q.getters.clear()
 	q.putters.clear()
 }
 
 func (q *queue) ownerLost(m *Machine, o Owner) {
-	delete(q.users, o)
+	if q.users[o] > 0 {
+		delete(q.users, o)
+		q.record(m)
+	}
 	var tickets []Ticket
 	for _, g := range q.getters.all() {
 		if g.Owner.identity() == o {

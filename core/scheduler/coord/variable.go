@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -59,6 +60,7 @@ func (e VariableSet) apply(m *Machine) {
 	}
 	v.unset(m)
 	v.set, v.record = true, e.Record
+	put(m, record.Variables, string(v.name), e.Record.recorded())
 	m.ok(e.Ticket)
 	getters := v.getters
 	v.getters = nil
@@ -132,8 +134,9 @@ func (t futureToken) release(m *Machine) {
 func (t futureToken) ownerLost(m *Machine, _ Owner) { t.release(m) }
 
 func (e VariableDelete) apply(m *Machine) {
-	if v := m.variables[e.Name]; v != nil {
+	if v := m.variables[e.Name]; v != nil && v.set {
 		v.unset(m)
+		remove(m, record.Variables, string(v.name))
 		v.deleteIfUnused(m)
 	}
 }

@@ -22,6 +22,7 @@ type coordination struct {
 	waiting       map[coord.Ticket]chan coord.Answer
 	lastTicket    coord.Ticket
 	awaitingTasks []taskRequest
+	unsynced      int // events whose records are not yet synced
 }
 
 // taskRequest is a request that refers to a task the scheduler does not know yet. The
@@ -37,7 +38,9 @@ func newCoordination(o options.Options) coordination {
 }
 
 // recoverCoordination restores the primitives from the journal. The clients must have been restored.
-func (l *Loop) recoverCoordination(*record.State) {}
+func (l *Loop) recoverCoordination(s *record.State) {
+	l.coordinate(coord.Recover{State: s, Epoch: l.Epoch.Number, Incomplete: l.Incomplete})
+}
 
 // WaitingRequests returns the number of requests waiting on coordination primitives or
 // data replication.
@@ -61,7 +64,13 @@ func (l *Loop) coordinate(e coord.Event) {
 			l.Apply(state.ClientReleasesKeys{Client: w.Client, Keys: []wire.Key{w.Key}})
 		}
 	}
+	if len(o.Records) > 0 {
+		l.Record(o.Records...)
+		l.coordination.unsynced++
+		l.AfterSync(false, func() { l.coordination.unsynced-- })
+	}
 	for _, a := range o.Answers {
+		a.Unsynced = l.coordination.unsynced > 0
 		l.coordination.answer(a)
 	}
 	for _, n := range o.Log {

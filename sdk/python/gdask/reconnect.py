@@ -21,6 +21,7 @@ from distributed.protocol.core import dumps
 import gdask_compat
 from gdask.schedulerlink import SchedulerLink
 from gdask.sentmessages import Key, Message, SentMessages
+from gdask_compat import coordination
 
 logger = logging.getLogger("distributed.client")  # the logger that programs already watch for client events
 
@@ -47,6 +48,11 @@ class _Scheduler(PooledRPCCall):
     def __init__(self, client: ReconnectingClient, scheduler: PooledRPCCall) -> None:
         super().__init__(scheduler.addr, scheduler.pool, scheduler.serializers, scheduler.deserializers)
         self.client = client
+        self._coordinator = coordination.Coordinator(
+            self,
+            is_open=lambda: client.status in ("running", "connecting"),
+            is_connected=lambda: client.status == "running" and not client._link.holding,
+        )
 
     def __getattr__(self, operation: str) -> Any:
         ask = super().__getattr__(operation)
@@ -62,6 +68,8 @@ class _Scheduler(PooledRPCCall):
                     if operation not in REPEATED and self.client._link.restarted_on != connection:  # the request may have been handled
                         raise
 
+        if operation in coordination.OPERATIONS:
+            return self._coordinator.method(operation, ask_until_answered)
         return ask if operation == "identity" else ask_until_answered  # identity is requested while connecting
 
 

@@ -113,9 +113,9 @@ PARTS = {
         distributed.client.FutureState: cancel(reason, msg)
         distributed.comm: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
         distributed.comm.core: CommClosedError
-        distributed.comm.core.Comm: remote_info
-        distributed.core: Status
-        distributed.core.ConnectionPool: remove(addr, reason) connection_args
+        distributed.comm.core.Comm: remote_info abort() closed()
+        distributed.core: Status send_recv(comm, reply, serializers, deserializers, **kwargs)
+        distributed.core.ConnectionPool: remove(addr, reason) connect(addr, timeout) reuse(addr, comm) connection_args
         distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)
         distributed.protocol.core: dumps
         """,

@@ -14,18 +14,19 @@ import (
 
 // Handlers returns the package's request handlers.
 func Handlers() []request.Handlers {
-	return []request.Handlers{lockHandlers, queueHandlers, variableHandlers}
+	return []request.Handlers{lockHandlers, queueHandlers, variableHandlers, repeatHandlers}
 }
 
 // submit submits a request and waits until it completes or times out, the caller
 // disconnects, or the scheduler closes.
-func submit(c *request.Call, r loop.CoordinationRequest) (coord.Answer, error) {
+func submit(c *request.Call, r loop.CoordinationRequest) (a coord.Answer, err error) {
+	defer func() { c.AwaitSync = a.Unsynced }()
 	c.Conn.MayOwn = true
 	ch := make(chan coord.Answer, 1)
-	caller := coord.Caller{Owner: c.Conn.Owner, NoWait: r.Timeout == 0}
+	caller := coord.Caller{Owner: c.Conn.Owner, NoWait: r.Timeout == 0, Request: requestID(c)}
 	caller.Owner.Client = c.Text("client")
 	unknown := false
-	err := c.Change(func(l *loop.Loop) {
+	err = c.Change(func(l *loop.Loop) {
 		if n := caller.Owner.Client; n != "" && l.Clients[n] == nil {
 			caller.Owner.Client = ""
 			unknown = !c.FromDask()
@@ -35,7 +36,8 @@ func submit(c *request.Call, r loop.CoordinationRequest) (coord.Answer, error) {
 		}
 	})
 	if unknown { // anything it acquired would be released immediately
-		err = message.PythonError("RuntimeError", "client %s is not known to the scheduler; it may be reconnecting, so retry the request", c.Text("client"))
+		err = notHandledError{message.PythonError("RuntimeError",
+			"client %s is not known to the scheduler; it may be reconnecting, so retry the request", c.Text("client"))}
 	}
 	if err != nil {
 		return coord.Answer{}, err

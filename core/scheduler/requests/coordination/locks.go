@@ -15,11 +15,13 @@ import (
 var lockHandlers = request.Handlers{
 	"semaphore_register":       semaphoreRegister,
 	"semaphore_acquire":        semaphoreAcquire,
+	"semaphore_claim":          semaphoreClaim,
 	"semaphore_release":        semaphoreRelease,
 	"semaphore_refresh_leases": semaphoreRefresh,
 	"semaphore_value":          semaphoreValue,
 	"semaphore_close":          semaphoreClose,
 	"multi_lock_acquire":       multiLockAcquire,
+	"multi_lock_claim":         multiLockClaim,
 	"multi_lock_release":       multiLockRelease,
 	"event_set":                eventSet,
 	"event_clear":              eventClear,
@@ -27,30 +29,55 @@ var lockHandlers = request.Handlers{
 	"event_is_set":             eventIsSet,
 }
 
-func semaphoreRegister(c *request.Call) (any, error) {
+// semaphoreLimits reads the fields that describe a semaphore.
+func semaphoreLimits(c *request.Call) (leases int, timeout time.Duration) {
 	var absent time.Duration
 	if !c.FromDask() {
 		absent = c.Options.LeaseTimeout
 	}
-	timeout := c.Duration("lease_timeout", absent)
+	return int(c.Float("max_leases", 0)), c.Duration("lease_timeout", absent)
+}
+
+func semaphoreRegister(c *request.Call) (any, error) {
+	leases, timeout := semaphoreLimits(c)
 	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.SemaphoreRegister{Caller: by, Name: name, Max: int(c.Float("max_leases", 0)), Timeout: timeout}
+		return coord.SemaphoreRegister{Caller: by, Name: name, Max: leases, Timeout: timeout}
 	})
 }
 
-func semaphoreAcquire(c *request.Call) (any, error) {
-	lease := c.Text("lease_id")
-	if lease == "" {
-		return nil, message.PythonError("ValueError", "semaphore_acquire: missing lease_id; specify a unique ID")
+// leaseRequest reads a request to acquire or claim a lease, apart from its caller and name.
+func leaseRequest(c *request.Call) (e coord.SemaphoreJoin, err error) {
+	e.Max, e.Timeout = semaphoreLimits(c)
+	if e.Lease = c.Text("lease_id"); e.Lease == "" {
+		err = message.PythonError("ValueError", "%s: missing lease_id; specify a unique ID", c.Operation)
 	}
-	var release coord.SemaphoreRelease
+	return e, err
+}
+
+func semaphoreAcquire(c *request.Call) (any, error) {
+	e, err := leaseRequest(c)
+	if err != nil {
+		return nil, err
+	}
 	a, err := submitNamed(c, timeoutField(c, noTimeout), func(by coord.Caller, name wire.Key) coord.Event {
-		release = coord.SemaphoreRelease{Caller: coord.Caller{Owner: by.Owner}, Name: name, Lease: lease}
-		return coord.SemaphoreAcquire{Caller: by, Name: name, Lease: lease}
+		e.Caller, e.Name = by, name
+		return e
 	})
 	if a.OK {
-		c.Undo = func() { c.Loop.CoordinateLater(release) }
+		undoIfUnsent(c, e.Caller, coord.SemaphoreRelease{Caller: coord.Caller{Owner: e.Owner}, Name: e.Name, Lease: e.Lease})
 	}
+	return a.OK, err
+}
+
+func semaphoreClaim(c *request.Call) (any, error) {
+	e, err := leaseRequest(c)
+	if err != nil {
+		return nil, err
+	}
+	a, err := submitNamed(c, noTimeout, func(by coord.Caller, name wire.Key) coord.Event {
+		e.Caller, e.Name = by, name
+		return coord.SemaphoreClaim(e)
+	})
 	return a.OK, err
 }
 
@@ -91,10 +118,22 @@ func multiLockAcquire(c *request.Call) (any, error) {
 		e.Caller = by
 		return e
 	}})
-	if a.OK {
-		c.Undo = func() { c.Loop.CoordinateLater(coord.MultiRelease{Caller: coord.Caller{Owner: e.Owner}, ID: e.ID}) }
+	if !a.OK {
+		return false, err
 	}
-	return a.OK, err
+	undoIfUnsent(c, e.Caller, coord.MultiRelease{Caller: coord.Caller{Owner: e.Owner}, ID: e.ID})
+	if e.Request == (coord.Request{}) {
+		return true, nil
+	}
+	return message.NewResponse(a.Locks), nil // the holder needs them for its claim
+}
+
+func multiLockClaim(c *request.Call) (any, error) {
+	locks, err := c.Keys("locks")
+	if err != nil {
+		return nil, err
+	}
+	return ask(c, func(by coord.Caller) coord.Event { return coord.MultiClaim{Caller: by, Locks: locks, ID: c.Text("id")} })
 }
 
 func multiLockRelease(c *request.Call) (any, error) {

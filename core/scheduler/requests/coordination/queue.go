@@ -61,11 +61,14 @@ func queueGet(c *request.Call) (any, error) {
 	if err == nil && a.TimedOut {
 		err = timeoutError(c, timeout, "no item in queue %s", name, "")
 	}
+	if err == nil && single && len(a.Records) == 0 {
+		err = message.PythonError("RuntimeError", "queue_get for queue %s was repeated after its item was confirmed; use a new request number", name)
+	}
 	if err != nil {
 		return nil, err
 	}
 	c.Confirm = c.Bool("confirm", false)
-	c.Undo = func() { c.Loop.CoordinateLater(coord.QueueReturn{Owner: e.Owner, Name: name, Records: a.Records}) }
+	undoIfUnsent(c, e.Caller, coord.QueueReturn{Owner: e.Owner, Name: name, Records: a.Records})
 	records, err := recordReplies(c, a.Records, "")
 	if err != nil || !single {
 		return message.NewResponse(records), err

@@ -2,6 +2,7 @@ package coordination
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
@@ -33,12 +34,16 @@ func recordField(c *request.Call) (coord.Record, error) {
 // recordReplies calls recordReply for each item.
 func recordReplies(c *request.Call, rs []coord.Record, token string) ([]any, error) {
 	out := make([]any, len(rs))
-	err := c.Loop.Do(c.Ctx, func() {
+	format := func() {
 		for i := range rs {
 			out[i] = recordReply(c.Loop.Machine, rs[i], token)
 		}
-	})
-	return out, err
+	}
+	if slices.ContainsFunc(rs, func(r coord.Record) bool { return r.Key != "" }) {
+		return out, c.Loop.Do(c.Ctx, format)
+	}
+	format() // values do not need the loop, so they are delivered even if it has just stopped
+	return out, nil
 }
 
 // recordReply formats a queue or variable item as clients expect it: either a value, or a

@@ -39,6 +39,7 @@ GUARDS = {
     "gdask.graphs": ["short calls"],
     "gdask.shuffleplan": ["short calls", "shuffle plans"],
     "gdask.*": ["cluster managers"],
+    "gdask_compat.*": ["reconnection"],
     "gdask_graph.*": ["graph reader"],
     "gdask_tasks.shards": ["batched shards"],
     "gdask_tasks.*": ["python workers"],

@@ -1,0 +1,161 @@
+package coord
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Recover loads the journal into a new machine, and makes the machine produce records
+// from then on.
+type Recover struct {
+	State      *record.State
+	Epoch      int64
+	Incomplete string // why acknowledged changes may be missing, if they may
+}
+
+// recovery describes how the machine took over from its predecessor.
+type recovery struct {
+	at           time.Time
+	epoch        int64
+	until        time.Time // end of the time for claims; zero once it has passed
+	incomplete   string
+	awaitsClaims bool // the journal may lack grants, so nothing can be granted yet
+}
+
+const (
+	// claimTimeout is how long holders have to reach a new scheduler. It exceeds the
+	// longest pause between Dask's attempts to connect.
+	claimTimeout = 35 * time.Second
+	// longestClaimTime limits how far unresponsive hosts can extend claimTimeout.
+	longestClaimTime = 5 * time.Minute
+
+	// earlierConns stands for all connections to earlier schedulers. New IDs start at 1.
+	earlierConns = 1 << 62
+	// tokensPerEpoch keeps the tokens of successive schedulers apart.
+	tokensPerEpoch = 1 << 40
+)
+
+// inheritor owns the futures that were on their way to or from a caller at the restart.
+var inheritor = Owner{Conn: earlierConns + 1}
+
+func recoveredOwner(o record.Owner) Owner {
+	return Owner{Client: o.Client, Conn: earlierConns, Host: o.Host}.identity()
+}
+
+func recoveredItem(i record.Item) Record { return Record{Key: i.Key, Value: i.Value.Opaque()} }
+
+func (e Recover) apply(m *Machine) {
+	interrupted, _ := record.MissingGrants.Get(e.State, "")
+	incomplete := cmp.Or(e.Incomplete, interrupted)
+	m.recovery = recovery{at: m.now, epoch: e.Epoch, until: m.now.Add(claimTimeout), incomplete: incomplete, awaitsClaims: incomplete != ""}
+	m.lastToken = uint64(max(e.Epoch-1, 0)) * tokensPerEpoch
+	m.recoverQueues(e.State)
+	for _, x := range record.Variables.All(e.State) {
+		v := m.variable(wire.Key(x.Key))
+		v.set, v.record = true, recoveredItem(x.Value)
+		if k := v.record.Key; k != "" {
+			m.retainKey(v.client(), k)
+		}
+	}
+	for _, x := range record.Events.All(e.State) {
+		m.flag(wire.Key(x.Key)).set = true
+	}
+	m.recoverLocks(e.State)
+	m.inheritFutures(e.State)
+
+	m.journaled = true
+	if incomplete != "" {
+		put(m, record.MissingGrants, "", incomplete)
+	}
+	for _, o := range slices.SortedFunc(maps.Keys(m.holdings), compareAge) {
+		if _, returns := record.Clients.Get(e.State, o.Client); o.Client != "" && !returns {
+			m.releaseAll(o)
+		}
+	}
+}
+
+func (m *Machine) recoverQueues(s *record.State) {
+	for _, x := range record.Queues.All(s) {
+		q := &queue{name: wire.Key(x.Key), max: x.Value.Max, users: map[Owner]int{}, unusedSince: m.now}
+		m.queues[q.name] = q
+		for _, u := range x.Value.Users {
+			o := recoveredOwner(u.Owner)
+			for range u.Count {
+				q.users[o]++
+				m.addHolding(o, q)
+			}
+		}
+	}
+	sent := map[uint64]*receipt{}
+	for _, x := range record.Receipts.All(s) {
+		r := &receipt{Request: Request{Lane: x.Key, Number: x.Value.Number}, client: x.Value.Client, outcome: x.Value.Outcome}
+		m.storeReceipt(r)
+		for _, number := range x.Value.Items {
+			sent[number] = r
+		}
+	}
+	items := record.QueueItems.All(s)
+	slices.SortFunc(items, func(a, b record.Entry[record.QueueItem]) int { return cmp.Compare(a.Value.Number, b.Value.Number) })
+	for _, x := range items {
+		item, name := recoveredItem(x.Value.Item), x.Value.Queue
+		item.number, m.lastItem = x.Value.Number, x.Value.Number
+		if r := sent[item.number]; r != nil {
+			r.queue, r.items = name, append(r.items, item)
+		} else if q := m.queues[name]; q != nil {
+			q.items.push(item)
+		} else {
+			continue
+		}
+		if item.Key != "" {
+			m.retainKey(queueClient(name), item.Key)
+		}
+	}
+}
+
+func (m *Machine) recoverLocks(state *record.State) {
+	for _, x := range record.Semaphores.All(state) {
+		s := m.addSemaphore(wire.Key(x.Key), x.Value.Max, x.Value.Timeout)
+		for _, u := range x.Value.Users {
+			s.addUser(m, recoveredOwner(u.Owner))
+		}
+	}
+	for _, x := range record.Leases.All(state) {
+		s := m.recreateSemaphore(x.Value.Semaphore, 0, usualLeaseTimeout)
+		l := &lease{id: x.Value.ID, request: x.Value.Request, lost: x.Value.Lost}
+		s.addLease(m, l, recoveredOwner(x.Value.Owner))
+		l.unclaimed = m.needsClaim(l.owner)
+		if !l.until.IsZero() { // its holder must reconnect first, and may only notice at the next refresh
+			l.until = m.now.Add(max(s.timeout, claimTimeout+s.timeout/5))
+		}
+	}
+	for _, x := range record.MultiLocks.All(state) {
+		by := Caller{Owner: recoveredOwner(x.Value.Owner), Request: x.Value.Request}
+		m.addHeldMultiLock(&multiLock{Caller: by, id: x.Key, locks: x.Value.Locks, unclaimed: m.needsClaim(by.Owner)})
+	}
+}
+
+// needsClaim reports whether a recovered lock may have no holder. A client's locks are
+// released with its session.
+func (m *Machine) needsClaim(o Owner) bool { return m.recovery.awaitsClaims || o.Client == "" }
+
+// inheritFutures retains the tasks that a queue or variable wanted but does not store.
+// Their futures were on their way to or from a caller, which needs time to reconnect.
+func (m *Machine) inheritFutures(s *record.State) {
+	for _, t := range s.Tasks() {
+		for _, id := range t.Clients {
+			if !strings.HasPrefix(id, "queue-") && !strings.HasPrefix(id, "variable-") || m.retainedKeys[id][t.Key] > 0 {
+				continue
+			}
+			if _, isClient := record.Clients.Get(s, id); !isClient {
+				m.retainKey(id, t.Key)
+				m.addPendingFuture(pendingFuture{id, t.Key}, inheritor)
+			}
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package coordination
+
+import (
+	"fmt"
+
+	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+)
+
+// repeatHandlers serve clients that repeat their requests after a restart. See coord.Request.
+var repeatHandlers = request.Handlers{
+	"coordination_epoch":   func(c *request.Call) (any, error) { return request.Ask(c, epochText) },
+	"coordination_confirm": withRequestID(func(by coord.Caller) coord.Event { return coord.Confirm{Caller: by} }),
+	"coordination_abandon": withRequestID(func(by coord.Caller) coord.Event { return coord.Abandon{Caller: by} }),
+}
+
+// epochText identifies this scheduler among its successors. It is empty without a journal.
+func epochText(l *loop.Loop) string {
+	if l.Epoch.IsZero() {
+		return ""
+	}
+	return fmt.Sprintf("%s/%d", l.Epoch.Cluster, l.Epoch.Number)
+}
+
+// requestID returns the ID of a request that its sender may repeat, or else the zero value.
+func requestID(c *request.Call) coord.Request {
+	if lane := c.Text("gdask_lane"); lane != "" {
+		return coord.Request{Lane: lane, Number: int64(c.Float("gdask_number", 0))}
+	}
+	return coord.Request{}
+}
+
+// withRequestID returns a handler for an operation on an earlier request.
+func withRequestID(event func(coord.Caller) coord.Event) request.Handler {
+	return func(c *request.Call) (any, error) {
+		if requestID(c) == (coord.Request{}) {
+			return nil, message.PythonError("ValueError", "%s: missing gdask_lane; specify the ID of the earlier request", c.Operation)
+		}
+		return ask(c, event)
+	}
+}
+
+// ask submits a request that is answered immediately, and returns whether it succeeded.
+func ask(c *request.Call, event func(coord.Caller) coord.Event) (any, error) {
+	a, err := submit(c, loop.CoordinationRequest{Timeout: noTimeout, Make: event})
+	return a.OK, err
+}
+
+// undoIfUnsent gives back what a request acquired if its response cannot be sent. The undo
+// event applies to requests without an ID, which cannot have been repeated in the meantime.
+func undoIfUnsent(c *request.Call, by coord.Caller, undo coord.Event) {
+	if by.Request != (coord.Request{}) {
+		undo = coord.Undo{Caller: by}
+	}
+	c.Undo = func() { c.Loop.CoordinateLater(undo) }
+}
+
+// notHandledError tells a Go client that it can repeat the request once it has reconnected.
+type notHandledError struct{ error }
+
+func (e notHandledError) Unwrap() []error { return []error{e.error, knownerrors.ErrNotHandled} }
