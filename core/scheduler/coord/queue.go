@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
@@ -311,6 +312,7 @@ func (q *queue) ownerLost(m *Machine, o Owner) {
 			tickets = append(tickets, p.Ticket)
 		}
 	}
+	slices.Reverse(tickets) // the first getter may give back items, which must not go to the owner's other getters
 	m.failWaits(tickets)
 	q.unusedSince = m.now
 }
