@@ -28,7 +28,7 @@ type compactor struct {
 	compaction *compaction // nil unless one is running
 	released   bool        // the state may have shrunk since the last compaction began
 	nextByTime time.Time
-	notBefore  time.Time
+	notBefore  time.Time // zero unless the last compaction failed
 }
 
 type compaction struct {
@@ -69,7 +69,7 @@ func (w *writer) compactIfDue() {
 	if !w.compactionIsDue() {
 		return
 	}
-	if !w.disk.unused {
+	if !w.disk.unused && w.notBefore.IsZero() { // failed attempts must not pile up logs
 		if err := w.do(func() error { return w.disk.rotate(w.ctx) }); err != nil {
 			w.beginOutage(err)
 			return

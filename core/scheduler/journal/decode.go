@@ -41,12 +41,18 @@ type decoder struct {
 	data []byte // valid until the next field
 	own  bool   // data was allocated for this field
 
-	records []record.Record
-	names   map[string]string
-	texts   strings.Builder
-	block   []byte
-	keys    []wire.Key
-	deps    []wire.Key
+	records  []record.Record
+	names    map[string]string
+	texts    strings.Builder
+	block    []byte
+	keys     []wire.Key
+	deps     []wire.Key
+	lastKey  wire.Key
+	recent   [64]string // the latest name, by tag
+	graphs   []record.Graph
+	wants    []record.Want
+	releases []record.Release
+	tasks    []wire.TaskDef
 }
 
 // group returns the records of the next group. The slice is valid until the next call.
@@ -75,7 +81,12 @@ func (d *decoder) fail(err error) {
 
 // advance reads the next field.
 func (d *decoder) advance() {
-	if d.tag, d.data, d.own = 0, nil, false; !d.fill() {
+	if b := d.b; len(b) >= 2 && b[0] != 0 && b[0] < firstNumberTag && b[1] < 128 && int(b[1])+2 <= len(b) && d.err == nil { // a short value
+		d.tag, d.data, d.own = b[0], b[2:2+b[1]], false
+		d.b = d.b[2+b[1]:]
+		return
+	}
+	if d.tag, d.own = 0, false; !d.fill() {
 		return
 	}
 	var err error
@@ -116,6 +127,10 @@ func (d *decoder) float() float64 { return math.Float64frombits(uint64(d.n)) }
 
 // name returns a string that is likely to repeat.
 func (d *decoder) name() string {
+	recent := &d.recent[d.tag%byte(len(d.recent))]
+	if *recent == string(d.data) {
+		return *recent
+	}
 	s, ok := d.names[string(d.data)]
 	if !ok {
 		if d.names == nil || len(d.names) > 4096 {
@@ -124,10 +139,14 @@ func (d *decoder) name() string {
 		s = string(d.data)
 		d.names[s] = s
 	}
+	*recent = s
 	return s
 }
 
 func (d *decoder) key() wire.Key {
+	if string(d.lastKey) == string(d.data) {
+		return d.lastKey
+	}
 	if len(d.data) > blockSize/8 {
 		return wire.Key(d.data)
 	}
@@ -137,27 +156,35 @@ func (d *decoder) key() wire.Key {
 	}
 	start := d.texts.Len()
 	d.texts.Write(d.data)
-	return wire.Key(d.texts.String()[start:])
+	d.lastKey = wire.Key(d.texts.String()[start:])
+	return d.lastKey
 }
 
 func (d *decoder) bytes() []byte {
 	if d.own {
 		return d.data
 	}
-	return carve(&d.block, d.data, blockSize)
+	return append(carve(&d.block, len(d.data), blockSize)[:0], d.data...)
 }
 
-// carve returns a copy of s. If s is small, the copy is taken from block.
-func carve[T any](block *[]T, s []T, size int) []T {
-	if len(s) == 0 || len(s) > size/8 {
-		return append(make([]T, 0, len(s)), s...)
+// carve returns n zero values. If they are few, they are taken from a block of the given size.
+func carve[T any](block *[]T, n, size int) []T {
+	if n == 0 || n > size/8 {
+		return make([]T, n)
 	}
-	if len(*block) < len(s) {
+	if len(*block) < n {
 		*block = make([]T, size)
 	}
-	c := (*block)[:len(s):len(s)]
-	*block = (*block)[copy(c, s):]
+	c := (*block)[:n:n]
+	*block = (*block)[n:]
 	return c
+}
+
+// place returns a pointer to a copy of v in a block.
+func place[T any](block *[]T, v T) *T {
+	p := &carve(block, 1, 32)[0]
+	*p = v
+	return p
 }
 
 // record reads the record that begins at the current field.
@@ -169,9 +196,9 @@ func (d *decoder) record() {
 	case tagData:
 		r = &record.Data{Keys: d.keyList()}
 	case tagWant:
-		r = &record.Want{Client: d.name(), Keys: d.keyList()}
+		r = place(&d.wants, record.Want{Client: d.name(), Keys: d.keyList()})
 	case tagRelease:
-		r = &record.Release{Client: d.name(), Keys: d.keyList()}
+		r = place(&d.releases, record.Release{Client: d.name(), Keys: d.keyList()})
 	case tagAmend:
 		a := &record.Amend{Key: d.key()}
 		d.entry(&a.Amendment)
@@ -195,7 +222,7 @@ func (d *decoder) record() {
 func (d *decoder) keyList() (keys []wire.Key) {
 	for d.inRecord() {
 		if d.tag == tagCount && keys == nil {
-			keys = make([]wire.Key, 0, max(min(d.n, d.size/2), 0))
+			keys = carve(&d.keys, int(max(min(d.n, d.size/2), 0)), blockSize/16)[:0]
 		} else if d.tag == tagKey {
 			keys = append(keys, d.key())
 		}
@@ -235,7 +262,7 @@ func (d *decoder) entry(value any) (key string) {
 
 // graph returns the last part of a graph, and adds the others to the records.
 func (d *decoder) graph() *record.Graph {
-	g := &record.Graph{Client: d.name()}
+	g := place(&d.graphs, record.Graph{Client: d.name()})
 	var remaining int64
 	for d.inRecord() && d.tag != tagTask {
 		switch d.tag {
@@ -252,7 +279,7 @@ func (d *decoder) graph() *record.Graph {
 			if len(g.Tasks) > 0 {
 				d.records, g = append(d.records, g), new(*g)
 			}
-			g.Tasks = make([]wire.TaskDef, 0, max(min(remaining, graphPart), 1))
+			g.Tasks = carve(&d.tasks, int(max(min(remaining, graphPart), 1)), 16)[:0]
 		}
 		g.Tasks = g.Tasks[:len(g.Tasks)+1]
 		d.task(&g.Tasks[len(g.Tasks)-1])
@@ -306,6 +333,6 @@ func (d *decoder) task(t *wire.TaskDef) {
 		}
 	}
 	if len(d.deps) > 0 {
-		t.Dependencies = carve(&d.keys, d.deps, blockSize/16)
+		t.Dependencies = append(carve(&d.keys, len(d.deps), blockSize/16)[:0], d.deps...)
 	}
 }

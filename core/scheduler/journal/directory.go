@@ -41,7 +41,7 @@ type handle interface {
 
 var (
 	errLocked    = errors.New("the directory is locked by another scheduler")
-	errNotLocked = fmt.Errorf("the directory could not be created: %w", fs.ErrNotExist)
+	errNotLocked = fmt.Errorf("the journal's directory is gone: %w", fs.ErrNotExist)
 )
 
 // directory is the real fileSystem. It locks the directory itself, which also works if

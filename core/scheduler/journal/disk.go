@@ -149,6 +149,7 @@ func (d *disk) createLog(ctx context.Context) error {
 		d.leftovers = append(d.leftovers, f.name())
 		return err
 	}
+	d.progress.Add(1)
 	f.size = e.at.offset
 	d.files, d.writer, d.unused = append(d.files, f), e, true
 	return d.fs.sync()
@@ -173,8 +174,8 @@ func (d *disk) append(records []record.Record) error {
 	if err := e.group(records); err != nil {
 		return err
 	}
-	if err := d.fs.stat(f.name()); err != nil {
-		return fmt.Errorf("the journal was deleted or moved: %w", err)
+	if err := d.checkInPlace(); err != nil {
+		return err
 	}
 	// An empty frame tells readers that the group was synced, so damage to it is not taken for a torn tail.
 	if e.flush(frameLast, nil); e.err != nil {
@@ -187,10 +188,20 @@ func (d *disk) append(records []record.Record) error {
 	return nil
 }
 
+// checkInPlace returns an error if the next scheduler would not find the last log.
+func (d *disk) checkInPlace() error {
+	if err := d.fs.stat(d.current().name()); err != nil {
+		return fmt.Errorf("the journal was deleted or moved: %w", err)
+	}
+	d.progress.Add(1)
+	return nil
+}
+
 // reserve creates the reserve, as far as there is room.
 func (d *disk) reserve() {
 	d.reserved = true
 	if h, err := d.fs.create(reserveName); err == nil {
+		d.progress.Add(1)
 		_, _ = h.Write(make([]byte, reserveSize))
 		_ = h.Close()
 	}
@@ -254,7 +265,7 @@ func (d *disk) prepareToStartOver(ctx context.Context) error {
 	}
 	_ = d.fs.remove(reserveName) // there may be none
 	d.reserved = false
-	if d.unused && d.fs.stat(d.current().name()) == nil {
+	if d.unused && d.checkInPlace() == nil {
 		return nil
 	}
 	return d.createLog(ctx)

@@ -87,6 +87,9 @@ func (e *encoder) begin(epoch wire.Epoch) {
 // group writes and syncs records.
 func (e *encoder) group(records []record.Record) error {
 	for _, r := range records {
+		if e.err != nil {
+			return e.err
+		}
 		e.record(r)
 	}
 	e.flush(frameLast, nil)
@@ -103,7 +106,11 @@ func (e *encoder) field(tag byte, n int64) {
 	if len(e.b) >= bufferSize {
 		e.flush(frameMore, nil)
 	}
-	e.b = msgp.AppendInt64(append(e.b, tag), n)
+	if n >= 0 && n < 128 {
+		e.b = append(e.b, tag, byte(n))
+	} else {
+		e.b = msgp.AppendInt64(append(e.b, tag), n)
+	}
 }
 
 // number writes a field unless it is zero.

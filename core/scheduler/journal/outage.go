@@ -171,7 +171,7 @@ func (w *writer) endOutage() error {
 		return err
 	}
 	o.cancel()
-	w.outage, w.suspect, w.released = nil, false, true
+	w.outage, w.suspect, w.released, w.notBefore = nil, false, true, time.Time{}
 	w.journal.updateStatus(func(s *Status) { s.Problem, s.Since = "", time.Time{} })
 	w.log.Info("the scheduler is saving its state again, and nothing was lost", "after", time.Since(o.marker.since).Round(time.Millisecond).String())
 	return nil

@@ -18,13 +18,15 @@ import (
 // errDamaged is wrapped by errors about files that do not hold what was written.
 var errDamaged = errors.New("damaged")
 
-func (f file) damaged(offset int64, why error) error {
-	return fmt.Errorf("%s is %w at offset %d: %w", f.name(), errDamaged, offset, why)
+func damaged(name string, offset int64, why error) error {
+	return fmt.Errorf("%s is %w at offset %d: %w", name, errDamaged, offset, why)
 }
 
-func (f file) checkVersion() error {
+var errNewer = errors.New("use the newer release of gdask that wrote it")
+
+func checkVersion(name string, f io.ReaderAt) error {
 	b := make([]byte, 32)
-	n, err := f.handle.ReadAt(b, 0)
+	n, err := f.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
@@ -33,15 +35,15 @@ func (f file) checkVersion() error {
 	}
 	line, _, _ := strings.Cut(string(b[:n]), "\n")
 	if v, err := strconv.Atoi(strings.TrimPrefix(line, versionPrefix)); err == nil && v > formatVersion {
-		return fmt.Errorf("%s was written by a newer release of gdask (format version %d; this release reads version %d)", f.name(), v, formatVersion)
+		return fmt.Errorf("%s has format version %d, but this release reads version %d; %w", name, v, formatVersion, errNewer)
 	}
-	return f.damaged(0, errors.New("the version line is missing"))
+	return damaged(name, 0, errors.New("the version line is missing"))
 }
 
 // read passes each group of f to apply. It returns the epoch that wrote f, and the size of
 // f without a torn tail, which it accepts only if mayBeTorn is set.
 func (f file) read(ctx context.Context, progress *atomic.Int64, mayBeTorn bool, apply func(...record.Record)) (wire.Epoch, int64, error) {
-	if err := f.checkVersion(); err != nil {
+	if err := checkVersion(f.name(), f.handle); err != nil {
 		return wire.Epoch{}, 0, err
 	}
 	end := int64(len(versionLine))
@@ -61,7 +63,7 @@ func (f file) read(ctx context.Context, progress *atomic.Int64, mayBeTorn bool, 
 			}
 		}
 		if errors.Is(err, errBadFrame) || errors.Is(err, errMalformed) {
-			err = f.damaged(d.at.offset, err)
+			err = damaged(f.name(), d.at.offset, err)
 		}
 		if err != nil {
 			return d.epoch, end, err
@@ -92,6 +94,9 @@ func (d *disk) load(ctx context.Context) (Recovered, error) {
 	r := Recovered{State: &record.State{}}
 	entries, err := d.fs.list()
 	if err != nil {
+		return r, err
+	}
+	if err := d.refuseNewerFormat(entries); err != nil {
 		return r, err
 	}
 	if err := d.findFiles(entries); err != nil {
@@ -161,17 +166,31 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 		}
 	}
 	for i := range d.files {
-		f := &d.files[i]
-		h, err := d.fs.open(f.name())
+		h, err := d.fs.open(d.files[i].name())
 		if err != nil {
 			return err
 		}
-		f.handle = h
-		if err := f.checkVersion(); err != nil { // first, since another format may have other rules
-			return err
-		}
+		d.files[i].handle = h
 	}
 	return checkSequence(d.files, next)
+}
+
+// refuseNewerFormat looks at every file whose name begins with a digit, since a newer
+// format may have other kinds of files and other rules.
+func (d *disk) refuseNewerFormat(entries []fs.FileInfo) error {
+	for _, e := range entries {
+		if name := e.Name(); name[0] >= '0' && name[0] <= '9' && e.Mode().IsRegular() {
+			h, err := d.fs.open(name)
+			if err != nil {
+				return err
+			}
+			err = checkVersion(name, h)
+			if _ = h.Close(); errors.Is(err, errNewer) {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // checkSequence checks that the logs are numbered from next on, and that the last one is there.

@@ -18,8 +18,10 @@ const (
 	tick       = 500 * time.Millisecond
 	stallTicks = 8
 
-	// maxBacklog limits the estimated memory of records that wait for the disk.
-	maxBacklog = 512 << 20
+	// maxBacklog limits the estimated memory of records that wait for the disk. Behind a write
+	// that makes progress, it is checked every backlogTicks, so a burst of large graphs passes.
+	maxBacklog   = 512 << 20
+	backlogTicks = 60
 
 	// choreInterval is how often an idle journal checks whether it should be compacted.
 	choreInterval = 5 * time.Second
@@ -101,7 +103,7 @@ func (w *writer) await(j *job) error {
 		} else if idle++; idle >= stallTicks && !j.finished() {
 			return errStalled
 		}
-		if ticks%stallTicks == 0 && memoryOf(w.journal.queued()) > maxBacklog {
+		if ticks%backlogTicks == 0 && memoryOf(w.journal.queued()) > maxBacklog {
 			return errBehind
 		}
 	}
@@ -198,10 +200,7 @@ func (w *writer) doChores() {
 		if time.Since(w.began) >= lossReportPeriod {
 			w.disk.forgetLosses()
 		}
-		if err := w.disk.fs.stat(w.disk.current().name()); err != nil {
-			return fmt.Errorf("the journal was deleted or moved: %w", err)
-		}
-		return nil
+		return w.disk.checkInPlace()
 	})
 	if err != nil {
 		w.beginOutage(err)

@@ -12,10 +12,11 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// Write atomically creates or replaces a file. The parent directory is created if
-// necessary and must also be private.
+// Write atomically and durably creates or replaces a file. The parent directory is created
+// if necessary and must also be private.
 func Write(path string, write func(io.Writer) error) error {
 	directory := filepath.Dir(path)
+	revokeGroup(directory)
 	if err := lockeddir.MakePrivate(directory); err != nil {
 		return err
 	}
@@ -23,20 +24,39 @@ func Write(path string, write func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(write(f), f.Close()); err == nil {
+	if err = errors.Join(write(f), f.Sync(), f.Close()); err == nil {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("%s: %w", path, err), os.Remove(f.Name()))
 	}
+	if d, err := os.Open(directory); err == nil {
+		_ = d.Sync() // not every file system can sync a directory
+		_ = d.Close()
+	}
 	return nil
 }
 
-// Open opens a file. It returns an error if another user could have read or modified it.
+// revokeGroup makes a file or directory private again if the user owns it and only its group
+// has gained access. Kubernetes does that to all files whenever it mounts a volume with fsGroup.
+func revokeGroup(path string) {
+	st, err := os.Lstat(path)
+	if err != nil || process.OwnerUID(st) != os.Getuid() || !st.IsDir() && !st.Mode().IsRegular() {
+		return
+	}
+	if mode := st.Mode().Perm(); mode&0o070 != 0 && mode&0o007 == 0 {
+		_ = os.Chmod(path, mode&0o700) // the caller's check reports a failure
+	}
+}
+
+// Open opens a file. It returns an error if a user outside the file's group could have read
+// or modified it. It takes away the group's access to the file and its directory.
 func Open(path string) (f *os.File, size int64, err error) {
+	revokeGroup(filepath.Dir(path))
 	if err := lockeddir.CheckPrivate(filepath.Dir(path)); err != nil {
 		return nil, 0, err
 	}
+	revokeGroup(path)
 	if f, err = os.Open(path); err != nil {
 		return nil, 0, err
 	}

@@ -44,7 +44,7 @@ func TestAFileIsReplacedAsAWhole(t *testing.T) {
 
 func TestAFileThatOthersMayHaveChangedIsRefused(t *testing.T) {
 	for want, spoil := range map[string]func(path string) error{
-		"file is accessible by other users (mode 0640": func(path string) error { return os.Chmod(path, 0o640) },
+		"file is accessible by other users (mode 0644": func(path string) error { return os.Chmod(path, 0o644) },
 		"is accessible by other users (mode 0755)":     func(path string) error { return os.Chmod(filepath.Dir(path), 0o755) },
 		"not a regular file":                           func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
 	} {
@@ -57,6 +57,26 @@ func TestAFileThatOthersMayHaveChangedIsRefused(t *testing.T) {
 		}
 		if _, _, err := Open(path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)
+		}
+	}
+}
+
+func TestTheGroupsAccessIsRevoked(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "private", "x.txt")
+	for _, use := range []func() error{
+		func() error { return Write(path, text("x")) },
+		func() error {
+			f, _, err := Open(path)
+			return errors.Join(err, f.Close())
+		},
+	} {
+		if err := errors.Join(Write(path, text("x")), os.Chmod(path, 0o660), os.Chmod(filepath.Dir(path), 0o770|os.ModeSetgid), use()); err != nil {
+			t.Fatal(err)
+		}
+		for _, p := range []string{path, filepath.Dir(path)} {
+			if st, err := os.Stat(p); err != nil || st.Mode().Perm()&0o077 != 0 {
+				t.Errorf("%s: %v, %v", p, st, err)
+			}
 		}
 	}
 }

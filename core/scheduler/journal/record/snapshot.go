@@ -78,3 +78,6 @@ func NewValue(table string) any {
 	}
 	return nil
 }
+
+// TableNames returns the sorted names of all tables.
+func TableNames() []string { return slices.Sorted(maps.Keys(valueTypes)) }

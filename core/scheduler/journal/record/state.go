@@ -9,12 +9,10 @@ import (
 
 // State is the sum of a sequence of records. The zero value is empty.
 type State struct {
-	tasks  map[wire.Key]*Task
-	order  []*Task // in order of first definition
+	taskIndex
 	tables map[string]map[string]tableEntry
 	puts   uint64
 	kept   int      // number of tasks after the last call of Tasks
-	spare  []Task   // allocated together
 	single []string // the latest list of one client, which tasks share
 }
 
@@ -26,6 +24,7 @@ type Task struct {
 	Amendment  *Amendment    // nil if there is none
 	Clients    []string      // clients that want the result; may be shared with other tasks
 	index      int32         // of Definition in its graph
+	hash       uint32
 	reached    bool
 }
 
@@ -45,21 +44,7 @@ func (s *State) Apply(records ...Record) {
 }
 
 // task returns the task with key k, which it adds as scattered data if necessary.
-func (s *State) task(k wire.Key) *Task {
-	t := s.tasks[k]
-	if t == nil {
-		if s.tasks == nil {
-			s.tasks = map[wire.Key]*Task{}
-		}
-		if len(s.spare) == 0 {
-			s.spare = make([]Task, 32)
-		}
-		t, s.spare = &s.spare[0], s.spare[1:]
-		t.Key = k
-		s.tasks[k], s.order = t, append(s.order, t)
-	}
-	return t
-}
+func (s *State) task(k wire.Key) *Task { return s.find(k, true) }
 
 func (r *Graph) apply(s *State) {
 	for i := range r.Tasks {
@@ -90,7 +75,7 @@ func (r *Want) apply(s *State) {
 
 func (r *Release) apply(s *State) {
 	for _, k := range r.Keys {
-		if t := s.tasks[k]; t == nil {
+		if t := s.find(k, false); t == nil {
 			continue
 		} else if len(t.Clients) == 1 && t.Clients[0] == r.Client {
 			t.Clients = nil // the list may be shared
@@ -101,7 +86,7 @@ func (r *Release) apply(s *State) {
 }
 
 func (r *Amend) apply(s *State) {
-	t := s.tasks[r.Key]
+	t := s.find(r.Key, false)
 	if t == nil {
 		return
 	}
@@ -131,14 +116,16 @@ func (s *State) Tasks() []*Task {
 			}
 		}
 	}
+	before := len(s.order)
 	s.order = slices.DeleteFunc(s.order, func(t *Task) bool {
 		if !t.reached {
-			delete(s.tasks, t.Key)
 			*t = Task{} // its neighbors in memory must not keep its definition alive
 		}
 		return !t.reached
 	})
-	s.kept = len(s.order)
+	if s.kept = len(s.order); s.kept < before {
+		s.rebuild(2 * min(before, max(2*s.kept, minTrim)))
+	}
 	return s.order
 }
 
