@@ -61,6 +61,14 @@ func (d *document) notAMapping(line int) *Mistake {
 	return d.mistake(line, "the file must contain keys and values, such as\n  cluster:\n    n-workers: 4")
 }
 
+// maxDepth is the maximum nesting depth of mappings and lists. Each key is stored under
+// its full dotted name, so the cost of a file grows with the square of its depth.
+const maxDepth = 100
+
+func (d *document) tooDeep(line int) *Mistake {
+	return d.mistake(line, "values are nested more than %d levels deep; flatten them", maxDepth)
+}
+
 // set stores a value in m, the mapping at prefix. A duplicate key is an error except in
 // Dask's files.
 func (d *document) set(m map[string]any, prefix, name string, line int, value func() any) {

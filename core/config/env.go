@@ -126,6 +126,9 @@ func textValue(text string) any {
 		if n.Style&yaml.FlowStyle == 0 { // starts with "- " or spans several lines
 			return text
 		}
+		if d.checkExpansion(n) != nil {
+			return text
+		}
 		return unquoted.Value{Text: text, YAML: d.yamlValue("", n)}
 	case n.Kind != yaml.ScalarNode || n.Anchor != "" || n.Style&yaml.TaggedStyle != 0:
 		return text

@@ -42,6 +42,18 @@ type jsonReader struct {
 	*document
 	text    []byte
 	decoder *json.Decoder
+	offset  int64 // position up to which lines have been counted
+	breaks  int   // line breaks before offset
+	depth   int
+	err     error
+}
+
+// line returns the decoder's current line.
+func (r *jsonReader) line() int {
+	now := r.decoder.InputOffset()
+	r.breaks += bytes.Count(r.text[r.offset:now], []byte("\n"))
+	r.offset = now
+	return r.breaks + 1
 }
 
 // readJSON sets d's values from JSON.
@@ -49,9 +61,12 @@ func (d *document) readJSON(text []byte) error {
 	r := &jsonReader{document: d, text: text, decoder: json.NewDecoder(bytes.NewReader(text))}
 	r.decoder.UseNumber()
 	v := r.value("")
+	if r.err != nil {
+		return r.err
+	}
 	values, ok := v.(map[string]any)
 	if !ok && v != nil {
-		return d.notAMapping(lineOf(text, r.decoder.InputOffset()))
+		return d.notAMapping(r.line())
 	}
 	d.values = values
 	return nil
@@ -61,6 +76,11 @@ func (r *jsonReader) value(prefix string) any {
 	token, _ := r.decoder.Token() // already validated
 	switch x := token.(type) {
 	case json.Delim:
+		r.depth++
+		defer func() { r.depth-- }()
+		if r.depth > maxDepth {
+			r.err = r.tooDeep(r.line())
+		}
 		if x == '[' {
 			return r.list(prefix)
 		}
@@ -85,7 +105,7 @@ func jsonNumber(n json.Number) any {
 
 func (r *jsonReader) list(prefix string) any {
 	list := []any{}
-	for r.decoder.More() {
+	for r.err == nil && r.decoder.More() {
 		list = append(list, r.value(prefix))
 	}
 	_, _ = r.decoder.Token() // closing bracket
@@ -94,18 +114,17 @@ func (r *jsonReader) list(prefix string) any {
 
 func (r *jsonReader) mapping(prefix string) any {
 	m := map[string]any{}
-	for r.decoder.More() {
+	for r.err == nil && r.decoder.More() {
 		token, _ := r.decoder.Token()
 		name, _ := token.(string)
-		line := lineOf(r.text, r.decoder.InputOffset())
+		line := r.line()
 		read := false
 		r.set(m, prefix, name, line, func() any {
 			read = true
 			return r.value(join(prefix, name))
 		})
 		if !read { // duplicate key
-			other := &jsonReader{document: &document{lines: map[string]int{}}, text: r.text, decoder: r.decoder}
-			other.value(prefix)
+			_ = r.decoder.Decode(new(json.RawMessage)) // already validated
 		}
 	}
 	_, _ = r.decoder.Token()

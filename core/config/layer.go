@@ -22,7 +22,20 @@ type layer struct {
 	keys   *Keys
 	errs   []error
 	wrong  []string // keys with an error
+	extra  []unknownKey
 }
+
+// unknownKey is a key that its parent mapping does not have.
+type unknownKey struct {
+	path   string
+	parent *node
+	value  any
+	line   int
+}
+
+// maxUnknown is the number of unknown keys in one source that are reported individually.
+// Finding advice is slow, and a file with more is probably meant for another program.
+const maxUnknown = 20
 
 // originOf returns the origin of a key's value, and the part of the key below the
 // ancestor that has a known line or name.
@@ -96,7 +109,10 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 		}
 		c := n.child(key)
 		if c == nil {
-			l.unknown(path, n, v)
+			if !l.ofDask && !strings.HasPrefix(path, "x-") { // x- keys hold anchors, as in Docker Compose files
+				o, _ := l.originOf(path)
+				l.extra = append(l.extra, unknownKey{path, n, v, o.line})
+			}
 			continue
 		}
 		if v = l.value(path, v, c); v == nil && (c.key == nil || !c.key.unset) {
@@ -232,11 +248,20 @@ func (l *layer) failMapping(path string, v any, c *node) {
 	l.fail(path, " is %s, but must be a mapping; indent its keys below it, such as %s", shown(path, v), example)
 }
 
-// unknown records an error for a key that node n does not have, unless the key can be ignored.
-func (l *layer) unknown(path string, n *node, v any) {
-	if l.ofDask || strings.HasPrefix(path, "x-") { // x- keys hold anchors, as in Docker Compose files
-		return
+// reportUnknown records errors for the first unknown keys that normalize found, and counts the rest.
+func (l *layer) reportUnknown() {
+	slices.SortStableFunc(l.extra, func(a, b unknownKey) int { return a.line - b.line })
+	for i, k := range l.extra {
+		if i == maxUnknown && len(l.extra) > i+1 {
+			l.fail(k.path, " and %d more keys are also unknown", len(l.extra)-i-1)
+			return
+		}
+		l.unknown(k.path, k.parent, k.value)
 	}
+}
+
+// unknown records an error for a key that node n does not have.
+func (l *layer) unknown(path string, n *node, v any) {
 	if c := n.children["config"]; c != nil && c.key != nil && c.key.mapping && strings.HasPrefix(path, "plugins.") && !n.isLike(path) {
 		l.fail(path, " is not a gdask key; if it belongs to the plugin, move it under %s", join(parent(path), "config"))
 		return

@@ -67,6 +67,7 @@ func (l *loader) merge(top *layer, m map[string]any) {
 	top.keys = l.keys
 	values := koanf.New(".")
 	normal := top.normalize("", m, &l.keys.root)
+	top.reportUnknown()
 	if top.ofDask {
 		for _, key := range l.withoutOfDask {
 			remove(normal, strings.Split(key, "."))

@@ -111,6 +111,9 @@ func Split(err error) []error {
 	return errs
 }
 
+// maxMistakes is the number of errors that are reported individually.
+const maxMistakes = 100
+
 // join joins errors sorted by file and line, dropping duplicates.
 func (l *Loaded) join(errs []error) error {
 	position := func(err error) (file, line int) {
@@ -125,5 +128,9 @@ func (l *Loaded) join(errs []error) error {
 		fileB, lineB := position(b)
 		return cmp.Or(cmp.Compare(fileA, fileB), cmp.Compare(lineA, lineB))
 	})
-	return errors.Join(slices.CompactFunc(errs, func(a, b error) bool { return a != nil && b != nil && a.Error() == b.Error() })...)
+	errs = slices.CompactFunc(errs, func(a, b error) bool { return a != nil && b != nil && a.Error() == b.Error() })
+	if more := len(errs) - maxMistakes; more > 1 {
+		errs = append(errs[:maxMistakes], &Mistake{text: fmt.Sprintf("%d more errors are not shown; fix these first", more)})
+	}
+	return errors.Join(errs...)
 }

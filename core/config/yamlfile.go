@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"slices"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -41,8 +40,8 @@ func (d *document) readYAML(text []byte) error {
 		}
 		return d.notAMapping(top.Line)
 	}
-	if err := checkReferences(top); err != nil {
-		return &Mistake{File: d.path, text: strings.TrimPrefix(err.Error(), "yaml: "), err: err}
+	if err := d.checkExpansion(top); err != nil {
+		return err
 	}
 	d.values = d.yamlMapping("", top)
 	return nil
@@ -57,13 +56,41 @@ func separatorAbove(text []byte, line int) int {
 	return line
 }
 
-// checkReferences rejects values that contain themselves or expand excessively through aliases.
-func checkReferences(top *yaml.Node) error {
-	err := top.Decode(new(any))
-	if err != nil && (strings.Contains(err.Error(), "aliasing") || strings.Contains(err.Error(), "anchor")) {
-		return err
+// maxAliased is the maximum number of keys and values that a file's aliases may expand to.
+const maxAliased = 400_000
+
+// checkExpansion rejects values that are nested too deeply, contain themselves, or expand
+// excessively through aliases.
+func (d *document) checkExpansion(top *yaml.Node) error {
+	aliased, open := 0, map[*yaml.Node]bool{}
+	var check func(n, alias *yaml.Node, depth int) error
+	check = func(n, alias *yaml.Node, depth int) error {
+		if n.Kind == yaml.AliasNode {
+			if alias, n = n, n.Alias; open[n] {
+				return d.mistake(alias.Line, "anchor '%s' value contains itself; remove the alias", alias.Value)
+			}
+		}
+		if alias != nil {
+			if aliased++; aliased > maxAliased {
+				return d.mistake(alias.Line, "excessive aliasing: aliases expand to more than %d values; use fewer nested aliases", maxAliased)
+			}
+		}
+		if len(n.Content) == 0 {
+			return nil
+		}
+		if depth > maxDepth {
+			return d.tooDeep(n.Line)
+		}
+		open[n] = true
+		defer delete(open, n)
+		for _, child := range n.Content {
+			if err := check(child, alias, depth+1); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
-	return nil // other errors concern keys and are reported by the document
+	return check(top, nil, 1)
 }
 
 // yamlValue returns the value of the node at key prefix.
