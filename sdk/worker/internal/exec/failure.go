@@ -3,6 +3,7 @@ package exec
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"unicode/utf8"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
@@ -51,6 +52,14 @@ func shortenFailure(f *state.Failure) {
 	}
 }
 
+// cutMark matches the suffix that shorten adds.
+var cutMark = regexp.MustCompile(` \.\.\. \(([0-9.]+ [A-Za-z]*B) more\)`)
+
+// maxWrapping is how much text may have been added around an already shortened message.
+const maxWrapping = 64 << 10
+
+// shorten truncates text and says how much is missing. A message from a program host is
+// shortened both there and in the worker, so the count includes the earlier cut.
 func shorten(text string) string {
 	if len(text) <= maxErrorText {
 		return text
@@ -59,5 +68,13 @@ func shorten(text string) string {
 	for end > 0 && !utf8.RuneStart(text[end]) {
 		end--
 	}
-	return fmt.Sprintf("%s ... (%s more)", text[:end], units.FormatBytes(int64(len(text)-end)))
+	missing := int64(len(text) - end)
+	if from := maxErrorText - utf8.UTFMax; missing <= maxWrapping {
+		if at := cutMark.FindStringSubmatchIndex(text[from:]); at != nil {
+			earlier, _ := units.ParseBytes(text[from+at[2] : from+at[3]]) // 0 if it only looks like a size
+			end = min(end, from+at[0])
+			missing = int64(len(text)-end-(at[1]-at[0])) + earlier
+		}
+	}
+	return fmt.Sprintf("%s ... (%s more)", text[:end], units.FormatBytes(missing))
 }
