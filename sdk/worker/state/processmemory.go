@@ -24,7 +24,7 @@ const (
 	minCollectionInterval = 500 * time.Millisecond // measured from the end of the previous collection
 	warningInterval       = 5 * time.Minute
 	minWriteBackoff       = time.Second // delay after a failed write; doubles up to maxWriteBackoff
-	maxWriteBackoff       = time.Minute
+	maxWriteBackoff       = 4 * time.Second
 	stuckPauseTimeout     = 5 * time.Second  // before endStuckPause first acts
 	stuckPauseRepeat      = 30 * time.Second // before it acts again
 	// minPause is the minimum length of a pause while memory is above Floor. Without it,
@@ -50,6 +50,7 @@ type monitor struct {
 	nextSlowdown        time.Duration // earliest time of the next MemoryOrders.Slowdown
 	nextWrite           time.Duration // earliest time to retry after a failed write
 	failedWrites        int           // consecutive failed writes
+	awaited             int64         // expected result size of a task that waits for disk space
 	stuckSince          time.Duration // last time the worker was running or could free memory
 	pauseDisabled       bool          // set by ForceResume until memory recovers
 }
@@ -91,9 +92,15 @@ func (m *Machine) sampleMemory(e *MemorySample) {
 		mem.collecting, mem.collectedSinceWrite = false, true
 		mem.nextCollection = e.Now + max(collectionShare*e.Collected, minCollectionInterval)
 	}
+	if !m.diskIsFull() {
+		mem.awaited = 0
+	}
 	m.pauseOrResume(e)
 	m.spillForProcess(e)
 	m.spillToTarget()
+	if mem.awaited > 0 {
+		m.spillBytes(1) // only a write can show that the disk has room again
+	}
 	m.endStuckPause(e)
 }
 
@@ -110,11 +117,11 @@ func (m *Machine) forceResume() {
 // endStuckPause ends a pause that would otherwise last forever, because no running task
 // could free memory, nothing can be spilled, and garbage collection does not help. It
 // requests a restart, unless that would lose values or seceded tasks, in which case the
-// worker resumes in the current process.
+// worker resumes in the current process. A worker with a full disk stays paused: more
+// tasks would only get it killed, and a new process could not store its values either.
 func (m *Machine) endStuckPause(e *MemorySample) {
 	mem := &m.memory
-	canWrite := mem.failedWrites == 0 && (mem.tail != nil || mem.writingBytes > 0) // a full disk may stay full
-	canFree := m.slots.executing > 0 || canWrite
+	canFree := m.slots.executing > 0 || mem.tail != nil || mem.writingBytes > 0
 	if e.Status != "paused" || m.config.Memory.Pause <= 0 || m.out.Memory.Status != "" || canFree {
 		mem.stuckSince = e.Now
 		return
@@ -136,16 +143,20 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 	if e.Process < l.Resume {
 		m.memory.pauseDisabled = false
 	}
+	needed := e.Process + m.memory.awaited
 	switch {
 	case l.Pause <= 0:
-	case e.Process > l.Pause:
+	case needed > l.Pause:
 		if ordered := m.orderCollection(); e.Status == "running" && !ordered && !m.memory.collecting && !m.memory.pauseDisabled {
 			m.out.Memory.Status, m.memory.pausedSince = "paused", e.Now
 		}
-	case e.Status == "paused" && (e.Process < l.Floor || e.Process < l.Resume && (l.FreesAtOnce || e.FreesAtOnce || e.Now-m.memory.pausedSince >= minPause)):
+	case e.Status == "paused" && (needed < l.Floor || needed < l.Resume && (l.FreesAtOnce || e.FreesAtOnce || e.Now-m.memory.pausedSince >= minPause)):
 		m.out.Memory.Status = "running"
 	case e.Status == "paused":
 		m.orderCollection() // so that garbage does not prolong the pause
+	}
+	if e.Status == "running" && needed <= l.Pause {
+		m.memory.awaited = 0 // set again if a task still waits
 	}
 }
 
@@ -220,6 +231,13 @@ func (m *Machine) writeFailed() {
 	}
 	mem.nextWrite = mem.now + min(minWriteBackoff<<min(mem.failedWrites, 10), maxWriteBackoff)
 	mem.failedWrites++
+	mem.pauseDisabled = false // values are piling up, so a pause is useful again
+}
+
+// diskIsFull reports whether values are in memory that the last write failed to make room for.
+func (m *Machine) diskIsFull() bool {
+	mem := &m.memory
+	return mem.failedWrites > 0 && (mem.tail != nil || mem.writingBytes > 0)
 }
 
 // canWrite reports whether a value may be spilled now. After a failure, values are

@@ -174,6 +174,7 @@ func TestPauseLastsWhileMemoryMayBecomeFree(t *testing.T) {
 	for name, begin := range map[string]func(m *Machine){
 		"a task runs":              func(m *Machine) { apply(t, m, task(7, 0)) },
 		"a value is being written": func(m *Machine) { storeValues(t, m, 61) },
+		"the disk is full":         func(m *Machine) { apply(t, m, &SpillFailed{Spill: storeValues(t, m, 61).Spill[0]}) },
 		"switched off":             func(m *Machine) { m.config.Memory.Pause = 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -195,10 +196,6 @@ func TestWorkerWithIrreplaceableDataIsNotRestarted(t *testing.T) {
 		"a value that cannot be written": func(m *Machine) {
 			o := storeValues(t, m, 61)
 			apply(t, m, &SpillFailed{Spill: o.Spill[0], Permanent: true})
-		},
-		"a value for which the disk has no room": func(m *Machine) {
-			o := storeValues(t, m, 61)
-			apply(t, m, &SpillFailed{Spill: o.Spill[0]})
 		},
 		"a task that stepped aside": func(m *Machine) {
 			apply(t, m, task(7, 0))
@@ -252,5 +249,30 @@ func TestAPausedWorkerTakesSmallResultsThatWouldBeLost(t *testing.T) {
 		if len(o.Gather) != tt.want {
 			t.Errorf("%s: it asks for %+v", name, o.Gather)
 		}
+	}
+}
+
+// A result that would not fit must not be computed while nothing can be spilled.
+func TestFullDiskPausesBeforeALargeResult(t *testing.T) {
+	const mib = 1 << 20
+	m := New(Config{NThreads: 1, Memory: MemoryLimits{Target: 60 * mib, Spill: 70 * mib, Floor: 60 * mib, Pause: 80 * mib, Resume: 78 * mib}})
+	apply(t, m, sampleAfterCollection(0, 20*mib, "running"), task(1, 0))
+	apply(t, m, &Done{Key: key(1), Data: 1, Nbytes: 35 * mib})
+	m.writeFailed()
+	apply(t, m, sampleAfterCollection(0.1, 55*mib, "running"))
+	m.memory.results.byPrefix[key(2).Prefix()] = 35 * mib
+	if o := apply(t, m, task(2, 0)); len(o.Execute) > 0 {
+		t.Fatal("the task started")
+	}
+	if o := apply(t, m, sampleAfterCollection(0.2, 55*mib, "running")); o.Memory.Status != "paused" {
+		t.Fatalf("not paused: %+v", o.Memory)
+	}
+	o := apply(t, m, Pause{}, sampleAfterCollection(60, 55*mib, "paused"))
+	if o.Memory.Status != "" || o.Memory.Restart || len(o.Spill) != 1 {
+		t.Fatalf("want only another attempt to write: %+v", o)
+	}
+	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
+	if o := apply(t, m, sampleAfterCollection(61, 20*mib, "paused")); o.Memory.Status != "running" {
+		t.Errorf("not resumed: %+v", o.Memory)
 	}
 }

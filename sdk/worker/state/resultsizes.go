@@ -34,15 +34,21 @@ func (r *resultSizes) age() {
 // waitsForMemory reports whether t should be delayed because its result would probably
 // push the process above Pause and memory is about to be freed, by a spill in progress or
 // by the collection that follows one. Tasks can produce large values much faster than the
-// disk can absorb them, so the next sample might come too late to pause the worker.
+// disk can absorb them, so the next sample might come too late to pause the worker. While
+// the disk is full, the task waits regardless, and the worker pauses at the next sample.
 func (m *Machine) waitsForMemory(t *Task) bool {
 	mem, pause := &m.memory, m.config.Memory.Pause
 	expected := mem.process + mem.added + int64(m.slots.executing)*mem.results.largest
 	if pause <= 0 || expected+mem.results.largest <= pause {
 		return false
 	}
-	if own := mem.results.byPrefix[t.Key.Prefix()]; own == 0 || expected+own <= pause {
+	own := mem.results.byPrefix[t.Key.Prefix()]
+	if own == 0 || expected+own <= pause {
 		return false // it may even free memory if it is the last user of its inputs
+	}
+	if m.diskIsFull() {
+		mem.awaited = own
+		return true
 	}
 	if mem.writingBytes == 0 && !mem.collectedSinceWrite {
 		m.orderCollection()
