@@ -5,6 +5,7 @@ package process
 import (
 	"os"
 	"path/filepath"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -14,14 +15,30 @@ import (
 // contain unrelated processes.
 func KillOwnGroup() {
 	if unix.Getpgrp() == os.Getpid() {
-		KillDaemons()
+		killDependents()
+		killDescendants(os.Getenv(DescendantEnv))
 		_ = unix.Kill(0, unix.SIGKILL)
 	}
 }
 
-// KillDaemons kills the caller's descendants that run in separate sessions. It is for
-// child processes whose parent may have exited. See [Command].EndDaemons.
-func KillDaemons() { killDescendants(os.Getenv(DescendantEnv)) }
+// killDependents kills the children that were started with EndWithGroup, and their descendants.
+func killDependents() {
+	var searches sync.WaitGroup
+	for child := range dependents.Range {
+		if p, ok := child.(*Process); ok {
+			p.Kill()
+			searches.Go(func() { killDescendants(p.descendantID) })
+		}
+	}
+	searches.Wait()
+}
+
+// KillDaemons kills the caller's descendants, including those in separate sessions. It is
+// for child processes whose parent may have exited. See [Command].EndDaemons.
+func KillDaemons() {
+	killGroupMembers()
+	killDescendants(os.Getenv(DescendantEnv))
+}
 
 // nameProcess sets the name shown by ps and top.
 func nameProcess(argv0 string) {

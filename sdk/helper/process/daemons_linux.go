@@ -6,6 +6,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -28,6 +29,23 @@ func killDescendants(id string) {
 	select {
 	case <-daemons.kill(id):
 	case <-time.After(searchTimeout):
+	}
+}
+
+// killGroupMembers kills the other processes in the group that the caller leads. They may
+// have been started with an environment that lacks the ID.
+func killGroupMembers() {
+	self := os.Getpid()
+	if syscall.Getpgrp() != self || os.Getenv(DescendantEnv) == "" { // a shell may have put unrelated processes in the group
+		return
+	}
+	entries, _ := os.ReadDir("/proc") // use partial results on error
+	for _, e := range entries {
+		if pid, err := strconv.Atoi(e.Name()); err == nil && pid != self {
+			if group, err := syscall.Getpgid(pid); err == nil && group == self {
+				_ = syscall.Kill(pid, syscall.SIGKILL)
+			}
+		}
 	}
 }
 

@@ -17,6 +17,12 @@ func startWithDaemon(t *testing.T, endDaemons bool) (p *Process, daemon int) {
 	t.Helper()
 	c := command("daemon")
 	c.EndDaemons = endDaemons
+	return startAndReadPid(t, c)
+}
+
+// startAndReadPid starts a process and returns the PID that it prints.
+func startAndReadPid(t *testing.T, c Command) (p *Process, daemon int) {
+	t.Helper()
 	first := make(chan string, 1)
 	c.Stdout = func(in io.Reader) {
 		r := bufio.NewReader(in)
@@ -55,6 +61,14 @@ func TestDaemonsEndWithTheProcessThatHasStartedThem(t *testing.T) {
 	}
 	other.Kill()
 	exit(t, other)
+}
+
+// A worker whose parent was killed must not leave the subprocesses of its program hosts behind.
+func TestKillOwnGroupKillsTheDescendantsOfItsDependents(t *testing.T) {
+	p, daemon := startAndReadPid(t, command("orphan"))
+	p.CloseLifeline()
+	exit(t, p)
+	awaitGrandchild(t, daemon)
 }
 
 func BenchmarkKillDescendants(b *testing.B) {

@@ -6,3 +6,5 @@ package process
 func newDescendantID() string { return "" }
 
 func killDescendants(string) {}
+
+func killGroupMembers() {}

@@ -2,10 +2,12 @@ package process
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
 	"github.com/gdask/gdask/sdk/helper/lifeline"
@@ -54,6 +56,16 @@ func child(mode string) int {
 		}
 		fmt.Fprintln(os.Stderr, `{"@level":"warn","@message":"an entry","n":1}`)
 		return 3
+	case "orphan": // starts a process with a daemon, and kills its group when the lifeline closes
+		c := Command{
+			Env: []string{modeEnv + "=daemon", "PATH=" + os.Getenv("PATH")}, Logger: hclog.NewNullLogger(),
+			EndDaemons: true, EndWithGroup: true, Stdout: func(r io.Reader) { _, _ = io.Copy(os.Stdout, r) },
+		}
+		if _, err := Start(c); err != nil {
+			fmt.Println(err)
+			return 1
+		}
+		defer KillOwnGroup()
 	case "panics":
 		panic("boom")
 	case "grandchild", "daemon":

@@ -36,6 +36,9 @@ type Command struct {
 	// EndDaemons kills descendants in separate sessions when the process exits. It works
 	// only on Linux, and misses descendants that were started with an empty environment.
 	EndDaemons bool
+	// EndWithGroup makes [KillOwnGroup] kill the process and its descendants too, although
+	// they are in another process group.
+	EndWithGroup bool
 	// WithoutTerminal starts the process in a new session, so that neither it nor its
 	// descendants can prompt on this process's terminal.
 	WithoutTerminal bool
@@ -80,6 +83,9 @@ type Process struct {
 	lifeline *os.File   // our end; nil once closed
 }
 
+// dependents is the set of running processes that were started with EndWithGroup.
+var dependents sync.Map
+
 // pipe pairs an output pipe with the function that consumes it.
 type pipe struct {
 	*OutputPipe
@@ -104,6 +110,7 @@ func (p *Process) waitForExit(pipes []pipe) {
 	p.closeLifelineLocked()
 	p.mu.Unlock()
 	killDescendants(p.descendantID)
+	dependents.Delete(p)
 	limit := time.Now().Add(outputTimeout)
 	for _, out := range pipes {
 		_ = out.file.SetReadDeadline(limit)

@@ -95,6 +95,9 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 		return nil, RefusedError(exe.name, c.Env, err)
 	}
 	p := &Process{cmd: cmd, output: out, stderr: errPipe, lifeline: ours, oomKills: oomKills, done: make(chan struct{}), descendantID: descendantID}
+	if c.EndWithGroup {
+		dependents.Store(p, nil)
+	}
 	go p.waitForExit(pipes)
 	return p, nil
 }

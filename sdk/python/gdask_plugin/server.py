@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import contextlib
+import fcntl
 import importlib.util
 import json
 import logging
@@ -31,6 +32,7 @@ except ImportError as e:
     sys.exit(MISSING)
 
 END_TIMEOUT = 5  # seconds from the end of the host to that of this process
+_NANNY_DIRECTORY = os.environ.get("GDASK_NANNY_DIRECTORY", "")  # read now, since a worker unsets it
 
 LEVELS = {"trace": 5, "debug": 10, "info": 20, "warn": 30, "error": 40, "off": 60}
 
@@ -188,6 +190,8 @@ def watch_host(plugin: Plugin) -> None:
     plugin.host_is_gone = not plugin.stopping.is_set()
     plugin.stop()
     time.sleep(END_TIMEOUT)
+    if plugin.host_has_died():
+        remove_directories()
     end_process()
 
 
@@ -207,6 +211,7 @@ def wait_for_end_of_file(fd: int) -> None:
 
 def remove_directories() -> None:
     """Remove what a host that has died has left: the directory of this process and, with its last process, its own."""
+    remove_nanny_directory()
     if not (directory := os.environ.get("GDASK_RUN_DIR")):
         return
     shutil.rmtree(directory, ignore_errors=True)
@@ -214,6 +219,15 @@ def remove_directories() -> None:
     with contextlib.suppress(OSError):  # other plugins of the host may still be ending
         os.rmdir(run)
         os.unlink(run + ".pid")
+
+
+def remove_nanny_directory() -> None:
+    """Remove the directory that holds the worker's spill files, unless its nanny is alive and has it locked."""
+    if os.path.isabs(directory := _NANNY_DIRECTORY):
+        with contextlib.suppress(OSError), open(directory + ".lock", "r+b") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            shutil.rmtree(directory)
+            os.unlink(lock.name)  # last, so that the next worker retries after a failure
 
 
 def kill_daemons() -> None:

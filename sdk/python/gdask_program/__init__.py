@@ -22,6 +22,7 @@ from typing import Any, Callable, Optional, Union
 from .currenttask import Task, task_of
 from .functions import Functions, explain
 from .host import SOCKET_ENV, TOKEN_ENV, Host, Reschedule
+from .orphans import kill_at_exit as _kill_at_exit
 
 __all__ = ["Reschedule", "Task", "current_task", "function", "main"]
 
@@ -75,6 +76,7 @@ def main(module: str = "__main__") -> None:
         print("This program is started by gdask workers and is not meant to be run directly. Its functions are:", file=sys.stderr)
         print(*("  " + f["signature"] for f in _functions.described()), sep="\n", file=sys.stderr)
         raise SystemExit(explain(_functions.error, module) if _functions.error else 2)
+    _kill_at_exit()
     global _host
     _host = Host(_functions, path, token)
     _host.serve(module)

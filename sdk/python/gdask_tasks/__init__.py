@@ -73,10 +73,11 @@ def main() -> None:
     stream: Any  # an io.TextIOWrapper, which typeshed declares as TextIO
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(line_buffering=True)
-    from gdask_program import forks
+    from gdask_program import forks, orphans
 
     from . import localprogram
 
+    orphans.kill_at_exit()
     if program := localprogram.find():
         forks.call(program.imitate)
     import gdask_compat

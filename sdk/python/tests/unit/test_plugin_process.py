@@ -1,5 +1,6 @@
 """Tests for how a Python plugin process exits."""
 
+import fcntl
 import os
 import subprocess
 import sys
@@ -22,3 +23,15 @@ def test_daemons_end_with_the_process_that_has_started_them(monkeypatch):
     finally:
         other.kill()
         other.wait()
+
+
+def test_spill_files_are_removed_once_the_nanny_is_gone(monkeypatch, tmp_path):
+    (tmp_path / "nanny" / "storage").mkdir(parents=True)
+    monkeypatch.setattr(server, "_NANNY_DIRECTORY", str(tmp_path / "nanny"))
+    monkeypatch.delenv("GDASK_RUN_DIR", raising=False)
+    with open(tmp_path / "nanny.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        server.remove_directories()
+        assert (tmp_path / "nanny" / "storage").exists()
+    server.remove_directories()
+    assert not list(tmp_path.iterdir())

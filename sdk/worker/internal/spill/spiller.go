@@ -79,6 +79,9 @@ func (s *Spiller) Problem() string {
 	return ""
 }
 
+// ForgetProblem clears Problem. It is called when nothing needs to be spilled anymore.
+func (s *Spiller) ForgetProblem() { s.problem.Store(nil) }
+
 // Add queues values to spill and spilled values to delete, without blocking. Values in
 // program hosts are retained until they have been written.
 func (s *Spiller) Add(orders []state.Spill, unneeded []any) {
@@ -101,9 +104,11 @@ func (s *Spiller) Add(orders []state.Spill, unneeded []any) {
 	}
 }
 
-// Run processes the queue until ctx is done. Remaining files are removed later, along
-// with the worker's directory.
+// Run processes the queue until ctx is done. It then removes the remaining files, as does
+// the janitor if this process is killed first.
 func (s *Spiller) Run(ctx context.Context) {
+	s.store.janitor.enable()
+	defer s.store.janitor.close()
 	for {
 		select {
 		case <-ctx.Done():
@@ -159,9 +164,10 @@ func (s *Spiller) spill(order *state.Spill) {
 		s.settings.Post(&state.SpillFailed{Spill: *order, Permanent: true})
 	default:
 		text := err.Error()
-		s.problem.Store(&text)
-		s.settings.Logger.Error("failed to spill value; keeping it in memory and retrying later",
-			"key", order.Key.String(), "bytes", order.Nbytes, "error", err)
+		if s.problem.Swap(&text) == nil { // retries continue for as long as the disk is full
+			s.settings.Logger.Error("failed to spill value; keeping it in memory and retrying later",
+				"key", order.Key.String(), "bytes", order.Nbytes, "error", err)
+		}
 		s.settings.Post(&state.SpillFailed{Spill: *order})
 	}
 }

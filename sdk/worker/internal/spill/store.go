@@ -27,6 +27,7 @@ type store struct {
 	compress bool
 	meter    meter
 	lastFile atomic.Int64
+	janitor  janitor
 
 	mu      sync.Mutex
 	dirMade bool
@@ -82,6 +83,7 @@ func (s *store) reserve(before, size int64) error {
 			return err
 		}
 		s.dirMade = true
+		s.janitor.watch(s.dir)
 	}
 	s.bytes += size
 	return nil

@@ -71,7 +71,7 @@ func (v *Value) Drop() {
 }
 
 func (v *Value) removeFile() {
-	if err := v.file.remove(); err != nil {
+	if err := v.file.remove(); err != nil && !errors.Is(err, os.ErrNotExist) { // the janitor may have been first
 		v.spiller.settings.Logger.Warn("failed to remove spill file", "error", err)
 	}
 }

@@ -18,7 +18,7 @@ func (h *programHost) command(exe *program.Executable, token string) (process.Co
 	variables := map[string]string{programhost.SocketEnv: h.programs.socket.path, programhost.TokenEnv: token}
 	c := process.Command{
 		Name: "program " + strconv.Quote(h.name), Path: exe.Path, File: exe.File, Logger: h.logger,
-		Env: process.FullEnvironment(h.programs.settings.Environ(), variables), EndDaemons: true,
+		Env: process.FullEnvironment(h.programs.settings.Environ(), variables), EndDaemons: true, EndWithGroup: true,
 	}
 	if exe.File != nil {
 		c.Argv0 = exe.Name

@@ -1,0 +1,36 @@
+"""Tests for how a program host exits after its worker was killed."""
+
+import os
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import gdask_program
+
+HOST = """
+import subprocess, sys
+from gdask_program import orphans
+orphans.kill_at_exit()
+subprocess.Popen(["sleep", "600"], env={})
+subprocess.Popen(["sleep", "600"], start_new_session=True)
+print("started", flush=True)
+sys.stdin.read()
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="processes are found in /proc")
+def test_subprocesses_do_not_outlive_a_killed_worker() -> None:
+    worker, lifeline = socket.socketpair()
+    environment = os.environ | {
+        "GDASK_LIFELINE": str(lifeline.fileno()), "GDASK_DESCENDANT_OF": f"test-{os.getpid()}",
+        "PYTHONPATH": str(Path(gdask_program.__file__).parent.parent),
+    }
+    with lifeline, subprocess.Popen(
+        [sys.executable, "-c", HOST], env=environment, pass_fds=[lifeline.fileno()], start_new_session=True,
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+    ) as host:
+        worker.close()
+        assert host.communicate(timeout=120)[0] == b"started\n"  # the subprocesses hold the pipe open while they run
