@@ -220,13 +220,14 @@ func (n *workerNanny) logger(otherwise hclog.Logger) hclog.Logger {
 
 // connectNanny puts the nanny in control of the worker, and closes the nanny once the
 // worker has permanently exited.
-func (c *WorkerClasses) connectNanny(n *workerNanny, w *supervisedWorker) {
+func (c *WorkerClasses) connectNanny(n *workerNanny, w *supervisedWorker, next *successors) {
 	if n == nil {
 		return
 	}
-	n.Supervise(nannyControl{w.supervisor, c.turns})
+	n.Supervise(nannyControl{w.supervisor, n.Nanny, c.turns, next})
 	c.background.Go(func() {
 		<-w.Done()
+		next.close()
 		n.close(c.settings.Logger)
 	})
 }
@@ -246,31 +247,19 @@ func (n *workerNanny) close(l hclog.Logger) {
 // nannyControl adapts a supervisor to nanny.Control.
 type nannyControl struct {
 	*supervise.Supervisor
-	turns turns
+	nanny      *nanny.Nanny
+	turns      turns
+	successors *successors
 }
 
 var _ nanny.Control = nannyControl{}
 
-// memoryReason is the reason that a worker gives when it requests a restart because tasks
-// have leaked memory.
-const memoryReason = "worker-memory"
-
-// Kill stops the process. Workers that have leaked memory are restarted one at a time,
-// each after the previous one has rejoined.
+// Kill stops the process, or replaces it if it has leaked memory.
 func (c nannyControl) Kill(ctx context.Context, reason string) error {
-	if reason != memoryReason {
-		return c.Supervisor.Kill(ctx, reason)
+	if reason == nanny.MemoryReason || reason == nanny.MemoryWithDataReason {
+		return c.replace(ctx, reason == nanny.MemoryWithDataReason)
 	}
-	pid := c.Pid()
-	endTurn, err := c.turns.await(ctx, memoryPatience)
-	if err != nil {
-		return err
-	}
-	defer endTurn()
-	if c.Pid() != pid {
-		return nil // already restarted in the meantime
-	}
-	return c.Restart(ctx, reason)
+	return c.Supervisor.Kill(ctx, reason)
 }
 
 // Worker returns the current worker's contact address.

@@ -8,7 +8,7 @@ import (
 
 // Workers are replaced one at a time, whatever the reason. Otherwise, workers whose
 // lifetimes expire together, or whose tasks leak memory at the same rate, could not take
-// over each other's results.
+// over each other's results, or would all need a second process at the same time.
 const (
 	// maxTurn limits how long others wait for one worker, from its stop request until its
 	// replacement has joined.

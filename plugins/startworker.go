@@ -134,26 +134,26 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 	// before it exits too.
 	var schedulerLost atomic.Bool
 	report := func(e *supervise.ExitError, ending bool) { c.reportExit(nanny, plugin.Name, e, ending) } //nolint:contextcheck // reports are sent in the background
+	next := newSuccessors(func(ctx context.Context) (supervise.Instance, error) {
+		spec, err := nanny.prepare(ctx, spec, o, schedulerLost.Load())
+		if err != nil {
+			return nil, err
+		}
+		if plugin.Name == worker.Python {
+			spec = c.daskIfNeeded(plugin, spec, nanny)
+		}
+		o := o
+		own, forTasks := withheld.split(spec.Env)
+		spec.Env, o.Environment = own, withEntries(o.Environment, forTasks)
+		w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)
+		if err == nil && o.Name == "" {
+			output.setName(w.Address())
+		}
+		return w, err
+	})
 	supervisor, err := supervise.Start(ctx, supervise.Settings{
 		Name: fmt.Sprintf("plugin %q", plugin.Name), Policy: c.classes[plugin.Name].Restart, Logger: nanny.logger(c.settings.Logger),
-		FrozenAfter: c.frozenAfter,
-		Launch: func(ctx context.Context) (supervise.Instance, error) {
-			spec, err := nanny.prepare(ctx, spec, o, schedulerLost.Load())
-			if err != nil {
-				return nil, err
-			}
-			if plugin.Name == worker.Python {
-				spec = c.daskIfNeeded(plugin, spec, nanny)
-			}
-			o := o
-			own, forTasks := withheld.split(spec.Env)
-			spec.Env, o.Environment = own, withEntries(o.Environment, forTasks)
-			w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)
-			if err == nil && o.Name == "" {
-				output.setName(w.Address())
-			}
-			return w, err
-		},
+		FrozenAfter: c.frozenAfter, Launch: next.take,
 		MemoryLimit: o.MemoryLimit, Memory: c.memoryWatcher(plugin, o),
 		OnMemoryExceeded: func(e *supervise.ExitError) { report(e, true) },
 		OnExpectedExit:   func(e *supervise.ExitError) { report(e, true) },
@@ -172,7 +172,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 		return nil, err
 	}
 	w := &supervisedWorker{supervisor: supervisor, name: o.Name}
-	c.connectNanny(nanny, w)
+	c.connectNanny(nanny, w, next)
 	return w, nil
 }
 

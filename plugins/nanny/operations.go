@@ -58,7 +58,7 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 		return n.addPlugin(ctx, m)
 	case "plugin_remove":
 		return n.removePlugin(ctx, m)
-	case "kill", "restart", "instantiate", "close_gracefully", "terminate":
+	case "kill", "replace", "restart", "instantiate", "close_gracefully", "terminate":
 		return n.controlWorker(op, m) //nolint:contextcheck // stop the worker even if the caller disconnects
 	}
 	return nil, fmt.Errorf("nanny: unknown operation %q; supported operations are kill, restart, instantiate, "+
@@ -92,6 +92,8 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 	switch op {
 	case "kill":
 		return nil, c.Kill(ctx, reason)
+	case "replace":
+		return nil, c.Kill(ctx, MemoryWithDataReason)
 	case "restart":
 		return restartReply(ctx, c.Restart(ctx, reason))
 	case "instantiate":

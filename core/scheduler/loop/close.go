@@ -3,6 +3,7 @@ package loop
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,13 +24,20 @@ func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 		var streams []closingStream
 		var registering bool
 		var changed <-chan struct{}
+		var nannies []string
 		err := l.Do(ctx, func() {
+			if !notified {
+				nannies = l.restartingNannies()
+			}
 			streams, registering = l.closeStreams()
 			changed = l.WorkersChanged.Next()
 		})
 		if err != nil {
 			l.Log.Warn("failed to notify workers and clients of shutdown", "error", err)
 			return notified || !errors.Is(err, ErrClosed)
+		}
+		if len(nannies) > 0 {
+			wg.Go(func() { l.Requests.StopNannies(ctx, nannies) })
 		}
 		for _, st := range streams {
 			wg.Go(func() { _ = st.Close(ctx, st.notify) })
@@ -43,6 +51,18 @@ func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 			return true
 		}
 	}
+}
+
+// restartingNannies returns the gdask nannies that have no worker to learn of a shutdown from.
+func (l *Loop) restartingNannies() []string {
+	nannies := slices.Concat(l.NanniesWithoutWorker(true), l.Machine.RestartingNannies())
+	for _, w := range l.Workers {
+		if w.Status != "init" {
+			nannies = slices.DeleteFunc(nannies, func(address string) bool { return address == w.Nanny })
+		}
+	}
+	slices.Sort(nannies)
+	return slices.Compact(nannies)
 }
 
 // closingStream is a stream to be closed once its messages have been written.

@@ -22,6 +22,7 @@ func (noRequests) HandleOnStream(string, string, *wire.UnknownMsg)  {}
 func (noRequests) StreamReached(string)                             {}
 func (noRequests) TaskForgotten(wire.Key)                           {}
 func (noRequests) ReplaceWorker(*Worker)                            {}
+func (noRequests) StopNannies(context.Context, []string)            {}
 
 // runLoop runs a loop without a scheduler until the test finishes. The returned channel
 // is closed when the loop asks the scheduler to shut down.

@@ -101,6 +101,8 @@ type RequestServer interface {
 	TaskForgotten(k wire.Key)
 	// ReplaceWorker asks an unresponsive worker's nanny to start a replacement.
 	ReplaceWorker(w *Worker)
+	// StopNannies asks nannies to exit. It blocks, so it must not be called on the loop.
+	StopNannies(ctx context.Context, addresses []string)
 }
 
 // peers holds the workers and clients, and their outgoing messages.

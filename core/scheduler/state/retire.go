@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -32,7 +33,13 @@ type Retire struct {
 	// WhileCopying extends the deadline by another Timeout whenever it expires, provided
 	// that at least one result was copied during the previous period.
 	WhileCopying bool
-	StimulusID   string
+	// Replaced indicates that the worker's nanny is about to replace it because it leaks
+	// memory. The worker stays paused, so its queued tasks are not awaited, and neither are
+	// paused peers, which probably leak too. If its results have nowhere to go, the nanny
+	// starts a successor under the same name and retires the worker again. The successor
+	// receives no tasks until the worker has left, so that it has room for the results.
+	Replaced   bool
+	StimulusID string
 }
 
 func (e Retire) apply(m *Machine) { m.operations.add(e.ID, e.Timeout, &retireOperation{Retire: e}) }
@@ -47,6 +54,58 @@ type ResumeRetired struct {
 func (e ResumeRetired) apply(m *Machine) {
 	if w := m.workers.byAddress[e.Address]; w != nil && w.retirement.operations == 0 && w.status == statusRetiring {
 		m.placement.setStatus(w, w.retirement.statusBefore, e.StimulusID)
+	}
+}
+
+// CancelReplacement returns a worker to service after a Retire with Replaced set.
+type CancelReplacement struct{ Address string }
+
+func (e CancelReplacement) apply(m *Machine) {
+	if w := m.workers.byAddress[e.Address]; w != nil {
+		w.retirement.replaced = ""
+		m.endReplacement(w)
+		m.placement.workersChanged()
+	}
+}
+
+// beginReplacement stops giving w tasks and results, and frees its name for a successor.
+func (q *operationQueue) beginReplacement(w *worker) {
+	if w.retirement.replaced != "" {
+		return
+	}
+	w.retirement.replaced = fmt.Sprintf("%s of its memory were not results", units.FormatBytes(w.memory().Unmanaged()))
+	if w.retirement.sharesName = true; q.workers.byName[w.registration.Name] == w {
+		delete(q.workers.byName, w.registration.Name)
+	}
+	q.placement.updateAvailability(w)
+	q.placement.workersChanged()
+}
+
+// findPredecessor links a new worker to the one that it replaces, if that is still connected.
+func (ix *workerIndex) findPredecessor(w *worker) {
+	for _, old := range ix.list {
+		if r := &old.retirement; r.replaced != "" && r.successor == nil && old.registration.Nanny == w.registration.Nanny {
+			r.successor, w.retirement.predecessor = w, old
+			return
+		}
+	}
+}
+
+// endReplacement unlinks w from its successor or predecessor, and gives their name to the
+// one that stays.
+func (m *Machine) endReplacement(w *worker) {
+	for _, o := range []*worker{w, w.retirement.successor, w.retirement.predecessor} {
+		if o == nil {
+			continue
+		}
+		o.retirement.successor, o.retirement.predecessor = nil, nil
+		m.placement.updateAvailability(o)
+	}
+	name := w.registration.Name
+	for _, o := range m.workers.list {
+		if o.registration.Name == name && o.retirement.replaced == "" && m.workers.byName[name] == nil {
+			m.workers.byName[name] = o
+		}
 	}
 }
 
@@ -82,8 +141,12 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 	if r.worker.retirement.operations++; r.worker.retirement.operations == 1 {
 		r.worker.retirement.statusBefore = r.worker.status
 	}
-	q.placement.setStatus(r.worker, statusRetiring, r.StimulusID)
-	q.stealing.recall(r.worker)
+	if r.Replaced {
+		q.beginReplacement(r.worker)
+	} else {
+		q.placement.setStatus(r.worker, statusRetiring, r.StimulusID)
+		q.stealing.recall(r.worker)
+	}
 	// Defer the check to the end of the event, so that concurrent retirements all see
 	// that their workers cannot take each other's results.
 	q.checkOneSoon(op)
@@ -131,13 +194,19 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		r.finish(q, op, OperationResult{Status: OperationWorkerGone, Reason: "the worker left the cluster", Copied: r.copied})
 		return
 	}
-	if r.worker.actors > 0 && !r.Leaves {
+	if r.worker.actors > 0 && !r.Leaves && !r.Replaced {
 		r.keepWorker(q, op, OperationResult{Status: OperationNoRecipients, Reason: fmt.Sprintf(
 			"it hosts %d actors, which cannot be moved; release their futures first", r.worker.actors)})
 		return
 	}
-	if r.unchanged(q, op) {
+	successor := r.worker.retirement.successor
+	if r.unchanged(q, op) || successor != nil && successor.status == statusInit {
 		return
+	}
+	if r.Replaced && !r.Leaves { // a recipient that has paused would keep the worker waiting
+		q.replicas.cancelWhere(func(p *pendingReplica) bool {
+			return p.operation == op && p.recipient.status == statusPaused && p.recipient != successor
+		})
 	}
 	copying, stuck := r.moveReplicas(q, op)
 	if len(stuck) == 0 {
@@ -146,8 +215,9 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		r.stuckSince = q.event.now
 	}
 	paused := q.workers.anyWithStatus(statusPaused)
-	mayRunSoon := paused || q.workers.anyWithStatus(statusInit)
-	switch busy := copying > 0 || len(r.worker.processing) > 0; {
+	mayRunSoon := (paused || q.workers.anyWithStatus(statusInit)) && r.worker.retirement.replaced == ""
+	runsTasks := len(r.worker.processing) > 0 && !(r.Replaced && r.worker.status == statusPaused)
+	switch busy := copying > 0 || runsTasks; {
 	case len(stuck) > 0 && mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait:
 	case len(stuck) > 0 && !(r.Leaves && busy):
 		reason := "no other running worker can take them"
@@ -179,10 +249,9 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 		case room == 0:
 			copying++
 			r.incomplete = true
-		case q.replicas.requestSome(q.replicas.allRecipients(), t, 1, op) > 0:
-			copying++
-			room--
-		case r.Leaves && q.replicas.requestPaused(t, op):
+		case q.replicas.requestFrom(r.worker.retirement.successor, t, op),
+			q.replicas.requestSome(q.replicas.allRecipients(), t, 1, op) > 0,
+			r.Leaves && q.replicas.requestPaused(t, op):
 			copying++
 			room--
 		case t.stayingReplicas() == 0:
@@ -223,13 +292,24 @@ func (t *task) stayingReplicas() (n int) {
 	return n
 }
 
+// requestFrom asks w, which may be nil, to fetch a replica of t unless it has one or cannot read it.
+func (r *replicas) requestFrom(w *worker, t *task, op *operation) bool {
+	if w == nil || !w.isStaying() || !t.canBeCopied() {
+		return false
+	}
+	if r.markHolders(t); w.holderMark == r.lastHolderMark {
+		return false
+	}
+	r.request(t, w, op)
+	return true
+}
+
 // maxSavedByPaused is the size of the largest result that a paused worker is asked to fetch.
 const maxSavedByPaused = 1 << 20
 
 // requestPaused asks a paused worker to fetch a small result that would otherwise be lost
-// because no worker is running. This happens when tasks leak memory: all workers pause
-// and are then replaced one by one. Dask workers are excluded because they do not fetch
-// while paused.
+// because no worker is running. Dask workers are excluded because they do not fetch while
+// paused, and so are workers above 90% of their memory limit.
 func (r *replicas) requestPaused(t *task, op *operation) bool {
 	if r.sizeOf(t) > maxSavedByPaused {
 		return false
@@ -237,7 +317,9 @@ func (r *replicas) requestPaused(t *task, op *operation) bool {
 	r.markHolders(t)
 	var best *worker
 	for _, w := range r.workers.list {
-		mayFetch := w.status == statusPaused && !w.isDasks() && w.holderMark != r.lastHolderMark && !r.isUnreliable(w)
+		limit := w.registration.MemoryLimit
+		hasRoom := limit <= 0 || w.memory().Process+w.incomingBytes+r.sizeOf(t) <= limit/10*9
+		mayFetch := w.status == statusPaused && w.isStaying() && hasRoom && !w.isDasks() && w.holderMark != r.lastHolderMark && !r.isUnreliable(w)
 		if mayFetch && (best == nil || w.incomingBytes < best.incomingBytes) {
 			best = w
 		}
@@ -296,7 +378,7 @@ func keepsResults(status string, keys []wire.Key, reason string) OperationResult
 func (r *retireOperation) keepWorker(q *operationQueue, op *operation, result OperationResult) {
 	result.Copied = r.copied
 	r.finish(q, op, result)
-	if r.worker.retirement.operations == 0 {
+	if r.worker.retirement.operations == 0 && !r.Replaced {
 		q.placement.setStatus(r.worker, r.worker.retirement.statusBefore, r.StimulusID)
 	}
 }

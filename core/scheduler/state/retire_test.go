@@ -436,3 +436,53 @@ func TestRetiringCopiesWhatOnlyASilentWorkerHas(t *testing.T) {
 		t.Errorf("x is on %s", got)
 	}
 }
+
+// leakingWorkers returns a cluster in which u holds x, and both u and v are paused.
+func leakingWorkers(t *testing.T) *script {
+	s := newScript(t)
+	for _, name := range []string{"u", "v"} {
+		s.do(AddWorker{Address: name, Name: "name-" + name, Nanny: "nanny-" + name, NThreads: 1, Status: "running", Runtimes: []string{"go", "python"}})
+	}
+	s.scatter("c", "u", "x")
+	s.status("u", "paused")
+	s.status("v", "paused")
+	s.skip()
+	return s
+}
+
+func TestASuccessorTakesTheResultsBeforeItGetsTasks(t *testing.T) {
+	s := leakingWorkers(t)
+	s.do(Retire{ID: 1, Address: "u", Replaced: true, Timeout: time.Minute})
+	if got := s.done(); got != "1 no-recipients x" {
+		t.Fatalf("without waiting for v: %q", got)
+	}
+	s.do(AddWorker{Address: "u2", Name: "name-u", Nanny: "nanny-u", NThreads: 1, Status: "running"})
+	s.submit("a", "a")
+	s.do(Retire{ID: 2, Address: "u", Replaced: true, Timeout: time.Minute})
+	s.expect("u2: fetch x=[u]")
+	s.replica("u2", "x")
+	if got := s.done(); got != "2 OK" {
+		t.Errorf("ends: %s", got)
+	}
+	s.leave("u")
+	s.states("x memory", "a processing")
+	ends := s.m.RestartsOf("u2")
+	if ends.Count != 1 || ends.Last.Kind() != "replaced" || s.m.workers.byName["name-u"].address != "u2" {
+		t.Errorf("%+v", ends)
+	}
+}
+
+func TestAReplacedWorkerDoesNotWaitForARecipientThatPauses(t *testing.T) {
+	s := leakingWorkers(t)
+	s.status("v", "running")
+	s.do(Retire{ID: 1, Address: "u", Replaced: true, Timeout: time.Minute})
+	s.expect("v: fetch x=[u]")
+	s.status("v", "paused")
+	if got := s.done(); got != "1 no-recipients x" {
+		t.Errorf("ends: %q", got)
+	}
+	s.do(CancelReplacement{Address: "u"})
+	s.status("u", "running")
+	s.submit("a", onWorker("a", "name-u"))
+	s.states("a processing")
+}

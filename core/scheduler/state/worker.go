@@ -133,6 +133,12 @@ type freeKeysMessage struct {
 type retirementStatus struct {
 	operations   int    // number of running retire operations for this worker
 	statusBefore string // restored if the retirement does not succeed
+
+	// A worker that leaks memory is replaced by a new process; see Retire.Replaced.
+	replaced    string  // why the worker is being replaced; empty if it is not
+	sharesName  bool    // its name may be indexed under another worker, or not at all
+	successor   *worker // new process that takes over its results
+	predecessor *worker // worker that must leave before this one receives tasks
 }
 
 // Worker statuses. Only running workers receive tasks. Paused workers do not start tasks
@@ -144,10 +150,14 @@ const (
 )
 
 // running reports whether w can receive tasks. It is false for workers that have left.
-func (w *worker) running() bool { return w.status == statusRunning }
+func (w *worker) running() bool {
+	return w.status == statusRunning && w.retirement.replaced == "" && w.retirement.predecessor == nil
+}
 
 // isStaying reports whether w is running or paused, as opposed to retiring or closing.
-func (w *worker) isStaying() bool { return w.running() || w.status == statusPaused }
+func (w *worker) isStaying() bool {
+	return (w.status == statusRunning || w.status == statusPaused) && w.retirement.replaced == ""
+}
 
 // runningAmong returns the running workers with the given addresses, or all running
 // workers if addresses is nil.
@@ -324,10 +334,14 @@ func (ix *workerIndex) learnBandwidth(measured float64) {
 // check verifies that all indexes contain the same workers and that each worker's task
 // and result totals are accurate.
 func (ix *workerIndex) check(m *Machine, report reportFunc) {
-	threads := 0
+	threads, named := 0, 0
 	for _, w := range ix.list {
 		threads += w.nthreads
-		if ix.byAddress[w.address] != w || ix.byName[w.registration.Name] != w {
+		hasName := ix.byName[w.registration.Name] == w
+		if hasName {
+			named++
+		}
+		if ix.byAddress[w.address] != w || !hasName && !w.retirement.sharesName {
 			report("worker not indexed by address or name: "+w.address, "")
 		}
 		w.checkProcessing(m, report)
@@ -335,7 +349,7 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 		w.checkAvailability(m, report)
 		w.failedInputs.check(w, report)
 	}
-	if threads != ix.threads || len(ix.list) != len(ix.byAddress) || len(ix.list) != len(ix.byName) {
+	if threads != ix.threads || len(ix.list) != len(ix.byAddress) || named != len(ix.byName) {
 		report("incorrect worker or thread count", "")
 	}
 	for class, available := range ix.available {

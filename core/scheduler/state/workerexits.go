@@ -1,12 +1,14 @@
 package state
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 const (
@@ -47,6 +49,15 @@ type WorkerEnds struct {
 // if known.
 func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 	w.death.Disconnected = reason
+	if w.retirement.sharesName || w.retirement.predecessor != nil {
+		m.endReplacement(w)
+	}
+	if why := w.retirement.replaced; why != "" && expected && !w.death.TakenAway() {
+		w.death.Reported, w.death.Reason, w.death.Cause = true, failure.Replaced, why
+		m.addWorkerEvent(w, status.WorkerLeft, fmt.Sprintf("worker %s was %s", w.registration.Name, w.death.Summary()))
+		m.records.exits.count(w)
+		return
+	}
 	m.addEndEvent(w, expected)
 	if expected && !w.death.TakenAway() {
 		return
@@ -58,6 +69,7 @@ func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 // workerJoined determines whether w is a lost worker that reconnected or a restarted
 // replacement, and resolves the unconfirmed exit accordingly.
 func (m *Machine) workerJoined(w *worker) {
+	m.workers.findPredecessor(w)
 	x := &m.records.exits
 	x.unsure = slices.DeleteFunc(x.unsure, func(old *worker) bool {
 		same := old.address == w.address && old.registration.ServerID != "" && old.registration.ServerID == w.registration.ServerID
@@ -150,6 +162,21 @@ func (w *worker) identities() (ids []string) {
 		ids = append(ids, "nanny "+w.registration.Nanny)
 	}
 	return ids
+}
+
+// restartTime is how long a nanny is assumed to be busy starting a lost worker again.
+const restartTime = 5 * time.Minute
+
+// RestartingNannies returns the addresses of the gdask nannies whose worker was lost
+// recently or is still starting. It may include nannies whose new worker has joined.
+func (m *Machine) RestartingNannies() (addresses []string) {
+	for _, w := range slices.Concat(m.workers.lost, m.workers.list) {
+		lost := w.status == "closed" && m.event.now.Sub(w.lastSeen) < restartTime
+		if w.exitIsReported() && (lost || w.status == statusInit) {
+			addresses = append(addresses, w.registration.Nanny)
+		}
+	}
+	return addresses
 }
 
 // RestartsOf returns a summary of the times a worker exited unexpectedly and was restarted.

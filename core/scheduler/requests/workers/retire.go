@@ -29,6 +29,9 @@ func (w *Workers) retireHandlers() request.Handlers {
 // response describes the retired workers. A gdask client can also request a report of the
 // workers that were kept, and why.
 func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
+	if c.Has("replacement") {
+		return w.handOver(c)
+	}
 	names, err := retireNames(c)
 	if err != nil {
 		return nil, err
@@ -52,6 +55,40 @@ func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
 		return message.NewResponse(message.OrderedMap{{"retired", r.retired}, {"kept", r.kept}}), nil
 	}
 	return message.NewResponse(r.retired), nil
+}
+
+// handOverTimeout is how long a worker that is being replaced waits while none of its results move.
+const handOverTimeout = 30 * time.Second
+
+// handOver moves the results of a worker that its nanny is replacing, and responds whether
+// all of them are safe. The field "replacement" is "move"; "rescue" if the worker will exit
+// regardless, so that paused workers are asked too; or "cancel" if it stays after all.
+func (w *Workers) handOver(c *request.Call) (any, error) {
+	address, step := c.Text("address"), c.Text("replacement")
+	if step == "cancel" {
+		return nil, c.Change(func(l *loop.Loop) { l.Apply(state.CancelReplacement{Address: address}) })
+	}
+	ends, err := c.Loop.RunOperations(c.Ctx, func() []func(int64) state.Event {
+		return []func(int64) state.Event{func(id int64) state.Event {
+			return state.Retire{
+				ID: id, Address: address, Timeout: handOverTimeout, WhileCopying: true, Replaced: true, Leaves: step == "rescue", StimulusID: "worker-replace",
+			}
+		}}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return message.NewResponse(message.OrderedMap{{"outcome", ends[0].Status}, {"reason", ends[0].Reason}}), nil
+}
+
+// StopNannies tells nannies that are between two workers that the cluster is shutting down.
+// They would otherwise take the shutdown for a crash, and wait for the next scheduler.
+func (w *Workers) StopNannies(ctx context.Context, addresses []string) {
+	targets := make([]request.Target, len(addresses))
+	for i, a := range addresses {
+		targets[i] = request.Target{Name: a, Address: a, Ctx: ctx}
+	}
+	w.scheduler.CallAll(ctx, targets, "terminate", "reason", "scheduler-close") // the nannies may be gone
 }
 
 // choiceFields are the fields that control how the scheduler selects workers to close.

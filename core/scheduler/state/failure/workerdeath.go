@@ -17,11 +17,12 @@ type Death struct {
 }
 
 // Exit reasons that are more specific than an exit code. Frozen is reported by
-// supervisors, and the others by cluster managers.
+// supervisors, Replaced by nannies, and the others by cluster managers.
 const (
 	Frozen    = "frozen"
 	HostLost  = "node-lost"
 	Preempted = "preempted"
+	Replaced  = "replaced" // it leaked memory; Cause says how much
 )
 
 // TakenAway reports whether the worker's host was lost or preempted, in which case no
@@ -30,7 +31,7 @@ func (d *Death) TakenAway() bool { return d.Reason == HostLost || d.Reason == Pr
 
 // Kinds returns all possible values of Death.Kind.
 func Kinds() []string {
-	return []string{"connection-lost", "given-up", "out-of-memory", Frozen, Preempted, "host-lost", "killed", "exited"}
+	return []string{"connection-lost", "given-up", "out-of-memory", Frozen, Preempted, "host-lost", "killed", "exited", Replaced}
 }
 
 // givenUp reports whether the scheduler removed the worker because it was unresponsive.
@@ -45,7 +46,7 @@ func (d *Death) Kind() string {
 		return "connection-lost"
 	case d.OutOfMemory:
 		return "out-of-memory"
-	case d.Reason == Frozen, d.Reason == Preempted:
+	case d.Reason == Frozen, d.Reason == Preempted, d.Reason == Replaced:
 		return d.Reason
 	case d.Reason == HostLost:
 		return "host-lost"
@@ -78,6 +79,8 @@ func (d *Death) ending() string {
 		return "its host was lost"
 	case d.Reason == Preempted:
 		return "it was preempted"
+	case d.Reason == Replaced:
+		return "replaced because " + d.Cause
 	case d.Signal != "":
 		s = "terminated by signal " + d.Signal
 	}

@@ -77,6 +77,7 @@ func (w *Worker) room() int64 {
 type memoryMonitor struct {
 	used          atomic.Int64  // bytes at the last sample, including program hosts
 	heapRaised    atomic.Bool   // see heapLimit
+	restarting    atomic.Bool   // the nanny has been asked for a new process
 	lastHeapLimit int64         // last limit set on the Go runtime; owned by watchPrograms
 	excessSince   time.Time     // when program hosts exceeded the threshold, or zero; owned by watchPrograms
 	mostValues    int64         // peak bytes of values in memory since hasFreedMuch was true; owned by watchMemory
@@ -119,6 +120,9 @@ func (w *Worker) watchMemory() {
 		sample.Now, sample.Process, sample.Status = time.Since(start), w.memoryInUse(), w.Status()
 		w.memory.used.Store(sample.Process)
 		w.post(sample)
+		if sample.Status == "running" && sample.Process < w.memoryLimits().Floor && w.bytesInMemory() < w.memoryLimits().Floor {
+			w.spiller.ForgetProblem()
+		}
 		if w.memory.hasFreedMuch(w.bytesInMemory(), sample.Process, w.settings.MemoryLimit) {
 			w.orderCollection()
 		}
@@ -236,7 +240,7 @@ func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
 		w.logs.Info("tasks are producing large values faster than they can be spilled; throttling tasks to avoid running out of memory",
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
 	}
-	if o.Restart {
+	if o.Restart && !w.memory.restarting.Swap(true) {
 		w.wg.Go(w.restartProcess)
 	}
 	switch {
@@ -263,33 +267,37 @@ var (
 // gracefully, so its data is handed off and no task is blamed. If the restart is not
 // possible, the worker resumes in the current process.
 func (w *Worker) restartProcess() {
+	defer w.memory.restarting.Store(false)
 	err := errNoNanny
 	if w.settings.Nanny != "" {
 		w.logs.Warn("asking nanny to restart the process: memory is low and there are no tasks, values or garbage left to free",
 			"process", units.FormatBytes(w.memory.used.Load()), "limit", units.FormatBytes(w.settings.MemoryLimit))
 		err = w.requestRestart()
 	}
-	if err != nil && !w.hasLeft() {
+	if err != nil && !w.leaving.Load() {
 		w.logs.Warn("failed to restart; continuing in the current process", "error", err)
 		w.post(state.ForceResume{})
 	}
 }
 
-// requestRestart blocks until the nanny refuses the restart or the worker stops.
+// requestRestart blocks until the nanny refuses the restart or the worker stops. That
+// includes waiting for a turn, starting a successor and copying the results, each of
+// which the nanny limits.
 func (w *Worker) requestRestart() error {
+	op, risk := "kill", error(nil)
 	if w.hasScatteredValues() {
 		if others, err := w.otherWorkersRun(); err != nil || !others {
-			return errors.Join(errNoOtherWorker, err)
+			op, risk = "replace", errors.Join(errNoOtherWorker, err) // refused unless a successor can take the values
 		}
 	}
-	m, err := wire.NewRequest("kill", "reason", "worker-memory", "timeout", restartTimeout.Seconds())
+	m, err := wire.NewRequest(op, "reason", "worker-memory", "timeout", restartTimeout.Seconds())
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(w.ctx, restartTimeout+closeStreamTimeout)
-	defer cancel()
-	_, err = w.pool.CallRaw(ctx, w.settings.Nanny, m)
-	return err
+	if _, err = w.pool.CallRaw(w.ctx, w.settings.Nanny, m); err != nil {
+		return errors.Join(risk, err)
+	}
+	return nil
 }
 
 func (w *Worker) hasScatteredValues() (found bool) {

@@ -137,8 +137,8 @@ func TestPausedWorkerThatCannotBeReplacedGoesOn(t *testing.T) {
 				s.OtherWorkers = map[string]any{}
 				nanny := ""
 				if tt.nanny {
-					nanny = fakescheduler.Serve(t, s.set, "mem://127.0.0.1:0", func(*wire.Conn, wire.Incoming) any {
-						if tt.scattered {
+					nanny = fakescheduler.Serve(t, s.set, "mem://127.0.0.1:0", func(_ *wire.Conn, in wire.Incoming) any {
+						if tt.scattered && in.Msgs[0].Op() != "replace" {
 							t.Error("the nanny is asked to end a worker whose data would be lost")
 						}
 						return wire.FailureOf(errors.New("it starts nothing"))

@@ -22,7 +22,8 @@ func (w *Worker) Drain(ctx context.Context) error {
 // time handing off data that no other worker holds. Stop may be called more than once.
 func (w *Worker) Stop(ctx context.Context, reason string) error {
 	w.logs.Info("stopping", "reason", reason)
-	if w.stats.Load().Tasks > 0 && w.session.stream.Load() != nil {
+	// The results of a replaced worker have been moved, and retiring would start its queued tasks without memory for them.
+	if reason != "worker-replaced" && w.stats.Load().Tasks > 0 && w.session.stream.Load() != nil {
 		half, cancel := withHalfTheTime(ctx)
 		if err := w.retire(half); err != nil {
 			w.logs.Warn("failed to hand off some data to other workers", "error", err)

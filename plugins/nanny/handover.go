@@ -1,0 +1,76 @@
+package nanny
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Reasons for Control.Kill when a worker asks for a new process because tasks have leaked memory.
+const (
+	MemoryReason = "worker-memory"
+	// MemoryWithDataReason means that the worker holds scattered data, which cannot be
+	// recomputed. It prefers continuing in its current process to losing it.
+	MemoryWithDataReason = "worker-memory-with-data"
+)
+
+// A HandOverStep tells the scheduler what to do about a worker that is being replaced.
+type HandOverStep string
+
+// Values of HandOverStep.
+const (
+	Move   HandOverStep = "move"   // move its results to its successor or to running workers
+	Rescue HandOverStep = "rescue" // it will exit regardless, so try paused workers too
+	Cancel HandOverStep = "cancel" // it stays after all
+)
+
+// ErrResultsRemain is returned by HandOver if the worker still has the only copy of a result.
+var ErrResultsRemain = errors.New("results remain on the worker")
+
+// HandOver has the scheduler carry out a step of replacing the worker at the given
+// address. If the scheduler is unreachable, it retries until ctx is done.
+func (n *Nanny) HandOver(ctx context.Context, worker string, step HandOverStep) error {
+	for {
+		answer, err := n.requestHandOver(ctx, worker, step)
+		_, refused := errors.AsType[*wire.RemoteError](err)
+		switch {
+		case err == nil && step != Cancel:
+			return handOverOutcome(answer)
+		case err == nil, refused, wire.IsFinal(err), errors.Is(err, errors.ErrUnsupported), wait.Sleep(ctx, retryPause) != nil:
+			return err
+		}
+	}
+}
+
+func (n *Nanny) requestHandOver(ctx context.Context, worker string, step HandOverStep) (wire.Opaque, error) {
+	c, err := n.connect(ctx)
+	if err != nil {
+		return wire.Opaque{}, err
+	}
+	defer func() { _ = c.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	if c.Peer().GDask == 0 {
+		return wire.Opaque{}, fmt.Errorf("a Dask scheduler cannot hand results to a successor: %w", errors.ErrUnsupported)
+	}
+	// An older scheduler rejects the unknown fields, and the empty list keeps it from choosing workers itself.
+	m, err := wire.NewRequest("retire_workers", "workers", []string{}, "address", worker, "replacement", string(step))
+	if err != nil {
+		return wire.Opaque{}, err
+	}
+	return c.CallRaw(m)
+}
+
+func handOverOutcome(answer wire.Opaque) error {
+	outcome, _ := answer.Field("outcome")
+	reason, _ := answer.Field("reason")
+	switch outcome.Text() {
+	case "OK":
+		return nil
+	case "no-recipients", "timeout":
+		return fmt.Errorf("%w: %s", ErrResultsRemain, reason.Text())
+	}
+	return fmt.Errorf("scheduler did not move the results: %s", reason.Text())
+}

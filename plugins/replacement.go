@@ -1,0 +1,143 @@
+package plugins
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/gdask/gdask/plugins/nanny"
+	"github.com/gdask/gdask/sdk/helper/supervise"
+)
+
+const (
+	// replaceTimeout limits the whole replacement of a worker, which may have to copy a
+	// disk full of results. The scheduler gives up much sooner if none of them move.
+	replaceTimeout = time.Hour
+	// replacedStopTimeout is how long the old process has to exit and the new one to join.
+	replacedStopTimeout = time.Minute
+	// replacedReason tells a worker that its results have been moved, so it need not retire.
+	replacedReason = "worker-replaced"
+)
+
+// replace gives a worker that has leaked memory a new process without losing its results.
+// They move to running workers if there are any. Otherwise, as when all workers leak at
+// the same rate, the new process starts first and takes them. If that is impossible too,
+// the results are lost, unless keepData is set, in which case the worker is kept.
+func (c nannyControl) replace(ctx context.Context, keepData bool) error {
+	old := c.Snapshot()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), replaceTimeout) // the caller allows time only for the exit
+	defer cancel()
+	go func() { // exits with ctx
+		select {
+		case <-c.Done():
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	if !c.successors.replacing.TryLock() {
+		return nil // workers of older releases repeat the request
+	}
+	defer c.successors.replacing.Unlock()
+	endTurn, err := c.turns.await(ctx, memoryPatience)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
+	isCurrent := func() bool { now := c.Snapshot(); return now.State == supervise.Ready && now.Pid == old.Pid }
+	if !isCurrent() {
+		return nil
+	}
+	reason, err := c.moveResults(ctx, old.Address, keepData, isCurrent)
+	if err != nil || !isCurrent() {
+		return err
+	}
+	stopping, stop := context.WithTimeout(ctx, replacedStopTimeout)
+	defer stop()
+	return c.Restart(stopping, reason)
+}
+
+// moveResults moves a worker's results elsewhere, and returns the reason to stop it with.
+func (c nannyControl) moveResults(ctx context.Context, worker string, keepData bool, isCurrent func() bool) (reason string, err error) {
+	err = c.nanny.HandOver(ctx, worker, nanny.Move)
+	if !errors.Is(err, nanny.ErrResultsRemain) {
+		switch {
+		case err == nil:
+			return replacedReason, nil
+		case keepData:
+			return "", err
+		}
+		return nanny.MemoryReason, nil // the worker retires in the usual way
+	}
+	if err = c.successors.prepare(ctx, isCurrent); err != nil {
+		err = fmt.Errorf("failed to start a second process to take over the results: %w", err)
+		if keepData {
+			return "", errors.Join(err, c.nanny.HandOver(ctx, worker, nanny.Cancel))
+		}
+	} else if err = c.nanny.HandOver(ctx, worker, nanny.Move); err == nil {
+		return replacedReason, nil
+	}
+	if c.nanny.HandOver(ctx, worker, nanny.Rescue) != nil && ctx.Err() == nil {
+		c.nanny.Logger().Warn("replacing worker although some of its results will have to be recomputed", "worker", worker, "error", err)
+	}
+	return replacedReason, nil
+}
+
+// successors starts a worker's processes, possibly before the previous one has exited.
+type successors struct {
+	launch    func(ctx context.Context) (supervise.Instance, error)
+	replacing sync.Mutex // set by TryLock during a replacement; never waited for
+	// next holds the process that was started ahead, or nil. It is empty while a process
+	// is starting, so that only one starts at a time.
+	next chan supervise.Instance
+}
+
+func newSuccessors(launch func(ctx context.Context) (supervise.Instance, error)) *successors {
+	s := &successors{launch: launch, next: make(chan supervise.Instance, 1)}
+	s.next <- nil
+	return s
+}
+
+// take returns the process that was started ahead, or else starts one.
+func (s *successors) take(ctx context.Context) (supervise.Instance, error) {
+	select {
+	case p := <-s.next:
+		defer func() { s.next <- nil }()
+		if p != nil {
+			return p, nil
+		}
+		return s.launch(ctx)
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// prepare starts the process that take returns next, unless it is no longer needed.
+func (s *successors) prepare(ctx context.Context, needed func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	select {
+	case p := <-s.next:
+		defer func() { s.next <- p }()
+		if p != nil || !needed() {
+			return nil
+		}
+		started, err := s.launch(ctx)
+		if err == nil {
+			p = started
+		}
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// close stops a process that was started ahead but never taken. It must be called only
+// after the supervisor has exited.
+func (s *successors) close() {
+	if p := <-s.next; p != nil {
+		supervise.EndProcess(context.Background(), p, "worker is stopping")
+		p.Close()
+	}
+}
