@@ -3,6 +3,7 @@ package state
 import (
 	"math"
 
+	"github.com/gdask/gdask/core/scheduler/state/usage"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -192,3 +193,72 @@ func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 // isClose reports whether a and b are equal up to rounding error. It returns false for
 // infinities and NaN.
 func isClose(a, b float64) bool { return math.Abs(a-b) <= 1e-6*max(1, math.Abs(a)) }
+
+// check verifies the counts of all shares, lanes and workers' lines against the tasks.
+func (ix *shareIndex) check(m *Machine, report reportFunc) {
+	lanes, tasks, lines := map[*lane]lane{}, map[*share]int{}, map[*worker]line{}
+	for t := range m.tasks.All() {
+		counted := t.state == Processing && !t.is(flagSeceded)
+		if (t.lane != nil) != t.hasRunSpec() || t.lane != nil && ix.byClient[t.lane.share.client] != t.lane.share {
+			report("task does not belong to a known program", t.key)
+			continue
+		}
+		if t.is(flagVisited) || t.is(flagOvertaking) && !counted {
+			report("leftover flag", t.key)
+		}
+		if t.lane == nil {
+			continue
+		}
+		sum, on := lanes[t.lane], lines[t.processingOn]
+		tasks[t.lane.share]++
+		if t.state.active() {
+			sum.unfinished++
+		}
+		if t.state == Queued {
+			sum.queued++
+		} else if counted {
+			sum.Add(1, t.claim, t.is(flagOvertaking))
+		}
+		if t.is(flagOvertaking) {
+			*on.overtakers(t.is(flagOvertakingShort))++
+		}
+		lanes[t.lane], lines[t.processingOn] = sum, on
+	}
+	for _, w := range m.workers.list {
+		if lines[w].long != w.line.long || lines[w].short != w.line.short {
+			report("incorrect count of overtaking tasks on "+w.address, "")
+		}
+	}
+	ix.checkTotals(lanes, tasks, report)
+}
+
+// checkTotals compares the counts with those that check found.
+func (ix *shareIndex) checkTotals(lanes map[*lane]lane, tasks map[*share]int, report reportFunc) {
+	var all usage.Account
+	queued, active := 0, 0
+	for _, s := range ix.list {
+		own, inQueues := usage.Account{Recent: s.Recent}, 0
+		for i, q := range s.queues {
+			if inQueues += q.length; q.shareIndex != i || q.lane.share != s {
+				report("incorrect queue index for "+s.client, "")
+			}
+		}
+		for i := range s.lanes {
+			l := &s.lanes[i]
+			want := lanes[l]
+			if want.Recent, want.share, want.index = l.Recent, s, i; want != *l {
+				report("incorrect counts for a lane of "+s.client, "")
+			}
+			for _, a := range []*usage.Account{&own, &all} {
+				a.Assigned, a.Overtaking, a.Claimed = a.Assigned+l.Assigned, a.Overtaking+l.Overtaking, a.Claimed+l.Claimed
+			}
+			queued, active = queued+l.queued, active+l.active()
+		}
+		if own != s.Account || tasks[s] != s.tasks || inQueues != s.queued() || ix.byClient[s.client] != s || !(s.Recent >= 0) {
+			report("incorrect counts for "+s.client, "")
+		}
+	}
+	if all != ix.all || queued != ix.queued || active != ix.activeLanes || len(ix.list) != len(ix.byClient) {
+		report("incorrect totals", "")
+	}
+}

@@ -219,11 +219,11 @@ func (x *explainer) programs(t *task, workers []*worker) {
 		return cmp.Or(cmp.Compare(assigned[b], assigned[a]), cmp.Compare(a.client, b.client))
 	})
 	describe := func(s *share) string {
-		text := fmt.Sprintf("%s (weight %g), which has %s running or about to run there", s.name(), s.weight, units.Count(assigned[s], "task"))
+		text := fmt.Sprintf("%s (weight %g), which has %s running or waiting there", s.name(), s.weight, units.Count(assigned[s], "task"))
 		if urgent[s] > 0 {
 			text += fmt.Sprintf(" (%d with a higher priority)", urgent[s])
 		}
-		return fmt.Sprintf("%s and %d queued", text, s.main.queued+s.express.queued)
+		return fmt.Sprintf("%s and %d queued", text, s.queued())
 	}
 	for _, s := range others[:min(len(others), maxExplainedPrograms)] {
 		x.addLine("%v is waiting for threads used by %s", t.key, describe(s))

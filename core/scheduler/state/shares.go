@@ -13,9 +13,9 @@ import (
 )
 
 // Among tasks of equal user priority, the next free slot goes to the program that uses the
-// least for its weight. A program has two lanes, which divide its share equally in the same
-// way: the express lane for small graphs, and the main lane for the rest. Within a lane,
-// tasks run by generation and graph order.
+// least for its weight. A program has three lanes, which divide its share equally in the same
+// way: one for tiny graphs, one for small graphs, and the main lane for the rest. Within a
+// lane, tasks run by generation and graph order.
 //
 // Workers may hold many more tasks than they have threads, so the order of the queues is not
 // enough; see mayOvertake. None of this has any effect while only one lane has ready tasks.
@@ -37,21 +37,33 @@ type share struct {
 	usage.Account
 	client, program string // see AddClient
 	weight          float64
-	main, express   lane
+	lanes           [mainLane + 1]lane
 	tasks           int          // number of known tasks, in any state
-	queues          []*laneQueue // of both lanes
+	queues          []*laneQueue // of all lanes
 	turn            uint64       // increases with each assignment; breaks ties
 
-	lastGraph     time.Time // when the main lane last received a graph
-	lastGraphSize int
+	lastLarge, lastSmall time.Time  // when the main lane, and any other, last received a graph
+	recentSmall          []wire.Key // tasks that the other lanes have received since the last pause
 }
 
 // lane is a sequence of a program's tasks.
 type lane struct {
 	usage.Account
 	share      *share
+	index      int // in share.lanes
 	queued     int
 	unfinished int // number of tasks in an active state
+}
+
+// Indexes into share.lanes.
+const (
+	tinyLane = iota
+	smallLane
+	mainLane
+)
+
+func (s *share) queued() int {
+	return s.lanes[tinyLane].queued + s.lanes[smallLane].queued + s.lanes[mainLane].queued
 }
 
 // Weights are clamped so that loads stay finite.
@@ -63,7 +75,9 @@ func (m *Machine) shareOf(id string) *share {
 	s := ix.byClient[id]
 	if s == nil {
 		s = &share{client: strings.Clone(id), weight: 1}
-		s.main.share, s.express.share = s, s
+		for i := range s.lanes {
+			s.lanes[i] = lane{share: s, index: i}
+		}
 		ix.takeTurn(s)
 		ix.byClient[s.client] = s
 		ix.list = append(ix.list, s)
@@ -94,7 +108,10 @@ func (m *Machine) fadeShares() {
 	factor := usage.Fading(m.event.now.Sub(ix.lastFaded))
 	ix.lastFaded = m.event.now
 	ix.list = slices.DeleteFunc(ix.list, func(s *share) bool {
-		s.Recent, s.main.Recent, s.express.Recent = s.Recent*factor, s.main.Recent*factor, s.express.Recent*factor
+		s.Recent *= factor
+		for i := range s.lanes {
+			s.lanes[i].Recent *= factor
+		}
 		if s.tasks > 0 || !s.Unused() && m.clients.byID[s.client] != nil {
 			return false
 		}
@@ -119,7 +136,7 @@ type rank struct {
 	shareLoad float64
 	turn      uint64
 	laneLoad  float64
-	main      bool
+	lane      int
 }
 
 func (a *rank) less(b *rank) bool {
@@ -133,12 +150,12 @@ func (a *rank) less(b *rank) bool {
 	case a.laneLoad != b.laneLoad:
 		return a.laneLoad < b.laneLoad
 	}
-	return b.main && !a.main
+	return a.lane < b.lane
 }
 
 func (p *placement) rankOf(t *task) rank {
 	s, all, threads := t.lane.share, &p.shares.all, p.workers.threads
-	return rank{t.priority[0], s.Load(all, threads) / s.weight, s.turn, t.lane.Load(all, threads), t.lane == &s.main}
+	return rank{t.priority[0], s.Load(all, threads) / s.weight, s.turn, t.lane.Load(all, threads), t.lane.index}
 }
 
 // runsBefore reports whether a should get a thread before b.
@@ -223,9 +240,9 @@ func (p *placement) rivalsWait(t *task) bool {
 	return p.rivalsQueued(t) || p.shares.all.Assigned-t.lane.Assigned > slots
 }
 
-// maxHeadStart is the most, in thread-seconds, that a newcomer starts behind the program
+// maxHandicap is the most, in thread-seconds, that a newcomer starts behind the program
 // whose turn it is.
-const maxHeadStart = 0.05
+const maxHandicap = 0.05
 
 // joinRivals raises the usage of a program that had nothing waiting to that of the program
 // whose turn it is, so that it does not get every thread until it has caught up. It starts a
@@ -238,7 +255,7 @@ func (p *placement) joinRivals(s *share) {
 	consider := func(t *task) {
 		if t != nil && t.lane.share != s {
 			other := t.lane.share
-			level = min(level, (other.Recent+min(p.claimOf(t).Seconds()/2, maxHeadStart))/other.weight)
+			level = min(level, (other.Recent+min(p.claimOf(t).Seconds()/2, maxHandicap))/other.weight)
 		}
 	}
 	for _, l := range p.queues {
@@ -263,15 +280,13 @@ func (ix *shareIndex) takeTurn(s *share) {
 }
 
 const (
-	// maxExpressTasks limits the size of a small graph, and the unfinished tasks in an express
-	// lane. It bounds the memory that running tasks out of order can cost.
-	maxExpressTasks = 100
-	// A number of tasks is large compared with a small graph if it is at least minLargeTasks
-	// and at least largeRatio times the graph's size.
-	minLargeTasks = 16
-	largeRatio    = 8
-	// submitPause is the interval after which a graph is no longer taken for the next call
-	// of a loop.
+	// maxTinyTasks and maxSmallTasks limit the unfinished tasks in the lanes of these names. They
+	// bound the memory that running tasks out of order can cost.
+	maxTinyTasks, maxSmallTasks = 16, 100
+	// A number of tasks is large compared with a graph if it is at least minLargeTasks and at least
+	// largeRatio times the graph's size.
+	minLargeTasks, largeRatio = 16, 8
+	// submitPause is the interval after which a graph is no longer taken for the next call of a loop.
 	submitPause = 250 * time.Millisecond
 )
 
@@ -279,50 +294,91 @@ func isLarge(tasks, comparedWith int) bool {
 	return tasks >= max(minLargeTasks, largeRatio*comparedWith)
 }
 
-// chooseLane moves a new graph from the main lane of s to the express lane if it is small and
-// would wait for much more work. Existing tasks that a small graph needs move with it, also from
-// other programs. parent is the task that submitted the graph, or nil.
+// chooseLane moves a new graph out of the main lane of s if it is small and would wait for much
+// more work. Existing tasks that a small graph needs move with it, also from other programs.
+// parent is the task that submitted the graph, or nil.
 func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []wire.Key) {
-	express := parent != nil && parent.lane == &s.express // other nested graphs are first in the main lane
-	if parent == nil {
-		express = isLarge(s.main.unfinished, 1) && !s.continuesLoop(created, m.event.now)
+	main := &s.lanes[mainLane]
+	continues := parent == nil && s.continuesJob(created, m.event.now)
+	mayPass := !continues && s.lanes[smallLane].unfinished+main.unfinished >= minLargeTasks
+	if parent != nil {
+		mayPass = parent.lane != main // other nested graphs are already first in the main lane
 	}
 	var needed []*task
-	if (express || len(m.placement.shares.list) > 1 && s.main.unfinished <= maxExpressTasks) && max(len(created), len(wanted)) <= maxExpressTasks {
+	if (mayPass || len(m.placement.shares.list) > 1 && main.unfinished <= maxSmallTasks) && max(len(created), len(wanted)) <= maxSmallTasks {
 		needed = m.neededFor(wanted)
 	}
-	to := &s.main
-	if n := len(needed) + s.express.unfinished; express && needed != nil && n <= maxExpressTasks && (parent != nil || isLarge(s.main.unfinished, n)) {
-		to = &s.express
-		if to.queued == 0 { // as in joinRivals
-			to.Recent = max(to.Recent, s.main.Recent)
-		}
-	} else if parent == nil {
-		s.lastGraph, s.lastGraphSize = m.event.now, len(created)
+	to := main
+	if mayPass && len(needed) > 0 {
+		to = s.laneFor(len(needed), parent != nil)
 	}
-	if to == &s.main && to.unfinished > maxExpressTasks {
+	if to.queued == 0 { // as in joinRivals
+		to.Recent = max(to.Recent, main.Recent)
+	}
+	if parent == nil {
+		m.trackJob(s, created, to != main)
+	}
+	if to.unfinished > maxSmallTasks {
 		return
 	}
 	for _, t := range needed {
-		if from := t.lane; from != to && (t.state == Released || from == &s.main || from.share != s && isLarge(from.unfinished, len(needed))) {
+		from := t.lane
+		if from != to && (t.state == Released || from.share == s && from.index > to.index || from.share != s && isLarge(from.unfinished, len(needed))) {
 			m.changeLane(t, to)
 		}
 	}
 }
 
-// continuesLoop reports whether a graph looks like one more call of a loop that submits a large
-// job piece by piece: it follows a graph of similar size without a pause, and brings no new
-// kind of task. Such graphs stay in order.
-func (s *share) continuesLoop(created []*task, now time.Time) bool {
-	isNewKind := func(t *task) bool {
+// continuesJob reports whether a graph looks like the next piece of a large job, such as one call
+// in a loop or one batch of a map: it follows a graph in the main lane without a pause, and
+// brings no new kind of task. Such pieces stay in order.
+func (s *share) continuesJob(created []*task, now time.Time) bool {
+	return now.Sub(s.lastLarge) < submitPause && !slices.ContainsFunc(created, func(t *task) bool {
 		n := &t.prefix.counts
 		return n[Waiting]+n[NoWorker]+n[Queued]+n[Processing] == 0
+	})
+}
+
+// trackJob returns the first pieces of a large job to the main lane. They were taken for small
+// graphs, until more tasks of their kind followed than the other lanes have room for.
+func (m *Machine) trackJob(s *share, created []*task, small bool) {
+	if m.event.now.Sub(s.lastSmall) >= submitPause || len(s.recentSmall) > 2*maxSmallTasks {
+		s.recentSmall = nil
 	}
-	return now.Sub(s.lastGraph) < submitPause && !isLarge(s.lastGraphSize, len(created)) && !slices.ContainsFunc(created, isNewKind)
+	if small {
+		s.lastSmall = m.event.now
+		s.recentSmall = append(s.recentSmall, keysOf(created)...)
+		return
+	}
+	s.lastLarge = m.event.now
+	s.recentSmall = slices.DeleteFunc(s.recentSmall, func(k wire.Key) bool {
+		t := m.tasks.Get(k)
+		if t == nil || t.state >= Processing || t.lane == nil || t.lane.share != s {
+			return true
+		}
+		sameKind := slices.ContainsFunc(created[:min(len(created), maxSmallTasks)], func(c *task) bool { return c.prefix == t.prefix })
+		if sameKind {
+			m.changeLane(t, &s.lanes[mainLane])
+		}
+		return sameKind
+	})
+}
+
+// laneFor returns the first lane that has room for a graph of n tasks and lets it pass much more
+// work. A nested graph need not pass anything, since its parent already has.
+func (s *share) laneFor(n int, nested bool) *lane {
+	passed := s.lanes[smallLane].unfinished + s.lanes[mainLane].unfinished
+	for i, room := range [...]int{tinyLane: maxTinyTasks, smallLane: maxSmallTasks} {
+		if total := s.lanes[i].unfinished + n; total <= room && (nested || isLarge(passed, total)) {
+			return &s.lanes[i]
+		}
+		passed -= s.lanes[i+1].unfinished
+	}
+	return &s.lanes[mainLane]
 }
 
 // neededFor returns the tasks that must still run to produce the given results, or nil if
-// there are more than maxExpressTasks.
+// there are more than maxSmallTasks.
 func (m *Machine) neededFor(keys []wire.Key) (needed []*task) {
 	add := func(t *task) {
 		if t != nil && t.hasRunSpec() && t.state <= Processing && !t.is(flagVisited) {
@@ -335,7 +391,7 @@ func (m *Machine) neededFor(keys []wire.Key) (needed []*task) {
 	}
 	for i := 0; i < len(needed); i++ {
 		for _, d := range needed[i].dependencies {
-			if len(needed) > maxExpressTasks {
+			if len(needed) > maxSmallTasks {
 				break
 			}
 			add(d.task)
@@ -344,7 +400,7 @@ func (m *Machine) neededFor(keys []wire.Key) (needed []*task) {
 	for _, t := range needed {
 		t.clear(flagVisited)
 	}
-	if len(needed) > maxExpressTasks {
+	if len(needed) > maxSmallTasks {
 		return nil
 	}
 	return needed
@@ -393,71 +449,3 @@ func (m *Machine) changeLane(t *task, to *lane) {
 
 // name identifies the program to a user.
 func (s *share) name() string { return cmp.Or(s.program, s.client) }
-
-// check verifies the counts of all shares, lanes and workers' lines against the tasks.
-func (ix *shareIndex) check(m *Machine, report reportFunc) {
-	lanes, tasks, lines := map[*lane]lane{}, map[*share]int{}, map[*worker]line{}
-	for t := range m.tasks.All() {
-		counted := t.state == Processing && !t.is(flagSeceded)
-		if (t.lane != nil) != t.hasRunSpec() || t.lane != nil && ix.byClient[t.lane.share.client] != t.lane.share {
-			report("task does not belong to a known program", t.key)
-			continue
-		}
-		if t.is(flagVisited) || t.is(flagOvertaking) && !counted {
-			report("leftover flag", t.key)
-		}
-		if t.lane == nil {
-			continue
-		}
-		sum, on := lanes[t.lane], lines[t.processingOn]
-		tasks[t.lane.share]++
-		if t.state.active() {
-			sum.unfinished++
-		}
-		if t.state == Queued {
-			sum.queued++
-		} else if counted {
-			sum.Add(1, t.claim, t.is(flagOvertaking))
-		}
-		if t.is(flagOvertaking) {
-			*on.overtakers(t.is(flagOvertakingShort))++
-		}
-		lanes[t.lane], lines[t.processingOn] = sum, on
-	}
-	for _, w := range m.workers.list {
-		if lines[w].long != w.line.long || lines[w].short != w.line.short {
-			report("incorrect count of overtaking tasks on "+w.address, "")
-		}
-	}
-	ix.checkTotals(lanes, tasks, report)
-}
-
-// checkTotals compares the counts with those that check found.
-func (ix *shareIndex) checkTotals(lanes map[*lane]lane, tasks map[*share]int, report reportFunc) {
-	var all usage.Account
-	queued, active := 0, 0
-	for _, s := range ix.list {
-		own, inQueues := usage.Account{Recent: s.Recent}, 0
-		for i, q := range s.queues {
-			if inQueues += q.length; q.shareIndex != i || q.lane.share != s {
-				report("incorrect queue index for "+s.client, "")
-			}
-		}
-		for _, l := range []*lane{&s.main, &s.express} {
-			want := lanes[l]
-			if want.Recent, want.share = l.Recent, s; want != *l {
-				report("incorrect counts for a lane of "+s.client, "")
-			}
-			for _, a := range []*usage.Account{&own, &all} {
-				a.Assigned, a.Overtaking, a.Claimed = a.Assigned+l.Assigned, a.Overtaking+l.Overtaking, a.Claimed+l.Claimed
-			}
-			queued, active = queued+l.queued, active+l.active()
-		}
-		if own != s.Account || tasks[s] != s.tasks || inQueues != s.main.queued+s.express.queued || ix.byClient[s.client] != s || !(s.Recent >= 0) {
-			report("incorrect counts for "+s.client, "")
-		}
-	}
-	if all != ix.all || queued != ix.queued || active != ix.activeLanes || len(ix.list) != len(ix.byClient) {
-		report("incorrect totals", "")
-	}
-}

@@ -162,6 +162,21 @@ func TestASmallGraphWaitsForAboutOneTask(t *testing.T) {
 	}
 }
 
+func TestATinyGraphDoesNotWaitForSmallOnes(t *testing.T) {
+	r := newSharedRun(t, 2, 2, 1.1)
+	r.do(r.flat("c", "large", 2000, 0.1))
+	r.runFor(0.01)
+	r.do(r.flat("c", "large", 16, 0.1)) // the last batch of a map
+	r.do(r.flat("c", "small", maxSmallTasks, 0.1))
+	r.runFor(0.53)
+	if took := r.wait(r.flat("c", "tiny", 2, 0.01)); took > 0.23 {
+		t.Errorf("two tasks took %.2f s", took)
+	}
+	if took := r.runUntil(func() bool { return r.done["small"] == maxSmallTasks }); took > 5 || r.m.tasks.Get(jobKey("large", 2000)).state != Queued {
+		t.Errorf("after %.2f s, finished %v", took, r.done)
+	}
+}
+
 func TestASmallGraphTakesItsInputsAlong(t *testing.T) {
 	for _, saturation := range saturations {
 		for _, client := range []string{"c", "other"} {
@@ -254,14 +269,21 @@ func TestLargeJobsOfOneProgramRunInOrder(t *testing.T) {
 		r.do(g)
 		want = append(want, g.Keys...)
 	}
-	for range 300 {
+	for range 600 {
 		submit(r.flat("c", "loop", 1, 0.1))
 	}
 	for _, job := range []string{"first", "second"} {
 		r.runFor(1)
-		submit(r.flat("c", job, maxExpressTasks+1, 0.1))
+		submit(r.flat("c", job, maxSmallTasks+1, 0.1))
 	}
-	if r.runUntil(func() bool { return len(r.order) == len(want) }); !slices.Equal(r.order, want) {
+	r.runFor(1)
+	for _, n := range []int{64, 128, 256, 16} { // a Go map, whose first and last batches are small
+		submit(r.flat("c", "batches", n, 0.1))
+		r.now += time.Microsecond
+	}
+	r.runUntil(func() bool { return len(r.order) == len(want) })
+	sentEarly := func(k wire.Key) bool { return k == jobKey("batches", 0) || k == jobKey("batches", 1) }
+	if r.order, want = slices.DeleteFunc(r.order, sentEarly), slices.DeleteFunc(want, sentEarly); !slices.Equal(r.order, want) {
 		t.Errorf("ran %v", names(r.order))
 	}
 }
@@ -301,7 +323,7 @@ func TestSmallGraphsCannotStarveALargeOne(t *testing.T) {
 		submitted, count := 0, r.finished
 		submit := func() {
 			submitted++
-			r.m.shareOf("c").lastGraph = time.Time{} // as if after a pause
+			r.m.shareOf("c").lastLarge = time.Time{} // as if after a pause
 			r.do(r.flat(clientOf(submitted), "small", 1, 0.1))
 		}
 		r.finished = func(k wire.Key) {
@@ -313,7 +335,7 @@ func TestSmallGraphsCannotStarveALargeOne(t *testing.T) {
 			submit()
 		}
 		clear(r.done)
-		if r.runFor(20); r.done["large"] < map[string]int{"one program": 350, "new programs": 800 / 13 / 2}[name] || r.done["small"] < 350 {
+		if r.runFor(20); r.done["large"] < map[string]int{"one program": 250, "new programs": 800 / 13 / 2}[name] || r.done["small"] < 350 {
 			t.Errorf("%s: finished %v", name, r.done)
 		}
 	}
@@ -379,7 +401,7 @@ func TestExplainNamesTheProgramsThatATaskWaitsFor(t *testing.T) {
 	g.Client = "notebook"
 	s.do(g)
 	s.contains(strings.Join(s.m.Explain(ks("z")[0]), "\n"),
-		"z is waiting for threads used by nightly (weight 3), which has 1 task running or about to run there and 4 queued",
+		"z is waiting for threads used by nightly (weight 3), which has 1 task running or waiting there and 4 queued",
 		"z belongs to notebook (weight 1)")
 }
 

@@ -123,7 +123,7 @@ func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation fl
 // defineTask copies a definition into t, except for the dependencies.
 func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generation float64, s *share) {
 	t.set(flagRunSpec)
-	t.setLane(&s.main)
+	t.setLane(&s.lanes[mainLane])
 	t.runSpec = d.RunSpec
 	t.restrictions = m.placement.restrictionsOf(d, programOf(d, program))
 	t.restrictions.tasks++
