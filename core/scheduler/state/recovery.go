@@ -228,7 +228,9 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 		}
 		return
 	}
-	if t.state != Released {
+	if t.state == Released {
+		m.setState(t, Waiting) // scheduler plugins expect Dask's sequence of states
+	} else {
 		m.placement.removeFromQueue(t)
 	}
 	m.setState(t, Processing)

@@ -10,7 +10,6 @@ import (
 // declared lists every allowed transition: those in the table, plus the transitions to
 // memory, queued and no-worker that occur when results arrive and tasks are placed.
 var declared = map[[2]State]bool{
-	{Released, Processing}: true, // a run that began under the previous scheduler
 	{Released, Waiting}: true, {Released, Memory}: true, {Released, Erred}: true, {Released, Forgotten}: true,
 	{Waiting, Released}: true, {Waiting, NoWorker}: true, {Waiting, Queued}: true, {Waiting, Processing}: true, {Waiting, Memory}: true,
 	{NoWorker, Released}: true, {NoWorker, Queued}: true, {NoWorker, Processing}: true, {NoWorker, Memory}: true, {NoWorker, Erred}: true,
