@@ -42,8 +42,8 @@ type ClientOptions struct {
 	// Timeout limits how long NewClient waits to connect. The default is 30 seconds.
 	Timeout time.Duration
 	// ReconnectTimeout is how long the client tries to reconnect to a lost scheduler
-	// before failing its futures. The default is 30 seconds, or 5 minutes during a
-	// planned scheduler restart. If negative, futures fail immediately.
+	// before failing its futures. The default is 5 minutes if the scheduler has a journal,
+	// as `gdask scheduler` does, and otherwise 30 seconds. If negative, futures fail immediately.
 	ReconnectTimeout time.Duration
 	// SchedulerFile is the path of a file that contains the scheduler's address, along
 	// with the cluster's token and certificates. It is written by a scheduler started

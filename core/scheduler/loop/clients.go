@@ -1,7 +1,10 @@
 package loop
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -12,6 +15,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -142,6 +147,37 @@ func (l *Loop) removeClient(client *Client, reason string) {
 	l.Topics.peerLeft(client.id, l.now)
 	NotifyPlugins(l, "remove_client", func(p hook.ClientRemover) { p.RemoveClient(client.id) })
 	l.Log.Log(levelFor(client.id), "client removed", "client", client.id, "reason", reason)
+}
+
+// expireClient removes a client whose grace period has passed.
+func (l *Loop) expireClient(client *Client) {
+	if client.restored && levelFor(client.id) != hclog.Debug {
+		l.ReportLoss(fmt.Sprintf("client %s did not reconnect within %v after the scheduler restarted, so its %s and any locks were released",
+			cmp.Or(client.Program, client.id), l.clientGrace(client), units.Count(len(l.Machine.Wants(client.id)), "future")))
+	}
+	l.removeClient(client, "did not reconnect in time")
+}
+
+// AwaitRecovered waits while any of the keys may be held by a worker that has not
+// reconnected since the scheduler restarted. Callers would otherwise take the result for
+// lost. It must not be called on the loop.
+func (l *Loop) AwaitRecovered(ctx context.Context, keys []wire.Key) error {
+	for l.Epoch.Number > 1 {
+		waiting := false
+		err := l.Read(ctx, func() {
+			waiting = len(l.Machine.AbsentWorkers()) > 0 && slices.ContainsFunc(keys, func(k wire.Key) bool {
+				s, known := l.Machine.State(k)
+				return known && s == state.Released
+			})
+		})
+		if err != nil || !waiting {
+			return err
+		}
+		if wait.Sleep(ctx, 50*time.Millisecond) != nil { // the recovery has a time limit
+			return context.Cause(ctx)
+		}
+	}
+	return nil
 }
 
 // removeTaskClients removes the clients created by tasks on a lost worker. The tasks are

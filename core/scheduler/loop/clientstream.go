@@ -36,6 +36,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 		close(ended)
 	}()
 	err := l.Do(l.ctx, func() {
+		r.returns = l.Clients[m.Client] != nil
 		client := l.addClient(m, c)
 		client.lastSeen, onWorkers = seen, l.workerVersions()
 		r.client, r.previous, client.reading = client, client.reading, ended
@@ -43,8 +44,16 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	if err != nil {
 		return
 	}
+	start := &wire.StreamStart{Epoch: l.Epoch, Lost: l.Incomplete}
+	if !r.returns && !m.Versions.IsNil() { // a client that returns has been warned, and must not be delayed
+		start.Warning = l.warnOfVersions(c.Peer(), m.Versions, onWorkers)
+		// That can take seconds. If the scheduler has begun to restart since, it can no longer
+		// tell the client, so the client must keep waiting to connect.
+		if l.Do(l.ctx, func() {}) != nil {
+			return
+		}
+	}
 	// Dask requires the first batch to contain exactly one message, so bypass the stream.
-	start := &wire.StreamStart{Warning: l.warnOfVersions(c.Peer(), m.Versions, onWorkers), Epoch: l.Epoch, Lost: l.Incomplete}
 	if err := c.SendBatch([]wire.Msg{start}); err != nil {
 		l.Log.Debug("client disconnected during registration", "client", m.Client, "error", err)
 		l.Post(func() { l.clientDisconnected(m.Client, c, false) })

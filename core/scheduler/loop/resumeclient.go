@@ -8,12 +8,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A Python gdask.Client keeps its futures when its connection breaks. The client numbers
-// its messages and the scheduler counts them, so after reconnecting the client can tell
-// which ones were lost and resend only those. Go clients use no sequence numbers: they
-// resend whatever was not acknowledged (see sdk/internal/client/unconfirmed.go).
+// gdask's clients keep their futures when their connection breaks. The client numbers its
+// messages and the scheduler counts them, so after reconnecting the client resends exactly
+// those that were lost. The count is journaled with the changes that it covers, and is
+// reported only once it is synced. Older Go clients do not number their messages: they take
+// the reply to a heartbeat as a confirmation, so that reply waits for the sync too.
 
-// resumption holds the scheduler's state for a Python client that can reconnect.
+// resumption holds the scheduler's state for a client that numbers its messages.
 type resumption struct {
 	resumes  bool            // the client asked to be kept across disconnects
 	received int64           // messages handled, across all connections
@@ -23,6 +24,7 @@ type resumption struct {
 // resumedReader counts the messages on one connection of a resumable client.
 type resumedReader struct {
 	previous <-chan struct{} // closed when the previous connection has been fully read; nil if none
+	returns  bool            // the scheduler knew the client before this connection
 	counts   bool            // the client numbers its messages
 	handled  int64           // messages not yet added to resumption.received
 	// heartbeat is the latest reply to a heartbeat, which keepAlive repeats.
@@ -59,6 +61,9 @@ func (r *clientReader) addCount() {
 func (r *clientReader) resume(m *wire.ResumeClient) {
 	r.push()
 	r.awaitPrevious()
+	if r.returns {
+		r.l.Sync() // the client drops the messages that the reply counts
+	}
 	first := !r.counts
 	r.counts = true
 	r.do(func() {
@@ -83,8 +88,8 @@ func (r *clientReader) nextHeartbeat() *wire.AdjustHeartbeatInterval {
 
 // keepAlive sends a heartbeat reply at every interval, unasked and bypassing the loop. The
 // client gives up on a silent scheduler, but its own heartbeats can wait for minutes behind
-// a graph that is still being uploaded, read or applied. Go clients must not get these,
-// because they take a reply as an acknowledgment of their earlier messages.
+// a graph that is still being uploaded, read or applied. Clients that do not number their
+// messages must not get these, because they take a reply as a confirmation.
 func (r *clientReader) keepAlive() {
 	for {
 		select {

@@ -168,7 +168,7 @@ func (l *Loop) checkClients(gap time.Duration) {
 			l.Log.Warn("closing connection to unresponsive client", "client", client.id, "silent for", silent)
 			_ = client.Conn.Close() // the reader goroutine reports the disconnect
 		case client.Conn == nil && l.now.Sub(client.disconnectedAt) > l.clientGrace(client):
-			l.removeClient(client, "did not reconnect in time")
+			l.expireClient(client)
 		case client.Conn == nil:
 			client.out.batch = nil // discard undeliverable messages
 		case !client.GDask:

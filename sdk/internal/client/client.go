@@ -51,13 +51,14 @@ type Settings struct {
 	// before closing the connection. The default is 4.
 	MissedHeartbeats int
 	// ReconnectTimeout is how long the client tries to reconnect to a lost scheduler
-	// before failing its futures. The default is 30 seconds, or 5 minutes during a
-	// planned scheduler restart. A negative value disables reconnecting.
+	// before failing its futures. The default is 5 minutes if the scheduler has a journal
+	// or announced a restart, and otherwise 30 seconds. A negative value disables reconnecting.
 	ReconnectTimeout time.Duration
 	// FetchCheckInterval is how often a client that is waiting for data from a worker
 	// checks with the scheduler that the worker still has it. The default is 2 seconds.
 	FetchCheckInterval time.Duration
-	// SchedulerFile is the scheduler file that the address came from, if any.
+	// SchedulerFile is the scheduler file that the address came from, if any. The client
+	// reads it again when it reconnects.
 	SchedulerFile string
 	// Report receives user-facing messages about program uploads. If nil, they are discarded.
 	Report func(text string)
@@ -92,12 +93,14 @@ func (s Settings) withDefaults() Settings {
 // A Client submits tasks to one scheduler.
 type Client struct {
 	id       string
-	address  string // scheduler address, for display
-	dialled  string // scheduler address that is actually dialed
+	address  string // scheduler address that was passed to Dial
+	dialled  string // the scheduler's name in pool; see dial
 	settings Settings
 	pool     *wire.Pool
 	actors   *actor.Caller
 	programs *delivery.Sender
+	// relocated is the address that the scheduler file had at the last reconnect, if any.
+	relocated atomic.Pointer[string]
 	// byReference is set if values are passed without encoding.
 	byReference bool
 
@@ -138,11 +141,15 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 		return nil, fmt.Errorf("client: cannot connect to the scheduler at %s: %w", address, err)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	c.pool = wire.NewPool(c.settings.Transports.Dial, c.settings.Wire, c.settings.ConnectionLimit)
+	c.pool = wire.NewPool(c.dial, c.settings.Wire, c.settings.ConnectionLimit)
 	c.actors = &actor.Caller{Pool: c.pool, Scheduler: c.dialled, WatchInterval: c.settings.FetchCheckInterval}
 	c.programs = c.newProgramSender()
-	c.link.current, c.link.inProcess, c.link.peer = first, first.conn.ByReference(), first.conn.Peer()
-	c.byReference = c.link.inProcess && c.settings.InProcessAddress == ""
+	c.link.current, c.link.peer, c.link.epoch = first, first.conn.Peer(), first.epoch
+	c.byReference = first.conn.ByReference() && c.settings.InProcessAddress == ""
+	if first.confirms() {
+		c.link.outbox.mode = undecided
+		first.stream.Send(&wire.ResumeClient{})
+	}
 	c.background.Go(func() { c.run(first) }) //nolint:contextcheck // the client outlives ctx
 	c.background.Go(c.heartbeats)
 	c.background.Go(c.sendReleases)
@@ -159,8 +166,9 @@ func newID(name string) string {
 // ID returns the ID that identifies the client to the scheduler.
 func (c *Client) ID() string { return c.id }
 
-// Address returns the scheduler address that was passed to Dial.
-func (c *Client) Address() string { return c.address }
+// Address returns the scheduler's address. It changes if the client reconnects to another
+// one that it read from its scheduler file.
+func (c *Client) Address() string { return *cmp.Or(c.relocated.Load(), &c.address) }
 
 // ByReference reports whether the whole cluster runs in this process, in which case
 // values are passed by reference instead of being encoded.
@@ -192,11 +200,15 @@ func (c *Client) Err() error {
 }
 
 // Close closes the client. Pending futures fail with [ErrClosed], and the scheduler
-// releases the keys that only this client wanted. The context limits the time spent
-// notifying the scheduler. Subsequent calls do nothing.
+// releases the keys that only this client wanted. Close first waits until the scheduler has
+// confirmed the changes that outlive the client, such as fire-and-forget tasks. The context
+// limits the wait. Subsequent calls do nothing.
 func (c *Client) Close(ctx context.Context) error {
 	c.ReportRefusedCalls()
-	leaveErr := c.leavePrograms(ctx)
+	leaveErr := c.awaitLasting(ctx)
+	if leaveErr == nil {
+		leaveErr = c.leavePrograms(ctx)
+	}
 	c.mu.Lock()
 	if errors.Is(c.err, ErrClosed) {
 		c.mu.Unlock()
@@ -215,7 +227,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.background.Wait()
 	c.callbacks.close(ctx)
 	if err != nil {
-		return fmt.Errorf("client: close session with scheduler %s: %w", c.address, err)
+		return fmt.Errorf("client: close session with scheduler %s: %w", c.Address(), err)
 	}
 	return nil
 }
@@ -223,7 +235,8 @@ func (c *Client) Close(ctx context.Context) error {
 // failLocked fails the client and all of its pending futures with err. The caller must
 // hold c.mu.
 func (c *Client) failLocked(err error) {
-	c.err, c.link.current, c.link.unconfirmed = err, nil, unconfirmed{}
+	c.err, c.link.current, c.link.outbox = err, nil, outbox{}
+	c.link.confirmed.Notify()
 	c.link.changed.Notify()
 	for s := range c.keys.table.All() {
 		if !s.status.done() {

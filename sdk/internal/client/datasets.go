@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,20 +19,36 @@ type Dataset struct {
 }
 
 // flushStream returns an ID that makes the scheduler delay a request until it has handled
-// every message that this client has sent so far.
-func (c *Client) flushStream() (uid string, err error) {
+// every message that this client has sent so far. Call done when the request has returned.
+func (c *Client) flushStream() (uid string, done func(), err error) {
 	uid = randomName("flush")
-	return uid, c.sendOp("publish_flush_batched_send", "uid", uid)
+	m, err := wire.NewRequest("publish_flush_batched_send", "uid", uid)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err = cmp.Or(err, c.err); err != nil {
+		return "", nil, err
+	}
+	if c.link.markers == nil {
+		c.link.markers = map[string]wire.Msg{}
+	}
+	c.link.markers[uid] = m
+	c.send(m)
+	return uid, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.link.markers, uid)
+	}, nil
 }
 
 // Publish stores a dataset on the scheduler until Unpublish is called, even after this
 // client closes. If the name is in use, Publish replaces the dataset if override is set
 // and returns [ErrExists] otherwise.
 func (c *Client) Publish(ctx context.Context, name string, d Dataset, override bool) error {
-	uid, err := c.flushStream()
+	uid, done, err := c.flushStream()
 	if err != nil {
 		return err
 	}
+	defer done()
 	_, err = c.Call(ctx, "publish_put", "name", name, "keys", d.Keys, "data", d.Data,
 		"override", override, "client", c.id, "uid", uid)
 	if err = withKnownError(err); errors.Is(err, ErrNotFound) { // like Dask, the scheduler reports this as a KeyError
@@ -42,10 +59,11 @@ func (c *Client) Publish(ctx context.Context, name string, d Dataset, override b
 
 // Unpublish removes a dataset.
 func (c *Client) Unpublish(ctx context.Context, name string) error {
-	uid, err := c.flushStream()
+	uid, done, err := c.flushStream()
 	if err != nil {
 		return err
 	}
+	defer done()
 	_, err = c.Call(ctx, "publish_delete", "name", name, "client", c.id, "uid", uid)
 	return err
 }

@@ -99,7 +99,7 @@ func (e *KilledWorkerError) Unwrap() error { return e.Task }
 // that the scheduler no longer knows its key.
 type CancelledError struct {
 	Key    wire.Key
-	Reason string // such as "user" or "lost dependencies"
+	Reason string // such as "user", "lost dependencies", or "lost-data" after a scheduler restart
 	Msg    string // additional detail, if any
 }
 

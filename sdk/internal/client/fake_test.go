@@ -32,13 +32,15 @@ type fakeScheduler struct {
 
 	mu    sync.Mutex
 	conns []net.Conn
+	start wire.StreamStart // sent to clients that register
 }
 
 // fakeStream is the scheduler's end of a client's stream.
 type fakeStream struct {
 	id       string
 	conn     *wire.Conn
-	received chan wire.Msg // excludes heartbeats
+	received chan wire.Msg // excludes heartbeats, and resume-client unless the scheduler has an epoch
+	epoch    wire.Epoch    // if zero, it acts as a scheduler that ignores resume-client
 	silent   chan struct{} // close to stop replying to heartbeats
 }
 
@@ -113,10 +115,13 @@ func (f *fakeScheduler) serve(nc net.Conn) {
 }
 
 func (f *fakeScheduler) stream(c *wire.Conn, id string) {
-	if c.SendBatch([]wire.Msg{&wire.StreamStart{}}) != nil {
+	f.mu.Lock()
+	start := f.start
+	f.mu.Unlock()
+	if c.SendBatch([]wire.Msg{&start}) != nil {
 		return
 	}
-	s := &fakeStream{id: id, conn: c, received: make(chan wire.Msg, 1024), silent: make(chan struct{})}
+	s := &fakeStream{id: id, conn: c, epoch: start.Epoch, received: make(chan wire.Msg, 1024), silent: make(chan struct{})}
 	f.streams <- s
 	for {
 		in, err := c.Recv()
@@ -130,6 +135,9 @@ func (f *fakeScheduler) stream(c *wire.Conn, id string) {
 }
 
 func (s *fakeStream) handle(m wire.Msg) {
+	if _, ok := m.(*wire.ResumeClient); ok && s.epoch.IsZero() {
+		return
+	}
 	if _, ok := m.(*wire.HeartbeatClient); !ok {
 		s.received <- m
 		return

@@ -16,31 +16,32 @@ var errSessionEnded = errors.New("the scheduler closed the session")
 
 // read handles messages from n until the connection closes.
 func (c *Client) read(n *connection) error {
-	for {
-		in, err := n.conn.Recv()
-		if err != nil {
-			return err
-		}
-		signal(n.received)
-		if err := c.handleBatch(in.Msgs); err != nil {
-			return err
-		}
+	err := n.failure
+	for err == nil {
+		_, err = c.readBatch(n)
 	}
+	return err
 }
 
-// handleBatch handles messages that arrived together, taking the lock only once.
-func (c *Client) handleBatch(ms []wire.Msg) error {
+// readBatch handles the next messages that arrive together, taking the lock only once. It
+// reports whether n is the current connection afterward.
+func (c *Client) readBatch(n *connection) (current bool, err error) {
+	in, err := n.conn.Recv()
+	if err != nil {
+		return false, err
+	}
+	signal(n.received)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, m := range ms {
-		if err := c.handle(m); err != nil {
-			return err
+	for _, m := range in.Msgs {
+		if err = c.handle(n, m); err != nil {
+			break
 		}
 	}
-	return nil
+	return c.link.current == n, err
 }
 
-func (c *Client) handle(m wire.Msg) error {
+func (c *Client) handle(n *connection, m wire.Msg) error {
 	switch m := m.(type) {
 	case *wire.KeyInMemory:
 		c.keyInMemory(m)
@@ -60,8 +61,22 @@ func (c *Client) handle(m wire.Msg) error {
 		for s := range c.keys.table.All() {
 			c.cancelKey(s.key, "restart", "the cluster was restarted")
 		}
+	case *wire.ClientResumed:
+		if c.link.current == n { // the first connection does not wait for this
+			c.messagesConfirmed(m.Received)
+		} else {
+			c.resume(n, byCount, m)
+		}
+	case *wire.MessagesConfirmed:
+		if c.link.current == n {
+			c.messagesConfirmed(m.Received)
+		}
 	case *wire.AdjustHeartbeatInterval:
-		c.link.unconfirmed.heartbeatAnswered()
+		if c.link.current == n {
+			c.heartbeatAnswered()
+		} else {
+			c.resume(n, byHeartbeat, nil)
+		}
 		select {
 		case c.link.newInterval <- m.Interval:
 		default:
@@ -77,7 +92,9 @@ func (c *Client) handle(m wire.Msg) error {
 		case wantedOp:
 			return c.sendProgram(m)
 		case wire.RestartsOp:
-			c.link.restarted = c.link.sessions
+			if c.link.current == n {
+				c.link.restarted = c.link.sessions
+			}
 		}
 	}
 	return nil
@@ -88,7 +105,8 @@ func (c *Client) keyInMemory(m *wire.KeyInMemory) {
 	if s == nil || s.status == Cancelled {
 		return
 	}
-	s.workers, s.resultType, s.nbytes = m.Workers, m.Typename, m.Nbytes
+	s.workers, s.nbytes, s.resumed = m.Workers, m.Nbytes, false
+	s.resultType = cmp.Or(m.Typename, s.resultType) // a recovered result has no type
 	if m.Value != nil {
 		s.value = m.Value
 	}
@@ -103,6 +121,13 @@ func (c *Client) cancelKey(k wire.Key, reason, msg string) {
 	s := c.keys.table.Get(k)
 	if s == nil || s.status == Cancelled {
 		return
+	}
+	if s.resumed && c.link.loss != "" && (reason == "unknown" || reason == "lost dependencies") {
+		if reason == "unknown" {
+			reason, msg = "lost-data", c.link.loss+"; submit or scatter it again"
+		} else {
+			msg += "; " + c.link.loss
+		}
 	}
 	c.complete(s, Cancelled, &CancelledError{Key: k, Reason: reason, Msg: msg})
 }

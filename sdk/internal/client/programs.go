@@ -67,7 +67,7 @@ func (c *Client) leavePrograms(ctx context.Context) error {
 	}
 	c.mu.Unlock()
 	for _, id := range programs {
-		if err := c.programs.Leave(ctx, id); err != nil {
+		if _, err := c.repeat(ctx, false, func() (wire.Opaque, error) { return wire.Opaque{}, c.programs.Leave(ctx, id) }); err != nil {
 			return fmt.Errorf("tasks that outlive this client may fail: %w", err)
 		}
 	}

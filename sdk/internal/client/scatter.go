@@ -34,23 +34,24 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 	if err := c.Err(); err != nil {
 		return nil, err
 	}
-	targets, err := c.waitForTargets(ctx, workers)
-	if err != nil {
-		return nil, err
-	}
-	copies = min(max(copies, 1), len(targets))
-	holders := c.assignWorkers(items, targets, copies)
-	if err := c.sendItems(ctx, items, holders); err != nil {
-		return nil, err
-	}
 	keys := make([]wire.Key, len(items))
 	for i := range items {
 		keys[i] = items[i].Key
 	}
-	if err := c.reportHolders(ctx, items, holders); err != nil {
-		c.releaseUnconfirmed(keys)
-		return nil, err
+	var targets []string
+	// A worker that reconnects to a new scheduler drops the values that it does not know yet.
+	for placedIn := 0; placedIn != c.session(); {
+		var err error
+		if targets, err = c.waitForTargets(ctx, workers); err == nil {
+			placedIn = c.session()
+			err = c.placeItems(ctx, items, c.assignWorkers(items, targets, min(max(copies, 1), len(targets))))
+		}
+		if err != nil {
+			c.releaseUnconfirmed(keys)
+			return nil, err
+		}
 	}
+	copies = min(max(copies, 1), len(targets))
 	futures := c.FuturesOf(keys)
 	if copies == 1 {
 		return futures, nil
@@ -62,6 +63,21 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 		return nil, err
 	}
 	return futures, nil
+}
+
+// session returns the number of the current or latest session.
+func (c *Client) session() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.link.sessions
+}
+
+// placeItems sends the items to their workers and registers them with the scheduler.
+func (c *Client) placeItems(ctx context.Context, items []Item, holders map[string][]int) error {
+	if err := c.sendItems(ctx, items, holders); err != nil {
+		return err
+	}
+	return c.reportHolders(ctx, items, holders)
 }
 
 // releaseUnconfirmed releases keys that the scheduler may have registered for this client

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,25 +14,48 @@ import (
 // schedulerLink tracks the client's connection to the scheduler across reconnects.
 type schedulerLink struct {
 	peer        wire.Peer
-	inProcess   bool        // whether the scheduler runs in this process
-	current     *connection // nil while disconnected
-	unconfirmed unconfirmed
-	newInterval chan float64  // heartbeat intervals requested by the scheduler, in seconds
-	sessions    int           // number of connections so far
-	restarted   int           // last session in which the scheduler announced a restart
-	changed     wait.Notifier // notified when current, sessions or Client.err changes
+	current     *connection // nil while disconnected, and until the session is resumed
+	outbox      outbox
+	markers     map[string]wire.Msg // stream markers that requests are waiting for; see flushStream
+	epoch       wire.Epoch          // epoch of the latest session
+	newest      wire.Epoch          // latest epoch that is not zero; used only by connect
+	loss        string              // why the scheduler may not know the keys of resumed futures
+	abandoned   error               // for Close to report, if the client failed with lasting messages unconfirmed
+	newInterval chan float64        // heartbeat intervals requested by the scheduler, in seconds
+	sessions    int                 // number of connections so far
+	restarted   int                 // last session in which the scheduler announced a restart
+	changed     wait.Notifier       // notified when current, sessions or Client.err changes
+	confirmed   wait.Notifier       // notified when messages leave the outbox or are resent
 }
 
 // connection is one connection to the scheduler.
 type connection struct {
 	conn     *wire.Conn
 	stream   *wire.Stream
+	address  string
+	epoch    wire.Epoch
+	lost     string        // see wire.StreamStart
+	failure  error         // error in the batch that resumed the session
 	received chan struct{} // capacity 1; signals traffic since the last heartbeat
+
+	ctx    context.Context // cancelled by close
+	cancel context.CancelFunc
 }
+
+// confirms reports whether the scheduler confirms messages; see [never].
+func (n *connection) confirms() bool { return n.conn.Peer().GDask > 0 && !n.conn.ByReference() }
+
+func (n *connection) close() {
+	n.cancel()
+	n.stream.Abort()
+}
+
+var errOutdated = errors.New("the scheduler has been replaced by a later one; stop it, or start it with the current state directory")
 
 // connect dials the scheduler and registers the client.
 func (c *Client) connect(ctx context.Context) (*connection, error) {
-	nc, err := c.settings.Transports.Dial(ctx, c.dialled)
+	address := cmp.Or(c.settings.InProcessAddress, c.Address())
+	nc, err := c.settings.Transports.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
@@ -41,14 +65,18 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
-	if err := c.register(conn); err != nil {
+	n := &connection{conn: conn, address: address, received: make(chan struct{}, 1)}
+	if err := c.register(n); err != nil {
 		_ = conn.Close()
 		return nil, errors.Join(err, ctx.Err())
 	}
-	return &connection{conn: conn, stream: c.newStream(conn), received: make(chan struct{}, 1)}, nil
+	n.stream = c.newStream(conn)
+	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	return n, nil
 }
 
-func (c *Client) register(conn *wire.Conn) error {
+func (c *Client) register(n *connection) error {
+	conn := n.conn
 	m := &wire.RegisterClient{Client: c.id, Worker: c.settings.Worker}
 	if conn.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
 		m.Process, m.Weight = describeProcess(), c.settings.Weight
@@ -70,6 +98,10 @@ func (c *Client) register(conn *wire.Conn) error {
 	if start.Error != "" {
 		return fmt.Errorf("the scheduler rejected this client: %s", start.Error)
 	}
+	if start.Epoch.Precedes(c.link.newest) {
+		return fmt.Errorf("its epoch is %d, but this client has seen %d: %w", start.Epoch.Number, c.link.newest.Number, errOutdated)
+	}
+	n.epoch, n.lost, c.link.newest = start.Epoch, start.Lost, cmp.Or(start.Epoch, c.link.newest)
 	if start.Warning != "" {
 		c.settings.Logger.Warn("warning from scheduler", "warning", start.Warning)
 	}
@@ -83,7 +115,7 @@ func (c *Client) run(n *connection) {
 		stop := context.AfterFunc(c.ctx, func() { _ = n.conn.Close() })
 		cause := c.read(n)
 		stop()
-		n.stream.Abort()
+		n.close()
 		if c.ctx.Err() != nil || c.Err() != nil {
 			return
 		}
@@ -95,16 +127,15 @@ func (c *Client) run(n *connection) {
 		timeout := c.settings.ReconnectTimeout
 		if timeout == 0 {
 			timeout = lostTimeout
-			if c.link.restarted == c.link.sessions {
+			if !n.epoch.IsZero() || c.link.restarted == c.link.sessions {
 				timeout = restartTimeout
 			}
 		}
 		c.link.current = nil
-		c.link.unconfirmed.connectionLost()
 		c.link.changed.Notify()
 		c.mu.Unlock()
 		c.pool.Forget(c.dialled) // pooled connections are dead too
-		c.settings.Logger.Warn("lost connection to the scheduler; reconnecting", "address", c.address, "timeout", timeout, "error", cause)
+		c.settings.Logger.Warn("lost connection to the scheduler; reconnecting", "address", c.Address(), "timeout", timeout, "error", cause)
 		next, err := c.reconnect(timeout)
 		if err != nil {
 			c.fail(errors.Join(cause, err))
@@ -118,97 +149,14 @@ func (c *Client) run(n *connection) {
 func (c *Client) fail(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.err == nil {
-		c.failLocked(&ConnectionError{Address: c.address, Err: cause})
-	}
-}
-
-// Defaults for Settings.ReconnectTimeout.
-const (
-	lostTimeout    = 30 * time.Second
-	restartTimeout = 5 * time.Minute // after an announced restart; workers wait just as long
-)
-
-// reconnect retries connecting until the timeout expires.
-func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
-	if timeout < 0 {
-		return nil, errors.New("reconnecting is disabled")
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, timeout)
-	defer cancel()
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		n, err := c.connect(ctx)
-		if err == nil {
-			c.resume(n)
-			return n, nil
-		}
-		if wire.IsFinal(err) {
-			return nil, fmt.Errorf("could not reconnect: %w", err)
-		}
-		if wait.Sleep(ctx, pause) != nil {
-			return nil, fmt.Errorf("could not reconnect within %v: %w", timeout, err)
-		}
-	}
-}
-
-// resume makes n the current connection. It resends the messages that the scheduler may
-// have missed, then declares the keys that this client wants and requests their state.
-func (c *Client) resume(n *connection) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	if c.err != nil {
 		return
 	}
-	c.link.current = n
-	c.link.sessions++
-	defer c.link.changed.Notify()
-	c.resubscribe()
-	c.resendUnconfirmed()
-	keys := make([]wire.Key, 0, c.keys.table.Len())
-	questions := make([]wire.Msg, 0, c.keys.table.Len()+1)
-	for s := range c.keys.table.All() {
-		if s.status == Cancelled || s.status == Erred {
-			continue
-		}
-		keys = append(keys, s.key)
-		questions = append(questions, &wire.ReportKey{Key: s.key})
-		if s.status == Finished {
-			s.reset(Lost)
-		}
+	err := &ConnectionError{Address: c.Address(), Err: cause}
+	if n := c.link.outbox.lasting(); n > 0 && !errors.Is(cause, errSessionEnded) {
+		c.link.abandoned = unconfirmedError(n, err)
 	}
-	if len(keys) > 0 {
-		c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})
-		c.send(questions...)
-	}
-	c.settings.Logger.Info("reconnected to the scheduler", "address", c.address, "keys", len(keys))
-}
-
-// send sends messages immediately, or after the next reconnect if disconnected. The
-// caller must hold c.mu, which keeps the messages for each key in order.
-func (c *Client) send(ms ...wire.Msg) {
-	if c.err != nil {
-		return
-	}
-	// Confirmation needs a scheduler that replies to heartbeats, which only gdask's does.
-	// An in-process scheduler never loses messages.
-	if c.link.peer.GDask > 0 && !c.link.inProcess {
-		c.link.unconfirmed.add(c.id, ms)
-	} else if c.link.current == nil {
-		c.link.unconfirmed.messages = append(c.link.unconfirmed.messages, ms...)
-	}
-	if c.link.current == nil {
-		return
-	}
-	c.link.current.stream.Send(ms...)
-	if c.link.unconfirmed.sinceHeartbeat >= maxUnconfirmed {
-		c.sendHeartbeat()
-	}
-}
-
-// sendHeartbeat sends a heartbeat. The client must be connected and the caller must hold c.mu.
-func (c *Client) sendHeartbeat() {
-	c.link.unconfirmed.heartbeatSent()
-	c.link.current.stream.Send(&wire.HeartbeatClient{})
+	c.failLocked(err)
 }
 
 // heartbeats sends heartbeats and detects a scheduler that is connected but unresponsive.
@@ -217,13 +165,16 @@ func (c *Client) sendHeartbeat() {
 func (c *Client) heartbeats() {
 	t := time.NewTicker(c.settings.Heartbeat)
 	defer t.Stop()
-	missed := 0
+	missed, interval := 0, 0.0
 	for {
 		select {
 		case <-c.ctx.Done():
 			return
 		case s := <-c.link.newInterval:
-			t.Reset(max(time.Duration(s*float64(time.Second)), time.Millisecond))
+			if s != interval { // the scheduler also repeats it unasked, which must not postpone heartbeats
+				interval = s
+				t.Reset(max(time.Duration(s*float64(time.Second)), time.Millisecond))
+			}
 		case <-t.C:
 			missed = c.heartbeat(missed)
 		}
@@ -237,6 +188,9 @@ func (c *Client) heartbeat(missed int) int {
 	n := c.link.current
 	if n != nil && c.err == nil {
 		c.sendHeartbeat()
+		if c.link.outbox.mode == byCount {
+			c.requestConfirmation()
+		}
 	}
 	c.mu.Unlock()
 	if n == nil {
@@ -248,7 +202,7 @@ func (c *Client) heartbeat(missed int) int {
 	default:
 	}
 	if missed++; missed > c.settings.MissedHeartbeats {
-		c.settings.Logger.Warn("scheduler is unresponsive; closing the connection", "address", c.address, "missed heartbeats", missed)
+		c.settings.Logger.Warn("scheduler is unresponsive; closing the connection", "address", c.Address(), "missed heartbeats", missed)
 		_ = n.conn.Close()
 		return 0
 	}

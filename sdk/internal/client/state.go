@@ -50,6 +50,7 @@ type keyState struct {
 	neverSent  bool   // the task failed before it was sent
 	hasSpec    bool   // see Future.MarkRuntimeTask
 	version    uint32 // incremented on each status change
+	resumed    bool   // it was unfinished at a reconnect, and has not finished since
 	nbytes     int64
 	workers    []string
 	resultType string

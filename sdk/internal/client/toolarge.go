@@ -18,6 +18,10 @@ func (c *Client) newStream(conn *wire.Conn) *wire.Stream {
 // tooLarge handles a message that exceeds the scheduler's size limit. For a graph, it
 // fails the graph's tasks.
 func (c *Client) tooLarge(m wire.Msg, err error) {
+	c.mu.Lock()
+	c.link.outbox.remove(m)
+	c.link.confirmed.Notify()
+	c.mu.Unlock()
 	g, ok := m.(*wire.UpdateGraph)
 	if !ok {
 		c.settings.Logger.Error("dropped message that is too large for the scheduler", "op", m.Op(), "error", err)

@@ -1,0 +1,202 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// confirmation is how a client learns which of its messages the scheduler has.
+type confirmation uint8
+
+const (
+	// never applies to Dask's scheduler, which confirms nothing, and to an in-process one,
+	// which loses nothing. Messages are kept only while the client is disconnected.
+	never confirmation = iota
+	// undecided applies until the scheduler replies to resume-client, or ignores it.
+	undecided
+	// byCount applies to a scheduler that counts the client's messages. It reports a count
+	// only after syncing the changes that the messages made.
+	byCount
+	// byHeartbeat applies to older schedulers, which do not count. The reply to a
+	// heartbeat confirms the messages sent before it.
+	byHeartbeat
+)
+
+// confirmEvery is the backlog at which the client requests a confirmation without waiting
+// for the next heartbeat. A graph counts as one message, plus one for every 16 tasks.
+const confirmEvery = 64
+
+// outbox numbers the client's messages and keeps them until the scheduler confirms them.
+type outbox struct {
+	mode       confirmation
+	confirmed  int64      // number of messages before messages[0]
+	messages   []wire.Msg // in the order sent
+	unsent     int        // number of trailing messages that were never written to a connection
+	backlog    int        // see confirmEvery; counted since the last request
+	asked      bool       // confirm-messages is unanswered
+	heartbeats []int64    // unless mode is byCount, total() at each unanswered heartbeat
+}
+
+func (o *outbox) total() int64 { return o.confirmed + int64(len(o.messages)) }
+
+func (o *outbox) add(ms []wire.Msg) {
+	o.messages = append(o.messages, ms...)
+	for _, m := range ms {
+		o.backlog++
+		if g, ok := m.(*wire.UpdateGraph); ok {
+			o.backlog += len(g.Tasks) / 16
+		}
+	}
+}
+
+// confirm drops the messages up to the given count. It reports whether the count is one
+// that the scheduler can have if it lost nothing that it confirmed.
+func (o *outbox) confirm(count int64) bool {
+	if count < o.confirmed || count > o.total() {
+		return false
+	}
+	o.messages, o.confirmed = slices.Delete(o.messages, 0, int(count-o.confirmed)), count
+	if len(o.messages) == 0 && cap(o.messages) > 1<<14 {
+		o.messages = nil
+	}
+	return true
+}
+
+// remove drops a message that was not written, so that later ones take its number.
+func (o *outbox) remove(m wire.Msg) {
+	i := slices.Index(o.messages, m)
+	if i < 0 {
+		return
+	}
+	o.messages = slices.Delete(o.messages, i, i+1)
+	for j, count := range o.heartbeats {
+		if count > o.confirmed+int64(i) {
+			o.heartbeats[j]--
+		}
+	}
+}
+
+// restart continues the numbering from a scheduler's count, and returns the messages that
+// the scheduler lacks. Unless the count is exact, it may have handled some of them, so
+// those that are not idempotent are dropped.
+func (o *outbox) restart(mode confirmation, count int64, exact bool) []wire.Msg {
+	missing := o.messages
+	if !exact {
+		sent := len(missing) - o.unsent
+		missing = append(slices.DeleteFunc(slices.Clone(missing[:sent]), func(m wire.Msg) bool {
+			return m.Op() == "log-event" || m.Op() == "queue_release"
+		}), missing[sent:]...)
+	}
+	*o = outbox{mode: mode, confirmed: count}
+	return missing
+}
+
+// lasting returns the number of unconfirmed messages whose effect outlives the client.
+func (o *outbox) lasting() (n int) {
+	for _, m := range o.messages {
+		lasts := m.Op() == "variable_delete" || m.Op() == "queue-future-release"
+		switch m := m.(type) {
+		case *wire.ClientDesiresKeys:
+			lasts = m.Client == fireAndForget
+		case *wire.CancelKeys:
+			lasts = m.Force
+		}
+		if lasts {
+			n++
+		}
+	}
+	return n
+}
+
+// send sends messages immediately, or after the next reconnect if disconnected. The
+// caller must hold c.mu, which keeps the messages in order.
+func (c *Client) send(ms ...wire.Msg) {
+	o, n := &c.link.outbox, c.link.current
+	switch {
+	case c.err != nil:
+	case n == nil:
+		o.add(ms)
+		o.unsent += len(ms)
+	case o.mode == never:
+		n.stream.Send(ms...)
+	default:
+		o.add(ms)
+		n.stream.Send(ms...)
+		if o.backlog >= confirmEvery {
+			c.requestConfirmation()
+		}
+	}
+}
+
+// requestConfirmation asks the scheduler which messages it has. The client must be
+// connected and the caller must hold c.mu.
+func (c *Client) requestConfirmation() {
+	switch o := &c.link.outbox; {
+	case o.asked || len(o.messages) == 0:
+	case o.mode == byCount:
+		o.asked, o.backlog = true, 0
+		c.link.current.stream.Send(&wire.ConfirmMessages{})
+	default:
+		c.sendHeartbeat()
+	}
+}
+
+// sendHeartbeat sends a heartbeat. The client must be connected and the caller must hold c.mu.
+func (c *Client) sendHeartbeat() {
+	if o := &c.link.outbox; o.mode == undecided || o.mode == byHeartbeat {
+		o.heartbeats, o.backlog = append(o.heartbeats, o.total()), 0
+	}
+	c.link.current.stream.Send(&wire.HeartbeatClient{})
+}
+
+// heartbeatAnswered handles the reply to a heartbeat on the current connection.
+func (c *Client) heartbeatAnswered() {
+	if o := &c.link.outbox; len(o.heartbeats) > 0 {
+		o.mode = byHeartbeat // the reply to resume-client would have come first
+		o.confirm(o.heartbeats[0])
+		o.heartbeats = slices.Delete(o.heartbeats, 0, 1)
+		c.link.confirmed.Notify()
+	}
+}
+
+// messagesConfirmed handles the scheduler's count on the current connection.
+func (c *Client) messagesConfirmed(count int64) {
+	o := &c.link.outbox
+	o.mode, o.heartbeats, o.asked = byCount, nil, false
+	o.confirm(count)
+	c.link.confirmed.Notify()
+	if o.backlog >= confirmEvery {
+		c.requestConfirmation()
+	}
+}
+
+// awaitLasting waits until the scheduler has confirmed the messages whose effect outlives
+// the client, across reconnects if necessary.
+func (c *Client) awaitLasting(ctx context.Context) error {
+	for {
+		c.mu.Lock()
+		left, confirmed := c.link.outbox.lasting(), c.link.confirmed.Next()
+		if left > 0 && c.link.current != nil {
+			c.requestConfirmation()
+		}
+		err := c.link.abandoned
+		c.link.abandoned = nil
+		c.mu.Unlock()
+		if left == 0 {
+			return err
+		}
+		select {
+		case <-confirmed:
+		case <-ctx.Done():
+			return unconfirmedError(left, context.Cause(ctx))
+		}
+	}
+}
+
+func unconfirmedError(n int, cause error) error {
+	return fmt.Errorf("the scheduler did not confirm %d of the changes that outlive this client, such as fire-and-forget tasks, "+
+		"so they may be lost: %w", n, cause)
+}

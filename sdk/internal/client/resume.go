@@ -1,0 +1,239 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/security/schedulerfile"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Defaults for Settings.ReconnectTimeout.
+const (
+	lostTimeout    = 30 * time.Second
+	restartTimeout = 5 * time.Minute // if a successor can continue the session; workers wait just as long
+)
+
+// attemptTimeout limits one attempt to reconnect, since no heartbeats watch it.
+const attemptTimeout = time.Minute
+
+// reconnect retries connecting until the timeout expires. The connection that it returns
+// is the current one.
+func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
+	if timeout < 0 {
+		return nil, errors.New("reconnecting is disabled")
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, timeout)
+	defer cancel()
+	var refusal error
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		n, err := c.tryReconnect(ctx)
+		switch {
+		case err == nil:
+			return n, nil
+		case wire.IsFinal(err) || errors.Is(err, errSessionEnded):
+			return nil, fmt.Errorf("could not reconnect: %w", err)
+		case errors.Is(err, errOutdated) && refusal == nil:
+			refusal = err
+			c.settings.Logger.Warn("refusing an outdated scheduler; still trying to reconnect", "address", c.Address(), "error", err)
+		}
+		if wait.Sleep(ctx, pause) != nil {
+			if refusal != nil {
+				err = refusal
+			}
+			return nil, fmt.Errorf("could not reconnect within %v: %w", timeout, err)
+		}
+	}
+}
+
+// tryReconnect makes one attempt to connect and resume the session.
+func (c *Client) tryReconnect(ctx context.Context) (*connection, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	connecting, stop := c.locate().UntilReplaced(ctx)
+	n, err := c.connect(connecting)
+	stop()
+	if err != nil {
+		return nil, err
+	}
+	keepOpen := context.AfterFunc(ctx, func() { _ = n.conn.Close() })
+	defer keepOpen()
+	for resumed := c.requestResume(n); !resumed; {
+		if resumed, err = c.readBatch(n); err != nil && !resumed {
+			n.close()
+			return nil, errors.Join(err, ctx.Err())
+		}
+		n.failure = err
+	}
+	return n, nil
+}
+
+// locate reads the scheduler file again, because the next scheduler may have another address.
+func (c *Client) locate() *schedulerfile.File {
+	path := c.settings.SchedulerFile
+	if path == "" {
+		return &schedulerfile.File{}
+	}
+	f, err := schedulerfile.Read(path)
+	if err != nil { // there is no file between two schedulers
+		f = &schedulerfile.File{Address: c.Address()}
+	}
+	f.Path = path
+	c.relocated.Store(&f.Address)
+	return f
+}
+
+// requestResume asks the scheduler what it knows about this client, and in particular
+// about the results that the client takes for finished. If the scheduler cannot be asked,
+// it resumes immediately and returns true.
+func (c *Client) requestResume(n *connection) (resumed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !n.confirms() {
+		c.resume(n, never, nil)
+		return true
+	}
+	m := &wire.ResumeClient{}
+	for s := range c.keys.table.All() {
+		if s.status == Finished {
+			m.Keys = append(m.Keys, s.key)
+		}
+	}
+	n.stream.Send(m)
+	if n.epoch.IsZero() { // an older scheduler replies only to this
+		n.stream.Send(&wire.HeartbeatClient{})
+	}
+	return false
+}
+
+// resume makes n the current connection. It resends the messages that the scheduler lacks
+// and requests the state of the unfinished futures. The reply is nil unless mode is
+// byCount. The caller must hold c.mu.
+func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResumed) {
+	if c.err != nil {
+		return
+	}
+	link := &c.link
+	count, exact := int64(0), false
+	if reply != nil {
+		count, exact = reply.Received, reply.Known && link.outbox.confirm(reply.Received)
+		c.noteLoss(n, reply, exact)
+	}
+	missing := link.outbox.restart(mode, count, exact)
+	link.current, link.peer, link.epoch = n, n.conn.Peer(), n.epoch
+	link.sessions++
+	link.changed.Notify()
+	link.confirmed.Notify()
+	c.resubscribe()
+	c.send(missing...)
+	for _, m := range link.markers { // the previous scheduler may have counted them
+		c.send(m)
+	}
+	keys := c.unfinishedKeys(reply)
+	if len(keys) > 0 {
+		c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})
+	}
+	if mode != byCount {
+		for _, k := range keys {
+			c.send(&wire.ReportKey{Key: k})
+		}
+	}
+	c.settings.Logger.Info("reconnected to the scheduler", "address", c.Address(), "keys", c.keys.table.Len(), "resent", len(missing))
+}
+
+// unfinishedKeys resets the finished futures whose results the scheduler has not
+// confirmed, and returns the keys of all futures that are not done.
+func (c *Client) unfinishedKeys(reply *wire.ClientResumed) (keys []wire.Key) {
+	if reply != nil {
+		for _, k := range append(reply.Unknown, reply.Unfinished...) {
+			if s := c.keys.table.Get(k); s != nil && s.status == Finished {
+				s.reset(Lost)
+			}
+		}
+	}
+	for s := range c.keys.table.All() {
+		if reply == nil && s.status == Finished {
+			s.reset(Lost)
+		}
+		if !s.status.done() {
+			s.resumed, keys = true, append(keys, s.key)
+		}
+	}
+	return keys
+}
+
+// noteLoss warns if the scheduler lacks state that the client relied on, and remembers the
+// reason for the errors of the affected futures.
+func (c *Client) noteLoss(n *connection, reply *wire.ClientResumed, exact bool) {
+	link := &c.link
+	if why := explainLoss(link.epoch, n.epoch, n.lost, reply.Known, exact, link.outbox.confirmed > 0); why != "" {
+		link.loss = why
+		c.settings.Logger.Warn(why+"; futures, scattered data, datasets, queues, variables and locks may be lost", "address", c.Address())
+	} else if n.epoch != link.epoch {
+		link.loss = "the scheduler restarted, and the task was cancelled or its data was lost before this client reconnected"
+	}
+}
+
+// explainLoss returns why the scheduler with epoch now lacks state that the one with epoch
+// before had, or "" if it does not. See [wire.StreamStart] for lost and
+// [wire.ClientResumed] for known. exact is whether its count covers all confirmed
+// messages, and confirmed whether there are any.
+func explainLoss(before, now wire.Epoch, lost string, known, exact, confirmed bool) string {
+	switch {
+	case lost != "" && now != before:
+		return "the scheduler restarted with an incomplete journal (" + lost + ")"
+	case exact:
+		return ""
+	case known:
+		return "the scheduler restarted, and its journal lacks changes that it had confirmed"
+	case now.IsZero() && before.IsZero():
+		return "the scheduler restarted without a journal, or removed this client because it was disconnected for too long"
+	case now.IsZero():
+		return "the scheduler restarted without a journal"
+	case now.Cluster != before.Cluster:
+		return "the scheduler restarted without its predecessor's journal, because its state directory was empty or different"
+	case now == before:
+		return "the scheduler removed this client because it was disconnected for too long"
+	case confirmed:
+		return "the scheduler restarted, and removed this client because it did not reconnect in time"
+	}
+	return "" // it crashed before it recorded the client, and all messages are resent
+}
+
+// dial connects the pool. Requests to the scheduler wait until the session has been
+// resumed, so that they follow it to a new address and never reach an outdated scheduler.
+func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
+	if address != c.dialled {
+		return c.settings.Transports.Dial(ctx, address)
+	}
+	for {
+		c.mu.Lock()
+		n, changed, err := c.link.current, c.link.changed.Next(), c.err
+		c.mu.Unlock()
+		if err != nil {
+			return nil, err
+		}
+		if n != nil {
+			if nc, err := c.dialWhileOpen(ctx, n); err == nil || n.ctx.Err() == nil {
+				return nc, err
+			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("still reconnecting to the scheduler: %w", context.Cause(ctx))
+		}
+	}
+}
+
+// dialWhileOpen connects to n's scheduler, and gives up if n is closed.
+func (c *Client) dialWhileOpen(ctx context.Context, n *connection) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.ctx, cancel)() //nolint:contextcheck // the dial ends with either context
+	return c.settings.Transports.Dial(ctx, n.address)
+}
