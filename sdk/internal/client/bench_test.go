@@ -24,10 +24,10 @@ func BenchmarkTask(b *testing.B) {
 	b.ResetTimer()
 	for i := 0; i < b.N; i += batch {
 		slabs = append(slabs, c.Submit(Graph{Tasks: defs[i:min(i+batch, b.N)]}))
-		c.link.unconfirmed.messages = c.link.unconfirmed.messages[:0]
+		c.link.outbox.messages = c.link.outbox.messages[:0]
 	}
-	for i := 0; i < b.N; i += batch {
-		if err := c.handleBatch(news[i:min(i+batch, b.N)]); err != nil {
+	for _, m := range news {
+		if err := c.handle(nil, m); err != nil {
 			b.Fatal(err)
 		}
 	}

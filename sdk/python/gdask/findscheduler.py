@@ -64,6 +64,19 @@ async def _read_file(path: str) -> Security | None:
     return _certificates(written.get("ca_file"), client.get("cert"), client.get("key"))
 
 
+def current_address(path: str) -> str | None:
+    """Return the address that a scheduler file has now, and remember its token. Return None if it cannot be read."""
+    try:
+        with open(path, encoding="utf-8") as f:
+            content = json.load(f)
+        address = str(content["address"])
+    except (OSError, ValueError, KeyError):
+        return None
+    if token := content.get("security", {}).get("token"):
+        gdask_token.remember(address, token)
+    return address
+
+
 def _ask_command(address: str) -> Security | None:
     """Return the certificates of a cluster that the current user runs on this machine."""
     answer = subprocess.run([command.find(), "env", address], capture_output=True, text=True, check=False)  # fails for other clusters

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import logging
+import os
 import threading
 import time
+import weakref
 from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,19 +16,22 @@ from typing import Any
 
 import dask
 import distributed
-from dask.utils import parse_bytes
+from dask.typing import no_default
+from dask.utils import parse_bytes, parse_timedelta
 from distributed.comm.core import CommClosedError
 from distributed.core import PooledRPCCall, Status
 from distributed.protocol.core import dumps
 
 import gdask_compat
-from gdask.schedulerlink import SchedulerLink
-from gdask.sentmessages import Key, Message, SentMessages
+from gdask import findscheduler, streamstart
+from gdask.schedulerlink import Epoch, SchedulerLink
+from gdask.sentmessages import Key, Message, SentMessages, outlives_client
 from gdask_compat import coordination
 
 logger = logging.getLogger("distributed.client")  # the logger that programs already watch for client events
 
-RESTART_TIMEOUT = 300  # seconds to wait for a scheduler that announced a restart; workers wait equally long
+RESTART_TIMEOUT = 300  # seconds to wait for a scheduler that has a journal or announced a restart; workers wait equally long
+LONGEST_DIAL = 8  # seconds for an attempt to reach the scheduler; within a longer one, Dask pauses for too long
 KEPT_GRAPHS = "256 MiB"  # default for the gdask.client.kept-graphs setting
 MISSED_HEARTBEATS = 6  # unanswered heartbeats after which the connection is considered dead
 HEARTBEAT_SPACING = 4  # minimum seconds between heartbeats that count as missed; programs may configure a much shorter interval
@@ -85,6 +91,21 @@ class _Handlers(dict[str, Any]):
         return dict.__getitem__(self, operation)
 
 
+_clients: weakref.WeakKeyDictionary[ReconnectingClient, int] = weakref.WeakKeyDictionary()  # values are process IDs, for forks
+
+
+def _confirm_at_exit() -> None:
+    for client, process in list(_clients.items()):
+        if process == os.getpid() and not client.asynchronous:
+            for pause in client._until_confirmed(client._timeout):
+                time.sleep(pause)
+
+
+atexit.register(_confirm_at_exit)
+if threading.main_thread().is_alive():  # also run before thread pools shut down, since reconnecting needs one to resolve a host name
+    getattr(threading, "_register_atexit", atexit.register)(_confirm_at_exit)
+
+
 class ReconnectingClient(distributed.Client):
     """A client whose futures survive the loss of its connection to a gdask scheduler."""
 
@@ -95,6 +116,11 @@ class ReconnectingClient(distributed.Client):
         self._link = SchedulerLink()
         self._counted_at = 0.0  # time of the last heartbeat that counted as missed
         self._in_event_handler = False  # no messages are read until the program's handler returns
+        self._stream: Any = None  # the connection on which resume-client was sent; set only with the send lock
+        self._outdated = False  # the client has refused a scheduler since it last connected
+        self._abandoned_changes = False  # the client has given up waiting for a confirmation
+        self._loss = ""  # why the scheduler lacked the tasks of _resubmitted
+        self._resubmitted: set[Key] = set()
         super().__init__(*args, **options)
 
     @property
@@ -182,12 +208,10 @@ class ReconnectingClient(distributed.Client):
                 self._ask_what_arrived()
 
     def _send(self, *messages: Message) -> None:
-        comm = self._comm  # the event loop may drop it after a sending thread has checked the status
         try:
-            if comm is not None:
-                comm.send(*messages)
+            self._stream.send(*messages)  # not scheduler_comm, which Dask replaces before the session is resumed
         except CommClosedError:
-            pass  # in either case, the messages are resent after reconnecting
+            pass  # the messages are resent after reconnecting
 
     def _ask_what_arrived(self) -> None:
         sent = self._link.sent
@@ -233,7 +257,8 @@ class ReconnectingClient(distributed.Client):
             for arguments in (self.connection_args, self.rpc.connection_args):
                 arguments["handshake_overrides"] = {**arguments.get("handshake_overrides", {}), "gdask-sends-tasks": True}
         before = self.scheduler_comm
-        await super()._ensure_connected(timeout=timeout)
+        with streamstart.checked_by(self._check_epoch):
+            await super()._ensure_connected(timeout=timeout)
         if self.scheduler_comm is before or self.scheduler_comm is None:
             return
         with self._without_other_senders():
@@ -245,11 +270,27 @@ class ReconnectingClient(distributed.Client):
                 self._cancel_futures(self._why_replaced())
             self._threads_send = hasattr(self._comm, "break_off")  # a gdask.stream.Stream, whose module may not be importable
 
+    def _check_epoch(self, start: Message) -> None:
+        fields = start.get("gdask_epoch", {})
+        epoch = Epoch(fields.get("cluster", ""), fields.get("number", 0))
+        if self._link.stream_started(epoch, start.get("gdask_lost", "")):
+            self._outdated = False
+            return
+        error = ConnectionError(
+            f"its epoch is {epoch.number}, but this client has seen {self._link.newest.number}: the scheduler has been replaced by a "
+            "later one; stop it, or start it with the current state directory"
+        )
+        if not self._outdated:
+            logger.warning("Refusing the outdated scheduler at %s, and still trying to reconnect: %s", self._address, error)
+        self._outdated = True
+        raise error
+
     def _ask_to_resume(self) -> None:
         """Send the keys of existing futures. After a reconnect, hold messages until the scheduler replies."""
         sent = self._sent
         if sent is None:
             sent = SentMessages(parse_bytes(dask.config.get("gdask.client.kept-graphs", KEPT_GRAPHS)))
+            _clients[self] = os.getpid()
             self._stream_handlers = _Handlers(self._stream_handlers, self._link)
             self._stream_handlers.update(
                 {
@@ -261,7 +302,10 @@ class ReconnectingClient(distributed.Client):
             )
         self._link.resume_requested(sent)
         sent.connection_lost()
-        self._send({"op": "resume-client", "keys": self._kept_keys()})
+        keys, self._stream = self._kept_keys(), self._comm
+        for key in keys:  # scattered data is kept only while it is finished, and the reply can reset that
+            sent.wanted.setdefault(key, None)
+        self._send({"op": "resume-client", "keys": keys})
 
     def _kept_keys(self) -> list[Key]:
         """Return the keys of all futures already sent to the scheduler, except failed and cancelled ones."""
@@ -281,11 +325,13 @@ class ReconnectingClient(distributed.Client):
         assert self._sent
         if not self._link.resume_answered():
             return
-        if known:
-            again = self._sent.not_received(received)
+        confirmed = self._sent.confirmed > 0
+        loss = self._link.explain_loss(known, known and self._sent.confirm(received), confirmed)
+        if known and not loss:
+            again = self._sent.not_received()
         else:
             failed = [key for key, state in list(self.futures.items()) if state.status in ("error", "cancelled")]
-            again = self._sent.start_again(failed)
+            again = self._sent.start_again(failed, received)
         if self._link.resending(received):  # no progress: a message may be breaking the connection
             again = self._without_unsendable(again)
         computed = set(self._sent.keys_of(again))
@@ -294,14 +340,17 @@ class ReconnectingClient(distributed.Client):
                 self._handle_retried_key(key)
         ended = ("error", "cancelled")  # a graph that could not be read has an error, but no tasks
         lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status not in ended]
+        self._loss = loss or "The task was cancelled or its data was lost while this client was disconnected from the scheduler"
+        self._resubmitted = computed.intersection(unknown)
         for key in lost:
-            self.futures[key].cancel(reason="lost-data", msg="The scheduler lost the data, and it cannot be recomputed.")
+            self.futures[key].cancel(reason="lost-data", msg=f"{self._loss}. This future cannot be recomputed; submit or scatter it again.")
         self._link.resent()
         self._send(*again)
-        log = logger.warning if lost else logger.info
         seconds = time.monotonic() - self._link.lost_at
-        text = "Reconnected to scheduler %s after %.1f s: %d futures resumed (%d resubmitted), %d lost"
-        log(text, self._address, seconds, len(self._kept_keys()), len(computed.intersection(unknown)), len(lost))
+        text = "Reconnected to scheduler %s after %.1f s: %d futures resumed (%d resubmitted), %d lost%s"
+        why = f". {loss}; datasets, queues, variables and locks may be lost too" if loss else ""
+        log = logger.warning if lost or loss else logger.info
+        log(text, self._address, seconds, len(self._kept_keys()), len(self._resubmitted), len(lost), why)
 
     def _without_unsendable(self, messages: list[Message]) -> list[Message]:
         """Drop messages that cannot be serialized, and cancel their futures.
@@ -331,6 +380,8 @@ class ReconnectingClient(distributed.Client):
     def _handle_cancelled_keys(self, keys: list[Key], reason: str | None = None, msg: str | None = None) -> None:
         if reason == "unknown":  # reply to an in-flight gather; keep the more specific reason on lost futures
             keys = [key for key in keys if key in self.futures and self.futures[key].status != "cancelled"]
+        elif reason == "lost dependencies" and not self._resubmitted.isdisjoint(keys):
+            msg = f"{msg}. {self._loss}."
         super()._handle_cancelled_keys(keys, reason=reason, msg=msg)
 
     def _handle_restart(self) -> None:
@@ -338,6 +389,73 @@ class ReconnectingClient(distributed.Client):
         if self._sent:
             with self._without_other_senders():
                 self._sent.forget_tasks()
+
+    async def _scatter(self, data: Any, *args: Any, **options: Any) -> Any:
+        if isinstance(data, Iterator):
+            data = list(data)
+        direct = options.get("direct") or options.get("local_worker") or self.direct_to_workers
+        while True:
+            connection = self._link.connection
+            futures = await super()._scatter(data, *args, **options)
+            if not direct or self._link.connection == connection:  # otherwise the workers may have dropped the unregistered values
+                return futures
+
+    # Closing
+
+    def _has_unconfirmed_changes(self) -> bool:
+        """Return whether messages whose effect outlives the client may still be lost. Any thread may call this."""
+        sent = self._sent
+        if sent is None or self._abandoned_changes or self.status not in ("running", "connecting") or self._cluster_ends():
+            return False
+        unsent = list(self._unsent)  # first, since messages move from here to the others
+        return any(map(outlives_client, unsent)) or any(outlives_client(message) for message, _ in list(sent.unconfirmed))
+
+    def _until_confirmed(self, timeout: float) -> Iterator[float]:
+        """Yield seconds to sleep until the scheduler has confirmed the changes that outlive the client."""
+        deadline = time.monotonic() + timeout
+        while self._has_unconfirmed_changes():
+            if time.monotonic() > deadline:
+                self._abandon_changes()
+                return
+            loop: Any = self.loop
+            loop.add_callback(self._request_confirmation)
+            yield 0.005
+
+    def _request_confirmation(self) -> None:
+        with self._without_other_senders():
+            if self.status == "running" and not self._link.holding:
+                self._ask_what_arrived()
+
+    def _abandon_changes(self) -> None:
+        self._abandoned_changes = True
+        logger.warning(
+            "Scheduler %s did not confirm changes that outlive this client, such as fire-and-forget tasks, so they may be lost",
+            self._address)
+
+    def close(self, timeout: Any = no_default) -> Any:
+        """Close this client, once the scheduler has confirmed fire-and-forget tasks or the timeout has passed."""
+        close = super().close
+        if not self._has_unconfirmed_changes():
+            return close(timeout)
+        pauses = self._until_confirmed(self._timeout if timeout in (no_default, None) else parse_timedelta(timeout, "s"))
+
+        async def close_later() -> None:
+            for pause in pauses:
+                await asyncio.sleep(pause)
+            await close(timeout)
+
+        if self.asynchronous:
+            return close_later()
+        for pause in pauses:
+            time.sleep(pause)
+        return close(timeout)
+
+    async def __aexit__(self, *exception: Any) -> None:
+        try:
+            for pause in self._until_confirmed(self._timeout):
+                await asyncio.sleep(pause)
+        finally:
+            await super().__aexit__(*exception)
 
     # Reconnecting
 
@@ -347,7 +465,9 @@ class ReconnectingClient(distributed.Client):
         if not link.connection_lost(time.monotonic()):  # hold messages before other threads can see the new connection
             await super()._reconnect()
             return
-        limit = max(self._timeout, RESTART_TIMEOUT) if link.restarted_on == link.connection else self._timeout
+        limit = parse_timedelta(dask.config.get("gdask.client.reconnect-timeout", None), "s")
+        if limit is None:
+            limit = max(self._timeout, RESTART_TIMEOUT) if link.expects_successor() else self._timeout
         address = self._address
         logger.warning("Lost connection to scheduler %s; keeping futures and trying to reconnect for %g s", address, limit)
         self.scheduler_comm = None
@@ -356,6 +476,8 @@ class ReconnectingClient(distributed.Client):
             tried = time.monotonic() - link.lost_at
             message = f"The client lost its connection to scheduler {address} and could not reconnect within {tried:.1f} s: {error}"
             logger.error(message)
+            if self._has_unconfirmed_changes():
+                self._abandon_changes()
             self._cancel_futures(message)
             await self._close()
 
@@ -382,6 +504,7 @@ class ReconnectingClient(distributed.Client):
         while self.status == "connecting":
             if self.cluster is not None and self._cluster_ends():
                 return self._why_cluster_ends()
+            self._follow_scheduler_file()
             started = time.monotonic()
             timeout = min(patience, max(deadline - started, 0.1))
             try:
@@ -395,9 +518,19 @@ class ReconnectingClient(distributed.Client):
                     deadline, patience = max(deadline, now + BLOCKED), BLOCKED
                 elif now + pause > deadline:
                     return error
+                reached = isinstance(error, asyncio.TimeoutError)  # the scheduler is there, but busy
+                patience = 2 * patience if reached else min(2 * patience, LONGEST_DIAL)
             await asyncio.sleep(pause)
-            pause, patience = min(2 * pause, 1), 2 * patience
+            pause = min(2 * pause, 1)
         return None
+
+    def _follow_scheduler_file(self) -> None:
+        """Read the scheduler file again, because the next scheduler may have another address."""
+        before, scheduler = self._address, self.scheduler
+        address = findscheduler.current_address(self.scheduler_file) if self.scheduler_file else None
+        if address and address != before and scheduler is not None:
+            scheduler.addr = address
+            self.rpc.remove(before, reason="the scheduler has a new address")
 
     async def _connected_after(self, connection: int) -> bool:
         """Wait for the client to reconnect. Return False if the old connection is intact or the client gives up."""

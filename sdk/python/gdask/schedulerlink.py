@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import Enum, auto
+from typing import NamedTuple
 
 from gdask.sentmessages import SentMessages
 
@@ -15,6 +16,13 @@ class State(Enum):
     ACTIVE = auto()  # recording and sending; resume-client was answered
     RESUMING = auto()  # recording and holding; resume-client is unanswered
     SUSPENDED = auto()  # recording and holding; resume-client was answered, but the client must still reconnect or resend
+
+
+class Epoch(NamedTuple):
+    """Identifies one of the successive schedulers that share a journal."""
+
+    cluster: str = ""  # empty if the scheduler has no journal
+    number: int = 0
 
 
 class SchedulerLink:
@@ -34,12 +42,53 @@ class SchedulerLink:
         self.restarted_on: int | None = None  # last connection on which the scheduler announced a restart
         self.missed_heartbeats = 0
         self.lost_at = 0.0
+        self.epoch = Epoch()  # of the latest connection
+        self.newest = Epoch()  # of the latest scheduler that had a journal
+        self._resumed_in = Epoch()  # of the scheduler whose state the futures reflect
+        self._incomplete = ""  # why the latest scheduler's journal may lack confirmed changes
         self._shutting_down = False  # the scheduler announced a permanent shutdown
         self._last_received: int | None = None  # scheduler's message count at the last resend; None after a confirmation
 
     def _enter(self, state: State) -> None:
         self.state = state
         self.holding = state in (State.RESUMING, State.SUSPENDED)
+
+    def stream_started(self, epoch: Epoch, incomplete: str) -> bool:
+        """Record a scheduler's reply to the registration. Return False if a later scheduler has replaced it."""
+        if epoch.cluster == self.newest.cluster and epoch.number < self.newest.number:
+            return False
+        self.epoch, self._incomplete = epoch, incomplete
+        if epoch.cluster:
+            self.newest = epoch
+        if self.state is State.PLAIN:
+            self._resumed_in = epoch
+        return True
+
+    def expects_successor(self) -> bool:
+        """Return whether another scheduler can continue the session of the latest one."""
+        return bool(self.epoch.cluster) or self.restarted_on == self.connection
+
+    def explain_loss(self, known: bool, exact: bool, confirmed: bool) -> str:
+        """Return why the scheduler lacks state that the client relied on, or "" if it does not. Each loss is reported once.
+
+        `known` is whether the scheduler knows the client, `exact` whether its count covers all confirmed
+        messages, and `confirmed` whether there are any.
+        """
+        before, now = self._resumed_in, self.epoch
+        self._resumed_in = now
+        if self._incomplete and now != before:
+            return f"The scheduler restarted with an incomplete journal ({self._incomplete})"
+        if known:
+            return "" if exact else "The scheduler restarted, and its journal lacks changes that it had confirmed"
+        if not now.cluster:
+            other = "" if before.cluster else ", or removed this client because it was disconnected for too long"
+            return f"The scheduler restarted without a journal{other}"
+        if now.cluster != before.cluster:
+            return "The scheduler restarted without its predecessor's journal, because its state directory was empty or different"
+        if now == before:
+            return "The scheduler removed this client because it was disconnected for too long"
+        # Without confirmed messages, it may have crashed before it recorded the client, and nothing is lost.
+        return "The scheduler restarted, and removed this client because it did not reconnect in time" if confirmed else ""
 
     def connected(self) -> None:
         """Record a new connection to a scheduler of any kind."""

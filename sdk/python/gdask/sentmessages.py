@@ -12,6 +12,7 @@ Message = dict[str, Any]
 
 GRAPHS = ("update-graph",)  # operations that create tasks; their "keys" field lists the keys the client wants
 RELEASES = ("client-releases-keys", "cancel-keys")
+MARKERS = 1000  # how many of the latest stream markers are kept
 OVERHEAD = 500  # approximate bytes per message, excluding its payload
 
 
@@ -48,6 +49,7 @@ class SentMessages:
         self.asked: deque[list[tuple[Key, Graph]]] = deque()  # released keys awaiting the scheduler's reply
         self.in_background: set[Key] = set()  # keys passed to fire_and_forget
         self.topics: dict[str, Message] = {}
+        self.markers: deque[Message] = deque(maxlen=MARKERS)  # requests to publish wait for these, also when they are repeated
 
     def add(self, message: Message) -> Message:
         """Record a message and return the version to send."""
@@ -65,8 +67,10 @@ class SentMessages:
             else:
                 for key in message["keys"]:
                     self.wanted.setdefault(key, None)
-        elif operation in ("variable-future-received-confirm", "queue-future-release") and "key" in message:
+        elif operation in ("variable-future-received-confirm", "queue-future-release", "report-key") and "key" in message:
             self.wanted.setdefault(message["key"], None)
+        elif operation == "publish_flush_batched_send":
+            self.markers.append(message)
         elif operation == "subscribe-topic":
             self.topics[message["topic"]] = message
         elif operation == "unsubscribe-topic":
@@ -112,7 +116,7 @@ class SentMessages:
 
     def answered(self, received: int, needed: Collection[Key]) -> None:
         """Drop the messages and graphs confirmed by the reply to the oldest request."""
-        self._forget_until(received)
+        self.confirm(received)
         still = set(needed)
         for key, graph in self.asked.popleft() if self.asked else ():
             if key in still:
@@ -124,10 +128,14 @@ class SentMessages:
                 del self.graphs[graph]
                 self.size -= graph.size
 
-    def _forget_until(self, received: int) -> None:
-        while self.confirmed < received and self.unconfirmed:
+    def confirm(self, received: int) -> bool:
+        """Drop the messages up to the scheduler's count. Return False if that count is impossible unless it lost state."""
+        if not 0 <= received - self.confirmed <= len(self.unconfirmed):
+            return False
+        for _ in range(received - self.confirmed):
             self.unconfirmed_size -= self.unconfirmed.popleft()[1]
-            self.confirmed += 1
+        self.confirmed = received
+        return True
 
     # After a reconnect
 
@@ -137,32 +145,40 @@ class SentMessages:
             self.released.extend(asked)
         self.asked.clear()
 
-    def not_received(self, received: int) -> list[Message]:
-        """Return the messages that the scheduler is missing, given the number it received."""
-        self._forget_until(received)
-        return [message for message, _ in self.unconfirmed]
+    def not_received(self) -> list[Message]:
+        """Return the messages for a scheduler that has all the confirmed ones."""
+        return self._renumber(self.confirmed, [message for message, _ in self.unconfirmed])
 
-    def start_again(self, done: Collection[Key]) -> list[Message]:
-        """Return the messages for a scheduler that does not know this client.
+    def start_again(self, done: Collection[Key], received: int) -> list[Message]:
+        """Return the messages for a scheduler that may lack any of the graphs.
 
-        Numbering restarts at zero. Keys in `done` are not resubmitted.
+        Numbering continues at `received`. Keys in `done` are not resubmitted.
         """
         recent = {id(message) for message, _ in self.unconfirmed}
         graphs = {id(graph.message): graph for graph in self.graphs}
-        messages = list(self.topics.values())
-        messages.extend(graph.again(done) for number, graph in graphs.items() if number not in recent)
+        messages = [graph.again(done) for number, graph in graphs.items() if number not in recent]
         for message, _ in self.unconfirmed:
             if graph := graphs.get(id(message)):
                 message = graph.again(done)
-            if message["op"] != "subscribe-topic":
-                messages.append(message)
+            messages.append(message)
         messages = [message for message in messages if message["op"] not in GRAPHS or message["keys"]]
         made = set(self.keys_of(messages))
         if background := list(self.in_background & made):
             messages.append({"op": "client-desires-keys", "keys": background, "client": "fire-and-forget"})
         if released := [key for key, _ in self.released if key not in self.wanted and key in made]:
             messages.append({"op": "client-releases-keys", "keys": released})
-        self.confirmed, self.unconfirmed = 0, deque((message, data_size(message)) for message in messages)
+        return self._renumber(received, messages)
+
+    def _renumber(self, received: int, missing: list[Message]) -> list[Message]:
+        """Make `missing` the unconfirmed messages, together with those whose effect no journal records."""
+
+        def is_renewed(message: Message) -> bool:
+            if message["op"] == "unsubscribe-topic":
+                return message["topic"] in self.topics
+            return message["op"] in ("subscribe-topic", "publish_flush_batched_send")
+
+        messages = [*self.topics.values(), *(message for message in missing if not is_renewed(message)), *self.markers]
+        self.confirmed, self.unconfirmed = received, deque((message, data_size(message)) for message in messages)
         self.unconfirmed_size = sum(size for _, size in self.unconfirmed)
         return messages
 
@@ -179,6 +195,14 @@ class SentMessages:
     def keys_of(messages: Collection[Message]) -> Iterator[Key]:
         """Return the keys of all tasks that the messages create."""
         return (key for message in messages if message["op"] in GRAPHS for key in message["keys"])
+
+
+def outlives_client(message: Message) -> bool:
+    """Return whether the message has an effect after its client has closed."""
+    operation = message["op"]
+    if operation == "client-desires-keys":
+        return message.get("client") == "fire-and-forget"
+    return operation in ("variable_delete", "queue-future-release") or operation == "cancel-keys" and bool(message.get("force"))
 
 
 def makes_actors(message: Message) -> bool:

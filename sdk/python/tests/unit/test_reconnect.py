@@ -27,18 +27,31 @@ class SilentScheduler:
         self.handshake: dict[str, Any] = {"gdask": 1}
         self.stream: Any = None  # the connection of the latest client
         self.received: list[dict[str, Any]] = []
+        self.epoch = {"cluster": "x", "number": 2}
+        self.resumed: dict[str, Any] = {"known": False, "received": 0, "unknown": [], "unfinished": []}
+
+    def operations(self) -> list[str]:
+        return [message["op"] for message in self.received if message["op"] != "subscribe-topic"]
+
+    async def restart(self, **resumed: Any) -> None:
+        """Break the connection, and wait until the client has begun to resend messages."""
+        self.epoch["number"] += 1
+        self.resumed.update(resumed)
+        self.received.clear()
+        self.stream.abort()
+        await until(lambda: len(self.received) > 1)
 
     async def serve(self, comm: Any) -> None:
         with suppress(CommClosedError):
             while (await comm.read())["op"] == "identity":
                 await comm.write({"type": "Scheduler", "workers": {}})
             self.stream = comm
-            await comm.write([{"op": "stream-start"}])
+            await comm.write([{"op": "stream-start", "gdask_epoch": self.epoch}])
             while not comm.closed():
                 for message in await comm.read():
                     self.received.append(message)
                     if message["op"] == "resume-client":
-                        await comm.write([{"op": "client-resumed", "known": False, "received": 0, "unknown": [], "unfinished": []}])
+                        await comm.write([{"op": "client-resumed", **self.resumed}])
                     elif message["op"] == "close-stream":
                         comm.abort()
         comm.abort()
@@ -58,7 +71,7 @@ async def connected() -> AsyncIterator[tuple[SilentScheduler, Any]]:
         listener.on_connection = functools.partial(listener.on_connection, handshake_overrides=scheduler.handshake)
         async with reconnect.ReconnectingClient(listener.contact_address, asynchronous=True, timeout=WAIT, set_as_default=False) as client:
             client._periodic_callbacks["heartbeat"].stop()
-            await until(lambda: client._link.state.name == "ACTIVE")
+            await until(lambda: client._link.state.name == "ACTIVE" and len(scheduler.received) == 1 + len(client._event_handlers))
             yield scheduler, client
 
 
@@ -147,3 +160,68 @@ async def test_futures_are_cancelled_if_a_dask_scheduler_takes_over(scheduler: S
     await until(lambda: any(after.key in message.get("keys", ()) for message in scheduler.received))
     assert encoded.cancelled()
     assert not any("gdask_tasks" in message for message in scheduler.received)
+
+
+def count(scheduler: SilentScheduler) -> int:
+    """Return how many numbered messages the scheduler has received."""
+    return sum(message["op"] not in ("resume-client", "confirm-messages") for message in scheduler.received)
+
+
+@with_client
+async def test_a_thread_cannot_send_on_a_new_connection_before_the_resume(_: Any, client: Any, clock: Any) -> None:
+    old, early = client.scheduler_comm, list[Any]()
+    for new in (None, SimpleNamespace(send=early.append)):
+        client.scheduler_comm = new
+        client._send({"op": "report-key", "key": "x"})  # by a thread that saw the old connection as running
+    client.scheduler_comm = old
+    assert not early
+
+
+@with_client
+async def test_subscriptions_and_markers_are_renewed_although_they_were_counted(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    client._send_to_scheduler({"op": "publish_flush_batched_send", "uid": "1"})
+    await until(lambda: "publish_flush_batched_send" in scheduler.operations())
+    await scheduler.restart(known=True, received=count(scheduler))
+    assert scheduler.operations() == ["resume-client", "publish_flush_batched_send"]
+    assert {message.get("topic") for message in scheduler.received} >= {"print", "warn"}
+
+
+@with_client
+async def test_graphs_are_resubmitted_if_confirmed_changes_were_lost(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    future, data = client.submit(abs, -1), distributed.Future("data", client)
+    client.futures["data"].finish()
+    await until(lambda: "update-graph" in scheduler.operations())
+    await scheduler.stream.write([{"op": "messages-confirmed", "received": count(scheduler), "needed": []}])
+    await until(lambda: not client._sent.unconfirmed)
+    await scheduler.restart(known=True, received=1, unknown=[future.key, "data"])
+    assert scheduler.operations() == ["resume-client", "update-graph"]
+    assert client._sent.confirmed == 1
+    with pytest.raises(FutureCancelledError, match="(?s)lost-data.*scheduler restarted, and its journal lacks"):
+        await data
+
+
+@with_client
+async def test_an_outdated_scheduler_is_refused(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    scheduler.epoch["number"] = 1
+    scheduler.received.clear()
+    scheduler.stream.abort()
+    await until(lambda: client._outdated)
+    assert client.status == "connecting"
+    assert not scheduler.received
+    scheduler.epoch["number"] = 3
+    await until(lambda: client._link.state.name == "ACTIVE")
+
+
+@with_client
+async def test_close_waits_until_fire_and_forget_is_confirmed(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    before = count(scheduler)
+    distributed.fire_and_forget(client.submit(abs, -1))
+    closing = asyncio.ensure_future(client.close())
+    await until(lambda: "confirm-messages" in scheduler.operations())
+    await scheduler.restart(known=True, received=before)
+    await until(lambda: "confirm-messages" in scheduler.operations())
+    assert scheduler.operations()[:3] == ["resume-client", "update-graph", "client-desires-keys"]
+    assert not closing.done()
+    await scheduler.stream.write([{"op": "messages-confirmed", "received": before + count(scheduler), "needed": []}])
+    await closing
+    assert client.status == "closed"

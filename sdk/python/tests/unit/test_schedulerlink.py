@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from gdask.schedulerlink import SchedulerLink, State
+from gdask.schedulerlink import Epoch, SchedulerLink, State
 from gdask.sentmessages import SentMessages
 
 PLAIN, PROBING, ACTIVE, RESUMING, SUSPENDED = State.PLAIN, State.PROBING, State.ACTIVE, State.RESUMING, State.SUSPENDED
@@ -104,3 +104,30 @@ def test_sequences(events: str, result: bool | None, fields: dict[str, object]) 
     link = link_in(ACTIVE)
     assert play(link, events) is result
     assert {name: getattr(link, name) for name in fields} == fields
+
+
+@pytest.mark.parametrize(
+    ("epoch", "incomplete", "known", "exact", "confirmed", "loss"),
+    [
+        (Epoch("x", 2), "reported earlier", True, True, True, ""),
+        (Epoch("x", 3), "", True, True, True, ""),
+        (Epoch("x", 3), "", False, False, False, ""),
+        (Epoch("x", 3), "the disk was full", True, True, True, "the disk was full"),
+        (Epoch("x", 3), "", True, False, True, "lacks changes"),
+        (Epoch("x", 3), "", False, False, True, "did not reconnect in time"),
+        (Epoch("x", 2), "", False, False, True, "disconnected for too long"),
+        (Epoch("y", 1), "", False, False, False, "state directory was empty"),
+        (Epoch(), "", False, False, False, "without a journal"),
+    ],
+)
+def test_losses_are_explained_once(epoch: Epoch, incomplete: str, known: bool, exact: bool, confirmed: bool, loss: str) -> None:
+    link = SchedulerLink()
+    assert link.stream_started(Epoch("x", 2), "")
+    play(link, PATHS[SUSPENDED])
+    assert link.expects_successor()
+    assert not link.stream_started(Epoch("x", 1), "")
+    assert link.stream_started(epoch, incomplete)
+    explanation = link.explain_loss(known, exact, confirmed)
+    assert loss in explanation
+    assert bool(loss) == bool(explanation)
+    assert not link.explain_loss(True, True, True)

@@ -167,8 +167,9 @@ def test_a_client_gives_up_after_its_timeout(network: Network, gate: Gate, caplo
     client = gdask.Client(network.address, timeout=WAIT)
     future = client.submit(gate.task(), 1)
     until(gate.run, what="the start of the task")
-    client._timeout = 0.5
-    network.down()
+    with dask.config.set({"gdask.client.reconnect-timeout": "500 ms"}):
+        network.down()
+        until(lambda: any(record.message.startswith("Lost") for record in caplog.records), what="the loss of the connection")
     with pytest.raises(
         FutureCancelledError, match=f"lost its connection to scheduler {network.address} and could not reconnect within [0-9.]+ s: "
     ):
