@@ -60,7 +60,13 @@ func (s *session) stopScheduler(t *testing.T) {
 	}
 }
 
-func TestAPlannedRestartOfTheSchedulerLosesNothing(t *testing.T) {
+func (s *session) killScheduler(t *testing.T) {
+	t.Helper()
+	s.scheduler.signal(t, syscall.SIGKILL)
+	<-s.scheduler.done
+}
+
+func TestRestartsAndCrashesOfTheSchedulerLoseNothing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	s := startSession(ctx, t, "tcp")
@@ -88,23 +94,13 @@ func TestAPlannedRestartOfTheSchedulerLosesNothing(t *testing.T) {
 	check(gdask.NewVariable[int](s.client, "variable").Set(ctx, 3))
 	queue := gdask.NewQueue[int](s.client, "queue", 0)
 	check(queue.Put(ctx, 4))
-	for range 200 { // enough messages for the client to request an ack and not resend them
-		check(gdask.NewVariable[int](s.client, "none").Delete())
-	}
-	_, err = waitAtGate.Submit(s.client, 6, open).Result(ctx) // this reply follows the ack
-	check(err)
 	waiting := make(chan error, 1)
 	event := gdask.NewEvent(s.client, "event")
 	go func() { waiting <- event.Wait(ctx) }()
 
 	put := make(chan error)
-	for range 2 {
-		s.stopScheduler(t)
-		if files, err := filepath.Glob(filepath.Join(s.states, "*", "*.state")); err != nil || len(files) != 1 {
-			t.Fatalf("state of the scheduler: %v, %v", files, err)
-		} else if st, err := os.Stat(files[0]); err != nil || st.Mode().Perm() != 0o600 {
-			t.Fatalf("%v, %v", st, err)
-		}
+	for _, stop := range []func(*testing.T){s.killScheduler, s.stopScheduler} {
+		stop(t)
 		go func() { put <- queue.Put(ctx, 8) }() // no scheduler is running
 		s.startScheduler(t)
 		check(<-put)
@@ -129,6 +125,49 @@ func TestAPlannedRestartOfTheSchedulerLosesNothing(t *testing.T) {
 	default:
 	}
 	check(s.client.Close()) // close while the scheduler is running
+}
+
+func TestFireAndForgetSurvivesACrashAndLostStateIsNamed(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	defer cancel()
+	s := startSession(ctx, t, "tcp")
+	other, err := gdask.NewClient(ctx, s.address, gdask.ClientOptions{NotDefault: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	first, second := testgate.New(t), testgate.New(t)
+	s.killScheduler(t)
+	gdask.FireAndForget(waitAtGate.Submit(other, waitAtGate.Submit(other, 1, first.Address()), second.Address()))
+	closed := make(chan error)
+	go func() { closed <- other.Close() }()
+	s.startScheduler(t)
+	if err := <-closed; err != nil {
+		t.Fatal(err)
+	}
+	s.killScheduler(t)
+	s.startScheduler(t)
+	first.Open()
+	second.Await(t)
+	second.Open()
+
+	scattered, err := gdask.Scatter(ctx, s.client, []int{7}, gdask.ScatterOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.killScheduler(t)
+	if err := os.RemoveAll(s.states); err != nil {
+		t.Fatal(err)
+	}
+	s.startScheduler(t)
+	if err := s.client.WaitForWorkers(ctx, 2); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := scattered[0].Result(ctx); err == nil || !strings.Contains(err.Error(), "restarted without its predecessor's journal") {
+		t.Errorf("without a journal, scattered data fails with %v", err)
+	}
+	if err := s.client.Close(); err != nil {
+		t.Error(err)
+	}
 }
 
 // checkStored checks the values that the client stored in a dataset, a variable and a
@@ -197,7 +236,7 @@ func TestStopEndsSchedulerAndWorkers(t *testing.T) {
 	command(t, environ(t), "stop", s.address).want(t, exitOK, "stopped "+s.address+" with 2 workers")
 	s.scheduler.ends(t, exitOK)
 	s.workers.ends(t, exitOK)
-	if files, _ := filepath.Glob(filepath.Join(s.states, "*", "*.state")); len(files) > 0 {
+	if files, _ := filepath.Glob(filepath.Join(s.states, "*", "*", "*")); len(files) > 0 {
 		t.Errorf("a cluster that was ended for good leaves %v", files)
 	}
 }

@@ -145,3 +145,25 @@ func TestRepliesForAnOldConnectionDoNotReachTheNewOne(t *testing.T) {
 		}
 	})
 }
+
+func TestTheCountSurvivesARestartWithTheChangesThatItCovers(t *testing.T) {
+	s, directory := withState(t)
+	newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+	c, _ := resume(t, s, "c")
+	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
+	next[*wire.MessagesConfirmed](c)
+	suspend(t, s)
+	s = start(t, after(s, directory))
+	if _, answer := resume(t, s, "c", "a"); !answer.Known || answer.Received != 1 || !slices.Equal(answer.Unfinished, keysOf("a")) {
+		t.Errorf("the client gets %+v", answer)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if err := s.loop.AwaitRecovered(ctx, keysOf("a")); err == nil {
+		t.Error("a key counts as recovered before its worker is back")
+	}
+	newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+	if err := s.loop.AwaitRecovered(t.Context(), keysOf("a", "unknown")); err != nil {
+		t.Error(err)
+	}
+}

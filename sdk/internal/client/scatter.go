@@ -39,17 +39,18 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 		keys[i] = items[i].Key
 	}
 	var targets []string
-	// A worker that reconnects to a new scheduler drops the values that it does not know yet.
-	for placedIn := 0; placedIn != c.session(); {
+	for placed := false; !placed; {
 		var err error
-		if targets, err = c.waitForTargets(ctx, workers); err == nil {
-			placedIn = c.session()
+		targets, err = c.waitForTargets(ctx, workers)
+		epoch := c.epoch()
+		if err == nil {
 			err = c.placeItems(ctx, items, c.assignWorkers(items, targets, min(max(copies, 1), len(targets))))
 		}
 		if err != nil {
 			c.releaseUnconfirmed(keys)
 			return nil, err
 		}
+		placed = c.epoch() == epoch // a new scheduler makes workers drop the values that it does not know
 	}
 	copies = min(max(copies, 1), len(targets))
 	futures := c.FuturesOf(keys)
@@ -65,11 +66,11 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 	return futures, nil
 }
 
-// session returns the number of the current or latest session.
-func (c *Client) session() int {
+// epoch returns the epoch of the current or latest session.
+func (c *Client) epoch() wire.Epoch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.link.sessions
+	return c.link.epoch
 }
 
 // placeItems sends the items to their workers and registers them with the scheduler.

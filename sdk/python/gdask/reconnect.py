@@ -395,9 +395,9 @@ class ReconnectingClient(distributed.Client):
             data = list(data)
         direct = options.get("direct") or options.get("local_worker") or self.direct_to_workers
         while True:
-            connection = self._link.connection
+            epoch = self._link.epoch
             futures = await super()._scatter(data, *args, **options)
-            if not direct or self._link.connection == connection:  # otherwise the workers may have dropped the unregistered values
+            if not direct or self._link.epoch == epoch:  # a new scheduler makes workers drop the values that it does not know
                 return futures
 
     # Closing

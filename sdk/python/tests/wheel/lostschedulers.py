@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pathlib
+import shutil
 import signal
 import socket
 import subprocess
@@ -47,6 +48,11 @@ class Scheduler:
     def end(self, how: signal.Signals = signal.SIGTERM) -> None:
         self.process.send_signal(how)
         self.process.wait(ENDING)
+
+    def lose_state(self) -> None:
+        """Kill the scheduler and delete its journal."""
+        self.end(signal.SIGKILL)
+        shutil.rmtree(self.log.parent / "cache" / "gdask" / "schedulers")
 
 
 @contextmanager

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -42,7 +44,10 @@ def gate(tmp_path: Path) -> Iterator[Gate]:
     g.open()
 
 
-def test_nothing_is_lost_when_a_scheduler_restarts(client: gdask.Client, scheduler: Scheduler, gate: Gate, tmp_path: Path) -> None:
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
+def test_nothing_is_lost_when_a_scheduler_restarts(
+    client: gdask.Client, scheduler: Scheduler, gate: Gate, tmp_path: Path, how: signal.Signals
+) -> None:
     done = Gate(tmp_path / "done")
     done.open()
     results = client.map(done.task(), range(3), pure=False)
@@ -52,7 +57,7 @@ def test_nothing_is_lost_when_a_scheduler_restarts(client: gdask.Client, schedul
     waiting = client.submit(gate.task(), 5)
     total = client.submit(sum, [*results, waiting])
     until(gate.run, what="the start of the task")
-    scheduler.end()
+    scheduler.end(how)
     until(lambda: client.status == "connecting", what="the loss of the connection")
     late = client.submit(numpy.sum, data)
     scheduler.start()
@@ -64,7 +69,7 @@ def test_nothing_is_lost_when_a_scheduler_restarts(client: gdask.Client, schedul
     assert done.run() == [0, 1, 2]  # the worker kept the results
 
 
-def test_tasks_are_computed_again_after_the_death_of_a_scheduler(client: gdask.Client, scheduler: Scheduler, gate: Gate) -> None:
+def test_tasks_are_computed_again_by_a_scheduler_without_a_journal(client: gdask.Client, scheduler: Scheduler, gate: Gate) -> None:
     first = client.submit(gate.task(), 1)
     second = client.submit(gate.task(), first)
     third = client.submit(gate.task(), second)
@@ -73,14 +78,14 @@ def test_tasks_are_computed_again_after_the_death_of_a_scheduler(client: gdask.C
     until(lambda: len(gate.run()) == 2, what="the start of the tasks")
     key = first.key
     del first, second  # third still depends on them
-    scheduler.end(signal.SIGKILL)
+    scheduler.lose_state()
     until(lambda: client.status == "connecting", what="the loss of the connection")
     scheduler.start()
     gate.open()
     assert third.result(WAIT) == 8
     with pytest.raises(ValueError, match="-1 is negative"):
         fails.result(WAIT)
-    with pytest.raises(FutureCancelledError, match="lost-data"):
+    with pytest.raises(FutureCancelledError, match="(?s)lost-data.*restarted without its predecessor's journal"):
         data.result(WAIT)
     del third
     until(lambda: key not in client.run_on_scheduler(lambda dask_scheduler: list(dask_scheduler.tasks)), what="the release of a key")
@@ -98,7 +103,7 @@ def test_results_that_nobody_wants_any_more_are_not_computed_again(client: gdask
     wait(futures, WAIT)
     del futures[1:]
     until(lambda: keeps_graphs_of(client) == 1, what="the end of what the client keeps for released futures")
-    scheduler.end(signal.SIGKILL)
+    scheduler.lose_state()
     scheduler.start()
     assert client.submit(sum, futures).result(WAIT) == 0
     assert gate.run() in ([*range(10)], [0, *range(10)])  # the worker's copy of the first is used if the client reconnects first
@@ -135,6 +140,37 @@ def test_all_results_come_though_the_scheduler_ends_again_and_again(
         breaker.join()
 
 
+FIRE_AND_FORGET = """
+import pathlib, sys, time, distributed, gdask
+client = gdask.Client(scheduler_file=sys.argv[1], timeout=int(sys.argv[3]))
+print("connected", flush=True)
+while client.status == "running":
+    time.sleep(0.01)
+distributed.fire_and_forget(client.submit(pathlib.Path(sys.argv[2]).touch))
+print("exiting", flush=True)
+"""
+
+
+def test_a_program_exits_only_once_its_fire_and_forget_tasks_are_safe(tmp_path: Path) -> None:
+    file, ran = tmp_path / "scheduler.json", tmp_path / "ran"
+    scheduler = Scheduler(tmp_path, f"--scheduler-file={file}")
+    program = subprocess.Popen([sys.executable, "-c", FIRE_AND_FORGET, file, ran, str(int(WAIT))], stdout=subprocess.PIPE, text=True)
+    try:
+        assert program.stdout and program.stdout.readline() == "connected\n"
+        scheduler.end(signal.SIGKILL)
+        assert program.stdout.readline() == "exiting\n"
+        scheduler = Scheduler(tmp_path, f"--scheduler-file={file}")  # at another port
+        assert program.wait(WAIT) == 0
+        scheduler.end(signal.SIGKILL)
+        scheduler.start()
+        with worker(scheduler.address):
+            until(ran.exists, what="the task")
+    finally:
+        program.kill()
+        program.communicate()
+        scheduler.end(signal.SIGKILL)
+
+
 def test_the_death_of_a_local_scheduler_is_an_error_soon() -> None:
     with gdask.LocalCluster(n_workers=1, dashboard_address=None) as cluster, gdask.Client(cluster, timeout=10 * WAIT) as client:
         future = client.submit(time.sleep, 10 * WAIT)
@@ -162,7 +198,7 @@ def test_an_actor_does_not_start_anew_without_a_word(client: gdask.Client, sched
     until(lambda: client.status == "running", what="the next connection")
     client.wait_for_workers(1, WAIT)
     assert future.result(WAIT).increment().result(WAIT) == 2  # the worker kept the actor
-    scheduler.end(signal.SIGKILL)
+    scheduler.lose_state()
     scheduler.start()
     with pytest.raises(FutureCancelledError, match="lost-data"):
         until(lambda: future.result(WAIT) and False, what="the loss of the actor")
@@ -182,7 +218,7 @@ def test_large_arguments_are_not_kept_for_ever(client: gdask.Client, scheduler: 
     changing[:] = 2  # must not affect the value that was sent
     keeps_graphs_of(client)
     until(lambda: client._sent and not client._sent.unconfirmed, what="the answer that all has arrived")
-    scheduler.end(signal.SIGKILL)
+    scheduler.lose_state()
     scheduler.start()
     assert client.submit(int, small).result(WAIT) == 10_000
     with pytest.raises(FutureCancelledError, match="lost-data"):
