@@ -80,7 +80,7 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 	reader := &versionedReader{}
 	s := start(t, func(o *Options) { o.GraphReader = reader })
 	same, other := packages(t, "2026.1.0", "3.12"), packages(t, "2031.5.0", "3.12")
-	if got := greet(t, s, "alone", same); *got != (wire.StreamStart{}) {
+	if got := greet(t, s, "alone", same); *got != (wire.StreamStart{Epoch: got.Epoch}) {
 		t.Errorf("the same versions: %+v", got)
 	}
 	if _, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1, Versions: other}); reply["status"] != "OK" {

@@ -44,8 +44,15 @@ ENDED = (Status.closing, Status.closed, Status.failed)  # cluster states in whic
 
 # Idempotent requests, which the client retries if the connection breaks while they are
 # in flight.
-READS = ["gather", "who_has", "has_what", "ncores", "ncores_running", "nbytes", "processing", "variable_get", "publish_get", "publish_list"]
-REPEATED = frozenset([*READS, "get_metadata", "get_task_status", "get_task_prefix_states", "scatter", "replicate", "rebalance"])
+_IDEMPOTENT = """
+    gather who_has has_what ncores ncores_running nbytes processing variable_get get_task_status get_task_prefix_states call_stack
+    events logs worker_logs get_story get_task_stream get_cluster_state profile versions runtimes
+    scatter update_data replicate rebalance retry get_metadata set_metadata
+    publish_get publish_list publish_put publish_delete publish_wait_flush
+    register_worker_plugin register_nanny_plugin register_scheduler_plugin
+    unregister_worker_plugin unregister_nanny_plugin unregister_scheduler_plugin
+"""
+REPEATED = frozenset(_IDEMPOTENT.split())
 
 
 class _Scheduler(PooledRPCCall):
@@ -65,6 +72,8 @@ class _Scheduler(PooledRPCCall):
 
         async def ask_until_answered(**arguments: Any) -> Any:
             while True:
+                while self.client._link.holding and self.client.status == "connecting":  # the next scheduler may be elsewhere, or outdated
+                    await asyncio.sleep(0.02)
                 connection = self.client._link.connection
                 try:
                     return await ask(**arguments)

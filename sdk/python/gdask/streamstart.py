@@ -31,6 +31,7 @@ def _wrap_connect() -> None:
     module: Any = distributed.client
     connect = module.connect
 
+    @functools.wraps(connect)
     async def connect_and_check(*args: Any, **options: Any) -> Any:
         comm = await connect(*args, **options)
         check, read = _check.get(), comm.read
