@@ -537,7 +537,7 @@ class ReconnectingClient(distributed.Client):
         """Read the scheduler file again, because the next scheduler may have another address."""
         before, scheduler = self._address, self.scheduler
         address = findscheduler.current_address(self.scheduler_file) if self.scheduler_file else None
-        if address and address != before and scheduler is not None:
+        if address and address != before and isinstance(scheduler, PooledRPCCall):
             scheduler.addr = address
             self.rpc.remove(before, reason="the scheduler has a new address")
 
