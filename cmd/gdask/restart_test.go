@@ -104,6 +104,7 @@ func TestRestartsAndCrashesOfTheSchedulerLoseNothing(t *testing.T) {
 		go func() { put <- queue.Put(ctx, 8) }() // no scheduler is running
 		s.startScheduler(t)
 		check(<-put)
+		check(s.client.WaitForWorkers(ctx, 2)) // stopScheduler expects a log message about them
 	}
 
 	g.Open()
