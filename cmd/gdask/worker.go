@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -79,6 +80,9 @@ func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *sched
 	defer stop()
 	running := make([]worker.Handle, len(plan.workers))
 	for i := range running {
+		if found.Path != "" {
+			plan.workers[i].SchedulerFile, _ = filepath.Abs(found.Path) // a plugin has another working directory
+		}
 		running[i], err = a.startWorker(starting, classes, plan.class, plan.workers[i])
 		switch {
 		case err != nil && errors.Is(context.Cause(starting), schedulerfile.ErrReplaced):

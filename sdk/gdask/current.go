@@ -10,12 +10,16 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/internal/client"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/worker"
 )
+
+// taskReconnectTimeout leaves it to the worker to give up on the scheduler, which cancels the task.
+const taskReconnectTimeout = 365 * 24 * time.Hour
 
 // TaskClient returns a client that a task can use to submit other tasks. ctx must be the
 // context passed to the task's function. The task gives up its slot on the worker until
@@ -43,9 +47,9 @@ func TaskClient(ctx context.Context) (*Client, error) {
 	defer cancel()
 	c := newClient(ClientOptions{})
 	connection, err := client.Dial(dial, scope.Scheduler(), client.Settings{Transports: scope.Transports(), Name: "task", Worker: scope.Worker(),
-		CallsRefused: c.logRefusedCalls})
-	if err != nil {
-		return nil, fmt.Errorf("gdask: create client for task %s: %w", scope.Key(), err)
+		CallsRefused: c.logRefusedCalls, ReconnectTimeout: taskReconnectTimeout})
+	if err != nil { // the worker reruns the task if the cause is an outage
+		return nil, fmt.Errorf("gdask: create client for task %s: %w: %w", scope.Key(), knownerrors.ErrSchedulerLost, err)
 	}
 	scope.Secede()
 	c.client, c.parentTask, c.afterClose = connection, scope.Key(), func() { _ = scope.Rejoin(ctx) }

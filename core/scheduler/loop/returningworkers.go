@@ -24,6 +24,27 @@ func (l *Loop) checkLastEpoch(w *Worker, e *state.AddWorker) {
 		e.Held, e.Running = nil, nil
 	case last == l.Epoch: // its tasks lost their clients and locks when it was removed
 		e.Running = nil
+		l.continueShuffles(w, false)
+	default:
+		e.KeptShuffles = w.GDask && l.Incomplete == "" // otherwise the journal may lack participants
+		l.continueShuffles(w, e.KeptShuffles)
+	}
+}
+
+// continueShuffles tells a worker which shuffle runs to keep, before it receives any task.
+func (l *Loop) continueShuffles(w *Worker, kept bool) {
+	if !w.Registration.Python {
+		return
+	}
+	runs, last := l.Machine.ContinuingShuffles(w.Address, w.Registration.ServerID)
+	ids := []any{}
+	for _, id := range runs {
+		if kept {
+			ids = append(ids, id)
+		}
+	}
+	if m, err := wire.NewRequest("gdask-continue-shuffles", "runs", ids, "last", last); err == nil { // numbers can always be encoded
+		l.SendToWorker(w, m)
 	}
 }
 

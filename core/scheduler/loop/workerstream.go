@@ -117,7 +117,10 @@ func (l *Loop) workerItem(w *Worker, m wire.Msg) item {
 	case *wire.TaskFinished:
 		it.ev = state.TaskFinished{Worker: w.Address, TaskFinished: m}
 	case *wire.TaskErred:
-		it.ev = state.TaskErred{Worker: w.Address, TaskErred: m}
+		it.fn = func() {
+			l.Apply(state.RestartRecoveredShuffles{Worker: w.Address, TaskErred: m})
+			l.Apply(state.TaskErred{Worker: w.Address, TaskErred: m})
+		}
 	case *wire.ReleaseWorkerData:
 		it.ev = state.ReleaseWorkerData{Worker: w.Address, ReleaseWorkerData: m}
 	case *wire.AddKeys:

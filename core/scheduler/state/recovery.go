@@ -159,6 +159,7 @@ func (e Recover) apply(m *Machine) {
 	for _, c := range m.clients.byID {
 		c.journal = m.journal
 	}
+	m.shuffles.recover(e.State)
 	if len(r.absent) == 0 || len(r.tasks) == 0 {
 		m.finishRecovery()
 	}
@@ -222,7 +223,7 @@ func (r *recovery) holdsBack(t *task, h heldResult) bool {
 // adoptRun handles a task that a reconnecting worker is still running.
 func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 	t := m.tasks.Get(run.Key)
-	if t == nil || !m.canAdoptRun(t, w) {
+	if t == nil || !m.canAdoptRun(t, w) || run.Seceded && m.recovery == nil { // a late task's client may have expired
 		if t == nil || t.whoHas.find(w) == nil && t.processingOn != w {
 			m.freeKey(w, run.Key)
 		}
@@ -244,7 +245,7 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 
 func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 	unassigned := t.state == Queued || t.state == NoWorker || t.state == Released && t.is(flagRecovering)
-	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.allows(w) || t.returnsShuffleRun() {
+	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.allows(w) || !m.shuffles.continueOn(w, t.barriers()) {
 		return false
 	}
 	if m.recovery != nil && m.recovery.actorHomes[t] != "" {
@@ -265,9 +266,7 @@ func (m *Machine) workerReturned(w *worker) {
 			}
 		}
 	}
-	if !w.isDasks() { // a Dask worker exits when it loses its scheduler
-		m.journal.add(record.Workers.Put(w.address, record.Worker{Name: now.Name, Nanny: now.Nanny, Pid: now.Pid}))
-	}
+	m.journal.add(record.Workers.Put(w.address, record.Worker{Name: now.Name, Nanny: now.Nanny, Pid: now.Pid}))
 	if m.recovery != nil && len(m.recovery.absent) == 0 {
 		m.finishRecovery()
 	}
@@ -320,6 +319,7 @@ func (m *Machine) finishRecovery() {
 			m.freeKey(h.worker, h.Key)
 		}
 	}
+	m.shuffles.finishRecovery()
 	m.placement.workersChanged()
 	m.output.Recovery = summary
 }

@@ -42,6 +42,8 @@ type AddWorker struct {
 	Schemas   map[string]string  // JSON schemas of the runtimes that have one
 	Running   []wire.RunningTask // tasks that a reconnecting worker is still running
 	Withdrawn map[string]string  // runtimes that the worker could not start, with the reasons; they are not in Runtimes
+
+	KeptShuffles bool // it still has its shards of the previous scheduler's shuffles
 }
 
 func (e AddWorker) apply(m *Machine) {
@@ -66,6 +68,7 @@ func (e AddWorker) apply(m *Machine) {
 	m.addJoinEvent(w)
 	m.workers.lost = slices.DeleteFunc(m.workers.lost, func(x *worker) bool { return x.address == e.Address })
 	m.placement.updateAvailability(w)
+	m.shuffles.workerReturned(w)
 	for _, h := range e.Held {
 		m.adoptReplica(w, h)
 	}
@@ -84,7 +87,7 @@ func (s *shared) rejectWorker(e AddWorker, reason string) {
 func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	t := m.tasks.Get(h.Key)
 	switch {
-	case t == nil || t.state == Erred || t.state == Released && !t.needed() && !t.is(flagRecovering) || t.returnsShuffleRun():
+	case t == nil || t.state == Erred || t.state == Released && !t.needed() && !t.is(flagRecovering) || !m.shuffles.continueOn(w, t.fedBarriers(nil)):
 		m.freeKey(w, h.Key)
 	case t.is(flagRecovering) && m.recovery.holdsBack(t, heldResult{w, h}):
 	case t.state == Memory:
@@ -111,9 +114,7 @@ func (e RemoveWorker) apply(m *Machine) {
 	if w == nil {
 		return
 	}
-	if !w.isDasks() {
-		m.journal.add(record.Workers.Delete(e.Address))
-	}
+	m.journal.add(record.Workers.Delete(e.Address))
 	delete(m.workers.byAddress, e.Address)
 	delete(m.workers.byName, w.registration.Name)
 	m.workers.list = slices.DeleteFunc(m.workers.list, func(x *worker) bool { return x == w })

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -35,21 +36,15 @@ type shuffle struct {
 	partitionWorkers []byte
 	workers          map[*worker]bool // past and future participants
 	failed           bool             // one of the shuffle's tasks failed
+
+	recovered bool              // an earlier scheduler started the run
+	away      map[string]string // server IDs of the participants that have not reconnected, by address; nil after the recovery
 }
 
 // barrierPrefix is prepended to a shuffle ID to form the key of its barrier task.
 const barrierPrefix = "shuffle-barrier-"
 
 func barrierKey(id string) wire.Key { return wire.StrKey(barrierPrefix + id) }
-
-// returnsShuffleRun reports whether t is a barrier or transfer task. These tasks return a
-// run ID, so any such result that a lost worker still holds when it reconnects is stale.
-func (t *task) returnsShuffleRun() bool {
-	isBarrier := func(t *task) bool { return strings.Contains(string(t.key), barrierPrefix) }
-	return isBarrier(t) || slices.ContainsFunc(t.dependents, func(e edge) bool {
-		return isBarrier(e.task) || e.task.fusedTask() == t && e.task.returnsShuffleRun()
-	})
-}
 
 // shuffleOf returns the shuffle that a barrier belongs to, or nil.
 func (ix *shuffleIndex) shuffleOf(barrier *task) *shuffle {
@@ -184,9 +179,17 @@ func (e StartShuffle) apply(m *Machine) {
 		s.workers[w] = true
 	}
 	m.shuffles.lastRunID = e.RunID
-	m.shuffles.active[e.ID] = s
-	barrier.set(flagShuffleBarrier)
-	for _, output := range barrier.dependents {
+	m.shuffles.activate(s)
+	m.journal.add(record.Shuffles.Put(s.id, record.Shuffle{RunID: s.runID, RunSpec: record.ValueOf(s.runSpec), PartitionWorkers: s.partitionWorkers}))
+	for _, a := range s.workerAddresses() {
+		m.shuffles.recordWorker(s, m.workers.byAddress[a])
+	}
+}
+
+func (ix *shuffleIndex) activate(s *shuffle) {
+	ix.active[s.id] = s
+	s.barrier.set(flagShuffleBarrier)
+	for _, output := range s.barrier.dependents {
 		output.task.set(flagShuffleOutput)
 	}
 }
@@ -195,8 +198,9 @@ func (e StartShuffle) apply(m *Machine) {
 type JoinShuffle struct{ ID, Worker string }
 
 func (e JoinShuffle) apply(m *Machine) {
-	if s, w := m.shuffles.active[e.ID], m.workers.byAddress[e.Worker]; s != nil && w != nil {
+	if s, w := m.shuffles.active[e.ID], m.workers.byAddress[e.Worker]; s != nil && w != nil && !s.workers[w] {
 		s.workers[w] = true
+		m.shuffles.recordWorker(s, w)
 	}
 }
 
@@ -322,16 +326,6 @@ func (ix *shuffleIndex) restart(s *shuffle, reason string) {
 	}
 }
 
-// fusedTask returns the fused task that t is an alias of, or nil if there is none. When
-// Dask fuses a chain of tasks, the last one becomes an alias of a new task whose name has
-// the original name as a suffix.
-func (t *task) fusedTask() *task {
-	if len(t.dependencies) == 1 && strings.HasSuffix(t.dependencies[0].task.group.name, "-"+t.group.name) {
-		return t.dependencies[0].task
-	}
-	return nil
-}
-
 // restartTask releases t, which reruns it if it is still needed.
 func (ix *shuffleIndex) restartTask(t *task) {
 	if t.state != Released { // do not overwrite a pending Waiting recommendation
@@ -345,6 +339,7 @@ func (ix *shuffleIndex) end(s *shuffle, reason string) {
 	delete(ix.active, s.id)
 	s.barrier.clear(flagShuffleBarrier)
 	ix.ended = append(ix.ended, s)
+	ix.recordEnd(s)
 	for _, a := range s.workerAddresses() {
 		if w := ix.workers.byAddress[a]; w != nil && s.workers[w] {
 			ix.output.sendToWorker(w, &wire.ShuffleFail{
@@ -384,6 +379,113 @@ func (ix *shuffleIndex) recordFailure(t *task) {
 		if s := ix.shuffleOf(b); s != nil && !s.failed {
 			s.failed = true
 			ix.output.FailedShuffles = append(ix.output.FailedShuffles, FailedShuffle{s.id, ix.stimulusName()})
+		}
+	}
+}
+
+// A run continues after a scheduler restart if all of its participants reconnect with their
+// shards. The journal can lag behind what the workers saw, so a recovered run may turn out
+// to be unusable. Its tasks then fail, and the first failure restarts the shuffle.
+
+func (ix *shuffleIndex) recordWorker(s *shuffle, w *worker) {
+	ix.journal.add(record.ShuffleWorkers.Put(s.id+" "+w.address, record.ShuffleWorker{Shuffle: s.id, Address: w.address, ServerID: w.registration.ServerID}))
+}
+
+func (ix *shuffleIndex) recordEnd(s *shuffle) {
+	ix.journal.add(record.Shuffles.Delete(s.id))
+	for _, address := range slices.Concat(s.workerAddresses(), slices.Sorted(maps.Keys(s.away))) {
+		ix.journal.add(record.ShuffleWorkers.Delete(s.id + " " + address))
+	}
+}
+
+// recover loads the journal's runs, which wait for their participants.
+func (ix *shuffleIndex) recover(saved *record.State) {
+	runs := map[string]*shuffle{}
+	for _, e := range record.Shuffles.All(saved) {
+		runs[e.Key] = &shuffle{
+			id: e.Key, runID: e.Value.RunID, barrier: ix.tasks.Get(barrierKey(e.Key)), runSpec: e.Value.RunSpec.Opaque(),
+			partitionWorkers: e.Value.PartitionWorkers, workers: map[*worker]bool{}, recovered: true, away: map[string]string{},
+		}
+	}
+	for _, e := range record.ShuffleWorkers.All(saved) {
+		if s := runs[e.Value.Shuffle]; s != nil {
+			s.away[e.Value.Address] = e.Value.ServerID
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(runs)) {
+		if s := runs[id]; s.barrier != nil && len(s.away) > 0 {
+			ix.activate(s)
+		} else {
+			ix.recordEnd(s)
+		}
+	}
+}
+
+// AwaitsShuffleWorkers reports whether a shuffle has a recovered run whose fate is undecided.
+func (m *Machine) AwaitsShuffleWorkers(id string) bool {
+	s := m.shuffles.active[id]
+	return s != nil && s.away != nil
+}
+
+// ContinuingShuffles returns the recovered runs that a reconnecting worker must keep, and
+// the latest run ID. The worker must drop all other runs up to that ID.
+func (m *Machine) ContinuingShuffles(address, serverID string) (runs []int64, last int64) {
+	for _, s := range m.shuffles.active {
+		if id, away := s.away[address]; away && id == serverID {
+			runs = append(runs, s.runID)
+		}
+	}
+	slices.Sort(runs)
+	return runs, m.shuffles.lastRunID
+}
+
+// workerReturned adds a reconnecting worker to the recovered runs whose shards it has kept.
+func (ix *shuffleIndex) workerReturned(w *worker) {
+	for _, s := range ix.active {
+		if id, away := s.away[w.address]; away && id == w.registration.ServerID && w.registration.KeptShuffles {
+			delete(s.away, w.address)
+			s.workers[w] = true
+		}
+	}
+}
+
+// continueOn reports whether each of the barriers has a recovered run in which w
+// participates. Otherwise, what w holds or runs for them belongs to a run that is over.
+func (ix *shuffleIndex) continueOn(w *worker, barriers []*task) bool {
+	return !slices.ContainsFunc(barriers, func(b *task) bool {
+		s := ix.shuffleOf(b)
+		return s == nil || s.away == nil || !s.workers[w]
+	})
+}
+
+// finishRecovery decides which recovered runs continue.
+func (ix *shuffleIndex) finishRecovery() {
+	used := func(t *task) bool { return t != nil && (t.state == Memory || t.state == Processing) }
+	transferred := func(e edge) bool { return used(e.task) || used(e.task.fusedTask()) }
+	for _, id := range slices.Sorted(maps.Keys(ix.active)) {
+		switch s := ix.active[id]; {
+		case s == nil: // restarted with another one
+		case !used(s.barrier) && !slices.ContainsFunc(s.barrier.dependencies, transferred):
+			ix.end(s, "none of its results survived the scheduler's restart")
+		case len(s.away) > 0:
+			ix.restart(s, "a worker did not reconnect with its shards after the scheduler restarted")
+		default:
+			s.away = nil
+		}
+	}
+}
+
+// RestartRecoveredShuffles precedes a TaskErred. It restarts the recovered runs that the task
+// belongs to, since the outage may have caused the failure. Other failures recur in the new run.
+type RestartRecoveredShuffles TaskErred
+
+func (e RestartRecoveredShuffles) apply(m *Machine) {
+	if w := m.workers.byAddress[e.Worker]; w == nil || len(m.shuffles.active) == 0 || m.assignedTask(w, e.Key, e.RunID) == nil {
+		return
+	}
+	for _, barrier := range m.tasks.Get(e.Key).barriers() {
+		if s := m.shuffles.shuffleOf(barrier); s != nil && s.recovered {
+			m.shuffles.restart(s, "task "+e.Key.String()+" failed after the scheduler restarted")
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
@@ -352,4 +353,42 @@ func (m *Machine) Actors(address string) int {
 		return w.actors
 	}
 	return 0
+}
+
+// isBarrier reports whether t is the barrier task of a P2P shuffle.
+func (t *task) isBarrier() bool { return strings.Contains(string(t.key), barrierPrefix) }
+
+// fedBarriers appends the barriers of the shuffles whose run ID t returns. Only barrier and
+// transfer tasks have any.
+func (t *task) fedBarriers(barriers []*task) []*task {
+	if t.isBarrier() {
+		return append(barriers, t)
+	}
+	for _, e := range t.dependents {
+		if e.task.isBarrier() || e.task.fusedTask() == t {
+			barriers = e.task.fedBarriers(barriers)
+		}
+	}
+	return barriers
+}
+
+// barriers returns the barriers of the shuffles in which t is a transfer, barrier or output task.
+func (t *task) barriers() []*task {
+	barriers := t.fedBarriers(nil)
+	for _, e := range t.dependencies {
+		if e.task.isBarrier() {
+			barriers = append(barriers, e.task)
+		}
+	}
+	return barriers
+}
+
+// fusedTask returns the fused task that t is an alias of, or nil if there is none. When
+// Dask fuses a chain of tasks, the last one becomes an alias of a new task whose name has
+// the original name as a suffix.
+func (t *task) fusedTask() *task {
+	if len(t.dependencies) == 1 && strings.HasSuffix(t.dependencies[0].task.group.name, "-"+t.group.name) {
+		return t.dependencies[0].task
+	}
+	return nil
 }

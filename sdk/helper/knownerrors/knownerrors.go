@@ -22,7 +22,7 @@ import (
 var ErrNotHandled = errors.New("scheduler stopped before handling the request")
 
 // ErrSchedulerLost is wrapped by the error of a worker that exited because its scheduler
-// did not return within the death timeout.
+// did not return within the death timeout, and by the error of a task that could not reach it.
 var ErrSchedulerLost = errors.New("lost connection to scheduler")
 
 // maxData limits the encoded size of an error's fields. Above it, only the message is sent.
@@ -43,7 +43,7 @@ var (
 		value("fs.ErrExist", fs.ErrExist), value("fs.ErrNotExist", fs.ErrNotExist), value("fs.ErrPermission", fs.ErrPermission),
 		value("io.EOF", io.EOF), value("io.ErrUnexpectedEOF", io.ErrUnexpectedEOF),
 		value("gdask.ErrUnreadable", sharedmemory.ErrUnreadable), // lets a worker detect why a function failed in a program host
-		value("gdask.ErrNotHandled", ErrNotHandled),
+		value("gdask.ErrNotHandled", ErrNotHandled), value("gdask.ErrSchedulerLost", ErrSchedulerLost),
 	}
 )
 

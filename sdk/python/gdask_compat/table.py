@@ -205,6 +205,11 @@ PARTS = {
             memory_limiter_comms memory_limiter_disk
         distributed.shuffle._worker_plugin._ShuffleRunManager: __init__(plugin) _refresh(shuffle_id, key) fail(shuffle_id, run_id, message)
             _active_runs _stale_run_ids _plugin
+        distributed.shuffle._core.ShuffleRun: _disk_buffer scheduler
+        distributed.shuffle._disk: DiskShardsBuffer
+        distributed.client: ClosedClientError
+        distributed.client.Client: _gather(futures, errors, direct, local_worker) _inc_ref(key) _reconnect()
+        distributed.utils_comm: unpack_remotedata
         distributed.sizeof: safe_sizeof
         distributed.spill: PickleError
         distributed.threadpoolexecutor: thread_state
@@ -214,7 +219,7 @@ PARTS = {
         distributed.worker: _worker_cvar get_data_from_worker(rpc, keys, worker, who, serializers, deserializers) get_versions logger
         distributed.worker.Worker: start_unsafe() batched_send(msg) handle_stimulus(*stims) update_data(data, stimulus_id)
             set_resources(**resources) get_profile_metadata(start, stop) plugin_add(plugin, name, catch_errors) plugin_remove(name)
-            _listen_address
+            _listen_address _get_client(timeout) _client thread_id
         distributed.worker_state_machine: SecedeEvent TaskState
         """,
     ),
@@ -247,6 +252,8 @@ PARTS = {
         distributed.batched.BatchedSend: __init__(interval, loop, serializers) start(comm)
         distributed.comm: connect
         distributed.core: Status
+        distributed.shuffle._worker_plugin.ShuffleWorkerPlugin: shuffle_runs
+        distributed.shuffle._worker_plugin._ShuffleRunManager: fail(shuffle_id, run_id, message) _active_runs _stale_run_ids
         distributed.versions: get_versions
         distributed.worker.Worker: handle_scheduler(comm) handle_stream(comm, extra) handle_stimulus(*stims) get_startup_information()
             plugin_add(plugin, name, catch_errors) batched_stream

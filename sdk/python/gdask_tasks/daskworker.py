@@ -11,6 +11,8 @@ import contextvars
 import functools
 import os
 import sys
+import threading
+import time
 from collections import ChainMap, deque
 from collections.abc import Collection, Coroutine
 from concurrent.futures import TimeoutError as FutureTimeout
@@ -30,7 +32,7 @@ from distributed.worker_state_machine import SecedeEvent
 from tornado.ioloop import IOLoop, PeriodicCallback
 
 from gdask_program import forks
-from gdask_tasks import mainthread
+from gdask_tasks import mainthread, outages, taskworker
 from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.startup import options_of
 from gdask_tasks.transitions import Transitions, wants_transitions
@@ -56,6 +58,7 @@ class Worker(distributed.Worker):
     """The worker object returned by `get_worker`."""
 
     ending = False
+    watched_client: distributed.Client | None = None
     follows_tasks = False  # a plugin subscribes to task transitions
 
     def __init__(self, process: Process, preload: list[str], preload_argv: list[Any]) -> None:
@@ -144,6 +147,23 @@ class Worker(distributed.Worker):
             self.process.request("change-worker", {"status": status.name})
         else:
             self._status = status
+
+    def _get_client(self, timeout: float | None = None) -> distributed.Client:
+        """Return the client for tasks, replacing one that gave up on the scheduler."""
+        while self._client is not None and self._client.status in ("connecting", "closing") and threading.get_ident() != self.thread_id:
+            time.sleep(outages.PAUSE)  # it gives up after its own timeout, which would fail a task that started later
+        if self._client is not None and self._client.status == "closed":
+            self._client = None
+        client = super()._get_client(timeout)
+        if client is not self.watched_client:
+            self.watched_client = client
+            outages.watch(client, self.process, taskworker.calling_run)
+        return client
+
+    def use_scheduler(self, address: str) -> None:
+        """Follow the scheduler to a new address."""
+        if address != self.scheduler.address:
+            self.scheduler.addr = address  # shared with the client and the shuffle runs
 
     def update_data(self, data: dict[Any, object], stimulus_id: str | None = None) -> dict[str, Any]:
         """Store data scattered by a task."""

@@ -15,7 +15,7 @@ from distributed.protocol.core import dumps, loads
 from distributed.versions import get_versions
 
 from gdask_program import forks
-from gdask_tasks import mainthread, startup
+from gdask_tasks import mainthread, outages, startup
 
 UNCOMPRESSED = {"compression": None}  # replies only go to the local Go worker, which sends them on
 
@@ -27,6 +27,8 @@ NOTICES: dict[str, Callable[[Any, dict[str, Any]], None]] = {
     "shuffle-fail": lambda worker, message: worker.stream_handlers["shuffle-fail"](**message),
     "remove-worker": lambda worker, message: worker.rpc.remove(message["worker"]),  # otherwise shard transfers to it would time out
     "gdask-scheduler-lost": lambda worker, message: worker.extensions["shuffle"].shuffle_runs.fail_all(),
+    "gdask-continue-shuffles": lambda worker, message: worker.extensions["shuffle"].shuffle_runs.keep(message["runs"], message["last"]),
+    "gdask-connected": lambda worker, message: worker.use_scheduler(message["scheduler"]),
 }
 
 
@@ -93,6 +95,12 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
     if message["op"] == "worker-status-change":
         worker.process.status = message["status"]
         return encode(None)
+    if message["op"] == "gdask-outage-began":
+        outages.begin()
+        return encode(None)
+    if message["op"] == "gdask-connected":
+        outages.end(message["outage"])
+        startup.use_scheduler(worker.process.welcome, message["scheduler"])
     if message["op"] in NOTICES:
         if worker.made is not None:
             worker.made.loop.add_callback(NOTICES[message.pop("op")], worker.made, message)

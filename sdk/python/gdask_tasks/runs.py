@@ -10,11 +10,12 @@ from collections import deque
 from typing import TYPE_CHECKING, Any
 
 import msgpack
+from distributed.exceptions import Reschedule
 
 from gdask_program import forks
 from gdask_program.frames import FILES_LOST
 
-from . import messages, results, taskworker
+from . import messages, outages, results, taskworker
 from .progressfile import ProgressFile
 
 if TYPE_CHECKING:
@@ -35,7 +36,7 @@ MOST_KINDS = 10_000  # limit on the short task prefixes that a thread remembers
 class Run:
     """One execution of a task."""
 
-    __slots__ = ("id", "key", "start", "seceded", "thread", "unreadable", "_message", "_frames")
+    __slots__ = ("id", "key", "start", "seceded", "thread", "unreadable", "futures", "lost_futures", "_message", "_frames")
 
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
 
@@ -43,6 +44,8 @@ class Run:
         self.id, self.key, self.thread = message["id"], message["key"], thread
         self.start = 0.0  # Unix time
         self.seceded = False
+        self.futures: set[Any] | None = None  # keys of the futures that the task has created but not gathered
+        self.lost_futures = False  # its client disconnected and cancelled one of them
         self._message, self._frames = message, frames
 
     @property
@@ -191,12 +194,14 @@ class TaskThread:
             finally:
                 taskworker.end(process, run)
                 del process.running[ident]
+            if run.lost_futures and outages.cancelled_futures(run):  # the task may have skipped their results
+                raise Reschedule
             result = results.describe(run, value, start, self.memory_target)
             if "kept" in result:
                 process.keep(run, value)
             taskworker.finished(run, result, value)
         except BaseException as e:  # includes SystemExit, which must only fail the task
-            result = results.describe_error(run.id, e, start)
+            result = results.describe_error(run.id, Reschedule() if outages.caused(e, run) else e, start)
             if "failure" in result and hasattr(run, "unreadable"):
                 result["failure"]["input"] = run.unreadable
             taskworker.finished(run, result, e)

@@ -6,11 +6,15 @@ shuffle.
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from distributed.shuffle._disk import DiskShardsBuffer
 from distributed.shuffle._worker_plugin import ShuffleWorkerPlugin, _ShuffleRunManager
 
 import gdask_compat
+from gdask_tasks import outages
 
 if TYPE_CHECKING:
     from gdask_tasks.daskworker import Worker
@@ -53,6 +57,17 @@ class ShufflePlugin(ShuffleWorkerPlugin):
         return super().get_or_create_shuffle(*args, **kwargs)
 
 
+class RepeatingScheduler:
+    """A scheduler proxy that repeats requests after an outage. A shuffle's requests are all idempotent."""
+
+    def __init__(self, scheduler: Any) -> None:
+        self.scheduler = scheduler
+
+    def __getattr__(self, name: str) -> Any:
+        attribute = getattr(self.scheduler, name)
+        return partial(outages.repeat, attribute) if name.startswith("shuffle_") else attribute
+
+
 class RunManager(_ShuffleRunManager):
     """A shuffle run manager for a worker that may outlive its scheduler."""
 
@@ -62,8 +77,19 @@ class RunManager(_ShuffleRunManager):
             self.fail(run.id, run.run_id, "the worker lost its connection to the scheduler")
         self._stale_run_ids.clear()
 
+    def keep(self, run_ids: Collection[int], last: int) -> None:
+        """Fail the runs up to `last` that a scheduler with a journal does not continue.
+
+        Runs that keep their shards in memory never continue: reading an output removes it, and the
+        scheduler does not know which ones have been read.
+        """
+        for run in list(self._active_runs.values()):
+            if run.run_id <= last and not (run.run_id in run_ids and isinstance(run._disk_buffer, DiskShardsBuffer)):
+                self.fail(run.id, run.run_id, "the run did not survive the worker's loss of its scheduler")
+
     async def _refresh(self, *args: Any, **kwargs: Any) -> Any:
-        run = await super()._refresh(*args, **kwargs)
+        run = await outages.repeat(super()._refresh, *args, **kwargs)
+        run.scheduler = RepeatingScheduler(self._plugin.worker.scheduler)
         if problem := gdask_compat.problem("batched shards"):
             self._plugin.worker.log_event("warn", problem)  # for each run, because clients come and go
         else:

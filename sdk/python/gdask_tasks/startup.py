@@ -27,8 +27,7 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
     welcome = worker.process.welcome
     if os.environ.pop(NUMBERED, "") and welcome["name"].isdecimal():
         welcome["name"] = int(welcome["name"])
-    if token := options_of(welcome).token():
-        gdask_token.remember(welcome["scheduler"], token)
+    use_scheduler(welcome, welcome["scheduler"])
     answer = {"status": "OK", "name": welcome["name"]}
     preload = preload or dask.config.get("distributed.worker.preload")
     worker.preloads = preload, preload_argv
@@ -40,6 +39,13 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
     versions = distributed.worker.get_versions()  # type: ignore[attr-defined]  # looked up the same way as in Dask workers
     return answer | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
+
+
+def use_scheduler(welcome: Welcome, address: str) -> None:
+    """Record the scheduler's address, which a restart can change."""
+    welcome["scheduler"] = address
+    if token := options_of(welcome).token():
+        gdask_token.remember(address, token)
 
 
 def load_class(worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:

@@ -139,6 +139,11 @@ def current_task() -> gdask_program.Task | None:
     return gdask_program.Task(run.key, run.priority, run.annotations, dict(run.assigned if assigned is None else assigned))
 
 
+def calling_run() -> Run | None:
+    """Return the run whose context the caller has, in any thread."""
+    return _run.get()
+
+
 def is_current(run: Run) -> bool:
     """Return whether the caller has the thread and the context of a run."""
     return _run.get() is run and _worker.process.current_run() is run

@@ -91,6 +91,10 @@ class Returning(CheckedPlugin):
         # The scheduler gives all other tasks anew.
         unfinished = [key for key, task in worker.state.tasks.items() if task.state != "memory"]
         worker.handle_stimulus(FreeKeysEvent(keys=unfinished, stimulus_id=f"worker-returns-{time.time()}"))
+        if shuffles := worker.extensions.get("shuffle"):  # the scheduler starts their runs again, maybe with the same IDs
+            for run in list(shuffles.shuffle_runs._active_runs.values()):
+                shuffles.shuffle_runs.fail(run.id, run.run_id, "the worker lost its connection to the scheduler")
+            shuffles.shuffle_runs._stale_run_ids.clear()
         return {
             "op": "register-worker",
             "reply": False,

@@ -26,6 +26,10 @@ type StartOptions struct {
 	Program        string // program ID of the worker process; computed from its executable if empty
 	NannyListen    string // nanny's listen address; by default derived from the scheduler's
 
+	// SchedulerFile is the file that Scheduler came from, if any. The worker reads it again
+	// whenever it connects, since the next scheduler may have another address.
+	SchedulerFile string `json:",omitempty"`
+
 	Pool  string `json:",omitempty"` // name of the worker's pool; empty if it was not started by a cluster
 	Index int    `json:",omitempty"` // position among the workers of the same pool and class on this host, from 0
 	// Environment holds the environment variables that tasks get in addition to those of

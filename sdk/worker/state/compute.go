@@ -158,7 +158,7 @@ func (m *Machine) handleRevoked(k wire.Key) {
 
 // endRun frees the slot and resources of a finished run.
 func (m *Machine) endRun(t *Task) {
-	t.Run = nil
+	t.Run, t.offered = nil, false
 	m.freeSlot(t)
 	m.releaseResources(t)
 }

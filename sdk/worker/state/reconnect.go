@@ -18,7 +18,9 @@ type Clear struct{}
 // the caller drops those messages and takes a new snapshot.
 //
 // A failed task is listed as running and its failure is reported again, because the
-// previous scheduler may not have recorded it.
+// previous scheduler may not have recorded it. If the scheduler frees a listed run, its
+// outcome is discarded even if the task is assigned again: it may belong to a shuffle run
+// that is over.
 func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 	m.out.Send = nil
 	var unfinished []*Task
@@ -32,6 +34,7 @@ func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 	sortTasks(unfinished)
 	for _, t := range unfinished {
 		running = append(running, wire.RunningTask{Key: t.Key, RunID: t.RunID, Seceded: t.State == LongRunning})
+		t.offered = t.Running()
 		if t.State == Error {
 			m.sendErred(t, nil)
 		}
@@ -48,7 +51,7 @@ func (t *Task) started() bool {
 func (m *Machine) reset(keepStarted bool) {
 	var all []*Task
 	for t := range m.tasks.All() {
-		t.replicaWanted = false
+		t.replicaWanted, t.offered = false, false
 		if t.State != Memory && !(keepStarted && t.started()) {
 			all = append(all, t)
 		}

@@ -73,3 +73,21 @@ func TestClearDiscardsEverythingFromAnotherCluster(t *testing.T) {
 		})
 	}
 }
+
+func TestARunThatTheNextSchedulerDeclinesStartsAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		decline Event
+		want    State
+	}{
+		"freed":          {&wire.FreeKeys{Keys: keys(9)}, Executing},
+		"same scheduler": {Reset{}, Memory},
+		"adopted":        {&wire.StealRequest{Key: key(9)}, Memory},
+	} {
+		m := New(Config{})
+		apply(t, m, task(9, 0), Disconnect{})
+		m.Snapshot()
+		if apply(t, m, c.decline, task(9, 0), &Done{Key: key(9), Data: 1}); state(m, 9) != c.want {
+			t.Errorf("%s: the task is %v, want %v", name, state(m, 9), c.want)
+		}
+	}
+}

@@ -32,7 +32,7 @@ func (m *Machine) cancel(t *Task) {
 	switch t.State {
 	case Executing, LongRunning:
 		m.dropInputs(t)
-		t.previous = t.State
+		t.previous, t.foreign = t.State, t.offered
 		m.setState(t, Cancelled)
 		m.out.Cancel = append(m.out.Cancel, t.Key)
 	case Flight:

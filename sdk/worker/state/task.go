@@ -77,7 +77,8 @@ type Task struct {
 	next          State // in Resumed: Waiting or Fetch
 	hasSlot       bool  // occupies a slot
 	replicaWanted bool  // the scheduler requested a replica, regardless of dependents
-	foreign       bool  // the run or transfer in progress belongs to another cluster; see Clear
+	foreign       bool  // the run or transfer in progress is of no use to the current scheduler
+	offered       bool  // the run in progress was listed in a registration; see Snapshot
 	location      valueLocation
 	sendFailures  uint8          // number of times a holder failed to send it
 	epoch         uint32         // incremented on each wait, fetch or spill to invalidate stale list entries

@@ -27,10 +27,30 @@ type shuffles struct {
 func shuffleHandlers() request.Handlers {
 	s := &shuffles{starting: make(chan struct{}, 1)}
 	return request.Handlers{
-		"shuffle_get":           shuffleGet,
-		"shuffle_get_or_create": s.getOrCreate,
-		"shuffle_restrict_task": shuffleRestrictTask,
-		"shuffle_barrier":       shuffleBarrier,
+		"shuffle_get":           afterRecovery("id", shuffleGet),
+		"shuffle_get_or_create": afterRecovery("shuffle_id", s.getOrCreate),
+		"shuffle_restrict_task": afterRecovery("id", shuffleRestrictTask),
+		"shuffle_barrier":       afterRecovery("id", shuffleBarrier),
+	}
+}
+
+// recoveryPoll is how often a request checks whether its shuffle's workers have reconnected.
+const recoveryPoll = 50 * time.Millisecond
+
+// afterRecovery delays h until a restarted scheduler knows whether the shuffle named by
+// field continues, which takes no longer than the recovery.
+func afterRecovery(field string, h request.Handler) request.Handler {
+	return func(c *request.Call) (any, error) {
+		for id := c.Text(field); c.Loop.Epoch.Number > 1; {
+			waiting, err := request.Ask(c, func(l *loop.Loop) bool { return l.Machine.AwaitsShuffleWorkers(id) })
+			if err == nil && !waiting {
+				break
+			}
+			if err = errors.Join(err, wait.Sleep(c.Ctx, recoveryPoll)); err != nil {
+				return nil, err
+			}
+		}
+		return h(c)
 	}
 }
 
@@ -73,9 +93,10 @@ func inconsistentShuffle(err error) any {
 	})
 }
 
-// joinShuffle adds a worker to a running shuffle.
+// joinShuffle adds a worker to a running shuffle. The journal must hold the run and the
+// participant before the worker uses it, or the next scheduler could overlook shards.
 func joinShuffle(c *request.Call, id, worker string) (run state.ShuffleRun, err error) {
-	failed := c.Change(func(l *loop.Loop) {
+	failed := c.Commit(func(l *loop.Loop) {
 		var active bool
 		run, active = l.Machine.Shuffle(id)
 		switch {

@@ -54,6 +54,9 @@ func (w *Worker) handle(s *taskState, event any) {
 		w.apply(s, e)
 	case *state.Done:
 		s.prefetch.Add(e.Stop - e.Start)
+		if e.Failure != nil && w.failedByOutage(e) {
+			e.Failure, e.Reschedule = nil, true
+		}
 		w.apply(s, e)
 		if a, ok := e.Data.(*actors.Actor); ok {
 			t := s.machine.Task(a.Key())

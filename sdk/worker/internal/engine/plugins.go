@@ -30,6 +30,8 @@ type plugins struct {
 
 	logForwarders sync.Map // names of the log forwarding plugins
 
+	installing sync.Mutex // held by installPlugins, since a session can end before that returns
+
 	mu       sync.Mutex
 	assigned wire.Opaque       // plugins assigned at the last registration
 	programs map[string]string // program of each assigned plugin that has one, by plugin name
@@ -61,6 +63,8 @@ func (w *Worker) assignPlugins(scheduler wire.Peer, assigned wire.Opaque, progra
 // session. Failures are logged and do not stop the worker.
 func (w *Worker) installPlugins() {
 	p := &w.plugins
+	p.installing.Lock()
+	defer p.installing.Unlock()
 	p.mu.Lock()
 	assigned, programs := p.assigned, p.programs
 	p.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -32,7 +33,7 @@ func (w *Worker) newPrograms() *parent.Programs {
 		OwnLogger: w.logs.Relay(), IdleTimeout: w.settings.Tuning.ProgramIdleTimeout,
 		Welcome: func() programhost.Welcome {
 			return programhost.Welcome{
-				Worker: w.address, Name: w.name, Scheduler: w.settings.Scheduler, LocalDirectory: w.directory.Path(),
+				Worker: w.address, Name: w.name, Scheduler: w.Scheduler(), LocalDirectory: w.directory.Path(),
 				LogLevel: w.logs.GetLevel().String(), Security: security, ProfileInterval: w.profileInterval().Seconds(),
 				MemoryTarget: w.memoryLimits().Target,
 			}
@@ -63,8 +64,9 @@ func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executabl
 			return w.pool.Call(ctx, w.settings.Scheduler, request, reply)
 		},
 	}
+	start := time.Now()
 	e, err := f.Open(ctx, id)
-	if errors.Is(err, delivery.ErrElsewhere) {
+	if errors.Is(err, delivery.ErrElsewhere) || err != nil && w.hadOutageSince(state.UnixSeconds(start)) {
 		err = fmt.Errorf("%w: %w", task.ErrReschedule, err)
 	}
 	return e, err

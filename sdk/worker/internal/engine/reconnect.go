@@ -2,12 +2,16 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
+	"net"
 	"slices"
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/options"
 	"github.com/gdask/gdask/sdk/worker/state"
@@ -39,7 +43,6 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	}
 	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting", "scheduler", w.Scheduler(), "error", cause, "timeout", timeout.String())
 	running := w.disconnect()
-	w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
 	ctx, cancel := context.WithCancelCause(w.ctx)
 	w.wg.Go(func() {
 		w.awaitTasks(ctx, running)
@@ -60,8 +63,11 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 func (w *Worker) disconnect() (running []wire.Key) {
 	if w.lastEpoch().IsZero() {
 		w.post(state.Reset{})
+		w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
 		return nil
 	}
+	w.session.outageEnd.Store(math.MaxInt64)
+	w.python.notify(&wire.UnknownMsg{Name: "gdask-outage-began"})
 	w.inbox.Do(func(s *taskState) {
 		w.apply(s, state.Disconnect{})
 		s.machine.Each(func(t *state.Task) {
@@ -90,13 +96,73 @@ func (w *Worker) awaitTasks(ctx context.Context, keys []wire.Key) {
 func (w *Worker) enterEpoch(s *taskState, epoch wire.Epoch) {
 	last := w.lastEpoch()
 	w.session.epoch.Store(&epoch)
+	if m, err := wire.NewRequest("gdask-connected", "scheduler", w.Scheduler(), "outage", !last.IsZero()); err == nil {
+		w.python.notify(m)
+	}
+	if last.IsZero() {
+		return
+	}
+	w.session.outageEnd.Store(time.Now().UnixNano())
 	switch {
-	case last.IsZero():
 	case epoch.Cluster != last.Cluster:
 		w.logs.Warn("the scheduler does not continue the previous one's journal; discarding results and running tasks")
 		w.apply(s, state.Clear{})
+		w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
 		s.unsent = nil
 	case epoch == last: // only the connection was lost, so the scheduler has reassigned the tasks
 		w.apply(s, state.Reset{})
 	}
+}
+
+// dialScheduler connects to the scheduler, at the address that its file names by now.
+func (w *Worker) dialScheduler(ctx context.Context) (net.Conn, error) {
+	if path := w.settings.SchedulerFile; path != "" {
+		f, err := schedulerfile.Read(path)
+		if err != nil { // the next scheduler has yet to write it
+			f = &schedulerfile.File{Address: w.Scheduler()}
+		}
+		if f.Address != w.Scheduler() {
+			w.moveTo(f.Address)
+		}
+		f.Path = path
+		var stop func()
+		ctx, stop = f.UntilReplaced(ctx)
+		defer stop()
+	}
+	return w.settings.Transports.Dial(ctx, w.Scheduler())
+}
+
+// moveTo changes the scheduler's address. It cancels the seceded tasks, whose clients would
+// keep waiting at the old one.
+func (w *Worker) moveTo(address string) {
+	w.logs.Info("scheduler file has a new address", "scheduler", address)
+	w.session.address.Store(&address)
+	w.pool.Forget(w.settings.Scheduler)
+	w.inbox.Do(func(s *taskState) {
+		seceded := &wire.FreeKeys{}
+		s.machine.Each(func(t *state.Task) {
+			if t.State == state.LongRunning {
+				seceded.Keys = append(seceded.Keys, t.Key)
+			}
+		})
+		w.apply(s, seceded)
+	})
+}
+
+// hadOutageSince reports whether the worker has been without its journaled scheduler at any
+// time since start, which is in Unix seconds.
+func (w *Worker) hadOutageSince(start float64) bool {
+	end := w.session.outageEnd.Load()
+	return end != 0 && start <= float64(end)/1e9
+}
+
+// failedByOutage reports whether a run failed because it could not reach the scheduler
+// during an outage. The Python process decides this for its own tasks.
+func (w *Worker) failedByOutage(e *state.Done) bool {
+	if e.Overdue != nil || !w.hadOutageSince(e.Start) {
+		return false
+	}
+	return slices.ContainsFunc(knownerrors.Decode(e.Failure.KnownErrors), func(err error) bool {
+		return errors.Is(err, knownerrors.ErrSchedulerLost) || errors.Is(err, knownerrors.ErrNotHandled)
+	})
 }

@@ -133,7 +133,7 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 
 func (w *Worker) identity() map[string]any {
 	return map[string]any{
-		"type": "Worker", "id": w.id, "name": w.name, "address": w.address, "scheduler": w.settings.Scheduler,
+		"type": "Worker", "id": w.id, "name": w.name, "address": w.address, "scheduler": w.Scheduler(),
 		"nthreads": w.settings.NThreads, "memory_limit": w.settings.MemoryLimit, "local_directory": w.directory.Path(),
 		"status": w.Status(), "pid": os.Getpid(), "nanny": w.settings.Nanny, "resources": w.resources(),
 		"listen_address": w.listenedAddress(),

@@ -26,6 +26,8 @@ type session struct {
 	heartbeatInterval chan time.Duration          // passes a new interval to the heartbeat loop
 	latency           latency
 	epoch             atomic.Pointer[wire.Epoch] // of the most recent scheduler; nil before the first
+	address           atomic.Pointer[string]     // from the scheduler file; nil until it has been read
+	outageEnd         atomic.Int64               // when the last outage of a scheduler with a journal ended, in Unix nanoseconds; the maximum while it lasts
 }
 
 func newSession() session { return session{heartbeatInterval: make(chan time.Duration, 1)} }
@@ -66,7 +68,7 @@ func (w *Worker) join(ctx context.Context) error {
 func (w *Worker) register(ctx context.Context) (_ *wire.Conn, epoch wire.Epoch, _ error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, registerTimeout, errSlowRegistration)
 	defer cancel()
-	nc, err := w.settings.Transports.Dial(ctx, w.Scheduler())
+	nc, err := w.dialScheduler(ctx)
 	if err != nil {
 		return nil, epoch, err
 	}

@@ -152,6 +152,9 @@ func newID(kind string) string {
 func (w *Worker) dial(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, w.settings.Tuning.ConnectTimeout)
 	defer cancel()
+	if address == w.settings.Scheduler { // its successor may have another address
+		address = w.Scheduler()
+	}
 	return w.settings.Transports.Dial(ctx, address)
 }
 
@@ -281,7 +284,12 @@ func (w *Worker) Keys() (keys []wire.Key) {
 }
 
 // Scheduler returns the scheduler's contact address.
-func (w *Worker) Scheduler() string { return w.settings.Scheduler }
+func (w *Worker) Scheduler() string {
+	if address := w.session.address.Load(); address != nil {
+		return *address
+	}
+	return w.settings.Scheduler
+}
 
 // Transports returns the comm protocols that the worker can dial.
 func (w *Worker) Transports() *comm.Set { return w.settings.Transports }

@@ -17,12 +17,13 @@ type otherOptions struct {
 	// BinaryEnvironment holds the NAME=VALUE entries that are not valid UTF-8, which a
 	// protobuf string must be.
 	BinaryEnvironment [][]byte `json:"binary_environment,omitempty"`
+	SchedulerFile     string   `json:"scheduler_file,omitempty"`
 }
 
 // NewStartRequest returns the request that starts a worker with the given options. It
 // omits NannyListen, which only the process that starts the nanny needs.
 func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
-	others := otherOptions{Options: o.Options}
+	others := otherOptions{Options: o.Options, SchedulerFile: o.SchedulerFile}
 	environment := maps.Clone(o.Environment)
 	for name, value := range o.Environment {
 		if entry := name + "=" + value; !utf8.ValidString(entry) {
@@ -62,7 +63,7 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	if err := json.Unmarshal(x.OptionsJson, &others); err != nil {
 		return o, fmt.Errorf("decode options_json for worker %s: %w", o.Name, err)
 	}
-	o.Options = others.Options
+	o.Options, o.SchedulerFile = others.Options, others.SchedulerFile
 	for _, entry := range others.BinaryEnvironment {
 		if o.Environment == nil {
 			o.Environment = map[string]string{}

@@ -78,8 +78,12 @@ func (w *Worker) Address() string { return w.welcome.Worker }
 // Name returns the worker's name.
 func (w *Worker) Name() string { return cmp.Or(w.welcome.Name, w.welcome.Worker) }
 
-// Scheduler returns the scheduler's contact address.
-func (w *Worker) Scheduler() string { return w.welcome.Scheduler }
+// Scheduler returns the scheduler's contact address, which a restart can change.
+func (w *Worker) Scheduler() string {
+	identity, _ := w.ask(programhost.OpIdentity, wire.Opaque{}) // empty if the worker does not respond
+	address, _ := identity.Field("scheduler")
+	return cmp.Or(address.Text(), w.welcome.Scheduler)
+}
 
 // LocalDirectory returns the worker's private directory.
 func (w *Worker) LocalDirectory() string { return w.welcome.LocalDirectory }

@@ -1,0 +1,76 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testgate"
+)
+
+// noteRun creates one file in dir for each execution.
+func noteRun(dir string) error {
+	f, err := os.CreateTemp(dir, "run-")
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+var countedAtGate = gdask.Func[int]("cmdtest.countedAtGate", func(ctx context.Context, n int, dir, gate string) (int, error) {
+	if err := noteRun(dir); err != nil {
+		return 0, err
+	}
+	return n + 1, testgate.Wait(ctx, gate)
+})
+
+var countedParent = gdask.Func[int]("cmdtest.countedParent", func(ctx context.Context, dir, gate string) (int, error) {
+	if err := noteRun(dir); err != nil {
+		return 0, err
+	}
+	c, err := gdask.TaskClient(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = c.Close() }()
+	return countedAtGate.Submit(c, 100, dir, gate).Result(ctx)
+})
+
+func TestTasksRunOnceWhileTheSchedulerIsKilled(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	defer cancel()
+	s := startSession(ctx, t, "tcp")
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatalf("%v\n%s\n%s", err, s.scheduler.err, s.workers.err)
+		}
+	}
+	dir, open, child, middle := t.TempDir(), openGate(t), testgate.New(t), testgate.New(t)
+	parent := countedParent.Submit(s.client, dir, child.Address())
+	child.Await(t)
+	chain := countedAtGate.Submit(s.client, 0, dir, open)
+	chain = countedAtGate.Submit(s.client, chain, dir, middle.Address())
+	chain = countedAtGate.Submit(s.client, chain, dir, open)
+	middle.Await(t)
+	for _, g := range []*testgate.Gate{middle, child} { // the child runs through the first outage and finishes in the second
+		check(gdask.Publish(ctx, s.client, g.Address(), []*gdask.Future[int]{chain})) // the response waits for the journal
+		s.scheduler.signal(t, syscall.SIGKILL)
+		<-s.scheduler.done
+		g.Open()
+		s.startScheduler(t)
+		if n, err := chain.Result(ctx); n != 3 {
+			t.Fatalf("got %d, %v\n%s\n%s", n, err, s.scheduler.err, s.workers.err)
+		}
+	}
+	n, err := parent.Result(ctx)
+	check(err)
+	if runs, err := filepath.Glob(filepath.Join(dir, "run-*")); err != nil || n != 101 || len(runs) != 5 {
+		t.Errorf("got %d after %d executions of 5 tasks: %v", n, len(runs), err)
+	}
+}

@@ -1,0 +1,119 @@
+"""Keep the outage of a scheduler with a journal from failing the tasks that run through it.
+
+The client that tasks get is Dask's, which cancels its futures when it loses its connection. A task
+that was waiting for one of them, or whose request to the scheduler failed, runs again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import threading
+import time
+import traceback
+from collections.abc import Awaitable, Callable
+from concurrent.futures import CancelledError
+from typing import TYPE_CHECKING, Any
+
+from distributed.client import ClosedClientError
+from distributed.comm.core import CommClosedError
+from distributed.utils_comm import unpack_remotedata
+
+if TYPE_CHECKING:
+    from gdask_tasks.host import Process
+    from gdask_tasks.runs import Run
+
+NOTICE_DELAY = 2  # seconds by which a broken connection may precede the worker's notice
+PATIENCE = 60  # seconds for which a request is repeated
+PAUSE = 0.1  # seconds between attempts
+
+SYMPTOMS = (OSError, CancelledError, asyncio.CancelledError, asyncio.TimeoutError, ClosedClientError)
+
+_changed = threading.Condition()
+_end = 0.0  # Unix time at which the last outage ended; infinite while it lasts
+
+
+def begin() -> None:
+    """Note that the worker has lost its scheduler."""
+    _set_end(math.inf)
+
+
+def end(happened: bool) -> None:
+    """Note that the worker has connected, after an outage if one `happened`."""
+    if happened:
+        _set_end(time.time())
+
+
+def _set_end(when: float) -> None:
+    global _end
+    with _changed:
+        _end = when
+        _changed.notify_all()
+
+
+def happened_during(run: Run, wait: float) -> bool:
+    with _changed:
+        return _changed.wait_for(lambda: _end >= run.start, wait)
+
+
+def cancelled_futures(run: Run) -> bool:
+    """Return whether an outage cancelled futures that a run had not gathered."""
+    return run.lost_futures and happened_during(run, NOTICE_DELAY)
+
+
+def caused(error: BaseException, run: Run) -> bool:
+    """Return whether an outage may have caused a run's error, as opposed to the task's own code."""
+    symptoms = [e for e in chain_of(error) if isinstance(e, SYMPTOMS) and raised_by_dask(e)]
+    just_broke = any(isinstance(e, CommClosedError) or "scheduler-connection-lost" in str(e) for e in symptoms)
+    return cancelled_futures(run) or bool(symptoms) and happened_during(run, NOTICE_DELAY if just_broke else 0)
+
+
+def chain_of(error: BaseException | None) -> list[BaseException]:
+    chain: list[BaseException] = []
+    while error is not None and not any(error is e for e in chain):
+        chain.append(error)
+        error = error.__cause__ or error.__context__
+    return chain
+
+
+def raised_by_dask(error: BaseException) -> bool:
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return bool(frames) and str(frames[-1].f_globals.get("__name__")).startswith("distributed.")
+
+
+def watch(client: Any, process: Process, calling_run: Callable[[], Run | None]) -> None:
+    """Make a client mark the runs whose futures it cancels before they have been gathered."""
+    inc_ref, gather, reconnect = client._inc_ref, client._gather, client._reconnect
+
+    def note_future(key: Any) -> None:
+        inc_ref(key)
+        if run := calling_run():
+            run.futures = run.futures or set()
+            run.futures.add(key)
+
+    async def note_gathered(futures: Any, *args: Any, **kwargs: Any) -> Any:
+        values = await gather(futures, *args, **kwargs)
+        if (run := calling_run()) and run.futures:
+            run.futures.difference_update(future.key for future in unpack_remotedata(futures)[1])
+        return values
+
+    async def note_loss() -> None:
+        for run in list(process.running.values()):
+            if any(key in client.futures for key in list(run.futures or ())):
+                run.lost_futures = True
+        await reconnect()
+
+    client._inc_ref, client._gather, client._reconnect = note_future, note_gathered, note_loss
+
+
+async def repeat(request: Callable[..., Awaitable[Any]], *args: Any, **kwargs: Any) -> Any:
+    """Send an idempotent request to the scheduler, and repeat it if an outage interrupts it."""
+    start, first_failure = time.time(), math.inf
+    while True:
+        try:
+            return await request(*args, **kwargs)
+        except OSError:
+            first_failure = min(first_failure, time.time())
+            if time.time() - first_failure > (PATIENCE if _end >= start else NOTICE_DELAY):
+                raise
+        await asyncio.sleep(PAUSE)

@@ -1,0 +1,133 @@
+"""Tests that Python tasks keep running while their scheduler is killed and restarted."""
+
+import os
+import signal
+import socket
+import sys
+import time
+from collections import Counter
+from contextlib import ExitStack
+from pathlib import Path
+
+import cloudpickle
+import dask
+import dask.array as da
+import numpy as np
+import pytest
+from distributed import get_client, worker_client
+
+import gdask
+from conftest import ROOT, START, Process, until
+
+BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
+
+cloudpickle.register_pickle_by_value(sys.modules[__name__])
+
+
+class Gates:
+    """Counts executions in files, and holds each one until its gate is open."""
+
+    def __init__(self, directory: Path):
+        self.directory = directory
+
+    def pass_through(self, value, name, gate):
+        with open(self.directory / "runs", "a") as runs:
+            runs.write(name + "\n")
+        while gate and not (self.directory / gate).exists():
+            time.sleep(0.02)
+        return value
+
+    def open(self, gate):
+        (self.directory / gate).touch()
+
+    def runs(self):
+        path = self.directory / "runs"
+        return Counter(path.read_text().split() if path.exists() else ())
+
+
+class Cluster:
+    def __init__(self, directory: Path):
+        with socket.socket() as free:
+            free.bind(("127.0.0.1", 0))
+            self.port = free.getsockname()[1]
+        self.address, self.config = f"tcp://127.0.0.1:{self.port}", directory / "config.yaml"
+        self.config.write_text(f"scheduler:\n  state-directory: {directory / 'state'}\n")
+        self.start()
+
+    def start(self):
+        options = "--dashboard-address", "none", "--host", "127.0.0.1", "--port", self.port, "--config", self.config
+        self.scheduler = Process("scheduler", BINARY, "scheduler", *options, GDASK_PYTHON=sys.executable)
+        self.scheduler.wait_for("Scheduler at:")
+
+    def kill(self):
+        self.client.set_metadata("synced", True)  # the response waits for the journal
+        self.scheduler.signal(signal.SIGKILL)
+        self.stop()
+
+    def stop(self):
+        self.scheduler.stop()
+
+
+@pytest.fixture(scope="module")
+def killed(tmp_path_factory):
+    with ExitStack() as stack, dask.config.set({"array.rechunk.method": "p2p"}):
+        cluster = Cluster(tmp_path_factory.mktemp("kills"))
+        stack.callback(cluster.stop)
+        options = "--worker-class", "python", "--nworkers", "2", "--nthreads", "2"
+        stack.callback(Process("workers", BINARY, "worker", cluster.address, *options, GDASK_PYTHON=sys.executable).stop)
+        cluster.client = stack.enter_context(gdask.Client(cluster.address, timeout=START))
+        cluster.client.wait_for_workers(2, timeout=START)
+        yield cluster
+
+
+def test_only_tasks_that_lost_their_futures_run_again(killed, tmp_path):
+    gates, client = Gates(tmp_path), killed.client
+
+    def fail():
+        raise OSError(gates.pass_through("ordinary", "fail", "outage"))
+
+    def nested():
+        with worker_client() as inner:
+            child = inner.submit(gates.pass_through, 2, "child", "after")
+            return inner.gather([child], errors="skip")
+
+    def gathered():
+        future = get_client().submit(abs, -3)
+        return gates.pass_through(future.result(), "gathered", "after")
+
+    first = client.submit(gathered)
+    until(lambda: gates.runs()["gathered"], timeout=START)
+    futures = [first, client.submit(gates.pass_through, 1, "plain", "after"), client.submit(nested)]
+    failing = client.submit(fail)
+    until(lambda: len(gates.runs()) == 4, timeout=START)
+    killed.kill()
+    gates.open("outage")
+    killed.start()
+    with pytest.raises(OSError, match="ordinary"):
+        failing.result(START)
+    gates.open("after")
+    assert [f.result(START) for f in futures] == [3, 1, [2]]
+    assert [gates.runs()[name] for name in ("plain", "fail", "gathered")] == [1, 1, 1]
+
+
+@pytest.mark.parametrize("disk", [True, False])
+def test_a_rechunk_survives_kills_in_both_phases(killed, tmp_path, disk):
+    gates, values = Gates(tmp_path), np.arange(36).reshape(6, 6)
+
+    def stage(name, axis):
+        def call(block, block_id=None):
+            return gates.pass_through(block, f"{name}{block_id[axis]}", name if block_id[axis] == 4 else "")
+
+        return call
+
+    with dask.config.set({"distributed.p2p.storage.disk": disk}):
+        rows = da.from_array(values, chunks=(1, 6)).map_blocks(stage("in", 0), meta=values[:0])
+        result = killed.client.compute(rows.rechunk((6, 1)).map_blocks(stage("out", 1), meta=values[:0]))
+    for phase in "in", "out":
+        until(lambda phase=phase: sum(name.startswith(phase) for name in gates.runs()) == 6, timeout=START)
+        killed.kill()
+        gates.open(phase)
+        killed.start()
+    np.testing.assert_array_equal(result.result(START), values)
+    if disk:
+        assert set(gates.runs().values()) == {1}
