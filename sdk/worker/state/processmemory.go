@@ -126,7 +126,12 @@ func (m *Machine) endStuckPause(e *MemorySample) {
 		mem.stuckSince = e.Now
 		return
 	}
-	if e.Collected == 0 || e.Now-mem.stuckSince < stuckPauseTimeout {
+	if e.Now-mem.stuckSince < stuckPauseTimeout {
+		return
+	}
+	if e.Collected == 0 {
+		mem.nextCollection = e.Now // no task is running, so a last collection slows nothing down
+		m.orderCollection()
 		return
 	}
 	mem.stuckSince = e.Now + stuckPauseRepeat - stuckPauseTimeout

@@ -156,8 +156,9 @@ func TestPausedWorkerThatCanFreeNothingIsRestarted(t *testing.T) {
 			t.Fatalf("after %d s: %+v", seconds, o)
 		}
 	}
-	if o := apply(t, m, sampleAt(5, 85, "paused")).Memory; o.Restart {
-		t.Error("before a last collection")
+	m.memory.nextCollection = time.Minute // as after a slow collection
+	if o := apply(t, m, sampleAt(5, 85, "paused")).Memory; o.Restart || !o.Collect {
+		t.Errorf("want a last collection first: %+v", o)
 	}
 	if o := pausedFor(t, m, 5.1); !o.Restart || o.Status != "" {
 		t.Errorf("after 5 s: %+v", o)

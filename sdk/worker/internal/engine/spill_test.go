@@ -275,8 +275,8 @@ func TestFilesStayWithinMaxSpill(t *testing.T) {
 		}
 		before := len(w.logs.Newest(0))
 		<-time.After(time.Minute)
-		if tries := len(w.logs.Newest(0)) - before; tries < 2 || tries > 8 {
-			t.Errorf("tried %d times in a minute", tries)
+		if lines := len(w.logs.Newest(0)) - before; lines > 0 || w.spiller.Problem() == "" {
+			t.Errorf("retries logged %d lines in a minute, and the problem is %q", lines, w.spiller.Problem())
 		}
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("a"), wire.StrKey("b")}})
 		<-time.After(2 * time.Minute)
