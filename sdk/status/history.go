@@ -2,7 +2,7 @@ package status
 
 import "time"
 
-// History is a scheduler's record of activity since it started.
+// History is a scheduler's record of activity. With a journal, it continues across restarts.
 type History struct {
 	Since   time.Time     `json:"since"`
 	Kinds   []KindHistory `json:"kinds"`   // task prefixes, by compute time, descending
@@ -87,7 +87,7 @@ const (
 // IsDeath reports whether t indicates that a process exited unexpectedly, or appears to have.
 func (t EventType) IsDeath() bool { return t == WorkerDied || t == WorkerLost || t == ProgramDied }
 
-// Errors holds the task failures since the scheduler started.
+// Errors holds the task failures in the history.
 type Errors struct {
 	Groups []ErrorGroup `json:"groups"` // most recent failure first
 }

@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -20,12 +21,32 @@ func (s *Cluster) Problems() (problems []Reason) {
 		problems = append(problems, NewReason("no-workers", Problem, "%v cannot run because there are no workers", units.Count(n, "task")).
 			WithAdvice("Start workers, for example with `gdask scale 2`."))
 	}
+	if s.Journal != nil {
+		problems = append(problems, s.Journal.problems()...)
+	}
 	for i := range s.Workers {
 		problems = append(problems, s.Workers[i].problems()...)
 	}
 	if s.Saturation > 0.9 {
 		problems = append(problems, NewReason("busy-scheduler", Problem, "%v is busy %v% of the time",
 			Part{"the scheduler itself", "profile?worker=scheduler"}, fmt.Sprintf("%.0f", 100*s.Saturation)).WithAdvice("Use fewer, longer tasks."))
+	}
+	return problems
+}
+
+func (j *Journal) problems() (problems []Reason) {
+	if j.Problem != "" {
+		problems = append(problems, NewReason("journal-problem", Problem, "%v", j.Problem).
+			WithAdvice("Do not restart the scheduler until this is resolved, or the unsaved changes are lost."))
+	}
+	if n := len(j.AbsentWorkers); n > 0 {
+		const maxNamed = 5
+		names := strings.Join(j.AbsentWorkers[:min(n, maxNamed)], ", ")
+		if n > maxNamed {
+			names += ", ..."
+		}
+		problems = append(problems, NewReason("absent-workers", Problem, "the scheduler restarted, and its tasks are waiting up to 30 seconds for %v to reconnect (%v)",
+			units.Count(n, "worker"), names).WithAdvice("Wait, or start the workers again if they have exited. Missing results are then recomputed."))
 	}
 	return problems
 }

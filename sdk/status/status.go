@@ -19,7 +19,7 @@ type Cluster struct {
 	Saturation  float64  `json:"saturation"`           // fraction of time the scheduler's loop is busy, from 0 to 1
 	LongestTurn float64  `json:"longest_turn_seconds"` // longest time spent on one message batch
 	ResultBytes int64    `json:"result_bytes"`         // total size of all results
-	Finished    int64    `json:"finished"`             // successful task runs since startup
+	Finished    int64    `json:"finished"`             // successful task runs in the history
 	Tasks       Tasks    `json:"tasks"`
 	Workers     []Worker `json:"workers"`
 	Exits       Exits    `json:"unexpected_exits"` // unexpected worker exits
@@ -28,7 +28,20 @@ type Cluster struct {
 	Reasons     []Reason `json:"reasons"`          // bottlenecks and problems, most severe first
 	Events      []Event  `json:"events"`           // last 20 events and last 20 crashes, newest first
 	// TasksPerSecond is the rate of completed runs, averaged over the last three seconds.
-	TasksPerSecond float64 `json:"tasks_per_second"`
+	TasksPerSecond float64  `json:"tasks_per_second"`
+	Journal        *Journal `json:"journal"` // null if the scheduler has none
+}
+
+// Journal is the state of the journal that lets a scheduler continue after a restart.
+type Journal struct {
+	Directory string `json:"directory"`
+	Bytes     int64  `json:"bytes"` // total size of its files
+	// Problem is the reason that changes are not being saved, such as a full disk, with the
+	// next step. It is empty if they are being saved.
+	Problem        string  `json:"problem"`
+	ProblemSeconds float64 `json:"problem_seconds"` // how long the problem has lasted
+	// AbsentWorkers names the workers that recovered tasks are waiting for after a restart.
+	AbsentWorkers []string `json:"absent_workers"`
 }
 
 // Tasks holds task counts keyed by Dask's state names: released, waiting, no-worker,
@@ -99,8 +112,8 @@ type Worker struct {
 type Prefix struct {
 	Name     string `json:"name"`
 	Tasks    Tasks  `json:"tasks"`
-	Finished int64  `json:"finished"` // successful runs since startup
-	Runs     Runs   `json:"runs"`     // totals since startup
+	Finished int64  `json:"finished"` // successful runs in the history
+	Runs     Runs   `json:"runs"`     // totals of the whole history
 	// Share is the prefix's fraction of compute time over the last 15 minutes of
 	// activity, from 0 to 1.
 	Share       float64  `json:"share"`

@@ -25,7 +25,7 @@ func (p *Program) historyCommand() *cobra.Command {
 	var last time.Duration
 	cmd := q.command(p, &cobra.Command{
 		Use: "history [ADDRESS] [PREFIX]...", Short: "Show a cluster's task and event history",
-		Long: "Show task runs since the scheduler started, by task prefix, by worker and by minute. Also\n" +
+		Long: "Show task runs since the cluster started, by task prefix, by worker and by minute. Also\n" +
 			"list the workers that joined, left or died, and who scaled, retired, restarted or cancelled what.\n" +
 			"If function names are given, only their runs are counted.",
 		Example: "  gdask history\n  gdask history --last 10m train",
@@ -135,7 +135,7 @@ func eventText(events []status.Event) string {
 }
 
 func describeEvent(e *status.Event) string {
-	if e.By == "" {
+	if e.By == "" || e.Type == status.Recovered || e.Type == status.StateLost { // nobody requested these
 		return printable(e.Text)
 	}
 	return printable(e.Text + ", by " + e.By)

@@ -67,6 +67,11 @@ func (v *clusterView) text(width int) string {
 			last.Worker, since(last.SecondsAgo), last.Cause)
 	}
 	line("Tasks", "%s", v.tasks())
+	if j := v.Journal; j != nil && j.Problem != "" {
+		line("Journal", "%s, not saved for %s", units.FormatBytes(j.Bytes), since(j.ProblemSeconds))
+	} else if j != nil {
+		line("Journal", "%s", units.FormatBytes(j.Bytes))
+	}
 	if len(v.Pools) > 0 {
 		b.WriteString("\n" + v.poolTable())
 	}

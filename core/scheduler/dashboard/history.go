@@ -19,16 +19,19 @@ func ago(last time.Duration) time.Time {
 	return time.Now().Add(-last)
 }
 
-// History returns the cluster's history for the period last, or since startup if last is 0.
+// History returns the cluster's history for the period last, or all of it if last is 0.
 func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.History, error) {
 	h, since := &status.History{Since: d.options.Started}, ago(last)
+	err := d.loop.Read(ctx, func() {
+		all := d.loop.Machine.History()
+		if start := all.Start(); !start.IsZero() && start.Before(h.Since) {
+			h.Since = start
+		}
+		h.Kinds, h.Minutes, h.Events = all.Kinds(since), all.Minutes(since), all.Events(since)
+	})
 	if since.After(h.Since) {
 		h.Since = since
 	}
-	err := d.loop.Read(ctx, func() {
-		all := d.loop.Machine.History()
-		h.Kinds, h.Minutes, h.Events = all.Kinds(since), all.Minutes(since), all.Events(since)
-	})
 	redactEvents(h.Events)
 	return h, err
 }

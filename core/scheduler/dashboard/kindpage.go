@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -42,7 +43,7 @@ func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
 	var data *kindPage
 	err := d.loop.Read(ctx, func() { data = d.readKind(r.name) })
 	if err == nil && data == nil {
-		err = &notFoundError{"no task prefix " + r.name}
+		err = &notFoundError{"no task prefix " + r.name + "; if the cluster has had very many, it may be part of " + history.Others}
 	}
 	return page{"kind", "Task prefix " + r.name, data}, err
 }

@@ -24,7 +24,7 @@ const (
 	// that the scheduler is responsive.
 	aliveInterval = 2 * time.Second
 	// maxLoopShare limits snapshots to 1/maxLoopShare of the loop's time, which matters
-	// with 100,000 task prefixes.
+	// with 100,000 task groups.
 	maxLoopShare = 25
 	// maxLivePages is the maximum number of WebSocket connections. Additional pages poll
 	// once per second.

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -57,6 +58,9 @@ var metrics = []struct {
 	{"gdask_scheduler_threads", "Number of threads across all workers.", nil},
 	{"gdask_scheduler_memory_bytes", "Memory across all workers in bytes, by type: managed, unmanaged, spilled or limit.", []string{"type"}},
 	{"gdask_scheduler_reasons", "Number of current bottlenecks and problems shown on the status page, by code and level.", []string{"code", "level"}},
+	{"gdask_scheduler_journal_bytes", "Size of the journal's files in bytes.", nil},
+	{"gdask_scheduler_journal_problem_seconds", "How long the journal has been unable to save changes, or 0 if it is saving them.", nil},
+	{"gdask_scheduler_absent_workers", "Number of workers that recovered tasks are waiting for after a restart.", nil},
 	{"gdask_scheduler_runs_total", "Total number of completed task runs, including failed attempts, by task prefix.", []string{"task_prefix_name"}},
 	{"gdask_scheduler_failed_runs_total", "Total number of failed task runs, by task prefix.", []string{"task_prefix_name"}},
 	{"dask_scheduler_tasks_forgotten_total", "Total number of tasks forgotten because they were no longer needed.", nil},
@@ -109,7 +113,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	e.load(&s.load)
 	e.peers(&s)
 	e.tasks(s.tasks)
-	e.cluster(s.cluster, s.runs)
+	e.cluster(s.cluster)
 	e.stealing(&s.stealing)
 	e.semaphores(s.semaphores)
 	e.ofWorkers(s.heartbeats)
@@ -125,7 +129,6 @@ type metricsSnapshot struct {
 	exits      map[string]int64 // unexpected worker exits by reason
 	tasks      *taskStats
 	cluster    *status.Cluster // excludes task prefixes
-	runs       map[string]status.Runs
 	stealing   state.StealingStats
 	semaphores []coord.SemaphoreStats
 	heartbeats map[string]wire.Metrics // latest heartbeat by worker name
@@ -135,7 +138,7 @@ func (s *metricsSnapshot) read(d *Dashboard) {
 	l := d.loop
 	exits, _ := l.Machine.UnexpectedExits()
 	*s = metricsSnapshot{
-		exits: exits, cluster: d.status(time.Now(), nil, 0), runs: l.Machine.History().Totals(),
+		exits: exits, cluster: d.status(time.Now(), nil, 0),
 		load: l.Load(), clients: len(l.Clients), desired: l.Machine.AdaptiveTarget(0), workers: countWorkers(l), totals: l.Totals,
 		tasks: taskStatsOf(l.Machine), stealing: l.Machine.StealingStats(), semaphores: l.CoordinationMachine().Semaphores(),
 		heartbeats: make(map[string]wire.Metrics, len(l.Workers)),
@@ -179,7 +182,7 @@ func (e emitter) counter(name string, value float64, labels ...string) {
 	e.out <- prometheus.MustNewConstMetric(e.descriptions[name], prometheus.CounterValue, value, labels...)
 }
 
-func (e emitter) cluster(s *status.Cluster, runs map[string]status.Runs) {
+func (e emitter) cluster(s *status.Cluster) {
 	e.gauge("gdask_scheduler_threads", float64(s.Threads))
 	memory := map[string]int64{"managed": 0, "unmanaged": 0, "spilled": 0, "limit": 0}
 	for i := range s.Workers {
@@ -199,10 +202,10 @@ func (e emitter) cluster(s *status.Cluster, runs map[string]status.Runs) {
 	for labels, n := range reasons {
 		e.gauge("gdask_scheduler_reasons", float64(n), labels[:]...)
 	}
-	for name, r := range runs {
-		e.counter("gdask_scheduler_runs_total", float64(r.Count), name)
-		e.counter("gdask_scheduler_failed_runs_total", float64(r.Failed), name)
-	}
+	j := cmp.Or(s.Journal, &status.Journal{})
+	e.gauge("gdask_scheduler_journal_bytes", float64(j.Bytes))
+	e.gauge("gdask_scheduler_journal_problem_seconds", j.ProblemSeconds)
+	e.gauge("gdask_scheduler_absent_workers", float64(len(j.AbsentWorkers)))
 }
 
 func (e emitter) load(l *loop.Load) {
@@ -244,6 +247,8 @@ func (e emitter) tasks(s *taskStats) {
 		e.counter("dask_scheduler_tasks_suspicious_total", float64(p.suspicious), p.name)
 		e.counter("dask_scheduler_tasks_compute_seconds_total", p.computeSeconds, p.name)
 		e.counter("dask_scheduler_tasks_transfer_seconds_total", p.transferSeconds, p.name)
+		e.counter("gdask_scheduler_runs_total", float64(p.runs), p.name)
+		e.counter("gdask_scheduler_failed_runs_total", float64(p.failedRuns), p.name)
 		for _, name := range slices.Sorted(maps.Keys(p.entered)) {
 			e.counter("dask_scheduler_prefix_state_totals_total", float64(p.entered[name]), p.name, name)
 		}

@@ -8,6 +8,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/profile"
 )
 
@@ -80,7 +81,9 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 			workers.add(w.Address, "worker "+w.Name, worker)
 		}
 		for _, p := range d.loop.Machine.Prefixes() {
-			keys.add(p.Name, p.Name, key)
+			if p.Name != history.Others { // workers know only the real names
+				keys.add(p.Name, p.Name, key)
+			}
 		}
 	})
 	if err != nil {

@@ -48,6 +48,7 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 		ResultBytes: tasks.bytes, Finished: tasks.finished, Tasks: tasks.states, TasksPerSecond: runsPerSecond(steps, now),
 		Workers: workerStatuses(d.loop, now), Exits: exitsOf(d.loop, now), Events: latestEvents(m.History().Events(time.Time{})),
 	}
+	s.Journal = journalStatus(d.loop, now)
 	s.Dashboard = d.Link(message.Host(s.Address))
 	for i := range s.Workers {
 		s.Threads += s.Workers[i].Threads
@@ -55,6 +56,19 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 	s.Prefixes = prefixStatuses(m, tasks, steps, s.Threads, prefixes)
 	setDiagnosis(s, diagnosis.Latest(m, now))
 	return s
+}
+
+// journalStatus returns nil if the scheduler has no journal.
+func journalStatus(l *loop.Loop, now time.Time) *status.Journal {
+	if l.Journal == nil {
+		return nil
+	}
+	s := l.Journal.Status()
+	j := &status.Journal{Directory: s.Directory, Bytes: s.Bytes, Problem: s.Problem, AbsentWorkers: append([]string{}, l.Machine.AbsentWorkers()...)}
+	if s.Problem != "" {
+		j.ProblemSeconds = max(now.Sub(s.Since), 0).Seconds()
+	}
+	return j
 }
 
 func setDiagnosis(s *status.Cluster, d diagnosis.Diagnosis) {

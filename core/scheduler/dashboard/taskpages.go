@@ -80,7 +80,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		}
 		data.Workers = append(data.Workers, link)
 	}
-	data.Kind, data.Explain, data.Story = key.Prefix(), m.Explain(key), m.Story(key)
+	data.Kind, data.Explain, data.Story = history.KindName(key.Prefix()), m.Explain(key), m.Story(key)
 }
 
 // addPast fills in the task's history, which is available even after the task is forgotten.

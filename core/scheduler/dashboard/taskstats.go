@@ -9,41 +9,37 @@ import (
 type taskStats struct {
 	states    map[string]int // number of tasks in each state
 	bytes     int64          // total size of all results
-	finished  int64          // successful runs since startup
+	finished  int64          // successful runs in the history
 	forgotten int64
 	groups    int
 	prefixes  []prefixStats
 }
 
 type prefixStats struct {
-	name            string
-	states          map[string]int // number of tasks in each state
-	entered         map[string]int // number of transitions into each state
-	bytes           int64
-	suspicious      int64 // worker deaths while running one of these tasks
-	computeSeconds  float64
-	transferSeconds float64
-	finished        int64 // successful runs since startup
-	tasks           int
-	unfinished      int
-	inputs          []string
+	name             string
+	states           map[string]int // number of tasks in each state
+	entered          map[string]int // number of transitions into each state
+	bytes            int64
+	suspicious       int64 // worker deaths while running one of these tasks
+	computeSeconds   float64
+	transferSeconds  float64
+	finished         int64 // successful runs in the history
+	runs, failedRuns int64 // since startup, as Prometheus expects
+	tasks            int
+	unfinished       int
+	inputs           []string
 }
 
 func taskStatsOf(m *state.Machine) *taskStats {
 	counts := m.Counts()
-	groups := m.Groups()
-	s := &taskStats{states: byState(&counts), forgotten: int64(counts[state.Forgotten]), groups: len(groups)}
-	bytes := map[string]int64{}
-	for _, g := range groups {
-		bytes[g.Prefix] += g.Nbytes
-		s.bytes += g.Nbytes
-	}
+	s := &taskStats{states: byState(&counts), forgotten: int64(counts[state.Forgotten]), groups: m.CountGroups()}
 	for _, p := range m.Prefixes() {
 		s.finished += p.Finished
+		s.bytes += p.Nbytes
 		tasks := p.Counts.Total()
 		s.prefixes = append(s.prefixes, prefixStats{
 			name: p.Name, states: byState(&p.Counts), entered: enteredStates(&p.Entered),
-			bytes: bytes[p.Name], suspicious: p.Suspicious,
+			bytes: p.Nbytes, suspicious: p.Suspected, runs: p.Runs, failedRuns: p.FailedRuns,
 			computeSeconds: p.ComputeTotal.Seconds(), transferSeconds: p.TransferTotal.Seconds(),
 			finished: p.Finished, tasks: tasks, unfinished: tasks - p.Counts[state.Memory] - p.Counts[state.Released], inputs: p.Inputs,
 		})

@@ -100,7 +100,7 @@ func afterLastPause(steps []history.Step) []history.Step {
 
 func (f *facts) diagnose() Diagnosis {
 	speeds := speedsOf(f.cells)
-	reasons := slices.Concat(f.unrunnable(), f.slowWorkers(speeds), f.deaths(), f.threadTime(), f.memory(), f.failures())
+	reasons := slices.Concat(f.unrunnable(), f.losses(), f.slowWorkers(speeds), f.deaths(), f.threadTime(), f.memory(), f.failures())
 	Sort(reasons)
 	return Diagnosis{reasons, speeds}
 }
@@ -129,10 +129,14 @@ const maxOfOneSort = 3
 func (f *facts) unrunnable() (reasons []status.Reason) {
 	for _, h := range f.m.HeldBack() {
 		if h.Missing != "" && len(f.workers) > 0 && len(reasons) < maxOfOneSort {
+			example := status.Part{Text: h.Prefix, Page: TaskPage(h.Example.String())}
+			if len(h.Example) > history.MaxShownKey {
+				example = kindPart(h.Prefix)
+			}
 			reasons = append(reasons, status.NewReason("no-worker-fits", status.Problem, "%v cannot run on any connected worker: "+
 				"tasks such as %v need %v, and %v",
 				status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "no-worker"})},
-				status.Part{Text: h.Prefix, Page: TaskPage(h.Example.String())}, h.Needs, h.Missing).
+				example, h.Needs, h.Missing).
 				WithAdvice("Start a matching worker, or submit the tasks without this restriction."))
 		}
 	}
@@ -148,6 +152,18 @@ func (f *facts) deaths() []status.Reason {
 	all := status.Part{Text: units.Count(len(deaths), "process"), Page: "info/main/events.html?type=deaths"}
 	return []status.Reason{status.NewReason("deaths", status.Problem, "%v died%v; most recently, %v ago: %v", all, f.lately,
 		units.FormatDuration(max(f.now.Sub(last.Time), 0).Truncate(time.Second)), secrets.RedactText(last.Text))}
+}
+
+// losses reports what did not survive a recent scheduler restart.
+func (f *facts) losses() (reasons []status.Reason) {
+	for _, e := range slices.Backward(f.m.History().Events(f.eventsSince)) {
+		if e.Type == status.StateLost && len(reasons) < maxOfOneSort {
+			ago := status.Part{Text: units.FormatDuration(max(f.now.Sub(e.Time), 0).Truncate(time.Second)) + " ago", Page: "info/main/events.html?type=changes"}
+			reasons = append(reasons, status.NewReason("state-lost", status.Problem, "%v (%v)", secrets.RedactText(e.Text), ago).
+				WithAdvice("Check the programs that were running, and scatter or submit again whatever they are missing."))
+		}
+	}
+	return reasons
 }
 
 func (f *facts) failures() []status.Reason {

@@ -21,9 +21,9 @@ const (
 // memory reports what is using memory and how that affects the cluster.
 func (f *facts) memory() []status.Reason {
 	sizes, all := map[string]int64{}, int64(0)
-	for _, g := range f.m.Groups() {
-		sizes[g.Prefix] += g.Nbytes
-		all += g.Nbytes
+	for _, p := range f.m.Prefixes() {
+		sizes[p.Name] = p.Nbytes
+		all += p.Nbytes
 	}
 	reasons := append(f.spilling(), f.unmanaged()...)
 	if kind, size := largest(sizes); all >= minResults {

@@ -2,12 +2,12 @@ package loop
 
 import (
 	"bytes"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -15,7 +15,7 @@ import (
 // period, as in Dask's Scheduler.computations.
 type Computation struct {
 	Start       time.Time
-	Groups      map[string]struct{} // task group names
+	Groups      map[string]struct{} // names of up to history.MaxKinds task groups
 	Code        []wire.Opaque       // distinct client source locations, pickled
 	Annotations []wire.Opaque       // graph-level annotations, pickled
 }
@@ -33,7 +33,7 @@ func (r *clientReader) recordComputation(m *wire.UpdateGraph, tasks []wire.TaskD
 	groups := map[string]struct{}{}
 	last := ""
 	for i := range tasks {
-		if g := tasks[i].Key.Group(); g != last {
+		if g := tasks[i].Key.Group(); g != last && len(g) <= history.MaxShownKey && len(groups) < history.MaxKinds {
 			last = g
 			groups[strings.Clone(g)] = struct{}{} // a substring would keep the whole message alive
 		}
@@ -47,7 +47,11 @@ func (l *Loop) addToComputation(groups map[string]struct{}, code, annotations wi
 		l.Computations.Add(&Computation{Start: l.now, Groups: map[string]struct{}{}})
 	}
 	c := l.Computations.Newest(1)[0]
-	maps.Copy(c.Groups, groups)
+	for g := range groups {
+		if len(c.Groups) < history.MaxKinds {
+			c.Groups[g] = struct{}{}
+		}
+	}
 	c.Code, c.Annotations = addPart(c.Code, code), addPart(c.Annotations, annotations)
 }
 

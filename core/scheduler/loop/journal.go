@@ -27,6 +27,7 @@ type journaling struct {
 
 	records     []record.Record
 	syncWaiters []syncWaiter
+	historyDue  time.Time
 }
 
 type syncWaiter struct {
@@ -72,6 +73,7 @@ func (l *Loop) commit() {
 	if l.Journal == nil {
 		return
 	}
+	l.recordHistory()
 	records := l.Machine.TakeRecords()
 	if records = append(records, l.records...); len(records) > 0 {
 		l.Journal.Append(records)
@@ -79,6 +81,18 @@ func (l *Loop) commit() {
 	clear(l.records)
 	l.records = l.records[:0]
 	l.notifyAfterSync()
+}
+
+// historyInterval is how often changes to the history are recorded.
+const historyInterval = 2 * time.Second
+
+// recordHistory records the changes to the history if they are due. It runs at the end of a
+// batch, so that they cover all events with that batch's time. Ticks ensure there are batches.
+func (l *Loop) recordHistory() {
+	if l.suspended || !l.now.Before(l.historyDue) {
+		l.Record(l.Machine.TakeHistoryRecords()...)
+		l.historyDue = l.now.Add(historyInterval)
+	}
 }
 
 func (l *Loop) notifyAfterSync() {

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 )
 
 // logFailure logs task failures at a level that is visible by default. It does nothing if
@@ -30,7 +31,7 @@ func (l *Loop) logFailure(m *failure.Message) {
 	if m.Others {
 		message = "more tasks failed in multiple functions"
 	} else {
-		fields = append(fields, "function", m.Task.Key.Prefix())
+		fields = append(fields, "function", history.KindName(m.Task.Key.Prefix()))
 	}
 	l.Log.Log(level, message, append(fields, "latest key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())...)
 }

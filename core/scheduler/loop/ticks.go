@@ -221,7 +221,7 @@ func (l *Loop) IdleSince() any {
 // countBusy returns the number of tasks that are running or waiting for a worker.
 func (l *Loop) countBusy() int {
 	n := l.Machine.Counts()
-	return n[state.Processing] + n[state.Queued] + n[state.NoWorker]
+	return n[state.Processing] + n[state.Queued] + n[state.NoWorker] + l.Machine.CountRecovering()
 }
 
 // checkIdle shuts down the scheduler if the idle timeout has expired.

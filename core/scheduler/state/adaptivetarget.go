@@ -38,6 +38,9 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 	}
 	n := len(m.workers.list)
 	target := max(m.scaling.targetByWork(duration.Seconds()), m.scaling.targetByMemory())
+	if m.recovery != nil { // the workload is unknown until the workers have reported
+		return max(target, n+len(m.recovery.absent))
+	}
 	if target < n {
 		return n - len(m.WorkersToClose(ScaleDown{N: -1}))
 	}
@@ -122,7 +125,7 @@ type ScaleDown struct {
 // skips workers that have long-running tasks or participate in a shuffle, since that work
 // would have to restart, and workers that host actors, whose state would be lost.
 func (m *Machine) WorkersToClose(options ScaleDown) (addresses []string) {
-	if options.N == 0 {
+	if options.N == 0 || options.N < 0 && m.recovery != nil { // workers only look idle during a recovery
 		return nil
 	}
 	if !(options.MemoryRatio > 0) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
@@ -19,6 +20,8 @@ const (
 	maxExplanationLines  = 20
 	maxExplainedInputs   = 3
 	maxExplainedPrograms = 3
+	// maxExplainedWorkers is the number of absent workers that are named.
+	maxExplainedWorkers = 5
 )
 
 // Explain returns a human-readable explanation of why a task is not running, or of its
@@ -48,6 +51,11 @@ type explainer struct {
 }
 
 func (x *explainer) addLine(format string, a ...any) {
+	for i := range a {
+		if k, ok := a[i].(wire.Key); ok {
+			a[i] = history.ShownKey(k)
+		}
+	}
 	x.lines = append(x.lines, fmt.Sprintf(format, a...))
 }
 
@@ -105,6 +113,10 @@ func (x *explainer) task(t *task) {
 	x.seen[t] = true
 	switch t.state {
 	case Released:
+		if t.is(flagRecovering) && x.m.recovery != nil {
+			x.recovering(t)
+			return
+		}
 		x.addLine("%v is released%s: no client holds a future for it, and no pending task depends on it", t.key, x.enteredText(t))
 	case Waiting:
 		x.waiting(t)
@@ -121,6 +133,16 @@ func (x *explainer) task(t *task) {
 	}
 }
 
+func (x *explainer) recovering(t *task) {
+	absent := x.m.AbsentWorkers()
+	names := strings.Join(absent[:min(len(absent), maxExplainedWorkers)], ", ")
+	if n := len(absent) - maxExplainedWorkers; n > 0 {
+		names += fmt.Sprintf(" and %d more", n)
+	}
+	x.addLine("%v was recovered after a scheduler restart and is waiting for %s to reconnect (%s), in case it already ran there; the wait ends in at most %v",
+		t.key, units.Count(len(absent), "worker"), names, max(recoveryTimeout-x.m.recovery.waited, time.Second).Round(time.Second))
+}
+
 func (x *explainer) waiting(t *task) {
 	var missing []*task
 	var names []string
@@ -128,7 +150,7 @@ func (x *explainer) waiting(t *task) {
 		if d := t.dependencies[i].task; d.state != Memory {
 			missing = append(missing, d)
 			if len(names) < maxExplainedInputs {
-				names = append(names, d.key.String())
+				names = append(names, history.ShownKey(d.key))
 			}
 		}
 	}
@@ -310,7 +332,7 @@ func (x *explainer) function(name string) bool {
 	}
 	if p.counts.Total() == 0 {
 		for _, f := range x.m.records.failures.Newest() {
-			if f.Key.Prefix() == name {
+			if history.KindName(f.Key.Prefix()) == name {
 				return x.failed(f.Key)
 			}
 		}

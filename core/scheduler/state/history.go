@@ -3,10 +3,12 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -14,13 +16,64 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// History returns the history recorded since startup. It is owned by the machine and must
-// not be modified.
+// History returns the recorded history. It is owned by the machine and must not be modified.
 func (m *Machine) History() *history.History { return m.records.history }
+
+// TakeHistoryRecords returns the journal records for what has changed in the history since
+// the previous call.
+func (m *Machine) TakeHistoryRecords() []record.Record { return m.records.history.TakeRecords() }
+
+// recoverHistory continues the history in the journal. tasks are the recovered tasks.
+func (m *Machine) recoverHistory(s *record.State, tasks []*task) {
+	h := m.records.history
+	found := h.Restore(s, m.event.now)
+	if len(tasks) > 0 {
+		h.Resume(m.event.now)
+	}
+	totals := h.Totals()
+	for _, name := range slices.Sorted(maps.Keys(totals)) {
+		succeeded := totals[name].Count - totals[name].Failed
+		if l := &m.tasks.listed; name == history.Others {
+			l.others.finished, l.merged = l.others.finished+succeeded, true
+			continue
+		}
+		p := m.prefixNamed(name)
+		m.tasks.list(p)
+		p.finished += succeeded
+	}
+	m.recoverFailures(tasks, found)
+}
+
+// recoverFailures lists the recovered tasks that had failed. The history is saved later
+// than the tasks, so only the failures after its last one remain to be counted.
+func (m *Machine) recoverFailures(tasks []*task, hadHistory bool) {
+	var failed []*task
+	for _, t := range tasks {
+		if t.state == Erred && t.cause().Key == t.key {
+			failed = append(failed, t)
+		}
+	}
+	slices.SortStableFunc(failed, func(a, b *task) int { return a.cause().Failed.At.Compare(b.cause().Failed.At) })
+	counted := m.records.history.LastFailure()
+	for _, t := range failed {
+		f := t.cause().Failed
+		isNew := !hadHistory || f.At.After(counted)
+		if f.At.IsZero() { // converted from a state file
+			f.At = m.records.history.Start()
+		}
+		m.records.failures.Add(f)
+		if isNew {
+			m.addFailure(t, f, false)
+		}
+	}
+}
 
 // addRun records a task run reported by a worker. cause is nil if the run succeeded.
 func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int64, cause *failure.Cause) {
 	r := history.Run{Key: t.key, Kind: t.prefix.name, Phases: phases, Bytes: clampBytes(nbytes), Failed: cause != nil}
+	if t.prefix.runs++; r.Failed {
+		t.prefix.failedRuns++
+	}
 	if len(phases) > 1 {
 		r.Fetched = t.fetchedKind(phases)
 	}
@@ -327,3 +380,11 @@ func (e Changed) apply(m *Machine) {
 type ReportBegins struct{}
 
 func (ReportBegins) apply(m *Machine) { m.records.history.Cut() }
+
+// CountRecovering returns the number of recovered tasks that are waiting for workers to reconnect.
+func (m *Machine) CountRecovering() int {
+	if m.recovery == nil {
+		return 0
+	}
+	return len(m.recovery.tasks)
+}

@@ -2,32 +2,103 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
 // prefix holds the statistics of all tasks with the same name. It corresponds to Dask's
-// TaskPrefix.
+// TaskPrefix. It exists as long as it has tasks or is listed; see listedPrefixes.
 type prefix struct {
+	*prefixTotals      // its own if it is listed, and otherwise shared with all unlisted prefixes
 	name               string
 	counts             Counts
+	groups             int
+	lastUse            uint64
+	listed             bool
 	meanDuration       float64 // moving average of recent runs, in seconds
 	samples            int     // runs since the last one that was too long to pipeline; 0 if none has finished
 	maxDuration        float64
-	computeSeconds     float64
-	transferSeconds    float64 // total time spent fetching dependencies
 	configuredDuration float64 // configured duration in seconds; 0 if not set
 	longestRunning     float64 // longest run in progress, in seconds; tracked only until a run finishes
-	stateEntries       Counts  // cumulative number of transitions into each state
 	meanBytes          float64
-	finished           int64
-	suspicious         int64
+	results            int64       // number of results measured for meanBytes
 	resultType         *resultType // type of the most recent result
 	assumed            assumedDurations
 	inputs             []string // prefixes of the tasks' dependencies, collected since the prefix was last empty
+}
+
+// prefixTotals holds the cumulative counters of a prefix.
+type prefixTotals struct {
+	stateEntries     Counts // number of transitions into each state
+	computeSeconds   float64
+	transferSeconds  float64 // time spent fetching dependencies
+	finished         int64   // includes the runs before a restart
+	runs, failedRuns int64
+	suspicious       int64 // worker deaths blamed on the tasks
+	acquitted        int64 // those that turned out to have another cause
+}
+
+func (t *prefixTotals) add(o *prefixTotals) {
+	for s, n := range o.stateEntries {
+		t.stateEntries[s] += n
+	}
+	t.computeSeconds += o.computeSeconds
+	t.transferSeconds += o.transferSeconds
+	t.finished += o.finished
+	t.runs += o.runs
+	t.failedRuns += o.failedRuns
+	t.suspicious += o.suspicious
+	t.acquitted += o.acquitted
+}
+
+// listedPrefixes holds the prefixes that are reported by name. The rest are reported
+// together as history.Others. Totals only ever move into others, so no counter decreases.
+type listedPrefixes struct {
+	all    []*prefix
+	others prefixTotals
+	merged bool // some prefix has been merged into others
+	uses   uint64
+}
+
+// isIn reports whether p has the given name, or is reported under it.
+func (p *prefix) isIn(name string) bool { return p.name == name || !p.listed && name == history.Others }
+
+// list marks p as recently used, and lists it if necessary.
+func (ix *taskIndex) list(p *prefix) {
+	l := &ix.listed
+	l.uses++
+	if p.lastUse = l.uses; p.listed {
+		return
+	}
+	if len(l.all) >= history.MaxKinds-1 { // Others takes the last place
+		ix.unlistHalf()
+	}
+	p.prefixTotals, p.listed, l.all = new(prefixTotals), true, append(l.all, p)
+}
+
+// unlistHalf keeps the prefixes with the most tasks and, among equals, the most recently used.
+func (ix *taskIndex) unlistHalf() {
+	l := &ix.listed
+	slices.SortFunc(l.all, func(a, b *prefix) int {
+		return cmp.Or(cmp.Compare(b.counts.Total(), a.counts.Total()), cmp.Compare(b.lastUse, a.lastUse))
+	})
+	for _, p := range l.all[history.MaxKinds/2:] {
+		l.others.add(p.prefixTotals)
+		p.prefixTotals, p.listed = &l.others, false
+		ix.forgetIfUnused(p)
+	}
+	l.all, l.merged = slices.Delete(l.all, history.MaxKinds/2, len(l.all)), true
+}
+
+func (ix *taskIndex) forgetIfUnused(p *prefix) {
+	if p.groups == 0 && !p.listed {
+		delete(ix.prefixes, p.name)
+	}
 }
 
 // group is a task group: the tasks with the same name and token, typically from one
@@ -51,21 +122,23 @@ func (s *shared) groupOf(k wire.Key) *group {
 	g := s.tasks.groups[name]
 	if g == nil {
 		name = string(append([]byte(nil), name...)) // copy, since the group outlives the key
-		g = &group{name: name, prefix: s.prefixOf(name)}
+		g = &group{name: name, prefix: s.prefixNamed(history.KindName(wire.PrefixOfGroup(name)))}
 		s.tasks.groups[name] = g
-		if g.prefix.counts.Total() == 0 {
+		if g.prefix.groups++; g.prefix.groups == 1 {
 			g.prefix.inputs = nil
 		}
 	}
+	s.tasks.list(g.prefix)
 	s.tasks.lastGroup = g
 	return g
 }
 
-func (s *shared) prefixOf(group string) *prefix {
-	name := wire.PrefixOfGroup(group)
+// prefixNamed returns a prefix, creating it if necessary. The caller must list it.
+func (s *shared) prefixNamed(name string) *prefix {
 	p := s.tasks.prefixes[name]
 	if p == nil {
-		p = &prefix{name: name, configuredDuration: s.config.DefaultTaskDurations[name].Seconds()}
+		name = strings.Clone(name) // the prefix outlives its group, whose name can be huge
+		p = &prefix{prefixTotals: &s.tasks.listed.others, name: name, configuredDuration: s.config.DefaultTaskDurations[name].Seconds()}
 		s.tasks.prefixes[name] = p
 	}
 	return p
@@ -75,6 +148,8 @@ func (ix *taskIndex) removeFromGroup(t *task) {
 	g := t.group
 	if g.tasks--; g.tasks == 0 {
 		delete(ix.groups, g.name)
+		g.prefix.groups--
+		ix.forgetIfUnused(g.prefix)
 		if ix.lastGroup == g {
 			ix.lastGroup = nil
 		}
@@ -105,9 +180,10 @@ func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
 		p.addDuration(d, m.placement.maxPipelinedSeconds())
 	}
 	p.finished++
-	p.meanBytes += (float64(max(r.Nbytes, 0)) - p.meanBytes) / float64(min(p.finished, 16))
+	p.results++
+	p.meanBytes += (float64(max(r.Nbytes, 0)) - p.meanBytes) / float64(min(p.results, 16))
 	t.resultType = p.resultTypeOf(r)
-	if len(p.assumed.tasks) > 0 && p.finished&(p.finished-1) == 0 { // repeat at powers of two: early runs may be slower
+	if len(p.assumed.tasks) > 0 && p.results&(p.results-1) == 0 { // repeat at powers of two: early runs may be slower
 		p.correctAssumedDurations(m.config.UnknownTaskDuration)
 	}
 }
@@ -194,8 +270,12 @@ type PrefixInfo struct {
 	MaxDuration  time.Duration
 	Finished     int64 // cumulative number of finished tasks
 	Suspicious   int64 // number of worker deaths blamed on these tasks
+	Suspected    int64 // includes the deaths that turned out to have another cause, so it never decreases
 	MeanNbytes   int64
-	ComputeTotal time.Duration // total compute time of all runs
+	Nbytes       int64 // total size of the results in memory
+	// Runs counts the runs since this scheduler started, including the FailedRuns.
+	Runs, FailedRuns int64
+	ComputeTotal     time.Duration // total compute time of all runs
 	// TransferTotal is the total time spent fetching dependencies.
 	TransferTotal time.Duration
 	// Entered is the cumulative number of transitions into each state.
@@ -214,24 +294,47 @@ type GroupInfo struct {
 	Start, Stop  float64 // Unix seconds on the workers' clocks; 0 if nothing has run
 }
 
-// Prefixes returns the statistics of all task prefixes, sorted by name. Statistics are
-// retained after the tasks are forgotten.
+// Prefixes returns the statistics of up to history.MaxKinds task prefixes, sorted by name.
+// If there have been more, the rest are combined under the name history.Others. Statistics
+// are retained after the tasks are forgotten.
 func (m *Machine) Prefixes() []PrefixInfo {
-	r := make([]PrefixInfo, 0, len(m.tasks.prefixes))
-	for _, p := range m.tasks.prefixes {
-		mean := time.Duration(-1)
-		if p.samples > 0 {
-			mean = seconds(p.meanDuration)
+	l := &m.tasks.listed
+	nbytes := map[*prefixTotals]int64{}
+	for _, g := range m.tasks.groups {
+		if g.nbytes != 0 {
+			nbytes[g.prefix.prefixTotals] += g.nbytes
 		}
-		r = append(r, PrefixInfo{
-			Name: p.name, Counts: p.counts, MeanDuration: mean, MaxDuration: seconds(p.maxDuration),
-			Finished: p.finished, Suspicious: p.suspicious, MeanNbytes: int64(p.meanBytes),
-			ComputeTotal: seconds(p.computeSeconds), TransferTotal: seconds(p.transferSeconds), Entered: p.stateEntries, Inputs: p.inputs,
-		})
+	}
+	others := prefix{prefixTotals: &l.others, name: history.Others, counts: m.tasks.counts}
+	r := make([]PrefixInfo, 0, len(l.all)+1)
+	for _, p := range l.all {
+		r = append(r, p.info(nbytes[p.prefixTotals]))
+		for s, n := range p.counts {
+			others.counts[s] -= n
+		}
+	}
+	if l.merged {
+		r = append(r, others.info(nbytes[&l.others]))
 	}
 	slices.SortFunc(r, func(a, b PrefixInfo) int { return strings.Compare(a.Name, b.Name) })
 	return r
 }
+
+func (p *prefix) info(nbytes int64) PrefixInfo {
+	mean := time.Duration(-1)
+	if p.samples > 0 {
+		mean = seconds(p.meanDuration)
+	}
+	return PrefixInfo{
+		Name: p.name, Counts: p.counts, MeanDuration: mean, MaxDuration: seconds(p.maxDuration),
+		Finished: p.finished, Suspicious: max(p.suspicious-p.acquitted, 0), Suspected: p.suspicious,
+		MeanNbytes: int64(p.meanBytes), Nbytes: nbytes, Runs: p.runs, FailedRuns: p.failedRuns,
+		ComputeTotal: seconds(p.computeSeconds), TransferTotal: seconds(p.transferSeconds), Entered: p.stateEntries, Inputs: p.inputs,
+	}
+}
+
+// CountGroups returns the number of task groups.
+func (m *Machine) CountGroups() int { return len(m.tasks.groups) }
 
 // Groups returns the statistics of all task groups, sorted by name.
 func (m *Machine) Groups() []GroupInfo {

@@ -434,7 +434,7 @@ type TaskFilter struct {
 }
 
 func (f *TaskFilter) matches(t *task, w *worker) bool {
-	return (f.Prefix == "" || t.prefix.name == f.Prefix) && (f.State == "" || t.state.String() == f.State) &&
+	return (f.Prefix == "" || t.prefix.isIn(f.Prefix)) && (f.State == "" || t.state.String() == f.State) &&
 		(f.Worker == "" || w != nil && (t.processingOn == w || t.whoHas.find(w) != nil))
 }
 

@@ -258,7 +258,7 @@ func (m *Machine) traceGraph(c *client, created []*task, wanted []wire.Key) {
 	}
 	kind := created[len(created)-1].prefix.name
 	if len(wanted) > 0 {
-		kind = strings.Clone(wanted[len(wanted)-1].Prefix())
+		kind = strings.Clone(history.KindName(wanted[len(wanted)-1].Prefix()))
 	}
 	m.records.traces.graphs++
 	g := &tracedGraph{GraphSpan: GraphSpan{
@@ -297,7 +297,7 @@ func (m *Machine) endGraphSpans() {
 
 func (m *Machine) traceRun(t *task, w *worker, r *history.Run, cause *failure.Cause) {
 	s := RunSpan{
-		Graph: t.rare.graph.Number, Key: strings.Clone(t.key.String()), Kind: r.Kind, Worker: w.registration.Name,
+		Graph: t.rare.graph.Number, Key: strings.Clone(history.ShownKey(t.key)), Kind: r.Kind, Worker: w.registration.Name,
 		Attempt: 1 + t.rare.retried + len(t.rare.deaths), Phases: slices.Clone(r.Phases), At: m.event.now, Bytes: r.Bytes,
 	}
 	if cause != nil {

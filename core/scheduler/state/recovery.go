@@ -155,6 +155,7 @@ func (e Recover) apply(m *Machine) {
 			m.recoverAmendment(t, a)
 		}
 	}
+	m.recoverHistory(e.State, r.tasks)
 	m.journal = &recorder{}
 	for _, c := range m.clients.byID {
 		c.journal = m.journal

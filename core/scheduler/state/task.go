@@ -34,6 +34,7 @@ const (
 type taskIndex struct {
 	*keytable.Table[task]
 	prefixes   map[string]*prefix
+	listed     listedPrefixes
 	groups     map[string]*group
 	lastGroup  *group // group of the newest task, cached because the next task usually shares it
 	counts     Counts

@@ -230,7 +230,7 @@ func (d *watchdog) checkWaitingTask(t *task) {
 	for i := range t.dependencies {
 		switch input := t.dependencies[i].task; {
 		case input.state == Memory:
-		case input.state.active():
+		case input.state.active(), input.is(flagRecovering):
 			missing++
 		default:
 			d.suspect(t, "it is waiting for %v, which is %v and will not be computed", input.key, input.state)

@@ -156,7 +156,7 @@ func (m *Machine) clearSuspicion(w *worker) {
 		if i := slices.Index(t.rare.deaths, &w.death.Death); i >= 0 {
 			t.rare.deaths = slices.Delete(t.rare.deaths, i, i+1)
 			t.suspicious--
-			t.prefix.suspicious--
+			t.prefix.acquitted++
 			m.journal.amend(t)
 		}
 	}

@@ -346,8 +346,8 @@ func TestExpectedDeathsAreNotHeldAgainstTasks(t *testing.T) {
 				s.do(e)
 			}
 			x := s.m.tasks.Get(ks("x")[0])
-			if int(x.suspicious) != c.count || x.prefix.suspicious != int64(c.count) || x.rare != nil && len(x.rare.deaths) != c.count {
-				t.Errorf("%d deaths count, %d of its prefix, want %d", x.suspicious, x.prefix.suspicious, c.count)
+			if int(x.suspicious) != c.count || x.prefix.suspicious-x.prefix.acquitted != int64(c.count) || x.rare != nil && len(x.rare.deaths) != c.count {
+				t.Errorf("%d deaths count, %d of its prefix, want %d", x.suspicious, x.prefix.suspicious-x.prefix.acquitted, c.count)
 			}
 			s.states("x no-worker")
 		})

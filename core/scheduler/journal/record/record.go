@@ -6,7 +6,11 @@
 // types, so fields may be added but must never change their name or meaning.
 package record
 
-import "github.com/gdask/gdask/sdk/wire"
+import (
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
 
 // A Record is one change to the State. It must not be modified once it has been handed to
 // the journal, which encodes it on another goroutine.
@@ -65,6 +69,10 @@ type Failure struct {
 	TracebackText string   `msgpack:"traceback_text"`
 	KnownErrors   []byte   `msgpack:"known_errors"`
 	Deaths        [][]byte `msgpack:"deaths"` // each is a wire.WorkerDeath, encoded as in the protocol
+	// These describe the failure for the history, if known.
+	Time    time.Time `msgpack:"time,omitempty"`
+	Client  string    `msgpack:"client,omitempty"`
+	Workers []string  `msgpack:"workers,omitempty"` // addresses
 }
 
 // Value is a msgpack value from a client or worker, with its out-of-band frames.

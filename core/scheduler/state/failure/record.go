@@ -10,6 +10,9 @@ func (c *Cause) Record() *record.Failure {
 		Origin: c.Key, Exception: record.ValueOf(c.Exception), Traceback: record.ValueOf(c.Traceback),
 		ExceptionText: c.ExceptionText, TracebackText: c.TracebackText, KnownErrors: c.KnownErrors,
 	}
+	if t := c.Failed; t != nil {
+		f.Time, f.Client, f.Workers = t.At, t.Client, t.ErredOn
+	}
 	for _, d := range c.Deaths {
 		b, _ := d.MarshalMsg(nil) // never fails
 		f.Deaths = append(f.Deaths, b)
@@ -29,5 +32,6 @@ func FromRecord(f *record.Failure) *Cause {
 			c.Deaths = append(c.Deaths, d)
 		}
 	}
+	c.Failed = NewTask(c, f.Time, f.Client, f.Workers)
 	return c
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -33,6 +34,7 @@ type errorGroup struct {
 	first          time.Time
 	task           *failure.Task    // most recent failure
 	attempts       []status.Attempt // oldest first
+	entry
 }
 
 // AddFailure records a failed attempt. The attempt's key and message are taken from t.
@@ -42,7 +44,7 @@ func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt) {
 		return
 	}
 	a.Time, a.Key, a.Client, a.Message = t.At, strings.Clone(t.Name()), t.Client, strings.Clone(t.Summary())
-	g := h.errors.take(kind, causeOf(a.Message))
+	g := h.errors.take(kind, causeOf(a.Message), &h.journal)
 	if g.count++; g.count == 1 {
 		g.first = t.At
 	}
@@ -52,13 +54,13 @@ func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt) {
 	if len(g.attempts) == h.errors.kept {
 		g.attempts = slices.Delete(g.attempts, 0, 1)
 	}
-	g.task, g.attempts = t, append(g.attempts, a)
+	g.task, g.attempts, g.current = t, append(g.attempts, a), false
 	h.errors.groups = append(h.errors.groups, g)
 }
 
 // take removes the matching group from the list and returns it. If there is none, it
 // makes room for a new group and returns that.
-func (e *errorGroups) take(kind, cause string) *errorGroup {
+func (e *errorGroups) take(kind, cause string, j *journal) *errorGroup {
 	causes := 0
 	for i, g := range slices.Backward(e.groups) {
 		if g.kind != kind {
@@ -71,9 +73,12 @@ func (e *errorGroups) take(kind, cause string) *errorGroup {
 		causes++
 	}
 	if causes >= maxCauses && cause != Others {
-		return e.take(kind, Others)
+		return e.take(kind, Others, j)
 	}
-	if len(e.groups) == maxGroups {
+	if len(e.groups) >= maxGroups {
+		if old := e.groups[0]; old.saved {
+			j.add(record.ErrorGroups.Delete(pairKey(old.kind, old.cause)))
+		}
 		e.groups = slices.Delete(e.groups, 0, 1)
 	}
 	return &errorGroup{kind: kind, cause: cause}

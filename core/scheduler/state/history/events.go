@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/helper/ring"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -21,6 +22,7 @@ type events struct{ deaths, workers, changes, cancellations ring.Ring[*Event] }
 type Event struct {
 	status.Event
 	number uint64 // sequence number, for ordering simultaneous events
+	entry
 }
 
 func newEvents() events {
@@ -30,6 +32,13 @@ func newEvents() events {
 
 // AddEvent records an event.
 func (h *History) AddEvent(e status.Event) *Event {
+	h.changes++
+	added := &Event{Event: e, number: h.changes}
+	h.keepEvent(added)
+	return added
+}
+
+func (h *History) keepEvent(e *Event) {
 	list := &h.events.changes
 	switch {
 	case e.Type.IsDeath():
@@ -39,16 +48,21 @@ func (h *History) AddEvent(e status.Event) *Event {
 	case e.By == "":
 		list = &h.events.workers
 	}
-	h.changes++
-	added := &Event{e, h.changes}
-	list.Add(added)
-	return added
+	slot := list.Next()
+	if old := *slot; old != nil && old.saved {
+		h.journal.add(record.HistoryEvents.Delete(numberKey(old.number)))
+	}
+	*slot = e
+}
+
+func (e *events) lists() [4]*ring.Ring[*Event] {
+	return [...]*ring.Ring[*Event]{&e.deaths, &e.workers, &e.changes, &e.cancellations}
 }
 
 // Correct updates the type and text of an event.
 func (h *History) Correct(e *Event, t status.EventType, text string) {
 	if e.Type != t || e.Text != text {
-		e.Type, e.Text = t, text
+		e.Type, e.Text, e.current = t, text, false
 		h.changes++
 	}
 }
@@ -56,7 +70,7 @@ func (h *History) Correct(e *Event, t status.EventType, text string) {
 // Events returns the events since the given time, oldest first.
 func (h *History) Events(since time.Time) []status.Event {
 	var found []*Event
-	for _, list := range []*ring.Ring[*Event]{&h.events.deaths, &h.events.workers, &h.events.changes, &h.events.cancellations} {
+	for _, list := range h.events.lists() {
 		for e := range list.All() {
 			if !e.Time.Before(since) {
 				found = append(found, e)

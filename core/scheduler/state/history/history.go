@@ -22,6 +22,7 @@ type History struct {
 	events   events
 	errors   errorGroups
 	changes  uint64
+	journal  journal
 }
 
 // New returns an empty History that keeps up to the given number of failures per error

@@ -102,7 +102,7 @@ func TestMemoryIsBoundedAndTotalsStayRight(t *testing.T) {
 		t.Errorf("%d runs in the totals, and %g s in the timeline", sum.Count, compute)
 	}
 	for name, size := range map[string][2]int{
-		"kinds": {len(h.kinds.byName), maxKinds + 1}, "minutes": {len(h.minutes.closed), maxMinutes}, "cells": {cells, maxCells},
+		"kinds": {len(h.kinds.byName), MaxKinds + 1}, "minutes": {len(h.minutes.closed), maxMinutes}, "cells": {cells, maxCells},
 		"totals": {len(h.minutes.totals), maxCells}, "open": {len(h.minutes.open.cells), maxOpenCells}, "steps": {len(h.timeline.steps), maxSteps + 1},
 	} {
 		if size[0] > size[1] {

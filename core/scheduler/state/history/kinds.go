@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -16,11 +17,13 @@ const (
 	Others = "(others)"
 	// Colours is the number of colors available for task prefixes.
 	Colours = 8
-	// maxKinds is the maximum number of task prefixes with separate totals. When it is
-	// exceeded, the least recently run half is merged into Others.
-	maxKinds = 2000
+	// MaxKinds is the maximum number of task prefixes with separate totals. When it is
+	// reached, the least recently run half is merged into Others.
+	MaxKinds = 2000
 	// colourSeconds is the time constant of the exponential decay of kinds.used.
 	colourSeconds = 15 * 60
+	// newKindSeconds is the use counted for a new prefix, so that the next one gets a different color.
+	newKindSeconds = 1e-3
 )
 
 // kinds holds the cumulative totals per task prefix, excluding the open minute.
@@ -35,11 +38,24 @@ type kind struct {
 	colour int
 	runs   status.Runs
 	last   float64 // time of the last run, accurate to a minute
+	entry
 }
 
 // Running records that a task with the given prefix has started, so that the prefix is
 // assigned a color before the task finishes.
-func (h *History) Running(now time.Time, name string) { h.kindOf(name, seconds(now)) }
+func (h *History) Running(now time.Time, name string) {
+	if len(h.kinds.byName) >= MaxKinds && h.kinds.byName[name] == nil {
+		h.makeRoomForKind()
+	}
+	h.kindOf(name, seconds(now))
+}
+
+// makeRoomForKind merges the least recently run prefixes into Others, everywhere.
+func (h *History) makeRoomForKind() {
+	h.Cut()
+	gone := h.kinds.trim(&h.journal)
+	h.minutes.mergeKinds(gone, &h.journal)
+}
 
 func (h *History) kindOf(name string, now float64) *kind {
 	k := h.kinds.byName[name]
@@ -55,10 +71,9 @@ func (h *History) kindOf(name string, now float64) *kind {
 // takeColour returns the color that covers the least area in charts, which keeps the
 // dominant prefixes distinguishable when there are many.
 func (ks *kinds) takeColour(now float64) int {
-	const newKind = 1e-3 // in seconds; ensures that the next prefix gets a different color
 	ks.age(now)
 	colour := slices.Index(ks.used[:], slices.Min(ks.used[:]))
-	ks.used[colour] += newKind
+	ks.used[colour] += newKindSeconds
 	return colour
 }
 
@@ -79,20 +94,21 @@ func (h *History) Colour(name string) int {
 	return -1
 }
 
-// trim merges old prefixes into Others if there are too many, and returns the ones it removed.
-func (ks *kinds) trim() (removed map[string]bool) {
-	if len(ks.byName) <= maxKinds {
-		return nil
-	}
+// trim merges old prefixes into Others, and returns the ones it removed.
+func (ks *kinds) trim(j *journal) (removed map[string]bool) {
 	others := cmp.Or(ks.byName[Others], &kind{name: Others})
 	delete(ks.byName, Others)
 	oldest := slices.SortedFunc(maps.Values(ks.byName), func(a, b *kind) int { return cmp.Or(cmp.Compare(a.last, b.last), cmp.Compare(a.name, b.name)) })
 	removed = map[string]bool{}
-	for _, k := range oldest[:len(oldest)-maxKinds/2] {
+	for _, k := range oldest[:len(oldest)-MaxKinds/2] {
 		others.runs.Add(&k.runs)
 		removed[k.name] = true
 		delete(ks.byName, k.name)
+		if k.saved {
+			j.add(record.PrefixTotals.Delete(k.name))
+		}
 	}
+	others.current = false
 	ks.byName[Others] = others
 	return removed
 }

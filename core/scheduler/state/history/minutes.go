@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -66,6 +67,8 @@ type minute struct {
 	cells       []*cell
 	cpu         map[string]float64 // CPU time in seconds, by worker
 	kinds       []status.NamedRuns // set when the minute is closed
+	number      uint64             // key in the journal
+	entry
 }
 
 // isAfter reports whether the midpoint of the minute is at or after since.
@@ -81,6 +84,7 @@ type minutes struct {
 type total struct {
 	status.Runs
 	last float64
+	entry
 }
 
 func newMinutes() minutes {
@@ -94,7 +98,9 @@ func (h *History) cellOf(w *Worker, kind string, now float64) *cell {
 	m, key := &h.minutes, cellKey{kind, w.Name}
 	c := m.index[key]
 	if c == nil {
-		if len(m.open.cells) >= maxOpenCells || len(h.kinds.byName) > maxKinds {
+		if len(h.kinds.byName) >= MaxKinds && h.kinds.byName[kind] == nil {
+			h.makeRoomForKind()
+		} else if len(m.open.cells) >= maxOpenCells {
 			h.Cut()
 		}
 		if len(m.open.cells) == 0 {
@@ -122,19 +128,19 @@ func (h *History) Cut() {
 	if len(m.open.cells) > 0 {
 		sums := map[string]status.Runs{}
 		for _, c := range m.open.cells {
-			c.closed = true
+			c.closed, c.kind.current = true, false
 			c.kind.runs.Add(&c.Runs)
 			addTo(sums, c.Kind, &c.Runs)
 			m.addTotal(cellKey{c.Kind, c.Worker}, &c.Runs, m.open.last)
 		}
 		h.kinds.age(m.open.last)
-		m.open.kinds = longestFirst(sums)
+		m.open.kinds, m.open.current, h.journal.totalsChanged = longestFirst(sums), false, true
 		m.closed = append(m.closed, m.open)
 		m.open = minute{cpu: map[string]float64{}}
 		clear(m.index)
 	}
-	m.trimMinutes()
-	m.trimTotals(h.kinds.trim())
+	m.trimMinutes(&h.journal)
+	m.trimTotals(&h.journal)
 }
 
 func (m *minutes) addTotal(key cellKey, r *status.Runs, last float64) {
@@ -144,29 +150,63 @@ func (m *minutes) addTotal(key cellKey, r *status.Runs, last float64) {
 		m.totals[key] = t
 	}
 	t.Add(r)
-	t.last = max(t.last, last)
+	t.last, t.current = max(t.last, last), false
 }
 
-func (m *minutes) trimMinutes() {
+func (m *minutes) trimMinutes(j *journal) {
 	cells, kinds := 0, 0
 	for i := range slices.Backward(m.closed) {
 		x := &m.closed[i]
 		if cells += len(x.cells) + len(x.cpu); cells > maxCells {
-			x.cells, x.cpu = nil, nil
+			x.cells, x.cpu, x.current = nil, nil, x.current && x.cells == nil
 		}
 		if kinds += len(x.kinds); kinds > maxMinuteKinds || len(m.closed)-i > maxMinutes {
+			for _, old := range m.closed[:i+1] {
+				if old.saved {
+					j.add(record.Minutes.Delete(numberKey(old.number)))
+				}
+			}
 			m.closed = slices.Delete(m.closed, 0, i+1)
 			return
 		}
 	}
 }
 
-// trimTotals removes the totals of the prefixes in gone. If there are still too many, the
-// older half is merged into the Others worker.
-func (m *minutes) trimTotals(gone map[string]bool) {
-	if gone != nil {
-		maps.DeleteFunc(m.totals, func(k cellKey, _ *total) bool { return gone[k.kind] })
+// mergeKinds moves the runs of the prefixes in gone to Others. The open minute must be empty.
+func (m *minutes) mergeKinds(gone map[string]bool, j *journal) {
+	for k, t := range m.totals {
+		if gone[k.kind] {
+			m.removeTotal(k, j)
+			m.addTotal(cellKey{Others, k.worker}, &t.Runs, t.last)
+		}
 	}
+	for i := range m.closed {
+		x := &m.closed[i]
+		if !slices.ContainsFunc(x.kinds, func(k status.NamedRuns) bool { return gone[k.Name] }) {
+			continue
+		}
+		sums := map[string]status.Runs{}
+		for _, k := range x.kinds {
+			if gone[k.Name] {
+				k.Name = Others
+			}
+			addTo(sums, k.Name, &k.Runs)
+		}
+		// Cells are not merged, because workers can only be compared on the same prefix.
+		x.cells = slices.Clone(slices.DeleteFunc(x.cells, func(c *cell) bool { return gone[c.Kind] }))
+		x.kinds, x.current = longestFirst(sums), false
+	}
+}
+
+func (m *minutes) removeTotal(k cellKey, j *journal) {
+	if j.totalsChanged = true; m.totals[k].saved {
+		j.add(record.WorkerTotals.Delete(pairKey(k.kind, k.worker)))
+	}
+	delete(m.totals, k)
+}
+
+// trimTotals merges the older half of the totals into the Others worker if there are too many.
+func (m *minutes) trimTotals(j *journal) {
 	if len(m.totals) <= maxCells {
 		return
 	}
@@ -175,7 +215,7 @@ func (m *minutes) trimTotals(gone map[string]bool) {
 	})
 	for _, k := range keys[:len(keys)/2] {
 		t := m.totals[k]
-		delete(m.totals, k)
+		m.removeTotal(k, j)
 		m.addTotal(cellKey{k.kind, Others}, &t.Runs, t.last)
 	}
 }

@@ -107,6 +107,7 @@ func (s *Step) join(next *Step) {
 type timeline struct {
 	steps   []Step
 	sampled float64 // time of the last sample
+	resumed bool    // runs may have started under an earlier scheduler
 }
 
 // includes reports whether the timeline already covers second. This includes times before
@@ -171,7 +172,17 @@ func (t *timeline) addRun(r *Run, run *streamRun) {
 }
 
 func (t *timeline) addCompute(kind string, start, length float64) {
+	if first := float64(t.steps[0].Start); t.resumed && start < first {
+		start, length = first, start+length-first
+	}
 	Spread(t.steps, start, length, func(s *Step, seconds float64) { s.Of(kind).Compute += seconds })
+}
+
+// Resume starts the timeline for tasks that were submitted to an earlier scheduler. The
+// time that they ran before now is left out of it.
+func (h *History) Resume(now time.Time) {
+	h.advance(now)
+	h.timeline.resumed = true
 }
 
 // AddGraph records that a client submitted a graph with the given number of tasks.

@@ -118,6 +118,14 @@ export interface Event {
   text: string;
 }
 
+export interface Journal {
+  directory: string;
+  bytes: number;
+  problem: string;
+  problem_seconds: number;
+  absent_workers: string[];
+}
+
 export interface Cluster {
   name: string;
   address: string;
@@ -139,6 +147,7 @@ export interface Cluster {
   reasons: Reason[];
   events: Event[];
   tasks_per_second: number;
+  journal: Journal | null;
 }
 
 export interface KindSeries {
