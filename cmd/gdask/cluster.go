@@ -28,7 +28,10 @@ func (a *app) clusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "gdask", Short: "Run a scheduler, workers and a dashboard on this machine", Args: arguments(0, 0, ""),
 		Long: "Run a scheduler, workers and a dashboard on this machine until interrupted with Ctrl-C.\n" +
-			"Go and Python programs connect to the address printed at startup.",
+			"Go and Python programs connect to the address printed at startup.\n\n" +
+			"With --state-directory, the cluster survives a crash, and Ctrl-C, SIGTERM and SIGHUP only suspend it:\n" +
+			"programs, Slurm jobs and pods wait, and the same command continues where it left off. Use\n" +
+			"`gdask stop` to shut such a cluster down.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := a.loadCluster(cmd.Flags())
 			if err != nil {
@@ -38,6 +41,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		},
 	}
 	addClusterFlags(cmd.Flags(), &pidFile)
+	addGroup(cmd.Flags(), "Logs and files", func(f *pflag.FlagSet) { settings.AddStateFlag(f, "none") })
 	return cmd
 }
 
@@ -86,11 +90,20 @@ func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 
 // runCluster runs a cluster until ctx is done or the scheduler stops.
 func (a *app) runCluster(ctx context.Context, s *settings.Settings) error {
-	return a.withCluster(ctx, s, func(lc *cluster.LocalCluster) error {
-		a.banner(lc)
+	if err := s.CheckJournal(true); err != nil {
+		return err
+	}
+	journaled := s.Options.Scheduler.StateDirectory != "" && !s.Options.Scheduler.DisableJournal
+	return a.withCluster(ctx, s, journaled, func(lc *cluster.LocalCluster) error {
+		a.banner(lc, journaled)
 		defer service.FreeMemoryWhenQuiet(ctx)()
 		select {
 		case <-ctx.Done():
+			if journaled {
+				_, _ = fmt.Fprintf(a.err, "gdask: suspending the cluster; run the same command to continue. To shut it down and cancel its jobs, "+
+					"run `gdask stop %s` while it is running\n", lc.SchedulerAddress())
+				return lc.Suspend()
+			}
 			_, _ = fmt.Fprintln(a.err, "gdask: shutting down; interrupt again to kill")
 		case <-lc.Done():
 			_, _ = fmt.Fprintln(a.err, "gdask: shutting down because the scheduler stopped")
@@ -99,22 +112,29 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings) error {
 	})
 }
 
-// withCluster starts a cluster, calls use and closes the cluster.
-func (a *app) withCluster(ctx context.Context, s *settings.Settings, use func(*cluster.LocalCluster) error) error {
+// withCluster starts a cluster, calls use and closes the cluster. Unless journaled is set,
+// the cluster ignores the state directory.
+func (a *app) withCluster(ctx context.Context, s *settings.Settings, journaled bool, use func(*cluster.LocalCluster) error) error {
 	return a.start(ctx, s, func(s *settings.Settings, started func()) error {
-		return a.runClusterFor(ctx, s, func(lc *cluster.LocalCluster) error {
+		return a.runClusterFor(ctx, s, journaled, func(lc *cluster.LocalCluster) error {
 			started()
 			return use(lc)
 		})
 	})
 }
 
-func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, use func(*cluster.LocalCluster) error) error {
+func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, journaled bool, use func(*cluster.LocalCluster) error) error {
 	o, err := startOptions(s)
 	if err != nil {
 		return err
 	}
 	o.Logger, o.Plugins.Output = a.logger(s), a.err
+	o.Scheduler.DisableJournal = !journaled
+	if journaled && s.HasTemporaryCertificates() {
+		if err := keepCertificatesAt(&o, o.Logger, true); err != nil {
+			return err
+		}
+	}
 	reader := graphReader(s, o.Logger)
 	o.Scheduler.GraphReader = reader
 	start, cancel := context.WithTimeout(ctx, startTimeout)
@@ -126,7 +146,11 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, use func(
 		}
 		return errors.Join(err, closeInTime(ctx, reader.Close))
 	}
-	return errors.Join(use(lc), lc.Close(), closeInTime(ctx, reader.Close))
+	err = use(lc)
+	if closeErr := lc.Close(); !errors.Is(err, closeErr) { // after Suspend, Close repeats its error
+		err = errors.Join(err, closeErr)
+	}
+	return errors.Join(err, closeInTime(ctx, reader.Close))
 }
 
 // closeInTime calls closePart with a timeout of closeTimeout, even if ctx is already done.
@@ -137,7 +161,7 @@ func closeInTime(ctx context.Context, closePart func(context.Context) error) err
 }
 
 // banner prints the cluster's components and connection instructions.
-func (a *app) banner(c *cluster.LocalCluster) {
+func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 	_, _ = fmt.Fprintf(a.out, "%s\n\n  Scheduler at:  %s\n", c, c.SchedulerAddress())
 	if link := c.DashboardLink(); link != "" {
 		_, _ = fmt.Fprintf(a.out, "  Dashboard at:  %s\n", link)
@@ -163,6 +187,10 @@ func (a *app) banner(c *cluster.LocalCluster) {
 	if pools := c.Pools(); len(pools) == 1 {
 		class = pools[0].WorkerClass
 	}
-	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\nInterrupt (Ctrl-C) to close.\n",
-		howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), class))
+	effect := "close"
+	if journaled {
+		effect = "suspend the cluster, or run `gdask stop` to shut it down"
+	}
+	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\nInterrupt (Ctrl-C) to %s.\n",
+		howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), class), effect)
 }

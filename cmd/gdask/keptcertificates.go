@@ -13,8 +13,14 @@ import (
 // keepCertificates reuses the temporary certificates of the previous scheduler at the
 // same address, so that workers and clients can reconnect.
 func keepCertificates(o *cluster.LocalOptions, log hclog.Logger) error {
+	return keepCertificatesAt(o, log, false)
+}
+
+// keepCertificatesAt implements keepCertificates. keepsPort is set for a cluster, which
+// remembers a port that it chose itself.
+func keepCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort bool) error {
 	scheduler, err := o.SchedulerOptions()
-	if err != nil || strings.HasSuffix(scheduler.Listen[0], ":0") { // peers cannot reconnect to a random port
+	if err != nil || !keepsPort && strings.HasSuffix(scheduler.Listen[0], ":0") { // peers cannot reconnect to a random port
 		return err
 	}
 	directory, err := statefile.Directory(o.Scheduler.StateDirectory)

@@ -48,7 +48,8 @@ func (a *app) runCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "run [flags] -- PROGRAM [ARGUMENTS]", Short: "Run a program on a temporary cluster",
 		Long: "Start a cluster with the same flags and configuration as `gdask`, run a program that connects to\n" +
-			"it, and shut the cluster down when the program exits. The command exits with the program's code.\n\n" +
+			"it, and shut the cluster down when the program exits. The command exits with the program's code.\n" +
+			"The cluster keeps no journal, even if the configuration names a state directory.\n\n" +
 			"The scheduler address is passed in GDASK_SCHEDULER_ADDRESS and, for Python, DASK_SCHEDULER_ADDRESS.\n" +
 			"Certificates are passed in Dask's environment variables. Signals are forwarded to the program.\n" +
 			"Processes that the program leaves behind lose access to the cluster but are not terminated.",
@@ -72,7 +73,7 @@ func (a *app) runCommand() *cobra.Command {
 			}
 			r.path, r.args, r.showsOutput = path, args, showsOutput(&s.Options)
 			return service.WithPidFile(pidFile, func() error {
-				return a.withCluster(cmd.Context(), s, func(lc *cluster.LocalCluster) error { return r.run(cmd.Context(), lc) })
+				return a.withCluster(cmd.Context(), s, false, func(lc *cluster.LocalCluster) error { return r.run(cmd.Context(), lc) })
 			})
 		},
 	}

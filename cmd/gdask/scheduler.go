@@ -48,7 +48,9 @@ func (a *app) schedulerCommand() *cobra.Command {
 					return err
 				}
 			}
+			exitsWithParent := os.Getenv(process.LifelineEnv) != ""
 			a.complete = func(s *settings.Settings) error {
+				s.Options.Scheduler.DisableJournal = s.Options.Scheduler.DisableJournal || exitsWithParent
 				if s.Options.SchedulerPort == 0 && !cmd.Flags().Changed("port") {
 					s.Options.SchedulerPort = defaultPort
 				}
@@ -56,7 +58,9 @@ func (a *app) schedulerCommand() *cobra.Command {
 			}
 			s, err := a.load(cmd.Flags(), settings.SchedulerFlagKeys())
 			if err == nil {
-				s, err = a.check(s, func(s *settings.Settings) error { return s.CheckCertificates(security.Scheduler) })
+				s, err = a.check(s, func(s *settings.Settings) error {
+					return errors.Join(s.CheckCertificates(security.Scheduler), s.CheckJournal(false))
+				})
 			}
 			if err != nil {
 				return err
@@ -76,6 +80,7 @@ func (a *app) schedulerCommand() *cobra.Command {
 	f := cmd.Flags()
 	settings.AddListenFlags(f)
 	settings.AddPluginDirFlag(f)
+	settings.AddStateFlag(f, "gdask in the user's cache directory")
 	settings.AddSchedulerFlags(f, strconv.Itoa(defaultPort)+", 0 for a free port")
 	addNoDashboardFlag(f, &noDashboard, "disable the dashboard; same as --dashboard-address=none")
 	addFlagsWithoutEffect(f)

@@ -27,6 +27,7 @@ func (c *LocalCluster) Adapt(name string, o *scaling.Adaptive) error {
 	err := c.adapt(name, o)
 	if err == nil {
 		c.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: ownProgram, Text: workers.DescribeAdapt(name, o)})
+		err = c.journal.sync(c.ctx)
 	}
 	return err
 }
@@ -50,10 +51,20 @@ func (p *workerPool) adapt(o *scaling.Adaptive) error {
 	defer p.scaling.Unlock()
 	if o == nil {
 		p.controller.Stop()
-		return nil
+	} else if err := p.controller.Start(*o); err != nil {
+		return err
 	}
 	p.nextDecision = time.Time{}
-	return p.controller.Start(*o)
+	p.setAdapting(p.controller.Options())
+	p.apply(pool.Tick{}) // saves the options
+	return nil
+}
+
+// setAdapting sets the adaptive options that are saved with the pool's next event.
+func (p *workerPool) setAdapting(o *scaling.Adaptive) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.adapting = o
 }
 
 // adaptive returns the adaptive scaling options, or nil if the pool is scaled manually.
@@ -68,6 +79,7 @@ func (p *workerPool) scaleByHand(e pool.Scale) {
 	p.scaling.Lock()
 	defer p.scaling.Unlock()
 	p.controller.Stop()
+	p.setAdapting(nil)
 	p.apply(e)
 }
 
@@ -165,10 +177,10 @@ func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 		return p.nextDecision
 	}
 	p.nextDecision = now.Add(o.Interval)
-	if load == nil {
+	s := p.snapshot()
+	if load == nil || s.Recovering { // recovered tasks are not part of the load yet
 		return p.nextDecision
 	}
-	s := p.snapshot()
 	seen := adaptive.Observation{Load: *load, Target: s.Target}
 	for _, w := range s.Workers {
 		switch w.State {

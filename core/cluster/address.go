@@ -50,6 +50,9 @@ func (o *LocalOptions) readAddresses() (err error) {
 	if o.Host, err = comm.ReadAddress(o.Host); err != nil {
 		return field.Errorf("cluster: %s: %w", field.Name("Host"), err)
 	}
+	if o.ContactAddress, err = comm.ReadAddress(o.ContactAddress); err != nil {
+		return field.Errorf("cluster: %s: %w", field.Name("ContactAddress"), err)
+	}
 	o.Scheduler.Listen = slices.Clone(o.Scheduler.Listen)
 	for i, address := range o.Scheduler.Listen {
 		if o.Scheduler.Listen[i], err = comm.ReadAddress(address); err != nil {
@@ -78,6 +81,20 @@ func (o *LocalOptions) addressField() field.Name {
 		return "Interface"
 	}
 	return "Protocol"
+}
+
+// checkContact rejects a contact address that is incomplete or that no pool would use.
+func (o *LocalOptions) checkContact(pools []PoolOptions) error {
+	const option field.Name = "ContactAddress"
+	switch {
+	case o.ContactAddress == "":
+		return nil
+	case !strings.Contains(o.ContactAddress, "://"):
+		return field.Errorf("cluster: %s is %q; include the protocol and port, as in tcp://gdask-cluster:8786", option, o.ContactAddress)
+	case !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.onThisMachine() }):
+		return field.Errorf("cluster: %s has no effect, because all workers run on this machine; remove it or set %s", option, field.Name("Manager"))
+	}
+	return nil
 }
 
 // checkReach returns an error if worker processes would be unable to connect to the scheduler.

@@ -24,7 +24,7 @@ import (
 // configuration and leaves nothing running. It does not check whether the addresses are
 // already in use.
 func Check(ctx context.Context, o LocalOptions) error {
-	c, err := prepare(o) //nolint:contextcheck // requests carry their own contexts
+	c, err := prepare(o, false) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 // CheckJobs asks each pool's cluster manager whether its backend would accept the pool's
 // jobs, without starting any. Warnings from the managers are returned in notes.
 func CheckJobs(ctx context.Context, o LocalOptions) (notes []error, err error) {
-	c, err := prepare(o) //nolint:contextcheck // requests carry their own contexts
+	c, err := prepare(o, false) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return nil, err
 	}

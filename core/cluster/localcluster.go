@@ -51,6 +51,7 @@ type LocalCluster struct {
 	scheduler schedulerServer
 	classes   workerClasses
 	managers  clusterManagers
+	journal   *poolJournal // set while the scheduler starts
 	log       *logs.Logger
 
 	newClasses func(p *PoolOptions) (workerClasses, error) // for a pool with its own settings for its class
@@ -90,6 +91,7 @@ type schedulerServer interface {
 	RemoveWorker(address string)
 	SetPools(p scheduler.Pools)
 	SkipRetirement()
+	Suspend(ctx context.Context, waiting time.Duration) error
 	Close(ctx context.Context) error
 	Done() <-chan struct{}
 }
@@ -112,8 +114,12 @@ type clusterManagers interface {
 // Local starts a cluster and waits until all workers are ready. It returns an error if
 // ctx is done first. If any component fails to start, the others are shut down. Programs
 // that use worker processes must call [Main].
+//
+// If Scheduler.StateDirectory is set, the cluster keeps a journal there. After a crash or
+// [LocalCluster.Suspend], Local continues from it, with the same name, port, tasks and
+// pool sizes, and adopts the jobs that are still queued or running.
 func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
-	c, err := prepare(o) //nolint:contextcheck // requests carry their own contexts
+	c, err := prepare(o, true) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return nil, err
 	}
@@ -126,11 +132,13 @@ func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
 	return c, nil
 }
 
-// prepare validates the options and creates the cluster's components without starting them.
-func prepare(o LocalOptions) (*LocalCluster, error) {
+// prepare validates the options and creates the cluster's components without starting
+// them. Unless the cluster is going to start, it writes no files.
+func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 	if err := gdask.CheckFunctions(); err != nil {
 		return nil, err
 	}
+	givenName := o.Name
 	o, pools, err := o.withDefaults(machine.LocalCapacity())
 	if err != nil {
 		return nil, err
@@ -138,6 +146,11 @@ func prepare(o LocalOptions) (*LocalCluster, error) {
 	if slices.ContainsFunc(pools, func(p poolSettings) bool { return !p.inThisProcess() }) && !mainCalled.Load() {
 		return nil, errors.New("cluster: worker processes re-execute this program, so main must call cluster.Main first; add " +
 			"the call (in tests, call cluster.RunTests from TestMain), or run workers in-process with WorkerClass: worker.Threadpool")
+	}
+	if toStart {
+		if err := o.keepIdentity(givenName); err != nil {
+			return nil, err
+		}
 	}
 	if o.Scheduler.Logger == nil {
 		o.Scheduler.Logger = o.Logger.Named("scheduler")
@@ -152,7 +165,7 @@ func prepare(o LocalOptions) (*LocalCluster, error) {
 	if o.Scheduler.Transports == nil {
 		o.Scheduler.Transports = settings.Transports
 	}
-	o.Scheduler.DisableJournal = o.Scheduler.DisableJournal || o.Scheduler.StateDirectory == ""
+	o.Scheduler.DisableJournal = !o.hasJournal()
 	s, err := NewScheduler(o.Scheduler)
 	if err != nil {
 		return nil, field.Within("Scheduler", err)
@@ -240,17 +253,29 @@ func (c *LocalCluster) beginClosing() bool {
 }
 
 // Close stops the workers and then the scheduler. Anything still running after 30 seconds
-// is killed. Later calls wait for the first to finish.
-func (c *LocalCluster) Close() error {
+// is killed. Close deletes the journal, if there is one. Later calls wait for the first to
+// finish.
+func (c *LocalCluster) Close() error { return c.stop(false) }
+
+// Suspend stops the cluster for a restart. Clients and the jobs of batch systems wait for
+// the next cluster with the same state directory, which continues as it does after a
+// crash. Workers on this machine exit. Suspend returns an error if the journal could not
+// be written.
+//
+// Without a journal, Suspend is the same as Close. Only the first call to either method
+// takes effect.
+func (c *LocalCluster) Suspend() error { return c.stop(c.options.hasJournal()) }
+
+func (c *LocalCluster) stop(suspend bool) error {
 	if c.beginClosing() {
-		return c.shutDown(context.Background(), closed)
+		return c.shutDown(context.Background(), closed, suspend)
 	}
 	<-c.ended
 	return c.closeErr
 }
 
 // shutDown stops all components within closeTimeout and then sets the cluster's status to last.
-func (c *LocalCluster) shutDown(ctx context.Context, last string) error {
+func (c *LocalCluster) shutDown(ctx context.Context, last string, suspend bool) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	c.cancel()
@@ -259,8 +284,14 @@ func (c *LocalCluster) shutDown(ctx context.Context, last string) error {
 	if c.withdraw != nil {
 		withdrawErr = c.withdraw()
 	}
-	c.scheduler.SkipRetirement()
-	err := errors.Join(withdrawErr, c.endWorkers(ctx), c.scheduler.Close(ctx), c.closeClasses(ctx))
+	if c.journal != nil {
+		c.journal.stopped.Store(true)
+	}
+	end := c.endSession
+	if suspend {
+		end = c.keepSession
+	}
+	err := errors.Join(withdrawErr, end(ctx), c.closeClasses(ctx))
 	if c.managers != nil {
 		err = errors.Join(err, within(ctx, func() error { return c.managers.Close(ctx) }))
 	}

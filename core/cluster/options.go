@@ -62,6 +62,10 @@ type LocalOptions struct {
 	// SchedulerPort is the port that the scheduler listens on. Zero picks a free port.
 	// Dask's default is 8786.
 	SchedulerPort int
+	// ContactAddress is where jobs on other machines connect to the scheduler, such as
+	// "tcp://gdask-cluster:8786". The default is this machine's IP address. Set it if that
+	// address can change when the cluster restarts, as it does in a pod.
+	ContactAddress string
 	// Protocol is the comm protocol, such as tcp, tls, ws or one provided by a plugin.
 	// The default is tls if certificates are configured and tcp otherwise, or inproc if
 	// all workers run in this process and none of Host, Interface and SchedulerPort is

@@ -182,12 +182,19 @@ func (s *poolSettings) described(address string) state.WorkerPool {
 // declarePools tells the scheduler which workers to expect, so that it knows from the
 // first task on whether anything can run it.
 func (c *LocalCluster) declarePools(ctx context.Context) error {
+	_, err := c.scheduler.PoolLoads(ctx, c.describedPools())
+	return err
+}
+
+func (c *LocalCluster) describedPools() []state.WorkerPool {
 	pools := make([]state.WorkerPool, len(c.settings))
 	for i := range c.settings {
 		pools[i] = c.settings[i].described(c.scheduler.Address())
+		if c.options.hasJournal() { // it may have been scaled before the restart
+			pools[i].Maximum = max(pools[i].Maximum, 1)
+		}
 	}
-	_, err := c.scheduler.PoolLoads(ctx, pools)
-	return err
+	return pools
 }
 
 // closeClasses closes the worker classes of the cluster and of its pools.

@@ -31,6 +31,10 @@ type poolSettings struct {
 	classes  workerClasses       // nil unless the pool has its own settings for its class
 	runtimes map[string]string   // see state.WorkerPool
 	redactor configjson.Redactor // for text from the pool's manager
+
+	// Set by poolJournal.takeOver.
+	id      string     // see clustermanager.Pool
+	earlier *savedPool // the pool before the restart; nil if there was none
 }
 
 // limits returns the worker size and count limit for adaptive scaling.

@@ -33,7 +33,7 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 	if err = errors.Join(err, o.checkBlocked(), poolsErr, o.setAddress(inThisProcess)); err != nil {
 		return o, nil, err
 	}
-	if err := o.checkReach(inThisProcess); err != nil {
+	if err := errors.Join(o.checkReach(inThisProcess), o.checkContact(pools)); err != nil {
 		return o, nil, err
 	}
 	if o.Name == "" {

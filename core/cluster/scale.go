@@ -43,6 +43,7 @@ func (c *LocalCluster) ScaleTo(name string, target scaling.Target) error {
 	err := c.scaleTo(name, target)
 	if err == nil {
 		c.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: ownProgram, Text: workers.DescribeScale(name, target)})
+		err = c.journal.sync(c.ctx)
 	}
 	return err
 }
@@ -89,8 +90,10 @@ type progress struct {
 	err             error // why the target cannot be reached
 }
 
-func (c *LocalCluster) progress() (s progress) {
-	for _, p := range c.allPools() {
+func (c *LocalCluster) progress() progress { return progressOf(c.allPools()) }
+
+func progressOf(pools []*workerPool) (s progress) {
+	for _, p := range pools {
 		state := p.snapshot()
 		s.target += state.Target
 		s.queued += state.InQueue

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
@@ -53,6 +54,7 @@ type schedulerProcess struct {
 	logger hclog.Logger
 	asked  context.Context // cancelled when shutdown is requested
 	end    context.CancelFunc
+	closed atomic.Bool   // the request came from SubprocessCluster.Close
 	free   chan struct{} // holds a token while no cluster runs; guards err
 	err    error         // result of closing the cluster
 
@@ -113,14 +115,15 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 		}
 	}
 	text := ""
-	if s.err = c.Close(); s.err != nil {
+	if s.err = c.stop(o.hasJournal() && !s.closed.Load()); s.err != nil {
 		text = s.err.Error()
 	}
 	return out.SendMsg(wrapperspb.String(text))
 }
 
 // stop shuts down the cluster, or aborts its startup, and waits for it to finish.
-func (s *schedulerProcess) stop(ctx context.Context, _ string) error {
+func (s *schedulerProcess) stop(ctx context.Context, reason string) error {
+	s.closed.Store(reason == closeReason)
 	s.end()
 	select {
 	case <-s.free:

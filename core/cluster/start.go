@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/comm"
@@ -19,11 +18,13 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 // jobDeathTimeout is the default time that a job's worker keeps trying to reach its
 // scheduler. If the cluster is killed, nothing else cancels its batch jobs, and they
-// would hold on to resources that others need.
+// would hold on to resources that others need. A cluster with a journal can come back, so
+// its workers wait for worker.DefaultDeathTimeout.
 const jobDeathTimeout = time.Minute
 
 // slowStart is how long to wait before logging that workers have not started yet.
@@ -54,7 +55,8 @@ func (c *LocalCluster) start(ctx context.Context) error {
 	}
 	err = fmt.Errorf("cluster %s failed to start: %w", c.options.Name, err)
 	if c.beginClosing() {
-		_ = c.shutDown(context.WithoutCancel(ctx), failed) // report the original error
+		// Keep what an earlier process left for the next attempt, and report the original error.
+		_ = c.shutDown(context.WithoutCancel(ctx), failed, c.journal != nil && c.journal.resumed)
 	}
 	return err
 }
@@ -67,13 +69,13 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	if err := errors.Join(c.resolveClasses(ctx)...); err != nil {
 		return err
 	}
+	c.scheduler.SetPools(clientPools{c}) // first, since the pools are recovered and jobs may connect immediately
 	if err := c.scheduler.Start(ctx); err != nil {
 		return field.Within("Scheduler", err)
 	}
 	if err := c.declarePools(ctx); err != nil {
 		return err
 	}
-	c.scheduler.SetPools(clientPools{c}) // before the cluster is discoverable by name
 	c.publish(ctx)
 	if err := c.startPools(ctx); err != nil {
 		return err
@@ -100,20 +102,25 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 		return errors.New("cluster was closed during startup")
 	}
 	c.status = running
+	c.removeEarlierPools() //nolint:contextcheck // it outlives startup
 	return nil
 }
 
-// awaitStart blocks until every worker is either ready or queued in a batch system.
+// awaitStart blocks until every worker is either ready or queued in a batch system. A pool
+// that adopted jobs only delays the start while their workers reconnect: its problems must
+// not take down the work in progress.
 func (c *LocalCluster) awaitStart(ctx context.Context) error {
 	for {
 		changed := c.changed.Next()
-		s := c.progress()
+		pools := c.allPools()
+		recovering := slices.ContainsFunc(pools, func(p *workerPool) bool { return p.snapshot().Recovering })
+		s := progressOf(slices.DeleteFunc(slices.Clone(pools), func(p *workerPool) bool { return p.settings.adopts() }))
 		switch {
 		case s.err != nil:
 			return s.err
 		case ctx.Err() != nil: // even if the last worker just became ready
 			return fmt.Errorf("%d of %d workers are ready: %w", s.running, s.target, context.Cause(ctx))
-		case s.running+s.queued >= s.target:
+		case s.running+s.queued >= s.target && !recovering:
 			return nil
 		}
 		select {
@@ -164,9 +171,13 @@ func (c *LocalCluster) publish(ctx context.Context) {
 
 // startPools requests the initial workers for all pools.
 func (c *LocalCluster) startPools(ctx context.Context) error {
+	c.journal.giveUpOnLostWorkers()
 	var pools []*workerPool
 	for _, s := range c.settings {
-		s.worker.Scheduler = c.scheduler.Address()
+		if s.worker.Scheduler = c.scheduler.Address(); !s.onThisMachine() {
+			s.worker.Scheduler = c.contactAddress()
+		}
+		c.journal.takeOver(&s)
 		m, describe, err := c.managerOf(ctx, &s)
 		if err != nil {
 			return err
@@ -178,16 +189,19 @@ func (c *LocalCluster) startPools(ctx context.Context) error {
 		pools = append(pools, c.newWorkerPool(s, m, jobs, describe))
 	}
 	c.mu.Lock()
+	defer c.mu.Unlock() // no request may reach a pool before its first event
 	c.pools = pools
-	c.mu.Unlock()
 	for _, p := range pools {
-		p.start()                                                                                               //nolint:contextcheck // the pool outlives startup
-		p.apply(pool.Scale{Target: scaling.Target{Workers: p.settings.Workers}, Reason: "cluster is starting"}) //nolint:contextcheck // as above
-		if err := p.adapt(p.settings.Adapt); err != nil {
+		if err := p.start(); err != nil { //nolint:contextcheck // the pool outlives startup
 			return err
 		}
 	}
 	return nil
+}
+
+// contactAddress returns the address that jobs on other machines connect to.
+func (c *LocalCluster) contactAddress() string {
+	return cmp.Or(c.options.ContactAddress, c.scheduler.Address())
 }
 
 // managerOf returns a pool's cluster manager and a function that describes the pool's jobs.
@@ -206,8 +220,11 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 			return nil, nil, err
 		}
 	}
-	id := newPoolID(s.Name)
+	id := s.id
 	o := jobOptionsOf(s, s.forJobs(c.options))
+	if c.journal != nil {
+		o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, worker.DefaultDeathTimeout)
+	}
 	o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, jobDeathTimeout)
 	return m, func(memoryLimit int64) (clustermanager.Pool, error) {
 		o := o

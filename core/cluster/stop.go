@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 const (
@@ -19,11 +21,38 @@ const (
 	killTime = 5 * time.Second
 )
 
-// endWorkers stops the workers of all pools concurrently, and waits for them and for the
+// endSession stops all workers and then the scheduler.
+func (c *LocalCluster) endSession(ctx context.Context) error {
+	c.scheduler.SkipRetirement()
+	return errors.Join(c.endWorkers(ctx, c.allPools()), c.scheduler.Close(ctx))
+}
+
+// keepSession leaves the journal and the jobs on other machines to the next process. The
+// scheduler stops first, so that the exit of the local workers changes nothing in the journal.
+func (c *LocalCluster) keepSession(ctx context.Context) error {
+	select {
+	case <-c.scheduler.Done(): // a client's request to shut down came first
+		if c.scheduler.Close(ctx) == nil {
+			return c.endSession(ctx)
+		}
+	default:
+	}
+	var here []*workerPool
+	for _, p := range c.allPools() {
+		if p.settings.onThisMachine() {
+			here = append(here, p)
+		} else {
+			p.close()
+		}
+	}
+	err := c.scheduler.Suspend(ctx, cmp.Or(c.options.Worker.DeathTimeout, worker.DefaultDeathTimeout))
+	return errors.Join(err, c.endWorkers(ctx, here))
+}
+
+// endWorkers stops the workers of the pools concurrently, and waits for them and for the
 // pools' goroutines.
-func (c *LocalCluster) endWorkers(ctx context.Context) error {
+func (c *LocalCluster) endWorkers(ctx context.Context, pools []*workerPool) error {
 	tasks := c.assignedTasks(ctx) // fetch first: the scheduler forgets workers once they leave
-	pools := c.allPools()
 	for _, p := range pools {
 		p.apply(pool.Close{Grace: closeTimeout - killTime}) //nolint:contextcheck // the calls are bound to the pool's lifetime
 	}
@@ -33,7 +62,7 @@ func (c *LocalCluster) endWorkers(ctx context.Context) error {
 	defer cancel()
 	for waiting.Err() == nil {
 		changed := c.changed.Next()
-		left := c.unendedWorkers()
+		left := unendedWorkers(pools)
 		if len(left) == 0 {
 			break
 		}
@@ -44,7 +73,7 @@ func (c *LocalCluster) endWorkers(ctx context.Context) error {
 		case <-waiting.Done():
 		}
 	}
-	errs := []error{c.reportUnended()}
+	errs := []error{reportUnended(pools)}
 	for _, p := range pools {
 		p.close()
 		if m, ok := p.manager.(*localManager); ok {
@@ -54,8 +83,8 @@ func (c *LocalCluster) endWorkers(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (c *LocalCluster) unendedWorkers() (left []scaling.Worker) {
-	for _, p := range c.allPools() {
+func unendedWorkers(pools []*workerPool) (left []scaling.Worker) {
+	for _, p := range pools {
 		left = append(left, p.snapshot().Workers...)
 	}
 	return left
@@ -63,9 +92,9 @@ func (c *LocalCluster) unendedWorkers() (left []scaling.Worker) {
 
 // reportUnended returns an error listing the jobs that did not stop in time. It omits
 // local workers, which Close kills.
-func (c *LocalCluster) reportUnended() error {
+func reportUnended(pools []*workerPool) error {
 	var errs []error
-	for _, p := range c.allPools() {
+	for _, p := range pools {
 		var jobs []string
 		for _, w := range p.snapshot().Workers {
 			jobs = append(jobs, fmt.Sprintf("%s (worker %s)", w.Job, w.Name))

@@ -22,6 +22,10 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
+// closeReason tells the scheduler process that Close was called. If it stops for any other
+// reason, it keeps its journal.
+const closeReason = "cluster is closing"
+
 // SubprocessCluster is a cluster on this machine whose scheduler and workers run in
 // separate processes. This isolates the program and the scheduler from each other's
 // crashes and memory exhaustion. When the program exits for any reason, the other
@@ -75,6 +79,9 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 	o.Manager = cmp.Or(o.Manager, subprocessManagerName)
 	complete, _, err := o.withDefaults(machine.LocalCapacity())
 	if err != nil {
+		return nil, err
+	}
+	if err := complete.keepIdentity(o.Name); err != nil {
 		return nil, err
 	}
 	o.Name = complete.Name
@@ -218,7 +225,7 @@ func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
 		_ = c.client.Close() // this client holds no futures
 	}
 	if c.supervisor != nil {
-		errs = append(errs, c.supervisor.Stop(ctx, "cluster is closing"))
+		errs = append(errs, c.supervisor.Stop(ctx, closeReason))
 		select {
 		case <-c.ctx.Done():
 		case <-ctx.Done(): // a killed process is still present

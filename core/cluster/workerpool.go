@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/scaling"
 )
 
 const (
@@ -40,6 +41,7 @@ type workerPool struct {
 	manager   clustermanager.Manager
 	jobs      clustermanager.Pool // job description passed to the manager
 	scheduler schedulerServer
+	journal   *poolJournal
 	log       *logs.Logger
 	changed   func() // notifies the cluster of state changes
 
@@ -57,7 +59,9 @@ type workerPool struct {
 
 	mu           sync.Mutex
 	machine      *pool.Pool
-	state        pool.State // latest snapshot of machine
+	state        pool.State        // latest snapshot of machine
+	adapting     *scaling.Adaptive // the controller's options, for the journal
+	saved        savedPool         // what the journal has
 	stopRetiring context.CancelFunc
 	closed       bool // no further actions are started
 }
@@ -70,8 +74,11 @@ func (c *LocalCluster) newWorkerPool(s poolSettings, m clustermanager.Manager, j
 	}
 	p := &workerPool{
 		settings: s, size: settings, manager: m, jobs: jobs, describeJobs: describe,
-		scheduler: c.scheduler, log: c.log, changed: c.changed.Notify, workersHere: c.workersHere,
+		scheduler: c.scheduler, journal: c.journal, log: c.log, changed: c.changed.Notify, workersHere: c.workersHere,
 		woken: make(chan struct{}, 1), machine: pool.New(settings), controller: adaptive.New(s.limits()),
+	}
+	if s.earlier != nil && s.earlier.id == s.id {
+		p.saved = *s.earlier
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
@@ -84,8 +91,12 @@ const (
 	listInterval = 5 * time.Second
 )
 
-// start starts the goroutines that watch the timer and the manager.
-func (p *workerPool) start() {
+// start requests the first workers, and starts the goroutines that watch the timer and
+// the manager.
+func (p *workerPool) start() error {
+	workers, adapt := p.settings.initialSize()
+	p.setAdapting(adapt)
+	p.apply(p.firstEvent(workers))
 	p.wg.Go(p.keepTime)
 	p.wg.Go(p.checkJobs)
 	if w, ok := p.manager.(clustermanager.Watcher); ok {
@@ -97,6 +108,7 @@ func (p *workerPool) start() {
 			}
 		})
 	}
+	return p.adapt(adapt)
 }
 
 // checkJobs logs a warning if the manager's backend would reject the jobs. They are
@@ -157,14 +169,16 @@ func (p *workerPool) apply(e pool.Event) {
 	wake := p.machine.Wake()
 	var messages []pool.Log
 	if !p.closed {
-		for _, a := range p.machine.Apply(time.Now(), e) {
+		actions := p.machine.Apply(time.Now(), e)
+		p.state = p.machine.State()
+		p.save()
+		for _, a := range actions {
 			if m, ok := a.(pool.Log); ok {
 				messages = append(messages, m)
 			} else {
 				p.begin(a)
 			}
 		}
-		p.state = p.machine.State()
 	}
 	if !p.machine.Wake().Equal(wake) {
 		select {
@@ -206,6 +220,11 @@ func (p *workerPool) begin(a pool.Action) {
 			described, err := p.describeJobs(p.memoryLimit())
 			if err != nil {
 				return err
+			}
+			if !p.settings.onThisMachine() { // otherwise a crash would leak the jobs
+				if err := p.journal.sync(ctx); err != nil {
+					return err
+				}
 			}
 			return p.manager.Submit(ctx, described, jobs)
 		}, func(err error) pool.Event { return pool.Submitted{Err: err} })
@@ -276,6 +295,8 @@ func (p *workerPool) beginAtScheduler(a pool.Action) {
 		p.stopRetiring()
 	case pool.Report:
 		p.report(a)
+	case pool.Gone:
+		p.journal.apply(state.WorkersGone{Names: []string{a.Worker}})
 	}
 }
 

@@ -1,4 +1,4 @@
-# A scheduler that keeps its state when it is restarted, rescheduled or upgraded. Programs and workers connect to
+# A scheduler that keeps its state when it crashes or is restarted, rescheduled or upgraded. Programs and workers connect to
 # tcp://gdask-scheduler:8786 using the token in the "gdask" Secret. Create the Secret once, then apply the manifests:
 #   kubectl create secret generic gdask --from-literal=GDASK_TOKEN=$(openssl rand -hex 32)
 #   kubectl apply -f scheduler.yaml -f workers.yaml
@@ -29,8 +29,9 @@ spec:
       labels: {app.kubernetes.io/name: gdask, app.kubernetes.io/component: scheduler}
     spec:
       automountServiceAccountToken: false # this pod runs user code
-      terminationGracePeriodSeconds: 120 # time for the scheduler to save its state
-      securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000}
+      terminationGracePeriodSeconds: 120 # time for plugins to close and the journal to be synced
+      # By default, every mount would make the private journal accessible to the group.
+      securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000, fsGroupChangePolicy: OnRootMismatch}
       containers:
         - name: scheduler
           image: registry.example.org/gdask:1.0 # built from examples/Containerfile

@@ -41,7 +41,8 @@ type Manager interface {
 	Submit(ctx context.Context, pool Pool, jobs []Job) error
 	// List returns a pool's queued and running jobs. If possible, it also returns the
 	// jobs that finished in the last few minutes, with their cause. A job missing from
-	// the list is considered finished.
+	// the list is considered finished. A cluster that restarts from its journal adopts
+	// the jobs that List finds from the earlier process.
 	List(ctx context.Context, pool string) ([]JobStatus, error)
 	// Cancel stops jobs with SIGTERM or the backend's equivalent, and kills them after
 	// the grace period. It need not wait for them to exit. Finished or unknown jobs are
@@ -191,7 +192,8 @@ type OutputPrinter interface {
 }
 
 // Closer is implemented by managers that have resources to release. Close is called last,
-// after all jobs have been cancelled.
+// after all jobs have been cancelled, unless the cluster is suspended for a restart. Jobs
+// that Close leaves running are then adopted by the next process, and others are replaced.
 type Closer interface {
 	Close(ctx context.Context) error
 }

@@ -91,10 +91,12 @@ func abandoned(pods []pod, now time.Time) (names []string, needed map[string]boo
 	return names, needed
 }
 
-// Close implements clustermanager.Closer. It deletes the pods and Secrets of all pools.
+// Close implements clustermanager.Closer. It deletes the pods and Secrets of the pools
+// whose jobs have all finished or been cancelled. The others belong to a cluster that is
+// restarting.
 func (m *manager) Close(ctx context.Context) error {
 	m.mu.Lock()
-	pools := slices.Sorted(maps.Keys(m.pools))
+	pools := slices.DeleteFunc(slices.Sorted(maps.Keys(m.pools)), func(id string) bool { return m.pools[id].inUse() })
 	var secrets []string
 	for _, id := range pools {
 		if m.pools[id].hasSecret {

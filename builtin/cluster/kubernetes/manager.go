@@ -14,7 +14,7 @@
 // exists only while the pool has pending pods.
 //
 // All job state is stored in Kubernetes: each pod is labeled with its pool and job IDs,
-// so a restarted manager can recover its jobs. Workers exit when they lose their
+// so a restarted manager or cluster can adopt its jobs. Workers exit when they lose their
 // scheduler. The next cluster in the same namespace deletes their leftover objects once
 // they are an hour old, or a day old for pods that never started.
 package kubernetes
@@ -61,6 +61,17 @@ type poolState struct {
 	// hasSecret is false only if the pool's Secret is known to be deleted.
 	hasSecret bool
 	submitted time.Time // when pods were last created
+	listed    time.Time // when the latest pod list was requested
+}
+
+// inUse reports whether the pool may have pods that were not cancelled.
+func (s *poolState) inUse() bool {
+	for _, j := range s.jobs {
+		if j.status.State != clustermanager.Ended && !j.cancelled {
+			return true
+		}
+	}
+	return s.submitted.After(s.listed)
 }
 
 // knownJob is a job whose pod has been listed.
@@ -68,6 +79,8 @@ type knownJob struct {
 	pod    pod
 	status clustermanager.JobStatus
 	seen   time.Time // when the pod was last listed
+
+	cancelled bool
 }
 
 var (
@@ -217,11 +230,13 @@ func (m *manager) getPods(ctx context.Context, selector string) ([]pod, error) {
 // update applies a pod list that was requested at asked and received at now, and returns
 // the status of all jobs.
 func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.JobStatus {
+	s.listed = asked
 	listed := map[string]bool{}
 	for _, p := range pods {
 		status := p.jobStatus(now)
 		listed[status.ID] = true
-		s.jobs[status.ID] = &knownJob{pod: p, status: status, seen: now}
+		old := s.jobs[status.ID]
+		s.jobs[status.ID] = &knownJob{pod: p, status: status, seen: now, cancelled: old != nil && old.cancelled}
 	}
 	var jobs []clustermanager.JobStatus
 	for _, id := range slices.Sorted(maps.Keys(s.jobs)) {
@@ -242,9 +257,14 @@ func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.Jo
 // Cancel implements clustermanager.Manager.
 func (m *manager) Cancel(ctx context.Context, pool string, ids []string, grace time.Duration) error {
 	names := make([]string, len(ids))
+	m.mu.Lock()
 	for i, id := range ids {
 		names[i] = podName(pool, id)
+		if j := m.pool(pool).jobs[id]; j != nil {
+			j.cancelled = true
+		}
 	}
+	m.mu.Unlock()
 	return m.deleteObjects(ctx, "pods", names, "--grace-period="+strconv.Itoa(max(int(math.Ceil(grace.Seconds())), 1)))
 }
 

@@ -105,6 +105,9 @@ func TestWithKubernetes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newTestManager(t)
 			test(t, c, m)
+			for _, s := range m.pools { // Close only removes the pools that are not in use
+				s.jobs, s.submitted = nil, time.Time{}
+			}
 			if err := m.Close(context.Background()); err != nil {
 				t.Error(err)
 			}
@@ -158,10 +161,15 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 		t.Error(err)
 	}
 	await(t, m, two.ID, "the end of a job that ignores SIGTERM", areAll(clustermanager.Ended))
+	for _, pool := range []string{one.ID, two.ID} {
+		if err := m.Cancel(t.Context(), pool, []string{"job-1", "job-2"}, time.Second); err != nil {
+			t.Error(err)
+		}
+		await(t, m, pool, "the end of all jobs", areAll(clustermanager.Ended))
+	}
 	if err := m.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
-	await(t, m, one.ID, "the end of all jobs", areAll(clustermanager.Ended))
 	selector := "--selector=gdask/pool in (gdask-1, gdask-1-x)"
 	c.Kubectl("wait", "pods", "--for=delete", "--timeout=1m", selector)
 	if left := c.Kubectl("get", "secrets", "--output=name", selector); left != "" {

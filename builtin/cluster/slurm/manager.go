@@ -23,7 +23,7 @@
 // Slurm 21.08 through 26.05 is supported. Accounting is not required.
 //
 // All job state is stored in Slurm: each job's name contains its pool and job IDs, so a
-// restarted manager can recover its jobs.
+// restarted manager or cluster can adopt its jobs.
 package slurm
 
 import (
@@ -59,6 +59,7 @@ type manager struct {
 
 	mu    sync.Mutex
 	pools map[string]bool // pools with submitted jobs
+	alive map[string]bool // pools that had unfinished jobs when they were last listed
 }
 
 var (
@@ -73,7 +74,7 @@ func newManager(c *config) (*manager, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	return &manager{config: c, submitting: make(chan struct{}, 1), now: time.Now, pools: map[string]bool{}}, nil
+	return &manager{config: c, submitting: make(chan struct{}, 1), now: time.Now, pools: map[string]bool{}, alive: map[string]bool{}}, nil
 }
 
 // PrintTo implements clustermanager.OutputPrinter.
@@ -92,7 +93,9 @@ func (m *manager) Close(context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for pool := range m.pools {
-		removeLogs(filepath.Join(dir, pool), saysNothing)
+		if !m.alive[pool] { // otherwise the cluster is restarting, and its jobs keep writing
+			removeLogs(filepath.Join(dir, pool), saysNothing)
+		}
 	}
 	return nil
 }
@@ -243,6 +246,9 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 			twice = append(twice, j)
 		}
 	}
+	m.mu.Lock()
+	m.alive[pool] = slices.ContainsFunc(list, func(s clustermanager.JobStatus) bool { return s.State != clustermanager.Ended })
+	m.mu.Unlock()
 	// A hung controller may accept a job after the submission was retried. Keep the first
 	// and cancel the duplicates.
 	return list, cancelJobs(ctx, twice)

@@ -38,7 +38,7 @@ var keyGroups = []keyGroup{
 		distributed.worker.memory.spill-compression distributed.worker.memory cluster.shared-memory
 		distributed.worker.transfer distributed.worker.connections`},
 	{"Addresses and protocols", "",
-		`cluster.host cluster.interface cluster.scheduler-port protocol distributed.comm.default-scheme
+		`cluster.host cluster.interface cluster.scheduler-port cluster.contact-address protocol distributed.comm.default-scheme
 		distributed.comm.timeouts websocket-headers`},
 	{"Authentication and encryption", "See [Secure a cluster](security.md).",
 		`token token-file allow-unauthenticated security distributed.comm.tls.ca-file distributed.comm.tls.scheduler
@@ -59,7 +59,7 @@ var keyGroups = []keyGroup{
 		distributed.scheduler.active-memory-manager`},
 	{"Failures, restarts and idle clusters", "See [Handle errors](failures.md) and [Restart and upgrade a scheduler](restarts.md).",
 		`distributed.scheduler.allowed-failures distributed.scheduler.worker-ttl cluster.death-timeout
-		scheduler.client-grace scheduler.state-directory distributed.scheduler.idle-timeout scheduler.watchdog
+		scheduler.client-grace scheduler.state-directory scheduler.journal distributed.scheduler.idle-timeout scheduler.watchdog
 		distributed.scheduler.locks distributed.scheduler.events-cleanup-delay distributed.scheduler.validate`},
 	{"Preloads and environment variables", "",
 		`distributed.worker.preload distributed.worker.preload-argv distributed.scheduler.preload

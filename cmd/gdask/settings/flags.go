@@ -18,7 +18,7 @@ func sharedFlagKeys() map[string]string {
 		"n-workers":                "cluster.n-workers", "threads-per-worker": "cluster.threads-per-worker",
 		"cluster": "cluster.manager", "adapt": "cluster.adapt",
 		"processes": "cluster.processes", "no-processes": "!cluster.processes",
-		"port": "cluster.scheduler-port", "name": "cluster.name", "plugin-dir": "plugins.dirs",
+		"port": "cluster.scheduler-port", "name": "cluster.name", "plugin-dir": "plugins.dirs", "state-directory": "scheduler.state-directory",
 		"interface": "cluster.interface", "ip": "cluster.ip", "diagnostics-port": "cluster.diagnostics-port",
 		"start": "cluster.start", "dashboard": "cluster.dashboard",
 		"dashboard-prefix": "distributed.scheduler.http.prefix", "dashboard-allow-other-users": "cluster.dashboard-allow-other-users",
@@ -90,6 +90,11 @@ func AddSchedulerFlags(f *pflag.FlagSet, port string) {
 	f.String("dashboard-prefix", "", "URL `path` prefix for all dashboard pages, such as /foo (default none)")
 	f.String("idle-timeout", "", "shut down after being idle for this `duration`, such as 10m (default never)")
 	f.String("worker-saturation", "", "`number` of tasks sent to a worker at a time, per thread; inf for no limit (default 1.1)")
+}
+
+// AddStateFlag adds --state-directory. otherwise describes its default.
+func AddStateFlag(f *pflag.FlagSet, otherwise string) {
+	f.String("state-directory", "", "keep a journal in this `directory`, and continue from it after a restart or a crash (default "+otherwise+")")
 }
 
 // AddTLSFlags adds the certificate flags of a scheduler or worker.

@@ -106,6 +106,8 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		memoryLimit, &o.MemoryLimit).Null("0")
 	k.Text("cluster.host", `address to listen on; "" means 127.0.0.1`, &o.Host)
 	k.Text("cluster.interface", "network interface, such as eth0, whose address is used instead of cluster.host", &o.Interface)
+	k.Text("cluster.contact-address", `address at which jobs on other machines connect to the scheduler, such as tcp://gdask-cluster:8786; `+
+		`"" means this machine's IP address`, &o.ContactAddress)
 	k.Int("cluster.scheduler-port", "scheduler port; 0 means a free port, or 8786 for gdask scheduler", &o.SchedulerPort).Check(func(v any) string {
 		if port := v.(int); port < 0 || port > 65535 {
 			return "must be between 1 and 65535, or 0 for a free port"

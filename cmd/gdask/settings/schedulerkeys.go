@@ -7,6 +7,7 @@ import (
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/tracing"
+	"github.com/gdask/gdask/sdk/helper/field"
 )
 
 func (s *Settings) schedulerKeys(k *config.Keys) {
@@ -15,8 +16,10 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 	k.Text("scheduler.dump-directory",
 		`directory where the scheduler writes cluster dumps requested by clients; "" rejects such requests`,
 		&o.DumpDirectory).AbsolutePath()
-	k.Text("scheduler.state-directory", `directory where a scheduler stopped by a signal saves its tasks for the `+
-		`next scheduler at the same address; "" means gdask in the user's cache directory`, &o.StateDirectory).AbsolutePath()
+	k.Text("scheduler.state-directory", `directory for the journal, from which a scheduler or cluster continues after a restart or a crash; `+
+		`"" means gdask in the user's cache directory for gdask scheduler, and no journal for a whole cluster`, &o.StateDirectory).AbsolutePath()
+	config.Var(k, "scheduler.journal", "keep a journal in scheduler.state-directory; if not set, gdask scheduler does, and so does a cluster with "+
+		"a state directory; clusters that exit with their program, as in gdask run, never do", negatedBool, &o.DisableJournal).Default(nil)
 	k.Text("scheduler.otlp-endpoint", `OpenTelemetry collector that receives graph and task traces over HTTP, `+
 		`such as http://localhost:4318, or none; "" means OTEL_EXPORTER_OTLP_ENDPOINT, if set`, &o.OTLPEndpoint).
 		Check(func(v any) string {
@@ -62,6 +65,24 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		"scheduler; if not set, the scheduler uses 5s", &w.ConnectTimeout, &o.ConnectTimeout).Positive("")
 	k.Duration("distributed.comm.timeouts.tcp", "how long a peer may leave data unread before the connection is closed",
 		&o.Wire.WriteTimeout, &w.PeerTimeout).Positive("")
+}
+
+func negatedBool(v any) (bool, error) {
+	b, err := config.Bool(v)
+	return !b, err
+}
+
+// CheckJournal rejects journal settings that would have no effect. isCluster is set for a
+// whole cluster, which has no default state directory.
+func (s *Settings) CheckJournal(isCluster bool) error {
+	const journal, directory field.Name = "scheduler.journal", "scheduler.state-directory"
+	switch o := &s.Options.Scheduler; {
+	case o.DisableJournal && s.loaded.GivenByFlag(string(directory)):
+		return field.Errorf("%s has no effect, because %s is false; remove one of them", directory, journal)
+	case isCluster && !o.DisableJournal && o.StateDirectory == "" && s.loaded.Given(string(journal)):
+		return field.Errorf("%s is true, but a cluster needs a directory for its journal; set %s or pass --state-directory", journal, directory)
+	}
+	return nil
 }
 
 func (s *Settings) stateKeys(k *config.Keys) {

@@ -89,7 +89,7 @@ func newSettings() *Settings {
 // Load reads the configuration and a command's flags. If only some values are invalid, it
 // returns both the settings and an error.
 func Load(sources config.Sources) (*Settings, error) {
-	if err := makeAbsolute(sources.Flags, "plugin-dir"); err != nil {
+	if err := errors.Join(makeAbsolute(sources.Flags, "plugin-dir"), makeAbsolute(sources.Flags, "state-directory")); err != nil {
 		return nil, err
 	}
 	var unused []error
@@ -247,12 +247,13 @@ func makeAbsolute(flags *pflag.FlagSet, name string) error {
 		return nil
 	}
 	f := flags.Lookup(name)
-	if f == nil || !f.Changed {
+	if f == nil || !f.Changed || f.Value.String() == "" {
 		return nil
 	}
 	list, ok := f.Value.(pflag.SliceValue)
 	if !ok {
-		return nil
+		path, err := filepath.Abs(f.Value.String())
+		return errors.Join(err, f.Value.Set(path))
 	}
 	paths := list.GetSlice()
 	for i, p := range paths {

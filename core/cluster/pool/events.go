@@ -77,8 +77,8 @@ type (
 // Action is an operation that the pool asks its caller to perform.
 type Action interface{ action() }
 
-// Actions. At most one of each type is in flight, except for Report and Log, which have
-// no result.
+// Actions. At most one of each type is in flight, except for Report, Gone and Log,
+// which have no result.
 type (
 	// Submit asks the manager to start jobs.
 	Submit struct{ Jobs []clustermanager.Job }
@@ -113,6 +113,8 @@ type (
 		// Expected is true if the exit was not caused by tasks.
 		Expected bool
 	}
+	// Gone tells the scheduler that a worker from before the restart will not reconnect.
+	Gone struct{ Worker string }
 	// Log is a message for the user.
 	Log struct {
 		Level   Level
@@ -138,4 +140,5 @@ func (Retire) action()       {}
 func (StopRetiring) action() {}
 func (ReadLog) action()      {}
 func (Report) action()       {}
+func (Gone) action()         {}
 func (Log) action()          {}

@@ -53,11 +53,12 @@ func (e Listed) apply(p *Pool) {
 		p.list.wanted = true
 		return
 	}
-	p.problems.list, p.answered = "", true
+	p.problems.list, p.answered, p.unlisted = "", true, false
 	p.list.next = p.now.Add(p.listInterval())
 	jobs := make(map[string]clustermanager.JobStatus, len(e.Jobs))
 	for _, j := range e.Jobs {
 		jobs[j.ID] = j
+		p.skipJobID(j.ID)
 	}
 	for _, w := range p.workers {
 		j, ok := jobs[w.job.ID]
@@ -68,7 +69,7 @@ func (e Listed) apply(p *Pool) {
 			p.jobEnded(w, j)
 		case ok:
 			p.jobLives(w, j)
-		case w.listed && (!w.connected() || w.stage == ending):
+		case w.listed && !p.mayBeUnlisted(w) && (!w.connected() || w.stage == ending):
 			// A job missing from the list has finished, unless its worker is still
 			// connected. For a cancelled job, ignore the connection: a closing cluster no
 			// longer watches the scheduler.
@@ -85,6 +86,9 @@ func (e Listed) apply(p *Pool) {
 
 func (p *Pool) jobLives(w *worker, j clustermanager.JobStatus) {
 	w.submitted, w.job = true, j
+	if j.State != clustermanager.Running && w.started.IsZero() {
+		w.restored = time.Time{} // it has no results, and starts like any other job
+	}
 	if j.State == clustermanager.Running && w.started.IsZero() {
 		w.started = p.now
 		p.updateMember(w)
@@ -104,9 +108,14 @@ func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
 	if !w.joined.IsZero() {
 		p.do(Report{Worker: w.member, Job: j, Expected: wanted || isExpected(j.Cause)})
 	}
+	if w.isAway() {
+		p.do(Gone{Worker: w.name})
+	}
 	switch {
 	case wanted:
 		p.log(Info, "worker %s exited: %s", w.name, w.reason)
+	case w.isAway():
+		p.log(Info, "worker %s did not survive the restart: %s", w.name, describeEnd(j))
 	case w.joined.IsZero():
 		p.countFailure(w, fmt.Sprintf("worker %s failed to start: %s", w.name, describeEnd(j)))
 	case j.Cause == clustermanager.Succeeded:
@@ -150,6 +159,9 @@ func (p *Pool) replaceUnconnected() {
 		since := w.lost
 		if w.joined.IsZero() {
 			since = w.started
+		}
+		if !since.IsZero() && since.Before(w.restored) {
+			since = w.restored
 		}
 		if w.stage != needed || since.IsZero() || p.preparing[w.name] || !p.reached(since.Add(p.settings.JoinTimeout)) {
 			continue

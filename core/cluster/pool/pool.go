@@ -8,7 +8,7 @@
 // and adapt.go change the size, and workerpool.go carries out the actions. The
 // scheduler's reports of workers joining and leaving come back as events, until the pool
 // matches its target. A failed [List] changes nothing, so a job whose state is unknown is
-// never started twice.
+// never started twice. After a restart, [Restore] continues with the jobs in the journal.
 package pool
 
 import (
@@ -132,6 +132,10 @@ type Pool struct {
 	cancelling  []string // job IDs in the in-flight Cancel
 	unknownJobs []string // listed jobs that belong to no worker
 
+	unlisted bool     // the pool was restored, and the manager has not listed its jobs since
+	taken    []string // see Restore
+	awaiting bool     // see State.Recovering
+
 	warnedOfTime bool // the short time limit warning was logged
 
 	failure          failures
@@ -165,6 +169,7 @@ func New(s Settings) *Pool { return &Pool{settings: s, grace: endGrace, latest: 
 func (p *Pool) Apply(now time.Time, e Event) []Action {
 	p.now, p.wake, p.actions = now, time.Time{}, nil
 	e.apply(p)
+	p.awaiting = p.awaitsWorkers()
 	p.forgetEnded()
 	p.replaceUnconnected()
 	p.replaceMissing()

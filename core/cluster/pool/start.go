@@ -1,6 +1,8 @@
 package pool
 
 import (
+	"time"
+
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
@@ -8,7 +10,7 @@ import (
 // retiring because of a scale-down are kept instead.
 func (p *Pool) replaceMissing() {
 	missing := p.target - len(p.staying())
-	if missing <= 0 || p.closing {
+	if missing <= 0 || p.closing || p.unlisted {
 		return
 	}
 	for _, w := range p.workers {
@@ -42,7 +44,7 @@ func (p *Pool) staying() []*worker {
 
 // submitJobs submits the jobs that the manager has not yet confirmed.
 func (p *Pool) submitJobs() {
-	if p.failure.paused || !p.submit.ready(p) {
+	if p.failure.paused || p.unlisted || !p.submit.ready(p) {
 		return
 	}
 	var jobs []clustermanager.Job
@@ -55,6 +57,7 @@ func (p *Pool) submitJobs() {
 			attempt = p.attempt + 1
 			w.attempt = attempt
 		}
+		w.restored = time.Time{} // it starts now, if at all
 		jobs = append(jobs, clustermanager.Job{ID: w.job.ID, Worker: w.name})
 	}
 	p.attempt = attempt

@@ -13,6 +13,9 @@ func (p *Pool) endSurplus() {
 		p.endAll()
 		return
 	}
+	if p.awaiting { // workers that are not connected would be stopped with their results
+		return
+	}
 	staying := p.staying()
 	surplus := len(staying) - p.target
 	if surplus <= 0 {

@@ -28,6 +28,7 @@ type worker struct {
 	retryRetiring time.Time // earliest time to retry retirement
 	cancelled     time.Time // when its job was last cancelled
 	endedAt       time.Time // when its job finished
+	restored      time.Time // when it was restored; zero if its job had not started by then
 	byEndAll      bool      // was in stage needed when endAll stopped it
 }
 
@@ -64,13 +65,17 @@ func (p *Pool) addWorker() {
 }
 
 func (p *Pool) isFree(number int) bool {
-	_, taken := p.connected[p.workerName(number)]
-	return !taken
+	name := WorkerName(p.settings.Name, number)
+	_, taken := p.connected[name]
+	return !taken && !slices.Contains(p.taken, name)
 }
+
+// jobPrefix precedes the number in a job's ID.
+const jobPrefix = "job-"
 
 func (p *Pool) insertWorker(at, number int) {
 	p.jobs++
-	w := &worker{name: p.workerName(number), number: number, job: clustermanager.JobStatus{ID: "job-" + strconv.Itoa(p.jobs)}}
+	w := &worker{name: WorkerName(p.settings.Name, number), number: number, job: clustermanager.JobStatus{ID: jobPrefix + strconv.Itoa(p.jobs)}}
 	p.workers = slices.Insert(p.workers, at, w)
 	p.latest[w.name] = w.job.ID
 }
@@ -78,11 +83,12 @@ func (p *Pool) insertWorker(at, number int) {
 // JobOf returns the ID of a worker's latest job, even a finished one, or "" if there was none.
 func (p *Pool) JobOf(name string) string { return p.latest[name] }
 
-func (p *Pool) workerName(number int) string {
-	if p.settings.Name == "" {
+// WorkerName returns the name of a worker in the named pool.
+func WorkerName(pool string, number int) string {
+	if pool == "" {
 		return strconv.Itoa(number)
 	}
-	return p.settings.Name + "-" + strconv.Itoa(number)
+	return pool + "-" + strconv.Itoa(number)
 }
 
 func (p *Pool) remove(w *worker) {
@@ -151,13 +157,15 @@ type State struct {
 	ScaleDownProblem string
 	// ManagerProblem describes a failing call to the manager.
 	ManagerProblem string
+	// Recovering means that the workers of adopted jobs are still reconnecting.
+	Recovering bool
 }
 
 // State returns a snapshot of the pool.
 func (p *Pool) State() State {
 	s := State{
 		Target: p.target, Decisions: slices.Clone(p.decisions), StartProblem: p.failure.text, Paused: p.failure.paused, ScaleDownProblem: p.scaleDownProblem,
-		ManagerProblem: cmp.Or(p.problems.list, p.problems.cancel),
+		ManagerProblem: cmp.Or(p.problems.list, p.problems.cancel), Recovering: p.awaiting,
 	}
 	for _, w := range p.workers {
 		v := w.view()
@@ -185,6 +193,8 @@ func (w *worker) view() scaling.Worker {
 		v.State = scaling.Running
 	case !w.joined.IsZero():
 		v.State, v.Reason = scaling.Starting, "connection lost; the process may be restarting"
+	case w.isAway() && !w.started.IsZero():
+		v.State, v.Reason = scaling.Starting, "has not reconnected since the cluster restarted"
 	case w.job.State == clustermanager.Running, w.job.State == clustermanager.Starting:
 		v.State = scaling.Starting
 	}

@@ -38,6 +38,11 @@ type world struct {
 	starts             time.Duration
 	keep               map[string]string // workers that cannot retire, with the reason
 	reports            []Report
+	gone               []string
+
+	crashes int     // percentage of events after which the process crashes
+	lives   int     // number of restarts
+	synced  Restore // the journal as of the latest Submit, or later
 }
 
 // happened records an event or an action.
@@ -69,6 +74,7 @@ type fakeJob struct {
 	clustermanager.JobStatus
 	worker  string
 	joined  bool
+	away    bool // has not reconnected since the restart
 	retired bool // can be stopped without losing results
 }
 
@@ -138,10 +144,19 @@ func (w *world) apply(e Event) {
 		}
 		w.act(a, func(d time.Duration, result Event) {
 			w.busy[kind] = true
-			w.after(d, func() { w.busy[kind] = false; w.apply(result) })
+			life := w.lives
+			w.after(d, func() {
+				if life == w.lives {
+					w.busy[kind] = false
+					w.apply(result)
+				}
+			})
 		})
 	}
 	w.check()
+	if w.crashes > 0 {
+		w.maybeCrash()
+	}
 }
 
 func (w *world) note(x any) { w.log = append(w.log, happened{w.now.Sub(w.start), x}) }
@@ -149,7 +164,10 @@ func (w *world) note(x any) { w.log = append(w.log, happened{w.now.Sub(w.start),
 // act performs an action and passes its result to answer.
 func (w *world) act(a Action, answer func(time.Duration, Event)) {
 	switch a := a.(type) {
+	case Gone:
+		w.gone = append(w.gone, a.Worker)
 	case Submit:
+		w.sync()
 		answer(w.soon(), Submitted{w.submit(a.Jobs)})
 	case List:
 		e := Listed{Jobs: w.list()}
@@ -271,7 +289,7 @@ func (w *world) list() (out []clustermanager.JobStatus) {
 func (w *world) members() Connected {
 	var e Connected
 	for _, j := range w.allJobs() {
-		if j.joined {
+		if j.joined && !j.away {
 			e.Workers = append(e.Workers, Member{Name: j.worker, Address: "tcp://" + j.ID, Ready: true})
 		}
 	}
@@ -280,9 +298,10 @@ func (w *world) members() Connected {
 
 func (w *world) retire(a Retire, answer func(time.Duration, Event)) {
 	var answered bool
+	life := w.lives
 	w.busy["pool.Retire"] = true
 	end := func(e Retired) {
-		if answered {
+		if answered || life != w.lives {
 			return
 		}
 		answered = true

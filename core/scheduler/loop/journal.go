@@ -24,6 +24,7 @@ type journaling struct {
 	Epoch   wire.Epoch
 	// Incomplete explains why acknowledged changes may be missing from the recovered state.
 	Incomplete string
+	Cluster    Cluster // nil for a standalone scheduler; used only by Recover
 
 	records     []record.Record
 	syncWaiters []syncWaiter
@@ -119,6 +120,10 @@ func (l *Loop) clientGrace(c *Client) time.Duration {
 // changes there. It must be called on the loop, before any peer connects.
 func (l *Loop) Recover(j *journal.Journal, epoch wire.Epoch, r journal.Recovered) {
 	l.Journal, l.Epoch, l.Incomplete = j, epoch, r.Incomplete
+	if l.Cluster != nil {
+		l.Apply(state.SetWorkerPools{Pools: l.Cluster.ExpectedPools()})
+		l.Cluster.Recover(j, r, func(e state.Event) { l.Push(e) })
+	}
 	l.Apply(state.Recover{State: r.State, Epoch: epoch.Number})
 	for _, e := range record.Clients.All(r.State) {
 		c := e.Value

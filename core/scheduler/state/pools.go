@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 )
 
@@ -97,6 +98,26 @@ func (e SetWorkerPools) apply(m *Machine) {
 	}
 	if changed {
 		m.placement.workersChanged()
+	}
+}
+
+// WorkersGone names workers from before a restart that will not reconnect, so that
+// recovered tasks do not wait for them.
+type WorkersGone struct{ Names []string }
+
+func (e WorkersGone) apply(m *Machine) {
+	r := m.recovery
+	if r == nil {
+		return
+	}
+	for _, address := range slices.Sorted(maps.Keys(r.absent)) {
+		if slices.Contains(e.Names, r.absent[address].Name) {
+			delete(r.absent, address)
+			m.journal.add(record.Workers.Delete(address))
+		}
+	}
+	if len(r.absent) == 0 {
+		m.finishRecovery()
 	}
 }
 

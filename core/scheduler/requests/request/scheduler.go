@@ -37,7 +37,12 @@ type Scheduler struct {
 func (s *Scheduler) NewCall(ctx context.Context) *Call { return &Call{Scheduler: s, Ctx: ctx} }
 
 // SetPools lets clients list and scale the worker pools of the scheduler's cluster.
-func (s *Scheduler) SetPools(p options.Pools) { s.pools.Store(&p) }
+func (s *Scheduler) SetPools(p options.Pools) {
+	s.pools.Store(&p)
+	if c, ok := p.(loop.Cluster); ok {
+		s.Loop.Cluster = c
+	}
+}
 
 // Pools returns the cluster's worker pools, or nil for a standalone scheduler.
 func (s *Scheduler) Pools() options.Pools {

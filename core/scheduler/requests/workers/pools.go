@@ -2,6 +2,7 @@ package workers
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -67,6 +68,7 @@ func scalePool(c *request.Call) (any, error) {
 	if err := pools.Scale(name, target); err != nil {
 		return nil, err
 	}
+	c.AwaitSync = true
 	c.RecordChange(status.Scaled, DescribeScale(name, target))
 	return nil, nil
 }
@@ -113,6 +115,7 @@ func adaptPool(c *request.Call) (any, error) {
 	if err := pools.Adapt(name, o); err != nil {
 		return nil, err
 	}
+	c.AwaitSync = true
 	c.RecordChange(status.Scaled, DescribeAdapt(name, o))
 	return nil, nil
 }
@@ -171,6 +174,8 @@ func findPool(c *request.Call, o any) (pools options.Pools, name string, err err
 		names = append(names, p.Name)
 	}
 	switch {
+	case len(names) == 0:
+		return nil, "", errors.New("the cluster is still starting; try again")
 	case name == "" && len(names) == 1:
 		return pools, names[0], nil
 	case name == "":

@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/gdask/gdask/core/scheduler/statefile"
+	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/privatefile"
+)
+
+// identity holds what a cluster with a journal chose for itself and must choose again
+// after a restart. It cannot be in the journal, which is found by the address. Later
+// releases read this file, so fields may be added but must not change.
+type identity struct {
+	Name    string `json:"name"`
+	Address string `json:"address"`
+}
+
+// hasJournal reports whether the cluster's state outlives its process.
+func (o *LocalOptions) hasJournal() bool {
+	return o.Scheduler.StateDirectory != "" && !o.Scheduler.DisableJournal
+}
+
+// keepIdentity replaces a random name and an automatic port with those of the previous
+// cluster in the state directory. o has its defaults, and givenName is the user's name for
+// the cluster, if any.
+func (o *LocalOptions) keepIdentity(givenName string) error {
+	listen := o.Scheduler.Listen[0]
+	prefix, anyPort := strings.CutSuffix(listen, ":0")
+	if !o.hasJournal() || givenName != "" && !anyPort {
+		return nil
+	}
+	directory, err := statefile.Directory(o.Scheduler.StateDirectory)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(directory, url.PathEscape(givenName+"@"+listen)+".cluster.json")
+	kept := identity{Name: o.Name}
+	text, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(text, &kept)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return field.Errorf("cluster: %s: read the cluster's name and port from %s: %w; repair the file, or remove it and set the port "+
+			"that the cluster had", field.Name("Scheduler.StateDirectory"), path, err)
+	}
+	now := identity{Name: kept.Name, Address: listen}
+	if anyPort {
+		if now.Address, err = o.chooseAddress(prefix, kept.Address); err != nil {
+			return field.Errorf("cluster: %s: %w", field.Name("Scheduler.Listen"), err)
+		}
+	}
+	o.Name, o.Scheduler.Listen[0] = now.Name, now.Address
+	if now == kept {
+		return nil
+	}
+	if err := privatefile.Write(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(now) }); err != nil {
+		o.Logger.Warn("failed to save the cluster's name and port; to continue after a restart, set the port", "address", now.Address, "error", err)
+	}
+	return nil
+}
+
+// chooseAddress returns the previous address if it has a journal or is free, and
+// otherwise prefix with a free port.
+func (o *LocalOptions) chooseAddress(prefix, previous string) (string, error) {
+	if previous != "" {
+		directory, err := statefile.JournalDirectory(o.Scheduler.StateDirectory, previous)
+		if err != nil {
+			return "", err
+		}
+		if _, err := os.Lstat(directory); err == nil {
+			return previous, nil
+		}
+		if _, err := tryPort(previous); err == nil {
+			return previous, nil
+		}
+	}
+	port, err := tryPort(prefix + ":0")
+	return prefix + ":" + strconv.Itoa(port), err
+}
+
+// tryPort briefly listens on an address and returns the port.
+func tryPort(address string) (int, error) {
+	_, hostPort := comm.Split(address, "")
+	a, err := net.ResolveTCPAddr("tcp", hostPort)
+	if err != nil {
+		return 0, fmt.Errorf("listen on %q: %w", address, err)
+	}
+	l, err := net.ListenTCP("tcp", a)
+	if err != nil {
+		return 0, fmt.Errorf("listen on %q: %w", address, err)
+	}
+	return int(netip.MustParseAddrPort(l.Addr().String()).Port()), l.Close()
+}

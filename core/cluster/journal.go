@@ -1,0 +1,262 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/gdask/gdask/core/cluster/adaptive"
+	"github.com/gdask/gdask/core/cluster/pool"
+	"github.com/gdask/gdask/core/scheduler/journal"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/clustermanager"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/scaling"
+)
+
+// poolJournal keeps the pools in the scheduler's journal. It is nil in a cluster without one.
+type poolJournal struct {
+	journal *journal.Journal
+	apply   func(state.Event) // delivers an event to the scheduler
+	resumed bool              // an earlier process left the journal
+	contact string            // the address that jobs on other machines connect to
+	// earlier holds the pools of the earlier process that no pool has taken over. It is
+	// used only during startup.
+	earlier []savedPool
+	// stopped is set when shutdown begins, since the next process must find the pools as
+	// they were before.
+	stopped atomic.Bool
+}
+
+// savedPool is a pool as the journal has it.
+type savedPool struct {
+	record.Pool
+	id   string
+	jobs []record.Job
+}
+
+var _ loop.Cluster = clientPools{}
+
+// ExpectedPools implements loop.Cluster.
+func (c clientPools) ExpectedPools() []state.WorkerPool { return c.describedPools() }
+
+// Recover implements loop.Cluster.
+func (c clientPools) Recover(j *journal.Journal, r journal.Recovered, apply func(state.Event)) {
+	c.journal = &poolJournal{journal: j, apply: apply, resumed: r.Found, contact: c.contactAddress()}
+	jobs := map[string][]record.Job{}
+	for _, e := range record.Jobs.All(r.State) {
+		id, _, _ := strings.Cut(e.Key, "/")
+		jobs[id] = append(jobs[id], e.Value)
+	}
+	for _, e := range record.Pools.All(r.State) {
+		c.journal.earlier = append(c.journal.earlier, savedPool{Pool: e.Value, id: e.Key, jobs: jobs[e.Key]})
+	}
+}
+
+func (s *savedPool) workerNames() (names []string) {
+	for _, j := range s.jobs {
+		names = append(names, pool.WorkerName(s.Name, j.Worker))
+	}
+	return names
+}
+
+// sync waits until everything recorded so far is on disk, or the journal has given up on
+// the disk.
+func (j *poolJournal) sync(ctx context.Context) error {
+	if j == nil {
+		return nil
+	}
+	synced := make(chan struct{})
+	j.journal.AfterSync(true, func() { close(synced) })
+	select {
+	case <-synced:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// write records how a pool has changed. now is nil if the pool no longer exists.
+func (j *poolJournal) write(before, now *savedPool) {
+	var records []record.Record
+	old := make(map[string]record.Job, len(before.jobs))
+	for _, job := range before.jobs {
+		old[job.ID] = job
+	}
+	if now == nil {
+		records, now = append(records, record.Pools.Delete(before.id)), &savedPool{}
+	} else if now.Pool != before.Pool {
+		records = append(records, record.Pools.Put(now.id, now.Pool))
+	}
+	for _, job := range now.jobs {
+		if old[job.ID] != job {
+			records = append(records, record.Jobs.Put(now.id+"/"+job.ID, job))
+		}
+		delete(old, job.ID)
+	}
+	for id := range old {
+		records = append(records, record.Jobs.Delete(before.id+"/"+id))
+	}
+	if len(records) > 0 && !j.stopped.Load() {
+		j.journal.Append(records)
+	}
+}
+
+// save records the pool's state. The caller must hold p.mu.
+func (p *workerPool) save() {
+	if p.journal == nil {
+		return
+	}
+	s := &p.settings
+	now := savedPool{id: s.id, Pool: record.Pool{
+		Name: s.Name, Manager: s.Manager, Scheduler: s.worker.Scheduler, Size: sizeOf(p.state.Target, p.adapting), Configured: sizeOf(s.Workers, s.Adapt),
+	}}
+	now.LastJob, now.jobs = p.machine.Jobs()
+	p.journal.write(&p.saved, &now)
+	p.saved = now
+}
+
+func sizeOf(workers int, o *scaling.Adaptive) record.PoolSize {
+	if o == nil {
+		return record.PoolSize{Workers: workers}
+	}
+	return record.PoolSize{Workers: workers, Adapts: true, Adaptive: record.Adaptive(*o)}
+}
+
+// takeOver sets the pool's ID, and finds its predecessor in the journal.
+func (j *poolJournal) takeOver(s *poolSettings) {
+	s.id = newPoolID(s.Name)
+	if j == nil {
+		return
+	}
+	for i, old := range slices.Backward(j.earlier) {
+		if old.Name != s.Name || old.Manager != s.Manager {
+			continue
+		}
+		// Jobs cannot find a scheduler whose address has changed, so only the size carries over.
+		if s.earlier = &old; s.onThisMachine() || old.Scheduler == s.worker.Scheduler {
+			s.id, j.earlier = old.id, slices.Delete(j.earlier, i, i+1)
+		}
+		return
+	}
+}
+
+// initialSize returns the size that the pool had before the restart, unless the
+// configuration has changed since or no longer allows it.
+func (s *poolSettings) initialSize() (workers int, adapt *scaling.Adaptive) {
+	old, configured := s.earlier, sizeOf(s.Workers, s.Adapt)
+	switch {
+	case old == nil:
+		return s.Workers, s.Adapt
+	case old.Configured == configured:
+		if workers = old.Size.Workers; old.Size.Adapts {
+			adapt = new(scaling.Adaptive(old.Size.Adaptive))
+		}
+	case old.Configured.Workers == s.Workers && s.Adapt != nil:
+		workers, adapt = old.Size.Workers, s.Adapt
+	default:
+		return s.Workers, s.Adapt
+	}
+	_, err := s.size().Workers(scaling.Target{Workers: workers})
+	if err == nil && adapt != nil {
+		_, _, err = adaptive.Limits(*adapt, s.limits())
+	}
+	if err != nil {
+		return s.Workers, s.Adapt
+	}
+	return workers, adapt
+}
+
+// firstEvent returns the event that starts the pool with the given number of workers.
+func (p *workerPool) firstEvent(workers int) pool.Event {
+	if p.journal == nil || !p.journal.resumed {
+		return pool.Scale{Target: scaling.Target{Workers: workers}, Reason: "cluster is starting"}
+	}
+	e := pool.Restore{Target: workers, Exited: true}
+	if p.saved.id != "" {
+		e.LastJob, e.Jobs, e.Exited = p.saved.LastJob, p.saved.jobs, p.settings.onThisMachine()
+	}
+	for _, old := range p.journal.earlier {
+		if !StartsHere(old.Manager) && old.Scheduler == p.journal.contact {
+			e.Taken = append(e.Taken, old.workerNames()...)
+		}
+	}
+	return e
+}
+
+// adopts reports whether the pool has taken over jobs that can outlive their cluster.
+func (s *poolSettings) adopts() bool {
+	return s.earlier != nil && s.earlier.id == s.id && !s.onThisMachine()
+}
+
+// giveUpOnLostWorkers tells the scheduler not to wait for the workers that exited with
+// the earlier process, or that look for it at another address.
+func (j *poolJournal) giveUpOnLostWorkers() {
+	if j == nil {
+		return
+	}
+	for _, old := range j.earlier {
+		if StartsHere(old.Manager) || old.Scheduler != j.contact {
+			j.apply(state.WorkersGone{Names: old.workerNames()})
+		}
+	}
+}
+
+// removeEarlierPools cancels the jobs of the pools that no pool has taken over. A pool
+// stays in the journal until that has succeeded.
+func (c *LocalCluster) removeEarlierPools() {
+	if c.journal == nil {
+		return
+	}
+	for _, old := range c.journal.earlier {
+		c.wg.Go(func() {
+			if err := c.cancelEarlierJobs(&old); err == nil {
+				c.journal.write(&old, nil)
+			} else if c.ctx.Err() == nil {
+				c.log.Warn("failed to cancel the jobs of a pool from before the restart; cancel the jobs with this ID in their names",
+					"pool", old.Name, "manager", old.Manager, "id", old.id, "error", err)
+			}
+		})
+	}
+}
+
+func (c *LocalCluster) cancelEarlierJobs(old *savedPool) error {
+	if StartsHere(old.Manager) {
+		return nil
+	}
+	c.log.Warn("cancelling the jobs of a pool from before the restart, because its name, its manager or the scheduler's address has changed",
+		"pool", old.Name, "manager", old.Manager, "jobs", len(old.jobs))
+	ctx, cancel := context.WithTimeoutCause(c.ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
+	defer cancel()
+	m, err := c.managers.Manager(ctx, old.Manager)
+	if err != nil {
+		return err
+	}
+	cancelJobs := func(states ...clustermanager.JobState) error {
+		jobs, err := m.List(ctx, old.id)
+		var ids []string
+		for _, j := range jobs {
+			if slices.Contains(states, j.State) {
+				ids = append(ids, j.ID)
+			}
+		}
+		if err != nil || len(ids) == 0 {
+			return err
+		}
+		return m.Cancel(ctx, old.id, ids, closeTimeout)
+	}
+	defer c.journal.apply(state.WorkersGone{Names: old.workerNames()})
+	return within(ctx, func() error {
+		if err := cancelJobs(clustermanager.Queued, clustermanager.Starting); err != nil {
+			return err
+		}
+		if err := wait.Sleep(ctx, pool.ReconnectTime); err != nil { // only a connected worker can hand over its results
+			return err
+		}
+		return cancelJobs(clustermanager.Queued, clustermanager.Starting, clustermanager.Running)
+	})
+}

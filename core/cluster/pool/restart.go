@@ -1,0 +1,103 @@
+package pool
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/clustermanager"
+)
+
+const (
+	// returnTime is how long the worker of an adopted job has to reconnect before the pool
+	// may stop it without moving its results. The scheduler waits equally long.
+	returnTime = 30 * time.Second
+	// ReconnectTime is how long a healthy worker needs to find a restarted scheduler.
+	ReconnectTime = 5 * time.Second
+)
+
+// Jobs returns the number of the most recent job and the jobs that may exist. The caller
+// must store them durably before it performs a [Submit], and pass them to [Restore] after
+// a restart.
+func (p *Pool) Jobs() (last int, jobs []record.Job) {
+	for _, w := range p.workers {
+		if w.stage == ended {
+			continue
+		}
+		j := record.Job{ID: w.job.ID, Worker: w.number, Submitted: w.submitted, Ending: w.stage == ending}
+		if !w.started.IsZero() {
+			j.Started = w.started.Unix()
+		}
+		jobs = append(jobs, j)
+	}
+	return p.jobs, jobs
+}
+
+// Restore continues the pool of an earlier process. It must be the first event.
+//
+// The pool submits nothing until the manager has listed its jobs. It then adopts those
+// that are alive, replaces those that are gone, and cancels the ones it does not know. A
+// job whose submission was not confirmed is submitted again with the same ID.
+type Restore struct {
+	Target  int
+	LastJob int
+	Jobs    []record.Job
+	// Exited means that the jobs are known to have exited with the earlier process. Their
+	// workers start again immediately, under the same names.
+	Exited bool
+	// Taken lists names that workers outside the pool are about to reconnect with.
+	Taken []string
+}
+
+func (e Restore) apply(p *Pool) {
+	p.jobs, p.taken = e.LastJob, e.Taken
+	p.setTarget(e.Target, "cluster restarted")
+	if !e.Exited {
+		p.attempt, p.unlisted, p.list.wanted = 1, true, true
+	}
+	for _, j := range e.Jobs {
+		w := &worker{name: WorkerName(p.settings.Name, j.Worker), number: j.Worker, job: clustermanager.JobStatus{ID: j.ID}}
+		if e.Exited && j.Ending {
+			continue
+		}
+		if !e.Exited {
+			w.attempt, w.submitted, w.restored = p.attempt, j.Submitted, p.now
+			if j.Started != 0 {
+				w.started = time.Unix(j.Started, 0)
+			}
+			if j.Ending {
+				w.stage, w.reason = ending, "cancelled before the cluster restarted"
+			}
+		}
+		p.workers, p.latest[w.name] = append(p.workers, w), j.ID
+	}
+	slices.SortFunc(p.workers, func(a, b *worker) int { return cmp.Compare(a.number, b.number) })
+}
+
+// isAway reports whether w's job is from before the restart and its worker has not
+// connected since.
+func (w *worker) isAway() bool { return !w.restored.IsZero() && w.joined.IsZero() }
+
+// awaitsWorkers reports whether workers that may hold results are still expected to reconnect.
+func (p *Pool) awaitsWorkers() bool {
+	return slices.ContainsFunc(p.workers, func(w *worker) bool {
+		return w.isAway() && w.stage == needed && (w.submitted || p.unlisted) && !p.reached(w.restored.Add(returnTime))
+	})
+}
+
+// mayBeUnlisted reports whether w may be alive although it is not listed. Some managers
+// cannot find the jobs of an earlier process, so only the worker itself can tell.
+func (p *Pool) mayBeUnlisted(w *worker) bool {
+	return w.isAway() && w.stage == needed && p.now.Before(w.restored.Add(ReconnectTime))
+}
+
+// skipJobID makes sure that no new job gets the given ID. The manager has jobs that the
+// pool does not know if the journal could not be written.
+func (p *Pool) skipJobID(id string) {
+	if n, err := strconv.Atoi(strings.TrimPrefix(id, jobPrefix)); err == nil {
+		p.jobs = max(p.jobs, n)
+	}
+}
