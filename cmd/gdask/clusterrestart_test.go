@@ -74,6 +74,6 @@ func TestJournalSettingsApplyOnlyWhereTheyCan(t *testing.T) {
 	if files := filesBelow(t, states); len(files) > 0 {
 		t.Errorf("gdask run wrote %v", files)
 	}
-	command(t, environ(t, "GDASK_SCHEDULER__JOURNAL=true")).want(t, exitFailed, "needs a directory for its journal")
+	command(t, environ(t, "GDASK_SCHEDULER__JOURNAL=true"), "--no-dashboard").want(t, exitFailed, "needs a directory for its journal")
 	command(t, environ(t, "GDASK_SCHEDULER__JOURNAL=false"), "scheduler", "--state-directory=state").want(t, exitFailed, "has no effect")
 }
