@@ -134,7 +134,9 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	} else {
 		defer func() { err = errors.Join(err, withdraw()) }()
 	}
-	defer func() { err = errors.Join(err, stopScheduler(ctx, s, cmp.Or(all.Worker.DeathTimeout, worker.DefaultDeathTimeout))) }()
+	defer func() {
+		err = errors.Join(err, stopScheduler(ctx, s, cmp.Or(all.Worker.DeathTimeout, worker.DefaultDeathTimeout)))
+	}()
 	if file != "" {
 		if err := writeSchedulerFile(start, s, file, o.Security); err != nil {
 			return err
