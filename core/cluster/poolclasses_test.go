@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/machine"
-	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/configjson"
@@ -40,17 +39,14 @@ func (describedWorkers) DescribeClass(_ context.Context, class string) (worker.D
 	return d, nil
 }
 
-// poolRecorder records the pools that the scheduler knows when the cluster becomes discoverable.
+// poolRecorder records the pools that the scheduler knows before any worker is requested.
 type poolRecorder struct {
 	*fakeScheduler
-	pools        []state.WorkerPool
-	discoverable bool
+	pools []state.WorkerPool
 }
 
-func (r *poolRecorder) SetPools(scheduler.Pools) { r.discoverable = true }
-
 func (r *poolRecorder) PoolLoads(ctx context.Context, pools []state.WorkerPool) ([]state.PoolLoad, error) {
-	if !r.discoverable {
+	if r.pools == nil && len(pools[0].Workers) == 0 {
 		r.pools = pools
 	}
 	return r.fakeScheduler.PoolLoads(ctx, pools)
