@@ -209,7 +209,7 @@ def test_an_accepted_release_is_still_checked(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setitem(dask.config.config, "gdask", dask.config.collect_env({gdask_compat.ACCEPT: "2099.1.0"})["gdask"])
     monkeypatch.setattr(distributed, "__version__", "2099.1.0")
     rename(monkeypatch, distributed.Client, "_reconnect")
-    assert check(PARTS)[0] == {"reconnection"}
+    assert check(PARTS)[0] == {"reconnection", "python workers"}
     monkeypatch.setattr(distributed, "__version__", "2099.2.0")
     assert "short calls" in check(PARTS)[0]
 
