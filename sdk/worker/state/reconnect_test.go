@@ -11,6 +11,7 @@ func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
 	done, failed := &Done{Key: key(9), Data: 1}, &Done{Key: key(9), Failure: &Failure{Text: "no"}}
 	free := &wire.FreeKeys{Keys: keys(9)}
 	running := []wire.RunningTask{{Key: key(9), RunID: 109}}
+	seceded := []wire.RunningTask{{Key: key(9), RunID: 109, Seceded: true}}
 	for name, c := range map[string]struct {
 		events  []Event
 		held    []wire.Key
@@ -20,7 +21,7 @@ func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
 		"running":             {events: []Event{task(9, 0), Disconnect{}}, running: running},
 		"not started":         {events: []Event{task(9, 0), task(1, 0), task(2, 0, at(3, peerA)), Disconnect{}}, running: running},
 		"with an input":       {events: []Event{task(9, 0, at(7, peerA)), arrival(7, 1), Disconnect{}}, held: keys(7), running: running},
-		"seceded":             {events: []Event{task(9, 0), Disconnect{}, &Secede{Key: key(9)}}, running: []wire.RunningTask{{Key: key(9), RunID: 109, Seceded: true}}},
+		"seceded":             {events: []Event{task(9, 0), Disconnect{}, &Secede{Key: key(9)}}, running: seceded},
 		"returned":            {events: []Event{task(9, 0), Disconnect{}, Pause{}, &Revoked{Key: key(9)}}, running: running},
 		"finished before":     {events: []Event{task(9, 0), done, Disconnect{}}, held: keys(9)},
 		"finished meanwhile":  {events: []Event{task(9, 0), Disconnect{}, done}, held: keys(9)},
