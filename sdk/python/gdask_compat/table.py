@@ -120,6 +120,7 @@ PARTS = {
         distributed.core.ConnectionPool: remove(addr, reason) connect(addr, timeout) reuse(addr, comm) connection_args
         distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)
         distributed.protocol.core: dumps
+        distributed.worker.Worker: _get_client(timeout)
         """,
     ),
     "token authentication": Part(

@@ -33,6 +33,7 @@ from tornado.ioloop import IOLoop, PeriodicCallback
 
 from gdask_program import forks
 from gdask_tasks import mainthread, outages, taskworker
+from gdask_tasks.coordination import wait_through_restarts
 from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.startup import options_of
 from gdask_tasks.transitions import Transitions, wants_transitions
@@ -79,6 +80,7 @@ class Worker(distributed.Worker):
         submit = actors.submit
         actors.submit = lambda function, /, *args, **kwargs: submit(forks.call, functools.partial(function, *args, **kwargs))
         self.use_directory(directory)
+        wait_through_restarts(self)
         self.show_tasks()
 
     def show_tasks(self) -> None:
