@@ -31,8 +31,9 @@ Method = Callable[..., Awaitable[Any]]
 CLAIMS = {"semaphore_acquire": "semaphore_claim", "multi_lock_acquire": "multi_lock_claim"}
 RELEASES = frozenset(["semaphore_release", "multi_lock_release"])
 REFRESH = "semaphore_refresh_leases"
-NUMBERED = frozenset([*CLAIMS, *RELEASES, *"queue_create queue_put queue_get variable_set event_set event_clear semaphore_close".split()])
-OPERATIONS = NUMBERED | {REFRESH, *"queue_qsize variable_get event_wait event_is_set semaphore_register semaphore_value".split()}
+CHANGES = frozenset(["queue_create", "queue_put", "queue_get", "variable_set", "event_set", "event_clear", "semaphore_close"])
+NUMBERED = frozenset([*CHANGES, *CLAIMS, *RELEASES])
+OPERATIONS = NUMBERED | {REFRESH, "queue_qsize", "variable_get", "event_wait", "event_is_set", "semaphore_register", "semaphore_value"}
 FALSE_ON_TIMEOUT = frozenset([*CLAIMS, "event_wait"])
 TIMED = FALSE_ON_TIMEOUT | {"queue_put", "queue_get", "variable_get"}  # the timeout of variable_set applies only to its future
 
@@ -102,8 +103,8 @@ class Coordinator:
         if not self._is_open():
             return await plain(**fields)
         request = _Request(operation, fields | self._prepare(operation, fields))
-        if operation in TIMED and fields.get("timeout") is not None:
-            request.deadline = time.monotonic() + parse_timedelta(fields["timeout"])
+        if operation in TIMED and (timeout := parse_timedelta(fields.get("timeout"))) is not None:
+            request.deadline = time.monotonic() + timeout
         try:
             return await (self._send_numbered(request) if operation in NUMBERED else self._send(request))
         except _Unreachable as unreachable:
@@ -132,7 +133,7 @@ class Coordinator:
         return {}
 
     async def _send_numbered(self, request: _Request) -> Any:
-        last = self._free.pop() if self._free else {"gdask_lane": uuid.uuid4().hex, "gdask_number": 0}
+        last: Fields = self._free.pop() if self._free else {"gdask_lane": uuid.uuid4().hex, "gdask_number": 0}
         number = {**last, "gdask_number": last["gdask_number"] + 1}
         request.fields |= number
         lanes = self._free
@@ -140,7 +141,7 @@ class Coordinator:
             answer = await self._send(request)
             while request.operation == "queue_get" and answer and not await self._confirm(number):
                 answer = await self._send(request)
-        except (_Unreachable, asyncio.CancelledError):
+        except (_Unreachable, CommClosedError, asyncio.CancelledError):
             if request.sent:
                 lanes = self._abandoned
                 self._start_watching()
@@ -164,7 +165,7 @@ class Coordinator:
     async def _send(self, request: _Request) -> Any:
         """Repeat a request until a scheduler answers it."""
         patience, drops, reached = 1.0, 0, time.monotonic()
-        failure: BaseException = CommClosedError(f"The client lost its connection to scheduler {self._rpc.addr}")
+        failure: BaseException = CommClosedError("the client lost its connection and did not reconnect")
         while True:
             slow = False
             if self._is_connected():
@@ -189,7 +190,7 @@ class Coordinator:
                     if comm is not None:
                         self._rpc.pool.reuse(self._rpc.addr, comm)
             if not self._is_open() or drops >= MAX_DROPS or time.monotonic() - reached > LONGEST_OUTAGE:
-                raise failure
+                raise CommClosedError(f"Scheduler {self._rpc.addr} did not answer {request.operation}: {failure}") from failure
             if not slow and request.is_overdue():
                 raise _Unreachable from failure
             await asyncio.sleep(0.05)
