@@ -109,6 +109,7 @@ type Client struct {
 	background sync.WaitGroup // goroutines that Close waits for
 	callbacks  callbacks
 	refused    refusedCalls
+	lanes      lanes
 	runtimes   atomic.Pointer[runtimeTable] // nil until first needed
 
 	mu      sync.Mutex // guards the fields below

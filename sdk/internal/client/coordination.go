@@ -32,7 +32,8 @@ var (
 const lateAnswerTimeout = time.Second
 
 // releaseTimeout is how long the client keeps trying to release a lock or lease in the
-// background.
+// background, if the scheduler has no journal. Otherwise the lock outlasts any outage, so
+// the client keeps trying until it closes.
 const releaseTimeout = 10 * time.Second
 
 // errorsByClass maps Python exception classes to the equivalent Go errors.
@@ -53,25 +54,12 @@ func withKnownError(err error) error {
 
 // callNow sends a coordination request that the scheduler responds to immediately.
 func (c *Client) callNow(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
-	if ctx.Err() != nil {
-		return wire.Opaque{}, context.Cause(ctx)
-	}
-	o, err := c.Call(ctx, op, append(fields, "client", c.id)...)
-	return o, explainCall(ctx, err)
+	return c.perform(ctx, &request{op: op, fields: fields})
 }
 
 // callAndWait sends a request that may block on the scheduler until ctx is done.
 func (c *Client) callAndWait(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
-	return c.withDeadline(ctx, fields, func(ctx context.Context, fields []any) (wire.Opaque, error) { return c.Call(ctx, op, fields...) })
-}
-
-// callForLock tries to acquire a lock or lease and reports whether it succeeded. If wait
-// is true, it blocks until one is available.
-func (c *Client) callForLock(ctx context.Context, wait bool, op string, fields ...any) (bool, error) {
-	if wait {
-		return readBool(c.callAndWait(ctx, op, fields...))
-	}
-	return readBool(c.callNow(ctx, op, append(fields, "timeout", 0)...))
+	return c.perform(ctx, &request{op: op, fields: fields, waits: true})
 }
 
 // timeoutError returns the error for a request that timed out on the scheduler, which can
@@ -127,50 +115,6 @@ func nameOrRandom(kind, name string) string {
 	return name
 }
 
-// acquire is like callAndWait, for requests that consume an item. If the caller stops
-// waiting, the scheduler reclaims the item.
-func (c *Client) acquire(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
-	if c.link.peer.GDask == 0 {
-		return c.callAndWait(ctx, op, fields...)
-	}
-	return c.withDeadline(ctx, append(fields, "confirm", true), func(ctx context.Context, fields []any) (wire.Opaque, error) {
-		m, err := wire.NewRequest(op, fields...)
-		if err != nil {
-			return wire.Opaque{}, err
-		}
-		o, err := c.repeat(ctx, false, func() (wire.Opaque, error) { return c.pool.CallConfirmed(ctx, c.dialled, m) })
-		if err != nil {
-			return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
-		}
-		return encodeReference(o)
-	})
-}
-
-// withDeadline adds the client's ID and the time remaining on ctx to the request's
-// fields. The scheduler enforces the deadline; the request itself is abandoned only
-// slightly later, or when ctx is cancelled.
-func (c *Client) withDeadline(ctx context.Context, fields []any, call func(context.Context, []any) (wire.Opaque, error)) (wire.Opaque, error) {
-	if ctx.Err() != nil {
-		return wire.Opaque{}, context.Cause(ctx)
-	}
-	fields = append(fields, "client", c.id)
-	inner := ctx
-	if deadline, ok := ctx.Deadline(); ok {
-		fields = append(fields, "timeout", max(time.Until(deadline), time.Millisecond).Seconds())
-		var cancel context.CancelFunc
-		inner, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(lateAnswerTimeout))
-		defer cancel()
-		stop := context.AfterFunc(ctx, func() {
-			if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				cancel()
-			}
-		})
-		defer stop()
-	}
-	o, err := call(inner, fields)
-	return o, explainCall(ctx, err)
-}
-
 // explainCall wraps a request's error so that it matches what callers test for: the
 // context's cause, or a known error.
 func explainCall(ctx context.Context, err error) error {
@@ -188,28 +132,28 @@ func (c *Client) release(ctx context.Context, op string, fields ...any) error {
 	if err == nil {
 		return nil
 	}
-	if _, refused := errors.AsType[*wire.RemoteError](err); refused {
+	if isAnswer(err) {
 		return fmt.Errorf("%w: %w", ErrNotHeld, err)
 	}
 	c.releaseInBackground(ctx, op, fields...)
-	return fmt.Errorf("client: no response to %s; retrying in the background for up to %v: %w", op, releaseTimeout, err)
+	return fmt.Errorf("client: no response to %s; retrying in the background: %w", op, err)
 }
 
 // releaseInBackground releases a lock or lease after a request got no response: the
 // scheduler may have granted an acquire, or missed a release. It retries several times,
 // because the release can overtake the request that preceded it.
 func (c *Client) releaseInBackground(ctx context.Context, op string, fields ...any) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.err != nil {
+	if c.Err() != nil {
 		return // the scheduler releases everything a closed client holds
 	}
-	c.background.Go(func() {
-		bound, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
-		defer cancel()
-		defer c.onClose(cancel)()
+	c.inBackground(ctx, func(ctx context.Context) {
+		if !c.hasJournal() {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, releaseTimeout)
+			defer cancel()
+		}
 		for pause := 50 * time.Millisecond; pause <= time.Second; pause *= 4 {
-			if _, err := c.callNow(bound, op, fields...); err == nil || wait.Sleep(bound, pause) != nil {
+			if _, err := c.callNow(ctx, op, fields...); err == nil || wait.Sleep(ctx, pause) != nil {
 				return
 			}
 		}

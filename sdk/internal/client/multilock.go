@@ -13,7 +13,7 @@ type MultiLock struct {
 
 // MultiLock returns a MultiLock for the given names.
 func (c *Client) MultiLock(names ...string) *MultiLock {
-	return &MultiLock{names: names, held: leases{c: c, releaseOp: "multi_lock_release", fields: []any{"id"}}}
+	return &MultiLock{names: names, held: leases{c: c, name: fmt.Sprint(names), kind: "multi_lock", fields: []any{"id"}}}
 }
 
 // Lock acquires n of the locks, or all of them if n is 0, blocking until they are available.
@@ -33,7 +33,7 @@ func (m *MultiLock) lock(ctx context.Context, n int, wait bool) (bool, error) {
 		n = len(m.names)
 	}
 	id := randomName("multi-lock")
-	return m.held.acquire(ctx, wait, id, "multi_lock_acquire", "locks", m.names, "id", id, "num_locks", n)
+	return m.held.acquire(ctx, wait, id, "locks", m.names, "id", id, "num_locks", n)
 }
 
 // Unlock releases the locks acquired by the oldest successful Lock or TryLock.

@@ -100,7 +100,7 @@ func (q *Queue) Get(ctx context.Context) (Entry, error) {
 	if err := q.create(ctx); err != nil {
 		return Entry{}, err
 	}
-	o, err := q.c.acquire(ctx, "queue_get", "name", q.name)
+	o, err := q.c.callAndWait(ctx, "queue_get", "name", q.name)
 	if err != nil {
 		return Entry{}, err
 	}
@@ -117,7 +117,7 @@ func (q *Queue) GetBatch(ctx context.Context, n int) ([]Entry, error) {
 	if n == 0 {
 		batch = true
 	}
-	o, err := q.c.acquire(ctx, "queue_get", "name", q.name, "batch", batch)
+	o, err := q.c.callAndWait(ctx, "queue_get", "name", q.name, "batch", batch)
 	if err != nil {
 		return nil, err
 	}

@@ -45,6 +45,14 @@ var onlyOnce = map[string]bool{"queue_put": true, "queue_create": true, "run_fun
 // sharesTasks is the set of operations that can make tasks outlive this client.
 var sharesTasks = map[string]bool{"publish_put": true, "queue_put": true, "variable_set": true}
 
+func (c *Client) noteSharedTasks(op string) {
+	if sharesTasks[op] {
+		c.mu.Lock()
+		c.tasksOutlive = true
+		c.mu.Unlock()
+	}
+}
+
 func (c *Client) callUsing(
 	ctx context.Context, once bool, ask func(context.Context, string, wire.Msg) (wire.Opaque, error),
 	op string, fields ...any,
@@ -53,11 +61,7 @@ func (c *Client) callUsing(
 	if err != nil {
 		return wire.Opaque{}, err
 	}
-	if sharesTasks[op] {
-		c.mu.Lock()
-		c.tasksOutlive = true
-		c.mu.Unlock()
-	}
+	c.noteSharedTasks(op)
 	o, err := c.repeat(ctx, once, func() (wire.Opaque, error) { return ask(ctx, c.dialled, m) })
 	if err != nil {
 		return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)

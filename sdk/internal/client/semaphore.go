@@ -22,7 +22,7 @@ func (c *Client) Semaphore(name string, limit int) *Semaphore {
 	name = nameOrRandom("semaphore", name)
 	return &Semaphore{
 		c: c, name: name, limit: limit, registering: newCtxMutex(),
-		held: leases{c: c, releaseOp: "semaphore_release", fields: []any{"name", name, "lease_id"}},
+		held: leases{c: c, name: name, kind: "semaphore", fields: []any{"name", name, "lease_id"}},
 	}
 }
 
@@ -60,7 +60,11 @@ func (s *Semaphore) acquire(ctx context.Context, wait bool) (bool, error) {
 		return false, err
 	}
 	lease := randomName("lease")
-	return s.held.acquire(ctx, wait, lease, "semaphore_acquire", "name", s.name, "lease_id", lease)
+	fields := []any{"name", s.name, "lease_id", lease}
+	if s.c.hasJournal() { // it may lack the registration
+		fields = append(fields, "max_leases", s.limit)
+	}
+	return s.held.acquire(ctx, wait, lease, fields...)
 }
 
 // Release releases the oldest lease that was acquired through s.

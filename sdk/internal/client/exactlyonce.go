@@ -1,0 +1,256 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A scheduler with a journal recognizes a repeated coordination request by its ID, so
+// requests are repeated until they have a response. The protocol is described in
+// core/scheduler/coord/receipts.go.
+
+// request is a coordination request.
+type request struct {
+	op     string
+	fields []any
+	waits  bool      // it may block on the scheduler, which then enforces the deadline
+	id     requestID // zero unless the scheduler has a journal
+	// session is the one in which it was last sent to a scheduler with a journal, or 0.
+	session int
+}
+
+// needsID is the set of operations that must not take effect twice, or must be undone if
+// their caller gives up.
+var needsID = map[string]bool{
+	"queue_create": true, "queue_put": true, "queue_get": true, "variable_set": true, "event_set": true, "event_clear": true,
+	"semaphore_acquire": true, "semaphore_release": true, "semaphore_close": true, "multi_lock_acquire": true, "multi_lock_release": true,
+}
+
+// requestID identifies a request. A lane has one request at a time.
+type requestID struct {
+	lane   string
+	number int64
+}
+
+// lanes holds the latest ID of each lane that is not in use.
+type lanes struct {
+	mu   sync.Mutex
+	free []requestID
+}
+
+func (l *lanes) take() requestID {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := len(l.free)
+	if n == 0 {
+		return requestID{rand.Text(), 1}
+	}
+	last := l.free[n-1]
+	l.free = l.free[:n-1]
+	return requestID{last.lane, last.number + 1}
+}
+
+func (l *lanes) put(id requestID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.free = append(l.free, id)
+}
+
+// hasJournal reports whether the latest scheduler has a journal.
+func (c *Client) hasJournal() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.link.epoch.IsZero()
+}
+
+// perform sends r and returns its response. If ctx ends first, the scheduler gives back
+// the items or locks that r may have acquired.
+func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
+	if ctx.Err() != nil {
+		return wire.Opaque{}, context.Cause(ctx)
+	}
+	c.noteSharedTasks(r.op)
+	if !c.hasJournal() {
+		o, err := c.sendWithoutJournal(ctx, r)
+		return r.result(ctx, o, err)
+	}
+	for {
+		if needsID[r.op] {
+			r.id = c.lanes.take()
+		}
+		o, err := c.sendUntilAnswered(ctx, r)
+		switch {
+		case !needsID[r.op]:
+		case err != nil && !isAnswer(err) && r.session != 0:
+			c.abandon(ctx, r.id)
+			if r.op == "queue_put" {
+				err = fmt.Errorf("the item may or may not have been added: %w", err)
+			}
+		case err == nil && r.op == "queue_get":
+			var kept bool
+			if kept, err = c.confirm(ctx, r.id); err == nil && !kept {
+				continue
+			}
+		default:
+			c.lanes.put(r.id)
+		}
+		return r.result(ctx, o, err)
+	}
+}
+
+// result converts the outcome of r to what callers expect.
+func (r *request) result(ctx context.Context, o wire.Opaque, err error) (wire.Opaque, error) {
+	if err != nil {
+		return o, explainCall(ctx, fmt.Errorf("client: %s request to the scheduler failed: %w", r.op, err))
+	}
+	return encodeReference(o)
+}
+
+// isAnswer reports whether err is the scheduler's final response to a request.
+func isAnswer(err error) bool {
+	_, remote := errors.AsType[*wire.RemoteError](err)
+	return remote && !errors.Is(err, knownerrors.ErrNotHandled)
+}
+
+// sendWithoutJournal sends r to a scheduler that cannot recognize a repeated request.
+func (c *Client) sendWithoutJournal(ctx context.Context, r *request) (wire.Opaque, error) {
+	c.mu.Lock()
+	confirms := r.op == "queue_get" && c.link.peer.GDask > 0
+	c.mu.Unlock()
+	call := c.pool.CallRaw
+	if onlyOnce[r.op] {
+		call = c.pool.CallOnce
+	} else if confirms { // if the caller stops waiting, the scheduler reclaims the items
+		call, r.fields = c.pool.CallConfirmed, append(r.fields, "confirm", true)
+	}
+	return c.repeat(ctx, onlyOnce[r.op], func() (wire.Opaque, error) { return c.sendOnce(ctx, r, call) })
+}
+
+// maxDrops is how often a request's connection may break within one session. The pauses
+// in between give the client time to notice if the session has ended too.
+const maxDrops = 8
+
+// sendUntilAnswered sends r, and repeats it whenever its connection breaks.
+func (c *Client) sendUntilAnswered(ctx context.Context, r *request) (wire.Opaque, error) {
+	for drops := 0; ; drops++ {
+		session, err := c.awaitSession(ctx, 0)
+		if err != nil {
+			return wire.Opaque{}, err
+		}
+		if session != r.session {
+			r.session, drops = session, 0
+		}
+		o, err := c.sendOnce(ctx, r, c.pool.CallOnce)
+		if err == nil || ctx.Err() != nil || drops == maxDrops || !isLost(err) && !errors.Is(err, knownerrors.ErrNotHandled) {
+			return o, err
+		}
+		c.pool.Forget(c.dialled)
+		if wait.Sleep(ctx, 50*time.Millisecond<<drops) != nil {
+			return o, err
+		}
+	}
+}
+
+// awaitSession waits until the client is connected in a session later than the given one.
+func (c *Client) awaitSession(ctx context.Context, after int) (session int, err error) {
+	for {
+		c.mu.Lock()
+		session, connected, err := c.link.sessions, c.link.current != nil, c.err
+		if err != nil || connected && session > after {
+			c.mu.Unlock()
+			return session, err
+		}
+		changed := c.link.changed.Next()
+		c.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return 0, fmt.Errorf("still reconnecting to the scheduler: %w", context.Cause(ctx))
+		}
+	}
+}
+
+// sendOnce sends r with the time that remains on ctx. The scheduler enforces the deadline
+// of a waiting request, so that is given up only slightly later, or when ctx is cancelled.
+func (c *Client) sendOnce(ctx context.Context, r *request, call func(context.Context, string, wire.Msg) (wire.Opaque, error)) (wire.Opaque, error) {
+	fields := append(slices.Clip(r.fields), "client", c.id)
+	if r.id.lane != "" {
+		fields = append(fields, "gdask_lane", r.id.lane, "gdask_number", r.id.number)
+	}
+	inner := ctx
+	if deadline, ok := ctx.Deadline(); ok && r.waits {
+		fields = append(fields, "timeout", max(time.Until(deadline), time.Millisecond).Seconds())
+		var cancel context.CancelFunc
+		inner, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(lateAnswerTimeout))
+		defer cancel()
+		stop := context.AfterFunc(ctx, func() {
+			if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				cancel()
+			}
+		})
+		defer stop()
+	}
+	m, err := wire.NewRequest(r.op, fields...)
+	if err != nil {
+		return wire.Opaque{}, err
+	}
+	return call(inner, c.dialled, m)
+}
+
+// confirm takes the items of a get for good, and reports false if they went back to the
+// queue first. If the scheduler does not respond before ctx ends, the items are still
+// reserved for this client, so the caller keeps them and the confirmation follows later.
+func (c *Client) confirm(ctx context.Context, id requestID) (kept bool, err error) {
+	result := make(chan bool, 1)
+	if _, started := c.inBackground(ctx, func(ctx context.Context) {
+		r := &request{op: "coordination_confirm", id: id}
+		o, err := c.sendUntilAnswered(ctx, r)
+		kept, err := readBool(r.result(ctx, o, err))
+		c.lanes.put(id) // the lane's next request also confirms this one
+		result <- kept || err != nil
+	}); !started {
+		return false, ErrClosed
+	}
+	select {
+	case kept = <-result:
+		return kept, nil
+	case <-ctx.Done():
+	}
+	late := time.NewTimer(lateAnswerTimeout)
+	defer late.Stop()
+	select {
+	case kept = <-result:
+		return kept, nil
+	case <-late.C:
+		return true, nil
+	}
+}
+
+// abandon tells the scheduler, in the background, that a request has no caller anymore.
+func (c *Client) abandon(ctx context.Context, id requestID) {
+	c.inBackground(ctx, func(ctx context.Context) {
+		if _, err := c.sendUntilAnswered(ctx, &request{op: "coordination_abandon", id: id}); err == nil {
+			c.lanes.put(id)
+		}
+	})
+}
+
+// inBackground runs f with a context that outlives ctx, and ends when the client closes
+// or stop is called. It does nothing if the client is closed.
+func (c *Client) inBackground(ctx context.Context, f func(context.Context)) (stop func(), started bool) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	return cancel, c.Go(func() {
+		defer cancel()
+		defer c.onClose(cancel)()
+		f(ctx)
+	})
+}
