@@ -156,7 +156,7 @@ func (e Recover) apply(m *Machine) {
 		}
 	}
 	m.recoverHistory(e.State, r.tasks)
-	m.journal = &recorder{}
+	m.journal, m.workers.era, m.workers.succeeds = &recorder{}, 1, e.Epoch > 1
 	for _, c := range m.clients.byID {
 		c.journal = m.journal
 	}

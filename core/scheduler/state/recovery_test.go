@@ -194,3 +194,19 @@ func TestRecoveryUsesTheDefinitionInEffect(t *testing.T) {
 		t.Errorf("x runs with the definition %q", spec)
 	}
 }
+
+func TestResultOfAnEarlierDefinitionIsNotAdopted(t *testing.T) {
+	for name, loseContact := range map[string]func(*journaled){"crash": (*journaled).crash, "disconnect": func(s *journaled) { s.lose("a") }} {
+		t.Run(name, func(t *testing.T) {
+			s := newJournaled(t, "a")
+			s.submit("x y", "x", "y")
+			s.finish("a", "x")
+			loseContact(s)
+			s.release("x", "y")
+			s.submit("x y", "x", "y")
+			s.skip()
+			s.rejoin("a", "x", "y")
+			s.expect("a: free x y", "a: compute x")
+		})
+	}
+}

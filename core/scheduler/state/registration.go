@@ -66,14 +66,23 @@ func (e AddWorker) apply(m *Machine) {
 	m.workers.updatePoolOf(w)
 	m.workerJoined(w)
 	m.addJoinEvent(w)
+	outdated := m.definedSinceLossOf(e.Address)
 	m.workers.lost = slices.DeleteFunc(m.workers.lost, func(x *worker) bool { return x.address == e.Address })
 	m.placement.updateAvailability(w)
 	m.shuffles.workerReturned(w)
 	for _, h := range e.Held {
-		m.adoptReplica(w, h)
+		if outdated(h.Key) {
+			m.freeKey(w, h.Key)
+		} else {
+			m.adoptReplica(w, h)
+		}
 	}
 	for _, run := range e.Running {
-		m.adoptRun(w, run)
+		if outdated(run.Key) {
+			m.freeKey(w, run.Key)
+		} else {
+			m.adoptRun(w, run)
+		}
 	}
 	m.workerReturned(w)
 	m.placement.workersChanged()
@@ -81,6 +90,22 @@ func (e AddWorker) apply(m *Machine) {
 
 func (s *shared) rejectWorker(e AddWorker, reason string) {
 	s.output.RejectedWorkers = append(s.output.RejectedWorkers, RejectedWorker{e.Address, reason})
+}
+
+// definedSinceLossOf returns a function that reports whether a key was defined after the
+// worker at address lost contact with this scheduler or its predecessor. What the worker
+// has under such a key belongs to an earlier task, whose release it missed.
+func (m *Machine) definedSinceLossOf(address string) func(wire.Key) bool {
+	era, lost := uint8(1), m.workers.succeeds
+	for _, w := range m.workers.lost {
+		if w.address == address {
+			era, lost = w.lostInEra, true
+		}
+	}
+	return func(k wire.Key) bool {
+		t := m.tasks.Get(k)
+		return lost && t != nil && t.era-era <= m.workers.era-era // eras wrap around
+	}
 }
 
 // adoptReplica handles a result that a reconnecting worker still holds.
@@ -158,7 +183,8 @@ func (e RemoveWorker) apply(m *Machine) {
 // supervisor to report how it exited. A host or partition failure can take out hundreds
 // of workers at the same time.
 func (ix *workerIndex) rememberLost(w *worker) {
-	ix.lost = append(ix.lost, w)
+	ix.era++
+	ix.lost, w.lostInEra = append(ix.lost, w), ix.era
 	old := 0
 	for len(ix.lost)-old > maxLostWorkers && w.lastSeen.Sub(ix.lost[old].lastSeen) >= rejoinTimeout {
 		old++

@@ -73,6 +73,7 @@ type task struct {
 	flags              taskFlags
 	claim              usage.Claim // valid in the processing state
 	suspicious         uint8
+	era                uint8 // workerIndex.era when the task was created
 }
 
 // rareFields holds the fields that most tasks do not need.
@@ -195,7 +196,7 @@ func (t *task) addresses() []string {
 func (s *shared) newTask(k wire.Key) *task {
 	t := s.tasks.Add(k)
 	t.key, t.nbytes, t.recommended, t.processingIndex = k, -1, noRecommendation, -1
-	t.group = s.groupOf(k)
+	t.group, t.era = s.groupOf(k), s.workers.era
 	t.prefix = t.group.prefix
 	t.group.tasks++
 	s.tasks.counts[Released]++

@@ -29,8 +29,10 @@ type workerIndex struct {
 	lost      []*worker          // unexpectedly lost workers that may reconnect, newest last
 	departed  map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
 	pools     []*workerPool
-	managed   bool // see ManagedWorkers
-	returning bool // workers of the previous scheduler are expected to reconnect
+	managed   bool  // see ManagedWorkers
+	returning bool  // workers of the previous scheduler are expected to reconnect
+	era       uint8 // advances whenever workers lose contact; see definedSinceLossOf
+	succeeds  bool  // another scheduler came before this one
 	lastJoin  time.Time
 	bandwidth float64 // mean bandwidth between workers, in bytes per second
 }
@@ -88,7 +90,8 @@ type worker struct {
 
 	orderedStatuses []string // unacknowledged status changes, oldest first
 
-	closeRequested   bool // already reported in Output.CloseWorkers
+	lostInEra        uint8 // the era that began when it was lost
+	closeRequested   bool  // already reported in Output.CloseWorkers
 	death            *workerDeath
 	lastProgramDeath programDeath
 	history          *history.Worker
