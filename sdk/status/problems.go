@@ -45,7 +45,8 @@ func (j *Journal) problems() (problems []Reason) {
 		if n > maxNamed {
 			names += ", ..."
 		}
-		problems = append(problems, NewReason("absent-workers", Problem, "the scheduler restarted, and its tasks are waiting up to 30 seconds for %v to reconnect (%v)",
+		problems = append(problems, NewReason("absent-workers", Problem,
+			"the scheduler restarted, and its tasks are waiting up to 30 seconds for %v to reconnect (%v)",
 			units.Count(n, "worker"), names).WithAdvice("Wait, or start the workers again if they have exited. Missing results are then recomputed."))
 	}
 	return problems

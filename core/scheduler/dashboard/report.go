@@ -133,7 +133,8 @@ func (d *Dashboard) limitRuns(s *streamRuns, since time.Time, recorded []state.F
 	for i := max(len(recorded)-maxReportRuns, 0); i < len(recorded); i++ {
 		r := &recorded[i]
 		w := &history.Worker{Name: d.workerPart(r.Worker).Text, Address: r.Worker}
-		s.ended = append(s.ended, history.NewStreamRun(r.At, w, &history.Run{Key: r.Key, Kind: history.KindName(r.Key.Prefix()), Phases: r.StartStops, Failed: r.Erred}))
+		run := &history.Run{Key: r.Key, Kind: history.KindName(r.Key.Prefix()), Phases: r.StartStops, Failed: r.Erred}
+		s.ended = append(s.ended, history.NewStreamRun(r.At, w, run))
 	}
 	s.readColours(d.loop.Machine)
 }
