@@ -45,6 +45,7 @@ var Datasets = newTable[Dataset]("dataset")
 type Dataset struct {
 	Data Value      `msgpack:"data"`
 	Keys []wire.Key `msgpack:"keys"`
+	UID  []byte     `msgpack:"uid,omitempty"` // of the request that published it
 }
 
 // Metadata holds the assignments to the metadata tree that still have an effect, in

@@ -22,7 +22,7 @@ func New(l *loop.Loop) *Data { return &Data{metadata: newMetadata(l), published:
 // the tasks that datasets refer to. It must be called on the loop, before any request.
 func (d *Data) Recover(s *record.State) {
 	for _, e := range record.Datasets.All(s) {
-		d.byName[wire.Key(e.Key)] = dataset{data: e.Value.Data.Opaque(), keys: e.Value.Keys}
+		d.byName[wire.Key(e.Key)] = dataset{data: e.Value.Data.Opaque(), keys: e.Value.Keys, uid: string(e.Value.UID)}
 	}
 	for _, e := range record.Metadata.All(s) {
 		if a := e.Value; len(a.Path) > 0 {

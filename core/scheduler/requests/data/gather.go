@@ -39,6 +39,9 @@ func gather(c *request.Call, keys []wire.Key) (_ any, err error) {
 			return nil, err
 		}
 	}
+	if err := c.Loop.AwaitRecovered(c.Ctx, keys); err != nil {
+		return nil, err
+	}
 	if err := g.run(keys); err != nil {
 		return nil, err
 	}

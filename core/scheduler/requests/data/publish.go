@@ -27,6 +27,7 @@ type published struct {
 type dataset struct {
 	data wire.Opaque
 	keys []wire.Key // keys of the futures in data
+	uid  string     // of the request that published it, which the client repeats if the response is lost
 }
 
 func newPublished() *published {
@@ -96,6 +97,7 @@ func (p *published) put(c *request.Call) (any, error) {
 		if err != nil {
 			return nil, err
 		}
+		d.uid = string(c.Raw("uid"))
 		if err := p.publish(c, wire.Key(names[i].Raw), d, c.Bool("override", false)); err != nil {
 			return nil, err
 		}
@@ -123,12 +125,12 @@ func (p *published) publish(c *request.Call, name wire.Key, d dataset, override 
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		old, exists := p.byName[name]
-		if exists && !override {
+		if exists && !override && (d.uid == "" || d.uid != old.uid) {
 			refusal = message.PythonError("KeyError", "Dataset %s already exists", name.String())
 			return
 		}
 		p.byName[name] = d
-		l.Record(record.Datasets.Put(string(name), record.Dataset{Data: record.ValueOf(d.data), Keys: d.keys}))
+		l.Record(record.Datasets.Put(string(name), record.Dataset{Data: record.ValueOf(d.data), Keys: d.keys, UID: []byte(d.uid)}))
 		owner := publishingClient(name)
 		l.Apply(state.AddClient{ID: owner})
 		l.Apply(state.ClientDesiresKeys{Client: owner, Keys: d.keys})

@@ -27,6 +27,9 @@ func whoHas(c *request.Call, keys []wire.Key) (_ any, err error) {
 		}
 		slices.Sort(keys)
 	}
+	if err := c.Loop.AwaitRecovered(c.Ctx, keys); err != nil {
+		return nil, err
+	}
 	answer := wire.KeyAddresses{}
 	err = c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) { answer = append(answer, l.Machine.WhoHas(chunk)...) })
 	return &answer, err
@@ -93,5 +96,5 @@ func updateData(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, c.Apply(e)
+	return nil, c.Commit(func(l *loop.Loop) { l.Apply(e) })
 }
