@@ -24,9 +24,13 @@ import (
 // after a restart. It cannot be in the journal, which is found by the address. Later
 // releases read this file, so fields may be added but must not change.
 type identity struct {
+	Version int    `json:"version"`
 	Name    string `json:"name"`
 	Address string `json:"address"`
 }
+
+// identityVersion is the format version of the identity file.
+const identityVersion = 1
 
 // hasJournal reports whether the cluster's state outlives its process.
 func (o *LocalOptions) hasJournal() bool {
@@ -56,7 +60,11 @@ func (o *LocalOptions) keepIdentity(givenName string) error {
 		return field.Errorf("cluster: %s: read the cluster's name and port from %s: %w; repair the file, or remove it and set the port "+
 			"that the cluster had", field.Name("Scheduler.StateDirectory"), path, err)
 	}
-	now := identity{Name: kept.Name, Address: listen}
+	if kept.Version > identityVersion {
+		return field.Errorf("cluster: %s: %s has format version %d, but this release supports up to %d; use the release that wrote it",
+			field.Name("Scheduler.StateDirectory"), path, kept.Version, identityVersion)
+	}
+	now := identity{Version: identityVersion, Name: kept.Name, Address: listen}
 	if anyPort {
 		if now.Address, err = o.chooseAddress(prefix, kept.Address); err != nil {
 			return field.Errorf("cluster: %s: %w", field.Name("Scheduler.Listen"), err)
