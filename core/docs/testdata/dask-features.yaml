@@ -13,7 +13,7 @@ differences:
 - A Go program [registers its functions](first-program.md) at startup, and the whole executable is sent to the workers.
 - Go values are encoded as MessagePack instead of pickled. A value that [would lose data](data.md) is rejected.
 - '[Scaling down](clusters.md) preserves all results, and every cluster type replaces dead workers.'
-- Programs continue after a [scheduler restart](restarts.md). Programs that use Dask's client lose their futures.
+- Programs continue after a [scheduler crash or restart](restarts.md). Programs that use Dask's client lose their futures.
 - Go programs keep their futures after a lost connection. Dask cancels them.
 - When a task kills its workers, the error reports [how each worker died](failures.md) and its last log lines.
 - A Go task that no worker can run fails with the reason. A Python task waits, as in Dask.
@@ -52,8 +52,8 @@ sections:
       tests: TestClientResumesAfterALostConnection TestFuturesFailWhenTheClientCannotReconnect sdk/internal/client.TestUnconfirmedGraphsAreSentAgain test_lost_connections.py::test_whoever_waits_goes_on_after_the_connection_is_back
     - name: Scheduler restarts
       status: differs
-      note: If `gdask scheduler` is stopped by a signal, the next scheduler at the same address restores its tasks, results, queues, locks and datasets. Go clients and `gdask.Client` keep their futures; Dask's client loses them.
-      tests: cmd/gdask.TestAPlannedRestartOfTheSchedulerLosesNothing cmd/gdask.TestWorkersEndWhenNoSchedulerFollows core/scheduler/state.TestRestartedSchedulersGoOn test_restarted_schedulers.py::test_nothing_is_lost_when_a_scheduler_restarts
+      note: After a crash or restart, the next scheduler at the same address continues with the tasks, results, queues, locks and datasets. Go clients and `gdask.Client` keep their futures; Dask's client loses them.
+      tests: cmd/gdask.TestRestartsAndCrashesOfTheSchedulerLoseNothing cmd/gdask.TestWorkersEndWhenNoSchedulerFollows core/scheduler/state.TestRecoveryRunsNothingTwice test_restarted_schedulers.py::test_nothing_is_lost_when_a_scheduler_restarts
     - name: '`close`'
       status: same
       tests: sdk/internal/client.TestCloseFailsFutures test_interop.py::test_clean_close
@@ -214,7 +214,7 @@ sections:
   features:
     - name: '`Queue`'
       status: differs
-      note: Waiters are served in FIFO order. In Go, lists are not converted to tuples. If a connection drops mid-request, an item may be delivered twice; Dask loses the item.
+      note: Waiters are served in FIFO order. In Go, lists are not converted to tuples. With a journal, a request that is interrupted takes effect exactly once. Without one, an item may be delivered twice; Dask loses the item.
       tests: ExampleQueue TestCoordination core/scheduler/coord.TestQueueIsFair core/scheduler.TestQueueOfFutures TestCancelledGetLosesNoItem test_coordination.py::test_queue_of_values
     - name: '`Variable`'
       status: same
@@ -351,8 +351,9 @@ sections:
       status: same
       tests: core/scheduler/state.TestGroupsAndPrefixes sdk/wire.TestNamesOfKeys
     - name: Ordering by priority, then by submission time
-      status: same
-      tests: core/scheduler/state.TestWorkersGetThePriority core/scheduler/state.TestQueuedTasksRunInTheOrderOfTheGraph
+      status: differs
+      note: Programs of equal priority [share threads by weight](tasks.md#share-a-cluster-between-programs), and a small graph does not wait for a large one.
+      tests: core/scheduler/state.TestProgramsShareThreadsByWeight core/scheduler/state.TestASmallGraphWaitsForAboutOneTask core/scheduler/state.TestWorkersGetThePriority core/scheduler/state.TestQueuedTasksRunInTheOrderOfTheGraph
     - name: Equal priority for graphs submitted within `fifo_timeout`
       status: same
       tests: core/scheduler/state.TestGraphsWithinFifoTimeoutHaveTheSamePriority core/scheduler/state.TestGraphsSubmittedByTasksRunFirst
