@@ -19,8 +19,10 @@ func (a *app) chaosCommand() *cobra.Command {
 		Use: "chaos", Short: "Run random graphs on this machine while injecting faults", Args: arguments(0, 0, ""),
 		Long: "Run random graphs on a local scheduler and worker processes while killing workers, freezing\n" +
 			"them, starving them of memory and cutting their connections. Half of the workers run their\n" +
-			"tasks in program hosts, which are also killed and frozen. The command fails if a result\n" +
-			"differs from a sequential run, or if a process, file, goroutine or directory is leaked.",
+			"tasks in program hosts, which are also killed and frozen. The scheduler is killed or stopped,\n" +
+			"and restarted. The command fails if a result differs from a sequential run, if a queue item is\n" +
+			"lost or duplicated, if a lock has two holders, if a fire-and-forget task does not run, or if a\n" +
+			"process, file, goroutine or directory is leaked.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if o.Executable, err = os.Executable(); err != nil {

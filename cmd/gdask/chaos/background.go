@@ -19,12 +19,18 @@ import (
 // stepTimeout limits one step of the background work, regardless of faults.
 const stepTimeout = 2 * time.Minute
 
-// backgroundWork exercises an actor, a queue, a lock, events and large values while the
-// graphs run. A step may fail because of a fault, but hanging or returning an impossible
-// result is a violation.
+// backgroundWork exercises an actor, a queue, locks, events, scattered data, large values
+// and fire-and-forget tasks while the graphs run. A step may fail because of a fault, but
+// hanging or returning an impossible result is a violation.
 type backgroundWork struct {
-	client *gdask.Client
-	wg     sync.WaitGroup
+	options *Options
+	client  *gdask.Client
+	// direct bypass the proxy. Only scheduler restarts affect them, so their calls must succeed.
+	direct [2]*gdask.Client
+	// keepsData is set if no enabled fault destroys a worker's data.
+	keepsData bool
+	queue     *checkedQueue
+	wg        sync.WaitGroup
 
 	mu         sync.Mutex     // guards the fields below
 	count      map[string]int // steps by name; failures are prefixed with "failed "
@@ -32,24 +38,40 @@ type backgroundWork struct {
 }
 
 // startBackgroundWork starts goroutines that run until ctx is done.
-func startBackgroundWork(ctx context.Context, c *gdask.Client, memoryLimit int64) *backgroundWork {
-	b := &backgroundWork{client: c, count: map[string]int{}}
+func (c *chaosRun) startBackgroundWork(ctx context.Context) (_ *backgroundWork, err error) {
+	b := &backgroundWork{options: c.options, client: c.client, queue: newCheckedQueue(c.client), count: map[string]int{}}
+	b.keepsData = !slices.ContainsFunc(c.chosen, func(f fault) bool { return f.name != killScheduler && f.name != stopScheduler })
+	for i := range b.direct {
+		if b.direct[i], err = gdask.NewClient(ctx, c.scheduler.Address, gdask.ClientOptions{NotDefault: true}); err != nil {
+			return nil, errors.Join(err, b.closeClients())
+		}
+	}
 	for name, step := range map[string]func(context.Context) error{
-		"actor calls": b.callActor(), "queue items": b.useQueue(), "locks": b.contendForLock(), "events": b.publishEvents(), "broadcasts": b.broadcast,
-		"large results": b.readLargeResults(memoryLimit),
+		"actor calls": b.callActor(), "queue items": b.queue.step, "locks": b.contendForLock(), "events": b.publishEvents(), "broadcasts": b.broadcast,
+		"large results": b.readLargeResults(c.faults.memoryLimit), "exclusive locks": b.holdLock(),
+		"fire-and-forget tasks": fireAndForget(c.scheduler.Address, c.dir),
 	} {
 		b.wg.Go(func() { b.repeat(ctx, name, step) })
 	}
-	return b
+	return b, nil
+}
+
+func (b *backgroundWork) closeClients() (err error) {
+	for _, c := range b.direct {
+		if c != nil {
+			err = errors.Join(err, c.Close())
+		}
+	}
+	return err
 }
 
 // violationError is an error that no fault can explain.
-type violationError struct{ text string }
+type violationError struct{ error }
 
-func (e *violationError) Error() string { return e.text }
+func (e *violationError) Unwrap() error { return e.error }
 
 func violation(format string, args ...any) error {
-	return &violationError{fmt.Sprintf(format, args...)}
+	return &violationError{fmt.Errorf(format, args...)}
 }
 
 // repeat runs step in a loop until ctx is done.
@@ -61,7 +83,9 @@ func (b *backgroundWork) repeat(ctx context.Context, name string, step func(cont
 			err = errors.Join(late, err)
 		}
 		cancel()
-		b.record(name, err)
+		if ctx.Err() == nil || !errors.Is(err, context.Canceled) {
+			b.record(name, err)
+		}
 		_ = wait.Sleep(ctx, 20*time.Millisecond)
 	}
 }
@@ -74,15 +98,17 @@ func (b *backgroundWork) record(name string, err error) {
 		b.violations = append(b.violations, fmt.Errorf("%s: %w", name, err))
 	case err != nil:
 		b.count["failed "+name]++
+		b.options.debugf("%s: step failed: %v", name, err)
 	default:
 		b.count[name]++
 	}
 }
 
-// wait waits for the goroutines to exit and returns the step counts and any violations.
-func (b *backgroundWork) wait() (string, error) {
+// finish waits for the goroutines to exit and drains the queue. It returns the step counts
+// and any violations.
+func (b *backgroundWork) finish(ctx context.Context) (string, error) {
 	b.wg.Wait()
-	return formatCounts(b.count), errors.Join(b.violations...)
+	return formatCounts(b.count), errors.Join(append(b.violations, b.queue.drain(ctx), b.closeClients())...)
 }
 
 // formatCounts formats counts like "cut connections 3, kill worker 7".
@@ -132,32 +158,6 @@ func (b *backgroundWork) callActor() func(context.Context) error {
 			last, failed = n, 0
 		}
 		return err
-	}
-}
-
-// useQueue returns a step that puts a number into a queue and gets one back. A number may
-// arrive late, because the scheduler requeues it if the connection breaks before the
-// client acknowledges it. If only the acknowledgment is lost, the last number is
-// delivered again. No other number may be delivered twice.
-func (b *backgroundWork) useQueue() func(context.Context) error {
-	q := gdask.NewQueue[int](b.client, "chaos", 0)
-	put, last, got := 0, 0, map[int]bool{}
-	return func(ctx context.Context) error {
-		put++
-		if err := q.Put(ctx, put); err != nil {
-			return err
-		}
-		getCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		defer cancel()
-		n, err := q.Get(getCtx)
-		if err != nil {
-			return err
-		}
-		if n > put || got[n] && n != last {
-			return violation("queue returned %d (duplicate: %v) after %d puts; the previous value was %d", n, got[n], put, last)
-		}
-		last, got[n] = n, true
-		return nil
 	}
 }
 
@@ -221,6 +221,9 @@ func (b *backgroundWork) broadcast(ctx context.Context) error {
 			return violation("broadcast value has byte sum %d, expected %d", got, want)
 		}
 		err = errors.Join(err, failed)
+	}
+	if err != nil && b.keepsData {
+		return violation("scattered data did not survive a scheduler restart: %w", err)
 	}
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/cmd/gdask/childprocess"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
@@ -25,6 +26,9 @@ type faultInjector struct {
 	options     *Options
 	faults      []fault // enabled faults
 	random      *rand.Rand
+	scheduler   *childprocess.Process
+	lastRestart time.Time   // the scheduler is not restarted after this time
+	fail        func(error) // aborts the run
 	workers     *workerCommands
 	proxy       *proxy // in front of the scheduler
 	client      *gdask.Client
@@ -49,6 +53,8 @@ type fault struct {
 type injectFunc func(*faultInjector, context.Context) bool
 
 var faults = []fault{
+	{killScheduler, 3, restartScheduler(syscall.SIGKILL)},
+	{stopScheduler, 2, restartScheduler(syscall.SIGTERM)},
 	{"kill worker", 4, kill(workerProcess)},
 	{"kill nanny", 2, kill(nanny)},
 	{"kill program host", 4, kill(programHost)},
@@ -62,6 +68,12 @@ var faults = []fault{
 	{"retire worker", 1, (*faultInjector).retire},
 	{"restart worker", 1, (*faultInjector).restart},
 }
+
+// The faults that must not lose any data.
+const (
+	killScheduler = "kill scheduler"
+	stopScheduler = "stop scheduler"
+)
 
 // chooseFaults returns the named faults, or all faults if names is empty.
 func chooseFaults(names []string) (chosen []fault, err error) {
@@ -123,6 +135,26 @@ func signal(pid int, s syscall.Signal) bool {
 func kill(l level) injectFunc {
 	return func(i *faultInjector, _ context.Context) bool {
 		return signal(i.workers.randomPid(i.random, l), syscall.SIGKILL)
+	}
+}
+
+// restartScheduler sends s to the scheduler and starts the next one, immediately or after
+// up to a second. Recovery waits for frozen workers, so restarts end with the run's
+// duration; otherwise they could keep the last graph from finishing.
+func restartScheduler(s syscall.Signal) injectFunc {
+	return func(i *faultInjector, ctx context.Context) bool {
+		pause := time.Duration(i.random.IntN(2)*i.random.IntN(1000)) * time.Millisecond
+		if time.Now().After(i.lastRestart) {
+			return false
+		}
+		err := i.scheduler.Restart(context.WithoutCancel(ctx), s, pause) // the final checks need a scheduler
+		if err != nil {
+			i.mu.Lock()
+			defer i.mu.Unlock()
+			i.violations = append(i.violations, err)
+			i.fail(errors.New("the scheduler failed"))
+		}
+		return err == nil
 	}
 }
 

@@ -12,13 +12,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/gdask/gdask/core/cluster"
-	"github.com/gdask/gdask/core/scheduler"
-	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/cmd/gdask/childprocess"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/otherbuild"
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -76,14 +73,14 @@ func (r Report) String() string {
 
 // chaosRun holds the cluster and fault injector of a run.
 type chaosRun struct {
-	options *Options
-	chosen  []fault // enabled faults
-	dir     string
-	cluster *cluster.LocalCluster
-	proxy   *proxy
-	workers *workerCommands
-	client  *gdask.Client
-	faults  *faultInjector
+	options   *Options
+	chosen    []fault // enabled faults
+	dir       string
+	scheduler *childprocess.Process
+	proxy     *proxy
+	workers   *workerCommands
+	client    *gdask.Client
+	faults    *faultInjector
 }
 
 // Run starts a cluster, runs graphs on it while injecting faults, and shuts it down. The
@@ -130,17 +127,18 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("memory limit %q: %w", c.options.MemoryLimit, err)
 	}
-	machine := state.DefaultConfig()
-	machine.AllowedFailures = 254 // most workers die from injected faults, not from their tasks
-	machine.Validate = true
-	c.cluster, err = cluster.Local(ctx, cluster.LocalOptions{
-		Workers: cluster.NoWorkers, Scheduler: scheduler.Options{State: &machine, DashboardAddress: "none"},
-		Logger: hclog.New(&hclog.LoggerOptions{Name: "scheduler", Level: hclog.Error, Output: c.options.Out}),
-	})
+	c.scheduler, err = childprocess.Command{
+		Executable: c.options.Executable, Log: c.options.Out,
+		Env: []string{
+			"GDASK_DISTRIBUTED__SCHEDULER__VALIDATE=true",
+			"GDASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES=254", // most workers die from injected faults, not from their tasks
+		},
+		Attributes: &syscall.SysProcAttr{Setpgid: true}, // keep terminal interrupts from reaching the scheduler
+	}.Scheduler(ctx, filepath.Join(c.dir, "state"))
 	if err != nil {
 		return err
 	}
-	if c.proxy, err = newProxy(ctx, strings.TrimPrefix(c.cluster.SchedulerAddress(), "tcp://")); err != nil {
+	if c.proxy, err = newProxy(ctx, strings.TrimPrefix(c.scheduler.Address, "tcp://")); err != nil {
 		return err
 	}
 	other := filepath.Join(c.dir, "gdask-other")
@@ -153,7 +151,7 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 	}
 	c.faults = &faultInjector{
 		options: c.options, faults: c.chosen, random: rand.New(rand.NewPCG(c.options.Seed, 2)), workers: c.workers, proxy: c.proxy, client: c.client,
-		dir: c.dir, memoryLimit: limit, count: map[string]int{},
+		scheduler: c.scheduler, dir: c.dir, memoryLimit: limit, count: map[string]int{},
 	}
 	return c.client.WaitForWorkers(ctx, c.options.Workers)
 }
@@ -161,12 +159,18 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 // runGraphs runs graphs sequentially while faults are injected.
 func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 	c.options.logf("seed %d: graphs of %d tasks on %d workers for %v", c.options.Seed, c.options.Tasks, c.options.Workers, c.options.Duration)
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
 	disturbing, cancel := context.WithCancel(ctx)
+	defer cancel()
+	background, err := c.startBackgroundWork(disturbing)
+	if err != nil {
+		return Report{}, err
+	}
+	c.faults.fail, c.faults.lastRestart = fail, time.Now().Add(c.options.Duration)
 	done := make(chan struct{})
 	go func() { c.faults.run(disturbing); close(done) }()
-	background := startBackgroundWork(disturbing, c.client, c.faults.memoryLimit)
 	var r Report
-	var err error
 	random := rand.New(rand.NewPCG(c.options.Seed, 1))
 	for first := time.Now(); err == nil && (r.Graphs == 0 || time.Since(first) < c.options.Duration); {
 		start := time.Now()
@@ -178,7 +182,7 @@ func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 	}
 	cancel()
 	<-done
-	steps, violations := background.wait()
+	steps, violations := background.finish(ctx)
 	r.Background, r.Faults, r.WorkersStarted = steps, c.faults.summary(), int(c.workers.started.Load())
 	return r, errors.Join(append(c.faults.violations, err, violations)...)
 }
@@ -194,8 +198,8 @@ func (c *chaosRun) tearDown(ctx context.Context) error {
 	if c.workers != nil {
 		steps = append(steps, func() error { return c.workers.stop(ctx) })
 	}
-	if c.cluster != nil {
-		steps = append(steps, c.cluster.Close)
+	if c.scheduler != nil {
+		steps = append(steps, c.scheduler.Stop)
 	}
 	if c.proxy != nil {
 		steps = append(steps, c.proxy.close)

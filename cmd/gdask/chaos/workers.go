@@ -34,6 +34,7 @@ type workerCommands struct {
 // worker-to-worker connections can be cut. The others reach each other without TCP and
 // share memory.
 type slot struct {
+	name       string // tells a restarted scheduler not to wait for the slot's previous worker
 	executable string
 	direct     bool // no proxy
 
@@ -45,7 +46,7 @@ type slot struct {
 func startWorkerCommands(ctx context.Context, o *Options, other, scheduler string) *workerCommands {
 	w := &workerCommands{options: o, scheduler: scheduler}
 	for i := range o.Workers {
-		s := &slot{executable: o.Executable, direct: i%4 >= 2}
+		s := &slot{name: fmt.Sprint("worker-", i), executable: o.Executable, direct: i%4 >= 2}
 		if i%2 == 0 {
 			s.executable = other
 		}
@@ -60,6 +61,7 @@ func (w *workerCommands) keepRunning(ctx context.Context, s *slot) {
 	for ctx.Err() == nil && !w.stopping.Load() {
 		if err := w.runOnce(ctx, s); err != nil && !w.stopping.Load() {
 			w.options.logf("worker command exited: %v", err)
+			_ = wait.Sleep(ctx, 200*time.Millisecond) // its predecessor may still have the name
 		}
 	}
 }
@@ -78,7 +80,7 @@ func (w *workerCommands) runOnce(ctx context.Context, s *slot) (err error) {
 		defer func() { err = errors.Join(err, p.close()) }()
 		contact = p.address()
 	}
-	cmd := w.command(s.executable, listen, contact)
+	cmd := w.command(s, listen, contact)
 	s.mu.Lock()
 	if err = cmd.Start(); err == nil {
 		s.cmd, s.proxy = cmd, p
@@ -95,13 +97,13 @@ func (w *workerCommands) runOnce(ctx context.Context, s *slot) (err error) {
 }
 
 // command returns an unstarted worker command.
-func (w *workerCommands) command(executable, listen, contact string) *exec.Cmd {
+func (w *workerCommands) command(s *slot, listen, contact string) *exec.Cmd {
 	level := "error"
 	if w.options.WorkerLog != nil {
 		level = "warn"
 	}
-	cmd := exec.Command(executable, "worker", w.scheduler, //nolint:noctx // stop shuts it down gracefully
-		"--nthreads", "2", "--memory-limit", w.options.MemoryLimit,
+	cmd := exec.Command(s.executable, "worker", w.scheduler, //nolint:noctx // stop shuts it down gracefully
+		"--name", s.name, "--nthreads", "2", "--memory-limit", w.options.MemoryLimit,
 		"--listen-address", "tcp://"+listen, "--contact-address", contact, "--log-level", level)
 	cmd.Stderr = w.options.WorkerLog
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keep terminal interrupts from reaching the worker
