@@ -39,7 +39,7 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross bench compare compare-classes compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross bench bench-targets compare compare-classes compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -199,6 +199,9 @@ bench: build plugins ## run the Go benchmarks, then gdask bench with processes a
 	$(BIN)/gdask bench --processes --reference --worker-class mycustom
 	$(BIN)/gdask bench --threads --reference
 
+bench-targets: build ## measure crash recovery, the journal and fair sharing against their targets; TARGETS selects, SCALE=0.01 shrinks
+	$(BIN)/gdask bench --repeats 7 --scale $(or $(SCALE),1) $(or $(TARGETS),crashes journal recovery journal-size sharing)
+
 compare: build venv ## compare Go tasks on gdask with Python tasks on Dask (see core/docs/performance.md)
 	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(BIN)/gdask
 
@@ -214,7 +217,7 @@ compare-classes: build plugins venv ## compare short Python tasks under custom w
 compare-schedulers: build venv ## compare the two schedulers, with Dask workers on both sides
 	$(VENV)/bin/python sdk/python/tests/bench/schedulers.py $(BIN)/gdask
 
-chaos: build ## run random graphs for CHAOSTIME (default 60s) while killing, freezing, starving and disconnecting workers
+chaos: build ## run random graphs for CHAOSTIME (default 60s) while killing the scheduler, and killing, freezing, starving and disconnecting workers
 	$(BIN)/gdask chaos --duration $(CHAOSTIME)
 
 fuzz: ## fuzz every target for FUZZTIME (default 10s)

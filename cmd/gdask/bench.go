@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -23,11 +24,16 @@ func (a *app) benchCommand() *cobra.Command {
 		Use: "bench [WORKLOAD ...]", Short: "Benchmark a two-worker cluster on this machine",
 		Long: "Benchmark a cluster of two single-threaded workers, running either as separate processes or\n" +
 			"inside this process. Prints one line of JSON per measurement.\n\n" +
-			"Workloads: " + strings.Join(bench.Names(), ", "),
+			"Workloads: " + strings.Join(bench.Names(), ", ") + "\n\n" +
+			"The last five test crash recovery and fair sharing against targets, always with separate\n" +
+			"processes. They take minutes, and only run if they are named.",
 		ValidArgs: bench.Names(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if processes && threads {
 				return usagef("--processes and --threads are mutually exclusive")
+			}
+			if err := checkTargetFlags(cmd, args, o.Scale, threads); err != nil {
+				return err
 			}
 			var err error
 			if o.Sizes, err = parseSizes(sizes); err != nil {
@@ -36,7 +42,7 @@ func (a *app) benchCommand() *cobra.Command {
 			if o.Executable, err = os.Executable(); err != nil {
 				return err
 			}
-			o.Processes, o.Workloads = !threads, args
+			o.Processes, o.Workloads, o.Log = !threads, args, a.err
 			return a.runBench(cmd, o, reference)
 		},
 	}
@@ -45,12 +51,29 @@ func (a *app) benchCommand() *cobra.Command {
 	f.BoolVar(&threads, "threads", false, "run both workers in this process")
 	flagvalue.IntVar(f, &o.Repeats, "repeats", "", 3, "number of times to run each workload; the median is reported")
 	f.StringSliceVar(&sizes, "n", nil, "task `counts` for the noop workload (default 1k,10k,100k,1M)")
+	f.Float64Var(&o.Scale, "scale", 1, "multiply the task and kill counts of the workloads that have targets by this `factor`")
 	f.StringVar(&o.WorkerClass, "worker-class", "", "also run the hosts workload on workers of this `class`")
 	f.StringVar(&o.Peer, "peer", "", "compare large transfers with this `system`: "+strings.Join(bench.PeerNames(), " or "))
 	f.StringVar(&o.Python, "python", "python3", "Python `command` that has the peer's packages installed")
 	f.BoolVar(&reference, "reference", false, "print a final table comparing the results with Dask's")
 	return cmd
 }
+
+// checkTargetFlags rejects flags that do not apply to the workloads.
+func checkTargetFlags(cmd *cobra.Command, workloads []string, scale float64, threads bool) error {
+	named, targets := slices.ContainsFunc(workloads, hasTarget), strings.Join(bench.Targets(), ", ")
+	switch {
+	case !(scale > 0 && scale <= 100):
+		return usagef("invalid --scale value %v: must be greater than 0 and at most 100", scale)
+	case !named && cmd.Flags().Changed("scale"):
+		return usagef("--scale only applies to these workloads: %s", targets)
+	case named && threads:
+		return usagef("--threads does not apply to these workloads: %s", targets)
+	}
+	return nil
+}
+
+func hasTarget(workload string) bool { return slices.Contains(bench.Targets(), workload) }
 
 func (a *app) runBench(cmd *cobra.Command, o bench.Options, reference bool) error {
 	lines := json.NewEncoder(a.out)
@@ -59,7 +82,7 @@ func (a *app) runBench(cmd *cobra.Command, o bench.Options, reference bool) erro
 		all = append(all, r)
 		return lines.Encode(r)
 	})
-	if !reference && o.Peer == "" {
+	if !reference && o.Peer == "" && !slices.ContainsFunc(o.Workloads, hasTarget) {
 		return err
 	}
 	if reference {

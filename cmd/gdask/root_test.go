@@ -25,6 +25,9 @@ func TestMistypedCommandsAndFlagsGetAHint(t *testing.T) {
 		{[]string{"worker", "tcp://127.0.0.1:1", "--nworkers=0"}, "use at least 1"},
 		{[]string{"bench", "--processes", "--threads"}, "mutually exclusive"},
 		{[]string{"bench", "--n", "10x"}, `invalid --n value "10x"`},
+		{[]string{"bench", "crashes", "--scale", "0"}, "invalid --scale value 0"},
+		{[]string{"bench", "noop", "--scale", "2"}, "--scale only applies to"},
+		{[]string{"bench", "crashes", "--threads"}, "--threads does not apply"},
 	} {
 		t.Run(strings.Join(c.args, " "), func(t *testing.T) {
 			command(t, environ(t), c.args...).want(t, exitUsage, "Error: ", c.says, "--help' for usage.")

@@ -1,3 +1,3 @@
-// Package bench benchmarks a cluster of two single-threaded workers. The Dask reference
-// numbers come from the same workloads.
+// Package bench benchmarks a cluster of two workers. The Dask reference numbers come from
+// the same workloads.
 package bench

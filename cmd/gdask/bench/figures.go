@@ -29,6 +29,8 @@ type Record struct {
 	Peer       string  `json:"peer,omitempty"`
 	PeerMedian float64 `json:"peer_median,omitempty"`
 	OfPeer     float64 `json:"of_peer,omitempty"`
+	// Target is the range that Median should be in at full scale, such as "< 1".
+	Target string `json:"target,omitempty"`
 }
 
 // samples holds the values of one measurement, one per repeat.
@@ -36,10 +38,11 @@ type samples struct {
 	figure, unit string
 	n            int
 	values       []float64
+	target       string
 }
 
 func (s samples) record(workload, mode string) Record {
-	r := Record{Workload: workload, Mode: mode, N: s.n, Figure: s.figure, Unit: s.unit, Repeats: len(s.values),
+	r := Record{Workload: workload, Mode: mode, N: s.n, Figure: s.figure, Unit: s.unit, Repeats: len(s.values), Target: s.target,
 		Median: median(s.values), Min: round(slices.Min(s.values)), Max: round(slices.Max(s.values))}
 	if ref, ok := daskFigures[figureKey{workload, s.figure, s.n}]; ok {
 		r.Reference, r.Ratio = ref.value, round(r.Median/ref.value)
@@ -74,7 +77,7 @@ func (r Record) String() string {
 	if r.N > 0 {
 		name = fmt.Sprintf("%s %d", r.Workload, r.N)
 	}
-	s := fmt.Sprintf("%-18s %-15s %12.6g %-12s", name, r.Figure, r.Median, r.Unit)
+	s := fmt.Sprintf("%-22s %-22s %12.6g %-12s", name, r.Figure, r.Median, r.Unit)
 	if r.Reference > 0 && r.Peer == "" {
 		s += fmt.Sprintf(" %8.4g x Dask's %g", r.Ratio, r.Reference)
 	}
@@ -83,6 +86,9 @@ func (r Record) String() string {
 	}
 	if r.Peer != "" {
 		s += fmt.Sprintf(" %8.4g x %s's %.4g", r.OfPeer, r.Peer, r.PeerMedian)
+	}
+	if r.Target != "" {
+		s += " target " + r.Target
 	}
 	return s
 }

@@ -4,8 +4,11 @@ import (
 	"context"
 	"io"
 	"net"
+	"sync/atomic"
+	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
 // Benchmark tasks, registered in every worker process of the gdask command.
@@ -30,7 +33,15 @@ var (
 	produceSmall = gdask.Func[[]byte]("gdask.bench.produce-small", block)
 	consumeSmall = gdask.Func[int]("gdask.bench.consume-small", count)
 	echo         = gdask.Func[int]("gdask.bench.echo", sendBack)
+	sleep        = gdask.Func[int]("gdask.bench.sleep", func(ctx context.Context, i, milliseconds int) (int, error) {
+		sleeps.Add(1)
+		return i, wait.Sleep(ctx, time.Duration(milliseconds)*time.Millisecond)
+	})
+	countSleeps = gdask.Func[int]("gdask.bench.count-sleeps", func() int { return int(sleeps.Load()) })
 )
+
+// sleeps counts the calls to sleep that started in this process.
+var sleeps atomic.Int64
 
 // sendBack connects to address and echoes what it receives until the peer closes the
 // connection. It returns the number of bytes echoed.

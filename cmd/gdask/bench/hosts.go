@@ -53,7 +53,7 @@ func (r *benchmark) hosts() error {
 	}
 	latency := func(f *gdask.Function[int]) func() (float64, error) {
 		return func() (float64, error) {
-			took, err := r.timeResults(f)
+			took, err := r.timeResults(f, latencyTasks)
 			if err != nil {
 				return 0, err
 			}

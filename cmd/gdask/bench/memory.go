@@ -1,26 +1,19 @@
 package bench
 
 import (
-	"bufio"
 	"context"
-	"fmt"
-	"os/exec"
+	"errors"
 	"runtime"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/shirou/gopsutil/v3/process"
 
+	"github.com/gdask/gdask/cmd/gdask/childprocess"
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/worker"
 )
 
 // heldTasks is the number of finished tasks kept in memory to measure the per-task overhead.
 const heldTasks = 100_000
-
-// stopTimeout is how long a process has to exit after SIGTERM.
-const stopTimeout = 20 * time.Second
 
 // memory measures the memory use of an idle scheduler and worker, and the scheduler's
 // growth per finished task. If everything runs in this process, it measures heap growth
@@ -35,41 +28,26 @@ func (r *benchmark) memory() error {
 }
 
 func (r *benchmark) measureProcesses() (values []float64, err error) {
-	sched, err := r.startProcess("Scheduler at:", "scheduler", "--port", "0", "--dashboard-address", "none")
+	c, err := r.startProcesses(true, 1)
 	if err != nil {
 		return nil, err
 	}
-	defer sched.stop(&err)
-	for range 2 {
-		w, err := r.startProcess("Worker at:", "worker", sched.address, "--nthreads", "1", "--worker-class", worker.Threadpool)
-		if err != nil {
-			return nil, err
-		}
-		defer w.stop(&err)
-		if values == nil {
-			values = []float64{0, float64(w.rss()) / (1 << 20)}
-		}
-	}
-	c, err := gdask.NewClient(r.ctx, sched.address)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = c.Close() }() // the scheduler is about to be stopped
-	before := sched.rss()
-	fs := noop.Map(c, r.newArguments(heldTasks))
+	defer func() { err = errors.Join(err, c.close()) }()
+	before := rss(c.scheduler)
+	values = []float64{float64(before) / (1 << 20), float64(rss(c.workers[0])) / (1 << 20)}
+	fs := noop.Map(c.client, r.newArguments(heldTasks))
 	if err := gdask.Wait(r.ctx, fs...); err != nil {
 		return nil, err
 	}
 	if err := fs[len(fs)-1].Exception(r.ctx); err != nil {
 		return nil, err
 	}
-	after, err := sched.stableRSS(r.ctx)
+	after, err := stableRSS(r.ctx, c.scheduler)
 	if err != nil {
 		return nil, err
 	}
 	held := float64(int64(after)-int64(before)) / heldTasks
 	gdask.Release(fs...)
-	values[0] = float64(before) / (1 << 20)
 	return append(values, held), nil
 }
 
@@ -101,58 +79,19 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// gdaskProcess is a running `gdask scheduler` or `gdask worker`.
-type gdaskProcess struct {
-	cmd     *exec.Cmd
-	address string
-}
-
-// startProcess starts a command and reads its address from the first line that starts
-// with prefix.
-func (r *benchmark) startProcess(prefix string, args ...string) (*gdaskProcess, error) {
-	ctx, cancel := context.WithCancel(r.ctx)
-	c := &gdaskProcess{cmd: exec.CommandContext(ctx, r.Executable, args...)}
-	c.cmd.Cancel = func() error { cancel(); return c.cmd.Process.Signal(syscall.SIGTERM) }
-	c.cmd.WaitDelay = stopTimeout
-	out, err := c.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := c.cmd.Start(); err != nil {
-		return nil, err
-	}
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		if rest, ok := strings.CutPrefix(lines.Text(), prefix); ok {
-			c.address = strings.TrimSpace(rest)
-			return c, nil
-		}
-	}
-	err = fmt.Errorf("gdask %s did not print %q", strings.Join(args, " "), prefix)
-	c.stop(&err)
-	return nil, err
-}
-
-// stop terminates the process. On failure it sets *err, unless *err is already non-nil.
-func (c *gdaskProcess) stop(err *error) {
-	_ = c.cmd.Process.Signal(syscall.SIGTERM)
-	if e := c.cmd.Wait(); e != nil && *err == nil {
-		*err = fmt.Errorf("%s: %w", strings.Join(c.cmd.Args, " "), e)
-	}
-}
-
 // stableRSS returns the resident memory once it has changed by less than 1% for two
 // seconds. An idle scheduler releases memory after a delay.
-func (c *gdaskProcess) stableRSS(ctx context.Context) (uint64, error) {
+func stableRSS(ctx context.Context, p *childprocess.Process) (uint64, error) {
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
-	last := c.rss()
+	last := rss(p)
 	for unchanged := 0; unchanged < 4; {
 		select {
 		case <-ctx.Done():
 			return 0, context.Cause(ctx)
 		case <-tick.C:
 		}
-		now := c.rss()
+		now := rss(p)
 		if unchanged++; max(now, last)-min(now, last) > last/100 {
 			unchanged, last = 0, now
 		}
@@ -161,8 +100,8 @@ func (c *gdaskProcess) stableRSS(ctx context.Context) (uint64, error) {
 }
 
 // rss returns the resident memory in bytes, or 0 if the process has exited.
-func (c *gdaskProcess) rss() uint64 {
-	p, err := process.NewProcess(int32(c.cmd.Process.Pid))
+func rss(c *childprocess.Process) uint64 {
+	p, err := process.NewProcess(int32(c.Pid()))
 	if err != nil {
 		return 0
 	}

@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// stopTimeout is how long a peer has to exit.
+const stopTimeout = 20 * time.Second
+
 //go:embed peer.py
 var peerSource string
 

@@ -1,8 +1,10 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -18,14 +20,18 @@ import (
 type Options struct {
 	// Processes runs each of the two workers in a separate process.
 	Processes bool
-	// Workloads lists the workloads to run. If empty, all of them run.
+	// Workloads lists the workloads to run. If empty, all of them run except [Targets].
 	Workloads []string
 	// Sizes lists the task counts for the noop workload. The default is 1k, 10k, 100k and 1M.
 	Sizes []int
 	// Repeats is the number of runs per workload, of which the median is reported. The
 	// default is 3. The noop workload runs only once for a million tasks or more.
 	Repeats int
-	// Executable is the path of the gdask command, used by the hosts and memory workloads.
+	// Scale multiplies the task and kill counts of [Targets]. The default is 1.
+	Scale float64
+	// Log receives the errors that scheduler and worker processes log.
+	Log io.Writer
+	// Executable is the path of the gdask command.
 	Executable string
 	// WorkerClass is an optional additional class on which the hosts workload runs tasks.
 	WorkerClass string
@@ -55,8 +61,17 @@ func workloads() []workload {
 		{"hosts", 2, (*benchmark).hosts},
 		{"protocols", 0, (*benchmark).protocols},
 		{"memory", 0, (*benchmark).memory},
+		{"crashes", 0, (*benchmark).crashes},
+		{"journal", 0, (*benchmark).journal},
+		{"recovery", 0, (*benchmark).recovery},
+		{"journal-size", 0, (*benchmark).journalSize},
+		{"sharing", 0, (*benchmark).sharing},
 	}
 }
+
+// Targets returns the workloads that are compared with a target. They take minutes, so
+// they only run if they are named.
+func Targets() []string { return []string{"crashes", "journal", "recovery", "journal-size", "sharing"} }
 
 // Names returns the workload names in the order they run.
 func Names() []string {
@@ -84,6 +99,7 @@ func Run(ctx context.Context, o Options, emit func(Record) error) error {
 	if o.Repeats <= 0 {
 		o.Repeats = 3
 	}
+	o.Scale = cmp.Or(o.Scale, 1)
 	if len(o.Sizes) == 0 {
 		o.Sizes = []int{1000, 10_000, 100_000, 1_000_000}
 	}
@@ -103,9 +119,12 @@ func Run(ctx context.Context, o Options, emit func(Record) error) error {
 			return fmt.Errorf("unknown workload %q; available workloads: %s%s", name, strings.Join(Names(), ", "), suggest.DidYouMean(name, Names()))
 		}
 	}
+	if len(o.Workloads) == 0 {
+		o.Workloads = slices.DeleteFunc(Names(), func(name string) bool { return slices.Contains(Targets(), name) })
+	}
 	r := &benchmark{Options: o, ctx: ctx, emit: emit}
 	for _, w := range workloads() {
-		if len(o.Workloads) > 0 && !slices.Contains(o.Workloads, w.name) {
+		if !slices.Contains(o.Workloads, w.name) {
 			continue
 		}
 		r.name = w.name

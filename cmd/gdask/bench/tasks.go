@@ -74,7 +74,7 @@ func (r *benchmark) latency() error {
 		{figure: "raw round trip", unit: "us", n: roundTrips}, {figure: "p50 in round trips", unit: "x", n: latencyTasks},
 	}
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
-		took, err := r.timeResults(inc)
+		took, err := r.timeResults(inc, latencyTasks)
 		if err != nil {
 			return nil, err
 		}
@@ -84,11 +84,11 @@ func (r *benchmark) latency() error {
 	})
 }
 
-// timeResults runs f repeatedly and returns the sorted submit-to-result latencies in
+// timeResults runs f n times and returns the sorted submit-to-result latencies in
 // microseconds.
-func (r *benchmark) timeResults(f *gdask.Function[int]) ([]float64, error) {
-	took := make([]float64, 0, latencyTasks)
-	for _, x := range r.newArguments(latencyTasks) {
+func (r *benchmark) timeResults(f *gdask.Function[int], n int) ([]float64, error) {
+	took := make([]float64, 0, n)
+	for _, x := range r.newArguments(n) {
 		start := time.Now()
 		result := f.Submit(r.client, x)
 		if _, err := result.Result(r.ctx); err != nil {

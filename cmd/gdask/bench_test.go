@@ -1,0 +1,34 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/gdask/gdask/cmd/gdask/bench"
+)
+
+// The values depend on the machine's load, so only their presence is checked.
+func TestEachTargetIsMeasured(t *testing.T) {
+	for _, workload := range bench.Targets() {
+		t.Run(workload, func(t *testing.T) {
+			c := spawn(t, "bench", "--scale=0.001", "--repeats=1", workload)
+			c.ends(t, exitOK)
+			targets := 0
+			for line := range strings.Lines(c.out.String()) {
+				var r bench.Record
+				if err := json.Unmarshal([]byte(line), &r); err != nil || r.Workload != workload {
+					t.Fatalf("unexpected line %q: %v", line, err)
+				}
+				if r.Target != "" && strings.Contains(c.err.String(), r.String()) {
+					targets++
+				}
+			}
+			if targets == 0 {
+				t.Errorf("no result is printed with its target:\n%s\n%s", c.out, c.err)
+			}
+		})
+	}
+}
