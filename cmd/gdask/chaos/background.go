@@ -108,7 +108,10 @@ func (b *backgroundWork) record(name string, err error) {
 // and any violations.
 func (b *backgroundWork) finish(ctx context.Context) (string, error) {
 	b.wg.Wait()
-	return formatCounts(b.count), errors.Join(append(b.violations, b.queue.drain(ctx), b.closeClients())...)
+	if ctx.Err() == nil {
+		b.violations = append(b.violations, b.queue.drain(ctx))
+	}
+	return formatCounts(b.count), errors.Join(append(b.violations, b.closeClients())...)
 }
 
 // formatCounts formats counts like "cut connections 3, kill worker 7".
@@ -198,7 +201,12 @@ const broadcastBytes = 8 << 20
 
 // broadcast copies a large value to all workers and sums it in tasks. The processes share
 // its memory, so a write by any of them would corrupt the sums.
-func (b *backgroundWork) broadcast(ctx context.Context) error {
+func (b *backgroundWork) broadcast(ctx context.Context) (err error) {
+	defer func() {
+		if err != nil && b.keepsData {
+			err = violation("scattered data did not survive a scheduler restart: %w", err)
+		}
+	}()
 	value := make([]byte, broadcastBytes)
 	want := uint64(0)
 	for i := range value {
@@ -221,9 +229,6 @@ func (b *backgroundWork) broadcast(ctx context.Context) error {
 			return violation("broadcast value has byte sum %d, expected %d", got, want)
 		}
 		err = errors.Join(err, failed)
-	}
-	if err != nil && b.keepsData {
-		return violation("scattered data did not survive a scheduler restart: %w", err)
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -46,6 +47,9 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 		if err == nil {
 			err = c.placeItems(ctx, items, c.assignWorkers(items, targets, min(max(copies, 1), len(targets))))
 		}
+		if isWorkerReconnecting(err) && wait.Sleep(ctx, 100*time.Millisecond) == nil {
+			continue
+		}
 		if err != nil {
 			c.releaseUnconfirmed(keys)
 			return nil, err
@@ -64,6 +68,12 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 		return nil, err
 	}
 	return futures, nil
+}
+
+// isWorkerReconnecting reports whether a worker refused values because it has lost its
+// scheduler. The scheduler will soon have it back or stop listing it. Workers only send a message.
+func isWorkerReconnecting(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "cannot accept values while disconnected")
 }
 
 // epoch returns the epoch of the current or latest session.
