@@ -20,6 +20,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -135,6 +136,10 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 		refused: refusedCalls{report: s.CallsRefused},
 	}
 	first, err := c.connect(ctx)
+	// If the scheduler exits during the handshake, dialing again waits for its successor.
+	for retries := 0; retries < 2 && isLost(err) && !isNotSent(err) && wait.Sleep(ctx, 50*time.Millisecond) == nil; retries++ {
+		first, err = c.connect(ctx)
+	}
 	if err != nil {
 		if h, ok := errors.AsType[*wire.HandshakeError](err); ok { // its message would repeat the address
 			err = h.Err
