@@ -1,9 +1,13 @@
 package security
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
+	"os"
+	"time"
 
 	"github.com/gdask/gdask/sdk/helper/peeruid"
 )
@@ -27,11 +31,22 @@ func (a *Access) CheckServer(c net.Conn) error {
 	if err == nil && peeruid.IsOwn(uid) || err != nil && !isOnThisMachine(c) {
 		return nil
 	}
+	if err != nil && isClosedByPeer(c) { // so its owner cannot be looked up; the next server may be ours
+		return fmt.Errorf("server %s closed the connection during the handshake: %w", c.RemoteAddr(), io.EOF)
+	}
 	e := &OtherUserError{Server: c.RemoteAddr().String(), UID: uid}
 	if err != nil {
 		e.UID = -1
 	}
 	return e
+}
+
+// isClosedByPeer reports whether the other end has closed c. It may consume data, so c
+// must not be used afterward.
+func isClosedByPeer(c net.Conn) bool {
+	_ = c.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) // fails only if c is closed, and then so does Read
+	_, err := c.Read(make([]byte, 1))
+	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // isOnThisMachine reports whether both ends of a connection have local addresses.
