@@ -102,7 +102,7 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings) error {
 			if journaled {
 				_, _ = fmt.Fprintf(a.err, "gdask: suspending the cluster; run the same command to continue. To shut it down and cancel its jobs, "+
 					"run `gdask stop %s` while it is running\n", lc.SchedulerAddress())
-				return lc.Suspend()
+				return lc.Suspend() //nolint:contextcheck // ctx is done, and Suspend has its own deadline
 			}
 			_, _ = fmt.Fprintln(a.err, "gdask: shutting down; interrupt again to kill")
 		case <-lc.Done():
@@ -147,7 +147,7 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, journaled
 		return errors.Join(err, closeInTime(ctx, reader.Close))
 	}
 	err = use(lc)
-	if closeErr := lc.Close(); !errors.Is(err, closeErr) { // after Suspend, Close repeats its error
+	if closeErr := lc.Close(); !errors.Is(err, closeErr) { //nolint:contextcheck // it has its own deadline; after Suspend, it repeats that error
 		err = errors.Join(err, closeErr)
 	}
 	return errors.Join(err, closeInTime(ctx, reader.Close))

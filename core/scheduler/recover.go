@@ -80,7 +80,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("scheduler: %w", err)
 	}
-	epoch := j.Begin()
+	epoch := j.Begin() //nolint:contextcheck // the journal outlives startup
 	if old != nil {
 		found.Found, found.Clean, found.Last = true, true, old.Saved
 		found.State.Apply(old.Records...)
@@ -93,7 +93,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	if err = errors.Join(err, s.requests.Recover(ctx, found.State)); err != nil || old == nil {
 		return err
 	}
-	if s.loop.Sync(); j.Status().Problem != "" {
+	if s.loop.Sync(); j.Status().Problem != "" { //nolint:contextcheck // the journal limits the wait
 		return nil // the file is still the only copy
 	}
 	if err := os.Remove(old.Path); err != nil {

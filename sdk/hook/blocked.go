@@ -36,7 +36,8 @@ func Blocked(op, role string, blocked []string) error {
 var operations = map[string]string{
 	"Scheduler": `
 adapt adaptive_target add_keys amm_handler benchmark_hardware broadcast call_stack check_idle cluster_logs
-connection_stream dump_cluster_state_to_url dump_state echo event_clear event_is_set event_set event_wait
+connection_stream coordination_abandon coordination_confirm coordination_epoch multi_lock_claim semaphore_claim
+dump_cluster_state_to_url dump_state echo event_clear event_is_set event_set event_wait
 errors events explain feed gather get_cluster_state get_error_cause get_logs get_metadata get_runspec get_story
 get_task_prefix_states get_task_status get_task_stream get_task_stream_index has_what heartbeat_worker history
 identity job_logs log_event logs managed_workers memory_sampler_start memory_sampler_stop missing_workers multi_lock_acquire
@@ -57,7 +58,7 @@ plugin-remove profile profile_metadata run run_coroutine shuffle_inputs_done shu
 update_data upload_file versions`,
 	"Nanny": `
 close_gracefully connection_stream dump_state echo get_logs identity instantiate kill ping plugin_add
-plugin_remove restart run terminate`,
+plugin_remove replace restart run terminate`,
 }
 
 // CheckBlocked returns an error if blocked names an operation that the role (Scheduler,

@@ -240,7 +240,7 @@ func TestFieldsThatPythonLeavesUnset(t *testing.T) {
 		(&filler{n: 3}).fill(t, reflect.ValueOf(m).Elem())
 		names, values := fields(t, m)
 		for i, name := range names {
-			if name == "op" {
+			if name == "op" || name == "gdask_epoch" { // only Go sends an epoch, and omits it if there is none
 				continue
 			}
 			unset := slices.Clone(values)

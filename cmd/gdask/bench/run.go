@@ -128,7 +128,7 @@ func Run(ctx context.Context, o Options, emit func(Record) error) error {
 			continue
 		}
 		r.name = w.name
-		if err := r.runWorkload(w); err != nil {
+		if err := r.runWorkload(w); err != nil { //nolint:contextcheck // closing a cluster has its own deadline
 			return fmt.Errorf("workload %s: %w", w.name, err)
 		}
 	}

@@ -160,10 +160,16 @@ func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 		if len(lines) < 150 {
 			t.Fatalf("only %d lines", len(lines))
 		}
-		file := write(t, "c.yaml", strings.Join(lines, "\n"))
-		_, err := config.Load(newSettings().keys(), config.Sources{Files: []string{file}})
-		if err != nil {
+		for more := true; more; { // only the first errors are reported
+			file := write(t, "c.yaml", strings.Join(lines, "\n"))
+			_, err := config.Load(newSettings().keys(), config.Sources{Files: []string{file}})
+			if err == nil {
+				break
+			}
 			for mistake := range strings.Lines(err.Error()) {
+				if more = strings.Contains(mistake, "more errors are not shown"); more {
+					break
+				}
 				var line int
 				if _, err := fmt.Sscanf(strings.TrimPrefix(mistake, file), ":%d:", &line); err != nil {
 					t.Fatalf("%s has no line: %v", mistake, err)

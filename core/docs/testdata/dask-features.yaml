@@ -49,7 +49,7 @@ sections:
     - name: Lost connections
       status: differs
       note: Go clients and `gdask.Client` keep their futures and resend in-flight messages if they reconnect within 30 s (`scheduler.client-grace`). Dask's client cancels its futures.
-      tests: TestClientResumesAfterALostConnection TestFuturesFailWhenTheClientCannotReconnect sdk/internal/client.TestUnconfirmedGraphsAreSentAgain test_lost_connections.py::test_whoever_waits_goes_on_after_the_connection_is_back
+      tests: TestClientResumesAfterALostConnection TestFuturesFailWhenTheClientCannotReconnect sdk/internal/client.TestLostMessagesAreResentInOrderExactlyOnce test_lost_connections.py::test_whoever_waits_goes_on_after_the_connection_is_back
     - name: Scheduler restarts
       status: differs
       note: After a crash or restart, the next scheduler at the same address continues with the tasks, results, queues, locks and datasets. Go clients and `gdask.Client` keep their futures; Dask's client loses them.
@@ -878,6 +878,10 @@ sections:
     - name: '`tls://` with per-role certificates'
       status: same
       tests: sdk/comm.TestTLSConformance TestEncryptedClusters cmd/gdask.TestCommandsConnectWithCertificates test_tls.py::test_dask_connects_with_the_same_certificates
+    - name: Read-only access
+      status: only in gdask
+      note: A [read-only token](security.md#give-read-only-access) shows status, history, logs and the dashboard.
+      tests: cmd/gdask.TestTheReadOnlyTokenShowsAClusterAndChangesNothing
     - name: '`ws://`, `wss://`'
       status: same
       tests: sdk/comm/websocket.TestWSConformance sdk/comm/websocket.TestWSSConformance sdk/comm/websocket.TestMessagesOfDaskPeersAreReadAsBytes test_websockets.py::test_client_and_worker_share_the_port_of_the_dashboard

@@ -49,13 +49,8 @@ func (m *Machine) check() error {
 			return fmt.Errorf("variable %s: set %v, %d wait", v.name, v.set, len(v.getters))
 		}
 	}
-	for _, f := range m.flags {
-		for _, w := range f.waiters {
-			lines[w.Ticket]++
-		}
-		if f.set == (len(f.waiters) > 0) {
-			return fmt.Errorf("event %s: set %v, %d wait", f.name, f.set, len(f.waiters))
-		}
+	if err := m.checkFlags(lines); err != nil {
+		return err
 	}
 	if err := m.checkSemaphores(lines); err != nil {
 		return err
@@ -89,6 +84,18 @@ func (m *Machine) check() error {
 	}
 	if len(lines) != len(m.waiting) {
 		return fmt.Errorf("%d stand in lines, %d wait", len(lines), len(m.waiting))
+	}
+	return nil
+}
+
+func (m *Machine) checkFlags(lines map[Ticket]int) error {
+	for _, f := range m.flags {
+		for _, w := range f.waiters {
+			lines[w.Ticket]++
+		}
+		if f.set == (len(f.waiters) > 0) {
+			return fmt.Errorf("event %s: set %v, %d wait", f.name, f.set, len(f.waiters))
+		}
 	}
 	return nil
 }

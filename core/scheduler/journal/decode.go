@@ -208,9 +208,10 @@ func (d *decoder) record() {
 	case tagDelete:
 		r = &record.Delete{Table: d.name(), Key: d.entry(nil)}
 	default:
-		if d.tag == tagCluster {
+		switch d.tag {
+		case tagCluster:
 			d.epoch.Cluster = string(d.data)
-		} else if d.tag == tagEpoch {
+		case tagEpoch:
 			d.epoch.Number = d.n
 		}
 		d.advance()
@@ -333,6 +334,7 @@ func (d *decoder) task(t *wire.TaskDef) {
 		}
 	}
 	if len(d.deps) > 0 {
-		t.Dependencies = append(carve(&d.keys, len(d.deps), blockSize/16)[:0], d.deps...)
+		t.Dependencies = carve(&d.keys, len(d.deps), blockSize/16)[:len(d.deps)]
+		copy(t.Dependencies, d.deps)
 	}
 }

@@ -142,16 +142,16 @@ func (d *directory) unlock() {
 	unlockAndClose(lockFile, self)
 }
 
-// owned returns the directory, if it is still the one that was locked.
-func (d *directory) owned() (*os.File, error) {
+// checkOwned returns an error unless the directory is still the one that was locked.
+func (d *directory) checkOwned() error {
 	if self, _ := d.locks(); self != nil && isAt(self, d.path) {
-		return self, nil
+		return nil
 	}
-	return nil, errNotLocked
+	return errNotLocked
 }
 
 func (d *directory) claim() (isNew bool, err error) {
-	if _, err := d.owned(); err != nil {
+	if err := d.checkOwned(); err != nil {
 		if err := d.lockNew(); err != nil {
 			return false, err
 		}
@@ -223,7 +223,7 @@ func (d *directory) list() ([]fs.FileInfo, error) {
 func (d *directory) open(name string) (handle, error) { return d.openFile(name, os.O_RDONLY) }
 
 func (d *directory) create(name string) (handle, error) {
-	if _, err := d.owned(); err != nil {
+	if err := d.checkOwned(); err != nil {
 		return nil, err
 	}
 	return d.openFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL)
@@ -231,7 +231,7 @@ func (d *directory) create(name string) (handle, error) {
 
 // change calls fn unless the directory has been replaced, possibly by another scheduler's.
 func (d *directory) change(fn func() error) error {
-	if _, err := d.owned(); err != nil {
+	if err := d.checkOwned(); err != nil {
 		return err
 	}
 	return fn()
@@ -267,7 +267,7 @@ func (d *directory) sync() error { return syncPath(d.path) }
 func (d *directory) removedPath() string { return d.path + ".removed" }
 
 func (d *directory) destroy() error {
-	if _, err := d.owned(); err != nil {
+	if err := d.checkOwned(); err != nil {
 		return nil //nolint:nilerr // there is nothing of this journal to delete
 	}
 	if err := os.Rename(d.path, d.removedPath()); err != nil {

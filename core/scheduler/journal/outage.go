@@ -265,8 +265,8 @@ func bytesIn(v reflect.Value) (size int64) {
 		if v.Type() == reflect.TypeFor[time.Time]() {
 			return 0
 		}
-		for i := range v.NumField() {
-			size += bytesIn(v.Field(i))
+		for _, field := range v.Fields() {
+			size += bytesIn(field)
 		}
 	}
 	return size

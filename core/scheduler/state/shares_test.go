@@ -22,9 +22,10 @@ type sharedRun struct {
 	lastTick  time.Duration
 }
 
-func newSharedRun(t testing.TB, workers, threads int, saturation float64) *sharedRun {
+func newSharedRun(tb testing.TB, workers, threads int, saturation float64) *sharedRun {
+	tb.Helper()
 	r := &sharedRun{durations: map[string]float64{}, done: map[string]int{}, serials: map[string]int{}}
-	r.clusterRun = newClusterRun(t, workload{nbytes: 8}, workers, threads, func(c *Config) { c.WorkerSaturation = saturation })
+	r.clusterRun = newClusterRun(tb, workload{nbytes: 8}, workers, threads, func(c *Config) { c.WorkerSaturation = saturation })
 	for _, w := range r.m.workers.list {
 		w.registration.GDask, w.registration.Runtimes = true, []string{pythonRuntime, "go"}
 	}

@@ -64,7 +64,7 @@ func (c *Client) tryReconnect(ctx context.Context) (*connection, error) {
 	defer keepOpen()
 	for resumed := c.requestResume(n); !resumed; {
 		if resumed, err = c.readBatch(n); err != nil && !resumed {
-			n.close()
+			n.close() //nolint:contextcheck // it does not wait
 			return nil, errors.Join(err, ctx.Err())
 		}
 		n.failure = err
