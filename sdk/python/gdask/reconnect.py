@@ -130,6 +130,7 @@ class ReconnectingClient(distributed.Client):
         self._abandoned_changes = False  # the client has given up waiting for a confirmation
         self._loss = ""  # why the scheduler lacked the tasks of _resubmitted
         self._resubmitted: set[Key] = set()
+        self._unrecoverable: set[Key] = set()  # lost in the last reconnect
         super().__init__(*args, **options)
 
     @property
@@ -351,8 +352,9 @@ class ReconnectingClient(distributed.Client):
         lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status not in ended]
         self._loss = loss or "The task was cancelled or its data was lost while this client was disconnected from the scheduler"
         self._resubmitted = computed.intersection(unknown)
+        self._unrecoverable = set(lost)
         for key in lost:
-            self.futures[key].cancel(reason="lost-data", msg=f"{self._loss}. This future cannot be recomputed; submit or scatter it again.")
+            self._cancel_as_lost(key)
         self._link.resent()
         self._send(*again)
         seconds = time.monotonic() - self._link.lost_at
@@ -360,6 +362,9 @@ class ReconnectingClient(distributed.Client):
         why = f". {loss}; datasets, queues, variables and locks may be lost too" if loss else ""
         log = logger.warning if lost or loss else logger.info
         log(text, self._address, seconds, len(self._kept_keys()), len(self._resubmitted), len(lost), why)
+
+    def _cancel_as_lost(self, key: Key) -> None:
+        self.futures[key].cancel(reason="lost-data", msg=f"{self._loss}. This future cannot be recomputed; submit or scatter it again.")
 
     def _without_unsendable(self, messages: list[Message]) -> list[Message]:
         """Drop messages that cannot be serialized, and cancel their futures.
@@ -388,6 +393,9 @@ class ReconnectingClient(distributed.Client):
 
     def _handle_cancelled_keys(self, keys: list[Key], reason: str | None = None, msg: str | None = None) -> None:
         if reason == "unknown":  # reply to an in-flight gather; keep the more specific reason on lost futures
+            for key in self._unrecoverable.intersection(keys):
+                if key in self.futures:  # Dask's gather resets a future that it could not fetch
+                    self._cancel_as_lost(key)
             keys = [key for key in keys if key in self.futures and self.futures[key].status != "cancelled"]
         elif reason == "lost dependencies" and not self._resubmitted.isdisjoint(keys):
             msg = f"{msg}. {self._loss}."

@@ -202,7 +202,8 @@ def test_an_actor_does_not_start_anew_without_a_word(client: gdask.Client, sched
     scheduler.start()
     with pytest.raises(FutureCancelledError, match="lost-data"):
         until(lambda: future.result(WAIT) and False, what="the loss of the actor")
-    client._send_to_scheduler({"op": "report-key", "key": future.key})  # like a gather that reached the new scheduler
+    client.futures[future.key].reset()  # like a gather that reached the new scheduler
+    client._send_to_scheduler({"op": "report-key", "key": future.key})
     assert client.submit(abs, -1).result(WAIT) == 1
     with pytest.raises(FutureCancelledError, match="lost-data"):
         future.result(WAIT)
