@@ -44,6 +44,9 @@ func (r *benchmark) crashes() error {
 				return nil, fmt.Errorf("wrong result: got the sums %v, expected %v", got, want)
 			}
 			took, repeated := time.Since(start), -n
+			if err := c.client.WaitForWorkers(r.ctx, len(c.workers)); err != nil { // one may still be reconnecting
+				return nil, err
+			}
 			runs, err := gdask.Run(r.ctx, c.client, countSleeps, gdask.RunOptions{})
 			for _, count := range runs {
 				repeated += count

@@ -27,6 +27,8 @@ class Run:
     annotations: dict = field(default_factory=dict)
     start: float = 0.0
     seceded: bool = False
+    futures: set | None = None
+    lost_futures: bool = False
 
 
 class Process:
