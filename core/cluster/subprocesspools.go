@@ -65,7 +65,8 @@ func (c *SubprocessCluster) ask(ctx context.Context, do func(ctx context.Context
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("cluster %s: %w", c.options.Name, cmp.Or(context.Cause(c.ctx), context.Cause(ctx), err)) //nolint:contextcheck // AfterFunc may not have run yet
+	exit := context.Cause(c.ctx) //nolint:contextcheck // AfterFunc may not have run yet
+	return fmt.Errorf("cluster %s: %w", c.options.Name, cmp.Or(exit, context.Cause(ctx), err))
 }
 
 // JobLogs returns the last lines of a worker's output. See [LocalCluster.JobLogs].
