@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
@@ -41,7 +42,7 @@ func ReadOld(given string, journal *record.State, addresses ...string) (*Old, er
 	}
 	for _, address := range addresses {
 		path := filepath.Join(directory, url.PathEscape(address)+".state")
-		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 			continue
 		}
 		s, sum, err := read(path)
