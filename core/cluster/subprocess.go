@@ -251,7 +251,7 @@ func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
 // Done returns a channel that is closed when the scheduler process exits, whether because
 // of Close, a client's request, an idle timeout or a crash. The caller must still call
 // Close.
-func (c *SubprocessCluster) Done() <-chan struct{} { return c.supervisor.Done() }
+func (c *SubprocessCluster) Done() <-chan struct{} { return c.ctx.Done() }
 
 // Err returns an error with the exit code and last lines of output if the scheduler
 // process exited unexpectedly. It returns nil while the process is running and after a
