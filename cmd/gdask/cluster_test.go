@@ -98,6 +98,21 @@ func TestWorkersJoinTheSchedulerOfAnotherCommand(t *testing.T) {
 	s.close(t)
 }
 
+func TestWorkerInterruptedWhileJoiningExitsCleanly(t *testing.T) {
+	frozen, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = frozen.Close() }()
+	w := begin(t, environ(t), "worker", "tcp://"+frozen.Addr().String(), "--nthreads=1", "--memory-limit=0")
+	conn, err := frozen.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	w.close(t)
+}
+
 // The file of a killed or frozen scheduler remains until the next scheduler starts.
 func TestWorkersJoinTheNextSchedulerThatWritesTheFile(t *testing.T) {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")

@@ -85,6 +85,8 @@ func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *sched
 		}
 		running[i], err = a.startWorker(starting, classes, plan.class, plan.workers[i])
 		switch {
+		case err != nil && ctx.Err() != nil: // an interrupt is not a failure
+			return waitForWorkers(ctx, running[:i])
 		case err != nil && errors.Is(context.Cause(starting), schedulerfile.ErrReplaced):
 			return schedulerfile.ErrReplaced
 		case errors.Is(err, context.DeadlineExceeded):
