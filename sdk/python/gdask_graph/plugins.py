@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import NoReturn
 
 from distributed.core import _expects_comm
@@ -26,6 +27,22 @@ class Plugins(dict):
         super().__init__()
         self.scheduler = scheduler
         self.having: dict[str, list] = {m: [] for m in METHODS}  # the plugins that override a method
+        self.starting_count = 0
+
+    @contextlib.contextmanager
+    def starting(self) -> Iterator[None]:
+        """Subscribe to transitions while code that may add a plugin runs.
+
+        Such code often reads the tasks first and relies on transitions for every later change.
+        The scheduler keeps running in between, so the subscription must precede the read.
+        """
+        self.starting_count += 1
+        try:
+            self.report()
+            yield
+        finally:
+            self.starting_count -= 1
+            self.report()
 
     def __setitem__(self, name: str, plugin) -> None:
         super().__setitem__(name, plugin)
@@ -49,6 +66,8 @@ class Plugins(dict):
     def report(self, removed: str | None = None) -> None:
         self.having = {m: [p for p in self.values() if overrides(p, m)] for m in METHODS}
         methods = [m for m, overriding in self.having.items() if overriding or m == "close" and self.scheduler.cleanups()]
+        if self.starting_count and "transition" not in methods:
+            methods.append("transition")
         self.scheduler.calls.ask("plugin_methods", plugins=len(self), methods=methods, removed=removed)
 
     async def handle(self, method: str, **fields):

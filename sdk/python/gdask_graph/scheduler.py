@@ -8,6 +8,7 @@ for.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import inspect
 import itertools
@@ -193,9 +194,10 @@ class Scheduler:
 
     async def feed_start(self, function=None, setup=None, teardown=None) -> int:
         function, setup, teardown = (f and loads(f) for f in (function, setup, teardown))
-        made = setup(self) if setup else None
-        if inspect.isawaitable(made):
-            made = await made
+        with self.plugins.starting():
+            made = setup(self) if setup else None
+            if inspect.isawaitable(made):
+                made = await made
         number = next(self.feed_numbers)
         self.feeds[number] = (function, made, teardown)
         return number
@@ -226,10 +228,11 @@ class Scheduler:
         name = name or _get_plugin_name(plugin)
         if name in self.plugins and idempotent:
             return True
-        started = plugin.start(self)
-        if inspect.isawaitable(started):
-            await started
-        self.add_plugin(plugin, name=name, idempotent=idempotent)
+        with self.plugins.starting() if plugins.overrides(plugin, "transition") else contextlib.nullcontext():
+            started = plugin.start(self)
+            if inspect.isawaitable(started):
+                await started
+            self.add_plugin(plugin, name=name, idempotent=idempotent)
         return False
 
     async def unregister_scheduler_plugin(self, name: str, **ignored) -> None:

@@ -6,8 +6,11 @@ import time
 import pytest
 from distributed import performance_report, progress
 from distributed.client import futures_of
+from distributed.core import connect
+from distributed.diagnostics.progress import AllProgress
 from distributed.diagnostics.progress_stream import progress_stream
 from distributed.diagnostics.progressbar import MultiProgressBar, TextProgressBar
+from distributed.protocol.pickle import dumps
 
 import jobs
 from conftest import START, until
@@ -80,15 +83,53 @@ def test_progress_stream(cluster, client):
         try:
             while True:
                 counts = await asyncio.wait_for(comm.read(), START)
-                if counts["memory"].get("slow") == 5:
+                if counts["memory"].get("streamed") == 5:
                     return counts
         finally:
             comm.abort()
 
-    futures = client.map(slow, range(5), pure=False)
+    futures = client.map(slow, range(5), key="streamed", pure=False)
     counts = client.sync(read)
-    assert counts["all"]["slow"] == 5 and counts["nbytes"]["slow"] > 0
+    assert counts["all"]["streamed"] == 5 and counts["nbytes"]["streamed"] > 0
     del futures
+    until(lambda: "all-progress" not in client.run_on_scheduler(lambda dask_scheduler: list(dask_scheduler.plugins)))
+
+
+def test_a_feed_sees_a_task_that_finishes_during_its_setup(cluster, client, tmp_path):
+    future = client.submit(jobs.gated_inc, 1, gate=tmp_path / "go", key="late")
+    until(lambda: "late" in sum(map(list, client.processing().values()), []))
+
+    def setup(scheduler):
+        add_plugin = scheduler.add_plugin
+
+        def finish_then_add(plugin):
+            (tmp_path / "go").touch()
+            while not (tmp_path / "finished").exists():
+                time.sleep(0.01)
+            add_plugin(plugin)
+
+        scheduler.add_plugin = finish_then_add
+        try:
+            return AllProgress(scheduler)
+        finally:
+            del scheduler.add_plugin
+
+    async def read():
+        comm = await connect(cluster.address)
+        try:
+            await comm.write({
+                "op": "feed", "interval": 0.01, "setup": dumps(setup),
+                "function": dumps(lambda scheduler, plugin: len(plugin.state["memory"]["late"])),
+                "teardown": dumps(lambda scheduler, plugin: scheduler.remove_plugin(plugin.name)),
+            })  # fmt: skip
+            await future
+            (tmp_path / "finished").touch()
+            while not await comm.read():
+                pass
+        finally:
+            comm.abort()
+
+    client.sync(read, callback_timeout=START)
     until(lambda: "all-progress" not in client.run_on_scheduler(lambda dask_scheduler: list(dask_scheduler.plugins)))
 
 
