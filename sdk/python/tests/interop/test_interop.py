@@ -60,9 +60,11 @@ def test_results_move_between_workers(client):
     (bare, _), (nursed, _) = (workers_named(client)[n] for n in ("bare", "nursed"))
     a = client.submit(np.arange, 1_000_000, workers=[bare], pure=False)
     b = client.submit(np.ones, 1_000_000, workers=[nursed], pure=False)
+    wait([a, b], timeout=LIMIT)
+    # Checked first: later, replicas are made and dropped at any time.
+    assert {key: list(holders) for key, holders in client.who_has([a, b]).items()} == {a.key: [bare], b.key: [nursed]}
     c = client.submit(lambda a, b: float((a + b).sum()), a, b, pure=False)
     assert c.result(timeout=LIMIT) == np.arange(1_000_000).sum() + 1_000_000
-    assert list(client.who_has([a])[a.key]) != list(client.who_has([b])[b.key])
 
 
 def test_big_results(client):
