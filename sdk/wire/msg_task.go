@@ -26,6 +26,10 @@ type ComputeTask struct {
 	// InputSizes holds the size in bytes of each entry in WhoHas. If Runtime is set, it
 	// replaces Nbytes, which would repeat every key. gdask only.
 	InputSizes []int64 `msg:"input_sizes,omitempty,allownil"`
+	// Memory is the least memory in bytes that the task is expected to allocate while it
+	// runs. The worker makes room for that first, so a task that needs the worker's whole
+	// limit runs alone. Zero leaves the estimate to the worker. gdask only.
+	Memory int64 `msg:"gdask_memory,omitempty"`
 }
 
 // StartStop is one timed phase of a task. Times are Unix seconds on the worker's clock.

@@ -173,8 +173,8 @@ func (z *AddKeys) Msgsize() (s int) {
 func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(15)
-	var zb0001Mask uint16 /* 15 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -192,8 +192,12 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
+	if z.Memory == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -284,6 +288,11 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0001 := range z.InputSizes {
 				o = msgp.AppendInt64(o, z.InputSizes[za0001])
 			}
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "gdask_memory"
+			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6d, 0x65, 0x6d, 0x6f, 0x72, 0x79)
+			o = msgp.AppendInt64(o, z.Memory)
 		}
 	}
 	return
@@ -415,6 +424,12 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "gdask_memory":
+			z.Memory, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Memory")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -429,7 +444,7 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ComputeTask) Msgsize() (s int) {
-	s = 1 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 9 + z.Priority.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 9 + z.RunSpec.Msgsize() + 22 + z.ResourceRestrictions.Msgsize() + 6 + msgp.BoolSize + 12 + z.Annotations.Msgsize() + 8 + z.SpanID.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 8 + msgp.Float64Size + 12 + msgp.ArrayHeaderSize + (len(z.InputSizes) * (msgp.Int64Size))
+	s = 3 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 9 + z.Priority.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 9 + z.RunSpec.Msgsize() + 22 + z.ResourceRestrictions.Msgsize() + 6 + msgp.BoolSize + 12 + z.Annotations.Msgsize() + 8 + z.SpanID.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 8 + msgp.Float64Size + 12 + msgp.ArrayHeaderSize + (len(z.InputSizes) * (msgp.Int64Size)) + 13 + msgp.Int64Size
 	return
 }
 
