@@ -39,7 +39,7 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross bench bench-targets compare compare-classes compare-client compare-python compare-schedulers chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross bench bench-targets compare compare-classes compare-client compare-python compare-schedulers compare-workloads chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -210,6 +210,9 @@ compare-client: build venv ## compare short calls through gdask.Client and throu
 
 compare-python: build venv ## compare Dask programs on Dask and on the python worker class (about half an hour)
 	$(VENV)/bin/python sdk/python/tests/bench/workers.py $(BIN)/gdask
+
+compare-workloads: build venv ## compare large DataFrame and array jobs on Dask, gdask and one thread (Linux); WORKLOADS selects
+	GDASK_BIN=$(BIN)/gdask $(VENV)/bin/python sdk/python/tests/bench/workloads.py $(WORKLOADS)
 
 compare-classes: build plugins venv ## compare short Python tasks under custom worker classes and the python class
 	$(VENV)/bin/python sdk/python/tests/bench/classes.py $(BIN)/gdask

@@ -1,0 +1,107 @@
+"""Run one workload on a new cluster, as a subprocess of workloads.py.
+
+Usage: oneworkload.py SIDE WORKLOAD SCALE DATA_DIRECTORY RUN_DIRECTORY
+
+The process prints a line before and after the workload, and each time waits for a line in reply, so
+that its parent can measure exactly that interval.
+"""
+
+from __future__ import annotations
+
+import importlib
+import pickle
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import dask
+import dask.array
+import distributed
+import largedata
+import numpy
+import tpch
+
+WARM_UP = 0.01  # scale of the run that imports modules in every process
+WORKERS = 2
+
+
+def stamp(block: Any) -> Any:
+    """Return the current time. As a function of __main__, this is pickled by value."""
+    return numpy.full_like(block, time.time())
+
+
+def large_graph(scale: float, tasks: int) -> float:
+    """Reduce an array with about `tasks` tasks, and return the seconds until the first one ran."""
+    blocks = int(tasks * scale) * 3 // 4  # the reduction tree adds a third
+    earliest = dask.array.ones(blocks * 100, chunks=100).map_blocks(stamp, dtype=float).min()
+    start = time.time()
+    return float(earliest.compute()) - start
+
+
+GRAPHS = {"graph_10k": 10_000, "graph_100k": 100_000, "graph_1m": 1_000_000}
+
+
+def on_tables(query: Callable[[Path], Any], data: Path, scale: float) -> Any:
+    return query(data / str(scale))
+
+
+def workloads(data: Path) -> dict[str, tuple[Callable[[float], Any], str]]:
+    """Return each workload's function, which takes the scale, and its memory limit per worker."""
+    return {
+        **{query.__name__: (partial(on_tables, query, data), "1GB") for query in tpch.QUERIES},
+        **{job.__name__: (job, "1GB") for job in largedata.TABLES},
+        **{job.__name__: (job, "600MB") for job in largedata.ARRAYS},
+        **{name: (partial(large_graph, tasks=tasks), "1GB") for name, tasks in GRAPHS.items()},
+    }
+
+
+class CountStarts(distributed.WorkerPlugin):
+    """Appends a byte to a file whenever a worker starts."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    def setup(self, worker: Any) -> None:
+        with self.path.open("ab") as file:
+            file.write(b".")
+
+
+@contextmanager
+def cluster(side: str, limit: str, directory: Path) -> Iterator[None]:
+    if side == "floor":
+        with dask.config.set({"scheduler": "synchronous", "dataframe.shuffle.method": "tasks", "array.rechunk.method": "tasks"}):
+            yield
+        return
+    package = importlib.import_module("gdask" if side == "gdask" else "distributed")
+    options = {"n_workers": WORKERS, "threads_per_worker": 1, "memory_limit": limit, "dashboard_address": None}
+    with package.LocalCluster(**options, local_directory=str(directory)) as workers, package.Client(workers) as client:
+        client.register_plugin(CountStarts(directory / "starts"))
+        yield
+
+
+def meet_parent() -> None:
+    print("ready", flush=True)
+    sys.stdin.readline()
+
+
+def main(side: str, name: str, scale: str, data: str, directory: str) -> None:
+    job, limit = workloads(Path(data))[name]
+    with cluster(side, limit, Path(directory)):
+        job(WARM_UP)
+        meet_parent()
+        start = time.perf_counter()
+        try:
+            result = job(float(scale))
+        except distributed.KilledWorker as error:
+            result = RuntimeError(str(error))
+        seconds = time.perf_counter() - start
+        meet_parent()
+    Path(directory, "result").write_bytes(pickle.dumps((seconds, result)))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,156 @@
+"""Compare large DataFrame and array jobs on Dask, on gdask and on Dask's synchronous scheduler (the floor).
+
+Each run has a new cluster of two single-threaded workers, and the sides take turns. The command fails if
+the results differ, or if gdask does not finish a workload.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import pickle
+import select
+import statistics
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy
+import oneworkload
+import pandas
+import tpch
+from usage import Usage
+
+HERE = Path(__file__).resolve().parent
+INTERVAL = 0.1  # seconds between samples
+SIDES = ("floor", "dask", "gdask")
+ON_REQUEST = ("graph_100k", "graph_1m")  # these take Dask many minutes
+
+
+class Cost(NamedTuple):
+    wall: float  # seconds
+    cpu: float  # seconds, all processes
+    peak: float  # MB, all processes
+    written: float  # MB of spilled values and shards
+    killed: float  # workers
+    first: float  # seconds until the first task; only measured for the large graphs
+
+
+def measure(child: subprocess.Popen[bytes]) -> Usage:
+    """Sample the child's process tree between its two reports."""
+    assert child.stdin and child.stdout
+    if not child.stdout.readline():
+        raise ChildProcessError
+    usage = Usage(child.pid)
+    child.stdin.write(b"\n")
+    while not select.select([child.stdout], [], [], INTERVAL)[0]:
+        usage.sample()
+    usage.sample()
+    child.stdin.close()
+    if child.wait():
+        raise ChildProcessError
+    return usage
+
+
+def run(side: str, name: str, options: argparse.Namespace) -> tuple[Cost, Any]:
+    with tempfile.TemporaryDirectory() as directory, open(Path(directory, "log"), "w") as log:
+        command = [sys.executable, HERE / "oneworkload.py", side, name, str(options.scale), options.data, directory]
+        env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(HERE), str(HERE.parents[1])])}
+        pipe = subprocess.PIPE
+        with subprocess.Popen(command, bufsize=0, stdin=pipe, stdout=pipe, stderr=None if options.verbose else log, env=env) as child:
+            try:
+                usage = measure(child)
+            except ChildProcessError:
+                raise SystemExit(f"{name} failed on {side}:\n{Path(log.name).read_text()[-5000:]}") from None
+        seconds, result = pickle.loads(Path(directory, "result").read_bytes())
+        killed = 0 if side == "floor" else Path(directory, "starts").stat().st_size - oneworkload.WORKERS
+    if options.verbose:
+        print(f"{name} on {side}:", *usage.by_process(), sep="\n", file=sys.stderr)
+    first = result if name in oneworkload.GRAPHS and isinstance(result, float) else 0
+    return Cost(seconds, usage.cpu, usage.peak / 1e6, usage.written / 1e6, killed, first), result
+
+
+def check_equal(actual: Any, expected: Any) -> None:
+    if isinstance(expected, pandas.DataFrame):
+        pandas.testing.assert_frame_equal(actual, expected, rtol=1e-9)
+    elif isinstance(expected, pandas.Series):
+        pandas.testing.assert_series_equal(actual, expected, rtol=1e-9)
+    else:
+        numpy.testing.assert_allclose(actual, expected, rtol=1e-9)
+
+
+def compare(name: str, options: argparse.Namespace) -> dict[str, Cost]:
+    """Return the median cost on each side, and the largest number of killed workers."""
+    costs: dict[str, list[Cost]] = {side: [] for side in options.sides}
+    results = []
+    for _ in range(options.repeats):
+        for side in options.sides:
+            cost, result = run(side, name, options)
+            costs[side].append(cost)
+            if not isinstance(result, Exception):
+                results.append(result)
+            elif side == "gdask":
+                raise SystemExit(f"{name} failed on gdask: {result}")
+            else:
+                print(f"{name} failed on {side} with KilledWorker; its cost is up to that point", file=sys.stderr)
+    if name not in oneworkload.GRAPHS:
+        for result in results[1:]:
+            check_equal(result, results[0])
+    medians = {side: Cost(*map(statistics.median, zip(*runs))) for side, runs in costs.items()}
+    return {side: cost._replace(killed=max(run.killed for run in costs[side])) for side, cost in medians.items()}
+
+
+def print_row(name: str, costs: dict[str, Cost]) -> None:
+    cells = [", ".join(f"{cost[i]:.{digits}f}" for cost in costs.values()) for i, digits in enumerate((1, 1, 0, 0, 0, 2))]
+    print("|", " | ".join([name, *cells[:-1], cells[-1] if name in oneworkload.GRAPHS else ""]), "|", flush=True)
+
+
+def print_ratios(rows: dict[str, dict[str, Cost]]) -> None:
+    """Summarize gdask relative to Dask. The large graphs have little data, so they are left out."""
+    for field in ("cpu", "wall", "peak"):
+        ratios = {
+            name: getattr(costs["gdask"], field) / getattr(costs["dask"], field)
+            for name, costs in rows.items()
+            if name not in oneworkload.GRAPHS and {"dask", "gdask"} <= costs.keys()
+        }
+        if ratios:
+            mean, worst = statistics.geometric_mean(ratios.values()), max(ratios, key=ratios.__getitem__)
+            print(f"{field} relative to Dask: geometric mean {mean:.2f}, worst {ratios[worst]:.2f} ({worst})")
+
+
+def parse_arguments(temporary: Path) -> argparse.Namespace:
+    names = list(oneworkload.workloads(temporary))
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("workloads", nargs="*", default=[name for name in names if name not in ON_REQUEST], help=", ".join(names))
+    parser.add_argument("--sides", type=lambda text: text.split(","), default=SIDES, help="a comma-separated subset of floor,dask,gdask")
+    parser.add_argument("--repeats", type=int, default=3)
+    parser.add_argument("--scale", type=float, default=1.0, help="multiplies the size of the data")
+    parser.add_argument("--data", type=Path, default=temporary, help="directory in which to keep the generated tables")
+    parser.add_argument("--verbose", action="store_true", help="show logs and the cost of each process")
+    options = parser.parse_args()
+    for unknown in {*options.workloads} - {*names} | {*options.sides} - {*SIDES}:
+        parser.error(f"unknown workload or side {unknown!r}; see --help")
+    return options
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory() as temporary:
+        options = parse_arguments(Path(temporary))
+        for scale in (oneworkload.WARM_UP, options.scale):
+            if any(name.startswith("query") for name in options.workloads) and not (options.data / str(scale)).exists():
+                tpch.generate(options.data / str(scale), scale)
+        print(f"Each cell lists: {', '.join(options.sides)}\n")
+        print("| Workload | Wall time (s) | CPU time (s) | Peak memory (MB) | Written (MB) | Workers killed | First task (s) |")
+        print("| --- " * 7 + "|")
+        rows = {}
+        for name in options.workloads:
+            rows[name] = compare(name, options)
+            print_row(name, rows[name])
+        print()
+        print_ratios(rows)
+
+
+if __name__ == "__main__":
+    main()
