@@ -26,11 +26,11 @@ CHECKS := format-check lint lint-python tidy-check cross
 all:
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
 	@TIMEFORMAT='total: wall %0R s, CPU %0U s user and %0S s system'; time { \
-	  $(MAKE) -f .ci/steps.mk --jobs=2 setup || exit; \
+	  $(MAKE) -f .ci/steps.mk --jobs=2 setup || { .ci/report.sh $(LOGS); exit 1; }; \
 	  nice -n 19 $(MAKE) -f .ci/steps.mk --keep-going checks & \
 	  $(MAKE) -f .ci/steps.mk --keep-going --jobs=3 tests; tests=$$?; \
 	  wait $$!; checks=$$?; \
-	  echo && cat $(LOGS)/summary; \
+	  .ci/report.sh $(LOGS); \
 	}; [ $$tests$$checks = 00 ]
 
 setup: $(SETUP:%=step-%)
