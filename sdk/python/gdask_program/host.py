@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import gc
 import logging
 import os
 import queue
@@ -15,6 +14,7 @@ import traceback
 from typing import Any, NoReturn, Optional
 
 from . import forks
+from .allocators import IdleRelease, collect_garbage
 from .codec import Unencodable, decode, hashable
 from .failures import encode_errors, errors_for_go, failure_of, is_ours, shorten, text_of, traceback_of
 from .frames import FILES_LOST, SENDING_TIME, Connection
@@ -116,6 +116,7 @@ class Host:
         self.cause: Optional[tuple] = None  # the run that is to end, and why
         self.cancelled: dict[int, str] = {}  # causes of runs that have not begun
         self.profile = Profile(lambda: self.run)
+        self.idle = IdleRelease()
         self.operations = {
             "run": self.run_outside_of_tasks, "call_stack": self.call_stacks, "profile": self.profile.answer,
             "collect-garbage": collect_garbage,
@@ -126,6 +127,7 @@ class Host:
         signal.signal(signal.SIGURG, self.interrupted)
         forks.keep_for_children(pool)
         start_thread(self.control)
+        start_thread(self.idle.watch)
         self.functions.load(module)
         self.imported.set()
         log_to_worker(self.log_level.get())  # after the import, since the program may have decided otherwise
@@ -138,6 +140,7 @@ class Host:
                 except ConnectionError:
                     pass  # the worker has ended, and the thread of the control connection ends the program
                 run = group.next()
+            self.idle.note_activity()
             group = self.groups.get()
 
     def connect(self, hello: dict) -> Connection:
@@ -227,6 +230,7 @@ class Host:
         """Do what may come over any connection."""
         for handle in message.get("release") or ():
             self.values.pop(handle, None)
+            self.idle.note_activity()
         for m in message.get("cancel") or ():
             self.cancel(m["run"], m["cause"])
         if message.get("no_files"):
@@ -307,6 +311,8 @@ class Host:
         except BaseException as e:
             log.warning("%s failed outside of a task: %s", call[0], text_of(e))
             return {"status": "error", "exception_text": text_of(e), "traceback_text": traceback_of(e), "gdask_errors": errors_for_go(e)}
+        finally:
+            self.idle.note_activity()
 
     def call_stacks(self, request: dict) -> dict:
         keys = request.get("keys")
@@ -439,14 +445,3 @@ def exit_now(why: str) -> NoReturn:
     sys.stdout.flush()
     sys.stderr.flush()
     os._exit(1)
-
-
-def collect_garbage(_: dict) -> None:
-    """Collect garbage, and give memory back to the system where the C library can do that."""
-    import ctypes  # takes long, and only this needs it
-
-    gc.collect()
-    pool.trim(0)
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    if trim is not None:
-        trim(0)

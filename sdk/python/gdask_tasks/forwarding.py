@@ -90,7 +90,6 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
     if message["op"] == "versions":  # does not need the distributed.Worker
         return encode(get_versions(message.get("packages")))
     if message["op"] == "gdask-ping":  # probes the event loop, which refreshes lock leases
-        worker.process.trimmer.look()
         return encode(worker.made and worker.made.wait_for(asyncio.sleep(0)))
     if message["op"] == "worker-status-change":
         worker.process.status = message["status"]
@@ -113,6 +112,7 @@ def call_handler(worker: Any, message: dict[str, Any]) -> tuple[Any, Any]:
     comm, shares_context = PassedOn(message, worker.scheduler.address), message["op"] in SHARING_CONTEXT
     worker.handler_context.copy().run(worker.loop.add_callback, worker.handle_comm, comm)
     reply = comm.answer.result()
+    worker.process.idle.note_activity()
     if shares_context and comm.context is not None:
         worker.handler_context = comm.context
     return reply

@@ -20,9 +20,10 @@ from dask.utils import typename
 from distributed.sizeof import safe_sizeof
 
 from gdask_program import forks
+from gdask_program.allocators import IdleRelease, collect_garbage
 from gdask_program.failures import text_of
 from gdask_program.frames import FILES_LOST, SENDING_TIME
-from gdask_program.host import VERSION, collect_garbage, exit_now, start_thread
+from gdask_program.host import VERSION, exit_now, start_thread
 from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 
@@ -58,7 +59,7 @@ class Process:
         self.groups: queue.SimpleQueue[tuple[TaskThread, int, float]] = queue.SimpleQueue()  # batches of several runs; see watch_groups
         self.actor_calls: dict[int, str] = {}  # names of running actor methods, by thread ID
         self.user_class: UserClass | None = None  # set once its setup has returned
-        self.trimmer = memory.Trimmer()
+        self.idle = IdleRelease()
         self.status = "running"  # status of the Go worker
         self.profile = Profile(self.work)
         self.operations = {
@@ -145,6 +146,7 @@ class Process:
                 logging.getLogger(name).propagate = True
             log_to_worker(welcome.get("log_level") or "info")
         start_thread(self.watch_groups)
+        start_thread(self.idle.watch)
         if welcome.get("profile_interval"):
             start_thread(self.profile.record, welcome["profile_interval"])
         taskworker.started(self)
@@ -167,6 +169,7 @@ class Process:
         """Handle the message fields that are valid on any connection."""
         for handle in message.get("release") or ():
             self.values.release(handle)
+            self.idle.note_activity()
         for cancel in message.get("cancel") or ():
             self.cancel(cancel["run"])
         if message.get("no_files"):

@@ -10,13 +10,10 @@ import contextlib
 import ctypes
 import gc
 import os
-import time
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3  # mallopt parameters in glibc
 OF_NANNIES = "65536"  # Dask's default for MALLOC_TRIM_THRESHOLD_
 REUSED = 16 << 20  # largest block size in bytes that malloc keeps for reuse
-
-IDLE = 0.01  # CPU seconds between heartbeats below which the process counts as idle
 
 YOUNG_OBJECTS = 20_000  # allocations between garbage collections, each of which pauses all threads
 
@@ -34,22 +31,3 @@ def tune() -> None:
     if young in (700, 2000):  # Python's defaults
         gc.set_threshold(YOUNG_OBJECTS, *older)
     gc.freeze()  # imported modules are never collected
-
-
-class Trimmer:
-    """Return free memory to the operating system when the process becomes idle."""
-
-    def __init__(self) -> None:
-        self.used = time.process_time()  # CPU time at the last check
-        self.needed = False
-
-    def look(self) -> None:
-        """Trim the heap if the process was busy earlier but has been nearly idle since the last call."""
-        before, self.used = self.used, time.process_time()
-        if self.used - before > IDLE:
-            self.needed = True
-        elif self.needed:
-            self.needed = False
-            with contextlib.suppress(AttributeError):  # not glibc
-                ctypes.CDLL(None).malloc_trim(0)
-            self.used = time.process_time()

@@ -111,6 +111,7 @@ class TaskThread:
             self.run_all(runs, frames)
         if message.get("get"):
             self.connection.send_encoded(self.process.encode_values(message))
+        self.process.idle.note_activity()
         return True
 
     def send(self, results: list[bytes]) -> None:

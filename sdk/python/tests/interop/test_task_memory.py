@@ -1,0 +1,76 @@
+"""Tests that the process that runs tasks returns the memory that they have freed."""
+
+import ctypes
+import os
+import sys
+
+import cloudpickle
+import psutil
+import pyarrow
+import pytest
+from distributed import Client
+
+from conftest import ROOT, START, Process, until
+
+BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
+FREED = 200 << 20  # bytes
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="other systems keep freed pages resident")
+
+
+@pytest.fixture(scope="module")
+def client():
+    cloudpickle.register_pickle_by_value(sys.modules[__name__])
+    p = Process("gdask", BINARY, "--worker-class", "python", "--port", "0", "--n-workers", "1", "--threads-per-worker", "1",
+                "--dashboard-address", "none")  # fmt: skip
+    address = p.wait_for(r"tcp://127\.0\.0\.1:\d+")
+    p.wait_for("Ctrl-C")
+    with Client(address, timeout=START) as c:
+        yield c
+    cloudpickle.unregister_pickle_by_value(sys.modules[__name__])
+    assert p.stop() == 0, p.text()
+
+
+def resident(pid=None):
+    return psutil.Process(pid).memory_info().rss
+
+
+def in_arrow():
+    buffers = [pyarrow.allocate_buffer(FREED // 100) for _ in range(100)]
+    for buffer in buffers:
+        ctypes.memset(buffer.address, 1, buffer.size)
+    return buffers
+
+
+def in_malloc():
+    blocks = [b"x" * (FREED // 100) for _ in range(101)]
+    sys.kept = blocks.pop()  # a live block keeps the heap from shrinking
+    return blocks
+
+
+def in_cycle():
+    cycle = [b"x" * FREED]
+    cycle.append(cycle)
+    return cycle
+
+
+@pytest.mark.parametrize("allocate", [in_arrow, in_malloc, in_cycle])
+def test_collect_garbage_returns_memory_while_a_task_runs(client, allocate):
+    def task():
+        import gdask_tasks
+
+        gdask_tasks.process.operations["collect-garbage"](None)  # the next request is too soon for a full collection
+        before = resident()
+        allocate()
+        gdask_tasks.process.operations["collect-garbage"](None)
+        return resident() - before
+
+    assert client.submit(task, pure=False).result(timeout=START) < FREED / 2
+
+
+@pytest.mark.parametrize("allocate", [in_malloc])
+def test_an_idle_process_returns_the_memory_of_released_results(client, allocate):
+    result = client.submit(allocate, pure=False)
+    pid, held = client.submit(lambda _: (os.getpid(), resident()), result).result(timeout=START)
+    del result
+    until(lambda: resident(pid) < held - FREED / 2, what="the memory to be returned")
