@@ -176,3 +176,33 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+// sharingGraph returns records of n tasks that share a part. testdata/v2 holds them, so they must not change.
+func sharingGraph(n int, part []byte) []record.Record {
+	graph, want := &record.Graph{Client: "sharing"}, &record.Want{Client: "sharing"}
+	for i := range n {
+		key := wire.StrKey(fmt.Sprint("sharing-", i))
+		spec := opaque("spec", []byte("\x81\xacgdask-shared\x94"+key), part, []byte{}, []byte(key))
+		graph.Tasks, want.Keys = append(graph.Tasks, wire.TaskDef{Key: key, RunSpec: spec}), append(want.Keys, key)
+	}
+	return []record.Record{graph, want}
+}
+
+func TestASharedPartIsStoredAndLoadedOnce(t *testing.T) {
+	part := bytes.Repeat([]byte("part"), 1000)
+	records := sharingGraph(2*graphPart, part)
+	files, copies := stored(t, append(records, &record.Data{}, &record.Data{})...), 0
+	for _, data := range files {
+		copies += bytes.Count(data, part)
+	}
+	if copies != 1 {
+		t.Errorf("the files hold %d copies of the part", copies)
+	}
+	tasks := recovered(t, files).State.Tasks()
+	for i, want := range records[0].(*record.Graph).Tasks {
+		got := tasks[i].Definition
+		if !reflect.DeepEqual(*got, want) || &got.RunSpec.Frames[1][0] != &tasks[0].Definition.RunSpec.Frames[1][0] {
+			t.Fatalf("task %d has changed, or has its own copy of the part", i)
+		}
+	}
+}

@@ -136,7 +136,7 @@ func TestMissingFilesAndNewerFormatsAreRefused(t *testing.T) {
 					without := maps.Clone(files)
 					delete(without, name)
 					wantRefused(t, without, "is missing")
-					wantRefused(t, edited(files, name, append([]byte(versionPrefix+"2\n"), data[len(versionLine):]...)), name, "newer release")
+					wantRefused(t, edited(files, name, append([]byte(versionPrefix+"3\n"), data[len(versionLine):]...)), name, "newer release")
 				}
 			}
 		}

@@ -53,12 +53,13 @@ type decoder struct {
 	wants    []record.Want
 	releases []record.Release
 	tasks    []wire.TaskDef
+	shared   [][]byte // the group's shared frames
 }
 
 // group returns the records of the next group. The slice is valid until the next call.
 func (d *decoder) group() ([]record.Record, error) {
 	clear(d.records)
-	d.records, d.last = d.records[:0], false
+	d.records, d.shared, d.last = d.records[:0], nil, false
 	for d.advance(); d.tag != 0; {
 		d.record()
 	}
@@ -288,6 +289,19 @@ func (d *decoder) graph() *record.Graph {
 	return g
 }
 
+// sharedFrame returns the frame that the current field defines or repeats.
+func (d *decoder) sharedFrame() []byte {
+	if d.tag == tagSharedFrame {
+		d.shared = append(d.shared, d.bytes())
+		return d.shared[len(d.shared)-1]
+	}
+	if d.n < 0 || d.n >= int64(len(d.shared)) {
+		d.fail(fmt.Errorf("a task repeats frame %d of %d", d.n, len(d.shared)))
+		return nil
+	}
+	return d.shared[d.n]
+}
+
 func (d *decoder) task(t *wire.TaskDef) {
 	t.Key, d.deps = d.key(), d.deps[:0]
 	var resource string
@@ -297,6 +311,8 @@ func (d *decoder) task(t *wire.TaskDef) {
 			t.RunSpec.Raw = d.bytes()
 		case tagRunSpecFrame:
 			t.RunSpec.Frames = append(t.RunSpec.Frames, d.bytes())
+		case tagSharedFrame, tagSameFrame:
+			t.RunSpec.Frames = append(t.RunSpec.Frames, d.sharedFrame())
 		case tagRuntime:
 			t.Runtime = d.name()
 		case tagProgram:

@@ -11,6 +11,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -44,6 +45,7 @@ const (
 	tagResource        = 39
 	tagAnnotations     = 40
 	tagAnnotationFrame = 41
+	tagSharedFrame     = 42 // a frame of a run spec that later tasks of the group may repeat
 )
 
 // These fields hold a number.
@@ -60,6 +62,7 @@ const (
 	tagAmount     = 135 // of the preceding resource
 	tagActor      = 136
 	tagTimeout    = 137
+	tagSameFrame  = 138 // repeats a tagSharedFrame, counted from 0 in each group
 )
 
 // bufferSize is how much is collected for a frame, and the size from which values are
@@ -72,6 +75,20 @@ type encoder struct {
 	b      []byte // room for a frame header, and the payload so far
 	values *msgpack.Encoder
 	value  bytes.Buffer
+	shared map[frameID]int64 // numbers of the group's shared frames
+}
+
+// frameID identifies the memory of a frame.
+type frameID struct {
+	start *byte
+	size  int
+}
+
+func idOf(frame []byte) frameID {
+	if len(frame) == 0 {
+		return frameID{}
+	}
+	return frameID{&frame[0], len(frame)}
 }
 
 // begin writes the version line and the group that identifies the file.
@@ -86,6 +103,7 @@ func (e *encoder) begin(epoch wire.Epoch) {
 
 // group writes and syncs records.
 func (e *encoder) group(records []record.Record) error {
+	defer func() { e.shared = nil }()
 	for _, r := range records {
 		if e.err != nil {
 			return e.err
@@ -250,7 +268,28 @@ func (e *encoder) task(t *wire.TaskDef) error {
 	if err := e.opaque(tagAnnotations, tagAnnotationFrame, t.Annotations); err != nil {
 		return err
 	}
+	if sharedspec.Is(t.RunSpec) {
+		e.sharedSpec(t.RunSpec)
+		return nil
+	}
 	return e.opaque(tagRunSpec, tagRunSpecFrame, t.RunSpec)
+}
+
+// sharedSpec writes a run spec whose frames, apart from the header, may also belong to other tasks.
+func (e *encoder) sharedSpec(spec wire.Opaque) {
+	e.bytes(tagRunSpec, spec.Raw)
+	e.bytes(tagRunSpecFrame, spec.Frames[0])
+	if e.shared == nil {
+		e.shared = map[frameID]int64{}
+	}
+	for _, f := range spec.Frames[1:] {
+		if n, ok := e.shared[idOf(f)]; ok {
+			e.field(tagSameFrame, n)
+			continue
+		}
+		e.shared[idOf(f)] = int64(len(e.shared))
+		e.bytes(tagSharedFrame, f)
+	}
 }
 
 func (e *encoder) opaque(rawTag, frameTag byte, o wire.Opaque) error {

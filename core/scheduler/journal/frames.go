@@ -13,9 +13,11 @@ import (
 
 // The format is described in core/docs/journal-format.md.
 const (
-	formatVersion = 1
+	formatVersion = 2
 	versionPrefix = "gdask journal "
-	versionLine   = versionPrefix + "1\n"
+	versionLine   = versionPrefix + "2\n"
+	// Version 1 lacks only the fields for shared frames, so it needs no conversion.
+	version1Line = versionPrefix + "1\n"
 
 	headerSize = 29
 	maxPayload = 1 << 20

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/sharedspec"
 )
 
 const (
@@ -221,6 +222,7 @@ func (w *writer) lastTry() error {
 // memoryOf estimates the memory that records keep alive.
 func memoryOf(records []record.Record) (size int64) {
 	const perRecord, perTask, perKey = 128, 384, 64
+	counted := map[frameID]bool{}
 	for _, r := range records {
 		size += perRecord
 		switch r := r.(type) {
@@ -228,7 +230,13 @@ func memoryOf(records []record.Record) (size int64) {
 			for i := range r.Tasks {
 				t := &r.Tasks[i]
 				size += int64(perTask + perKey*len(t.Dependencies) + len(t.RunSpec.Raw))
-				for _, f := range t.RunSpec.Frames {
+				for n, f := range t.RunSpec.Frames {
+					if n > 0 && sharedspec.Is(t.RunSpec) {
+						if counted[idOf(f)] {
+							continue
+						}
+						counted[idOf(f)] = true
+					}
 					size += int64(len(f))
 				}
 			}

@@ -30,12 +30,12 @@ func checkVersion(name string, f io.ReaderAt) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if strings.HasPrefix(string(b[:n]), versionLine) {
+	if strings.HasPrefix(string(b[:n]), versionLine) || strings.HasPrefix(string(b[:n]), version1Line) {
 		return nil
 	}
 	line, _, _ := strings.Cut(string(b[:n]), "\n")
 	if v, err := strconv.Atoi(strings.TrimPrefix(line, versionPrefix)); err == nil && v > formatVersion {
-		return fmt.Errorf("%s has format version %d, but this release reads version %d; %w", name, v, formatVersion, errNewer)
+		return fmt.Errorf("%s has format version %d, but this release reads up to version %d; %w", name, v, formatVersion, errNewer)
 	}
 	return damaged(name, 0, errors.New("the version line is missing"))
 }

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
@@ -16,7 +17,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 )
 
-var writeSample = flag.Bool("write-sample", false, "write testdata/v1, which must not exist; never replace the sample of a released format")
+var writeSample = flag.Bool("write-sample", false, "write the current version to testdata, where it must not exist; never replace the sample of a released format")
 
 // fill sets everything in v, and checks that the stored names of fields do not depend on their names in Go.
 func fill(t *testing.T, v reflect.Value, depth int) {
@@ -76,7 +77,7 @@ func tableSamples(t *testing.T) (records []record.Record) {
 }
 
 func TestAllRecordsSurviveACompaction(t *testing.T) {
-	records := append(tableSamples(t), sample()...)
+	records := slices.Concat(tableSamples(t), sample(), sharingGraph(3, []byte("part")))
 	files := stored(t, records...)
 	wantState(t, recovered(t, files).State, records...)
 	if *writeSample {
@@ -88,15 +89,41 @@ func TestAllRecordsSurviveACompaction(t *testing.T) {
 	}
 }
 
-// The expected entries are decoded from their copies, so that tables may gain fields but not lose any.
-func TestAJournalOfVersion1IsRead(t *testing.T) {
-	entries, err := os.ReadDir("testdata/v1")
+func TestAJournalOfVersion1IsRead(t *testing.T) { wantSample(t, sampleFiles(t, 1), sample()) }
+
+func TestAJournalOfVersion1IsContinued(t *testing.T) {
+	files, added := sampleFiles(t, 1), sharingGraph(3, []byte("part"))
+	synctest.Test(t, func(t *testing.T) {
+		m := newFS(files)
+		j := start(t, m)
+		save(j, added...)
+		must(t, j.Close(t.Context()))
+		files = m.after(killed)
+	})
+	wantSample(t, files, append(sample(), added...))
+}
+
+func TestAJournalOfVersion2IsRead(t *testing.T) {
+	wantSample(t, sampleFiles(t, 2), append(sample(), sharingGraph(3, []byte("part"))...))
+}
+
+func sampleFiles(t *testing.T, version int) map[string][]byte {
+	t.Helper()
+	directory := fmt.Sprintf("testdata/v%d", version)
+	entries, err := os.ReadDir(directory)
 	must(t, err)
 	files := map[string][]byte{}
 	for _, e := range entries {
-		files[e.Name()], err = os.ReadFile(filepath.Join("testdata/v1", e.Name()))
+		files[e.Name()], err = os.ReadFile(filepath.Join(directory, e.Name()))
 		must(t, err)
 	}
+	return files
+}
+
+// wantSample checks that files hold records and the tables. The expected entries are
+// decoded from their copies, so that tables may gain fields but not lose any.
+func wantSample(t *testing.T, files map[string][]byte, records []record.Record) {
+	t.Helper()
 	state := recovered(t, files).State
 	var want []record.Record
 	for _, r := range state.Records() {
@@ -113,5 +140,5 @@ func TestAJournalOfVersion1IsRead(t *testing.T) {
 	if len(want) == 0 {
 		t.Fatal("the sample has no tables")
 	}
-	wantState(t, state, slices.Concat(want, sample())...)
+	wantState(t, state, slices.Concat(want, records)...)
 }

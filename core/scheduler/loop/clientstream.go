@@ -10,6 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/graph"
 	"github.com/gdask/gdask/sdk/helper/pickle"
@@ -231,6 +232,10 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 			r.failGraph(m.Keys, err)
 			return
 		}
+	}
+	if err := sharedspec.Link(tasks); err != nil {
+		r.failGraph(m.Keys, err)
+		return
 	}
 	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // sent by a Python client
 		stimulus = fmt.Sprintf("update-graph-%f", message.UnixNow())

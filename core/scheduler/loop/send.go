@@ -3,6 +3,7 @@ package loop
 import (
 	"fmt"
 
+	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -75,6 +76,9 @@ func (l *Loop) toWorker(address string, m wire.Msg) {
 			return
 		}
 		l.lastWorker = w
+	}
+	if ct, ok := m.(*wire.ComputeTask); ok {
+		ct.RunSpec = sharedspec.Expand(ct.RunSpec)
 	}
 	if !w.byRef && !l.encodeRunSpec(w, m) {
 		return

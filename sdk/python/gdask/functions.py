@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import copyreg
 import hashlib
-import pickle
 import sys
 import types
 import weakref
@@ -17,7 +16,7 @@ from dask.base import normalize_token, tokenize
 from dask.utils import funcname
 from distributed.protocol.pickle import dumps
 
-PLAIN = frozenset([int, float, complex, bool, str, bytes, type(None)])  # immutable types
+from gdask_pickle.single import PLAIN, Loaded
 
 _CONSTANTS = PLAIN | {types.EllipsisType}
 _MODULE_GLOBALS = frozenset(["__name__", "__package__", "__path__", "__file__"])  # pickled with every function, used or not
@@ -58,16 +57,6 @@ class Pickled:
         return f"{self.name}-{tokenize(Token(self), keywords, *args)}"
 
 
-class Loaded:
-    """A wrapper around a pickle that unpickles to the original object."""
-
-    def __init__(self, data: bytes) -> None:
-        self.data = data
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return pickle.loads, (self.data,)
-
-
 class Token:
     """A stand-in for a function that gives `tokenize` its cached token."""
 
@@ -97,6 +86,11 @@ def pickled(function: Any) -> Pickled | None:
         return None
     _known[function] = known
     return known
+
+
+def stateless_pickle(function: Any) -> bytes | None:
+    """Return the cached pickle of a function that refers to nothing mutable, or None."""
+    return known.data if (known := pickled(function)) else None
 
 
 class _Snapshot:

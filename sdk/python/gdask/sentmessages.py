@@ -7,6 +7,8 @@ from collections.abc import Collection, Hashable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from gdask_pickle import size_of
+
 Key = Hashable
 Message = dict[str, Any]
 
@@ -217,7 +219,7 @@ def data_size(message: Message) -> int:
         size += sum(map(frame_size, graph.frames))
     for task in message.get("gdask_tasks", ()):
         spec = task["run_spec"]
-        size += len(spec.header.get("pickled-obj", b"")) + sum(map(frame_size, spec.frames))
+        size += size_of(spec.header, spec.frames)
     return size
 
 

@@ -58,6 +58,7 @@ class ShortCalls(distributed.Client):
     """
 
     _takes_tasks = False  # the scheduler accepts this class's encoded tasks
+    _takes_shared_parts = False  # and run specs that refer to a part of an earlier one
 
     def __init__(self, *args: Any, **options: Any) -> None:
         self._released: deque[tuple[Any, int]] = deque()  # key and client generation of futures whose release is pending
@@ -73,6 +74,7 @@ class ShortCalls(distributed.Client):
             return
         comm: Any = stream.comm
         self._takes_tasks = bool(comm.remote_info.get("gdask-takes-tasks"))
+        self._takes_shared_parts = bool(self._scheduler_identity.get("gdask_shared_parts"))
         if self._takes_tasks:
             stream.please_stop = True  # it has not started sending yet
             self.scheduler_comm: Any = Stream(comm)
@@ -158,15 +160,16 @@ class ShortCalls(distributed.Client):
         tasks.check_keys(keys)
         actors = options.get("actors")
         actors = () if actors is None or actors is False else set(keys if actors is True else self._expand_key(actors))
-        try:
-            # This can take minutes, so it must not hold a lock that the event loop needs.
-            with _without_collections():
-                encoded, large = tasks.encode(graphs.materialize(expr, keys, options.get("internal_priority")), annotations, actors)
-        except Exception as error:
-            return self._fail_graph(expr, keys, error)
-        if large > _size_to_warn_of():
-            _warn_of_size(expr)
-        return self._send_tasks(tasks.message(encoded, keys, options.get("fifo_timeout", 0), code=self._code(), annotations=annotations))
+        with _without_collections():
+            try:  # this can take minutes, so it must not hold a lock that the event loop needs
+                graph = graphs.materialize(expr, keys, options.get("internal_priority"))
+                encoded, large = tasks.encode(graph, annotations, actors, self._takes_shared_parts)
+            except Exception as error:
+                return self._fail_graph(expr, keys, error)
+            if large > _size_to_warn_of():
+                _warn_of_size(expr)
+            message = tasks.message(encoded, keys, options.get("fifo_timeout", 0), code=self._code(), annotations=annotations)
+            return self._send_tasks(message)
 
     def _fail_graph(self, expr: Any, keys: Collection[Any], error: Exception) -> dict[Any, Future]:
         """Report an error as Dask does: raise it if the graph cannot be pickled, or else fail the futures."""

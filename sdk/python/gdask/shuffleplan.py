@@ -13,7 +13,6 @@ from distributed.protocol.pickle import dumps
 
 import gdask_compat
 
-BARRIER_PREFIX = "shuffle-barrier-"
 SCALE = 1 << 40  # the number of imaginary workers among which Dask places the partitions
 
 

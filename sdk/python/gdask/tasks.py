@@ -17,13 +17,15 @@ from distributed.utils import thread_state  # type: ignore[attr-defined]
 from gdask import functions, shuffleplan
 from gdask.futures import Future
 from gdask.graphs import Graph
-from gdask.taskpickler import Call, TaskPickler
+from gdask_pickle import size_of
+from gdask_pickle.runspecs import BARRIER_PREFIX, RunSpecs
+from gdask_pickle.single import PLAIN, Call
 
 LARGE_TASK = 10_000  # bytes; a larger task probably embeds data
 LARGEST_GRAPH = 1 << 30  # bytes; the scheduler's limit for the part of a message that it decodes
 TASK_OVERHEAD = 100  # bytes per task in that part, apart from keys
 
-_PLAIN_OR_FUTURE = functions.PLAIN | {Future}
+_PLAIN_OR_FUTURE = PLAIN | {Future}
 
 
 def _number(value: Any) -> float:
@@ -63,7 +65,7 @@ def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ..
     if not key.isascii() or not _PLAIN_OR_FUTURE.issuperset(map(type, args)):
         return None
     task: dict[str, Any] = {"key": key, "runtime": "python"}
-    if not functions.PLAIN.issuperset(map(type, args)):
+    if not PLAIN.issuperset(map(type, args)):
         task["dependencies"] = list({arg.key for arg in args if type(arg) is Future})
         args = tuple(map(parse_input, args))
     data = pickle.dumps(Call(key, function.in_calls, args, {}), 5)
@@ -71,21 +73,20 @@ def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ..
     return task if len(data) <= LARGE_TASK else None
 
 
-def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any]) -> tuple[list[dict[str, Any]], int]:
+def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any], shares: bool = False) -> tuple[list[dict[str, Any]], int]:
     """Return the encoded tasks of a graph, and the total size in bytes of the large ones.
 
-    `annotations` apply to all tasks, unless a layer overrides them.
+    `annotations` apply to all tasks, unless a layer overrides them. `shares` says that the scheduler
+    accepts run specs with shared parts.
     """
     varying = bool(graph.annotations) or any(map(callable, annotations.values()))
     common = _fields({} if varying else annotations)
-    pickler, tasks, large = TaskPickler(), [], 0
+    specs, tasks, large = RunSpecs(graph.nodes, shares, functions.stateless_pickle), [], 0
     for key, node in graph.nodes.items():
-        data, buffers = pickler.dumps(node)
-        size = len(data) + sum(buffer.nbytes for buffer in buffers) if buffers else len(data)
-        if size > LARGE_TASK:
+        header, buffers = specs.encode(key, node)
+        if (size := size_of(header, buffers)) > LARGE_TASK:
             large += size
-        header = {"pickled-obj": data, "compression": [None] * len(buffers)}
-        if type(key) is str and key.startswith(shuffleplan.BARRIER_PREFIX):
+        if type(key) is str and key.startswith(BARRIER_PREFIX):
             shuffleplan.add(header, node)
         fields = _fields(_annotations_of(key, annotations, graph)) if varying else common
         task = {"key": key, "run_spec": Pickled(header, buffers), **fields}

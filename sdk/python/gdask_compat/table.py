@@ -82,6 +82,7 @@ PARTS = {
                 internal_priority, user_priority, resources, retries, fifo_timeout, actors) _handle_key_in_memory(key, type, workers)
             _gather(futures, errors, direct, local_worker) _send_to_scheduler(msg) _dec_ref(key) _stream_handlers _expand_key(k)
             _get_computation_code(stacklevel, nframes) _deserializers _gather_remote(direct, local_worker) connection_args
+            _scheduler_identity
         distributed.client.Future: __init__(key, client, state, _id) _verify_initialized() _client _state _cleared _generation
         distributed.client.FutureState: __init__(key) finish(type) cancel(reason, msg) set_error(exception, traceback) wait(timeout) done()
             lose() retry() reset() _event
@@ -164,7 +165,8 @@ PARTS = {
         "the gdask scheduler cannot read graphs from Dask's own client",
         """
         dask._expr: LLGExpr
-        dask._task_spec: convert_legacy_graph(dsk, all_keys)
+        dask._task_spec: GraphNode convert_legacy_graph(dsk, all_keys)
+        dask._task_spec.Task: data_producer
         distributed.comm: get_address_host get_address_host_port
         distributed.core: clean_exception error_message _expects_comm
         distributed.diagnostics.plugin: _get_plugin_name

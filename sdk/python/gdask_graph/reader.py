@@ -20,7 +20,7 @@ from distributed.protocol.core import dumps, loads
 from distributed.protocol.pickle import dumps as pickle_dumps
 from distributed.utils import ensure_memoryview
 
-from gdask_graph.functions import FunctionCache
+from gdask_pickle.runspecs import RunSpecs
 
 
 @dataclass
@@ -105,7 +105,7 @@ class Builder:
         self.by_kind, self.general = by_kind, general
         self.actors = actors
         self.packed: dict = {}
-        self.functions = FunctionCache()
+        self.specs = RunSpecs(graph, shares=True)
 
     def tasks(self) -> Iterator[Task]:
         """One task after the other, since their run specs may take most of the memory."""
@@ -121,7 +121,7 @@ class Builder:
         task = Task(
             key=self.pack_key(key),
             dependencies=[self.pack_key(d) for d in spec.dependencies],
-            run_spec=self.run_spec(spec),
+            run_spec=with_header(*self.specs.encode(key, spec)),
             order=int(self.order.get(key, 0)),
             actor=key in self.actors,
         )
@@ -138,26 +138,16 @@ class Builder:
                 found[kind] = value
         return found
 
-    def run_spec(self, spec) -> list:
-        """The task as a pickled part of a comm message."""
-        buffers: list = []
-        pickled = self.functions.dumps(spec, buffers)
-        return pickled_frames(spec) if pickled is None else with_header(pickled, buffers)
-
 
 def pickled_frames(value) -> list:
     """Pickle value as a part of a comm message: header, then its out-of-band buffers."""
     buffers: list = []
     pickled = pickle_dumps(value, buffer_callback=lambda b: buffers.append(ensure_memoryview(b)))
-    return with_header(pickled, buffers)
+    return with_header({"pickled-obj": pickled, "compression": [None] * len(buffers)}, buffers)
 
 
-def with_header(pickled: bytes, buffers: list) -> list:
-    header = {
-        "pickled-obj": pickled,
-        "compression": [None] * len(buffers),
-        "num-sub-frames": len(buffers),
-    }
+def with_header(header: dict, buffers: list) -> list:
+    header["num-sub-frames"] = len(buffers)
     return [msgpack.packb(header, use_bin_type=True), *buffers]
 
 

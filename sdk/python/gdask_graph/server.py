@@ -13,6 +13,7 @@ import threading
 import traceback
 from collections.abc import Iterable, Iterator
 
+import gdask_pickle  # noqa: F401  # before the program's sys.path is adopted, which may have another release
 from gdask_graph import codec
 from gdask_plugin import parentprogram, server
 from gdask_plugin.codec import Message

@@ -6,8 +6,6 @@ client or worker can read them.
 
 from __future__ import annotations
 
-import functools
-import pickle
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +16,7 @@ from distributed.protocol.serialize import merge_and_deserialize, msgpack_decode
 from gdask_program import frames
 from gdask_program.values import Framed
 
+from . import constants
 from .mainthread import decode
 from .serializing import as_bytes, frames_of, move
 
@@ -148,9 +147,9 @@ def load_pickled(parts: list[Any], place: int) -> Any:
     header = msgpack.unpackb(parts[place])
     count = header["num-sub-frames"]
     if not count:
-        return decode(pickle.loads, header["pickled-obj"])
+        return decode(constants.loads, header["pickled-obj"])
     own = parts[place + 1 : place + 1 + count]
     if any(header.get("compression") or ()):
         own = decompress(header, own)
     buffers = [bytearray(part) for part in own]  # functions may modify their arguments
-    return decode(functools.partial(pickle.loads, buffers=buffers), header["pickled-obj"])
+    return decode(constants.loads, header["pickled-obj"], buffers)

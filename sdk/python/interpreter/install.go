@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
+	gdaskgraph "github.com/gdask/gdask/sdk/python/gdask_graph"
+	gdaskpickle "github.com/gdask/gdask/sdk/python/gdask_pickle"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
 )
 
@@ -101,6 +103,10 @@ func Install(dir, module string, packages map[string]fs.FS) (script string, err 
 	if packages[gdaskplugin.Name] != nil && packages[gdaskcompat.Name] == nil { // callers from earlier releases do not list it
 		packages = maps.Clone(packages)
 		packages[gdaskcompat.Name] = gdaskcompat.Source
+	}
+	if packages[gdaskgraph.Name] != nil && packages[gdaskpickle.Name] == nil { // nor this one
+		packages = maps.Clone(packages)
+		packages[gdaskpickle.Name] = gdaskpickle.Source
 	}
 	for name, source := range packages {
 		if err := installPackage(filepath.Join(dir, name), source); err != nil {

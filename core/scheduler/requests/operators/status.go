@@ -48,7 +48,7 @@ func Identity(s *request.Scheduler, limit int) message.OrderedMap {
 		{"services", services(s)}, {"started", message.UnixSeconds(s.Started)},
 		{"n_workers", len(workers)}, {"total_threads", threads}, {"total_memory", memory},
 		{"workers", described}, {"gdask_cluster", s.ClusterName()}, {"gdask_dashboard", s.Dashboard.Link(message.Host(s.Address()))},
-		{"gdask_python", s.Loop.WorkerPythons()},
+		{"gdask_python", s.Loop.WorkerPythons()}, {"gdask_shared_parts", true},
 	}
 }
 

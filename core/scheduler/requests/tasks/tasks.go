@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -78,7 +79,7 @@ func runSpec(c *request.Call) (any, error) {
 		return nil, message.PythonError("KeyError", "unknown task %s; keep a reference to its future while inspecting it", k)
 	}
 	if spec.Ref == nil || c.Conn.ByReference() {
-		return spec, nil
+		return sharedspec.Expand(spec), nil
 	}
 	if call, ok := spec.Ref.(interface{ Encode() (wire.Opaque, error) }); ok {
 		return call.Encode()

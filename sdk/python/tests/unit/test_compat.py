@@ -41,6 +41,7 @@ GUARDS = {
     "gdask.*": ["cluster managers"],
     "gdask_compat.*": ["reconnection"],
     "gdask_graph.*": ["graph reader"],
+    "gdask_pickle.*": ["graph reader"],
     "gdask_tasks.coordination": ["reconnection"],
     "gdask_tasks.shards": ["batched shards"],
     "gdask_tasks.*": ["python workers"],

@@ -129,14 +129,11 @@ def test_functions_of_main_are_pickled_once():
     assert [run_spec(tasks[f"k{i}"])() for i in range(3)] == [0, 2, 4]
 
 
-def test_a_class_of_main_takes_the_ordinary_way():
-    import gdask_graph.functions
-
-    class Local:
-        __module__ = "__main__"
-
-    spec = Task("k", main_function(), Local())
-    assert gdask_graph.functions.FunctionCache().dumps(spec, []) is None
+def test_a_function_of_main_in_fused_tasks_is_sent_once():
+    f = main_function()
+    graph = {("k", i): Task.fuse(Task(("f", i), f, i), Task(("k", i), inc, TaskRef(("f", i)))) for i in range(20)}
+    frames = [bytes(frame) for task in reader.read(message(graph, graph)) for frame in task.run_spec]
+    assert sum(b"cloudpickle" in frame for frame in frames) == 1
 
 
 def decode(data):

@@ -46,7 +46,8 @@ def test_the_command_names_the_release_that_it_was_built_from(gdask_command: str
 @installed
 def test_the_wheel_has_nothing_that_only_tests_need() -> None:
     files = importlib.metadata.files("gdask") or []
-    assert {f.parts[0] for f in files if ".." not in f.parts and ".dist-info" not in f.parts[0]} == {"gdask", "gdask_compat", "gdask_token"}
+    packages = {f.parts[0] for f in files if ".." not in f.parts and ".dist-info" not in f.parts[0]}
+    assert packages == {"gdask", "gdask_compat", "gdask_pickle", "gdask_token"}
     assert {f.name for f in files if ".." in f.parts} == {"gdask"}  # the binary, and no Dask config file
     assert not any("test" in str(f) or f.suffix == ".go" for f in files)
 
@@ -76,7 +77,7 @@ def test_importing_gdask_loads_little_more_than_dask() -> None:
     loaded = "print(*{m.partition('.')[0] for m in sys.modules})"
     ours = set(run("-c", f"import sys; from gdask import Client, LocalCluster, SubprocessCluster; {loaded}").split())
     dasks = set(run("-c", f"import sys, distributed, distributed.deploy; {loaded}").split())
-    assert {m for m in ours - dasks if m not in sys.stdlib_module_names} == {"gdask", "gdask_compat", "gdask_token"}
+    assert {m for m in ours - dasks if m not in sys.stdlib_module_names} == {"gdask", "gdask_compat", "gdask_pickle", "gdask_token"}
 
 
 @pytest.fixture

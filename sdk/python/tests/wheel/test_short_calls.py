@@ -19,6 +19,7 @@ from typing import Any
 
 import cloudpickle
 import dask
+import dask.array
 import dask.task_spec
 import distributed
 import numpy
@@ -26,6 +27,7 @@ import pytest
 
 import gdask
 from gdask import functions
+from gdask_pickle import size_of
 
 
 @pytest.fixture(scope="module")
@@ -411,7 +413,23 @@ def test_large_arguments_warn(client: gdask.Client) -> None:
 
 def test_a_large_keyword_of_a_map_is_sent_once(client: gdask.Client, sent: Sent) -> None:
     assert client.gather(client.map(lambda i, *, text: len(text) + i, range(20), text="x" * 200_000)) == list(range(200_000, 200_020))
-    assert sum(len(task["run_spec"].header["pickled-obj"]) for task in sent.graphs[0]["gdask_tasks"]) < 300_000
+    assert sum(size_of(task["run_spec"].header, task["run_spec"].frames) for task in sent.graphs[0]["gdask_tasks"]) < 300_000
+
+
+def test_what_the_tasks_of_a_graph_share_is_sent_once(client: gdask.Client, cluster: gdask.LocalCluster, sent: Sent) -> None:
+    table = numpy.zeros(10_000)
+
+    def count(block: Any) -> Any:
+        table[0] += 1  # each task has its own copy
+        return block * table[0]
+
+    blocks = dask.array.arange(40, chunks=1).map_blocks(count, meta=numpy.empty(0)) + 1
+    held = client.persist(blocks)
+    assert sum(size_of(task["run_spec"].header, task["run_spec"].frames) for task in sent.graphs[0]["gdask_tasks"]) < 2 * table.nbytes
+    assert client.compute(held).result().tolist() == list(range(1, 41))
+    assert client.recreate_task_locally(next(f for f in distributed.futures_of(held) if f.key[1] == 7)).tolist() == [8]
+    with distributed.Client(cluster, set_as_default=False) as other:  # through the graph reader
+        assert other.compute(blocks + 1).result().tolist() == list(range(2, 42))
 
 
 def test_what_cannot_be_pickled_has_the_error_of_dask(client: gdask.Client, cluster: gdask.LocalCluster) -> None:

@@ -1,4 +1,4 @@
-"""Pickle tasks so that workers load the same objects as they would on Dask."""
+"""Pickle tasks one by one, so that workers load the same objects as they would on Dask."""
 
 from __future__ import annotations
 
@@ -13,9 +13,8 @@ from typing import Any, NamedTuple
 import cloudpickle  # type: ignore[import-untyped]
 from dask._task_spec import GraphNode, Task
 from distributed.protocol.pickle import dumps as dask_dumps
-from distributed.utils import ensure_memoryview
 
-from gdask import functions
+PLAIN = frozenset([int, float, complex, bool, str, bytes, type(None)])  # immutable types
 
 # Sharing an object of one of these types has no effect on a task. Anything mutable
 # inside such an object is tracked separately.
@@ -33,38 +32,39 @@ class Definition(NamedTuple):
 class TaskPickler:
     """Pickle the tasks of one graph, serializing each by-value function or class only once."""
 
-    def __init__(self) -> None:
+    def __init__(self, cached: Callable[[Any], bytes | None] | None = None) -> None:
+        """`cached` may return the pickle of a function that refers to nothing mutable."""
+        self._cached = cached
         # Dask honors registered modules only if something else in the graph needs cloudpickle.
-        self._everything_by_value = bool(cloudpickle.list_registry_pickle_by_value())
+        self.everything_by_value = bool(cloudpickle.list_registry_pickle_by_value())
         self._definitions: dict[int, tuple[Any, Definition | None]] = {}  # holds each object so that its id is not reused
 
-    def dumps(self, node: GraphNode) -> tuple[bytes, list[memoryview]]:
-        """Return the pickle of a task and its out-of-band buffers."""
+    def dumps(self, node: GraphNode) -> tuple[bytes, list[Any], Definition | None]:
+        """Return the pickle of a task, its out-of-band buffers, and the definition that it embeds."""
         buffers: list[Any] = []
         try:
-            data = None if self._everything_by_value else self._with_cached_definition(node, buffers)
+            if not self.everything_by_value and (result := self._with_cached_definition(node, buffers)):
+                return result[0], buffers, result[1]
         except Exception:
-            data = None
-        if data is None:
-            buffers.clear()
-            data = self._as_a_whole(node, buffers)
-        return data, [ensure_memoryview(buffer) for buffer in buffers] if buffers else []
+            pass
+        buffers.clear()
+        return self._as_a_whole(node, buffers), buffers, None
 
     def _as_a_whole(self, node: GraphNode, buffers: list[Any]) -> bytes:
-        if self._everything_by_value:
+        if self.everything_by_value:
             try:
                 return bytes(cloudpickle.dumps(node, 5, buffer_callback=buffers.append))
             except Exception:  # Dask has serializers for more types
                 buffers.clear()
         return bytes(dask_dumps(node, buffer_callback=buffers.append))
 
-    def _with_cached_definition(self, node: GraphNode, buffers: list[Any]) -> bytes | None:
+    def _with_cached_definition(self, node: GraphNode, buffers: list[Any]) -> tuple[bytes, Definition | None] | None:
         """Pickle a task with the standard pickler, or return None or raise if the result could differ from cloudpickle's."""
         value: Any = node
         if type(node) is Task and not node.data_producer:
-            if type(node.func) is types.FunctionType and not node.kwargs and functions.PLAIN.issuperset(map(type, node.args)):
+            if type(node.func) is types.FunctionType and not node.kwargs and PLAIN.issuperset(map(type, node.args)):
                 definition = self._define(node.func)
-                return pickle.dumps(Call(node.key, functions.Loaded(definition.data) if definition else node.func, node.args, {}), 5)
+                return pickle.dumps(Call(node.key, Loaded(definition.data) if definition else node.func, node.args, {}), 5), definition
             value = Call(node.key, node.func, node.args, node.kwargs)
         file = io.BytesIO()
         pickler = _Pickler(file, 5, buffer_callback=buffers.append)
@@ -75,22 +75,26 @@ class TaskPickler:
             return None
         if used and used.mutable and not used.mutable.keys().isdisjoint(pickler.memo.copy()):
             return None  # the definition and an argument would get separate copies of one object
-        return data
+        return data, used
 
     def _define(self, value: Any) -> Definition | None:
         known = self._definitions.get(id(value))
         if known is None:
-            known = self._definitions[id(value)] = value, _definition(value)
+            known = self._definitions[id(value)] = value, None if is_importable(value) else _definition(value, self._cached)
         return known[1]
 
 
-def _definition(value: Any) -> Definition | None:
-    """Pickle a function or class by value, or return None if workers can import it."""
+def is_importable(value: Any) -> bool:
+    """Return whether workers can import a function or class."""
     with suppress(pickle.PicklingError, AttributeError):
-        if b"__main__" not in pickle.dumps(value, 5):
-            return None
-    if cached := functions.pickled(value):  # refers to nothing mutable
-        return Definition(cached.data, cached.data.count(b"__main__"), {})
+        return b"__main__" not in pickle.dumps(value, 5)
+    return False
+
+
+def _definition(value: Any, cached: Callable[[Any], bytes | None] | None) -> Definition:
+    """Pickle a function or class by value."""
+    if cached and (data := cached(value)):
+        return Definition(data, data.count(b"__main__"), {})
     file = io.BytesIO()
     pickler = cloudpickle.Pickler(file, 5)
     pickler.dump(value)
@@ -114,6 +118,16 @@ class _Pickler(pickle.Pickler):
             raise pickle.PicklingError("two definitions may share globals, so they must be pickled together")
         self.used = definition
         return pickle.loads, (definition.data,)
+
+
+class Loaded:
+    """A wrapper around a pickle that unpickles to the original object."""
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return pickle.loads, (self.data,)
 
 
 class Call:

@@ -1,0 +1,102 @@
+// Package sharedspec stores the parts that the run specs of a Python graph share only once.
+// The other side is sdk/python/gdask_pickle/runspecs.py.
+//
+// A run spec is a header frame with a pickle, followed by the pickle's buffers. Instead of
+// the pickle, the first field of the header may be
+//
+//	"gdask-shared": [number, carried, offset, rest]
+//
+// The pickle is then rest, with the first frame of a part inserted at offset. The part's
+// other frames precede the task's own buffers. Parts are numbered from 0 in each graph. The
+// first task that uses a part carries it in the frames after its header, and carried is
+// their number; in later tasks it is 0.
+//
+// [Link] makes each task refer to the frames of its part, so a part lives as long as any of
+// its tasks. [Expand] returns the ordinary run spec, which is all that workers and clients see.
+package sharedspec
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// field is the encoded name of the header field, and the start of its list.
+const field = "\xacgdask-shared\x94"
+
+// Is reports whether a run spec has a shared part.
+func Is(spec wire.Opaque) bool {
+	return len(spec.Frames) > 0 && len(spec.Frames[0]) > 0 && bytes.HasPrefix(spec.Frames[0][1:], []byte(field))
+}
+
+type reference struct {
+	number, carried, offset int
+	rest                    []byte
+}
+
+func parse(spec wire.Opaque) (r reference, err error) {
+	b := spec.Frames[0][1+len(field):]
+	for _, n := range []*int{&r.number, &r.carried, &r.offset} {
+		if *n, b, err = msgp.ReadIntBytes(b); err != nil {
+			return r, err
+		}
+	}
+	if r.rest, _, err = msgp.ReadBytesZC(b); err != nil {
+		return r, err
+	}
+	if min(r.number, r.carried, r.offset) < 0 || r.offset > len(r.rest) || r.carried >= len(spec.Frames) {
+		return r, errors.New("a number is out of range")
+	}
+	return r, nil
+}
+
+// Link adds the frames of the shared parts to the run specs of a graph, without copying them.
+func Link(tasks []wire.TaskDef) error {
+	var parts [][][]byte
+	for i := range tasks {
+		spec := &tasks[i].RunSpec
+		if !Is(*spec) {
+			continue
+		}
+		r, err := parse(*spec)
+		switch {
+		case err != nil:
+			return fmt.Errorf("task %s has an invalid reference to a shared part: %w", tasks[i].Key, err)
+		case r.carried > 0 && r.number == len(parts):
+			parts = append(parts, spec.Frames[1:1+r.carried])
+		case r.carried == 0 && r.number < len(parts):
+			spec.Frames = slices.Concat(spec.Frames[:1], parts[r.number], spec.Frames[1:])
+		default:
+			return fmt.Errorf("task %s uses shared part %d out of order: the graph has sent %d so far", tasks[i].Key, r.number, len(parts))
+		}
+	}
+	return nil
+}
+
+// Expand returns the complete form of a run spec that [Link] has seen. It has the bytes that
+// Python would have sent without sharing, since workers hash them for fingerprints.
+func Expand(spec wire.Opaque) wire.Opaque {
+	if !Is(spec) || len(spec.Frames) < 2 {
+		return spec
+	}
+	r, err := parse(spec)
+	if err != nil {
+		return spec // Link rejects these
+	}
+	part, buffers := spec.Frames[1], spec.Frames[2:]
+	size := len(part) + len(r.rest)
+	b := append(make([]byte, 0, size+len(buffers)+64), "\x83\xabpickled-obj"...)
+	b = msgp.AppendBytesHeader(b, uint32(size))
+	b = append(append(append(b, r.rest[:r.offset]...), part...), r.rest[r.offset:]...)
+	b = msgp.AppendArrayHeader(append(b, "\xabcompression"...), uint32(len(buffers)))
+	for range buffers {
+		b = msgp.AppendNil(b)
+	}
+	b = msgp.AppendUint(append(b, "\xaenum-sub-frames"...), uint(len(buffers)))
+	return wire.Opaque{Raw: spec.Raw, Frames: append([][]byte{b}, buffers...)}
+}
