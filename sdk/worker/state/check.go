@@ -72,6 +72,7 @@ func (m *Machine) Check() error {
 		errs = append(errs, err)
 	}
 	m.checkResources(report)
+	m.checkRuns(report)
 	return errors.Join(errs...)
 }
 
@@ -97,6 +98,37 @@ func (m *Machine) checkResources(report func(format string, args ...any)) {
 		if n < 0 || n > m.config.Resources[name] {
 			report("resource %s: %v free of %v", name, n, m.config.Resources[name])
 		}
+	}
+}
+
+// checkRuns verifies the reservations, and that work is held back only while something that
+// can end the wait is in progress.
+func (m *Machine) checkRuns(report func(format string, args ...any)) {
+	mem := &m.memory
+	var want needs
+	running, probing := make(map[*estimate]int), make(map[*estimate]bool)
+	for i := range mem.runs {
+		r := &mem.runs[i]
+		if int(r.task.run) != i+1 || !r.task.hasSlot || r.need < 0 || r.probe && probing[r.estimate] {
+			report("task %q, %s: invalid reservation of %d bytes", r.task.Key, r.task.State, r.need)
+		}
+		want.reserved += r.need
+		running[r.estimate]++
+		if r.alone {
+			want.alone++
+		}
+		probing[r.estimate] = probing[r.estimate] || r.probe
+	}
+	if want.reserved != mem.reserved || want.alone != mem.alone {
+		report("reserved bytes %d/%d, tasks that run alone %d/%d", want.reserved, mem.reserved, want.alone, mem.alone)
+	}
+	for prefix, e := range mem.estimates {
+		if e.running != running[e] || e.probing != probing[e] || e.need < 0 || e.inputs < 0 {
+			report("prefix %s: %d runs, but its estimate is %+v", prefix, running[e], *e)
+		}
+	}
+	if mem.holding && m.slots.executing == 0 && m.copies.inFlight == 0 && mem.writingBytes == 0 && !mem.collecting {
+		report("work is held back, but nothing is in progress that could free memory")
 	}
 }
 
@@ -241,8 +273,13 @@ func (m *Machine) checkMemory(h valueCounts) error {
 	n := 0
 	var newer *Task
 	for t := m.memory.head; t != nil; newer, t = t, t.older {
-		if n++; t.location != spillable || t.newer != newer || t.State != Memory {
+		if n++; t.location != spillable || t.newer != newer || t.State != Memory || t.needed || t.isNeeded() {
 			return fmt.Errorf("task %q, %s: invalid spill list entry", t.Key, t.State)
+		}
+	}
+	for i, t := range m.memory.needed.Items() {
+		if n++; t.location != spillable || t.index != i || t.State != Memory || !t.needed || !t.isNeeded() {
+			return fmt.Errorf("task %q, %s: invalid entry among the needed values", t.Key, t.State)
 		}
 	}
 	if m.memory.tail != newer || n != h.spillable {

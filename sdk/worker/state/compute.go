@@ -57,6 +57,7 @@ func (m *Machine) addInputs(t *Task, msg *wire.ComputeTask) {
 		t.Deps = append(t.Deps, d)
 		d.dependents++
 		if d.State == Memory {
+			m.markNeeded(d, &t.priority)
 			continue
 		}
 		if i < len(msg.InputSizes) {
@@ -109,13 +110,16 @@ func (m *Machine) startTasks() {
 		if m.slots.executing < m.config.NThreads {
 			t = m.bestConstrained(t)
 		}
-		if t == nil || m.waitsForMemory(t) {
+		if t == nil {
 			return
 		}
-		t.queue.remove(t)
 		if m.waitForLostInputs(t) {
 			continue
 		}
+		if !m.admit(t) {
+			return
+		}
+		t.queue.remove(t)
 		m.acquireResources(t)
 		for _, d := range t.Deps {
 			m.MarkUsed(d)
@@ -136,6 +140,7 @@ func (m *Machine) waitForLostInputs(t *Task) bool {
 			continue
 		}
 		if t.missingInputs == 0 {
+			t.queue.remove(t)
 			m.setState(t, Waiting)
 		}
 		t.missingInputs++
@@ -161,6 +166,7 @@ func (m *Machine) endRun(t *Task) {
 	t.Run, t.offered = nil, false
 	m.freeSlot(t)
 	m.releaseResources(t)
+	m.untrackRun(t)
 }
 
 func (m *Machine) freeSlot(t *Task) {
@@ -185,6 +191,7 @@ func (m *Machine) handleDone(e *Done) {
 	if e.Overdue != nil {
 		m.keepSlot(t, e.Overdue)
 	}
+	m.learn(t, e)
 	m.endRun(t)
 	m.handleLost(e.Lost)
 	if t.foreign {
@@ -226,14 +233,17 @@ func (m *Machine) handleDone(e *Done) {
 }
 
 func (m *Machine) storeResult(t *Task, e *Done) {
-	m.memory.results.add(t, e.Nbytes)
 	t.Hosted = e.Hosted
+	if e.Nbytes >= orderedSize {
+		t.usedAt = m.memory.finished
+	}
 	m.toMemory(t, e.Data, e.Nbytes, e.DiskBytes, e.Type)
 }
 
 // storeItem stores a value received from a peer or client.
 func (m *Machine) storeItem(t *Task, item *Item) {
 	t.Hosted = item.Hosted
+	m.memory.arrived += item.Nbytes
 	m.toMemory(t, item.Data, item.Nbytes, 0, item.Type)
 }
 
@@ -284,6 +294,7 @@ func (m *Machine) secede(e *Secede) {
 	if t == nil {
 		return
 	}
+	m.untrackSeceded(t)
 	switch t.State {
 	case Executing:
 		m.freeSlot(t) // it keeps its resources

@@ -10,4 +10,5 @@
 //   - If a cancelled task is needed again while still running, its result is used if it
 //     succeeds. Otherwise the task is rerun.
 //   - Tasks may have a timeout. A function that ignores it is tracked as an [Overdue].
+//   - A task starts only after room was made for the memory that its prefix needed before.
 package state

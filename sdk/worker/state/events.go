@@ -45,6 +45,9 @@ type Done struct {
 	Lost []Lost
 	// Overdue is non-nil if the function is still running. It is set only with Failure.
 	Overdue *Overdue
+	// Memory is a sample taken when the run ended, or nil if the run was too short to
+	// allocate much. Its Status and Collected fields are not set.
+	Memory *MemorySample
 }
 
 func (e *Done) succeeded() bool { return e.Failure == nil && !e.Reschedule && len(e.Lost) == 0 }

@@ -257,7 +257,7 @@ func (m *Machine) acquireReplicas(e *wire.AcquireReplicas) {
 		if t.State == Memory || t.queued() || t.State == Executing || t.State == LongRunning {
 			continue
 		}
-		t.replicaWanted = true
+		t.replicaWanted, m.copies.replicas = true, true
 		if n := sizeOf(e.Nbytes, i, t.Key); n > 0 {
 			t.Nbytes = n
 		}

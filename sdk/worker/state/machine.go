@@ -103,6 +103,7 @@ type copies struct {
 	inFlightBytes int64      // total size of those transfers
 	fetching      int        // tasks in Fetch
 	missing       int        // tasks in Missing
+	replicas      bool       // the tasks in Fetch may include replicas that the scheduler requested
 	newCopies     []wire.Key // replicas to report to the scheduler after the event
 	keysToLocate  []wire.Key // keys whose holders to request after the event
 }
@@ -129,6 +130,7 @@ func New(c Config) *Machine {
 		tasks: keytable.New(func(t *Task) wire.Key { return t.Key }), slots: slots{ready: newTaskQueue(), freeResources: make(map[string]float64)},
 		copies: copies{peers: make(map[string]*peer)}, log: ring.New[Transition](c.LogLength), out: new(Output), spare: new(Output),
 	}
+	m.memory.spillOrder, m.memory.estimates = newSpillOrder(), make(map[string]*estimate)
 	maps.Copy(m.slots.freeResources, c.Resources)
 	return m
 }
@@ -294,6 +296,7 @@ func (m *Machine) handleOther(e Event) error {
 // Schedule starts as many tasks and transfers as slots, resources and limits allow.
 func (m *Machine) Schedule() {
 	m.stimulus = "schedule"
+	m.memory.holding, m.memory.makingRoom = false, false
 	if m.blocked {
 		m.returnReadyTasks()
 	}

@@ -79,11 +79,12 @@ func (m *Machine) getOrCreatePeer(address string) *peer {
 func (m *Machine) startCopies() {
 	for m.copies.fetching > 0 && !m.throttled() {
 		p := m.bestPeer()
-		if p == nil || m.paused && !m.takesWhilePaused(p.nextRequested()) {
+		if p == nil || m.paused && !m.takesWhilePaused(p.nextRequested()) || m.holdsBackFetch(p.nextRequested()) {
 			return
 		}
 		m.startGather(p)
 	}
+	m.copies.replicas = m.copies.replicas && m.copies.fetching > 0
 }
 
 // takesWhilePaused reports whether a paused worker should still fetch t. It does so for
@@ -164,6 +165,9 @@ func (m *Machine) startGather(p *peer) {
 	for t := p.nextRequested(); t != nil; t = p.nextRequested() {
 		size := max(t.Nbytes, 1)
 		if len(g.Keys) > 0 && g.Nbytes+size > limit || len(g.Keys) >= maxGatheredTogether && t.priority != last {
+			break
+		}
+		if len(g.Keys) > 0 && t.priority != last && size >= orderedSize && m.memoryIsTight(g.Nbytes+size) {
 			break
 		}
 		last = t.priority

@@ -4,8 +4,10 @@ import "time"
 
 // MemoryLimits holds memory thresholds in bytes. Zero disables a threshold.
 type MemoryLimits struct {
-	// Target is the size of in-memory values above which the least recently used ones are
-	// spilled.
+	// Limit is the worker's memory limit. If it is set, the machine learns how much memory
+	// tasks need, and makes room before it starts them.
+	Limit int64
+	// Target is the size of in-memory values above which some are spilled.
 	Target int64
 	// When process memory exceeds Spill, values are spilled until it drops below Floor.
 	Spill, Floor int64
@@ -38,7 +40,18 @@ type monitor struct {
 	now                 time.Duration
 	process             int64 // process memory at the last sample, in bytes
 	added               int64 // bytes of values added since the last sample
-	results             resultSizes
+	unmanaged           int64 // the part of process that was not values
+	baseline            int64 // lowest unmanaged since the last collection
+	arrived             int64 // total size of the values that were received or read back
+	written             int64 // total size of the values that were spilled
+	sampled             bool  // at least one sample has arrived
+	starting            bool  // see MemorySample.Starting
+	dirty               bool  // a task finished or a value was freed since the last collection began
+	holding             bool  // the last Schedule held back a task or transfer
+	makingRoom          bool  // the last Schedule held back a task to make room for it
+	sampleOrdered       bool  // MemoryOrders.Sample has not been answered
+	stall               stall
+	nextRelease         time.Duration // earliest time of a collection that avoids a spill
 	spilling            bool          // memory exceeded Spill and is not yet below Floor
 	collecting          bool          // a garbage collection is in progress
 	collectedSinceWrite bool          // nothing has been spilled since the last collection
@@ -60,6 +73,12 @@ type MemorySample struct {
 	Now     time.Duration // time since an arbitrary fixed point
 	Process int64         // bytes used by the process, or this worker's share
 	Status  string        // worker status
+	// Peak is the highest value of Process since the previous sample, or 0 if unknown.
+	Peak int64
+	// CPU is the total CPU time of the processes that run tasks.
+	CPU time.Duration
+	// Starting indicates that tasks are waiting for their process to start.
+	Starting bool
 	// Collected is the duration of the garbage collection that just finished, or 0.
 	Collected time.Duration
 	// FreesAtOnce has the effect of MemoryLimits.FreesAtOnce, for a worker whose Python
@@ -74,6 +93,8 @@ type MemoryOrders struct {
 	Warn    bool   // log that memory is high and nothing is left to spill
 	// Slowdown tells the worker to log that tasks are waiting for values to be spilled.
 	Slowdown bool
+	// Sample requests a MemorySample soon, even if none is due, because work is held back.
+	Sample bool
 	// Restart requests a new process, as the last resort for a paused worker. If a
 	// restart is not possible, the worker must respond with ForceResume.
 	Restart     bool
@@ -86,11 +107,11 @@ type MemoryOrders struct {
 
 func (m *Machine) sampleMemory(e *MemorySample) {
 	mem := &m.memory
-	mem.now, mem.process, mem.added = e.Now, e.Process, 0
-	mem.results.age()
+	m.measure(e, 0)
 	if e.Collected > 0 {
 		mem.collecting, mem.collectedSinceWrite = false, true
 		mem.nextCollection = e.Now + max(collectionShare*e.Collected, minCollectionInterval)
+		mem.nextRelease = e.Now + (releaseShare-1)*e.Collected
 	}
 	if !m.diskIsFull() {
 		mem.awaited = 0
@@ -99,7 +120,7 @@ func (m *Machine) sampleMemory(e *MemorySample) {
 	m.spillForProcess(e)
 	m.spillToTarget()
 	if mem.awaited > 0 {
-		m.spillBytes(1) // only a write can show that the disk has room again
+		m.spillBytes(1, nil) // only a write can show that the disk has room again
 	}
 	m.endStuckPause(e)
 }
@@ -121,7 +142,7 @@ func (m *Machine) forceResume() {
 // tasks would only get it killed, and a new process could not store its values either.
 func (m *Machine) endStuckPause(e *MemorySample) {
 	mem := &m.memory
-	canFree := m.slots.executing > 0 || mem.tail != nil || mem.writingBytes > 0
+	canFree := m.slots.executing > 0 || mem.hasSpillable() || mem.writingBytes > 0
 	if e.Status != "paused" || m.config.Memory.Pause <= 0 || m.out.Memory.Status != "" || canFree {
 		mem.stuckSince = e.Now
 		return
@@ -152,7 +173,8 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 	switch {
 	case l.Pause <= 0:
 	case needed > l.Pause:
-		if ordered := m.orderCollection(); e.Status == "running" && !ordered && !m.memory.collecting && !m.memory.pauseDisabled {
+		m.orderCollection()
+		if e.Status == "running" && !m.releases(m.garbage(), true) && !m.memory.pauseDisabled {
 			m.out.Memory.Status, m.memory.pausedSince = "paused", e.Now
 		}
 	case e.Status == "paused" && (needed < l.Floor || needed < l.Resume && (l.FreesAtOnce || e.FreesAtOnce || e.Now-m.memory.pausedSince >= minPause)):
@@ -172,8 +194,12 @@ func (m *Machine) orderCollection() bool {
 	if mem.collecting || mem.now < mem.nextCollection {
 		return false
 	}
-	mem.collecting, m.out.Memory.Collect = true, true
+	m.collect()
 	return true
+}
+
+func (m *Machine) collect() {
+	m.memory.collecting, m.memory.dirty, m.out.Memory.Collect = true, false, true
 }
 
 // spillForProcess spills values while process memory is too high. Each round spills as
@@ -185,8 +211,16 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 	if mem.heapRaised && e.Process <= l.Floor {
 		mem.heapRaised, m.out.Memory.HeapLimit = false, HeapNormal
 	}
-	if mem.spilling && (l.FreesAtOnce || e.FreesAtOnce) && mem.tail != nil {
-		m.spillBytes(e.Process - l.Floor - mem.writingBytes)
+	if mem.spilling && (l.FreesAtOnce || e.FreesAtOnce) && mem.hasSpillable() {
+		// Allocators keep freed memory, and releasing that is cheaper than spilling.
+		_, _, hard := l.thresholds()
+		garbage := m.garbage()
+		if garbage < l.Limit/garbageShare || l.Limit <= 0 {
+			garbage = 0
+		}
+		if mem.writingBytes > 0 || !m.releases(garbage, e.Process > hard) || l.Limit <= 0 {
+			m.spillBytes(e.Process-garbage-l.Floor-mem.writingBytes, nil)
+		}
 		return
 	}
 	if !mem.spilling || mem.collecting || mem.writingBytes > 0 {
@@ -199,19 +233,11 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 		return // wait for the next collection or for disk space
 	}
 	mem.collectedSinceWrite = false
-	if mem.tail == nil {
+	if !mem.hasSpillable() {
 		m.warnNothingToSpill()
 		return
 	}
-	m.spillBytes(e.Process - l.Floor)
-}
-
-// spillBytes spills the least recently used values until they total need bytes.
-func (m *Machine) spillBytes(need int64) {
-	for mem := &m.memory; need > 0 && mem.tail != nil && m.canWrite(); {
-		need -= max(mem.tail.Nbytes, 1)
-		m.spill(mem.tail)
-	}
+	m.spillBytes(e.Process-l.Floor, nil)
 }
 
 func (m *Machine) warnNothingToSpill() {
@@ -242,7 +268,7 @@ func (m *Machine) writeFailed() {
 // diskIsFull reports whether values are in memory that the last write failed to make room for.
 func (m *Machine) diskIsFull() bool {
 	mem := &m.memory
-	return mem.failedWrites > 0 && (mem.tail != nil || mem.writingBytes > 0)
+	return mem.failedWrites > 0 && (mem.hasSpillable() || mem.writingBytes > 0)
 }
 
 // canWrite reports whether a value may be spilled now. After a failure, values are

@@ -255,14 +255,12 @@ func TestAPausedWorkerTakesSmallResultsThatWouldBeLost(t *testing.T) {
 
 // A result that would not fit must not be computed while nothing can be spilled.
 func TestFullDiskPausesBeforeALargeResult(t *testing.T) {
-	const mib = 1 << 20
-	m := New(Config{NThreads: 1, Memory: MemoryLimits{Target: 60 * mib, Spill: 70 * mib, Floor: 60 * mib, Pause: 80 * mib, Resume: 78 * mib}})
-	apply(t, m, sampleAfterCollection(0, 20*mib, "running"), task(1, 0))
-	apply(t, m, &Done{Key: key(1), Data: 1, Nbytes: 35 * mib})
+	m := New(Config{NThreads: 1, Memory: limitsOf(100 * mib)})
+	apply(t, m, sampleAfterCollection(0, 20*mib, "running"), named("load-1"))
+	apply(t, m, &Done{Key: wire.StrKey("load-1"), Data: 1, Nbytes: 35 * mib})
 	m.writeFailed()
 	apply(t, m, sampleAfterCollection(0.1, 55*mib, "running"))
-	m.memory.results.byPrefix[key(2).Prefix()] = 35 * mib
-	if o := apply(t, m, task(2, 0)); len(o.Execute) > 0 {
+	if o := apply(t, m, named("load-2")); len(o.Execute) > 0 {
 		t.Fatal("the task started")
 	}
 	if o := apply(t, m, sampleAfterCollection(0.2, 55*mib, "running")); o.Memory.Status != "paused" {

@@ -24,6 +24,7 @@ type world struct {
 	step    int
 	copies  map[wire.Key]bool // replicas requested by the scheduler and not withdrawn
 	busy    map[string]bool   // busy peers
+	unit    int64             // bytes per unit of size
 	disk
 }
 
@@ -164,7 +165,10 @@ func (w *world) computeTask() *wire.ComputeTask {
 	}
 	e.WhoHas = w.whoHas(deps)
 	for _, k := range deps {
-		e.Nbytes = append(e.Nbytes, wire.KeySize{Key: k, Nbytes: int64(w.rng.IntN(12))})
+		e.Nbytes = append(e.Nbytes, wire.KeySize{Key: k, Nbytes: int64(w.rng.IntN(12)) * w.unit})
+	}
+	if w.rng.IntN(6) == 0 {
+		e.Memory = int64(w.rng.IntN(80)) * w.unit
 	}
 	if w.rng.IntN(4) == 0 {
 		e.ResourceRestrictions = wire.Resources{[]string{"gpu", "mem"}[w.rng.IntN(2)]: float64(1 + w.rng.IntN(2))}
@@ -187,7 +191,10 @@ func (w *world) finish() {
 	if !ok {
 		return
 	}
-	d := &Done{Key: k, Data: w.value(), Nbytes: 8, Type: "int"}
+	d := &Done{Key: k, Data: w.value(), Nbytes: 8 * w.unit, Type: "int"}
+	if w.rng.IntN(2) == 0 {
+		d.Memory = w.sample()
+	}
 	switch w.rng.IntN(8) {
 	case 0:
 		d.Failure = &Failure{Text: "no"}
@@ -200,7 +207,7 @@ func (w *world) finish() {
 	case 2:
 		d.Lost = w.unreadable()
 	case 3:
-		d.Nbytes, d.DiskBytes = 50, 5
+		d.Nbytes, d.DiskBytes = 50*w.unit, 5
 		d.Data = w.file()
 	case 4, 5:
 		d.Hosted, d.Data = true, w.hostedValue()
@@ -232,9 +239,9 @@ func (w *world) arrive() {
 			case 2:
 				e.Items = append(e.Items, Item{Key: k, Err: errors.New("cannot be sent")})
 			case 1:
-				e.Items = append(e.Items, Item{Key: k, Data: w.hostedValue(), Nbytes: 9, Hosted: true})
+				e.Items = append(e.Items, Item{Key: k, Data: w.hostedValue(), Nbytes: 9 * w.unit, Hosted: true})
 			default:
-				e.Items = append(e.Items, Item{Key: k, Data: w.value(), Nbytes: 9})
+				e.Items = append(e.Items, Item{Key: k, Data: w.value(), Nbytes: 9 * w.unit})
 			}
 		}
 	}
@@ -268,7 +275,7 @@ func (w *world) random() {
 	case n < 88:
 		w.apply(&Rejoin{Key: w.key()})
 	case n < 90:
-		w.apply(&UpdateData{Items: []Item{{Key: w.key(), Data: w.value(), Nbytes: 3 + 40*int64(w.rng.IntN(2))}}})
+		w.apply(&UpdateData{Items: []Item{{Key: w.key(), Data: w.value(), Nbytes: (3 + 40*int64(w.rng.IntN(2))) * w.unit}}})
 	case n < 92:
 		w.apply(&wire.RemoveWorker{Worker: "tcp://10.0.0.1:1"})
 	case n < 94:
@@ -322,6 +329,9 @@ func (w *world) settle() {
 	if len(w.files)+len(w.hosted) > 0 {
 		w.t.Fatalf("%d files and %d values in program hosts are left over", len(w.files), len(w.hosted))
 	}
+	if n := len(w.m.memory.runs); n > 0 {
+		w.t.Fatalf("%d reservations are left over", n)
+	}
 	if s := w.left(); s != (Stats{}) {
 		w.m.Each(func(t *Task) {
 			w.t.Logf("%q %s prev %s next %s users %d", t.Key, t.State, t.previous, t.next, t.dependents)
@@ -331,11 +341,14 @@ func (w *world) settle() {
 }
 
 func TestRandomEventsKeepTheInvariants(t *testing.T) {
-	for seed := range uint64(150) {
-		w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7))}
-		w.m = New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 2, "mem": 3}, MaxPeers: 2, BatchBytes: 20, ThrottleFrom: 1,
-			TransferLimit: 25 * int64(seed%2),
-			Memory:        MemoryLimits{Target: 30, Spill: 40, Floor: 30, Pause: 50, Resume: 45}})
+	for seed := range uint64(240) {
+		w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), unit: 1}
+		limits := MemoryLimits{Target: 30, Spill: 40, Floor: 30, Pause: 50, Resume: 45}
+		if seed >= 120 { // large enough for the machine to make room for tasks
+			w.unit, limits = mib, limitsOf(60*mib)
+		}
+		w.m = New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 2, "mem": 3}, MaxPeers: 2, BatchBytes: 20 * w.unit, ThrottleFrom: 1,
+			TransferLimit: 25 * int64(seed%2) * w.unit, Memory: limits})
 		w.m.SetReportFreedKeys(seed%2 == 0)
 		w.copies, w.busy = make(map[wire.Key]bool), make(map[string]bool)
 		w.files, w.hosted = make(map[*fakeFile]bool), make(map[*fakeHosted]bool)

@@ -102,13 +102,19 @@ func (w *world) unreadable() []Lost {
 	return nil
 }
 
+func (w *world) sample() *MemorySample {
+	process := int64(w.rng.IntN(60)) * w.unit
+	return &MemorySample{Now: w.clock, Process: process, Peak: process + int64(w.rng.IntN(20))*w.unit, FreesAtOnce: w.rng.IntN(2) == 0}
+}
+
 func (w *world) randomMemory() {
 	w.clock += time.Duration(w.rng.IntN(2000)) * time.Millisecond
 	switch all := w.onDisk(); w.rng.IntN(5) {
 	case 0, 1:
 		w.write()
 	case 2:
-		e := &MemorySample{Now: w.clock, Process: int64(w.rng.IntN(60)), Status: []string{"running", "paused"}[w.rng.IntN(2)]}
+		e := w.sample()
+		e.Status = []string{"running", "paused"}[w.rng.IntN(2)]
 		if w.rng.IntN(2) == 0 {
 			e.Collected = time.Millisecond
 		}

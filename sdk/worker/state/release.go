@@ -102,7 +102,9 @@ func (m *Machine) dropInputs(t *Task) {
 	deps := t.Deps
 	t.Deps = nil
 	for _, d := range deps {
-		d.dependents--
+		if d.dependents--; d.dependents == 0 {
+			m.markUnneeded(d)
+		}
 		if d.dependents > 0 || d.replicaWanted {
 			continue
 		}

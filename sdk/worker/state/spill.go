@@ -13,12 +13,12 @@ const (
 	onDisk
 )
 
-// memory holds the spillable values in a list linked through their tasks, with the most
-// recently used at the head.
+// memory tracks what occupies the worker's memory.
 type memory struct {
-	head, tail   *Task
 	writingBytes int64 // size of the values being written
+	spillOrder
 	monitor
+	needs
 }
 
 // Spill instructs the worker to write a value to disk. The worker must respond with
@@ -62,30 +62,6 @@ type Lost struct {
 	From any
 }
 
-func (m *Machine) addToSpillList(t *Task) {
-	t.location, t.older, t.newer = spillable, m.memory.head, nil
-	if t.older != nil {
-		t.older.newer = t
-	} else {
-		m.memory.tail = t
-	}
-	m.memory.head = t
-}
-
-func (m *Machine) removeFromSpillList(t *Task) {
-	if t.newer != nil {
-		t.newer.older = t.older
-	} else {
-		m.memory.head = t.older
-	}
-	if t.older != nil {
-		t.older.newer = t.newer
-	} else {
-		m.memory.tail = t.newer
-	}
-	t.older, t.newer = nil, nil
-}
-
 // addValue accounts for a new value and may spill others. If the value is already on
 // disk, diskBytes is its file size; otherwise it is 0.
 func (m *Machine) addValue(t *Task, diskBytes int64) {
@@ -120,7 +96,7 @@ func (m *Machine) removeValue(t *Task) {
 		m.dropFile(t)
 	}
 	m.freeHosted(t)
-	t.location, t.Scattered = noValue, false
+	t.location, t.Scattered, t.usedAt, m.memory.dirty = noValue, false, 0, true
 }
 
 // freeHosted releases t's value if it is in a program host.
@@ -162,7 +138,7 @@ func (m *Machine) dropFile(t *Task) {
 func (m *Machine) MarkUsed(t *Task) {
 	switch t.location {
 	case spillable:
-		if m.memory.head != t {
+		if m.memory.head != t && !t.needed {
 			m.removeFromSpillList(t)
 			m.addToSpillList(t)
 		}
@@ -178,11 +154,11 @@ func (m *Machine) bytesInMemory() int64 {
 	return m.stats.Managed - m.stats.SpilledMemory - m.memory.writingBytes
 }
 
-// spillToTarget spills the least recently used values until the rest fit within the target.
+// spillToTarget spills values until the rest fit within the target.
 func (m *Machine) spillToTarget() {
 	target := m.config.Memory.Target
-	for target > 0 && m.bytesInMemory() > target && m.memory.tail != nil && m.canWrite() {
-		m.spill(m.memory.tail)
+	if excess := m.bytesInMemory() - target; target > 0 && excess > 0 {
+		m.spillBytes(excess, nil)
 	}
 }
 
@@ -208,6 +184,8 @@ func (m *Machine) handleSpilled(e *Spilled) {
 	}
 	t := e.Spill.task
 	m.memory.writingBytes -= t.Nbytes
+	m.memory.written += t.Nbytes
+	m.memory.dirty = true
 	m.freeHosted(t)
 	t.Data = e.Data
 	m.markOnDisk(t, e.DiskBytes)
@@ -235,9 +213,14 @@ func (m *Machine) handleUnspilled(e *Unspilled) {
 	if t == nil || t.location != onDisk || t.Data != e.From {
 		return
 	}
+	m.memory.arrived += t.Nbytes
 	if target := m.config.Memory.Target; target > 0 && t.Nbytes > target {
 		return // it would evict everything else and then be spilled again
 	}
+	if t.dependents <= 1 && t.Nbytes >= orderedSize && m.memoryIsTight(0) {
+		return // no other task is waiting for it, and keeping its file saves writing a value
+	}
+	m.memory.added += t.Nbytes
 	m.dropFile(t)
 	t.Data = e.Data
 	m.addToSpillList(t)

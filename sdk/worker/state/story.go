@@ -13,8 +13,8 @@ type Transition struct {
 // DefaultLogLength is the default value of Config.LogLength.
 const DefaultLogLength = 1000
 
-// SetNow sets the time of subsequent events, in Unix nanoseconds. It is used only for
-// Transition.At.
+// SetNow sets the time of subsequent events, in Unix nanoseconds. It is used for
+// Transition.At, and to expire estimates of what tasks need.
 func (m *Machine) SetNow(now int64) { m.now = now }
 
 // setState changes a task's state and logs the transition.

@@ -139,17 +139,17 @@ func (w *Worker) afterBatch(s *taskState) {
 	if len(o.Spill) > 0 || len(o.DropFiles) > 0 {
 		w.spiller.Add(o.Spill, o.DropFiles)
 	}
-	w.applyMemoryOrders(&o.Memory)
 	for _, v := range o.EndedActors {
 		if a, ok := v.(*actors.Actor); ok {
 			w.actors.Remove(a)
 		}
 	}
-	for _, v := range o.FreedValues { // last, because the steps above may retain them
+	for _, v := range o.FreedValues { // late, because the steps above may retain them
 		if hosted, ok := v.(values.Hosted); ok {
 			hosted.Release()
 		}
 	}
+	w.applyMemoryOrders(&o.Memory) // after the releases, so that a collection finds their memory
 	if stats := s.machine.Stats(); *w.stats.Load() != stats {
 		changed := stats // copy so that the allocation happens only on a change
 		w.stats.Store(&changed)

@@ -32,6 +32,7 @@ func (w *Worker) memoryLimits() state.MemoryLimits {
 	m := w.settings.Memory
 	bytes := func(fraction float64) int64 { return int64(math.Ceil(fraction * float64(w.settings.MemoryLimit))) }
 	l := state.MemoryLimits{
+		Limit:  w.settings.MemoryLimit,
 		Target: bytes(m.Target), Spill: bytes(m.Spill), Floor: bytes(m.Target), Pause: bytes(m.Pause), Resume: bytes(resumeFraction * m.Pause),
 	}
 	if l.Floor == 0 || l.Floor > l.Spill {
@@ -82,34 +83,87 @@ type memoryMonitor struct {
 	excessSince   time.Time     // when program hosts exceeded the threshold, or zero; owned by watchPrograms
 	mostValues    int64         // peak bytes of values in memory since hasFreedMuch was true; owned by watchMemory
 	collect       chan struct{} // asks watchMemory to collect garbage
+	sample        chan struct{} // asks watchMemory for a sample within heldInterval
+	start         time.Time     // origin of the samples' times
 	ticks         ticks
 }
 
-func newMemoryMonitor() memoryMonitor { return memoryMonitor{collect: make(chan struct{}, 1)} }
+func newMemoryMonitor() memoryMonitor {
+	return memoryMonitor{collect: make(chan struct{}, 1), sample: make(chan struct{}, 1), start: time.Now()}
+}
+
+// heldInterval is the longest interval between samples while tasks are held back.
+const heldInterval = 50 * time.Millisecond
+
+// minMeasuredRun is the duration in seconds from which memory is measured when a task
+// finishes. Shorter tasks cannot touch much memory, and measuring would slow them down.
+const minMeasuredRun = 0.01
+
+// sampleMemory measures the worker and its program hosts. This process's short peaks need
+// no attention, since the Go runtime is slow to return memory.
+func (w *Worker) sampleMemory() *state.MemorySample {
+	above, starting := w.programs.TakePeak()
+	w.settings.Process.usage.forgetMemory()
+	hosts := w.programs.Usage()
+	process := w.settings.Process.memoryOf(w) + hosts.Memory
+	return &state.MemorySample{
+		Now: time.Since(w.memory.start), Process: process, Peak: process + above, FreesAtOnce: w.python.isRunning(),
+		CPU:      time.Duration(hosts.CPU*float64(time.Second)) + w.settings.Process.usage.totalCPU(),
+		Starting: starting || w.python.isStarting(),
+	}
+}
+
+// postFromExecutor posts the executor's events, and adds a memory sample to those of tasks
+// that may have allocated much. It runs in the task's slot, before the slot's next task.
+func (w *Worker) postFromExecutor(event state.Event) {
+	if w.settings.MemoryLimit > 0 {
+		w.addSamples(event)
+	}
+	w.post(event)
+}
+
+func (w *Worker) addSamples(event state.Event) {
+	switch e := event.(type) {
+	case *state.Done:
+		if e.Stop-e.Start >= minMeasuredRun {
+			e.Memory = w.sampleMemory()
+		}
+	case []state.Event:
+		for _, one := range e {
+			w.addSamples(one)
+		}
+	}
+}
 
 // watchMemory samples memory use until the worker stops and posts the samples to the
 // state machine. It also runs garbage collections, so that they delay only the next
 // sample.
 func (w *Worker) watchMemory() {
-	start := time.Now()
 	ticker := time.NewTicker(w.settings.Memory.Interval)
 	defer ticker.Stop()
 	var stats *state.Stats
+	var requested <-chan time.Time
 	for {
 		if w.isIdle(stats) {
 			w.memory.ticks.interrupt()
 		}
 		stats = w.restWhileIdle(stats)
-		sample := &state.MemorySample{FreesAtOnce: w.python.isRunning()}
+		var collected time.Duration
 		select {
 		case <-w.ctx.Done():
 			return
 		case now := <-ticker.C:
 			w.memory.ticks.add(now)
+		case <-w.memory.sample:
+			if requested == nil {
+				requested = time.After(heldInterval)
+			}
+			continue
+		case <-requested:
 		case <-w.memory.collect:
 			collectionStart := time.Now()
 			w.collectGarbage()
-			sample.Collected = max(time.Since(collectionStart), 1)
+			collected = max(time.Since(collectionStart), 1)
 		}
 		if w.settings.MemoryLimit <= 0 {
 			continue
@@ -117,7 +171,8 @@ func (w *Worker) watchMemory() {
 		if spill := w.memoryLimits().Spill; spill > 0 && w.memory.used.Load() > spill {
 			sharedmemory.FreeUnused() // unused memory plus new values could exceed the limit
 		}
-		sample.Now, sample.Process, sample.Status = time.Since(start), w.memoryInUse(), w.Status()
+		sample := w.sampleMemory()
+		sample.Status, sample.Collected, requested = w.Status(), collected, nil
 		w.memory.used.Store(sample.Process)
 		w.post(sample)
 		if sample.Status == "running" && sample.Process < w.memoryLimits().Floor && w.bytesInMemory() < w.memoryLimits().Floor {
@@ -227,6 +282,15 @@ func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
 	}
 	if o.Collect {
 		w.orderCollection()
+	}
+	if o.Sample {
+		select {
+		case w.memory.sample <- struct{}{}:
+		default: // already requested
+		}
+	}
+	if o.Collect || o.Sample {
+		w.rest.end()
 	}
 	if o.HeapLimit != "" {
 		w.memory.heapRaised.Store(o.HeapLimit == state.HeapRaised)

@@ -21,7 +21,7 @@ func workerWithMemory(m options.Memory) *Worker {
 
 func TestFractionsOfMemoryInBytes(t *testing.T) {
 	m := options.DefaultMemory()
-	want := state.MemoryLimits{Target: 600, Spill: 700, Floor: 600, Pause: 800, Resume: 780}
+	want := state.MemoryLimits{Limit: 1000, Target: 600, Spill: 700, Floor: 600, Pause: 800, Resume: 780}
 	if got := workerWithMemory(m).memoryLimits(); got != want {
 		t.Errorf("%+v", got)
 	}

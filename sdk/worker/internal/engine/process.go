@@ -167,6 +167,13 @@ func (u *usage) cpu() float64 {
 	return u.cpuPercent
 }
 
+// totalCPU returns the process's CPU time as of the last call to cpu.
+func (u *usage) totalCPU() time.Duration {
+	u.cpuRate.mu.Lock()
+	defer u.cpuRate.mu.Unlock()
+	return time.Duration(u.cpuRate.seconds * float64(time.Second))
+}
+
 // cpuRate converts the cumulative CPU time of one or more processes to a rate.
 type cpuRate struct {
 	mu      sync.Mutex // guards the fields below

@@ -57,6 +57,7 @@ type pythonProcess struct {
 	w *Worker
 
 	once       sync.Once
+	launched   atomic.Bool
 	attempted  chan struct{} // closed when the start has succeeded or failed
 	err        error         // why the start failed; valid once attempted is closed
 	executable program.Executable
@@ -104,6 +105,11 @@ func (p *pythonProcess) isEnabled() bool {
 // isRunning reports whether the process has started.
 func (p *pythonProcess) isRunning() bool { return p.started.Load() != nil }
 
+// isStarting reports whether the process is being started.
+func (p *pythonProcess) isStarting() bool {
+	return p.launched.Load() && !p.isRunning() && !p.hasFailed()
+}
+
 // hasFailed reports whether the process failed to start.
 func (p *pythonProcess) hasFailed() bool {
 	select {
@@ -134,6 +140,7 @@ func (p *pythonProcess) start(ctx context.Context) error {
 		return nil
 	}
 	p.once.Do(func() {
+		p.launched.Store(true)
 		p.w.wg.Go(func() {
 			defer close(p.attempted)
 			p.err = p.launch(p.w.ctx)

@@ -207,7 +207,7 @@ func (w *Worker) openTasks(directory string) {
 	})
 	w.programs = w.newPrograms()
 	w.executor = exec.New(exec.Settings{
-		Slots: s.NThreads, Registry: s.Registry, Runtimes: s.Runtimes, Execute: s.Execute, Post: w.post, Spiller: w.spiller, Worker: w,
+		Slots: s.NThreads, Registry: s.Registry, Runtimes: s.Runtimes, Execute: s.Execute, Post: w.postFromExecutor, Spiller: w.spiller, Worker: w,
 		SendsResults: w.sendsResults,
 		NewActor:     func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },
 	})

@@ -28,6 +28,7 @@ type programHost struct {
 	cancel    context.CancelCauseFunc
 	control   *control
 	handles   handles
+	peak      peakMeter
 	connected atomic.Bool // a control connection exists, so another is refused
 	hellos    chan hello  // receives the control connection
 

@@ -1,0 +1,280 @@
+package state
+
+import (
+	"maps"
+	"time"
+)
+
+// large is the size in bytes at which a value or a task significantly affects process memory.
+const large = 1 << 20
+
+const (
+	// maxPrefixes limits the number of estimates, since clients may use a different prefix
+	// for every task.
+	maxPrefixes = 1000
+	// An estimate that is unused for estimateLifetime is forgotten. If all runs were short,
+	// as in a trial on little data, probing again costs little, so that happens sooner.
+	estimateLifetime      = 5 * time.Minute
+	shortEstimateLifetime = 200 * time.Millisecond
+	// inputFactor is the assumed need per byte of input until a prefix has been measured
+	// with large inputs: enough for a result and one temporary copy.
+	inputFactor    = 2
+	maxInputFactor = 4
+	// An estimate falls by at most 1/slowestDecay of its error per run, since partitions
+	// differ in size and an overestimate only costs time.
+	slowestDecay = 8
+	// probeTime is how long a probe's memory must stop growing before its siblings start.
+	probeTime = 100 * time.Millisecond
+)
+
+// An estimate describes the memory that the tasks of a prefix allocate while they run.
+//
+// What the first task of a prefix needs can only be guessed from its inputs. That task is
+// a probe: the prefix's other tasks wait until it finishes or stops growing.
+type estimate struct {
+	need     int64 // peak, including the result
+	inputs   int64 // size of the inputs that need applies to
+	result   int64 // size of the latest result
+	finished int64 // number of runs
+	long     bool  // some run lasted long enough to be measured
+	known    bool  // no probe is needed
+	probing  bool  // a probe is running
+	running  int
+	lastUse  int64 // Unix nanoseconds
+}
+
+// needFor returns the expected need of a task whose inputs have the given total size.
+func (e *estimate) needFor(inputs int64) int64 {
+	more := inputs - e.inputs
+	switch {
+	case more < large:
+		return e.need
+	case e.inputs < large:
+		return max(e.need, inputFactor*inputs)
+	}
+	return e.need + int64(float64(more)*min(float64(e.need)/float64(e.inputs), maxInputFactor))
+}
+
+// lower moves the estimate toward a run that needed at most need bytes.
+func (e *estimate) lower(need, inputs, decay int64) {
+	if need < e.need {
+		e.need -= (e.need - need + decay - 1) / decay
+		e.inputs -= max(e.inputs-inputs, 0) / decay
+	}
+}
+
+// A run tracks the memory of a task that was given a slot. The process is measured as a
+// whole, so all figures include what concurrent runs allocate.
+type run struct {
+	task     *Task
+	estimate *estimate
+	inputs   int64 // total size of the inputs
+	need     int64 // expected allocation, which is also the run's reservation
+	alone    bool  // nothing else may start
+	probe    bool
+	measured bool // at least one sample was taken during the run
+
+	start, unmanaged, garbage int64 // the process when the run started
+	arrived, written          int64 // the monitor's counters when the run started
+	peak                      int64 // highest process memory since then
+	othersNeed, concurrency   int64 // highest values at any sample
+
+	probePeak int64         // peak when the probe last grew
+	grewAt    time.Duration // time of that growth
+}
+
+// needs holds the estimates, and the runs from which they are learned.
+type needs struct {
+	estimates map[string]*estimate // by task prefix
+	runs      []run
+	reserved  int64 // sum of the runs' needs
+	alone     int   // runs that are alone
+}
+
+// estimateFor returns the estimate for t's prefix.
+func (m *Machine) estimateFor(t *Task) *estimate {
+	n, prefix := &m.memory.needs, t.Key.Prefix()
+	e := n.estimates[prefix]
+	if e == nil {
+		if len(n.estimates) >= maxPrefixes {
+			maps.DeleteFunc(n.estimates, func(_ string, e *estimate) bool { return e.need < large })
+			if len(n.estimates) >= maxPrefixes/2 {
+				clear(n.estimates)
+			}
+		}
+		e = &estimate{}
+		n.estimates[prefix] = e
+	}
+	unused := time.Duration(m.now - e.lastUse)
+	if e.running == 0 && (unused > estimateLifetime || !e.long && e.need < large && unused > shortEstimateLifetime) {
+		*e = estimate{}
+	}
+	e.lastUse = m.now
+	return e
+}
+
+// planRun returns the run that t would be if it started now.
+func (m *Machine) planRun(t *Task) run {
+	r := run{task: t, estimate: m.estimateFor(t), alone: t.Msg.Memory >= m.config.Memory.Limit}
+	r.probe = !r.estimate.known
+	var spilled int64
+	for _, d := range t.Deps {
+		r.inputs += d.Nbytes
+		if d.location == onDisk {
+			spilled += d.Nbytes
+		}
+	}
+	r.need = min(max(r.estimate.needFor(r.inputs)+spilled, t.Msg.Memory), m.config.Memory.Limit)
+	return r
+}
+
+// trackRun reserves memory for a run that is starting.
+func (m *Machine) trackRun(r *run) {
+	mem := &m.memory
+	r.start, r.unmanaged, r.arrived, r.written = mem.unmanaged+m.resident(), mem.unmanaged, mem.arrived, mem.written
+	r.garbage, r.peak = max(mem.unmanaged-mem.baseline-mem.reserved, 0), r.start
+	mem.runs = append(mem.runs, *r)
+	r.task.run = int32(len(mem.runs))
+	r.estimate.running++
+	mem.reserved += r.need
+	if r.alone {
+		mem.alone++
+	}
+	r.estimate.probing = r.estimate.probing || r.probe
+}
+
+// untrackRun ends t's reservation, if it has one.
+func (m *Machine) untrackRun(t *Task) {
+	if t.run == 0 {
+		return
+	}
+	n := &m.memory.needs
+	r, last := &n.runs[t.run-1], len(n.runs)-1
+	r.endProbe()
+	r.estimate.running--
+	r.estimate.lastUse = m.now
+	n.reserved -= r.need
+	if r.alone {
+		n.alone--
+	}
+	*r = n.runs[last]
+	r.task.run, t.run = t.run, 0
+	n.runs[last] = run{}
+	n.runs = n.runs[:last]
+}
+
+func (r *run) endProbe() {
+	if r.probe {
+		r.probe, r.estimate.probing = false, false
+	}
+}
+
+// untrackSeceded ends the reservation of a task that has seceded, since it may be waiting
+// for the tasks that it would hold back.
+func (m *Machine) untrackSeceded(t *Task) {
+	if t.run != 0 {
+		e := m.memory.runs[t.run-1].estimate
+		e.known, e.long = true, true
+		m.untrackRun(t)
+	}
+}
+
+// observeRuns records the peak of the process since the previous sample.
+func (m *Machine) observeRuns(peak int64) {
+	mem := &m.memory
+	concurrency, reserved := int64(min(len(mem.runs), m.config.NThreads)), mem.reserved
+	for i := range mem.runs {
+		r := &mem.runs[i]
+		r.peak, r.othersNeed, r.concurrency = max(r.peak, peak), max(r.othersNeed, reserved-r.need), max(r.concurrency, concurrency)
+		if r.measured { // otherwise the growth may predate a run that has only just started
+			m.raiseEstimate(r, r.peak-r.start-(mem.arrived-r.arrived))
+		}
+		if r.probe {
+			m.observeProbe(r)
+		}
+		r.measured = true
+	}
+}
+
+// observeProbe ends a probe that grows too slowly to use up a thread's share of memory soon.
+func (m *Machine) observeProbe(r *run) {
+	mem := &m.memory
+	step := max(m.config.Memory.Limit/int64(256*m.config.NThreads), large)
+	switch {
+	case !r.measured || mem.starting || r.peak >= r.probePeak+step:
+		r.probePeak, r.grewAt = r.peak, mem.now
+	case mem.now-r.grewAt >= probeTime:
+		r.estimate.known, r.estimate.long = true, true
+		r.endProbe()
+	}
+}
+
+// raiseEstimate accounts for growth of the process during r. Concurrent runs share
+// whatever their estimates do not explain.
+func (m *Machine) raiseEstimate(r *run, growth int64) {
+	e, need := r.estimate, growth
+	if r.concurrency > 1 {
+		expected := min(e.needFor(r.inputs), r.need)
+		switch excess := growth - expected - r.othersNeed; {
+		case excess > 0:
+			need = expected + excess/r.concurrency
+		case e.finished > 1 && r.inputs <= e.inputs:
+			return
+		default: // the estimates are guesses or lower bounds, so split the growth in proportion to them
+			need = int64(float64(growth) * float64(r.need) / float64(max(r.need+r.othersNeed, 1)))
+		}
+	}
+	if need > e.need && need >= large {
+		e.need, e.inputs = need, max(e.inputs, r.inputs)
+	}
+	if need > r.need && need >= large {
+		m.memory.reserved += need - r.need
+		r.need = need
+	}
+}
+
+// learn updates the estimate for a task that has finished. It is called before the result
+// is stored.
+func (m *Machine) learn(t *Task, done *Done) {
+	mem, result := &m.memory, done.Nbytes
+	mem.dirty, mem.stall = true, stall{}
+	mem.finished++
+	if done.Memory != nil {
+		pending := result
+		if done.DiskBytes > 0 {
+			pending = 0
+		}
+		m.measure(done.Memory, pending)
+	}
+	if t.run == 0 || done.Reschedule || len(done.Lost) > 0 {
+		return
+	}
+	r := &mem.runs[t.run-1]
+	e := r.estimate
+	e.finished++
+	e.known, e.result = true, result
+	if done.Memory == nil { // too short to allocate much besides its result
+		e.lower(result, r.inputs, 2)
+	} else {
+		m.learnFromPeak(r, done)
+	}
+	if result >= large { // it may be a view, but spilling or sending it makes a copy
+		e.need = max(e.need, result)
+	}
+	e.inputs = max(e.inputs, r.inputs)
+}
+
+// learnFromPeak compares a run's peak with the process before and after it. Either alone
+// can hide the need: the inputs of the previous task are often freed just after the start,
+// and allocators keep memory after the end.
+func (m *Machine) learnFromPeak(r *run, done *Done) {
+	mem, e := &m.memory, r.estimate
+	e.long = true
+	rise, fall := r.peak-r.start, r.peak-done.Memory.Process+done.Nbytes
+	if rise >= large { // otherwise the peak is just the level at the start
+		m.raiseEstimate(r, max(rise-(mem.arrived-r.arrived), fall-(mem.written-r.written)))
+	}
+	if done.Failure == nil { // the first runs also pay for imports, so the estimate falls faster then
+		e.lower(max(rise, fall)+r.garbage, r.inputs, min(e.finished, slowestDecay))
+	}
+}

@@ -1,0 +1,243 @@
+package state
+
+import "time"
+
+const (
+	// libraryAllowance is about the resident size of a worker's executables and libraries.
+	// Dask counts those pages toward its thresholds and MemorySample.Process does not, so
+	// room is made that much earlier.
+	libraryAllowance = 96 << 20
+	// Unmanaged memory is worth a collection once it has grown by 1/garbageShare of the limit.
+	garbageShare = 20
+	// releaseShare limits such collections to 1/releaseShare of the time, unless memory is
+	// about to run out.
+	releaseShare = 8
+	// Running tasks are worth waiting for once they hold 1/runningShare of the limit.
+	runningShare = 32
+	// A task that has waited for stallTimeout starts anyway if the running tasks used less
+	// than 1/idleShare of a CPU in that time, since they may be waiting for it.
+	stallTimeout = time.Minute
+	idleShare    = 10
+)
+
+// A stall is a period in which work is held back and no task finishes.
+type stall struct {
+	began      bool
+	since, cpu time.Duration
+	process    int64
+	over       bool // the next task starts without waiting for running tasks
+}
+
+// thresholds returns the expected process memory above which the worker frees memory, the
+// level that it then aims for, and the level above which it runs fewer tasks at once.
+func (l *MemoryLimits) thresholds() (ceiling, floor, hard int64) {
+	hard = l.Limit
+	if l.Pause > 0 {
+		hard = l.Pause
+	}
+	if l.Spill <= 0 {
+		return hard, hard, hard
+	}
+	ceiling = min(max(l.Floor, l.Spill-libraryAllowance), hard)
+	return ceiling, min(l.Floor, ceiling-l.Limit/garbageShare), hard
+}
+
+// resident returns the size of the values in memory, including those being written.
+func (m *Machine) resident() int64 { return m.stats.Managed - m.stats.SpilledMemory }
+
+// measure records a sample. The process already holds pending bytes of a value that is
+// about to be stored.
+func (m *Machine) measure(e *MemorySample, pending int64) {
+	mem := &m.memory
+	if e.Now >= mem.now || e.Collected > 0 { // samples from different goroutines can overtake each other
+		mem.now, mem.process, mem.added, mem.starting = max(mem.now, e.Now), e.Process, -pending, e.Starting
+		mem.unmanaged = e.Process - m.resident() - pending
+		if !mem.sampled || e.Collected > 0 || mem.unmanaged < mem.baseline {
+			mem.sampled, mem.baseline = true, mem.unmanaged
+		}
+	}
+	m.observeRuns(max(e.Peak, e.Process))
+	mem.sampleOrdered = false
+	switch s := &mem.stall; {
+	case !mem.holding:
+		*s = stall{}
+	case !s.began || e.Process > s.process+m.config.Memory.Limit/runningShare:
+		*s = stall{began: true, since: e.Now, cpu: e.CPU, process: e.Process}
+	case e.Now-s.since >= stallTimeout:
+		*s = stall{began: true, since: e.Now, cpu: e.CPU, process: e.Process, over: e.CPU-s.cpu < stallTimeout/idleShare}
+	}
+}
+
+// expected returns the process memory once the running tasks have reached their peaks and
+// the transfers have arrived, assuming that freed values have left the process.
+func (m *Machine) expected() int64 {
+	mem := &m.memory
+	unmanaged := mem.unmanaged
+	if mem.reserved > 0 {
+		before := unmanaged
+		for i := range mem.runs {
+			before = min(before, mem.runs[i].unmanaged)
+		}
+		unmanaged = max(unmanaged, before+mem.reserved)
+	}
+	return unmanaged + m.resident() + m.copies.inFlightBytes
+}
+
+// garbage returns how much unmanaged memory a collection may release.
+func (m *Machine) garbage() int64 {
+	mem := &m.memory
+	if !mem.dirty {
+		return 0
+	}
+	return max(mem.unmanaged-mem.baseline-mem.reserved, 0)
+}
+
+// releases reports whether a collection is in progress, after ordering one if that much
+// garbage justifies it.
+func (m *Machine) releases(garbage int64, urgent bool) bool {
+	mem, limit := &m.memory, m.config.Memory.Limit
+	if !mem.collecting && mem.dirty && limit > 0 && garbage >= limit/garbageShare && (urgent || mem.now >= mem.nextRelease) {
+		m.collect()
+	}
+	return mem.collecting
+}
+
+// admit reports whether t may start now, and if so reserves its memory. Otherwise it starts
+// to make room, and no other task may start before t.
+func (m *Machine) admit(t *Task) bool {
+	mem := &m.memory
+	if m.config.Memory.Limit <= 0 {
+		return true
+	}
+	r := m.planRun(t)
+	if r.probe && r.estimate.probing || mem.alone > 0 && !mem.stall.over {
+		m.hold()
+		return false
+	}
+	if (r.need >= large || r.alone || r.probe && mem.reserved >= large) && m.taskWaits(&r) {
+		return false
+	}
+	mem.stall.over = false
+	m.trackRun(&r)
+	return true
+}
+
+// taskWaits reports whether a task with a significant need must wait.
+func (m *Machine) taskWaits(r *run) bool {
+	mem := &m.memory
+	ceiling, _, hard := m.config.Memory.thresholds()
+	if m.slots.executing >= m.config.NThreads { // memory is not freed for a task that would only be prefetched
+		return r.alone || m.expected()+r.need > ceiling
+	}
+	if m.diskIsFull() && r.estimate.result >= large && m.config.Memory.Pause > 0 && mem.process+mem.added+r.estimate.result > hard {
+		mem.awaited = r.estimate.result // the worker pauses instead of filling up with results
+		return true
+	}
+	if r.alone && !mem.stall.over && (m.slots.executing > 0 || m.copies.inFlightBytes >= large) || m.waitsForRoom(r.need, r.task) {
+		mem.makingRoom = true
+		m.hold()
+		return true
+	}
+	return false
+}
+
+// hold records that a task or transfer is held back, and asks for the sample that may end that.
+func (m *Machine) hold() {
+	mem := &m.memory
+	mem.holding = true
+	if !mem.sampleOrdered {
+		mem.sampleOrdered, m.out.Memory.Sample = true, true
+	}
+}
+
+// waitsForRoom frees memory for need more bytes, and reports whether to wait for that or
+// for running tasks. The bytes are for t, or for a transfer if t is nil. It returns false
+// once waiting cannot help, whether or not there is room.
+func (m *Machine) waitsForRoom(need int64, t *Task) bool {
+	mem, l := &m.memory, &m.config.Memory
+	ceiling, floor, hard := l.thresholds()
+	expected := m.expected() + need
+	freed := max(mem.process+mem.added-mem.unmanaged-m.resident(), 0) // since the last sample, so perhaps still resident
+	urgent := expected+freed > hard
+	if expected <= ceiling && !urgent {
+		return false
+	}
+	othersHold := (mem.reserved >= l.Limit/runningShare || t != nil && m.copies.inFlightBytes >= l.Limit/runningShare) && !mem.stall.over
+	garbage := m.garbage()
+	if othersHold && expected-m.resident()-garbage > hard {
+		return true // spilling would not be enough
+	}
+	if urgent {
+		garbage += freed
+	}
+	if need >= l.Limit { // the estimates have proved wrong, so release everything
+		garbage = l.Limit
+	}
+	if mem.writingBytes == 0 && m.releases(garbage, urgent) {
+		return true
+	}
+	if !urgent && garbage >= l.Limit/garbageShare { // reused or released soon, so not worth spilling for
+		expected -= garbage
+	}
+	if l.Spill > 0 && (expected > ceiling || need >= l.Limit) {
+		m.spillFor(expected-floor, t)
+		if t != nil && expected-mem.writingBytes > l.Limit {
+			m.spillInputs(t)
+		}
+	}
+	if mem.writingBytes > 0 && (expected > ceiling || urgent) {
+		if mem.now >= mem.nextSlowdown {
+			mem.nextSlowdown, m.out.Memory.Slowdown = mem.now+warningInterval, true
+		}
+		return true
+	}
+	return othersHold && expected > hard
+}
+
+// spillFor spills values other than t's inputs until excess bytes are being written.
+func (m *Machine) spillFor(excess int64, t *Task) {
+	if t != nil && t.Msg.Memory >= m.config.Memory.Limit {
+		excess = m.resident()
+	}
+	m.spillBytes(excess-m.memory.writingBytes, t)
+}
+
+// spillInputs is the last resort for a task that does not fit next to its inputs. It can
+// use large ones in their files, whose pages the kernel can evict.
+func (m *Machine) spillInputs(t *Task) {
+	for _, d := range t.Deps {
+		if d.location == spillable && d.Nbytes >= large && m.canWrite() {
+			m.spill(d)
+		}
+	}
+}
+
+// memoryIsTight reports whether more bytes would make the worker spill.
+func (m *Machine) memoryIsTight(more int64) bool {
+	_, floor, _ := m.config.Memory.thresholds()
+	return m.config.Memory.Limit > 0 && m.expected()+more > floor
+}
+
+// holdsBackFetch reports whether to delay fetching d. While memory is tight, inputs are
+// fetched only for the task that would run next, since others would just be spilled.
+func (m *Machine) holdsBackFetch(d *Task) bool {
+	mem := &m.memory
+	if m.config.Memory.Limit <= 0 || m.copies.replicas { // a retiring worker may be waiting for those
+		return false
+	}
+	if mem.alone > 0 && !mem.stall.over {
+		m.hold()
+		return true
+	}
+	if d.Nbytes < orderedSize || !mem.makingRoom && !m.memoryIsTight(d.Nbytes) {
+		return false
+	}
+	if next := m.slots.ready.first(); mem.makingRoom || next != nil && !d.priority.less(&next.priority) {
+		return true
+	}
+	if m.waitsForRoom(d.Nbytes, nil) {
+		m.hold()
+		return true
+	}
+	return false
+}

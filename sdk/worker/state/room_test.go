@@ -1,0 +1,269 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+const mib = 1 << 20
+
+// limitsOf returns the default thresholds for a memory limit.
+func limitsOf(limit int64) MemoryLimits {
+	percent := limit / 100
+	return MemoryLimits{Limit: limit, Target: 60 * percent, Spill: 70 * percent, Floor: 60 * percent, Pause: 80 * percent, Resume: 78 * percent}
+}
+
+// named returns a task whose inputs are on the worker. Tasks run in the order of their assignment.
+func named(name string, inputs ...string) *wire.ComputeTask {
+	c := &wire.ComputeTask{Key: wire.StrKey(name), RunID: 1}
+	for _, input := range inputs {
+		c.WhoHas = append(c.WhoHas, wire.KeyAddress{Key: wire.StrKey(input)})
+	}
+	return c
+}
+
+func needing(name string, mebibytes int64, inputs ...string) *wire.ComputeTask {
+	c := named(name, inputs...)
+	c.Memory = mebibytes * mib
+	return c
+}
+
+func stored(name string, mebibytes int64) *UpdateData {
+	return &UpdateData{Items: []Item{{Key: wire.StrKey(name), Data: name, Nbytes: mebibytes * mib}}}
+}
+
+// finished returns the end of a run with a small result, and the process memory in MiB at its peak and after it.
+func finished(name string, peak, process int64) *Done {
+	return &Done{Key: wire.StrKey(name), Data: name, Memory: &MemorySample{Process: process * mib, Peak: peak * mib}}
+}
+
+func using(mebibytes int64) *MemorySample { return sampleAt(0, mebibytes*mib, "running") }
+func collected(mebibytes int64) *MemorySample {
+	return sampleAfterCollection(0, mebibytes*mib, "running")
+}
+
+func written(o Output) (events []Event) {
+	for _, s := range o.Spill {
+		events = append(events, &Spilled{Spill: s, Data: "file", DiskBytes: 1})
+	}
+	return events
+}
+
+// roomyMachine returns a machine with a limit of 1,000 MiB, of which it uses 100.
+func roomyMachine(t *testing.T, threads int) *Machine {
+	t.Helper()
+	m := New(Config{NThreads: threads, Memory: limitsOf(1000 * mib)})
+	apply(t, m, using(100))
+	return m
+}
+
+// wantOrders checks the instructions in o, written as "run NAME", "spill NAME", "fetch NAME" and "collect".
+func wantOrders(t *testing.T, o Output, want ...string) Output {
+	t.Helper()
+	var got []string
+	for _, task := range o.Execute {
+		got = append(got, "run "+task.Key.String())
+	}
+	for _, s := range o.Spill {
+		got = append(got, "spill "+s.Key.String())
+	}
+	for _, g := range o.Gather {
+		for _, k := range g.Keys {
+			got = append(got, "fetch "+k.String())
+		}
+	}
+	if o.Memory.Collect {
+		got = append(got, "collect")
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("got %q, want %q", got, want)
+	}
+	return o
+}
+
+func TestTaskThatNeedsTheWholeLimitRunsAlone(t *testing.T) {
+	m := roomyMachine(t, 4)
+	apply(t, m, stored("value", 1), named("earlier"))
+	wantOrders(t, apply(t, m, needing("suspect", 1000)))
+	wantOrders(t, apply(t, m, named("later")))
+	wantOrders(t, apply(t, m, &Done{Key: wire.StrKey("earlier"), Failure: &Failure{}}), "collect")
+	o := wantOrders(t, apply(t, m, collected(101)), "spill value")
+	wantOrders(t, apply(t, m, written(o)...), "collect")
+	wantOrders(t, apply(t, m, collected(100)), "run suspect")
+	fetching := &wire.ComputeTask{Key: wire.StrKey("fetching"), WhoHas: wire.KeyAddresses{{Key: wire.StrKey("remote"), Addresses: []string{peerA}}}}
+	wantOrders(t, apply(t, m, fetching))
+	wantOrders(t, apply(t, m, finished("suspect", 900, 100)), "run later", "fetch remote")
+}
+
+func TestRoomIsMadeForAPeakBetweenSamples(t *testing.T) {
+	m := roomyMachine(t, 1)
+	apply(t, m, named("hog-1"), finished("hog-1", 400, 100), &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("hog-1")}})
+	apply(t, m, stored("a", 100), stored("b", 100), stored("c", 100), collected(400))
+	wantOrders(t, apply(t, m, named("small-1")), "run small-1")
+	o := wantOrders(t, apply(t, m, named("hog-2"), &Done{Key: wire.StrKey("small-1")}), "spill a", "spill b")
+	if !o.Memory.Slowdown || !o.Memory.Sample {
+		t.Errorf("%+v", o.Memory)
+	}
+	wantOrders(t, apply(t, m, written(o)[0]), "run hog-2")
+}
+
+func TestInputsPredictTheNeed(t *testing.T) {
+	m := roomyMachine(t, 1)
+	apply(t, m, stored("other", 200), stored("input", 150), using(450))
+	o := wantOrders(t, apply(t, m, named("unknown-1", "input")), "spill other")
+	apply(t, m, written(o)...)
+	apply(t, m, finished("unknown-1", 280, 250))
+	for input, want := range map[string]int64{"input": 30, "other": 40 + 200} { // the latter must be read back
+		if got := m.planRun(&Task{Key: wire.StrKey("unknown-2"), Msg: named(""), Deps: []*Task{m.Task(wire.StrKey(input))}}).need; got != want*mib {
+			t.Errorf("with %s: %d MiB, want %d", input, got/mib, want)
+		}
+	}
+}
+
+func TestFreeMemoryIsReleasedBeforeValuesAreSpilled(t *testing.T) {
+	for name, trigger := range map[string]Event{
+		"for a task":      needing("hog", 150),
+		"for the process": &MemorySample{Process: 750 * mib, Status: "running", FreesAtOnce: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := roomyMachine(t, 1)
+			apply(t, m, stored("value", 200), named("wasteful"), finished("wasteful", 550, 550))
+			wantOrders(t, apply(t, m, trigger), "collect")
+			if o := apply(t, m, collected(300)); len(o.Spill) > 0 || m.Stats().Ready > 0 {
+				t.Errorf("%+v", o)
+			}
+		})
+	}
+}
+
+func TestFreeMemoryIsReleasedBeforeAPause(t *testing.T) {
+	m := roomyMachine(t, 1)
+	apply(t, m, collected(100), named("wasteful"), finished("wasteful", 850, 850)) // so the next collection is not due
+	if o := wantOrders(t, apply(t, m, using(850)), "collect"); o.Memory.Status != "" {
+		t.Errorf("%+v", o.Memory)
+	}
+	if o := apply(t, m, collected(850)); o.Memory.Status != "paused" {
+		t.Errorf("%+v", o.Memory)
+	}
+}
+
+func TestSiblingsWaitUntilTheFirstTaskStopsGrowing(t *testing.T) {
+	for process, started := range map[int64]int{110: 3, 400: 1, 600: 0} {
+		m := roomyMachine(t, 4)
+		wantOrders(t, apply(t, m, named("new-1"), named("new-2"), named("new-3"), named("new-4")))
+		starting := sampleAt(1, 100*mib, "running")
+		starting.Starting = true
+		wantOrders(t, apply(t, m, using(100), starting))
+		wantOrders(t, apply(t, m, sampleAt(2, process*mib, "running")))
+		if o := apply(t, m, sampleAt(2.2, process*mib, "running")); len(o.Execute) != started {
+			t.Errorf("at %d MiB, %d tasks start, want %d", process, len(o.Execute), started)
+		}
+	}
+}
+
+func TestLargeTasksAreNotPrefetchedWithoutRoom(t *testing.T) {
+	m := roomyMachine(t, 1)
+	apply(t, m, SetPrefetch{Tasks: 8}, stored("value", 100), named("first"))
+	wantOrders(t, apply(t, m, needing("fits", 10)), "run fits")
+	wantOrders(t, apply(t, m, needing("hog", 500)))
+}
+
+func TestTaskStartsWhenNothingCanBeFreed(t *testing.T) {
+	for name, prepare := range map[string]func(m *Machine){
+		"a seceded task": func(m *Machine) { apply(t, m, needing("parent", 1000), &Secede{Key: wire.StrKey("parent")}) },
+		"an actor": func(m *Machine) {
+			apply(t, m, &wire.ComputeTask{Key: wire.StrKey("actor"), Actor: true}, &Done{Key: wire.StrKey("actor"), Nbytes: 500 * mib})
+		},
+		"a value that cannot be spilled": func(m *Machine) {
+			apply(t, m, &SpillFailed{Spill: apply(t, m, stored("value", 650)).Spill[0], Permanent: true})
+		},
+		"a full disk": func(m *Machine) { apply(t, m, &SpillFailed{Spill: apply(t, m, stored("value", 650)).Spill[0]}) },
+	} {
+		for _, need := range []int64{600, 1000} {
+			t.Run(fmt.Sprint(name, need), func(t *testing.T) {
+				m := roomyMachine(t, 2)
+				prepare(m)
+				apply(t, m, needing("hog", need), collected(750))
+				if s := m.Task(wire.StrKey("hog")).State; s != Executing {
+					t.Error(s)
+				}
+			})
+		}
+	}
+}
+
+// The running task may be waiting for the other one without having seceded.
+func TestTaskDoesNotWaitForeverForAnIdleOne(t *testing.T) {
+	for cpu, want := range map[time.Duration]State{time.Second: Executing, time.Minute: Ready} {
+		m := roomyMachine(t, 2)
+		apply(t, m, needing("first", 400), needing("second", 400), using(500))
+		apply(t, m, &MemorySample{Now: stallTimeout, CPU: cpu, Process: 500 * mib, Status: "running"})
+		if got := m.Task(wire.StrKey("second")).State; got != want {
+			t.Errorf("after %v of CPU time: %s, want %s", cpu, got, want)
+		}
+	}
+}
+
+func TestValuesThatAreNeededLastAreSpilledFirst(t *testing.T) {
+	m := roomyMachine(t, 1)
+	apply(t, m, stored("running", 10), stored("soon", 130), stored("late", 130), stored("idle", 130))
+	apply(t, m, named("one", "running"), named("two", "soon"), named("three", "late"))
+	wantOrders(t, apply(t, m, stored("new", 250)), "spill idle")
+	wantOrders(t, apply(t, m, named("four", "new"), stored("newer", 100)), "spill newer")
+	wantOrders(t, apply(t, m, &MemorySample{Process: 2000 * mib, FreesAtOnce: true}), "spill new", "spill late", "spill soon", "collect")
+}
+
+func TestValueThatWasReadBackOnceKeepsItsFile(t *testing.T) {
+	m := roomyMachine(t, 1)
+	apply(t, m, stored("input", 10))
+	apply(t, m, written(wantOrders(t, apply(t, m, stored("other", 595)), "spill input"))...)
+	m.config.Memory.Spill = 0
+	m.config.Memory.Pause = 600 * mib
+	apply(t, m, named("reader", "input"), collected(695))
+	if o := apply(t, m, &Unspilled{Key: wire.StrKey("input"), From: "file", Data: "value"}); len(o.DropFiles)+len(o.Spill) > 0 {
+		t.Errorf("%+v", o)
+	}
+}
+
+func TestOnlyTheNextTasksInputsAreFetchedWhileMemoryIsTight(t *testing.T) {
+	m := roomyMachine(t, 1)
+	apply(t, m, stored("cold", 440), named("running"), Pause{})
+	for _, name := range []string{"a", "b"} {
+		c := named("uses-"+name, name)
+		c.WhoHas[0].Addresses, c.InputSizes = []string{peerA}, []int64{20 * mib}
+		apply(t, m, c)
+	}
+	wantOrders(t, apply(t, m, Unpause{}), "fetch a")
+	a := wire.StrKey("a")
+	wantOrders(t, apply(t, m, &Gathered{Peer: peerA, Keys: []wire.Key{a}, Items: []Item{{Key: a, Data: 1, Nbytes: 20 * mib}}}))
+	apply(t, m, &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("cold")}}, using(120))
+	if s := m.Task(wire.StrKey("b")).State; s != Flight {
+		t.Errorf("with room: %s", s)
+	}
+}
+
+func TestEstimatesFallAndAreForgotten(t *testing.T) {
+	m := roomyMachine(t, 1)
+	need := func() int64 { return m.estimateFor(&Task{Key: wire.StrKey("hog-0")}).need }
+	apply(t, m, named("hog-0"), finished("hog-0", 500, 100))
+	for i := range 40 {
+		name := fmt.Sprint("hog-", i+1)
+		apply(t, m, named(name), finished(name, 110, 100))
+	}
+	if n := need(); n < 10*mib || n > 12*mib {
+		t.Errorf("%d MiB", n/mib)
+	}
+	if m.SetNow(int64(2 * estimateLifetime)); need() != 0 {
+		t.Error("not forgotten")
+	}
+	for i := range 3 * maxPrefixes {
+		m.estimateFor(&Task{Key: wire.StrKey(fmt.Sprint("name", i))}).need = large
+	}
+	if n := len(m.memory.estimates); n > maxPrefixes {
+		t.Errorf("%d prefixes", n)
+	}
+}

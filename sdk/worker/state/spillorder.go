@@ -1,0 +1,144 @@
+package state
+
+import "github.com/gdask/gdask/sdk/helper/heap"
+
+// orderedSize is the size in bytes from which a value's place in the spill order depends on
+// the tasks that need it. For smaller values, that would cost more than it saves.
+const orderedSize = 32 << 10
+
+// spillOrder holds the spillable values. They are spilled in this order:
+//
+//  1. Values that no assigned task needs, least recently used first.
+//  2. Inputs of tasks that have not started, those of the least urgent task first.
+//  3. Results and inputs of the tasks that finished last, since the scheduler is about to
+//     free them or to assign their dependents.
+//
+// Inputs of running tasks are not spilled, because that would free nothing.
+type spillOrder struct {
+	head, tail *Task            // list of values that are not needed, linked through their tasks; most recently used first
+	needed     heap.Heap[*Task] // least urgent first
+	finished   uint32           // number of runs; see Task.usedAt
+}
+
+func newSpillOrder() spillOrder {
+	return spillOrder{needed: heap.NewIndexed(
+		func(a, b *Task) bool { return b.priority.less(&a.priority) },
+		func(t *Task, index int) { t.index = index },
+	)}
+}
+
+func (o *spillOrder) hasSpillable() bool { return o.tail != nil || o.needed.Len() > 0 }
+
+// isNeeded reports whether t's value belongs in spillOrder.needed.
+func (t *Task) isNeeded() bool { return t.dependents > 0 && t.Nbytes >= orderedSize }
+
+func (m *Machine) addToSpillList(t *Task) {
+	t.location = spillable
+	if t.needed = t.isNeeded(); t.needed {
+		m.memory.needed.Push(t)
+		return
+	}
+	t.older, t.newer = m.memory.head, nil
+	if t.older != nil {
+		t.older.newer = t
+	} else {
+		m.memory.tail = t
+	}
+	m.memory.head = t
+}
+
+func (m *Machine) removeFromSpillList(t *Task) {
+	if t.needed {
+		t.needed = false
+		m.memory.needed.Remove(t.index)
+		return
+	}
+	if t.newer != nil {
+		t.newer.older = t.older
+	} else {
+		m.memory.head = t.older
+	}
+	if t.older != nil {
+		t.older.newer = t.newer
+	} else {
+		m.memory.tail = t.newer
+	}
+	t.older, t.newer = nil, nil
+}
+
+// markNeeded records that a task with the given priority was assigned that needs d's value.
+func (m *Machine) markNeeded(d *Task, priority *Priority) {
+	if d.Nbytes < orderedSize || d.dependents > 1 && !priority.less(&d.priority) {
+		return
+	}
+	if d.location != spillable {
+		d.priority = *priority
+		return
+	}
+	m.removeFromSpillList(d)
+	d.priority = *priority
+	m.addToSpillList(d)
+}
+
+// markUnneeded records that no assigned task needs d's value anymore.
+func (m *Machine) markUnneeded(d *Task) {
+	if d.needed {
+		m.removeFromSpillList(d)
+		m.addToSpillList(d)
+		d.usedAt = m.memory.finished
+	}
+}
+
+// isFresh reports whether t was produced or used by one of the tasks that finished last.
+func (m *Machine) isFresh(t *Task) bool {
+	return t.usedAt != 0 && m.memory.finished-t.usedAt < 2*uint32(m.config.NThreads)
+}
+
+// spillBytes spills values until they total need bytes. It spares the inputs of next, which
+// is about to start and may be nil.
+func (m *Machine) spillBytes(need int64, next *Task) {
+	mem := &m.memory
+	spill := func(t *Task) {
+		need -= max(t.Nbytes, 1)
+		m.spill(t)
+	}
+	for need > 0 && mem.tail != nil && m.canWrite() && !m.isFresh(mem.tail) {
+		spill(mem.tail)
+	}
+	if need > 0 && mem.needed.Len() > 0 && m.canWrite() {
+		inUse := m.inputsInUse(next)
+		var spared []*Task
+		for need > 0 && mem.needed.Len() > 0 && m.canWrite() {
+			if t := mem.needed.First(); inUse[t] {
+				spared = append(spared, mem.needed.Pop())
+			} else {
+				spill(t)
+			}
+		}
+		for _, t := range spared {
+			mem.needed.Push(t)
+		}
+	}
+	for need > 0 && mem.tail != nil && m.canWrite() {
+		spill(mem.tail)
+	}
+}
+
+// inputsInUse returns the spillable inputs of the running tasks and of next, which may be nil.
+func (m *Machine) inputsInUse(next *Task) map[*Task]bool {
+	inUse := make(map[*Task]bool)
+	add := func(t *Task) {
+		for _, d := range t.Deps {
+			if d.needed {
+				inUse[d] = true
+			}
+		}
+	}
+	for i := range m.memory.runs {
+		add(m.memory.runs[i].task)
+	}
+	if next != nil {
+		add(next)
+	}
+	return inUse
+}
