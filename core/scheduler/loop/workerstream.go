@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
@@ -146,7 +148,22 @@ func (l *Loop) workerItem(w *Worker, m wire.Msg) item {
 		it.fn = func() { l.RecordEventIn(m.Topic, msg) }
 	case *wire.KeepAlive:
 	default:
-		l.Log.Warn("ignoring unknown message from worker", "worker", w.Address, "op", m.Op())
+		if run, ok := startedAlone(m); ok {
+			it.ev = state.StartedAlone{Worker: w.Address, RunID: run}
+		} else {
+			l.Log.Warn("ignoring unknown message from worker", "worker", w.Address, "op", m.Op())
+		}
 	}
 	return it
+}
+
+// startedAlone returns the run ID in a gdask-started-alone message.
+func startedAlone(m wire.Msg) (run int64, ok bool) {
+	u, ok := m.(*wire.UnknownMsg)
+	if !ok || u.Name != "gdask-started-alone" {
+		return 0, false
+	}
+	field, _ := u.Map.Field("run_id")
+	run, _, err := msgp.ReadInt64Bytes(field.Raw)
+	return run, err == nil
 }

@@ -44,6 +44,7 @@ func (m *Machine) validate() {
 		{"operations", m.operations.check},
 		{"records", m.records.check},
 		{"watchdog", m.watchdog.check},
+		{"suspects", checkSuspects},
 	} {
 		part.check(m, func(what string, k wire.Key) { m.reportBroken(part.name+": "+what, k) })
 	}

@@ -294,7 +294,7 @@ func (p *placement) check(m *Machine, report reportFunc) {
 		if waits != (queued[t] == 1) || queued[t] > 1 || t.state == Queued && !listed[t.restrictions] {
 			report(t.state.String()+" is inconsistent with the queues", t.key)
 		}
-		if t.state == NoWorker {
+		if t.state == NoWorker && !t.isHeld() {
 			if now, _ := m.placement.placeable(t.restrictions); now {
 				report("no-worker, but a worker can run it", t.key)
 			}

@@ -286,6 +286,9 @@ func (x *explainer) processing(t *task) {
 	if silent := x.m.event.now.Sub(w.lastSeen); silent > minSilence {
 		x.addLine("worker %s has been unresponsive %s", w.address, x.sinceText(w.lastSeen))
 	}
+	if t.rare != nil && t.rare.suspect != nil && w.runsAlone() {
+		x.addLine("%v runs alone, because it may need all of the worker's memory", t.key)
+	}
 	if t.suspicious > 0 {
 		x.addLine("%s died while processing %v; it fails after more than %d deaths (allowed-failures)",
 			units.Count(int(t.suspicious), "worker"), t.key, x.m.config.AllowedFailures)

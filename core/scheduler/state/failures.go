@@ -93,7 +93,8 @@ func (m *Machine) erredReleased(t *task) {
 	if old != nil && old.Key == t.key {
 		t.rare.retried += max(len(t.rare.deaths), 1)
 	}
-	t.suspicious, t.rare.deaths = 0, nil
+	t.suspicious, t.rare.deaths, t.rare.heldFor = 0, nil, nil
+	m.clearSuspect(t)
 	m.setState(t, Released)
 	if recorded {
 		m.journal.amend(t)

@@ -306,7 +306,7 @@ const maxNamedKinds = 3
 func (w *worker) kindsOfTasks() string {
 	var kinds []string
 	for _, t := range w.processing {
-		if len(kinds) < maxNamedKinds && t.mayBeCauseOf(w.death) && !slices.Contains(kinds, t.prefix.name) {
+		if len(kinds) < maxNamedKinds && w.death.mayBeCausedBy(t.key) && !slices.Contains(kinds, t.prefix.name) {
 			kinds = append(kinds, t.prefix.name)
 		}
 	}

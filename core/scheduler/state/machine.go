@@ -25,6 +25,7 @@
 //   - shares.go: how programs, and small and large graphs, share the threads
 //   - unreadable.go: inputs that cannot be transferred to a worker
 //   - shuffles.go: P2P shuffles
+//   - workerdeath.go: blame for deaths, and running tasks alone after memory ran out
 package state
 
 import (
@@ -157,6 +158,7 @@ func (e Tick) apply(m *Machine) {
 		m.placement.workersChanged() // lost workers may no longer be expected to reconnect
 	}
 	m.placement.checkNoWorkerTimeouts()
+	m.failHeldTasks()
 	m.sendPendingErrors()
 	m.countSureExits()
 	m.placement.findStalledTasks()

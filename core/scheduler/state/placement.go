@@ -4,7 +4,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -272,18 +271,20 @@ func (p *placement) estimateSeconds(t *task) float64 {
 	return t.prefix.guessDuration(p.config.UnknownTaskDuration)
 }
 
-// assign sends a task to a worker, or fails the task if its inputs exceed the worker's
-// memory.
+// assign sends a task to a worker, or to a larger one if it may not fit. It fails the task
+// if its inputs are too large for any worker.
 func (p *placement) assign(t *task, w *worker) {
 	if t.state == Queued || t.state == NoWorker {
 		p.removeFromQueue(t)
 	}
 	expected, inputBytes := p.estimateOn(t, w)
-	if limit := w.registration.MemoryLimit; limit > 0 && inputBytes > limit && p.config.Terminate > 0 {
-		t.setCause(failure.InputsTooLarge(t.key, inputBytes, w.address, limit, len(t.dependents) == 0))
-		p.machine.setState(t, Released)
-		p.transitions.recommend(t, Erred)
-		return
+	if limit := w.capacity(); inputBytes > limit || t.tooSmall() >= limit {
+		if w = p.findRoom(t, w, inputBytes); w == nil {
+			p.machine.setState(t, Released)
+			p.transitions.recommend(t, Erred)
+			return
+		}
+		expected, _ = p.estimateOn(t, w)
 	}
 	p.machine.setState(t, Processing)
 	p.assignTo(t, w, expected)
@@ -336,7 +337,7 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 		c.Runtime = t.restrictions.runtime
 	}
 	c.Program = t.restrictions.program
-	c.ResourceRestrictions = t.restrictions.resources
+	c.ResourceRestrictions, c.Memory = t.restrictions.resources, t.memoryOn(w)
 	if x := t.rare; x != nil {
 		c.Annotations, c.Timeout = x.annotations, x.timeout
 	}

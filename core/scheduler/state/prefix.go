@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/core/scheduler/state/memoryneed"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -29,6 +30,7 @@ type prefix struct {
 	results            int64       // number of results measured for meanBytes
 	resultType         *resultType // type of the most recent result
 	assumed            assumedDurations
+	need               memoryneed.Estimate
 	inputs             []string // prefixes of the tasks' dependencies, collected since the prefix was last empty
 }
 
@@ -181,6 +183,7 @@ func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
 	}
 	p.finished++
 	p.results++
+	p.need.Finished(len(m.workers.list))
 	p.meanBytes += (float64(max(r.Nbytes, 0)) - p.meanBytes) / float64(min(p.results, 16))
 	t.resultType = p.resultTypeOf(r)
 	if len(p.assumed.tasks) > 0 && p.results&(p.results-1) == 0 { // repeat at powers of two: early runs may be slower

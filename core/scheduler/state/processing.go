@@ -314,7 +314,8 @@ func (e Reschedule) apply(m *Machine) {
 		next := Released
 		if e.Death != nil {
 			death := w.programDeath(e.Death)
-			if m.blame(t, w, death) {
+			if cause := m.blame(t, w, death, t.isAlone()); cause != nil {
+				t.setCause(cause)
 				next = Erred
 			}
 			m.programDied(t, w, death, next == Erred)

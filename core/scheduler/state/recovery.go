@@ -161,6 +161,7 @@ func (e Recover) apply(m *Machine) {
 		c.journal = m.journal
 	}
 	m.shuffles.recover(e.State)
+	m.recoverSuspects(e.State)
 	if len(r.absent) == 0 || len(r.tasks) == 0 {
 		m.finishRecovery()
 	}

@@ -43,6 +43,7 @@ type AddWorker struct {
 	Running   []wire.RunningTask // tasks that a reconnecting worker is still running
 	Withdrawn map[string]string  // runtimes that the worker could not start, with the reasons; they are not in Runtimes
 
+	RunsAlone    bool // it honors wire.ComputeTask.Memory and reports StartedAlone
 	KeptShuffles bool // it still has its shards of the previous scheduler's shuffles
 }
 
@@ -149,6 +150,7 @@ func (e RemoveWorker) apply(m *Machine) {
 	if w.death == nil {
 		w.death = w.newDeath() // completed later by the supervisor's report
 	}
+	w.death.noteRuns(w)
 	if e.Cause != "" {
 		w.death.Cause, w.death.ReportExpected = e.Cause, false
 	}

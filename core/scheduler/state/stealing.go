@@ -71,7 +71,7 @@ func (s *stealing) canTake(w *worker, t *task) bool {
 		return false
 	}
 	_, inputBytes := s.placement.estimateOn(t, w)
-	return w.registration.MemoryLimit <= 0 || inputBytes <= w.registration.MemoryLimit
+	return inputBytes <= w.capacity() && (t.tooSmall() < w.capacity() || t.processingOn.capacity() <= w.capacity())
 }
 
 // moveTask reassigns a task that its worker has given up.

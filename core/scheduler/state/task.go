@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/usage"
 	"github.com/gdask/gdask/sdk/helper/keytable"
@@ -86,6 +87,8 @@ type rareFields struct {
 	cause           *failure.Cause // why the task erred
 	erredOn         []string
 	deaths          []*failure.Death
+	suspect         *record.Suspect    // set if the task must run alone
+	heldFor         *worker            // lost worker whose exit report decides whether the task fails
 	unrunnableSince time.Time          // when the task entered the no-worker state
 	unreadableOn    []string           // addresses of the workers that could not read the result
 	readError       string             // most recent read error

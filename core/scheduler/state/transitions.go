@@ -253,7 +253,13 @@ func (m *Machine) setState(t *task, s State) {
 }
 
 // place finds a worker or a queue for a ready task.
-func (m *Machine) place(t *task) { m.placement.place(t) }
+func (m *Machine) place(t *task) {
+	if t.isHeld() {
+		m.hold(t)
+		return
+	}
+	m.placement.place(t)
+}
 
 // releasedWaiting schedules t along with any of its dependencies that are not in memory.
 func (m *Machine) releasedWaiting(t *task) {
@@ -418,6 +424,7 @@ func (m *Machine) memoryReleased(t *task) {
 func (m *Machine) toForgotten(t *task) {
 	m.replicas.free(t)
 	m.freeErred(t)
+	m.clearSuspect(t)
 	inMemory := t.state == Memory
 	m.setState(t, Forgotten)
 	m.records.forgotten(t.key, &m.output)

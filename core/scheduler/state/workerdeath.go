@@ -1,10 +1,15 @@
 package state
 
 import (
+	"cmp"
+	"math"
 	"slices"
+	"strings"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/core/scheduler/state/memoryneed"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -14,15 +19,28 @@ type workerDeath struct {
 	failure.Death
 	pid         int
 	expected    bool           // stopped deliberately, or finished its work
-	blamedTasks []wire.Key     // tasks that may have killed the worker
+	blamedTasks []blamedRun    // tasks whose blame a later report may change
 	running     []wire.Key     // tasks that had started, if the worker could tell; no others are blamed
+	alone       wire.Key       // the task that was running by itself, if any
+	seceded     []wire.Key     // tasks that were running outside the thread pool
 	event       *history.Event // nil if the exit was expected
 	tasks       string         // prefixes of the tasks it was processing
 }
 
-// mayBeCauseOf reports whether a task that the worker was processing may have killed it.
-func (t *task) mayBeCauseOf(d *workerDeath) bool {
-	return len(d.running) == 0 || slices.Contains(d.running, t.key)
+type blamedRun struct {
+	key wire.Key
+	run int64
+}
+
+// mayBeCausedBy reports whether a task that the worker was processing may have killed it.
+func (d *workerDeath) mayBeCausedBy(k wire.Key) bool {
+	switch {
+	case len(d.running) > 0:
+		return slices.Contains(d.running, k)
+	case d.OutOfMemory && d.alone != "":
+		return k == d.alone || slices.Contains(d.seceded, k)
+	}
+	return true
 }
 
 func (w *worker) newDeath() *workerDeath {
@@ -59,33 +77,63 @@ func (w *worker) exitIsReported() bool {
 // taskLostWorker unassigns t from a lost worker so that it can run elsewhere. The task
 // fails instead if too many workers have died while processing it.
 func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
-	if !expected && t.mayBeCauseOf(w.death) {
-		w.death.blamedTasks = append(w.death.blamedTasks, t.key)
-		if m.blame(t, w, &w.death.Death) {
-			m.addKilledRun(t, w, t.cause())
-			t.recommended = noRecommendation // restarting its shuffle would otherwise retry it
-			m.transition(t, Erred)           // immediately, before a dependent can restart it
-			return
+	var cause *failure.Cause
+	if d := w.death; !expected && d.mayBeCausedBy(t.key) {
+		if !d.OutOfMemory { // otherwise a later report changes nothing
+			d.blamedTasks = append(d.blamedTasks, blamedRun{t.key, t.runID})
 		}
+		cause = m.blame(t, w, &d.Death, d.alone == t.key)
 	}
-	m.removeProcessing(t)
-	m.addAbandonedRun(t, w)
+	switch {
+	case cause == nil:
+		m.removeProcessing(t)
+		m.addAbandonedRun(t, w)
+	case w.runsAlone() && !cause.IsComplete(): // the report may excuse the task
+		if x := &m.records.exits; !slices.Contains(x.awaited, w) {
+			x.awaited = append(x.awaited, w)
+		}
+		m.addKilledRun(t, w, cause)
+		m.removeProcessing(t)
+		t.rare.heldFor = w
+	default:
+		t.setCause(cause)
+		m.addKilledRun(t, w, cause)
+		t.recommended = noRecommendation // restarting its shuffle would otherwise retry it
+		m.transition(t, Erred)           // immediately, before a dependent can restart it
+		return
+	}
 	m.toReleased(t)
 }
 
-// blame counts a death against t. If that exceeds the allowed failures, it sets the
-// task's failure cause and returns true.
-func (m *Machine) blame(t *task, w *worker, death *failure.Death) (failed bool) {
-	t.suspicious++
+// blame counts a death against t. It returns a cause if the task must fail. alone
+// indicates that the worker had started the task by itself.
+func (m *Machine) blame(t *task, w *worker, death *failure.Death, alone bool) *failure.Cause {
 	t.prefix.suspicious++
 	x := t.rareFields()
 	x.deaths = append(x.deaths, death)
-	m.journal.amend(t)
-	if int(t.suspicious) <= m.config.AllowedFailures {
-		return false
+	return m.judge(t, w, t.runID, alone)
+}
+
+// judge decides what follows for t from a death during the given run.
+func (m *Machine) judge(t *task, w *worker, run int64, alone bool) *failure.Cause {
+	x, allowed := t.rare, m.config.AllowedFailures
+	defer m.journal.amend(t)
+	outOfMemory := w.runsAlone() && x.deaths[len(x.deaths)-1].OutOfMemory
+	if outOfMemory && m.excuse(t, w, run, alone) {
+		return nil
 	}
-	t.setCause(failure.KilledWorker(t.key, x.deaths, int(t.suspicious), m.config.AllowedFailures, w.address))
-	return true
+	t.suspicious++
+	if outOfMemory {
+		s := m.shortageOf(t, w)
+		// Dying alone shows that the task also caused the death that made it a suspect.
+		if alone && int(t.suspicious)+min(x.suspect.Excused, 1) > allowed || s.InputBytes > s.Limit {
+			return failure.OutOfMemory(t.key, x.deaths, allowed, s)
+		}
+	}
+	if int(t.suspicious) <= allowed {
+		return nil
+	}
+	return failure.KilledWorker(t.key, x.deaths, max(int(t.suspicious), len(x.deaths)), allowed, w.address)
 }
 
 // WorkerExit reports how a worker process exited, for use in KilledWorker errors. If
@@ -114,7 +162,8 @@ func (e WorkerExit) apply(m *Machine) {
 		if e.matches(w) && (!w.death.Reported || w.death.pid == e.Pid) {
 			w.death.setReport(e)
 			m.correctEndEvent(w, false)
-			m.clearSuspicion(w)
+			m.reviseBlame(w)
+			m.failHeldTasks()
 			m.countSureExits()
 			m.sendPendingErrors()
 			return
@@ -142,23 +191,256 @@ func (e WorkerExit) matches(w *worker) bool {
 	return e.Address == w.address
 }
 
-// clearSuspicion withdraws the blame from a worker's tasks if its exit turns out to have
-// been expected. Tasks that have already failed remain erred.
-func (m *Machine) clearSuspicion(w *worker) {
-	if !w.death.expected || w.death.OutOfMemory {
+// reviseBlame corrects the blame for a death whose report arrived after the worker was
+// removed. Tasks that have already failed remain erred.
+func (m *Machine) reviseBlame(w *worker) {
+	d := w.death
+	rejudge := d.OutOfMemory && w.runsAlone()
+	if !rejudge && (!d.expected || d.OutOfMemory) {
 		return
 	}
-	for _, k := range w.death.blamedTasks {
-		t := m.tasks.Get(k)
-		if t == nil || t.state == Erred || t.rare == nil {
+	for _, b := range d.blamedTasks {
+		t := m.tasks.Get(b.key)
+		if t == nil || t.state == Erred || t.rare == nil || !slices.Contains(t.rare.deaths, &d.Death) {
 			continue
 		}
-		if i := slices.Index(t.rare.deaths, &w.death.Death); i >= 0 {
-			t.rare.deaths = slices.Delete(t.rare.deaths, i, i+1)
-			t.suspicious--
+		x := t.rare
+		x.deaths = slices.DeleteFunc(slices.Clone(x.deaths), func(other *failure.Death) bool { return other == &d.Death }) // the history shares the slice
+		t.suspicious--
+		var cause *failure.Cause
+		if rejudge && d.mayBeCausedBy(t.key) {
+			x.deaths = append(x.deaths, &d.Death)
+			cause = m.judge(t, w, b.run, d.alone == t.key)
+		} else {
 			t.prefix.acquitted++
 			m.journal.amend(t)
 		}
+		if x.heldFor == w {
+			m.endHold(t, cause)
+		}
 	}
-	w.death.blamedTasks = nil
+	d.blamedTasks = nil
+}
+
+// A task that would fail because of a death is held in the no-worker state until the
+// exit report arrives, since that may show that the worker ran out of memory.
+
+func (t *task) isHeld() bool { return t.rare != nil && t.rare.heldFor != nil }
+
+// hold keeps a ready task from running.
+func (m *Machine) hold(t *task) {
+	if t.state == Waiting {
+		m.setState(t, NoWorker)
+		m.placement.lastStamp++
+		m.placement.addUnrunnable(t)
+	}
+}
+
+// endHold fails a held task, or lets it run if cause is nil.
+func (m *Machine) endHold(t *task, cause *failure.Cause) {
+	t.rare.heldFor = nil
+	switch {
+	case cause != nil && (t.state == Waiting || t.state == NoWorker):
+		t.setCause(cause)
+		m.transitions.recommend(t, Erred)
+	case t.state == NoWorker:
+		m.transitions.recommend(t, Processing)
+	}
+}
+
+// failHeldTasks fails the held tasks that a report did not excuse, or whose report is overdue.
+func (m *Machine) failHeldTasks() {
+	x := &m.records.exits
+	if len(x.awaited) == 0 {
+		return
+	}
+	x.awaited = slices.DeleteFunc(x.awaited, func(w *worker) bool {
+		if !w.death.Reported && m.event.now.Sub(w.lastSeen) < exitReportTimeout {
+			return false
+		}
+		w.death.ReportExpected = false // do not delay the error a second time
+		for _, b := range w.death.blamedTasks {
+			if t := m.tasks.Get(b.key); t != nil && t.rare != nil && t.rare.heldFor == w {
+				deaths := t.rare.deaths
+				m.endHold(t, failure.KilledWorker(t.key, deaths, max(int(t.suspicious), len(deaths)), m.config.AllowedFailures, w.address))
+			}
+		}
+		return true
+	})
+	m.runTransitions()
+}
+
+// An out-of-memory death does not show which task is too large, or whether any is. The
+// tasks become suspects, which run alone from then on, and only their deaths alone count
+// toward allowed-failures.
+
+const (
+	// maxExcused is the number of deaths that are excused per task. It ends jobs in which
+	// memory runs out for another reason, such as a leak or a seceded task.
+	maxExcused = 10
+	// maxOversize is the multiple of a worker's memory limit up to which inputs are worth
+	// fetching. Spilled inputs are memory-mapped, so a task that only reads them may succeed.
+	maxOversize = 4
+)
+
+// runsAlone reports whether w can be asked to run a task alone.
+func (w *worker) runsAlone() bool { return w.registration.RunsAlone && w.registration.MemoryLimit > 0 }
+
+// capacity returns the worker's memory limit, or the maximum if it has none.
+func (w *worker) capacity() int64 {
+	if w.registration.MemoryLimit <= 0 {
+		return math.MaxInt64
+	}
+	return w.registration.MemoryLimit
+}
+
+// StartedAlone reports that a worker started a run for which it reserved all of its memory.
+type StartedAlone struct {
+	Worker string
+	RunID  int64
+}
+
+func (e StartedAlone) apply(m *Machine) {
+	if w := m.reportingWorker(e.Worker); w != nil {
+		w.aloneRun = e.RunID
+	}
+}
+
+// isAlone reports whether a processing task is running by itself.
+func (t *task) isAlone() bool {
+	return t.runID == t.processingOn.aloneRun && t.runID != 0 && !t.is(flagSeceded)
+}
+
+// noteRuns records what a lost worker is known to have been running.
+func (d *workerDeath) noteRuns(w *worker) {
+	for _, t := range w.processing {
+		if t.isAlone() {
+			d.alone = t.key
+		} else if t.is(flagSeceded) {
+			d.seceded = append(d.seceded, t.key)
+		}
+	}
+}
+
+// makeSuspect makes t run alone, and returns its record.
+func (t *task) makeSuspect() *record.Suspect {
+	x := t.rareFields()
+	if x.suspect == nil {
+		x.suspect = &record.Suspect{}
+	}
+	return x.suspect
+}
+
+// clearSuspect undoes makeSuspect.
+func (m *Machine) clearSuspect(t *task) {
+	if t.rare != nil && t.rare.suspect != nil {
+		t.rare.suspect = nil
+		m.journal.add(record.Suspects.Delete(string(t.key)))
+	}
+}
+
+// recoverSuspects restores the suspects from the journal.
+func (m *Machine) recoverSuspects(saved *record.State) {
+	for _, s := range record.Suspects.All(saved) {
+		if t := m.tasks.Get(wire.Key(s.Key)); t != nil {
+			*t.makeSuspect() = s.Value
+		} else {
+			m.journal.add(record.Suspects.Delete(s.Key))
+		}
+	}
+}
+
+// excuse learns from an out-of-memory death, and reports whether the task deserves
+// another attempt that does not count: it was not alone, or a larger worker can try it.
+func (m *Machine) excuse(t *task, w *worker, run int64, alone bool) bool {
+	s, limit, most := t.makeSuspect(), w.capacity(), maxExcused
+	t.prefix.need.Raise(memoryneed.Death{Limit: limit, Alone: alone, Run: run, LastRun: m.placement.lastRunID})
+	if alone {
+		s.TooSmall = max(s.TooSmall, limit)
+	}
+	hasLarger := m.placement.largestWorker(t, w) != w
+	if !hasLarger && m.shortageOf(t, w).InputBytes > limit {
+		most = 1 // fetching the inputs can be enough to kill the worker
+	}
+	excused := (!alone || hasLarger) && s.Excused < most
+	if excused {
+		s.Excused++
+	}
+	m.journal.add(record.Suspects.Put(string(t.key), *s))
+	return excused
+}
+
+func (s *shared) shortageOf(t *task, w *worker) failure.Shortage {
+	limit := w.registration.MemoryLimit
+	r := failure.Shortage{
+		Limit: limit, Threshold: int64(s.config.Terminate * float64(limit)), Used: clampBytes(w.metrics.Memory),
+		Python: t.restrictions.runtime == pythonRuntime, Inputs: len(t.dependencies),
+	}
+	for _, e := range t.dependencies {
+		r.InputBytes += s.sizeOf(e.task)
+		r.LargestInput = max(r.LargestInput, s.sizeOf(e.task))
+	}
+	return r
+}
+
+// tooSmall returns the largest memory limit under which t, or recently another task with
+// its prefix, died alone. It is 0 if none did.
+func (t *task) tooSmall() int64 {
+	if t.rare != nil && t.rare.suspect != nil {
+		return max(t.rare.suspect.TooSmall, t.prefix.need.TooSmall)
+	}
+	return t.prefix.need.TooSmall
+}
+
+// memoryOn returns the memory that w must reserve for t; see wire.ComputeTask.Memory.
+func (t *task) memoryOn(w *worker) int64 {
+	switch {
+	case !w.runsAlone():
+		return 0
+	case t.rare != nil && t.rare.suspect != nil:
+		return w.registration.MemoryLimit
+	}
+	return min(t.prefix.need.Bytes, w.registration.MemoryLimit)
+}
+
+// largestWorker returns the least busy of the workers with the highest memory limit that
+// can run t, or w if none has a higher limit than w.
+func (p *placement) largestWorker(t *task, w *worker) *worker {
+	best := w
+	for _, c := range p.workers.list {
+		if c.capacity() <= w.capacity() || !c.isStaying() || !t.restrictions.allows(c) || p.tasks.unreadable > 0 && t.unsafeInputs(c) > 0 {
+			continue
+		}
+		if cmp.Or(cmp.Compare(best.capacity(), c.capacity()), cmp.Compare(c.usedSlots()*best.nthreads, best.usedSlots()*c.nthreads)) < 0 {
+			best = c
+		}
+	}
+	return best
+}
+
+// findRoom returns the worker for a task that may not fit in w. It returns nil and sets
+// the task's cause if the inputs are too large to try.
+func (p *placement) findRoom(t *task, w *worker, inputBytes int64) *worker {
+	if w = p.largestWorker(t, w); inputBytes <= w.capacity() || p.config.Terminate <= 0 {
+		return w
+	}
+	copiesInputs := strings.HasPrefix(t.prefix.name, "finalize") // Dask's task that concatenates a collection for compute
+	if !w.runsAlone() || copiesInputs || inputBytes/maxOversize > w.capacity() {
+		t.setCause(failure.InputsTooLarge(t.key, w.address, p.shortageOf(t, w), len(t.dependents) == 0))
+		return nil
+	}
+	t.makeSuspect()
+	return w
+}
+
+// checkSuspects verifies that excuses are bounded and that every held task has a deadline.
+func checkSuspects(m *Machine, report reportFunc) {
+	for t := range m.tasks.All() {
+		if t.rare != nil && t.rare.suspect != nil && t.rare.suspect.Excused > maxExcused {
+			report("too many deaths were excused", t.key)
+		}
+		if t.isHeld() && (!slices.Contains(m.records.exits.awaited, t.rare.heldFor) || t.state == Queued) {
+			report("held, but queued or not waiting for a report", t.key)
+		}
+	}
 }

@@ -22,6 +22,7 @@ const (
 // may reconnect, so an exit is counted only once it is confirmed.
 type workerExits struct {
 	unsure  []*worker // lost workers that may still reconnect or get an exit report
+	awaited []*worker // lost workers whose exit report decides whether a task fails
 	latest  []*WorkerEnd
 	reasons map[string]int64
 	crashed map[string]*crashes // keyed by nanny and by name, which survive a restart

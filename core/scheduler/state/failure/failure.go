@@ -57,8 +57,8 @@ func (c *Cause) Message(k wire.Key) *wire.TaskErred {
 }
 
 // exceptionWithDeaths returns the exception for Python clients, with a note describing
-// each worker death. Dask's KilledWorker has no field for this, but Python prints notes
-// at the end of the traceback.
+// each worker death and one for the task's memory need. Dask's KilledWorker has no field
+// for these, but Python prints notes at the end of the traceback.
 func (c *Cause) exceptionWithDeaths() wire.Opaque {
 	exception, isOurs := strings.CutSuffix(c.Exception.Text(), ".")
 	if len(c.Deaths) == 0 || !isOurs {
@@ -67,6 +67,9 @@ func (c *Cause) exceptionWithDeaths() wire.Opaque {
 	var notes []string
 	for _, d := range c.Deaths {
 		notes = append(notes, d.processName()+": "+d.describe())
+	}
+	if _, need, found := strings.Cut(c.ExceptionText, "\n"+needLine); found {
+		notes = append(notes, needLine+need)
 	}
 	return wire.BytesOpaque(pickle.Value(exception).WithNotes(notes...).Bytes())
 }
@@ -88,14 +91,17 @@ func builtin(class string, k wire.Key, text string) *Cause {
 func KilledWorker(k wire.Key, deaths []*Death, count, allowed int, lastAddress string) *Cause {
 	lastWorker := pickle.Call("types", "SimpleNamespace").WithAttributes(map[string]pickle.Value{"address": pickle.Text(lastAddress)})
 	exception := pickle.Call("distributed.scheduler", "KilledWorker", pickle.Text(k.String()), lastWorker, pickle.Int(allowed))
-	who := units.Count(count, "worker")
-	if slices.ContainsFunc(deaths, func(d *Death) bool { return d.ProgramName != "" }) {
-		who = units.Count(count, "process")
-	}
 	c := pickled(k, exception, fmt.Sprintf("KilledWorker: %s died while processing task %s, but allowed-failures is %d; the last one was %s",
-		who, k, allowed, lastAddress))
+		countProcesses(count, deaths), k, allowed, lastAddress))
 	c.Deaths = deaths
 	return c
+}
+
+func countProcesses(count int, deaths []*Death) string {
+	if slices.ContainsFunc(deaths, func(d *Death) bool { return d.ProgramName != "" }) {
+		return units.Count(count, "process")
+	}
+	return units.Count(count, "worker")
 }
 
 // Unrunnable returns the cause for a task that no worker can run. requirements describes
@@ -145,9 +151,10 @@ func ActorLost(k wire.Key) *Cause {
 // InputsTooLarge returns the cause for a task whose inputs exceed the worker's memory
 // limit. It uses Dask's wording so that users can search for existing advice. last
 // indicates that the task has no dependents.
-func InputsTooLarge(k wire.Key, inputBytes int64, worker string, memoryLimit int64, last bool) *Cause {
+func InputsTooLarge(k wire.Key, worker string, s Shortage, last bool) *Cause {
 	text := fmt.Sprintf("Task %s has %s worth of input dependencies, but worker %s has memory_limit set to %s. Use smaller chunks, or raise memory_limit.",
-		k, units.FormatBytes(inputBytes), worker, units.FormatBytes(memoryLimit))
+		k, units.FormatBytes(s.InputBytes), worker, units.FormatBytes(s.Limit))
+	text += " " + s.advice(0)
 	if last {
 		text += " It seems like you called client.compute() on a huge collection. Consider writing to distributed storage or slicing/reducing first."
 	}

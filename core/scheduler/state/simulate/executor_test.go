@@ -26,6 +26,7 @@ type taskRun struct {
 	since     time.Duration
 	ended     bool
 	cancelled bool
+	alone     bool // the worker reserved all of its memory for the run
 	seceded   bool
 	hasLeft   bool   // the run has seceded at least once
 	onRejoin  func() // called when the run gets a slot again
@@ -40,7 +41,7 @@ func (x *executor) submit(t *workerstate.Task) {
 		w.fail(t.Key, "%s runs %v, which is unknown or runs there already", x.worker.name, t.Key)
 		return
 	}
-	r := &taskRun{executor: x, model: model}
+	r := &taskRun{executor: x, model: model, alone: x.worker.isAlone(t)}
 	for _, in := range t.Deps {
 		if in.State != workerstate.Memory {
 			w.fail(t.Key, "%s runs %v without its input %v, which is %v there", x.worker.name, t.Key, in.Key, in.State)
@@ -156,6 +157,8 @@ func (r *taskRun) begin() {
 		r.after(takes, func() { r.finish(&workerstate.Done{Reschedule: true}) })
 	case p.behaviour == killsWorker && again:
 		r.after(takes, r.killWorker)
+	case p.behaviour == tooLarge, p.behaviour == needsRoom && !r.alone:
+		r.after(takes, r.runOutOfMemory)
 	case p.behaviour == secedes:
 		r.after(takes/2, func() { r.secede(); r.after(takes/2, r.succeed) })
 	case p.behaviour == rejoins:

@@ -32,6 +32,7 @@ type taskModel struct {
 	borrowed           bool // wanted by another client that holds none of its inputs
 	attempts           int  // number of runs started
 	deaths             int  // number of workers that died while running it
+	excused            int  // number of workers that ran out of memory while processing it
 	children           []*taskModel
 }
 
@@ -54,6 +55,8 @@ const (
 	submits               // gives up its slot, submits tasks and waits for them
 	killsWorker           // kills its worker a few times, then succeeds
 	failsLater            // succeeds a few times, then always fails
+	needsRoom             // runs out of memory unless it runs alone
+	tooLarge              // always runs out of memory
 )
 
 func newOracle() *oracle { return &oracle{tasks: map[wire.Key]*taskModel{}} }

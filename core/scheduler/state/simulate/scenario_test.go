@@ -10,12 +10,14 @@ type scenario struct {
 	frequentRescheduling bool // many tasks secede, rejoin or reschedule
 	memoryPressure       bool // worker processes grow until they pause and collect garbage
 	unreliableValues     bool // many results are unserializable, not recomputable, or actors
+	outOfMemory          bool // some tasks kill their worker unless they run alone, and some even then
 }
 
 // newScenario picks a random scenario for the world.
 func (w *World) newScenario() scenario {
 	return scenario{
 		unevenLoad: w.chance(15), frequentResubmits: w.chance(15), frequentRescheduling: w.chance(10), memoryPressure: w.chance(20), unreliableValues: w.chance(15),
+		outOfMemory: w.Seed%5 == 3,
 	}
 }
 
@@ -49,6 +51,14 @@ func (w *World) adaptProgram(p *program) {
 			p.behaviour = rejoins
 		case n < 50:
 			p.behaviour, p.times = reschedules, 1+w.rng.IntN(4)
+		}
+	}
+	if w.scenario.outOfMemory && p.behaviour == succeeds {
+		switch n := w.rng.IntN(100); {
+		case n < 8:
+			p.behaviour = needsRoom
+		case n < 10:
+			p.behaviour = tooLarge
 		}
 	}
 	if w.scenario.unreliableValues && p.behaviour == succeeds && w.chance(10) {

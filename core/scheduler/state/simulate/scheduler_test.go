@@ -32,7 +32,8 @@ type session struct {
 	worker   *worker
 	link     *link
 	gone     bool
-	closing  bool // the worker is expected to exit
+	aloneRun int64 // latest run that the worker started alone
+	closing  bool  // the worker is expected to exit
 }
 
 func newScheduler(w *World) *scheduler {
@@ -161,7 +162,9 @@ func (s *scheduler) removeWorker(ses *session) {
 	ses.gone = true
 	delete(s.sessions, n.address)
 	s.list = slices.DeleteFunc(s.list, func(x *session) bool { return x == ses })
-	if !ses.closing {
+	if n.outOfMemory {
+		s.reportOutOfMemory(ses)
+	} else if !ses.closing {
 		s.countDeath(n)
 	}
 	s.handle(state.RemoveWorker{Address: n.address, Expected: ses.closing})
@@ -244,6 +247,9 @@ func (s *scheduler) fromWorker(l *link, n *worker, m wire.Msg) {
 		s.apply(state.LongRunning{Worker: a, LongRunning: m})
 	case *wire.Reschedule:
 		s.apply(state.Reschedule{Worker: a, Reschedule: m})
+	case *startedAlone:
+		ses.aloneRun = m.run
+		s.apply(state.StartedAlone{Worker: a, RunID: m.run})
 	case *wire.StealResponse:
 		s.apply(state.StealResponse{Worker: a, StealResponse: m})
 	case *wire.RequestRefreshWhoHas:

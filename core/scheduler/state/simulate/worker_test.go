@@ -38,6 +38,8 @@ type worker struct {
 	unflushed     int      // events since the last flush
 	frozen        bool
 	dead          bool
+	memoryLimit   int64
+	outOfMemory   bool // why it is dead
 }
 
 // startWorker adds a new worker that joins after d.
@@ -48,7 +50,7 @@ func (w *World) startWorker(d time.Duration) *worker {
 		world: w, host: host, address: "tcp://" + host + ":1", name: fmt.Sprintf("w%d", i),
 		threads: 1 + w.rng.IntN(4), runtimes: []string{goRuntime}, python: w.chance(20), status: "init",
 		prefetch: w.rng.IntN(4), bandwidth: 1e6 * float64(1+w.rng.IntN(100)), calls: map[string]*call{},
-		priorities: map[int64][]float64{}, runResources: map[int64]wire.Resources{}, dask: newDaskInputs(),
+		priorities: map[int64][]float64{}, runResources: map[int64]wire.Resources{}, dask: newDaskInputs(), memoryLimit: 1 << (30 + i%3/2),
 	}
 	if w.chance(40) {
 		n.resources = map[string]float64{"GPU": float64(1 + w.rng.IntN(3)), "MEM": 20}
@@ -129,6 +131,7 @@ func (n *worker) flush() {
 	for _, m := range out.Send {
 		n.send(m, alone)
 	}
+	n.reportAlone(out.Execute)
 	for _, g := range out.Gather {
 		n.gather(g)
 	}
@@ -175,6 +178,7 @@ func (n *worker) join() {
 		Address: n.address, Name: n.name, Host: n.host,
 		NThreads: n.threads, Resources: n.resources, Runtimes: n.runtimes, Status: n.status,
 	}
+	n.limitMemory(&e)
 	n.sinceSnapshot = nil
 	e.Held, e.Running = n.machine.Snapshot()
 	slices.SortFunc(e.Held, func(a, b wire.KeySize) int { return cmp.Compare(a.Key, b.Key) })

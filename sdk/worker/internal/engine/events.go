@@ -122,6 +122,7 @@ func (w *Worker) afterBatch(s *taskState) {
 		w.queueTransitions(s)
 	}
 	w.updateRuns(s, o)
+	o.Send = w.reportAlone(o.Send, o.Execute)
 	if stream := w.session.stream.Load(); stream != nil && len(o.Send) > 0 {
 		if !w.schedulerIsGDask() {
 			adaptForDask(o.Send)

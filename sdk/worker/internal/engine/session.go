@@ -163,7 +163,7 @@ func (w *Worker) registration() *wire.RegisterWorker {
 // startupInformation returns the extra fields that schedulers display for this worker:
 // its class and the results of the user's startup functions.
 func (w *Worker) startupInformation() map[string]any {
-	all := map[string]any{}
+	all := map[string]any{"gdask_runs_alone": true}
 	if w.settings.Class != "" {
 		all[wire.WorkerClass], all[wire.WorkerClassVersion] = w.settings.Class, w.settings.ClassVersion
 	}

@@ -175,7 +175,7 @@ func (p *Programs) EndLargest(own, limit int64) bool {
 		return false
 	}
 	largest.kill(process.ReasonOOM, fmt.Errorf("the program used %s, and the worker and its programs used %s in total "+
-		"(memory limit %s); give workers more memory or fewer threads, or split the data into smaller chunks",
+		"(memory limit %s); give workers more memory, or split the data into smaller chunks",
 		units.FormatBytes(programHosts[largest].Memory), units.FormatBytes(total), units.FormatBytes(limit)))
 	p.meter.mu.Lock()
 	defer p.meter.mu.Unlock()

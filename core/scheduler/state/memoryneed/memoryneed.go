@@ -1,0 +1,68 @@
+// Package memoryneed estimates how much memory the tasks of a prefix need, from the
+// out-of-memory deaths that they were involved in. Workers measure this more precisely,
+// but what a worker has measured dies with it.
+package memoryneed
+
+const (
+	// firstPatience is the number of tasks per worker that must finish before an estimate is halved.
+	firstPatience = 8
+	// maxPatience limits how far repeated deaths raise that number.
+	maxPatience = firstPatience << 10
+	// maxHalvings is the number of halvings after which an estimate is dropped.
+	maxHalvings = 4
+)
+
+// Estimate is the memory need of a task prefix. A death does not show which task caused
+// it, so the estimate starts high and falls as tasks finish. It falls more slowly each
+// time that this proves wrong, which keeps the number of deaths logarithmic in the number
+// of tasks. The zero value means that nothing is known.
+type Estimate struct {
+	Bytes    int64 // memory to reserve for each task
+	TooSmall int64 // largest memory limit under which a task died alone; 0 if none did
+
+	raisedAfter int64 // ID of the last run that was assigned before Bytes was raised
+	patience    int
+	finished    int // tasks since Bytes last changed
+	halvings    int
+}
+
+// Death describes an out-of-memory death during a run.
+type Death struct {
+	Limit   int64 // the worker's memory limit
+	Alone   bool  // no other task was running
+	Run     int64 // ID of the run
+	LastRun int64 // ID of the most recently assigned run of any task
+}
+
+// Raise updates the estimate after a death.
+func (e *Estimate) Raise(d Death) {
+	if e.halvings > 0 {
+		e.patience *= 4
+	}
+	e.patience = min(max(e.patience, firstPatience), maxPatience)
+	need := d.Limit - d.Limit/3 // one task at a time, but results can stay in memory
+	if d.Alone || e.Bytes >= need && d.Run > e.raisedAfter {
+		need = d.Limit
+	}
+	if need > e.Bytes {
+		e.Bytes, e.raisedAfter = need, d.LastRun
+	}
+	if d.Alone {
+		e.TooSmall = max(e.TooSmall, d.Limit)
+	}
+	e.finished, e.halvings = 0, 0
+}
+
+// Finished updates the estimate after a task finished in a cluster with the given number of workers.
+func (e *Estimate) Finished(workers int) {
+	if e.Bytes == 0 {
+		return
+	}
+	if e.finished++; e.finished < e.patience*workers {
+		return
+	}
+	e.Bytes, e.TooSmall, e.finished = e.Bytes/2, 0, 0
+	if e.halvings++; e.halvings == maxHalvings {
+		e.Bytes = 0
+	}
+}

@@ -1,0 +1,207 @@
+package state
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+const mebibyte = 1 << 20
+
+// joinLimited adds a supervised worker with four threads that can run a task alone.
+func (s *script) joinLimited(worker string, limit int64) {
+	s.t.Helper()
+	s.do(AddWorker{Address: worker, NThreads: 4, Status: "running", MemoryLimit: limit, GDask: true, RunsAlone: true, Nanny: "nanny-" + worker})
+}
+
+func (s *script) startAlone(worker, key string) {
+	s.t.Helper()
+	s.reserves(worker, key, s.m.workers.byAddress[worker].registration.MemoryLimit)
+	s.do(StartedAlone{Worker: worker, RunID: s.run(worker, key).RunID})
+}
+
+func (s *script) reserves(worker, key string, want int64) {
+	s.t.Helper()
+	if got := s.run(worker, key).Memory; got != want {
+		s.t.Fatalf("%s reserves %d bytes for %s, want %d", worker, got, key, want)
+	}
+}
+
+func (s *script) runOutOfMemory(worker string) {
+	s.t.Helper()
+	s.do(WorkerExit{Address: worker, Signal: "killed", OOM: true, Reason: "oom"})
+	s.lose(worker)
+}
+
+func allowFailures(n int) func(*Config) { return func(c *Config) { c.AllowedFailures = n } }
+
+func TestOnlyATaskThatRanOutOfMemoryAloneFails(t *testing.T) {
+	for name, die := range map[string]func(s *script, worker string){
+		"early report": (*script).runOutOfMemory,
+		"late report": func(s *script, worker string) {
+			s.lose(worker)
+			s.do(WorkerExit{Address: worker, Signal: "killed", OOM: true, Reason: "oom"})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(t, allowFailures(0))
+			s.joinLimited("a", 1024*mebibyte)
+			s.submit("x y z", "x", "y", "z<-y")
+			s.reserves("a", "x", 0)
+			die(s, "a")
+			s.joinLimited("b", 1024*mebibyte)
+			s.reserves("b", "x", 1024*mebibyte)
+			s.startAlone("b", "y")
+			s.skip()
+			die(s, "b")
+			s.states("x no-worker", "y erred", "z erred")
+			s.contains(s.said("c: z erred"), "KilledWorker: 2 workers died while processing task y, which does not fit",
+				"needs at least 0.95 GiB", "limit is 1.00 GiB", "4 times as many chunks", `chunks="128MiB"`)
+			if note := s.m.tasks.Get(wire.StrKey("y")).cause().Message(wire.StrKey("y")).Exception.Text(); !strings.Contains(note, "VThe task needs") {
+				t.Errorf("Python receives %q", note)
+			}
+			if x, _ := s.m.Task(wire.StrKey("x")); x.Suspicious != 0 {
+				t.Errorf("x is blamed for %d deaths", x.Suspicious)
+			}
+		})
+	}
+}
+
+func TestAHeldTaskFailsUnlessMemoryRanOut(t *testing.T) {
+	for name, end := range map[string]func(*script){
+		"crash":     func(s *script) { s.do(WorkerExit{Address: "a", ExitCode: 3}) },
+		"no report": func(s *script) { s.wait(exitReportTimeout) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(t, allowFailures(0))
+			s.joinLimited("a", 1000)
+			s.submit("x", "x")
+			s.joinLimited("b", 1000)
+			s.lose("a")
+			s.wait(exitReportTimeout / 2)
+			s.states("x no-worker")
+			end(s)
+			s.contains(s.said("c: x erred"), "1 worker died", "allowed-failures is 0")
+		})
+	}
+}
+
+func TestAProgramThatRunsOutOfMemoryReportsItsNeed(t *testing.T) {
+	s := newScript(t)
+	s.joinLimited("a", 1024*mebibyte)
+	s.submit("y", "x", "y<-x")
+	s.finish("a", "x", 300*mebibyte)
+	for i := range 4 {
+		if s.states("y processing"); i > 0 {
+			s.startAlone("a", "y")
+		}
+		s.do(Reschedule{Worker: "a", Reschedule: &wire.Reschedule{Key: wire.StrKey("y"), Death: &wire.WorkerDeath{
+			ProgramName: "p", OutOfMemory: true, Cause: "the program used 1.10 GiB, and the worker and its programs used 1.25 GiB in total",
+		}}})
+	}
+	s.contains(s.said("c: y erred"), "4 processes died", "needs at least 1.25 GiB", "300.00 MiB in 1 input", "chunk size of 64 MiB")
+}
+
+func TestDeathsAreExcusedOnlySoOften(t *testing.T) {
+	s := newScript(t, allowFailures(1))
+	s.submit("x", "x")
+	for range maxExcused + 2 {
+		s.joinLimited("a", 1000)
+		s.states("x processing")
+		s.runOutOfMemory("a")
+	}
+	s.states("x erred")
+	s.do(RetryKeys{Keys: ks("x")})
+	if s.m.tasks.Get(wire.StrKey("x")).rare.suspect != nil {
+		t.Error("a retried task is still a suspect")
+	}
+}
+
+func TestWorkersThatCannotRunATaskAloneCountEveryDeath(t *testing.T) {
+	s := newScript(t, allowFailures(0))
+	s.joinLimited("a", 1000)
+	s.submit("x", "x")
+	s.runOutOfMemory("a")
+	s.do(AddWorker{Address: "dask", Status: "running", MemoryLimit: 1000})
+	s.reserves("dask", "x", 0)
+	s.runOutOfMemory("dask")
+	s.states("x erred")
+}
+
+func TestAPrefixLearnsFromADeathAndForgets(t *testing.T) {
+	s := newScript(t)
+	s.joinLimited("a", 900)
+	s.submit("x-1", "x-1")
+	s.runOutOfMemory("a")
+	s.joinLimited("b", 900)
+	s.submit("x-2 y-1", "x-2", "y-1")
+	s.reserves("b", "x-2", 600)
+	s.reserves("b", "y-1", 0)
+	for range 32 {
+		s.submit("x-3", "x-3")
+		s.finish("b", "x-3")
+		s.release("x-3")
+	}
+	s.submit("x-4", "x-4")
+	s.reserves("b", "x-4", 0)
+}
+
+func TestATaskThatDiedAloneMovesToALargerWorker(t *testing.T) {
+	s := newScript(t, allowFailures(0))
+	s.joinLimited("a", 1000)
+	s.submit("x-1", "x-1")
+	s.runOutOfMemory("a")
+	s.joinLimited("b", 1000)
+	s.startAlone("b", "x-1")
+	s.joinLimited("large", 4000)
+	s.submit("p q r s", "p", "q", "r", "s")
+	s.joinLimited("idle", 1000)
+	s.runOutOfMemory("b")
+	s.reserves("large", "x-1", 4000)
+	s.submit("x-2", "x-2")
+	s.reserves("large", "x-2", 1000)
+	if s.m.stealing.canTake(s.m.workers.byAddress["idle"], s.m.tasks.Get(wire.StrKey("x-1"))) {
+		t.Error("a small worker may steal the task")
+	}
+	s.startAlone("large", "x-1")
+	s.runOutOfMemory("large")
+	s.states("x-1 erred")
+}
+
+func TestInputsBeyondTheLimitAreTriedOnce(t *testing.T) {
+	s := newScript(t)
+	s.joinLimited("a", 1000)
+	s.submit("y finalize-1 z", "x", "huge", "y<-x", "finalize-1<-x", "z<-huge")
+	s.finish("a", "x", 1500)
+	s.finish("a", "huge", 5000)
+	s.contains(s.said("c: finalize-1 erred"), "MemoryError")
+	s.contains(s.said("c: z erred"), "MemoryError", "16 times as many chunks")
+	s.startAlone("a", "y")
+	s.runOutOfMemory("a")
+	s.contains(s.said("c: y erred"), "KilledWorker", "needs at least 1.46 kiB")
+}
+
+func TestInputsBeyondTheLimitGoToALargerWorker(t *testing.T) {
+	s := newScript(t)
+	s.joinLimited("a", 1000)
+	s.submit("y", "x", "y<-x")
+	s.joinLimited("large", 9000)
+	s.finish("a", "x", 5000)
+	s.reserves("large", "y", 0)
+}
+
+func TestSuspicionSurvivesARestart(t *testing.T) {
+	s := newJournaled(t)
+	s.joinLimited("a", 1000)
+	s.submit("x", "x")
+	s.runOutOfMemory("a")
+	s.crash()
+	s.joinLimited("b", 1000)
+	s.reserves("b", "x", 1000)
+	s.release("x")
+	s.submit("x", "x")
+	s.crash()
+	s.joinLimited("b", 1000)
+	s.reserves("b", "x", 0)
+}
