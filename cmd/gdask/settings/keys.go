@@ -239,17 +239,19 @@ func resourceAmount(v any) (float64, error) {
 	return f, err
 }
 
-// compression parses a compression setting. It accepts Dask's algorithm names, but gdask
-// has only one algorithm, "auto".
+// compression parses a compression setting. It accepts Dask's algorithm names as "always",
+// since gdask has only one algorithm.
 func compression(v any) (string, error) {
 	text, err := config.Text(v)
 	switch text {
 	case "none", "false":
 		return "none", err
-	case "", "auto", "lz4", "snappy", "zlib", "zstd", "blosc":
+	case "", "auto":
 		return "auto", err
+	case "always", "lz4", "snappy", "zlib", "zstd", "blosc":
+		return "always", err
 	}
-	return "", config.Advice("must be auto or none")
+	return "", config.Advice("must be auto, always or none")
 }
 
 // reduceReplicas is Dask's name for the only policy that the memory manager supports.

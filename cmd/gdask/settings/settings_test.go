@@ -295,7 +295,7 @@ func TestWrongValuesAreExplained(t *testing.T) {
 		"distributed: {worker: {memory: {recent-to-old-time: 0}}}":                          {"recent-to-old-time"},
 		"distributed: {worker: {memory: {spill: 70}}}":                                      {"distributed.worker.memory.spill is 70; must be a fraction"},
 		"distributed: {worker: {memory: {spill-compression: zip}}}": {
-			`distributed.worker.memory.spill-compression is "zip"; must be auto or none`,
+			`distributed.worker.memory.spill-compression is "zip"; must be auto, always or none`,
 		},
 		"distributed: {worker: {memory: {max-spill: true}}}":         {"max-spill", "true"},
 		"distributed: {worker: {lifetime: {duration: -1}}}":          {"lifetime"},

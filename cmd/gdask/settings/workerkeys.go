@@ -59,7 +59,7 @@ func (s *Settings) memoryKeys(k *config.Keys) {
 		"for no limit", &m.Terminate, &state.Terminate).Null(0)
 	k.Fraction(prefix+"transfer", "fraction of the memory limit that incoming transfers may use; false for no limit", &m.Transfer)
 	k.Bytes(prefix+"max-spill", "maximum disk space for a worker's spilled results; 0 for no limit", &m.MaxSpill).AtLeast(0)
-	config.Var(k, prefix+"spill-compression", "compression for spilled results: auto or none", compression, &m.Compression)
+	config.Var(k, prefix+"spill-compression", "compression for spilled results: auto (when it pays), always or none", compression, &m.Compression)
 	k.Duration(prefix+"monitor-interval", "time between checks of a worker's memory", &m.Interval)
 	k.Duration(prefix+"recent-to-old-time", "time after which unmanaged memory is considered old", &state.RecentToOldTime).Positive("")
 	b := &state.Rebalance

@@ -13,7 +13,7 @@ import (
 // Unused memory is found by the garbage collector, which the runtime triggers based on
 // its own allocations. That misses shared memory, which is reused without allocating, and
 // idle processes that still hold the memory of their last values. This package therefore
-// triggers collections too.
+// triggers collections too, except for memory that is freed explicitly; see Own.
 
 const (
 	// checkInterval is the interval between checks for memory to release.
@@ -65,6 +65,9 @@ func FreeOSMemory() {
 	FreeUnused()
 	debug.FreeOSMemory()
 	waitForFinalizers()
+	process.mu.Lock()
+	defer process.mu.Unlock()
+	process.forgetPages()
 }
 
 // FreeUnused releases the shared memory cached for reuse and suspends caching for two
@@ -118,6 +121,9 @@ func (p *pool) checkUnused() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.trimFree()
+	if time.Since(p.freeAt) >= keepTime {
+		p.forgetPages()
+	}
 	p.quiet++
 	if !p.collecting && p.inUseBytes > 0 && bits.OnesCount(p.quiet) == 1 && isWorthCollecting(p.inUseBytes) {
 		p.taken, p.collecting = 0, true

@@ -52,7 +52,7 @@ func AllocatePart(n, whole int) ([]byte, error) {
 		case HasRoom(n):
 			return allocate(n)
 		case time.Now().After(deadline):
-			return nil, &NoRoomError{Size: int64(n), Limit: debug.SetMemoryLimit(-1), Err: err}
+			return nil, &NoRoomError{Size: int64(n), Limit: debug.SetMemoryLimit(-1) - allowance.Load(), Err: err}
 		}
 	}
 }

@@ -25,7 +25,8 @@
 //
 // Go frees only memory that it allocated, which is why files are mapped over heap pages.
 // The garbage collector tracks the uses of a value within a process, and the kernel
-// counts the processes.
+// counts the processes. Code that only passes a value from one process to another knows
+// when it is done, and frees the memory immediately; see [Own].
 //
 // # When values are shared
 //

@@ -33,7 +33,7 @@ func HasRoom(n int) bool {
 	m := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(m)
 	used, limit := m[0].Value.Uint64()-m[1].Value.Uint64(), m[2].Value.Uint64()
-	room := int64(min(limit, math.MaxInt64/2) / 4 * 5)
+	room := (int64(min(limit, math.MaxInt64/2)) - allowance.Load()) / 4 * 5
 	if d := disk.Load(); d != nil && d.Room > 0 {
 		room = min(room, d.Room)
 	}
@@ -41,8 +41,8 @@ func HasRoom(n int) bool {
 }
 
 // elsewhere is the number of bytes that the Go runtime counts as its own but that use
-// none of this process's memory: other processes' segments, files on disk, and pages
-// replaced by a copy.
+// none of this process's memory: other processes' segments, files on disk, cached pages
+// that either were mapped over, and pages replaced by a copy.
 var elsewhere atomic.Int64
 
 // isAllocated reports whether b is on the Go heap, as opposed to static data or memory
@@ -116,6 +116,7 @@ func (r *replacedMemory) add(pages []byte) {
 	size, known := r.sizes[addressOf(pages)] // the program may have reused the pages for several values
 	r.sizes[addressOf(pages)] = max(size, len(pages))
 	elsewhere.Add(int64(max(size, len(pages)) - size))
+	ownLedger()[ledgerMapped].Add(int64(max(size, len(pages)) - size))
 	if !known {
 		runtime.SetFinalizer(unsafe.SliceData(pages), r.giveBack)
 	}
@@ -127,6 +128,7 @@ func (r *replacedMemory) giveBack(first *byte) {
 	size := r.sizes[at]
 	delete(r.sizes, at)
 	elsewhere.Add(-int64(size))
+	ownLedger()[ledgerMapped].Add(-int64(size))
 	r.mu.Unlock()
 	process.mu.Lock()
 	defer process.mu.Unlock()

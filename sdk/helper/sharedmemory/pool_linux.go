@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -43,6 +42,7 @@ type pool struct {
 	freeAt time.Time          // when pages were last added
 	// scarceUntil is when caching resumes. See FreeOSMemory.
 	scarceUntil time.Time
+	limit       int64 // see SetMemoryLimit; 0 if it was never called
 	collector
 }
 
@@ -80,8 +80,7 @@ func Open(b []byte) (file, offset int, err error) {
 	s := process.inUse[i]
 	offset = int(at - s.start)
 	if s.own() {
-		pages := unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(unsafe.SliceData(b)), -offset)), s.size)
-		if err := s.allow(false, pages); err != nil {
+		if err := s.allow(false, s.pagesAround(b)); err != nil {
 			return -1, 0, err
 		}
 	}
@@ -121,6 +120,9 @@ func (p *pool) mapFile(file, size int) []byte {
 	if mapOver(s.pages[:size], file, unix.PROT_READ) != nil {
 		giveBack(s.pages)
 		return nil
+	}
+	if _, err := unix.FcntlInt(uintptr(file), unix.F_GET_SEALS, 0); err == nil { // only files in memory have seals
+		s.report(usage{mapped: int64(s.size)})
 	}
 	p.count++
 	return p.use(s)[:size:size]
@@ -176,6 +178,7 @@ func (p *pool) takePages(size int) []byte {
 	}
 	pages := free[len(free)-1]
 	p.pages[size] = slices.Delete(free, len(free)-1, len(free))
+	p.countElsewhere(-size)
 	return pages
 }
 
@@ -186,9 +189,9 @@ func (p *pool) use(s *segment) []byte {
 	i, _ := p.find(s.start)
 	p.inUse = slices.Insert(p.inUse, i, s)
 	if s.elsewhere {
-		elsewhere.Add(int64(s.size))
+		p.countElsewhere(s.size)
 	}
-	whenUnused(pages, func(pages []byte) { p.takeBack(s, pages) })
+	whenUnused(pages, func(pages []byte) { p.takeBack(s, pages, false) })
 	p.countTaken(s.size)
 	return pages
 }
@@ -207,8 +210,9 @@ func (p *pool) find(address uintptr) (int, bool) {
 	})
 }
 
-// takeBack reclaims a segment that this process no longer uses.
-func (p *pool) takeBack(s *segment, pages []byte) {
+// takeBack reclaims a segment that this process no longer uses. If its owners freed
+// it, it no longer counts toward the next collection.
+func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
 	own := s.own() && s.freeDisk == nil
 	if !own { // foreign or on disk; close after unlocking, since freeing an unlinked file's blocks is slow
 		defer func() { _ = s.close() }()
@@ -218,15 +222,15 @@ func (p *pool) takeBack(s *segment, pages []byte) {
 	i, _ := p.find(s.start)
 	p.inUse = slices.Delete(p.inUse, i, i+1)
 	p.inUseBytes -= s.size
-	if s.elsewhere {
-		elsewhere.Add(-int64(s.size))
+	if freed {
+		p.taken = max(0, p.taken-s.size)
 	}
 	now := time.Now()
 	if own {
 		s.pages, s.freeSince = pages, now
 		p.free[s.size] = append(p.free[s.size], s)
 	} else {
-		giveBack(pages)
+		giveBack(pages) // they still count as elsewhere, since they use no memory
 		p.count--
 		p.pages[s.size], p.freeAt = append(p.pages[s.size], pages), now
 	}
@@ -255,7 +259,14 @@ func (p *pool) trimFree() {
 			delete(p.free, size)
 		}
 	}
-	if now.Sub(p.freeAt) >= keepTime {
-		clear(p.pages)
+}
+
+// forgetPages leaves the cached pages of unmapped segments to the garbage collector. They
+// use no memory, so they are kept while memory is scarce: allocating them again would
+// trigger collections. The caller must hold p.mu.
+func (p *pool) forgetPages() {
+	for size, free := range p.pages {
+		p.countElsewhere(-size * len(free))
 	}
+	clear(p.pages)
 }

@@ -14,52 +14,73 @@ import (
 // CountedElsewhere returns the number of resident bytes that should not be charged to a
 // process: shared memory created by other processes, duplicate mappings of its segments,
 // and file-backed pages such as values on disk, which belong to the page cache and are
-// evicted under memory pressure. It returns 0 if the process has exited.
+// evicted under memory pressure. Shared memory that the process has filled without mapping
+// it is subtracted, so the result can be negative. It returns 0 if the process has exited.
 func CountedElsewhere(pid int) int64 {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0
 	}
 	ofFiles, shared := bytesOf(status, "RssFile:"), bytesOf(status, "RssShmem:")
-	if shared == 0 {
+	if shared == 0 { // a ledger would count
 		return ofFiles
 	}
-	mapped, own := lastMapped.of(pid, shared)
-	return ofFiles + max(0, min(shared, mapped)-own) // Linux counts shared memory once per mapping
+	u := measured.usageOf(pid, shared)
+	return ofFiles + max(0, min(shared, u.mapped)-u.own) - u.allocated // Linux counts shared memory once per mapping
 }
 
-// mappedAge is how long a process's mappings are cached while its resident shared memory
-// is unchanged.
-const mappedAge = time.Second
+const (
+	// mappedAge is how long a process's mappings are cached while its resident shared
+	// memory is unchanged.
+	mappedAge = time.Second
+	// ledgerAge is how long the path of a ledger is remembered after its last use.
+	ledgerAge = time.Minute
+)
 
-// mappedCache caches the results of mappedBytes, which takes milliseconds for a process
-// with Python libraries loaded.
-type mappedCache struct {
+// measurements avoids calls to listMappings, which takes milliseconds for a process with
+// Python libraries loaded.
+type measurements struct {
 	mu    sync.Mutex
-	byPid map[int]mapped
+	byPid map[int]measurement
 }
 
-type mapped struct {
-	at                 time.Time
-	resident, all, own int64
+type measurement struct {
+	expires  time.Time
+	ledger   string // path; if it is empty, the fields below are set
+	resident int64
+	usage    usage
 }
 
-var lastMapped = mappedCache{byPid: map[int]mapped{}}
+var measured = measurements{byPid: map[int]measurement{}}
 
-func (c *mappedCache) of(pid int, resident int64) (all, own int64) {
-	if pid == os.Getpid() { // we have few mappings, and measure right after changing them
-		return mappedBytes(pid)
+func (c *measurements) usageOf(pid int, resident int64) usage {
+	if pid == os.Getpid() {
+		ledger := ownLedger()
+		return usage{mapped: ledger[ledgerMapped].Load(), own: ledger[ledgerOwn].Load()}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.byPid, func(_ int, m mapped) bool { return time.Since(m.at) >= mappedAge })
-	m, ok := c.byPid[pid]
-	if !ok || m.resident != resident {
-		m = mapped{at: time.Now(), resident: resident}
-		m.all, m.own = mappedBytes(pid)
-		c.byPid[pid] = m
+	now := time.Now()
+	maps.DeleteFunc(c.byPid, func(_ int, m measurement) bool { return now.After(m.expires) })
+	m := c.byPid[pid]
+	if m.ledger == "" && m.resident != resident {
+		m = measurement{expires: now.Add(mappedAge), resident: resident}
+		var hasLedger bool
+		if m.usage, hasLedger = listMappings(pid); hasLedger {
+			m.ledger = findLedger(pid)
+		}
 	}
-	return m.all, m.own
+	if m.ledger != "" {
+		var ok bool
+		if m.usage, ok = readLedger(pid, m.ledger); !ok { // the process has closed it, or its ID has been reused
+			delete(c.byPid, pid)
+			m.usage, _ = listMappings(pid)
+			return m.usage
+		}
+		m.expires = now.Add(ledgerAge)
+	}
+	c.byPid[pid] = m
+	return m.usage
 }
 
 // bytesOf returns a field of a /proc status file, converted from kilobytes to bytes.
@@ -70,16 +91,17 @@ func bytesOf(status []byte, field string) (n int64) {
 	return n << 10
 }
 
-// mappedBytes returns the total size of a process's segment mappings, and the size of the
-// segments it created, which are the only writable ones.
-func mappedBytes(pid int) (all, own int64) {
+// listMappings measures a process that may not keep a ledger, such as a program from an
+// older release. The segments that it created are the only writable ones.
+func listMappings(pid int) (u usage, hasLedger bool) {
 	list, err := os.Open(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
-		return 0, 0
+		return u, false
 	}
 	defer func() { _ = list.Close() }()
 	counted := map[string]bool{} // keyed by inode
 	for lines := bufio.NewScanner(list); lines.Scan(); {
+		hasLedger = hasLedger || strings.Contains(lines.Text(), "/memfd:"+ledgerName+" ")
 		if !strings.Contains(lines.Text(), "/memfd:"+fileName+" ") {
 			continue
 		}
@@ -88,11 +110,11 @@ func mappedBytes(pid int) (all, own int64) {
 		if _, err := fmt.Sscanf(lines.Text(), "%x-%x %s %s %s %s", &start, &end, &access, &offset, &device, &inode); err != nil {
 			continue
 		}
-		all += end - start
+		u.mapped += end - start
 		if strings.HasPrefix(access, "rw-s") && !counted[inode] {
 			counted[inode] = true
-			own += end - start
+			u.own += end - start
 		}
 	}
-	return all, own
+	return u, hasLedger
 }

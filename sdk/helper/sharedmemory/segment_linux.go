@@ -8,7 +8,9 @@ import (
 	"io"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,7 +26,9 @@ type segment struct {
 	start uintptr // address of the pages returned to callers
 	pages []byte  // set only while unused, since a reference would keep them from being collected
 
-	elsewhere bool // owned by another process or on disk, so not counted as our memory
+	elsewhere bool         // owned by another process or on disk, so not counted as our memory
+	reported  usage        // its share of the ledger
+	owners    atomic.Int32 // see Own
 
 	// The remaining fields are used only by the owner.
 	window    []byte    // second, writable mapping of the same memory
@@ -63,6 +67,7 @@ func newSegment(size int, pages []byte, replaces bool) (_ *segment, err error) {
 		return nil, fmt.Errorf("shared memory: %w", err)
 	}
 	s := &segment{file: file, size: size, pages: pages}
+	s.report(usage{mapped: 2 * int64(size)})
 	err = unix.Ftruncate(file, int64(size))
 	switch {
 	case err != nil:
@@ -79,7 +84,24 @@ func newSegment(size int, pages []byte, replaces bool) (_ *segment, err error) {
 
 func (s *segment) openWindow() (err error) {
 	s.window, err = unix.Mmap(s.file, 0, s.size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err == nil && !s.elsewhere {
+		s.report(usage{mapped: s.reported.mapped, own: int64(s.size)})
+	}
 	return err
+}
+
+// report replaces the segment's share of the ledger.
+func (s *segment) report(u usage) {
+	if u != s.reported {
+		ownLedger()[ledgerMapped].Add(u.mapped - s.reported.mapped)
+		ownLedger()[ledgerOwn].Add(u.own - s.reported.own)
+		s.reported = u
+	}
+}
+
+// pagesAround returns all pages of the segment, which must be in use and contain b.
+func (s *segment) pagesAround(b []byte) []byte {
+	return unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(unsafe.SliceData(b)), -int(addressOf(b)-s.start))), s.size)
 }
 
 // mapAll maps the file of a new segment.
@@ -98,6 +120,7 @@ func (s *segment) close() error {
 		err = unix.Munmap(s.window)
 		s.window = nil
 	}
+	s.report(usage{})
 	err = errors.Join(err, unix.Close(s.file))
 	if s.freeDisk != nil {
 		s.freeDisk()

@@ -58,3 +58,9 @@ func FreeOSMemory() { debug.FreeOSMemory() }
 
 // FreeUnused does nothing.
 func FreeUnused() {}
+
+// Own returns a function that does nothing.
+func Own(...[]byte) (free func()) { return func() {} }
+
+// SetMemoryLimit calls debug.SetMemoryLimit.
+func SetMemoryLimit(bytes int64) { debug.SetMemoryLimit(bytes) }

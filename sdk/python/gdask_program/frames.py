@@ -21,7 +21,7 @@ import threading
 import time
 from typing import Any, Optional
 
-from . import sharedmemory
+from . import ledger, sharedmemory
 from .codec import decode
 from .values import MessageEncoder, in_frames
 
@@ -71,6 +71,8 @@ class Connection:
     maps_privately = False  # frames in shared memory can be written to, which no other process sees
 
     def __init__(self, path: str) -> None:
+        if sharedmemory.AVAILABLE:
+            ledger.start()
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.socket.connect(path)
         self.received = Input(self.socket)

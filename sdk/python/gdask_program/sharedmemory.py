@@ -8,6 +8,7 @@ system removes the lock with the reader's last mapping. New memory would cost se
 from __future__ import annotations
 
 import bisect
+import contextlib
 import fcntl
 import mmap
 import os
@@ -18,12 +19,18 @@ import time
 import weakref
 from typing import Any, Optional
 
+from . import ledger
 from .pages import is_unwritten
 from .values import NUMBERS, SCALARS, Framed, MessageEncoder, numpy_if_loaded, type_name
 
 SMALLEST = 256 << 10  # bytes of a frame from which on this is faster than sending
 
-KEEP = 5.0  # seconds for which unused memory is kept to be used again
+KEEP = 1.0  # seconds for which unused memory is kept to be used again
+
+SPARE_SHARE = 16  # unused memory is limited to this fraction of the memory limit
+SPARE = 256 << 20  # or to this many bytes if there is no limit
+
+MADV_POPULATE_READ = 22  # Linux 5.14
 
 F_SEAL_FUTURE_WRITE = 0x10  # which Python has no name for: only the mappings that exist may write
 
@@ -61,12 +68,21 @@ class Memory(mmap.mmap):
     file = -1
     is_own = False  # made by this process, which writes into it
     start = 0  # the address of private memory: there this process may write, and then gets pages of its own
+    reported = 0  # bytes that the ledger counts as mapped
+    filled = 0  # bytes that this process has allocated; the pages after them use no memory
+    populated = False  # the pages are in this process's page tables
 
     def __del__(self) -> None:
+        ledger.add(-self.reported, -self.filled)
         if self.start:
             private_starts.remove(self.start)
         if self.file >= 0:
             os.close(self.file)
+
+    def count_filled(self, n: int) -> None:
+        if n > self.filled:
+            ledger.add(allocated=n - self.filled)
+            self.filled = n
 
     def open_for_reader(self) -> int:
         """Return a file for another process."""
@@ -101,6 +117,10 @@ def own(memory: Memory, file: int) -> Memory:
     """Have the file closed together with the memory."""
     memory.file = file
     mapped.add(memory)
+    with contextlib.suppress(OSError):
+        fcntl.fcntl(file, fcntl.F_GET_SEALS)  # fails for a file on disk
+        memory.reported = len(memory)
+        ledger.add(mapped=len(memory))
     return memory
 
 
@@ -142,32 +162,81 @@ class Pool:
 
     def take(self, n: int) -> Optional[Memory]:
         """Return memory for n bytes, or None if there can be no more of it."""
-        size = round_up(n)
+        return self._reuse(n) or self._create(n, None)
+
+    def copy(self, frame: Any) -> Optional[Memory]:
+        """Return memory that starts with a copy of a frame, or None if there can be no more of it."""
+        memory = self._reuse(len(frame))
+        if memory is None:
+            return self._create(len(frame), frame)
+        np = numpy_if_loaded()
+        if np is None:
+            memory[: len(frame)] = frame
+        else:  # releases the GIL
+            np.copyto(np.frombuffer(memory, np.uint8, len(frame)), np.frombuffer(frame, np.uint8))
+        return memory
+
+    def _reuse(self, n: int) -> Optional[Memory]:
+        """Return unused memory for n bytes, unless much of it would be wasted."""
         with self.lock:
             for i in reversed(range(len(self.free))):
                 memory = self.free[i][0]
-                if len(memory) == size and not memory.has_readers():
+                if n <= len(memory) and memory.filled <= n + n // 16 and not memory.has_readers():
                     del self.free[i]
-                    return memory
+                    break
+            else:
+                return None
+        memory.count_filled(n)
+        if not memory.populated:
+            memory.populated = True
+            with contextlib.suppress(OSError):  # page faults then do the same, more slowly
+                memory.madvise(MADV_POPULATE_READ, 0, n)
+        return memory
+
+    def _create(self, n: int, content: Any) -> Optional[Memory]:
+        with self.lock:
+            self._shrink(n)
             if not has_room() or not self.fits(n):
                 return None
-            memory = new_memory(size)
+            memory = _unsealed_memory(round_up(n))
+            memory.count_filled(n)
             self.made.add(memory)
             if not self.trimming:
                 self.trimming = True
                 threading.Thread(target=self.trim_regularly, daemon=True).start()
-            return memory
+        written = 0
+        while content is not None and written < n:  # twice as fast as faulting in each page, but not possible once it is sealed
+            written += os.pwrite(memory.file, memoryview(content)[written:], written)
+        seal(memory.file)
+        return memory
+
+    def _shrink(self, needed: int = 0) -> None:
+        """Free the oldest unused memory until little is left, or none if this process is near its limit. The caller holds the lock."""
+        unused = sum(memory.filled for memory, _ in self.free)
+        allowed = SPARE
+        if unused and self.limit:
+            allowed = min(self.limit // SPARE_SHARE, self.limit - (self._used() - unused) - needed)
+        while self.free and unused > allowed:
+            unused -= self.free.pop(0)[0].filled
+
+    def _used(self) -> int:
+        return own_bytes() + sum(memory.filled for memory in self.made)
 
     def fits(self, n: int) -> bool:
         """Report whether this process may take so many bytes more. A copy of a large result would otherwise end it.
 
         A quarter more than the limit is safe, as in Go.
         """
-        return not self.limit or own_bytes() + sum(map(len, self.made)) + n <= self.limit * 5 // 4
+        return not self.limit or self._used() + n <= self.limit * 5 // 4
 
     def give_back(self, memory: Memory) -> None:
         """Let memory be used again. Python may call this at any time, when an array ends."""
         self.free.append((memory, time.monotonic()))
+        if self.lock.acquire(blocking=False):  # this thread may be the one that holds it
+            try:
+                self._shrink()
+            finally:
+                self.lock.release()
 
     def trim_regularly(self) -> None:
         while True:
@@ -187,7 +256,7 @@ class Pool:
 
 def own_bytes() -> int:
     """Return the memory of this process that is in no file."""
-    with open("/proc/self/status", "rb") as f:
+    with contextlib.suppress(OSError), open("/proc/self/status", "rb") as f:  # fails if there are too many open files
         for line in f:
             if line.startswith(b"RssAnon:"):
                 return int(line.split()[1]) << 10
@@ -204,12 +273,17 @@ def round_up(n: int) -> int:
 
 
 def new_memory(size: int) -> Memory:
+    memory = _unsealed_memory(size)
+    seal(memory.file)
+    return memory
+
+
+def _unsealed_memory(size: int) -> Memory:
     file = os.memfd_create("gdask", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
     try:
         os.ftruncate(file, size)
         memory = Memory(file, size, mmap.MAP_SHARED, mmap.PROT_READ | mmap.PROT_WRITE)
         memory.is_own = True
-        seal(file)
     except BaseException:
         os.close(file)
         raise
@@ -225,10 +299,9 @@ def share_frame(frame: Any) -> Optional[tuple]:
         place = place_of(frame)
         if place is not None:
             return place[0].open_for_reader(), place[1]
-        memory = pool.take(len(frame))
+        memory = pool.copy(frame)
         if memory is None:
             return None
-        memory[: len(frame)] = frame
         file = memory.open_for_reader()
         pool.give_back(memory)
         return file, 0
@@ -256,12 +329,10 @@ def place_of(frame: Any) -> Optional[tuple]:
 
 def private_copy(frame: Any) -> Optional[memoryview]:
     """Return a copy of a frame in shared memory, which is private to this process; None if there can be no more of it."""
-    np = numpy_if_loaded()
     try:
-        memory = pool.take(len(frame)) if np is not None else None
+        memory = pool.copy(frame) if numpy_if_loaded() is not None else None
         if memory is None:
             return None
-        np.copyto(np.frombuffer(memory, np.uint8, len(frame)), np.frombuffer(frame, np.uint8))  # other threads go on meanwhile
         copy = read_frame(memory.open_for_reader(), 0, len(frame), private=True)
     except OSError:  # no more files or memory
         return None
@@ -319,10 +390,9 @@ def _share_frames(v: Any) -> Any:
     frames = []
     for frame, large in zip(e.frames, is_large):
         if large and memory_of(frame) is None:
-            memory = pool.take(len(frame))
+            memory = pool.copy(frame)
             if memory is None:
                 return v
-            memory[: len(frame)] = frame
             frame = _read_only(np, memory, np.uint8, len(frame))
         frames.append(frame)
     return Framed([None, *frames], 1)

@@ -27,7 +27,7 @@ from gdask_program.host import VERSION, exit_now, start_thread
 from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 
-from . import mainthread, memory, messages, taskworker
+from . import mainthread, memory, messages, spilling, taskworker
 from .localprogram import LocalProgram
 from .profiles import Profile, call_stacks
 from .runs import Run, TaskThread
@@ -66,6 +66,7 @@ class Process:
             "call_stack": lambda request: call_stacks(self.work(), request or {}),
             "profile": lambda request: self.profile.answer(request or {}),
             "collect-garbage": collect_garbage,
+            "write-value": lambda request: spilling.write_value(self, request),
             "transitions": lambda changes: taskworker.transitions(self, changes),
         }
         self.own_handles = itertools.count(1 << 62)  # far above any handle that the worker assigns

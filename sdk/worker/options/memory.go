@@ -29,7 +29,8 @@ type Memory struct {
 	Transfer float64
 	// MaxSpill is the maximum number of bytes spilled to disk. Zero means no limit.
 	MaxSpill int64
-	// Compression is the compression mode for spilled values, either "auto" or "none".
+	// Compression is the compression mode for spilled values: "auto" compresses them only
+	// if the disk is slow or short of space, "always" whenever they shrink, and "none" never.
 	Compression string
 	// Interval is how often process memory is sampled. Zero means 100 ms.
 	Interval time.Duration
@@ -53,9 +54,9 @@ func (m Memory) Check() error {
 		errs = append(errs, field.Errorf("%s is %d; must be a positive number of bytes, or 0 for no limit", field.Name("Memory.MaxSpill"), m.MaxSpill))
 	}
 	switch strings.ToLower(m.Compression) {
-	case "", "auto", "none":
+	case "", "auto", "always", "none":
 	default:
-		errs = append(errs, field.Errorf("%s is %q; must be auto or none", field.Name("Memory.Compression"), m.Compression))
+		errs = append(errs, field.Errorf("%s is %q; must be auto, always or none", field.Name("Memory.Compression"), m.Compression))
 	}
 	return errors.Join(errs...)
 }

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"os"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -91,7 +90,7 @@ func (p *Process) collectGarbage() {
 // limitHeap sets the Go runtime's memory limit unless the user has set GOMEMLIMIT.
 func limitHeap(bytes int64) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(bytes + garbage.Minimum) // counts toward the limit but uses no memory
+		sharedmemory.SetMemoryLimit(bytes + garbage.Minimum) // counts toward the limit but uses no memory
 	}
 }
 

@@ -27,7 +27,9 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		defer w.transfers.sending.Add(-1) // after the values are sent
 		w.transfers.sent.Add(1)
 		var nbytes int64
-		reply, nbytes = w.getData(c, m)
+		var lent loans
+		defer lent.giveBack()
+		reply, nbytes = w.getData(c, m, &lent)
 		w.transfers.sentBytes.Add(nbytes)
 		w.transfers.sendingBytes.Add(nbytes)
 		defer w.transfers.sendingBytes.Add(-nbytes)

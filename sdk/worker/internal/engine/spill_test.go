@@ -364,7 +364,7 @@ func TestFileStaysWhileItsValueIsSent(t *testing.T) {
 		w.inbox.Do(func(ts *taskState) { found, _ = retainValues(ts.machine, []wire.Key{wire.StrKey("a")}) })
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("a")}})
 		synctest.Wait()
-		if _, ok, err := w.encodeForPeer(found[0], &wire.Conn{}); !ok || err != nil {
+		if _, ok, err := w.encodeForPeer(found[0], &wire.Conn{}, new(loans)); !ok || err != nil {
 			t.Errorf("the value was read: %v, %v", ok, err)
 		}
 		releaseValues(found)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -102,12 +103,18 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	took, nbytes := time.Since(start), int64(0)
 	result.Start, result.Stop = state.UnixSeconds(start), state.UnixSeconds(start.Add(took))
 	result.Items = make([]state.Item, len(reply.Data))
+	// Values for Python tasks only pass through this process. A peer in this process would
+	// still use the memory that it sent.
+	relays := w.settings.OwnProcess && w.python.isRunning() && !strings.HasPrefix(peer, "inproc://")
 	for i := range reply.Data {
 		if err := values.CheckReceived(reply.Data[i].Value); err != nil {
 			result.Items[i] = state.Item{Key: reply.Data[i].Key, Err: err, Permanent: true}
 			continue
 		}
 		result.Items[i] = values.NewItem(reply.Data[i].Key, reply.Data[i].Value)
+		if relays && values.HasSharedFrames(reply.Data[i].Value) {
+			result.Items[i].Data, result.Items[i].Hosted = values.NewMapped(reply.Data[i].Value), true
+		}
 		nbytes += result.Items[i].Nbytes
 	}
 	w.transfers.bandwidth.add(nbytes, took)
@@ -232,13 +239,27 @@ type storedValue struct {
 	data any
 }
 
+// loans holds the functions that free the memory of a reply after it has been sent.
+type loans []func()
+
+func (l *loans) giveBack() {
+	for _, giveBack := range *l {
+		giveBack()
+	}
+}
+
 // getData handles get_data. It returns the requested values that the worker holds, and
-// their total size.
-func (w *Worker) getData(c *wire.Conn, m *wire.GetData) (reply any, nbytes int64) {
+// their total size. The reply is valid until lent is given back.
+func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any, nbytes int64) {
 	var found []storedValue
 	w.inbox.Do(func(s *taskState) { found, nbytes = retainValues(s.machine, m.Keys) })
 	defer releaseValues(found)
 	hosted := fetchHosted(found, m)
+	for i := range hosted {
+		if frames := hosted[i].Value.Frames; len(frames) > 0 && !c.ByReference() {
+			*lent = append(*lent, sharedmemory.Own(frames...))
+		}
+	}
 	out := &wire.GetDataReply{Status: "OK", Data: make(wire.DataMap, 0, len(found))}
 	for _, v := range found {
 		var o wire.Opaque
@@ -248,7 +269,7 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData) (reply any, nbytes int64
 			o, ok, err = w.fetchedForPeer(v, &hosted[0])
 			hosted = hosted[1:]
 		} else {
-			o, ok, err = w.encodeForPeer(v, c)
+			o, ok, err = w.encodeForPeer(v, c, lent)
 		}
 		if err != nil {
 			return wire.FailureOf(fmt.Errorf("worker %s: result of %s: %w", w.address, v.key, err)), 0
@@ -312,9 +333,15 @@ func (w *Worker) fetchedForPeer(v storedValue, f *parent.Fetched) (o wire.Opaque
 
 // encodeForPeer encodes v for sending on c. If its spill file is unreadable, ok is false
 // and the peer tries other workers.
-func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn) (o wire.Opaque, ok bool, err error) {
+func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, lent *loans) (o wire.Opaque, ok bool, err error) {
 	spilled, onDisk := v.data.(*spill.Value)
+	lender, lends := v.data.(values.Lender)
 	switch {
+	case lends && !c.ByReference(): // includes spilled values
+		var giveBack func()
+		if o, giveBack, err = lender.Lend(); err == nil {
+			*lent = append(*lent, giveBack)
+		}
 	case !onDisk && isPlainBytes(v.data):
 		return wire.Opaque{Ref: v.data}, true, nil
 	case !onDisk && c.SharesMemory():
@@ -326,15 +353,13 @@ func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn) (o wire.Opaque, ok b
 	case !onDisk:
 		o, err = values.Encode(v.data)
 		return o, true, err
-	case c.ByReference():
+	default:
 		var loaded any
 		if loaded, err = spilled.Load(); err == nil {
 			o, err = values.EncodeByReference(loaded)
 		}
-	default:
-		o, err = spilled.ReadEncoded()
 	}
-	if _, noRoom := errors.AsType[*sharedmemory.NoRoomError](err); err != nil && !noRoom {
+	if _, noRoom := errors.AsType[*sharedmemory.NoRoomError](err); err != nil && onDisk && !noRoom {
 		w.post([]state.Lost{spilled.Lost(v.key, err)})
 		return o, false, nil
 	}

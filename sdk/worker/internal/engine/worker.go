@@ -202,7 +202,7 @@ func (w *Worker) open(ctx context.Context) (err error) {
 func (w *Worker) openTasks(directory string) {
 	s, limits := &w.settings, w.memoryLimits()
 	w.spiller = spill.New(spill.Settings{
-		Dir: filepath.Join(directory, storageDirectory), MaxBytes: s.Memory.MaxSpill, Compress: !strings.EqualFold(s.Memory.Compression, "none"),
+		Dir: filepath.Join(directory, storageDirectory), MaxBytes: s.Memory.MaxSpill, Compression: spill.Compression(strings.ToLower(s.Memory.Compression)),
 		MaxInMemory: limits.Target, Post: w.post, Logger: w.logs,
 	})
 	w.programs = w.newPrograms()

@@ -4,6 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/klauspost/compress/s2"
 
@@ -22,38 +27,113 @@ const (
 	lengthSize        = 4       // size in bytes of each block's length prefix
 )
 
-// isCompressible reports whether samples of part shrink by at least 10%. A small part is
-// sampled whole.
-func isCompressible(part []byte) bool {
-	if len(part) < minCompressedSize {
+// Compression selects the values that are compressed. Data that does not shrink never is.
+type Compression string
+
+// The values of Compression. Any other value means Auto.
+const (
+	Auto   Compression = "auto" // only if the disk is slow or space is short
+	Always Compression = "always"
+	Never  Compression = "none"
+)
+
+const (
+	// slowDisk is the write speed in bytes per second below which compression can save
+	// time. A compressed value cannot be used in its file, and decompressing it into new
+	// memory is not much faster than this.
+	slowDisk = 200e6
+	// compressionPasses is the cost of compressing and decompressing data, as a multiple of
+	// the time that compressing takes.
+	compressionPasses = 3
+	// Space is short if the disk has room for less than spareBytes plus spareFactor times
+	// what has been spilled.
+	spareBytes  = 1 << 30
+	spareFactor = 3
+)
+
+// mayCompress reports whether the next value should be sampled.
+func (s *store) mayCompress() bool {
+	return s.compression != Never && (s.savesSpace() || s.speed.secondsPerByte() > 1/slowDisk)
+}
+
+// savesSpace reports whether compression is worthwhile even if it takes longer.
+func (s *store) savesSpace() bool {
+	if s.compression == Always || s.maxBytes > 0 || s.failed.Load() {
+		return true
+	}
+	s.mu.Lock()
+	spilled := s.bytes
+	s.mu.Unlock()
+	dir := s.dir
+	if spilled == 0 { // it may not exist yet
+		dir = filepath.Dir(dir)
+	}
+	return isScarce(dir, spareBytes+spareFactor*spilled)
+}
+
+// shouldCompress reports whether samples of data shrink by at least 10%, and by enough to
+// make up for the time that it takes. Small data is sampled whole.
+func (s *store) shouldCompress(data []byte) bool {
+	if len(data) < minCompressedSize {
 		return false
 	}
 	size, count := sampleSize, samples
-	if len(part) <= size*count {
-		size, count = len(part), 1
+	if len(data) <= size*count {
+		size, count = len(data), 1
 	}
 	buffer := make([]byte, s2.MaxEncodedLen(size))
-	compressed := 0
+	saved, fastest := 0, time.Duration(math.MaxInt64) // the others may have been preempted
 	for i := range count {
-		at := (len(part) - size) / max(count-1, 1) * i
-		compressed += len(s2.Encode(buffer, part[at:at+size]))
+		at, start := (len(data)-size)/max(count-1, 1)*i, time.Now()
+		saved += size - len(s2.Encode(buffer, data[at:at+size]))
+		fastest = min(fastest, time.Since(start))
 	}
-	return compressed <= size*count/10*9
+	if saved < size*count/10 {
+		return false
+	}
+	return float64(saved/count)*s.speed.secondsPerByte() > compressionPasses*fastest.Seconds() || s.savesSpace()
 }
 
-// compressPart compresses part and calls write for each length-prefixed block.
-func compressPart(part []byte, write func(block []byte) error) error {
-	buffer := make([]byte, lengthSize+s2.MaxEncodedLen(min(blockSize, len(part))))
-	for len(part) > 0 {
-		n := min(blockSize, len(part))
-		size := len(s2.Encode(buffer[lengthSize:], part[:n]))
-		binary.LittleEndian.PutUint32(buffer, uint32(size))
-		if err := write(buffer[:lengthSize+size]); err != nil {
-			return err
-		}
-		part = part[n:]
+// speed measures how fast files are written. That is the speed of the page cache until the
+// kernel makes writers wait for the disk.
+type speed struct {
+	mu    sync.Mutex
+	bytes int64 // in the current window
+	took  time.Duration
+	last  float64 // seconds per byte in the previous window
+}
+
+const (
+	speedWindow = 128 << 20 // bytes
+	minMeasured = 64 << 10  // bytes; the time for smaller files is mostly overhead
+)
+
+func (s *speed) add(bytes int64, took time.Duration) {
+	if bytes < minMeasured {
+		return
 	}
-	return nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytes, s.took = s.bytes+bytes, s.took+took
+	if s.bytes >= speedWindow {
+		s.last, s.bytes, s.took = s.took.Seconds()/float64(s.bytes), 0, 0
+	}
+}
+
+// secondsPerByte returns 0 until enough has been written.
+func (s *speed) secondsPerByte() float64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last
+}
+
+// compressBlock returns the compressed block with a length prefix, reusing buffer.
+func compressBlock(buffer, block []byte) []byte {
+	most := lengthSize + s2.MaxEncodedLen(len(block))
+	buffer = slices.Grow(buffer[:0], most)[:most]
+	size := len(s2.Encode(buffer[lengthSize:], block))
+	binary.LittleEndian.PutUint32(buffer, uint32(size))
+	return buffer[:lengthSize+size]
 }
 
 func memoryFor(size int) ([]byte, error) {
@@ -63,7 +143,8 @@ func memoryFor(size int) ([]byte, error) {
 	return sharedmemory.AllocateAnywhere(size)
 }
 
-// decompressPart reverses compressPart. The size is the part's uncompressed size.
+// decompressPart decompresses a sequence of blocks from compressBlock. The size is the
+// part's uncompressed size.
 func decompressPart(packed []byte, size uint64) ([]byte, error) {
 	if size > uint64(len(packed))*blockSize { // each block takes at least one byte
 		return nil, fmt.Errorf("%d compressed bytes cannot expand to %d", len(packed), size)

@@ -33,7 +33,7 @@ func TestWritingTakesLittleMemory(t *testing.T) {
 		"cannot be compressed": {full, 1 << 20}, "half as large": {half, size * 7 / 10}, "zeros": {make([]byte, size), 2 << 20},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newStore(filepath.Join(t.TempDir(), "storage"), 0, true)
+			s := newStore(filepath.Join(t.TempDir(), "storage"), 0, Always)
 			value := wire.Opaque{Raw: []byte{0xc0}, Frames: [][]byte{tt.value}}
 			var f *file
 			var err error
@@ -49,10 +49,7 @@ func TestWritingTakesLittleMemory(t *testing.T) {
 
 func TestDamagedBlocksAreErrors(t *testing.T) {
 	part := bytes.Repeat([]byte("ab"), blockSize)
-	var packed []byte
-	if err := compressPart(part, func(block []byte) error { packed = append(packed, block...); return nil }); err != nil {
-		t.Fatal(err)
-	}
+	packed := append(compressBlock(nil, part[:blockSize]), compressBlock(nil, part[blockSize:])...)
 	size := uint64(len(part))
 	if got, err := decompressPart(packed, size); err != nil || !bytes.Equal(got, part) {
 		t.Fatalf("another value was read, %v", err)

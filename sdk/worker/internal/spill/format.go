@@ -1,6 +1,7 @@
 package spill
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"runtime"
 	"slices"
 	"time"
 
@@ -26,8 +28,9 @@ const (
 	entrySize = 24
 	alignment = 8
 	codecNone = 0
-	codecS2   = 1 // see compressPart
+	codecS2   = 1 // see compressBlock
 	maxParts  = 1 << 24
+	readOnly  = 0o400 // the mode of a complete file, because it may be mapped
 )
 
 var padding [alignment]byte
@@ -36,46 +39,98 @@ func paddedSize(n int) int { return (n + alignment - 1) / alignment * alignment 
 
 func checksumTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// fileWriter writes a spill file incrementally, because memory is low when values are spilled.
-type fileWriter struct {
-	store       *store
-	file        *os.File
-	header      []byte
-	sum         uint32 // checksum of the parts written so far
-	size        int64  // bytes reserved; the file size once complete
-	mappable    bool   // the file has large uncompressed frames
-	compressing time.Duration
+// A part is a part of a value that is being written.
+type part struct {
+	size   int
+	data   []byte
+	stream *bufio.Reader // replaces data if it is not nil; buffers at least blockSize bytes
 }
 
-func (w *fileWriter) write(path string, data wire.Opaque) (err error) {
-	parts := append([][]byte{data.Raw}, data.Frames...)
-	w.header = make([]byte, fixedSize+len(parts)*entrySize)
-	compressed, known := make([]bool, len(parts)), len(w.header)
-	for i, p := range parts {
-		if compressed[i] = w.store.compress && isCompressible(p); !compressed[i] {
-			known += paddedSize(len(p))
-			w.mappable = w.mappable || i > 0 && len(p) >= wire.MinShared
+// head returns as much of the part as is in memory, without consuming it.
+func (p part) head() ([]byte, error) {
+	if p.stream == nil {
+		return p.data, nil
+	}
+	return p.stream.Peek(min(p.size, blockSize))
+}
+
+// eachBlock calls f with consecutive blocks, which are small enough to stay in the CPU
+// cache between checksum and write.
+func (p part) eachBlock(f func(block []byte) error) error {
+	for at := 0; at < p.size; at += blockSize {
+		n := min(p.size-at, blockSize)
+		if p.stream == nil {
+			if err := f(p.data[at : at+n]); err != nil {
+				return err
+			}
+			continue
 		}
-	}
-	if err := w.reserve(known); err != nil {
-		return err
-	}
-	if w.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o400); err != nil { // read-only, because it may be mapped
-		return err
-	}
-	_, err = w.file.Write(w.header) // placeholder, rewritten below
-	for i, p := range parts {
+		block, err := p.stream.Peek(n)
 		if err == nil {
-			err = w.writePart(w.header[fixedSize+i*entrySize:], p, compressed[i])
+			err = f(block)
+		}
+		if err != nil {
+			return err
+		}
+		_, _ = p.stream.Discard(n) // cannot fail after Peek
+	}
+	if p.stream == nil {
+		return nil
+	}
+	_, err := p.stream.Discard(paddedSize(p.size) - p.size)
+	return err
+}
+
+// fileWriter writes a spill file incrementally, because memory is low when values are spilled.
+type fileWriter struct {
+	store    *store
+	path     string
+	file     *os.File
+	sum      uint32 // checksum of the parts written so far
+	size     int64  // bytes reserved; the file size once complete
+	mappable bool   // the file has large uncompressed frames
+
+	compressing, writing time.Duration
+}
+
+func (w *fileWriter) write(parts []part, mayCompress bool) (err error) {
+	if slices.ContainsFunc(parts, func(p part) bool { return p.size >= minMeasured }) {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		before := waitedForCPU() // a busy machine must not look like a slow disk
+		defer func() { w.writing = max(0, w.writing-(waitedForCPU()-before)) }()
+	}
+	header := make([]byte, fixedSize+len(parts)*entrySize)
+	if err := w.reserve(len(header)); err != nil {
+		return err
+	}
+	if w.file, err = os.OpenFile(w.path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, readOnly); err != nil {
+		return err
+	}
+	if _, err := w.file.Seek(int64(len(header)), io.SeekStart); err != nil {
+		return err
+	}
+	for i, p := range parts {
+		head, err := p.head()
+		if err != nil {
+			return err
+		}
+		compressed := mayCompress && w.store.shouldCompress(head)
+		w.mappable = w.mappable || i > 0 && p.size >= wire.MinShared && !compressed
+		if err := w.writePart(header[fixedSize+i*entrySize:], p, compressed); err != nil {
+			return err
 		}
 	}
-	copy(w.header, magic)
-	binary.LittleEndian.PutUint32(w.header[8:], uint32(len(parts)))
-	binary.LittleEndian.PutUint32(w.header[12:], crc32.Update(w.sum, checksumTable(), w.header[fixedSize:]))
-	if err == nil {
-		_, err = w.file.WriteAt(w.header, 0)
-	}
-	return errors.Join(err, w.file.Close())
+	return w.writeHeader(header)
+}
+
+// writeHeader completes a header that has its entries, and writes it.
+func (w *fileWriter) writeHeader(header []byte) error {
+	copy(header, magic)
+	binary.LittleEndian.PutUint32(header[8:], uint32((len(header)-fixedSize)/entrySize))
+	binary.LittleEndian.PutUint32(header[12:], crc32.Update(w.sum, checksumTable(), header[fixedSize:]))
+	_, err := w.file.WriteAt(header, 0)
+	return err
 }
 
 func (w *fileWriter) reserve(n int) error {
@@ -87,43 +142,54 @@ func (w *fileWriter) reserve(n int) error {
 }
 
 // writePart writes a part and fills in its header entry.
-func (w *fileWriter) writePart(entry, part []byte, compressed bool) (err error) {
-	codec, size := uint64(codecNone), len(part)
+func (w *fileWriter) writePart(entry []byte, p part, compressed bool) (err error) {
+	codec, size := uint64(codecNone), p.size
 	if compressed {
-		codec, size = codecS2, 0
-		start, writing := time.Now(), time.Duration(0)
-		err = compressPart(part, func(block []byte) error {
-			began := time.Now()
-			defer func() { writing += time.Since(began) }()
-			size += len(block)
-			return errors.Join(w.reserve(len(block)), w.append(block))
-		})
-		took := time.Since(start) - writing
-		w.compressing += took
-		w.store.meter.add(compress, int64(len(part)), took)
-		if err == nil {
-			err = w.reserve(paddedSize(size) - size)
-		}
-	} else {
-		err = w.append(part)
+		codec = codecS2
+		size, err = w.writeCompressed(p)
+	} else if err = w.reserve(paddedSize(size)); err == nil {
+		err = p.eachBlock(w.append)
 	}
-	binary.LittleEndian.PutUint64(entry, codec)
-	binary.LittleEndian.PutUint64(entry[8:], uint64(size))
-	binary.LittleEndian.PutUint64(entry[16:], uint64(len(part)))
 	if err != nil {
 		return err
 	}
+	binary.LittleEndian.PutUint64(entry, codec)
+	binary.LittleEndian.PutUint64(entry[8:], uint64(size))
+	binary.LittleEndian.PutUint64(entry[16:], uint64(p.size))
 	return w.append(padding[:paddedSize(size)-size])
 }
 
-func (w *fileWriter) append(b []byte) error {
-	for step := range slices.Chunk(b, blockSize) { // keep each chunk in the CPU cache between checksum and write
-		w.sum = crc32.Update(w.sum, checksumTable(), step)
-		if _, err := w.file.Write(step); err != nil {
+// writeCompressed writes a part and returns its stored size. It also reserves the padding.
+func (w *fileWriter) writeCompressed(p part) (size int, err error) {
+	var buffer []byte
+	var took time.Duration
+	err = p.eachBlock(func(block []byte) error {
+		start := time.Now()
+		buffer = compressBlock(buffer, block)
+		took += time.Since(start)
+		size += len(buffer)
+		if err := w.reserve(len(buffer)); err != nil {
 			return err
 		}
+		return w.append(buffer)
+	})
+	w.compressing += took
+	w.store.meter.add(compress, int64(p.size), took)
+	if err != nil {
+		return 0, err
 	}
-	return nil
+	return size, w.reserve(paddedSize(size) - size)
+}
+
+func (w *fileWriter) append(b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+	w.sum = crc32.Update(w.sum, checksumTable(), b)
+	start := time.Now()
+	_, err := w.file.Write(b)
+	w.writing += time.Since(start)
+	return err
 }
 
 // readFile reads a spill file and verifies its integrity.

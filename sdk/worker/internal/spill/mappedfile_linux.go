@@ -6,8 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"unsafe"
-	"weak"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -17,9 +16,6 @@ import (
 // mapped memory-maps the file. This avoids copying large values, lets other processes
 // share the pages, and allows the kernel to evict them under memory pressure.
 func (f *file) mapped() ([]byte, error) {
-	if first := f.mapping.Value(); first != nil {
-		return unsafe.Slice(first, f.size), nil
-	}
 	number, err := unix.Open(f.path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -36,7 +32,6 @@ func (f *file) mapped() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.mapping = weak.Make(unsafe.SliceData(content))
 	return content, nil
 }
 
@@ -54,4 +49,40 @@ func isCached(file int, size int64) bool {
 // held until the last mapping is gone, however the processes exit.
 func hasReaders(file *os.File) bool {
 	return errors.Is(unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK)
+}
+
+// isScarce reports whether the file system of dir is in memory, or has less than free
+// bytes available.
+func isScarce(dir string, free int64) bool {
+	var system unix.Statfs_t
+	return unix.Statfs(dir, &system) == nil &&
+		(system.Type == unix.TMPFS_MAGIC || system.Type == unix.RAMFS_MAGIC || int64(system.Bavail)*system.Bsize < free)
+}
+
+// pipeSize is the capacity of a pipe in bytes. The default of 64 KiB needs many more
+// context switches.
+const pipeSize = 1 << 20
+
+// pathOfPipe enlarges a pipe and returns a path at which another process can open it.
+func pathOfPipe(pipe *os.File) (path string, err error) {
+	self, err := os.Readlink("/proc/self") // differs from our PID if /proc is from another namespace
+	if err != nil {
+		return "", errors.ErrUnsupported
+	}
+	raw, err := pipe.SyscallConn()
+	if err != nil {
+		return "", err
+	}
+	err = raw.Control(func(number uintptr) {
+		_, _ = unix.FcntlInt(number, unix.F_SETPIPE_SZ, pipeSize) // a small pipe works too
+		path = fmt.Sprintf("/proc/%s/fd/%d", self, number)
+	})
+	return path, err
+}
+
+// waitedForCPU returns how long the calling thread has been runnable without running.
+func waitedForCPU() (waited time.Duration) {
+	stats, _ := os.ReadFile("/proc/thread-self/schedstat") // not all kernels have it
+	_, _ = fmt.Sscan(string(stats), new(int64), &waited)
+	return waited
 }

@@ -50,7 +50,7 @@ func BenchmarkLoad(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	s := newStore(b.TempDir(), 0, false)
+	s := newStore(b.TempDir(), 0, Never)
 	f, err := s.write(data)
 	if err != nil {
 		b.Fatal(err)
@@ -106,7 +106,7 @@ func isInFile(t *testing.T, frame []byte, path string) bool {
 // Other processes on the host receive the file rather than a copy. Frames in use remain
 // valid after the file is removed.
 func TestLargeFramesAreUsedInTheirFile(t *testing.T) {
-	s := newStore(t.TempDir(), 0, true)
+	s := newStore(t.TempDir(), 0, Always)
 	want := largeValue()
 	f, err := s.write(want)
 	if err != nil {
@@ -138,7 +138,7 @@ func TestLargeFramesAreUsedInTheirFile(t *testing.T) {
 // A removed file occupies disk space while any process is still reading it.
 func TestRemovedFilesCountWhileTheyAreRead(t *testing.T) {
 	value := largeValue()
-	s := newStore(t.TempDir(), 2*int64(wire.MinShared), false)
+	s := newStore(t.TempDir(), 2*int64(wire.MinShared), Never)
 	f, err := s.write(value)
 	if err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func changeFile(t *testing.T, path string, change func(file int) error) {
 // Data that has left the page cache is verified before use, because the disk may have
 // corrupted it.
 func TestDamagedLargeValuesAreErrors(t *testing.T) {
-	s := newStore(t.TempDir(), 0, false)
+	s := newStore(t.TempDir(), 0, Never)
 	for name, change := range map[string]func(file int) error{
 		"lost blocks": func(file int) error {
 			return unix.Fallocate(file, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 1<<17, 1<<17)
@@ -216,7 +216,7 @@ func TestDamagedLargeValuesAreErrors(t *testing.T) {
 
 // The disk fails or the file is truncated while the value is in use.
 func TestReadErrorsOfMappedFilesAreErrors(t *testing.T) {
-	s := newStore(t.TempDir(), 0, false)
+	s := newStore(t.TempDir(), 0, Never)
 	f, err := s.write(largeValue())
 	if err != nil {
 		t.Fatal(err)

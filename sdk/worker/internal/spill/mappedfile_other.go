@@ -2,10 +2,20 @@
 
 package spill
 
-import "os"
+import (
+	"errors"
+	"os"
+	"time"
+)
 
 // mapped reads the file into memory, because mapping is not supported on this platform.
 func (f *file) mapped() ([]byte, error) { return readFile(f.path, f.size) }
 
 // hasReaders returns false because files are never mapped.
 func hasReaders(*os.File) bool { return false }
+
+func isScarce(string, int64) bool { return false }
+
+func pathOfPipe(*os.File) (string, error) { return "", errors.ErrUnsupported }
+
+func waitedForCPU() time.Duration { return 0 }

@@ -8,6 +8,8 @@
 // other processes like shared memory. Such a value stays on disk while tasks use it,
 // since the kernel can evict its pages. If the disk fails while a function is reading it,
 // the value is recomputed.
+//
+// The Python process writes its large values itself; see hosted.go.
 package spill
 
 import (
@@ -32,7 +34,7 @@ import (
 type Settings struct {
 	Dir         string // directory for spill files; created on first write
 	MaxBytes    int64  // limit on the total file size; 0 means unlimited
-	Compress    bool
+	Compression Compression
 	MaxInMemory int64             // limit in bytes on values in memory; 0 means unlimited
 	Post        func(state.Event) // reports each outcome to the state machine
 	Logger      hclog.Logger
@@ -56,7 +58,7 @@ type Spiller struct {
 // New returns a new Spiller. The caller must call Run to start it.
 func New(s Settings) *Spiller {
 	return &Spiller{
-		settings: s, store: newStore(s.Dir, s.MaxBytes, s.Compress), wake: make(chan struct{}, 1),
+		settings: s, store: newStore(s.Dir, s.MaxBytes, s.Compression), wake: make(chan struct{}, 1),
 		logged: make(map[string]bool), undecodable: make(map[reflect.Type]bool),
 	}
 }
@@ -150,7 +152,7 @@ func (s *Spiller) spill(order *state.Spill) {
 	if hosted != nil {
 		defer hosted.Release()
 	}
-	v, err := s.write(order.Data, order.Type)
+	v, err := s.write(order.Data, order.Type, order.Nbytes)
 	_, impossible := errors.AsType[*task.CodecError](err)
 	switch {
 	case err != nil && hosted != nil && hosted.Lost() != nil:
@@ -185,15 +187,23 @@ func (s *Spiller) logOnce(order *state.Spill, err error) {
 
 // write writes v to disk, using typ as its type name in errors. The error is a
 // *task.CodecError if the failure is permanent.
-func (s *Spiller) write(v any, typ string) (*Value, error) {
+func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
 	spilled := &Value{spiller: s}
 	var data wire.Opaque
 	var err error
+	if hosted, ok := v.(values.FileWriter); ok && nbytes >= wire.MinShared {
+		if spilled.file, err = s.store.writeHosted(hosted); !errors.Is(err, errors.ErrUnsupported) {
+			return spilled, err
+		}
+	}
 	switch v := v.(type) {
 	case *values.Encoded:
 		data, err = v.Encode()
 	case values.Hosted:
-		if data, err = v.EncodeExact(); err != nil && v.Lost() == nil {
+		var giveBack func()
+		if data, giveBack, err = borrow(v); err == nil {
+			defer giveBack()
+		} else if v.Lost() == nil {
 			err = &task.CodecError{Type: typ, Why: err.Error()}
 		}
 	case wire.Opaque:
@@ -210,6 +220,15 @@ func (s *Spiller) write(v any, typ string) (*Value, error) {
 	}
 	spilled.file, err = s.store.write(data)
 	return spilled, err
+}
+
+// borrow returns the exact encoded form of v. See [values.Lender].
+func borrow(v values.Hosted) (data wire.Opaque, giveBack func(), err error) {
+	if lender, ok := v.(values.Lender); ok {
+		return lender.Lend()
+	}
+	data, err = v.EncodeExact()
+	return data, func() {}, err
 }
 
 // encode encodes v so that it can later be decoded into t, using typ as its type name in errors.
@@ -237,7 +256,7 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 	if limit <= 0 || d.Nbytes <= limit {
 		return nil
 	}
-	v, err := s.write(d.Data, d.Type)
+	v, err := s.write(d.Data, d.Type, d.Nbytes)
 	if err == nil {
 		d.Data, d.DiskBytes, d.Hosted = v, v.file.size, false
 		return nil

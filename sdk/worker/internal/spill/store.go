@@ -22,12 +22,15 @@ var errFull = errors.New("spill limit reached (distributed.worker.memory.max-spi
 
 // store writes encoded values to disk, one file each. It is safe for concurrent use.
 type store struct {
-	dir      string
-	maxBytes int64 // limit on the total file size; 0 means unlimited
-	compress bool
-	meter    meter
-	lastFile atomic.Int64
-	janitor  janitor
+	dir         string
+	maxBytes    int64 // limit on the total file size; 0 means unlimited
+	compression Compression
+	speed       speed
+	failed      atomic.Bool  // a write has failed, perhaps because the disk was full
+	unsampled   atomic.Int64 // remaining skippedSamples
+	meter       meter
+	lastFile    atomic.Int64
+	janitor     janitor
 
 	mu      sync.Mutex
 	dirMade bool
@@ -42,8 +45,8 @@ type removedFile struct {
 }
 
 // newStore returns a store that creates its directory on first write.
-func newStore(dir string, maxBytes int64, compress bool) *store {
-	return &store{dir: dir, maxBytes: maxBytes, compress: compress}
+func newStore(dir string, maxBytes int64, compression Compression) *store {
+	return &store{dir: dir, maxBytes: maxBytes, compression: compression}
 }
 
 // file is one value on disk.
@@ -58,15 +61,32 @@ type file struct {
 }
 
 func (s *store) write(data wire.Opaque) (*file, error) {
-	start, w := time.Now(), &fileWriter{store: s}
-	path := filepath.Join(s.dir, strconv.FormatInt(s.lastFile.Add(1), 10))
-	if err := sharedmemory.CatchReadError(func() error { return w.write(path, data) }); err != nil {
+	parts := make([]part, 0, 1+len(data.Frames))
+	for _, b := range append([][]byte{data.Raw}, data.Frames...) {
+		parts = append(parts, part{size: len(b), data: b})
+	}
+	mayCompress := s.mayCompress()
+	return s.create(func(w *fileWriter) error { return w.write(parts, mayCompress) })
+}
+
+// create returns the new file that fill writes. It leaves nothing behind if that fails.
+func (s *store) create(fill func(w *fileWriter) error) (*file, error) {
+	start, w := time.Now(), &fileWriter{store: s, path: filepath.Join(s.dir, strconv.FormatInt(s.lastFile.Add(1), 10))}
+	err := sharedmemory.CatchReadError(func() error { return fill(w) })
+	if w.file != nil {
+		err = errors.Join(err, w.file.Close())
+	}
+	if err != nil {
 		s.free(w.size)
-		_ = os.Remove(path) // may not exist
+		_ = os.Remove(w.path) // may not exist
+		if !errors.Is(err, errors.ErrUnsupported) {
+			s.failed.Store(true)
+		}
 		return nil, fmt.Errorf("spill: %w", err)
 	}
+	s.speed.add(w.size, w.writing)
 	s.meter.add(diskWrite, w.size, time.Since(start)-w.compressing)
-	return &file{store: s, path: path, size: w.size, mappable: w.mappable}, nil
+	return &file{store: s, path: w.path, size: w.size, mappable: w.mappable}, nil
 }
 
 // reserve accounts for size more bytes of a file that has already reserved before bytes.
@@ -115,13 +135,19 @@ func (s *store) freeUnmapped() {
 	})
 }
 
-// read returns the stored value, or an error if the file has been altered.
-func (f *file) read() (data wire.Opaque, err error) {
+// read returns the stored value, or an error if the file has been altered. Callers share
+// one mapping, which the garbage collector removes.
+func (f *file) read() (wire.Opaque, error) { return f.readWith(f.sharedMapping) }
+
+// readAlone is like read, but nothing else uses the memory of the result.
+func (f *file) readAlone() (wire.Opaque, error) { return f.readWith(f.mapped) }
+
+func (f *file) readWith(mapping func() ([]byte, error)) (data wire.Opaque, err error) {
 	f.reading.Lock()
 	defer f.reading.Unlock()
 	start := time.Now()
 	err = sharedmemory.CatchReadError(func() error {
-		content, err := f.content()
+		content, err := f.content(mapping)
 		if err != nil {
 			return err
 		}
@@ -143,11 +169,23 @@ func (f *file) read() (data wire.Opaque, err error) {
 func (f *file) isMapped() bool { return f.size >= wire.MinShared }
 
 // content returns the file's contents.
-func (f *file) content() ([]byte, error) {
+func (f *file) content(mapping func() ([]byte, error)) ([]byte, error) {
 	if f.isMapped() {
-		return f.mapped()
+		return mapping()
 	}
 	return readFile(f.path, f.size)
+}
+
+// sharedMapping is like mapped, but reuses a mapping that is still in use.
+func (f *file) sharedMapping() ([]byte, error) {
+	if first := f.mapping.Value(); first != nil {
+		return unsafe.Slice(first, f.size), nil
+	}
+	content, err := f.mapped()
+	if err == nil {
+		f.mapping = weak.Make(unsafe.SliceData(content))
+	}
+	return content, err
 }
 
 // copySmallParts copies everything but large frames out of a mapped file, because the

@@ -29,7 +29,7 @@ func TestValuesAreReadAsTheyWereWritten(t *testing.T) {
 		"small":  {Raw: []byte{0xa1, 'x'}},
 		"frames": {Raw: []byte{0x90}, Frames: [][]byte{[]byte("head"), bytes.Repeat([]byte("ab"), 50_000), {}, noise(50_000)}},
 	}
-	for _, compress := range []bool{false, true} {
+	for _, compress := range []Compression{Never, Always} {
 		s := newStore(filepath.Join(t.TempDir(), "storage"), 0, compress)
 		for name, v := range values {
 			f, err := s.write(v)
@@ -48,7 +48,7 @@ func TestValuesAreReadAsTheyWereWritten(t *testing.T) {
 			if info, err := os.Stat(f.path); err != nil || info.Size() != f.size {
 				t.Errorf("%s: %v, %v, says %d", name, info, err, f.size)
 			}
-			if small := f.size < 100_000; name == "frames" && small != compress {
+			if small := f.size < 100_000; name == "frames" && small != (compress == Always) {
 				t.Errorf("%d bytes with compression %v", f.size, compress)
 			}
 			if err := f.remove(); err != nil {
@@ -62,7 +62,7 @@ func TestValuesAreReadAsTheyWereWritten(t *testing.T) {
 }
 
 func TestFramesAreAligned(t *testing.T) {
-	s := newStore(t.TempDir(), 0, false)
+	s := newStore(t.TempDir(), 0, Never)
 	f, err := s.write(wire.Opaque{Raw: []byte{0xa3, 'o', 'd', 'd'}, Frames: [][]byte{[]byte("seven b"), make([]byte, 8)}})
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func TestFramesAreAligned(t *testing.T) {
 }
 
 func TestFilesStayWithinTheirLimit(t *testing.T) {
-	s := newStore(t.TempDir(), 1000, false)
+	s := newStore(t.TempDir(), 1000, Never)
 	f, err := s.write(wire.Opaque{Raw: noise(600)})
 	if err != nil {
 		t.Fatal(err)
@@ -96,11 +96,11 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 	if err := os.WriteFile(blocked, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := newStore(filepath.Join(blocked, "storage"), 0, false)
+	s := newStore(filepath.Join(blocked, "storage"), 0, Never)
 	if _, err := s.write(wire.Opaque{Raw: noise(10)}); err == nil || s.bytes != 0 {
 		t.Errorf("%v, %d bytes", err, s.bytes)
 	}
-	s = newStore(dir, 0, false)
+	s = newStore(dir, 0, Never)
 	s.dirMade = true
 	if err := os.Mkdir(filepath.Join(dir, "1"), 0o700); err != nil { // collides with the first spill file
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 
 // The checksum must cover every bit of the file.
 func TestDamagedFilesAreErrors(t *testing.T) {
-	s := newStore(t.TempDir(), 0, true)
+	s := newStore(t.TempDir(), 0, Always)
 	f, err := s.write(wire.Opaque{Raw: []byte("raw"), Frames: [][]byte{bytes.Repeat([]byte("ab"), 8000)}})
 	if err != nil {
 		t.Fatal(err)
@@ -147,7 +147,7 @@ func TestDamagedFilesAreErrors(t *testing.T) {
 }
 
 func TestActivitiesAreCounted(t *testing.T) {
-	s := newStore(t.TempDir(), 0, true)
+	s := newStore(t.TempDir(), 0, Always)
 	f, err := s.write(wire.Opaque{Raw: bytes.Repeat([]byte("ab"), 8000)})
 	if err != nil {
 		t.Fatal(err)

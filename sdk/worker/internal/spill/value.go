@@ -49,11 +49,16 @@ func (v *Value) Release() {
 	v.mu.Lock()
 	v.readers--
 	unused := v.readers == 0
+	var mapped *values.Mapped
 	if unused {
+		mapped, _ = v.loaded.(*values.Mapped)
 		v.loaded = nil
 	}
 	remove := unused && v.dropped
 	v.mu.Unlock()
+	if mapped != nil {
+		mapped.Release()
+	}
 	if remove {
 		v.removeFile()
 	}
@@ -85,17 +90,25 @@ func (v *Value) Check() error {
 	return errors.Join(checkFile(f, v.file.size), f.Close())
 }
 
-// ReadEncoded returns the value in its encoded form.
-func (v *Value) ReadEncoded() (wire.Opaque, error) { return v.file.read() }
+// Lend implements [values.Lender].
+func (v *Value) Lend() (data wire.Opaque, giveBack func(), err error) {
+	data, err = v.file.readAlone()
+	return data, sharedmemory.Own(data.Frames...), err
+}
 
-// Load returns the value in its original in-memory form. Concurrent callers share a single read.
+// Load returns the value in its original in-memory form. Concurrent callers share a
+// single read. The caller must have retained v.
 func (v *Value) Load() (any, error) {
 	v.loading.Lock()
 	defer v.loading.Unlock()
 	if v.loaded != nil {
 		return v.loaded, nil
 	}
-	data, err := v.file.read()
+	read := v.file.read
+	if v.typ == nil {
+		read = v.file.readAlone
+	}
+	data, err := read()
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +122,10 @@ func (v *Value) Load() (any, error) {
 func (v *Value) decode(data wire.Opaque) (any, error) {
 	switch v.typ {
 	case nil:
-		v.mapped.Store(isMapped(data))
+		mapped := isMapped(data)
+		if v.mapped.Store(mapped); mapped {
+			return values.NewMapped(data), nil
+		}
 		return values.NewEncoded(data), nil
 	case opaqueType:
 		v.mapped.Store(isMapped(data))

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -38,6 +39,23 @@ type Hosted interface {
 	EncodeExact() (wire.Opaque, error)
 	// Lost returns the reason the value was lost, or nil if its program host still holds it.
 	Lost() error
+}
+
+// A Lender is a stored value whose exact encoded form is in memory that can be unmapped as
+// soon as it has been sent or written.
+type Lender interface {
+	// Lend returns the encoded value. Unless there is an error, the caller must call
+	// giveBack once, and nothing may use data afterwards.
+	Lend() (data wire.Opaque, giveBack func(), err error)
+}
+
+// A FileWriter is a [Hosted] value whose program host can write it without making a copy.
+type FileWriter interface {
+	// WriteFile writes the value to an existing file or pipe, and returns how long writing
+	// took. The content is an uncompressed spill file with zeros in place of the magic
+	// bytes and checksum. The error wraps [errors.ErrUnsupported] if nothing was written
+	// and the value should be fetched instead.
+	WriteFile(path string) (time.Duration, error)
 }
 
 // Encoded is a value received from a peer or client. It is decoded on first use, because

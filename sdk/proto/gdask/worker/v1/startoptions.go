@@ -78,18 +78,26 @@ func newMemory(m *worker.Memory) *Memory {
 	if m == nil {
 		return nil
 	}
-	return &Memory{
+	x := &Memory{
 		Target: m.Target, Spill: m.Spill, Pause: m.Pause, Terminate: m.Terminate, Transfer: m.Transfer, MaxSpill: m.MaxSpill,
 		SpillCompression: m.Compression, MonitorIntervalMs: m.Interval.Milliseconds(),
 	}
+	if strings.EqualFold(m.Compression, "always") { // older workers would reject it
+		x.SpillCompression, x.AlwaysCompress = "auto", true
+	}
+	return x
 }
 
 func (x *Memory) options() *worker.Memory {
 	if x == nil {
 		return nil
 	}
-	return &worker.Memory{
+	m := &worker.Memory{
 		Target: x.Target, Spill: x.Spill, Pause: x.Pause, Terminate: x.Terminate, Transfer: x.Transfer, MaxSpill: x.MaxSpill,
 		Compression: x.SpillCompression, Interval: time.Duration(x.MonitorIntervalMs) * time.Millisecond,
 	}
+	if x.AlwaysCompress {
+		m.Compression = "always"
+	}
+	return m
 }

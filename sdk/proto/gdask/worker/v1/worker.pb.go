@@ -308,9 +308,11 @@ type Memory struct {
 	MonitorIntervalMs int64 `protobuf:"varint,7,opt,name=monitor_interval_ms,json=monitorIntervalMs,proto3" json:"monitor_interval_ms,omitempty"`
 	// Combined memory of the process and its program hosts above which a program host is
 	// killed. The plugin host applies the same threshold to the process itself.
-	Terminate     float64 `protobuf:"fixed64,8,opt,name=terminate,proto3" json:"terminate,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Terminate float64 `protobuf:"fixed64,8,opt,name=terminate,proto3" json:"terminate,omitempty"`
+	// With spill_compression "auto", compress even if the disk is fast and has room.
+	AlwaysCompress bool `protobuf:"varint,9,opt,name=always_compress,json=alwaysCompress,proto3" json:"always_compress,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Memory) Reset() {
@@ -397,6 +399,13 @@ func (x *Memory) GetTerminate() float64 {
 		return x.Terminate
 	}
 	return 0
+}
+
+func (x *Memory) GetAlwaysCompress() bool {
+	if x != nil {
+		return x.AlwaysCompress
+	}
+	return false
 }
 
 // StartResponse identifies the worker that joined.
@@ -952,7 +961,7 @@ const file_gdask_worker_v1_worker_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x80\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x02\n" +
 	"\x06Memory\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x01R\x06target\x12\x14\n" +
 	"\x05spill\x18\x02 \x01(\x01R\x05spill\x12\x14\n" +
@@ -961,7 +970,8 @@ const file_gdask_worker_v1_worker_proto_rawDesc = "" +
 	"\tmax_spill\x18\x05 \x01(\x03R\bmaxSpill\x12+\n" +
 	"\x11spill_compression\x18\x06 \x01(\tR\x10spillCompression\x12.\n" +
 	"\x13monitor_interval_ms\x18\a \x01(\x03R\x11monitorIntervalMs\x12\x1c\n" +
-	"\tterminate\x18\b \x01(\x01R\tterminate\"M\n" +
+	"\tterminate\x18\b \x01(\x01R\tterminate\x12'\n" +
+	"\x0falways_compress\x18\t \x01(\bR\x0ealwaysCompress\"M\n" +
 	"\rStartResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +

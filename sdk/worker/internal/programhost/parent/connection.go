@@ -25,6 +25,7 @@ type Connection struct {
 	pending []uint64     // IDs of runs with no final result yet
 	inputs  []*keptInput // inputs that the runs refer to by handle
 	unsent  []*keptInput // subset of inputs whose values go in the next message
+	lent    []func()     // give back the inputs that are borrowed from values.Mapped
 
 	// State for threads that have a progress file.
 	progressFile string

@@ -34,12 +34,12 @@ type handles struct {
 	mu       sync.Mutex // guards the fields below
 	released []uint64   // released handles not yet sent to the program host
 	timer    *time.Timer
-	inputs   map[*values.Encoded]*keptInput
+	inputs   map[values.Convertible]*keptInput
 }
 
 // A keptInput is an input that is sent to a program host once and then referred to by handle.
 type keptInput struct {
-	value    *values.Encoded
+	value    values.Convertible
 	handle   uint64
 	received bool        // the program host has received it
 	sender   *Connection // the only connection that may use the handle until it is received
@@ -49,7 +49,7 @@ type keptInput struct {
 }
 
 func (hs *handles) init(h *programHost) {
-	hs.programHost, hs.inputs = h, make(map[*values.Encoded]*keptInput)
+	hs.programHost, hs.inputs = h, make(map[values.Convertible]*keptInput)
 	hs.timer = time.AfterFunc(time.Hour, hs.sendReleased)
 	hs.timer.Stop()
 }
@@ -69,9 +69,20 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 		in.Value = o
 		return in, err
 	case *values.Encoded:
-		if in.Handle = c.keepInput(v); in.Handle != 0 {
+		o, _ := v.Encode() // never fails
+		if in.Handle = c.keepInput(v, o); in.Handle != 0 {
 			return in, nil
 		}
+	case *values.Mapped:
+		o, err := c.encode(v)
+		if err != nil {
+			return in, err
+		}
+		v.CachedIn(&c.programHost.handles)
+		if in.Handle = c.keepInput(v, o); in.Handle == 0 {
+			in.Value = o
+		}
+		return in, nil
 	}
 	var err error
 	in.Value, err = c.encode(value)
@@ -81,23 +92,30 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 // encode encodes a value for the program host. A large value is copied into shared memory
 // once, for use by all program hosts and peers.
 func (c *Connection) encode(value any) (wire.Opaque, error) {
+	if m, ok := value.(*values.Mapped); ok {
+		o, giveBack, err := m.Lend()
+		if err == nil {
+			c.lent = append(c.lent, giveBack)
+		}
+		return o, err
+	}
 	if c.conn.SharesMemory() {
 		return values.EncodeShared(value)
 	}
 	return values.Encode(value)
 }
 
-// keepInput returns the handle for an input, or 0 if it must be sent inline with the run.
-func (c *Connection) keepInput(v *values.Encoded) uint64 {
+// keepInput returns the handle for an input whose encoded form is o, or 0 if it must be
+// sent inline with the run.
+func (c *Connection) keepInput(v values.Convertible, o wire.Opaque) uint64 {
 	hs := &c.programHost.handles
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	in := hs.inputs[v]
 	switch {
 	case in == nil:
-		o, err := values.Encode(v)
-		if err != nil || o.Nbytes() < minKeptInput {
-			return 0 // the caller's values.Encode reports any error
+		if o.Nbytes() < minKeptInput {
+			return 0
 		}
 		in = &keptInput{value: v, handle: c.NewID(), sender: c, keepTime: unusedInputTime}
 		if c.conn.SharesMemory() && o.Nbytes() >= wire.MinShared && len(o.Raw) < minKeptInput {
@@ -123,7 +141,7 @@ func (c *Connection) attachInputs(runs []programhost.Run) {
 			in := &runs[i].Inputs[j]
 			at := slices.IndexFunc(c.unsent, func(k *keptInput) bool { return k.handle == in.Handle })
 			if at >= 0 {
-				in.Value, _ = c.encode(c.unsent[at].value) // keepInput verified that it encodes
+				in.Value, _ = c.encode(c.unsent[at].value) // Input verified that it encodes
 				c.unsent = slices.Delete(c.unsent, at, at+1)
 			}
 		}
@@ -145,8 +163,17 @@ func (c *Connection) inputsReceived() {
 	}
 }
 
-// dropInputs releases this connection's references to cached inputs.
+// dropInputs releases this connection's references to inputs.
 func (c *Connection) dropInputs() {
+	c.dropKeptInputs()
+	for _, giveBack := range c.lent {
+		giveBack()
+	}
+	clear(c.lent)
+	c.lent = c.lent[:0]
+}
+
+func (c *Connection) dropKeptInputs() {
 	if len(c.inputs) == 0 {
 		return
 	}
@@ -164,6 +191,16 @@ func (c *Connection) dropInputs() {
 	clear(c.inputs)
 	clear(c.unsent)
 	c.inputs, c.unsent = c.inputs[:0], c.unsent[:0]
+}
+
+// Forget implements [values.Cache].
+func (hs *handles) Forget(v *values.Mapped) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	if in := hs.inputs[v]; in != nil {
+		delete(hs.inputs, v)
+		hs.releaseLocked(in.handle)
+	}
 }
 
 // expireInputs releases inputs that have been unused for their keepTime.

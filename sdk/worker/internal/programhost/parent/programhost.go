@@ -42,6 +42,7 @@ type programHost struct {
 	heapLimit atomic.Int64 // last limit sent to the process, in bytes
 	killedBy  atomic.Pointer[killCause]
 	hashes    atomic.Bool // it supports exec.OpHashCall
+	writes    atomic.Bool // it supports opWriteValue
 	gathers   atomic.Bool // it can fetch results from other workers
 	loading   atomic.Bool // see Connection.IsStarting
 	isWorkers bool        // it is part of the worker and never idles out; set before ready is closed
@@ -208,6 +209,7 @@ func (h *programHost) welcome(first hello) error {
 	}
 	h.gathers.Store(m.MaxRuns == 0 && slices.Contains(m.Operations, programhost.OpGather))
 	h.hashes.Store(slices.Contains(m.Operations, exec.OpHashCall))
+	h.writes.Store(slices.Contains(m.Operations, opWriteValue))
 	h.loading.Store(len(m.Functions) == 0)
 	p := h.programs
 	p.mu.Lock()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
@@ -119,6 +120,12 @@ func (v *Value) Encode() (wire.Opaque, error) {
 func (v *Value) EncodeExact() (wire.Opaque, error) {
 	f := v.programHost.fetch([]*Value{v}, programhost.ToHost{Exact: true})[0]
 	return f.Value, f.Err
+}
+
+// Lend implements [values.Lender].
+func (v *Value) Lend() (data wire.Opaque, giveBack func(), err error) {
+	data, err = v.EncodeExact()
+	return data, sharedmemory.Own(data.Frames...), err
 }
 
 // As fetches the value and decodes it into type t.
