@@ -36,6 +36,7 @@ type estimate struct {
 	inputs   int64 // size of the inputs that need applies to
 	result   int64 // size of the latest result
 	finished int64 // number of runs
+	inPlace  bool  // the latest run with spilled inputs used them in their files, at no cost in memory
 	long     bool  // some run lasted long enough to be measured
 	known    bool  // no probe is needed
 	probing  bool  // a probe is running
@@ -69,15 +70,16 @@ type run struct {
 	task     *Task
 	estimate *estimate
 	inputs   int64 // total size of the inputs
+	spilled  int64 // size of those that are on disk
 	need     int64 // expected allocation, which is also the run's reservation
 	alone    bool  // nothing else may start
 	probe    bool
 	measured bool // at least one sample was taken during the run
 
-	start, unmanaged, garbage int64 // the process when the run started
-	arrived, written          int64 // the monitor's counters when the run started
-	peak                      int64 // highest process memory since then
-	othersNeed, concurrency   int64 // highest values at any sample
+	start, unmanaged, garbage  int64 // the process when the run started
+	arrived, readBack, written int64 // the monitor's counters when the run started
+	peak                       int64 // highest process memory since then
+	othersNeed, concurrency    int64 // highest values at any sample
 
 	probePeak int64         // peak when the probe last grew
 	grewAt    time.Duration // time of that growth
@@ -117,21 +119,24 @@ func (m *Machine) estimateFor(t *Task) *estimate {
 func (m *Machine) planRun(t *Task) run {
 	r := run{task: t, estimate: m.estimateFor(t), alone: t.Msg.Memory >= m.config.Memory.Limit}
 	r.probe = !r.estimate.known
-	var spilled int64
 	for _, d := range t.Deps {
 		r.inputs += d.Nbytes
 		if d.location == onDisk {
-			spilled += d.Nbytes
+			r.spilled += d.Nbytes
 		}
 	}
-	r.need = min(max(r.estimate.needFor(r.inputs)+spilled, t.Msg.Memory), m.config.Memory.Limit)
+	if r.need = r.estimate.needFor(r.inputs); !r.estimate.inPlace {
+		r.need += r.spilled
+	}
+	r.need = min(max(r.need, t.Msg.Memory), m.config.Memory.Limit)
 	return r
 }
 
 // trackRun reserves memory for a run that is starting.
 func (m *Machine) trackRun(r *run) {
 	mem := &m.memory
-	r.start, r.unmanaged, r.arrived, r.written = mem.unmanaged+m.resident(), mem.unmanaged, mem.arrived, mem.written
+	r.start, r.unmanaged = mem.unmanaged+m.resident(), mem.unmanaged
+	r.arrived, r.readBack, r.written = mem.arrived, mem.readBack, mem.written
 	r.garbage, r.peak = max(mem.unmanaged-mem.baseline-mem.reserved, 0), r.start
 	mem.runs = append(mem.runs, *r)
 	r.task.run = int32(len(mem.runs))
@@ -253,6 +258,9 @@ func (m *Machine) learn(t *Task, done *Done) {
 	e := r.estimate
 	e.finished++
 	e.known, e.result = true, result
+	if r.spilled >= large {
+		e.inPlace = mem.readBack-r.readBack < r.spilled/2
+	}
 	if done.Memory == nil { // too short to allocate much besides its result
 		e.lower(result, r.inputs, 2)
 	} else {

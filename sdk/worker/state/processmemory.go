@@ -43,6 +43,7 @@ type monitor struct {
 	unmanaged           int64 // the part of process that was not values
 	baseline            int64 // lowest unmanaged since the last collection
 	arrived             int64 // total size of the values that were received or read back
+	readBack            int64 // the part of arrived that was read back
 	written             int64 // total size of the values that were spilled
 	sampled             bool  // at least one sample has arrived
 	starting            bool  // see MemorySample.Starting

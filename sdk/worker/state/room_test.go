@@ -124,6 +124,21 @@ func TestInputsPredictTheNeed(t *testing.T) {
 	}
 }
 
+func TestInputsThatAreUsedInTheirFilesNeedNoRoom(t *testing.T) {
+	for readBack, want := range map[bool]int64{false: 0, true: 700 * mib} {
+		m, input := roomyMachine(t, 1), wire.StrKey("input")
+		apply(t, m, written(apply(t, m, stored("input", 700)))...)
+		apply(t, m, named("sum-1", "input"), collected(100))
+		if readBack {
+			apply(t, m, &Unspilled{Key: input, From: "file", Data: "value"})
+		}
+		apply(t, m, finished("sum-1", 100, 100), named("sum-2", "input"), collected(100))
+		if got := m.memory.reserved; got != want {
+			t.Errorf("read back: %v; reserves %d MiB", readBack, got/mib)
+		}
+	}
+}
+
 func TestFreeMemoryIsReleasedBeforeValuesAreSpilled(t *testing.T) {
 	for name, trigger := range map[string]Event{
 		"for a task":      needing("hog", 150),

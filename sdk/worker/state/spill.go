@@ -214,6 +214,7 @@ func (m *Machine) handleUnspilled(e *Unspilled) {
 		return
 	}
 	m.memory.arrived += t.Nbytes
+	m.memory.readBack += t.Nbytes
 	if target := m.config.Memory.Target; target > 0 && t.Nbytes > target {
 		return // it would evict everything else and then be spilled again
 	}
