@@ -46,6 +46,7 @@ type monitor struct {
 	readBack            int64 // the part of arrived that was read back
 	written             int64 // total size of the values that were spilled
 	sampled             bool  // at least one sample has arrived
+	freesAtOnce         bool  // see MemoryLimits.FreesAtOnce
 	starting            bool  // see MemorySample.Starting
 	dirty               bool  // a task finished or a value was freed since the last collection began
 	holding             bool  // the last Schedule held back a task or transfer
@@ -178,7 +179,7 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 		if e.Status == "running" && !m.releases(m.garbage(), true) && !m.memory.pauseDisabled {
 			m.out.Memory.Status, m.memory.pausedSince = "paused", e.Now
 		}
-	case e.Status == "paused" && (needed < l.Floor || needed < l.Resume && (l.FreesAtOnce || e.FreesAtOnce || e.Now-m.memory.pausedSince >= minPause)):
+	case e.Status == "paused" && (needed < l.Floor || needed < l.Resume && (m.memory.freesAtOnce || e.Now-m.memory.pausedSince >= minPause)):
 		m.out.Memory.Status = "running"
 	case e.Status == "paused":
 		m.orderCollection() // so that garbage does not prolong the pause
@@ -212,14 +213,13 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 	if mem.heapRaised && e.Process <= l.Floor {
 		mem.heapRaised, m.out.Memory.HeapLimit = false, HeapNormal
 	}
-	if mem.spilling && (l.FreesAtOnce || e.FreesAtOnce) && mem.hasSpillable() {
+	if mem.spilling && mem.freesAtOnce && mem.hasSpillable() {
 		// Allocators keep freed memory, and releasing that is cheaper than spilling.
-		_, _, hard := l.thresholds()
 		garbage := m.garbage()
 		if garbage < l.Limit/garbageShare || l.Limit <= 0 {
 			garbage = 0
 		}
-		if mem.writingBytes > 0 || !m.releases(garbage, e.Process > hard) || l.Limit <= 0 {
+		if mem.writingBytes > 0 || !m.releases(garbage, true) || l.Limit <= 0 {
 			m.spillBytes(e.Process-garbage-l.Floor-mem.writingBytes, nil)
 		}
 		return

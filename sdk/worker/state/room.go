@@ -9,8 +9,8 @@ const (
 	libraryAllowance = 96 << 20
 	// Unmanaged memory is worth a collection once it has grown by 1/garbageShare of the limit.
 	garbageShare = 20
-	// releaseShare limits such collections to 1/releaseShare of the time, unless memory is
-	// about to run out.
+	// releaseShare limits such collections to 1/releaseShare of the time, unless the process
+	// would otherwise grow well beyond its thresholds.
 	releaseShare = 8
 	// Running tasks are worth waiting for once they hold 1/runningShare of the limit.
 	runningShare = 32
@@ -51,7 +51,7 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 	mem := &m.memory
 	if e.Now >= mem.now || e.Collected > 0 { // samples from different goroutines can overtake each other
 		mem.now, mem.process, mem.added, mem.starting = max(mem.now, e.Now), e.Process, -pending, e.Starting
-		mem.unmanaged = e.Process - m.resident() - pending
+		mem.unmanaged, mem.freesAtOnce = e.Process-m.resident()-pending, e.FreesAtOnce || m.config.Memory.FreesAtOnce
 		if !mem.sampled || e.Collected > 0 || mem.unmanaged < mem.baseline {
 			mem.sampled, mem.baseline = true, mem.unmanaged
 		}
@@ -167,25 +167,28 @@ func (m *Machine) waitsForRoom(need int64, t *Task) bool {
 	if othersHold && expected-m.resident()-garbage > hard {
 		return true // spilling would not be enough
 	}
+	if garbage < l.Limit/garbageShare {
+		garbage = 0
+	}
+	live := expected - garbage // garbage is reused or released, so it is no reason to spill
 	if urgent {
 		garbage += freed
 	}
 	if need >= l.Limit { // the estimates have proved wrong, so release everything
 		garbage = l.Limit
 	}
-	if mem.writingBytes == 0 && m.releases(garbage, urgent) {
+	// Go's runtime keeps its heap below the spill threshold, but Python's allocators have no limit.
+	overshoots := urgent || mem.freesAtOnce && expected > ceiling+l.Limit/garbageShare
+	if mem.writingBytes == 0 && (overshoots || live > ceiling) && m.releases(garbage, overshoots) {
 		return true
 	}
-	if !urgent && garbage >= l.Limit/garbageShare { // reused or released soon, so not worth spilling for
-		expected -= garbage
-	}
-	if l.Spill > 0 && (expected > ceiling || need >= l.Limit) {
-		m.spillFor(expected-floor, t)
-		if t != nil && expected-mem.writingBytes > l.Limit {
+	if l.Spill > 0 && (live > ceiling || need >= l.Limit) {
+		m.spillFor(live-floor, t)
+		if t != nil && live-mem.writingBytes > l.Limit {
 			m.spillInputs(t)
 		}
 	}
-	if mem.writingBytes > 0 && (expected > ceiling || urgent) {
+	if mem.writingBytes > 0 && (live > ceiling || overshoots) {
 		if mem.now >= mem.nextSlowdown {
 			mem.nextSlowdown, m.out.Memory.Slowdown = mem.now+warningInterval, true
 		}

@@ -141,7 +141,7 @@ func TestInputsThatAreUsedInTheirFilesNeedNoRoom(t *testing.T) {
 
 func TestFreeMemoryIsReleasedBeforeValuesAreSpilled(t *testing.T) {
 	for name, trigger := range map[string]Event{
-		"for a task":      needing("hog", 150),
+		"for a task":      needing("hog", 300),
 		"for the process": &MemorySample{Process: 750 * mib, Status: "running", FreesAtOnce: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -153,6 +153,18 @@ func TestFreeMemoryIsReleasedBeforeValuesAreSpilled(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Spilling leaves garbage behind, which must not lead to more spilling.
+func TestGarbageIsNoReasonToSpill(t *testing.T) {
+	m := roomyMachine(t, 1)
+	apply(t, m, stored("a", 300), stored("b", 200), using(600))
+	spilled := written(wantOrders(t, apply(t, m, stored("c", 150)), "spill a"))
+	apply(t, m, &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("c")}})
+	wantOrders(t, apply(t, m, &MemorySample{Process: 790 * mib, Status: "running", FreesAtOnce: true}))
+	wantOrders(t, apply(t, m, needing("task", 100)))
+	wantOrders(t, apply(t, m, spilled...), "collect")
+	wantOrders(t, apply(t, m, collected(300)), "run task")
 }
 
 func TestFreeMemoryIsReleasedBeforeAPause(t *testing.T) {
