@@ -76,10 +76,10 @@ type run struct {
 	probe    bool
 	measured bool // at least one sample was taken during the run
 
-	start, unmanaged, garbage  int64 // the process when the run started
-	arrived, readBack, written int64 // the monitor's counters when the run started
-	peak                       int64 // highest process memory since then
-	othersNeed, concurrency    int64 // highest values at any sample
+	start, unmanaged, garbage         int64 // the process when the run started
+	arrived, readBack, written, freed int64 // the monitor's counters when the run started
+	peak                              int64 // highest process memory since then
+	othersNeed, concurrency           int64 // highest values at any sample
 
 	probePeak int64         // peak when the probe last grew
 	grewAt    time.Duration // time of that growth
@@ -136,7 +136,7 @@ func (m *Machine) planRun(t *Task) run {
 func (m *Machine) trackRun(r *run) {
 	mem := &m.memory
 	r.start, r.unmanaged = mem.unmanaged+m.resident(), mem.unmanaged
-	r.arrived, r.readBack, r.written = mem.arrived, mem.readBack, mem.written
+	r.arrived, r.readBack, r.written, r.freed = mem.arrived, mem.readBack, mem.written, mem.freed
 	r.garbage, r.peak = max(mem.unmanaged-mem.baseline-mem.reserved, 0), r.start
 	mem.runs = append(mem.runs, *r)
 	r.task.run = int32(len(mem.runs))
@@ -263,11 +263,11 @@ func (m *Machine) learn(t *Task, done *Done) {
 	}
 	if done.Memory == nil { // too short to allocate much besides its result
 		e.lower(result, r.inputs, 2)
+		if result >= large {
+			e.need = max(e.need, result)
+		}
 	} else {
 		m.learnFromPeak(r, done)
-	}
-	if result >= large { // it may be a view, but spilling or sending it makes a copy
-		e.need = max(e.need, result)
 	}
 	e.inputs = max(e.inputs, r.inputs)
 }
@@ -279,10 +279,13 @@ func (m *Machine) learnFromPeak(r *run, done *Done) {
 	mem, e := &m.memory, r.estimate
 	e.long = true
 	rise, fall := r.peak-r.start, r.peak-done.Memory.Process+done.Nbytes
+	reused := r.garbage + mem.freed - r.freed // the result may also be a view, which takes no memory
+	least := done.Nbytes
 	if rise >= large { // otherwise the peak is just the level at the start
-		m.raiseEstimate(r, max(rise-(mem.arrived-r.arrived), fall-(mem.written-r.written)))
+		least = max(least, fall-(mem.written-r.written))
 	}
+	m.raiseEstimate(r, max(rise-(mem.arrived-r.arrived), min(least, rise+reused)))
 	if done.Failure == nil { // the first runs also pay for imports, so the estimate falls faster then
-		e.lower(max(rise, fall)+r.garbage, r.inputs, min(e.finished, slowestDecay))
+		e.lower(min(max(rise, fall)+r.garbage, rise+reused), r.inputs, min(e.finished, slowestDecay))
 	}
 }

@@ -45,6 +45,7 @@ type monitor struct {
 	arrived             int64 // total size of the values that were received or read back
 	readBack            int64 // the part of arrived that was read back
 	written             int64 // total size of the values that were spilled
+	freed               int64 // total size of the values that left memory, including those
 	sampled             bool  // at least one sample has arrived
 	freesAtOnce         bool  // see MemoryLimits.FreesAtOnce
 	starting            bool  // see MemorySample.Starting

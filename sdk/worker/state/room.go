@@ -53,7 +53,7 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 		mem.now, mem.process, mem.added, mem.starting = max(mem.now, e.Now), e.Process, -pending, e.Starting
 		mem.unmanaged, mem.freesAtOnce = e.Process-m.resident()-pending, e.FreesAtOnce || m.config.Memory.FreesAtOnce
 		if !mem.sampled || e.Collected > 0 || mem.unmanaged < mem.baseline {
-			mem.sampled, mem.baseline = true, mem.unmanaged
+			mem.sampled, mem.baseline = true, max(mem.unmanaged, 0) // views make values look larger than the process
 		}
 	}
 	m.observeRuns(max(e.Peak, e.Process))

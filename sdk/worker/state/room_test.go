@@ -124,6 +124,21 @@ func TestInputsPredictTheNeed(t *testing.T) {
 	}
 }
 
+func TestResultCountsUnlessItIsAView(t *testing.T) {
+	for name, tt := range map[string]struct {
+		process, want int64
+		freed         string
+	}{"new memory": {300, 100, ""}, "a view": {200, 0, ""}, "the memory of a freed value": {200, 100, "old"}} {
+		m := roomyMachine(t, 1)
+		done := finished("make-1", tt.process, tt.process)
+		done.Nbytes = 100 * mib
+		apply(t, m, stored("old", 100), named("make-1"), &wire.FreeKeys{Keys: []wire.Key{wire.StrKey(tt.freed)}}, done)
+		if got := m.memory.estimates["make"].need; got != tt.want*mib {
+			t.Errorf("%s: %d MiB, want %d", name, got/mib, tt.want)
+		}
+	}
+}
+
 func TestInputsThatAreUsedInTheirFilesNeedNoRoom(t *testing.T) {
 	for readBack, want := range map[bool]int64{false: 0, true: 700 * mib} {
 		m, input := roomyMachine(t, 1), wire.StrKey("input")

@@ -87,6 +87,9 @@ func (m *Machine) addValue(t *Task, diskBytes int64) {
 func (m *Machine) removeValue(t *Task) {
 	m.stats.InMemory--
 	m.stats.Managed -= t.Nbytes
+	if t.location != onDisk {
+		m.memory.freed += t.Nbytes
+	}
 	switch t.location {
 	case spillable:
 		m.removeFromSpillList(t)
@@ -185,6 +188,7 @@ func (m *Machine) handleSpilled(e *Spilled) {
 	t := e.Spill.task
 	m.memory.writingBytes -= t.Nbytes
 	m.memory.written += t.Nbytes
+	m.memory.freed += t.Nbytes
 	m.memory.dirty = true
 	m.freeHosted(t)
 	t.Data = e.Data

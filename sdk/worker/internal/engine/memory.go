@@ -95,9 +95,12 @@ func newMemoryMonitor() memoryMonitor {
 // heldInterval is the longest interval between samples while tasks are held back.
 const heldInterval = 50 * time.Millisecond
 
-// minMeasuredRun is the duration in seconds from which memory is measured when a task
-// finishes. Shorter tasks cannot touch much memory, and measuring would slow them down.
-const minMeasuredRun = 0.01
+// Memory is measured after tasks that take this long or return this much. Others cannot
+// have touched much memory, and measuring would slow them down.
+const (
+	minMeasuredRun    = 0.01 // seconds
+	minMeasuredResult = 16 << 20
+)
 
 // sampleMemory measures the worker and its program hosts. This process's short peaks need
 // no attention, since the Go runtime is slow to return memory.
@@ -125,7 +128,7 @@ func (w *Worker) postFromExecutor(event state.Event) {
 func (w *Worker) addSamples(event state.Event) {
 	switch e := event.(type) {
 	case *state.Done:
-		if e.Stop-e.Start >= minMeasuredRun {
+		if e.Stop-e.Start >= minMeasuredRun || e.Nbytes >= minMeasuredResult {
 			e.Memory = w.sampleMemory()
 		}
 	case []state.Event:
