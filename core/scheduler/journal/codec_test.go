@@ -206,3 +206,16 @@ func TestASharedPartIsStoredAndLoadedOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLogOfALargeGraphIsCompactedOnlyOnceItsTasksAreGone(t *testing.T) {
+	const tasks = 1_000_000
+	for _, released := range []bool{false, true} {
+		w := writer{journal: &Journal{}, files: []file{{size: 300 * tasks}}, compactor: compactor{released: released}}
+		if w.journal.SetTasks(tasks); w.compactionIsDue() {
+			t.Error("a compaction is due while the scheduler has the tasks")
+		}
+		if w.journal.SetTasks(10); !w.compactionIsDue() {
+			t.Error("no compaction is due after the tasks were forgotten")
+		}
+	}
+}

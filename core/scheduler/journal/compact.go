@@ -15,6 +15,10 @@ const (
 	compactionSize = 32 << 20
 	maxFiles       = 8
 
+	// Files of up to bytesPerTask for each of the scheduler's tasks are mostly needed. A
+	// compaction would gain little, and load a second copy of those tasks.
+	bytesPerTask = 1 << 10
+
 	// A large snapshot may become obsolete through a few small records. So a large journal
 	// is also compacted after any release, but only for a small share of the time.
 	minCompactionPause = 10 * time.Second
@@ -61,8 +65,11 @@ func (w *writer) compactionIsDue() bool {
 	if w.compaction != nil || now.Before(w.notBefore) {
 		return false
 	}
-	return w.suspect || len(w.files) > maxFiles || total-snapshot > max(compactionSize, 2*snapshot) ||
-		total > compactionSize && w.released && now.After(w.nextByTime)
+	if w.suspect || len(w.files) > maxFiles {
+		return true
+	}
+	return total > bytesPerTask*w.journal.tasks.Load() &&
+		(total-snapshot > max(compactionSize, 2*snapshot) || total > compactionSize && w.released && now.After(w.nextByTime))
 }
 
 func (w *writer) compactIfDue() {

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -38,6 +39,7 @@ type Journal struct {
 	urgent chan struct{} // the queue should be taken now
 	done   chan struct{} // closed when the writer has exited
 	err    error         // the result of Close or Remove, once done
+	tasks  atomic.Int64  // see SetTasks
 
 	mu      sync.Mutex
 	queue   batch
@@ -156,6 +158,10 @@ func (j *Journal) Append(records []record.Record) {
 	}
 	j.queue.records = append(j.queue.records, records...)
 }
+
+// SetTasks tells the journal how many tasks the scheduler has, so that it does not compact
+// files that are mostly still needed.
+func (j *Journal) SetTasks(n int) { j.tasks.Store(int64(n)) }
 
 // AfterSync calls fn once all records appended so far are synced, or the journal has a
 // problem and keeps them in memory only. Calls are made in order, possibly before

@@ -3,6 +3,7 @@ package loop
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -238,6 +239,10 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		return
 	}
 	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // sent by a Python client
+		if len(tasks) >= hugeGraph {
+			runtime.GC() // the new tasks can reuse the memory that decoding needed
+			defer r.collectOnceSaved()
+		}
 		stimulus = fmt.Sprintf("update-graph-%f", message.UnixNow())
 		r.recordComputation(m, tasks)
 	}
@@ -247,6 +252,22 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	r.apply(state.UpdateGraph{
 		Client: r.id, Tasks: tasks, Program: m.Program, Keys: m.Keys, SubmittingTask: m.SubmittingTask,
 		FifoTimeout: time.Duration(float64(m.FifoTimeout) * float64(time.Second)), StimulusID: stimulus,
+	})
+}
+
+// hugeGraph is the number of tasks from which a graph's temporary memory is collected early.
+// That takes about 1% of the time in which Python builds the graph.
+const hugeGraph = 250_000
+
+// collectOnceSaved collects garbage once the journal has released the latest graph's
+// definitions. If they were live in the last collection, the heap could grow to twice the
+// combined size of the definitions and the tasks.
+func (r *clientReader) collectOnceSaved() {
+	l := r.l
+	r.do(func() {
+		l.AfterSync(false, func() {
+			l.Post(func() { l.background.Go(runtime.GC) }) // the current batch refers to the definitions too
+		})
 	})
 }
 

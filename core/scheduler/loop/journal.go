@@ -75,6 +75,8 @@ func (l *Loop) commit() {
 		return
 	}
 	l.recordHistory()
+	counts := l.Machine.Counts()
+	l.Journal.SetTasks(counts.Total())
 	records := l.Machine.TakeRecords()
 	if records = append(records, l.records...); len(records) > 0 {
 		l.Journal.Append(records)
