@@ -151,6 +151,7 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 		_, _ = fmt.Fprintf(a.out, "Dashboard at: %s\n", link)
 	}
 	defer service.FreeMemoryWhenQuiet(ctx)()
+	defer service.LimitHeapGrowth(ctx)()
 	select {
 	case <-ctx.Done():
 	case <-s.Done():

@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/graph"
 	"github.com/gdask/gdask/sdk/helper/pickle"
+	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -240,7 +241,8 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	}
 	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // sent by a Python client
 		if len(tasks) >= hugeGraph {
-			runtime.GC() // the new tasks can reuse the memory that decoding needed
+			sharedmemory.FreeUnused() // do not cache the message's memory
+			runtime.GC()              // the new tasks can reuse the memory that decoding needed
 			defer r.collectOnceSaved()
 		}
 		stimulus = fmt.Sprintf("update-graph-%f", message.UnixNow())
@@ -260,8 +262,8 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 const hugeGraph = 250_000
 
 // collectOnceSaved collects garbage once the journal has released the latest graph's
-// definitions. If they were live in the last collection, the heap could grow to twice the
-// combined size of the definitions and the tasks.
+// definitions. If they were live in the last collection, the heap could grow in proportion
+// to the combined size of the definitions and the tasks.
 func (r *clientReader) collectOnceSaved() {
 	l := r.l
 	r.do(func() {

@@ -16,9 +16,11 @@ import pickle
 import sys
 import types
 from collections.abc import Sequence
+from operator import attrgetter
 from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]
+from dask._task_spec import Task
 
 from gdask_pickle.single import PLAIN, is_importable
 
@@ -46,6 +48,8 @@ class Template:
 
         # The standard pickler is several times as fast, and suffices unless a module is pickled by value.
         self._own = _Output(registered)
+        if not registered:
+            self._own.pickler.dispatch_table = _FAST_REDUCERS | copyreg.dispatch_table
         self._checks_main = not registered
         if registered:
             self._own.pickler.globals_ref = shared.pickler.globals_ref  # functions of one module keep sharing their globals
@@ -105,6 +109,21 @@ class _Output:
         finally:
             self._chunks.clear()
             self._buffers.clear()
+
+
+def _fast_reducers() -> dict[type, Any]:
+    """Return a faster way to reduce a Task, provided that it has the same result as Dask's."""
+    try:
+        state, new = attrgetter(*Task.get_all_slots()), vars(copyreg)["__newobj__"]
+        probe = Task("key", len, "argument", keyword=1)
+        if probe.__reduce_ex__(5) == (new, (Task,), state(probe), None, None):
+            return {Task: lambda task: (new, (Task,), state(task))}
+    except (AttributeError, KeyError):
+        pass
+    return {}
+
+
+_FAST_REDUCERS = _fast_reducers()
 
 
 def _size(data: bytes, buffers: list[Any]) -> int:
