@@ -18,9 +18,9 @@ const (
 	worthFreeing = 32 << 20
 )
 
-// allocations decides when to return memory to the OS: in the first quiet second after a
-// burst of work. Otherwise the Go runtime keeps the garbage until there is more work,
-// which for a scheduler may be the next day.
+// allocations decides when to return memory to the OS: in the first quiet second after
+// startup or a burst of work. Otherwise the Go runtime keeps the garbage until there is
+// more work, which for a scheduler may be the next day.
 type allocations struct {
 	last  uint64 // total bytes allocated at the last sample
 	freed uint64 // total bytes allocated when memory was last freed
@@ -31,7 +31,7 @@ type allocations struct {
 func (a *allocations) shouldFree(total uint64) bool {
 	grown := total - a.last
 	a.last = total
-	if grown > quietBytes || total-a.freed < worthFreeing {
+	if grown > quietBytes || a.freed > 0 && total-a.freed < worthFreeing {
 		return false
 	}
 	a.freed = total

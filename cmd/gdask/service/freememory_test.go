@@ -13,7 +13,9 @@ func TestMemoryIsFreedOnlyAfterWork(t *testing.T) {
 		free      bool
 	}{
 		{10 * mib, false}, // process startup
-		{0, false},        // below the threshold
+		{0, true},
+		{10 * mib, false},
+		{0, false}, // below the threshold
 		{500 * mib, false},
 		{200 * mib, false}, // still busy
 		{1 * mib, true},

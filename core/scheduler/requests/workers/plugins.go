@@ -35,7 +35,12 @@ var ownImport = regexp.MustCompile(`(?m)^from gdask_\S+ import .*$`)
 
 // pluginWithSource pickles a plugin together with its own source code and the modules
 // it imports, so that Python workers do not need gdask installed. All run in one namespace.
-func pluginWithSource(source, class string) []byte {
+// The work is deferred, since every process would otherwise do it at startup.
+func pluginWithSource(source, class string) func() []byte {
+	return sync.OnceValue(func() []byte { return pickleWithSource(source, class) })
+}
+
+func pickleWithSource(source, class string) []byte {
 	sources := []string{gdaskcompat.Table, gdaskcompat.Checks, gdaskworker.CheckedPlugin, source}
 	for i := range sources {
 		sources[i] = ownImport.ReplaceAllString(sources[i], "")
@@ -53,7 +58,7 @@ func pluginWithSource(source, class string) []byte {
 // reply. Dask workers get some additional ones, such as the peer-to-peer shuffle plugin.
 func (w *Workers) AssignPlugins(worker *loop.Worker, answer *wire.RegisterWorkerReply) {
 	if !worker.GDask {
-		ours := map[string][]byte{"shuffle": shufflePlugin, "small-results": smallResultsPlugin, "returning": returningPlugin}
+		ours := map[string][]byte{"shuffle": shufflePlugin, "small-results": smallResultsPlugin(), "returning": returningPlugin()}
 		answer.WorkerPlugins = w.plugins.python.message(ours, nil)
 		return
 	}
