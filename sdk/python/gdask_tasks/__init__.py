@@ -75,8 +75,9 @@ def main() -> None:
         stream.reconfigure(line_buffering=True)
     from gdask_program import forks, orphans
 
-    from . import localprogram
+    from . import localprogram, memory
 
+    memory.prepare()
     orphans.kill_at_exit()
     if program := localprogram.find():
         forks.call(program.imitate)

@@ -153,6 +153,7 @@ class Process:
         taskworker.started(self)
         self.loop = mainthread.start()
         memory.tune()
+        self.heap = memory.Heap(welcome["threads"])
         self.add_threads(welcome["connections"])
 
     def connect(self, hello: dict[str, Any]) -> messages.Connection:

@@ -1,33 +1,166 @@
-"""Reduce the time that this process spends allocating and freeing memory.
+"""Configure this process's allocators, so that freed memory is reused within a task and returned between tasks.
 
-The worker monitors the process, and asks it to collect garbage and release free memory before
-memory runs low.
+Page faults dominate the cost of fresh memory, and a huge page costs a small fraction of the ordinary
+pages that it replaces. So NumPy and Arrow share malloc's heap, which the worker backs with huge pages
+(see engine/pythonmalloc.go). Settings that the user has made in the environment take precedence.
 """
 
 from __future__ import annotations
 
-import contextlib
 import ctypes
 import gc
+import mmap
 import os
+import re
+import threading
+import time
+
+from gdask_program import allocators
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3  # mallopt parameters in glibc
 OF_NANNIES = "65536"  # Dask's default for MALLOC_TRIM_THRESHOLD_
+OF_WORKER = re.compile(r"(glibc\.malloc\.(arena_max|hugetlb)=0x[0-9a-f]+:?)+")  # GLIBC_TUNABLES, if the worker has set it
 REUSED = 16 << 20  # largest block size in bytes that malloc keeps for reuse
 
+HUGE_PAGE = 2 << 20
+MOST_BLOCKS = 64  # limit on the free blocks that are released individually
+
+# Bytes of freed memory per thread above which whole huge pages are released, and all pages. The latter are slow to get back.
+RELEASE_HUGE_ABOVE, RELEASE_ALL_ABOVE = 8 << 20, 28 << 20
+
+CHECK_INTERVAL = 0.01  # minimum seconds between checks for freed memory
+CHECK_SHARE, RELEASE_SHARE = 100, 20  # checking takes at most 1/100 of the time, and releasing 1/20
+
 YOUNG_OBJECTS = 20_000  # allocations between garbage collections, each of which pauses all threads
+
+_huge_pages = False  # the worker has enabled them for malloc
+
+
+def prepare() -> None:
+    """Adjust the environment. Call this before anything imports Arrow."""
+    global _huge_pages
+    if OF_WORKER.fullmatch(os.environ.get("GLIBC_TUNABLES", "")):  # not meant for the subprocesses of tasks
+        _huge_pages = "hugetlb" in os.environ.pop("GLIBC_TUNABLES")
+    if allocators.glibc() and not any(name.startswith(("MIMALLOC_", "JE_ARROW_")) for name in os.environ):
+        # With mimalloc, Arrow's default, only the thread that allocated a block can return it after another
+        # thread has freed it. Arrow's I/O threads and idle task threads never do.
+        os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
+
+
+def has_default_thresholds() -> bool:
+    """Return whether the user has left it to gdask how much freed memory malloc keeps."""
+    is_tuned = "MALLOC_MMAP_THRESHOLD_" in os.environ or re.search("(mmap|trim)_threshold", os.environ.get("GLIBC_TUNABLES", ""))
+    return os.environ.get("MALLOC_TRIM_THRESHOLD_") == OF_NANNIES and not is_tuned
 
 
 def tune() -> None:
     """Tune malloc and the garbage collector, unless the user has changed their defaults."""
-    if os.environ.get("MALLOC_TRIM_THRESHOLD_") == OF_NANNIES and "MALLOC_MMAP_THRESHOLD_" not in os.environ:
-        # With Dask's default, every array of 128 kB or more gets fresh pages from the
-        # kernel, and each page costs a fault.
-        with contextlib.suppress(AttributeError):  # not glibc
-            mallopt = ctypes.CDLL(None).mallopt
-            mallopt(M_MMAP_THRESHOLD, REUSED)
-            mallopt(M_TRIM_THRESHOLD, 2 * REUSED)
+    if (library := allocators.glibc()) and has_default_thresholds():  # Dask's give every block of 128 kB or more fresh pages
+        library.mallopt(M_MMAP_THRESHOLD, REUSED)
+        library.mallopt(M_TRIM_THRESHOLD, 2 * REUSED)
     young, *older = gc.get_threshold()
     if young in (700, 2000):  # Python's defaults
         gc.set_threshold(YOUNG_OBJECTS, *older)
     gc.freeze()  # imported modules are never collected
+
+
+class Mallinfo(ctypes.Structure):
+    """The result of glibc's mallinfo2."""
+
+    _fields_ = tuple(
+        (name, ctypes.c_size_t)
+        for name in ("arena", "ordblks", "smblks", "hblks", "hblkhd", "usmblks", "fsmblks", "uordblks", "fordblks", "keepcost")
+    )
+
+
+class Heap:
+    """Returns malloc's free memory between tasks.
+
+    The next task's blocks often do not fit the gaps that earlier ones left, and the heap would grow around them.
+    """
+
+    def __init__(self, threads: int) -> None:
+        self.threads = threads
+        self.library = c = ctypes.PyDLL(None)  # keeps the GIL, since waiting for it takes longer than these calls
+        self.lock = threading.Lock()
+        self.next_check = 0.0
+        if not (allocators.glibc() and hasattr(c, "mallinfo2") and has_default_thresholds() and os.path.exists("/proc/self/statm")):
+            self.next_check = float("inf")
+            return
+        pointer, size = ctypes.c_void_p, ctypes.c_size_t
+        c.mallinfo2.restype = Mallinfo
+        c.malloc.restype, c.malloc.argtypes = pointer, [size]
+        c.free.restype, c.free.argtypes = None, [pointer]
+        c.madvise.argtypes = [pointer, size, ctypes.c_int]
+        c.open_memstream.restype = pointer
+        self.after_huge = self.after_all = self.overhead()  # the lowest overhead since each kind of release
+
+    def release_excess(self) -> None:
+        """Release free memory if much has accumulated. This is fast enough to call before every batch of tasks."""
+        if time.monotonic() < self.next_check or not self.lock.acquire(blocking=False):
+            return
+        start, share = time.thread_time(), CHECK_SHARE
+        try:
+            overhead = self.overhead()
+            if _huge_pages and overhead > self.after_huge + RELEASE_HUGE_ABOVE * self.threads:
+                self.release_huge_pages()
+                overhead = self.after_huge = self.overhead()
+                share = RELEASE_SHARE
+            if overhead > self.after_all + RELEASE_ALL_ABOVE * self.threads:
+                allocators.release()
+                overhead = self.after_all = self.overhead()
+                share = RELEASE_SHARE
+            self.after_huge, self.after_all = min(self.after_huge, overhead), min(self.after_all, overhead)
+        except OSError:
+            pass  # tasks have used up the file descriptors
+        finally:
+            self.next_check = time.monotonic() + max(CHECK_INTERVAL, share * (time.thread_time() - start))
+            self.lock.release()
+
+    def overhead(self) -> int:
+        """Return the resident private bytes that are not in allocated blocks."""
+        with open("/proc/self/statm", "rb", buffering=0) as f:
+            _, resident, shared, *_ = map(int, f.read(256).split())
+        info = self.library.mallinfo2()
+        return int((resident - shared) * mmap.PAGESIZE - info.uordblks - info.hblkhd)
+
+    def release_huge_pages(self) -> None:
+        """Release the huge pages that lie entirely within free blocks.
+
+        malloc_trim would also split the huge pages at both ends of each block, making them slow to reuse.
+        Each block is allocated first, so that no other thread can use it in the meantime.
+        """
+        c, borrowed = self.library, []
+
+        def borrow(size: int) -> None:
+            if address := c.malloc(size):
+                borrowed.append(address)
+                first, end = -(-address // HUGE_PAGE) * HUGE_PAGE, (address + size) // HUGE_PAGE * HUGE_PAGE
+                c.madvise(first, max(end - first, 0), mmap.MADV_DONTNEED)
+
+        try:
+            for _ in range(MOST_BLOCKS):
+                report = self.report()
+                if report.count(b"<heap ") != 1:  # this thread cannot allocate from other arenas
+                    return
+                largest = max(map(int, re.findall(rb' to="(\d{7,})"', report)), default=0)
+                if largest < HUGE_PAGE * 3 // 2:
+                    break
+                borrow(largest - 24)  # less the block's header
+            if (top := c.mallinfo2().keepcost) >= 2 * HUGE_PAGE:  # the report omits the free end of the heap
+                borrow(top - 64)
+        finally:
+            for address in borrowed:
+                c.free(address)
+
+    def report(self) -> bytes:
+        """Return the output of malloc_info, which lists the sizes of free blocks in each arena."""
+        c, text, length = self.library, ctypes.c_void_p(), ctypes.c_size_t()
+        stream = ctypes.c_void_p(c.open_memstream(ctypes.byref(text), ctypes.byref(length)))
+        if not stream:
+            return b""
+        c.malloc_info(0, stream)
+        c.fclose(stream)
+        report = ctypes.string_at(text, length.value)
+        c.free(text)
+        return report

@@ -107,6 +107,7 @@ class TaskThread:
             lost = {"outcome": "not-received", "failure": {"text": FILES_LOST}}
             self.send([self.pack({"run": run["id"], **lost}) for run in runs])
         elif runs:
+            self.process.heap.release_excess()
             self.process.keep_inputs(runs, frames)
             self.run_all(runs, frames)
         if message.get("get"):

@@ -68,9 +68,34 @@ def test_collect_garbage_returns_memory_while_a_task_runs(client, allocate):
     assert client.submit(task, pure=False).result(timeout=START) < FREED / 2
 
 
-@pytest.mark.parametrize("allocate", [in_malloc])
+@pytest.mark.parametrize("allocate", [in_arrow, in_malloc])
 def test_an_idle_process_returns_the_memory_of_released_results(client, allocate):
     result = client.submit(allocate, pure=False)
     pid, held = client.submit(lambda _: (os.getpid(), resident()), result).result(timeout=START)
     del result
     until(lambda: resident(pid) < held - FREED / 2, what="the memory to be returned")
+
+
+def test_freed_memory_is_returned_between_tasks(client):
+    def task():
+        import gdask_tasks
+
+        blocks = [bytes([i]) * (5 << 20) for i in range(FREED // (5 << 20) * 2)]
+        held, heap = resident(), gdask_tasks.process.heap
+        del blocks[::2]
+        heap.release_huge_pages()
+        after_huge = resident()
+        heap.after_all = heap.next_check = 0
+        heap.release_excess()
+        return held - after_huge, held - resident(), all(block == bytes([2 * i + 1]) * (5 << 20) for i, block in enumerate(blocks))
+
+    huge, everything, intact = client.submit(task, pure=False).result(timeout=START)
+    assert huge > FREED / 4 and everything > FREED * 3 / 4 and intact
+
+
+def test_the_workers_malloc_settings_do_not_reach_subprocesses(client):
+    def task():
+        with open("/proc/self/environ", "rb") as f:
+            return b"glibc.malloc.arena_max" in f.read(), os.environ.get("GLIBC_TUNABLES")
+
+    assert client.submit(task, pure=False).result(timeout=START) == (True, None)

@@ -205,6 +205,7 @@ func (w *Worker) openTasks(directory string) {
 		Dir: filepath.Join(directory, storageDirectory), MaxBytes: s.Memory.MaxSpill, Compression: spill.Compression(strings.ToLower(s.Memory.Compression)),
 		MaxInMemory: limits.Target, Post: w.post, Logger: w.logs,
 	})
+	s.ProgramCommand = withMallocSettings(s.NThreads, s.ProgramCommand)
 	w.programs = w.newPrograms()
 	w.executor = exec.New(exec.Settings{
 		Slots: s.NThreads, Registry: s.Registry, Runtimes: s.Runtimes, Execute: s.Execute, Post: w.postFromExecutor, Spiller: w.spiller, Worker: w,
