@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state/partitions"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -189,6 +190,7 @@ func (e StartShuffle) apply(m *Machine) {
 func (ix *shuffleIndex) activate(s *shuffle) {
 	ix.active[s.id] = s
 	s.barrier.set(flagShuffleBarrier)
+	s.barrier.rareFields().outputWorkers = partitions.Parse(s.partitionWorkers)
 	for _, output := range s.barrier.dependents {
 		output.task.set(flagShuffleOutput)
 	}
@@ -221,12 +223,6 @@ func (e BindShuffleOutput) apply(m *Machine) {
 	m.restrictWorkers(t, []string{e.Worker}, false)
 }
 
-// workerRestriction is the subset of restrictions that names workers.
-type workerRestriction struct {
-	workers []string
-	loose   bool
-}
-
 // unbindOutputs restores the original worker restrictions of the output tasks.
 func (ix *shuffleIndex) unbindOutputs(s *shuffle) {
 	for _, output := range s.barrier.dependents {
@@ -248,8 +244,8 @@ func (ix *shuffleIndex) unbindEnded() {
 }
 
 // placeShuffleOutput assigns an output task even if the worker is busy, and reports
-// whether it succeeded. Queuing would not help: a bound task can run on only one worker,
-// and an unbound task runs only briefly.
+// whether it succeeded. Queuing would not help: the task can run on only one worker, and
+// leaves any other at once. Starting there keeps the outputs in priority order.
 func (p *placement) placeShuffleOutput(t *task) bool {
 	l := t.restrictions
 	if l.loose || len(l.resources) > 0 {
@@ -258,6 +254,13 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 	var best *worker
 	if len(l.workers) == 1 {
 		best = p.workers.byAddress[l.workers[0]]
+	}
+	for _, e := range t.dependencies {
+		if best == nil && e.task.is(flagShuffleBarrier) {
+			if w := p.workers.byAddress[e.task.rareFields().outputWorkers.Of(t.key)]; w != nil && w.running() && l.allows(w) {
+				best = w
+			}
+		}
 	}
 	if best == nil {
 		for _, w := range p.workers.list {

@@ -54,6 +54,32 @@ func TestAWorkerThatComesBackBringsNoResultsOfAnEndedRun(t *testing.T) {
 	s.states("in1 processing", "in2 processing", "shuffle-barrier-s waiting", "out1 waiting")
 }
 
+func TestOutputTasksStartOnTheWorkerOfTheirPartition(t *testing.T) {
+	s := newScript(t, noFailFast)
+	s.join("w")
+	g, name := graph("", "in", "shuffle-barrier-s<-in"), wire.StrKey("out")
+	want := map[wire.Key]string{}
+	for i, worker := range []string{"v", "v", "v", "w"} {
+		index := wire.IntKey(int64(i))
+		for _, key := range []wire.Key{wire.TupleKey(name, index), wire.TupleKey(name, wire.IntKey(0), index)} {
+			d := taskDef("out<-shuffle-barrier-s")
+			d.Key, want[key] = key, worker
+			g.Tasks, g.Keys = append(g.Tasks, d), append(g.Keys, key)
+		}
+	}
+	s.do(g)
+	s.join("v")
+	workers := `{"0": "v", "1": "v", "2": "v", "3": "w", "[0, 0]": "v", "[0, 1]": "v", "[0, 2]": "v", "[0, 3]": "w"}`
+	s.do(StartShuffle{ID: "s", RunID: 1, PartitionWorkers: []byte(workers), OutputWorkers: []string{"v", "w"}})
+	s.finish("w", "in")
+	s.finish(s.workerOf("shuffle-barrier-s"), "shuffle-barrier-s")
+	for key, worker := range want {
+		if found, _ := s.m.Task(key); found.ProcessingOn != worker {
+			t.Errorf("%s is on %q, want %s", key, found.ProcessingOn, worker)
+		}
+	}
+}
+
 func TestAShuffleStartsWhileAllWorkersArePaused(t *testing.T) {
 	s := newScript(t)
 	s.join("w")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/state/partitions"
 	"github.com/gdask/gdask/core/scheduler/state/usage"
 	"github.com/gdask/gdask/sdk/helper/keytable"
 	"github.com/gdask/gdask/sdk/wire"
@@ -96,6 +97,13 @@ type rareFields struct {
 	lostReason      string             // why the task can never run, reported to its clients
 	actorHome       *worker            // worker that hosts the actor
 	unbound         *workerRestriction // original restriction of an output task that a shuffle bound to a worker
+	outputWorkers   partitions.Workers // of a barrier task's latest run
+}
+
+// workerRestriction is the subset of restrictions that names workers.
+type workerRestriction struct {
+	workers []string
+	loose   bool
 }
 
 // resultType describes the type of a result. Tasks with the same prefix usually share one
