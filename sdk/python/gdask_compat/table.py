@@ -227,17 +227,22 @@ PARTS = {
         """,
     ),
     "batched shards": Part(
-        "shuffles of small partitions are slower",
+        "shuffles are slower",
         """
         distributed.shuffle._arrow: _INPUT_PARTITION_ID_COLUMN concat_tables(tables)
             convert_shards(shards, meta, partition_column, drop_column) serialize_table(table)
         distributed.shuffle._comms.CommShardsBuffer: send
-        distributed.shuffle._core.ShuffleRun: _write_to_comm(data) _flush_comm() _read_from_disk(id) send(address, shards) receive(data)
+        distributed.shuffle._core.ShuffleRun: _write_to_comm(data) _flush_comm() _write_to_disk(data) send(address, shards) receive(data)
             close() get_output_partition(partition_id, key, **kwargs) transferred raise_if_closed() _comm_buffer local_address
-        distributed.shuffle._exceptions: DataUnavailable
-        distributed.shuffle._rechunk: ArrayRechunkRun
+            _receive(data) offload(func, *args, **kwargs) received _disk_buffer _exception _loop
+        distributed.shuffle._disk: DiskShardsBuffer
+        distributed.shuffle._exceptions: DataUnavailable P2POutOfDiskError
+        distributed.shuffle._pickle: pickle_bytelist(obj) unpickle_bytestream(b)
+        distributed.shuffle._rechunk: convert_chunk(shards)
+        distributed.shuffle._rechunk.ArrayRechunkRun: _shard_partition(data, partition_id)
+            _get_output_partition(partition_id, key, **kwargs) partitions_of split_axes worker_for
         distributed.shuffle._shuffle.DataFrameShuffleRun: _shard_partition(data, partition_id, **kwargs)
-            _get_output_partition(partition_id, key, **kwargs) column drop_column meta worker_for
+            _get_output_partition(partition_id, key, **kwargs) column drop_column meta partitions_of worker_for
         """,
     ),
     # Dask's workers

@@ -27,7 +27,7 @@ from gdask_program.host import VERSION, exit_now, start_thread
 from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 
-from . import mainthread, memory, messages, spilling, taskworker
+from . import mainthread, memory, messages, shardstore, spilling, taskworker
 from .localprogram import LocalProgram
 from .profiles import Profile, call_stacks
 from .runs import Run, TaskThread
@@ -65,7 +65,7 @@ class Process:
         self.operations = {
             "call_stack": lambda request: call_stacks(self.work(), request or {}),
             "profile": lambda request: self.profile.answer(request or {}),
-            "collect-garbage": collect_garbage,
+            "collect-garbage": self.release_memory,
             "write-value": lambda request: spilling.write_value(self, request),
             "transitions": lambda changes: taskworker.transitions(self, changes),
         }
@@ -190,6 +190,10 @@ class Process:
             self.receive_answer(message["answer"])
         if message.get("stop"):
             start_thread(self.stop, message["stop"]["patience"])  # shutdown may send requests to the worker
+
+    def release_memory(self, request: dict[str, Any]) -> None:
+        shardstore.release_memory()
+        collect_garbage(request)
 
     def cancel(self, run: int) -> None:
         """Keep a run from starting. As in Dask, running tasks are not interrupted."""

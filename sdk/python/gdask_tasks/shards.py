@@ -1,28 +1,50 @@
-"""Faster versions of Dask's code for splitting, sending and joining the shards of a P2P shuffle."""
+"""Faster versions of Dask's code for splitting, sending and joining the shards of a P2P shuffle.
+
+In Dask's format, the sender splits a partition by worker, and the receiver splits each message again by
+output partition. That suits small shards, which it merges. Large ones are split by output partition at
+the sender, and stay in that form (see shardstore.py) if all workers of the run can read it.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import errno
 import functools
+import itertools
+import math
+import pickle
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Mapping
 from typing import Any
 
 from dask.sizeof import sizeof
 from distributed.shuffle._arrow import _INPUT_PARTITION_ID_COLUMN as INPUT_COLUMN
 from distributed.shuffle._arrow import concat_tables, convert_shards, serialize_table
 from distributed.shuffle._core import ShuffleRun
-from distributed.shuffle._exceptions import DataUnavailable
-from distributed.shuffle._rechunk import ArrayRechunkRun
+from distributed.shuffle._disk import DiskShardsBuffer
+from distributed.shuffle._exceptions import DataUnavailable, P2POutOfDiskError
+from distributed.shuffle._pickle import pickle_bytelist, unpickle_bytestream
+from distributed.shuffle._rechunk import ArrayRechunkRun, convert_chunk
 from distributed.shuffle._shuffle import DataFrameShuffleRun
+from distributed.utils import sync
+
+from gdask_tasks.shardstore import Budget, File, Frames, Segment, Shards, Store, Unreadable, machine
 
 BATCH = 4 << 20  # bytes of shards to send in one batch
-SMALL_OUTPUT = 16 << 20  # size in bytes below which an output may be copied temporarily
+SMALL_SHARD = 32 << 10  # mean size in bytes below which shards are sent in Dask's format
+GREETING_TIME = 10.0  # seconds to wait for the other workers to say which format they read; Dask's is used until all have
+
+# Fields in the reply to shuffle_receive
+READS_SEGMENTS = "gdask_segments"  # the value identifies the worker's machine
+UNREADABLE = "gdask_unreadable"  # the worker could not open a file, and needs its content
 
 
 class BatchingRun(ShuffleRun[Any, Any]):
     """A shuffle run that batches small shards and delivers local ones without using the network.
 
-    The receiver splits each message by output partition and appends to each partition's file, which
-    takes about as long for a few rows as for many. The files are not read until the barrier, which
-    makes every worker flush its batch.
+    The receiver splits each message by output partition, which takes about as long for a few rows as
+    for many. No output is read until the barrier, which makes every worker flush its batch.
     """
 
     batch: list[dict[str, Any]]  # for each input partition, its shards by worker
@@ -56,7 +78,7 @@ class BatchingRun(ShuffleRun[Any, Any]):
             self.raise_if_unsent()
         return super().get_output_partition(*args, **kwargs)
 
-    async def send(self, address: str, shards: list[tuple[Any, Any]]) -> Any:
+    async def send(self, address: str, shards: list[Any]) -> Any:
         if address == self.local_address:
             return await self.receive(shards)
         return await super().send(address, shards)
@@ -66,18 +88,189 @@ class BatchingRun(ShuffleRun[Any, Any]):
         await super().close()
 
 
-class ArrayRun(BatchingRun, ArrayRechunkRun):
-    """A batching run for array rechunking."""
+@contextlib.contextmanager
+def disk_errors() -> Iterator[None]:
+    try:
+        yield
+    except OSError as e:
+        if e.errno == errno.ENOSPC:
+            raise P2POutOfDiskError from e
+        raise
 
 
-class DataFrameRun(BatchingRun, DataFrameShuffleRun):
-    """A batching DataFrame run that avoids the pandas calls that dominate for small partitions."""
+class StoringRun(BatchingRun):
+    """A run that exchanges segments with the workers that can read them, and keeps all shards in a Store.
+
+    A message is a list with an item for each input partition. Dask's items are (input, shards). A segment is
+    (input, Segment) within this process, and (input, pickled description, content) between workers.
+    """
+
+    partitions_of: dict[str, list[Any]]
+    store: Store
+    machines: dict[str, str]  # of the workers that read segments; "" if they cannot open this process's files
+    greetings: list[asyncio.Task[None]] | None = None
+    greeted = False
+
+    def all_read_segments(self) -> bool:
+        if not self.greeted:
+            sync(self._loop, self.greet_all)
+        return self.machines.keys() >= self.partitions_of.keys()
+
+    async def greet_all(self) -> None:
+        self.raise_if_closed()
+        if self.greetings is None:
+            self.greetings = [asyncio.create_task(self.greet(address)) for address in self.partitions_of]
+        await asyncio.wait(self.greetings, timeout=GREETING_TIME)
+        self.greeted = True
+
+    async def greet(self, address: str) -> None:
+        with contextlib.suppress(Exception):  # sending shards reports the failure
+            await self.send(address, [])
+
+    def is_near(self, address: str) -> bool:
+        return address == self.local_address or self.machines.get(address) == machine() != ""
+
+    def pack(self, partition_id: Any, label: Hashable, shards: Mapping[str, Shards]) -> dict[str, Any]:
+        """Return the items for an input partition, given its shards by worker."""
+        with disk_errors():
+            return {address: (partition_id, self.store.pack(label, own, self.is_near(address))) for address, own in shards.items()}
+
+    async def send(self, address: str, shards: list[Any]) -> Any:
+        is_near = self.is_near(address)
+        reply = await super().send(address, shards if address == self.local_address else [encode(item, is_near) for item in shards])
+        if UNREADABLE in reply:
+            self.machines[address] = ""
+            return await self.send(address, shards)
+        if READS_SEGMENTS in reply:
+            self.machines.setdefault(address, reply[READS_SEGMENTS])
+        return reply
+
+    async def receive(self, data: Any) -> Any:
+        try:
+            return {**await super().receive(data), READS_SEGMENTS: machine()}
+        except Unreadable:
+            return {"status": "OK", UNREADABLE: True}
+
+    async def _receive(self, data: list[Any]) -> None:
+        self.raise_if_closed()
+        items = [decode(self.store, *item) if len(item) == 3 else item for item in data]
+        segments = []
+        for partition_id, segment in items:
+            if isinstance(segment, Segment) and partition_id not in self.received:  # a transfer task may run twice
+                self.received.add(partition_id)
+                segments.append(segment)
+        if segments:
+            try:
+                await self.offload(self.keep, segments)
+            except Exception as e:
+                self._exception = e
+                raise
+        await super()._receive([item for item in items if not isinstance(item[1], Segment)])  # type: ignore[safe-super]  # from the subclass
+
+    def keep(self, segments: list[Segment]) -> None:
+        with disk_errors():
+            for segment in segments:
+                self.store.add(segment)
+
+    async def _write_to_disk(self, data: dict[Any, Any]) -> None:
+        """Store shards that arrived in Dask's format, without a label."""
+
+        def keep() -> None:
+            frames = [(self.output_of(index), self.frames_of(shard)) for index, shard in data.items()]
+            shards = Shards(frames, len(frames), sum(len(frame) for _, shard in frames for frame in shard))
+            with disk_errors():
+                self.store.add(self.store.pack(None, shards, is_near=True))
+
+        await self.offload(keep)
+
+    def output_of(self, index: tuple[int, ...]) -> Hashable:
+        return index
+
+    def frames_of(self, shard: Any) -> Frames:
+        return pickle_bytelist(shard)
+
+    def stored(self, output: Hashable) -> list[tuple[Any, memoryview]]:
+        with disk_errors():
+            shards = self.store.read(output)
+        self.raise_if_closed()  # a closed store is empty
+        return shards
+
+    async def close(self) -> None:
+        for greeting in self.greetings or ():
+            greeting.cancel()
+        try:
+            await super().close()
+        finally:
+            self.store.close()
+
+
+def encode(item: tuple[Any, Any], is_near: bool) -> tuple[Any, ...]:
+    import numpy
+
+    partition_id, segment = item
+    if not isinstance(segment, Segment):
+        return item
+    if is_near and isinstance(segment.content, File):
+        return partition_id, pickle.dumps((segment.label, segment.sizes, segment.content.handle(), segment.offset)), b""
+    return partition_id, pickle.dumps((segment.label, segment.sizes, None, 0)), numpy.frombuffer(segment.view(), "u1")
+
+
+def decode(store: Store, partition_id: Any, description: bytes, content: Any) -> tuple[Any, Segment]:
+    label, sizes, handle, offset = pickle.loads(description)
+    return partition_id, Segment(label, sizes, store.open(handle) if handle else memoryview(content), offset)
+
+
+class ArrayRunInMemory(BatchingRun, ArrayRechunkRun):
+    """A rechunk that must not use the disk. Dask's buffer drops each output once it is read."""
+
+
+class ArrayRun(StoringRun, ArrayRechunkRun):
+    """A rechunk whose shards are pickled lists of (position in the output, array)."""
+
+    def _shard_partition(self, data: Any, partition_id: Any) -> dict[str, Any]:
+        import numpy
+
+        splits = [axis[i] for axis, i in zip(self.split_axes, partition_id)]
+        is_plain = type(data) is numpy.ndarray and not data.dtype.hasobject
+        if not is_plain or data.nbytes < SMALL_SHARD * math.prod(map(len, splits)) or not self.all_read_segments():
+            return super()._shard_partition(data, partition_id)
+        views: defaultdict[str, list[tuple[Hashable, Any, Any]]] = defaultdict(list)
+        for split in itertools.product(*splits):
+            output, position, region = zip(*split)
+            views[self.worker_for[output]].append((output, position, data[region]))
+
+        def serialize(own: list[tuple[Hashable, Any, Any]]) -> Shards:
+            frames = ((output, pickle_bytelist([(position, numpy.ascontiguousarray(view))])) for output, position, view in own)
+            return Shards(frames, len(own), sum(view.nbytes for _, _, view in own))
+
+        return self.pack(partition_id, None, {address: serialize(own) for address, own in views.items()})
+
+    def _get_output_partition(self, partition_id: Any, key: Any, **kwargs: Any) -> Any:
+        import numpy
+
+        views = [view for _, view in self.stored(partition_id)]
+        if not views:
+            raise DataUnavailable(partition_id)
+        shards = [shard for view in views for shard in unpickle_bytestream(view)]
+        if any(type(array) is not numpy.ndarray for shard in shards for _, array in shard):  # joining these may not copy them
+            shards = [shard for view in views for shard in unpickle_bytestream(bytearray(view))]
+        return convert_chunk(shards)
+
+
+class DataFrameRun(StoringRun, DataFrameShuffleRun):
+    """A DataFrame shuffle whose shards are Arrow streams. Imports are local, because a rechunk needs neither pandas nor Arrow."""
 
     keeps_types = True  # column dtypes have survived the Arrow round trip so far
 
     @functools.cached_property
     def empty_output(self) -> Any:
         return self.meta.drop(columns=self.column) if self.drop_column else self.meta
+
+    @functools.cached_property
+    def numpy_columns(self) -> set[Hashable]:
+        from gdask_tasks import arrowshards
+
+        return {name for name, dtype in self.empty_output.dtypes.items() if arrowshards.is_numpy(dtype)}
 
     @functools.cached_property
     def worker_numbers(self) -> Any:
@@ -91,17 +284,42 @@ class DataFrameRun(BatchingRun, DataFrameShuffleRun):
         numbers[self.worker_for.index] = self.worker_for.cat.codes
         return numbers
 
-    def _shard_partition(self, data: Any, partition_id: int, **kwargs: Any) -> dict[str, tuple[int, bytes]]:
+    def output_of(self, index: tuple[int, ...]) -> Hashable:
+        return int(index[0])
+
+    def frames_of(self, shard: Any) -> Frames:
+        return [shard]
+
+    def _shard_partition(self, data: Any, partition_id: int, **kwargs: Any) -> dict[str, Any]:
         import numpy
         import pandas
-        from dask.dataframe.dispatch import to_pyarrow_table_dispatch
 
-        outputs = data[self.column].to_numpy() if type(data) is pandas.DataFrame and len(data) else None  # excludes GPU data frames
+        from gdask_tasks import arrowshards
+
+        # This excludes GPU data frames, and the properties that Dask's code drops.
+        is_plain = type(data) is pandas.DataFrame and len(data) and not data.attrs and data.columns.names == [None]
+        outputs = data[self.column].to_numpy() if is_plain else None
         if outputs is None or outputs.ndim != 1 or outputs.dtype.kind not in "iu" or outputs.min() < 0:
             return super()._shard_partition(data, partition_id, **kwargs)
         numbers = self.worker_numbers.take(outputs.astype("intp"), mode="clip")
+        if numbers.min() < 0:  # like Dask, convert only the needed rows, whose values can decide a column's type
+            needed = numbers >= 0
+            data, outputs, numbers = data[needed], outputs[needed], numbers[needed]
+        if not len(data):
+            return {}
+        counts = numpy.bincount(outputs.astype("intp"))
+        if arrowshards.estimate_size(data) < SMALL_SHARD * numpy.count_nonzero(counts) or not self.all_read_segments():
+            return self.split_by_worker(data, numbers, partition_id)
+        outputs = outputs.astype(numpy.min_scalar_type(len(counts)))  # NumPy sorts small integers in linear time
+        return self.split_by_output(data, outputs, counts, partition_id)
+
+    def split_by_worker(self, data: Any, numbers: Any, partition_id: int) -> dict[str, Any]:
+        import numpy
+
+        from gdask_tasks import arrowshards
+
         order = numpy.argsort(numbers, kind="stable")
-        table = to_pyarrow_table_dispatch(data, preserve_index=True).take(order)
+        table = arrowshards.to_arrow(data).take(order)
         addresses = self.worker_for.cat.categories
         starts = numpy.searchsorted(numbers[order], range(len(addresses) + 1))
         return {
@@ -110,27 +328,68 @@ class DataFrameRun(BatchingRun, DataFrameShuffleRun):
             if start < stop
         }
 
+    def split_by_output(self, data: Any, outputs: Any, counts: Any, partition_id: int) -> dict[str, Any]:
+        from gdask_tasks import arrowshards
+
+        table = arrowshards.sorted_table(data, outputs, self.column if self.drop_column else None)
+        label, table = arrowshards.label_of(table, partition_id), table.replace_schema_metadata()
+        addresses, counts = list(self.worker_for.cat.categories), counts.tolist()
+        slices: defaultdict[str, list[tuple[int, int, int]]] = defaultdict(list)
+        for output, (count, stop) in enumerate(zip(counts, itertools.accumulate(counts))):
+            if count:
+                slices[addresses[self.worker_numbers[output]]].append((output, stop - count, count))
+        row_size = table.get_total_buffer_size() / len(table)
+
+        def serialize(own: list[tuple[int, int, int]]) -> Shards:
+            frames = ((output, arrowshards.dump(table.slice(start, count))) for output, start, count in own)
+            return Shards(frames, len(own), int(row_size * sum(count for _, _, count in own)))
+
+        return self.pack(partition_id, label, {address: serialize(own) for address, own in slices.items()})
+
     def _get_output_partition(self, partition_id: int, key: Any, **kwargs: Any) -> Any:
         from dask.dataframe.dispatch import from_pyarrow_table_dispatch
 
-        try:
-            tables = self._read_from_disk((partition_id,))
-        except DataUnavailable:
+        from gdask_tasks import arrowshards
+
+        shards = [(label, arrowshards.load(label, view)) for label, view in self.stored(partition_id)]
+        if not shards:
             return self.empty_output.copy()
-        if self.keeps_types and sum(table.get_total_buffer_size() for table in tables) < SMALL_OUTPUT:
-            ordered = concat_tables(tables).sort_by(INPUT_COLUMN).drop([INPUT_COLUMN])
-            output = from_pyarrow_table_dispatch(self.empty_output, ordered)
-            self.keeps_types = output.columns.equals(self.empty_output.columns) and [*output.dtypes] == [*self.empty_output.dtypes]
-            if self.keeps_types:
+        shards.sort(key=lambda shard: shard[0].partition if shard[0] else -1)
+        if self.keeps_types:
+            if all(label for label, _ in shards):
+                ordered = arrowshards.detach(concat_tables([table for _, table in shards]), self.numpy_columns)
+            else:
+                ordered = concat_tables(in_dasks_format(shards)).sort_by(INPUT_COLUMN).drop([INPUT_COLUMN])
+            output = from_pyarrow_table_dispatch(self.empty_output, ordered, use_threads=False)
+            if arrowshards.has_types(output, self.empty_output):
                 return output
-        return convert_shards(tables, self.meta, self.column, self.drop_column)
+            self.keeps_types = False
+            del ordered, output
+        return convert_shards(in_dasks_format(shards), self.meta, self.column, self.drop_column)
 
 
-SUBCLASSES: dict[type, type] = {DataFrameShuffleRun: DataFrameRun, ArrayRechunkRun: ArrayRun}  # other libraries' runs are unchanged
+def in_dasks_format(shards: list[tuple[Any, Any]]) -> list[Any]:
+    """Return tables that have a column with the number of their input partition."""
+    import numpy
+
+    return [
+        table.append_column(INPUT_COLUMN, [numpy.full(len(table), label.partition, "uint32")]) if label else table
+        for label, table in shards
+    ]
 
 
-def speed_up(run: Any) -> None:
+# By Dask's class and whether the run may use the disk. Other libraries' runs are unchanged.
+SUBCLASSES: dict[tuple[type, bool], type] = {
+    (DataFrameShuffleRun, True): DataFrameRun,
+    (ArrayRechunkRun, True): ArrayRun,
+    (ArrayRechunkRun, False): ArrayRunInMemory,
+}
+
+
+def speed_up(run: Any, directory: str, budget: Budget) -> None:
     """Switch a new run to its faster subclass. The original class is fixed by the scheduler's pickle."""
-    if subclass := SUBCLASSES.get(type(run)):
+    if subclass := SUBCLASSES.get((type(run), isinstance(run._disk_buffer, DiskShardsBuffer))):
         run.__class__, run.batch = subclass, []
         run._comm_buffer.send = run.send
+        if isinstance(run, StoringRun):
+            run.store, run.machines = Store(directory, budget), {}

@@ -1,11 +1,11 @@
 """Worker-side support for P2P shuffles and rechunks.
 
-The messages and files are the same as Dask's, so Dask and gdask workers can take part in the same
-shuffle.
+Dask workers get Dask's messages, so they can take part in the same shuffle as gdask workers.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -15,12 +15,15 @@ from distributed.shuffle._worker_plugin import ShuffleWorkerPlugin, _ShuffleRunM
 
 import gdask_compat
 from gdask_tasks import outages
+from gdask_tasks.shardstore import Budget
 
 if TYPE_CHECKING:
     from gdask_tasks.daskworker import Worker
 
 COMM_BUFFER, STORAGE_BUFFER = 1 << 30, 100 << 20  # Dask's defaults in distributed.p2p
 BUFFER_SHARE = 16  # each buffer may use at most 1/BUFFER_SHARE of the memory limit
+SHARD_SHARE = 8  # received shards may use at most 1/SHARD_SHARE of it
+SHORT = 0.5  # fraction of it above which the process gives them up, before the worker has to spill results
 
 
 class ShufflePlugin(ShuffleWorkerPlugin):
@@ -33,7 +36,9 @@ class ShufflePlugin(ShuffleWorkerPlugin):
         self.shuffle_runs = RunManager(self)
         self.dask_barrier = worker.handlers["shuffle_inputs_done"]
         worker.handlers["shuffle_inputs_done"] = self.check_barrier
-        if limit := worker.memory_manager.memory_limit:
+        limit, storage = worker.memory_manager.memory_limit, self.memory_limiter_disk.limit
+        self.budget = Budget(limit // SHARD_SHARE if limit and storage == STORAGE_BUFFER else storage, SHORT * (limit or math.inf))
+        if limit:
             for limiter, default in (self.memory_limiter_comms, COMM_BUFFER), (self.memory_limiter_disk, STORAGE_BUFFER):
                 if limiter.limit == default:  # the default may exceed the memory limit, and cannot be spilled
                     limiter.limit = min(default, limit // BUFFER_SHARE)
@@ -71,6 +76,8 @@ class RepeatingScheduler:
 class RunManager(_ShuffleRunManager):
     """A shuffle run manager for a worker that may outlive its scheduler."""
 
+    _plugin: ShufflePlugin
+
     def fail_all(self) -> None:
         """Fail all runs, as the scheduler does when it loses a worker. A new scheduler would reuse their IDs."""
         for run in list(self._active_runs.values()):
@@ -80,7 +87,7 @@ class RunManager(_ShuffleRunManager):
     def keep(self, run_ids: Collection[int], last: int) -> None:
         """Fail the runs up to `last` that a scheduler with a journal does not continue.
 
-        Runs that keep their shards in memory never continue: reading an output removes it, and the
+        Runs that must not use the disk never continue: reading an output removes it, and the
         scheduler does not know which ones have been read.
         """
         for run in list(self._active_runs.values()):
@@ -95,5 +102,5 @@ class RunManager(_ShuffleRunManager):
         else:
             from gdask_tasks.shards import speed_up
 
-            speed_up(run)
+            speed_up(run, self._plugin.worker.local_directory, self._plugin.budget)
         return run

@@ -13,7 +13,7 @@ import dask.dataframe as dd
 import numpy as np
 import pandas as pd
 import pytest
-from distributed import Client
+from distributed import Client, get_worker
 
 from conftest import ROOT, START, Process, until
 
@@ -58,6 +58,24 @@ def test_partitions_have_the_rows_order_and_types_of_dasks(client, name):
     for workers in ["go", "go-2"], None:
         for found, part in zip(shuffled(workers), expected, strict=True):
             pd.testing.assert_frame_equal(found, part)
+
+
+def test_large_shards_go_to_disk_when_the_worker_needs_memory(client):
+    def release(part):
+        from gdask_tasks import shardstore
+
+        get_worker().process.operations["collect-garbage"]({})
+        stores = shardstore.stores()
+        return part.assign(held=sum(store.held_bytes for store in stores), segments=any(any(store.labels) for store in stores))
+
+    table = pd.DataFrame({"x": np.arange(400_000), "text": pd.array(["a", None] * 200_000, "string[pyarrow]")})
+    for workers, segments in (["go", "go-2"], True), (["go", "dask"], False):
+        shuffled = dd.from_pandas(table.assign(unique=segments), npartitions=2).shuffle("x", npartitions=4)
+        if segments:
+            shuffled = shuffled.map_partitions(release, meta=shuffled._meta.assign(held=0, segments=True))
+        found = client.compute(shuffled.optimize(), workers=workers).result()
+        pd.testing.assert_frame_equal(found[["x", "text"]].sort_index(), table)
+        assert not segments or (found.segments.any() and not found.held.any())
 
 
 def test_some_of_the_outputs(client):
