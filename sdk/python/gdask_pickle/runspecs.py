@@ -48,9 +48,9 @@ class RunSpecs:
             return _whole(template.data + data, template.buffers + buffers)
         data, buffers, definition = self._pickler.dumps(node)
         if definition and self._shares and not _is_barrier(key):
-            before, found, after = data.partition(definition.data)
-            if found:
-                return self._without(definition, [], len(before), before + after, buffers)
+            start = data.find(definition.data[:16])  # searching for all of it would take longer than pickling a short call
+            if start >= 0 and data.startswith(definition.data, start):
+                return self._without(definition, [], start, data[:start] + data[start + len(definition.data) :], buffers)
         return _whole(data, buffers)
 
     def _without(
