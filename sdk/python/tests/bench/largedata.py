@@ -101,7 +101,7 @@ def overlap(scale: float) -> Any:
 
 
 def matmul(scale: float) -> Any:
-    """a @ a.T of 4,000 × 4,000"""
+    """a @ a.T of 4,000 by 4,000"""
     a = grid(0, (4, 4), (1000, 1000), scale)
     return (a @ a.T).sum().compute()
 

@@ -10,9 +10,9 @@ import numpy
 import pandas
 
 FILES = {"lineitem": 12, "orders": 3, "partsupp": 2}  # other tables have one
-COLORS = "almond azure black blue brown coral cream cyan forest green ivory khaki lemon lime olive peach plum rose snow white".split()
-WORDS = "accounts bold deposits even express final ideas packages pending quickly regular requests slyly special unusual".split()
-SEGMENTS = ["AUTOMOBILE", "BUILDING", "FURNITURE", "HOUSEHOLD", "MACHINERY"]
+COLORS = "almond azure black blue brown coral cream cyan forest green ivory khaki lemon lime olive peach plum rose snow white"
+WORDS = "accounts bold deposits even express final ideas packages pending quickly regular requests slyly special unusual"
+SEGMENTS = "AUTOMOBILE BUILDING FURNITURE HOUSEHOLD MACHINERY"
 REGIONS = ["AFRICA", "AMERICA", "ASIA", "EUROPE", "MIDDLE EAST"]
 
 Columns = dict[str, Any]
@@ -29,8 +29,8 @@ class Generator:
     def days(self, least: int, most: int, n: int) -> Any:
         return self.random.integers(least, most + 1, n).astype("timedelta64[D]")
 
-    def phrases(self, words: list[str], length: int, n: int) -> Any:
-        distinct = [" ".join(row) for row in self.random.choice(words, (min(n, 10_000), length))]
+    def phrases(self, words: str, length: int, n: int) -> Any:
+        distinct = [" ".join(row) for row in self.random.choice(words.split(), (min(n, 10_000), length))]
         return pandas.array(distinct, "string[pyarrow]").take(self.random.integers(len(distinct), size=n))
 
     def supplier_of(self, parts: Any, which: Any) -> Any:
@@ -45,7 +45,7 @@ class Generator:
             "l_orderkey": orders, "l_partkey": parts, "l_suppkey": self.supplier_of(parts, random.integers(4, size=n)),
             "l_quantity": quantity, "l_extendedprice": quantity * (900 + parts % 1100),
             "l_discount": random.integers(11, size=n) / 100, "l_tax": random.integers(9, size=n) / 100,
-            "l_returnflag": self.phrases(["A", "N", "R"], 1, n), "l_linestatus": self.phrases(["F", "O"], 1, n),
+            "l_returnflag": self.phrases("A N R", 1, n), "l_linestatus": self.phrases("F O", 1, n),
             "l_shipdate": self.order_dates[orders] + self.days(1, 121, n),
         }  # fmt: skip
 

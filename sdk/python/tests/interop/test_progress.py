@@ -97,7 +97,7 @@ def test_progress_stream(cluster, client):
 
 def test_a_feed_sees_a_task_that_finishes_during_its_setup(cluster, client, tmp_path):
     future = client.submit(jobs.gated_inc, 1, gate=tmp_path / "go", key="late")
-    until(lambda: "late" in sum(map(list, client.processing().values()), []))
+    until(lambda: any("late" in keys for keys in client.processing().values()))
 
     def setup(scheduler):
         add_plugin = scheduler.add_plugin
