@@ -11,9 +11,9 @@ import (
 // toward its memory limit, a process that maps large values would collect garbage
 // constantly, although it uses little memory.
 
-// allowanceStep is the granularity of the allowance, since changing the runtime's limit
-// stops the world.
-const allowanceStep = 32 << 20
+// allowanceSteps limits how often the allowance changes, since that stops the world. It may
+// be off by the limit divided by this number.
+const allowanceSteps = 16
 
 // allowance is the number of bytes by which the runtime's limit exceeds pool.limit.
 var allowance atomic.Int64
@@ -31,9 +31,8 @@ func SetMemoryLimit(bytes int64) {
 // hold p.mu.
 func (p *pool) countElsewhere(n int) {
 	needed, allowed := elsewhere.Add(int64(n)), allowance.Load()
-	if p.limit > 0 && (needed > allowed || needed < allowed-2*allowanceStep) {
-		allowed = (needed/allowanceStep + 1) * allowanceStep
-		debug.SetMemoryLimit(p.limit + allowed)
-		allowance.Store(allowed)
+	if step := p.limit / allowanceSteps; p.limit > 0 && (needed > allowed+step || needed < allowed-step) {
+		debug.SetMemoryLimit(p.limit + needed)
+		allowance.Store(needed)
 	}
 }

@@ -38,6 +38,7 @@ func TestOwnedMemoryIsFreedByItsLastOwner(t *testing.T) {
 
 func TestMappedFilesDoNotCountTowardTheLimit(t *testing.T) {
 	giveAllBack(t)
+	FreeOSMemory() // a finalizer may have cached pages since
 	defer func() {
 		process.mu.Lock()
 		defer process.mu.Unlock()
@@ -45,13 +46,13 @@ func TestMappedFilesDoNotCountTowardTheLimit(t *testing.T) {
 		allowance.Store(0)
 		debug.SetMemoryLimit(math.MaxInt64)
 	}()
-	const limit, size = 1 << 30, 4 << 20
+	const limit, size = 64 << 20, 8 << 20
 	SetMemoryLimit(limit)
 	mapped, err := mapPath(t, writeFile(t, pattern(size)))
 	if got := debug.SetMemoryLimit(-1); err != nil || got < limit+size {
 		t.Errorf("the runtime's limit is %d, %v", got, err)
 	}
-	if HasRoom(limit / 4 * 5) {
+	if HasRoom(limit/4*5 + size) {
 		t.Error("there is more room than the limit allows")
 	}
 	runtime.KeepAlive(mapped)

@@ -178,7 +178,7 @@ func (p *pool) takePages(size int) []byte {
 	}
 	pages := free[len(free)-1]
 	p.pages[size] = slices.Delete(free, len(free)-1, len(free))
-	p.countElsewhere(-size)
+	elsewhere.Add(-int64(size)) // the caller usually adds them again, so the limit stays
 	return pages
 }
 
