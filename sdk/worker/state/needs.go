@@ -72,6 +72,7 @@ type run struct {
 	inputs   int64 // total size of the inputs
 	spilled  int64 // size of those that are on disk
 	need     int64 // expected allocation, which is also the run's reservation
+	proven   int64 // the part of need that was measured or requested, rather than guessed from the inputs
 	alone    bool  // nothing else may start
 	probe    bool
 	measured bool // at least one sample was taken during the run
@@ -129,6 +130,7 @@ func (m *Machine) planRun(t *Task) run {
 		r.need += r.spilled
 	}
 	r.need = min(max(r.need, t.Msg.Memory), m.config.Memory.Limit)
+	r.proven = min(max(r.estimate.need, t.Msg.Memory), r.need)
 	return r
 }
 
@@ -232,10 +234,15 @@ func (m *Machine) raiseEstimate(r *run, growth int64) {
 	if need > e.need && need >= large {
 		e.need, e.inputs = need, max(e.inputs, r.inputs)
 	}
-	if need > r.need && need >= large {
-		m.memory.reserved += need - r.need
-		r.need = need
+	if need >= large {
+		r.proven = max(r.proven, need)
+		m.memory.reserve(r, max(r.need, need))
 	}
+}
+
+func (n *needs) reserve(r *run, need int64) {
+	n.reserved += need - r.need
+	r.need = need
 }
 
 // learn updates the estimate for a task that has finished. It is called before the result

@@ -18,6 +18,9 @@ const (
 	// than 1/idleShare of a CPU in that time, since they may be waiting for it.
 	stallTimeout = time.Minute
 	idleShare    = 10
+	// guessTimeout is how long a need that was only guessed makes work wait for running
+	// tasks that are not growing.
+	guessTimeout = time.Second
 )
 
 // A stall is a period in which work is held back and no task finishes.
@@ -25,6 +28,7 @@ type stall struct {
 	began      bool
 	since, cpu time.Duration
 	process    int64
+	doubted    bool // guessTimeout has passed
 	over       bool // the next task starts without waiting for running tasks
 }
 
@@ -65,6 +69,12 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 		*s = stall{began: true, since: e.Now, cpu: e.CPU, process: e.Process}
 	case e.Now-s.since >= stallTimeout:
 		*s = stall{began: true, since: e.Now, cpu: e.CPU, process: e.Process, over: e.CPU-s.cpu < stallTimeout/idleShare}
+		s.doubted = true
+	case e.Now-s.since >= guessTimeout:
+		s.doubted = true
+	}
+	for i := 0; mem.stall.doubted && i < len(mem.runs); i++ {
+		mem.reserve(&mem.runs[i], mem.runs[i].proven)
 	}
 }
 
@@ -133,7 +143,7 @@ func (m *Machine) taskWaits(r *run) bool {
 		mem.awaited = r.estimate.result // the worker pauses instead of filling up with results
 		return true
 	}
-	if r.alone && !mem.stall.over && (m.slots.executing > 0 || m.copies.inFlightBytes >= large) || m.waitsForRoom(r.need, r.task) {
+	if r.alone && !mem.stall.over && (m.slots.executing > 0 || m.copies.inFlightBytes >= large) || m.waitsForRoom(r.need, r.proven, r.task) {
 		mem.makingRoom = true
 		m.hold()
 		return true
@@ -152,8 +162,9 @@ func (m *Machine) hold() {
 
 // waitsForRoom frees memory for need more bytes, and reports whether to wait for that or
 // for running tasks. The bytes are for t, or for a transfer if t is nil. It returns false
-// once waiting cannot help, whether or not there is room.
-func (m *Machine) waitsForRoom(need int64, t *Task) bool {
+// once waiting cannot help, whether or not there is room. Only the proven part of need is
+// worth a long wait; a received value that does not fit goes to disk.
+func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	mem, l := &m.memory, &m.config.Memory
 	ceiling, floor, hard := l.thresholds()
 	expected := m.expected() + need
@@ -163,6 +174,9 @@ func (m *Machine) waitsForRoom(need int64, t *Task) bool {
 		return false
 	}
 	othersHold := (mem.reserved >= l.Limit/runningShare || t != nil && m.copies.inFlightBytes >= l.Limit/runningShare) && !mem.stall.over
+	if mem.stall.doubted && (proven < large || expected-need+proven <= hard) {
+		othersHold = false
+	}
 	garbage := m.garbage()
 	if othersHold && expected-m.resident()-garbage > hard {
 		return true // spilling would not be enough
@@ -174,7 +188,7 @@ func (m *Machine) waitsForRoom(need int64, t *Task) bool {
 	if urgent {
 		garbage += freed
 	}
-	if need >= l.Limit { // the estimates have proved wrong, so release everything
+	if proven >= l.Limit { // the estimates have proved wrong, so release everything
 		garbage = l.Limit
 	}
 	// Go's runtime keeps its heap below the spill threshold, but Python's allocators have no limit.
@@ -182,7 +196,7 @@ func (m *Machine) waitsForRoom(need int64, t *Task) bool {
 	if mem.writingBytes == 0 && (overshoots || live > ceiling) && m.releases(garbage, overshoots) {
 		return true
 	}
-	if l.Spill > 0 && (live > ceiling || need >= l.Limit) {
+	if l.Spill > 0 && (live > ceiling || proven >= l.Limit) {
 		m.spillFor(live-floor, t)
 		if t != nil && live-mem.writingBytes > l.Limit {
 			m.spillInputs(t)
@@ -238,7 +252,7 @@ func (m *Machine) holdsBackFetch(d *Task) bool {
 	if next := m.slots.ready.first(); mem.makingRoom || next != nil && !d.priority.less(&next.priority) {
 		return true
 	}
-	if m.waitsForRoom(d.Nbytes, nil) {
+	if m.waitsForRoom(d.Nbytes, 0, nil) {
 		m.hold()
 		return true
 	}

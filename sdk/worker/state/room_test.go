@@ -250,6 +250,14 @@ func TestTaskDoesNotWaitForeverForAnIdleOne(t *testing.T) {
 	}
 }
 
+func TestGuessesHoldBackOtherTasksOnlyBriefly(t *testing.T) {
+	m := roomyMachine(t, 2)
+	apply(t, m, written(apply(t, m, stored("input", 700)))...)
+	apply(t, m, named("reader", "input"), collected(100))
+	wantOrders(t, apply(t, m, named("other", "input"), using(100)))
+	wantOrders(t, apply(t, m, sampleAt(guessTimeout.Seconds(), 100*mib, "running")), "run other")
+}
+
 func TestValuesThatAreNeededLastAreSpilledFirst(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, stored("running", 10), stored("soon", 130), stored("late", 130), stored("idle", 130))
