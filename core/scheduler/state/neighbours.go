@@ -100,9 +100,23 @@ func (p *placement) queuedBefore(t *task, w *worker) *task {
 }
 
 // hasRoomAtInputs reports whether w can take another task on account of holding its
-// inputs. This is always true while its occupancy is too low for work stealing.
+// inputs. This is always true while its occupancy is too low for work stealing. A
+// shuffle's output tasks do not count: they are all assigned at once, and their results
+// would pile up while the tasks that consume them are queued.
 func (w *worker) hasRoomAtInputs() bool {
-	return w.usedSlots()-maxWaitingAtInputs*w.nthreads < w.slots || w.occupancy < stealLatency*float64(w.nthreads)
+	excess := w.usedSlots() - maxWaitingAtInputs*w.nthreads - w.slots
+	if excess < 0 || w.occupancy < stealLatency*float64(w.nthreads) {
+		return true
+	}
+	others := len(w.processing) - excess // that many other tasks fill the worker
+	for _, t := range w.processing {
+		if !t.is(flagShuffleOutput) {
+			if others--; others == 0 {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // assignNeighbours assigns queued tasks to an available worker: as many from its range as
