@@ -1,6 +1,8 @@
 package state
 
 import (
+	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -78,6 +80,30 @@ func TestOutputTasksStartOnTheWorkerOfTheirPartition(t *testing.T) {
 			t.Errorf("%s is on %q, want %s", key, found.ProcessingOn, worker)
 		}
 	}
+}
+
+// Otherwise all outputs would be in memory before the first one is consumed.
+func TestConsumersPassWaitingOutputTasks(t *testing.T) {
+	s := newScript(t, noFailFast)
+	s.join("w")
+	g, workers := graph("", "in", "shuffle-barrier-s<-in"), map[string]string{}
+	output := func(i int) wire.Key { return wire.TupleKey(wire.StrKey("out"), wire.IntKey(int64(i))) }
+	for i := range 4 * maxWaitingAtInputs {
+		out, consumer := taskDef("out<-shuffle-barrier-s"), taskDef(fmt.Sprintf("use%d", i))
+		out.Key, consumer.Dependencies, workers[fmt.Sprint(i)] = output(i), []wire.Key{output(i)}, "w"
+		g.Tasks, g.Keys = append(g.Tasks, out, consumer), append(g.Keys, consumer.Key)
+	}
+	s.do(g)
+	plan, err := json.Marshal(workers)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.do(StartShuffle{ID: "s", RunID: 1, PartitionWorkers: plan, OutputWorkers: []string{"w"}})
+	s.finish("w", "in")
+	s.finish("w", "shuffle-barrier-s")
+	first, _ := s.m.Task(output(0))
+	s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{Key: first.Key, RunID: first.RunID, Nbytes: 1 << 20}})
+	s.states("use0 processing")
 }
 
 func TestAShuffleStartsWhileAllWorkersArePaused(t *testing.T) {
