@@ -233,7 +233,7 @@ func (m *Machine) handleDone(e *Done) {
 }
 
 func (m *Machine) storeResult(t *Task, e *Done) {
-	t.Hosted = e.Hosted
+	t.Hosted, t.mapped = e.Hosted, false
 	if e.Nbytes >= orderedSize {
 		t.usedAt = m.memory.finished
 	}
@@ -242,7 +242,7 @@ func (m *Machine) storeResult(t *Task, e *Done) {
 
 // storeItem stores a value received from a peer or client.
 func (m *Machine) storeItem(t *Task, item *Item) {
-	t.Hosted = item.Hosted
+	t.Hosted, t.mapped = item.Hosted, item.Mapped
 	m.memory.arrived += item.Nbytes
 	m.toMemory(t, item.Data, item.Nbytes, 0, item.Type)
 }

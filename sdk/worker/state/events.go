@@ -84,6 +84,9 @@ type Item struct {
 	Type   string
 	// Hosted indicates that Data is a value in a program host. See Task.Hosted.
 	Hosted bool
+	// Mapped indicates that a Hosted value is mapped into the worker's own process, so
+	// peers can fetch it even while the program host is blocked.
+	Mapped bool
 	// Err is the reason the peer could not send the value. If no other peer can send it
 	// either, the tasks waiting for it fail.
 	Err error

@@ -24,7 +24,7 @@ func (m *Machine) returnReadyTasks() {
 func (m *Machine) returnTasksOf(q *taskQueue) {
 	var staying []*Task
 	for t := q.first(); t != nil; t = q.first() {
-		if slices.ContainsFunc(t.Deps, func(input *Task) bool { return input.Hosted }) {
+		if slices.ContainsFunc(t.Deps, func(input *Task) bool { return input.Hosted && !input.mapped }) {
 			q.remove(t)
 			staying = append(staying, t)
 			continue

@@ -56,6 +56,7 @@ type Task struct {
 	// Hosted indicates that Data is a value in a program host, which keeps it until it
 	// appears in Output.FreedValues.
 	Hosted bool
+	mapped bool // see Item.Mapped
 	// Scattered indicates that a client sent the value, so it cannot be recomputed.
 	Scattered bool
 	RunID     int64

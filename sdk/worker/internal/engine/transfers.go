@@ -114,6 +114,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 		result.Items[i] = values.NewItem(reply.Data[i].Key, reply.Data[i].Value)
 		if relays && values.HasSharedFrames(reply.Data[i].Value) {
 			result.Items[i].Data, result.Items[i].Hosted = values.NewMapped(reply.Data[i].Value), true
+			result.Items[i].Mapped = true
 		}
 		nbytes += result.Items[i].Nbytes
 	}
