@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import importlib
 import pickle
+import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -27,6 +28,7 @@ import tpch
 
 WARM_UP = 0.01  # scale of the run that imports modules in every process
 WORKERS = 2
+TIMEOUT = 120  # seconds for a workload other than the large graphs; a cluster can stay paused forever
 
 
 def stamp(block: Any) -> Any:
@@ -88,16 +90,23 @@ def meet_parent() -> None:
     sys.stdin.readline()
 
 
+def time_out(*_: object) -> None:
+    raise TimeoutError("the workload did not finish")
+
+
 def main(side: str, name: str, scale: str, data: str, directory: str) -> None:
     job, limit = workloads(Path(data))[name]
     with cluster(side, limit, Path(directory)):
         job(WARM_UP)
         meet_parent()
         start = time.perf_counter()
+        signal.signal(signal.SIGALRM, time_out)
+        signal.alarm(0 if name in GRAPHS else round(TIMEOUT * max(float(scale), 1)))
         try:
             result = job(float(scale))
-        except distributed.KilledWorker as error:
-            result = RuntimeError(str(error))
+        except (distributed.KilledWorker, TimeoutError) as error:
+            result = RuntimeError(f"{type(error).__name__}: {error}")
+        signal.alarm(0)
         seconds = time.perf_counter() - start
         meet_parent()
     Path(directory, "result").write_bytes(pickle.dumps((seconds, result)))

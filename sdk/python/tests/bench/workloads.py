@@ -82,28 +82,31 @@ def check_equal(actual: Any, expected: Any) -> None:
 
 
 def compare(name: str, options: argparse.Namespace) -> dict[str, Cost]:
-    """Return the median cost on each side, and the largest number of killed workers."""
+    """Return the median cost and the largest number of killed workers, for each side that finished at least once."""
     costs: dict[str, list[Cost]] = {side: [] for side in options.sides}
     results = []
     for _ in range(options.repeats):
         for side in options.sides:
             cost, result = run(side, name, options)
-            costs[side].append(cost)
             if not isinstance(result, Exception):
+                costs[side].append(cost)
                 results.append(result)
             elif side == "gdask":
                 raise SystemExit(f"{name} failed on gdask: {result}")
             else:
-                print(f"{name} failed on {side} with KilledWorker; its cost is up to that point", file=sys.stderr)
+                print(f"{name} failed on {side} after {cost.wall:.0f} s and {cost.killed} killed workers: {result!s:.60}", file=sys.stderr)
     if name not in oneworkload.GRAPHS:
         for result in results[1:]:
             check_equal(result, results[0])
-    medians = {side: Cost(*map(statistics.median, zip(*runs))) for side, runs in costs.items()}
+    medians = {side: Cost(*map(statistics.median, zip(*runs))) for side, runs in costs.items() if runs}
     return {side: cost._replace(killed=max(run.killed for run in costs[side])) for side, cost in medians.items()}
 
 
-def print_row(name: str, costs: dict[str, Cost]) -> None:
-    cells = [", ".join(f"{cost[i]:.{digits}f}" for cost in costs.values()) for i, digits in enumerate((1, 1, 0, 0, 0, 2))]
+def print_row(name: str, sides: list[str], costs: dict[str, Cost]) -> None:
+    cells = [
+        ", ".join(f"{costs[side][i]:.{digits}f}" if side in costs else "failed" for side in sides)
+        for i, digits in enumerate((1, 1, 0, 0, 0, 2))
+    ]
     print("|", " | ".join([name, *cells[:-1], cells[-1] if name in oneworkload.GRAPHS else ""]), "|", flush=True)
 
 
@@ -147,7 +150,7 @@ def main() -> None:
         rows = {}
         for name in options.workloads:
             rows[name] = compare(name, options)
-            print_row(name, rows[name])
+            print_row(name, options.sides, rows[name])
         print()
         print_ratios(rows)
 
