@@ -14,7 +14,7 @@ import (
 // Workers in the same process share its memory. Each is charged for its own values plus a
 // share of the remainder proportional to its memory limit.
 type Memory struct {
-	// Target is the size of in-memory values above which the least recently used ones are
+	// Target is the size of in-memory values above which the least needed ones are
 	// spilled to disk.
 	Target float64
 	// Spill is the process memory above which values are spilled to disk.
