@@ -442,8 +442,8 @@ sections:
       tests: sdk/worker/state.TestValuesGoToDiskUntilTheProcessIsSmallEnough sdk/worker/internal/engine.TestValuesGoToDiskWhenTheProcessIsTooLarge sdk/worker/internal/engine.TestUnmanagedMemoryIsLoggedSometimes sdk/worker/internal/engine.TestLargeValueStaysOnDiskWhenATaskHasReadIt
     - name: '`pause` threshold'
       status: differs
-      note: Before a worker pauses, it collects garbage and holds back tasks with large results until spilling catches up. It resumes slightly below the threshold.
-      tests: sdk/worker/state.TestPausesWhenACollectionDoesNotHelp sdk/worker/internal/engine.TestWorkerPausesWhileMemoryIsShort sdk/worker/state.TestTasksWaitUntilValuesHaveLeftTheMemory
+      note: Before a worker pauses, it releases free memory, spills, and holds back tasks that would not fit. It resumes slightly below the threshold.
+      tests: sdk/worker/state.TestPausesWhenACollectionDoesNotHelp sdk/worker/internal/engine.TestWorkerPausesWhileMemoryIsShort sdk/worker/state.TestRoomIsMadeForAPeakBetweenSamples
     - name: '`terminate` threshold'
       status: same
       tests: TestWorkerOverItsMemoryLimitIsReplaced TestMemoryPolicy core/memorywatch.TestAProcessOverItsLimitIsAskedToEndAndThenKilled
