@@ -21,7 +21,13 @@ from conftest import ROOT, START, Process, until
 
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
-cloudpickle.register_pickle_by_value(sys.modules[__name__])
+
+@pytest.fixture(scope="module", autouse=True)
+def by_value():
+    """Registering at import would change how the tasks of all other tests are pickled."""
+    cloudpickle.register_pickle_by_value(sys.modules[__name__])
+    yield
+    cloudpickle.unregister_pickle_by_value(sys.modules[__name__])
 
 
 class Gates:

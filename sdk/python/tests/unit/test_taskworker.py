@@ -16,6 +16,7 @@ from distributed.diagnostics.plugin import UploadFile, WorkerPlugin
 from distributed.protocol.core import dumps, loads
 from distributed.protocol.pickle import dumps as pickle
 
+from gdask_program.allocators import IdleRelease
 from gdask_tasks import taskworker
 
 
@@ -48,6 +49,7 @@ class Process:
         self.requests = []
         self.seceded = []
         self.last_id = 0
+        self.idle = IdleRelease()
 
     def event_loop(self):
         return self.loop
