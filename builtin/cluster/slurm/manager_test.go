@@ -53,11 +53,13 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+	var last []clustermanager.JobStatus
 	for {
 		jobs, err := m.List(ctx, pool)
 		if err != nil {
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s of %s: %v; the jobs were %+v", what, pool, err, last)
 		}
+		last = jobs
 		if done(jobs) {
 			return jobs
 		}
@@ -251,7 +253,7 @@ func TestOutputThatCannotBeWrittenIsExplained(t *testing.T) {
 func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 	slurmtest.EachRelease(t, func(t *testing.T) {
 		dir := t.TempDir()
-		busy, epilog := filepath.Join(dir, "busy"), filepath.Join(dir, "epilog")
+		busy, epilog, started := filepath.Join(dir, "busy"), filepath.Join(dir, "epilog"), filepath.Join(dir, "started")
 		script := "#!/bin/sh\nwhile [ -e " + busy + " ]; do sleep 0.05; done\n"
 		if err := errors.Join(os.WriteFile(busy, nil, 0o600), os.WriteFile(epilog, []byte(script), 0o700)); err != nil {
 			t.Fatal(err)
@@ -266,7 +268,7 @@ func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 			"fails":        {"exit 3", clustermanager.Failed},
 			"is-killed":    {"kill -9 $$", clustermanager.Failed},
 			"is-too-large": {"x=$(head -c 700M /dev/zero | tr '\\0' x); sleep 1000", clustermanager.OutOfMemory},
-			"is-cancelled": {"exec sleep 1000", clustermanager.Cancelled},
+			"is-cancelled": {"touch " + started + "; exec sleep 1000", clustermanager.Cancelled},
 		}
 		for name, test := range cases {
 			pool := newPool(test.script)
@@ -278,7 +280,8 @@ func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 		for name, test := range cases {
 			m.now = time.Now
 			if test.want == clustermanager.Cancelled {
-				await(t, m, name, "the start", func(jobs []clustermanager.JobStatus) bool { return jobs[0].State == clustermanager.Running })
+				// Slurm reports a job as running before its node has launched it.
+				await(t, m, name, "the start", func([]clustermanager.JobStatus) bool { _, err := os.Stat(started); return err == nil })
 				c.Run("scancel", "--name="+name+".job-1")
 			}
 			await(t, m, name, "the epilog", func(jobs []clustermanager.JobStatus) bool { return strings.Contains(jobs[0].Reason, "COMPLETING") })
