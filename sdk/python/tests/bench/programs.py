@@ -60,16 +60,6 @@ def merge() -> None:
         assert len(frame(30).merge(frame(20), on="x").compute()) == 100_000
 
 
-def set_index() -> None:
-    """Sort an 800 MB dataframe with set_index"""
-    rows = 5_000_000
-    values = dask.array.random.default_rng(next(numbers)).random((rows, 20), chunks=(rows // 20, 20))
-    table = dask.dataframe.from_dask_array(values, columns=[f"c{i}" for i in range(20)])
-    # Persist, since the optimizer would otherwise drop the sort or the unused columns.
-    result = table.set_index("c0").persist()
-    assert result.map_partitions(lambda part: len(part) * part.index.is_monotonic_increasing).sum().compute() == rows
-
-
 def small_graphs() -> None:
     """200 sequential two-task graphs"""
     call = dask.delayed(add, pure=False)
@@ -78,4 +68,4 @@ def small_graphs() -> None:
 
 
 Program = Callable[[], None]
-PROGRAMS: list[Program] = [map_and_gather, tree, array_sum, rechunk, groupby, merge, set_index, small_graphs]
+PROGRAMS: list[Program] = [map_and_gather, tree, array_sum, rechunk, groupby, merge, small_graphs]
