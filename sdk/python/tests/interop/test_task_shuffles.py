@@ -13,7 +13,7 @@ import dask.dataframe as dd
 import numpy as np
 import pandas as pd
 import pytest
-from distributed import Client, get_worker
+from distributed import Client
 
 from conftest import ROOT, START, Process, until
 
@@ -61,21 +61,33 @@ def test_partitions_have_the_rows_order_and_types_of_dasks(client, name):
 
 
 def test_large_shards_go_to_disk_when_the_worker_needs_memory(client):
-    def release(part):
-        from gdask_tasks import shardstore
+    def release_before_reading(dask_worker):  # a later task could find the store closed
+        from gdask_tasks.shardstore import Store
 
-        get_worker().process.operations["collect-garbage"]({})
-        stores = shardstore.stores()
-        return part.assign(held=sum(store.held_bytes for store in stores), segments=any(any(store.labels) for store in stores))
+        def read(store, output):
+            dask_worker.process.operations["collect-garbage"]({})
+            dask_worker.reads.append((any(store.labels), store.held_bytes))
+            return dask_worker.plain_read(store, output)
 
+        dask_worker.reads, dask_worker.plain_read, Store.read = [], Store.read, read
+
+    def restore(dask_worker):
+        from gdask_tasks.shardstore import Store
+
+        Store.read = dask_worker.plain_read
+        return dask_worker.reads
+
+    addresses = [address for address, worker in client.scheduler_info()["workers"].items() if worker["name"].startswith("go")]
     table = pd.DataFrame({"x": np.arange(400_000), "text": pd.array(["a", None] * 200_000, "string[pyarrow]")})
     for workers, segments in (["go", "go-2"], True), (["go", "dask"], False):
         shuffled = dd.from_pandas(table.assign(unique=segments), npartitions=2).shuffle("x", npartitions=4)
-        if segments:
-            shuffled = shuffled.map_partitions(release, meta=shuffled._meta.assign(held=0, segments=True))
-        found = client.compute(shuffled.optimize(), workers=workers).result()
+        client.run(release_before_reading, workers=addresses)
+        try:
+            found = client.compute(shuffled.optimize(), workers=workers).result()
+        finally:
+            reads = {read for own in client.run(restore, workers=addresses).values() for read in own}
         pd.testing.assert_frame_equal(found[["x", "text"]].sort_index(), table)
-        assert not segments or (found.segments.any() and not found.held.any())
+        assert not segments or reads == {(True, 0)}
 
 
 def test_some_of_the_outputs(client):
