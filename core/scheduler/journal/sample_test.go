@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 )
 
-var writeSample = flag.Bool("write-sample", false, "write the current version to testdata, where it must not exist; never replace the sample of a released format")
+var writeSample = flag.Bool("write-sample", false, "write the current version to testdata; never replace the sample of a released format")
 
 // fill sets everything in v, and checks that the stored names of fields do not depend on their names in Go.
 func fill(t *testing.T, v reflect.Value, depth int) {
