@@ -260,7 +260,7 @@ class Store:
             self.held_bytes += size + SHARD_OVERHEAD
 
     def spill(self) -> None:
-        """Move all shards to disk, where those of one output are adjacent. If that fails, they stay in memory."""
+        """Move all shards to disk, grouped by output. If that fails, they stay in memory."""
         with self.lock:
             if not self.held:
                 return

@@ -65,7 +65,7 @@ func (e *estimate) lower(need, inputs, decay int64) {
 }
 
 // A run tracks the memory of a task that was given a slot. The process is measured as a
-// whole, so all figures include what concurrent runs allocate.
+// whole, so all measurements include what concurrent runs allocate.
 type run struct {
 	task     *Task
 	estimate *estimate

@@ -9,7 +9,7 @@ const orderedSize = 32 << 10
 // spillOrder holds the spillable values. They are spilled in this order:
 //
 //  1. Values that no assigned task needs, least recently used first.
-//  2. Inputs of tasks that have not started, those of the least urgent task first.
+//  2. Inputs of tasks that have not started, starting with the least urgent task.
 //  3. Results and inputs of the tasks that finished last, since the scheduler is about to
 //     free them or to assign their dependents.
 //

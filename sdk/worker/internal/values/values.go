@@ -52,7 +52,7 @@ type Lender interface {
 // A FileWriter is a [Hosted] value whose program host can write it without making a copy.
 type FileWriter interface {
 	// WriteFile writes the value to an existing file or pipe, and returns how long writing
-	// took. The content is an uncompressed spill file with zeros in place of the magic
+	// took. The content is an uncompressed spill file with zeros instead of the magic
 	// bytes and checksum. The error wraps [errors.ErrUnsupported] if nothing was written
 	// and the value should be fetched instead.
 	WriteFile(path string) (time.Duration, error)
