@@ -39,7 +39,7 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross bench bench-targets compare compare-classes compare-client compare-python compare-schedulers compare-workloads chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-schedulers compare-workloads chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -193,6 +193,11 @@ tidy-check: ## fail if go.mod or go.sum is not tidy
 cross: ## check that the code compiles for macOS (with tests) and Windows (without)
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath $(PKGS) # -trimpath shares the build cache with dist
 	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build $(PKGS)
+
+portable: ## build bin/portable/gdask for Linux with the code that macOS uses; go test takes -overlay bin/portable/overlay.json too
+	@mkdir -p $(BIN)/portable
+	$(GO) run ./core/portable $(BIN)/portable
+	$(STATIC) $(GO) build -overlay $(BIN)/portable/overlay.json -ldflags '$(LDFLAGS)' -o $(BIN)/portable/ ./cmd/gdask
 
 bench: build plugins ## run the Go benchmarks, then gdask bench with processes and with threads
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime 0.5s ./sdk/wire ./core/scheduler/state
