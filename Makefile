@@ -196,7 +196,7 @@ cross: ## check that the code compiles for macOS (with tests) and Windows (witho
 
 portable: ## build bin/portable/gdask for Linux with the code that macOS uses; go test takes -overlay bin/portable/overlay.json too
 	@mkdir -p $(BIN)/portable
-	$(GO) run ./core/portable $(BIN)/portable
+	$(GO) run .tools/portable/main.go $(BIN)/portable
 	$(STATIC) $(GO) build -overlay $(BIN)/portable/overlay.json -ldflags '$(LDFLAGS)' -o $(BIN)/portable/ ./cmd/gdask
 
 bench: build plugins ## run the Go benchmarks, then gdask bench with processes and with threads

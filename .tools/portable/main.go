@@ -12,7 +12,7 @@
 //
 // Usage:
 //
-//	go run ./core/portable DIRECTORY
+//	go run .tools/portable/main.go DIRECTORY
 package main
 
 import (
@@ -39,7 +39,7 @@ var kernelPath = regexp.MustCompile("^[\"`]/(proc|sys)[/\"`]")
 
 func main() {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: go run ./core/portable DIRECTORY")
+		fmt.Fprintln(os.Stderr, "usage: go run .tools/portable/main.go DIRECTORY")
 		os.Exit(2)
 	}
 	if err := writeOverlay(".", os.Args[1]); err != nil {
