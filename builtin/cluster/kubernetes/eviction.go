@@ -15,6 +15,7 @@ var (
 	usageMessage = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`Container ` + container + ` was using (\S+?), (?:request is|which exceeds its request of) (\S+?)[,. ]`)
 	})
+	podUsageMessage = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`Pod \S+ was using (\S+?), request is (\S+?),`) })
 	shortageMessage = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`Threshold quantity: (\S+?), available: (\S+?)\. `) })
 )
 
@@ -36,7 +37,13 @@ func usedTooMuch(message string) bool {
 	if !strings.Contains(message, "low on resource") { // a pod, volume or container limit
 		return strings.Contains(message, "exceed") && (!strings.HasPrefix(message, "Container ") || strings.HasPrefix(message, "Container "+container+" "))
 	}
-	usage := usageMessage().FindStringSubmatch(message + " ")
+	// A pod-level request takes precedence, as it does when the kubelet ranks pods. Unlike a
+	// container's request, it is reported even if it was not exceeded.
+	usage := podUsageMessage().FindStringSubmatch(message)
+	own := usageMessage().FindStringSubmatch(message + " ")
+	if usage == nil || own == nil && strings.Contains(message, ". Container ") { // only sidecars exceeded their requests
+		usage = own
+	}
 	if usage == nil {
 		return false // usage was below the request
 	}

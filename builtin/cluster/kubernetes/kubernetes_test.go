@@ -219,6 +219,15 @@ func TestWhoIsBlamedForEvictions(t *testing.T) {
 			"has larger consumption of ephemeral-storage. ": clustermanager.Preempted,
 		low + "ephemeral-storage. Threshold quantity: 94576558032, available: 92034400Ki. Container worker was using 80Gi, request is 0, " +
 			"has larger consumption of ephemeral-storage. ": clustermanager.Failed,
+
+		low + "memory. Pod gdask-a.b-0 was using 5Gi, request is 4Gi, has larger consumption of memory. ": clustermanager.OutOfMemory,
+		low + "memory. Pod gdask-a.b-0 was using 3Gi, request is 4Gi, has larger consumption of memory. ": clustermanager.Preempted,
+		low + "memory. Threshold quantity: 100Mi, available: 96Mi. Pod w was using 3145728Ki, request is 4Gi, has larger consumption of memory. " +
+			"Container worker was using 3Gi, request is 0, has larger consumption of memory. ": clustermanager.Preempted,
+		low + "memory. Pod w was using 5Gi, request is 4Gi, has larger consumption of memory. " +
+			"Container worker was using 5Gi, request is 0, has larger consumption of memory. ": clustermanager.OutOfMemory,
+		low + "memory. Pod w was using 9Gi, request is 5Gi, has larger consumption of memory. " +
+			"Container proxy was using 8Gi, request is 1Gi, has larger consumption of memory. ": clustermanager.Preempted,
 	} {
 		for _, conditions := range []string{`[]`, `[{"type": "DisruptionTarget", "status": "True", "reason": "TerminationByKubelet"}]`} {
 			text, err := json.Marshal(message)
