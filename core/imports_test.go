@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"go/ast"
+	"go/build"
 	"go/token"
 	"io"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -86,6 +88,37 @@ func TestImportRule(t *testing.T) {
 			t.Errorf("%s imports koanf: configuration is read in core/config only", p.ImportPath)
 		}
 	}
+}
+
+// TestOnlySysusageImportsGopsutil checks the files that macOS builds. There, gopsutil starts
+// ps, pgrep, lsof, vm_stat or netstat for most calls, and counts freed memory as used.
+func TestOnlySysusageImportsGopsutil(t *testing.T) {
+	const gopsutil = "github.com/shirou/gopsutil/"
+	for _, f := range goFiles(t) {
+		for _, spec := range f.ast.Imports {
+			imported := strings.Trim(spec.Path.Value, `"`)
+			allowed := strings.HasPrefix(f.path, "sdk/helper/sysusage/") && imported == gopsutil+"v3/disk" // uses IOKit
+			if strings.HasPrefix(imported, gopsutil) && !allowed && builtOnMacOS(t, f.path) {
+				t.Errorf("%s imports %s on macOS; use or extend sdk/helper/sysusage", f.path, imported)
+			}
+		}
+	}
+}
+
+func builtOnMacOS(t *testing.T, path string) bool {
+	t.Helper()
+	mac := build.Default
+	mac.GOOS = "darwin"
+	for _, mac.GOARCH = range []string{"arm64", "amd64"} {
+		for _, mac.CgoEnabled = range []bool{false, true} {
+			if match, err := mac.MatchFile(filepath.Split(path)); err != nil {
+				t.Fatal(err)
+			} else if match {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func listPackages(t *testing.T) []listedPackage {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"runtime"
 
-	"github.com/shirou/gopsutil/v3/mem"
+	"github.com/gdask/gdask/sdk/helper/sysusage"
 )
 
 // Capacity describes the resources that a cluster may use on this machine.
@@ -40,9 +40,9 @@ func (c Capacity) withinSlurm(getenv func(name string) string) Capacity {
 }
 
 func physicalMemory() int64 {
-	m, err := mem.VirtualMemory()
+	total, err := sysusage.HostMemory()
 	if err != nil {
 		return 0
 	}
-	return int64(min(m.Total, math.MaxInt64))
+	return int64(min(total, math.MaxInt64))
 }

@@ -9,9 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/shirou/gopsutil/v3/process"
 
-	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/sysusage"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -39,16 +38,16 @@ type Process struct {
 // Monitor watches the memory use of processes. It is safe for concurrent use.
 type Monitor struct {
 	log         hclog.Logger
-	sample      func(ctx context.Context, pid int) (int64, error)
+	sample      func(pid int) (int64, error)
 	descendants func(pid int) []int // lists a process's children, recursively
 }
 
 // New returns a Monitor that logs the processes it terminates to l.
 func New(l hclog.Logger) *Monitor {
-	return &Monitor{log: l, sample: resident, descendants: descendants}
+	return &Monitor{log: l, sample: sysusage.Memory, descendants: sysusage.Descendants}
 }
 
-// Watch polls a process's resident memory until ctx is done. The first time the limit is
+// Watch polls a process's memory until ctx is done. The first time the limit is
 // exceeded, Watch calls end(false) to ask the process to exit. The second time, it calls
 // end(true) to kill the process and returns, because a task can block the exit while
 // continuing to allocate. Descendant processes also count toward the limit, but may
@@ -70,12 +69,12 @@ func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
 		case <-ctx.Done():
 			return
 		}
-		used, err := m.sample(ctx, p.Pid)
+		used, err := m.sample(p.Pid)
 		if err != nil {
 			continue // the process just exited, so ctx is about to be cancelled
 		}
 		if float64(used) <= p.Terminate*float64(p.Limit) {
-			if used = d.exceeded(ctx, m, p, used); used == 0 {
+			if used = d.exceeded(m, p, used); used == 0 {
 				continue
 			}
 		}
@@ -99,7 +98,7 @@ type descendantsWatch struct {
 // exceeded returns the combined memory of the worker and its descendants if it has been
 // over the limit for too long, and 0 otherwise. The own argument is the memory of the
 // worker process alone.
-func (d *descendantsWatch) exceeded(ctx context.Context, m *Monitor, p Process, own int64) int64 {
+func (d *descendantsWatch) exceeded(m *Monitor, p Process, own int64) int64 {
 	now := time.Now()
 	if now.Before(d.next) {
 		return 0
@@ -107,7 +106,7 @@ func (d *descendantsWatch) exceeded(ctx context.Context, m *Monitor, p Process, 
 	d.next = now.Add(descendantsInterval)
 	total := own
 	for _, pid := range m.descendants(p.Pid) {
-		if used, err := m.sample(ctx, pid); err == nil {
+		if used, err := m.sample(pid); err == nil {
 			total += used
 		}
 	}
@@ -128,14 +127,3 @@ func (m *Monitor) warn(message string, p Process, used int64) {
 }
 
 func percent(part float64) string { return fmt.Sprintf("%.0f%%", 100*part) }
-
-// resident returns the resident memory of a process in bytes, excluding shared memory
-// that belongs to other processes.
-func resident(ctx context.Context, pid int) (int64, error) {
-	p := process.Process{Pid: int32(pid)}
-	info, err := p.MemoryInfoWithContext(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("read memory usage of process %d: %w", pid, err)
-	}
-	return int64(info.RSS) - sharedmemory.CountedElsewhere(pid), nil
-}

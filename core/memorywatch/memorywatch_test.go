@@ -24,7 +24,7 @@ func watch(t *testing.T, p Process, l hclog.Logger, amounts ...any) (asked []str
 	m := New(l)
 	m.descendants = func(int) []int { return nil }
 	next := 0
-	m.sample = func(_ context.Context, pid int) (int64, error) {
+	m.sample = func(pid int) (int64, error) {
 		if pid != 42 {
 			t.Errorf("looked at process %d", pid)
 		}
@@ -81,7 +81,7 @@ func TestChildrenCountAfterSomeSeconds(t *testing.T) {
 		m := New(hclog.NewNullLogger())
 		start := time.Now()
 		m.descendants = func(int) []int { return []int{43, 44} }
-		m.sample = func(_ context.Context, pid int) (int64, error) {
+		m.sample = func(pid int) (int64, error) {
 			if pid == 44 && time.Since(start) < 5*time.Second {
 				return 0, errors.New("no such process")
 			}

@@ -6,10 +6,9 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/shirou/gopsutil/v3/process"
-
 	"github.com/gdask/gdask/cmd/gdask/childprocess"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/sysusage"
 )
 
 // heldTasks is the number of finished tasks kept in memory to measure the per-task overhead.
@@ -33,8 +32,8 @@ func (r *benchmark) measureProcesses() (values []float64, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	before := rss(c.scheduler)
-	values = []float64{float64(before) / (1 << 20), float64(rss(c.workers[0])) / (1 << 20)}
+	before := footprint(c.scheduler)
+	values = []float64{float64(before) / (1 << 20), float64(footprint(c.workers[0])) / (1 << 20)}
 	fs := noop.Map(c.client, r.newArguments(heldTasks))
 	if err := gdask.Wait(r.ctx, fs...); err != nil {
 		return nil, err
@@ -42,7 +41,7 @@ func (r *benchmark) measureProcesses() (values []float64, err error) {
 	if err := fs[len(fs)-1].Exception(r.ctx); err != nil {
 		return nil, err
 	}
-	after, err := stableRSS(r.ctx, c.scheduler)
+	after, err := stableFootprint(r.ctx, c.scheduler)
 	if err != nil {
 		return nil, err
 	}
@@ -79,19 +78,19 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// stableRSS returns the resident memory once it has changed by less than 1% for two
+// stableFootprint returns the footprint once it has changed by less than 1% for two
 // seconds. An idle scheduler releases memory after a delay.
-func stableRSS(ctx context.Context, p *childprocess.Process) (uint64, error) {
+func stableFootprint(ctx context.Context, p *childprocess.Process) (uint64, error) {
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
-	last := rss(p)
+	last := footprint(p)
 	for unchanged := 0; unchanged < 4; {
 		select {
 		case <-ctx.Done():
 			return 0, context.Cause(ctx)
 		case <-tick.C:
 		}
-		now := rss(p)
+		now := footprint(p)
 		if unchanged++; max(now, last)-min(now, last) > last/100 {
 			unchanged, last = 0, now
 		}
@@ -99,15 +98,8 @@ func stableRSS(ctx context.Context, p *childprocess.Process) (uint64, error) {
 	return last, nil
 }
 
-// rss returns the resident memory in bytes, or 0 if the process has exited.
-func rss(c *childprocess.Process) uint64 {
-	p, err := process.NewProcess(int32(c.Pid()))
-	if err != nil {
-		return 0
-	}
-	m, err := p.MemoryInfo()
-	if err != nil {
-		return 0
-	}
-	return m.RSS
+// footprint returns the process's memory in bytes, or 0 if it has exited.
+func footprint(c *childprocess.Process) uint64 {
+	n, _ := sysusage.Footprint(c.Pid())
+	return uint64(n)
 }

@@ -8,10 +8,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/shirou/gopsutil/v3/process"
-
 	"github.com/gdask/gdask/cmd/gdask/childprocess"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/sysusage"
 )
 
 // processCluster is a `gdask scheduler`, two `gdask worker` commands, and a client.
@@ -92,15 +91,8 @@ func (c *processCluster) sync(ctx context.Context) error {
 
 // schedulerCPU returns the CPU time that the scheduler has used, in seconds.
 func (c *processCluster) schedulerCPU() (float64, error) {
-	p, err := process.NewProcess(int32(c.scheduler.Pid()))
-	if err != nil {
-		return 0, err
-	}
-	t, err := p.Times()
-	if err != nil {
-		return 0, err
-	}
-	return t.User + t.System, nil
+	t, err := sysusage.CPUTime(c.scheduler.Pid())
+	return t.Seconds(), err
 }
 
 // journalMB returns the total size of the files in the state directory.

@@ -24,9 +24,8 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-import psutil
-
 from gdask_program import sharedmemory
+from gdask_tasks.footprint import footprint
 
 logger = logging.getLogger("distributed.shuffle")
 
@@ -157,10 +156,10 @@ class Budget:
     """Limits for the shards of all shuffles in this process."""
 
     shards: int  # bytes that they may use
-    process: float  # resident bytes of the process above which memory is short
+    process: float  # footprint of the process in bytes above which memory is short
 
     def room(self) -> int:
-        is_short = psutil.Process().memory_info().rss > self.process
+        is_short = footprint() > self.process
         return self.shards // (SHORT_SHARE if is_short else 1) - sum(store.held_bytes for store in stores())
 
     def enforce(self) -> None:

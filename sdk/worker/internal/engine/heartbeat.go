@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/sysusage"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
@@ -107,7 +108,7 @@ func (w *Worker) heartbeatMetrics() wire.Metrics {
 		CPU:    usage.cpu() + w.programsCPU.percent(w.programs.Usage().CPU, time.Now()),
 		Memory: w.memoryInUse(), Managed: s.Managed, SpilledMem: s.SpilledMemory, SpilledDisk: s.SpilledDisk,
 		Executing: s.Executing, LongRunning: s.LongRunning, Ready: s.Ready, Fetching: s.Fetching, Missing: s.Missing, InMemory: s.InMemory,
-		Bandwidth: w.bandwidth(), Tick: tick.Seconds(), FDs: usage.files(), Time: state.UnixSeconds(time.Now()),
+		Bandwidth: w.bandwidth(), Tick: tick.Seconds(), FDs: sysusage.OpenFiles(), Time: state.UnixSeconds(time.Now()),
 		Transfer: wire.Transfer{
 			InBytes: s.InFlightBytes, InCount: s.InFlight, InCountTotal: t.received.Load(),
 			OutBytes: t.sendingBytes.Load(), OutCount: int(t.sending.Load()), OutCountTotal: t.sent.Load(),

@@ -5,12 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shirou/gopsutil/v3/disk"
-	"github.com/shirou/gopsutil/v3/net"
-	"github.com/shirou/gopsutil/v3/process"
-
 	"github.com/gdask/gdask/sdk/helper/garbage"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/sysusage"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/taskprofile"
 )
@@ -103,12 +100,11 @@ const (
 
 // usage measures the resource usage of the process.
 type usage struct {
-	measureMemory func() int64 // resident bytes, excluding memory shared by other processes
+	measureMemory func() int64 // bytes; see sysusage.Memory
 
 	mu         sync.Mutex
-	process    *process.Process // nil if unsupported, in which case all measurements are 0
-	memoryTime time.Time        // time of the last memory measurement
-	resident   int64
+	memoryTime time.Time // time of the last memory measurement
+	bytes      int64
 	cpuTime    time.Time // time of the last CPU measurement
 	cpuPercent float64   // percent of one core between the last two measurements
 	cpuRate    cpuRate
@@ -116,32 +112,26 @@ type usage struct {
 
 func newUsage() *usage {
 	u := &usage{}
-	u.measureMemory = u.readResident
-	if p, err := process.NewProcess(int32(os.Getpid())); err == nil {
-		u.process = p
-	}
+	u.measureMemory = u.readMemory
 	return u
 }
 
-func (u *usage) readResident() int64 {
-	if u.process == nil {
-		return 0
-	}
-	m, err := u.process.MemoryInfo()
+func (u *usage) readMemory() int64 {
+	n, err := sysusage.Memory(os.Getpid())
 	if err != nil {
-		return u.resident
+		return u.bytes
 	}
-	return int64(m.RSS) - sharedmemory.CountedElsewhere(os.Getpid())
+	return n
 }
 
-// memory returns the resident set size in bytes.
+// memory returns the process's memory in bytes.
 func (u *usage) memory() int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if now := time.Now(); now.Sub(u.memoryTime) >= maxMemoryAge {
-		u.resident, u.memoryTime = u.measureMemory(), now
+		u.bytes, u.memoryTime = u.measureMemory(), now
 	}
-	return u.resident
+	return u.bytes
 }
 
 // forgetMemory invalidates the cached memory measurement.
@@ -156,11 +146,11 @@ func (u *usage) cpu() float64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	now := time.Now()
-	if u.process == nil || now.Sub(u.cpuTime) < maxCPUAge {
+	if now.Sub(u.cpuTime) < maxCPUAge {
 		return u.cpuPercent
 	}
-	if t, err := u.process.Times(); err == nil {
-		u.cpuPercent = u.cpuRate.percent(t.User+t.System, now)
+	if t, err := sysusage.CPUTime(os.Getpid()); err == nil {
+		u.cpuPercent = u.cpuRate.percent(t.Seconds(), now)
 	}
 	u.cpuTime = now
 	return u.cpuPercent
@@ -194,18 +184,6 @@ func (r *cpuRate) percent(seconds float64, now time.Time) float64 {
 	return max(rate, 0)
 }
 
-// files returns the number of open file descriptors.
-func (u *usage) files() int {
-	if u.process == nil {
-		return 0
-	}
-	n, err := u.process.NumFDs()
-	if err != nil {
-		return 0
-	}
-	return int(n)
-}
-
 // hostIO measures host-wide network and disk throughput.
 type hostIO struct {
 	mu        sync.Mutex
@@ -229,14 +207,10 @@ func (h *hostIO) rates() (network, disks wire.Rates) {
 	}
 	first := h.measured.IsZero()
 	h.measured = now
-	if all, err := net.IOCounters(false); err == nil && len(all) > 0 {
-		h.net.update(all[0].BytesRecv, all[0].BytesSent, passed, first)
+	if received, sent, err := sysusage.HostNetwork(); err == nil {
+		h.net.update(received, sent, passed, first)
 	}
-	if all, err := disk.IOCounters(); err == nil {
-		var read, written uint64
-		for _, d := range all {
-			read, written = read+d.ReadBytes, written+d.WriteBytes
-		}
+	if read, written, err := sysusage.HostDisk(); err == nil {
 		h.disk.update(read, written, passed, first)
 	}
 	return h.net.rates, h.disk.rates

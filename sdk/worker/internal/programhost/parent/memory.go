@@ -7,10 +7,8 @@ import (
 	"sync"
 	"time"
 
-	system "github.com/shirou/gopsutil/v3/process"
-
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/sysusage"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
@@ -27,7 +25,7 @@ const (
 
 // Usage is the resource usage of program hosts, including their subprocesses.
 type Usage struct {
-	Memory int64   // resident bytes, excluding memory shared by other processes
+	Memory int64   // bytes; see sysusage.Memory
 	CPU    float64 // cumulative CPU time in seconds
 }
 
@@ -40,8 +38,8 @@ type meter struct {
 	programHosts map[*programHost]Usage
 	ended        float64 // CPU time of exited program hosts
 	grouped      time.Time
-	groupedID    uint64          // idleID when groups was built
-	groups       map[int][]int32 // members of each process group
+	groupedID    uint64        // idleID when groups was built
+	groups       map[int][]int // members of each process group
 }
 
 // Usage returns the combined usage of all program hosts. CPU time includes program hosts
@@ -74,15 +72,15 @@ func (p *Programs) measure() map[*programHost]Usage {
 	}
 	hasWorked := idleID == 0 || idleID != m.groupedID
 	if age := now.Sub(m.grouped); len(programHosts) > 0 && (hasWorked && age >= maxGroupAge || age >= maxIdleGroupAge) {
-		m.groups, m.grouped, m.groupedID = processGroups(), now, idleID
+		m.groups, m.grouped, m.groupedID = sysusage.ProcessGroups(), now, idleID
 	}
 	last := m.programHosts
 	m.programHosts, m.measured = make(map[*programHost]Usage, len(programHosts)), now
 	for _, h := range programHosts {
 		pid := h.process.Pid()
-		u := usageOf(int32(pid))
+		u := usageOf(pid)
 		for _, member := range m.groups[pid] {
-			if member != int32(pid) {
+			if member != pid {
 				u = u.plus(usageOf(member))
 			}
 		}
@@ -108,15 +106,10 @@ func (p *Programs) idleID(programHosts []*programHost) uint64 {
 }
 
 // usageOf returns the usage of one process, or zero if it has exited.
-func usageOf(pid int32) (u Usage) {
-	p := system.Process{Pid: pid}
-	if m, err := p.MemoryInfo(); err == nil {
-		u.Memory = int64(m.RSS) - sharedmemory.CountedElsewhere(int(pid))
-	}
-	if t, err := p.Times(); err == nil {
-		u.CPU = t.User + t.System
-	}
-	return u
+func usageOf(pid int) Usage {
+	memory, _ := sysusage.Memory(pid)
+	cpu, _ := sysusage.CPUTime(pid)
+	return Usage{memory, cpu.Seconds()}
 }
 
 // pid returns the program host's process ID, or 0 if it has not started.

@@ -1,4 +1,6 @@
-package memorywatch
+//go:build linux || darwin
+
+package sysusage
 
 import (
 	"os"
@@ -16,14 +18,14 @@ func TestDescendantsAreFound(t *testing.T) {
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if all := descendants(os.Getpid()); !slices.Contains(all, child.Process.Pid) {
+	if all := Descendants(os.Getpid()); !slices.Contains(all, child.Process.Pid) {
 		t.Errorf("found %v, want %d", all, child.Process.Pid)
 	}
 	_ = in.Close()
 	if err := child.Wait(); err != nil {
 		t.Error(err)
 	}
-	if all := descendants(os.Getpid()); len(all) > 0 {
+	if all := Descendants(os.Getpid()); len(all) > 0 {
 		t.Errorf("found %v after the end", all)
 	}
 }

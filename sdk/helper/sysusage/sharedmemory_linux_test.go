@@ -1,6 +1,6 @@
 //go:build amd64 || arm64
 
-package memorywatch
+package sysusage
 
 import (
 	"bytes"
@@ -26,7 +26,7 @@ func TestSharedMemoryCountsForItsOwner(t *testing.T) {
 		runtime.KeepAlive(b)
 		return
 	}
-	before, err := resident(t.Context(), os.Getpid())
+	before, err := Memory(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestSharedMemoryCountsForItsOwner(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	written, err := resident(t.Context(), os.Getpid())
+	written, err := Memory(os.Getpid())
 	if err != nil || written-before < size/2 {
 		t.Errorf("the owner of %d bytes is charged with %d, %v", size, written-before, err)
 	}
@@ -62,11 +62,11 @@ func TestSharedMemoryCountsForItsOwner(t *testing.T) {
 	if _, err := fmt.Fscan(out, &read); err != nil || read != size {
 		t.Errorf("the reader has read %d bytes, %v", read, err)
 	}
-	if used, err := resident(t.Context(), reader.Process.Pid); err != nil || used > size/2 {
+	if used, err := Memory(reader.Process.Pid); err != nil || used > size/2 {
 		t.Errorf("the reader of %d bytes is charged with %d, %v", size, used, err)
 	}
 	bytes.Count(b, []byte{0}) // mapped at different addresses than Copy wrote to
-	if used, err := resident(t.Context(), os.Getpid()); err != nil || used-written > size/2 {
+	if used, err := Memory(os.Getpid()); err != nil || used-written > size/2 {
 		t.Errorf("the owner is charged with %d more bytes after reading, %v", used-written, err)
 	}
 	_ = in.Close()

@@ -1,4 +1,4 @@
-package memorywatch
+package sysusage
 
 import (
 	"os"
@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// descendants returns the PIDs of a process's children, recursively.
-func descendants(pid int) (all []int) {
+// Descendants returns the PIDs of a process's children, recursively.
+func Descendants(pid int) (all []int) {
 	directory := "/proc/" + strconv.Itoa(pid) + "/task/"
 	threads, _ := os.ReadDir(directory)
 	for _, thread := range threads {
@@ -17,7 +17,7 @@ func descendants(pid int) (all []int) {
 		}
 		for field := range strings.FieldsSeq(string(text)) {
 			if child, err := strconv.Atoi(field); err == nil {
-				all = append(append(all, child), descendants(child)...)
+				all = append(append(all, child), Descendants(child)...)
 			}
 		}
 	}

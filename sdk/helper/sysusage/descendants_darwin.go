@@ -1,0 +1,14 @@
+package sysusage
+
+import "golang.org/x/sys/unix"
+
+// Descendants returns the PIDs of a process's children, recursively.
+func Descendants(pid int) []int {
+	all, _ := unix.SysctlKinfoProcSlice("kern.proc.all") // on error, subprocesses are not counted
+	children := make(map[int][]int)
+	for i := range all {
+		parent := int(all[i].Eproc.Ppid)
+		children[parent] = append(children[parent], int(all[i].Proc.P_pid))
+	}
+	return descendantsIn(children, pid)
+}
