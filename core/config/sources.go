@@ -2,6 +2,7 @@ package config
 
 import (
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -49,6 +50,9 @@ func FromEnvironment(environ []string) Sources {
 	}
 	s.DaskDirs = append(s.DaskDirs, root)
 	home := get("HOME")
+	if runtime.GOOS == "windows" { // as in os.UserHomeDir and Python
+		home = get("USERPROFILE")
+	}
 	if home != "" {
 		s.DaskDirs = append(s.DaskDirs, filepath.Join(home, ".config", "dask"))
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
+	"github.com/gdask/gdask/sdk/helper/userdirs"
 )
 
 // maxCachedHashes is the capacity of the hash cache. Each entry takes about 150 bytes.
@@ -17,11 +18,10 @@ const maxCachedHashes = 100
 // the file every time.
 func cachedHash(f *os.File) (string, error) {
 	version := fileVersion(f)
-	dir, err := os.UserCacheDir()
+	dir, err := userdirs.Cache("hashes")
 	if version == "" || err != nil {
 		return Hash(f)
 	}
-	dir = filepath.Join(dir, "gdask", "hashes")
 	if lockeddir.MakePrivate(dir) != nil { // owned by another user, or cannot be created
 		return Hash(f)
 	}

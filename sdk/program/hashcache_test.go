@@ -16,11 +16,7 @@ func TestHashesAreRememberedUntilTheFileChanges(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("XDG_CACHE_HOME", filepath.Join(home, "cache"))
-	dir, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	known, path := filepath.Join(dir, "gdask", "hashes", "files"), filepath.Join(home, "program")
+	known, path := filepath.Join(home, "cache", "gdask", "hashes", "files"), filepath.Join(home, "program")
 	hash := func() string {
 		t.Helper()
 		f, err := os.Open(path)

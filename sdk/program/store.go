@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/userdirs"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -42,8 +43,8 @@ var ErrNotStored = errors.New("program not found in the store")
 // preference: gdask/programs in the user's cache directory, and then the system's
 // temporary directory, for processes without a writable home directory.
 func defaultDirectories() (dirs []string) {
-	if dir, err := os.UserCacheDir(); err == nil {
-		dirs = append(dirs, filepath.Join(dir, "gdask", "programs"))
+	if dir, err := userdirs.Cache("programs"); err == nil {
+		dirs = append(dirs, dir)
 	}
 	return append(dirs, lockeddir.UserPaths(os.TempDir(), "gdask-programs")...)
 }

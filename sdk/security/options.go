@@ -35,7 +35,7 @@ type Options struct {
 	// it is read from TokenFile. A client may use the cluster's [ReadOnlyToken] instead.
 	Token string `json:"token,omitempty"`
 	// TokenFile is the path of the token file, which is created if it does not exist. The
-	// default is gdask/token in the user's configuration directory.
+	// default is gdask/token in $XDG_CONFIG_HOME or ~/.config.
 	TokenFile string `json:"token_file,omitempty"`
 	// Headers are sent with every ws and wss connection request, for example to
 	// authenticate with a proxy.

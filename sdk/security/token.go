@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/userdirs"
 )
 
 // Environment variables that clients and workers use if the options do not specify a token.
@@ -114,11 +115,11 @@ func (o Options) TokenPath() (string, error) {
 	if o.TokenFile != "" {
 		return o.TokenFile, nil
 	}
-	dir, err := os.UserConfigDir()
+	path, err := userdirs.Config("token")
 	if err != nil {
 		return "", fmt.Errorf("locate token file: %w; set %s or the token configuration key", err, TokenEnv)
 	}
-	return filepath.Join(dir, "gdask", "token"), nil
+	return path, nil
 }
 
 // readTokenFile returns the token in a file and the UID of the file's owner, or -1 if the

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/userdirs"
 )
 
 const (
@@ -30,11 +32,11 @@ func (c *config) logDirectory() (string, error) {
 	if c.LogDirectory != "" {
 		return c.LogDirectory, nil
 	}
-	cache, err := os.UserCacheDir()
+	dir, err := userdirs.Cache("slurm")
 	if err != nil {
 		return "", fmt.Errorf("no directory for job output: %w; set log-directory", err)
 	}
-	return filepath.Join(cache, "gdask", "slurm"), nil
+	return dir, nil
 }
 
 // outputName returns the output file name for a job in an array. For sbatch, pass "%a" as

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/userdirs"
 	"github.com/gdask/gdask/sdk/program"
 )
 
@@ -36,11 +37,11 @@ func isTemporary(path string) bool {
 }
 
 func storeProgram(ctx context.Context, path string) (string, error) {
-	cache, err := os.UserCacheDir()
+	dir, err := userdirs.Cache("programs")
 	if err != nil {
 		return "", err
 	}
-	store, err := program.OpenStore(program.StoreOptions{Directory: filepath.Join(cache, "gdask", "programs")})
+	store, err := program.OpenStore(program.StoreOptions{Directory: dir})
 	if err != nil {
 		return "", err
 	}

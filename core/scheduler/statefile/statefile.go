@@ -9,6 +9,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/userdirs"
 )
 
 // Directory returns the private directory for schedulers' files, which is a subdirectory of
@@ -16,8 +17,8 @@ import (
 // writable (as in many containers), the user's socket directory.
 func Directory(given string) (string, error) {
 	if given == "" {
-		cache, err := os.UserCacheDir()
-		given = filepath.Join(cache, "gdask")
+		cached, err := userdirs.Cache("schedulers")
+		given = filepath.Dir(cached)
 		if err != nil || !process.CanMake(given) {
 			given, err = process.UserDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
 		}

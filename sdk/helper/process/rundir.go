@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
+	"github.com/gdask/gdask/sdk/helper/userdirs"
 )
 
 // LockSuffix is appended to a run directory's path to form the path of its lock file.
@@ -44,11 +45,8 @@ func RunDirBases(runtimeDir string) (bases []string) {
 			}
 		}
 	}
-	if cache, err := os.UserCacheDir(); err == nil {
-		own := filepath.Join(cache, "gdask", "run-"+machineID())
-		if checkBase(own) == nil {
-			bases = append(bases, own)
-		}
+	if own, err := userdirs.Cache("run-" + machineID()); err == nil && checkBase(own) == nil {
+		bases = append(bases, own)
 	}
 	return bases
 }

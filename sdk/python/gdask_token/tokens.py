@@ -6,6 +6,7 @@ import hashlib
 import hmac
 import os
 import stat
+import sys
 
 RANDOM_BYTES = 32  # length of the nonce that each side of a connection chooses
 
@@ -67,7 +68,13 @@ def own() -> str | None:
 
 
 def _own_path() -> str:
-    return os.path.join(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "gdask", "token")
+    """Return the path of the user's token file. It must be the one that Go's userdirs package finds."""
+    directory = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
+    if not os.path.isabs(directory):
+        raise ValueError(f"$XDG_CONFIG_HOME must be an absolute path, got {directory!r}")
+    of_earlier_releases = {"darwin": os.path.expanduser("~/Library/Application Support"), "win32": os.environ.get("APPDATA")}
+    paths = [os.path.join(base, "gdask", "token") for base in (directory, of_earlier_releases.get(sys.platform)) if base]
+    return next(filter(os.path.lexists, paths), paths[0])
 
 
 def _read(path: str) -> str:

@@ -17,8 +17,7 @@ const prefix = "gdask-test-home-"
 // Use gives a test binary and its subprocesses empty cache and configuration directories,
 // and returns a function that removes them. It must be called before cluster.Main. Both
 // are no-ops in the subprocesses, which either have no go test flags or have inherited
-// the directories. On macOS these directories cannot be set through the environment, so
-// the user's are used.
+// the directories.
 func Use() (remove func()) {
 	isTest := slices.ContainsFunc(os.Args[1:], func(a string) bool { return strings.HasPrefix(a, "-test.") })
 	if !isTest || strings.HasPrefix(filepath.Base(filepath.Dir(os.Getenv("XDG_CACHE_HOME"))), prefix) {

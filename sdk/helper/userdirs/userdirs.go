@@ -1,0 +1,76 @@
+// Package userdirs locates gdask's files in the user's home directory. The paths are the
+// same on every operating system, as they are for Dask and for gdask's Python packages.
+package userdirs
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+)
+
+// Config returns the path of a file in $XDG_CONFIG_HOME/gdask or ~/.config/gdask. If only
+// the directory that earlier releases used has the file, it returns that path instead.
+// gdask_token/tokens.py must find the same file.
+func Config(name string) (string, error) { return config.find(runtime.GOOS, name) }
+
+// Cache is like [Config], for a subdirectory of $XDG_CACHE_HOME/gdask or ~/.cache/gdask.
+func Cache(name string) (string, error) { return cache.find(runtime.GOOS, name) }
+
+// base describes a base directory.
+type base struct {
+	variable, inHome string
+	// Earlier releases used os.UserConfigDir and os.UserCacheDir.
+	macOSInHome, windowsVariable string
+}
+
+var (
+	config = base{"XDG_CONFIG_HOME", ".config", "Library/Application Support", "AppData"}
+	cache  = base{"XDG_CACHE_HOME", ".cache", "Library/Caches", "LocalAppData"}
+)
+
+func (b base) find(goos, name string) (string, error) {
+	dir, err := b.current()
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(dir, "gdask", name)
+	if dir = b.earlier(goos); filepath.IsAbs(dir) && !exists(path) {
+		if earlier := filepath.Join(dir, "gdask", name); exists(earlier) {
+			return earlier, nil
+		}
+	}
+	return path, nil
+}
+
+func (b base) current() (string, error) {
+	if dir := os.Getenv(b.variable); dir != "" {
+		if !filepath.IsAbs(dir) {
+			return "", fmt.Errorf("$%s must be an absolute path, got %q", b.variable, dir)
+		}
+		return dir, nil
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return "", fmt.Errorf("$%s is not set, and %w", b.variable, err)
+	}
+	return filepath.Join(home, b.inHome), nil
+}
+
+func (b base) earlier(goos string) string {
+	if goos == "windows" {
+		return os.Getenv(b.windowsVariable)
+	}
+	if home := os.Getenv("HOME"); home != "" && goos == "darwin" {
+		return filepath.Join(home, b.macOSInHome)
+	}
+	return ""
+}
+
+// exists also reports true for a path that cannot be examined, so that its user reports the error.
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
