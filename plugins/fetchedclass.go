@@ -148,7 +148,7 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	pool := wire.NewPool(transports.Dial, wire.Settings{WriteTimeout: time.Minute, Access: transports.Access()}, 1)
+	pool := wire.NewPool(transports.Dial, wire.Settings{WriteTimeout: time.Minute, Access: transports.Access(), OnlySchedulers: true}, 1)
 	defer func() { _ = pool.Close() }()
 	fetcher := &delivery.Fetcher{
 		Worker: f.worker.Name, Store: f.worker.Programs, Logger: f.settings.Logger,

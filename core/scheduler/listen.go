@@ -10,6 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/httpserver"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -39,6 +40,16 @@ func (s *Scheduler) serveConn(nc net.Conn) {
 // configured or the protocol does not verify them.
 func NeedsToken(protocols *comm.Set, s security.Options, address string) bool {
 	return !s.AllowUnauthenticated && !comm.IsLoopback(address) && (!s.HasCertificates() || protocols.IsReadable(address))
+}
+
+// prepareToken creates the token file where even the user's own programs need it, so that
+// the scheduler file that is published for them has the token.
+func (s *Scheduler) prepareToken() {
+	if o := s.options.Security; !peeruid.IdentifiesTCP() && !o.AllowUnauthenticated {
+		if _, err := o.ReadOrCreateToken(); err != nil {
+			s.log.Error("failed to set up cluster token; other processes cannot connect without a certificate", "error", err)
+		}
+	}
 }
 
 // warnOfStrangers logs, once at startup, how the scheduler is exposed to the network and

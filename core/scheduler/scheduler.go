@@ -152,7 +152,7 @@ func (s *Scheduler) Start(ctx context.Context) error {
 		}
 		return errors.Join(err, s.stop(ctx, s.keepSession))
 	}
-	s.log.Info("scheduler started", "address", s.Address(), "dashboard", s.DashboardLink())
+	s.log.Info("scheduler started", "address", s.Address(), "dashboard", s.info.Dashboard.Link(message.Host(s.Address())))
 	return nil
 }
 
@@ -164,6 +164,7 @@ func (s *Scheduler) serve(ctx context.Context) error {
 	if err := s.recoverState(ctx); err != nil {
 		return err
 	}
+	s.prepareToken()
 	s.accept()
 	s.warnOfStrangers()
 	if err := s.info.Dashboard.Start(ctx, s.options.DashboardAddress, s.pageListeners()...); err != nil {
@@ -236,9 +237,10 @@ func (s *Scheduler) Identity(ctx context.Context) ([]byte, error) {
 	return operators.IdentityJSON(s.info.NewCall(ctx))
 }
 
-// DashboardLink returns the URL of the status page, or "" if there is no HTTP server.
+// DashboardLink returns the URL of the status page, or "" if there is no HTTP server. On
+// systems other than Linux, it contains a key that lets its holder view the dashboard.
 func (s *Scheduler) DashboardLink() string {
-	return s.info.Dashboard.Link(message.Host(s.Address()))
+	return s.info.Dashboard.OwnersLink(message.Host(s.Address()))
 }
 
 // Logs returns the scheduler's most recent log lines, newest first.

@@ -81,7 +81,8 @@ func IsAuthenticated(c net.Conn) bool {
 
 // IsSameUser reports whether, according to the kernel, the peer of a Unix socket or TCP
 // connection is a local process of the current user or root. Only Linux reports the owner
-// of a TCP connection; on other systems, any local process qualifies.
+// of a TCP connection, and only Linux and macOS that of a Unix socket. Elsewhere, the result
+// is false.
 func IsSameUser(c net.Conn) bool {
 	uid, err := peerUser(c)
 	return err == nil && peeruid.IsOwn(uid)
@@ -96,12 +97,15 @@ func (a *Access) MayRead(c net.Conn) bool {
 		return true
 	}
 	_, err := peerUser(c)
-	return err != nil && !isOnThisMachine(c)
+	return err != nil && !peeruid.IsLocal(c)
 }
 
 // WhyOwnUserIsUnknown returns a message suffix that explains why this process cannot
 // recognize other processes of the same user. It returns "" if it can.
 func WhyOwnUserIsUnknown() string {
+	if !peeruid.IdentifiesTCP() {
+		return "; this operating system does not identify the user of a TCP connection, so your own programs need the token too"
+	}
 	if peeruid.IsOwn(os.Getuid()) {
 		return ""
 	}

@@ -5,18 +5,17 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/netip"
 	"os"
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/peeruid"
 )
 
-// CheckServer returns an *OtherUserError if c is connected to a local server that belongs
-// to neither the current user nor root. Another user could have taken over the port of a
-// stopped cluster in order to run code on workers that reconnect. A server with a cluster
-// certificate is trusted. Remote servers are not checked: without TLS, the network is
-// trusted.
+// CheckServer returns an *OtherUserError if c is connected to a local server that is not
+// known to belong to the current user or root. Another user could have taken over the port
+// of a stopped cluster in order to run code on workers that reconnect. A server with a
+// cluster certificate is trusted. Remote servers are not checked: without TLS, the network
+// is trusted.
 //
 // The server must already have sent data, because until then the kernel does not know who
 // owns the socket.
@@ -28,7 +27,7 @@ func (a *Access) CheckServer(c net.Conn) error {
 		return nil
 	}
 	uid, err := peerUser(c)
-	if err == nil && peeruid.IsOwn(uid) || err != nil && !isOnThisMachine(c) {
+	if err == nil && peeruid.IsOwn(uid) || err != nil && !peeruid.IsLocal(c) {
 		return nil
 	}
 	if err != nil && isClosedByPeer(c) { // so its owner cannot be looked up; the next server may be ours
@@ -36,7 +35,7 @@ func (a *Access) CheckServer(c net.Conn) error {
 	}
 	e := &OtherUserError{Server: c.RemoteAddr().String(), UID: uid}
 	if err != nil {
-		e.UID = -1
+		e.UID = peeruid.Unknown
 	}
 	return e
 }
@@ -47,13 +46,6 @@ func isClosedByPeer(c net.Conn) bool {
 	_ = c.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) // fails only if c is closed, and then so does Read
 	_, err := c.Read(make([]byte, 1))
 	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
-}
-
-// isOnThisMachine reports whether both ends of a connection have local addresses.
-func isOnThisMachine(c net.Conn) bool {
-	local, err1 := netip.ParseAddrPort(c.LocalAddr().String())
-	remote, err2 := netip.ParseAddrPort(c.RemoteAddr().String())
-	return err1 == nil && err2 == nil && (remote.Addr().Unmap().IsLoopback() || local.Addr().Unmap().IsLoopback() || remote.Addr().Unmap() == local.Addr().Unmap())
 }
 
 // OtherUserError is returned when a client, worker or nanny connects to a server that

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/security"
 )
@@ -52,6 +54,7 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 		return &UnauthenticatedError{Reason: errReader}
 	}
 	c.asksForProof = !access.AdmitsAll()
+	c.serverProof.offers = c.asksForProof && c.readers.admits // only schedulers are reached through tunnels
 	var challenge []byte
 	if anonymous || !access.Authenticated(c.nc) {
 		challenge = access.Challenge()
@@ -63,9 +66,9 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 	switch {
 	case c.readers.readOnly && !c.readers.admits:
 		return &UnauthenticatedError{Reason: errReader}
-	case challenge == nil && !c.readers.readOnly:
+	case challenge == nil && !c.readers.readOnly && (!c.serverProof.offers || !c.serverProof.peerAsks):
 		return nil
-	case challenge == nil: // a read-only token is verified even where no token is required
+	case challenge == nil: // no token is required, but a read-only token is verified, and a client may ask for proof
 		challenge = access.Challenge()
 		if err := c.SendValue(map[string]any{challengeField: challenge}); err != nil {
 			return err
@@ -146,12 +149,10 @@ func (c *Conn) proveReadOnly(access *security.Access) error {
 	}
 	challenge := c.challenge
 	if challenge == nil {
-		b, err := c.next()
-		if err != nil {
+		var err error
+		if challenge, err = c.readChallenge(); err != nil {
 			return err
 		}
-		challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil) // prove rejects an invalid one
-		c.reader.release()
 	}
 	challenge, err := security.BindChallenge(c.nc, challenge)
 	if err != nil {
@@ -178,7 +179,71 @@ const (
 	// handshake has no challenge then sends one as its next message.
 	readOnlyField      = "gdask-read-only"
 	admitsReadersField = "gdask-admits-readers" // server handshake
+	// wantsProofField, in the client's handshake, has the same effect on a server whose
+	// handshake has offersProofField.
+	wantsProofField  = "gdask-wants-proof"
+	offersProofField = "gdask-offers-proof"
 )
+
+// provenServers holds the addresses of the local servers that have proved the token to this
+// process. It is used only where the system cannot identify them.
+var provenServers sync.Map
+
+// needsServerProof reports whether a client can trust a server only if it proves the token.
+// Such a client asks for a challenge, since the server may need none: behind an SSH tunnel,
+// a scheduler on Linux sees a process of its own user.
+func (c *Conn) needsServerProof(access *security.Access) bool {
+	return !peeruid.IdentifiesTCP() && !c.readers.readOnly && access.CheckServer(c.nc) != nil
+}
+
+// authenticate completes the client side of the handshake: it responds to any challenge,
+// and checks that the server is not another local user's.
+//
+// If mayBeWorker is set, a server that the system cannot identify needs no proof, unless one
+// at its address gave one before. Its address came from a verified scheduler, and workers of
+// earlier releases, which include installed plugins, never challenge such a client.
+func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err error) {
+	challenge, address := c.challenge, c.nc.RemoteAddr().String()
+	if challenge == nil && c.serverProof.asks && c.serverProof.peerOffers {
+		if challenge, err = c.readChallenge(); err != nil {
+			return err
+		}
+	}
+	if challenge != nil {
+		confirmed, err := c.prove(access, challenge)
+		if confirmed && c.serverProof.asks {
+			provenServers.Store(address, true)
+		}
+		if err != nil || confirmed {
+			return err
+		}
+	}
+	err = access.CheckServer(c.nc)
+	if other, ok := errors.AsType[*security.OtherUserError](err); ok && mayBeWorker && c.serverProof.asks && other.UID == peeruid.Unknown {
+		if _, proven := provenServers.Load(address); !proven {
+			return nil
+		}
+	}
+	return err
+}
+
+// readChallenge reads a challenge that the server sends after its handshake.
+func (c *Conn) readChallenge() ([]byte, error) {
+	b, err := c.next()
+	if err != nil {
+		return nil, err
+	}
+	defer c.reader.release()
+	challenge, _, _ := msgp.ReadBytesBytes(fieldOf(b, challengeField), nil) // prove rejects an invalid one
+	return challenge, nil
+}
+
+// serverProofHandshake holds the handshake fields with which a client obtains a challenge
+// from a server that would admit it without one.
+type serverProofHandshake struct {
+	asks, peerAsks     bool // wantsProofField
+	offers, peerOffers bool // offersProofField
+}
 
 // prove responds to a server's challenge and waits for the verdict. The confirmed result
 // reports whether the server proved that it also knows the token.
@@ -231,6 +296,13 @@ func (e *UnauthenticatedError) Unwrap() error { return e.Reason }
 
 // daskRefusal returns the message shown to users of rejected Dask clients and workers.
 func daskRefusal() string {
+	if !peeruid.IdentifiesTCP() {
+		return "this gdask cluster requires its token or a certificate, even from your own programs, because its operating system " +
+			"cannot identify local users; install the gdask Python package, then use gdask.Client or add `import gdask_token` " +
+			"before creating the client (for nannies: --preload-nanny gdask_token); other users and other machines must also " +
+			"set GDASK_TOKEN to the output of `gdask token`; to let anyone who can connect run code, as Dask does, configure " +
+			"the cluster with allow-unauthenticated: true"
+	}
 	return "this gdask cluster only accepts local processes of the same user and clients with a certificate or its token; set " +
 		"GDASK_TOKEN to the token that the cluster printed, and install the gdask Python package, which Dask needs to " +
 		"send it (in Python: import gdask_token; for nannies: --preload-nanny gdask_token)" +

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -339,5 +340,68 @@ func TestTheFirstRequestMayTakeLong(t *testing.T) {
 	}
 	if err := <-received; err != nil {
 		t.Fatal(err)
+	}
+}
+
+// These cases run as on macOS and Windows, except that the server may see what one on Linux would.
+func TestLocalPeersThatTheSystemCannotIdentify(t *testing.T) {
+	defer peeruid.DisableTCP()()
+	token, other := security.Options{Token: strings.Repeat("a", 20)}, security.Options{Token: strings.Repeat("b", 20)}
+	none, open := security.Options{TokenFile: "/no/such/file"}, security.Options{AllowUnauthenticated: true}
+	for name, k := range map[string]struct {
+		server, client            security.Options
+		tunnel, worker, wasProven bool
+		refused                   string // substring of the client's error; "" if accepted
+	}{
+		"token":                                 {server: token, client: token},
+		"no token":                              {server: token, client: none, refused: "requires the cluster token"},
+		"another token":                         {server: token, client: other, refused: "different token"},
+		"worker, another token":                 {server: token, client: other, worker: true, refused: "different token"},
+		"scheduler that proves nothing":         {server: open, client: token, refused: "did not prove that it knows your token"},
+		"open scheduler, open client":           {server: open, client: open},
+		"tunnel":                                {server: token, client: token, tunnel: true},
+		"tunnel, another token":                 {server: token, client: other, tunnel: true, refused: "different token"},
+		"worker of an earlier release":          {server: open, client: token, worker: true},
+		"another server on a proven one's port": {server: open, client: token, worker: true, wasProven: true, refused: "did not prove"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			provenServers.Clear()
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer l.Close()
+			connect := func(server security.Options) error {
+				var served sync.WaitGroup
+				defer served.Wait()
+				client, err := net.Dial("tcp", l.Addr().String())
+				if err != nil {
+					return err
+				}
+				defer client.Close()
+				nc, err := l.Accept()
+				if err != nil {
+					return err
+				}
+				if k.tunnel {
+					nc = certifiedConn{nc, true}
+				}
+				served.Go(func() {
+					defer nc.Close()
+					_, _ = AcceptConn(t.Context(), nc, Settings{Access: server.Access(), AdmitsReaders: !k.worker})
+					_, _ = io.Copy(io.Discard, nc)
+				})
+				_, err = newConn(t.Context(), client, Settings{Access: k.client.Access()}, k.worker)
+				return err
+			}
+			if k.wasProven {
+				if err := connect(token); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := connect(k.server); (err == nil) != (k.refused == "") || err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.refused)) {
+				t.Errorf("got %v, want %q", err, k.refused)
+			}
+		})
 	}
 }

@@ -32,6 +32,9 @@ type Settings struct {
 	// AdmitsReaders lets peers with the read-only token connect to a server, which must
 	// then check [Conn.ReadOnly] for every request. By default, they are rejected.
 	AdmitsReaders bool
+	// OnlySchedulers declares that a [Pool] never connects to workers, so that it can require
+	// every local server that the system cannot identify to prove the token, as [NewConn] does.
+	OnlySchedulers bool
 	// Connections limits the idle connections to a server. If nil, a limit shared by all
 	// servers in the process applies.
 	Connections *Connections
@@ -62,6 +65,7 @@ type Conn struct {
 	broken error // set by a write that may have sent a partial message
 
 	readers        readerHandshake
+	serverProof    serverProofHandshake
 	runtimeUpdates bool // see TakesRuntimeUpdates
 }
 
@@ -77,6 +81,11 @@ type ValueConn interface {
 // closed. Retrying does not help after a *security.TokenError, *security.OtherUserError
 // or *VersionError; see [IsFinal].
 func NewConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
+	return newConn(ctx, nc, s, false)
+}
+
+// newConn implements NewConn. For mayBeWorker, see [Conn.authenticate].
+func newConn(ctx context.Context, nc net.Conn, s Settings, mayBeWorker bool) (*Conn, error) {
 	if v, ok := nc.(ValueConn); ok {
 		if s.Access.ReadOnly() { // there is no handshake that could restrict the connection
 			return nil, errors.Join(&security.ReadOnlyError{Operation: "an in-process connection"}, nc.Close())
@@ -85,6 +94,7 @@ func NewConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	}
 	c := NewPlainConn(nc, s)
 	c.readers.readOnly = s.Access.ReadOnly()
+	c.serverProof.asks = c.needsServerProof(s.Access)
 	err := c.establish(ctx, s.HandshakeTimeout, func(context.Context) error {
 		if err := c.exchangeHandshakes(nil); err != nil {
 			return err
@@ -92,12 +102,7 @@ func NewConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 		if c.readers.readOnly {
 			return c.proveReadOnly(s.Access)
 		}
-		if c.challenge != nil {
-			if confirmed, err := c.prove(s.Access, c.challenge); err != nil || confirmed {
-				return err
-			}
-		}
-		return s.Access.CheckServer(nc)
+		return c.authenticate(s.Access, mayBeWorker)
 	})
 	if err != nil {
 		return nil, err

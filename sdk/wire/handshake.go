@@ -139,6 +139,7 @@ func (c *Conn) readHandshake() error {
 		c.writer.peer, c.writer.notes = readerFor(&c.peer, b), fieldOf(b, notesField) != nil
 		c.runtimeUpdates = fieldOf(b, runtimeUpdatesField) != nil
 		c.readers.peerAsks, c.readers.peerAdmits = fieldOf(b, readOnlyField) != nil, fieldOf(b, admitsReadersField) != nil
+		c.serverProof.peerAsks, c.serverProof.peerOffers = fieldOf(b, wantsProofField) != nil, fieldOf(b, offersProofField) != nil
 		// A server only sends a challenge if it cannot otherwise authenticate this side.
 		c.challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil)
 	}
@@ -155,6 +156,7 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	}{
 		{sharesMemoryField, c.files != nil && canReceiveFiles()}, {asksForProofField, c.asksForProof},
 		{readOnlyField, c.readers.readOnly}, {admitsReadersField, c.readers.admits},
+		{wantsProofField, c.serverProof.asks}, {offersProofField, c.serverProof.offers},
 	}
 	for _, f := range flags {
 		if f.set {

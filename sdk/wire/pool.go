@@ -190,7 +190,7 @@ func (p *Pool) connect(ctx context.Context, address string) (*Conn, error) {
 	if err != nil {
 		return nil, p.orClosed(err)
 	}
-	c, err := NewConn(ctx, nc, p.settings)
+	c, err := newConn(ctx, nc, p.settings, !p.settings.OnlySchedulers)
 	if err != nil {
 		return nil, p.orClosed(err)
 	}

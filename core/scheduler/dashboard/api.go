@@ -44,7 +44,7 @@ func (d *Dashboard) authenticated(next http.HandlerFunc) http.HandlerFunc {
 		}
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		writeJSON(w, http.StatusUnauthorized, message.OrderedMap{{"Error", "authentication required: send the cluster token " +
-			"in an \"Authorization: Bearer TOKEN\" header; only local processes of the scheduler's user are exempt"}})
+			"in an \"Authorization: Bearer TOKEN\" header; on Linux, local processes of the scheduler's user are exempt"}})
 	}
 }
 

@@ -12,10 +12,18 @@ const refusal = `Access denied. The dashboard shows task logs and errors, so it 
 If you are that user, the request may have come through a proxy that runs under another account, or gdask may be running in a
 user namespace where your user is not mapped. To allow other local users, start gdask with --dashboard-allow-other-users
 or set cluster.dashboard-allow-other-users: true in its configuration.
-With the cluster's token or its read-only token (gdask token --read-only), open /login and enter it as the password.
+` + refusalAdvice
+
+const refusalAdvice = `With the cluster's token or its read-only token (gdask token --read-only), open /login and enter it as the password.
 Programs can send either token in an "Authorization: Bearer TOKEN" header.
 /health, /ready and /metrics are available to all users.
 `
+
+// refusalWithoutKey replaces refusal on systems that cannot identify local users.
+const refusalWithoutKey = `Access denied. This operating system cannot identify local users, so the dashboard requires a key or the token.
+If this is your cluster, open the link that "gdask status" prints, or client.dashboard_link in Python. The link changes when the
+scheduler restarts. To allow all local users, start gdask with --dashboard-allow-other-users.
+` + refusalAdvice
 
 // withoutOtherUsers rejects requests from other local users, except those for the
 // monitoring endpoints.
@@ -23,16 +31,20 @@ func (d *Dashboard) withoutOtherUsers(pages http.Handler) http.Handler {
 	if d.options.OtherUsers {
 		return pages
 	}
+	text := refusal
+	if d.linkKey != "" {
+		text = refusalWithoutKey
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, d.options.Prefix)
 		forAll := path == "/health" || path == "/metrics" || path == "/ready" && d.options.Handlers[path] == nil
 		switch {
-		case forAll || d.mayRead(r):
+		case forAll || hasLinkKey(r.Context()) || d.mayRead(r):
 			pages.ServeHTTP(w, r)
 		case path == "/login" || strings.Contains(r.Header.Get("Accept"), "text/html"): // a browser
-			askForToken(w, refusal)
+			askForToken(w, text)
 		default:
-			write(w, http.StatusForbidden, plainText, []byte(refusal))
+			write(w, http.StatusForbidden, plainText, []byte(text))
 		}
 	})
 }

@@ -54,6 +54,7 @@ type Dashboard struct {
 	options   Options
 	templates func() (*template.Template, error) // parsed on first use
 	live      *live
+	linkKey   string // see newLinkKey
 	server    *http.Server
 	serving   sync.WaitGroup
 
@@ -75,7 +76,7 @@ const (
 func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
 	d := &Dashboard{
 		loop: l, requests: requests, options: o, templates: sync.OnceValues(parseTemplates),
-		server: httpserver.New(nil),
+		server: httpserver.New(nil), linkKey: newLinkKey(o),
 	}
 	d.live = newLive(d)
 	return d
@@ -166,7 +167,7 @@ func (d *Dashboard) handler(address string) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return httpserver.Protect(d.withReaders(d.withoutOtherUsers(pages)), "cluster.dashboard-hosts", append([]string{host}, d.options.Hosts...)...), nil
+	return httpserver.Protect(d.withLinkKey(d.withReaders(d.withoutOtherUsers(pages))), "cluster.dashboard-hosts", append([]string{host}, d.options.Hosts...)...), nil
 }
 
 func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, error) {

@@ -2,7 +2,6 @@ package peeruid
 
 import (
 	"bytes"
-	"errors"
 	"net"
 	"os"
 	"strconv"
@@ -34,19 +33,10 @@ func IsRelative(c net.Conn) bool {
 	return err == nil && len(afterName) > 1 && afterName[1] == strconv.Itoa(os.Getpid())
 }
 
-func credentials(c net.Conn) (*unix.Ucred, error) {
-	uc, ok := c.(*net.UnixConn)
-	if !ok {
-		return nil, errors.New("not a Unix socket")
-	}
-	raw, err := uc.SyscallConn()
-	if err != nil {
-		return nil, err
-	}
-	var cred *unix.Ucred
-	var sysErr error
-	err = raw.Control(func(fd uintptr) {
-		cred, sysErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+func credentials(c net.Conn) (peer *unix.Ucred, err error) {
+	err = control(c, func(fd int) (err error) {
+		peer, err = unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+		return err
 	})
-	return cred, errors.Join(err, sysErr)
+	return peer, err
 }

@@ -6,12 +6,10 @@ import (
 	"net/netip"
 )
 
-// errElsewhere is returned when no local process has the other end of the connection open.
-var errElsewhere = errors.New("peer is on another machine or in another container")
+const hasTCPOwners = true
 
-// OfTCP returns the UID of the process at the other end of a TCP connection. It returns
-// an error if the peer is on another machine.
-func OfTCP(c net.Conn) (int, error) {
+// tcpOwner implements [OfTCP].
+func tcpOwner(c net.Conn) (int, error) {
 	local, ok1 := c.LocalAddr().(*net.TCPAddr)
 	remote, ok2 := c.RemoteAddr().(*net.TCPAddr)
 	if !ok1 || !ok2 {

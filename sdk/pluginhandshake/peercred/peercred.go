@@ -50,9 +50,12 @@ func (Credentials) OverrideServerName(string) error { return nil }
 
 // isOwn returns a function that reports whether a peer's user ID is trusted. Where one ID
 // can represent many users, only this process's parent and children are known to belong
-// to the same user.
+// to the same user. Where the system reports no ID, the socket's private directory keeps
+// other users out.
 func isOwn(c net.Conn) func(uid int) bool {
-	return func(uid int) bool { return peeruid.IsOwn(uid) || uid == os.Getuid() && peeruid.IsRelative(c) }
+	return func(uid int) bool {
+		return uid == peeruid.Unknown || peeruid.IsOwn(uid) || uid == os.Getuid() && peeruid.IsRelative(c)
+	}
 }
 
 // check accepts a peer that is root or the current user. Tests replace peer and isOwn,

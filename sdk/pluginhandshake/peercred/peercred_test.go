@@ -59,9 +59,6 @@ func TestOnlyOurUserAndRootAreAccepted(t *testing.T) {
 }
 
 func TestRefusesOtherSockets(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		return // other platforms do not report the peer
-	}
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import distributed
 
 import gdask_compat
-from gdask import findscheduler, thisprogram, versions, workershere
+from gdask import dashboardlink, findscheduler, thisprogram, versions, workershere
 from gdask import weight as weights
 
 
@@ -100,11 +100,12 @@ class Client(_Base, metaclass=abc.ABCMeta):
     def dashboard_link(self) -> Any:
         """The URL of the scheduler's dashboard, or "" if it has none."""
         try:
-            return super().dashboard_link
+            link = super().dashboard_link
         except KeyError as error:
             if error.args != ("dashboard",):
                 raise
             return ""
+        return link and dashboardlink.with_key(link, getattr(self, "_scheduler_identity", {}).get("gdask_dashboard", ""))
 
     def submit_runtime(
         self,

@@ -16,7 +16,7 @@ from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import command, commandline, pythonoptions, security, thisprogram, workerchoice, workershere
+from gdask import dashboardlink, command, commandline, pythonoptions, security, thisprogram, workerchoice, workershere
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
@@ -53,9 +53,10 @@ class ClusterWithScheduler(SpecCluster):
     def dashboard_link(self) -> str:
         """The URL of the dashboard, or "" if there is none."""
         own = dask.config.get("distributed.dashboard.link") != "{scheme}://{host}:{port}/status"
-        if own or not self.scheduler:
+        if not self.scheduler:
             return str(super().dashboard_link)
-        return str(self.scheduler.dashboard_link)
+        printed = str(self.scheduler.dashboard_link)
+        return dashboardlink.with_key(str(super().dashboard_link), printed) if own else printed
 
     def get_client(self) -> distributed.Client:
         """Return the current client if it is connected to this cluster, or else a new client."""

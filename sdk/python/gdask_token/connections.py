@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 import secrets
 from collections.abc import Callable
@@ -47,6 +48,8 @@ class _ProvingConnector:
                 if "gdask" in handshake and tokens.is_read_only(comm.peer_address):
                     raise TokenError(_READ_ONLY.format(comm.peer_address))
                 if challenge := handshake.get("gdask-challenge"):
+                    if "gdask-admits-readers" in handshake and _user_of(comm) == peers.UNKNOWN:  # a local scheduler
+                        await asyncio.to_thread(tokens.look_up, comm.peer_address)
                     await _prove(comm, challenge)
             except BaseException:
                 comm.abort()
@@ -98,12 +101,16 @@ def _token_for(comm: Any) -> str:
         raise _refusal(comm, "no token found") from None
     except (OSError, ValueError) as error:
         raise _refusal(comm, str(error)) from None
-    stream = comm.stream if hasattr(comm, "stream") else comm.sock.stream
-    user = peers.user_of(stream.socket)
+    user = _user_of(comm)
     # Another user's server could relay the proof to one of this user's clusters.
-    if user is not None and not peers.is_own(user) and token == tokens.own():
+    if user not in (None, peers.UNKNOWN) and not peers.is_own(user) and token == tokens.own():
         raise _refusal(comm, f"the server belongs to another user (UID {user}), so your default token is not used")
     return token
+
+
+def _user_of(comm: Any) -> int | None:
+    stream = comm.stream if hasattr(comm, "stream") else comm.sock.stream
+    return peers.user_of(stream.socket)
 
 
 def _refusal(comm: Comm, problem: str) -> TokenError:

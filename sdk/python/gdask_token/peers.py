@@ -6,14 +6,17 @@ import ipaddress
 import os
 import socket
 import struct
+import sys
+
+UNKNOWN = -1  # the user ID of a local peer on a system that does not report it
 
 
 def user_of(connection: socket.socket) -> int | None:
-    """Return the peer's user ID, None if the peer is remote, or -1 if it is local but cannot be identified."""
+    """Return the peer's user ID, None if the peer is remote, or UNKNOWN if it is local but cannot be identified."""
     if connection.getsockname()[0] != connection.getpeername()[0] and not _is_loopback(connection.getpeername()[0]):
         return None
-    if not os.path.exists("/proc/net/tcp"):
-        return -1
+    if sys.platform != "linux" or not os.path.exists("/proc/net/tcp"):
+        return UNKNOWN
     own, peer = (_as_in_proc(*address[:2]) for address in (connection.getsockname(), connection.getpeername()))
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         try:
@@ -29,7 +32,7 @@ def user_of(connection: socket.socket) -> int | None:
 
 def is_own(user: int | None) -> bool:
     """Return whether a result of `user_of` is the current user or root."""
-    return user is not None and (user <= 0 or user == os.getuid() and not _stands_for_many(user))
+    return user is not None and user != UNKNOWN and (user == 0 or user == os.getuid() and not _stands_for_many(user))
 
 
 def _stands_for_many(user: int) -> bool:

@@ -62,8 +62,8 @@ async def _check(comm: Comm, scheduler: str, challenge: bytes) -> None:
 
 
 _REFUSAL = (
-    "this worker requires the cluster's token; install gdask in this program's environment and set "
-    "GDASK_TOKEN to the token that the cluster printed"
+    "this worker requires the cluster's token; install gdask in this program's environment and add `import gdask_token`; "
+    "other users and other machines must also set GDASK_TOKEN to the output of `gdask token`"
 )
 
 

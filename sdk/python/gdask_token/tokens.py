@@ -5,16 +5,21 @@ from __future__ import annotations
 import hashlib
 import hmac
 import os
+import shlex
 import stat
+import subprocess
 import sys
+from contextlib import suppress
 
 RANDOM_BYTES = 32  # length of the nonce that each side of a connection chooses
 
 _LEAST_CHARACTERS = 20
 _MOST_CHARACTERS = 4096
 _READ_ONLY_PREFIX = "gdask-read-only-"
+_LOOKUP_SECONDS = 5
 
 _remembered: dict[str, str] = {}  # by scheduler address
+_looked_up: set[str] = set()  # scheduler addresses
 
 asking: set[str] = set()  # addresses of schedulers that challenge unknown peers; their workers do the same
 
@@ -42,6 +47,20 @@ def find(address: str) -> str:
     if _remembered:  # the server may be a worker of the most recent scheduler
         return next(reversed(_remembered.values()))
     return _read(_own_path())
+
+
+def look_up(scheduler: str) -> None:
+    """Remember the token that one of the user's local schedulers has published, in case it is not the default one."""
+    if scheduler in _looked_up or scheduler in _remembered or os.environ.get("GDASK_TOKEN") or os.environ.get("GDASK_TOKEN_FILE"):
+        return
+    with suppress(ImportError, OSError, subprocess.TimeoutExpired):  # the default token needs neither the package nor the command
+        from gdask import command
+
+        output = subprocess.run([command.find(), "env", scheduler], capture_output=True, text=True, check=False, timeout=_LOOKUP_SECONDS).stdout
+        token = dict(word.split("=", 1) for word in shlex.split(output) if "=" in word).get("GDASK_TOKEN")
+        if token and (_remembered or token != own()):
+            remember(scheduler, token)
+    _looked_up.add(scheduler)
 
 
 def is_read_only(address: str) -> bool:

@@ -73,7 +73,21 @@ func IdentityJSON(c *request.Call) ([]byte, error) {
 func identity(c *request.Call) (any, error) {
 	limit := int(c.Float("n_workers", -1))
 	o, err := request.Ask(c, func(*loop.Loop) message.OrderedMap { return Identity(c.Scheduler, limit) })
+	for i := range o {
+		if o[i].Name == "gdask_dashboard" {
+			o[i].Value = dashboardLink(c)
+		}
+	}
 	return message.NewResponse(o), err
+}
+
+// dashboardLink returns the dashboard's URL for the caller. Readers do not get the owner's
+// link, which opens pages that are closed to them.
+func dashboardLink(c *request.Call) string {
+	if c.Conn == nil || c.Conn.ReadOnly() {
+		return c.Dashboard.Link(message.Host(c.Address()))
+	}
+	return c.Dashboard.OwnersLink(message.Host(c.Address()))
 }
 
 // echo returns the data field unchanged. It is used to measure the connection.
@@ -155,7 +169,7 @@ func status(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Name = c.ClusterName()
+	s.Name, s.Dashboard = c.ClusterName(), dashboardLink(c)
 	b, err := json.Marshal(s)
 	return message.NewResponse(string(b)), err
 }

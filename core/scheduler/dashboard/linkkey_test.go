@@ -1,0 +1,60 @@
+package dashboard
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/peeruid"
+	"github.com/gdask/gdask/sdk/security"
+)
+
+func TestOnlyTheOwnersLinkOpensTheDashboardWhereUsersAreUnknown(t *testing.T) {
+	defer peeruid.DisableTCP()()
+	for _, prefix := range []string{"", "/below"} {
+		d, _ := newDashboard(t)
+		d.options.Prefix, d.options.API, d.options.Access = prefix, true, security.Options{Token: clusterToken}.Access()
+		d.linkKey = newLinkKey(d.options)
+		if err := d.Start(t.Context(), "127.0.0.1:0"); err != nil {
+			t.Fatal(err)
+		}
+		plain, keyed := strings.TrimSuffix(d.Link(""), "/status"), strings.TrimSuffix(d.OwnersLink(""), "/status")
+		outdated, readOnly := plain+newLinkKey(d.options), security.ReadOnlyToken(clusterToken)
+		for _, k := range []struct {
+			method, url, token string
+			want               int
+		}{
+			{"GET", plain + "/status", "", http.StatusForbidden},
+			{"GET", plain + "/health", "", http.StatusOK},
+			{"GET", plain + "/status", clusterToken, http.StatusOK},
+			{"GET", keyed + "/status", "", http.StatusOK},
+			{"GET", keyed + "/", "", http.StatusOK}, // the redirect keeps the key
+			{"GET", keyed + "/info/main/logs.html", "", http.StatusOK},
+			{"GET", keyed + "/info/task/a%2Fb.html", "", http.StatusNotFound},
+			{"GET", keyed + "/profile", readOnly, http.StatusForbidden},
+			{"GET", keyed[:len(keyed)-1] + "/status", "", http.StatusForbidden},
+			{"GET", outdated + "/status", "", http.StatusForbidden},
+			{"GET", outdated + "/status", clusterToken, http.StatusOK},
+			{"GET", plain + "/json/status.json", readOnly, http.StatusOK},
+			{"POST", keyed + "/api/v1/retire_workers", "", http.StatusUnauthorized},
+		} {
+			r, _ := http.NewRequestWithContext(t.Context(), k.method, k.url, nil)
+			if r.Close = true; k.token != "" {
+				r.Header.Set("Authorization", "Bearer "+k.token)
+			}
+			response, err := http.DefaultClient.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, _ := io.ReadAll(response.Body)
+			_ = response.Body.Close()
+			if response.StatusCode != k.want || strings.Contains(string(body), d.linkKey) {
+				t.Errorf("%s %s: got %s, want %d without the key in the body: %.200s", k.method, k.url, response.Status, k.want, body)
+			}
+		}
+		if err := d.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}
+}

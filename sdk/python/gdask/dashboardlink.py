@@ -1,0 +1,15 @@
+"""Add the key that opens the dashboard on systems that cannot identify local users."""
+
+from __future__ import annotations
+
+import re
+
+_KEYED_PAGE = re.compile(r"/key-[A-Z2-7]+/status$")
+
+
+def with_key(link: str, schedulers_link: str) -> str:
+    """Return a link that Dask has formatted, with the key from the link that the scheduler reported, if it has one."""
+    page = _KEYED_PAGE.search(schedulers_link)
+    if not page or not link.endswith("/status") or _KEYED_PAGE.search(link):
+        return link
+    return link.removesuffix("/status") + page[0]
