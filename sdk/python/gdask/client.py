@@ -105,7 +105,7 @@ class Client(_Base, metaclass=abc.ABCMeta):
             if error.args != ("dashboard",):
                 raise
             return ""
-        return link and dashboardlink.with_key(link, getattr(self, "_scheduler_identity", {}).get("gdask_dashboard", ""))
+        return link and dashboardlink.with_key(link, self._scheduler_identity.get("gdask_dashboard", ""))
 
     def submit_runtime(
         self,
