@@ -106,6 +106,7 @@ func (d *Dashboard) Start(ctx context.Context, address string, scheduler ...http
 	if err != nil {
 		return err
 	}
+	pages = d.withLinkKey(pages)
 	for _, l := range scheduler {
 		if hasPort(address, l.Addr()) {
 			return d.share(l, address, pages)
@@ -167,7 +168,7 @@ func (d *Dashboard) handler(address string) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return httpserver.Protect(d.withLinkKey(d.withReaders(d.withoutOtherUsers(pages))), "cluster.dashboard-hosts", append([]string{host}, d.options.Hosts...)...), nil
+	return httpserver.Protect(d.withReaders(d.withoutOtherUsers(pages)), "cluster.dashboard-hosts", append([]string{host}, d.options.Hosts...)...), nil
 }
 
 func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, error) {
