@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import array
 import collections
+import contextlib
 import io
 import os
 import select
@@ -19,14 +20,16 @@ import socket
 import struct
 import threading
 import time
-from typing import Any, Optional
+from typing import Any, Callable, Optional
 
 from . import ledger, sharedmemory
 from .codec import decode
 from .values import MessageEncoder, in_frames
 
 MOST_FRAMES = 1 << 20
-MOST_BUFFERS = 512  # of one sendmsg; systems allow 1024
+MOST_BUFFERS = 512  # per system call; systems allow 1024
+MOST_BYTES = 1 << 30  # per system call; macOS rejects 2 GiB or more
+SOCKET_BUFFER = 1 << 20  # replaces defaults below an eighth of it, such as 8 KiB on macOS
 MOST_FILES = 253  # of one message, which is Linux's limit
 
 IS_PLACE = 1 << 63  # marks the length of a frame that is in a file
@@ -35,6 +38,27 @@ PLACE = struct.Struct("<QQ")  # where it begins there, and its length
 SENDING_TIME = 60.0  # seconds in which the worker gets no files after it could not open some
 
 FILES_LOST = "failed to receive a large value: this process has too many open files; close some files or raise the limit (ulimit -n)"
+
+
+def write_all(write: Callable[[list], int], buffers: list) -> None:
+    """Write buffers of bytes with a function like writev, within the limits of every system.
+
+    It uses few calls, because each may have to wait for the GIL afterwards. It modifies the list.
+    """
+    at = 0
+    while at < len(buffers):
+        batch, room = buffers[at : at + MOST_BUFFERS], MOST_BYTES
+        for i, buffer in enumerate(batch):
+            if len(buffer) >= room:
+                batch[i:] = [memoryview(buffer)[:room]]
+                break
+            room -= len(buffer)
+        written = write(batch)
+        while at < len(buffers) and written >= len(buffers[at]):
+            written -= len(buffers[at])
+            at += 1
+        if written:
+            buffers[at] = memoryview(buffers[at])[written:]
 
 
 class Input(io.RawIOBase):
@@ -48,6 +72,8 @@ class Input(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
+        if len(buffer) > MOST_BYTES:
+            buffer = memoryview(buffer)[:MOST_BYTES]
         n, control, flags, _ = self.socket.recvmsg_into([buffer], CONTROL_BYTES, FLAGS)
         for level, kind, data in control:
             if (level, kind) == (socket.SOL_SOCKET, socket.SCM_RIGHTS):
@@ -75,6 +101,10 @@ class Connection:
             ledger.start()
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.socket.connect(path)
+        for option in (socket.SO_SNDBUF, socket.SO_RCVBUF):
+            with contextlib.suppress(OSError):  # a refusal only costs speed
+                if self.socket.getsockopt(socket.SOL_SOCKET, option) < SOCKET_BUFFER // 8:
+                    self.socket.setsockopt(socket.SOL_SOCKET, option, SOCKET_BUFFER)
         self.received = Input(self.socket)
         self.input = io.BufferedReader(self.received, 64 << 10)
         self.shares_memory = False  # the worker can read it
@@ -156,11 +186,11 @@ class Connection:
     def send_parts(self, parts: list, files: array.array) -> None:
         """Send bytes, and files with the first of them."""
         control = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, files)] if files else []
+
+        def send(batch: list) -> int:
+            sent = self.socket.sendmsg(batch, control)
+            control.clear()
+            return sent
+
         with self.sending:
-            while parts:
-                sent = self.socket.sendmsg(parts[:MOST_BUFFERS], control)
-                control = []
-                while parts and sent >= len(parts[0]):
-                    sent -= len(parts.pop(0))
-                if sent:
-                    parts[0] = parts[0][sent:]
+            write_all(send, parts)

@@ -25,6 +25,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from gdask_program import sharedmemory
+from gdask_program.frames import write_all
 from gdask_tasks.footprint import footprint
 
 logger = logging.getLogger("distributed.shuffle")
@@ -32,7 +33,6 @@ logger = logging.getLogger("distributed.shuffle")
 SMALLEST_FILE = 256 << 10  # bytes from which a segment is worth its own shared memory
 LARGE_SHARD = 128 << 10  # bytes from which a shard is worth its own disk read
 SHARD_OVERHEAD = 300  # bytes of Python objects for each shard in memory
-MOST_BUFFERS = 512  # per system call; systems allow 1024
 SHORT_SHARE = 8  # when memory is short, 1/SHORT_SHARE of the budget remains, to gather small shards into large writes
 
 Frames = Sequence[Any]  # the buffers that make up a shard
@@ -96,16 +96,13 @@ class File:
         """Write frames, and return their offset."""
         with self.lock:
             start = self.end
-            for i in range(0, len(frames), MOST_BUFFERS):
-                rest = list(frames[i : i + MOST_BUFFERS])
-                end = self.end + sum(map(len, rest))
-                while (written := os.pwritev(self.descriptor, rest, self.end)) < end - self.end:
-                    self.end += written
-                    while written >= len(rest[0]):
-                        written -= len(rest.pop(0))
-                    rest[0] = memoryview(rest[0])[written:]
-                self.end = end
+            write_all(self._write, list(frames))
             return start
+
+    def _write(self, buffers: list[Any]) -> int:
+        written = os.pwritev(self.descriptor, buffers, self.end)
+        self.end += written
+        return written
 
     def map(self) -> mmap.mmap:
         """Map the file. One in memory is mapped eagerly, so that the worker counts it as memory of this process."""

@@ -9,13 +9,11 @@ import contextlib
 import os
 import struct
 import time
-from collections import deque
-from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 import msgpack
 
-from gdask_program.frames import MOST_BUFFERS
+from gdask_program.frames import write_all
 from gdask_program.sharedmemory import pool
 
 from . import messages
@@ -24,7 +22,6 @@ if TYPE_CHECKING:
     from .host import Process
 
 ALIGNMENT = 8  # of the parts of a file, in bytes
-MOST_BYTES = 1 << 30  # per buffer; macOS rejects writes of 2 GiB or more
 
 
 def write_value(process: Process, request: dict[str, Any]) -> dict[str, int]:
@@ -39,7 +36,7 @@ def write_value(process: Process, request: dict[str, Any]) -> dict[str, int]:
     file = os.open(request["path"], os.O_WRONLY)
     try:
         try:
-            write_all(file, buffers)
+            write_all(lambda batch: os.writev(file, batch), buffers)
         finally:
             os.close(file)  # network file systems report a full disk here
     except OSError as e:
@@ -57,28 +54,12 @@ def disk_clock() -> int:
     return now - waited
 
 
-def lay_out(parts: list[Any]) -> deque[memoryview]:
+def lay_out(parts: list[Any]) -> list[memoryview]:
     """Return the contents of an uncompressed file without magic bytes and checksum."""
     header = struct.pack("<8xI4x", len(parts)) + b"".join(struct.pack("<8xQQ", len(part), len(part)) for part in parts)
-    buffers = deque([memoryview(header)])
+    buffers = [memoryview(header)]
     for part in parts:
-        buffers.extend(memoryview(part)[at : at + MOST_BYTES] for at in range(0, len(part), MOST_BYTES))
+        buffers.append(memoryview(part))
         if padding := -len(part) % ALIGNMENT:
             buffers.append(memoryview(bytes(padding)))
     return buffers
-
-
-def write_all(file: int, buffers: deque[memoryview]) -> None:
-    """Write with few system calls, because each may have to wait for the GIL afterwards."""
-    while buffers:
-        batch, size = [], 0
-        for buffer in islice(buffers, MOST_BUFFERS):
-            if size >= MOST_BYTES:
-                break
-            batch.append(buffer)
-            size += len(buffer)
-        written = os.writev(file, batch)
-        while buffers and written >= len(buffers[0]):
-            written -= len(buffers.popleft())
-        if written:
-            buffers[0] = buffers[0][written:]
