@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/gdask/gdask/sdk/helper/socketbuffer"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/pluginhandshake/peercred"
 )
@@ -32,6 +33,7 @@ func (c handshakeCredentials) chosen() credentials.TransportCredentials {
 
 // ClientHandshake authenticates the listener.
 func (c handshakeCredentials) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	socketbuffer.Enlarge(conn) // graphs go through this connection
 	return c.chosen().ClientHandshake(ctx, authority, conn)
 }
 

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"sync"
 	"syscall"
+
+	"github.com/gdask/gdask/sdk/helper/socketbuffer"
 )
 
 // Unix returns the transport for the "unix" scheme: stream sockets identified by a path
@@ -54,7 +56,9 @@ func (unixTransport) Dial(ctx context.Context, address string) (net.Conn, error)
 		return nil, err
 	}
 	var d net.Dialer
-	return d.DialContext(ctx, "unix", address)
+	c, err := d.DialContext(ctx, "unix", address)
+	socketbuffer.Enlarge(c)
+	return c, err
 }
 
 // Listen implements Transport.
@@ -149,6 +153,12 @@ type unixListener struct {
 	net.Listener
 	dir  string
 	once sync.Once
+}
+
+func (l *unixListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	socketbuffer.Enlarge(c)
+	return c, err
 }
 
 func (l *unixListener) Close() error {

@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/socketbuffer"
 )
 
 // supported reports whether processes can pass file descriptors to each other.
@@ -52,6 +54,7 @@ func connectionOf(fd int) (net.Conn, error) {
 	c, err := net.FileConn(f)
 	if err == nil {
 		restore(fd)
+		socketbuffer.Enlarge(c)
 	}
 	return c, err
 }
@@ -96,7 +99,12 @@ func awaitHangUp(c *net.UnixConn) {
 	}
 }
 
+// hasHangUp reports whether both directions of a socket are closed. On macOS, poll cannot tell
+// that from one closed direction, but getpeername fails.
 func hasHangUp(fd uintptr) bool {
+	if _, err := unix.Getpeername(int(fd)); err != nil {
+		return true
+	}
 	files := []unix.PollFd{{Fd: int32(fd)}}
 	n, err := unix.Poll(files, 0)
 	return err == nil && n > 0 && files[0].Revents&(unix.POLLHUP|unix.POLLERR|unix.POLLNVAL) != 0

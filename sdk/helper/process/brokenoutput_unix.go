@@ -35,7 +35,7 @@ func HangUpWithoutReader() (stop func()) {
 
 // hasReader reports whether the read end of fd is still open.
 func hasReader(fd int32) bool {
-	files := []unix.PollFd{{Fd: fd}}
+	files := []unix.PollFd{{Fd: fd, Events: unix.POLLOUT}} // macOS reports a hangup only if an event is requested
 	n, err := unix.Poll(files, 0)
 	return err != nil || n == 0 || files[0].Revents&(unix.POLLERR|unix.POLLHUP) == 0
 }

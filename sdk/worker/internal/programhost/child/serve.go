@@ -21,6 +21,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/socketbuffer"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/security"
@@ -125,6 +126,7 @@ func connect(ctx context.Context, s Settings, hello *programhost.Hello) (*wire.C
 	if err != nil {
 		return nil, fmt.Errorf("program host: failed to connect to parent worker: %w", err)
 	}
+	socketbuffer.Enlarge(nc)
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	c.ReadNotes() // the worker relays values
 	hello.Token, hello.SharedMemory, hello.LargeValues, hello.Notes = s.Token, c.CanShareMemory(), true, true

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/socketbuffer"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/pluginhandshake/peercred"
@@ -126,6 +127,7 @@ func (s *socket) receiveHello(nc net.Conn) error {
 	if err := nc.SetReadDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
 	}
+	socketbuffer.Enlarge(nc)
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	var m programhost.ToWorker
 	if err := c.RecvValue(&m); err != nil {
