@@ -86,6 +86,19 @@ func changedVariables(before []string, after string) map[string]string {
 // tasks import the script again.
 const callMain = "if __name__ == \"__main__\":\n    main()\n"
 
+// raiseFileLimit gives a process at least Linux's default limit of open files. The default on
+// macOS is 256, and Dask alone keeps up to 512 connections. Go raises only its own limit.
+const raiseFileLimit = `try:
+    import resource
+
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if 0 <= soft < 1024:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 1024) if hard >= 0 else 1024, hard))
+except (ImportError, OSError, ValueError):
+    pass
+
+`
+
 // importInProgram imports main in a process that may belong to a Python program's cluster.
 // With the flags -I and -P, Python does not add the script's directory to its path.
 const importInProgram = `import os, sys
@@ -118,7 +131,7 @@ func Install(dir, module string, packages map[string]fs.FS) (script string, err 
 	if packages[gdaskplugin.Name] != nil {
 		text = importInProgram + text
 	}
-	if err := os.WriteFile(script, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(script, []byte(raiseFileLimit+text), 0o600); err != nil {
 		return "", fmt.Errorf("write startup script for %s: %w", module, err)
 	}
 	return script, nil
