@@ -22,7 +22,7 @@ MODULE = IN_SDIST if IN_SDIST.exists() else HERE.parent.parent
 # they work with any C library.
 TAGS = {
     "linux": "manylinux_2_17_{0}.manylinux2014_{0}.musllinux_1_1_{0}",
-    "darwin": "macosx_12_0_{0}",
+    "darwin": "macosx_{1}_0_{0}",
 }
 PROCESSORS = {("linux", "amd64"): "x86_64", ("linux", "arm64"): "aarch64", ("darwin", "amd64"): "x86_64", ("darwin", "arm64"): "arm64"}
 
@@ -110,12 +110,20 @@ def go_version(directory: pathlib.Path) -> str:
     return subprocess.run(["go", "env", "GOVERSION"], cwd=directory, capture_output=True, text=True, check=False).stdout.strip()
 
 
+def oldest_macos(go: str) -> int:
+    """Return the oldest macOS that a Go release supports: 12 for Go 1.25 and 1.26, 13 for Go 1.27.
+
+    Every second Go release drops one, so this assumes the same for later releases.
+    """
+    return 12 + (release_of_go(go)[1] - 25) // 2
+
+
 def target() -> tuple[str, str]:
     """Return the target operating system and its wheel tag, as selected by GOOS and GOARCH."""
     command = ["go", "env", "GOOS", "GOARCH"]
     system, processor = subprocess.run(command, cwd=MODULE, stdout=subprocess.PIPE, text=True, check=True).stdout.split()
     if (system, processor) in PROCESSORS:
-        return system, TAGS[system].format(PROCESSORS[system, processor])
+        return system, TAGS[system].format(PROCESSORS[system, processor], oldest_macos(go_version(MODULE)))
     return system, re.sub("[-.]", "_", sysconfig.get_platform())
 
 

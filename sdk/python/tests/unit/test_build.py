@@ -36,12 +36,19 @@ def test_without_tags_later_commits_have_later_versions(monkeypatch: pytest.Monk
 @pytest.mark.parametrize(("system", "processor", "tag"), [
     ("linux", "amd64", "manylinux_2_17_x86_64.manylinux2014_x86_64.musllinux_1_1_x86_64"),
     ("linux", "arm64", "manylinux_2_17_aarch64.manylinux2014_aarch64.musllinux_1_1_aarch64"),
-    ("darwin", "arm64", "macosx_12_0_arm64"),
 ])
 def test_wheels_are_for_the_system_that_go_builds_for(monkeypatch: pytest.MonkeyPatch, system: str, processor: str, tag: str) -> None:
     monkeypatch.setenv("GOOS", system)
     monkeypatch.setenv("GOARCH", processor)
     assert hatch_build.target() == (system, tag)
+
+
+@pytest.mark.parametrize(("go", "macos"), [("go1.26.8", 12), ("go1.26.1-X:nodwarf5", 12), ("go1.27rc1", 13), ("go1.27.3", 13)])
+def test_the_macos_tag_follows_the_go_release(monkeypatch: pytest.MonkeyPatch, go: str, macos: int) -> None:
+    monkeypatch.setenv("GOOS", "darwin")
+    monkeypatch.setenv("GOARCH", "arm64")
+    monkeypatch.setattr(hatch_build, "go_version", lambda _: go)
+    assert hatch_build.target() == ("darwin", f"macosx_{macos}_0_arm64")
 
 
 @pytest.mark.parametrize(("version", "problem"), [(None, "go was not found on PATH"), ("go1.24.1", "the version on PATH is go1.24.1")])
