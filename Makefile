@@ -199,6 +199,14 @@ portable: ## build bin/portable/gdask for Linux with the code that macOS uses; g
 	$(GO) run .tools/portable/main.go $(BIN)/portable
 	$(STATIC) $(GO) build -overlay $(BIN)/portable/overlay.json -ldflags '$(LDFLAGS)' -o $(BIN)/portable/ ./cmd/gdask
 
+# macOS has a TMPDIR of this length and this limit of open files.
+portable-test: portable venv ## test clusters of that build, with Python's Linux-only features hidden too
+	$(WORKSPACE) $(STATIC) $(GO) build -overlay $(BIN)/portable/overlay.json -o $(BIN)/portable/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
+	export TMPDIR=$$(mktemp -d /tmp/gdask-portable-as-long-as-on-a-mac-XXXXXXXX)/ GDASK_BIN=$(BIN)/portable/gdask GDASK_PYTHON=$(VENV)/bin/python; \
+	trap 'rm -rf $$TMPDIR' EXIT; ulimit -Sn 256; \
+	$(STATIC) $(GO) test -overlay $(BIN)/portable/overlay.json -tags portable -vet=off -count=1 -timeout 10m ./core/portable; \
+	PYTHONPATH=$(CURDIR)/sdk/python/tests/portable/site:$(CURDIR)/sdk/python timeout 900 $(VENV)/bin/python -m pytest -q sdk/python/tests/portable
+
 bench: build plugins ## run the Go benchmarks, then gdask bench with processes and with threads
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime 0.5s ./sdk/wire ./core/scheduler/state
 	$(BIN)/gdask bench --processes --reference --worker-class mycustom

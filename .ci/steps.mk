@@ -19,7 +19,7 @@ SETUP := venv generate-check dashboard-check demo build plugins package-test-whe
 
 # Longest first.
 TESTS := race interop package-test-default test manual compatible interop-oldest package-test-oldest package-test-newest \
-  dashboard-test test-long dist conformance chaos wire-check newest-go dask-tests-reachable
+  portable-test dashboard-test test-long dist conformance chaos wire-check newest-go dask-tests-reachable
 CHECKS := format-check lint lint-python tidy-check cross
 
 .PHONY: all setup tests checks
