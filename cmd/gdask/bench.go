@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/bench"
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
 func (a *app) benchCommand() *cobra.Command {
@@ -42,7 +43,7 @@ func (a *app) benchCommand() *cobra.Command {
 			if o.Executable, err = os.Executable(); err != nil {
 				return err
 			}
-			o.Processes, o.Workloads, o.Log = !threads, args, a.err
+			o.Processes, o.Workloads, o.Log = !threads, args, safetext.Raw(a.err)
 			return a.runBench(cmd, o, reference)
 		},
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/chaos"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
 // systemCommands returns the commands that are specific to this operating system.
@@ -30,7 +31,7 @@ func (a *app) chaosCommand() *cobra.Command {
 			}
 			o.Out = a.err
 			if verbose {
-				o.WorkerLog = a.err
+				o.WorkerLog = safetext.Raw(a.err)
 			}
 			report, err := chaos.Run(cmd.Context(), o)
 			if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/security"
 )
@@ -162,12 +163,12 @@ func closeInTime(ctx context.Context, closePart func(context.Context) error) err
 
 // banner prints the cluster's components and connection instructions.
 func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
-	_, _ = fmt.Fprintf(a.out, "%s\n\n  Scheduler at:  %s\n", c, c.SchedulerAddress())
+	_, _ = safetext.Fprintf(a.out, "%s\n\n  Scheduler at:  %s\n", c, c.SchedulerAddress())
 	if link := c.DashboardLink(); link != "" {
-		_, _ = fmt.Fprintf(a.out, "  Dashboard at:  %s\n", link)
+		_, _ = safetext.Fprintf(a.out, "  Dashboard at:  %s\n", link)
 	}
 	for _, w := range c.Workers() {
-		_, _ = fmt.Fprintf(a.out, "  Worker %-7s %s (process %d)\n", w.Name+":", w.Address, w.Pid)
+		_, _ = safetext.Fprintf(a.out, "  Worker %-7s %s (process %d)\n", w.Name+":", w.Address, w.Pid)
 	}
 	for _, p := range c.Pools() {
 		queued, reason := 0, ""
@@ -177,10 +178,10 @@ func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 			}
 		}
 		if queued > 0 {
-			_, _ = fmt.Fprintf(a.out, "  Queued:        %d, waiting for %s to start them; see `gdask status`\n", queued, p.Manager)
+			_, _ = safetext.Fprintf(a.out, "  Queued:        %d, waiting for %s to start them; see `gdask status`\n", queued, p.Manager)
 		}
 		if reason != "" {
-			_, _ = fmt.Fprintf(a.out, "                 %s\n", reason)
+			_, _ = safetext.Fprintf(a.out, "                 %s\n", reason)
 		}
 	}
 	class := ""

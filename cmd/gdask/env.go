@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -32,8 +33,8 @@ func (a *app) envCommand() *cobra.Command {
 			if o.Token != "" {
 				variables[security.TokenEnv] = o.Token
 			}
-			for _, name := range slices.Sorted(maps.Keys(variables)) {
-				_, _ = fmt.Fprintf(a.out, "export %s='%s'\n", name, strings.ReplaceAll(variables[name], "'", `'\''`))
+			for _, name := range slices.Sorted(maps.Keys(variables)) { // a shell evaluates these, so paths must be exact
+				_, _ = fmt.Fprintf(safetext.Raw(a.out), "export %s='%s'\n", name, strings.ReplaceAll(variables[name], "'", `'\''`))
 			}
 			return nil
 		},

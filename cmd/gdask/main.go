@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
 // Exit codes; see `gdask help exit-codes`.
@@ -35,6 +36,7 @@ func main() {
 // run executes one command line and returns its exit code.
 func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
 	gdask.SilenceInterrupts()
+	stdout, stderr = safetext.NewWriter(stdout), safetext.NewWriter(stderr)
 	a := &app{environ: environ, out: stdout, err: stderr}
 	root := a.root() //nolint:contextcheck // commands get the context from ExecuteContextC
 	root.SetArgs(args)
@@ -57,7 +59,7 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	if a.settings != nil {
 		err = a.settings.Explain(err)
 	}
-	_, _ = fmt.Fprintf(stderr, "Error: %s\n", packagePrefix.ReplaceAllString(err.Error(), ""))
+	_, _ = fmt.Fprintf(stderr, "Error: %s\n", packagePrefix.ReplaceAllString(safetext.Error(err), ""))
 	if code == exitUsage {
 		_, _ = fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", cmd.CommandPath())
 	}

@@ -17,6 +17,8 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -26,9 +28,10 @@ import (
 // app holds the state of one gdask invocation.
 type app struct {
 	environ []string
-	out     io.Writer // command output
-	err     io.Writer // diagnostics
-	files   []string  // --config
+	files   []string // --config
+	// out receives command output, and err diagnostics. Both escape everything unsafe but
+	// newlines and tabs, so print names with [safetext.Fprintf] or [operate.Table].
+	out, err io.Writer
 
 	settings *settings.Settings             // nil until the command loads them
 	complete func(*settings.Settings) error // applies the command's arguments; may be nil
@@ -60,7 +63,7 @@ func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.
 		return s, err
 	}
 	for _, advice := range s.Deprecated {
-		_, _ = fmt.Fprintf(a.err, "gdask: %s\n", advice)
+		_, _ = safetext.Fprintf(a.err, "gdask: %s\n", advice)
 	}
 	return s, nil
 }
@@ -75,7 +78,7 @@ func (a *app) use(s *settings.Settings) error {
 		sharedmemory.SwitchOff()
 	}
 	if s.Unused != nil {
-		_, _ = fmt.Fprintf(a.err, "gdask: ignoring values in Dask's configuration: %s\n", strings.ReplaceAll(s.Unused.Error(), "\n", "\n  "))
+		_, _ = fmt.Fprintf(a.err, "gdask: ignoring values in Dask's configuration: %s\n", safetext.Lines(s.Unused.Error(), "  "))
 	}
 	if a.complete == nil {
 		return nil
@@ -129,7 +132,7 @@ func (a *app) logger(s *settings.Settings) hclog.Logger {
 		}
 		out = a.log
 	}
-	return hclog.New(&hclog.LoggerOptions{Name: "gdask", Level: hclog.LevelFromString(s.LogLevel), Output: out, JSONFormat: s.LogFormat == "json"})
+	return logs.NewOutput(hclog.LoggerOptions{Name: "gdask", Level: hclog.LevelFromString(s.LogLevel), Output: out, JSONFormat: s.LogFormat == "json"})
 }
 
 func (a *app) root() *cobra.Command {

@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/progress"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
@@ -58,7 +59,7 @@ func (a *app) runCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path, err := exec.LookPath(args[0])
 			if err != nil {
-				_, _ = fmt.Fprintf(a.err, "gdask: %v\n", err)
+				_, _ = safetext.Fprintf(a.err, "gdask: %v\n", err)
 				if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 					return &programEnd{exitNotFound}
 				}
@@ -107,7 +108,7 @@ func showsOutput(o *cluster.LocalOptions) bool {
 
 func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	address := lc.SchedulerAddress()
-	cmd := &exec.Cmd{Path: r.path, Args: r.args, Stdin: os.Stdin, Stdout: r.app.out, Stderr: r.app.err, WaitDelay: outputDelay}
+	cmd := &exec.Cmd{Path: r.path, Args: r.args, Stdin: os.Stdin, Stdout: safetext.Raw(r.app.out), Stderr: safetext.Raw(r.app.err), WaitDelay: outputDelay}
 	env := clientVariables(address, lc.Security())
 	if r.showsOutput {
 		env[wire.OutputShownEnv] = address
@@ -126,10 +127,10 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	}
 	signals.release()
 	if err := end(); err != nil {
-		_, _ = fmt.Fprintf(r.app.err, "gdask: %v\n", err)
+		_, _ = safetext.Fprintf(r.app.err, "gdask: %v\n", err)
 	}
 	if started != nil {
-		_, _ = fmt.Fprintf(r.app.err, "gdask: %v\n", started)
+		_, _ = safetext.Fprintf(r.app.err, "gdask: %v\n", started)
 		return &programEnd{exitNotExecutable}
 	}
 	if code := exitCode(cmd.ProcessState); code != exitOK {

@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/lifeline"
+	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
@@ -130,7 +131,7 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 		return nil, fmt.Errorf("worker %s: invalid job options in %s: %w", name, jobOptionsEnv, err)
 	}
 	o.Worker.Name = name
-	o.Plugins.Logger = hclog.New(&hclog.LoggerOptions{
+	o.Plugins.Logger = logs.NewOutput(hclog.LoggerOptions{
 		Name: "gdask", Level: hclog.LevelFromString(cmp.Or(o.LogLevel, "warn")), Output: os.Stderr,
 		JSONFormat: isChild, // the parent process logs the entries
 	})

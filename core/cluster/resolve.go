@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -24,7 +25,7 @@ import (
 // pool. Some defaults depend on the machine.
 func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSettings, error) {
 	if o.Logger == nil {
-		o.Logger = hclog.New(&hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
+		o.Logger = logs.NewOutput(hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
 	}
 	err := o.ReplaceDeprecated(func(_ field.Name, advice error) { o.Logger.Warn("option " + advice.Error()) })
 	o.shareSecurity()

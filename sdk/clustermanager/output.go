@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
 // JobLogger returns a logger for a worker job's log entries. out is the writer passed to
@@ -16,16 +18,13 @@ func JobLogger(out io.Writer, worker string) hclog.Logger {
 
 // JobPrinter returns a function that writes a worker job's other output to out. It
 // prefixes each line with the worker's name, unless the worker's process has already done
-// so.
+// so. Control characters other than tabs and colors are escaped.
 func JobPrinter(out io.Writer, worker string) func(lines []string) {
-	prefix := "worker " + worker + ": "
+	prefix := "worker " + safetext.Line(worker) + ": "
 	return func(lines []string) {
 		var text []byte
 		for _, line := range lines {
-			if !strings.HasPrefix(line, prefix) {
-				text = append(text, prefix...)
-			}
-			text = append(append(text, line...), '\n')
+			text = safetext.AppendPrinted(text, prefix, strings.TrimPrefix(line, prefix)+"\n")
 		}
 		_, _ = out.Write(text) // as with fmt.Print, there is nowhere to report an error
 	}

@@ -108,7 +108,7 @@ type Client struct {
 func newClient(o ClientOptions) *Client {
 	c := &Client{largeGraphBytes: cmp.Or(o.LargeGraphBytes, defaultLargeGraph), logger: o.Logger, closeOnce: new(sync.Once)}
 	if c.logger == nil {
-		c.logger = hclog.New(&hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
+		c.logger = logs.NewOutput(hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
 	}
 	return c
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/worker"
@@ -64,7 +65,7 @@ func Main(run func(ctx context.Context) error) {
 		stop()
 	}
 	if err != nil {
-		_, _ = fmt.Fprintln(os.Stderr, err)
+		_, _ = fmt.Fprintln(os.Stderr, safetext.Error(err))
 		os.Exit(1) //nolint:forbidigo // Main acts as the program's main function
 	}
 }

@@ -10,7 +10,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/pickle"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/internal/client"
 	"github.com/gdask/gdask/sdk/internal/stdstreams"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -27,7 +29,7 @@ const (
 
 // Print formats its arguments like fmt.Println and prints the line on every client. ctx
 // is the context passed to the task's function. Outside a task, Print writes to
-// os.Stdout.
+// os.Stdout. Go clients escape control characters other than newlines, tabs and colors.
 //
 // By contrast, output that a task prints directly with package fmt goes to the stderr of
 // the program or command that runs the workers, and to the task's own client if that is a
@@ -82,6 +84,7 @@ func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) er
 	for topic, w := range map[string]io.Writer{topicPrint: stdout, topicWarn: stderr} {
 		err := c.printing.show(topic, func(e client.TopicEvent) (io.Writer, string) {
 			forStderr, text := formatPrinted(e)
+			text = string(safetext.AppendPrinted(nil, "", text))
 			switch {
 			case c.printing.isShown(e):
 				return io.Discard, ""
@@ -159,11 +162,12 @@ func formatOutput(e client.TopicEvent) string {
 	}
 	m, _ := v.(map[string]any)
 	lines, _ := m["lines"].([]any)
-	var b strings.Builder
+	prefix := fmt.Sprintf("worker %v: ", m["worker"])
+	var text []byte
 	for _, l := range lines {
-		_, _ = fmt.Fprintf(&b, "worker %v: %v\n", m["worker"], l)
+		text = safetext.AppendPrinted(text, prefix, fmt.Sprintln(l))
 	}
-	return b.String()
+	return string(text)
 }
 
 // formatPrinted returns the text of a print or warn event and whether it was printed to stderr.
@@ -327,5 +331,5 @@ func forwardRecord(to hclog.Logger, e client.TopicEvent) {
 	if w := stringOr(record["worker"], ""); w != "" {
 		args = append(args, "worker", w)
 	}
-	to.Log(level, stringOr(record["msg"], ""), args...)
+	to.Log(level, safetext.Lines(stringOr(record["msg"], ""), logs.Continued), args...) // hclog writes messages verbatim
 }

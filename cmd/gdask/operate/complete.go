@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
@@ -30,7 +31,7 @@ func (q *Query) complete(names func(context.Context, gdask.Admin) ([]string, err
 		if len(args) == 0 {
 			found = append(found, clusterNames()...)
 		}
-		return slices.DeleteFunc(found, func(name string) bool { return name == "" || slices.Contains(args, name) }), cobra.ShellCompDirectiveNoFileComp
+		return completions(found, args), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
@@ -39,7 +40,15 @@ func completeCluster(_ *cobra.Command, args []string, _ string) ([]string, cobra
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return clusterNames(), cobra.ShellCompDirectiveNoFileComp
+	return completions(clusterNames(), nil), cobra.ShellCompDirectiveNoFileComp
+}
+
+// completions removes the names that were already given, and those that would be printed
+// with escapes, which the shell would insert literally.
+func completions(names, given []string) []string {
+	return slices.DeleteFunc(names, func(name string) bool {
+		return name == "" || safetext.Line(name) != name || slices.Contains(given, name)
+	})
 }
 
 func clusterNames() (names []string) {

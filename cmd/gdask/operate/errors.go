@@ -11,6 +11,8 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -41,7 +43,7 @@ func errorsText(groups []status.ErrorGroup, long bool) string {
 	var parts []string
 	for i := range groups {
 		g := &groups[i]
-		text := printable(g.Kind) + ": " + units.Count(int(g.Count), "failure")
+		text := safetext.Line(g.Kind) + ": " + units.Count(int(g.Count), "failure")
 		if g.Retried > 0 {
 			text += fmt.Sprintf(" (%d retried)", g.Retried)
 		}
@@ -50,24 +52,15 @@ func errorsText(groups []status.ErrorGroup, long bool) string {
 		if long {
 			attempts, lines = g.Latest, strings.TrimSpace(g.Error+"\n"+g.Traceback)
 		}
-		text += indent(lines)
+		text += logs.Continued + safetext.Lines(lines, logs.Continued) + "\n"
 		rows := [][]string{{"  TIME", "TASK", "ATTEMPT", "WORKER", "PROGRAM"}}
 		for j := range attempts {
 			a := &attempts[j]
 			rows = append(rows, []string{
-				"  " + a.Time.Local().Format(time.TimeOnly), printable(a.Key), fmt.Sprint(a.Number),
-				printable(cmp.Or(a.Worker, "-")), printable(cmp.Or(a.Program, a.Client, "-")),
+				"  " + a.Time.Local().Format(time.TimeOnly), a.Key, fmt.Sprint(a.Number), cmp.Or(a.Worker, "-"), cmp.Or(a.Program, a.Client, "-"),
 			})
 		}
 		parts = append(parts, text+Table(rows))
 	}
 	return cmp.Or(strings.Join(parts, "\n"), "No tasks have failed.\n")
-}
-
-func indent(lines string) string {
-	var b strings.Builder
-	for line := range strings.Lines(lines) {
-		b.WriteString("  " + strings.TrimRight(printable(line), " ") + "\n")
-	}
-	return b.String()
 }

@@ -2,13 +2,14 @@ package operate
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -88,8 +89,10 @@ func (e *explanation) text(width int) string {
 		b.WriteString(decisionText(&e.Pools[i]))
 	}
 	for _, t := range e.Tasks {
-		if len(t.Sentences) > 0 {
-			_, _ = fmt.Fprintln(&b, strings.Join(t.Sentences, "\n  "))
+		indent := ""
+		for _, sentence := range t.Sentences {
+			b.WriteString(indent + safetext.Lines(sentence, logs.Continued) + "\n")
+			indent = "  "
 		}
 	}
 	if b.Len() == 0 {

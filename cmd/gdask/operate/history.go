@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
@@ -110,7 +111,7 @@ func runTable(first string, all []status.NamedRuns) string {
 	for _, x := range all {
 		r := x.Runs
 		rows = append(rows, []string{
-			printable(x.Name), fmt.Sprint(r.Count), fmt.Sprint(r.Failed), units.FormatSeconds(r.ComputeSeconds), units.FormatSeconds(r.MeanSeconds()),
+			x.Name, fmt.Sprint(r.Count), fmt.Sprint(r.Failed), units.FormatSeconds(r.ComputeSeconds), units.FormatSeconds(r.MeanSeconds()),
 			units.FormatSeconds(r.LongestSeconds), units.FormatSeconds(r.TransferSeconds), units.FormatSeconds(r.DiskSeconds), units.FormatBytes(r.Bytes),
 		})
 	}
@@ -129,16 +130,16 @@ func eventText(events []status.Event) string {
 			left++
 			continue
 		}
-		_, _ = fmt.Fprintf(&b, "  %s  %s\n", localTime(e.Time), describeEvent(&e))
+		_, _ = safetext.Fprintf(&b, "  %s  %s\n", localTime(e.Time), describeEvent(&e))
 	}
 	return "\nEvents:\n" + b.String() + earlier(left+maxListed, "event")
 }
 
 func describeEvent(e *status.Event) string {
 	if e.By == "" || e.Type == status.Recovered || e.Type == status.StateLost { // nobody requested these
-		return printable(e.Text)
+		return e.Text
 	}
-	return printable(e.Text + ", by " + e.By)
+	return e.Text + ", by " + e.By
 }
 
 func localTime(t time.Time) string { return t.Local().Format(time.DateTime) }

@@ -3,7 +3,6 @@ package operate
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
 // Log sources other than individual workers.
@@ -183,19 +183,19 @@ func withoutLevel(lines []string) []gdask.LogLine {
 }
 
 // print prints new lines. Like tail, it adds headings when there are several logs.
-func (l *logReader) print(logs []namedLog) error {
+func (l *logReader) print(read []namedLog) error {
 	var text strings.Builder
 	all := []logLine{}
-	for _, log := range logs {
+	for _, log := range read {
 		lines := newLines(l.shown[log.source], log.lines)
 		l.shown[log.source] = log.lines
-		if len(lines) > 0 && len(logs) > 1 && l.heading != log.source {
+		if len(lines) > 0 && len(read) > 1 && l.heading != log.source {
 			l.heading = log.source
-			_, _ = fmt.Fprintf(&text, "==> %s <==\n", log.source)
+			_, _ = safetext.Fprintf(&text, "==> %s <==\n", log.source)
 		}
 		for _, line := range lines {
 			all = append(all, logLine{log.source, line.Level, line.Text})
-			text.WriteString(line.Text + "\n")
+			text.WriteString(safetext.Lines(line.Text, logs.Continued) + "\n")
 		}
 	}
 	if !l.query.json || !l.follow {

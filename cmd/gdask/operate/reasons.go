@@ -3,9 +3,9 @@ package operate
 import (
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -27,7 +27,7 @@ func section(heading string, sentences []string, width int) string {
 	}
 	var b strings.Builder
 	for _, s := range sentences {
-		b.WriteString(wrap(printable(s), width))
+		b.WriteString(wrap(safetext.Line(s), width))
 	}
 	return "\n" + heading + ":\n" + b.String()
 }
@@ -43,15 +43,4 @@ func wrap(sentence string, width int) string {
 		line += " " + word
 	}
 	return b.String() + line + "\n"
-}
-
-// printable replaces control characters so that task names and errors cannot inject
-// terminal escape sequences or break a table.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return ' '
-		}
-		return r
-	}, text)
 }

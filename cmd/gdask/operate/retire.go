@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
 // closeReserve is the part of --timeout reserved for the response after the workers' own
@@ -35,7 +36,7 @@ func (p *Program) retireCommand() *cobra.Command {
 		}
 		var text strings.Builder
 		for _, address := range r.Retired {
-			_, _ = fmt.Fprintf(&text, "retired %s\n", address)
+			_, _ = safetext.Fprintf(&text, "retired %s\n", address)
 		}
 		err = q.print(struct {
 			Retired []string          `json:"retired"`

@@ -2,12 +2,12 @@ package operate
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -32,7 +32,7 @@ func (p *Program) stopCommand() *cobra.Command {
 			Address string `json:"address"`
 			Workers int    `json:"workers"`
 		}{s.Name, s.Address, len(s.Workers)},
-			fmt.Sprintf("stopped %s with %s\n", strings.TrimSpace(s.Name+" "+s.Address), units.Count(len(s.Workers), "worker")))
+			safetext.Sprintf("stopped %s with %s\n", strings.TrimSpace(s.Name+" "+s.Address), units.Count(len(s.Workers), "worker")))
 	})
 	q.addJSON(cmd)
 	return cmd

@@ -10,15 +10,21 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// Table formats rows as aligned columns. The first row is the header.
+// Table formats rows as aligned columns. The first row is the header. Cells are escaped,
+// so each row is one line.
 func Table(rows [][]string) string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 	for _, r := range rows {
-		_, _ = fmt.Fprintln(w, strings.Join(r, "\t"))
+		cells := make([]string, len(r))
+		for i := range r {
+			cells[i] = safetext.Line(r[i])
+		}
+		_, _ = fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
 	_ = w.Flush() // writes to a strings.Builder cannot fail
 	return b.String()
@@ -42,7 +48,7 @@ func cut(text string, width int) string {
 
 // widthOf returns the width of w in columns, or 0 if w is not a terminal.
 func widthOf(w io.Writer) int {
-	f, ok := w.(*os.File)
+	f, ok := safetext.Raw(w).(*os.File)
 	if !ok {
 		return 0
 	}

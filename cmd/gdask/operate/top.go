@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -40,7 +41,7 @@ func (p *Program) topCommand() *cobra.Command {
 			defer cancel()
 			return a.Status(ctx)
 		}
-		if screen, ok := p.Out.(*os.File); ok && term.IsTerminal(int(screen.Fd())) {
+		if screen, ok := safetext.Raw(p.Out).(*os.File); ok && term.IsTerminal(int(screen.Fd())) {
 			return follow(ctx, screen, ask)
 		}
 		s, err := ask(ctx)
@@ -98,7 +99,7 @@ func awaitQuit(keys io.Reader, quit func()) {
 // topText renders a screen of the given size. A size of 0 means unlimited.
 func topText(s *status.Cluster, width, height int) string {
 	v := clusterView{Cluster: s}
-	head := fmt.Sprintf("%s  %s, %s, %.0f tasks/s, scheduler load %.0f%%\nTasks: %s\n",
+	head := safetext.Sprintf("%s  %s, %s, %.0f tasks/s, scheduler load %.0f%%\nTasks: %s\n",
 		s.Address, units.Count(len(s.Workers), "worker"), units.Count(s.Threads, "thread"), s.TasksPerSecond, 100*s.Saturation, v.tasks())
 	head += section("Bottlenecks", sentences(s.Reasons, status.Problem, status.Slow), width)
 	tables := [][][]string{kindRows(s.Prefixes), workerRows(s.Workers), eventRows(s.Events)}
@@ -139,7 +140,7 @@ func kindRows(kinds []status.Prefix) [][]string {
 			left = units.FormatSeconds(*k.SecondsLeft)
 		}
 		rows = append(rows, []string{
-			printable(k.Name), fmt.Sprintf("%.0f%%", 100*k.Share), fmt.Sprintf("%d of %d", k.Finished, kindOf(&k).Total), fmt.Sprint(k.Tasks["processing"]),
+			k.Name, fmt.Sprintf("%.0f%%", 100*k.Share), fmt.Sprintf("%d of %d", k.Finished, kindOf(&k).Total), fmt.Sprint(k.Tasks["processing"]),
 			fmt.Sprint(k.Runs.Failed), units.FormatSeconds(k.Runs.MeanSeconds()),
 			units.FormatSeconds(k.Runs.LongestSeconds), units.FormatBytes(k.ResultBytes), left,
 		})
@@ -160,7 +161,7 @@ func workerRows(workers []status.Worker) [][]string {
 			slowdown = fmt.Sprintf("%.1fx", w.Slowdown)
 		}
 		rows = append(rows, []string{
-			printable(w.Name), state, slowdown, fmt.Sprintf("%.0f%%", w.CPU), fmt.Sprint(w.Processing),
+			w.Name, state, slowdown, fmt.Sprintf("%.0f%%", w.CPU), fmt.Sprint(w.Processing),
 			units.FormatBytes(w.Managed), units.FormatBytes(w.Unmanaged), units.FormatBytes(w.Spilled),
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/status"
@@ -49,7 +50,7 @@ func problemsOf(s *status.Cluster) []string {
 func (v *clusterView) text(width int) string {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
-		_, _ = fmt.Fprintf(&b, "%-11s"+format+"\n", append([]any{name + ":"}, args...)...)
+		_, _ = safetext.Fprintf(&b, "%-11s"+format+"\n", append([]any{name + ":"}, args...)...)
 	}
 	if v.Name != "" {
 		line("Cluster", "%s", v.Name)
@@ -184,7 +185,7 @@ func reasonText(workers []workerView) string {
 	}
 	var b strings.Builder
 	for _, r := range reasons {
-		_, _ = fmt.Fprintf(&b, "\n%s:\n  %s\n", strings.Join(names[r], ", "), r)
+		_, _ = safetext.Fprintf(&b, "\n%s:\n  %s\n", strings.Join(names[r], ", "), r)
 	}
 	return b.String()
 }
@@ -192,16 +193,16 @@ func reasonText(workers []workerView) string {
 // decisionText formats a pool's latest scaling decisions.
 func decisionText(p *status.Pool) string {
 	var b strings.Builder
-	_, _ = fmt.Fprintf(&b, "%s: %d of %d workers running; scaling is %s\n", strings.TrimSpace("pool "+p.Name), p.Running, p.Desired, p.Scaling())
+	_, _ = safetext.Fprintf(&b, "%s: %d of %d workers running; scaling is %s\n", strings.TrimSpace("pool "+p.Name), p.Running, p.Desired, p.Scaling())
 	if p.Reason != "" {
-		_, _ = fmt.Fprintf(&b, "  now: %s\n", p.Reason)
+		_, _ = safetext.Fprintf(&b, "  now: %s\n", p.Reason)
 	}
 	for _, d := range p.Decisions {
 		change := fmt.Sprintf("%d to %d", d.From, d.To)
 		if d.From == d.To {
 			change = fmt.Sprintf("stay at %d", d.To)
 		}
-		_, _ = fmt.Fprintf(&b, "  %s  %s: %s\n", d.Time.Local().Format(time.TimeOnly), change, d.Reason)
+		_, _ = safetext.Fprintf(&b, "  %s  %s: %s\n", d.Time.Local().Format(time.TimeOnly), change, d.Reason)
 	}
 	return b.String()
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -32,9 +33,10 @@ type Printer struct {
 }
 
 // New returns a Printer that writes to out.
-func New(out io.Writer) *Printer { return &Printer{out: out} }
+func New(out io.Writer) *Printer { return &Printer{out: safetext.Raw(out)} }
 
 // Print queues lines for writing, each prefixed with the worker's name unless name is empty.
+// They are escaped by [safetext.AppendPrinted].
 func (p *Printer) Print(name string, lines []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -42,11 +44,11 @@ func (p *Printer) Print(name string, lines []string) {
 		p.omitted += len(lines)
 		return
 	}
+	if name != "" {
+		name += ": "
+	}
 	for _, line := range lines {
-		if name != "" {
-			p.lines = append(append(p.lines, name...), ": "...)
-		}
-		p.lines = append(append(p.lines, line...), '\n')
+		p.lines = safetext.AppendPrinted(p.lines, name, line+"\n")
 	}
 	if p.idle == nil {
 		p.idle = make(chan struct{})

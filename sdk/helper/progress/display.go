@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/term"
+
+	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
 const (
@@ -35,6 +37,7 @@ type Display struct {
 
 // New returns a display that draws bars if w is a terminal, and otherwise writes a line every few seconds.
 func New(w io.Writer, now time.Time) *Display {
+	w = safetext.Raw(w) // Bars and Line escape the names
 	d := &Display{w: w, started: now}
 	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb" {
 		d.size = func() (int, int) {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
 // Kind holds the task counts for one task prefix.
@@ -30,7 +32,7 @@ func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
 	kinds = limit(kinds, max(1, height))
 	names, numbers, nameWidth, numberWidth := make([]string, len(kinds)), make([]string, len(kinds)), 0, 0
 	for i, k := range kinds {
-		names[i], numbers[i] = shorten(k.Name, max(8, width/3)), k.numbers()
+		names[i], numbers[i] = shorten(safetext.Line(k.Name), max(8, width/3)), k.numbers()
 		if i == len(kinds)-1 {
 			numbers[i] += "  " + round(elapsed).String()
 		}
@@ -84,7 +86,7 @@ func (k *Kind) numbers() string {
 func Line(kinds []Kind, elapsed time.Duration) string {
 	parts := make([]string, len(kinds))
 	for i, k := range kinds {
-		parts[i] = k.Name + " " + k.numbers()
+		parts[i] = safetext.Line(k.Name) + " " + k.numbers()
 	}
 	return strings.Join(parts, "; ") + " after " + round(elapsed).String()
 }

@@ -7,6 +7,7 @@
 package safetext
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -27,6 +28,30 @@ func Text(s string) string { return escape(s, "\n\t") }
 func Lines(s, indent string) string {
 	s = strings.TrimRight(strings.ReplaceAll(s, "\r\n", "\n"), "\n")
 	return strings.ReplaceAll(Text(s), "\n", "\n"+indent)
+}
+
+// Error escapes the message of err. Each error joined by [errors.Join] starts a line, and
+// all other lines are indented.
+func Error(err error) string {
+	text := err.Error()
+	if inner := errors.Unwrap(err); inner != nil && inner.Error() == text {
+		return Error(inner)
+	}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // only the outermost error decides the layout
+		var raw, escaped []string
+		for _, e := range joined.Unwrap() {
+			if e != nil {
+				raw, escaped = append(raw, e.Error()), append(escaped, Error(e))
+			}
+		}
+		if strings.Join(raw, "\n") == text {
+			return strings.Join(escaped, "\n")
+		}
+	}
+	if strings.Count(text, "\n") == strings.Count(text, "\n  ") { // already indented
+		return Lines(text, "")
+	}
+	return Lines(text, "  ")
 }
 
 // Fprintf is like [fmt.Fprintf], but only format can start a new line: arguments are

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
@@ -20,6 +21,7 @@ func TestEscapes(t *testing.T) {
 			`a\x1b[2J\x00\a\t\r\n\u007f\u009b\u2028\u2029\u202e\u2066\u061c\xff\xe2\x80`},
 		{Lines("a\r\n\tb\rc\n", "  | "), "a\n  | \tb\\rc"},
 		{Sprintf("%-4s|%3d|%v|%q\n", "a", 7, errors.New("x\ny"), "\n"), `a   |  7|x\ny|"\n"` + "\n"},
+		{Error(fmt.Errorf("%w", errors.Join(errors.New("a\nb\r\x1b"), errors.New("c:\n  d")))), "a\n  b\\r\\x1b\nc:\n  d"},
 		{Label(ordinary), ordinary},
 		{Label(`"a"`), `"a"`},
 		{Label("a\xff"), `"a\xff"`},

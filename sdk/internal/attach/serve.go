@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 
+	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/pluginprocess"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/internal/service"
@@ -123,7 +124,7 @@ func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + 
 // own set holds the names of the environment variables that this process was started
 // with.
 func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newService func() (*pluginprocess.Service, error)) {
-	logger := hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr})
+	logger := logs.NewOutput(hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr})
 	defer func() { _ = c.Close() }()
 	s, err := newService()
 	if err == nil {

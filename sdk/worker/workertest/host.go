@@ -14,6 +14,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
@@ -37,7 +38,7 @@ var _ hook.Worker = (*host)(nil)
 
 func newHost(threads int, to io.Writer) (*host, error) {
 	h := &host{threads: threads, output: &output{to: to}}
-	h.logger = hclog.New(&hclog.LoggerOptions{Output: h.output, Level: hclog.Debug, DisableTime: true})
+	h.logger = logs.NewOutput(hclog.LoggerOptions{Output: h.output, Level: hclog.Debug, DisableTime: true})
 	h.pool = wire.NewPool(func(context.Context, string) (net.Conn, error) { return nil, errNoCluster }, wire.Settings{}, 0)
 	var err error
 	if h.transports, err = comm.NewSet(); err != nil {
