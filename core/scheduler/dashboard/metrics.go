@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/usermetrics"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -175,11 +176,19 @@ type emitter struct {
 }
 
 func (e emitter) gauge(name string, value float64, labels ...string) {
-	e.out <- prometheus.MustNewConstMetric(e.descriptions[name], prometheus.GaugeValue, value, labels...)
+	e.emit(name, prometheus.GaugeValue, value, labels)
 }
 
 func (e emitter) counter(name string, value float64, labels ...string) {
-	e.out <- prometheus.MustNewConstMetric(e.descriptions[name], prometheus.CounterValue, value, labels...)
+	e.emit(name, prometheus.CounterValue, value, labels)
+}
+
+func (e emitter) emit(name string, kind prometheus.ValueType, value float64, labels []string) {
+	values := make([]string, len(labels))
+	for i, label := range labels {
+		values[i] = safetext.Label(label)
+	}
+	e.out <- prometheus.MustNewConstMetric(e.descriptions[name], kind, value, values...)
 }
 
 func (e emitter) cluster(s *status.Cluster) {
@@ -283,13 +292,13 @@ func (e emitter) ofWorkers(heartbeats map[string]wire.Metrics) {
 }
 
 func (e emitter) semaphores(all []coord.SemaphoreStats) {
-	last := ""
+	seen := map[string]bool{}
 	for _, s := range all {
-		name := strings.ToValidUTF8(s.Name, "?")
-		if name == last { // 1 and "1" format identically, and Prometheus rejects duplicates
+		name := s.Name
+		if seen[name] { // 1 and "1" format identically, and Prometheus rejects duplicates
 			continue
 		}
-		last = name
+		seen[name] = true
 		e.gauge("dask_semaphore_max_leases", float64(s.Max), name)
 		e.gauge("dask_semaphore_active_leases", float64(s.Active), name)
 		e.gauge("dask_semaphore_pending_leases", float64(s.Pending), name)

@@ -10,6 +10,8 @@ import (
 	"hash/crc32"
 	"net/http"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
 // web holds the templates and, in assets, the files that `make dashboard` builds from the
@@ -58,7 +60,7 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 			return
 		}
 	}
-	write(w, status, "application/json", body)
+	write(w, status, "application/json", []byte(safetext.Text(string(body)))) // curl prints it to a terminal
 }
 
 // writeUnavailable responds with 503 when the scheduler did not provide the data in time.

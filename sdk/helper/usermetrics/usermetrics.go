@@ -8,12 +8,11 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -77,7 +76,9 @@ func (m *Metric) Check() error {
 func (m *Metric) id() string {
 	labels := make([]string, 0, len(m.Labels))
 	for name, value := range m.Labels {
-		labels = append(labels, fmt.Sprintf("%s=%q", name, value))
+		if value != "" { // to Prometheus, an empty label is the same as none
+			labels = append(labels, fmt.Sprintf("%s=%q", name, value))
+		}
 	}
 	slices.Sort(labels)
 	return m.Name + "{" + strings.Join(labels, ",") + "}"
@@ -145,19 +146,11 @@ func Of(heartbeat *wire.Metrics) []Metric {
 	return good
 }
 
-// validText returns s as valid UTF-8, as Prometheus requires. Distinct inputs stay distinct.
-func validText(s string) string {
-	if utf8.ValidString(s) {
-		return s
-	}
-	return strconv.Quote(s)
-}
-
 // IsCounter reports whether the metric is a counter according to Prometheus naming conventions.
 func (m *Metric) IsCounter() bool { return strings.HasSuffix(m.Name, "_total") }
 
 // OnPage merges metrics, keyed by worker name, for serving at one endpoint. The result
-// has valid UTF-8 strings, one help string per metric name, and a worker label. A
+// has escaped strings, one help string per metric name, and a worker label. A
 // worker's own endpoint passes its metrics under the key "".
 func OnPage(byWorker map[string][]Metric) []Metric {
 	help := map[string]string{} // workers may run different versions of a class
@@ -165,14 +158,14 @@ func OnPage(byWorker map[string][]Metric) []Metric {
 	for worker, metrics := range byWorker {
 		for _, m := range metrics {
 			if _, ok := help[m.Name]; !ok {
-				help[m.Name] = validText(m.Help)
+				help[m.Name] = safetext.Line(m.Help)
 			}
 			labels := map[string]string{}
 			if worker != "" {
-				labels[workerLabel] = validText(worker)
+				labels[workerLabel] = safetext.Label(worker)
 			}
 			for name, value := range m.Labels {
-				labels[name] = validText(value)
+				labels[name] = safetext.Label(value)
 			}
 			all = append(all, Metric{Name: m.Name, Help: help[m.Name], Value: m.Value, Labels: labels})
 		}

@@ -1,3 +1,4 @@
+import "./bidi";
 import "./invalidlocale";
 import "./style.css";
 import { render } from "preact";

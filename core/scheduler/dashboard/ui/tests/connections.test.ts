@@ -39,6 +39,20 @@ async function followsNewWorker(page: Page, machine: Machine, address: string): 
   await page.locator("#workers").waitFor();
 }
 
+test("bidirectional controls in a name are shown as escapes, and its link works", async (t) => {
+  const machine = newMachine(t);
+  const { address, root } = await machine.startCluster(alone);
+  machine.start(["worker", address, "--name=a\u202eb", "--nthreads=1", "--no-nanny"]);
+  const visitor = await Visitor.of(browser);
+  const page = await visitor.open(`${root}status`);
+  const link = page.locator("#workers").getByRole("link", { name: "a\\u202eb" });
+  await link.waitFor();
+  assert.doesNotMatch(await page.locator("main").innerText(), /\u202e/);
+  await link.click();
+  await page.getByRole("heading", { name: "Worker a\\u202eb" }).waitFor();
+  await visitor.leave();
+});
+
 test("a page reports a frozen or stopped scheduler and reconnects after a restart", async (t) => {
   const machine = newMachine(t);
   const args = ["scheduler", `--port=${await freePort()}`, `--dashboard-address=127.0.0.1:${await freePort()}`];
