@@ -9,6 +9,12 @@ import (
 
 var kinds = []Kind{{"parse", 10, 10, 2}, {"add", 1000, 450, 0}, {"a-function-with-a-very-long-name", 3, 0, 0}}
 
+func TestBarsEscapeNames(t *testing.T) {
+	if lines := Bars([]Kind{{Name: "a\n\x1b[2J", Total: 1}}, 0, 80, 24); !strings.HasPrefix(lines[0], `a\n\x1b[2J [`) {
+		t.Errorf("%q", lines)
+	}
+}
+
 func TestBarsFitTheTerminal(t *testing.T) {
 	for _, c := range []struct {
 		width, height int

@@ -158,7 +158,7 @@ func OnPage(byWorker map[string][]Metric) []Metric {
 	for worker, metrics := range byWorker {
 		for _, m := range metrics {
 			if _, ok := help[m.Name]; !ok {
-				help[m.Name] = safetext.Line(m.Help)
+				help[m.Name] = safetext.Text(m.Help)
 			}
 			labels := map[string]string{}
 			if worker != "" {

@@ -2,7 +2,9 @@ package usermetrics
 
 import (
 	"fmt"
+	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 func TestNamesOfFunctionsBecomeNamesOfMetrics(t *testing.T) {
@@ -11,6 +13,28 @@ func TestNamesOfFunctionsBecomeNamesOfMetrics(t *testing.T) {
 		if err := m.Check(); m.Name != want || err != nil {
 			t.Errorf("%q becomes %q, want %q; %v", name, m.Name, want, err)
 		}
+	}
+}
+
+func TestHostileLabelsGiveDistinctSeries(t *testing.T) {
+	all := []Metric{{Name: "m"}}
+	for _, value := range []string{"", "\xfe", "\xff", `"\xff"`, "\x1b", `\x1b`} {
+		all = append(all, Metric{Name: "m", Help: "\x1b\xff", Labels: map[string]string{"l": value}})
+	}
+	good, _ := Select(all[1:])
+	if both, _ := Select(all); len(both) != len(good) {
+		t.Error("an empty label and no label are different series")
+	}
+	seen := map[string]bool{}
+	for _, m := range OnPage(map[string][]Metric{"\r": good, `"\r"`: good}) {
+		text := fmt.Sprint(m.Help, m.Labels)
+		if seen[text] || !utf8.ValidString(text) || strings.ContainsAny(text, "\x1b\r") {
+			t.Errorf("duplicate or unsafe series %q", text)
+		}
+		seen[text] = true
+	}
+	if len(seen) != 12 {
+		t.Errorf("%d series, want 12", len(seen))
 	}
 }
 
