@@ -122,7 +122,7 @@ func (h *hostileCluster) calls(t *testing.T) []hostileCall {
 	t.Helper()
 	dir := t.TempDir()
 	description, err := json.Marshal(map[string]string{"kind": "worker", "name": "demo", "version": hostile})
-	settings, err2 := json.Marshal(map[string]any{"worker": map[string]string{"local-directory": hostile}})
+	settings, err2 := json.Marshal(map[string]any{"cluster": map[string]string{"local-directory": hostile}})
 	config := dir + "/gdask.json"
 	if err := errors.Join(err, err2, os.WriteFile(config, settings, 0o600)); err != nil {
 		t.Fatal(err)

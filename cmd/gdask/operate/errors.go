@@ -52,7 +52,7 @@ func errorsText(groups []status.ErrorGroup, long bool) string {
 		if long {
 			attempts, lines = g.Latest, strings.TrimSpace(g.Error+"\n"+g.Traceback)
 		}
-		text += logs.Continued + safetext.Lines(lines, logs.Continued) + "\n"
+		text += "  " + safetext.Lines(lines, logs.Continued) + "\n"
 		rows := [][]string{{"  TIME", "TASK", "ATTEMPT", "WORKER", "PROGRAM"}}
 		for j := range attempts {
 			a := &attempts[j]
