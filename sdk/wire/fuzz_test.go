@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -119,6 +120,24 @@ func FuzzSkip(f *testing.F) {
 		theirs, err := msgp.Skip(data)
 		if err != nil || !bytes.Equal(mine, theirs) {
 			t.Fatalf("left %x, msgp leaves %x (%v)", mine, theirs, err)
+		}
+	})
+}
+
+// The tasks of a collection differ only in their indices, and must share a group and a prefix.
+func FuzzKeyNames(f *testing.F) {
+	for _, name := range []string{"sum-1a2b", "<lambda>-1", "_(", "é-x", "-"} {
+		f.Add(name, uint16(1))
+		f.Add(name, uint16(40_000))
+	}
+	f.Fuzz(func(t *testing.T, part string, count uint16) {
+		name := strings.Repeat(part[:min(len(part), 20)], int(count))
+		a, b := TupleKey(StrKey(name), IntKey(0)), TupleKey(StrKey(name), IntKey(1))
+		if name != "" && a.Group() != name || a.Group() != b.Group() || a.Prefix() == "" {
+			t.Errorf("%v has group %.50q and prefix %.50q", a, a.Group(), a.Prefix())
+		}
+		if text := fmt.Sprint(a); len(text) > maxShortKey || text == fmt.Sprint(b) || len(a.String()) <= maxShortKey && text != a.String() {
+			t.Errorf("%.50q is printed as %.2000q", name, text)
 		}
 	})
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/helper/shorten"
 )
 
 // Key identifies a task. It holds the canonical msgpack encoding of a Dask key (a str,
@@ -142,6 +144,23 @@ func (k Key) String() string {
 		return strconv.Quote(string(k))
 	}
 	return b.String()
+}
+
+// maxShortKey is the length in bytes beyond which a key is shortened for display.
+const maxShortKey = 1000
+
+// Short is like [Key.String], but for display: a key of more than 1,000 bytes is truncated
+// and ends with a hash of the whole key.
+func (k Key) Short() string { return shorten.Name(k.String(), maxShortKey) }
+
+// Format implements [fmt.Formatter]. It prints [Key.Short], so that a huge key cannot flood
+// an error message or a log.
+func (k Key) Format(f fmt.State, verb rune) {
+	text := string(k)
+	if verb != 'v' || !f.Flag('#') {
+		text = k.Short()
+	}
+	_, _ = fmt.Fprintf(f, fmt.FormatString(f, verb), text)
 }
 
 // Str returns the value of a str key and reports whether k is one.

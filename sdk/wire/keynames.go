@@ -109,8 +109,8 @@ func (k Key) firstText() string {
 	return ""
 }
 
-// firstPart trims the remaining tuple elements from a leading str. If the first element
-// is not a str, it returns k unchanged.
+// firstPart trims the remaining tuple elements from a leading str or short bytes. For
+// any other first element, it returns k unchanged.
 func firstPart(k Key) Key {
 	if len(k) == 0 {
 		return k
@@ -119,14 +119,16 @@ func firstPart(k Key) Key {
 	switch c := k[0]; {
 	case c&0xe0 == 0xa0:
 		n = 1 + int(c&0x1f)
-	case c == 0xd9 && len(k) > 1:
+	case (c == 0xd9 || c == 0xc4) && len(k) > 1:
 		n = 2 + int(k[1])
 	case c == 0xda && len(k) > 2:
 		n = 3 + int(k[1])<<8 + int(k[2])
+	case c == 0xdb && len(k) > 4:
+		n = 5 + int(k[1])<<24 + int(k[2])<<16 + int(k[3])<<8 + int(k[4])
 	default:
 		return k
 	}
-	if n > len(k) {
+	if n < 0 || n > len(k) {
 		return ""
 	}
 	return k[:n]
