@@ -2,6 +2,7 @@ package config
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/field"
@@ -36,43 +37,60 @@ func (l *Loaded) daskKeysBelow(key string) (keys []string) {
 	return keys
 }
 
-// variableInText matches what Python's expandvars replaces.
-var variableInText = regexp.MustCompile(`\$(\w+|\{[^}]*\})`)
+// variableInText matches what Python's expandvars replaces. It also matches an unclosed ${,
+// so that the rest of the text is scanned only once.
+var variableInText = regexp.MustCompile(`\$(\w+|\{[^}]*\}?)`)
 
-// withVariables expands $NAME and ${NAME} in a value from Dask's configuration, as Dask
-// does. Unknown variables are left unchanged.
-func withVariables(v any, environ []string) any {
+// expandVariables expands $NAME and ${NAME} in the values of m, which is from Dask's
+// configuration, as Dask does. Unknown variables are left unchanged.
+func expandVariables(m map[string]any, environ []string) error {
+	values, added := map[string]string{}, 0
+	for _, e := range slices.Backward(environ) {
+		name, value, _ := strings.Cut(e, "=")
+		values["$"+name], values["${"+name+"}"] = value, value
+	}
+	replaceStrings(m, func(text string) string {
+		return variableInText.ReplaceAllStringFunc(text, func(found string) string {
+			value, known := values[found]
+			if added += len(value); !known || added > maxExpanded {
+				return found
+			}
+			return value
+		})
+	})
+	if added > maxExpanded {
+		return errExpanded
+	}
+	return nil
+}
+
+// replaceStrings replaces the strings in v, modifying its lists and mappings.
+func replaceStrings(v any, replace func(string) string) any {
 	switch x := v.(type) {
 	case string:
-		return variableInText.ReplaceAllStringFunc(x, func(found string) string {
-			name := strings.Trim(found, "${}")
-			for _, e := range environ {
-				if value, ok := strings.CutPrefix(e, name+"="); ok {
-					return value
-				}
-			}
-			return found
-		})
+		return replace(x)
 	case []any:
 		for i := range x {
-			x[i] = withVariables(x[i], environ)
+			x[i] = replaceStrings(x[i], replace)
 		}
 	case map[string]any:
 		for name := range x {
-			x[name] = withVariables(x[name], environ)
+			x[name] = replaceStrings(x[name], replace)
 		}
 	}
 	return v
 }
 
-// remove deletes a key from nested mappings.
+// remove deletes a key from nested mappings, along with the mappings that it leaves empty.
 func remove(m map[string]any, path []string) {
-	for ; len(path) > 1; path = path[1:] {
+	if len(path) > 1 {
 		below, ok := m[path[0]].(map[string]any)
-		if !ok {
+		if !ok || len(below) == 0 {
 			return
 		}
-		m = below
+		if remove(below, path[1:]); len(below) > 0 {
+			return
+		}
 	}
 	delete(m, path[0])
 }

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/smallfile"
 )
 
 // document is a parsed YAML or JSON file. Its values are strings, [unquoted.Value],
@@ -18,11 +20,12 @@ type document struct {
 	lines     map[string]int // line numbers by dotted key
 	mistakes  []*Mistake
 	firstLine map[string]int // line numbers by key as spelled in the file
+	budget    *budget
 }
 
 // readDocument reads and parses a file.
 func readDocument(path string, lastWins bool) (*document, error) {
-	text, err := os.ReadFile(path)
+	text, err := smallfile.Read(path, maxFileSize>>20)
 	if err != nil {
 		if inner, ok := errors.AsType[*os.PathError](err); ok { // PathError repeats the path
 			err = inner.Err
@@ -33,7 +36,10 @@ func readDocument(path string, lastWins bool) (*document, error) {
 }
 
 func parseDocument(path string, text []byte, lastWins bool) (*document, error) {
-	d := &document{path: path, lastWins: lastWins, lines: map[string]int{}}
+	d := &document{path: path, lastWins: lastWins, lines: map[string]int{}, budget: new(budget)}
+	if len(text) > maxFileSize {
+		return nil, d.exceeds(0, errTooLarge)
+	}
 	text, line := toUTF8(text)
 	if line > 0 {
 		return nil, d.mistake(line, "invalid UTF-8; save the file in UTF-8 encoding")
@@ -61,23 +67,22 @@ func (d *document) notAMapping(line int) *Mistake {
 	return d.mistake(line, "the file must contain keys and values, such as\n  cluster:\n    n-workers: 4")
 }
 
-// maxDepth is the maximum nesting depth of mappings and lists. Each key is stored under
-// its full dotted name, so the cost of a file grows with the square of its depth.
-const maxDepth = 100
-
-func (d *document) tooDeep(line int) *Mistake {
-	return d.mistake(line, "values are nested more than %d levels deep; flatten them", maxDepth)
+// exceeds returns the error for a limit that is exceeded at the given line.
+func (d *document) exceeds(line int, limit error) *Mistake {
+	m := d.mistake(line, "%v", limit)
+	m.isLimit = true
+	return m
 }
 
 // set stores a value in m, the mapping at prefix. A duplicate key is an error except in
 // Dask's files.
 func (d *document) set(m map[string]any, prefix, name string, line int, value func() any) {
 	key := join(prefix, name)
-	if _, twice := m[name]; twice && !d.lastWins {
+	if old, twice := m[name]; twice && !d.lastWins {
 		d.mistakes = append(d.mistakes, d.mistake(line, "%s is already defined on line %d; merge the two entries", key, d.firstLine[key]))
 		return
 	} else if twice {
-		d.forgetLines(key)
+		d.forgetLines(key, old)
 	}
 	if d.firstLine == nil {
 		d.firstLine = map[string]int{}
@@ -97,10 +102,17 @@ func (d *document) noteLine(key string, line int) {
 }
 
 // forgetLines removes the recorded lines of a replaced key and its nested keys.
-func (d *document) forgetLines(key string) {
-	for known := range d.lines {
-		if strings.HasPrefix(known+".", key+".") || strings.HasPrefix(known+".", canonical(key)+".") {
-			delete(d.lines, known)
+func (d *document) forgetLines(key string, old any) {
+	delete(d.lines, key)
+	delete(d.lines, canonical(key))
+	switch x := old.(type) {
+	case map[string]any:
+		for name, v := range x {
+			d.forgetLines(join(key, name), v)
+		}
+	case []any:
+		for _, v := range x {
+			d.forgetLines(key, v)
 		}
 	}
 }
@@ -117,11 +129,11 @@ func (l *Loaded) ReadMapping(path, key string) (map[string]any, error) {
 		return nil, err
 	}
 	for below, line := range d.lines {
-		l.origin[join(key, below)] = origin{source: fromFile, name: path, line: line}
+		l.setOrigin(join(key, below), origin{source: fromFile, name: path, line: line})
 	}
 	var errs []error
 	for _, m := range d.mistakes {
 		errs = append(errs, m)
 	}
-	return d.values, errors.Join(errs...)
+	return d.values, l.join(errs)
 }

@@ -13,10 +13,11 @@ import (
 
 // variables converts the environment variables that start with prefix to a mapping, and
 // also returns each key's variable name. For example, GDASK_CLUSTER__N_WORKERS sets
-// cluster.n-workers. Keys for which isKey returns false are skipped.
-func (k *Keys) variables(environ []string, prefix string, isKey func(key string) bool) (values map[string]any, names map[string]string) {
+// cluster.n-workers. Keys for which isKey returns false are skipped, and so are those
+// that exceed a limit, with an error.
+func (k *Keys) variables(environ []string, prefix string, isKey func(key string) bool) (values map[string]any, names map[string]string, errs []error) {
 	values, names = map[string]any{}, map[string]string{}
-	texts := map[string]string{}
+	texts, b := map[string]string{}, new(budget)
 	for _, e := range environ {
 		name, value, _ := strings.Cut(e, "=")
 		if strings.HasPrefix(name, prefix) {
@@ -34,10 +35,20 @@ func (k *Keys) variables(environ []string, prefix string, isKey func(key string)
 		}
 		path, of := k.root.pathOf(strings.TrimPrefix(name, prefix), prefix == "DASK_")
 		key := strings.Join(path, ".")
+		value, err := variableValue(key, texts[name], of, b)
+		if len(path) > maxDepth {
+			err = errTooDeep
+		} else if err == nil {
+			err = b.spend(len(key), 0)
+		}
+		if err != nil {
+			errs = append(errs, &Mistake{text: name + ": " + err.Error()})
+			continue
+		}
 		names[key] = name
-		setBelow(values, path, variableValue(key, texts[name], of))
+		setBelow(values, path, value)
 	}
-	return values, names
+	return values, names, errs
 }
 
 // keyOfVariable returns the lowercase key for an environment variable name.
@@ -96,46 +107,57 @@ func mappingOf(v any) (map[string]any, bool) {
 // variableValue parses an environment variable. It returns a string, or an
 // [unquoted.Value] if the type depends on the key, as for a number or a YAML list. Quotes
 // around a string are removed.
-func variableValue(key, text string, of *Key) any {
+func variableValue(key, text string, of *Key, b *budget) (any, error) {
 	isMapping := of != nil && of.mapping && of.name == key
 	if secrets.IsSecret(key) && !isMapping {
-		return text
+		return text, nil
 	}
-	value := textValue(text)
+	value, err := textValue(text, b)
 	if _, isText := value.(string); isText && isMapping && json.Valid([]byte(text)) { // YAML parsers do not accept all JSON
-		if d := (&document{lines: map[string]int{}, lastWins: true}); d.readJSON([]byte(text)) == nil {
-			return unquoted.Value{Text: text, YAML: d.values}
+		d := &document{lines: map[string]int{}, lastWins: true, budget: b}
+		if err := d.readJSON([]byte(text)); err == nil || isLimit(err) {
+			return unquoted.Value{Text: text, YAML: d.values}, err
 		}
 	}
 	if s, ok := value.(string); ok && (of == nil || !of.mapping) {
-		return strings.TrimSpace(s)
+		return strings.TrimSpace(s), nil
 	}
-	return value
+	return value, err
 }
 
-// textValue parses the value of an environment variable or flag.
-func textValue(text string) any {
-	var root yaml.Node
-	if yaml.Unmarshal([]byte("v: "+text), &root) != nil || len(root.Content) != 1 || len(root.Content[0].Content) != 2 {
-		return text
+// textValue parses the value of an environment variable or flag. It fails only if the value
+// exceeds a limit.
+func textValue(text string, b *budget) (any, error) {
+	if len(text) > maxFileSize {
+		return nil, errTooLarge
 	}
-	d := &document{lines: map[string]int{}, lastWins: true}
+	var root yaml.Node
+	err := yaml.Unmarshal([]byte("v: "+text), &root)
+	if err != nil && strings.Contains(err.Error(), parserDepth) {
+		return nil, errTooDeep
+	}
+	if err != nil || len(root.Content) != 1 || len(root.Content[0].Content) != 2 {
+		return text, nil
+	}
+	d := &document{lines: map[string]int{}, lastWins: true, budget: b}
 	n := root.Content[0].Content[1]
 	switch {
 	case n.Kind == yaml.MappingNode || n.Kind == yaml.SequenceNode:
 		if n.Style&yaml.FlowStyle == 0 { // starts with "- " or spans several lines
-			return text
+			return text, nil
 		}
-		if d.checkExpansion(n) != nil {
-			return text
+		if err := d.checkExpansion(n); isLimit(err) {
+			return nil, err
+		} else if err != nil {
+			return text, nil
 		}
-		return unquoted.Value{Text: text, YAML: d.yamlValue("", n)}
+		return unquoted.Value{Text: text, YAML: d.yamlValue("", n)}, nil
 	case n.Kind != yaml.ScalarNode || n.Anchor != "" || n.Style&yaml.TaggedStyle != 0:
-		return text
+		return text, nil
 	case n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle) == 0 && n.Value != strings.TrimSpace(text): // part of it looks like a comment
-		return text
+		return text, nil
 	}
-	return scalar(n)
+	return scalar(n), nil
 }
 
 // isDaskKey reports whether a DASK_* variable is read. Only keys under distributed and

@@ -24,6 +24,10 @@ func (l *loader) readInherited(environ []string) map[string]any {
 	if err == nil {
 		d, err = parseDocument(inheritedName+".json", text, true)
 	}
+	if isLimit(err) {
+		l.unused = append(l.unused, err)
+		return nil
+	}
 	if err != nil {
 		l.unused = append(l.unused, &Mistake{File: inheritedVariable, text: "not a valid serialized Dask configuration", err: err})
 		return nil

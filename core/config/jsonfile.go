@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"regexp"
+	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
@@ -12,14 +13,20 @@ import (
 // jsonProblem returns the line of the first JSON syntax error and advice on fixing it.
 // line is 0 if text is valid.
 func jsonProblem(text []byte) (line int, problem string) {
-	err := json.Unmarshal(text, new(any))
+	err := json.Unmarshal(text, new(json.RawMessage))
 	syntax, ok := errors.AsType[*json.SyntaxError](err)
 	if !ok {
 		return 0, ""
 	}
+	if strings.Contains(syntax.Error(), parserDepth) {
+		return lineOf(text, syntax.Offset), errTooDeep.Error()
+	}
 	return lineOf(text, syntax.Offset), "invalid JSON: " + syntax.Error() + "; check this line and the previous one " +
 		"for a missing comma or bracket, or an extra comma"
 }
+
+// parserDepth is how the JSON and YAML parsers report their own, much higher, depth limit.
+const parserDepth = "exceeded max depth"
 
 func lineOf(text []byte, offset int64) int {
 	return 1 + bytes.Count(text[:min(int(offset), len(text))], []byte("\n"))
@@ -35,7 +42,9 @@ func quoteNumbers(text []byte) []byte {
 	})
 }
 
-var jsonTokens = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?\bInfinity\b|\bNaN\b`)
+// jsonTokens also matches an unterminated string, which would otherwise be scanned again
+// from each quote in it.
+var jsonTokens = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|-?\bInfinity\b|\bNaN\b`)
 
 // jsonReader reads valid JSON and records the line of each key.
 type jsonReader struct {
@@ -74,12 +83,17 @@ func (d *document) readJSON(text []byte) error {
 
 func (r *jsonReader) value(prefix string) any {
 	token, _ := r.decoder.Token() // already validated
+	text, _ := token.(string)
+	if err := r.budget.spend(len(prefix), len(text)); err != nil {
+		r.err = r.exceeds(r.line(), err)
+		return nil
+	}
 	switch x := token.(type) {
 	case json.Delim:
 		r.depth++
 		defer func() { r.depth-- }()
 		if r.depth > maxDepth {
-			r.err = r.tooDeep(r.line())
+			r.err = r.exceeds(r.line(), errTooDeep)
 		}
 		if x == '[' {
 			return r.list(prefix)

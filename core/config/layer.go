@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
@@ -29,13 +31,8 @@ type layer struct {
 type unknownKey struct {
 	path   string
 	parent *node
-	value  any
 	line   int
 }
-
-// maxUnknown is the number of unknown keys in one source that are reported individually.
-// Finding advice is slow, and a file with more is probably meant for another program.
-const maxUnknown = 20
 
 // originOf returns the origin of a key's value, and the part of the key below the
 // ancestor that has a known line or name.
@@ -87,15 +84,23 @@ func shown(key string, v any) string {
 	if secrets.IsSecret(key) {
 		return secrets.Redacted
 	}
-	if text, ok := secrets.Redact(v).(string); ok {
-		return fmt.Sprintf("%q", text)
+	v = secrets.Redact(v)
+	if text, ok := v.(string); ok {
+		return fmt.Sprintf("%q", shorten.Text(text, maxShown))
 	}
-	return valueText(secrets.Redact(v))
+	return shorten.Text(valueText(v), maxShown)
 }
+
+// maxShown is the number of bytes of a value that an error quotes.
+const maxShown = 200
 
 // normalize returns m, the mapping for node n, with canonical key spelling and without
 // unknown keys.
 func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]any {
+	if n.named != nil && len(m) > maxNamed {
+		l.fail(prefix, " has %d entries, but the limit is %d; remove some of them", len(m), maxNamed)
+		return map[string]any{}
+	}
 	out := make(map[string]any, len(m))
 	for _, written := range slices.Sorted(maps.Keys(m)) {
 		key, v := written, m[written]
@@ -110,8 +115,7 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 		c := n.child(key)
 		if c == nil {
 			if !l.ofDask && !strings.HasPrefix(path, "x-") { // x- keys hold anchors, as in Docker Compose files
-				o, _ := l.originOf(path)
-				l.extra = append(l.extra, unknownKey{path, n, v, o.line})
+				l.addUnknown(path, n, v)
 			}
 			continue
 		}
@@ -248,20 +252,35 @@ func (l *layer) failMapping(path string, v any, c *node) {
 	l.fail(path, " is %s, but must be a mapping; indent its keys below it, such as %s", shown(path, v), example)
 }
 
-// reportUnknown records errors for the first unknown keys that normalize found, and counts the rest.
+// addUnknown notes a key that node n does not have. A section of Dask's that gdask does not
+// use is reported key by key, since the advice differs.
+func (l *layer) addUnknown(path string, n *node, v any) {
+	below, ofDask := strings.CutPrefix(path, "distributed.")
+	if m, ok := v.(map[string]any); ok && ofDask && adviceForDaskKey(path) == "" && hasUnusedDaskKeys(below) {
+		for _, k := range slices.Sorted(maps.Keys(m)) {
+			l.addUnknown(join(path, canonical(k)), &node{}, m[k])
+		}
+		return
+	}
+	o, _ := l.originOf(path)
+	l.extra = append(l.extra, unknownKey{path, n, o.line})
+}
+
+// reportUnknown records errors for the first unknown keys that normalize found. It only
+// counts the rest, because finding advice is slow.
 func (l *layer) reportUnknown() {
 	slices.SortStableFunc(l.extra, func(a, b unknownKey) int { return a.line - b.line })
 	for i, k := range l.extra {
-		if i == maxUnknown && len(l.extra) > i+1 {
-			l.fail(k.path, " and %d more keys are also unknown", len(l.extra)-i-1)
+		if i == field.MaxErrors {
+			l.errs = append(l.errs, field.MoreErrors(len(l.extra)-i))
 			return
 		}
-		l.unknown(k.path, k.parent, k.value)
+		l.unknown(k.path, k.parent)
 	}
 }
 
 // unknown records an error for a key that node n does not have.
-func (l *layer) unknown(path string, n *node, v any) {
+func (l *layer) unknown(path string, n *node) {
 	if c := n.children["config"]; c != nil && c.key != nil && c.key.mapping && strings.HasPrefix(path, "plugins.") && !n.isLike(path) {
 		l.fail(path, " is not a gdask key; if it belongs to the plugin, move it under %s", join(parent(path), "config"))
 		return
@@ -269,14 +288,6 @@ func (l *layer) unknown(path string, n *node, v any) {
 	if advice := adviceForDaskKey(path); advice != "" {
 		l.fail(path, " is a Dask key that has no effect in gdask; %s", advice)
 		return
-	}
-	if below, ok := strings.CutPrefix(path, "distributed."); ok {
-		if m, isMapping := v.(map[string]any); isMapping && hasUnusedDaskKeys(below) {
-			for _, k := range slices.Sorted(maps.Keys(m)) {
-				l.unknown(join(path, canonical(k)), &node{}, m[k])
-			}
-			return
-		}
 	}
 	advice := "; valid keys: " + strings.Join(n.names(), ", ")
 	if similar := l.keys.similar(path, n); similar != "" {

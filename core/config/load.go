@@ -19,12 +19,13 @@ type Loaded struct {
 	keys   *Keys
 	values *koanf.Koanf
 	origin map[string]origin // source of each key; absent for defaults
+	below  map[string]string // for each mapping, one of the keys under it that are in origin
 	files  []string          // in read order
 	groups map[string]origin // file position of each mapping
 	own    bool              // whether any gdask files were read
 	unused []error           // errors in ignored Dask values
 	flags  map[string]string // flag names by key
-	wrong  []string          // keys with an error
+	wrong  map[string]bool   // keys with an error, and the mappings above them
 }
 
 // loader merges layers and collects all errors.
@@ -42,6 +43,7 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 	l := &loader{withoutOfDask: s.WithoutOfDask, Loaded: Loaded{
 		keys: keys, values: koanf.New("."),
 		origin: map[string]origin{}, groups: map[string]origin{}, flags: map[string]string{},
+		below: map[string]string{}, wrong: map[string]bool{},
 	}}
 	for flag, names := range s.FlagKeys {
 		for key := range strings.FieldsSeq(names) {
@@ -65,7 +67,6 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 // merge merges a layer over the layers below it.
 func (l *loader) merge(top *layer, m map[string]any) {
 	top.keys = l.keys
-	values := koanf.New(".")
 	normal := top.normalize("", m, &l.keys.root)
 	top.reportUnknown()
 	if top.ofDask {
@@ -73,42 +74,65 @@ func (l *loader) merge(top *layer, m map[string]any) {
 			remove(normal, strings.Split(key, "."))
 		}
 	}
-	err := values.Load(confmap.Provider(normal, ""), nil)
-	l.keys.root.each(values.Raw(), func(k *Key, v any) { // validate now, since a higher layer may hide the error
+	// Edit normal before loading it: koanf indexes all of its keys again after each change.
+	l.keys.root.each(normal, func(k *Key, v any) { // validate now, since a higher layer may hide the error
 		if n, err := Int(v); top.ofDask && k.atLeastOne && n == 0 && err == nil { // Dask users set 0 to save memory
-			_ = values.Set(k.name, 1) // fails only for keys that end with a dot
+			setBelow(normal, strings.Split(k.name, "."), 1)
 			return
 		}
 		if _, err := k.read(v); err != nil && v != nil {
 			if valid := k.validItems(v); valid != nil && (top.ofDask || top.source == fromVariable && l.inProgram) {
 				l.unused = append(l.unused, &Mistake{text: "the invalid items of " + k.name + ": " + err.Error()})
-				_ = values.Set(k.name, valid) // fails only for keys that end with a dot
+				setBelow(normal, strings.Split(k.name, "."), valid)
 				return
 			}
 			top.failValue(k.name, v, err)
-			values.Delete(k.name)
+			remove(normal, strings.Split(k.name, "."))
 		}
 	})
-	if err = errors.Join(err, l.values.Merge(values)); err != nil {
-		l.errs = append(l.errs, err)
+	if len(normal) > 0 {
+		if err := l.values.Load(confmap.Provider(normal, ""), nil); err != nil {
+			l.errs = append(l.errs, err)
+		}
 	}
 	if top.source != fromDefault {
-		for _, key := range values.Keys() {
-			l.origin[key], _ = top.originOf(key)
-		}
+		l.noteOrigins(top, "", normal)
 	}
 	if top.ofDask {
 		l.unused = append(l.unused, top.errs...)
 		return
 	}
-	l.errs, l.wrong = append(l.errs, top.errs...), append(l.wrong, top.wrong...)
+	l.errs = append(l.errs, top.errs...)
+	for _, key := range top.wrong {
+		for ; key != "" && !l.wrong[key]; key = parent(key) {
+			l.wrong[key] = true
+		}
+	}
+}
+
+// noteOrigins records top as the origin of the values in m, the mapping at prefix.
+func (l *loader) noteOrigins(top *layer, prefix string, m map[string]any) {
+	for name, v := range m {
+		key := join(prefix, name)
+		if inner, ok := v.(map[string]any); ok && len(inner) > 0 {
+			l.noteOrigins(top, key, inner)
+			continue
+		}
+		o, _ := top.originOf(key)
+		l.setOrigin(key, o)
+	}
+}
+
+func (l *Loaded) setOrigin(key string, o origin) {
+	l.origin[key] = o
+	for above := parent(key); above != "" && l.below[above] == ""; above = parent(above) {
+		l.below[above] = key
+	}
 }
 
 // IsWrong reports whether the value of key, or of a key under it, was ignored as invalid.
 // Callers use it to avoid reporting that value as missing.
-func (l *Loaded) IsWrong(key string) bool {
-	return slices.ContainsFunc(l.wrong, func(wrong string) bool { return strings.HasPrefix(wrong+".", key+".") })
-}
+func (l *Loaded) IsWrong(key string) bool { return l.wrong[key] }
 
 // Given reports whether a file, environment variable or flag sets key or a key under it.
 func (l *Loaded) Given(key string) bool { return l.originOf(key).source != fromDefault }
@@ -121,16 +145,11 @@ func (l *Loaded) originOf(key string) origin {
 	if o, ok := l.origin[key]; ok || key == "" {
 		return o
 	}
-	for k, o := range l.origin {
-		if !strings.HasPrefix(k, key+".") {
-			continue
-		}
-		if group, ok := l.groups[key]; ok && o.source == fromFile {
-			return group
-		}
-		return o
+	o := l.origin[l.below[key]]
+	if group, ok := l.groups[key]; ok && o.source == fromFile {
+		return group
 	}
-	return origin{}
+	return o
 }
 
 // setVariables sets the variables of all keys to the merged values.
@@ -146,7 +165,8 @@ func (l *loader) setVariables() {
 			k.set(value)
 		}
 	}
-	l.keys.root.unset(l.values.Raw(), func(k *Key) {
+	merged := l.values.Raw()
+	l.keys.root.unset(merged, func(k *Key) {
 		for from := l.keys.root.find(k.other); from != nil; from = l.keys.root.find(from.other) {
 			if v := l.values.Get(from.name); v != nil {
 				store(k, from.name, v)
@@ -154,7 +174,7 @@ func (l *loader) setVariables() {
 			}
 		}
 	})
-	l.keys.root.each(l.values.Raw(), func(k *Key, v any) { store(k, k.name, v) })
+	l.keys.root.each(merged, func(k *Key, v any) { store(k, k.name, v) })
 }
 
 // mergeDask reads Dask's own files and environment variables.
@@ -169,8 +189,13 @@ func (l *loader) mergeDask(s Sources) {
 	}
 	l.withoutOfDask = s.WithoutOfDask
 	l.merge(&layer{source: fromFile, file: inheritedName, ofDask: true}, inherited)
-	m, names := l.keys.variables(s.Env, "DASK_", isDaskKey)
-	l.merge(&layer{source: fromVariable, names: names, ofDask: true}, withVariables(m, s.Env).(map[string]any))
+	m, names, errs := l.keys.variables(s.Env, "DASK_", isDaskKey)
+	l.unused = append(l.unused, errs...)
+	if err := expandVariables(m, s.Env); err != nil {
+		l.unused = append(l.unused, &Mistake{text: "DASK_* environment variables: " + err.Error()})
+		return
+	}
+	l.merge(&layer{source: fromVariable, names: names, ofDask: true}, m)
 }
 
 func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
@@ -192,7 +217,11 @@ func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
 		}
 	}
 	if ofDask {
-		d.values = withVariables(onlyDistributed(d.values), environ).(map[string]any)
+		d.values = onlyDistributed(d.values)
+		if err := expandVariables(d.values, environ); err != nil {
+			l.unused = append(l.unused, d.exceeds(0, err))
+			return
+		}
 	}
 	for key, line := range d.lines {
 		l.groups[key] = origin{source: fromFile, name: path, line: line, ofDask: ofDask}
@@ -222,8 +251,8 @@ const temporaryDirectory = "temporary-directory"
 
 // mergeVariables reads the GDASK_* environment variables.
 func (l *loader) mergeVariables(environ []string) {
-	m, names := l.keys.variables(environ, "GDASK_", l.keys.isOwnKey)
-	l.errs = append(l.errs, l.misnamedVariables(environ)...)
+	m, names, errs := l.keys.variables(environ, "GDASK_", l.keys.isOwnKey)
+	l.errs = slices.Concat(l.errs, errs, l.misnamedVariables(environ))
 	l.merge(&layer{source: fromVariable, names: names}, m)
 }
 
@@ -232,11 +261,15 @@ func (l *loader) mergeFlags(s Sources) {
 	if s.Flags == nil {
 		return
 	}
-	names := map[string]string{}
+	names, b := map[string]string{}, new(budget)
 	k := koanf.New(".")
 	s.Flags.Visit(func(f *pflag.Flag) {
 		for key := range strings.FieldsSeq(s.FlagKeys[f.Name]) {
-			value := flagValue(f)
+			value, err := flagValue(f, b)
+			if err != nil {
+				l.errs = append(l.errs, &Mistake{text: "--" + f.Name + ": " + err.Error()})
+				return
+			}
 			if rest, negated := strings.CutPrefix(key, "!"); negated {
 				on, err := Bool(value)
 				key, value = rest, err == nil && !on
@@ -252,19 +285,20 @@ func (l *loader) mergeFlags(s Sources) {
 
 // flagValue returns a flag's value in the same form as an environment variable's. Quotes
 // are part of the value, since the shell has already removed its own.
-func flagValue(f *pflag.Flag) any {
+func flagValue(f *pflag.Flag, b *budget) (any, error) {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		items := list.GetSlice()
 		if len(items) == 1 && slices.Contains(noneWords, items[0]) {
-			return unquoted.Value{Text: items[0]}
+			return unquoted.Value{Text: items[0]}, nil
 		}
-		return items
+		return items, nil
 	}
 	text := f.Value.String()
-	if v, ok := textValue(text).(unquoted.Value); ok {
-		return v
+	v, err := textValue(text, b)
+	if _, ok := v.(unquoted.Value); ok {
+		return v, nil
 	}
-	return text
+	return text, err
 }
 
 // configFiles returns the configuration files in a directory in alphabetical order, or

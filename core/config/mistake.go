@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/shorten"
 )
 
 // Mistake is a configuration error.
@@ -17,6 +19,13 @@ type Mistake struct {
 	Line int    // 0 if unknown
 	text string
 	err  error // underlying error, if any
+
+	isLimit bool // the input exceeds one of the limits
+}
+
+func isLimit(err error) bool {
+	m, ok := errors.AsType[*Mistake](err)
+	return ok && m.isLimit
 }
 
 func (m *Mistake) Unwrap() error { return m.err }
@@ -111,11 +120,14 @@ func Split(err error) []error {
 	return errs
 }
 
-// maxMistakes is the number of errors that are reported individually.
-const maxMistakes = 100
-
-// join joins errors sorted by file and line, dropping duplicates.
+// join joins the first errors by file and line, without duplicates, and counts the rest.
 func (l *Loaded) join(errs []error) error {
+	more := 0
+	errs = slices.DeleteFunc(slices.Clone(errs), func(err error) bool {
+		n := field.CountedErrors(err)
+		more += n
+		return err == nil || n > 0
+	})
 	position := func(err error) (file, line int) {
 		m, ok := errors.AsType[*Mistake](err)
 		if !ok || m.File == "" {
@@ -128,9 +140,19 @@ func (l *Loaded) join(errs []error) error {
 		fileB, lineB := position(b)
 		return cmp.Or(cmp.Compare(fileA, fileB), cmp.Compare(lineA, lineB))
 	})
-	errs = slices.CompactFunc(errs, func(a, b error) bool { return a != nil && b != nil && a.Error() == b.Error() })
-	if more := len(errs) - maxMistakes; more > 1 {
-		errs = append(errs[:maxMistakes], &Mistake{text: fmt.Sprintf("%d more errors are not shown; fix these first", more)})
+	errs = slices.CompactFunc(errs, func(a, b error) bool { return a.Error() == b.Error() })
+	if len(errs) > field.MaxErrors {
+		errs, more = errs[:field.MaxErrors], more+len(errs)-field.MaxErrors
+	}
+	for i, err := range errs {
+		if m, ok := err.(*Mistake); ok && len(m.text) > field.MaxErrorText { //nolint:errorlint // it is replaced
+			short := *m
+			short.text = shorten.Text(secrets.RedactText(m.text), field.MaxErrorText) // half of a secret would not be recognized later
+			errs[i] = &short
+		}
+	}
+	if more > 0 {
+		errs = append(errs, field.MoreErrors(more))
 	}
 	return errors.Join(errs...)
 }

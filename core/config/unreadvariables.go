@@ -39,6 +39,7 @@ func (l *loader) misnamedVariables(environ []string) []error {
 		meant[flag] = key
 	}
 	var errs []error
+	words := slices.Sorted(maps.Keys(meant))
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")
 		rest, ok := strings.CutPrefix(name, "GDASK_")
@@ -49,7 +50,7 @@ func (l *loader) misnamedVariables(environ []string) []error {
 		if l.keys.isOwnKey(word) {
 			continue
 		}
-		if near := suggest.Closest(word, slices.Sorted(maps.Keys(meant))); near != "" {
+		if near := suggest.Closest(word, words); near != "" {
 			errs = append(errs, &Mistake{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?", name, variableName(meant[near]))})
 		}
 	}

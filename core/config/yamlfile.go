@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 
@@ -14,7 +15,8 @@ import (
 // readYAML sets d's values from YAML.
 func (d *document) readYAML(text []byte) error {
 	var root yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	rest := bytes.NewReader(text)
+	decoder := yaml.NewDecoder(rest)
 	err := decoder.Decode(&root)
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -27,7 +29,7 @@ func (d *document) readYAML(text []byte) error {
 		}
 	}
 	if !errors.Is(err, io.EOF) {
-		line, problem := yamlProblem(text, err)
+		line, problem := yamlProblem(text, len(text)-rest.Len(), err)
 		return d.mistake(line, "%s", problem)
 	}
 	top := root.Content[0]
@@ -56,41 +58,45 @@ func separatorAbove(text []byte, line int) int {
 	return line
 }
 
-// maxAliased is the maximum number of keys and values that a file's aliases may expand to.
-const maxAliased = 400_000
-
-// checkExpansion rejects values that are nested too deeply, contain themselves, or expand
-// excessively through aliases.
+// checkExpansion rejects values that contain themselves or that exceed a limit once their
+// aliases and merge keys are expanded. It runs before anything is expanded.
 func (d *document) checkExpansion(top *yaml.Node) error {
-	aliased, open := 0, map[*yaml.Node]bool{}
-	var check func(n, alias *yaml.Node, depth int) error
-	check = func(n, alias *yaml.Node, depth int) error {
+	open := map[*yaml.Node]bool{}
+	var check func(n, alias *yaml.Node, depth, key int) error
+	check = func(n, alias *yaml.Node, depth, key int) error {
 		if n.Kind == yaml.AliasNode {
 			if alias, n = n, n.Alias; open[n] {
 				return d.mistake(alias.Line, "anchor '%s' value contains itself; remove the alias", alias.Value)
 			}
 		}
-		if alias != nil {
-			if aliased++; aliased > maxAliased {
-				return d.mistake(alias.Line, "excessive aliasing: aliases expand to more than %d values; use fewer nested aliases", maxAliased)
-			}
+		if err := d.budget.spend(key, len(n.Value)); err != nil && alias != nil {
+			return d.exceeds(alias.Line, fmt.Errorf("excessive aliasing: %w", err))
+		} else if err != nil {
+			return d.exceeds(n.Line, err)
 		}
 		if len(n.Content) == 0 {
 			return nil
 		}
 		if depth > maxDepth {
-			return d.tooDeep(n.Line)
+			return d.exceeds(n.Line, errTooDeep)
 		}
 		open[n] = true
 		defer delete(open, n)
-		for _, child := range n.Content {
-			if err := check(child, alias, depth+1); err != nil {
+		for i, child := range n.Content {
+			below := key
+			if n.Kind == yaml.MappingNode {
+				if i%2 == 0 { // a key is never expanded
+					continue
+				}
+				below += min(key, 1) + len(n.Content[i-1].Value)
+			}
+			if err := check(child, alias, depth+1, below); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	return check(top, nil, 1)
+	return check(top, nil, 1, 0)
 }
 
 // yamlValue returns the value of the node at key prefix.

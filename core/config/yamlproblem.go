@@ -2,23 +2,42 @@ package config
 
 import (
 	"bytes"
+	"fmt"
 	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
 
+// maxReparsed is the number of bytes that firstInvalidLine may parse.
+const maxReparsed = 2 * maxFileSize
+
+// firstInvalidLine returns the line that follows the longest valid start of a file, searching
+// upward from the given line. If that is too far away, it returns the line that err names.
+func firstInvalidLine(lines [][]byte, from int, err error) int {
+	for line, parsed := from, 0; parsed < maxReparsed; line-- {
+		start := bytes.Join(lines[:line-1], nil)
+		if line == 1 || yaml.Unmarshal(start, new(yaml.Node)) == nil {
+			return line
+		}
+		parsed += len(start)
+	}
+	named := from
+	_, _ = fmt.Sscanf(err.Error(), "yaml: line %d:", &named) // not all errors name a line
+	return min(named, from)
+}
+
 // yamlProblem returns the first line that is not valid YAML and advice on fixing it. The
-// parser often reports a different line.
-func yamlProblem(text []byte, err error) (line int, advice string) {
+// parser, which stopped after the given number of bytes, often reports a different line.
+func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 	lines := bytes.SplitAfter(text, []byte("\n"))
 	// The parser gives up on the rest of the file.
 	if found := section.FindIndex(text); found != nil && strings.Contains(err.Error(), "document start") {
 		return 1 + bytes.Count(text[:found[1]], []byte("\n")), otherFormat
 	}
-	line = len(lines)
-	for line > 1 && yaml.Unmarshal(bytes.Join(lines[:line-1], nil), new(yaml.Node)) != nil {
-		line--
+	line = firstInvalidLine(lines, lineOf(text, int64(read)), err)
+	if strings.Contains(err.Error(), parserDepth) {
+		return line, errTooDeep.Error()
 	}
 	at := func(n int) string { return strings.TrimRight(string(lines[n-1]), " \r\n") }
 	problem := strings.TrimPrefix(err.Error(), "yaml: ")

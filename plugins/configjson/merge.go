@@ -2,7 +2,6 @@ package configjson
 
 import (
 	"maps"
-	"slices"
 
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
@@ -15,9 +14,11 @@ func Merge(base, over map[string]any) map[string]any {
 	}
 	out := make(map[string]any, len(base)+len(over))
 	maps.Copy(out, base)
+	spelled := byFoldedKey(base)
 	for name, v := range over {
-		if old, ok := keyIn(base, name); ok {
-			if _, distinct := over[old]; !distinct || old == name {
+		if _, exact := base[name]; !exact {
+			old, ok := spelled[foldKey(name)]
+			if _, distinct := over[old]; ok && !distinct {
 				name = old
 			}
 		}
@@ -44,12 +45,20 @@ func keyIn(m map[string]any, name string) (string, bool) {
 	if _, ok := m[name]; ok {
 		return name, true
 	}
-	for _, other := range slices.Sorted(maps.Keys(m)) {
-		if SameKey(other, name) {
-			return other, true
+	other, ok := byFoldedKey(m)[foldKey(name)]
+	return other, ok
+}
+
+// byFoldedKey returns the keys of m by their folded form. Among equals, the first in
+// alphabetical order wins.
+func byFoldedKey(m map[string]any) map[string]string {
+	out := make(map[string]string, len(m))
+	for name := range m {
+		if other, ok := out[foldKey(name)]; !ok || name < other {
+			out[foldKey(name)] = name
 		}
 	}
-	return "", false
+	return out
 }
 
 // mappingOf returns v as a mapping, or nil if it is not one.

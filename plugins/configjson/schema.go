@@ -99,9 +99,9 @@ func (s schema) spelling(name string, object map[string]any) string {
 
 // SameKey reports whether two key names are equal, ignoring - versus _ and case, which
 // environment variables do not preserve.
-func SameKey(a, b string) bool {
-	return strings.EqualFold(strings.ReplaceAll(a, "_", "-"), strings.ReplaceAll(b, "_", "-"))
-}
+func SameKey(a, b string) bool { return foldKey(a) == foldKey(b) }
+
+func foldKey(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "-")) }
 
 // property returns the schema for name. isItem indicates that the name is user-defined.
 func (s schema) property(name string) (_ schema, isItem bool) {

@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/url"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/smallfile"
 )
 
 // Secret is a configuration value that only the plugin may see. It prints and marshals as
@@ -49,22 +48,13 @@ func ReadEnv(name string, environ []string) (string, error) {
 	return "", fmt.Errorf("environment variable %s is not set; export it before starting gdask", name)
 }
 
-// maxSecretFile is the maximum size of a file that holds a secret, in bytes.
-const maxSecretFile = 1 << 20
-
 // ReadFile returns the contents of a file without the line ending that editors append.
 func ReadFile(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", fmt.Errorf("cannot read %s: %w", path, errors.Unwrap(err))
-	}
-	defer func() { _ = f.Close() }()
-	data, err := io.ReadAll(io.LimitReader(f, maxSecretFile+1))
-	switch {
-	case err != nil:
-		return "", fmt.Errorf("cannot read %s: %w", path, errors.Unwrap(err))
-	case len(data) > maxSecretFile:
+	data, err := smallfile.Read(path, 1)
+	if errors.Is(err, smallfile.ErrTooLarge) {
 		return "", fmt.Errorf("%s exceeds the limit of 1 MiB for a secret; pass its path in the plugin's configuration instead", path)
+	} else if err != nil {
+		return "", fmt.Errorf("cannot read %s: %w", path, errors.Unwrap(err))
 	}
 	text, found := strings.CutSuffix(string(data), "\n")
 	if found {

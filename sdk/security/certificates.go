@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/smallfile"
 )
 
 // certificates holds one cluster component's certificates and reloads them when their
@@ -173,13 +174,16 @@ func (o Options) WithAbsolutePaths() Options {
 	return o
 }
 
+// maxPEMMebibytes is the size limit of a PEM file. A system's whole CA bundle has about 200 kB.
+const maxPEMMebibytes = 16
+
 // readPEM returns source itself if it is PEM text, and otherwise the contents of the file
 // it names. The name identifies the option in errors.
 func readPEM(name field.Name, source string) ([]byte, error) {
 	if isPEM(source) {
 		return []byte(source), nil
 	}
-	b, err := os.ReadFile(source)
+	b, err := smallfile.Read(source, maxPEMMebibytes)
 	if errors.Is(err, fs.ErrNotExist) && !filepath.IsAbs(source) {
 		dir, _ := os.Getwd() // best effort, for the message only
 		return nil, field.Errorf("%s: file %q not found in working directory %s; use an absolute path", name, source, dir)

@@ -167,7 +167,7 @@ func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 				break
 			}
 			for mistake := range strings.Lines(err.Error()) {
-				if more = strings.Contains(mistake, "more errors are not shown"); more {
+				if more = strings.Contains(mistake, "not shown; fix these first"); more {
 					break
 				}
 				var line int

@@ -3,10 +3,17 @@ package suggest
 
 import "strings"
 
+// MaxWord bounds the cost of comparing two words, which is the product of their lengths.
+const MaxWord = 128
+
 // Closest returns the candidate most similar to word. It returns "" if more than a third
 // of the letters would have to change, or more than one letter of a short word. Case and
-// the difference between "-" and "_" are ignored.
+// the difference between "-" and "_" are ignored. A word of more than [MaxWord] bytes gets
+// no suggestion.
 func Closest(word string, candidates []string) string {
+	if len(word) > MaxWord {
+		return ""
+	}
 	plain := fold(word)
 	allowed := max(2, len(plain)/3)
 	if len(plain) < 5 {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
@@ -51,18 +52,35 @@ func DecodeInto(data []byte, cfg any) error {
 	}
 	var r reader
 	r.read("", object, v.Elem())
+	if r.more > 0 {
+		r.mistakes = append(r.mistakes, field.MoreErrors(r.more))
+	}
 	return errors.Join(r.mistakes...)
 }
 
 // reader decodes a configuration into Go values and collects the errors.
-type reader struct{ mistakes []error }
+type reader struct {
+	mistakes []error
+	more     int // number of errors beyond field.MaxErrors
+	depth    int
+}
+
+// maxNesting is the maximum nesting depth of mappings and lists. A recursive type allows any
+// depth, and each level parses the levels below it again.
+const maxNesting = 100
 
 func (r *reader) fail(path string, err error) {
+	if len(r.mistakes) == field.MaxErrors {
+		r.more++
+		return
+	}
 	if secrets.IsSecret(path) {
 		err = errors.New("invalid value") // the original error may reveal the secret
+	} else if text := err.Error(); len(text) > field.MaxErrorText {
+		err = errors.New(shorten.Text(secrets.RedactText(text), field.MaxErrorText))
 	}
 	if path != "" {
-		err = &field.Error{Field: path, Err: err}
+		err = &field.Error{Field: shorten.Name(path, field.MaxErrorText), Err: err}
 	}
 	r.mistakes = append(r.mistakes, err)
 }
@@ -101,6 +119,12 @@ func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
 		r.readText(path, data, "a string", func(text string) error { return own.UnmarshalText([]byte(text)) })
 		return
 	}
+	if r.depth > maxNesting {
+		r.fail(path, fmt.Errorf("values are nested more than %d levels deep; flatten them", maxNesting))
+		return
+	}
+	r.depth++
+	defer func() { r.depth-- }()
 	switch v.Kind() {
 	case reflect.Struct:
 		r.readStruct(path, data, v)
@@ -207,8 +231,9 @@ func (r *reader) readList(path string, data json.RawMessage, v reflect.Value) {
 		return
 	}
 	for i, item := range items {
-		var below reader
+		below := reader{depth: r.depth}
 		below.read("", item, v.Index(i))
+		r.more += below.more
 		for _, err := range below.mistakes {
 			if _, isField := errors.AsType[*field.Error](err); isField {
 				err = fmt.Errorf("element %d: %s", i+1, err) //nolint:errorlint // the path must end at the list, which has a line number

@@ -15,11 +15,12 @@ import (
 // be consequences of that.
 func OtherMistakes(data []byte, wrong, err error) error {
 	var others []error
+	wrongFields := field.Errors(wrong)
 	for _, e := range field.Errors(err) {
 		isWrong := func(w *field.Error) bool {
 			return strings.HasPrefix(w.Field+".", e.Field+".") || strings.HasPrefix(e.Field+".", w.Field+".")
 		}
-		if e.Field != "" && isGiven(data, e.Field) && !slices.ContainsFunc(field.Errors(wrong), isWrong) {
+		if e.Field != "" && isGiven(data, e.Field) && !slices.ContainsFunc(wrongFields, isWrong) {
 			others = append(others, e)
 		}
 	}

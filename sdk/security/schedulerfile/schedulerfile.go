@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/smallfile"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -59,9 +60,12 @@ func Unreachable(path string, err error) error {
 // errIncomplete is returned for a file that may still be being written.
 var errIncomplete = errors.New("invalid or incomplete scheduler file")
 
+// maxMebibytes is the size limit of a scheduler file. Dask's may describe thousands of workers.
+const maxMebibytes = 16
+
 // Read reads a scheduler file.
 func Read(path string) (*File, error) {
-	b, err := os.ReadFile(path)
+	b, err := smallfile.Read(path, maxMebibytes)
 	if err != nil {
 		return nil, err
 	}
