@@ -1,6 +1,7 @@
 package units
 
 import (
+	"math"
 	"regexp"
 	"strconv"
 	"strings"
@@ -31,14 +32,14 @@ func ParseSlurmTime(text string) (limit time.Duration, ok bool) {
 			numbers = append(numbers, n)
 		}
 	}
-	largest := time.Minute
+	unit := int64(60)
 	if m[1] != "" || len(numbers) == 3 {
-		largest = time.Hour
+		unit = 60 * 60
 	}
 	days, _ := strconv.Atoi(m[1]) // 0 if empty
-	limit = time.Duration(days) * 24 * time.Hour
-	for i, unit := 0, largest; i < len(numbers); i, unit = i+1, unit/60 {
-		limit += time.Duration(numbers[i]) * unit
+	seconds := int64(days) * 24 * 60 * 60
+	for _, n := range numbers {
+		seconds, unit = seconds+int64(n)*unit, unit/60
 	}
-	return limit, true
+	return time.Duration(min(seconds, math.MaxInt64/int64(time.Second))) * time.Second, true // 292 years at most
 }

@@ -203,3 +203,15 @@ func FuzzParseNumber(f *testing.F) {
 		}
 	})
 }
+
+func FuzzParseSlurmTime(f *testing.F) {
+	for _, s := range []string{"30", "1-12:00:00", "9999999:00:00", "99999-9999999"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		limit, ok := ParseSlurmTime(text)
+		if ok && (limit < 0 || limit%time.Second != 0) { // signs of an overflow
+			t.Errorf("ParseSlurmTime(%q) = %v", text, limit)
+		}
+	})
+}
