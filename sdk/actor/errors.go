@@ -21,7 +21,7 @@ type LostError struct {
 
 // Error implements error.
 func (e *LostError) Error() string {
-	text := LostText + ": " + e.Key.String()
+	text := LostText + ": " + e.Key.Short()
 	if e.Address != "" {
 		text += " on " + e.Address
 	}

@@ -29,7 +29,7 @@ func (f *Future[R]) decode(o wire.Opaque) (R, error) {
 
 // decode decodes a task's result and binds any futures and actors in it to c.
 func decode[R any](c *Client, k wire.Key, o wire.Opaque) (R, error) {
-	return decodeBound[R](c, o, func() string { return "result of " + k.String() })
+	return decodeBound[R](c, o, func() string { return "result of " + k.Short() })
 }
 
 // decodeBound is like decodeAs, but also binds any futures and actors in the value to c.

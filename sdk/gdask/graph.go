@@ -359,5 +359,5 @@ func (c *Client) warnIfLarge(s *graphSize) {
 	}
 	c.logger.Warn("sending a large graph; scatter large values first and pass their futures",
 		"size", units.FormatBytes(s.bytes), "threshold", units.FormatBytes(c.largeGraphBytes),
-		"largest task", s.largestTask.Key.String(), "largest argument", what)
+		"largest task", s.largestTask.Key.Short(), "largest argument", what)
 }

@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -71,7 +70,7 @@ func (d *Dashboard) failedTasksJSON(ctx context.Context, _ *http.Request) (any, 
 // newFailedTask converts f for display, redacting any secrets in its error.
 func newFailedTask(f *state.FailedTask) status.FailedTask {
 	return status.FailedTask{
-		Key: history.ShownKey(f.Key), Time: f.At, Client: f.Client, ClientConnected: !f.ClientLeft, Workers: f.Workers(), Forgotten: !f.Known,
+		Key: f.Key.Short(), Time: f.At, Client: f.Client, ClientConnected: !f.ClientLeft, Workers: f.Workers(), Forgotten: !f.Known,
 		Error: secrets.RedactText(f.Text()), Traceback: secrets.RedactText(f.TracebackText), Dependents: firstKeys(f.Dependents),
 	}
 }

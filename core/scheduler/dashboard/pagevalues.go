@@ -18,7 +18,7 @@ type fact struct {
 func firstKeys(keys []wire.Key) []string {
 	texts := make([]string, min(len(keys), maxRows))
 	for i := range texts {
-		texts[i] = keys[i].String()
+		texts[i] = keys[i].Short()
 	}
 	return texts
 }

@@ -68,7 +68,7 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	}
 	for _, k := range keys { // off the loop, since there may be a million
 		if name := k.String(); s.matches(name) {
-			s.offer(tasks, status.Part{Text: name, Page: diagnosis.TaskPage(name)}, name)
+			s.offer(tasks, status.Part{Text: k.Short(), Page: diagnosis.TaskPage(k.Short())}, name)
 		}
 	}
 	slices.SortFunc(tasks.Links, func(a, b status.Part) int { return cmp.Compare(a.Text, b.Text) })

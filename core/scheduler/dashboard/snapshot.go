@@ -111,7 +111,7 @@ func (s *streamRuns) describe() taskStream {
 				Compute: toMicroseconds(r.Compute), Transfer: optionalPhase(r.Transfer), Disk: optionalPhase(r.Disk),
 			}
 			if r.Key != "" {
-				all[i].Key = history.ShownKey(r.Key)
+				all[i].Key = r.Key.Short()
 			}
 		}
 		return all

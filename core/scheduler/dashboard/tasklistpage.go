@@ -49,7 +49,7 @@ func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, erro
 
 func (d *Dashboard) taskRow(k wire.Key) taskRow {
 	t, _ := d.loop.Machine.TaskSummary(k)
-	row := taskRow{Key: k.String(), State: t.State.String(), Bytes: -1}
+	row := taskRow{Key: k.Short(), State: t.State.String(), Bytes: -1}
 	if t.State == state.Memory {
 		row.Bytes = max(t.Nbytes, 0)
 	}

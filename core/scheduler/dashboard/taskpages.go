@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -41,7 +42,7 @@ func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	data := taskPage{Key: r.name}
+	data := taskPage{Key: key.Short()}
 	var runs []history.StreamRun
 	var groups []status.ErrorGroup
 	err = d.loop.Read(ctx, func() {
@@ -51,9 +52,9 @@ func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
 	})
 	data.addPast(runs, redactErrors(groups))
 	if err == nil && data.Kind == "" {
-		err = noTask(r.name)
+		err = noTask(data.Key)
 	}
-	return page{"task", "Task " + r.name, data}, err
+	return page{"task", "Task " + data.Key, data}, err
 }
 
 // readTask fills in the scheduler's record of a task or of its failure.
@@ -68,7 +69,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 	} else if f, failed := m.Failure(key); failed {
 		workers, data.Text, data.Traceback = f.Workers(), f.Text(), f.TracebackText
 		if f.Key != key {
-			data.Blame = f.Key.String()
+			data.Blame = f.Key.Short()
 		}
 	} else {
 		return
@@ -87,7 +88,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup) {
 	length := func(phase [2]float64) float64 { return phase[1] - phase[0] }
 	for i := range runs {
-		if r := &runs[i]; r.Key != "" && r.Key.String() == p.Key {
+		if r := &runs[i]; r.Key != "" && r.Key.Short() == p.Key {
 			p.Kind = r.Kind
 			p.Runs = append(p.Runs, taskRun{r.Compute[0], status.WorkerPart(r.Worker, r.Address), length(r.Compute), length(r.Transfer), length(r.Disk), r.Failed})
 		}
@@ -111,7 +112,7 @@ func (p *taskPage) setTask(t *state.TaskInfo) {
 	p.Dependencies, p.Dependents = firstKeys(t.Dependencies), firstKeys(t.Dependents)
 	p.Text, p.Traceback = t.ExceptionText, t.TracebackText
 	if t.State == state.Erred && t.Blame != t.Key {
-		p.Blame = t.Blame.String()
+		p.Blame = t.Blame.Short()
 	}
 	size := ""
 	if t.State == state.Memory {
@@ -123,7 +124,7 @@ func (p *taskPage) setTask(t *state.TaskInfo) {
 	}
 	p.Facts = []fact{
 		{"State", t.State.String()},
-		{"Group", t.Group},
+		{"Group", shorten.Name(t.Group, history.MaxName)},
 		{"Runtime", t.Runtime},
 		{"Program", t.Program},
 		{"Result type", t.Typename},
@@ -138,18 +139,17 @@ func (p *taskPage) setTask(t *state.TaskInfo) {
 }
 
 func (d *Dashboard) taskStackPage(ctx context.Context, r pageRequest) (page, error) {
-	name := r.name
-	key, err := d.loop.FindKey(ctx, name)
+	key, err := d.loop.FindKey(ctx, r.name)
 	if err != nil {
 		return page{}, err
 	}
 	known := false
 	err = d.loop.Read(ctx, func() { _, known = d.loop.Machine.State(key) })
 	if err == nil && !known {
-		err = noTask(name)
+		err = noTask(key.Short())
 	}
 	if err != nil {
 		return page{}, err
 	}
-	return d.stacksPage(ctx, "Call stack of "+name, []wire.Key{key})
+	return d.stacksPage(ctx, "Call stack of "+key.Short(), []wire.Key{key})
 }

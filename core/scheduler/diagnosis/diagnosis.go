@@ -129,10 +129,7 @@ const maxOfOneSort = 3
 func (f *facts) unrunnable() (reasons []status.Reason) {
 	for _, h := range f.m.HeldBack() {
 		if h.Missing != "" && len(f.workers) > 0 && len(reasons) < maxOfOneSort {
-			example := status.Part{Text: h.Prefix, Page: TaskPage(h.Example.String())}
-			if len(h.Example) > history.MaxShownKey {
-				example = kindPart(h.Prefix)
-			}
+			example := status.Part{Text: h.Prefix, Page: TaskPage(h.Example.Short())}
 			reasons = append(reasons, status.NewReason("no-worker-fits", status.Problem, "%v cannot run on any connected worker: "+
 				"tasks such as %v need %v, and %v",
 				status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "no-worker"})},

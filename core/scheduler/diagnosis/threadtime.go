@@ -166,7 +166,7 @@ func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
 	}
 	if running := f.m.Running(f.now); f.goesOn && len(running) > 0 && running[0].Kind == kind && running[0].Seconds >= minSeconds {
 		longest := running[0]
-		r = r.And("; %v has been running for %v on worker %v", status.Part{Text: longest.Key.String(), Page: TaskPage(longest.Key.String())},
+		r = r.And("; %v has been running for %v on worker %v", status.Part{Text: longest.Key.Short(), Page: TaskPage(longest.Key.Short())},
 			units.FormatSeconds(longest.Seconds), status.WorkerPart(longest.Worker, longest.Address))
 	}
 	return []status.Reason{r.WithAdvice("Split this work into more tasks, or use fewer workers.")}

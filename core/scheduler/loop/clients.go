@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
@@ -70,12 +71,12 @@ func (l *Loop) addClient(m *wire.RegisterClient, c *wire.Conn) *Client {
 	return client
 }
 
-// maxProcessText is the length, in characters, to which a client's process description is
+// maxProcessText is the length, in bytes, to which a client's process description is
 // truncated.
 const maxProcessText = 200
 
 func (l *Loop) describeClient(client *Client, m *wire.RegisterClient) {
-	client.Program = fmt.Sprintf("%.*s", maxProcessText, m.Process)
+	client.Program = shorten.Name(m.Process, maxProcessText)
 	client.weight = m.Weight
 	l.Apply(state.AddClient{ID: m.Client, Program: client.Program, Weight: m.Weight})
 	l.recordClient(client)

@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -21,8 +22,8 @@ import (
 
 // ServeClient registers a client and reads its stream until the stream closes.
 func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
-	if refusal := l.refuseRelease("client", m.Versions); refusal != "" {
-		l.Log.Warn("client rejected", "client", m.Client, "address", c.NetConn().RemoteAddr(), "reason", refusal)
+	if refusal := cmp.Or(l.refuseRelease("client", m.Versions), refuseLongName("client name", m.Client)); refusal != "" {
+		l.Log.Warn("client rejected", "client", loggedName(m.Client), "address", c.NetConn().RemoteAddr(), "reason", refusal)
 		if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Error: refusal}}); err != nil {
 			l.Log.Debug("client disconnected during registration", "client", m.Client, "error", err)
 		}

@@ -3,12 +3,13 @@ package loop
 import (
 	"context"
 
+	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
 // FindKey resolves a task key typed by a user or taken from a URL. Most keys are plain
-// strings; others, such as ('x', 1), are matched by their printed form. It must not be
-// called on the loop.
+// strings; others, such as ('x', 1), are matched by their printed form, and long keys also
+// by their shortened form. It must not be called on the loop.
 func (l *Loop) FindKey(ctx context.Context, text string) (wire.Key, error) {
 	key := wire.StrKey(text)
 	var others []wire.Key
@@ -21,8 +22,9 @@ func (l *Loop) FindKey(ctx context.Context, text string) (wire.Key, error) {
 			others = append(append(others, f.Key), f.Dependents...)
 		}
 	})
+	isShortened := shorten.IsName(text)
 	for _, other := range others { // off the loop, since there may be a million keys
-		if other.String() == text {
+		if other.String() == text || isShortened && other.Short() == text {
 			return other, err
 		}
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/core/scheduler/state/history"
 )
 
 // watchdogTopic is the event topic for stuck and slow tasks.
@@ -14,7 +13,7 @@ const watchdogTopic = "watchdog"
 // reportAlarm records an event that explains the state of a stuck or slow task. Stuck
 // tasks are also logged as warnings.
 func (l *Loop) reportAlarm(a *state.Alarm) {
-	key, on := history.ShownKey(a.Task.Key), a.Task.ProcessingOn
+	key, on := a.Task.Key.Short(), a.Task.ProcessingOn
 	action := "slow-task"
 	if a.Stuck {
 		action = "stuck-task"

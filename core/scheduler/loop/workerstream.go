@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -25,7 +26,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	w.Context, w.cancel = context.WithCancelCause(l.ctx)
 	defer w.cancel(nil)
 	w.SetLastSeen(w.Joined)
-	refusal := l.refuseRelease("worker", m.Versions)
+	refusal := cmp.Or(l.refuseRelease("worker", m.Versions), w.refuseLongNames())
 	var interval float64
 	err := l.Do(l.ctx, func() {
 		if refusal == "" {
@@ -67,7 +68,7 @@ func (l *Loop) answerRegistration(w *Worker, m *wire.RegisterWorker, refusal str
 	reply := &wire.RegisterWorkerReply{Status: "OK", Time: message.UnixNow(), HeartbeatInterval: interval, Epoch: l.Epoch}
 	if refusal != "" {
 		reply.Status, reply.Message = "error", refusal
-		l.Log.Warn("worker rejected", "address", w.Address, "name", w.Name, "reason", refusal)
+		l.Log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
 	}
 	l.Requests.AssignPlugins(&Worker{GDask: w.GDask, Registration: m}, reply) // the loop may already be changing w
 	if err := w.conn.SendValue(reply); err != nil {

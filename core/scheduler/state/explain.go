@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
@@ -20,6 +21,8 @@ const (
 	maxExplanationLines  = 20
 	maxExplainedInputs   = 3
 	maxExplainedPrograms = 3
+	// maxExplanationLine is the number of bytes kept per line, which may quote an error message.
+	maxExplanationLine = 8000
 	// maxExplainedWorkers is the number of absent workers that are named.
 	maxExplainedWorkers = 5
 )
@@ -51,12 +54,7 @@ type explainer struct {
 }
 
 func (x *explainer) addLine(format string, a ...any) {
-	for i := range a {
-		if k, ok := a[i].(wire.Key); ok {
-			a[i] = history.ShownKey(k)
-		}
-	}
-	x.lines = append(x.lines, fmt.Sprintf(format, a...))
+	x.lines = append(x.lines, shorten.Text(fmt.Sprintf(format, a...), maxExplanationLine))
 }
 
 // sinceText formats t along with the time elapsed since then.
@@ -85,7 +83,7 @@ func (x *explainer) unknown(k wire.Key) {
 			k, x.sinceText(last.Time), last.Stimulus)
 		return
 	}
-	if x.function(k.String()) {
+	if x.function(history.KindName(k.String())) {
 		return
 	}
 	x.addLine("%v is unknown: it was never submitted, or it was forgotten and is no longer in the transition log%s", k, x.similarKey(k))
@@ -98,6 +96,9 @@ const maxComparedKeys = 20_000
 func (x *explainer) similarKey(k wire.Key) string {
 	names := make([]string, 0, min(x.m.tasks.Len(), maxComparedKeys))
 	for other := range x.m.tasks.All() {
+		if len(other.key) > 2*suggest.MaxWord {
+			continue
+		}
 		if names = append(names, other.key.String()); len(names) == maxComparedKeys {
 			break
 		}
@@ -150,7 +151,7 @@ func (x *explainer) waiting(t *task) {
 		if d := t.dependencies[i].task; d.state != Memory {
 			missing = append(missing, d)
 			if len(names) < maxExplainedInputs {
-				names = append(names, history.ShownKey(d.key))
+				names = append(names, d.key.Short())
 			}
 		}
 	}

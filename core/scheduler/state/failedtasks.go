@@ -100,9 +100,9 @@ func (x *explainer) failed(k wire.Key) bool {
 			return false
 		}
 	}
-	what := k.String()
-	if f.Key != k && f.Key.String() != what {
-		what += " failed because it depends on " + f.Key.String() + ", which"
+	what := k.Short()
+	if f.Key != k && f.Key.Short() != what {
+		what += " failed because it depends on " + f.Key.Short() + ", which"
 	}
 	where := ""
 	if workers := f.Workers(); len(workers) > 0 {

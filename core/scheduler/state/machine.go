@@ -294,7 +294,7 @@ type Defect struct {
 }
 
 // String returns the description and the key.
-func (d Defect) String() string { return d.What + ": " + d.Key.String() }
+func (d Defect) String() string { return d.What + ": " + d.Key.Short() }
 
 // IsTransition reports whether d is an impossible transition.
 func (d *Defect) IsTransition() bool { return d.From != d.To }

@@ -297,7 +297,7 @@ func (m *Machine) endGraphSpans() {
 
 func (m *Machine) traceRun(t *task, w *worker, r *history.Run, cause *failure.Cause) {
 	s := RunSpan{
-		Graph: t.rare.graph.Number, Key: strings.Clone(history.ShownKey(t.key)), Kind: r.Kind, Worker: w.registration.Name,
+		Graph: t.rare.graph.Number, Key: strings.Clone(t.key.Short()), Kind: r.Kind, Worker: w.registration.Name,
 		Attempt: 1 + t.rare.retried + len(t.rare.deaths), Phases: slices.Clone(r.Phases), At: m.event.now, Bytes: r.Bytes,
 	}
 	if cause != nil {

@@ -488,7 +488,7 @@ func (e RestartRecoveredShuffles) apply(m *Machine) {
 	}
 	for _, barrier := range m.tasks.Get(e.Key).barriers() {
 		if s := m.shuffles.shuffleOf(barrier); s != nil && s.recovered {
-			m.shuffles.restart(s, "task "+e.Key.String()+" failed after the scheduler restarted")
+			m.shuffles.restart(s, "task "+e.Key.Short()+" failed after the scheduler restarted")
 		}
 	}
 }

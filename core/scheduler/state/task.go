@@ -155,7 +155,7 @@ func (t *task) lostDependenciesReason() string {
 	if t.rare != nil && t.rare.lostReason != "" {
 		return t.rare.lostReason
 	}
-	return "the last copy of " + t.key.String() + " was lost and cannot be recomputed; scatter it again"
+	return "the last copy of " + t.key.Short() + " was lost and cannot be recomputed; scatter it again"
 }
 
 func (s *shared) sizeOf(t *task) int64 {

@@ -164,7 +164,7 @@ func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
 		d := m.tasks.Get(k)
 		switch {
 		case d == nil:
-			t.markLostDependencies("task " + t.key.String() + " depends on " + k.String() +
+			t.markLostDependencies("task " + t.key.Short() + " depends on " + k.Short() +
 				", which is not known to the scheduler; submit it together with the task, or keep a future for it")
 		case d.is(flagLostDependencies) && d.state == Released: // a result in memory is usable even if its inputs are lost
 			t.markLostDependencies(d.lostDependenciesReason())
@@ -415,8 +415,8 @@ func describeCycle(tasks []*task) string {
 			fmt.Fprintf(&b, "(%d more), ", len(tasks)-i)
 			break
 		}
-		b.WriteString(t.key.String() + " depends on ")
+		b.WriteString(t.key.Short() + " depends on ")
 	}
-	b.WriteString(tasks[0].key.String() + "; remove one of these dependencies")
+	b.WriteString(tasks[0].key.Short() + "; remove one of these dependencies")
 	return b.String()
 }

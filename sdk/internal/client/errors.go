@@ -86,7 +86,7 @@ type WorkerDeath = wire.WorkerDeath
 
 // Error returns the scheduler's message, which names the task and the last worker.
 func (e *KilledWorkerError) Error() string {
-	if strings.Contains(e.Task.Message, e.Task.Key.String()) {
+	if strings.Contains(e.Task.Message, e.Task.Key.Short()) {
 		return e.Task.Message
 	}
 	return e.Task.Error()
@@ -130,7 +130,7 @@ func (e *FuturesCancelledError) Error() string {
 				fmt.Fprintf(&text, " and %d more", len(keys)-i)
 				break
 			}
-			text.WriteString(" " + k.String())
+			text.WriteString(" " + k.Short())
 		}
 	}
 	return text.String()

@@ -132,9 +132,9 @@ func (p *planner) cycleError(stack []frame, i int) error {
 	var names []string
 	for _, f := range stack {
 		if f.task == i || len(names) > 0 {
-			names = append(names, p.tasks[f.task].Key.String())
+			names = append(names, p.tasks[f.task].Key.Short())
 		}
 	}
-	names = append(names, p.tasks[i].Key.String())
+	names = append(names, p.tasks[i].Key.Short())
 	return fmt.Errorf("client: dependency cycle: %s; a task cannot depend on its own result", strings.Join(names, " -> "))
 }

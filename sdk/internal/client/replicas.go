@@ -19,7 +19,7 @@ type CopiesError struct {
 func (e *CopiesError) Error() string {
 	names := make([]string, 0, 5)
 	for _, k := range e.Keys[:min(len(e.Keys), 5)] {
-		names = append(names, k.String())
+		names = append(names, k.Short())
 	}
 	return fmt.Sprintf("client: %s: %d keys are not in memory or have no eligible worker, including %s; wait for their "+
 		"futures and check that workers are running",

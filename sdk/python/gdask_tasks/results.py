@@ -112,8 +112,11 @@ def describe_error(run: int, error: BaseException, start: int) -> Result:
     while traceback is not None and is_internal(traceback.tb_frame.f_code.co_filename):
         traceback = traceback.tb_next
     failure: Failure = {"text": message["exception_text"], "exception": message["exception"].data, "errors": errors_for_go(error)}
+    limit = dask.config.get("distributed.admin.max-error-length")
+    if omitted := str(error)[limit:]:  # Dask cuts the message there without saying how much is missing
+        failure["text"] += f" ... ({len(omitted.encode(errors='replace'))} B more)"
     try:
-        if len(pickled := dask_pickle.dumps(traceback)) <= dask.config.get("distributed.admin.max-error-length"):
+        if len(pickled := dask_pickle.dumps(traceback)) <= limit:
             failure["pickled_traceback"] = pickled
     except Exception:  # the formatted traceback is still sent
         pass

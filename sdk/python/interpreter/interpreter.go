@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -218,12 +219,11 @@ func Ask(ctx context.Context, named, key string, env []string, script string, ar
 // line. Otherwise it is the whole output, such as a wrapper script's report that it found
 // no interpreter.
 func problem(stderr string) string {
+	const most = 2000
 	if strings.Contains(stderr, "Traceback (most recent call last)") || strings.Contains(stderr, "Error: ") {
-		return lastLine(stderr)
+		return shorten.Text(lastLine(stderr), most)
 	}
-	const most = 500
-	text := strings.Join(strings.Fields(stderr), " ")
-	return text[:min(len(text), most)]
+	return shorten.Text(strings.Join(strings.Fields(stderr), " "), most)
 }
 
 func lastLine(s string) string {

@@ -134,7 +134,7 @@ func (m *metadata) get(path []wire.Key) (any, bool, error) {
 func joinKeys(path []wire.Key) string {
 	names := make([]string, len(path))
 	for i, k := range path {
-		names[i] = k.String()
+		names[i] = k.Short()
 	}
 	return strings.Join(names, "/")
 }

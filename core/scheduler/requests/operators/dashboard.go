@@ -129,7 +129,7 @@ func readCallStacks(worker string, b []byte) (stacks []dashboard.CallStack) {
 		if value, b, err = message.NextValue(b); err != nil {
 			return stacks
 		}
-		stack := dashboard.CallStack{Worker: worker, Key: key.String()}
+		stack := dashboard.CallStack{Worker: worker, Key: key.Short()}
 		texts, _ := message.Elements(wire.Opaque{Raw: value})
 		for _, t := range texts {
 			stack.Texts = append(stack.Texts, message.Text(t))

@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -49,7 +50,7 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 		}
 		seen[k] = true
 		meant := k
-		if text, _ := k.Str(); strings.HasPrefix(text, "(") { // a tuple key typed by a user, such as a collection chunk
+		if text, _ := k.Str(); strings.HasPrefix(text, "(") || shorten.IsName(text) { // a tuple key or a long key, as it is displayed
 			var err error
 			if meant, err = c.Loop.FindKey(c.Ctx, text); err != nil {
 				return nil, fmt.Errorf("explain %v: %w", k, err)

@@ -2,12 +2,12 @@ package failure
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
+	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -22,7 +22,7 @@ const (
 	// maxDependentKey is the maximum key length of a recorded dependent. Dependents with
 	// longer keys are skipped.
 	maxDependentKey = 1 << 10
-	// maxSummary is the maximum length of a one-line key or error summary.
+	// maxSummary is the maximum length of a one-line error summary.
 	maxSummary = 300
 )
 
@@ -45,7 +45,7 @@ type Task struct {
 func NewTask(c *Cause, now time.Time, client string, erredOn []string) *Task {
 	return &Task{
 		Key: c.Key, At: now, Client: client, ErredOn: slices.Clone(erredOn),
-		ExceptionText: shorten(c.ExceptionText), TracebackText: shorten(c.TracebackText), Deaths: c.Deaths,
+		ExceptionText: shorten.Text(c.ExceptionText, maxText), TracebackText: shorten.Text(c.TracebackText, maxText), Deaths: c.Deaths,
 	}
 }
 
@@ -81,13 +81,18 @@ func (t *Task) Workers() []string {
 }
 
 // Text returns the error message, including the latest details of each worker death.
-func (t *Task) Text() string { return shorten(describeFailure(t.ExceptionText, t.Deaths)) }
+func (t *Task) Text() string {
+	return shorten.Text(describeFailure(t.ExceptionText, t.Deaths), maxText)
+}
 
 // Summary returns the first line of the error, truncated if necessary.
 func (t *Task) Summary() string { return cmp.Or(oneLine(t.ExceptionText), "no error message") }
 
 // Name returns the key as a single line, truncated if necessary.
-func (t *Task) Name() string { return oneLine(t.Key.String()) }
+func (t *Task) Name() string {
+	line, _, _ := strings.Cut(strings.TrimSpace(t.Key.Short()), "\n")
+	return line
+}
 
 // oneLine returns the first line of text, truncated to maxSummary bytes.
 func oneLine(text string) string {
@@ -101,19 +106,6 @@ func oneLine(text string) string {
 // size returns the total size in bytes of the immutable fields that can be large.
 func (t *Task) size() int {
 	return len(t.Key) + len(t.Client) + len(t.ExceptionText) + len(t.TracebackText)
-}
-
-// shorten elides the middle of a long string. Both ends matter: an error starts with what
-// happened, and a Python traceback ends with the failing call.
-func shorten(text string) string {
-	if len(text) <= maxText {
-		return text
-	}
-	first, last := beginning(text, maxText/2), text[len(text)-maxText/2:]
-	for len(last) > 0 && !utf8.RuneStart(last[0]) {
-		last = last[1:]
-	}
-	return fmt.Sprintf("%s\n... %d bytes omitted ...\n%s", first, len(text)-len(first)-len(last), last)
 }
 
 // beginning returns a prefix of text that is at most n bytes long and does not split a rune.

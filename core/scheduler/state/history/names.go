@@ -3,14 +3,15 @@ package history
 import (
 	"strings"
 
-	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/helper/shorten"
 )
 
 const (
 	// maxKindName is the length in bytes at which the name of a task prefix is cut.
 	maxKindName = 200
-	// MaxShownKey is the length in bytes at which a displayed key is cut.
-	MaxShownKey = 1000
+	// MaxName is the maximum length in bytes of the name or address of a worker, the ID of
+	// a client, and the displayed name of a task group.
+	MaxName = 1000
 )
 
 // KindName returns the name under which a task prefix is kept and displayed. It is short,
@@ -19,15 +20,5 @@ func KindName(prefix string) string {
 	if prefix == Others {
 		return "others"
 	}
-	return strings.ToValidUTF8(cut(prefix, maxKindName), "?")
-}
-
-// ShownKey returns a key for display.
-func ShownKey(k wire.Key) string { return cut(k.String(), MaxShownKey) }
-
-func cut(text string, limit int) string {
-	if len(text) <= limit {
-		return text
-	}
-	return strings.ToValidUTF8(text[:limit], "") + "…"
+	return strings.ToValidUTF8(shorten.Name(prefix, maxKindName), "?")
 }

@@ -64,7 +64,7 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	start := time.Now()
 	v, err := w.programs.Gather(ctx, g.Program, g.Peer, g.Keys[0])
 	if err != nil {
-		w.logs.Debug("program host failed to fetch value", "peer", g.Peer, "key", g.Keys[0].String(), "error", err)
+		w.logs.Debug("program host failed to fetch value", "peer", g.Peer, "key", g.Keys[0].Short(), "error", err)
 		return nil
 	}
 	took := time.Since(start)
@@ -87,7 +87,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	case (refused || noRoom) && len(keys) > 1: // find out which key failed
 		return w.gatherOneByOne(ctx, result)
 	case refused || noRoom:
-		w.logs.Warn("failed to fetch value from peer", "peer", peer, "key", keys[0].String(), "error", err)
+		w.logs.Warn("failed to fetch value from peer", "peer", peer, "key", keys[0].Short(), "error", err)
 		result.Items = []state.Item{{Key: keys[0], Err: err}}
 		return result
 	case err != nil:

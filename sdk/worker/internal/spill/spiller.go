@@ -168,7 +168,7 @@ func (s *Spiller) spill(order *state.Spill) {
 		text := err.Error()
 		if s.problem.Swap(&text) == nil { // retries continue for as long as the disk is full
 			s.settings.Logger.Error("failed to spill value; keeping it in memory and retrying later",
-				"key", order.Key.String(), "bytes", order.Nbytes, "error", err)
+				"key", order.Key.Short(), "bytes", order.Nbytes, "error", err)
 		}
 		s.settings.Post(&state.SpillFailed{Spill: *order})
 	}
@@ -181,7 +181,7 @@ func (s *Spiller) logOnce(order *state.Spill, err error) {
 	s.logged[order.Type] = true
 	s.mu.Unlock()
 	if !logged {
-		s.settings.Logger.Warn("cannot spill values of this type; keeping them in memory", "type", order.Type, "key", order.Key.String(), "error", err)
+		s.settings.Logger.Warn("cannot spill values of this type; keeping them in memory", "type", order.Type, "key", order.Key.Short(), "error", err)
 	}
 }
 
@@ -262,7 +262,7 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 		return nil
 	}
 	if _, impossible := errors.AsType[*task.CodecError](err); !impossible {
-		s.settings.Logger.Error("failed to spill large result; keeping it in memory", "key", d.Key.String(), "bytes", d.Nbytes, "error", err)
+		s.settings.Logger.Error("failed to spill large result; keeping it in memory", "key", d.Key.Short(), "bytes", d.Nbytes, "error", err)
 		return nil
 	}
 	if _, err := values.Encode(d.Data); err != nil {

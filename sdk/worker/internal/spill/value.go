@@ -172,6 +172,6 @@ func (v *Value) StaysOnDisk() bool { return v.mapped.Load() }
 // Lost logs that the file is unreadable and returns the event that makes the scheduler
 // recompute the value.
 func (v *Value) Lost(key wire.Key, err error) state.Lost {
-	v.spiller.settings.Logger.Error("failed to read spilled value; discarding it", "key", key.String(), "error", err)
+	v.spiller.settings.Logger.Error("failed to read spilled value; discarding it", "key", key.Short(), "error", err)
 	return state.Lost{Key: key, From: v}
 }

@@ -30,7 +30,7 @@ func (w *workConnection) rejoin(key wire.Key) {
 	id, run, secessions := w.runs[i].id, w.runs[i].run, w.runs[i].secessions
 	w.programHost.wg.Go(func() {
 		if _, err := w.programHost.request(w.programHost.ctx, programhost.OpRejoin, id, wire.Opaque{}); err != nil {
-			w.programHost.worker.logger.Warn("failed to reacquire slot; task is continuing without one", "key", key.String(), "error", err)
+			w.programHost.worker.logger.Warn("failed to reacquire slot; task is continuing without one", "key", key.Short(), "error", err)
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
