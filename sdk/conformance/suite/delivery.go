@@ -63,7 +63,7 @@ func (e *env) workerOptions() ([]byte, error) {
 	if _, err := programs.OpenStore(store); err != nil { // for example, it is mounted with noexec
 		store = programs.StoreOptions{}
 	}
-	return json.Marshal(worker.Options{Programs: store})
+	return json.Marshal(worker.Options{Programs: store, Security: clusterSecurity()})
 }
 
 // deliver answers a program_find or program_read request.

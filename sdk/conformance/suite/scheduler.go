@@ -2,6 +2,7 @@ package suite
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net"
 	"sync"
@@ -11,6 +12,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
+	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -37,6 +40,15 @@ type scheduler struct {
 // heartbeat is the heartbeat interval sent to workers, in seconds.
 const heartbeat = 0.1
 
+// clusterSecurity holds the token of the suite's schedulers and workers on systems that
+// cannot identify local users. Elsewhere it is empty, since no token is needed.
+var clusterSecurity = sync.OnceValue(func() security.Options {
+	if peeruid.IdentifiesTCP() {
+		return security.Options{}
+	}
+	return security.Options{Token: rand.Text()}
+})
+
 // newScheduler starts a scheduler that listens on loopback until the case finishes.
 func (e *env) newScheduler(ctx context.Context) (*scheduler, error) {
 	set, err := comm.NewSet(comm.TCP())
@@ -51,8 +63,12 @@ func (e *env) newScheduler(ctx context.Context) (*scheduler, error) {
 		set: set, ln: ln, sessions: &record[*session]{},
 		byAddr: map[string]*session{}, data: map[wire.Key]wire.Opaque{}, requests: map[wire.Key]int{},
 	}
-	s.pool = wire.NewPool(func(ctx context.Context, address string) (net.Conn, error) { return set.Dial(ctx, address) }, wire.Settings{}, 0)
-	s.server = &wire.Server{Logger: hclog.NewNullLogger(), Handle: s.serveRequest}
+	var settings wire.Settings
+	if o := clusterSecurity(); o.Token != "" {
+		settings.Access = o.Access()
+	}
+	s.pool = wire.NewPool(func(ctx context.Context, address string) (net.Conn, error) { return set.Dial(ctx, address) }, settings, 0)
+	s.server = &wire.Server{Settings: settings, Logger: hclog.NewNullLogger(), Handle: s.serveRequest}
 	s.wg.Go(func() { s.server.Serve(context.WithoutCancel(ctx), ln) }) // until the listener is closed
 	e.atEnd(s.close)
 	return s, nil

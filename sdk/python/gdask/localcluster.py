@@ -16,7 +16,7 @@ from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import dashboardlink, command, commandline, pythonoptions, security, thisprogram, workerchoice, workershere
+from gdask import command, commandline, dashboardlink, pythonoptions, security, thisprogram, workerchoice, workershere
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 

@@ -56,7 +56,8 @@ def look_up(scheduler: str) -> None:
     with suppress(ImportError, OSError, subprocess.TimeoutExpired):  # the default token needs neither the package nor the command
         from gdask import command
 
-        output = subprocess.run([command.find(), "env", scheduler], capture_output=True, text=True, check=False, timeout=_LOOKUP_SECONDS).stdout
+        arguments = [command.find(), "env", scheduler]
+        output = subprocess.run(arguments, capture_output=True, text=True, check=False, timeout=_LOOKUP_SECONDS).stdout
         token = dict(word.split("=", 1) for word in shlex.split(output) if "=" in word).get("GDASK_TOKEN")
         if token and (_remembered or token != own()):
             remember(scheduler, token)
