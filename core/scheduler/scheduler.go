@@ -95,7 +95,8 @@ func New(o Options) (*Scheduler, error) {
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.pool = wire.NewPool(s.dial, o.Wire, 0)
-	if s.traces = s.newExporter(); s.traces != nil {
+	if traces := tracing.NewOptions(o.OTLPEndpoint, os.Getenv, s.log); traces != nil {
+		s.traces = tracing.NewExporter(traces, o.Version, s.log)
 		o.State = new(*o.State)
 		o.State.Trace = true
 	}
@@ -110,20 +111,6 @@ func New(o Options) (*Scheduler, error) {
 	}
 	s.loop.Requests = s.requests
 	return s, nil
-}
-
-// newExporter returns the trace exporter, or nil if tracing is disabled. Invalid
-// environment variables do not prevent startup, since they may be intended for other
-// programs.
-func (s *Scheduler) newExporter() *tracing.Exporter {
-	o, err := tracing.NewOptions(s.options.OTLPEndpoint, os.Getenv)
-	if err != nil {
-		s.log.Warn("tracing disabled", "error", err)
-	}
-	if o.URL == "" {
-		return nil
-	}
-	return tracing.NewExporter(o, s.log)
 }
 
 // Start binds the listen addresses, starts the HTTP server, and returns once clients and

@@ -210,7 +210,7 @@ func (o Options) WithDefaults() (_ Options, err error) {
 	}
 	if e := o.OTLPEndpoint; e != "" && e != tracing.Off {
 		if err := tracing.CheckEndpoint(e); err != nil {
-			return o, field.Errorf("scheduler: invalid %s %q: %w", field.Name("OTLPEndpoint"), e, err)
+			return o, field.Errorf("scheduler: invalid %s %q: %w", field.Name("OTLPEndpoint"), tracing.RedactEndpoint(e), err)
 		}
 	}
 	if o.LogLength < 0 || o.TaskStreamLength < 0 {

@@ -1,150 +1,226 @@
 package tracing
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"slices"
-	"sync"
+	"math/rand/v2"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	tracepb "go.opentelemetry.io/proto/slim/otlp/trace/v1"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
 const (
-	// maxQueued is the maximum number of run spans, and separately of graph spans, queued
-	// for a slow collector. Further spans are dropped so that exporting never blocks
-	// tasks.
-	maxQueued = 50_000
-	// maxBatch is the maximum number of runs, and of graphs, per request.
-	maxBatch = 2000
-
-	sendInterval = time.Second
-	sendTimeout  = 10 * time.Second
+	firstBackoff = time.Second
+	maxBackoff   = 30 * time.Second
 	closeTimeout = 2 * time.Second
 	warnInterval = time.Minute
 )
 
 // Exporter sends spans in the background.
 type Exporter struct {
-	options Options
+	options *Options
 	log     hclog.Logger
-	client  http.Client
 	ids     ids
-	warned  time.Time
+	queue   queue
 
-	mu      sync.Mutex
-	graphs  []state.GraphSpan
-	runs    []state.RunSpan
-	dropped int
+	// Only Run uses the remaining fields.
+	encoder    *encoder
+	client     *client
+	backoff    time.Duration // delay after the last request, before jitter; 0 unless it failed transiently
+	backoffEnd time.Time
+	throttled  time.Time // end of the collector's Retry-After delay
+	warnings   map[string]*warning
 }
 
-// NewExporter returns an Exporter. It sends spans only while Run is running.
-func NewExporter(o Options, log hclog.Logger) *Exporter {
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment}
-	return &Exporter{options: o, log: log, client: http.Client{Transport: transport, Timeout: sendTimeout}, ids: newIDs()}
+// warning accumulates the occurrences of one log message.
+type warning struct {
+	logged  time.Time
+	reason  string
+	dropped int // spans dropped since it was logged
 }
 
-// Add queues spans without blocking.
+// Warnings are rate-limited separately, so that one kind does not hide another.
+const (
+	warnRetrying  = "failed to export traces; retrying"
+	warnFailed    = "failed to export traces"
+	warnRejected  = "collector rejected spans"
+	warnCollector = "collector accepted spans with a warning"
+	warnQueueFull = "trace export queue is full"
+)
+
+// NewExporter returns an Exporter that identifies itself with the given gdask version. It
+// sends spans only while Run is running.
+func NewExporter(o *Options, version string, log hclog.Logger) *Exporter {
+	ids := newIDs()
+	return &Exporter{
+		options: o, log: log, ids: ids, queue: queue{limit: o.queueSize, batch: o.batchSize, wake: make(chan struct{}, 1)},
+		encoder: newEncoder(o, ids, version), client: newClient(o, version), warnings: map[string]*warning{},
+	}
+}
+
+// Add queues the spans of sampled traces. It never waits for the collector: if the queue
+// is full, the spans are dropped.
 func (e *Exporter) Add(graphs []state.GraphSpan, runs []state.RunSpan) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.graphs, e.runs = addUpTo(e.graphs, graphs, &e.dropped), addUpTo(e.runs, runs, &e.dropped)
+	e.queue.add(graphs, runs, func(graph uint64) bool { return e.options.ratio == 1 || sampled(e.ids.trace(graph), e.options.ratio) })
 }
 
-func addUpTo[T any](queue, more []T, dropped *int) []T {
-	n := min(len(more), maxQueued-len(queue))
-	*dropped += len(more) - n
-	return append(queue, more[:n]...)
-}
-
-// Run sends spans until ctx is done, and then spends a short time flushing any that remain.
+// Run sends spans until ctx is done, and then spends at most closeTimeout on any that remain.
 func (e *Exporter) Run(ctx context.Context) {
-	defer e.client.CloseIdleConnections()
-	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(closeTimeout, cancel) })()
-	tick := time.NewTicker(sendInterval)
-	defer tick.Stop()
-	for {
+	defer e.client.http.CloseIdleConnections()
+	sending, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() {
+		time.AfterFunc(closeTimeout, func() { cancel(fmt.Errorf("no response within %s of shutdown", closeTimeout)) })
+	})()
+	for ctx.Err() == nil || e.queue.len() > 0 {
+		e.waitForBatch(ctx.Done())
+		if !e.flush(sending, ctx.Done()) {
+			break
+		}
+	}
+	e.warnOfFullQueue()
+	for message, w := range e.warnings {
+		if w.dropped > 0 {
+			e.write(message, w)
+		}
+	}
+}
+
+// waitForBatch returns when a batch is full, when spans have waited long enough, or on shutdown.
+func (e *Exporter) waitForBatch(closing <-chan struct{}) {
+	var due <-chan time.Time
+	for n := e.queue.len(); n < e.options.batchSize; n = e.queue.len() {
+		e.warnOfFullQueue()
+		if n > 0 && due == nil {
+			due = time.After(e.options.delay)
+		}
 		select {
-		case <-tick.C:
-			e.flush(sending)
-		case <-ctx.Done():
-			e.flush(sending)
+		case <-e.queue.wake:
+		case <-due:
+			return
+		case <-closing:
 			return
 		}
 	}
 }
 
-// flush sends the queued spans. Spans that fail with a retryable error stay queued.
-func (e *Exporter) flush(ctx context.Context) {
-	for {
-		e.mu.Lock()
-		graphs, runs, dropped := e.graphs[:min(len(e.graphs), maxBatch)], e.runs[:min(len(e.runs), maxBatch)], e.dropped
-		e.mu.Unlock()
-		if len(graphs)+len(runs) == 0 {
-			return
+// flush sends the spans that are queued now. It returns false if it gave up because of shutdown.
+func (e *Exporter) flush(ctx context.Context, closing <-chan struct{}) bool {
+	for left := e.queue.len(); left > 0; {
+		spans := e.encoder.spans(e.queue.take())
+		for left -= len(spans); len(spans) > 0; {
+			body, n, err := e.encoder.request(spans)
+			if err != nil {
+				e.warn(warnFailed, err.Error(), n)
+			} else if err := e.deliver(ctx, closing, body, n); err != nil {
+				e.warn(warnFailed, err.Error(), len(spans)+e.queue.discard())
+				return false
+			}
+			spans = spans[n:]
 		}
-		again, err := e.send(ctx, e.request(graphs, runs))
-		if err != nil || dropped > 0 {
-			e.warn(err)
+	}
+	return true
+}
+
+// deliver sends a request with n spans, retrying transient failures. It returns an error
+// only if it gave up because of shutdown.
+func (e *Exporter) deliver(ctx context.Context, closing <-chan struct{}, body []byte, n int) error {
+	var deadline time.Time
+	last := outcome{message: "the collector is slow or unavailable"}
+	for e.pause(ctx, closing) {
+		e.warnOfFullQueue()
+		if deadline.IsZero() {
+			deadline = time.Now().Add(e.options.exportTimeout)
 		}
-		if again {
-			return
+		lastAttempt := isClosed(closing)
+		attempt, cancel := context.WithDeadlineCause(ctx, deadline, errors.New("no response"))
+		last = e.client.post(attempt, body)
+		cancel()
+		if !last.retry {
+			e.backoff = 0
+			e.report(last, n)
+			return nil
 		}
-		e.mu.Lock()
-		e.graphs, e.runs = slices.Delete(e.graphs, 0, len(graphs)), slices.Delete(e.runs, 0, len(runs))
-		e.mu.Unlock()
+		// The delays outlast this request, so dropping it does not speed up the next one.
+		e.backoff = min(max(2*e.backoff, firstBackoff), maxBackoff)
+		jitter := 0.75 + rand.Float64()/2
+		e.throttled = time.Now().Add(last.retryAfter)
+		e.backoffEnd = time.Now().Add(max(time.Duration(jitter*float64(e.backoff)), last.retryAfter))
+		if ctx.Err() != nil || lastAttempt && last.retryAfter == 0 {
+			break
+		}
+		if e.backoffEnd.After(deadline) {
+			e.warn(warnFailed, fmt.Sprintf("%s; cannot retry within %s (OTEL_BSP_EXPORT_TIMEOUT)", last.message, e.options.exportTimeout), n)
+			return nil
+		}
+		if !isClosed(closing) {
+			e.warn(warnRetrying, last.message, 0)
+		}
+	}
+	return fmt.Errorf("%s; not retrying because the scheduler is shutting down", last.message)
+}
+
+// pause waits until the next request may be sent, and returns false if there is no time
+// left for it. Shutdown cuts the backoff short, but not the collector's Retry-After.
+func (e *Exporter) pause(ctx context.Context, closing <-chan struct{}) bool {
+	if d := time.Until(e.backoffEnd); e.backoff > 0 && d > 0 {
+		select {
+		case <-time.After(d):
+		case <-closing:
+			if d = time.Until(e.throttled); d >= closeTimeout || wait.Sleep(ctx, d) != nil {
+				return false
+			}
+		}
+	}
+	return ctx.Err() == nil
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }
 
-func (e *Exporter) warn(err error) {
-	if time.Since(e.warned) < warnInterval {
-		return
+// report logs the final outcome of a request with n spans, unless it was a full success.
+func (e *Exporter) report(out outcome, n int) {
+	switch {
+	case !out.accepted:
+		e.warn(warnFailed, out.message, n)
+	case out.rejected > 0:
+		e.warn(warnRejected, out.message, int(min(out.rejected, int64(n))))
+	case out.message != "":
+		e.warn(warnCollector, out.message, 0)
 	}
-	e.mu.Lock()
-	dropped := e.dropped
-	e.dropped = 0
-	e.mu.Unlock()
-	e.warned = time.Now()
-	why := fmt.Sprintf("export queue exceeded %d spans", maxQueued)
-	if err != nil {
-		why = secrets.RedactText(err.Error())
-	}
-	e.log.Warn("failed to export traces", "url", secrets.RedactText(e.options.URL), "error", why, "dropped", dropped)
 }
 
-// send posts one request. TracesData has the same encoding as ExportTraceServiceRequest.
-func (e *Exporter) send(ctx context.Context, spans *tracepb.TracesData) (again bool, err error) {
-	body, err := proto.Marshal(spans)
-	if err != nil {
-		return false, err
+func (e *Exporter) warnOfFullQueue() {
+	if n := e.queue.takeDropped(); n > 0 {
+		e.warn(warnQueueFull, fmt.Sprintf("limit of %d spans reached; raise OTEL_BSP_MAX_QUEUE_SIZE or set OTEL_TRACES_SAMPLER", e.options.queueSize), n)
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, e.options.URL, bytes.NewReader(body))
-	if err != nil {
-		return false, err
+}
+
+// warn logs each message at most once per warnInterval. Dropped spans are added up until
+// the message is logged again, at the latest on shutdown.
+func (e *Exporter) warn(message, reason string, dropped int) {
+	w := e.warnings[message]
+	if w == nil {
+		w = &warning{}
+		e.warnings[message] = w
 	}
-	for name, value := range e.options.Headers {
-		r.Header.Set(name, value)
+	w.reason, w.dropped = reason, w.dropped+dropped
+	if time.Since(w.logged) >= warnInterval {
+		e.write(message, w)
 	}
-	r.Header.Set("Content-Type", "application/x-protobuf")
-	answer, err := e.client.Do(r)
-	if err != nil {
-		return true, err
-	}
-	defer func() { _ = answer.Body.Close() }()
-	_, _ = io.CopyN(io.Discard, answer.Body, 1<<20) // drain the body so that the connection can be reused
-	if answer.StatusCode/100 == 2 {
-		return false, nil
-	}
-	passing := []int{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}
-	return slices.Contains(passing, answer.StatusCode), fmt.Errorf("collector returned %s", answer.Status)
+}
+
+func (e *Exporter) write(message string, w *warning) {
+	e.log.Warn(message, "url", RedactEndpoint(e.client.url), "error", w.reason, "dropped", w.dropped)
+	w.logged, w.dropped = time.Now(), 0
 }

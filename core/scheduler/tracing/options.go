@@ -2,73 +2,216 @@
 // OTLP over HTTP.
 //
 // Spans are built after the fact from worker reports, so the package needs only the OTLP
-// message types. It avoids the OpenTelemetry SDK, which would make every program that
-// runs a cluster larger and slower to start.
+// message types. It avoids the OpenTelemetry SDK and its exporter, which import gRPC, report
+// problems through process-wide handlers that belong to the embedding program, and count a
+// sign-in page as a successful export.
 package tracing
 
 import (
 	"cmp"
+	"crypto/tls"
 	"fmt"
+	"math"
+	"net/http"
 	"net/url"
+	"slices"
 	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/secrets"
 )
-
-// Options configures where traces are sent.
-type Options struct {
-	URL      string            // empty disables tracing
-	Headers  map[string]string // sent with every request
-	Resource map[string]string // resource attributes of the scheduler, such as service.name
-}
-
-// CheckEndpoint returns an error if endpoint is not a valid collector URL.
-func CheckEndpoint(endpoint string) error {
-	if u, err := url.Parse(endpoint); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return fmt.Errorf("must be the URL of an OTLP/HTTP collector, such as http://localhost:4318, or %s", Off)
-	}
-	return nil
-}
 
 // Off is the endpoint value that disables tracing, regardless of the environment.
 const Off = "none"
 
+// Options configures an Exporter. Use NewOptions to create it.
+type Options struct {
+	url      *url.URL
+	headers  http.Header
+	tls      *tls.Config
+	gzip     bool
+	resource map[string]string // attributes of the scheduler, such as service.name
+	ratio    float64           // fraction of the traces to export
+
+	requestTimeout time.Duration // for one request
+	exportTimeout  time.Duration // for one batch, including retries
+	delay          time.Duration // how long spans wait for their batch to fill
+	queueSize      int           // in spans
+	batchSize      int           // in spans
+
+	attributeCount  int // per span
+	attributeLength int // in characters
+}
+
+// CheckEndpoint returns an error if endpoint is not a valid collector URL.
+func CheckEndpoint(endpoint string) error {
+	_, err := parseEndpoint(endpoint)
+	return err
+}
+
+func parseEndpoint(endpoint string) (*url.URL, error) {
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+		return nil, fmt.Errorf("must be the URL of an OTLP/HTTP collector, such as http://localhost:4318, or %s", Off)
+	}
+	return u, nil
+}
+
+// RedactEndpoint returns endpoint without its credentials and query. It also works on
+// URLs that cannot be parsed, such as those with a "#" in the password.
+func RedactEndpoint(endpoint string) string {
+	shown := endpoint
+	if i := strings.IndexAny(endpoint, "?#"); i >= 0 {
+		if shown = endpoint[:i]; strings.Contains(endpoint[i:], "@") {
+			return secrets.Redacted
+		}
+	}
+	if at := strings.LastIndexByte(shown, '@'); at >= 0 {
+		if scheme, _, _ := strings.Cut(shown, "://"); scheme == "http" || scheme == "https" {
+			return scheme + "://" + shown[at+1:]
+		}
+		return shown[at+1:]
+	}
+	return shown
+}
+
 // NewOptions builds Options from endpoint and the standard OpenTelemetry environment
-// variables. If endpoint is empty, it is also taken from the environment.
-func NewOptions(endpoint string, getenv func(string) string) (o Options, err error) {
-	exporter := func(name string) string {
-		return cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_"+name), getenv("OTEL_EXPORTER_OTLP_"+name))
+// variables, or returns nil if tracing is disabled. If endpoint is empty, it is also taken
+// from the environment. Invalid variables cause a warning instead of an error, since they
+// may be intended for other programs.
+func NewOptions(endpoint string, getenv func(string) string, log hclog.Logger) *Options {
+	env := environment{getenv, log}
+	u, err := env.endpoint(endpoint)
+	var o *Options
+	if u != nil {
+		o, err = env.options(u)
 	}
-	withPath := func(base string) string {
-		return strings.TrimSuffix(strings.TrimSuffix(base, "/"), "/v1/traces") + "/v1/traces"
+	if err != nil {
+		log.Warn("tracing disabled", "error", err)
 	}
-	switch wanted := getenv("OTEL_TRACES_EXPORTER"); {
-	case endpoint == Off:
-		return o, nil
-	case endpoint != "":
-		o.URL = withPath(endpoint)
-	case exporter("ENDPOINT") == "", strings.EqualFold(getenv("OTEL_SDK_DISABLED"), "true"), wanted != "" && !strings.Contains(wanted, "otlp"):
-		return o, nil
-	case exporter("PROTOCOL") == "grpc":
-		return o, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL is grpc, but gdask only supports OTLP over HTTP; set "+
-			"scheduler.otlp-endpoint to the collector's HTTP endpoint, or to %s", Off)
-	default:
-		o.URL = cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"), withPath(exporter("ENDPOINT")))
+	return o
+}
+
+// endpoint returns the URL to post to, or nil if tracing is disabled.
+func (e environment) endpoint(configured string) (*url.URL, error) {
+	if configured == Off {
+		return nil, nil
 	}
-	if err := CheckEndpoint(o.URL); err != nil {
-		return Options{}, fmt.Errorf("invalid OTEL_EXPORTER_OTLP_ENDPOINT %q: %w", exporter("ENDPOINT"), err)
+	name, endpoint := e.first(exporterVariables("ENDPOINT"))
+	exporter, disabledBy := e.exporter(), ""
+	switch {
+	case configured != "":
+		name, endpoint = "scheduler.otlp-endpoint", configured
+	case endpoint == "" && exporter == "otlp":
+		endpoint = "http://localhost:4318"
+	case endpoint == "", endpoint == Off:
+		return nil, nil
 	}
-	o.Headers, o.Resource = pairs(exporter("HEADERS")), pairs(getenv("OTEL_RESOURCE_ATTRIBUTES"))
-	o.Resource["service.name"] = cmp.Or(getenv("OTEL_SERVICE_NAME"), o.Resource["service.name"], "gdask")
+	if exporter == "none" {
+		disabledBy = "OTEL_TRACES_EXPORTER"
+	}
+	if _, disabled := e.choice([]string{"OTEL_SDK_DISABLED"}, "true", "false"); disabled == "true" {
+		disabledBy = "OTEL_SDK_DISABLED"
+	}
+	if disabledBy != "" {
+		if configured == "" {
+			return nil, nil
+		}
+		e.ignore(disabledBy, "scheduler.otlp-endpoint takes precedence; set it to none to disable tracing")
+	}
+	switch variable, protocol := e.choice(exporterVariables("PROTOCOL"), "http/protobuf", "http/json", "grpc"); {
+	case protocol == "grpc" && configured == "": // the endpoint is a gRPC port
+		return nil, fmt.Errorf("%s is grpc, but gdask only supports OTLP over HTTP; set "+
+			"scheduler.otlp-endpoint to the collector's HTTP endpoint, or to %s", variable, Off)
+	case protocol == "grpc", protocol == "http/json":
+		e.ignore(variable, "gdask only supports http/protobuf")
+	}
+	u, err := parseEndpoint(endpoint)
+	if err != nil {
+		return nil, fmt.Errorf("invalid %s %q: %w", name, RedactEndpoint(endpoint), err)
+	}
+	if name != "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT" {
+		withPath := func(base string) string {
+			return strings.TrimSuffix(strings.TrimSuffix(base, "/"), "/v1/traces") + "/v1/traces"
+		}
+		u.Path, u.RawPath = withPath(u.Path), withPath(u.EscapedPath())
+	}
+	return u, nil
+}
+
+// exporter returns "otlp" if OTEL_TRACES_EXPORTER lists it, "none" if it selects only
+// other exporters, and "" if it selects nothing.
+func (e environment) exporter() string {
+	const name = "OTEL_TRACES_EXPORTER"
+	selected, unsupported := "", false
+	for item := range strings.SplitSeq(strings.ToLower(e.get(name)), ",") {
+		switch item = strings.TrimSpace(item); item {
+		case "":
+		case "otlp":
+			selected = item
+		case "none":
+			selected = cmp.Or(selected, item)
+		case "zipkin", "jaeger", "console", "logging", "otlp/stdout":
+			selected, unsupported = cmp.Or(selected, "none"), true
+		default:
+			unsupported = true
+		}
+	}
+	if unsupported {
+		e.log.Warn("unsupported trace exporter; gdask only supports otlp and none", "variable", name, "value", e.get(name))
+	}
+	return selected
+}
+
+// options reads everything but the endpoint. It returns nil if no trace would be sampled.
+// The batch defaults differ from the specification's, which would drop most spans of a
+// graph with many short tasks.
+func (e environment) options(u *url.URL) (*Options, error) {
+	for _, name := range []string{"OTEL_CONFIG_FILE", "OTEL_EXPERIMENTAL_CONFIG_FILE"} {
+		if e.get(name) != "" {
+			e.ignore(name, "gdask does not read OpenTelemetry configuration files; use environment variables")
+		}
+	}
+	ratio := e.samplingRatio()
+	if ratio == 0 {
+		return nil, nil
+	}
+	config, err := e.tlsConfig(u)
+	if err != nil {
+		return nil, err
+	}
+	_, compression := e.choice(exporterVariables("COMPRESSION"), "gzip", "none")
+	o := &Options{
+		url: u, headers: e.headers(), tls: config, gzip: compression == "gzip", resource: e.resource(), ratio: ratio,
+		requestTimeout:  e.timeout(10_000, exporterVariables("TIMEOUT")...),
+		exportTimeout:   e.timeout(300_000, "OTEL_BSP_EXPORT_TIMEOUT"),
+		delay:           time.Duration(e.integer(1000, 0, math.MaxInt32, "OTEL_BSP_SCHEDULE_DELAY")) * time.Millisecond,
+		queueSize:       e.integer(50_000, 1, math.MaxInt32, "OTEL_BSP_MAX_QUEUE_SIZE"),
+		attributeCount:  e.integer(128, 0, math.MaxInt32, "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "OTEL_ATTRIBUTE_COUNT_LIMIT"),
+		attributeLength: e.integer(maxString, 0, math.MaxInt32, "OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT", "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT"),
+	}
+	o.batchSize = e.integer(min(2000, o.queueSize), 1, o.queueSize, "OTEL_BSP_MAX_EXPORT_BATCH_SIZE")
 	return o, nil
 }
 
-// pairs parses a list of key-value pairs, such as a=1,b=x%20y.
-func pairs(text string) map[string]string {
-	all := map[string]string{}
-	for pair := range strings.SplitSeq(text, ",") {
-		name, value, ok := strings.Cut(pair, "=")
-		if decoded, err := url.PathUnescape(strings.TrimSpace(value)); ok && err == nil {
-			all[strings.TrimSpace(name)] = decoded
-		}
+// samplingRatio returns the fraction of traces to export. Every trace starts at the
+// scheduler and all its spans follow the root's decision, so each parent-based sampler is
+// equivalent to its root sampler.
+func (e environment) samplingRatio() float64 {
+	const argument = "OTEL_TRACES_SAMPLER_ARG"
+	ratioSamplers := []string{"traceidratio", "parentbased_traceidratio"}
+	_, sampler := e.choice([]string{"OTEL_TRACES_SAMPLER"},
+		append(ratioSamplers, "always_on", "parentbased_always_on", "always_off", "parentbased_always_off")...)
+	if slices.Contains(ratioSamplers, sampler) {
+		return e.fraction(argument)
 	}
-	return all
+	if e.get(argument) != "" {
+		e.ignore(argument, "it only applies if OTEL_TRACES_SAMPLER is "+strings.Join(ratioSamplers, " or "))
+	}
+	if strings.HasSuffix(sampler, "always_off") {
+		return 0
+	}
+	return 1
 }

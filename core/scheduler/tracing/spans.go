@@ -1,104 +1,175 @@
 package tracing
 
 import (
-	"crypto/rand"
+	"bytes"
+	"compress/gzip"
+	cryptorand "crypto/rand"
 	"crypto/sha256"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
+	"math/rand/v2"
 	"slices"
-	"strings"
+	"unicode/utf8"
 
+	collectorpb "go.opentelemetry.io/proto/slim/otlp/collector/trace/v1"
 	commonpb "go.opentelemetry.io/proto/slim/otlp/common/v1"
 	resourcepb "go.opentelemetry.io/proto/slim/otlp/resource/v1"
 	tracepb "go.opentelemetry.io/proto/slim/otlp/trace/v1"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 )
 
-// ids generates trace and span IDs. They look random, as samplers require, but are
-// deterministic so that a retried request has the same IDs.
-type ids struct{ seed string }
+const (
+	// maxString is the maximum size of any string in a request. Strings are also made valid
+	// UTF-8, so that one odd task key cannot fail an entire request.
+	maxString = 4096
+	// maxRequestSize limits the spans of a request, in bytes before compression. It leaves
+	// room below 4 MiB, gRPC's default limit, because collectors often forward requests.
+	maxRequestSize = 3 << 20
+)
 
-func newIDs() ids { return ids{rand.Text()} }
+// ids derives a graph's trace ID and root span ID from its number, since the runs of a
+// graph are exported before the graph itself. The IDs look random, as samplers require.
+type ids struct{ seed [32]byte }
 
-func (i ids) of(length int, parts ...any) []byte {
-	sum := sha256.Sum256(fmt.Appendln([]byte(i.seed), parts...))
-	return sum[:length]
+func newIDs() (i ids) {
+	_, _ = cryptorand.Read(i.seed[:]) // never fails
+	return i
 }
 
-func (i ids) trace(graph uint64) []byte { return i.of(16, "trace", graph) }
-func (i ids) root(graph uint64) []byte  { return i.of(8, "graph", graph) }
+func (i ids) hash(graph uint64) [sha256.Size]byte {
+	binary.BigEndian.PutUint64(i.seed[:], graph) // i is a copy
+	return sha256.Sum256(i.seed[:])
+}
 
-// request builds an export request with one trace per graph. The graph's span is the
-// parent of its run spans, which in turn are the parents of their transfer and disk read
-// spans.
-func (e *Exporter) request(graphs []state.GraphSpan, runs []state.RunSpan) *tracepb.TracesData {
+func (i ids) trace(graph uint64) []byte { return new(i.hash(graph))[:16] }
+func (i ids) root(graph uint64) []byte  { return new(i.hash(graph))[16:24] }
+
+func newSpanID() []byte { return binary.BigEndian.AppendUint64(nil, max(rand.Uint64(), 1)) }
+
+// sampled makes the same decision as the TraceIdRatioBased sampler of the Go SDK.
+func sampled(traceID []byte, ratio float64) bool {
+	return binary.BigEndian.Uint64(traceID[8:])>>1 < uint64(ratio*(1<<63))
+}
+
+// encoder converts graphs and runs to request bodies.
+type encoder struct {
+	options  *Options
+	ids      ids
+	resource *resourcepb.Resource
+	scope    *commonpb.InstrumentationScope
+}
+
+func newEncoder(o *Options, ids ids, version string) *encoder {
+	resource := &resourcepb.Resource{}
+	for _, name := range slices.Sorted(maps.Keys(o.resource)) {
+		resource.Attributes = append(resource.Attributes, text(name, o.resource[name]))
+	}
+	return &encoder{o, ids, resource, &commonpb.InstrumentationScope{Name: "github.com/gdask/gdask", Version: valid(version)}}
+}
+
+// request encodes the first n spans: as many as fit in one request, and at least one.
+func (e *encoder) request(spans []*tracepb.Span) (body []byte, n int, err error) {
+	for size := 0; n < min(len(spans), e.options.batchSize); n++ {
+		if size += proto.Size(spans[n]); size > maxRequestSize && n > 0 {
+			break
+		}
+	}
+	body, err = proto.Marshal(&collectorpb.ExportTraceServiceRequest{ResourceSpans: []*tracepb.ResourceSpans{
+		{Resource: e.resource, ScopeSpans: []*tracepb.ScopeSpans{{Scope: e.scope, Spans: spans[:n]}}},
+	}})
+	if err != nil || !e.options.gzip {
+		return body, n, err
+	}
+	var compressed bytes.Buffer
+	w := gzip.NewWriter(&compressed)
+	_, err = w.Write(body)
+	err = errors.Join(err, w.Close())
+	return compressed.Bytes(), n, err
+}
+
+// spans builds one trace per graph. The graph's span is the parent of its run spans, which
+// in turn are the parents of their transfer and disk read spans.
+func (e *encoder) spans(graphs []state.GraphSpan, runs []state.RunSpan) []*tracepb.Span {
 	var spans []*tracepb.Span
 	for i := range runs {
-		spans = append(spans, e.ids.runSpans(&runs[i])...)
+		spans = append(spans, e.runSpans(&runs[i])...)
 	}
 	for i := range graphs {
-		spans = append(spans, e.ids.graphSpan(&graphs[i]))
+		spans = append(spans, e.graphSpan(&graphs[i]))
 	}
-	resource := &resourcepb.Resource{}
-	for _, name := range slices.Sorted(maps.Keys(e.options.Resource)) {
-		resource.Attributes = append(resource.Attributes, text(name, e.options.Resource[name]))
-	}
-	scope := &tracepb.ScopeSpans{Scope: &commonpb.InstrumentationScope{Name: "github.com/gdask/gdask"}, Spans: spans}
-	return &tracepb.TracesData{ResourceSpans: []*tracepb.ResourceSpans{{Resource: resource, ScopeSpans: []*tracepb.ScopeSpans{scope}}}}
+	return spans
 }
 
-func (i ids) graphSpan(g *state.GraphSpan) *tracepb.Span {
+func (e *encoder) graphSpan(g *state.GraphSpan) *tracepb.Span {
 	s := &tracepb.Span{
-		TraceId: i.trace(g.Number), SpanId: i.root(g.Number), Name: valid("graph " + g.Kind), Kind: tracepb.Span_SPAN_KIND_SERVER,
+		TraceId: e.ids.trace(g.Number), SpanId: e.ids.root(g.Number), Name: valid("graph " + g.Kind), Kind: tracepb.Span_SPAN_KIND_SERVER,
 		StartTimeUnixNano: uint64(g.Start.UnixNano()), EndTimeUnixNano: uint64(g.End.UnixNano()),
-		Attributes: []*commonpb.KeyValue{
-			text("gdask.client", g.Client), text("gdask.program", g.Program), number("gdask.tasks", int64(g.Tasks)), number("gdask.tasks.failed", int64(g.Failed)),
-		},
 	}
+	e.setAttributes(s,
+		text("gdask.client", g.Client), text("gdask.program", g.Program), number("gdask.tasks", int64(g.Tasks)), number("gdask.tasks.failed", int64(g.Failed)))
 	if g.Failed > 0 {
 		s.Status = failed(fmt.Sprintf("%d of %d tasks failed", g.Failed, g.Tasks))
 	}
 	return s
 }
 
-func (i ids) runSpans(r *state.RunSpan) []*tracepb.Span {
-	at := uint64(r.At.UnixNano())
-	run := &tracepb.Span{
-		TraceId: i.trace(r.Graph), SpanId: i.of(8, r.Key, r.Attempt, at), ParentSpanId: i.root(r.Graph), Name: valid(r.Kind), Kind: tracepb.Span_SPAN_KIND_INTERNAL,
-		StartTimeUnixNano: math.MaxUint64,
-		Attributes: []*commonpb.KeyValue{
-			text("gdask.task.key", r.Key), text("gdask.worker", r.Worker), number("gdask.task.attempt", int64(r.Attempt)), number("gdask.task.result_bytes", r.Bytes),
-		},
+// spanCount returns the number of spans that runSpans builds for r.
+func spanCount(r *state.RunSpan) int {
+	if len(r.Phases) > 1 {
+		return 1 + len(r.Phases)
 	}
+	return 1
+}
+
+func (e *encoder) runSpans(r *state.RunSpan) []*tracepb.Span {
+	run := &tracepb.Span{
+		TraceId: e.ids.trace(r.Graph), SpanId: newSpanID(), ParentSpanId: e.ids.root(r.Graph), Name: valid(r.Kind), Kind: tracepb.Span_SPAN_KIND_INTERNAL,
+		StartTimeUnixNano: math.MaxUint64,
+	}
+	e.setAttributes(run,
+		text("gdask.task.key", r.Key), text("gdask.worker", r.Worker), number("gdask.task.attempt", int64(r.Attempt)), number("gdask.task.result_bytes", r.Bytes))
 	if r.Error != "" {
 		run.Status = failed(secrets.RedactText(r.Error))
 	}
 	spans := []*tracepb.Span{run}
-	for n, p := range r.Phases {
+	for _, p := range r.Phases {
 		start, stop := uint64(p.Start*1e9), uint64(p.Stop*1e9)
 		run.StartTimeUnixNano, run.EndTimeUnixNano = min(run.StartTimeUnixNano, start), max(run.EndTimeUnixNano, stop)
 		if len(r.Phases) > 1 {
 			spans = append(spans, &tracepb.Span{
-				TraceId: run.TraceId, SpanId: i.of(8, run.SpanId, n), ParentSpanId: run.SpanId, Name: valid(p.Action), Kind: run.Kind,
+				TraceId: run.TraceId, SpanId: newSpanID(), ParentSpanId: run.SpanId, Name: valid(p.Action), Kind: run.Kind,
 				StartTimeUnixNano: start, EndTimeUnixNano: stop,
 			})
 		}
 	}
 	if len(r.Phases) == 0 {
-		run.StartTimeUnixNano, run.EndTimeUnixNano = at, at
+		run.StartTimeUnixNano, run.EndTimeUnixNano = uint64(r.At.UnixNano()), uint64(r.At.UnixNano())
 	}
 	return spans
+}
+
+// setAttributes applies the configured attribute limits.
+func (e *encoder) setAttributes(s *tracepb.Span, attributes ...*commonpb.KeyValue) {
+	s.Attributes = attributes[:min(len(attributes), e.options.attributeCount)]
+	s.DroppedAttributesCount = uint32(len(attributes) - len(s.Attributes))
+	for _, a := range s.Attributes {
+		if v, ok := a.Value.Value.(*commonpb.AnyValue_StringValue); ok && utf8.RuneCountInString(v.StringValue) > e.options.attributeLength {
+			v.StringValue = string([]rune(v.StringValue)[:e.options.attributeLength])
+		}
+	}
 }
 
 func failed(message string) *tracepb.Status {
 	return &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: valid(message)}
 }
 
-// valid replaces invalid UTF-8, so that one bad string cannot fail an entire request.
-func valid(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+func valid(s string) string { return truncate(s, maxString) }
 
 func text(key, value string) *commonpb.KeyValue {
 	return &commonpb.KeyValue{Key: valid(key), Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: valid(value)}}}
