@@ -116,7 +116,7 @@ func TestInstallWritesOnlyPython(t *testing.T) {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(script)
-	if want := "from plugin.server import main\n\nif __name__ == \"__main__\":\n    main()\n"; err != nil || string(text) != want {
+	if want := "from plugin.server import main\n\nif __name__ == \"__main__\":\n    main()\n"; err != nil || string(text) != raiseFileLimit+want {
 		t.Errorf("the script is %q, %v", text, err)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "plugin", "*"))
