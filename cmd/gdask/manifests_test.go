@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -117,4 +118,17 @@ func TestAClusterOnKubernetesMayStartItsWorkers(t *testing.T) {
 	}
 	env := environ(t, "KUBECONFIG="+os.Getenv("KUBECONFIG"))
 	command(t, env, "config", "check", write(t, "cluster.yaml", first.Data["cluster.yaml"])).want(t, exitOK)
+}
+
+func TestTheImageInstallsCACertificatesAsRoot(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(checkout(t), "examples", "Containerfile"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, stage, _ := strings.Cut(string(text), "\nFROM debian:")
+	asRoot, _, _ := strings.Cut(stage, "\nUSER ")
+	install := regexp.MustCompile(`(?m)^RUN apt-get update && apt-get install --yes [^&]*\bca-certificates\b`)
+	if !install.MatchString(asRoot) || strings.Contains(stage, "\nFROM ") {
+		t.Errorf("the final stage does not install ca-certificates before USER:\n%s", text)
+	}
 }
