@@ -16,6 +16,7 @@ DASKTESTS := $(CURDIR)/.dask-tests
 DASK_REPOSITORY ?= https://github.com/dask/distributed
 OLDEST  ?= $(CURDIR)/.venv-oldest
 ECOSYSTEM ?= $(CURDIR)/.venv-ecosystem
+JUPYTERLAB ?= $(CURDIR)/.venv-jupyterlab
 # A Python interpreter of version gdaskprogram.OldestPython, with NumPy and pandas. If empty, its tests are skipped.
 OLDEST_PYTHON ?=
 # Interpreters that test the package in addition to python3, and the tests they run.
@@ -39,7 +40,7 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-schedulers compare-workloads chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-schedulers compare-workloads chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -108,6 +109,15 @@ dashboard-check: dashboard ## lint and type-check the TypeScript, and fail if th
 dashboard-test: build $(UI)/node_modules/.package-lock.json ## test the dashboard of a live cluster in Chromium, or in the browser named by CHROMIUM
 	$(STATIC) $(GO) build -o $(BIN)/dashboard-test/gdask-plugin-worker-retry ./examples/worker-retry
 	cd $(UI) && npm run --silent build && GDASK_BIN=$(BIN)/gdask timeout 600 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/*.test.mjs
+
+jupyterlab-test: build $(UI)/node_modules/.package-lock.json $(JUPYTERLAB)/.ready ## test the dashboard's panels in JupyterLab with Dask's extension (not part of ci)
+	cd $(UI) && npm run --silent build && GDASK_BIN=$(BIN)/gdask JUPYTERLAB=$(JUPYTERLAB) SCREENSHOTS=$(BIN)/jupyterlab-test \
+	  timeout 900 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/jupyterlab.mjs
+
+$(JUPYTERLAB)/.ready: $(UI)/tests/jupyterlab-requirements.txt
+	python3 -m venv $(JUPYTERLAB)
+	$(JUPYTERLAB)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	touch $@
 
 screenshots: dashboard ## regenerate the manual's screenshots
 	$(MAKE) build
@@ -325,5 +335,5 @@ ci: ## run everything that a change must pass, and print the wall and CPU time o
 	@$(MAKE) --no-print-directory --file .ci/steps.mk
 
 clean: ## remove build output and environments
-	rm -rf $(BIN) $(VENV) $(OLDEST) $(ECOSYSTEM) $(UI)/node_modules dist
+	rm -rf $(BIN) $(VENV) $(OLDEST) $(ECOSYSTEM) $(JUPYTERLAB) $(UI)/node_modules dist
 	$(GO) clean -testcache

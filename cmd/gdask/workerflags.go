@@ -48,7 +48,7 @@ func (o *workerCommandFlags) addTo(f *pflag.FlagSet) {
 	f.StringVar(&o.listen, "listen-address", "", "`address` to listen on, including scheme and port; replaces --host and --worker-port")
 	f.StringVar(&o.contact, "contact-address", "", "`address` advertised to peers, if different from --listen-address")
 	f.StringVar(&o.dashboard, "dashboard-address", "", "Dask-compatible alias for --worker-dashboard-address, taking the same `address`")
-	addNoDashboardFlag(f, &o.noDashboard, "disable the /health and /metrics endpoints, even if an address is configured for them")
+	addNoDashboardFlag(f, &o.noDashboard, "disable the /health, /ready and /metrics endpoints, even if an address is configured for them")
 }
 
 // addAliases adds flag aliases. other maps each alias to the canonical name.

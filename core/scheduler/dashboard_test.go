@@ -50,7 +50,7 @@ func TestEveryPageShowsItsSubject(t *testing.T) {
 		"/tasks": "<h1>Task stream", "/profile": "<h1>Profile",
 		// Paths from Dask's dashboard.
 		"/workers": "<h1>Workers", "/system": `data-view="status"`, "/groups": `data-view="graph"`, "/events": "<h1>Events",
-		"/individual-task-stream": "<h1>Task stream", "/favicon.ico": "<svg",
+		"/individual-task-stream": "<title>Task Stream", "/favicon.ico": "<svg",
 	} {
 		if code, body := get(t, s, path); code != http.StatusOK || !strings.Contains(body, want) {
 			t.Errorf("%s: %d without %q: %s", path, code, want, body)
@@ -306,9 +306,6 @@ func TestTheSitemapListsPagesThatExist(t *testing.T) {
 		if code, _ := get(t, s, p); code != http.StatusOK {
 			t.Errorf("%s of the sitemap answers %d", p, code)
 		}
-	}
-	if code, body := get(t, s, "/individual-plots.json"); code != http.StatusOK || body != "{}" {
-		t.Errorf("%d %s", code, body)
 	}
 	if slices.Contains(site.Paths, "/api/v1") {
 		t.Error("the sitemap lists what is off")

@@ -72,6 +72,56 @@ func TestAGraphIsOneTrace(t *testing.T) {
 	}
 }
 
+func TestMonitoringWorksUnderServiceNames(t *testing.T) {
+	s := start(t, func(set *Options) { set.DashboardAddress, set.DashboardPrefix = "127.0.0.1:0", "/below" })
+	client := http.Client{Timeout: testTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	for host := range strings.FieldsSeq("scheduler scheduler.default:8787 scheduler.prod.svc scheduler-0.scheduler.prod.svc.cluster.local.:8787") {
+		for path, open := range map[string]bool{"health": true, "ready?workers=0": true, "metrics": true, "status": false, "json/status.json": false} {
+			for agent, allowed := range map[string]bool{"Prometheus/3.5.0": open, "Mozilla/5.0": false} {
+				req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, strings.TrimSuffix(s.DashboardLink(), "status")+path, nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				req.Host = host
+				req.Header.Set("User-Agent", agent)
+				resp, err := client.Do(req)
+				if err != nil {
+					t.Fatal(err)
+				}
+				_ = resp.Body.Close()
+				if (resp.StatusCode == http.StatusOK) != allowed {
+					t.Errorf("%s from %s under %s: %s", path, agent, host, resp.Status)
+				}
+			}
+		}
+	}
+}
+
+// A stat panel with a range query keeps showing the last value that it got.
+func TestGrafanaShowsNoDataWithoutAScheduler(t *testing.T) {
+	var grafana struct {
+		Panels []struct {
+			Type, Title string
+			Targets     []struct {
+				Expr    string
+				Instant bool
+			}
+		}
+	}
+	text, err := os.ReadFile("../../examples/grafana/gdask.json")
+	if err != nil || json.Unmarshal(text, &grafana) != nil || len(grafana.Panels) == 0 {
+		t.Fatal("no panels: ", err)
+	}
+	for _, panel := range grafana.Panels {
+		for _, target := range panel.Targets {
+			outlives := strings.Contains(target.Expr, "rate(") && !strings.Contains(target.Expr, " and on () ")
+			if strings.Contains(target.Expr, "vector(") || panel.Type == "stat" && (!target.Instant || outlives) {
+				t.Errorf("%s has a value while the scheduler is down: %+v", panel.Title, target)
+			}
+		}
+	}
+}
+
 func TestTheGrafanaDashboardAsksForMetricsThatExist(t *testing.T) {
 	text, err := os.ReadFile("../../examples/grafana/gdask.json")
 	if err != nil || !json.Valid(text) {

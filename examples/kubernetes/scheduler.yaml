@@ -38,7 +38,7 @@ spec:
           command: [gdask, scheduler, --host=0.0.0.0, --port=8786, "--dashboard-address=0.0.0.0:8787"]
           env:
             - {name: GDASK_SCHEDULER__STATE_DIRECTORY, value: /var/lib/gdask} # persists across restarts
-            - {name: GDASK_CLUSTER__DASHBOARD_HOSTS, value: gdask-scheduler} # allow the Service's host name
+            - {name: GDASK_CLUSTER__DASHBOARD_HOSTS, value: gdask-scheduler} # serve all pages under the Service's name
             - {name: TMPDIR, value: /tmp}
           envFrom:
             - secretRef: {name: gdask}

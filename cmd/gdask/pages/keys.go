@@ -47,7 +47,7 @@ var keyGroups = []keyGroup{
 		distributed.nanny.blocked-handlers`},
 	{"Dashboard", "",
 		`cluster.dashboard-address cluster.worker-dashboard-address distributed.scheduler.http distributed.dashboard
-		cluster.dashboard-hosts cluster.dashboard-allow-other-users distributed.scheduler.dashboard`},
+		cluster.dashboard-hosts cluster.dashboard-frame-origins cluster.dashboard-allow-other-users distributed.scheduler.dashboard`},
 	{"Logs, traces and profiles", "See [Monitor and inspect a cluster](operating.md).",
 		`log-level log-format log-file scheduler.otlp-endpoint plugins.hide-output distributed.admin
 		distributed.diagnostics distributed.worker.profile scheduler.dump-directory`},

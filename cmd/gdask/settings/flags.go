@@ -119,7 +119,7 @@ func AddWorkerFlags(f *pflag.FlagSet) {
 	f.String("memory-limit", "", "memory `limit` per worker: auto for an equal share, 0 for no limit, a fraction of the "+
 		"machine's memory such as 0.5, or a size such as 2GiB (default auto)")
 	f.String("local-directory", "", "`directory` for worker files (default the system temporary directory)")
-	f.String("worker-dashboard-address", "", "`address` for each worker's /health and /metrics endpoints, such as 127.0.0.1:0 (default none)")
+	f.String("worker-dashboard-address", "", "`address` for each worker's /health, /ready and /metrics endpoints, such as 127.0.0.1:0 (default none)")
 	f.String("resources", "", "resource `amounts` per worker, such as \"GPU=2 MEM=10e9\"")
 	f.StringSlice("preload", nil, "`name` of a registered function, executable or Python module to run at worker startup and "+
 		"shutdown; may be repeated")

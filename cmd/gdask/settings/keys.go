@@ -122,7 +122,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		return ""
 	})
 	k.Text("cluster.worker-dashboard-address",
-		`host:port for each worker's /health and /metrics endpoints; "" disables them`, &o.Worker.DashboardAddress).
+		`host:port for each worker's /health, /ready and /metrics endpoints; "" disables them`, &o.Worker.DashboardAddress).
 		Null("").Check(func(v any) string {
 		if _, err := worker.ReadDashboardAddress(v.(string)); err != nil {
 			return "must be host:port, such as 127.0.0.1:0 for a free port"
@@ -132,6 +132,16 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	k.List("cluster.dashboard-hosts", "additional host names, such as proxy or DNS names, that the scheduler and worker "+
 		"dashboards accept; requests for other hosts are rejected",
 		&o.Scheduler.DashboardHosts, &o.Worker.DashboardHosts)
+	k.List("cluster.dashboard-frame-origins", "origins, such as JupyterLab's http://localhost:8888, that may show the dashboard's panels "+
+		"in frames; by default, the Jupyter server whose kernel or terminal started the scheduler", &o.Scheduler.DashboardFrameOrigins).
+		Check(func(v any) string {
+			for _, origin := range v.([]string) {
+				if _, err := dashboard.CompleteOrigin(origin); err != nil {
+					return err.Error()
+				}
+			}
+			return ""
+		})
 	k.Bool("cluster.dashboard-allow-other-users", "allow other users on the scheduler's machine, such as a proxy's service "+
 		"account, to access the whole dashboard; /health, /ready and /metrics are always accessible",
 		&o.Scheduler.DashboardAllowOtherUsers)

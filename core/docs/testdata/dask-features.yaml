@@ -634,7 +634,7 @@ sections:
       status: differs
       note: Both open a graph of task prefixes. Individual tasks are shown in lists.
       tests: core/scheduler.TestEveryPageShowsItsSubject
-    - name: '`/system`, `/hardware`, `/stealing`, `/events`, `/individual-…`'
+    - name: '`/system`, `/hardware`, `/stealing`, `/events`'
       status: differs
       note: Each opens the closest equivalent page. Use `/metrics` to monitor the scheduler process over time.
       tests: core/scheduler.TestEveryPageShowsItsSubject
@@ -653,7 +653,11 @@ sections:
     - name: '`/eventstream`'
       status: missing
       note: Scheduler plugins and event topics provide the same events.
-    - name: '`/individual-plots.json`, `/sitemap.json`'
+    - name: JupyterLab extension, `/individual-plots.json`, `/individual-…`
+      status: differs
+      note: There are no network, disk, GPU or system [panels](dashboard.md#show-panels-in-jupyterlab). Only allowed origins can frame panels.
+      tests: core/scheduler/dashboard.TestEveryListedPanelHasAView core/scheduler/dashboard.TestOnlyNamedOriginsMayFramePanels
+    - name: '`/sitemap.json`'
       status: same
       tests: core/scheduler.TestTheSitemapListsPagesThatExist
     - name: '`/proxy/…`'

@@ -105,7 +105,7 @@ func TestPagesSayThatTheSchedulerIsClosing(t *testing.T) {
 
 func TestPagesCannotBeChangedOrShownInFramesOfOtherSites(t *testing.T) {
 	d, _ := newDashboard(t)
-	w := request(t, d, http.MethodPost, "/json/counts.json")
+	w := serverWithToken(t, d)(http.MethodPost, "/json/counts.json", "Authorization", "Bearer "+clusterToken)
 	if w.Code != http.StatusMethodNotAllowed {
 		t.Errorf("POST: %d", w.Code)
 	}

@@ -14,7 +14,8 @@
 //  3. snapshot.go collects everything that the pages show in one value, and livepages.go
 //     pushes it as JSON to each open page.
 //  4. The panels in ui/src/views.tsx draw it with Preact and uPlot. A performance report
-//     is the same script with one embedded snapshot.
+//     is the same script with one embedded snapshot. ui/src/singlepanels.tsx shows one
+//     panel per page for JupyterLab.
 //
 // # Adding a panel or page
 //

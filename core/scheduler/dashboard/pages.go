@@ -23,6 +23,9 @@ import (
 // maxRows is the maximum number of keys or failures in a list on a page.
 const maxRows = 500
 
+// pagePolicy is the Content-Security-Policy of the built-in pages.
+const pagePolicy = "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; form-action 'self'; base-uri 'self'"
+
 // page names a template in the web directory, along with its title and data.
 type page struct {
 	template string
@@ -99,7 +102,7 @@ func (d *Dashboard) htmlPage(makePage pageMaker) http.HandlerFunc {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
-		w.Header().Set("Content-Security-Policy", "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; form-action 'self'; base-uri 'self'")
+		w.Header().Set("Content-Security-Policy", pagePolicy)
 		write(w, code, htmlText, html)
 	}
 }

@@ -28,6 +28,7 @@ var readOnlyPages = slices.Concat(
 		workers exceptions graph groups system hardware`),
 	[]string{workersPath, graphPath, errorsPath, eventsPath, programsPath, httpserver.LivePath[1:]},
 	strings.Fields(strings.Join(slices.Collect(maps.Values(morePagesOfDask)), " ")), // redirects
+	panels, // empty until their script has read the data from another route
 )
 
 type readOnlyKey struct{}

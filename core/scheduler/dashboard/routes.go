@@ -43,6 +43,16 @@ func (m *pageMux) patternOf(path string) string {
 	return pattern
 }
 
+// builtIn returns the full paths of those pages that the embedding program has not replaced.
+func (m *pageMux) builtIn(pages ...string) (paths []string) {
+	for _, page := range pages {
+		if path := m.prefix + "/" + page; m.patternOf("/"+page) == "GET "+path {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
 // redirect redirects to a relative URL. http.Redirect would make the URL absolute, which
 // breaks behind a proxy that serves the dashboard under a different path.
 func redirect(to string) http.HandlerFunc {
@@ -54,7 +64,7 @@ func redirect(to string) http.HandlerFunc {
 
 // routes returns the dashboard's root handler. It fails if a handler supplied by the
 // embedding program is invalid or conflicts with a built-in page.
-func (d *Dashboard) routes() (http.Handler, error) {
+func (d *Dashboard) routes() (*pageMux, error) {
 	mux := &pageMux{http.NewServeMux(), d.options.Prefix}
 	if d.options.Prefix != "" {
 		mux.mux.Handle("GET /{$}", redirect(strings.TrimPrefix(d.options.Prefix, "/")+"/status"))
@@ -75,7 +85,7 @@ func (d *Dashboard) routes() (http.Handler, error) {
 			mux.Handle("GET /"+path, h)
 		}
 	}
-	return withSecurityHeaders(mux), nil
+	return mux, nil
 }
 
 // fixedPages returns the pages whose paths programs cannot override.
@@ -110,7 +120,7 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 		"json/programs.json":    jsonMaker(d.programsJSON),
 		"json/exceptions.json":  jsonMaker(d.failedTasksJSON),
 		"sitemap.json":          fixedJSON(message.OrderedMap{{"paths", d.sitemap()}}),
-		"individual-plots.json": fixedJSON(message.OrderedMap{}), // Dask tools request this; there are no single-plot pages
+		"individual-plots.json": fixedJSON(panelIndex()),
 	}
 }
 
@@ -134,6 +144,7 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 		"json/taskstream.json":  jsonMaker(d.taskStreamJSON),
 		httpserver.LivePath[1:]: http.HandlerFunc(d.live.serve),
 	}
+	maps.Copy(pages, d.panelPages())
 	for to, paths := range morePagesOfDask {
 		for path := range strings.FieldsSeq(paths) {
 			pages[path] = redirect(to)
@@ -146,18 +157,9 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 // existing bookmarks keep working.
 var morePagesOfDask = map[string]string{
 	eventsPath:       "events individual-events",
-	errorsPath:       "individual-exceptions",
-	graphPath:        "individual-graph individual-groups",
-	"tasks":          "individual-task-stream",
-	"profile":        "individual-profile",
-	"status#kinds":   "individual-progress individual-compute-time-per-key",
-	"status#memory":  "individual-memory-by-key individual-cluster-memory",
-	"status#threads": "individual-group-progress individual-aggregate-time-per-action individual-fine-performance-metrics",
+	"status#threads": "individual-fine-performance-metrics",
 	"status":         "individual-scheduler-system individual-contention",
-
-	"profile?worker=" + schedulerChoice: "individual-profile-server",
-	workersPath: "stealing individual-workers individual-workers-memory individual-cpu individual-nprocessing individual-occupancy " +
-		"individual-workers-cpu-timeseries individual-workers-memory-timeseries",
+	workersPath:      "stealing individual-workers-cpu-timeseries individual-workers-memory-timeseries",
 }
 
 // addHandler registers a handler supplied by the embedding program. The prefix is

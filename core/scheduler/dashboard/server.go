@@ -36,6 +36,8 @@ type Options struct {
 	OtherUsers bool
 	// Hosts lists additional host names that browsers may use to reach the server.
 	Hosts []string
+	// FrameOrigins lists the origins that may show panels in frames. See [options.CompleteOrigin].
+	FrameOrigins []string
 	// TLS enables HTTPS.
 	TLS security.WebServer
 	// Prefix is the path under which all pages are served, such as /foo. See
@@ -168,7 +170,13 @@ func (d *Dashboard) handler(address string) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return httpserver.Protect(d.withReaders(d.withoutOtherUsers(pages)), "cluster.dashboard-hosts", append([]string{host}, d.options.Hosts...)...), nil
+	policy := httpserver.Policy{
+		Hosts: append([]string{host}, d.options.Hosts...), Health: d.options.Prefix + "/health", Monitoring: pages.builtIn("ready", "metrics"),
+	}
+	if len(d.options.FrameOrigins) > 0 {
+		policy.Frames = pages.builtIn(panels...)
+	}
+	return httpserver.Protect(d.withReaders(d.withoutOtherUsers(withSecurityHeaders(pages))), policy), nil
 }
 
 func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, error) {

@@ -49,6 +49,10 @@ type Options struct {
 	// DashboardHosts lists the host names under which the HTTP server is reached through
 	// proxies or DNS. Requests for unknown host names are rejected.
 	DashboardHosts []string
+	// DashboardFrameOrigins lists the origins, such as http://localhost:8888, whose pages
+	// may show the dashboard's panels in frames. If it is empty and the process was started
+	// from a Jupyter kernel or terminal, it defaults to that Jupyter server.
+	DashboardFrameOrigins []string
 	// DashboardAllowOtherUsers serves all pages to other users on the same machine, such
 	// as a proxy running under its own account. By default they can access only /health,
 	// /ready and /metrics.
@@ -201,6 +205,9 @@ func (o Options) WithDefaults() (_ Options, err error) {
 	}
 	if o.DashboardPrefix, err = CompletePrefix(o.DashboardPrefix); err != nil {
 		return o, fmt.Errorf("scheduler: %w", err)
+	}
+	if o.DashboardFrameOrigins, err = completeFrameOrigins(o.DashboardFrameOrigins); err != nil {
+		return o, field.Errorf("scheduler: %s: %w", field.Name("DashboardFrameOrigins"), err)
 	}
 	if err = hook.CheckBlocked("Scheduler", o.BlockedHandlers); err != nil {
 		return o, fmt.Errorf("scheduler: BlockedHandlers: %w", err)

@@ -13,40 +13,76 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
+// Policy lists the exceptions that [Protect] makes for a server.
+type Policy struct {
+	// Hosts lists additional host names or URLs under which the server is reached.
+	Hosts []string
+	// Health is the path of the liveness probe, which reveals nothing. Clients other than
+	// browsers may request it under any host name, as load balancers do.
+	Health string
+	// Monitoring lists the paths that clients other than browsers may also request under
+	// internal names, such as those of Kubernetes services.
+	Monitoring []string
+	// Frames lists the paths that other origins may load in a frame. Their responses must
+	// name those origins in frame-ancestors, because the request does not identify its origin.
+	Frames []string
+}
+
 // Protect rejects requests that third-party web pages make through the browser of a user
 // who can reach the server.
 //
 // In a DNS rebinding attack, a site resolves its own name to the server's address so that
 // browsers let it read the responses. To prevent this, the Host header must be an IP
-// address, localhost, this machine's hostname, or one of hosts. Other requests get an
-// error that names key, the configuration key for allowing more hosts.
-func Protect(next http.Handler, key string, hosts ...string) http.Handler {
-	known := []string{"", "localhost"} // HTTP/1.0 has no Host header
-	if name, err := os.Hostname(); err == nil {
-		short, _, _ := strings.Cut(name, ".")
-		known = append(known, normal(name), normal(short))
-	}
-	for _, h := range hosts {
+// address, localhost, this machine's hostname, or a name that p allows.
+func Protect(next http.Handler, p Policy) http.Handler {
+	var known []string
+	for _, h := range p.Hosts {
 		if address, err := comm.ReadAddress(h); err == nil { // users often paste a full URL
 			_, h = comm.Split(address, "")
 			h, _, _ = strings.Cut(h, "/")
 		}
 		known = append(known, normal(withoutPort(h)))
 	}
+	hostname, _ := os.Hostname() // "" matches only requests without a Host header
+	internal := newInternalNames(hostname, "/etc/resolv.conf", known)
+	known = slices.Concat(known, []string{"", "localhost", normal(hostname), internal.machine}) // HTTP/1.0 has no Host header
+	isMonitor := func(r *http.Request, name string) bool {
+		return !isFromBrowser(r) && (r.URL.Path == p.Health || slices.Contains(p.Monitoring, r.URL.Path) && internal.contains(name))
+	}
 	crossOrigin := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := normal(withoutPort(r.Host))
-		if _, err := netip.ParseAddr(name); err != nil && !slices.Contains(known, name) && !isBehindHTTPSProxy(r) {
-			http.Error(w, fmt.Sprintf("Host %q is not allowed. Use the server's IP address, its hostname or localhost. If you "+
-				"reach the server by this name through a proxy or DNS alias, add it to %s in the gdask configuration.", name, key), http.StatusForbidden)
+		if _, err := netip.ParseAddr(name); err != nil && !slices.Contains(known, name) && !isBehindHTTPSProxy(r) && !isMonitor(r, name) {
+			http.Error(w, fmt.Sprintf("Host %q is not allowed. Use the server's IP address, its hostname or localhost. If you reach the server "+
+				"by this name through a proxy or DNS alias, add it to cluster.dashboard-hosts in the gdask configuration.", name), http.StatusForbidden)
 			return
 		}
-		if err := crossOrigin.Check(r); err != nil || isForeignRead(r) {
+		switch refused := crossOrigin.Check(r) != nil; {
+		case !refused && (!isForeignRead(r) || isFrame(r) && slices.Contains(p.Frames, r.URL.Path)):
+			next.ServeHTTP(w, r)
+		case isFrame(r):
+			http.Error(w, "Cross-origin frames are not allowed. To show the dashboard's panels in JupyterLab, enter the dashboard URL as "+
+				"/proxy/PORT, or add JupyterLab's origin to cluster.dashboard-frame-origins in the gdask configuration.", http.StatusForbidden)
+		default:
 			http.Error(w, "Cross-origin requests are not allowed. Open the server's URL directly in your browser.", http.StatusForbidden)
-			return
 		}
-		next.ServeHTTP(w, r)
 	})
+}
+
+// isFromBrowser reports whether a browser may have sent r. A name alone cannot rule out DNS
+// rebinding: NAME.NAMESPACE may also be a public domain, and any machine on the local
+// network can answer for a name in .local.
+//
+// Some browsers let a page replace User-Agent. A page can also set Accept-Language, but it
+// cannot remove it: the Fetch standard adds the header to every request that lacks it.
+func isFromBrowser(r *http.Request) bool {
+	has := func(header string) bool { return r.Header[header] != nil }
+	return strings.HasPrefix(r.UserAgent(), "Mozilla/") || slices.ContainsFunc([]string{"Accept-Language", "Origin", "Referer", "Sec-Fetch-Site"}, has)
+}
+
+// isFrame reports whether a browser is loading r into an iframe.
+func isFrame(r *http.Request) bool {
+	return r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "iframe"
 }
 
 // isBehindHTTPSProxy reports whether a browser sent r over HTTPS to a proxy such as

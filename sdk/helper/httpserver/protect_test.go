@@ -1,6 +1,7 @@
 package httpserver_test
 
 import (
+	"cmp"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -12,15 +13,19 @@ import (
 
 func TestForeignPagesAreRefused(t *testing.T) {
 	page := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })
-	protected := httpserver.Protect(page, "the.key", "Cluster.example.", "hub.example", "https://Proxy.example:8443/gdask/")
+	protected := httpserver.Protect(page, httpserver.Policy{
+		Hosts:  []string{"Cluster.example.", "hub.example", "https://Proxy.example:8443/gdask/"},
+		Health: "/health", Monitoring: []string{"/metrics"}, Frames: []string{"/panel"},
+	})
+	const frame = "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: iframe"
 	machine, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		why, method, host string
-		headers           string // semicolon-separated "Name: value" pairs
-		refusal           string // empty if the request is allowed
+		why, method, host, path string
+		headers                 string // semicolon-separated "Name: value" pairs
+		refusal                 string // empty if the request is allowed
 	}{
 		{why: "IP address", host: "10.1.2.3:8787"},
 		{why: "IPv6", host: "[::1]:8787"},
@@ -30,14 +35,14 @@ func TestForeignPagesAreRefused(t *testing.T) {
 		{why: "configured name", host: "cluster.example:443"},
 		{why: "configured link", host: "proxy.example:8443"},
 		{why: "HTTP/1.0", host: ""},
-		{why: "DNS rebinding to this machine", host: "evil.example:8787", refusal: "the.key"},
+		{why: "DNS rebinding to this machine", host: "evil.example:8787", refusal: "cluster.dashboard-hosts"},
 		{why: "name that begins like an own one", host: "localhost.evil.example", refusal: `"localhost.evil.example"`},
 
 		{why: "HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: same-origin; X-Forwarded-Proto: https"},
 		{why: "websocket through Jupyter's proxy", host: "jupyter.example", headers: "Origin: https://jupyter.example; X-Forwarded-Context: /proxy/8787"},
 		{why: "page that poses as a proxy", host: "evil.example:8787",
-			headers: "Origin: http://evil.example:8787; X-Forwarded-Proto: https; X-Forwarded-Context: /", refusal: "the.key"},
-		{why: "no proxy", host: "evil.example:8787", headers: "Sec-Fetch-Site: same-origin", refusal: "the.key"},
+			headers: "Origin: http://evil.example:8787; X-Forwarded-Proto: https; X-Forwarded-Context: /", refusal: "cluster.dashboard-hosts"},
+		{why: "no proxy", host: "evil.example:8787", headers: "Sec-Fetch-Site: same-origin", refusal: "cluster.dashboard-hosts"},
 		{why: "other page through an HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: cross-site; X-Forwarded-Proto: https", refusal: "Cross-origin"},
 
 		{why: "own page", host: "localhost", headers: "Sec-Fetch-Site: same-origin; Sec-Fetch-Mode: cors; Origin: http://localhost"},
@@ -52,12 +57,27 @@ func TestForeignPagesAreRefused(t *testing.T) {
 		{why: "hidden origin", host: "10.1.2.3:8787", headers: "Origin: null", refusal: "Cross-origin"},
 		{why: "own page, seen by Origin alone", host: "10.1.2.3:8787", headers: "Origin: http://10.1.2.3:8787"},
 
+		{why: "frame that may be allowed", host: "localhost", path: "/panel", headers: frame},
+		{why: "frame of a page", host: "localhost", headers: frame, refusal: "cluster.dashboard-frame-origins"},
+		{why: "form that targets a frame", method: http.MethodPost, host: "localhost", path: "/panel", headers: frame, refusal: "Cross-origin"},
+		{why: "fetch of a panel", host: "localhost", path: "/panel", headers: "Sec-Fetch-Site: same-site; Sec-Fetch-Mode: cors", refusal: "Cross-origin"},
+
+		{why: "Prometheus", host: "Scheduler.team.svc.:8787", path: "/metrics", headers: "User-Agent: Prometheus/3.5.0; Accept-Encoding: gzip"},
+		{why: "load balancer", host: "gdask.example.org", path: "/health", headers: "User-Agent: Envoy/HC"},
+		{why: "other page under a service name", host: "scheduler.team.svc", refusal: "cluster.dashboard-hosts"},
+		{why: "path below the metrics", host: "scheduler.team.svc", path: "/metrics/../status", refusal: "cluster.dashboard-hosts"},
+		{why: "metrics under a public name", host: "evil.example", path: "/metrics", refusal: "cluster.dashboard-hosts"},
+		{why: "browser under an internal name", host: "evil.local", path: "/metrics", headers: "User-Agent: Mozilla/5.0", refusal: "cluster.dashboard-hosts"},
+		{why: "page that poses as Prometheus", host: "evil.local", path: "/metrics",
+			headers: "User-Agent: Prometheus/3.5.0; Accept-Language: ", refusal: "cluster.dashboard-hosts"},
+		{why: "page that reads the probe", host: "evil.example", path: "/health", headers: "Accept-Language: en", refusal: "cluster.dashboard-hosts"},
+
 		{why: "program", method: http.MethodPost, host: "localhost"},
 		{why: "form of another page", method: http.MethodPost, host: "localhost",
 			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document", refusal: "Cross-origin"},
 		{why: "form, seen by Origin alone", method: http.MethodPost, host: "localhost", headers: "Origin: http://evil.example", refusal: "Cross-origin"},
 	} {
-		r := httptest.NewRequestWithContext(t.Context(), c.method, "/json/counts.json", nil)
+		r := httptest.NewRequestWithContext(t.Context(), c.method, cmp.Or(c.path, "/json/counts.json"), nil)
 		r.Host = c.host
 		for header := range strings.SplitSeq(c.headers, "; ") {
 			if name, value, ok := strings.Cut(header, ": "); ok {

@@ -17,7 +17,7 @@ await build({
 
 await build({
   entryPoints: readdirSync("tests")
-    .filter((name) => name.endsWith(".test.ts") || name === "screenshots.ts")
+    .filter((name) => name.endsWith(".test.ts") || ["screenshots.ts", "jupyterlab.ts"].includes(name))
     .map((name) => `tests/${name}`),
   outdir: "node_modules/.tests",
   outExtension: { ".js": ".mjs" },

@@ -25,7 +25,7 @@ func newDashboard(s *request.Scheduler, sampler *loopSampler, w *workers.Workers
 	return dashboard.New(s.Loop, dashboardRequests{s, sampler, w}, dashboard.Options{
 		Address: s.Address, Started: s.Started, Version: s.Options.Version, API: s.Options.HTTPAPI,
 		Access: s.Options.Transports.Access(), Hosts: s.Options.DashboardHosts, OtherUsers: s.Options.DashboardAllowOtherUsers, TLS: s.Options.DashboardTLS,
-		Prefix: s.Options.DashboardPrefix, Link: s.Options.DashboardLink, Handlers: s.Options.DashboardHandlers,
+		Prefix: s.Options.DashboardPrefix, Link: s.Options.DashboardLink, Handlers: s.Options.DashboardHandlers, FrameOrigins: s.Options.DashboardFrameOrigins,
 	})
 }
 

@@ -19,7 +19,7 @@ type dashboard struct {
 	done   chan struct{}
 }
 
-// serveDashboard serves /health and /metrics if a dashboard address is configured.
+// serveDashboard serves /health, /ready and /metrics if a dashboard address is configured.
 func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	if w.settings.DashboardAddress == "" {
 		return nil, nil
@@ -30,14 +30,21 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(rw http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(rw, "ok") })
+	mux.HandleFunc("GET /ready", func(rw http.ResponseWriter, _ *http.Request) {
+		if status := w.Status(); status != "running" {
+			http.Error(rw, "not ready: the worker's status is "+status, http.StatusServiceUnavailable)
+			return
+		}
+		_, _ = io.WriteString(rw, "ok")
+	})
 	mux.HandleFunc("GET /metrics", func(rw http.ResponseWriter, r *http.Request) {
 		page := newMetricsPage()
 		(&collector{w}).collect(page)
 		page.ServeHTTP(rw, r)
 	})
 	host, _, _ := net.SplitHostPort(w.settings.DashboardAddress) // already validated by Listen
-	hosts := append([]string{host}, w.settings.DashboardHosts...)
-	d := &dashboard{server: httpserver.New(httpserver.Protect(mux, "cluster.dashboard-hosts", hosts...)), done: make(chan struct{})}
+	policy := httpserver.Policy{Hosts: append([]string{host}, w.settings.DashboardHosts...), Health: "/health", Monitoring: []string{"/ready", "/metrics"}}
+	d := &dashboard{server: httpserver.New(httpserver.Protect(mux, policy)), done: make(chan struct{})}
 	if a, ok := listener.Addr().(*net.TCPAddr); ok {
 		d.port = a.Port
 	}

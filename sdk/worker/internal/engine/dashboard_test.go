@@ -23,12 +23,14 @@ var families = []string{
 	"dask_worker_tick_count_total",
 }
 
-func get(t *testing.T, url string) string {
+// get requests url under the name of a Kubernetes service.
+func get(t *testing.T, url string, want int) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+	req.Host = "workers.team.svc.cluster.local:8790"
 	tr := &http.Transport{}
 	defer tr.CloseIdleConnections()
 	resp, err := (&http.Client{Transport: tr, Timeout: fakescheduler.Timeout}).Do(req)
@@ -37,7 +39,7 @@ func get(t *testing.T, url string) string {
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
+	if err != nil || resp.StatusCode != want {
 		t.Fatalf("%s: %s, %v", url, resp.Status, err)
 	}
 	return string(b)
@@ -69,10 +71,13 @@ func TestDashboardServesHealthAndMetrics(t *testing.T) {
 		w.inbox.Do(func(ts *taskState) {})
 	}
 	base := fmt.Sprint("http://127.0.0.1:", w.dashboard.port)
-	if got := get(t, base+"/health"); got != "ok" {
+	get(t, base+"/ready", http.StatusOK)
+	w.setStatus("closing_gracefully")
+	get(t, base+"/ready", http.StatusServiceUnavailable)
+	if got := get(t, base+"/health", http.StatusOK); got != "ok" {
 		t.Errorf("health %q", got)
 	}
-	text := get(t, base+"/metrics")
+	text := get(t, base+"/metrics", http.StatusOK)
 	for _, line := range []string{
 		"dask_worker_threads 3", "dask_worker_tasks_executed_total 3", "dask_worker_tasks_failed_total 1",
 		`dask_worker_tasks{state="memory"} 1`, `dask_worker_tasks{state="disk"} 1`, `dask_worker_tasks{state="error"} 1`,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -121,7 +122,7 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 		},
 		Logger: hclog.New(&hclog.LoggerOptions{Output: log, Level: hclog.Warn}),
 	})
-	text := get(t, fmt.Sprint("http://127.0.0.1:", w.dashboard.port, "/metrics"))
+	text := get(t, fmt.Sprint("http://127.0.0.1:", w.dashboard.port, "/metrics"), http.StatusOK)
 	for _, want := range []string{
 		"\n# HELP queries_total Queries.\\nOf all threads.\n# TYPE queries_total counter\nqueries_total 7\n",
 		"\n# TYPE busy gauge\n", `busy{gpu="\"0\\xff\""} 1`, `busy{gpu="1"} 0`,

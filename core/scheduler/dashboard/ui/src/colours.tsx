@@ -51,12 +51,17 @@ function pattern(context: CanvasRenderingContext2D, name: string): CanvasPattern
   return context.createPattern(tile.canvas, "repeat");
 }
 
-/** Tracks the container width and the color scheme. A canvas must be redrawn when either changes. */
-export function useAppearance(place: { current: HTMLElement | null }): { width: number; dark: boolean } {
-  const [appearance, set] = useState({ width: 0, dark: false });
+/** Tracks the container size and the color scheme. A canvas must be redrawn when either changes. */
+export function useAppearance(place: { current: HTMLElement | null }): {
+  width: number;
+  height: number;
+  dark: boolean;
+} {
+  const [appearance, set] = useState({ width: 0, height: 0, dark: false });
   useEffect(() => {
     const scheme = matchMedia("(prefers-color-scheme: dark)");
-    const look = (): void => set({ width: place.current?.clientWidth ?? 0, dark: scheme.matches });
+    const look = (): void =>
+      set({ width: place.current?.clientWidth ?? 0, height: place.current?.clientHeight ?? 0, dark: scheme.matches });
     const observer = new ResizeObserver(look);
     if (place.current) observer.observe(place.current);
     scheme.addEventListener("change", look);

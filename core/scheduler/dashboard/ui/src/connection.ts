@@ -19,7 +19,7 @@ export async function getJSON<T>(path: string): Promise<T> {
   return answer.json();
 }
 
-const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Streams snapshots indefinitely, reconnecting after scheduler restarts. Pauses while the tab is hidden. */
 export async function follow(listener: Listener): Promise<never> {
@@ -30,7 +30,7 @@ export async function follow(listener: Listener): Promise<never> {
   }
 }
 
-async function untilVisible(): Promise<void> {
+export async function untilVisible(): Promise<void> {
   while (document.hidden) {
     await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
   }

@@ -2,7 +2,7 @@
 import { type ComponentChildren, type Context, createContext, type JSX } from "preact";
 import { useContext } from "preact/hooks";
 
-/** Whether links are enabled. False in reports, which are standalone files. */
+/** Whether links are enabled. False in reports, which are standalone files, and in frames, where other pages are refused. */
 export const Linked: Context<boolean> = createContext(true);
 
 export function Link({ to, children }: { to: string; children: ComponentChildren }): JSX.Element {

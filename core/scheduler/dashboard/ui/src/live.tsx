@@ -12,6 +12,10 @@ interface Props {
   withStream: boolean;
 }
 
+export function Banner({ answers }: { answers: boolean }): JSX.Element {
+  return <div role="status">{!answers && <p class="banner">The scheduler is not responding. Reconnecting…</p>}</div>;
+}
+
 /** Renders a view and updates it with each new snapshot. */
 export function Live({ view: Content, first, withStream }: Props): JSX.Element {
   const [snapshot, setSnapshot] = useState(first);
@@ -31,7 +35,7 @@ export function Live({ view: Content, first, withStream }: Props): JSX.Element {
   useEffect(() => document.getElementById(location.hash.slice(1))?.scrollIntoView(), [shown]);
   return (
     <>
-      <div role="status">{!answers && <p class="banner">The scheduler is not responding. Reconnecting…</p>}</div>
+      <Banner answers={answers} />
       {snapshot && <Content snapshot={snapshot} />}
     </>
   );

@@ -5,6 +5,7 @@ import { render } from "preact";
 import { Linked } from "./links";
 import { Live } from "./live";
 import { addFlameGraphZoom, showLocalTimes } from "./serverpages";
+import { SinglePanel } from "./singlepanels";
 import type { Snapshot } from "./types";
 import { views } from "./views";
 
@@ -27,5 +28,15 @@ if (place && View) {
       <Live view={View} first={first} withStream={name === "status" || name === "stream"} />
     ),
     place,
+  );
+}
+
+const panel = document.querySelector<HTMLElement>("[data-panel]");
+if (panel) {
+  render(
+    <Linked.Provider value={false}>
+      <SinglePanel name={panel.dataset.panel ?? ""} />
+    </Linked.Provider>,
+    panel,
   );
 }

@@ -19,6 +19,9 @@ export function memoryOf(workers: Worker[]): { parts: [Part, Part, Part]; whole:
   return { parts, whole: Math.max(limit, parts[0][1] + parts[1][1] + parts[2][1]) };
 }
 
+export const memoryText = (w: Worker): string =>
+  bytes(w.memory_bytes) + (w.memory_limit_bytes ? ` of ${bytes(w.memory_limit_bytes)}` : "");
+
 const shownKinds = 5;
 
 export function Memory({ cluster }: { cluster: Cluster }): JSX.Element {

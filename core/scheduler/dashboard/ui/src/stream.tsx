@@ -14,6 +14,8 @@ interface Props {
   /** Maximum length of the initial time range. */
   seconds: number;
   maxHeight: number;
+  /** Stretches the lanes to maxHeight, and shows controls only while zoomed. */
+  fill?: boolean;
 }
 
 /** A user-selected time range and the runs at the time of selection. The stream is paused while zoomed. */
@@ -33,7 +35,7 @@ function shifted([start, stop]: Period, by: number): Period {
   return [start + by * (stop - start), stop + by * (stop - start)];
 }
 
-export function Stream({ stream: latest, seconds, maxHeight }: Props): JSX.Element {
+export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX.Element {
   const [zoom, setZoom] = useState<Zoom | undefined>(undefined);
   const [filter, setFilter] = useState("");
   const stream = zoom?.stream ?? latest;
@@ -46,9 +48,9 @@ export function Stream({ stream: latest, seconds, maxHeight }: Props): JSX.Eleme
       (run.worker.includes(filter) || run.kind.includes(filter)) &&
       periodOf(run)[1] >= period[0] &&
       periodOf(run)[0] <= period[1];
-    const made = layOut(stream.runs.filter(shown), stream.running.filter(shown), maxHeight);
+    const made = layOut(stream.runs.filter(shown), stream.running.filter(shown), maxHeight, fill);
     return { layout: made, workers: made.workers.length };
-  }, [stream, period, filter]);
+  }, [stream, period, filter, maxHeight]);
   const choose = (next: Period | undefined): void => setZoom(next && { period: next, stream });
   const button = (label: string, next: Period | undefined) => (
     <button type="button" onClick={() => choose(next)}>
@@ -67,14 +69,16 @@ export function Stream({ stream: latest, seconds, maxHeight }: Props): JSX.Eleme
     <Panel id="stream" title="Task stream" note={note}>
       <Drawing layout={layout} period={period} choose={choose} />
       <Legend runs={layout.runs} />
-      <div class="controls">
-        {button("Zoom in", scaled(period, 0.5))}
-        {button("Zoom out", scaled(period, 2))}
-        {button("Earlier", shifted(period, -0.5))}
-        {button("Later", shifted(period, 0.5))}
-        {zoom ? button("Reset", undefined) : button("Pause", period)}
-        <Filter name="worker or prefix" onChange={setFilter} />
-      </div>
+      {(zoom || !fill) && (
+        <div class="controls">
+          {button("Zoom in", scaled(period, 0.5))}
+          {button("Zoom out", scaled(period, 2))}
+          {button("Earlier", shifted(period, -0.5))}
+          {button("Later", shifted(period, 0.5))}
+          {zoom ? button("Reset", undefined) : button("Pause", period)}
+          {!fill && <Filter name="worker or prefix" onChange={setFilter} />}
+        </div>
+      )}
     </Panel>
   );
 }

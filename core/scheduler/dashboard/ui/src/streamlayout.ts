@@ -42,7 +42,7 @@ function lanesOf(periods: Period[]): number[] {
   });
 }
 
-export function layOut(ended: StreamRun[], running: StreamRun[], maxHeight: number): Layout {
+export function layOut(ended: StreamRun[], running: StreamRun[], maxHeight: number, fill = false): Layout {
   const byWorker = new Map<string, PlacedRun[]>();
   for (const [i, run] of [...ended, ...running].entries()) {
     const runs = byWorker.get(run.worker) ?? [];
@@ -57,7 +57,7 @@ export function layOut(ended: StreamRun[], running: StreamRun[], maxHeight: numb
       const lanes = lanesOf(runs.map((r): Period => (r.running ? [r.period[0] + 0.05, r.period[1]] : r.period)));
       return { name, runs, lanes, count: lanes.reduce((most, lane) => Math.max(most, lane + 1), 1) };
     });
-  const laneHeight = Math.min(maxLaneHeight, maxHeight / sum(bands, (b) => b.count + transferLane));
+  const laneHeight = Math.min(fill ? maxHeight : maxLaneHeight, maxHeight / sum(bands, (b) => b.count + transferLane));
   const layout: Layout = { runs: bands.flatMap((b) => b.runs), workers: [], laneHeight, height: 0 };
   for (const { name, runs, lanes, count } of bands) {
     const y = layout.height;

@@ -39,11 +39,11 @@ function stacked(chart: ThreadChart, series: Series[]): uPlot.AlignedData {
   return [times, ...sums.reverse()];
 }
 
-function optionsFor(series: Series[], width: number, point: (i: number | null) => void): uPlot.Options {
+function optionsFor(series: Series[], width: number, height: number, point: (i: number | null) => void): uPlot.Options {
   const axis = { stroke: cssColour("dim"), grid: { show: false }, ticks: { stroke: cssColour("line"), size: 4 } };
   return {
     width,
-    height: 190,
+    height,
     padding: [8, 28, 0, 0],
     legend: { show: false },
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
@@ -76,13 +76,13 @@ function optionsFor(series: Series[], width: number, point: (i: number | null) =
 function Plot({ chart, series, point }: { chart: ThreadChart; series: Series[]; point(i: number | null): void }) {
   const place = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | undefined>(undefined);
-  const { width, dark } = useAppearance(place);
+  const { width, height, dark } = useAppearance(place);
   useEffect(() => {
     if (!place.current || !width) return;
-    const made = new uPlot(optionsFor(series, width, point), stacked(chart, series), place.current);
+    const made = new uPlot(optionsFor(series, width, height, point), stacked(chart, series), place.current);
     plot.current = made;
     return () => made.destroy();
-  }, [width, dark, series.map((s) => s.colour).join()]);
+  }, [width, height, dark, series.map((s) => s.colour).join()]);
   useEffect(() => plot.current?.setData(stacked(chart, series)), [chart]);
   return (
     <div

@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 import { Bar } from "./colours";
 import { bytes, compareNames, count, duration, percent } from "./format";
 import { Link, tasksPage, workerPage } from "./links";
-import { memoryOf } from "./memory";
+import { memoryOf, memoryText } from "./memory";
 import { Panel } from "./panel";
 import { type Column, Table } from "./table";
 import type { Cluster, Pool, Worker } from "./types";
@@ -68,8 +68,7 @@ const columns: Column<Worker>[] = [
     value: (w) => w.memory_bytes,
     cell: (w) => (
       <span class="gauge">
-        <Bar {...memoryOf([w])} />{" "}
-        {bytes(w.memory_bytes) + (w.memory_limit_bytes ? ` of ${bytes(w.memory_limit_bytes)}` : "")}
+        <Bar {...memoryOf([w])} /> {memoryText(w)}
       </span>
     ),
   },

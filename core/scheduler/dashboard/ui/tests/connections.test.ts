@@ -130,3 +130,13 @@ test("a table of 200 workers stays compact and can be filtered and sorted", asyn
   await eventually(async () => assert.ok((await names()).includes("177")));
   await visitor.leave();
 });
+
+test("a page under an internal name cannot read the metrics, even if it poses as Prometheus", async (t) => {
+  const { root } = await newMachine(t).startCluster(alone);
+  const visitor = await Visitor.of(browser, { userAgent: "Prometheus/3.5.0" });
+  const page = await visitor.context.newPage();
+  await page.goto(`${root.replace("127.0.0.1", "scheduler.team.svc")}metrics`);
+  const options = { headers: { "Accept-Language": "" }, referrerPolicy: "no-referrer" } as const;
+  assert.equal(await page.evaluate(async (o) => (await fetch("metrics", o)).status, options), 403);
+  await visitor.leave(/403/);
+});
