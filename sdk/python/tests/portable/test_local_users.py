@@ -96,6 +96,10 @@ def test_a_worker_refuses_a_scheduler_that_proves_nothing(owner, stranger):
         succeeds(stranger, GDASK, "status", address)
 
 
+def test_the_conformance_suite_needs_no_setup(owner):
+    succeeds(owner, GDASK, "plugin", "test", "mycustom", "--run=^lifecycle/")
+
+
 LOCAL_CLUSTER = """
 import urllib.request
 import distributed, gdask
