@@ -21,7 +21,7 @@ type Policy struct {
 	// browsers may request it under any host name, as load balancers do.
 	Health string
 	// Monitoring lists the paths that clients other than browsers may also request under
-	// internal names, such as those of Kubernetes services.
+	// internal names, such as Kubernetes service names.
 	Monitoring []string
 	// Frames lists the paths that other origins may load in a frame. Their responses must
 	// name those origins in frame-ancestors, because the request does not identify its origin.
