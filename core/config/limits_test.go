@@ -54,10 +54,10 @@ func TestOversizedFilesGetShortErrors(t *testing.T) {
 		"large aliases":     {"x-a: &a " + long + "\nx-b: [" + strings.Repeat("*a,", 1000) + "]", ":2: excessive aliasing: keys and values expand to", 1},
 		"long key":          {`{"` + strings.Repeat("a.", 50_000) + `": 1}`, ":1: a key is longer than the limit of 1000 bytes", 1},
 		"long value":        {"name: " + long, "bytes omitted", 1},
-		"long number":       {"cluster: {n-workers: 1" + long + "}", "bytes omitted", 1},
+		"long number":       {"cluster: {n-workers: " + strings.Repeat("1", 1001) + "}", "it has 1001 bytes, but the limit is 1000", 1},
 		"long line":         {"name: mine\ntitle:" + long + "\nmode: auto", "bytes omitted", 1},
 		"many plugins":      {"plugins:\n worker:\n" + repeat(maxNamed+1, "  p%d: {}\n"), "has 1001 entries, but the limit is 1000", 1},
-		"early bad line":    {"a: 1\nb: [\n" + strings.Repeat("c,\n", 20_000), "expected node content", 1},
+		"early bad line":    {"a: 1\nb: 'c\n" + strings.Repeat("a line of the string, which has no end\n", 5000), ":2: unterminated string", 1},
 	} {
 		var s sample
 		_, err := Load(s.keys(), Sources{Files: []string{write(t, filepath.Join(t.TempDir(), "gdask.yaml"), tt.text)}})

@@ -91,12 +91,18 @@ var (
 	}, "|") + `)(e[-+]?[0-9]{1,3})?$`)
 )
 
+// maxNumber is the maximum length of a number in bytes. Package big takes quadratic time to parse one.
+const maxNumber = 1000
+
 var errNoNumber = errors.New("not a number")
 
 // plain normalizes a number for package strconv, with a decimal point and no thousands
 // separators. text is the original input, for error messages, and s is the result of
 // typed.Clean.
 func plain(text, s string) (string, error) {
+	if len(s) > maxNumber {
+		return "", fmt.Errorf("invalid number: it has %d bytes, but the limit is %d", len(s), maxNumber)
+	}
 	if otherBase.MatchString(s) {
 		if n, ok := new(big.Int).SetString(strings.TrimPrefix(s, "+"), 0); ok {
 			return n.String(), nil
@@ -139,7 +145,7 @@ func ambiguous(text string, m []string) error {
 // octal rejects numbers such as 010, which people read as 10 but many YAML parsers read as 8.
 func octal(text, s string) error {
 	m := zeroInFront.FindStringSubmatch(s)
-	if m == nil {
+	if m == nil || len(s) > maxNumber {
 		return nil
 	}
 	n, _ := new(big.Int).SetString(m[1], 8)
