@@ -145,14 +145,27 @@ func (l *Loaded) join(errs []error) error {
 		errs, more = errs[:field.MaxErrors], more+len(errs)-field.MaxErrors
 	}
 	for i, err := range errs {
-		if m, ok := err.(*Mistake); ok && len(m.text) > field.MaxErrorText { //nolint:errorlint // it is replaced
-			short := *m
-			short.text = shorten.Text(secrets.RedactText(m.text), field.MaxErrorText) // half of a secret would not be recognized later
-			errs[i] = &short
+		if errors.Unwrap(err) == nil { // errors from plugins may quote secrets that the caller has yet to redact
+			errs[i] = Shorten(err)
 		}
 	}
 	if more > 0 {
 		errs = append(errs, field.MoreErrors(more))
 	}
 	return errors.Join(errs...)
+}
+
+// maxErrorText is the number of bytes that are kept of one error.
+const maxErrorText = 4000
+
+// Shorten truncates the message of a long [Mistake], and returns other errors unchanged.
+// Redact first: part of a secret cannot be recognized afterward.
+func Shorten(err error) error {
+	m, ok := err.(*Mistake) //nolint:errorlint // a wrapper has its own message
+	if !ok || len(m.text) <= maxErrorText {
+		return err
+	}
+	short := *m
+	short.text = shorten.Text(secrets.RedactText(m.text), maxErrorText)
+	return &short
 }

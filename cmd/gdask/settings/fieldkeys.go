@@ -32,6 +32,9 @@ func (s *Settings) Explain(err error) error {
 			errs[i] = redactor.Error(errs[i])
 		}
 	}
+	for i := range errs {
+		errs[i] = config.Shorten(errs[i])
+	}
 	return errors.Join(errs...)
 }
 

@@ -6,12 +6,8 @@ import (
 	"strconv"
 )
 
-const (
-	// MaxErrors is the number of configuration errors that are reported individually.
-	MaxErrors = 20
-	// MaxErrorText is the number of bytes that are kept of each one.
-	MaxErrorText = 4000
-)
+// MaxErrors is the number of configuration errors that are reported individually.
+const MaxErrors = 20
 
 // MoreErrors returns an error that stands for n errors beyond [MaxErrors].
 func MoreErrors(n int) error {

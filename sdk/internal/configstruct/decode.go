@@ -15,7 +15,6 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/secrets"
-	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
@@ -76,11 +75,9 @@ func (r *reader) fail(path string, err error) {
 	}
 	if secrets.IsSecret(path) {
 		err = errors.New("invalid value") // the original error may reveal the secret
-	} else if text := err.Error(); len(text) > field.MaxErrorText {
-		err = errors.New(shorten.Text(secrets.RedactText(text), field.MaxErrorText))
 	}
 	if path != "" {
-		err = &field.Error{Field: shorten.Name(path, field.MaxErrorText), Err: err}
+		err = &field.Error{Field: path, Err: err}
 	}
 	r.mistakes = append(r.mistakes, err)
 }

@@ -164,13 +164,10 @@ func TestWhatIsNotAConfigurationIsRefused(t *testing.T) {
 func TestErrorsAndDepthAreLimited(t *testing.T) {
 	type tree struct {
 		Below []tree
-		Size  int
 	}
 	for data, want := range map[string]string{
 		`{"below": [` + strings.Repeat(`{"a": 1, "b": 1},`, 1000) + `{}]}`:    "1980 more errors are not shown",
 		strings.Repeat(`{"below": `, 1000) + "{}" + strings.Repeat("}", 1000): "nested more than 100 levels deep",
-		`{"size": "` + strings.Repeat("x", 20_000) + `"}`:                     "bytes omitted",
-		`{"` + strings.Repeat("x", 20_000) + `": 1}`:                          "unknown key",
 	} {
 		if err := Decode([]byte(data), new(tree)); err == nil || !strings.Contains(err.Error(), want) || len(err.Error()) > 5000 {
 			t.Errorf("got %.6000v, want %q", err, want)
