@@ -127,10 +127,11 @@ func (c *WorkerClasses) lockedBuild(m *delivery.Find, entry lockfile.Binary, own
 	for _, dir := range c.Directories() {
 		paths = append(paths, lockfile.BuildPath(dir, platform, pluginhandshake.KindWorker, m.Class))
 	}
-	if !filepath.IsAbs(entry.Source) {
-		entry.Source = filepath.Join(filepath.Dir(c.settings.LockFile), entry.Source)
+	source := string(entry.Source)
+	if !filepath.IsAbs(source) {
+		source = filepath.Join(filepath.Dir(c.settings.LockFile), source)
 	}
-	for _, path := range append(paths, entry.Source) {
+	for _, path := range append(paths, source) {
 		if b, err := c.builds.at(path); err == nil && b.ID == id {
 			return b, nil
 		}

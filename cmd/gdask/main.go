@@ -59,7 +59,7 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	if a.settings != nil {
 		err = a.settings.Explain(err)
 	}
-	_, _ = fmt.Fprintf(stderr, "Error: %s\n", packagePrefix.ReplaceAllString(safetext.Error(err), ""))
+	_, _ = fmt.Fprintf(stderr, "Error: %s\n", redactArguments(packagePrefix.ReplaceAllString(safetext.Error(err), ""), args))
 	if code == exitUsage {
 		_, _ = fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", cmd.CommandPath())
 	}

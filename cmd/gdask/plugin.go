@@ -131,6 +131,7 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 	if err != nil {
 		return err
 	}
+	a.warnOfSecrets(s.Options.Plugins.LockFile)
 	known, err := a.knownPlugins(s)
 	if err != nil {
 		return err

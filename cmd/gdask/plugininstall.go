@@ -30,20 +30,21 @@ type installation struct {
 	getter   install.Getter
 	dirs     []string // candidate install directories, in order of preference
 	platform string   // another platform to install builds for; "" for this machine's
+	locked   bool     // sources must match the lock file
 	json     bool
 }
 
 // installedPlugin is an entry in the output of `gdask plugin install --json`.
 type installedPlugin struct {
-	Kind     string `json:"kind"`
-	Name     string `json:"name"`
-	Version  string `json:"version"`
-	Path     string `json:"path"`
-	Source   string `json:"source"`
-	Checksum string `json:"checksum"`
-	LockFile string `json:"lock_file"`
-	Changed  bool   `json:"changed"`            // false if the same file was already installed
-	Platform string `json:"platform,omitempty"` // set for a build for other machines
+	Kind     string          `json:"kind"`
+	Name     string          `json:"name"`
+	Version  string          `json:"version"`
+	Path     string          `json:"path"`
+	Source   lockfile.Source `json:"source"`
+	Checksum string          `json:"checksum"`
+	LockFile string          `json:"lock_file"`
+	Changed  bool            `json:"changed"`            // false if the same file was already installed
+	Platform string          `json:"platform,omitempty"` // set for a build for other machines
 
 	replaced string // checksum of the previous file, if any
 }
@@ -53,7 +54,7 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "install [SOURCE...]", Short: "Install plugins and lock their versions and checksums", Args: cobra.ArbitraryArgs,
 		Long: "Install plugins from files, URLs or Go modules into your plugin directory. SOURCE is one of:\n\n" +
-			"  ./gdask-plugin-worker-mine                      an executable, or a .tar.gz or .zip containing one\n" +
+			"  ./gdask-plugin-worker-mine                      an executable, or a .zip, .tar.gz or other archive of one\n" +
 			"  ./mine                                          a directory containing a Go module\n" +
 			"  https://example.org/gdask-plugin-worker-mine    the URL of an executable or archive\n" +
 			"  example.com/gdask-plugin-worker-mine@v1.2.0     a Go package at a version, a branch or latest\n\n" +
@@ -62,6 +63,8 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 			"is stored next to the --config file or in your configuration directory. Clusters refuse to run a\n" +
 			"plugin that does not match the lock file.\n\n" +
 			"Without a SOURCE, install exactly the plugins in the lock file, for example on another machine.\n\n" +
+			"Passwords and query tokens in a URL are neither printed nor recorded. To reinstall such a plugin, put\n" +
+			"the password in ~/.netrc, or pass the full URL with --locked.\n\n" +
 			"With --platform, keep builds for workers on another operating system or architecture. Go source is\n" +
 			"cross-compiled. For any other plugin, SOURCE is the file or URL of that platform's build.",
 		Example: "  gdask plugin install ./gdask-plugin-worker-mine\n" +
@@ -76,6 +79,7 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 			if err := in.prepare(s, cmd.Flags().Changed("plugin-dir"), len(args)); err != nil {
 				return err
 			}
+			defer a.warnOfSecrets(s.LockFile) // afterwards, since installing may remove them
 			if len(args) == 0 {
 				return in.installLocked(cmd.Context())
 			}
@@ -86,6 +90,7 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 	settings.AddPluginDirFlag(f)
 	f.StringVar(&in.getter.Checksum, "sha256", "", "expected `checksum` of the file, as published by its author; for an "+
 		"archive, the checksum of the archive")
+	f.BoolVar(&in.locked, "locked", false, "install a file or URL only if the lock file has its checksum")
 	f.BoolVar(&in.getter.AllowHTTP, "allow-http", false, "allow unencrypted downloads from other hosts")
 	f.StringVar(&in.platform, "platform", "", "install builds for workers on this `OS/ARCH`, such as linux/arm64")
 	addJSONFlag(f, &in.json)
@@ -144,7 +149,8 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 		return err
 	}
 	done, errs := []installedPlugin{}, []error(nil)
-	for _, text := range sources {
+	for _, arg := range sources {
+		text := lockfile.Source(arg)
 		source, err := install.ParseSource(text, here)
 		var files []installedPlugin
 		if err == nil {
@@ -208,11 +214,8 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 		return p, err
 	}
 	defer func() { err = errors.Join(err, staged.Close()) }()
-	e, err := in.getter.Get(ctx, source, staged.Path(), locked)
+	e, key, err := in.fetch(ctx, source, staged.Path(), key, locked, "")
 	if err != nil {
-		return p, err
-	}
-	if err := in.compare(e, key, locked, ""); err != nil {
 		return p, err
 	}
 	about, err := install.Describe(ctx, e.Path, in.environ)
@@ -239,6 +242,9 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 	}
 	if err := in.place(ctx, &p, checked, e.Binary); err != nil {
 		return p, err
+	}
+	if key == "" {
+		in.noteOmitted(e.Binary, "")
 	}
 	return p, in.warn(p)
 }
@@ -279,7 +285,9 @@ func (in *installation) stage() (dir string, staged *lockeddir.Dir, err error) {
 // place moves a plugin to its final path and updates the lock file.
 func (in *installation) place(ctx context.Context, p *installedPlugin, from string, b lockfile.Binary) error {
 	return in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {
-		lock.Set(lockfile.Key(p.Kind, p.Name), p.Version, b)
+		key := lockfile.Key(p.Kind, p.Name)
+		in.warnOfNewContents(lock.Plugins[key].Files[lockfile.Platform()], b)
+		lock.Set(key, p.Version, b)
 		p.replaced, _ = process.Checksum(p.Path) // empty if the file does not exist
 		p.Changed = p.replaced != p.Checksum
 		return func() error {

@@ -177,6 +177,7 @@ func TestTwoConfigurationsCanHaveVersionsOfTheirOwn(t *testing.T) {
 	if r.err != "" {
 		t.Errorf("it complains: %s", r.err)
 	}
+	command(t, env, "--config", own, "plugin", "install", write(t, "p", pluginText(t, "2.0.0"))).want(t, exitOK, "already installed")
 	command(t, env, "plugin", "list").want(t, exitOK, "1.0.0    yes     ok")
 	command(t, env, "--config", own, "plugin", "list").want(t, exitOK, "2.0.0    yes      ok")
 }
@@ -257,7 +258,8 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 	var installed []installedPlugin
 	read(&installed, "plugin", "install", file)
 	want := installedPlugin{
-		Kind: "worker", Name: "demo", Version: "1.2.3", Path: installedPath(env), Source: file, Checksum: sum, LockFile: lockPath(env), Changed: true,
+		Kind: "worker", Name: "demo", Version: "1.2.3", Path: installedPath(env), Source: lockfile.Source(file),
+		Checksum: sum, LockFile: lockPath(env), Changed: true,
 	}
 	if len(installed) != 1 || installed[0] != want {
 		t.Errorf("%+v, want %+v", installed, want)

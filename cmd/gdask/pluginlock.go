@@ -46,7 +46,8 @@ func (a *app) missingPlugins(lock *lockfile.File, entries []catalog.Entry) (miss
 	return missing
 }
 
-// lockNotes returns a note for each locked plugin that is missing or has a different checksum.
+// lockNotes returns a note for each locked plugin that is missing, has a different
+// checksum, or has a secret in its URL.
 func (a *app) lockNotes(s *settings.Settings) ([]error, error) {
 	lock, err := lockfile.Read(s.Options.Plugins.LockFile)
 	if err != nil || len(lock.Plugins) == 0 {
@@ -56,7 +57,7 @@ func (a *app) lockNotes(s *settings.Settings) ([]error, error) {
 	if err != nil {
 		return nil, err
 	}
-	var notes []error
+	notes := a.secretNotes(lock, s.Options.Plugins.LockFile)
 	var entries []catalog.Entry
 	for _, key := range lock.Keys() {
 		e, err := known.find(key)

@@ -54,6 +54,9 @@ func keptBuilds(dirs []string, kind, name string) map[string]string {
 // installSource installs a plugin from a source given on the command line. Go code is
 // also built for every other platform in use, so that one command upgrades all machines.
 func (in *installation) installSource(ctx context.Context, source install.Source) ([]installedPlugin, error) {
+	if in.locked && source.IsCode() {
+		return nil, usagef("--locked applies only to files and URLs; to build the locked source code, run: %s", in.commandLine("plugin install"))
+	}
 	if in.platform != "" && !source.IsCode() {
 		p, err := in.pluginOf(source)
 		if err == nil {
@@ -69,7 +72,7 @@ func (in *installation) installSource(ctx context.Context, source install.Source
 		return nil, err
 	}
 	done, platforms := []installedPlugin{p}, map[string]string{}
-	if p.Changed {
+	if p.Changed && !in.locked {
 		platforms = keptBuilds(in.dirs, p.Kind, p.Name)
 	}
 	if in.platform != "" {
@@ -104,10 +107,12 @@ func (in *installation) pluginOf(source install.Source) (p installedPlugin, err 
 	if len(lock.Plugins) == 0 {
 		return p, fmt.Errorf("no plugins in %s; install the plugin for this machine first", in.settings.LockFile)
 	}
-	file := filepath.Base(source.String())
+	if in.locked {
+		return p, nil // installBuild identifies it by its checksum
+	}
 	for _, key := range lock.Keys() { // sorted, so the longest matching name comes last
 		kind, name, _ := strings.Cut(key, "/")
-		if strings.Contains(file, pluginhandshake.BinaryName(kind, name)) || len(lock.Plugins) == 1 && !strings.Contains(file, "gdask-plugin-") {
+		if source.NameContains(pluginhandshake.BinaryName(kind, name)) || len(lock.Plugins) == 1 && !source.NameContains("gdask-plugin-") {
 			p = installedPlugin{Kind: kind, Name: name, Version: lock.Plugins[key].Version}
 		}
 	}
@@ -163,12 +168,7 @@ func (in *installation) installBuild(
 		return p, err
 	}
 	defer func() { err = errors.Join(err, staged.Close()) }()
-	getter, key := in.getter, lockfile.Key(p.Kind, p.Name)
-	getter.Platform = platform
-	e, err := getter.Get(ctx, source, staged.Path(), locked)
-	if err == nil && locked.Source != "" {
-		err = in.compare(e, key, locked, platform)
-	}
+	e, key, err := in.fetch(ctx, source, staged.Path(), lockfile.Key(p.Kind, p.Name), locked, platform)
 	if err != nil {
 		return p, err
 	}
@@ -177,15 +177,25 @@ func (in *installation) installBuild(
 	} else if built != platform {
 		return p, fmt.Errorf("the file is for %s, not %s; pass a binary built for that platform", cmp.Or(built, "an interpreter"), platform)
 	}
+	identified := p.Name == "" // by --locked
+	p.Kind, p.Name, _ = strings.Cut(key, "/")
 	p.Path, p.Platform, p.LockFile = lockfile.BuildPath(dir, platform, p.Kind, p.Name), platform, in.settings.LockFile
 	replaced, _ := process.Checksum(p.Path) // empty if the file does not exist
 	p.Source, p.Checksum, p.Changed = e.Source, e.Checksum, replaced != e.Checksum
-	return p, in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {
+	err = in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {
 		now := lock.Plugins[key]
+		if identified {
+			p.Version = now.Version
+		}
 		if now.Files == nil || now.Version != p.Version {
 			return nil, fmt.Errorf("another command changed %s in %s; try again", key, in.settings.LockFile)
 		}
+		in.warnOfNewContents(now.Files[platform], e.Binary)
 		now.Files[platform] = e.Binary
 		return func() error { return os.Rename(e.Path, p.Path) }, os.MkdirAll(filepath.Dir(p.Path), 0o755)
 	})
+	if err == nil && !identified && locked.Source == "" {
+		in.noteOmitted(e.Binary, platform)
+	}
+	return p, err
 }

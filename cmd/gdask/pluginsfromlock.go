@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/gdask/gdask/cmd/gdask/install"
 	"github.com/gdask/gdask/plugins/lockfile"
@@ -80,14 +81,13 @@ func anyModule(p lockfile.Plugin) lockfile.Binary {
 
 // compare returns an error if an executable does not match the lock file. platform is ""
 // for this machine's.
-func (in *installation) compare(e install.Executable, key string, locked lockfile.Binary, platform string) error {
-	again := in.commandLine("plugin install " + locked.Source)
-	if platform != "" {
-		again += " --platform " + platform
+func (in *installation) compare(e install.Executable, locked lockfile.Binary, platform string) error {
+	source := locked.Source.String()
+	if strings.ContainsAny(source, "?&<> ") {
+		source = "'" + source + "'"
 	}
+	again := in.installCommand(source, platform)
 	switch {
-	case key == "":
-		return nil
 	case locked.ModuleChecksum != e.ModuleChecksum:
 		return fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s; if you trust the new contents, run: %s",
 			locked.Source, e.ModuleChecksum, in.settings.LockFile, locked.ModuleChecksum, again)

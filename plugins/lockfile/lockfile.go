@@ -6,11 +6,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -41,12 +41,14 @@ type Plugin struct {
 
 // Binary describes a plugin's executable for one platform.
 type Binary struct {
-	Checksum string `yaml:"checksum"` // "sha256:" followed by 64 hexadecimal digits
-	Source   string `yaml:"source"`   // a path, a URL, or a Go module and version
+	Checksum string `yaml:"checksum"`          // "sha256:" followed by 64 hexadecimal digits
+	Source   Source `yaml:"source"`            // earlier releases wrote URLs with their queries
+	Omitted  string `yaml:"omitted,omitempty"` // what was removed from a URL; see Source.Public
 
 	// Set only for executables built from source.
 	ModuleChecksum string `yaml:"module-checksum,omitempty"` // module hash as in go.sum; "" for a directory
 	Go             string `yaml:"go,omitempty"`              // Go version used for the build
+	GoExperiment   string `yaml:"go-experiment,omitempty"`   // GOEXPERIMENT of the build
 }
 
 // Key returns a plugin's key in a lock file, such as worker/mine.
@@ -66,46 +68,25 @@ func Read(path string) (*File, error) {
 	if path == "" {
 		return f, nil
 	}
-	text, err := os.ReadFile(path)
+	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return f, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading plugin lock file: %w", err)
 	}
-	f.Format = 0
-	if err := yaml.Unmarshal(text, f); err != nil {
+	defer func() { _ = file.Close() }()
+	text, err := io.ReadAll(io.LimitReader(file, maxSize+1))
+	if err != nil {
+		return nil, fmt.Errorf("reading plugin lock file: %w", err)
+	}
+	f, err = parse(text)
+	if _, newer := errors.AsType[newerFormat](err); newer {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	} else if err != nil {
 		return nil, fmt.Errorf("invalid lock file %s: %w; fix it, or delete it and reinstall the plugins", path, err)
 	}
-	if err := f.check(); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
 	return f, nil
-}
-
-// checksum matches a valid file checksum.
-var checksum = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
-
-// check validates the file's content.
-func (f *File) check() error {
-	switch {
-	case f.Format > Format:
-		return fmt.Errorf("unsupported lock file format %d: this gdask supports up to format %d; update gdask", f.Format, Format)
-	case f.Format < 1:
-		return errors.New("not a plugin lock file: missing a line such as \"format: 1\"; delete it and reinstall the plugins")
-	}
-	for _, key := range f.Keys() {
-		if _, name, ok := strings.Cut(key, "/"); !ok || !pluginhandshake.ValidName(name) {
-			return fmt.Errorf("invalid plugin key %q: expected KIND/NAME, such as worker/mine", key)
-		}
-		for platform, binary := range f.Plugins[key].Files {
-			if !checksum.MatchString(binary.Checksum) {
-				return fmt.Errorf("%s for %s has invalid checksum %q: expected sha256: followed by 64 hexadecimal digits; "+
-					"reinstall the plugin", key, platform, binary.Checksum)
-			}
-		}
-	}
-	return nil
 }
 
 // Keys returns the keys of all plugins, sorted.

@@ -62,10 +62,21 @@ func TestWrongFilesSayWhatToDo(t *testing.T) {
 		"<<<<<<< mine\nformat: 1\n=======\nformat: 1\n": "invalid lock file",
 		"format: 1\nplugins: {mine: {}}\n":              `invalid plugin key "mine"`,
 		"format: 1\nplugins: {worker/a: {files: {linux/amd64: {checksum: sha256:1}}}}\n": `worker/a for linux/amd64 has invalid checksum "sha256:1"`,
+		"#\nformat: \"1\"\n":                                          `line 2: format must be a positive integer without quotes, such as 1, got "1"`,
+		"format: 2\nplugins: []\n":                                    "update gdask",
+		"format: 1\nplugins: []\n":                                    "line 2: plugins must be a mapping, got a list",
+		"format: 1\nformat: 1\n":                                      `line 2: duplicate key "format"`,
+		"format: 1\nplugins:\n  worker/a: {version: [1]}\n":           "line 3: version must be a string, got a list",
+		"format: 1\nplugins: {worker/a: {files: {linux/amd64: x}}}\n": `line 2: worker/a for linux/amd64 must be a mapping, got "x"`,
+		"a: &a [*a]":                           "more than 32 levels deep",
+		strings.Repeat("[", 45000):             "more than 32 levels deep",
+		"{" + strings.Repeat("a,", 1001) + "}": "more than 1000 keys",
+		"a: &a [" + strings.Repeat("a,", 400) + "]\nb: [" + strings.Repeat("*a,", 400) + "]": "more than 100000 values",
+		strings.Repeat("#", maxSize+1): "exceeds the size limit of 1",
 	} {
 		path := write(t, text)
 		if _, err := Read(path); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), path) {
-			t.Errorf("%q: %v, want %s", text, err, want)
+			t.Errorf("%.100q: %v, want %s", text, err, want)
 		}
 	}
 }

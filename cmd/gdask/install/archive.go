@@ -4,98 +4,181 @@ import (
 	"archive/tar"
 	"archive/zip"
 	"bufio"
-	"bytes"
+	"compress/bzip2"
 	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// unpack copies the file from to the path to. If the file is an archive, it extracts the
-// executable instead.
-func (g *Getter) unpack(source Source, from, to string) error {
-	if err := g.checkChecksum(source, from); err != nil {
-		return err
-	}
+const (
+	maxIndex  = 16 << 20 // bytes of a zip file's directory, which is held in memory, and allowance for tar headers
+	maxListed = 10       // file names in an error
+)
+
+// unpack copies the file from to the path to. If the file is compressed or an archive, it
+// extracts the executable instead.
+func (g *Getter) unpack(ctx context.Context, source Source, from, to string) error {
 	f, err := os.Open(from)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	head := make([]byte, 4)
-	n, err := io.ReadFull(f, head)
-	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return err
+	what := "the file"
+	if source.IsURL() {
+		what = "the server's response"
 	}
-	switch head = head[:n]; {
-	case bytes.HasPrefix(head, []byte("PK\x03\x04")):
-		return g.unpackFrom(zipArchive(f), to)
-	case bytes.HasPrefix(head, []byte{0x1f, 0x8b}):
-		return g.unpackFrom(tarArchive(f), to)
-	}
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	return g.copyTo(to, f)
-}
-
-// archive calls visit for each file in an archive until visit returns false.
-type archive func(visit func(name string, mode fs.FileMode, content io.Reader) (more bool, err error)) error
-
-// unpackFrom extracts the plugin from an archive to the path to.
-func (g *Getter) unpackFrom(a archive, to string) error {
-	var named, executable []string
-	read := int64(0)
-	err := a(func(name string, mode fs.FileMode, content io.Reader) (bool, error) {
-		base := path.Base(name)
-		isProgram := mode.Perm()&0o111 != 0 || path.Ext(base) == "" || path.Ext(base) == ".exe"
-		if strings.HasPrefix(base, "gdask-plugin-") && isProgram {
-			named = append(named, name)
-		} else if mode.Perm()&0o111 != 0 {
-			executable = append(executable, name)
-		}
-		n, err := io.Copy(io.Discard, io.LimitReader(content, g.limit()-read+1)) // a small archive can expand to large files
-		if read += n; read > g.limit() {
-			err = g.tooLarge()
-		}
-		return true, err
-	})
+	outer, err := detect(bufio.NewReader(f))
 	if err != nil {
-		return fmt.Errorf("reading archive: %w", err)
+		return err
 	}
-	if len(named) == 0 {
-		named = executable
+	if outer == formatText && !source.IsURL() {
+		outer = formatProgram // the user's own script; Describe says what it lacks
+	}
+	if !slices.Contains([]format{formatProgram, formatZip, formatTar, formatGzip, formatBzip2}, outer) {
+		return outer.refuse(what) // says more than a checksum mismatch would
+	}
+	if err := g.checkChecksum(source, from); err != nil {
+		return err
+	}
+	if outer == formatZip {
+		return g.extract(ctx, zipArchive(f), to)
+	}
+	open := func() (*bufio.Reader, error) { return g.decompress(ctx, f, outer) }
+	content, err := open()
+	inner := outer
+	if err == nil && outer != formatProgram {
+		inner, err = detect(content)
 	}
 	switch {
-	case len(named) == 0:
-		return errors.New("archive contains no executable such as gdask-plugin-worker-mine")
-	case len(named) > 1:
-		slices.Sort(named)
-		return fmt.Errorf("archive contains multiple executables: %s; unpack it and install them individually", strings.Join(named, ", "))
+	case err != nil:
+		return fmt.Errorf("reading archive: %w", err)
+	case inner == formatTar:
+		return g.extract(ctx, tarArchive(open), to)
+	case inner != formatProgram:
+		return inner.refuse(fmt.Sprintf("%s is %s whose content", what, outer))
 	}
-	return a(func(name string, _ fs.FileMode, content io.Reader) (bool, error) {
-		if name != named[0] {
-			return true, nil
+	if err = g.copyTo(to, content); err != nil && outer != formatProgram {
+		return fmt.Errorf("reading archive: %w", err)
+	}
+	return err
+}
+
+// decompress returns the content of f from its start.
+func (g *Getter) decompress(ctx context.Context, f io.ReaderAt, compression format) (_ *bufio.Reader, err error) {
+	var r io.Reader = bufio.NewReader(io.NewSectionReader(f, 0, math.MaxInt64))
+	switch compression {
+	case formatGzip:
+		r, err = gzip.NewReader(r)
+	case formatBzip2:
+		r = bzip2.NewReader(r)
+	default:
+	}
+	left := g.limit() + maxIndex
+	return bufio.NewReader(g.bounded(ctx, r, &left)), err
+}
+
+// bounded returns a reader that subtracts what it reads from left, and fails when that
+// runs out or ctx is done. A small archive can expand to very large files.
+func (g *Getter) bounded(ctx context.Context, r io.Reader, left *int64) io.Reader {
+	return readerFunc(func(p []byte) (int, error) {
+		if ctx.Err() != nil {
+			return 0, context.Cause(ctx)
 		}
-		return false, g.copyTo(to, content)
+		n, err := r.Read(p)
+		if *left -= int64(n); *left < 0 {
+			return 0, g.tooLarge()
+		}
+		return n, err
 	})
 }
 
-func tarArchive(f io.ReadSeeker) archive {
-	return func(visit func(string, fs.FileMode, io.Reader) (bool, error)) error {
-		if _, err := f.Seek(0, io.SeekStart); err != nil {
-			return err
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+// archive calls visit for each regular file in an archive until visit returns false.
+type archive func(visit func(name string, mode fs.FileMode, content io.Reader) (more bool, err error)) error
+
+// rank rates how likely a file in an archive is the plugin, with 0 for not at all. The name
+// counts most, then the content. Archives made on Windows have no executable bits.
+func rank(name string, mode fs.FileMode, content format) (n int) {
+	base := path.Base(strings.ReplaceAll(name, `\`, "/"))
+	named := strings.HasPrefix(base, "gdask-plugin-")
+	if mode.Perm()&0o111 != 0 || named && (path.Ext(base) == "" || path.Ext(base) == ".exe") {
+		n++
+	}
+	if content == formatProgram && (named || n > 0) {
+		n += 2
+	}
+	if named && n > 0 {
+		n += 4
+	}
+	return n
+}
+
+// extract copies the plugin in an archive to the path to.
+func (g *Getter) extract(ctx context.Context, a archive, to string) error {
+	var best []string // names of the files with the highest rank
+	var bestName string
+	var bestFormat format
+	bestRank, left, buffer := 0, g.limit(), bufio.NewReader(nil)
+	err := a(func(name string, mode fs.FileMode, content io.Reader) (bool, error) {
+		buffer.Reset(g.bounded(ctx, content, &left))
+		found, err := detect(buffer)
+		if err != nil {
+			return false, err
 		}
-		unzipped, err := gzip.NewReader(bufio.NewReader(f))
+		n := rank(name, mode, found)
+		if n > bestRank {
+			best, bestName, bestFormat, bestRank = nil, name, found, n
+		}
+		if n == bestRank && len(best) < maxListed {
+			best = append(best, fmt.Sprintf("%.200s", name))
+		} else if n == bestRank {
+			best = append(best[:maxListed], "…")
+		}
+		_, err = io.Copy(io.Discard, buffer)
+		return true, err
+	})
+	slices.Sort(best)
+	switch names := strings.Join(best, ", "); {
+	case err != nil:
+		return fmt.Errorf("reading archive: %w", err)
+	case len(best) == 0:
+		return errors.New("archive contains no files")
+	case bestRank == 0:
+		return fmt.Errorf("archive contains no executable such as gdask-plugin-worker-mine, only %s; unpack it and install the executable", names)
+	case len(best) > 1:
+		return fmt.Errorf("archive contains multiple executables: %s; unpack it and install them individually", names)
+	case bestFormat != formatProgram && bestFormat != formatText:
+		return bestFormat.refuse(names + " in the archive")
+	}
+	return a(func(name string, mode fs.FileMode, content io.Reader) (bool, error) {
+		buffer.Reset(content)
+		if found, err := detect(buffer); err != nil || name != bestName || rank(name, mode, found) != bestRank { // names can repeat
+			return true, err
+		}
+		return false, g.copyTo(to, buffer)
+	})
+}
+
+func tarArchive(open func() (*bufio.Reader, error)) archive {
+	return func(visit func(string, fs.FileMode, io.Reader) (bool, error)) error {
+		content, err := open()
 		if err != nil {
 			return err
 		}
-		for files := tar.NewReader(unzipped); ; {
+		for files := tar.NewReader(content); ; {
 			h, err := files.Next()
 			if errors.Is(err, io.EOF) {
 				return nil
@@ -113,26 +196,46 @@ func tarArchive(f io.ReadSeeker) archive {
 	}
 }
 
+// zipIndex limits how much zip.NewReader may read.
+type zipIndex struct {
+	io.ReaderAt
+	left int64
+}
+
+func (z *zipIndex) ReadAt(p []byte, offset int64) (int, error) {
+	if z.left -= int64(len(p)); z.left < 0 {
+		return 0, fmt.Errorf("its list of files exceeds the size limit of %s", units.FormatBytes(maxIndex))
+	}
+	return z.ReaderAt.ReadAt(p, offset)
+}
+
 func zipArchive(f *os.File) archive {
 	return func(visit func(string, fs.FileMode, io.Reader) (bool, error)) error {
 		info, err := f.Stat()
 		if err != nil {
 			return err
 		}
-		files, err := zip.NewReader(f, info.Size())
+		index := &zipIndex{f, maxIndex}
+		files, err := zip.NewReader(index, info.Size())
 		if err != nil {
 			return err
 		}
+		index.left = math.MaxInt64
 		for _, file := range files.File {
 			if !file.Mode().IsRegular() {
 				continue
 			}
 			content, err := file.Open()
-			if err != nil {
+			if file.Flags&1 != 0 {
+				return errors.New("the zip archive is encrypted; unpack it and install the executable")
+			} else if errors.Is(err, zip.ErrAlgorithm) {
+				return fmt.Errorf("the zip archive uses compression method %d, not Deflate; unpack it and install the executable", file.Method)
+			} else if err != nil {
 				return err
 			}
 			more, err := visit(file.Name, file.Mode(), content)
-			if err = errors.Join(err, content.Close()); err != nil || !more {
+			_ = content.Close() // repeats the read error
+			if err != nil || !more {
 				return err
 			}
 		}

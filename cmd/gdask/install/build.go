@@ -6,9 +6,11 @@ import (
 	"debug/buildinfo"
 	"errors"
 	"fmt"
+	"go/version"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -35,10 +37,10 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 	if err := os.Mkdir(bin, 0o700); err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, program, "install", "-trimpath", from.text)
+	cmd := exec.CommandContext(ctx, program, "install", "-trimpath", string(from.text))
 	if from.kind == folder {
 		cmd = exec.CommandContext(ctx, program, "build", "-trimpath", "-buildvcs=false", "-o", bin+string(filepath.Separator), ".")
-		cmd.Dir = from.text
+		cmd.Dir = string(from.text)
 	}
 	platform := cmp.Or(g.Platform, lockfile.Platform())
 	system, arch, _ := strings.Cut(platform, "/")
@@ -54,17 +56,43 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 		cmd.Env = process.WithOverrides(cmd.Env, map[string]string{"GOBIN": "", "GOPATH": filepath.Dir(bin), "GOMODCACHE": strings.TrimSpace(string(cache))})
 		bin = filepath.Join(bin, system+"_"+arch)
 	}
-	if built.Go != "" {
-		cmd.Env = process.WithOverrides(cmd.Env, map[string]string{"GOTOOLCHAIN": built.Go})
-	}
+	cmd.Env = process.WithOverrides(cmd.Env, g.toolchain(ctx, program, built))
 	began := time.Now()
-	end := g.report("building "+from.text, func() string { return units.FormatDuration(time.Since(began).Round(time.Second)) + " elapsed" })
+	end := g.report("building "+from.String(), func() string { return units.FormatDuration(time.Since(began).Round(time.Second)) + " elapsed" })
 	_, err = process.Output(ctx, cmd)
 	end()
 	if err != nil {
 		return buildError(from, err)
 	}
 	return e.takeFrom(bin, from)
+}
+
+// splitGoVersion splits a version such as "go1.26.1-X:nodwarf5" or "go1.26.1-acme X:nodwarf5"
+// into values for GOTOOLCHAIN and GOEXPERIMENT.
+func splitGoVersion(text string) (release, experiment string) {
+	release, experiment, _ = strings.Cut(strings.TrimSpace(text), "X:")
+	release, _, _ = strings.Cut(release, " ")
+	return strings.TrimSuffix(release, "-"), experiment
+}
+
+// toolchain returns the environment variables that make the go command repeat a locked build.
+func (g *Getter) toolchain(ctx context.Context, program string, built lockfile.Binary) map[string]string {
+	release, experiment := splitGoVersion(built.Go) // earlier releases locked both in one field
+	experiment = cmp.Or(built.GoExperiment, experiment)
+	if !version.IsValid(release) { // nothing is locked, or a development version that cannot be selected
+		return nil
+	}
+	if experiment == "" {
+		return map[string]string{"GOTOOLCHAIN": release}
+	}
+	// Some Linux distributions build Go itself with an experiment. Naming its release would download the official one instead.
+	ask := exec.CommandContext(ctx, program, "env", "GOVERSION")
+	ask.Env = process.WithOverrides(g.Environ, map[string]string{"GOTOOLCHAIN": "local"})
+	out, _ := process.Output(ctx, ask) // the build reports a broken go command
+	if r, x := splitGoVersion(string(out)); r == release && x == experiment {
+		release = "local"
+	}
+	return map[string]string{"GOTOOLCHAIN": release, "GOEXPERIMENT": experiment}
 }
 
 // takeFrom moves the only program in bin to e.Path and reads its build information.
@@ -83,11 +111,27 @@ func (e *Executable) takeFrom(bin string, from Source) error {
 	if err != nil {
 		return err
 	}
-	e.Go, _, _ = strings.Cut(info.GoVersion, " ")
+	e.Go, e.GoExperiment = splitGoVersion(info.GoVersion)
 	if from.kind == module {
-		e.Source, e.ModuleChecksum = info.Path+"@"+info.Main.Version, info.Main.Sum
+		e.Source, e.ModuleChecksum = lockfile.Source(info.Path+"@"+info.Main.Version), info.Main.Sum
 	}
 	return nil
+}
+
+var (
+	urlInText = regexp.MustCompile(`[a-zA-Z][a-zA-Z0-9+.-]*://\S*[^\s'":,.)]`)
+	publicURL = regexp.MustCompile(`^(file:///|https://(go\.dev|golang\.org)/)`)
+)
+
+// redactURLs redacts the URLs in the output of go and git, which get credentials from
+// GOPROXY and Git's configuration.
+func redactURLs(text string) string {
+	return urlInText.ReplaceAllStringFunc(text, func(u string) string {
+		if publicURL.MatchString(u) {
+			return u
+		}
+		return lockfile.Source(u).String()
+	})
 }
 
 // buildError wraps the go command's output with advice on fixing it.
@@ -99,8 +143,11 @@ func buildError(from Source, err error) error {
 	if _, said, ok := strings.Cut(text, ": "); ok && strings.HasPrefix(text, "exit status") {
 		text = said
 	}
+	if len(text) >= 2000 { // process.Output keeps only this much of the end, which may start inside a URL
+		text = text[strings.IndexAny(text, " \n")+1:]
+	}
 	lines := slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return strings.HasPrefix(line, "go: downloading ") })
-	text = strings.Join(lines, "\n")
+	text = redactURLs(strings.Join(lines, "\n"))
 	switch {
 	case from.kind == module && (strings.Contains(text, "replace directives") || strings.Contains(text, "exclude directives")):
 		return errors.New("its go.mod has replace or exclude directives, which apply only in the main module; clone the " +

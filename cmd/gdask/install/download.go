@@ -1,20 +1,24 @@
 package install
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/http/httpproxy"
 
+	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -22,11 +26,8 @@ import (
 const maxRedirects = 10
 
 // download saves the contents of a URL to path.
-func (g *Getter) download(ctx context.Context, from, path string) error {
-	start, err := url.Parse(from)
-	if err != nil {
-		return err
-	}
+func (g *Getter) download(ctx context.Context, from lockfile.Source, path string) error {
+	start, _ := from.URL() // ParseSource has checked it
 	if err := g.checkScheme(start, start); err != nil {
 		return err
 	}
@@ -38,6 +39,8 @@ func (g *Getter) download(ctx context.Context, from, path string) error {
 		if len(via) > maxRedirects {
 			return fmt.Errorf("stopped after %d redirects", maxRedirects)
 		}
+		next.Header.Del("Referer") // it has the previous URL's query
+		g.addLogin(next.URL)
 		return g.checkScheme(next.URL, start)
 	}}
 	stalled := g.stalled
@@ -48,11 +51,8 @@ func (g *Getter) download(ctx context.Context, from, path string) error {
 	defer cancel(nil)
 	watch := time.AfterFunc(stalled, func() { cancel(fmt.Errorf("no data received for %s", units.FormatDuration(stalled))) })
 	defer watch.Stop()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
-	if err != nil {
-		return err
-	}
-	response, err := client.Do(request)
+	g.addLogin(start)
+	response, err := client.Do((&http.Request{Method: http.MethodGet, URL: start, Header: http.Header{}}).WithContext(ctx))
 	if err != nil {
 		return downloadError(ctx, err)
 	}
@@ -61,7 +61,7 @@ func (g *Getter) download(ctx context.Context, from, path string) error {
 		return err
 	}
 	body := &countingReader{r: response.Body, read: func() { watch.Reset(stalled) }}
-	defer g.report("downloading "+start.Redacted(), func() string { return amount(body.n.Load(), response.ContentLength) })()
+	defer g.report("downloading "+from.String(), func() string { return amount(body.n.Load(), response.ContentLength) })()
 	if err := g.copyTo(path, body); err != nil {
 		return downloadError(ctx, err)
 	}
@@ -70,16 +70,19 @@ func (g *Getter) download(ctx context.Context, from, path string) error {
 
 // checkResponse returns an error if the response cannot be a plugin.
 func (g *Getter) checkResponse(r *http.Response) error {
-	switch {
+	switch status := strings.TrimSpace(fmt.Sprintf("%d %s", r.StatusCode, http.StatusText(r.StatusCode))); { // r.Status may repeat the URL
+	case r.StatusCode >= http.StatusBadRequest && r.StatusCode <= http.StatusNotFound: // many hosts hide private files behind 404
+		return DeniedError{fmt.Errorf("server returned %s; check the URL and credentials", status)}
 	case r.StatusCode != http.StatusOK:
-		return fmt.Errorf("server returned %s", r.Status)
-	case strings.HasPrefix(r.Header.Get("Content-Type"), "text/html"):
-		return errors.New("server returned an HTML page; use the URL of the file itself")
+		return fmt.Errorf("server returned %s", status)
 	case r.ContentLength > g.limit():
 		return g.tooLarge()
 	}
 	return nil
 }
+
+// quoted matches a string that was formatted with %q.
+var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 
 // downloadError returns the cause of a failed download.
 func downloadError(ctx context.Context, err error) error {
@@ -87,26 +90,31 @@ func downloadError(ctx context.Context, err error) error {
 		return context.Cause(ctx)
 	}
 	if failed, ok := errors.AsType[*url.Error](err); ok { // url.Error repeats the URL
-		return failed.Err
+		err = failed.Err
 	}
-	return err
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return err
+	}
+	// net/http quotes what it cannot parse, such as a Location header, and servers often repeat the query there.
+	return errors.New(quoted.ReplaceAllString(err.Error(), secrets.Redacted))
 }
 
 // checkScheme rejects URLs whose content could be tampered with in transit. start is the
-// URL that the user entered. If it is encrypted, every redirect must be too.
+// URL that the user entered. If it is encrypted, every redirect must be too. Errors
+// name only the host of a redirect, since its path may embed the original URL.
 func (g *Getter) checkScheme(u, start *url.URL) error {
 	switch {
 	case u.Scheme == "https" || g.AllowHTTP && u.Scheme == "http":
 		return nil
 	case u.Scheme != "http":
-		return fmt.Errorf("redirected to %s: unsupported URL scheme", u.Redacted())
+		return fmt.Errorf("redirected to a URL with the unsupported scheme %s", u.Scheme)
 	case start.Scheme == "http" && isLoopback(u.Hostname()):
 		return nil
 	case u == start:
 		return errors.New("URL is not encrypted, so the plugin could be modified in transit; use https or pass --allow-http")
 	}
-	return fmt.Errorf("redirected to %s, which is not encrypted, so the plugin could be modified in transit; pass "+
-		"--allow-http to allow this", u.Redacted())
+	return fmt.Errorf("redirected to http://%s, which is not encrypted, so the plugin could be modified in transit; pass "+
+		"--allow-http to allow this", u.Host)
 }
 
 // isLoopback reports whether host is a loopback address.
@@ -117,16 +125,7 @@ func isLoopback(host string) bool {
 
 // proxy returns a function that selects a proxy from the standard environment variables.
 func (g *Getter) proxy() func(*http.Request) (*url.URL, error) {
-	get := func(name string) string {
-		for _, variable := range []string{name, strings.ToLower(name)} {
-			for _, e := range slices.Backward(g.Environ) {
-				if value, ok := strings.CutPrefix(e, variable+"="); ok && value != "" {
-					return value
-				}
-			}
-		}
-		return ""
-	}
+	get := func(name string) string { return cmp.Or(g.getenv(name), g.getenv(strings.ToLower(name))) }
 	find := (&httpproxy.Config{HTTPProxy: get("HTTP_PROXY"), HTTPSProxy: get("HTTPS_PROXY"), NoProxy: get("NO_PROXY")}).ProxyFunc()
 	return func(r *http.Request) (*url.URL, error) { return find(r.URL) }
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +22,7 @@ import (
 
 // Getter fetches executables.
 type Getter struct {
-	Environ   []string  // environment for the go command and proxy selection
+	Environ   []string  // environment for the go command, proxy selection and .netrc
 	Messages  io.Writer // receives progress of slow operations
 	AllowHTTP bool      // allow HTTP for any host, not just loopback
 	LockDir   string    // lock file directory; paths under it are recorded as relative
@@ -48,7 +49,7 @@ type Executable struct {
 // entry, if any, which selects the Go release for building from source.
 func (g *Getter) Get(ctx context.Context, from Source, dir string, built lockfile.Binary) (e Executable, err error) {
 	e = Executable{Path: filepath.Join(dir, "plugin")}
-	e.Source = from.locked(g.LockDir)
+	e.Source, e.Omitted = from.locked(g.LockDir)
 	switch from.kind {
 	case module, folder:
 		if g.Checksum != "" {
@@ -58,10 +59,10 @@ func (g *Getter) Get(ctx context.Context, from Source, dir string, built lockfil
 	case address:
 		download := filepath.Join(dir, "download")
 		if err = g.download(ctx, from.text, download); err == nil {
-			err = g.unpack(from, download, e.Path)
+			err = g.unpack(ctx, from, download, e.Path)
 		}
 	default:
-		err = g.unpack(from, from.text, e.Path)
+		err = g.unpack(ctx, from, string(from.text), e.Path)
 	}
 	if err == nil {
 		err = os.Chmod(e.Path, 0o755)
@@ -95,6 +96,16 @@ func (g *Getter) copyTo(path string, r io.Reader) error {
 		err = g.tooLarge()
 	}
 	return errors.Join(err, w.Close())
+}
+
+// getenv returns the value of a variable in g.Environ.
+func (g *Getter) getenv(name string) string {
+	for _, e := range slices.Backward(g.Environ) {
+		if value, ok := strings.CutPrefix(e, name+"="); ok {
+			return value
+		}
+	}
+	return ""
 }
 
 func (g *Getter) limit() int64 {

@@ -5,7 +5,9 @@ import (
 	"archive/zip"
 	"bytes"
 	"compress/gzip"
+	"encoding/base64"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
@@ -26,11 +28,10 @@ type entry struct {
 	mode       fs.FileMode
 }
 
-func tarOf(t *testing.T, entries ...entry) string {
+func tarOf(t testing.TB, entries ...entry) string {
 	t.Helper()
 	var b bytes.Buffer
-	z := gzip.NewWriter(&b)
-	w := tar.NewWriter(z)
+	w := tar.NewWriter(&b)
 	for _, e := range entries {
 		if err := w.WriteHeader(&tar.Header{Name: e.name, Mode: int64(e.mode), Size: int64(len(e.text)), Typeflag: tar.TypeReg}); err != nil {
 			t.Fatal(err)
@@ -39,13 +40,24 @@ func tarOf(t *testing.T, entries ...entry) string {
 			t.Fatal(err)
 		}
 	}
-	if err := errors.Join(w.Close(), z.Close()); err != nil {
+	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
 	return b.String()
 }
 
-func zipOf(t *testing.T, entries ...entry) string {
+func gzipOf(t testing.TB, text string) string {
+	t.Helper()
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	_, err := io.WriteString(w, text)
+	if err := errors.Join(err, w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return b.String()
+}
+
+func zipOf(t testing.TB, entries ...entry) string {
 	t.Helper()
 	var b bytes.Buffer
 	w := zip.NewWriter(&b)
@@ -69,11 +81,13 @@ func zipOf(t *testing.T, entries ...entry) string {
 // get fetches a source and returns its contents.
 func get(t *testing.T, g Getter, text string) (string, error) {
 	t.Helper()
-	from, err := ParseSource(text, t.TempDir())
+	from, err := ParseSource(lockfile.Source(text), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	g.Messages = t.Output()
+	if g.Messages == nil {
+		g.Messages = t.Output()
+	}
 	e, err := g.Get(t.Context(), from, t.TempDir(), lockfile.Binary{})
 	if err != nil {
 		return "", err
@@ -85,24 +99,63 @@ func get(t *testing.T, g Getter, text string) (string, error) {
 	return string(content), nil
 }
 
-func TestArchivesHaveOnePlugin(t *testing.T) {
-	plugin := entry{"mine-1.0/gdask-plugin-worker-mine", "it", 0o755}
-	readme, sums, other := entry{"mine-1.0/README.md", "read", 0o644}, entry{"gdask-plugin-worker-mine.sha256", "0", 0o644}, entry{"helper", "it", 0o755}
-	withoutMode := entry{"gdask-plugin-worker-mine", "it", 0o644} // as in archives created on Windows
-	for name, c := range map[string]struct{ content, want, problem string }{
-		"tar":           {tarOf(t, readme, plugin, sums, other), "it", ""},
-		"zip":           {zipOf(t, readme, plugin, sums, other), "it", ""},
-		"without modes": {zipOf(t, readme, withoutMode), "it", ""},
-		"another name":  {tarOf(t, readme, other), "it", ""},
+// sample is a file with the plugin that it yields or the error that it causes.
+type sample struct{ content, want, problem string }
+
+func samples(t testing.TB) map[string]sample {
+	t.Helper()
+	tarBzip2, err := base64.StdEncoding.DecodeString(
+		"QlpoOTFBWSZTWbGRLZAAAG77gMmAAAFoAHeAAADgIF4ACAggAFRGoBMAjaE9BJJPUNND1A0Glq0JIQeuhCI83mXUnggQwMRaHE7CKyBLz9n2pvgMGe0/RPAARdF3JFOFCQsZEtkA")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const pointer = "version https://git-lfs.github.com/spec/v1\noid sha256:1\n"
+	plugin := entry{"mine-1.0/gdask-plugin-worker-mine", "#!it", 0o755}
+	readme, sums, other := entry{"mine-1.0/README.md", "read", 0o644}, entry{"gdask-plugin-worker-mine.sha256", "0", 0o644}, entry{"helper", "#!it", 0o755}
+	withoutMode := entry{"gdask-plugin-worker-mine", "#!it", 0o644} // as in archives created on Windows
+	return map[string]sample{
+		"tar":           {tarOf(t, readme, plugin, sums, other), "#!it", ""},
+		"zip":           {zipOf(t, readme, plugin, sums, other), "#!it", ""},
+		"without modes": {zipOf(t, readme, withoutMode), "#!it", ""},
+		"another name":  {tarOf(t, readme, other), "#!it", ""},
 		"no executable": {zipOf(t, readme), "", "archive contains no executable"},
-		"two": {tarOf(t, plugin, entry{"gdask-plugin-comm-x", "", 0o755}), "",
+		"two": {tarOf(t, plugin, entry{"gdask-plugin-comm-x", "#!x", 0o755}), "",
 			"multiple executables: gdask-plugin-comm-x, mine-1.0/gdask-plugin-worker-mine"},
-		"a broken tar":               {tarOf(t, plugin)[:60], "", "reading archive: "},
+		"a broken tar":               {gzipOf(t, tarOf(t, plugin))[:60], "", "reading archive: "},
 		"a broken zip":               {zipOf(t, plugin)[:60], "", "reading archive: "},
 		"no archive":                 {"#!/bin/sh\n", "#!/bin/sh\n", ""},
-		"an empty file":              {"", "", ""},
+		"tar.gz":                     {gzipOf(t, tarOf(t, readme, plugin)), "#!it", ""},
+		"tar.bz2":                    {string(tarBzip2), "#!it", ""},
+		"gz":                         {gzipOf(t, "#!it"), "#!it", ""},
+		"version in the name":        {zipOf(t, readme, sums, entry{"gdask-plugin-worker-x_v1.2.0", "#!it", 0o644}), "#!it", ""},
+		"all executable":             {zipOf(t, entry{sums.name, "0", 0o777}, entry{"gdask-plugin-worker-x_v1.2.0", "#!it", 0o777}), "#!it", ""},
+		"an empty file":              {"", "", "is empty"},
+		"xz":                         {"\xfd7zXZ\x00\x00", "", "(.xz, .tar.xz), not a plugin; unpack it and install the executable\nsupported formats are"},
+		"zstd":                       {"\x28\xb5\x2f\xfd", "", "Zstandard"},
+		"7z":                         {"7z\xbc\xaf\x27\x1c", "", "7-Zip"},
+		"HTML":                       {"\ufeff\n<!-- -->\n<title>Sign in", "", "an HTML page"},
+		"XHTML":                      {"<?xml version='1.0'?><html>", "", "an HTML page"},
+		"XML":                        {"<?xml version='1.0'?><Error>", "", "an XML document"},
+		"JSON":                       {`{ "message": "401"}`, "", "a JSON document"},
+		"LFS":                        {pointer, "", "a Git LFS pointer"},
+		"LFS in an archive":          {zipOf(t, entry{plugin.name, pointer, 0o755}, other), "", "in the archive is a Git LFS pointer"},
+		"compressed HTML":            {gzipOf(t, "<html>"), "", "a gzip file whose content is an HTML page"},
+		"nested":                     {zipOf(t, entry{"gdask-plugin-worker-x.tar.gz", gzipOf(t, ""), 0o644}), "", "only gdask-plugin-worker-x.tar.gz"},
+		"unknown":                    {"\x00\x01", "", "unknown format"},
+		"large gz":                   {gzipOf(t, "#!"+strings.Repeat("a", 2000)), "", "exceeds the size limit"},
 		"larger when it is unpacked": {tarOf(t, entry{"big", strings.Repeat("a", 2000), 0o644}, plugin), "", "exceeds the size limit"},
-	} {
+	}
+}
+
+func TestFilesAreUnpackedOrNamed(t *testing.T) {
+	all := samples(t)
+	all["endless headers"] = sample{gzipOf(t, strings.Repeat(tarOf(t, entry{"a", "", 0})[:512], maxIndex/512+10)), "", "exceeds the size limit"}
+	var many []entry
+	for range maxIndex/60000 + 1 {
+		many = append(many, entry{name: strings.Repeat("a", 60000)})
+	}
+	all["large index"] = sample{zipOf(t, many...), "", "list of files exceeds the size limit"}
+	for name, c := range all {
 		path := filepath.Join(t.TempDir(), "file")
 		if err := os.WriteFile(path, []byte(c.content), 0o600); err != nil {
 			t.Fatal(err)
@@ -114,12 +167,33 @@ func TestArchivesHaveOnePlugin(t *testing.T) {
 	}
 }
 
+func FuzzUnpack(f *testing.F) {
+	for _, s := range samples(f) {
+		f.Add([]byte(s.content))
+	}
+	f.Fuzz(func(t *testing.T, content []byte) {
+		dir := t.TempDir()
+		from, to := filepath.Join(dir, "download"), filepath.Join(dir, "plugin")
+		if err := os.WriteFile(from, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		err := (&Getter{largest: 1000}).unpack(t.Context(), Source{address, "https://a.org/x?t=" + secret}, from, to)
+		if text := fmt.Sprint(err); strings.Contains(text, secret) || len(text) > 10000 {
+			t.Error(err)
+		}
+		files, _ := os.ReadDir(dir)
+		if info, statErr := os.Stat(to); len(files) > 2 || err == nil && (statErr != nil || info.Size() > 1000) {
+			t.Errorf("wrote %v: %v, %v", files, info, statErr)
+		}
+	})
+}
+
 func TestDownloadsSayWhatIsWrong(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/octet-stream")
 		switch r.URL.Path {
 		case "/plugin":
-			_, _ = io.WriteString(w, "it")
+			_, _ = io.WriteString(w, "#!it")
 		case "/moved":
 			http.Redirect(w, r, "/plugin", http.StatusFound)
 		case "/away":
@@ -127,7 +201,9 @@ func TestDownloadsSayWhatIsWrong(t *testing.T) {
 		case "/round":
 			http.Redirect(w, r, "/round", http.StatusFound)
 		case "/page":
-			w.Header().Set("Content-Type", "text/html; charset=utf-8")
+			_, _ = io.WriteString(w, "<html>")
+		case "/text":
+			_, _ = io.WriteString(w, "Unauthorized")
 		case "/large":
 			_, _ = io.WriteString(w, strings.Repeat("a", 2000))
 		case "/endless":
@@ -144,8 +220,8 @@ func TestDownloadsSayWhatIsWrong(t *testing.T) {
 	}))
 	defer server.Close()
 	for path, want := range map[string]string{
-		"/away": "redirected to http://plugins.example/plugin, which is not encrypted", "/round": "stopped after 10 redirects", "/page": "an HTML page",
-		"/large": "exceeds the size limit", "/endless": "exceeds the size limit", "/missing": "404 Not Found",
+		"/away": "redirected to http://plugins.example, which is not encrypted", "/round": "stopped after 10 redirects", "/page": "an HTML page",
+		"/large": "exceeds the size limit", "/endless": "exceeds the size limit", "/missing": "404 Not Found", "/text": "plain text",
 	} {
 		if got, err := get(t, Getter{largest: 1000}, server.URL+path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %q, %v; want %s", path, got, err, want)
@@ -155,7 +231,7 @@ func TestDownloadsSayWhatIsWrong(t *testing.T) {
 		t.Errorf("a server that sends nothing: %v", err)
 	}
 	for _, path := range []string{"/plugin", "/moved"} {
-		if got, err := get(t, Getter{}, server.URL+path); got != "it" || err != nil {
+		if got, err := get(t, Getter{}, server.URL+path); got != "#!it" || err != nil {
 			t.Errorf("%s: %q, %v", path, got, err)
 		}
 	}
@@ -163,11 +239,11 @@ func TestDownloadsSayWhatIsWrong(t *testing.T) {
 
 func TestDownloadsUseTheProxyOfTheEnvironment(t *testing.T) {
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.WriteString(w, "by proxy: "+r.URL.String())
+		_, _ = io.WriteString(w, "#!by proxy: "+r.URL.String())
 	}))
 	defer proxy.Close()
 	g := Getter{Environ: []string{"http_proxy=" + proxy.URL}, AllowHTTP: true}
-	if got, err := get(t, g, "http://plugins.example/mine"); got != "by proxy: http://plugins.example/mine" || err != nil {
+	if got, err := get(t, g, "http://plugins.example/mine"); got != "#!by proxy: http://plugins.example/mine" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}
 }
@@ -216,14 +292,14 @@ func TestSourcesAreToldApart(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]Source{
-		"gdask-plugin-worker-mine":     {file, dir + "/gdask-plugin-worker-mine"},
-		"./module":                     {folder, dir + "/module"},
-		"example.com/file":             {file, dir + "/example.com/file"},
+		"gdask-plugin-worker-mine":     {file, lockfile.Source(dir + "/gdask-plugin-worker-mine")},
+		"./module":                     {folder, lockfile.Source(dir + "/module")},
+		"example.com/file":             {file, lockfile.Source(dir + "/example.com/file")},
 		"example.com/other":            {module, "example.com/other@latest"},
 		"example.com/a/b@v1.2.0":       {module, "example.com/a/b@v1.2.0"},
 		"https://example.org/mine.zip": {address, "https://example.org/mine.zip"},
 	} {
-		if got, err := ParseSource(text, dir); got != want || err != nil {
+		if got, err := ParseSource(lockfile.Source(text), dir); got != want || err != nil {
 			t.Errorf("%s: %v, %v; want %v", text, got, err, want)
 		}
 	}
@@ -232,7 +308,7 @@ func TestSourcesAreToldApart(t *testing.T) {
 		"mine": "file mine does not exist", "./empty": "a directory without a Go module",
 		"ftp://example.org/x": `unsupported URL scheme "ftp"`, "https:///x": "invalid URL",
 	} {
-		if got, err := ParseSource(text, dir); err == nil || !strings.Contains(err.Error(), want) {
+		if got, err := ParseSource(lockfile.Source(text), dir); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, %v; want %s", text, got, err, want)
 		}
 	}
@@ -245,7 +321,7 @@ func TestLockFilesHaveNoPasswordsAndShortPaths(t *testing.T) {
 		{folder, "/other/x"}:                         "/other/x",
 		{module, "example.com/x@v1"}:                 "example.com/x@v1",
 	} {
-		if got := from.locked("/project"); got != want {
+		if got, _ := from.locked("/project"); string(got) != want {
 			t.Errorf("%v: %s, want %s", from, got, want)
 		}
 		if strings.Contains(from.String(), "secret") {

@@ -1,17 +1,19 @@
 package install
 
 import (
+	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/gdask/gdask/plugins/lockfile"
 )
 
 // Source is the origin of a plugin's executable.
 type Source struct {
 	kind kind
-	text string // absolute path, URL, or Go package@version
+	text lockfile.Source // absolute path, URL, or Go package@version
 }
 
 // kind is a kind of source.
@@ -24,16 +26,18 @@ const (
 	module              // a Go package at a version
 )
 
-// String returns the source for use in messages, with any password redacted.
-func (s Source) String() string {
-	if s.kind != address {
-		return s.text
+// String returns the source for use in messages, with any credentials redacted.
+func (s Source) String() string { return s.text.String() }
+
+// IsURL reports whether the source is downloaded.
+func (s Source) IsURL() bool { return s.kind == address }
+
+// NameContains reports whether the source's file name, or the query of its URL, contains text.
+func (s Source) NameContains(text string) bool {
+	if u, ok := s.text.URL(); ok {
+		return strings.Contains(filepath.Base(u.Path)+"?"+u.RawQuery, text)
 	}
-	u, err := url.Parse(s.text)
-	if err != nil {
-		return s.text
-	}
-	return u.Redacted()
+	return strings.Contains(filepath.Base(string(s.text)), text)
 }
 
 // IsCode reports whether the source is Go code, which can be built for any platform.
@@ -41,36 +45,39 @@ func (s Source) IsCode() bool { return s.kind == folder || s.kind == module }
 
 // ParseSource parses a source from the command line or a lock file. Relative paths are
 // resolved against dir.
-func ParseSource(text, dir string) (Source, error) {
+func ParseSource(source lockfile.Source, dir string) (Source, error) {
+	text := string(source)
 	path := text
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
 	}
-	scheme, _, hasScheme := strings.Cut(text, "://")
+	u, isURL := source.URL()
 	info, err := os.Stat(path)
 	switch {
 	case text == "":
 		return Source{}, fmt.Errorf("plugin source is empty; %s", sourceHint)
-	case hasScheme && scheme != "http" && scheme != "https":
-		return Source{}, fmt.Errorf("%s: unsupported URL scheme %q; use https", text, scheme)
-	case hasScheme:
-		if u, err := url.Parse(text); err != nil || u.Host == "" {
-			return Source{}, fmt.Errorf("invalid URL %q", text)
-		}
-		return Source{address, text}, nil
+	case isURL && u.Scheme != "http" && u.Scheme != "https":
+		return Source{}, fmt.Errorf("unsupported URL scheme %q; use https", u.Scheme)
+	case isURL:
+		return Source{address, source}, nil
+	case strings.HasPrefix(text, "file://"):
+		return Source{}, errors.New(`unsupported URL scheme "file"; pass the path itself`)
+	case strings.Contains(text, "://"):
+		return Source{}, errors.New("invalid URL: expected https://[USER:PASSWORD@]HOST[:PORT]/PATH; percent-encode special characters " +
+			"in the password and path, such as / (%2F), ? (%3F), # (%23), @ (%40), % (%25) and space (%20)")
 	case err == nil && info.IsDir():
 		if _, err := os.Stat(filepath.Join(path, "go.mod")); err != nil {
-			return Source{}, fmt.Errorf("%s is a directory without a Go module; build the plugin and pass the path to its executable", text)
+			return Source{}, fmt.Errorf("%s is a directory without a Go module; build the plugin and pass the path to its executable", source)
 		}
-		return Source{folder, path}, nil
+		return Source{folder, lockfile.Source(path)}, nil
 	case err == nil:
-		return Source{file, path}, nil
-	case isPath(text) || !isPackage(text):
-		return Source{}, fmt.Errorf("file %s does not exist; %s", text, sourceHint)
+		return Source{file, lockfile.Source(path)}, nil
+	case isPath(text) || !isPackage(text) || source.HasSecret(): // the go command would print a URL that lacks its scheme
+		return Source{}, fmt.Errorf("file %s does not exist; %s", source, sourceHint)
 	case !strings.Contains(text, "@"):
-		text += "@latest"
+		source += "@latest"
 	}
-	return Source{module, text}, nil
+	return Source{module, source}, nil
 }
 
 const sourceHint = "specify the path to an executable, a URL such as https://example.org/gdask-plugin-worker-mine, or a Go " +
@@ -85,24 +92,19 @@ func isPath(text string) bool {
 // element is a host name.
 func isPackage(text string) bool {
 	host, rest, _ := strings.Cut(text, "/")
-	return strings.Contains(host, ".") && rest != "" && !strings.ContainsAny(text, " \t")
+	return strings.Contains(host, ".") && !strings.Contains(host, ":") && host[0] != '-' && rest != "" && !strings.ContainsAny(text, " \t")
 }
 
 // locked returns the source as recorded in a lock file in dir: paths under dir are
 // relative, and URLs have no credentials.
-func (s Source) locked(dir string) string {
+func (s Source) locked(dir string) (source lockfile.Source, omitted string) {
 	switch s.kind {
 	case address:
-		u, err := url.Parse(s.text)
-		if err != nil {
-			return s.text
-		}
-		u.User = nil
-		return u.String()
+		return s.text.Public()
 	case file, folder:
-		if below, err := filepath.Rel(dir, s.text); err == nil && filepath.IsLocal(below) {
-			return "./" + filepath.ToSlash(below)
+		if below, err := filepath.Rel(dir, string(s.text)); err == nil && filepath.IsLocal(below) {
+			return lockfile.Source("./" + filepath.ToSlash(below)), ""
 		}
 	}
-	return s.text
+	return s.text, ""
 }
