@@ -55,6 +55,15 @@ func TestFilesOfTheFirstFormatAreReadAndWritten(t *testing.T) {
 	}
 }
 
+func TestALockedURLCanHaveAnAtSignInItsPath(t *testing.T) {
+	f := read(t, write(t, "format: 1\nplugins:\n  worker/x:\n    files:\n      linux/amd64:\n"+
+		"        source: https://files:8443/team@example.com/x\n        checksum: sha256:"+strings.Repeat("3", 64)))
+	u, ok := f.Plugins["worker/x"].Files["linux/amd64"].Source.URL()
+	if !ok || u.Host != "files:8443" || u.Path != "/team@example.com/x" {
+		t.Errorf("URL() = %v, %t", u, ok)
+	}
+}
+
 func TestWrongFilesSayWhatToDo(t *testing.T) {
 	for text, want := range map[string]string{
 		"format: 2\nplugins: {}\n":                      "unsupported lock file format 2: this gdask supports up to format 1; update gdask",

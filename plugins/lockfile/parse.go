@@ -55,6 +55,12 @@ func parse(text []byte) (*File, error) {
 	if f.Plugins == nil {
 		f.Plugins = map[string]Plugin{}
 	}
+	for _, p := range f.Plugins {
+		for platform, b := range p.Files {
+			b.Source = b.Source.unambiguous()
+			p.Files[platform] = b
+		}
+	}
 	return f, nil
 }
 

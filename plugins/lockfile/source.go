@@ -53,6 +53,20 @@ func (s Source) URL() (u *url.URL, ok bool) {
 	return u, true
 }
 
+// unambiguous escapes each @ in a locked URL that [Source.URL] would take for the end of a
+// login. Earlier releases locked such URLs after a successful download, so their host is right.
+func (s Source) unambiguous() Source {
+	if _, ok := s.URL(); ok {
+		return s
+	}
+	part := urlParts.FindStringSubmatch(string(s))
+	escaped := Source(strings.ReplaceAll(string(s), "@", "%40"))
+	if _, ok := escaped.URL(); ok && part != nil && part[2] == "" {
+		return escaped
+	}
+	return s
+}
+
 // Public returns the source without anything that may be a credential, and what a
 // download may lack as a result: [OmittedLogin], [OmittedQuery] or "".
 func (s Source) Public() (public Source, omitted string) {
