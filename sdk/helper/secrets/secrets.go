@@ -36,6 +36,10 @@ var secretTexts = []struct {
 	// Matches a password that contains a slash, but not host:80/@.
 	{regexp.MustCompile(`(://[^\s/?#:@]*:)(?:[^\s/?#,]*[^\s/?#,\d][^\s/?#,]*)[/?#]\S*@`), "${1}" + Redacted + "@"},
 	{regexp.MustCompile(`(?i)(https?://)[^\s/?#:@]+@`), "${1}" + Redacted + "@"}, // https://token@host
+	// Matches a URL whose scheme was forgotten, alone or in quotes, but not image:tag@sha256:digest.
+	{regexp.MustCompile(`((?:^|")[\w.%-]+:)[^\s/:@"]+(@[\w.-]+(?::\d{1,5})?(?:[/"]|$))`), "${1}" + Redacted + "${2}"},
+	// Matches the query parameters with which APIs and presigned URLs authorize a request.
+	{regexp.MustCompile(`(?i)([?&](?:[\w.-]*[._-])?(?:key|sig|signature|auth|jwt)=)[^\s&#"']+`), "${1}" + Redacted},
 	// Matches password=x, Pwd=x y; and "password": "x". An unquoted value is redacted up
 	// to the next space.
 	{regexp.MustCompile(`(?i)((?:` + names + `|;\s*pwd)[\w.-]*(?:\s*=\s*|["']\s*:\s*))(?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^;\n]*(;)|\S+)`),
