@@ -24,6 +24,7 @@ import (
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
@@ -366,7 +367,7 @@ func (a *app) printInspected(asJSON bool, p inspectedPlugin) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(a.out, "%s\n%s\n", cmp.Or(p.Path, p.Class), b)
+	_, err = fmt.Fprintf(a.out, "%s\n%s\n", safetext.Line(cmp.Or(p.Path, p.Class)), b)
 	return err
 }
 
@@ -433,6 +434,6 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 	case asJSON:
 		return operate.WriteJSON(a.out, p)
 	}
-	_, err = fmt.Fprintf(a.out, "# %s\nplugins:\n  %s:\n    %s:\n      checksum: %s\n", e.Path, e.Kind, e.Name, p.Checksum)
+	_, err = safetext.Fprintf(a.out, "# %s\nplugins:\n  %s:\n    %s:\n      checksum: %s\n", e.Path, e.Kind, e.Name, p.Checksum)
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -40,7 +41,7 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 					continue
 				}
 				if removed = append(removed, p); !asJSON {
-					_, err = fmt.Fprintf(a.out, "removed %s%s\n", lockfile.Key(p.Kind, p.Name), strings.TrimSuffix(": "+p.Path, ": "))
+					_, err = safetext.Fprintf(a.out, "removed %s%s\n", lockfile.Key(p.Kind, p.Name), strings.TrimSuffix(": "+p.Path, ": "))
 					errs = append(errs, err)
 				}
 			}
