@@ -137,7 +137,7 @@ func textValue(text string, b *budget) (any, error) {
 		return nil, errTooDeep
 	}
 	if err != nil || len(root.Content) != 1 || len(root.Content[0].Content) != 2 {
-		return text, nil
+		return text, nil //nolint:nilerr // text that is not YAML is a string
 	}
 	d := &document{lines: map[string]int{}, lastWins: true, budget: b}
 	n := root.Content[0].Content[1]
@@ -149,7 +149,7 @@ func textValue(text string, b *budget) (any, error) {
 		if err := d.checkExpansion(n); isLimit(err) {
 			return nil, err
 		} else if err != nil {
-			return text, nil
+			return text, nil //nolint:nilerr // as above
 		}
 		return unquoted.Value{Text: text, YAML: d.yamlValue("", n)}, nil
 	case n.Kind != yaml.ScalarNode || n.Anchor != "" || n.Style&yaml.TaggedStyle != 0:

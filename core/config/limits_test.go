@@ -126,7 +126,9 @@ func TestCostIsLinear(t *testing.T) {
 // A JSON file, an environment variable and the inherited configuration are parsed by
 // different code. What one of them accepts must print as valid YAML.
 func FuzzLoadOtherSources(f *testing.F) {
-	for _, s := range []string{`{"cluster": {"n-workers": 2}}`, `{"a": [NaN, "\ud83d\ude00"]}`, `{"distributed": {"nanny": {"environ": {"A": null}}}}`, "&a [*a]", "A=$B ${"} {
+	for _, s := range []string{
+		`{"cluster": {"n-workers": 2}}`, `{"a": [NaN, "\ud83d\ude00"]}`, `{"distributed": {"nanny": {"environ": {"A": null}}}}`, "&a [*a]", "A=$B ${",
+	} {
 		f.Add("PLUGINS__WORKER__P__CONFIG", s)
 		f.Add("DISTRIBUTED__NANNY__ENVIRON", s)
 	}

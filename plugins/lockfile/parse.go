@@ -191,10 +191,12 @@ func eachEntry(n *yaml.Node, name string, check entryCheck) error {
 
 func wrongType(n *yaml.Node, name, want string) error {
 	got := fmt.Sprintf("%q", shorten(n.Value))
-	if n.Kind == yaml.MappingNode {
+	switch n.Kind {
+	case yaml.MappingNode:
 		got = "a mapping"
-	} else if n.Kind == yaml.SequenceNode {
+	case yaml.SequenceNode:
 		got = "a list"
+	default:
 	}
 	return fmt.Errorf("line %d: %s must be %s, got %s", n.Line, name, want, got)
 }

@@ -27,7 +27,7 @@ func TestSourcesAreRedacted(t *testing.T) {
 		"https://me:p@s3cr3t.x/more@a.org/x":    {shown: "https://<redacted>"},
 		"https://b.org/https://s3cr3t@a.org/x":  {shown: "https://<redacted>"},
 		"https://me:s3cr3t":                     {shown: "https://<redacted>"},
-		" https://a.org/x?t=s3cr3t":             {shown: "<redacted>"},
+		"\thttps://a.org/x?t=s3cr3t":            {shown: "<redacted>"},
 		"https:/me:s3cr3t@a.org/x?t=s3cr3t":     {shown: "<redacted>@a.org/x?<redacted>"},
 		"//me:s3cr3t@a.org/x":                   {shown: "<redacted>@a.org/x"},
 		"s3cr3t@a.org/x":                        {shown: "<redacted>@a.org/x"},

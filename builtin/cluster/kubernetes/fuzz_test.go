@@ -9,7 +9,8 @@ import (
 )
 
 func FuzzPodStatus(f *testing.F) {
-	f.Add(`{"status": {"phase": "Failed", "reason": "Evicted", "message": "The node was low on resource: memory. Container worker was using 5Ki, request is 1Ki"}}`)
+	f.Add(`{"status": {"phase": "Failed", "reason": "Evicted",
+		"message": "The node was low on resource: memory. Container worker was using 5Ki, request is 1Ki"}}`)
 	f.Add(`{"status": {"phase": "Pending", "conditions": [{}], "containerStatuses": [{"name": "worker", "state": {"waiting": {"reason": "ErrImagePull"}}}]}}`)
 	f.Add(`{"kind": "Pod", "spec": {"containers": [{"name": "worker", "resources": {"limits": {"memory": "1Gi"}}}]}}`)
 	f.Add(`Error from server (Forbidden): pods is forbidden`)

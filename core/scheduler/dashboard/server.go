@@ -104,7 +104,7 @@ func (d *Dashboard) Start(ctx context.Context, address string, scheduler ...http
 	if err != nil {
 		return fmt.Errorf("scheduler: dashboard: %w", err)
 	}
-	pages, err := d.handler(address)
+	pages, err := d.handler(address) //nolint:contextcheck // all requests share the host name lookup
 	if err != nil {
 		return err
 	}

@@ -81,7 +81,7 @@ func kernelServerURL() string {
 		var server struct {
 			URL string `json:"url"`
 		}
-		text, err := os.ReadFile(filepath.Join(directory, "jpserver-"+pid+".json")) //nolint:gosec // the user's own file
+		text, err := os.ReadFile(filepath.Join(directory, "jpserver-"+pid+".json"))
 		if err == nil && json.Unmarshal(text, &server) == nil {
 			return server.URL
 		}

@@ -9,9 +9,9 @@ import (
 
 func TestFrameOriginsNameOneHostEach(t *testing.T) {
 	for in, want := range map[string]string{
-		"http://localhost:8888": "http://localhost:8888", " HTTPS://Hub.example.org/user/ada/lab?token=secret": "https://hub.example.org",
+		"http://localhost:8888": "http://localhost:8888", "HTTPS://Hub.example.org/user/ada/lab?token=secret": "https://hub.example.org",
 	} {
-		if got, err := CompleteOrigin(in); err != nil || got != want {
+		if got, err := CompleteOrigin(" " + in); err != nil || got != want {
 			t.Errorf("%q: %q %v, want %q", in, got, err, want)
 		}
 	}

@@ -89,7 +89,7 @@ func NewOptions(endpoint string, getenv func(string) string, log hclog.Logger) *
 		o, err = env.options(u)
 	}
 	if err != nil {
-		log.Warn("tracing disabled", "error", err)
+		env.log.Warn("tracing disabled", "error", err)
 	}
 	return o
 }

@@ -28,7 +28,7 @@ type internalNames struct {
 func newInternalNames(hostname, resolvConf string, configured []string) *internalNames {
 	n := &internalNames{services: configured, fullName: sync.OnceValue(func() string { return canonicalName(hostname) })}
 	n.machine, _, _ = strings.Cut(normal(hostname), ".")
-	text, _ := os.ReadFile(resolvConf) //nolint:gosec // a constant outside tests; without the file there are no search domains
+	text, _ := os.ReadFile(resolvConf) // without the file there are no search domains
 	for line := range strings.Lines(string(text)) {
 		if fields := strings.Fields(line); len(fields) > 0 && (fields[0] == "search" || fields[0] == "domain") {
 			for _, domain := range fields[1:] {

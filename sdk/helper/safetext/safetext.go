@@ -37,7 +37,7 @@ func Error(err error) string {
 	if inner := errors.Unwrap(err); inner != nil && inner.Error() == text {
 		return Error(inner)
 	}
-	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // only the outermost error decides the layout
+	if joined, ok := err.(interface{ Unwrap() []error }); ok { // only the outermost error decides the layout
 		var raw, escaped []string
 		for _, e := range joined.Unwrap() {
 			if e != nil {

@@ -44,7 +44,8 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	})
 	host, _, _ := net.SplitHostPort(w.settings.DashboardAddress) // already validated by Listen
 	policy := httpserver.Policy{Hosts: append([]string{host}, w.settings.DashboardHosts...), Health: "/health", Monitoring: []string{"/ready", "/metrics"}}
-	d := &dashboard{server: httpserver.New(httpserver.Protect(mux, policy)), done: make(chan struct{})}
+	handler := httpserver.Protect(mux, policy) //nolint:contextcheck // all requests share the host name lookup
+	d := &dashboard{server: httpserver.New(handler), done: make(chan struct{})}
 	if a, ok := listener.Addr().(*net.TCPAddr); ok {
 		d.port = a.Port
 	}
