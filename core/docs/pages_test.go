@@ -90,7 +90,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 				}
 				continue
 			}
-			to := pages[target]
+			to := pages[strings.TrimPrefix(target, root+"/core/docs/")]
 			if anchor != "" && (to == nil || !slices.ContainsFunc(to.Headings, func(h manual.Heading) bool { return h.Anchor == anchor })) {
 				t.Errorf("%s:%d: link %s points to a missing heading", file, l.Line, l.Target)
 			}
