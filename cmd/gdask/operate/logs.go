@@ -195,6 +195,9 @@ func (l *logReader) print(read []namedLog) error {
 		}
 		for _, line := range lines {
 			all = append(all, logLine{log.source, line.Level, line.Text})
+			if strings.HasPrefix(line.Text, "==> ") { // a task's output must not pass for a heading
+				text.WriteString(logs.Continued)
+			}
 			text.WriteString(safetext.Lines(line.Text, logs.Continued) + "\n")
 		}
 	}
