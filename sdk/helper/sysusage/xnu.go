@@ -15,7 +15,7 @@ type Activity struct {
 	CPU      time.Duration // user and system time
 	ChildCPU time.Duration // CPU time of the children that it has waited for
 	Runnable time.Duration // time that its threads were running or waiting for a CPU
-	PageIns  int           // pages read from disk, including those of the children that it has waited for
+	PageIns  int           // pages read from disk, including by children that it has waited for
 }
 
 // rusageInfo is struct rusage_info_v4 in <sys/resource.h>. The kernel writes all of it,
