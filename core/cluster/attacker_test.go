@@ -85,7 +85,7 @@ func greeting() []byte { return message(map[string]any{"compression": nil, "pick
 func bytesAttack(b ...[]byte) func(*attacker) error {
 	return func(a *attacker) error {
 		answer, err := a.send(bytes.Join(b, nil))
-		if err == nil && len(answer) > 360 {
+		if err == nil && len(answer) > 380 { // the handshake and a verdict
 			err = fmt.Errorf("the server answers %q", answer)
 		}
 		return err

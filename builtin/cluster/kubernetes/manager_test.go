@@ -71,7 +71,8 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			t.Fatalf("%s: the jobs are %+v", what, jobs)
+			now, err := m.List(t.Context(), pool) // differs if a change was not reported
+			t.Fatalf("%s: the jobs were %+v at the last reported change, and are now %+v, %v", what, jobs, now, err)
 		}
 		var err error
 		if jobs, err = m.List(ctx, pool); err != nil {
