@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -109,14 +110,34 @@ func story(c *request.Call) (any, error) {
 // retry reruns tasks. The response lists only the keys that are not done, because Dask
 // clients wait for a new result for every key in it.
 func retry(c *request.Call, keys []wire.Key) (any, error) {
+	client, isPython := c.Text("client"), c.FromDask()
 	err := c.Commit(func(l *loop.Loop) {
 		l.Apply(state.RetryKeys{Keys: keys})
 		keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
 			now, known := l.Machine.State(k)
 			return !known || now == state.Memory || now == state.Erred
 		})
+		if isPython {
+			l.AfterSync(false, func() { reportAgain(l, client, keys) })
+		}
 	})
 	return message.NewResponse(keys), err
+}
+
+// reportAgain repeats the outcomes of retried tasks. The response to retry and the outcomes
+// use different connections, and a Dask client discards an outcome that it reads first.
+// It does not acknowledge the response, so the second attempt is for a busy client.
+func reportAgain(l *loop.Loop, client string, keys []wire.Key) {
+	report := func() {
+		for _, k := range keys {
+			if _, known := l.Machine.State(k); known {
+				l.Apply(state.ReportKey{Client: client, Key: k})
+			}
+		}
+	}
+	for _, delay := range []time.Duration{500 * time.Millisecond, 15 * time.Second} {
+		time.AfterFunc(delay, func() { l.Post(report) }) // does nothing once the loop is closed
+	}
 }
 
 // setRestrictions changes which workers may run the given tasks. The worker field maps

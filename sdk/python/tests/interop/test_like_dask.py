@@ -1,5 +1,6 @@
 """Tests for behavior of Dask's scheduler that programs rely on."""
 
+import asyncio
 import ctypes
 import time
 
@@ -19,6 +20,21 @@ def test_a_finished_task_runs_again(client):
     data = client.scatter("data")
     data.retry()
     assert data.result(START) == "data"
+
+
+def test_a_retried_task_may_finish_before_the_client_reads_the_response(client, monkeypatch):
+    f = client.submit(jobs.now, pure=False)
+    before = f.result(START)
+    retry = client.scheduler.retry
+
+    async def read_late(**fields):
+        response = await retry(**fields)
+        await asyncio.sleep(0.3)
+        return response
+
+    monkeypatch.setattr(client.scheduler, "retry", read_late, raising=False)
+    f.retry()
+    assert f.result(START) > before
 
 
 def test_a_worker_that_is_gone_holds_nothing(client):
