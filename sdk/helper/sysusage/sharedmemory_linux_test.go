@@ -26,6 +26,7 @@ func TestSharedMemoryCountsForItsOwner(t *testing.T) {
 		runtime.KeepAlive(b)
 		return
 	}
+	sharedmemory.FreeOSMemory() // or the garbage of earlier tests is freed while this one measures
 	before, err := Memory(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
