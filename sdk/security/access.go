@@ -81,8 +81,8 @@ func IsAuthenticated(c net.Conn) bool {
 
 // IsSameUser reports whether, according to the kernel, the peer of a Unix socket or TCP
 // connection is a local process of the current user or root. Only Linux reports the owner
-// of a TCP connection, and only Linux and macOS that of a Unix socket. Elsewhere, the result
-// is false.
+// of a TCP connection, and only Linux and macOS report the owner of a Unix socket.
+// Elsewhere, the result is false.
 func IsSameUser(c net.Conn) bool {
 	uid, err := peerUser(c)
 	return err == nil && peeruid.IsOwn(uid)

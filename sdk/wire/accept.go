@@ -191,7 +191,7 @@ var provenServers sync.Map
 
 // needsServerProof reports whether a client can trust a server only if it proves the token.
 // Such a client asks for a challenge, since the server may need none: behind an SSH tunnel,
-// a scheduler on Linux sees a process of its own user.
+// a scheduler on Linux sees a local process of the same user.
 func (c *Conn) needsServerProof(access *security.Access) bool {
 	return !peeruid.IdentifiesTCP() && !c.readers.readOnly && access.CheckServer(c.nc) != nil
 }
