@@ -30,6 +30,8 @@ type Cluster struct {
 	// TasksPerSecond is the rate of completed runs, averaged over the last three seconds.
 	TasksPerSecond float64  `json:"tasks_per_second"`
 	Journal        *Journal `json:"journal"` // null if the scheduler has none
+	// Batches holds up to 20 batches: the oldest unsettled ones, then the most recent others.
+	Batches []Batch `json:"batches"`
 }
 
 // Journal is the state of the journal that lets a scheduler continue after a restart.

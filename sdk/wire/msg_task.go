@@ -30,6 +30,93 @@ type ComputeTask struct {
 	// runs. The worker makes room for that first, so a task that needs the worker's whole
 	// limit runs alone. Zero leaves the estimate to the worker. gdask only.
 	Memory int64 `msg:"gdask_memory,omitempty"`
+	// Item is set if the task belongs to a batch. RunSpec is then the batch's template,
+	// which the worker fills in. gdask only.
+	Item *BatchItem `msg:"gdask_item,omitempty"`
+}
+
+// Reserved resource names. Every gdask worker offers them implicitly.
+const (
+	ThreadsResource = "gdask-threads" // slots that a task occupies, if more than one
+	MemoryResource  = "gdask-memory"  // bytes of the worker's memory limit that a task reserves
+)
+
+// WorkerRunsBatches is the entry in a registration's extra field with which a worker
+// announces that it fills in templates and reports each run as an [Outcome].
+const WorkerRunsBatches = "gdask_batches"
+
+// BatchTask identifies one try of a batch's task.
+type BatchTask struct {
+	Batch  int64  `msg:"batch"` // the batch's number
+	ID     string `msg:"id"`    // random; tells apart batches of different schedulers
+	Index  int    `msg:"index"` // position of the item, from 1
+	Serial int    `msg:"serial"`
+}
+
+// BatchItem holds what distinguishes a task from the others in its batch.
+type BatchItem struct {
+	Task    BatchTask `msg:"task"`
+	Attempt int       `msg:"attempt"`                   // from 1
+	Fields  []string  `msg:"fields,omitempty,allownil"` // the number, line or CSV row; any bytes but NUL
+	// Environment holds the submitter's environment variables as NAME=VALUE, each
+	// terminated by NUL. It is never filled in.
+	Environment []byte `msg:"environment,omitempty,allownil"`
+}
+
+// KeptOutput is the number of bytes kept from the start of each output stream of a batch's
+// task, and again from its end.
+const KeptOutput = 512 << 10
+
+// CapturedOutput is what a task wrote to one stream. If Size exceeds the length of Data,
+// the missing bytes follow the first KeptOutput bytes.
+type CapturedOutput struct {
+	Data []byte `msg:"data,omitempty,allownil"`
+	Size int64  `msg:"size,omitempty"`
+}
+
+// Outcome describes a finished run of a batch's task. It is part of TaskFinished and
+// TaskErred. For a run that the scheduler has released, it is a message of its own (worker
+// to scheduler, "gdask-outcome"). The worker keeps it, and lists it when it registers
+// again, until it receives [OutcomesSaved].
+type Outcome struct {
+	Number uint64    `msg:"number"` // unique on the worker
+	Task   BatchTask `msg:"task"`
+	Start  float64   `msg:"start"` // Unix seconds
+	Stop   float64   `msg:"stop"`
+	// Status is empty if the run succeeded. Otherwise it is the kind of failure, such as
+	// "exit code 1", and Detail is the last line of stderr or the error message.
+	Status string `msg:"status,omitempty"`
+	Detail string `msg:"detail,omitempty"`
+	// ExitCode follows the shell: 128 plus the number of a signal, 126 or 127 if the command
+	// could not start, 124 after the time limit, and 1 for any other failure.
+	ExitCode int `msg:"exit_code,omitempty"`
+	// Interrupted reports that the run failed because it was cancelled.
+	Interrupted bool           `msg:"interrupted,omitempty"`
+	Stdout      CapturedOutput `msg:"stdout"`
+	Stderr      CapturedOutput `msg:"stderr"`
+}
+
+// OutcomesSaved (scheduler to worker, "gdask-outcomes-saved") lets a worker forget outcomes.
+type OutcomesSaved struct {
+	Numbers []uint64 `msg:"numbers"`
+}
+
+// LiveOutputOp is the worker operation that returns the output of a running batch task so
+// far. Its fields are key, and the offsets stdout and stderr. The response is [LiveOutput].
+const LiveOutputOp = "gdask_output"
+
+// LiveOutput is the recent output of a running task.
+type LiveOutput struct {
+	Run    int64       `msg:"run"` // the run ID; 0 if the task is not running
+	Stdout OutputChunk `msg:"stdout"`
+	Stderr OutputChunk `msg:"stderr"`
+}
+
+// OutputChunk is a contiguous part of an output stream. Offset exceeds the requested offset
+// if the bytes between them were not kept.
+type OutputChunk struct {
+	Offset int64  `msg:"offset"`
+	Data   []byte `msg:"data,allownil"`
 }
 
 // StartStop is one timed phase of a task. Times are Unix seconds on the worker's clock.
@@ -54,6 +141,8 @@ type TaskFinished struct {
 	StimulusID string      `msg:"stimulus_id"`
 	// Value holds the result if it is small, which saves clients a fetch. gdask only.
 	Value *Opaque `msg:"gdask_value,omitempty"`
+	// Outcome is set if the task belongs to a batch. gdask only.
+	Outcome *Outcome `msg:"gdask_outcome,omitempty"`
 }
 
 // TaskErred (worker to scheduler and scheduler to client, "task-erred") reports that a
@@ -77,6 +166,8 @@ type TaskErred struct {
 	// KnownErrors holds the wrapped errors that errors.Is and errors.As can match,
 	// encoded by package knownerrors. gdask only.
 	KnownErrors []byte `msg:"gdask_errors,omitempty"`
+	// Outcome is set if the task belongs to a batch. Workers only; gdask only.
+	Outcome *Outcome `msg:"gdask_outcome,omitempty"`
 }
 
 // WorkerDeath describes how a worker, or one of its program hosts, died while processing a task.

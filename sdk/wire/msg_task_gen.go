@@ -170,11 +170,301 @@ func (z *AddKeys) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Fields == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Environment == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "task"
+		o = append(o, 0xa4, 0x74, 0x61, 0x73, 0x6b)
+		o, err = z.Task.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Task")
+			return
+		}
+		// string "attempt"
+		o = append(o, 0xa7, 0x61, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74)
+		o = msgp.AppendInt(o, z.Attempt)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "fields"
+			o = append(o, 0xa6, 0x66, 0x69, 0x65, 0x6c, 0x64, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Fields)))
+			for za0001 := range z.Fields {
+				o = msgp.AppendString(o, z.Fields[za0001])
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "environment"
+			o = append(o, 0xab, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74)
+			o = msgp.AppendBytes(o, z.Environment)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *BatchItem) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "task":
+			bts, err = z.Task.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Task")
+				return
+			}
+		case "attempt":
+			z.Attempt, bts, err = readInt(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Attempt")
+				return
+			}
+		case "fields":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Fields = nil
+			} else {
+				var zb0002 uint32
+				zb0002, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Fields")
+					return
+				}
+				if z.Fields != nil && cap(z.Fields) >= int(zb0002) {
+					z.Fields = (z.Fields)[:zb0002]
+				} else {
+					z.Fields = make([]string, zb0002)
+				}
+				for za0001 := range z.Fields {
+					z.Fields[za0001], bts, err = readText(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Fields", za0001)
+						return
+					}
+				}
+			}
+		case "environment":
+			z.Environment, bts, err = readBytes(bts, z.Environment)
+			if err != nil {
+				err = msgp.WrapError(err, "Environment")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *BatchItem) Msgsize() (s int) {
+	s = 1 + 5 + z.Task.Msgsize() + 8 + msgp.IntSize + 7 + msgp.ArrayHeaderSize
+	for za0001 := range z.Fields {
+		s += msgp.StringPrefixSize + len(z.Fields[za0001])
+	}
+	s += 12 + msgp.BytesPrefixSize + len(z.Environment)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *BatchTask) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 4
+	// string "batch"
+	o = append(o, 0x84, 0xa5, 0x62, 0x61, 0x74, 0x63, 0x68)
+	o = msgp.AppendInt64(o, z.Batch)
+	// string "id"
+	o = append(o, 0xa2, 0x69, 0x64)
+	o = msgp.AppendString(o, z.ID)
+	// string "index"
+	o = append(o, 0xa5, 0x69, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendInt(o, z.Index)
+	// string "serial"
+	o = append(o, 0xa6, 0x73, 0x65, 0x72, 0x69, 0x61, 0x6c)
+	o = msgp.AppendInt(o, z.Serial)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *BatchTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "batch":
+			z.Batch, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Batch")
+				return
+			}
+		case "id":
+			z.ID, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "index":
+			z.Index, bts, err = readInt(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Index")
+				return
+			}
+		case "serial":
+			z.Serial, bts, err = readInt(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Serial")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *BatchTask) Msgsize() (s int) {
+	s = 1 + 6 + msgp.Int64Size + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.IntSize + 7 + msgp.IntSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CapturedOutput) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Data == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.Size == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "data"
+			o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+			o = msgp.AppendBytes(o, z.Data)
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "size"
+			o = append(o, 0xa4, 0x73, 0x69, 0x7a, 0x65)
+			o = msgp.AppendInt64(o, z.Size)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CapturedOutput) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "data":
+			z.Data, bts, err = readBytes(bts, z.Data)
+			if err != nil {
+				err = msgp.WrapError(err, "Data")
+				return
+			}
+		case "size":
+			z.Size, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Size")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CapturedOutput) Msgsize() (s int) {
+	s = 1 + 5 + msgp.BytesPrefixSize + len(z.Data) + 5 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(16)
-	var zb0001Mask uint16 /* 16 bits */
+	zb0001Len := uint32(17)
+	var zb0001Mask uint32 /* 17 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -195,6 +485,10 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Memory == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x8000
+	}
+	if z.Item == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -293,6 +587,19 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_memory"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6d, 0x65, 0x6d, 0x6f, 0x72, 0x79)
 			o = msgp.AppendInt64(o, z.Memory)
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "gdask_item"
+			o = append(o, 0xaa, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x69, 0x74, 0x65, 0x6d)
+			if z.Item == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Item.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Item")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -430,6 +737,23 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Memory")
 				return
 			}
+		case "gdask_item":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Item = nil
+			} else {
+				if z.Item == nil {
+					z.Item = new(BatchItem)
+				}
+				bts, err = z.Item.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Item")
+					return
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -444,7 +768,12 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ComputeTask) Msgsize() (s int) {
-	s = 3 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 9 + z.Priority.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 9 + z.RunSpec.Msgsize() + 22 + z.ResourceRestrictions.Msgsize() + 6 + msgp.BoolSize + 12 + z.Annotations.Msgsize() + 8 + z.SpanID.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 8 + msgp.Float64Size + 12 + msgp.ArrayHeaderSize + (len(z.InputSizes) * (msgp.Int64Size)) + 13 + msgp.Int64Size
+	s = 3 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 9 + z.Priority.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 9 + z.RunSpec.Msgsize() + 22 + z.ResourceRestrictions.Msgsize() + 6 + msgp.BoolSize + 12 + z.Annotations.Msgsize() + 8 + z.SpanID.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 8 + msgp.Float64Size + 12 + msgp.ArrayHeaderSize + (len(z.InputSizes) * (msgp.Int64Size)) + 13 + msgp.Int64Size + 11
+	if z.Item == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Item.Msgsize()
+	}
 	return
 }
 
@@ -534,6 +863,170 @@ func (z *FreeKeys) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *LiveOutput) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 3
+	// string "run"
+	o = append(o, 0x83, 0xa3, 0x72, 0x75, 0x6e)
+	o = msgp.AppendInt64(o, z.Run)
+	// string "stdout"
+	o = append(o, 0xa6, 0x73, 0x74, 0x64, 0x6f, 0x75, 0x74)
+	// map header, size 2
+	// string "offset"
+	o = append(o, 0x82, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+	o = msgp.AppendInt64(o, z.Stdout.Offset)
+	// string "data"
+	o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+	if z.Stdout.Data == nil { // allownil: if nil
+		o = msgp.AppendNil(o)
+	} else {
+		o = msgp.AppendBytes(o, z.Stdout.Data)
+	}
+	// string "stderr"
+	o = append(o, 0xa6, 0x73, 0x74, 0x64, 0x65, 0x72, 0x72)
+	// map header, size 2
+	// string "offset"
+	o = append(o, 0x82, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+	o = msgp.AppendInt64(o, z.Stderr.Offset)
+	// string "data"
+	o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+	if z.Stderr.Data == nil { // allownil: if nil
+		o = msgp.AppendNil(o)
+	} else {
+		o = msgp.AppendBytes(o, z.Stderr.Data)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *LiveOutput) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "run":
+			z.Run, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Run")
+				return
+			}
+		case "stdout":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stdout")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Stdout")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "offset":
+					z.Stdout.Offset, bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Stdout", "Offset")
+						return
+					}
+				case "data":
+					if msgp.IsNil(bts) {
+						bts = bts[1:]
+						z.Stdout.Data = nil
+					} else {
+						z.Stdout.Data, bts, err = readBytes(bts, z.Stdout.Data)
+						if err != nil {
+							err = msgp.WrapError(err, "Stdout", "Data")
+							return
+						}
+						if z.Stdout.Data == nil {
+							z.Stdout.Data = make([]byte, 0)
+						}
+					}
+				default:
+					bts, err = skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Stdout")
+						return
+					}
+				}
+			}
+		case "stderr":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stderr")
+				return
+			}
+			for zb0003 > 0 {
+				zb0003--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Stderr")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "offset":
+					z.Stderr.Offset, bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Stderr", "Offset")
+						return
+					}
+				case "data":
+					if msgp.IsNil(bts) {
+						bts = bts[1:]
+						z.Stderr.Data = nil
+					} else {
+						z.Stderr.Data, bts, err = readBytes(bts, z.Stderr.Data)
+						if err != nil {
+							err = msgp.WrapError(err, "Stderr", "Data")
+							return
+						}
+						if z.Stderr.Data == nil {
+							z.Stderr.Data = make([]byte, 0)
+						}
+					}
+				default:
+					bts, err = skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Stderr")
+						return
+					}
+				}
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *LiveOutput) Msgsize() (s int) {
+	s = 1 + 4 + msgp.Int64Size + 7 + 1 + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Stdout.Data) + 7 + 1 + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Stderr.Data)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *LongRunning) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// map header, size 4
@@ -613,6 +1106,429 @@ func (z *LongRunning) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *LongRunning) Msgsize() (s int) {
 	s = 1 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 17 + msgp.Float64Size + 12 + msgp.StringPrefixSize + len(z.StimulusID)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Outcome) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// check for omitted fields
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
+	_ = zb0001Mask
+	if z.Status == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Detail == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.ExitCode == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.Interrupted == false {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "number"
+		o = append(o, 0xa6, 0x6e, 0x75, 0x6d, 0x62, 0x65, 0x72)
+		o = msgp.AppendUint64(o, z.Number)
+		// string "task"
+		o = append(o, 0xa4, 0x74, 0x61, 0x73, 0x6b)
+		o, err = z.Task.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Task")
+			return
+		}
+		// string "start"
+		o = append(o, 0xa5, 0x73, 0x74, 0x61, 0x72, 0x74)
+		o = msgp.AppendFloat64(o, z.Start)
+		// string "stop"
+		o = append(o, 0xa4, 0x73, 0x74, 0x6f, 0x70)
+		o = msgp.AppendFloat64(o, z.Stop)
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "status"
+			o = append(o, 0xa6, 0x73, 0x74, 0x61, 0x74, 0x75, 0x73)
+			o = msgp.AppendString(o, z.Status)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "detail"
+			o = append(o, 0xa6, 0x64, 0x65, 0x74, 0x61, 0x69, 0x6c)
+			o = msgp.AppendString(o, z.Detail)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "exit_code"
+			o = append(o, 0xa9, 0x65, 0x78, 0x69, 0x74, 0x5f, 0x63, 0x6f, 0x64, 0x65)
+			o = msgp.AppendInt(o, z.ExitCode)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "interrupted"
+			o = append(o, 0xab, 0x69, 0x6e, 0x74, 0x65, 0x72, 0x72, 0x75, 0x70, 0x74, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Interrupted)
+		}
+		// string "stdout"
+		o = append(o, 0xa6, 0x73, 0x74, 0x64, 0x6f, 0x75, 0x74)
+		// check for omitted fields
+		zb0002Len := uint32(2)
+		var zb0002Mask uint8 /* 2 bits */
+		_ = zb0002Mask
+		if z.Stdout.Data == nil {
+			zb0002Len--
+			zb0002Mask |= 0x1
+		}
+		if z.Stdout.Size == 0 {
+			zb0002Len--
+			zb0002Mask |= 0x2
+		}
+		// variable map header, size zb0002Len
+		o = append(o, 0x80|uint8(zb0002Len))
+
+		// skip if no fields are to be emitted
+		if zb0002Len != 0 {
+			if (zb0002Mask & 0x1) == 0 { // if not omitted
+				// string "data"
+				o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+				o = msgp.AppendBytes(o, z.Stdout.Data)
+			}
+			if (zb0002Mask & 0x2) == 0 { // if not omitted
+				// string "size"
+				o = append(o, 0xa4, 0x73, 0x69, 0x7a, 0x65)
+				o = msgp.AppendInt64(o, z.Stdout.Size)
+			}
+		}
+		// string "stderr"
+		o = append(o, 0xa6, 0x73, 0x74, 0x64, 0x65, 0x72, 0x72)
+		// check for omitted fields
+		zb0003Len := uint32(2)
+		var zb0003Mask uint8 /* 2 bits */
+		_ = zb0003Mask
+		if z.Stderr.Data == nil {
+			zb0003Len--
+			zb0003Mask |= 0x1
+		}
+		if z.Stderr.Size == 0 {
+			zb0003Len--
+			zb0003Mask |= 0x2
+		}
+		// variable map header, size zb0003Len
+		o = append(o, 0x80|uint8(zb0003Len))
+
+		// skip if no fields are to be emitted
+		if zb0003Len != 0 {
+			if (zb0003Mask & 0x1) == 0 { // if not omitted
+				// string "data"
+				o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+				o = msgp.AppendBytes(o, z.Stderr.Data)
+			}
+			if (zb0003Mask & 0x2) == 0 { // if not omitted
+				// string "size"
+				o = append(o, 0xa4, 0x73, 0x69, 0x7a, 0x65)
+				o = msgp.AppendInt64(o, z.Stderr.Size)
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Outcome) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "number":
+			z.Number, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Number")
+				return
+			}
+		case "task":
+			bts, err = z.Task.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Task")
+				return
+			}
+		case "start":
+			z.Start, bts, err = readNumber(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Start")
+				return
+			}
+		case "stop":
+			z.Stop, bts, err = readNumber(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stop")
+				return
+			}
+		case "status":
+			z.Status, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Status")
+				return
+			}
+		case "detail":
+			z.Detail, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Detail")
+				return
+			}
+		case "exit_code":
+			z.ExitCode, bts, err = readInt(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ExitCode")
+				return
+			}
+		case "interrupted":
+			z.Interrupted, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Interrupted")
+				return
+			}
+		case "stdout":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stdout")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Stdout")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "data":
+					z.Stdout.Data, bts, err = readBytes(bts, z.Stdout.Data)
+					if err != nil {
+						err = msgp.WrapError(err, "Stdout", "Data")
+						return
+					}
+				case "size":
+					z.Stdout.Size, bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Stdout", "Size")
+						return
+					}
+				default:
+					bts, err = skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Stdout")
+						return
+					}
+				}
+			}
+		case "stderr":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stderr")
+				return
+			}
+			for zb0003 > 0 {
+				zb0003--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Stderr")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "data":
+					z.Stderr.Data, bts, err = readBytes(bts, z.Stderr.Data)
+					if err != nil {
+						err = msgp.WrapError(err, "Stderr", "Data")
+						return
+					}
+				case "size":
+					z.Stderr.Size, bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Stderr", "Size")
+						return
+					}
+				default:
+					bts, err = skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Stderr")
+						return
+					}
+				}
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Outcome) Msgsize() (s int) {
+	s = 1 + 7 + msgp.Uint64Size + 5 + z.Task.Msgsize() + 6 + msgp.Float64Size + 5 + msgp.Float64Size + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.StringPrefixSize + len(z.Detail) + 10 + msgp.IntSize + 12 + msgp.BoolSize + 7 + 1 + 5 + msgp.BytesPrefixSize + len(z.Stdout.Data) + 5 + msgp.Int64Size + 7 + 1 + 5 + msgp.BytesPrefixSize + len(z.Stderr.Data) + 5 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *OutcomesSaved) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 1
+	// string "numbers"
+	o = append(o, 0x81, 0xa7, 0x6e, 0x75, 0x6d, 0x62, 0x65, 0x72, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Numbers)))
+	for za0001 := range z.Numbers {
+		o = msgp.AppendUint64(o, z.Numbers[za0001])
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *OutcomesSaved) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "numbers":
+			var zb0002 uint32
+			zb0002, bts, err = readListHeader(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Numbers")
+				return
+			}
+			if cap(z.Numbers) >= int(zb0002) {
+				z.Numbers = (z.Numbers)[:zb0002]
+			} else {
+				z.Numbers = make([]uint64, zb0002)
+			}
+			for za0001 := range z.Numbers {
+				z.Numbers[za0001], bts, err = msgp.ReadUint64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Numbers", za0001)
+					return
+				}
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *OutcomesSaved) Msgsize() (s int) {
+	s = 1 + 8 + msgp.ArrayHeaderSize + (len(z.Numbers) * (msgp.Uint64Size))
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *OutputChunk) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 2
+	// string "offset"
+	o = append(o, 0x82, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+	o = msgp.AppendInt64(o, z.Offset)
+	// string "data"
+	o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+	if z.Data == nil { // allownil: if nil
+		o = msgp.AppendNil(o)
+	} else {
+		o = msgp.AppendBytes(o, z.Data)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *OutputChunk) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "offset":
+			z.Offset, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Offset")
+				return
+			}
+		case "data":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Data = nil
+			} else {
+				z.Data, bts, err = readBytes(bts, z.Data)
+				if err != nil {
+					err = msgp.WrapError(err, "Data")
+					return
+				}
+				if z.Data == nil {
+					z.Data = make([]byte, 0)
+				}
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *OutputChunk) Msgsize() (s int) {
+	s = 1 + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Data)
 	return
 }
 
@@ -1266,8 +2182,8 @@ func (z *StealResponse) Msgsize() (s int) {
 func (z *TaskErred) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.RunID == 0 {
 		zb0001Len--
@@ -1308,6 +2224,10 @@ func (z *TaskErred) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.KnownErrors == nil {
 		zb0001Len--
 		zb0001Mask |= 0x1000
+	}
+	if z.Outcome == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1406,6 +2326,19 @@ func (z *TaskErred) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_errors"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x72, 0x72, 0x6f, 0x72, 0x73)
 			o = msgp.AppendBytes(o, z.KnownErrors)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "gdask_outcome"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6f, 0x75, 0x74, 0x63, 0x6f, 0x6d, 0x65)
+			if z.Outcome == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Outcome.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Outcome")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -1543,6 +2476,23 @@ func (z *TaskErred) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "KnownErrors")
 				return
 			}
+		case "gdask_outcome":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Outcome = nil
+			} else {
+				if z.Outcome == nil {
+					z.Outcome = new(Outcome)
+				}
+				bts, err = z.Outcome.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Outcome")
+					return
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1565,7 +2515,12 @@ func (z *TaskErred) Msgsize() (s int) {
 	for za0002 := range z.Deaths {
 		s += z.Deaths[za0002].Msgsize()
 	}
-	s += 18 + z.FailedTask.Msgsize() + 13 + msgp.BytesPrefixSize + len(z.KnownErrors)
+	s += 18 + z.FailedTask.Msgsize() + 13 + msgp.BytesPrefixSize + len(z.KnownErrors) + 14
+	if z.Outcome == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Outcome.Msgsize()
+	}
 	return
 }
 
@@ -1573,12 +2528,16 @@ func (z *TaskErred) Msgsize() (s int) {
 func (z *TaskFinished) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.Value == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.Outcome == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1651,6 +2610,19 @@ func (z *TaskFinished) MarshalMsg(b []byte) (o []byte, err error) {
 				o, err = z.Value.MarshalMsg(o)
 				if err != nil {
 					err = msgp.WrapError(err, "Value")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "gdask_outcome"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6f, 0x75, 0x74, 0x63, 0x6f, 0x6d, 0x65)
+			if z.Outcome == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Outcome.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Outcome")
 					return
 				}
 			}
@@ -1772,6 +2744,23 @@ func (z *TaskFinished) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "gdask_outcome":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Outcome = nil
+			} else {
+				if z.Outcome == nil {
+					z.Outcome = new(Outcome)
+				}
+				bts, err = z.Outcome.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Outcome")
+					return
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1795,6 +2784,12 @@ func (z *TaskFinished) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += z.Value.Msgsize()
+	}
+	s += 14
+	if z.Outcome == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Outcome.Msgsize()
 	}
 	return
 }

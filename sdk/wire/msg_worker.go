@@ -37,6 +37,8 @@ type RegisterWorker struct {
 	// Running lists the tasks whose outcome a reconnecting worker has yet to report. The
 	// scheduler frees those that it no longer needs. gdask only.
 	Running []RunningTask `msg:"gdask_running,omitempty,allownil"`
+	// Outcomes lists the outcomes that no scheduler has confirmed. gdask only.
+	Outcomes []*Outcome `msg:"gdask_outcomes,omitempty,allownil"`
 }
 
 // RunningTask is a run that began before the worker lost its connection.

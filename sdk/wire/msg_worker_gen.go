@@ -530,8 +530,8 @@ func (z *LogEvent) Msgsize() (s int) {
 func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(23)
-	var zb0001Mask uint32 /* 23 bits */
+	zb0001Len := uint32(24)
+	var zb0001Mask uint32 /* 24 bits */
 	_ = zb0001Mask
 	if z.Runtimes == nil {
 		zb0001Len--
@@ -556,6 +556,10 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Running == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400000
+	}
+	if z.Outcomes == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -709,6 +713,22 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 						// string "seceded"
 						o = append(o, 0xa7, 0x73, 0x65, 0x63, 0x65, 0x64, 0x65, 0x64)
 						o = msgp.AppendBool(o, z.Running[za0002].Seceded)
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
+			// string "gdask_outcomes"
+			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6f, 0x75, 0x74, 0x63, 0x6f, 0x6d, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Outcomes)))
+			for za0003 := range z.Outcomes {
+				if z.Outcomes[za0003] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Outcomes[za0003].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Outcomes", za0003)
+						return
 					}
 				}
 			}
@@ -944,6 +964,41 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "gdask_outcomes":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Outcomes = nil
+			} else {
+				var zb0005 uint32
+				zb0005, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Outcomes")
+					return
+				}
+				if z.Outcomes != nil && cap(z.Outcomes) >= int(zb0005) {
+					z.Outcomes = (z.Outcomes)[:zb0005]
+				} else {
+					z.Outcomes = make([]*Outcome, zb0005)
+				}
+				for za0003 := range z.Outcomes {
+					if msgp.IsNil(bts) {
+						bts, err = msgp.ReadNilBytes(bts)
+						if err != nil {
+							return
+						}
+						z.Outcomes[za0003] = nil
+					} else {
+						if z.Outcomes[za0003] == nil {
+							z.Outcomes[za0003] = new(Outcome)
+						}
+						bts, err = z.Outcomes[za0003].UnmarshalMsg(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Outcomes", za0003)
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -965,6 +1020,14 @@ func (z *RegisterWorker) Msgsize() (s int) {
 	s += 5 + z.Held.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Program) + 9 + msgp.StringPrefixSize + len(z.Platform) + 13 + msgp.BoolSize + 14 + msgp.ArrayHeaderSize
 	for za0002 := range z.Running {
 		s += 1 + 4 + z.Running[za0002].Key.Msgsize() + 7 + msgp.Int64Size + 8 + msgp.BoolSize
+	}
+	s += 15 + msgp.ArrayHeaderSize
+	for za0003 := range z.Outcomes {
+		if z.Outcomes[za0003] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Outcomes[za0003].Msgsize()
+		}
 	}
 	return
 }

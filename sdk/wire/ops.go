@@ -54,6 +54,8 @@ var ops = map[string]func() Msg{
 	"log-event":                 func() Msg { return new(LogEvent) },
 	"heartbeat_worker":          func() Msg { return new(HeartbeatWorker) },
 	"get_data":                  func() Msg { return new(GetData) },
+	"gdask-outcome":             func() Msg { return new(Outcome) },
+	"gdask-outcomes-saved":      func() Msg { return new(OutcomesSaved) },
 }
 
 // Op implements Msg.
@@ -88,6 +90,12 @@ func (z *TaskErred) EachOpaque(f func(*Opaque)) {
 	f(&z.Traceback)
 	f(&z.Thread)
 }
+
+// Op implements Msg.
+func (*Outcome) Op() string { return "gdask-outcome" }
+
+// Op implements Msg.
+func (*OutcomesSaved) Op() string { return "gdask-outcomes-saved" }
 
 // Op implements Msg.
 func (*FreeKeys) Op() string { return "free-keys" }

@@ -1,0 +1,124 @@
+package batch
+
+import (
+	"time"
+
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// The requests and responses below are msgpack, named by their Go fields. A batch is
+// referred to by its number or its name.
+
+// SubmitRequest defines a batch.
+type SubmitRequest struct {
+	ID      string // random, so that repeating the request is harmless
+	Name    string // optional; see CheckName
+	Label   string // stands in for Name in listings and task keys, such as "convert"
+	Command string // for display, as the user typed it
+	Runtime string
+	Spec    []byte // msgpack template of the run specs; see package placeholder
+	// Environment is passed to the workers as wire.BatchItem.Environment.
+	Environment []byte
+	Items       Items
+	// Identity holds a digest of each part of the definition other than the items, by a
+	// name for error messages such as "command" or "--stdout". A request with the name
+	// of an existing batch resumes it if the items and these digests are equal.
+	Identity map[string]string
+	After    []string // batches that must succeed first
+	Options  Options
+}
+
+// Options holds the settings that can change when a batch is retried or resumed.
+type Options struct {
+	Threads     int   // per task; 0 means 1
+	Memory      int64 // bytes reserved per task
+	Resources   map[string]float64
+	TimeLimit   time.Duration // per attempt
+	Priority    float64
+	Limit       int // tasks at a time; 0 means no limit
+	Retries     int
+	MaxFailures int // the batch is cancelled after this many failed tasks; 0 means never
+}
+
+// Submitted is the response to a submit, retry or cancel request, for one batch.
+type Submitted struct {
+	Batch   Summary
+	Resumed bool   // the batch already existed under that name
+	Changed int    // tasks that were queued again, or cancelled
+	Warning string // for example, that the batch could not be saved
+}
+
+// Summary is the state of a batch.
+type Summary struct {
+	status.Batch
+	ID      string  `json:"-"` // see SubmitRequest
+	Command string  `json:"command"`
+	Options Options `json:"-"`
+}
+
+// ListRequest asks for the state of some batches, or of all if there are none.
+type ListRequest struct {
+	Batches []string
+	// Wait delays the response for up to this long, until all of the batches are settled.
+	Wait time.Duration
+}
+
+// RetryRequest queues the failed and cancelled tasks of a batch again.
+type RetryRequest struct {
+	Batch   string
+	Options *Options // replaces the batch's options if set
+}
+
+// TasksRequest asks for a page of a batch's tasks, in order.
+type TasksRequest struct {
+	Batch    string
+	From, To int  // inclusive range of indexes; 0 means unbounded
+	Failed   bool // only failed tasks
+	// Output adds the kept output, and omits tasks that succeeded without any.
+	Output bool
+	// Finished ends the page before the first task that is queued or running.
+	Finished bool
+}
+
+// TasksPage is the response to a TasksRequest.
+type TasksPage struct {
+	Tasks []Task
+	Next  int  // index at which to continue
+	More  bool // the page is full, so another request would return more
+}
+
+// Task states.
+const (
+	Queued    = "queued"
+	Running   = "running"
+	Done      = "done"
+	Failed    = "failed"
+	Cancelled = "cancelled"
+)
+
+// Task is the state of one task. Its outcome and output are those of the latest attempt.
+type Task struct {
+	Index    int
+	Fields   []string // the item; empty for a batch of one command
+	State    string
+	Attempts int // finished attempts
+	Worker   string
+	Started  time.Time
+	Duration time.Duration
+
+	ExitCode       int // these three are as in wire.Outcome
+	Status, Detail string
+
+	Stdout, Stderr wire.CapturedOutput
+	OutputLost     string // why the task's output was not kept or cannot be read, if so
+	Offset         int64  `msgpack:"-"` // of the output in the batch's file; 0 if there is none
+}
+
+// LiveRequest asks for the output of a running task, from the given offsets. The response
+// is a wire.LiveOutput.
+type LiveRequest struct {
+	Batch          string
+	Index          int
+	Stdout, Stderr int64
+}

@@ -1,0 +1,29 @@
+// Package command implements the built-in runtime that runs a command as a task.
+package command
+
+// Runtime is the name of the runtime.
+const Runtime = "command"
+
+// Spec is the run spec of a command. Its strings may hold any bytes but NUL.
+type Spec struct {
+	Args   []string          `json:"args" required:"true" doc:"the program and its arguments; no shell interprets them"`
+	Dir    string            `json:"dir,omitempty" doc:"working directory (default the worker's)"`
+	Env    map[string]string `json:"env,omitempty" doc:"environment variables to add"`
+	Stdin  string            `json:"stdin,omitempty" doc:"file to read as standard input (default none)"`
+	Stdout string            `json:"stdout,omitempty" doc:"file that receives standard output instead of the result"`
+	Stderr string            `json:"stderr,omitempty" doc:"file that receives standard error instead of the result"`
+}
+
+// An Error describes a command that failed or could not start. The fields are as in
+// wire.Outcome.
+type Error struct {
+	ExitCode       int
+	Status, Detail string
+}
+
+func (e *Error) Error() string {
+	if e.Detail == "" {
+		return e.Status
+	}
+	return e.Status + ": " + e.Detail
+}
