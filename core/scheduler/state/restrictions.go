@@ -13,6 +13,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// SecondsResource is the entry in a task's resources that holds its time limit in seconds.
+// It keeps the task from workers that will stop sooner. It is never consumed, and never
+// sent to a worker.
+const SecondsResource = "gdask-seconds"
+
 // restrictions determines which workers can run a task. Tasks with identical restrictions
 // share one instance and wait in the same queue.
 //
@@ -49,6 +54,10 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 		runtime = pythonRuntime
 	}
 	needs := positiveResources(d.Resources)
+	if needs[SecondsResource] > 0 {
+		needs = maps.Clone(needs)
+		delete(needs, SecondsResource)
+	}
 	loose := d.AllowOther && len(d.Workers) > 0
 	if l := p.lastRestrictions; l != nil && l.runtime == runtime && l.program == program && l.loose == loose &&
 		slices.Equal(l.workers, d.Workers) && maps.Equal(l.resources, needs) {
