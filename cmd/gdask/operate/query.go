@@ -41,10 +41,14 @@ type Query struct {
 
 // AddTo adds the query flags to cmd.
 func (q *Query) AddTo(p *Program, cmd *cobra.Command) {
-	f := cmd.Flags()
-	q.program, q.flags = p, f
-	f.StringVar(&q.file, "scheduler-file", "", "JSON `file` containing the scheduler address, used instead of ADDRESS")
-	flagvalue.DurationVar(f, &q.timeout, "timeout", askTimeout, "give up after this `duration`")
+	q.program, q.flags = p, cmd.Flags()
+	AddSchedulerFile(q.flags, &q.file)
+	flagvalue.DurationVar(q.flags, &q.timeout, "timeout", askTimeout, "give up after this `duration`")
+}
+
+// AddSchedulerFile adds the --scheduler-file flag.
+func AddSchedulerFile(f *pflag.FlagSet, file *string) {
+	f.StringVar(file, "scheduler-file", "", "JSON `file` containing the scheduler address, used instead of ADDRESS")
 }
 
 func (q *Query) addJSON(cmd *cobra.Command) {
@@ -125,7 +129,7 @@ func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, 
 	if q.endless {
 		use = ctx
 	}
-	return q.explainTimeout(use, withoutRoute(f(use, c.Admin(), others)))
+	return q.explainTimeout(use, WithoutRoute(f(use, c.Admin(), others)))
 }
 
 // explainTimeout gives err the ExitTimeout code if the command's deadline has passed.
@@ -136,9 +140,9 @@ func (q *Query) explainTimeout(ctx context.Context, err error) error {
 	return &Error{ExitTimeout, fmt.Errorf("timed out after %v (--timeout): %w", q.timeout, err)}
 }
 
-// withoutRoute reduces an error returned by the scheduler to the scheduler's own message.
+// WithoutRoute reduces an error returned by the scheduler to the scheduler's own message.
 // The request that caused it is of no use on the command line.
-func withoutRoute(err error) error {
+func WithoutRoute(err error) error {
 	for e := err; e != nil; e = errors.Unwrap(e) {
 		if answer, ok := e.(*wire.RemoteError); ok && answer.ExceptionText != "" { //nolint:errorlint // errors.As would also match inside joined errors
 			return errors.New(answer.ExceptionText)
@@ -162,44 +166,52 @@ func (q *Query) Find(ctx context.Context, args []string) (string, security.Optio
 // Unlike a client, which retries until its timeout, it fails immediately if nothing is
 // listening.
 func (q *Query) findScheduler(ctx context.Context, given string, o security.Options) (string, security.Options, error) {
+	f, err := q.program.Locate(ctx, given, q.file)
+	if err != nil {
+		return "", o, err
+	}
+	_, err = Reach(ctx, f, o)
+	return f.Address, f.ForClient(o), err
+}
+
+// Reach checks that a scheduler is listening, and returns the transports for connecting to
+// it with o and the credentials in its file.
+func Reach(ctx context.Context, f *schedulerfile.File, o security.Options) (*comm.Set, error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
-	f, err := q.locate(ctx, given)
-	if err != nil {
-		return "", o, err
-	}
-	address, o := f.Address, f.ForClient(o)
 	set, err := cluster.Transports()
 	if err == nil {
-		set, err = set.WithSecurity(o, security.Client)
+		set, err = set.WithSecurity(f.ForClient(o), security.Client)
 	}
 	if err != nil {
-		return "", o, err
+		return nil, err
 	}
-	transport, rest, err := set.Lookup(address)
+	transport, rest, err := set.Lookup(f.Address)
 	if err != nil {
-		return "", o, err
+		return nil, err
 	}
 	conn, err := transport.Dial(ctx, rest)
 	if wire.IsFinal(err) { // the error already includes advice
-		return "", o, err
+		return nil, err
 	}
 	if err != nil && f.Path != "" {
-		return "", o, &Error{ExitNoCluster, schedulerfile.Unreachable(f.Path, fmt.Errorf("cannot reach a scheduler at %s: %w", address, err))}
+		return nil, &Error{ExitNoCluster, schedulerfile.Unreachable(f.Path, fmt.Errorf("cannot reach a scheduler at %s: %w", f.Address, err))}
 	}
 	if err != nil {
-		return "", o, &Error{ExitNoCluster, fmt.Errorf("cannot reach a scheduler at %s: %w; check that it is running and that "+
-			"the address matches its \"Scheduler at\" line", address, err)}
+		return nil, &Error{ExitNoCluster, fmt.Errorf("cannot reach a scheduler at %s: %w; check that it is running and that "+
+			"the address matches its \"Scheduler at\" line", f.Address, err)}
 	}
-	return address, o, conn.Close()
+	return set, conn.Close()
 }
 
-// locate finds the scheduler specified by the flags, an argument or the environment,
+// Locate finds the scheduler specified by an argument, a scheduler file or the environment,
 // falling back to the user's only scheduler on this machine.
-func (q *Query) locate(ctx context.Context, given string) (*schedulerfile.File, error) {
+func (p *Program) Locate(ctx context.Context, given, file string) (*schedulerfile.File, error) {
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	defer cancel()
 	malformed := strings.Contains(given, ":") && !slices.Contains(clusterNames(), given) // parse it as an address for a better error
-	if q.file != "" || given == "" || isAddress(given) || malformed {
-		f, err := schedulerfile.Locate(ctx, given, q.file, q.program.Getenv)
+	if file != "" || given == "" || isAddress(given) || malformed {
+		f, err := schedulerfile.Locate(ctx, given, file, p.Getenv)
 		if err != nil {
 			return nil, &Error{ExitNoCluster, err}
 		}
