@@ -53,7 +53,7 @@ unregister_scheduler_plugin unregister_worker_plugin update_data variable_get va
 worker_exited worker_logs worker_runtime workers_to_close`,
 	"Worker": `
 actor_attribute actor_execute benchmark_disk benchmark_memory benchmark_network call_stack connection_stream
-dump_state echo free_keys gather gdask_page get_data get_logs get_monitor_info get_story identity keys ping plugin-add
+dump_state echo free_keys gather gdask_output gdask_page get_data get_logs get_monitor_info get_story identity keys ping plugin-add
 plugin-remove profile profile_metadata run run_coroutine shuffle_inputs_done shuffle_receive terminate
 update_data upload_file versions`,
 	"Nanny": `

@@ -3,7 +3,9 @@ package worker
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
+	"os"
 	"os/exec"
 	"reflect"
 
@@ -259,8 +261,26 @@ func (t Task) RunWith(ctx context.Context, assigned map[string]string) (Result, 
 func (t Task) Runtime() string { return t.run.Runtime() }
 
 // Spec returns the specification of a non-Go task, in the encoding used by its runtime.
-// For a Python task, it is a pickle.
+// For a Python task, it is a pickle. In a batch, the placeholders are already filled in.
 func (t Task) Spec() wire.Opaque { return t.run.Spec() }
+
+// Stdout returns the task's standard output, which is safe for concurrent use. For a task
+// in a batch, it keeps the first and last 512 KiB for "gdask output", and is emptied when
+// [Task.Run] is called again. For other tasks, it is the worker's standard output.
+func (t Task) Stdout() io.Writer {
+	if stdout, _ := t.run.Output(); stdout != nil {
+		return stdout
+	}
+	return os.Stdout
+}
+
+// Stderr is like [Task.Stdout], for standard error.
+func (t Task) Stderr() io.Writer {
+	if _, stderr := t.run.Output(); stderr != nil {
+		return stderr
+	}
+	return os.Stderr
+}
 
 // Annotations returns the annotations that the client attached to the task with
 // gdask.Options.Annotations or dask.annotate. Look one up with [wire.Opaque.Field], and

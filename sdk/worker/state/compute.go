@@ -10,6 +10,9 @@ import (
 func (m *Machine) compute(msg *wire.ComputeTask) {
 	t := m.getOrCreateTask(msg.Key)
 	t.RunID = msg.RunID
+	if msg.Item != nil && m.repeatOutcome(t, msg.Item) {
+		return
+	}
 	switch t.State {
 	case Released, Fetch, Missing, Error:
 		m.stopFetch(t)
@@ -110,7 +113,7 @@ func (m *Machine) startTasks() {
 		if m.slots.executing < m.config.NThreads {
 			t = m.bestConstrained(t)
 		}
-		if t == nil {
+		if t == nil || m.outcomes.holdsBack(t) {
 			return
 		}
 		if m.waitForLostInputs(t) {
@@ -163,7 +166,7 @@ func (m *Machine) handleRevoked(k wire.Key) {
 
 // endRun frees the slot and resources of a finished run.
 func (m *Machine) endRun(t *Task) {
-	t.Run, t.offered = nil, false
+	t.Run, t.offered, t.freed = nil, false, false
 	m.freeSlot(t)
 	m.releaseResources(t)
 	m.untrackRun(t)
@@ -192,8 +195,12 @@ func (m *Machine) handleDone(e *Done) {
 		m.keepSlot(t, e.Overdue)
 	}
 	m.learn(t, e)
+	freed := t.freed
 	m.endRun(t)
 	m.handleLost(e.Lost)
+	if e.Outcome != nil && !e.Reschedule && len(e.Lost) == 0 && m.endBatchRun(t, e, freed) {
+		return
+	}
 	if t.foreign {
 		m.discardResult(e)
 		t.foreign, e = false, &Done{Key: e.Key, Reschedule: true}
@@ -258,11 +265,11 @@ func (m *Machine) storeResumedResult(t *Task, e *Done) {
 	m.out.Send = append(m.out.Send, &wire.AddKeys{Keys: []wire.Key{t.Key}})
 }
 
-func (m *Machine) fail(t *Task, why *Failure, e *Done) {
+func (m *Machine) fail(t *Task, why *Failure, e *Done) *wire.TaskErred {
 	m.dropInputs(t)
-	t.Failure, t.Msg = why, nil
+	t.Failure, t.Msg, t.hasOutcome = why, nil, false
 	m.setState(t, Error)
-	m.sendErred(t, e)
+	return m.sendErred(t, e)
 }
 
 // toMemory stores a value and queues the tasks for which it was the last missing input.
@@ -272,7 +279,7 @@ func (m *Machine) toMemory(t *Task, data any, nbytes, diskBytes int64, typ strin
 	if len(t.whoHas) > 0 {
 		m.setWhoHas(t, nil)
 	}
-	t.Data, t.Nbytes, t.Type, t.Msg = data, nbytes, typ, nil
+	t.Data, t.Nbytes, t.Type, t.Msg, t.hasOutcome = data, nbytes, typ, nil, false
 	m.setState(t, Memory)
 	m.addValue(t, diskBytes)
 	waiting := t.waiters

@@ -8,7 +8,8 @@ import (
 
 // An Event is an input to the machine. It is either a scheduler message
 // (*wire.ComputeTask, *wire.FreeKeys, *wire.AcquireReplicas, *wire.RemoveReplicas,
-// *wire.RefreshWhoHas, *wire.StealRequest or *wire.RemoveWorker) or one of the following:
+// *wire.RefreshWhoHas, *wire.StealRequest, *wire.RemoveWorker or *wire.OutcomesSaved) or
+// one of the following:
 //
 //   - task events: *Done, *Revoked, *Secede, *Rejoin, *EndOverdue, SetPrefetch
 //   - transfer events: *Gathered, *PeerRetry, FindMissing, *UpdateData
@@ -45,6 +46,8 @@ type Done struct {
 	Lost []Lost
 	// Overdue is non-nil if the function is still running. It is set only with Failure.
 	Overdue *Overdue
+	// Outcome is set for a batch's task, which then has no value. The machine numbers it.
+	Outcome *wire.Outcome
 	// Memory is a sample taken when the run ended, or nil if the run was too short to
 	// allocate much. Its Status and Collected fields are not set.
 	Memory *MemorySample

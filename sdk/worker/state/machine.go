@@ -33,7 +33,7 @@ type Config struct {
 	// BusyRetry is the delay before retrying a busy peer. The default is 150 ms.
 	BusyRetry time.Duration
 	LogLength int    // transitions to retain; default 1000, negative for none
-	Seed      uint64 // seed for breaking ties between peers
+	Seed      uint64 // seed for breaking ties between peers and for numbering outcomes
 }
 
 func (c Config) withDefaults() Config {
@@ -77,6 +77,7 @@ type Machine struct {
 	slots      slots
 	copies     copies
 	memory     memory
+	outcomes   outcomes
 	stats      Stats
 	log        ring.Ring[Transition]
 	slabs      slabs
@@ -131,6 +132,7 @@ func New(c Config) *Machine {
 		copies: copies{peers: make(map[string]*peer)}, log: ring.New[Transition](c.LogLength), out: new(Output), spare: new(Output),
 	}
 	m.memory.spillOrder, m.memory.estimates = newSpillOrder(), make(map[string]*estimate)
+	m.outcomes = newOutcomes(c.Seed)
 	maps.Copy(m.slots.freeResources, c.Resources)
 	return m
 }
@@ -228,6 +230,8 @@ func (m *Machine) Handle(e Event) error {
 	case *wire.RemoveWorker:
 		m.stimulus = cmp.Or(e.StimulusID, "remove-worker")
 		m.removePeer(e.Worker)
+	case *wire.OutcomesSaved:
+		m.outcomes.forget(e.Numbers)
 	default:
 		return m.handleOther(e)
 	}

@@ -8,8 +8,8 @@ import "github.com/gdask/gdask/sdk/wire"
 type Disconnect struct{}
 
 // Clear reports that the worker has joined a different cluster, in which the same keys may
-// denote other values. The machine discards everything, including the outcomes of the runs
-// and transfers that are still in progress.
+// denote other values. The machine discards everything, including the results of the runs
+// and transfers that are still in progress. It keeps outcomes, which identify their batch.
 type Clear struct{}
 
 // Snapshot returns the results and the runs to list in a registration. It replaces the
@@ -22,6 +22,7 @@ type Clear struct{}
 // outcome is discarded even if the task is assigned again: it may belong to a shuffle run
 // that is over.
 func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
+	m.listOutcomes()
 	m.out.Send = nil
 	var unfinished []*Task
 	for t := range m.tasks.All() {
@@ -73,7 +74,7 @@ func (m *Machine) reset(keepStarted bool) {
 // clearAll handles Clear.
 func (m *Machine) clearAll() {
 	m.reset(false)
-	m.out.Send = nil
+	m.out.Send = m.UnlistedOutcomes()
 	var all []*Task
 	for t := range m.tasks.All() {
 		all = append(all, t)

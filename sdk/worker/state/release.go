@@ -21,7 +21,7 @@ func (m *Machine) freeKey(k wire.Key, stimulus string) {
 	if t.State == Memory && m.reportFreedKeys {
 		m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: stimulus})
 	}
-	t.replicaWanted = false
+	t.replicaWanted, t.freed = false, t.Running()
 	m.cancel(t)
 }
 

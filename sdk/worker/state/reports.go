@@ -40,7 +40,7 @@ func (s *slabs) startStop(e *Done) []wire.StartStop {
 
 // sendFinished reports t's value to the scheduler. If the value was not just produced by
 // a run, e is nil.
-func (m *Machine) sendFinished(t *Task, e *Done) {
+func (m *Machine) sendFinished(t *Task, e *Done) *wire.TaskFinished {
 	f := m.slabs.taskFinished()
 	f.Key, f.RunID, f.Nbytes, f.Typename, f.Status = t.Key, t.RunID, t.Nbytes, t.Type, "OK"
 	if e != nil {
@@ -50,9 +50,10 @@ func (m *Machine) sendFinished(t *Task, e *Done) {
 		}
 	}
 	m.out.Send = append(m.out.Send, f)
+	return f
 }
 
-func (m *Machine) sendErred(t *Task, e *Done) {
+func (m *Machine) sendErred(t *Task, e *Done) *wire.TaskErred {
 	msg := &wire.TaskErred{
 		Key: t.Key, RunID: t.RunID, Status: "error",
 		Exception: t.Failure.Exception, Traceback: t.Failure.Traceback,
@@ -63,6 +64,7 @@ func (m *Machine) sendErred(t *Task, e *Done) {
 		msg.StartStops = t.withTransfers(m.slabs.startStop(e))
 	}
 	m.out.Send = append(m.out.Send, msg)
+	return msg
 }
 
 func sortTasks(ts []*Task) {

@@ -80,6 +80,8 @@ type Task struct {
 	replicaWanted bool  // the scheduler requested a replica, regardless of dependents
 	foreign       bool  // the run or transfer in progress is of no use to the current scheduler
 	offered       bool  // the run in progress was listed in a registration; see Snapshot
+	freed         bool  // the scheduler cancelled the run in progress
+	hasOutcome    bool  // in Memory and Error: it belongs to a batch
 	location      valueLocation
 	sendFailures  uint8          // number of times a holder failed to send it
 	epoch         uint32         // incremented on each wait, fetch or spill to invalidate stale list entries

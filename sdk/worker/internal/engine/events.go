@@ -87,7 +87,7 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 		w.python.notify(msg)
 	case *wire.ComputeTask:
 		w.settings.Runtimes.Route(msg)
-	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas:
+	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas, *wire.OutcomesSaved:
 	default:
 		w.handleOrder(msg)
 		return

@@ -35,6 +35,8 @@ var routes = map[string]route{
 	"terminate":     inGo,
 	wire.WorkerPage: inGo,
 
+	wire.LiveOutputOp: inGo,
+
 	"run":           inGoIfMarked(hook.CallField),
 	"plugin-add":    inGoIfMarked(hook.PluginField),
 	"plugin-remove": inGoIfMarked(hook.GoField),

@@ -125,6 +125,8 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 		return w.callActor(op, request), nil
 	case "profile":
 		return w.answerProfile(request), nil
+	case wire.LiveOutputOp:
+		return w.liveOutput(request)
 	case wire.WorkerPage:
 		return hook.CallPage(hook.WithHost(w.ctx, w), w.settings.Page)
 	case "run_coroutine":

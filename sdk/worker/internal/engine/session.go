@@ -106,7 +106,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 		m.Runtimes = w.settings.Runtimes.Names()
 		w.inbox.Do(func(s *taskState) {
 			m.Held, m.Running = s.machine.Snapshot()
-			s.registering = true
+			m.Outcomes, s.registering = s.machine.UnsavedOutcomes(), true
 		})
 		m.Program, m.Platform = program.KnownSelf(), runtime.GOOS+"/"+runtime.GOARCH
 	}
@@ -163,7 +163,7 @@ func (w *Worker) registration() *wire.RegisterWorker {
 // startupInformation returns the extra fields that schedulers display for this worker:
 // its class and the results of the user's startup functions.
 func (w *Worker) startupInformation() map[string]any {
-	all := map[string]any{"gdask_runs_alone": true}
+	all := map[string]any{"gdask_runs_alone": true, wire.WorkerRunsBatches: true}
 	if w.settings.Class != "" {
 		all[wire.WorkerClass], all[wire.WorkerClassVersion] = w.settings.Class, w.settings.ClassVersion
 	}
@@ -225,9 +225,10 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 	w.inbox.Do(func(s *taskState) {
 		s.machine.SetReportFreedKeys(c.Peer().GDask == 0)
 		w.enterEpoch(s, epoch)
-		if !w.leaving.Load() { // failures caused by the shutdown are not the tasks' fault
-			stream.Send(s.unsent...)
+		if w.leaving.Load() { // failures caused by the shutdown are not the tasks' fault
+			s.unsent = s.machine.UnlistedOutcomes()
 		}
+		stream.Send(s.unsent...)
 		s.registering, s.unsent = false, nil
 		w.session.conn.Store(c)
 		w.session.stream.Store(stream)

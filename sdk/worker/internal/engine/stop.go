@@ -137,6 +137,7 @@ func (w *Worker) startLeaving(reason error) {
 // close shuts down the worker's components in order. It is called only by startLeaving.
 func (w *Worker) close(reason error) {
 	tasksEnded := w.executor.Close(context.Canceled)
+	w.awaitSavedOutcomes(tasksEnded)
 	w.closePlugins()
 	if stream := w.session.stream.Load(); stream != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), closeStreamTimeout)

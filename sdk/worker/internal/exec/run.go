@@ -45,6 +45,7 @@ type Run struct {
 	lostInputs  *lostInputs // nil unless some inputs are on disk or in program hosts
 	diskRead    diskRead
 	remote      RemoteCall        // nil unless the function is in another program
+	batch       *batchRun         // nil unless the task belongs to a batch
 	assigned    map[string]string // set only in program hosts; see WithAssigned
 }
 
@@ -59,8 +60,13 @@ const (
 // NewRun prepares a run of t. It retains the inputs because the state machine may drop
 // them if the task is cancelled.
 func (e *Executor) NewRun(t *state.Task) *Run {
-	r := e.newRun(t.Msg)
-	r.executor, r.key, r.msg, r.ctx.run = e, t.Key, t.Msg, r
+	var r *Run
+	if t.Msg.Item == nil {
+		r = e.newRun(t.Msg)
+	} else {
+		r = e.newBatchRun(t.Msg)
+	}
+	r.executor, r.key, r.ctx.run = e, t.Key, r
 	if len(t.Deps) == 0 {
 		return r
 	}
@@ -80,11 +86,11 @@ func (e *Executor) NewRun(t *state.Task) *Run {
 func (e *Executor) newRun(msg *wire.ComputeTask) *Run {
 	if e.remote != nil {
 		if r, call := e.remote.NewRun(msg); r != nil {
-			r.remote = call
+			r.remote, r.msg = call, msg
 			return r
 		}
 	}
-	return &Run{}
+	return &Run{msg: msg}
 }
 
 // NewActorCall returns the run for one method call. The call occupies no slot and uses
@@ -181,6 +187,9 @@ func (r *Run) bind() (*task.Function, []any, error) {
 // Invoke runs the task in its runtime, either in the current goroutine or in a program
 // host. In the latter case the value is a *[Result].
 func (r *Run) Invoke(ctx context.Context) (any, error) {
+	if r.batch != nil {
+		r.batch.beginCall()
+	}
 	if r.remote != nil {
 		result, err := r.remote.Invoke(ctx)
 		if err != nil {
@@ -228,6 +237,11 @@ func (r *Run) callExecute() (value any, err error) {
 			err = task.NewPanicError(p)
 		}
 	}()
+	if r.batch != nil {
+		if err := r.batch.checkStart(&r.ctx); err != nil {
+			return nil, err
+		}
+	}
 	if execute := r.executor.settings.Execute; execute != nil {
 		return execute(&r.ctx, r)
 	}
@@ -265,6 +279,7 @@ func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 	r.result = state.Done{Key: r.key, Start: start, Stop: stop}
 	r.diskRead.report(&r.result)
 	r.setResult(value, err)
+	r.addOutcome(&r.result, err)
 	r.encodeSmallResult()
 	r.call.Store(nil)
 	r.ReleaseInputs()
@@ -312,6 +327,8 @@ func (r *Run) setResult(value any, err error) {
 			return
 		}
 		r.result.Failure = failureOf(err)
+	case r.batch != nil:
+		r.printResult(value)
 	default:
 		r.setValue(value)
 	}

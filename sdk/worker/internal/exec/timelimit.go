@@ -95,10 +95,10 @@ func (l *timeLimit) failTask() {
 	r.overdueSince.Store(now.UnixNano())
 	r.executor.finished.Add(1)
 	r.executor.failed.Add(1)
-	r.executor.settings.Post(&state.Done{
-		Key: r.key, Start: float64(r.startedAt.Load()) / 1e9, Stop: state.UnixSeconds(now),
-		Failure: failureOf(r.TimeoutError(errStillRuns)), Overdue: l.overdue,
-	})
+	err := r.TimeoutError(errStillRuns)
+	done := &state.Done{Key: r.key, Start: float64(r.startedAt.Load()) / 1e9, Stop: state.UnixSeconds(now), Failure: failureOf(err), Overdue: l.overdue}
+	r.addOutcome(done, err)
+	r.executor.settings.Post(done)
 	l.timer = time.AfterFunc(min(max(l.timeout, minKeptSlot), maxKeptSlot), l.giveSlotAway)
 }
 

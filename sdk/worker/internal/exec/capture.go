@@ -1,0 +1,92 @@
+package exec
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+const kept = wire.KeptOutput
+
+// A capture keeps the start and the end of an output stream.
+type capture struct {
+	mu     sync.Mutex
+	data   []byte // the first kept bytes, followed by at least the last kept bytes
+	size   int64  // bytes written
+	closed bool   // data belongs to an outcome, so further writes are dropped
+}
+
+// Write implements io.Writer.
+func (c *capture) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return len(p), nil
+	}
+	c.size += int64(len(p))
+	for part := range slices.Chunk(p, kept) {
+		if len(c.data)+len(part) > 3*kept { // the slack amortizes the copy
+			c.trim()
+		}
+		c.data = append(c.data, part...)
+	}
+	return len(p), nil
+}
+
+func (c *capture) trim() {
+	if len(c.data) > 2*kept {
+		c.data = append(c.data[:kept], c.data[len(c.data)-kept:]...)
+	}
+}
+
+// writeLine writes text on a line of its own.
+func (c *capture) writeLine(text []byte) {
+	c.mu.Lock()
+	midLine := len(c.data) > 0 && c.data[len(c.data)-1] != '\n'
+	c.mu.Unlock()
+	if midLine {
+		_, _ = c.Write([]byte{'\n'})
+	}
+	_, _ = c.Write(bytes.TrimRight(text, "\n"))
+	_, _ = c.Write([]byte{'\n'})
+}
+
+func (c *capture) isEmpty() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.size == 0
+}
+
+func (c *capture) reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.data, c.size = nil, 0
+}
+
+// since returns the first contiguous bytes that are kept at or after offset.
+func (c *capture) since(offset int64) wire.OutputChunk {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	offset = max(offset, 0)
+	switch dropped := c.size - int64(len(c.data)); {
+	case offset >= c.size:
+		return wire.OutputChunk{Offset: offset}
+	case dropped == 0:
+		return wire.OutputChunk{Offset: offset, Data: bytes.Clone(c.data[offset:])}
+	case offset < kept:
+		return wire.OutputChunk{Offset: offset, Data: bytes.Clone(c.data[offset:kept])}
+	default:
+		offset = max(offset, kept+dropped)
+		return wire.OutputChunk{Offset: offset, Data: bytes.Clone(c.data[offset-dropped:])}
+	}
+}
+
+func (c *capture) close() wire.CapturedOutput {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = true
+	c.trim()
+	return wire.CapturedOutput{Data: c.data, Size: c.size}
+}
