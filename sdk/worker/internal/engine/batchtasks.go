@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
@@ -13,8 +14,76 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// saveOutcomesTimeout limits how long a stopping worker waits for the scheduler to save its outcomes.
-const saveOutcomesTimeout = 2 * time.Second
+const (
+	saveOutcomesTimeout = 2 * time.Second      // for the scheduler to save a stopping worker's outcomes
+	maxReportDelay      = 8 * time.Millisecond // see heldReports
+	signalGrace         = time.Second          // see checkTerminated
+	terminatedExitCode  = 128 + 15             // SIGTERM
+)
+
+// heldReports groups the reports of short batch tasks, because waking the scheduler costs a
+// good part of what starting a command does. Reports wait only while the worker has enough
+// queued tasks to stay busy, and any other message takes them along.
+type heldReports struct {
+	messages []wire.Msg
+	timer    *time.Timer
+	due      bool // the first message has waited for maxReportDelay
+}
+
+// send sends messages to the scheduler in order, unless they can wait.
+func (w *Worker) send(s *taskState, stream *wire.Stream, messages []wire.Msg) {
+	h := &s.held
+	waiting := len(h.messages)
+	if waiting > 0 {
+		h.messages = append(h.messages, messages...)
+	}
+	// Half of the queue is left for the time until the scheduler has refilled it.
+	hold := !h.due && !slices.ContainsFunc(messages, isUrgent) && !w.leaving.Load() &&
+		s.machine.Stats().Ready >= max(waiting+len(messages), 2*w.settings.NThreads)
+	switch {
+	case !hold && waiting > 0:
+		stream.Send(h.messages...)
+		h.drop()
+	case !hold:
+		stream.Send(messages...)
+	case waiting == 0:
+		h.messages = append(h.messages, messages...)
+		h.timer = time.AfterFunc(maxReportDelay, func() { w.inbox.Post(func(s *taskState) { s.held.due = len(s.held.messages) > 0 }) })
+	}
+}
+
+func (h *heldReports) drop() {
+	if h.timer != nil {
+		h.timer.Stop()
+	}
+	clear(h.messages)
+	*h = heldReports{messages: h.messages[:0]}
+}
+
+// isUrgent reports whether m is anything but the success of a short batch task. A failure
+// may stop its batch.
+func isUrgent(m wire.Msg) bool {
+	f, ok := m.(*wire.TaskFinished)
+	return !ok || f.Outcome == nil || f.Outcome.Stop-f.Outcome.Start > maxReportDelay.Seconds()
+}
+
+// checkTerminated reschedules a batch task that was terminated together with its worker.
+// Slurm and systemd signal all processes of a job, and the command may exit before the
+// worker has reacted. It is called in the task's slot.
+func (w *Worker) checkTerminated(d *state.Done) {
+	if d.Outcome == nil || d.Outcome.ExitCode != terminatedExitCode || d.Outcome.Interrupted {
+		return
+	}
+	ctx, cancel := context.WithTimeout(w.ctx, signalGrace)
+	defer cancel()
+	status, changed := w.StatusChange()
+	for !isLeaving(status) && waitFor(ctx, changed) {
+		status, changed = w.StatusChange()
+	}
+	if isLeaving(status) {
+		d.Failure, d.Reschedule = nil, true
+	}
+}
 
 // liveOutput handles wire.LiveOutputOp.
 func (w *Worker) liveOutput(request wire.Opaque) (any, error) {

@@ -236,3 +236,65 @@ func TestAStoppingWorkerWaitsForItsOutcomesToBeSaved(t *testing.T) {
 		}
 	})
 }
+
+func TestReportsWaitOnlyWhileTheQueueIsLong(t *testing.T) {
+	for name, c := range map[string]struct {
+		tasks  int
+		err    error
+		plain  bool // the tasks belong to no batch
+		finish int
+		delay  time.Duration
+	}{
+		"long queue":  {tasks: 10, finish: 3, delay: maxReportDelay},
+		"half used":   {tasks: 10, finish: 5},
+		"short queue": {tasks: 3, finish: 1},
+		"failure":     {tasks: 10, finish: 1, err: errors.New("no")},
+		"other tasks": {tasks: 10, finish: 1, plain: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				finish := make(chan struct{}, c.finish)
+				_, _, ss := startBatchWorker(t, Settings{}, func(ctx context.Context, _ *exec.Run) (any, error) {
+					select {
+					case <-finish:
+						return 1, c.err
+					case <-ctx.Done():
+						return nil, ctx.Err()
+					}
+				})
+				for i := range c.tasks {
+					m := batchTask(i + 1)
+					if c.plain {
+						m.Item = nil
+					}
+					ss.Send(m)
+				}
+				synctest.Wait()
+				start := time.Now()
+				for range c.finish {
+					finish <- struct{}{}
+				}
+				for range c.finish {
+					ss.WaitFor("a report", func(m wire.Msg) bool { return strings.HasPrefix(m.Op(), "task-") })
+				}
+				if took := time.Since(start); took != c.delay {
+					t.Errorf("reported after %v, want %v", took, c.delay)
+				}
+			})
+		})
+	}
+}
+
+func TestACommandThatIsTerminatedWithItsWorkerDoesNotFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, w, ss := startBatchWorker(t, Settings{}, printing("", nil, &command.Error{ExitCode: 143, Status: "signal TERM"}))
+		ss.Send(batchTask(1))
+		if o := nextOutcome(ss); o.Status != "signal TERM" {
+			t.Errorf("got %+v", o)
+		}
+		ss.Send(batchTask(2))
+		synctest.Wait()
+		w.setStatus("closing_gracefully")
+		fakescheduler.Receive[*wire.Reschedule](ss)
+	})
+}

@@ -19,6 +19,7 @@ type taskState struct {
 	runs     []*exec.Run                   // pending submission; empty between batches
 	gathers  map[string]context.CancelFunc // cancels in-flight fetches, by peer
 	prefetch exec.PrefetchTuner
+	held     heldReports
 
 	registering bool       // a registration is in progress
 	unsent      []wire.Msg // messages since that registration's snapshot
@@ -123,13 +124,16 @@ func (w *Worker) afterBatch(s *taskState) {
 	}
 	w.updateRuns(s, o)
 	o.Send = w.reportAlone(o.Send, o.Execute)
-	if stream := w.session.stream.Load(); stream != nil && len(o.Send) > 0 {
+	if stream := w.session.stream.Load(); stream == nil {
+		s.held.drop() // the next registration lists their outcomes
+		if s.registering {
+			s.unsent = append(s.unsent, o.Send...)
+		}
+	} else if len(o.Send)+len(s.held.messages) > 0 {
 		if !w.schedulerIsGDask() {
 			adaptForDask(o.Send)
 		}
-		stream.Send(o.Send...)
-	} else if s.registering {
-		s.unsent = append(s.unsent, o.Send...)
+		w.send(s, stream, o.Send)
 	}
 	for _, g := range o.Gather {
 		w.startGather(s, g)
