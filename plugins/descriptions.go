@@ -70,7 +70,7 @@ func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker
 func DescribePythonClass(e catalog.Entry) worker.Description {
 	d := worker.Description{
 		Kind: worker.Kind, Name: e.Name, Version: e.Python.Version, ConfigSchema: e.Python.Schema,
-		Runtimes: []string{"go", "python"}, Capabilities: []string{worker.CapabilityPythonNanny},
+		Runtimes: []string{"go", "python", "command"}, Capabilities: []string{worker.CapabilityPythonNanny},
 	}
 	if e.Python.Dask != "" {
 		d.Runtimes = []string{"python"}

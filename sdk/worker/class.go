@@ -56,16 +56,17 @@ type Class struct {
 }
 
 type classOptions struct {
-	version      string
-	capabilities []string
-	runtimes     []string // nil for the default
-	functions    []*runtimeFunction
-	err          error // mistakes in the options
-	oneCall      bool
-	python       engine.PythonSettings
-	registry     *task.Registry
-	transports   *comm.Set
-	logger       hclog.Logger
+	version       string
+	capabilities  []string
+	runtimes      []string // nil for the default
+	listsRuntimes bool     // Runtimes was used
+	functions     []*runtimeFunction
+	err           error // mistakes in the options
+	oneCall       bool
+	python        engine.PythonSettings
+	registry      *task.Registry
+	transports    *comm.Set
+	logger        hclog.Logger
 }
 
 // A ClassOption configures a worker class. To configure individual workers, use [StartOptions].
@@ -148,7 +149,7 @@ type Description struct {
 // Describe returns the description of the class.
 func (c *Class) Describe() Description {
 	ex, known := c.sampleExecutor()
-	runtimes := c.runtimes(ex)
+	runtimes := c.runtimes(ex, nil)
 	d := Description{
 		Kind: Kind, Name: c.Name(), Version: c.core.Version(), Capabilities: c.opts.capabilities,
 		Runtimes: runtimes.Names(), RuntimeSchemas: runtimes.Schemas(), ConfigSchema: c.core.Schema(),

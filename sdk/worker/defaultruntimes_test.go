@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestWhichClassesOfferPython(t *testing.T) {
+func TestWhichClassesOfferPythonAndCommands(t *testing.T) {
 	isolating := func(*struct{}) (Executor, error) { return gpuExecutor{}, nil }
 	unconfigured := func(*gpuExecutor) (Executor, error) { return nil, errors.New("missing image") }
 	opaque := func(*struct{}) (Executor, error) { panic("missing image") }
@@ -19,13 +19,16 @@ func TestWhichClassesOfferPython(t *testing.T) {
 		want  string
 		nanny bool
 	}{
-		"default":                 {New[struct{}]("c", nil), "go python", true},
+		"default":                 {New[struct{}]("c", nil), "go python command", true},
 		"own list":                {New[struct{}]("c", nil, Runtimes("shell")), "shell", false},
 		"required":                {New[struct{}]("c", nil, Runtimes("go"), PythonTasks(nil)), "go python", true},
+		"Python":                  {New[struct{}]("c", nil, PythonTasks(nil)), "go python command", true},
+		"isolating, Python":       {New("c", isolating, PythonTasks(nil)), "go python", false},
+		"isolating, commands":     {New("c", isolating, Runtimes("go", "command")), "go command", false},
 		"isolating":               {New("c", isolating), "go", false},
 		"isolating, unconfigured": {New("c", unconfigured), "go", false},
 		"isolating, opted in":     {New("c", isolating, Runtimes("go", "python")), "go python", false},
-		"unknown executor":        {New("c", opaque), "go python", false},
+		"unknown executor":        {New("c", opaque), "go python command", false},
 	} {
 		d := c.class.Describe()
 		if got := strings.Join(d.Runtimes, " "); got != c.want || slices.Contains(d.Capabilities, CapabilityPythonNanny) != c.nanny {

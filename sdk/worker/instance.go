@@ -15,9 +15,14 @@ func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	table := c.runtimes(ex)
+	commands := newCommands(ex, InfoFrom(ctx).Environment)
+	table := c.runtimes(ex, commands)
 	i := &instance.Instance{
-		OneCallPerThread: c.opts.oneCall, Runtimes: table.Names(), Table: table, Teardown: func() error { return teardown(ex) },
+		OneCallPerThread: c.opts.oneCall, Runtimes: table.Names(), Table: table,
+		Teardown: func() error {
+			commands.runner.Close()
+			return teardown(ex)
+		},
 	}
 	if ex != nil {
 		i.Execute = func(ctx context.Context, run *exec.Run) (any, error) { return c.execute(ctx, ex, run) }

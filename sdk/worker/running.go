@@ -27,6 +27,7 @@ const teardownTimeout = 10 * time.Second
 type Running struct {
 	worker   *engine.Worker
 	executor Executor
+	commands *commands
 	done     chan struct{}
 	err      error
 }
@@ -48,12 +49,12 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	settings := c.settings(o, ex)
-	if err := c.chooseRuntimes(&settings, ex); err != nil {
+	settings, commands := c.settings(o, ex), newCommands(ex, o.Environment)
+	if err := c.chooseRuntimes(&settings, ex, commands); err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
 	}
 	settings.Transports, settings.Logger = set, logger
-	r := &Running{executor: ex, done: make(chan struct{})}
+	r := &Running{executor: ex, commands: commands, done: make(chan struct{})}
 	if r.worker, err = engine.Start(ctx, settings); err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
 	}
@@ -146,6 +147,7 @@ func (r *Running) followStatus() {
 		select {
 		case <-changed:
 		case <-r.worker.Done():
+			r.commands.runner.Close()
 			r.err = errors.Join(r.worker.Err(), teardown(r.executor))
 			return
 		}
@@ -216,12 +218,15 @@ func (r *Running) Watch(ctx context.Context) iter.Seq[string] {
 // ctx is done before the handoff completes, the worker still shuts down and Drain returns
 // an error.
 func (r *Running) Drain(ctx context.Context) error {
+	r.commands.leave()
 	return errors.Join(r.worker.Drain(ctx), r.wait(ctx))
 }
 
 // Stop shuts the worker down within the deadline of ctx. It spends at most half of that
 // time handing off data that no other worker holds. Stop may be called more than once.
 func (r *Running) Stop(ctx context.Context, reason string) error {
+	r.commands.stopping.Store(true)
+	r.commands.leave()
 	return errors.Join(r.worker.Stop(ctx, reason), r.wait(ctx))
 }
 

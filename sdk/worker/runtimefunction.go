@@ -147,11 +147,14 @@ func (f *runtimeFunction) call(ctx context.Context, ex Executor, run *exec.Run) 
 	if err, _ := reflect.TypeAssert[error](out[1]); err != nil {
 		return nil, err
 	}
-	// Encoding here gives every reader the same value, wherever it runs.
-	value := out[0].Interface()
+	return encodedResult(f.name, run, out[0].Interface())
+}
+
+// encodedResult encodes a runtime's result, which gives every reader the same value, wherever it runs.
+func encodedResult(runtime string, run *exec.Run, value any) (any, error) {
 	encoded, err := runtimespec.EncodeResult(value)
 	if err != nil {
-		return nil, fmt.Errorf("runtime %s: %w", f.name, err)
+		return nil, fmt.Errorf("runtime %s: %w", runtime, err)
 	}
 	return &exec.Result{Data: values.NewEncoded(encoded), Type: values.TypeName(value), Nbytes: encoded.Nbytes(), Run: run}, nil
 }

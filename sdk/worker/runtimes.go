@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/command"
 	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
 	gdaskprogram "github.com/gdask/gdask/sdk/python/gdask_program"
@@ -24,14 +25,16 @@ import (
 const CapabilityPythonNanny = "python-nanny"
 
 // Runtimes sets the task runtimes that the class supports. The default is "go", for Go
-// functions, and "python", for tasks from Dask clients; see [ProgramCommand] for an
-// exception. A worker starts its Python process when a task first needs it, so Python
-// need not be installed until then.
+// functions, "python", for tasks from Dask clients, and "command", for gdask submit; see
+// [ProgramCommand] for an exception. A worker starts its Python process when a task first
+// needs it, so Python need not be installed until then.
 //
 // Runtimes defined with [Runtime] are always added, so listing only those limits the class
 // to them. Execute must handle any other runtime listed here itself, using [Task.Spec].
 func Runtimes(names ...string) ClassOption {
-	return func(o *classOptions) { o.runtimes = append(o.runtimes, names...) }
+	return func(o *classOptions) {
+		o.runtimes, o.listsRuntimes = append(o.runtimes, names...), o.listsRuntimes || len(names) > 0
+	}
 }
 
 // PythonTasks makes workers start their Python process before they join the cluster, and
@@ -53,13 +56,17 @@ func (c *Class) RunsPython() bool { return slices.Contains(c.Describe().Runtimes
 func (c *Class) RequiresPython() bool { return c.opts.python.Required }
 
 // runtimes returns the table of runtimes for a worker whose executor is ex.
-func (c *Class) runtimes(ex Executor) exec.Runtimes {
+func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 	names := c.opts.runtimes
+	_, isolates := ex.(ProgramCommand)
 	if names == nil {
 		names = []string{exec.RuntimeGo, exec.RuntimePython}
-		if _, isolates := ex.(ProgramCommand); isolates {
+		if isolates {
 			names = names[:1]
 		}
+	}
+	if !isolates && !c.opts.listsRuntimes {
+		names = append(slices.Clip(names), command.Runtime)
 	}
 	var table exec.Runtimes
 	for _, name := range names {
@@ -69,6 +76,8 @@ func (c *Class) runtimes(ex Executor) exec.Runtimes {
 			table = append(table, exec.GoRuntime())
 		case name == exec.RuntimePython:
 			table = append(table, exec.Runtime{Name: name, Host: engine.PythonHost})
+		case name == command.Runtime:
+			table = append(table, commands.runtime(c.opts.listsRuntimes))
 		default:
 			table = append(table, exec.Runtime{Name: name})
 		}
@@ -95,8 +104,8 @@ func (c *Class) sampleExecutor() (ex Executor, known bool) {
 }
 
 // chooseRuntimes sets the runtimes of one worker: the class's, limited by its options.
-func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor) error {
-	all, wanted := c.runtimes(ex), s.Options.Runtimes
+func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *commands) error {
+	all, wanted := c.runtimes(ex, commands), s.Options.Runtimes
 	for _, name := range wanted {
 		if all.Find(name) == nil {
 			return fmt.Errorf("runtime %q is not supported; limit the runtimes to %s, or use another class", name, strings.Join(all.Names(), ", "))

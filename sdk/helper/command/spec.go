@@ -6,12 +6,22 @@ const Runtime = "command"
 
 // Spec is the run spec of a command. Its strings may hold any bytes but NUL.
 type Spec struct {
-	Args   []string          `json:"args" required:"true" doc:"the program and its arguments; no shell interprets them"`
-	Dir    string            `json:"dir,omitempty" doc:"working directory (default the worker's)"`
-	Env    map[string]string `json:"env,omitempty" doc:"environment variables to add"`
-	Stdin  string            `json:"stdin,omitempty" doc:"file to read as standard input (default none)"`
-	Stdout string            `json:"stdout,omitempty" doc:"file that receives standard output instead of the result"`
-	Stderr string            `json:"stderr,omitempty" doc:"file that receives standard error instead of the result"`
+	Args   []string          `json:"args" raw:"true" required:"true" doc:"the program and its arguments; no shell interprets them"`
+	Dir    string            `json:"dir,omitempty" raw:"true" doc:"working directory (default the worker's)"`
+	Env    map[string]string `json:"env,omitempty" raw:"true" doc:"environment variables to add"`
+	Stdin  string            `json:"stdin,omitempty" raw:"true" doc:"file to read as standard input (default none)"`
+	Stdout string            `json:"stdout,omitempty" raw:"true" doc:"file that receives standard output instead of the result"`
+	Stderr string            `json:"stderr,omitempty" raw:"true" doc:"file that receives standard error instead of the result"`
+}
+
+// MaxOutput is the number of bytes that each stream of a [Result] can hold.
+const MaxOutput = 64 << 20
+
+// Result is the result of a command that is not part of a batch. A stream that was
+// redirected to a file is empty.
+type Result struct {
+	Stdout []byte `json:"stdout"`
+	Stderr []byte `json:"stderr"`
 }
 
 // An Error describes a command that failed or could not start. The fields are as in

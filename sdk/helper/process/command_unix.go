@@ -40,7 +40,7 @@ func Output(ctx context.Context, cmd *exec.Cmd) ([]byte, error) {
 		case <-ended:
 		}
 	}()
-	waitWithoutReaping(cmd.Process.Pid) // the PID cannot be reused until the process is reaped
+	WaitWithoutReaping(cmd.Process.Pid) // the PID cannot be reused until the process is reaped
 	close(ended)
 	<-watched
 	signalGroup(cmd.Process.Pid, os.Kill)

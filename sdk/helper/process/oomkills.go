@@ -38,8 +38,8 @@ func readText(path string) string {
 	return string(content)
 }
 
-// countOOMKills returns the number of OOM kills so far.
-func countOOMKills() (n int) {
+// CountOOMKills returns the number of OOM kills so far.
+func CountOOMKills() (n int) {
 	for _, path := range oomCounters() {
 		content, err := os.ReadFile(path)
 		if err != nil {

@@ -74,7 +74,7 @@ type Process struct {
 	// descendantID is set in the environment of every descendant. It is empty if
 	// descendants may outlive the process.
 	descendantID string
-	// oomKills is the result of countOOMKills just before the process started.
+	// oomKills is the result of CountOOMKills just before the process started.
 	oomKills int
 
 	mu       sync.Mutex // guards the fields below
@@ -100,8 +100,8 @@ func (p *Process) waitForExit(pipes []pipe) {
 	for _, out := range pipes {
 		outputs.Go(func() { out.read(out) })
 	}
-	waitWithoutReaping(p.Pid())
-	oomKills := countOOMKills()
+	WaitWithoutReaping(p.Pid())
+	oomKills := CountOOMKills()
 	p.mu.Lock()
 	isOOM := !p.killed && oomKills > p.oomKills
 	signalGroup(p.Pid(), os.Kill)

@@ -74,7 +74,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 		descendantID = newDescendantID()
 		c.Env = append(slices.Clip(c.Env), DescendantEnv+"="+descendantID)
 	}
-	oomKills := countOOMKills()
+	oomKills := CountOOMKills()
 	cmd, err := startCommand(func() *exec.Cmd {
 		cmd := &exec.Cmd{
 			Path: exe.path, Args: append([]string{cmp.Or(c.Argv0, exe.name)}, c.Args...), Env: append(slices.Clip(c.Env), LifelineEnv+"="+strconv.Itoa(lifelineFD)),

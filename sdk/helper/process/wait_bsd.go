@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// waitWithoutReaping blocks until the process exits. It does not reap the process, so the
+// WaitWithoutReaping blocks until the process exits. It does not reap the process, so the
 // PID, which is also the process group ID, cannot be reused.
-func waitWithoutReaping(pid int) {
+func WaitWithoutReaping(pid int) {
 	kq, err := unix.Kqueue()
 	if err != nil {
 		return

@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// waitWithoutReaping blocks until the process exits. It does not reap the process, so the
+// WaitWithoutReaping blocks until the process exits. It does not reap the process, so the
 // PID, which is also the process group ID, cannot be reused.
-func waitWithoutReaping(pid int) {
+func WaitWithoutReaping(pid int) {
 	for {
 		err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		if !errors.Is(err, unix.EINTR) {

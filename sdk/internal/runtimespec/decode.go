@@ -8,6 +8,7 @@ import (
 	"math"
 	"reflect"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -21,6 +22,7 @@ const maxExactFloat = 1 << 53
 // decoder stores plain values in Go variables, and rejects conversions that would change them.
 type decoder struct {
 	isSpec bool // apply default and required tags, and reject all unknown fields
+	raw    bool // see field.isRaw
 }
 
 // decodeNew is like decode, for a variable that has not received its defaults yet.
@@ -35,6 +37,9 @@ func (d decoder) decodeNew(value any, v reflect.Value) error {
 
 func (d decoder) decode(value any, v reflect.Value) error {
 	t := v.Type()
+	if d.raw && t.Kind() == reflect.String {
+		value = rawString(value)
+	}
 	switch {
 	case value == nil && isNullable(t):
 		v.SetZero()
@@ -68,6 +73,19 @@ func (d decoder) decode(value any, v reflect.Value) error {
 		return d.object(value, v)
 	}
 	return wrongType(value, "a "+t.String())
+}
+
+// rawString converts bytes and numbers to strings, and returns other values unchanged.
+func rawString(value any) any {
+	switch value := value.(type) {
+	case []byte:
+		return string(value)
+	case int, uint64:
+		return fmt.Sprint(value)
+	case float64:
+		return strconv.FormatFloat(value, 'f', -1, 64)
+	}
+	return value
 }
 
 var basicTypes = map[reflect.Kind]reflect.Type{reflect.Bool: reflect.TypeFor[bool](), reflect.String: reflect.TypeFor[string]()}
@@ -247,6 +265,7 @@ func (d decoder) object(value any, v reflect.Value) error {
 	for i, key := range keys {
 		switch f := &l.fields[i]; {
 		case key != nil:
+			d.raw = f.isRaw()
 			if err := d.decode(entries[*key], f.in(v)); err != nil {
 				return inField(*key, err)
 			}

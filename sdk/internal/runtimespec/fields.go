@@ -84,6 +84,10 @@ func fold(name string) string { return strings.ToLower(separators.Replace(name))
 
 func (f *field) isRequired() bool { return f.Tag.Get("required") == "true" }
 
+// isRaw reports whether the field's strings may hold any bytes, as file names do. Those that
+// are not valid UTF-8 are sent as bytes, and numbers are accepted in their decimal form.
+func (f *field) isRaw() bool { return f.Tag.Get("raw") == "true" }
+
 // isOptional reports whether the field's declaration shows that it may be absent.
 func (f *field) isOptional() bool {
 	return f.omitEmpty || f.omitZero || f.Type.Kind() == reflect.Pointer

@@ -30,6 +30,7 @@ var (
 type converter struct {
 	future     func(task.Reference) (any, error) // nil where futures are not allowed
 	keepArrays bool                              // leave numeric slices and task.Array as they are, to avoid copies
+	raw        bool                              // see field.isRaw
 }
 
 func (c converter) plain(v reflect.Value, depth int) (any, error) {
@@ -56,6 +57,8 @@ func (c converter) plain(v reflect.Value, depth int) (any, error) {
 		return int(v.Uint()), nil
 	case v.CanFloat():
 		return v.Float(), nil
+	case k == reflect.String && c.raw && !utf8.ValidString(v.String()):
+		return []byte(v.String()), nil
 	case k == reflect.String:
 		return plainString(v.String())
 	case k == reflect.Pointer:
@@ -241,6 +244,7 @@ func (c converter) object(v reflect.Value, depth int) (any, error) {
 		if err != nil || f.omits(value) { // err means that an embedded pointer is nil
 			continue
 		}
+		c.raw = f.isRaw()
 		if object[f.name], err = c.plain(value, depth+1); err != nil {
 			return nil, inField(f.name, err)
 		}

@@ -19,6 +19,7 @@ import (
 const (
 	formatBinary = "binary"
 	formatTime   = "date-time"
+	formatRaw    = "gdask-raw" // a string, bytes or a number; see field.isRaw
 )
 
 // formats and types describe what each format and type of a schema accepts.
@@ -118,6 +119,9 @@ func structSchema(t reflect.Type, outer []reflect.Type) (Schema, error) {
 		if err != nil {
 			return nil, inField(f.name, err)
 		}
+		if f.isRaw() {
+			markRaw(p)
+		}
 		if doc := f.Tag.Get("doc"); doc != "" {
 			p["description"] = doc
 		}
@@ -131,6 +135,18 @@ func structSchema(t reflect.Type, outer []reflect.Type) (Schema, error) {
 		properties[f.name] = p
 	}
 	return s, nil
+}
+
+// markRaw sets the format of a string, or of the strings in a list or mapping.
+func markRaw(s Schema) {
+	for _, keyword := range []string{"items", "additionalProperties"} {
+		if inner, ok := s[keyword].(Schema); ok {
+			markRaw(inner)
+		}
+	}
+	if s["type"] == "string" {
+		s["format"] = formatRaw
+	}
 }
 
 // addDefault documents a default, unless JSON cannot represent it.
@@ -219,6 +235,9 @@ func checkType(value any, s Schema) error {
 }
 
 func hasType(value any, name, format string) bool {
+	if name == "string" && format == formatRaw {
+		value = rawString(value)
+	}
 	switch value := value.(type) {
 	case int, uint64:
 		return name == "integer" || name == "number" || name == "string" && format == configstruct.Bytes

@@ -1,6 +1,10 @@
 package exec
 
-import "context"
+import (
+	"context"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
 
 // assignedKey is the context key for the values that a worker class assigns to a call.
 type assignedKey struct{}
@@ -16,3 +20,6 @@ func AssignedFrom(ctx context.Context) map[string]string {
 	values, _ := ctx.Value(assignedKey{}).(map[string]string)
 	return values
 }
+
+// ThreadCount returns the number of threads that the task asked for.
+func (r *Run) ThreadCount() int { return max(1, int(r.msg.ResourceRestrictions[wire.ThreadsResource])) }

@@ -26,6 +26,8 @@ type Runtime struct {
 	// Call runs a task in the current goroutine. It is nil if the runtime has a Host, or
 	// if the worker class's Execute interprets the run specs itself.
 	Call func(ctx context.Context, r *Run) (any, error)
+	// CallIsOptional is set if Execute may interpret the run specs itself, although there is a Call.
+	CallIsOptional bool
 }
 
 // GoRuntime returns the runtime of Go functions. Each of its tasks names its own program.
@@ -98,7 +100,7 @@ func (t Runtimes) call(ctx context.Context, r *Run) (any, error) {
 // interprets the run spec itself.
 func (r *Run) CallsFunction() bool {
 	runtime := r.executor.settings.Runtimes.Find(r.msg.Runtime)
-	return runtime != nil && (runtime.Call != nil || runtime.Host != "")
+	return runtime != nil && (runtime.Call != nil && !runtime.CallIsOptional || runtime.Host != "")
 }
 
 // callFunction calls a Go function of this process.

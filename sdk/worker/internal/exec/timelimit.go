@@ -17,6 +17,8 @@ const (
 	// returnTime is the grace period for a function to return after its timeout. The
 	// function's own error is more informative than the worker's.
 	returnTime = 200 * time.Millisecond
+	// stoppedReturnTime is the grace period for Execute to return after StopAwaiting.
+	stoppedReturnTime = 2 * time.Second
 	// A function that overruns its timeout keeps its slot for another timeout period,
 	// clamped to these bounds. The minimum keeps such functions from piling up on a
 	// worker, and the maximum keeps one that never returns from tying up a slot.
@@ -38,6 +40,9 @@ type timeLimit struct {
 	ended     bool           // the function has returned
 	abandoned bool           // the executor no longer waits for the function
 	overdue   *state.Overdue // set if the task was failed with the function still running
+	// awaited is set while the task must not fail early, and awaitedUntil is when that ended.
+	awaited      bool
+	awaitedUntil time.Time
 }
 
 // startTimeLimit starts the timeout clock when a run starts.
@@ -85,6 +90,10 @@ func (l *timeLimit) failTask() {
 	if l.ended {
 		return
 	}
+	if l.awaited || time.Since(l.awaitedUntil) < stoppedReturnTime {
+		l.timer = time.AfterFunc(returnTime, l.failTask)
+		return
+	}
 	l.abandoned = true
 	r.executor.addAwaited(-1)
 	if r.executor.isClosed() {
@@ -100,6 +109,21 @@ func (l *timeLimit) failTask() {
 	r.addOutcome(done, err)
 	r.executor.settings.Post(done)
 	l.timer = time.AfterFunc(min(max(l.timeout, minKeptSlot), maxKeptSlot), l.giveSlotAway)
+}
+
+// AwaitAfterTimeout keeps a timeout from failing the task before [Run.StopAwaiting]. It is for
+// runtimes that stop their work themselves, and whose retries must not overlap with it.
+func (r *Run) AwaitAfterTimeout() { r.limit.setAwaited(true) }
+
+// StopAwaiting undoes [Run.AwaitAfterTimeout].
+func (r *Run) StopAwaiting() { r.limit.setAwaited(false) }
+
+func (l *timeLimit) setAwaited(awaited bool) {
+	if l != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.awaited, l.awaitedUntil = awaited, time.Now()
+	}
 }
 
 // giveSlotAway frees the slot, by killing the function's process if possible.

@@ -38,19 +38,10 @@ func (h *programHost) command(exe *program.Executable, token string) (process.Co
 }
 
 // change applies the worker class's ProgramCommand to c.
-func change(c *process.Command, by func(*exec.Cmd) error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = task.NewPanicError(p)
-		}
-	}()
+func change(c *process.Command, by func(*exec.Cmd) error) error {
 	cmd := &exec.Cmd{Path: c.Path, Args: append([]string{c.Path}, c.Args...), Env: slices.Clone(c.Env)}
-	err = by(cmd)
-	if err == nil {
-		err = checkCommand(cmd)
-	}
-	if err != nil {
-		return fmt.Errorf("worker class rejected the command: %w", err)
+	if err := ApplyProgramCommand(cmd, by); err != nil {
+		return err
 	}
 	c.Env = cmd.Env
 	if len(cmd.Args) > 1 {
@@ -58,6 +49,26 @@ func change(c *process.Command, by func(*exec.Cmd) error) (err error) {
 	}
 	if cmd.Path != c.Path { // a wrapper starts the program by path
 		c.Path, c.File, c.Argv0 = cmd.Path, nil, ""
+	}
+	return nil
+}
+
+// ApplyProgramCommand calls a worker class's ProgramCommand and checks its changes.
+func ApplyProgramCommand(cmd *exec.Cmd, by func(*exec.Cmd) error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = task.NewPanicError(p)
+		}
+	}()
+	dir := cmd.Dir
+	if err = by(cmd); err == nil {
+		if cmd.Dir == dir {
+			cmd.Dir = ""
+		}
+		err = checkCommand(cmd)
+	}
+	if err != nil {
+		return fmt.Errorf("worker class rejected the command: %w", err)
 	}
 	return nil
 }

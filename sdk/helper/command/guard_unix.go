@@ -1,0 +1,97 @@
+//go:build unix
+
+package command
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"sync"
+	"syscall"
+)
+
+// A guard is a shell that kills the groups of running commands when this process exits, even
+// if it is killed. The shell sleeps until then, and reads the groups from an anonymous file
+// with one fixed-width line per running command, so a command costs only two writes.
+//
+// Without /bin/sh there is no guard, and only the parent-death signal of Linux remains,
+// which does not reach the commands' children.
+type guard struct {
+	once  sync.Once
+	table *os.File // nil if the shell did not start
+	shell *exec.Cmd
+	pipe  io.Closer // the shell waits for it to close
+
+	mu    sync.Mutex
+	lines int
+	free  []int
+}
+
+// The shell ignores the signals that a service manager sends to all of a worker's processes.
+const guardScript = `trap '' HUP INT TERM; read -r _; while read -r group; do [ -z "$group" ] || kill -s KILL -- "-$group"; done <&3`
+
+const blankLine = "           \n"
+
+func (g *guard) start() {
+	table, err := anonymousFile()
+	if err != nil {
+		return
+	}
+	shell := exec.Command("/bin/sh", "-c", guardScript, "gdask-command-guard") //nolint:noctx // must outlive this process
+	// A separate process group and a bare environment keep it from being killed along with the worker's descendants.
+	shell.Env, shell.Dir, shell.ExtraFiles, shell.SysProcAttr = []string{"PATH=/usr/bin:/bin"}, "/", []*os.File{table}, &syscall.SysProcAttr{Setpgid: true}
+	if g.pipe, err = shell.StdinPipe(); err != nil || shell.Start() != nil {
+		_ = table.Close()
+		return
+	}
+	g.table, g.shell = table, shell
+}
+
+// reserve returns an unused line of the table.
+func (g *guard) reserve() (line int) {
+	g.once.Do(g.start)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if n := len(g.free); n > 0 {
+		line, g.free = g.free[n-1], g.free[:n-1]
+		return line
+	}
+	g.write(g.lines, []byte(blankLine)) // a hole would join two lines
+	g.lines++
+	return g.lines - 1
+}
+
+func (g *guard) set(line, group int) { g.write(line, fmt.Appendf(nil, "%*d", len(blankLine)-1, group)) }
+
+func (g *guard) release(line int) {
+	g.write(line, []byte(blankLine))
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.free = append(g.free, line)
+}
+
+func (g *guard) write(line int, text []byte) {
+	if g.table != nil {
+		_, _ = g.table.WriteAt(text, int64(line*len(blankLine))) // the command can run without a guard
+	}
+}
+
+// close has the shell kill any remaining groups, and waits for it to exit.
+func (g *guard) close() {
+	g.once.Do(func() {})
+	if g.shell != nil {
+		_ = g.pipe.Close()
+		_ = g.shell.Wait()
+		_ = g.table.Close()
+	}
+}
+
+// unlinkedFile returns a temporary file without a name.
+func unlinkedFile() (*os.File, error) {
+	f, err := os.CreateTemp("", "gdask-commands-")
+	if err == nil {
+		_ = os.Remove(f.Name())
+	}
+	return f, err
+}

@@ -1,0 +1,90 @@
+package command
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"io/fs"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/process"
+)
+
+const (
+	// gracePeriod is the time between SIGTERM and SIGKILL.
+	gracePeriod = 10 * time.Second
+	maxDetail   = 300 // bytes of Error.Detail
+	tailSize    = 4 << 10
+)
+
+// A Command is a Spec that is ready to run.
+type Command struct {
+	Spec                  // Env is ignored
+	Path        string    // file to execute; the default is to look up Args[0] like execvp
+	Environment []string  // complete, as NAME=VALUE
+	Out, Err    io.Writer // receive the streams that Spec does not redirect; errors are ignored
+	Started     func()    // if not nil, it is called once the process exists
+}
+
+// A Runner runs commands, each in its own process group, and makes sure that the groups do
+// not outlive this process. It is safe for concurrent use. The zero value is ready for use,
+// and must be closed after its last command.
+type Runner struct {
+	grace time.Duration // replaces gracePeriod in tests
+	guard guard
+
+	mu         sync.Mutex
+	oomKills   int
+	oomCounted time.Time
+}
+
+// recentOOMKills returns the system's number of OOM kills as of at most a second ago.
+// Reading it for every command would be a large part of the cost of short ones.
+func (r *Runner) recentOOMKills() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := time.Now(); now.Sub(r.oomCounted) > time.Second {
+		r.oomKills, r.oomCounted = process.CountOOMKills(), now
+	}
+	return r.oomKills
+}
+
+// CannotStart returns the error for a command that did not start because of err.
+func CannotStart(err error) *Error {
+	e := &Error{ExitCode: 126, Status: "cannot start", Detail: shorten(err.Error())}
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotInPath) {
+		e.ExitCode = 127
+	}
+	return e
+}
+
+var errNotInPath = errors.New("command not found in PATH")
+
+// tail holds the end of a stream.
+type tail []byte
+
+func (t *tail) add(p []byte) {
+	if text := bytes.TrimRight(p, " \t\r\n"); len(text) < len(p) {
+		p = p[:min(len(p), len(text)+maxDetail)] // blank lines must not push out the last text
+	}
+	if *t = append(*t, p[max(0, len(p)-tailSize):]...); len(*t) > 2*tailSize {
+		end := min(len(*t), len(bytes.TrimRight(*t, " \t\r\n"))+maxDetail)
+		*t = append((*t)[:0], (*t)[max(0, end-tailSize):end]...)
+	}
+}
+
+// lastLine returns the last line that is not blank. Progress bars end theirs with CR.
+func (t tail) lastLine() string {
+	text := bytes.TrimSpace(t)
+	return shorten(string(bytes.TrimSpace(text[bytes.LastIndexAny(text, "\r\n")+1:])))
+}
+
+// shorten returns valid UTF-8 of at most maxDetail bytes.
+func shorten(text string) string {
+	if text = strings.ToValidUTF8(text, "\uFFFD"); len(text) > maxDetail {
+		return strings.ToValidUTF8(text[:maxDetail-len("...")], "") + "..."
+	}
+	return text
+}

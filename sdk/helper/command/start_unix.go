@@ -1,0 +1,232 @@
+//go:build unix
+
+package command
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/process"
+)
+
+// hasTerminal reports whether this process has a controlling terminal. A command that
+// prompted on it from a background group would be stopped forever, so commands then get
+// their own sessions, where the prompt fails.
+var hasTerminal = sync.OnceValue(func() bool {
+	fd, err := unix.Open("/dev/tty", unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	return err == nil && unix.Close(fd) == nil
+})
+
+// start starts the command.
+func (p *running) start(c *Command) error {
+	if len(c.Args) == 0 || c.Args[0] == "" {
+		return errors.New("the command is empty; the first argument must name a program")
+	}
+	if c.Dir != "" { // first, so that it is not created as the parent of an output file
+		if err := unix.Access(c.Dir+"/.", unix.X_OK); err != nil {
+			return fmt.Errorf("directory %s: %w", c.Dir, err)
+		}
+	}
+	files, err := p.openFiles(c)
+	if err != nil {
+		return err
+	}
+	path, args := c.Path, c.Args
+	if path == "" {
+		if path, err = c.lookPath(); err != nil {
+			return fmt.Errorf("%s: %w", c.Args[0], err)
+		}
+	}
+	attributes := &syscall.ProcAttr{Dir: c.Dir, Env: c.Environment, Files: files, Sys: processAttributes()}
+	attributes.Sys.Setsid, attributes.Sys.Setpgid = hasTerminal(), !hasTerminal()
+	p.pid, err = syscall.ForkExec(path, args, attributes)
+	// A file that was just written is busy until every process forked meanwhile has called exec.
+	for try := 0; errors.Is(err, unix.ETXTBSY) && try < 100; try++ {
+		<-time.After(5 * time.Millisecond)
+		p.pid, err = syscall.ForkExec(path, args, attributes)
+	}
+	if errors.Is(err, unix.ENOEXEC) && isText(c.resolve(path)) {
+		p.pid, err = syscall.ForkExec("/bin/sh", append([]string{"sh", "--", path}, args[1:]...), attributes)
+	}
+	switch {
+	case errors.Is(err, unix.ENOENT) && unix.Access(c.resolve(path), unix.F_OK) == nil:
+		return fmt.Errorf("%s: its interpreter: %w; check its #! line, which must not end in CRLF", path, err)
+	case errors.Is(err, unix.EINVAL) && strings.Contains(strings.Join(args, ""), "\x00"):
+		return errors.New("an argument contains a NUL byte, which programs cannot receive")
+	case err != nil:
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return p.watchExit()
+}
+
+// watchExit provides a file that is ready once the command has exited.
+func (p *running) watchExit() error {
+	fd, err := openPidfd(p.pid)
+	if err == nil {
+		p.files, p.polled[exited] = append(p.files, fd), unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
+		return nil
+	}
+	if fd, err = p.pipe(exited); err != nil {
+		_ = unix.Kill(-p.pid, unix.SIGKILL)
+		_, _ = unix.Wait4(p.pid, nil, 0, nil)
+		return err
+	}
+	go func() { // wait receives the byte before the pipe is closed
+		process.WaitWithoutReaping(p.pid)
+		_, _ = unix.Write(fd, []byte{0})
+	}()
+	return nil
+}
+
+// pipe creates the pipe for p.polled[i] and returns its write end. That end stays open here
+// too, which saves a wakeup when the command closes it.
+func (p *running) pipe(i int) (int, error) {
+	var ends [2]int
+	if err := newPipe(ends[:]); err != nil {
+		return 0, fmt.Errorf("create pipe: %w", err)
+	}
+	p.files, p.polled[i] = append(p.files, ends[:]...), unix.PollFd{Fd: int32(ends[0]), Events: unix.POLLIN}
+	return ends[1], nil
+}
+
+// openFiles returns the command's stdin, stdout and stderr.
+func (p *running) openFiles(c *Command) ([]uintptr, error) {
+	stdin := c.resolve(cmp.Or(c.Stdin, os.DevNull))
+	in, err := p.open(stdin, unix.O_RDONLY)
+	if err == nil && c.Stdin != "" && unix.Access(stdin+"/.", unix.F_OK) == nil {
+		err = unix.EISDIR
+	}
+	if err != nil {
+		return nil, fmt.Errorf("stdin %s: %w", c.Stdin, err)
+	}
+	files := []uintptr{uintptr(in), 0, 0}
+	for i, name := range []string{c.Stdout, c.Stderr} {
+		var fd int
+		switch path := c.resolve(name); {
+		case name == "" || name == "/dev/stdout" || name == "/dev/stderr": // the command's, not the worker's
+			fd, err = p.pipe(i)
+			p.writers[i] = map[string]io.Writer{"": p.writers[i], "/dev/stdout": c.Out, "/dev/stderr": c.Err}[name]
+		case isSameFile(path, stdin):
+			err = errors.New("is also stdin, and would be emptied before it is read")
+		case i == 1 && p.polled[0].Fd < 0 && isSameFile(path, c.resolve(c.Stdout)):
+			fd, p.stderrFile = int(files[1]), path // separate offsets would overwrite each other
+		default:
+			if fd, err = p.create(path); i == 1 {
+				p.stderrFile = path
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s %s: %w", []string{"stdout", "stderr"}[i], name, err)
+		}
+		files[i+1] = uintptr(fd)
+	}
+	return files, nil
+}
+
+func (p *running) open(path string, flags int) (fd int, err error) {
+	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
+		fd, err = unix.Open(path, flags|unix.O_CLOEXEC|unix.O_NOCTTY, 0o666)
+	}
+	if err == nil {
+		p.files = append(p.files, fd)
+	}
+	return fd, err
+}
+
+// create creates or truncates a file, and creates its directory if necessary.
+func (p *running) create(path string) (int, error) {
+	const flags = unix.O_WRONLY | unix.O_CREAT | unix.O_TRUNC
+	fd, err := p.open(path, flags)
+	if dir, _ := filepath.Split(path); errors.Is(err, unix.ENOENT) && dir != "" {
+		if err = os.MkdirAll(dir, 0o777); err == nil { //nolint:gosec // the umask applies, as with mkdir -p
+			return p.open(path, flags)
+		}
+	}
+	return fd, err
+}
+
+// isSameFile reports whether two paths name the same regular file.
+func isSameFile(a, b string) bool {
+	first, err := os.Stat(a)
+	if err != nil || !first.Mode().IsRegular() {
+		return false
+	}
+	second, err := os.Stat(b)
+	return err == nil && os.SameFile(first, second)
+}
+
+// resolve makes a path relative to the command's directory. It does not clean the path,
+// which would change the meaning of ".." after a symbolic link.
+func (c *Command) resolve(path string) string {
+	if c.Dir == "" || filepath.IsAbs(path) {
+		return path
+	}
+	return c.Dir + "/" + path
+}
+
+// lookPath finds the program in the command's own PATH. The result is not cached: the
+// search takes microseconds, and an earlier command may have installed another match.
+func (c *Command) lookPath() (string, error) {
+	name, list, problem := c.Args[0], "/usr/local/bin:/usr/bin:/bin", errNotInPath
+	if strings.Contains(name, "/") {
+		return name, nil
+	}
+	for _, variable := range c.Environment {
+		if value, ok := strings.CutPrefix(variable, "PATH="); ok {
+			list = value
+		}
+	}
+	for dir := range strings.SplitSeq(list, ":") {
+		path := cmp.Or(dir, ".") + "/" + name
+		var st unix.Stat_t
+		if unix.Stat(c.resolve(path), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
+			continue
+		}
+		if problem = unix.Access(c.resolve(path), unix.X_OK); problem == nil {
+			return path, nil
+		}
+	}
+	return "", problem
+}
+
+// isText reports whether a file may be a script, rather than a program for another machine.
+func isText(path string) bool {
+	line, _, _ := strings.Cut(string(readPart(path, false)), "\n")
+	return !strings.Contains(line, "\x00")
+}
+
+// readPart returns the start or the end of a regular file, or nil.
+func readPart(path string, end bool) []byte {
+	st, err := os.Stat(path)
+	if err != nil || !st.Mode().IsRegular() {
+		return nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }()
+	part, offset := make([]byte, tailSize), int64(0)
+	if end {
+		offset = max(0, st.Size()-tailSize)
+	}
+	n, _ := f.ReadAt(part, offset)
+	return part[:n]
+}
+
+func (p *running) lastErrorLine() string {
+	if p.stderrFile != "" {
+		return tail(readPart(p.stderrFile, true)).lastLine()
+	}
+	return p.stderr.lastLine()
+}

@@ -1,0 +1,30 @@
+//go:build unix && !linux
+
+package command
+
+import (
+	"errors"
+	"os"
+	"syscall"
+)
+
+func processAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
+
+var openPidfd = func(int) (int, error) { return -1, errors.ErrUnsupported }
+
+func newPipe(ends []int) error {
+	syscall.ForkLock.RLock() // another command must not inherit the pipe
+	defer syscall.ForkLock.RUnlock()
+	err := syscall.Pipe(ends)
+	if err == nil {
+		syscall.CloseOnExec(ends[0])
+		syscall.CloseOnExec(ends[1])
+	}
+	return err
+}
+
+func anonymousFile() (*os.File, error) { return unlinkedFile() }
+
+// hasLiveMember is true for every group that can be signalled: on macOS, one that has only
+// zombies cannot.
+func hasLiveMember(int) bool { return true }

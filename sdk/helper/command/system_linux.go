@@ -1,0 +1,49 @@
+package command
+
+import (
+	"bytes"
+	"os"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// processAttributes covers the moment before the guard knows about the command.
+func processAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL} }
+
+// openPidfd fails before Linux 5.3.
+var openPidfd = func(pid int) (int, error) { return unix.PidfdOpen(pid, 0) }
+
+func newPipe(ends []int) error { return unix.Pipe2(ends, unix.O_CLOEXEC) }
+
+func anonymousFile() (*os.File, error) {
+	fd, err := unix.MemfdCreate("gdask-commands", unix.MFD_CLOEXEC)
+	if err != nil {
+		return unlinkedFile()
+	}
+	return os.NewFile(uintptr(fd), "gdask-commands"), nil
+}
+
+// hasLiveMember reports whether a group that can be signalled has more than zombies, which
+// remain forever in a container without an init process. It searches /proc, but is called
+// only for commands that were cancelled or left processes behind.
+func hasLiveMember(group int) bool {
+	entries, _ := os.ReadDir("/proc") // use partial results on error
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue
+		}
+		if id, err := unix.Getpgid(pid); err != nil || id != group || unix.Kill(pid, 0) != nil {
+			continue
+		}
+		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
+		const state, threads = 3 - 3, 20 - 3 // proc(5) field numbers; field 3 is the first after the name
+		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+		if len(fields) > threads && (string(fields[state]) != "Z" || string(fields[threads]) != "1") {
+			return true
+		}
+	}
+	return false
+}

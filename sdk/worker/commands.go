@@ -1,0 +1,159 @@
+package worker
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	osexec "os/exec"
+	"path/filepath"
+	"reflect"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/internal/runtimespec"
+	"github.com/gdask/gdask/sdk/task"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
+	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
+)
+
+// stopSignalDelay is how much later than its commands a worker may react to a signal that
+// was sent to all of them.
+const stopSignalDelay = 2 * time.Second
+
+var commandSchema = sync.OnceValue(func() json.RawMessage {
+	schema, _ := runtimespec.SchemaOf(reflect.TypeFor[command.Spec]()) // the type is valid
+	return schema
+})
+
+// commands implements the command runtime for one worker.
+type commands struct {
+	runner       command.Runner
+	environments command.Environments
+	wrapper      ProgramCommand // nil unless the executor implements it
+
+	leaving  chan struct{} // closed once the worker is asked to drain or stop
+	leave    func()
+	stopping atomic.Bool
+}
+
+func newCommands(ex Executor, environment map[string]string) *commands {
+	c := &commands{environments: command.Environments{Defaults: environment}, leaving: make(chan struct{})}
+	c.wrapper, _ = ex.(ProgramCommand)
+	c.leave = sync.OnceFunc(func() { close(c.leaving) })
+	return c
+}
+
+// runtime returns the table entry. A class that lists the runtime may predate the built-in
+// one and interpret specs of its own in Execute, so clients get no schema to enforce.
+func (c *commands) runtime(listed bool) exec.Runtime {
+	if listed {
+		return exec.Runtime{Name: command.Runtime, Call: c.call, CallIsOptional: true}
+	}
+	return exec.Runtime{Name: command.Runtime, Call: c.call, Schema: commandSchema()}
+}
+
+func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
+	cmd := &command.Command{Started: run.AwaitAfterTimeout}
+	defer run.StopAwaiting()
+	if err := runtimespec.Decode(run.Spec(), reflect.ValueOf(&cmd.Spec).Elem(), inputLoader(run)); err != nil {
+		return nil, fmt.Errorf("runtime %s: %w", command.Runtime, err)
+	}
+	if err := c.prepare(ctx, run, cmd); err != nil {
+		return nil, command.CannotStart(err)
+	}
+	if cmd.Out, cmd.Err = run.Output(); cmd.Out != nil {
+		return nil, c.run(ctx, cmd)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stdout, stderr := &resultStream{name: "stdout", stop: cancel}, &resultStream{name: "stderr", stop: cancel}
+	cmd.Out, cmd.Err = stdout, stderr
+	err := c.run(ctx, cmd)
+	if err = cmp.Or(stdout.err, stderr.err, err); err != nil {
+		return nil, err
+	}
+	return encodedResult(command.Runtime, run, command.Result{Stdout: stdout.data.Bytes(), Stderr: stderr.data.Bytes()})
+}
+
+// prepare sets the command's environment and applies the class's ProgramCommand.
+func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Command) error {
+	dir, err := filepath.Abs(cmd.Dir)
+	if err != nil {
+		return fmt.Errorf("the worker's directory: %w", err)
+	}
+	var submitted []byte
+	own := map[string]string{"PWD": dir, "GDASK_THREADS": strconv.Itoa(run.ThreadCount())}
+	if item := run.Item(); item != nil {
+		submitted = item.Environment
+		own["GDASK_BATCH"], own["GDASK_INDEX"] = strconv.FormatInt(item.Task.Batch, 10), strconv.Itoa(item.Task.Index)
+		own["GDASK_ITEM"], own["GDASK_ATTEMPT"] = strings.Join(item.Fields, ","), strconv.Itoa(item.Attempt)
+	}
+	cmd.Environment, err = c.environments.Build(submitted, run.ThreadCount(), cmd.Env, own, exec.AssignedFrom(ctx))
+	if err != nil || c.wrapper == nil || len(cmd.Args) == 0 {
+		return err
+	}
+	program := cmd.Args[0] // not looked up, since it may exist only in a container
+	wrapped := &osexec.Cmd{Path: program, Args: cmd.Args, Env: cmd.Environment, Dir: dir}
+	if err := parent.ApplyProgramCommand(wrapped, c.wrapper.ProgramCommand); err != nil {
+		return err
+	}
+	if cmd.Args, cmd.Environment = wrapped.Args, wrapped.Env; wrapped.Path != program || len(cmd.Args) > 0 && cmd.Args[0] != program {
+		// The submitter's PATH and directory must not decide which wrapper runs.
+		if cmd.Path, err = osexec.LookPath(wrapped.Path); err == nil {
+			cmd.Path, err = filepath.Abs(cmd.Path)
+		}
+	}
+	return err
+}
+
+// run runs a command. Slurm and systemd stop a worker by sending SIGTERM to all of its
+// processes. A command that fails because of that is rescheduled.
+func (c *commands) run(ctx context.Context, cmd *command.Command) error {
+	err := c.runner.Run(ctx, cmd)
+	failure, ok := errors.AsType[*command.Error](err)
+	if !ok {
+		return err
+	}
+	if c.stopping.Load() { // the command may have handled the signal, and exited with any code
+		return task.ErrReschedule
+	}
+	if failure.ExitCode == 128+int(syscall.SIGTERM) {
+		select {
+		case <-c.leaving:
+			return task.ErrReschedule
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(stopSignalDelay):
+		}
+	}
+	return err
+}
+
+// resultStream collects one stream of a [command.Result], and stops a command that exceeds its limit.
+type resultStream struct {
+	name string
+	stop func()
+	data bytes.Buffer
+	err  error
+}
+
+func (s *resultStream) Write(p []byte) (int, error) {
+	if s.err == nil && s.data.Len()+len(p) > command.MaxOutput {
+		s.err = fmt.Errorf("the command wrote more than %s to %s, which is the limit for a result; set %[2]s to the name of a file",
+			units.FormatBytes(command.MaxOutput), s.name)
+		s.stop()
+	}
+	if s.err != nil {
+		return 0, s.err
+	}
+	return s.data.Write(p)
+}
