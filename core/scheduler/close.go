@@ -70,11 +70,12 @@ func (s *Scheduler) shutdown(ctx context.Context, leavePeers func(context.Contex
 	if started {
 		err = errors.Join(err, s.loop.Wait(ctx))
 	}
-	return errors.Join(err, s.closeJournal(ctx))
+	return errors.Join(err, s.closeBatches(ctx), s.closeJournal(ctx))
 }
 
 // endSession tells the workers to exit and the clients that their futures are gone.
 func (s *Scheduler) endSession(ctx context.Context) error {
+	s.loop.CancelBatches(ctx)
 	s.loop.SchedulerPlugins.BeforeClose(ctx)
 	s.sessionEnded = s.loop.FlushAndClose(ctx)
 	s.loop.SchedulerPlugins.Close(ctx)
@@ -95,6 +96,13 @@ func (s *Scheduler) keepSession(ctx context.Context) error {
 	defer stop()
 	s.requests.AwaitAnswers(answering)
 	return err
+}
+
+// closeBatches saves the batches, with its own deadline like closeJournal.
+func (s *Scheduler) closeBatches(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	defer cancel()
+	return s.requests.Batches.Close(ctx)
 }
 
 // closeJournal deletes the journal if the session has ended, and otherwise leaves it to the

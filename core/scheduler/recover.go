@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/batch/store"
 	"github.com/gdask/gdask/core/scheduler/journal"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/statefile"
@@ -60,7 +62,7 @@ func (s *Scheduler) listenAfterPrevious(ctx context.Context, address string) err
 // before any peer connects.
 func (s *Scheduler) recoverState(ctx context.Context) error {
 	if s.options.DisableJournal {
-		return nil
+		return s.recoverBatches(ctx, "")
 	}
 	directory, err := statefile.JournalDirectory(s.options.StateDirectory, s.stateAddress(), s.Address())
 	if err != nil {
@@ -79,6 +81,9 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	old, err := statefile.ReadOld(s.options.StateDirectory, found.State, s.stateAddress(), s.Address())
 	if err != nil {
 		return fmt.Errorf("scheduler: %w", err)
+	}
+	if err := s.recoverBatches(ctx, directory); err != nil {
+		return err
 	}
 	epoch := j.Begin() //nolint:contextcheck // the journal outlives startup
 	if old != nil {
@@ -100,6 +105,38 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 		s.log.Warn("failed to remove a state file that is now part of the journal", "error", err)
 	}
 	return nil
+}
+
+// recoverBatches continues the batches in the configured directory, or else in the one next to
+// the journal, if there is a journal.
+func (s *Scheduler) recoverBatches(ctx context.Context, journalDirectory string) error {
+	directory := s.options.BatchDirectory
+	if directory == "" && journalDirectory != "" {
+		directory = strings.TrimSuffix(journalDirectory, ".journal") + ".batches"
+		s.wg.Go(func() { s.removeOldBatches(filepath.Dir(journalDirectory)) })
+	}
+	if directory == "" {
+		return nil
+	}
+	if err := s.requests.Batches.Recover(ctx, directory); err != nil {
+		return fmt.Errorf("scheduler: %w", err)
+	}
+	return nil
+}
+
+// removeOldBatches deletes the expired batches of clusters that were shut down, since no
+// scheduler may ever start at their address again.
+func (s *Scheduler) removeOldBatches(parent string) {
+	entries, _ := os.ReadDir(parent) // the journal reports an unusable directory
+	for _, e := range entries {
+		address, ok := strings.CutSuffix(e.Name(), ".batches")
+		if _, err := os.Lstat(filepath.Join(parent, address+".journal")); !ok || err == nil {
+			continue
+		}
+		if err := store.RemoveIfOld(filepath.Join(parent, e.Name())); err != nil {
+			s.log.Debug("failed to delete old batches", "error", err)
+		}
+	}
 }
 
 // awaitOldRelease waits for a scheduler of a release without a journal to exit. It releases

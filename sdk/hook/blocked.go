@@ -35,7 +35,8 @@ func Blocked(op, role string, blocked []string) error {
 // operations lists the operations that each role handles, in gdask or in Dask.
 var operations = map[string]string{
 	"Scheduler": `
-adapt adaptive_target add_keys amm_handler benchmark_hardware broadcast call_stack check_idle cluster_logs
+adapt adaptive_target add_keys amm_handler batch_cancel batch_live_output batch_retry batch_submit batch_tasks batches
+benchmark_hardware broadcast call_stack check_idle cluster_logs
 connection_stream coordination_abandon coordination_confirm coordination_epoch multi_lock_claim semaphore_claim
 dump_cluster_state_to_url dump_state echo event_clear event_is_set event_set event_wait
 errors events explain feed gather get_cluster_state get_error_cause get_logs get_metadata get_runspec get_story

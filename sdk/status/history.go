@@ -80,6 +80,7 @@ const (
 	Retired       EventType = "retired"
 	Restarted     EventType = "restarted"
 	Cancelled     EventType = "cancelled"
+	BatchChanged  EventType = "batch"      // a batch was submitted, resumed, retried or cancelled
 	Recovered     EventType = "recovered"  // a new scheduler continued from the journal
 	StateLost     EventType = "state-lost" // something did not survive a scheduler restart
 )

@@ -20,6 +20,8 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		`"" means gdask in the user's cache directory for gdask scheduler, and no journal for a whole cluster`, &o.StateDirectory).AbsolutePath()
 	config.Var(k, "scheduler.journal", "keep a journal in scheduler.state-directory; if not set, gdask scheduler does, and so does a cluster with "+
 		"a state directory; clusters that exit with their program, as in gdask run, never do", negatedBool, &o.DisableJournal).Default(nil)
+	k.Text("scheduler.batch-directory", `directory for the batches of gdask submit and their output; `+
+		`"" means next to the journal, or a temporary directory if there is no journal`, &o.BatchDirectory).AbsolutePath()
 	k.Text("scheduler.otlp-endpoint", `OpenTelemetry collector that receives graph and task traces over HTTP, `+
 		`such as http://localhost:4318, or none; "" means OTEL_EXPORTER_OTLP_ENDPOINT, if set`, &o.OTLPEndpoint).
 		Check(func(v any) string {

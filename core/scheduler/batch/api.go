@@ -3,6 +3,7 @@ package batch
 import (
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -30,16 +31,7 @@ type SubmitRequest struct {
 }
 
 // Options holds the settings that can change when a batch is retried or resumed.
-type Options struct {
-	Threads     int   // per task; 0 means 1
-	Memory      int64 // bytes reserved per task
-	Resources   map[string]float64
-	TimeLimit   time.Duration // per attempt
-	Priority    float64
-	Limit       int // tasks at a time; 0 means no limit
-	Retries     int
-	MaxFailures int // the batch is cancelled after this many failed tasks; 0 means never
-}
+type Options = record.BatchOptions
 
 // Submitted is the response to a submit, retry or cancel request, for one batch.
 type Submitted struct {

@@ -4,9 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 )
 
 // Limits of a batch's items.
@@ -17,17 +18,10 @@ const (
 
 // Items lists the items of a batch, one for each task. They are either numbers or rows. The
 // zero value stands for a single task without an item.
-type Items struct {
-	Ranges  []Range
-	Columns int    // fields per row; 0 if there are no rows
-	Rows    []byte // the fields of all rows, each terminated by NUL
-}
+type Items = record.BatchItems
 
 // Range is an arithmetic sequence.
-type Range struct {
-	First, Step int64
-	Count       int
-}
+type Range = record.BatchRange
 
 // Row returns the fields of the item at index, from 1. It takes linear time in the number of
 // ranges.
@@ -52,8 +46,8 @@ type ItemList struct {
 	starts []uint32 // offset of each row, and of the end
 }
 
-// List validates the items and indexes them.
-func (items Items) List() (*ItemList, error) {
+// ListItems validates items and indexes them.
+func ListItems(items Items) (*ItemList, error) {
 	l := &ItemList{Items: items}
 	if len(items.Rows) > MaxItemBytes {
 		return nil, fmt.Errorf("the items take %d bytes, and the limit is %d; split them into several batches", len(items.Rows), MaxItemBytes)
@@ -93,15 +87,4 @@ func (l *ItemList) indexRows() {
 		}
 		l.starts = append(l.starts, uint32(offset))
 	}
-}
-
-var validName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.+@=-]{0,99}$`)
-
-// CheckName returns an error unless name can name a batch.
-func CheckName(name string) error {
-	if !validName.MatchString(name) || strings.Trim(name, "0123456789") == "" {
-		return fmt.Errorf("invalid batch name %q: use up to 100 letters, digits and the characters _.+@=-, "+
-			"starting with a letter, digit or underscore, and not only digits", name)
-	}
-	return nil
 }

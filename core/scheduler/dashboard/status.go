@@ -48,7 +48,7 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 		ResultBytes: tasks.bytes, Finished: tasks.finished, Tasks: tasks.states, TasksPerSecond: runsPerSecond(steps, now),
 		Workers: workerStatuses(d.loop, now), Exits: exitsOf(d.loop, now), Events: latestEvents(m.History().Events(time.Time{})),
 	}
-	s.Journal = journalStatus(d.loop, now)
+	s.Journal, s.Batches = journalStatus(d.loop, now), d.loop.BatchOverview()
 	s.Dashboard = d.Link(message.Host(s.Address))
 	for i := range s.Workers {
 		s.Threads += s.Workers[i].Threads

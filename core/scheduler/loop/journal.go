@@ -126,7 +126,7 @@ func (l *Loop) Recover(j *journal.Journal, epoch wire.Epoch, r journal.Recovered
 		l.Apply(state.SetWorkerPools{Pools: l.Cluster.ExpectedPools()})
 		l.Cluster.Recover(j, r, func(e state.Event) { l.Push(e) })
 	}
-	l.Apply(state.Recover{State: r.State, Epoch: epoch.Number})
+	l.Apply(state.Recover{State: r.State, Epoch: epoch.Number, Batches: l.hasUnfinishedBatches()})
 	for _, e := range record.Clients.All(r.State) {
 		c := e.Value
 		l.Clients[e.Key] = &Client{

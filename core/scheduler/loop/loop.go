@@ -57,6 +57,7 @@ type Loop struct {
 	statistics
 	environment
 	journaling
+	batches
 	packages     schedulerPackages
 	failures     failure.Logger
 	Computations ring.Ring[*Computation] // recent computations of Python clients
@@ -208,6 +209,7 @@ func (l *Loop) processBatch(items []item) {
 			l.Flush()
 		}
 	}
+	l.runBatches()
 	l.Flush()
 	if len(l.coordination.awaitingTasks) > 0 {
 		l.submitForKnownTasks()

@@ -3,6 +3,7 @@ package loop
 import (
 	"fmt"
 
+	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
@@ -132,6 +133,9 @@ func (l *Loop) toClient(id string, m wire.Msg) {
 	c := l.lastClient
 	if c == nil || c.id != id || c.removed {
 		if c = l.Clients[id]; c == nil {
+			if l.Batches != nil && batch.IsClient(id) {
+				l.batchMessages = append(l.batchMessages, m)
+			}
 			return
 		}
 		l.lastClient = c

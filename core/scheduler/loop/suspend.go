@@ -19,6 +19,8 @@ func (l *Loop) Suspend(ctx context.Context) error {
 	l.awaitRegistrations(ctx)
 	var streams []*wire.Stream
 	err = l.Do(ctx, func() {
+		l.RefusesBatches = true
+		l.runBatches()
 		l.Flush()
 		for _, w := range l.Workers {
 			streams = append(streams, w.out.stream)

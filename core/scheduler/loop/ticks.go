@@ -31,6 +31,7 @@ func (l *Loop) tick() {
 	l.removeExpiredTopics()
 	l.removeLateNannies()
 	l.logDueFailures()
+	l.expireBatches()
 	l.checkIdle()
 }
 
@@ -221,7 +222,11 @@ func (l *Loop) IdleSince() any {
 // countBusy returns the number of tasks that are running or waiting for a worker.
 func (l *Loop) countBusy() int {
 	n := l.Machine.Counts()
-	return n[state.Processing] + n[state.Queued] + n[state.NoWorker] + l.Machine.CountRecovering()
+	busy := n[state.Processing] + n[state.Queued] + n[state.NoWorker] + l.Machine.CountRecovering()
+	if l.Batches != nil && l.Batches.Starting() {
+		busy++
+	}
+	return busy
 }
 
 // checkIdle shuts down the scheduler if the idle timeout has expired.
@@ -230,7 +235,7 @@ func (l *Loop) checkIdle() {
 		return
 	}
 	l.Log.Info("idle timeout reached, shutting down scheduler", "idle-timeout", l.idleTimer.limit)
-	l.idleTimer.limit = 0
+	l.idleTimer.limit, l.RefusesBatches = 0, true
 	go l.closeScheduler()
 }
 

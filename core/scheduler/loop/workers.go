@@ -104,6 +104,7 @@ func (l *Loop) addWorker(w *Worker) (refusal string) {
 	event := addWorkerEvent(w)
 	event.GDaskNanny = l.startingNannies[w.Nanny].gdask
 	l.checkLastEpoch(w, &event)
+	l.adoptBatchTasks(w, event.Running)
 	l.Apply(event)
 	l.Flush()
 	if len(l.rejected) > 0 {
@@ -140,13 +141,14 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 	m := w.Registration
 	class, _ := w.Class()
 	_, runsAlone := m.Extra.Field("gdask_runs_alone")
+	_, runsBatches := m.Extra.Field(wire.WorkerRunsBatches)
 	return state.AddWorker{
 		Address: m.Address, Name: w.Name, Host: message.Host(m.Address), NThreads: m.NThreads,
 		MemoryLimit: int64(m.MemoryLimit), Resources: m.Resources, Runtimes: m.Runtimes,
 		Nanny: w.Nanny, Status: m.Status, LocalDirectory: m.LocalDirectory, ServerID: m.ServerID,
 		Pid: m.Pid, Services: m.Services, Versions: m.Versions, Held: m.Held, Running: m.Running, StimulusID: m.StimulusID,
 		Program: m.Program, Platform: m.Platform, GDask: w.GDask, Class: class, Schemas: runtimeSchemas(m), Withdrawn: withdrawnRuntimes(m),
-		RunsAlone: runsAlone,
+		RunsAlone: runsAlone, RunsBatches: runsBatches,
 	}
 }
 

@@ -118,11 +118,21 @@ func (l *Loop) workerItem(w *Worker, m wire.Msg) item {
 	it := item{from: w}
 	switch m := m.(type) {
 	case *wire.TaskFinished:
-		it.ev = state.TaskFinished{Worker: w.Address, TaskFinished: m}
+		if m.Outcome == nil {
+			it.ev = state.TaskFinished{Worker: w.Address, TaskFinished: m}
+			break
+		}
+		it.fn = func() {
+			l.Apply(state.TaskFinished{Worker: w.Address, TaskFinished: m})
+			l.reportOutcome(w, m.Outcome)
+		}
+	case *wire.Outcome:
+		it.fn = func() { l.reportOutcome(w, m) }
 	case *wire.TaskErred:
 		it.fn = func() {
 			l.Apply(state.RestartRecoveredShuffles{Worker: w.Address, TaskErred: m})
 			l.Apply(state.TaskErred{Worker: w.Address, TaskErred: m})
+			l.reportOutcome(w, m.Outcome)
 		}
 	case *wire.ReleaseWorkerData:
 		it.ev = state.ReleaseWorkerData{Worker: w.Address, ReleaseWorkerData: m}

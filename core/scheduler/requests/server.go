@@ -1,7 +1,7 @@
 // Package requests handles the requests that clients, workers and cluster managers send
 // to the scheduler. These are Dask's operations, such as gather, scatter, restart and
 // retire_workers. Each operation is registered once, next to its handler, in one of the
-// subpackages data, tasks, coordination, workers, operators and usercode.
+// subpackages data, tasks, batches, coordination, workers, operators and usercode.
 package requests
 
 import (
@@ -16,6 +16,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/requests/batches"
 	"github.com/gdask/gdask/core/scheduler/requests/coordination"
 	"github.com/gdask/gdask/core/scheduler/requests/data"
 	"github.com/gdask/gdask/core/scheduler/requests/operators"
@@ -36,6 +37,7 @@ type Scheduler = request.Scheduler
 type Server struct {
 	*data.Data // Data and Workers together implement loop.RequestServer
 	*workers.Workers
+	Batches        *batches.Batches
 	scheduler      *Scheduler
 	code           *usercode.Code
 	handlers       request.Handlers
@@ -45,14 +47,14 @@ type Server struct {
 
 // New returns a server that handles requests for the given scheduler.
 func New(scheduler *Scheduler) (s *Server, err error) {
-	s = &Server{scheduler: scheduler, Data: data.New(scheduler.Loop), Workers: workers.New(scheduler)}
+	s = &Server{scheduler: scheduler, Data: data.New(scheduler.Loop), Workers: workers.New(scheduler), Batches: batches.New(scheduler)}
 	s.code = usercode.New(scheduler, func(conn *request.Conn, m wire.Msg) any {
 		answer, _, _ := s.answer(conn, m)
 		return answer
 	})
 	s.handlers, err = request.Join(slices.Concat(
 		s.Data.Handlers(), tasks.Handlers(), coordination.Handlers(), s.Workers.Handlers(),
-		operators.New(scheduler, s.Data, s.Workers), s.code.Handlers(),
+		operators.New(scheduler, s.Data, s.Workers), s.code.Handlers(), []request.Handlers{s.Batches.Handlers()},
 	)...)
 	if err != nil {
 		return nil, err

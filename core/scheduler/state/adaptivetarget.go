@@ -36,6 +36,7 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 	if duration <= 0 {
 		duration = DefaultTargetDuration
 	}
+	m.countBacklogs()
 	n := len(m.workers.list)
 	target := max(m.scaling.targetByWork(duration.Seconds()), m.scaling.targetByMemory())
 	if m.recovery != nil { // the workload is unknown until the workers have reported
@@ -51,6 +52,9 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 // at one thread per task.
 func (s *scaling) targetByWork(duration float64) int {
 	ready := s.tasks.counts[Queued] + s.tasks.counts[NoWorker]
+	for _, l := range s.placement.restrictions {
+		ready += l.backlog
+	}
 	work := s.workers.occupancy() + s.waitingWork(ready)
 	threads := math.Ceil(work / duration)
 	if !(threads < math.MaxInt32) {

@@ -24,6 +24,7 @@ type client struct {
 	weight      float64
 	cancelled   cancellation
 	journal     *recorder
+	backlog     int // see AddBatchTasks
 }
 
 func (m *Machine) getOrAddClient(id string) *client {

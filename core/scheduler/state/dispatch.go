@@ -58,6 +58,9 @@ func (p *placement) place(t *task) {
 // unless their runtime is unsupported, because Dask programs often submit them before
 // starting workers.
 func (p *placement) failsFast(l *restrictions, later bool) bool {
+	if l.isBatch() {
+		return false
+	}
 	if l.support.problem != "" && !l.support.expected && p.failsUnsupported() {
 		return true
 	}

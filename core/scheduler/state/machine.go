@@ -17,6 +17,7 @@
 //
 // # Further reading
 //
+//   - batches.go: the tasks of batches, which package batch creates and journals
 //   - operations.go: replicate, rebalance and retire, which span many events
 //   - neighbours.go: placing tasks that feed the same dependent on one worker
 //   - processing.go: tasks waiting for results from a process that holds the GIL

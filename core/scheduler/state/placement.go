@@ -340,6 +340,9 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 	c.ResourceRestrictions, c.Memory = t.restrictions.resources, t.memoryOn(w)
 	if x := t.rare; x != nil {
 		c.Annotations, c.Timeout = x.annotations, x.timeout
+		if x.item != nil {
+			c.Program, c.Item = "", x.nextAttempt()
+		}
 	}
 	if n := len(t.dependencies); n > 0 {
 		c.WhoHas = make(wire.KeyAddresses, n)

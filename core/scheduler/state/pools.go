@@ -214,6 +214,7 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 	for i, p := range m.workers.pools {
 		loads[i] = m.scaling.runningLoad(p, mayClose)
 	}
+	m.countBacklogs()
 	kinds := m.scaling.waitingKinds()
 	for i := range kinds {
 		if k := &kinds[i]; len(k.pools) > 0 {
@@ -349,7 +350,7 @@ func (s *scaling) waitingKinds() (kinds []waitingKind) {
 		return looked < 100*maxSampledTasks
 	})
 	for l, mean := range byRestrictions {
-		k := waitingKind{restrictions: l, tasks: l.queue.length + l.unrunnable, seconds: mean.sum / float64(mean.count)}
+		k := waitingKind{restrictions: l, tasks: l.queue.length + l.unrunnable + l.backlog, seconds: mean.sum / float64(mean.count)}
 		for i, p := range s.workers.pools {
 			if p.mayRun(l) {
 				k.pools = append(k.pools, i)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -357,7 +358,7 @@ func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 		Suspicious: int(t.suspicious), PureData: !t.hasRunSpec(), LongRunning: t.is(flagSeceded), Actor: t.is(flagActor),
 	}
 	if l := t.restrictions; l != nil {
-		i.TaskRestrictions = TaskRestrictions{l.runtime, l.program, slices.Clone(l.workers), l.loose, maps.Clone(l.resources)}
+		i.TaskRestrictions = TaskRestrictions{l.runtime, strings.TrimPrefix(l.program, batchProgram), slices.Clone(l.workers), l.loose, maps.Clone(l.resources)}
 	}
 	for _, d := range t.dependencies {
 		i.Dependencies = append(i.Dependencies, d.task.key)

@@ -74,7 +74,7 @@ func (r *recorder) graph(g record.Graph, created []*task) {
 
 // amend records everything about t that can change after its definition.
 func (r *recorder) amend(t *task) {
-	if r == nil {
+	if r == nil || t.item() != nil {
 		return
 	}
 	x := t.rareFields()
@@ -124,8 +124,9 @@ const idsPerEpoch = 1 << 40
 // Recover loads the journal into a new machine, and makes the machine produce records
 // from then on. See [Machine.TakeRecords].
 type Recover struct {
-	State *record.State
-	Epoch int64
+	State   *record.State
+	Epoch   int64
+	Batches bool // some batch is unfinished, so workers may be running its tasks
 }
 
 func (e Recover) apply(m *Machine) {
@@ -162,7 +163,7 @@ func (e Recover) apply(m *Machine) {
 	}
 	m.shuffles.recover(e.State)
 	m.recoverSuspects(e.State)
-	if len(r.absent) == 0 || len(r.tasks) == 0 {
+	if len(r.absent) == 0 || len(r.tasks) == 0 && !e.Batches {
 		m.finishRecovery()
 	}
 }
@@ -357,6 +358,9 @@ func (r *recovery) absentNames() (names []string) {
 	slices.Sort(names)
 	return names
 }
+
+// Recovering reports whether the machine is waiting for the workers of its predecessor.
+func (m *Machine) Recovering() bool { return m.recovery != nil }
 
 // AbsentWorkers returns the names of the workers that recovered tasks are waiting for.
 func (m *Machine) AbsentWorkers() []string {

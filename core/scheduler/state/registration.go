@@ -44,6 +44,7 @@ type AddWorker struct {
 	Withdrawn map[string]string  // runtimes that the worker could not start, with the reasons; they are not in Runtimes
 
 	RunsAlone    bool // it honors wire.ComputeTask.Memory and reports StartedAlone
+	RunsBatches  bool // see wire.WorkerRunsBatches
 	KeptShuffles bool // it still has its shards of the previous scheduler's shuffles
 }
 
@@ -105,7 +106,7 @@ func (m *Machine) definedSinceLossOf(address string) func(wire.Key) bool {
 	}
 	return func(k wire.Key) bool {
 		t := m.tasks.Get(k)
-		return lost && t != nil && t.era-era <= m.workers.era-era // eras wrap around
+		return lost && t != nil && t.item() == nil && t.era-era <= m.workers.era-era // eras wrap around
 	}
 }
 

@@ -35,6 +35,7 @@ type restrictions struct {
 	loose          bool // workers is only a preference
 	tasks          int
 	unrunnable     int // number of these tasks in the no-worker state
+	backlog        int // tasks that batches will add later
 	queue          sharedQueue
 	inQueues       bool      // whether this is listed in placement.queues
 	noWorkerSince  time.Time // when the last worker able to run the queued tasks left; zero if one exists
@@ -120,7 +121,7 @@ func (p *placement) releaseRestrictions(t *task) {
 
 // allows reports whether w satisfies the restrictions, regardless of its current load.
 func (l *restrictions) allows(w *worker) bool {
-	return w.supportsRuntime(l.runtime) && l.selects(w) && l.fitsPlatform(w)
+	return w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) && l.selects(w) && l.fitsPlatform(w)
 }
 
 // selects reports whether w satisfies the worker and resource restrictions.
@@ -249,7 +250,7 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	}
 	var withRuntime, named, withResources int
 	for _, w := range ix.list {
-		if w.supportsRuntime(l.runtime) {
+		if w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) {
 			withRuntime++
 		}
 		if l.loose || l.names(w) {

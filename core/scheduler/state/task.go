@@ -81,6 +81,7 @@ type task struct {
 // rareFields holds the fields that most tasks do not need.
 type rareFields struct {
 	annotations     wire.Opaque
+	item            *wire.BatchItem // nil unless the task belongs to a batch
 	timeout         float64
 	retries         int            // remaining retries
 	retried         int            // failed attempts, excluding deaths

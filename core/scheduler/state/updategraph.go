@@ -148,6 +148,9 @@ func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generatio
 // programOf returns the program that defines a task's function, given the program of its
 // graph. Only Go tasks have one; workers supply everything that other runtimes need.
 func programOf(d *wire.TaskDef, ofGraph string) string {
+	if ofGraph == batchProgram {
+		return batchProgram
+	}
 	if d.Runtime != runtimes.Go {
 		return ""
 	}

@@ -1,0 +1,220 @@
+package batch
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// batch is the state of one batch.
+type batch struct {
+	record.Batch
+	items       *ItemList
+	environment []byte
+	prefix      string
+
+	// These follow from the batch's events.
+	events       int
+	tasks        []task // by index minus 1, as far as tasks have had an attempt
+	workers      names[string]
+	causes       names[cause]
+	done, failed int
+	seconds      float64 // total duration of the tasks that are done
+	failedBefore int     // failed tasks that do not count toward MaxFailures
+	outputEnd    int64
+	cancelled    string // why the pending tasks are cancelled; empty if they are not
+	round        int    // number of times that it was resumed after a cancellation
+	changed      time.Time
+
+	awaits, awaitedBy []*batch // only batches that have not succeeded are awaited
+	settled           bool     // see status.Batch.Settled
+
+	active    map[int]int // serial numbers of the tasks in the scheduler, by index
+	next      int         // no task before this index needs to start, except those in again
+	again     []int
+	backlog   int  // as last reported to the scheduler
+	unsynced  int  // requests that are not on disk yet
+	recovered bool // workers may be running tasks for an earlier scheduler
+	isFeeding bool
+}
+
+// The states of a task, as stored in record.BatchAttempt.
+const (
+	pending = iota // queued, running or cancelled
+	done
+	failed
+)
+
+// task is the outcome of a task's latest attempt. There may be millions, so it has no pointers.
+type task struct {
+	start         float64
+	seconds       float32
+	offset        int32
+	attempts      uint32
+	worker, cause uint32
+	failures      uint16
+	state         uint8
+}
+
+type cause struct {
+	exitCode       int16
+	status, detail string
+}
+
+// maxCauses is the number of distinct failure messages per batch. Later ones are found only
+// in the tasks' output.
+const maxCauses = 10_000
+
+// names numbers the distinct values that tasks refer to. The zero value has the number 0.
+type names[T comparable] struct {
+	values  []T
+	numbers map[T]uint32
+}
+
+func (n *names[T]) add(v T) uint32 {
+	var zero T
+	number, known := n.numbers[v]
+	if known || v == zero {
+		return number
+	}
+	if n.numbers == nil {
+		n.numbers = map[T]uint32{}
+	}
+	n.values = append(n.values, v)
+	n.numbers[v] = uint32(len(n.values))
+	return uint32(len(n.values))
+}
+
+func (n *names[T]) get(number uint32) (v T) {
+	if number > 0 {
+		v = n.values[number-1]
+	}
+	return v
+}
+
+func (b *batch) task(index int) task {
+	if index > len(b.tasks) {
+		return task{}
+	}
+	return b.tasks[index-1]
+}
+
+// unfinished returns the number of tasks that are queued or running.
+func (b *batch) unfinished() int {
+	if b.cancelled != "" {
+		return 0
+	}
+	return b.items.Count - b.done - b.failed
+}
+
+func (b *batch) succeeded() bool { return b.done == b.items.Count && len(b.awaits) == 0 }
+
+// serial returns the serial number of the task's current or next attempt.
+func (b *batch) serial(index int) int { return b.round + int(b.task(index).attempts) }
+
+func (b *batch) setAttempt(a *record.BatchAttempt) {
+	if a.Index < 1 || a.Index > b.items.Count {
+		return
+	}
+	if missing := a.Index - len(b.tasks); missing > 0 {
+		b.tasks = append(b.tasks, make([]task, missing)...)
+	}
+	c := cause{a.ExitCode, a.Status, a.Detail}
+	if _, known := b.causes.numbers[c]; !known && len(b.causes.values) >= maxCauses {
+		c.detail = ""
+	}
+	t := &b.tasks[a.Index-1]
+	if t.state == failed {
+		b.failed--
+	}
+	*t = task{a.Start, a.Seconds, a.Offset, a.Attempts, b.workers.add(a.Worker), b.causes.add(c), a.Failures, a.State}
+	switch t.state {
+	case done:
+		b.done, b.seconds = b.done+1, b.seconds+float64(a.Seconds)
+	case failed:
+		b.failed++
+	}
+	b.outputEnd = max(b.outputEnd, int64(a.Offset)+int64(a.Length))
+}
+
+func (b *batch) resume(r *record.BatchResume) {
+	if b.cancelled != "" { // the cancelled attempts may still be running under their keys
+		b.cancelled = ""
+		b.round++
+	}
+	for i := range b.tasks {
+		if t := &b.tasks[i]; r.Failed && t.state != done {
+			t.state, t.failures = pending, 0
+		}
+	}
+	if r.Failed {
+		b.failed = 0
+	}
+	b.Options, b.failedBefore, b.next, b.again = r.Options, b.failed, 1, nil
+}
+
+// singles is the client of all batches with one task, so that they run in order and cost no
+// more than the tasks of one batch.
+const singles = "batches"
+
+// client returns the ID under which the scheduler knows the batch as a program.
+func (b *batch) client() string {
+	if b.items.Count == 1 {
+		return singles
+	}
+	return "batch-" + strconv.FormatInt(b.Number, 10)
+}
+
+// reference returns the argument that refers to the batch in commands.
+func (b *batch) reference() string { return cmp.Or(b.Name, strconv.FormatInt(b.Number, 10)) }
+
+// prefixOf returns the task prefix of a batch. Durations are estimated by prefix, so a batch
+// has its own unless it has only one task.
+func prefixOf(d *record.Batch, tasks int) string {
+	name := []rune(cmp.Or(d.Name, d.Label, "batch"))
+	name = name[:min(len(name), 40)]
+	for i, r := range name {
+		if !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '.' {
+			name[i] = '_' // a dash would end the prefix
+		}
+	}
+	if !unicode.IsLetter(name[0]) {
+		name = slices.Concat([]rune("batch_"), name)
+	}
+	if tasks == 1 {
+		return string(name)
+	}
+	return string(name) + "#" + strconv.FormatInt(d.Number, 10)
+}
+
+// key returns the key of an attempt, such as "scans#3-17", "scans#3-17.1" or "sort-#4-1".
+func (b *batch) key(index, serial int) wire.Key {
+	k := b.prefix
+	if b.items.Count == 1 {
+		k += "-#" + strconv.FormatInt(b.Number, 10)
+	}
+	if k += "-" + strconv.Itoa(index); serial > 0 {
+		k += "." + strconv.Itoa(serial)
+	}
+	return wire.StrKey(k)
+}
+
+// parseKey is the inverse of key. It returns a nil batch for other keys.
+func (m *Machine) parseKey(k wire.Key) (b *batch, index, serial int) {
+	text := wire.Opaque{Raw: []byte(k)}.Text()
+	number, rest, _ := strings.Cut(text[strings.LastIndexByte(text, '#')+1:], "-")
+	indexText, serialText, _ := strings.Cut(rest, ".")
+	n, _ := strconv.ParseInt(number, 10, 64) // the comparison below catches all errors
+	index, _ = strconv.Atoi(indexText)
+	serial, _ = strconv.Atoi(serialText)
+	if b = m.batches[n]; b == nil || index < 1 || index > b.items.Count || b.key(index, serial) != k {
+		return nil, 0, 0
+	}
+	return b, index, serial
+}

@@ -1,0 +1,103 @@
+package batch
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+)
+
+const (
+	maxRetries = 10_000
+	// maxSpec limits the spec and the environment, which are sent with every task.
+	maxSpec = 64 << 20
+)
+
+var validName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.+@=-]{0,99}$`)
+
+// CheckName returns an error unless name can name a batch.
+func CheckName(name string) error {
+	if !validName.MatchString(name) || strings.Trim(name, "0123456789") == "" {
+		return fmt.Errorf("invalid batch name %q: use up to 100 letters, digits and the characters _.+@=-, "+
+			"starting with a letter, digit or underscore, and not only digits", name)
+	}
+	return nil
+}
+
+func (r *SubmitRequest) check() error {
+	if r.Name != "" {
+		if err := CheckName(r.Name); err != nil {
+			return err
+		}
+	}
+	if size := len(r.Spec) + len(r.Environment); size > maxSpec {
+		return fmt.Errorf("the command and its environment take %d bytes, and the limit is %d; pass large inputs as files", size, maxSpec)
+	}
+	if r.Runtime == "" || r.Runtime == runtimes.Go || r.Runtime == runtimes.Python {
+		return fmt.Errorf("runtime %q cannot run batches; use command, or a runtime that a worker class defines", r.Runtime)
+	}
+	if rest, err := msgp.Skip(r.Spec); err != nil || len(rest) > 0 || r.ID == "" { // an invalid spec would break the workers' streams
+		return errors.New("invalid request: a batch needs an ID, and one msgpack value as its spec")
+	}
+	return checkOptions(&r.Options)
+}
+
+func checkOptions(o *Options) error {
+	for name, amount := range o.Resources {
+		if !(amount > 0) || math.IsInf(amount, 0) {
+			return fmt.Errorf("--resources: %s is %v; use a positive number", name, amount)
+		}
+	}
+	switch {
+	case min(o.Threads, o.Limit, o.Retries, o.MaxFailures) < 0 || o.Memory < 0 || o.TimeLimit < 0:
+		return errors.New("--threads, --memory, --time-limit, --limit, --retries and --max-failures must not be negative")
+	case o.Retries > maxRetries:
+		return fmt.Errorf("--retries is %d, and the limit is %d", o.Retries, maxRetries)
+	}
+	return nil
+}
+
+// checkSame returns an error unless r defines the same tasks as b.
+func (b *batch) checkSame(r *SubmitRequest) error {
+	var differences []string
+	parts := slices.Concat(slices.Collect(maps.Keys(b.Identity)), slices.Collect(maps.Keys(r.Identity)))
+	slices.Sort(parts)
+	for _, part := range slices.Compact(parts) {
+		if b.Identity[part] != r.Identity[part] {
+			differences = append(differences, part)
+		}
+	}
+	if old := &b.Items; old.Columns != r.Items.Columns || !bytes.Equal(old.Rows, r.Items.Rows) || !slices.Equal(old.Ranges, r.Items.Ranges) {
+		differences = append(differences, "items"+b.items.firstDifference(r.Items))
+	}
+	if len(differences) == 0 {
+		return nil
+	}
+	return fmt.Errorf("batch %d is already named %s, and differs in: %s; choose another --name, or use `gdask wait %[2]s` or `gdask retry %[2]s`",
+		b.Number, b.Name, strings.Join(differences, ", "))
+}
+
+// firstDifference describes how other items differ from l, in parentheses.
+func (l *ItemList) firstDifference(items Items) string {
+	other, err := ListItems(items)
+	switch {
+	case err != nil:
+	case other.Count != l.Count:
+		return fmt.Sprintf(" (%d then, %d now)", l.Count, other.Count)
+	default:
+		for index := 1; index <= min(l.Count, 1_000_000); index++ {
+			if then, now := l.Row(index), other.Row(index); !slices.Equal(then, now) {
+				return fmt.Sprintf(" (item %d was %.100q, and is now %.100q)", index, strings.Join(then, ","), strings.Join(now, ","))
+			}
+		}
+	}
+	return ""
+}

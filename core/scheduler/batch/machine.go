@@ -1,0 +1,319 @@
+// Package batch implements the batches of `gdask submit` as a pure state machine, and
+// defines the requests that concern them.
+//
+// A batch is one definition and a list of items. The machine creates ordinary tasks for only
+// a window of the items, so an item costs no memory until it has run. Each attempt has its
+// own key. The scheduler's journal knows nothing of these tasks: after a restart, workers
+// report the attempts that they are running or have finished, and the machine starts no
+// others until they have.
+package batch
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// MaxAge is how long a batch and its output are kept after it has settled.
+const MaxAge = 7 * 24 * time.Hour
+
+// Machine holds all batches. It performs no I/O and must be owned by a single goroutine.
+type Machine struct {
+	batches      map[int64]*batch
+	byName, byID map[string]*batch
+	last         int64 // highest number so far
+	environments map[string]*environment
+	feeding      []*batch // batches that may have tasks to start
+	out          Output
+}
+
+// environment is shared by batches, since workflow engines submit thousands from one process.
+type environment struct {
+	data  []byte
+	users int
+}
+
+// Output holds what the caller must do, in the order of the fields.
+type Output struct {
+	Release []Release
+	// Writes must be on disk before Records, which must be appended to the journal as one group.
+	Writes  []Write
+	Records []record.Record
+	Expired []int64 // batches whose output must be deleted
+	Settled bool    // some batch has settled
+}
+
+// Release withdraws tasks from the scheduler.
+type Release struct {
+	Client string
+	Keys   []wire.Key
+	Last   bool // the client has no further tasks
+}
+
+// Write stores the output of one attempt.
+type Write struct {
+	Batch, Offset int64
+	Outcome       *wire.Outcome
+}
+
+// Drain returns the output produced since the previous call.
+func (m *Machine) Drain() Output {
+	out := m.out
+	m.out = Output{}
+	return out
+}
+
+// New returns a machine that continues from the saved state.
+func New(saved *record.State) (*Machine, error) {
+	m := &Machine{batches: map[int64]*batch{}, byName: map[string]*batch{}, byID: map[string]*batch{}, environments: map[string]*environment{}}
+	m.last, _ = record.LastBatch.Get(saved, "")
+	for _, e := range record.BatchEnvironments.All(saved) {
+		m.environments[e.Key] = &environment{data: e.Value}
+	}
+	for _, e := range record.Batches.All(saved) {
+		items, err := ListItems(e.Value.Items)
+		if err != nil {
+			return nil, fmt.Errorf("batch %s: %w", e.Key, err)
+		}
+		m.add(e.Value, items).recovered = true
+	}
+	for _, e := range record.BatchEvents.All(saved) {
+		if b := m.batches[e.Value.Batch]; b != nil {
+			b.events++
+			m.apply(b, &e.Value)
+		}
+	}
+	m.out = Output{}
+	return m, nil
+}
+
+// Submit creates or resumes a batch. Its tasks do not start until [Machine.Synced] is called.
+func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Submitted, error) {
+	if err := r.check(); err != nil {
+		return Submitted{}, err
+	}
+	if b := m.byID[r.ID]; b != nil {
+		return b.submitted(false, 0), nil
+	}
+	if b := m.byName[r.Name]; b != nil {
+		if err := b.checkSame(r); err != nil {
+			return Submitted{}, err
+		}
+		return b.submitted(true, m.resume(now, b, record.BatchResume{Options: r.Options})), nil
+	}
+	after, err := m.findAll(r.After)
+	if err != nil {
+		return Submitted{}, fmt.Errorf("--after: %w", err)
+	}
+	m.last++
+	d := record.Batch{
+		Number: m.last, ID: r.ID, Name: r.Name, Label: r.Label, Command: r.Command, Runtime: r.Runtime, Spec: r.Spec,
+		Environment: m.shareEnvironment(r.Environment), Items: r.Items, Identity: r.Identity, Options: r.Options, Submitted: now,
+	}
+	for _, p := range after {
+		d.After = append(d.After, p.Number)
+	}
+	m.out.Records = append(m.out.Records, record.LastBatch.Put("", m.last), record.Batches.Put(strconv.FormatInt(d.Number, 10), d))
+	return m.add(d, items).submitted(false, 0), nil
+}
+
+// submitted holds back the batch's tasks until the request is on disk. Otherwise the next
+// scheduler would not recognize them.
+func (b *batch) submitted(resumed bool, changed int) Submitted {
+	b.unsynced++
+	s := Submitted{Resumed: resumed, Changed: changed}
+	s.Batch.Number = b.Number
+	return s
+}
+
+// Synced reports that the records of one successful Submit or Retry are on disk.
+func (m *Machine) Synced(number int64) {
+	if b := m.batches[number]; b != nil {
+		b.unsynced--
+	}
+}
+
+func (m *Machine) shareEnvironment(data []byte) (digest string) {
+	if len(data) == 0 {
+		return ""
+	}
+	sum := sha256.Sum256(data)
+	if digest = hex.EncodeToString(sum[:16]); m.environments[digest] == nil {
+		m.environments[digest] = &environment{data: data}
+		m.out.Records = append(m.out.Records, record.BatchEnvironments.Put(digest, data))
+	}
+	return digest
+}
+
+func (m *Machine) add(d record.Batch, items *ItemList) *batch {
+	b := &batch{Batch: d, items: items, prefix: prefixOf(&d, items.Count), next: 1, changed: d.Submitted}
+	m.batches[d.Number], m.byID[d.ID] = b, b
+	if d.Name != "" {
+		m.byName[d.Name] = b
+	}
+	if e := m.environments[d.Environment]; e != nil {
+		b.environment = e.data
+		e.users++
+	}
+	for _, n := range d.After {
+		if p := m.batches[n]; p != nil && !p.succeeded() && !slices.Contains(b.awaits, p) { // one that has expired had succeeded
+			b.awaits, p.awaitedBy = append(b.awaits, p), append(p.awaitedBy, b)
+		}
+	}
+	m.update(b)
+	return b
+}
+
+// Retry queues the failed and cancelled tasks again. They do not start until [Machine.Synced] is called.
+func (m *Machine) Retry(now time.Time, r RetryRequest) (Submitted, error) {
+	b, err := m.find(r.Batch)
+	if err != nil {
+		return Submitted{}, err
+	}
+	o := *cmp.Or(r.Options, &b.Options)
+	if err := checkOptions(&o); err != nil {
+		return Submitted{}, err
+	}
+	return b.submitted(false, m.resume(now, b, record.BatchResume{Options: o, Failed: true})), nil
+}
+
+// resume returns the number of tasks that are queued again.
+func (m *Machine) resume(now time.Time, b *batch, r record.BatchResume) int {
+	before := b.unfinished()
+	m.record(b, &record.BatchEvent{Time: now, Resume: &r})
+	return b.unfinished() - before
+}
+
+// Cancel cancels the unfinished tasks of the given batches.
+func (m *Machine) Cancel(now time.Time, batches []string) ([]Submitted, error) {
+	found, err := m.findAll(batches)
+	all := make([]Submitted, len(found))
+	for i, b := range found {
+		all[i].Batch.Number, all[i].Changed = b.Number, b.unfinished()
+		m.cancel(now, b, "cancelled by a user")
+	}
+	return all, err
+}
+
+// CancelAll cancels all batches except those that wait for another, which a retry of that one
+// then still sets free.
+func (m *Machine) CancelAll(now time.Time, reason string) {
+	for _, b := range m.sorted() {
+		if len(b.awaits) == 0 {
+			m.cancel(now, b, reason)
+		}
+	}
+}
+
+func (m *Machine) cancel(now time.Time, b *batch, reason string) {
+	if b.unfinished() > 0 {
+		m.record(b, &record.BatchEvent{Time: now, Cancel: reason})
+	}
+}
+
+// record applies an event and adds it to the journal. Consecutive attempts share a record.
+func (m *Machine) record(b *batch, e *record.BatchEvent) {
+	e.Batch = b.Number
+	m.apply(b, e)
+	if n := len(m.out.Records); n > 0 && e.Attempts != nil {
+		if put, ok := m.out.Records[n-1].(*record.Put); ok {
+			if last, ok := put.Value.(*record.BatchEvent); ok && last.Batch == e.Batch && last.Attempts != nil {
+				last.Attempts, last.Time = append(last.Attempts, e.Attempts...), e.Time
+				return
+			}
+		}
+	}
+	b.events++
+	m.out.Records = append(m.out.Records, record.BatchEvents.Put(eventKey(b.Number, b.events), *e))
+}
+
+func eventKey(batch int64, event int) string {
+	return strconv.FormatInt(batch, 10) + "/" + strconv.Itoa(event)
+}
+
+// apply makes the changes that an event describes. It is the same when the event is replayed.
+func (m *Machine) apply(b *batch, e *record.BatchEvent) {
+	for i := range e.Attempts {
+		b.setAttempt(&e.Attempts[i])
+	}
+	if e.Cancel != "" {
+		b.cancelled = e.Cancel
+		for _, index := range slices.Sorted(maps.Keys(b.active)) {
+			m.release(b, index)
+		}
+	}
+	if e.Resume != nil {
+		b.resume(e.Resume)
+	}
+	b.changed = e.Time
+	m.update(b)
+}
+
+// update propagates a change of b to the batches that wait for it.
+func (m *Machine) update(b *batch) {
+	if !b.isFeeding && b.unfinished() > len(b.active) && len(b.awaits) == 0 {
+		b.isFeeding, m.feeding = true, append(m.feeding, b)
+	}
+	blocked := slices.ContainsFunc(b.awaits, func(p *batch) bool { return p.settled })
+	settled := b.cancelled != "" || blocked || b.unfinished() == 0 && len(b.awaits) == 0
+	succeeded := b.succeeded()
+	if settled == b.settled && !(succeeded && len(b.awaitedBy) > 0) {
+		return
+	}
+	b.settled, m.out.Settled = settled, m.out.Settled || settled
+	if settled && b.items.Count > 1 {
+		m.out.Release = append(m.out.Release, Release{Client: b.client(), Last: true})
+	}
+	waiting := b.awaitedBy
+	if succeeded {
+		b.awaitedBy = nil
+	}
+	for _, d := range waiting {
+		if succeeded {
+			d.awaits = slices.DeleteFunc(d.awaits, func(p *batch) bool { return p == b })
+		}
+		if b.changed.After(d.changed) {
+			d.changed = b.changed
+		}
+		m.update(d)
+	}
+}
+
+// Expire forgets the batches that settled more than MaxAge ago. A batch stays for as long as
+// another waits for it.
+func (m *Machine) Expire(now time.Time) {
+	for _, b := range slices.Backward(m.sorted()) {
+		if !b.settled || now.Sub(b.changed) < MaxAge || len(b.awaitedBy) > 0 || b.unsynced > 0 {
+			continue
+		}
+		for _, p := range b.awaits {
+			p.awaitedBy = slices.DeleteFunc(p.awaitedBy, func(d *batch) bool { return d == b })
+		}
+		delete(m.batches, b.Number)
+		delete(m.byID, b.ID)
+		delete(m.byName, b.Name)
+		m.out.Expired = append(m.out.Expired, b.Number)
+		m.out.Records = append(m.out.Records, record.Batches.Delete(strconv.FormatInt(b.Number, 10)))
+		for i := range b.events {
+			m.out.Records = append(m.out.Records, record.BatchEvents.Delete(eventKey(b.Number, i+1)))
+		}
+		if e := m.environments[b.Environment]; e != nil {
+			if e.users--; e.users == 0 {
+				delete(m.environments, b.Environment)
+				m.out.Records = append(m.out.Records, record.BatchEnvironments.Delete(b.Environment))
+			}
+		}
+	}
+}
+
+func (m *Machine) sorted() []*batch {
+	return slices.SortedFunc(maps.Values(m.batches), func(a, b *batch) int { return cmp.Compare(a.Number, b.Number) })
+}

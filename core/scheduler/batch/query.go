@@ -1,0 +1,227 @@
+package batch
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Scheduler tells what has become of the active tasks. It is nil if no scheduler is running.
+type Scheduler interface {
+	BatchRuns() []state.BatchRun
+	WhyUnrunnable(k wire.Key) string
+}
+
+func (m *Machine) find(reference string) (*batch, error) {
+	b := m.byName[reference]
+	if n, err := strconv.ParseInt(reference, 10, 64); err == nil {
+		b = m.batches[n]
+		if b == nil && n > 0 && n <= m.last {
+			return nil, fmt.Errorf("no batch %d: it finished more than %d days ago and was deleted", n, MaxAge/(24*time.Hour))
+		}
+	}
+	if b == nil {
+		return nil, fmt.Errorf("no batch %.100q%s", reference, suggest.DidYouMean(reference, slices.Sorted(maps.Keys(m.byName))))
+	}
+	return b, nil
+}
+
+func (m *Machine) findAll(references []string) ([]*batch, error) {
+	found := make([]*batch, len(references))
+	for i, r := range references {
+		var err error
+		if found[i], err = m.find(r); err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+// Settled reports whether all of the given batches have settled. An unknown one has.
+func (m *Machine) Settled(batches []string) bool {
+	found, _ := m.findAll(batches)
+	if len(batches) == 0 {
+		found = slices.Collect(maps.Values(m.batches))
+	}
+	return !slices.ContainsFunc(found, func(b *batch) bool { return !b.settled })
+}
+
+// List returns the state of the given batches, or of all if there are none.
+func (m *Machine) List(s Scheduler, batches []string) ([]Summary, error) {
+	found, err := m.findAll(batches)
+	if len(batches) == 0 {
+		found = m.sorted()
+	}
+	return summarize(s, found), err
+}
+
+// Overview returns up to limit batches: the oldest unsettled ones, then the most recent others.
+func (m *Machine) Overview(s Scheduler, limit int) []status.Batch {
+	rank := func(b *batch) int64 {
+		if b.settled {
+			return 2*m.last - b.Number + 1
+		}
+		return b.Number
+	}
+	var first []*batch
+	for _, b := range m.batches {
+		if i, _ := slices.BinarySearchFunc(first, b, func(x, y *batch) int { return cmp.Compare(rank(x), rank(y)) }); i < limit {
+			first = slices.Insert(first[:min(len(first), limit-1)], i, b)
+		}
+	}
+	all := []status.Batch{}
+	for _, summary := range summarize(s, first) {
+		all = append(all, summary.Batch)
+	}
+	return all
+}
+
+// runsOf returns the running attempts of the given batches, by batch and index.
+func runsOf(s Scheduler, batches ...*batch) map[int64]map[int]state.BatchRun {
+	if s == nil || !slices.ContainsFunc(batches, func(b *batch) bool { return len(b.active) > 0 }) {
+		return nil
+	}
+	runs := map[int64]map[int]state.BatchRun{}
+	for _, r := range s.BatchRuns() {
+		if runs[r.Task.Batch] == nil {
+			runs[r.Task.Batch] = map[int]state.BatchRun{}
+		}
+		runs[r.Task.Batch][r.Task.Index] = r
+	}
+	return runs
+}
+
+func summarize(s Scheduler, batches []*batch) []Summary {
+	runs := runsOf(s, batches...)
+	all := make([]Summary, len(batches))
+	for i, b := range batches {
+		all[i] = Summary{Batch: b.status(s, runs[b.Number]), ID: b.ID, Command: b.Command, Options: b.Options}
+	}
+	return all
+}
+
+func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
+	r := status.Batch{
+		Number: b.Number, Name: cmp.Or(b.Name, b.Label), Named: b.Name != "", Runtime: b.Runtime, After: []string{}, Prefix: b.prefix,
+		Tasks: b.items.Count, Done: b.done, Failed: b.failed, Cancelled: b.items.Count - b.done - b.failed - b.unfinished(), Running: len(runs),
+		Submitted: b.Submitted, SecondsLeft: b.secondsLeft(runs),
+	}
+	for _, p := range b.awaits {
+		r.After = append(r.After, p.reference())
+	}
+	if r.State = b.state(len(runs)); b.settled && r.State != status.BatchBlocked {
+		r.Finished = b.changed
+	}
+	if r.Cancelled > 0 {
+		r.Reason = b.cancelled
+	} else if s != nil && len(runs) == 0 && len(b.active) > 0 {
+		newest := slices.Max(slices.Collect(maps.Keys(b.active)))
+		r.Reason = s.WhyUnrunnable(b.key(newest, b.active[newest]))
+	}
+	return r
+}
+
+func (b *batch) state(running int) string {
+	switch {
+	case b.succeeded():
+		return status.BatchDone
+	case len(b.awaits) > 0 && b.cancelled == "" && b.settled:
+		return status.BatchBlocked
+	case b.settled && b.failed > 0:
+		return status.BatchFailed
+	case b.settled:
+		return status.BatchCancelled
+	case len(b.awaits) > 0:
+		return status.BatchWaiting
+	case running > 0:
+		return status.BatchRunning
+	}
+	return status.BatchQueued
+}
+
+// secondsLeft assumes that the remaining tasks take as long as those that are done, and that
+// as many run at a time as now.
+func (b *batch) secondsLeft(runs map[int]state.BatchRun) float64 {
+	if b.done == 0 || len(runs) == 0 {
+		return 0
+	}
+	mean := b.seconds / float64(b.done)
+	work := mean * float64(b.unfinished())
+	for _, index := range slices.Sorted(maps.Keys(runs)) {
+		work -= min(runs[index].Seconds, mean)
+	}
+	return max(work, 0) / float64(len(runs))
+}
+
+const (
+	maxPage    = 5000    // tasks in a page
+	maxScanned = 200_000 // tasks examined for a page, so that it does not hold up the loop
+)
+
+// Tasks returns a page of a batch's tasks, without their output, and the batch's number.
+func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int64, err error) {
+	b, err := m.find(r.Batch)
+	if err != nil {
+		return page, 0, err
+	}
+	if r.From > b.items.Count && r.To != 0 {
+		return page, 0, fmt.Errorf("batch %s has no task %d; it has %s, numbered from 1", b.reference(), r.From, units.Count(b.items.Count, "task"))
+	}
+	runs, first, last := runsOf(s, b)[b.Number], max(r.From, 1), min(cmp.Or(r.To, b.items.Count), b.items.Count)
+	for page.Next = first; page.Next <= last; page.Next++ {
+		t := b.task(page.Next)
+		if r.Finished && t.state == pending && b.cancelled == "" {
+			break
+		}
+		if page.More = len(page.Tasks) == maxPage || page.Next-first == maxScanned; page.More {
+			break
+		}
+		if (t.state == failed || !r.Failed) && (t.state != done || t.offset != 0 || !r.Output) {
+			page.Tasks = append(page.Tasks, b.describe(page.Next, runs))
+		}
+	}
+	return page, b.Number, nil
+}
+
+func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
+	t := b.task(index)
+	c := b.causes.get(t.cause)
+	d := Task{
+		Index: index, Fields: b.items.Row(index), State: [...]string{Queued, Done, Failed}[t.state], Attempts: int(t.attempts),
+		Worker: b.workers.get(t.worker), Duration: time.Duration(float64(t.seconds) * float64(time.Second)),
+		ExitCode: int(c.exitCode), Status: c.status, Detail: c.detail, Offset: max(int64(t.offset), 0),
+	}
+	if t.start > 0 {
+		d.Started = time.UnixMicro(int64(t.start * 1e6))
+	}
+	if t.offset < 0 {
+		d.OutputLost = "the batch's output exceeds " + units.FormatBytes(MaxOutput)
+	}
+	if run, ok := runs[index]; ok && t.state == pending {
+		d.State, d.Worker, d.Started, d.Duration = Running, run.Worker, run.Started, time.Duration(run.Seconds*float64(time.Second))
+	} else if t.state == pending && b.cancelled != "" {
+		d.State = Cancelled
+	}
+	return d
+}
+
+// ActiveKey returns the key of a task's current attempt, or "" if the scheduler has none.
+func (m *Machine) ActiveKey(reference string, index int) (wire.Key, error) {
+	b, err := m.find(reference)
+	if err != nil {
+		return "", err
+	}
+	if serial, active := b.active[index]; active {
+		return b.key(index, serial), nil
+	}
+	return "", nil
+}

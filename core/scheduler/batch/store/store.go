@@ -1,0 +1,217 @@
+// Package store keeps batches and their output in a directory. The format is described in
+// core/docs/journal-format.md.
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/core/scheduler/journal"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+)
+
+const (
+	// maxUnwritten is the amount of unwritten output at which batches stop starting tasks.
+	maxUnwritten = 64 << 20
+	// syncInterval spaces out the syncs of output files, which cost more than a short command.
+	syncInterval = 20 * time.Millisecond
+)
+
+// Store writes what a batch.Machine produces. Its methods never block on the disk, except for
+// Open, ReadOutput and Close, and are safe for concurrent use.
+type Store struct {
+	directory string
+	journal   *journal.Journal
+	log       hclog.Logger
+	wake      chan struct{} // the queue is not empty
+	hurry     chan struct{} // a caller is waiting for it
+	done      chan struct{} // closed when the writer has exited
+
+	mu        sync.Mutex
+	queue     []change
+	writing   bool
+	unwritten int // bytes of output
+	closing   bool
+	failures  map[int64]error // the latest failure to write each batch's output
+}
+
+// change is a unit of work. Its records go to the journal only after its output is on disk,
+// so that an outcome never refers to output that a crash has lost.
+type change struct {
+	batch.Output
+	urgent bool
+	synced func()
+}
+
+func journalIn(directory string) string { return filepath.Join(directory, "journal") }
+
+// Exists reports whether directory holds batches.
+func Exists(directory string) bool {
+	_, err := os.Lstat(journalIn(directory))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// Open locks the directory, creating it if necessary, and returns a machine with its batches.
+// While another process has the lock, Open waits until ctx is done.
+func Open(ctx context.Context, directory string, log hclog.Logger) (*Store, *batch.Machine, error) {
+	j, m, saved, err := load(ctx, directory, log)
+	if err != nil {
+		return nil, nil, err
+	}
+	j.Begin() //nolint:contextcheck // the journal outlives startup
+	s := &Store{
+		directory: directory, journal: j, log: log, failures: map[int64]error{},
+		wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), done: make(chan struct{}),
+	}
+	s.removeStrayOutput(saved)
+	go s.run()
+	return s, m, nil
+}
+
+func load(ctx context.Context, directory string, log hclog.Logger) (*journal.Journal, *batch.Machine, *record.State, error) {
+	j, found, err := journal.Open(ctx, journal.Options{Directory: journalIn(directory), Log: log})
+	if err != nil {
+		return nil, nil, nil, fmt.Errorf("batches: %w", err)
+	}
+	if found.Incomplete != "" && log != nil {
+		log.Warn("some finished commands may run again", "reason", found.Incomplete)
+	}
+	m, err := batch.New(found.State)
+	if err != nil {
+		return nil, nil, nil, errors.Join(fmt.Errorf("cannot read the batches in %s: %w; move the directory aside", directory, err), j.Close(ctx))
+	}
+	return j, m, found.State, nil
+}
+
+// Save stores the machine's output, and then calls synced if it is not nil. Calls are made in
+// order, also if the disk fails, and must not block. Set urgent if a caller is waiting.
+func (s *Store) Save(out batch.Output, urgent bool, synced func()) {
+	c := change{out, urgent, synced}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(out.Writes)+len(out.Expired)+len(s.queue) == 0 && !s.writing {
+		s.appendRecords(&c) // saves waking the writer
+		return
+	}
+	for _, w := range out.Writes {
+		s.unwritten += len(w.Outcome.Stdout.Data) + len(w.Outcome.Stderr.Data)
+	}
+	s.queue = append(s.queue, c)
+	if signal(s.wake); urgent || s.unwritten > maxUnwritten/4 {
+		signal(s.hurry)
+	}
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func (s *Store) appendRecords(c *change) {
+	s.journal.Append(c.Records)
+	if c.synced != nil {
+		s.journal.AfterSync(c.urgent, c.synced)
+	}
+}
+
+// Behind reports whether the disk is not keeping up with the output.
+func (s *Store) Behind() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unwritten > maxUnwritten
+}
+
+// Problem returns the reason that batches are not being saved, or "".
+func (s *Store) Problem() string { return s.journal.Status().Problem }
+
+func (s *Store) run() {
+	defer close(s.done)
+	for range s.wake {
+		select {
+		case <-s.hurry:
+		case <-time.After(syncInterval):
+		}
+		s.mu.Lock()
+		changes, bytes, closing := s.queue, s.unwritten, s.closing
+		s.queue, s.writing = nil, true
+		s.mu.Unlock()
+		s.writeOutput(changes)
+		for i := range changes {
+			s.appendRecords(&changes[i])
+		}
+		s.mu.Lock()
+		s.writing, s.unwritten = false, s.unwritten-bytes
+		s.mu.Unlock()
+		if closing {
+			return
+		}
+	}
+}
+
+// Close writes the remaining changes and unlocks the directory.
+func (s *Store) Close(ctx context.Context) error {
+	s.mu.Lock()
+	s.closing = true
+	s.mu.Unlock()
+	signal(s.wake)
+	signal(s.hurry)
+	select {
+	case <-s.done:
+	case <-ctx.Done(): // closing the journal then reports the error
+	}
+	return s.journal.Close(ctx)
+}
+
+// Offline returns a client that lists the batches in a directory and reads their output while
+// no scheduler has it open. The caller must call closeStore.
+func Offline(ctx context.Context, directory string) (c batch.Client, closeStore func(), err error) {
+	j, m, _, err := load(ctx, directory, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := j.Close(ctx); err != nil { // now, so that a slow reader does not keep a scheduler from starting
+		return nil, nil, err
+	}
+	m.Expire(time.Now())
+	s := &Store{directory: directory}
+	return func(_ context.Context, op string, request []byte) ([]byte, error) {
+		switch op {
+		case batch.ListOp:
+			return batch.Serve(request, func(r batch.ListRequest) ([]batch.Summary, error) { return m.List(nil, r.Batches) })
+		case batch.TasksOp:
+			return batch.Serve(request, func(r batch.TasksRequest) (batch.TasksPage, error) {
+				page, number, err := m.Tasks(nil, r)
+				if err == nil && r.Output {
+					s.ReadOutput(number, &page)
+				}
+				return page, err
+			})
+		}
+		return nil, errors.New("the cluster is not running")
+	}, func() {}, nil
+}
+
+// RemoveIfOld deletes a directory of batches that no scheduler has written to for batch.MaxAge.
+func RemoveIfOld(directory string) error {
+	entries, err := os.ReadDir(journalIn(directory))
+	if err != nil || journal.IsLocked(journalIn(directory)) {
+		return err
+	}
+	for _, e := range entries {
+		if info, err := e.Info(); err != nil || time.Since(info.ModTime()) < batch.MaxAge {
+			return err
+		}
+	}
+	return os.RemoveAll(directory)
+}

@@ -1,0 +1,264 @@
+package batch
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Layout of a batch's output file; see core/docs/journal-format.md.
+const (
+	OutputVersionLine = "gdask output 1\n"
+	OutputHeaderSize  = 32
+	MaxOutput         = 1 << 30
+)
+
+// maxDetail limits a failure's status and detail, in bytes.
+const maxDetail = 400
+
+// window returns how many of a batch's tasks the scheduler holds. That is enough to keep the
+// workers supplied with very short commands.
+func window(threads int) int { return min(128*threads, 2*threads+4096) + 16 }
+
+// Start returns the tasks to add to a scheduler with the given number of threads. While it
+// is recovering, the batches of its predecessor wait.
+func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks) {
+	m.feeding = slices.DeleteFunc(m.feeding, func(b *batch) bool {
+		if b.unsynced > 0 || b.recovered && recovering {
+			return false
+		}
+		size := window(threads)
+		room, limit := size-len(b.active), b.Options.Limit
+		if limit > 0 && limit <= size {
+			room = limit - len(b.active)
+		} else if room < size/4 { // adding tasks in groups is cheaper
+			return false
+		}
+		e := b.newTasks()
+		for ; room > 0 && b.unfinished() > len(b.active); room-- {
+			index := b.nextIndex()
+			b.activate(&e, index, b.serial(index))
+		}
+		if e.Backlog = max(b.unfinished()-len(b.active), 0); limit > 0 {
+			e.Backlog = min(e.Backlog, max(limit-len(b.active), 0))
+		}
+		if len(e.Tasks) > 0 || e.Backlog != b.backlog && !b.settled {
+			all, b.backlog = append(all, e), e.Backlog
+		}
+		b.isFeeding = b.unfinished() > len(b.active)
+		return !b.isFeeding
+	})
+	return all
+}
+
+// Starting reports whether some batch has tasks that are ready but not in the scheduler yet.
+func (m *Machine) Starting() bool {
+	return slices.ContainsFunc(m.feeding, func(b *batch) bool { return b.unfinished() > len(b.active) })
+}
+
+// nextIndex returns the next task to start. There must be one.
+func (b *batch) nextIndex() int {
+	for {
+		index := b.next
+		if len(b.again) > 0 {
+			index, b.again = b.again[0], b.again[1:]
+		} else {
+			b.next++
+		}
+		if _, active := b.active[index]; !active && b.task(index).state == pending {
+			return index
+		}
+	}
+}
+
+func (b *batch) newTasks() state.AddBatchTasks {
+	e := state.AddBatchTasks{Client: b.client(), Program: "batches of one task"}
+	if b.items.Count > 1 {
+		e.Program = "batch " + b.reference()
+	}
+	return e
+}
+
+// activate adds an attempt to e.
+func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
+	if b.active == nil {
+		b.active = map[int]int{}
+	}
+	b.active[index] = serial
+	d := wire.TaskDef{
+		Key: b.key(index, serial), RunSpec: wire.Opaque{Raw: b.Spec}, Runtime: b.Runtime, Order: int64(index),
+		Priority: b.Options.Priority, Timeout: b.Options.TimeLimit.Seconds(),
+	}
+	if len(e.Tasks) > 0 {
+		d.Resources = e.Tasks[0].Resources
+	} else {
+		d.Resources = needs(&b.Options)
+	}
+	e.Tasks = append(e.Tasks, d)
+	e.Items = append(e.Items, &wire.BatchItem{
+		Task:    wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
+		Attempt: serial - b.round + 1, Fields: b.items.Row(index), Environment: b.environment,
+	})
+}
+
+func needs(o *Options) wire.Resources {
+	r := wire.Resources{}
+	maps.Copy(r, o.Resources)
+	if o.Threads > 1 {
+		r[wire.ThreadsResource] = float64(o.Threads)
+	}
+	if o.Memory > 0 {
+		r[wire.MemoryResource] = float64(o.Memory)
+	}
+	if o.TimeLimit > 0 {
+		r[state.SecondsResource] = o.TimeLimit.Seconds()
+	}
+	if len(r) == 0 {
+		return nil
+	}
+	return r
+}
+
+// release withdraws a task's attempt from the scheduler, if it has one.
+func (m *Machine) release(b *batch, index int) {
+	serial, active := b.active[index]
+	if !active {
+		return
+	}
+	if delete(b.active, index); len(b.active) == 0 {
+		b.active = nil
+	}
+	client, n := b.client(), len(m.out.Release)
+	if n == 0 || m.out.Release[n-1].Client != client || m.out.Release[n-1].Last {
+		m.out.Release, n = append(m.out.Release, Release{Client: client}), n+1
+	}
+	m.out.Release[n-1].Keys = append(m.out.Release[n-1].Keys, b.key(index, serial))
+}
+
+// Adopt returns the tasks to add for the attempts that a worker is running for an earlier scheduler.
+func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
+	for _, run := range runs {
+		b, index, serial := m.parseKey(run.Key)
+		if b == nil || !b.recovered || b.cancelled != "" || len(b.awaits) > 0 || b.task(index).state != pending || serial < b.serial(index) {
+			continue
+		}
+		if _, active := b.active[index]; !active {
+			e := b.newTasks()
+			b.activate(&e, index, serial)
+			e.Running = true
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
+// Report records the outcome of an attempt. Workers repeat outcomes, and report them in any
+// order after a restart. The first success is final, whichever attempt it belongs to.
+func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
+	b, index := m.batches[o.Task.Batch], o.Task.Index
+	if b == nil || b.ID != o.Task.ID || index < 1 || index > b.items.Count || b.task(index).state == done {
+		return
+	}
+	t, current := b.task(index), b.serial(index)
+	missed := min(max(o.Task.Serial-current, 0), maxRetries) // failures that were lost with a scheduler
+	a := record.BatchAttempt{
+		Index: index, State: done, Attempts: t.attempts + uint32(missed) + 1, Failures: t.failures, Worker: worker,
+		ExitCode: int16(o.ExitCode), Status: shorten.Text(o.Status, maxDetail), Detail: shorten.Text(o.Detail, maxDetail),
+	}
+	if seconds := o.Stop - o.Start; seconds >= 0 && seconds < math.MaxInt32 {
+		a.Start, a.Seconds = o.Start, float32(seconds)
+	}
+	switch {
+	case o.Status == "":
+	case t.state == failed || o.Task.Serial < max(current, b.active[index]):
+		return
+	case o.Interrupted && b.cancelled == "":
+		return // the scheduler has assigned it elsewhere
+	case o.Interrupted:
+		a.State = pending
+	default:
+		a.State, a.Failures = failed, t.failures+uint16(missed)+1
+		if int(a.Failures) <= b.Options.Retries {
+			a.State, b.again = pending, append(b.again, index)
+		}
+	}
+	m.placeOutput(b, &a, o)
+	m.release(b, index)
+	m.record(b, &record.BatchEvent{Time: now, Attempts: []record.BatchAttempt{a}})
+	if limit := b.Options.MaxFailures; a.State == failed && limit > 0 && b.failed-b.failedBefore >= limit {
+		m.cancel(now, b, fmt.Sprintf("stopped after %s (--max-failures)", units.Count(limit, "failed task")))
+	}
+}
+
+// placeOutput reserves room in the batch's file for the output of an attempt.
+func (m *Machine) placeOutput(b *batch, a *record.BatchAttempt, o *wire.Outcome) {
+	size := int64(len(o.Stdout.Data) + len(o.Stderr.Data))
+	if size == 0 {
+		return
+	}
+	offset := max(b.outputEnd, int64(len(OutputVersionLine)))
+	if size += OutputHeaderSize; offset+size > MaxOutput {
+		a.Offset = -1
+		return
+	}
+	a.Offset, a.Length = int32(offset), int32(size)
+	m.out.Writes = append(m.out.Writes, Write{b.Number, offset, o})
+}
+
+// Notify handles a message from the scheduler to a batch's client. It concerns a task only if
+// no worker has reported an outcome, for example because the task killed its workers.
+func (m *Machine) Notify(now time.Time, msg wire.Msg) {
+	switch msg := msg.(type) {
+	case *wire.TaskErred:
+		m.fail(now, msg.Key, msg.ExceptionText)
+	case *wire.KeyInMemory:
+		m.fail(now, msg.Key, "the worker did not report an outcome")
+	case *wire.CancelledKeys:
+		for _, k := range msg.Keys {
+			if b, _ := m.attempt(k); b != nil {
+				m.cancel(now, b, "a client cancelled one of its tasks")
+			}
+		}
+	case *wire.Restart:
+		m.CancelAll(now, "the cluster was restarted")
+	}
+}
+
+// attempt returns the active attempt with key k. The batch is nil if there is none.
+func (m *Machine) attempt(k wire.Key) (*batch, wire.BatchTask) {
+	if b, index, serial := m.parseKey(k); b != nil {
+		if s, active := b.active[index]; active && s == serial {
+			return b, wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial}
+		}
+	}
+	return nil, wire.BatchTask{}
+}
+
+func (m *Machine) fail(now time.Time, k wire.Key, text string) {
+	b, t := m.attempt(k)
+	if b == nil {
+		return
+	}
+	detail, _, _ := strings.Cut(text, "\n")
+	detail = strings.ReplaceAll(detail, k.String(), strconv.Itoa(t.Index)) // so that equal causes are grouped
+	stderr := []byte("gdask: " + text + "\n")
+	m.Report(now, "", &wire.Outcome{
+		Task: t, Status: "not completed", Detail: detail, ExitCode: 1, Stderr: wire.CapturedOutput{Data: stderr, Size: int64(len(stderr))},
+	})
+}
+
+// IsClient reports whether a client ID belongs to batches.
+func IsClient(id string) bool {
+	number, ok := strings.CutPrefix(id, "batch-")
+	return id == singles || ok && strings.Trim(number, "0123456789") == ""
+}

@@ -1,0 +1,92 @@
+package record
+
+import "time"
+
+// These tables are kept in a journal of their own, since batches outlive their cluster.
+var (
+	// LastBatch holds the highest batch number so far, under the empty key.
+	LastBatch = newTable[int64]("batch-last")
+	// Batches holds the definitions, by decimal number.
+	Batches = newTable[Batch]("batch")
+	// BatchEnvironments holds the environments that batches share, by digest.
+	BatchEnvironments = newTable[[]byte]("batch-environment")
+	// BatchEvents holds what has happened to the batches, in order. The key is the batch's
+	// number, a slash and the event's number.
+	BatchEvents = newTable[BatchEvent]("batch-event")
+)
+
+// Batch is the definition of a batch.
+type Batch struct {
+	Number      int64             `msgpack:"number"`
+	ID          string            `msgpack:"id"`
+	Name        string            `msgpack:"name,omitempty"`
+	Label       string            `msgpack:"label"`
+	Command     string            `msgpack:"command"`
+	Runtime     string            `msgpack:"runtime"`
+	Spec        []byte            `msgpack:"spec"`
+	Environment string            `msgpack:"environment,omitempty"` // key in BatchEnvironments
+	Items       BatchItems        `msgpack:"items"`
+	Identity    map[string]string `msgpack:"identity,omitempty"`
+	After       []int64           `msgpack:"after,omitempty"`
+	Options     BatchOptions      `msgpack:"options"`
+	Submitted   time.Time         `msgpack:"submitted"`
+}
+
+// BatchItems holds either ranges of numbers or rows of NUL-terminated fields.
+type BatchItems struct {
+	Ranges  []BatchRange `msgpack:"ranges,omitempty"`
+	Columns int          `msgpack:"columns,omitempty"`
+	Rows    []byte       `msgpack:"rows,omitempty"`
+}
+
+// BatchRange is an arithmetic sequence.
+type BatchRange struct {
+	First int64 `msgpack:"first"`
+	Step  int64 `msgpack:"step"`
+	Count int   `msgpack:"count"`
+}
+
+// BatchOptions holds the settings that can change when a batch is retried.
+type BatchOptions struct {
+	Threads     int                `msgpack:"threads,omitempty"`
+	Memory      int64              `msgpack:"memory,omitempty"`
+	Resources   map[string]float64 `msgpack:"resources,omitempty"`
+	TimeLimit   time.Duration      `msgpack:"time_limit,omitempty"`
+	Priority    float64            `msgpack:"priority,omitempty"`
+	Limit       int                `msgpack:"limit,omitempty"`
+	Retries     int                `msgpack:"retries,omitempty"`
+	MaxFailures int                `msgpack:"max_failures,omitempty"`
+}
+
+// BatchEvent is a change to a batch. Exactly one of Attempts, Cancel and Resume is set.
+type BatchEvent struct {
+	Batch    int64          `msgpack:"batch"`
+	Time     time.Time      `msgpack:"time"`
+	Attempts []BatchAttempt `msgpack:"attempts,omitempty"`
+	Cancel   string         `msgpack:"cancel,omitempty"` // why the unfinished tasks were cancelled
+	Resume   *BatchResume   `msgpack:"resume,omitempty"`
+}
+
+// BatchResume queues the cancelled tasks again, with new options.
+type BatchResume struct {
+	Options BatchOptions `msgpack:"options"`
+	Failed  bool         `msgpack:"failed,omitempty"` // the failed tasks too
+}
+
+// BatchAttempt is the state of a task after an attempt.
+type BatchAttempt struct {
+	Index    int     `msgpack:"index"`
+	State    uint8   `msgpack:"state"`              // 0 if it will run again, 1 if it is done, 2 if it failed
+	Attempts uint32  `msgpack:"attempts"`           // in total
+	Failures uint16  `msgpack:"failures,omitempty"` // since it was last retried by a user
+	Worker   string  `msgpack:"worker,omitempty"`
+	Start    float64 `msgpack:"start,omitempty"` // Unix time
+	Seconds  float32 `msgpack:"seconds,omitempty"`
+	ExitCode int16   `msgpack:"exit_code,omitempty"`
+	Status   string  `msgpack:"status,omitempty"`
+	Detail   string  `msgpack:"detail,omitempty"`
+	// Offset and Length locate the output in the batch's file. Offset is 0 if there was
+	// none, and -1 if the file was full.
+	Offset int32 `msgpack:"offset,omitempty"`
+	Length int32 `msgpack:"length,omitempty"`
+}

@@ -1,0 +1,310 @@
+// Package batches handles the requests of `gdask submit` and its companion commands.
+package batches
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/core/scheduler/batch/store"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+const (
+	lockTimeout = 30 * time.Second // for the previous scheduler to release the directory
+	syncTimeout = 30 * time.Second // for an unresponsive disk
+	maxWait     = time.Minute
+)
+
+// Batches opens the store of a scheduler's batches, and handles requests for them.
+type Batches struct {
+	scheduler *request.Scheduler
+	lock      chan struct{} // guards the fields below; held while the store is opened
+	directory string
+	temporary bool
+	store     *store.Store
+}
+
+// New returns the handlers' state. Without a call of [Batches.Recover], batches are kept in a
+// temporary directory.
+func New(s *request.Scheduler) *Batches { return &Batches{scheduler: s, lock: make(chan struct{}, 1)} }
+
+// Handlers returns the handlers, by operation.
+func (b *Batches) Handlers() request.Handlers {
+	return request.Handlers{
+		batch.SubmitOp: handler(b.submit), batch.RetryOp: handler(retry), batch.CancelOp: handler(cancel),
+		batch.ListOp: handler(list), batch.TasksOp: handler(tasks), batch.LiveOp: handler(live),
+	}
+}
+
+func handler[Q, R any](handle func(*request.Call, Q) (R, error)) request.Handler {
+	return func(c *request.Call) (any, error) {
+		encoded, _, err := msgp.ReadBytesZC(c.Raw(batch.RequestField))
+		if err != nil {
+			return nil, fmt.Errorf("invalid field %s: %w", batch.RequestField, err)
+		}
+		encoded, err = batch.Serve(encoded, func(q Q) (R, error) { return handle(c, q) })
+		return wire.BytesOpaque(encoded), err
+	}
+}
+
+// Recover continues the batches in directory, which is created only with the first batch. It
+// must be called before any peer connects.
+func (b *Batches) Recover(ctx context.Context, directory string) error {
+	if b.directory = directory; !store.Exists(directory) {
+		return nil
+	}
+	return b.open(ctx)
+}
+
+func (b *Batches) open(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+	select {
+	case b.lock <- struct{}{}:
+		defer func() { <-b.lock }()
+	case <-ctx.Done():
+		return fmt.Errorf("timed out opening the directory for batches: %w", context.Cause(ctx))
+	}
+	if b.store != nil {
+		return nil
+	}
+	if b.directory == "" {
+		if b.directory, err = os.MkdirTemp("", "gdask-batches-"); err != nil {
+			return fmt.Errorf("cannot create a directory for batches: %w; set scheduler.batch-directory", err)
+		}
+		b.temporary = true
+	}
+	var m *batch.Machine
+	if b.store, m, err = store.Open(ctx, b.directory, b.scheduler.Log); err != nil {
+		return err
+	}
+	l := b.scheduler.Loop
+	return l.Do(context.WithoutCancel(ctx), func() { l.Batches, l.BatchStore = m, b.store })
+}
+
+// Close closes the store. The loop must have stopped.
+func (b *Batches) Close(ctx context.Context) (err error) {
+	select {
+	case b.lock <- struct{}{}:
+	case <-ctx.Done():
+		return fmt.Errorf("timed out closing the directory for batches: %w", context.Cause(ctx))
+	}
+	if b.store != nil {
+		err = b.store.Close(ctx)
+	}
+	if b.temporary {
+		return os.RemoveAll(b.directory)
+	}
+	return err
+}
+
+// machine returns the loop's batches, or else an empty machine.
+func machine(l *loop.Loop) *batch.Machine {
+	if l.Batches != nil {
+		return l.Batches
+	}
+	m, _ := batch.New(new(record.State)) // cannot fail without batches
+	return m
+}
+
+func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submitted, err error) {
+	if r == nil {
+		return s, errors.New("invalid request: it is empty")
+	}
+	if r.Runtime == command.Runtime && c.Options.Programs.Senders == options.Nobody {
+		return s, fmt.Errorf("this cluster runs no commands, because programs.senders is %s; ask its operator, or use --runtime", options.Nobody)
+	}
+	items, err := batch.ListItems(r.Items)
+	if err != nil {
+		return s, err
+	}
+	if err := b.open(c.Ctx); err != nil {
+		return s, err
+	}
+	s, err = start(c, func(l *loop.Loop) (batch.Submitted, error) { return l.Batches.Submit(l.Now(), r, items) })
+	if err == nil && s.Resumed {
+		recordChange(c, "resumed", &s, s.Changed)
+	} else if err == nil && s.Batch.Tasks > 1 { // single commands would push everything else out of the history
+		recordChange(c, "submitted", &s, s.Batch.Tasks)
+	}
+	return s, err
+}
+
+func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
+	s, err := start(c, func(l *loop.Loop) (batch.Submitted, error) { return machine(l).Retry(l.Now(), r) })
+	recordChange(c, "retried", &s, s.Changed)
+	return s, err
+}
+
+func recordChange(c *request.Call, verb string, s *batch.Submitted, tasks int) {
+	if tasks > 0 {
+		c.RecordChange(status.BatchChanged, fmt.Sprintf("%s %s of batch %d (%s)", verb, units.Count(tasks, "task"), s.Batch.Number, s.Batch.Name))
+	}
+}
+
+// start makes a change that queues tasks, and lets them start once it is on disk.
+func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s batch.Submitted, err error) {
+	var refusal error
+	if err := c.Change(func(l *loop.Loop) {
+		if refusal = loop.ErrClosed; l.RefusesBatches {
+			return
+		}
+		if s, refusal = change(l); refusal == nil {
+			number := s.Batch.Number
+			l.AfterBatchesSync(func() { l.Batches.Synced(number) })
+		}
+	}); err != nil || refusal != nil {
+		return batch.Submitted{}, errors.Join(err, refusal)
+	}
+	all := []batch.Submitted{s}
+	err = describe(c, all)
+	return all[0], err
+}
+
+func cancel(c *request.Call, batches []string) (all []batch.Submitted, err error) {
+	var refusal error
+	if err = c.Change(func(l *loop.Loop) { all, refusal = machine(l).Cancel(l.Now(), batches) }); err != nil || refusal != nil {
+		return nil, errors.Join(err, refusal)
+	}
+	err = describe(c, all)
+	for i := range all {
+		recordChange(c, "cancelled", &all[i], all[i].Changed)
+	}
+	return all, err
+}
+
+// describe waits until the changes to some batches are on disk, and adds their state.
+func describe(c *request.Call, all []batch.Submitted) error {
+	numbers := make([]string, len(all))
+	for i := range all {
+		numbers[i] = strconv.FormatInt(all[i].Batch.Number, 10)
+	}
+	problem, err := awaitSync(c)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	summaries, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) { return l.Batches.List(l.Machine, numbers) })
+	for i := range summaries {
+		if all[i].Batch = summaries[i]; problem != "" {
+			all[i].Warning = "the batch is not being saved, so it may not survive a restart of the scheduler: " + problem
+		}
+	}
+	return err
+}
+
+// awaitSync waits until all changes to batches are on disk, or returns why they are not.
+func awaitSync(c *request.Call) (problem string, err error) {
+	synced := make(chan string, 1)
+	err = c.Change(func(l *loop.Loop) {
+		if l.Batches == nil {
+			synced <- ""
+			return
+		}
+		l.AfterBatchesSync(func() { synced <- l.BatchStore.Problem() })
+	})
+	if err != nil {
+		return "", err
+	}
+	select {
+	case problem = <-synced:
+		return problem, nil
+	case <-time.After(syncTimeout):
+		return fmt.Sprintf("the disk did not respond for %v", syncTimeout), nil
+	case <-c.Ctx.Done():
+		return "", context.Cause(c.Ctx)
+	}
+}
+
+// ask is request.Ask for a function that can fail.
+func ask[T any](c *request.Call, find func(*loop.Loop) (T, error)) (found T, err error) {
+	var failure error
+	if err = c.Read(func(l *loop.Loop) { found, failure = find(l) }); err != nil {
+		return found, err
+	}
+	return found, failure
+}
+
+func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
+	timeout := time.NewTimer(min(r.Wait, maxWait))
+	defer timeout.Stop()
+	for waits := r.Wait > 0; ; {
+		var changed <-chan struct{}
+		settled := false
+		all, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) {
+			m := machine(l)
+			if settled = r.Wait > 0 && m.Settled(r.Batches); waits && !settled {
+				changed = l.BatchesSettled.Next() // in the same turn, so that no change is missed
+				return nil, nil
+			}
+			return m.List(l.Machine, r.Batches)
+		})
+		if settled && err == nil { // a script must not learn of an outcome that a crash could undo
+			_, _ = awaitSync(c) // a closing scheduler syncs too
+		}
+		if changed == nil {
+			return all, err
+		}
+		select {
+		case <-changed:
+		case <-timeout.C:
+			waits = false
+		case <-c.Ctx.Done():
+			return nil, context.Cause(c.Ctx)
+		}
+	}
+}
+
+func tasks(c *request.Call, r batch.TasksRequest) (batch.TasksPage, error) {
+	var number int64
+	var s *store.Store
+	page, err := ask(c, func(l *loop.Loop) (page batch.TasksPage, err error) {
+		s = l.BatchStore
+		page, number, err = machine(l).Tasks(l.Machine, r)
+		return page, err
+	})
+	if err != nil || !r.Output || len(page.Tasks) == 0 {
+		return page, err
+	}
+	if _, err = awaitSync(c); err == nil {
+		s.ReadOutput(number, &page)
+	}
+	return page, err
+}
+
+// live asks a task's worker for its output. A worker that does not respond counts as not
+// running the task, since its outcome or its loss will follow.
+func live(c *request.Call, r batch.LiveRequest) (out wire.LiveOutput, err error) {
+	var key wire.Key
+	address, err := ask(c, func(l *loop.Loop) (address string, err error) {
+		key, err = machine(l).ActiveKey(r.Batch, r.Index)
+		return l.Machine.CurrentRun(key).Worker, err
+	})
+	if address == "" || err != nil {
+		return out, err
+	}
+	m, err := wire.NewRequest(wire.LiveOutputOp, "key", wire.Opaque{Raw: []byte(key)}, "stdout", r.Stdout, "stderr", r.Stderr)
+	if err != nil {
+		return out, err
+	}
+	ctx, stop := context.WithTimeout(c.Ctx, 5*time.Second)
+	defer stop()
+	if err := c.Peers.Call(ctx, address, m, &out); err != nil {
+		c.Log.Debug("failed to get a task's output from its worker", "key", key, "worker", address, "error", err)
+		return wire.LiveOutput{}, nil
+	}
+	return out, nil
+}
