@@ -99,15 +99,7 @@ func isLocalVariable(name string) bool {
 	// These are intended for the user's other jobs.
 	case "SBATCH_ARRAY_INX", "SBATCH_ERROR", "SBATCH_GET_USER_ENV", "SBATCH_INPUT", "SBATCH_SIGNAL", "SBATCH_WAIT":
 		return true
-	case "HOSTNAME", "TMPDIR", "TMP", "TEMP", "XDG_RUNTIME_DIR", "DBUS_SESSION_BUS_ADDRESS", "DISPLAY", "WAYLAND_DISPLAY", "XAUTHORITY",
-		"TMUX", "TMUX_PANE", "STY", "NOTIFY_SOCKET", "JOURNAL_STREAM", "INVOCATION_ID":
-		return true
 	}
 	// If this program itself runs in a job, that job's variables would affect the new ones.
-	for _, prefix := range []string{"SLURM_", "SLURMD_", "XDG_SESSION_", "SSH_"} {
-		if strings.HasPrefix(name, prefix) {
-			return true
-		}
-	}
-	return false
+	return process.IsLocalVariable(name)
 }

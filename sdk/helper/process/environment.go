@@ -38,6 +38,17 @@ func FullEnvironment(parent []string, own map[string]string) []string {
 	return build(parent, own, func(string) bool { return true })
 }
 
+// IsLocalVariable reports whether an environment variable describes this machine, login
+// session or Slurm job, and would be wrong for a process that runs elsewhere or later.
+func IsLocalVariable(name string) bool {
+	switch name {
+	case "HOSTNAME", "TMPDIR", "TMP", "TEMP", "XDG_RUNTIME_DIR", "DBUS_SESSION_BUS_ADDRESS", "DISPLAY", "WAYLAND_DISPLAY", "XAUTHORITY",
+		"TMUX", "TMUX_PANE", "STY", "NOTIFY_SOCKET", "JOURNAL_STREAM", "INVOCATION_ID":
+		return true
+	}
+	return slices.ContainsFunc([]string{"SLURM_", "SLURMD_", "XDG_SESSION_", "SSH_"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
+
 // WithDefaults returns environ with any missing variables added from sets. Earlier sets
 // take precedence.
 func WithDefaults(environ []string, sets ...map[string]string) []string {
