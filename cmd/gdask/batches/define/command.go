@@ -1,0 +1,192 @@
+package define
+
+import (
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/helper/placeholder"
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/secrets"
+)
+
+// commandSpec defines a template of a command.Spec.
+func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (err error) {
+	d.identify("command", args...)
+	d.identify("--shell", fmt.Sprint(f.shell))
+	d.Request.Environment = inherited(in.Environ)
+	env := f.variables(d, p, in.Environ)
+	var argv []any
+	if f.shell {
+		d.Request.Label, d.Request.Command = "sh", strings.Join(args, " ")
+		argv = []any{"/bin/sh", "-c", rewriteScript(p, d.Request.Command, env)}
+	} else {
+		d.Request.Label = filepath.Base(args[0])
+		for i, arg := range args {
+			t := p.parse(arg)
+			if argv = append(argv, specValue(t)); len(t.Parts) > 1 && isScript(args, i) && p.requireIntegers(t.Parts) != nil {
+				p.warnf("the shell will parse each item as part of %s; use --shell to pass items unchanged", quote(arg))
+			}
+		}
+	}
+	dir := p.parse(f.dir)
+	if f.dir == "" && in.Dir != "" {
+		dir.Parts = []placeholder.Part{{Text: in.Dir}}
+	} else if in.Dir != "" {
+		dir = placeholder.Template{Type: placeholder.Path, Parts: slices.Insert(dir.Parts, 0, placeholder.Part{Text: in.Dir + "/"})}
+	}
+	d.identify("directory", filepath.Clean(in.path(f.dir)))
+	spec, files := map[string]any{"args": argv, "dir": specValue(dir), "env": env}, map[string]placeholder.Template{}
+	for stream, name := range map[string]string{"stdin": f.stdin, "stdout": f.stdout, "stderr": f.stderr} {
+		if d.identify("--"+stream, name); name == "-" {
+			return usagef("--%s must name a file, because tasks are not connected to this terminal", stream)
+		} else if name != "" {
+			files[stream] = p.parse(name)
+			spec[stream] = specValue(files[stream])
+		}
+	}
+	if err := checkFiles(p.items, dir, files); err != nil {
+		return &UsageError{err}
+	}
+	d.Request.Spec, err = msgp.AppendIntf(nil, spec)
+	return err
+}
+
+// variables returns the variables of --env.
+func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string]any {
+	env, given := map[string]any{}, map[string]string{}
+	for _, entry := range f.env {
+		name, value, ok := strings.Cut(entry, "=")
+		if name == "" || strings.ContainsAny(name, "{} ") || name == placeholder.Mark {
+			p.failf("invalid --env name %q; use NAME=VALUE, with placeholders only in the value", name)
+		} else if ok {
+			env[name] = specValue(p.parse(value))
+		} else if i := slices.IndexFunc(environ, func(kv string) bool { return strings.HasPrefix(kv, name+"=") }); i >= 0 {
+			env[name], entry = environ[i][len(name)+1:], environ[i]
+		} else {
+			p.failf("--env %s: the environment variable is not set; export it, or use %[1]s=VALUE", name)
+		}
+		given[name] = entry
+	}
+	d.identify("--env", slices.Sorted(maps.Values(given))...)
+	return env
+}
+
+// workerVariable matches the variables that belong to gdask, to a shell, or to the job and
+// devices of a process. A task must see the worker's values, if any.
+var workerVariable = regexp.MustCompile(`^(_?GDASK|SLURM|PBS|LSB|PMIX?|OMPI_COMM_WORLD|KUBERNETES_(SERVICE|PORT))_|_VISIBLE_DEVICES$|` +
+	`^(GPU_DEVICE_ORDINAL|ZE_AFFINITY_MASK|KUBERNETES_PORT|KRB5CCNAME|PWD|OLDPWD|SHLVL|_)$`)
+
+// inherited returns the submitter's environment variables that tasks receive.
+func inherited(environ []string) (encoded []byte) {
+	for _, kv := range process.FullEnvironment(environ, nil) {
+		name, _, _ := strings.Cut(kv, "=")
+		key, isDask := strings.CutPrefix(strings.ReplaceAll(strings.ToLower(name), "__", "."), "dask_")
+		if !process.IsLocalVariable(name) && !workerVariable.MatchString(name) && (!isDask || !secrets.IsSecret(key)) {
+			encoded = append(append(encoded, kv...), 0)
+		}
+	}
+	return encoded
+}
+
+// checkFiles returns an error if a task would overwrite a file that another task writes, or
+// that any task reads.
+func checkFiles(it *items, dir placeholder.Template, files map[string]placeholder.Template) error {
+	if len(files) == 0 {
+		return nil
+	}
+	type use struct {
+		index int32
+		reads bool
+	}
+	seed, users := maphash.MakeSeed(), map[uint64]use{} // the names themselves would double the memory
+	streams := slices.Sorted(maps.Keys(files))
+	return it.each(func(index int, fields []string) error {
+		for _, stream := range streams {
+			name := expand(files[stream], index, fields)
+			if name == "" {
+				return errors.New("the file name for --" + stream + " is empty")
+			}
+			full := filepath.Clean(Input{Dir: expand(dir, index, fields)}.path(name))
+			key, now := maphash.String(seed, full), use{int32(index), stream == "stdin"}
+			switch before, ok := users[key]; {
+			case full == "/dev/null" || now.reads && len(files) == 1:
+			case !ok:
+				users[key] = now
+			case before.reads != now.reads:
+				return fmt.Errorf("%q is a task's --stdin, and would be overwritten with output; choose another name", name)
+			case !now.reads && before != now:
+				return fmt.Errorf("--%s %q would overwrite the output of task %d; add {#} to the name", stream, name, before.index)
+			}
+		}
+		return nil
+	})
+}
+
+// commandLine formats a command's spec for a POSIX shell.
+func commandLine(spec map[string]any, showDir bool) string {
+	var words []string
+	env, _ := spec["env"].(map[string]any)
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		words = append(words, name+"="+quote(fmt.Sprint(env[name])))
+	}
+	args, _ := spec["args"].([]any)
+	for i, arg := range args {
+		word := quote(fmt.Sprint(arg))
+		if i == 0 && strings.Contains(word, "=") { // not an assignment
+			word = "''" + word
+		}
+		words = append(words, word)
+	}
+	for _, r := range [][2]string{{"stdin", "<"}, {"stdout", ">"}, {"stderr", "2>"}} {
+		if name, ok := spec[r[0]].(string); ok && r[0] == "stderr" && name == spec["stdout"] {
+			words = append(words, "2>&1")
+		} else if ok {
+			words = append(words, r[1]+quote(name))
+		}
+	}
+	if showDir {
+		return fmt.Sprintf("(cd %s && %s)", quote(fmt.Sprint(spec["dir"])), strings.Join(words, " "))
+	}
+	return strings.Join(words, " ")
+}
+
+var plainWord = regexp.MustCompile(`^(?:[\w=/.,:%+@-]|\{[\w/.#]*\})+$`)
+
+// quote quotes text as one word for a POSIX shell. Bytes that a terminal would not display
+// are written with printf, because not every shell has $'...'.
+func quote(text string) string {
+	if plainWord.MatchString(text) && !strings.Contains(text, "..") {
+		return text
+	}
+	var b strings.Builder
+	for char := range strings.SplitSeq(text, "") {
+		switch {
+		case char == "'":
+			b.WriteString(`'\''`)
+		case char == "\n" || safetext.Line(char) == char:
+			b.WriteString(char)
+		default:
+			for _, c := range []byte(char) {
+				fmt.Fprintf(&b, `'"$(printf '\%03o')"'`, c)
+			}
+		}
+	}
+	return "'" + b.String() + "'"
+}
+
+func quoteAll(words []string) string {
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		quoted[i] = quote(word)
+	}
+	return strings.Join(quoted, " ")
+}

@@ -1,0 +1,149 @@
+// Package define turns the flags and arguments of gdask submit into the definition of a batch.
+package define
+
+import (
+	"bufio"
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/placeholder"
+	"github.com/gdask/gdask/sdk/helper/safetext"
+)
+
+// Input is what a definition depends on, apart from flags and arguments.
+type Input struct {
+	Stdin   io.Reader
+	Environ []string
+	Dir     string // the submitter's working directory, as an absolute path
+	Schema  []byte // JSON Schema of the runtime, if known
+}
+
+func (in Input) path(name string) string {
+	if filepath.IsAbs(name) || in.Dir == "" {
+		return name
+	}
+	return in.Dir + "/" + name // filepath.Join would resolve "..", which is wrong after a symbolic link
+}
+
+// A Definition is a batch that is ready to be submitted.
+type Definition struct {
+	Request  batch.SubmitRequest
+	Tasks    int
+	Warnings []string // likely mistakes, to show to the user
+
+	items   *items
+	showDir bool
+}
+
+// Define reads the items and defines the batch. args are the arguments after "--".
+func (f *Flags) Define(args []string, in Input) (*Definition, error) {
+	if err := f.check(); err != nil {
+		return nil, err
+	}
+	d := &Definition{showDir: f.dir != "", Request: batch.SubmitRequest{
+		ID: rand.Text(), Name: f.name, Runtime: f.Runtime, After: f.after, Command: quoteAll(args), Identity: map[string]string{},
+	}}
+	if err := f.options(&d.Request.Options); err != nil {
+		return nil, err
+	}
+	defineSpec := f.runtimeSpec
+	if f.Runtime == command.Runtime {
+		if defineSpec = f.commandSpec; len(args) == 0 || args[0] == "" {
+			return nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}")
+		}
+	}
+	var err error
+	if d.items, err = f.readItems(in); err != nil {
+		return nil, err
+	}
+	d.Request.Items, d.Tasks = d.items.Items, d.items.Count
+	p := &parser{items: d.items, used: map[int]bool{}}
+	if err := cmp.Or(defineSpec(d, p, args, in), p.finish()); err != nil {
+		return nil, cmp.Or(p.err, err)
+	}
+	d.Warnings = p.warnings
+	d.identify("runtime", f.Runtime)
+	d.identify("column names", d.items.names...)
+	d.identify("--after", slices.Compact(slices.Sorted(slices.Values(f.after)))...)
+	return d, nil
+}
+
+func (f *Flags) check() error {
+	var sources []string
+	for _, name := range []string{"array", "each-line", "csv", "name", "runtime", "dir", "stdin", "stdout", "stderr", "env", "shell", "after"} {
+		switch flag := f.set.Lookup(name); {
+		case !flag.Changed:
+		case flag.Value.String() == "" || name == "after" && (len(f.after) == 0 || slices.Contains(f.after, "")): // probably an unset shell variable
+			return usagef("--%s is empty; give it a value or omit it", name)
+		case name == "array" || name == "each-line" || name == "csv":
+			sources = append(sources, name)
+		case f.Runtime != command.Runtime && name != "name" && name != "runtime" && name != "after":
+			return usagef("--%s applies only to commands, not to runtime %s", name, f.Runtime)
+		}
+	}
+	switch {
+	case len(sources) > 1:
+		return usagef("--%s and --%s cannot be combined; for several values per task, use --csv alone", sources[0], sources[1])
+	case f.null && f.eachLine == "":
+		return usagef("--null requires --each-line")
+	case f.Runtime == "go" || f.Runtime == "python":
+		return usagef("runtime %s runs functions, which only programs can submit; to run a program, omit --runtime", f.Runtime)
+	}
+	if err := batch.CheckName(f.name); f.name != "" && err != nil {
+		return &UsageError{err}
+	}
+	return nil
+}
+
+// identify records a part of the definition that must not change when the batch is resumed.
+func (d *Definition) identify(part string, values ...string) {
+	h := sha256.New()
+	for _, v := range values {
+		_, _ = fmt.Fprintf(h, "%d:%s", len(v), v)
+	}
+	d.Request.Identity[part] = fmt.Sprintf("%x", h.Sum(nil)[:16])
+}
+
+// DryRun prints a shell command for each task, or the spec as JSON for other runtimes. With
+// asJSON, it prints a JSON object on a line for each task.
+func (d *Definition) DryRun(w io.Writer, asJSON bool) error {
+	out := bufio.NewWriter(w)
+	encoder := json.NewEncoder(safetext.NewWriter(out))
+	encoder.SetEscapeHTML(false)
+	for index := 1; index <= d.Tasks; index++ {
+		filled, err := placeholder.Fill(d.Request.Spec, index, d.items.Row(index))
+		if err != nil {
+			return err
+		}
+		spec, _, err := msgp.ReadMapStrIntfBytes(filled, nil)
+		if err != nil {
+			return err
+		}
+		task := map[string]any{"index": index, "spec": spec}
+		if d.Request.Runtime == command.Runtime {
+			task["command"] = commandLine(spec, d.showDir)
+		}
+		switch {
+		case asJSON:
+			err = encoder.Encode(task)
+		case d.Request.Runtime == command.Runtime:
+			_, err = fmt.Fprintln(out, task["command"])
+		default:
+			err = encoder.Encode(spec)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return out.Flush()
+}

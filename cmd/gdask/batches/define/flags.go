@@ -1,0 +1,135 @@
+package define
+
+import (
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/gdask/gdask/cmd/gdask/flagvalue"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A UsageError is a mistake in the flags or arguments, as opposed to one in an input file.
+type UsageError struct{ Err error }
+
+func (e *UsageError) Error() string { return e.Err.Error() }
+func (e *UsageError) Unwrap() error { return e.Err }
+
+func usagef(format string, args ...any) error { return &UsageError{fmt.Errorf(format, args...)} }
+
+// Flags holds the flags of gdask submit that define a batch.
+type Flags struct {
+	Runtime string
+	DryRun  bool
+
+	set                        *pflag.FlagSet
+	name, array, eachLine, csv string
+	dir, stdin, stdout, stderr string
+	null, shell                bool
+	env, after                 []string
+	options                    func(*batch.Options) error
+}
+
+// AddTo adds the flags to set. It must be called before Define.
+func (f *Flags) AddTo(set *pflag.FlagSet) {
+	f.set = set
+	set.StringVar(&f.array, "array", "", "run a task for each number in these `ranges`, such as 1-100, 0-100:5 or 1,5,7-9")
+	set.StringVar(&f.eachLine, "each-line", "", "run a task for each line of this `file`; - is standard input")
+	set.BoolVarP(&f.null, "null", "0", false, "the items of --each-line end with NUL, as from find -print0")
+	set.StringVar(&f.csv, "csv", "", "run a task for each row of this `file`, whose first row names the columns; - is standard input")
+	set.StringVar(&f.name, "name", "", "`name` of the batch; submitting the same batch again resumes it")
+	set.StringSliceVar(&f.after, "after", nil, "start when this `batch` has succeeded (repeatable)")
+	flagvalue.BoolVar(set, &f.DryRun, "dry-run", false, "print the commands instead of submitting them")
+	flagvalue.BoolVar(set, &f.shell, "shell", false, "run the command as a /bin/sh script; the shell does not parse the values of placeholders")
+	set.StringArrayVar(&f.env, "env", nil, "set an environment variable, as `NAME=VALUE`, or pass one on, as NAME (repeatable)")
+	set.StringVar(&f.dir, "dir", "", "working `directory` of the tasks (default the current one)")
+	set.StringVar(&f.stdin, "stdin", "", "`file` that a task reads as standard input")
+	set.StringVar(&f.stdout, "stdout", "", "`file` that receives a task's standard output, such as logs/{#}.out (default kept by the scheduler)")
+	set.StringVar(&f.stderr, "stderr", "", "`file` that receives a task's standard error (default kept by the scheduler)")
+	set.StringVar(&f.Runtime, "runtime", command.Runtime, "`name` of the runtime; other runtimes take FIELD=VALUE arguments, which --help then lists")
+	f.options = AddOptionFlags(set)
+}
+
+// AddOptionFlags adds the flags for a batch's options to set. The returned function changes
+// only the options whose flags were given.
+func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
+	var given batch.Options
+	flagvalue.IntVar(set, &given.Threads, "threads", "", 0, "threads that each task occupies (default 1)")
+	memory := set.String("memory", "", "memory to reserve for each task, as a `size` such as 4GiB; not enforced")
+	resources := set.StringArray("resources", nil, "resource `amounts` that each task needs, such as \"GPU=1 licenses=2\"")
+	flagvalue.DurationVar(set, &given.TimeLimit, "time-limit", 0, "kill a task that runs longer than this, such as 30m")
+	priority := set.String("priority", "", "tasks with a higher `number` run first (default 0)")
+	flagvalue.IntVar(set, &given.Limit, "limit", "", 0, "run at most this many tasks at a time")
+	flagvalue.IntVar(set, &given.Retries, "retries", "", 0, "run a failed task again up to this many times")
+	flagvalue.IntVar(set, &given.MaxFailures, "max-failures", "", 0, "cancel the rest of the batch once this many tasks have failed")
+	return func(o *batch.Options) (first error) {
+		set.VisitAll(func(flag *pflag.Flag) {
+			if !flag.Changed || first != nil {
+				return
+			}
+			var err error
+			switch flag.Name {
+			case "threads":
+				o.Threads, err = given.Threads, atLeast(given.Threads, 1)
+			case "limit":
+				o.Limit, err = given.Limit, atLeast(given.Limit, 0)
+			case "retries":
+				o.Retries, err = given.Retries, atLeast(given.Retries, 0)
+			case "max-failures":
+				o.MaxFailures, err = given.MaxFailures, atLeast(given.MaxFailures, 0)
+			case "time-limit":
+				o.TimeLimit = given.TimeLimit
+			case "priority":
+				o.Priority, err = finite(*priority)
+			case "resources":
+				o.Resources, err = parseResources(strings.Join(*resources, " "))
+			case "memory":
+				// Slurm reads a bare number as megabytes, and gdask as bytes.
+				if o.Memory, err = units.ParseBytes(*memory); err == nil && o.Memory > 0 && o.Memory < 1e6 {
+					err = fmt.Errorf("%s is less than 1 MB; use a unit, as in 512MiB", units.Count(int(o.Memory), "byte"))
+				}
+			}
+			if err != nil {
+				first = usagef("invalid --%s: %w", flag.Name, err)
+			}
+		})
+		return first
+	}
+}
+
+func atLeast(n, least int) error {
+	if n < least {
+		return fmt.Errorf("got %d, but it must be at least %d", n, least)
+	}
+	return nil
+}
+
+func finite(text string) (float64, error) {
+	n, err := units.ParseNumber(text)
+	if err == nil && (math.IsInf(n, 0) || math.IsNaN(n)) {
+		err = fmt.Errorf("%q is not a finite number", text)
+	}
+	return n, err
+}
+
+func parseResources(text string) (map[string]float64, error) {
+	all := map[string]float64{}
+	for pair := range strings.FieldsSeq(strings.ReplaceAll(text, ",", " ")) {
+		name, amount, _ := strings.Cut(pair, "=")
+		n, err := finite(amount)
+		switch {
+		case err != nil || name == "" || n < 0:
+			return nil, fmt.Errorf("%q is not NAME=AMOUNT with an amount of at least 0, such as GPU=1", pair)
+		case name == wire.ThreadsResource || name == wire.MemoryResource:
+			return nil, fmt.Errorf("%s is reserved; use --threads or --memory", name)
+		case n > 0:
+			all[name] = n
+		}
+	}
+	return all, nil
+}
