@@ -17,8 +17,6 @@ import (
 const (
 	saveOutcomesTimeout = 2 * time.Second      // for the scheduler to save a stopping worker's outcomes
 	maxReportDelay      = 8 * time.Millisecond // see heldReports
-	signalGrace         = time.Second          // see checkTerminated
-	terminatedExitCode  = 128 + 15             // SIGTERM
 )
 
 // heldReports groups the reports of short batch tasks, because waking the scheduler costs a
@@ -65,24 +63,6 @@ func (h *heldReports) drop() {
 func isUrgent(m wire.Msg) bool {
 	f, ok := m.(*wire.TaskFinished)
 	return !ok || f.Outcome == nil || f.Outcome.Stop-f.Outcome.Start > maxReportDelay.Seconds()
-}
-
-// checkTerminated reschedules a batch task that was terminated together with its worker.
-// Slurm and systemd signal all processes of a job, and the command may exit before the
-// worker has reacted. It is called in the task's slot.
-func (w *Worker) checkTerminated(d *state.Done) {
-	if d.Outcome == nil || d.Outcome.ExitCode != terminatedExitCode || d.Outcome.Interrupted {
-		return
-	}
-	ctx, cancel := context.WithTimeout(w.ctx, signalGrace)
-	defer cancel()
-	status, changed := w.StatusChange()
-	for !isLeaving(status) && waitFor(ctx, changed) {
-		status, changed = w.StatusChange()
-	}
-	if isLeaving(status) {
-		d.Failure, d.Reschedule = nil, true
-	}
 }
 
 // liveOutput handles wire.LiveOutputOp.

@@ -71,7 +71,7 @@ func encoded(value any) runFunc {
 
 func untilCancelled(ctx context.Context, _ *exec.Run) (any, error) {
 	<-ctx.Done()
-	return nil, &command.Error{ExitCode: 143, Status: "signal TERM"}
+	return nil, ctx.Err()
 }
 
 func TestOutcomesOfBatchTasks(t *testing.T) {
@@ -174,7 +174,7 @@ func TestOnlyTheSchedulersCancellationYieldsAnOutcome(t *testing.T) {
 		ss.Send(batchTask(1), batchTask(2))
 		synctest.Wait()
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{batchTask(1).Key}})
-		if o := fakescheduler.Receive[*wire.Outcome](ss); !o.Interrupted || o.Task.Index != 1 {
+		if o := fakescheduler.Receive[*wire.Outcome](ss); !o.Interrupted || o.Task.Index != 1 || o.Status != "cancelled" || o.Stderr.Size > 0 {
 			t.Errorf("got %+v", o)
 		}
 		synctest.Wait()
@@ -283,18 +283,4 @@ func TestReportsWaitOnlyWhileTheQueueIsLong(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestACommandThatIsTerminatedWithItsWorkerDoesNotFail(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, w, ss := startBatchWorker(t, Settings{}, printing("", nil, &command.Error{ExitCode: 143, Status: "signal TERM"}))
-		ss.Send(batchTask(1))
-		if o := nextOutcome(ss); o.Status != "signal TERM" {
-			t.Errorf("got %+v", o)
-		}
-		ss.Send(batchTask(2))
-		synctest.Wait()
-		w.setStatus("closing_gracefully")
-		fakescheduler.Receive[*wire.Reschedule](ss)
-	})
 }

@@ -119,9 +119,6 @@ func (w *Worker) sampleMemory() *state.MemorySample {
 // postFromExecutor posts the executor's events, and adds a memory sample for tasks
 // that may have allocated much. It runs in the task's slot, before the slot's next task.
 func (w *Worker) postFromExecutor(event state.Event) {
-	if d, ok := event.(*state.Done); ok {
-		w.checkTerminated(d)
-	}
 	if w.settings.MemoryLimit > 0 {
 		w.addSamples(event)
 	}

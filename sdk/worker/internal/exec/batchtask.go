@@ -118,7 +118,11 @@ func (r *Run) addOutcome(d *state.Done, err error) {
 	if f := d.Failure; f != nil {
 		o.Interrupted = errors.Is(r.ctx.Err(), context.Canceled)
 		known := r.commandError(err)
-		if known.Status == "" {
+		switch {
+		case known.Status != "":
+		case o.Interrupted:
+			known = command.Error{ExitCode: 1, Status: "cancelled"}
+		default:
 			known = command.Error{ExitCode: 1, Status: "error", Detail: f.Text}
 			b.stderr.writeLine([]byte(f.Text + "\n" + f.TracebackText))
 		}
