@@ -51,7 +51,7 @@ func (f *Flags) readItems(in Input) (*items, error) {
 			return nil, fmt.Errorf("%s, %w", it.source, err)
 		}
 	}
-	it.ItemList, err = all.List()
+	it.ItemList, err = batch.ListItems(all)
 	return it, err
 }
 
