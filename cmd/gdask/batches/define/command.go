@@ -1,7 +1,6 @@
 package define
 
 import (
-	"errors"
 	"fmt"
 	"hash/maphash"
 	"maps"
@@ -15,7 +14,6 @@ import (
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/safetext"
-	"github.com/gdask/gdask/sdk/helper/secrets"
 )
 
 // commandSpec defines a template of a command.Spec.
@@ -60,13 +58,15 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	return err
 }
 
+var variableSyntax = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+
 // variables returns the variables of --env.
 func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string]any {
 	env, given := map[string]any{}, map[string]string{}
 	for _, entry := range f.env {
 		name, value, ok := strings.Cut(entry, "=")
-		if name == "" || strings.ContainsAny(name, "{} ") || name == placeholder.Mark {
-			p.failf("invalid --env name %q; use NAME=VALUE, with placeholders only in the value", name)
+		if !variableSyntax.MatchString(name) || name == placeholder.Mark {
+			p.failf("invalid --env name %q; use NAME=VALUE, with letters, digits and underscores in the name", name)
 		} else if ok {
 			env[name] = specValue(p.parse(value))
 		} else if i := slices.IndexFunc(environ, func(kv string) bool { return strings.HasPrefix(kv, name+"=") }); i >= 0 {
@@ -82,15 +82,14 @@ func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string
 
 // workerVariable matches the variables that belong to gdask, to a shell, or to the job and
 // devices of a process. A task must see the worker's values, if any.
-var workerVariable = regexp.MustCompile(`^(_?GDASK|SLURM|PBS|LSB|PMIX?|OMPI_COMM_WORLD|KUBERNETES_(SERVICE|PORT))_|_VISIBLE_DEVICES$|` +
-	`^(GPU_DEVICE_ORDINAL|ZE_AFFINITY_MASK|KUBERNETES_PORT|KRB5CCNAME|PWD|OLDPWD|SHLVL|_)$`)
+var workerVariable = regexp.MustCompile(`^(_?GDASK|DASK_DISTRIBUTED__COMM__TLS|SLURM|PBS|LSB|PMIX?|OMPI_COMM_WORLD|KUBERNETES_(SERVICE|PORT))_|_VISIBLE_DEVICES$|` +
+	`^(DASK_INTERNAL_INHERIT_CONFIG|GPU_DEVICE_ORDINAL|ZE_AFFINITY_MASK|KUBERNETES_PORT|KRB5CCNAME|PWD|OLDPWD|SHLVL|_)$`)
 
 // inherited returns the submitter's environment variables that tasks receive.
 func inherited(environ []string) (encoded []byte) {
 	for _, kv := range process.FullEnvironment(environ, nil) {
 		name, _, _ := strings.Cut(kv, "=")
-		key, isDask := strings.CutPrefix(strings.ReplaceAll(strings.ToLower(name), "__", "."), "dask_")
-		if !process.IsLocalVariable(name) && !workerVariable.MatchString(name) && (!isDask || !secrets.IsSecret(key)) {
+		if !process.IsLocalVariable(name) && !workerVariable.MatchString(name) {
 			encoded = append(append(encoded, kv...), 0)
 		}
 	}
@@ -113,12 +112,12 @@ func checkFiles(it *items, dir placeholder.Template, files map[string]placeholde
 		for _, stream := range streams {
 			name := expand(files[stream], index, fields)
 			if name == "" {
-				return errors.New("the file name for --" + stream + " is empty")
+				return fmt.Errorf("the file name for --%s is empty", stream)
 			}
 			full := filepath.Clean(Input{Dir: expand(dir, index, fields)}.path(name))
 			key, now := maphash.String(seed, full), use{int32(index), stream == "stdin"}
 			switch before, ok := users[key]; {
-			case full == "/dev/null" || now.reads && len(files) == 1:
+			case full == "/dev/null" || full == "/dev/stdout" || full == "/dev/stderr" || now.reads && len(files) == 1:
 			case !ok:
 				users[key] = now
 			case before.reads != now.reads:
@@ -159,12 +158,12 @@ func commandLine(spec map[string]any, showDir bool) string {
 	return strings.Join(words, " ")
 }
 
-var plainWord = regexp.MustCompile(`^(?:[\w=/.,:%+@-]|\{[\w/.#]*\})+$`)
+var plainWord = regexp.MustCompile(`^(?:[\w=/.,:%+@-]|\{[\w/#]*\.?\})+$`)
 
 // quote quotes text as one word for a POSIX shell. Bytes that a terminal would not display
 // are written with printf, because not every shell has $'...'.
 func quote(text string) string {
-	if plainWord.MatchString(text) && !strings.Contains(text, "..") {
+	if plainWord.MatchString(text) {
 		return text
 	}
 	var b strings.Builder

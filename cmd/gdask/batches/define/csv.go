@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/units"
 )
 
 var (
@@ -23,6 +24,9 @@ var (
 
 // parseCSV uses the delimiter that occurs in the header. If several do, exactly one must fit all rows.
 func (it *items) parseCSV(data []byte) (batch.Items, error) {
+	if doubled := []byte("\r\r\n"); bytes.Contains(data, doubled) { // a common mistake with Python's csv module on Windows
+		data = bytes.ReplaceAll(data, doubled, doubled[1:])
+	}
 	quoted := false
 	for i, c := range data { // encoding/csv does not accept CR as a line ending
 		if c == '"' {
@@ -123,7 +127,8 @@ func (t *table) setHeader(record []string) error {
 
 func (t *table) addRow(record []string, line int) error {
 	if len(record) != len(t.header) {
-		return fmt.Errorf("the row has %d fields, but the header has %d; fields that contain %q must be quoted", len(record), len(t.header), t.delimiter)
+		return fmt.Errorf("the row has %s, but the header has %d; fields that contain %q must be quoted",
+			units.Count(len(record), "field"), len(t.header), t.delimiter)
 	}
 	for i, field := range record {
 		switch {

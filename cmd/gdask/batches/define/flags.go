@@ -11,7 +11,6 @@ import (
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/units"
-	"github.com/gdask/gdask/sdk/wire"
 )
 
 // A UsageError is a mistake in the flags or arguments, as opposed to one in an input file.
@@ -125,8 +124,8 @@ func parseResources(text string) (map[string]float64, error) {
 		switch {
 		case err != nil || name == "" || n < 0:
 			return nil, fmt.Errorf("%q is not NAME=AMOUNT with an amount of at least 0, such as GPU=1", pair)
-		case name == wire.ThreadsResource || name == wire.MemoryResource:
-			return nil, fmt.Errorf("%s is reserved; use --threads or --memory", name)
+		case strings.HasPrefix(name, "gdask-"):
+			return nil, fmt.Errorf("%s is reserved; use --threads, --memory or --time-limit", name)
 		case n > 0:
 			all[name] = n
 		}

@@ -81,7 +81,9 @@ func (f *Flags) runtimeSpec(d *Definition, p *parser, args []string, in Input) e
 
 func buildSpec(d *Definition, p *parser, args []string, in Input) (err error) {
 	var s schema
-	_ = json.Unmarshal(in.Schema, &s) // without a schema, only the worker checks the spec
+	if json.Unmarshal(in.Schema, &s) != nil {
+		p.warnf("no schema is known for runtime %s, so values that are valid JSON are sent as JSON, and only workers check them", d.Request.Runtime)
+	}
 	spec, identity := map[string]any{}, []string{}
 	for _, arg := range args {
 		name, text, ok := strings.Cut(arg, "=")

@@ -295,6 +295,9 @@ func (s *script) checkCommand(words []string, values [][]placeholder.Part, neste
 
 // isScript reports whether words[i] is the script in a command such as sh -c SCRIPT.
 func isScript(words []string, i int) bool {
+	if i > 0 && words[i-1] == "--" {
+		i--
+	}
 	return i > 1 && scriptOption.MatchString(words[i-1]) &&
 		slices.ContainsFunc(words[:i-1], func(word string) bool { return shellName.MatchString(path.Base(word)) })
 }

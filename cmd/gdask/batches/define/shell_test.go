@@ -1,0 +1,82 @@
+//go:build unix
+
+package define
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// runDry runs the commands that --dry-run prints, with shell in place of /bin/sh.
+func runDry(t *testing.T, d *Definition, shell string) string {
+	t.Helper()
+	var commands strings.Builder
+	if err := d.DryRun(&commands, false); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(commands.String(), "/bin/sh -c", shell+" -c"))
+	out, _ := cmd.CombinedOutput() // the caller compares the output, which includes any error
+	return string(out)
+}
+
+func shells() []string {
+	if _, err := exec.LookPath("bash"); err != nil {
+		return []string{"sh"}
+	}
+	return []string{"sh", "bash"}
+}
+
+func TestShellPassesItemsUnchanged(t *testing.T) {
+	items := []string{" a  b ", `it's "x" \ \\n`, "$(echo no) `echo no` $HOME; echo no", "*", "-n\nE\nx", "\xff\x1b\t{} é"}
+	for script, want := range map[string]string{ // @ is the item, and each argument is printed in brackets
+		`p {} "{}" '{}' x{}y "x {}" 'x {}'`:                              "[@][@][@][x@y][x @][x @]",
+		`p "$(p {} "{}" '{}')"`:                                          "[[@][@][@]]",
+		"p \"`p {} \"{}\" '{}'`\"":                                       "[[@][@][@]]",
+		"x=`p {}`; (p \"$x\" {})":                                        "[[@]][@]",
+		`x={}; p "${x}" "${u:-"}"}" $u{} "$u{}"`:                         "[@][}][@][@]",
+		`p \{} "\{}" "\\{}" \${} "${}" '${}' "'"`:                        `[{}][\@][\@][$@][$@][$@][']`,
+		"p a#{} # it's {}\np {}":                                         "[a#@][@]",
+		"cat <<E; cat <<-'F'\n'{}' \"{}\" $(p {})\nE\n\tit's\n\tF\np {}": "'@' \"@\" [@]\nit's\n[@]",
+		`case {} in x) ;; *) p {};; esac`:                                "[@]",
+		`p $(( $(p {} | wc -c) * 0 << 1 )) {}`:                           "[0][@]",
+		`sh -c 'printf "[%s]" "$1"' sh {} 2>&1`:                          "[@]",
+	} {
+		d, err := define(strings.Join(items, "\x00"), "--each-line - -0 --shell", `p() { printf '[%s]' "$@"; }; `+script)
+		if err != nil {
+			t.Errorf("%s: %v", script, err)
+			continue
+		}
+		var all string
+		for _, item := range items {
+			all += strings.ReplaceAll(want, "@", item)
+		}
+		for _, shell := range shells() {
+			expect(t, shell+": "+script, runDry(t, d, shell), all)
+		}
+	}
+}
+
+func TestShellArithmetic(t *testing.T) {
+	d, err := define("-2\n10\n", "--each-line - --shell", `echo $((({} + {#}) * 2)) "$((1-{}))"`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, shell := range shells() {
+		expect(t, shell, runDry(t, d, shell), "-2 3\n24 -9\n")
+	}
+}
+
+func TestShellRefusals(t *testing.T) {
+	for _, script := range []string{
+		"echo $(({}))", `echo "$[{}]"`, "(({}))", "let x={}", "[[ a && {} -eq 1 ]]", "a[{}]=1", "echo >& {}",
+		"if x=1 eval echo '{}'; then :; fi", `echo $(env bash -ec "cat {}")`, "trap 'rm {}' EXIT", `sh -c -- "cat {}"`,
+	} {
+		expect(t, script, outcome(define("1\n010\n", "--each-line - --shell", script)), `usage: standard input, line 2: "010" is not a plain integer…`)
+	}
+	for _, script := range []string{
+		"echo ${x:-{}}", "echo $'{}'", `echo $'\'' {}`, "cat <<'E'\n{}\nE", "cat <<{}", "echo `echo \\`echo {}\\``", `echo "$(case a in a) echo {};; esac)"`,
+	} {
+		expect(t, script, outcome(define("1", "--each-line - --shell", script)), "usage: --shell cannot substitute {}…")
+	}
+}
