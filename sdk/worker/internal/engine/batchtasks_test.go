@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/placeholder"
 	"github.com/gdask/gdask/sdk/internal/runtimespec"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
@@ -283,4 +285,21 @@ func TestReportsWaitOnlyWhileTheQueueIsLong(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheSpecIsFilledInBeforeExecute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		echo := func(_ context.Context, r *exec.Run) (any, error) { return r.Spec().Text(), nil }
+		_, w, ss := startBatchWorker(t, Settings{Execute: echo}, nil)
+		template, _ := placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Field: 1}, {Text: "-"}, {}}}.MarshalMsg(nil)
+		good, bad := batchTask(4), batchTask(5)
+		good.RunSpec.Raw, good.Item.Fields, bad.RunSpec.Raw = template, []string{"item"}, template
+		w.post([]wire.Msg{good, bad}) // by reference, as from an in-process scheduler
+		if o := nextOutcome(ss); string(o.Stdout.Data) != "\"item-4\"\n" || !bytes.Equal(good.RunSpec.Raw, template) {
+			t.Errorf("stdout %q, shared spec %q", o.Stdout.Data, good.RunSpec.Raw)
+		}
+		if o := nextOutcome(ss); o.Status != "error" || !strings.HasPrefix(o.Detail, "cannot fill in") || o.Stdout.Size > 0 {
+			t.Errorf("got %+v", o)
+		}
+	})
 }
