@@ -381,7 +381,9 @@ func (p *placement) listInputsForGDask(t *task, w *worker, c *wire.ComputeTask) 
 }
 
 // maxPipelinedSeconds returns the longest mean duration for which tasks are pipelined.
-func (p *placement) maxPipelinedSeconds() float64 { return p.config.PipelineDuration.Seconds() / 2 }
+func (p *placement) maxPipelinedSeconds(t *task) float64 {
+	return p.config.PipelineDuration.Seconds() / 2 * t.pipelineScale()
+}
 
 // transfersInAdvance is the allowed ratio of transfer time to compute time in a worker's
 // pipeline. Transfers overlap with other tasks, and the more inputs a worker knows about,
@@ -390,15 +392,15 @@ const transfersInAdvance = 32
 
 // pipelineCost returns a task's contribution to a worker's pipeline, in seconds. The cost
 // is capped at PipelineDuration.
-func (p *placement) pipelineCost(e expectedTime) float64 {
-	return math.Min(float64(e.compute)+float64(e.transfer)/transfersInAdvance, p.config.PipelineDuration.Seconds())
+func (p *placement) pipelineCost(t *task, e expectedTime) float64 {
+	return math.Min(float64(e.compute)/t.pipelineScale()+float64(e.transfer)/transfersInAdvance, p.config.PipelineDuration.Seconds())
 }
 
 // canPipeline reports whether t can be sent ahead of time because tasks with its prefix
 // are known to be short.
 func (p *placement) canPipeline(t *task) bool {
 	stats := t.prefix
-	return p.config.PipelineDuration > 0 && stats.samples > 0 && stats.meanDuration <= p.maxPipelinedSeconds()
+	return p.config.PipelineDuration > 0 && stats.samples > 0 && stats.meanDuration <= p.maxPipelinedSeconds(t)
 }
 
 // hasPipelineRoom reports whether a worker with no free slot can accept pipelined tasks.
@@ -422,5 +424,5 @@ func (p *placement) fitsPipeline(w *worker, t *task, n, slots int) bool {
 	}
 	return (len(t.dependents) == 0 || !isStrict()) && p.hasPipelineRoom(w) && n < slots+stats.samples &&
 		float64(n+1)*stats.meanBytes <= float64(p.config.PipelineBytes) &&
-		w.pipelinedSeconds+stats.meanDuration <= float64(w.nthreads)*p.config.PipelineDuration.Seconds()
+		w.pipelinedSeconds+stats.meanDuration/t.pipelineScale() <= float64(w.nthreads)*p.config.PipelineDuration.Seconds()
 }

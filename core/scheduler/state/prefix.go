@@ -179,7 +179,7 @@ func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
 			continue
 		}
 		g.computeSeconds += d
-		p.addDuration(d, m.placement.maxPipelinedSeconds())
+		p.addDuration(d, m.placement.maxPipelinedSeconds(t))
 	}
 	p.finished++
 	p.results++

@@ -21,7 +21,7 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 		p.assumeDuration(t)
 	}
 	w.occupancy += expected.seconds()
-	w.pipelinedSeconds += p.pipelineCost(expected)
+	w.pipelinedSeconds += p.pipelineCost(t, expected)
 	w.useResources(t, 1)
 	if t.is(flagActor) {
 		w.actors++
@@ -67,7 +67,7 @@ func (m *Machine) removeProcessing(t *task) *worker {
 
 func (p *placement) removeOccupancy(t *task, w *worker) {
 	w.occupancy = max(w.occupancy-t.expected.seconds(), 0)
-	w.pipelinedSeconds = max(w.pipelinedSeconds-p.pipelineCost(t.expected), 0)
+	w.pipelinedSeconds = max(w.pipelinedSeconds-p.pipelineCost(t, t.expected), 0)
 	t.expected = expectedTime{}
 	p.countAssigned(t, -1)
 	t.clear(flagOvertaking | flagOvertakingShort)
@@ -77,7 +77,7 @@ func (p *placement) removeOccupancy(t *task, w *worker) {
 func (p *placement) setExpected(t *task, e expectedTime) {
 	w := t.processingOn
 	w.occupancy += e.seconds() - t.expected.seconds()
-	w.pipelinedSeconds += p.pipelineCost(e) - p.pipelineCost(t.expected)
+	w.pipelinedSeconds += p.pipelineCost(t, e) - p.pipelineCost(t, t.expected)
 	t.expected = e
 	if c := usage.ClaimOf(float64(e.compute)); c > t.claim {
 		p.countAssigned(t, -1)
@@ -285,7 +285,7 @@ func (e LongRunning) apply(m *Machine) {
 		return
 	}
 	if e.ComputeDuration > 0 && e.ComputeDuration < maxSeconds {
-		t.prefix.addDuration(e.ComputeDuration, m.placement.maxPipelinedSeconds())
+		t.prefix.addDuration(e.ComputeDuration, m.placement.maxPipelinedSeconds(t))
 	}
 	if t.is(flagStealing) {
 		m.stealing.end(t) // the task has already started

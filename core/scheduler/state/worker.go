@@ -386,7 +386,7 @@ func (w *worker) checkProcessing(m *Machine, report reportFunc) {
 		if t.is(flagSeceded) {
 			countSeceded++
 		} else {
-			pipelined += m.placement.pipelineCost(t.expected)
+			pipelined += m.placement.pipelineCost(t, t.expected)
 		}
 		for r, n := range t.restrictions.resources {
 			used[r] += n
