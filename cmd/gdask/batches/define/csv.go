@@ -85,7 +85,7 @@ type table struct {
 func (t *table) read(data []byte, padded bool) error {
 	r := csv.NewReader(bytes.NewReader(data))
 	r.Comma, r.FieldsPerRecord, r.ReuseRecord, r.TrimLeadingSpace = t.delimiter, -1, true, padded
-	t.rows = make([]byte, 0, len(data)+1)
+	t.rows, t.lines = make([]byte, 0, len(data)+1), make([]int32, 0, lineAt(data, len(data)))
 	for blank := " \t\r\n" + string(t.delimiter); ; {
 		start := r.InputOffset()
 		record, err := r.Read()

@@ -68,8 +68,9 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	}
 	d.Request.Items, d.Tasks = d.items.Items, d.items.Count
 	p := &parser{items: d.items, used: map[int]bool{}}
-	if err := cmp.Or(defineSpec(d, p, args, in), p.finish()); err != nil {
-		return nil, cmp.Or(p.err, err)
+	err = defineSpec(d, p, args, in)
+	if err = cmp.Or(p.finish(), err); err != nil { // a misspelled placeholder causes other errors
+		return nil, err
 	}
 	d.Warnings = p.warnings
 	d.identify("runtime", f.Runtime)

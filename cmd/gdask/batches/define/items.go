@@ -149,6 +149,7 @@ func lineAt(data []byte, offset int) int { return 1 + bytes.Count(data[:offset],
 // split makes a row of each line that is not blank, in place.
 func (it *items) split(data []byte, separator byte) (batch.Items, error) {
 	rows, number := data[:0], int32(0)
+	it.lines = make([]int32, 0, bytes.Count(data, []byte{separator})+1)
 	for line := range bytes.SplitSeq(data, []byte{separator}) {
 		if number++; separator != 0 {
 			line = bytes.TrimPrefix(bytes.TrimRight(line, "\r"), []byte(bom)) // concatenated files have several
