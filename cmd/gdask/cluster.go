@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/gdask/gdask/cmd/gdask/batches/connect"
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/cmd/gdask/settings"
@@ -25,7 +27,7 @@ const (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	var pidFile string
+	var pidFile, background string
 	cmd := &cobra.Command{
 		Use: "gdask", Short: "Run a scheduler, workers and a dashboard on this machine", Args: arguments(0, 0, ""),
 		Long: "Run a scheduler, workers and a dashboard on this machine until interrupted with Ctrl-C.\n" +
@@ -34,15 +36,24 @@ func (a *app) clusterCommand() *cobra.Command {
 			"programs, Slurm jobs and pods wait, and the same command continues where it left off. Use\n" +
 			"`gdask stop` to shut such a cluster down.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			s, err := a.loadCluster(cmd.Flags())
-			if err != nil {
-				return err
+			run := func(defaults []string, started func(*cluster.LocalCluster) error) error {
+				a.environ = slices.Concat(a.environ, defaults)
+				s, err := a.loadCluster(cmd.Flags())
+				if err != nil {
+					return err
+				}
+				return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s, started) })
 			}
-			return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s) })
+			if background != "" {
+				return connect.ServeInBackground(cmd.Context(), background, run)
+			}
+			return run(nil, nil)
 		},
 	}
 	addClusterFlags(cmd.Flags(), &pidFile)
 	addGroup(cmd.Flags(), "Logs and files", func(f *pflag.FlagSet) { settings.AddStateFlag(f, "none") })
+	cmd.Flags().StringVar(&background, connect.BackgroundFlag, "", "run as the background cluster of `gdask submit`")
+	cmd.Flags().Lookup(connect.BackgroundFlag).Hidden = true
 	return cmd
 }
 
@@ -89,13 +100,18 @@ func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 	settings.AddDeprecatedFlags(f)
 }
 
-// runCluster runs a cluster until ctx is done or the scheduler stops.
-func (a *app) runCluster(ctx context.Context, s *settings.Settings) error {
+// runCluster runs a cluster until ctx is done or the scheduler stops. started may be nil.
+func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func(*cluster.LocalCluster) error) error {
 	if err := s.CheckJournal(true); err != nil {
 		return err
 	}
 	journaled := s.Options.Scheduler.StateDirectory != "" && !s.Options.Scheduler.DisableJournal
 	return a.withCluster(ctx, s, journaled, func(lc *cluster.LocalCluster) error {
+		if started != nil {
+			if err := started(lc); err != nil {
+				return errors.Join(err, lc.Suspend()) //nolint:contextcheck // it has its own deadline
+			}
+		}
 		a.banner(lc, journaled)
 		defer service.FreeMemoryWhenQuiet(ctx)()
 		select {

@@ -48,11 +48,17 @@ func (a *app) getenv(name string) string {
 	return ""
 }
 
+// sources returns the sources of the configuration, other than flags.
+func (a *app) sources() config.Sources {
+	sources := config.FromEnvironment(a.environ)
+	sources.Files = append(sources.Files, a.files...)
+	return sources
+}
+
 // load loads the configuration, including the command's flags. flagKeys maps flag names
 // to configuration keys.
 func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.Settings, error) {
-	sources := config.FromEnvironment(a.environ)
-	sources.Files = append(sources.Files, a.files...)
+	sources := a.sources()
 	sources.Flags, sources.FlagKeys = flags, flagKeys
 	s, err := settings.Load(sources)
 	a.settings = s
@@ -204,7 +210,7 @@ func addCommands(root *cobra.Command, id, title string, commands ...*cobra.Comma
 
 // operator returns the commands that operate a running cluster.
 func (a *app) operator() *operate.Program {
-	return &operate.Program{Out: a.out, Err: a.err, Getenv: a.getenv, Security: func(flags *pflag.FlagSet) (security.Options, error) {
+	return &operate.Program{Out: a.out, Err: a.err, Getenv: a.getenv, Sources: a.sources, Security: func(flags *pflag.FlagSet) (security.Options, error) {
 		s, err := a.load(flags, nil)
 		if err != nil {
 			return security.Options{}, err

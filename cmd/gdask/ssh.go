@@ -42,7 +42,7 @@ func (a *app) sshCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s) })
+			return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s, nil) })
 		},
 	}
 	f := cmd.Flags()

@@ -137,6 +137,21 @@ func (l *Loaded) IsWrong(key string) bool { return l.wrong[key] }
 // Given reports whether a file, environment variable or flag sets key or a key under it.
 func (l *Loaded) Given(key string) bool { return l.originOf(key).source != fromDefault }
 
+// GivenValues returns the values that a file, environment variable or flag sets, by key.
+// They are meant for comparisons, and include secrets.
+func (l *Loaded) GivenValues() map[string]string {
+	given := map[string]string{}
+	for key, v := range l.values.All() {
+		if l.Given(key) {
+			if text, ok := v.(string); ok {
+				v = unquoted.Value{Text: text}
+			}
+			given[key] = valueText(v)
+		}
+	}
+	return given
+}
+
 // GivenByFlag reports whether a flag sets key.
 func (l *Loaded) GivenByFlag(key string) bool { return l.originOf(key).source == fromFlag }
 

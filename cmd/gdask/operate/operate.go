@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/security"
 )
@@ -21,6 +22,8 @@ type Program struct {
 	Getenv func(name string) string
 	// Security returns the configured certificates and token for a command with the given flags.
 	Security func(flags *pflag.FlagSet) (security.Options, error)
+	// Sources returns the environment and the configuration files.
+	Sources func() config.Sources
 }
 
 // Commands returns all commands in this package.

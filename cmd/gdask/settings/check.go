@@ -129,3 +129,9 @@ func inUse(address string) bool {
 
 // Print writes every key with its description, value and source.
 func (s *Settings) Print(w io.Writer) error { return s.loaded.Print(w) }
+
+// Given reports whether the user set key or a key under it.
+func (s *Settings) Given(key string) bool { return s.loaded.Given(key) }
+
+// GivenValues returns the values that the user set; see [config.Loaded.GivenValues].
+func (s *Settings) GivenValues() map[string]string { return s.loaded.GivenValues() }

@@ -19,6 +19,22 @@ func Config(name string) (string, error) { return config.find(runtime.GOOS, name
 // Cache is like [Config], for a subdirectory of $XDG_CACHE_HOME/gdask or ~/.cache/gdask.
 func Cache(name string) (string, error) { return cache.find(runtime.GOOS, name) }
 
+// State returns the path of a subdirectory of $XDG_STATE_HOME/gdask or ~/.local/state/gdask.
+// It looks up environment variables with getenv.
+func State(getenv func(name string) string, name string) (string, error) {
+	dir, home := getenv("XDG_STATE_HOME"), getenv("HOME")
+	if runtime.GOOS == "windows" {
+		home = getenv("USERPROFILE")
+	}
+	if dir == "" && home != "" {
+		dir = filepath.Join(home, ".local", "state")
+	}
+	if !filepath.IsAbs(dir) {
+		return "", fmt.Errorf("$XDG_STATE_HOME or $HOME must be an absolute path, got %q", dir)
+	}
+	return filepath.Join(dir, "gdask", name), nil
+}
+
 // base describes a base directory.
 type base struct {
 	variable, inHome string

@@ -4,6 +4,7 @@ package connect
 
 import (
 	"context"
+	"errors"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -26,12 +27,9 @@ const (
 
 // Flags holds the flags that select a cluster.
 type Flags struct {
-	// Threads and Memory are what each task needs, if known. Set them before Open, so that a
-	// new background cluster asks for large enough jobs.
+	// Unused: the session reads these from the requests.
 	Threads int
 	Memory  int64
-	// Batches holds the names or numbers that the command refers to, if any. Set it before
-	// Open, so that it can choose the cluster that has them.
 	Batches []string
 
 	program *operate.Program
@@ -51,25 +49,45 @@ func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 
 // Split separates the address or cluster name, if any, from the other arguments.
 func (f *Flags) Split(args []string) (address string, others []string) {
-	if f.file == "" && len(args) > 0 && operate.IsCluster(args[0]) {
+	if f.file == "" && len(args) > 0 && (args[0] == backgroundName || operate.IsCluster(args[0])) {
 		return args[0], args[1:]
 	}
 	return "", args
 }
 
-// Open connects to the cluster. The caller must close the session.
-func (f *Flags) Open(ctx context.Context, address string, _ Need) (*Session, error) {
+// choosesCluster reports whether the command has --cluster or a configuration file.
+func (f *Flags) choosesCluster() bool { return f.manager != "" || len(f.program.Sources().Files) > 0 }
+
+// Open returns a session, which the caller must close. If the user named no cluster, the
+// first request decides which one to use, and starts the background cluster if necessary.
+func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, error) {
 	o, err := f.program.Security(f.flags)
 	if err != nil {
 		return nil, err
 	}
-	s := &Session{err: f.program.Err, security: o.ForClients(), hint: address}
+	s := &Session{flags: f, security: o.ForClients(), patience: reconnectTimeout, need: need, hint: address}
+	s.Batches = s.call
+	named := f.file != "" || address != "" && address != backgroundName
+	if named && f.manager != "" {
+		return nil, &operate.Error{Code: operate.ExitUsage, Err: errors.New("--cluster applies to the background cluster; " +
+			"remove it, or remove the address or --scheduler-file")}
+	}
+	s.chosen = address != "" || f.manager != ""
+	if variable, file := schedulerfile.FromEnvironment(f.program.Getenv); !named && (s.chosen || variable+file == "") {
+		s.dir, err = backgroundDirectory(f.program.Getenv)
+		if err == nil && f.manager != "" && (variable+file != "" || len(otherClusters(s.readStarted())) > 0) {
+			s.hint = backgroundName
+		}
+		if err == nil || s.chosen || len(schedulerfile.Published()) == 0 {
+			return s, err
+		}
+	}
 	if f.file != "" {
 		s.hint = "--scheduler-file " + f.file
 	}
-	s.Batches = s.request
+	s.chosen = true
 	s.locate = func(ctx context.Context) (*schedulerfile.File, error) { return f.program.Locate(ctx, address, f.file) }
-	if _, err := s.connect(ctx); err != nil {
+	if s.link, err = s.reach(ctx); err != nil {
 		return nil, err
 	}
 	return s, nil

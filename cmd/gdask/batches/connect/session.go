@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -14,7 +13,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
-	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security"
@@ -22,47 +21,69 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-const reconnectTimeout = 5 * time.Minute
+const (
+	reconnectTimeout = 5 * time.Minute  // for a scheduler that is down, frozen or busy
+	slowResponse     = 10 * time.Second // until the user is told about a delay
+	briefOutage      = time.Second      // not worth mentioning
+)
 
 // Session is a connection to a cluster's batches. It is safe for concurrent use.
 type Session struct {
 	// Batches sends requests, and repeats them after a lost connection.
 	Batches batch.Client
 
-	err      io.Writer
+	flags    *Flags
 	security security.Options
-	hint     string
-	locate   func(context.Context) (*schedulerfile.File, error)
+	patience time.Duration // reconnectTimeout, except in tests
+	dir      string        // of the background cluster
+	outage   sync.Once
 
-	mu   sync.Mutex
-	link *link
+	mu     sync.Mutex
+	need   Need
+	chosen bool                                               // the cluster has been chosen
+	locate func(context.Context) (*schedulerfile.File, error) // nil for the background cluster
+	hint   string
+	looked string // the clusters that were searched, if the user named none
+	link   *link  // nil until the next request
+	// launches holds the times at which this session recently started the background cluster.
+	launches []time.Time
 }
 
-type link struct {
-	pool    *wire.Pool
-	address string
+// Hint returns the arguments that select this cluster in a suggested command, or "". Call
+// it after the first request.
+func (s *Session) Hint() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hint
 }
-
-// Hint returns the arguments that select this cluster in a suggested command, or "".
-func (s *Session) Hint() string { return s.hint }
 
 // Close closes the connections. The cluster keeps running.
 func (s *Session) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.link == nil {
-		return nil
+	s.setLink(nil)
+	return nil
+}
+
+func (s *Session) setLink(l *link) {
+	if s.link != nil {
+		s.link.close()
 	}
-	return s.link.pool.Close()
+	s.link = l
+}
+
+func (s *Session) notef(format string, args ...any) {
+	_, _ = fmt.Fprintf(s.flags.program.Err, "gdask: "+format+"\n", args...)
 }
 
 // Schema returns the JSON schema of a runtime's specs, or nil if it has none or no worker
 // has described it yet.
 func (s *Session) Schema(ctx context.Context, runtime string) ([]byte, error) {
-	reply, err := s.call(ctx, "runtimes")
+	raw, err := s.call(ctx, runtimesOp, nil)
 	if err != nil {
 		return nil, err
 	}
+	reply := wire.Opaque{Raw: raw}
 	runtimes, _ := reply.Field("runtimes")
 	if entry, ok := runtimes.Field(runtime); ok {
 		if schema, _ := entry.Field("schema"); schema.Text() != "" {
@@ -86,49 +107,118 @@ func (s *Session) Schema(ctx context.Context, runtime string) ([]byte, error) {
 	return nil, fmt.Errorf("the cluster has no runtime %q, only %s%s", runtime, strings.Join(names, ", "), hint)
 }
 
-func (s *Session) request(ctx context.Context, op string, request []byte) ([]byte, error) {
-	reply, err := s.call(ctx, op, batch.RequestField, request)
+// call performs a request, and repeats it until a scheduler responds. A busy scheduler looks
+// like a frozen one, and starting over would only add to its load, so call keeps waiting
+// for as long as the connection lasts.
+func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, error) {
+	r, err := parseRequest(op, payload)
 	if err != nil {
 		return nil, err
 	}
-	response, _, err := msgp.ReadBytesZC(reply.Raw)
+	var lostAt time.Time
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+		response, err := s.attempt(ctx, r, payload)
+		lost, isLost := errors.AsType[lostError](err)
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return nil, context.Cause(ctx)
+		case !isLost:
+			return response, s.explain(err)
+		case lostAt.IsZero():
+			lostAt = time.Now()
+		case time.Since(lostAt) > s.patience:
+			return nil, s.giveUp(lost.error)
+		case time.Since(lostAt) > briefOutage:
+			s.outage.Do(func() { s.notef("lost the connection to the scheduler; trying to reconnect for up to %v", s.patience) })
+		}
+		if err := wait.Sleep(ctx, pause); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (s *Session) giveUp(err error) error {
+	return &operate.Error{Code: operate.ExitNoCluster, Err: fmt.Errorf("no response from the scheduler for %v: %w", s.patience, err)}
+}
+
+// explain adds to an unknown batch's error where it was looked for.
+func (s *Session) explain(err error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil || s.looked == "" || !strings.HasPrefix(err.Error(), "no batch ") {
+		return err
+	}
+	return fmt.Errorf("%w (looked in %s%s)", err, s.looked, s.otherHosts())
+}
+
+func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, r.wait+s.patience, errFrozen)
+	defer cancel()
+	l, release, err := s.route(ctx, r)
+	var response []byte
+	if err == nil {
+		done := logs.WhenSlow(r.wait+slowResponse, func() {
+			s.outage.Do(func() { s.notef("the scheduler is not responding; waiting for up to %v", s.patience) })
+		})
+		response, err = l.send(ctx, r.op, payload)
+		done()
+		release()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, isLost := errors.AsType[lostError](err)
+	switch {
+	case err == nil && r.op == batch.SubmitOp:
+		s.need = Resume
+	case err != nil && errors.Is(context.Cause(ctx), errFrozen):
+		return nil, s.giveUp(errFrozen)
+	case isLost && s.link == l:
+		s.setLink(nil)
+	}
 	return response, err
 }
 
-func (s *Session) connect(ctx context.Context) (*link, error) {
+var errFrozen = errors.New("it is frozen or overloaded")
+
+// route returns the link for a request. The caller must call release after the response.
+func (s *Session) route(ctx context.Context, r *request) (l *link, release func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.link != nil {
-		return s.link, nil
+	if !s.chosen {
+		if err := s.choose(ctx, r); err != nil {
+			return nil, nil, err
+		}
+		s.chosen = true
 	}
+	release = func() {}
+	switch {
+	case s.locate == nil && (r.addsTasks() || r.op == runtimesOp || s.need == Start && s.link == nil):
+		if release, err = s.lock(ctx); err != nil {
+			return nil, nil, err
+		}
+		if l, err = s.prepareBackground(ctx, r); err != nil {
+			release()
+		}
+	case s.link != nil && (!s.link.stored || r.readsStored()):
+		return s.link, release, nil
+	case s.locate == nil:
+		s.setLink(nil)
+		l, err = s.openBackground(ctx, r)
+	default:
+		l, err = s.reach(ctx)
+		err = asLost(err)
+	}
+	if err == nil {
+		s.setLink(l)
+	}
+	return l, release, err
+}
+
+// reach connects to a cluster other than the background cluster.
+func (s *Session) reach(ctx context.Context) (*link, error) {
 	f, err := s.locate(ctx)
 	if err != nil {
 		return nil, err
 	}
-	set, err := operate.Reach(ctx, f, s.security)
-	if err != nil {
-		return nil, err
-	}
-	s.link = &link{wire.NewPool(set.Dial, wire.Settings{Access: set.Access(), OnlySchedulers: true}, 0), f.Address}
-	return s.link, nil
-}
-
-func (s *Session) call(ctx context.Context, op string, fields ...any) (reply wire.Opaque, err error) {
-	request, err := wire.NewRequest(op, fields...)
-	if err != nil {
-		return reply, err
-	}
-	for start := time.Now(); ; {
-		l, err := s.connect(ctx)
-		if err == nil {
-			reply, err = l.pool.CallRaw(ctx, l.address, request)
-		}
-		_, refused := errors.AsType[*wire.RemoteError](err)
-		if err == nil || wire.IsFinal(err) || refused && !errors.Is(err, knownerrors.ErrNotHandled) || time.Since(start) > reconnectTimeout {
-			return reply, operate.WithoutRoute(err)
-		}
-		if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return reply, err
-		}
-	}
+	return s.dial(ctx, f)
 }

@@ -1,0 +1,272 @@
+package connect
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/core/scheduler/batch/store"
+	"github.com/gdask/gdask/sdk/helper/lockeddir"
+	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/userdirs"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/security/schedulerfile"
+)
+
+// backgroundName is the background cluster's name, as in `gdask stop background`.
+const backgroundName = "background"
+
+// The files in the background cluster's directory.
+const (
+	launchFile  = "launch"       // see launch
+	startedFile = "cluster.json" // see started
+	logFile     = "cluster.log"
+	clusterLock = "cluster.lock" // held by the cluster's process
+	commandLock = "command.lock" // held by a command while it probes, starts or replaces the cluster, or adds tasks
+)
+
+const (
+	launchTimeout = 3 * time.Minute // longer than the cluster's own limit, whose error says more
+	maxLaunches   = 20              // per minute and command
+)
+
+// backgroundDirectory returns the directory of this host's background cluster. A home
+// directory may be shared between hosts.
+func backgroundDirectory(getenv func(string) string) (string, error) {
+	host, err := os.Hostname()
+	if err != nil {
+		return "", err
+	}
+	return userdirs.State(getenv, filepath.Join(backgroundName, host))
+}
+
+func (s *Session) path(name string) string { return filepath.Join(s.dir, name) }
+
+func (s *Session) lock(ctx context.Context) (unlock func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.patience)
+	defer cancel()
+	defer logs.WhenSlow(slowResponse, func() { s.notef("waiting for another gdask command, whose process ID is in %s", s.path(commandLock)) })()
+	return lockeddir.Lock(ctx, s.path(commandLock))
+}
+
+// readStarted returns nil if the cluster has not started or has shut down.
+func (s *Session) readStarted() *started {
+	c := new(started)
+	if b, err := os.ReadFile(s.path(startedFile)); err != nil || json.Unmarshal(b, c) != nil {
+		return nil
+	}
+	return c
+}
+
+// isAlive reports whether the cluster's process exists. The caller must hold the lock,
+// since a probe looks like a cluster to other probes.
+func (s *Session) isAlive(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel() // makes Lock try once
+	unlock, err := lockeddir.Lock(ctx, s.path(clusterLock))
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return true, nil
+	} else if err == nil {
+		unlock()
+	}
+	return false, err
+}
+
+// findRunning connects to the background cluster. It returns nil if that is not running.
+// The caller must hold the lock.
+func (s *Session) findRunning(ctx context.Context) (*link, error) {
+	if alive, err := s.isAlive(ctx); !alive {
+		return nil, err
+	}
+	c := s.readStarted()
+	if c == nil {
+		return nil, lostError{fmt.Errorf("the background cluster is starting or stopping; see %s", s.path(logFile))}
+	}
+	l, err := s.dial(ctx, &c.File)
+	return l, asLost(err)
+}
+
+// openBackground returns a link for a request that adds no tasks. It starts the cluster only
+// if the stored batches cannot answer the request.
+func (s *Session) openBackground(ctx context.Context, r *request) (*link, error) {
+	if c := s.readStarted(); c != nil { // needs no lock, and so no space on the disk
+		if f := schedulerfile.Find(c.Address); f != nil && f.ID == c.ID {
+			l, err := s.dial(ctx, f)
+			return l, asLost(err)
+		}
+	}
+	if _, err := os.Stat(s.path(launchFile)); errors.Is(err, fs.ErrNotExist) {
+		return nil, &operate.Error{Code: operate.ExitNoCluster, Err: fmt.Errorf("no cluster is running on this machine, and %s has no "+
+			"batches; submit one with `gdask submit`, or specify a scheduler address%s", s.dir, s.otherHosts())}
+	}
+	unlock, err := s.lock(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	if l, err := s.findRunning(ctx); l != nil || err != nil {
+		return l, err
+	}
+	saved, err := readLaunch(s.dir)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := openStored(ctx, saved)
+	if err != nil {
+		return nil, err
+	}
+	busy, err := unfinished(ctx, stored.send, r.batches)
+	switch {
+	case err != nil:
+		stored.close()
+		return nil, err
+	case r.readsStored() && len(busy) == 0:
+		return stored, nil
+	case r.readsStored() && (r.probe || s.need == Read):
+		if !r.probe {
+			s.notef("the background cluster is not running; to continue, run: gdask wait %s", busy[0])
+		}
+		return stored, nil
+	}
+	stored.close()
+	return s.launch(ctx, saved, "restarted the background cluster")
+}
+
+// openStored reads the batches of a cluster that is not running.
+func openStored(ctx context.Context, l *launch) (*link, error) {
+	c, closeStore, err := store.Offline(ctx, l.BatchDirectory)
+	return &link{send: c, close: closeStore, stored: true}, err
+}
+
+// unfinished returns the names or numbers of the given batches, or of all, that have not settled.
+func unfinished(ctx context.Context, c batch.Client, batches []string) (names []string, err error) {
+	all, err := c.List(ctx, batch.ListRequest{Batches: batches})
+	for _, b := range all {
+		if !b.Settled() && b.Named {
+			names = append(names, b.Name)
+		} else if !b.Settled() {
+			names = append(names, fmt.Sprint(b.Number))
+		}
+	}
+	return names, err
+}
+
+// otherHosts returns a remark for errors if the user has background clusters on other hosts.
+func (s *Session) otherHosts() string {
+	entries, _ := os.ReadDir(filepath.Dir(s.dir)) // may not exist
+	var hosts []string
+	for _, e := range entries {
+		if e.Name() != filepath.Base(s.dir) {
+			hosts = append(hosts, e.Name())
+		}
+	}
+	if len(hosts) == 0 {
+		return ""
+	}
+	return "; for batches that you submitted on " + firstFew(hosts) + ", run the command there"
+}
+
+// launch starts the cluster and connects to it. The caller must hold the lock.
+func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*link, error) {
+	s.launches = append(slices.DeleteFunc(s.launches, func(t time.Time) bool { return time.Since(t) > time.Minute }), time.Now())
+	if len(s.launches) > maxLaunches {
+		return nil, fmt.Errorf("the background cluster exited %d times within a minute; see %s", maxLaunches, s.path(logFile))
+	}
+	if err := errors.Join(l.readFiles(s.dir), l.save(s.dir), os.RemoveAll(s.path(startedFile))); err != nil {
+		return nil, err
+	}
+	rotateLog(s.path(logFile))
+	log, err := os.OpenFile(s.path(logFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = log.Close() }()
+	heading := "--- " + time.Now().Format(time.RFC3339Nano) + "\n"
+	_, _ = log.WriteString(heading) // the cluster can run without a log
+	cmd, err := s.command(l)
+	if err == nil {
+		cmd.Stdout, cmd.Stderr = log, log
+		err = cmd.Start()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot start the background cluster: %w", err)
+	}
+	waiting, exited := context.WithTimeoutCause(ctx, launchTimeout, fmt.Errorf("not ready after %v", launchTimeout))
+	defer exited()
+	exit := make(chan error, 1)
+	go func() { exit <- cmd.Wait(); exited() }() // the cluster may outlive this process
+	for wait.Sleep(waiting, 2*time.Millisecond) == nil {
+		if c := s.readStarted(); c != nil {
+			_, _ = fmt.Fprintln(s.flags.program.Err, announcement, c.Description)
+			l, err := s.dial(ctx, &c.File)
+			return l, asLost(err)
+		}
+	}
+	text, _ := os.ReadFile(s.path(logFile))
+	_, output, _ := strings.Cut(string(text), heading)
+	if _, message, ok := strings.Cut("\n"+output, "\nError: "); ok {
+		return nil, fmt.Errorf("cannot start the background cluster: %s", strings.TrimSpace(message))
+	}
+	select {
+	case err = <-exit:
+		return nil, lostError{fmt.Errorf("the background cluster exited during startup (%w); see %s", cmp.Or(err, errors.New("exit status 0")), s.path(logFile))}
+	default:
+		return nil, fmt.Errorf("start the background cluster: %w; see %s", context.Cause(waiting), s.path(logFile))
+	}
+}
+
+// sessionVariables belong to a login session, so their saved values may be stale.
+var sessionVariables = []string{"SSH_AUTH_SOCK", "KRB5CCNAME", "TMPDIR"}
+
+// command returns the cluster's command line.
+func (s *Session) command(l *launch) (*exec.Cmd, error) {
+	path, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(path, "--"+BackgroundFlag, s.dir) //nolint:noctx // the cluster outlives this process
+	if l.Manager != "" {
+		cmd.Args = append(cmd.Args, "--cluster", l.Manager)
+	}
+	for _, f := range l.Files {
+		cmd.Args = append(cmd.Args, "--config", f.Path)
+	}
+	cmd.Dir = s.dir
+	if info, err := os.Stat(l.Directory); err == nil && info.IsDir() {
+		cmd.Dir = l.Directory
+	}
+	current := map[string]string{"PWD": cmd.Dir}
+	for _, name := range sessionVariables {
+		if value := s.flags.program.Getenv(name); value != "" {
+			current[name] = value
+		}
+	}
+	cmd.Env = process.FullEnvironment(slices.DeleteFunc(slices.Clone(l.Environ), func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		// Logout removes the runtime directory, and --config includes $GDASK_CONFIG.
+		return slices.Contains(sessionVariables, name) || name == "XDG_RUNTIME_DIR" || name == "GDASK_CONFIG"
+	}), current)
+	detach(cmd)
+	return cmd, nil
+}
+
+// firstFew lists the first few names.
+func firstFew(names []string) string {
+	const most = 5
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}

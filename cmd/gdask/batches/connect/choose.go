@@ -1,0 +1,120 @@
+package connect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/security/schedulerfile"
+)
+
+// probeTimeout limits how long a cluster may take to say which batches it has.
+const probeTimeout = 5 * time.Second
+
+// choose decides between the background cluster and the user's other clusters on this
+// machine, for a command without an address. It prefers, in this order, the cluster with the
+// most recent batch that r names, the background cluster if it has unfinished batches, and
+// the only other cluster.
+func (s *Session) choose(ctx context.Context, r *request) error {
+	others := otherClusters(s.readStarted())
+	s.looked = "the background cluster"
+	if len(others) == 0 {
+		return nil
+	}
+	if r.op == batch.SubmitOp || r.op == runtimesOp {
+		if l, err := s.wanted(nil, false, false); err == nil {
+			if loaded, err := l.load(nil); err == nil && (loaded.Given("cluster.manager") || loaded.Given("pools")) {
+				s.hint = backgroundName
+				return nil
+			}
+		}
+	}
+	candidates := others // nil stands for the background cluster
+	if _, err := os.Stat(s.path(launchFile)); err == nil {
+		candidates = append([]*schedulerfile.File{nil}, others...)
+	}
+	var names []string
+	for _, f := range candidates {
+		names = append(names, nameOf(f))
+	}
+	s.looked = "cluster " + strings.Join(names, " and in cluster ")
+	chosen, found := s.withBatches(ctx, candidates, r.batches)
+	if !found && candidates[0] == nil {
+		found = slices.ContainsFunc(s.probe(ctx, nil, nil), func(b batch.Summary) bool { return !b.Settled() })
+	}
+	switch {
+	case found:
+	case len(others) == 1:
+		chosen = others[0]
+	case len(r.batches) > 0 && !r.addsTasks():
+		return fmt.Errorf("no cluster has batch %s; looked in %s", strings.Join(r.batches, " and "), s.looked)
+	default:
+		return &operate.Error{Code: operate.ExitUsage, Err: fmt.Errorf("multiple clusters are running on this machine; specify one by name "+
+			"or address: %s", strings.Join(names, ", "))}
+	}
+	if len(candidates) > 1 {
+		s.hint = nameOf(chosen)
+		s.notef("using cluster %s; to choose another (%s), pass it as the first argument", s.hint,
+			firstFew(slices.DeleteFunc(names, func(name string) bool { return name == s.hint })))
+	}
+	if chosen != nil {
+		s.locate = func(ctx context.Context) (*schedulerfile.File, error) {
+			return s.flags.program.Locate(ctx, chosen.Address, "")
+		}
+	}
+	return nil
+}
+
+// withBatches returns the candidate that has the batches, or that has the most recent ones.
+func (s *Session) withBatches(ctx context.Context, candidates []*schedulerfile.File, batches []string) (chosen *schedulerfile.File, found bool) {
+	if len(batches) == 0 || len(candidates) == 1 {
+		return nil, false
+	}
+	var latest time.Time
+	for _, f := range candidates {
+		if list := s.probe(ctx, f, batches); len(list) > 0 && (!found || list[0].Submitted.After(latest)) {
+			chosen, found, latest = f, true, list[0].Submitted
+		}
+	}
+	return chosen, found
+}
+
+// probe lists batches without starting a cluster. It returns nil on any error.
+func (s *Session) probe(ctx context.Context, f *schedulerfile.File, batches []string) []batch.Summary {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	var l *link
+	var err error
+	if f == nil {
+		l, err = s.openBackground(ctx, &request{op: batch.ListOp, probe: true})
+	} else {
+		l, err = s.dial(ctx, f)
+	}
+	if err != nil {
+		return nil
+	}
+	defer l.close()
+	list, _ := l.send.List(ctx, batch.ListRequest{Batches: batches})
+	return list
+}
+
+func nameOf(f *schedulerfile.File) string {
+	if f == nil {
+		return backgroundName
+	}
+	return cmp.Or(f.Cluster, f.Address)
+}
+
+// otherClusters returns the user's running clusters, except for background clusters. Those of
+// other state directories are recognized by their name.
+func otherClusters(own *started) []*schedulerfile.File {
+	return slices.DeleteFunc(schedulerfile.Published(), func(f *schedulerfile.File) bool {
+		return f.Cluster == backgroundName || own != nil && f.ID == own.ID
+	})
+}

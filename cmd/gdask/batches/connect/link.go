@@ -1,0 +1,122 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/tinylib/msgp/msgp"
+	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/security/schedulerfile"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Operations without a request, whose response is returned as it is.
+const (
+	runtimesOp  = "runtimes"
+	terminateOp = "terminate"
+)
+
+// link answers requests, from one run of a scheduler or from stored batches.
+type link struct {
+	send   batch.Client
+	close  func()
+	stored bool
+}
+
+// lostError is a failure after which the request should be repeated.
+type lostError struct{ error }
+
+// asLost marks a connection error as temporary, unless retrying is pointless.
+func asLost(err error) error {
+	if _, tooLarge := errors.AsType[*wire.TooLargeError](err); err == nil || tooLarge || wire.IsFinal(err) {
+		return err
+	}
+	return lostError{err}
+}
+
+// dial returns a link to a scheduler. It uses request connections, which unlike a client
+// need no registration.
+func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error) {
+	set, err := operate.Reach(ctx, f, s.security)
+	if err != nil {
+		return nil, err
+	}
+	var dials atomic.Int64
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		if dials.Add(1) > 1 { // Dial would keep trying a scheduler that is gone
+			if _, err := operate.Reach(ctx, f, s.security); err != nil {
+				return nil, err
+			}
+		}
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		return set.Dial(ctx, address)
+	}
+	pool := wire.NewPool(dial, wire.Settings{Access: set.Access(), OnlySchedulers: true}, 0)
+	send := func(ctx context.Context, op string, payload []byte) ([]byte, error) {
+		fields := []any{"reply", true}
+		if payload != nil {
+			fields = []any{batch.RequestField, payload}
+		}
+		request, err := wire.NewRequest(op, fields...)
+		if err != nil {
+			return nil, err
+		}
+		reply, err := pool.CallRaw(ctx, f.Address, request)
+		if remote, ok := errors.AsType[*wire.RemoteError](err); ok && !errors.Is(err, knownerrors.ErrNotHandled) {
+			if strings.HasPrefix(remote.ExceptionText, "no operation ") {
+				return nil, fmt.Errorf("the scheduler at %s does not support batches; upgrade it to this release of gdask", f.Address)
+			}
+			return nil, operate.WithoutRoute(err)
+		}
+		if err != nil || payload == nil {
+			return reply.Raw, asLost(err)
+		}
+		response, _, err := msgp.ReadBytesZC(reply.Raw)
+		return response, err
+	}
+	return &link{send: send, close: func() { _ = pool.Close() }}, nil
+}
+
+// request holds the parts of a request that determine where it goes.
+type request struct {
+	op      string
+	batches []string       // the existing batches that it refers to, or may resume
+	options *batch.Options // of the tasks that it adds, if known
+	wait    time.Duration  // how long the scheduler may hold back its response
+	probe   bool           // the request must not start a cluster
+}
+
+func parseRequest(op string, payload []byte) (*request, error) {
+	r := &request{op: op}
+	if payload == nil {
+		return r, nil
+	} else if op == batch.CancelOp {
+		return r, msgpack.Unmarshal(payload, &r.batches)
+	}
+	var fields struct {
+		Name, Batch    string
+		Batches, After []string
+		Options        *batch.Options
+		Wait           time.Duration
+	}
+	err := msgpack.Unmarshal(payload, &fields)
+	r.batches, r.options, r.wait = append(fields.Batches, fields.After...), fields.Options, fields.Wait
+	if name := fields.Name + fields.Batch; name != "" && len(r.batches) == 0 {
+		r.batches = []string{name}
+	}
+	return r, err
+}
+
+func (r *request) addsTasks() bool { return r.op == batch.SubmitOp || r.op == batch.RetryOp }
+
+func (r *request) readsStored() bool { return r.op == batch.ListOp || r.op == batch.TasksOp }

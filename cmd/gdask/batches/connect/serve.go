@@ -1,0 +1,120 @@
+package connect
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/sdk/helper/lockeddir"
+	"github.com/gdask/gdask/sdk/helper/privatefile"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/security/schedulerfile"
+)
+
+// BackgroundFlag is the hidden flag of `gdask` that takes the background cluster's directory.
+const BackgroundFlag = "background-directory"
+
+const maxLogSize = 4 << 20
+
+// started is the content of startedFile.
+type started struct {
+	schedulerfile.File
+	Pid         int    `json:"pid"`
+	Description string `json:"description"`
+}
+
+// ServeInBackground is the background cluster's side of a launch. run must run the cluster
+// with the additional environment variables in defaults, and call ready once it has started.
+func ServeInBackground(ctx context.Context, dir string, run func(defaults []string, ready func(*cluster.LocalCluster) error) error) error {
+	locking, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	unlock, err := lockeddir.Lock(locking, filepath.Join(dir, clusterLock))
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	l, err := readLaunch(dir)
+	if err != nil {
+		return err
+	}
+	s, err := l.resolve(dir)
+	if err != nil {
+		return err
+	}
+	watching, stop := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for wait.Sleep(watching, time.Second) == nil {
+			rotateLog(filepath.Join(dir, logFile))
+		}
+	})
+	defer watcher.Wait()
+	defer stop()
+	path := filepath.Join(dir, startedFile)
+	defer func() { _ = os.Remove(path) }() // the next launch removes it too
+	return run(l.defaults(s, dir), func(c *cluster.LocalCluster) error {
+		f := cmp.Or(schedulerfile.Find(c.SchedulerAddress()), &schedulerfile.File{Address: c.SchedulerAddress(), Security: c.Security()})
+		idle := idleTimeout
+		if s.Given("distributed.scheduler.idle-timeout") {
+			idle = s.Options.Scheduler.IdleTimeout
+		}
+		content := started{*f, os.Getpid(), describe(c.Pools(), idle)}
+		err := l.save(dir) // a file may have changed since the last launch
+		return errors.Join(err, privatefile.Write(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(content) }))
+	})
+}
+
+// rotateLog moves the content of a large log to a second file. The log is this process's
+// stderr, so that it includes crashes, and cannot be renamed.
+func rotateLog(path string) {
+	if info, err := os.Stat(path); err != nil || info.Size() < maxLogSize {
+		return
+	}
+	if text, err := os.ReadFile(path); err == nil {
+		_ = os.WriteFile(path+".1", text[max(0, len(text)-maxLogSize):], 0o600) // if the disk is full, truncating still helps
+	}
+	_ = os.Truncate(path, 0)
+}
+
+// describe completes the sentence "started a cluster ...".
+func describe(pools []scaling.Pool, idle time.Duration) string {
+	var parts []string
+	for _, p := range pools {
+		size := units.Count(p.Target, "job")
+		switch a := p.Adaptive; {
+		case a == nil && cluster.StartsHere(p.Manager):
+			parts = append(parts, "with "+units.Count(p.Target*p.Threads, "thread"))
+			continue
+		case a != nil && a.Maximum > 0:
+			size = fmt.Sprintf("%d to %s", a.Minimum, units.Count(a.Maximum, "job"))
+		case a != nil:
+			size = fmt.Sprintf("%d or more jobs", a.Minimum)
+		}
+		if p.Threads > 0 {
+			size += " of " + units.Count(p.Threads, "thread")
+		}
+		if p.MemoryLimit > 0 {
+			size += " (" + units.FormatBytes(p.MemoryLimit) + ")"
+		}
+		parts = append(parts, "on "+p.Manager+" with "+size)
+	}
+	text := strings.Join(parts, ", and ")
+	switch {
+	case idle == 0:
+		return text
+	case idle%time.Minute == 0:
+		return text + "; it stops after " + units.Count(int(idle/time.Minute), "idle minute")
+	}
+	return text + "; it stops when idle for " + idle.String()
+}
