@@ -10,6 +10,7 @@ import (
 	"os"
 	"regexp"
 
+	"github.com/gdask/gdask/cmd/gdask/batches"
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
@@ -51,6 +52,9 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	}
 	if end, ok := errors.AsType[*programEnd](err); ok { // the program has already reported its error
 		return end.code
+	}
+	if code, ok := errors.AsType[batches.ExitCode](err); ok {
+		return int(code)
 	}
 	code := exitFailed
 	if e, ok := errors.AsType[*operate.Error](err); ok {

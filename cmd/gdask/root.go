@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/gdask/gdask/cmd/gdask/batches"
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/cmd/gdask/settings"
@@ -149,6 +150,7 @@ func (a *app) root() *cobra.Command {
 	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil, "YAML or JSON configuration `file`; may be repeated, with "+
 		"later files taking precedence")
 	addCommands(cmd, "start", "Start a cluster:", a.runCommand(), a.schedulerCommand(), a.workerCommand(), a.sshCommand())
+	addCommands(cmd, "batches", "Run commands as batches:", batches.Commands(a.operator(), a.environ)...)
 	addCommands(cmd, "operate", "Operate a running cluster:", append(a.operator().Commands(), a.programsCommand(), a.envCommand(), a.tokenCommand())...)
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)

@@ -12,6 +12,7 @@ import (
 // commandOrder lists the commands of each group in the order users typically need them.
 // Unlisted commands come last.
 var commandOrder = strings.Fields(`run scheduler worker ssh
+	submit batches wait output retry cancel
 	status workers explain logs profile report dump scale adapt retire restart programs env stop
 	plugin config version completion bench chaos`)
 

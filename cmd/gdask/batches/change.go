@@ -1,0 +1,93 @@
+package batches
+
+import (
+	"context"
+	"math"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/cmd/gdask/batches/define"
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/safetext"
+)
+
+func retryCommand(p *operate.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "retry [ADDRESS] BATCH", Short: "Run a batch's failed and cancelled tasks again",
+		Long: "Queue the failed and cancelled tasks of a batch again. Tasks that succeeded do not run again.\n" +
+			"The flags change the batch's settings; those that you omit keep their values.",
+		Example: "  gdask retry scans\n  gdask retry scans --memory 8GiB --wait",
+	}
+	c := newCommand(p, cmd, false)
+	wait := cmd.Flags().Bool("wait", false, "wait for the batch, as gdask wait does")
+	apply := define.AddOptionFlags(cmd.Flags())
+	c.onBatches(cmd, 1, 1, 1, "one batch", resume, func(ctx context.Context, args []string) error {
+		b, err := c.get(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		if err := apply(&b.Options); err != nil {
+			return usagef("%w", err)
+		}
+		r, err := c.session.Batches.Retry(ctx, batch.RetryRequest{Batch: number(b), Options: &b.Options})
+		if err != nil {
+			return err
+		}
+		c.warn(&r)
+		message := title(b) + " has no failed or cancelled tasks"
+		if r.Changed > 0 {
+			message = title(b) + ": " + tasks(r.Changed) + " queued again"
+		}
+		switch {
+		case *wait:
+			c.notef("%s", message)
+			return c.awaitOne(ctx, &r.Batch, nil)
+		case c.json:
+			return operate.WriteJSON(c.Out, changeOf(&r))
+		}
+		_, err = safetext.Fprintf(c.Out, "%s\n", message)
+		c.noteObstacle(&r.Batch)
+		return err
+	})
+	return cmd
+}
+
+func cancelCommand(p *operate.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "cancel [ADDRESS] BATCH...", Short: "Cancel the unfinished tasks of batches",
+		Long: "Cancel the queued and running tasks of batches. A running command and its children receive SIGTERM,\n" +
+			"and SIGKILL 10 seconds later. Finished tasks keep their output, and `gdask retry` runs the rest.",
+		Example: "  gdask cancel scans\n  gdask cancel 4 5 6",
+	}
+	c := newCommand(p, cmd, false)
+	c.onBatches(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) error {
+		all, err := c.session.Batches.Cancel(ctx, args)
+		if err != nil {
+			return err
+		}
+		var changes []changeJSON
+		var lines []byte
+		for _, r := range all {
+			c.warn(&r)
+			changes = append(changes, changeOf(&r))
+			if r.Changed > 0 {
+				lines = append(lines, safetext.Sprintf("%s: %s cancelled\n", title(&r.Batch), tasks(r.Changed))...)
+			} else {
+				lines = append(lines, safetext.Sprintf("%s has no unfinished tasks\n", title(&r.Batch))...)
+			}
+		}
+		if c.json {
+			return operate.WriteJSON(c.Out, changes)
+		}
+		_, err = c.Out.Write(lines)
+		return err
+	})
+	return cmd
+}
+
+func (c *command) warn(r *batch.Submitted) {
+	if r.Warning != "" {
+		c.notef("warning: %s", r.Warning)
+	}
+}

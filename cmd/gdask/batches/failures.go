@@ -1,0 +1,154 @@
+package batches
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/shorten"
+)
+
+const (
+	maxCauses   = 1000 // further failures are grouped by exit code only
+	shownCauses = 10
+	maxExamples = 3
+)
+
+// cause is a group of tasks that failed in the same way. Its status and detail are those of
+// the first one.
+type cause struct {
+	Count    int        `json:"count"`
+	ExitCode int        `json:"exit_code"`
+	Status   text       `json:"status"`
+	Detail   text       `json:"detail"`
+	Examples []itemJSON `json:"examples"`
+	varies   bool       // the messages are not all the same
+}
+
+// causes groups failed tasks, by their message without the parts that vary.
+type causes map[string]*cause
+
+func (all causes) add(t *batch.Task) {
+	key, detail := fmt.Sprint(t.ExitCode, " ", pattern(failure(t.Status, t.Detail), t.Fields)), text(t.Detail)
+	if all[key] == nil && len(all) >= maxCauses {
+		key, detail = fmt.Sprint(t.ExitCode), "various messages"
+	}
+	c := all[key]
+	if c == nil {
+		c = &cause{ExitCode: t.ExitCode, Status: text(t.Status), Detail: detail}
+		all[key] = c
+	}
+	c.varies = c.varies || c.Status != text(t.Status) || c.Detail != detail
+	if c.Count++; len(c.Examples) < maxExamples {
+		c.Examples = append(c.Examples, itemOf(t))
+	}
+}
+
+// sorted returns the groups, largest first.
+func (all causes) sorted() []*cause {
+	list := slices.AppendSeq([]*cause{}, maps.Values(all))
+	slices.SortFunc(list, func(a, b *cause) int { return cmp.Or(b.Count-a.Count, a.Examples[0].Index-b.Examples[0].Index) })
+	return list
+}
+
+var (
+	numbers = regexp.MustCompile(`-?(0x[[:xdigit:]]+|\d+(\.\d+)?(e[-+]?\d+)?)`)
+	// Programs quote a file name only if it needs it, so quotes say nothing about the cause.
+	quotes = strings.NewReplacer(`'`, "", `"`, "", "`", "", "‘", "", "’", "", `\`, "")
+)
+
+// pattern replaces numbers, and the item in the form of any placeholder, with #.
+func pattern(message string, fields []string) string {
+	plain := func(s string) string { return numbers.ReplaceAllLiteralString(quotes.Replace(s), "#") }
+	var forms []string
+	for _, f := range fields {
+		stem := strings.TrimSuffix(f, path.Ext(f))
+		forms = append(forms, plain(f), plain(stem), plain(path.Base(f)), plain(path.Base(stem)))
+	}
+	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) })
+	message = plain(message)
+	for _, form := range forms {
+		if strings.Trim(form, "#.") != "" {
+			message = replaceWord(message, form)
+		}
+	}
+	return message
+}
+
+// replaceWord replaces word with #, except where it is part of a longer word.
+func replaceWord(s, word string) string {
+	var b strings.Builder
+	for {
+		before, after, found := strings.Cut(s, word)
+		if b.WriteString(before); !found {
+			return b.String()
+		}
+		left, _ := utf8.DecodeLastRuneInString(b.String())
+		if right, _ := utf8.DecodeRuneInString(after); unicode.IsLetter(left) || unicode.IsLetter(right) {
+			b.WriteString(word)
+		} else {
+			b.WriteString("#")
+		}
+		s = after
+	}
+}
+
+func failure(status, detail string) string {
+	if detail == "" {
+		return status
+	}
+	return status + ": " + detail
+}
+
+// formatCauses returns two lines for each of the largest groups: the cause and its first tasks.
+func formatCauses(list []*cause) string {
+	var b strings.Builder
+	for _, c := range list[:min(len(list), shownCauses)] {
+		var similar string
+		if c.varies {
+			similar = " (or similar)"
+		}
+		b.WriteString(safetext.Sprintf("  %s × %s%s\n", thousands(c.Count), failure(string(c.Status), string(c.Detail)), similar))
+		var examples []string
+		for _, e := range c.Examples {
+			var fields []string
+			for _, f := range e.Item {
+				fields = append(fields, string(f))
+			}
+			if len(fields) > 0 {
+				examples = append(examples, taskName(e.Index, fields))
+			}
+		}
+		if c.Count > len(c.Examples) {
+			examples = append(examples, "and "+thousands(c.Count-len(c.Examples))+" more")
+		}
+		if len(examples) > 0 {
+			b.WriteString(safetext.Sprintf("      %s\n", strings.Join(examples, ", ")))
+		}
+	}
+	if len(list) > shownCauses {
+		rest := 0
+		for _, c := range list[shownCauses:] {
+			rest += c.Count
+		}
+		b.WriteString("  " + thousands(rest) + " × other causes\n")
+	}
+	return b.String()
+}
+
+// taskName returns a task's index, and its item unless that is the same.
+func taskName(index int, fields []string) string {
+	name := fmt.Sprint(index)
+	if item := strings.Join(fields, ", "); item != "" && item != name {
+		name += " (" + shorten.Text(item, 120) + ")"
+	}
+	return "task " + name
+}

@@ -1,0 +1,123 @@
+package batches
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+	"unicode/utf8"
+
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// text is a string of any bytes. If it is not valid UTF-8, which encoding/json would alter,
+// it is encoded as {"base64": "..."}.
+type text string
+
+// MarshalJSON implements json.Marshaler.
+func (t text) MarshalJSON() ([]byte, error) {
+	if utf8.ValidString(string(t)) {
+		return json.Marshal(string(t))
+	}
+	return json.Marshal(map[string][]byte{"base64": []byte(t)})
+}
+
+type batchJSON struct {
+	status.Batch
+	Command text `json:"command"`
+}
+
+func batchOf(b *batch.Summary) batchJSON {
+	j := batchJSON{b.Batch, text(b.Command)}
+	j.After = append([]string{}, j.After...) // never null
+	return j
+}
+
+// changeJSON is the result of submit, retry and cancel.
+type changeJSON struct {
+	batchJSON
+	Resumed bool `json:"resumed"`
+	Changed int  `json:"changed"`
+}
+
+func changeOf(r *batch.Submitted) changeJSON {
+	return changeJSON{batchOf(&r.Batch), r.Resumed, r.Changed}
+}
+
+// resultJSON is a batch with the exit code of `gdask wait`, which is null until it is settled.
+type resultJSON struct {
+	batchJSON
+	ExitCode *int     `json:"exit_code"`
+	Failures []*cause `json:"failures,omitzero"`
+}
+
+type itemJSON struct {
+	Index int    `json:"index"`
+	Item  []text `json:"item"`
+}
+
+func itemOf(t *batch.Task) itemJSON {
+	j := itemJSON{t.Index, make([]text, len(t.Fields))}
+	for i, f := range t.Fields {
+		j.Item[i] = text(f)
+	}
+	return j
+}
+
+type taskJSON struct {
+	itemJSON
+	State    string    `json:"state"`
+	Attempts int       `json:"attempts"`
+	Worker   text      `json:"worker"`
+	Started  time.Time `json:"started,omitzero"`
+	Seconds  float64   `json:"seconds"`
+	ExitCode *int      `json:"exit_code"`
+	Status   text      `json:"status"`
+	Detail   text      `json:"detail"`
+}
+
+func taskOf(t *batch.Task) taskJSON {
+	j := taskJSON{itemOf(t), t.State, t.Attempts, text(t.Worker), t.Started, t.Duration.Seconds(), nil, text(t.Status), text(t.Detail)}
+	if t.State == batch.Done || t.State == batch.Failed {
+		j.ExitCode = &t.ExitCode
+	}
+	return j
+}
+
+type outputJSON struct {
+	taskJSON
+	Stdout     text   `json:"stdout"`
+	Stderr     text   `json:"stderr"`
+	StdoutSize int64  `json:"stdout_size"` // more than the length of Stdout if it was cut
+	StderrSize int64  `json:"stderr_size"`
+	OutputLost string `json:"output_lost"`
+}
+
+// array writes a JSON array with one element per line, without holding it in memory.
+type array struct {
+	w       io.Writer
+	started bool
+}
+
+func (a *array) add(v any) error {
+	encoded, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	separator := ","
+	if !a.started {
+		separator, a.started = "[", true
+	}
+	_, err = fmt.Fprintf(a.w, "%s%s\n", separator, encoded)
+	return err
+}
+
+func (a *array) end() error {
+	rest := "]\n"
+	if !a.started {
+		rest = "[]\n"
+	}
+	_, err := io.WriteString(a.w, rest)
+	return err
+}

@@ -1,0 +1,144 @@
+package batches
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+func listCommand(p *operate.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "batches [ADDRESS] [BATCH...]", Short: "List batches, or the tasks of one batch",
+		Long: "List all batches, or those given by number or name. For one batch, also list its tasks.\n\n" +
+			"With --json, the result is always an array of batches. Each has the `exit_code` of `gdask wait`,\n" +
+			"or null while that would still wait. The tasks of one batch are in its `task_list`.",
+		Example: "  gdask batches\n  gdask batches scans --failed\n  gdask batches --json --no-tasks 4 5 6",
+	}
+	c := newCommand(p, cmd, false)
+	failed := cmd.Flags().Bool("failed", false, "list only the failed tasks of the batch")
+	noTasks := cmd.Flags().Bool("no-tasks", false, "do not list tasks, even for one batch")
+	c.onBatches(cmd, 0, math.MaxInt, math.MaxInt, "", read, func(ctx context.Context, args []string) error {
+		withTasks := len(args) == 1 && !*noTasks
+		if *failed && !withTasks {
+			return usagef("--failed requires exactly one batch, and cannot be used with --no-tasks")
+		}
+		all, err := c.session.Batches.List(ctx, batch.ListRequest{Batches: args})
+		if err != nil {
+			return err
+		}
+		var r *batch.TasksRequest
+		if withTasks {
+			r = &batch.TasksRequest{Batch: number(&all[0]), Failed: *failed}
+		}
+		if c.json {
+			return c.listJSON(ctx, all, r)
+		}
+		return c.listTables(ctx, all, r)
+	})
+	return cmd
+}
+
+// listJSON prints batches. If r is set, there is one batch, and r selects its tasks.
+func (c *command) listJSON(ctx context.Context, all []batch.Summary, r *batch.TasksRequest) error {
+	results := make([]resultJSON, len(all))
+	for i := range all {
+		var err error
+		if results[i], err = c.result(ctx, &all[i], all[i].Tasks == 1); err != nil {
+			return err
+		}
+		results[i].Failures = nil // only needed for the exit code
+	}
+	if r == nil {
+		return operate.WriteJSON(c.Out, results)
+	}
+	object, err := json.Marshal(results[0])
+	if err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintf(c.Out, "[%s,\"task_list\":\n", object[:len(object)-1]); err != nil {
+		return err
+	}
+	list := array{w: c.Out}
+	if _, err := c.eachTask(ctx, *r, func(t *batch.Task) error { return list.add(taskOf(t)) }); err != nil {
+		return err
+	}
+	if err := list.end(); err != nil {
+		return err
+	}
+	_, err = io.WriteString(c.Out, "}]\n")
+	return err
+}
+
+// tableRows is the number of tasks per table, which bounds the memory for aligning columns.
+const tableRows = 10_000
+
+func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.TasksRequest) error {
+	if len(all) == 0 {
+		c.notef("no batches; `gdask submit` creates one")
+		return nil
+	}
+	rows := [][]string{{"BATCH", "NAME", "STATE", "DONE", "FAILED", "RUNNING", "LEFT"}}
+	for _, b := range all {
+		state := b.State
+		switch b.State {
+		case status.BatchWaiting:
+			state = "waits for " + strings.Join(b.After, ", ")
+		case status.BatchBlocked:
+			state = "blocked by " + strings.Join(b.After, ", ")
+		}
+		rows = append(rows, []string{number(&b), b.Name, state, fmt.Sprintf("%d/%d", b.Done, b.Tasks), strconv.Itoa(b.Failed), strconv.Itoa(b.Running), timeLeft(&b)})
+	}
+	if _, err := io.WriteString(c.Out, operate.Table(rows)); err != nil {
+		return err
+	}
+	for _, b := range all {
+		if b.Reason != "" && (r != nil || !b.Settled()) {
+			c.notef("%s: %s", title(&b), b.Reason)
+		}
+	}
+	if r == nil {
+		return nil
+	}
+	rows = [][]string{{"TASK", "STATE", "ATTEMPTS", "TIME", "WORKER", "ITEM", "FAILURE"}}
+	flush := func() (err error) {
+		if len(rows) > 1 {
+			_, err = io.WriteString(c.Out, "\n"+operate.Table(rows))
+		}
+		rows = rows[:1]
+		return err
+	}
+	_, err := c.eachTask(ctx, *r, func(t *batch.Task) error {
+		took := ""
+		if t.Duration > 0 {
+			took = units.FormatSeconds(t.Duration.Seconds())
+		}
+		rows = append(rows, []string{strconv.Itoa(t.Index), t.State, strconv.Itoa(t.Attempts), took, t.Worker, strings.Join(t.Fields, ", "), failure(t.Status, t.Detail)})
+		if len(rows) > tableRows {
+			return flush()
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
+func timeLeft(b *batch.Summary) string {
+	if b.SecondsLeft <= 0 {
+		return ""
+	}
+	return units.FormatDuration(time.Duration(math.Ceil(b.SecondsLeft)) * time.Second)
+}

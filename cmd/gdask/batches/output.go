@@ -1,0 +1,289 @@
+package batches
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/cmd/gdask/batches/connect"
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func outputCommand(p *operate.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "output [ADDRESS] BATCH [INDEX]", Short: "Print the output of a batch's tasks",
+		Long: "Print the stdout and stderr of all tasks in order, or of the task at INDEX, which counts from 1.\n" +
+			"A running task shows its output so far. Files and pipes receive the exact bytes; on a terminal,\n" +
+			"control characters other than colors and line editing are escaped. The exit code is 1 if output\n" +
+			"was cut or lost, and does not depend on the tasks' exit codes.\n\n" +
+			"With --json, the result is an array of tasks, without those that succeeded silently and without the\n" +
+			"output of running tasks. A string that is not valid UTF-8 becomes an object with a `base64` field.",
+		Example: "  gdask output scans 17\n  gdask output scans --failed\n  gdask output grid --follow",
+	}
+	c := newCommand(p, cmd, false)
+	failed := cmd.Flags().Bool("failed", false, "print only the output of failed tasks")
+	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing output until the tasks have finished")
+	need := func() connect.Need {
+		if *follow {
+			return connect.Resume
+		}
+		return connect.Read
+	}
+	c.onBatches(cmd, 1, 2, 1, "a batch and optionally a task's index", need, func(ctx context.Context, args []string) error {
+		b, err := c.get(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		p := c.newPrinter(b)
+		if len(args) == 2 {
+			index, err := strconv.Atoi(args[1])
+			if err != nil || index < 1 || index > b.Tasks {
+				return usagef("invalid index %q: %s has %s, counted from 1; `%s` lists them", args[1], title(b), tasks(b.Tasks), c.suggest("batches", b))
+			}
+			p.request.From, p.request.To = index, index
+		}
+		p.request.Failed, p.live = *failed, !*failed && !c.json
+		if err := p.printAll(ctx, b, *follow); err != nil || !p.incomplete {
+			return err
+		}
+		return ExitCode(operate.ExitFailed)
+	})
+	return cmd
+}
+
+// printer prints the output of a batch's tasks in order.
+type printer struct {
+	*command
+	screen  *screen
+	request batch.TasksRequest // From is the next task to print
+	live    bool               // also print the first unfinished task
+	exact   bool               // stdout must hold one attempt of each task
+	array   array              // for --json
+
+	index   int   // the task that streams describes
+	run     int64 // its run, if it was seen running
+	streams [2]stream
+
+	incomplete            bool // the output is not what the tasks wrote
+	missing               int  // streams that were cut or lost
+	unfinished, cancelled int  // tasks
+}
+
+// stream is the printed part of a task's stdout or stderr.
+type stream struct {
+	next    int64  // offset in the current attempt
+	printed int64  // exceeds next while an attempt repeats an earlier one
+	head    []byte // the first bytes printed, to tell whether it does
+}
+
+func (c *command) newPrinter(b *batch.Summary) *printer {
+	return &printer{
+		command: c, screen: newScreen(c.Program), array: array{w: c.Out},
+		request: batch.TasksRequest{Batch: number(b), From: 1, To: b.Tasks, Output: true},
+	}
+}
+
+// printAll implements `gdask output`.
+func (p *printer) printAll(ctx context.Context, b *batch.Summary, follow bool) (err error) {
+	p.screen.hasBar = false
+	if follow {
+		p.watched = []batch.Summary{*b}
+		err = p.watch(ctx, p.screen, p)
+		b = &p.watched[0]
+	} else {
+		_, err = p.eachTask(ctx, p.request, func(t *batch.Task) error { return p.printTask(ctx, t) })
+		p.noteMissing()
+		p.screen.finish()
+	}
+	if err == nil && p.json {
+		err = p.array.end()
+	}
+	if err != nil {
+		return err
+	}
+	if p.request.Failed && p.request.From <= 1 && p.request.To == b.Tasks {
+		p.unfinished = b.Tasks - b.Done - b.Failed - b.Cancelled
+	}
+	if b.State == status.BatchBlocked {
+		p.screen.notef("%s", obstacle(b))
+	} else if p.unfinished > 0 {
+		p.screen.notef("%s: %s not finished yet; use --follow to wait for the output", title(b), tasks(p.unfinished))
+	}
+	if p.cancelled > 0 {
+		p.screen.notef("%s: %s cancelled before finishing", title(b), tasks(p.cancelled))
+	}
+	return nil
+}
+
+// done reports whether all requested tasks have been printed.
+func (p *printer) done() bool { return p.request.From > p.request.To }
+
+// printFinished continues up to the first unfinished task.
+func (p *printer) printFinished(ctx context.Context, b *batch.Summary) (err error) {
+	if p.done() {
+		return nil
+	}
+	r := p.request
+	r.Finished = true
+	if p.request.From, err = p.eachTask(ctx, r, func(t *batch.Task) error { return p.printTask(ctx, t) }); err != nil {
+		return err
+	}
+	if p.index < p.request.From {
+		p.begin(p.request.From)
+	}
+	if p.live && b.Running > 0 && !p.done() {
+		return p.printLive(ctx)
+	}
+	return nil
+}
+
+// begin moves on to the task at index.
+func (p *printer) begin(index int) {
+	if p.index == index {
+		return
+	}
+	for i := range p.streams {
+		if p.run != 0 && p.streams[i].printed > 0 { // the scheduler omitted it, so its last attempt printed nothing
+			p.startOver(i)
+		}
+	}
+	p.index, p.run, p.streams = index, 0, [2]stream{}
+}
+
+func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
+	p.begin(t.Index)
+	p.run = 0
+	switch t.State {
+	case batch.Queued, batch.Running:
+		p.unfinished++
+	case batch.Cancelled:
+		p.cancelled++
+	}
+	if t.State == batch.Running {
+		t.Stdout, t.Stderr, t.OutputLost = wire.CapturedOutput{}, wire.CapturedOutput{}, "" // from the previous attempt
+		if p.live {
+			defer func() { p.run = 0 }()
+			return p.printLive(ctx)
+		}
+	}
+	if p.request.Failed && !p.json {
+		p.screen.notef("%s: %s", taskName(t.Index, t.Fields), t.Status)
+	}
+	if t.OutputLost != "" {
+		p.reportMissing("its output is missing: " + t.OutputLost)
+	}
+	for i, o := range []wire.CapturedOutput{t.Stdout, t.Stderr} {
+		if t.OutputLost != "" && len(o.Data) == 0 || t.State == batch.Cancelled && o.Size == 0 {
+			continue
+		}
+		if o.Size < p.streams[i].printed {
+			p.startOver(i)
+		}
+		n := min(len(o.Data), wire.KeptOutput)
+		if err := p.add(i, 0, o.Data[:n]); err != nil {
+			return err
+		}
+		if err := p.add(i, max(o.Size, int64(len(o.Data)))-int64(len(o.Data)-n), o.Data[n:]); err != nil {
+			return err
+		}
+	}
+	if p.json {
+		return p.array.add(outputJSON{taskOf(t), text(t.Stdout.Data), text(t.Stderr.Data), t.Stdout.Size, t.Stderr.Size, t.OutputLost})
+	}
+	return nil
+}
+
+// printLive prints what the current task has written since the last call.
+func (p *printer) printLive(ctx context.Context) error {
+	for {
+		o, err := p.session.Batches.Live(ctx, batch.LiveRequest{Batch: p.request.Batch, Index: p.index, Stdout: p.streams[0].next, Stderr: p.streams[1].next})
+		if err != nil && ctx.Err() == nil && p.watched == nil {
+			p.reportMissing(fmt.Sprint("cannot read its output so far: ", err))
+		}
+		if err != nil || o.Run == 0 { // a command that waits gets the output when the task finishes
+			return ctx.Err()
+		}
+		restarted := p.run != 0 && p.run != o.Run
+		if p.run = o.Run; restarted {
+			p.screen.notef("task %d was restarted; output that it repeats is not printed again", p.index)
+			for i := range p.streams {
+				if s := &p.streams[i]; s.printed > int64(len(s.head)) { // too long to compare
+					p.startOver(i)
+				}
+				p.streams[i].next = 0
+			}
+			continue
+		}
+		if err := cmp.Or(p.add(0, o.Stdout.Offset, o.Stdout.Data), p.add(1, o.Stderr.Offset, o.Stderr.Data)); err != nil {
+			return err
+		}
+		// Keep up with a task that writes fast, because its worker keeps only the latest bytes.
+		if len(o.Stdout.Data)+len(o.Stderr.Data) < 16<<10 || p.watched == nil && max(o.Stdout.Offset, o.Stderr.Offset) > 0 {
+			return nil
+		}
+	}
+}
+
+var streamNames = [2]string{"stdout", "stderr"}
+
+// add prints the part of data that is new. offset is its position in stream i.
+func (p *printer) add(i int, offset int64, data []byte) error {
+	s := &p.streams[i]
+	if len(data) == 0 {
+		return nil
+	}
+	s.next = offset + int64(len(data))
+	if end := min(s.next, int64(len(s.head))); offset < end && !bytes.Equal(s.head[offset:end], data[:end-offset]) {
+		offset, data = 0, slices.Concat(s.head[:offset], data)
+		p.startOver(i)
+	}
+	if offset > s.printed {
+		p.reportMissing(fmt.Sprintf("%s of its %s were cut after byte %d", units.FormatBytes(offset-s.printed), streamNames[i], s.printed))
+	}
+	if s.next <= s.printed {
+		return nil
+	}
+	data = data[max(s.printed-offset, 0):]
+	if p.run != 0 && max(offset, s.printed) == int64(len(s.head)) {
+		s.head = append(s.head, data[:min(len(data), wire.KeptOutput-len(s.head))]...)
+	}
+	if s.printed = s.next; p.json {
+		return nil
+	}
+	return p.screen.write([]*sink{&p.screen.stdout, &p.screen.stderr}[i], data)
+}
+
+// startOver forgets what was printed of stream i, because it came from an earlier attempt.
+func (p *printer) startOver(i int) {
+	p.screen.notef("task %d ran again; its %s so far was from an earlier attempt, and starts over", p.index, streamNames[i])
+	p.streams[i].printed, p.streams[i].head = 0, nil
+	p.incomplete = p.incomplete || p.exact && i == 0
+}
+
+const shownMissing = 5
+
+func (p *printer) reportMissing(what string) {
+	if p.missing++; p.missing <= shownMissing {
+		p.screen.notef("task %d: %s", p.index, what)
+	}
+	p.incomplete = true
+}
+
+// noteMissing says how to avoid the missing output, if there was any.
+func (p *printer) noteMissing() {
+	if p.missing > shownMissing {
+		p.screen.notef("output is missing in %s more places", thousands(p.missing-shownMissing))
+	}
+	if p.missing > 0 {
+		p.screen.notef("the output is incomplete; to keep all of it, submit with --stdout FILE and --stderr FILE")
+	}
+}

@@ -1,0 +1,205 @@
+package batches
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/cmd/gdask/batches/connect"
+	"github.com/gdask/gdask/cmd/gdask/batches/define"
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	commandruntime "github.com/gdask/gdask/sdk/helper/command"
+)
+
+type submission struct {
+	*command
+	flags   define.Flags
+	wait    bool
+	environ []string
+}
+
+func submitCommand(p *operate.Program, environ []string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "submit [ADDRESS] [flags] -- COMMAND [ARGUMENTS]", Short: "Run a command once, or once for each item of a list",
+		Long: "Submit a batch with one task for each item of --array, --each-line or --csv, or else with a single\n" +
+			"task, and print its number. The batch continues after you log out. If no cluster is running, one\n" +
+			"starts in the background. Submitting a named batch again resumes it.\n\n" +
+			"These placeholders are replaced in the command, --env, --dir and file names:\n\n" +
+			"  {}        the item                 {/}       its base name\n" +
+			"  {.}       without its extension    {/.}      its base name without the extension\n" +
+			"  {#}       its position, from 1     {COLUMN}  a column of --csv\n\n" +
+			"With --wait, the tasks' stdout and stderr are printed in the order of the items, and the exit code\n" +
+			"is that of `gdask wait`, or 1 if output is missing. With --wait and --json, only the summary is\n" +
+			"printed; use `gdask output --json` for the output.",
+		Example: "  find scans -name '*.tif' | gdask submit --each-line - --wait -- convert {} png/{/.}.png\n" +
+			"  gdask submit --name grid --csv grid.csv --threads 4 -- ./train --rate {rate}\n" +
+			"  gdask submit --after grid --shell -- 'sort -g scores/* | head -1 > best.txt'",
+	}
+	s := &submission{command: newCommand(p, cmd, true), environ: environ}
+	cmd.Flags().BoolVar(&s.wait, "wait", false, "wait for the batch, and print its output and progress")
+	s.flags.AddTo(cmd.Flags())
+	cmd.Flags().SetInterspersed(false) // flags after the command's name are the command's
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		args, err := s.split(cmd, args)
+		if err != nil {
+			return err
+		}
+		if help, _ := cmd.Flags().GetBool("help"); help { // it followed the address
+			return s.help(cmd)
+		}
+		return s.run(cmd.Context(), func(ctx context.Context) error { return s.submit(ctx, args) })
+	}
+	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
+		if err := s.help(cmd); err != nil {
+			s.notef("Error: %v", err)
+		}
+	})
+	return cmd
+}
+
+// split takes the address from args, parses the flags that follow it, and returns the command.
+func (s *submission) split(cmd *cobra.Command, args []string) ([]string, error) {
+	f := cmd.Flags()
+	if f.ArgsLenAtDash() == 0 {
+		return args, nil
+	}
+	if s.address, args = s.cluster.Split(args); s.address != "" {
+		if err := f.Parse(args); err != nil {
+			return nil, cmd.FlagErrorFunc()(cmd, err)
+		}
+		if f.Changed("scheduler-file") {
+			return nil, usagef("ADDRESS and --scheduler-file are mutually exclusive")
+		}
+		args = f.Args()
+	}
+	// Otherwise the name of a stopped cluster would run as a command.
+	if f.ArgsLenAtDash() != 0 && slices.Contains(args, "--") {
+		return nil, usagef("%q is not a flag, an address or a running cluster; if it is the command, put -- before it", args[0])
+	}
+	return args, nil
+}
+
+// help prints the command's help, or the fields of the runtime that --runtime names.
+func (s *submission) help(cmd *cobra.Command) error {
+	if s.flags.Runtime == commandruntime.Runtime {
+		cmd.Root().HelpFunc()(cmd, nil)
+		return nil
+	}
+	schema, err := s.schema(cmd.Context())
+	if err == nil {
+		_, err = io.WriteString(s.Out, define.RuntimeHelp(s.flags.Runtime, schema))
+	}
+	return err
+}
+
+// schema returns the runtime's schema, or nil if it is unknown. It never starts a cluster.
+func (s *submission) schema(ctx context.Context) (schema []byte, err error) {
+	session, err := s.cluster.Open(ctx, s.address, connect.Read)
+	if err == nil {
+		schema, err = session.Schema(ctx, s.flags.Runtime)
+		_ = session.Close() // the response has been received
+	}
+	if e, ok := errors.AsType[*operate.Error](err); ok && e.Code == operate.ExitNoCluster && s.address == "" {
+		return nil, nil
+	}
+	return schema, err
+}
+
+func (s *submission) define(ctx context.Context, args []string) (d *define.Definition, err error) {
+	in := define.Input{Stdin: interruptible{ctx, os.Stdin}, Environ: s.environ}
+	if in.Dir, err = os.Getwd(); err != nil {
+		return nil, fmt.Errorf("cannot determine the working directory: %w", err)
+	}
+	if s.flags.Runtime != commandruntime.Runtime && s.flags.Runtime != "" {
+		if in.Schema, err = s.schema(ctx); err != nil {
+			return nil, err
+		}
+	}
+	d, err = s.flags.Define(args, in)
+	if _, ok := errors.AsType[*define.UsageError](err); ok {
+		err = usagef("%w", err)
+	}
+	return d, cmp.Or(ctx.Err(), err) // an interrupt may have cut the list short
+}
+
+func (s *submission) submit(ctx context.Context, args []string) error {
+	d, err := s.define(ctx, args)
+	if err != nil {
+		return err
+	}
+	for _, w := range d.Warnings {
+		s.notef("warning: %s", w)
+	}
+	if s.flags.DryRun {
+		return d.DryRun(s.Out, s.json)
+	}
+	s.cluster.Threads, s.cluster.Memory, s.cluster.Batches = d.Request.Options.Threads, d.Request.Options.Memory, d.Request.After
+	if err := s.open(ctx, connect.Start); err != nil {
+		return err
+	}
+	r, err := s.session.Batches.Submit(ctx, &d.Request)
+	if err != nil {
+		return err
+	}
+	s.announce(&r)
+	switch b := &r.Batch; {
+	case s.wait && s.json:
+		return s.awaitOne(ctx, b, nil)
+	case s.wait:
+		p := s.newPrinter(b)
+		p.live, p.exact = b.Tasks == 1 && b.Options.Retries == 0, true
+		return s.awaitOne(ctx, b, p)
+	case s.json:
+		return operate.WriteJSON(s.Out, changeOf(&r))
+	}
+	s.noteObstacle(&r.Batch)
+	_, err = fmt.Fprintln(s.Out, r.Batch.Number)
+	return err
+}
+
+// announce says what a submit request did.
+func (s *submission) announce(r *batch.Submitted) {
+	switch b := &r.Batch; {
+	case r.Resumed && r.Changed > 0:
+		s.notef("%s already exists; %s queued again: %s", title(b), tasks(r.Changed), counts(b))
+	case r.Resumed && b.Failed > 0 && !s.wait:
+		s.notef("%s already exists: %s; to run the failed tasks again: %s", title(b), counts(b), s.suggest("retry", b))
+	case r.Resumed:
+		s.notef("%s already exists, so finished tasks do not run again: %s", title(b), counts(b))
+	case b.Tasks == 0:
+		s.notef("%s: no tasks, because the list of items is empty", title(b))
+	default:
+		s.notef("%s: %s", title(b), tasks(b.Tasks))
+	}
+	s.warn(r)
+}
+
+// interruptible is a reader that gives up when ctx is done, so that Ctrl-C works while
+// submit waits for its items. The abandoned read lasts until the process exits.
+type interruptible struct {
+	ctx context.Context
+	r   io.Reader
+}
+
+func (i interruptible) Read(p []byte) (int, error) {
+	var n int
+	buffer, done := make([]byte, min(len(p), 64<<10)), make(chan error, 1)
+	go func() {
+		var err error
+		n, err = i.r.Read(buffer)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return copy(p, buffer[:n]), err
+	case <-i.ctx.Done():
+		return 0, i.ctx.Err()
+	}
+}

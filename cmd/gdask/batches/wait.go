@@ -1,0 +1,210 @@
+package batches
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// A poll returns as soon as the batches are settled, so these only delay progress and output.
+const (
+	shortPoll = 200 * time.Millisecond
+	longPoll  = 2 * time.Second
+)
+
+func waitCommand(p *operate.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "wait [ADDRESS] BATCH...", Short: "Wait for batches and summarize their failures",
+		Long: "Wait until batches have finished, then print their failures grouped by cause. Ctrl-C only stops\n" +
+			"waiting. If the background cluster is not running, as after a reboot, it starts again.\n\n" +
+			"The exit code is 0 if all tasks succeeded. It is 6 if some failed or were cancelled, or if a batch\n" +
+			"cannot start because its --after batch did not succeed. For one batch of one task, it is that\n" +
+			"task's exit code.",
+		Example: "  gdask wait scans\n  gdask wait 4 5 6 --timeout 1h",
+	}
+	c := newCommand(p, cmd, false)
+	c.onBatches(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) (err error) {
+		if c.watched, err = c.session.Batches.List(ctx, batch.ListRequest{Batches: args}); err != nil {
+			return err
+		}
+		results, err := c.await(ctx, nil)
+		if err == nil && c.json {
+			err = operate.WriteJSON(c.Out, results)
+		}
+		return cmp.Or(err, exitCodeOf(results))
+	})
+	return cmd
+}
+
+// awaitOne implements --wait. p prints the tasks' output, unless it is nil.
+func (c *command) awaitOne(ctx context.Context, b *batch.Summary, p *printer) error {
+	c.watched = []batch.Summary{*b}
+	results, err := c.await(ctx, p)
+	if err == nil && c.json {
+		err = operate.WriteJSON(c.Out, results[0])
+	}
+	if err = cmp.Or(err, exitCodeOf(results)); err == nil && p != nil && p.incomplete {
+		return ExitCode(operate.ExitFailed)
+	}
+	return err
+}
+
+func exitCodeOf(results []resultJSON) error {
+	switch {
+	case !slices.ContainsFunc(results, func(r resultJSON) bool { return *r.ExitCode != 0 }):
+		return nil
+	case len(results) == 1:
+		return ExitCode(*results[0].ExitCode)
+	}
+	return ExitCode(operate.ExitTasksFailed)
+}
+
+// await waits for c.watched and returns their results. Without --json, it also prints them.
+func (c *command) await(ctx context.Context, p *printer) (results []resultJSON, err error) {
+	out := c.Out
+	if p != nil {
+		out = c.Err
+		err = c.watch(ctx, p.screen, p)
+	} else {
+		err = c.watch(ctx, newScreen(c.Program), nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range c.watched {
+		r, err := c.result(ctx, &b, true)
+		if err != nil {
+			return nil, err
+		}
+		results = append(results, r)
+		if c.json || p != nil && b.Tasks <= 1 && b.State == status.BatchDone {
+			continue
+		}
+		if _, err := io.WriteString(out, c.summary(&b, r.Failures)); err != nil {
+			return nil, err
+		}
+	}
+	return results, nil
+}
+
+// watch updates c.watched until all are settled. Meanwhile it shows their progress, and
+// lets p print output unless it is nil.
+func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
+	defer s.finish()
+	request, noted := batch.ListRequest{}, make([]string, len(c.watched))
+	for _, b := range c.watched {
+		request.Batches = append(request.Batches, number(&b))
+	}
+	for {
+		if request.Wait = min(max(2*request.Wait, shortPoll), longPoll); s.hasBar {
+			request.Wait = shortPoll
+		}
+		if p != nil {
+			before := s.written
+			if err := p.printFinished(ctx, &c.watched[0]); err != nil {
+				return err
+			}
+			if s.written > before {
+				request.Wait = shortPoll
+			}
+		}
+		if p != nil && !p.exact && p.done() || !slices.ContainsFunc(c.watched, func(b batch.Summary) bool { return !b.Settled() }) {
+			break
+		}
+		for i, b := range c.watched {
+			if o := obstacle(&b); o != "" && o != noted[i] && !b.Settled() {
+				s.notef("%s", o)
+				noted[i] = o
+			}
+		}
+		s.showProgress(c.watched)
+		current, err := c.session.Batches.List(ctx, request)
+		if err != nil {
+			return err
+		}
+		c.watched = current
+	}
+	if p != nil {
+		p.noteMissing()
+	}
+	return nil
+}
+
+// obstacle says why a batch's tasks are not running, or returns "".
+func obstacle(b *batch.Summary) string {
+	switch after := strings.Join(b.After, ", "); {
+	case b.State == status.BatchBlocked:
+		return fmt.Sprintf("%s is blocked by failed or cancelled tasks in batch %s; it starts once they are retried and succeed", title(b), after)
+	case b.State == status.BatchWaiting:
+		return fmt.Sprintf("%s waits for batch %s", title(b), after)
+	case b.Reason != "":
+		return title(b) + ": " + b.Reason
+	}
+	return ""
+}
+
+func (c *command) noteObstacle(b *batch.Summary) {
+	if o := obstacle(b); o != "" {
+		c.notef("%s", o)
+	}
+}
+
+// result returns a batch's exit code if it is settled, and optionally its failures, which a
+// batch of one task needs for its exit code.
+func (c *command) result(ctx context.Context, b *batch.Summary, withFailures bool) (resultJSON, error) {
+	r, found := resultJSON{batchJSON: batchOf(b)}, causes{}
+	if !b.Settled() {
+		return r, nil
+	}
+	if withFailures && b.Failed > 0 {
+		_, err := c.eachTask(ctx, batch.TasksRequest{Batch: number(b), Failed: true}, func(t *batch.Task) error {
+			found.add(t)
+			return nil
+		})
+		if err != nil {
+			return r, err
+		}
+	}
+	r.Failures, r.ExitCode = found.sorted(), new(operate.ExitTasksFailed)
+	if b.State == status.BatchDone {
+		*r.ExitCode = operate.ExitOK
+	} else if b.Tasks == 1 && len(r.Failures) == 1 {
+		*r.ExitCode = cmp.Or(r.Failures[0].ExitCode, operate.ExitFailed)
+	}
+	return r, nil
+}
+
+// summary describes a settled batch.
+func (c *command) summary(b *batch.Summary, failures []*cause) string {
+	lines := safetext.Sprintf("%s: %s\n", title(b), counts(b)) + formatCauses(failures)
+	if o := obstacle(b); o != "" {
+		lines += safetext.Sprintf("%s\n", o)
+	}
+	if b.Failed+b.Cancelled > 0 {
+		lines += safetext.Sprintf("to retry %s: %s\n", tasks(b.Failed+b.Cancelled), c.suggest("retry", b))
+	}
+	return lines
+}
+
+// counts lists the number of tasks in each state.
+func counts(b *batch.Summary) string {
+	list := thousands(b.Done) + " done"
+	for i, n := range []int{b.Failed, b.Cancelled, b.Running, b.Tasks - b.Done - b.Failed - b.Cancelled - b.Running} {
+		if n > 0 {
+			list += ", " + thousands(n) + " " + []string{batch.Failed, batch.Cancelled, batch.Running, batch.Queued}[i]
+		}
+	}
+	return list
+}
