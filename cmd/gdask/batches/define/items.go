@@ -61,6 +61,9 @@ func readFile(name string, limit int) ([]byte, error) {
 		return nil, err
 	}
 	defer file.Close()
+	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() && info.Size() <= int64(limit) {
+		return os.ReadFile(name) // allocates only once
+	}
 	return readAll(file, name, limit)
 }
 
