@@ -28,6 +28,17 @@ const commandEnv = "CMD_TEST_MAIN"
 // pluginEnv makes the test binary act as the demo plugin. Its value is the plugin's version.
 const pluginEnv = "CMD_TEST_PLUGIN"
 
+// greeterEnv makes the test binary act as a plugin that defines the runtime "greet".
+const greeterEnv = "CMD_TEST_GREETER"
+
+type greeting struct {
+	Name string `json:"name" doc:"who to greet"`
+}
+
+func greet(_ context.Context, _ worker.Task, g greeting) ([]string, error) {
+	return []string{"hello", g.Name}, nil
+}
+
 // clientEnv makes the test binary act as a client that runs a function. Its value is the
 // scheduler address.
 const clientEnv = "CMD_TEST_CLIENT"
@@ -64,6 +75,9 @@ func TestMain(m *testing.M) {
 	}
 	if version := os.Getenv(pluginEnv); version != "" {
 		sdk.Serve(worker.New("demo", (*pluginConfig).newExecutor, worker.Version(version)))
+	}
+	if os.Getenv(greeterEnv) != "" {
+		sdk.Serve(worker.New("greeter", (*pluginConfig).newExecutor, worker.Runtime("greet", greet)))
 	}
 	removeDirs := testdirs.Use()
 	registerFunctions()
