@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/gdask/gdask/cmd/gdask/batches/connect"
+	batchconnect "github.com/gdask/gdask/cmd/gdask/batches/connect"
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/cmd/gdask/settings"
@@ -45,15 +45,15 @@ func (a *app) clusterCommand() *cobra.Command {
 				return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s, started) })
 			}
 			if background != "" {
-				return connect.ServeInBackground(cmd.Context(), background, run)
+				return batchconnect.ServeInBackground(cmd.Context(), background, run)
 			}
 			return run(nil, nil)
 		},
 	}
 	addClusterFlags(cmd.Flags(), &pidFile)
 	addGroup(cmd.Flags(), "Logs and files", func(f *pflag.FlagSet) { settings.AddStateFlag(f, "none") })
-	cmd.Flags().StringVar(&background, connect.BackgroundFlag, "", "run as the background cluster of `gdask submit`")
-	cmd.Flags().Lookup(connect.BackgroundFlag).Hidden = true
+	cmd.Flags().StringVar(&background, batchconnect.BackgroundFlag, "", "run as the background cluster of `gdask submit`")
+	cmd.Flags().Lookup(batchconnect.BackgroundFlag).Hidden = true
 	return cmd
 }
 
