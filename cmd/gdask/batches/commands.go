@@ -65,7 +65,6 @@ func (c *command) onBatches(cmd *cobra.Command, least, most, n int, names string
 		case len(args) > most:
 			return usagef("%s takes only %s, got %q", cmd.CommandPath(), names, args)
 		}
-		c.cluster.Batches = args[:min(n, len(args))]
 		return c.run(cmd.Context(), func(ctx context.Context) error {
 			if err := c.open(ctx, need()); err != nil {
 				return err

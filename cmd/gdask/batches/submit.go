@@ -140,7 +140,6 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 	if s.flags.DryRun {
 		return d.DryRun(s.Out, s.json)
 	}
-	s.cluster.Threads, s.cluster.Memory, s.cluster.Batches = d.Request.Options.Threads, d.Request.Options.Memory, d.Request.After
 	if err := s.open(ctx, connect.Start); err != nil {
 		return err
 	}

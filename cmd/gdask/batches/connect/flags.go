@@ -27,11 +27,6 @@ const (
 
 // Flags holds the flags that select a cluster.
 type Flags struct {
-	// Unused: the session reads these from the requests.
-	Threads int
-	Memory  int64
-	Batches []string
-
 	program *operate.Program
 	flags   *pflag.FlagSet
 	file    string

@@ -137,7 +137,7 @@ func (l *launch) usesDirectory() bool {
 func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 	set := func(key string, value any, unless ...string) {
 		if !slices.ContainsFunc(append(unless, key), s.Given) {
-			environ = append(environ, fmt.Sprint("GDASK_", strings.ToUpper(strings.NewReplacer(".", "__", "-", "_").Replace(key)), "=", value))
+			environ = append(environ, fmt.Sprint("GDASK_", strings.ToUpper(strings.ReplaceAll(key, ".", "__")), "=", value))
 		}
 	}
 	set("cluster.name", backgroundName)
