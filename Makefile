@@ -222,8 +222,8 @@ bench: build plugins ## run the Go benchmarks, then gdask bench with processes a
 	$(BIN)/gdask bench --processes --reference --worker-class mycustom
 	$(BIN)/gdask bench --threads --reference
 
-bench-targets: build ## measure crash recovery, the journal and fair sharing against their targets; TARGETS selects, SCALE=0.01 shrinks
-	$(BIN)/gdask bench --repeats 7 --scale $(or $(SCALE),1) $(or $(TARGETS),crashes journal recovery journal-size sharing)
+bench-targets: build ## measure crash recovery, the journal, fair sharing and batches against their targets; TARGETS selects, SCALE=0.01 shrinks
+	$(BIN)/gdask bench --repeats 7 --scale $(or $(SCALE),1) $(or $(TARGETS),crashes journal recovery journal-size sharing commands array command-crashes)
 
 compare: build venv ## compare Go tasks on gdask with Python tasks on Dask (see core/docs/performance.md)
 	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(BIN)/gdask

@@ -26,7 +26,7 @@ func (a *app) benchCommand() *cobra.Command {
 		Long: "Benchmark a cluster of two single-threaded workers, running either as separate processes or\n" +
 			"inside this process. Prints one line of JSON per measurement.\n\n" +
 			"Workloads: " + strings.Join(bench.Names(), ", ") + "\n\n" +
-			"The last five test crash recovery and fair sharing against targets, always with separate\n" +
+			"The last eight test crash recovery, fair sharing and batches against targets, always with separate\n" +
 			"processes. They take minutes, and only run if they are named.",
 		ValidArgs: bench.Names(),
 		RunE: func(cmd *cobra.Command, args []string) error {

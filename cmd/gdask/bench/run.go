@@ -66,12 +66,17 @@ func workloads() []workload {
 		{"recovery", 0, (*benchmark).recovery},
 		{"journal-size", 0, (*benchmark).journalSize},
 		{"sharing", 0, (*benchmark).sharing},
+		{"commands", 0, (*benchmark).commands},
+		{"array", 0, (*benchmark).array},
+		{"command-crashes", 0, (*benchmark).commandCrashes},
 	}
 }
 
 // Targets returns the workloads that are compared with a target. They take minutes, so
 // they only run if they are named.
-func Targets() []string { return []string{"crashes", "journal", "recovery", "journal-size", "sharing"} }
+func Targets() []string {
+	return []string{"crashes", "journal", "recovery", "journal-size", "sharing", "commands", "array", "command-crashes"}
+}
 
 // Names returns the workload names in the order they run.
 func Names() []string {

@@ -25,6 +25,8 @@ const timeout = 2 * time.Minute
 type Process struct {
 	// Address is the address that the process printed at startup.
 	Address string
+	// CPUTime is the time used by the processes that have exited, and by their children.
+	CPUTime time.Duration
 
 	template Command
 	cmd      *exec.Cmd // nil while stopped
@@ -102,6 +104,9 @@ func (p *Process) signal(s syscall.Signal) (exited func() error) {
 		late := time.AfterFunc(timeout, func() { _ = cmd.Process.Kill() })
 		defer late.Stop()
 		err := cmd.Wait()
+		if state := cmd.ProcessState; state != nil {
+			p.CPUTime += state.UserTime() + state.SystemTime()
+		}
 		if err == nil || s == syscall.SIGKILL && !cmd.ProcessState.Exited() {
 			return nil
 		}
