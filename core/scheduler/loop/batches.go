@@ -68,7 +68,8 @@ func (l *Loop) runBatches() {
 		l.batchMessages = nil
 		l.saveBatches()
 		if !l.RefusesBatches && !l.BatchStore.Behind() {
-			for _, e := range l.Batches.Start(l.Machine.Threads(), l.Machine.Recovering()) {
+			beforeRecover := l.Journal == nil && !l.options.DisableJournal
+			for _, e := range l.Batches.Start(l.Machine.Threads(), beforeRecover || l.Machine.Recovering()) {
 				l.Apply(e)
 			}
 		}
