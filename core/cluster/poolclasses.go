@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/worker"
@@ -131,9 +132,9 @@ func (s *PoolOptions) checkRuntimes(d worker.Description, inherited []string) er
 			continue
 		}
 		advice := suggest.DidYouMean(name, d.Runtimes)
-		if name == pythonRuntime {
+		if name == pythonRuntime || name == command.Runtime {
 			advice = `; rebuild the plugin with the current SDK, and if it implements ProgramCommand or calls worker.Runtimes, ` +
-				`list "python" in worker.Runtimes`
+				`list "` + name + `" in worker.Runtimes`
 		} else if advice == "" {
 			advice = "; remove it, or use another class"
 		}

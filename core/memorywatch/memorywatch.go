@@ -44,14 +44,15 @@ type Monitor struct {
 
 // New returns a Monitor that logs the processes it terminates to l.
 func New(l hclog.Logger) *Monitor {
-	return &Monitor{log: l, sample: sysusage.Memory, descendants: sysusage.Descendants}
+	return &Monitor{log: l, sample: sysusage.Memory, descendants: sysusage.DescendantsWithoutCommands}
 }
 
 // Watch polls a process's memory until ctx is done. The first time the limit is
 // exceeded, Watch calls end(false) to ask the process to exit. The second time, it calls
 // end(true) to kill the process and returns, because a task can block the exit while
 // continuing to allocate. Descendant processes also count toward the limit, but may
-// exceed it for a few seconds.
+// exceed it for a few seconds. Command tasks do not count, since terminating the worker
+// would also kill its other commands.
 func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
 	if p.Limit <= 0 || !(p.Terminate > 0) {
 		return

@@ -1,6 +1,6 @@
 // Command gdask-plugin-worker-gpu is a worker class that gives each worker on a host its
-// own GPU. Go and Python tasks find it in CUDA_VISIBLE_DEVICES, so CUDA libraries use it
-// as device 0. Each worker offers the resource GPU: 1.
+// own GPU. Go functions, Python tasks and commands find it in CUDA_VISIBLE_DEVICES, so CUDA
+// libraries use it as device 0. Each worker offers the resource GPU: 1.
 //
 //	gdask plugin install ./examples/worker-gpu
 //	gdask --worker-class=gpu --n-workers=4 --threads-per-worker=1
@@ -31,6 +31,7 @@ type gpu struct {
 	Devices []string `json:"devices" doc:"GPU indexes or UUIDs; by default those in CUDA_VISIBLE_DEVICES, or else all that nvidia-smi lists"`
 	Share   bool     `json:"share" doc:"allow more workers than GPUs on a host, and assign the GPUs in rotation"`
 
+	device  string
 	restore func() error // undoes the change to the environment
 }
 
@@ -71,9 +72,9 @@ func (g *gpu) Setup(ctx context.Context) error {
 	if before, ok := os.LookupEnv(visibleDevices); ok {
 		g.restore = func() error { return os.Setenv(visibleDevices, before) }
 	}
-	device := devices[info.Index%len(devices)]
-	info.Logger.Info("selected GPU", "device", device, "from", source)
-	return os.Setenv(visibleDevices, device)
+	g.device = devices[info.Index%len(devices)]
+	info.Logger.Info("selected GPU", "device", g.device, "from", source)
+	return os.Setenv(visibleDevices, g.device)
 }
 
 // available returns the GPUs that this host's workers may use, and where the list is from.
@@ -111,8 +112,14 @@ func isEnd(device string) bool {
 // Resources lets tasks that request a GPU take turns on it.
 func (*gpu) Resources() map[string]float64 { return map[string]float64{"GPU": 1} }
 
-// Execute runs one task.
-func (*gpu) Execute(ctx context.Context, t worker.Task) (worker.Result, error) { return t.Run(ctx) }
+// Execute runs one task. A command may come with its own environment variables, but an
+// assigned value takes precedence over them.
+func (g *gpu) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
+	if t.Runtime() == "command" {
+		return t.RunWith(ctx, map[string]string{visibleDevices: g.device})
+	}
+	return t.Run(ctx)
+}
 
 // Teardown lets the next worker in this process see the original list of GPUs.
 func (g *gpu) Teardown(context.Context) error {

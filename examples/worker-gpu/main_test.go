@@ -70,7 +70,7 @@ func TestInvalidDevicesAreRejected(t *testing.T) {
 var getenv = gdask.Func[string]("getenv", os.Getenv)
 
 // sdk/python/tests/interop/test_example_classes.py has the same test for Python tasks.
-func TestGoTasksSeeTheGPUOfTheirWorker(t *testing.T) {
+func TestGoTasksAndCommandsSeeTheGPUOfTheirWorker(t *testing.T) {
 	t.Setenv(visibleDevices, "5,7")
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
 		WorkerClass: "gpu", Workers: 2, Threads: 1, Plugins: plugins.Settings{Dirs: []string{filepath.Dir(conformance.Build(t, ".", "gpu"))}},
@@ -87,6 +87,10 @@ func TestGoTasksSeeTheGPUOfTheirWorker(t *testing.T) {
 			t.Fatal(err)
 		}
 		got = append(got, device)
+		printenv := gdask.Command{Args: []any{"printenv", visibleDevices}, Env: map[string]string{visibleDevices: "0,1"}}
+		if out, err := printenv.Submit(client, gdask.Options{Workers: []string{name}}).Result(t.Context()); err != nil || string(out.Stdout) != device+"\n" {
+			t.Errorf("a command on the worker with device %s got %q, %v", device, out.Stdout, err)
+		}
 	}
 	if slices.Sort(got); !slices.Equal(got, []string{"5", "7"}) {
 		t.Errorf("the workers have devices %q, want 5 and 7", got)

@@ -17,9 +17,10 @@ import (
 // A TaskRuntime submits tasks to a runtime that a worker class defines. R is the type of
 // their results. Create one with [Runtime]. It is safe for concurrent use.
 type TaskRuntime[R any] struct {
-	name    string
-	options Options
-	pure    bool
+	name      string
+	options   Options
+	pure      bool
+	keyPrefix string // replaces name in keys
 }
 
 // Runtime returns the runtime with the given name; see worker.Runtime.
@@ -185,7 +186,7 @@ func (s *runtimeSubmission[R]) key(spec *runtimespec.Spec) wire.Key {
 	if !s.pure || s.options.Impure {
 		h.Write([]byte(rand.Text()))
 	}
-	return wire.StrKey(fmt.Sprintf("%s-%x", s.name, h.Sum(nil)[:16]))
+	return wire.StrKey(fmt.Sprintf("%s-%x", cmp.Or(s.keyPrefix, s.name), h.Sum(nil)[:16]))
 }
 
 // newRuntimeFutures is like newFutures, for tasks whose results are plain values.

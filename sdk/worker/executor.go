@@ -125,8 +125,13 @@ type Metric struct {
 // container.
 //
 // Because such a class may exist to isolate tasks, its workers run only Go functions
-// unless it lists "python" in [Runtimes]. If it does, ProgramCommand is also called for
-// the Python process, with the interpreter and its arguments in cmd.Args.
+// unless it lists "python" or "command" in [Runtimes]. ProgramCommand is then also called
+// for the Python process, with the interpreter and its arguments in cmd.Args, or for each
+// command.
+//
+// Only for a command is cmd.Dir set, to its absolute working directory. Its cmd.Path is the
+// program's name as submitted, and the submitter controls cmd.Env. The worker itself opens
+// the files to which a command's streams are redirected, outside any wrapper.
 type ProgramCommand interface {
 	// ProgramCommand is called each time a program is about to start. It may modify only
 	// cmd.Path, cmd.Args and cmd.Env. Args initially holds just the program's path, which
@@ -247,17 +252,17 @@ func (t Task) Run(ctx context.Context) (Result, error) {
 // functions read the values from the TaskInfo.Assigned field returned by
 // gdask.CurrentTask, and Python tasks from gdask.current_task().assigned.
 //
-// The values are not set as environment variables, because several functions may run
-// concurrently in one process. A function that starts a command can set the variable
-// itself:
+// A command receives the values as environment variables, which take precedence over all
+// others. A function does not, because several may run concurrently in one process. A
+// function that starts a command can set the variable itself:
 //
 //	cmd.Env = append(os.Environ(), "CUDA_VISIBLE_DEVICES="+task.Assigned["gpu"])
 func (t Task) RunWith(ctx context.Context, assigned map[string]string) (Result, error) {
 	return t.Run(workerexec.WithAssigned(ctx, maps.Clone(assigned)))
 }
 
-// Runtime returns the task's runtime, which is "go", "python" or one that the class
-// defines.
+// Runtime returns the task's runtime, which is "go", "python", "command" or one that the
+// class defines.
 func (t Task) Runtime() string { return t.run.Runtime() }
 
 // Spec returns the specification of a non-Go task, in the encoding used by its runtime.

@@ -143,6 +143,7 @@ type Totals struct {
 func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log *logs.Logger, closeScheduler func()) *Loop {
 	rules := *o.State
 	rules.UnsupportedTasks = cmp.Or(o.UnsupportedTasks, rules.UnsupportedTasks)
+	rules.RefusesCommands = o.Programs.Senders == options.Nobody
 	rules.WorkerTTL = 0 // enforced by checkWorkers, which sees all messages, not just heartbeats
 	l := &Loop{
 		Machine: state.New(rules), inbox: newInbox(), coordination: newCoordination(o),

@@ -22,6 +22,8 @@ type Config struct {
 	// [FailUnsupported], [AwaitUnsupported], or "" to decide by the type of cluster. The
 	// scheduler's option of the same name takes precedence.
 	UnsupportedTasks string
+	// RefusesCommands fails every task of the command runtime, whatever the workers offer.
+	RefusesCommands bool
 	// FailFastGrace delays FailFast after a worker joins, so that other workers have time
 	// to connect. The default is 1s.
 	FailFastGrace       time.Duration

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
@@ -12,6 +13,11 @@ import (
 // task's dependencies must be in memory.
 func (p *placement) place(t *task) {
 	l := t.restrictions
+	if p.config.RefusesCommands && l.runtime == runtimes.Command {
+		t.setCause(failure.Unsupported(t.key, l.describe(), runtimes.CommandsRefused))
+		p.transitions.recommend(t, Erred)
+		return
+	}
 	p.updateAnyPlatform(l) // the restrictions may be new
 	if t.is(flagShuffleOutput) && !p.rivalsWait(t) && p.placeShuffleOutput(t) || p.tasks.unreadable > 0 && p.placeAtReader(t) {
 		return

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -91,7 +92,7 @@ func checkTasks(ctx context.Context, e *env) error {
 		return err
 	}
 	for _, name := range p.session.runtimes() {
-		if name != s.Runtime && name != pythonRuntime {
+		if name != s.Runtime && name != pythonRuntime && name != command.Runtime {
 			e.logf("no tasks were sent for the runtime %s; a Go test can select the tasks with Program.Specs", name)
 		}
 	}

@@ -1,6 +1,11 @@
 // Package command implements the built-in runtime that runs a command as a task.
 package command
 
+import (
+	"github.com/gdask/gdask/sdk/helper/pickle"
+	"github.com/gdask/gdask/sdk/task"
+)
+
 // Runtime is the name of the runtime.
 const Runtime = "command"
 
@@ -37,3 +42,11 @@ func (e *Error) Error() string {
 	}
 	return e.Status + ": " + e.Detail
 }
+
+// Pickle returns the exception for Python clients. It implements wire.Pickler.
+func (e *Error) Pickle() []byte {
+	return pickle.Call("gdask.commandtasks", "CommandError", pickle.Int(e.ExitCode), pickle.Text(e.Status), pickle.Text(e.Detail)).Bytes()
+}
+
+// Both workers and clients import this package. Nothing else has the name, so this cannot fail.
+var _ = task.RegisterErrorType[*Error]("gdask.CommandError")

@@ -12,3 +12,9 @@ func Descendants(pid int) []int {
 	}
 	return descendantsIn(children, pid)
 }
+
+// environmentOf returns the arguments and initial environment of a process, each terminated by NUL.
+func environmentOf(pid int) []byte {
+	environment, _ := unix.SysctlRaw("kern.procargs2", pid)
+	return environment
+}

@@ -23,3 +23,9 @@ func Descendants(pid int) (all []int) {
 	}
 	return all
 }
+
+// environmentOf returns the initial environment of a process, with each variable terminated by NUL.
+func environmentOf(pid int) []byte {
+	environment, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
+	return environment
+}

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from distributed import *  # type: ignore[assignment, has-type]
     from gdask.classes import Task as Task, WorkerClass as WorkerClass, WorkerInfo as WorkerInfo, current_task as current_task
     from gdask.client import Client as Client
+    from gdask.commandtasks import CommandError as CommandError
     from gdask.localcluster import LocalCluster as LocalCluster
     from gdask.scheduler import Scheduler as Scheduler
     from gdask.sshcluster import SSHCluster as SSHCluster
@@ -40,6 +41,7 @@ __path__ = SearchPath(__path__)
 # environment variables first, and plugins that import gdask.plugin.v1 do not need Dask.
 _MODULES = {
     "Client": "gdask.client",
+    "CommandError": "gdask.commandtasks",
     "LocalCluster": "gdask.localcluster",
     "SSHCluster": "gdask.sshcluster",
     "Scheduler": "gdask.scheduler",

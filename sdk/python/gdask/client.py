@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import abc
 import importlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import distributed
 
 import gdask_compat
-from gdask import dashboardlink, findscheduler, thisprogram, versions, workershere
+from gdask import commandtasks, dashboardlink, findscheduler, thisprogram, versions, workershere
 from gdask import weight as weights
 
 
@@ -137,14 +137,55 @@ class Client(_Base, metaclass=abc.ABCMeta):
         Raises ValueError or TypeError, and sends nothing, if the cluster has no such runtime or the spec does not match
         its schema. Fetching a schema occasionally blocks for one round trip, even in an asynchronous client.
         """
-        if problem := gdask_compat.problem("short calls"):
-            raise RuntimeError(f"submit_runtime does not support this version of Dask: {problem}")
-        from gdask import runtimetasks
-
         options = {
             "workers": workers, "allow_other_workers": allow_other_workers, "resources": resources, "retries": retries,
             "user_priority": priority, "fifo_timeout": fifo_timeout, "key": key, "pure": pure, "timeout": timeout,
         }
+        return self._submit_to_runtime(runtime, spec, options)
+
+    def submit_command(
+        self,
+        args: Sequence[Any],
+        *,
+        cwd: Any = None,
+        env: Mapping[str, Any] | None = None,
+        stdin: Any = None,
+        stdout: Any = None,
+        stderr: Any = None,
+        key: Any = None,
+        workers: Any = None,
+        allow_other_workers: bool = False,
+        resources: Mapping[str, float] | None = None,
+        retries: int | None = None,
+        priority: float = 0,
+        timeout: Any = None,
+        fifo_timeout: Any = "100 ms",
+    ) -> Any:
+        """Run a program as a task, and return a future for a dict with the bytes of its "stdout" and "stderr".
+
+        >>> client.submit_command(["wc", "-l", path]).result()["stdout"]
+
+        No shell interprets `args`. Each is a string, bytes, a path, a number, or a future for one. The command runs in
+        `cwd`, by default the worker's directory, and `env` adds to the worker's environment variables. `stdin`, `stdout`
+        and `stderr` name files on the worker, relative to `cwd`. Use them for streams over 64 MiB, which otherwise fail
+        the task.
+
+        If the command fails or cannot start, the future raises `gdask.CommandError`. If it is cancelled or times out,
+        its process group receives SIGTERM, and SIGKILL 10 seconds later. The other options are those of `submit_runtime`.
+        """
+        spec = commandtasks.spec_of(args, env, dir=cwd, stdin=stdin, stdout=stdout, stderr=stderr)
+        options = {
+            "workers": workers, "allow_other_workers": allow_other_workers, "resources": resources, "retries": retries,
+            "user_priority": priority, "fifo_timeout": fifo_timeout, "key": key, "pure": False, "timeout": timeout,
+            "prefix": commandtasks.key_prefix(spec["args"][0]),
+        }
+        return self._submit_to_runtime("command", spec, options)
+
+    def _submit_to_runtime(self, runtime: str, spec: Any, options: dict[str, Any]) -> Any:
+        if problem := gdask_compat.problem("short calls"):
+            raise RuntimeError(f"submit_runtime and submit_command do not support this version of Dask: {problem}")
+        from gdask import runtimetasks
+
         assert isinstance(self, runtimetasks.RuntimeTasks)
         return self._submit_spec(runtime, spec, options)
 

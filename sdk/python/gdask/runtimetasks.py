@@ -118,7 +118,8 @@ def _encode(spec: runtimespec.Spec, options: Mapping[str, Any]) -> dict[str, Any
     tasks.check_keys(list(spec.dependencies))
     data = msgpack.packb(spec.value, default=int)  # the keys of dependencies may hold NumPy integers
     if (key := options["key"]) is None:  # the scheduler estimates durations by key prefix
-        key = f"{spec.runtime}-{hashlib.sha256(data).hexdigest()[:32] if options['pure'] else uuid.uuid4().hex}"
+        prefix = options.get("prefix") or spec.runtime
+        key = f"{prefix}-{hashlib.sha256(data).hexdigest()[:32] if options['pure'] else uuid.uuid4().hex}"
     validate_key(key)
     tasks.check_keys([key])
     task = {**tasks.fields_of(key, shortcalls.annotations_of(options)), "key": key, "runtime": spec.runtime}

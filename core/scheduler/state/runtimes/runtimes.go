@@ -12,9 +12,13 @@ import (
 
 // Names of the built-in runtimes.
 const (
-	Go     = "go"
-	Python = "python"
+	Go      = "go"
+	Python  = "python"
+	Command = "command"
 )
+
+// CommandsRefused explains why a cluster that does not accept programs runs no commands.
+const CommandsRefused = "the scheduler does not accept programs or commands (programs.senders: nobody); ask its operator, or use another cluster"
 
 // A Withdrawal records that a worker announced a runtime but could not start it.
 type Withdrawal struct {
@@ -33,7 +37,7 @@ type Provider struct {
 // maxListed is the maximum number of distinct providers that an explanation lists.
 const maxListed = 5
 
-// builtinClasses lists the worker classes that support both Go and Python unless a
+// builtinClasses lists the worker classes that support all built-in runtimes unless a
 // configuration limits them.
 var builtinClasses = []string{"threadpool", "subprocess", "python"}
 
@@ -89,10 +93,14 @@ func advise(runtime string, classes, known []string) string {
 	switch runtime {
 	case Go:
 		return "; " + limit + ", or add workers of the default class with `gdask worker`"
-	case Python:
+	case Python, Command:
 		plugins := slices.DeleteFunc(classes, func(class string) bool { return slices.Contains(builtinClasses, class) })
 		if len(plugins) == 0 {
 			return "; " + limit + ", or add workers of the default class with a current `gdask worker`"
+		}
+		if runtime == Command {
+			return fmt.Sprintf(`; rebuild the plugin of class %s with the current SDK and, if it has a ProgramCommand method or uses worker.Runtimes, `+
+				`list "command" there; %s; or add a pool of the default class`, strings.Join(plugins, " or "), limit)
 		}
 		return fmt.Sprintf(`; rebuild the plugin of class %s with the current SDK and, if it has a ProgramCommand method, list "python" in worker.Runtimes; `+
 			"%s; or add a pool of class python", strings.Join(plugins, " or "), limit)

@@ -151,7 +151,7 @@ def test_a_subclass_of_dasks_worker_is_found_in_the_working_directory(scheduler,
 
 def test_plugin_list_shows_entry_points(env):
     listed = {p["name"]: p for p in json.loads(command(env, "plugin", "list", "--json").stdout) if p["kind"] == "worker"}
-    wanted = {"class": "acme:Tagged", "version": "1.2.0", "runtimes": ["go", "python"], "builtin": False, "problem": ""}
+    wanted = {"class": "acme:Tagged", "version": "1.2.0", "runtimes": ["go", "python", "command"], "builtin": False, "problem": ""}
     assert wanted.items() <= listed["tagged"].items()
     assert "no module named 'acme.gone'" in listed["gone"]["problem"]
 
