@@ -3,6 +3,9 @@ package plugins
 import (
 	"context"
 	"math/rand/v2"
+	"os"
+	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/sdk/worker"
@@ -17,16 +20,66 @@ func (l Lifetime) random(r float64) time.Duration {
 	return max(0, l.Duration+time.Duration((2*r-1)*float64(l.Stagger)))
 }
 
+// Within returns how long a worker runs, on average, in a job with the given time limit. Zero
+// means no limit.
+func (l Lifetime) Within(limit time.Duration) time.Duration {
+	if limit <= 0 || l.Duration > 0 && l.Duration < limit {
+		return max(l.Duration, 0)
+	}
+	return limit
+}
+
+// workerEnd tracks when a worker will stop, so that each of its processes can tell the scheduler.
+type workerEnd struct {
+	total  time.Duration             // see worker.StartOptions.Lifetime
+	job    time.Time                 // when its job reaches the time limit; zero if unknown
+	length time.Duration             // of its current lifetime
+	expiry atomic.Pointer[time.Time] // when its current lifetime expires; nil if never
+}
+
+// newWorkerEnd returns the end of a worker that starts now, in a job with the given time limit.
+func (c *WorkerClasses) newWorkerEnd(limit time.Duration) *workerEnd {
+	if end, err := strconv.ParseInt(os.Getenv("SLURM_JOB_END_TIME"), 10, 64); err == nil { // since Slurm 23.02
+		if left := time.Until(time.Unix(end, 0)); left > 0 && (limit <= 0 || left < limit) {
+			limit = left
+		}
+	}
+	e := &workerEnd{total: c.settings.Lifetime.Within(limit)}
+	if limit > 0 {
+		e.job = time.Now().Add(limit)
+	}
+	e.renew(c.settings.Lifetime)
+	return e
+}
+
+// renew begins a new lifetime. It is enforced from when the worker has joined, so the
+// expiry is slightly early.
+func (e *workerEnd) renew(l Lifetime) {
+	if l.Duration > 0 {
+		e.length = l.random(rand.Float64())
+		e.expiry.Store(new(time.Now().Add(e.length)))
+	}
+}
+
+// addTo returns o with the worker's current end.
+func (e *workerEnd) addTo(o worker.StartOptions) worker.StartOptions {
+	o.Lifetime, o.StopsAt = e.total, e.job
+	if at := e.expiry.Load(); at != nil && (e.job.IsZero() || at.Before(e.job)) {
+		o.StopsAt = *at
+	}
+	return o
+}
+
 // enforceLifetime stops or restarts a worker when its lifetime expires. Its goroutine
 // returns when the worker exits or Close is called.
-func (c *WorkerClasses) enforceLifetime(w worker.Handle) {
+func (c *WorkerClasses) enforceLifetime(w worker.Handle, end *workerEnd) {
 	lifetime := c.settings.Lifetime
 	if lifetime.Duration <= 0 {
 		return
 	}
 	c.background.Go(func() {
 		for {
-			timer := time.NewTimer(lifetime.random(rand.Float64()))
+			timer := time.NewTimer(end.length)
 			select {
 			case <-timer.C:
 			case <-w.Done():
@@ -36,6 +89,7 @@ func (c *WorkerClasses) enforceLifetime(w worker.Handle) {
 				timer.Stop()
 				return
 			}
+			end.renew(lifetime) // for the process that a restart launches
 			if !c.endLifetime(w, lifetime.Restart) {
 				return
 			}

@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 func TestLifetimesAreStaggered(t *testing.T) {
@@ -20,6 +23,19 @@ func TestLifetimesAreStaggered(t *testing.T) {
 	}
 	if got := (Lifetime{Duration: time.Minute, Stagger: time.Hour}).random(0); got != 0 {
 		t.Errorf("a stagger longer than the duration gives %v", got)
+	}
+}
+
+func TestWorkersAreToldTheirEarliestEnd(t *testing.T) {
+	for _, c := range []struct{ lifetime, limit, slurm, want time.Duration }{
+		{}, {time.Hour, 0, 0, time.Hour}, {3 * time.Hour, 2 * time.Hour, 0, 2 * time.Hour}, {0, 5 * time.Hour, 4 * time.Hour, 4 * time.Hour},
+	} {
+		t.Setenv("SLURM_JOB_END_TIME", strconv.FormatInt(time.Now().Add(c.slurm).Unix(), 10))
+		classes := &WorkerClasses{settings: Settings{Lifetime: Lifetime{Duration: c.lifetime}}}
+		o := classes.newWorkerEnd(c.limit).addTo(worker.StartOptions{})
+		if o.Lifetime.Round(time.Hour) != c.want || max(time.Until(o.StopsAt), 0).Round(time.Hour) != c.want {
+			t.Errorf("%+v: lifetime %v, stops at %v", c, o.Lifetime, o.StopsAt)
+		}
 	}
 }
 
@@ -36,7 +52,7 @@ func TestNoWarningWhenACloseCutsARetirementShort(t *testing.T) {
 				t.Fatal(err)
 			}
 			w := &retiringWorker{asked: make(chan struct{}), fails: make(chan struct{}), done: make(chan struct{})}
-			h.enforceLifetime(w)
+			h.enforceLifetime(w, h.newWorkerEnd(0))
 			<-w.asked
 			if !closes {
 				close(w.done)

@@ -65,7 +65,8 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 		index = &workerIndex{release: func() {}}
 	}
 	o.Index = index.number
-	w, err := start(ctx, plugin, o)
+	end := c.newWorkerEnd(o.Lifetime)
+	w, err := start(ctx, plugin, o, end)
 	if err != nil {
 		index.release()
 		if c.closing.Err() != nil {
@@ -77,7 +78,7 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.workers = append(slices.DeleteFunc(c.workers, hasEnded), w)
-	c.enforceLifetime(w) //nolint:contextcheck // bound to the worker's lifetime
+	c.enforceLifetime(w, end) //nolint:contextcheck // bound to the worker's lifetime
 	return w, nil
 }
 
@@ -101,11 +102,11 @@ func (c *WorkerClasses) beginStart() error {
 	return nil
 }
 
-func (c *WorkerClasses) startInProcess(ctx context.Context, plugin catalog.Entry, o worker.StartOptions) (worker.Handle, error) {
+func (c *WorkerClasses) startInProcess(ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerEnd) (worker.Handle, error) {
 	class := c.builtins[plugin.Name]
 	class.SetDefaultLogger(c.settings.Logger.Named(plugin.Name))
 	o.Environment = withEntries(o.Environment, c.withInterpreter(plugin, launch.Spec{Env: withHashSeed(nil)}).Env)
-	w, err := class.Start(ctx, o)
+	w, err := class.Start(ctx, end.addTo(o))
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
 	}
@@ -114,7 +115,7 @@ func (c *WorkerClasses) startInProcess(ctx context.Context, plugin catalog.Entry
 
 // startProcess starts a supervised plugin process that runs one worker. See the package
 // comment for the steps.
-func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, o worker.StartOptions) (worker.Handle, error) {
+func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerEnd) (worker.Handle, error) {
 	spec, err := c.launchSpec(plugin)
 	if err != nil {
 		return nil, err
@@ -142,7 +143,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 		if plugin.Name == worker.Python {
 			spec = c.daskIfNeeded(plugin, spec, nanny)
 		}
-		o := o
+		o := end.addTo(o)
 		own, forTasks := withheld.split(spec.Env)
 		spec.Env, o.Environment = own, withEntries(o.Environment, forTasks)
 		w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)

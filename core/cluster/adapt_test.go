@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testgate"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -208,5 +209,26 @@ func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
 	impossible := stamp.With(gdask.Options{Resources: map[string]float64{"GPU": 2}}).Submit(client, 3)
 	if _, err := impossible.Result(ctx); err == nil || !strings.Contains(err.Error(), "GPU >= 2") {
 		t.Errorf("a task that no pool can run: %v", err)
+	}
+}
+
+func TestWorkersReportTheirTimeLimit(t *testing.T) {
+	withMain(t)
+	for _, manager := range []string{localManagerName, subprocessManagerName} {
+		t.Run(manager, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			client, err := gdask.NewClient(ctx, LocalOptions{Pools: []PoolOptions{{Name: "p", Manager: manager, Workers: 1, Threads: 1, TimeLimit: time.Hour}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			for seconds, fits := range map[float64]bool{600: true, 7200: false} {
+				limited := stamp.With(gdask.Options{Resources: map[string]float64{state.SecondsResource: seconds}})
+				if _, err := limited.Submit(client, int(seconds)).Result(ctx); (err == nil) != fits || !fits && !strings.Contains(err.Error(), "no worker has more") {
+					t.Errorf("a task of %v seconds: %v", seconds, err)
+				}
+			}
+		})
 	}
 }

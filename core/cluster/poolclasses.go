@@ -171,6 +171,7 @@ func (s *poolSettings) described(address string) state.WorkerPool {
 		Name: s.Name, Maximum: s.Workers, Runtimes: s.runtimes,
 		Next: state.AddWorker{Class: s.WorkerClass, NThreads: s.worker.NThreads, MemoryLimit: s.worker.MemoryLimit, Resources: s.worker.Resources},
 	}
+	d.Next.Lifetime, d.AllCores = s.lifetime, s.allCores
 	if s.Adapt != nil {
 		d.Maximum = max(s.Workers, 1)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/gdask/gdask/core/cluster/adaptive"
 	"github.com/gdask/gdask/core/cluster/pool"
@@ -25,6 +26,7 @@ type poolSettings struct {
 	worker       worker.StartOptions // per-worker options, except name and scheduler address
 	sharedMemory int64               // bytes split evenly among local workers; 0 with an explicit limit
 	maximum      int                 // number of workers that fit in this machine's memory; 0 if unknown
+	lifetime     time.Duration       // how long each worker runs; 0 if unlimited or unknown
 	allCores     bool                // use one thread per core of the worker's machine
 
 	// Set by resolveClasses.
@@ -165,6 +167,7 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 	for i := range all {
 		p := &all[i]
 		p.worker.Pool, p.worker.NThreads, p.worker.Resources, p.worker.Runtimes = p.Name, p.Threads, p.Resources, p.Runtimes
+		p.worker.Lifetime, p.lifetime = p.TimeLimit, o.Plugins.Lifetime.Within(p.TimeLimit)
 		capacity := m
 		if !p.onThisMachine() {
 			capacity.Memory = 0 // unknown

@@ -108,6 +108,21 @@ func TestTasksRunWhereTheirResourcesAre(t *testing.T) {
 	}
 }
 
+func TestTasksReserveThreadsAndMemory(t *testing.T) {
+	ctx := t.Context()
+	client := connectTo(t, cluster.LocalOptions{MemoryLimit: "1GiB"})
+	upper := upperOf
+	large := upper.With(gdask.Options{Threads: 2, Memory: 512 << 20})
+	if got, err := large.Submit(client, "a").Result(ctx); got != "A" || err != nil {
+		t.Errorf("got %q, %v", got, err)
+	}
+	for want, o := range map[string]gdask.Options{"the largest worker has 2 threads": {Threads: 3}, "has 1.00 GiB of memory": {Memory: 2 << 30}} {
+		if _, err := upper.Submit(client.Annotate(o), want).Result(ctx); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("a task with %+v fails with: %v", o, err)
+		}
+	}
+}
+
 var countFiles *gdask.Function[int]
 
 func init() { countFiles = gdask.Func[int]("count-files", countFilesIn) }

@@ -42,6 +42,12 @@ type Options struct {
 	// Resources lists the amount of each named resource that the task holds on its worker
 	// while running.
 	Resources map[string]float64
+	// Threads is the number of its worker's threads that the task occupies while running,
+	// for a function that is itself parallel. The default is 1.
+	Threads int
+	// Memory is the number of bytes of its worker's memory limit that the task reserves while
+	// running. It limits how many tasks run concurrently, and is not enforced.
+	Memory int64
 	// Timeout limits how long each attempt of the task may run; every retry gets the full
 	// duration. Zero means no limit. Time spent waiting for a worker or for inputs is not
 	// counted, but time after [Secede] is.
@@ -87,6 +93,8 @@ func (o Options) merge(inner Options) Options {
 	o.Priority = cmp.Or(inner.Priority, o.Priority)
 	o.Retries = cmp.Or(inner.Retries, o.Retries)
 	o.Timeout = cmp.Or(inner.Timeout, o.Timeout)
+	o.Threads = cmp.Or(inner.Threads, o.Threads)
+	o.Memory = cmp.Or(inner.Memory, o.Memory)
 	o.AllowOtherWorkers = o.AllowOtherWorkers || inner.AllowOtherWorkers
 	if inner.Workers != nil {
 		o.Workers, o.AllowOtherWorkers = inner.Workers, inner.AllowOtherWorkers
@@ -107,6 +115,10 @@ func (o *Options) check() error {
 	switch {
 	case o.Retries < 0:
 		return fmt.Errorf("gdask: invalid Retries %d: must not be negative", o.Retries)
+	case o.Threads < 0:
+		return fmt.Errorf("gdask: invalid Threads %d: must be positive, or 0 for one thread", o.Threads)
+	case o.Memory < 0:
+		return fmt.Errorf("gdask: invalid Memory %d: must be a positive number of bytes, or 0 to reserve none", o.Memory)
 	case o.Timeout < 0:
 		return fmt.Errorf("gdask: invalid Timeout %v: must be positive, or 0 for no limit", o.Timeout)
 	case math.IsNaN(o.Priority) || math.IsInf(o.Priority, 0):
@@ -120,6 +132,22 @@ func (o *Options) check() error {
 		}
 	}
 	return nil
+}
+
+// resources returns Resources plus the reserved entries for Threads and Memory.
+func (o *Options) resources() wire.Resources {
+	if o.Threads <= 1 && o.Memory <= 0 {
+		return o.Resources
+	}
+	all := wire.Resources{}
+	maps.Copy(all, o.Resources)
+	if o.Threads > 1 {
+		all[wire.ThreadsResource] = float64(o.Threads)
+	}
+	if o.Memory > 0 {
+		all[wire.MemoryResource] = float64(o.Memory)
+	}
+	return all
 }
 
 // annotations returns the encoded annotations for the task with the given key.

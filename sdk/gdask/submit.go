@@ -170,7 +170,7 @@ func (f *Function[R]) taskDef(c *Client, args []any, nextKey func() wire.Key) (w
 // taskDef returns a task definition with these options, to which the call has yet to be added.
 func (o *Options) taskDef(k wire.Key, actor bool) wire.TaskDef {
 	return wire.TaskDef{Key: k, Runtime: runtimeGo, Priority: o.Priority, Retries: o.Retries, Workers: o.Workers,
-		AllowOther: o.AllowOtherWorkers, Resources: o.Resources, Timeout: o.Timeout.Seconds(), Actor: actor}
+		AllowOther: o.AllowOtherWorkers, Resources: o.resources(), Timeout: o.Timeout.Seconds(), Actor: actor}
 }
 
 // addCall adds the call and annotations to def, whose key must already be set.

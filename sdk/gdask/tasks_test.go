@@ -164,6 +164,7 @@ func testAnnotations(t *testing.T, ctx context.Context, c *gdask.Client) {
 func testWrongOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for want, o := range map[string]gdask.Options{
 		"invalid Retries -1": {Retries: -1}, "invalid Timeout -1s": {Timeout: -time.Second},
+		"invalid Threads -1": {Threads: -1}, "invalid Memory -1": {Memory: -1},
 		"requires Workers": {AllowOtherWorkers: true}, "-1 for resource GPU": {Resources: map[string]float64{"GPU": -1}},
 		"Keys is only for Map": {Keys: []string{"a"}}, "annotations of": {Annotations: map[string]any{"f": make(chan int)}},
 	} {

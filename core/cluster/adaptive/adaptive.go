@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
@@ -81,6 +82,12 @@ func (c *Controller) Decide(o Observation) Step {
 	}
 	want := c.want(&o.Load)
 	c.waitCount.countDecision()
+	have := len(o.Queued) + len(o.Starting) + len(o.Running)
+	expiring := slices.DeleteFunc(slices.Clone(o.Load.Expiring), func(name string) bool { return !slices.Contains(o.Running, name) })
+	if len(expiring) > 0 && have <= o.Target { // the next decision starts their replacements
+		text := "replacing " + units.Count(len(expiring), "idle worker") + " with too little time left for the waiting tasks"
+		return c.step(o.Target, o.Target-len(expiring), expiring, reason{tooLittleTime, text})
+	}
 	if want >= o.Target {
 		clear(c.unneeded)
 		if want > o.Target {
@@ -89,7 +96,6 @@ func (c *Controller) Decide(o Observation) Step {
 		return c.step(o.Target, want, nil, c.explainEnough(&o.Load, o.Target, want))
 	}
 	surplus := o.Target - want
-	have := len(o.Queued) + len(o.Starting) + len(o.Running)
 	missing := min(surplus, max(o.Target-have, 0)) // workers that have not been started yet
 	candidates := unnecessary(&o, surplus-missing)
 	closing := c.mayEnd(candidates)

@@ -132,6 +132,21 @@ func TestDecisions(t *testing.T) {
 	}
 }
 
+func TestWorkersWithTooLittleTimeAreReplaced(t *testing.T) {
+	c := New(Worker{Threads: 1})
+	if err := c.Start(scaling.Adaptive{Minimum: 1, Maximum: 1}); err != nil {
+		t.Fatal(err)
+	}
+	o := observe(0, 0, 1, state.PoolLoad{Workers: 1, Waiting: 1})
+	o.Load.Expiring = o.Running
+	if s := c.Decide(o); s.Target != 0 || len(s.Close) != 1 || !strings.Contains(s.Reason, "too little time") {
+		t.Errorf("first step %+v", s)
+	}
+	if s := c.Decide(observe(0, 0, 0, state.PoolLoad{Workers: 1, Waiting: 1})); s.Target != 1 {
+		t.Errorf("second step %+v", s)
+	}
+}
+
 func TestReasonsAreNews(t *testing.T) {
 	c := New(Worker{Threads: 1})
 	if err := c.Start(scaling.Adaptive{Maximum: 2}); err != nil {

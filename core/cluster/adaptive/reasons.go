@@ -19,16 +19,17 @@ type reason struct {
 type cause string
 
 const (
-	noWork      cause = "no work"
-	forWork     cause = "work"
-	forMemory   cause = "memory"
-	forMinimum  cause = "minimum"
-	atMaximum   cause = "maximum"
-	unsuited    cause = "unsuited tasks"
-	idleForNow  cause = "idle for now"
-	idleForLong cause = "idle for long"
-	stillBusy   cause = "busy"
-	holdData    cause = "data"
+	noWork        cause = "no work"
+	forWork       cause = "work"
+	forMemory     cause = "memory"
+	forMinimum    cause = "minimum"
+	atMaximum     cause = "maximum"
+	unsuited      cause = "unsuited tasks"
+	idleForNow    cause = "idle for now"
+	idleForLong   cause = "idle for long"
+	stillBusy     cause = "busy"
+	tooLittleTime cause = "time"
+	holdData      cause = "data"
 )
 
 // explainEnough explains a decision to keep or increase the worker count.

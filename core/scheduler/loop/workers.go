@@ -148,8 +148,19 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		Nanny: w.Nanny, Status: m.Status, LocalDirectory: m.LocalDirectory, ServerID: m.ServerID,
 		Pid: m.Pid, Services: m.Services, Versions: m.Versions, Held: m.Held, Running: m.Running, StimulusID: m.StimulusID,
 		Program: m.Program, Platform: m.Platform, GDask: w.GDask, Class: class, Schemas: runtimeSchemas(m), Withdrawn: withdrawnRuntimes(m),
-		RunsAlone: runsAlone, RunsBatches: runsBatches,
+		RunsAlone: runsAlone, RunsBatches: runsBatches, ReservableMemory: int64(extraNumber(m, "gdask_reservable_memory", 1)),
+		Lifetime: time.Duration(extraNumber(m, "gdask_lifetime", 1e9)), TimeLeft: time.Duration(extraNumber(m, "gdask_seconds_left", 1e9)),
 	}
+}
+
+// extraNumber returns a registration's extra field multiplied by scale, or 0 unless it is a positive number.
+func extraNumber(m *wire.RegisterWorker, name string, scale float64) float64 {
+	field, _ := m.Extra.Field(name)
+	var n wire.Number
+	if _, err := n.UnmarshalMsg(field.Raw); err != nil || !(n > 0) {
+		return 0
+	}
+	return min(float64(n)*scale, 1<<62)
 }
 
 func (l *Loop) workerAdded(w *Worker) {

@@ -49,7 +49,7 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 }
 
 // targetByWork returns the worker count implied by the estimated seconds of work, capped
-// at one thread per task.
+// at the threads that the tasks can use.
 func (s *scaling) targetByWork(duration float64) int {
 	ready := s.tasks.counts[Queued] + s.tasks.counts[NoWorker]
 	for _, l := range s.placement.restrictions {
@@ -60,12 +60,19 @@ func (s *scaling) targetByWork(duration float64) int {
 	if !(threads < math.MaxInt32) {
 		threads = math.MaxInt32
 	}
-	threads = min(threads, float64(ready+s.tasks.counts[Processing]))
+	most := ready + s.tasks.counts[Processing]
+	for _, l := range s.placement.restrictions {
+		most += (l.queue.length + l.unrunnable + l.backlog) * (l.threads - 1)
+	}
+	for _, w := range s.workers.list {
+		most += w.extraSlots
+	}
+	threads = min(threads, float64(most))
 	if n := len(s.workers.list); n > 0 {
 		return int(math.Ceil(threads / float64(s.workers.threads) * float64(n)))
 	}
 	if ready > 0 {
-		return max(int(threads), 1)
+		return min(max(int(threads), 1), ready)
 	}
 	return int(threads)
 }
@@ -74,7 +81,7 @@ func (s *scaling) targetByWork(duration float64) int {
 func (s *scaling) waitingWork(ready int) float64 {
 	sampled, sum := 0, 0.0
 	sample := func(t *task) bool {
-		sum += s.placement.estimateSeconds(t)
+		sum += t.work(s.placement.estimateSeconds(t))
 		sampled++
 		return sampled < maxSampledTasks
 	}

@@ -218,7 +218,7 @@ func (ix *shareIndex) check(m *Machine, report reportFunc) {
 		if t.state == Queued {
 			sum.queued++
 		} else if counted {
-			sum.Add(1, t.claim, t.is(flagOvertaking))
+			sum.Add(t.restrictions.threads, t.claim, t.is(flagOvertaking))
 		}
 		if t.is(flagOvertaking) {
 			*on.overtakers(t.is(flagOvertakingShort))++

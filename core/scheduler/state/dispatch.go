@@ -49,6 +49,9 @@ func (p *placement) place(t *task) {
 			p.removeFromQueue(t)
 		}
 		p.enqueue(t)
+		if p.shares.queued == l.queue.length { // before less urgent tasks of the same graph are placed
+			p.reserve(t, nil)
+		}
 	case p.failsFast(l, later):
 		p.failUnrunnable(t)
 	case t.state != NoWorker:
@@ -108,9 +111,12 @@ func (p *placement) removeFromQueue(t *task) {
 		if t.restrictions.unrunnable--; t.restrictions.unrunnable == 0 {
 			delete(p.unrunnableRestrictions, t.restrictions)
 		}
-	} else {
-		p.removeQueued(t)
+		return
 	}
+	if w := t.restrictions.reserved; w != nil && w.reservedFor == t {
+		w.setReservation(nil)
+	}
+	p.removeQueued(t)
 }
 
 // dispatchQueued assigns queued tasks to workers, by priority and then in turns.
@@ -118,7 +124,7 @@ func (p *placement) dispatchQueued() {
 	if len(p.queues) > len(p.restrictions) {
 		p.dropEmptyQueues() // some restrictions no longer have tasks
 	}
-	if len(p.queues) == 0 || !p.workers.anyAvailable() && p.shares.activeLanes < 2 {
+	if len(p.queues) == 0 || !p.workers.anyAvailable() && p.shares.activeLanes < 2 && !slices.ContainsFunc(p.queues, (*restrictions).needsReservation) {
 		return
 	}
 	p.dispatches++
@@ -133,19 +139,22 @@ func (p *placement) dispatchQueued() {
 		}
 		w := p.decideWorker(t)
 		if w == nil {
+			p.reserve(t, nil)
 			return
 		}
 		p.assignNeighbours(t, w)
 	}
-	p.dispatchByPriority()
+	for !p.dispatchByPriority() {
+	}
 }
 
 // maxFailedOvertakes is the number of queues that a dispatch tries while all workers are full.
 const maxFailedOvertakes = 8
 
 // dispatchByPriority assigns tasks from multiple queues. A queue is skipped once no worker
-// is available for the task at its head.
-func (p *placement) dispatchByPriority() {
+// is available for the task at its head. It returns false if it must start over because a
+// reservation has ended, which the skipped queues may have been waiting for.
+func (p *placement) dispatchByPriority() (done bool) {
 	p.dropEmptyQueues()
 	first := make([]*task, len(p.queues))
 	for i, l := range p.queues {
@@ -153,19 +162,28 @@ func (p *placement) dispatchByPriority() {
 	}
 	heads := heap.New(p.runsBefore)
 	heads.Fill(first)
+	var ahead []*task // skipped tasks that cannot reserve a worker
+	anyWeighted := slices.ContainsFunc(p.queues, func(l *restrictions) bool { return l.weighted })
 	for failed := 0; heads.Len() > 0 && (failed < maxFailedOvertakes || p.workers.anyAvailable()); {
 		l := heads.Pop().restrictions
 		t := l.queue.peek() // an assignment from another queue may have changed whose turn it is
 		w := p.decideWorker(t)
 		if w == nil {
 			failed++
+			if p.reserve(t, ahead); anyWeighted && !l.weighted {
+				ahead = append(ahead, t)
+			}
 			continue
 		}
-		p.assignNeighbours(t, w)
+		reserved := l.reserved
+		if p.assignNeighbours(t, w); l.reserved != reserved {
+			return false
+		}
 		if next := l.queue.peek(); next != nil {
 			heads.Push(next)
 		}
 	}
+	return true
 }
 
 func (p *placement) dropEmptyQueues() {
@@ -184,6 +202,7 @@ func (p *placement) workersChanged() {
 			p.updateAnyPlatform(l)
 		}
 	}
+	p.reviewReservations()
 	p.retryUnrunnable()
 	p.checkQueuesWithoutWorker()
 }
@@ -213,7 +232,7 @@ func (p *placement) checkQueuesWithoutWorker() {
 // failNoWorkerTimeout fails a task that has had no eligible worker for NoWorkersTimeout.
 func (p *placement) failNoWorkerTimeout(t *task) {
 	l := t.restrictions
-	t.setCause(failure.NoWorkerTimeout(p.whyUnrunnable(t), p.config.NoWorkersTimeout, l.workers, l.resources))
+	t.setCause(failure.NoWorkerTimeout(p.whyUnrunnable(t), p.config.NoWorkersTimeout, l.workers, userResources(l.resources)))
 	p.transitions.recommend(t, Erred)
 }
 
@@ -273,7 +292,7 @@ func (p *placement) checkNoWorkerTimeouts() {
 func (p *placement) withRoomFor(t *task) *worker {
 	for _, workers := range p.workers.available[:withPipelineRoom] {
 		for _, w := range workers {
-			if w.running() && t.restrictions.allows(w) && t.restrictions.hasResourcesLeft(w) && (w.usedSlots() < w.sharedSlots || !p.hasRivals(t)) {
+			if w.running() && t.restrictions.allows(w) && w.accepts(t) && (w.usedSlots() < w.sharedSlots || !p.hasRivals(t)) {
 				return w
 			}
 		}
@@ -310,6 +329,7 @@ func (p *placement) check(m *Machine, report reportFunc) {
 		}
 	}
 	p.checkRestrictions(m, report)
+	p.checkReservations(report)
 }
 
 // checkRestrictions verifies that each set of restrictions has an accurate task count and

@@ -196,12 +196,15 @@ func (x *explainer) queued(t *task) {
 		}
 	})
 	var allowed []*worker
+	var reservedFor *task
 	withoutResources := 0
 	for _, w := range x.m.workers.list {
 		if w.running() && t.restrictions.allows(w) {
 			allowed = append(allowed, w)
 			if w.usedSlots() < w.slots && !t.restrictions.hasResourcesLeft(w) {
 				withoutResources++
+			} else if r := w.reservedFor; r != nil && !w.accepts(t) {
+				reservedFor = r
 			}
 		}
 	}
@@ -215,6 +218,9 @@ func (x *explainer) queued(t *task) {
 	if withoutResources > 0 {
 		x.addLine("%d of these workers could take %v, but the resources it requires are in use by other tasks: %s",
 			withoutResources, t.key, t.restrictions.describe())
+	}
+	if r := reservedFor; r != nil {
+		x.addLine("worker %s is making room for %v, which needs %s", r.restrictions.reserved.address, r.key, r.restrictions.needs())
 	}
 	x.stoppedWorkers(t)
 }

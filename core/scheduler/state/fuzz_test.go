@@ -92,7 +92,7 @@ func (h *eventSequence) def() wire.TaskDef {
 	case 2:
 		d.Workers, d.AllowOther = []string{h.worker()}, true
 	case 3:
-		d.Resources = wire.Resources{"GPU": h.amount()}
+		d.Resources = wire.Resources{[]string{"GPU", wire.ThreadsResource, wire.MemoryResource, SecondsResource}[h.pick(4)]: h.amount()}
 	case 4:
 		d.Runtime = "go"
 	case 5:
@@ -118,6 +118,7 @@ func (h *eventSequence) submit() Event {
 func (h *eventSequence) joining() Event {
 	a := AddWorker{Address: h.worker(), NThreads: h.pick(4), Status: h.status(), Pid: h.pick(3), Program: "w"}
 	a.Platform = a.Address
+	a.ReservableMemory, a.TimeLeft = int64(h.pick(4)), time.Duration(h.pick(3))*time.Minute
 	for _, k := range h.keys() {
 		a.Held = append(a.Held, wire.KeySize{Key: k, Nbytes: h.size()})
 	}

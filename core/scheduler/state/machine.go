@@ -152,6 +152,7 @@ type Tick struct{}
 func (e Tick) apply(m *Machine) {
 	m.sampleLoad()
 	m.fadeShares()
+	m.workers.countDown(m.event.now)
 	if m.recovery != nil {
 		m.checkRecoveryTimeout()
 	}

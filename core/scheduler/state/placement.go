@@ -240,11 +240,11 @@ func (t *task) isSourcePartition() bool {
 // considerBusyHolders compares the busy workers that hold a significant amount of the
 // task's input.
 func (c *workerChoice) considerBusyHolders() {
-	if float64(c.inputBytes)/c.workers.bandwidth < minTransferSeconds || c.task.is(flagActor) {
+	if float64(c.inputBytes)/c.workers.bandwidth < minTransferSeconds || c.task.is(flagActor) || c.task.restrictions.weighted {
 		return
 	}
 	for _, w := range c.holders {
-		if w.running() && w.usedSlots() >= w.slots && w.usedSlots() < 2*w.slots+2 && c.task.restrictions.allows(w) &&
+		if w.running() && w.reservedFor == nil && w.usedSlots() >= w.slots && w.usedSlots() < 2*w.slots+2 && c.task.restrictions.allows(w) &&
 			float64(w.inputs.nbytes)/c.workers.bandwidth >= minTransferSeconds {
 			c.compare(w)
 		}
@@ -253,7 +253,7 @@ func (c *workerChoice) considerBusyHolders() {
 
 // hasRoom reports whether w can accept t as an additional task.
 func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
-	if !t.restrictions.hasResourcesLeft(w) {
+	if !w.accepts(t) {
 		return false
 	}
 	n, slots := w.usedSlots(), w.slots
@@ -290,7 +290,7 @@ func (p *placement) assign(t *task, w *worker) {
 	p.assignTo(t, w, expected)
 }
 
-// expectedTime is a task's expected run time on a worker, in seconds. A worker's
+// expectedTime is a task's expected run time on a worker, in thread-seconds. A worker's
 // occupancy is the sum over its tasks, adjusted as described in assumedDurations.
 type expectedTime struct {
 	compute  float32
@@ -309,7 +309,7 @@ func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, input
 			missingBytes += p.sizeOf(d)
 		}
 	}
-	return expectedTime{float32(p.estimateSeconds(t)), float32(float64(missingBytes) / p.workers.bandwidth)}, inputBytes
+	return expectedTime{float32(t.work(p.estimateSeconds(t))), float32(float64(missingBytes) / p.workers.bandwidth)}, inputBytes
 }
 
 // assignTo assigns t to w and sends the compute-task message.
@@ -391,9 +391,9 @@ func (p *placement) maxPipelinedSeconds(t *task) float64 {
 const transfersInAdvance = 32
 
 // pipelineCost returns a task's contribution to a worker's pipeline, in seconds. The cost
-// is capped at PipelineDuration.
+// is capped at PipelineDuration for each of its threads.
 func (p *placement) pipelineCost(t *task, e expectedTime) float64 {
-	return math.Min(float64(e.compute)/t.pipelineScale()+float64(e.transfer)/transfersInAdvance, p.config.PipelineDuration.Seconds())
+	return math.Min(float64(e.compute)/t.pipelineScale()+float64(e.transfer)/transfersInAdvance, t.work(p.config.PipelineDuration.Seconds()))
 }
 
 // canPipeline reports whether t can be sent ahead of time because tasks with its prefix

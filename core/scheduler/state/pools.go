@@ -10,6 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // WorkerPool describes a set of identical workers that a cluster starts and stops on demand.
@@ -21,10 +22,13 @@ type WorkerPool struct {
 	// receive replicas, even if the machine has not seen them leave yet.
 	Ending []string
 	// Next describes the next worker that the pool would start. Only Name, Host, Class,
-	// NThreads, MemoryLimit and Resources are used. The program and platform are taken
+	// NThreads, MemoryLimit, Lifetime and Resources are used. The program and platform are taken
 	// from the pool's most recent worker; until one joins, they are assumed to suit every
 	// task.
 	Next AddWorker
+	// AllCores means that the workers have a thread for each core of their machines, so that
+	// Next.NThreads is a guess until one has joined.
+	AllCores bool
 	// Runtimes maps the runtimes that the pool's workers are expected to offer to their
 	// JSON schemas, which are empty for built-in runtimes. It is nil if they are unknown.
 	// What the pool's most recent worker announces takes precedence.
@@ -61,6 +65,9 @@ type PoolLoad struct {
 	// Closable holds the names of the idle workers whose results fit elsewhere, ordered
 	// by ascending bytes held.
 	Closable []string
+	// Expiring holds the closable workers that will stop too soon for waiting tasks that a new
+	// worker could run.
+	Expiring []string
 	// Others holds the names of the remaining joined workers, ordered by how soon they
 	// will be free.
 	Others []string
@@ -130,6 +137,9 @@ func (ix *workerIndex) updatePoolOf(w *worker) {
 	}
 }
 
+// maxStartup is the most of its lifetime that a worker is assumed to spend before it joins.
+const maxStartup = 5 * time.Minute
+
 // learn updates the properties that are only known once a worker has registered. A
 // withdrawal applies to the whole pool, unless another of its workers started the runtime.
 func (p *workerPool) learn(ix *workerIndex) {
@@ -157,9 +167,19 @@ func (p *workerPool) learn(ix *workerIndex) {
 	}
 	next := &p.next.registration
 	next.Runtimes, next.Schemas = slices.Sorted(maps.Keys(p.Runtimes)), p.Runtimes
+	next.ReservableMemory = cmp.Or(max(next.MemoryLimit, 0), math.MaxInt64)
+	if p.AllCores && p.newest != nil {
+		next.NThreads, p.next.nthreads = p.newest.NThreads, p.newest.NThreads
+	} else if p.AllCores {
+		next.NThreads = math.MaxInt32
+	}
 	if r := p.newest; r != nil {
 		next.Runtimes = slices.Concat(r.Runtimes, slices.Sorted(maps.Keys(r.Withdrawn)))
 		next.Schemas, next.Class, next.Program, next.Platform = r.Schemas, r.Class, r.Program, r.Platform
+		next.ReservableMemory, next.Lifetime = r.ReservableMemory, cmp.Or(r.Lifetime, next.Lifetime)
+	}
+	if next.Lifetime > 0 { // without a margin for startup, every new worker would just miss a long task
+		p.next.secondsLeft = (next.Lifetime - min(next.Lifetime/10, maxStartup)).Seconds()
 	}
 	next.Runtimes = slices.DeleteFunc(next.Runtimes, func(name string) bool { return p.withdrawn[name] != runtimes.Withdrawal{} })
 }
@@ -177,12 +197,13 @@ func (p *workerPool) suitsSameTasks(o *workerPool) bool {
 	a, b := &p.next.registration, &o.next.registration
 	return p.knowsRuntimes() == o.knowsRuntimes() && (p.newest == nil) == (o.newest == nil) && (p.Maximum > 0) == (o.Maximum > 0) &&
 		a.Name == b.Name && a.Host == b.Host && a.Program == b.Program && a.Platform == b.Platform &&
+		a.NThreads == b.NThreads && a.ReservableMemory == b.ReservableMemory && a.Lifetime == b.Lifetime &&
 		slices.Equal(a.Runtimes, b.Runtimes) && maps.Equal(a.Resources, b.Resources)
 }
 
 // mayRun reports whether a new worker from the pool could run tasks with restrictions l.
 func (p *workerPool) mayRun(l *restrictions) bool {
-	return p.Maximum > 0 && l.selects(p.next) && p.maySupport(l.runtime) && (p.newest == nil || l.fitsPlatform(p.next))
+	return p.Maximum > 0 && l.seconds <= p.next.secondsLeft && l.selects(p.next) && p.maySupport(l.runtime) && (p.newest == nil || l.fitsPlatform(p.next))
 }
 
 func (p *workerPool) describe() string {
@@ -197,7 +218,7 @@ func (p *workerPool) describe() string {
 func (p *workerPool) tasksAtATime(l *restrictions) float64 {
 	n := float64(p.next.nthreads)
 	for r, need := range l.resources {
-		n = min(n, math.Floor(p.next.registration.Resources[r]/need+1e-9))
+		n = min(n, math.Floor(p.next.offers(r)/need+1e-9))
 	}
 	return max(n, 1)
 }
@@ -216,17 +237,37 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 	}
 	m.countBacklogs()
 	kinds := m.scaling.waitingKinds()
+	for i, p := range m.workers.pools {
+		m.scaling.discountExpiring(p, kinds, &loads[i])
+	}
 	for i := range kinds {
 		if k := &kinds[i]; len(k.pools) > 0 {
 			m.scaling.divideWaiting(k, loads)
 		}
 	}
-	if text := describeUnsuited(kinds); text != "" {
+	if text := m.scaling.describeUnsuited(kinds); text != "" {
 		for i := range loads {
 			loads[i].Unsuited = text
 		}
 	}
 	return loads
+}
+
+// discountExpiring finds the pool's workers that lack only the time for waiting tasks. Such a
+// worker is replaced if it is idle, and otherwise counts as fully used.
+func (s *scaling) discountExpiring(p *workerPool, kinds []waitingKind, load *PoolLoad) {
+	for _, name := range p.Workers {
+		w := s.workers.byName[name]
+		tooLong := func(k waitingKind) bool { return k.restrictions.seconds > w.secondsLeft && p.mayRun(k.restrictions) }
+		if w == nil || !w.isStaying() || !slices.ContainsFunc(kinds, tooLong) {
+			continue
+		}
+		if slices.Contains(load.Closable, name) {
+			load.Expiring = append(load.Expiring, name)
+		} else {
+			load.Workers += max(1-w.load(p.targetSeconds()), 0)
+		}
+	}
 }
 
 // runningLoad returns the load of a pool, excluding waiting tasks.
@@ -269,7 +310,7 @@ func (w *worker) load(duration float64) float64 {
 	threads := min(w.occupancy/duration, float64(w.usedSlots()))
 	part := threads / float64(w.nthreads)
 	for r, used := range w.usedResources {
-		if total := w.registration.Resources[r]; total > 0 {
+		if total := w.offers(r); total > 0 && r != wire.ThreadsResource {
 			part = max(part, min(threads, 1)*used/total)
 		}
 	}
@@ -402,9 +443,16 @@ func (k *waitingKind) countFor(p *workerPool, load *PoolLoad, n int) {
 }
 
 // describeUnsuited describes the first group of tasks that no pool can run.
-func describeUnsuited(kinds []waitingKind) string {
+func (s *scaling) describeUnsuited(kinds []waitingKind) string {
 	for _, k := range kinds {
 		if len(k.pools) == 0 && k.tasks > 0 {
+			var next []*worker
+			for _, p := range s.workers.pools {
+				next = append(next, p.next)
+			}
+			if shortage := k.describeShortage(next); shortage != "" {
+				return k.describe() + ", but " + shortage
+			}
 			return k.describe()
 		}
 	}

@@ -17,7 +17,7 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	w.processing = append(w.processing, t)
 	t.expected, t.claim = expected, p.claimOf(t)
 	p.countAssigned(t, 1)
-	if p := t.prefix; p.samples == 0 && p.longestRunning == 0 {
+	if p := t.prefix; p.samples == 0 && p.longestRunning == 0 && t.restrictions.threads == 1 {
 		p.assumeDuration(t)
 	}
 	w.occupancy += expected.seconds()
@@ -79,7 +79,7 @@ func (p *placement) setExpected(t *task, e expectedTime) {
 	w.occupancy += e.seconds() - t.expected.seconds()
 	w.pipelinedSeconds += p.pipelineCost(t, e) - p.pipelineCost(t, t.expected)
 	t.expected = e
-	if c := usage.ClaimOf(float64(e.compute)); c > t.claim {
+	if c := usage.ClaimOf(float64(e.compute) / t.work(1)); c > t.claim {
 		p.countAssigned(t, -1)
 		t.claim = c
 		p.countAssigned(t, 1)
@@ -100,6 +100,7 @@ func (p *placement) updateExpectedTime(t *task) {
 	corrected := t.expected
 	corrected.compute = max(corrected.compute+float32(a.correction), 0)
 	p.setExpected(t, corrected)
+	p.updateAvailability(w)
 }
 
 // A worker starts its tasks in the order of the priorities that it was sent. The scheduler
@@ -131,10 +132,13 @@ func (l *line) overtakers(short bool) *int {
 // joinLine returns the position of a task that is about to be assigned to w. It is the task's
 // generation unless tasks of other lanes have been waiting there.
 func (p *placement) joinLine(t *task, w *worker) float64 {
-	if p.mayOvertake(t, w) {
+	overtakes := p.mayOvertake(t, w)
+	if overtakes {
 		if t.set(flagOvertaking); p.overtakesInBulk(t) {
 			t.set(flagOvertakingShort)
 		}
+	}
+	if overtakes || t.restrictions.threads > 1 { // later tasks must not take the threads that were set aside for t
 		return float64(frontOfLine + t.runID&(1<<50-1))
 	}
 	l := &w.line
@@ -161,7 +165,7 @@ func (w *worker) lastInLine() *task {
 
 // mayOvertake reports whether t can be sent to the front of the line of a busy worker.
 func (p *placement) mayOvertake(t *task, w *worker) bool {
-	if !p.hasRivals(t) || !w.running() || w.usedSlots() < min(w.nthreads, w.slots) || !t.restrictions.hasResourcesLeft(w) {
+	if !p.hasRivals(t) || !w.running() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
 		return false
 	}
 	short, limit := p.overtakesInBulk(t), w.sharedSlots
@@ -189,12 +193,18 @@ const maxSharedLine = 3
 // mayJoinLine reports whether t can wait on w instead of in its queue without ending up behind
 // another lane's backlog.
 func (p *placement) mayJoinLine(t *task, w *worker) bool {
+	if !w.accepts(t) {
+		return false
+	}
 	if !p.rivalsWait(t) || w.usedSlots() < maxSharedLine*w.sharedSlots || p.mayOvertake(t, w) {
 		return true
 	}
 	last := w.lastInLine()
 	return last != nil && last.lane == t.lane
 }
+
+// work converts a run time of t to thread-seconds.
+func (t *task) work(seconds float64) float64 { return seconds * float64(t.restrictions.threads) }
 
 func (w *worker) useResources(t *task, sign float64) {
 	if t.restrictions == nil || len(t.restrictions.resources) == 0 {

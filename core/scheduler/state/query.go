@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -358,7 +357,7 @@ func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 		Suspicious: int(t.suspicious), PureData: !t.hasRunSpec(), LongRunning: t.is(flagSeceded), Actor: t.is(flagActor),
 	}
 	if l := t.restrictions; l != nil {
-		i.TaskRestrictions = TaskRestrictions{l.runtime, strings.TrimPrefix(l.program, batchProgram), slices.Clone(l.workers), l.loose, maps.Clone(l.resources)}
+		i.TaskRestrictions = TaskRestrictions{l.runtime, strings.TrimPrefix(l.program, batchProgram), slices.Clone(l.workers), l.loose, userResources(l.resources)}
 	}
 	for _, d := range t.dependencies {
 		i.Dependencies = append(i.Dependencies, d.task.key)
@@ -420,7 +419,7 @@ func (w *worker) info() WorkerInfo {
 	i := WorkerInfo{
 		AddWorker: w.registration, Since: w.registeredAt, LastSeen: w.lastSeen, Metrics: w.metrics,
 		Processing: len(w.processing), Seceded: w.seceded, HasWhat: len(w.hasWhat), Nbytes: w.nbytes,
-		Occupancy: w.occupancy, Slots: w.slots, Used: maps.Clone(w.usedResources),
+		Occupancy: w.occupancy, Slots: w.slots, Used: userResources(w.usedResources),
 		Memory: w.memory(), OnDisk: clampBytes(w.metrics.SpilledMem), Executing: w.executing,
 	}
 	i.Status, i.Held = w.status, nil

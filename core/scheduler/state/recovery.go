@@ -248,7 +248,7 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 
 func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 	unassigned := t.state == Queued || t.state == NoWorker || t.state == Released && t.is(flagRecovering)
-	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.allows(w) || !m.shuffles.continueOn(w, t.barriers()) {
+	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.suits(w) || !m.shuffles.continueOn(w, t.barriers()) {
 		return false
 	}
 	if m.recovery != nil && m.recovery.actorHomes[t] != "" {

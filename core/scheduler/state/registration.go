@@ -43,6 +43,13 @@ type AddWorker struct {
 	Running   []wire.RunningTask // tasks that a reconnecting worker is still running
 	Withdrawn map[string]string  // runtimes that the worker could not start, with the reasons; they are not in Runtimes
 
+	// ReservableMemory is the number of bytes that tasks can reserve. It is zero if the worker
+	// supports neither wire.MemoryResource nor wire.ThreadsResource.
+	ReservableMemory int64
+	// Lifetime is how long the worker runs in all, and TimeLeft how much of that remains. They
+	// are zero if it does not know when it will stop.
+	Lifetime, TimeLeft time.Duration
+
 	RunsAlone    bool // it honors wire.ComputeTask.Memory and reports StartedAlone
 	RunsBatches  bool // see wire.WorkerRunsBatches
 	KeptShuffles bool // it still has its shards of the previous scheduler's shuffles

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -12,11 +11,6 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
-
-// SecondsResource is the entry in a task's resources that holds its time limit in seconds.
-// It keeps the task from workers that will stop sooner. It is never consumed, and never
-// sent to a worker.
-const SecondsResource = "gdask-seconds"
 
 // restrictions determines which workers can run a task. Tasks with identical restrictions
 // share one instance and wait in the same queue.
@@ -29,10 +23,15 @@ const SecondsResource = "gdask-seconds"
 type restrictions struct {
 	id             string
 	runtime        string
-	program        string   // program that defines the tasks' functions; empty for the worker's own process
-	workers        []string // addresses, names or hosts; empty allows any worker
-	resources      wire.Resources
-	loose          bool // workers is only a preference
+	program        string         // program that defines the tasks' functions; empty for the worker's own process
+	workers        []string       // addresses, names or hosts; empty allows any worker
+	requested      wire.Resources // as submitted
+	resources      wire.Resources // those that a task holds while it runs
+	threads        int            // at least 1
+	seconds        float64        // see SecondsResource
+	weighted       bool           // see needs.go
+	reserved       *worker        // the worker that one of the queued tasks has reserved
+	loose          bool           // workers is only a preference
 	tasks          int
 	unrunnable     int // number of these tasks in the no-worker state
 	backlog        int // tasks that batches will add later
@@ -55,13 +54,9 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 		runtime = pythonRuntime
 	}
 	needs := positiveResources(d.Resources)
-	if needs[SecondsResource] > 0 {
-		needs = maps.Clone(needs)
-		delete(needs, SecondsResource)
-	}
 	loose := d.AllowOther && len(d.Workers) > 0
 	if l := p.lastRestrictions; l != nil && l.runtime == runtime && l.program == program && l.loose == loose &&
-		slices.Equal(l.workers, d.Workers) && maps.Equal(l.resources, needs) {
+		slices.Equal(l.workers, d.Workers) && maps.Equal(l.requested, needs) {
 		return l
 	}
 	id := runtime + "\x00" + program
@@ -71,7 +66,8 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 	l := p.restrictions[id]
 	if l == nil {
 		l = &restrictions{id: id, queue: newSharedQueue(), runtime: strings.Clone(runtime), program: strings.Clone(program), workers: slices.Clone(d.Workers),
-			resources: maps.Clone(needs), loose: loose, platforms: p.platforms[program]}
+			loose: loose, platforms: p.platforms[program]}
+		l.setNeeds(needs)
 		p.restrictions[id] = l
 	}
 	p.lastRestrictions = l
@@ -79,7 +75,7 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 }
 
 // isFree reports whether there are no worker or resource restrictions.
-func (l *restrictions) isFree() bool { return len(l.workers) == 0 && len(l.resources) == 0 }
+func (l *restrictions) isFree() bool { return len(l.workers) == 0 && len(l.requested) == 0 }
 
 // positiveResources returns r without any zero or negative amounts.
 func positiveResources(r wire.Resources) wire.Resources {
@@ -120,7 +116,10 @@ func (p *placement) releaseRestrictions(t *task) {
 }
 
 // allows reports whether w satisfies the restrictions, regardless of its current load.
-func (l *restrictions) allows(w *worker) bool {
+func (l *restrictions) allows(w *worker) bool { return l.seconds <= w.secondsLeft && l.suits(w) }
+
+// suits is like allows, but ignores how much time w has left.
+func (l *restrictions) suits(w *worker) bool {
 	return w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) && l.selects(w) && l.fitsPlatform(w)
 }
 
@@ -145,38 +144,6 @@ func (l *restrictions) names(w *worker) bool {
 		}
 	}
 	return false
-}
-
-// hasResources reports whether w has the required resources, whether or not they are in use.
-func (l *restrictions) hasResources(w *worker) bool {
-	for r, n := range l.resources {
-		if !(w.registration.Resources[r] >= n) || math.IsInf(n, 0) { // negated so that NaN is rejected
-			return false
-		}
-	}
-	return true
-}
-
-// hasResourcesFree reports whether the required resources are currently free on w.
-func (l *restrictions) hasResourcesFree(w *worker) bool {
-	for r, n := range l.resources {
-		if w.usedResources[r]+n > w.registration.Resources[r]+1e-9 {
-			return false
-		}
-	}
-	return true
-}
-
-// hasResourcesLeft reports whether w can be assigned another task that needs these
-// resources. One task may wait on the worker for resources; any more would be prevented
-// from running on another worker.
-func (l *restrictions) hasResourcesLeft(w *worker) bool {
-	for r := range l.resources {
-		if w.usedResources[r] > w.registration.Resources[r]-1e-9 {
-			return false
-		}
-	}
-	return true
 }
 
 // placeable reports whether a running worker can run the tasks now, and whether a
@@ -234,8 +201,8 @@ func (l *restrictions) describe() string {
 	if len(l.workers) > 0 && !l.loose {
 		fmt.Fprintf(&s, ", one of the workers or hosts %q", l.workers)
 	}
-	for _, r := range slices.Sorted(maps.Keys(l.resources)) {
-		fmt.Fprintf(&s, ", resource %s >= %g", r, l.resources[r])
+	for _, need := range l.describeNeeds("resource") {
+		s.WriteString(", " + need)
 	}
 	return s.String()
 }
@@ -264,7 +231,9 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	if len(l.workers) > 0 && !l.loose {
 		s += fmt.Sprintf(", %d are among %q", named, l.workers)
 	}
-	if len(l.resources) > 0 {
+	if shortage := l.describeShortage(ix.list); shortage != "" {
+		s += ", but " + shortage
+	} else if len(l.resources) > 0 {
 		s += fmt.Sprintf(", %d have the resources", withResources)
 	}
 	return s
@@ -347,7 +316,7 @@ func (m *Machine) restrictWorkers(t *task, workers []string, loose bool) {
 	}
 	old := t.restrictions
 	m.placement.releaseRestrictions(t)
-	t.restrictions = m.placement.restrictionsOf(&wire.TaskDef{Runtime: old.runtime, Resources: old.resources, Workers: workers, AllowOther: loose}, old.program)
+	t.restrictions = m.placement.restrictionsOf(&wire.TaskDef{Runtime: old.runtime, Resources: old.requested, Workers: workers, AllowOther: loose}, old.program)
 	t.restrictions.tasks++
 }
 
@@ -396,10 +365,7 @@ const maxExamples = 10_000
 
 // needs describes the user-specified restrictions, or the runtime if there are none.
 func (l *restrictions) needs() string {
-	var parts []string
-	for _, r := range slices.Sorted(maps.Keys(l.resources)) {
-		parts = append(parts, fmt.Sprintf("the resource %s >= %g", r, l.resources[r]))
-	}
+	parts := l.describeNeeds("the resource")
 	if len(l.workers) > 0 && !l.loose {
 		parts = append(parts, "the worker or host "+strings.Join(l.workers, " or "))
 	}
@@ -411,6 +377,8 @@ func (ix *workerIndex) missing(l *restrictions) string {
 	switch {
 	case slices.ContainsFunc(ix.list, l.allows):
 		return "all eligible workers are paused or shutting down"
+	case l.support.problem == "" && l.describeShortage(ix.list) != "":
+		return l.describeShortage(ix.list)
 	case l.support.problem == "" && !slices.ContainsFunc(ix.list, l.hasResources):
 		return "no worker has the required resources"
 	}

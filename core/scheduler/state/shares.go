@@ -187,13 +187,15 @@ func (ix *shareIndex) countQueued(l *lane, n int) {
 }
 
 // countAssigned adds a task that is processing and has not seceded to the accounts if n is
-// 1, and removes it if n is -1.
+// 1, and removes it if n is -1. It counts once for each of its threads.
 func (p *placement) countAssigned(t *task, n int) {
 	ix, l, overtaking := &p.shares, t.lane, t.is(flagOvertaking)
+	threads := n * t.restrictions.threads
+	t.processingOn.extraSlots += threads - n
 	ix.activeLanes -= l.active()
-	l.Add(n, t.claim, overtaking)
-	l.share.Add(n, t.claim, overtaking)
-	ix.all.Add(n, t.claim, overtaking)
+	l.Add(threads, t.claim, overtaking)
+	l.share.Add(threads, t.claim, overtaking)
+	ix.all.Add(threads, t.claim, overtaking)
 	ix.activeLanes += l.active()
 	if overtaking {
 		*t.processingOn.line.overtakers(t.is(flagOvertakingShort)) += n
@@ -222,7 +224,7 @@ func (p *placement) charge(t *task, times []wire.StartStop) {
 			ran += d
 		}
 	}
-	amount := usage.ChargeFor(ran)
+	amount := t.work(usage.ChargeFor(ran))
 	t.lane.Recent += amount
 	t.lane.share.Recent += amount
 }

@@ -67,7 +67,7 @@ func (e StealResponse) apply(m *Machine) {
 
 // canTake reports whether w is still able to take t.
 func (s *stealing) canTake(w *worker, t *task) bool {
-	if !w.running() || !t.restrictions.allows(w) || !t.restrictions.hasResourcesLeft(w) || s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0 {
+	if !w.running() || !t.restrictions.allows(w) || !w.accepts(t) || s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0 {
 		return false
 	}
 	_, inputBytes := s.placement.estimateOn(t, w)
@@ -88,10 +88,10 @@ func (s *stealing) request(t *task, thief *worker, victimSeconds, thiefSeconds f
 	x := &steal{id: "steal-" + strconv.FormatInt(s.lastID, 10), victim: t.processingOn, thief: thief, victimSeconds: victimSeconds, thiefSeconds: thiefSeconds}
 	s.inFlight[t] = x
 	t.set(flagStealing)
-	x.victim.steals.outgoing++
+	x.victim.steals.outgoing += t.restrictions.threads
 	x.victim.steals.seconds -= victimSeconds
 	if thief != nil {
-		thief.steals.incoming++
+		thief.steals.incoming += t.restrictions.threads
 		thief.steals.seconds += thiefSeconds
 	}
 	s.output.sendToWorker(x.victim, &wire.StealRequest{Key: t.key, StimulusID: x.id})
@@ -116,11 +116,11 @@ func (s *stealing) end(t *task) {
 	delete(s.inFlight, t)
 	t.clear(flagStealing)
 	victim, thief := old.victim, old.thief
-	victim.steals.outgoing--
+	victim.steals.outgoing -= t.restrictions.threads
 	victim.steals.seconds += old.victimSeconds
 	victim.clearRounding()
 	if thief != nil {
-		thief.steals.incoming--
+		thief.steals.incoming -= t.restrictions.threads
 		thief.steals.seconds -= old.thiefSeconds
 		thief.clearRounding()
 	}
@@ -238,7 +238,9 @@ func (r *stealRun) findVictims() {
 func (r *stealRun) collectCandidates(v *victim, depth int) {
 	tasks := v.processing[max(0, len(v.processing)-depth):]
 	for _, t := range tasks {
-		if l := r.levelOf(t); l >= 0 {
+		// A task with several threads was assigned because it could start. Asking for it would
+		// use up the victim's surplus, and leave the tasks that wait behind it.
+		if l := r.levelOf(t); l >= 0 && (t.restrictions.threads == 1 || v.status == statusPaused) {
 			v.candidates[l] = append(v.candidates[l], t)
 		}
 	}
@@ -259,7 +261,7 @@ func (r *stealRun) stealFrom(v *victim, level int) {
 		if thief == nil {
 			continue
 		}
-		runSeconds := r.placement.estimateSeconds(t)
+		runSeconds := t.work(r.placement.estimateSeconds(t))
 		victimSeconds, thiefSeconds := runSeconds+r.transferSeconds(t, v.worker), runSeconds+r.transferSeconds(t, thief)
 		if !paused && thief.expectedOccupancy()+thiefSeconds > v.expectedOccupancy()-victimSeconds/2 {
 			continue
@@ -405,9 +407,9 @@ func (s *stealing) check(m *Machine, report reportFunc) {
 		if !t.is(flagStealing) || t.is(flagSeceded) || t.is(flagActor) || x.thief == x.victim {
 			report("task is being stolen but is not stealable", t.key)
 		}
-		add(x.victim, 1, 0, -x.victimSeconds)
+		add(x.victim, t.restrictions.threads, 0, -x.victimSeconds)
 		if x.thief != nil {
-			add(x.thief, 0, 1, x.thiefSeconds)
+			add(x.thief, 0, t.restrictions.threads, x.thiefSeconds)
 		}
 	}
 	for _, w := range m.workers.list {

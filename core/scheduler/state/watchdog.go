@@ -188,7 +188,7 @@ func (d *watchdog) checkIdleTask(t *task, w *worker, executing int) {
 		d.suspect(t, "worker %s is %s and has not started it", w.address, w.status)
 	case d.event.now.Sub(w.lastHeartbeat) > d.config.Watchdog/checksPerTimeout:
 		d.suspect(t, "worker %s has sent no heartbeat since %s", w.address, w.lastHeartbeat.UTC().Format(time.RFC3339))
-	case executing >= w.nthreads:
+	case executing > 0 && executing+w.extraSlots >= w.nthreads:
 		// All threads are busy with long tasks.
 	case t.restrictions != nil && len(t.restrictions.resources) > 0 && executing > 0:
 		// The executing tasks may be holding the resources that this task needs.

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -54,6 +55,9 @@ type worker struct {
 	hasWhat          []*task
 	nbytes           int64   // total size of the results in hasWhat
 	seceded          int     // number of tasks in processing that have seceded
+	extraSlots       int     // slots that the other tasks in processing occupy beyond one each
+	secondsLeft      float64 // until the worker stops, as of the last tick; +Inf if unknown
+	reservedFor      *task   // see needs.go
 	actors           int     // number of actors hosted or being created
 	occupancy        float64 // expected seconds of work of the tasks in processing
 	pipelinedSeconds float64 // amount of pipelined work; see pipelineCost
@@ -115,7 +119,7 @@ type heldInputs struct {
 
 // stealSums holds the totals of the in-flight steal requests that involve a worker.
 type stealSums struct {
-	outgoing, incoming int     // number of tasks being stolen from and by the worker
+	outgoing, incoming int     // slots of the tasks being stolen from and by the worker
 	seconds            float64 // net change in occupancy if all steals succeed
 }
 
@@ -221,7 +225,10 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	w.history = &history.Worker{Name: e.Name, Address: e.Address, Threads: e.NThreads}
 	w.startedPython = wire.PackageVersions(e.Versions)["distributed"] != ""
 	_, w.hostPort, _ = strings.Cut(e.Address, "://")
-	w.slots = math.MaxInt
+	w.slots, w.secondsLeft = math.MaxInt, math.Inf(1)
+	if e.TimeLeft > 0 {
+		w.secondsLeft = e.TimeLeft.Seconds()
+	}
 	if s := math.Ceil(s.config.WorkerSaturation * float64(e.NThreads)); s < math.MaxInt32 {
 		w.slots = max(int(s), 1)
 	}
@@ -229,8 +236,10 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	return w
 }
 
-// usedSlots returns the number of tasks that occupy slots.
-func (w *worker) usedSlots() int { return len(w.processing) - w.seceded - len(w.stalled) }
+// usedSlots returns the number of slots that tasks occupy.
+func (w *worker) usedSlots() int {
+	return len(w.processing) + w.extraSlots - w.seceded - len(w.stalled)
+}
 
 // Indexes into workerIndex.available.
 const (
@@ -316,10 +325,10 @@ func (e Heartbeat) apply(m *Machine) {
 			m.placement.updateExpectedTime(t)
 		}
 		// Raise the estimate for a task that is running longer than expected.
-		if t == nil || t.processingOn != w || t.is(flagSeceded) || !(d.Seconds > t.expected.seconds() && d.Seconds < maxSeconds) {
+		if t == nil || t.processingOn != w || t.is(flagSeceded) || !(t.work(d.Seconds) > t.expected.seconds() && d.Seconds < maxSeconds) {
 			continue
 		}
-		m.placement.setExpected(t, expectedTime{compute: float32(2 * d.Seconds)})
+		m.placement.setExpected(t, expectedTime{compute: float32(2 * t.work(d.Seconds))})
 		m.placement.updateAvailability(w)
 	}
 }
@@ -374,7 +383,7 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 }
 
 func (w *worker) checkProcessing(m *Machine, report reportFunc) {
-	occupancy, pipelined, countSeceded, used := 0.0, 0.0, 0, map[string]float64{}
+	occupancy, pipelined, countSeceded, extra, used := 0.0, 0.0, 0, 0, map[string]float64{}
 	for i, t := range w.processing {
 		if t.processingOn != w || int(t.processingIndex) != i || m.tasks.Get(t.key) != t {
 			report("incorrect processing index on "+w.address, t.key)
@@ -387,18 +396,19 @@ func (w *worker) checkProcessing(m *Machine, report reportFunc) {
 			countSeceded++
 		} else {
 			pipelined += m.placement.pipelineCost(t, t.expected)
+			extra += t.restrictions.threads - 1
 		}
 		for r, n := range t.restrictions.resources {
 			used[r] += n
 		}
 	}
-	if countSeceded != w.seceded {
-		report("incorrect long-running task count on "+w.address, "")
+	if countSeceded != w.seceded || extra != w.extraSlots {
+		report("incorrect extra slot or long-running task count on "+w.address, "")
 	}
 	if !isClose(occupancy, w.occupancy) || !isClose(pipelined, w.pipelinedSeconds) {
 		report("incorrect occupancy on "+w.address, "")
 	}
-	for r := range w.registration.Resources {
+	for _, r := range slices.AppendSeq([]string{wire.MemoryResource}, maps.Keys(w.registration.Resources)) {
 		if !isClose(used[r], w.usedResources[r]) {
 			report("incorrect resource usage on "+w.address, "")
 		}
@@ -444,50 +454,4 @@ func (ix *workerIndex) checkLost(report reportFunc) {
 				w.address, len(w.processing), len(w.hasWhat), orders, w.actors, w.steals.outgoing, w.retirement.operations, w.incomingBytes), "")
 		}
 	}
-}
-
-// MemoryUse is a worker's memory usage in bytes, broken down into Dask's categories.
-type MemoryUse = memoryuse.Use
-
-// MemoryMeasures lists the names accepted by MemoryUse.Measure.
-var MemoryMeasures = memoryuse.Measures
-
-// memory returns the worker's memory usage. The process size comes from heartbeats, and
-// is treated as stale if it is smaller than the managed memory.
-func (w *worker) memory() MemoryUse {
-	managed := max(w.nbytes-clampBytes(w.metrics.SpilledMem), 0)
-	r := MemoryUse{Managed: managed, Process: max(clampBytes(w.metrics.Memory), managed), Spilled: clampBytes(w.metrics.SpilledDisk)}
-	unmanaged := r.Process - managed
-	r.UnmanagedOld = min(w.unmanagedMemory.Value(), unmanaged)
-	r.UnmanagedRecent = unmanaged - r.UnmanagedOld
-	return r
-}
-
-// Memory returns the total memory usage of all workers.
-func (m *Machine) Memory() (sum MemoryUse) {
-	for _, w := range m.workers.list {
-		r := w.memory()
-		sum.Process += r.Process
-		sum.Managed += r.Managed
-		sum.UnmanagedOld += r.UnmanagedOld
-		sum.UnmanagedRecent += r.UnmanagedRecent
-		sum.Spilled += r.Spilled
-	}
-	return sum
-}
-
-// clampBytes clamps a reported size so that sums cannot overflow.
-func clampBytes(n int64) int64 { return min(max(n, 0), maxNbytes) }
-
-// recordUnmanagedMemory samples the part of the worker's memory that is not accounted for
-// by results.
-func (s *shared) recordUnmanagedMemory(w *worker) {
-	n := clampBytes(w.metrics.Memory) - w.nbytes + clampBytes(w.metrics.SpilledMem)
-	w.unmanagedMemory.Add(s.event.now, max(n, 0), s.config.RecentToOldTime)
-}
-
-// measure returns the value of the named memory measure.
-func (w *worker) measure(name string) int64 {
-	n, _ := w.memory().Measure(name)
-	return n
 }

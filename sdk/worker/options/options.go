@@ -30,6 +30,11 @@ type StartOptions struct {
 	// whenever it connects, since the next scheduler may have another address.
 	SchedulerFile string `json:",omitempty"`
 
+	// Lifetime is how long the worker runs before it is stopped, and StopsAt is when that will
+	// happen. They are zero if unknown. The worker only reports them to the scheduler.
+	Lifetime time.Duration `json:",omitempty"`
+	StopsAt  time.Time     `json:",omitzero"`
+
 	Pool  string `json:",omitempty"` // name of the worker's pool; empty if it was not started by a cluster
 	Index int    `json:",omitempty"` // position among the workers of the same pool and class on this host, from 0
 	// Environment holds the environment variables that tasks get in addition to those of

@@ -15,7 +15,7 @@ func (m *Machine) Check() error {
 	var errs []error
 	report := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	users := make(map[*Task]int)
-	var slots, long, fetching, missing, memory int
+	var slots, extra, long, fetching, missing, memory int
 	var managed int64
 	var held valueCounts
 	for t := range m.tasks.All() {
@@ -26,7 +26,7 @@ func (m *Machine) Check() error {
 			users[d]++
 		}
 		if t.hasSlot {
-			slots++
+			slots, extra = slots+1, extra+int(t.extraSlots)
 		}
 		switch t.State {
 		case Fetch:
@@ -50,8 +50,11 @@ func (m *Machine) Check() error {
 	}
 	for _, o := range m.slots.overdue {
 		if o.hasSlot {
-			slots++
+			slots, extra = slots+1, extra+int(o.extraSlots)
 		}
+	}
+	if extra != m.slots.extra || extra > 0 && m.freeSlots() < 0 {
+		report("extra slots %d/%d, %d slots free", extra, m.slots.extra, m.freeSlots())
 	}
 	for t := range m.tasks.All() {
 		if users[t] != int(t.dependents) {
@@ -78,8 +81,10 @@ func (m *Machine) Check() error {
 
 // checkResources verifies that free and used resources add up to the worker's total.
 func (m *Machine) checkResources(report func(format string, args ...any)) {
-	free := make(map[string]float64)
-	maps.Copy(free, m.config.Resources)
+	total := make(map[string]float64)
+	maps.Copy(total, m.config.Resources)
+	total[wire.MemoryResource] = float64(m.config.ReservableMemory)
+	free := maps.Clone(total)
 	use := func(used wire.Resources) {
 		for name, n := range used {
 			free[name] -= n
@@ -95,8 +100,8 @@ func (m *Machine) checkResources(report func(format string, args ...any)) {
 		if d := free[name] - n; d > 1e-9 || d < -1e-9 {
 			report("resource %s: %v recorded as free, but %v unused", name, n, free[name])
 		}
-		if n < 0 || n > m.config.Resources[name] {
-			report("resource %s: %v free of %v", name, n, m.config.Resources[name])
+		if n < 0 || n > total[name] {
+			report("resource %s: %v free of %v", name, n, total[name])
 		}
 	}
 }

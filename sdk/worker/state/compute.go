@@ -101,17 +101,21 @@ func (m *Machine) toReady(t *Task) {
 
 // startTasks hands tasks to the executor while slots are free. Rejoining tasks take precedence.
 func (m *Machine) startTasks() {
-	for m.slots.executing < m.config.NThreads && len(m.slots.rejoining) > 0 {
+	for len(m.slots.rejoining) > 0 {
 		t := m.slots.rejoining[0]
+		if m.freeSlots() <= int(t.extraSlots) {
+			return
+		}
 		m.slots.rejoining = m.slots.rejoining[1:]
-		m.slots.executing++
-		t.hasSlot = true
+		m.takeSlot(t)
 		m.out.Rejoined = append(m.out.Rejoined, t.Key)
 	}
-	for !m.paused && !m.blocked && m.slots.executing < m.config.NThreads+m.slots.prefetch {
-		t := m.slots.ready.first()
-		if m.slots.executing < m.config.NThreads {
-			t = m.bestConstrained(t)
+	// The executor counts one slot per task, so it would start a prefetched task on a thread
+	// that belongs to a task with several.
+	for !m.paused && !m.blocked && (m.freeSlots() > 0 || m.slots.extra == 0 && m.freeSlots()+m.slots.prefetch > 0) {
+		t, from := m.slots.ready.first(), (*resourceQueue)(nil)
+		if len(m.slots.constrained) > 0 {
+			t, from = m.bestConstrained(t)
 		}
 		if t == nil || m.outcomes.holdsBack(t) {
 			return
@@ -123,13 +127,12 @@ func (m *Machine) startTasks() {
 			return
 		}
 		t.queue.remove(t)
-		m.acquireResources(t)
+		m.acquireResources(t, from)
 		for _, d := range t.Deps {
 			m.MarkUsed(d)
 		}
-		t.hasSlot = true
+		m.takeSlot(t)
 		m.setState(t, Executing)
-		m.slots.executing++
 		m.out.Execute = append(m.out.Execute, t)
 	}
 }
@@ -172,9 +175,19 @@ func (m *Machine) endRun(t *Task) {
 	m.untrackRun(t)
 }
 
+// freeSlots returns the number of unused slots. It is negative while tasks are prefetched.
+func (m *Machine) freeSlots() int { return m.config.NThreads - m.slots.executing - m.slots.extra }
+
+func (m *Machine) takeSlot(t *Task) {
+	m.slots.executing++
+	m.slots.extra += int(t.extraSlots)
+	t.hasSlot = true
+}
+
 func (m *Machine) freeSlot(t *Task) {
 	if t.hasSlot {
 		m.slots.executing--
+		m.slots.extra -= int(t.extraSlots)
 		t.hasSlot = false
 	}
 }

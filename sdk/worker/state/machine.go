@@ -18,6 +18,9 @@ type Config struct {
 	NThreads  int                // number of slots; default 1
 	Resources map[string]float64 // resources available to tasks
 	Memory    MemoryLimits
+	// ReservableMemory is the number of bytes that running tasks can reserve together; see
+	// wire.MemoryResource.
+	ReservableMemory int64
 	// Host returns the host part of an address. Peers on the worker's own host are
 	// preferred. If nil, all peers are treated equally.
 	Host func(address string) string
@@ -90,7 +93,8 @@ type slots struct {
 	constrained   []*resourceQueue // ready tasks that need resources
 	freeResources map[string]float64
 	rejoining     []*Task // seceded tasks waiting for a slot, in request order
-	executing     int     // slots in use
+	executing     int     // tasks and overdue functions that have slots
+	extra         int     // slots that they occupy beyond one each
 	longRunning   int     // tasks that have seceded
 	prefetch      int     // tasks given to the executor beyond its slots
 	overdue       []*Overdue
@@ -134,6 +138,7 @@ func New(c Config) *Machine {
 	m.memory.spillOrder, m.memory.estimates = newSpillOrder(), make(map[string]*estimate)
 	m.outcomes = newOutcomes(c.Seed)
 	maps.Copy(m.slots.freeResources, c.Resources)
+	m.slots.freeResources[wire.MemoryResource] = float64(c.ReservableMemory)
 	return m
 }
 

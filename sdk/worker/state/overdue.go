@@ -14,6 +14,7 @@ import (
 // while the old function is still running.
 type Overdue struct {
 	hasSlot       bool
+	extraSlots    int32
 	usedResources wire.Resources
 }
 
@@ -23,7 +24,7 @@ type EndOverdue struct{ Function *Overdue }
 
 // keepSlot transfers a run's slot and resources to its overdue function.
 func (m *Machine) keepSlot(t *Task, o *Overdue) {
-	o.hasSlot, o.usedResources = t.hasSlot, t.usedResources
+	o.hasSlot, o.extraSlots, o.usedResources = t.hasSlot, t.extraSlots, t.usedResources
 	t.hasSlot, t.usedResources = false, nil
 	m.slots.overdue = append(m.slots.overdue, o)
 }
@@ -36,6 +37,7 @@ func (m *Machine) endOverdue(o *Overdue) {
 	m.slots.overdue = slices.Delete(m.slots.overdue, i, i+1)
 	if o.hasSlot {
 		m.slots.executing--
+		m.slots.extra -= int(o.extraSlots)
 	}
 	m.addFreeResources(o.usedResources)
 }

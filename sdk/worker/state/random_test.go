@@ -171,7 +171,8 @@ func (w *world) computeTask() *wire.ComputeTask {
 		e.Memory = int64(w.rng.IntN(80)) * w.unit
 	}
 	if w.rng.IntN(4) == 0 {
-		e.ResourceRestrictions = wire.Resources{[]string{"gpu", "mem"}[w.rng.IntN(2)]: float64(1 + w.rng.IntN(2))}
+		names := []string{"gpu", "mem", wire.ThreadsResource, wire.MemoryResource}
+		e.ResourceRestrictions = wire.Resources{names[w.rng.IntN(4)]: float64(1 + w.rng.IntN(2)), names[w.rng.IntN(4)]: float64(1 + w.rng.IntN(2))}
 	}
 	return e
 }
@@ -347,7 +348,7 @@ func TestRandomEventsKeepTheInvariants(t *testing.T) {
 		if seed >= 120 { // large enough for the machine to make room for tasks
 			w.unit, limits = mib, limitsOf(60*mib)
 		}
-		w.m = New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 2, "mem": 3}, MaxPeers: 2, BatchBytes: 20 * w.unit, ThrottleFrom: 1,
+		w.m = New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 2, "mem": 3}, ReservableMemory: 3, MaxPeers: 2, BatchBytes: 20 * w.unit, ThrottleFrom: 1,
 			TransferLimit: 25 * int64(seed%2) * w.unit, Memory: limits})
 		w.m.SetReportFreedKeys(seed%2 == 0)
 		w.copies, w.busy = make(map[wire.Key]bool), make(map[string]bool)

@@ -2,6 +2,7 @@ package state
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,9 +13,11 @@ import (
 // A resourceQueue holds tasks with identical resource requirements. Keeping a queue per
 // requirement means that tasks wait only for the resources they need.
 type resourceQueue struct {
-	name  string
-	needs wire.Resources
-	queue taskQueue
+	name     string
+	needs    wire.Resources // without threads
+	threads  int
+	weighted bool // the tasks need several threads or reserve memory
+	queue    taskQueue
 }
 
 func (m *Machine) resourceQueueFor(needs wire.Resources) *resourceQueue {
@@ -29,28 +32,55 @@ func (m *Machine) resourceQueueFor(needs wire.Resources) *resourceQueue {
 			return c
 		}
 	}
-	c := &resourceQueue{name: name, needs: needs, queue: newTaskQueue()}
+	// Threads and memory are capped so that a task that asks for too much runs alone instead of never.
+	c := &resourceQueue{name: name, needs: maps.Clone(needs), threads: 1, queue: newTaskQueue()}
+	if n := needs[wire.ThreadsResource]; n > 1 {
+		c.threads, c.weighted = int(min(math.Ceil(n), float64(m.config.NThreads))), true
+	}
+	delete(c.needs, wire.ThreadsResource)
+	if n := needs[wire.MemoryResource]; n > 0 {
+		c.needs[wire.MemoryResource], c.weighted = min(math.Ceil(n), float64(m.config.ReservableMemory)), true
+	}
+	m.slots.constrained = slices.DeleteFunc(m.slots.constrained, func(c *resourceQueue) bool { return c.queue.len() == 0 })
 	m.slots.constrained = append(m.slots.constrained, c)
 	return c
 }
 
-// bestConstrained returns the most urgent task among t and the heads of all queues whose
-// resources are available.
-func (m *Machine) bestConstrained(t *Task) *Task {
+// bestConstrained returns the task to start next, which is either ready or the head of the
+// returned queue, or nil. A task that lacks only threads holds back all less urgent tasks, and
+// one that lacks memory holds back those that need any resource. Otherwise smaller tasks
+// could starve it.
+func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
+	var best *resourceQueue
 	for _, c := range m.slots.constrained {
 		head := c.queue.first()
-		if head == nil || t != nil && !head.priority.less(&t.priority) || !m.hasFreeResources(c.needs) {
+		if head == nil || best != nil && !head.priority.less(&best.queue.first().priority) || !c.weighted && m.freeSlots() <= 0 {
 			continue
 		}
-		t = head
+		// Without executing tasks, the memory is held by seceded ones, which may be waiting for other tasks.
+		if lacksMemory, lacksOthers := m.lacks(c); !lacksOthers && (!lacksMemory || m.slots.executing > 0) {
+			best = c
+		}
 	}
-	return t
+	if best == nil || ready != nil && ready.priority.less(&best.queue.first().priority) {
+		return ready, nil
+	}
+	if lacksMemory, _ := m.lacks(best); lacksMemory {
+		return ready, nil
+	}
+	if best.threads > m.freeSlots() {
+		return nil, nil
+	}
+	return best.queue.first(), best
 }
 
 func (m *Machine) setResources(amounts SetResources) {
 	all := make(map[string]float64, len(m.config.Resources)+len(amounts)) // the original map belongs to the caller of New
 	maps.Copy(all, m.config.Resources)
 	for name, n := range amounts {
+		if name == wire.MemoryResource {
+			continue
+		}
 		m.slots.freeResources[name] += n - all[name]
 		all[name] = n
 	}
@@ -60,23 +90,25 @@ func (m *Machine) setResources(amounts SetResources) {
 // Resources returns the worker's total resources. The caller must not modify the map.
 func (m *Machine) Resources() map[string]float64 { return m.config.Resources }
 
-func (m *Machine) hasFreeResources(needs wire.Resources) bool {
-	for name, n := range needs {
+// lacks reports whether the tasks in c must wait for memory, and whether for other resources.
+func (m *Machine) lacks(c *resourceQueue) (memory, others bool) {
+	for name, n := range c.needs {
 		if m.slots.freeResources[name] < n {
-			return false
+			memory, others = memory || name == wire.MemoryResource, others || name != wire.MemoryResource
 		}
 	}
-	return true
+	return memory, others
 }
 
-func (m *Machine) acquireResources(t *Task) {
-	if len(t.Msg.ResourceRestrictions) == 0 {
+// acquireResources gives t what the tasks in c need. c is nil for a task without needs.
+func (m *Machine) acquireResources(t *Task, c *resourceQueue) {
+	if t.extraSlots = 0; c == nil {
 		return
 	}
-	for name, n := range t.Msg.ResourceRestrictions {
+	for name, n := range c.needs {
 		m.slots.freeResources[name] -= n
 	}
-	t.usedResources = t.Msg.ResourceRestrictions
+	t.usedResources, t.extraSlots = c.needs, int32(c.threads-1)
 }
 
 func (m *Machine) releaseResources(t *Task) {

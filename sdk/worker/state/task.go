@@ -84,6 +84,7 @@ type Task struct {
 	hasOutcome    bool  // in Memory and Error: it belongs to a batch
 	location      valueLocation
 	sendFailures  uint8          // number of times a holder failed to send it
+	extraSlots    int32          // slots beyond the first that the current run needs
 	epoch         uint32         // incremented on each wait, fetch or spill to invalidate stale list entries
 	missingInputs int32          // number of inputs still needed in Waiting
 	dependents    int32          // number of tasks that list it in Deps

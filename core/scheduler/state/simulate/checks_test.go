@@ -163,7 +163,10 @@ func (w *World) stopFaults() {
 	}
 	n := w.startWorker(0)
 	n.resources, n.runtimes, n.python = map[string]float64{"GPU": 4, "MEM": 40}, []string{goRuntime, "rare"}, false
-	n.machine = workerstate.New(workerstate.Config{Address: n.address, NThreads: n.threads, Resources: n.resources, Seed: w.Seed})
+	n.threads, n.executor.limit = 4, 4
+	n.machine = workerstate.New(workerstate.Config{
+		Address: n.address, NThreads: n.threads, Resources: n.resources, ReservableMemory: reservableMemory, Seed: w.Seed,
+	})
 }
 
 // checkSettled winds down the simulation in two phases. Once everything has settled, the

@@ -71,9 +71,18 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	return model
 }
 
+// reservableMemory is what tasks can reserve on each gdask worker.
+const reservableMemory = 6000
+
 // restrictTask adds restrictions to a random fraction of tasks.
 func (w *World) restrictTask(model *taskModel, t *wire.TaskDef) {
 	switch n := w.rng.IntN(100); {
+	case n >= 95:
+		t.Resources = wire.Resources{wire.ThreadsResource: float64(2 + n%3)}
+	case n >= 92:
+		t.Resources = wire.Resources{wire.MemoryResource: float64(reservableMemory / (1 + n%3))}
+	case n >= 91:
+		t.Resources = wire.Resources{wire.ThreadsResource: 2, wire.MemoryResource: reservableMemory / 2, "GPU": 1}
 	case n < 4:
 		t.Resources = wire.Resources{"GPU": float64(1 + w.rng.IntN(2))}
 	case n < 6:

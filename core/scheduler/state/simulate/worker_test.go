@@ -67,7 +67,7 @@ func (w *World) startWorker(d time.Duration) *worker {
 		w.afterInBackground(d+w.between(0, 100*time.Millisecond), n.watchMemory)
 	}
 	n.machine = workerstate.New(workerstate.Config{
-		Memory: limits, Address: n.address, NThreads: n.threads, Resources: n.resources, Seed: uint64(i),
+		Memory: limits, Address: n.address, NThreads: n.threads, Resources: n.resources, ReservableMemory: reservableMemory, Seed: uint64(i),
 		MaxPeers: 1 + w.rng.IntN(8), BatchBytes: int64(1000 + w.rng.IntN(100_000)),
 	})
 	n.machine.SetReportFreedKeys(n.python)
@@ -177,6 +177,9 @@ func (n *worker) join() {
 	e := state.AddWorker{
 		Address: n.address, Name: n.name, Host: n.host,
 		NThreads: n.threads, Resources: n.resources, Runtimes: n.runtimes, Status: n.status,
+	}
+	if !n.python {
+		e.ReservableMemory = reservableMemory
 	}
 	n.limitMemory(&e)
 	n.sinceSnapshot = nil

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -123,7 +124,10 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 func (w *Worker) taskStates(request wire.Opaque) (wire.Opaque, error) {
 	rows := []any{}
 	add := func(t *state.Task) {
-		row := []any{t.Key, t.State.String(), t.Nbytes, nil, map[string]float64(t.Needs)}
+		resources := maps.Clone(map[string]float64(t.Needs))
+		delete(resources, wire.ThreadsResource)
+		delete(resources, wire.MemoryResource)
+		row := []any{t.Key, t.State.String(), t.Nbytes, nil, resources}
 		if t.Msg != nil {
 			row[3] = []float64(t.Msg.Priority)
 		}

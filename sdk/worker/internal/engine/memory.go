@@ -11,6 +11,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/sysusage"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/state"
@@ -383,4 +384,14 @@ func (w *Worker) otherWorkersRun() (bool, error) {
 	}
 	n, _, err := msgp.ReadMapHeaderBytes(o.Raw)
 	return n > 0, err
+}
+
+// reservableMemory returns the number of bytes that tasks can reserve: the memory limit, or
+// the machine's memory. It is never zero, which the scheduler would take for a lack of support.
+func (w *Worker) reservableMemory() int64 {
+	if limit := w.settings.MemoryLimit; limit > 0 {
+		return limit
+	}
+	total, _ := sysusage.HostMemory()
+	return max(int64(total), 1)
 }

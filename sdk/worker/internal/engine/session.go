@@ -163,7 +163,10 @@ func (w *Worker) registration() *wire.RegisterWorker {
 // startupInformation returns the extra fields that schedulers display for this worker:
 // its class and the results of the user's startup functions.
 func (w *Worker) startupInformation() map[string]any {
-	all := map[string]any{"gdask_runs_alone": true, wire.WorkerRunsBatches: true}
+	all := map[string]any{"gdask_runs_alone": true, wire.WorkerRunsBatches: true, "gdask_reservable_memory": w.reservableMemory()}
+	if end := w.settings.StopsAt; !end.IsZero() { // a duration, since the scheduler's clock may differ
+		all["gdask_lifetime"], all["gdask_seconds_left"] = w.settings.Lifetime.Seconds(), max(time.Until(end), time.Millisecond).Seconds()
+	}
 	if w.settings.Class != "" {
 		all[wire.WorkerClass], all[wire.WorkerClassVersion] = w.settings.Class, w.settings.ClassVersion
 	}

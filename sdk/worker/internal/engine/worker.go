@@ -214,7 +214,7 @@ func (w *Worker) openTasks(directory string) {
 	})
 	w.calls = calls.New(w.executor, calls.Settings{Program: w.ownProgram, Borrow: w.borrowProgramHost, OneCallPerSlot: s.OneCallPerThread})
 	tasks := newTaskState(state.Config{
-		Address: w.address, Host: s.Transports.Host, NThreads: s.NThreads, Resources: s.Resources,
+		Address: w.address, Host: s.Transports.Host, NThreads: s.NThreads, Resources: s.Resources, ReservableMemory: w.reservableMemory(),
 		TransferLimit: int64(s.Memory.Transfer * float64(s.MemoryLimit)), Memory: limits, Seed: uint64(time.Now().UnixNano()),
 		MaxPeers: s.Tuning.Outgoing, BatchBytes: s.Tuning.MessageBytes, LogLength: s.Tuning.StoryLength,
 	})

@@ -16,14 +16,16 @@ type otherOptions struct {
 	worker.Options
 	// BinaryEnvironment holds the NAME=VALUE entries that are not valid UTF-8, which a
 	// protobuf string must be.
-	BinaryEnvironment [][]byte `json:"binary_environment,omitempty"`
-	SchedulerFile     string   `json:"scheduler_file,omitempty"`
+	BinaryEnvironment [][]byte      `json:"binary_environment,omitempty"`
+	SchedulerFile     string        `json:"scheduler_file,omitempty"`
+	Lifetime          time.Duration `json:"lifetime,omitempty"`
+	StopsAt           time.Time     `json:"stops_at,omitzero"`
 }
 
 // NewStartRequest returns the request that starts a worker with the given options. It
 // omits NannyListen, which only the process that starts the nanny needs.
 func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
-	others := otherOptions{Options: o.Options, SchedulerFile: o.SchedulerFile}
+	others := otherOptions{Options: o.Options, SchedulerFile: o.SchedulerFile, Lifetime: o.Lifetime, StopsAt: o.StopsAt}
 	environment := maps.Clone(o.Environment)
 	for name, value := range o.Environment {
 		if entry := name + "=" + value; !utf8.ValidString(entry) {
@@ -63,7 +65,7 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	if err := json.Unmarshal(x.OptionsJson, &others); err != nil {
 		return o, fmt.Errorf("decode options_json for worker %s: %w", o.Name, err)
 	}
-	o.Options, o.SchedulerFile = others.Options, others.SchedulerFile
+	o.Options, o.SchedulerFile, o.Lifetime, o.StopsAt = others.Options, others.SchedulerFile, others.Lifetime, others.StopsAt
 	for _, entry := range others.BinaryEnvironment {
 		if o.Environment == nil {
 			o.Environment = map[string]string{}

@@ -1,0 +1,296 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A task is weighted if it needs several threads or reserves memory. It stays in its queue until
+// a worker has room for it, so it never waits behind a long task on one worker while another is
+// free. Smaller tasks would take that room as soon as it appears, so once a weighted task's turn
+// has come it reserves one worker, which then accepts only tasks that cannot delay it.
+
+// SecondsResource is the entry in a task's resources that holds its time limit in seconds.
+// It keeps the task from workers that will stop sooner. It is never consumed, and never
+// sent to a worker.
+const SecondsResource = "gdask-seconds"
+
+// setNeeds sets l's requirements from a task's positive resources.
+func (l *restrictions) setNeeds(needs wire.Resources) {
+	l.requested, l.seconds, l.threads = maps.Clone(needs), needs[SecondsResource], 1
+	l.resources = without(needs, SecondsResource)
+	if n := needs[wire.ThreadsResource]; n > 1 {
+		l.threads = int(min(math.Ceil(n), math.MaxInt32))
+	}
+	l.weighted = l.threads > 1 || needs[wire.MemoryResource] > 0
+}
+
+// without returns a copy of r without the named entries, or nil if none are left.
+func without(r wire.Resources, names ...string) wire.Resources {
+	r = maps.Clone(r)
+	for _, name := range names {
+		delete(r, name)
+	}
+	if len(r) == 0 {
+		return nil
+	}
+	return r
+}
+
+// userResources returns r without the entries that users know as threads and memory.
+func userResources(r wire.Resources) wire.Resources {
+	return without(r, wire.ThreadsResource, wire.MemoryResource)
+}
+
+// amount returns how much of a resource one task needs.
+func (l *restrictions) amount(name string) float64 {
+	if name == wire.ThreadsResource {
+		return float64(l.threads)
+	}
+	return l.resources[name]
+}
+
+// offers returns how much of a resource w has in total.
+func (w *worker) offers(name string) float64 {
+	switch name {
+	case wire.MemoryResource:
+		return float64(w.registration.ReservableMemory)
+	case wire.ThreadsResource:
+		if w.registration.ReservableMemory == 0 {
+			return 1
+		}
+		return float64(w.registration.NThreads)
+	case SecondsResource:
+		return w.secondsLeft
+	}
+	return w.registration.Resources[name]
+}
+
+// hasResources reports whether w has the required resources, whether or not they are in use.
+func (l *restrictions) hasResources(w *worker) bool {
+	for r, n := range l.resources {
+		if !(w.offers(r) >= n) || math.IsInf(n, 0) { // negated so that NaN is rejected
+			return false
+		}
+	}
+	return true
+}
+
+// hasResourcesFree reports whether the required resources are currently free on w.
+func (l *restrictions) hasResourcesFree(w *worker) bool {
+	for r, n := range l.resources {
+		if r != wire.ThreadsResource && w.usedResources[r]+n > w.offers(r)+1e-9 {
+			return false
+		}
+	}
+	return l.threads == 1 || w.usedSlots()+l.threads <= w.nthreads
+}
+
+// hasResourcesLeft reports whether w can be assigned another task that needs these
+// resources. One task that is not weighted may wait on the worker for resources; any more
+// would be prevented from running on another worker.
+func (l *restrictions) hasResourcesLeft(w *worker) bool {
+	if 2*l.seconds > w.secondsLeft && w.usedSlots() >= w.nthreads { // it might start too late
+		return false
+	}
+	if l.weighted {
+		return l.hasResourcesFree(w)
+	}
+	for r := range l.resources {
+		if w.usedResources[r] > w.offers(r)-1e-9 {
+			return false
+		}
+	}
+	return true
+}
+
+// accepts reports whether w's resources and its reservation permit assigning t.
+func (w *worker) accepts(t *task) bool {
+	return (len(t.restrictions.requested) == 0 || t.restrictions.hasResourcesLeft(w)) && (w.reservedFor == nil || w.mayPass(t))
+}
+
+// mayPass reports whether t may go to w ahead of the task that has reserved it. That is harmless
+// if t can start now, and the other task still fits as soon as the tasks that are at least as
+// large as itself have finished.
+func (w *worker) mayPass(t *task) bool {
+	l := w.reservedFor.restrictions
+	if t.restrictions == l || t.priority[0] < w.reservedFor.priority[0] || !w.canDrainFor(l) {
+		return true
+	}
+	return w.usedSlots() < w.nthreads && w.fitsBeside(l, t, func(other *task) bool {
+		for name, n := range l.resources {
+			if other.restrictions.amount(name) < n {
+				return true
+			}
+		}
+		return other.is(flagSeceded)
+	})
+}
+
+// canDrainFor reports whether w can make room for l without waiting for seceded tasks, which
+// may themselves be waiting for tasks that a reservation holds back.
+func (w *worker) canDrainFor(l *restrictions) bool {
+	return w.seceded == 0 || w.fitsBeside(l, nil, func(t *task) bool { return t.is(flagSeceded) })
+}
+
+// fitsBeside reports whether w has room for a task of l, for added unless it is nil, and for
+// those of its tasks that stay.
+func (w *worker) fitsBeside(l *restrictions, added *task, stays func(*task) bool) bool {
+	fits := func(name string) bool {
+		sum := l.amount(name)
+		if added != nil {
+			sum += added.restrictions.amount(name)
+		}
+		for _, t := range w.processing {
+			if stays(t) && (name != wire.ThreadsResource || !t.is(flagSeceded)) {
+				sum += t.restrictions.amount(name)
+			}
+		}
+		return sum <= w.offers(name)+1e-9
+	}
+	for name := range l.resources {
+		if !fits(name) {
+			return false
+		}
+	}
+	return fits(wire.ThreadsResource)
+}
+
+func (l *restrictions) needsReservation() bool { return l.weighted && l.reserved == nil }
+
+// reserve reserves the least busy worker for the queued task t, unless its queue already has one.
+// The more urgent tasks in ahead are waiting too, and keep the workers that they can use.
+func (p *placement) reserve(t *task, ahead []*task) {
+	if !t.restrictions.needsReservation() {
+		return
+	}
+	if w := p.workerToReserve(t, ahead, math.Inf(1)); w != nil {
+		w.setReservation(t)
+	}
+}
+
+// workerToReserve returns the worker with the least work per thread, if that is below limit.
+func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best *worker) {
+	for _, w := range p.workers.list {
+		seconds := w.occupancy / float64(w.nthreads)
+		if seconds >= limit || w.reservedFor != nil && t.priority[0] >= w.reservedFor.priority[0] || !w.mayBeReservedFor(t.restrictions) {
+			continue
+		}
+		if !slices.ContainsFunc(ahead, func(a *task) bool { return a.restrictions.allows(w) && a.restrictions.hasResourcesLeft(w) }) {
+			best, limit = w, seconds
+		}
+	}
+	return best
+}
+
+func (w *worker) mayBeReservedFor(l *restrictions) bool {
+	return w.running() && l.allows(w) && w.canDrainFor(l)
+}
+
+// setReservation replaces w's reservation. t may be nil.
+func (w *worker) setReservation(t *task) {
+	if old := w.reservedFor; old != nil {
+		old.restrictions.reserved = nil
+	}
+	if w.reservedFor = t; t != nil {
+		t.restrictions.reserved = w
+	}
+}
+
+// reviewReservations moves each reservation whose worker has become unsuitable or is stuck with
+// a long task. A move discards the progress made so far, so the other worker must be much better.
+func (p *placement) reviewReservations() {
+	for _, l := range p.queues {
+		w := l.reserved
+		if w == nil {
+			continue
+		}
+		t, limit, suitable := w.reservedFor, math.Inf(1), w.mayBeReservedFor(l)
+		if suitable {
+			limit = w.occupancy / float64(w.nthreads) / 2
+		}
+		better := p.workerToReserve(t, nil, limit)
+		if better != nil || !suitable {
+			w.setReservation(nil)
+		}
+		if better != nil {
+			better.setReservation(t)
+		}
+	}
+}
+
+// checkReservations verifies that workers and queues agree on the reservations.
+func (p *placement) checkReservations(report reportFunc) {
+	for _, w := range p.workers.list {
+		if t := w.reservedFor; t != nil && (t.state != Queued || t.restrictions.reserved != w) {
+			report("stale reservation of "+w.address, t.key)
+		}
+	}
+	for _, l := range p.restrictions {
+		if w := l.reserved; w != nil && (!w.running() || w.reservedFor == nil || w.reservedFor.restrictions != l) {
+			report("stale reservation for restrictions "+l.id, "")
+		}
+	}
+}
+
+// countDown updates the time that each worker has left.
+func (ix *workerIndex) countDown(now time.Time) {
+	for _, w := range ix.list {
+		if left := w.registration.TimeLeft; left > 0 {
+			w.secondsLeft = max(left-now.Sub(w.registeredAt), 0).Seconds()
+			ix.version++
+		}
+	}
+}
+
+// describeNeeds describes each requirement. prefix precedes the users' own resources.
+func (l *restrictions) describeNeeds(prefix string) (parts []string) {
+	for _, r := range slices.Sorted(maps.Keys(l.requested)) {
+		if text := describeReserved(r, l.requested[r]); text != "" {
+			parts = append(parts, text)
+		} else {
+			parts = append(parts, fmt.Sprintf("%s %s >= %g", prefix, r, l.requested[r]))
+		}
+	}
+	return parts
+}
+
+// describeReserved describes an amount of a reserved resource. It returns "" for any other.
+func describeReserved(name string, n float64) string {
+	switch name {
+	case wire.ThreadsResource:
+		return units.Count(int(min(math.Ceil(n), math.MaxInt32)), "thread")
+	case wire.MemoryResource:
+		return units.FormatBytes(int64(min(n, 1<<62))) + " of memory"
+	case SecondsResource:
+		return units.FormatDuration(time.Duration(min(math.Ceil(n), math.MaxInt32))*time.Second) + " of remaining worker lifetime"
+	}
+	return ""
+}
+
+// describeShortage names the most that any of the workers has, for the first reserved resource of which
+// that is too little. It returns "" if there is none.
+func (l *restrictions) describeShortage(workers []*worker) string {
+	for _, r := range []string{wire.ThreadsResource, wire.MemoryResource, SecondsResource} {
+		most := 0.0
+		for _, w := range workers {
+			most = max(most, w.offers(r))
+		}
+		switch {
+		case len(workers) == 0 || most >= l.requested[r]:
+		case r != SecondsResource && !slices.ContainsFunc(workers, func(w *worker) bool { return w.registration.ReservableMemory > 0 }):
+			return "Dask workers and older gdask workers cannot reserve threads or memory"
+		case r == SecondsResource:
+			return "no worker has more than " + units.FormatDuration(time.Duration(most)*time.Second)
+		default:
+			return "the largest worker has " + describeReserved(r, most)
+		}
+	}
+	return ""
+}
