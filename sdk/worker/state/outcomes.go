@@ -91,7 +91,7 @@ func (m *Machine) listOutcomes() {
 	}
 }
 
-// endBatchRun records the outcome of a run that has ended, and reports whether that
+// endBatchRun records the outcome of a finished run, and reports whether that
 // completes t. If not, nobody is waiting for this run.
 func (m *Machine) endBatchRun(t *Task, e *Done, freed bool) bool {
 	o := e.Outcome

@@ -89,7 +89,7 @@ func (w *Worker) liveOutput(request wire.Opaque) (any, error) {
 	return wire.BodyOpaque(&live)
 }
 
-// awaitSavedOutcomes keeps a stopping worker connected until its batch tasks have ended and
+// awaitSavedOutcomes keeps a stopping worker connected until its batch tasks have stopped and
 // the scheduler has saved their outcomes. A task whose outcome is lost would run again.
 func (w *Worker) awaitSavedOutcomes(tasksEnded <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(context.Background(), saveOutcomesTimeout)

@@ -41,7 +41,7 @@ func (c *capture) trim() {
 	}
 }
 
-// writeLine writes text on a line of its own.
+// writeLine writes text, starting on a new line and ending with one newline.
 func (c *capture) writeLine(text []byte) {
 	c.mu.Lock()
 	midLine := len(c.data) > 0 && c.data[len(c.data)-1] != '\n'
