@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -149,10 +149,10 @@ func (s *Session) checkJobs(ctx context.Context, l *launch, defaults []string) e
 		return loaded.Explain(err)
 	}
 	notes, err := cluster.CheckJobs(ctx, o)
+	if err == nil && len(notes) > 0 && o.Manager == slurm.Name { // its only warning is that Slurm cannot be reached
+		return loaded.Explain(notes[0])
+	}
 	for _, note := range append(notes, loaded.TimeLimitNotes()...) {
-		if errors.Is(note, exec.ErrNotFound) {
-			return loaded.Explain(note)
-		}
 		s.notef("%v", loaded.Explain(note))
 	}
 	return loaded.Explain(err)
