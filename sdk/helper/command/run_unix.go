@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
 const bufferSize = 64 << 10
@@ -58,7 +58,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	e := &Error{ExitCode: status.ExitStatus(), Status: fmt.Sprint("exit code ", status.ExitStatus()), Detail: p.lastErrorLine()}
 	if signal := status.Signal(); status.Signaled() {
 		e.ExitCode, e.Status = 128+int(signal), "signal "+cmp.Or(strings.TrimPrefix(unix.SignalName(signal), "SIG"), fmt.Sprint(int(signal)))
-		if signal == unix.SIGKILL && process.CountOOMKills() > oomKills {
+		if signal == unix.SIGKILL && childexit.CountOOMKills() > oomKills {
 			e.Status += ", out of memory"
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
 const (
@@ -46,7 +46,7 @@ func (r *Runner) recentOOMKills() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now := time.Now(); now.Sub(r.oomCounted) > time.Second {
-		r.oomKills, r.oomCounted = process.CountOOMKills(), now
+		r.oomKills, r.oomCounted = childexit.CountOOMKills(), now
 	}
 	return r.oomKills
 }

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
 // hasTerminal reports whether this process has a controlling terminal. A command that
@@ -82,7 +82,7 @@ func (p *running) watchExit() error {
 		return err
 	}
 	go func() { // wait receives the byte before the pipe is closed
-		process.WaitWithoutReaping(p.pid)
+		childexit.WaitWithoutReaping(p.pid)
 		_, _ = unix.Write(fd, []byte{0})
 	}()
 	return nil

@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"strings"
 	"syscall"
+
+	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
 // maxErrorText limits how many bytes of stderr [Output] includes in an error.
@@ -40,7 +42,7 @@ func Output(ctx context.Context, cmd *exec.Cmd) ([]byte, error) {
 		case <-ended:
 		}
 	}()
-	WaitWithoutReaping(cmd.Process.Pid) // the PID cannot be reused until the process is reaped
+	childexit.WaitWithoutReaping(cmd.Process.Pid) // the PID cannot be reused until the process is reaped
 	close(ended)
 	<-watched
 	signalGroup(cmd.Process.Pid, os.Kill)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
 // Command describes a process to start. Only Logger is required.
@@ -100,8 +102,8 @@ func (p *Process) waitForExit(pipes []pipe) {
 	for _, out := range pipes {
 		outputs.Go(func() { out.read(out) })
 	}
-	WaitWithoutReaping(p.Pid())
-	oomKills := CountOOMKills()
+	childexit.WaitWithoutReaping(p.Pid())
+	oomKills := childexit.CountOOMKills()
 	p.mu.Lock()
 	isOOM := !p.killed && oomKills > p.oomKills
 	signalGroup(p.Pid(), os.Kill)

@@ -19,6 +19,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
 // testTimeout bounds every wait in these tests.
@@ -118,10 +120,10 @@ func TestStartsBeyondTheLimitOfFilesSayHowToRaiseIt(t *testing.T) {
 }
 
 func TestTheSystemKillsAProcessForLackOfMemory(t *testing.T) {
-	defer func(before func() []string) { oomCounters = before }(oomCounters)
+	defer func(before func() []string) { childexit.OOMCounters = before }(childexit.OOMCounters)
 	path := filepath.Join(t.TempDir(), "vmstat")
 	paths := []string{filepath.Join(t.TempDir(), "memory.events"), path}
-	oomCounters = func() []string { return paths }
+	childexit.OOMCounters = func() []string { return paths }
 	count := func(kills string) {
 		if err := os.WriteFile(path, []byte("pgfault 7\noom_kill "+kills+"\nnuma_hit 8\n"), 0o600); err != nil {
 			t.Fatal(err)
@@ -143,21 +145,6 @@ func TestTheSystemKillsAProcessForLackOfMemory(t *testing.T) {
 		tt.kill(p)
 		if e := exit(t, p); e.OutOfMemory(0) != tt.want {
 			t.Errorf("%s: ended with %+v", name, e)
-		}
-	}
-}
-
-func TestKillsAreCountedInTheProcesssOwnContainer(t *testing.T) {
-	for cgroups, first := range map[string]string{
-		"0::/user.slice/user-5.slice\n": "/sys/fs/cgroup/user.slice/user-5.slice/memory.events",
-		"0::/\n":                        "/sys/fs/cgroup/memory.events",
-		"9:name=systemd:/\n4:memory:/docker/1a2b\n0::/\n": "/sys/fs/cgroup/memory/docker/1a2b/memory.oom_control",
-		"11:cpu,cpuacct:/\n4:memory:/\n":                  "/sys/fs/cgroup/memory/memory.oom_control",
-		"":                                                "/sys/fs/cgroup/memory.events",
-	} {
-		all := oomCountersOf(cgroups)
-		if last := all[len(all)-1]; all[0] != first || last != "/proc/vmstat" {
-			t.Errorf("%q: %q", cgroups, all)
 		}
 	}
 }

@@ -25,8 +25,6 @@ func Output(context.Context, *exec.Cmd) ([]byte, error) { return nil, errUnix }
 // OwnerUID returns -1, since file ownership is not available on this platform.
 func OwnerUID(fs.FileInfo) int { return -1 }
 
-func WaitWithoutReaping(int) {}
-
 func signalGroup(int, os.Signal) {}
 
 func exitFrom(*os.ProcessState) Exit { return Exit{Code: -1} }

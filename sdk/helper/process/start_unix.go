@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gdask/gdask/sdk/helper/lifeline"
+	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
 // File descriptors passed to a child in addition to stdin, stdout and stderr.
@@ -74,7 +75,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 		descendantID = newDescendantID()
 		c.Env = append(slices.Clip(c.Env), DescendantEnv+"="+descendantID)
 	}
-	oomKills := CountOOMKills()
+	oomKills := childexit.CountOOMKills()
 	cmd, err := startCommand(func() *exec.Cmd {
 		cmd := &exec.Cmd{
 			Path: exe.path, Args: append([]string{cmp.Or(c.Argv0, exe.name)}, c.Args...), Env: append(slices.Clip(c.Env), LifelineEnv+"="+strconv.Itoa(lifelineFD)),

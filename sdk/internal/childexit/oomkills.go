@@ -1,4 +1,5 @@
-package process
+// Package childexit waits for child processes, and tells whether the OOM killer has run.
+package childexit
 
 import (
 	"bytes"
@@ -9,9 +10,9 @@ import (
 	"sync"
 )
 
-// oomCounters returns the files that may contain an OOM kill count, most specific first.
-// They exist only on Linux.
-var oomCounters = sync.OnceValue(func() []string { return oomCountersOf(readText("/proc/self/cgroup")) })
+// OOMCounters returns the files that may contain an OOM kill count, most specific first.
+// They exist only on Linux. Tests replace it.
+var OOMCounters = sync.OnceValue(func() []string { return oomCountersOf(readText("/proc/self/cgroup")) })
 
 // oomCountersOf returns the counter files for a process with the given /proc/self/cgroup
 // contents: first its own cgroup's, then the root cgroup's as seen from inside a
@@ -40,7 +41,7 @@ func readText(path string) string {
 
 // CountOOMKills returns the number of OOM kills so far.
 func CountOOMKills() (n int) {
-	for _, path := range oomCounters() {
+	for _, path := range OOMCounters() {
 		content, err := os.ReadFile(path)
 		if err != nil {
 			continue

@@ -1,0 +1,6 @@
+//go:build !unix
+
+package childexit
+
+// WaitWithoutReaping does nothing, since gdask starts no processes on this platform.
+func WaitWithoutReaping(int) {}
