@@ -1,0 +1,18 @@
+//go:build unix
+
+package docs_test
+
+import (
+	"testing"
+
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/sdk/gdask"
+)
+
+func TestCommandAsFuture(t *testing.T) {
+	ctx, client := t.Context(), connectTo(t, cluster.LocalOptions{})
+	out, err := gdask.Command{Args: []any{"echo", "hello"}}.Submit(client).Result(ctx)
+	if err != nil || string(out.Stdout) != "hello\n" {
+		t.Fatalf("got %q, %v; want hello", out.Stdout, err)
+	}
+}
