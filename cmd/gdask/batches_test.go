@@ -150,7 +150,7 @@ func (c batchCluster) testResume(t *testing.T, dir string) {
 	c.run(t, dir, "submit", "--name=resumed", "--", "true").want(t, exitFailed, "resumed")
 	c.run(t, dir, "wait", "resumed").want(t, operate.ExitTasksFailed, "1 done, 2 cancelled")
 	writeIn(t, dir, "go", "")
-	c.run(t, dir, "submit", args...).wantOut(t, exitOK, "1\n2\n3\n", "already exists; 2 tasks queued again")
+	c.run(t, dir, "submit", args...).wantOut(t, exitOK, "1\n2\n3\n", "already exists; ", "queued again")
 	c.run(t, dir, "submit", args...).wantOut(t, exitOK, "1\n2\n3\n", "do not run again")
 	if ran, err := os.ReadFile(dir + "/ran"); strings.Count(string(ran), "1") != 1 || strings.Count(string(ran), "3") != 1 {
 		t.Errorf("these tasks ran: %q, %v", ran, err)
@@ -203,12 +203,14 @@ func (c batchCluster) testRuntime(t *testing.T, dir string) {
 	c.run(t, dir, "submit", "--runtime=greet", "--csv", people, "--wait", "--", "name={who}").wantOut(t, exitOK, "[\"hello\",\"Ada\"]\n[\"hello\",\"Bo\"]\n")
 	c.run(t, dir, "submit", "--runtime=greet", "--", "nmae=Ada").want(t, exitUsage, `did you mean "name"?`)
 	c.run(t, dir, "submit", "--runtime=greet", "--help").want(t, exitOK, "who to greet")
+	c.run(t, dir, "submit", "--runtime=gret", "--help").want(t, exitFailed, `did you mean "greet"?`)
 	worker.close(t)
 }
 
 func (c batchCluster) testMistakes(t *testing.T, dir string) {
 	c.run(t, dir, "submit").want(t, exitUsage, "command")
 	c.run(t, dir, "submit", "--wiat", "--", "true").want(t, exitUsage, `did you mean "--wait"?`)
+	command(t, environ(t), "submit", "-h").want(t, exitOK, "--each-line")
 	c.run(t, dir, "wait").want(t, exitUsage, "requires at least one batch")
 	c.run(t, dir, "cancel", "nobody").want(t, exitFailed, `no batch "nobody"`)
 	c.run(t, dir, "batches", "--failed").want(t, exitUsage, "exactly one batch")

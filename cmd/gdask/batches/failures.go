@@ -61,13 +61,17 @@ func (all causes) sorted() []*cause {
 
 var (
 	numbers = regexp.MustCompile(`-?(0x[[:xdigit:]]+|\d+(\.\d+)?(e[-+]?\d+)?)`)
+	// unprintable matches control characters and invalid UTF-8, also as quoted by coreutils.
+	unprintable = regexp.MustCompile(`\$'(\\(\d{3}|[a-z]))+'|[\x00-\x1f\x{fffd}]+`)
 	// Programs quote a file name only if it needs it, so quotes say nothing about the cause.
 	quotes = strings.NewReplacer(`'`, "", `"`, "", "`", "", "‘", "", "’", "", `\`, "")
 )
 
 // pattern replaces numbers, and the item in the form of any placeholder, with #.
 func pattern(message string, fields []string) string {
-	plain := func(s string) string { return numbers.ReplaceAllLiteralString(quotes.Replace(s), "#") }
+	plain := func(s string) string {
+		return numbers.ReplaceAllLiteralString(quotes.Replace(unprintable.ReplaceAllLiteralString(s, "?")), "#")
+	}
 	var forms []string
 	for _, f := range fields {
 		stem := strings.TrimSuffix(f, path.Ext(f))

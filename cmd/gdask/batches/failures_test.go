@@ -22,11 +22,12 @@ func TestFailuresAreGroupedByCause(t *testing.T) {
 		{1, "scans/it's.tif", `cat: "scans/it's.tif": No such file`},
 		{1, "scans/huge.tif", "cannot write png/huge.png after 12 s"},
 		{1, "8", "no\x1b[2J"},
+		{1, "caf\xe9.tif", `cat: 'caf'$'\351''.tif': No such file`},
 	} {
 		found.add(&batch.Task{Index: i + 1, Fields: []string{f.item}, ExitCode: f.code, Status: fmt.Sprint("exit code ", f.code), Detail: f.detail})
 	}
-	const want = `  4 × exit code 1: cat: 'scans/a 17.tif': No such file (or similar)
-      task 2 (scans/a 17.tif), task 3 (scans/o.tif), task 5 (scans/17.tif), and 1 more
+	const want = `  5 × exit code 1: cat: 'scans/a 17.tif': No such file (or similar)
+      task 2 (scans/a 17.tif), task 3 (scans/o.tif), task 5 (scans/17.tif), and 2 more
   2 × exit code 1: cannot write png/b.png after 0.5 s (or similar)
       task 4 (scans/b.tif), task 7 (scans/huge.tif)
   1 × exit code 2: cat: one.tif: No such file

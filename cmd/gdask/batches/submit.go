@@ -45,24 +45,30 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 	s := &submission{command: newCommand(p, cmd, true), environ: environ}
 	cmd.Flags().BoolVar(&s.wait, "wait", false, "wait for the batch, and print its output and progress")
 	s.flags.AddTo(cmd.Flags())
+	cmd.Flags().VarPF(helpFlag{}, "help", "h", "help for submit, or for the runtime of --runtime").NoOptDefVal = "true"
 	cmd.Flags().SetInterspersed(false) // flags after the command's name are the command's
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		args, err := s.split(cmd, args)
 		if err != nil {
 			return err
 		}
-		if help, _ := cmd.Flags().GetBool("help"); help { // it followed the address
-			return s.help(cmd)
-		}
-		return s.run(cmd.Context(), func(ctx context.Context) error { return s.submit(ctx, args) })
+		return s.run(cmd.Context(), func(ctx context.Context) error {
+			if cmd.Flags().Changed("help") {
+				return s.help(ctx, cmd)
+			}
+			return s.submit(ctx, args)
+		})
 	}
-	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
-		if err := s.help(cmd); err != nil {
-			s.notef("Error: %v", err)
-		}
-	})
 	return cmd
 }
+
+// helpFlag is a --help that cobra never sees as set. The command handles it, because a
+// runtime's help depends on the cluster and can fail.
+type helpFlag struct{}
+
+func (helpFlag) Set(string) error { return nil }
+func (helpFlag) String() string   { return "false" }
+func (helpFlag) Type() string     { return "bool" }
 
 // split takes the address from args, parses the flags that follow it, and returns the command.
 func (s *submission) split(cmd *cobra.Command, args []string) ([]string, error) {
@@ -87,12 +93,11 @@ func (s *submission) split(cmd *cobra.Command, args []string) ([]string, error) 
 }
 
 // help prints the command's help, or the fields of the runtime that --runtime names.
-func (s *submission) help(cmd *cobra.Command) error {
+func (s *submission) help(ctx context.Context, cmd *cobra.Command) error {
 	if s.flags.Runtime == commandruntime.Runtime {
-		cmd.Root().HelpFunc()(cmd, nil)
-		return nil
+		return cmd.Help()
 	}
-	schema, err := s.schema(cmd.Context())
+	schema, err := s.schema(ctx)
 	if err == nil {
 		_, err = io.WriteString(s.Out, define.RuntimeHelp(s.flags.Runtime, schema))
 	}
