@@ -219,6 +219,8 @@ func (c batchCluster) testMistakes(t *testing.T, dir string) {
 	command(t, environ(t), "__complete", "wait", c.address, "").want(t, exitOK, "short\n")
 	command(t, environ(t), "submit", "stopped", "--wait", "--", "true").want(t, exitUsage, `"stopped" is not`)
 	command(t, environ(t), "submit", "tcp://127.0.0.1:1", "--dry-run", "--array=7-8", "--", "echo", "{}").wantOut(t, exitOK, "echo 7\necho 8\n")
+	r := command(t, environ(t), "submit", "tcp://127.0.0.1:1", "--dry-run", "--runtime=greet", "--", "name=Ada")
+	r.wantOut(t, exitOK, `{"name":"Ada"}`+"\n", "no schema is known")
 }
 
 func TestSubmitWorksWithinRun(t *testing.T) {

@@ -22,15 +22,15 @@ const (
 	maxExamples = 3
 )
 
-// cause is a group of tasks that failed in the same way. Its status and detail are those of
-// the first one.
+// cause is a group of tasks that failed in the same way. Its status and detail come from
+// the first task.
 type cause struct {
 	Count    int        `json:"count"`
 	ExitCode int        `json:"exit_code"`
 	Status   text       `json:"status"`
 	Detail   text       `json:"detail"`
 	Examples []itemJSON `json:"examples"`
-	varies   bool       // the messages are not all the same
+	varies   bool       // the messages differ
 }
 
 // causes groups failed tasks, by their message without the parts that vary.

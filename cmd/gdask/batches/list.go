@@ -124,7 +124,8 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 		if t.Duration > 0 {
 			took = units.FormatSeconds(t.Duration.Seconds())
 		}
-		rows = append(rows, []string{strconv.Itoa(t.Index), t.State, strconv.Itoa(t.Attempts), took, t.Worker, strings.Join(t.Fields, ", "), failure(t.Status, t.Detail)})
+		item := strings.Join(t.Fields, ", ")
+		rows = append(rows, []string{strconv.Itoa(t.Index), t.State, strconv.Itoa(t.Attempts), took, t.Worker, item, failure(t.Status, t.Detail)})
 		if len(rows) > tableRows {
 			return flush()
 		}

@@ -99,7 +99,7 @@ func forTerminal(data []byte) (safe, rest []byte) {
 	return append(safe, safetext.Text(string(data[from:end]))...), data[end:]
 }
 
-// notef prints a message on a line of its own on stderr.
+// notef prints a message on a separate line on stderr.
 func (s *screen) notef(format string, args ...any) {
 	s.eraseBar()
 	if s.midLine {

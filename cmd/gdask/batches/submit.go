@@ -36,8 +36,8 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 			"  {.}       without its extension    {/.}      its base name without the extension\n" +
 			"  {#}       its position, from 1     {COLUMN}  a column of --csv\n\n" +
 			"With --wait, the tasks' stdout and stderr are printed in the order of the items, and the exit code\n" +
-			"is that of `gdask wait`, or 1 if output is missing. With --wait and --json, only the summary is\n" +
-			"printed; use `gdask output --json` for the output.",
+			"is the same as for `gdask wait`, or 1 if output is missing. With --wait and --json, only the summary\n" +
+			"is printed; use `gdask output --json` for the output.",
 		Example: "  find scans -name '*.tif' | gdask submit --each-line - --wait -- convert {} png/{/.}.png\n" +
 			"  gdask submit --name grid --csv grid.csv --threads 4 -- ./train --rate {rate}\n" +
 			"  gdask submit --after grid --shell -- 'sort -g scores/* | head -1 > best.txt'",
@@ -104,14 +104,19 @@ func (s *submission) help(ctx context.Context, cmd *cobra.Command) error {
 	return err
 }
 
-// schema returns the runtime's schema, or nil if it is unknown. It never starts a cluster.
+// schema returns the runtime's schema, or nil if it is unknown. Only workers know it, so
+// this starts a cluster, except for --dry-run.
 func (s *submission) schema(ctx context.Context) (schema []byte, err error) {
-	session, err := s.cluster.Open(ctx, s.address, connect.Read)
+	need := connect.Start
+	if s.flags.DryRun {
+		need = connect.Read
+	}
+	session, err := s.cluster.Open(ctx, s.address, need)
 	if err == nil {
 		schema, err = session.Schema(ctx, s.flags.Runtime)
 		_ = session.Close() // the response has been received
 	}
-	if e, ok := errors.AsType[*operate.Error](err); ok && e.Code == operate.ExitNoCluster && s.address == "" {
+	if e, ok := errors.AsType[*operate.Error](err); ok && e.Code == operate.ExitNoCluster && s.flags.DryRun {
 		return nil, nil
 	}
 	return schema, err

@@ -107,7 +107,7 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 			return l, asLost(err)
 		}
 	}
-	if _, err := os.Stat(s.path(launchFile)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(s.path(launchFile)); errors.Is(err, fs.ErrNotExist) || r.op == runtimesOp {
 		return nil, &operate.Error{Code: operate.ExitNoCluster, Err: fmt.Errorf("no cluster is running on this machine, and %s has no "+
 			"batches; submit one with `gdask submit`, or specify a scheduler address%s", s.dir, s.otherHosts())}
 	}
