@@ -148,7 +148,7 @@ func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
 func (p *running) awaitGroup() {
 	for pause := time.Millisecond; unix.Kill(-p.pid, 0) == nil && hasLiveMember(p.pid); pause = min(2*pause, 200*time.Millisecond) {
 		for end := time.Now().Add(pause); time.Now().Before(end); {
-			p.copyOutput(int(time.Until(end).Milliseconds()) + 1)
+			p.copyOutput(max(1, int(time.Until(end).Milliseconds())))
 		}
 	}
 }

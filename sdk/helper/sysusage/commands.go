@@ -7,8 +7,6 @@ import (
 	"slices"
 	"syscall"
 
-	gopsutil "github.com/shirou/gopsutil/v3/process"
-
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
@@ -21,7 +19,7 @@ func DescendantsWithoutCommands(worker int) []int {
 		if group, _ := syscall.Getpgid(pid); omitted[pid] || group != pid || bytes.Contains(environmentOf(pid), []byte(process.DescendantEnv+"=")) {
 			continue
 		}
-		if parent, _ := (&gopsutil.Process{Pid: int32(pid)}).Ppid(); int(parent) == worker {
+		if parentOf(pid) == worker {
 			for _, member := range append(Descendants(pid), pid) {
 				omitted[member] = true
 			}

@@ -18,3 +18,12 @@ func environmentOf(pid int) []byte {
 	environment, _ := unix.SysctlRaw("kern.procargs2", pid)
 	return environment
 }
+
+// parentOf returns the PID of a process's parent, or 0.
+func parentOf(pid int) int {
+	info, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
+	if err != nil {
+		return 0
+	}
+	return int(info.Eproc.Ppid)
+}

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
+
+	"github.com/shirou/gopsutil/v3/process"
 )
 
 // Descendants returns the PIDs of a process's children, recursively.
@@ -28,4 +30,10 @@ func Descendants(pid int) (all []int) {
 func environmentOf(pid int) []byte {
 	environment, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
 	return environment
+}
+
+// parentOf returns the PID of a process's parent, or 0.
+func parentOf(pid int) int {
+	parent, _ := (&process.Process{Pid: int32(pid)}).Ppid()
+	return int(parent)
 }
