@@ -31,10 +31,16 @@ func TestWorkersAreToldTheirEarliestEnd(t *testing.T) {
 		{}, {time.Hour, 0, 0, time.Hour}, {3 * time.Hour, 2 * time.Hour, 0, 2 * time.Hour}, {0, 5 * time.Hour, 4 * time.Hour, 4 * time.Hour},
 	} {
 		t.Setenv("SLURM_JOB_END_TIME", strconv.FormatInt(time.Now().Add(c.slurm).Unix(), 10))
-		classes := &WorkerClasses{settings: Settings{Lifetime: Lifetime{Duration: c.lifetime}}}
+		classes, err := NewWorkerClasses(Settings{Lifetime: Lifetime{Duration: c.lifetime}, Logger: hclog.NewNullLogger()})
+		if err != nil {
+			t.Fatal(err)
+		}
 		o := classes.newWorkerEnd(c.limit).addTo(worker.StartOptions{})
 		if o.Lifetime.Round(time.Hour) != c.want || max(time.Until(o.StopsAt), 0).Round(time.Hour) != c.want {
 			t.Errorf("%+v: lifetime %v, stops at %v", c, o.Lifetime, o.StopsAt)
+		}
+		if err := classes.Close(t.Context()); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther(t *testing.
 		for _, takes := range []time.Duration{time.Second, time.Second, time.Minute, time.Second} {
 			w := &replacedWorker{takes: takes, retiringWorker: retiringWorker{done: make(chan struct{})}}
 			workers = append(workers, w)
-			c.enforceLifetime(w)
+			c.enforceLifetime(w, c.newWorkerEnd(0))
 		}
 		c.background.Wait()
 		together, last := 0, time.Duration(0)

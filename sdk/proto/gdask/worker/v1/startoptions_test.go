@@ -17,6 +17,10 @@ func fill(t *testing.T, v reflect.Value) {
 		v.SetInt(int64(time.Second))
 		return
 	}
+	if v.Type() == reflect.TypeFor[time.Time]() {
+		v.Set(reflect.ValueOf(time.Unix(1e9, 0).UTC()))
+		return
+	}
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString("text")
