@@ -82,6 +82,10 @@ func TestABatchWaitsForTheWorkersOfThePreviousScheduler(t *testing.T) {
 	if b := batchState(t, s, "a", 0); b.Running != 0 {
 		t.Fatalf("a task started before its worker was back: %+v", b)
 	}
+	var why []string
+	if err := s.loop.Read(t.Context(), func() { why = s.loop.Explain(wire.StrKey("a")) }); err != nil || !strings.Contains(fmt.Sprint(why), "restarted") {
+		t.Errorf("got %q, %v", why, err)
+	}
 	back := batchWorker(t, 1)
 	back.Running, back.Outcomes = []wire.RunningTask{{Key: running.Key, RunID: running.RunID}}, []*wire.Outcome{finishBatchTask(finished).Outcome}
 	first, _ = register(t, s, back)

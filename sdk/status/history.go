@@ -94,7 +94,7 @@ type Errors struct {
 }
 
 // ErrorGroup holds the failures of one task prefix whose messages are identical except
-// for words that contain digits.
+// for words that contain digits. Exit codes and signal numbers must be equal.
 type ErrorGroup struct {
 	Kind      string    `json:"kind"`
 	Count     int64     `json:"count"`   // number of failed attempts

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
+	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/safetext"
@@ -25,13 +27,13 @@ func (p *Program) errorsCommand() *cobra.Command {
 		Use: "errors [ADDRESS]", Short: "Show task failures, grouped by error",
 		Long: "Show task failures since the scheduler started, including tasks that were retried and tasks whose\n" +
 			"program has exited. Failures of the same function are grouped if their messages differ only in\n" +
-			"numbers, and the most recent few are listed.",
+			"numbers other than exit codes, and the most recent few are listed.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		e, err := a.Errors(ctx, last)
 		if err != nil {
 			return err
 		}
-		return q.print(e, errorsText(e.Groups, all))
+		return q.print(e, errorsText(e.Groups, all, q.flags.Args()...))
 	})
 	q.addJSON(cmd)
 	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only errors that occurred within this `duration` (default all)")
@@ -39,7 +41,8 @@ func (p *Program) errorsCommand() *cobra.Command {
 	return cmd
 }
 
-func errorsText(groups []status.ErrorGroup, long bool) string {
+// errorsText formats the groups. cluster is the command's address argument, if any.
+func errorsText(groups []status.ErrorGroup, long bool, cluster ...string) string {
 	var parts []string
 	for i := range groups {
 		g := &groups[i]
@@ -60,7 +63,11 @@ func errorsText(groups []status.ErrorGroup, long bool) string {
 				"  " + a.Time.Local().Format(time.TimeOnly), a.Key, fmt.Sprint(a.Number), cmp.Or(a.Worker, "-"), cmp.Or(a.Program, a.Client, "-"),
 			})
 		}
-		parts = append(parts, text+Table(rows))
+		text += Table(rows)
+		if task := batch.OutputArguments(g.Latest[0]); task != "" {
+			text += "  to see its output: gdask output " + safetext.Line(strings.Join(append(slices.Clip(cluster), task), " ")) + "\n"
+		}
+		parts = append(parts, text)
 	}
 	return cmp.Or(strings.Join(parts, "\n"), "No tasks have failed.\n")
 }

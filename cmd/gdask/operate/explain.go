@@ -17,13 +17,14 @@ import (
 func (p *Program) explainCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "explain [ADDRESS] [KEY | POOL]...", Short: "Explain bottlenecks, stuck tasks and scaling decisions",
+		Use: "explain [ADDRESS] [KEY | BATCH | POOL]...", Short: "Explain bottlenecks, stuck tasks and scaling decisions",
 		Long: "For a task KEY, explain why the task is not running or what happened to it, with one sentence per\n" +
-			"cause. Pass a function name as KEY to explain one of its tasks in each state. For a POOL, list\n" +
+			"cause. Pass a function name as KEY to explain one of its tasks in each state. For a BATCH, explain\n" +
+			"what it is waiting for; use its number if a cluster or pool has the same name. For a POOL, list\n" +
 			"the scaling decisions and their reasons. Without arguments, report the bottlenecks with advice on\n" +
 			"fixing them, and explain all pools.",
-		Example: "  gdask explain load-prices\n  gdask explain load-prices-2f8a gpu",
-	}, 0, 100, "task keys and pool names", func(ctx context.Context, a gdask.Admin, names []string) error {
+		Example: "  gdask explain load-prices\n  gdask explain load-prices-2f8a gpu\n  gdask explain scans 'scans#3-17'",
+	}, 0, 100, "task keys, batches and pool names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		e, err := explain(ctx, a, names)
 		if err != nil {
 			return err
@@ -47,7 +48,7 @@ type taskExplanation struct {
 	Sentences []string `json:"sentences"`
 }
 
-// explain explains each name that is a pool, and treats the other names as task keys.
+// explain explains each name that is a pool, and treats the other names as task keys or batches.
 func explain(ctx context.Context, a gdask.Admin, names []string) (*explanation, error) {
 	e := &explanation{Pools: []status.Pool{}, Tasks: []taskExplanation{}, Reasons: []status.Reason{}}
 	if len(names) == 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
+	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/suggest"
@@ -28,7 +29,7 @@ func (p *Program) historyCommand() *cobra.Command {
 		Use: "history [ADDRESS] [PREFIX]...", Short: "Show a cluster's task and event history",
 		Long: "Show task runs since the cluster started, by task prefix, by worker and by minute. Also\n" +
 			"list the workers that joined, left or died, and who scaled, retired, restarted or cancelled what.\n" +
-			"If function names are given, only their runs are counted.",
+			"If function names or batches are given, only their runs are counted.",
 		Example: "  gdask history\n  gdask history --last 10m train",
 	}, 0, 100, "task prefixes", func(ctx context.Context, a gdask.Admin, kinds []string) error {
 		h, err := a.History(ctx, last)
@@ -45,7 +46,7 @@ func (p *Program) historyCommand() *cobra.Command {
 	return cmd
 }
 
-// keepKinds filters h to the named task prefixes. It does nothing if names is empty.
+// keepKinds filters h to the named task prefixes and batches. It does nothing if names is empty.
 func keepKinds(h *status.History, names []string) error {
 	if len(names) == 0 {
 		return nil
@@ -54,14 +55,21 @@ func keepKinds(h *status.History, names []string) error {
 	for i := range h.Kinds {
 		known = append(known, h.Kinds[i].Name)
 	}
+	kept := map[string]bool{}
 	for _, name := range names {
-		if !slices.Contains(known, name) {
+		found := false
+		for _, prefix := range known {
+			if prefix == name || batch.HasPrefix(name, prefix) {
+				kept[prefix], found = true, true
+			}
+		}
+		if !found {
 			return fmt.Errorf("no %q tasks ran in that period%s; run `gdask history` to list the task prefixes", name, suggest.DidYouMean(name, known))
 		}
 	}
-	h.Kinds = slices.DeleteFunc(h.Kinds, func(k status.KindHistory) bool { return !slices.Contains(names, k.Name) })
+	h.Kinds = slices.DeleteFunc(h.Kinds, func(k status.KindHistory) bool { return !kept[k.Name] })
 	for i := range h.Minutes {
-		h.Minutes[i].Kinds = slices.DeleteFunc(h.Minutes[i].Kinds, func(k status.NamedRuns) bool { return !slices.Contains(names, k.Name) })
+		h.Minutes[i].Kinds = slices.DeleteFunc(h.Minutes[i].Kinds, func(k status.NamedRuns) bool { return !kept[k.Name] })
 	}
 	h.Minutes = slices.DeleteFunc(h.Minutes, func(m status.Minute) bool { return len(m.Kinds) == 0 })
 	return nil

@@ -3,6 +3,7 @@ package operate
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,8 +19,8 @@ func (p *Program) statusCommand() *cobra.Command {
 	var watch, check bool
 	cmd := q.command(p, &cobra.Command{
 		Use: "status [ADDRESS]", Short: "Show a cluster's activity, pools and problems",
-		Long: "Show the scheduler, workers, task counts by state, pools with their current and desired sizes,\n" +
-			"problems and bottlenecks. With --watch, show the progress of each task prefix until Ctrl-C.",
+		Long: "Show the scheduler, workers, task counts by state, batches, pools with their current and desired sizes,\n" +
+			"problems and bottlenecks. With --watch, show the progress of each task prefix and batch until Ctrl-C.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		if watch {
 			return p.watchTasks(ctx, a)
@@ -76,7 +77,7 @@ func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTasksTimeout)
 		defer cancel()
 		if s, err := a.Status(last); err == nil {
-			d.Show(k.update(s.Prefixes), time.Now())
+			d.Show(k.update(k.withBatches(s)), time.Now())
 		}
 	}()
 	tick := time.NewTicker(tasksInterval)
@@ -89,7 +90,7 @@ func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool
 		if err != nil {
 			return err
 		}
-		d.Show(k.update(s.Prefixes), time.Now())
+		d.Show(k.update(k.withBatches(s)), time.Now())
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -102,6 +103,25 @@ func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool
 type taskKinds struct {
 	kinds []progress.Kind
 	all   bool // include prefixes with no remaining tasks
+}
+
+// withBatches returns the cluster's prefixes with the progress of its batches. The prefixes
+// alone lack the batches that have not started, and the failures of those that have settled.
+func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
+	prefixes := slices.Clone(s.Prefixes)
+	for _, b := range s.Batches {
+		i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == b.Prefix })
+		shown := k.all && i >= 0 || slices.ContainsFunc(k.kinds, func(kind progress.Kind) bool { return kind.Name == b.Prefix })
+		p := status.Prefix{Name: b.Prefix, Finished: int64(b.Done), Tasks: status.Tasks{"erred": b.Failed, "queued": b.Tasks - b.Done - b.Failed}}
+		switch {
+		case b.Settled() && !shown:
+		case i < 0:
+			prefixes = append(prefixes, p)
+		case b.Tasks > 1: // batches of one task share a prefix
+			prefixes[i] = p
+		}
+	}
+	return prefixes
 }
 
 // update returns the updated counts. The scheduler lists only the largest prefixes, so a

@@ -3,6 +3,7 @@ package operate
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -73,6 +74,9 @@ func (v *clusterView) text(width int) string {
 	} else if j != nil {
 		line("Journal", "%s", units.FormatBytes(j.Bytes))
 	}
+	if len(v.Batches) > 0 {
+		b.WriteString("\n" + v.batchTable())
+	}
 	if len(v.Pools) > 0 {
 		b.WriteString("\n" + v.poolTable())
 	}
@@ -91,6 +95,30 @@ func (v *clusterView) tasks() string {
 		parts = append(parts, fmt.Sprintf("%d in memory (%s)", n, units.FormatBytes(v.ResultBytes)))
 	}
 	return cmp.Or(strings.Join(parts, ", "), "none")
+}
+
+// maxBatches is the number of batches in the text output.
+const maxBatches = 8
+
+func (v *clusterView) batchTable() string {
+	rows := [][]string{{"BATCH", "NAME", "STATE", "DONE", "FAILED", "RUNNING", "LEFT", "REASON"}}
+	for i := range min(len(v.Batches), maxBatches) {
+		b, left := &v.Batches[i], "-"
+		if b.SecondsLeft > 0 {
+			left = since(math.Ceil(b.SecondsLeft))
+		}
+		reason := b.Reason
+		if reason == "" && len(b.After) > 0 {
+			reason = "after " + strings.Join(b.After, ", ")
+		}
+		rows = append(rows, []string{
+			fmt.Sprint(b.Number), b.Name, b.State, fmt.Sprint(b.Done, "/", b.Tasks), fmt.Sprint(b.Failed), fmt.Sprint(b.Running), left, cmp.Or(reason, "-"),
+		})
+	}
+	if len(v.Batches) > maxBatches {
+		return Table(rows) + "(`gdask batches` lists more)\n"
+	}
+	return Table(rows)
 }
 
 func (v *clusterView) poolTable() string {

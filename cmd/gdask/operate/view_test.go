@@ -73,7 +73,7 @@ Problems:
 func TestFieldsOfJSONStay(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
-		newClusterView(s, pools): "address clients dashboard events finished journal longest_turn_seconds " +
+		newClusterView(s, pools): "address batches clients dashboard events finished journal longest_turn_seconds " +
 			"name pools prefixes problems reasons result_bytes saturation tasks tasks_per_second threads " +
 			"time_seconds unexpected_exits uptime_seconds version workers",
 		&newClusterView(s, pools).Pools[1]: "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
@@ -300,5 +300,21 @@ func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
 	s.Workers[2].Class = "another" // different classes are not a version mismatch
 	if v := newClusterView(s, pools); strings.Contains(v.text(0), "different versions") {
 		t.Errorf("got\n%s", v.text(0))
+	}
+}
+
+func TestWatchFollowsBatches(t *testing.T) {
+	var k taskKinds
+	s := &status.Cluster{Batches: []status.Batch{
+		{Prefix: "scans#2", State: status.BatchWaiting, Tasks: 1000},
+		{Prefix: "old#1", State: status.BatchFailed, Tasks: 2, Failed: 2},
+	}}
+	if got := k.update(k.withBatches(s)); len(got) != 1 || got[0].Total != 1000 || got[0].Done != 0 {
+		t.Errorf("before the batch starts: %+v", got)
+	}
+	s.Prefixes = []status.Prefix{{Name: "scans#2", Finished: 997}}
+	s.Batches[0].State, s.Batches[0].Done, s.Batches[0].Failed = status.BatchFailed, 997, 3
+	if got := k.update(k.withBatches(s)); len(got) != 1 || got[0].Total != 1000 || got[0].Done != 1000 || got[0].Erred != 3 {
+		t.Errorf("after it has failed: %+v", got)
 	}
 }

@@ -82,9 +82,9 @@ func (b *batch) nextIndex() int {
 }
 
 func (b *batch) newTasks() state.AddBatchTasks {
-	e := state.AddBatchTasks{Client: b.client(), Program: "batches of one task"}
+	e := state.AddBatchTasks{Client: b.client(), Program: "batches of one task", Batch: b.reference(), Limit: b.Options.Limit}
 	if b.items.Count > 1 {
-		e.Program = "batch " + b.reference()
+		e.Program = state.BatchProgramPrefix + e.Batch
 	}
 	return e
 }
@@ -104,7 +104,7 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 	} else {
 		d.Resources = needs(&b.Options)
 	}
-	e.Tasks = append(e.Tasks, d)
+	e.Tasks, e.Retried = append(e.Tasks, d), append(e.Retried, int(b.task(index).failures) < b.Options.Retries)
 	e.Items = append(e.Items, &wire.BatchItem{
 		Task:    wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
 		Attempt: serial - b.round + 1, Fields: b.items.Row(index), Environment: b.environment,

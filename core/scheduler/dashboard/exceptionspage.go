@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/status"
@@ -13,13 +14,15 @@ import (
 // errorGroup is a group of identical failures, prepared for display.
 type errorGroup struct {
 	status.ErrorGroup
-	ClientLeft bool // the client of the latest failure has disconnected
+	ClientLeft bool   // the client of the latest failure has disconnected
+	Output     string // arguments of `gdask output` for the latest failure, if it belongs to a batch
 }
 
 // withClients annotates each group with the state of its client. It must be called on the loop.
 func (d *Dashboard) withClients(groups []status.ErrorGroup) (all []errorGroup) {
 	for i := range groups {
-		all = append(all, errorGroup{groups[i], d.loop.Clients[groups[i].Latest[0].Client] == nil})
+		last := groups[i].Latest[0]
+		all = append(all, errorGroup{groups[i], d.loop.Clients[last.Client] == nil && !batch.IsClient(last.Client), batch.OutputArguments(last)})
 	}
 	return all
 }

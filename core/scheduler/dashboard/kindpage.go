@@ -8,6 +8,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // kindPage is the template data for a task prefix's detail page.
@@ -51,7 +52,7 @@ func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
 // readKind returns the page data for a task prefix, or nil if it is unknown.
 func (d *Dashboard) readKind(name string) *kindPage {
 	m := d.loop.Machine
-	tasks := taskStatsOf(m)
+	tasks := taskStatsOf(d.loop)
 	prefixes := prefixStatuses(m, tasks, latestSteps(m, time.Now()), 0, len(tasks.prefixes))
 	i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == name })
 	if i < 0 {
@@ -63,7 +64,7 @@ func (d *Dashboard) readKind(name string) *kindPage {
 			data.States = append(data.States, stateCount{s.String(), n})
 		}
 	}
-	if data.Tasks.Unfinished() > 0 {
+	if data.Explain = d.loop.ExplainBatch(wire.StrKey(name)); data.Explain == nil && data.Tasks.Unfinished() > 0 {
 		data.Explain = m.ExplainPrefix(name)
 	}
 	for j := range prefixes {

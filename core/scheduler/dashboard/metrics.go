@@ -141,7 +141,7 @@ func (s *metricsSnapshot) read(d *Dashboard) {
 	*s = metricsSnapshot{
 		exits: exits, cluster: d.status(time.Now(), nil, 0),
 		load: l.Load(), clients: len(l.Clients), desired: l.Machine.AdaptiveTarget(0), workers: countWorkers(l), totals: l.Totals,
-		tasks: taskStatsOf(l.Machine), stealing: l.Machine.StealingStats(), semaphores: l.CoordinationMachine().Semaphores(),
+		tasks: taskStatsOf(l), stealing: l.Machine.StealingStats(), semaphores: l.CoordinationMachine().Semaphores(),
 		heartbeats: make(map[string]wire.Metrics, len(l.Workers)),
 	}
 	for _, w := range l.Workers {

@@ -41,7 +41,7 @@ func (d *Dashboard) Status(ctx context.Context) (s *status.Cluster, err error) {
 // must be called on the loop.
 func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *status.Cluster {
 	m := d.loop.Machine
-	load, tasks := d.loop.Load(), taskStatsOf(m)
+	load, tasks := d.loop.Load(), taskStatsOf(d.loop)
 	s := &status.Cluster{
 		Address: d.options.Address(), Version: d.options.Version, TimeSeconds: message.UnixSeconds(now), Uptime: now.Sub(d.options.Started).Seconds(),
 		Clients: len(d.loop.Clients), Saturation: load.Saturation, LongestTurn: load.Longest.Seconds(),
@@ -54,7 +54,9 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 		s.Threads += s.Workers[i].Threads
 	}
 	s.Prefixes = prefixStatuses(m, tasks, steps, s.Threads, prefixes)
-	setDiagnosis(s, diagnosis.Latest(m, now))
+	found := diagnosis.Latest(m, now)
+	found.Reasons = append(d.loop.BatchProblems(), found.Reasons...)
+	setDiagnosis(s, found)
 	return s
 }
 
@@ -160,7 +162,7 @@ func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), 
 
 // countsOf returns the contents of /json/counts.json, using Dask's field names.
 func countsOf(l *loop.Loop) message.OrderedMap {
-	tasks := taskStatsOf(l.Machine)
+	tasks := taskStatsOf(l)
 	hosts := map[string]bool{}
 	cores := 0
 	for _, w := range l.Workers {

@@ -11,10 +11,11 @@ import (
 
 // taskListPage is the template data for the task list that task counts link to.
 type taskListPage struct {
-	Filter  state.TaskFilter
-	Count   int
-	Rows    []taskRow
-	Explain []string // explanation for the first task
+	Filter    state.TaskFilter
+	Count     int
+	InBatches int // further tasks that match, but that only their batches know
+	Rows      []taskRow
+	Explain   []string // explanation for the first task
 }
 
 type taskRow struct {
@@ -32,6 +33,9 @@ func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, erro
 	err := d.loop.Read(ctx, func() {
 		var keys []wire.Key
 		keys, data.Count = d.loop.Machine.FindTasks(data.Filter, maxTaskRows)
+		if data.Filter.Worker == "" {
+			data.InBatches = max(taskStatsOf(d.loop).count(data.Filter)-data.Count, 0)
+		}
 		for _, k := range keys {
 			data.Rows = append(data.Rows, d.taskRow(k))
 		}

@@ -63,6 +63,9 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 	var workers []string
 	if t, known := m.Task(key); known {
 		data.setTask(&t)
+		if name := m.BatchOf(key); name != "" { // it has neither a result nor retries of its own
+			data.Facts = []fact{{"State", t.State.String()}, {"Batch", name}, {"Runtime", t.Runtime}, {"Worker deaths while running", fmt.Sprint(t.Suspicious)}}
+		}
 		if workers = t.WhoHas; t.ProcessingOn != "" {
 			workers = append([]string{t.ProcessingOn}, workers...)
 		}
@@ -71,7 +74,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		if f.Key != key {
 			data.Blame = f.Key.Short()
 		}
-	} else {
+	} else if !strings.Contains(data.Key, "#") || d.loop.ExplainBatch(key) == nil { // a batch remembers all of its tasks
 		return
 	}
 	for _, address := range workers {
@@ -81,7 +84,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		}
 		data.Workers = append(data.Workers, link)
 	}
-	data.Kind, data.Explain, data.Story = history.KindName(key.Prefix()), m.Explain(key), m.Story(key)
+	data.Kind, data.Explain, data.Story = history.KindName(key.Prefix()), d.loop.Explain(key), m.Story(key)
 }
 
 // addPast fills in the task's history, which is available even after the task is forgotten.

@@ -1,7 +1,11 @@
 package dashboard
 
 import (
+	"slices"
+
+	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // taskStats holds the task statistics shared by the status page, counts.json and the
@@ -30,11 +34,30 @@ type prefixStats struct {
 	inputs           []string
 }
 
-func taskStatsOf(m *state.Machine) *taskStats {
+// taskStatsOf includes the tasks of batches, of which the state machine holds only a window.
+func taskStatsOf(l *loop.Loop) *taskStats {
+	m, batches := l.Machine, l.BatchCounts()
 	counts := m.Counts()
-	s := &taskStats{states: byState(&counts), forgotten: int64(counts[state.Forgotten]), groups: m.CountGroups()}
+	for _, b := range batches {
+		counts[state.Queued] += b.Queued
+		counts[state.Waiting] += b.Waiting
+		counts[state.Erred] += b.Failed
+	}
+	s := &taskStats{forgotten: int64(counts[state.Forgotten]), groups: m.CountGroups()}
 	for _, p := range m.Prefixes() {
 		s.finished += p.Finished
+		if b, ok := batches[p.Name]; ok {
+			ready := state.Queued
+			if p.Counts[state.NoWorker] > 0 { // the rest would fare no better
+				ready = state.NoWorker
+				counts[state.Queued] -= b.Queued
+				counts[state.NoWorker] += b.Queued
+			}
+			p.Counts[ready] += b.Queued
+			p.Counts[state.Waiting] += b.Waiting
+			p.Counts[state.Erred] += b.Failed
+			p.Finished = max(p.Finished, int64(b.Done)) // some may have finished under another scheduler
+		}
 		s.bytes += p.Nbytes
 		tasks := p.Counts.Total()
 		s.prefixes = append(s.prefixes, prefixStats{
@@ -44,6 +67,7 @@ func taskStatsOf(m *state.Machine) *taskStats {
 			finished: p.Finished, tasks: tasks, unfinished: tasks - p.Counts[state.Memory] - p.Counts[state.Released], inputs: p.Inputs,
 		})
 	}
+	s.states = byState(&counts)
 	return s
 }
 
@@ -65,4 +89,20 @@ func enteredStates(c *state.Counts) map[string]int {
 		}
 	}
 	return m
+}
+
+// count returns the number of tasks with the filter's prefix and state.
+func (s *taskStats) count(f state.TaskFilter) int {
+	states := s.states
+	if f.Prefix != "" {
+		i := slices.IndexFunc(s.prefixes, func(p prefixStats) bool { return p.name == f.Prefix })
+		if i < 0 {
+			return 0
+		}
+		states = s.prefixes[i].states
+	}
+	if f.State != "" {
+		return states[f.State]
+	}
+	return status.Tasks(states).Total()
 }

@@ -128,8 +128,15 @@ const maxOfOneSort = 3
 // unrunnable reports tasks that no connected worker can run.
 func (f *facts) unrunnable() (reasons []status.Reason) {
 	for _, h := range f.m.HeldBack() {
-		if h.Missing != "" && len(f.workers) > 0 && len(reasons) < maxOfOneSort {
-			example := status.Part{Text: h.Prefix, Page: TaskPage(h.Example.Short())}
+		if h.Missing == "" || len(f.workers) == 0 || len(reasons) == maxOfOneSort {
+			continue
+		}
+		example := status.Part{Text: h.Prefix, Page: TaskPage(h.Example.Short())}
+		if batch := f.m.BatchOf(h.Example); batch != "" {
+			example.Text = state.BatchProgramPrefix + batch
+			reasons = append(reasons, status.NewReason("no-worker-fits", status.Problem, "%v cannot run on any connected worker: its tasks need %v, and %v",
+				example, h.Needs, h.Missing).WithAdvice("Start a matching worker, or run `gdask cancel` and then `gdask retry` with other requirements."))
+		} else {
 			reasons = append(reasons, status.NewReason("no-worker-fits", status.Problem, "%v cannot run on any connected worker: "+
 				"tasks such as %v need %v, and %v",
 				status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "no-worker"})},

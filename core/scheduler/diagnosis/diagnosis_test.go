@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -250,6 +251,21 @@ func TestTheClientIsSlowToSubmit(t *testing.T) {
 			c.saysOnly("slow-client")
 		})
 	}
+}
+
+func TestABatchsLimitIsNoSlowClient(t *testing.T) {
+	c := newCluster(t, 2, func(_ int, w *worker) { w.RunsBatches = true })
+	for i := range 20 {
+		key := wire.StrKey(fmt.Sprint("scans#3-", i))
+		c.work[key] = work{seconds: 1}
+		c.apply(state.AddBatchTasks{
+			Client: "batch-3", Batch: "scans", Limit: 1, Items: []*wire.BatchItem{{Attempt: 1}},
+			Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("spec")}},
+		})
+		c.wait(1)
+	}
+	c.says("batch-limit", "is idle because --limit lets scans#3 run only 1 task at a time")
+	c.saysOnly()
 }
 
 func TestAPauseBetweenJobsIsNoSlowClient(t *testing.T) {

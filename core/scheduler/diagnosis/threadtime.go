@@ -158,6 +158,13 @@ func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
 		return nil
 	}
 	kind, _ := largest(t.idleBeside)
+	threads := t.all / t.length
+	assigned := threads - t.idleBeside[kind]/t.aloneFor[kind]
+	if limit := f.m.BatchLimit(kind); limit > 0 && float64(limit) < threads && assigned > 0.75*float64(limit) {
+		r := f.share("batch-limit", t, t.fewTasks).And(" is idle because --limit lets %v run only %v at a time", kindPart(kind), units.Count(limit, "task"))
+		r.Level = status.Note // the user asked for it
+		return []status.Reason{r}
+	}
 	r := f.share("few-tasks", t, t.fewTasks)
 	if n := math.Round(t.aloneCompute[kind] / t.aloneFor[kind]); n <= 1 {
 		r = r.And(" is idle because a single %v task is running alone", kindPart(kind))
@@ -264,6 +271,9 @@ func (f *facts) mostTime(t *threadTime) []status.Reason {
 
 func (f *facts) allBusy(t *threadTime) []status.Reason {
 	queued := f.m.Counts()[state.Queued]
+	if queued > 0 {
+		queued += f.m.Backlog()
+	}
 	if queued == 0 || t.length < minSeconds || t.compute < (1-maxIdle)*t.all {
 		return nil
 	}

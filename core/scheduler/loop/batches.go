@@ -137,6 +137,42 @@ func (l *Loop) BatchOverview() []status.Batch {
 	return l.Batches.Overview(l.Machine, 20)
 }
 
+// BatchCounts returns the tasks of batches that the state machine does not hold, by task prefix.
+func (l *Loop) BatchCounts() map[string]batch.Counts {
+	if l.Batches == nil {
+		return nil
+	}
+	return l.Batches.Counts()
+}
+
+// BatchProblems returns the problems with batches that the state machine does not know of.
+func (l *Loop) BatchProblems() (problems []status.Reason) {
+	if l.Batches == nil {
+		return nil
+	}
+	if p := l.BatchStore.Problem(); p != "" {
+		problems = append(problems, status.NewReason("batch-directory", status.Problem, "batches are not being saved: %v", p).
+			WithAdvice("Do not restart the scheduler until this is resolved, or finished commands run again."))
+	}
+	return append(problems, l.Batches.Problems()...)
+}
+
+// ExplainBatch explains the batch or the batch's task that k refers to. It returns nil if there is none.
+func (l *Loop) ExplainBatch(k wire.Key) []string {
+	if l.Batches == nil {
+		return nil
+	}
+	return l.Batches.Explain(l.Machine, k)
+}
+
+// Explain explains a task, a task prefix or a batch.
+func (l *Loop) Explain(k wire.Key) []string {
+	if lines := l.ExplainBatch(k); lines != nil {
+		return lines
+	}
+	return l.Machine.Explain(k)
+}
+
 func (l *Loop) hasUnfinishedBatches() bool { return l.Batches != nil && !l.Batches.Settled(nil) }
 
 // Now returns the time at which the loop's current turn began.

@@ -13,6 +13,9 @@ import (
 // lack of one.
 const batchProgram = "(batch)"
 
+// BatchProgramPrefix precedes the name or number of a batch wherever it is listed as a program.
+const BatchProgramPrefix = "batch "
+
 func (l *restrictions) isBatch() bool { return l.program == batchProgram }
 
 // item returns nil unless t belongs to a batch.
@@ -45,6 +48,9 @@ type AddBatchTasks struct {
 	Client, Program string
 	Tasks           []wire.TaskDef
 	Items           []*wire.BatchItem // one for each task
+	Retried         []bool            // for each task, whether the batch retries it if it fails
+	Batch           string            // its name or number
+	Limit           int               // its --limit
 	Backlog         int               // further tasks that could run now, for adaptive scaling
 	// Running marks tasks that a worker is about to list in its registration. It is valid
 	// only while the machine is recovering.
@@ -67,6 +73,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 		t := m.newTask(d.Key)
 		m.defineTask(t, d, batchProgram, generation, s)
 		t.rareFields().item, t.rare.retried = e.Items[i], e.Items[i].Attempt-1
+		t.rare.batch, t.rare.batchRetries, t.prefix.batchLimit = e.Batch, i < len(e.Retried) && e.Retried[i], e.Limit
 		c.addWant(t)
 		if e.Running && m.recovery != nil {
 			t.set(flagRecovering)
@@ -75,7 +82,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 			m.transitions.recommend(t, Waiting)
 		}
 	}
-	m.records.history.AddGraph(m.event.now, len(e.Tasks))
+	m.records.history.AddWork(m.event.now) // not a graph, or the diagnosis would blame a slow client
 }
 
 // countBacklogs adds the backlog of each batch to the restrictions of its tasks.
@@ -96,6 +103,22 @@ func (m *Machine) Backlog() (n int) {
 		n += c.backlog
 	}
 	return n
+}
+
+// BatchOf returns the name or number of a task's batch, or "" if it has none.
+func (m *Machine) BatchOf(k wire.Key) string {
+	if t := m.tasks.Get(k); t != nil && t.rare != nil {
+		return t.rare.batch
+	}
+	return ""
+}
+
+// BatchLimit returns the --limit of the batch with a task prefix, or 0 if there is none.
+func (m *Machine) BatchLimit(prefix string) int {
+	if p := m.tasks.prefixes[prefix]; p != nil {
+		return p.batchLimit
+	}
+	return 0
 }
 
 // Threads returns the total number of worker threads.

@@ -252,7 +252,11 @@ func (x *explainer) programs(t *task, workers []*worker) {
 		if urgent[s] > 0 {
 			text += fmt.Sprintf(" (%d with a higher priority)", urgent[s])
 		}
-		return fmt.Sprintf("%s and %d queued", text, s.queued())
+		queued := s.queued()
+		if c := x.m.clients.byID[s.client]; c != nil {
+			queued += c.backlog
+		}
+		return fmt.Sprintf("%s and %d queued", text, queued)
 	}
 	for _, s := range others[:min(len(others), maxExplainedPrograms)] {
 		x.addLine("%v is waiting for threads used by %s", t.key, describe(s))

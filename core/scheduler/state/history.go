@@ -157,6 +157,9 @@ func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
 	if c := m.clients.byID[f.Client]; c != nil {
 		a.Program = c.program
 	}
+	if x.batch != "" {
+		a.Program, a.Retried = BatchProgramPrefix+x.batch, retried || x.batchRetries
+	}
 	m.records.history.AddFailure(t.prefix.name, f, a)
 }
 

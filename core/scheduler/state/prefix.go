@@ -19,6 +19,7 @@ type prefix struct {
 	name               string
 	counts             Counts
 	groups             int
+	batchLimit         int // see AddBatchTasks.Limit
 	lastUse            uint64
 	listed             bool
 	meanDuration       float64 // moving average of recent runs, in seconds

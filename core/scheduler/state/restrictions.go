@@ -334,6 +334,7 @@ type HeldBack struct {
 // HeldBack returns the tasks that no worker can run and the tasks that are queued for
 // specific workers or resources, largest group first.
 func (m *Machine) HeldBack() (all []HeldBack) {
+	m.countBacklogs()
 	examples := map[*restrictions]*task{}
 	seen := 0
 	for t := range m.placement.unrunnable.eachWhile {
@@ -343,14 +344,14 @@ func (m *Machine) HeldBack() (all []HeldBack) {
 		}
 	}
 	for l, t := range examples {
-		all = append(all, HeldBack{l.unrunnable, t.key, t.prefix.name, l.needs(), m.workers.missing(l)})
+		all = append(all, HeldBack{l.unrunnable + l.backlog, t.key, t.prefix.name, l.needs(), m.workers.missing(l)})
 	}
 	for _, l := range m.placement.queues {
 		if len(l.resources) == 0 && (len(l.workers) == 0 || l.loose) {
 			continue
 		}
 		for t := range l.queue.eachWhile {
-			all = append(all, HeldBack{l.queue.length, t.key, t.prefix.name, l.needs(), ""})
+			all = append(all, HeldBack{l.queue.length + l.backlog, t.key, t.prefix.name, l.needs(), ""})
 			break
 		}
 	}

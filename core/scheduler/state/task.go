@@ -82,6 +82,8 @@ type task struct {
 type rareFields struct {
 	annotations     wire.Opaque
 	item            *wire.BatchItem // nil unless the task belongs to a batch
+	batch           string          // name or number of that batch
+	batchRetries    bool            // the batch replaces the task by another if it fails
 	timeout         float64
 	retries         int            // remaining retries
 	retried         int            // failed attempts, excluding deaths

@@ -27,7 +27,9 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 		d.Request.Label, d.Request.Command = "sh", strings.Join(args, " ")
 		argv = []any{"/bin/sh", "-c", rewriteScript(p, d.Request.Command, env)}
 	} else {
-		d.Request.Label = filepath.Base(args[0])
+		if d.Request.Label = filepath.Base(args[0]); strings.ContainsAny(args[0], " \t\n=") {
+			d.Request.Label = "command" // it may be a whole command line, and read-only users see the label
+		}
 		for i, arg := range args {
 			t := p.parse(arg)
 			if argv = append(argv, specValue(t)); len(t.Parts) > 1 && isScript(args, i) && p.requireIntegers(t.Parts) != nil {

@@ -57,7 +57,7 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 				return nil, fmt.Errorf("explain %v: %w", k, err)
 			}
 		}
-		why, err := request.Ask(c, func(l *loop.Loop) []string { return l.Machine.Explain(meant) })
+		why, err := request.Ask(c, func(l *loop.Loop) []string { return l.Explain(meant) })
 		if err != nil {
 			return nil, fmt.Errorf("explain %v: %w", k, err)
 		}

@@ -85,10 +85,17 @@ func (e *errorGroups) take(kind, cause string, j *journal) *errorGroup {
 }
 
 // causeOf normalizes a message by removing the words that contain digits, such as
-// numbers, keys and addresses.
+// numbers, keys and addresses. Exit codes and signal numbers remain.
 func causeOf(message string) string {
 	words := strings.FieldsFunc(message, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`()[]{}"',:=`, r) })
-	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return strings.ContainsAny(w, "0123456789") }), " ")
+	var kept []string
+	for i, w := range words {
+		isExit := i > 0 && words[i-1] == "signal" || i > 1 && words[i-2] == "exit" && (words[i-1] == "code" || words[i-1] == "status")
+		if isExit || !strings.ContainsAny(w, "0123456789") {
+			kept = append(kept, w)
+		}
+	}
+	return strings.Join(kept, " ")
 }
 
 // Errors returns the groups that have had a failure since the given time, most recent first.

@@ -185,6 +185,9 @@ func (h *History) Resume(now time.Time) {
 	h.timeline.resumed = true
 }
 
+// AddWork records that the scheduler itself added tasks.
+func (h *History) AddWork(now time.Time) { h.advance(now) }
+
 // AddGraph records that a client submitted a graph with the given number of tasks.
 func (h *History) AddGraph(now time.Time, tasks int) {
 	h.advance(now)

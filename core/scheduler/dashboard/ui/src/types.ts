@@ -126,6 +126,25 @@ export interface Journal {
   absent_workers: string[];
 }
 
+export interface Batch {
+  number: number;
+  name: string;
+  named: boolean;
+  runtime: string;
+  state: string;
+  after: string[];
+  reason: string;
+  prefix: string;
+  tasks: number;
+  done: number;
+  failed: number;
+  cancelled: number;
+  running: number;
+  submitted: string;
+  finished: string;
+  seconds_left: number;
+}
+
 export interface Cluster {
   name: string;
   address: string;
@@ -148,6 +167,7 @@ export interface Cluster {
   events: Event[];
   tasks_per_second: number;
   journal: Journal | null;
+  batches: Batch[];
 }
 
 export interface KindSeries {

@@ -1,5 +1,6 @@
 // Defines the panels of each live page. To add a page, add a view here and a live.page route in routes.go.
 import type { JSX } from "preact";
+import { Batches } from "./batches";
 import { Events } from "./events";
 import { Graph } from "./graph";
 import { Kinds } from "./kinds";
@@ -35,6 +36,7 @@ export const views: Record<string, View> = {
     <>
       <Reasons cluster={snapshot.cluster} />
       <Summary cluster={snapshot.cluster} />
+      <Batches cluster={snapshot.cluster} />
       <Work snapshot={snapshot} seconds={60} />
     </>
   ),

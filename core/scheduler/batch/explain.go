@@ -1,0 +1,186 @@
+package batch
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Read-only users see everything that this file returns. It must not include a batch's command,
+// items, environment or output, and a failure's detail is part of the output.
+
+// Counts holds what the scheduler's own task counts lack for a task prefix.
+type Counts struct {
+	Queued  int // tasks outside the window
+	Waiting int // tasks that wait for other batches
+	Failed  int // failed tasks of unsettled batches
+	Done    int // 0 unless the prefix belongs to one batch
+}
+
+// Counts returns the counts of all batches by task prefix.
+func (m *Machine) Counts() map[string]Counts {
+	all := map[string]Counts{}
+	for _, b := range m.batches {
+		if b.items.Count == 1 && (b.settled || len(b.active) > 0) {
+			continue
+		}
+		c := all[b.prefix]
+		switch c.Done = b.done; {
+		case b.settled:
+		case len(b.awaits) > 0:
+			c.Waiting += b.unfinished()
+		default:
+			c.Queued, c.Failed = c.Queued+b.unfinished()-len(b.active), b.failed
+		}
+		all[b.prefix] = c
+	}
+	return all
+}
+
+// Problems reports the batches that are blocked.
+func (m *Machine) Problems() []status.Reason {
+	var first *batch
+	n := 0
+	for _, b := range m.batches {
+		if b.state(0) != status.BatchBlocked {
+			continue
+		}
+		if n++; first == nil || b.Number < first.Number {
+			first = b
+		}
+	}
+	if first == nil {
+		return nil
+	}
+	r := status.NewReason("blocked-batch", status.Problem, "%v is blocked by failed or cancelled tasks in %v", first.title(), first.blocker().title())
+	if n > 1 {
+		r = r.And(" (%v batches are blocked in total)", n)
+	}
+	return []status.Reason{r.WithAdvice(fmt.Sprintf("Run `gdask retry %s` or `gdask cancel %s`.", first.blocker().reference(), first.reference()))}
+}
+
+// blocker returns the batch that must be retried before the blocked batch b can run.
+func (b *batch) blocker() *batch {
+	for b.state(0) == status.BatchBlocked {
+		b = b.awaits[slices.IndexFunc(b.awaits, func(p *batch) bool { return p.settled })]
+	}
+	return b
+}
+
+func (b *batch) title() string {
+	return fmt.Sprintf("batch %d (%s)", b.Number, cmp.Or(b.Name, b.Label))
+}
+
+// Explain explains the batch or the batch's task that k refers to, and returns nil if there is
+// none. A batch is found by its number, name or task prefix, or else by its label.
+func (m *Machine) Explain(s *state.Machine, k wire.Key) []string {
+	if b, index, _ := m.parseKey(k); b != nil {
+		return b.explainTask(s, index)
+	}
+	name, _ := k.Str()
+	if _, isTask := s.State(k); isTask || name == "" {
+		return nil
+	}
+	number, _ := strconv.ParseInt(name, 10, 64) // 0 if it is not a number
+	found := cmp.Or(m.batches[number], m.byName[name])
+	if found == nil {
+		for _, b := range m.batches {
+			if (b.prefix == name || b.Label == name) && (found == nil || b.Number > found.Number) {
+				found = b
+			}
+		}
+	}
+	if found == nil {
+		return nil
+	}
+	lines := found.explain(s)
+	shared := func(p state.PrefixInfo) bool {
+		return p.Name == name && (name != found.prefix || p.Counts.Total() > len(found.active))
+	}
+	if slices.ContainsFunc(s.Prefixes(), shared) { // with a function or with other batches
+		lines = append(lines, s.ExplainPrefix(name)...)
+	}
+	return lines
+}
+
+func (b *batch) explain(s *state.Machine) (lines []string) {
+	add := func(format string, a ...any) { lines = append(lines, fmt.Sprintf(format, a...)) }
+	runs := runsOf(s, b)[b.Number]
+	r := b.status(s, runs)
+	add("%s: %s, with %d of %s done, %d failed and %d running", b.title(), r.State, r.Done, units.Count(r.Tasks, "task"), r.Failed, r.Running)
+	switch limit := b.Options.Limit; {
+	case r.Cancelled > 0:
+		add("%s did not finish: %s; to continue, run `gdask retry %s`", units.Count(r.Cancelled, "task"), r.Reason, b.reference())
+	case r.State == status.BatchBlocked:
+		add("it must run after %s, which has failed or cancelled tasks (--after); run `gdask retry %s`", b.blocker().title(), b.blocker().reference())
+	case r.State == status.BatchWaiting:
+		add("it is waiting for batch %s to succeed (--after)", strings.Join(r.After, " and batch "))
+	case b.unfinished() == len(runs):
+	case b.recovered && s.Recovering():
+		add("the scheduler restarted, and starts no more of its tasks until the workers have reconnected, which takes at most 30 seconds")
+	case r.Reason != "":
+		add("no worker can run it: %s", r.Reason)
+	case limit > 0 && len(runs) >= limit:
+		add("it may run only %s at a time (--limit)", units.Count(limit, "task"))
+	case len(b.active) == len(runs):
+		add("its next tasks start once the scheduler has written its changes to disk")
+	default:
+		indexes := slices.Sorted(maps.Keys(b.active))
+		next := indexes[slices.IndexFunc(indexes, func(i int) bool { _, running := runs[i]; return !running })]
+		add("it is waiting for free workers, with %s still to start", units.Count(b.unfinished()-len(runs), "task"))
+		lines = append(lines, s.Explain(b.key(next, b.active[next]))...)
+	}
+	if r.Failed > 0 {
+		add("to see why tasks failed, run `gdask output %s --failed`", b.reference())
+	}
+	return lines
+}
+
+func (b *batch) explainTask(s *state.Machine, index int) []string {
+	t, name := b.describe(index, nil), fmt.Sprintf("task %d of %s", index, b.title())
+	attempt := fmt.Sprintf("attempt %d, on worker %s", t.Attempts, cmp.Or(t.Worker, "unknown"))
+	output := fmt.Sprintf("to see its output, run `gdask output %s %d`", b.reference(), index)
+	var lines []string
+	switch serial, active := b.active[index]; {
+	case t.State == Done:
+		return []string{fmt.Sprintf("%s succeeded in %s (%s)", name, units.FormatSeconds(t.Duration.Seconds()), attempt), output}
+	case t.State == Failed:
+		return []string{fmt.Sprintf("%s failed: %s (%s)", name, t.Status, attempt), output}
+	case t.State == Cancelled:
+		lines = append([]string{name + " was cancelled"}, b.explain(s)...)
+	case active:
+		lines = append([]string{name + " has not finished"}, s.Explain(b.key(index, serial))...)
+	default:
+		lines = append([]string{name + " is waiting for its turn"}, b.explain(s)...)
+	}
+	if t.Status != "" {
+		lines[0] += fmt.Sprintf("; its last run ended with: %s (%s)", t.Status, attempt)
+	}
+	return lines
+}
+
+// OutputArguments returns the arguments of `gdask output` for a failed attempt, or "" if it
+// does not belong to a batch.
+func OutputArguments(a status.Attempt) string {
+	reference, ok := strings.CutPrefix(a.Program, state.BatchProgramPrefix)
+	if !ok || !IsClient(a.Client) {
+		return ""
+	}
+	index, _, _ := strings.Cut(a.Key[strings.LastIndexByte(a.Key, '-')+1:], ".")
+	return reference + " " + index
+}
+
+// HasPrefix reports whether a batch with the given name or number could have a task prefix.
+func HasPrefix(reference, prefix string) bool {
+	name, number, _ := strings.Cut(prefix, "#")
+	return reference != "" && (number == reference || name == prefixOf(&record.Batch{Name: reference}, 1))
+}
