@@ -149,8 +149,9 @@ def _strings(keyword: Any) -> list[str]:
 def _has_type(value: Any, name: str, form: str) -> bool:
     kind = type(value)
     if name == "string":
-        by_format = {"binary": (bytes,), "date-time": (str, msgpack.Timestamp), "gdask-bytes": (str, int), "gdask-raw": (str, bytes, int, float)}
-        return kind in by_format.get(form, (str,))
+        if form == "gdask-raw":
+            return kind in (str, bytes, int, float)
+        return kind in {"binary": (bytes,), "date-time": (str, msgpack.Timestamp), "gdask-bytes": (str, int)}.get(form, (str,))
     if name == "integer" and kind is float:
         return bool(value.is_integer() and abs(value) < MAX_EXACT_FLOAT)
     return name not in TYPES or TYPES[name] == KINDS[kind] or name == "number" and kind is int
