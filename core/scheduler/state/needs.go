@@ -140,7 +140,7 @@ func (w *worker) canDrainFor(l *restrictions) bool {
 }
 
 // fitsBeside reports whether w has room for a task of l, for added unless it is nil, and for
-// those of its tasks that stay.
+// the assigned tasks that stay.
 func (w *worker) fitsBeside(l *restrictions, added *task, stays func(*task) bool) bool {
 	fits := func(name string) bool {
 		sum := l.amount(name)
