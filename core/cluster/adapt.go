@@ -141,13 +141,21 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 func (p *workerPool) describe() state.WorkerPool {
 	s, d := p.snapshot(), p.settings.described(p.settings.worker.Scheduler)
 	d.Maximum = s.Target
-	joined := 0
+	joined, adopted := 0, map[string]bool{}
+	if p.settings.adopts() {
+		for _, j := range p.settings.earlier.jobs {
+			adopted[j.ID] = true
+		}
+	}
 	for _, w := range s.Workers {
 		if w.State == scaling.Retiring || w.State == scaling.Closing {
 			d.Ending = append(d.Ending, w.Name)
 			continue
 		}
 		d.Workers = append(d.Workers, w.Name)
+		if adopted[w.Job] {
+			d.Adopted = append(d.Adopted, w.Name)
+		}
 		if w.Address != "" {
 			joined++
 		}

@@ -85,7 +85,7 @@ func (c *Controller) Decide(o Observation) Step {
 	have := len(o.Queued) + len(o.Starting) + len(o.Running)
 	expiring := slices.DeleteFunc(slices.Clone(o.Load.Expiring), func(name string) bool { return !slices.Contains(o.Running, name) })
 	if len(expiring) > 0 && have <= o.Target { // the next decision starts their replacements
-		text := "replacing " + units.Count(len(expiring), "idle worker") + " with too little time left for the waiting tasks"
+		text := "replacing " + units.Count(len(expiring), "idle worker") + " with too little time left or too few resources for the waiting tasks"
 		return c.step(o.Target, o.Target-len(expiring), expiring, reason{tooLittleTime, text})
 	}
 	if want >= o.Target {

@@ -258,3 +258,18 @@ func TestAPoolReportsWorkersThatStopTooSoon(t *testing.T) {
 		t.Errorf("expiring: %v", got)
 	}
 }
+
+func TestAPoolReplacesAdoptedWorkersThatAreTooSmall(t *testing.T) {
+	s := newScript(t)
+	w := wideWorker("old", 1)
+	w.MemoryLimit, w.ReservableMemory = 100, 100
+	s.do(w)
+	s.submit("large", requiring("large", wire.Resources{wire.MemoryResource: 500}))
+	s.loads(WorkerPool{Workers: []string{"old"}, Adopted: []string{"old"}, Next: AddWorker{NThreads: 1, MemoryLimit: 500}, Maximum: 1})
+	if got := s.m.PoolLoads(nil)[0].Expiring; !slices.Equal(got, []string{"old"}) {
+		t.Errorf("expiring: %v", got)
+	}
+	if got := s.loads(WorkerPool{Next: AddWorker{NThreads: 1, MemoryLimit: 500}, Maximum: 1}); got != "1 for 0+1" {
+		t.Errorf("load without the adopted worker: %s", got)
+	}
+}

@@ -21,6 +21,9 @@ type WorkerPool struct {
 	// Ending holds the names of the workers that the pool is stopping. They must not
 	// receive replicas, even if the machine has not seen them leave yet.
 	Ending []string
+	// Adopted holds the names of the workers whose jobs were submitted before a restart, and
+	// may therefore be smaller than Next.
+	Adopted []string
 	// Next describes the next worker that the pool would start. Only Name, Host, Class,
 	// NThreads, MemoryLimit, Lifetime and Resources are used. The program and platform are taken
 	// from the pool's most recent worker; until one joins, they are assumed to suit every
@@ -65,8 +68,8 @@ type PoolLoad struct {
 	// Closable holds the names of the idle workers whose results fit elsewhere, ordered
 	// by ascending bytes held.
 	Closable []string
-	// Expiring holds the closable workers that will stop too soon for waiting tasks that a new
-	// worker could run.
+	// Expiring holds the closable workers that will stop too soon, or are too small, for waiting
+	// tasks that a new worker could run.
 	Expiring []string
 	// Others holds the names of the remaining joined workers, ordered by how soon they
 	// will be free.
@@ -81,6 +84,8 @@ type workerPool struct {
 	next      *worker                        // stands for the workers that have not started
 	newest    *AddWorker                     // registration of the most recent worker; nil if none has joined
 	withdrawn map[string]runtimes.Withdrawal // runtimes that new workers would announce but fail to start
+
+	newestAdopted bool // see WorkerPool.Adopted
 }
 
 func (e SetWorkerPools) apply(m *Machine) {
@@ -91,7 +96,7 @@ func (e SetWorkerPools) apply(m *Machine) {
 		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
 		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
 		if j >= 0 && maps.Equal(p.Runtimes, old[j].Runtimes) { // otherwise the class has changed
-			n.newest = old[j].newest
+			n.newest, n.newestAdopted = old[j].newest, old[j].newestAdopted
 			for name, withdrawal := range old[j].withdrawn {
 				// An empty pool has no worker to restart after a repair, so the next task tries again.
 				if len(p.Workers)+len(p.Ending) > 0 || m.placement.hasWaitingTasks(name) {
@@ -163,7 +168,7 @@ func (p *workerPool) learn(ix *workerIndex) {
 		delete(p.withdrawn, pythonRuntime)
 	}
 	if newest != nil {
-		p.newest = new(newest.registration)
+		p.newest, p.newestAdopted = new(newest.registration), slices.Contains(p.Adopted, newest.registration.Name)
 	}
 	next := &p.next.registration
 	next.Runtimes, next.Schemas = slices.Sorted(maps.Keys(p.Runtimes)), p.Runtimes
@@ -176,7 +181,10 @@ func (p *workerPool) learn(ix *workerIndex) {
 	if r := p.newest; r != nil {
 		next.Runtimes = slices.Concat(r.Runtimes, slices.Sorted(maps.Keys(r.Withdrawn)))
 		next.Schemas, next.Class, next.Program, next.Platform = r.Schemas, r.Class, r.Program, r.Platform
-		next.ReservableMemory, next.Lifetime = r.ReservableMemory, cmp.Or(r.Lifetime, next.Lifetime)
+		next.Lifetime = cmp.Or(r.Lifetime, next.Lifetime)
+		if !p.newestAdopted || next.MemoryLimit <= 0 {
+			next.ReservableMemory = r.ReservableMemory
+		}
 	}
 	if next.Lifetime > 0 { // without a margin for startup, every new worker would just miss a long task
 		p.next.secondsLeft = (next.Lifetime - min(next.Lifetime/10, maxStartup)).Seconds()
@@ -253,13 +261,17 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 	return loads
 }
 
-// discountExpiring finds the pool's workers that lack only the time for waiting tasks. Such a
-// worker is replaced if it is idle, and otherwise counts as fully used.
+// discountExpiring finds the pool's workers that lack only the time for waiting tasks, or were
+// adopted and are too small for them. Such a worker is replaced if it is idle, and otherwise
+// counts as fully used.
 func (s *scaling) discountExpiring(p *workerPool, kinds []waitingKind, load *PoolLoad) {
 	for _, name := range p.Workers {
 		w := s.workers.byName[name]
-		tooLong := func(k waitingKind) bool { return k.restrictions.seconds > w.secondsLeft && p.mayRun(k.restrictions) }
-		if w == nil || !w.isStaying() || !slices.ContainsFunc(kinds, tooLong) {
+		needsNew := func(k waitingKind) bool {
+			l := k.restrictions
+			return (l.seconds > w.secondsLeft || !l.hasResources(w) && slices.Contains(p.Adopted, name)) && p.mayRun(l)
+		}
+		if w == nil || !w.isStaying() || !slices.ContainsFunc(kinds, needsNew) {
 			continue
 		}
 		if slices.Contains(load.Closable, name) {
