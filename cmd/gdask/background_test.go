@@ -156,13 +156,14 @@ func TestBackgroundClusterRestartsAfterACrashButNotAfterStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	u.run("batches").want(t, exitOK, "not running", "gdask wait long")
-	waiting := u.start("wait", "long")
-	awaitStart()
-	u.kill()
-	awaitStart()
-	u.stop()
+	waiting := u.start("output", "long", "1", "--follow")
+	for _, end := range []func(){u.kill, u.stop} {
+		awaitStart()
+		u.run("batches").want(t, exitOK) // waits until the cluster has started
+		end()
+	}
 	r := waiting.result(t)
-	r.want(t, operate.ExitTasksFailed, "1 cancelled")
+	u.run("wait", "long").want(t, operate.ExitTasksFailed, "1 cancelled")
 	if strings.Count(r.err, "restarted the background cluster with 3 threads") != 2 || u.cluster().Pid != 0 {
 		t.Errorf("standard error:\n%s", r.err)
 	}
@@ -187,7 +188,7 @@ func TestBackgroundClusterAdoptsAndEnlargesSlurmJobs(t *testing.T) {
 	u.run("submit", "--cluster=slurm", "--name=long", "--", "sh", "-c", script).want(t, exitOK, "on slurm with 0 to 10 jobs")
 	awaitStart()
 	u.kill()
-	u.run("submit", "--threads=2", "--after=long", "--name=wide", "--", "true").want(t, exitOK, "jobs of 2 threads")
+	u.run("submit", "--threads=2", "--memory=1GiB", "--after=long", "--name=wide", "--", "true").want(t, exitOK, "jobs of 2 threads")
 	writeIn(t, u.home, "open", "")
 	u.run("wait", "wide").want(t, exitOK)
 	if runs, _ := os.ReadFile(filepath.Join(u.home, "runs")); len(runs) != 1 {

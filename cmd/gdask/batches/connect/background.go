@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/vmihailenco/msgpack/v5"
+
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/batch/store"
@@ -23,6 +25,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/userdirs"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // backgroundName is the background cluster's name, as in `gdask stop background`.
@@ -147,7 +150,13 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 // openStored reads the batches of a cluster that is not running.
 func openStored(ctx context.Context, l *launch) (*link, error) {
 	c, closeStore, err := store.Offline(ctx, l.BatchDirectory)
-	return &link{send: c, close: closeStore, stored: true}, err
+	send := func(ctx context.Context, op string, request []byte) ([]byte, error) {
+		if op == batch.LiveOp { // no task is running
+			return msgpack.Marshal(wire.LiveOutput{})
+		}
+		return c(ctx, op, request)
+	}
+	return &link{send: send, close: closeStore, stored: true}, err
 }
 
 // unfinished returns the names or numbers of the given batches, or of all, that have not settled.

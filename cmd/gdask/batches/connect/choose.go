@@ -28,11 +28,9 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 		return nil
 	}
 	if r.op == batch.SubmitOp || r.op == runtimesOp {
-		if l, err := s.wanted(nil, false, false); err == nil {
-			if loaded, err := l.load(nil); err == nil && (loaded.Given("cluster.manager") || loaded.Given("pools")) {
-				s.hint = backgroundName
-				return nil
-			}
+		if l, err := s.wanted(nil, false, false); err == nil && l.namesManager() {
+			s.hint = backgroundName
+			return nil
 		}
 	}
 	candidates := others // nil stands for the background cluster

@@ -5,6 +5,7 @@ package connect
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -21,7 +22,7 @@ const (
 	Read Need = iota
 	// Resume restarts the background cluster, if there was one.
 	Resume
-	// Start starts the background cluster.
+	// Start is for submit, which starts the background cluster.
 	Start
 )
 
@@ -78,7 +79,7 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 		}
 	}
 	if f.file != "" {
-		s.hint = "--scheduler-file " + f.file
+		s.hint = "--scheduler-file '" + strings.ReplaceAll(f.file, "'", `'\''`) + "'"
 	}
 	s.chosen = true
 	s.locate = func(ctx context.Context) (*schedulerfile.File, error) { return f.program.Locate(ctx, address, f.file) }

@@ -118,6 +118,12 @@ func (l *launch) resolve(dir string) (*settings.Settings, error) {
 	return s, nil
 }
 
+// namesManager reports whether the configuration says where workers run.
+func (l *launch) namesManager() bool {
+	s, err := l.load(nil)
+	return err == nil && (s.Given("cluster.manager") || s.Given("pools"))
+}
+
 // differences returns the keys that have another value in other.
 func (l *launch) differences(other *launch) []string {
 	keys := slices.AppendSeq(slices.Collect(maps.Keys(l.Values)), maps.Keys(other.Values))

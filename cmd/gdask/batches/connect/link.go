@@ -119,4 +119,6 @@ func parseRequest(op string, payload []byte) (*request, error) {
 
 func (r *request) addsTasks() bool { return r.op == batch.SubmitOp || r.op == batch.RetryOp }
 
-func (r *request) readsStored() bool { return r.op == batch.ListOp || r.op == batch.TasksOp }
+func (r *request) readsStored() bool {
+	return r.op == batch.ListOp || r.op == batch.TasksOp || r.op == batch.LiveOp
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -107,15 +108,15 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 	if !running || len(changed) > 0 || !slices.Equal(before, defaults) {
 		return next, len(changed) > 0, s.checkJobs(ctx, next, defaults)
 	}
-	if manager := saved.Values["cluster.manager"]; r.op == batch.SubmitOp && manager != "local" && !s.flags.choosesCluster() {
+	if manager := saved.Values["cluster.manager"]; r.addsTasks() && manager != "local" && !s.flags.choosesCluster() {
 		s.notef("using the background cluster on %s", manager)
 	}
 	return nil, false, nil
 }
 
 // wanted returns the launch that the command asks for. Without --cluster or --config, a
-// cluster that is in use keeps the ones that it was given. A retry also keeps its environment,
-// except for the configuration that is set now.
+// cluster that is in use keeps the ones that it was given. A retry also keeps the variables that
+// are not set now.
 func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 	sources := s.flags.program.Sources()
 	l := &launch{Manager: s.flags.manager, Environ: sources.Env}
@@ -130,11 +131,14 @@ func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 	if inUse && !s.flags.choosesCluster() {
 		l.Manager, l.Files, l.Directory = saved.Manager, saved.Files, saved.Directory
 	}
-	if isRetry {
-		l.Manager = saved.Manager // retry has no --cluster
-		l.Environ = slices.Concat(saved.Environ, l.Environ)
+	if err := l.readFiles(s.dir); err != nil || !isRetry {
+		return l, err
 	}
-	return l, l.readFiles(s.dir)
+	l.Environ = process.FullEnvironment(slices.Concat(saved.Environ, l.Environ), nil)
+	if l.Manager == "" && !l.namesManager() {
+		l.Manager = saved.Manager // retry has no --cluster
+	}
+	return l, nil
 }
 
 // checkJobs asks the cluster managers whether they would accept the jobs. An adaptive

@@ -33,13 +33,13 @@ type Session struct {
 	Batches batch.Client
 
 	flags    *Flags
+	need     Need
 	security security.Options
 	patience time.Duration // reconnectTimeout, except in tests
 	dir      string        // of the background cluster
 	outage   sync.Once
 
 	mu     sync.Mutex
-	need   Need
 	chosen bool                                               // the cluster has been chosen
 	locate func(context.Context) (*schedulerfile.File, error) // nil for the background cluster
 	hint   string
@@ -168,8 +168,6 @@ func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]by
 	defer s.mu.Unlock()
 	_, isLost := errors.AsType[lostError](err)
 	switch {
-	case err == nil && r.op == batch.SubmitOp:
-		s.need = Resume
 	case err != nil && errors.Is(context.Cause(ctx), errFrozen):
 		return nil, s.giveUp(errFrozen)
 	case isLost && s.link == l:
@@ -192,7 +190,7 @@ func (s *Session) route(ctx context.Context, r *request) (l *link, release func(
 	}
 	release = func() {}
 	switch {
-	case s.locate == nil && (r.addsTasks() || r.op == runtimesOp && s.need != Read || s.need == Start && s.link == nil):
+	case s.locate == nil && (r.addsTasks() || r.op == runtimesOp && s.need != Read):
 		if release, err = s.lock(ctx); err != nil {
 			return nil, nil, err
 		}
