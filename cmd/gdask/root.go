@@ -212,13 +212,16 @@ func addCommands(root *cobra.Command, id, title string, commands ...*cobra.Comma
 
 // operator returns the commands that operate a running cluster.
 func (a *app) operator() *operate.Program {
-	return &operate.Program{Out: a.out, Err: a.err, Getenv: a.getenv, Sources: a.sources, Security: func(flags *pflag.FlagSet) (security.Options, error) {
-		s, err := a.load(flags, nil)
-		if err != nil {
-			return security.Options{}, err
-		}
-		return s.Security, nil
-	}}
+	return &operate.Program{
+		Out: a.out, Err: a.err, Getenv: a.getenv, Sources: a.sources, Settings: func() *settings.Settings { return a.settings },
+		Security: func(flags *pflag.FlagSet) (security.Options, error) {
+			s, err := a.load(flags, nil)
+			if err != nil {
+				return security.Options{}, err
+			}
+			return s.Security, nil
+		},
+	}
 }
 
 // helpWidth is the line width of help output.

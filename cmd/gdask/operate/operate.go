@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/security"
@@ -24,6 +25,8 @@ type Program struct {
 	Security func(flags *pflag.FlagSet) (security.Options, error)
 	// Sources returns the environment and the configuration files.
 	Sources func() config.Sources
+	// Settings returns the configuration that Security has loaded.
+	Settings func() *settings.Settings
 }
 
 // Commands returns all commands in this package.

@@ -110,7 +110,11 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 			return l, asLost(err)
 		}
 	}
-	if _, err := os.Stat(s.path(launchFile)); errors.Is(err, fs.ErrNotExist) || r.op == runtimesOp {
+	if r.op == runtimesOp {
+		return nil, &operate.Error{Code: operate.ExitNoCluster, Err: errors.New("no cluster is running on this machine to describe the runtime; " +
+			"specify a scheduler address or start a cluster with `gdask`")}
+	}
+	if _, err := os.Stat(s.path(launchFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil, &operate.Error{Code: operate.ExitNoCluster, Err: fmt.Errorf("no cluster is running on this machine, and %s has no "+
 			"batches; submit one with `gdask submit`, or specify a scheduler address%s", s.dir, s.otherHosts())}
 	}

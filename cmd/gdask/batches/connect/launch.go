@@ -42,6 +42,8 @@ type launch struct {
 	// Set by resolve.
 	Values         map[string]string // the user's configuration, by key
 	BatchDirectory string
+
+	loaded *settings.Settings // the configuration, if the command has already loaded it
 }
 
 type configFile struct {
@@ -108,10 +110,11 @@ func (l *launch) load(defaults []string) (*settings.Settings, error) {
 }
 
 // resolve loads the user's configuration and sets the fields that depend on it.
-func (l *launch) resolve(dir string) (*settings.Settings, error) {
-	s, err := l.load(nil)
-	if err != nil {
-		return nil, err
+func (l *launch) resolve(dir string) (s *settings.Settings, err error) {
+	if s = l.loaded; s == nil {
+		if s, err = l.load(nil); err != nil {
+			return nil, err
+		}
 	}
 	l.Values, l.BatchDirectory = s.GivenValues(), cmp.Or(s.Options.Scheduler.BatchDirectory, filepath.Join(dir, "batches"))
 	l.Values["cluster.manager"] = cmp.Or(s.Options.Manager, "local")

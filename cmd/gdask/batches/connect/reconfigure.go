@@ -131,6 +131,9 @@ func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 	if inUse && !s.flags.choosesCluster() {
 		l.Manager, l.Files, l.Directory = saved.Manager, saved.Files, saved.Directory
 	}
+	if l.Manager == "" && len(l.Files) == len(sources.Files) && !isRetry { // loading again would take a third of a submit's time
+		l.loaded = s.flags.program.Settings()
+	}
 	if err := l.readFiles(s.dir); err != nil || !isRetry {
 		return l, err
 	}
