@@ -56,7 +56,8 @@ type task struct {
 	start         float64
 	seconds       float32
 	offset        int32
-	attempts      uint32
+	attempts      uint32 // with an outcome
+	started       uint32 // number of the latest attempt that was seen running
 	worker, cause uint32
 	failures      uint16
 	state         uint8
@@ -118,22 +119,30 @@ func (b *batch) succeeded() bool { return b.done == b.items.Count && len(b.await
 // serial returns the serial number of the task's current or next attempt.
 func (b *batch) serial(index int) int { return b.round + int(b.task(index).attempts) }
 
-func (b *batch) setAttempt(a *record.BatchAttempt) {
-	if a.Index < 1 || a.Index > b.items.Count {
-		return
+// taskAt returns a task for modification, or nil if the batch has no such index.
+func (b *batch) taskAt(index int) *task {
+	if index < 1 || index > b.items.Count {
+		return nil
 	}
-	if missing := a.Index - len(b.tasks); missing > 0 {
+	if missing := index - len(b.tasks); missing > 0 {
 		b.tasks = append(b.tasks, make([]task, missing)...)
+	}
+	return &b.tasks[index-1]
+}
+
+func (b *batch) setAttempt(a *record.BatchAttempt) {
+	t := b.taskAt(a.Index)
+	if t == nil {
+		return
 	}
 	c := cause{a.ExitCode, a.Status, a.Detail}
 	if _, known := b.causes.numbers[c]; !known && len(b.causes.values) >= maxCauses {
 		c.detail = ""
 	}
-	t := &b.tasks[a.Index-1]
 	if t.state == failed {
 		b.failed--
 	}
-	*t = task{a.Start, a.Seconds, a.Offset, a.Attempts, b.workers.add(a.Worker), b.causes.add(c), a.Failures, a.State}
+	*t = task{a.Start, a.Seconds, a.Offset, a.Attempts, t.started, b.workers.add(a.Worker), b.causes.add(c), a.Failures, a.State}
 	switch t.state {
 	case done:
 		b.done, b.seconds = b.done+1, b.seconds+float64(a.Seconds)

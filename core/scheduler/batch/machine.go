@@ -244,6 +244,11 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 	for i := range e.Attempts {
 		b.setAttempt(&e.Attempts[i])
 	}
+	for _, s := range e.Started {
+		if t := b.taskAt(s.Index); t != nil {
+			t.started = s.Attempt
+		}
+	}
 	if e.Cancel != "" {
 		b.cancelled = e.Cancel
 		for _, index := range slices.Sorted(maps.Keys(b.active)) {

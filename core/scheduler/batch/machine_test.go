@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -111,14 +112,14 @@ func (r *rig) runAll(failing ...int) (runs int) {
 }
 
 // want checks a batch's state and counts, also after a restart.
-func (r *rig) want(name, state string, done, failed, cancelled int) {
+func (r *rig) want(name, wanted string, done, failed, cancelled int) {
 	r.Helper()
 	r.drain()
 	saved := new(record.State)
 	saved.Apply(r.records...)
 	got, recovered := must(r.List(nil, []string{name}))[0], must(must(New(saved)).List(nil, []string{name}))[0]
-	if got.State != state || got.Done != done || got.Failed != failed || got.Cancelled != cancelled {
-		r.Fatalf("got %+v, want %s with %d done, %d failed, %d cancelled", got.Batch, state, done, failed, cancelled)
+	if got.State != wanted || got.Done != done || got.Failed != failed || got.Cancelled != cancelled {
+		r.Fatalf("got %+v, want %s with %d done, %d failed, %d cancelled", got.Batch, wanted, done, failed, cancelled)
 	}
 	if !reflect.DeepEqual(got, recovered) {
 		r.Fatalf("after a restart: %+v, before: %+v", recovered, got)
@@ -231,6 +232,18 @@ func TestACommandThatFinishesAsItIsCancelledDoesNotRunAgain(t *testing.T) {
 		t.Errorf("%d writes", len(r.writes))
 	}
 	r.want("a", status.BatchDone, 3, 0, 0)
+}
+
+func TestAttemptsWithoutAnOutcomeCount(t *testing.T) {
+	r := newRig(t)
+	r.submit(request("a", 2, Options{}))
+	r.NoteRuns(r.now, []state.BatchRun{{Task: r.tasks[wire.StrKey("a#1-1")].Task, Attempt: 1}})
+	r.drain()
+	r.restart(len(r.records))
+	r.turn(false)
+	if lost, unstarted := r.tasks[wire.StrKey("a#1-1")], r.tasks[wire.StrKey("a#1-2")]; lost.Attempt != 2 || unstarted.Attempt != 1 {
+		t.Errorf("got %+v and %+v", lost, unstarted)
+	}
 }
 
 func TestFailuresWithoutAnOutcome(t *testing.T) {

@@ -12,7 +12,6 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/shorten"
-	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -95,6 +94,10 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 		b.active = map[int]int{}
 	}
 	b.active[index] = serial
+	attempt := max(serial-b.round+1, int(b.task(index).started))
+	if !e.Running && attempt == int(b.task(index).started) {
+		attempt++
+	}
 	d := wire.TaskDef{
 		Key: b.key(index, serial), RunSpec: wire.Opaque{Raw: b.Spec}, Runtime: b.Runtime, Order: int64(index),
 		Priority: b.Options.Priority, Timeout: b.Options.TimeLimit.Seconds(),
@@ -107,7 +110,7 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 	e.Tasks, e.Retried = append(e.Tasks, d), append(e.Retried, int(b.task(index).failures) < b.Options.Retries)
 	e.Items = append(e.Items, &wire.BatchItem{
 		Task:    wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
-		Attempt: serial - b.round + 1, Fields: b.items.Row(index), Environment: b.environment,
+		Attempt: attempt, Fields: b.items.Row(index), Environment: b.environment,
 	})
 }
 
@@ -154,12 +157,22 @@ func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
 		}
 		if _, active := b.active[index]; !active {
 			e := b.newTasks()
-			b.activate(&e, index, serial)
 			e.Running = true
+			b.activate(&e, index, serial)
 			all = append(all, e)
 		}
 	}
 	return all
+}
+
+// NoteRuns records which attempts are running. It is called periodically rather than for each
+// task, since most short commands never need it.
+func (m *Machine) NoteRuns(now time.Time, runs []state.BatchRun) {
+	for _, r := range runs {
+		if b := m.batches[r.Task.Batch]; b != nil && r.Attempt > int(b.task(r.Task.Index).started) {
+			m.record(b, &record.BatchEvent{Time: now, Started: []record.BatchStart{{Index: r.Task.Index, Attempt: uint32(r.Attempt)}}})
+		}
+	}
 }
 
 // Report records the outcome of an attempt. Workers repeat outcomes, and report them in any
@@ -196,7 +209,7 @@ func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
 	m.release(b, index)
 	m.record(b, &record.BatchEvent{Time: now, Attempts: []record.BatchAttempt{a}})
 	if limit := b.Options.MaxFailures; a.State == failed && limit > 0 && b.failed-b.failedBefore >= limit {
-		m.cancel(now, b, fmt.Sprintf("stopped after %s (--max-failures)", units.Count(limit, "failed task")))
+		m.cancel(now, b, fmt.Sprintf("the batch reached --max-failures=%d", limit))
 	}
 }
 

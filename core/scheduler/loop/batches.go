@@ -110,9 +110,12 @@ func (l *Loop) saveBatches() {
 // AfterBatchesSync runs fn on the loop once all changes to batches so far are on disk.
 func (l *Loop) AfterBatchesSync(fn func()) { l.batchWaiters = append(l.batchWaiters, fn) }
 
-// expireBatches deletes old batches from time to time.
-func (l *Loop) expireBatches() {
-	if l.Batches != nil && l.now.After(l.nextExpiry) {
+// tickBatches records the running attempts, and deletes old batches from time to time.
+func (l *Loop) tickBatches() {
+	if l.Batches == nil {
+		return
+	}
+	if l.Batches.NoteRuns(l.now, l.Machine.BatchRuns()); l.now.After(l.nextExpiry) {
 		l.Batches.Expire(l.now)
 		l.nextExpiry = l.now.Add(10 * time.Minute)
 	}

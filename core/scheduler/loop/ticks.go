@@ -31,7 +31,7 @@ func (l *Loop) tick() {
 	l.removeExpiredTopics()
 	l.removeLateNannies()
 	l.logDueFailures()
-	l.expireBatches()
+	l.tickBatches()
 	l.checkIdle()
 }
 

@@ -35,7 +35,7 @@ func (t *task) pipelineScale() float64 {
 	return 1
 }
 
-// nextAttempt returns the item for the task's next run, counting the runs lost with workers.
+// nextAttempt returns the item for the task's current or next run, counting the runs lost with workers.
 func (x *rareFields) nextAttempt() *wire.BatchItem {
 	item := *x.item
 	item.Attempt = x.retried + len(x.deaths) + 1
@@ -127,6 +127,7 @@ func (m *Machine) Threads() int { return m.workers.threads }
 // BatchRun is a batch's task that is running.
 type BatchRun struct {
 	Task    wire.BatchTask
+	Attempt int
 	Worker  string    // its name
 	Started time.Time // zero until a heartbeat has listed the run
 	Seconds float64
@@ -160,7 +161,7 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 				break
 			}
 			if item := t.item(); item != nil {
-				r := BatchRun{Task: item.Task, Worker: w.registration.Name, Seconds: m.runningFor(t, w)}
+				r := BatchRun{Task: item.Task, Attempt: t.rare.nextAttempt().Attempt, Worker: w.registration.Name, Seconds: m.runningFor(t, w)}
 				if r.Seconds > 0 {
 					r.Started = m.event.now.Add(-time.Duration(r.Seconds * float64(time.Second)))
 				}

@@ -329,6 +329,8 @@ func (e Reschedule) apply(m *Machine) {
 				next = Erred
 			}
 			m.programDied(t, w, death, next == Erred)
+		} else if t.item() != nil {
+			t.rare.retried++ // as in taskLostWorker
 		}
 		m.transitions.recommend(t, next)
 	}

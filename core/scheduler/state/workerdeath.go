@@ -83,8 +83,8 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 			d.blamedTasks = append(d.blamedTasks, blamedRun{t.key, t.runID})
 		}
 		cause = m.blame(t, w, &d.Death, d.alone == t.key)
-	} else if t.item() != nil && m.runningFor(t, w) > 0 {
-		t.rare.retried++ // the command must be able to tell that it has run before
+	} else if t.item() != nil {
+		t.rare.retried++ // the command must be able to tell that it may have run before
 	}
 	switch {
 	case cause == nil:

@@ -77,13 +77,13 @@ func Open(ctx context.Context, directory string, log hclog.Logger) (*Store, *bat
 	return s, m, nil
 }
 
-func load(ctx context.Context, directory string, log hclog.Logger) (*journal.Journal, *batch.Machine, *record.State, error) {
-	j, found, err := journal.Open(ctx, journal.Options{Directory: journalIn(directory), Log: log})
+func load(ctx context.Context, directory string, logger hclog.Logger) (*journal.Journal, *batch.Machine, *record.State, error) {
+	j, found, err := journal.Open(ctx, journal.Options{Directory: journalIn(directory), Log: logger})
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("batches: %w", err)
 	}
-	if found.Incomplete != "" && log != nil {
-		log.Warn("some finished commands may run again", "reason", found.Incomplete)
+	if found.Incomplete != "" {
+		logger.Warn("some finished commands may run again", "reason", found.Incomplete)
 	}
 	m, err := batch.New(found.State)
 	if err != nil {
@@ -176,7 +176,7 @@ func (s *Store) Close(ctx context.Context) error {
 // Offline returns a client that lists the batches in a directory and reads their output while
 // no scheduler has it open. The caller must call closeStore.
 func Offline(ctx context.Context, directory string) (c batch.Client, closeStore func(), err error) {
-	j, m, _, err := load(ctx, directory, nil)
+	j, m, _, err := load(ctx, directory, hclog.NewNullLogger())
 	if err != nil {
 		return nil, nil, err
 	}

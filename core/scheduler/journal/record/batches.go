@@ -58,13 +58,21 @@ type BatchOptions struct {
 	MaxFailures int                `msgpack:"max_failures,omitempty"`
 }
 
-// BatchEvent is a change to a batch. Exactly one of Attempts, Cancel and Resume is set.
+// BatchEvent is a change to a batch. Exactly one of the fields after Time is set.
 type BatchEvent struct {
 	Batch    int64          `msgpack:"batch"`
 	Time     time.Time      `msgpack:"time"`
 	Attempts []BatchAttempt `msgpack:"attempts,omitempty"`
+	Started  []BatchStart   `msgpack:"started,omitempty"`
 	Cancel   string         `msgpack:"cancel,omitempty"` // why the unfinished tasks were cancelled
 	Resume   *BatchResume   `msgpack:"resume,omitempty"`
+}
+
+// BatchStart says that an attempt was seen running, so that a later one gets a higher number
+// even if this one has no outcome.
+type BatchStart struct {
+	Index   int    `msgpack:"index"`
+	Attempt uint32 `msgpack:"attempt"`
 }
 
 // BatchResume queues the cancelled tasks again, with new options.

@@ -198,12 +198,15 @@ func describe(c *request.Call, all []batch.Submitted) error {
 		return err
 	}
 	summaries, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) { return l.Batches.List(l.Machine, numbers) })
-	for i := range summaries {
+	if err != nil {
+		return err
+	}
+	for i := range all {
 		if all[i].Batch = summaries[i]; problem != "" {
 			all[i].Warning = "the batch is not being saved, so it may not survive a restart of the scheduler: " + problem
 		}
 	}
-	return err
+	return nil
 }
 
 // awaitSync waits until all changes to batches are on disk, or returns why they are not.
