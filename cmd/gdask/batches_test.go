@@ -201,7 +201,7 @@ func (c batchCluster) testRuntime(t *testing.T, dir string) {
 	worker.says(t, "(process ")
 	people := writeIn(t, dir, "people.csv", "who\nAda\nBo\n")
 	c.run(t, dir, "submit", "--runtime=greet", "--csv", people, "--wait", "--", "name={who}").wantOut(t, exitOK, "[\"hello\",\"Ada\"]\n[\"hello\",\"Bo\"]\n")
-	c.run(t, dir, "submit", "--runtime=greet", "--", "nmae=Ada").want(t, exitUsage, `did you mean "name"?`)
+	c.run(t, dir, "submit", "--runtime=greet", "--", "namee=Ada").want(t, exitUsage, `did you mean "name"?`)
 	c.run(t, dir, "submit", "--runtime=greet", "--help").want(t, exitOK, "who to greet")
 	c.run(t, dir, "submit", "--runtime=gret", "--help").want(t, exitFailed, `did you mean "greet"?`)
 	worker.close(t)

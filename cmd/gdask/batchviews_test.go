@@ -104,7 +104,9 @@ func TestViewsOfBatches(t *testing.T) {
 	for _, line := range []string{"status --json", "errors --json", "history --json", "explain", "logs", "logs 0", "programs"} {
 		v.shows(line, exitOK)
 	}
-	for _, line := range []string{"submit true", "batches", "batches big", "wait big", "output my-scans", "output big 1 --follow", "retry my-scans", "cancel big"} {
+	for _, line := range []string{
+		"submit true", "batches", "batches big", "wait big", "output my-scans", "output big 1 --follow", "retry my-scans", "cancel big",
+	} {
 		v.shows(line, exitFailed, "the token is read-only")
 	}
 

@@ -144,6 +144,9 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	if name := d.Request.Name; name != "" && connect.IsCluster(name) {
+		return usagef("--name %s is also the name of a cluster, so other commands could not refer to the batch; choose another name", name)
+	}
 	for _, w := range d.Warnings {
 		s.notef("warning: %s", w)
 	}

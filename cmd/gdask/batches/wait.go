@@ -200,11 +200,11 @@ func (c *command) summary(b *batch.Summary, failures []*cause) string {
 
 // counts lists the number of tasks in each state.
 func counts(b *batch.Summary) string {
-	list := thousands(b.Done) + " done"
+	list := []string{thousands(b.Done) + " done"}
 	for i, n := range []int{b.Failed, b.Cancelled, b.Running, b.Tasks - b.Done - b.Failed - b.Cancelled - b.Running} {
 		if n > 0 {
-			list += ", " + thousands(n) + " " + []string{batch.Failed, batch.Cancelled, batch.Running, batch.Queued}[i]
+			list = append(list, thousands(n)+" "+[]string{batch.Failed, batch.Cancelled, batch.Running, batch.Queued}[i])
 		}
 	}
-	return list
+	return strings.Join(list, ", ")
 }

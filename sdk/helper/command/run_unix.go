@@ -141,7 +141,10 @@ func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
 	}
 	p.awaitGroup()
 	// A daemon that left the group may write forever, so read no more than a pipe can hold.
-	for i := 0; i < (1<<20)/bufferSize && p.copyOutput(0); i++ { //nolint:revive // the condition does the work
+	for range (1 << 20) / bufferSize {
+		if !p.copyOutput(0) {
+			break
+		}
 	}
 	return status, terminated, err
 }

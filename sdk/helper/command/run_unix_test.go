@@ -19,9 +19,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func newRunner(t testing.TB) *Runner {
+func newRunner(tb testing.TB) *Runner {
+	tb.Helper()
 	r := &Runner{}
-	t.Cleanup(r.Close)
+	tb.Cleanup(r.Close)
 	return r
 }
 

@@ -148,7 +148,7 @@ func (p *running) create(path string) (int, error) {
 	const flags = unix.O_WRONLY | unix.O_CREAT | unix.O_TRUNC
 	fd, err := p.open(path, flags)
 	if dir, _ := filepath.Split(path); errors.Is(err, unix.ENOENT) && dir != "" {
-		if err = os.MkdirAll(dir, 0o777); err == nil { //nolint:gosec // the umask applies, as with mkdir -p
+		if err = os.MkdirAll(dir, 0o777); err == nil { // the umask applies, as with mkdir -p
 			return p.open(path, flags)
 		}
 	}

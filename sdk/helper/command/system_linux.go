@@ -48,7 +48,7 @@ func hasLiveMember(group int) bool {
 			continue
 		}
 		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
-		const state, threads = 3 - 3, 20 - 3 // proc(5) field numbers; field 3 is the first after the name
+		const state, threads = 0, 17 // fields 3 and 20 in proc(5), counted from the end of the name
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 		if len(fields) > threads && (string(fields[state]) != "Z" || string(fields[threads]) != "1") {
 			return true

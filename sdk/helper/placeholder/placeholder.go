@@ -172,7 +172,7 @@ func (p Part) expand(index int, fields []string) (string, error) {
 		return strconv.Itoa(index), nil
 	}
 	s := fields[p.Field-1]
-	dir, base := path.Split(s)
+	_, base := path.Split(s)
 	extension := 0
 	if n := len(path.Ext(base)); n > 1 {
 		extension = n
@@ -187,7 +187,7 @@ func (p Part) expand(index int, fields []string) (string, error) {
 	case "/.":
 		return base[:len(base)-extension], nil
 	case "//": // like dirname; path.Dir would resolve "..", which is wrong after a symbolic link
-		dir, _ = path.Split(strings.TrimRight(s, "/"))
+		dir, _ := path.Split(strings.TrimRight(s, "/"))
 		if dir = strings.TrimRight(dir, "/"); dir != "" {
 			return dir, nil
 		} else if path.IsAbs(s) {

@@ -74,6 +74,7 @@ func TestMarkerInStringIsData(t *testing.T) {
 }
 
 func exampleSpec(tb testing.TB) []byte {
+	tb.Helper()
 	return encode(tb, map[string]any{"dir": "/home/user", "args": []any{
 		"convert", Template{String, []Part{{Field: 1}}}, Template{Path, []Part{{Text: "png/"}, {Field: 1, Modifier: "/."}, {Text: ".png"}}},
 	}})

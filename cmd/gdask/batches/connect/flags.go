@@ -43,9 +43,12 @@ func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 	}
 }
 
+// IsCluster reports whether an argument is an address or the name of a cluster.
+func IsCluster(arg string) bool { return arg == backgroundName || operate.IsCluster(arg) }
+
 // Split separates the address or cluster name, if any, from the other arguments.
 func (f *Flags) Split(args []string) (address string, others []string) {
-	if f.file == "" && len(args) > 0 && (args[0] == backgroundName || operate.IsCluster(args[0])) {
+	if f.file == "" && len(args) > 0 && IsCluster(args[0]) {
 		return args[0], args[1:]
 	}
 	return "", args

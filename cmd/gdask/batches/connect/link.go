@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -110,7 +111,7 @@ func parseRequest(op string, payload []byte) (*request, error) {
 		Wait           time.Duration
 	}
 	err := msgpack.Unmarshal(payload, &fields)
-	r.batches, r.options, r.wait = append(fields.Batches, fields.After...), fields.Options, fields.Wait
+	r.batches, r.options, r.wait = slices.Concat(fields.Batches, fields.After), fields.Options, fields.Wait
 	if name := fields.Name + fields.Batch; name != "" && len(r.batches) == 0 {
 		r.batches = []string{name}
 	}

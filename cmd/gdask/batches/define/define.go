@@ -3,6 +3,7 @@ package define
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
@@ -11,6 +12,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -72,11 +74,23 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	if err = cmp.Or(p.finish(), err); err != nil { // a misspelled placeholder causes other errors
 		return nil, err
 	}
-	d.Warnings = p.warnings
+	if d.Warnings = p.warnings; d.ignoresRows() {
+		d.Warnings = append(d.Warnings, "the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM")
+	}
 	d.identify("runtime", f.Runtime)
 	d.identify("column names", d.items.names...)
 	d.identify("--after", slices.Compact(slices.Sorted(slices.Values(f.after)))...)
 	return d, nil
+}
+
+// ignoresRows reports whether all lines or rows give the same command. Users of xargs expect
+// them to be appended.
+func (d *Definition) ignoresRows() bool {
+	if r := &d.Request; r.Runtime == command.Runtime && r.Items.Columns > 0 && d.Tasks > 0 && !strings.Contains(r.Command, "GDASK_I") {
+		filled, err := placeholder.Fill(r.Spec, 1, d.items.Row(1))
+		return err == nil && bytes.Equal(filled, r.Spec)
+	}
+	return false
 }
 
 func (f *Flags) check() error {

@@ -125,7 +125,7 @@ func TestDefine(t *testing.T) {
 		{"a\nb\x00 \x00", lines + "-0", "e|{}", "e 'a\nb'\ne ' '"},
 		{"d/{#}.c\n", lines, "e|{}|{.}|{/}|{/.}|{//}|x{#}{#}", "e d/{#}.c d/{#} {#}.c {#} d x11"},
 		{"a\n", lines, `e|{print $1}|${HOME}|${#}|{"k":"{}"}|x{2}|{{}}`, `e '{print $1}' '${HOME}' '${#}' '{"k":"a"}' x{2} {a}`},
-		{"a\n", lines, "e", "e"},
+		{"a\n", lines, "e", "warning: the command has no placeholder…\ne"},
 		{"a\n", lines, "sh|-c|cat {}", "warning: the shell will parse…"},
 		{"a b\n", lines, "sh|-c|{}", "sh -c 'a b'"},
 

@@ -222,7 +222,7 @@ func RuntimeHelp(name string, schemaJSON []byte) string {
 		} else if value, err := json.Marshal(p["default"]); err == nil && p["default"] != nil {
 			doc += fmt.Sprintf(" (default %s)", value)
 		}
-		fmt.Fprintf(w, "  %s\t%s\t%s\n", field, p.describe(), strings.Join(strings.Fields(doc), " "))
+		_, _ = fmt.Fprintf(w, "  %s\t%s\t%s\n", field, p.describe(), strings.Join(strings.Fields(doc), " "))
 	}
 	_ = w.Flush() // writing to a buffer cannot fail
 	return safetext.Text(b.String())

@@ -113,7 +113,7 @@ func retireRequest(ctx context.Context, address string, gdask bool) (wire.Msg, e
 
 // leave shuts the worker down and waits until it has exited or ctx is done.
 func (w *Worker) leave(ctx context.Context, reason error) error {
-	w.startLeaving(reason)
+	w.startLeaving(reason) //nolint:contextcheck // the shutdown outlives ctx
 	if !waitFor(ctx, w.done) {
 		return fmt.Errorf("worker %s: failed to stop: tasks that ignore cancellation are still running: %w", w.address, context.Cause(ctx))
 	}
