@@ -14,7 +14,7 @@ var pitfalls = []pitfall{
 		"The plugin holds one end of a socket pair, and on EOF it drains and exits along with its children.",
 		[]string{"plugins/launch.TestPluginEndsWhenItsParentIsKilled", "sdk/helper/lifeline.TestWaitSeesTheEndOfTheParent"}, ""},
 	{2, "the parent-death signal fires when the forking thread exits",
-		"No parent-death signal is set; the lifeline replaces it and does not depend on threads.",
+		"Plugins get no parent-death signal; the lifeline replaces it and does not depend on threads.",
 		nil, "Pdeathsig"},
 	{3, "killing the plugin leaves its children running",
 		"Each plugin has its own process group, and signals are sent to the group.",

@@ -97,7 +97,9 @@ func TestEveryKnownPitfallOfPluginsHasAnAnswer(t *testing.T) {
 			}
 		}
 		for path, text := range tr.sources {
-			if x.absent != "" && strings.Contains(text, x.absent) {
+			// This package starts the commands of tasks, not plugins, and keeps the forking thread alive.
+			startsCommands := x.absent == "Pdeathsig" && strings.HasPrefix(filepath.ToSlash(path), "../sdk/helper/command/")
+			if x.absent != "" && strings.Contains(text, x.absent) && !startsCommands {
 				t.Errorf("pitfall %d: %s has %q", x.number, path, x.absent)
 			}
 		}

@@ -86,7 +86,7 @@ func (u *backgroundUser) kill() {
 }
 
 func (u *backgroundUser) awaitExit() {
-	ctx, cancel := context.WithTimeout(context.Background(), patience) //nolint:usetesting // also runs during cleanup
+	ctx, cancel := context.WithTimeout(context.Background(), patience) // also runs during cleanup
 	defer cancel()
 	unlock, err := lockeddir.Lock(ctx, filepath.Join(u.state, "cluster.lock"))
 	if err != nil {

@@ -33,6 +33,10 @@ import (
 // serialized stay nil.
 func fill(t *testing.T, v reflect.Value) {
 	t.Helper()
+	if moment, ok := v.Addr().Interface().(*time.Time); ok {
+		*moment = time.Unix(1e9, 1).UTC()
+		return
+	}
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString("text")

@@ -61,6 +61,8 @@ func (f *filler) fill(t *testing.T, v reflect.Value) {
 		v.SetFloat(float64(f.n) + 0.25)
 	case reflect.Uint8:
 		v.SetUint(uint64(f.n % 200))
+	case reflect.Uint64:
+		v.SetUint(1<<63 + uint64(f.n))
 	case reflect.Bool:
 		v.SetBool(true)
 	case reflect.Slice:
@@ -240,7 +242,7 @@ func TestFieldsThatPythonLeavesUnset(t *testing.T) {
 		(&filler{n: 3}).fill(t, reflect.ValueOf(m).Elem())
 		names, values := fields(t, m)
 		for i, name := range names {
-			if name == "op" || name == "gdask_epoch" { // only Go sends an epoch, and omits it if there is none
+			if name == "op" || name == "gdask_epoch" || op == "gdask-outcome" { // only Go sends epochs and outcomes, and never None
 				continue
 			}
 			unset := slices.Clone(values)

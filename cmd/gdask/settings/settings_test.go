@@ -85,6 +85,7 @@ func TestEveryOptionHasAKey(t *testing.T) {
 		"Pools":                          "made of the keys below pools",
 		"Scheduler.DashboardHandlers":    "for programs in Go",
 		"Scheduler.State.Trace":          "follows scheduler.otlp-endpoint",
+		"State.RefusesCommands":          "follows scheduler.programs",
 		"Plugins.Classes":                "made of the keys below plugins.worker",
 		"Plugins.Protocols":              "made of the keys below plugins.comm",
 		"Plugins.Managers":               "made of the keys below plugins.cluster",

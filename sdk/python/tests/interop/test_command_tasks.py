@@ -24,7 +24,7 @@ def client(tmp_path_factory):
     directory = tmp_path_factory.mktemp("classes")
     (directory / "assigner.py").write_text(CLASS)
     p = Process("gdask", BINARY, "--worker-class", "assigner.Assigner", "--port", "0", "--n-workers", "1", "--dashboard-address", "none",
-                PYTHONPATH=os.pathsep.join([str(directory), os.environ.get("PYTHONPATH", "")]))  # fmt: skip
+                PYTHONPATH=os.pathsep.join([str(directory), str(ROOT / "sdk" / "python")]))  # fmt: skip
     try:
         address = p.wait_for(r"tcp://127\.0\.0\.1:\d+")
         with gdask.Client(address, timeout=START, set_as_default=False) as client:

@@ -64,7 +64,15 @@ def test_a_program_can_run_a_scheduler_until_a_client_ends_it() -> None:
 
 
 def test_an_interrupt_in_the_terminal_does_not_reach_the_scheduler() -> None:
-    with run("signal.signal(signal.SIGINT, lambda *_: print('interrupted', flush=True)); print('ready', flush=True); input()") as program:
+    # Python runs no handler for a signal that arrives just before a blocking read, so the program polls.
+    code = """
+import select
+signal.signal(signal.SIGINT, lambda *_: os.write(1, b"interrupted\\n"))
+print("ready", flush=True)
+while not select.select([sys.stdin], [], [], 0.05)[0]:
+    pass
+"""
+    with run(code) as program:
         assert program.stdout and program.stdin
         pid = int(program.stdout.readline())
         assert program.stdout.readline() == "ready\n"
