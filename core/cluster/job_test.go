@@ -33,7 +33,7 @@ import (
 // serialized stay nil.
 func fill(t *testing.T, v reflect.Value) {
 	t.Helper()
-	if moment, ok := v.Addr().Interface().(*time.Time); ok {
+	if moment, ok := reflect.TypeAssert[*time.Time](v.Addr()); ok {
 		*moment = time.Unix(1e9, 1).UTC()
 		return
 	}
