@@ -45,7 +45,10 @@ func TestCommandsRunAgainIfTheirWorkerIsTerminatedOrKilled(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		ctx, c := twoWorkerProcesses(t)
 		dir := t.TempDir()
-		f := shellCommand(dir, `test -e pids && exec echo again; env -i sleep 1000 & echo $PPID $$ $! >new; mv new pids; wait`).Submit(c)
+		// The worker reads output only after it has recorded the group for its guard, so
+		// overfilling the pipe makes the command wait for that.
+		f := shellCommand(dir, `test -e pids && exec echo again; head -c 2000000 /dev/zero
+			env -i sleep 1000 & echo $PPID $$ $! >new; mv new pids; wait`).Submit(c)
 		waitForFile(t, ctx, dir+"/pids")
 		var worker, group, child int
 		pids, _ := os.ReadFile(dir + "/pids")

@@ -15,8 +15,9 @@ import (
 // if it is killed. The shell sleeps until then, and reads the groups from an anonymous file
 // with one fixed-width line per running command, so a command costs only two writes.
 //
-// Without /bin/sh there is no guard, and only the parent-death signal of Linux remains,
-// which does not reach the commands' children.
+// A group's ID is known only once its command runs. Until it is recorded, and on systems
+// without /bin/sh, only the parent-death signal of Linux applies, which does not reach the
+// command's children. Closing that gap would take a second exec for every command.
 type guard struct {
 	once  sync.Once
 	table *os.File // nil if the shell did not start
