@@ -1,4 +1,5 @@
 import type { ComponentChildren, JSX } from "preact";
+import { counted } from "./format";
 import { Link } from "./links";
 import { Panel } from "./panel";
 import type { Cluster, Reason } from "./types";
@@ -19,28 +20,66 @@ function keysOf(reasons: Reason[]): string[] {
   });
 }
 
-export function Reasons({ cluster }: { cluster: Cluster }): JSX.Element {
-  const { reasons } = cluster;
+/** Emphasizes the numbers in a text, but not digits inside names. */
+function withNumbers(text: string): ComponentChildren {
+  return text
+    .split(/((?:^|\s)\d+(?:[.,]\d+)*(?: ?%| [kKMGT]i?B|[a-zµ]+[\d.ms]*)?)/)
+    .map((piece, i) => (i % 2 ? <strong key={piece}>{piece}</strong> : piece));
+}
+
+function List({ reasons }: { reasons: Reason[] }): JSX.Element {
   const keys = keysOf(reasons);
-  const problems = reasons.filter((r) => r.level === "problem").length;
+  return (
+    <ul class="reasons">
+      {reasons.map((reason, i) => (
+        <li key={keys[i]} class={reason.level} data-code={reason.code}>
+          <b>{reason.code === "failures" ? "Errors" : levelNames[reason.level]}</b>
+          <p class={reason.parts[0]?.page ? "starts-with-name" : undefined}>
+            <span class="sentence">
+              {reason.parts.map((part) =>
+                part.page ? <Link to={part.page}>{part.text}</Link> : withNumbers(part.text),
+              )}
+              .
+            </span>{" "}
+            <span class="advice dim">{withCode(reason.advice)}</span>
+          </p>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+const levelNouns = { problem: "more problem", slow: "warning", note: "note" };
+
+/** Shows the most severe reason, and counts the others in a line that opens. */
+export function Reasons({ cluster, open }: { cluster: Cluster; open?: boolean }): JSX.Element {
+  const levels = Object.entries(levelNouns).map(([level, noun]) => ({
+    level,
+    noun,
+    all: cluster.reasons.filter((r) => r.level === level),
+  }));
+  const [top, ...others] = levels.flatMap((l) => l.all);
+  const problems = levels[0]?.all.length ?? 0;
   return (
     <Panel id="reasons" title="Bottlenecks">
-      <ul class="reasons">
-        {reasons.map((reason, i) => (
-          <li key={keys[i]} class={reason.level} data-code={reason.code}>
-            <b>{reason.code === "failures" ? "Errors" : levelNames[reason.level]}</b>
-            <p class={reason.parts[0]?.page ? "starts-with-name" : undefined}>
-              <span class="sentence">
-                {reason.parts.map((part) => (part.page ? <Link to={part.page}>{part.text}</Link> : part.text))}.
-              </span>{" "}
-              <span class="dim">{withCode(reason.advice)}</span>
-            </p>
-          </li>
-        ))}
-      </ul>
-      {reasons.length === 0 && <p class="dim">No tasks have run yet.</p>}
+      <div class="top">{top ? <List reasons={[top]} /> : <p class="dim">Nothing to report.</p>}</div>
+      <details open={open} hidden={others.length === 0}>
+        <summary>
+          {levels.map(({ level, noun, all }) => {
+            const n = all.filter((r) => r !== top).length;
+            return (
+              n > 0 && (
+                <span key={level} class={level}>
+                  <b>{counted(n, noun)}</b>{" "}
+                </span>
+              )
+            );
+          })}
+        </summary>
+        <List reasons={others} />
+      </details>
       <p class="unseen" aria-live="polite">
-        {problems === 1 ? "1 problem" : `${problems} problems`}
+        {counted(problems, "problem")}
       </p>
     </Panel>
   );

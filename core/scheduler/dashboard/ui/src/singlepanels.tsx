@@ -104,7 +104,7 @@ const liveViews: Record<string, View> = {
   occupancy: byWorker((w) => ({ parts: [["done", w.occupancy_seconds]], text: duration(w.occupancy_seconds) })),
   "memory-by-key": amountByPrefix((k) => k.result_bytes, bytes, "No results are stored on workers."),
   "compute-time-per-key": amountByPrefix((k) => k.runs.compute_seconds, duration),
-  bottlenecks: ({ snapshot }) => <Reasons cluster={snapshot.cluster} />,
+  bottlenecks: ({ snapshot }) => <Reasons cluster={snapshot.cluster} open />,
 };
 
 /** The panels that show the contents of a server-rendered page. */

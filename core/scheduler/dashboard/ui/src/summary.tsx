@@ -4,30 +4,37 @@ import { tasksPage, workersPage } from "./links";
 import { Panel } from "./panel";
 import type { Cluster } from "./types";
 
+type Figure = [value: string, label: string, page: string, style?: string];
+
 export function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
-  const inState = (state: string, label = state): [string, string, string] => [
+  const inState = (state: string, style?: string, label = state): Figure => [
     count(cluster.tasks[state] ?? 0),
     label,
     tasksPage({ state }),
+    cluster.tasks[state] ? style : "minor",
   ];
-  const figures: [string, string, string][] = [
-    [count(cluster.workers.length), `workers, ${counted(cluster.threads, "thread")}`, workersPage],
+  const figures: Figure[] = [
+    [
+      count(cluster.workers.length),
+      `${cluster.workers.length === 1 ? "worker" : "workers"}, ${counted(cluster.threads, "thread")}`,
+      workersPage,
+    ],
     [count(cluster.tasks_per_second), "tasks/s", "tasks"],
-    [count(cluster.finished), "finished", "info/main/graph.html"],
+    [count(cluster.finished), "finished in total", "info/main/graph.html"],
     inState("processing"),
     inState("queued"),
     inState("waiting"),
-    inState("no-worker"),
-    inState("erred"),
-    inState("memory", `in memory, ${bytes(cluster.result_bytes)}`),
-    [percent(cluster.saturation), "scheduler load", "profile?worker=scheduler"],
+    inState("no-worker", "alarm"),
+    inState("erred", "alarm"),
+    inState("memory", undefined, `in memory, ${bytes(cluster.result_bytes)}`),
+    [percent(cluster.saturation), "scheduler load", "profile?worker=scheduler", "minor"],
   ];
   return (
     <Panel id="summary" title="Summary" note={cluster.address}>
       <div class="figures">
-        {figures.map(([value, label, page]) => (
-          <a key={page} href={page}>
-            <b>{value}</b> <span>{label}</span>
+        {figures.map(([value, label, page, style]) => (
+          <a key={page} href={page} class={style}>
+            <b>{value}</b> {label}
           </a>
         ))}
       </div>

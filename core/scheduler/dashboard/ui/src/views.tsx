@@ -1,5 +1,6 @@
 // Defines the panels of each live page. To add a page, add a view here and a live.page route in routes.go.
 import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
 import { Batches } from "./batches";
 import { Events } from "./events";
 import { Graph } from "./graph";
@@ -14,37 +15,51 @@ import { Pools, Workers } from "./workers";
 
 export type View = (props: { snapshot: Snapshot }) => JSX.Element;
 
-/** Panels shared by the status page and the report. */
-function Work({ snapshot: { cluster, chart, stream }, seconds }: { snapshot: Snapshot; seconds: number }): JSX.Element {
+/** Height of the task stream's heading, time axis, legend and margins, in pixels. */
+const aroundStream = 112;
+
+/** The charts of the first screen. Their sizes depend on the window only, so that new data moves nothing. */
+function Overview({ snapshot: { cluster, stream } }: { snapshot: Snapshot }): JSX.Element {
+  const [height, setHeight] = useState(innerHeight);
+  useEffect(() => addEventListener("resize", () => setHeight(innerHeight)), []);
+  const upper = Math.min(Math.max(height - 620, 220), 520);
   return (
+    <div class="overview" style={{ "--upper": `${upper}px` }}>
+      <Stream stream={stream} seconds={60} maxHeight={upper - aroundStream} fill />
+      <Kinds kinds={cluster.prefixes} />
+      <div class="side">
+        <Memory cluster={cluster} />
+      </div>
+    </div>
+  );
+}
+
+export const views: Record<string, View> = {
+  status: ({ snapshot, snapshot: { cluster } }) => (
     <>
+      <Reasons cluster={cluster} />
+      <Summary cluster={cluster} />
+      <Overview snapshot={snapshot} />
+      <Batches cluster={cluster} />
+      <ThreadTime chart={snapshot.chart} />
+      <Workers cluster={cluster} />
+      <Events cluster={cluster} />
+      <Pools pools={cluster.pools} />
+    </>
+  ),
+  report: ({ snapshot: { cluster, chart, stream } }) => (
+    <>
+      <Reasons cluster={cluster} open />
       <div class="columns">
         <ThreadTime chart={chart} />
         <Memory cluster={cluster} />
       </div>
       <Kinds kinds={cluster.prefixes} />
       <Workers cluster={cluster} />
-      <Stream stream={stream} seconds={seconds} maxHeight={360} />
+      <Stream stream={stream} seconds={Number.POSITIVE_INFINITY} maxHeight={360} />
       <Events cluster={cluster} />
       <Pools pools={cluster.pools} />
-    </>
-  );
-}
-
-export const views: Record<string, View> = {
-  status: ({ snapshot }) => (
-    <>
-      <Reasons cluster={snapshot.cluster} />
-      <Summary cluster={snapshot.cluster} />
-      <Batches cluster={snapshot.cluster} />
-      <Work snapshot={snapshot} seconds={60} />
-    </>
-  ),
-  report: ({ snapshot }) => (
-    <>
-      <Reasons cluster={snapshot.cluster} />
-      <Work snapshot={snapshot} seconds={Number.POSITIVE_INFINITY} />
-      <Graph kinds={snapshot.cluster.prefixes} />
+      <Graph kinds={cluster.prefixes} />
     </>
   ),
   stream: ({ snapshot }) => <Stream stream={snapshot.stream} seconds={900} maxHeight={800} />,

@@ -121,7 +121,7 @@ test("a table of 200 workers stays compact and can be filtered and sorted", asyn
   const visitor = await Visitor.of(browser);
   const page = await visitor.open(`${root}status`);
   await page.getByRole("button", { name: "Show all 200 workers" }).waitFor();
-  assert.ok((await page.evaluate(() => document.documentElement.scrollHeight)) < 2000);
+  assert.ok((await page.evaluate(() => document.documentElement.scrollHeight)) < 2400);
   const names = async () => (await rowsOf(page, "workers")).map((r) => r.Name);
   const name = page.locator("#workers").getByRole("button", { name: "Name" });
   await name.dblclick();

@@ -51,7 +51,7 @@ test("focus and text selection survive updates", async () => {
   });
   await link.focus();
   await job.says(/trained on/);
-  await page.locator('[data-code="slow-worker"]').waitFor();
+  await page.locator('[data-code="slow-worker"]').waitFor({ state: "attached" });
   assert.equal(await page.evaluate(() => document.activeElement?.getAttribute("href")), focused);
   assert.equal(await page.evaluate(() => String(getSelection())), selected);
   await page.evaluate(() => getSelection()?.empty());

@@ -12,11 +12,11 @@ try {
   const { address, root } = await machine.startCluster([...fourWorkers, "--memory-limit=256MiB"]);
   await eventually(async () => assert.equal((await getJSON<Cluster>(`${root}json/status.json`)).threads, 8));
   machine.startJob(address, ["-training=60s"]);
-  const page = await (await Visitor.of(browser, { viewport: { width: 1280, height: 560 } })).open(`${root}status`);
-  await page.locator('[data-code="few-tasks"]').waitFor();
-  const stream = await page.locator("#stream").boundingBox();
-  const clip = { x: 0, y: 0, width: 1280, height: (stream?.y ?? 0) + (stream?.height ?? 0) + 6 };
-  await page.screenshot({ path: join(folder, "status.png"), fullPage: true, clip });
+  const page = await (await Visitor.of(browser)).open(`${root}status`);
+  // The job is in full swing when its slow worker is found.
+  await page.locator('[data-code="slow-worker"]').waitFor({ state: "attached" });
+  await page.screenshot({ path: join(folder, "status.png") });
+  await page.locator('[data-code="few-tasks"]').waitFor({ state: "attached" });
   await visit(page, `${root}graph`);
   await page.locator("#graph").screenshot({ path: join(folder, "graph.png") });
 } finally {
