@@ -32,6 +32,9 @@ type Cluster struct {
 	Journal        *Journal `json:"journal"` // null if the scheduler has none
 	// Batches holds up to 20 batches: the oldest unsettled ones, then the most recent others.
 	Batches []Batch `json:"batches"`
+
+	Work     Work      `json:"work"`
+	Programs []Program `json:"programs"`
 }
 
 // Journal is the state of the journal that lets a scheduler continue after a restart.
@@ -112,15 +115,16 @@ type Worker struct {
 // Prefix is the state of a task prefix: all tasks whose keys start with the same name,
 // typically the name of their function.
 type Prefix struct {
-	Name     string `json:"name"`
-	Tasks    Tasks  `json:"tasks"`
-	Finished int64  `json:"finished"` // successful runs in the history
-	Runs     Runs   `json:"runs"`     // totals of the whole history
+	Name     string   `json:"name"`
+	Tasks    Tasks    `json:"tasks"`
+	Finished int64    `json:"finished"` // successful runs in the history
+	Progress Progress `json:"progress"` // its part of the current work
+	Runs     Runs     `json:"runs"`     // totals of the whole history
 	// Share is the prefix's fraction of compute time over the last 15 minutes of
 	// activity, from 0 to 1.
 	Share       float64  `json:"share"`
 	ResultBytes int64    `json:"result_bytes"` // size of the results currently held by workers
-	SecondsLeft *float64 `json:"seconds_left"` // estimate; null if no task is unfinished or none has run yet
+	SecondsLeft *float64 `json:"seconds_left"` // upper bound, from Work.SecondsLeft; null if finished or unknown
 	Inputs      []string `json:"inputs"`       // task prefixes that it depends on
 	Colour      int      `json:"colour"`       // color index used on all pages; -1 until a task has started
 }

@@ -69,6 +69,13 @@ func (v *clusterView) text(width int) string {
 			last.Worker, since(last.SecondsAgo), last.Cause)
 	}
 	line("Tasks", "%s", v.tasks())
+	if w := v.Work; w.Done+w.Erred < w.Tasks {
+		left := "time left unknown"
+		if w.SecondsLeft > 0 {
+			left = "about " + since(math.Ceil(w.SecondsLeft)) + " left"
+		}
+		line("Progress", "%d of %d done in %s, %s", w.Done, w.Tasks, since(w.ElapsedSeconds), left)
+	}
 	if j := v.Journal; j != nil && j.Problem != "" {
 		line("Journal", "%s, not saved for %s", units.FormatBytes(j.Bytes), since(j.ProblemSeconds))
 	} else if j != nil {

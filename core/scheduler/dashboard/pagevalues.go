@@ -31,13 +31,13 @@ func timeElement(t time.Time) template.HTML {
 	return template.HTML(fmt.Sprintf(`<time datetime="%s">%s</time>`, attribute, text)) //nolint:gosec // contains no user input
 }
 
-// formatSeconds formats a duration with up to three decimal places, such as "282.541ms".
+// formatSeconds formats a duration with three significant digits, such as "283ms".
 func formatSeconds(seconds float64) string {
-	d, unit := time.Duration(seconds*float64(time.Second)), time.Microsecond
+	d, unit := time.Duration(seconds*float64(time.Second)), time.Nanosecond
 	for unit < time.Second && d >= 1000*unit {
-		unit *= 1000
+		unit *= 10
 	}
-	return d.Round(unit / 1000).String()
+	return d.Round(unit).String()
 }
 
 func formatPriority(p [3]float64) string {

@@ -6,7 +6,7 @@ import (
 )
 
 func TestPagesShowRoundNumbers(t *testing.T) {
-	for s, want := range map[float64]string{8.4763254: "8.476s", 0.2825414: "282.541ms", 0.000089: "89µs", 0: "0s", 7: "7s", 90.0004: "1m30s"} {
+	for s, want := range map[float64]string{8.4763254: "8.48s", 0.2825414: "283ms", 0.000089: "89µs", 0: "0s", 7: "7s", 90.0004: "1m30s"} {
 		if got := formatSeconds(s); got != want {
 			t.Errorf("%g s is shown as %s, want %s", s, got, want)
 		}

@@ -3,14 +3,13 @@ package dashboard
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/core/scheduler/state/progress"
 	"github.com/gdask/gdask/sdk/status"
 )
-
-// rateSteps is the window, in seconds, over which the throughput of a task prefix is measured.
-const rateSteps = 30
 
 // prefixStatuses returns the status of up to limit task prefixes. Prefixes with
 // unfinished tasks come first; ties are broken by compute time during steps, then by
@@ -33,30 +32,46 @@ func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, th
 			Name: p.name, Tasks: p.states, Finished: p.finished, Runs: totals[p.name], Share: seconds[p.name] / max(all, 1e-9),
 			ResultBytes: p.bytes, Inputs: append([]string{}, p.inputs...), Colour: m.History().Colour(p.name),
 		}
-		prefixes[i].SecondsLeft = secondsLeft(&prefixes[i], steps[max(len(steps)-rateSteps, 0):], threads)
+		prefixes[i].Progress = p.progress(threads)
 	}
 	return prefixes
 }
 
-// secondsLeft estimates the remaining time for a task prefix. It assumes the prefix keeps
-// the threads it used during steps, or gets all threads if it used none.
-func secondsLeft(p *status.Prefix, steps []history.Step, threads int) *float64 {
-	n := p.Tasks.Unfinished() - p.Tasks["no-worker"]
-	if n == 0 || p.Runs.Count == p.Runs.Failed || threads == 0 {
-		return nil
+// progress returns the prefix's part of the current work.
+func (p *prefixStats) progress(threads int) status.Progress {
+	return status.Progress{
+		Tasks: p.work.Done + p.work.Erred + status.Tasks(p.states).Unfinished(),
+		Done:  p.work.Done, Erred: p.work.Erred, Running: min(p.states["processing"], threads),
 	}
-	var compute, length float64
-	for i := range steps {
-		if j := slices.IndexFunc(steps[i].Kinds, func(k history.KindTime) bool { return k.Kind == p.Name }); j >= 0 {
-			compute += steps[i].Kinds[j].Compute
+}
+
+// setWork adds the current work to s, and makes all times left agree with it.
+func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Time) {
+	running := map[string][]float64{}
+	for _, r := range m.Running(now) {
+		running[r.Kind] = append(running[r.Kind], r.Seconds)
+	}
+	tracker, w := m.Work(), &s.Work
+	w.Tasks, w.Running, w.ElapsedSeconds = tasks.unstarted, min(tasks.states["processing"], s.Threads), tracker.Elapsed(now)
+	prefixes := []progress.Prefix{{Unfinished: tasks.unstarted}}
+	for i := range tasks.prefixes {
+		p := &tasks.prefixes[i]
+		c := p.progress(s.Threads)
+		w.Tasks, w.Done, w.Erred = w.Tasks+c.Tasks, w.Done+c.Done, w.Erred+c.Erred
+		prefixes = append(prefixes, progress.Prefix{Tally: p.work, Unfinished: c.Tasks - c.Done - c.Erred, Running: running[p.name]})
+	}
+	if w.Running > 0 && tasks.states["no-worker"] == 0 {
+		w.SecondsLeft = tracker.SecondsLeft(now, prefixes, s.Threads)
+	}
+	if w.SecondsLeft == 0 {
+		return
+	}
+	for i := range s.Prefixes {
+		if s.Prefixes[i].Tasks.Unfinished() > 0 {
+			s.Prefixes[i].SecondsLeft = new(w.SecondsLeft)
 		}
-		if compute > 0 {
-			length += steps[i].Length()
-		}
 	}
-	used := float64(threads)
-	if compute > 0 {
-		used = compute / length
+	for i := range s.Batches {
+		s.Batches[i].SecondsLeft = min(s.Batches[i].SecondsLeft, w.SecondsLeft)
 	}
-	return new(float64(n) * p.Runs.MeanSeconds() / min(used, float64(n)))
 }

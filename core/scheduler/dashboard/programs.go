@@ -9,18 +9,20 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // programsPage is the template data for the page that lists clients and programs.
 type programsPage struct {
 	Clients  []state.ClientInfo
 	Programs []delivery.Info
+	Loads    []status.Program
 }
 
 func (d *Dashboard) programsPage(ctx context.Context, _ pageRequest) (p page, err error) {
 	var data programsPage
 	if data.Programs, err = d.requests.Programs(ctx); err == nil {
-		err = d.loop.Read(ctx, func() { data.Clients = d.clients() })
+		err = d.loop.Read(ctx, func() { data.Clients, data.Loads = d.clients(), d.loop.Machine.ProgramLoads() })
 	}
 	return page{"programs", "Programs", data}, err
 }

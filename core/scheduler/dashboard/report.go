@@ -117,6 +117,8 @@ func limitPrefixes(s *status.Cluster, kinds []status.KindHistory) (sum status.Ru
 		p := &s.Prefixes[i]
 		p.Runs = runs[p.Name]
 		p.Finished = p.Runs.Count - p.Runs.Failed
+		p.Progress.Done, p.Progress.Erred = int(p.Finished), p.Tasks["erred"]
+		p.Progress.Tasks = p.Progress.Done + p.Progress.Erred + p.Tasks.Unfinished()
 	}
 	s.Prefixes = slices.DeleteFunc(s.Prefixes, func(p status.Prefix) bool { return p.Runs.Count == 0 && p.Tasks.Unfinished() == 0 })
 	return sum

@@ -54,6 +54,8 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 		s.Threads += s.Workers[i].Threads
 	}
 	s.Prefixes = prefixStatuses(m, tasks, steps, s.Threads, prefixes)
+	setWork(s, m, tasks, now)
+	s.Programs = m.ProgramLoads()
 	found := diagnosis.Latest(m, now)
 	found.Reasons = append(d.loop.BatchProblems(), found.Reasons...)
 	setDiagnosis(s, found)

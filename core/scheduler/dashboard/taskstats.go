@@ -5,6 +5,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/progress"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -16,6 +17,7 @@ type taskStats struct {
 	finished  int64          // successful runs in the history
 	forgotten int64
 	groups    int
+	unstarted int // tasks of batches that are not among the prefixes
 	prefixes  []prefixStats
 }
 
@@ -32,6 +34,7 @@ type prefixStats struct {
 	tasks            int
 	unfinished       int
 	inputs           []string
+	work             progress.Tally
 }
 
 // taskStatsOf includes the tasks of batches, of which the state machine holds only a window.
@@ -57,15 +60,23 @@ func taskStatsOf(l *loop.Loop) *taskStats {
 			p.Counts[state.Waiting] += b.Waiting
 			p.Counts[state.Erred] += b.Failed
 			p.Finished = max(p.Finished, int64(b.Done)) // some may have finished under another scheduler
+			if status.Tasks(byState(&p.Counts)).Unfinished() > 0 {
+				p.Work.Done, p.Work.Erred = max(p.Work.Done, b.Done), max(p.Work.Erred, b.Failed)
+			}
 		}
 		s.bytes += p.Nbytes
 		tasks := p.Counts.Total()
 		s.prefixes = append(s.prefixes, prefixStats{
-			name: p.Name, states: byState(&p.Counts), entered: enteredStates(&p.Entered),
+			work: p.Work, name: p.Name, states: byState(&p.Counts), entered: enteredStates(&p.Entered),
 			bytes: p.Nbytes, suspicious: p.Suspected, runs: p.Runs, failedRuns: p.FailedRuns,
 			computeSeconds: p.ComputeTotal.Seconds(), transferSeconds: p.TransferTotal.Seconds(),
 			finished: p.Finished, tasks: tasks, unfinished: tasks - p.Counts[state.Memory] - p.Counts[state.Released], inputs: p.Inputs,
 		})
+	}
+	for name, b := range batches { // batches that have not had a task yet
+		if b.Queued+b.Waiting > 0 && !slices.ContainsFunc(s.prefixes, func(p prefixStats) bool { return p.name == name }) {
+			s.unstarted += b.Queued + b.Waiting
+		}
 	}
 	s.states = byState(&counts)
 	return s

@@ -148,6 +148,15 @@ func (l *Loop) BatchCounts() map[string]batch.Counts {
 	return l.Batches.Counts()
 }
 
+func (l *Loop) hasBatchBacklog() bool {
+	for _, c := range l.BatchCounts() {
+		if c.Queued+c.Waiting > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // BatchProblems returns the problems with batches that the state machine does not know of.
 func (l *Loop) BatchProblems() (problems []status.Reason) {
 	if l.Batches == nil {

@@ -147,11 +147,15 @@ func (m *Machine) Apply(now time.Time, e Event) {
 
 // Tick drives all time-based behavior, such as worker-ttl and work stealing. Callers
 // should send one at least once per second.
-type Tick struct{}
+type Tick struct {
+	BatchBacklog bool // batches have tasks that the machine does not hold yet
+}
 
 func (e Tick) apply(m *Machine) {
 	m.sampleLoad()
 	m.fadeShares()
+	m.tasks.work.Backlog = e.BatchBacklog
+	m.tasks.work.Sample(m.event.now, m.workers.threads)
 	m.workers.countDown(m.event.now)
 	if m.recovery != nil {
 		m.checkRecoveryTimeout()

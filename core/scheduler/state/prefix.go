@@ -9,6 +9,8 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/state/memoryneed"
+	"github.com/gdask/gdask/core/scheduler/state/progress"
+	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -37,7 +39,8 @@ type prefix struct {
 
 // prefixTotals holds the cumulative counters of a prefix.
 type prefixTotals struct {
-	stateEntries     Counts // number of transitions into each state
+	work             progress.Tally // reset when new work starts
+	stateEntries     Counts         // number of transitions into each state
 	computeSeconds   float64
 	transferSeconds  float64 // time spent fetching dependencies
 	finished         int64   // includes the runs before a restart
@@ -52,6 +55,7 @@ func (t *prefixTotals) add(o *prefixTotals) {
 	}
 	t.computeSeconds += o.computeSeconds
 	t.transferSeconds += o.transferSeconds
+	t.work.Add(o.work)
 	t.finished += o.finished
 	t.runs += o.runs
 	t.failedRuns += o.failedRuns
@@ -180,9 +184,11 @@ func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
 			continue
 		}
 		g.computeSeconds += d
+		p.work.Seconds += d
 		p.addDuration(d, m.placement.maxPipelinedSeconds(t))
 	}
 	p.finished++
+	p.work.Runs++
 	p.results++
 	p.need.Finished(len(m.workers.list))
 	p.meanBytes += (float64(max(r.Nbytes, 0)) - p.meanBytes) / float64(min(p.results, 16))
@@ -287,6 +293,8 @@ type PrefixInfo struct {
 	// Inputs lists the prefixes that the most recent tasks depend on. Callers must not
 	// modify the slice.
 	Inputs []string
+	// Work is the prefix's part of the current work.
+	Work progress.Tally
 }
 
 // GroupInfo holds the statistics of a task group.
@@ -330,7 +338,7 @@ func (p *prefix) info(nbytes int64) PrefixInfo {
 		mean = seconds(p.meanDuration)
 	}
 	return PrefixInfo{
-		Name: p.name, Counts: p.counts, MeanDuration: mean, MaxDuration: seconds(p.maxDuration),
+		Work: p.work, Name: p.name, Counts: p.counts, MeanDuration: mean, MaxDuration: seconds(p.maxDuration),
 		Finished: p.finished, Suspicious: max(p.suspicious-p.acquitted, 0), Suspected: p.suspicious,
 		MeanNbytes: int64(p.meanBytes), Nbytes: nbytes, Runs: p.runs, FailedRuns: p.failedRuns,
 		ComputeTotal: seconds(p.computeSeconds), TransferTotal: seconds(p.transferSeconds), Entered: p.stateEntries, Inputs: p.inputs,
@@ -363,4 +371,63 @@ func (p *prefix) addInput(input *prefix) {
 	if input != p && len(p.inputs) < maxInputKinds && !slices.Contains(p.inputs, input.name) {
 		p.inputs = append(p.inputs, input.name)
 	}
+}
+
+// countProgress updates the current work after t has left the state old.
+func (m *Machine) countProgress(t *task, old State) {
+	w := &m.tasks.work
+	switch was, is := old.active(), t.state.active(); {
+	case is && !was:
+		if w.Begin(m.event.now) {
+			m.tasks.listed.others.work = progress.Tally{}
+			for _, p := range m.tasks.listed.all {
+				p.work = progress.Tally{}
+			}
+		}
+		t.uncount(w.Number)
+	case was && !is:
+		w.End(m.event.now)
+	}
+	if t.state == Memory && old.active() {
+		t.countedIn = w.Number
+		t.prefix.work.Done++
+	} else if t.state == Erred && (t.rare == nil || !t.rare.batchRetries) {
+		t.uncount(w.Number)
+		t.countedIn = w.Number
+		t.set(flagCountedErred)
+		t.prefix.work.Erred++
+	}
+}
+
+// uncount takes back t's outcome if it is part of the given work.
+func (t *task) uncount(work uint8) {
+	if tally := &t.prefix.work; t.countedIn == work && t.is(flagCountedErred) {
+		tally.Erred = max(tally.Erred-1, 0)
+	} else if t.countedIn == work {
+		tally.Done = max(tally.Done-1, 0)
+	}
+	t.countedIn = 0
+	t.clear(flagCountedErred)
+}
+
+// Work returns the tracker of the current work.
+func (m *Machine) Work() progress.Tracker { return m.tasks.work }
+
+// ProgramLoads returns the programs that have unfinished tasks.
+func (m *Machine) ProgramLoads() []status.Program {
+	ix, loads := &m.placement.shares, []status.Program{}
+	for _, s := range ix.list {
+		threads := s.Assigned
+		if all := ix.all.Assigned; all > m.workers.threads {
+			threads = (threads*m.workers.threads + all/2) / all
+		}
+		n := s.lanes[tinyLane].unfinished + s.lanes[smallLane].unfinished + s.lanes[mainLane].unfinished
+		if c := m.clients.byID[s.client]; c != nil {
+			n += c.backlog
+		}
+		if n > 0 {
+			loads = append(loads, status.Program{ID: s.client, Name: s.name(), Threads: threads, Queued: max(n-threads, 0)})
+		}
+	}
+	return loads
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/partitions"
+	"github.com/gdask/gdask/core/scheduler/state/progress"
 	"github.com/gdask/gdask/core/scheduler/state/usage"
 	"github.com/gdask/gdask/sdk/helper/keytable"
 	"github.com/gdask/gdask/sdk/wire"
@@ -30,6 +31,7 @@ const (
 	flagOvertakingShort            // counted in line.short
 	flagVisited                    // temporary mark of neededFor
 	flagRecovering                 // read from the journal, and a worker that has not reconnected yet may hold the result
+	flagCountedErred               // counted as erred rather than done; see countedIn
 )
 
 // taskIndex holds all known tasks and their counters.
@@ -40,6 +42,7 @@ type taskIndex struct {
 	groups     map[string]*group
 	lastGroup  *group // group of the newest task, cached because the next task usually shares it
 	counts     Counts
+	work       progress.Tracker
 	needed     int // number of tasks with waiters
 	unreadable int // number of tasks with flagUnreadable
 
@@ -76,6 +79,7 @@ type task struct {
 	claim              usage.Claim // valid in the processing state
 	suspicious         uint8
 	era                uint8 // workerIndex.era when the task was created
+	countedIn          uint8 // number of the work that counts its outcome; 0 if none
 }
 
 // rareFields holds the fields that most tasks do not need.

@@ -240,6 +240,7 @@ func (m *Machine) setState(t *task, s State) {
 	if t.is(flagShuffleBarrier) {
 		m.shuffles.barrierChanged(t, s)
 	}
+	m.countProgress(t, old)
 	if was, is := old.active(), s.active(); was != is {
 		d := int32(1)
 		if was {

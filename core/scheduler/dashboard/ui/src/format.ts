@@ -12,10 +12,12 @@ export function percent(share: number): string {
   return `${Math.round(100 * share)}%`;
 }
 
+const threeDigits = (n: number): string => n.toFixed(n >= 99.95 ? 0 : n >= 9.995 ? 1 : 2);
+
 export function bytes(n: number): string {
   for (const [i, unit] of ["PiB", "TiB", "GiB", "MiB", "kiB"].entries()) {
     const size = 1024 ** (5 - i);
-    if (n >= 0.9 * size) return `${(n / size).toFixed(2)} ${unit}`;
+    if (n >= 0.9 * size) return `${threeDigits(n / size)} ${unit}`;
   }
   return `${Math.round(n)} B`;
 }
@@ -26,7 +28,7 @@ export function duration(seconds: number): string {
   if (whole >= 3600) return `${Math.floor(whole / 3600)}h${Math.floor((whole % 3600) / 60)}m`;
   if (whole >= 60) return `${Math.floor(whole / 60)}m${whole % 60}s`;
   for (const [i, unit] of ["s", "ms", "µs", "ns"].entries()) {
-    const value = Number((seconds * 1000 ** i).toPrecision(2));
+    const value = Number((seconds * 1000 ** i).toPrecision(3));
     if (value >= 1) return `${value}${unit}`;
   }
   return "0s";

@@ -37,7 +37,7 @@ function Node({ kind, at }: { kind: Prefix; at: Point }): JSX.Element {
       <KindName kind={kind} />
       {kind.inputs.length > 0 && <span class="unseen">depends on {kind.inputs.join(", ")}</span>}
       <span class="gauge">
-        <Bar {...progress(kind)} /> {`${count(kind.finished)} of ${count(progress(kind).whole)}`}
+        <Bar {...progress(kind)} /> {`${count(kind.progress.done)} of ${count(progress(kind).whole)}`}
       </span>
       <span class="states">
         {openStates(kind).map(([state, n]) => (

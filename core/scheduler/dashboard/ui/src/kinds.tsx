@@ -12,14 +12,14 @@ const inState = (kind: Prefix, state: string): number => kind.tasks[state] ?? 0;
 
 export const unfinished = (kind: Prefix): number => sum(unfinishedStates, (state) => inState(kind, state));
 
-/** Returns progress since the scheduler started. Tasks still count as finished after their results are released. */
-export function progress(kind: Prefix): { parts: [string, number][]; whole: number } {
+/** Returns the prefix's part of the current work. */
+export function progress({ progress: p }: Prefix): { parts: [string, number][]; whole: number } {
   const parts: [string, number][] = [
-    ["done", kind.finished],
-    ["failed", inState(kind, "erred")],
-    ["running", inState(kind, "processing")],
+    ["done", p.done],
+    ["failed", p.erred],
+    ["running", p.running],
   ];
-  return { parts, whole: kind.finished + inState(kind, "erred") + unfinished(kind) };
+  return { parts, whole: p.tasks };
 }
 
 /** Returns the task count for each unfinished or erred state, omitting empty states. */
@@ -58,10 +58,10 @@ const columns: Column<Prefix>[] = [
   },
   {
     title: "Progress",
-    value: (k) => k.finished / Math.max(progress(k).whole, 1),
+    value: (k) => k.progress.done / Math.max(progress(k).whole, 1),
     cell: (k) => (
       <span class="gauge">
-        <Bar {...progress(k)} /> {`${count(k.finished)} of ${count(progress(k).whole)}`}
+        <Bar {...progress(k)} /> {`${count(k.progress.done)} of ${count(progress(k).whole)}`}
       </span>
     ),
   },
@@ -77,22 +77,29 @@ const columns: Column<Prefix>[] = [
   figure("Runs", (k) => k.runs.count, count),
   figure("Mean", mean, duration),
   figure("Longest", (k) => k.runs.longest_seconds, duration),
-  figure("Results", (k) => k.runs.bytes, bytes, "Total size of the results of all runs"),
+  figure("Held", (k) => k.result_bytes, bytes, "Size of the results that workers hold now"),
+  figure("Made", (k) => k.runs.bytes, bytes, "Total size of the results of all runs"),
   {
     ...figure("Failed", (k) => k.runs.failed, count, "Failed runs, including attempts that were retried"),
     cell: (k) => k.runs.failed > 0 && <Link to={kindPage(k.name)}>{count(k.runs.failed)}</Link>,
   },
-  figure("Time left", (k) => k.seconds_left ?? 0, duration, "Estimate based on the last 30 seconds"),
 ];
 
-export function Kinds({ kinds }: { kinds: Prefix[] }): JSX.Element {
-  const rows = kinds
-    .filter((k) => k.runs.count > 0 || progress(k).whole > 0)
-    .sort((a, b) => b.share - a.share || unfinished(b) - unfinished(a));
+const compactColumns = columns.filter((c) => !["Runs", "Longest", "Made"].includes(c.title));
+
+/** With `rows`, the table has fewer columns and starts with that many prefixes, those of the current work first. */
+export function Kinds({ kinds, rows }: { kinds: Prefix[]; rows?: number }): JSX.Element {
+  const current = (k: Prefix): number => Math.min(k.progress.tasks, 1);
+  const all = kinds
+    .filter((k) => k.runs.count > 0 || current(k))
+    .sort((a, b) => current(b) - current(a) || b.share - a.share || unfinished(b) - unfinished(a));
+  const limit = rows ?? 12;
+  const hidden = all.length > limit ? `; ${count(all.length - limit)} more below the first ${limit}` : "";
+  const shown = rows ? compactColumns : columns;
   return (
-    <Panel id="kinds" title="Progress" note="by task prefix, sorted by compute time">
-      {rows.length ? (
-        <Table name="task prefixes" columns={columns} rows={rows} id={(k) => k.name} limit={12} />
+    <Panel id="kinds" title="Progress" note={`of the current work; run statistics since startup${hidden}`}>
+      {all.length ? (
+        <Table name="task prefixes" columns={shown} rows={all} id={(k) => k.name} limit={limit} />
       ) : (
         <p class="dim">No tasks yet.</p>
       )}

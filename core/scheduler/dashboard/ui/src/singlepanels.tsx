@@ -86,7 +86,7 @@ const liveViews: Record<string, View> = {
   "task-stream": TaskStream,
   progress: byPrefix(
     (k) => (unfinished(k) > 0 ? 2 : Math.min(progress(k).whole, 1)),
-    (k) => ({ ...progress(k), text: `${count(k.finished)} of ${count(progress(k).whole)}` }),
+    (k) => ({ ...progress(k), text: `${count(k.progress.done)} of ${count(progress(k).whole)}` }),
   ),
   graph,
   groups: graph,

@@ -74,6 +74,13 @@ export interface Pool {
   decisions: Decision[];
 }
 
+export interface Progress {
+  tasks: number;
+  done: number;
+  erred: number;
+  running: number;
+}
+
 export interface Runs {
   count: number;
   failed: number;
@@ -88,6 +95,7 @@ export interface Prefix {
   name: string;
   tasks: Record<string, number>;
   finished: number;
+  progress: Progress;
   runs: Runs;
   share: number;
   result_bytes: number;
@@ -145,6 +153,22 @@ export interface Batch {
   seconds_left: number;
 }
 
+export interface Work {
+  tasks: number;
+  done: number;
+  erred: number;
+  running: number;
+  elapsed_seconds: number;
+  seconds_left: number;
+}
+
+export interface Program {
+  id: string;
+  name: string;
+  threads: number;
+  queued: number;
+}
+
 export interface Cluster {
   name: string;
   address: string;
@@ -168,6 +192,8 @@ export interface Cluster {
   tasks_per_second: number;
   journal: Journal | null;
   batches: Batch[];
+  work: Work;
+  programs: Program[];
 }
 
 export interface KindSeries {

@@ -1,0 +1,29 @@
+import type { JSX } from "preact";
+import { Bar } from "./colours";
+import { count, counted, duration } from "./format";
+import { Panel } from "./panel";
+import type { Cluster } from "./types";
+import "./job.css";
+
+/** One bar for all work since the cluster was last idle. */
+export function Job({ cluster: { work } }: { cluster: Cluster }): JSX.Element {
+  const active = work.done + work.erred < work.tasks;
+  const facts = [
+    `${count(work.done)} of ${counted(work.tasks, "task")} done`,
+    work.erred > 0 && `${count(work.erred)} erred`,
+    work.running > 0 && `${count(work.running)} running`,
+    active ? `${duration(work.elapsed_seconds)} elapsed` : `took ${duration(work.elapsed_seconds)}`,
+    active && (work.seconds_left > 0 ? `about ${duration(Math.ceil(work.seconds_left))} left` : "time left unknown"),
+  ];
+  const parts: [string, number][] = [
+    ["done", work.done],
+    ["failed", work.erred],
+    ["running", work.running],
+  ];
+  const note = work.tasks ? facts.filter(Boolean).join(" · ") : "no tasks yet";
+  return (
+    <Panel id="job" title={active || !work.tasks ? "Current work" : "Last work"} note={note}>
+      <Bar parts={parts} whole={work.tasks} />
+    </Panel>
+  );
+}

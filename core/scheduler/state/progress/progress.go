@@ -1,0 +1,111 @@
+// Package progress delimits the current work of a cluster and estimates the time it has left.
+package progress
+
+import "time"
+
+const (
+	// Bursts of fewer than smallBurst tasks, less than streamGap apart, are one stream of work.
+	smallBurst = 10
+	streamGap  = time.Second
+	// overhead is the assumed cost of a task in seconds, on top of its compute time.
+	overhead = 0.001
+)
+
+// Tally holds a task prefix's part of the current work.
+type Tally struct {
+	Done, Erred int
+	Runs        int     // successful runs, including recomputations
+	Seconds     float64 // their compute time
+}
+
+// Add adds o to t.
+func (t *Tally) Add(o Tally) {
+	t.Done, t.Erred, t.Runs, t.Seconds = t.Done+o.Done, t.Erred+o.Erred, t.Runs+o.Runs, t.Seconds+o.Seconds
+}
+
+// Tracker follows the current work, which lasts until no task is unfinished.
+type Tracker struct {
+	Number  uint8 // distinguishes the work from recent ones; 0 before the first
+	Backlog bool  // batches have further tasks
+
+	unfinished, burst   int
+	start, end, sampled time.Time
+	threadSeconds       float64 // that the work could have used
+}
+
+// Begin counts a task that became unfinished, and reports whether it starts new work.
+func (w *Tracker) Begin(now time.Time) (isNew bool) {
+	// A task that is rescheduled leaves and returns at the same instant.
+	if w.unfinished++; w.unfinished == 1 && (w.Number == 0 || now.After(w.end) && !w.Backlog) {
+		if isNew = w.Number == 0 || w.burst >= smallBurst || now.Sub(w.end) >= streamGap; isNew {
+			w.Number, w.start, w.sampled, w.threadSeconds = w.Number%255+1, now, now, 0
+		}
+		w.burst = 0
+	}
+	w.burst++
+	return isNew
+}
+
+// End counts a task that is no longer unfinished.
+func (w *Tracker) End(now time.Time) {
+	if w.unfinished--; w.unfinished == 0 {
+		w.end = now
+	}
+}
+
+// Sample records the number of threads since the last sample.
+func (w *Tracker) Sample(now time.Time, threads int) {
+	if w.unfinished > 0 {
+		w.threadSeconds += float64(threads) * now.Sub(w.sampled).Seconds()
+	}
+	w.sampled = now
+}
+
+// Elapsed returns how long the work has lasted, in seconds.
+func (w *Tracker) Elapsed(now time.Time) float64 {
+	if w.unfinished == 0 {
+		now = w.end
+	}
+	return max(now.Sub(w.start).Seconds(), 0)
+}
+
+// Prefix is the input that a task prefix contributes to an estimate.
+type Prefix struct {
+	Tally
+	Unfinished int
+	Running    []float64 // seconds that each running task has taken so far
+}
+
+// SecondsLeft divides the remaining compute time by the rate at which the work has used the
+// threads, which accounts for overhead and limited parallelism. It returns 0 if it cannot tell.
+func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) float64 {
+	var all Tally
+	unfinished := 0
+	for _, p := range prefixes {
+		all.Add(p.Tally)
+		unfinished += p.Unfinished
+	}
+	if unfinished == 0 || threads == 0 || w.threadSeconds == 0 || w.Elapsed(now) < 1 || all.Runs == 0 || all.Runs < min(unfinished/20, 1000) {
+		return 0
+	}
+	spent, left, longest := all.Seconds+overhead*float64(all.Runs), 0.0, 0.0
+	for _, p := range prefixes {
+		mean := all.Seconds / float64(all.Runs) // the best guess for a prefix that has not started
+		if p.Runs > 0 {
+			mean = p.Seconds / float64(p.Runs)
+		}
+		for _, s := range p.Running {
+			if p.Runs == 0 && s > 2*mean && s > 1 {
+				return 0 // these tasks are longer than the others, by an unknown amount
+			}
+			spent, left = spent+s, left-min(s, mean)
+			longest = max(longest, mean-s)
+		}
+		left += float64(p.Unfinished) * (mean + overhead)
+	}
+	use := min(spent/(w.threadSeconds+float64(threads)*now.Sub(w.sampled).Seconds()), 1)
+	if left <= 2*overhead*float64(unfinished) && unfinished <= threads {
+		return 0 // the last tasks are overdue
+	}
+	return max(left/(use*float64(threads)), longest)
+}
