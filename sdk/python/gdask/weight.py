@@ -1,12 +1,16 @@
-"""A client's weight, which sets its share of the cluster's threads."""
+"""What a client adds to its registration: its weight, which sets its share of the threads, and its program's name."""
 
 from __future__ import annotations
 
 import contextvars
 import functools
+import getpass
 import logging
 import math
 import numbers
+import os
+import socket
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -20,7 +24,7 @@ logger = logging.getLogger("distributed.client")
 
 SETTING = "gdask.client.weight"
 
-_registering: contextvars.ContextVar[float] = contextvars.ContextVar("gdask_weight", default=1.0)
+_registering: contextvars.ContextVar[float | None] = contextvars.ContextVar("gdask_weight", default=None)
 
 
 def resolve(weight: float | None) -> float:
@@ -32,8 +36,25 @@ def resolve(weight: float | None) -> float:
         raise ValueError(f"{name} must be a positive, finite number, such as 2 for twice the default share of threads; got {weight!r}")
     if weight != 1:
         gdask_compat.require("client weights", f"Remove {name} to use the default weight.")
+    if not gdask_compat.problem("client weights"):
         _extend_registration()
     return float(weight)
+
+
+def describe_program() -> str:
+    """Return the script, user and host of this process, for display."""
+    main = sys.modules.get("__main__")
+    spec = getattr(main, "__spec__", None)
+    name = os.path.basename(getattr(main, "__file__", None) or "python")
+    if spec is not None and spec.name != "__main__":
+        name = spec.name.removesuffix(".__main__")
+    if "ipykernel" in sys.modules and name.startswith(("ipykernel", "python")):
+        name = os.path.basename(os.environ.get("JPY_SESSION_NAME", "")) or "notebook"
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError, ImportError):  # the user ID has no name, as in many containers
+        user = "unknown"
+    return f"{name} ({user}@{socket.gethostname()})".encode(errors="replace").decode()
 
 
 @contextmanager
@@ -60,12 +81,14 @@ def _extend_registration() -> None:
             del comm.write
             if isinstance(message, dict) and message.get("op") == "register-client":
                 if "gdask" in comm.remote_info:
-                    message = {**message, "gdask_weight": weight}
-                else:
+                    message = {**message, "gdask_process": describe_program()}
+                    if weight != 1:
+                        message["gdask_weight"] = weight
+                elif weight != 1:
                     logger.warning("The weight %g has no effect, because %s is a Dask scheduler", weight, comm.peer_address)
             return await write(message, *args, **options)
 
-        if weight != 1:
+        if weight is not None:
             comm.write = write_first
         return comm
 
