@@ -11,7 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gdask/gdask/sdk/helper/safetext"
-	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 )
 
 // Table formats rows as aligned columns. The first row is the header. Cells are escaped,
@@ -62,7 +62,7 @@ func widthOf(w io.Writer) int {
 // memoryOf formats a byte count and its limit, if any.
 func memoryOf(used, limit int64) string {
 	if limit <= 0 {
-		return units.FormatBytes(used)
+		return digits.Bytes(used)
 	}
-	return units.FormatBytes(used) + " of " + units.FormatBytes(limit)
+	return digits.Bytes(used) + " of " + digits.Bytes(limit)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -77,9 +78,9 @@ func (v *clusterView) text(width int) string {
 		line("Progress", "%d of %d done in %s, %s", w.Done, w.Tasks, since(w.ElapsedSeconds), left)
 	}
 	if j := v.Journal; j != nil && j.Problem != "" {
-		line("Journal", "%s, not saved for %s", units.FormatBytes(j.Bytes), since(j.ProblemSeconds))
+		line("Journal", "%s, not saved for %s", digits.Bytes(j.Bytes), since(j.ProblemSeconds))
 	} else if j != nil {
-		line("Journal", "%s", units.FormatBytes(j.Bytes))
+		line("Journal", "%s", digits.Bytes(j.Bytes))
 	}
 	if len(v.Batches) > 0 {
 		b.WriteString("\n" + v.batchTable())
@@ -99,7 +100,7 @@ func (v *clusterView) tasks() string {
 		}
 	}
 	if n := v.Tasks["memory"]; n > 0 {
-		parts = append(parts, fmt.Sprintf("%d in memory (%s)", n, units.FormatBytes(v.ResultBytes)))
+		parts = append(parts, fmt.Sprintf("%d in memory (%s)", n, digits.Bytes(v.ResultBytes)))
 	}
 	return cmp.Or(strings.Join(parts, ", "), "none")
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -57,9 +58,9 @@ func parseTemplates() (*template.Template, error) {
 	}
 	return template.New("pages").Funcs(template.FuncMap{
 		"notShown": func(all int, shown []string) int { return all - len(shown) },
-		"bytes":    units.FormatBytes,
+		"bytes":    digits.Bytes,
 		"count":    func(n int64, noun string) string { return units.Count(int(n), noun) },
-		"seconds":  units.FormatSeconds,
+		"seconds":  formatSeconds,
 		"time":     timeElement,
 		"ago":      func(seconds float64) string { return units.FormatDuration(time.Duration(seconds * 1e9)) },
 		"unixTime": func(seconds float64) template.HTML { return timeElement(time.Unix(0, int64(seconds*1e9))) },

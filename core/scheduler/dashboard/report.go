@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/dump"
-	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -144,7 +144,7 @@ func (d *Dashboard) limitRuns(s *streamRuns, since time.Time, recorded []state.F
 // bandwidths returns transfer rates: the cluster average, the rate to each worker, and
 // each worker's own measurements by sender and result type.
 func bandwidths(l *loop.Loop) []fact {
-	perSecond := func(bytes float64) string { return units.FormatBytes(int64(bytes)) + "/s" }
+	perSecond := func(bytes float64) string { return digits.Bytes(int64(bytes)) + "/s" }
 	facts := []fact{{"all workers", perSecond(l.Machine.Bandwidth())}}
 	for _, w := range workersByName(l) {
 		if w.Metrics.Bandwidth >= 1 {

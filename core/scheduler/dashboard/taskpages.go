@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/shorten"
-	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -119,7 +119,7 @@ func (p *taskPage) setTask(t *state.TaskInfo) {
 	}
 	size := ""
 	if t.State == state.Memory {
-		size = units.FormatBytes(t.Nbytes)
+		size = digits.Bytes(t.Nbytes)
 	}
 	allowed := strings.Join(t.Workers, ", ")
 	if allowed == "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
-	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -128,10 +128,10 @@ func workerFacts(w *loop.Worker, info *state.WorkerInfo) []fact {
 		{"Local directory", info.LocalDirectory},
 		{"Joined", timeElement(w.Joined)},
 		{"Resources", strings.Join(resources, ", ")},
-		{"Total result size", units.FormatBytes(info.Nbytes)},
-		{"Managed memory", units.FormatBytes(info.Memory.Managed)},
-		{"Unmanaged memory", units.FormatBytes(info.Memory.Unmanaged())},
-		{"Spilled to disk", units.FormatBytes(info.OnDisk)},
+		{"Total result size", digits.Bytes(info.Nbytes)},
+		{"Managed memory", digits.Bytes(info.Memory.Managed)},
+		{"Unmanaged memory", digits.Bytes(info.Memory.Unmanaged())},
+		{"Spilled to disk", digits.Bytes(info.OnDisk)},
 		{"Occupancy", formatSeconds(info.Occupancy) + " of expected work"},
 		{"Long-running tasks", fmt.Sprint(info.Seceded)},
 	}

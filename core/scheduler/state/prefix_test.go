@@ -94,3 +94,30 @@ func TestRecoveryIsNeitherStuckNorIdle(t *testing.T) {
 		t.Errorf("the watchdog has %d suspects", n)
 	}
 }
+
+func TestProgressCountsEachTaskOfTheCurrentWorkOnce(t *testing.T) {
+	s := newScript(t)
+	want := func(done, erred int) {
+		t.Helper()
+		if w := s.m.Prefixes()[0].Work; w.Done != done || w.Erred != erred {
+			t.Fatalf("got %+v, want %d done and %d erred", w, done, erred)
+		}
+	}
+	for range 2 { // the second run starts from zero
+		s.join("a")
+		s.submit("x-1 x-2", "x-1", "x-2")
+		want(0, 0)
+		s.finish("a", "x-1")
+		want(1, 0)
+		s.leave("a")
+		want(0, 0)
+		s.join("b")
+		s.finish("b", "x-1")
+		s.release("x-1")
+		s.fail("b", "x-2")
+		s.release("x-2")
+		s.leave("b")
+		s.wait(time.Minute)
+		want(1, 1)
+	}
+}

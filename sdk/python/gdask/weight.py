@@ -54,7 +54,7 @@ def describe_program() -> str:
         user = getpass.getuser()
     except (KeyError, OSError, ImportError):  # the user ID has no name, as in many containers
         user = "unknown"
-    return f"{name} ({user}@{socket.gethostname()})".encode(errors="replace").decode()
+    return f"{name} (process {os.getpid()} of {user}@{socket.gethostname()})".encode(errors="replace").decode()
 
 
 @contextmanager

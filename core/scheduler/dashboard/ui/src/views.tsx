@@ -6,6 +6,7 @@ import { Events } from "./events";
 import { Graph } from "./graph";
 import { Kinds } from "./kinds";
 import { Memory } from "./memory";
+import { Programs } from "./programs";
 import { Reasons } from "./reasons";
 import { Stream } from "./stream";
 import { Summary } from "./summary";
@@ -43,6 +44,7 @@ export const views: Record<string, View> = {
       <Batches cluster={cluster} />
       <ThreadTime chart={snapshot.chart} />
       <Workers cluster={cluster} />
+      <Programs cluster={cluster} />
       <Events cluster={cluster} />
       <Pools pools={cluster.pools} />
     </>

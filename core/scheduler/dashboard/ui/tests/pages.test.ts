@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { Browser } from "playwright-core";
-import { bytes, count, duration } from "../src/format";
+import { bytes, count } from "../src/format";
 import type { Cluster, Prefix } from "../src/types";
 import { getJSON, launch, pixelsOf, rowsOf, seriousFindings, Visitor, visit } from "./browser";
 import { eventually, fourWorkers, Machine, type Part } from "./cluster";
@@ -78,12 +78,11 @@ test("the status page matches the JSON status", async () => {
     }
     const kinds = await rowsOf(page, "kinds");
     assert.deepEqual(
-      kinds.map((r) => [r["Task prefix"], r.Runs, r.Longest, r.Failed]).sort(),
+      kinds.map((r) => [r["Task prefix"], r.Progress, r.Failed]).sort(),
       s.prefixes
-        .map(({ name, runs }) => [
+        .map(({ name, runs, progress }) => [
           name,
-          count(runs.count),
-          duration(runs.longest_seconds),
+          `${count(progress.done)} of ${count(progress.tasks)}`,
           runs.failed ? count(runs.failed) : "",
         ])
         .sort(),
@@ -112,7 +111,7 @@ test("the other pages match the JSON status", async () => {
   const top = async (name: string) =>
     (await page.locator("#graph li", { hasText: new RegExp(`^${name}`) }).boundingBox())?.y ?? Number.NaN;
   assert.ok((await top("load")) < (await top("features")) && (await top("features")) < (await top("train")));
-  await page.locator("#graph").getByText(`${validate.finished} of 240`).waitFor();
+  await page.locator("#graph").getByText(`${validate.progress.done} of 240`).waitFor();
   await visit(page, `${root}tasks`);
   await page.getByText(`${count(s.prefixes.reduce((n, p) => n + p.runs.count, 0))} runs on 4 workers`).waitFor();
   await visit(page, `${root}workers`);

@@ -23,13 +23,13 @@ function stream(first: number, total: number): TaskStream {
 test("number formats match the scheduler's", () => {
   assert.deepEqual([0, 0.00003249, 0.9996, 45.2, 59.7, 7300].map(duration), [
     "0s",
-    "32µs",
+    "32.5µs",
     "1s",
-    "45s",
+    "45.2s",
     "1m0s",
     "2h1m",
   ]);
-  assert.deepEqual([28, 1000, 64 << 20].map(bytes), ["28 B", "0.98 kiB", "64.00 MiB"]);
+  assert.deepEqual([28, 1000, 64 << 20].map(bytes), ["28 B", "0.98 kiB", "64.0 MiB"]);
 });
 
 test("missed runs are fetched without duplicates", async () => {
