@@ -11,6 +11,7 @@ import { Reasons } from "./reasons";
 import { Stream } from "./stream";
 import { Summary } from "./summary";
 import { ThreadTime } from "./threadchart";
+import { MemoryByWorker, OverallProgress } from "./totals";
 import type { Snapshot } from "./types";
 import { Pools, Workers } from "./workers";
 
@@ -23,12 +24,13 @@ const aroundStream = 112;
 function Overview({ snapshot: { cluster, stream } }: { snapshot: Snapshot }): JSX.Element {
   const [height, setHeight] = useState(innerHeight);
   useEffect(() => addEventListener("resize", () => setHeight(innerHeight)), []);
-  const upper = Math.min(Math.max(height - 620, 220), 520);
+  const upper = Math.min(Math.max(height - 640, 220), 520);
   return (
     <div class="overview" style={{ "--upper": `${upper}px` }}>
       <Stream stream={stream} seconds={60} maxHeight={upper - aroundStream} fill />
       <Kinds kinds={cluster.prefixes} />
       <div class="side">
+        <MemoryByWorker cluster={cluster} />
         <Memory cluster={cluster} />
       </div>
     </div>
@@ -39,6 +41,7 @@ export const views: Record<string, View> = {
   status: ({ snapshot, snapshot: { cluster } }) => (
     <>
       <Reasons cluster={cluster} />
+      <OverallProgress cluster={cluster} />
       <Summary cluster={cluster} />
       <Overview snapshot={snapshot} />
       <Batches cluster={cluster} />

@@ -24,7 +24,15 @@ function crowded(small: Snapshot): Snapshot {
     parts,
     advice: "Check its machine.",
   }));
-  const prefixes = times(40, (i) => ({ ...prefix, name: `a-long-name-of-a-task-prefix-${i}`, colour: i % 8 }));
+  const prefixes = times(40, (i) => ({
+    ...prefix,
+    finished: 12_345,
+    tasks: { processing: 200, waiting: 54_321 },
+    seconds_left: 754,
+    runs: { ...prefix.runs, count: 12_345, bytes: 5e8 },
+    name: `a-long-name-of-a-task-prefix-${i}`,
+    colour: i % 8,
+  }));
   const workers = times(200, (i) => ({ ...worker, name: `worker-${i}`, address: `tcp://worker-${i}` }));
   return { ...small, cluster: { ...small.cluster, reasons, prefixes, workers } };
 }
@@ -47,7 +55,11 @@ test("the first screen holds the essentials, whatever the size of the cluster", 
   t.after(() => clearInterval(timer));
   const page = await visitor.open(`${root}status`);
   const boxes = () =>
-    Promise.all(["reasons", "summary", "stream", "kinds", "memory"].map((id) => page.locator(`#${id}`).boundingBox()));
+    Promise.all(
+      ["reasons", "job", "summary", "stream", "kinds", "worker-memory", "memory"].map((id) =>
+        page.locator(`#${id}`).boundingBox(),
+      ),
+    );
   const before = await boxes();
   current = large;
   const fold = page.locator("#reasons summary", { hasText: "2 more problems 6 notes" });

@@ -189,6 +189,8 @@ for (const [name, options] of [
       findings.push(...(await seriousFindings(page)));
       const width = await page.evaluate(() => document.documentElement.scrollWidth);
       if (width > (page.viewportSize()?.width ?? 0)) findings.push(`${path} is ${width} pixels wide`);
+      const cutOff = await page.locator(".wide").evaluateAll((all) => all.some((e) => e.scrollWidth > e.clientWidth));
+      if (cutOff && !("isMobile" in options)) findings.push(`${path} has a table that is cut off`);
     }
     assert.deepEqual(findings, []);
     await visitor.leave();

@@ -13,8 +13,8 @@ try {
   await eventually(async () => assert.equal((await getJSON<Cluster>(`${root}json/status.json`)).threads, 8));
   machine.startJob(address, ["-training=60s"]);
   const page = await (await Visitor.of(browser)).open(`${root}status`);
-  // The job is in full swing when its slow worker is found.
-  await page.locator('[data-code="slow-worker"]').waitFor({ state: "attached" });
+  // By then the job is in full swing, and the task stream is full.
+  await eventually(async () => assert.ok((await getJSON<Cluster>(`${root}json/status.json`)).finished > 1300));
   await page.screenshot({ path: join(folder, "status.png") });
   await page.locator('[data-code="few-tasks"]').waitFor({ state: "attached" });
   await visit(page, `${root}graph`);
