@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { Batches } from "./batches";
 import { Events } from "./events";
 import { Graph } from "./graph";
+import { Job } from "./job";
 import { Kinds } from "./kinds";
 import { Memory } from "./memory";
 import { Programs } from "./programs";
@@ -11,8 +12,8 @@ import { Reasons } from "./reasons";
 import { Stream } from "./stream";
 import { Summary } from "./summary";
 import { ThreadTime } from "./threadchart";
-import { MemoryByWorker, OverallProgress } from "./totals";
 import type { Snapshot } from "./types";
+import { MemoryByWorker } from "./workermemory";
 import { Pools, Workers } from "./workers";
 
 export type View = (props: { snapshot: Snapshot }) => JSX.Element;
@@ -28,7 +29,7 @@ function Overview({ snapshot: { cluster, stream } }: { snapshot: Snapshot }): JS
   return (
     <div class="overview" style={{ "--upper": `${upper}px` }}>
       <Stream stream={stream} seconds={60} maxHeight={upper - aroundStream} fill />
-      <Kinds kinds={cluster.prefixes} />
+      <Kinds kinds={cluster.prefixes} rows={8} />
       <div class="side">
         <MemoryByWorker cluster={cluster} />
         <Memory cluster={cluster} />
@@ -41,7 +42,7 @@ export const views: Record<string, View> = {
   status: ({ snapshot, snapshot: { cluster } }) => (
     <>
       <Reasons cluster={cluster} />
-      <OverallProgress cluster={cluster} />
+      <Job cluster={cluster} />
       <Summary cluster={cluster} />
       <Overview snapshot={snapshot} />
       <Batches cluster={cluster} />

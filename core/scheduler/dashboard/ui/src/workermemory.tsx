@@ -1,27 +1,10 @@
-// Defines the status page's overall progress and its memory by worker.
 import type { JSX } from "preact";
 import { Bar } from "./colours";
-import { compareNames, count, counted, sum } from "./format";
-import { progress } from "./kinds";
+import { compareNames, count } from "./format";
 import { Link, workersPage } from "./links";
 import { memoryOf, memoryText } from "./memory";
 import { Panel } from "./panel";
 import type { Cluster } from "./types";
-
-export function OverallProgress({ cluster: { prefixes } }: { cluster: Cluster }): JSX.Element {
-  const all = prefixes.map(progress);
-  const whole = sum(all, (p) => p.whole);
-  const note = `${count(sum(prefixes, (k) => k.finished))} of ${counted(whole, "task")} since the scheduler started`;
-  const parts = (all[0]?.parts ?? []).map(([name], i): [string, number] => [
-    name,
-    sum(all, (p) => p.parts[i]?.[1] ?? 0),
-  ]);
-  return (
-    <Panel id="job" title="Overall progress" note={note}>
-      <Bar parts={parts} whole={Math.max(whole, 1)} />
-    </Panel>
-  );
-}
 
 const shownWorkers = 9;
 
