@@ -155,7 +155,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 	supervisor, err := supervise.Start(ctx, supervise.Settings{
 		Name: fmt.Sprintf("plugin %q", plugin.Name), Policy: c.classes[plugin.Name].Restart, Logger: nanny.logger(c.settings.Logger),
 		FrozenAfter: c.frozenAfter, Launch: next.take,
-		MemoryLimit: o.MemoryLimit, Memory: c.memoryWatcher(plugin, o),
+		Memory:           c.memoryWatcher(plugin, o),
 		OnMemoryExceeded: func(e *supervise.ExitError) { report(e, true) },
 		OnExpectedExit:   func(e *supervise.ExitError) { report(e, true) },
 		OnExit: func(e *supervise.ExitError) {
@@ -166,7 +166,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 	if err != nil {
 		if failed, ok := errors.AsType[*process.StartError](err); ok && failed.Exit != nil { // the worker may have started a task
 			report(&supervise.ExitError{
-				Pid: failed.Pid, Code: failed.Exit.Code, Signal: failed.Exit.Signal, OOM: failed.Exit.OutOfMemory(o.MemoryLimit), Stderr: failed.Stderr,
+				Pid: failed.Pid, Code: failed.Exit.Code, Signal: failed.Exit.Signal, OOM: failed.Exit.OutOfMemory(0), Stderr: failed.Stderr,
 			}, false)
 		}
 		nanny.close(c.settings.Logger)

@@ -22,7 +22,6 @@ const limitGrace = 30 * time.Second
 type Process struct {
 	process  *process.Process
 	host     string    // local host name; "" if unknown
-	memory   int64     // worker memory limit in bytes; 0 if unknown
 	deadline time.Time // zero if there is no time limit
 
 	mu     sync.Mutex // guards the fields below
@@ -54,7 +53,7 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Process{process: started, memory: pool.Memory}
+	p := &Process{process: started}
 	p.host, _ = os.Hostname()
 	if pool.TimeLimit > 0 {
 		p.deadline = time.Now().Add(pool.TimeLimit)
@@ -118,7 +117,7 @@ func (p *Process) Status() JobStatus {
 	case s.Cause != "":
 	case exit.Code == 0:
 		s.Cause = Succeeded
-	case exit.OutOfMemory(p.memory):
+	case exit.OutOfMemory(0):
 		s.Cause = OutOfMemory
 	default:
 		s.Cause, s.ExitCode = Failed, exit.Code

@@ -53,18 +53,23 @@ func (w *worker) newDeath() *workerDeath {
 // setReport records a supervisor's exit report. The report is ignored if the scheduler
 // removed the worker: the scheduler requested that exit, but the tasks may still be to
 // blame.
-func (d *workerDeath) setReport(e WorkerExit) {
+func (w *worker) setReport(e WorkerExit) {
+	d := w.death
 	if d.Cause != "" {
 		return
 	}
 	d.pid, d.expected, d.Reported, d.running = e.Pid, e.Expected, true, e.Running
 	d.ExitCode, d.Signal, d.OutOfMemory, d.LastLog, d.Cause, d.Reason = e.ExitCode, e.Signal, e.OOM, e.LastLog, e.Cause, e.Reason
+	if !e.Expected {
+		d.InferOutOfMemory(w.metrics.Memory, w.registration.MemoryLimit)
+	}
 }
 
 // programDeath describes the death of a program host whose worker is still alive.
 func (w *worker) programDeath(d *wire.WorkerDeath) *failure.Death {
 	death := &failure.Death{WorkerDeath: *d}
 	death.Name, death.Address, death.Host, death.Reported = w.registration.Name, w.address, w.registration.Host, true
+	death.InferOutOfMemory(w.metrics.Memory, w.registration.MemoryLimit)
 	return death
 }
 
@@ -162,7 +167,7 @@ func (e WorkerExit) apply(m *Machine) {
 	for _, w := range slices.Backward(m.workers.lost) {
 		// A second report about the same process is more complete than the first.
 		if e.matches(w) && (!w.death.Reported || w.death.pid == e.Pid) {
-			w.death.setReport(e)
+			w.setReport(e)
 			m.correctEndEvent(w, false)
 			m.reviseBlame(w)
 			m.failHeldTasks()
@@ -177,7 +182,7 @@ func (e WorkerExit) apply(m *Machine) {
 				return // the worker's own report is more detailed than the supervisor's
 			}
 			w.death = w.newDeath()
-			w.death.setReport(e)
+			w.setReport(e)
 			return
 		}
 	}

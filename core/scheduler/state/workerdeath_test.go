@@ -381,7 +381,7 @@ func TestTasksAreBlamedForTheDeathOfTheirProgram(t *testing.T) {
 	}
 	for _, want := range []string{
 		"KilledWorker: 3 processes died",
-		`program "words" at worker tcp://w:1: terminated by signal killed: it was frozen`,
+		`program "words" at worker tcp://w:1: killed by its supervisor: it was frozen`,
 		"bye",
 	} {
 		if !strings.Contains(w.erred, want) {

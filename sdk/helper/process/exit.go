@@ -35,7 +35,7 @@ type Exit struct {
 	MaxRSS   int64  // peak resident memory in bytes; 0 if unknown
 	Panicked bool   // whether the process printed a Go panic
 	// OOMKilled is true if the process was killed by something other than its parent, and
-	// the OOM killer has run since the process started.
+	// the OOM killer ran shortly before it exited.
 	OOMKilled bool
 	Stderr    []string // last lines of output, oldest first
 }
@@ -63,16 +63,12 @@ func (e Exit) Reason() Reason {
 	return ReasonExit
 }
 
-// OutOfMemory reports whether the process probably ran out of memory: either the Go
-// runtime failed to allocate, or something other than the parent killed it after it had
-// used at least 90% of limit. limit is in bytes; pass 0 if there was no limit or if the
-// parent killed the process.
-func (e Exit) OutOfMemory(limit int64) bool {
-	if e.OOMKilled {
-		return true
-	}
-	if limit > 0 && e.Signal == syscall.SIGKILL.String() && e.MaxRSS >= limit/10*9 {
-		return true
+// OutOfMemory reports whether there is evidence that the process ran out of memory: the
+// OOM killer killed it, or the Go runtime failed to allocate. The argument, a memory
+// limit, is ignored, because a process's peak says nothing about why it died.
+func (e Exit) OutOfMemory(int64) bool {
+	if e.OOMKilled || e.Signal == syscall.SIGKILL.String() {
+		return e.OOMKilled
 	}
 	for _, line := range e.Stderr {
 		if strings.HasPrefix(line, "fatal error: ") && strings.Contains(line, "out of memory") {

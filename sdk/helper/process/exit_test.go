@@ -29,7 +29,8 @@ func TestLackOfMemoryIsSeenFromTheExit(t *testing.T) {
 		limit int64
 		want  bool
 	}{
-		"killed near its limit":    {killed, 100, true},
+		"killed near its limit":    {killed, 100, false},
+		"killed by the kernel":     {Exit{Signal: "killed", OOMKilled: true}, 0, true},
 		"killed far from it":       {killed, 200, false},
 		"killed without a limit":   {killed, 0, false},
 		"ended near its limit":     {Exit{Code: 1, MaxRSS: 95}, 100, false},

@@ -102,10 +102,9 @@ func (p *Process) waitForExit(pipes []pipe) {
 	for _, out := range pipes {
 		outputs.Go(func() { out.read(out) })
 	}
-	childexit.WaitWithoutReaping(p.Pid())
-	oomKills := childexit.CountOOMKills()
+	oomKilled := childexit.OOMKillerRan(p.oomKills, func() { childexit.WaitWithoutReaping(p.Pid()) })
 	p.mu.Lock()
-	isOOM := !p.killed && oomKills > p.oomKills
+	isOOM := !p.killed && oomKilled
 	signalGroup(p.Pid(), os.Kill)
 	_ = p.cmd.Wait() // ProcessState has more detail than the error
 	p.reaped = true

@@ -84,11 +84,7 @@ func (s *Supervisor) describeExit(p Instance, why exitReason) *ExitError {
 	if e.Reason == "" {
 		e.Reason = exit.Reason()
 	}
-	limit := s.settings.MemoryLimit
-	if e.Reason != process.ReasonSignal {
-		limit = 0 // we killed it
-	}
-	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(limit)
+	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(0)
 	return e
 }
 

@@ -54,8 +54,7 @@ type Settings struct {
 	// FrozenAfter is how long the process may stay suspended before it is replaced. It
 	// defaults to the FrozenAfter constant. See [WaitFrozen].
 	FrozenAfter time.Duration
-	// MemoryLimit is the process's memory limit in bytes, or 0 for none. A process killed
-	// near its limit is reported as out of memory.
+	// MemoryLimit is unused, and remains for compatibility. Memory enforces a limit.
 	MemoryLimit int64
 	// Memory monitors a process's memory until ctx is done. It calls terminate with false
 	// to stop the process gracefully, or with true to kill it.

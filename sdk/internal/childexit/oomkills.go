@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 )
 
 // OOMCounters returns the files that may contain an OOM kill count, most specific first.
@@ -52,4 +53,29 @@ func CountOOMKills() (n int) {
 		}
 	}
 	return 0
+}
+
+// oomWindow is the least time for which an OOM kill can explain an exit, and half the
+// most. A large process takes seconds to release its memory.
+const oomWindow = 15 * time.Second
+
+// OOMKillerRan calls wait, and reports whether the OOM killer ran shortly before it
+// returned. before is an earlier result of CountOOMKills. The counter covers other
+// processes too, so an old kill is no evidence.
+func OOMKillerRan(before int, wait func()) bool {
+	exited := make(chan struct{})
+	var sampler sync.WaitGroup
+	sampler.Go(func() {
+		for next := before; ; before, next = next, CountOOMKills() {
+			select {
+			case <-exited:
+				return
+			case <-time.After(oomWindow):
+			}
+		}
+	})
+	wait()
+	close(exited)
+	sampler.Wait()
+	return CountOOMKills() > before
 }

@@ -1,6 +1,12 @@
 package childexit
 
-import "testing"
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+)
 
 func TestKillsAreCountedInTheProcesssOwnContainer(t *testing.T) {
 	for cgroups, first := range map[string]string{
@@ -14,5 +20,21 @@ func TestKillsAreCountedInTheProcesssOwnContainer(t *testing.T) {
 		if last := all[len(all)-1]; all[0] != first || last != "/proc/vmstat" {
 			t.Errorf("%q: %q", cgroups, all)
 		}
+	}
+}
+
+func TestOnlyARecentOOMKillExplainsAnExit(t *testing.T) {
+	defer func(before func() []string) { OOMCounters = before }(OOMCounters)
+	path := filepath.Join(t.TempDir(), "memory.events")
+	OOMCounters = func() []string { return []string{path} }
+	if err := os.WriteFile(path, []byte("oom 1\noom_kill 1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for ago, want := range map[time.Duration]bool{0: true, oomWindow + time.Second: true, 2*oomWindow + time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			if got := OOMKillerRan(0, func() { <-time.After(ago) }); got != want {
+				t.Errorf("a kill %v before the exit: got %v", ago, got)
+			}
+		})
 	}
 }

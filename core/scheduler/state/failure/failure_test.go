@@ -23,7 +23,7 @@ func TestPythonClientsLearnHowWorkersDied(t *testing.T) {
 	}
 	got := KilledWorker("k", deaths, 2, 1, "tcp://b").Message("k").Exception.Text()
 	const notes = "(dV__notes__\n(lVworker tcp://a: removed because it has sent nothing for 5m0s\n" +
-		"aVworker tcp://b: terminated by signal killed: the system has kept it stopped\nasb."
+		"aVworker tcp://b: killed by its supervisor: the system has kept it stopped\nasb."
 	if !strings.HasPrefix(got, "cdistributed.scheduler\nKilledWorker\n") || !strings.HasSuffix(got, notes) {
 		t.Errorf("pickled %q, want the notes %q", got, notes)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -29,6 +30,19 @@ const (
 // task is to blame.
 func (d *Death) TakenAway() bool { return d.Reason == HostLost || d.Reason == Preempted }
 
+// probably begins the Cause of a death that is only inferred to be from lack of memory.
+const probably = "probably out of memory"
+
+// InferOutOfMemory treats an unexplained SIGKILL as a probable lack of memory if the last
+// measurement was at least 90% of the limit. Not every system counts its OOM kills.
+func (d *Death) InferOutOfMemory(used, limit int64) {
+	if d.Signal == "killed" && !d.OutOfMemory && d.Cause == "" && d.Reason != Frozen && limit > 0 && used >= limit/10*9 {
+		d.OutOfMemory, d.Cause = true, fmt.Sprintf("%s: the worker last used %s of %s", probably, digits.Bytes(used), digits.Bytes(limit))
+	}
+}
+
+func (d *Death) isInferred() bool { return strings.HasPrefix(d.Cause, probably) }
+
 // Kinds returns all possible values of Death.Kind.
 func Kinds() []string {
 	return []string{"connection-lost", "given-up", "out-of-memory", Frozen, Preempted, "host-lost", "killed", "exited", Replaced}
@@ -44,7 +58,7 @@ func (d *Death) Kind() string {
 		return "given-up"
 	case !d.Reported:
 		return "connection-lost"
-	case d.OutOfMemory:
+	case d.OutOfMemory && !d.isInferred():
 		return "out-of-memory"
 	case d.Reason == Frozen, d.Reason == Preempted, d.Reason == Replaced:
 		return d.Reason
@@ -81,6 +95,10 @@ func (d *Death) ending() string {
 		return "it was preempted"
 	case d.Reason == Replaced:
 		return "replaced because " + d.Cause
+	case d.isInferred():
+		return "terminated by signal killed, " + d.Cause
+	case d.Signal == "killed" && d.Cause != "" && !d.OutOfMemory:
+		return "killed by its supervisor: " + d.Cause
 	case d.Signal != "":
 		s = "terminated by signal " + d.Signal
 	}

@@ -105,11 +105,7 @@ func (h *programHost) describeExit() *ExitError {
 	if by := h.killedBy.Load(); by != nil {
 		e.Reason, e.Err = by.reason, by.err
 	}
-	limit := h.heapLimit.Load()
-	if e.Err != nil {
-		limit = 0 // the worker killed it
-	}
-	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(limit)
+	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(0)
 	return e
 }
 
