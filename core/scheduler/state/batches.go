@@ -181,5 +181,5 @@ func (m *Machine) WhyUnrunnable(k wire.Key) string {
 	if now, later := m.placement.placeable(t.restrictions); now || later {
 		return ""
 	}
-	return "its tasks need " + t.restrictions.needs() + ", but " + m.workers.missing(t.restrictions)
+	return "its tasks need " + t.restrictions.needs() + ", but " + m.workers.explainUnrunnable(t.restrictions)
 }

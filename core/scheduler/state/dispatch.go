@@ -14,7 +14,7 @@ import (
 func (p *placement) place(t *task) {
 	l := t.restrictions
 	if p.config.RefusesCommands && l.runtime == runtimes.Command {
-		t.setCause(failure.Unsupported(t.key, l.describe(), runtimes.CommandsRefused))
+		t.setCause(failure.Unsupported(t.key, "the runtime "+l.runtime, runtimes.CommandsRefused))
 		p.transitions.recommend(t, Erred)
 		return
 	}
@@ -244,9 +244,9 @@ func (p *placement) failUnrunnable(t *task) {
 
 func (p *placement) whyUnrunnable(t *task) *failure.Cause {
 	if l := t.restrictions; l.support.problem != "" {
-		return failure.Unsupported(t.key, l.describe(), l.support.problem)
+		return failure.Unsupported(t.key, "the runtime "+l.runtime, l.support.problem)
 	}
-	return failure.Unrunnable(t.key, t.restrictions.describe(), p.workers.explainUnrunnable(t.restrictions))
+	return failure.Unrunnable(t.key, t.restrictions.needs(), p.workers.explainUnrunnable(t.restrictions))
 }
 
 // retryUnrunnable recommends placing the no-worker tasks that can now run or should now

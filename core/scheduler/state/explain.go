@@ -166,8 +166,8 @@ func (x *explainer) waiting(t *task) {
 }
 
 func (x *explainer) noWorker(t *task) {
-	x.addLine("no worker can run %v %s: it requires %s, and %s",
-		t.key, x.sinceText(t.rare.unrunnableSince), t.restrictions.describe(), x.m.workers.explainUnrunnable(t.restrictions))
+	x.addLine("no worker can run %v %s: it requires %s, but %s",
+		t.key, x.sinceText(t.rare.unrunnableSince), t.restrictions.needs(), x.m.workers.explainUnrunnable(t.restrictions))
 	x.stoppedWorkers(t)
 	for _, p := range x.m.workers.pools {
 		if p.mayRun(t.restrictions) {
@@ -217,7 +217,7 @@ func (x *explainer) queued(t *task) {
 	x.programs(t, allowed)
 	if withoutResources > 0 {
 		x.addLine("%d of these workers could take %v, but the resources it requires are in use by other tasks: %s",
-			withoutResources, t.key, t.restrictions.describe())
+			withoutResources, t.key, t.restrictions.needs())
 	}
 	if r := reservedFor; r != nil {
 		x.addLine("worker %s is making room for %v, which needs %s", r.restrictions.reserved.address, r.key, r.restrictions.needs())

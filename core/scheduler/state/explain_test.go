@@ -35,7 +35,7 @@ var explanations = map[string]struct {
 	}},
 	"waiting in a chain": {func(s *script) { s.submit("x", "a", "b<-a", "x<-b") }, []string{
 		"x is waiting T for 1 of its 1 dependencies: b", "b is waiting T for 1 of its 1 dependencies: a",
-		"no worker can run a T: it requires runtime python, and no worker is connected",
+		"no worker can run a T: it requires the runtime python, but no worker is connected",
 	}},
 	"queued": {func(s *script) { s.join("w"); s.submit("a b c x", "a", "b", "c", "x") },
 		[]string{"x is queued T behind 2 tasks with the same restrictions: its dependencies are in memory, but all eligible workers are busy (1)"}},
@@ -45,23 +45,22 @@ var explanations = map[string]struct {
 		s.states("x queued")
 	}, []string{
 		"x is queued T behind 1 task with the same restrictions: its dependencies are in memory, but all eligible workers are busy (1)",
-		"1 of these workers could take x, but the resources it requires are in use by other tasks: runtime python, resource GPU >= 1",
+		"1 of these workers could take x, but the resources it requires are in use by other tasks: the resource GPU >= 1",
 	}},
 	"queued, and a worker paused": {func(s *script) { s.join("w", "v"); s.status("v", "paused"); s.submit("a x", "a", "x") }, []string{
 		"x is queued T: its dependencies are in memory, but all eligible workers are busy (1)",
 		"worker v could run x, but is paused",
 	}},
 	"no worker with the runtime": {func(s *script) { s.join("w"); s.submit("x", goDef("x")) }, []string{
-		"no worker can run x T: it requires runtime go, and 0 of 1 workers support the runtime go (they support python); " +
+		"no worker can run x T: it requires the runtime go, but 0 of 1 workers support the runtime go (they support python); " +
 			"if the `runtimes` key limits the workers, add \"go\" to it, or add workers of the default class with `gdask worker`",
 		"x will fail unless a worker that can run it connects"}},
 	"no worker with the resource": {func(s *script) { s.join("w"); s.submit("x", needing("x", 2)) }, []string{
-		"no worker can run x T: it requires runtime python, resource GPU >= 2, and 1 of 1 workers support the runtime python, 0 have the resources"}},
+		"no worker can run x T: it requires the resource GPU >= 2, but no worker has the required resources"}},
 	"no worker of the name": {func(s *script) { s.join("w"); s.submit("x", restricted("x", "nobody")) }, []string{
-		`no worker can run x T: it requires runtime python, one of the workers or hosts ["nobody"], ` +
-			`and 1 of 1 workers support the runtime python, 0 are among ["nobody"]`}},
+		"no worker can run x T: it requires the worker or host nobody, but no such worker is connected"}},
 	"the only worker is paused": {func(s *script) { s.join("w"); s.status("w", "paused"); s.submit("x", "x") }, []string{
-		"no worker can run x T: it requires runtime python, and 1 of 1 workers support the runtime python",
+		"no worker can run x T: it requires the runtime python, but all eligible workers are paused or shutting down",
 		"worker w could run x, but is paused"}},
 	"processing": {func(s *script) { s.join("w"); s.submit("x", "x") }, []string{"x is processing on w T, which has 0 other tasks and 1 thread"}},
 	"processing on a paused, silent worker": {func(s *script) { s.join("w"); s.submit("x", "x"); s.status("w", "paused"); s.wait(time.Minute) }, []string{

@@ -249,13 +249,13 @@ func (ix *workerIndex) countDown(now time.Time) {
 	}
 }
 
-// describeNeeds describes each requirement. prefix precedes the users' own resources.
-func (l *restrictions) describeNeeds(prefix string) (parts []string) {
+// describeNeeds describes each requirement.
+func (l *restrictions) describeNeeds() (parts []string) {
 	for _, r := range slices.Sorted(maps.Keys(l.requested)) {
 		if text := describeReserved(r, l.requested[r]); text != "" {
 			parts = append(parts, text)
 		} else {
-			parts = append(parts, fmt.Sprintf("%s %s >= %g", prefix, r, l.requested[r]))
+			parts = append(parts, fmt.Sprintf("the resource %s >= %g", r, l.requested[r]))
 		}
 	}
 	return parts

@@ -463,9 +463,9 @@ func (s *scaling) describeUnsuited(kinds []waitingKind) string {
 				next = append(next, p.next)
 			}
 			if shortage := k.describeShortage(next); shortage != "" {
-				return k.describe() + ", but " + shortage
+				return k.needs() + ", but " + shortage
 			}
-			return k.describe()
+			return k.needs()
 		}
 	}
 	return ""

@@ -313,7 +313,7 @@ func TestQueuedTasksFailWhenTheirWorkersLeave(t *testing.T) {
 	s.wait(2 * time.Second)
 	s.skip()
 	s.leave("g")
-	s.contains(s.said("c: b erred"), "no worker can run task b, which requires runtime go", "(they support python)")
+	s.contains(s.said("c: b erred"), "no worker can run task b, which requires the runtime go", "(they support python)")
 	s.contains(s.said("c: a erred"), "task a")
 }
 

@@ -194,49 +194,28 @@ func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 	return false, later || p.workers.returning || slices.ContainsFunc(p.workers.pools, func(p *workerPool) bool { return p.mayRun(l) })
 }
 
-// describe formats the restrictions for error messages.
-func (l *restrictions) describe() string {
-	var s strings.Builder
-	s.WriteString("runtime " + l.runtime)
-	if len(l.workers) > 0 && !l.loose {
-		fmt.Fprintf(&s, ", one of the workers or hosts %q", l.workers)
-	}
-	for _, need := range l.describeNeeds("resource") {
-		s.WriteString(", " + need)
-	}
-	return s.String()
-}
-
-// explainUnrunnable describes how many workers satisfy each type of restriction.
+// explainUnrunnable names the requirement that no worker meets.
 func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
-	if l.support.problem != "" {
+	none := func(meets func(*worker) bool) bool { return !slices.ContainsFunc(ix.list, meets) }
+	switch shortage := l.describeShortage(ix.list); {
+	case !none(l.allows):
+		return "all eligible workers are paused or shutting down"
+	case l.support.problem != "":
 		return l.support.problem
-	}
-	if len(ix.list) == 0 {
+	case len(ix.list) == 0:
 		return "no worker is connected"
+	case shortage != "":
+		return shortage
+	case none(l.hasResources):
+		return "no worker has the required resources"
+	case !l.loose && none(l.names):
+		return "no such worker is connected"
+	case none(func(w *worker) bool { return w.supportsRuntime(l.runtime) }):
+		return "no connected worker supports the runtime " + l.runtime
+	case l.isBatch() && none(func(w *worker) bool { return w.registration.RunsBatches }):
+		return "no connected worker runs batches"
 	}
-	var withRuntime, named, withResources int
-	for _, w := range ix.list {
-		if w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) {
-			withRuntime++
-		}
-		if l.loose || l.names(w) {
-			named++
-		}
-		if l.hasResources(w) {
-			withResources++
-		}
-	}
-	s := fmt.Sprintf("%d of %d workers support the runtime %s", withRuntime, len(ix.list), l.runtime)
-	if len(l.workers) > 0 && !l.loose {
-		s += fmt.Sprintf(", %d are among %q", named, l.workers)
-	}
-	if shortage := l.describeShortage(ix.list); shortage != "" {
-		s += ", but " + shortage
-	} else if len(l.resources) > 0 {
-		s += fmt.Sprintf(", %d have the resources", withResources)
-	}
-	return s
+	return "no worker that supports the runtime " + l.runtime + " meets all requirements"
 }
 
 // SetResources updates the amounts of the named resources on a worker.
@@ -344,7 +323,7 @@ func (m *Machine) HeldBack() (all []HeldBack) {
 		}
 	}
 	for l, t := range examples {
-		all = append(all, HeldBack{l.unrunnable + l.backlog, t.key, t.prefix.name, l.needs(), m.workers.missing(l)})
+		all = append(all, HeldBack{l.unrunnable + l.backlog, t.key, t.prefix.name, l.needs(), m.workers.explainUnrunnable(l)})
 	}
 	for _, l := range m.placement.queues {
 		if len(l.resources) == 0 && (len(l.workers) == 0 || l.loose) {
@@ -366,22 +345,9 @@ const maxExamples = 10_000
 
 // needs describes the user-specified restrictions, or the runtime if there are none.
 func (l *restrictions) needs() string {
-	parts := l.describeNeeds("the resource")
+	parts := l.describeNeeds()
 	if len(l.workers) > 0 && !l.loose {
 		parts = append(parts, "the worker or host "+strings.Join(l.workers, " or "))
 	}
 	return cmp.Or(strings.Join(parts, " and "), "the runtime "+l.runtime)
-}
-
-// missing briefly explains why no worker can run the tasks.
-func (ix *workerIndex) missing(l *restrictions) string {
-	switch {
-	case slices.ContainsFunc(ix.list, l.allows):
-		return "all eligible workers are paused or shutting down"
-	case l.support.problem == "" && l.describeShortage(ix.list) != "":
-		return l.describeShortage(ix.list)
-	case l.support.problem == "" && !slices.ContainsFunc(ix.list, l.hasResources):
-		return "no worker has the required resources"
-	}
-	return ix.explainUnrunnable(l)
 }

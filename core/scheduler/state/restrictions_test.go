@@ -136,11 +136,10 @@ func TestUnsatisfiableTasksFailWithTheReason(t *testing.T) {
 		task     wire.TaskDef
 		want     []string
 	}{
-		"runtime": {"python", taskDef("x"), []string{"no worker can run task x, which requires runtime go",
+		"runtime": {"python", taskDef("x"), []string{"no worker can run task x, which requires the runtime go",
 			"0 of 1 workers support the runtime go (they support python)"}},
-		"worker": {"go", restricted("x", "nobody"), []string{`one of the workers or hosts ["nobody"]`,
-			"1 of 1 workers support the runtime go", `0 are among ["nobody"]`}},
-		"resources": {"go", needing("x", 2), []string{"resource GPU >= 2", "0 have the resources"}},
+		"worker":    {"go", restricted("x", "nobody"), []string{"requires the worker or host nobody: no such worker is connected"}},
+		"resources": {"go", needing("x", 2), []string{"resource GPU >= 2", "no worker has the required resources"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)
