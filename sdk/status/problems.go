@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 )
 
 // WorkerPart returns a Part that links a worker's name to its page.
@@ -68,9 +69,9 @@ func (w *Worker) problems() (problems []Reason) {
 	case w.SilentPython != "" && paused:
 		add("paused-worker", "Use more workers with one thread each.", "is paused because a task has held the GIL for %v", w.SilentPython)
 	case paused:
-		memory := units.FormatBytes(w.Memory)
+		memory := digits.Bytes(w.Memory)
 		if w.MemoryLimit > 0 {
-			memory += " of " + units.FormatBytes(w.MemoryLimit)
+			memory += " of " + digits.Bytes(w.MemoryLimit)
 		}
 		add("paused-worker", "Give workers more memory, or keep fewer results.", "is paused because it is using %v of memory", memory)
 	}

@@ -4,6 +4,9 @@ package digits
 import (
 	"fmt"
 	"math"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/units"
 )
 
 // Bytes is like units.FormatBytes, which keeps Dask's two decimal places, but omits those beyond the third digit.
@@ -19,4 +22,19 @@ func Bytes(n int64) string {
 		}
 	}
 	return fmt.Sprintf("%d B", n)
+}
+
+// Seconds formats a measured time, such as 3.25ms, 45.1s or 2m10s. A negative time or NaN is 0s.
+func Seconds(seconds float64) string {
+	switch {
+	case seconds >= 59.5:
+		return units.FormatSeconds(min(seconds, 1e9))
+	case seconds > 0:
+		d, unit := time.Duration(seconds*float64(time.Second)), time.Nanosecond
+		for d >= 1000*unit {
+			unit *= 10
+		}
+		return d.Round(unit).String()
+	}
+	return "0s"
 }
