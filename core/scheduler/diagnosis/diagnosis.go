@@ -31,8 +31,10 @@ const (
 
 // Diagnosis holds the findings for a period of work.
 type Diagnosis struct {
-	Reasons []status.Reason  // ordered by Sort
-	Speeds  map[string]Speed // keyed by worker name
+	Reasons []status.Reason    // ordered by Sort
+	Speeds  map[string]Speed   // keyed by worker name
+	Seconds float64            // length of the diagnosed period
+	Shares  map[string]float64 // fraction of the period's compute time, by task prefix
 }
 
 // facts holds the inputs from which all reasons are computed.
@@ -46,6 +48,7 @@ type facts struct {
 	workers     []state.WorkerInfo
 	cells       []history.Cell
 	cpu         map[string]float64
+	timings     []history.Timing
 }
 
 // Latest diagnoses the work in progress or, if the cluster is idle, the most recent work.
@@ -53,9 +56,9 @@ func Latest(m *state.Machine, now time.Time) Diagnosis {
 	last := m.History().LastWork()
 	f := newFacts(m, now, afterLastPause(m.Timeline(last.Add(-workTime), now)))
 	f.eventsSince, f.lately = now.Add(-eventTime), " in the last 10 minutes"
-	f.goesOn = now.Sub(last) < endedAfter
+	f.goesOn = now.Sub(last) < endedAfter || len(m.History().Reading()) > 0
 	if len(f.steps) > 0 {
-		f.cells, f.cpu = m.History().Cells(time.Unix(f.steps[0].Start, 0))
+		f.readRuns(time.Unix(f.steps[0].Start, 0))
 	}
 	d := f.diagnose()
 	if !f.goesOn && len(f.steps) > 0 {
@@ -73,12 +76,17 @@ func Since(m *state.Machine, since, now time.Time) Diagnosis {
 	}
 	f := newFacts(m, now, steps)
 	f.eventsSince = since
-	f.cells, f.cpu = m.History().Cells(since)
+	f.readRuns(since)
 	return f.diagnose()
 }
 
 func newFacts(m *state.Machine, now time.Time, steps []history.Step) *facts {
 	return &facts{m: m, now: now, steps: steps, workers: m.Workers()}
+}
+
+func (f *facts) readRuns(since time.Time) {
+	f.cells, f.cpu = f.m.History().Cells(since)
+	f.timings = f.m.History().Timings(since)
 }
 
 // afterLastPause returns the steps from the start of the most recent stretch of work. It
@@ -99,10 +107,14 @@ func afterLastPause(steps []history.Step) []history.Step {
 }
 
 func (f *facts) diagnose() Diagnosis {
-	speeds := speedsOf(f.cells)
-	reasons := slices.Concat(f.unrunnable(), f.losses(), f.slowWorkers(speeds), f.deaths(), f.threadTime(), f.memory(), f.failures())
+	speeds, whole := map[string]Speed{}, sumSteps(f.steps)
+	reasons := slices.Concat(f.unrunnable(), f.losses(), f.slowWorkers(speeds), f.deaths(), f.threadTime(whole), f.memory(), f.failures())
 	Sort(reasons)
-	return Diagnosis{reasons, speeds}
+	d := Diagnosis{Reasons: reasons, Speeds: speeds, Seconds: whole.span, Shares: map[string]float64{}}
+	for kind, k := range whole.kinds {
+		d.Shares[kind] = fraction(k.Compute, whole.compute)
+	}
+	return d
 }
 
 // Sort orders reasons by severity, most severe first.
@@ -154,8 +166,11 @@ func (f *facts) failures() []status.Reason {
 	}
 	g := slices.MaxFunc(groups, func(a, b status.ErrorGroup) int { return cmp.Compare(a.Count, b.Count) })
 	const page = "info/main/exceptions.html"
-	r := status.NewReason("failures", status.Slow, "%v tasks failed %v, most recently with: %v", kindPart(g.Kind),
-		status.Part{Text: units.Count(int(g.Count), "time"), Page: page}, secrets.RedactText(g.Latest[0].Message))
+	r := status.NewReason("failures", status.Slow, "%v tasks failed %v", kindPart(g.Kind), status.Part{Text: units.Count(int(g.Count), "time"), Page: page})
+	if g.First.Before(f.eventsSince) { // the count is not limited to the period
+		r = r.And(" in the last %v", units.FormatDuration(f.now.Sub(g.First).Truncate(time.Second)))
+	}
+	r = r.And(", most recently with: %v", secrets.RedactText(g.Latest[0].Message))
 	if len(groups) > 1 {
 		r = r.And(" (and %v)", status.Part{Text: units.Count(len(groups)-1, "other error"), Page: page})
 	}
@@ -181,7 +196,15 @@ func TasksPage(f state.TaskFilter) string {
 
 func kindPart(name string) status.Part { return status.Part{Text: name, Page: KindPage(name)} }
 
-func percent(part, whole float64) string { return fmt.Sprintf("%.0f%%", 100*min(part/whole, 1)) }
+// fraction returns part/whole, limited to the range from 0 to 1.
+func fraction(part, whole float64) float64 {
+	if part > 0 && whole > 0 {
+		return min(part/whole, 1)
+	}
+	return 0
+}
+
+func percent(part, whole float64) string { return fmt.Sprintf("%.0f%%", 100*fraction(part, whole)) }
 
 // largest returns the name with the largest amount, breaking ties alphabetically.
 func largest[N int64 | float64](amounts map[string]N) (name string, amount N) {

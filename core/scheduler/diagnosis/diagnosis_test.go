@@ -59,7 +59,7 @@ func TestASlowWorkerIsNamedWithItsCause(t *testing.T) {
 	}{
 		"shared machine":  {func(w *worker) { w.cores = 0.2 }, 1, "its tasks get 20% of a CPU core each"},
 		"slow processor":  {func(*worker) {}, 1, "its CPU is slower"},
-		"slow network":    {func(w *worker) { w.cores = 0.01 }, 0.05, "so they are mostly waiting"},
+		"slow network":    {func(w *worker) { w.cores = 0.01 }, 0.05, "so they are probably waiting"},
 		"short of memory": {func(w *worker) { w.metrics.Memory = 900 << 20 }, 1, "it is low on memory"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -67,7 +67,7 @@ func TestASlowWorkerIsNamedWithItsCause(t *testing.T) {
 			c.submit("load", 100, work{seconds: 0.05})
 			c.submit("features", 2000, work{seconds: 0.2})
 			c.wait(40)
-			r := c.says("slow-worker", "worker w3 takes 5.0 times as long as the others for the same tasks (features: 1s instead of 200ms)", test.why)
+			r := c.says("slow-worker", "worker w3 takes 5.0 times as long as the others for the same task prefixes (features: typically 1s instead of 200ms)", test.why)
 			if r.Level != status.Problem || !slices.Contains(r.Parts, status.Part{Text: "w3", Page: "info/worker/tcp:%2F%2Fw3.html"}) {
 				t.Errorf("%+v", r)
 			}
@@ -81,10 +81,11 @@ func TestASlowWorkerIsNamedWithItsCause(t *testing.T) {
 
 func TestAWorkerWithLargerTasksIsNotBlamed(t *testing.T) {
 	c := newCluster(t, 2)
-	c.submit("sort", 20, work{seconds: 0.2, bytes: 1 << 20, on: "w0"})
+	c.submit("sort", 100, work{seconds: 0.2, bytes: 1 << 20, on: "w0"})
 	c.submit("sort", 20, work{seconds: 1, bytes: 5 << 20, on: "w1"})
 	c.wait(15)
-	c.says("slow-worker", "worker w1", "its tasks are larger, producing results 5.0 times the size")
+	c.saysNot("slow-worker")
+	c.says("uneven-tasks", "worker w1", "its tasks are larger, producing results 5.0 times the size")
 }
 
 func TestAWorkerWithLongerKindsOfTasksIsNotSlow(t *testing.T) {
@@ -142,7 +143,7 @@ func TestFewTasksRunAtATime(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("fit", 3, work{seconds: 20})
 	c.wait(100)
-	c.says("few-tasks", "only 3 tasks run at a time, mostly fit")
+	c.says("few-tasks", "only about 3 tasks run at a time, mostly fit")
 }
 
 func TestLongTasksOnAllThreadsAreNoIdleTime(t *testing.T) {
@@ -166,7 +167,7 @@ func TestResultsGoToDisk(t *testing.T) {
 			c.saysOnly()
 			continue
 		}
-		c.says("spilling", "350.00 MiB of results spilled to disk on 2 workers due to memory pressure; disk I/O takes 4")
+		c.says("spilling", "350.00 MiB of results spilled to disk on 2 workers due to memory pressure; disk I/O takes 50%")
 		c.says("most-memory", "snapshot results")
 	}
 }
@@ -198,7 +199,7 @@ func TestTransfersOfOneKindTakeTheTime(t *testing.T) {
 			c.saysOnly()
 			continue
 		}
-		c.says("transfers", "% of thread time is spent waiting for transfers between workers, 95% of it for rotate results (100.00 MiB each)")
+		c.says("transfers", "% of thread time is spent waiting for transfers between workers, probably 95% of it for rotate results (100 MiB on average)")
 		if r, _ := c.reason("transfers"); r.Text < "45" || r.Text > "52" {
 			t.Errorf("half of the time is transfers: %s", r.Text)
 		}
@@ -236,7 +237,6 @@ func TestTheClientIsSlowToSubmit(t *testing.T) {
 	}{
 		"between short tasks":    {0.5, 0.05, "at 2 tasks per second"},
 		"waits for each result":  {1.01, 1, "tasks per second"},
-		"pauses between graphs":  {10, 1, "tasks per second"},
 		"as fast as the workers": {0.1, 0.8, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -247,7 +247,7 @@ func TestTheClientIsSlowToSubmit(t *testing.T) {
 				c.saysOnly()
 				return
 			}
-			c.says("slow-client", "is idle because the client is submitting slowly", test.says)
+			c.says("slow-client", "is idle, probably because the client is submitting slowly", test.says)
 			c.saysOnly("slow-client")
 		})
 	}
@@ -288,7 +288,7 @@ func TestTasksAreTooShort(t *testing.T) {
 			c.saysOnly()
 			continue
 		}
-		c.says("short-tasks", "is scheduling overhead because inc tasks take only 3ms on average")
+		c.says("short-tasks", "is lost between tasks, probably because inc tasks take only 3ms on average")
 	}
 }
 
@@ -297,7 +297,7 @@ func TestTasksBeginLate(t *testing.T) {
 	c.latency = 0.5
 	c.submit("score", 5000, work{seconds: 0.2})
 	c.wait(60)
-	c.says("slow-starts", "is lost between tasks: each takes 2", "ms to start")
+	c.says("slow-starts", "is lost between tasks, 2", "ms per task")
 	c.saysOnly("slow-starts")
 }
 
@@ -325,6 +325,9 @@ func TestFailuresAreToldWithoutTheirSecrets(t *testing.T) {
 	c.says("failures", "fetch tasks failed 12 times, most recently with: no answer from redis://me:<redacted>@store (and 1 other error)")
 	c.wait(700)
 	c.saysNot("failures")
+	c.submit("parse", 1, work{seconds: 0.1, error: "empty"})
+	c.wait(1)
+	c.says("failures", "parse tasks failed 2 times in the last 11m4")
 }
 
 func TestAReportIsAboutItsOwnTime(t *testing.T) {

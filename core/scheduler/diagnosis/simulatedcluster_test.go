@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/heap"
 	"github.com/gdask/gdask/sdk/status"
@@ -23,6 +24,8 @@ type cluster struct {
 	workers []*worker
 	work    map[wire.Key]work
 	latency float64 // latency of messages to workers, in seconds
+	client  string
+	journal *record.State
 }
 
 type event struct {
@@ -48,6 +51,7 @@ type worker struct {
 	fetchSeconds float64 // time to fetch inputs from other workers
 	diskSeconds  float64 // disk time per task with inputs
 	clockAhead   float64
+	warmUp       float64 // added to runs until the first one has finished
 	metrics      wire.Metrics
 	dead         bool
 
@@ -65,25 +69,36 @@ type run struct {
 // newCluster starts workers named w0, w1 and so on, each with two threads.
 func newCluster(t *testing.T, workers int, change ...func(i int, w *worker)) *cluster {
 	t.Helper()
-	config := state.DefaultConfig()
-	config.FailFast, config.WorkStealing, config.MemoryManager.Start = false, false, false
-	c := &cluster{t: t, m: state.New(config), now: time.Unix(1_700_000_000, 0), work: map[wire.Key]work{}}
+	c := &cluster{t: t, now: time.Unix(1_700_000_000, 0), work: map[wire.Key]work{}, client: "c", journal: &record.State{}}
 	c.events = heap.New(func(a, b event) bool { return a.at.Before(b.at) || a.at.Equal(b.at) && a.serial < b.serial })
-	for i := range workers {
-		name := fmt.Sprint("w", i)
-		w := &worker{
-			AddWorker: state.AddWorker{Name: name, Address: "tcp://" + name, NThreads: 2, Status: "running", MemoryLimit: 1 << 30},
-			slowdown:  1, cores: 1, has: map[wire.Key]bool{},
-		}
-		for _, f := range change {
-			f(i, w)
-		}
-		c.workers = append(c.workers, w)
-		c.apply(w.AddWorker)
-		c.every(0.5, func() { c.heartbeat(w) })
+	c.startScheduler()
+	for range workers {
+		c.join(change...)
 	}
 	c.every(0.25, func() { c.apply(state.Tick{}) })
 	return c
+}
+
+// startScheduler replaces the scheduler with one that recovers from the journal.
+func (c *cluster) startScheduler() {
+	config := state.DefaultConfig()
+	config.FailFast, config.WorkStealing, config.MemoryManager.Start = false, false, false
+	c.m = state.New(config)
+	c.apply(state.Recover{State: c.journal, Epoch: int64(c.serial + 1)})
+}
+
+func (c *cluster) join(change ...func(i int, w *worker)) {
+	name := fmt.Sprint("w", len(c.workers))
+	w := &worker{
+		AddWorker: state.AddWorker{Name: name, Address: "tcp://" + name, NThreads: 2, Status: "running", MemoryLimit: 1 << 30},
+		slowdown:  1, cores: 1, has: map[wire.Key]bool{},
+	}
+	for _, f := range change {
+		f(len(c.workers), w)
+	}
+	c.workers = append(c.workers, w)
+	c.apply(w.AddWorker)
+	c.every(0.5, func() { c.heartbeat(w) })
 }
 
 func (c *cluster) after(seconds float64, do func()) {
@@ -110,7 +125,7 @@ func (c *cluster) wait(seconds float64) {
 
 // submit submits n tasks with the given prefix, each depending on inputs.
 func (c *cluster) submit(kind string, n int, w work, inputs ...wire.Key) []wire.Key {
-	g := state.UpdateGraph{Client: "c"}
+	g := state.UpdateGraph{Client: c.client}
 	for range n {
 		k := wire.StrKey(fmt.Sprint(kind, "-", len(c.work)))
 		c.work[k] = w
@@ -126,6 +141,9 @@ func (c *cluster) submit(kind string, n int, w work, inputs ...wire.Key) []wire.
 
 func (c *cluster) apply(e state.Event) {
 	c.m.Apply(c.now, e)
+	for _, r := range c.m.TakeRecords() {
+		c.journal.Apply(r)
+	}
 	for _, msg := range c.m.Drain().WorkerMessages {
 		if task, ok := msg.Msg.(*wire.ComputeTask); ok {
 			w := c.workers[slices.IndexFunc(c.workers, func(w *worker) bool { return w.Address == msg.Address })]
@@ -158,7 +176,7 @@ func (c *cluster) start(w *worker) {
 	for len(w.running) < w.NThreads && len(w.ready) > 0 {
 		r := w.ready[0]
 		w.ready, w.running, r.began = w.ready[1:], append(w.running, r), c.now
-		disk, seconds := 0.0, c.work[r.Key].seconds*w.slowdown
+		disk, seconds := 0.0, c.work[r.Key].seconds*w.slowdown+w.warmUp
 		if len(r.WhoHas) > 0 && w.diskSeconds > 0 {
 			disk = w.diskSeconds
 			r.phases = append(r.phases, c.phase(w, "disk-read", 0, disk))
@@ -178,7 +196,7 @@ func (c *cluster) finish(w *worker, r *run) {
 		c.apply(state.TaskErred{Worker: w.Address, TaskErred: &wire.TaskErred{Key: r.Key, RunID: r.RunID, ExceptionText: text, StartStops: r.phases}})
 		return
 	}
-	w.has[r.Key] = true
+	w.has[r.Key], w.warmUp = true, 0
 	c.apply(state.TaskFinished{Worker: w.Address, TaskFinished: &wire.TaskFinished{Key: r.Key, RunID: r.RunID, Nbytes: c.work[r.Key].bytes, StartStops: r.phases}})
 }
 

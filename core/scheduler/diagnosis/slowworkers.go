@@ -3,13 +3,13 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -17,117 +17,206 @@ const (
 	// A worker is slow if it takes minSlowdown times as long as the others over at least
 	// minRuns runs, losing at least minLostSeconds in total.
 	minSlowdown    = 1.5
-	minRuns        = 3
+	minRuns        = 4
 	minLostSeconds = 1.0
 	// minDeviations is the required difference in standard deviations. Among hundreds of
 	// workers, some differ by three purely by chance.
-	minDeviations = 4.0
+	minDeviations = 4.5
+	// maxGapSeconds is the longest time between two runs that count as simultaneous.
+	maxGapSeconds = 1.0
+	// shortestSeconds is the duration below which differences between runs are noise.
+	shortestSeconds = 1e-3
 )
 
-// Speed compares a worker with the others, based on the task prefixes they have in common.
+// Speed compares a worker with the others, based on simultaneous runs of the same task prefixes.
 type Speed struct {
 	Slowdown float64 // run time relative to the other workers
 	Slow     bool
-
-	kind        string  // task prefix on which it lost the most time
-	own, others float64 // typical run time for that prefix, in seconds
-	bytes       float64 // relative result size for that prefix; 0 if results are small
 }
+
+// sample is a run that can be compared with its neighbors in start order.
+type sample struct {
+	*history.Timing
+	start, log    float64
+	before, after int // nearest runs on other workers; -1 if there is none
+}
+
+// pairing sums one worker's runs of a prefix at index 0, and the runs they are compared with at index 1.
+type pairing struct {
+	runs, peers, longer  float64
+	logs, bytes, threads [2]float64
+	lastPeer             int
+}
+
+func (p *pairing) seconds(side int) float64 { return math.Exp(p.logs[side] / p.runs) }
 
 // comparison aggregates one worker's task prefixes, each weighted by the time the other
 // workers would have needed for the same runs.
 type comparison struct {
-	Speed
-	runs, expected, taken, variance, mostLost float64
+	runs, peers, longer, expected, taken, variance, mostLost float64
+
+	kind  string // task prefix on which it lost the most time
+	worst *pairing
 }
 
-// speedsOf compares workers by geometric mean, which is robust to a few long tasks.
-func speedsOf(cells []history.Cell) map[string]Speed {
-	byKind := map[string][]*history.Cell{}
-	for i := range cells {
-		if c := &cells[i]; successes(c) > 0 {
-			byKind[c.Kind] = append(byKind[c.Kind], c)
+func (c *comparison) slowdown() float64 { return c.taken / c.expected }
+
+func (c *comparison) significant() bool {
+	return c.slowdown() >= minSlowdown && min(c.runs, c.peers) >= minRuns && c.longer > c.expected/2 && c.taken-c.expected >= minLostSeconds &&
+		math.Log(c.slowdown()) > minDeviations*math.Sqrt(c.variance)/c.expected
+}
+
+// compareWorkers compares the runs that are pinned to workers, or the others. The result is keyed by address.
+func compareWorkers(timings []history.Timing, pinned bool) map[string]*comparison {
+	type process struct {
+		kind   string
+		worker *history.Worker
+	}
+	var kinds []string
+	byKind, warm := map[string][]sample{}, map[process]float64{}
+	for i := range timings {
+		t := &timings[i]
+		if t.Pinned != pinned {
+			continue
+		}
+		// Until a worker has finished a task of a prefix, its runs may wait for imports or caches.
+		if since, ok := warm[process{t.Kind, t.Worker}]; !ok {
+			warm[process{t.Kind, t.Worker}] = t.End
+		} else if t.End-t.Seconds/2 >= since {
+			if byKind[t.Kind] == nil {
+				kinds = append(kinds, t.Kind)
+			}
+			byKind[t.Kind] = append(byKind[t.Kind], sample{t, t.End - t.Seconds, math.Log(max(t.Seconds, shortestSeconds)), -1, -1})
 		}
 	}
 	sums := map[string]*comparison{}
-	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
-		compareKind(byKind[kind], sums)
-	}
-	speeds := make(map[string]Speed, len(sums))
-	for name, c := range sums {
-		c.Slowdown = c.taken / c.expected
-		c.Slow = c.Slowdown >= minSlowdown && c.runs >= minRuns && c.taken-c.expected >= minLostSeconds &&
-			math.Log(c.Slowdown) > minDeviations*math.Sqrt(c.variance)/c.expected
-		speeds[name] = c.Speed
-	}
-	return speeds
-}
-
-func successes(c *history.Cell) float64 { return float64(c.Count - c.Failed) }
-
-func meanLog(c *history.Cell) float64 { return c.Logs / successes(c) }
-
-// typicalSeconds returns the geometric mean of the durations.
-func typicalSeconds(c *history.Cell) float64 { return math.Exp(meanLog(c)) / 1000 }
-
-// compareKind compares each worker with the median of the others for one task prefix.
-func compareKind(cells []*history.Cell, sums map[string]*comparison) {
-	if len(cells) < 2 {
-		return
-	}
-	slices.SortStableFunc(cells, func(a, b *history.Cell) int { return cmp.Compare(meanLog(a), meanLog(b)) })
-	variance, allRuns := varianceWithinWorkers(cells)
-	for i, c := range cells {
-		middle := (len(cells) - 2) / 2
-		if middle >= i {
-			middle++
-		}
-		median, runs := cells[middle], successes(c)
-		own, others := typicalSeconds(c), typicalSeconds(median)
-		sum := cmp.Or(sums[c.Worker], &comparison{})
-		sums[c.Worker] = sum
-		sum.runs += runs
-		sum.taken += runs * own
-		expected := runs * others
-		sum.expected += expected
-		sum.variance += expected * expected * variance * (1/runs + 1/(allRuns-runs))
-		if lost := runs * (own - others); lost > sum.mostLost {
-			sum.mostLost, sum.kind, sum.own, sum.others, sum.bytes = lost, c.Kind, own, others, 0
-			if size := float64(c.Bytes) / runs; size > 10_000 {
-				sum.bytes = size / max(float64(median.Bytes)/successes(median), 1)
+	for _, kind := range kinds {
+		pairings, variance := pair(byKind[kind])
+		for address, p := range pairings {
+			c := cmp.Or(sums[address], &comparison{})
+			sums[address] = c
+			taken, expected := p.runs*p.seconds(0), p.runs*p.seconds(1)
+			c.runs, c.peers, c.taken, c.expected = c.runs+p.runs, c.peers+p.peers, c.taken+taken, c.expected+expected
+			c.longer += expected * p.longer / p.runs
+			c.variance += expected * expected * variance * (1/p.runs + 1/p.peers)
+			if taken-expected > c.mostLost {
+				c.mostLost, c.kind, c.worst = taken-expected, kind, p
 			}
 		}
 	}
+	return sums
 }
 
-// varianceWithinWorkers returns the pooled within-worker variance of the log durations. A
-// prior keeps it from being underestimated when there are few runs.
-func varianceWithinWorkers(cells []*history.Cell) (variance, runs float64) {
-	const assumedSquares = 0.5
-	squares := assumedSquares
-	for _, c := range cells {
-		squares += max(c.Squares-c.Logs*meanLog(c), 0)
-		runs += successes(c)
-	}
-	return squares / (1 + runs - float64(len(cells))), runs
-}
-
-func (f *facts) slowWorkers(speeds map[string]Speed) (reasons []status.Reason) {
-	slow := slices.DeleteFunc(slices.Clone(f.workers), func(w state.WorkerInfo) bool { return !speeds[w.Name].Slow })
-	slices.SortStableFunc(slow, func(a, b state.WorkerInfo) int { return cmp.Compare(speeds[b.Name].Slowdown, speeds[a.Name].Slowdown) })
-	for i := range slow[:min(len(slow), maxOfOneSort)] {
-		w, s := &slow[i], speeds[slow[i].Name]
-		why, advice := f.whySlow(w, s)
-		r := status.NewReason("slow-worker", f.problemWhileWorking(), "worker %v takes %v times as long as the others for the "+
-			"same tasks (%v: %v instead of %v)%v",
-			status.WorkerPart(w.Name, w.Address), fmt.Sprintf("%.1f", s.Slowdown), kindPart(s.kind),
-			units.FormatSeconds(s.own), units.FormatSeconds(s.others), why).WithAdvice(advice)
-		if more := len(slow) - maxOfOneSort; i == maxOfOneSort-1 && more > 0 {
-			r = r.And("; the same applies to %v", status.Part{Text: units.Count(more, "more worker"), Page: "info/main/workers.html"})
+// pair compares each run of a prefix with the runs that started just before and after it on
+// other workers, so that changes of the task size over time cancel out. It also returns the
+// variance of the log durations, from successive runs on the same worker.
+func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
+	slices.SortFunc(runs, func(a, b sample) int { return cmp.Compare(a.start, b.start) })
+	for i, j := 1, len(runs)-2; j >= 0; i, j = i+1, j-1 {
+		if runs[i].before = i - 1; runs[i-1].Worker == runs[i].Worker {
+			runs[i].before = runs[i-1].before
 		}
-		reasons = append(reasons, r)
+		if runs[j].after = j + 1; runs[j+1].Worker == runs[j].Worker {
+			runs[j].after = runs[j+1].after
+		}
 	}
-	return reasons
+	pairings, previous := map[string]*pairing{}, map[*history.Worker]float64{}
+	squares, differences := 0.5, 1.0 // a prior, since few runs underestimate the variance
+	for i := range runs {
+		r := &runs[i]
+		if log, ok := previous[r.Worker]; ok {
+			squares, differences = squares+(r.log-log)*(r.log-log)/2, differences+1
+		}
+		previous[r.Worker] = r.log
+		peers := slices.DeleteFunc([]int{r.before, r.after}, func(j int) bool {
+			return j < 0 || max(r.start, runs[j].start)-min(r.End, runs[j].End) > maxGapSeconds
+		})
+		for _, j := range peers {
+			p, weight := pairings[r.Worker.Address], 1/float64(len(peers))
+			if p == nil {
+				p = &pairing{lastPeer: -1}
+				pairings[r.Worker.Address] = p
+			}
+			p.runs += weight
+			if j > p.lastPeer {
+				p.peers, p.lastPeer = p.peers+1, j
+			}
+			if r.log > runs[j].log {
+				p.longer += weight
+			}
+			for side, s := range [...]*sample{r, &runs[j]} {
+				p.logs[side] += weight * s.log
+				p.bytes[side] += weight * float64(s.Bytes)
+				p.threads[side] += weight * float64(s.Worker.Threads)
+			}
+		}
+	}
+	return pairings, squares / differences
+}
+
+// outliers returns the connected workers whose runs take significantly longer, slowest first.
+func (f *facts) outliers(sums map[string]*comparison) []state.WorkerInfo {
+	var all []float64
+	for _, c := range sums {
+		all = append(all, c.slowdown())
+	}
+	slices.Sort(all)
+	slow := slices.DeleteFunc(slices.Clone(f.workers), func(w state.WorkerInfo) bool {
+		c := sums[w.Address] // the median keeps one fast worker from making all others slow
+		return c == nil || !c.significant() || c.slowdown() < minSlowdown*all[(len(all)-1)/2]
+	})
+	slices.SortStableFunc(slow, func(a, b state.WorkerInfo) int {
+		return cmp.Compare(sums[b.Address].slowdown(), sums[a.Address].slowdown())
+	})
+	return slow
+}
+
+// slowWorkers reports the workers whose runs take longer, and fills in speeds.
+func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
+	var slow, uneven []status.Reason
+	for _, pinned := range []bool{false, true} {
+		sums := compareWorkers(f.timings, pinned)
+		for i := range f.workers {
+			if c := sums[f.workers[i].Address]; c != nil && !pinned {
+				speeds[f.workers[i].Name] = Speed{Slowdown: c.slowdown()}
+			}
+		}
+		outliers := f.outliers(sums)
+		for i := range outliers {
+			w, c := &outliers[i], sums[outliers[i].Address]
+			r := status.NewReason("slow-worker", f.problemWhileWorking(), "worker %v takes %v times as long as the others for the "+
+				"same task prefixes (%v: typically %v instead of %v)", status.WorkerPart(w.Name, w.Address), fmt.Sprintf("%.1f", c.slowdown()),
+				kindPart(c.kind), digits.Seconds(c.worst.seconds(0)), digits.Seconds(c.worst.seconds(1)))
+			if why := f.whyUneven(w, c, pinned); why != "" {
+				r.Code, r.Level = "uneven-tasks", status.Note
+				uneven = append(uneven, r.And(", probably because %v", why))
+				continue
+			}
+			why, advice := f.whySlow(w)
+			slow, speeds[w.Name] = append(slow, r.And("%v", why).WithAdvice(advice)), Speed{c.slowdown(), true}
+		}
+	}
+	if more := len(slow) - maxOfOneSort; more > 0 {
+		slow = slow[:maxOfOneSort]
+		slow[maxOfOneSort-1] = slow[maxOfOneSort-1].And("; also slow: %v", status.Part{Text: units.Count(more, "more worker"), Page: "info/main/workers.html"})
+	}
+	return append(slow, uneven[:min(len(uneven), maxOfOneSort)]...)
+}
+
+// whyUneven returns an explanation for a worker's longer runs that is no fault of the worker, if there is one.
+func (f *facts) whyUneven(w *state.WorkerInfo, c *comparison, pinned bool) string {
+	p := c.worst
+	size, threads := p.bytes[0]/max(p.bytes[1], 1), p.threads[0]/p.threads[1]
+	own, others, known := f.coresPerTask(w.Name)
+	switch {
+	case p.bytes[0] > 10_000*p.runs && size > max(minSlowdown, c.slowdown()/2):
+		return fmt.Sprintf("its tasks are larger, producing results %.1f times the size", size)
+	case pinned:
+		return "the tasks that are pinned to it do more work"
+	case c.slowdown() < minSlowdown*threads && known && others >= busyCores && own < others*minSlowdown/c.slowdown():
+		return fmt.Sprintf("its %d threads compete for CPU cores or the GIL", w.NThreads)
+	}
+	return ""
 }
 
 // busyCores is the CPU time per second at which a task counts as computing rather than waiting.
@@ -135,23 +224,22 @@ const busyCores = 0.3
 
 // whySlow returns the likely cause of a worker's slowness, as a sentence suffix, and
 // advice for fixing it.
-func (f *facts) whySlow(w *state.WorkerInfo, s Speed) (why, advice string) {
+func (f *facts) whySlow(w *state.WorkerInfo) (why, advice string) {
 	retire := "Run `gdask retire " + w.Name + "` to move its work to the other workers."
 	own, others, known := f.coresPerTask(w.Name)
 	switch {
-	case s.bytes > minSlowdown && s.bytes > s.Slowdown/2:
-		return fmt.Sprintf(": its tasks are larger, producing results %.1f times the size", s.bytes), "Partition the data more evenly."
-	case w.Status == "paused" || w.MemoryLimit > 0 && float64(w.Memory.Process) > highMemory*float64(w.MemoryLimit):
-		return fmt.Sprintf(": it is low on memory, using %s of %s", units.FormatBytes(w.Memory.Process), units.FormatBytes(w.MemoryLimit)), "Give it more memory."
+	case w.MemoryLimit > 0 && float64(w.Memory.Process) > highMemory*float64(w.MemoryLimit):
+		return fmt.Sprintf(", probably because it is low on memory, using %s of %s", digits.Bytes(w.Memory.Process), digits.Bytes(w.MemoryLimit)),
+			"Give it more memory."
 	case !known:
 		return "", "Compare its profile with another worker's. " + retire
-	case others >= busyCores && own < others/minSlowdown:
+	case others >= busyCores && own < min(others, 1)/minSlowdown:
 		return fmt.Sprintf(": its tasks get %s of a CPU core each, compared with %s on other workers", percent(own, 1), percent(others, 1)),
 			"Check whether other processes are using its machine or its tasks are blocked. " + retire
 	case own >= busyCores:
-		return fmt.Sprintf(": its tasks use %s of a CPU core each, so either its CPU is slower or its tasks do more work", percent(own, 1)), retire
+		return ": its tasks keep the CPU busy, so probably its CPU is slower or its tasks do more work", retire
 	}
-	return fmt.Sprintf(": its tasks use only %s of a CPU core each, so they are mostly waiting", percent(own, 1)),
+	return fmt.Sprintf(": its tasks use only %s of a CPU core each, so they are probably waiting", percent(own, 1)),
 		"Check its machine's disk and network; its profile shows where tasks are blocked. " + retire
 }
 

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -20,80 +22,78 @@ const (
 	// A condition that accounts for half of the last few seconds is reported even if it
 	// is a small part of the whole.
 	lastSeconds, minLastIdle = 15, 0.5
-	// submitSeconds is the longest gap between graphs for which a client still counts as
-	// submitting.
-	submitSeconds = 3
+	// A trickle is at least minSubmissions seconds with small graphs, at most submitSeconds apart.
+	minSubmissions, submitSeconds = 5, 3
 	// shortTask is the mean task duration below which scheduling overhead can matter.
 	shortTask = 0.01
 )
 
-// threadTime is the total thread time over a range of steps, in seconds.
+// threadTime is the total thread time over a range of steps, in seconds. Pauses, in which
+// nothing was asked of the cluster, count only toward span.
 type threadTime struct {
-	length, all             float64
-	compute, transfer, disk float64
+	span, length, all                 float64
+	compute, reserved, transfer, disk float64
 	// Idle time by cause. overhead is the idle time of threads that had a task assigned.
-	client, fewTasks, notForAll, overhead float64
-	runs, submitted                       int64
-	submissions                           int // steps in which a graph was submitted
-	computeOf, transferOf                 map[string]float64
-	// Idle time, wall time and compute time while there were too few tasks, keyed by the
-	// dominant task prefix.
-	idleBeside, aloneFor, aloneCompute map[string]float64
+	client, reading, fewTasks, notForAll, overhead float64
+	runs                                           int64
+	submitted, submitting                          float64 // tasks and wall time of trickles
+	kinds                                          map[string]history.KindTime
+	// Idle time while there were too few tasks, and the number of tasks weighted by that
+	// time, keyed by the dominant task prefix.
+	idleBeside, tasksBeside map[string]float64
 }
 
 func sumSteps(steps []history.Step) *threadTime {
-	t := &threadTime{
-		computeOf: map[string]float64{}, transferOf: map[string]float64{},
-		idleBeside: map[string]float64{}, aloneFor: map[string]float64{}, aloneCompute: map[string]float64{},
-	}
-	first, last := submissionSpan(steps)
-	for i := range steps {
-		s := &steps[i]
-		t.addTotals(s)
-		t.attributeIdle(s, first <= i && i <= last, stillSubmits(steps, i))
+	t := &threadTime{kinds: map[string]history.KindTime{}, idleBeside: map[string]float64{}, tasksBeside: map[string]float64{}}
+	for i, trickle := range trickles(steps) {
+		t.add(&steps[i], trickle)
 	}
 	return t
 }
 
-func (t *threadTime) addTotals(s *history.Step) {
+func (t *threadTime) add(s *history.Step, trickle bool) {
 	compute, transfer, disk, idle := s.Time()
-	t.length += s.Length()
-	t.all += compute + transfer + disk + idle
+	free := fraction(idle, s.Sum()) // sampling misses short tasks
+	few, pause := free*(s.AllRun+s.Waiting), free*(s.NoTasks+s.Recovery)
+	if trickle {
+		t.client += few + free*s.NoTasks
+		t.submitted += float64(s.Submitted)
+		t.submitting += s.Length()
+		pause = free * s.Recovery
+	} else if most := dominantPrefix(s); most.Compute > 0 && few > 0 {
+		t.fewTasks += few
+		t.idleBeside[most.Kind] += few
+		t.tasksBeside[most.Kind] += few * (s.Threads - s.Sum() - s.Reserved) / s.Busy
+	}
+	t.span += s.Length()
+	t.length += s.Length() * fraction(s.Threads-pause, s.Threads)
+	t.all += compute + s.Reserved + transfer + disk + idle - pause
 	t.compute += compute
+	t.reserved += s.Reserved
 	t.transfer += transfer
 	t.disk += disk
+	t.reading += free * s.Reading
+	t.notForAll += free * s.NotForAll
+	t.overhead += idle - s.Sum() // signed, so that sampling errors cancel out
 	t.runs += s.Runs
-	t.submitted += s.Submitted
-	if s.Graphs > 0 {
-		t.submissions++
-	}
 	for _, k := range s.Kinds {
-		t.computeOf[k.Kind] += k.Compute
-		t.transferOf[k.Kind] += k.Transfer
+		sum := t.kinds[k.Kind]
+		sum.Compute, sum.Transfer, sum.Runs, sum.RunSeconds = sum.Compute+k.Compute, sum.Transfer+k.Transfer, sum.Runs+k.Runs, sum.RunSeconds+k.RunSeconds
+		t.kinds[k.Kind] = sum
 	}
 }
 
-// attributeIdle divides the idle time of a step among its causes. betweenGraphs is true
-// from the first submission to the last, and submitting while submissions are frequent.
-func (t *threadTime) attributeIdle(s *history.Step, betweenGraphs, submitting bool) {
-	compute, _, _, idle := s.Time()
-	free := min(idle/max(s.Sum(), 1e-9), 1) // sampling misses short tasks
-	t.notForAll += free * s.NotForAll
-	t.overhead += idle - free*s.Sum()
-	if betweenGraphs {
-		t.client += free * s.NoTasks
+// most returns the task prefix with the largest amount, or nothing if all amounts are 0.
+func (t *threadTime) most(amount func(history.KindTime) float64) (kind string, k history.KindTime, total float64) {
+	amounts := map[string]float64{}
+	for name, k := range t.kinds {
+		total += amount(k)
+		if name != history.Others {
+			amounts[name] = amount(k)
+		}
 	}
-	few := free * (s.AllRun + s.Waiting)
-	if submitting {
-		t.client += few
-		return
-	}
-	if most := dominantPrefix(s); most.Compute > 0 && few > 0 {
-		t.fewTasks += few
-		t.idleBeside[most.Kind] += few
-		t.aloneFor[most.Kind] += s.Length()
-		t.aloneCompute[most.Kind] += compute
-	}
+	kind, _ = largest(amounts)
+	return kind, t.kinds[kind], total
 }
 
 // dominantPrefix returns the task prefix with the most compute time in s.
@@ -106,49 +106,75 @@ func dominantPrefix(s *history.Step) (most history.KindTime) {
 	return most
 }
 
-// submissionSpan returns the indexes of the first and last steps in which a graph was
-// submitted. Both are -1 if there is none.
-func submissionSpan(steps []history.Step) (first, last int) {
-	last = len(steps) - 1
-	for last >= 0 && !hasGraphs(steps[last]) {
-		last--
+// trickles reports for each step whether clients kept submitting too little to occupy the threads.
+func trickles(steps []history.Step) []bool {
+	in := make([]bool, len(steps))
+	first, last, count := 0, 0, 0
+	for i := range steps {
+		s := &steps[i]
+		threads := max(s.Threads/s.Length(), 2)
+		// Many small graphs are a burst, such as a loop in a notebook cell, unless they keep coming.
+		steady := i > 0 && i+1 < len(steps) && steps[i-1].Graphs > 0 && steps[i+1].Graphs > 0
+		small := float64(s.Submitted) < threads || steady && float64(s.Submitted) < threads*float64(s.Graphs)
+		if !small || float64(s.Graphs*submitSeconds) < s.Length() {
+			continue
+		}
+		if count == 0 || s.Start-steps[last].End >= submitSeconds {
+			first, count = i, 0
+		}
+		last, count = i, count+1
+		for ; count >= minSubmissions && first <= i; first++ {
+			in[first] = true
+		}
 	}
-	return slices.IndexFunc(steps, hasGraphs), last
-}
-
-func hasGraphs(s history.Step) bool { return s.Graphs > 0 }
-
-// stillSubmits reports whether step i falls between two closely spaced graph submissions.
-func stillSubmits(steps []history.Step, i int) bool {
-	before, after := steps[max(i-submitSeconds+1, 0):i+1], steps[i+1:min(i+1+submitSeconds, len(steps))]
-	return slices.ContainsFunc(before, hasGraphs) && slices.ContainsFunc(after, hasGraphs)
+	return in
 }
 
 // threadTime reports where thread time is spent.
-func (f *facts) threadTime() (reasons []status.Reason) {
-	whole := sumSteps(f.steps)
-	if whole.all <= 0 {
-		return nil
+func (f *facts) threadTime(whole *threadTime) (reasons []status.Reason) {
+	recent := len(f.steps)
+	for recent > 0 && f.steps[recent-1].Start >= f.steps[len(f.steps)-1].End-lastSeconds {
+		recent--
 	}
-	last := sumSteps(f.steps[max(len(f.steps)-lastSeconds, 0):])
-	for _, explain := range []func(t *threadTime, least float64) []status.Reason{f.fewTasks, f.transfers, f.slowClient, f.restricted, f.betweenTasks} {
+	last := sumSteps(f.steps[recent:])
+	for _, explain := range []func(*threadTime, float64) []status.Reason{f.readGraphs, f.fewTasks, f.transfers, f.slowClient, f.restricted, f.betweenTasks} {
 		if whole.length < minSeconds {
 			break
 		}
 		found := explain(whole, minIdle)
-		if found == nil && f.goesOn && last.all > 0 {
+		if found == nil && f.goesOn && last.length >= minSeconds {
 			found = explain(last, minLastIdle)
 		}
 		reasons = append(reasons, found...)
 	}
-	return slices.Concat(reasons, f.mostTime(whole), f.allBusy(last))
+	return slices.Concat(reasons, f.readingNow(), f.mostTime(whole), f.allBusy(last))
+}
+
+func (f *facts) readGraphs(t *threadTime, least float64) []status.Reason {
+	if t.reading < least*t.all || t.reading/t.all*t.length < minSeconds { // starting Python alone takes a second or two
+		return nil
+	}
+	return []status.Reason{f.share("graph-reading", t, t.reading).And(" is idle while the scheduler reads and builds graphs from Python clients").
+		WithAdvice("Use fewer, larger partitions, and load data inside tasks instead of embedding it in the graph.")}
+}
+
+func (f *facts) readingNow() []status.Reason {
+	starts := f.m.History().Reading()
+	if len(starts) == 0 || f.now.Sub(starts[0]) < time.Second {
+		return nil
+	}
+	return []status.Reason{status.NewReason("reading-now", status.Note, "the scheduler is reading and building %v, for %v so far",
+		units.Count(len(starts), "graph"), units.FormatDuration(f.now.Sub(starts[0]).Truncate(time.Second)))}
 }
 
 // share starts a sentence about a fraction of thread time.
 func (f *facts) share(code string, t *threadTime, part float64) status.Reason {
 	r := status.NewReason(code, status.Slow, "%v of thread time", percent(part, t.all))
 	if f.goesOn {
-		r = r.And(" in the last %v", units.FormatSeconds(t.length))
+		r = r.And(" in the last %v", digits.Seconds(t.span))
+	}
+	if t.length < 0.9*t.span {
+		r = r.And(" (excluding pauses)")
 	}
 	return r
 }
@@ -157,24 +183,27 @@ func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
 	if t.fewTasks < least*t.all {
 		return nil
 	}
-	kind, _ := largest(t.idleBeside)
-	threads := t.all / t.length
-	assigned := threads - t.idleBeside[kind]/t.aloneFor[kind]
+	kind, idle := largest(t.idleBeside)
+	threads, assigned := t.all/t.length, t.tasksBeside[kind]/idle
 	if limit := f.m.BatchLimit(kind); limit > 0 && float64(limit) < threads && assigned > 0.75*float64(limit) {
-		r := f.share("batch-limit", t, t.fewTasks).And(" is idle because --limit lets %v run only %v at a time", kindPart(kind), units.Count(limit, "task"))
+		r := f.share("batch-limit", t, idle).And(" is idle because --limit lets %v run only %v at a time", kindPart(kind), units.Count(limit, "task"))
 		r.Level = status.Note // the user asked for it
 		return []status.Reason{r}
 	}
-	r := f.share("few-tasks", t, t.fewTasks)
-	if n := math.Round(t.aloneCompute[kind] / t.aloneFor[kind]); n <= 1 {
-		r = r.And(" is idle because a single %v task is running alone", kindPart(kind))
-	} else {
-		r = r.And(" is idle because only %v tasks run at a time, mostly %v", n, kindPart(kind))
+	var r status.Reason
+	switch n := math.Round(assigned); {
+	case idle < least*t.all:
+		r = f.share("few-tasks", t, t.fewTasks).And(" is idle because too few tasks are ready to run, %v of it while %v runs",
+			percent(idle, t.fewTasks), kindPart(kind))
+	case n <= 1:
+		r = f.share("few-tasks", t, idle).And(" is idle because a single %v task is running alone", kindPart(kind))
+	default:
+		r = f.share("few-tasks", t, idle).And(" is idle because only about %v tasks run at a time, mostly %v", n, kindPart(kind))
 	}
 	if running := f.m.Running(f.now); f.goesOn && len(running) > 0 && running[0].Kind == kind && running[0].Seconds >= minSeconds {
 		longest := running[0]
 		r = r.And("; %v has been running for %v on worker %v", status.Part{Text: longest.Key.Short(), Page: TaskPage(longest.Key.Short())},
-			units.FormatSeconds(longest.Seconds), status.WorkerPart(longest.Worker, longest.Address))
+			digits.Seconds(longest.Seconds), status.WorkerPart(longest.Worker, longest.Address))
 	}
 	return []status.Reason{r.WithAdvice("Split this work into more tasks, or use fewer workers.")}
 }
@@ -184,30 +213,25 @@ func (f *facts) transfers(t *threadTime, least float64) []status.Reason {
 		return nil
 	}
 	r := f.share("transfers", t, t.transfer).And(" is spent waiting for transfers between workers")
-	if kind, seconds := largest(t.transferOf); kind != history.Others {
-		all := 0.0
-		for _, s := range t.transferOf {
-			all += s
-		}
-		r = r.And(", %v of it for %v results", percent(seconds, all), kindPart(kind))
+	if kind, k, all := t.most(func(k history.KindTime) float64 { return k.Transfer }); kind != "" {
+		r = r.And(", probably %v of it for %v results", percent(k.Transfer, all), kindPart(kind))
 		if runs := f.m.History().Totals()[kind]; runs.Count > runs.Failed {
-			r = r.And(" (%v each)", units.FormatBytes(runs.Bytes/(runs.Count-runs.Failed)))
+			r = r.And(" (%v on average)", digits.Bytes(runs.Bytes/(runs.Count-runs.Failed)))
 		}
 	}
 	return []status.Reason{r.WithAdvice("Make these results smaller, merge the tasks with their dependents, or use fewer workers with more threads.")}
 }
 
 func (f *facts) slowClient(t *threadTime, least float64) []status.Reason {
-	const minSubmissions = 3
-	if t.client < least*t.all || t.submissions < minSubmissions {
+	if t.client < least*t.all {
 		return nil
 	}
-	rate := fmt.Sprintf("%.0f", float64(t.submitted)/t.length)
-	if t.submitted < int64(10*t.length) {
-		rate = fmt.Sprintf("%.2g", float64(t.submitted)/t.length)
+	rate := fmt.Sprintf("%.0f", t.submitted/t.submitting)
+	if t.submitted < 10*t.submitting {
+		rate = fmt.Sprintf("%.2g", t.submitted/t.submitting)
 	}
 	return []status.Reason{f.share("slow-client", t, t.client).
-		And(" is idle because the client is submitting slowly, at %v per second",
+		And(" is idle, probably because the client is submitting slowly, at %v per second",
 			status.Part{Text: rate + " tasks", Page: "tasks"}).
 		WithAdvice("Submit many tasks before waiting for a result, for example with map, and load data inside tasks.")}
 }
@@ -230,41 +254,29 @@ func (f *facts) restricted(t *threadTime, least float64) []status.Reason {
 func (f *facts) betweenTasks(t *threadTime, least float64) []status.Reason {
 	// With few runs, the time may belong to tasks or transfers that have not been reported yet.
 	const minRuns, minRunsOfThread = 100, 10
-	if t.overhead < least*t.all || t.runs < minRuns || float64(t.runs) < minRunsOfThread*t.all/t.length {
+	if t.overhead < max(least, 1/t.length)*t.all || t.runs < minRuns || float64(t.runs) < minRunsOfThread*t.all/t.length {
 		return nil
 	}
-	counts := map[string]int64{}
-	for i := range f.cells {
-		counts[f.cells[i].Kind] += f.cells[i].Count
+	kind, k, _ := t.most(func(k history.KindTime) float64 { return float64(k.Runs) })
+	if k.RunSeconds < shortTask*float64(k.Runs) && t.compute < shortTask*float64(t.runs) {
+		return []status.Reason{f.share("short-tasks", t, t.overhead).And(" is lost between tasks, probably because %v tasks take only %v on average",
+			kindPart(kind), digits.Seconds(k.RunSeconds/float64(k.Runs))).WithAdvice("Use fewer, longer tasks.")}
 	}
-	kind, _ := largest(counts)
-	if runs := f.runsOf(kind); runs.MeanSeconds() < shortTask && t.compute < shortTask*float64(t.runs) {
-		return []status.Reason{f.share("short-tasks", t, t.overhead).And(" is scheduling overhead because %v tasks take only %v on average",
-			kindPart(kind), units.FormatSeconds(runs.MeanSeconds())).WithAdvice("Use fewer, longer tasks.")}
-	}
-	return []status.Reason{f.share("slow-starts", t, t.overhead).And(" is lost between tasks: each takes %v to start after "+
-		"being assigned to a thread",
-		units.FormatSeconds(t.overhead/float64(t.runs))).WithAdvice("Check for large arguments, overloaded machines or a slow " +
-		"connection to the scheduler.")}
-}
-
-func (f *facts) runsOf(kind string) (runs status.Runs) {
-	for i := range f.cells {
-		if f.cells[i].Kind == kind {
-			runs.Add(&f.cells[i].Runs)
-		}
-	}
-	return runs
+	return []status.Reason{f.share("slow-starts", t, t.overhead).And(" is lost between tasks, %v per task on average",
+		digits.Seconds(t.overhead/float64(t.runs))).WithAdvice("Check for large arguments, overloaded machines or a slow connection to the scheduler.")}
 }
 
 func (f *facts) mostTime(t *threadTime) []status.Reason {
-	kind, seconds := largest(t.computeOf)
-	if seconds <= 0 {
+	kind, k, _ := t.most(func(k history.KindTime) float64 { return k.Compute })
+	if kind == "" {
 		return nil
 	}
-	r := status.NewReason("most-time", status.Note, "%v tasks take the most time: %v of all compute time", kindPart(kind), percent(seconds, t.compute))
-	if runs := f.runsOf(kind); runs.Count > 0 {
-		r = r.And(", over %v averaging %v", units.Count(int(runs.Count), "run"), units.FormatSeconds(runs.MeanSeconds()))
+	r := status.NewReason("most-time", status.Note, "%v tasks take the most time: %v of all compute time", kindPart(kind), percent(k.Compute, t.compute))
+	if f.lately != "" { // a report states its own period
+		r = r.And(" in the last %v of work", digits.Seconds(t.span))
+	}
+	if k.Runs > 0 {
+		r = r.And(", over %v averaging %v", units.Count(int(k.Runs), "run"), digits.Seconds(k.RunSeconds/float64(k.Runs)))
 	}
 	return []status.Reason{r}
 }
@@ -274,9 +286,11 @@ func (f *facts) allBusy(t *threadTime) []status.Reason {
 	if queued > 0 {
 		queued += f.m.Backlog()
 	}
-	if queued == 0 || t.length < minSeconds || t.compute < (1-maxIdle)*t.all {
+	busy := t.compute + t.reserved
+	if queued == 0 || t.length < minSeconds || t.length < 0.9*t.span || busy < (1-maxIdle)*t.all {
 		return nil
 	}
-	return []status.Reason{status.NewReason("all-busy", status.Note, "threads are computing %v of the time, with %v for a free thread", percent(t.compute, t.all),
+	return []status.Reason{status.NewReason("all-busy", status.Note, "threads were computing for %v of the last %v, with %v for a free thread",
+		percent(busy, t.all), digits.Seconds(t.span),
 		status.Part{Text: units.Count(queued, "task") + " waiting", Page: TasksPage(state.TaskFilter{State: "queued"})}).WithAdvice("Add workers to finish sooner.")}
 }

@@ -229,9 +229,13 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	l := r.l
 	tasks, stimulus := m.Tasks, ""
 	if len(tasks) == 0 && !m.ExprSer.IsNil() {
+		start := time.Now()
+		r.apply(state.ReadingGraph{Start: start})
 		r.push() // reading the graph can be slow, so apply earlier messages first
 		var err error
-		if tasks, err = r.readGraph(m); err != nil {
+		tasks, err = r.readGraph(m)
+		r.apply(state.ReadingGraph{Start: start, Done: true})
+		if err != nil {
 			r.failGraph(m.Keys, err)
 			return
 		}

@@ -17,6 +17,8 @@ type clientIndex struct {
 
 // client is the scheduler's record of a client and the results it wants.
 type client struct {
+	submitted bool // it has sent a graph
+
 	id          string
 	wantsWhat   []*task
 	connectedAt time.Time

@@ -71,6 +71,7 @@ func (m *Machine) recoverFailures(tasks []*task, hadHistory bool) {
 // addRun records a task run reported by a worker. cause is nil if the run succeeded.
 func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int64, cause *failure.Cause) {
 	r := history.Run{Key: t.key, Kind: t.prefix.name, Phases: phases, Bytes: clampBytes(nbytes), Failed: cause != nil}
+	r.Pinned = t.restrictions != nil && len(t.restrictions.workers) > 0
 	if t.prefix.runs++; r.Failed {
 		t.prefix.failedRuns++
 	}
@@ -202,6 +203,7 @@ func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool)
 func (m *Machine) sampleLoad() {
 	counts := &m.tasks.counts
 	l := history.Load{Threads: m.workers.threads, Running: counts[Processing], Ready: counts[Queued], Waiting: counts[Waiting]}
+	l.Recovering = m.CountRecovering() > 0
 	if l.Running == 0 { // otherwise an unrunnable task would mask why the others are slow
 		l.Ready += counts[NoWorker]
 	}
@@ -210,6 +212,7 @@ func (m *Machine) sampleLoad() {
 		if !w.running() {
 			used = min(used, len(w.executing))
 		}
+		l.Reserved += float64(used) * min(float64(w.extraSlots)/float64(max(w.usedSlots(), 1)), 1)
 		l.Free += w.nthreads - used
 		l.Ready += w.usedSlots() - used
 	}
@@ -377,6 +380,14 @@ type Changed struct {
 func (e Changed) apply(m *Machine) {
 	m.records.history.AddEvent(status.Event{Time: m.event.now, Type: e.Type, By: cmp.Or(e.By, "unknown"), Text: e.Text})
 }
+
+// ReadingGraph reports that the graph reader started on a graph or, with the same Start, is done with it.
+type ReadingGraph struct {
+	Start time.Time
+	Done  bool
+}
+
+func (e ReadingGraph) apply(m *Machine) { m.records.history.SetReading(m.event.now, e.Start, e.Done) }
 
 // ReportBegins marks the start of a report, separating earlier runs from the runs that
 // the report covers.

@@ -38,7 +38,12 @@ func (e UpdateGraph) apply(m *Machine) {
 	m.markCycles(created)
 	m.placement.joinRivals(s)
 	m.chooseLane(s, parent, created, e.Keys)
-	m.records.history.AddGraph(m.event.now, len(created))
+	if c.submitted && parent == nil {
+		m.records.history.AddGraph(m.event.now, len(created))
+	} else {
+		m.records.history.AddWork(m.event.now)
+	}
+	c.submitted = true
 	m.traceGraph(c, created, e.Keys)
 	unfinished := m.wantKeys(c, e.Keys, created)
 	for _, t := range slices.Backward(created) {

@@ -51,6 +51,7 @@ type Run struct {
 	Phases []wire.StartStop
 	Bytes  int64
 	Failed bool
+	Pinned bool // the task is restricted to certain workers
 	// Fetched is the task prefix of the inputs fetched from other workers, if any.
 	Fetched string
 }

@@ -3,7 +3,6 @@ package history
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -21,18 +20,12 @@ const (
 	maxCells = 50_000
 	// maxOpenCells is the number of cells at which a minute is closed early.
 	maxOpenCells = 10_000
-	// shortestSeconds is the duration below which differences between runs are noise.
-	shortestSeconds = 1e-3
 )
 
 // Cell aggregates the runs of one task prefix on one worker.
 type Cell struct {
 	Kind, Worker string
 	status.Runs
-	// Logs is the sum of the log durations of successful runs, and Squares is the sum of
-	// their squares. They help distinguish a slow worker from one that happened to get a
-	// few long tasks. Durations are in milliseconds, with a minimum of 1.
-	Logs, Squares float64
 }
 
 type cellKey struct{ kind, worker string }
@@ -51,13 +44,8 @@ func (c *cell) add(r *Run, p *phases) {
 	c.TransferSeconds += p.transfer.seconds
 	c.DiskSeconds += p.disk.seconds
 	c.Bytes += r.Bytes
-	switch {
-	case r.Failed:
+	if r.Failed {
 		c.Failed++
-	case d > shortestSeconds:
-		x := math.Log(d / shortestSeconds)
-		c.Logs += x
-		c.Squares += x * x
 	}
 }
 
@@ -250,8 +238,6 @@ func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) 
 				continue
 			}
 			cells[i].Add(&c.Runs)
-			cells[i].Logs += c.Logs
-			cells[i].Squares += c.Squares
 		}
 	}
 	return cells, cpu

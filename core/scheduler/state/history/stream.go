@@ -24,12 +24,13 @@ type StreamRun struct {
 }
 
 type streamRun struct {
-	key     []byte // copied, since the key would keep its whole graph message alive
-	kind    string
-	worker  *Worker
-	phases  phases
-	arrived float64
-	failed  bool
+	key            []byte // copied, since the key would keep its whole graph message alive
+	kind           string
+	worker         *Worker
+	phases         phases
+	arrived        float64
+	bytes          int64
+	failed, pinned bool
 }
 
 func (s *streamRun) set(w *Worker, r *Run, now float64) {
@@ -37,6 +38,7 @@ func (s *streamRun) set(w *Worker, r *Run, now float64) {
 		s.key = append(s.key, r.Key...)
 	}
 	s.kind, s.worker, s.phases, s.arrived, s.failed = r.Kind, w, phases{}, now, r.Failed
+	s.bytes, s.pinned = r.Bytes, r.Pinned
 	s.phases.read(r.Phases)
 }
 
@@ -70,6 +72,27 @@ func NewStreamRun(at time.Time, w *Worker, r *Run) StreamRun {
 	var s streamRun
 	s.set(w, r, seconds(at))
 	return s.describe()
+}
+
+// Timing describes a successful run, on the scheduler's clock.
+type Timing struct {
+	Kind         string
+	Worker       *Worker
+	End, Seconds float64
+	Bytes        int64
+	Pinned       bool
+}
+
+// Timings returns the retained successful runs that finished since the given time, oldest first.
+func (h *History) Timings(since time.Time) []Timing {
+	kept, from := h.stream.Since(0), seconds(since)
+	timings := make([]Timing, 0, len(kept))
+	for i := range kept {
+		if s := &kept[i]; !s.failed && s.arrived >= from {
+			timings = append(timings, Timing{s.kind, s.worker, s.arrived, s.phases.compute.seconds, s.bytes, s.pinned})
+		}
+	}
+	return timings
 }
 
 // Stream returns up to limit of the most recent runs after the first n, oldest first,

@@ -23,9 +23,10 @@ type Step struct {
 	Threads    float64 // total available thread time
 	Kinds      []KindTime
 	Disk       float64
-	Runs       int64 // number of completed runs
-	Graphs     int64 // number of graphs submitted
-	Submitted  int64 // number of tasks in those graphs
+	Reserved   float64 // time of the additional threads that multithreaded tasks hold
+	Runs       int64   // number of completed runs
+	Graphs     int64   // number of graphs that followed an earlier one of the same client
+	Submitted  int64   // number of tasks in those graphs
 	// Busy is the wall-clock time, in seconds, during which there were unfinished tasks.
 	Busy float64
 	// Idle thread time, by reason.
@@ -38,16 +39,23 @@ type Free struct {
 	AllRun    float64 // all unfinished tasks were running
 	Waiting   float64 // the remaining tasks were waiting for running tasks
 	NotForAll float64 // tasks were ready but needed resources or other workers, or the worker was paused
+	Reading   float64 // the scheduler was reading a graph
+	Recovery  float64 // a restarted scheduler was waiting for its workers
 }
 
 // Sum returns the total idle time.
-func (f *Free) Sum() float64 { return f.NoTasks + f.AllRun + f.Waiting + f.NotForAll }
+func (f *Free) Sum() float64 {
+	return f.NoTasks + f.AllRun + f.Waiting + f.NotForAll + f.Reading + f.Recovery
+}
 
 // KindTime is the time spent on one task prefix.
 type KindTime struct {
 	Kind     string
 	Compute  float64
 	Transfer float64 // thread time of workers while they fetched the prefix's results
+	// Runs counts the runs that finished in the step, and RunSeconds is their whole duration.
+	Runs       int64
+	RunSeconds float64
 }
 
 // Length returns the wall-clock duration of the step in seconds.
@@ -71,13 +79,14 @@ func (s *Step) Of(kind string) *KindTime {
 }
 
 // Time breaks down the step's thread time. Transfers do not occupy a thread, so they
-// count only to the extent that threads had a task assigned but not running.
+// count only to the extent that threads had a task assigned but not running. Reserved
+// time is in none of the results.
 func (s *Step) Time() (compute, transfer, disk, idle float64) {
 	for i := range s.Kinds {
 		compute += s.Kinds[i].Compute
 		transfer += s.Kinds[i].Transfer
 	}
-	rest := max(s.Threads-compute, 0)
+	rest := max(s.Threads-compute-s.Reserved, 0)
 	disk = min(s.Disk, rest)
 	transfer = min(transfer, max(rest-disk-s.Free.Sum(), 0))
 	return compute, transfer, disk, rest - disk - transfer
@@ -96,18 +105,24 @@ func (s *Step) join(next *Step) {
 	s.AllRun += next.AllRun
 	s.Waiting += next.Waiting
 	s.NotForAll += next.NotForAll
+	s.Reading += next.Reading
+	s.Recovery += next.Recovery
+	s.Reserved += next.Reserved
 	for _, k := range next.Kinds {
 		sum := s.Of(k.Kind)
 		sum.Compute += k.Compute
 		sum.Transfer += k.Transfer
+		sum.Runs += k.Runs
+		sum.RunSeconds += k.RunSeconds
 	}
 }
 
 // timeline is a contiguous sequence of steps, starting at the first task.
 type timeline struct {
 	steps   []Step
-	sampled float64 // time of the last sample
-	resumed bool    // runs may have started under an earlier scheduler
+	sampled float64     // time of the last sample
+	resumed bool        // runs may have started under an earlier scheduler
+	reading []time.Time // start times of the graphs that are being read, oldest first
 }
 
 // includes reports whether the timeline already covers second. This includes times before
@@ -160,8 +175,11 @@ func Spread(steps []Step, start, length float64, add func(s *Step, seconds float
 func (t *timeline) addRun(r *Run, run *streamRun) {
 	last := &t.steps[len(t.steps)-1]
 	last.Runs++
+	k := last.Of(r.Kind)
+	k.Runs++
+	k.RunSeconds += run.phases.compute.seconds
 	if d := run.phases.compute.seconds; len(r.Phases) == 1 && d > 0 && run.arrived-d >= float64(last.Start) { // fast path for short tasks
-		last.Of(r.Kind).Compute += d
+		k.Compute += d
 		return
 	}
 	p, threads := run.phases, run.worker.Threads
@@ -185,10 +203,10 @@ func (h *History) Resume(now time.Time) {
 	h.timeline.resumed = true
 }
 
-// AddWork records that the scheduler itself added tasks.
+// AddWork records that tasks were added that say nothing about the pace of a client.
 func (h *History) AddWork(now time.Time) { h.advance(now) }
 
-// AddGraph records that a client submitted a graph with the given number of tasks.
+// AddGraph records that a client submitted a further graph with the given number of tasks.
 func (h *History) AddGraph(now time.Time, tasks int) {
 	h.advance(now)
 	s := &h.timeline.steps[len(h.timeline.steps)-1]
@@ -197,10 +215,25 @@ func (h *History) AddGraph(now time.Time, tasks int) {
 	h.changes++
 }
 
+// SetReading records that the scheduler began to read a graph at start, or is done with it.
+func (h *History) SetReading(now, start time.Time, done bool) {
+	h.advance(now)
+	if t := &h.timeline; !done {
+		t.reading = append(t.reading, start)
+	} else if i := slices.IndexFunc(t.reading, start.Equal); i >= 0 {
+		t.reading = slices.Delete(t.reading, i, i+1)
+	}
+}
+
+// Reading returns the start times of the graphs that are being read, oldest first.
+func (h *History) Reading() []time.Time { return h.timeline.reading }
+
 // Load is a snapshot of thread and task counts.
 type Load struct {
-	Threads, Free           int // all threads, and threads without a task
-	Running, Ready, Waiting int // tasks that are assigned, assignable, and waiting for dependencies
+	Threads, Free           int     // all threads, and threads without a task
+	Running, Ready, Waiting int     // tasks that are assigned, assignable, and waiting for dependencies
+	Reserved                float64 // additional threads that multithreaded tasks hold
+	Recovering              bool    // recovered tasks are waiting for workers to reconnect
 }
 
 // Sample records l as the load for the entire period since the previous sample.
@@ -212,13 +245,19 @@ func (h *History) Sample(now time.Time, l Load) {
 		return // the history starts with the first task
 	}
 	h.advance(now)
+	h.changes += uint64(len(t.reading)) // open pages show for how long
 	since = max(since, float64(t.steps[0].Start))
 	Spread(t.steps, since, t.sampled-since, func(s *Step, seconds float64) {
 		s.Threads += seconds * float64(l.Threads)
+		s.Reserved += seconds * l.Reserved
 		free := seconds * float64(l.Free)
 		switch {
+		case l.Recovering:
+			s.Recovery += free
 		case l.Ready > 0:
 			s.NotForAll += free
+		case len(t.reading) > 0:
+			s.Reading += free
 		case l.Waiting > 0:
 			s.Waiting += free
 		case l.Running > 0:
