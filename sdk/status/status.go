@@ -35,6 +35,8 @@ type Cluster struct {
 
 	Work     Work      `json:"work"`
 	Programs []Program `json:"programs"`
+	// ShareSeconds is the length of the period of work that Reasons and each prefix's Share describe.
+	ShareSeconds float64 `json:"share_seconds"`
 }
 
 // Journal is the state of the journal that lets a scheduler continue after a restart.
@@ -120,8 +122,8 @@ type Prefix struct {
 	Finished int64    `json:"finished"` // successful runs in the history
 	Progress Progress `json:"progress"` // its part of the current work
 	Runs     Runs     `json:"runs"`     // totals of the whole history
-	// Share is the prefix's fraction of compute time over the last 15 minutes of
-	// activity, from 0 to 1.
+	// Share is the prefix's fraction of compute time in the period of
+	// Cluster.ShareSeconds, from 0 to 1.
 	Share       float64  `json:"share"`
 	ResultBytes int64    `json:"result_bytes"` // size of the results currently held by workers
 	SecondsLeft *float64 `json:"seconds_left"` // upper bound, from Work.SecondsLeft; null if finished or unknown

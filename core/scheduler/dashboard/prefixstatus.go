@@ -16,10 +16,6 @@ import (
 // number of tasks.
 func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, threads, limit int) []status.Prefix {
 	_, seconds := history.ComputeByKind(steps)
-	all := 0.0
-	for _, s := range seconds {
-		all += s
-	}
 	totals := m.History().Totals()
 	top := slices.Clone(tasks.prefixes)
 	slices.SortStableFunc(top, func(a, b prefixStats) int {
@@ -29,7 +25,7 @@ func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, th
 	for i := range prefixes {
 		p := &top[i]
 		prefixes[i] = status.Prefix{
-			Name: p.name, Tasks: p.states, Finished: p.finished, Runs: totals[p.name], Share: seconds[p.name] / max(all, 1e-9),
+			Name: p.name, Tasks: p.states, Finished: p.finished, Runs: totals[p.name],
 			ResultBytes: p.bytes, Inputs: append([]string{}, p.inputs...), Colour: m.History().Colour(p.name),
 		}
 		prefixes[i].Progress = p.progress(threads)

@@ -77,9 +77,13 @@ func journalStatus(l *loop.Loop, now time.Time) *status.Journal {
 
 func setDiagnosis(s *status.Cluster, d diagnosis.Diagnosis) {
 	s.Reasons = append(append([]status.Reason{}, s.Problems()...), d.Reasons...)
+	s.ShareSeconds = d.Seconds
 	for i := range s.Workers {
 		w := &s.Workers[i]
 		w.Slowdown, w.Slow = d.Speeds[w.Name].Slowdown, d.Speeds[w.Name].Slow
+	}
+	for i := range s.Prefixes {
+		s.Prefixes[i].Share = d.Shares[s.Prefixes[i].Name]
 	}
 }
 

@@ -27,6 +27,8 @@ type threadChart struct {
 	Transfer []float64    `json:"transfer"`
 	Disk     []float64    `json:"disk"`
 	Idle     []float64    `json:"idle"`
+	Reading  []float64    `json:"reading"`  // the part of Idle in which the scheduler read graphs
+	Reserved []float64    `json:"reserved"` // additional threads of multithreaded tasks
 }
 
 type kindSeries struct {
@@ -50,7 +52,7 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 	for len(steps) > 1 && steps[len(steps)-1].End > now.Add(-lastSample).Unix() {
 		steps = steps[:len(steps)-1] // drop the incomplete step
 	}
-	c := threadChart{Step: 1, Kinds: []kindSeries{}, Transfer: []float64{}, Disk: []float64{}, Idle: []float64{}}
+	c := threadChart{Step: 1, Kinds: []kindSeries{}, Transfer: []float64{}, Disk: []float64{}, Idle: []float64{}, Reading: []float64{}, Reserved: []float64{}}
 	if len(steps) == 0 {
 		return c
 	}
@@ -59,6 +61,7 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 	c.Start = first - first%c.Step // keep period boundaries stable across snapshots
 	points := int((end-1-c.Start)/c.Step) + 1
 	c.Transfer, c.Disk, c.Idle = make([]float64, points), make([]float64, points), make([]float64, points)
+	c.Reading, c.Reserved = make([]float64, points), make([]float64, points)
 	series := c.addSeries(steps, prefixes, points)
 	for i := range steps {
 		s := &steps[i]
@@ -69,6 +72,8 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 			c.Transfer[p] += part * transfer
 			c.Disk[p] += part * disk
 			c.Idle[p] += part * idle
+			c.Reading[p] += part * min(s.Reading, idle)
+			c.Reserved[p] += part * s.Reserved
 			for _, k := range s.Kinds {
 				if k.Compute > 0 {
 					series[k.Kind][p] += part * k.Compute
@@ -103,7 +108,7 @@ func (c *threadChart) addSeries(steps []history.Step, prefixes []status.Prefix, 
 
 // round rounds all values to keep the JSON small.
 func (c *threadChart) round() {
-	all := [][]float64{c.Transfer, c.Disk, c.Idle}
+	all := [][]float64{c.Transfer, c.Disk, c.Idle, c.Reading, c.Reserved}
 	for _, k := range c.Kinds {
 		all = append(all, k.Threads)
 	}

@@ -48,7 +48,7 @@ const columns: Column<Prefix>[] = [
   { title: "Task prefix", value: (k) => k.name, cell: (k) => <KindName kind={k} /> },
   {
     title: "Compute share",
-    hint: "Share of total compute time during the period shown in the thread activity chart",
+    hint: "Share of compute time in the latest work, as in Bottlenecks",
     value: (k) => k.share,
     cell: (k) => (
       <span class="gauge">
@@ -87,8 +87,15 @@ const columns: Column<Prefix>[] = [
 
 const compactColumns = columns.filter((c) => !["Runs", "Longest", "Made"].includes(c.title));
 
+interface KindsProps {
+  kinds: Prefix[];
+  rows?: number;
+  /** The period of the compute shares. Reports omit it, since all their columns cover the report's period. */
+  shareSeconds?: number;
+}
+
 /** With `rows`, the table has fewer columns and starts with that many prefixes, those of the current work first. */
-export function Kinds({ kinds, rows }: { kinds: Prefix[]; rows?: number }): JSX.Element {
+export function Kinds({ kinds, rows, shareSeconds }: KindsProps): JSX.Element {
   const current = (k: Prefix): number => Math.min(k.progress.tasks, 1);
   const all = kinds
     .filter((k) => k.runs.count > 0 || current(k))
@@ -96,8 +103,11 @@ export function Kinds({ kinds, rows }: { kinds: Prefix[]; rows?: number }): JSX.
   const limit = rows ?? 12;
   const hidden = all.length > limit ? `; ${count(all.length - limit)} more below the first ${limit}` : "";
   const shown = rows ? compactColumns : columns;
+  const periods = shareSeconds
+    ? `of the current work; share of the last ${duration(shareSeconds)} of work; run statistics since startup`
+    : "by task prefix";
   return (
-    <Panel id="kinds" title="Progress" note={`of the current work; run statistics since startup${hidden}`}>
+    <Panel id="kinds" title="Progress" note={periods + hidden}>
       {all.length ? (
         <Table name="task prefixes" columns={shown} rows={all} id={(k) => k.name} limit={limit} />
       ) : (

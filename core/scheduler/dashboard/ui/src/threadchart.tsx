@@ -6,6 +6,7 @@ import { cssColour, kindColour, paintsFor, Swatch, useAppearance } from "./colou
 import { clock, percent, sum } from "./format";
 import { kindPage, Link } from "./links";
 import { Panel } from "./panel";
+import "./threadchart.css";
 import type { ThreadChart } from "./types";
 
 interface Series {
@@ -17,11 +18,16 @@ interface Series {
 
 /** Returns the chart's series in stacking order, from bottom to top. */
 function seriesOf(chart: ThreadChart): Series[] {
+  const occasional = [
+    { name: "extra threads of tasks", colour: "reserved", page: "", threads: chart.reserved },
+    { name: "idle, reading graphs", colour: "reading", page: "", threads: chart.reading },
+  ];
   return [
     ...chart.kinds.map((k) => ({ ...k, colour: kindColour(k.colour), page: k.colour < 0 ? "" : kindPage(k.name) })),
     { name: "transfer", colour: "transfer", page: "", threads: chart.transfer },
     { name: "disk", colour: "disk", page: "", threads: chart.disk },
-    { name: "idle", colour: "idle", page: "", threads: chart.idle },
+    ...occasional.filter((s) => s.threads.some((n) => n > 0)),
+    { name: "idle", colour: "idle", page: "", threads: chart.idle.map((n, i) => n - (chart.reading[i] ?? 0)) },
   ];
 }
 
@@ -103,7 +109,7 @@ export function ThreadTime({ chart }: { chart: ThreadChart }): JSX.Element {
   const all = sum(series, amount);
   const at = (i: number): string => clock(chart.start + i * chart.step);
   return (
-    <Panel id="threads" title="Thread activity" note={end > 0 && `${at(first)} to ${at(end)}`}>
+    <Panel id="threads" title="Thread activity" note={end > 0 && `share of all thread time, ${at(first)} to ${at(end)}`}>
       {end === 0 ? (
         <p class="dim">No tasks have run yet.</p>
       ) : (

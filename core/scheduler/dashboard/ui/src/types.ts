@@ -194,6 +194,7 @@ export interface Cluster {
   batches: Batch[];
   work: Work;
   programs: Program[];
+  share_seconds: number;
 }
 
 export interface KindSeries {
@@ -209,6 +210,8 @@ export interface ThreadChart {
   transfer: number[];
   disk: number[];
   idle: number[];
+  reading: number[];
+  reserved: number[];
 }
 
 export interface StreamRun {

@@ -29,7 +29,7 @@ function Overview({ snapshot: { cluster, stream } }: { snapshot: Snapshot }): JS
   return (
     <div class="overview" style={{ "--upper": `${upper}px` }}>
       <Stream stream={stream} seconds={60} maxHeight={upper - aroundStream} fill />
-      <Kinds kinds={cluster.prefixes} rows={8} />
+      <Kinds kinds={cluster.prefixes} rows={8} shareSeconds={cluster.share_seconds} />
       <div class="side">
         <MemoryByWorker cluster={cluster} />
         <Memory cluster={cluster} />
