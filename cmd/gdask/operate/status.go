@@ -70,7 +70,7 @@ const (
 )
 
 // ShowTasks shows the progress of a cluster's tasks until ctx is done, and then returns
-// nil. If all is true, it includes task prefixes whose tasks were already forgotten.
+// nil. It counts the current work, or all tasks since the scheduler started if all is true.
 func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool) error {
 	k := taskKinds{all: all}
 	defer func() {
@@ -102,7 +102,7 @@ func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool
 // taskKinds counts a cluster's tasks by prefix, in order of first appearance.
 type taskKinds struct {
 	kinds []progress.Kind
-	all   bool // include prefixes with no remaining tasks
+	all   bool // include earlier work
 }
 
 // withBatches returns the cluster's prefixes with the progress of its batches. The prefixes
@@ -113,6 +113,7 @@ func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
 		i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == b.Prefix })
 		shown := k.all && i >= 0 || slices.ContainsFunc(k.kinds, func(kind progress.Kind) bool { return kind.Name == b.Prefix })
 		p := status.Prefix{Name: b.Prefix, Finished: int64(b.Done), Tasks: status.Tasks{"erred": b.Failed, "queued": b.Tasks - b.Done - b.Failed}}
+		p.Progress = status.Progress{Tasks: b.Tasks, Done: b.Done, Erred: b.Failed}
 		switch {
 		case b.Settled() && !shown:
 		case i < 0:
@@ -133,8 +134,8 @@ func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
 	}
 	var next []progress.Kind
 	for _, old := range k.kinds {
-		if p, there := now[old.Name]; there {
-			old = kindOf(&p)
+		if p, there := now[old.Name]; there && k.shows(&p) {
+			old = k.count(&p)
 			delete(now, p.Name)
 		} else {
 			old.Done = old.Total
@@ -142,16 +143,24 @@ func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
 		next = append(next, old)
 	}
 	for _, p := range prefixes {
-		if _, isNew := now[p.Name]; isNew && (k.all || p.Tasks.Total() > 0) {
-			next = append(next, kindOf(&p))
+		if _, isNew := now[p.Name]; isNew && k.shows(&p) {
+			next = append(next, k.count(&p))
 		}
 	}
 	k.kinds = next
 	return next
 }
 
-// kindOf counts a prefix's tasks since the scheduler started, including forgotten ones.
-func kindOf(p *status.Prefix) progress.Kind {
+func (k *taskKinds) shows(p *status.Prefix) bool {
+	return k.all || p.Progress.Tasks > 0 || p.Tasks.Unfinished() > 0
+}
+
+// count counts a prefix's part of the current work. With k.all, or if the scheduler is too old
+// to report that, it counts all tasks since the scheduler started.
+func (k *taskKinds) count(p *status.Prefix) progress.Kind {
+	if c := p.Progress; !k.all && c.Tasks > 0 {
+		return progress.Kind{Name: p.Name, Total: c.Tasks, Done: c.Done + c.Erred, Erred: c.Erred}
+	}
 	erred := p.Tasks["erred"]
 	done := int(p.Finished) + erred
 	return progress.Kind{Name: p.Name, Total: done + p.Tasks.Unfinished(), Done: done, Erred: erred}

@@ -2,12 +2,9 @@ package operate
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -16,7 +13,6 @@ import (
 
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/safetext"
-	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -33,8 +29,9 @@ func (p *Program) topCommand() *cobra.Command {
 	q := Query{endless: true}
 	return q.command(p, &cobra.Command{
 		Use: "top [ADDRESS]", Short: "Monitor a cluster live in the terminal",
-		Long: "Show bottlenecks, task prefixes, workers (slowest first) and recent events, refreshing every second\n" +
-			"until you press q or Ctrl-C. If the output is a file or pipe, print a single snapshot.",
+		Long: "Show progress, findings, task prefixes, memory by worker, programs and recent events, refreshing every\n" +
+			"second until you press q or Ctrl-C. Workers that need attention come first, and rows that do not fit\n" +
+			"are counted. If the output is a file or pipe, print a single snapshot with all rows.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		ask := func(ctx context.Context) (*status.Cluster, error) {
 			ctx, cancel := context.WithTimeout(ctx, q.timeout)
@@ -94,84 +91,4 @@ func awaitQuit(keys io.Reader, quit func()) {
 			return
 		}
 	}
-}
-
-// topText renders a screen of the given size. A size of 0 means unlimited.
-func topText(s *status.Cluster, width, height int) string {
-	v := clusterView{Cluster: s}
-	head := safetext.Sprintf("%s  %s, %s, %.0f tasks/s, scheduler load %.0f%%\nTasks: %s\n",
-		s.Address, units.Count(len(s.Workers), "worker"), units.Count(s.Threads, "thread"), s.TasksPerSecond, 100*s.Saturation, v.tasks())
-	head += section("Bottlenecks", sentences(s.Reasons, status.Problem, status.Slow), width)
-	tables := [][][]string{kindRows(s.Prefixes), workerRows(s.Workers), eventRows(s.Events)}
-	if height > 0 {
-		shareLines(tables, height-strings.Count(head, "\n"))
-	}
-	for _, rows := range tables {
-		if len(rows) > 1 {
-			head += "\n" + Table(rows)
-		}
-	}
-	lines := strings.SplitAfter(cut(head, width), "\n")
-	return strings.Join(lines[:min(len(lines), cmp.Or(height, len(lines)))], "")
-}
-
-// shareLines drops rows from the longest table until all tables fit, counting a blank
-// line before each.
-func shareLines(tables [][][]string, lines int) {
-	for {
-		used, longest := 0, 0
-		for i, rows := range tables {
-			if used += len(rows) + 1; len(rows) >= len(tables[longest]) {
-				longest = i
-			}
-		}
-		if used <= lines || len(tables[longest]) <= 2 {
-			return
-		}
-		tables[longest] = tables[longest][:len(tables[longest])-1]
-	}
-}
-
-func kindRows(kinds []status.Prefix) [][]string {
-	rows := [][]string{{"PREFIX", "SHARE", "DONE", "RUNNING", "FAILED", "MEAN", "LONGEST", "IN MEMORY", "LEFT"}}
-	for _, k := range slices.SortedStableFunc(slices.Values(kinds), func(a, b status.Prefix) int { return cmp.Compare(b.Share, a.Share) }) {
-		left := "-"
-		if k.SecondsLeft != nil {
-			left = units.FormatSeconds(*k.SecondsLeft)
-		}
-		rows = append(rows, []string{
-			k.Name, fmt.Sprintf("%.0f%%", 100*k.Share), fmt.Sprintf("%d of %d", k.Finished, kindOf(&k).Total), fmt.Sprint(k.Tasks["processing"]),
-			fmt.Sprint(k.Runs.Failed), units.FormatSeconds(k.Runs.MeanSeconds()),
-			units.FormatSeconds(k.Runs.LongestSeconds), units.FormatBytes(k.ResultBytes), left,
-		})
-	}
-	return rows
-}
-
-func workerRows(workers []status.Worker) [][]string {
-	rows := [][]string{{"WORKER", "STATE", "PER TASK", "CPU", "TASKS", "MANAGED", "UNMANAGED", "SPILLED"}}
-	// Ignore small differences, which would reorder the rows every second.
-	slowness := func(w status.Worker) int { return max(int(4*w.Slowdown), 4) }
-	for _, w := range slices.SortedStableFunc(slices.Values(workers), func(a, b status.Worker) int { return cmp.Compare(slowness(b), slowness(a)) }) {
-		state, slowdown := w.Status, "-"
-		if w.Unresponsive {
-			state = "unresponsive"
-		}
-		if w.Slowdown > 0 {
-			slowdown = fmt.Sprintf("%.1fx", w.Slowdown)
-		}
-		rows = append(rows, []string{
-			w.Name, state, slowdown, fmt.Sprintf("%.0f%%", w.CPU), fmt.Sprint(w.Processing),
-			units.FormatBytes(w.Managed), units.FormatBytes(w.Unmanaged), units.FormatBytes(w.Spilled),
-		})
-	}
-	return rows
-}
-
-func eventRows(events []status.Event) [][]string {
-	rows := [][]string{{"TIME", "EVENT"}}
-	for i := range events {
-		rows = append(rows, []string{events[i].Time.Local().Format(time.TimeOnly), describeEvent(&events[i])})
-	}
-	return rows
 }

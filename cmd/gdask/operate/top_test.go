@@ -20,24 +20,48 @@ func largeCluster() *status.Cluster {
 		s.Workers = append(s.Workers, status.Worker{Name: fmt.Sprint("node-", i), Status: "running", Slowdown: 1})
 		s.Events = append(s.Events, status.Event{Text: strings.Repeat("long ", 40)})
 	}
-	s.Workers[77].Slowdown = 5
-	s.Prefixes = []status.Prefix{{Name: "load", Share: 0.1}, {Name: "train", Share: 0.9, Finished: 3, Tasks: status.Tasks{"queued": 4}, SecondsLeft: new(90.0)}}
+	s.Workers[77] = status.Worker{Name: "node-77", Status: "running", Slowdown: 5, Slow: true, Memory: 300 << 20, MemoryLimit: 1 << 30, Spilled: 2 << 30}
+	s.Prefixes = []status.Prefix{
+		{Name: "earlier", Share: 0.9, Finished: 80},
+		{Name: "train", Share: 0.1, Finished: 50, Progress: status.Progress{Tasks: 7, Done: 3, Running: 2}},
+	}
+	s.Work = status.Work{Tasks: 7, Done: 3, ElapsedSeconds: 60, SecondsLeft: 90}
+	s.Programs = []status.Program{{Name: "fit.py by ops", Threads: 2, Queued: 2}, {Name: "etl"}}
 	return s
 }
 
-func TestTopFitsTheScreenWithTheWorstFirst(t *testing.T) {
+func TestTopShowsTheEssentialsOnASmallScreen(t *testing.T) {
 	text := topText(largeCluster(), 79, 24)
-	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-	for _, line := range lines {
-		if utf8.RuneCountInString(line) > 79 || strings.Contains(line, "\x1b") {
-			t.Errorf("line %q", line)
+	words := strings.Join(strings.Fields(text), " ")
+	for _, want := range []string{
+		"200 workers", "[#### ] 3 of 7 done in 1m0s, about 1m30s left", "needs two lines", "note: train tasks take the most time",
+		"LONGEST train 3 of 7 2 0 10%", "MANAGED node-77 running 300 MiB of 1.00 GiB 2.00 GiB 0% 0 5.0x", "2 2 fit.py by ops", "TIME EVENT",
+	} {
+		if !strings.Contains(words, want) {
+			t.Errorf("no %q in:\n%s", want, text)
 		}
 	}
-	words := strings.Join(strings.Fields(text), " ")
-	for _, want := range []string{"200 workers", "needs two lines", "LEFT train 90% 3 of 7", "1m30s load", "SPILLED node-77 running 5.0x", "TIME EVENT"} {
-		if !strings.Contains(words, want) || len(lines) != 24 {
-			t.Fatalf("no %q in %d lines:\n%s", want, len(lines), text)
+}
+
+func TestTopAccountsForEveryRowAtAnySize(t *testing.T) {
+	s := largeCluster()
+	s.Workers[77].Name = "node-" + strings.Repeat("x", 90) + "-77"
+	for _, width := range []int{59, 79, 200} {
+		for height := 8; height < 60; height++ {
+			text := topText(s, width, height)
+			for line := range strings.Lines(text) {
+				if utf8.RuneCountInString(line) > width+1 || strings.Contains(line, "\x1b") || strings.HasPrefix(line, "node-") && strings.HasSuffix(line, "…\n") {
+					t.Fatalf("width %d: line %q", width, line)
+				}
+			}
+			hidden := fmt.Sprintf("… %d of 200 workers hidden\n", 200-strings.Count(text, "\nnode-"))
+			if lines := strings.Count(text, "\n"); lines > height || lines < height-1 || !strings.Contains(text, hidden) || !strings.Contains(text, "200 events hidden") {
+				t.Fatalf("want %d lines with %q:\n%s", height, hidden, text)
+			}
 		}
+	}
+	if text := topText(s, 0, 0); strings.Contains(text, "hidden") || !strings.Contains(text, s.Workers[77].Name) {
+		t.Errorf("a snapshot is incomplete:\n%s", text)
 	}
 }
 

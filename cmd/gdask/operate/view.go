@@ -71,11 +71,7 @@ func (v *clusterView) text(width int) string {
 	}
 	line("Tasks", "%s", v.tasks())
 	if w := v.Work; w.Done+w.Erred < w.Tasks {
-		left := "time left unknown"
-		if w.SecondsLeft > 0 {
-			left = "about " + since(math.Ceil(w.SecondsLeft)) + " left"
-		}
-		line("Progress", "%d of %d done in %s, %s", w.Done, w.Tasks, since(w.ElapsedSeconds), left)
+		line("Progress", "%s", v.progress())
 	}
 	if j := v.Journal; j != nil && j.Problem != "" {
 		line("Journal", "%s, not saved for %s", digits.Bytes(j.Bytes), since(j.ProblemSeconds))
@@ -89,6 +85,22 @@ func (v *clusterView) text(width int) string {
 		b.WriteString("\n" + v.poolTable())
 	}
 	return cut(b.String(), width) + section("Problems", v.Problems, width) + section("Bottlenecks", sentences(v.Reasons, status.Slow, status.Note), width)
+}
+
+// progress formats the current work, or the last work of an idle cluster.
+func (v *clusterView) progress() string {
+	w := v.Work
+	text := fmt.Sprintf("%d of %d done in %s", w.Done, w.Tasks, since(w.ElapsedSeconds))
+	if w.Erred > 0 {
+		text += fmt.Sprintf(", %d erred", w.Erred)
+	}
+	switch {
+	case w.Done+w.Erred >= w.Tasks:
+		return text
+	case w.SecondsLeft > 0:
+		return text + ", about " + since(math.Ceil(w.SecondsLeft)) + " left"
+	}
+	return text + ", time left unknown"
 }
 
 // tasks formats the non-zero task counts.

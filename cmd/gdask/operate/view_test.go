@@ -74,8 +74,8 @@ func TestFieldsOfJSONStay(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
 		newClusterView(s, pools): "address batches clients dashboard events finished journal longest_turn_seconds " +
-			"name pools prefixes problems reasons result_bytes saturation tasks tasks_per_second threads " +
-			"time_seconds unexpected_exits uptime_seconds version workers",
+			"name pools prefixes problems programs reasons result_bytes saturation tasks tasks_per_second threads " +
+			"time_seconds unexpected_exits uptime_seconds version work workers",
 		&newClusterView(s, pools).Pools[1]: "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
 		newClusterView(s, pools).Pools[1].Adaptive: "interval_seconds maximum maximum_cores maximum_memory_bytes " +
 			"minimum minimum_cores minimum_memory_bytes target_duration_seconds wait_count",
@@ -261,6 +261,17 @@ func TestKindsOfTasksStay(t *testing.T) {
 	got := k.update([]status.Prefix{{Name: "mul", Tasks: status.Tasks{"waiting": 1}}})
 	want := []progress.Kind{{Name: "add", Total: 6, Done: 6, Erred: 1}, {Name: "mul", Total: 1}}
 	if !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestWatchedProgressOmitsEarlierWork(t *testing.T) {
+	var k taskKinds
+	got := k.update([]status.Prefix{
+		{Name: "persisted", Tasks: status.Tasks{"memory": 60}, Finished: 140},
+		{Name: "add", Tasks: status.Tasks{"queued": 6}, Finished: 50, Progress: status.Progress{Tasks: 30, Done: 23, Erred: 1}},
+	})
+	if want := []progress.Kind{{Name: "add", Total: 30, Done: 24, Erred: 1}}; !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

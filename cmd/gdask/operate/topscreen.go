@@ -1,0 +1,200 @@
+package operate
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// block is a part of the screen whose last items can be hidden.
+type block struct {
+	header string   // one line
+	items  []string // each has one or more lines
+	noun   string   // what the items are, in the plural
+	weight int      // relative share of a screen that is too small
+	shown  int
+}
+
+// text ends with a line that counts the hidden items, and is blank if there are none.
+func (b *block) text() string {
+	if len(b.items) == 0 {
+		return ""
+	}
+	hidden := fmt.Sprintf("… %d of %d %s hidden", len(b.items)-b.shown, len(b.items), b.noun)
+	switch b.shown {
+	case 0:
+		return hidden + "\n"
+	case len(b.items):
+		hidden = ""
+	}
+	return b.header + strings.Join(b.items[:b.shown], "") + hidden + "\n"
+}
+
+func (b *block) lines() int { return strings.Count(b.text(), "\n") }
+
+// fit shows as many items as the lines allow. Every block gets its first item before any
+// gets a second one, in the order of the blocks.
+func fit(blocks []*block, lines int) {
+	var growing []*block
+	grow := func(b *block) bool {
+		if b.shown == len(b.items) {
+			return false
+		}
+		before := b.lines()
+		if b.shown++; b.lines()-before > lines {
+			b.shown--
+			return false
+		}
+		lines -= b.lines() - before
+		return true
+	}
+	for _, b := range blocks {
+		lines -= b.lines()
+	}
+	for _, b := range blocks {
+		if grow(b) {
+			growing = append(growing, b)
+		}
+	}
+	for len(growing) > 0 {
+		b := slices.MinFunc(growing, func(a, b *block) int { return cmp.Compare(a.lines()*b.weight, b.lines()*a.weight) })
+		if !grow(b) {
+			growing = slices.DeleteFunc(growing, func(other *block) bool { return other == b })
+		}
+	}
+}
+
+// topText renders a screen of the given size. A size of 0 means unlimited.
+func topText(s *status.Cluster, width, height int) string {
+	findings := &block{noun: "findings", weight: 4}
+	for _, level := range []status.Level{status.Problem, status.Slow, status.Note} {
+		for _, text := range sentences(s.Reasons, level) {
+			findings.items = append(findings.items, wrap(string(level)+": "+safetext.Line(text), width)[2:])
+		}
+	}
+	blocks := []*block{
+		findings, tableBlock(kindRows(s.Prefixes), "prefixes", 4, width), tableBlock(workerRows(s.Workers), "workers", 4, width),
+		tableBlock(programRows(s.Programs), "programs", 2, width), tableBlock(eventRows(s.Events), "events", 1, 0),
+	}
+	text := topHeader(s)
+	if height > 0 {
+		fit(blocks, height-strings.Count(text, "\n"))
+	}
+	for _, b := range blocks {
+		if height == 0 {
+			b.shown = len(b.items)
+		}
+		text += b.text()
+	}
+	lines := strings.SplitAfter(cut(text, width), "\n")
+	return strings.Join(lines[:min(len(lines), cmp.Or(height, len(lines)))], "")
+}
+
+func topHeader(s *status.Cluster) string {
+	v := clusterView{Cluster: s}
+	text := safetext.Sprintf("%s  %s, %s, %.0f tasks/s, scheduler load %.0f%%\n",
+		s.Address, units.Count(len(s.Workers), "worker"), units.Count(s.Threads, "thread"), s.TasksPerSecond, 100*s.Saturation)
+	if w := s.Work; w.Tasks > 0 {
+		const barWidth = 10
+		filled := min(barWidth*(w.Done+w.Erred)/w.Tasks, barWidth)
+		text += fmt.Sprintf("Progress: [%-*s] %s\n", barWidth, strings.Repeat("#", filled), v.progress())
+	}
+	return text + "Tasks:    " + v.tasks() + "\n"
+}
+
+// tableBlock shortens the names in the first column, and omits the last columns if they still do
+// not fit, because a number that is cut off would be misread.
+func tableBlock(rows [][]string, noun string, weight, width int) *block {
+	for _, row := range rows {
+		if name, limit := []rune(safetext.Line(row[0])), max(width/4, width-100, 8); width > 0 && len(row) > 3 && len(name) > limit {
+			row[0] = string(name[:limit/2]) + "…" + string(name[len(name)-(limit-1)/2:]) // numbered names differ at the end
+		}
+	}
+	for {
+		lines := slices.Collect(strings.Lines(Table(rows)))
+		tooWide := func(line string) bool { return utf8.RuneCountInString(line) > width+1 }
+		if width == 0 || len(rows[0]) <= 3 || !slices.ContainsFunc(lines, tooWide) {
+			return &block{header: lines[0], items: lines[1:], noun: noun, weight: weight}
+		}
+		for i, row := range rows {
+			rows[i] = row[:len(row)-1]
+		}
+	}
+}
+
+// kindRows lists the prefixes of the current work first, as the dashboard does.
+func kindRows(kinds []status.Prefix) [][]string {
+	rows := [][]string{{"PREFIX", "DONE", "RUNNING", "ERRED", "SHARE", "MEAN", "HELD", "LONGEST"}}
+	order := func(a, b status.Prefix) int {
+		return cmp.Or(cmp.Compare(min(b.Progress.Tasks, 1), min(a.Progress.Tasks, 1)), cmp.Compare(b.Share, a.Share))
+	}
+	for _, k := range slices.SortedStableFunc(slices.Values(kinds), order) {
+		p, done := k.Progress, "-"
+		if p.Tasks > 0 {
+			done = fmt.Sprintf("%d of %d", p.Done, p.Tasks)
+		}
+		rows = append(rows, []string{
+			k.Name, done, fmt.Sprint(p.Running), fmt.Sprint(p.Erred), fmt.Sprintf("%.0f%%", 100*k.Share),
+			units.FormatSeconds(k.Runs.MeanSeconds()), digits.Bytes(k.ResultBytes), units.FormatSeconds(k.Runs.LongestSeconds),
+		})
+	}
+	return rows
+}
+
+// workerRows lists the workers that need attention first.
+func workerRows(workers []status.Worker) [][]string {
+	rows := [][]string{{"WORKER", "STATE", "MEMORY", "SPILLED", "CPU", "TASKS", "SLOWDOWN", "MANAGED", "UNMANAGED"}}
+	// Small differences are ignored, because they would reorder the rows every second.
+	urgency := func(w status.Worker) int {
+		switch {
+		case w.Unresponsive || w.Status == "paused":
+			return 3
+		case w.Slow:
+			return 2
+		case w.MemoryLimit > 0 && w.Memory > w.MemoryLimit/10*7:
+			return 1
+		}
+		return 0
+	}
+	for _, w := range slices.SortedStableFunc(slices.Values(workers), func(a, b status.Worker) int { return cmp.Compare(urgency(b), urgency(a)) }) {
+		state, slowdown := w.Status, "-"
+		if w.Unresponsive {
+			state = "unresponsive"
+		}
+		if w.Slowdown > 0 {
+			slowdown = fmt.Sprintf("%.1fx", w.Slowdown)
+		}
+		rows = append(rows, []string{
+			w.Name, state, memoryOf(w.Memory, w.MemoryLimit), digits.Bytes(w.Spilled), fmt.Sprintf("%.0f%%", w.CPU), fmt.Sprint(w.Processing),
+			slowdown, digits.Bytes(w.Managed), digits.Bytes(w.Unmanaged),
+		})
+	}
+	return rows
+}
+
+// programRows has no rows for a single program, whose numbers are those of the cluster.
+func programRows(programs []status.Program) [][]string {
+	rows := [][]string{{"THREADS", "QUEUED", "PROGRAM"}}
+	for _, p := range programs {
+		if len(programs) > 1 {
+			rows = append(rows, []string{fmt.Sprint(p.Threads), fmt.Sprint(p.Queued), p.Name})
+		}
+	}
+	return rows
+}
+
+func eventRows(events []status.Event) [][]string {
+	rows := [][]string{{"TIME", "EVENT"}}
+	for i := range events {
+		rows = append(rows, []string{events[i].Time.Local().Format(time.TimeOnly), describeEvent(&events[i])})
+	}
+	return rows
+}
