@@ -3,9 +3,12 @@ package dashboard
 import (
 	"fmt"
 	"math"
+	"os"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/gdask/gdask/core/scheduler/state/history"
 )
 
 type matrix [3][3]float64
@@ -43,9 +46,12 @@ func oklab(colour string, sight *matrix) (v [3]float64) {
 }
 
 func TestTheColourBlindCanTellKindsAndFailuresApart(t *testing.T) {
-	colours := append(kindColours[:], failedColour)
+	colours := append([]string{failedColour}, kindColours[:]...)
 	for name, sight := range sights {
 		for i, a := range colours {
+			if name != "normal" && i > history.SafeColours {
+				break
+			}
 			for _, b := range colours[:i] {
 				x, y := oklab(a, sight), oklab(b, sight)
 				if d := math.Hypot(math.Hypot(x[0]-y[0], x[1]-y[1]), x[2]-y[2]); d < 0.1 {
@@ -57,7 +63,7 @@ func TestTheColourBlindCanTellKindsAndFailuresApart(t *testing.T) {
 }
 
 func TestPagesHaveTheseColours(t *testing.T) {
-	style, err := web.ReadFile("web/assets/dashboard.css")
+	style, err := os.ReadFile("ui/src/style.css")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,11 +1,12 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"hash/crc32"
 	"html/template"
 	"path"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/history"
@@ -35,7 +36,7 @@ type profileParts struct {
 // profiledCall is a node in the flame graph: a function and its callees.
 type profiledCall struct {
 	Name, Place string
-	Style       template.CSS // width and color
+	Style       template.CSS // width, and the color of a top-level function, which its callees inherit
 	Share       string       // percentage of all samples
 	Calls       []profiledCall
 }
@@ -101,7 +102,22 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 	if q.Scheduler {
 		empty = noSchedulerSamples
 	}
-	return page{"profile", "Profile", profilePage{[]choice{keys, workers, periods}, newProfileParts(tree, empty)}}, nil
+	parts := newProfileParts(tree, empty)
+	if !q.Scheduler {
+		err = d.colourProfile(ctx, parts.Calls, key)
+	}
+	return page{"profile", "Profile", profilePage{[]choice{keys, workers, periods}, parts}}, err
+}
+
+// colourProfile gives top-level functions the color of the given task prefix, or else of
+// the prefix that they are named after.
+func (d *Dashboard) colourProfile(ctx context.Context, calls []profiledCall, prefix string) error {
+	return d.loop.Read(ctx, func() {
+		for i := range calls {
+			colour := d.loop.Machine.History().Colour(cmp.Or(prefix, calls[i].Name))
+			calls[i].Style += template.CSS(fmt.Sprintf(";--colour:var(--kind-%d)", colour)) //nolint:gosec // numbers only
+		}
+	})
 }
 
 const (
@@ -129,12 +145,15 @@ func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall)
 			break // the remaining callees have even fewer samples
 		}
 		name, file, _ := c.Describe()
-		place := placeOf(file)
-		width := 100 * float64(c.Count()) / float64(t.Count())
-		calls = append(calls, profiledCall{
-			Name: name, Place: place, Share: share(c.Count(), all), Calls: profiledCalls(c, all, depth+1),
-			Style: template.CSS(fmt.Sprintf("width:%.3f%%;--hue:%d", width, crc32.ChecksumIEEE([]byte(place))%360)), //nolint:gosec // numbers only
-		})
+		call := profiledCall{Name: name, Place: placeOf(file), Share: share(c.Count(), all)}
+		call.Style = template.CSS(fmt.Sprintf("width:%.3f%%", 100*float64(c.Count())/float64(t.Count()))) //nolint:gosec // numbers only
+		// Each nested Python import adds six frames, so draw an import as one.
+		if strings.HasPrefix(file, "<frozen importlib") {
+			call.Name = "import"
+		} else {
+			call.Calls = profiledCalls(c, all, depth+1)
+		}
+		calls = append(calls, call)
 	}
 	return calls
 }

@@ -63,6 +63,9 @@ func (d *Dashboard) PerformanceReport(ctx context.Context, since time.Time, code
 		return "", err
 	}
 	data.Profile, data.SchedulerProfile = newProfileParts(tasks, noTaskSamples), newProfileParts(scheduler, noSchedulerSamples)
+	if err := d.colourProfile(ctx, data.Profile.Calls, ""); err != nil {
+		return "", err
+	}
 	style, _ := web.ReadFile("web/assets/dashboard.css") // embedded, so cannot fail
 	script, _ := web.ReadFile("web/assets/dashboard.js")
 	data.Style, data.Script = template.CSS(style), template.JS(script) //nolint:gosec // our own embedded files

@@ -145,7 +145,10 @@ func (p *taskStreamPlot) addTicks(seconds, pixelsPerSecond float64) {
 
 // kindColours duplicates the palette in ui/src/style.css, since the plot may be embedded
 // without the stylesheet.
-var kindColours = [history.Colours]string{"#0d49d2", "#d38108", "#008e8d", "#a7d7ff", "#b28bd6", "#f4cb34", "#784586", "#69c48a"}
+var kindColours = [history.Colours]string{
+	"#0d49d2", "#d38108", "#008e8d", "#a7d7ff", "#b28bd6", "#f4cb34", "#784586", "#69c48a",
+	"#2288ff", "#77ff88", "#ee5588", "#007700", "#ff9988", "#11bbff", "#8855dd", "#886611",
+}
 
 const failedColour = "#bb2a2a"
 

@@ -20,7 +20,7 @@ func TestTheChartHasMeanNumbersOfThreads(t *testing.T) {
 	}
 	var prefixes []status.Prefix
 	for k := range 12 {
-		prefixes = append(prefixes, status.Prefix{Name: fmt.Sprint("k", k), Colour: k % history.Colours})
+		prefixes = append(prefixes, status.Prefix{Name: fmt.Sprint("k", k), Colour: k % history.SafeColours})
 	}
 	c := newThreadChart(steps, prefixes, time.Unix(5000, 0))
 	if c.Start != 1000 || c.Step != 5 || len(c.Idle) != maxPoints || len(c.Kinds) != maxSeries+1 || c.Kinds[0].Name != "k11" || c.Kinds[0].Colour != 3 {

@@ -110,7 +110,7 @@ func (h *History) AddRun(now time.Time, w *Worker, r *Run) {
 	c := h.cellOf(w, r.Kind, at)
 	c.add(r, &s.phases)
 	h.kinds.used[c.kind.colour] += s.phases.compute.seconds
-	h.minutes.open.last = at
+	h.kinds.ran[c.kind.colour], h.minutes.open.last = at, at
 	h.timeline.addRun(r, s)
 }
 

@@ -208,3 +208,17 @@ func TestErrorsAreBounded(t *testing.T) {
 		t.Errorf("%d groups", n)
 	}
 }
+
+func TestConcurrentKindsShareColoursEvenly(t *testing.T) {
+	h, users := New(100), map[int]int{}
+	for i := range 2 * Colours {
+		name, took := fmt.Sprint("k", i), 0.001
+		if i < Colours-1 {
+			took = 1
+		}
+		ran(h, &Worker{}, name, 2, took)
+		if users[h.Colour(name)]++; users[h.Colour(name)] > 2 {
+			t.Fatalf("prefixes by color: %v", users)
+		}
+	}
+}

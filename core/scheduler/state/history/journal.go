@@ -186,7 +186,8 @@ func (h *History) restoreRuns(s *record.State) {
 		t := &e.Value
 		k := &kind{name: t.Prefix, colour: max(t.Colour, 0) % Colours, runs: status.Runs(t.Runs), last: t.Last, entry: restored}
 		h.kinds.byName[k.name] = k
-		h.kinds.used[k.colour] += newKindSeconds
+		h.kinds.users[k.colour]++
+		h.kinds.ran[k.colour] = max(h.kinds.ran[k.colour], k.last)
 		h.kinds.aged = max(h.kinds.aged, k.last)
 	}
 	for _, e := range record.WorkerTotals.All(s) {

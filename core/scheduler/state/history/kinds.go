@@ -15,21 +15,24 @@ const (
 	// Others is the name of the overflow bucket for task prefixes and workers that exceed
 	// the limits.
 	Others = "(others)"
-	// Colours is the number of colors available for task prefixes.
-	Colours = 8
+	// Colours is the number of colors available for task prefixes. The first SafeColours
+	// of them are colorblind-safe.
+	Colours, SafeColours = 16, 8
 	// MaxKinds is the maximum number of task prefixes with separate totals. When it is
 	// reached, the least recently run half is merged into Others.
 	MaxKinds = 2000
 	// colourSeconds is the time constant of the exponential decay of kinds.used.
 	colourSeconds = 15 * 60
-	// newKindSeconds is the use counted for a new prefix, so that the next one gets a different color.
-	newKindSeconds = 1e-3
+	// freeColourSeconds is how long a color must be unused to count as free.
+	freeColourSeconds = 60
 )
 
 // kinds holds the cumulative totals per task prefix, excluding the open minute.
 type kinds struct {
 	byName map[string]*kind
 	used   [Colours]float64 // compute seconds per color, decayed so that recent runs count most
+	users  [Colours]int     // prefixes that took each color since it was last free
+	ran    [Colours]float64 // when each color was last used
 	aged   float64          // when the decay was last applied
 }
 
@@ -64,16 +67,31 @@ func (h *History) kindOf(name string, now float64) *kind {
 		h.kinds.byName[name] = k
 		h.changes++
 	}
-	k.last = now
+	k.last, h.kinds.ran[k.colour] = now, max(now, h.kinds.ran[k.colour])
 	return k
 }
 
-// takeColour returns the color that covers the least area in charts, which keeps the
-// dominant prefixes distinguishable when there are many.
+// takeColour returns the color that has been free the longest, preferring a safe one. If
+// none is free, prefixes share colors evenly, except one with most of the compute time.
 func (ks *kinds) takeColour(now float64) int {
 	ks.age(now)
+	for _, ran := range [][]float64{ks.ran[:SafeColours], ks.ran[:]} {
+		if colour := slices.Index(ran, slices.Min(ran)); now-ran[colour] > freeColourSeconds {
+			ks.users[colour] = 1
+			return colour
+		}
+	}
+	total := 0.0
+	for _, used := range ks.used {
+		total += used
+	}
 	colour := slices.Index(ks.used[:], slices.Min(ks.used[:]))
-	ks.used[colour] += newKindSeconds
+	for c, used := range ks.used {
+		if used <= total/2 && cmp.Or(cmp.Compare(ks.users[c], ks.users[colour]), cmp.Compare(used, ks.used[colour])) < 0 {
+			colour = c
+		}
+	}
+	ks.users[colour]++
 	return colour
 }
 
