@@ -43,6 +43,9 @@ type live struct {
 	current *sharedSnapshot
 	checked int64 // Unix time at which current was last known to be fresh
 
+	graph        json.RawMessage // see graphJSON
+	graphExpires time.Time
+
 	mu      sync.Mutex
 	pages   int
 	ctx     context.Context // cancelled when the dashboard closes

@@ -141,6 +141,7 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 		"json/history.json":     sinceLast(d.History),
 		"json/errors.json":      sinceLast(d.Errors),
 		"json/snapshot.json":    jsonMaker(d.snapshotJSON),
+		"json/graph.json":       jsonMaker(d.live.graphJSON),
 		"json/taskstream.json":  jsonMaker(d.taskStreamJSON),
 		httpserver.LivePath[1:]: http.HandlerFunc(d.live.serve),
 	}

@@ -26,9 +26,10 @@ type snapshot struct {
 
 // taskStream holds the most recent task runs.
 type taskStream struct {
-	Total   uint64      `json:"total"`   // total runs so far; Runs holds the latest
-	Runs    []streamRun `json:"runs"`    // oldest first
-	Running []streamRun `json:"running"` // runs still in progress
+	Total   uint64       `json:"total"`   // total runs so far; Runs holds the latest
+	Runs    []streamRun  `json:"runs"`    // oldest first
+	Running []streamRun  `json:"running"` // runs still in progress
+	Marks   []streamMark `json:"marks"`
 }
 
 type streamRun struct {
@@ -78,10 +79,13 @@ type streamRuns struct {
 	total          uint64
 	ended, running []history.StreamRun
 	colours        map[string]int
+	events         []status.Event
+	now            time.Time
 }
 
 func (s *streamRuns) read(m *state.Machine, after uint64, limit int, now time.Time) {
 	s.ended, s.total = m.History().Stream(after, limit)
+	s.events, s.now = m.History().Events(time.Time{}), now
 	running := m.Running(now)
 	for _, r := range running[:min(len(running), maxNewRuns)] {
 		end := unixSeconds(now)
@@ -116,7 +120,7 @@ func (s *streamRuns) describe() taskStream {
 		}
 		return all
 	}
-	return taskStream{Total: s.total, Runs: describe(s.ended), Running: describe(s.running)}
+	return taskStream{Total: s.total, Runs: describe(s.ended), Running: describe(s.running), Marks: streamMarks(s.events, s.now)}
 }
 
 func optionalPhase(p [2]float64) *[2]float64 {

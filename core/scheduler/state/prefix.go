@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/groupgraph"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/state/memoryneed"
 	"github.com/gdask/gdask/core/scheduler/state/progress"
@@ -118,6 +119,7 @@ type group struct {
 	nbytes         int64
 	computeSeconds float64
 	start, stop    float64
+	node           groupgraph.Node
 }
 
 // groupOf returns the group for k, creating it if necessary.
@@ -130,6 +132,8 @@ func (s *shared) groupOf(k wire.Key) *group {
 	if g == nil {
 		name = string(append([]byte(nil), name...)) // copy, since the group outlives the key
 		g = &group{name: name, prefix: s.prefixNamed(history.KindName(wire.PrefixOfGroup(name)))}
+		s.tasks.groupsMade++
+		g.node.ID = s.tasks.groupsMade
 		s.tasks.groups[name] = g
 		if g.prefix.groups++; g.prefix.groups == 1 {
 			g.prefix.inputs = nil
@@ -361,6 +365,23 @@ func (m *Machine) Groups() []GroupInfo {
 	return r
 }
 
+// GroupNode is a task group in the dashboard's graph.
+type GroupNode struct {
+	groupgraph.Node
+	Name, Prefix string
+	Counts       Counts
+	Colour       int
+}
+
+// GroupNodes returns all task groups, in no particular order.
+func (m *Machine) GroupNodes() []GroupNode {
+	nodes := make([]GroupNode, 0, len(m.tasks.groups))
+	for _, g := range m.tasks.groups {
+		nodes = append(nodes, GroupNode{g.node, g.name, g.prefix.name, g.counts, m.History().Colour(g.prefix.name)})
+	}
+	return nodes
+}
+
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
 // maxInputKinds is the maximum number of input prefixes recorded per task prefix.
@@ -375,7 +396,7 @@ func (p *prefix) addInput(input *prefix) {
 
 // countProgress updates the current work after t has left the state old.
 func (m *Machine) countProgress(t *task, old State) {
-	w := &m.tasks.work
+	w, g := &m.tasks.work, &t.group.node.Progress
 	switch was, is := old.active(), t.state.active(); {
 	case is && !was:
 		if w.Begin(m.event.now) {
@@ -384,27 +405,34 @@ func (m *Machine) countProgress(t *task, old State) {
 				p.work = progress.Tally{}
 			}
 		}
+		g.Update(w.Start(), m.event.now)
+		g.Unfinished++
 		t.uncount(w.Number)
 	case was && !is:
+		g.Update(w.Start(), m.event.now)
+		g.Unfinished--
 		w.End(m.event.now)
 	}
 	if t.state == Memory && old.active() {
 		t.countedIn = w.Number
 		t.prefix.work.Done++
+		g.Done++
 	} else if t.state == Erred && (t.rare == nil || !t.rare.batchRetries) {
+		g.Update(w.Start(), m.event.now)
 		t.uncount(w.Number)
 		t.countedIn = w.Number
 		t.set(flagCountedErred)
 		t.prefix.work.Erred++
+		g.Erred++
 	}
 }
 
 // uncount takes back t's outcome if it is part of the given work.
 func (t *task) uncount(work uint8) {
-	if tally := &t.prefix.work; t.countedIn == work && t.is(flagCountedErred) {
-		tally.Erred = max(tally.Erred-1, 0)
+	if tally, g := &t.prefix.work, &t.group.node; t.countedIn == work && t.is(flagCountedErred) {
+		tally.Erred, g.Erred = max(tally.Erred-1, 0), max(g.Erred-1, 0)
 	} else if t.countedIn == work {
-		tally.Done = max(tally.Done-1, 0)
+		tally.Done, g.Done = max(tally.Done-1, 0), max(g.Done-1, 0)
 	}
 	t.countedIn = 0
 	t.clear(flagCountedErred)

@@ -41,6 +41,7 @@ type taskIndex struct {
 	listed     listedPrefixes
 	groups     map[string]*group
 	lastGroup  *group // group of the newest task, cached because the next task usually shares it
+	groupsMade uint64
 	counts     Counts
 	work       progress.Tracker
 	needed     int // number of tasks with waiters

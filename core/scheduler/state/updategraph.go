@@ -179,7 +179,9 @@ func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
 		case len(d.dependents) > 0 && d.dependents[len(d.dependents)-1].task == t: // duplicate dependency
 		default:
 			addDependency(t, d)
-			t.prefix.addInput(d.prefix)
+			if t.group.node.AddInput(&d.group.node) {
+				t.prefix.addInput(d.prefix)
+			}
 		}
 	}
 }

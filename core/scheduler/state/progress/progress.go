@@ -61,6 +61,9 @@ func (w *Tracker) Sample(now time.Time, threads int) {
 	w.sampled = now
 }
 
+// Start returns when the work started.
+func (w *Tracker) Start() time.Time { return w.start }
+
 // Elapsed returns how long the work has lasted, in seconds.
 func (w *Tracker) Elapsed(now time.Time) float64 {
 	if w.unfinished == 0 {

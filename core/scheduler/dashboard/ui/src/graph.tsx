@@ -1,88 +1,126 @@
+import "./graph.css";
 import type { JSX } from "preact";
-import { Bar } from "./colours";
-import { compareNames, count } from "./format";
-import { layOutGraph, nodeHeight, nodeWidth, type Point } from "./graphlayout";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { Bar, useAppearance } from "./colours";
+import { getJSON, sleep, untilVisible } from "./connection";
+import { count } from "./format";
+import { arrange, type Edge, layOutGraph, nodeHeight, nodeWidth, type Point } from "./graphlayout";
 import { KindName, openStates, progress } from "./kinds";
-import { Link, tasksPage } from "./links";
 import { Panel } from "./panel";
-import type { Prefix } from "./types";
+import type { GroupGraph, Prefix, TaskGroup } from "./types";
+import { useWindowHeight } from "./windowheight";
 
-function pathOf(points: Point[]): string {
-  return points
-    .map((p, i) => {
-      const from = points[i - 1];
-      if (!from) return `M${p.x},${p.y + nodeHeight}`;
-      const middle = (from.y + nodeHeight + p.y) / 2;
-      const through = i < points.length - 1 ? `V${p.y + nodeHeight}` : "";
-      return `C${from.x},${middle} ${p.x},${middle} ${p.x},${p.y}${through}`;
-    })
-    .join("");
-}
+const arrowLength = 7;
 
-function loopOf([from, to]: [Point, Point]): string {
-  const [x, y] = [nodeWidth / 2, nodeHeight / 2];
-  const outside = Math.max(from.x, to.x) + x + 60;
-  return `M${from.x + x},${from.y + y}C${outside},${from.y + y} ${outside},${to.y + y} ${to.x + x},${to.y + y}`;
-}
-
-function Node({ kind, at }: { kind: Prefix; at: Point }): JSX.Element {
-  const place = {
-    left: `${at.x - nodeWidth / 2}px`,
-    top: `${at.y}px`,
-    width: `${nodeWidth}px`,
-    height: `${nodeHeight}px`,
-  };
+function Arrow({ edge: { points: centers, upward } }: { edge: Edge }): JSX.Element {
+  // Upward edges attach off center, where they cannot be mistaken for the edge that they reverse.
+  const points = centers.map((p, i) => (upward && i % (centers.length - 1) === 0 ? { x: p.x + 40, y: p.y } : p));
+  const steps = points.map((p, i) => {
+    const from = points[i - 1];
+    if (!from) return `M${p.x},${p.y + nodeHeight}`;
+    const [start, stop] = [from.y + nodeHeight + (upward ? arrowLength : 0), p.y - (upward ? 0 : arrowLength)];
+    return `V${start}C${from.x},${(start + stop) / 2} ${p.x},${(start + stop) / 2} ${p.x},${stop}V${p.y}`;
+  });
+  const { x, y } = points.at(upward ? 0 : -1) ?? { x: 0, y: 0 };
+  const head = `M${x},${upward ? y + nodeHeight + 1 : y - 1}l-3.5,${upward ? 6 : -6}h7z`;
   return (
-    <li style={place}>
-      <KindName kind={kind} />
-      {kind.inputs.length > 0 && <span class="unseen">depends on {kind.inputs.join(", ")}</span>}
+    <g>
+      <path d={steps.join("")} stroke-dasharray={upward ? "4" : undefined} />
+      <path class="arrow" d={head} />
+    </g>
+  );
+}
+
+const box = (x: number, y: number, width: number, height: number) => ({
+  left: `${x}px`,
+  top: `${y}px`,
+  width: `${width}px`,
+  height: `${height}px`,
+});
+
+function Node({ group, at, inputs }: { group: TaskGroup; at: Point; inputs: string[] }): JSX.Element {
+  const notes = [
+    group.inputs.includes(group.id) && "↻ feeds itself",
+    group.more_inputs && "inputs not shown",
+    ...openStates(group).map(([state, n]) => `${count(n)} ${state}`),
+    group.tasks.cancelled && `${count(group.tasks.cancelled)} cancelled`,
+  ].filter(Boolean);
+  return (
+    <li style={box(at.x - nodeWidth / 2, at.y, nodeWidth, nodeHeight)} title={[group.name, ...notes].join("\n")}>
+      <KindName kind={{ name: group.prefix, colour: group.colour }} />
+      {inputs.length > 0 && <span class="unseen">depends on {inputs.join(", ")}</span>}
       <span class="gauge">
-        <Bar {...progress(kind)} /> {`${count(kind.progress.done)} of ${count(progress(kind).whole)}`}
+        <Bar {...progress(group)} /> {`${count(group.progress.done)} of ${count(group.progress.tasks)}`}
       </span>
-      <span class="states">
-        {openStates(kind).map(([state, n]) => (
-          <Link key={state} to={tasksPage({ kind: kind.name, state })}>{`${count(n)} ${state}`}</Link>
-        ))}
-      </span>
+      <small class="dim">{notes.join(", ")}</small>
     </li>
   );
 }
 
-/** Draws one node per task prefix, so the size of the graph does not depend on the number of tasks. */
-export function Graph({ kinds: all }: { kinds: Prefix[] }): JSX.Element {
-  // Show only the current computation while tasks are running, and all recent work otherwise.
-  const working = all.some((k) => k.tasks.processing);
-  const kinds = all
-    .filter((k) => Object.values(k.tasks).some((n) => n > 0) || (!working && k.share > 0))
-    .sort((a, b) => compareNames(a.name, b.name));
-  const { nodes, edges, loops, width, height } = layOutGraph(kinds);
-  const at = (kind: Prefix): Point => nodes.get(kind.name) ?? { x: 0, y: 0 };
+/** A live graph fills the window. In a report, it is at most as high as the window. */
+function Graph({ graph: { groups, total }, live = false }: { graph: GroupGraph; live?: boolean }): JSX.Element {
+  const place = useRef<HTMLDivElement>(null);
+  const room = useWindowHeight(place, 150, live);
+  const parts = useMemo(() => layOutGraph(groups), [groups.map((g) => `${g.id}:${g.inputs}`).join()]);
+  useAppearance(place); // renders again after a resize
+  // Always leave room for a scrollbar, whose appearance would otherwise change the arrangement.
+  const { placed, width, height, scale } = arrange(parts, (place.current?.offsetWidth ?? 0) - 16, live ? room : 700);
+  const names = new Map(groups.map((g) => [g.id, g.prefix]));
+  const note = total > groups.length ? `${groups.length} of ${count(total)} shown` : "arrows show the flow of results";
   return (
     <Panel
       id="graph"
-      title="Task prefix dependencies"
-      note={`data flows from top to bottom${loops.length ? "; dashed edges point upward" : ""}`}
+      title={live ? "Task groups" : "Task prefixes"}
+      note={total > 0 ? note : "The scheduler has no tasks."}
     >
-      {kinds.length === 0 && <p class="dim">No tasks yet.</p>}
-      <div class="wide" tabIndex={0}>
-        <div class="graph" style={{ width: `${width}px`, height: `${height}px` }}>
-          <svg width={width} height={height} aria-hidden="true">
-            {edges.map((edge) => (
-              <path key={pathOf(edge)} d={pathOf(edge)} />
+      <div class="wide" tabIndex={0} ref={place} style={live ? { height: `${room}px` } : { maxHeight: "90vh" }}>
+        <div class="graph" style={box(0, 0, width, height)}>
+          <div style={{ transform: `scale(${scale})` }}>
+            {placed.map((part, i) => (
+              <div key={i} class="part" style={box(part.x, part.y, part.width, part.height)}>
+                <svg width={part.width} height={part.height} aria-hidden="true">
+                  {part.edges.map((edge, j) => (
+                    <Arrow key={j} edge={edge} />
+                  ))}
+                </svg>
+                <ul>
+                  {[...part.nodes]
+                    .sort(([, a], [, b]) => a.y - b.y || a.x - b.x)
+                    .map(([id, at]) => {
+                      const group = groups.find((g) => g.id === id);
+                      const inputs = group?.inputs.map((input) => names.get(input) ?? "") ?? [];
+                      return group && <Node key={id} group={group} at={at} inputs={inputs} />;
+                    })}
+                </ul>
+              </div>
             ))}
-            {loops.map((loop) => (
-              <path key={loopOf(loop)} d={loopOf(loop)} stroke-dasharray="4" />
-            ))}
-          </svg>
-          <ul>
-            {kinds
-              .sort((a, b) => at(a).y - at(b).y || at(a).x - at(b).x)
-              .map((kind) => (
-                <Node key={kind.name} kind={kind} at={at(kind)} />
-              ))}
-          </ul>
+          </div>
         </div>
       </div>
     </Panel>
   );
+}
+
+/** Draws prefixes for a report, which is usually made after the groups have been forgotten. */
+export function PrefixGraph({ kinds }: { kinds: Prefix[] }): JSX.Element {
+  const ids = new Map(kinds.slice(0, 100).map((k, id) => [k.name, id]));
+  const groups = kinds.slice(0, ids.size).map((k, id) => {
+    const inputs = k.inputs.flatMap((name) => ids.get(name) ?? []);
+    return { ...k, id, prefix: k.name, inputs, more_inputs: inputs.length < k.inputs.length };
+  });
+  return <Graph graph={{ groups, total: kinds.length }} />;
+}
+
+/** Polls for the graph, which snapshots do not include. The page's banner reports an unresponsive scheduler. */
+export function LiveGraph(): JSX.Element | null {
+  const [graph, setGraph] = useState<GroupGraph | undefined>(undefined);
+  async function poll(): Promise<never> {
+    for (;;) {
+      await untilVisible();
+      await getJSON<GroupGraph>("json/graph.json").then(setGraph, () => undefined);
+      await sleep(1000);
+    }
+  }
+  useEffect(() => void poll(), []);
+  return graph ? <Graph graph={graph} live /> : null;
 }

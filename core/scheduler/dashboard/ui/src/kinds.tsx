@@ -8,12 +8,12 @@ import type { Prefix } from "./types";
 
 const unfinishedStates = ["processing", "queued", "waiting", "no-worker"];
 
-const inState = (kind: Prefix, state: string): number => kind.tasks[state] ?? 0;
+const inState = (kind: Pick<Prefix, "tasks">, state: string): number => kind.tasks[state] ?? 0;
 
 export const unfinished = (kind: Prefix): number => sum(unfinishedStates, (state) => inState(kind, state));
 
 /** Returns the prefix's part of the current work. */
-export function progress({ progress: p }: Prefix): { parts: [string, number][]; whole: number } {
+export function progress({ progress: p }: Pick<Prefix, "progress">): { parts: [string, number][]; whole: number } {
   const parts: [string, number][] = [
     ["done", p.done],
     ["failed", p.erred],
@@ -23,13 +23,13 @@ export function progress({ progress: p }: Prefix): { parts: [string, number][]; 
 }
 
 /** Returns the task count for each unfinished or erred state, omitting empty states. */
-export function openStates(kind: Prefix): [state: string, tasks: number][] {
+export function openStates(kind: Pick<Prefix, "tasks">): [state: string, tasks: number][] {
   return [...unfinishedStates, "erred"]
     .map((state): [string, number] => [state, inState(kind, state)])
     .filter(([, n]) => n > 0);
 }
 
-export function KindName({ kind }: { kind: Prefix }): JSX.Element {
+export function KindName({ kind }: { kind: Pick<Prefix, "name" | "colour"> }): JSX.Element {
   return (
     <span class="name" title={kind.name}>
       <Swatch colour={kindColour(kind.colour)} />

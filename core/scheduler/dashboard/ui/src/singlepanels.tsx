@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { Bar, kindColour } from "./colours";
 import { sleep, untilVisible } from "./connection";
 import { bytes, compareNames, count, duration, percent } from "./format";
-import { Graph } from "./graph";
+import { LiveGraph } from "./graph";
 import { KindName, progress, unfinished } from "./kinds";
 import { Banner, Live } from "./live";
 import { Memory, memoryOf, memoryText } from "./memory";
@@ -70,16 +70,8 @@ function amountByPrefix(amount: (k: Prefix) => number, format: (n: number) => st
   return byPrefix(amount, (k) => ({ parts: [[kindColour(k.colour), amount(k)]], text: format(amount(k)) }), empty);
 }
 
-/** Height of the task stream's time axis, legend and margins, in pixels. */
-const aroundStream = 86;
-
-const TaskStream: View = ({ snapshot }) => {
-  const [height, setHeight] = useState(innerHeight);
-  useEffect(() => addEventListener("resize", () => setHeight(innerHeight)), []);
-  return <Stream stream={snapshot.stream} seconds={60} maxHeight={Math.max(height - aroundStream, 20)} fill />;
-};
-
-const graph: View = ({ snapshot }) => <Graph kinds={snapshot.cluster.prefixes} />;
+const TaskStream: View = ({ snapshot }) => <Stream stream={snapshot.stream} seconds={60} fill />;
+const graph: View = () => <LiveGraph />;
 const threads: View = ({ snapshot }) => <ThreadTime chart={snapshot.chart} />;
 
 const liveViews: Record<string, View> = {

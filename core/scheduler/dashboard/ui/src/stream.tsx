@@ -1,20 +1,23 @@
-import type { JSX } from "preact";
+import "./stream.css";
+import type { JSX, RefObject } from "preact";
 import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { kindColour, Swatch, useAppearance } from "./colours";
 import { clock, counted, duration } from "./format";
 import { kindPage, Link, Linked, taskPage } from "./links";
 import { Panel } from "./panel";
-import { axisHeight, StreamCanvas } from "./streamcanvas";
+import { axisHeight, type Box, StreamCanvas } from "./streamcanvas";
 import { latestPeriod, layOut, type Period, type PlacedRun, periodOf } from "./streamlayout";
 import { Filter } from "./table";
-import type { StreamRun, TaskStream } from "./types";
+import type { StreamMark, StreamRun, TaskStream } from "./types";
+import { useWindowHeight } from "./windowheight";
 
 interface Props {
   stream: TaskStream;
   /** Maximum length of the initial time range. */
   seconds: number;
-  maxHeight: number;
-  /** Stretches the lanes to maxHeight, and shows controls only while zoomed. */
+  /** Height of all lanes together. By default, they fill the window. */
+  maxHeight?: number;
+  /** Shows controls only while zoomed. */
   fill?: boolean;
 }
 
@@ -23,6 +26,13 @@ interface Zoom {
   period: Period;
   stream: TaskStream;
 }
+
+const markNames: Record<string, string> = {
+  death: "process died",
+  disconnect: "connection lost",
+  pause: "worker paused",
+  restart: "scheduler restarted",
+};
 
 const shortestPeriod = 1e-4;
 
@@ -38,19 +48,28 @@ function shifted([start, stop]: Period, by: number): Period {
 export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX.Element {
   const [zoom, setZoom] = useState<Zoom | undefined>(undefined);
   const [filter, setFilter] = useState("");
+  const place = useRef<HTMLDivElement>(null);
+  const room = useWindowHeight(place, fill ? 50 : 200, maxHeight === undefined);
+  const height = maxHeight ?? room - axisHeight;
   const stream = zoom?.stream ?? latest;
   const period = useMemo(
-    () => zoom?.period ?? latestPeriod([...stream.runs, ...stream.running], seconds),
+    () => zoom?.period ?? latestPeriod([...stream.runs, ...stream.running], seconds, stream.marks),
     [zoom, stream],
   );
-  const { layout, workers } = useMemo(() => {
+  const { layout, marks } = useMemo(() => {
     const shown = (run: StreamRun): boolean =>
       (run.worker.includes(filter) || run.kind.includes(filter)) &&
       periodOf(run)[1] >= period[0] &&
       periodOf(run)[0] <= period[1];
-    const made = layOut(stream.runs.filter(shown), stream.running.filter(shown), maxHeight, fill);
-    return { layout: made, workers: made.workers.length };
-  }, [stream, period, filter, maxHeight]);
+    const [ended, running] = [stream.runs.filter(shown), stream.running.filter(shown)];
+    const marks = stream.marks.filter(
+      (m) =>
+        m.period[1] >= period[0] &&
+        m.period[0] <= period[1] &&
+        (!m.worker || m.worker.includes(filter) || ended.some((run) => run.worker === m.worker)),
+    );
+    return { marks, layout: layOut(ended, running, height, marks.map((m) => m.worker).filter(Boolean)) };
+  }, [stream, period, filter, height]);
   const choose = (next: Period | undefined): void => setZoom(next && { period: next, stream });
   const button = (label: string, next: Period | undefined) => (
     <button type="button" onClick={() => choose(next)}>
@@ -64,11 +83,11 @@ export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX
       </Panel>
     );
   }
-  const note = `${counted(layout.runs.length, "run")} on ${counted(workers, "worker")}; drag to zoom`;
+  const note = `${counted(layout.runs.length, "run")} on ${counted(layout.workers.length, "worker")}; drag to zoom`;
   return (
     <Panel id="stream" title="Task stream" note={note}>
-      <Drawing layout={layout} period={period} choose={choose} />
-      <Legend runs={layout.runs} />
+      <Drawing place={place} marks={marks} layout={layout} period={period} choose={choose} />
+      <Legend runs={layout.runs} marks={marks} />
       {(zoom || !fill) && (
         <div class="controls">
           {button("Zoom in", scaled(period, 0.5))}
@@ -83,11 +102,17 @@ export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX
   );
 }
 
-function Legend({ runs }: { runs: PlacedRun[] }): JSX.Element {
+function Legend({ runs, marks }: { runs: PlacedRun[]; marks: StreamMark[] }): JSX.Element {
   const kinds = new Map(runs.map(({ run }) => [run.kind, run.colour]));
   const shownKinds = 24;
   return (
     <ul class="legend">
+      {[...new Set(marks.map((m) => m.type))].sort().map((type) => (
+        <li key={` ${type}`}>
+          <Swatch colour={`event-${type}`} />
+          {markNames[type]}
+        </li>
+      ))}
       {[...kinds]
         .sort()
         .slice(0, shownKinds)
@@ -113,6 +138,12 @@ function describe({ run, running }: PlacedRun): string {
   return `${run.key || run.kind} on ${run.worker} at ${clock(run.compute[0], 3)}${took(what, run.compute)}${took("transfer", run.transfer)}${took("disk", run.disk)}`;
 }
 
+function describeMark({ period: [start, stop], text }: StreamMark): string {
+  return `${clock(start, 0)}${stop > start ? ` for ${duration(stop - start)}` : ""}: ${text}`;
+}
+
+const pixels = (box: Box) => Object.fromEntries(Object.entries(box).map(([name, n]) => [name, `${n}px`]));
+
 /** Returns the nearest run in the direction of an arrow key. */
 function neighbour(runs: PlacedRun[], from: PlacedRun | undefined, key: string): PlacedRun | undefined {
   if (!from) return runs[0];
@@ -127,46 +158,58 @@ function neighbour(runs: PlacedRun[], from: PlacedRun | undefined, key: string):
 }
 
 interface DrawingProps {
+  place: RefObject<HTMLDivElement | null>;
+  marks: StreamMark[];
   layout: ReturnType<typeof layOut>;
   period: Period;
   choose(period: Period | undefined): void;
 }
 
-function Drawing({ layout, period, choose }: DrawingProps): JSX.Element {
-  const place = useRef<HTMLDivElement>(null);
+function Drawing({ place, marks, layout, period, choose }: DrawingProps): JSX.Element {
   const canvas = useRef<HTMLCanvasElement>(null);
   const { width, dark } = useAppearance(place);
   const drawing = useMemo(() => new StreamCanvas(layout, period, width), [layout, period, width]);
   useEffect(() => {
     if (canvas.current && width) drawing.draw(canvas.current);
   }, [drawing, dark]);
-  const { marked, drag, handlers } = useInput(drawing, choose);
-  const box = (from: number, to: number, y: number, height: number) => ({
-    left: `${Math.max(Math.min(from, to), drawing.left)}px`,
-    width: `${Math.max(Math.min(Math.max(from, to), width) - Math.max(Math.min(from, to), drawing.left), 0)}px`,
-    top: `${y}px`,
-    height: `${height}px`,
-  });
+  const { marked, drag, pointer, handlers } = useInput(drawing, choose);
+  const events = marks.map((mark) => ({ mark, box: drawing.markBox(mark) }));
+  const [x, y] = pointer ?? [-9, -9];
+  const tooltip = events
+    .filter(({ box: b }) => x >= b.left - 3 && x <= b.left + b.width + 3 && y >= b.top && y <= b.top + b.height)
+    .map((e) => describeMark(e.mark));
   return (
     <>
       <div class="stream" ref={place}>
         <canvas
           ref={canvas}
           style={{ height: `${layout.height + axisHeight}px`, cursor: marked ? "pointer" : "crosshair" }}
+          title={tooltip.join("\n")}
           tabIndex={0}
           aria-label="Timeline of task runs by worker. Use the arrow keys to select a run and press Enter to open it."
           {...handlers}
         />
-        {marked && (
+        {events.map(({ mark, box }, i) => (
           <i
-            class="mark"
-            style={box(drawing.x(marked.period[0]), drawing.x(marked.period[1]), marked.y, layout.laneHeight)}
+            key={i}
+            class={`event event-${mark.type}`}
+            style={pixels(box)}
+            role="img"
+            aria-label={describeMark(mark)}
+          />
+        ))}
+        {marked && <i class="mark" style={pixels(drawing.box(marked.period, marked.y, layout.laneHeight))} />}
+        {drag && (
+          <i
+            class="mark chosen"
+            style={pixels(
+              drawing.box([drawing.time(Math.min(...drag)), drawing.time(Math.max(...drag))], 0, layout.height),
+            )}
           />
         )}
-        {drag && <i class="mark chosen" style={box(drag[0], drag[1], 0, layout.height)} />}
       </div>
       <p class="pointed" aria-live="polite">
-        {marked && describe(marked)}
+        {[...tooltip, marked && describe(marked)].filter(Boolean).join("; ")}
       </p>
     </>
   );
@@ -176,6 +219,7 @@ function Drawing({ layout, period, choose }: DrawingProps): JSX.Element {
 function useInput(drawing: StreamCanvas, choose: DrawingProps["choose"]) {
   const [run, mark] = useState<StreamRun | undefined>(undefined);
   const [drag, setDrag] = useState<[number, number] | undefined>(undefined);
+  const [pointer, setPointer] = useState<[number, number] | undefined>(undefined);
   const linked = useContext(Linked);
   const marked = run && drawing.layout.runs.find((r) => r.run === run);
   const open = (chosen: StreamRun | undefined): void => {
@@ -184,9 +228,15 @@ function useInput(drawing: StreamCanvas, choose: DrawingProps["choose"]) {
   };
   const handlers = {
     onPointerDown: (e: PointerEvent) => setDrag([e.offsetX, e.offsetX]),
-    onPointerMove: (e: PointerEvent) =>
-      drag ? setDrag([drag[0], e.offsetX]) : mark(drawing.at(e.offsetX, e.offsetY)?.run),
-    onPointerLeave: () => setDrag(undefined),
+    onPointerMove: (e: PointerEvent) => {
+      setPointer([e.offsetX, e.offsetY]);
+      if (drag) setDrag([drag[0], e.offsetX]);
+      else mark(drawing.at(e.offsetX, e.offsetY)?.run);
+    },
+    onPointerLeave: (e: PointerEvent) => {
+      setDrag(undefined);
+      setPointer(e.pointerType === "touch" ? [e.offsetX, e.offsetY] : undefined);
+    },
     onPointerUp: (e: PointerEvent) => {
       const [from, to] = [drag?.[0] ?? e.offsetX, e.offsetX];
       const pointed = drawing.at(e.offsetX, e.offsetY)?.run;
@@ -211,5 +261,5 @@ function useInput(drawing: StreamCanvas, choose: DrawingProps["choose"]) {
       mark(neighbour(drawing.layout.runs, marked, e.key)?.run);
     },
   };
-  return { marked, drag, handlers };
+  return { marked, drag, pointer, handlers };
 }

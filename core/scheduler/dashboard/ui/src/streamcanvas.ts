@@ -1,11 +1,14 @@
 // Canvas rendering and hit testing for the task stream.
 import { kindColour, type Paints, paintsFor } from "./colours";
 import { clock } from "./format";
-import { type Layout, type Period, type PlacedRun, transferLane } from "./streamlayout";
+import type { Layout, Period, PlacedRun } from "./streamlayout";
+import type { StreamMark } from "./types";
 
 export const axisHeight = 22;
 const font = "11px system-ui, sans-serif";
 const textHeight = 11;
+
+export type Box = { left: number; top: number; width: number; height: number };
 
 export class StreamCanvas {
   /** Width of the column of worker names. */
@@ -31,13 +34,24 @@ export class StreamCanvas {
   }
 
   at(x: number, y: number): PlacedRun | undefined {
-    const { laneHeight, runs } = this.layout;
+    const { laneHeight, transferHeight, runs } = this.layout;
     const hits = (top: number, height: number, period: Period | undefined): boolean =>
       !!period && y >= top && y < top + height && x >= this.x(period[0]) - 1 && x <= this.x(period[1]) + 1;
     if (x < this.left) return undefined;
-    return runs.find(
-      (r) => hits(r.y, laneHeight, r.period) || hits(r.transferY, laneHeight * transferLane, r.run.transfer),
-    );
+    return runs.find((r) => hits(r.y, laneHeight, r.period) || hits(r.transferY, transferHeight, r.run.transfer));
+  }
+
+  /** Returns the visible part of a time range as a rectangle. */
+  box([start, stop]: Period, top: number, height: number): Box {
+    const left = Math.max(this.x(start), this.left);
+    return { left, top, width: Math.max(Math.min(this.x(stop), this.width) - left, 0), height };
+  }
+
+  /** Returns a rectangle across the lanes of the mark's worker, or across all lanes, that is large enough to see. */
+  markBox({ worker, period }: StreamMark): Box {
+    const { y, height } = this.layout.workers.find((w) => w.name === worker) ?? { y: 0, height: this.layout.height };
+    const box = this.box(period, y - Math.max(8 - height, 0) / 2, Math.max(height, 8));
+    return { ...box, left: Math.min(box.left, this.width - 4), width: Math.max(box.width, 4) };
   }
 
   draw(canvas: HTMLCanvasElement): void {
@@ -88,14 +102,15 @@ export class StreamCanvas {
   private drawRun(c: CanvasRenderingContext2D, paints: Paints, { run, running, y, transferY }: PlacedRun): void {
     const lane = this.layout.laneHeight;
     const height = lane > 4 ? lane - 1 : lane;
-    if (run.transfer) this.drawBar(c, paints("transfer"), run.transfer, transferY, lane * transferLane * 0.6);
+    if (run.transfer) this.drawBar(c, paints("transfer"), run.transfer, transferY, this.layout.transferHeight * 0.6);
     if (run.disk) this.drawBar(c, paints("disk"), run.disk, y, height);
     const colour = run.failed ? "failed" : kindColour(run.colour);
-    c.globalAlpha = running ? 0.6 : 1;
+    const alpha = running ? 0.6 : 1;
+    c.globalAlpha = alpha;
     const [x, width] = this.drawBar(c, paints(colour), run.compute, y, height, run.failed ? 2 : 0.5);
     c.globalAlpha = 1;
     if (run.failed || height < textHeight || width < 8) return;
-    c.fillStyle = running ? paints("ink") : readableOn(paints(colour));
+    c.fillStyle = readableOn(String(paints(colour)), String(paints("card")), alpha);
     if (c.measureText(run.kind).width + 6 < width) c.fillText(run.kind, x + 3, y + height / 2);
   }
 
@@ -117,7 +132,10 @@ export class StreamCanvas {
   }
 }
 
-function readableOn(paint: string | CanvasPattern): string {
-  const green = typeof paint === "string" ? Number.parseInt(paint.slice(3, 5), 16) : 0;
-  return green > 120 ? "#000" : "#fff";
+/** Returns the text color for a bar that is drawn on the background with the given opacity. */
+export function readableOn(colour: string, background: string, alpha: number): string {
+  const channel = (hex: string, i: number): number =>
+    Number.parseInt(hex.length === 4 ? hex.charAt(1 + i).repeat(2) : hex.slice(1 + 2 * i, 3 + 2 * i), 16) / 255;
+  const linear = (i: number): number => (alpha * channel(colour, i) + (1 - alpha) * channel(background, i)) ** 2.2;
+  return 0.2126 * linear(0) + 0.7152 * linear(1) + 0.0722 * linear(2) > 0.25 ? "#000" : "#fff";
 }

@@ -1,6 +1,6 @@
 // Computes the position of each run in the task stream.
 import { compareNames, sum } from "./format";
-import type { StreamRun } from "./types";
+import type { StreamMark, StreamRun } from "./types";
 
 export type Period = [start: number, stop: number];
 
@@ -18,12 +18,12 @@ export interface Layout {
   runs: PlacedRun[];
   workers: { name: string; y: number; height: number }[];
   laneHeight: number;
+  transferHeight: number;
   height: number;
 }
 
-const maxLaneHeight = 16;
-/** Height of the transfer lane below each worker's threads, as a fraction of a thread lane. */
-export const transferLane = 0.5;
+/** Height of the transfer lane below each worker's threads, as a fraction of a thread lane and at most in pixels. */
+const [transferLane, maxTransferHeight] = [0.5, 12];
 /** Allowed overlap between consecutive runs, in seconds. Their times may be rounded or estimated. */
 const tolerance = 1e-5;
 
@@ -42,8 +42,9 @@ function lanesOf(periods: Period[]): number[] {
   });
 }
 
-export function layOut(ended: StreamRun[], running: StreamRun[], maxHeight: number, fill = false): Layout {
-  const byWorker = new Map<string, PlacedRun[]>();
+/** Stretches the lanes to the given height. The workers in marked get a lane even if they have no runs. */
+export function layOut(ended: StreamRun[], running: StreamRun[], height: number, marked: string[] = []): Layout {
+  const byWorker = new Map<string, PlacedRun[]>(marked.map((name) => [name, []]));
   for (const [i, run] of [...ended, ...running].entries()) {
     const runs = byWorker.get(run.worker) ?? [];
     runs.push({ run, running: i >= ended.length, period: periodOf(run), y: 0, transferY: 0 });
@@ -57,16 +58,18 @@ export function layOut(ended: StreamRun[], running: StreamRun[], maxHeight: numb
       const lanes = lanesOf(runs.map((r): Period => (r.running ? [r.period[0] + 0.05, r.period[1]] : r.period)));
       return { name, runs, lanes, count: lanes.reduce((most, lane) => Math.max(most, lane + 1), 1) };
     });
-  const laneHeight = Math.min(fill ? maxHeight : maxLaneHeight, maxHeight / sum(bands, (b) => b.count + transferLane));
-  const layout: Layout = { runs: bands.flatMap((b) => b.runs), workers: [], laneHeight, height: 0 };
+  const threads = sum(bands, (b) => b.count);
+  const transferHeight = Math.min((transferLane * height) / (threads + transferLane * bands.length), maxTransferHeight);
+  const laneHeight = (height - transferHeight * bands.length) / threads;
+  const layout: Layout = { runs: bands.flatMap((b) => b.runs), workers: [], laneHeight, transferHeight, height };
+  let y = 0;
   for (const { name, runs, lanes, count } of bands) {
-    const y = layout.height;
     for (const [i, run] of runs.entries()) {
       run.y = y + (lanes[i] ?? 0) * laneHeight;
       run.transferY = y + count * laneHeight;
     }
-    layout.height += (count + transferLane) * laneHeight;
-    layout.workers.push({ name, y, height: layout.height - y });
+    layout.workers.push({ name, y, height: count * laneHeight + transferHeight });
+    y += count * laneHeight + transferHeight;
   }
   return layout;
 }
@@ -75,13 +78,18 @@ export function layOut(ended: StreamRun[], running: StreamRun[], maxHeight: numb
 const pause = 30;
 
 /** Returns the time range of the latest job, limited to the given number of seconds before its end. */
-export function latestPeriod(runs: StreamRun[], seconds: number): Period {
+export function latestPeriod(runs: StreamRun[], seconds: number, marks: StreamMark[] = []): Period {
   const periods = runs.map(periodOf).sort((a, b) => b[1] - a[1]);
-  const stop = periods[0]?.[1] ?? 0;
-  let start = stop;
+  let start = periods[0]?.[1] ?? 0;
+  // A death or pause may be the reason that there are no later runs.
+  const stop = Math.max(start, ...marks.map((m) => m.period[0]).filter((time) => time < start + pause));
   for (const period of periods) {
     if (period[1] < start - pause && Number.isFinite(seconds)) break;
     start = Math.min(start, period[0]);
   }
+  start = Math.min(
+    start,
+    ...marks.filter((m) => m.type === "restart" && m.period[0] > start - pause).map((m) => m.period[0]),
+  );
   return [Math.min(Math.max(start, stop - seconds), stop - 1e-3), stop];
 }

@@ -226,10 +226,18 @@ export interface StreamRun {
   failed?: boolean;
 }
 
+export interface StreamMark {
+  type: string;
+  worker: string;
+  period: [number, number];
+  text: string;
+}
+
 export interface TaskStream {
   total: number;
   runs: StreamRun[];
   running: StreamRun[];
+  marks: StreamMark[];
 }
 
 export interface Snapshot {
@@ -237,4 +245,20 @@ export interface Snapshot {
   cluster: Cluster;
   chart: ThreadChart;
   stream: TaskStream;
+}
+
+export interface TaskGroup {
+  id: number;
+  name: string;
+  prefix: string;
+  colour: number;
+  progress: Progress;
+  tasks: Record<string, number>;
+  inputs: number[];
+  more_inputs: boolean;
+}
+
+export interface GroupGraph {
+  groups: TaskGroup[];
+  total: number;
 }

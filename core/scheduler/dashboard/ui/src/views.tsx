@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { Batches } from "./batches";
 import { Events } from "./events";
-import { Graph } from "./graph";
+import { LiveGraph, PrefixGraph } from "./graph";
 import { Job } from "./job";
 import { Kinds } from "./kinds";
 import { Memory } from "./memory";
@@ -65,11 +65,11 @@ export const views: Record<string, View> = {
       <Stream stream={stream} seconds={Number.POSITIVE_INFINITY} maxHeight={360} />
       <Events cluster={cluster} />
       <Pools pools={cluster.pools} />
-      <Graph kinds={cluster.prefixes} />
+      <PrefixGraph kinds={cluster.prefixes} />
     </>
   ),
-  stream: ({ snapshot }) => <Stream stream={snapshot.stream} seconds={900} maxHeight={800} />,
-  graph: ({ snapshot }) => <Graph kinds={snapshot.cluster.prefixes} />,
+  stream: ({ snapshot }) => <Stream stream={snapshot.stream} seconds={900} />,
+  graph: () => <LiveGraph />,
   workers: ({ snapshot }) => (
     <>
       <Workers cluster={snapshot.cluster} detailed />

@@ -112,6 +112,9 @@ test("the other pages match the JSON status", async () => {
     (await page.locator("#graph li", { hasText: new RegExp(`^${name}`) }).boundingBox())?.y ?? Number.NaN;
   assert.ok((await top("load")) < (await top("features")) && (await top("features")) < (await top("train")));
   await page.locator("#graph").getByText(`${validate.progress.done} of 240`).waitFor();
+  await visit(page, `${root}profile`);
+  const features = page.locator(".calls > div > .call", { hasText: /^features/ });
+  assert.match((await features.getAttribute("style")) ?? "", new RegExp(`kind-${(await kind("features")).colour}\\)`));
   await visit(page, `${root}tasks`);
   await page.getByText(`${count(s.prefixes.reduce((n, p) => n + p.runs.count, 0))} runs on 4 workers`).waitFor();
   await visit(page, `${root}workers`);

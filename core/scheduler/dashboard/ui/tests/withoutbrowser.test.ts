@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytes, duration } from "../src/format";
-import { layOutGraph } from "../src/graphlayout";
+import { arrange, layOutGraph, nodeWidth } from "../src/graphlayout";
 import { StreamBuffer } from "../src/streambuffer";
+import { readableOn } from "../src/streamcanvas";
 import { latestPeriod, layOut } from "../src/streamlayout";
 import type { StreamRun, TaskStream } from "../src/types";
 
@@ -17,6 +18,7 @@ function stream(first: number, total: number): TaskStream {
     total,
     runs: Array.from({ length: total - first }, (_, i) => run("a", first + i, first + i + 1)),
     running: [],
+    marks: [],
   };
 }
 
@@ -61,14 +63,62 @@ test("the stream initially shows the latest job", () => {
   assert.deepEqual(latestPeriod([run("a", 0, 500)], 60), [440, 500]);
 });
 
-test("prefixes are placed below their dependencies despite cycles, and edges avoid other nodes", () => {
-  const needs = { load: [], step: ["load", "update"], update: ["step"], save: ["update", "load", "gone"] };
-  const { nodes, edges, loops } = layOutGraph(Object.entries(needs).map(([name, inputs]) => ({ name, inputs })));
+test("lanes fill the height with few or many threads, and a marked worker keeps its lane", () => {
+  for (const threads of [2, 500]) {
+    const { workers } = layOut(Array(threads).fill(run("a", 0, 1)), [], 700, ["dead"]);
+    assert.equal(workers[1]?.name, "dead");
+    assert.equal(Math.round(workers[1].y + workers[1].height), 700);
+  }
+  const death = { type: "death", worker: "a", period: [8, 8] as [number, number], text: "" };
+  assert.deepEqual(latestPeriod([run("a", 0, 5)], 60, [death]), [0, 8]);
+});
+
+test("names contrast with their bars", () => {
+  assert.equal(readableOn("#008e8d", "#fff", 1), "#fff");
+  assert.equal(readableOn("#008e8d", "#fff", 0.6), "#000");
+  assert.equal(readableOn("#a7d7ff", "#1a202a", 1), "#000");
+});
+
+test("random graphs have sources on top, exactly their edges, and no edge behind a box", () => {
+  let seed = 1;
+  const random = (n: number): number => {
+    seed = (seed * 48271) % 2147483647;
+    return seed % n;
+  };
+  for (let round = 0; round < 200; round++) {
+    const acyclic = round % 2 === 0;
+    const groups = Array.from({ length: 20 }, (_, id) => ({
+      id,
+      inputs: [...new Set(Array.from({ length: random(3) }, () => random(acyclic ? id + 1 : 20)))],
+    }));
+    const { placed } = arrange(layOutGraph(groups), 1400, 700);
+    const drawn: string[] = [];
+    for (const part of placed) {
+      const ids = new Map([...part.nodes].map(([id, at]) => [at, id]));
+      for (const [at, id] of ids)
+        if (groups[id]?.inputs.length === 0) assert.ok([...ids.keys()].every((n) => n.y >= at.y));
+      for (const { points, upward } of part.edges) {
+        assert.ok(!(acyclic && upward));
+        const ends = points.map((p) => ids.get(p)).filter((id) => id !== undefined);
+        drawn.push((upward ? ends.reverse() : ends).join(">"));
+        for (const p of points.slice(1, -1))
+          assert.ok([...ids.keys()].every((n) => n.y !== p.y || Math.abs(n.x - p.x) > nodeWidth / 2));
+      }
+      for (const o of placed.filter((o) => o !== part))
+        assert.ok(
+          o.x > part.x + part.width || part.x > o.x + o.width || o.y > part.y + part.height || part.y > o.y + o.height,
+        );
+    }
+    const edges = groups.flatMap((g) => g.inputs.filter((i) => i !== g.id).map((i) => `${i}>${g.id}`));
+    assert.deepEqual(drawn.sort(), edges.sort());
+  }
+});
+
+test("unconnected groups are separate parts, and a small graph grows", () => {
+  const parts = layOutGraph([[], [0, 1], []].map((inputs, id) => ({ id, inputs })));
   assert.deepEqual(
-    [...nodes].sort((a, b) => a[1].y - b[1].y).map(([name]) => name),
-    ["load", "step", "update", "save"],
+    parts.map((p) => [...p.nodes.keys()]),
+    [[0, 1], [2]],
   );
-  assert.deepEqual(loops, [[nodes.get("update"), nodes.get("step")]]);
-  const long = edges.find((e) => e.length === 4) ?? assert.fail("no edge from load to save");
-  assert.notEqual(long[1]?.x, nodes.get("step")?.x);
+  assert.ok(arrange(parts, 1400, 700).scale > 1);
 });

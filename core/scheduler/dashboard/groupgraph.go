@@ -1,0 +1,135 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// Limits of the graph, beyond which it would be unreadable.
+const (
+	maxGraphGroups = 100
+	maxGraphEdges  = 400
+)
+
+// groupGraph holds task groups, oldest first, and the dependencies between them.
+type groupGraph struct {
+	Groups []taskGroup `json:"groups"`
+	Total  int         `json:"total"` // includes the groups that are left out
+}
+
+type taskGroup struct {
+	ID         uint64          `json:"id"`
+	Name       string          `json:"name"`
+	Prefix     string          `json:"prefix"`
+	Colour     int             `json:"colour"`
+	Progress   status.Progress `json:"progress"`
+	Tasks      map[string]int  `json:"tasks"`       // by state, or "cancelled"
+	Inputs     []uint64        `json:"inputs"`      // IDs of the groups that its tasks depend on, possibly its own
+	MoreInputs bool            `json:"more_inputs"` // some inputs are left out
+}
+
+// readGroups runs on the loop.
+func readGroups(l *loop.Loop) []state.GroupNode {
+	nodes, batches := l.Machine.GroupNodes(), l.BatchCounts()
+	for i := range nodes {
+		n := &nodes[i]
+		if b, ok := batches[n.Name]; ok { // the state machine holds only a window of a batch
+			n.Counts[state.Queued] += b.Queued
+			n.Counts[state.Waiting] += b.Waiting
+			n.Done, n.Erred, n.Unfinished = max(n.Done, b.Done), max(n.Erred, b.Failed), n.Unfinished+b.Queued+b.Waiting
+		}
+	}
+	return nodes
+}
+
+// newGroupGraph selects the groups to show. Groups that are running come first, then
+// their nearest neighbors, so that an excerpt of a large graph is connected.
+func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
+	slices.SortFunc(nodes, func(a, b state.GroupNode) int {
+		return cmp.Or(cmp.Compare(b.Counts[state.Processing], a.Counts[state.Processing]), cmp.Compare(min(b.Unfinished, 1), min(a.Unfinished, 1)),
+			b.Changed.Compare(a.Changed), cmp.Compare(a.ID, b.ID))
+	})
+	byID, neighbors := make(map[uint64]*state.GroupNode, len(nodes)), map[uint64][]uint64{}
+	for i := range nodes {
+		n := &nodes[i]
+		byID[n.ID] = n
+		for _, input := range n.Inputs {
+			neighbors[input], neighbors[n.ID] = append(neighbors[input], n.ID), append(neighbors[n.ID], input)
+		}
+	}
+	shown, ids := map[uint64]bool{}, []uint64{}
+	show := func(id uint64) {
+		if byID[id] != nil && !shown[id] && len(ids) < maxGraphGroups {
+			shown[id], ids = true, append(ids, id)
+		}
+	}
+	for i, visited := 0, 0; i < len(nodes); i++ {
+		for ; nodes[i].Counts[state.Processing] == 0 && visited < len(ids); visited++ {
+			for _, id := range neighbors[ids[visited]] {
+				show(id)
+			}
+		}
+		show(nodes[i].ID)
+	}
+	slices.Sort(ids)
+	graph, edges := &groupGraph{Groups: []taskGroup{}, Total: len(nodes)}, 0
+	for _, id := range ids {
+		g := newTaskGroup(byID[id], threads)
+		for _, input := range byID[id].Inputs {
+			if shown[input] && edges < maxGraphEdges {
+				g.Inputs, edges = append(g.Inputs, input), edges+1
+			} else if byID[input] != nil {
+				g.MoreInputs = true
+			}
+		}
+		graph.Groups = append(graph.Groups, g)
+	}
+	return graph
+}
+
+func newTaskGroup(n *state.GroupNode, threads int) taskGroup {
+	p := status.Progress{Done: n.Done, Erred: n.Erred, Running: min(n.Counts[state.Processing], threads)}
+	if n.Changed.IsZero() { // scattered or recovered results
+		p.Done = n.Counts[state.Memory]
+	}
+	p.Tasks = max(n.Tasks, p.Done+p.Erred+n.Unfinished)
+	tasks := byState(&n.Counts)
+	tasks["erred"], tasks["cancelled"] = p.Erred, p.Tasks-p.Done-p.Erred-n.Unfinished
+	return taskGroup{
+		ID: n.ID, Name: shorten.Name(n.Name, maxTooltip), Prefix: n.Prefix, Colour: n.Colour,
+		Progress: p, Tasks: tasks, Inputs: []uint64{}, MoreInputs: n.MoreInputs,
+	}
+}
+
+// graphJSON serves the graph. It is not part of the snapshot, since
+// few pages show it, but all of them share one graph per second in the same way.
+func (l *live) graphJSON(ctx context.Context, _ *http.Request) (any, error) {
+	select {
+	case l.making <- struct{}{}:
+		defer func() { <-l.making }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	if start := time.Now(); !start.Before(l.graphExpires) {
+		var nodes []state.GroupNode
+		var threads int
+		err := l.d.loop.Read(ctx, func() { start, nodes, threads = time.Now(), readGroups(l.d.loop), l.d.loop.Machine.Threads() })
+		if err != nil {
+			return nil, err
+		}
+		if l.graph, err = json.Marshal(newGroupGraph(nodes, threads)); err != nil {
+			return nil, err
+		}
+		l.graphExpires = start.Add(min(max(maxLoopShare*time.Since(start), time.Second), idleInterval))
+	}
+	return l.graph, nil
+}

@@ -1,0 +1,55 @@
+package dashboard
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// maxMarks limits the pauses in a task stream, and separately its other marks.
+const maxMarks = 200
+
+const maxTooltip = 250 // bytes
+
+// streamMark is an event that explains a gap in the task stream.
+type streamMark struct {
+	Type   string     `json:"type"`   // "death", "disconnect", "pause" or "restart"
+	Worker string     `json:"worker"` // empty for a scheduler restart
+	Period [2]float64 `json:"period"` // Unix seconds; only a pause has a length
+	Text   string     `json:"text"`
+}
+
+var markTypes = map[status.EventType]string{
+	status.WorkerDied: "death", status.ProgramDied: "death", status.WorkerLost: "disconnect", status.WorkerPaused: "pause", status.Recovered: "restart",
+}
+
+// streamMarks returns the latest marks, newest first, for events given oldest first.
+func streamMarks(events []status.Event, now time.Time) []streamMark {
+	marks, counts := []streamMark{}, map[bool]int{}
+	pauseEnds := map[string]time.Time{} // by address
+	for _, e := range slices.Backward(events) {
+		stop, paused := e.Time, e.Type == status.WorkerPaused
+		if paused {
+			if stop = pauseEnds[e.Address]; stop.IsZero() {
+				stop = now
+			}
+		}
+		switch e.Type {
+		case status.WorkerPaused, status.WorkerResumed, status.WorkerLeft, status.WorkerLost, status.WorkerDied:
+			pauseEnds[e.Address] = e.Time
+		case status.Recovered: // what happened to a pause during the restart is not known
+			now = e.Time
+			clear(pauseEnds)
+		default:
+		}
+		if name := markTypes[e.Type]; name != "" && counts[paused] < maxMarks {
+			counts[paused]++
+			period := [2]float64{unixSeconds(e.Time), unixSeconds(stop)}
+			marks = append(marks, streamMark{name, e.Worker, period, shorten.Text(secrets.RedactText(e.Text), maxTooltip)})
+		}
+	}
+	return marks
+}
