@@ -88,6 +88,29 @@ func TestAWorkerWithLargerTasksIsNotBlamed(t *testing.T) {
 	c.says("uneven-tasks", "worker w1", "its tasks are larger, producing results 5.0 times the size")
 }
 
+func TestAWorkerThatRecoveredIsNoProblem(t *testing.T) {
+	c := newCluster(t, 4, lastWorker(func(w *worker) { w.slowdown = 5 }))
+	c.submit("step", 5000, work{seconds: 0.5})
+	c.wait(240)
+	c.workers[3].slowdown = 1
+	c.wait(25)
+	if r := c.says("slow-worker", "worker w3 took", "but its latest runs were as fast as theirs"); r.Level != status.Slow {
+		t.Errorf("level %s", r.Level)
+	}
+}
+
+func TestReadingAGraphIsNotIdle(t *testing.T) {
+	c := newCluster(t, 2)
+	c.submit("first", 4, work{seconds: 1})
+	c.wait(60)
+	c.says("ended")
+	c.apply(state.ReadingGraph{Start: c.now})
+	c.wait(10)
+	c.saysNot("ended")
+	c.says("reading-now", "the scheduler is reading and building 1 graph, for 10s so far")
+	c.says("graph-reading", "100% of thread time")
+}
+
 func TestAWorkerWithLongerKindsOfTasksIsNotSlow(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("train", 20, work{seconds: 2, on: "w3"})

@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -26,6 +27,7 @@ type cluster struct {
 	latency float64 // latency of messages to workers, in seconds
 	client  string
 	journal *record.State
+	steals  bool // the next scheduler uses work stealing
 }
 
 type event struct {
@@ -42,6 +44,7 @@ type work struct {
 	retries   int
 	resources wire.Resources
 	on        string // restricts the task to this worker
+	inputs    []wire.Key
 }
 
 type worker struct {
@@ -82,7 +85,7 @@ func newCluster(t *testing.T, workers int, change ...func(i int, w *worker)) *cl
 // startScheduler replaces the scheduler with one that recovers from the journal.
 func (c *cluster) startScheduler() {
 	config := state.DefaultConfig()
-	config.FailFast, config.WorkStealing, config.MemoryManager.Start = false, false, false
+	config.FailFast, config.WorkStealing, config.MemoryManager.Start = false, c.steals, false
 	c.m = state.New(config)
 	c.apply(state.Recover{State: c.journal, Epoch: int64(c.serial + 1)})
 }
@@ -125,11 +128,16 @@ func (c *cluster) wait(seconds float64) {
 
 // submit submits n tasks with the given prefix, each depending on inputs.
 func (c *cluster) submit(kind string, n int, w work, inputs ...wire.Key) []wire.Key {
+	w.inputs = inputs
+	return c.submitEach(kind, slices.Repeat([]work{w}, n))
+}
+
+func (c *cluster) submitEach(kind string, tasks []work) []wire.Key {
 	g := state.UpdateGraph{Client: c.client}
-	for range n {
+	for _, w := range tasks {
 		k := wire.StrKey(fmt.Sprint(kind, "-", len(c.work)))
 		c.work[k] = w
-		d := wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f"), Dependencies: inputs, Resources: w.resources, Retries: w.retries}
+		d := wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f"), Dependencies: w.inputs, Resources: w.resources, Retries: w.retries}
 		if w.on != "" {
 			d.Workers = []string{w.on}
 		}
@@ -145,11 +153,59 @@ func (c *cluster) apply(e state.Event) {
 		c.journal.Apply(r)
 	}
 	for _, msg := range c.m.Drain().WorkerMessages {
-		if task, ok := msg.Msg.(*wire.ComputeTask); ok {
-			w := c.workers[slices.IndexFunc(c.workers, func(w *worker) bool { return w.Address == msg.Address })]
-			c.after(c.latency, func() { c.fetch(w, &run{ComputeTask: task}) })
+		w := c.workers[slices.IndexFunc(c.workers, func(w *worker) bool { return w.Address == msg.Address })]
+		switch m := msg.Msg.(type) {
+		case *wire.ComputeTask:
+			c.after(c.latency, func() { c.fetch(w, &run{ComputeTask: m}) })
+		case *wire.StealRequest:
+			c.after(c.latency, func() { c.giveUp(w, m) })
 		}
 	}
+}
+
+func (c *cluster) giveUp(w *worker, m *wire.StealRequest) {
+	response := &wire.StealResponse{Key: m.Key, State: "executing", StimulusID: m.StimulusID}
+	if i := slices.IndexFunc(w.ready, func(r *run) bool { return r.Key == m.Key }); i >= 0 {
+		w.ready, response.State = slices.Delete(w.ready, i, i+1), "ready"
+	}
+	c.apply(state.StealResponse{Worker: w.Address, StealResponse: response})
+}
+
+// remove disconnects a worker, which was either retired or killed.
+func (c *cluster) remove(w *worker, retired bool) {
+	w.dead = true
+	c.apply(state.RemoveWorker{Address: w.Address, Expected: retired, Reason: "connection closed"})
+	if !retired {
+		c.apply(state.WorkerExit{Address: w.Address, Signal: "killed"})
+	}
+}
+
+// restartScheduler performs a planned restart, after which the workers reconnect with their results and runs.
+func (c *cluster) restartScheduler() {
+	c.journal.Apply(c.m.TakeHistoryRecords()...)
+	c.startScheduler()
+	for _, w := range c.workers {
+		w.ready = nil
+		if w.dead {
+			continue
+		}
+		e := w.AddWorker
+		for _, k := range slices.Sorted(maps.Keys(w.has)) {
+			e.Held = append(e.Held, wire.KeySize{Key: k, Nbytes: c.work[k].bytes})
+		}
+		for _, r := range w.running {
+			e.Running = append(e.Running, wire.RunningTask{Key: r.Key, RunID: r.RunID})
+		}
+		c.apply(e)
+	}
+}
+
+// readGraph takes the given time to read a graph, like the scheduler's Python process.
+func (c *cluster) readGraph(seconds float64) {
+	start := c.now
+	c.apply(state.ReadingGraph{Start: start})
+	c.wait(seconds)
+	c.apply(state.ReadingGraph{Start: start, Done: true})
 }
 
 func (c *cluster) phase(w *worker, action string, after, seconds float64) wire.StartStop {
@@ -201,6 +257,9 @@ func (c *cluster) finish(w *worker, r *run) {
 }
 
 func (c *cluster) heartbeat(w *worker) {
+	if w.dead {
+		return
+	}
 	beat := state.Heartbeat{Address: w.Address, Metrics: w.metrics}
 	beat.Metrics.CPU = 100 * w.cores * float64(len(w.running))
 	for _, r := range w.running {

@@ -3,8 +3,10 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
@@ -26,6 +28,14 @@ const (
 	maxGapSeconds = 1.0
 	// shortestSeconds is the duration below which differences between runs are noise.
 	shortestSeconds = 1e-3
+	// smallestBytes is the size below which inputs and results say nothing about a task's work.
+	smallestBytes = 10_000
+	// noticeable is the ratio from which two sizes or slowdowns differ.
+	noticeable = 1.2
+	// maxChance is the highest probability of drawing long tasks at which a worker counts as slow.
+	maxChance = 1e-6
+	// margin is the number of runs before and after the compared ones that show the mix of task sizes.
+	margin = 10
 )
 
 // Speed compares a worker with the others, based on simultaneous runs of the same task prefixes.
@@ -37,33 +47,57 @@ type Speed struct {
 // sample is a run that can be compared with its neighbors in start order.
 type sample struct {
 	*history.Timing
-	start, log    float64
-	before, after int // nearest runs on other workers; -1 if there is none
+	start               float64
+	log, inputs, result float64 // logarithms of seconds and bytes
+	before, after       int     // nearest runs on other workers; -1 if there is none
 }
 
 // pairing sums one worker's runs of a prefix at index 0, and the runs they are compared with at index 1.
 type pairing struct {
-	runs, peers, longer  float64
-	logs, bytes, threads [2]float64
-	lastPeer             int
+	runs, peers, longer   float64
+	logs, inputs, results [2]float64 // logarithms of seconds and bytes
+	threads               [2]float64
+	lastPeer              int
+	nearby                []sample // the runs of all workers, from index first to just after the last compared one
+	first                 int
 }
 
 func (p *pairing) seconds(side int) float64 { return math.Exp(p.logs[side] / p.runs) }
 
+func (p *pairing) ratio(logs [2]float64) float64 { return math.Exp((logs[0] - logs[1]) / p.runs) }
+
+// chance estimates the probability that the worker merely drew long tasks, from how often other
+// workers ran one as long. Unlike the variance, it holds for any distribution of task sizes.
+func (p *pairing) chance(address string) float64 {
+	var long, all float64
+	for i := range p.nearby {
+		if s := &p.nearby[i]; s.Worker.Address != address {
+			all++
+			if s.Seconds*noticeable >= p.seconds(0) {
+				long++
+			}
+		}
+	}
+	return math.Pow(long/all, p.runs)
+}
+
 // comparison aggregates one worker's task prefixes, each weighted by the time the other
 // workers would have needed for the same runs.
 type comparison struct {
-	runs, peers, longer, expected, taken, variance, mostLost float64
+	runs, slowRuns, peers, longer, expected, taken, logs, variance, mostLost float64
 
 	kind  string // task prefix on which it lost the most time
 	worst *pairing
+
+	window    float64 // the runs are those of this many last seconds; 0 for the whole period
+	recovered bool    // its latest runs are not slow
 }
 
 func (c *comparison) slowdown() float64 { return c.taken / c.expected }
 
 func (c *comparison) significant() bool {
-	return c.slowdown() >= minSlowdown && min(c.runs, c.peers) >= minRuns && c.longer > c.expected/2 && c.taken-c.expected >= minLostSeconds &&
-		math.Log(c.slowdown()) > minDeviations*math.Sqrt(c.variance)/c.expected
+	return c.slowdown() >= minSlowdown && min(c.slowRuns, c.peers) >= minRuns && c.longer > c.expected/2 && c.taken-c.expected >= minLostSeconds &&
+		c.logs > minDeviations*math.Sqrt(c.variance)
 }
 
 // compareWorkers compares the runs that are pinned to workers, or the others. The result is keyed by address.
@@ -72,8 +106,9 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 		kind   string
 		worker *history.Worker
 	}
-	var kinds []string
-	byKind, warm := map[string][]sample{}, map[process]float64{}
+	type group struct{ kind, client string } // programs may use one function for different work
+	var groups []group
+	samples, warm := map[group][]sample{}, map[process]float64{}
 	for i := range timings {
 		t := &timings[i]
 		if t.Pinned != pinned {
@@ -83,24 +118,32 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 		if since, ok := warm[process{t.Kind, t.Worker}]; !ok {
 			warm[process{t.Kind, t.Worker}] = t.End
 		} else if t.End-t.Seconds/2 >= since {
-			if byKind[t.Kind] == nil {
-				kinds = append(kinds, t.Kind)
+			g := group{t.Kind, t.Client}
+			if samples[g] == nil {
+				groups = append(groups, g)
 			}
-			byKind[t.Kind] = append(byKind[t.Kind], sample{t, t.End - t.Seconds, math.Log(max(t.Seconds, shortestSeconds)), -1, -1})
+			samples[g] = append(samples[g], sample{
+				t, t.End - t.Seconds, math.Log(max(t.Seconds, shortestSeconds)),
+				math.Log(float64(max(t.InputBytes, smallestBytes))), math.Log(float64(max(t.Bytes, smallestBytes))), -1, -1,
+			})
 		}
 	}
 	sums := map[string]*comparison{}
-	for _, kind := range kinds {
-		pairings, variance := pair(byKind[kind])
+	for _, g := range groups {
+		pairings, variance := pair(samples[g])
 		for address, p := range pairings {
 			c := cmp.Or(sums[address], &comparison{})
 			sums[address] = c
 			taken, expected := p.runs*p.seconds(0), p.runs*p.seconds(1)
 			c.runs, c.peers, c.taken, c.expected = c.runs+p.runs, c.peers+p.peers, c.taken+taken, c.expected+expected
+			if taken >= minSlowdown*expected {
+				c.slowRuns += p.runs
+			}
+			c.logs += expected * math.Log(taken/expected)
 			c.longer += expected * p.longer / p.runs
 			c.variance += expected * expected * variance * (1/p.runs + 1/p.peers)
 			if taken-expected > c.mostLost {
-				c.mostLost, c.kind, c.worst = taken-expected, kind, p
+				c.mostLost, c.kind, c.worst = taken-expected, g.kind, p
 			}
 		}
 	}
@@ -134,10 +177,11 @@ func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 		for _, j := range peers {
 			p, weight := pairings[r.Worker.Address], 1/float64(len(peers))
 			if p == nil {
-				p = &pairing{lastPeer: -1}
+				p = &pairing{lastPeer: -1, first: max(min(i, j)-margin, 0)}
 				pairings[r.Worker.Address] = p
 			}
 			p.runs += weight
+			p.nearby = runs[p.first:min(max(i, j)+margin, len(runs))]
 			if j > p.lastPeer {
 				p.peers, p.lastPeer = p.peers+1, j
 			}
@@ -146,7 +190,8 @@ func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 			}
 			for side, s := range [...]*sample{r, &runs[j]} {
 				p.logs[side] += weight * s.log
-				p.bytes[side] += weight * float64(s.Bytes)
+				p.inputs[side] += weight * s.inputs
+				p.results[side] += weight * s.result
 				p.threads[side] += weight * float64(s.Worker.Threads)
 			}
 		}
@@ -154,48 +199,81 @@ func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 	return pairings, squares / differences
 }
 
-// outliers returns the connected workers whose runs take significantly longer, slowest first.
-func (f *facts) outliers(sums map[string]*comparison) []state.WorkerInfo {
+// outliers keeps the comparisons of the workers whose runs take significantly longer.
+func outliers(sums map[string]*comparison) map[string]*comparison {
 	var all []float64
 	for _, c := range sums {
 		all = append(all, c.slowdown())
 	}
 	slices.Sort(all)
-	slow := slices.DeleteFunc(slices.Clone(f.workers), func(w state.WorkerInfo) bool {
-		c := sums[w.Address] // the median keeps one fast worker from making all others slow
-		return c == nil || !c.significant() || c.slowdown() < minSlowdown*all[(len(all)-1)/2]
-	})
-	slices.SortStableFunc(slow, func(a, b state.WorkerInfo) int {
-		return cmp.Compare(sums[b.Address].slowdown(), sums[a.Address].slowdown())
+	slow := maps.Clone(sums)
+	maps.DeleteFunc(slow, func(address string, c *comparison) bool { // the median keeps one fast worker from making all others slow
+		return !c.significant() || c.slowdown() < minSlowdown*all[(len(all)-1)/2] || c.worst.chance(address) > maxChance
 	})
 	return slow
+}
+
+// compareOverTime compares the workers over the whole period, and finds the outliers. It also
+// examines the end of the period, since a worker that becomes slow finishes too few runs to
+// outweigh its earlier ones.
+func compareOverTime(timings []history.Timing, pinned bool) (whole, slow map[string]*comparison) {
+	whole = compareWorkers(timings, pinned)
+	slow = outliers(whole)
+	for _, window := range []float64{90, 20} {
+		first := sort.Search(len(timings), func(i int) bool { return timings[i].End >= timings[len(timings)-1].End-window })
+		if first == 0 || len(whole) == 0 {
+			continue
+		}
+		recent := compareWorkers(timings[first:], pinned)
+		for address, c := range outliers(recent) {
+			if old := slow[address]; old == nil || c.slowdown() > noticeable*old.slowdown() {
+				c.window, slow[address] = window, c
+			}
+		}
+		for address, old := range slow {
+			if c := recent[address]; c != nil && c.runs >= 2*minRuns {
+				old.recovered = c.slowdown() < noticeable
+			}
+		}
+	}
+	return whole, slow
 }
 
 // slowWorkers reports the workers whose runs take longer, and fills in speeds.
 func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 	var slow, uneven []status.Reason
 	for _, pinned := range []bool{false, true} {
-		sums := compareWorkers(f.timings, pinned)
+		whole, found := compareOverTime(f.timings, pinned)
+		var workers []*state.WorkerInfo
 		for i := range f.workers {
-			if c := sums[f.workers[i].Address]; c != nil && !pinned {
-				speeds[f.workers[i].Name] = Speed{Slowdown: c.slowdown()}
+			w := &f.workers[i]
+			if c := whole[w.Address]; c != nil && !pinned {
+				speeds[w.Name] = Speed{Slowdown: c.slowdown()}
+			}
+			if found[w.Address] != nil {
+				workers = append(workers, w)
 			}
 		}
-		outliers := f.outliers(sums)
-		for i := range outliers {
-			w, c := &outliers[i], sums[outliers[i].Address]
-			r := status.NewReason("slow-worker", f.problemWhileWorking(), "worker %v takes %v times as long as the others for the "+
-				"same task prefixes (%v: typically %v instead of %v)", status.WorkerPart(w.Name, w.Address), fmt.Sprintf("%.1f", c.slowdown()),
-				kindPart(c.kind), digits.Seconds(c.worst.seconds(0)), digits.Seconds(c.worst.seconds(1)))
-			if why := f.whyUneven(w, c, pinned); why != "" {
+		slices.SortStableFunc(workers, func(a, b *state.WorkerInfo) int {
+			return cmp.Compare(found[b.Address].slowdown(), found[a.Address].slowdown())
+		})
+		for _, w := range workers {
+			c := found[w.Address]
+			r := c.describe(w)
+			switch why := f.whyUneven(w, c, pinned); {
+			case why != "":
 				r.Code, r.Level = "uneven-tasks", status.Note
-				uneven = append(uneven, r.And(", probably because %v", why))
-				continue
+				uneven = append(uneven, r.And("%v", why))
+			case c.recovered:
+				slow = append(slow, r.And(", but its latest runs were as fast as theirs"))
+			default:
+				why, advice := f.whySlow(w, c)
+				r.Level = f.problemWhileWorking()
+				slow, speeds[w.Name] = append(slow, r.And("%v", why).WithAdvice(advice)), Speed{c.slowdown(), true}
 			}
-			why, advice := f.whySlow(w)
-			slow, speeds[w.Name] = append(slow, r.And("%v", why).WithAdvice(advice)), Speed{c.slowdown(), true}
 		}
 	}
+	Sort(slow)
 	if more := len(slow) - maxOfOneSort; more > 0 {
 		slow = slow[:maxOfOneSort]
 		slow[maxOfOneSort-1] = slow[maxOfOneSort-1].And("; also slow: %v", status.Part{Text: units.Count(more, "more worker"), Page: "info/main/workers.html"})
@@ -203,18 +281,36 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 	return append(slow, uneven[:min(len(uneven), maxOfOneSort)]...)
 }
 
-// whyUneven returns an explanation for a worker's longer runs that is no fault of the worker, if there is one.
+func (c *comparison) describe(w *state.WorkerInfo) status.Reason {
+	verb, period := "takes", ""
+	if c.recovered {
+		verb = "took"
+	}
+	if c.window > 0 {
+		period = " in the last " + digits.Seconds(c.window) + " of work"
+	}
+	return status.NewReason("slow-worker", status.Slow, "worker %v %v %v times as long as the others for the same task prefixes%v (%v: typically %v instead of %v)",
+		status.WorkerPart(w.Name, w.Address), verb, fmt.Sprintf("%.1f", c.slowdown()), period,
+		kindPart(c.kind), digits.Seconds(c.worst.seconds(0)), digits.Seconds(c.worst.seconds(1)))
+}
+
+// whyUneven returns, as a sentence suffix, an explanation for a worker's longer runs that is no fault of the worker.
 func (f *facts) whyUneven(w *state.WorkerInfo, c *comparison, pinned bool) string {
 	p := c.worst
-	size, threads := p.bytes[0]/max(p.bytes[1], 1), p.threads[0]/p.threads[1]
+	// Run time can grow faster than size, as in sorting or matrix multiplication.
+	explains := func(size float64) bool {
+		return size >= noticeable && p.ratio(p.logs) < minSlowdown*math.Pow(size, 1.5)
+	}
 	own, others, known := f.coresPerTask(w.Name)
 	switch {
-	case p.bytes[0] > 10_000*p.runs && size > max(minSlowdown, c.slowdown()/2):
-		return fmt.Sprintf("its tasks are larger, producing results %.1f times the size", size)
+	case explains(p.ratio(p.inputs)):
+		return fmt.Sprintf(", probably because its tasks are larger, with inputs %.1f times the size", p.ratio(p.inputs))
+	case explains(p.ratio(p.results)):
+		return fmt.Sprintf(", probably because its tasks are larger, producing results %.1f times the size", p.ratio(p.results))
 	case pinned:
-		return "the tasks that are pinned to it do more work"
-	case c.slowdown() < minSlowdown*threads && known && others >= busyCores && own < others*minSlowdown/c.slowdown():
-		return fmt.Sprintf("its %d threads compete for CPU cores or the GIL", w.NThreads)
+		return "; these tasks are pinned to workers, so either it is slow or its tasks do more work"
+	case c.slowdown() < minSlowdown*p.threads[0]/p.threads[1] && known && others >= busyCores && own < others*minSlowdown/c.slowdown():
+		return fmt.Sprintf(", probably because its %d threads compete for CPU cores or the GIL", w.NThreads)
 	}
 	return ""
 }
@@ -224,20 +320,20 @@ const busyCores = 0.3
 
 // whySlow returns the likely cause of a worker's slowness, as a sentence suffix, and
 // advice for fixing it.
-func (f *facts) whySlow(w *state.WorkerInfo) (why, advice string) {
+func (f *facts) whySlow(w *state.WorkerInfo, c *comparison) (why, advice string) {
 	retire := "Run `gdask retire " + w.Name + "` to move its work to the other workers."
 	own, others, known := f.coresPerTask(w.Name)
 	switch {
 	case w.MemoryLimit > 0 && float64(w.Memory.Process) > highMemory*float64(w.MemoryLimit):
 		return fmt.Sprintf(", probably because it is low on memory, using %s of %s", digits.Bytes(w.Memory.Process), digits.Bytes(w.MemoryLimit)),
 			"Give it more memory."
-	case !known:
+	case !known || c.window > 0: // CPU time is known only for the whole period
 		return "", "Compare its profile with another worker's. " + retire
 	case others >= busyCores && own < min(others, 1)/minSlowdown:
 		return fmt.Sprintf(": its tasks get %s of a CPU core each, compared with %s on other workers", percent(own, 1), percent(others, 1)),
 			"Check whether other processes are using its machine or its tasks are blocked. " + retire
 	case own >= busyCores:
-		return ": its tasks keep the CPU busy, so probably its CPU is slower or its tasks do more work", retire
+		return fmt.Sprintf(": its tasks use %s of a CPU core each, so probably its CPU is slower or its tasks do more work", percent(own, 1)), retire
 	}
 	return fmt.Sprintf(": its tasks use only %s of a CPU core each, so they are probably waiting", percent(own, 1)),
 		"Check its machine's disk and network; its profile shows where tasks are blocked. " + retire

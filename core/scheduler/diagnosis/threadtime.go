@@ -245,8 +245,9 @@ func (f *facts) restricted(t *threadTime, least float64) []status.Reason {
 		return nil
 	}
 	h := held[i]
-	return []status.Reason{f.share("restricted-tasks", t, t.notForAll).And(" is idle while %v such as %v wait for %v, which other tasks are using",
-		status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "queued"})}, kindPart(h.Prefix), h.Needs).
+	return []status.Reason{f.share("restricted-tasks", t, t.notForAll).
+		And(" is idle, probably because tasks such as %v wait for %v, which other tasks are using (%v queued)", kindPart(h.Prefix), h.Needs,
+			status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "queued"})}).
 		WithAdvice("Add workers that can run these tasks.")}
 }
 
@@ -254,7 +255,7 @@ func (f *facts) restricted(t *threadTime, least float64) []status.Reason {
 func (f *facts) betweenTasks(t *threadTime, least float64) []status.Reason {
 	// With few runs, the time may belong to tasks or transfers that have not been reported yet.
 	const minRuns, minRunsOfThread = 100, 10
-	if t.overhead < max(least, 1/t.length)*t.all || t.runs < minRuns || float64(t.runs) < minRunsOfThread*t.all/t.length {
+	if t.overhead < max(least, 2/t.length)*t.all || t.runs < minRuns || float64(t.runs) < minRunsOfThread*t.all/t.length {
 		return nil
 	}
 	kind, k, _ := t.most(func(k history.KindTime) float64 { return float64(k.Runs) })

@@ -72,6 +72,12 @@ func (m *Machine) recoverFailures(tasks []*task, hadHistory bool) {
 func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int64, cause *failure.Cause) {
 	r := history.Run{Key: t.key, Kind: t.prefix.name, Phases: phases, Bytes: clampBytes(nbytes), Failed: cause != nil}
 	r.Pinned = t.restrictions != nil && len(t.restrictions.workers) > 0
+	if t.lane != nil {
+		r.Client = t.lane.share.client
+	}
+	for i := range min(len(t.dependencies), maxComparedInputs) {
+		r.InputBytes += max(t.dependencies[i].task.nbytes, 0)
+	}
 	if t.prefix.runs++; r.Failed {
 		t.prefix.failedRuns++
 	}
@@ -84,7 +90,7 @@ func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int
 	}
 }
 
-// maxComparedInputs is the maximum number of inputs that fetchedKind examines.
+// maxComparedInputs is the maximum number of inputs that are examined for each run.
 const maxComparedInputs = 64
 
 // fetchedKind returns the task prefix of the largest input fetched from another worker.

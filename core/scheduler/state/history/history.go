@@ -51,7 +51,10 @@ type Run struct {
 	Phases []wire.StartStop
 	Bytes  int64
 	Failed bool
-	Pinned bool // the task is restricted to certain workers
+	Client string // the submitter
+	Pinned bool   // the task is restricted to certain workers
+	// InputBytes is the size of the task's inputs, or of the first ones if there are many.
+	InputBytes int64
 	// Fetched is the task prefix of the inputs fetched from other workers, if any.
 	Fetched string
 }

@@ -25,11 +25,11 @@ type StreamRun struct {
 
 type streamRun struct {
 	key            []byte // copied, since the key would keep its whole graph message alive
-	kind           string
+	kind, client   string
 	worker         *Worker
 	phases         phases
 	arrived        float64
-	bytes          int64
+	bytes, inputs  int64
 	failed, pinned bool
 }
 
@@ -38,7 +38,7 @@ func (s *streamRun) set(w *Worker, r *Run, now float64) {
 		s.key = append(s.key, r.Key...)
 	}
 	s.kind, s.worker, s.phases, s.arrived, s.failed = r.Kind, w, phases{}, now, r.Failed
-	s.bytes, s.pinned = r.Bytes, r.Pinned
+	s.client, s.bytes, s.inputs, s.pinned = r.Client, r.Bytes, r.InputBytes, r.Pinned
 	s.phases.read(r.Phases)
 }
 
@@ -76,11 +76,11 @@ func NewStreamRun(at time.Time, w *Worker, r *Run) StreamRun {
 
 // Timing describes a successful run, on the scheduler's clock.
 type Timing struct {
-	Kind         string
-	Worker       *Worker
-	End, Seconds float64
-	Bytes        int64
-	Pinned       bool
+	Kind, Client      string
+	Worker            *Worker
+	End, Seconds      float64
+	Bytes, InputBytes int64
+	Pinned            bool
 }
 
 // Timings returns the retained successful runs that finished since the given time, oldest first.
@@ -89,7 +89,7 @@ func (h *History) Timings(since time.Time) []Timing {
 	timings := make([]Timing, 0, len(kept))
 	for i := range kept {
 		if s := &kept[i]; !s.failed && s.arrived >= from {
-			timings = append(timings, Timing{s.kind, s.worker, s.arrived, s.phases.compute.seconds, s.bytes, s.pinned})
+			timings = append(timings, Timing{s.kind, s.client, s.worker, s.arrived, s.phases.compute.seconds, s.bytes, s.inputs, s.pinned})
 		}
 	}
 	return timings
