@@ -8,12 +8,12 @@ import (
 )
 
 // panels lists the paths of the pages that show a single view, for Dask's JupyterLab
-// extension. Its saved layouts refer to Dask's paths, which all but the last one are.
+// extension. Its saved layouts refer to Dask's paths, which all but the last two are.
 // ui/src/singlepanels.tsx defines their contents.
 var panels = strings.Fields(`individual-task-stream individual-progress individual-graph individual-groups individual-group-progress
 	individual-workers individual-workers-memory individual-cluster-memory individual-cpu individual-nprocessing individual-occupancy
 	individual-memory-by-key individual-compute-time-per-key individual-aggregate-time-per-action individual-exceptions
-	individual-profile individual-profile-server individual-bottlenecks`)
+	individual-profile individual-profile-server individual-bottlenecks individual-memory-over-time`)
 
 // panelTitle returns a title such as "Individual Task Stream".
 func panelTitle(path string) string {

@@ -82,12 +82,14 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 		return err
 	}
 	var steps []history.Step
+	var memory []history.MemoryStep
 	var runs streamRuns
 	var s *status.Cluster
 	err = d.loop.Read(ctx, func() {
 		m := d.loop.Machine
 		p.To = time.Now()
 		steps = m.Timeline(p.From, p.To)
+		memory, _ = m.History().MemorySteps(p.From.Unix(), p.To.Unix()+1)
 		s = d.status(p.To, steps, maxSnapshotPrefixes)
 		setDiagnosis(s, diagnosis.Since(m, p.From, p.To))
 		s.Events, p.Errors, p.Bandwidth = latestEvents(m.History().Events(p.From)), redactErrors(m.History().Errors(p.From)), bandwidths(d.loop)
@@ -103,6 +105,7 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 	}
 	s.Pools = status.NewPools(d.requests.Pools())
 	p.Snapshot = &snapshot{Cluster: s, Chart: newThreadChart(steps, s.Prefixes, p.To.Add(time.Minute)), Stream: runs.describe()}
+	p.Snapshot.Memory = newMemoryChart(memory)
 	ended := p.Snapshot.Stream.Runs
 	p.Drawing = newTaskStreamPlot(ended[max(len(ended)-maxDrawnRuns, 0):])
 	return nil

@@ -18,6 +18,7 @@ import (
 type snapshot struct {
 	Started float64         `json:"started"` // scheduler start time, used to detect restarts
 	Cluster *status.Cluster `json:"cluster"`
+	Memory  memoryChart     `json:"memory"`
 	Chart   threadChart     `json:"chart"`
 	Stream  taskStream      `json:"stream"`
 
@@ -56,11 +57,13 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error
 	s := &snapshot{Started: unixSeconds(d.options.Started)}
 	pools := status.NewPools(d.requests.Pools())
 	var steps []history.Step
+	var memory []history.MemoryStep
 	var runs streamRuns
 	now := time.Now()
 	err := d.loop.Read(ctx, func() {
 		now = time.Now()
 		steps = latestSteps(d.loop.Machine, now)
+		memory = latestMemory(d.loop.Machine, steps, now)
 		s.Cluster = d.status(now, steps, maxSnapshotPrefixes)
 		runs.read(d.loop.Machine, n, maxNewRuns, now)
 		s.took = time.Since(now)
@@ -68,7 +71,7 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error
 	if err != nil {
 		return nil, err
 	}
-	s.Cluster.Pools = pools
+	s.Cluster.Pools, s.Memory = pools, newMemoryChart(memory)
 	s.Chart, s.Stream = newThreadChart(steps, s.Cluster.Prefixes, now), runs.describe()
 	return s, nil
 }

@@ -44,7 +44,8 @@ type facts struct {
 	eventsSince time.Time
 	lately      string // eventsSince as a phrase
 	steps       []history.Step
-	goesOn      bool // the work is still in progress
+	workStart   time.Time // may precede the steps; zero in reports
+	goesOn      bool      // the work is still in progress
 	workers     []state.WorkerInfo
 	cells       []history.Cell
 	cpu         map[string]float64
@@ -56,6 +57,8 @@ func Latest(m *state.Machine, now time.Time) Diagnosis {
 	last := m.History().LastWork()
 	f := newFacts(m, now, afterLastPause(m.Timeline(last.Add(-workTime), now)))
 	f.eventsSince, f.lately = now.Add(-eventTime), " in the last 10 minutes"
+	work := m.Work()
+	f.workStart = work.Start()
 	f.goesOn = now.Sub(last) < endedAfter || len(m.History().Reading()) > 0
 	if len(f.steps) > 0 {
 		f.readRuns(time.Unix(f.steps[0].Start, 0))

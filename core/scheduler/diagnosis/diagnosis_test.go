@@ -33,7 +33,7 @@ func TestAHealthyClusterHasOnlyNotes(t *testing.T) {
 	c.wait(30)
 	c.saysOnly()
 	c.says("most-time", "train tasks take the most time: 83%", "averaging 900ms")
-	c.says("most-memory", "load results use the most memory: 400.00 MiB, or 100%")
+	c.says("most-memory", "load results use the most memory: 400 MiB, or 100%")
 	c.says("all-busy", "tasks waiting for a free thread")
 	c.saysNot("ended")
 	c.wait(600)
@@ -190,7 +190,7 @@ func TestResultsGoToDisk(t *testing.T) {
 			c.saysOnly()
 			continue
 		}
-		c.says("spilling", "350.00 MiB of results spilled to disk on 2 workers due to memory pressure; disk I/O takes 50%")
+		c.says("spilling", "350 MiB of results spilled to disk on 2 workers due to memory pressure; disk I/O takes 50%")
 		c.says("most-memory", "snapshot results")
 	}
 }
@@ -203,7 +203,7 @@ func TestUnmanagedMemory(t *testing.T) {
 	c.wait(10)
 	c.saysOnly() // a task may need it briefly
 	c.wait(60)
-	c.says("unmanaged-memory", "worker w3 has 768.00 MiB of unmanaged memory (75% of its limit)")
+	c.says("unmanaged-memory", "worker w3 has 768 MiB of unmanaged memory (75% of its limit)")
 }
 
 func TestTransfersOfOneKindTakeTheTime(t *testing.T) {

@@ -1,8 +1,13 @@
 package diagnosis
 
 import (
+	"fmt"
+	"time"
+
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -16,6 +21,9 @@ const (
 	// fraction of thread time at which disk I/O is reported.
 	minResults = 1 << 20
 	minDisk    = 0.01
+	// minSpilled is the size at which spilled results are reported. A worker that is short
+	// of memory for another reason also spills the few small results that it has.
+	minSpilled = 10 << 20
 )
 
 // memory reports what is using memory and how that affects the cluster.
@@ -25,30 +33,70 @@ func (f *facts) memory() []status.Reason {
 		sizes[p.Name] = p.Nbytes
 		all += p.Nbytes
 	}
-	reasons := append(f.spilling(), f.unmanaged()...)
-	if kind, size := largest(sizes); all >= minResults {
-		reasons = append(reasons, status.NewReason("most-memory", status.Note, "%v results use the most memory: %v, or %v of all results", kindPart(kind),
-			status.Part{Text: units.FormatBytes(size), Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"})}, percent(float64(size), float64(all))))
-	}
-	return reasons
-}
-
-func (f *facts) spilling() []status.Reason {
 	spilled, workers := int64(0), 0
 	for i := range f.workers {
 		if n := f.workers[i].OnDisk; n > 0 {
 			spilled, workers = spilled+n, workers+1
 		}
 	}
+	peak, period := f.memoryPeak()
+	reasons := append(f.spilling(spilled, workers, peak.Spilled), f.unmanaged()...)
+	if kind, size := largest(sizes); all >= minResults {
+		r := status.NewReason("most-memory", status.Note, "%v results use the most memory: %v, or %v of all results", kindPart(kind),
+			status.Part{Text: digits.Bytes(size), Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"})}, percent(float64(size), float64(all)))
+		if spilled > 0 {
+			r = r.And(", counting those on disk")
+		}
+		reasons = append(reasons, r)
+	}
+	if !f.goesOn && peak.Process > 0 && (period >= minPeakTime || peak.Spilled >= minSpilled) {
+		reasons = append(reasons, peakNote(&peak, period))
+	}
+	return reasons
+}
+
+// minPeakTime is the length of work below which heartbeats say too little about its peak.
+const minPeakTime = 3 * time.Second
+
+// memoryPeak returns the highest memory use during the work, and the length of the work.
+func (f *facts) memoryPeak() (history.Memory, time.Duration) {
+	if len(f.steps) == 0 {
+		return history.Memory{}, 0
+	}
+	from, to := f.steps[0].Start, f.steps[len(f.steps)-1].End
+	if !f.workStart.IsZero() {
+		from = min(from, f.workStart.Unix())
+	}
+	_, peak := f.m.History().MemorySteps(from, to+int64(endedAfter.Seconds())) // the last heartbeats arrive after the last task
+	return peak, time.Duration(to-from) * time.Second
+}
+
+func peakNote(peak *history.Memory, period time.Duration) status.Reason {
+	r := status.NewReason("peak-memory", status.Note, "in the last %v of work, the workers' measured memory peaked at %v",
+		units.FormatDuration(period), digits.Bytes(peak.Process))
+	if peak.Limit > 0 {
+		r = r.And(" of %v", digits.Bytes(peak.Limit))
+	}
+	if peak.Fullest >= highMemory {
+		r = r.And("; worker %v reached %v of its limit", peak.Worker, fmt.Sprintf("%.0f%%", 100*peak.Fullest))
+	}
+	if peak.Spilled >= minSpilled {
+		r = r.And("; up to %v of results were on disk", digits.Bytes(peak.Spilled))
+	}
+	return r
+}
+
+// spilling reports the results that are on disk now or, if they cost time, were during the work.
+func (f *facts) spilling(spilled int64, workers int, peak int64) []status.Reason {
 	t := sumSteps(f.steps)
 	slowed := t.disk > 0 && t.disk >= minDisk*t.all
 	var r status.Reason
 	switch {
-	case spilled > 0:
-		r = status.NewReason("spilling", status.Slow, "%v of results spilled to disk on %v due to memory pressure", units.FormatBytes(spilled),
+	case spilled >= minSpilled:
+		r = status.NewReason("spilling", status.Slow, "%v of results spilled to disk on %v due to memory pressure", digits.Bytes(spilled),
 			status.Part{Text: units.Count(workers, "worker"), Page: "info/main/workers.html"})
-	case slowed:
-		r = status.NewReason("spilling", status.Slow, "results were spilled to disk due to memory pressure")
+	case slowed && peak >= minSpilled:
+		r = status.NewReason("spilling", status.Slow, "up to %v of results were spilled to disk due to memory pressure", digits.Bytes(peak))
 	default:
 		return nil
 	}
@@ -73,7 +121,7 @@ func (f *facts) unmanaged() []status.Reason {
 	}
 	return []status.Reason{status.NewReason("unmanaged-memory", status.Slow, "worker %v has %v of unmanaged memory (%v of its "+
 		"limit), which cannot be spilled to disk",
-		status.WorkerPart(worst.Name, worst.Address), units.FormatBytes(worst.Memory.UnmanagedOld),
+		status.WorkerPart(worst.Name, worst.Address), digits.Bytes(worst.Memory.UnmanagedOld),
 		percent(float64(worst.Memory.UnmanagedOld), float64(worst.MemoryLimit))).
 		WithAdvice("Check for caches, memory leaks and large variables in running tasks.")}
 }

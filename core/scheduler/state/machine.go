@@ -153,6 +153,7 @@ type Tick struct {
 
 func (e Tick) apply(m *Machine) {
 	m.sampleLoad()
+	m.sampleMemory()
 	m.fadeShares()
 	m.tasks.work.Backlog = e.BatchBacklog
 	m.tasks.work.Sample(m.event.now, m.workers.threads)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/state/memoryuse"
 )
 
@@ -170,6 +171,28 @@ func (m *Machine) Memory() (sum MemoryUse) {
 		sum.Spilled += r.Spilled
 	}
 	return sum
+}
+
+// sampleMemory adds the workers' last heartbeats to the history. It does not use the sizes
+// that the scheduler knows, since they are newer than the sizes of what was spilled.
+func (m *Machine) sampleMemory() {
+	sum, unlimited := history.Memory{}, false
+	for _, w := range m.workers.list {
+		process, spilled, limit := clampBytes(w.metrics.Memory), clampBytes(w.metrics.SpilledMem), clampBytes(w.registration.MemoryLimit)
+		sum.Process += process
+		sum.Managed += min(max(clampBytes(w.metrics.Managed)-spilled, 0), process)
+		sum.Spilled += spilled
+		sum.Limit += limit
+		if limit == 0 {
+			unlimited = true
+		} else if used := float64(process) / float64(limit); used > sum.Fullest {
+			sum.Fullest, sum.Worker = used, w.registration.Name
+		}
+	}
+	if unlimited {
+		sum.Limit = 0
+	}
+	m.records.history.SampleMemory(m.event.now, &sum)
 }
 
 // clampBytes clamps a reported size so that sums cannot overflow.

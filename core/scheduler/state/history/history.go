@@ -18,6 +18,7 @@ type History struct {
 	kinds    kinds
 	minutes  minutes
 	timeline timeline
+	memory   memorySeries
 	stream   ring.Ring[streamRun]
 	events   events
 	errors   errorGroups

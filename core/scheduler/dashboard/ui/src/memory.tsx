@@ -1,54 +1,112 @@
 import type { JSX } from "preact";
-import { Bar, kindColour, Swatch } from "./colours";
-import { bytes, sum } from "./format";
-import { KindName } from "./kinds";
-import { Link, tasksPage } from "./links";
+import { Swatch } from "./colours";
+import { bytes, compareNames, count, sum } from "./format";
+import { Link, workerPage, workersPage } from "./links";
 import { Panel } from "./panel";
 import type { Cluster, Worker } from "./types";
+import "./memory.css";
 
-type Part = [colour: string, bytes: number];
-
-/** Returns the segments of a memory bar. Without a memory limit, current usage fills the bar. */
-export function memoryOf(workers: Worker[]): { parts: [Part, Part, Part]; whole: number } {
-  const parts: [Part, Part, Part] = [
-    ["managed", sum(workers, (w) => w.managed_bytes)],
-    ["unmanaged", sum(workers, (w) => w.unmanaged_bytes)],
-    ["disk", sum(workers, (w) => w.spilled_bytes)],
-  ];
-  const limit = sum(workers, (w) => w.memory_limit_bytes);
-  return { parts, whole: Math.max(limit, parts[0][1] + parts[1][1] + parts[2][1]) };
+/** Sizes in bytes. Managed memory is a part of process memory, and a limit of 0 means that there is none. */
+interface Use {
+  process: number;
+  managed: number;
+  spilled: number;
+  limit: number;
 }
 
-export const memoryText = (w: Worker): string =>
-  bytes(w.memory_bytes) + (w.memory_limit_bytes ? ` of ${bytes(w.memory_limit_bytes)}` : "");
+export function memoryOf(workers: Worker[]): Use {
+  return {
+    process: sum(workers, (w) => w.memory_bytes),
+    // The size of results is an estimate and is newer than the measurement, so it can exceed it.
+    managed: sum(workers, (w) => Math.min(w.managed_bytes, w.memory_bytes)),
+    spilled: sum(workers, (w) => w.spilled_bytes),
+    limit: workers.every((w) => w.memory_limit_bytes > 0) ? sum(workers, (w) => w.memory_limit_bytes) : 0,
+  };
+}
 
-const shownKinds = 5;
+const fullness = (use: Use): number => (use.limit ? use.process / use.limit : 0);
 
-export function Memory({ cluster }: { cluster: Cluster }): JSX.Element {
-  const memory = memoryOf(cluster.workers);
-  const limit = sum(cluster.workers, (w) => w.memory_limit_bytes);
-  const kinds = cluster.prefixes.filter((k) => k.result_bytes > 0).sort((a, b) => b.result_bytes - a.result_bytes);
+/** By default, workers spill at 70% of their limit and pause at 80%. */
+const pressure = (use: Use): string => (fullness(use) >= 0.8 ? "critical" : fullness(use) >= 0.7 ? "high" : "");
+
+const extent = (use: Use): number => Math.max(use.limit, use.process) + use.spilled;
+
+/** Returns the size that fills a bar if the bars of these workers share a scale. */
+const scaleOf = (workers: Worker[]): number => workers.reduce((n, w) => Math.max(n, extent(memoryOf([w]))), 0);
+
+export const ofLimit = (size: number, limit: number): string => bytes(size) + (limit ? ` of ${bytes(limit)}` : "");
+
+/** Shows process memory up to a mark for the limit, and spilled data beyond it. */
+export function MemoryBar({ use, scale = extent(use) }: { use: Use; scale?: number }): JSX.Element {
+  const width = (size: number) => ({ width: `${scale ? (100 * size) / scale : 0}%` });
   return (
-    <Panel id="memory" title="Cluster memory" note={limit > 0 && `limit ${bytes(limit)}`}>
-      <Bar {...memory} />
-      <ul class="legend">
-        {memory.parts.map(([name, size]) => (
-          <li key={name}>
-            <Swatch colour={name} />
-            {name === "disk" ? "spilled" : name} <span class="dim">{bytes(size)}</span>
-          </li>
-        ))}
-      </ul>
-      <ul class="sizes">
-        {kinds.slice(0, shownKinds).map((kind) => (
-          <li key={kind.name}>
-            <KindName kind={kind} />
-            <Bar parts={[[kindColour(kind.colour), kind.result_bytes]]} whole={cluster.result_bytes} />
-            <Link to={tasksPage({ kind: kind.name, state: "memory" })}>{bytes(kind.result_bytes)}</Link>
-          </li>
-        ))}
-      </ul>
-      {kinds.length === 0 && <p class="dim">No results are stored on workers.</p>}
+    <span class={`memory-bar ${pressure(use)}`}>
+      <i class="managed" style={width(use.managed)} />
+      <i class="unmanaged" style={width(use.process - use.managed)} />
+      <i class="idle" style={width(Math.max(use.limit - use.process, 0))} />
+      <i class="disk" style={width(use.spilled)} />
+      {use.limit > 0 && <i class="limit" style={width(use.limit)} />}
+    </span>
+  );
+}
+
+/** Shows the `rows` workers that are closest to their limits, in the order of their names. */
+export function WorkerBars({ workers, rows }: { workers: Worker[]; rows?: number }): JSX.Element {
+  const shown = workers
+    .map((w) => ({ w, use: memoryOf([w]) }))
+    .sort((a, b) => fullness(b.use) - fullness(a.use) || b.use.process - a.use.process)
+    .slice(0, rows)
+    .sort((a, b) => compareNames(a.w.name, b.w.name));
+  const scale = scaleOf(shown.map(({ w }) => w));
+  return workers.length === 0 ? (
+    <p class="dim">No workers are connected.</p>
+  ) : (
+    <ul class="worker-bars">
+      {shown.map(({ w, use }) => (
+        <li key={w.address}>
+          <span class="name" title={w.name}>
+            <Link to={workerPage(w.address)}>
+              <bdi>{w.name}</bdi>
+            </Link>
+          </span>
+          <MemoryBar use={use} scale={scale} />
+          <span class={`n ${pressure(use)}`}>{ofLimit(use.process, use.limit)}</span>
+          <span class="n dim" title="Spilled to disk">
+            {use.spilled > 0 && `+${bytes(use.spilled)}`}
+          </span>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+export function Memory({ cluster: { workers }, rows = 8 }: { cluster: Cluster; rows?: number }): JSX.Element {
+  const use = memoryOf(workers);
+  const note = workers.length > rows && (
+    <Link to={workersPage}>{`fullest ${rows} of ${count(workers.length)} workers`}</Link>
+  );
+  const parts = [
+    ["managed", "managed", use.managed],
+    ["unmanaged", "unmanaged", use.process - use.managed],
+    ["disk", "spilled", use.spilled],
+  ] as const;
+  return (
+    <Panel id="memory" title="Memory" note={note}>
+      {workers.length > 0 && (
+        <div class={`cluster-bar ${pressure(use)}`}>
+          <MemoryBar use={use} />
+          <b>{ofLimit(use.process, use.limit) + (use.limit ? "" : ", no limit")}</b>
+          <ul class="legend">
+            {parts.map(([colour, name, size]) => (
+              <li key={name}>
+                <Swatch colour={colour} />
+                {name} <span class="dim">{bytes(size)}</span>
+              </li>
+            ))}
+          </ul>
+        </div>
+      )}
+      <WorkerBars workers={workers} rows={rows} />
     </Panel>
   );
 }

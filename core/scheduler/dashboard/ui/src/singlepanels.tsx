@@ -7,7 +7,8 @@ import { bytes, compareNames, count, duration, percent } from "./format";
 import { LiveGraph } from "./graph";
 import { KindName, progress, unfinished } from "./kinds";
 import { Banner, Live } from "./live";
-import { Memory, memoryOf, memoryText } from "./memory";
+import { Memory, WorkerBars } from "./memory";
+import { MemoryChart } from "./memorychart";
 import { Panel } from "./panel";
 import { Reasons } from "./reasons";
 import { addFlameGraphZoom, showLocalTimes } from "./serverpages";
@@ -85,7 +86,12 @@ const liveViews: Record<string, View> = {
   "group-progress": threads,
   "aggregate-time-per-action": threads,
   workers: ({ snapshot }) => <Workers cluster={snapshot.cluster} />,
-  "workers-memory": byWorker((w) => ({ ...memoryOf([w]), text: memoryText(w) })),
+  "workers-memory": ({ snapshot }) => (
+    <Panel id="memory" title={document.title}>
+      <WorkerBars workers={snapshot.cluster.workers} />
+    </Panel>
+  ),
+  "memory-over-time": ({ snapshot }) => <MemoryChart chart={snapshot.memory} />,
   "cluster-memory": ({ snapshot }) => <Memory cluster={snapshot.cluster} />,
   cpu: byWorker((w) => ({
     parts: [["done", w.cpu_percent]],

@@ -1,12 +1,12 @@
 import type { JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
-import uPlot from "uplot";
-import "uplot/dist/uPlot.min.css";
-import { cssColour, kindColour, paintsFor, Swatch, useAppearance } from "./colours";
+import { useState } from "preact/hooks";
+import type uPlot from "uplot";
+import { kindColour, paintsFor, Swatch } from "./colours";
 import { clock, percent, sum } from "./format";
 import { kindPage, Link } from "./links";
 import { Panel } from "./panel";
 import "./threadchart.css";
+import { TimePlot } from "./timeplot";
 import type { ThreadChart } from "./types";
 
 interface Series {
@@ -45,61 +45,6 @@ function stacked(chart: ThreadChart, series: Series[]): uPlot.AlignedData {
   return [times, ...sums.reverse()];
 }
 
-function optionsFor(series: Series[], width: number, height: number, point: (i: number | null) => void): uPlot.Options {
-  const axis = { stroke: cssColour("dim"), grid: { show: false }, ticks: { stroke: cssColour("line"), size: 4 } };
-  return {
-    width,
-    height,
-    padding: [8, 28, 0, 0],
-    legend: { show: false },
-    cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
-    scales: { y: { range: (_, _min, max) => [0, Math.max(max, 1)] } },
-    axes: [
-      {
-        ...axis,
-        size: 26,
-        space: 90,
-        incrs: [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600, 21600, 86400],
-        values: (_, times) => times.map((t) => clock(t)),
-      },
-      { ...axis, size: 44 },
-    ],
-    series: [
-      {},
-      ...[...series].reverse().map(
-        ({ colour }): uPlot.Series => ({
-          fill: (plot) => paintsFor(plot.ctx)(colour),
-          width: 0,
-          paths: uPlot.paths.stepped?.({ align: 1 }),
-          points: { show: false },
-        }),
-      ),
-    ],
-    hooks: { setCursor: [(plot) => point(plot.cursor.idx ?? null)] },
-  };
-}
-
-function Plot({ chart, series, point }: { chart: ThreadChart; series: Series[]; point(i: number | null): void }) {
-  const place = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot | undefined>(undefined);
-  const { width, height, dark } = useAppearance(place);
-  useEffect(() => {
-    if (!place.current || !width) return;
-    const made = new uPlot(optionsFor(series, width, height, point), stacked(chart, series), place.current);
-    plot.current = made;
-    return () => made.destroy();
-  }, [width, height, dark, series.map((s) => s.colour).join()]);
-  useEffect(() => plot.current?.setData(stacked(chart, series)), [chart]);
-  return (
-    <div
-      class="plot"
-      ref={place}
-      role="img"
-      aria-label="Chart of thread activity over time. The legend below lists the share of each series."
-    />
-  );
-}
-
 export function ThreadTime({ chart }: { chart: ThreadChart }): JSX.Element {
   const [pointed, point] = useState<number | null>(null);
   const series = seriesOf(chart);
@@ -109,12 +54,27 @@ export function ThreadTime({ chart }: { chart: ThreadChart }): JSX.Element {
   const all = sum(series, amount);
   const at = (i: number): string => clock(chart.start + i * chart.step);
   return (
-    <Panel id="threads" title="Thread activity" note={end > 0 && `share of all thread time, ${at(first)} to ${at(end)}`}>
+    <Panel
+      id="threads"
+      title="Thread activity"
+      note={end > 0 && `share of all thread time, ${at(first)} to ${at(end)}`}
+    >
       {end === 0 ? (
         <p class="dim">No tasks have run yet.</p>
       ) : (
         <>
-          <Plot chart={chart} series={series} point={point} />
+          <TimePlot
+            data={stacked(chart, series)}
+            options={() => ({
+              axis: { size: 44 },
+              series: series
+                .map(({ colour }): uPlot.Series => ({ fill: (plot) => paintsFor(plot.ctx)(colour) }))
+                .reverse(),
+            })}
+            variant={series.map((s) => s.colour).join()}
+            point={point}
+            label="Chart of thread activity over time. The legend below lists the share of each series."
+          />
           <ul class="legend">
             {series.map((s) => (
               <li key={s.name + s.colour}>

@@ -197,6 +197,16 @@ export interface Cluster {
   share_seconds: number;
 }
 
+export interface MemoryChart {
+  start: number;
+  end: number;
+  step: number;
+  process: number[];
+  managed: number[];
+  spilled: number[];
+  limit: number[];
+}
+
 export interface KindSeries {
   name: string;
   colour: number;
@@ -243,6 +253,7 @@ export interface TaskStream {
 export interface Snapshot {
   started: number;
   cluster: Cluster;
+  memory: MemoryChart;
   chart: ThreadChart;
   stream: TaskStream;
 }

@@ -7,13 +7,13 @@ import { LiveGraph, PrefixGraph } from "./graph";
 import { Job } from "./job";
 import { Kinds } from "./kinds";
 import { Memory } from "./memory";
+import { MemoryChart } from "./memorychart";
 import { Programs } from "./programs";
 import { Reasons } from "./reasons";
 import { Stream } from "./stream";
 import { Summary } from "./summary";
 import { ThreadTime } from "./threadchart";
 import type { Snapshot } from "./types";
-import { MemoryByWorker } from "./workermemory";
 import { Pools, Workers } from "./workers";
 
 export type View = (props: { snapshot: Snapshot }) => JSX.Element;
@@ -21,8 +21,11 @@ export type View = (props: { snapshot: Snapshot }) => JSX.Element;
 /** Height of the task stream's heading, time axis, legend and margins, in pixels. */
 const aroundStream = 112;
 
+/** Height of the memory panel without its workers, and of each worker, in pixels. */
+const [aroundWorkers, workerRow] = [90, 20];
+
 /** The charts of the first screen. Their sizes depend on the window only, so that new data moves nothing. */
-function Overview({ snapshot: { cluster, stream } }: { snapshot: Snapshot }): JSX.Element {
+function Overview({ snapshot: { cluster, memory, stream } }: { snapshot: Snapshot }): JSX.Element {
   const [height, setHeight] = useState(innerHeight);
   useEffect(() => addEventListener("resize", () => setHeight(innerHeight)), []);
   const upper = Math.min(Math.max(height - 640, 220), 520);
@@ -31,8 +34,8 @@ function Overview({ snapshot: { cluster, stream } }: { snapshot: Snapshot }): JS
       <Stream stream={stream} seconds={60} maxHeight={upper - aroundStream} fill />
       <Kinds kinds={cluster.prefixes} rows={8} shareSeconds={cluster.share_seconds} />
       <div class="side">
-        <MemoryByWorker cluster={cluster} />
-        <Memory cluster={cluster} />
+        <Memory cluster={cluster} rows={Math.floor((upper - aroundWorkers) / workerRow)} />
+        <MemoryChart chart={memory} />
       </div>
     </div>
   );
@@ -53,12 +56,12 @@ export const views: Record<string, View> = {
       <Pools pools={cluster.pools} />
     </>
   ),
-  report: ({ snapshot: { cluster, chart, stream } }) => (
+  report: ({ snapshot: { cluster, chart, memory, stream } }) => (
     <>
       <Reasons cluster={cluster} open />
       <div class="columns">
         <ThreadTime chart={chart} />
-        <Memory cluster={cluster} />
+        <MemoryChart chart={memory} />
       </div>
       <Kinds kinds={cluster.prefixes} />
       <Workers cluster={cluster} />

@@ -1,16 +1,16 @@
 import type { JSX } from "preact";
-import { Bar } from "./colours";
 import { bytes, compareNames, count, duration, percent } from "./format";
 import { Link, tasksPage, workerPage } from "./links";
-import { memoryOf, memoryText } from "./memory";
+import { MemoryBar, memoryOf, ofLimit } from "./memory";
 import { Panel } from "./panel";
 import { type Column, Table } from "./table";
 import type { Cluster, Pool, Worker } from "./types";
+import "./workers.css";
 
 const isWell = (w: Worker): boolean => w.status === "running" && !w.unresponsive;
 
 function stateOf(w: Worker): string {
-  return w.status + (w.unresponsive ? `, unresponsive for ${duration(w.silent_seconds)}` : "");
+  return w.status.replaceAll("_", " ") + (w.unresponsive ? `, unresponsive for ${duration(w.silent_seconds)}` : "");
 }
 
 /** Quantizes a worker's slowdown so that random variation does not reorder the rows on every update. */
@@ -37,14 +37,20 @@ function tasks(title: string, state: string, value: (w: Worker) => number): Colu
 const columns: Column<Worker>[] = [
   {
     title: "Name",
+    class: "text",
     value: (w) => w.name,
     cell: (w) => (
-      <span class="name" title={w.address}>
+      <span title={w.address}>
         <Link to={workerPage(w.address)}>{w.name}</Link>
       </span>
     ),
   },
-  { title: "Status", value: stateOf, cell: (w) => <span class={isWell(w) ? "" : "bad"}>{stateOf(w)}</span> },
+  {
+    title: "Status",
+    class: "text",
+    value: stateOf,
+    cell: (w) => <span class={isWell(w) ? "" : "bad"}>{stateOf(w)}</span>,
+  },
   {
     title: "Time per task",
     hint: "Run time relative to other workers for the same task prefixes",
@@ -68,19 +74,20 @@ const columns: Column<Worker>[] = [
     value: (w) => w.memory_bytes,
     cell: (w) => (
       <span class="gauge">
-        <Bar {...memoryOf([w])} /> {memoryText(w)}
+        <MemoryBar use={memoryOf([w])} /> {ofLimit(w.memory_bytes, w.memory_limit_bytes)}
       </span>
     ),
   },
-  size("Managed", (w) => w.managed_bytes, "Managed memory: task results held in memory"),
+  size("Managed", (w) => memoryOf([w]).managed, "Managed memory: task results held in memory"),
   size("Unmanaged", (w) => w.unmanaged_bytes, "Unmanaged memory: process memory not used by task results"),
   size("Spilled", (w) => w.spilled_bytes, "Task results spilled to disk"),
-  tasks("Processing", "processing", (w) => w.processing),
-  tasks("Results", "memory", (w) => w.in_memory),
+  tasks("Tasks processing", "processing", (w) => w.processing),
+  tasks("Tasks in memory", "memory", (w) => w.in_memory),
 ];
 
 const nameWithAddress: Column<Worker> = {
   title: "Name",
+  class: "text",
   value: (w) => w.name,
   cell: (w) => (
     <>
@@ -100,9 +107,14 @@ const moreColumns: Column<Worker>[] = [
   },
   {
     title: "Restarts",
-    class: "n",
+    class: "text",
     value: (w) => w.restarts,
-    cell: (w) => <span title={w.last_exit?.cause}>{w.restarts}</span>,
+    cell: (w) => (
+      <>
+        {w.restarts}
+        {w.last_exit && <small class="dim">last: {w.last_exit.cause}</small>}
+      </>
+    ),
   },
 ];
 

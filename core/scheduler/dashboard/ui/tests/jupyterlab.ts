@@ -119,7 +119,7 @@ test("a notebook's cluster is detected and shown without configuration", async (
   await frameOf(page, "progress").getByText("No tasks yet.").waitFor();
   await command(page, "notebook:run-cell");
   await frameOf(page, "progress").locator("li", { hasText: "len" }).getByText("40 of 40").waitFor();
-  await frameOf(page, "workers-memory").locator(".bar").nth(1).waitFor();
+  await frameOf(page, "workers-memory").locator(".memory-bar").nth(1).waitFor();
   const stream = frameOf(page, "task-stream");
   await stream.locator(".legend").getByText("load").waitFor();
   const [canvas, body, frame] = await stream

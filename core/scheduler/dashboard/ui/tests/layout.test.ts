@@ -56,7 +56,7 @@ test("the first screen holds the essentials, whatever the size of the cluster", 
   const page = await visitor.open(`${root}status`);
   const boxes = () =>
     Promise.all(
-      ["reasons", "job", "summary", "stream", "kinds", "worker-memory", "memory"].map((id) =>
+      ["reasons", "job", "summary", "stream", "kinds", "memory", "memory-chart"].map((id) =>
         page.locator(`#${id}`).boundingBox(),
       ),
     );

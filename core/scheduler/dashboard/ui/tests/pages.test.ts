@@ -90,13 +90,13 @@ test("the status page matches the JSON status", async () => {
     assert.equal(kinds[0]?.["Task prefix"], "features");
     const workers = await rowsOf(page, "workers");
     assert.deepEqual(
-      workers.map((r) => [r.Name, r.Managed, r.Results]).sort(),
+      workers.map((r) => [r.Name, r.Managed, r["Tasks in memory"]]).sort(),
       s.workers.map((w) => [w.name, w.managed_bytes ? bytes(w.managed_bytes) : "", count(w.in_memory)]),
     );
     assert.match(`${workers[0]?.Name} ${workers[0]?.["Time per task"]}`, /^3 slow: /);
     assert.match(await page.locator("#summary").innerText(), new RegExp(`\\b${count(s.finished)}\\s+finished`));
   });
-  assert.match(await page.locator("#memory .sizes li").first().innerText(), /snapshot\s+64\.00 MiB/);
+  assert.equal((await rowsOf(page, "kinds")).find((r) => r["Task prefix"] === "snapshot")?.Held, "64.0 MiB");
   assert.match(await page.locator("#events").innerText(), /program slow-job died on worker \d while running crash/);
   const { colour } = await kind("features");
   for (const panel of ["threads", "stream"])
