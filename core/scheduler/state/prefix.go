@@ -373,13 +373,35 @@ type GroupNode struct {
 	Colour       int
 }
 
-// GroupNodes returns all task groups, in no particular order.
+// GroupNodes returns the task groups except barrierGroup, in no particular order.
 func (m *Machine) GroupNodes() []GroupNode {
 	nodes := make([]GroupNode, 0, len(m.tasks.groups))
 	for _, g := range m.tasks.groups {
-		nodes = append(nodes, GroupNode{g.node, g.name, g.prefix.name, g.counts, m.History().Colour(g.prefix.name)})
+		if g.name != barrierGroup {
+			nodes = append(nodes, GroupNode{g.node, g.name, g.prefix.name, g.counts, m.History().Colour(g.prefix.name)})
+		}
 	}
 	return nodes
+}
+
+// barrierGroup holds the barriers of all shuffles, so as a node it would connect unrelated
+// ones. The graph leads directly from each shuffle's transfers to its outputs instead.
+const barrierGroup = "shuffle-barrier"
+
+// linkGroups records that t depends on d. A barrier may be linked before or after its outputs.
+func linkGroups(t, d *task) {
+	switch {
+	case t.group.name == barrierGroup:
+		if len(t.dependencies) == 1 {
+			for _, e := range t.dependents {
+				e.task.group.node.AddInput(&d.group.node)
+			}
+		}
+	case d.group.name != barrierGroup:
+		t.group.node.AddInput(&d.group.node)
+	case len(d.dependencies) > 0:
+		t.group.node.AddInput(&d.dependencies[0].task.group.node)
+	}
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

@@ -179,9 +179,8 @@ func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
 		case len(d.dependents) > 0 && d.dependents[len(d.dependents)-1].task == t: // duplicate dependency
 		default:
 			addDependency(t, d)
-			if t.group.node.AddInput(&d.group.node) {
-				t.prefix.addInput(d.prefix)
-			}
+			t.prefix.addInput(d.prefix)
+			linkGroups(t, d)
 		}
 	}
 }

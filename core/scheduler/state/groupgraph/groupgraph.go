@@ -34,17 +34,12 @@ func (p *Progress) Update(workStart, now time.Time) {
 	p.Tasks, p.Changed = max(p.Tasks, p.Done+p.Erred+p.Unfinished), now
 }
 
-// AddInput records that a task of n depends on a task of input. It returns false if that
-// was already known.
-func (n *Node) AddInput(input *Node) bool {
-	if input.lastDependent == n.ID {
-		return false
+// AddInput records that a task of n depends on a task of input.
+func (n *Node) AddInput(input *Node) {
+	if input.lastDependent != n.ID && !slices.Contains(n.Inputs, input.ID) {
+		if n.MoreInputs = len(n.Inputs) == maxInputs; !n.MoreInputs {
+			n.Inputs = append(n.Inputs, input.ID)
+		}
 	}
-	if input.lastDependent = n.ID; slices.Contains(n.Inputs, input.ID) {
-		return false
-	}
-	if n.MoreInputs = len(n.Inputs) == maxInputs; !n.MoreInputs {
-		n.Inputs = append(n.Inputs, input.ID)
-	}
-	return true
+	input.lastDependent = n.ID
 }

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Bar, useAppearance } from "./colours";
 import { getJSON, sleep, untilVisible } from "./connection";
-import { count } from "./format";
+import { count, counted } from "./format";
 import { arrange, type Edge, layOutGraph, nodeHeight, nodeWidth, type Point } from "./graphlayout";
 import { KindName, openStates, progress } from "./kinds";
 import { Panel } from "./panel";
@@ -49,10 +49,9 @@ function Node({ group, at, inputs }: { group: TaskGroup; at: Point; inputs: stri
     <li style={box(at.x - nodeWidth / 2, at.y, nodeWidth, nodeHeight)} title={[group.name, ...notes].join("\n")}>
       <KindName kind={{ name: group.prefix, colour: group.colour }} />
       {inputs.length > 0 && <span class="unseen">depends on {inputs.join(", ")}</span>}
-      <span class="gauge">
-        <Bar {...progress(group)} /> {`${count(group.progress.done)} of ${count(group.progress.tasks)}`}
-      </span>
+      <span>{`${count(group.progress.done)} of ${count(group.progress.tasks)}`}</span>
       <small class="dim">{notes.join(", ")}</small>
+      <Bar {...progress(group)} />
     </li>
   );
 }
@@ -66,7 +65,10 @@ function Graph({ graph: { groups, total }, live = false }: { graph: GroupGraph; 
   // Always leave room for a scrollbar, whose appearance would otherwise change the arrangement.
   const { placed, width, height, scale } = arrange(parts, (place.current?.offsetWidth ?? 0) - 16, live ? room : 700);
   const names = new Map(groups.map((g) => [g.id, g.prefix]));
-  const note = total > groups.length ? `${groups.length} of ${count(total)} shown` : "arrows show the flow of results";
+  const note =
+    total > groups.length
+      ? `${groups.length} of ${count(total)} shown`
+      : `${counted(total, live ? "group" : "node")}; arrows show the flow of results`;
   return (
     <Panel
       id="graph"

@@ -2,9 +2,9 @@
 // their own, so they never pass behind a box.
 import { sum } from "./format";
 
-export const nodeWidth = 200;
-export const nodeHeight = 54;
-const rowGap = 26;
+export const nodeWidth = 260;
+export const nodeHeight = 38;
+const rowGap = 22;
 const gap = 14;
 
 interface Group {
@@ -115,7 +115,7 @@ export interface Arrangement {
   scale: number;
 }
 
-/** Arranges the parts at the largest scale at which they fit, or else at the smallest that is readable. */
+/** Arranges the parts at the largest readable scale at which they fit. If there is none, they scroll vertically. */
 export function arrange(parts: Part[], width: number, height: number, scale = 1.6): Arrangement {
   const columns: (Point & { width: number; bottom: number })[] = []; // the room below placed parts
   let [x, top, bottom] = [0, 0, 0];
@@ -133,5 +133,6 @@ export function arrange(parts: Part[], width: number, height: number, scale = 1.
   });
   const size = { width: scale * Math.max(0, ...placed.map((p) => p.x + p.width)), height: scale * bottom };
   const fits = size.width <= width && size.height <= height;
-  return fits || scale < 0.72 ? { placed, scale, ...size } : arrange(parts, width, height, scale - 0.05);
+  if (fits || (scale < 0.72 && height === Infinity)) return { placed, scale, ...size };
+  return scale < 0.72 ? arrange(parts, width, Infinity, 1) : arrange(parts, width, height, scale - 0.05);
 }

@@ -49,7 +49,7 @@ export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX
   const [zoom, setZoom] = useState<Zoom | undefined>(undefined);
   const [filter, setFilter] = useState("");
   const place = useRef<HTMLDivElement>(null);
-  const room = useWindowHeight(place, fill ? 50 : 200, maxHeight === undefined);
+  const room = useWindowHeight(place, fill ? 50 : 320, maxHeight === undefined);
   const height = maxHeight ?? room - axisHeight;
   const stream = zoom?.stream ?? latest;
   const period = useMemo(
@@ -105,6 +105,9 @@ export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX
 function Legend({ runs, marks }: { runs: PlacedRun[]; marks: StreamMark[] }): JSX.Element {
   const kinds = new Map(runs.map(({ run }) => [run.kind, run.colour]));
   const shownKinds = 24;
+  // The legend may be cut short, so it starts with the prefixes that cover the largest area.
+  const area = new Map<string, number>();
+  for (const { run, period } of runs) area.set(run.kind, (area.get(run.kind) ?? 0) + period[1] - period[0]);
   return (
     <ul class="legend">
       {[...new Set(marks.map((m) => m.type))].sort().map((type) => (
@@ -114,7 +117,7 @@ function Legend({ runs, marks }: { runs: PlacedRun[]; marks: StreamMark[] }): JS
         </li>
       ))}
       {[...kinds]
-        .sort()
+        .sort(([a], [b]) => (area.get(b) ?? 0) - (area.get(a) ?? 0))
         .slice(0, shownKinds)
         .map(([name, colour]) => (
           <li key={name}>

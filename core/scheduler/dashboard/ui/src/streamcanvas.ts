@@ -111,7 +111,13 @@ export class StreamCanvas {
     c.globalAlpha = 1;
     if (run.failed || height < textHeight || width < 8) return;
     c.fillStyle = readableOn(String(paints(colour)), String(paints("card")), alpha);
-    if (c.measureText(run.kind).width + 6 < width) c.fillText(run.kind, x + 3, y + height / 2);
+    const length = c.measureText(run.kind).width + 6;
+    if (length < width) c.fillText(run.kind, x + 3, y + height / 2);
+    else if (length < height && width > textHeight) {
+      c.rotate(-Math.PI / 2);
+      c.fillText(run.kind, 3 - y - height, x + width / 2);
+      c.rotate(Math.PI / 2);
+    }
   }
 
   private drawBar(

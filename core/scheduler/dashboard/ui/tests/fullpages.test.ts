@@ -34,7 +34,7 @@ test("the task stream and the graph fill the window in light, in dark and on a p
     await visit(page, root + path);
     for (const [width, height, colorScheme] of [
       [1440, 1100, "light"],
-      [375, 800, "light"],
+      [375, 900, "light"],
       [1440, 700, "dark"],
     ] as const) {
       await page.setViewportSize({ width, height });
