@@ -97,6 +97,8 @@ func (v *clusterView) progress() string {
 	switch {
 	case w.Done+w.Erred >= w.Tasks:
 		return text
+	case w.Guess:
+		return text + ", perhaps " + since(math.Ceil(w.SecondsLeft)) + " left (a guess)"
 	case w.SecondsLeft > 0:
 		return text + ", about " + since(math.Ceil(w.SecondsLeft)) + " left"
 	}

@@ -54,10 +54,12 @@ func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Tim
 		p := &tasks.prefixes[i]
 		c := p.progress(s.Threads)
 		w.Tasks, w.Done, w.Erred = w.Tasks+c.Tasks, w.Done+c.Done, w.Erred+c.Erred
-		prefixes = append(prefixes, progress.Prefix{Tally: p.work, Unfinished: c.Tasks - c.Done - c.Erred, Running: running[p.name]})
+		prefixes = append(prefixes, progress.Prefix{
+			Tally: p.work, Unfinished: c.Tasks - c.Done - c.Erred, Running: running[p.name], Earlier: p.computeSeconds / float64(max(p.runs, 1)),
+		})
 	}
 	if w.Running > 0 && tasks.states["no-worker"] == 0 {
-		w.SecondsLeft = tracker.SecondsLeft(now, prefixes, s.Threads)
+		w.SecondsLeft, w.Guess = tracker.SecondsLeft(now, prefixes, s.Threads)
 	}
 	if w.SecondsLeft == 0 {
 		return

@@ -1,7 +1,10 @@
 // Package progress delimits the current work of a cluster and estimates the time it has left.
 package progress
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// Bursts of fewer than smallBurst tasks, less than streamGap apart, are one stream of work.
@@ -9,6 +12,8 @@ const (
 	streamGap  = time.Second
 	// overhead is the assumed cost of a task in seconds, on top of its compute time.
 	overhead = 0.001
+	// maxUnmeasured limits the tasks of prefixes that have never run, per task of the others.
+	maxUnmeasured = 5
 )
 
 // Tally holds a task prefix's part of the current work.
@@ -77,29 +82,38 @@ type Prefix struct {
 	Tally
 	Unfinished int
 	Running    []float64 // seconds that each running task has taken so far
+	Earlier    float64   // mean compute time in earlier work; 0 if it has never run
 }
 
 // SecondsLeft divides the remaining compute time by the rate at which the work has used the
 // threads, which accounts for overhead and limited parallelism. It returns 0 if it cannot tell.
-func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) float64 {
+// The estimate is a guess if most of it is for prefixes that have not run in this work.
+func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) (seconds float64, guess bool) {
 	var all Tally
-	unfinished := 0
+	unfinished, unmeasured := 0, 0
 	for _, p := range prefixes {
 		all.Add(p.Tally)
-		unfinished += p.Unfinished
+		if unfinished += p.Unfinished; p.Runs == 0 && p.Earlier == 0 {
+			unmeasured += p.Unfinished
+		}
 	}
-	if unfinished == 0 || threads == 0 || w.threadSeconds == 0 || w.Elapsed(now) < 1 || all.Runs == 0 || all.Runs < min(unfinished/20, 1000) {
-		return 0
+	if unfinished == 0 || threads == 0 || w.threadSeconds == 0 || w.Elapsed(now) < 1 {
+		return 0, false
 	}
-	spent, left, longest := all.Seconds+overhead*float64(all.Runs), 0.0, 0.0
+	if all.Runs == 0 || all.Runs < min(unfinished/20, 1000) || unmeasured > maxUnmeasured*(all.Runs+unfinished-unmeasured) {
+		return 0, false
+	}
+	spent, left, guessed, longest := all.Seconds+overhead*float64(all.Runs), 0.0, 0.0, 0.0
 	for _, p := range prefixes {
-		mean := all.Seconds / float64(all.Runs) // the best guess for a prefix that has not started
+		mean := cmp.Or(p.Earlier, all.Seconds/float64(all.Runs))
 		if p.Runs > 0 {
 			mean = p.Seconds / float64(p.Runs)
+		} else {
+			guessed += float64(p.Unfinished) * (mean + overhead)
 		}
 		for _, s := range p.Running {
 			if p.Runs == 0 && s > 2*mean && s > 1 {
-				return 0 // these tasks are longer than the others, by an unknown amount
+				return 0, false // these tasks are longer than the others, by an unknown amount
 			}
 			spent, left = spent+s, left-min(s, mean)
 			longest = max(longest, mean-s)
@@ -108,7 +122,7 @@ func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) flo
 	}
 	use := min(spent/(w.threadSeconds+float64(threads)*now.Sub(w.sampled).Seconds()), 1)
 	if left <= 2*overhead*float64(unfinished) && unfinished <= threads {
-		return 0 // the last tasks are overdue
+		return 0, false // the last tasks are overdue
 	}
-	return max(left/(use*float64(threads)), longest)
+	return max(left/(use*float64(threads)), longest), guessed > left/2
 }

@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"math"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -31,7 +32,7 @@ func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
 			w.End(now)
 			p.Add(Tally{Done: 1, Runs: 1, Seconds: s})
 			if p.Unfinished--; i >= 100 && i < 980 {
-				estimates[now] = w.SecondsLeft(now, prefixes, threads)
+				estimates[now], _ = w.SecondsLeft(now, prefixes, threads)
 			}
 		}
 		for at, got := range estimates {
@@ -44,6 +45,28 @@ func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
 		}
 		if w.End(now); !w.Begin(now.Add(time.Millisecond)) {
 			t.Errorf("%s: the next graph continues the work", name)
+		}
+	}
+}
+
+func TestPrefixesThatHaveNotRunMakeTheEstimateAGuess(t *testing.T) {
+	for name, c := range map[string]struct {
+		later   Prefix
+		seconds float64
+		guess   bool
+	}{
+		"few":        {Prefix{Unfinished: 10}, 30, false},
+		"many":       {Prefix{Unfinished: 100}, 120, true},
+		"nearly all": {Prefix{Unfinished: 300}, 0, false},
+		"ran before": {Prefix{Unfinished: 300, Earlier: 0.01}, 23, false},
+	} {
+		var w Tracker
+		start := time.Unix(1, 0)
+		w.Begin(start)
+		w.Sample(start.Add(20*time.Second), 1)
+		first := Prefix{Tally: Tally{Done: 20, Runs: 20, Seconds: 20}, Unfinished: 20}
+		if seconds, guess := w.SecondsLeft(start.Add(20*time.Second), []Prefix{first, c.later}, 1); math.Round(seconds) != c.seconds || guess != c.guess {
+			t.Errorf("%s: got %g s, guess %v", name, seconds, guess)
 		}
 	}
 }

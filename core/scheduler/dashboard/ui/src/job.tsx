@@ -2,8 +2,14 @@ import type { JSX } from "preact";
 import { Bar } from "./colours";
 import { count, counted, duration } from "./format";
 import { Panel } from "./panel";
-import type { Cluster } from "./types";
+import type { Cluster, Work } from "./types";
 import "./job.css";
+
+function timeLeft(work: Work): string {
+  const left = duration(Math.ceil(work.seconds_left));
+  if (work.guess) return `perhaps ${left} left (a guess: later task prefixes have not run yet)`;
+  return work.seconds_left > 0 ? `about ${left} left` : "time left unknown";
+}
 
 /** One bar for all work since the cluster was last idle. */
 export function Job({ cluster: { work } }: { cluster: Cluster }): JSX.Element {
@@ -13,7 +19,7 @@ export function Job({ cluster: { work } }: { cluster: Cluster }): JSX.Element {
     work.erred > 0 && `${count(work.erred)} erred`,
     work.running > 0 && `${count(work.running)} running`,
     active ? `${duration(work.elapsed_seconds)} elapsed` : `took ${duration(work.elapsed_seconds)}`,
-    active && (work.seconds_left > 0 ? `about ${duration(Math.ceil(work.seconds_left))} left` : "time left unknown"),
+    active && timeLeft(work),
   ];
   const parts: [string, number][] = [
     ["done", work.done],

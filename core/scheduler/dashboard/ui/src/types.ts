@@ -160,6 +160,7 @@ export interface Work {
   running: number;
   elapsed_seconds: number;
   seconds_left: number;
+  guess: boolean;
 }
 
 export interface Program {

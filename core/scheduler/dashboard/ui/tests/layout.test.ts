@@ -29,6 +29,7 @@ function crowded(small: Snapshot): Snapshot {
     finished: 12_345,
     tasks: { processing: 200, waiting: 54_321 },
     seconds_left: 754,
+    guess: false,
     runs: { ...prefix.runs, count: 12_345, bytes: 5e8 },
     name: `a-long-name-of-a-task-prefix-${i}`,
     colour: i % 8,
