@@ -75,7 +75,7 @@ func TestTheOnlyWorkerIsReplacedForALeakWithoutLosingResults(t *testing.T) {
 		t.Errorf("the next task ran in process %d: %v", got, err)
 	}
 	address := current().Address
-	command(t, environ(t), "status", address).want(t, exitOK, "replaced because 4")
+	command(t, environ(t), "status", address).want(t, exitOK, "replaced because 4", "probably leaking, which caused 1 worker replacement")
 	command(t, environ(t), "history", address).want(t, exitOK, "worker 0 was replaced because 4", "of its memory were not results")
 	c.signal(t, syscall.SIGINT)
 	c.ends(t, exitOK)

@@ -127,7 +127,7 @@ func TestABatchWaitsForAWorkerThatReportsOutcomes(t *testing.T) {
 	old := batchWorker(t, 1)
 	old.Extra = wire.Opaque{}
 	register(t, s, old)
-	if b := submitBatch(t, s, arrayOf("a", 1)); b.State != status.BatchQueued || !strings.Contains(b.Reason, "0 of 1 workers") {
+	if b := submitBatch(t, s, arrayOf("a", 1)); b.State != status.BatchQueued || !strings.Contains(b.Reason, "no connected worker runs batches") {
 		t.Fatalf("got %+v", b)
 	}
 	w, _ := register(t, s, batchWorker(t, 2))

@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/batch/store"
 	"github.com/gdask/gdask/core/scheduler/journal"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/statefile"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
@@ -153,14 +154,14 @@ func (s *Scheduler) reportRestart(found journal.Recovered) {
 	if !found.Found {
 		return
 	}
-	how := "crashed or was killed"
+	how, cause := "crashed or was killed", history.Crashed
 	if found.Clean {
-		how = "was stopped"
+		how, cause = "was stopped", ""
 	}
 	l := s.loop
 	s.log.Info("restored state from the previous scheduler, which "+how, "last write", time.Since(found.Last).Round(time.Millisecond).String()+" ago",
 		"tasks", len(found.State.Tasks()), "clients", len(l.Clients), "workers", len(l.Machine.AbsentWorkers()))
-	l.Apply(state.Changed{Type: status.Recovered, By: "scheduler", Text: "continued after the previous scheduler " + how})
+	l.Apply(state.Happened{Type: status.Recovered, By: "scheduler", Cause: cause, Text: "the scheduler restarted after it " + how})
 	if found.Incomplete != "" {
 		l.ReportLoss(found.Incomplete)
 	}

@@ -54,7 +54,7 @@ type Minute struct {
 	Kinds []NamedRuns `json:"kinds"`
 }
 
-// Event is a worker lifecycle event or a change made to the cluster.
+// Event is a lifecycle event of a worker, a client or the scheduler, or a change made to the cluster.
 type Event struct {
 	Time    time.Time `json:"time"`
 	Type    EventType `json:"type"`
@@ -62,6 +62,9 @@ type Event struct {
 	Address string    `json:"address"` // worker address
 	By      string    `json:"by"`      // who made the change, if anyone
 	Text    string    `json:"text"`    // human-readable description, excluding By
+	// Cause classifies a death or a replacement like [Exit.Reason], and is "crashed" for a
+	// scheduler restart after a crash. It is empty for other events.
+	Cause string `json:"cause"`
 }
 
 // EventType identifies the type of an Event.
@@ -76,6 +79,8 @@ const (
 	WorkerPaused  EventType = "worker-paused"
 	WorkerResumed EventType = "worker-resumed"
 	ProgramDied   EventType = "program-died" // a worker's program host died
+	ClientLost    EventType = "client-lost"  // a client lost its connection
+	ClientBack    EventType = "client-back"  // it reconnected
 	Scaled        EventType = "scaled"
 	Retired       EventType = "retired"
 	Restarted     EventType = "restarted"

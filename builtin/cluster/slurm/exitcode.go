@@ -90,7 +90,7 @@ func (j slurmJob) failure() (cause clustermanager.Cause, exitCode int, reason st
 	case code != 0:
 		return clustermanager.Failed, code, j.state
 	case signal == int(syscall.SIGKILL): // without cgroups, Slurm does not know the cause
-		return clustermanager.Failed, -1, "signal: killed; unless it was killed manually, the node ran out of memory"
+		return clustermanager.Failed, -1, "signal: killed; unless it was killed manually, the node probably ran out of memory"
 	case signal != 0 && j.reason != "BadConstraints":
 		return clustermanager.Failed, -1, fmt.Sprintf("signal: %v", syscall.Signal(signal))
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -28,7 +29,8 @@ func (p *Program) historyCommand() *cobra.Command {
 	cmd := q.command(p, &cobra.Command{
 		Use: "history [ADDRESS] [PREFIX]...", Short: "Show a cluster's task and event history",
 		Long: "Show task runs since the cluster started, by task prefix, by worker and by minute. Also\n" +
-			"list the workers that joined, left or died, and who scaled, retired, restarted or cancelled what.\n" +
+			"list the workers that joined, left or died, scheduler restarts, clients that lost their connection,\n" +
+			"and who scaled, retired, restarted or cancelled what.\n" +
 			"If function names or batches are given, only their runs are counted.",
 		Example: "  gdask history\n  gdask history --last 10m train",
 	}, 0, 100, "task prefixes", func(ctx context.Context, a gdask.Admin, kinds []string) error {
@@ -119,14 +121,14 @@ func runTable(first string, all []status.NamedRuns) string {
 	for _, x := range all {
 		r := x.Runs
 		rows = append(rows, []string{
-			x.Name, fmt.Sprint(r.Count), fmt.Sprint(r.Failed), units.FormatSeconds(r.ComputeSeconds), units.FormatSeconds(r.MeanSeconds()),
-			units.FormatSeconds(r.LongestSeconds), units.FormatSeconds(r.TransferSeconds), units.FormatSeconds(r.DiskSeconds), units.FormatBytes(r.Bytes),
+			x.Name, fmt.Sprint(r.Count), fmt.Sprint(r.Failed), digits.Seconds(r.ComputeSeconds), digits.Seconds(r.MeanSeconds()),
+			digits.Seconds(r.LongestSeconds), digits.Seconds(r.TransferSeconds), digits.Seconds(r.DiskSeconds), digits.Bytes(r.Bytes),
 		})
 	}
 	return Table(rows)
 }
 
-// eventText lists the latest events, plus earlier worker deaths and user-initiated changes.
+// eventText lists the latest events, plus earlier deaths, replacements and user-initiated changes.
 func eventText(events []status.Event) string {
 	if len(events) == 0 {
 		return ""
@@ -134,7 +136,7 @@ func eventText(events []status.Event) string {
 	var b strings.Builder
 	left := 0
 	for i, e := range events {
-		if i < len(events)-maxListed && !e.Type.IsDeath() && e.By == "" {
+		if i < len(events)-maxListed && !e.Type.IsDeath() && e.Cause == "" && e.By == "" {
 			left++
 			continue
 		}

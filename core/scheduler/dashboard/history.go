@@ -85,7 +85,7 @@ func (d *Dashboard) eventsPage(ctx context.Context, r pageRequest) (page, error)
 	title := "Events"
 	switch r.query.Get("type") {
 	case "deaths":
-		title, events = "Crashes", slices.DeleteFunc(events, func(e status.Event) bool { return !e.Type.IsDeath() })
+		title, events = "Crashes", slices.DeleteFunc(events, func(e status.Event) bool { return !isUnplanned(&e) })
 	case "changes":
 		title, events = "Cluster changes", slices.DeleteFunc(events, func(e status.Event) bool { return e.By == "" })
 	}

@@ -98,14 +98,17 @@ func runsPerSecond(steps []history.Step, now time.Time) float64 {
 	return float64(runs) / rateSeconds
 }
 
+// isUnplanned reports whether e is a death, a replacement for leaked memory or a crash of the scheduler.
+func isUnplanned(e *status.Event) bool { return e.Type.IsDeath() || e.Cause != "" }
+
 // latestEvents returns the most recent events, newest first. Its input is ordered oldest first.
 func latestEvents(all []status.Event) []status.Event {
 	latest, deaths := []status.Event{}, 0
 	for _, e := range slices.Backward(all) {
-		if e.Type.IsDeath() {
+		if isUnplanned(&e) {
 			deaths++
 		}
-		if len(latest) < maxEvents || e.Type.IsDeath() && deaths <= maxEvents {
+		if len(latest) < maxEvents || isUnplanned(&e) && deaths <= maxEvents {
 			latest = append(latest, e)
 		}
 	}

@@ -111,7 +111,7 @@ func afterLastPause(steps []history.Step) []history.Step {
 
 func (f *facts) diagnose() Diagnosis {
 	speeds, whole := map[string]Speed{}, sumSteps(f.steps)
-	reasons := slices.Concat(f.unrunnable(), f.losses(), f.slowWorkers(speeds), f.deaths(), f.threadTime(whole), f.memory(), f.failures())
+	reasons := slices.Concat(f.unrunnable(), f.exits(), f.slowWorkers(speeds), f.threadTime(whole), f.memory(), f.failures())
 	Sort(reasons)
 	d := Diagnosis{Reasons: reasons, Speeds: speeds, Seconds: whole.span, Shares: map[string]float64{}}
 	for kind, k := range whole.kinds {

@@ -219,3 +219,12 @@ func TestTheLogOfALargeGraphIsCompactedOnlyOnceItsTasksAreGone(t *testing.T) {
 		}
 	}
 }
+
+func TestAHistoryEventStoredWithoutACauseStillOpens(t *testing.T) {
+	old := unknownValue("\x84\xa6number\x07\xa4time\xd6\xff\x3b\x9a\xca\x00\xa4type\xabworker-died\xa4text\xa4gone")
+	files := stored(t, &record.Put{Table: "history-event", Key: "7", Value: old}, &record.Data{}, &record.Data{})
+	e, _ := record.HistoryEvents.Get(recovered(t, files).State, "7")
+	if e.Number != 7 || e.Time.Unix() != 1e9 || e.Type != "worker-died" || e.Text != "gone" || e.Cause != "" {
+		t.Errorf("got %+v", e)
+	}
+}

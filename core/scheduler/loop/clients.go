@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/status"
@@ -85,6 +86,9 @@ func (l *Loop) describeClient(client *Client, m *wire.RegisterClient) {
 func (l *Loop) resumeClient(client *Client, c *wire.Conn) {
 	if client.Conn != nil {
 		_ = client.Conn.Close() // the client noticed the lost connection before we did
+		l.addClientEvent(client, status.ClientBack, "lost its connection and reconnected")
+	} else if !client.restored {
+		l.addClientEvent(client, status.ClientBack, "reconnected after "+digits.Seconds(l.now.Sub(client.disconnectedAt).Seconds()))
 	}
 	client.Conn, client.disconnectedAt, client.host, client.restored = c, time.Time{}, comm.PeerHost(c.NetConn()), false
 	client.out.stream, client.out.batch = nil, nil // the client will request the state of its keys again
@@ -112,9 +116,13 @@ func (l *Loop) clientDisconnected(id string, c *wire.Conn, closed bool) {
 	client.Conn = nil
 	l.WorkersChanged.Notify()
 	if closed || client.closeSent || !client.comesBack() || l.options.ClientGrace < 0 {
+		if !closed && !client.closeSent {
+			l.addClientEvent(client, status.ClientLost, lostConnection+l.released(client))
+		}
 		l.removeClient(client, "closed")
 		return
 	}
+	l.addClientEvent(client, status.ClientLost, lostConnection)
 	client.disconnectedAt = l.now
 	client.out.stream, client.out.batch = nil, nil
 	level := hclog.Warn
@@ -122,6 +130,25 @@ func (l *Loop) clientDisconnected(id string, c *wire.Conn, closed bool) {
 		level = hclog.Debug
 	}
 	l.Log.Log(level, "client connection lost", "client", id, "kept for", l.options.ClientGrace)
+}
+
+// lostConnection names both causes, since the scheduler cannot tell them apart.
+const lostConnection = "lost its connection, or exited without closing it"
+
+// addClientEvent adds to the history what happened to a client's connection. It skips commands,
+// and the clients of tasks, which disconnect whenever their worker exits.
+func (l *Loop) addClientEvent(client *Client, t status.EventType, what string) {
+	if levelFor(client.id) != hclog.Debug && client.taskWorker == "" && !strings.HasPrefix(client.id, "Client-worker-") {
+		l.Apply(state.Happened{Type: t, Text: "client " + cmp.Or(client.Program, client.id) + " " + what})
+	}
+}
+
+// released describes the futures that removing the client will release, or returns "" if it has none.
+func (l *Loop) released(client *Client) string {
+	if n := len(l.Machine.Wants(client.id)); n > 0 {
+		return "; released " + units.Count(n, "future")
+	}
+	return ""
 }
 
 // endsWithWorker reports whether the client was created inside a task whose worker is
@@ -155,6 +182,8 @@ func (l *Loop) expireClient(client *Client) {
 	if client.restored && levelFor(client.id) != hclog.Debug {
 		l.ReportLoss(fmt.Sprintf("client %s did not reconnect within %v after the scheduler restarted, so its %s and any locks were released",
 			cmp.Or(client.Program, client.id), l.clientGrace(client), units.Count(len(l.Machine.Wants(client.id)), "future")))
+	} else if released := l.released(client); released != "" {
+		l.addClientEvent(client, status.ClientLost, fmt.Sprintf("did not reconnect within %v%s", l.clientGrace(client), released))
 	}
 	l.removeClient(client, "did not reconnect in time")
 }

@@ -37,6 +37,7 @@ type Worker struct {
 	Reported     string // last status reported by the worker itself since registering
 	closing      bool   // reported that it is closing, so a disconnect is expected
 	ExpectedExit bool   // asked to close or restart, so a disconnect is expected
+	Departure    string // why it was asked to, for the history; may be empty
 	busyPeer
 	givenUp string // reason the scheduler removed the worker on its own, if it did
 	Removed bool
@@ -194,7 +195,11 @@ func (l *Loop) forgetWorker(w *Worker, reason string) {
 	delete(l.Workers, w.Address)
 	w.cancel(errors.New("worker " + w.Address + " was removed: " + reason))
 	l.Totals.WorkersRemoved++
-	l.Apply(state.RemoveWorker{Address: w.Address, Expected: expected, Cause: w.givenUp, Reason: reason})
+	removal := state.RemoveWorker{Address: w.Address, Expected: expected, Cause: w.givenUp, Reason: reason}
+	if expected { // how its connection closed explains nothing
+		removal.Reason = cmp.Or(w.Departure, w.givenUp)
+	}
+	l.Apply(removal)
 	l.removeTaskClients(w.Address)
 	l.coordinate(coord.WorkerGone{Host: comm.PeerHost(w.conn.NetConn())})
 	l.recordPeerEvent("remove-worker", "worker", w.Address, message.Entry{"reason", reason})

@@ -107,7 +107,7 @@ func (l *Loop) readWorker(w *Worker) (end string) {
 		clear(items)
 		items = items[:0]
 		if closed {
-			return "stream closed"
+			return disconnectReason(nil)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -81,6 +82,7 @@ func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int
 	if t.prefix.runs++; r.Failed {
 		t.prefix.failedRuns++
 	}
+	w.growth.Ran(t.prefix.name)
 	if len(phases) > 1 {
 		r.Fetched = t.fetchedKind(phases)
 	}
@@ -196,7 +198,8 @@ func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool)
 		name = "program " + d.ProgramName
 	}
 	if w.lastProgramDeath.isAnother(t.key, d.ProgramName, m.event.now) {
-		m.addWorkerEvent(w, status.ProgramDied, fmt.Sprintf("%s died on worker %s while running %v: %s", name, w.registration.Name, t.prefix.name, d.Summary()))
+		text := fmt.Sprintf("%s died on worker %s while running %v: %s", name, w.registration.Name, t.prefix.name, d.Summary())
+		m.records.history.SetCause(m.addWorkerEvent(w, status.ProgramDied, text), d.Kind())
 	}
 	cause := &failure.Cause{Key: t.key, ExceptionText: "task process died: " + d.Summary(), Deaths: []*failure.Death{d}}
 	m.addKilledRun(t, w, cause)
@@ -233,6 +236,7 @@ func (m *Machine) addHeartbeat(w *worker, e *Heartbeat) {
 	for _, r := range e.Executing {
 		if t := m.tasks.Get(r.Key); t != nil {
 			m.records.history.Running(m.event.now, t.prefix.name)
+			w.growth.Ran(t.prefix.name)
 		}
 	}
 }
@@ -279,7 +283,7 @@ func (m *Machine) addWorkerEvent(w *worker, t status.EventType, text string) *hi
 func (m *Machine) addJoinEvent(w *worker) {
 	text := fmt.Sprintf("worker %s joined with %s", w.registration.Name, units.Count(w.nthreads, "thread"))
 	if limit := w.registration.MemoryLimit; limit > 0 {
-		text += " and " + units.FormatBytes(limit)
+		text += " and " + digits.Bytes(limit)
 	}
 	m.addWorkerEvent(w, status.WorkerJoined, text)
 }
@@ -289,7 +293,7 @@ func (m *Machine) addJoinEvent(w *worker) {
 func (m *Machine) addStatusEvent(w *worker, next string) {
 	switch {
 	case next == statusPaused:
-		why := "memory usage is " + units.FormatBytes(w.memory().Process)
+		why := "memory usage is " + digits.Bytes(w.memory().Process)
 		if w.silentPython {
 			why = "a task is holding the GIL"
 		}
@@ -336,6 +340,7 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 	switch {
 	case d.Reported && d.expected && !d.OutOfMemory && !d.TakenAway():
 		m.records.history.Correct(d.event, status.WorkerLeft, fmt.Sprintf("worker %s left: it was stopped", w.registration.Name))
+		m.records.history.SetCause(d.event, "")
 		return
 	case sure || d.Reported || d.Cause != "":
 		t, what = status.WorkerDied, "died"
@@ -344,12 +349,14 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 		what += " while processing " + d.tasks
 	}
 	m.records.history.Correct(d.event, t, fmt.Sprintf("worker %s %s: %s", w.registration.Name, what, d.Summary()))
+	m.records.history.SetCause(d.event, d.Kind())
 }
 
 // cameBack updates the departure event of a lost worker that has reconnected.
 func (m *Machine) cameBack(w *worker) {
 	if e := w.death.event; e != nil {
 		m.records.history.Correct(e, status.WorkerLeft, fmt.Sprintf("worker %s was temporarily disconnected: %s", w.registration.Name, w.death.Summary()))
+		m.records.history.SetCause(e, "")
 	}
 }
 
@@ -394,6 +401,14 @@ type ReadingGraph struct {
 }
 
 func (e ReadingGraph) apply(m *Machine) { m.records.history.SetReading(m.event.now, e.Start, e.Done) }
+
+// Happened records an event that nobody requested. The machine sets its time.
+type Happened status.Event
+
+func (e Happened) apply(m *Machine) {
+	e.Time = m.event.now
+	m.records.history.AddEvent(status.Event(e))
+}
 
 // ReportBegins marks the start of a report, separating earlier runs from the runs that
 // the report covers.

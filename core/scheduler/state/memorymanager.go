@@ -203,6 +203,7 @@ func clampBytes(n int64) int64 { return min(max(n, 0), maxNbytes) }
 func (s *shared) recordUnmanagedMemory(w *worker) {
 	n := clampBytes(w.metrics.Memory) - w.nbytes + clampBytes(w.metrics.SpilledMem)
 	w.unmanagedMemory.Add(s.event.now, max(n, 0), s.config.RecentToOldTime)
+	w.growth.Sample(max(n, 0))
 }
 
 // measure returns the value of the named memory measure.

@@ -138,7 +138,7 @@ type RemoveWorker struct {
 	Address    string
 	Expected   bool
 	Cause      string // why the scheduler removed the worker; empty if the worker left on its own
-	Reason     string // why the connection closed, for operators
+	Reason     string // why the worker left or its connection closed, for operators
 	StimulusID string
 }
 
@@ -168,6 +168,9 @@ func (e RemoveWorker) apply(m *Machine) {
 		m.workers.rememberLost(w)
 	}
 	m.workers.rememberRuntimes(w)
+	if expected && !e.Expected { // only its supervisor knew
+		e.Reason = "it was stopped"
+	}
 	m.workerEnded(w, expected, e.Reason)
 	m.replicas.cancelWhere(func(p *pendingReplica) bool { return p.recipient == w })
 	m.shuffles.restartAllOf(w, "left")

@@ -3,9 +3,10 @@ package state
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -73,7 +74,10 @@ func (q *operationQueue) beginReplacement(w *worker) {
 	if w.retirement.replaced != "" {
 		return
 	}
-	w.retirement.replaced = fmt.Sprintf("%s of its memory were not results", units.FormatBytes(w.memory().Unmanaged()))
+	w.retirement.replaced = digits.Bytes(w.memory().Unmanaged()) + " of its memory were not results"
+	if suspects := w.growth.Suspects(); suspects != nil {
+		w.retirement.replaced += "; that memory grew mostly while it ran " + strings.Join(suspects, ", ")
+	}
 	if w.retirement.sharesName = true; q.workers.byName[w.registration.Name] == w {
 		delete(q.workers.byName, w.registration.Name)
 	}

@@ -82,6 +82,7 @@ type worker struct {
 	lastHeartbeat   time.Time               // initially the registration time
 	executing       []KeyDuration           // tasks that were running at the last heartbeat
 	unmanagedMemory memoryuse.RecentMinimum // memory not accounted for by results, in bytes
+	growth          memoryuse.Growth
 
 	failedInputs failedInputs
 

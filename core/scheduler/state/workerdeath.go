@@ -55,7 +55,7 @@ func (w *worker) newDeath() *workerDeath {
 // blame.
 func (w *worker) setReport(e WorkerExit) {
 	d := w.death
-	if d.Cause != "" {
+	if d.Cause != "" && !d.IsInferred() {
 		return
 	}
 	d.pid, d.expected, d.Reported, d.running = e.Pid, e.Expected, true, e.Running

@@ -55,7 +55,10 @@ func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 	}
 	if why := w.retirement.replaced; why != "" && expected && !w.death.TakenAway() {
 		w.death.Reported, w.death.Reason, w.death.Cause = true, failure.Replaced, why
-		m.addWorkerEvent(w, status.WorkerLeft, fmt.Sprintf("worker %s was %s", w.registration.Name, w.death.Summary()))
+		Happened{
+			Type: status.WorkerLeft, Worker: w.registration.Name, Address: w.address, Cause: failure.Replaced,
+			Text: fmt.Sprintf("worker %s was %s", w.registration.Name, w.death.Summary()),
+		}.apply(m)
 		m.records.exits.count(w)
 		return
 	}

@@ -37,7 +37,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	}
 	p := &running{polled: [3]unix.PollFd{{Fd: -1}, {Fd: -1}, {Fd: -1}}, writers: [2]io.Writer{c.Out, c.Err}}
 	defer p.closeFiles()
-	slot, oomKills := r.guard.reserve(), r.recentOOMKills()
+	slot, oomKills, started := r.guard.reserve(), r.recentOOMKills(), time.Now()
 	defer r.guard.release(slot)
 	if err := p.start(c); err != nil {
 		return CannotStart(err)
@@ -60,7 +60,10 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	if signal := status.Signal(); status.Signaled() {
 		e.ExitCode, e.Status = 128+int(signal), "signal "+cmp.Or(strings.TrimPrefix(unix.SignalName(signal), "SIG"), fmt.Sprint(int(signal)))
 		if signal == unix.SIGKILL && childexit.CountOOMKills() > oomKills {
-			e.Status += ", out of memory"
+			if e.Status += ", "; time.Since(started) > childexit.OOMWindow { // the kill may have hit another process long ago
+				e.Status += "probably "
+			}
+			e.Status += "out of memory"
 		}
 	}
 	return e

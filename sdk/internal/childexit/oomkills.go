@@ -55,9 +55,9 @@ func CountOOMKills() (n int) {
 	return 0
 }
 
-// oomWindow is the least time for which an OOM kill can explain an exit, and half the
+// OOMWindow is the least time for which an OOM kill can explain an exit, and half the
 // most. A large process takes seconds to release its memory.
-const oomWindow = 15 * time.Second
+const OOMWindow = 15 * time.Second
 
 // OOMKillerRan calls wait, and reports whether the OOM killer ran shortly before it
 // returned. before is an earlier result of CountOOMKills. The counter covers other
@@ -70,7 +70,7 @@ func OOMKillerRan(before int, wait func()) bool {
 			select {
 			case <-exited:
 				return
-			case <-time.After(oomWindow):
+			case <-time.After(OOMWindow):
 			}
 		}
 	})

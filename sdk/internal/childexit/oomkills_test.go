@@ -30,7 +30,7 @@ func TestOnlyARecentOOMKillExplainsAnExit(t *testing.T) {
 	if err := os.WriteFile(path, []byte("oom 1\noom_kill 1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for ago, want := range map[time.Duration]bool{0: true, oomWindow + time.Second: true, 2*oomWindow + time.Second: false} {
+	for ago, want := range map[time.Duration]bool{0: true, OOMWindow + time.Second: true, 2*OOMWindow + time.Second: false} {
 		synctest.Test(t, func(t *testing.T) {
 			if got := OOMKillerRan(0, func() { <-time.After(ago) }); got != want {
 				t.Errorf("a kill %v before the exit: got %v", ago, got)

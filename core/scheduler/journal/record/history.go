@@ -28,6 +28,7 @@ type HistoryEvent struct {
 	Address string    `msgpack:"address,omitempty"`
 	By      string    `msgpack:"by,omitempty"`
 	Text    string    `msgpack:"text"`
+	Cause   string    `msgpack:"cause,omitempty"`
 }
 
 // ErrorGroup holds the failures of one task prefix with similar messages.

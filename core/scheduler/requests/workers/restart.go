@@ -113,11 +113,12 @@ func (r *workerRestart) selectWorkers(names []string) {
 	var restarted []string
 	for _, w := range l.FindWorkers(names) {
 		restarted = append(restarted, w.Address)
-		w.ExpectedExit = true
+		w.ExpectedExit, w.Departure = true, "it was asked to restart"
 		if w.Nanny != "" {
 			r.workers = append(r.workers, w)
 			continue
 		}
+		w.Departure = "it was asked to restart, but has no nanny to start it again"
 		r.withoutNanny = append(r.withoutNanny, w.Address)
 		r.outcomes[w.Address] = restartRemoved
 		l.CloseWorker(w, true, true)

@@ -253,6 +253,14 @@ func (r *retirement) finishWorker(l *loop.Loop, w *loop.Worker, d state.Operatio
 		w = back // the worker reconnected in the meantime; retire it anyway
 	}
 	r.retired = append(r.retired, message.Entry{w.Address, w.Identity()})
+	switch _, expires := w.Registration.Extra.Field("gdask_seconds_left"); {
+	case r.byPool && expires:
+		w.Departure = "its pool was scaled down, or its time limit was near"
+	case r.byPool:
+		w.Departure = "its pool was scaled down"
+	case !r.workerLeaves:
+		w.Departure = "it was retired"
+	}
 	l.CloseWorker(w, r.close, r.remove)
 }
 

@@ -49,9 +49,13 @@ func OutOfMemory(k wire.Key, deaths []*Death, allowed int, s Shortage) *Cause {
 	last := deaths[len(deaths)-1]
 	used := s.usedAt(last)
 	c := KilledWorker(k, deaths, len(deaths), allowed, last.Address)
+	verdict := "does not fit"
+	if last.IsInferred() {
+		verdict = "probably does not fit"
+	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "KilledWorker: %s died while processing task %s, which does not fit in a worker's memory; the last one was %s\n",
-		countProcesses(len(deaths), deaths), k, last.Address)
+	fmt.Fprintf(&b, "KilledWorker: %s died while processing task %s, which %s in a worker's memory; the last one was %s\n",
+		countProcesses(len(deaths), deaths), k, verdict, last.Address)
 	fmt.Fprintf(&b, needLine+"at least %s, and the memory limit is %s", units.FormatBytes(max(used, s.InputBytes)), units.FormatBytes(s.Limit))
 	if s.Threshold > 0 && s.Threshold < s.Limit {
 		fmt.Fprintf(&b, ", of which a worker may use %s", units.FormatBytes(s.Threshold))
@@ -61,7 +65,7 @@ func OutOfMemory(k wire.Key, deaths []*Death, allowed int, s Shortage) *Cause {
 		fmt.Fprintf(&b, ", and the task has %s in %s", units.FormatBytes(s.InputBytes), units.Count(s.Inputs, "input"))
 	}
 	b.WriteString(". " + s.advice(used))
-	if last.Reason != killedForMemory && last.Cause == "" && used < s.Threshold {
+	if last.Reason != killedForMemory && last.Cause == "" && used < s.Threshold || last.IsInferred() {
 		b.WriteString(" It was not gdask that killed the task, so also check that the machine or container has enough memory for all of its workers.")
 	} else {
 		b.WriteString(" A higher memory limit (--memory-limit) also helps, but fewer threads do not.")

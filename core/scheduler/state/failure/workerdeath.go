@@ -41,7 +41,8 @@ func (d *Death) InferOutOfMemory(used, limit int64) {
 	}
 }
 
-func (d *Death) isInferred() bool { return strings.HasPrefix(d.Cause, probably) }
+// IsInferred reports whether OutOfMemory was set by InferOutOfMemory.
+func (d *Death) IsInferred() bool { return strings.HasPrefix(d.Cause, probably) }
 
 // Kinds returns all possible values of Death.Kind.
 func Kinds() []string {
@@ -58,7 +59,7 @@ func (d *Death) Kind() string {
 		return "given-up"
 	case !d.Reported:
 		return "connection-lost"
-	case d.OutOfMemory && !d.isInferred():
+	case d.OutOfMemory && !d.IsInferred():
 		return "out-of-memory"
 	case d.Reason == Frozen, d.Reason == Preempted, d.Reason == Replaced:
 		return d.Reason
@@ -95,7 +96,7 @@ func (d *Death) ending() string {
 		return "it was preempted"
 	case d.Reason == Replaced:
 		return "replaced because " + d.Cause
-	case d.isInferred():
+	case d.IsInferred():
 		return "terminated by signal killed, " + d.Cause
 	case d.Signal == "killed" && d.Cause != "" && !d.OutOfMemory:
 		return "killed by its supervisor: " + d.Cause

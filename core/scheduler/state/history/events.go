@@ -10,12 +10,15 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// maxEvents is the maximum number of events kept per category.
-const maxEvents = 500
+// MaxEvents is the maximum number of events kept per category.
+const MaxEvents = 500
+
+// Crashed is the cause of a status.Recovered event if the previous scheduler did not stop cleanly.
+const Crashed = "crashed"
 
 // events keeps a separate list per category, so that a thousand workers joining cannot
 // evict a worker death or a cluster restart.
-type events struct{ deaths, workers, changes, cancellations ring.Ring[*Event] }
+type events struct{ deaths, replacements, workers, changes, clients ring.Ring[*Event] }
 
 // Event is a recorded event. Its owner can correct it later, for example when the cause
 // of a death is reported.
@@ -26,8 +29,8 @@ type Event struct {
 }
 
 func newEvents() events {
-	list := func() ring.Ring[*Event] { return ring.New[*Event](maxEvents) }
-	return events{list(), list(), list(), list()}
+	list := func() ring.Ring[*Event] { return ring.New[*Event](MaxEvents) }
+	return events{list(), list(), list(), list(), list()}
 }
 
 // AddEvent records an event.
@@ -43,8 +46,10 @@ func (h *History) keepEvent(e *Event) {
 	switch {
 	case e.Type.IsDeath():
 		list = &h.events.deaths
-	case e.Type == status.Cancelled:
-		list = &h.events.cancellations
+	case e.Type == status.WorkerLeft && e.Cause != "":
+		list = &h.events.replacements
+	case e.Type == status.Cancelled, e.Type == status.ClientLost, e.Type == status.ClientBack:
+		list = &h.events.clients
 	case e.By == "":
 		list = &h.events.workers
 	}
@@ -55,14 +60,22 @@ func (h *History) keepEvent(e *Event) {
 	*slot = e
 }
 
-func (e *events) lists() [4]*ring.Ring[*Event] {
-	return [...]*ring.Ring[*Event]{&e.deaths, &e.workers, &e.changes, &e.cancellations}
+func (e *events) lists() [5]*ring.Ring[*Event] {
+	return [...]*ring.Ring[*Event]{&e.deaths, &e.replacements, &e.workers, &e.changes, &e.clients}
 }
 
 // Correct updates the type and text of an event.
 func (h *History) Correct(e *Event, t status.EventType, text string) {
 	if e.Type != t || e.Text != text {
 		e.Type, e.Text, e.current = t, text, false
+		h.changes++
+	}
+}
+
+// SetCause updates the cause of an event.
+func (h *History) SetCause(e *Event, cause string) {
+	if e.Cause != cause {
+		e.Cause, e.current = cause, false
 		h.changes++
 	}
 }

@@ -161,7 +161,7 @@ func TestManyEventsOfOneSortPushOutNoOthers(t *testing.T) {
 		h.AddEvent(status.Event{Time: at(1), Type: status.Cancelled, By: "ada"})
 	}
 	events := h.Events(time.Time{})
-	if len(events) != 2+2*maxEvents || events[0].Type != status.Restarted || events[1].Type != status.WorkerDied || len(h.Events(at(1))) != 2*maxEvents {
+	if len(events) != 2+2*MaxEvents || events[0].Type != status.Restarted || events[1].Type != status.WorkerDied || len(h.Events(at(1))) != 2*MaxEvents {
 		t.Errorf("%d events, the first are %v", len(events), events[:2])
 	}
 }

@@ -58,7 +58,7 @@ func (h *History) TakeRecords() []record.Record {
 		for e := range list.All() {
 			if e.needsSaving() {
 				j.add(record.HistoryEvents.Put(numberKey(e.number), record.HistoryEvent{
-					Number: e.number, Time: e.Time, Type: string(e.Type), Worker: e.Worker, Address: e.Address, By: e.By, Text: e.Text,
+					Number: e.number, Time: e.Time, Type: string(e.Type), Worker: e.Worker, Address: e.Address, By: e.By, Text: e.Text, Cause: e.Cause,
 				}))
 			}
 		}
@@ -142,7 +142,8 @@ func (h *History) Restore(s *record.State, now time.Time) (found bool) {
 	for _, e := range sortedValues(record.HistoryEvents, s, func(a, b record.HistoryEvent) int { return cmp.Compare(a.Number, b.Number) }) {
 		h.changes = e.Number
 		h.keepEvent(&Event{
-			status.Event{Time: e.Time, Type: status.EventType(e.Type), Worker: e.Worker, Address: e.Address, By: e.By, Text: e.Text}, e.Number, restored,
+			status.Event{Time: e.Time, Type: status.EventType(e.Type), Worker: e.Worker, Address: e.Address, By: e.By, Text: e.Text, Cause: e.Cause},
+			e.Number, restored,
 		})
 	}
 	for _, g := range sortedValues(record.ErrorGroups, s, func(a, b record.ErrorGroup) int { return a.Last.Compare(b.Last) }) {

@@ -124,6 +124,7 @@ export interface Event {
   address: string;
   by: string;
   text: string;
+  cause: string;
 }
 
 export interface Journal {
