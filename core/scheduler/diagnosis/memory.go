@@ -67,7 +67,10 @@ func (f *facts) memoryPeak() (history.Memory, time.Duration) {
 	if !f.workStart.IsZero() {
 		from = min(from, f.workStart.Unix())
 	}
-	_, peak := f.m.History().MemorySteps(from, to+int64(endedAfter.Seconds())) // the last heartbeats arrive after the last task
+	measured, peak := f.m.History().MemorySteps(from, to+int64(endedAfter.Seconds())) // the last heartbeats arrive after the last task
+	if len(measured) > 0 {
+		from = min(measured[0].Start, to) // the work may have begun under an earlier scheduler
+	}
 	return peak, time.Duration(to-from) * time.Second
 }
 

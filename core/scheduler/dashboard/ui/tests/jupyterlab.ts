@@ -101,7 +101,7 @@ async function openPanel(page: Page, label: string): Promise<FrameLocator> {
 
 /** Checks that a panel shows a worker that joins while it is open. */
 async function followsNewWorker(panel: FrameLocator, address: string): Promise<void> {
-  await panel.locator(".bar").first().waitFor();
+  await panel.locator(".memory-bar").first().waitFor();
   const worker = machine.start(["worker", address, "--name=newcomer", "--nthreads=1"]);
   await panel.getByText("newcomer").waitFor();
   await worker.stop();
