@@ -4,31 +4,33 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/shorten"
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// maxMarks limits the pauses in a task stream, and separately its other marks.
+// maxMarks limits the marks of each type in a task stream.
 const maxMarks = 200
 
 const maxTooltip = 250 // bytes
 
 // streamMark is an event that explains a gap in the task stream.
 type streamMark struct {
-	Type   string     `json:"type"`   // "death", "disconnect", "pause" or "restart"
-	Worker string     `json:"worker"` // empty for a scheduler restart
+	Type   string     `json:"type"`   // "death", "disconnect", "replacement", "pause", "restart" or "client"
+	Worker string     `json:"worker"` // empty for a scheduler restart or a client
 	Period [2]float64 `json:"period"` // Unix seconds; only a pause has a length
 	Text   string     `json:"text"`
 }
 
 var markTypes = map[status.EventType]string{
 	status.WorkerDied: "death", status.ProgramDied: "death", status.WorkerLost: "disconnect", status.WorkerPaused: "pause", status.Recovered: "restart",
+	status.ClientLost: "client",
 }
 
 // streamMarks returns the latest marks, newest first, for events given oldest first.
 func streamMarks(events []status.Event, now time.Time) []streamMark {
-	marks, counts := []streamMark{}, map[bool]int{}
+	marks, counts := []streamMark{}, map[string]int{}
 	pauseEnds := map[string]time.Time{} // by address
 	for _, e := range slices.Backward(events) {
 		stop, paused := e.Time, e.Type == status.WorkerPaused
@@ -45,8 +47,12 @@ func streamMarks(events []status.Event, now time.Time) []streamMark {
 			clear(pauseEnds)
 		default:
 		}
-		if name := markTypes[e.Type]; name != "" && counts[paused] < maxMarks {
-			counts[paused]++
+		name := markTypes[e.Type]
+		if e.Cause == failure.Replaced {
+			name = "replacement"
+		}
+		if name != "" && counts[name] < maxMarks {
+			counts[name]++
 			period := [2]float64{unixSeconds(e.Time), unixSeconds(stop)}
 			marks = append(marks, streamMark{name, e.Worker, period, shorten.Text(secrets.RedactText(e.Text), maxTooltip)})
 		}

@@ -21,7 +21,11 @@ func TestPausesEndWithTheirWorkerOrScheduler(t *testing.T) {
 	add(status.WorkerDied, "b")
 	add(status.WorkerPaused, "a")
 	add(status.WorkerLeft, "c")
+	add(status.WorkerLeft, "d")
+	events[len(events)-1].Cause = "replaced"
+	add(status.ClientLost, "")
 	want := []streamMark{
+		{"client", "", [2]float64{10, 10}, ""}, {"replacement", "d", [2]float64{9, 9}, ""},
 		{"pause", "a", [2]float64{7, 20}, ""}, {"death", "b", [2]float64{6, 6}, ""}, {"pause", "b", [2]float64{4, 6}, ""},
 		{"pause", "a", [2]float64{3, 5}, ""}, {"restart", "", [2]float64{2, 2}, ""}, {"pause", "c", [2]float64{1, 2}, ""},
 	}

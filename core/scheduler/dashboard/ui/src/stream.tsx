@@ -28,9 +28,11 @@ interface Zoom {
 }
 
 const markNames: Record<string, string> = {
+  client: "client disconnected",
   death: "process died",
   disconnect: "connection lost",
   pause: "worker paused",
+  replacement: "replaced for memory",
   restart: "scheduler restarted",
 };
 
