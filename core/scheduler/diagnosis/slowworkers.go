@@ -23,7 +23,7 @@ const (
 	minLostSeconds = 1.0
 	// minDeviations is the required difference in standard deviations. Among hundreds of
 	// workers, some differ by three purely by chance.
-	minDeviations = 4.5
+	minDeviations = 5
 	// maxGapSeconds is the longest time between two runs that count as simultaneous.
 	maxGapSeconds = 1.0
 	// shortestSeconds is the duration below which differences between runs are noise.
