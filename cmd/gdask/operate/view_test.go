@@ -74,7 +74,7 @@ func TestFieldsOfJSONStay(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
 		newClusterView(s, pools): "address batches clients dashboard events finished journal longest_turn_seconds " +
-			"name pools prefixes problems programs reasons result_bytes saturation tasks tasks_per_second threads " +
+			"name pools prefixes problems programs reasons result_bytes saturation share_seconds tasks tasks_per_second threads " +
 			"time_seconds unexpected_exits uptime_seconds version work workers",
 		&newClusterView(s, pools).Pools[1]: "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
 		newClusterView(s, pools).Pools[1].Adaptive: "interval_seconds maximum maximum_cores maximum_memory_bytes " +
