@@ -2,24 +2,29 @@ import type { JSX } from "preact";
 import { Bar } from "./colours";
 import { count, counted, duration } from "./format";
 import { Panel } from "./panel";
-import type { Cluster, Work } from "./types";
+import type { Cluster } from "./types";
 import "./job.css";
 
-function timeLeft(work: Work): string {
+function timeLeft({ work, prefixes }: Cluster): string {
   const left = duration(Math.ceil(work.seconds_left));
   if (work.guess) return `perhaps ${left} left (a guess: later task prefixes have not run yet)`;
-  return work.seconds_left > 0 ? `about ${left} left` : "time left unknown";
+  if (work.seconds_left <= 0) return "time left unknown";
+  const unmeasured = prefixes.filter(
+    (p) => p.runs.count === 0 && p.progress.tasks > p.progress.done + p.progress.erred,
+  );
+  const names = unmeasured.length === 1 ? `${unmeasured[0]?.name} is` : `${unmeasured.length} later prefixes are`;
+  return `about ${left} left${unmeasured.length > 0 ? `, if ${names} like the other tasks` : ""}`;
 }
 
 /** One bar for all work since the cluster was last idle. */
-export function Job({ cluster: { work } }: { cluster: Cluster }): JSX.Element {
+export function Job({ cluster, cluster: { work } }: { cluster: Cluster }): JSX.Element {
   const active = work.done + work.erred < work.tasks;
   const facts = [
     `${count(work.done)} of ${counted(work.tasks, "task")} done`,
     work.erred > 0 && `${count(work.erred)} erred`,
     work.running > 0 && `${count(work.running)} running`,
     active ? `${duration(work.elapsed_seconds)} elapsed` : `took ${duration(work.elapsed_seconds)}`,
-    active && timeLeft(work),
+    active && timeLeft(cluster),
   ];
   const parts: [string, number][] = [
     ["done", work.done],

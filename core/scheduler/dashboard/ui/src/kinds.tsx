@@ -80,7 +80,7 @@ const columns: Column<Prefix>[] = [
   figure("Held", (k) => k.result_bytes, bytes, "Size of the results that workers hold now"),
   figure("Made", (k) => k.runs.bytes, bytes, "Total size of the results of all runs"),
   {
-    ...figure("Failed", (k) => k.runs.failed, count, "Failed runs, including attempts that were retried"),
+    ...figure("Failed runs", (k) => k.runs.failed, count, "Includes attempts that were retried"),
     cell: (k) => k.runs.failed > 0 && <Link to={kindPage(k.name)}>{count(k.runs.failed)}</Link>,
   },
 ];

@@ -3,10 +3,10 @@ import { useState } from "preact/hooks";
 import type uPlot from "uplot";
 import { cssColour, Swatch } from "./colours";
 import { bytes, clock, percent } from "./format";
-import { ofLimit } from "./memory";
+import { memoryOf, ofLimit } from "./memory";
 import { Panel } from "./panel";
 import { TimePlot } from "./timeplot";
-import type { MemoryChart as Chart } from "./types";
+import type { MemoryChart as Chart, Snapshot } from "./types";
 
 const powersOfTwo = Array.from({ length: 60 }, (_, i) => 2 ** i);
 
@@ -20,6 +20,18 @@ function options(): { axis: uPlot.Axis; series: uPlot.Series[] } {
       { stroke: cssColour("ink"), width: 1.5, dash: [5, 4] },
     ],
   };
+}
+
+/** Seconds by which the last sample of a chart that is still growing can precede the workers' current values. */
+const sampleAge = 2;
+
+/** Returns the chart with the current values in its last step, so that its peak is never below the bars beside it. */
+export function upToNow({ memory, cluster }: Snapshot): Chart {
+  if (memory.end + sampleAge < cluster.time_seconds) return memory;
+  const now = memoryOf(cluster.workers);
+  const raise = (key: "process" | "managed" | "spilled"): number[] =>
+    memory[key].map((n, i, all) => (i === all.length - 1 ? Math.max(n, now[key]) : n));
+  return { ...memory, process: raise("process"), managed: raise("managed"), spilled: raise("spilled") };
 }
 
 /** Shows the memory of all workers over time, and in words the peak of the whole period or the one pointed at. */

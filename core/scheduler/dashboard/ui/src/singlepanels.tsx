@@ -8,7 +8,7 @@ import { LiveGraph } from "./graph";
 import { KindName, progress, unfinished } from "./kinds";
 import { Banner, Live } from "./live";
 import { Memory, WorkerBars } from "./memory";
-import { MemoryChart } from "./memorychart";
+import { MemoryChart, upToNow } from "./memorychart";
 import { Panel } from "./panel";
 import { Reasons } from "./reasons";
 import { addFlameGraphZoom, showLocalTimes } from "./serverpages";
@@ -91,7 +91,7 @@ const liveViews: Record<string, View> = {
       <WorkerBars workers={snapshot.cluster.workers} />
     </Panel>
   ),
-  "memory-over-time": ({ snapshot }) => <MemoryChart chart={snapshot.memory} />,
+  "memory-over-time": ({ snapshot }) => <MemoryChart chart={upToNow(snapshot)} />,
   "cluster-memory": ({ snapshot }) => <Memory cluster={snapshot.cluster} />,
   cpu: byWorker((w) => ({
     parts: [["done", w.cpu_percent]],

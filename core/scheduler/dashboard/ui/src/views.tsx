@@ -7,7 +7,7 @@ import { LiveGraph, PrefixGraph } from "./graph";
 import { Job } from "./job";
 import { Kinds } from "./kinds";
 import { Memory } from "./memory";
-import { MemoryChart } from "./memorychart";
+import { MemoryChart, upToNow } from "./memorychart";
 import { Programs } from "./programs";
 import { Reasons } from "./reasons";
 import { Stream } from "./stream";
@@ -25,7 +25,7 @@ const aroundStream = 112;
 const [aroundWorkers, workerRow] = [90, 20];
 
 /** The charts of the first screen. Their sizes depend on the window only, so that new data moves nothing. */
-function Overview({ snapshot: { cluster, memory, stream } }: { snapshot: Snapshot }): JSX.Element {
+function Overview({ snapshot, snapshot: { cluster, stream } }: { snapshot: Snapshot }): JSX.Element {
   const [height, setHeight] = useState(innerHeight);
   useEffect(() => addEventListener("resize", () => setHeight(innerHeight)), []);
   const upper = Math.min(Math.max(height - 640, 220), 520);
@@ -35,7 +35,7 @@ function Overview({ snapshot: { cluster, memory, stream } }: { snapshot: Snapsho
       <Kinds kinds={cluster.prefixes} rows={8} shareSeconds={cluster.share_seconds} />
       <div class="side">
         <Memory cluster={cluster} rows={Math.floor((upper - aroundWorkers) / workerRow)} />
-        <MemoryChart chart={memory} />
+        <MemoryChart chart={upToNow(snapshot)} />
       </div>
     </div>
   );

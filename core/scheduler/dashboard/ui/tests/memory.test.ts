@@ -110,5 +110,9 @@ test("memory is shown against its limit, by worker and over time", async (t) => 
   await page.getByText("Peak 750 MiB; up to 1.50 GiB spilled").waitFor();
   await page.getByText("29.6 GiB, no limit").waitFor();
   assert.equal(await page.locator("#memory .limit, #memory .high").count(), 0);
+
+  // A chart that reaches the present includes the workers' latest values.
+  current = { ...current, cluster: { ...current.cluster, time_seconds: current.memory.end } };
+  await page.getByText("Peak 29.6 GiB; up to 3.70 GiB spilled").waitFor();
   await visitor.leave();
 });
