@@ -9,6 +9,7 @@ import logging
 import math
 import numbers
 import os
+import re
 import socket
 import sys
 from collections.abc import Iterator
@@ -41,8 +42,8 @@ def resolve(weight: float | None) -> float:
     return float(weight)
 
 
-def describe_program() -> str:
-    """Return the script, user and host of this process, for display."""
+def describe_program(client_id: str = "") -> str:
+    """Return the script, user and host of this process, and the client's name if it was given one, for display."""
     main = sys.modules.get("__main__")
     spec = getattr(main, "__spec__", None)
     name = os.path.basename(getattr(main, "__file__", None) or "python")
@@ -50,6 +51,8 @@ def describe_program() -> str:
         name = spec.name.removesuffix(".__main__")
     if "ipykernel" in sys.modules and name.startswith(("ipykernel", "python")):
         name = os.path.basename(os.environ.get("JPY_SESSION_NAME", "")) or "notebook"
+    if named := re.fullmatch(r"(\w+-.+)-[0-9a-f-]{36}", client_id):  # Dask's IDs are CLASS-NAME-UUID or CLASS-UUID
+        name += f" as {named[1]}"
     try:
         user = getpass.getuser()
     except (KeyError, OSError, ImportError):  # the user ID has no name, as in many containers
@@ -81,7 +84,7 @@ def _extend_registration() -> None:
             del comm.write
             if isinstance(message, dict) and message.get("op") == "register-client":
                 if "gdask" in comm.remote_info:
-                    message = {**message, "gdask_process": describe_program()}
+                    message = {**message, "gdask_process": describe_program(message["client"])}
                     if weight != 1:
                         message["gdask_weight"] = weight
                 elif weight != 1:
