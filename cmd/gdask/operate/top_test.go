@@ -55,7 +55,8 @@ func TestTopAccountsForEveryRowAtAnySize(t *testing.T) {
 				}
 			}
 			hidden := fmt.Sprintf("… %d of 200 workers hidden\n", 200-strings.Count(text, "\nnode-"))
-			if lines := strings.Count(text, "\n"); lines > height || lines < height-1 || !strings.Contains(text, hidden) || !strings.Contains(text, "200 events hidden") {
+			lines := strings.Count(text, "\n")
+			if lines > height || lines < height-1 || !strings.Contains(text, hidden) || !strings.Contains(text, "200 events hidden") {
 				t.Fatalf("want %d lines with %q:\n%s", height, hidden, text)
 			}
 		}

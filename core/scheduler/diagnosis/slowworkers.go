@@ -289,7 +289,8 @@ func (c *comparison) describe(w *state.WorkerInfo) status.Reason {
 	if c.window > 0 {
 		period = " in the last " + digits.Seconds(c.window) + " of work"
 	}
-	return status.NewReason("slow-worker", status.Slow, "worker %v %v %v times as long as the others for the same task prefixes%v (%v: typically %v instead of %v)",
+	return status.NewReason("slow-worker", status.Slow,
+		"worker %v %v %v times as long as the others for the same task prefixes%v (%v: typically %v instead of %v)",
 		status.WorkerPart(w.Name, w.Address), verb, fmt.Sprintf("%.1f", c.slowdown()), period,
 		kindPart(c.kind), digits.Seconds(c.worst.seconds(0)), digits.Seconds(c.worst.seconds(1)))
 }

@@ -17,7 +17,9 @@ const (
 	Others = "(others)"
 	// Colours is the number of colors available for task prefixes. The first SafeColours
 	// of them are colorblind-safe.
-	Colours, SafeColours = 16, 8
+	Colours = 16
+	// SafeColours is the number of leading palette colors that are colorblind-safe.
+	SafeColours = 8
 	// MaxKinds is the maximum number of task prefixes with separate totals. When it is
 	// reached, the least recently run half is merged into Others.
 	MaxKinds = 2000
