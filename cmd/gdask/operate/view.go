@@ -66,7 +66,7 @@ func (v *clusterView) text(width int) string {
 	line("Workers", "%d with %s, using %s of memory", len(v.Workers), units.Count(v.Threads, "thread"), memoryOf(used, limit))
 	if v.Exits.Count > 0 && len(v.Exits.Latest) > 0 {
 		last := v.Exits.Latest[0]
-		line("Restarts", "%s; most recently %s, %s ago: %s", units.Count(v.Exits.Count, "unplanned worker exit"),
+		line("Restarts", "%s; most recently worker %s, %s ago: %s", units.Count(v.Exits.Count, "unplanned worker exit"),
 			last.Worker, since(last.SecondsAgo), last.Cause)
 	}
 	line("Tasks", "%s", v.tasks())

@@ -51,7 +51,7 @@ func TestTheStatusOfAClusterAsText(t *testing.T) {
 Scheduler: tcp://10.0.0.1:8786, up for 3m20s, 1 client
 Dashboard: http://10.0.0.1:8787/status
 Workers:   3 with 3 threads, using 9.00 GiB of 12.0 GiB of memory
-Restarts:  2 unplanned worker exits; most recently cpu-0, 1m15s ago: signal: killed
+Restarts:  2 unplanned worker exits; most recently worker cpu-0, 1m15s ago: signal: killed
 Tasks:     3 processing, 1 no-worker, 2 erred, 40 in memory (3.00 GiB)
 
 POOL  RUNNING  DESIRED  SCALING           MANAGER  CLASS       REASON

@@ -335,7 +335,7 @@ func TestDeathsAreToldForTenMinutes(t *testing.T) {
 	c.apply(state.WorkerExit{Address: "tcp://w3", Signal: "killed", OOM: true})
 	c.wait(120)
 	c.says("deaths", "1 process died in the last 10 minutes; most recently, 2m0s ago: "+
-		"worker w3 died while processing load: terminated by signal killed, out of memory")
+		"worker w3 died while processing load: terminated by signal SIGKILL, out of memory")
 	c.wait(500)
 	c.saysNot("deaths")
 }

@@ -35,8 +35,8 @@ func TestDeathsAreCountedByCause(t *testing.T) {
 
 func TestAKillIsJudgedByTheLastMeasurement(t *testing.T) {
 	for last, want := range map[int64]string{
-		64 << 20:   "terminated by signal killed",
-		1000 << 20: "terminated by signal killed, probably out of memory: the worker last used 0.98 GiB of 1.00 GiB",
+		64 << 20:   "terminated by signal SIGKILL",
+		1000 << 20: "terminated by signal SIGKILL, probably out of memory: the worker last used 0.98 GiB of 1.00 GiB",
 	} {
 		c := newCluster(t, 1)
 		for _, c.workers[0].metrics.Memory = range []int64{1020 << 20, last} {

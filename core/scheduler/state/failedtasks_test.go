@@ -62,7 +62,7 @@ func TestKilledWorkersAreNamedInFailures(t *testing.T) {
 	s.lose("w")
 	s.do(WorkerExit{Address: "w", Pid: 5, ExitCode: -1, Signal: "killed"})
 	f := s.m.Failures()
-	if len(f) != 1 || f[0].Workers()[0] != "w" || !strings.Contains(f[0].Text(), "terminated by signal killed") {
+	if len(f) != 1 || f[0].Workers()[0] != "w" || !strings.Contains(f[0].Text(), "terminated by signal SIGKILL") {
 		t.Fatalf("%+v", f)
 	}
 }

@@ -60,7 +60,7 @@ func TestAWorkerThatRanOutOfMemoryIsNotExpectedToEnd(t *testing.T) {
 		w.apply(t, WorkerExit{Address: a, Pid: 1, ExitCode: -1, Signal: "terminated", OOM: oom})
 		w.apply(t, WorkerStatus{Address: a, Status: "closing_gracefully"})
 		w.apply(t, RemoveWorker{Address: a, Expected: true})
-		if blamed := strings.Contains(w.erred, "terminated by signal terminated, out of memory"); blamed != oom {
+		if blamed := strings.Contains(w.erred, "terminated by signal SIGTERM, out of memory"); blamed != oom {
 			t.Errorf("out of memory: %v, the client was told %q", oom, w.erred)
 		}
 	}
@@ -74,7 +74,7 @@ func TestTheSecondReportOfADeathReplacesTheFirst(t *testing.T) {
 	w.apply(t, WorkerExit{Address: a, Pid: 1, ExitCode: -1, Signal: "killed", OOM: true, LastLog: []string{"too big"}})
 	w.apply(t, WorkerExit{Address: a, Pid: 9, ExitCode: 5}) // a later process with the same address
 	w.apply(t, RemoveWorker{Address: w.join(t, 2)})
-	if want := "tcp://w:1: terminated by signal killed, out of memory; last output:\n  too big"; !strings.Contains(w.erred, want) {
+	if want := "tcp://w:1: terminated by signal SIGKILL, out of memory; last output:\n  too big"; !strings.Contains(w.erred, want) {
 		t.Errorf("the client was told %q, want %q in it", w.erred, want)
 	}
 }

@@ -15,10 +15,10 @@ func TestRestartsAreCountedForEachWorker(t *testing.T) {
 		want   string
 	}{
 		"reported": {AddWorker{Name: "0", Nanny: "n", Runtimes: []string{"go"}}, &WorkerExit{ExitCode: -1, Signal: "killed"}, 0,
-			"2 killed: terminated by signal killed"},
-		"frozen": {AddWorker{Name: "0"}, &WorkerExit{ExitCode: -1, Signal: "killed", Reason: "frozen"}, 0, "2 frozen: terminated by signal killed"},
+			"2 killed: terminated by signal SIGKILL"},
+		"frozen": {AddWorker{Name: "0"}, &WorkerExit{ExitCode: -1, Signal: "killed", Reason: "frozen"}, 0, "2 frozen: terminated by signal SIGKILL"},
 		"out of memory": {AddWorker{Name: "0"}, &WorkerExit{ExitCode: -1, Signal: "killed", OOM: true}, 0,
-			"2 out-of-memory: terminated by signal killed, out of memory"},
+			"2 out-of-memory: terminated by signal SIGKILL, out of memory"},
 		"host lost": {AddWorker{Name: "0"}, &WorkerExit{Expected: true, Reason: "node-lost", LastLog: []string{"no answer from h"}}, 0,
 			"2 host-lost: its host was lost: no answer from h"},
 		"Dask's nanny":       {AddWorker{Nanny: "tcp://n:1"}, nil, 0, "2 connection-lost: its connection closed"},

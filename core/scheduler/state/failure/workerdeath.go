@@ -86,6 +86,9 @@ func (d *Death) Summary() string {
 	return oneLine(text)
 }
 
+// signalNames replaces the system's descriptions of signals that explain nothing.
+var signalNames = map[string]string{"killed": "SIGKILL", "terminated": "SIGTERM"}
+
 // ending describes how the process exited, based on the exit report.
 func (d *Death) ending() string {
 	s := fmt.Sprintf("exit code %d", d.ExitCode)
@@ -97,11 +100,11 @@ func (d *Death) ending() string {
 	case d.Reason == Replaced:
 		return "replaced because " + d.Cause
 	case d.IsInferred():
-		return "terminated by signal killed, " + d.Cause
+		return "terminated by signal SIGKILL, " + d.Cause
 	case d.Signal == "killed" && d.Cause != "" && !d.OutOfMemory:
 		return "killed by its supervisor: " + d.Cause
 	case d.Signal != "":
-		s = "terminated by signal " + d.Signal
+		s = "terminated by signal " + cmp.Or(signalNames[d.Signal], d.Signal)
 	}
 	if d.OutOfMemory {
 		s += ", out of memory"
