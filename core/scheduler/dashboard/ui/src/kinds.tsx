@@ -59,11 +59,14 @@ const columns: Column<Prefix>[] = [
   {
     title: "Progress",
     value: (k) => k.progress.done / Math.max(progress(k).whole, 1),
-    cell: (k) => (
-      <span class="gauge">
-        <Bar {...progress(k)} /> {`${count(k.progress.done)} of ${count(progress(k).whole)}`}
-      </span>
-    ),
+    cell: (k) =>
+      k.progress.tasks === 0 ? (
+        <span class="dim">earlier work</span>
+      ) : (
+        <span class="gauge">
+          <Bar {...progress(k)} /> {`${count(k.progress.done)} of ${count(progress(k).whole)}`}
+        </span>
+      ),
   },
   {
     title: "Remaining",

@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { bytes, compareNames, count, duration, percent } from "./format";
+import { bytes, clock, compareNames, count, duration, percent } from "./format";
 import { Link, tasksPage, workerPage } from "./links";
 import { MemoryBar, memoryOf, ofLimit } from "./memory";
 import { Panel } from "./panel";
@@ -144,13 +144,19 @@ function text(title: string, value: (p: Pool) => string): Column<Pool> {
   return { title, class: "text", value, cell: value };
 }
 
+function lastDecision({ decisions }: Pool): string {
+  const d = decisions.at(-1);
+  return d ? `${d.from} to ${d.to} at ${clock(Date.parse(d.time) / 1000)} (${d.reason})` : "";
+}
+
 const poolColumns: Column<Pool>[] = [
   text("Name", (p) => p.name || "-"),
   text("Workers", (p) => `${p.running} of ${p.desired}`),
   text("Scaling", ({ adaptive: a }) => (a ? `adaptive, ${a.minimum} to ${a.maximum || "unlimited"}` : "manual")),
   text("Manager", (p) => p.manager),
   text("Worker class", (p) => p.worker_class),
-  text("Reason", (p) => p.reason || (p.decisions.at(-1)?.reason ?? "")),
+  text("Reason", (p) => p.reason),
+  text("Last scaling decision", lastDecision),
 ];
 
 export function Pools({ pools }: { pools: Pool[] }): JSX.Element | null {

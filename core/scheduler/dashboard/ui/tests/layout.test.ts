@@ -89,5 +89,12 @@ test("the first screen holds the essentials, whatever the size of the cluster", 
   current = { ...large, cluster: { ...large.cluster, reasons: large.cluster.reasons.slice(1) } };
   await page.getByText("1 more problem").waitFor();
   assert.equal(await page.locator("#reasons li:visible").count(), 8);
+
+  // Past events must not read as the current state.
+  const prefixes = small.cluster.prefixes.map((p) => ({ ...p, progress: { ...p.progress, tasks: 0, done: 0 } }));
+  current = { ...small, cluster: { ...small.cluster, prefixes } };
+  await page.locator("#kinds td", { hasText: "earlier work" }).waitFor();
+  await page.goto(`${root}info/main/workers.html`);
+  await page.locator("#pools td", { hasText: /^0 to 1 at [\d:]+ \(cluster is starting\)$/ }).waitFor();
   await visitor.leave();
 });
