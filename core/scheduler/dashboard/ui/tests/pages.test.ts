@@ -78,11 +78,11 @@ test("the status page matches the JSON status", async () => {
     }
     const kinds = await rowsOf(page, "kinds");
     assert.deepEqual(
-      kinds.map((r) => [r["Task prefix"], r.Progress, r.Failed]).sort(),
+      kinds.map((r) => [r["Task prefix"], r.Progress, r["Failed runs"]]).sort(),
       s.prefixes
         .map(({ name, runs, progress }) => [
           name,
-          `${count(progress.done)} of ${count(progress.tasks)}`,
+          progress.tasks ? `${count(progress.done)} of ${count(progress.tasks)}` : "earlier work",
           runs.failed ? count(runs.failed) : "",
         ])
         .sort(),
