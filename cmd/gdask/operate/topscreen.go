@@ -180,7 +180,7 @@ func workerRows(workers []status.Worker) [][]string {
 	return rows
 }
 
-// programRows has no rows for a single program, whose numbers are those of the cluster.
+// programRows omits a single program, because its row would repeat the cluster totals.
 func programRows(programs []status.Program) [][]string {
 	rows := [][]string{{"THREADS", "QUEUED", "PROGRAM"}}
 	for _, p := range programs {

@@ -89,7 +89,7 @@ type comparison struct {
 	kind  string // task prefix on which it lost the most time
 	worst *pairing
 
-	window    float64 // the runs are those of this many last seconds; 0 for the whole period
+	window    float64 // seconds of recent work compared; 0 for the whole period
 	recovered bool    // its latest runs are not slow
 }
 
@@ -295,7 +295,7 @@ func (c *comparison) describe(w *state.WorkerInfo) status.Reason {
 		kindPart(c.kind), digits.Seconds(c.worst.seconds(0)), digits.Seconds(c.worst.seconds(1)))
 }
 
-// whyUneven returns, as a sentence suffix, an explanation for a worker's longer runs that is no fault of the worker.
+// whyUneven returns a sentence suffix if differences between tasks may explain a worker's longer runs.
 func (f *facts) whyUneven(w *state.WorkerInfo, c *comparison, pinned bool) string {
 	p := c.worst
 	// Run time can grow faster than size, as in sorting or matrix multiplication.

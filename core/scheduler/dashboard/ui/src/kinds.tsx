@@ -40,7 +40,7 @@ export function KindName({ kind }: { kind: Pick<Prefix, "name" | "colour"> }): J
 
 const mean = (kind: Prefix): number => kind.runs.compute_seconds / Math.max(kind.runs.count, 1);
 
-function figure(title: string, value: (k: Prefix) => number, text: (n: number) => string, hint?: string) {
+function numberColumn(title: string, value: (k: Prefix) => number, text: (n: number) => string, hint?: string) {
   return { title, hint, class: "n", value, cell: (k: Prefix) => (value(k) ? text(value(k)) : "") };
 }
 
@@ -77,13 +77,13 @@ const columns: Column<Prefix>[] = [
         <Link key={state} to={tasksPage({ kind: k.name, state })}>{`${count(n)} ${state}`}</Link>
       )),
   },
-  figure("Runs", (k) => k.runs.count, count),
-  figure("Mean", mean, duration),
-  figure("Longest", (k) => k.runs.longest_seconds, duration),
-  figure("Held", (k) => k.result_bytes, bytes, "Size of the results that workers hold now"),
-  figure("Made", (k) => k.runs.bytes, bytes, "Total size of the results of all runs"),
+  numberColumn("Runs", (k) => k.runs.count, count),
+  numberColumn("Mean", mean, duration),
+  numberColumn("Longest", (k) => k.runs.longest_seconds, duration),
+  numberColumn("Held", (k) => k.result_bytes, bytes, "Size of the results that workers hold now"),
+  numberColumn("Made", (k) => k.runs.bytes, bytes, "Total size of the results of all runs"),
   {
-    ...figure("Failed runs", (k) => k.runs.failed, count, "Includes attempts that were retried"),
+    ...numberColumn("Failed runs", (k) => k.runs.failed, count, "Includes attempts that were retried"),
     cell: (k) => k.runs.failed > 0 && <Link to={kindPage(k.name)}>{count(k.runs.failed)}</Link>,
   },
 ];
@@ -97,7 +97,7 @@ interface KindsProps {
   shareSeconds?: number;
 }
 
-/** With `rows`, the table has fewer columns and starts with that many prefixes, those of the current work first. */
+/** With `rows`, the table has fewer columns and starts with that many prefixes, current work first. */
 export function Kinds({ kinds, rows, shareSeconds }: KindsProps): JSX.Element {
   const current = (k: Prefix): number => Math.min(k.progress.tasks, 1);
   const all = kinds

@@ -20,7 +20,7 @@ function keysOf(reasons: Reason[]): string[] {
   });
 }
 
-/** Emphasizes the numbers in a text, but not digits inside names. */
+/** Emphasizes the numbers in a string, but not digits inside names. */
 function withNumbers(text: string): ComponentChildren {
   return text
     .split(/((?:^|\s)\d+(?:[.,]\d+)*(?: ?%| [kKMGT]i?B|[a-zµ]+[\d.ms]*)?)/)

@@ -4,16 +4,16 @@ import { tasksPage, workersPage } from "./links";
 import { Panel } from "./panel";
 import type { Cluster } from "./types";
 
-type Figure = [value: string, label: string, page: string, style?: string];
+type Stat = [value: string, label: string, page: string, style?: string];
 
 export function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
-  const inState = (state: string, style?: string, label = state): Figure => [
+  const inState = (state: string, style?: string, label = state): Stat => [
     count(cluster.tasks[state] ?? 0),
     label,
     tasksPage({ state }),
     cluster.tasks[state] ? style : "minor",
   ];
-  const figures: Figure[] = [
+  const stats: Stat[] = [
     [
       count(cluster.workers.length),
       `${cluster.workers.length === 1 ? "worker" : "workers"}, ${counted(cluster.threads, "thread")}`,
@@ -32,7 +32,7 @@ export function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
   return (
     <Panel id="summary" title="Summary" note={cluster.address}>
       <div class="figures">
-        {figures.map(([value, label, page, style]) => (
+        {stats.map(([value, label, page, style]) => (
           <a key={page} href={page} class={style}>
             <b>{value}</b> {label}
           </a>
