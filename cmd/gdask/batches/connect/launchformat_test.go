@@ -1,0 +1,38 @@
+package connect
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+)
+
+func TestReadLaunch_Version1(t *testing.T) {
+	sample, err := os.ReadFile("testdata/launch-v1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "launch"), sample, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	got, err := readLaunch(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	want := &launch{
+		Version:        1,
+		Files:          []configFile{{"/tmp/sample/cluster.yaml", []byte("cluster: {n-workers: 1, threads-per-worker: 3}\n")}},
+		Environ:        []string{"HOME=/tmp/sample", "PATH=/usr/bin:/bin"},
+		Directory:      "/tmp/sample",
+		Threads:        2,
+		Memory:         100 << 20,
+		Values:         map[string]string{"cluster.manager": "local", "cluster.n-workers": "1", "cluster.threads-per-worker": "3"},
+		BatchDirectory: "/tmp/sample/.local/state/gdask/background/node1/batches",
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got  %+v\nwant %+v", got, want)
+	}
+}
