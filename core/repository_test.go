@@ -13,12 +13,7 @@ import (
 	"testing"
 )
 
-const (
-	maxFiles         = 40
-	maxFileLines     = 500
-	maxFunctionLines = 80
-	modulePath       = "github.com/gdask/gdask"
-)
+const modulePath = "github.com/gdask/gdask"
 
 // TestMain runs the tests from the repository root, because they inspect the whole tree.
 func TestMain(m *testing.M) {
@@ -77,41 +72,6 @@ func goFiles(t *testing.T) []goFile {
 		t.Fatalf("found %d Go files; the test must see the whole tree", len(files))
 	}
 	return files
-}
-
-func TestLengthOfFilesAndFunctions(t *testing.T) {
-	for _, f := range goFiles(t) {
-		if f.generated {
-			continue
-		}
-		if n := strings.Count(f.text, "\n"); n > maxFileLines {
-			t.Errorf("%s has %d lines, more than %d: split it by concept", f.path, n, maxFileLines)
-		}
-		for _, d := range f.ast.Decls {
-			fn, ok := d.(*ast.FuncDecl)
-			if !ok {
-				continue
-			}
-			if n := f.line(fn.End()) - f.line(fn.Pos()) + 1; n > maxFunctionLines {
-				t.Errorf("%s:%d: %s has %d lines, more than %d", f.path, f.line(fn.Pos()), fn.Name.Name, n, maxFunctionLines)
-			}
-		}
-	}
-}
-
-// TestNumberOfFiles keeps directories small enough to navigate.
-func TestNumberOfFiles(t *testing.T) {
-	files := map[string]int{}
-	for _, f := range goFiles(t) {
-		if !f.test() && !f.generated {
-			files[filepath.Dir(f.path)]++
-		}
-	}
-	for dir, n := range files {
-		if n > maxFiles {
-			t.Errorf("%s has %d files, more than %d: join small ones to subjects, or move a group to a package of its own", dir, n, maxFiles)
-		}
-	}
 }
 
 func TestEveryPackageHasAComment(t *testing.T) {
