@@ -35,7 +35,7 @@ type Cluster struct {
 
 	Work     Work      `json:"work"`
 	Programs []Program `json:"programs"`
-	// ShareSeconds is the length of the period of work that Reasons and each prefix's Share describe.
+	// ShareSeconds is the length of the period of work that Reasons and each prefix's RecentShare describe.
 	ShareSeconds float64 `json:"share_seconds"`
 }
 
@@ -122,11 +122,18 @@ type Prefix struct {
 	Finished int64    `json:"finished"` // successful runs in the history
 	Progress Progress `json:"progress"` // its part of the current work
 	Runs     Runs     `json:"runs"`     // totals of the whole history
-	// Share is the prefix's fraction of compute time in the period of
-	// Cluster.ShareSeconds, from 0 to 1.
-	Share       float64  `json:"share"`
-	ResultBytes int64    `json:"result_bytes"` // size of the results currently held by workers
-	SecondsLeft *float64 `json:"seconds_left"` // upper bound, from Work.SecondsLeft; null if finished or unknown
-	Inputs      []string `json:"inputs"`       // task prefixes that it depends on
-	Colour      int      `json:"colour"`       // color index used on all pages; -1 until a task has started
+	// Share is the prefix's fraction of compute time in the last 15 minutes of work, from 0 to 1.
+	Share       float64 `json:"share"`
+	ResultBytes int64   `json:"result_bytes"` // size of the results currently held by workers
+	// SecondsLeft estimates when this prefix finishes. It is null if the prefix has no tasks
+	// left that can run, or if none has succeeded yet.
+	SecondsLeft *float64 `json:"seconds_left"`
+	Inputs      []string `json:"inputs"` // task prefixes that it depends on
+	Colour      int      `json:"colour"` // color index used on all pages; -1 until a task has started
+
+	// RecentShare is like Share, for the shorter period of Cluster.ShareSeconds.
+	RecentShare float64 `json:"recent_share"`
+	// WorkSecondsLeft is Work.SecondsLeft, the estimate for all prefixes together. It is null
+	// if this prefix has finished, or if there is no estimate.
+	WorkSecondsLeft *float64 `json:"work_seconds_left"`
 }

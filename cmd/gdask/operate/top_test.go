@@ -22,8 +22,8 @@ func largeCluster() *status.Cluster {
 	}
 	s.Workers[77] = status.Worker{Name: "node-77", Status: "running", Slowdown: 5, Slow: true, Memory: 300 << 20, MemoryLimit: 1 << 30, Spilled: 2 << 30}
 	s.Prefixes = []status.Prefix{
-		{Name: "earlier", Share: 0.9, Finished: 80},
-		{Name: "train", Share: 0.1, Finished: 50, Progress: status.Progress{Tasks: 7, Done: 3, Running: 2}},
+		{Name: "earlier", RecentShare: 0.9, Finished: 80},
+		{Name: "train", RecentShare: 0.1, Finished: 50, Progress: status.Progress{Tasks: 7, Done: 3, Running: 2}},
 	}
 	s.Work = status.Work{Tasks: 7, Done: 3, ElapsedSeconds: 60, SecondsLeft: 90}
 	s.Programs = []status.Program{{Name: "fit.py by ops", Threads: 2, Queued: 2}, {Name: "etl"}}

@@ -134,7 +134,7 @@ func tableBlock(rows [][]string, noun string, weight, width int) *block {
 func kindRows(kinds []status.Prefix) [][]string {
 	rows := [][]string{{"PREFIX", "DONE", "RUNNING", "ERRED", "SHARE", "MEAN", "HELD", "LONGEST"}}
 	order := func(a, b status.Prefix) int {
-		return cmp.Or(cmp.Compare(min(b.Progress.Tasks, 1), min(a.Progress.Tasks, 1)), cmp.Compare(b.Share, a.Share))
+		return cmp.Or(cmp.Compare(min(b.Progress.Tasks, 1), min(a.Progress.Tasks, 1)), cmp.Compare(b.RecentShare, a.RecentShare))
 	}
 	for _, k := range slices.SortedStableFunc(slices.Values(kinds), order) {
 		p, done := k.Progress, "-"
@@ -142,7 +142,7 @@ func kindRows(kinds []status.Prefix) [][]string {
 			done = fmt.Sprintf("%d of %d", p.Done, p.Tasks)
 		}
 		rows = append(rows, []string{
-			k.Name, done, fmt.Sprint(p.Running), fmt.Sprint(p.Erred), fmt.Sprintf("%.0f%%", 100*k.Share),
+			k.Name, done, fmt.Sprint(p.Running), fmt.Sprint(p.Erred), fmt.Sprintf("%.0f%%", 100*k.RecentShare),
 			units.FormatSeconds(k.Runs.MeanSeconds()), digits.Bytes(k.ResultBytes), units.FormatSeconds(k.Runs.LongestSeconds),
 		})
 	}

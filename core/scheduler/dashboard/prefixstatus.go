@@ -11,16 +11,26 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
+// rateSteps is the number of recent steps over which a prefix's use of threads is measured.
+const rateSteps = 30
+
 // prefixStatuses returns the status of up to limit task prefixes. Prefixes with
 // unfinished tasks come first; ties are broken by compute time during steps, then by
 // number of tasks.
 func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, threads, limit int) []status.Prefix {
 	_, seconds := history.ComputeByKind(steps)
+	allSeconds := 0.0
+	for _, s := range seconds {
+		allSeconds += s
+	}
+
 	totals := m.History().Totals()
 	top := slices.Clone(tasks.prefixes)
 	slices.SortStableFunc(top, func(a, b prefixStats) int {
 		return cmp.Or(cmp.Compare(min(b.unfinished, 1), min(a.unfinished, 1)), cmp.Compare(seconds[b.name], seconds[a.name]), cmp.Compare(b.tasks, a.tasks))
 	})
+
+	recent := steps[max(len(steps)-rateSteps, 0):]
 	prefixes := make([]status.Prefix, min(limit, len(top)))
 	for i := range prefixes {
 		p := &top[i]
@@ -29,8 +39,37 @@ func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, th
 			ResultBytes: p.bytes, Inputs: append([]string{}, p.inputs...), Colour: m.History().Colour(p.name),
 		}
 		prefixes[i].Progress = p.progress(threads)
+		prefixes[i].Share = seconds[p.name] / max(allSeconds, 1e-9)
+		prefixes[i].SecondsLeft = prefixSecondsLeft(&prefixes[i], recent, threads)
 	}
 	return prefixes
+}
+
+// prefixSecondsLeft assumes that a prefix keeps the threads that it used during steps, or
+// gets all threads if it used none.
+func prefixSecondsLeft(p *status.Prefix, steps []history.Step, threads int) *float64 {
+	remaining := float64(p.Tasks.Unfinished() - p.Tasks["no-worker"])
+	if remaining == 0 || p.Runs.Count == p.Runs.Failed || threads == 0 {
+		return nil
+	}
+
+	var compute, elapsed float64
+	for i := range steps {
+		for _, k := range steps[i].Kinds {
+			if k.Kind == p.Name {
+				compute += k.Compute
+			}
+		}
+		if compute > 0 {
+			elapsed += steps[i].Length()
+		}
+	}
+
+	used := float64(threads)
+	if compute > 0 {
+		used = compute / elapsed
+	}
+	return new(remaining * p.Runs.MeanSeconds() / min(used, remaining))
 }
 
 // progress returns the prefix's part of the current work.
@@ -41,7 +80,7 @@ func (p *prefixStats) progress(threads int) status.Progress {
 	}
 }
 
-// setWork adds the current work to s, and makes all times left agree with it.
+// setWork adds the current work to s, and limits the batches' estimates to its time left.
 func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Time) {
 	running := map[string][]float64{}
 	for _, r := range m.Running(now) {
@@ -66,7 +105,7 @@ func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Tim
 	}
 	for i := range s.Prefixes {
 		if s.Prefixes[i].Tasks.Unfinished() > 0 {
-			s.Prefixes[i].SecondsLeft = new(w.SecondsLeft)
+			s.Prefixes[i].WorkSecondsLeft = new(w.SecondsLeft)
 		}
 	}
 	for i := range s.Batches {

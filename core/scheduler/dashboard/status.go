@@ -83,7 +83,7 @@ func setDiagnosis(s *status.Cluster, d diagnosis.Diagnosis) {
 		w.Slowdown, w.Slow = d.Speeds[w.Name].Slowdown, d.Speeds[w.Name].Slow
 	}
 	for i := range s.Prefixes {
-		s.Prefixes[i].Share = d.Shares[s.Prefixes[i].Name]
+		s.Prefixes[i].RecentShare = d.Shares[s.Prefixes[i].Name]
 	}
 }
 

@@ -49,10 +49,10 @@ const columns: Column<Prefix>[] = [
   {
     title: "Compute share",
     hint: "Share of compute time in the latest work, as in Bottlenecks",
-    value: (k) => k.share,
+    value: (k) => k.recent_share,
     cell: (k) => (
       <span class="gauge">
-        <Bar parts={[[kindColour(k.colour), k.share]]} whole={1} /> {percent(k.share)}
+        <Bar parts={[[kindColour(k.colour), k.recent_share]]} whole={1} /> {percent(k.recent_share)}
       </span>
     ),
   },
@@ -102,7 +102,7 @@ export function Kinds({ kinds, rows, shareSeconds }: KindsProps): JSX.Element {
   const current = (k: Prefix): number => Math.min(k.progress.tasks, 1);
   const all = kinds
     .filter((k) => k.runs.count > 0 || current(k))
-    .sort((a, b) => current(b) - current(a) || b.share - a.share || unfinished(b) - unfinished(a));
+    .sort((a, b) => current(b) - current(a) || b.recent_share - a.recent_share || unfinished(b) - unfinished(a));
   const limit = rows ?? 12;
   const hidden = all.length > limit ? `; ${count(all.length - limit)} more below the first ${limit}` : "";
   const shown = rows ? compactColumns : columns;
