@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 
 	"github.com/gdask/gdask/cmd/gdask/batches"
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
@@ -63,7 +63,7 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	if a.settings != nil {
 		err = a.settings.Explain(err)
 	}
-	_, _ = fmt.Fprintf(stderr, "Error: %s\n", redactArguments(packagePrefix.ReplaceAllString(safetext.Error(err), ""), args))
+	_, _ = fmt.Fprintf(stderr, "Error: %s\n", redactArguments(packagePrefix().ReplaceAllString(safetext.Error(err), ""), args))
 	if code == exitUsage {
 		_, _ = fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", cmd.CommandPath())
 	}
@@ -71,7 +71,7 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 }
 
 // packagePrefix matches the package name at the start of an error message.
-var packagePrefix = regexp.MustCompile(`^(client|comm|wire|gdask): `)
+var packagePrefix = lazyregexp.New(`^(client|comm|wire|gdask): `)
 
 // usagef returns a command-line usage error.
 func usagef(format string, args ...any) error {

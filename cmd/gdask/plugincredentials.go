@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/gdask/gdask/cmd/gdask/install"
 	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/safetext"
 )
 
@@ -127,14 +127,14 @@ func (a *app) warnOfSecrets(file string) {
 }
 
 // flagPrefix matches the name of a flag that is joined to its value.
-var flagPrefix = regexp.MustCompile(`^--?[\w-]+=`)
+var flagPrefix = lazyregexp.New(`^--?[\w-]+=`)
 
 // redactArguments removes the credentials of URLs in args from an escaped error message. A URL in
 // the wrong place is quoted by code that takes it for a command, a flag's value or a name.
 func redactArguments(message string, args []string) string {
 	isPluginCommand := slices.Contains(args, "plugin")
 	for _, arg := range args {
-		arg = strings.TrimSpace(flagPrefix.ReplaceAllString(arg, ""))
+		arg = strings.TrimSpace(flagPrefix().ReplaceAllString(arg, ""))
 		isURL := strings.HasPrefix(arg, "http://") || strings.HasPrefix(arg, "https://")
 		if source := lockfile.Source(arg); (isURL || isPluginCommand) && source.HasSecret() {
 			shown := safetext.Line(source.String())

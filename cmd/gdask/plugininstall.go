@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,6 +17,7 @@ import (
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/safetext"
@@ -101,14 +101,14 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 var errNoLockFile = errors.New("cannot determine the location of the plugin lock file; set HOME or pass a configuration file with --config")
 
 // checksumText matches a checksum as printed by sha256sum or gdask.
-var checksumText = regexp.MustCompile(`^(sha256:)?[0-9a-fA-F]{64}$`)
+var checksumText = lazyregexp.New(`^(sha256:)?[0-9a-fA-F]{64}$`)
 
 // prepare validates the flags and locates the plugin directories and the lock file. given
 // indicates that the user specified a directory.
 func (in *installation) prepare(s *settings.Settings, given bool, sources int) error {
 	in.settings, in.getter.Environ, in.getter.Messages = s, in.environ, in.err
 	if sum := in.getter.Checksum; sum != "" {
-		if !checksumText.MatchString(sum) {
+		if !checksumText().MatchString(sum) {
 			return usagef("invalid --sha256 %q: must be 64 hexadecimal digits", sum)
 		}
 		if sources != 1 {
@@ -116,7 +116,7 @@ func (in *installation) prepare(s *settings.Settings, given bool, sources int) e
 		}
 		in.getter.Checksum = "sha256:" + strings.ToLower(strings.TrimPrefix(sum, "sha256:"))
 	}
-	if in.platform != "" && !platformText.MatchString(in.platform) {
+	if in.platform != "" && !platformText().MatchString(in.platform) {
 		return usagef("invalid --platform %q: must be GOOS/GOARCH, such as linux/arm64", in.platform)
 	}
 	if in.platform == lockfile.Platform() {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,6 +9,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/cmd/gdask/skeleton"
 	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -67,7 +67,7 @@ func setLanguage(m *skeleton.Module, language string) error {
 }
 
 // modulePath matches the paths that Go accepts for a local module.
-var modulePath = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._~/-]*[A-Za-z0-9]$`)
+var modulePath = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._~/-]*[A-Za-z0-9]$`)
 
 // completeModule validates the flags and fills in defaults.
 func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
@@ -100,7 +100,7 @@ func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 	if m.Path == "" {
 		m.Path = base
 	}
-	if !modulePath.MatchString(m.Path) || strings.Contains(m.Path, "//") {
+	if !modulePath().MatchString(m.Path) || strings.Contains(m.Path, "//") {
 		return usagef("invalid --module %q: must be a Go module path, such as example.com/%s", m.Path, base)
 	}
 	if m.Dir == "" {

@@ -8,12 +8,12 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/cmd/gdask/install"
 	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/program"
@@ -22,7 +22,7 @@ import (
 // This file installs plugin builds for other platforms, which a cluster sends to its jobs.
 
 // platformText matches a platform, such as linux/arm64.
-var platformText = regexp.MustCompile(`^[a-z0-9]+/[a-z0-9]+$`)
+var platformText = lazyregexp.New(`^[a-z0-9]+/[a-z0-9]+$`)
 
 // platformOf returns the platform of an executable, or "" for a script.
 func platformOf(path string) (string, error) {

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -69,7 +69,7 @@ type daskRange struct {
 func (b build) String() string {
 	commit := "unknown (built without Git information)"
 	switch {
-	case b.Commit == "" && tag.MatchString(b.Version):
+	case b.Commit == "" && tag().MatchString(b.Version):
 		commit = "tag " + b.Version
 	case b.Commit != "":
 		commit = b.Commit
@@ -85,11 +85,11 @@ func (b build) String() string {
 }
 
 // tag matches the version of a tagged commit.
-var tag = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[a-z]+[.\d]*)?$`)
+var tag = lazyregexp.New(`^v\d+\.\d+\.\d+(-[a-z]+[.\d]*)?$`)
 
 // pseudoVersion matches the version that Go assigns to an untagged commit, such as
 // v0.0.0-20261224112834-03d529e31e82.
-var pseudoVersion = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})(?:\+.*)?$`)
+var pseudoVersion = lazyregexp.New(`[-.](\d{14})-([0-9a-f]{12})(?:\+.*)?$`)
 
 // describeBuild interprets the executable's build information, which may be nil. A build
 // from a clone records the commit. A build of a downloaded module records the version,
@@ -102,7 +102,7 @@ func describeBuild(version string, info *debug.BuildInfo) build {
 	if info == nil {
 		return b
 	}
-	if parts := pseudoVersion.FindStringSubmatch(info.Main.Version); parts != nil {
+	if parts := pseudoVersion().FindStringSubmatch(info.Main.Version); parts != nil {
 		b.Commit, b.CommitTime = parts[2], parseTime("20060102150405", parts[1])
 		modified := strings.HasSuffix(info.Main.Version, "+dirty")
 		b.Modified = &modified

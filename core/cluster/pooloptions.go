@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -96,7 +96,7 @@ func StartsHere(manager string) bool {
 	return manager == "" || manager == localManagerName || manager == subprocessManagerName
 }
 
-var poolName = regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
+var poolName = lazyregexp.New(`^[a-z][a-z0-9-]*$`)
 
 // pools returns each pool's options with inherited values filled in. Counts and limits
 // may still be zero.
@@ -114,7 +114,7 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 	names := map[string]bool{}
 	for i := range pools {
 		p := &pools[i]
-		if len(o.Pools) > 0 && !poolName.MatchString(p.Name) {
+		if len(o.Pools) > 0 && !poolName().MatchString(p.Name) {
 			return nil, field.Errorf("cluster: %s: invalid pool name; use lowercase letters, digits and hyphens, such as gpu", field.Name("Pools["+p.Name+"]"))
 		}
 		if names[p.Name] {

@@ -1,11 +1,11 @@
 package config
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // Dask's files and environment variables are shared with other programs, and users often
@@ -39,7 +39,7 @@ func (l *Loaded) daskKeysBelow(key string) (keys []string) {
 
 // variableInText matches what Python's expandvars replaces. It also matches an unclosed ${,
 // so that the rest of the text is scanned only once.
-var variableInText = regexp.MustCompile(`\$(\w+|\{[^}]*\}?)`)
+var variableInText = lazyregexp.New(`\$(\w+|\{[^}]*\}?)`)
 
 // expandVariables expands $NAME and ${NAME} in the values of m, which is from Dask's
 // configuration, as Dask does. Unknown variables are left unchanged.
@@ -50,7 +50,7 @@ func expandVariables(m map[string]any, environ []string) error {
 		values["$"+name], values["${"+name+"}"] = value, value
 	}
 	replaceStrings(m, func(text string) string {
-		return variableInText.ReplaceAllStringFunc(text, func(found string) string {
+		return variableInText().ReplaceAllStringFunc(text, func(found string) string {
 			value, known := values[found]
 			if added += len(value); !known || added > maxExpanded {
 				return found

@@ -3,9 +3,10 @@ package config
 import (
 	"bytes"
 	"encoding/binary"
-	"regexp"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // toUTF8 converts a file to UTF-8 without a byte order mark. It also accepts UTF-16,
@@ -37,18 +38,18 @@ func toUTF8(text []byte) (utf8Text []byte, line int) {
 
 var (
 	// fence matches the code fences around a file copied from a Markdown page.
-	fence = regexp.MustCompile("(?m)^```\\w*[ \t\r]*$")
+	fence = lazyregexp.New("(?m)^```\\w*[ \t\r]*$")
 	// hardBlanks matches the non-breaking spaces that web pages put where YAML requires
 	// plain spaces: before and after a key.
-	hardBlanks = regexp.MustCompile(`(?m)^[ \x{a0}\x{2007}\x{202f}\x{3000}]*([-\w]+:[\x{a0}\x{2007}\x{202f}\x{3000}]+)?`)
+	hardBlanks = lazyregexp.New(`(?m)^[ \x{a0}\x{2007}\x{202f}\x{3000}]*([-\w]+:[\x{a0}\x{2007}\x{202f}\x{3000}]+)?`)
 )
 
 // withoutTraces removes copy-and-paste artifacts from text, preserving line numbers.
 func withoutTraces(text []byte) []byte {
 	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("```")) {
-		text = fence.ReplaceAll(text, nil)
+		text = fence().ReplaceAll(text, nil)
 	}
-	return hardBlanks.ReplaceAllFunc(text, func(found []byte) []byte {
+	return hardBlanks().ReplaceAllFunc(text, func(found []byte) []byte {
 		return bytes.Map(func(r rune) rune {
 			if r > 0x7f {
 				return ' '

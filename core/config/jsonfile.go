@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"regexp"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
@@ -34,7 +34,7 @@ func lineOf(text []byte, offset int64) int {
 
 // quoteNumbers quotes Infinity and NaN, which Python writes unquoted.
 func quoteNumbers(text []byte) []byte {
-	return jsonTokens.ReplaceAllFunc(text, func(token []byte) []byte {
+	return jsonTokens().ReplaceAllFunc(text, func(token []byte) []byte {
 		if token[0] == '"' {
 			return token // a string, which may contain these words
 		}
@@ -44,7 +44,7 @@ func quoteNumbers(text []byte) []byte {
 
 // jsonTokens also matches an unterminated string, which would otherwise be scanned again
 // from each quote in it.
-var jsonTokens = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|-?\bInfinity\b|\bNaN\b`)
+var jsonTokens = lazyregexp.New(`"(?:[^"\\]|\\.)*"?|-?\bInfinity\b|\bNaN\b`)
 
 // jsonReader reads valid JSON and records the line of each key.
 type jsonReader struct {

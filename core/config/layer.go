@@ -228,8 +228,8 @@ func (k *Key) isNone(text string) bool {
 
 // failMapping records an error for a value given where a mapping is expected.
 func (l *layer) failMapping(path string, v any, c *node) {
-	if text, ok := v.(string); ok && missingBlank.MatchString(text) {
-		l.fail(path, " is %q; add a space after the colon, as in %s", text, missingBlank.ReplaceAllString(text, "$1: $2"))
+	if text, ok := v.(string); ok && missingBlank().MatchString(text) {
+		l.fail(path, " is %q; add a space after the colon, as in %s", text, missingBlank().ReplaceAllString(text, "$1: $2"))
 		return
 	}
 	if text, ok := v.(string); ok {

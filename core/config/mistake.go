@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/shorten"
 )
@@ -91,13 +91,13 @@ func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
 	if !named {
 		return err
 	}
-	m := where.mistake(packagePrefix.ReplaceAllString(text, "$1"))
+	m := where.mistake(packagePrefix().ReplaceAllString(text, "$1"))
 	m.err = err
 	return m
 }
 
 // packagePrefix matches the package names that prefix error messages.
-var packagePrefix = regexp.MustCompile(`(^|: )((cluster|scheduler|worker|comm): )+`)
+var packagePrefix = lazyregexp.New(`(^|: )((cluster|scheduler|worker|comm): )+`)
 
 // Split returns the errors joined by errors.Join.
 func Split(err error) []error {

@@ -6,12 +6,12 @@ import (
 	"io"
 	"maps"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
@@ -180,7 +180,7 @@ func jsonText(v any) (string, error) {
 }
 
 // plain matches strings that need no quotes in YAML.
-var plain = regexp.MustCompile(`^[A-Za-z/_][A-Za-z0-9_./-]*$`)
+var plain = lazyregexp.New(`^[A-Za-z/_][A-Za-z0-9_./-]*$`)
 
 // scalarText quotes strings that YAML would otherwise misread.
 func scalarText(s string) string {
@@ -188,7 +188,7 @@ func scalarText(s string) string {
 	case "true", "false", "yes", "no", "on", "off", "null", "none", "y", "n":
 		return strconv.Quote(s)
 	}
-	if plain.MatchString(s) {
+	if plain().MatchString(s) {
 		return s
 	}
 	text, err := jsonText(s)

@@ -3,10 +3,10 @@ package config
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 )
 
@@ -61,23 +61,23 @@ func (l *loader) misnamedVariables(environ []string) []error {
 // GDASK_PORT and GDASK_SERVICE_HOST for a service named gdask. Docker does the same for
 // links, and adds GDASK_NAME and GDASK_ENV_*.
 var (
-	servicePort    = regexp.MustCompile(`^(GDASK\w*)_PORT=(?:tcp|udp|sctp)://[^/]+:\d+$`)
-	serviceDetails = regexp.MustCompile(`^GDASK\w*?(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR|(_PORT)?_(START|END))?)=`)
+	servicePort    = lazyregexp.New(`^(GDASK\w*)_PORT=(?:tcp|udp|sctp)://[^/]+:\d+$`)
+	serviceDetails = lazyregexp.New(`^GDASK\w*?(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR|(_PORT)?_(START|END))?)=`)
 )
 
 // withoutServices removes the variables that Kubernetes and Docker set for services.
 func (k *Keys) withoutServices(environ []string) []string {
 	var links []string // variable prefixes of Docker links
 	for _, e := range environ {
-		if m := servicePort.FindStringSubmatch(e); m != nil {
+		if m := servicePort().FindStringSubmatch(e); m != nil {
 			links = append(links, m[1])
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(environ), func(e string) bool {
-		if m := servicePort.FindStringSubmatch(e); m != nil {
+		if m := servicePort().FindStringSubmatch(e); m != nil {
 			return k.isService(m[1], environ)
 		}
-		return serviceDetails.MatchString(e) || slices.ContainsFunc(links, func(link string) bool {
+		return serviceDetails().MatchString(e) || slices.ContainsFunc(links, func(link string) bool {
 			return strings.HasPrefix(e, link+"_ENV_") || strings.HasPrefix(e, link+"_NAME=/")
 		})
 	})

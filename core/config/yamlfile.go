@@ -37,7 +37,7 @@ func (d *document) readYAML(text []byte) error {
 		return nil
 	}
 	if top.Kind != yaml.MappingNode {
-		if assignment.Match(text) || section.Match(text) {
+		if assignment().Match(text) || section().Match(text) {
 			return d.mistake(top.Line, otherFormat)
 		}
 		return d.notAMapping(top.Line)

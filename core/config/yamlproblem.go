@@ -3,10 +3,11 @@ package config
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // maxReparsed is the number of bytes that firstInvalidLine may parse.
@@ -32,7 +33,7 @@ func firstInvalidLine(lines [][]byte, from int, err error) int {
 func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 	lines := bytes.SplitAfter(text, []byte("\n"))
 	// The parser gives up on the rest of the file.
-	if found := section.FindIndex(text); found != nil && strings.Contains(err.Error(), "document start") {
+	if found := section().FindIndex(text); found != nil && strings.Contains(err.Error(), "document start") {
 		return 1 + bytes.Count(text[:found[1]], []byte("\n")), otherFormat
 	}
 	line = firstInvalidLine(lines, lineOf(text, int64(read)), err)
@@ -41,7 +42,7 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 	}
 	at := func(n int) string { return strings.TrimRight(string(lines[n-1]), " \r\n") }
 	problem := strings.TrimPrefix(err.Error(), "yaml: ")
-	if line > 1 && (missingBlank.MatchString(at(line-1)) || noKey.MatchString(at(line-1))) && !strings.Contains(at(line), "\t") {
+	if line > 1 && (missingBlank().MatchString(at(line-1)) || noKey().MatchString(at(line-1))) && !strings.Contains(at(line), "\t") {
 		line--
 	}
 	now := at(line)
@@ -56,12 +57,12 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 	switch indentation := now[:len(now)-len(strings.TrimLeft(now, " \t"))]; {
 	case strings.Contains(indentation, "\t"):
 		return line, "line is indented with a tab; use spaces"
-	case missingBlank.MatchString(now):
-		return line, "missing space after the colon; write " + missingBlank.ReplaceAllString(now, "$1: $2")
-	case assignment.MatchString(now) || section.MatchString(now):
+	case missingBlank().MatchString(now):
+		return line, "missing space after the colon; write " + missingBlank().ReplaceAllString(now, "$1: $2")
+	case assignment().MatchString(now) || section().MatchString(now):
 		return line, otherFormat
-	case beginsWithColon.MatchString(now) && has("expected node content"):
-		return line, "a value that starts with a colon must be quoted here; write " + beginsWithColon.ReplaceAllString(now, `$1 "$2"$3`)
+	case beginsWithColon().MatchString(now) && has("expected node content"):
+		return line, "a value that starts with a colon must be quoted here; write " + beginsWithColon().ReplaceAllString(now, `$1 "$2"$3`)
 	case has("control characters"):
 		return line, "file contains control characters; save it as UTF-8"
 	case has("',' or"):
@@ -72,7 +73,7 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 		return line, "value starts with a character that is reserved in YAML; quote the value"
 	case has("mapping values are not allowed") && strings.Count(now, ": ") > 1:
 		return line, "value contains a colon followed by a space; quote the value"
-	case has("expected ':'") || noKey.MatchString(now):
+	case has("expected ':'") || noKey().MatchString(now):
 		return line, "missing colon; write the line as key: value"
 	case has("mapping values are not allowed", "did not find expected key", "block"):
 		return line, "inconsistent indentation; indent all keys of a mapping by the same number of spaces"
@@ -84,7 +85,7 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 
 // noKey matches a line without a colon that is not blank, a comment, a list item or part
 // of JSON.
-var noKey = regexp.MustCompile(`^\s*[A-Za-z][^:#\]},"']*$`)
+var noKey = lazyregexp.New(`^\s*[A-Za-z][^:#\]},"']*$`)
 
 // otherFormat is the advice for files in TOML, INI and similar formats.
 const otherFormat = "configuration files must be YAML or JSON, not TOML or INI; use key: value syntax, such as\n" +
@@ -92,10 +93,10 @@ const otherFormat = "configuration files must be YAML or JSON, not TOML or INI; 
 	"    n-workers: 4"
 
 var (
-	section         = regexp.MustCompile(`(?m)^\s*\[+[\w.-]+\]+\s*$`)           // [cluster]
-	assignment      = regexp.MustCompile(`(?m)^\s*[\w.-]+\s*=`)                 // n-workers = 4
-	beginsWithColon = regexp.MustCompile(`([{,]\s*[\w-]+:)\s+(:[^\s,}]*)(.*)$`) // {dashboard-address: :8787}
+	section         = lazyregexp.New(`(?m)^\s*\[+[\w.-]+\]+\s*$`)           // [cluster]
+	assignment      = lazyregexp.New(`(?m)^\s*[\w.-]+\s*=`)                 // n-workers = 4
+	beginsWithColon = lazyregexp.New(`([{,]\s*[\w-]+:)\s+(:[^\s,}]*)(.*)$`) // {dashboard-address: :8787}
 )
 
 // missingBlank matches a key and a value with no space after the colon.
-var missingBlank = regexp.MustCompile(`^\s*([A-Za-z][A-Za-z0-9_-]*):([^\s/:][^:]*)$`)
+var missingBlank = lazyregexp.New(`^\s*([A-Za-z][A-Za-z0-9_-]*):([^\s/:][^:]*)$`)

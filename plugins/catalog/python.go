@@ -2,9 +2,9 @@ package catalog
 
 import (
 	"encoding/json"
-	"regexp"
 	"strings"
-	"sync"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // PythonClass describes a worker class that is written in Python.
@@ -22,7 +22,7 @@ type PythonClass struct {
 // DottedPattern matches the import paths of Python classes, such as package.Class.
 const DottedPattern = `[A-Za-z_]\w*(\.[A-Za-z_]\w*)+`
 
-var dotted = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile("^" + DottedPattern + "$") })
+var dotted = lazyregexp.New("^" + DottedPattern + "$")
 
 // IsDotted reports whether name has the form of a Python class's import path.
 func IsDotted(name string) bool { return strings.Contains(name, ".") && dotted().MatchString(name) }

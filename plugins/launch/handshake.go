@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/hashicorp/go-plugin"
 
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -28,7 +28,7 @@ const (
 )
 
 // ownHandshake matches the start of this program's own handshake.
-var ownHandshake = regexp.MustCompile(fmt.Sprintf(`%d\|%d\|(unix|tcp)\|`, plugin.CoreProtocolVersion, pluginhandshake.Bootstrap))
+var ownHandshake = lazyregexp.New(fmt.Sprintf(`%d\|%d\|(unix|tcp)\|`, plugin.CoreProtocolVersion, pluginhandshake.Bootstrap))
 
 // firstOutput reads a process's stdout up to the handshake. Two kinds of process may
 // print before it: a program that re-executes itself as a worker, whose main may do other
@@ -69,7 +69,7 @@ func (o *firstOutput) forward(in io.Reader, out *io.PipeWriter) {
 // For external plugins, the first line is always treated as the handshake, and go-plugin
 // reports any problem with it.
 func (o *firstOutput) split(line []byte) (before, handshake []byte) {
-	at := ownHandshake.FindIndex(line)
+	at := ownHandshake().FindIndex(line)
 	switch {
 	case at != nil && o.mayPrint:
 		return line[:at[0]], line[at[0]:]

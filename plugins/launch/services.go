@@ -4,17 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
@@ -79,7 +78,7 @@ func isVersionError(err error) bool {
 	return ok
 }
 
-var serviceName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(.+\.)v([0-9]+)(\..+)$`) })
+var serviceName = lazyregexp.New(`^(.+\.)v([0-9]+)(\..+)$`)
 
 // missing returns the error for a plugin that has no supported version of the service.
 func (s service) missing(d *pluginv1.DescribeResponse) error {

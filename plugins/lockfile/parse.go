@@ -3,11 +3,11 @@ package lockfile
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
@@ -21,7 +21,7 @@ const (
 )
 
 // checksum matches a valid file checksum.
-var checksum = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
+var checksum = lazyregexp.New(`^sha256:[0-9a-f]{64}$`)
 
 // parse decodes and validates a lock file. Its errors never quote a credential.
 func parse(text []byte) (*File, error) {
@@ -137,7 +137,7 @@ func checkBinary(name string, binary *yaml.Node) error {
 		}
 		return checkString(field, value)
 	})
-	if err == nil && !checksum.MatchString(sum.Value) {
+	if err == nil && !checksum().MatchString(sum.Value) {
 		return fmt.Errorf("line %d: %s has invalid checksum %q: expected sha256: followed by 64 hexadecimal digits", sum.Line, name, shorten(sum.Value))
 	}
 	return err

@@ -4,10 +4,10 @@ import (
 	"encoding/json"
 	"net"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 )
 
@@ -24,30 +24,30 @@ const (
 
 // publicParameter matches the query parameters with which code hosts and object stores
 // select a file. Any other parameter may be a credential, and so may its name.
-var publicParameter = regexp.MustCompile(`^(?i:(raw|inline|download|dl|go-get)(=(true|false|0|1)?)?|alt=media|generation=\d+|` +
+var publicParameter = lazyregexp.New(`^(?i:(raw|inline|download|dl|go-get)(=(true|false|0|1)?)?|alt=media|generation=\d+|` +
 	`(ref|ref_type|at|job|version|versionid|os|arch)=([\w./+-]|%2[0bf]|%3a){1,64})$`)
 
 // laterHost matches an @ followed by a host name and a path.
-var laterHost = regexp.MustCompile(`(?i)@((localhost|[\w.-]+\.[a-z]{2,}|\d+(\.\d+){3}|\[[\w:]+\])(:\d+)?|[\w.-]+:\d+)/`)
+var laterHost = lazyregexp.New(`(?i)@((localhost|[\w.-]+\.[a-z]{2,}|\d+(\.\d+){3}|\[[\w:]+\])(:\d+)?|[\w.-]+:\d+)/`)
 
 // nestedLogin matches a URL with a login inside another URL's path, where it cannot be left out.
-var nestedLogin = regexp.MustCompile(`://[^/]*@`)
+var nestedLogin = lazyregexp.New(`://[^/]*@`)
 
 // urlParts splits a URL into scheme, login, host, path, query and fragment.
-var urlParts = regexp.MustCompile(`(?s)^([a-zA-Z][a-zA-Z0-9+.-]*://)([^/?#]*@)?([^/?#]*)([^?#]*)(?:\?([^#]*))?(?:#(.*))?$`)
+var urlParts = lazyregexp.New(`(?s)^([a-zA-Z][a-zA-Z0-9+.-]*://)([^/?#]*@)?([^/?#]*)([^?#]*)(?:\?([^#]*))?(?:#(.*))?$`)
 
 // URL parses the source as a URL with a host. It returns no error, because the errors of
 // [url.Parse] quote their input.
 func (s Source) URL() (u *url.URL, ok bool) {
 	u, err := url.Parse(string(s))
-	part := urlParts.FindStringSubmatch(string(s))
-	if err != nil || u.Hostname() == "" || part == nil || nestedLogin.MatchString(u.Path) {
+	part := urlParts().FindStringSubmatch(string(s))
+	if err != nil || u.Hostname() == "" || part == nil || nestedLogin().MatchString(u.Path) {
 		return nil, false
 	}
 	// An unescaped /, ? or # in a login ends the host early: https://me:12/34@example.org/x is a valid URL for the host "me".
 	host := u.Hostname()
 	isHost := host == "localhost" || net.ParseIP(host) != nil || strings.Contains(host, ".") && host == u.Host && u.User == nil
-	if !isHost && laterHost.MatchString(string(s)[len(part[1])+len(part[2]):]) {
+	if !isHost && laterHost().MatchString(string(s)[len(part[1])+len(part[2]):]) {
 		return nil, false
 	}
 	return u, true
@@ -59,7 +59,7 @@ func (s Source) unambiguous() Source {
 	if _, ok := s.URL(); ok {
 		return s
 	}
-	part := urlParts.FindStringSubmatch(string(s))
+	part := urlParts().FindStringSubmatch(string(s))
 	escaped := Source(strings.ReplaceAll(string(s), "@", "%40"))
 	if _, ok := escaped.URL(); ok && part != nil && part[2] == "" {
 		return escaped
@@ -80,14 +80,14 @@ func (s Source) Public() (public Source, omitted string) {
 // replaceCredentials replaces the login, private query parameters and fragment of a
 // valid URL with mark, or removes them if mark is empty.
 func (s Source) replaceCredentials(mark string) (text, omitted string) {
-	part := urlParts.FindStringSubmatch(string(s))
+	part := urlParts().FindStringSubmatch(string(s))
 	scheme, login, location, query, fragment := part[1], part[2], part[3]+part[4], part[5], part[6]
 	if login != "" {
 		login, omitted = strings.TrimPrefix(mark+"@", "@"), OmittedLogin
 	}
 	var kept []string
 	for parameter := range strings.SplitSeq(query, "&") {
-		if publicParameter.MatchString(parameter) {
+		if publicParameter().MatchString(parameter) {
 			kept = append(kept, parameter)
 		} else if parameter != "" {
 			omitted = OmittedQuery
@@ -106,7 +106,7 @@ func (s Source) replaceCredentials(mark string) (text, omitted string) {
 }
 
 // pathOrPackage matches the sources that cannot be a mistyped URL.
-var pathOrPackage = regexp.MustCompile(`^(\.{0,2}[/\\][^/]|~|[a-zA-Z]:\\|[\w~-]+(\.[\w~-]+)+(/[\w.~+-]+)+@[^:?#@]*$)`)
+var pathOrPackage = lazyregexp.New(`^(\.{0,2}[/\\][^/]|~|[a-zA-Z]:\\|[\w~-]+(\.[\w~-]+)+(/[\w.~+-]+)+@[^:?#@]*$)`)
 
 // String returns the source with everything redacted that may be a credential, even if it
 // is a malformed URL.
@@ -117,12 +117,12 @@ func (s Source) String() string {
 	}
 	text := string(s)
 	if strings.Contains(text, "://") { // there is no telling which part is which
-		if part := urlParts.FindStringSubmatch(text); part != nil {
+		if part := urlParts().FindStringSubmatch(text); part != nil {
 			return part[1] + secrets.Redacted
 		}
 		return secrets.Redacted
 	}
-	if pathOrPackage.MatchString(text) {
+	if pathOrPackage().MatchString(text) {
 		return text
 	}
 	at := strings.LastIndexByte(text, '@')

@@ -84,7 +84,7 @@ func FuzzParse(f *testing.F) {
 		}
 		for _, p := range lock.Plugins {
 			for _, b := range p.Files {
-				if wantNoSecret(t, b.Source); !checksum.MatchString(b.Checksum) {
+				if wantNoSecret(t, b.Source); !checksum().MatchString(b.Checksum) {
 					t.Errorf("accepted the checksum %q", b.Checksum)
 				}
 			}

@@ -2,7 +2,6 @@ package comm
 
 import (
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -10,6 +9,7 @@ import (
 
 	"golang.org/x/net/idna"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/typed"
 )
 
@@ -60,8 +60,8 @@ func withoutQuotes(text string) string {
 func isInvisible(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
 var (
-	blanksAtColon   = regexp.MustCompile(` *: *`)
-	blankBeforePort = regexp.MustCompile(`^([^: ]+) ([0-9]+)$`)
+	blanksAtColon   = lazyregexp.New(` *: *`)
+	blankBeforePort = lazyregexp.New(`^([^: ]+) ([0-9]+)$`)
 )
 
 // readHostPort normalizes s to host:port, a bare host, or a host with a port range. text
@@ -71,7 +71,7 @@ func readHostPort(text, s string) (string, error) {
 	if cleaned := strings.TrimRight(typed.Clean(s), ">),;. "); cleaned != "" {
 		s = cleaned
 	}
-	s = blankBeforePort.ReplaceAllString(blanksAtColon.ReplaceAllString(s, ":"), "$1:$2")
+	s = blankBeforePort().ReplaceAllString(blanksAtColon().ReplaceAllString(s, ":"), "$1:$2")
 	s = strings.ReplaceAll(s, "%25", "%")     // URLs escape the % before an IPv6 zone
 	if hasHost && strings.HasPrefix(s, ":") { // would otherwise mean all interfaces
 		return "", &AddressError{Address: text, Problem: "missing host before port", Fix: "use host:port, for example 127.0.0.1" + s}

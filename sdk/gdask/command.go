@@ -2,9 +2,9 @@ package gdask
 
 import (
 	"path"
-	"regexp"
 
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // A Command is a program that runs as a task, in its own process group and with the
@@ -48,10 +48,10 @@ func (cmd Command) Submit(c *Client, options ...Options) *Future[CommandResult] 
 	r := Runtime[CommandResult](command.Runtime)
 	if len(cmd.Args) > 0 {
 		program, _ := cmd.Args[0].(string)
-		r.keyPrefix = programName.FindString(path.Base(program))
+		r.keyPrefix = programName().FindString(path.Base(program))
 	}
 	return r.Submit(c, cmd, options...)
 }
 
 // programName matches the part of a file name that is suitable as a task prefix.
-var programName = regexp.MustCompile(`[A-Za-z]\w*`)
+var programName = lazyregexp.New(`[A-Za-z]\w*`)

@@ -1,22 +1,19 @@
 package kubernetes
 
 import (
-	"regexp"
 	"strings"
-	"sync"
 
 	"github.com/gdask/gdask/sdk/clustermanager"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
 // Patterns for the kubelet's eviction messages. Releases before 1.27 write "which exceeds
 // its request of" instead of "request is".
 var (
-	usageMessage = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`Container ` + container + ` was using (\S+?), (?:request is|which exceeds its request of) (\S+?)[,. ]`)
-	})
-	podUsageMessage = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`Pod \S+ was using (\S+?), request is (\S+?),`) })
-	shortageMessage = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`Threshold quantity: (\S+?), available: (\S+?)\. `) })
+	usageMessage    = lazyregexp.New(`Container ` + container + ` was using (\S+?), (?:request is|which exceeds its request of) (\S+?)[,. ]`)
+	podUsageMessage = lazyregexp.New(`Pod \S+ was using (\S+?), request is (\S+?),`)
+	shortageMessage = lazyregexp.New(`Threshold quantity: (\S+?), available: (\S+?)\. `)
 )
 
 // evictedFor returns the cause if the kubelet evicted a pod for its worker's own resource

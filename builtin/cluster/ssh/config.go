@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/typed"
 )
 
@@ -41,7 +41,7 @@ func (v *optionValue) UnmarshalText(text []byte) error {
 	return nil
 }
 
-var optionName = regexp.MustCompile(`^[A-Za-z]+$`)
+var optionName = lazyregexp.New(`^[A-Za-z]+$`)
 
 // options converts the user's connect options to ssh command-line arguments.
 func (c *config) options() (options []string, err error) {
@@ -49,7 +49,7 @@ func (c *config) options() (options []string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(c.ConnectOptions)) {
 		value := c.ConnectOptions[name]
 		switch {
-		case !optionName.MatchString(name):
+		case !optionName().MatchString(name):
 			errs = append(errs, sdk.FieldErrorf("connect-options."+name, "%q is not an ssh option; see \"man ssh_config\" for "+
 				"valid names, such as IdentityFile", name))
 		case value == "":
@@ -81,7 +81,7 @@ func (c *config) check() error {
 
 // hostWithPort matches HOST:PORT and USER@HOST:PORT, which ssh accepts only with an
 // ssh:// prefix.
-var hostWithPort = regexp.MustCompile(`^([^-@:/\s][^@:/\s]*@)?([^-@:/\s\[\]][^@:/\s\[\]]*|\[[0-9A-Fa-f:.%]+\]):[0-9]+$`)
+var hostWithPort = lazyregexp.New(`^([^-@:/\s][^@:/\s]*@)?([^-@:/\s\[\]][^@:/\s\[\]]*|\[[0-9A-Fa-f:.%]+\]):[0-9]+$`)
 
 // readHosts normalizes typed or pasted host names to forms that ssh accepts.
 func (s *jobSettings) readHosts() {
@@ -89,7 +89,7 @@ func (s *jobSettings) readHosts() {
 		h = strings.TrimRight(typed.Clean(h), ",;/'\"")
 		if len(h) > len("ssh://") && strings.EqualFold(h[:len("ssh://")], "ssh://") {
 			h = "ssh://" + h[len("ssh://"):]
-		} else if hostWithPort.MatchString(h) {
+		} else if hostWithPort().MatchString(h) {
 			h = "ssh://" + h
 		} else {
 			h = strings.NewReplacer("[", "", "]", "").Replace(h) // an IPv6 address

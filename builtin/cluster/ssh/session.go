@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
@@ -77,12 +77,12 @@ func (c client) command(host string) string {
 }
 
 // addressURL matches a URL with an IPv6 address, which ssh does not accept.
-var addressURL = regexp.MustCompile(`^ssh://([^/@]*@)?\[([^]]+)\](?::([0-9]+))?/?$`)
+var addressURL = lazyregexp.New(`^ssh://([^/@]*@)?\[([^]]+)\](?::([0-9]+))?/?$`)
 
 // destination returns the ssh destination for a host, and the port arguments if the port
 // cannot be part of it.
 func destination(host string) (port []string, name string) {
-	m := addressURL.FindStringSubmatch(host)
+	m := addressURL().FindStringSubmatch(host)
 	if m == nil {
 		return nil, host
 	}

@@ -3,11 +3,11 @@ package ssh
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/clustermanager"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
@@ -70,7 +70,7 @@ func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (stri
 	var b strings.Builder
 	b.WriteString(`newline=$(printf '\n.'); newline=${newline%.}; `)
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
-		if !variableName.MatchString(name) {
+		if !variableName().MatchString(name) {
 			return "", fmt.Errorf("invalid environment variable name %q in job %s; use only letters, digits and underscores", name, j.ID)
 		}
 		b.WriteString("export " + name + "=" + quote(variables[name]) + "; ")
@@ -84,7 +84,7 @@ func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (stri
 	return b.String(), nil
 }
 
-var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+var variableName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // quote quotes a string as a single shell word on one line. It relies on $newline
 // containing a line break.

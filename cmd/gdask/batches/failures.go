@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/shorten"
 )
@@ -60,9 +60,9 @@ func (all causes) sorted() []*cause {
 }
 
 var (
-	numbers = regexp.MustCompile(`-?(0x[[:xdigit:]]+|\d+(\.\d+)?(e[-+]?\d+)?)`)
+	numbers = lazyregexp.New(`-?(0x[[:xdigit:]]+|\d+(\.\d+)?(e[-+]?\d+)?)`)
 	// unprintable matches control characters and invalid UTF-8, also as quoted by coreutils.
-	unprintable = regexp.MustCompile(`\$'(\\(\d{3}|[a-z]))+'|[\x00-\x1f\x{fffd}]+`)
+	unprintable = lazyregexp.New(`\$'(\\(\d{3}|[a-z]))+'|[\x00-\x1f\x{fffd}]+`)
 	// Programs quote a file name only if it needs it, so quotes say nothing about the cause.
 	quotes = strings.NewReplacer(`'`, "", `"`, "", "`", "", "‘", "", "’", "", `\`, "")
 )
@@ -70,7 +70,7 @@ var (
 // pattern replaces numbers, and the item in the form of any placeholder, with #.
 func pattern(message string, fields []string) string {
 	plain := func(s string) string {
-		return numbers.ReplaceAllLiteralString(quotes.Replace(unprintable.ReplaceAllLiteralString(s, "?")), "#")
+		return numbers().ReplaceAllLiteralString(quotes.Replace(unprintable().ReplaceAllLiteralString(s, "?")), "#")
 	}
 	var forms []string
 	for _, f := range fields {

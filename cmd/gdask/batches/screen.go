@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"time"
 	"unicode/utf8"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/progress"
 	"github.com/gdask/gdask/sdk/helper/safetext"
 )
@@ -78,8 +78,8 @@ func (s *screen) write(to *sink, data []byte) error {
 
 var (
 	// harmless matches what only affects the current line: colors, erasing and carriage returns.
-	harmless   = regexp.MustCompile(`\x1b\[[0-9;:]*[mK]|[\r\x08]`)
-	unfinished = regexp.MustCompile(`\x1b(\[[0-9;:]*)?$`)
+	harmless   = lazyregexp.New(`\x1b\[[0-9;:]*[mK]|[\r\x08]`)
+	unfinished = lazyregexp.New(`\x1b(\[[0-9;:]*)?$`)
 )
 
 // forTerminal escapes the control characters that are not harmless. If data ends within a
@@ -87,12 +87,12 @@ var (
 func forTerminal(data []byte) (safe, rest []byte) {
 	end := len(data)
 	for i := max(0, end-32); i < end; i++ {
-		if !utf8.FullRune(data[i:]) || data[i] == '\x1b' && len(unfinished.Find(data[i:])) == end-i {
+		if !utf8.FullRune(data[i:]) || data[i] == '\x1b' && len(unfinished().Find(data[i:])) == end-i {
 			end = i
 		}
 	}
 	from := 0
-	for _, match := range harmless.FindAllIndex(data[:end], -1) {
+	for _, match := range harmless().FindAllIndex(data[:end], -1) {
 		safe = append(append(safe, safetext.Text(string(data[from:match[0]]))...), data[match[0]:match[1]]...)
 		from = match[1]
 	}

@@ -10,12 +10,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
@@ -119,15 +119,15 @@ func (e *Executable) takeFrom(bin string, from Source) error {
 }
 
 var (
-	urlInText = regexp.MustCompile(`[a-zA-Z][a-zA-Z0-9+.-]*://\S*[^\s'":,.)]`)
-	publicURL = regexp.MustCompile(`^(file:///|https://(go\.dev|golang\.org)/)`)
+	urlInText = lazyregexp.New(`[a-zA-Z][a-zA-Z0-9+.-]*://\S*[^\s'":,.)]`)
+	publicURL = lazyregexp.New(`^(file:///|https://(go\.dev|golang\.org)/)`)
 )
 
 // redactURLs redacts the URLs in the output of go and git, which get credentials from
 // GOPROXY and Git's configuration.
 func redactURLs(text string) string {
-	return urlInText.ReplaceAllStringFunc(text, func(u string) string {
-		if publicURL.MatchString(u) {
+	return urlInText().ReplaceAllStringFunc(text, func(u string) string {
+		if publicURL().MatchString(u) {
 			return u
 		}
 		return lockfile.Source(u).String()

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/net/http/httpproxy"
 
 	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
@@ -82,7 +82,7 @@ func (g *Getter) checkResponse(r *http.Response) error {
 }
 
 // quoted matches a string that was formatted with %q.
-var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+var quoted = lazyregexp.New(`"(?:[^"\\]|\\.)*"`)
 
 // downloadError returns the cause of a failed download.
 func downloadError(ctx context.Context, err error) error {
@@ -96,7 +96,7 @@ func downloadError(ctx context.Context, err error) error {
 		return err
 	}
 	// net/http quotes what it cannot parse, such as a Location header, and servers often repeat the query there.
-	return errors.New(quoted.ReplaceAllString(err.Error(), secrets.Redacted))
+	return errors.New(quoted().ReplaceAllString(err.Error(), secrets.Redacted))
 }
 
 // checkScheme rejects URLs whose content could be tampered with in transit. start is the

@@ -7,8 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // format is a type of file, worded for use in errors.
@@ -58,9 +59,9 @@ var signatures = []struct {
 }
 
 var (
-	xmlStart  = regexp.MustCompile(`^<(\?xml|[Ee]rror)`)
-	htmlTag   = regexp.MustCompile(`(?i)<(!doctype\s+)?html`)
-	jsonStart = regexp.MustCompile(`^(\{\s*["}]|\[\s*[\]{"\d])`)
+	xmlStart  = lazyregexp.New(`^<(\?xml|[Ee]rror)`)
+	htmlTag   = lazyregexp.New(`(?i)<(!doctype\s+)?html`)
+	jsonStart = lazyregexp.New(`^(\{\s*["}]|\[\s*[\]{"\d])`)
 )
 
 // detect returns the format of r without consuming it. File names and Content-Type
@@ -86,11 +87,11 @@ func detect(r *bufio.Reader) (format, error) {
 		return formatEmpty, nil
 	case strings.ContainsFunc(text, func(r rune) bool { return r < '\t' }):
 		return formatUnknown, nil
-	case xmlStart.MatchString(text) && !htmlTag.MatchString(text):
+	case xmlStart().MatchString(text) && !htmlTag().MatchString(text):
 		return formatXML, nil
-	case strings.HasPrefix(text, "<") || htmlTag.MatchString(text):
+	case strings.HasPrefix(text, "<") || htmlTag().MatchString(text):
 		return formatHTML, nil
-	case jsonStart.MatchString(text):
+	case jsonStart().MatchString(text):
 		return formatJSON, nil
 	}
 	return formatText, nil

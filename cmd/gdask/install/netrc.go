@@ -8,8 +8,9 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // NetrcPath returns the path of the user's .netrc file.
@@ -31,8 +32,8 @@ func (g *Getter) addLogin(u *url.URL) {
 }
 
 var (
-	netrcWord   = regexp.MustCompile(`"((?:[^"\\]|\\.)*)"|\S+`)
-	netrcEscape = regexp.MustCompile(`\\(.)`)
+	netrcWord   = lazyregexp.New(`"((?:[^"\\]|\\.)*)"|\S+`)
+	netrcEscape = lazyregexp.New(`\\(.)`)
 )
 
 // parseNetrc returns the first login for each machine. Like the go command, it ignores the
@@ -45,13 +46,13 @@ func parseNetrc(text string) map[string]*url.Userinfo {
 			inMacro = strings.TrimSpace(line) != ""
 			continue
 		}
-		for _, match := range netrcWord.FindAllStringSubmatch(line, -1) {
+		for _, match := range netrcWord().FindAllStringSubmatch(line, -1) {
 			word := match[0]
 			if keyword == "" && word[0] == '#' || inMacro {
 				break
 			}
 			if word == `"`+match[1]+`"` {
-				word = netrcEscape.ReplaceAllString(match[1], "$1")
+				word = netrcEscape().ReplaceAllString(match[1], "$1")
 			}
 			switch {
 			case keyword != "":

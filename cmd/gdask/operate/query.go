@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/status"
@@ -57,12 +57,12 @@ func (q *Query) addJSON(cmd *cobra.Command) {
 
 // hostPort matches host:port. The host cannot be a plain number, so that 1:10 is parsed
 // as a range.
-var hostPort = regexp.MustCompile(`^(\[[0-9a-fA-F:.%]+\]|[A-Za-z0-9._-]*[A-Za-z._-][A-Za-z0-9._-]*|\d+(\.\d+){3}):\d{1,5}$`)
+var hostPort = lazyregexp.New(`^(\[[0-9a-fA-F:.%]+\]|[A-Za-z0-9._-]*[A-Za-z._-][A-Za-z0-9._-]*|\d+(\.\d+){3}):\d{1,5}$`)
 
 // isAddress reports whether arg is a scheduler address as opposed to a name.
 func isAddress(arg string) bool {
 	address, err := comm.ReadAddress(arg)
-	return strings.Contains(arg, "://") || err == nil && hostPort.MatchString(address)
+	return strings.Contains(arg, "://") || err == nil && hostPort().MatchString(address)
 }
 
 // split separates the address, if any, from the other arguments. The name of a cluster

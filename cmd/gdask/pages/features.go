@@ -4,11 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // Features is the content of core/docs/testdata/dask-features.yaml.
@@ -53,7 +54,7 @@ var statusLabels = map[string]string{
 }
 
 // apiNames matches a feature name that is only a comma-separated list of code spans.
-var apiNames = regexp.MustCompile("^`[^`]+`(, `[^`]+`)*$")
+var apiNames = lazyregexp.New("^`[^`]+`(, `[^`]+`)*$")
 
 // ReadFeatures parses the feature list.
 func ReadFeatures(text []byte) (f Features, err error) {
@@ -95,7 +96,7 @@ func (p *page) features(all []Feature) {
 	})
 	var shared []string
 	for _, f := range all {
-		if f.Status == Same && f.Note == "" && apiNames.MatchString(f.Name) {
+		if f.Status == Same && f.Note == "" && apiNames().MatchString(f.Name) {
 			shared = append(shared, f.Name)
 			continue
 		}

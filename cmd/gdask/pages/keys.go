@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // keyGroup is a section of the key reference.
@@ -142,14 +142,14 @@ func (p *page) key(k config.Description, flag string, known map[string]bool) {
 }
 
 // codeInText matches possible key names and other literals that users type.
-var codeInText = regexp.MustCompile(`""|--[a-z-]+(?:=[a-z0-9:]+)?|G?DASK_[A-Z_]+|[a-z][a-z-]*(?:\.[a-z-]+)+|[a-z]+-[a-z-]+`)
+var codeInText = lazyregexp.New(`""|--[a-z-]+(?:=[a-z0-9:]+)?|G?DASK_[A-Z_]+|[a-z][a-z-]*(?:\.[a-z-]+)+|[a-z]+-[a-z-]+`)
 
 // withCode formats key names and other literals in text as code, leaving existing code
 // spans unchanged.
 func withCode(text string, known map[string]bool) string {
 	parts := strings.Split(text, "`")
 	for i := 0; i < len(parts); i += 2 {
-		parts[i] = codeInText.ReplaceAllStringFunc(parts[i], func(found string) string {
+		parts[i] = codeInText().ReplaceAllStringFunc(parts[i], func(found string) string {
 			if known[found] || found[0] == '-' || found == strings.ToUpper(found) {
 				return code(found)
 			}

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // relaxer converts a plugin's schema, which describes the JSON that the plugin receives,
@@ -111,7 +112,7 @@ func (r relaxer) relaxObject(out, s map[string]any, path string) {
 	if _, ok := s["properties"].(map[string]any); ok {
 		properties := r.relaxEach(s, "properties", path)
 		for name := range properties {
-			if otherSpelling.MatchString(name) {
+			if otherSpelling().MatchString(name) {
 				pattern := "^" + regexp.MustCompile(`[-_]`).ReplaceAllString(name, "[-_]") + "$"
 				patterns[pattern] = map[string]any{"$ref": r.pointer + path + "/properties/" + name}
 			}
@@ -132,7 +133,7 @@ func (r relaxer) relaxObject(out, s map[string]any, path string) {
 }
 
 // otherSpelling matches names that can be written with either - or _.
-var otherSpelling = regexp.MustCompile(`^[A-Za-z0-9]+([-_][A-Za-z0-9]+)+$`)
+var otherSpelling = lazyregexp.New(`^[A-Za-z0-9]+([-_][A-Za-z0-9]+)+$`)
 
 // relaxTypes accepts any value that can be converted to one of types.
 func relaxTypes(out, s map[string]any, types []any) {

@@ -3,23 +3,22 @@ package settings
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/typed"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
 var (
-	bareNumber = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[0-9][0-9 '_.,]*$`) })
+	bareNumber = lazyregexp.New(`^[0-9][0-9 '_.,]*$`)
 	// minutesSeconds matches Slurm's 90:00 format. Other keys reject it because it could
 	// also mean hours and minutes.
-	minutesSeconds = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^([0-9]+):([0-5][0-9])$`) })
+	minutesSeconds = lazyregexp.New(`^([0-9]+):([0-5][0-9])$`)
 )
 
 // readTimeLimit parses a pool's time limit, also accepting Slurm's formats. A bare number

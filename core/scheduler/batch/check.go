@@ -6,28 +6,32 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 const (
-	maxRetries = 10_000
+	maxNameLength = 100
+	maxRetries    = 10_000
 	// maxSpec limits the spec and the environment, which are sent with every task.
 	maxSpec = 64 << 20
 )
 
-var validName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.+@=-]{0,99}$`)
+// validName leaves out the length, since a counted repetition of Unicode classes compiles to megabytes.
+var validName = lazyregexp.New(`^[\pL\pN_][\pL\pN_.+@=-]*$`)
 
 // CheckName returns an error unless name can name a batch.
 func CheckName(name string) error {
-	if !validName.MatchString(name) || strings.Trim(name, "0123456789") == "" {
-		return fmt.Errorf("invalid batch name %q: use up to 100 letters, digits and the characters _.+@=-, "+
-			"starting with a letter, digit or underscore, and not only digits", name)
+	tooLong := utf8.RuneCountInString(name) > maxNameLength
+	if tooLong || !validName().MatchString(name) || strings.Trim(name, "0123456789") == "" {
+		return fmt.Errorf("invalid batch name %q: use up to %d letters, digits and the characters _.+@=-, "+
+			"starting with a letter, digit or underscore, and not only digits", name, maxNameLength)
 	}
 	return nil
 }

@@ -7,13 +7,13 @@ import (
 	"html/template"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/diagnosis"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -156,9 +156,9 @@ func (d *Dashboard) render(name string, data any) ([]byte, error) {
 	err = templates.ExecuteTemplate(&b, name, data)
 	// html/template passes bidirectional controls, which reorder the text around a name.
 	// Attributes are left alone, because forms send them back.
-	return textNode.ReplaceAllFunc(b.Bytes(), func(text []byte) []byte {
+	return textNode().ReplaceAllFunc(b.Bytes(), func(text []byte) []byte {
 		return []byte(safetext.Text(strings.ReplaceAll(string(text), "\r\n", "\n")))
 	}), err
 }
 
-var textNode = regexp.MustCompile(`>[^<]+`)
+var textNode = lazyregexp.New(`>[^<]+`)

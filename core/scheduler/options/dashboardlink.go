@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // defaultDashboardLink is the default template for the status page URL.
 const defaultDashboardLink = "{scheme}://{host}:{port}{prefix}/status"
 
-var prefixPattern = regexp.MustCompile(`^(/[A-Za-z0-9._~-]+)+$`)
+var prefixPattern = lazyregexp.New(`^(/[A-Za-z0-9._~-]+)+$`)
 
 // CompletePrefix normalizes the dashboard's path prefix to a form such as "/foo", or ""
 // if there is none. Leading and trailing slashes are optional.
@@ -25,7 +25,7 @@ func CompletePrefix(text string) (string, error) {
 	if text == "" {
 		return "", nil
 	}
-	if text = "/" + text; !prefixPattern.MatchString(text) {
+	if text = "/" + text; !prefixPattern().MatchString(text) {
 		return "", fmt.Errorf("invalid dashboard prefix %q: must be a path such as /foo, containing only letters, digits, -, ., _ and ~", text)
 	}
 	return text, nil

@@ -8,19 +8,20 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // originHost matches the hosts that a Content-Security-Policy can name, without wildcards.
-var originHost = regexp.MustCompile(`^[a-z0-9-]+(\.[a-z0-9-]+)*\.?(:\d{1,5})?$`)
+var originHost = lazyregexp.New(`^[a-z0-9-]+(\.[a-z0-9-]+)*\.?(:\d{1,5})?$`)
 
 // CompleteOrigin returns the origin of a URL. For example, http://localhost:8888/lab
 // becomes http://localhost:8888.
 func CompleteOrigin(text string) (string, error) {
 	u, err := url.Parse(strings.ToLower(strings.TrimSpace(text)))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || !originHost.MatchString(u.Host) {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || !originHost().MatchString(u.Host) {
 		text, _, _ = strings.Cut(text, "?") // Jupyter prints its URL with its token
 		return "", fmt.Errorf("invalid origin %q: must be http:// or https:// and one host name or IPv4 address, such as http://localhost:8888", text)
 	}

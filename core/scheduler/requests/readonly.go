@@ -3,13 +3,13 @@ package requests
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/security"
@@ -91,12 +91,12 @@ func byName(path []string, text string) string {
 	return secrets.RedactText(text)
 }
 
-var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+var jsonString = lazyregexp.New(`"(?:[^"\\]|\\.)*"`)
 
 // inJSON redacts each string of a JSON document separately, so that it remains valid.
 func inJSON(_ []string, document string) string {
 	done := map[string]string{} // most strings are field names, which repeat
-	return jsonString.ReplaceAllStringFunc(document, func(quoted string) string {
+	return jsonString().ReplaceAllStringFunc(document, func(quoted string) string {
 		if _, known := done[quoted]; !known {
 			var text string
 			_ = json.Unmarshal([]byte(quoted), &text)      // an invalid string becomes empty

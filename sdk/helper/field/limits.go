@@ -2,8 +2,9 @@ package field
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // MaxErrors is the number of configuration errors that are reported individually.
@@ -17,7 +18,7 @@ func MoreErrors(n int) error {
 	return fmt.Errorf("%d more errors are not shown; fix these first", n)
 }
 
-var moreErrors = regexp.MustCompile(`(?:^|: )(\d{1,9}) more (?:error is|errors are) not shown; fix these first$`)
+var moreErrors = lazyregexp.New(`(?:^|: )(\d{1,9}) more (?:error is|errors are) not shown; fix these first$`)
 
 // CountedErrors returns n if err is from [MoreErrors], and 0 otherwise. It matches the
 // message, since the error may come from a plugin's process.
@@ -26,7 +27,7 @@ func CountedErrors(err error) (n int) {
 		return 0
 	}
 	text := err.Error()
-	if m := moreErrors.FindStringSubmatch(text[max(len(text)-maxCountText, 0):]); m != nil {
+	if m := moreErrors().FindStringSubmatch(text[max(len(text)-maxCountText, 0):]); m != nil {
 		n, _ = strconv.Atoi(m[1]) // at most 9 digits
 	}
 	return n

@@ -5,14 +5,16 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // names is a regular expression for substrings that mark a name as secret.
 const names = `password|passwd|secret|token|credential|authorization|cookie|(?:api|access|private)[-_]?key`
 
 var (
-	secretNames = regexp.MustCompile(`(?i)(?:` + names + `)`)
-	tlsKeys     = regexp.MustCompile(`(?i)(?:^|[._-])tls[._-](?:.*[._-])?key$`) // tls.scheduler.key, tls_client_key
+	secretNames = lazyregexp.New(`(?i)(?:` + names + `)`)
+	tlsKeys     = lazyregexp.New(`(?i)(?:^|[._-])tls[._-](?:.*[._-])?key$`) // tls.scheduler.key, tls_client_key
 )
 
 // Redacted is the placeholder that replaces a secret.
@@ -23,28 +25,28 @@ const Redacted = "<redacted>"
 // private key. Keys that hold the path to a secret, such as token-file, are not secret.
 func IsSecret(path string) bool {
 	name := path[strings.LastIndexByte(path, '.')+1:]
-	return secretNames.MatchString(name) && !strings.HasSuffix(name, "-file") || tlsKeys.MatchString(path)
+	return secretNames().MatchString(name) && !strings.HasSuffix(name, "-file") || tlsKeys().MatchString(path)
 }
 
 // secretTexts lists patterns for secrets embedded in strings, with their replacements.
 var secretTexts = []struct {
-	pattern *regexp.Regexp
+	pattern func() *regexp.Regexp
 	text    string
 }{
-	{regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|$)`), Redacted},
-	{regexp.MustCompile(`(://[^\s/?#:@]*:)[^\s/?#]*@`), "${1}" + Redacted + "@"}, // redis://user:password@host
+	{lazyregexp.New(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|$)`), Redacted},
+	{lazyregexp.New(`(://[^\s/?#:@]*:)[^\s/?#]*@`), "${1}" + Redacted + "@"}, // redis://user:password@host
 	// Matches a password that contains a slash, but not host:80/@.
-	{regexp.MustCompile(`(://[^\s/?#:@]*:)(?:[^\s/?#,]*[^\s/?#,\d][^\s/?#,]*)[/?#]\S*@`), "${1}" + Redacted + "@"},
-	{regexp.MustCompile(`(?i)(https?://)[^\s/?#:@]+@`), "${1}" + Redacted + "@"}, // https://token@host
+	{lazyregexp.New(`(://[^\s/?#:@]*:)(?:[^\s/?#,]*[^\s/?#,\d][^\s/?#,]*)[/?#]\S*@`), "${1}" + Redacted + "@"},
+	{lazyregexp.New(`(?i)(https?://)[^\s/?#:@]+@`), "${1}" + Redacted + "@"}, // https://token@host
 	// Matches a URL whose scheme was forgotten, alone or in quotes, but not image:tag@sha256:digest.
-	{regexp.MustCompile(`((?:^|")[\w.%-]+:)[^\s/:@"]+(@[\w.-]+(?::\d{1,5})?(?:[/"]|$))`), "${1}" + Redacted + "${2}"},
+	{lazyregexp.New(`((?:^|")[\w.%-]+:)[^\s/:@"]+(@[\w.-]+(?::\d{1,5})?(?:[/"]|$))`), "${1}" + Redacted + "${2}"},
 	// Matches the query parameters with which APIs and presigned URLs authorize a request.
-	{regexp.MustCompile(`(?i)([?&](?:[\w.-]*[._-])?(?:key|sig|signature|auth|jwt)=)[^\s&#"']+`), "${1}" + Redacted},
+	{lazyregexp.New(`(?i)([?&](?:[\w.-]*[._-])?(?:key|sig|signature|auth|jwt)=)[^\s&#"']+`), "${1}" + Redacted},
 	// Matches password=x, Pwd=x y; and "password": "x". An unquoted value is redacted up
 	// to the next space.
-	{regexp.MustCompile(`(?i)((?:` + names + `|;\s*pwd)[\w.-]*(?:\s*=\s*|["']\s*:\s*))(?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^;\n]*(;)|\S+)`),
+	{lazyregexp.New(`(?i)((?:` + names + `|;\s*pwd)[\w.-]*(?:\s*=\s*|["']\s*:\s*))(?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^;\n]*(;)|\S+)`),
 		"${1}" + Redacted + "${2}"},
-	{regexp.MustCompile(`(?i)(^|\s)(--?[\w-]*(?:` + names + `)[\w-]*\s+)\S+`), "${1}${2}" + Redacted}, // --password x
+	{lazyregexp.New(`(?i)(^|\s)(--?[\w-]*(?:` + names + `)[\w-]*\s+)\S+`), "${1}${2}" + Redacted}, // --password x
 }
 
 // hidden holds the strings passed to Hide, as keys.
@@ -61,7 +63,7 @@ func RedactText(text string) string {
 		text = strings.ReplaceAll(text, secret.(string), Redacted)
 	}
 	for _, s := range secretTexts {
-		text = s.pattern.ReplaceAllString(text, s.text)
+		text = s.pattern().ReplaceAllString(text, s.text)
 	}
 	return text
 }

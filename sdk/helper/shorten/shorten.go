@@ -5,10 +5,11 @@ package shorten
 import (
 	"crypto/sha256"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // Name returns name if it has at most limit bytes. Otherwise it returns the start of name
@@ -24,13 +25,13 @@ func Name(name string, limit int) string {
 }
 
 // nameMark matches the end of a name that was shortened.
-var nameMark = regexp.MustCompile(`…[0-9a-f]{12}$`)
+var nameMark = lazyregexp.New(`…[0-9a-f]{12}$`)
 
 // IsName reports whether name looks like one that [Name] has shortened.
-func IsName(name string) bool { return nameMark.MatchString(name[max(len(name)-maxMark, 0):]) }
+func IsName(name string) bool { return nameMark().MatchString(name[max(len(name)-maxMark, 0):]) }
 
 // omission matches the mark that Text inserts.
-var omission = regexp.MustCompile(`\s\.\.\. (\d{1,15}) bytes omitted \.\.\.\s`)
+var omission = lazyregexp.New(`\s\.\.\. (\d{1,15}) bytes omitted \.\.\.\s`)
 
 // maxMark is an upper bound on the length of either mark.
 const maxMark = 64
@@ -49,7 +50,7 @@ func Text(text string, limit int) string {
 	}
 	earlier := 0
 	near := max(from-utf8.UTFMax, 0)
-	if at := omission.FindStringSubmatchIndex(text[near:min(near+maxMark, len(text))]); at != nil {
+	if at := omission().FindStringSubmatchIndex(text[near:min(near+maxMark, len(text))]); at != nil {
 		earlier, _ = strconv.Atoi(text[near+at[2] : near+at[3]]) // at most 15 digits
 		earlier -= at[1] - at[0]
 		from, to = min(from, near+at[0]), max(to, near+at[1])

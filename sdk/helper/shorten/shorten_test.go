@@ -25,7 +25,7 @@ func FuzzShorten(f *testing.F) {
 			return
 		}
 		for short, size := range map[string]int{once: len(text), Text(once, limit): len(text), Text(once+" and more", limit): len(text) + 9} {
-			mark := omission.FindStringSubmatch(short)
+			mark := omission().FindStringSubmatch(short)
 			if omitted, _ := strconv.Atoi(mark[1]); len(short)-len(mark[0])+omitted != size || len(short) > limit+maxMark {
 				t.Errorf("%d bytes became %q", size, short)
 			}

@@ -46,7 +46,7 @@ var petabyte = big.NewRat(1e15, 1)
 
 // split separates a number from its unit. If there is only a unit, the number is 1.
 func split(s string) (number, unit string) {
-	if otherBase.MatchString(s) {
+	if otherBase().MatchString(s) {
 		return s, ""
 	}
 	number = strings.TrimRightFunc(s, func(r rune) bool { return (r < '0' || r > '9') && r != '.' })

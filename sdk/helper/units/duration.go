@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"math/big"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/typed"
 )
 
@@ -40,7 +40,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	}
 	total := big.NewRat(1, 2) // so that the final truncation rounds to nearest
 	for rest := s; rest != "" || s == ""; rest = strings.TrimPrefix(rest, ",") {
-		m := numberWithUnit.FindStringSubmatch(rest)
+		m := numberWithUnit().FindStringSubmatch(rest)
 		if m[0] == "" || m[0] != s && (m[1] == "" || m[2] == "") {
 			return 0, fmt.Errorf("invalid duration %q: must be one or more numbers with units, such as 30s, 500ms or 1h30m", text)
 		}
@@ -88,28 +88,28 @@ func outOfRange(text string) error {
 
 var (
 	// clock matches 01:30:00, optionally preceded by days in Python or Slurm format.
-	clock          = regexp.MustCompile(`(?i)^(?:([0-9]+)(?:-|d|days?,?))?([0-9]+):([0-5]?[0-9])(?::([0-5]?[0-9](?:[.,][0-9]+)?))?$`)
-	daysHours      = regexp.MustCompile(`^([0-9]+)-([0-9]{1,2})$`)
-	numberWithUnit = regexp.MustCompile(`(?i)^([-+0-9.,'_]*(?:e[-+]?[0-9]+)?)(\pL*)`)
-	iso8601        = regexp.MustCompile(`(?i)^P((?:[0-9.,]+[YMWD])*)(?:T((?:[0-9.,]+[HMS])+))?$`)
+	clock          = lazyregexp.New(`(?i)^(?:([0-9]+)(?:-|d|days?,?))?([0-9]+):([0-5]?[0-9])(?::([0-5]?[0-9](?:[.,][0-9]+)?))?$`)
+	daysHours      = lazyregexp.New(`^([0-9]+)-([0-9]{1,2})$`)
+	numberWithUnit = lazyregexp.New(`(?i)^([-+0-9.,'_]*(?:e[-+]?[0-9]+)?)(\pL*)`)
+	iso8601        = lazyregexp.New(`(?i)^P((?:[0-9.,]+[YMWD])*)(?:T((?:[0-9.,]+[HMS])+))?$`)
 )
 
 // withUnits normalizes a duration to the form 1h30m0s, without whitespace.
 func withUnits(text, s string) (string, error) {
 	s = strings.ReplaceAll(strings.ReplaceAll(s, " and ", ""), " ", "")
-	if otherBase.MatchString(s) {
+	if otherBase().MatchString(s) {
 		return plain(text, s)
 	}
-	if m := clock.FindStringSubmatch(s); m != nil {
+	if m := clock().FindStringSubmatch(s); m != nil {
 		if m[1] == "" && m[4] == "" {
 			return "", fmt.Errorf("ambiguous duration %q: use either %sh%sm or %sm%ss", text, m[2], m[3], m[2], m[3])
 		}
 		return fmt.Sprintf("0%sd%sh%sm0%ss", m[1], m[2], m[3], m[4]), nil
 	}
-	if m := daysHours.FindStringSubmatch(s); m != nil {
+	if m := daysHours().FindStringSubmatch(s); m != nil {
 		return m[1] + "d" + m[2] + "h", nil
 	}
-	if m := iso8601.FindStringSubmatch(s); m != nil {
+	if m := iso8601().FindStringSubmatch(s); m != nil {
 		if strings.ContainsAny(m[1], "YMym") {
 			return "", noFixedLength(text)
 		}

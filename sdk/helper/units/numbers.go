@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"math"
 	"math/big"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/typed"
 )
 
@@ -20,7 +20,7 @@ func ParseInt(text string) (int64, error) {
 	if err := octal(text, s); err != nil {
 		return 0, err
 	}
-	if m := threeDigits.FindStringSubmatch(s); m != nil {
+	if m := threeDigits().FindStringSubmatch(s); m != nil {
 		return 0, ambiguous(text, m)
 	}
 	n, err := exact(text, s)
@@ -42,7 +42,7 @@ func ParseNumber(text string) (float64, error) {
 	if err := octal(text, s); err != nil {
 		return 0, err
 	}
-	if infinite.MatchString(s) {
+	if infinite().MatchString(s) {
 		return math.Inf(1 - 2*strings.Count(s, "-")), nil
 	}
 	digits, err := plain(text, s)
@@ -74,14 +74,14 @@ func ParseFraction(text string) (float64, error) {
 }
 
 var (
-	infinite    = regexp.MustCompile(`(?i)^[-+]?(\.?inf|infinity|∞)$`)
-	otherBase   = regexp.MustCompile(`(?i)^[-+]?0(x[0-9a-f_]+|o[0-7_]+|b[01_]+)$`)
-	zeroInFront = regexp.MustCompile(`^[-+]?0+([1-7][0-7]+)$`)
+	infinite    = lazyregexp.New(`(?i)^[-+]?(\.?inf|infinity|∞)$`)
+	otherBase   = lazyregexp.New(`(?i)^[-+]?0(x[0-9a-f_]+|o[0-7_]+|b[01_]+)$`)
+	zeroInFront = lazyregexp.New(`^[-+]?0+([1-7][0-7]+)$`)
 	// threeDigits matches a number whose period or comma could be either a thousands
 	// separator or a decimal separator.
-	threeDigits = regexp.MustCompile(`^[-+]?([1-9][0-9]{0,2})([.,])([0-9]{3})$`)
+	threeDigits = lazyregexp.New(`^[-+]?([1-9][0-9]{0,2})([.,])([0-9]{3})$`)
 	// decimal matches a sign, digits with separators, and an exponent.
-	decimal = regexp.MustCompile(`(?i)^([-+]?)(` + strings.Join([]string{
+	decimal = lazyregexp.New(`(?i)^([-+]?)(` + strings.Join([]string{
 		`[0-9]+[.,]?[0-9]*|[.,][0-9]+`,
 		`[0-9]{1,3}(?:[ '][0-9]{3})+(?:[.,][0-9]*)?`,
 		`[0-9]{1,3}(?:,[0-9]{3})+(?:\.[0-9]*)?`,
@@ -103,15 +103,15 @@ func plain(text, s string) (string, error) {
 	if len(s) > maxNumber {
 		return "", fmt.Errorf("invalid number: it has %d bytes, but the limit is %d", len(s), maxNumber)
 	}
-	if otherBase.MatchString(s) {
+	if otherBase().MatchString(s) {
 		if n, ok := new(big.Int).SetString(strings.TrimPrefix(s, "+"), 0); ok {
 			return n.String(), nil
 		}
 	}
-	if m := threeDigits.FindStringSubmatch(s); m != nil && m[2] == "," {
+	if m := threeDigits().FindStringSubmatch(s); m != nil && m[2] == "," {
 		return "", ambiguous(text, m)
 	}
-	m := decimal.FindStringSubmatch(s)
+	m := decimal().FindStringSubmatch(s)
 	if m == nil {
 		return "", errNoNumber
 	}
@@ -144,7 +144,7 @@ func ambiguous(text string, m []string) error {
 
 // octal rejects numbers such as 010, which people read as 10 but many YAML parsers read as 8.
 func octal(text, s string) error {
-	m := zeroInFront.FindStringSubmatch(s)
+	m := zeroInFront().FindStringSubmatch(s)
 	if m == nil || len(s) > maxNumber {
 		return nil
 	}

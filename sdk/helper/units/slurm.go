@@ -2,17 +2,15 @@ package units
 
 import (
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // slurmTime matches optional days followed by up to three colon-separated numbers.
-var slurmTime = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^(?:([0-9]{1,5})-)?([0-9]{1,7})(?::([0-9]{1,7}))?(?::([0-9]{1,7}))?$`)
-})
+var slurmTime = lazyregexp.New(`^(?:([0-9]{1,5})-)?([0-9]{1,7})(?::([0-9]{1,7}))?(?::([0-9]{1,7}))?$`)
 
 // ParseSlurmTime parses a job time limit in Slurm's formats, such as 30, 90:00, 04:00:00,
 // 1-12 and 1-12:00:00. A single number means minutes, and two mean minutes and seconds.

@@ -6,12 +6,12 @@ package usermetrics
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -34,9 +34,9 @@ const maxMetrics = 1000
 const workerLabel = "worker"
 
 var (
-	validName  = regexp.MustCompile(`^[a-zA-Z_:][a-zA-Z0-9_:]*$`)
-	validLabel = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_]*$`)
-	invalid    = regexp.MustCompile(`[^a-zA-Z0-9_:]`)
+	validName  = lazyregexp.New(`^[a-zA-Z_:][a-zA-Z0-9_:]*$`)
+	validLabel = lazyregexp.New(`^[a-zA-Z_][a-zA-Z0-9_]*$`)
+	invalid    = lazyregexp.New(`[^a-zA-Z0-9_:]`)
 
 	// reserved lists the name prefixes used by built-in metrics.
 	reserved = []string{"dask_", "gdask_", "go_", "process_", "promhttp_"}
@@ -44,7 +44,7 @@ var (
 
 // CleanName converts name to a valid Prometheus metric name, such as "gpu load" to gpu_load.
 func CleanName(name string) string {
-	name = invalid.ReplaceAllString(name, "_")
+	name = invalid().ReplaceAllString(name, "_")
 	if name != "" && name[0] >= '0' && name[0] <= '9' {
 		return "_" + name
 	}
@@ -53,7 +53,7 @@ func CleanName(name string) string {
 
 // Check returns an error if the metric's name or labels are invalid.
 func (m *Metric) Check() error {
-	if !validName.MatchString(m.Name) {
+	if !validName().MatchString(m.Name) {
 		return fmt.Errorf("invalid metric name %q: use only letters, digits and _, such as cache_hits_total", m.Name)
 	}
 	for _, r := range reserved {
@@ -62,7 +62,7 @@ func (m *Metric) Check() error {
 		}
 	}
 	for name := range m.Labels {
-		if !validLabel.MatchString(name) || strings.HasPrefix(name, "__") {
+		if !validLabel().MatchString(name) || strings.HasPrefix(name, "__") {
 			return fmt.Errorf("metric %s: invalid label name %q: use only letters, digits and _", m.Name, name)
 		}
 		if name == workerLabel {

@@ -9,9 +9,10 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 // Name is the name of the Python package.
@@ -55,7 +56,7 @@ const maxInterpreter = 125
 var Source embed.FS
 
 // moduleName matches importable Python module names.
-var moduleName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+var moduleName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // Executable returns a Python zip application: a single executable file that contains
 // everything except third-party libraries. The files map holds its modules by path, such
@@ -73,7 +74,7 @@ func Executable(interpreter, main string, files map[string][]byte) ([]byte, erro
 	if len(interpreter) > maxInterpreter || strings.ContainsAny(interpreter, "\r\n") {
 		return nil, fmt.Errorf("python: invalid interpreter %q: must be a single line of at most %d bytes", interpreter, maxInterpreter)
 	}
-	if !moduleName.MatchString(main) {
+	if !moduleName().MatchString(main) {
 		return nil, fmt.Errorf("python: cannot import %s.py: file name must contain only letters, digits and underscores", main)
 	}
 	all := map[string][]byte{"__main__.py": fmt.Appendf(nil, "%s%sfrom %s import main\n\nmain(%q)\n", begin, check(), Name, main)}

@@ -8,11 +8,11 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskgraph "github.com/gdask/gdask/sdk/python/gdask_graph"
 	gdaskpickle "github.com/gdask/gdask/sdk/python/gdask_pickle"
@@ -65,7 +65,7 @@ func launcherText(i found) string {
 }
 
 // variableName matches valid shell variable names.
-var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+var variableName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // changedVariables returns the variables in after, an interpreter's environment as JSON,
 // that were added or changed relative to before.
@@ -76,7 +76,7 @@ func changedVariables(before []string, after string) map[string]string {
 	}
 	own := []string{"_", "SHLVL", "PWD", "OLDPWD", "LC_CTYPE"} // set by the shell or by Python itself
 	maps.DeleteFunc(now, func(name, value string) bool {
-		return slices.Contains(own, name) || slices.Contains(before, name+"="+value) || !variableName.MatchString(name) || strings.HasPrefix(name, "__") ||
+		return slices.Contains(own, name) || slices.Contains(before, name+"="+value) || !variableName().MatchString(name) || strings.HasPrefix(name, "__") ||
 			strings.ContainsRune(value, '\uFFFD') // not valid UTF-8
 	})
 	return now

@@ -5,12 +5,12 @@ import (
 	"hash/maphash"
 	"maps"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/safetext"
@@ -60,14 +60,14 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	return err
 }
 
-var variableSyntax = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+var variableSyntax = lazyregexp.New(`^[A-Za-z_]\w*$`)
 
 // variables returns the variables of --env.
 func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string]any {
 	env, given := map[string]any{}, map[string]string{}
 	for _, entry := range f.env {
 		name, value, ok := strings.Cut(entry, "=")
-		if !variableSyntax.MatchString(name) || name == placeholder.Mark {
+		if !variableSyntax().MatchString(name) || name == placeholder.Mark {
 			p.failf("invalid --env name %q; use NAME=VALUE, with letters, digits and underscores in the name", name)
 		} else if ok {
 			env[name] = specValue(p.parse(value))
@@ -84,14 +84,14 @@ func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string
 
 // workerVariable matches the variables that belong to gdask, to a shell, or to the job and
 // devices of a process. A task must see the worker's values, if any.
-var workerVariable = regexp.MustCompile(`^(_?GDASK|DASK_DISTRIBUTED__COMM__TLS|SLURM|PBS|LSB|PMIX?|OMPI_COMM_WORLD|KUBERNETES_(SERVICE|PORT))_|` +
+var workerVariable = lazyregexp.New(`^(_?GDASK|DASK_DISTRIBUTED__COMM__TLS|SLURM|PBS|LSB|PMIX?|OMPI_COMM_WORLD|KUBERNETES_(SERVICE|PORT))_|` +
 	`_VISIBLE_DEVICES$|^(DASK_INTERNAL_INHERIT_CONFIG|GPU_DEVICE_ORDINAL|ZE_AFFINITY_MASK|KUBERNETES_PORT|KRB5CCNAME|PWD|OLDPWD|SHLVL|_)$`)
 
 // inherited returns the submitter's environment variables that tasks receive.
 func inherited(environ []string) (encoded []byte) {
 	for _, kv := range process.FullEnvironment(environ, nil) {
 		name, _, _ := strings.Cut(kv, "=")
-		if !process.IsLocalVariable(name) && !workerVariable.MatchString(name) {
+		if !process.IsLocalVariable(name) && !workerVariable().MatchString(name) {
 			encoded = append(append(encoded, kv...), 0)
 		}
 	}
@@ -160,12 +160,12 @@ func commandLine(spec map[string]any, showDir bool) string {
 	return strings.Join(words, " ")
 }
 
-var plainWord = regexp.MustCompile(`^(?:[\w=/.,:%+@-]|\{[\w/#]*\.?\})+$`)
+var plainWord = lazyregexp.New(`^(?:[\w=/.,:%+@-]|\{[\w/#]*\.?\})+$`)
 
 // quote quotes text as one word for a POSIX shell. Bytes that a terminal would not display
 // are written with printf, because not every shell has $'...'.
 func quote(text string) string {
-	if plainWord.MatchString(text) {
+	if plainWord().MatchString(text) {
 		return text
 	}
 	var b strings.Builder

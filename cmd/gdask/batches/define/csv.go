@@ -7,19 +7,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
 var (
-	separatorLine = regexp.MustCompile(`^"?(?i:sep)=([^"\r\n])"?[,;\t]*\r?(?:\n|$)`) // as Excel reads it
-	headerLine    = regexp.MustCompile(`^\s*((?:"[^"]*"|[^"\n])*)`)
-	quotedText    = regexp.MustCompile(`"[^"]*"`)
-	decimalComma  = regexp.MustCompile(`^-?\d+,\d+$`)
+	separatorLine = lazyregexp.New(`^"?(?i:sep)=([^"\r\n])"?[,;\t]*\r?(?:\n|$)`) // as Excel reads it
+	headerLine    = lazyregexp.New(`^\s*((?:"[^"]*"|[^"\n])*)`)
+	quotedText    = lazyregexp.New(`"[^"]*"`)
+	decimalComma  = lazyregexp.New(`^-?\d+,\d+$`)
 )
 
 // parseCSV uses the delimiter that occurs in the header. If several do, exactly one must fit all rows.
@@ -36,11 +36,11 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 		}
 	}
 	var delimiters []rune
-	if m := separatorLine.FindSubmatch(data); m != nil {
+	if m := separatorLine().FindSubmatch(data); m != nil {
 		delimiters, data = bytes.Runes(m[1]), data[len(bytes.TrimRight(m[0], "\n")):] // the line still counts
 	}
-	at := headerLine.FindSubmatchIndex(data)
-	header := quotedText.ReplaceAllString(string(data[at[2]:at[3]]), "x")
+	at := headerLine().FindSubmatchIndex(data)
+	header := quotedText().ReplaceAllString(string(data[at[2]:at[3]]), "x")
 	if delimiters == nil {
 		delimiters = slices.DeleteFunc([]rune(",;\t"), func(r rune) bool { return !strings.ContainsRune(header, r) })
 		slices.SortStableFunc(delimiters, func(a, b rune) int { return strings.Count(header, string(b)) - strings.Count(header, string(a)) })
@@ -139,7 +139,7 @@ func (t *table) addRow(record []string, line int) error {
 		case i > 0 && strings.TrimSpace(field) != "": // pandas and R write row labels in an unnamed first column
 			return fmt.Errorf("column %d has a value but no name; name it in the header", i+1)
 		}
-		if t.warning == "" && t.delimiter != ',' && strings.Contains(field, ",") && decimalComma.MatchString(field) {
+		if t.warning == "" && t.delimiter != ',' && strings.Contains(field, ",") && decimalComma().MatchString(field) {
 			t.warning = fmt.Sprintf("line %d: numbers such as %s are passed on unchanged, with their comma", line, field)
 		}
 	}

@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
 const bom = "\ufeff"
@@ -100,19 +100,19 @@ func (it *items) locate(index int) string {
 }
 
 var (
-	rangeSyntax = regexp.MustCompile(`^(-?\d{1,18})(?:-(-?\d{1,18})(?::(\d{1,18}))?)?$`)
-	zeroPadded  = regexp.MustCompile(`\b0\d`)
+	rangeSyntax = lazyregexp.New(`^(-?\d{1,18})(?:-(-?\d{1,18})(?::(\d{1,18}))?)?$`)
+	zeroPadded  = lazyregexp.New(`\b0\d`)
 )
 
 func parseArray(text string) (ranges []batch.Range, _ error) {
 	for part := range strings.SplitSeq(text, ",") {
-		m := rangeSyntax.FindStringSubmatch(strings.TrimSpace(part))
+		m := rangeSyntax().FindStringSubmatch(strings.TrimSpace(part))
 		switch {
 		case strings.Contains(part, "%"):
 			return nil, errors.New("instead of %N, use --limit N")
 		case m == nil:
 			return nil, fmt.Errorf("%q is not N, FIRST-LAST or FIRST-LAST:STEP", part)
-		case zeroPadded.MatchString(part):
+		case zeroPadded().MatchString(part):
 			return nil, fmt.Errorf("%q has leading zeros, which would be lost; for padded numbers, pipe seq -w to --each-line -", part)
 		}
 		first, _ := strconv.ParseInt(m[1], 10, 64) // 18 digits cannot overflow

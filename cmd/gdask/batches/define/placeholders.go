@@ -3,10 +3,10 @@ package define
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 )
@@ -28,13 +28,13 @@ func (p *parser) warnf(format string, args ...any) {
 }
 
 var (
-	braces     = regexp.MustCompile(`^\{([^{}]*)\}`)
-	columnLike = regexp.MustCompile(`^(\pL(?:[\pL\pN_ -]*[\pL\pN])?|_\w+)(?:/\.|//|/|\.)?$`)
+	braces     = lazyregexp.New(`^\{([^{}]*)\}`)
+	columnLike = lazyregexp.New(`^(\pL(?:[\pL\pN_ -]*[\pL\pN])?|_\w+)(?:/\.|//|/|\.)?$`)
 )
 
 // match returns the placeholder at the start of text and its length, which is 0 if there is none.
 func (p *parser) match(text string) (placeholder.Part, int) {
-	m := braces.FindStringSubmatch(text)
+	m := braces().FindStringSubmatch(text)
 	if m == nil {
 		return placeholder.Part{}, 0
 	}
@@ -59,7 +59,7 @@ func (p *parser) match(text string) (placeholder.Part, int) {
 			return placeholder.Part{Field: column + 1, Modifier: modifier}, len(m[0])
 		}
 	}
-	if name := columnLike.FindStringSubmatch(m[1]); name != nil && p.names != nil {
+	if name := columnLike().FindStringSubmatch(m[1]); name != nil && p.names != nil {
 		p.unknown = append(p.unknown, name[1])
 	}
 	return placeholder.Part{}, 0
@@ -67,7 +67,7 @@ func (p *parser) match(text string) (placeholder.Part, int) {
 
 // variable is called for the text after a dollar sign, where braces are not a placeholder.
 func (p *parser) variable(text string) {
-	if m := braces.FindStringSubmatch(text); m != nil && slices.Contains(p.names, m[1]) {
+	if m := braces().FindStringSubmatch(text); m != nil && slices.Contains(p.names, m[1]) {
 		p.warnf("$%s is left unchanged, as a variable; for the column, write %[1]s", m[0])
 	}
 }

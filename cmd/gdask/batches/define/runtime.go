@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 	"github.com/gdask/gdask/sdk/helper/safetext"
 )
@@ -126,7 +126,7 @@ func (p fieldParser) read(in Input, name string, s schema) (string, error) {
 	return string(data), err
 }
 
-var jsonStart = regexp.MustCompile(`^\s*(\[|\{\s*")`)
+var jsonStart = lazyregexp.New(`^\s*(\[|\{\s*")`)
 
 func (p fieldParser) value(text string, s schema) (any, error) {
 	kind := s.kind()
@@ -143,7 +143,7 @@ func (p fieldParser) value(text string, s schema) (any, error) {
 			return nil, err
 		}
 		return p.convert(value, s)
-	case kind == structured || jsonStart.MatchString(text):
+	case kind == structured || jsonStart().MatchString(text):
 		return nil, fmt.Errorf(`field %q is not valid JSON; placeholders must be inside quotes, as in '%[1]s=["{}"]'`, p.name)
 	}
 	return p.scalar(text, kind)

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 )
 
@@ -86,7 +86,7 @@ func (s *script) substitute(format string) {
 	s.word, s.rest = append(s.word, part), s.rest[n:]
 }
 
-var heredocStart = regexp.MustCompile(`^<<(-?)[ \t]*((?:'[^']*'|"[^"]*"|[^\s;&|<>()])+)`)
+var heredocStart = lazyregexp.New(`^<<(-?)[ \t]*((?:'[^']*'|"[^"]*"|[^\s;&|<>()])+)`)
 
 // commands scans to the end of the text or, if nested, past the closing parenthesis.
 func (s *script) commands(nested bool) {
@@ -95,7 +95,7 @@ func (s *script) commands(nested bool) {
 	var words []string
 	var values [][]placeholder.Part
 	for s.rest != "" {
-		m := heredocStart.FindStringSubmatch(s.rest)
+		m := heredocStart().FindStringSubmatch(s.rest)
 		switch c := s.rest[0]; {
 		case s.accept(" ") || s.accept("\t") || s.accept("\\\n") || s.accept("<<<"):
 		case m != nil:
@@ -265,12 +265,12 @@ func (s *script) heredocTexts() {
 }
 
 var (
-	commandPrefix = regexp.MustCompile(`^(\w+=|(if|then|elif|else|while|until|do|time|command|builtin|[!{])$)`)
-	subscript     = regexp.MustCompile(`^\w+\[.*\]\+?=`)
-	comparison    = regexp.MustCompile(`^-(eq|ne|lt|le|gt|ge|v)$`)
-	shellName     = regexp.MustCompile(`^(ba|da|a|k|z|c|tc|fi)?sh$`)
-	scriptOption  = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
-	plainInteger  = regexp.MustCompile(`^-?(0|[1-9]\d{0,17})$`) // a leading zero would mean octal
+	commandPrefix = lazyregexp.New(`^(\w+=|(if|then|elif|else|while|until|do|time|command|builtin|[!{])$)`)
+	subscript     = lazyregexp.New(`^\w+\[.*\]\+?=`)
+	comparison    = lazyregexp.New(`^-(eq|ne|lt|le|gt|ge|v)$`)
+	shellName     = lazyregexp.New(`^(ba|da|a|k|z|c|tc|fi)?sh$`)
+	scriptOption  = lazyregexp.New(`^-[a-z]*c[a-z]*$`)
+	plainInteger  = lazyregexp.New(`^-?(0|[1-9]\d{0,17})$`) // a leading zero would mean octal
 )
 
 // checkCommand finds the words of a simple command that are evaluated after their expansion.
@@ -280,12 +280,12 @@ func (s *script) checkCommand(words []string, values [][]placeholder.Part, neste
 		switch {
 		case name == "eval" || name == "let" || name == "trap" || name == "alias":
 			s.evaluated("in "+name, values[i])
-		case name == "[[" && (comparison.MatchString(words[i-1]) || i+1 < len(words) && comparison.MatchString(words[i+1])),
-			subscript.MatchString(word) && strings.Contains(word[:strings.IndexByte(word, ']')], "{"):
+		case name == "[[" && (comparison().MatchString(words[i-1]) || i+1 < len(words) && comparison().MatchString(words[i+1])),
+			subscript().MatchString(word) && strings.Contains(word[:strings.IndexByte(word, ']')], "{"):
 			s.evaluated("in arithmetic", values[i])
 		case isScript(words, i):
 			s.evaluated("in the script of another shell", values[i])
-		case name == "" && !commandPrefix.MatchString(word):
+		case name == "" && !commandPrefix().MatchString(word):
 			if name = word; name == "case" && nested { // its patterns have unpaired parentheses
 				s.lost = "after a case statement in parentheses"
 			}
@@ -298,8 +298,8 @@ func isScript(words []string, i int) bool {
 	if i > 0 && words[i-1] == "--" {
 		i--
 	}
-	return i > 1 && scriptOption.MatchString(words[i-1]) &&
-		slices.ContainsFunc(words[:i-1], func(word string) bool { return shellName.MatchString(path.Base(word)) })
+	return i > 1 && scriptOption().MatchString(words[i-1]) &&
+		slices.ContainsFunc(words[:i-1], func(word string) bool { return shellName().MatchString(path.Base(word)) })
 }
 
 func (s *script) evaluated(where string, parts []placeholder.Part) {
@@ -316,7 +316,7 @@ func (p *parser) requireIntegers(parts []placeholder.Part) error {
 	}
 	return p.each(func(index int, fields []string) error {
 		for i := range parts {
-			if text := expand(placeholder.Template{Parts: parts[i : i+1]}, index, fields); !plainInteger.MatchString(text) {
+			if text := expand(placeholder.Template{Parts: parts[i : i+1]}, index, fields); !plainInteger().MatchString(text) {
 				return fmt.Errorf("%.80q is not a plain integer", text)
 			}
 		}

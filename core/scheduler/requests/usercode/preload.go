@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -50,7 +50,7 @@ func splitPreloads(o *options.Options) preloads {
 	return p
 }
 
-var pythonModule = regexp.MustCompile(`^\w+(\.\w+)*$`)
+var pythonModule = lazyregexp.New(`^\w+(\.\w+)*$`)
 
 // isPython reports whether Dask would treat name as Python code: a module name, file, URL
 // or source text. An executable file counts as Python if it defines Dask's preload
@@ -64,7 +64,7 @@ func isPython(name string) bool {
 		return err == nil && (bytes.Contains(text, []byte("def dask_setup")) || bytes.Contains(text, []byte("def dask_teardown")))
 	}
 	return isPythonFile(name) || strings.HasPrefix(name, "http://") || strings.HasPrefix(name, "https://") ||
-		pythonModule.MatchString(name) || strings.ContainsAny(name, " \n")
+		pythonModule().MatchString(name) || strings.ContainsAny(name, " \n")
 }
 
 func isPythonFile(name string) bool {

@@ -3,11 +3,11 @@ package usercode
 import (
 	"bytes"
 	"context"
-	"regexp"
 
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -18,7 +18,7 @@ type pluginDeferrer interface {
 }
 
 // uploadName matches the plugin names that Client.upload_file generates: a path and a UUID.
-var uploadName = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+var uploadName = lazyregexp.New(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
 // pickleHead is the number of bytes within which a pickled object names its class.
 const pickleHead = 80
@@ -28,7 +28,7 @@ const pickleHead = 80
 func isUpload(c *request.Call) bool {
 	pickled, _, err := msgp.ReadBytesZC(c.Raw("plugin"))
 	head := pickled[:min(len(pickled), pickleHead)]
-	return err == nil && uploadName.MatchString(c.Text("name")) &&
+	return err == nil && uploadName().MatchString(c.Text("name")) &&
 		bytes.Contains(head, []byte("distributed.diagnostics.plugin")) && bytes.Contains(head, []byte("SchedulerUploadFile"))
 }
 

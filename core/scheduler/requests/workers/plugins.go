@@ -3,7 +3,6 @@ package workers
 import (
 	"errors"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/hook"
 	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
@@ -31,7 +31,7 @@ var (
 )
 
 // ownImport matches a Python statement that imports from another gdask module.
-var ownImport = regexp.MustCompile(`(?m)^from gdask_\S+ import .*$`)
+var ownImport = lazyregexp.New(`(?m)^from gdask_\S+ import .*$`)
 
 // pluginWithSource pickles a plugin together with its own source code and the modules
 // it imports, so that Python workers do not need gdask installed. All run in one namespace.
@@ -43,7 +43,7 @@ func pluginWithSource(source, class string) func() []byte {
 func pickleWithSource(source, class string) []byte {
 	sources := []string{gdaskcompat.Table, gdaskcompat.Checks, gdaskworker.CheckedPlugin, source}
 	for i := range sources {
-		sources[i] = ownImport.ReplaceAllString(sources[i], "")
+		sources[i] = ownImport().ReplaceAllString(sources[i], "")
 	}
 	return pickle.Call("builtins", "eval",
 		pickle.Text("any(exec(source, names) for source in sources) or names[class_]()"),

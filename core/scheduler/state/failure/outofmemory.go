@@ -3,9 +3,9 @@ package failure
 import (
 	"fmt"
 	"math/bits"
-	"regexp"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -25,11 +25,11 @@ type Shortage struct {
 const killedForMemory = "oom"
 
 // totalInCause matches the measurement in the Death.Cause of a program host that its worker killed.
-var totalInCause = regexp.MustCompile(`used ([0-9.]+ \w+) in total`)
+var totalInCause = lazyregexp.New(`used ([0-9.]+ \w+) in total`)
 
 // usedAt returns a lower bound for the worker's memory use when the process died.
 func (s Shortage) usedAt(d *Death) int64 {
-	if match := totalInCause.FindStringSubmatch(d.Cause); match != nil {
+	if match := totalInCause().FindStringSubmatch(d.Cause); match != nil {
 		if n, err := units.ParseBytes(match[1]); err == nil {
 			return n
 		}

@@ -3,10 +3,10 @@ package exec
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"unicode/utf8"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
@@ -53,7 +53,7 @@ func shortenFailure(f *state.Failure) {
 }
 
 // cutMark matches the suffix that shorten adds.
-var cutMark = regexp.MustCompile(` \.\.\. \(([0-9.]+ [A-Za-z]*B) more\)`)
+var cutMark = lazyregexp.New(` \.\.\. \(([0-9.]+ [A-Za-z]*B) more\)`)
 
 // maxWrapping is how much text may have been added around an already shortened message.
 const maxWrapping = 64 << 10
@@ -70,7 +70,7 @@ func shorten(text string) string {
 	}
 	missing := int64(len(text) - end)
 	if from := maxErrorText - utf8.UTFMax; missing <= maxWrapping {
-		if at := cutMark.FindStringSubmatchIndex(text[from:]); at != nil {
+		if at := cutMark().FindStringSubmatchIndex(text[from:]); at != nil {
 			earlier, _ := units.ParseBytes(text[from+at[2] : from+at[3]]) // 0 if it only looks like a size
 			end = min(end, from+at[0])
 			missing = int64(len(text)-end-(at[1]-at[0])) + earlier

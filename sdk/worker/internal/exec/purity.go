@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -140,7 +140,7 @@ func withLiterals(a task.Arg, bound any) task.Arg {
 }
 
 // impureName matches the end of the key that Dask gives an impure call.
-var impureName = regexp.MustCompile(`-[0-9a-f]{8}-[0-9a-f]{4}-[14][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
+var impureName = lazyregexp.New(`-[0-9a-f]{8}-[0-9a-f]{4}-[14][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
 
 // daskWriters holds the names of Dask's functions and classes that write data, although
 // their tasks have the keys of pure calls.
@@ -154,7 +154,7 @@ var shuffleMarks = []string{"distributed.shuffle", "shuffle_transfer", "merge_tr
 
 func (r *Run) checkPurePython() error {
 	name := keyName(r.key)
-	if !isToken(name[strings.LastIndexByte(name, '-')+1:]) || !strings.Contains(name, "-") || impureName.MatchString(name) {
+	if !isToken(name[strings.LastIndexByte(name, '-')+1:]) || !strings.Contains(name, "-") || impureName().MatchString(name) {
 		return errKeyNotDerived
 	}
 	spec := r.msg.RunSpec
@@ -167,7 +167,7 @@ func (r *Run) checkPurePython() error {
 		}
 	}
 	for _, part := range partsOf(spec) {
-		for _, found := range impureName.FindAll(part, -1) {
+		for _, found := range impureName().FindAll(part, -1) {
 			if !slices.ContainsFunc(r.inputs, func(in input) bool { return strings.Contains(string(in.key), string(found)) }) {
 				return errors.New("it was fused with an impure call")
 			}

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
@@ -22,7 +22,7 @@ type timeoutError struct {
 // reportedTimeout matches the start of a program host's error that already reports the
 // timeout. Such errors arrive as strings, and programs built with older releases write
 // "passed".
-var reportedTimeout = regexp.MustCompile(`^(timeout of \S+ s (exceeded|passed)(: |$)|context deadline exceeded$)`)
+var reportedTimeout = lazyregexp.New(`^(timeout of \S+ s (exceeded|passed)(: |$)|context deadline exceeded$)`)
 
 // TimeoutError returns the error for a run that exceeded its timeout. The cause is the
 // function's own error, or nil. Its methods are user code that may panic, so they are not
@@ -37,7 +37,7 @@ func (e *timeoutError) Error() string {
 	if e.cause == nil {
 		return message
 	}
-	if detail := reportedTimeout.ReplaceAllString(e.cause.Error(), ""); detail != "" {
+	if detail := reportedTimeout().ReplaceAllString(e.cause.Error(), ""); detail != "" {
 		return message + ": " + detail
 	}
 	return message
