@@ -11,43 +11,32 @@ import (
 
 const cobraPath = "github.com/spf13/cobra"
 
-var listingBinaries = map[string]string{} // by source tree
-
 // listingBinary builds the gdask binary from a source tree. The binary prints its
 // commands and flags if COBRA_LIST_COMMANDS is set.
 func listingBinary(t *testing.T, tree string) string {
 	t.Helper()
-	if listingBinaries[tree] == "" {
-		listingBinaries[tree] = buildListingBinary(t, tree)
-	}
-	return listingBinaries[tree]
+	return create(t, filepath.Join(tree, "bin", "compatible", "gdask"), func(binary string) { buildListingBinary(t, tree, binary) })
 }
 
-func buildListingBinary(t *testing.T, tree string) string {
+func buildListingBinary(t *testing.T, tree, binary string) {
 	t.Helper()
-	tree, err := filepath.Abs(tree)
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := filepath.Join(tree, "bin", "compatible")
+	dir := filepath.Dir(binary)
 	patched := filepath.Join(dir, "cobra")
-	if err := os.RemoveAll(patched); err != nil {
-		t.Fatal(err)
-	}
+	removeAll(t, patched)
+	run(t, tree, nil, "go", "mod", "download", cobraPath)
 	original := strings.TrimSpace(string(run(t, tree, nil, "go", "list", "-m", "-f", "{{.Dir}}", cobraPath)))
-	if err := os.CopyFS(patched, os.DirFS(original)); err != nil {
-		t.Fatal(err)
-	}
+	copyDirectory(t, original, patched)
+
 	const start = "func (c *Command) ExecuteC() (cmd *Command, err error) {\n"
 	replaceIn(t, filepath.Join(patched, "command.go"), start, start+"\tlistCommands(c.Root())\n")
 	copyFile(t, "testdata/listcommands.go", filepath.Join(patched, "listcommands.go"))
+
 	modFile := filepath.Join(dir, "patched.mod")
 	copyFile(t, filepath.Join(tree, "go.sum"), filepath.Join(dir, "patched.sum"))
 	copyFile(t, filepath.Join(tree, "go.mod"), modFile)
 	run(t, tree, nil, "go", "mod", "edit", "-replace="+cobraPath+"="+patched, modFile)
-	binary := filepath.Join(dir, "gdask")
-	run(t, tree, nil, "go", "build", "-trimpath", "-modfile="+modFile, "-o", binary, "./cmd/gdask")
-	return binary
+
+	run(t, tree, nil, "go", "build", "-trimpath", "-buildvcs=false", "-modfile="+modFile, "-o", binary, "./cmd/gdask")
 }
 
 func copyFile(t *testing.T, from, to string) {
@@ -85,10 +74,16 @@ func replaceIn(t *testing.T, file, old, with string) {
 // instead of the user's.
 func privateEnv(t *testing.T, more ...string) []string {
 	t.Helper()
-	dir := t.TempDir()
+	dir, err := os.MkdirTemp("", "gdask") //nolint:usetesting // socket paths must be short
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+
 	return append([]string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "XDG_RUNTIME_DIR=" + dir, "XDG_CONFIG_HOME=" + dir + "/config",
 		"XDG_CACHE_HOME=" + dir + "/cache", "XDG_DATA_HOME=" + dir + "/data", "XDG_STATE_HOME=" + dir + "/state",
+		"GDASK_PYTHON=" + python(t),
 	}, more...)
 }
 

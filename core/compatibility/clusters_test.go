@@ -76,8 +76,7 @@ func clusters(t *testing.T, tree string, against release) list {
 		for _, w := range dump.Workers {
 			l.addValues(t, c.name+" worker "+asJSON(t, w["name"]), w, "resources")
 		}
-		p.stop()
-		<-p.ended
+		p.interrupt()
 	}
 	return l
 }

@@ -39,8 +39,7 @@ func httpAPI(t *testing.T, tree string, against release) list {
 	writeFile(t, file, oneWorker)
 	c := start(t, env, binary, "--config", file, "--port=0")
 	address := c.says(t, "Scheduler at:")
-	old := releasedTree(t, against.commit)
-	runProgram(t, env, buildGuests(t, old, old), address) // populates programs and task groups
+	runProgram(t, env, releasedTree(t, against.commit), address) // populates programs and task groups
 	dashboard := strings.TrimSuffix(c.says(t, "Dashboard at:"), "/status")
 	l, rounds, exceptions := list{}, 0, readList(t, against.commit, "exceptions")
 	eventually(t, c.ended, func() bool { // some fields appear only after a heartbeat

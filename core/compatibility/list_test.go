@@ -105,13 +105,15 @@ func checkList(t *testing.T, name string, read lister) {
 		}
 		return
 	}
+
+	t.Parallel()
 	for _, commit := range releases(t) {
 		t.Run(commit, func(t *testing.T) {
 			was := readList(t, commit, name)
 			if len(was) < 10 {
 				t.Fatalf("%s.txt has only %d entries", name, len(was))
 			}
-			broken := was.broken(read(t, thisTree, release{commit, was}), readList(t, commit, "exceptions"))
+			broken := was.broken(read(t, candidate(t), release{commit, was}), readList(t, commit, "exceptions"))
 			if len(broken) > 0 {
 				t.Errorf("%s\nUsers rely on these. Restore them, or leave an alias. If the released behavior was wrong,\n"+
 					"add the entry and the reason to core/compatibility/testdata/%s/exceptions.txt.", strings.Join(broken, "\n"), commit)

@@ -4,17 +4,20 @@ package compatibility_test
 
 import (
 	"context"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
 
 // patience is the timeout for events that should happen promptly. It allows for a machine
 // that is busy with other tests.
-const patience = 2 * time.Minute
+const patience = 5 * time.Minute
 
 // process is a subprocess that runs in the background during a test.
 type process struct {
@@ -46,13 +49,63 @@ func start(t *testing.T, env []string, name string, args ...string) *process {
 		_ = file.Close() // only the subprocess writes to it
 	}()
 	t.Cleanup(func() {
-		cancel()
-		<-p.ended
+		p.interrupt()
 		if t.Failed() {
 			t.Logf("%s %s printed:\n%s", name, strings.Join(args, " "), p.text())
 		}
 	})
 	return p
+}
+
+func startCluster(t *testing.T, env []string, gdask string, args ...string) (address string) {
+	t.Helper()
+	return start(t, env, gdask, append(args, "--port=0", "--dashboard-address=none")...).says(t, "Scheduler at:")
+}
+
+// startWorker starts a worker with one thread, and waits until it has joined.
+func startWorker(t *testing.T, env []string, gdask, address string, args ...string) *process {
+	t.Helper()
+	worker := start(t, env, gdask, append([]string{"worker", address, "--nthreads=1"}, args...)...)
+	worker.says(t, "Worker at:")
+	return worker
+}
+
+var usedPorts atomic.Int32
+
+// freePort returns a port for a scheduler that is restarted. It is below the ephemeral range,
+// so that no other socket gets it in between.
+func freePort(t *testing.T) string {
+	t.Helper()
+	for range 100 {
+		port := strconv.Itoa(18000 + int(usedPorts.Add(1)))
+		listener, err := net.Listen("tcp", "127.0.0.1:"+port)
+		if err == nil {
+			_ = listener.Close()
+			return port
+		}
+	}
+	t.Fatal("no free port")
+	return ""
+}
+
+// interrupt stops the process as if by Ctrl-C, and waits for it to exit.
+func (p *process) interrupt() {
+	p.stop()
+	<-p.ended
+}
+
+// succeeds waits for the process to exit with code 0.
+func (p *process) succeeds(t *testing.T) {
+	t.Helper()
+	select {
+	case <-p.ended:
+	case <-time.After(patience):
+		t.Fatal("timed out waiting for the process to exit")
+	}
+
+	if p.err != nil {
+		t.Fatal(p.err)
+	}
 }
 
 func (p *process) text() string {

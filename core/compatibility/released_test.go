@@ -1,34 +1,16 @@
 package compatibility_test
 
 import (
-	"errors"
-	"io/fs"
+	"cmp"
+	"flag"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"testing"
 )
 
-// releasedTree returns the source directory of a commit, extracting it from git on first use.
-func releasedTree(t *testing.T, commit string) string {
-	t.Helper()
-	dir, err := filepath.Abs(filepath.Join(thisTree, "bin", "released", commit))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(filepath.Join(dir, "go.mod")); !errors.Is(err, fs.ErrNotExist) {
-		return dir
-	}
-	if _, err := tryRun(t.Context(), thisTree, nil, "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
-		t.Fatalf("released commit %s is missing from this clone; fetch it with `git fetch --unshallow` (%v)", commit, err)
-	}
-	archive := filepath.Join(t.TempDir(), "source.tar")
-	run(t, thisTree, nil, "git", "archive", "--output="+archive, commit)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	run(t, dir, nil, "tar", "-xf", archive)
-	return dir
-}
+var candidateCommit = flag.String("candidate", "", "`commit` to check instead of this tree")
 
 // A release is the baseline that a tree is compared against.
 type release struct {
@@ -36,8 +18,66 @@ type release struct {
 	list   list // nil while the list is being written
 }
 
-// releases returns the released commits, oldest first.
+// releases returns the released commits that the candidate must be compatible with, oldest first.
 func releases(t *testing.T) []string {
 	t.Helper()
-	return readLines(t, "released.txt")
+	all := readLines(t, "released.txt")
+	if i := slices.Index(all, *candidateCommit); i >= 0 {
+		return all[:i+1]
+	}
+	return all
+}
+
+// candidate returns the source directory under test.
+func candidate(t *testing.T) string {
+	t.Helper()
+	if *candidateCommit != "" {
+		return releasedTree(t, *candidateCommit)
+	}
+	return absolute(t, thisTree)
+}
+
+// releasedTree returns the source directory of a commit, extracting it from Git on first use.
+// What is built in that directory is reused by later runs.
+func releasedTree(t *testing.T, commit string) string {
+	t.Helper()
+	parent := absolute(t, cmp.Or(os.Getenv("RELEASES"), filepath.Join(thisTree, "bin", "released")))
+
+	return create(t, filepath.Join(parent, commit), func(dir string) {
+		run(t, thisTree, nil, ".tools/extract-commit.sh", commit, dir)
+	})
+}
+
+// creations maps each path given to create to its *creation.
+var creations sync.Map
+
+type creation struct {
+	once      sync.Once
+	succeeded bool
+}
+
+// create calls build for the first test that needs path, makes the other tests wait for it,
+// and returns path.
+func create(t *testing.T, path string, build func(path string)) string {
+	t.Helper()
+	entry, _ := creations.LoadOrStore(path, new(creation))
+	c := entry.(*creation)
+
+	c.once.Do(func() {
+		build(path)
+		c.succeeded = true
+	})
+	if !c.succeeded {
+		t.Fatalf("another test failed to create %s", path)
+	}
+	return path
+}
+
+func absolute(t *testing.T, path string) string {
+	t.Helper()
+	path, err := filepath.Abs(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
 }

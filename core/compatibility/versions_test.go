@@ -3,156 +3,102 @@
 package compatibility_test
 
 import (
-	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 )
 
-// programPrints is the expected output of testdata/program for every version.
-const programPrints = `30 <nil>
-{screws 42 map[M4:0.5]} <nil>
-49 <nil>
-10485760 <nil>
-as planned
-110 <nil>
-[1 2] <nil>
-`
-
-// TestVersionsWorkTogether runs programs, plugins and workers from each release on a
-// cluster built from this tree, and vice versa. The programs and plugins are written
-// against the released API.
-func TestVersionsWorkTogether(t *testing.T) {
-	for _, commit := range releases(t) {
-		t.Run(commit, func(t *testing.T) { testVersionsTogether(t, releasedTree(t, commit)) })
-	}
-}
-
-func testVersionsTogether(t *testing.T, old string) {
+// bothWays runs a test with a cluster of the candidate and guests of a release, and the reverse.
+// It passes their source trees.
+func bothWays(t *testing.T, commit string, test func(t *testing.T, cluster, guests string)) {
 	t.Helper()
-	for _, c := range []struct{ name, cluster, guests string }{
-		{"released programs and plugins on a cluster of today", thisTree, old},
-		{"programs and plugins of today on a released cluster", old, thisTree},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			gdask, guestGdask, guests := listingBinary(t, c.cluster), listingBinary(t, c.guests), buildGuests(t, c.guests, old)
-			t.Run("program", func(t *testing.T) {
-				env := privateEnv(t)
-				address := startCluster(t, env, gdask, "--n-workers=1")
-				runProgram(t, env, guests, address)
-				run(t, "", env, guestGdask, "status", address, "--json")
-			})
-			t.Run("worker", func(t *testing.T) {
-				env := privateEnv(t)
-				address := startCluster(t, env, gdask, "scheduler")
-				start(t, env, guestGdask, "worker", address, "--nthreads=1").says(t, "Worker at:")
-				runProgram(t, env, guests, address)
-			})
-			t.Run("plugins", func(t *testing.T) {
-				env := privateEnv(t, "GDASK_PLUGIN_PATH="+guests)
-				address := startCluster(t, env, gdask, "--n-workers=1", "--worker-class=mine", "--protocol=mine", "--cluster=mine")
-				runProgram(t, env, guests, address)
-			})
-			t.Run("example plugin", func(t *testing.T) {
-				env := privateEnv(t, "GDASK_PLUGIN_PATH="+guests)
-				runProgram(t, env, guests, startCluster(t, env, gdask, "--n-workers=1", "--worker-class=mycustom"))
-			})
-		})
-	}
+	t.Run("new cluster", func(t *testing.T) { test(t, candidate(t), releasedTree(t, commit)) })
+	t.Run("released cluster", func(t *testing.T) { test(t, releasedTree(t, commit), candidate(t)) })
 }
 
-// A released scheduler sends Python functions, plugins and shuffles only to Dask workers.
-func TestPythonWorkersOfTodayServeAReleasedScheduler(t *testing.T) {
-	for _, commit := range releases(t) {
-		t.Run(commit, func(t *testing.T) {
-			env := privateEnv(t, "GDASK_PYTHON="+python(t))
-			address := startCluster(t, env, listingBinary(t, releasedTree(t, commit)), "scheduler")
-			start(t, env, listingBinary(t, thisTree), "worker", address, "--worker-class=python", "--nthreads=1").says(t, "Worker at:")
-			out := run(t, "", env, python(t), "-c", `import distributed, sys
+func TestMixedVersions_GoProgram(t *testing.T) {
+	forReleases(t, firstRelease, func(t *testing.T, commit string) {
+		bothWays(t, commit, func(t *testing.T, cluster, guests string) {
+			env := privateEnv(t)
+			address := startCluster(t, env, listingBinary(t, cluster), "--n-workers=1")
+
+			runProgram(t, env, guests, address)
+			run(t, "", env, listingBinary(t, guests), "status", address, "--json")
+		})
+	})
+}
+
+func TestMixedVersions_GoPlugins(t *testing.T) {
+	forReleases(t, firstRelease, func(t *testing.T, commit string) {
+		bothWays(t, commit, func(t *testing.T, cluster, guests string) {
+			gdask := listingBinary(t, cluster)
+			env := privateEnv(t, pluginPath(t, guests, commit, "worker-mine", "comm-mine", "cluster-mine", "worker-mycustom"))
+
+			generated := startCluster(t, env, gdask, "--n-workers=1", "--worker-class=mine", "--protocol=mine", "--cluster=mine")
+			runProgram(t, env, guests, generated)
+
+			example := startCluster(t, env, gdask, "--n-workers=1", "--worker-class=mycustom")
+			runProgram(t, env, guests, example)
+		})
+	})
+}
+
+func TestMixedVersions_Workers(t *testing.T) {
+	const daskProgram = `import distributed, sys
 with distributed.Client(sys.argv[1]) as client:
-    print(client.submit(abs, -1).result(), *client.run(abs, -2).values())`, address)
-			if string(out) != "1 2\n" {
-				t.Errorf("the client printed %q", out)
+    print(client.submit(abs, -1).result(), *set(client.run(abs, -2).values()))`
+
+	forReleases(t, firstRelease, func(t *testing.T, commit string) {
+		bothWays(t, commit, func(t *testing.T, cluster, guests string) {
+			env := privateEnv(t)
+			address := startCluster(t, env, listingBinary(t, cluster), "scheduler")
+
+			plain := startWorker(t, env, listingBinary(t, guests), address)
+			runProgram(t, env, guests, address)
+			plain.interrupt()
+
+			startWorker(t, env, listingBinary(t, guests), address, "--worker-class=python")
+			if out := run(t, "", env, python(t), "-c", daskProgram, address); string(out) != "1 2\n" {
+				t.Errorf("the Dask program printed %q", out)
 			}
 		})
-	}
+	})
 }
 
-func startCluster(t *testing.T, env []string, gdask string, args ...string) (address string) {
+// pythonPlugin builds a worker class of a release that runs Python tasks. Each such plugin
+// embeds the Python host of the SDK in tree.
+func pythonPlugin(t *testing.T, tree, commit string) (class, pathVariable string) {
 	t.Helper()
-	return start(t, env, gdask, append(args, "--port=0", "--dashboard-address=none")...).says(t, "Scheduler at:")
+	class = "mycustom"
+	if commit == firstWithPackage {
+		class = "inspect" // its examples run only Go functions
+	}
+	return class, pluginPath(t, tree, commit, "worker-"+class)
 }
 
-func runProgram(t *testing.T, env []string, guests, address string) {
-	t.Helper()
-	out := run(t, "", append(slices.Clip(env), "GDASK_SCHEDULER_ADDRESS="+address), filepath.Join(guests, "program"))
-	if string(out) != programPrints {
-		t.Errorf("the program printed:\n%s\nwant:\n%s", out, programPrints)
-	}
+func TestMixedVersions_PythonClient(t *testing.T) {
+	forReleases(t, firstWithPackage, func(t *testing.T, commit string) {
+		bothWays(t, commit, func(t *testing.T, cluster, guests string) {
+			class, path := pythonPlugin(t, releasedTree(t, commit), commit)
+			env := privateEnv(t, path)
+			address := startCluster(t, env, listingBinary(t, cluster), "--n-workers=1", "--worker-class="+class)
+
+			runPython(t, env, guests, "tasks", address)
+			runProgram(t, env, guests, address)
+		})
+	})
 }
 
-var guestBinaries = map[[2]string]string{} // by source tree and release
+func TestMixedVersions_LocalCluster(t *testing.T) {
+	forReleases(t, firstWithPackage, func(t *testing.T, commit string) {
+		bothWays(t, commit, func(t *testing.T, cluster, guests string) {
+			class, path := pythonPlugin(t, guests, commit)
+			env := privateEnv(t, path, "GDASK_BIN="+listingBinary(t, cluster))
 
-// buildGuests builds user code written for the released commit against the SDK in tree: a
-// program, the examples, and plugins generated by `gdask plugin new`.
-func buildGuests(t *testing.T, tree, old string) (binaries string) {
-	t.Helper()
-	tree, err := filepath.Abs(tree)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if guestBinaries[[2]string{tree, old}] != "" {
-		return guestBinaries[[2]string{tree, old}]
-	}
-	module := filepath.Join(tree, "bin", "guests", filepath.Base(old))
-	if err := os.RemoveAll(module); err != nil {
-		t.Fatal(err)
-	}
-	for from, to := range map[string]string{
-		"testdata/program": "program", old + "/examples": "examples", old + "/examples/worker-minimal": "gdask-plugin-worker-mycustom",
-	} {
-		if err := os.CopyFS(filepath.Join(module, to), os.DirFS(from)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, kind := range []string{"worker", "comm", "cluster"} {
-		run(t, module, privateEnv(t), listingBinary(t, old), "plugin", "new", kind, "mine")
-	}
-	keepOneModule(t, module)
-	text, err := os.ReadFile(filepath.Join(tree, "go.mod"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	writeFile(t, filepath.Join(module, "go.mod"), strings.Replace(string(text), "module "+modulePath+"\n", "module example.com/guests\n", 1))
-	copyFile(t, filepath.Join(tree, "go.sum"), filepath.Join(module, "go.sum"))
-	run(t, module, nil, "go", "mod", "edit", "-require="+modulePath+"@v0.0.0", "-replace="+modulePath+"="+tree)
-	if tree != old { // code written for the release must still compile, including plugin tests
-		run(t, module, nil, "go", "vet", "-trimpath", "./...")
-	}
-	binaries = filepath.Join(tree, "bin", "guest-binaries", filepath.Base(old))
-	guestBinaries[[2]string{tree, old}] = binaries
-	run(t, module, nil, "go", "build", "-trimpath", "-o", binaries+"/", "./program", "./gdask-plugin-worker-mycustom",
-		"./gdask-plugin-worker-mine", "./gdask-plugin-comm-mine", "./gdask-plugin-cluster-mine")
-	return binaries
-}
-
-// keepOneModule removes the go.mod files of the plugins and examples, making them
-// packages of a single module. It also removes code with dependencies beyond gdask's own,
-// and the examples' tests, which use non-public helpers.
-func keepOneModule(t *testing.T, module string) {
-	t.Helper()
-	var remove []string
-	for _, pattern := range []string{"*/go.mod", "*/go.sum", "examples/comm-quic", "examples/worker-minimal", "examples/worker-sql", "examples/*/*_test.go"} {
-		found, err := filepath.Glob(filepath.Join(module, pattern))
-		if err != nil {
-			t.Fatal(err)
-		}
-		remove = append(remove, found...)
-	}
-	for _, path := range remove {
-		if err := os.RemoveAll(path); err != nil {
-			t.Fatal(err)
-		}
-	}
+			args := []string{"local_cluster", class}
+			if filepath.Base(cluster) != firstWithPackage { // that package does not give sys.path to plugins
+				args = append(args, "nearby")
+			}
+			runPython(t, env, cluster, args...)
+		})
+	})
 }
