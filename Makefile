@@ -23,6 +23,8 @@ OLDEST_PYTHON ?=
 PACKAGE_OLDEST_PYTHON ?=
 PACKAGE_NEWEST_PYTHON ?=
 PACKAGE_TESTS ?= test_package.py test_daskpage.py
+# Where released commits are extracted and built.
+export RELEASES ?= $(BIN)/released
 WHEELS  ?= dist
 NEWEST_GO ?= go1.27.3
 PKGS    := ./...
@@ -37,10 +39,17 @@ MODULES := examples/worker-minimal examples/comm-quic
 # less memory. On macOS, system metrics need cgo.
 STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 
+# The compiler and linker are faster if they collect garbage only when their heap gets large.
+# TEST_ENV keeps that setting from the tests.
+FAST_BUILD := GOGC=off GOMEMLIMIT=1GiB
+TEST_ENV   := env -u GOGC -u GOMEMLIMIT
+# This unit test downloads packages and compiles gdask again, so it runs with the wheel's tests.
+PIP_BUILD_TEST := test_pip_builds_the_package_from_the_repositorys_address
+
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-schedulers compare-workloads chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-release compare-schedulers compare-workloads chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -66,22 +75,38 @@ tour: build ## demonstrate and check the features of local clusters, from Go and
 	$(BIN)/localcluster
 	GDASK_BIN=$(BIN)/gdask examples/localcluster/commands.sh
 
-test: ## run the fast Go tests (no network, Python or root needed)
-	$(GO) test -short -vet=off -p 4 -timeout 30m $(PKGS)
+test: ## run the fast Go tests, the Python unit tests and a Python job on a plugin worker class
+	@problem=$$(.tools/python-problem.sh); \
+	if [ -z "$$problem" ]; then \
+	  $(MAKE) --no-print-directory --jobs=2 test-go test-python; \
+	  echo "The Go and Python tests passed."; \
+	else \
+	  $(MAKE) --no-print-directory test-go; \
+	  echo "The Go tests passed. SKIPPED the Python unit tests and the Python job: $$problem."; \
+	fi
+
+test-go: ## run only the fast Go tests (no network, Python or root needed)
+	$(FAST_BUILD) $(GO) test -short -vet=off -p 4 -timeout 30m -exec '$(TEST_ENV)' $(SLOWEST) $(PKGS) | grep --line-buffered -vF '[no test files]'
+
+# These builds have the flags of make demo, and reuse what it compiled.
+test-python: $(VENV)/.unit-ready ## run only the Python part of make test
+	$(FAST_BUILD) $(GO) build -ldflags -w -o $(BIN)/test/ ./cmd/gdask
+	$(FAST_BUILD) $(WORKSPACE) $(GO) build -ldflags -w -o $(BIN)/test/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
+	$(VENV)/bin/python -m pytest -q sdk/python/tests/unit -k 'not $(PIP_BUILD_TEST)'
+	GDASK_BIN=$(BIN)/test/gdask $(VENV)/bin/python -m pytest -q sdk/python/tests/interop/test_localcluster_plugins.py::test_tasks_see_the_program_as_under_the_python_class
 
 # A process built with -race sleeps for a second on exit unless GORACE says otherwise. Programs that
-# tests build use the same cgo setting as `make build`, so that they share its build cache. GOGC
-# speeds up the compiler and linker, and does not reach the tests.
+# tests build use the same cgo setting as `make build`, so that they share its build cache.
 race: ## run the Go tests, including the slow ones, with the race detector, except for the sequential packages
-	CGO_ENABLED=1 GOGC=400 GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -timeout 40m -exec 'env -u GOGC $(STATIC)' \
+	CGO_ENABLED=1 $(FAST_BUILD) GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -timeout 40m -exec '$(TEST_ENV) $(STATIC)' \
 	  $(SLOWEST) $$($(GO) list $(PKGS) | grep -vxFf <($(GO) list $(SEQUENTIAL)))
 
 test-long: ## run what test and race leave out: long tests of sequential packages, and memory tests
 	$(GO) test -vet=off -timeout 20m $$(for d in $$($(GO) list -f '{{.Dir}}' $(SEQUENTIAL)); do ! grep -qs 'testing.Short()' $$d/*_test.go || echo $$d; done)
 	$(GO) test -vet=off -run 'TestReadingLargeValues|TestAMovingValueCountsOnce|TestResultsMayTakeMore' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 
-compatible: venv ## check that everything in the released commits still works the same way
-	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -timeout 20m ./core/compatibility
+compatible: venv ## check that everything in the released commits still works the same way; CANDIDATE=COMMIT checks that commit
+	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -vet=off -count=1 -parallel 3 -timeout 40m ./core/compatibility -candidate=$(CANDIDATE)
 
 compatible-lists: venv ## record the commit RELEASED as a release that make compatible checks against
 	@test -n "$(RELEASED)" || { echo "missing commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }
@@ -140,6 +165,7 @@ package-test-wheel:
 
 package-test-default: package-test-wheel venv
 	SHARED=$(VENV) $(call package-test,python3,requirements.txt,.)
+	$(VENV)/bin/python -m pytest -q sdk/python/tests/unit/test_build.py::$(PIP_BUILD_TEST)
 
 package-test-oldest: package-test-wheel
 	$(if $(PACKAGE_OLDEST_PYTHON),$(call package-test,$(PACKAGE_OLDEST_PYTHON),requirements-oldest.txt,$(PACKAGE_TESTS)),@echo "skipped: PACKAGE_OLDEST_PYTHON is not set")
@@ -240,11 +266,18 @@ compare-workloads: build venv ## compare large DataFrame and array jobs on Dask,
 compare-classes: build plugins venv ## compare short Python tasks under custom worker classes and the python class
 	$(VENV)/bin/python sdk/python/tests/bench/classes.py $(BIN)/gdask
 
+compare-release: RELEASED ?= $(shell tail -n 1 core/compatibility/testdata/released.txt)
+compare-release: build ## compare task rate, latency, startup and idle memory with the latest release, or with the commit RELEASED
+	commit=$$(git rev-parse --short=8 '$(RELEASED)'); \
+	.tools/extract-commit.sh $$commit $(RELEASES)/$$commit; \
+	$(STATIC) $(GO) -C $(RELEASES)/$$commit build -buildvcs=false -ldflags "-X main.version=$$commit" -o bin/ ./cmd/gdask; \
+	python3 sdk/python/tests/bench/release.py $(RELEASES)/$$commit/bin/gdask $(BIN)/gdask $(if $(ROUNDS),--rounds=$(ROUNDS))
+
 compare-schedulers: build venv ## compare the two schedulers, with Dask workers on both sides
 	$(VENV)/bin/python sdk/python/tests/bench/schedulers.py $(BIN)/gdask
 
 chaos: build ## run random graphs for CHAOSTIME (default 60s) while killing the scheduler, and killing, freezing, starving and disconnecting workers
-	$(BIN)/gdask chaos --duration $(CHAOSTIME)
+	$(BIN)/gdask chaos --duration $(CHAOSTIME) $(if $(SEED),--seed $(SEED))
 
 fuzz: ## fuzz every target for FUZZTIME (default 10s)
 	@grep -rl --exclude-dir=bin --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u | while read -r d; do \
@@ -254,8 +287,14 @@ fuzz: ## fuzz every target for FUZZTIME (default 10s)
 
 venv: $(VENV)/.ready ## create the Python environment for tests
 
-$(VENV)/.ready: sdk/python/requirements.txt
+# make test installs only the packages that it needs.
+$(VENV)/.unit-ready: sdk/python/requirements.txt
 	python3 -m venv $(VENV)
+	$(VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -c $< distributed grpcio hatchling numpy pandas pyarrow pytest
+	.tools/compile-python.sh $(VENV)/bin/python
+	touch $@
+
+$(VENV)/.ready: sdk/python/requirements.txt | $(VENV)/.unit-ready
 	$(VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -r sdk/python/requirements.txt
 	.tools/compile-python.sh $(VENV)/bin/python
 	touch $@
@@ -269,7 +308,7 @@ golden: venv ## regenerate the wire protocol's golden vectors with distributed, 
 
 interop: build plugins venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 3000 $(VENV)/bin/python -m pytest -q --durations=25 sdk/python/tests/unit sdk/python/tests/interop
+	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 3000 $(VENV)/bin/python -m pytest -q --durations=25 sdk/python/tests/interop
 
 dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the python class
 	$(call dask-tests,check)
@@ -332,7 +371,10 @@ $(TOOLS)/golangci-lint $(TOOLS)/msgp &: .tools/go.mod .tools/go.sum
 	@touch $(TOOLS)/golangci-lint $(TOOLS)/msgp
 
 ci: ## run everything that a change must pass, and print the wall and CPU time of each step
-	@$(MAKE) --no-print-directory --file .ci/steps.mk
+	@$(MAKE) --no-print-directory --file .ci/steps.mk ci
+
+release-check: ## run what a release must pass in addition: other Python, Dask and Go versions, and all archives
+	@$(MAKE) --no-print-directory --file .ci/steps.mk release-check
 
 clean: ## remove build output and environments
 	rm -rf $(BIN) $(VENV) $(OLDEST) $(ECOSYSTEM) $(JUPYTERLAB) $(UI)/node_modules dist

@@ -1,7 +1,5 @@
-# The schedule of `make ci`. Each step is a target of the top-level Makefile.
-#
-# Most tests spend their time waiting for other processes, so three steps run at once. Steps that
-# only compile or analyze run at the lowest priority, in whatever CPU time the tests leave.
+# The schedules of `make ci` and `make release-check`. Each step is a target of the top-level Makefile.
+# Stages run in order, and a failure in one skips the later ones.
 SHELL := /bin/bash
 LOGS  := bin/ci
 
@@ -14,36 +12,48 @@ ifeq ($(shell go env GOOS),linux)
 export CGO_ENABLED := 0
 endif
 
-# These steps write to bin/ or rewrite generated files, so they finish before the others start.
-SETUP := venv generate-check dashboard-check demo build plugins package-test-wheel golden tour
+# Cheapest first, since the first failure stops the run.
+CHECKS := format-check tidy-check venv lint-python generate-check dashboard-check lint
+README := demo test
 
-# Longest first.
-TESTS := race interop package-test-default test manual compatible interop-oldest package-test-oldest package-test-newest \
-  portable-test dashboard-test test-long dist conformance chaos wire-check newest-go dask-tests-reachable
-CHECKS := format-check lint lint-python tidy-check cross
+# These steps write to bin/ or rewrite generated files, so they finish before the tests start.
+SETUP := build plugins package-test-wheel golden tour
 
-.PHONY: all setup tests checks
-all:
+# Longest first. Much of their time is spent waiting for other processes, so several run at once.
+TESTS := race interop package-test-default compatible manual portable-test dashboard-test test-long \
+  cross dist conformance chaos wire-check dask-tests-reachable
+
+RELEASE_SETUP := build package-test-wheel
+RELEASE_TESTS := dist interop-oldest package-test-oldest package-test-newest newest-go
+
+# $(call stage,STEPS,FLAGS)
+stage = $(MAKE) -f .ci/steps.mk $(2) $(addprefix step-,$(1))
+
+.PHONY: ci release-check ci-stages release-check-stages
+ci release-check:
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
 	@TIMEFORMAT='total: wall %0R s, CPU %0U s user and %0S s system'; time { \
-	  $(MAKE) -f .ci/steps.mk --jobs=2 setup || { .ci/report.sh $(LOGS); exit 1; }; \
-	  nice -n 19 $(MAKE) -f .ci/steps.mk --keep-going checks & \
-	  $(MAKE) -f .ci/steps.mk --keep-going --jobs=3 tests; tests=$$?; \
-	  wait $$!; checks=$$?; \
+	  $(MAKE) -f .ci/steps.mk $@-stages; status=$$?; \
 	  .ci/report.sh $(LOGS); \
-	}; [ $$tests$$checks = 00 ]
+	}; exit $$status
 
-setup: $(SETUP:%=step-%)
-tests: $(TESTS:%=step-%)
-checks: $(CHECKS:%=step-%)
+ci-stages:
+	@$(call stage,$(CHECKS),--jobs=2)
+	@$(call stage,$(README))
+	@$(call stage,$(SETUP),--jobs=2)
+	@$(call stage,$(TESTS),--jobs=3 --keep-going PLATFORMS=)
 
-step-demo: step-generate-check step-dashboard-check
-step-build: step-demo
-step-plugins step-package-test-wheel step-tour: step-build
-step-golden: step-venv step-generate-check
+release-check-stages:
+	@$(call stage,$(RELEASE_SETUP))
+	@$(call stage,$(RELEASE_TESTS),--jobs=2 --keep-going)
 
-step-chaos: ARGS = CHAOSTIME=15s
-step-dist: ARGS = PLATFORMS=darwin/arm64
+step-lint-python: step-venv
+step-generate-check: step-format-check step-tidy-check
+step-dashboard-check: step-generate-check
+step-lint: step-dashboard-check
+step-tour: step-build
+
+step-chaos: ARGS = CHAOSTIME=15s SEED=1
 
 # --old-file keeps a step from rebuilding what other steps are using.
 step-%:

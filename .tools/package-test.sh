@@ -21,6 +21,7 @@ python -m pip install --quiet --disable-pip-version-check --no-compile "$wheel" 
 mkdir -p "$work/empty" "$work/sdk/python/tests" "$work/sdk/helper/testing"
 cp -R "$tests" "$work/sdk/python/tests"
 cp -R "$sdk/helper/testing/slurmtest" "$work/sdk/helper/testing" # configuration for the Slurm tests
+cp -R "$sdk/helper/testing/testprofile" "$work/sdk/helper/testing"
 cd "$work/empty"
 unset GDASK_BIN PYTHONPATH
 python -m pytest -q -p no:cacheprovider "${@/#/$work/sdk/python/tests/wheel/}"
