@@ -71,7 +71,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	}
 	locking, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
-	j, found, err := journal.Open(locking, journal.Options{Directory: directory, Log: s.log})
+	j, found, err := s.openJournal(locking, journal.Options{Directory: directory, Log: s.log})
 	if err != nil {
 		return fmt.Errorf("scheduler: %w", err)
 	}

@@ -55,6 +55,9 @@ type Scheduler struct {
 	traces   *tracing.Exporter // nil if tracing is disabled
 	pool     *wire.Pool        // connections to workers and nannies
 
+	// openJournal is journal.Open, except in tests that keep the journal in memory.
+	openJournal func(context.Context, journal.Options) (*journal.Journal, journal.Recovered, error)
+
 	ctx    context.Context // cancelled when the scheduler closes
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup // all goroutines except the loop
@@ -90,7 +93,7 @@ func New(o Options) (*Scheduler, error) {
 		return nil, err
 	}
 	s := &Scheduler{
-		options: o, log: logs.New(o.Logger, "gdask.scheduler", o.LogLength, nil),
+		options: o, log: logs.New(o.Logger, "gdask.scheduler", o.LogLength, nil), openJournal: journal.Open,
 		lifecycle: lifecycle{conns: map[net.Conn]struct{}{}, done: make(chan struct{})},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
