@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/gdask/gdask/core/scheduler/journal/memoryfs"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -72,14 +73,14 @@ func wantState(t *testing.T, got *record.State, records ...record.Record) {
 func stored(t *testing.T, records ...record.Record) (files map[string][]byte) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil)
+		m := memoryfs.New(nil)
 		for _, group := range [][]record.Record{records[:len(records)-2], maxFiles + 1: records[len(records)-2:]} {
 			j := start(t, m)
 			save(j, group...)
 			synctest.Wait()
 			must(t, j.Close(t.Context()))
 		}
-		files = m.after(killed)
+		files = m.After(memoryfs.Killed)
 	})
 	only(t, files, snapshotFile)
 	return files
@@ -139,12 +140,15 @@ func TestARunSpecThatCannotBeEncodedMakesItsTaskLost(t *testing.T) {
 // encoded returns a log whose second group is what write writes.
 func encoded(t testing.TB, write func(*encoder)) []byte {
 	t.Helper()
-	f := &memoryFile{fs: newFS(nil)}
+	m := memoryfs.New(nil)
+	f, err := m.Create("encoded")
+	must(t, err)
+
 	e := &encoder{frameWriter: frameWriter{ctx: t.Context(), to: f, progress: new(atomic.Int64), at: position{file: 1}}}
 	e.begin(wire.Epoch{Cluster: "c", Number: 1})
 	write(e)
 	e.flush(frameLast, nil)
-	return f.data
+	return m.After(memoryfs.Killed)["encoded"]
 }
 
 func TestFieldsOfLaterReleasesAreSkipped(t *testing.T) {
@@ -168,7 +172,7 @@ func FuzzRead(f *testing.F) {
 	}))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		for _, data := range [][]byte{input, encoded(t, func(e *encoder) { e.b = append(e.b, input...) })} {
-			if _, r, err := tryOpen(t, newFS(map[string][]byte{"0000000001.open": data})); err == nil {
+			if _, r, err := tryOpen(t, memoryfs.New(map[string][]byte{"0000000001.open": data})); err == nil {
 				r.State.Records()
 			} else if !errors.Is(err, errDamaged) && !errors.Is(err, errNewer) {
 				t.Fatal(err)

@@ -12,13 +12,14 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/gdask/gdask/core/scheduler/journal/memoryfs"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 )
 
 // restarted returns a directory in which n schedulers have each saved one step.
-func restarted(t *testing.T, n int) *memoryFS {
+func restarted(t *testing.T, n int) *memoryfs.FS {
 	t.Helper()
-	m := newFS(nil)
+	m := memoryfs.New(nil)
 	for i := range n {
 		j := start(t, m)
 		save(j, step(i)...)
@@ -32,16 +33,16 @@ func restarted(t *testing.T, n int) *memoryFS {
 // of its log, and the size of that log at each sync.
 func crashedLog(t *testing.T) (files map[string][]byte, name string, syncs []int) {
 	t.Helper()
-	m := newFS(nil)
+	m := memoryfs.New(nil)
 	j := start(t, m)
-	name = only(t, m.after(killed), openLog)
+	name = only(t, m.After(memoryfs.Killed), openLog)
 	for i := range 4 {
 		if i > 0 {
 			save(j, step(i-1)...)
 		}
-		syncs = append(syncs, len(m.after(lostAll)[name]))
+		syncs = append(syncs, len(m.After(memoryfs.LostAll)[name]))
 	}
-	files = m.after(killed)
+	files = m.After(memoryfs.Killed)
 	must(t, j.Close(t.Context()))
 	return files, name, syncs
 }
@@ -63,14 +64,14 @@ func TestATornTailIsCutOffAtEveryOffset(t *testing.T) {
 					want++
 				}
 			}
-			m := newFS(edited(files, name, torn))
+			m := memoryfs.New(edited(files, name, torn))
 			j, r, err := tryOpen(t, m)
-			if err != nil || steps(t, r) != want || r.Clean || r.Incomplete != "" || !bytes.Equal(m.after(killed)[name], torn) {
+			if err != nil || steps(t, r) != want || r.Clean || r.Incomplete != "" || !bytes.Equal(m.After(memoryfs.Killed)[name], torn) {
 				t.Fatalf("cut at %d: want %d steps, got %+v, %v", end, want, r, err)
 			}
 			j.Begin()
 			save(j, step(want)...)
-			if got := steps(t, recovered(t, m.after(lostAll))); got != want+1 {
+			if got := steps(t, recovered(t, m.After(memoryfs.LostAll))); got != want+1 {
 				t.Fatalf("cut at %d: %d steps after continuing from %d", end, got, want)
 			}
 			must(t, j.Close(t.Context()))
@@ -91,14 +92,14 @@ func TestAPowerFailureMayLoseAnyPartOfTheLastWrite(t *testing.T) {
 
 func wantRefused(t *testing.T, files map[string][]byte, words ...string) {
 	t.Helper()
-	m := newFS(files)
+	m := memoryfs.New(files)
 	_, _, err := tryOpen(t, m)
 	for _, w := range append(words, "move the directory aside") {
 		if err == nil || !strings.Contains(err.Error(), w) {
 			t.Fatalf("want %q, got %v", w, err)
 		}
 	}
-	if !maps.EqualFunc(m.after(killed), files, bytes.Equal) {
+	if !maps.EqualFunc(m.After(memoryfs.Killed), files, bytes.Equal) {
 		t.Fatal("the files were changed")
 	}
 }
@@ -111,7 +112,7 @@ func TestDamageToAcknowledgedDataIsRefusedAtEveryOffset(t *testing.T) {
 		}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		files := restarted(t, maxFiles+2).after(killed)
+		files := restarted(t, maxFiles+2).After(memoryfs.Killed)
 		for _, kind := range []string{snapshotFile, sealedLog, closedLog} {
 			name := only(t, files, kind)
 			for at, data := 0, files[name]; at < len(data); at++ {
@@ -130,7 +131,7 @@ func TestDamageToAcknowledgedDataIsRefusedAtEveryOffset(t *testing.T) {
 func TestMissingFilesAndNewerFormatsAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, n := range []int{3, maxFiles + 2} {
-			files := restarted(t, n).after(killed)
+			files := restarted(t, n).After(memoryfs.Killed)
 			for name, data := range files {
 				if _, ok := parseName(name); ok {
 					without := maps.Clone(files)
@@ -145,7 +146,7 @@ func TestMissingFilesAndNewerFormatsAreRefused(t *testing.T) {
 }
 
 // lifetime starts a scheduler that compacts its predecessors' logs, saves steps and stops.
-func lifetime(t *testing.T, m *memoryFS, epoch, acknowledged *atomic.Int64) {
+func lifetime(t *testing.T, m *memoryfs.FS, epoch, acknowledged *atomic.Int64) {
 	t.Helper()
 	j, _, err := tryOpen(t, m)
 	must(t, err)
@@ -171,16 +172,16 @@ func TestACrashAtEveryStepLosesNothingSilently(t *testing.T) {
 			acknowledged.Store(maxFiles)
 			var mu sync.Mutex
 			var images []image
-			m.set(0, func(op, _ string) error {
+			m.SetFaults(0, func(op, _ string) error {
 				if op == "read" || op == "open" || op == "list" || op == "stat" {
 					return nil
 				}
 				n := changes.Add(1)
 				mu.Lock()
 				defer mu.Unlock()
-				for _, c := range []crash{killed, lostAll, lostContents} {
+				for _, c := range []memoryfs.Crash{memoryfs.Killed, memoryfs.LostAll, memoryfs.LostContents} {
 					if e, a := epoch.Load(), acknowledged.Load(); failing == 0 || n > failing && n < failing+20 {
-						images = append(images, image{m.after(c), e, a})
+						images = append(images, image{m.After(c), e, a})
 					}
 				}
 				if n == failing {
@@ -190,8 +191,8 @@ func TestACrashAtEveryStepLosesNothingSilently(t *testing.T) {
 			})
 			lifetime(t, m, &epoch, &acknowledged)
 			more = changes.Load() > failing
-			for _, im := range append(images, image{m.after(lostAll), epoch.Load(), acknowledged.Load()}) {
-				j, r, err := tryOpen(t, newFS(im.files))
+			for _, im := range append(images, image{m.After(memoryfs.LostAll), epoch.Load(), acknowledged.Load()}) {
+				j, r, err := tryOpen(t, memoryfs.New(im.files))
 				if err != nil || int64(steps(t, r)) < im.acknowledged && r.Incomplete == "" || failing == 0 && r.Incomplete != "" {
 					t.Fatalf("operation %d failed, %d steps acknowledged: %v, %+v, %v", failing, im.acknowledged, slices.Sorted(maps.Keys(im.files)), r, err)
 				}
@@ -200,7 +201,7 @@ func TestACrashAtEveryStepLosesNothingSilently(t *testing.T) {
 				}
 				must(t, j.Close(t.Context()))
 			}
-			if got := steps(t, recovered(t, m.after(lostAll))); got != maxFiles+4 {
+			if got := steps(t, recovered(t, m.After(memoryfs.LostAll))); got != maxFiles+4 {
 				t.Fatalf("operation %d failed: %d steps after Close", failing, got)
 			}
 		})
@@ -209,7 +210,7 @@ func TestACrashAtEveryStepLosesNothingSilently(t *testing.T) {
 
 func TestFilesDoNotPileUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		files := restarted(t, 40).after(killed)
+		files := restarted(t, 40).After(memoryfs.Killed)
 		if r := recovered(t, files); steps(t, r) != 40 || !r.Clean || len(files) > maxFiles+1 {
 			t.Errorf("%+v in %v", r, slices.Sorted(maps.Keys(files)))
 		}
@@ -218,14 +219,14 @@ func TestFilesDoNotPileUp(t *testing.T) {
 
 func TestTheJournalShrinksWithTheState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil)
+		m := memoryfs.New(nil)
 		j := start(t, m)
 		large := record.Value{Raw: make([]byte, 12<<20)}
 		for _, key := range []string{"a", "b", "c"} {
 			save(j, record.SchedulerPlugins.Put(key, large))
 		}
 		synctest.Wait()
-		only(t, m.after(killed), snapshotFile)
+		only(t, m.After(memoryfs.Killed), snapshotFile)
 		save(j, record.SchedulerPlugins.Delete("a"), record.SchedulerPlugins.Delete("b"), record.SchedulerPlugins.Delete("c"))
 		pass(2 * minCompactionPause)
 		if s := j.Status(); s.Bytes > 1000 || s.Problem != "" {
@@ -241,10 +242,10 @@ func TestACompactionThatHangsDoesNotDelaySyncs(t *testing.T) {
 		j, _, err := tryOpen(t, m)
 		must(t, err)
 		resume := make(chan struct{})
-		m.set(0, hang(resume, "read"))
+		m.SetFaults(0, hang(resume, "read"))
 		j.Begin()
 		synctest.Wait()
-		if took := timed(func() { save(j, step(maxFiles)...) }); took > 0 || steps(t, recovered(t, m.after(lostAll))) != maxFiles+1 {
+		if took := timed(func() { save(j, step(maxFiles)...) }); took > 0 || steps(t, recovered(t, m.After(memoryfs.LostAll))) != maxFiles+1 {
 			t.Errorf("took %s", took)
 		}
 		close(resume)
@@ -257,7 +258,8 @@ func TestDamageThatACompactionFindsIsAProblem(t *testing.T) {
 		m := restarted(t, maxFiles)
 		j, _, err := tryOpen(t, m)
 		must(t, err)
-		m.names[only(t, m.after(killed), closedLog)].data[100]++
+		files := m.After(memoryfs.Killed)
+		files[only(t, files, closedLog)][100]++
 		j.Begin()
 		synctest.Wait()
 		save(j, step(maxFiles)...)

@@ -17,23 +17,24 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// fileSystem is a journal's directory. It is safe for concurrent use.
-type fileSystem interface {
-	// claim prepares the directory for writing. isNew reports that it had to be created.
-	claim() (isNew bool, err error)
-	list() ([]fs.FileInfo, error) // sorted by name
-	open(name string) (handle, error)
-	create(name string) (handle, error) // fails if the file exists
-	stat(name string) error
-	truncate(name string, size int64) error // also syncs the file
-	rename(from, to string) error
-	remove(name string) error
-	sync() error
-	destroy() error // atomically deletes the directory
-	unlock()
+// FileSystem is a journal's directory. It is safe for concurrent use.
+type FileSystem interface {
+	// Claim prepares the directory for writing. isNew reports that it had to be created.
+	Claim() (isNew bool, err error)
+	List() ([]fs.FileInfo, error) // sorted by name
+	Open(name string) (handle, error)
+	Create(name string) (handle, error) // fails if the file exists
+	Stat(name string) error
+	Truncate(name string, size int64) error // also syncs the file
+	Rename(from, to string) error
+	Remove(name string) error
+	Sync() error
+	Destroy() error // atomically deletes the directory
+	Unlock()
 }
 
-type handle interface {
+// handle is an open file. It is an alias so that other packages can implement FileSystem.
+type handle = interface {
 	io.ReaderAt
 	io.WriteCloser
 	Sync() error
@@ -44,7 +45,7 @@ var (
 	errNotLocked = fmt.Errorf("the journal's directory is gone: %w", fs.ErrNotExist)
 )
 
-// directory is the real fileSystem. It locks the directory itself, which also works if
+// directory is the real FileSystem. It locks the directory itself, which also works if
 // that is read-only. Network file systems enforce such a lock on one host only, so it
 // locks a file in it too.
 type directory struct {
@@ -136,7 +137,7 @@ func (d *directory) setLocks(self, lockFile *os.File) {
 	d.self, d.lockFile = self, lockFile
 }
 
-func (d *directory) unlock() {
+func (d *directory) Unlock() {
 	self, lockFile := d.locks()
 	d.setLocks(nil, nil)
 	unlockAndClose(lockFile, self)
@@ -150,7 +151,7 @@ func (d *directory) checkOwned() error {
 	return errNotLocked
 }
 
-func (d *directory) claim() (isNew bool, err error) {
+func (d *directory) Claim() (isNew bool, err error) {
 	if err := d.checkOwned(); err != nil {
 		if err := d.lockNew(); err != nil {
 			return false, err
@@ -170,24 +171,24 @@ func (d *directory) claim() (isNew bool, err error) {
 		_, _ = lockFile.WriteAt(fmt.Appendf(nil, "process %d on %s\n", os.Getpid(), host), 0)
 	}
 	_ = syncPath(filepath.Dir(d.path)) // it need not be readable
-	_ = os.RemoveAll(d.removedPath())  // left by a crash in destroy
+	_ = os.RemoveAll(d.removedPath())  // left by a crash in Destroy
 	return isNew, nil
 }
 
 // lockNew locks a directory that did not exist in Open or has been deleted since.
 func (d *directory) lockNew() error {
-	d.unlock()
+	d.Unlock()
 	if err := d.lock(); err != nil {
 		return err
 	}
-	entries, err := d.list()
+	entries, err := d.List()
 	for _, e := range entries {
 		if _, ok := parseName(e.Name()); ok {
 			err = errReplaced
 		}
 	}
 	if err != nil {
-		d.unlock()
+		d.Unlock()
 	}
 	return err
 }
@@ -204,7 +205,7 @@ func (d *directory) openFile(name string, flag int) (*os.File, error) {
 	return root.OpenFile(name, flag, 0o600)
 }
 
-func (d *directory) list() ([]fs.FileInfo, error) {
+func (d *directory) List() ([]fs.FileInfo, error) {
 	if self, _ := d.locks(); self == nil {
 		return nil, nil
 	}
@@ -220,9 +221,9 @@ func (d *directory) list() ([]fs.FileInfo, error) {
 	return infos, err
 }
 
-func (d *directory) open(name string) (handle, error) { return d.openFile(name, os.O_RDONLY) }
+func (d *directory) Open(name string) (handle, error) { return d.openFile(name, os.O_RDONLY) }
 
-func (d *directory) create(name string) (handle, error) {
+func (d *directory) Create(name string) (handle, error) {
 	if err := d.checkOwned(); err != nil {
 		return nil, err
 	}
@@ -237,14 +238,14 @@ func (d *directory) change(fn func() error) error {
 	return fn()
 }
 
-func (d *directory) stat(name string) error {
+func (d *directory) Stat(name string) error {
 	return d.change(func() error {
 		_, err := os.Lstat(d.join(name))
 		return err
 	})
 }
 
-func (d *directory) truncate(name string, size int64) error {
+func (d *directory) Truncate(name string, size int64) error {
 	return d.change(func() error {
 		f, err := d.openFile(name, os.O_RDWR)
 		if err != nil {
@@ -254,19 +255,19 @@ func (d *directory) truncate(name string, size int64) error {
 	})
 }
 
-func (d *directory) rename(from, to string) error {
+func (d *directory) Rename(from, to string) error {
 	return d.change(func() error { return os.Rename(d.join(from), d.join(to)) })
 }
 
-func (d *directory) remove(name string) error {
+func (d *directory) Remove(name string) error {
 	return d.change(func() error { return os.Remove(d.join(name)) })
 }
 
-func (d *directory) sync() error { return syncPath(d.path) }
+func (d *directory) Sync() error { return syncPath(d.path) }
 
 func (d *directory) removedPath() string { return d.path + ".removed" }
 
-func (d *directory) destroy() error {
+func (d *directory) Destroy() error {
 	if err := d.checkOwned(); err != nil {
 		return nil //nolint:nilerr // there is nothing of this journal to delete
 	}
@@ -274,7 +275,7 @@ func (d *directory) destroy() error {
 		return err
 	}
 	_ = syncPath(filepath.Dir(d.path)) // it need not be readable
-	d.unlock()                         // NFS cannot delete open files
+	d.Unlock()                         // NFS cannot delete open files
 	_ = os.RemoveAll(d.removedPath())  // the next scheduler tries again
 	return nil
 }

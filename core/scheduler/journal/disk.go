@@ -23,7 +23,7 @@ var errReplaced = errors.New("another scheduler has taken over the directory")
 // disk performs the journal's I/O. Any of it may hang. Only one call that uses the fields
 // below progress runs at a time.
 type disk struct {
-	fs       fileSystem
+	fs       FileSystem
 	log      hclog.Logger
 	epoch    wire.Epoch // constant after Begin
 	progress atomic.Int64
@@ -43,7 +43,7 @@ func (d *disk) start(ctx context.Context) error {
 	if err := d.claim(); err != nil {
 		return err
 	}
-	if h, err := d.fs.create(spareName); err == nil { // otherwise it exists, or mark tries again
+	if h, err := d.fs.Create(spareName); err == nil { // otherwise it exists, or mark tries again
 		_ = h.Close()
 	}
 	return d.rotate(ctx)
@@ -51,7 +51,7 @@ func (d *disk) start(ctx context.Context) error {
 
 // claim makes sure that the directory exists and is locked, and deletes leftovers.
 func (d *disk) claim() error {
-	isNew, err := d.fs.claim()
+	isNew, err := d.fs.Claim()
 	if err != nil {
 		return err
 	}
@@ -62,11 +62,11 @@ func (d *disk) claim() error {
 	if len(d.leftovers) == 0 {
 		return nil
 	}
-	if err := d.fs.sync(); err != nil { // the snapshot that replaces them may not be durable yet
+	if err := d.fs.Sync(); err != nil { // the snapshot that replaces them may not be durable yet
 		return err
 	}
 	d.leftovers = slices.DeleteFunc(d.leftovers, func(name string) bool {
-		err := d.fs.remove(name)
+		err := d.fs.Remove(name)
 		return err == nil || errors.Is(err, fs.ErrNotExist)
 	})
 	return nil
@@ -85,13 +85,13 @@ func (d *disk) rotate(ctx context.Context) error {
 			}
 		}
 	}
-	return d.fs.sync()
+	return d.fs.Sync()
 }
 
 // seal cuts off a log's torn tail, syncs it, and renames it.
 func (d *disk) seal(f *file, kind string) error {
 	if f.kind == openLog {
-		if err := d.fs.truncate(f.name(), f.size); err != nil {
+		if err := d.fs.Truncate(f.name(), f.size); err != nil {
 			return err
 		}
 	}
@@ -102,7 +102,7 @@ func (d *disk) seal(f *file, kind string) error {
 func (d *disk) rename(f *file, kind string) error {
 	renamed := *f
 	renamed.kind = kind
-	err := d.fs.rename(f.name(), renamed.name())
+	err := d.fs.Rename(f.name(), renamed.name())
 	if err == nil {
 		*f = renamed
 	}
@@ -112,7 +112,7 @@ func (d *disk) rename(f *file, kind string) error {
 // create creates an unfinished file and writes its first group.
 func (d *disk) create(ctx context.Context, progress *atomic.Int64, number uint64) (file, *encoder, error) {
 	f := file{number: number, kind: unfinishedFile}
-	h, err := d.fs.create(f.name())
+	h, err := d.fs.Create(f.name())
 	if err != nil {
 		return f, nil, err
 	}
@@ -125,7 +125,7 @@ func (d *disk) create(ctx context.Context, progress *atomic.Int64, number uint64
 // discard deletes an unfinished file. If that fails, the next scheduler does it.
 func (d *disk) discard(f file) {
 	_ = f.handle.Close()
-	_ = d.fs.remove(f.name())
+	_ = d.fs.Remove(f.name())
 }
 
 func (d *disk) createLog(ctx context.Context) error {
@@ -152,13 +152,13 @@ func (d *disk) createLog(ctx context.Context) error {
 	d.progress.Add(1)
 	f.size = e.at.offset
 	d.files, d.writer, d.unused = append(d.files, f), e, true
-	return d.fs.sync()
+	return d.fs.Sync()
 }
 
 // checkUnused keeps two schedulers apart on a file system without locks. The caller has
 // created the unfinished file with that number, which only one of them can.
 func (d *disk) checkUnused(number uint64) error {
-	entries, err := d.fs.list()
+	entries, err := d.fs.List()
 	for _, e := range entries {
 		if f, ok := parseName(e.Name()); ok && f.number >= number && f.kind != unfinishedFile {
 			return errReplaced
@@ -190,7 +190,7 @@ func (d *disk) append(records []record.Record) error {
 
 // checkInPlace returns an error if the next scheduler would not find the last log.
 func (d *disk) checkInPlace() error {
-	if err := d.fs.stat(d.current().name()); err != nil {
+	if err := d.fs.Stat(d.current().name()); err != nil {
 		return fmt.Errorf("the journal was deleted or moved: %w", err)
 	}
 	d.progress.Add(1)
@@ -200,7 +200,7 @@ func (d *disk) checkInPlace() error {
 // reserve creates the reserve, as far as there is room.
 func (d *disk) reserve() {
 	d.reserved = true
-	if h, err := d.fs.create(reserveName); err == nil {
+	if h, err := d.fs.Create(reserveName); err == nil {
 		d.progress.Add(1)
 		_, _ = h.Write(make([]byte, reserveSize))
 		_ = h.Close()
@@ -209,7 +209,7 @@ func (d *disk) reserve() {
 
 // writeSnapshot writes the snapshot that precedes a log. It may run beside other calls.
 func (d *disk) writeSnapshot(ctx context.Context, progress *atomic.Int64, number uint64, records []record.Record) (file, error) {
-	_ = d.fs.remove(file{number: number, kind: unfinishedFile}.name()) // from a failed attempt
+	_ = d.fs.Remove(file{number: number, kind: unfinishedFile}.name()) // from a failed attempt
 	f, e, err := d.create(ctx, progress, number)
 	if err != nil {
 		return file{}, err
@@ -221,7 +221,7 @@ func (d *disk) writeSnapshot(ctx context.Context, progress *atomic.Int64, number
 		d.discard(f)
 		return file{}, err
 	}
-	if err := d.fs.sync(); err != nil {
+	if err := d.fs.Sync(); err != nil {
 		return file{}, errors.Join(err, f.handle.Close())
 	}
 	f.size = e.at.offset
@@ -231,10 +231,10 @@ func (d *disk) writeSnapshot(ctx context.Context, progress *atomic.Int64, number
 // removeBefore deletes the files that a snapshot replaces. It may run beside other calls.
 // What it fails to delete is left to the next call.
 func (d *disk) removeBefore(number uint64) {
-	entries, _ := d.fs.list()
+	entries, _ := d.fs.List()
 	for _, e := range entries {
 		if f, ok := parseName(e.Name()); ok && f.number < number {
-			_ = d.fs.remove(e.Name())
+			_ = d.fs.Remove(e.Name())
 		}
 	}
 }
@@ -263,7 +263,7 @@ func (d *disk) prepareToStartOver(ctx context.Context) error {
 	if err := d.claim(); err != nil {
 		return err
 	}
-	_ = d.fs.remove(reserveName) // there may be none
+	_ = d.fs.Remove(reserveName) // there may be none
 	d.reserved = false
 	if d.unused && d.checkInPlace() == nil {
 		return nil
@@ -273,21 +273,21 @@ func (d *disk) prepareToStartOver(ctx context.Context) error {
 
 // mark leaves a marker. It may run beside other calls.
 func (d *disk) mark(m marker) error {
-	if d.fs.stat(m.name()) == nil {
+	if d.fs.Stat(m.name()) == nil {
 		return nil
 	}
-	if d.fs.rename(spareName, m.name()) != nil {
-		h, err := d.fs.create(m.name())
+	if d.fs.Rename(spareName, m.name()) != nil {
+		h, err := d.fs.Create(m.name())
 		if err != nil {
 			return err
 		}
 		_ = h.Close() // nothing was written
 	}
-	return d.fs.sync()
+	return d.fs.Sync()
 }
 
 func (d *disk) unmark(m marker) error {
-	if err := d.fs.rename(m.name(), spareName); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := d.fs.Rename(m.name(), spareName); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -296,7 +296,7 @@ func (d *disk) unmark(m marker) error {
 // forgetLosses deletes the markers of earlier schedulers. One that stays is reported again.
 func (d *disk) forgetLosses() {
 	for _, name := range d.oldMarkers {
-		_ = d.fs.remove(name)
+		_ = d.fs.Remove(name)
 	}
 	d.oldMarkers = nil
 }
@@ -304,17 +304,17 @@ func (d *disk) forgetLosses() {
 // finish marks the journal as closed. The records are safe even if that fails.
 func (d *disk) finish() error {
 	d.forgetLosses()
-	_ = d.fs.remove(reserveName) // there may be none
+	_ = d.fs.Remove(reserveName) // there may be none
 	if err := d.seal(d.current(), closedLog); err != nil {
 		return err
 	}
-	return d.fs.sync()
+	return d.fs.Sync()
 }
 
 // release closes the files and unlocks the directory.
 func (d *disk) release() {
 	closeAll(d.files)
-	d.fs.unlock()
+	d.fs.Unlock()
 }
 
 // closeAll closes files whose content is synced or no longer counts.

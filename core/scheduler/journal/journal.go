@@ -89,18 +89,18 @@ func Open(ctx context.Context, o Options) (*Journal, Recovered, error) {
 	}
 	repair, err := dir.checkFiles()
 	if err != nil {
-		dir.unlock()
+		dir.Unlock()
 		return nil, Recovered{}, err
 	}
-	j, r, err := open(context.WithoutCancel(ctx), dir, o)
+	j, r, err := OpenFS(context.WithoutCancel(ctx), dir, o)
 	if err == nil {
 		repair()
 	}
 	return j, r, err
 }
 
-// open reads a locked directory. ctx must outlive the journal.
-func open(ctx context.Context, fs fileSystem, o Options) (*Journal, Recovered, error) {
+// OpenFS reads a locked directory. ctx must outlive the journal, and o.Log must be set.
+func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered, error) {
 	d := &disk{fs: fs, log: o.Log}
 	r, err := d.load(ctx)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/memoryfs"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -38,19 +39,19 @@ func hang(resume chan struct{}, ops ...string) func(op, name string) error {
 }
 
 // wantSaved checks that j has no problem, and that n steps would survive being killed.
-func wantSaved(t *testing.T, j *Journal, m *memoryFS, n int) {
+func wantSaved(t *testing.T, j *Journal, m *memoryfs.FS, n int) {
 	t.Helper()
-	if r := recovered(t, m.after(killed)); steps(t, r) != n || r.Incomplete != "" || j.Status().Problem != "" {
+	if r := recovered(t, m.After(memoryfs.Killed)); steps(t, r) != n || r.Incomplete != "" || j.Status().Problem != "" {
 		t.Fatalf("want %d steps, got %d: %+v, %+v", n, steps(t, r), r, j.Status())
 	}
 }
 
 func TestRecordsAreSyncedTogetherUnlessUrgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil)
+		m := memoryfs.New(nil)
 		j := start(t, m)
 		var syncs atomic.Int64
-		m.set(0, func(op, _ string) error {
+		m.SetFaults(0, func(op, _ string) error {
 			if op == "sync" {
 				syncs.Add(1)
 			}
@@ -71,7 +72,7 @@ func TestRecordsAreSyncedTogetherUnlessUrgent(t *testing.T) {
 				t.Errorf("call %d came in place of %d", got, i)
 			}
 		}
-		if took := timed(func() { save(j, step(10)...) }); took > 0 || syncs.Load() != 2 || steps(t, recovered(t, m.after(lostAll))) != 11 {
+		if took := timed(func() { save(j, step(10)...) }); took > 0 || syncs.Load() != 2 || steps(t, recovered(t, m.After(memoryfs.LostAll))) != 11 {
 			t.Errorf("%d syncs, the urgent one after %s", syncs.Load(), took)
 		}
 		must(t, j.Close(t.Context()))
@@ -82,18 +83,18 @@ func TestRecordsAreSyncedTogetherUnlessUrgent(t *testing.T) {
 func TestTheDiskFillsUpAtEveryOffset(t *testing.T) {
 	for capacity, full := 1, true; full; capacity++ {
 		synctest.Test(t, func(t *testing.T) {
-			m := newFS(nil)
-			m.set(capacity, nil)
+			m := memoryfs.New(nil)
+			m.SetFaults(capacity, nil)
 			j := start(t, m)
 			for i := range 3 {
 				save(j, step(i)...)
 			}
 			pass(time.Second)
-			r := recovered(t, m.after(lostAll))
+			r := recovered(t, m.After(memoryfs.LostAll))
 			if full = j.Status().Problem != ""; full != strings.Contains(r.Incomplete, "the disk was full") || !full && steps(t, r) != 3 {
 				t.Fatalf("capacity %d: %+v, %+v", capacity, j.Status(), r)
 			}
-			m.set(0, nil)
+			m.SetFaults(0, nil)
 			pass(maxRetryPause)
 			save(j, step(3)...)
 			wantSaved(t, j, m, 4)
@@ -105,7 +106,7 @@ func TestTheDiskFillsUpAtEveryOffset(t *testing.T) {
 func TestALossIsReportedUntilASchedulerHasRunForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := restarted(t, 1)
-		m.set(1, nil)
+		m.SetFaults(1, nil)
 		j := start(t, m)
 		if s := j.Status(); !strings.Contains(s.Problem, "free some space") || s.Since != time.Now() {
 			t.Errorf("%+v", s)
@@ -114,13 +115,13 @@ func TestALossIsReportedUntilASchedulerHasRunForAWhile(t *testing.T) {
 		if err := j.Close(t.Context()); !errors.Is(err, ErrNotSaved) || !errors.Is(err, syscall.ENOSPC) {
 			t.Error(err)
 		}
-		m.set(0, nil)
+		m.SetFaults(0, nil)
 		j, r, err := tryOpen(t, m)
 		must(t, err)
 		if e := j.Begin(); e.Number != 3 || steps(t, r) != 1 || !strings.Contains(r.Incomplete, "after 2000-01-01T00:00:00Z because the disk was full") {
 			t.Errorf("%+v, %+v", e, r)
 		}
-		if recovered(t, m.after(killed)).Incomplete == "" {
+		if recovered(t, m.After(memoryfs.Killed)).Incomplete == "" {
 			t.Error("another crash would hide the loss")
 		}
 		pass(lossReportPeriod + choreInterval)
@@ -131,14 +132,14 @@ func TestALossIsReportedUntilASchedulerHasRunForAWhile(t *testing.T) {
 
 func TestCloseTriesALastTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil)
+		m := memoryfs.New(nil)
 		j := start(t, m)
-		m.set(1, nil)
+		m.SetFaults(1, nil)
 		save(j, step(0)...)
 		pass(time.Minute)
-		m.set(0, nil)
+		m.SetFaults(0, nil)
 		must(t, j.Close(t.Context()))
-		if r := recovered(t, m.after(lostAll)); steps(t, r) != 1 || !r.Clean || r.Incomplete != "" {
+		if r := recovered(t, m.After(memoryfs.LostAll)); steps(t, r) != 1 || !r.Clean || r.Incomplete != "" {
 			t.Errorf("%+v", r)
 		}
 	})
@@ -146,8 +147,8 @@ func TestCloseTriesALastTime(t *testing.T) {
 
 func TestAJournalThatFillsItsDiskMakesRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil)
-		m.set(3*reserveSize, nil)
+		m := memoryfs.New(nil)
+		m.SetFaults(3*reserveSize, nil)
 		j := start(t, m)
 		for range 100 {
 			save(j, record.SchedulerPlugins.Put("key", record.Value{Raw: make([]byte, reserveSize/10)}))
@@ -160,10 +161,10 @@ func TestAJournalThatFillsItsDiskMakesRoom(t *testing.T) {
 
 func TestAFailedSyncIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil)
+		m := memoryfs.New(nil)
 		j := start(t, m)
 		var tries atomic.Int64
-		m.set(0, func(op, name string) error {
+		m.SetFaults(0, func(op, name string) error {
 			if (op == "sync" || op == "truncate") && strings.HasPrefix(name, "0000000001") {
 				tries.Add(1)
 				return syscall.EIO
@@ -185,11 +186,11 @@ func TestADiskThatHangsIsGivenUpOnAndUsedAgain(t *testing.T) {
 			m := restarted(t, 1)
 			j := start(t, m)
 			resume := make(chan struct{})
-			m.set(0, hang(resume, ops...))
+			m.SetFaults(0, hang(resume, ops...))
 			if took := timed(func() { save(j, step(1)...) }); took > 5*time.Second || !strings.Contains(j.Status().Problem, "did not respond") {
 				t.Errorf("%v: %+v after %s", ops, j.Status(), took)
 			}
-			if r := recovered(t, m.after(killed)); ops != nil && !strings.Contains(r.Incomplete, "too slow") {
+			if r := recovered(t, m.After(memoryfs.Killed)); ops != nil && !strings.Contains(r.Incomplete, "too slow") {
 				t.Errorf("%v: %+v", ops, r)
 			}
 			if took := timed(func() { save(j, step(2)...) }); took > 0 {
@@ -206,14 +207,14 @@ func TestADiskThatHangsIsGivenUpOnAndUsedAgain(t *testing.T) {
 
 func TestRecordsThatArriveWhileTheSnapshotIsWrittenAreKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil)
+		m := memoryfs.New(nil)
 		j := start(t, m)
-		m.set(1, nil)
+		m.SetFaults(1, nil)
 		save(j, step(0)...)
 		synctest.Wait()
 		resume := make(chan struct{})
 		var created atomic.Int64
-		m.set(0, func(op, _ string) error {
+		m.SetFaults(0, func(op, _ string) error {
 			if op == "create" && created.Add(1) == 2 {
 				<-resume
 			}
@@ -235,26 +236,26 @@ func heavy(tasks int) record.Record {
 
 func TestALargeWriteThatProgressesIsNoProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil)
+		m := memoryfs.New(nil)
 		j := start(t, m)
-		m.set(0, func(string, string) error {
+		m.SetFaults(0, func(string, string) error {
 			<-time.After(3 * time.Second)
 			return nil
 		})
 		if took := timed(func() { save(j, heavy(6)) }); took < 30*time.Second || j.Status().Problem != "" {
 			t.Errorf("%+v after %s", j.Status(), took)
 		}
-		m.set(0, nil)
+		m.SetFaults(0, nil)
 		must(t, j.Close(t.Context()))
 	})
 }
 
 func TestMemoryIsBoundedIfEvenReadsHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil)
+		m := memoryfs.New(nil)
 		j := start(t, m)
 		resume := make(chan struct{})
-		m.set(0, hang(resume))
+		m.SetFaults(0, hang(resume))
 		for range 10 {
 			save(j, heavy(100))
 			pass(time.Second)
@@ -271,14 +272,14 @@ func TestMemoryIsBoundedIfEvenReadsHang(t *testing.T) {
 		}); took > time.Second {
 			t.Errorf("Close took %s", took)
 		}
-		m.set(1, nil)
+		m.SetFaults(1, nil)
 		close(resume)
 	})
 }
 
 func TestASchedulerThatWasReplacedStopsWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(nil) // it has no locks
+		m := memoryfs.New(nil) // it has no locks
 		old := start(t, m)
 		save(old, step(0)...)
 		j := start(t, m)
@@ -288,7 +289,7 @@ func TestASchedulerThatWasReplacedStopsWriting(t *testing.T) {
 			t.Error(err)
 		}
 		must(t, j.Close(t.Context()))
-		if r := recovered(t, m.after(killed)); steps(t, r) != 2 || r.Incomplete == "" {
+		if r := recovered(t, m.After(memoryfs.Killed)); steps(t, r) != 2 || r.Incomplete == "" {
 			t.Errorf("%+v", r)
 		}
 	})

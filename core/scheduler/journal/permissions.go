@@ -56,7 +56,7 @@ func checkDirectories(path string) error {
 // of other users to them and to the directories.
 func (d *directory) checkFiles() (repair func(), err error) {
 	paths, infos := ownDirectories(d.path)
-	entries, err := d.list()
+	entries, err := d.List()
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,7 @@ func fold(ctx context.Context, progress *atomic.Int64, files []file) (*record.St
 // load reads what the previous schedulers left, and changes nothing.
 func (d *disk) load(ctx context.Context) (Recovered, error) {
 	r := Recovered{State: &record.State{}}
-	entries, err := d.fs.list()
+	entries, err := d.fs.List()
 	if err != nil {
 		return r, err
 	}
@@ -166,7 +166,7 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 		}
 	}
 	for i := range d.files {
-		h, err := d.fs.open(d.files[i].name())
+		h, err := d.fs.Open(d.files[i].name())
 		if err != nil {
 			return err
 		}
@@ -180,7 +180,7 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 func (d *disk) refuseNewerFormat(entries []fs.FileInfo) error {
 	for _, e := range entries {
 		if name := e.Name(); name[0] >= '0' && name[0] <= '9' && e.Mode().IsRegular() {
-			h, err := d.fs.open(name)
+			h, err := d.fs.Open(name)
 			if err != nil {
 				return err
 			}

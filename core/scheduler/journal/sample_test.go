@@ -14,6 +14,7 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 
+	"github.com/gdask/gdask/core/scheduler/journal/memoryfs"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 )
 
@@ -94,11 +95,11 @@ func TestAJournalOfVersion1IsRead(t *testing.T) { wantSample(t, sampleFiles(t, 1
 func TestAJournalOfVersion1IsContinued(t *testing.T) {
 	files, added := sampleFiles(t, 1), sharingGraph(3, []byte("part"))
 	synctest.Test(t, func(t *testing.T) {
-		m := newFS(files)
+		m := memoryfs.New(files)
 		j := start(t, m)
 		save(j, added...)
 		must(t, j.Close(t.Context()))
-		files = m.after(killed)
+		files = m.After(memoryfs.Killed)
 	})
 	wantSample(t, files, append(sample(), added...))
 }

@@ -226,7 +226,7 @@ func (w *writer) end(how ending) error {
 		if remove {
 			closeAll(w.disk.files)
 			w.disk.files = nil
-			return w.disk.fs.destroy()
+			return w.disk.fs.Destroy()
 		} else if finish {
 			return w.disk.finish()
 		}
