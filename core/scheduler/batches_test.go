@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
@@ -69,100 +70,112 @@ func finishBatchTask(m *wire.ComputeTask) *wire.TaskFinished {
 }
 
 func TestABatchWaitsForTheWorkersOfThePreviousScheduler(t *testing.T) {
-	s, directory := withState(t)
-	first, _ := register(t, s, batchWorker(t, 1))
-	submitBatch(t, s, arrayOf("a", 2))
-	running, finished := next[*wire.ComputeTask](first), next[*wire.ComputeTask](first)
-	register(t, s, batchWorker(t, 2))
-	successor := after(s, directory)
-	suspend(t, s)
+	synctest.Test(t, func(t *testing.T) {
+		s, directory := withState(t)
+		first, _ := register(t, s, batchWorker(t, 1))
+		submitBatch(t, s, arrayOf("a", 2))
+		running, finished := next[*wire.ComputeTask](first), next[*wire.ComputeTask](first)
+		register(t, s, batchWorker(t, 2))
+		successor := after(s, directory)
+		suspend(t, s)
 
-	s = start(t, successor)
-	idle, _ := register(t, s, batchWorker(t, 2))
-	if b := batchState(t, s, "a", 0); b.Running != 0 {
-		t.Fatalf("a task started before its worker was back: %+v", b)
-	}
-	var why []string
-	if err := s.loop.Read(t.Context(), func() { why = s.loop.Explain(wire.StrKey("a")) }); err != nil || !strings.Contains(fmt.Sprint(why), "restarted") {
-		t.Errorf("got %q, %v", why, err)
-	}
-	back := batchWorker(t, 1)
-	back.Running, back.Outcomes = []wire.RunningTask{{Key: running.Key, RunID: running.RunID}}, []*wire.Outcome{finishBatchTask(finished).Outcome}
-	first, _ = register(t, s, back)
-	next[*wire.OutcomesSaved](first)
-	first.send(finishBatchTask(running))
-	if b := batchState(t, s, "a", testTimeout); b.State != status.BatchDone {
-		t.Fatalf("got %+v", b)
-	}
-	page, err := batchesOf(t, s).Tasks(t.Context(), batch.TasksRequest{Batch: "a", Output: true})
-	if err != nil || len(page.Tasks) != 2 || string(page.Tasks[0].Stdout.Data)+string(page.Tasks[1].Stdout.Data) != "12" {
-		t.Errorf("got %+v, %v", page, err)
-	}
-	if err := s.Close(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	for m := range idle.got {
-		if m, ok := m.(*wire.ComputeTask); ok {
-			t.Errorf("%s ran again", m.Key)
+		s = start(t, successor)
+		idle, _ := register(t, s, batchWorker(t, 2))
+		if b := batchState(t, s, "a", 0); b.Running != 0 {
+			t.Fatalf("a task started before its worker was back: %+v", b)
 		}
-	}
+		var why []string
+		if err := s.loop.Read(t.Context(), func() { why = s.loop.Explain(wire.StrKey("a")) }); err != nil || !strings.Contains(fmt.Sprint(why), "restarted") {
+			t.Errorf("got %q, %v", why, err)
+		}
+		back := batchWorker(t, 1)
+		back.Running, back.Outcomes = []wire.RunningTask{{Key: running.Key, RunID: running.RunID}}, []*wire.Outcome{finishBatchTask(finished).Outcome}
+		first, _ = register(t, s, back)
+		next[*wire.OutcomesSaved](first)
+		first.send(finishBatchTask(running))
+		if b := batchState(t, s, "a", testTimeout); b.State != status.BatchDone {
+			t.Fatalf("got %+v", b)
+		}
+		page, err := batchesOf(t, s).Tasks(t.Context(), batch.TasksRequest{Batch: "a", Output: true})
+		if err != nil || len(page.Tasks) != 2 || string(page.Tasks[0].Stdout.Data)+string(page.Tasks[1].Stdout.Data) != "12" {
+			t.Errorf("got %+v, %v", page, err)
+		}
+		if err := s.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for m := range idle.got {
+			if m, ok := m.(*wire.ComputeTask); ok {
+				t.Errorf("%s ran again", m.Key)
+			}
+		}
+	})
 }
 
 func TestShuttingDownCancelsBatchesButKeepsThem(t *testing.T) {
-	s, directory := withState(t)
-	successor := after(s, directory)
-	suspend(t, s)
-	s = start(t, successor)
-	submitBatch(t, s, arrayOf("a", 3))
-	if err := s.Close(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if b := batchState(t, start(t, successor), "a", 0); b.Cancelled != 3 || !strings.Contains(b.Reason, "shut down") {
-		t.Errorf("got %+v", b)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s, directory := withState(t)
+		successor := after(s, directory)
+		suspend(t, s)
+		s = start(t, successor)
+		submitBatch(t, s, arrayOf("a", 3))
+		if err := s.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if b := batchState(t, start(t, successor), "a", 0); b.Cancelled != 3 || !strings.Contains(b.Reason, "shut down") {
+			t.Errorf("got %+v", b)
+		}
+	})
 }
 
 func TestABatchWaitsForAWorkerThatReportsOutcomes(t *testing.T) {
-	s := start(t, func(o *Options) { o.State.FailFast, o.State.FailFastGrace = true, time.Nanosecond })
-	old := batchWorker(t, 1)
-	old.Extra = wire.Opaque{}
-	register(t, s, old)
-	if b := submitBatch(t, s, arrayOf("a", 1)); b.State != status.BatchQueued || !strings.Contains(b.Reason, "no connected worker runs batches") {
-		t.Fatalf("got %+v", b)
-	}
-	w, _ := register(t, s, batchWorker(t, 2))
-	w.send(finishBatchTask(next[*wire.ComputeTask](w)))
-	if b := batchState(t, s, "a", testTimeout); b.State != status.BatchDone {
-		t.Errorf("got %+v", b)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(o *Options) { o.State.FailFast, o.State.FailFastGrace = true, time.Nanosecond })
+		old := batchWorker(t, 1)
+		old.Extra = wire.Opaque{}
+		register(t, s, old)
+		if b := submitBatch(t, s, arrayOf("a", 1)); b.State != status.BatchQueued || !strings.Contains(b.Reason, "no connected worker runs batches") {
+			t.Fatalf("got %+v", b)
+		}
+		w, _ := register(t, s, batchWorker(t, 2))
+		w.send(finishBatchTask(next[*wire.ComputeTask](w)))
+		if b := batchState(t, s, "a", testTimeout); b.State != status.BatchDone {
+			t.Errorf("got %+v", b)
+		}
+	})
 }
 
 func TestACommandThatKillsItsWorkersFails(t *testing.T) {
-	s := start(t, func(o *Options) { o.State.AllowedFailures = 1 })
-	submitBatch(t, s, arrayOf("a", 1))
-	for attempt := 1; attempt <= 2; attempt++ {
-		w, _ := register(t, s, batchWorker(t, attempt))
-		if item := next[*wire.ComputeTask](w).Item; item.Attempt != attempt {
-			t.Errorf("got %+v, want attempt %d", item, attempt)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(o *Options) { o.State.AllowedFailures = 1 })
+		submitBatch(t, s, arrayOf("a", 1))
+		for attempt := 1; attempt <= 2; attempt++ {
+			w, _ := register(t, s, batchWorker(t, attempt))
+			if item := next[*wire.ComputeTask](w).Item; item.Attempt != attempt {
+				t.Errorf("got %+v, want attempt %d", item, attempt)
+			}
+			w.stop()
 		}
-		w.stop()
-	}
-	if b := batchState(t, s, "a", testTimeout); b.Failed != 1 {
-		t.Errorf("got %+v", b)
-	}
+		if b := batchState(t, s, "a", testTimeout); b.Failed != 1 {
+			t.Errorf("got %+v", b)
+		}
+	})
 }
 
 func TestAdaptiveScalingCountsAWholeBatch(t *testing.T) {
-	s := start(t, nil)
-	submitBatch(t, s, arrayOf("a", 10_000))
-	if target := fmt.Sprint(mustRequest(t, s, "adaptive_target")); target != "1000" { // half a second each, in five seconds
-		t.Errorf("the target is %s", target)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		submitBatch(t, s, arrayOf("a", 10_000))
+		if target := fmt.Sprint(mustRequest(t, s, "adaptive_target")); target != "1000" { // half a second each, in five seconds
+			t.Errorf("the target is %s", target)
+		}
+	})
 }
 
 func TestAClusterThatRefusesProgramsRefusesBatchesOfCommands(t *testing.T) {
-	s := start(t, func(o *Options) { o.Programs.Senders = options.Nobody })
-	if _, err := batchesOf(t, s).Submit(t.Context(), arrayOf("a", 1)); err == nil || !strings.Contains(err.Error(), "programs.senders") {
-		t.Errorf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(o *Options) { o.Programs.Senders = options.Nobody })
+		if _, err := batchesOf(t, s).Submit(t.Context(), arrayOf("a", 1)); err == nil || !strings.Contains(err.Error(), "programs.senders") {
+			t.Errorf("got %v", err)
+		}
+	})
 }

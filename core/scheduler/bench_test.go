@@ -18,6 +18,7 @@ func BenchmarkNoop(b *testing.B) {
 
 func benchmarkNoop(b *testing.B, workers int) {
 	b.Helper()
+	useDisk(b)
 	s := start(b, func(set *Options) {
 		set.Listen = []string{"memory://"}
 		set.State.Validate = false

@@ -33,7 +33,7 @@ type dataServer struct {
 // when the test finishes.
 func serveData(t testing.TB, s *Scheduler, data map[wire.Key]wire.Opaque) (*dataServer, *peer) {
 	t.Helper()
-	l, err := s.options.Transports.Listen(context.Background(), peerAddress(s))
+	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

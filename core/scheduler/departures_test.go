@@ -1,11 +1,10 @@
 package scheduler
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/sdk/status"
@@ -40,59 +39,59 @@ func TestTheHistorySaysWhyAWorkerLeft(t *testing.T) {
 		},
 	} {
 		t.Run(want, func(t *testing.T) {
-			s := start(t, nil)
-			newWorker(t, s, address, 1)
-			leave(t, s)
-			if e := awaitEvent(t, s, "worker name of "+address+" left: "+want); e.Type != status.WorkerLeft || e.Cause != "" {
-				t.Errorf("%+v", e)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				s := start(t, nil)
+				newWorker(t, s, address, 1)
+				leave(t, s)
+				if e := awaitEvent(t, s, "worker name of "+address+" left: "+want); e.Type != status.WorkerLeft || e.Cause != "" {
+					t.Errorf("%+v", e)
+				}
+			})
 		})
 	}
 }
 
 func TestLostClientsAreInTheHistory(t *testing.T) {
-	s := start(t, nil)
-	polite, _ := resume(t, s, "polite")
-	polite.send(&wire.CloseStream{})
-	c, _ := resume(t, s, "c")
-	_ = c.conn.Close()
-	awaitEvent(t, s, "client c lost its connection")
-	resume(t, s, "c")
-	awaitEvent(t, s, "client c reconnected after ")
-	resume(t, s, "c")
-	awaitEvent(t, s, "client c lost its connection and reconnected")
-	eventually(t, s, "only those three events", func() bool {
-		return s.loop.Clients["polite"] == nil && len(s.loop.Machine.History().Events(time.Time{})) == 3
-	})
-
-	for grace, want := range map[time.Duration]string{
-		time.Millisecond: "client c did not reconnect within 1ms; released 1 future",
-		-1:               "client c lost its connection, or exited without closing it; released 1 future",
-	} {
-		s = start(t, func(o *Options) { o.ClientGrace = grace })
-		c, _ = resume(t, s, "c")
-		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
-		next[*wire.MessagesConfirmed](c)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		polite, _ := resume(t, s, "polite")
+		polite.send(&wire.CloseStream{})
+		c, _ := resume(t, s, "c")
 		_ = c.conn.Close()
-		awaitEvent(t, s, want)
-	}
+		awaitEvent(t, s, "client c lost its connection")
+		resume(t, s, "c")
+		awaitEvent(t, s, "client c reconnected after ")
+		resume(t, s, "c")
+		awaitEvent(t, s, "client c lost its connection and reconnected")
+		eventually(t, s, "only those three events", func() bool {
+			return s.loop.Clients["polite"] == nil && len(s.loop.Machine.History().Events(time.Time{})) == 3
+		})
+
+		for grace, want := range map[time.Duration]string{
+			time.Millisecond: "client c did not reconnect within 1ms; released 1 future",
+			-1:               "client c lost its connection, or exited without closing it; released 1 future",
+		} {
+			s = start(t, func(o *Options) { o.ClientGrace = grace })
+			c, _ = resume(t, s, "c")
+			c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
+			next[*wire.MessagesConfirmed](c)
+			_ = c.conn.Close()
+			awaitEvent(t, s, want)
+		}
+	})
 }
 
 func TestACrashOfTheSchedulerIsRememberedAcrossAPlannedRestart(t *testing.T) {
-	s, directory := withState(t)
-	mustRequest(t, s, "set_metadata", "keys", keysOf("a"), "value", "x")
-	crashed := filepath.Join(t.TempDir(), "state")
-	if err := os.CopyFS(crashed, os.DirFS(directory)); err != nil {
-		t.Fatal(err)
-	}
-	next := after(s, crashed)
-	if err := s.Close(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	suspend(t, start(t, next))
-	s = start(t, next)
-	crash, planned := awaitEvent(t, s, "the scheduler restarted after it crashed"), awaitEvent(t, s, "the scheduler restarted after it was stopped")
-	if crash.Cause != "crashed" || planned.Cause != "" {
-		t.Errorf("got %+v and %+v", crash, planned)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s, directory := withState(t)
+		mustRequest(t, s, "set_metadata", "keys", keysOf("a"), "value", "x")
+		next := after(s, directory)
+		losePower(t, s)
+		suspend(t, start(t, next))
+		s = start(t, next)
+		crash, planned := awaitEvent(t, s, "the scheduler restarted after it crashed"), awaitEvent(t, s, "the scheduler restarted after it was stopped")
+		if crash.Cause != "crashed" || planned.Cause != "" {
+			t.Errorf("got %+v and %+v", crash, planned)
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -61,100 +62,108 @@ func failAll(w, c *peer, keys []wire.Key, text func(i int) string) {
 }
 
 func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
-	s := start(t, withDashboard)
-	const address = "tcp://127.0.0.1:1001"
-	w, c := newWorker(t, s, address, 1), newClient(t, s, "prog")
-	part := wire.TupleKey(wire.StrKey("read-1a2b"), wire.IntKey(0))
-	failAll(w, c, []wire.Key{wire.StrKey("bad-1"), part}, func(i int) string { return fmt.Sprintf("bad input %d: password=secret1", i) })
-	c.send(&wire.CloseClient{})
-	eventually(t, s, "the client has left", func() bool { return s.loop.Clients["prog"] == nil })
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, withDashboard)
+		const address = "tcp://127.0.0.1:1001"
+		w, c := newWorker(t, s, address, 1), newClient(t, s, "prog")
+		part := wire.TupleKey(wire.StrKey("read-1a2b"), wire.IntKey(0))
+		failAll(w, c, []wire.Key{wire.StrKey("bad-1"), part}, func(i int) string { return fmt.Sprintf("bad input %d: password=secret1", i) })
+		c.send(&wire.CloseClient{})
+		eventually(t, s, "the client has left", func() bool { return s.loop.Clients["prog"] == nil })
 
-	var list status.FailedTasks
-	if _, body := get(t, s, "/json/exceptions.json"); json.Unmarshal([]byte(body), &list) != nil || len(list.Tasks) != 2 {
-		t.Fatal(body)
-	}
-	for _, f := range list.Tasks {
-		if f.Client != "prog" || f.ClientConnected || !f.Forgotten || f.Workers[0] != address || f.Time.IsZero() ||
-			!strings.HasPrefix(f.Error, "bad input") || strings.Contains(f.Error, "secret1") || f.Traceback != "line 7" {
-			t.Errorf("%+v", f)
+		var list status.FailedTasks
+		if _, body := get(t, s, "/json/exceptions.json"); json.Unmarshal([]byte(body), &list) != nil || len(list.Tasks) != 2 {
+			t.Fatal(body)
 		}
-	}
-	for path, wants := range map[string][]string{
-		"/info/main/exceptions.html":     {"bad-1", "(&#39;read-1a2b&#39;, 0)", "submitted by prog (disconnected)", "bad input 0", "line 7", address},
-		info("task", "bad-1"):            {"its program exited", "line 7"},
-		info("task", "('read-1a2b', 0)"): {"its program exited", "line 7"},
-	} {
-		code, body := get(t, s, path)
-		for _, want := range wants {
-			if code != http.StatusOK || !strings.Contains(body, want) {
-				t.Errorf("%s: %d, no %q in\n%s", path, code, want, body)
+		for _, f := range list.Tasks {
+			if f.Client != "prog" || f.ClientConnected || !f.Forgotten || f.Workers[0] != address || f.Time.IsZero() ||
+				!strings.HasPrefix(f.Error, "bad input") || strings.Contains(f.Error, "secret1") || f.Traceback != "line 7" {
+				t.Errorf("%+v", f)
 			}
 		}
-	}
-	for _, key := range []string{"bad-1", "('read-1a2b', 0)"} {
-		why := fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{key}))
-		if !strings.Contains(why, key+" failed at ") || !strings.Contains(why, "with: bad input") || !strings.Contains(why, "its program exited (client prog)") {
-			t.Error(why)
+		for path, wants := range map[string][]string{
+			"/info/main/exceptions.html":     {"bad-1", "(&#39;read-1a2b&#39;, 0)", "submitted by prog (disconnected)", "bad input 0", "line 7", address},
+			info("task", "bad-1"):            {"its program exited", "line 7"},
+			info("task", "('read-1a2b', 0)"): {"its program exited", "line 7"},
+		} {
+			code, body := get(t, s, path)
+			for _, want := range wants {
+				if code != http.StatusOK || !strings.Contains(body, want) {
+					t.Errorf("%s: %d, no %q in\n%s", path, code, want, body)
+				}
+			}
 		}
-	}
+		for _, key := range []string{"bad-1", "('read-1a2b', 0)"} {
+			why := fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{key}))
+			if !strings.Contains(why, key+" failed at ") || !strings.Contains(why, "with: bad input") || !strings.Contains(why, "its program exited (client prog)") {
+				t.Error(why)
+			}
+		}
+	})
 }
 
 func TestManyEqualFailuresMakeFewLinesAndAreAllCounted(t *testing.T) {
-	var log lockedBuffer
-	s := start(t, withLog(&log))
-	w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 4), newClient(t, s, "prog")
-	keys := make([]wire.Key, 300)
-	for i := range keys {
-		keys[i] = wire.StrKey(fmt.Sprint("load-", i))
-	}
-	failAll(w, c, keys, func(i int) string { return fmt.Sprintf("no file %d\nsecond line", i) })
-	if text := log.String(); !strings.Contains(text, "task failed: key=load-") ||
-		!strings.Contains(text, "client=prog worker=tcp://127.0.0.1:1001 error=\"no file") {
-		t.Errorf("the first failure is not logged at once: %s", text)
-	}
-	if err := s.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
-	count := 1
-	for _, m := range regexp.MustCompile(`more tasks failed: count=(\d+)`).FindAllStringSubmatch(log.String(), -1) {
-		n, _ := strconv.Atoi(m[1])
-		count += n
-	}
-	if lines := strings.Count(log.String(), "failed"); count != len(keys) || lines > 12 {
-		t.Errorf("%d lines tell of %d failures:\n%s", lines, count, log.String())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var log lockedBuffer
+		s := start(t, withLog(&log))
+		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 4), newClient(t, s, "prog")
+		keys := make([]wire.Key, 300)
+		for i := range keys {
+			keys[i] = wire.StrKey(fmt.Sprint("load-", i))
+		}
+		failAll(w, c, keys, func(i int) string { return fmt.Sprintf("no file %d\nsecond line", i) })
+		if text := log.String(); !strings.Contains(text, "task failed: key=load-") ||
+			!strings.Contains(text, "client=prog worker=tcp://127.0.0.1:1001 error=\"no file") {
+			t.Errorf("the first failure is not logged at once: %s", text)
+		}
+		if err := s.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+		count := 1
+		for _, m := range regexp.MustCompile(`more tasks failed: count=(\d+)`).FindAllStringSubmatch(log.String(), -1) {
+			n, _ := strconv.Atoi(m[1])
+			count += n
+		}
+		if lines := strings.Count(log.String(), "failed"); count != len(keys) || lines > 12 {
+			t.Errorf("%d lines tell of %d failures:\n%s", lines, count, log.String())
+		}
+	})
 }
 
 func TestUnexpectedEndsOfWorkersAreCounted(t *testing.T) {
-	s := start(t, withDashboard)
-	const address = "tcp://127.0.0.1:1001"
-	for i := range 2 {
-		w := newWorker(t, s, address, 1)
-		if i == 0 {
-			_ = w.conn.Close()
-			eventually(t, s, "the worker is gone", func() bool { return s.loop.Workers[address] == nil })
-			mustRequest(t, s, "worker_exited", "address", address, "pid", 5, "code", 3, "last_log", []string{"out of luck"}, "reason", "exit")
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, withDashboard)
+		const address = "tcp://127.0.0.1:1001"
+		for i := range 2 {
+			w := newWorker(t, s, address, 1)
+			if i == 0 {
+				_ = w.conn.Close()
+				eventually(t, s, "the worker is gone", func() bool { return s.loop.Workers[address] == nil })
+				mustRequest(t, s, "worker_exited", "address", address, "pid", 5, "code", 3, "last_log", []string{"out of luck"}, "reason", "exit")
+			}
 		}
-	}
-	const counted = `gdask_scheduler_worker_exits_total{reason="exited"} 1`
-	if _, body := get(t, s, "/metrics"); !strings.Contains(body, counted) || !strings.Contains(body, `{reason="frozen"} 0`) {
-		t.Errorf("no %s in\n%s", counted, body)
-	}
-	if _, body := get(t, s, "/info/main/workers.html"); !strings.Contains(body, "Unexpected worker exits (1)") || !strings.Contains(body, "exit code 3") {
-		t.Error(body)
-	}
+		const counted = `gdask_scheduler_worker_exits_total{reason="exited"} 1`
+		if _, body := get(t, s, "/metrics"); !strings.Contains(body, counted) || !strings.Contains(body, `{reason="frozen"} 0`) {
+			t.Errorf("no %s in\n%s", counted, body)
+		}
+		if _, body := get(t, s, "/info/main/workers.html"); !strings.Contains(body, "Unexpected worker exits (1)") || !strings.Contains(body, "exit code 3") {
+			t.Error(body)
+		}
+	})
 }
 
 // Monitoring tools run commands constantly.
 func TestCommandsDoNotFillTheLog(t *testing.T) {
-	s := start(t, nil)
-	for _, id := range []string{"Client-command-1a2b", "Client-load-1a2b"} {
-		c := newClient(t, s, id)
-		c.send(&wire.CloseClient{})
-		eventually(t, s, "the client has left", func() bool { return s.loop.Clients[id] == nil })
-	}
-	lines := strings.Join(s.Logs(), "\n")
-	if strings.Contains(lines, "Client-command") || strings.Count(lines, "Client-load") != 2 {
-		t.Error(lines)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		for _, id := range []string{"Client-command-1a2b", "Client-load-1a2b"} {
+			c := newClient(t, s, id)
+			c.send(&wire.CloseClient{})
+			eventually(t, s, "the client has left", func() bool { return s.loop.Clients[id] == nil })
+		}
+		lines := strings.Join(s.Logs(), "\n")
+		if strings.Contains(lines, "Client-command") || strings.Count(lines, "Client-load") != 2 {
+			t.Error(lines)
+		}
+	})
 }

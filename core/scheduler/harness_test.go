@@ -18,7 +18,6 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/dump"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/wire"
@@ -29,31 +28,16 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // testTimeout is how long tests wait for an expected event.
 const testTimeout = 30 * time.Second
 
-// testOptions returns the options for a scheduler on loopback TCP.
+// testOptions returns the options for a scheduler on the test's network.
 func testOptions(t testing.TB) Options {
 	t.Helper()
-	transports, err := comm.NewSet(comm.TCP(), comm.Unix(), memory, pipes)
+	transports, err := testTransports()
 	if err != nil {
 		t.Fatal(err)
 	}
 	machine := state.DefaultConfig()
 	machine.Validate = true
 	return Options{State: &machine, Transports: transports, Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: "none", StateDirectory: t.TempDir()}
-}
-
-// inMemory makes the scheduler and its fake peers use the pipes transport, so that the
-// test can run in a synctest bubble.
-func inMemory(set *Options) {
-	set.Listen, set.DisableJournal = []string{"pipe://"}, true
-	set.Security.AllowUnauthenticated = true // a pipe has no loopback address
-}
-
-// peerAddress returns the address on which a fake peer of s should listen.
-func peerAddress(s *Scheduler) string {
-	if strings.HasPrefix(s.Address(), "pipe://") {
-		return "pipe://"
-	}
-	return "tcp://127.0.0.1:0"
 }
 
 // launch starts a scheduler with testOptions. The caller must close it.
@@ -63,10 +47,7 @@ func launch(t testing.TB, change func(*Options)) *Scheduler {
 	if change != nil {
 		change(&set)
 	}
-	s, err := New(set)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := newScheduler(t, set)
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := s.Start(ctx); err != nil {
@@ -75,7 +56,7 @@ func launch(t testing.TB, change func(*Options)) *Scheduler {
 	return s
 }
 
-// start starts a scheduler on loopback TCP and closes it when the test finishes. Any
+// start starts a scheduler and closes it when the test finishes. Any
 // logged invariant violation fails the test.
 func start(t testing.TB, change func(*Options)) *Scheduler {
 	t.Helper()
@@ -337,18 +318,6 @@ func eventually(t testing.TB, s *Scheduler, what string, ok func() bool) {
 
 // memory is an in-process transport that passes values by reference.
 var memory = &memoryTransport{listeners: map[string]*memoryListener{}}
-
-// pipes is an in-process transport that serializes values.
-var pipes = pipeTransport{memory}
-
-type pipeTransport struct{ *memoryTransport }
-
-func (pipeTransport) Scheme() string { return "pipe" }
-
-func (p pipeTransport) Dial(ctx context.Context, address string) (net.Conn, error) {
-	near, far := net.Pipe()
-	return p.connect(ctx, address, near, far)
-}
 
 type memoryTransport struct {
 	mu        sync.Mutex

@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"context"
-	"crypto/tls"
 	"io"
 	"net/http"
 	"strings"
@@ -23,7 +22,7 @@ func requestPage(t *testing.T, method, address string, headers map[string]string
 	for name, value := range headers {
 		r.Header.Set(name, value)
 	}
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	client := httpClient()
 	answer, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -37,6 +36,7 @@ func requestPage(t *testing.T, method, address string, headers map[string]string
 }
 
 func TestActionsByHTTPNeedAuthentication(t *testing.T) {
+	useSockets(t)
 	s := start(t, func(o *Options) {
 		withDashboard(o)
 		o.HTTPAPI, o.Security.Token = true, "a token that nobody guesses"
@@ -60,6 +60,7 @@ func TestActionsByHTTPNeedAuthentication(t *testing.T) {
 }
 
 func TestDashboardWithHTTPS(t *testing.T) {
+	useSockets(t) // the kernel identifies the user behind the TLS connection
 	certificates, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)

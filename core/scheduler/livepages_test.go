@@ -15,7 +15,7 @@ import (
 // openLivePage opens the live WebSocket and returns a function that waits for the next snapshot.
 func openLivePage(t *testing.T, s *Scheduler) func() (string, error) {
 	t.Helper()
-	conn, buffered, _, err := ws.Dial(t.Context(), "ws"+strings.TrimSuffix(s.DashboardLink(), "status")[len("http"):]+"json/live")
+	conn, buffered, _, err := ws.Dialer{NetDial: dialTCP}.Dial(t.Context(), "ws"+strings.TrimSuffix(s.DashboardLink(), "status")[len("http"):]+"json/live")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,6 +34,7 @@ func openLivePage(t *testing.T, s *Scheduler) func() (string, error) {
 }
 
 func TestSnapshotsArePushedUntilTheSchedulerCloses(t *testing.T) {
+	useSockets(t)
 	shared := start(t, overWebsockets(t, "ws"))
 	_, hostPort := comm.Split(shared.Address(), "")
 	if err := shared.info.Dashboard.Start(t.Context(), hostPort, shared.pageListeners()...); err != nil {

@@ -50,7 +50,7 @@ func TestProfilesOfWorkersAreAddedUp(t *testing.T) {
 		if len(got.(map[string]any)) != 2 || at(t, got, two.l.ContactAddress(), "count") != int64(1) {
 			t.Errorf("separate: %v", got)
 		}
-		got = mustRequest(t, start(t, inMemory), "profile")
+		got = mustRequest(t, start(t, nil), "profile")
 		if at(t, got, "count") != int64(0) || at(t, got, "identifier") != "root" {
 			t.Errorf("no workers: %v", got)
 		}
@@ -58,24 +58,27 @@ func TestProfilesOfWorkersAreAddedUp(t *testing.T) {
 }
 
 func TestProfilesAreShownOnAPage(t *testing.T) {
-	s := start(t, withDashboard)
-	one, _ := serveData(t, s, nil)
-	serveData(t, s, nil)
-	for query, want := range map[string][]string{
-		"": {"<p class=\"dim\">2 samples", "start=0 stop=0 key= server=false", "100.0%"},
-		"?key=inc&worker=" + one.l.ContactAddress(): {"<p class=\"dim\">1 samples", "key=inc", "selected>worker"},
-		"?last=10s":         {"<p class=\"dim\">2 samples", "start=1", "selected>last 10 seconds"},
-		"?worker=scheduler": {"selected>scheduler"},
-	} {
-		code, body := get(t, s, "/profile"+query)
-		for _, text := range want {
-			if code != http.StatusOK || !strings.Contains(body, text) {
-				t.Errorf("%s: %d without %q: %s", query, code, text, body)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, withDashboard)
+		one, _ := serveData(t, s, nil)
+		serveData(t, s, nil)
+		for query, want := range map[string][]string{
+			"": {"<p class=\"dim\">2 samples", "start=0 stop=0 key= server=false", "100.0%"},
+			"?key=inc&worker=" + one.l.ContactAddress(): {"<p class=\"dim\">1 samples", "key=inc", "selected>worker"},
+			"?last=10s":         {"<p class=\"dim\">2 samples", "start=9", "selected>last 10 seconds"},
+			"?worker=scheduler": {"selected>scheduler"},
+		} {
+			code, body := get(t, s, "/profile"+query)
+			for _, text := range want {
+				if code != http.StatusOK || !strings.Contains(body, text) {
+					t.Errorf("%s: %d without %q: %s", query, code, text, body)
+				}
 			}
 		}
-	}
+	})
 }
 
+// It uses real time, because a bubble's clock stops while the loop is busy.
 func TestProfileOfTheSchedulerShowsItsLoop(t *testing.T) {
 	s := start(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -100,33 +103,35 @@ func TestProfileOfTheSchedulerShowsItsLoop(t *testing.T) {
 }
 
 func TestBenchmarkOfHardwareHasMeansOfAllWorkers(t *testing.T) {
-	s := start(t, nil)
-	if got := fmt.Sprint(mustRequest(t, s, "benchmark_hardware")); got != "map[disk:map[] memory:map[] network:map[]]" {
-		t.Errorf("without workers: %s", got)
-	}
-	serveData(t, s, nil)
-	serveData(t, s, nil)
-	got := mustRequest(t, s, "benchmark_hardware")
-	if fmt.Sprint(got) != "map[disk:map[1 MiB:500 1 kiB:100] memory:map[1 MiB:500 1 kiB:200] network:map[1 MiB:500 1 kiB:300]]" {
-		t.Errorf("%v", got)
-	}
-	address, asked := listenFrozen(t, s)
-	w := newWorker(t, s, address, 1)
-	failed := make(chan error, 1)
-	go func() {
-		_, err := request(t, s, "benchmark_hardware")
-		failed <- err
-	}()
-	<-asked
-	w.stop()
-	if err := <-failed; err == nil || !strings.Contains(err.Error(), "benchmark_disk on worker "+address) {
-		t.Errorf("a worker was lost meanwhile: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		if got := fmt.Sprint(mustRequest(t, s, "benchmark_hardware")); got != "map[disk:map[] memory:map[] network:map[]]" {
+			t.Errorf("without workers: %s", got)
+		}
+		serveData(t, s, nil)
+		serveData(t, s, nil)
+		got := mustRequest(t, s, "benchmark_hardware")
+		if fmt.Sprint(got) != "map[disk:map[1 MiB:500 1 kiB:100] memory:map[1 MiB:500 1 kiB:200] network:map[1 MiB:500 1 kiB:300]]" {
+			t.Errorf("%v", got)
+		}
+		address, asked := listenFrozen(t, s)
+		w := newWorker(t, s, address, 1)
+		failed := make(chan error, 1)
+		go func() {
+			_, err := request(t, s, "benchmark_hardware")
+			failed <- err
+		}()
+		<-asked
+		w.stop()
+		if err := <-failed; err == nil || !strings.Contains(err.Error(), "benchmark_disk on worker "+address) {
+			t.Errorf("a worker was lost meanwhile: %v", err)
+		}
+	})
 }
 
 func TestMemorySamplersSampleAtTheirInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := start(t, inMemory)
+		s := start(t, nil)
 		newClient(t, s, "c")
 		key := mustRequest(t, s, "memory_sampler_start", "client", "c", "measure", "process", "interval", 0.01)
 		<-time.After(105 * time.Millisecond)
@@ -137,59 +142,63 @@ func TestMemorySamplersSampleAtTheirInterval(t *testing.T) {
 }
 
 func TestMemorySamplersKnowAllMeasures(t *testing.T) {
-	s := start(t, nil)
-	address, _ := listenFrozen(t, s)
-	newWorker(t, s, address, 1)
-	s.loop.Post(func() { s.loop.Apply(state.Heartbeat{Address: address, Metrics: wire.Metrics{Memory: 5000}}) })
-	newClient(t, s, "c")
-	for _, measure := range state.MemoryMeasures {
-		key := mustRequest(t, s, "memory_sampler_start", "client", "c", "measure", measure, "interval", 60)
-		samples := mustRequest(t, s, "memory_sampler_stop", "key", key).([]any)
-		want := int64(0)
-		if measure == "process" || strings.HasPrefix(measure, "unmanaged") && measure != "unmanaged_recent" || measure == "optimistic" {
-			want = 5000
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		address, _ := listenFrozen(t, s)
+		newWorker(t, s, address, 1)
+		s.loop.Post(func() { s.loop.Apply(state.Heartbeat{Address: address, Metrics: wire.Metrics{Memory: 5000}}) })
+		newClient(t, s, "c")
+		for _, measure := range state.MemoryMeasures {
+			key := mustRequest(t, s, "memory_sampler_start", "client", "c", "measure", measure, "interval", 60)
+			samples := mustRequest(t, s, "memory_sampler_stop", "key", key).([]any)
+			want := int64(0)
+			if measure == "process" || strings.HasPrefix(measure, "unmanaged") && measure != "unmanaged_recent" || measure == "optimistic" {
+				want = 5000
+			}
+			if len(samples) != 1 || samples[0].([]any)[1] != want {
+				t.Errorf("%s: %v", measure, samples)
+			}
 		}
-		if len(samples) != 1 || samples[0].([]any)[1] != want {
-			t.Errorf("%s: %v", measure, samples)
+		for want, fields := range map[string][]any{
+			"unknown measure":       {"client", "c", "measure", "__class__", "interval", 1},
+			"positive number":       {"client", "c", "measure", "process", "interval", 0},
+			`unknown client "gone"`: {"client", "gone", "measure", "process", "interval", 1},
+		} {
+			if _, err := request(t, s, "memory_sampler_start", fields...); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%v, want %q", err, want)
+			}
 		}
-	}
-	for want, fields := range map[string][]any{
-		"unknown measure":       {"client", "c", "measure", "__class__", "interval", 1},
-		"positive number":       {"client", "c", "measure", "process", "interval", 0},
-		`unknown client "gone"`: {"client", "gone", "measure", "process", "interval", 1},
-	} {
-		if _, err := request(t, s, "memory_sampler_start", fields...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
-		}
-	}
+	})
 }
 
 func TestStatesAndMetadataOfTasks(t *testing.T) {
-	s := start(t, nil)
-	_, w := serveData(t, s, nil)
-	c := newClient(t, s, "c")
-	mustRequest(t, s, "start_task_metadata", "name", "m")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("inc-1"), noop("add-2", "inc-1")}, Keys: keysOf("inc-1", "add-2")})
-	done := finish(next[*wire.ComputeTask](w))
-	noted, err := wire.AppendValue(nil, message.OrderedMap{{"start", 1.5}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	done.Metadata = wire.Opaque{Raw: noted}
-	w.send(done)
-	next[*wire.ComputeTask](w)
-	statuses := mustRequest(t, s, "get_task_status", "keys", keysOf("inc-1", "add-2", "nowhere"))
-	if got := fmt.Sprint(statuses); got != "map[add-2:processing inc-1:memory nowhere:<nil>]" {
-		t.Error(got)
-	}
-	got := mustRequest(t, s, "get_task_prefix_states")
-	if fmt.Sprint(at(t, got, "inc")) != "map[erred:0 memory:1 processing:0 released:0 waiting:0]" || at(t, got, "add", "processing") != int64(1) {
-		t.Error(got)
-	}
-	if got := fmt.Sprint(mustRequest(t, s, "stop_task_metadata", "name", "m")); got != "map[metadata:map[inc-1:map[start:1.5]] state:map[inc-1:memory]]" {
-		t.Error(got)
-	}
-	if _, err := request(t, s, "stop_task_metadata", "name", "m"); err == nil || !strings.Contains(err.Error(), `"m"`) {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		_, w := serveData(t, s, nil)
+		c := newClient(t, s, "c")
+		mustRequest(t, s, "start_task_metadata", "name", "m")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("inc-1"), noop("add-2", "inc-1")}, Keys: keysOf("inc-1", "add-2")})
+		done := finish(next[*wire.ComputeTask](w))
+		noted, err := wire.AppendValue(nil, message.OrderedMap{{"start", 1.5}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		done.Metadata = wire.Opaque{Raw: noted}
+		w.send(done)
+		next[*wire.ComputeTask](w)
+		statuses := mustRequest(t, s, "get_task_status", "keys", keysOf("inc-1", "add-2", "nowhere"))
+		if got := fmt.Sprint(statuses); got != "map[add-2:processing inc-1:memory nowhere:<nil>]" {
+			t.Error(got)
+		}
+		got := mustRequest(t, s, "get_task_prefix_states")
+		if fmt.Sprint(at(t, got, "inc")) != "map[erred:0 memory:1 processing:0 released:0 waiting:0]" || at(t, got, "add", "processing") != int64(1) {
+			t.Error(got)
+		}
+		if got := fmt.Sprint(mustRequest(t, s, "stop_task_metadata", "name", "m")); got != "map[metadata:map[inc-1:map[start:1.5]] state:map[inc-1:memory]]" {
+			t.Error(got)
+		}
+		if _, err := request(t, s, "stop_task_metadata", "name", "m"); err == nil || !strings.Contains(err.Error(), `"m"`) {
+			t.Error(err)
+		}
+	})
 }

@@ -9,28 +9,32 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	tracepb "go.opentelemetry.io/proto/slim/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 )
 
 func TestReadyNeedsWorkers(t *testing.T) {
-	s := start(t, withDashboard)
-	check := func(path string, want int) {
-		t.Helper()
-		if code, body := get(t, s, path); code != want {
-			t.Errorf("%s: %d %s", path, code, body)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, withDashboard)
+		check := func(path string, want int) {
+			t.Helper()
+			if code, body := get(t, s, path); code != want {
+				t.Errorf("%s: %d %s", path, code, body)
+			}
 		}
-	}
-	check("/ready", http.StatusServiceUnavailable)
-	check("/ready?workers=0", http.StatusOK)
-	newWorker(t, s, firstWorker, 1)
-	check("/ready", http.StatusOK)
-	check("/ready?workers=2", http.StatusServiceUnavailable)
-	check("/ready?workers=all", http.StatusBadRequest)
+		check("/ready", http.StatusServiceUnavailable)
+		check("/ready?workers=0", http.StatusOK)
+		newWorker(t, s, firstWorker, 1)
+		check("/ready", http.StatusOK)
+		check("/ready?workers=2", http.StatusServiceUnavailable)
+		check("/ready?workers=all", http.StatusBadRequest)
+	})
 }
 
 func TestAGraphIsOneTrace(t *testing.T) {
+	useSockets(t)
 	spans := make(chan *tracepb.Span, 100)
 	busy := make(chan struct{}, 1)
 	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -73,28 +77,30 @@ func TestAGraphIsOneTrace(t *testing.T) {
 }
 
 func TestMonitoringWorksUnderServiceNames(t *testing.T) {
-	s := start(t, func(set *Options) { set.DashboardAddress, set.DashboardPrefix = "127.0.0.1:0", "/below" })
-	client := http.Client{Timeout: testTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	for host := range strings.FieldsSeq("scheduler scheduler.default:8787 scheduler.prod.svc scheduler-0.scheduler.prod.svc.cluster.local.:8787") {
-		for path, open := range map[string]bool{"health": true, "ready?workers=0": true, "metrics": true, "status": false, "json/status.json": false} {
-			for agent, allowed := range map[string]bool{"Prometheus/3.5.0": open, "Mozilla/5.0": false} {
-				req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, strings.TrimSuffix(s.DashboardLink(), "status")+path, nil)
-				if err != nil {
-					t.Fatal(err)
-				}
-				req.Host = host
-				req.Header.Set("User-Agent", agent)
-				resp, err := client.Do(req)
-				if err != nil {
-					t.Fatal(err)
-				}
-				_ = resp.Body.Close()
-				if (resp.StatusCode == http.StatusOK) != allowed {
-					t.Errorf("%s from %s under %s: %s", path, agent, host, resp.Status)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(set *Options) { set.DashboardAddress, set.DashboardPrefix = "127.0.0.1:0", "/below" })
+		client := httpClient()
+		for host := range strings.FieldsSeq("scheduler scheduler.default:8787 scheduler.prod.svc scheduler-0.scheduler.prod.svc.cluster.local.:8787") {
+			for path, open := range map[string]bool{"health": true, "ready?workers=0": true, "metrics": true, "status": false, "json/status.json": false} {
+				for agent, allowed := range map[string]bool{"Prometheus/3.5.0": open, "Mozilla/5.0": false} {
+					req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, strings.TrimSuffix(s.DashboardLink(), "status")+path, nil)
+					if err != nil {
+						t.Fatal(err)
+					}
+					req.Host = host
+					req.Header.Set("User-Agent", agent)
+					resp, err := client.Do(req)
+					if err != nil {
+						t.Fatal(err)
+					}
+					_ = resp.Body.Close()
+					if (resp.StatusCode == http.StatusOK) != allowed {
+						t.Errorf("%s from %s under %s: %s", path, agent, host, resp.Status)
+					}
 				}
 			}
 		}
-	}
+	})
 }
 
 // A stat panel with a range query keeps showing the last value that it got.
@@ -123,18 +129,20 @@ func TestGrafanaShowsNoDataWithoutAScheduler(t *testing.T) {
 }
 
 func TestTheGrafanaDashboardAsksForMetricsThatExist(t *testing.T) {
-	text, err := os.ReadFile("../../examples/grafana/gdask.json")
-	if err != nil || !json.Valid(text) {
-		t.Fatal("no JSON: ", err)
-	}
-	_, metrics := get(t, afterAJob(t, withDashboard), "/metrics")
-	names := regexp.MustCompile(`g?dask_scheduler_\w+`).FindAllString(string(text), -1)
-	for _, name := range names {
-		if !strings.Contains(metrics, "# TYPE "+name+" ") {
-			t.Errorf("there is no metric %s", name)
+	synctest.Test(t, func(t *testing.T) {
+		text, err := os.ReadFile("../../examples/grafana/gdask.json")
+		if err != nil || !json.Valid(text) {
+			t.Fatal("no JSON: ", err)
 		}
-	}
-	if len(names) < 10 {
-		t.Errorf("it has only %v", names)
-	}
+		_, metrics := get(t, afterAJob(t, withDashboard), "/metrics")
+		names := regexp.MustCompile(`g?dask_scheduler_\w+`).FindAllString(string(text), -1)
+		for _, name := range names {
+			if !strings.Contains(metrics, "# TYPE "+name+" ") {
+				t.Errorf("there is no metric %s", name)
+			}
+		}
+		if len(names) < 10 {
+			t.Errorf("it has only %v", names)
+		}
+	})
 }

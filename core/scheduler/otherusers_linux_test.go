@@ -28,6 +28,7 @@ func dialAsNobody(ctx context.Context, network, address string) (net.Conn, error
 }
 
 func TestOtherUsersReadNoPages(t *testing.T) {
+	useSockets(t)
 	if os.Getuid() != 0 {
 		t.Log("only root can connect as another user, so nothing is checked")
 		return

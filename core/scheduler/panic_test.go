@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -12,15 +13,17 @@ import (
 )
 
 func TestAPanicWhileReadingTheStateFailsOnlyTheRequest(t *testing.T) {
-	s := start(t, nil)
-	w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
-	if err := s.loop.Read(t.Context(), func() { panic("odd") }); err == nil || !strings.Contains(err.Error(), "odd") {
-		t.Errorf("the reader got the error %v", err)
-	}
-	expectDefects(t, s, "TestAPanicWhileReadingTheState") // from the stack trace
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
-	w.send(finish(next[*wire.ComputeTask](w)))
-	next[*wire.KeyInMemory](c)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		if err := s.loop.Read(t.Context(), func() { panic("odd") }); err == nil || !strings.Contains(err.Error(), "odd") {
+			t.Errorf("the reader got the error %v", err)
+		}
+		expectDefects(t, s, "TestAPanicWhileReadingTheState") // from the stack trace
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
+		w.send(finish(next[*wire.ComputeTask](w)))
+		next[*wire.KeyInMemory](c)
+	})
 }
 
 func TestAPanicWhileTheStateChangesClosesTheScheduler(t *testing.T) {
@@ -34,24 +37,26 @@ func TestAPanicWhileTheStateChangesClosesTheScheduler(t *testing.T) {
 		"by a request": func(s *Scheduler) error { return s.loop.Do(context.Background(), func() { panic("odd") }) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := launch(t, nil)
-			w, c := newWorker(t, s, address, 1), newClient(t, s, "c")
-			if err := change(s); !errors.Is(err, loop.ErrClosed) {
-				t.Errorf("the request got the error %v, want %v", err, loop.ErrClosed)
-			}
-			<-s.Done()
-			w.waitEnd()
-			c.waitEnd()
-			if err := s.Close(t.Context()); err == nil || !strings.Contains(err.Error(), "after a panic") {
-				t.Errorf("Close returns %v", err)
-			}
-			logged := false
-			for _, line := range s.log.Newest(0) {
-				logged = logged || line.Level == "ERROR" && strings.Contains(line.Text, "(*Loop).processBatch")
-			}
-			if !logged {
-				t.Error("the log has no stack")
-			}
+			synctest.Test(t, func(t *testing.T) {
+				s := launch(t, nil)
+				w, c := newWorker(t, s, address, 1), newClient(t, s, "c")
+				if err := change(s); !errors.Is(err, loop.ErrClosed) {
+					t.Errorf("the request got the error %v, want %v", err, loop.ErrClosed)
+				}
+				<-s.Done()
+				w.waitEnd()
+				c.waitEnd()
+				if err := s.Close(t.Context()); err == nil || !strings.Contains(err.Error(), "after a panic") {
+					t.Errorf("Close returns %v", err)
+				}
+				logged := false
+				for _, line := range s.log.Newest(0) {
+					logged = logged || line.Level == "ERROR" && strings.Contains(line.Text, "(*Loop).processBatch")
+				}
+				if !logged {
+					t.Error("the log has no stack")
+				}
+			})
 		})
 	}
 }

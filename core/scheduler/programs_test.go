@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -16,33 +17,35 @@ import (
 )
 
 func TestPagesAboutPrograms(t *testing.T) {
-	dir := t.TempDir()
-	s := start(t, func(o *Options) {
-		o.DashboardAddress, o.HTTPAPI = "127.0.0.1:0", true
-		o.Programs = Programs{Store: program.StoreOptions{Directory: filepath.Join(dir, "programs")}}
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		s := start(t, func(o *Options) {
+			o.DashboardAddress, o.HTTPAPI = "127.0.0.1:0", true
+			o.Programs = Programs{Store: program.StoreOptions{Directory: filepath.Join(dir, "programs")}}
+		})
+		if code, body := get(t, s, "/info/main/programs.html"); code != http.StatusOK || !strings.Contains(body, "No programs yet") {
+			t.Errorf("%d\n%s", code, body)
+		}
+		id := strings.Repeat("ab", 32)
+		offer := &delivery.Offer{Client: "a", Program: id, Executables: []delivery.Executable{{ID: id, Name: "<b>app", OS: "linux", Arch: "amd64", Size: 3 << 20}}}
+		if err := dial(t, s).Call(offer, new(delivery.OfferReply)); err != nil {
+			t.Fatal(err)
+		}
+		_, body := get(t, s, "/info/main/programs.html")
+		for _, part := range []string{"&lt;b&gt;app", ">abababababab<", "linux/amd64", "3.00 MiB", "held by the client"} {
+			if !strings.Contains(body, part) {
+				t.Errorf("the page lacks %q:\n%s", part, body)
+			}
+		}
+		if _, body := get(t, s, "/json/programs.json"); !strings.Contains(body, `"programs":[{"id":"`+id) {
+			t.Errorf("JSON: %s", body)
+		}
+		for _, want := range []int{http.StatusOK, http.StatusNotFound} {
+			if code, body := post(t, s, "/api/v1/remove_program", `{"program": "abab"}`, ""); code != want {
+				t.Errorf("removing it answers %d, want %d: %s", code, want, body)
+			}
+		}
 	})
-	if code, body := get(t, s, "/info/main/programs.html"); code != http.StatusOK || !strings.Contains(body, "No programs yet") {
-		t.Errorf("%d\n%s", code, body)
-	}
-	id := strings.Repeat("ab", 32)
-	offer := &delivery.Offer{Client: "a", Program: id, Executables: []delivery.Executable{{ID: id, Name: "<b>app", OS: "linux", Arch: "amd64", Size: 3 << 20}}}
-	if err := dial(t, s).Call(offer, new(delivery.OfferReply)); err != nil {
-		t.Fatal(err)
-	}
-	_, body := get(t, s, "/info/main/programs.html")
-	for _, part := range []string{"&lt;b&gt;app", ">abababababab<", "linux/amd64", "3.00 MiB", "held by the client"} {
-		if !strings.Contains(body, part) {
-			t.Errorf("the page lacks %q:\n%s", part, body)
-		}
-	}
-	if _, body := get(t, s, "/json/programs.json"); !strings.Contains(body, `"programs":[{"id":"`+id) {
-		t.Errorf("JSON: %s", body)
-	}
-	for _, want := range []int{http.StatusOK, http.StatusNotFound} {
-		if code, body := post(t, s, "/api/v1/remove_program", `{"program": "abab"}`, ""); code != want {
-			t.Errorf("removing it answers %d, want %d: %s", code, want, body)
-		}
-	}
 }
 
 // programClient connects a client that serves the scheduler's requests for programs.
@@ -85,6 +88,7 @@ func programClient(t *testing.T, s *Scheduler, pool *wire.Pool, directory string
 }
 
 func TestProgramTravelsFromClientToWorker(t *testing.T) {
+	useSockets(t)
 	for _, scheme := range []string{"tcp://127.0.0.1:0", "unix://"} {
 		t.Run(scheme, func(t *testing.T) {
 			dir := t.TempDir()

@@ -12,6 +12,7 @@ import (
 )
 
 func TestDashboardsOfWorkersAreReachedThroughTheScheduler(t *testing.T) {
+	useSockets(t)
 	s := start(t, withDashboard)
 	pages := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = fmt.Fprint(w, r.Host, r.URL)

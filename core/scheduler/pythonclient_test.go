@@ -27,7 +27,7 @@ func registerPython(t *testing.T, s *Scheduler) *wire.Conn {
 
 func TestAPythonClientMayStopReadingForALongTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := registerPython(t, start(t, inMemory))
+		c := registerPython(t, start(t, nil))
 		if err := c.SendBatch([]wire.Msg{&wire.HeartbeatClient{}}); err != nil {
 			t.Fatal(err)
 		}
@@ -50,29 +50,31 @@ func (graphWatcher) Start(context.Context, hook.Scheduler) error { return nil }
 func (w graphWatcher) ReceiveGraph(g *loop.SubmittedGraph)       { w <- g }
 
 func TestReadyMadeTasksAreDescribedLikeGraphs(t *testing.T) {
-	code, annotations := wire.StringOpaque("code"), wire.Opaque{Raw: []byte("\x81\xa4span\xa1s")}
-	tasks := []wire.TaskDef{noop("load-1"), noop("sum-1", "load-1")}
-	tasks[1].Annotations = annotations
-	for name, m := range map[string]*wire.UpdateGraph{"graph": {ExprSer: wire.Opaque{Raw: []byte{1}}}, "tasks": {Tasks: tasks}} {
-		s := start(t, func(o *Options) { o.GraphReader = fixedReader(tasks) })
-		watcher := make(graphWatcher, 1)
-		if err := s.loop.AddSchedulerPlugin(t.Context(), "watcher", watcher, nil); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		code, annotations := wire.StringOpaque("code"), wire.Opaque{Raw: []byte("\x81\xa4span\xa1s")}
+		tasks := []wire.TaskDef{noop("load-1"), noop("sum-1", "load-1")}
+		tasks[1].Annotations = annotations
+		for name, m := range map[string]*wire.UpdateGraph{"graph": {ExprSer: wire.Opaque{Raw: []byte{1}}}, "tasks": {Tasks: tasks}} {
+			s := start(t, func(o *Options) { o.GraphReader = fixedReader(tasks) })
+			watcher := make(graphWatcher, 1)
+			if err := s.loop.AddSchedulerPlugin(t.Context(), "watcher", watcher, nil); err != nil {
+				t.Fatal(err)
+			}
+			m.Keys, m.Code, m.Annotations = keysOf("sum-1"), code, annotations
+			if err := registerPython(t, s).SendBatch([]wire.Msg{m}); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, s, "the plugin receives the graph", func() bool { return len(watcher) == 1 })
+			g := <-watcher
+			var c loop.Computation
+			if err := s.loop.Do(t.Context(), func() { c = *s.loop.Computations.Newest(1)[0] }); err != nil {
+				t.Fatal(err)
+			}
+			got := []any{g.Keys, g.Tasks, g.Annotations[0].IsNil(), g.Annotations[1].Raw, len(c.Groups), c.Code[0].Raw, c.Annotations[0].Raw}
+			want := []any{keysOf("sum-1"), keysOf("load-1", "sum-1"), true, annotations.Raw, 2, code.Raw, annotations.Raw}
+			if !reflect.DeepEqual(got, want) {
+				t.Errorf("%s: got %v, want %v", name, got, want)
+			}
 		}
-		m.Keys, m.Code, m.Annotations = keysOf("sum-1"), code, annotations
-		if err := registerPython(t, s).SendBatch([]wire.Msg{m}); err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, s, "the plugin receives the graph", func() bool { return len(watcher) == 1 })
-		g := <-watcher
-		var c loop.Computation
-		if err := s.loop.Do(t.Context(), func() { c = *s.loop.Computations.Newest(1)[0] }); err != nil {
-			t.Fatal(err)
-		}
-		got := []any{g.Keys, g.Tasks, g.Annotations[0].IsNil(), g.Annotations[1].Raw, len(c.Groups), c.Code[0].Raw, c.Annotations[0].Raw}
-		want := []any{keysOf("sum-1"), keysOf("load-1", "sum-1"), true, annotations.Raw, 2, code.Raw, annotations.Raw}
-		if !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: got %v, want %v", name, got, want)
-		}
-	}
+	})
 }

@@ -2,11 +2,11 @@ package scheduler
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -41,77 +41,78 @@ func wantAnswer(t *testing.T, s *Scheduler, want any, op string, fields ...any) 
 }
 
 func TestAcknowledgedRequestsSurviveACrash(t *testing.T) {
-	s, directory := withState(t)
-	for _, name := range []string{"kept", "deleted"} {
-		mustRequest(t, s, "publish_put", "name", name, "keys", keysOf(), "data", 1)
-		mustRequest(t, s, "register_worker_plugin", "name", name, hook.PluginField, []byte("call"), hook.ProgramField, "id")
-	}
-	mustRequest(t, s, "publish_delete", "name", "deleted")
-	mustRequest(t, s, "unregister_worker_plugin", "name", "deleted", "gdask", true)
-	mustRequest(t, s, "set_metadata", "keys", keysOf("a", "replaced"), "value", "x")
-	mustRequest(t, s, "set_metadata", "keys", keysOf("a"), "value", message.OrderedMap{{"b", "old"}, {"c", "kept"}})
-	mustRequest(t, s, "set_metadata", "keys", keysOf("a", "b"), "value", "new")
+	synctest.Test(t, func(t *testing.T) {
+		s, directory := withState(t)
+		for _, name := range []string{"kept", "deleted"} {
+			mustRequest(t, s, "publish_put", "name", name, "keys", keysOf(), "data", 1)
+			mustRequest(t, s, "register_worker_plugin", "name", name, hook.PluginField, []byte("call"), hook.ProgramField, "id")
+		}
+		mustRequest(t, s, "publish_delete", "name", "deleted")
+		mustRequest(t, s, "unregister_worker_plugin", "name", "deleted", "gdask", true)
+		mustRequest(t, s, "set_metadata", "keys", keysOf("a", "replaced"), "value", "x")
+		mustRequest(t, s, "set_metadata", "keys", keysOf("a"), "value", message.OrderedMap{{"b", "old"}, {"c", "kept"}})
+		mustRequest(t, s, "set_metadata", "keys", keysOf("a", "b"), "value", "new")
 
-	crashed := filepath.Join(t.TempDir(), "state") // the files as a crash would leave them now
-	if err := os.CopyFS(crashed, os.DirFS(directory)); err != nil {
-		t.Fatal(err)
-	}
-	next := after(s, crashed)
-	if err := s.Close(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	s = start(t, next)
-	wantAnswer(t, s, []any{"kept"}, "publish_list")
-	wantAnswer(t, s, map[string]any{"b": "new", "c": "kept"}, "get_metadata", "keys", keysOf("a"))
-	_, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", NThreads: 1, Runtimes: []string{"go"}})
-	if got := reply["gdask_plugin_programs"]; !reflect.DeepEqual(got, map[string]any{"kept": "id"}) {
-		t.Errorf("a new worker gets the plugins %v", got)
-	}
-	if log := strings.Join(s.Logs(), "\n"); !strings.Contains(log, "crashed or was killed") {
-		t.Errorf("the log does not mention the crash:\n%s", log)
-	}
+		next := after(s, directory)
+		losePower(t, s)
+		s = start(t, next)
+		wantAnswer(t, s, []any{"kept"}, "publish_list")
+		wantAnswer(t, s, map[string]any{"b": "new", "c": "kept"}, "get_metadata", "keys", keysOf("a"))
+		_, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", NThreads: 1, Runtimes: []string{"go"}})
+		if got := reply["gdask_plugin_programs"]; !reflect.DeepEqual(got, map[string]any{"kept": "id"}) {
+			t.Errorf("a new worker gets the plugins %v", got)
+		}
+		if log := strings.Join(s.Logs(), "\n"); !strings.Contains(log, "crashed or was killed") {
+			t.Errorf("the log does not mention the crash:\n%s", log)
+		}
+	})
 }
 
 func TestFailedStartKeepsTheState(t *testing.T) {
-	s, directory := withState(t)
-	mustRequest(t, s, "publish_put", "name", "d", "keys", keysOf(), "data", 1)
-	next := after(s, directory)
-	suspend(t, s)
+	synctest.Test(t, func(t *testing.T) {
+		s, directory := withState(t)
+		mustRequest(t, s, "publish_put", "name", "d", "keys", keysOf(), "data", 1)
+		next := after(s, directory)
+		suspend(t, s)
 
-	o := testOptions(t)
-	next(&o)
-	o.DashboardAddress = "127.0.0.1:not-a-port"
-	failing, err := New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := failing.Start(t.Context()); err == nil {
-		t.Fatal("the scheduler started")
-	}
-	wantAnswer(t, start(t, next), []any{"d"}, "publish_list")
+		o := testOptions(t)
+		next(&o)
+		o.DashboardAddress = "127.0.0.1:not-a-port"
+		failing := newScheduler(t, o)
+		if err := failing.Start(t.Context()); err == nil {
+			t.Fatal("the scheduler started")
+		}
+		wantAnswer(t, start(t, next), []any{"d"}, "publish_list")
+	})
 }
 
 func TestNextSchedulerWaitsForThePreviousOne(t *testing.T) {
-	s, directory := withState(t)
-	next := after(s, directory)
-	suspend(t, s)
-	s = start(t, next) // now with a fixed port, like its successor
-	mustRequest(t, s, "publish_put", "name", "d", "keys", keysOf(), "data", 1)
-	suspended := make(chan error, 1)
-	go func() { suspended <- s.Suspend(context.WithoutCancel(t.Context()), time.Minute) }()
-	wantAnswer(t, start(t, next), []any{"d"}, "publish_list")
-	if err := <-suspended; err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		useDisk(t)
+		s, directory := withState(t)
+		next := after(s, directory)
+		suspend(t, s)
+		s = start(t, next) // now with a fixed port, like its successor
+		mustRequest(t, s, "publish_put", "name", "d", "keys", keysOf(), "data", 1)
+		suspended := make(chan error, 1)
+		go func() { suspended <- s.Suspend(context.WithoutCancel(t.Context()), time.Minute) }()
+		wantAnswer(t, start(t, next), []any{"d"}, "publish_list")
+		if err := <-suspended; err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestCloseDeletesTheState(t *testing.T) {
-	s, directory := withState(t)
-	mustRequest(t, s, "publish_put", "name", "d", "keys", keysOf(), "data", 1)
-	if err := s.Close(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if left, err := filepath.Glob(filepath.Join(directory, "*", "*")); err != nil || len(left) > 0 {
-		t.Errorf("files left: %v, %v", left, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		useDisk(t)
+		s, directory := withState(t)
+		mustRequest(t, s, "publish_put", "name", "d", "keys", keysOf(), "data", 1)
+		if err := s.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if left, err := filepath.Glob(filepath.Join(directory, "*", "*")); err != nil || len(left) > 0 {
+			t.Errorf("files left: %v, %v", left, err)
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -75,97 +76,109 @@ func newWorkerWithNanny(t *testing.T, s *Scheduler, address, successor string) (
 }
 
 func TestRestartBringsNewWorkers(t *testing.T) {
-	s := start(t, nil)
-	newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "tcp://127.0.0.1:2001")
-	newWorkerWithNanny(t, s, "tcp://127.0.0.1:1002", "tcp://127.0.0.1:2002")
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-	eventually(t, s, "the task is known", func() bool { return len(s.loop.Machine.Keys()) == 1 })
-	mustRequest(t, s, "restart") // the task is forgotten, not rerun
-	next[*wire.Restart](c)
-	got := mustRequest(t, s, "identity", "n_workers", -1).(map[string]any)["workers"].(map[string]any)
-	if len(got) != 2 || got["tcp://127.0.0.1:2001"] == nil || got["tcp://127.0.0.1:2002"] == nil {
-		t.Errorf("workers after the restart: %v", got)
-	}
-	var tasks int
-	if err := s.loop.Do(t.Context(), func() { tasks = len(s.loop.Machine.Keys()) }); err != nil || tasks > 0 {
-		t.Errorf("%d tasks are left, %v", tasks, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "tcp://127.0.0.1:2001")
+		newWorkerWithNanny(t, s, "tcp://127.0.0.1:1002", "tcp://127.0.0.1:2002")
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		eventually(t, s, "the task is known", func() bool { return len(s.loop.Machine.Keys()) == 1 })
+		mustRequest(t, s, "restart") // the task is forgotten, not rerun
+		next[*wire.Restart](c)
+		got := mustRequest(t, s, "identity", "n_workers", -1).(map[string]any)["workers"].(map[string]any)
+		if len(got) != 2 || got["tcp://127.0.0.1:2001"] == nil || got["tcp://127.0.0.1:2002"] == nil {
+			t.Errorf("workers after the restart: %v", got)
+		}
+		var tasks int
+		if err := s.loop.Do(t.Context(), func() { tasks = len(s.loop.Machine.Keys()) }); err != nil || tasks > 0 {
+			t.Errorf("%d tasks are left, %v", tasks, err)
+		}
+	})
 }
 
 func TestRestartWorkersReturnsTheResultForEachWorker(t *testing.T) {
-	const back, gone, bare = "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002", "tcp://127.0.0.1:1003"
-	s := start(t, nil)
-	newWorkerWithNanny(t, s, back, "tcp://127.0.0.1:2001")
-	newWorkerWithNanny(t, s, gone, "")
-	newWorker(t, s, bare, 1)
-	newWorker(t, s, "tcp://127.0.0.1:1004", 1) // not in the request, so it is kept
-	fields := []any{"workers", []string{back, gone, bare}, "timeout", "2 s", "on_error", "return"}
-	got := mustRequest(t, s, "restart_workers", fields...).(map[string]any)
-	if got[back] != "OK" || got[gone] != "timed out" || got[bare] != "removed" || len(got) != 3 {
-		t.Errorf("got %v", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const back, gone, bare = "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002", "tcp://127.0.0.1:1003"
+		s := start(t, nil)
+		newWorkerWithNanny(t, s, back, "tcp://127.0.0.1:2001")
+		newWorkerWithNanny(t, s, gone, "")
+		newWorker(t, s, bare, 1)
+		newWorker(t, s, "tcp://127.0.0.1:1004", 1) // not in the request, so it is kept
+		fields := []any{"workers", []string{back, gone, bare}, "timeout", "2 s", "on_error", "return"}
+		got := mustRequest(t, s, "restart_workers", fields...).(map[string]any)
+		if got[back] != "OK" || got[gone] != "timed out" || got[bare] != "removed" || len(got) != 3 {
+			t.Errorf("got %v", got)
+		}
+	})
 }
 
 func TestRestartNamesWorkersThatAreLate(t *testing.T) {
-	s := start(t, nil)
-	newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "")
-	newWorker(t, s, "tcp://127.0.0.1:1003", 1)
-	_, err := request(t, s, "restart", "timeout", "1 s")
-	for _, want := range []string{"Waited for 2 workers", "2 have not returned", "tcp://127.0.0.1:1001 (nanny",
-		"after 1s", "without a nanny", "tcp://127.0.0.1:1003"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v does not say %q", err, want)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "")
+		newWorker(t, s, "tcp://127.0.0.1:1003", 1)
+		_, err := request(t, s, "restart", "timeout", "1 s")
+		for _, want := range []string{"Waited for 2 workers", "2 have not returned", "tcp://127.0.0.1:1001 (nanny",
+			"after 1s", "without a nanny", "tcp://127.0.0.1:1003"} {
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%v does not say %q", err, want)
+			}
 		}
-	}
+	})
 }
 
 // A nanny can fail to kill its worker.
 func TestRestartReturnsTheErrorOfTheNanny(t *testing.T) {
-	s := start(t, nil)
-	nanny := serveNanny(t, s, func(*dataServer) any { return wire.FailureOf(context.DeadlineExceeded) })
-	register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny)})
-	if _, err := request(t, s, "restart"); err == nil || !strings.Contains(err.Error(), "failed to restart worker tcp://127.0.0.1:1001: kill on "+nanny) {
-		t.Errorf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		nanny := serveNanny(t, s, func(*dataServer) any { return wire.FailureOf(context.DeadlineExceeded) })
+		register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny)})
+		if _, err := request(t, s, "restart"); err == nil || !strings.Contains(err.Error(), "failed to restart worker tcp://127.0.0.1:1001: kill on "+nanny) {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 // The scheduler removes a worker that stops sending heartbeats and asks its nanny for a
 // replacement.
 func TestASilentWorkerIsReplacedByItsNanny(t *testing.T) {
-	s := start(t, func(set *Options) { set.GDaskWorkerTTL = 300 * time.Millisecond })
-	replaced := newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "tcp://127.0.0.1:2001")
-	select {
-	case <-replaced: // the replacement has registered
-	case <-time.After(testTimeout):
-		t.Fatal("the nanny was not asked")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(set *Options) { set.GDaskWorkerTTL = 300 * time.Millisecond })
+		replaced := newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "tcp://127.0.0.1:2001")
+		select {
+		case <-replaced: // the replacement has registered
+		case <-time.After(testTimeout):
+			t.Fatal("the nanny was not asked")
+		}
+	})
 }
 
 // This holds regardless of what the worker reports before exiting.
 func TestTheExitOfARestartedWorkerIsExpected(t *testing.T) {
-	const address = "tcp://127.0.0.1:1001"
-	s := start(t, func(set *Options) { set.State.AllowedFailures = 0 })
-	var w *peer
-	nanny := serveNanny(t, s, func(*dataServer) any {
-		w.send(&wire.WorkerStatusChange{Status: "paused"}, &wire.WorkerStatusChange{Status: "running"}, &wire.LogEvent{
-			Topic: wire.StringOpaque("said"), Msg: wire.StringOpaque("all"),
+	synctest.Test(t, func(t *testing.T) {
+		const address = "tcp://127.0.0.1:1001"
+		s := start(t, func(set *Options) { set.State.AllowedFailures = 0 })
+		var w *peer
+		nanny := serveNanny(t, s, func(*dataServer) any {
+			w.send(&wire.WorkerStatusChange{Status: "paused"}, &wire.WorkerStatusChange{Status: "running"}, &wire.LogEvent{
+				Topic: wire.StringOpaque("said"), Msg: wire.StringOpaque("all"),
+			})
+			eventually(t, s, "what it says is heard", func() bool { return len(s.loop.Topics.Events("said")["said"]) == 1 })
+			w.stop()
+			eventually(t, s, "end of the worker", func() bool { return s.loop.Workers[address] == nil })
+			return nil
 		})
-		eventually(t, s, "what it says is heard", func() bool { return len(s.loop.Topics.Events("said")["said"]) == 1 })
-		w.stop()
-		eventually(t, s, "end of the worker", func() bool { return s.loop.Workers[address] == nil })
-		return nil
+		w, _ = register(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny), Runtimes: []string{"go"}})
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
+		next[*wire.ComputeTask](w)
+		mustRequest(t, s, "restart_workers", "timeout", "1 s", "on_error", "return")
+		var x state.TaskInfo
+		if err := s.loop.Do(t.Context(), func() { x, _ = s.loop.Machine.Task(wire.StrKey("x")) }); err != nil {
+			t.Fatal(err)
+		}
+		if x.Suspicious != 0 || x.State == state.Erred {
+			t.Errorf("x is %v, blamed for %d deaths", x.State, x.Suspicious)
+		}
 	})
-	w, _ = register(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny), Runtimes: []string{"go"}})
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
-	next[*wire.ComputeTask](w)
-	mustRequest(t, s, "restart_workers", "timeout", "1 s", "on_error", "return")
-	var x state.TaskInfo
-	if err := s.loop.Do(t.Context(), func() { x, _ = s.loop.Machine.Task(wire.StrKey("x")) }); err != nil {
-		t.Fatal(err)
-	}
-	if x.Suspicious != 0 || x.State == state.Erred {
-		t.Errorf("x is %v, blamed for %d deaths", x.State, x.Suspicious)
-	}
 }

@@ -20,76 +20,84 @@ func resume(t *testing.T, s *Scheduler, id string, keys ...string) (*peer, *wire
 }
 
 func TestAClientLearnsWhichMessagesWereLostWithItsConnection(t *testing.T) {
-	s := start(t, nil)
-	w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	first, answer := resume(t, s, "c")
-	if answer.Known || answer.Received != 0 {
-		t.Errorf("a new client gets %+v", answer)
-	}
-	first.send(&wire.HeartbeatClient{}, &wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a")}, Keys: keysOf("a", "b")})
-	first.send(&wire.ConfirmMessages{}) // not counted, nor are heartbeats
-	if m := next[*wire.MessagesConfirmed](first); m.Received != 1 {
-		t.Errorf("%d messages are confirmed, want 1", m.Received)
-	}
-	task := next[*wire.ComputeTask](w)
-	_ = first.conn.Close()
-	eventually(t, s, "the loss of the client", func() bool { return s.loop.Clients["c"].Conn == nil })
-	w.send(finish(task))
-	next[*wire.ComputeTask](w) // b
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		first, answer := resume(t, s, "c")
+		if answer.Known || answer.Received != 0 {
+			t.Errorf("a new client gets %+v", answer)
+		}
+		first.send(&wire.HeartbeatClient{}, &wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a")}, Keys: keysOf("a", "b")})
+		first.send(&wire.ConfirmMessages{}) // not counted, nor are heartbeats
+		if m := next[*wire.MessagesConfirmed](first); m.Received != 1 {
+			t.Errorf("%d messages are confirmed, want 1", m.Received)
+		}
+		task := next[*wire.ComputeTask](w)
+		_ = first.conn.Close()
+		eventually(t, s, "the loss of the client", func() bool { return s.loop.Clients["c"].Conn == nil })
+		w.send(finish(task))
+		next[*wire.ComputeTask](w) // b
 
-	again := newClient(t, s, "c")
-	again.send(&wire.ResumeClient{Keys: keysOf("a", "b", "lost")})
-	if m := next[*wire.KeyInMemory](again); m.Key != wire.StrKey("a") {
-		t.Errorf("the client first learns of %s, want a", m.Key)
-	}
-	answer = next[*wire.ClientResumed](again)
-	if !answer.Known || answer.Received != 1 || !slices.Equal(answer.Unknown, keysOf("lost")) || !slices.Equal(answer.Unfinished, keysOf("b")) {
-		t.Errorf("the client gets %+v", answer)
-	}
+		again := newClient(t, s, "c")
+		again.send(&wire.ResumeClient{Keys: keysOf("a", "b", "lost")})
+		if m := next[*wire.KeyInMemory](again); m.Key != wire.StrKey("a") {
+			t.Errorf("the client first learns of %s, want a", m.Key)
+		}
+		answer = next[*wire.ClientResumed](again)
+		if !answer.Known || answer.Received != 1 || !slices.Equal(answer.Unknown, keysOf("lost")) || !slices.Equal(answer.Unfinished, keysOf("b")) {
+			t.Errorf("the client gets %+v", answer)
+		}
+	})
 }
 
 func TestAClientLearnsWhichReleasedTasksAreStillNeeded(t *testing.T) {
-	s := start(t, nil)
-	c, _ := resume(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a"), noop("x")}, Keys: keysOf("a", "b", "x")})
-	c.send(&wire.ClientReleasesKeys{Keys: keysOf("a", "x"), Client: "c"}, &wire.ConfirmMessages{Released: keysOf("a", "x")})
-	if m := next[*wire.MessagesConfirmed](c); m.Received != 2 || !slices.Equal(m.Needed, keysOf("a")) {
-		t.Errorf("the client gets %+v, want that a is still needed", m)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		c, _ := resume(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a"), noop("x")}, Keys: keysOf("a", "b", "x")})
+		c.send(&wire.ClientReleasesKeys{Keys: keysOf("a", "x"), Client: "c"}, &wire.ConfirmMessages{Released: keysOf("a", "x")})
+		if m := next[*wire.MessagesConfirmed](c); m.Received != 2 || !slices.Equal(m.Needed, keysOf("a")) {
+			t.Errorf("the client gets %+v, want that a is still needed", m)
+		}
+	})
 }
 
 // Once the scheduler has forgotten a client, the message count restarts from zero.
 func TestAClientThatWasAwayForTooLongBeginsAnew(t *testing.T) {
-	s := start(t, func(o *Options) { o.ClientGrace = time.Millisecond })
-	c, _ := resume(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
-	next[*wire.MessagesConfirmed](c)
-	_ = c.conn.Close()
-	eventually(t, s, "the end of the client", func() bool { return s.loop.Clients["c"] == nil })
-	if _, answer := resume(t, s, "c", "a"); answer.Known || answer.Received != 0 || !slices.Equal(answer.Unknown, keysOf("a")) {
-		t.Errorf("the client gets %+v", answer)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(o *Options) { o.ClientGrace = time.Millisecond })
+		c, _ := resume(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
+		next[*wire.MessagesConfirmed](c)
+		_ = c.conn.Close()
+		eventually(t, s, "the end of the client", func() bool { return s.loop.Clients["c"] == nil })
+		if _, answer := resume(t, s, "c", "a"); answer.Known || answer.Received != 0 || !slices.Equal(answer.Unknown, keysOf("a")) {
+			t.Errorf("the client gets %+v", answer)
+		}
+	})
 }
 
 // A client that reconnects immediately can race with the scheduler reading the last
 // messages from the old connection.
 func TestAllMessagesOfTheOldConnectionCountBeforeTheAnswer(t *testing.T) {
-	s := start(t, nil)
-	c, _ := resume(t, s, "c")
-	const messages = 5000
-	for range messages {
-		c.send(&wire.ReportKey{Key: wire.StrKey("a")})
-	}
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("last")}, Keys: keysOf("last")})
-	_, answer := resume(t, s, "c", "last")
-	arrived := answer.Received == messages+1
-	if known := len(answer.Unknown) == 0; known != arrived {
-		t.Errorf("%d of %d messages count, and the task of the last one is known: %t", answer.Received, messages+1, known)
-	}
-	var tasks int
-	if err := s.loop.Do(t.Context(), func() { tasks = s.loop.Machine.Counts()[state.NoWorker] }); err != nil || (tasks == 1) != arrived {
-		t.Errorf("%d tasks, though %d of %d messages count, %v", tasks, answer.Received, messages+1, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		c, _ := resume(t, s, "c")
+		const messages = 5000
+		for range messages {
+			c.send(&wire.ReportKey{Key: wire.StrKey("a")})
+		}
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("last")}, Keys: keysOf("last")})
+		_, answer := resume(t, s, "c", "last")
+		arrived := answer.Received == messages+1
+		if known := len(answer.Unknown) == 0; known != arrived {
+			t.Errorf("%d of %d messages count, and the task of the last one is known: %t", answer.Received, messages+1, known)
+		}
+		var tasks int
+		if err := s.loop.Do(t.Context(), func() { tasks = s.loop.Machine.Counts()[state.NoWorker] }); err != nil || (tasks == 1) != arrived {
+			t.Errorf("%d tasks, though %d of %d messages count, %v", tasks, answer.Received, messages+1, err)
+		}
+	})
 }
 
 // slowReader is a graph reader that finishes when the channel is closed.
@@ -108,7 +116,7 @@ func (r slowReader) Read(ctx context.Context, _ *wire.UpdateGraph) ([]wire.TaskD
 // called in a synctest bubble.
 func startSlowGraph(t *testing.T) (*Scheduler, *peer, slowReader) {
 	reader := make(slowReader)
-	s := start(t, func(o *Options) { inMemory(o); o.GraphReader, o.ClientTTL = reader, -1 })
+	s := start(t, func(o *Options) { o.GraphReader, o.ClientTTL = reader, -1 })
 	c, _ := resume(t, s, "c")
 	c.send(&wire.UpdateGraph{ExprSer: wire.Opaque{Raw: []byte{1}}, Keys: keysOf("slow")}, &wire.HeartbeatClient{}, &wire.ConfirmMessages{})
 	synctest.Wait()
@@ -147,23 +155,25 @@ func TestRepliesForAnOldConnectionDoNotReachTheNewOne(t *testing.T) {
 }
 
 func TestTheCountSurvivesARestartWithTheChangesThatItCovers(t *testing.T) {
-	s, directory := withState(t)
-	newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	c, _ := resume(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
-	next[*wire.MessagesConfirmed](c)
-	suspend(t, s)
-	s = start(t, after(s, directory))
-	if _, answer := resume(t, s, "c", "a"); !answer.Known || answer.Received != 1 || !slices.Equal(answer.Unfinished, keysOf("a")) {
-		t.Errorf("the client gets %+v", answer)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	if err := s.loop.AwaitRecovered(ctx, keysOf("a")); err == nil {
-		t.Error("a key counts as recovered before its worker is back")
-	}
-	newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	if err := s.loop.AwaitRecovered(t.Context(), keysOf("a", "unknown")); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s, directory := withState(t)
+		newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c, _ := resume(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
+		next[*wire.MessagesConfirmed](c)
+		suspend(t, s)
+		s = start(t, after(s, directory))
+		if _, answer := resume(t, s, "c", "a"); !answer.Known || answer.Received != 1 || !slices.Equal(answer.Unfinished, keysOf("a")) {
+			t.Errorf("the client gets %+v", answer)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if err := s.loop.AwaitRecovered(ctx, keysOf("a")); err == nil {
+			t.Error("a key counts as recovered before its worker is back")
+		}
+		newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		if err := s.loop.AwaitRecovered(t.Context(), keysOf("a", "unknown")); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -12,179 +12,197 @@ import (
 )
 
 func TestTasksRunAndResultsAreReported(t *testing.T) {
-	s := start(t, nil)
-	w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a")}, Keys: keysOf("b")})
-	for _, want := range []string{"a", "b"} {
-		m := next[*wire.ComputeTask](w)
-		if m.Key.String() != want || m.RunSpec.Text() != "spec of "+want {
-			t.Fatalf("asked to compute %v with %q, want %s", m.Key, m.RunSpec.Text(), want)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a")}, Keys: keysOf("b")})
+		for _, want := range []string{"a", "b"} {
+			m := next[*wire.ComputeTask](w)
+			if m.Key.String() != want || m.RunSpec.Text() != "spec of "+want {
+				t.Fatalf("asked to compute %v with %q, want %s", m.Key, m.RunSpec.Text(), want)
+			}
+			w.send(finish(m))
 		}
-		w.send(finish(m))
-	}
-	if m := next[*wire.KeyInMemory](c); m.Key.String() != "b" {
-		t.Fatalf("told of %v, want b", m.Key)
-	}
-	if m := next[*wire.FreeKeys](w); m.Keys[0].String() != "a" {
-		t.Fatalf("the input was not freed: %v", m.Keys)
-	}
-	c.send(&wire.ClientReleasesKeys{Client: "c", Keys: keysOf("b")})
-	if m := next[*wire.FreeKeys](w); m.Keys[0].String() != "b" {
-		t.Fatalf("the result was not freed: %v", m.Keys)
-	}
+		if m := next[*wire.KeyInMemory](c); m.Key.String() != "b" {
+			t.Fatalf("told of %v, want b", m.Key)
+		}
+		if m := next[*wire.FreeKeys](w); m.Keys[0].String() != "a" {
+			t.Fatalf("the input was not freed: %v", m.Keys)
+		}
+		c.send(&wire.ClientReleasesKeys{Client: "c", Keys: keysOf("b")})
+		if m := next[*wire.FreeKeys](w); m.Keys[0].String() != "b" {
+			t.Fatalf("the result was not freed: %v", m.Keys)
+		}
+	})
 }
 
 func TestErrorsReachTheClient(t *testing.T) {
-	s := start(t, nil)
-	w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-	m := next[*wire.ComputeTask](w)
-	w.send(&wire.TaskErred{Key: m.Key, RunID: m.RunID, Status: "error", ExceptionText: "broken", Exception: wire.StringOpaque("broken")})
-	if e := next[*wire.TaskErred](c); e.ExceptionText != "broken" || e.Exception.Text() != "broken" {
-		t.Fatalf("told %+v", e)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		m := next[*wire.ComputeTask](w)
+		w.send(&wire.TaskErred{Key: m.Key, RunID: m.RunID, Status: "error", ExceptionText: "broken", Exception: wire.StringOpaque("broken")})
+		if e := next[*wire.TaskErred](c); e.ExceptionText != "broken" || e.Exception.Text() != "broken" {
+			t.Fatalf("told %+v", e)
+		}
+	})
 }
 
 func TestTasksOfALostWorkerRunElsewhere(t *testing.T) {
-	s := start(t, nil)
-	w1 := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-	next[*wire.ComputeTask](w1)
-	w2 := newWorker(t, s, "tcp://127.0.0.1:1002", 1)
-	_ = w1.conn.Close()
-	w2.send(finish(next[*wire.ComputeTask](w2)))
-	next[*wire.KeyInMemory](c)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		w1 := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		next[*wire.ComputeTask](w1)
+		w2 := newWorker(t, s, "tcp://127.0.0.1:1002", 1)
+		_ = w1.conn.Close()
+		w2.send(finish(next[*wire.ComputeTask](w2)))
+		next[*wire.KeyInMemory](c)
+	})
 }
 
 func TestTheAnswerToAWorkerIsAPlainMapBeforeAnyBatch(t *testing.T) {
-	s := start(t, nil)
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-	eventually(t, s, "the graph is there", func() bool { return len(s.loop.Machine.Keys()) == 1 })
-	w, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Runtimes: []string{"go"}})
-	if reply["status"] != "OK" || reply["heartbeat-interval"] != 0.5 || reply["worker-plugins"] == nil {
-		t.Fatalf("reply %v", reply)
-	}
-	next[*wire.ComputeTask](w)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		eventually(t, s, "the graph is there", func() bool { return len(s.loop.Machine.Keys()) == 1 })
+		w, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Runtimes: []string{"go"}})
+		if reply["status"] != "OK" || reply["heartbeat-interval"] != 0.5 || reply["worker-plugins"] == nil {
+			t.Fatalf("reply %v", reply)
+		}
+		next[*wire.ComputeTask](w)
+	})
 }
 
 func TestASecondWorkerOfTheSameNameIsRefused(t *testing.T) {
-	s := start(t, nil)
-	m := wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Name: wire.StringOpaque("twin"), Status: "running", NThreads: 1}
-	first := m
-	register(t, s, &first)
-	second := m
-	second.Address = "tcp://127.0.0.1:1002"
-	p, reply := register(t, s, &second)
-	text, _ := reply["message"].(string)
-	if reply["status"] != "error" || !strings.Contains(text, "twin") {
-		t.Fatalf("reply %v", reply)
-	}
-	p.waitEnd()
-	eventually(t, s, "only the first is there", func() bool { return len(s.loop.Workers) == 1 })
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		m := wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Name: wire.StringOpaque("twin"), Status: "running", NThreads: 1}
+		first := m
+		register(t, s, &first)
+		second := m
+		second.Address = "tcp://127.0.0.1:1002"
+		p, reply := register(t, s, &second)
+		text, _ := reply["message"].(string)
+		if reply["status"] != "error" || !strings.Contains(text, "twin") {
+			t.Fatalf("reply %v", reply)
+		}
+		p.waitEnd()
+		eventually(t, s, "only the first is there", func() bool { return len(s.loop.Workers) == 1 })
+	})
 }
 
 func TestHeartbeats(t *testing.T) {
-	s := start(t, nil)
-	newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
-	defer func() { _ = pool.Close() }()
-	for address, want := range map[string]string{"tcp://127.0.0.1:1001": "OK", "tcp://127.0.0.1:9": "missing"} {
-		var r wire.HeartbeatReply
-		if err := pool.Call(ctx, s.Address(), &wire.HeartbeatWorker{Address: address, Metrics: wire.Metrics{Memory: 77}}, &r); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
+		defer func() { _ = pool.Close() }()
+		for address, want := range map[string]string{"tcp://127.0.0.1:1001": "OK", "tcp://127.0.0.1:9": "missing"} {
+			var r wire.HeartbeatReply
+			if err := pool.Call(ctx, s.Address(), &wire.HeartbeatWorker{Address: address, Metrics: wire.Metrics{Memory: 77}}, &r); err != nil {
+				t.Fatal(err)
+			}
+			if r.Status != want {
+				t.Errorf("%s: status %q, want %q", address, r.Status, want)
+			}
 		}
-		if r.Status != want {
-			t.Errorf("%s: status %q, want %q", address, r.Status, want)
-		}
-	}
-	eventually(t, s, "the metrics are kept", func() bool { return s.loop.Workers["tcp://127.0.0.1:1001"].Metrics.Memory == 77 })
+		eventually(t, s, "the metrics are kept", func() bool { return s.loop.Workers["tcp://127.0.0.1:1001"].Metrics.Memory == 77 })
+	})
 }
 
 // Dask workers log that the scheduler does not know them when a heartbeat returns
 // "missing", so that status is reserved for workers that have exited.
 func TestHeartbeatsOfARetiredWorker(t *testing.T) {
-	const address = "tcp://127.0.0.1:1001"
-	s := start(t, nil)
-	w := newWorker(t, s, address, 1)
-	if err := s.loop.Do(t.Context(), func() { s.loop.Workers[address].GDask = false }); err != nil {
-		t.Fatal(err)
-	}
-	mustRequest(t, s, "retire_workers", "workers", []string{address}, "close_workers", true)
-	next[*wire.CloseWorker](w)
-	pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
-	defer func() { _ = pool.Close() }()
-	for _, want := range []string{"OK", "missing"} {
-		var r wire.HeartbeatReply
-		if err := pool.Call(t.Context(), s.Address(), &wire.HeartbeatWorker{Address: address}, &r); err != nil || r.Status != want {
-			t.Errorf("status %q, %v, want %q", r.Status, err, want)
+	synctest.Test(t, func(t *testing.T) {
+		const address = "tcp://127.0.0.1:1001"
+		s := start(t, nil)
+		w := newWorker(t, s, address, 1)
+		if err := s.loop.Do(t.Context(), func() { s.loop.Workers[address].GDask = false }); err != nil {
+			t.Fatal(err)
 		}
-		w.stop()
-		eventually(t, s, "the worker has ended", func() bool { return !s.loop.IsRetired(address) })
-	}
+		mustRequest(t, s, "retire_workers", "workers", []string{address}, "close_workers", true)
+		next[*wire.CloseWorker](w)
+		pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
+		defer func() { _ = pool.Close() }()
+		for _, want := range []string{"OK", "missing"} {
+			var r wire.HeartbeatReply
+			if err := pool.Call(t.Context(), s.Address(), &wire.HeartbeatWorker{Address: address}, &r); err != nil || r.Status != want {
+				t.Errorf("status %q, %v, want %q", r.Status, err, want)
+			}
+			w.stop()
+			eventually(t, s, "the worker has ended", func() bool { return !s.loop.IsRetired(address) })
+		}
+	})
 }
 
 // A removed worker gets the same response. It has to register again, because a heartbeat
 // does not add it back.
 func TestHeartbeatOfAnUnknownWorkerAnswersMissing(t *testing.T) {
-	const address = "tcp://127.0.0.1:1001"
-	s := start(t, nil)
-	beat := func(want string) {
-		t.Helper()
-		pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
-		defer func() { _ = pool.Close() }()
-		var r wire.HeartbeatReply
-		if err := pool.Call(t.Context(), s.Address(), &wire.HeartbeatWorker{Address: address}, &r); err != nil || r.Status != want {
-			t.Errorf("status %q, %v, want %q", r.Status, err, want)
+	synctest.Test(t, func(t *testing.T) {
+		const address = "tcp://127.0.0.1:1001"
+		s := start(t, nil)
+		beat := func(want string) {
+			t.Helper()
+			pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
+			defer func() { _ = pool.Close() }()
+			var r wire.HeartbeatReply
+			if err := pool.Call(t.Context(), s.Address(), &wire.HeartbeatWorker{Address: address}, &r); err != nil || r.Status != want {
+				t.Errorf("status %q, %v, want %q", r.Status, err, want)
+			}
 		}
-	}
-	beat("missing")
-	w := newWorker(t, s, address, 1)
-	beat("OK")
-	w.stop()
-	eventually(t, s, "the end of the worker", func() bool { return s.loop.Workers[address] == nil })
-	beat("missing")
-	if err := s.loop.Do(t.Context(), func() {
-		if n := len(s.loop.Workers); n != 0 {
-			t.Errorf("%d workers", n)
+		beat("missing")
+		w := newWorker(t, s, address, 1)
+		beat("OK")
+		w.stop()
+		eventually(t, s, "the end of the worker", func() bool { return s.loop.Workers[address] == nil })
+		beat("missing")
+		if err := s.loop.Do(t.Context(), func() {
+			if n := len(s.loop.Workers); n != 0 {
+				t.Errorf("%d workers", n)
+			}
+		}); err != nil {
+			t.Fatal(err)
 		}
-	}); err != nil {
-		t.Fatal(err)
-	}
+	})
 }
 
 func TestASilentWorkerIsRemovedAndOthersStay(t *testing.T) {
-	s := start(t, nil)
-	frozen := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-	next[*wire.ComputeTask](frozen)
-	const other = "tcp://127.0.0.1:1002"
-	alive := newWorker(t, s, other, 1)
-	silent := func(address string, since time.Duration) {
-		t.Helper()
-		if err := s.loop.Do(t.Context(), func() { s.loop.Workers[address].SetLastSeen(time.Now().Add(-since)) }); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		frozen := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		next[*wire.ComputeTask](frozen)
+		const other = "tcp://127.0.0.1:1002"
+		alive := newWorker(t, s, other, 1)
+		silent := func(address string, since time.Duration) {
+			t.Helper()
+			if err := s.loop.Do(t.Context(), func() { s.loop.Workers[address].SetLastSeen(time.Now().Add(-since)) }); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	silent(other, time.Minute) // it may just be busy
-	sent := time.Now().UnixNano()
-	alive.send(&wire.KeepAlive{})
-	eventually(t, s, "a sign of life counts", func() bool { return s.loop.Workers[other].LastSeen.Load() >= sent })
-	silent("tcp://127.0.0.1:1001", time.Hour)
-	frozen.waitEnd()
-	alive.send(finish(next[*wire.ComputeTask](alive)))
-	next[*wire.KeyInMemory](c)
+		silent(other, time.Minute) // it may just be busy
+		sent := time.Now().UnixNano()
+		alive.send(&wire.KeepAlive{})
+		eventually(t, s, "a sign of life counts", func() bool { return s.loop.Workers[other].LastSeen.Load() >= sent })
+		silent("tcp://127.0.0.1:1001", time.Hour)
+		frozen.waitEnd()
+		alive.send(finish(next[*wire.ComputeTask](alive)))
+		next[*wire.KeyInMemory](c)
+	})
 }
 
 func TestAFrozenClientIsDisconnectedAndOthersAreServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := start(t, func(set *Options) { inMemory(set); set.Wire.WriteTimeout = 2 * time.Second; set.ClientGrace = -1 })
+		s := start(t, func(set *Options) { set.Wire.WriteTimeout = 2 * time.Second; set.ClientGrace = -1 })
 		frozen := dial(t, s) // stops reading after it registers
 		if err := frozen.Send(&wire.RegisterClient{Client: "frozen"}); err != nil {
 			t.Fatal(err)
@@ -210,84 +228,92 @@ func TestAFrozenClientIsDisconnectedAndOthersAreServed(t *testing.T) {
 }
 
 func TestAClientCanReconnectWithinItsGracePeriod(t *testing.T) {
-	s := start(t, func(set *Options) { set.ClientGrace = time.Minute })
-	w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-	m := next[*wire.ComputeTask](w)
-	_ = c.conn.Close()
-	eventually(t, s, "the client is away", func() bool { return s.loop.Clients["c"].Conn == nil })
-	w.send(finish(m))
-	eventually(t, s, "the result is there", func() bool { return len(s.loop.Machine.HasWhat("tcp://127.0.0.1:1001")) == 1 })
-	back := newClient(t, s, "c")
-	back.send(&wire.ClientDesiresKeys{Client: "c", Keys: keysOf("a")})
-	if m := next[*wire.KeyInMemory](back); m.Key.String() != "a" {
-		t.Fatalf("told of %v", m.Key)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(set *Options) { set.ClientGrace = time.Minute })
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		m := next[*wire.ComputeTask](w)
+		_ = c.conn.Close()
+		eventually(t, s, "the client is away", func() bool { return s.loop.Clients["c"].Conn == nil })
+		w.send(finish(m))
+		eventually(t, s, "the result is there", func() bool { return len(s.loop.Machine.HasWhat("tcp://127.0.0.1:1001")) == 1 })
+		back := newClient(t, s, "c")
+		back.send(&wire.ClientDesiresKeys{Client: "c", Keys: keysOf("a")})
+		if m := next[*wire.KeyInMemory](back); m.Key.String() != "a" {
+			t.Fatalf("told of %v", m.Key)
+		}
+	})
 }
 
 func TestAClientIsRemovedAfterItsGracePeriod(t *testing.T) {
-	s := start(t, func(set *Options) { set.ClientGrace = time.Millisecond })
-	w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	c := newClient(t, s, "c")
-	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-	w.send(finish(next[*wire.ComputeTask](w)))
-	next[*wire.KeyInMemory](c)
-	_ = c.conn.Close()
-	next[*wire.FreeKeys](w)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(set *Options) { set.ClientGrace = time.Millisecond })
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
+		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		w.send(finish(next[*wire.ComputeTask](w)))
+		next[*wire.KeyInMemory](c)
+		_ = c.conn.Close()
+		next[*wire.FreeKeys](w)
+	})
 }
 
 // A task's client may still be connected when its worker exits, for example if the task
 // was cancelled.
 func TestOnlyLossesOfClientsThatMayComeBackAreWarnings(t *testing.T) {
-	var log lockedBuffer
-	s := start(t, func(o *Options) { withLog(&log)(o); o.ClientGrace = time.Hour })
-	const address = "tcp://127.0.0.1:1001"
-	w := newWorker(t, s, address, 1)
-	lose := func(id string) {
-		c := dial(t, s)
-		if err := c.Send(&wire.RegisterClient{Client: id, Worker: address}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		var log lockedBuffer
+		s := start(t, func(o *Options) { withLog(&log)(o); o.ClientGrace = time.Hour })
+		const address = "tcp://127.0.0.1:1001"
+		w := newWorker(t, s, address, 1)
+		lose := func(id string) {
+			c := dial(t, s)
+			if err := c.Send(&wire.RegisterClient{Client: id, Worker: address}); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := c.Recv(); err != nil {
+				t.Fatal(err)
+			}
+			_ = c.Close()
+			eventually(t, s, id+" is away", func() bool { return s.loop.Clients[id].Conn == nil })
 		}
-		if _, err := c.Recv(); err != nil {
-			t.Fatal(err)
+		lose("of-a-running-worker")
+		w.send(&wire.WorkerStatusChange{Status: "closing"})
+		eventually(t, s, "the worker closes", func() bool { return s.loop.Workers[address].Status == "closing" })
+		lose("of-a-closing-worker")
+		w.stop()
+		eventually(t, s, "the worker has left", func() bool { return s.loop.Workers[address] == nil })
+		lose("of-a-worker-that-has-left")
+		if text := log.String(); strings.Count(text, "client connection lost") != 1 || !strings.Contains(text, "client=of-a-running-worker") {
+			t.Error(text)
 		}
-		_ = c.Close()
-		eventually(t, s, id+" is away", func() bool { return s.loop.Clients[id].Conn == nil })
-	}
-	lose("of-a-running-worker")
-	w.send(&wire.WorkerStatusChange{Status: "closing"})
-	eventually(t, s, "the worker closes", func() bool { return s.loop.Workers[address].Status == "closing" })
-	lose("of-a-closing-worker")
-	w.stop()
-	eventually(t, s, "the worker has left", func() bool { return s.loop.Workers[address] == nil })
-	lose("of-a-worker-that-has-left")
-	if text := log.String(); strings.Count(text, "client connection lost") != 1 || !strings.Contains(text, "client=of-a-running-worker") {
-		t.Error(text)
-	}
+	})
 }
 
 func TestCloseTellsWorkersAndClients(t *testing.T) {
-	s := start(t, nil)
-	w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-	c := newClient(t, s, "c")
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	if err := s.Close(ctx); err != nil {
-		t.Fatal(err)
-	}
-	<-s.Done()
-	if m := next[*wire.CloseWorker](w); m.Reason != "scheduler-close" {
-		t.Errorf("reason %q", m.Reason)
-	}
-	next[*wire.CloseStream](w)
-	next[*wire.CloseStream](c)
-	short, cancelShort := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancelShort()
-	if nc, err := s.options.Transports.Dial(short, s.Address()); err == nil {
-		_ = nc.Close()
-		t.Error("a closed scheduler takes connections")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		if err := s.Close(ctx); err != nil {
+			t.Fatal(err)
+		}
+		<-s.Done()
+		if m := next[*wire.CloseWorker](w); m.Reason != "scheduler-close" {
+			t.Errorf("reason %q", m.Reason)
+		}
+		next[*wire.CloseStream](w)
+		next[*wire.CloseStream](c)
+		short, cancelShort := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancelShort()
+		if nc, err := s.options.Transports.Dial(short, s.Address()); err == nil {
+			_ = nc.Close()
+			t.Error("a closed scheduler takes connections")
+		}
+	})
 }
 
 // registeringConn registers over a pipe, so the scheduler's reply blocks until the test
@@ -309,34 +335,37 @@ func registeringConn(t *testing.T, s *Scheduler, m wire.Msg) *wire.Conn {
 
 // Otherwise they would treat the closed connection as a failure and try to reconnect.
 func TestPeersThatAreRegisteringAreToldThatTheSchedulerCloses(t *testing.T) {
-	s := start(t, func(o *Options) { o.Security.AllowUnauthenticated = true }) // a pipe has no peer credentials
-	const address = "tcp://127.0.0.1:1001"
-	worker := registeringConn(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go"}})
-	client := registeringConn(t, s, &wire.RegisterClient{Client: "c"})
-	eventually(t, s, "both are known", func() bool { return s.loop.Workers[address] != nil && s.loop.Clients["c"] != nil })
-	closed := make(chan error, 1)
-	go func() { closed <- s.Close(t.Context()) }()
-	eventually(t, s, "the scheduler says that it closes", func() bool { return s.loop.Workers[address].ExpectedExit })
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(o *Options) { o.Security.AllowUnauthenticated = true }) // a pipe has no peer credentials
+		const address = "tcp://127.0.0.1:1001"
+		worker := registeringConn(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go"}})
+		client := registeringConn(t, s, &wire.RegisterClient{Client: "c"})
+		eventually(t, s, "both are known", func() bool { return s.loop.Workers[address] != nil && s.loop.Clients["c"] != nil })
+		closed := make(chan error, 1)
+		go func() { closed <- s.Close(t.Context()) }()
+		eventually(t, s, "the scheduler says that it closes", func() bool { return s.loop.Workers[address].ExpectedExit })
 
-	if in, err := worker.Recv(); err != nil || len(in.Msgs) > 0 {
-		t.Fatalf("registration of the worker: %v, %v", in, err)
-	}
-	if in, err := worker.Recv(); err != nil || in.Msgs[0].Op() != (&wire.CloseWorker{}).Op() {
-		t.Errorf("the worker heard %v, %v; it should hear that it is to close", in, err)
-	}
-	if in, err := client.Recv(); err != nil || in.Msgs[0].Op() != (&wire.StreamStart{}).Op() {
-		t.Fatalf("registration of the client: %v, %v", in, err)
-	}
-	if in, err := client.Recv(); err != nil || in.Msgs[0].Op() != (&wire.CloseStream{}).Op() {
-		t.Errorf("the client heard %v, %v; it should hear that the stream closes", in, err)
-	}
-	_, _ = worker.Recv() // end of stream
-	if err := <-closed; err != nil {
-		t.Error(err)
-	}
+		if in, err := worker.Recv(); err != nil || len(in.Msgs) > 0 {
+			t.Fatalf("registration of the worker: %v, %v", in, err)
+		}
+		if in, err := worker.Recv(); err != nil || in.Msgs[0].Op() != (&wire.CloseWorker{}).Op() {
+			t.Errorf("the worker heard %v, %v; it should hear that it is to close", in, err)
+		}
+		if in, err := client.Recv(); err != nil || in.Msgs[0].Op() != (&wire.StreamStart{}).Op() {
+			t.Fatalf("registration of the client: %v, %v", in, err)
+		}
+		if in, err := client.Recv(); err != nil || in.Msgs[0].Op() != (&wire.CloseStream{}).Op() {
+			t.Errorf("the client heard %v, %v; it should hear that the stream closes", in, err)
+		}
+		_, _ = worker.Recv() // end of stream
+		if err := <-closed; err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestAllAddressesAreServed(t *testing.T) {
+	useSockets(t)
 	dir := t.TempDir()
 	s := start(t, func(set *Options) {
 		set.Listen = []string{"tcp://127.0.0.1:0", "unix://" + dir + "/s", "memory://"}
@@ -360,17 +389,19 @@ func TestAllAddressesAreServed(t *testing.T) {
 }
 
 func TestStartFailsOnABadAddress(t *testing.T) {
-	s := start(t, nil)
-	set := s.options
-	set.Listen = []string{s.Address()}
-	other, err := New(set)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := other.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "listen on") {
-		t.Fatalf("error %v", err)
-	}
-	<-other.Done()
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		set := s.options
+		set.Listen = []string{s.Address()}
+		other, err := New(set)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := other.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "listen on") {
+			t.Fatalf("error %v", err)
+		}
+		<-other.Done()
+	})
 }
 
 func TestOptionsNeedTransports(t *testing.T) {
@@ -380,10 +411,12 @@ func TestOptionsNeedTransports(t *testing.T) {
 }
 
 func TestAnIdleSchedulerCloses(t *testing.T) {
-	s := start(t, func(set *Options) { set.IdleTimeout = 300 * time.Millisecond })
-	select {
-	case <-s.Done():
-	case <-time.After(testTimeout):
-		t.Fatal("the scheduler that nobody uses has not ended")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, func(set *Options) { set.IdleTimeout = 300 * time.Millisecond })
+		select {
+		case <-s.Done():
+		case <-time.After(testTimeout):
+			t.Fatal("the scheduler that nobody uses has not ended")
+		}
+	})
 }

@@ -33,6 +33,7 @@ func overWebsockets(t *testing.T, scheme string) func(*Options) {
 }
 
 func TestPagesShareThePortOfTheScheduler(t *testing.T) {
+	useSockets(t)
 	for _, scheme := range []string{"ws", "wss"} {
 		s := start(t, overWebsockets(t, scheme))
 		_, hostPort := comm.Split(s.Address(), "")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -82,85 +83,91 @@ func (f *shuffling) ask(t *testing.T, op string, fields ...any) (status, text st
 }
 
 func TestWorkersShareTheRunOfAShuffle(t *testing.T) {
-	f := startShuffle(t)
-	const inconsistent = "distributed.shuffle._exceptions.P2PConsistencyError: "
-	if status, text := f.ask(t, "shuffle_get", "id", "s", "worker", f.address(0)); status != "error" || !strings.HasPrefix(text, inconsistent) {
-		t.Errorf("before the start: %s %s", status, text)
-	}
-	for i := range f.workers {
-		if status, text := f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(i)); status != "OK" || text != "spec of the run" {
-			t.Errorf("worker %d: %s %s", i, status, text)
+	synctest.Test(t, func(t *testing.T) {
+		f := startShuffle(t)
+		const inconsistent = "distributed.shuffle._exceptions.P2PConsistencyError: "
+		if status, text := f.ask(t, "shuffle_get", "id", "s", "worker", f.address(0)); status != "error" || !strings.HasPrefix(text, inconsistent) {
+			t.Errorf("before the start: %s %s", status, text)
 		}
-	}
-	if len(f.planner.plans) != 1 || f.planner.plans[0].RunID != 1 || len(f.planner.plans[0].Workers) != 2 {
-		t.Errorf("plans: %+v", f.planner.plans)
-	}
-	if status, text := f.ask(t, "shuffle_get", "id", "s", "worker", "tcp://127.0.0.1:1"); status != "error" || !strings.Contains(text, "unknown worker") {
-		t.Errorf("a stranger: %s %s", status, text)
-	}
-	if status, _ := f.ask(t, "shuffle_restrict_task", "id", "s", "run_id", 1, "key", "out", "worker", f.address(1)); status != "OK" {
-		t.Errorf("restrict: %s", status)
-	}
-	if status, text := f.ask(t, "shuffle_restrict_task", "id", "s", "run_id", 2, "key", "out",
-		"worker", f.address(1)); status != "error" || !strings.HasPrefix(text, inconsistent) {
-		t.Errorf("restrict in another run: %s %s", status, text)
-	}
-	if status, text := f.ask(t, "shuffle_get_or_create", "shuffle_id", "other", "key", "in",
-		"worker", f.address(0)); status != "error" || !strings.Contains(text, "barrier task") {
-		t.Errorf("an unknown shuffle: %s %s", status, text)
-	}
+		for i := range f.workers {
+			if status, text := f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(i)); status != "OK" || text != "spec of the run" {
+				t.Errorf("worker %d: %s %s", i, status, text)
+			}
+		}
+		if len(f.planner.plans) != 1 || f.planner.plans[0].RunID != 1 || len(f.planner.plans[0].Workers) != 2 {
+			t.Errorf("plans: %+v", f.planner.plans)
+		}
+		if status, text := f.ask(t, "shuffle_get", "id", "s", "worker", "tcp://127.0.0.1:1"); status != "error" || !strings.Contains(text, "unknown worker") {
+			t.Errorf("a stranger: %s %s", status, text)
+		}
+		if status, _ := f.ask(t, "shuffle_restrict_task", "id", "s", "run_id", 1, "key", "out", "worker", f.address(1)); status != "OK" {
+			t.Errorf("restrict: %s", status)
+		}
+		if status, text := f.ask(t, "shuffle_restrict_task", "id", "s", "run_id", 2, "key", "out",
+			"worker", f.address(1)); status != "error" || !strings.HasPrefix(text, inconsistent) {
+			t.Errorf("restrict in another run: %s %s", status, text)
+		}
+		if status, text := f.ask(t, "shuffle_get_or_create", "shuffle_id", "other", "key", "in",
+			"worker", f.address(0)); status != "error" || !strings.Contains(text, "barrier task") {
+			t.Errorf("an unknown shuffle: %s %s", status, text)
+		}
+	})
 }
 
 func TestTheBarrierWaitsForAllWorkers(t *testing.T) {
-	f := startShuffle(t)
-	f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))
-	asked := 0
-	f.servers[1].inputsDone = func() any {
-		if asked++; asked < 3 { // another worker is unreachable at first
-			return message.Failure(message.PythonError("OSError", "connection reset"))
+	synctest.Test(t, func(t *testing.T) {
+		f := startShuffle(t)
+		f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))
+		asked := 0
+		f.servers[1].inputsDone = func() any {
+			if asked++; asked < 3 { // another worker is unreachable at first
+				return message.Failure(message.PythonError("OSError", "connection reset"))
+			}
+			return nil
 		}
-		return nil
-	}
-	mustRequest(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true)
-	if asked != 3 {
-		t.Errorf("asked %d times", asked)
-	}
-	f.servers[1].inputsDone = func() any { return message.Failure(message.PythonError("ValueError", "broken data")) }
-	if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true); err == nil ||
-		!strings.Contains(err.Error(), "broken data") {
-		t.Errorf("got %v", err)
-	}
-	if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 2, "consistent", true); err == nil ||
-		!strings.Contains(err.Error(), "no longer active") {
-		t.Errorf("another run: %v", err)
-	}
-	mustRequest(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", false)
-	for _, w := range f.workers {
-		if m := next[*wire.ShuffleFail](w); m.ShuffleID != "s" || m.RunID != 1 {
-			t.Errorf("told %+v", m)
+		mustRequest(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true)
+		if asked != 3 {
+			t.Errorf("asked %d times", asked)
 		}
-	}
+		f.servers[1].inputsDone = func() any { return message.Failure(message.PythonError("ValueError", "broken data")) }
+		if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true); err == nil ||
+			!strings.Contains(err.Error(), "broken data") {
+			t.Errorf("got %v", err)
+		}
+		if _, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 2, "consistent", true); err == nil ||
+			!strings.Contains(err.Error(), "no longer active") {
+			t.Errorf("another run: %v", err)
+		}
+		mustRequest(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", false)
+		for _, w := range f.workers {
+			if m := next[*wire.ShuffleFail](w); m.ShuffleID != "s" || m.RunID != 1 {
+				t.Errorf("told %+v", m)
+			}
+		}
+	})
 }
 
 // Even if another worker hangs, cancelling the graph must free the requesting worker's thread.
 func TestTheBarrierEndsWithItsShuffle(t *testing.T) {
-	f := startShuffle(t)
-	f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))
-	frozen, thaw := make(chan struct{}), make(chan struct{})
-	f.servers[1].inputsDone = func() any {
-		close(frozen)
-		<-thaw
-		return nil
-	}
-	defer close(thaw)
-	done := make(chan error, 1)
-	go func() {
-		_, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true)
-		done <- err
-	}()
-	<-frozen
-	f.client.send(&wire.ClientReleasesKeys{Keys: keysOf("out")})
-	if err := <-done; err == nil || !strings.Contains(err.Error(), "no longer active") {
-		t.Errorf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := startShuffle(t)
+		f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))
+		frozen, thaw := make(chan struct{}), make(chan struct{})
+		f.servers[1].inputsDone = func() any {
+			close(frozen)
+			<-thaw
+			return nil
+		}
+		defer close(thaw)
+		done := make(chan error, 1)
+		go func() {
+			_, err := request(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true)
+			done <- err
+		}()
+		<-frozen
+		f.client.send(&wire.ClientReleasesKeys{Keys: keysOf("out")})
+		if err := <-done; err == nil || !strings.Contains(err.Error(), "no longer active") {
+			t.Errorf("got %v", err)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/sdk/hook"
@@ -102,52 +103,58 @@ func (m *mixedCluster) check(t *testing.T, what, op string, answer any, want ...
 }
 
 func TestWorkersGetThePluginsOfTheLanguagesThatTheySpeak(t *testing.T) {
-	m := startMixedCluster(t)
-	answer := mustRequest(t, m.s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))
-	m.check(t, "a plugin of Python", "plugin-add", answer, "both", "dask")
-	answer = mustRequest(t, m.s, "register_worker_plugin", "name", "p", hook.PluginField, []byte("call"))
-	m.check(t, "a plugin of Go", "plugin-add", answer, "both", "go")
-	answer = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p")
-	m.check(t, "the end of that of Python", "plugin-remove", answer, "both", "dask")
-	answer = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p", "gdask", true)
-	m.check(t, "the end of that of Go", "plugin-remove", answer, "both", "go")
+	synctest.Test(t, func(t *testing.T) {
+		m := startMixedCluster(t)
+		answer := mustRequest(t, m.s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))
+		m.check(t, "a plugin of Python", "plugin-add", answer, "both", "dask")
+		answer = mustRequest(t, m.s, "register_worker_plugin", "name", "p", hook.PluginField, []byte("call"))
+		m.check(t, "a plugin of Go", "plugin-add", answer, "both", "go")
+		answer = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p")
+		m.check(t, "the end of that of Python", "plugin-remove", answer, "both", "dask")
+		answer = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p", "gdask", true)
+		m.check(t, "the end of that of Go", "plugin-remove", answer, "both", "go")
+	})
 }
 
 func TestFunctionsRunOnTheWorkersThatSpeakTheirLanguage(t *testing.T) {
-	m := startMixedCluster(t)
-	answer := mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {"function", []byte("pickle")}})
-	m.check(t, "a function of Python", "run", answer, "both", "dask")
-	answer = mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {hook.CallField, []byte("call")}})
-	m.check(t, "a function of Go", "run", answer, "both", "go")
+	synctest.Test(t, func(t *testing.T) {
+		m := startMixedCluster(t)
+		answer := mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {"function", []byte("pickle")}})
+		m.check(t, "a function of Python", "run", answer, "both", "dask")
+		answer = mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {hook.CallField, []byte("call")}})
+		m.check(t, "a function of Go", "run", answer, "both", "go")
 
-	both := m.address("both")
-	mustRequest(t, m.s, "worker_runtime", "address", both, "runtime", "python", "versions", packages(t, "2026.1.0", "3.12"))
-	c := dialAsDask(t, m.s)
-	request, err := wire.NewRequest("broadcast", "msg", message.OrderedMap{{"op", "versions"}}, "reply", true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw, err := c.CallRaw(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.check(t, "the versions for a client of Dask", "versions", decode(t, raw), "both", "dask")
+		both := m.address("both")
+		mustRequest(t, m.s, "worker_runtime", "address", both, "runtime", "python", "versions", packages(t, "2026.1.0", "3.12"))
+		c := dialAsDask(t, m.s)
+		request, err := wire.NewRequest("broadcast", "msg", message.OrderedMap{{"op", "versions"}}, "reply", true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		raw, err := c.CallRaw(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.check(t, "the versions for a client of Dask", "versions", decode(t, raw), "both", "dask")
+	})
 }
 
 // A third-party worker class may have its own way of running Python tasks.
 func TestAWorkerThatOnlyRunsTasksOfPythonGetsNoPluginsOfIt(t *testing.T) {
-	s := start(t, nil)
-	mustRequest(t, s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))
-	mustRequest(t, s, "register_worker_plugin", "name", "q", hook.PluginField, []byte("call"))
-	for speaks, want := range map[bool][]string{false: nil, true: {"p"}} {
-		address := map[bool]string{false: "tcp://127.0.0.1:1001", true: "tcp://127.0.0.1:1002"}[speaks]
-		_, reply := register(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go", "python"}, Python: speaks})
-		ofPython, _ := reply["gdask_python"].(map[string]any)
-		if got := slices.Sorted(maps.Keys(ofPython)); !slices.Equal(got, want) {
-			t.Errorf("speaks Python %t: its plugins of Python are %q, want %q", speaks, got, want)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		mustRequest(t, s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))
+		mustRequest(t, s, "register_worker_plugin", "name", "q", hook.PluginField, []byte("call"))
+		for speaks, want := range map[bool][]string{false: nil, true: {"p"}} {
+			address := map[bool]string{false: "tcp://127.0.0.1:1001", true: "tcp://127.0.0.1:1002"}[speaks]
+			_, reply := register(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go", "python"}, Python: speaks})
+			ofPython, _ := reply["gdask_python"].(map[string]any)
+			if got := slices.Sorted(maps.Keys(ofPython)); !slices.Equal(got, want) {
+				t.Errorf("speaks Python %t: its plugins of Python are %q, want %q", speaks, got, want)
+			}
+			if got := reply["worker-plugins"].(map[string]any); len(got) != 1 || got["q"] == nil {
+				t.Errorf("speaks Python %t: its plugins of Go are %v", speaks, got)
+			}
 		}
-		if got := reply["worker-plugins"].(map[string]any); len(got) != 1 || got["q"] == nil {
-			t.Errorf("speaks Python %t: its plugins of Go are %v", speaks, got)
-		}
-	}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/sdk/wire"
@@ -50,93 +51,99 @@ func greet(t *testing.T, s *Scheduler, id string, versions wire.Opaque) *wire.St
 }
 
 func TestOldClientsAndWorkersAreRefused(t *testing.T) {
-	s := start(t, nil)
-	old := packages(t, "2024.12.1", "3.12")
-	answer := greet(t, s, "old", old).Error
-	_, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Versions: old})
-	for who, text := range map[string]string{"client": answer, "worker": fmt.Sprint(reply["message"])} {
-		for _, part := range []string{"this " + who, "2024.12.1", wire.OldestDask, "pip install"} {
-			if !strings.Contains(text, part) {
-				t.Errorf("%s: %q lacks %q", who, text, part)
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		old := packages(t, "2024.12.1", "3.12")
+		answer := greet(t, s, "old", old).Error
+		_, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Versions: old})
+		for who, text := range map[string]string{"client": answer, "worker": fmt.Sprint(reply["message"])} {
+			for _, part := range []string{"this " + who, "2024.12.1", wire.OldestDask, "pip install"} {
+				if !strings.Contains(text, part) {
+					t.Errorf("%s: %q lacks %q", who, text, part)
+				}
 			}
 		}
-	}
-	if reply["status"] != "error" {
-		t.Errorf("%v", reply)
-	}
-	refusals := 0
-	for _, line := range s.log.Newest(0) {
-		if strings.Contains(line.Text, "rejected") && strings.Contains(line.Text, "2024.12.1") {
-			refusals++
+		if reply["status"] != "error" {
+			t.Errorf("%v", reply)
 		}
-	}
-	if refusals != 2 {
-		t.Errorf("%d lines of the log say so", refusals)
-	}
-	eventually(t, s, "nobody joined", func() bool { return len(s.loop.Clients)+len(s.loop.Workers) == 0 })
+		refusals := 0
+		for _, line := range s.log.Newest(0) {
+			if strings.Contains(line.Text, "rejected") && strings.Contains(line.Text, "2024.12.1") {
+				refusals++
+			}
+		}
+		if refusals != 2 {
+			t.Errorf("%d lines of the log say so", refusals)
+		}
+		eventually(t, s, "nobody joined", func() bool { return len(s.loop.Clients)+len(s.loop.Workers) == 0 })
+	})
 }
 
 func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
-	reader := &versionedReader{}
-	s := start(t, func(o *Options) { o.GraphReader = reader })
-	same, other := packages(t, "2026.1.0", "3.12"), packages(t, "2031.5.0", "3.12")
-	if got := greet(t, s, "alone", same); *got != (wire.StreamStart{Epoch: got.Epoch}) {
-		t.Errorf("the same versions: %+v", got)
-	}
-	if _, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1, Versions: other}); reply["status"] != "OK" {
-		t.Fatal(reply)
-	}
-	got := greet(t, s, "other", same)
-	if !strings.Contains(got.Warning, "| distributed | 2026.1.0 | 2026.1.0  | 2031.5.0 |") ||
-		strings.Contains(got.Warning, "lz4") || strings.Contains(got.Warning, "python ") {
-		t.Errorf("another version on a worker: %s", got.Warning)
-	}
-	if !strings.HasPrefix(got.Warning, "Mismatched versions found: this client has distributed 2026.1.0, but the workers have 2031.5.0; older Dask versions") {
-		t.Errorf("the warning does not begin with what the difference does: %s", got.Warning)
-	}
-	if !slices.EqualFunc(reader.asked, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
-		t.Errorf("the reader was asked for %v", reader.asked)
-	}
-	newer := greet(t, s, "newer", packages(t, "2026.1.0", "3.13")).Warning
-	if !strings.Contains(newer, "this client has Python 3.13, but the workers have 3.12; functions") {
-		t.Errorf("another Python: %s", newer)
-	}
-	if other := greet(t, s, "old", packages(t, "2031.5.0", "3.12")).Warning; !strings.Contains(other,
-		"2031.5.0, but the scheduler's graph reader has 2026.1.0; older") {
-		t.Errorf("another version at the scheduler: %s", other)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		reader := &versionedReader{}
+		s := start(t, func(o *Options) { o.GraphReader = reader })
+		same, other := packages(t, "2026.1.0", "3.12"), packages(t, "2031.5.0", "3.12")
+		if got := greet(t, s, "alone", same); *got != (wire.StreamStart{Epoch: got.Epoch}) {
+			t.Errorf("the same versions: %+v", got)
+		}
+		if _, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1, Versions: other}); reply["status"] != "OK" {
+			t.Fatal(reply)
+		}
+		got := greet(t, s, "other", same)
+		if !strings.Contains(got.Warning, "| distributed | 2026.1.0 | 2026.1.0  | 2031.5.0 |") ||
+			strings.Contains(got.Warning, "lz4") || strings.Contains(got.Warning, "python ") {
+			t.Errorf("another version on a worker: %s", got.Warning)
+		}
+		if !strings.HasPrefix(got.Warning, "Mismatched versions found: this client has distributed 2026.1.0, but the workers have 2031.5.0; older Dask versions") {
+			t.Errorf("the warning does not begin with what the difference does: %s", got.Warning)
+		}
+		if !slices.EqualFunc(reader.asked, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
+			t.Errorf("the reader was asked for %v", reader.asked)
+		}
+		newer := greet(t, s, "newer", packages(t, "2026.1.0", "3.13")).Warning
+		if !strings.Contains(newer, "this client has Python 3.13, but the workers have 3.12; functions") {
+			t.Errorf("another Python: %s", newer)
+		}
+		if other := greet(t, s, "old", packages(t, "2031.5.0", "3.12")).Warning; !strings.Contains(other,
+			"2031.5.0, but the scheduler's graph reader has 2026.1.0; older") {
+			t.Errorf("another version at the scheduler: %s", other)
+		}
+	})
 }
 
 func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
-	reader := &versionedReader{}
-	s := start(t, func(o *Options) { o.GraphReader = reader })
-	own, err := wire.OpaqueOf(message.OrderedMap{{"packages", message.OrderedMap{{"gdask", "1"}, {"go", "1.26"}}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1,
-		Versions: own, Runtimes: []string{"go"}}); reply["status"] != "OK" {
-		t.Fatal(reply)
-	}
-	if got := greet(t, s, "other", packages(t, "2026.1.0", "3.12")); got.Warning != "" {
-		t.Errorf("Go workers have no Python packages that could differ: %s", got.Warning)
-	}
-	if !slices.EqualFunc(reader.asked, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
-		t.Errorf("the reader was asked for %v", reader.asked)
-	}
-	c := newClient(t, s, "c")
-	for _, key := range keysOf("x", "y") {
-		c.send(&wire.UpdateGraph{Keys: []wire.Key{key}, Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("pickle")}}})
-		eventually(t, s, "the task waits", func() bool { _, known := s.loop.Machine.State(key); return known })
-	}
-	c.send(&wire.HeartbeatClient{})
-	var warnings []string
-	for m := next[wire.Msg](c); m.Op() != (&wire.AdjustHeartbeatInterval{}).Op(); m = next[wire.Msg](c) {
-		if e, ok := m.(*wire.Event); ok && e.Topic == "warn" {
-			warnings = append(warnings, string(e.Event.Raw))
+	synctest.Test(t, func(t *testing.T) {
+		reader := &versionedReader{}
+		s := start(t, func(o *Options) { o.GraphReader = reader })
+		own, err := wire.OpaqueOf(message.OrderedMap{{"packages", message.OrderedMap{{"gdask", "1"}, {"go", "1.26"}}}})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if len(warnings) != 1 || !strings.Contains(warnings[0], "support the runtime python") {
-		t.Errorf("the client was warned %d times that nobody can run its tasks: %q", len(warnings), warnings)
-	}
+		if _, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1,
+			Versions: own, Runtimes: []string{"go"}}); reply["status"] != "OK" {
+			t.Fatal(reply)
+		}
+		if got := greet(t, s, "other", packages(t, "2026.1.0", "3.12")); got.Warning != "" {
+			t.Errorf("Go workers have no Python packages that could differ: %s", got.Warning)
+		}
+		if !slices.EqualFunc(reader.asked, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
+			t.Errorf("the reader was asked for %v", reader.asked)
+		}
+		c := newClient(t, s, "c")
+		for _, key := range keysOf("x", "y") {
+			c.send(&wire.UpdateGraph{Keys: []wire.Key{key}, Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("pickle")}}})
+			eventually(t, s, "the task waits", func() bool { _, known := s.loop.Machine.State(key); return known })
+		}
+		c.send(&wire.HeartbeatClient{})
+		var warnings []string
+		for m := next[wire.Msg](c); m.Op() != (&wire.AdjustHeartbeatInterval{}).Op(); m = next[wire.Msg](c) {
+			if e, ok := m.(*wire.Event); ok && e.Topic == "warn" {
+				warnings = append(warnings, string(e.Event.Raw))
+			}
+		}
+		if len(warnings) != 1 || !strings.Contains(warnings[0], "support the runtime python") {
+			t.Errorf("the client was warned %d times that nobody can run its tasks: %q", len(warnings), warnings)
+		}
+	})
 }

@@ -51,6 +51,9 @@ type Options struct {
 
 // Dashboard is the scheduler's HTTP server.
 type Dashboard struct {
+	// Listen opens the server's port. Tests may replace it before Start.
+	Listen func(ctx context.Context, network, address string) (net.Listener, error)
+
 	loop      *loop.Loop
 	requests  Requests
 	options   Options
@@ -78,7 +81,7 @@ const (
 func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
 	d := &Dashboard{
 		loop: l, requests: requests, options: o, templates: sync.OnceValues(parseTemplates),
-		server: httpserver.New(nil), linkKey: newLinkKey(o),
+		server: httpserver.New(nil), linkKey: newLinkKey(o), Listen: new(net.ListenConfig).Listen,
 	}
 	d.live = newLive(d)
 	return d
@@ -180,10 +183,9 @@ func (d *Dashboard) handler(address string) (http.Handler, error) {
 }
 
 func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, error) {
-	var config net.ListenConfig
 	var inUse error
 	for range bindAttempts {
-		listener, err := config.Listen(ctx, "tcp", address)
+		listener, err := d.Listen(ctx, "tcp", address)
 		if err == nil {
 			return listener, nil
 		}
@@ -193,7 +195,7 @@ func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, e
 		}
 	}
 	host, _, _ := net.SplitHostPort(address) // validated by CompleteDashboardAddress
-	listener, err := config.Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
+	listener, err := d.Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
 		return nil, fmt.Errorf("scheduler: dashboard address %s: %w", address, inUse)
 	}

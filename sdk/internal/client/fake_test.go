@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/testing/memorynet"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -49,9 +50,15 @@ type fakeCall struct {
 	answer chan any
 }
 
+// newFakeScheduler starts a scheduler in memory, for a test in a synctest bubble.
 func newFakeScheduler(t *testing.T) *fakeScheduler {
 	t.Helper()
-	set, err := comm.NewSet(comm.TCP())
+	return newFakeSchedulerOn(t, memorynet.Transport())
+}
+
+func newFakeSchedulerOn(t *testing.T, tcp comm.Transport) *fakeScheduler {
+	t.Helper()
+	set, err := comm.NewSet(tcp)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -45,18 +46,20 @@ func planOf(t *testing.T, defs []wire.TaskDef, wanted ...string) string {
 }
 
 func TestPlanOrdersDepthFirst(t *testing.T) {
-	for want, got := range map[string]string{
-		"a b c":         planOf(t, defsOf("c<-b", "b<-a", "a"), "c"),
-		"x0 y0 x1 y1 z": planOf(t, defsOf("x0", "x1", "y0<-x0", "y1<-x1", "z<-y0,y1"), "z"),
-		"b1 b2 b a c":   planOf(t, defsOf("a", "b1", "b2", "b<-b1,b2", "c<-a,b"), "c"), // most expensive input first
-		"b a":           planOf(t, defsOf("a", "b", "c<-a"), "b", "a"),                 // unneeded tasks are omitted
-		"a":             planOf(t, defsOf("a<-future"), "a"),
-		"a b":           planOf(t, defsOf("a", "a<-b", "b<-a"), "b"), // the first of two duplicate keys wins
-	} {
-		if got != want {
-			t.Errorf("order %q, want %q", got, want)
+	synctest.Test(t, func(t *testing.T) {
+		for want, got := range map[string]string{
+			"a b c":         planOf(t, defsOf("c<-b", "b<-a", "a"), "c"),
+			"x0 y0 x1 y1 z": planOf(t, defsOf("x0", "x1", "y0<-x0", "y1<-x1", "z<-y0,y1"), "z"),
+			"b1 b2 b a c":   planOf(t, defsOf("a", "b1", "b2", "b<-b1,b2", "c<-a,b"), "c"), // most expensive input first
+			"b a":           planOf(t, defsOf("a", "b", "c<-a"), "b", "a"),                 // unneeded tasks are omitted
+			"a":             planOf(t, defsOf("a<-future"), "a"),
+			"a b":           planOf(t, defsOf("a", "a<-b", "b<-a"), "b"), // the first of two duplicate keys wins
+		} {
+			if got != want {
+				t.Errorf("order %q, want %q", got, want)
+			}
 		}
-	}
+	})
 }
 
 // A tree with 64 leaves needs at most 8 results in memory at a time.

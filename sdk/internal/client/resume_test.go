@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -85,61 +86,67 @@ func logEvent(t *testing.T, c *Client) {
 }
 
 func TestLostMessagesAreResentInOrderExactlyOnce(t *testing.T) {
-	f := newFakeScheduler(t)
-	c, s := f.dialCounting(Settings{})
-	logEvent(t, c)
-	a := c.Submit(Graph{Tasks: tasks("a")})
-	b := c.Submit(Graph{Tasks: tasks("b")})
-	a[0].Release()
-	s.expect(t, "log-event", "update-graph a", "update-graph b", "client-releases-keys a")
-	logEvent(t, c)
-	s.send(t, f.inMemory("b")) // for a graph that the journal then loses
-	if err := b[0].Wait(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	s = f.restart(s, epoch("x", 3), &wire.ClientResumed{Known: true, Received: 1, Unknown: keys("b")})
-	s.expect(t, "update-graph a", "update-graph b", "client-releases-keys a", "log-event", "client-desires-keys b")
-	if b[0].Done() {
-		t.Error("the future is done while its task runs again")
-	}
-	s = f.restart(s, epoch("x", 4), &wire.ClientResumed{Known: true, Received: 4})
-	s.expect(t, "log-event", "client-desires-keys b")
-	s.send(t, &wire.KeyInMemory{Key: wire.StrKey("b")})
-	if err := b[0].Exception(t.Context()); err != nil || b[0].Typename() != "int" {
-		t.Errorf("the recovered result has type %q, error %v", b[0].Typename(), err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		c, s := f.dialCounting(Settings{})
+		logEvent(t, c)
+		a := c.Submit(Graph{Tasks: tasks("a")})
+		b := c.Submit(Graph{Tasks: tasks("b")})
+		a[0].Release()
+		s.expect(t, "log-event", "update-graph a", "update-graph b", "client-releases-keys a")
+		logEvent(t, c)
+		s.send(t, f.inMemory("b")) // for a graph that the journal then loses
+		if err := b[0].Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		s = f.restart(s, epoch("x", 3), &wire.ClientResumed{Known: true, Received: 1, Unknown: keys("b")})
+		s.expect(t, "update-graph a", "update-graph b", "client-releases-keys a", "log-event", "client-desires-keys b")
+		if b[0].Done() {
+			t.Error("the future is done while its task runs again")
+		}
+		s = f.restart(s, epoch("x", 4), &wire.ClientResumed{Known: true, Received: 4})
+		s.expect(t, "log-event", "client-desires-keys b")
+		s.send(t, &wire.KeyInMemory{Key: wire.StrKey("b")})
+		if err := b[0].Exception(t.Context()); err != nil || b[0].Typename() != "int" {
+			t.Errorf("the recovered result has type %q, error %v", b[0].Typename(), err)
+		}
+	})
 }
 
 func TestABacklogIsConfirmedWithoutWaitingForAHeartbeat(t *testing.T) {
-	f := newFakeScheduler(t)
-	c, s := f.dialCounting(Settings{})
-	s = f.restart(s, epoch("x", 2), &wire.ClientResumed{Known: true})
-	for round := range int64(3) {
-		for range confirmEvery {
-			logEvent(t, c)
-			receive[*wire.LogEvent](t, s)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		c, s := f.dialCounting(Settings{})
+		s = f.restart(s, epoch("x", 2), &wire.ClientResumed{Known: true})
+		for round := range int64(3) {
+			for range confirmEvery {
+				logEvent(t, c)
+				receive[*wire.LogEvent](t, s)
+			}
+			receive[*wire.ConfirmMessages](t, s)
+			s.send(t, &wire.MessagesConfirmed{Received: (round + 1) * confirmEvery})
 		}
-		receive[*wire.ConfirmMessages](t, s)
-		s.send(t, &wire.MessagesConfirmed{Received: (round + 1) * confirmEvery})
-	}
+	})
 }
 
 func TestOlderSchedulersConfirmByHeartbeat(t *testing.T) {
-	f := newFakeScheduler(t)
-	c, s := f.dial(Settings{Heartbeat: time.Hour})
-	close(s.silent)
-	c.Submit(Graph{Tasks: tasks("a")})
-	c.mu.Lock()
-	c.sendHeartbeat()
-	c.mu.Unlock()
-	logEvent(t, c) // may have arrived, so it is not resent
-	b := c.Submit(Graph{Tasks: tasks("b")})
-	s.send(t, &wire.AdjustHeartbeatInterval{Interval: 3600}, f.inMemory("b"))
-	if err := b[0].Wait(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	_ = s.conn.Close()
-	(<-f.streams).expect(t, "update-graph b", "client-desires-keys a b", "report-key", "report-key")
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		c, s := f.dial(Settings{Heartbeat: time.Hour})
+		close(s.silent)
+		c.Submit(Graph{Tasks: tasks("a")})
+		c.mu.Lock()
+		c.sendHeartbeat()
+		c.mu.Unlock()
+		logEvent(t, c) // may have arrived, so it is not resent
+		b := c.Submit(Graph{Tasks: tasks("b")})
+		s.send(t, &wire.AdjustHeartbeatInterval{Interval: 3600}, f.inMemory("b"))
+		if err := b[0].Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		_ = s.conn.Close()
+		(<-f.streams).expect(t, "update-graph b", "client-desires-keys a b", "report-key", "report-key")
+	})
 }
 
 func TestADroppedMessageHasNoNumber(t *testing.T) {
@@ -153,101 +160,109 @@ func TestADroppedMessageHasNoNumber(t *testing.T) {
 }
 
 func TestLostFuturesSayWhy(t *testing.T) {
-	incomplete := epoch("x", 3)
-	incomplete.Lost = "the disk was full"
-	for want, next := range map[string]struct {
-		start wire.StreamStart
-		reply wire.ClientResumed
-	}{
-		"the disk was full":            {incomplete, wire.ClientResumed{Known: true, Received: 1}},
-		"lacks changes":                {epoch("x", 3), wire.ClientResumed{Known: true}},
-		"state directory was empty":    {epoch("y", 1), wire.ClientResumed{}},
-		"did not reconnect in time":    {epoch("x", 3), wire.ClientResumed{}},
-		"disconnected for too long":    {epoch("x", 2), wire.ClientResumed{}},
-		"before this client reconnect": {epoch("x", 3), wire.ClientResumed{Known: true, Received: 1}},
-	} {
-		f := newFakeScheduler(t)
-		c, s := f.dialCounting(Settings{})
-		a := c.Submit(Graph{Tasks: tasks("a")})
-		s.send(t, &wire.MessagesConfirmed{Received: 1}, f.inMemory("a"))
-		if err := a[0].Wait(t.Context()); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		incomplete := epoch("x", 3)
+		incomplete.Lost = "the disk was full"
+		for want, next := range map[string]struct {
+			start wire.StreamStart
+			reply wire.ClientResumed
+		}{
+			"the disk was full":            {incomplete, wire.ClientResumed{Known: true, Received: 1}},
+			"lacks changes":                {epoch("x", 3), wire.ClientResumed{Known: true}},
+			"state directory was empty":    {epoch("y", 1), wire.ClientResumed{}},
+			"did not reconnect in time":    {epoch("x", 3), wire.ClientResumed{}},
+			"disconnected for too long":    {epoch("x", 2), wire.ClientResumed{}},
+			"before this client reconnect": {epoch("x", 3), wire.ClientResumed{Known: true, Received: 1}},
+		} {
+			f := newFakeScheduler(t)
+			c, s := f.dialCounting(Settings{})
+			a := c.Submit(Graph{Tasks: tasks("a")})
+			s.send(t, &wire.MessagesConfirmed{Received: 1}, f.inMemory("a"))
+			if err := a[0].Wait(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			next.reply.Unknown = keys("a")
+			s = f.restart(s, next.start, &next.reply)
+			s.expect(t, "client-desires-keys a")
+			s.send(t, &wire.CancelledKeys{Keys: keys("a"), Reason: "unknown"})
+			if err, ok := errors.AsType[*CancelledError](a[0].Exception(t.Context())); !ok || err.Reason != "lost-data" || !strings.Contains(err.Msg, want) {
+				t.Errorf("got %v, want %q", err, want)
+			}
 		}
-		next.reply.Unknown = keys("a")
-		s = f.restart(s, next.start, &next.reply)
-		s.expect(t, "client-desires-keys a")
-		s.send(t, &wire.CancelledKeys{Keys: keys("a"), Reason: "unknown"})
-		if err, ok := errors.AsType[*CancelledError](a[0].Exception(t.Context())); !ok || err.Reason != "lost-data" || !strings.Contains(err.Msg, want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
-	}
+	})
 }
 
 func TestAnOutdatedSchedulerIsRefused(t *testing.T) {
-	f := newFakeScheduler(t)
-	c, s := f.dialCounting(Settings{})
-	c.Submit(Graph{Tasks: tasks("a")})
-	f.becomes(epoch("x", 1))
-	_ = s.conn.Close()
-	outdated := <-f.streams
-	f.becomes(epoch("x", 3))
-	for s = <-f.streams; s.epoch.Number != 3; {
-		s = <-f.streams
-	}
-	receive[*wire.ResumeClient](t, s)
-	if len(outdated.received) > 0 {
-		t.Errorf("the outdated scheduler received %v", <-outdated.received)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		c, s := f.dialCounting(Settings{})
+		c.Submit(Graph{Tasks: tasks("a")})
+		f.becomes(epoch("x", 1))
+		_ = s.conn.Close()
+		outdated := <-f.streams
+		f.becomes(epoch("x", 3))
+		for s = <-f.streams; s.epoch.Number != 3; {
+			s = <-f.streams
+		}
+		receive[*wire.ResumeClient](t, s)
+		if len(outdated.received) > 0 {
+			t.Errorf("the outdated scheduler received %v", <-outdated.received)
+		}
+	})
 }
 
 func TestStreamAndRequestsFollowTheSchedulerFile(t *testing.T) {
-	f, next := newFakeScheduler(t), newFakeScheduler(t)
-	file := filepath.Join(t.TempDir(), "scheduler.json")
-	c, s := f.dialCounting(Settings{SchedulerFile: file})
-	_ = f.l.Close()
-	_ = s.conn.Close()
-	published := make(chan error)
-	go func() { published <- c.Publish(t.Context(), "name", Dataset{}, false) }()
-	next.becomes(epoch("x", 3))
-	if err := os.WriteFile(file, fmt.Appendf(nil, `{"address": %q}`, next.l.ContactAddress()), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s = <-next.streams
-	receive[*wire.ResumeClient](t, s)
-	s.send(t, &wire.ClientResumed{Known: true})
-	s.expect(t, "publish_flush_batched_send")
-	call := next.request("publish_put")
-	s = next.restart(s, epoch("x", 4), &wire.ClientResumed{Known: true, Received: 1})
-	s.expect(t, "publish_flush_batched_send") // although it was counted
-	call.answer <- nil
-	if err := <-published; err != nil || c.Address() != next.l.ContactAddress() {
-		t.Errorf("address %s, error %v", c.Address(), err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f, next := newFakeScheduler(t), newFakeScheduler(t)
+		file := filepath.Join(t.TempDir(), "scheduler.json")
+		c, s := f.dialCounting(Settings{SchedulerFile: file})
+		_ = f.l.Close()
+		_ = s.conn.Close()
+		published := make(chan error)
+		go func() { published <- c.Publish(t.Context(), "name", Dataset{}, false) }()
+		next.becomes(epoch("x", 3))
+		if err := os.WriteFile(file, fmt.Appendf(nil, `{"address": %q}`, next.l.ContactAddress()), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		s = <-next.streams
+		receive[*wire.ResumeClient](t, s)
+		s.send(t, &wire.ClientResumed{Known: true})
+		s.expect(t, "publish_flush_batched_send")
+		call := next.request("publish_put")
+		s = next.restart(s, epoch("x", 4), &wire.ClientResumed{Known: true, Received: 1})
+		s.expect(t, "publish_flush_batched_send") // although it was counted
+		call.answer <- nil
+		if err := <-published; err != nil || c.Address() != next.l.ContactAddress() {
+			t.Errorf("address %s, error %v", c.Address(), err)
+		}
+	})
 }
 
 func TestCloseWaitsUntilFireAndForgetIsConfirmed(t *testing.T) {
-	f := newFakeScheduler(t)
-	c, s := f.dialCounting(Settings{})
-	s = f.restart(s, epoch("x", 2), &wire.ClientResumed{Known: true})
-	logEvent(t, c)
-	s.expect(t, "log-event")
-	c.FireAndForget(&c.Submit(Graph{Tasks: tasks("a")})[0])
-	closed := make(chan error)
-	go func() { closed <- c.Close(t.Context()) }()
-	s.expect(t, "update-graph a", "client-desires-keys a", "confirm-messages")
-	s = f.restart(s, epoch("x", 3), &wire.ClientResumed{Known: true, Received: 1})
-	s.expect(t, "update-graph a", "client-desires-keys a", "client-desires-keys a", "confirm-messages")
-	s.send(t, &wire.MessagesConfirmed{Received: 4})
-	s.expect(t, "close-client")
-	if err := <-closed; err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		c, s := f.dialCounting(Settings{})
+		s = f.restart(s, epoch("x", 2), &wire.ClientResumed{Known: true})
+		logEvent(t, c)
+		s.expect(t, "log-event")
+		c.FireAndForget(&c.Submit(Graph{Tasks: tasks("a")})[0])
+		closed := make(chan error)
+		go func() { closed <- c.Close(t.Context()) }()
+		s.expect(t, "update-graph a", "client-desires-keys a", "confirm-messages")
+		s = f.restart(s, epoch("x", 3), &wire.ClientResumed{Known: true, Received: 1})
+		s.expect(t, "update-graph a", "client-desires-keys a", "client-desires-keys a", "confirm-messages")
+		s.send(t, &wire.MessagesConfirmed{Received: 4})
+		s.expect(t, "close-client")
+		if err := <-closed; err != nil {
+			t.Error(err)
+		}
 
-	c, _ = f.dialCounting(Settings{})
-	c.FireAndForget(&c.Submit(Graph{Tasks: tasks("a")})[0])
-	expired, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := c.Close(expired); err == nil || !strings.Contains(err.Error(), "fire-and-forget") {
-		t.Errorf("without a confirmation, Close returns %v", err)
-	}
+		c, _ = f.dialCounting(Settings{})
+		c.FireAndForget(&c.Submit(Graph{Tasks: tasks("a")})[0])
+		expired, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := c.Close(expired); err == nil || !strings.Contains(err.Error(), "fire-and-forget") {
+			t.Errorf("without a confirmation, Close returns %v", err)
+		}
+	})
 }

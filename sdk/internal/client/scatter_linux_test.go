@@ -7,6 +7,7 @@ import (
 	"testing"
 	"unsafe"
 
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
@@ -20,7 +21,7 @@ func TestScatterOverConnectionsThatBreak(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := newFakeScheduler(t)
+	f := newFakeSchedulerOn(t, comm.TCP()) // only a real socket can pass shared memory
 	c, _ := f.dial(Settings{})
 	done := make(chan error, 1)
 	go func() {
