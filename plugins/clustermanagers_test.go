@@ -21,6 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 // queue is a cluster manager that stores its jobs as lines in a file, so they outlive its
@@ -146,12 +147,12 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 				t.Fatal(err)
 			}
 			if signal == syscall.SIGSTOP { // a running thread could still respond
-				until(t, "the stop of all threads", func() bool { return isStopped(pid) })
+				testprofile.Eventually(t, "the stop of all threads", func() bool { return isStopped(pid) })
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
 			var jobs []clustermanager.JobStatus
-			until(t, "the answer of another process", func() bool {
+			testprofile.Eventually(t, "the answer of another process", func() bool {
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
 				defer cancel()
 				var err error

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/plugins/internal/fakeclass"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -36,7 +37,7 @@ func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
 	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the next start with the scheduler there", func() bool { return w.Pid() != pid && w.Pid() != 0 })
+	testprofile.Eventually(t, "the next start with the scheduler there", func() bool { return w.Pid() != pid && w.Pid() != 0 })
 
 	stop()
 	if err := unix.Kill(w.Pid(), unix.SIGKILL); err != nil {

@@ -14,11 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
 // limit is the timeout for every wait in these tests.
-const limit = 60 * time.Second
+var limit = testprofile.Patience()
 
 // fixture provides the external class "mycustom", whose executable is this test binary.
 type fixture struct {
@@ -114,21 +115,6 @@ func (f *fixture) report(t *testing.T) worker.ExitReport {
 	case <-time.After(limit):
 		t.Fatal("no exit was reported")
 		return worker.ExitReport{}
-	}
-}
-
-// until polls until ok returns true.
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	end := time.After(limit)
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatalf("%s did not happen within %v", what, limit)
-		}
 	}
 }
 

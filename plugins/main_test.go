@@ -7,6 +7,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/gdask/gdask/plugins/internal/fakeclass"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -18,5 +19,6 @@ func TestMain(m *testing.M) {
 	if os.Getenv(pluginhandshake.CookieEnv) == pluginhandshake.KindCluster {
 		serveQueue()
 	}
+	testprofile.Use()
 	goleak.VerifyTestMain(m)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/gdask/gdask/plugins/internal/fakeclass"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -126,7 +127,7 @@ func TestAKilledWorkerIsRestarted(t *testing.T) {
 	if text := strings.Join(e.LastLog, "\n"); !strings.Contains(text, "worker plain of mycustom starts") {
 		t.Errorf("the last lines are %q", text)
 	}
-	until(t, "the restart", func() bool { return w.Pid() != pid })
+	testprofile.Eventually(t, "the restart", func() bool { return w.Pid() != pid })
 	if w.Address() == address || w.Err() != nil {
 		t.Errorf("now at %s: %v", w.Address(), w.Err())
 	}
@@ -142,7 +143,7 @@ func TestFrozenWorkerIsReplaced(t *testing.T) {
 	if e := f.report(t); e.Pid != pid || e.Signal != "killed" {
 		t.Errorf("reported %+v", e)
 	}
-	until(t, "the restart", func() bool { return w.Pid() != pid })
+	testprofile.Eventually(t, "the restart", func() bool { return w.Pid() != pid })
 	gone(t, pid)
 }
 
@@ -361,7 +362,7 @@ func TestEveryProcessWithAMemoryLimitIsWatched(t *testing.T) {
 	if !announced.Ending || !announced.OOM || ended.Ending || !ended.OOM || announced.Pid != ended.Pid {
 		t.Errorf("reported %+v, then %+v", announced, ended)
 	}
-	until(t, "the restart", func() bool { return w.Pid() != ended.Pid })
+	testprofile.Eventually(t, "the restart", func() bool { return w.Pid() != ended.Pid })
 	memory := worker.DefaultMemory()
 	for _, pid := range []int{ended.Pid, w.Pid()} {
 		if p := <-watched; p != (WatchedProcess{fakeclass.Plain, pid, 1000, memory.Terminate, memory.Interval}) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/plugins/internal/fakeclass"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -53,7 +54,7 @@ func TestWorkersTakeTheLowestFreeIndexOnTheirHost(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the restart", func() bool { return second.Pid() != pid })
+	testprofile.Eventually(t, "the restart", func() bool { return second.Pid() != pid })
 	if got := second.told(t).Index; got != 1 {
 		t.Errorf("the restarted worker has index %d, want 1", got)
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -21,16 +21,6 @@ var leakMemory = gdask.Func[int]("cmdtest.leakMemory", func(n int) (int, error) 
 	_, err := syscall.Mmap(-1, 0, n, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_POPULATE)
 	return os.Getpid(), err
 })
-
-// eventually polls until condition holds.
-func eventually(t *testing.T, ctx context.Context, what string, condition func() bool) {
-	t.Helper()
-	for !condition() {
-		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
 
 // connectTo returns a client of the command's scheduler, and a function that reads its status.
 func connectTo(t *testing.T, ctx context.Context, c *child) (*gdask.Client, func() *status.Cluster) {
@@ -61,9 +51,9 @@ func TestTheOnlyWorkerIsReplacedForALeakWithoutLosingResults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, ctx, "the worker runs", func() bool { return current().Workers[0].Status == "running" })
+	testprofile.Eventually(t, "the worker runs", func() bool { return current().Workers[0].Status == "running" })
 	leaked := leakMemory.Submit(client, 420<<20)
-	eventually(t, ctx, "the worker is replaced", func() bool { return current().Exits.Count > 0 })
+	testprofile.Eventually(t, "the worker is replaced", func() bool { return current().Exits.Count > 0 })
 	if got, err := scattered[0].Result(ctx); err != nil || got != large {
 		t.Errorf("scattered value: %d bytes, %v", len(got), err)
 	}
@@ -98,9 +88,9 @@ func TestSpillFilesDoNotOutliveAKilledWorker(t *testing.T) {
 		files, _ := filepath.Glob(filepath.Join(dir, "*", "storage", "*")) // the pattern is well formed
 		return len(files) > 0
 	}
-	eventually(t, ctx, "the value is spilled", spilled)
+	testprofile.Eventually(t, "the value is spilled", spilled)
 	w.signal(t, syscall.SIGKILL)
-	eventually(t, ctx, "the file is removed", func() bool { return !spilled() })
+	testprofile.Eventually(t, "the file is removed", func() bool { return !spilled() })
 	runtime.KeepAlive(scattered)
 }
 
@@ -114,7 +104,7 @@ func TestStopReachesAWorkerThatIsStartingAgain(t *testing.T) {
 	if err := syscall.Kill(pids(t, w.out.String())[0], syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, ctx, "the worker is lost", func() bool {
+	testprofile.Eventually(t, "the worker is lost", func() bool {
 		return !slices.ContainsFunc(current().Workers, func(w status.Worker) bool { return w.Address == first })
 	})
 	command(t, environ(t), "stop", address).want(t, exitOK)

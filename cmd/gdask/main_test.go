@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +19,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -65,7 +67,7 @@ func (c *pluginConfig) newExecutor() (worker.Executor, error) {
 }
 
 // patience is the timeout for every wait in these tests.
-const patience = 60 * time.Second
+var patience = testprofile.Patience()
 
 // TestMain is also the entry point for worker processes, which re-execute the test binary.
 func TestMain(m *testing.M) {
@@ -90,6 +92,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	cluster.Main(func(context.Context) error {
+		testprofile.Use()
 		waiting := goleak.IgnoreCurrent() // Main waits for signals
 		code := m.Run()
 		if code == 0 {
@@ -104,11 +107,12 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// environ returns an isolated environment with an empty home directory.
+// environ returns an isolated environment with an empty home directory and the test profile.
 func environ(t *testing.T, more ...string) []string {
 	t.Helper()
 	home := t.TempDir()
-	return append([]string{"HOME=" + home, "PATH=" + os.Getenv("PATH"), "DASK_ROOT_CONFIG=" + home + "/none"}, more...)
+	isolated := []string{"HOME=" + home, "PATH=" + os.Getenv("PATH"), "DASK_ROOT_CONFIG=" + home + "/none"}
+	return slices.Concat(isolated, testprofile.Environ(), more)
 }
 
 // result holds a command's exit code and output.
@@ -142,7 +146,7 @@ func (r result) want(t *testing.T, code int, parts ...string) {
 }
 
 // buildPatience is the timeout for builds, allowing for a busy machine with an empty cache.
-const buildPatience = 10 * time.Minute
+var buildPatience = testprofile.Scale(10 * time.Minute)
 
 // offlineBuild returns the environment variables for building a module without downloads.
 // It keeps the caller's build flags, so that the packages compiled for the tests are reused.

@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testgate"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/worker"
@@ -56,12 +57,12 @@ func TestWorkersFollowTheLoad(t *testing.T) {
 	withMain(t)
 	for _, manager := range []string{localManagerName, subprocessManagerName} {
 		t.Run(manager, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 			defer cancel()
-			c, err := Local(ctx, LocalOptions{
+			c, err := Local(ctx, withProfile(LocalOptions{
 				Manager: manager, Workers: NoWorkers, Threads: 1,
 				Adapt: &scaling.Adaptive{Maximum: 3, Interval: 50 * time.Millisecond, TargetDuration: 500 * time.Millisecond},
-			})
+			}))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -172,13 +173,13 @@ func TestAdaptAndScale(t *testing.T) {
 // Tasks that require a resource scale up only the pool that provides it, and wait for it
 // even if other workers are available.
 func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	byLoad := &scaling.Adaptive{Maximum: 2, Interval: 50 * time.Millisecond}
-	c, err := Local(ctx, LocalOptions{WorkerClass: worker.Threadpool, Threads: 1, Pools: []PoolOptions{
+	c, err := Local(ctx, withProfile(LocalOptions{WorkerClass: worker.Threadpool, Threads: 1, Pools: []PoolOptions{
 		{Name: "cpu", Workers: 1}, {Name: "gpu", Adapt: byLoad, Workers: NoWorkers, Resources: map[string]float64{"GPU": 1}},
 		{Name: "big", Adapt: byLoad, Workers: NoWorkers},
-	}})
+	}}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,9 +217,9 @@ func TestWorkersReportTheirTimeLimit(t *testing.T) {
 	withMain(t)
 	for _, manager := range []string{localManagerName, subprocessManagerName} {
 		t.Run(manager, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 			defer cancel()
-			client, err := gdask.NewClient(ctx, LocalOptions{Pools: []PoolOptions{{Name: "p", Manager: manager, Workers: 1, Threads: 1, TimeLimit: time.Hour}}})
+			client, err := gdask.NewClient(ctx, withProfile(LocalOptions{Pools: []PoolOptions{{Name: "p", Manager: manager, Workers: 1, Threads: 1, TimeLimit: time.Hour}}}))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/comm/websocket"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
@@ -87,11 +88,11 @@ func attackedCluster(t *testing.T, token security.Options) (*LocalCluster, *gdas
 // may be nil.
 func clusterWithClient(t *testing.T, protocol string, transports *comm.Set, s security.Options) (*LocalCluster, *gdask.Client) {
 	t.Helper()
-	c, err := Local(t.Context(), LocalOptions{
+	c, err := Local(t.Context(), withProfile(LocalOptions{
 		Workers: 2, Threads: 1, WorkerClass: worker.Threadpool, Security: s,
 		Scheduler: scheduler.Options{Transports: transports, Listen: []string{protocol + "://127.0.0.1:0"}, DashboardAddress: "none"},
 		Plugins:   plugins.Settings{Transports: transports},
-	})
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +169,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 	t.Helper()
 	works := func(x int) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 		defer cancel()
 		if y, err := incrementElsewhere.Submit(client, x).Result(ctx); err != nil || y != x+1 {
 			t.Fatalf("the client gets %d, %v", y, err)

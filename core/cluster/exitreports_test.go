@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -33,7 +34,7 @@ func TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	defer func() { _ = host.Close(ctx) }()
 	var workers [2]worker.Handle

@@ -26,6 +26,7 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -132,7 +133,7 @@ func startJobs(
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		ctx, cancel := context.WithTimeout(context.Background(), testprofile.Patience())
 		defer cancel()
 		if err := managers.Close(ctx); err != nil {
 			t.Error(err)
@@ -159,7 +160,7 @@ func startJobs(
 // await waits until the manager reports a job list that satisfies done.
 func await(t *testing.T, m clustermanager.Manager, what string, done func(jobs []clustermanager.JobStatus) bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	news := make(chan struct{}, 1)
 	watched := make(chan error, 1)
@@ -206,7 +207,7 @@ func TestJobsBringWorkers(t *testing.T) {
 
 func testJobs(t *testing.T, settings plugins.Settings, class string) {
 	s, m, printed := startJobs(t, settings, jobOptions{Class: class}, newJob("1", "one"), newJob("2", "two"))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	c, err := gdask.NewClient(ctx, s.Address())
 	if err != nil {
@@ -242,7 +243,7 @@ func testJobs(t *testing.T, settings plugins.Settings, class string) {
 // awaitWorker waits until a scheduler has a worker.
 func awaitWorker(t *testing.T, address string) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	c, err := gdask.NewClient(ctx, address)
 	if err != nil {
@@ -322,7 +323,7 @@ var exit = gdask.Func[int]("clustertest.exit", func(code int) int {
 // The worker process is a child of the job, so the job knows its exit status.
 func TestTheSchedulerLearnsHowTheWorkerOfAJobHasEnded(t *testing.T) {
 	s, _, _ := startJobs(t, plugins.Settings{}, jobOptions{Class: worker.Subprocess}, newJob("1", "one"))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	c, err := gdask.NewClient(ctx, s.Address())
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/kubernetestest"
 	"github.com/gdask/gdask/sdk/helper/testing/slurmtest"
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -29,7 +30,7 @@ func startJournaled(ctx context.Context, t *testing.T, o LocalOptions) *LocalClu
 	t.Helper()
 	printed := new(testoutput.Buffer)
 	o.Logger, o.Scheduler.DashboardAddress = hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info}), "none"
-	c, err := Local(ctx, o)
+	c, err := Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatalf("%v\n%s", err, printed)
 	}
@@ -60,7 +61,7 @@ func jobsOf(c *LocalCluster) (jobs []string) {
 func testAdoption(t *testing.T, o LocalOptions, living func() int) {
 	t.Helper()
 	withMain(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(4*time.Minute))
 	defer cancel()
 	o.Workers, o.Threads, o.MemoryLimit, o.Scheduler.StateDirectory = 1, 1, "500MiB", t.TempDir()
 	c := startJournaled(ctx, t, o)
@@ -115,7 +116,7 @@ func TestKubernetesPodsAreAdoptedAfterARestart(t *testing.T) {
 }
 
 func TestAClusterKeepsItsNamePortAndSizeUntilItIsClosed(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
 	o := LocalOptions{WorkerClass: worker.Threadpool, Workers: 1, Threads: 1, MemoryLimit: "0", Host: "127.0.0.1"}
 	o.Scheduler.StateDirectory = t.TempDir()

@@ -16,12 +16,13 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/kubernetestest"
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
 func TestKubernetesStartsAndEndsWorkers(t *testing.T) {
 	withMain(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
 	kubernetes := kubernetestest.Start(t, 2)
 	self, err := os.Executable()
@@ -29,12 +30,12 @@ func TestKubernetesStartsAndEndsWorkers(t *testing.T) {
 		t.Fatal(err)
 	}
 	printed := new(testoutput.Buffer)
-	c, err := Local(ctx, LocalOptions{
+	c, err := Local(ctx, withProfile(LocalOptions{
 		Manager: "kubernetes", Workers: 3, Threads: 1, MemoryLimit: "500MiB", Logger: hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info}),
 		Plugins: plugins.Settings{Managers: map[string]plugins.ManagerSettings{"kubernetes": {ClassSettings: plugins.ClassSettings{Config: map[string]any{
 			"image": kubernetestest.Image, "executable": self,
 		}}}}},
-	})
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 	"unsafe"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -103,9 +103,9 @@ func TestReadingLargeValuesCostsNoWorker(t *testing.T) {
 func testReadingLargeValues(t *testing.T, protocol, kind string) {
 	const limit = 256 << 20
 	const size = limit * 55 / 100 &^ 7
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
-	c, err := Local(ctx, LocalOptions{Workers: 2, Threads: 2, Protocol: protocol, MemoryLimit: units.FormatBytes(limit)})
+	c, err := Local(ctx, withProfile(LocalOptions{Workers: 2, Threads: 2, Protocol: protocol, MemoryLimit: units.FormatBytes(limit)}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
@@ -36,9 +37,9 @@ func TestScalingUnderLoad(t *testing.T) {
 
 func testScalingUnderLoad(t *testing.T, manager string) {
 	const n, size = 30, 2 << 20
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(3*time.Minute))
 	defer cancel()
-	c, err := Local(ctx, LocalOptions{Manager: manager, Workers: 3, Threads: 1, MemoryLimit: "512MiB"})
+	c, err := Local(ctx, withProfile(LocalOptions{Manager: manager, Workers: 3, Threads: 1, MemoryLimit: "512MiB"}))
 	if err != nil {
 		t.Fatal(err)
 	}

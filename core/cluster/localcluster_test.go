@@ -16,8 +16,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/core/scheduler/schedulertest"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -37,7 +39,14 @@ func TestMain(m *testing.M) {
 		runParent()
 		return
 	}
+	testprofile.Use()
 	goleak.VerifyTestMain(m)
+}
+
+// withProfile returns o with the test profile applied.
+func withProfile(o LocalOptions) LocalOptions {
+	schedulertest.ApplyProfile(&o.Scheduler, &o.Worker)
+	return o
 }
 
 // fakeScheduler is a scheduler without tasks. Its workers come from fakeWorkers.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -19,9 +20,9 @@ var processID = gdask.Func[int]("clustertest.processID", os.Getpid)
 func TestTheStatusShowsHowOftenWorkersWereStartedAgain(t *testing.T) {
 	mainCalled.Store(true)
 	t.Cleanup(func() { mainCalled.Store(false) })
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
-	c, err := gdask.NewClient(ctx, LocalOptions{Workers: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}})
+	c, err := gdask.NewClient(ctx, withProfile(LocalOptions{Workers: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}}))
 	if err != nil {
 		t.Fatal(err)
 	}

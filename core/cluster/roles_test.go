@@ -23,6 +23,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -161,7 +162,7 @@ func TestVariablesOfARoleAreForOneProcess(t *testing.T) {
 
 // whatItIs starts a program and returns its output, or the plugin it identifies as.
 func whatItIs(t *testing.T, main string, start []string) string {
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(5*time.Minute))
 	defer cancel()
 	ours, theirs, err := lifeline.New()
 	if err != nil {

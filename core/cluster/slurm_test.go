@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/slurmtest"
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
@@ -27,7 +28,7 @@ func startSlurm(ctx context.Context, t *testing.T, o LocalOptions, config map[st
 	printed := new(testoutput.Buffer)
 	o.Manager, o.Threads, o.MemoryLimit, o.Logger = "slurm", 1, "500MiB", hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info})
 	o.Plugins.Managers = map[string]plugins.ManagerSettings{"slurm": {ClassSettings: plugins.ClassSettings{Config: config}}}
-	c, err := Local(ctx, o)
+	c, err := Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +47,7 @@ func startSlurm(ctx context.Context, t *testing.T, o LocalOptions, config map[st
 }
 
 func TestSlurmStartsAndEndsWorkers(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
 	slurm := slurmtest.Start(t, 3)
 	c, client := startSlurm(ctx, t, LocalOptions{Workers: 3}, map[string]any{})
@@ -117,7 +118,7 @@ func computeStamps(ctx context.Context, t *testing.T, client *gdask.Client) (hav
 }
 
 func TestUsersSeeWhyWorkersWaitInSlurm(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	slurmtest.Start(t, 1)
 	c, _ := startSlurm(ctx, t, LocalOptions{Workers: 2}, map[string]any{"partition": "closed"})

@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/sshtest"
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/scaling"
 )
@@ -44,11 +45,11 @@ func awaitNoProcesses(ctx context.Context, t *testing.T, hosts *sshtest.Hosts) {
 func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
 	withMain(t)
 	hosts := sshtest.Start(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
 	printed, o := new(testoutput.Buffer), onHosts(hosts, 3)
 	o.Plugins.Output, o.Logger = printed, hclog.New(&hclog.LoggerOptions{Output: printed})
-	c, err := Local(ctx, o)
+	c, err := Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatalf("%v; printed:\n%s", err, printed)
 	}
@@ -113,7 +114,7 @@ func testResultsOnHosts(ctx context.Context, t *testing.T, c *LocalCluster, clie
 func TestNothingIsLeftOnHostsWhenTheProgramIsKilled(t *testing.T) {
 	hosts := sshtest.Start(t, 2)
 	killProgram(t, onHosts(hosts, 2))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	awaitNoProcesses(ctx, t, hosts)
 }

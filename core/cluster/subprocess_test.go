@@ -25,6 +25,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/scaling"
@@ -37,7 +38,7 @@ func startedSubprocess(ctx context.Context, t *testing.T, o LocalOptions, frozen
 	t.Helper()
 	withMain(t)
 	o.Threads, o.Scheduler.DashboardAddress = 1, ":0"
-	c, err := startSubprocess(ctx, o, frozenAfter)
+	c, err := startSubprocess(ctx, withProfile(o), frozenAfter)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +52,7 @@ func startedSubprocess(ctx context.Context, t *testing.T, o LocalOptions, frozen
 }
 
 func TestSubprocessCluster(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	c, client := startedSubprocess(ctx, t, LocalOptions{Name: "mine", Workers: 3}, 0)
 	if got := c.String(); !strings.HasPrefix(got, "SubprocessCluster(mine, 'tcp://127.0.0.1:") || !strings.Contains(got, "workers=3, threads=3, memory=") {
@@ -136,7 +137,7 @@ func TestTheSchedulersProcessDies(t *testing.T) {
 		"frozen": {syscall.SIGSTOP, "exited unexpectedly: process was frozen: process "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 			defer cancel()
 			cluster, _ := startedSubprocess(ctx, t, LocalOptions{Workers: 2, Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: io.Discard})},
 				300*time.Millisecond)
@@ -211,7 +212,7 @@ func TestNothingIsLeftWhenTheProgramIsKilled(t *testing.T) {
 // waits for the cluster's processes to exit.
 func killProgram(t *testing.T, o LocalOptions) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	o.Scheduler.DashboardAddress = ":0"
 	options, err := encodeOptions(o)

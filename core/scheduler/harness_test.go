@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/dump"
 	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -298,22 +299,18 @@ func finish(m *wire.ComputeTask) *wire.TaskFinished {
 // eventually polls ok on the loop until it returns true.
 func eventually(t testing.TB, s *Scheduler, what string, ok func() bool) {
 	t.Helper()
+	// The shorter deadline keeps a 30-second default, such as ClientGrace, from satisfying ok.
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	for ctx.Err() == nil {
-		var now bool
-		if err := s.loop.Do(ctx, func() { now = ok() }); err != nil {
-			break
+
+	testprofile.Eventually(t, what, func() bool {
+		var done bool
+		err := s.loop.Do(ctx, func() { done = ok() })
+		if err != nil || ctx.Err() != nil {
+			t.Fatalf("waiting for %s: %v", what, errors.Join(err, ctx.Err()))
 		}
-		if now {
-			return
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Millisecond):
-		}
-	}
-	t.Fatalf("not within %v: %s", testTimeout, what)
+		return done
+	})
 }
 
 // memory is an in-process transport that passes values by reference.

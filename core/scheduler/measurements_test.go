@@ -62,10 +62,11 @@ func TestProfilesAreShownOnAPage(t *testing.T) {
 		s := start(t, withDashboard)
 		one, _ := serveData(t, s, nil)
 		serveData(t, s, nil)
+		// The bubble's clock starts at Unix time 9.466848e+08.
 		for query, want := range map[string][]string{
 			"": {"<p class=\"dim\">2 samples", "start=0 stop=0 key= server=false", "100.0%"},
 			"?key=inc&worker=" + one.l.ContactAddress(): {"<p class=\"dim\">1 samples", "key=inc", "selected>worker"},
-			"?last=10s":         {"<p class=\"dim\">2 samples", "start=9", "selected>last 10 seconds"},
+			"?last=10s":         {"<p class=\"dim\">2 samples", "start=9.46684", "selected>last 10 seconds"},
 			"?worker=scheduler": {"selected>scheduler"},
 		} {
 			code, body := get(t, s, "/profile"+query)

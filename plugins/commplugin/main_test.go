@@ -24,11 +24,12 @@ import (
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
 // limit is the timeout for every wait in these tests.
-const limit = time.Minute
+var limit = testprofile.Patience()
 
 // programEnv makes the test binary act as another program using the plugin in the given
 // directory.
@@ -140,7 +141,7 @@ func freeze(t *testing.T, pid int) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the stop of the process", func() bool {
+	testprofile.Eventually(t, "the stop of the process", func() bool {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		if err != nil {
 			t.Fatal(err)
@@ -161,25 +162,10 @@ func userDir(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		until(t, "the end of everything in "+dir, func() bool {
+		testprofile.Eventually(t, "the end of everything in "+dir, func() bool {
 			_ = os.Remove(filepath.Join(dir, "comm"))
 			return os.Remove(dir) == nil
 		})
 	})
 	return dir
-}
-
-// until polls until ok returns true.
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	end := time.After(limit)
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatalf("%s did not happen within %v", what, limit)
-		}
-	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 // program simulates a program that uses the plugin.
@@ -63,7 +64,7 @@ func killPlugin(t *testing.T, pid int) {
 
 func awaitEnd(t *testing.T, pid int) {
 	t.Helper()
-	until(t, "the end of the plugin's process", func() bool { return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) })
+	testprofile.Eventually(t, "the end of the plugin's process", func() bool { return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) })
 }
 
 func TestProgramsShareAProcess(t *testing.T) {
@@ -227,7 +228,7 @@ func TestAnotherProgramTakesOver(t *testing.T) {
 		t.Error("the process has ended with its program")
 	}
 	killPlugin(t, pid)
-	until(t, "the start of another process", func() bool {
+	testprofile.Eventually(t, "the start of another process", func() bool {
 		info, err := pluginsocket.Check(t.Context(), p.Socket())
 		return err == nil && info.Pid != pid
 	})

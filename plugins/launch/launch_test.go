@@ -17,12 +17,13 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 )
 
 // testTimeout is the timeout for every wait in these tests.
-const testTimeout = 30 * time.Second
+var testTimeout = testprofile.Scale(30 * time.Second)
 
 // spec returns a Spec that runs this test binary as a plugin in the given helper mode,
 // and the buffer that it logs to.

@@ -23,6 +23,7 @@ import (
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -37,7 +38,7 @@ func TestMain(m *testing.M) {
 var _ supervise.Instance = (*Process)(nil)
 
 // limit is the timeout for every wait in these tests.
-const limit = 30 * time.Second
+var limit = testprofile.Scale(30 * time.Second)
 
 // spec returns a Spec that runs this test binary as a plugin.
 func spec(t *testing.T) launch.Spec {

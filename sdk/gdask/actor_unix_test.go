@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 // Losing an actor's worker fails its future, all calls to it, and its dependent tasks.
@@ -46,7 +47,7 @@ func TestLostActors(t *testing.T) {
 					t.Errorf("call %d: %v", i, err)
 				}
 			}
-			waitUntil(t, "the failure of the future", func() bool { return f.Status() == gdask.Erred })
+			testprofile.Eventually(t, "the failure of the future", func() bool { return f.Status() == gdask.Erred })
 			if err := f.Exception(ctx); !errors.As(err, &lost) {
 				t.Errorf("future: %v", err)
 			}

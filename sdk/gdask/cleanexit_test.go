@@ -20,7 +20,7 @@ func TestClosingAClusterLogsNoWarnings(t *testing.T) {
 			warnings := newLineBuffer()
 			log := hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: warnings})
 			o.Logger, o.Scheduler.DashboardAddress, o.Workers = log, "none", 3
-			lc, err := cluster.Local(ctx, o)
+			lc, err := cluster.Local(ctx, withProfile(o))
 			if err != nil {
 				t.Fatal(err)
 			}

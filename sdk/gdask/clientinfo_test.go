@@ -9,15 +9,16 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
 func TestAClientByAddressKnowsTheClusterAndItsDashboard(t *testing.T) {
 	ctx := testContext(t, time.Minute)
-	lc, err := cluster.Local(ctx, cluster.LocalOptions{
+	lc, err := cluster.Local(ctx, withProfile(cluster.LocalOptions{
 		Workers: 2, Threads: 3, WorkerClass: worker.Threadpool, MemoryLimit: "0",
 		Scheduler: scheduler.Options{Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: ":0", DashboardPrefix: "/foo"},
-	})
+	}))
 	must(t, err)
 	defer func() { must(t, lc.Close()) }()
 	c, err := gdask.NewClient(ctx, lc.SchedulerAddress())
@@ -30,17 +31,17 @@ func TestAClientByAddressKnowsTheClusterAndItsDashboard(t *testing.T) {
 		t.Errorf("dashboard at %q, and the cluster says %q", link, lc.DashboardLink())
 	}
 	must(t, lc.Scale(1))
-	waitUntil(t, "the client notices that a worker has gone", func() bool { return strings.Contains(c.String(), "processes=1 threads=3") })
+	testprofile.Eventually(t, "the client notices that a worker has gone", func() bool { return strings.Contains(c.String(), "processes=1 threads=3") })
 }
 
 func TestClosingAClientClosesOnlyItsOwnCluster(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	o := cluster.LocalOptions{WorkerClass: worker.Threadpool}
-	lc, err := cluster.Local(ctx, o)
+	lc, err := cluster.Local(ctx, withProfile(o))
 	must(t, err)
 	other, err := gdask.NewClient(ctx, lc)
 	must(t, err)
-	owner, err := gdask.NewClient(ctx, o)
+	owner, err := gdask.NewClient(ctx, withProfile(o))
 	must(t, err)
 	own := owner.Cluster().(*cluster.LocalCluster)
 	must(t, other.Close())

@@ -37,7 +37,7 @@ func (wrongAddress) SchedulerAddress() string { return "tcp://127.0.0.1:1" }
 
 func TestClientsOfASchedulerInTheirProcessNeedNoSocket(t *testing.T) {
 	ctx := testContext(t, time.Minute)
-	local, err := cluster.Local(ctx, oneWorkerProcess())
+	local, err := cluster.Local(ctx, withProfile(oneWorkerProcess()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 func shellCommand(dir, script string) gdask.Command {
@@ -60,7 +61,7 @@ func TestCommandsRunAgainIfTheirWorkerIsTerminatedOrKilled(t *testing.T) {
 		if out, err := f.Result(ctx); err != nil || string(out.Stdout) != "again\n" {
 			t.Errorf("%v: got %q, %v", signal, out.Stdout, err)
 		}
-		waitUntil(t, "the command's child has exited", func() bool {
+		testprofile.Eventually(t, "the command's child has exited", func() bool {
 			stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", child)) // a container may have no init that reaps it
 			return syscall.Kill(child, 0) != nil || strings.Contains(string(stat), ") Z ")
 		})

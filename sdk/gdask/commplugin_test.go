@@ -81,7 +81,7 @@ func TestAClusterOverAProtocolOfOthers(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	file := filepath.Join(t.TempDir(), "bytes")
 	var output testoutput.Buffer // output of the workers and the protocol
-	c, err := gdask.NewClient(ctx, cluster.LocalOptions{
+	c, err := gdask.NewClient(ctx, withProfile(cluster.LocalOptions{
 		Workers: 2, Threads: 1, WorkerClass: "strict",
 		Scheduler: scheduler.Options{Listen: []string{"counting://127.0.0.1:0"}, DashboardAddress: "none"},
 		Plugins: plugins.Settings{
@@ -91,7 +91,7 @@ func TestAClusterOverAProtocolOfOthers(t *testing.T) {
 				Command: copyOfThisProgram(t, countingPlugin), Config: map[string]any{"file": file},
 			}}},
 		},
-	})
+	}))
 	must(t, err)
 	defer func() { _ = c.Close() }()
 	const size = 8 << 20

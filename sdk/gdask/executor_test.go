@@ -60,9 +60,9 @@ var (
 )
 
 func TestExecutorSeesTasksOfAnotherProgram(t *testing.T) {
-	c, err := cluster.Local(t.Context(), cluster.LocalOptions{
+	c, err := cluster.Local(t.Context(), withProfile(cluster.LocalOptions{
 		WorkerClass: "inspecting", Workers: 1, Threads: 1, Plugins: plugins.Settings{Dirs: []string{pluginDirectory}},
-	})
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,8 +11,10 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/core/scheduler/schedulertest"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -23,10 +25,10 @@ var clusterKinds = map[string]cluster.LocalOptions{
 	"processes": {Workers: 2, Threads: 1},
 }
 
-// testContext returns a context that is cancelled after d or when the test finishes.
+// testContext returns a context that is cancelled after d, scaled, or when the test finishes.
 func testContext(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), d)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(d))
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -39,11 +41,17 @@ func shortContext(t *testing.T, ctx context.Context) context.Context {
 	return ctx
 }
 
+// withProfile returns o with the test profile applied.
+func withProfile(o cluster.LocalOptions) cluster.LocalOptions {
+	schedulertest.ApplyProfile(&o.Scheduler, &o.Worker)
+	return o
+}
+
 // newClient starts a cluster for the test and returns its client.
 func newClient(t *testing.T, ctx context.Context, o cluster.LocalOptions) *gdask.Client {
 	t.Helper()
 	o.Scheduler.DashboardAddress = "none"
-	c, err := gdask.NewClient(ctx, o)
+	c, err := gdask.NewClient(ctx, withProfile(o))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +84,7 @@ func startWorker(t *testing.T, ctx context.Context, s plugins.Settings, o worker
 	w, err := host.StartWorker(ctx, worker.Subprocess, false, o)
 	must(t, err)
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		ctx, cancel := context.WithTimeout(context.Background(), testprofile.Patience())
 		defer cancel()
 		must(t, errors.Join(w.Stop(ctx, "the test is over"), host.Close(ctx)))
 	})
@@ -104,22 +112,6 @@ func mustTimeOut(t *testing.T, ctx context.Context, wait func(ctx context.Contex
 	leave()
 	if err := wait(gone); !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v, want %v", err, context.Canceled)
-	}
-}
-
-// waitUntil polls ok every 20 ms until it returns true. Use it for changes in other
-// processes that send no event.
-func waitUntil(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	late := time.After(60 * time.Second)
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-late:
-			t.Fatalf("%s did not happen", what)
-		}
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -57,12 +58,12 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(5*time.Minute))
 	defer cancel()
 	limits := wire.Limits{MaxHeaderBytes: 1 << 20}
-	local, err := cluster.Local(ctx, cluster.LocalOptions{
+	local, err := cluster.Local(ctx, withProfile(cluster.LocalOptions{
 		Workers: 2, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none", Wire: wire.Settings{Limits: limits}},
-	})
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,9 +88,9 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 
 // An arbitrarily long error message must not take down the worker.
 func TestLongErrorCostsNoWorker(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(5*time.Minute))
 	defer cancel()
-	c, err := gdask.NewClient(ctx, cluster.LocalOptions{Workers: 1, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}})
+	c, err := gdask.NewClient(ctx, withProfile(cluster.LocalOptions{Workers: 1, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}}))
 	if err != nil {
 		t.Fatal(err)
 	}

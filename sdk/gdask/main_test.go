@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -41,6 +42,7 @@ func TestMain(m *testing.M) {
 		if err != nil {
 			return err
 		}
+		testprofile.Use()
 		waiting := goleak.IgnoreCurrent() // Main waits for signals
 		code := m.Run()
 		if code == 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -112,7 +113,7 @@ func TestSchedulerPluginsAreCalledForEveryEvent(t *testing.T) {
 	expect := func(format string, args ...any) {
 		t.Helper()
 		note := fmt.Sprintf(format, args...)
-		waitUntil(t, note, func() bool { return w.has(note) })
+		testprofile.Eventually(t, note, func() bool { return w.has(note) })
 	}
 	expect("start")
 
@@ -182,7 +183,7 @@ func TestMapSendsMoreAndMoreCallsTogether(t *testing.T) {
 	}
 	for _, part := range [][]string{keys[:64], keys[64:192], keys[192:]} {
 		note := fmt.Sprintf("graph of %s: %v", c.ID(), part)
-		waitUntil(t, fmt.Sprintf("a graph of %d calls", len(part)), func() bool { return w.has(note) })
+		testprofile.Eventually(t, fmt.Sprintf("a graph of %d calls", len(part)), func() bool { return w.has(note) })
 	}
 }
 
@@ -219,7 +220,7 @@ func TestWhatTasksPrintIsShownWhereTheClusterRuns(t *testing.T) {
 		var out testoutput.Buffer
 		o := oneWorkerProcess()
 		o.Plugins.Output, o.Plugins.HideOutput = &out, hidden
-		c, err := gdask.NewClient(ctx, o)
+		c, err := gdask.NewClient(ctx, withProfile(o))
 		must(t, err)
 		_, err = printOut.Submit(c, "spoken").Result(ctx)
 		must(t, err)

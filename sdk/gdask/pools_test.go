@@ -10,6 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -49,7 +50,7 @@ func testFewerWorkers(t *testing.T, manager string, shrink func(*cluster.LocalCl
 	want, err := total.Submit(c, slices.Concat(results, scattered)).Result(ctx)
 	must(t, err)
 	must(t, shrink(lc))
-	waitUntil(t, "the end of two workers", func() bool { return len(lc.Pools()[0].Workers) == 1 })
+	testprofile.Eventually(t, "the end of two workers", func() bool { return len(lc.Pools()[0].Workers) == 1 })
 	must(t, lc.Settled(ctx))
 	got, err := total.With(gdask.Options{Impure: true}).Submit(c, slices.Concat(results, scattered)).Result(ctx)
 	if err != nil || got != want {
@@ -63,7 +64,7 @@ func TestAKilledJobIsReplaced(t *testing.T) {
 	lc := c.Cluster().(*cluster.LocalCluster)
 	victim := lc.Workers()[0]
 	must(t, syscall.Kill(victim.Pid, syscall.SIGKILL))
-	waitUntil(t, "another worker", func() bool {
+	testprofile.Eventually(t, "another worker", func() bool {
 		now := lc.Workers()
 		return len(now) == 2 && now[0].Job != victim.Job && now[0].State == scaling.Running
 	})
@@ -136,7 +137,7 @@ func TestLogsOfWorkers(t *testing.T) {
 		c := newClient(t, ctx, o)
 		_, err := printOut.Submit(c, "a line").Result(ctx)
 		must(t, err)
-		waitUntil(t, "the line in the log of "+manager, func() bool {
+		testprofile.Eventually(t, "the line in the log of "+manager, func() bool {
 			lines, err := c.Admin().JobLogs(ctx, "0", 10)
 			return err == nil && slices.ContainsFunc(lines, func(l string) bool { return strings.Contains(l, "out a line") })
 		})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 // works spins in worksHere until cancelled.
@@ -27,7 +28,7 @@ func TestProfileNamesTheFunctionsOfTasks(t *testing.T) {
 	f := works.Submit(c)
 	defer f.Cancel()
 	isWorksHere := func(f gdask.ProfiledFunction) bool { return f.Name == "worksHere" && f.Total > 0 }
-	waitUntil(t, "a sample of the task", func() bool {
+	testprofile.Eventually(t, "a sample of the task", func() bool {
 		p, err := c.Admin().Profile(ctx, gdask.ProfileOptions{Task: "works", Start: time.Now().Add(-time.Minute)})
 		must(t, err)
 		if p.Samples > 0 && (p.Functions[0].Total == 0 || !slices.ContainsFunc(p.Functions, func(f gdask.ProfiledFunction) bool { return f.Name == "works" })) {
@@ -60,7 +61,7 @@ func TestProfileHasMethodsOfActors(t *testing.T) {
 	must(t, err)
 	calling, cancel := context.WithCancel(ctx)
 	call := gdask.Call[int](calling, a, "Work")
-	waitUntil(t, "a sample of the method", func() bool {
+	testprofile.Eventually(t, "a sample of the method", func() bool {
 		p, err := c.Admin().Profile(ctx, gdask.ProfileOptions{Task: "busy"})
 		must(t, err)
 		return slices.ContainsFunc(p.Functions, func(f gdask.ProfiledFunction) bool { return f.Name == "worksHere" })

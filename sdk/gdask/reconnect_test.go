@@ -33,7 +33,7 @@ func TestClientResumesAfterALostConnection(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["threads"]
 	o.Scheduler.Listen = []string{"tcp://127.0.0.1:0"}
-	lc, err := cluster.Local(ctx, o)
+	lc, err := cluster.Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestFuturesFailWhenTheClientCannotReconnect(t *testing.T) {
 	}()
 	o := clusterKinds["threads"]
 	o.Scheduler.Listen = []string{"tcp://127.0.0.1:0"}
-	lc, err := cluster.Local(ctx, o)
+	lc, err := cluster.Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatal(err)
 	}

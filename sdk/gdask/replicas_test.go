@@ -10,10 +10,12 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
 func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
+	testprofile.EnablePolicies(t)
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)
@@ -53,6 +55,7 @@ func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
 }
 
 func TestMemoryManagerIsControlled(t *testing.T) {
+	testprofile.EnablePolicies(t)
 	ctx := testContext(t, 30*time.Second)
 	c := newClient(t, ctx, clusterKinds["threads"])
 	m := c.Admin().MemoryManager()

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -134,5 +135,5 @@ func TestClientsDescribeTheirCluster(t *testing.T) {
 		t.Error(c)
 	}
 	startWorker(t, ctx, plugins.Settings{}, worker.StartOptions{Scheduler: s.Address(), MemoryLimit: 1 << 30})
-	waitUntil(t, "news of the worker", func() bool { return strings.Contains(c.String(), "processes=1 threads=1, memory=1.00 GiB") })
+	testprofile.Eventually(t, "news of the worker", func() bool { return strings.Contains(c.String(), "processes=1 threads=1, memory=1.00 GiB") })
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 func TestProgramsShareACluster(t *testing.T) {
@@ -23,7 +24,7 @@ func TestProgramsShareACluster(t *testing.T) {
 		must(t, err)
 		return strings.Join(why[late.Key()], "\n")
 	}
-	waitUntil(t, "the large job is queued", func() bool { return strings.Contains(explain(), "is queued") })
+	testprofile.Eventually(t, "the large job is queued", func() bool { return strings.Contains(explain(), "is queued") })
 
 	small, err := gdask.NewClient(ctx, large.Cluster(), gdask.ClientOptions{Weight: 2.5, NotDefault: true})
 	must(t, err)
@@ -37,7 +38,7 @@ func TestProgramsShareACluster(t *testing.T) {
 
 	blocking := sleep.Submit(small, 600_000, -1)
 	defer blocking.Cancel()
-	waitUntil(t, "explain names the other program", func() bool { return strings.Contains(explain(), "(weight 2.5), which has 1 task") })
+	testprofile.Eventually(t, "explain names the other program", func() bool { return strings.Contains(explain(), "(weight 2.5), which has 1 task") })
 
 	for _, weight := range []float64{-1, math.NaN(), math.Inf(1)} {
 		if _, err := gdask.NewClient(ctx, gdask.ClientOptions{Weight: weight}); err == nil || !strings.Contains(err.Error(), "ClientOptions.Weight") {

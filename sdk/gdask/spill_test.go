@@ -10,6 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -60,7 +61,7 @@ func moreDataThanMemory(t *testing.T, o cluster.LocalOptions) {
 			t.Fatalf("length of blob %d: %d, %v", i, n, err)
 		}
 	}
-	waitUntil(t, "the writing of what is too much", func() bool { return len(filesOnDisk(t, o)) >= blobs/2 })
+	testprofile.Eventually(t, "the writing of what is too much", func() bool { return len(filesOnDisk(t, o)) >= blobs/2 })
 	for i, f := range fs {
 		if got, err := f.Result(ctx); err != nil || !bytes.Equal(got, bytes.Repeat([]byte{byte(i)}, size)) {
 			t.Fatalf("blob %d came back as %d bytes, %v", i, len(got), err)

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 var (
@@ -212,7 +213,7 @@ func testRetries(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err := f.Retry(ctx); err != nil {
 		t.Fatal(err)
 	}
-	waitUntil(t, "another try", func() bool { return f.Status() != gdask.Erred })
+	testprofile.Eventually(t, "another try", func() bool { return f.Status() != gdask.Erred })
 	if got, err := f.Result(ctx); err != nil || got != 3 {
 		t.Errorf("by hand: %d, %v", got, err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/randomvalues"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -234,7 +235,7 @@ func TestValuesOnDiskKeepTheirTimeZones(t *testing.T) {
 		futures = append(futures, sameScan.Submit(c, scan{At: here.AddDate(0, i, 0), Data: make([]byte, 1<<20)}))
 	}
 	must(t, gdask.Wait(ctx, futures...))
-	waitUntil(t, "the writing of what is too much", func() bool { return len(filesOnDisk(t, o)) > 0 })
+	testprofile.Eventually(t, "the writing of what is too much", func() bool { return len(filesOnDisk(t, o)) > 0 })
 	got, err := gdask.Gather(ctx, futures)
 	must(t, err)
 	for i, v := range got {

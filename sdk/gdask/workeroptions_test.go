@@ -18,6 +18,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -74,7 +75,7 @@ func TestLifetimeRestartsAWorker(t *testing.T) {
 		seen[p] = true
 	}
 	gate.release(t, ctx)
-	waitUntil(t, "a second process", func() bool {
+	testprofile.Eventually(t, "a second process", func() bool {
 		pids, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 		if err != nil && !errors.As(err, new(*gdask.RunErrors)) { // a worker may be stopping
 			t.Fatal(err)
@@ -107,7 +108,7 @@ func TestWorkerKeepsResultsAtTheEndOfItsLifetime(t *testing.T) {
 		t.Fatal(err)
 	}
 	gate.release(t, ctx)
-	waitUntil(t, "the end of the process that made the result", func() bool {
+	testprofile.Eventually(t, "the end of the process that made the result", func() bool {
 		return errors.Is(syscall.Kill(maker, 0), syscall.ESRCH)
 	})
 	if got, err := inc.Submit(c, f).Result(ctx); err != nil || got != maker+1 {
@@ -126,7 +127,7 @@ func TestLifetimeEndsWorkersInThisProcess(t *testing.T) {
 		gate.release(t, ctx)
 	}
 	local := c.Cluster().(*cluster.LocalCluster)
-	waitUntil(t, "the end of all workers", func() bool { return len(local.Workers()) == 0 })
+	testprofile.Eventually(t, "the end of all workers", func() bool { return len(local.Workers()) == 0 })
 }
 
 func TestRestartingAWorkerKeepsItsResults(t *testing.T) {
@@ -185,7 +186,7 @@ func TestPreloads(t *testing.T) {
 	o.Worker.Preload = hook.Preload{Names: []string{"warm-up", program, "false"}, Args: []string{dir + "/function", "x"}}
 	o.Scheduler.Preload = hook.Preload{Names: []string{program}}
 	o.Plugins.Nanny.Preload = hook.Preload{Names: []string{program}}
-	c, err := cluster.Local(ctx, o)
+	c, err := cluster.Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +238,7 @@ func TestWorkerRestartsAfterExitCodeZero(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _ = gdask.Run(ctx, c, exitZero, gdask.RunOptions{}) // the process exits before it can reply
-	waitUntil(t, "another process", func() bool {
+	testprofile.Eventually(t, "another process", func() bool {
 		after, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 		if err != nil && !errors.As(err, new(*gdask.RunErrors)) { // a worker may be stopping
 			t.Fatal(err)

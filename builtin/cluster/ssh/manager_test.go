@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/conformance/suite"
 	"github.com/gdask/gdask/sdk/helper/testing/sshtest"
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 func TestMain(m *testing.M) {
@@ -83,16 +84,6 @@ func await(t *testing.T, m *manager, id string, state clustermanager.JobState) (
 	return job
 }
 
-// eventually polls until isSo returns true.
-func eventually(t *testing.T, what string, isSo func() bool) {
-	t.Helper()
-	for limit := time.Now().Add(time.Minute); !isSo(); <-time.After(10 * time.Millisecond) {
-		if time.Now().After(limit) {
-			t.Fatal(what)
-		}
-	}
-}
-
 // submit submits jobs that run a script, using the worker names as job IDs.
 func submit(t *testing.T, m *manager, pool clustermanager.Pool, script string, workers ...string) {
 	t.Helper()
@@ -141,14 +132,14 @@ func TestJobsThatDoNotEndAreKilled(t *testing.T) {
 	t.Parallel()
 	m, printed, hosts := startOnHosts(t, 1)
 	submit(t, m, clustermanager.Pool{}, `trap "" TERM; echo ready; sleep 1000 & while :; do sleep 1; done`, "one")
-	eventually(t, "the job does not run", func() bool { return strings.Contains(printed.String(), "ready") })
+	testprofile.Eventually(t, "the job runs", func() bool { return strings.Contains(printed.String(), "ready") })
 	if err := m.Cancel(t.Context(), "p", []string{"one"}, time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
 	if got := await(t, m, "one", clustermanager.Ended); got.Cause != clustermanager.Cancelled || got.Reason != "signal: killed" {
 		t.Errorf("got %+v", got)
 	}
-	eventually(t, "processes remain on the host", func() bool { return len(hosts.Processes(0)) == 0 })
+	testprofile.Eventually(t, "the host has no processes", func() bool { return len(hosts.Processes(0)) == 0 })
 }
 
 // Environment values may contain any character and must not be visible to other users.
@@ -164,7 +155,7 @@ func TestVariablesReachJobsUnchangedAndUnseen(t *testing.T) {
 	submit(t, m, clustermanager.Pool{Env: map[string]string{"VALUE": value, "FILE": file}},
 		`echo "worker $WORKER: from a function"; echo "from $WORKER" >&2; printf %s "$VALUE" >"$FILE.new"; mv "$FILE.new" "$FILE"; exec sleep 1000`, "one")
 	await(t, m, "one", clustermanager.Running)
-	eventually(t, "the job has not written its variable", func() bool { _, err := os.Stat(file); return err == nil })
+	testprofile.Eventually(t, "the job writes its variable", func() bool { _, err := os.Stat(file); return err == nil })
 	if got, err := os.ReadFile(file); err != nil || string(got) != value {
 		t.Errorf("%d bytes have arrived of %d: %.300q, %v", len(got), len(value), got, err)
 	}
@@ -177,7 +168,7 @@ func TestVariablesReachJobsUnchangedAndUnseen(t *testing.T) {
 			t.Errorf("everybody can read a secret in a command line: %.300q", text)
 		}
 	}
-	eventually(t, "the output is missing", func() bool {
+	testprofile.Eventually(t, "the output arrives", func() bool {
 		return strings.Contains(printed.String(), "worker one: from a function\nworker one: from one\n")
 	})
 	if lines, err := m.Logs(t.Context(), "p", "one", 1); err != nil || !slices.Equal(lines, []string{"from one"}) {
@@ -225,7 +216,7 @@ func TestAFrozenHostDelaysNoOther(t *testing.T) {
 	m, _ := start(t, config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(hosts.Options)})
 	hosts.Freeze(0)
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "one")
-	eventually(t, "nobody logs in", func() bool {
+	testprofile.Eventually(t, "a login", func() bool {
 		return await(t, m, "one", clustermanager.Starting).Reason == "logging in to "+hosts.Names[0]
 	})
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "two")
@@ -258,7 +249,7 @@ func TestJobsEndWithTheirConnection(t *testing.T) {
 			t.Errorf("%s: got %+v", id, got)
 		}
 	}
-	eventually(t, "processes remain on the host", func() bool { return len(hosts.Processes(0)) == 0 })
+	testprofile.Eventually(t, "the host has no processes", func() bool { return len(hosts.Processes(0)) == 0 })
 }
 
 func TestMistakesOfUsersAreExplained(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/testing/sshtest"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 // useConfig makes ssh read the given lines instead of ~/.ssh/config. The hosts are
@@ -131,7 +132,7 @@ func TestTheConnectionToAJumpHostEndsWithItsJob(t *testing.T) {
 	}
 	j.Kill()
 	await(t, m, "1", clustermanager.Ended)
-	eventually(t, "the ssh for the jump host runs on", func() bool { return membersOf(group) == 0 })
+	testprofile.Eventually(t, "the ssh for the jump host exits", func() bool { return membersOf(group) == 0 })
 }
 
 // membersOf returns the number of live processes in a process group.

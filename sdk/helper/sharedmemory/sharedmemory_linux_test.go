@@ -14,16 +14,20 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 // collect runs the garbage collector until done returns true.
 func collect(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !done(); runtime.GC() {
-		if time.Now().After(deadline) {
-			t.Fatal("not after 30 s: ", what)
+	testprofile.Eventually(t, what, func() bool {
+		if done() {
+			return true
 		}
-	}
+		runtime.GC()
+		return false
+	})
 }
 
 func segmentsInUse() int {

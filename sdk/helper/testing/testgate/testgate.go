@@ -11,10 +11,9 @@ import (
 	"sync"
 	"testing"
 	"time"
-)
 
-// patience is how long a test waits for a task.
-const patience = time.Minute
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
+)
 
 // Gate blocks tasks until it is opened.
 type Gate struct {
@@ -82,7 +81,7 @@ func (g *Gate) Await(t *testing.T) {
 	t.Helper()
 	select {
 	case <-g.reached:
-	case <-time.After(patience):
+	case <-time.After(testprofile.Patience()):
 		t.Fatal("timed out waiting for a task to reach the gate")
 	}
 }

@@ -13,13 +13,16 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 
 import pytest
 from distributed import Client
 
-START = 60  # seconds to wait for a process to start on a busy machine
-TEST = 120  # timeout for each test, in seconds
+sys.path.append(str(pathlib.Path(__file__).parents[3] / "helper" / "testing" / "testprofile"))
+from testprofile import PATIENCE, background_policies, process_profile, scaled, until  # noqa: F401
+
+START = PATIENCE  # seconds to wait for a process to start on a busy machine
+STOP = scaled(20)  # seconds to wait for a process to exit
+TEST = scaled(120)  # timeout for each test, in seconds
 ROOT = pathlib.Path(__file__).parents[4]
 
 
@@ -73,7 +76,7 @@ class Process:
         if self.popen.poll() is None:
             self.popen.send_signal(number)
 
-    def stop(self, timeout: float = 20) -> int | None:
+    def stop(self, timeout: float = STOP) -> int | None:
         """Interrupt the process and return its exit code, or None if it had to be killed."""
         self.signal(signal.SIGINT)
         try:
@@ -177,12 +180,3 @@ def pytest_runtest_makereport(item, call):
     c = item.funcargs.get("cluster")
     if report.failed and c:
         report.sections.append(("processes", c.report()[-20000:]))
-
-
-def until(condition, timeout: float = START, what: str = "the condition"):
-    """Poll until condition() is true."""
-    deadline = time.monotonic() + timeout
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"timed out after {timeout} s waiting for {what}"
-        time.sleep(0.05)
-    return result

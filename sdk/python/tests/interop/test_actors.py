@@ -5,9 +5,9 @@ import signal
 import pytest
 from distributed import Actor, Client, wait, worker_client
 
-from conftest import START, start_scheduler, start_worker, until
+from conftest import START, scaled, start_scheduler, start_worker, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 class Counter:

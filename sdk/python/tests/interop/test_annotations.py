@@ -6,7 +6,9 @@ import dask
 from dask import delayed
 from distributed import get_worker
 
-LIMIT = 60  # timeout for each wait, in seconds
+from conftest import scaled
+
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 def annotations():

@@ -11,10 +11,10 @@ import time
 import pytest
 from distributed import Client, KilledWorker, wait
 
-from conftest import START
+from conftest import START, scaled
 from test_worker_class import start
 
-LIMIT = 100  # timeout for each wait, in seconds
+LIMIT = scaled(100)  # timeout for each wait, in seconds
 BUSY = 15  # seconds for which a worker is unresponsive
 
 

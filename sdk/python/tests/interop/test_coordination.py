@@ -14,9 +14,9 @@ import pytest
 from distributed import Client, Event, Lock, MultiLock, Queue, Semaphore, Variable
 
 import coordjobs
-from conftest import ROOT, START, Process, start_scheduler, start_worker, until
+from conftest import ROOT, START, Process, scaled, start_scheduler, start_worker, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 def test_queue_of_values(client):

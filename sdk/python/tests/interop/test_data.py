@@ -8,9 +8,11 @@ import pytest
 from distributed import Client, wait
 
 import jobs
-from conftest import START, start_scheduler, start_worker, until
+from conftest import START, scaled, start_scheduler, start_worker, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+pytestmark = pytest.mark.usefixtures("background_policies")
+
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 CONFIG = """

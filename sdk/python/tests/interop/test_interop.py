@@ -13,9 +13,9 @@ from dask import delayed
 from distributed import Client, as_completed, wait
 
 import jobs
-from conftest import ALL_HAVE_NANNIES, START, start_scheduler, start_worker, until
+from conftest import ALL_HAVE_NANNIES, START, scaled, start_scheduler, start_worker, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 def workers_named(client):

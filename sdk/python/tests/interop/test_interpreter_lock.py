@@ -9,9 +9,9 @@ from contextlib import ExitStack, contextmanager
 import pytest
 from distributed import Client, wait
 
-from conftest import ROOT, START, Process, until
+from conftest import ROOT, START, Process, scaled, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 SCHEDULERS = {
     "gdask": [BINARY, "scheduler", "--dashboard-address", "127.0.0.1:0"],

@@ -9,9 +9,9 @@ from distributed import Client
 from distributed.scheduler import NoValidWorkerError, NoWorkerError
 
 import jobs
-from conftest import ALL_HAVE_NANNIES, JOINED, ROOT, START, Process, start_scheduler, start_worker, until
+from conftest import ALL_HAVE_NANNIES, JOINED, ROOT, START, Process, scaled, start_scheduler, start_worker, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 

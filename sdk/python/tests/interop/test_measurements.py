@@ -9,9 +9,9 @@ from distributed.diagnostics import MemorySampler
 from distributed.diagnostics.plugin import WorkerPlugin
 
 import jobs
-from conftest import until
+from conftest import scaled, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 def functions(profile):

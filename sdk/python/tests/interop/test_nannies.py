@@ -9,9 +9,9 @@ import pytest
 from distributed import Client, Environ, NannyPlugin, UploadDirectory, WorkerPlugin
 from distributed.diagnostics.plugin import InstallPlugin
 
-from conftest import ROOT, START, Process, start_scheduler, start_worker, until
+from conftest import ROOT, START, Process, scaled, start_scheduler, start_worker, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 PLUGIN = pathlib.Path(BINARY).parent / "plugins" / "gdask-plugin-worker-mycustom"
 GDASK, DASK = "of gdask", "of Dask"

@@ -11,9 +11,9 @@ from distributed import Client, get_task_stream
 from distributed.cluster_dump import DumpArtefact
 
 import jobs
-from conftest import START, Process, start_scheduler, start_worker, until
+from conftest import START, Process, scaled, start_scheduler, start_worker, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 def test_story_of_scheduler_and_workers(client):

@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 from distributed import Client, KilledWorker
 
-from conftest import ROOT, START, Process
+from conftest import ROOT, START, Process, scaled
 
-LIMIT = 180  # timeout for each wait, in seconds
+LIMIT = scaled(180)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 

@@ -5,8 +5,9 @@ import os
 import pytest
 
 import jobs
+from conftest import scaled
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 def where(x):

@@ -24,7 +24,6 @@ def client():
     address = p.wait_for(r"tcp://127\.0\.0\.1:\d+")
     p.wait_for("Ctrl-C")
     with Client(address, timeout=START) as c:
-        c.amm.stop()  # it periodically drops unused replicas, and these tests inspect both copies of a value
         yield c
     assert p.stop() == 0, p.text()
 
@@ -97,8 +96,8 @@ def test_what_a_task_writes_is_in_its_result_and_nowhere_else(on, make):
     assert on[0](last, changed).result(timeout=START) == 1
     assert on[0](last, value).result(timeout=START) == 0
     assert last(on[0](write, value, 2).result(timeout=START)) == 2  # on the original worker, after the move
-    # The other worker never sees that write. It sees its own, or the original once it has unmapped the idle input.
-    assert on[1](last, value).result(timeout=START) in (0, 1)
+    # The other worker never sees that write. It sees its own, since the test profile keeps idle inputs mapped.
+    assert on[1](last, value).result(timeout=START) == 1
 
 
 def test_memory_is_not_used_again_while_a_worker_has_it(client, on):

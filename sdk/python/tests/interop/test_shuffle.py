@@ -10,9 +10,9 @@ import pytest
 from distributed import Client, wait
 
 import jobs
-from conftest import START, start_scheduler, start_worker, until
+from conftest import START, scaled, start_scheduler, start_worker, until
 
-LIMIT = 100  # timeout for each wait, in seconds
+LIMIT = scaled(100)  # timeout for each wait, in seconds
 ROWS = 20_000
 
 

@@ -9,9 +9,9 @@ from distributed.core import Status
 from distributed.deploy.spec import ProcessInterface
 
 import jobs
-from conftest import START, start_scheduler, until
+from conftest import START, scaled, start_scheduler, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 class GdaskScheduler(ProcessInterface):

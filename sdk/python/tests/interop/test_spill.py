@@ -6,9 +6,9 @@ import urllib.request
 import pytest
 from distributed import Client
 
-from conftest import ROOT, START, Process, until
+from conftest import ROOT, START, Process, scaled, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 MEMORY = "GDASK_DISTRIBUTED__WORKER__MEMORY__"
 
 

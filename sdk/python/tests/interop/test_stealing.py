@@ -1,12 +1,15 @@
 """Tests for work stealing between unmodified Dask workers."""
 
 import numpy as np
+import pytest
 from distributed import Client
 
 import jobs
-from conftest import START, start_scheduler, start_worker
+from conftest import START, scaled, start_scheduler, start_worker
 
-LIMIT = 60  # timeout for each wait, in seconds
+pytestmark = pytest.mark.usefixtures("background_policies")
+
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 def test_an_idle_worker_gets_what_a_busy_one_has_not_begun(tmp_path):

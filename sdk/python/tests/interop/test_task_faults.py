@@ -11,9 +11,9 @@ import pandas as pd
 import pytest
 from distributed import Client, Event, KilledWorker, wait
 
-from conftest import ROOT, START, Process
+from conftest import ROOT, START, Process, scaled
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 

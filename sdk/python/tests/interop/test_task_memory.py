@@ -15,7 +15,10 @@ from conftest import ROOT, START, Process, until
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 FREED = 200 << 20  # bytes
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="other systems keep freed pages resident")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="other systems keep freed pages resident"),
+    pytest.mark.usefixtures("background_policies"),  # they free the memory that these tests measure
+]
 
 
 @pytest.fixture(scope="module")

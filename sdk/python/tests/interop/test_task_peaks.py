@@ -11,7 +11,10 @@ from conftest import ROOT, START, Process
 
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports peaks between samples")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports peaks between samples"),
+    pytest.mark.usefixtures("background_policies"),  # they free the memory that these tests measure
+]
 
 
 def test_room_is_made_before_a_task_starts(monkeypatch, tmp_path):

@@ -14,9 +14,9 @@ import numpy as np
 import pytest
 from distributed import Client, WorkerPlugin
 
-from conftest import ROOT, START, Process
+from conftest import ROOT, START, Process, scaled
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 CLASS = os.environ.get("GDASK_TESTED_CLASS", "python")  # the tests that neither fork nor use gdask_tasks also pass with the dask class
 

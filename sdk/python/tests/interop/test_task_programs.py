@@ -10,9 +10,9 @@ import pandas as pd
 import pytest
 from distributed import Client, Reschedule, wait
 
-from conftest import ROOT, START, Process, until
+from conftest import ROOT, START, Process, scaled, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 

@@ -10,7 +10,10 @@ from distributed import Client, wait
 
 from conftest import ROOT, START, Process
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux shares memory")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="only Linux shares memory"),
+    pytest.mark.usefixtures("background_policies"),  # they free the memory that these tests measure
+]
 
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 N = 300_000

@@ -17,9 +17,9 @@ import pytest
 from distributed import Client, get_client, get_worker, rejoin, secede, worker_client
 from distributed.diagnostics.plugin import WorkerPlugin
 
-from conftest import ROOT, START, Process, until
+from conftest import ROOT, START, Process, scaled, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 CLASS = os.environ.get("GDASK_TESTED_CLASS", "python")  # these tests also pass with the dask class
 

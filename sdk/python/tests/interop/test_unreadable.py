@@ -3,7 +3,9 @@
 import pytest
 from distributed import wait
 
-LIMIT = 60  # timeout for each wait, in seconds
+from conftest import scaled
+
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
 def classes():

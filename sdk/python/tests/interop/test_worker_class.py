@@ -7,9 +7,9 @@ import pytest
 from distributed import Client, get_worker
 
 import jobs
-from conftest import ROOT, START, Process, start_scheduler, until
+from conftest import ROOT, START, Process, scaled, start_scheduler, until
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 

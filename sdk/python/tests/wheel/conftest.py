@@ -8,27 +8,18 @@ The tests run against an installed wheel (`make package-test`) or the source tre
 from __future__ import annotations
 
 import faulthandler
+import pathlib
 import signal
 import sys
-import time
-from collections.abc import Callable, Iterator
-from typing import TypeVar
+from collections.abc import Iterator
 
 import pytest
 
-WAIT = 60  # seconds to wait for an event on a busy machine
-TEST = 180  # timeout for each test, in seconds
+sys.path.append(str(pathlib.Path(__file__).parents[3] / "helper" / "testing" / "testprofile"))
+from testprofile import PATIENCE, background_policies, process_profile, scaled, until  # noqa: F401
 
-T = TypeVar("T")
-
-
-def until(condition: Callable[[], T], timeout: float = WAIT, what: str = "the condition") -> T:
-    """Poll until condition() is true and return its value."""
-    deadline = time.monotonic() + timeout
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"timed out after {timeout} s waiting for {what}"
-        time.sleep(0.05)
-    return result
+WAIT = PATIENCE  # seconds to wait for an event on a busy machine
+TEST = scaled(180)  # timeout for each test, in seconds
 
 
 @pytest.fixture(scope="session")

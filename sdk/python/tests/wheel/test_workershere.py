@@ -9,9 +9,10 @@ from typing import Any
 import distributed
 import pytest
 
+from conftest import scaled
 from gdask import Client, LocalCluster
 
-LIMIT = 60  # timeout for each wait, in seconds
+LIMIT = scaled(60)  # timeout for each wait, in seconds
 THREADS: dict[str, Any] = {"processes": False, "threads_per_worker": 1, "dashboard_address": None}
 
 

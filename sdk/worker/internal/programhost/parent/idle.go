@@ -11,14 +11,22 @@ const (
 	stopTimeout  = 5 * time.Second // for an idle program host to exit gracefully
 )
 
+// keepIdleInputs is the environment entry with which tests stop inputs from expiring between
+// two assertions. Memory pressure still releases them.
+const keepIdleInputs = "GDASK_TEST_KEEP_IDLE_INPUTS=true"
+
 // watchIdle releases unused inputs and stops the program host after its idle timeout.
 func (h *programHost) watchIdle() {
+	keepInputs := slices.Contains(h.programs.settings.Environ(), keepIdleInputs)
+
 	ticker := time.NewTicker(idleInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case now := <-ticker.C:
-			h.handles.expireInputs(now)
+			if !keepInputs {
+				h.handles.expireInputs(now)
+			}
 			h.endIfIdle(now)
 		case <-h.ctx.Done():
 			return
