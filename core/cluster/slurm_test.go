@@ -116,16 +116,3 @@ func computeStamps(ctx context.Context, t *testing.T, client *gdask.Client) (hav
 	before := gather()
 	return func() bool { return !slices.Equal(before, gather()) }
 }
-
-func TestUsersSeeWhyWorkersWaitInSlurm(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
-	defer cancel()
-	slurmtest.Start(t, 1)
-	c, _ := startSlurm(ctx, t, LocalOptions{Workers: 2}, map[string]any{"partition": "closed"})
-	awaitPool(ctx, t, c, "the reason", func(p scaling.Pool) bool {
-		return strings.Contains(fmt.Sprint(p.Workers), "PartitionDown: the partition is unavailable; choose another partition")
-	})
-	if err := c.Close(); err != nil {
-		t.Error(err)
-	}
-}

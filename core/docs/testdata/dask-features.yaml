@@ -1372,7 +1372,7 @@ sections:
     - name: Reasons for pending jobs
       status: differs
       note: Shown by `gdask status` and `gdask explain`.
-      tests: core/cluster.TestUsersSeeWhyWorkersWaitInSlurm
+      tests: cmd/gdask.TestWorkersThatWaitInSlurmAreShown
 
 - section: KubeCluster (dask-kubernetes)
   features:
@@ -1391,7 +1391,7 @@ sections:
     - name: Reasons for pending pods
       status: differs
       note: Shown by `gdask status` and `gdask explain`.
-      tests: cmd/gdask.TestWorkersThatWaitInKubernetesAreShown
+      tests: core/cluster.TestKubernetesStartsAndEndsWorkers
     - name: Operator and `DaskCluster` resources
       status: missing
       note: gdask creates the pods directly. For gdask under Dask's operator, see [dask-kubernetes](dask-libraries.md#dask-kubernetes).
