@@ -18,6 +18,7 @@ import (
 
 // The worker's error includes the scheduler's address, the death timeout and a hint.
 func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
+	t.Parallel() // it mostly waits
 	set, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		t.Fatal(err)

@@ -248,6 +248,7 @@ func TestOnlyBuiltinClassesRunInThisProcess(t *testing.T) {
 }
 
 func TestCloseLeavesNothing(t *testing.T) {
+	t.Parallel() // it mostly waits
 	f := newFixture(t, nil)
 	var pids []int
 	for _, name := range []string{fakeclass.Plain, fakeclass.Deaf, fakeclass.Plain, fakeclass.Ends} {

@@ -40,6 +40,7 @@ func connectTo(t *testing.T, ctx context.Context, c *child) (*gdask.Client, func
 }
 
 func TestTheOnlyWorkerIsReplacedForALeakWithoutLosingResults(t *testing.T) {
+	t.Parallel() // it mostly waits
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
 	config := write(t, "memory.yaml", "distributed: {worker: {memory: {target: 0.3, spill: 0.35, pause: 0.4}}}")

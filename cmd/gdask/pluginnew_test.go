@@ -37,7 +37,11 @@ func TestNewPluginsBuildAndConform(t *testing.T) {
 				t.Skip("compiling them takes long")
 			}
 			binary := filepath.Join(dir, "gdask-plugin-"+c.kind+"-shout")
-			for _, args := range [][]string{{"vet", "./..."}, {"test", "-run", "TestExecute", "."}, {"build", "-o", binary, "."}} {
+			steps := [][]string{{"vet", "./..."}, {"build", "-o", binary, "."}}
+			if c.kind == "worker" { // the others have only the conformance test, which vet type-checks
+				steps = append(steps, []string{"test", "-vet=off", "-run", "TestExecute", "."})
+			}
+			for _, args := range steps {
 				cmd := programWithin(t, buildPatience, "go", args...)
 				cmd.Dir, cmd.Env = dir, append(os.Environ(), offlineBuild()...)
 				if out, err := cmd.CombinedOutput(); err != nil {

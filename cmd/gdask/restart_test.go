@@ -220,6 +220,7 @@ func openGate(t *testing.T) string {
 }
 
 func TestWorkersEndWhenNoSchedulerFollows(t *testing.T) {
+	t.Parallel() // it mostly waits
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	s := startSession(ctx, t, "tcp", "--death-timeout=10s") // also applies at startup
@@ -243,6 +244,7 @@ func TestStopEndsSchedulerAndWorkers(t *testing.T) {
 }
 
 func TestReportEndsWithTheCluster(t *testing.T) {
+	t.Parallel() // it mostly waits
 	if testing.Short() {
 		t.Skip("the command looks for the scheduler for 30 seconds")
 	}

@@ -165,14 +165,21 @@ func randomBytes(seed byte, n int) []byte {
 	return b
 }
 
+// Numbers of connections in a flood. Those that a server holds open must far exceed its
+// limit. Those that it rejects at their first bytes only have to reveal a leak.
+const (
+	heldFlood     = 3000
+	rejectedFlood = 600
+)
+
 // floods returns attacks on protocols layered over TCP, before the peer is authenticated.
-func floods() map[string]func(*attacker) error {
+func floods(httpConns int) map[string]func(*attacker) error {
 	return map[string]func(*attacker) error{
-		"half-open connections":       many(3000, nil),
-		"random bytes":                many(3000, randomBytes(1, 1000)),
-		"half a greeting of TLS":      many(3000, []byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03")),
-		"half a request of HTTP":      many(3000, []byte("GET / HTTP/1.1\r\nHost: localhost\r\n")),
-		"request without its content": many(3000, []byte("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\n")),
+		"half-open connections":       many(heldFlood, nil),
+		"random bytes":                many(rejectedFlood, randomBytes(1, 1000)),
+		"half a greeting of TLS":      many(heldFlood, []byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03")),
+		"half a request of HTTP":      many(httpConns, []byte("GET / HTTP/1.1\r\nHost: localhost\r\n")),
+		"request without its content": many(httpConns, []byte("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\n")),
 	}
 }
 

@@ -147,7 +147,7 @@ func TestAClusterWithWebsocketsSurvivesAttacks(t *testing.T) {
 	}
 	token := security.Options{Token: strings.Repeat("t", 20)}
 	c, client := clusterWithClient(t, "ws", nil, token)
-	survive(t, c, client, token, strangers{dialProxy, noToken, attacks()}, strangers{dialTCP, "", floods()})
+	survive(t, c, client, token, strangers{dialProxy, noToken, attacks()}, strangers{dialTCP, "", floods(heldFlood)})
 }
 
 func TestAClusterWithTLSSurvivesAttacks(t *testing.T) {
@@ -160,7 +160,7 @@ func TestAClusterWithTLSSurvivesAttacks(t *testing.T) {
 	}
 	c, client := clusterWithClient(t, "tls", nil, certificates)
 	requests := map[string]func(*attacker) error{"function": request("run", "function", []byte("x")), "many requests": many(500, greeting())}
-	survive(t, c, client, certificates, strangers{dialTLS, "", requests}, strangers{dialTCP, "", floods()})
+	survive(t, c, client, certificates, strangers{dialTLS, "", requests}, strangers{dialTCP, "", floods(rejectedFlood)})
 }
 
 // survive runs the attacks against the scheduler and a worker. Both must keep serving the
@@ -205,7 +205,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 		}
 	}
 	const pooled = 40 // the client's tasks keep a few connections open; the attacks opened thousands
-	deadline := time.After(time.Minute)
+	deadline := time.After(testprofile.Patience())
 	for again := time.Tick(10 * time.Millisecond); runtime.NumGoroutine() > goroutines+pooled || openFiles() > files+pooled; {
 		select {
 		case <-again:

@@ -273,7 +273,7 @@ func TestJobsEndWhenTheirSchedulerVanishes(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := jobOptions{Class: worker.Threadpool}
-	o.Worker.Scheduler, o.Worker.DeathTimeout = "tcp://"+l.Addr().String(), 10*time.Second // also applies at startup
+	o.Worker.Scheduler, o.Worker.DeathTimeout = "tcp://"+l.Addr().String(), testprofile.Scale(10*time.Second) // also applies at startup
 	s, m, _ := startJobs(t, plugins.Settings{}, o, newJob("1", "one"))
 	vanished := make(chan struct{})
 	var forwarding sync.WaitGroup

@@ -14,6 +14,7 @@ import (
 
 // Losing an actor's worker fails its future, all calls to it, and its dependent tasks.
 func TestLostActors(t *testing.T) {
+	t.Parallel() // it mostly waits
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -21,7 +22,7 @@ func TestLostActors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 90*time.Second)
 			o := clusterKinds["processes"]
-			o.Scheduler.GDaskWorkerTTL = 10 * time.Second
+			o.Scheduler.GDaskWorkerTTL = testprofile.Scale(10 * time.Second)
 			c := newClient(t, ctx, o)
 			f := newTally.Submit(c, 0)
 			a, err := f.Result(ctx)

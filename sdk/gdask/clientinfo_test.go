@@ -14,6 +14,7 @@ import (
 )
 
 func TestAClientByAddressKnowsTheClusterAndItsDashboard(t *testing.T) {
+	t.Parallel() // it mostly waits
 	ctx := testContext(t, time.Minute)
 	lc, err := cluster.Local(ctx, withProfile(cluster.LocalOptions{
 		Workers: 2, Threads: 3, WorkerClass: worker.Threadpool, MemoryLimit: "0",

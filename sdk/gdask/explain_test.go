@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
@@ -173,18 +174,20 @@ func testDump(t *testing.T, ctx context.Context, c *gdask.Client) {
 }
 
 func TestDumpOnScheduler(t *testing.T) {
-	ctx := testContext(t, time.Minute)
-	dir := t.TempDir()
-	o := clusterKinds["threads"]
-	o.Scheduler.DumpDirectory = dir
-	c := newClient(t, ctx, o)
-	name, err := c.Admin().DumpClusterState(ctx, "d", gdask.DumpOptions{OnScheduler: true, Format: "json"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ctx := testContext(t, time.Minute)
+		dir := t.TempDir()
+		o := clusterKinds["threads"]
+		o.Scheduler.DumpDirectory = dir
+		c := newClient(t, ctx, o)
+		name, err := c.Admin().DumpClusterState(ctx, "d", gdask.DumpOptions{OnScheduler: true, Format: "json"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func testPerformanceReport(t *testing.T, ctx context.Context, c *gdask.Client) {
@@ -255,15 +258,17 @@ func testSchedulerFile(t *testing.T, ctx context.Context, c *gdask.Client) {
 }
 
 func TestMissingSchedulerFileIsAnError(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "none.json")
-	_, err := gdask.NewClient(t.Context(), gdask.ClientOptions{SchedulerFile: path, Timeout: 30 * time.Millisecond})
-	if err == nil || !strings.Contains(err.Error(), "scheduler file "+path) || !strings.Contains(err.Error(), "--scheduler-file") {
-		t.Error(err)
-	}
-	if _, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1", gdask.ClientOptions{SchedulerFile: path}); err == nil ||
-		!strings.Contains(err.Error(), "accepts only one of") {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "none.json")
+		_, err := gdask.NewClient(t.Context(), gdask.ClientOptions{SchedulerFile: path, Timeout: 30 * time.Millisecond})
+		if err == nil || !strings.Contains(err.Error(), "scheduler file "+path) || !strings.Contains(err.Error(), "--scheduler-file") {
+			t.Error(err)
+		}
+		if _, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1", gdask.ClientOptions{SchedulerFile: path}); err == nil ||
+			!strings.Contains(err.Error(), "accepts only one of") {
+			t.Error(err)
+		}
+	})
 }
 
 // A killed or frozen scheduler leaves its file in place until the next scheduler starts.

@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 func TestKilledWorkerIsReplaced(t *testing.T) {
@@ -43,12 +44,13 @@ func TestKilledWorkerIsReplaced(t *testing.T) {
 }
 
 func TestFrozenWorkerIsReplaced(t *testing.T) {
+	t.Parallel() // it mostly waits
 	if testing.Short() {
 		t.Skip("takes long")
 	}
 	ctx := testContext(t, 90*time.Second)
 	o := clusterKinds["processes"]
-	o.Scheduler.GDaskWorkerTTL = 10 * time.Second
+	o.Scheduler.GDaskWorkerTTL = testprofile.Scale(10 * time.Second)
 	c := newClient(t, ctx, o)
 	fs := submitSleepingTasks(c, 200)
 	if _, err := gdask.AsCompleted(fs...).Next(ctx); err != nil {
@@ -82,6 +84,7 @@ func TestClusterWithFrozenWorkerCloses(t *testing.T) {
 
 // A frozen worker cannot announce a deliberate shutdown and has to be killed.
 func TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask(t *testing.T) {
+	t.Parallel() // it mostly waits
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -124,6 +127,7 @@ func TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask(t *testing.T) {
 }
 
 func TestTaskThatKillsWorkersIsBlamed(t *testing.T) {
+	t.Parallel() // it mostly waits
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["processes"]
 	o.Workers = 1
@@ -185,9 +189,14 @@ func TestScalingKeepsResults(t *testing.T) {
 
 // A stopping worker cancels its tasks. This does not fail them: they rerun on the next worker.
 func TestTasksOfAStoppedWorkerRunAgain(t *testing.T) {
+	t.Parallel() // it mostly waits
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+	for len(untilCancelledRuns) > 0 { // left by earlier tests
+		<-untilCancelledRuns
+	}
+
 	const n = 8
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["threads"]

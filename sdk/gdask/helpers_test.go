@@ -48,6 +48,9 @@ func withProfile(o cluster.LocalOptions) cluster.LocalOptions {
 }
 
 // newClient starts a cluster for the test and returns its client.
+//
+// In-process clusters work in a synctest bubble, but futures do not: the garbage collector
+// releases them from outside the bubble, which is a fatal error.
 func newClient(t *testing.T, ctx context.Context, o cluster.LocalOptions) *gdask.Client {
 	t.Helper()
 	o.Scheduler.DashboardAddress = "none"

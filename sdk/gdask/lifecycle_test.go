@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
@@ -235,12 +236,14 @@ func TestRestartWorkersKillsAFrozenOne(t *testing.T) {
 }
 
 func TestRestartWithoutNannies(t *testing.T) {
-	ctx := testContext(t, 30*time.Second)
-	c := newClient(t, ctx, clusterKinds["threads"])
-	got, err := c.Admin().RestartWorkers(ctx, []string{"0"}, time.Second)
-	if err != nil || got["0"] != gdask.RestartRemoved {
-		t.Errorf("got %v, %v", got, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ctx := testContext(t, 30*time.Second)
+		c := newClient(t, ctx, clusterKinds["threads"])
+		got, err := c.Admin().RestartWorkers(ctx, []string{"0"}, time.Second)
+		if err != nil || got["0"] != gdask.RestartRemoved {
+			t.Errorf("got %v, %v", got, err)
+		}
+	})
 }
 
 func TestWorkerPlugins(t *testing.T) {

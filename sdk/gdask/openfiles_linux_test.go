@@ -56,6 +56,7 @@ var (
 
 // Such a worker cannot accept connections, so its peers would wait forever for its results.
 func TestAWorkerProcessWithoutFreeFilesIsReplaced(t *testing.T) {
+	t.Parallel() // it mostly waits
 	if testing.Short() {
 		t.Skip("takes long")
 	}

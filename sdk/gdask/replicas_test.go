@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
@@ -55,21 +56,23 @@ func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
 }
 
 func TestMemoryManagerIsControlled(t *testing.T) {
-	testprofile.EnablePolicies(t)
-	ctx := testContext(t, 30*time.Second)
-	c := newClient(t, ctx, clusterKinds["threads"])
-	m := c.Admin().MemoryManager()
-	for _, step := range []struct {
-		call func(context.Context) error
-		want bool
-	}{{func(context.Context) error { return nil }, true}, {m.Stop, false}, {m.RunOnce, false}, {m.Start, true}} {
-		if err := step.call(ctx); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		testprofile.EnablePolicies(t)
+		ctx := testContext(t, 30*time.Second)
+		c := newClient(t, ctx, clusterKinds["threads"])
+		m := c.Admin().MemoryManager()
+		for _, step := range []struct {
+			call func(context.Context) error
+			want bool
+		}{{func(context.Context) error { return nil }, true}, {m.Stop, false}, {m.RunOnce, false}, {m.Start, true}} {
+			if err := step.call(ctx); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := m.Running(ctx); err != nil || got != step.want {
+				t.Errorf("running: %v, %v; want %v", got, err, step.want)
+			}
 		}
-		if got, err := m.Running(ctx); err != nil || got != step.want {
-			t.Errorf("running: %v, %v; want %v", got, err, step.want)
-		}
-	}
+	})
 }
 
 func TestInspection(t *testing.T) {

@@ -126,6 +126,7 @@ func TestASchedulerAloneSaysWhoStartsWorkers(t *testing.T) {
 // A client created from an address describes its cluster from the scheduler's reports,
 // and keeps up with changes.
 func TestClientsDescribeTheirCluster(t *testing.T) {
+	t.Parallel() // it mostly waits
 	ctx := testContext(t, 90*time.Second)
 	s, c := startScheduler(t, ctx)
 	if link := c.DashboardLink(); link == "" || link != s.DashboardLink() {

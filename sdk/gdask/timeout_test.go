@@ -25,6 +25,10 @@ func TestATimeoutEndsTasksWhoseFunctionsIgnoreIt(t *testing.T) {
 		Workers: 2, Threads: 1, WorkerClass: "strict",
 		Plugins: plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
 	}}
+
+	// It mostly waits. The copy is written first, since a concurrent fork would hold it open.
+	t.Parallel()
+
 	maps.Copy(kinds, clusterKinds)
 	for name, o := range kinds {
 		t.Run(name, func(t *testing.T) {

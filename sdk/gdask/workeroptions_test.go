@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -117,17 +118,19 @@ func TestWorkerKeepsResultsAtTheEndOfItsLifetime(t *testing.T) {
 }
 
 func TestLifetimeEndsWorkersInThisProcess(t *testing.T) {
-	ctx := testContext(t, 60*time.Second)
-	o := clusterKinds["threads"]
-	o.Plugins.Lifetime = plugins.Lifetime{Duration: 200 * time.Millisecond}
-	gate := newLifetimeGate(t)
-	o.Plugins.Logger = gate
-	c := newClient(t, ctx, o)
-	for range o.Workers {
-		gate.release(t, ctx)
-	}
-	local := c.Cluster().(*cluster.LocalCluster)
-	testprofile.Eventually(t, "the end of all workers", func() bool { return len(local.Workers()) == 0 })
+	synctest.Test(t, func(t *testing.T) {
+		ctx := testContext(t, 60*time.Second)
+		o := clusterKinds["threads"]
+		o.Plugins.Lifetime = plugins.Lifetime{Duration: 200 * time.Millisecond}
+		gate := newLifetimeGate(t)
+		o.Plugins.Logger = gate
+		c := newClient(t, ctx, o)
+		for range o.Workers {
+			gate.release(t, ctx)
+		}
+		local := c.Cluster().(*cluster.LocalCluster)
+		testprofile.Eventually(t, "the end of all workers", func() bool { return len(local.Workers()) == 0 })
+	})
 }
 
 func TestRestartingAWorkerKeepsItsResults(t *testing.T) {
