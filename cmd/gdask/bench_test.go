@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/cmd/gdask/bench"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 // The values depend on the machine's load, so only their presence is checked.
 func TestEachTargetIsMeasured(t *testing.T) {
+	testprofile.EnablePolicies(t) // the targets apply to the defaults
 	for _, workload := range bench.Targets() {
 		t.Run(workload, func(t *testing.T) {
 			c := spawn(t, "bench", "--scale=0.001", "--repeats=1", workload)

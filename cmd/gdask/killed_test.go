@@ -16,6 +16,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testgate"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -161,6 +162,7 @@ func TestStoppedClusterGoesOn(t *testing.T) {
 // A job completes correctly, and nothing leaks, if both worker processes are killed while
 // it runs.
 func TestKilledWorkersWhileBusy(t *testing.T) {
+	testprofile.EnablePolicies(t) // replacements steal tasks
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	c, workers, fs, g := busyCluster(t, ctx)

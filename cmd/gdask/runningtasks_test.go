@@ -11,6 +11,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testgate"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 // noteRun creates one file in dir for each execution.
@@ -42,6 +43,7 @@ var countedParent = gdask.Func[int]("cmdtest.countedParent", func(ctx context.Co
 })
 
 func TestTasksRunOnceWhileTheSchedulerIsKilled(t *testing.T) {
+	testprofile.EnablePolicies(t) // stealing must not repeat a task either
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	s := startSession(ctx, t, "tcp")

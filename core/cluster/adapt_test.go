@@ -54,6 +54,7 @@ func isSize(n int) func(p scaling.Pool) bool {
 // The cluster starts empty, grows with the load and shrinks again without losing or
 // recomputing results.
 func TestWorkersFollowTheLoad(t *testing.T) {
+	testprofile.EnablePolicies(t) // new workers steal tasks
 	withMain(t)
 	for _, manager := range []string{localManagerName, subprocessManagerName} {
 		t.Run(manager, func(t *testing.T) {

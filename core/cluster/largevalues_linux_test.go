@@ -91,6 +91,7 @@ var (
 // the values concurrently, both through shared memory and over plain connections, as
 // between machines.
 func TestReadingLargeValuesCostsNoWorker(t *testing.T) {
+	testprofile.EnablePolicies(t) // they affect memory use
 	if testing.Short() {
 		t.Skip("takes long")
 	}

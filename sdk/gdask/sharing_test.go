@@ -13,6 +13,7 @@ import (
 )
 
 func TestProgramsShareACluster(t *testing.T) {
+	testprofile.EnablePolicies(t) // fair sharing takes tasks back by stealing
 	ctx := testContext(t, 90*time.Second)
 	large := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 2})
 	const n = 2000

@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -44,6 +45,9 @@ var load = sync.OnceValue(func() profile {
 	return p
 })
 
+// policiesEnabled is true during a test that has called EnablePolicies.
+var policiesEnabled atomic.Bool
+
 func check(err error) {
 	if err != nil {
 		panic(fmt.Sprint("testprofile: ", err)) //nolint:forbidigo // there is no test to fail during initialization
@@ -65,10 +69,13 @@ func Scale(d time.Duration) time.Duration { return time.Duration(float64(d) * ti
 // Patience returns how long a test waits for an event.
 func Patience() time.Duration { return Scale(time.Duration(load().PatienceSeconds) * time.Second) }
 
-// Settings returns the profile's environment variables. It leaves out the timeouts unless
+// variables returns the profile's environment variables. It leaves out the timeouts unless
 // they are scaled, so that tests normally cover gdask's defaults.
-func Settings() map[string]string {
-	settings := maps.Clone(load().Policies)
+func variables() map[string]string {
+	settings := map[string]string{}
+	if !policiesEnabled.Load() {
+		maps.Copy(settings, load().Policies)
+	}
 	if timeScale() == 1 {
 		return settings
 	}
@@ -79,10 +86,10 @@ func Settings() map[string]string {
 	return settings
 }
 
-// Environ returns [Settings] in the format of [os.Environ].
+// Environ returns the profile in the format of [os.Environ].
 func Environ() []string {
 	var environ []string
-	for name, value := range Settings() {
+	for name, value := range variables() {
 		environ = append(environ, name+"="+value)
 	}
 	slices.Sort(environ)
@@ -92,14 +99,17 @@ func Environ() []string {
 // Use adds the profile to this process's environment. Call it in TestMain, after the code
 // that runs in child processes.
 func Use() {
-	for name, value := range Settings() {
+	for name, value := range variables() {
 		check(os.Setenv(name, value))
 	}
 }
 
-// EnablePolicies undoes the effect of [Use] on background policies, for one test.
+// EnablePolicies turns the background policies back on for one test, which cannot be parallel.
 func EnablePolicies(t testing.TB) {
 	t.Helper()
+	policiesEnabled.Store(true)
+	t.Cleanup(func() { policiesEnabled.Store(false) })
+
 	for name := range load().Policies {
 		t.Setenv(name, "") // restores the value after the test
 		check(os.Unsetenv(name))

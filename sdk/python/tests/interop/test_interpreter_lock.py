@@ -11,6 +11,8 @@ from distributed import Client, wait
 
 from conftest import ROOT, START, Process, scaled, until
 
+pytestmark = pytest.mark.usefixtures("background_policies")  # idle workers steal from the blocked one
+
 LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 SCHEDULERS = {

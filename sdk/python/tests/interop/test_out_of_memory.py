@@ -10,6 +10,8 @@ from distributed import Client, KilledWorker
 
 from conftest import ROOT, START, Process, scaled
 
+pytestmark = pytest.mark.usefixtures("background_policies")  # they affect memory use
+
 LIMIT = scaled(180)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 

@@ -19,6 +19,8 @@ from distributed import get_client, worker_client
 import gdask
 from conftest import ROOT, START, Process, until
 
+pytestmark = pytest.mark.usefixtures("background_policies")  # stealing must not repeat a task either
+
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
 

@@ -11,6 +11,8 @@ from distributed.deploy.spec import ProcessInterface
 import jobs
 from conftest import START, scaled, start_scheduler, until
 
+pytestmark = pytest.mark.usefixtures("background_policies")  # new workers steal tasks
+
 LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 

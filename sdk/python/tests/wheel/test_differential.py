@@ -9,6 +9,8 @@ import pytest
 
 import gdask
 
+pytestmark = pytest.mark.usefixtures("background_policies")  # results must match Dask's while tasks and replicas move
+
 
 @pytest.fixture(scope="module")
 def client() -> Iterator[gdask.Client]:

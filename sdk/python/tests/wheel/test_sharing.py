@@ -12,6 +12,8 @@ import pytest
 import gdask
 from conftest import until
 
+pytestmark = pytest.mark.usefixtures("background_policies")  # fair sharing takes tasks back by stealing
+
 
 def test_small_graphs_overtake_a_large_one() -> None:
     with gdask.LocalCluster(n_workers=1, threads_per_worker=2) as cluster, gdask.Client(cluster) as large:
