@@ -220,7 +220,8 @@ func TestWorkersReportTheirTimeLimit(t *testing.T) {
 		t.Run(manager, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 			defer cancel()
-			client, err := gdask.NewClient(ctx, withProfile(LocalOptions{Pools: []PoolOptions{{Name: "p", Manager: manager, Workers: 1, Threads: 1, TimeLimit: time.Hour}}}))
+			options := LocalOptions{Pools: []PoolOptions{{Name: "p", Manager: manager, Workers: 1, Threads: 1, TimeLimit: time.Hour}}}
+			client, err := gdask.NewClient(ctx, withProfile(options))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -56,7 +56,8 @@ func TestAPluginThatRunsInADebuggerIsUsed(t *testing.T) {
 	}
 	for range 2 { // the plugin outlives the first cluster
 		ctx := testContext(t, 90*time.Second)
-		c, err := gdask.NewClient(ctx, withProfile(cluster.LocalOptions{Workers: 2, Threads: 1, WorkerClass: "strict", Plugins: plugins.Settings{Dirs: []string{directory}}}))
+		options := cluster.LocalOptions{Workers: 2, Threads: 1, WorkerClass: "strict", Plugins: plugins.Settings{Dirs: []string{directory}}}
+		c, err := gdask.NewClient(ctx, withProfile(options))
 		must(t, err)
 		future := assigned.Submit(c, nil)
 		if got, err := future.Result(ctx); err != nil || len(got) != 1 || got[0] != future.Key() {
