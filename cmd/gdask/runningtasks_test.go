@@ -75,4 +75,5 @@ func TestTasksRunOnceWhileTheSchedulerIsKilled(t *testing.T) {
 	if runs, err := filepath.Glob(filepath.Join(dir, "run-*")); err != nil || n != 101 || len(runs) != 5 {
 		t.Errorf("got %d after %d executions of 5 tasks: %v", n, len(runs), err)
 	}
+	check(s.client.Close()) // during cleanup, it would wait for the killed scheduler
 }
