@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler"
-	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/options"
 )
 
 // ApplyProfile copies the settings that testprofile.Use put in the environment to the
 // options. It keeps the timeouts that the test has set.
-func ApplyProfile(s *scheduler.Options, w *worker.Options) {
+func ApplyProfile(s *scheduler.Options, w *options.Options) {
 	config := *cmp.Or(s.State, scheduler.DefaultOptions().State)
 	setPolicy(&config.WorkStealing, "GDASK_DISTRIBUTED__SCHEDULER__WORK_STEALING")
 	setPolicy(&config.MemoryManager.Start, "GDASK_DISTRIBUTED__SCHEDULER__ACTIVE_MEMORY_MANAGER__START")

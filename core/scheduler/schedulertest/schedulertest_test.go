@@ -6,7 +6,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
-	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/options"
 )
 
 func TestApplyProfile_FollowsTheDataFile(t *testing.T) {
@@ -14,7 +14,7 @@ func TestApplyProfile_FollowsTheDataFile(t *testing.T) {
 	testprofile.Use()
 
 	s := scheduler.Options{RequestTimeout: time.Second}
-	var w worker.Options
+	var w options.Options
 	ApplyProfile(&s, &w)
 
 	if s.State.WorkStealing || s.State.MemoryManager.Start {
