@@ -100,6 +100,18 @@ INSTEAD = {
 }
 
 
+class Service(int):
+    """A service's port. Programs use it both as a number and, as in Dask, through `port`."""
+
+    @property
+    def port(self) -> int:
+        return int(self)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Clients cannot import this module, so the pickle defines the class.
+        return eval, (f"type('Service', (int,), dict(port=property(int), __module__='__main__'))({int(self)})", {})
+
+
 class BackgroundTasks:
     """Coroutines that nobody waits for."""
 
@@ -256,7 +268,7 @@ class Scheduler:
     @functools.cached_property
     def services(self) -> plugins.Watched:
         """The scheduler's servers, such as the dashboard, and those that user code adds. Each has a port."""
-        own = {name: types.SimpleNamespace(port=port) for name, port in self.snapshot.summary["services"].items()}
+        own = {name: Service(port) for name, port in self.snapshot.summary["services"].items()}
         return plugins.Watched(self.plugins.report, own)
 
     def start_periodic_callbacks(self) -> None:

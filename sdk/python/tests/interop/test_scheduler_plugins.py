@@ -306,6 +306,8 @@ def test_extensions_and_services_are_stopped_with_the_scheduler(tmp_path):
             scheduler(client, install)
             ports = scheduler(client, lambda dask_scheduler: {name: s.port for name, s in dask_scheduler.services.items()})
             assert ports == {"dashboard": client.scheduler_info()["services"]["dashboard"], "mine": 1234}
+            text, service = scheduler(client, lambda dask_scheduler: (f"{(s := dask_scheduler.services['dashboard'])}", s))
+            assert int(text) == service == service.port == ports["dashboard"]
             until((tmp_path / "ticked").exists, what="the periodic callback")
     finally:
         process.stop()
