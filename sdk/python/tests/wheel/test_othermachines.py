@@ -284,6 +284,25 @@ def test_a_worker_without_the_token_ends_and_says_why(start: Start, installed: N
     assert worker.returncode != 0
 
 
+JOIN = """
+import asyncio, sys, dask, distributed
+
+async def join():
+    assert "gdask_token" not in sys.modules
+    async with getattr(distributed, sys.argv[1])(sys.argv[2], nthreads=1):
+        assert "gdask" not in str(dask.config.get("distributed.worker.preload"))
+
+asyncio.run(join())
+"""
+
+
+@pytest.mark.parametrize("server", ["Worker", "Nanny"])
+def test_a_worker_in_a_program_needs_only_the_token(start: Start, installed: None, monkeypatch: pytest.MonkeyPatch, server: str) -> None:
+    monkeypatch.setenv("GDASK_TOKEN", TOKEN)
+    done = run([sys.executable, "-c", JOIN, server, start()], timeout=WAIT)
+    assert done.returncode == 0, done.stderr
+
+
 def test_a_nanny_passes_token_support_on_and_keeps_the_preloads(start: Start, installed: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GDASK_TOKEN", TOKEN)
     address = start()

@@ -46,8 +46,8 @@ def test_the_command_names_the_release_that_it_was_built_from(gdask_command: str
 @installed
 def test_the_wheel_has_nothing_that_only_tests_need() -> None:
     files = importlib.metadata.files("gdask") or []
-    packages = {f.parts[0] for f in files if ".." not in f.parts and ".dist-info" not in f.parts[0]}
-    assert packages == {"gdask", "gdask_compat", "gdask_pickle", "gdask_token"}
+    packages = {f.parts[0] for f in files if ".." not in f.parts and ".dist-info" not in f.parts[0]} - {"__pycache__"}
+    assert packages == {"gdask", "gdask_autoload.pth", "gdask_autoload.py", "gdask_compat", "gdask_pickle", "gdask_token"}
     assert {f.name for f in files if ".." in f.parts} == {"gdask"}  # the binary, and no Dask config file
     assert not any("test" in str(f) or f.suffix == ".go" for f in files)
 
