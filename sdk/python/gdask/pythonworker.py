@@ -114,7 +114,7 @@ class PythonWorker(ProcessWorker):
         config = daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON if self.runs_python() else ())
         config.warn(self._owner())
         passed = {"stdout": 1, "stderr": 2, "report": self._report}
-        with thisprogram.described(config.pickled, passed, self.imports_main) as (description, files):
+        with thisprogram.described(config.pickled, passed, self.imports_main, for_worker=True) as (description, files):
             return ChildProcess(arguments, config.environment() | variables | description, on_line, on_end, files)
 
     async def _own_address(self, worker_address: str) -> str:

@@ -1,7 +1,8 @@
-"""Describe this program to the Python processes of its cluster. See gdask_plugin/parentprogram.py."""
+"""Describe this program to the Python processes of its cluster. sdk/python/CONTRACT.md defines the format."""
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import pickle
@@ -14,6 +15,7 @@ from multiprocessing import spawn
 from typing import Any
 
 _FIRST_FILE = 100  # intermediate processes use low descriptor numbers for the files they pass on
+_MAX_VARIABLE = (128 << 10) - 64  # bytes; Linux limits an environment variable, with its name, to 128 KiB
 
 
 class MissingGuardError(RuntimeError):
@@ -51,18 +53,20 @@ def unnamed_file() -> int:
 
 @contextmanager
 def described(
-    config: list[tuple[str, bytes]], files: Mapping[str, int], with_main: bool = False
+    config: list[tuple[str, bytes]], files: Mapping[str, int], with_main: bool = False, for_worker: bool = False
 ) -> Iterator[tuple[dict[str, str], list[int]]]:
     """Yield the environment variables and file descriptors that pass the description and `files` through the command.
 
     The description is a file because environment variables are limited in size. `config` is from `daskconfig.Handover`.
+    A worker may be a plugin of any release, so with `for_worker` the variable also holds the description if it fits.
     """
     import fcntl  # not on Windows
 
     path = [directory or os.getcwd() for directory in sys.path if isinstance(directory, str)]
+    description = {"path": path, "main": main_module() if with_main else None, "config": config}
     with ExitStack() as stack:
         file = stack.enter_context(tempfile.TemporaryFile())
-        pickle.dump({"path": path, "main": main_module() if with_main else None, "config": config}, file)
+        pickle.dump(description, file)
         file.flush()
         copies = {"description": fcntl.fcntl(file, fcntl.F_DUPFD_CLOEXEC, _FIRST_FILE)}
         for name, number in files.items():
@@ -71,7 +75,24 @@ def described(
         for number in copies.values():
             stack.callback(os.close, number)
         passed = {name: [number, os.fstat(number).st_dev, os.fstat(number).st_ino] for name, number in copies.items()}
-        yield {"GDASK_PYTHON_WORKER_PROGRAM": json.dumps(passed)}, list(copies.values())
+        inline = _inline(description, passed) if for_worker else None
+        yield {"GDASK_PYTHON_WORKER_PROGRAM": inline or json.dumps(passed)}, list(copies.values())
+
+
+def _inline(description: dict[str, Any], files: dict[str, list[int]]) -> str | None:
+    """Return version 3 of the variable, or None if it would be too large."""
+    sections = [base64.b64encode(pickled).decode() for _, pickled in description["config"]]
+    text = json.dumps(description | {"version": 3, "files": files, "config": sections, "pythonpath": ["", ""]})
+    return text if len(text) <= _MAX_VARIABLE else None
+
+
+def lacks_main_guard() -> bool:
+    """Return whether the main module is a script that never checks for `__main__`, so that importing it runs all of it."""
+    try:
+        with open(getattr(sys.modules["__main__"], "__file__", None) or "", "rb") as script:
+            return b"__main__" not in script.read()
+    except OSError:
+        return False
 
 
 def main_module() -> dict[str, Any]:

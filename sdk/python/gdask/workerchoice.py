@@ -55,7 +55,7 @@ def choose(wanted: str | type | None, options: dict[str, Any], python: type[Pyth
         wanted(**(options.get("worker_config") or {}))  # validates it
     if worker.runtimes == ("go",):
         warnings.warn(
-            f"worker class {wanted} runs only Go functions, so Python tasks will fail; rebuild it with the current gdask SDK, "
+            f"worker class {wanted} runs only Go functions, so Python tasks will wait; rebuild it with the current gdask SDK, "
             'and if it implements ProgramCommand, add the option worker.Runtimes("go", "python")', stacklevel=2)
     return worker
 
@@ -91,6 +91,8 @@ def _import(name: str) -> type:
 def _worker_of(python: type[PythonWorker], name: str, runtimes: tuple[str, ...]) -> type[PythonWorker]:
     """Return the subclass of `python` for the named worker class."""
     imports_main = python.imports_main and (not runtimes or "python" in runtimes)
+    if not _is_dotted(name) and thisprogram.lacks_main_guard():  # scripts that select a plugin need no guard
+        imports_main = False
     if name.startswith("__main__."):
         if not thisprogram.main_module().keys() & {"init_main_from_name", "init_main_from_path"}:
             raise TypeError(f"workers cannot import worker class {name} from a notebook or interactive session; move it to a module")

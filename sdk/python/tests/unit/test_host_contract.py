@@ -1,0 +1,100 @@
+"""Pins sdk/python/CONTRACT.md. Released plugins embed the other side, so expectations may only be added."""
+
+import base64
+import json
+import os
+import pickle
+import pickletools
+import sys
+
+import pytest
+from dask._task_spec import Task
+
+import gdask_program
+from gdask import thisprogram
+from gdask.pythonworker import PythonWorker
+from gdask_pickle.runspecs import RunSpecs
+from gdask_plugin import parentprogram
+
+VARIABLE = "GDASK_PYTHON_WORKER_PROGRAM"
+SECTION = pickle.dumps({"team": {"shape": (2, 3)}})
+INLINE = {"files": {}, "path": ["/project"], "pythonpath": ["/project", None], "main": None, "config": [base64.b64encode(SECTION).decode()]}
+
+
+def read(file):
+    number, device, inode = file
+    found = os.fstat(number)
+    assert (found.st_dev, found.st_ino) == (device, inode)
+    return pickle.loads(os.pread(number, found.st_size, 0))
+
+
+def test_a_worker_gets_the_variables_and_the_fields_of_version_1(monkeypatch):
+    monkeypatch.setattr("gdask.command.find", lambda: "gdask")
+    monkeypatch.setattr("gdask.pythonworker.ChildProcess", lambda arguments, environment, *_: environment)
+    environment = PythonWorker("tcp://127.0.0.1:1", name=0)._spawn(None, None)
+
+    assert environment["GDASK_PYTHON"] == environment["GDASK_PYTHON_WORKER_CHECKED"] == sys.executable
+    assert json.loads(environment["GDASK_PYTHON_WORKER_COMMAND"])[0] == sys.executable
+    assert environment["GDASK_PYTHON_WORKER_NUMBERED"] == "1"
+    assert "DASK_INTERNAL_INHERIT_CONFIG" in environment
+
+    passed = json.loads(environment[VARIABLE])
+    assert passed.keys() == {"version", *INLINE}
+    assert (passed["version"], passed["pythonpath"]) == (3, ["", ""])
+    assert passed["files"].keys() == {"description", "stdout", "stderr", "report"}
+    assert passed["main"]["sys_argv"] == sys.argv and sys.path[-1] in passed["path"]
+    assert any("distributed" in pickle.loads(base64.b64decode(section)) for section in passed["config"])
+
+
+def test_a_large_description_is_version_2():
+    config = [("large", pickle.dumps({"large": "x" * 100_000}))]
+    with thisprogram.described(config, {}, for_worker=True) as (variables, _):
+        passed = json.loads(variables[VARIABLE])
+        assert passed.keys() == {"description"}
+        description = read(passed["description"])
+    assert description.keys() == {"path", "main", "config"} and description["config"] == config
+
+
+@pytest.mark.parametrize("version", [1, 2, 3])
+def test_the_host_reads_every_version(version, monkeypatch):
+    passed = INLINE
+    if version > 1:
+        number = thisprogram.unnamed_file()
+        os.write(number, pickle.dumps({"path": ["/project"], "main": None, "config": [("team", SECTION)]}))
+        passed = {"description": [number, os.fstat(number).st_dev, os.fstat(number).st_ino]}
+    if version > 2:
+        passed = INLINE | {"version": 3, "files": passed, "pythonpath": ["", ""], "a later field": 1}
+    monkeypatch.setenv(VARIABLE, json.dumps(passed))
+    monkeypatch.setenv("PYTHONPATH", "/project")
+    monkeypatch.setattr("dask.config.config", config := {})
+
+    program = parentprogram.find.__wrapped__()
+    program.take_config()
+    assert (program.described["path"], config) == (["/project"], {"team": {"shape": (2, 3)}})
+    assert ("PYTHONPATH" in os.environ) == (version > 1)
+
+
+@pytest.mark.parametrize("count", [1, 100])
+def test_run_specs_are_plain_pickles_that_name_no_gdask_module(count):
+    shared = "x" * 1000
+    nodes = {("t", i): Task(("t", i), lambda i, text: i + len(text), i, shared) for i in range(count)}
+    specs = RunSpecs(nodes, shares=False)
+    for key, node in nodes.items():
+        header, buffers = specs.encode(key, node)
+        texts = [value for _, value, _ in pickletools.genops(header["pickled-obj"]) if isinstance(value, str)]
+        assert not [text for text in texts if text.startswith(("gdask.", "gdask_"))]
+        assert pickle.loads(header["pickled-obj"], buffers=buffers)() == key[1] + 1000
+
+
+def test_the_fields_of_the_current_task():
+    assert gdask_program.Task._fields == ("key", "priority", "annotations", "assigned")
+
+
+@pytest.mark.parametrize(("source", "imported"), [("start()", False), ("if __name__ == '__main__': start()", True)])
+def test_a_plugin_imports_only_a_guarded_script(source, imported, tmp_path, monkeypatch):
+    from gdask import workerchoice
+
+    script = tmp_path / "script.py"
+    script.write_text(source)
+    monkeypatch.setattr(sys.modules["__main__"], "__file__", str(script), raising=False)
+    assert workerchoice._worker_of(PythonWorker, "plugin", ("go", "python")).imports_main == imported
