@@ -49,6 +49,7 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 			return nil, err
 		}
 		python = &nanny.PythonSettings{Worker: *o, Launch: started.pythonLauncher(c.nannyProgram(plugin, *spec))}
+		python.Start = c.pythonStart(ctx, plugin, *o)
 	}
 	var err error
 	started.Nanny, err = nanny.Start(ctx, nanny.Settings{

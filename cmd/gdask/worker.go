@@ -13,6 +13,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/security"
@@ -76,6 +77,11 @@ func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *sched
 	}
 	defer func() { err = errors.Join(err, closeInTime(ctx, classes.Close)) }()
 	defer service.FreeMemoryWhenQuiet(ctx)()
+	if s.Options.Scheduler.Programs.Senders == options.Nobody {
+		if err := a.refuseClientCode(ctx, classes, plan.class, plan.workers); err != nil {
+			return err
+		}
+	}
 	starting, stop := found.UntilReplaced(ctx)
 	defer stop()
 	running := make([]worker.Handle, len(plan.workers))
@@ -98,6 +104,23 @@ func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *sched
 	}
 	stop()
 	return waitForWorkers(ctx, running)
+}
+
+// refuseClientCode applies programs.senders: nobody to workers, whose scheduler may have another configuration.
+func (a *app) refuseClientCode(ctx context.Context, classes *plugins.WorkerClasses, class string, workers []worker.StartOptions) error {
+	for i := range workers {
+		limit, err := classes.RuntimesWithoutClientCode(ctx, class, workers[i])
+		if err != nil {
+			return err
+		}
+
+		if i == 0 && len(limit) != len(workers[i].Runtimes) {
+			_, _ = fmt.Fprintln(a.err, "gdask: programs.senders is nobody, so the workers start no Python or commands for clients; "+
+				"to allow them, list them in --runtimes")
+		}
+		workers[i].Runtimes = limit
+	}
+	return nil
 }
 
 func (a *app) startWorker(

@@ -18,6 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -172,6 +173,9 @@ func (s *poolSettings) described(address string) state.WorkerPool {
 		Next: state.AddWorker{Class: s.WorkerClass, NThreads: s.worker.NThreads, MemoryLimit: s.worker.MemoryLimit, Resources: s.worker.Resources},
 	}
 	d.Next.Lifetime, d.AllCores = s.lifetime, s.allCores
+	if s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask {
+		d.Next.PythonStart = wire.PythonDedicated
+	}
 	if s.Adapt != nil {
 		d.Maximum = max(s.Workers, 1)
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -35,6 +36,8 @@ type PythonSettings struct {
 	Launch func(ctx context.Context) (*launch.Process, error)
 	// Worker holds the worker's options. Its LocalDirectory is inside the nanny's directory.
 	Worker worker.StartOptions
+	// Start is a value of wire.WorkerPythonStart. The scheduler decides whether to allow Python on demand.
+	Start string
 }
 
 // python runs Python code for the nanny. If its process dies, the plugins are reinstalled
@@ -42,6 +45,7 @@ type PythonSettings struct {
 type python struct {
 	nanny    *Nanny
 	settings PythonSettings
+	allowed  atomic.Bool // the scheduler allowed Python on demand at the last registration
 
 	mu       sync.Mutex     // guards the fields below
 	process  *pythonProcess // latest process; nil before the first
@@ -75,8 +79,17 @@ type pythonStart struct {
 	err     error
 }
 
+// isRefused reports whether clients may not run Python code here.
+func (p *python) isRefused() bool {
+	return p.settings.Start == wire.PythonOnDemand && !p.allowed.Load()
+}
+
 // running returns the running process, or starts one and installs all plugins in it.
 func (p *python) running(ctx context.Context) (*pythonProcess, error) {
+	if p.isRefused() {
+		return nil, errPythonRefused
+	}
+
 	p.mu.Lock()
 	if p.process != nil && !p.process.HasEnded() && p.starting == nil {
 		defer p.mu.Unlock()
@@ -293,3 +306,6 @@ func (p *python) close(ctx context.Context) {
 // errNoPython is returned when Python code is sent to the nanny of a worker without the
 // Python runtime.
 var errNoPython = errors.New("this worker does not run Python tasks, so its nanny runs no Python code; use a worker class and pool with the python runtime")
+
+var errPythonRefused = errors.New("nanny: this nanny runs no Python code, because the scheduler has programs.senders: nobody or is of " +
+	"an earlier release; to allow it, start the worker with --runtimes=go,python")

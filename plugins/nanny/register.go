@@ -67,9 +67,17 @@ func (n *Nanny) registerOnce(ctx context.Context) (*Plugins, error) {
 	}
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+
+	var start string
+	if n.python != nil {
+		start = n.python.settings.Start
+		n.python.allowed.Store(c.TakesRuntimeUpdates() || c.Peer().GDask == 0)
+	}
+	runsPython := n.python != nil && !n.python.isRefused()
+
 	fields := []any{"address", n.Address()}
 	if c.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
-		fields = append(fields, hook.WorkerField, n.settings.Name, hook.PythonField, n.python != nil)
+		fields = append(fields, hook.WorkerField, n.settings.Name, hook.PythonField, runsPython, wire.WorkerPythonStart, start)
 	}
 	m, err := wire.NewRequest("register_nanny", fields...)
 	if err != nil {
@@ -82,7 +90,7 @@ func (n *Nanny) registerOnce(ctx context.Context) (*Plugins, error) {
 	plugins := &Plugins{}
 	ofGo, _ := answer.Field("nanny-plugins")
 	ofPython, knowsPython := answer.Field(hook.PythonField)
-	n.olderScheduler.Store(n.python != nil && c.Peer().GDask > 0 && !knowsPython)
+	n.olderScheduler.Store(runsPython && c.Peer().GDask > 0 && !knowsPython)
 	if c.Peer().GDask == 0 {
 		ofGo, ofPython = wire.Opaque{}, ofGo
 	}

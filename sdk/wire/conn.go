@@ -32,6 +32,9 @@ type Settings struct {
 	// AdmitsReaders lets peers with the read-only token connect to a server, which must
 	// then check [Conn.ReadOnly] for every request. By default, they are rejected.
 	AdmitsReaders bool
+	// RefusesRuntimeUpdates makes a scheduler tell its workers and nannies not to start Python on
+	// demand; see [Conn.TakesRuntimeUpdates].
+	RefusesRuntimeUpdates bool
 	// OnlySchedulers declares that a [Pool] never connects to workers, so that it can require
 	// every local server that the system cannot identify to prove the token, as [NewConn] does.
 	OnlySchedulers bool
@@ -64,9 +67,10 @@ type Conn struct {
 	writer *frameWriter
 	broken error // set by a write that may have sent a partial message
 
-	readers        readerHandshake
-	serverProof    serverProofHandshake
-	runtimeUpdates bool // see TakesRuntimeUpdates
+	readers               readerHandshake
+	serverProof           serverProofHandshake
+	refusesRuntimeUpdates bool // see Settings.RefusesRuntimeUpdates
+	runtimeUpdates        bool // see TakesRuntimeUpdates
 }
 
 // ValueConn is implemented by the net.Conn of an in-process transport, which passes Go
@@ -120,6 +124,8 @@ func NewPlainConn(nc net.Conn, s Settings) *Conn {
 		nc: nc, writeTimeout: orDefault(s.WriteTimeout, 5*time.Minute), files: newFileSocket(nc),
 		reader:  &frameReader{src: nc, limits: s.Limits.withDefaults()},
 		decoder: newDecoder(), writer: newFrameWriter(),
+
+		refusesRuntimeUpdates: s.RefusesRuntimeUpdates,
 	}
 	c.writer.limits = c.reader.limits
 	if c.files != nil {

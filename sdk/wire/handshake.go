@@ -149,11 +149,12 @@ func (c *Conn) readHandshake() error {
 // appendHandshake appends this side's handshake. It offers no compression, and includes a
 // Python version because Python peers require one.
 func (c *Conn) appendHandshake(b, challenge []byte) []byte {
-	fields := uint32(9)
+	fields := uint32(8)
 	flags := [...]struct {
 		field string
 		set   bool
 	}{
+		{runtimeUpdatesField, !c.refusesRuntimeUpdates},
 		{sharesMemoryField, c.files != nil && canReceiveFiles()}, {asksForProofField, c.asksForProof},
 		{readOnlyField, c.readers.readOnly}, {admitsReadersField, c.readers.admits},
 		{wantsProofField, c.serverProof.asks}, {offersProofField, c.serverProof.offers},
@@ -176,7 +177,6 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	b = msgp.AppendBool(msgp.AppendString(b, largeValuesField), true)
 	b = msgp.AppendBool(msgp.AppendString(b, notesField), true)
 	b = msgp.AppendBool(msgp.AppendString(b, takesTasksField), true)
-	b = msgp.AppendBool(msgp.AppendString(b, runtimeUpdatesField), true)
 	for _, f := range flags {
 		if f.set {
 			b = msgp.AppendBool(msgp.AppendString(b, f.field), true)

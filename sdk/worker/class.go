@@ -157,6 +157,9 @@ func (c *Class) Describe() Description {
 	if _, wraps := ex.(ProgramCommand); known && !wraps && slices.Contains(d.Runtimes, exec.RuntimePython) {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonNanny)
 	}
+	if c.RequiresPython() {
+		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonTasks)
+	}
 	return d
 }
 

@@ -24,6 +24,9 @@ import (
 // where it applies.
 const CapabilityPythonNanny = "python-nanny"
 
+// CapabilityPythonTasks marks a class that was created with [PythonTasks].
+const CapabilityPythonTasks = "python-tasks"
+
 // Runtimes sets the task runtimes that the class supports. The default is "go", for Go
 // functions, "python", for tasks from Dask clients, and "command", for gdask submit; see
 // [ProgramCommand] for an exception. A worker starts its Python process when a task first
@@ -38,13 +41,14 @@ func Runtimes(names ...string) ClassOption {
 }
 
 // PythonTasks makes workers start their Python process before they join the cluster, and
-// fail if they cannot. Most classes do not need it; see [Runtimes].
+// fail if they cannot. Most classes do not need it; see [Runtimes]. Workers that start
+// Python on demand leave Python tasks to such workers.
 //
 // If script is not nil, it replaces the process: it writes any files that the process
 // needs under dir and returns the command to run in the environment env.
 func PythonTasks(script func(ctx context.Context, dir string, env []string) (path string, args []string, err error)) ClassOption {
 	return func(o *classOptions) {
-		o.python = engine.PythonSettings{Command: script, Required: true}
+		o.python = engine.PythonSettings{Command: script, Required: true, Dedicated: true}
 		o.runtimes = append(o.runtimes, exec.RuntimeGo, exec.RuntimePython)
 	}
 }

@@ -425,7 +425,7 @@ sections:
       tests: core/scheduler/state.TestLooseRestrictionsDoNotApplyToResources
     - name: Tasks that no worker can run
       status: differs
-      note: Tasks from Go clients fail with the reason, unless `scheduler.unsatisfiable` is `wait`. Python tasks wait, as in Dask, unless no worker or pool runs Python; see `scheduler.unsupported-tasks`.
+      note: Tasks from Go clients fail with the reason, unless `scheduler.unsatisfiable` is `wait`. Python tasks wait, as in Dask, with a warning if no worker or pool runs Python; see `scheduler.unsupported-tasks`.
       tests: core/scheduler/state.TestUnsatisfiableTasksFailWithTheReason cmd/gdask.TestUnsatisfiableTasksFailOrWait
     - name: '`set_resources`'
       status: same

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/message"
-	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/wire"
@@ -28,19 +27,6 @@ func runtimeSchemas(m *wire.RegisterWorker) map[string]string {
 		schemas[name] = message.Text(schema)
 	}
 	return schemas
-}
-
-// declinePythonIfBanned ignores a new worker's offer to start Python if clients may not
-// send programs, because Python tasks carry their code. A worker that was started with
-// Python keeps it, since that was the operator's choice.
-func (l *Loop) declinePythonIfBanned(w *Worker) {
-	if l.options.Programs.Senders != options.Nobody || w.StartedPython() || len(w.Registration.Runtimes) < 2 {
-		return
-	}
-	r := *w.Registration
-	r.Runtimes = slices.DeleteFunc(slices.Clone(r.Runtimes), func(name string) bool { return name == runtimes.Python })
-	r.Python = false
-	w.Registration = &r
 }
 
 // WithdrawRuntime stops sending a worker the work of a runtime that it cannot start. It
@@ -75,6 +61,7 @@ func (l *Loop) StartedRuntime(w *Worker, runtime string, versions, extra wire.Op
 		return nil
 	}
 	r := *w.Registration
+	r.Python = r.Python || (w.LacksPlugins && runtime == runtimes.Python)
 	if !versions.IsNil() {
 		r.Versions = versions
 	}
@@ -114,10 +101,13 @@ func mergeMaps(all ...wire.Opaque) (wire.Opaque, error) {
 }
 
 // ScatterTargets returns the running workers that match names, as in FindWorkers. For a
-// Python client it omits those that could not start Python, unless no others remain.
+// Python client it omits those that could not start Python, and those on standby that it did
+// not name, unless no others remain.
 func (l *Loop) ScatterTargets(names []string, python bool) []*Worker {
 	running := slices.DeleteFunc(l.FindWorkers(names), func(w *Worker) bool { return w.Status != "running" })
-	able := slices.DeleteFunc(slices.Clone(running), func(w *Worker) bool { return python && w.Withdrawn[runtimes.Python] != "" })
+	able := slices.DeleteFunc(slices.Clone(running), func(w *Worker) bool {
+		return python && (w.Withdrawn[runtimes.Python] != "" || (w.Standby && names == nil))
+	})
 	if len(able) == 0 {
 		return running
 	}

@@ -21,6 +21,9 @@ func (l *Loop) deliver(out *state.Output) {
 	for i := range out.ClientMessages {
 		l.toClient(out.ClientMessages[i].Client, out.ClientMessages[i].Msg)
 	}
+	if out.StandbyChanged {
+		l.updateStandby()
+	}
 	for _, u := range out.UnsupportedTasks {
 		l.warnOfUnsupported(u)
 	}

@@ -32,6 +32,7 @@ type Worker struct {
 	LastSeen     atomic.Int64      // Unix nanoseconds
 	Metrics      wire.Metrics      // from the last heartbeat
 	Withdrawn    map[string]string // runtimes that the worker could not start, with the reasons
+	pythonAccess
 
 	Status       string
 	Reported     string // last status reported by the worker itself since registering
@@ -98,7 +99,7 @@ func (l *Loop) addWorker(w *Worker) (refusal string) {
 		}
 		l.RemoveWorker(old, "registered again")
 	}
-	l.declinePythonIfBanned(w)
+	l.limitPython(w)
 	l.Flush()
 	l.rejected = l.rejected[:0]
 	l.Workers[w.Address] = w // the state machine may send to it immediately
@@ -149,7 +150,8 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		Nanny: w.Nanny, Status: m.Status, LocalDirectory: m.LocalDirectory, ServerID: m.ServerID,
 		Pid: m.Pid, Services: m.Services, Versions: m.Versions, Held: m.Held, Running: m.Running, StimulusID: m.StimulusID,
 		Program: m.Program, Platform: m.Platform, GDask: w.GDask, Class: class, Schemas: runtimeSchemas(m), Withdrawn: withdrawnRuntimes(m),
-		RunsAlone: runsAlone, RunsBatches: runsBatches, ReservableMemory: int64(extraNumber(m, "gdask_reservable_memory", 1)),
+		PythonStart: w.pythonStart,
+		RunsAlone:   runsAlone, RunsBatches: runsBatches, ReservableMemory: int64(extraNumber(m, "gdask_reservable_memory", 1)),
 		Lifetime: time.Duration(extraNumber(m, "gdask_lifetime", 1e9)), TimeLeft: time.Duration(extraNumber(m, "gdask_seconds_left", 1e9)),
 	}
 }
@@ -357,7 +359,7 @@ func (w *Worker) extra(known message.OrderedMap) (more message.OrderedMap) {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if known.Get(name) == nil && name != runtimeSchemasField && name != lastEpochField && name != withdrawnField {
+		if known.Get(name) == nil && name != runtimeSchemasField && name != lastEpochField && name != withdrawnField && name != wire.WorkerPythonStart {
 			v := fields[name]
 			more = append(more, message.Entry{name, &v})
 		}
@@ -371,6 +373,8 @@ type startingNanny struct {
 	both  bool   // see Worker.NannyOfBoth
 	name  string // worker name, if the nanny reported it
 	since time.Time
+
+	withheld bool // see WithholdPythonPlugins
 }
 
 // startingNannyTimeout is how long a startingNanny is remembered.
@@ -379,9 +383,17 @@ const startingNannyTimeout = time.Minute
 // AddNanny remembers a nanny until its worker joins.
 func (l *Loop) AddNanny(address, worker string, gdask, both bool) {
 	_, known := l.startingNannies[address]
-	l.startingNannies[address] = startingNanny{gdask, both, worker, l.now}
+	l.startingNannies[address] = startingNanny{gdask: gdask, both: both, name: worker, since: l.now}
 	if !known {
 		l.WorkersChanged.Notify()
+	}
+}
+
+// WithholdPythonPlugins keeps Python plugins from a nanny until its worker joins.
+func (l *Loop) WithholdPythonPlugins(nanny string) {
+	if n, ok := l.startingNannies[nanny]; ok {
+		n.withheld = true
+		l.startingNannies[nanny] = n
 	}
 }
 
@@ -399,7 +411,7 @@ func (p *peers) PreparingWorkers() (names []string) {
 // NanniesWithoutWorker returns the addresses of nannies whose workers have not joined yet.
 func (p *peers) NanniesWithoutWorker(gdask bool) (addresses []string) {
 	for _, address := range slices.Sorted(maps.Keys(p.startingNannies)) {
-		if n := p.startingNannies[address]; n.gdask == gdask || n.both {
+		if n := p.startingNannies[address]; n.gdask == gdask || (n.both && !n.withheld) {
 			addresses = append(addresses, address)
 		}
 	}

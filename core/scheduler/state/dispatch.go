@@ -13,7 +13,8 @@ import (
 // task's dependencies must be in memory.
 func (p *placement) place(t *task) {
 	l := t.restrictions
-	if p.config.RefusesCommands && l.runtime == runtimes.Command {
+	namesPythonHost := l.program == pythonRuntime // workers of an earlier release would start Python for it
+	if p.config.RefusesCommands && (l.runtime == runtimes.Command || namesPythonHost) {
 		t.setCause(failure.Unsupported(t.key, "the runtime "+l.runtime, runtimes.CommandsRefused))
 		p.transitions.recommend(t, Erred)
 		return
@@ -64,13 +65,12 @@ func (p *placement) place(t *task) {
 
 // failsFast reports whether a task that no running worker can run should fail now. later
 // indicates that a stopped, lost or not yet started worker could run it. Python tasks wait
-// unless their runtime is unsupported, because Dask programs often submit them before
-// starting workers.
+// by default, because Dask programs often submit them before starting workers.
 func (p *placement) failsFast(l *restrictions, later bool) bool {
 	if l.isBatch() {
 		return false
 	}
-	if l.support.problem != "" && !l.support.expected && p.failsUnsupported() {
+	if l.support.problem != "" && !l.support.expected && p.failsUnsupported(l.runtime) {
 		return true
 	}
 	return p.failsUnsatisfiable(l, later) && len(p.workers.list) > 0 && p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
@@ -197,6 +197,7 @@ func (p *placement) dropEmptyQueues() {
 // whenever the set of runnable tasks may have changed.
 func (p *placement) workersChanged() {
 	p.workers.version++
+	p.updateStandby()
 	if len(p.platforms) > 0 {
 		for _, l := range p.restrictions {
 			p.updateAnyPlatform(l)

@@ -158,6 +158,7 @@ func (e Tick) apply(m *Machine) {
 	m.tasks.work.Backlog = e.BatchBacklog
 	m.tasks.work.Sample(m.event.now, m.workers.threads)
 	m.workers.countDown(m.event.now)
+	m.placement.checkAwaitedDedicated()
 	if m.recovery != nil {
 		m.checkRecoveryTimeout()
 	}
@@ -221,6 +222,8 @@ type Output struct {
 	// UnsupportedTasks lists the clients whose tasks are waiting for a runtime that the
 	// cluster does not support. The same client can be listed again later.
 	UnsupportedTasks []UnsupportedTasks
+	// StandbyChanged is set when workers have gone on or off standby; see Machine.PythonStandby.
+	StandbyChanged bool
 	// FailedTasks lists the directly failed tasks, for logging.
 	FailedTasks []*failure.Task
 	// Recovery is set when a recovery has finished.

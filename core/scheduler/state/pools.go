@@ -181,6 +181,7 @@ func (p *workerPool) learn(ix *workerIndex) {
 	if r := p.newest; r != nil {
 		next.Runtimes = slices.Concat(r.Runtimes, slices.Sorted(maps.Keys(r.Withdrawn)))
 		next.Schemas, next.Class, next.Program, next.Platform = r.Schemas, r.Class, r.Program, r.Platform
+		next.PythonStart = r.PythonStart
 		next.Lifetime = cmp.Or(r.Lifetime, next.Lifetime)
 		if !p.newestAdopted || next.MemoryLimit <= 0 {
 			next.ReservableMemory = r.ReservableMemory
@@ -206,11 +207,14 @@ func (p *workerPool) suitsSameTasks(o *workerPool) bool {
 	return p.knowsRuntimes() == o.knowsRuntimes() && (p.newest == nil) == (o.newest == nil) && (p.Maximum > 0) == (o.Maximum > 0) &&
 		a.Name == b.Name && a.Host == b.Host && a.Program == b.Program && a.Platform == b.Platform &&
 		a.NThreads == b.NThreads && a.ReservableMemory == b.ReservableMemory && a.Lifetime == b.Lifetime &&
-		slices.Equal(a.Runtimes, b.Runtimes) && maps.Equal(a.Resources, b.Resources)
+		a.PythonStart == b.PythonStart && slices.Equal(a.Runtimes, b.Runtimes) && maps.Equal(a.Resources, b.Resources)
 }
 
 // mayRun reports whether a new worker from the pool could run tasks with restrictions l.
 func (p *workerPool) mayRun(l *restrictions) bool {
+	if l.skipsStandby(p.next) {
+		return false
+	}
 	return p.Maximum > 0 && l.seconds <= p.next.secondsLeft && l.selects(p.next) && p.maySupport(l.runtime) && (p.newest == nil || l.fitsPlatform(p.next))
 }
 

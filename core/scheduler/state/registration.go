@@ -43,6 +43,9 @@ type AddWorker struct {
 	Running   []wire.RunningTask // tasks that a reconnecting worker is still running
 	Withdrawn map[string]string  // runtimes that the worker could not start, with the reasons; they are not in Runtimes
 
+	// PythonStart is a value of wire.WorkerPythonStart, or empty if the worker offers no Python.
+	PythonStart string
+
 	// ReservableMemory is the number of bytes that tasks can reserve. It is zero if the worker
 	// supports neither wire.MemoryResource nor wire.ThreadsResource.
 	ReservableMemory int64
@@ -168,6 +171,7 @@ func (e RemoveWorker) apply(m *Machine) {
 		m.workers.rememberLost(w)
 	}
 	m.workers.rememberRuntimes(w)
+	m.workers.standby.remember(w)
 	if expected && !e.Expected { // only its supervisor knew
 		e.Reason = "it was stopped"
 	}

@@ -32,6 +32,7 @@ type restrictions struct {
 	weighted       bool           // see needs.go
 	reserved       *worker        // the worker that one of the queued tasks has reserved
 	loose          bool           // workers is only a preference
+	needsDedicated bool           // see standby.go
 	tasks          int
 	unrunnable     int // number of these tasks in the no-worker state
 	backlog        int // tasks that batches will add later
@@ -68,6 +69,7 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 		l = &restrictions{id: id, queue: newSharedQueue(), runtime: strings.Clone(runtime), program: strings.Clone(program), workers: slices.Clone(d.Workers),
 			loose: loose, platforms: p.platforms[program]}
 		l.setNeeds(needs)
+		l.needsDedicated = p.workers.needsDedicated(l)
 		p.restrictions[id] = l
 	}
 	p.lastRestrictions = l
@@ -116,9 +118,11 @@ func (p *placement) releaseRestrictions(t *task) {
 }
 
 // allows reports whether w satisfies the restrictions, regardless of its current load.
-func (l *restrictions) allows(w *worker) bool { return l.seconds <= w.secondsLeft && l.suits(w) }
+func (l *restrictions) allows(w *worker) bool {
+	return l.seconds <= w.secondsLeft && l.suits(w) && !l.skipsStandby(w)
+}
 
-// suits is like allows, but ignores how much time w has left.
+// suits is like allows, but ignores how much time w has left and whether it is on standby.
 func (l *restrictions) suits(w *worker) bool {
 	return w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) && l.selects(w) && l.fitsPlatform(w)
 }
@@ -154,6 +158,9 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 		l.placeableNow, l.placeableLater = p.findPlaceable(l)
 		if l.support = (runtimeSupport{}); !l.placeableLater {
 			l.support = p.workers.findSupport(l)
+		}
+		if l.support.problem != "" && l.runtime == pythonRuntime && p.config.RefusesCommands {
+			l.support.problem += "; with programs.senders: nobody, workers of the default class also need --runtimes=go,python"
 		}
 	}
 	return l.placeableNow, l.placeableLater

@@ -107,6 +107,10 @@ type runtimeSupport struct {
 // findSupport checks the runtime of tasks that no present or upcoming worker can run. If
 // their other restrictions select some workers or pools, only those count.
 func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
+	if l.needsDedicated {
+		return runtimeSupport{problem: standbyProblem, expected: true}
+	}
+
 	pools, counts := ix.ownPools(), l.selects
 	narrowed := slices.ContainsFunc(ix.list, counts) || slices.ContainsFunc(pools, func(p *workerPool) bool { return counts(p.next) })
 	if !narrowed {
@@ -175,10 +179,14 @@ func (ManagedWorkers) apply(m *Machine) {
 }
 
 // failsUnsupported reports whether tasks fail immediately if the cluster does not support
-// their runtime. The default defers to the other settings that make tasks wait.
-func (p *placement) failsUnsupported() bool {
+// their runtime. The default defers to the other settings that make tasks wait, and never
+// applies to Python, whose workers often join a running cluster.
+func (p *placement) failsUnsupported(runtime string) bool {
 	if p.config.UnsupportedTasks != "" {
 		return p.config.UnsupportedTasks == FailUnsupported
+	}
+	if runtime == pythonRuntime {
+		return false
 	}
 	return p.config.FailFast && p.config.NoWorkersTimeout <= 0 && (p.workers.managed || p.workers.ownPools() != nil)
 }
@@ -206,7 +214,12 @@ func (p *placement) warnIfUnsupported(t *task) {
 	if l.support.problem == "" || l.checkedVersion != p.workers.version || p.failsUnsatisfiable(l, false) {
 		return
 	}
-	if u := (UnsupportedTasks{submitterOf(t), l.runtime, l.support.problem}); !slices.Contains(p.output.UnsupportedTasks, u) {
+
+	u := UnsupportedTasks{submitterOf(t), l.runtime, l.support.problem}
+	if !l.support.expected && !l.isBatch() {
+		u.Problem += "; to fail such tasks instead, set scheduler.unsupported-tasks to fail"
+	}
+	if !slices.Contains(p.output.UnsupportedTasks, u) {
 		p.output.UnsupportedTasks = append(p.output.UnsupportedTasks, u)
 	}
 }
@@ -219,7 +232,7 @@ type RuntimeInfo struct {
 
 // Runtimes returns the runtimes of the workers, the pools, and the workers that may
 // return. If their schemas differ, the newest worker's is used. complete reports whether a
-// task of any other runtime would fail immediately.
+// task of any other runtime, apart from Python, would fail immediately.
 func (m *Machine) Runtimes() (all map[string]RuntimeInfo, complete bool) {
 	all = map[string]RuntimeInfo{}
 	add := func(w *worker, count int) {
@@ -244,5 +257,5 @@ func (m *Machine) Runtimes() (all map[string]RuntimeInfo, complete bool) {
 	}
 	pools := ix.ownPools()
 	unknown := slices.ContainsFunc(pools, func(p *workerPool) bool { return !p.knowsRuntimes() })
-	return all, m.placement.failsUnsupported() && len(ix.list)+len(pools) > 0 && !unknown
+	return all, m.placement.failsUnsupported("") && len(ix.list)+len(pools) > 0 && !unknown
 }

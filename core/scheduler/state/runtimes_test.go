@@ -64,6 +64,8 @@ func TestAPausedWorkerOfGoAndPythonSavesResults(t *testing.T) {
 
 func awaitUnsupported(c *Config) { c.UnsupportedTasks = AwaitUnsupported }
 
+func failUnsupported(c *Config) { c.UnsupportedTasks = FailUnsupported }
+
 func defOf(runtime, text string) wire.TaskDef {
 	d := taskDef(text)
 	d.Runtime = runtime
@@ -136,7 +138,7 @@ func TestWithdrawalMovesTasksWithoutBlame(t *testing.T) {
 }
 
 func TestTasksFailWhenTheLastWorkerWithdraws(t *testing.T) {
-	s := newScript(t)
+	s := newScript(t, failUnsupported)
 	s.loads(poolOf("", "go python", "a", "b"))
 	s.do(ofClass("a", "threadpool", "go", "python"))
 	s.do(ofClass("b", "threadpool", "go", "python"))
@@ -171,7 +173,7 @@ func TestPolicyForUnsupportedTasks(t *testing.T) {
 		p.Maximum = 0
 		return p
 	}
-	fail := func(c *Config) { c.UnsupportedTasks = FailUnsupported }
+	fail := failUnsupported
 	for name, c := range map[string]struct {
 		config   func(*Config)
 		pools    []WorkerPool
@@ -179,9 +181,9 @@ func TestPolicyForUnsupportedTasks(t *testing.T) {
 		want     string
 		complete bool
 	}{
-		"own workers":             {nil, []WorkerPool{own}, nil, "erred", true},
+		"own workers":             {nil, []WorkerPool{own}, nil, "warned", true},
 		"bare scheduler":          {nil, nil, nil, "warned", false},
-		"managed from Python":     {nil, nil, func(s *script) { s.do(ManagedWorkers{}) }, "erred", true},
+		"managed from Python":     {nil, nil, func(s *script) { s.do(ManagedWorkers{}) }, "warned", true},
 		"pool without workers":    {nil, []WorkerPool{empty("go python")}, nil, "warned", false},
 		"fail on a bare one":      {fail, []WorkerPool{empty("go python")}, nil, "erred", true},
 		"fail without any worker": {fail, nil, func(s *script) { s.leave("w") }, "waits", false},
@@ -190,12 +192,12 @@ func TestPolicyForUnsupportedTasks(t *testing.T) {
 		"no-workers-timeout":      {func(c *Config) { c.NoWorkersTimeout = time.Hour }, []WorkerPool{own}, nil, "warned", false},
 		"a pool supports it":      {nil, []WorkerPool{own, poolOf("other", "python")}, nil, "waits", true},
 		"a pool is unknown":       {nil, []WorkerPool{own, poolOf("other", "")}, nil, "waits", false},
-		"a pool may be scaled up": {nil, []WorkerPool{own, empty("python")}, nil, "warned", true},
-		"only a pool is known":    {nil, []WorkerPool{own}, func(s *script) { s.leave("w") }, "erred", true},
+		"a pool may be scaled up": {fail, []WorkerPool{own, empty("python")}, nil, "warned", true},
+		"only a pool is known":    {fail, []WorkerPool{own}, func(s *script) { s.leave("w") }, "erred", true},
 		"a worker is paused":      {nil, []WorkerPool{own}, func(s *script) { s.join("v"); s.status("v", "paused") }, "waits", true},
 		"a worker was lost":       {nil, []WorkerPool{own}, func(s *script) { s.join("v"); s.lose("v") }, "waits", true},
-		"an outside worker left":  {nil, []WorkerPool{own}, func(s *script) { s.join("v"); s.leave("v"); s.wait(time.Minute) }, "warned", true},
-		"it came back without Python": {nil, []WorkerPool{own}, func(s *script) {
+		"an outside worker left":  {fail, []WorkerPool{own}, func(s *script) { s.join("v"); s.leave("v"); s.wait(time.Minute) }, "warned", true},
+		"it came back without Python": {fail, []WorkerPool{own}, func(s *script) {
 			s.do(ofBoth("v"))
 			s.leave("v")
 			s.do(ofBoth("v"))
@@ -254,6 +256,9 @@ func TestErrorsOfUnsupportedTasksNameTheFix(t *testing.T) {
 		{"sql", ofClass("w", "threadpool", "go", "python"), []string{"runtime sql", "--worker-class"}},
 	} {
 		s := newScript(t)
+		if c.runtime == "python" {
+			s = newScript(t, failUnsupported)
+		}
 		s.loads(poolOf("", "", "w"))
 		s.do(c.worker)
 		s.submit("x", defOf(c.runtime, "x"))
@@ -262,7 +267,7 @@ func TestErrorsOfUnsupportedTasksNameTheFix(t *testing.T) {
 }
 
 func TestPythonTasksFailIfOnlyOtherWorkersHaveTheirResources(t *testing.T) {
-	s := newScript(t)
+	s := newScript(t, failUnsupported)
 	gpu := poolOf("gpu", "go")
 	gpu.Next.Resources = map[string]float64{"GPU": 1}
 	s.loads(poolOf("cpu", "go python"), gpu)
@@ -321,4 +326,26 @@ func TestRuntimesPreferTheNewestWorkersSchema(t *testing.T) {
 	if got, complete := s.m.Runtimes(); !maps.Equal(got, want) || !complete {
 		t.Errorf("got %v and complete %t", got, complete)
 	}
+}
+
+func TestUnsupportedTasks_PythonWaitsForALateWorker(t *testing.T) {
+	s := newScript(t)
+	s.loads(poolOf("", "go", "old"))
+	s.do(ofClass("old", "plugin", "go"))
+
+	s.contains(s.warningFor("x"), "scheduler.unsupported-tasks")
+	s.wait(time.Minute)
+	s.join("python")
+	s.states("x processing")
+}
+
+// warningFor submits a Python task and returns the warning that its client gets.
+func (s *script) warningFor(key string) string {
+	s.t.Helper()
+	s.m.Apply(s.now, graph(key, key))
+	warnings := s.m.Drain().UnsupportedTasks
+	if len(warnings) != 1 {
+		s.t.Fatalf("got the warnings %v, want one", warnings)
+	}
+	return warnings[0].Problem
 }

@@ -29,6 +29,7 @@ type workerIndex struct {
 
 	lost      []*worker          // unexpectedly lost workers that may reconnect, newest last
 	departed  map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
+	standby   standbyState
 	pools     []*workerPool
 	managed   bool  // see ManagedWorkers
 	returning bool  // workers of the previous scheduler are expected to reconnect

@@ -20,16 +20,27 @@ type Target struct {
 	Starting bool // a nanny whose worker has not joined yet
 	Go       bool // runs Go functions
 	Python   bool // runs Python functions
+
+	PythonBanned bool // see loop.Worker
+	Standby      bool // see loop.Worker
+	nanny        bool
 }
 
 // ToWorker returns the target for a worker.
 func ToWorker(w *loop.Worker) Target {
-	return Target{Name: w.Address, Address: w.Address, Ctx: w.Context, Go: w.GDask, Python: w.SpeaksPython()}
+	return Target{
+		Name: w.Address, Address: w.Address, Ctx: w.Context, Go: w.GDask, Python: w.SpeaksPython() && !w.Standby,
+		PythonBanned: w.PythonBanned, Standby: w.Standby,
+	}
 }
 
 // ToNanny returns the target for a worker's nanny.
 func (s *Scheduler) ToNanny(w *loop.Worker) Target {
-	return Target{Name: w.Address, Address: w.Nanny, Ctx: s.Lifetime, Go: w.GDask || w.NannyOfBoth, Python: !w.GDask || w.NannyOfBoth}
+	python := !w.GDask || (w.NannyOfBoth && !w.PythonBanned && !w.Standby)
+	return Target{
+		Name: w.Address, Address: w.Nanny, Ctx: s.Lifetime, Go: w.GDask || w.NannyOfBoth, Python: python,
+		PythonBanned: w.PythonBanned, Standby: w.Standby, nanny: true,
+	}
 }
 
 // FindTargets looks up workers, or their nannies, by address, name, host:port or host. If
@@ -143,6 +154,10 @@ func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) (
 	}
 	var wg sync.WaitGroup
 	for i, t := range targets {
+		if t.PythonBanned && t.NeedsPython(m) {
+			errs[i] = t.RefusePython(m)
+			continue
+		}
 		wg.Go(func() {
 			ctx, cancel := EndWith(ctx, t.Ctx)
 			defer cancel()

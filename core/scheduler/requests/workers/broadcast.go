@@ -36,6 +36,13 @@ func broadcast(c *request.Call) (any, error) {
 	if m.Name == "run" && toAll {
 		targets = preferAble(targets, m)
 	}
+	if toAll && len(targets) > 0 {
+		first := targets[0]
+		targets = slices.DeleteFunc(targets, func(t request.Target) bool { return t.Standby && t.NeedsPython(m) })
+		if len(targets) == 0 && c.Text("on_error") != "ignore" {
+			return nil, first.RefusePython(m)
+		}
+	}
 	if m.Name == "versions" && c.FromDask() {
 		// Otherwise Client.get_versions(check=True) would report every package as missing
 		// on workers that have only Go.

@@ -2,6 +2,7 @@ package workers
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 func (w *Workers) runtimeHandlers() request.Handlers {
@@ -41,6 +43,7 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	versions, extra := message.Clone(c.Opaque("versions")), message.Clone(c.Opaque("extra"))
 	var invalid error
 	var started *request.Target // set if the worker has just started Python
+	withheld := forwardsLogs
 	err := c.Change(func(l *loop.Loop) {
 		switch worker := l.Workers[address]; {
 		case worker == nil:
@@ -50,6 +53,9 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 			before := worker.StartedPython()
 			if invalid = l.StartedRuntime(worker, runtime, versions, extra); !before && worker.StartedPython() {
 				started = new(request.ToWorker(worker))
+				if worker.LacksPlugins {
+					withheld = nil // all
+				}
 			}
 		}
 	})
@@ -57,9 +63,20 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 		return nil, err
 	}
 	if started != nil { // before responding, since the worker's first task waits for the response
-		if err := w.plugins.installLogForwarding(c, *started); err != nil {
-			c.Log.Warn("failed to forward the logs of a worker's Python process", "worker", address, "error", err)
+		if err := w.plugins.installWithheld(c, *started, withheld); err != nil {
+			c.Log.Warn("failed to install plugins in a worker's Python process", "worker", address, "error", err)
 		}
 	}
 	return "OK", invalid
+}
+
+// installWithheld sends a worker or nanny the Python plugins that it did not get when it
+// registered. If withheld is not nil, it selects them.
+func (p *plugins) installWithheld(c *request.Call, to request.Target, withheld func(name string) bool) error {
+	var errs []error
+	err := p.python.message(nil, withheld).Each(func(name string, plugin wire.Opaque) {
+		_, failed := c.CallAll(c.Ctx, []request.Target{to}, p.addOp, "name", name, "plugin", plugin)
+		errs = append(errs, failed...)
+	})
+	return errors.Join(append(errs, err)...)
 }

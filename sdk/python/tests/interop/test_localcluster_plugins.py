@@ -85,6 +85,7 @@ import os, pytest
 from gdask import Client, LocalCluster
 
 os.environ["GDASK_BIN"] = {str(command)!r}
+os.environ["GDASK_SCHEDULER__UNSUPPORTED_TASKS"] = "fail"
 with pytest.warns(UserWarning, match="mycustom runs only Go functions"):
     cluster = LocalCluster(worker_class="mycustom", {OPTIONS})
 with cluster, Client(cluster) as client:

@@ -18,9 +18,11 @@ import (
 
 // completeRegistration adds the process's name and versions to m, or removes the Python
 // runtime if the scheduler must not rely on it. A scheduler that cannot be told about a
-// failed start is offered only a running process.
+// failed start is offered only a process that started with the worker.
 func (p *pythonProcess) completeRegistration(m *wire.RegisterWorker, scheduler *wire.Conn) {
-	if started := p.started.Load(); started != nil {
+	p.allowedOnDemand.Store(scheduler.TakesRuntimeUpdates() || scheduler.Peer().GDask == 0)
+
+	if started := p.started.Load(); started != nil && p.checkAllowed() == nil {
 		m.Versions, m.Name = started.versions, started.name
 	} else if p.hasFailed() || !scheduler.TakesRuntimeUpdates() {
 		m.Runtimes = slices.DeleteFunc(m.Runtimes, func(name string) bool { return name == exec.RuntimePython })

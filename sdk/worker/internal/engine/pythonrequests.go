@@ -49,7 +49,9 @@ var routes = map[string]route{
 
 func inGo(*Worker, wire.Msg) bool { return false }
 
-func inPythonOnceRunning(w *Worker, _ wire.Msg) bool { return w.python.isRunning() }
+func inPythonOnceRunning(w *Worker, _ wire.Msg) bool {
+	return w.python.isRunning() && w.python.checkAllowed() == nil
+}
 
 // inGoIfMarked routes by a field that only Go clients set.
 func inGoIfMarked(field string) route {

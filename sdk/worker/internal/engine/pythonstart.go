@@ -43,6 +43,8 @@ type PythonSettings struct {
 	// Required makes the process start before the worker registers, so that a broken
 	// interpreter fails startup. Otherwise it starts when a task or request needs it.
 	Required bool
+	// Dedicated is set if the worker class requires the process, whatever the options are.
+	Dedicated bool
 	// Class, if non-nil, wraps the tasks of every runtime. It requires the process even if
 	// the worker does not offer the "python" runtime.
 	Class *PythonClass
@@ -65,6 +67,8 @@ type pythonProcess struct {
 	started    atomic.Pointer[pythonStart]      // nil until the process is ready for tasks
 	exit       atomic.Pointer[parent.ExitError] // nil until the process dies
 	follows    atomic.Bool                      // a Python plugin observes task transitions
+
+	allowedOnDemand atomic.Bool // by the most recent scheduler
 
 	lastExecution atomic.Int64 // identifies calls to the execute method of a PythonClass
 
@@ -118,6 +122,38 @@ func (p *pythonProcess) hasFailed() bool {
 	default:
 		return false
 	}
+}
+
+// startReason returns the value of [wire.WorkerPythonStart].
+func (p *pythonProcess) startReason() string {
+	s := &p.w.settings.Python
+	switch {
+	case s.Class != nil:
+		return wire.PythonConfigured
+	case s.Dedicated:
+		return wire.PythonDedicated
+	case s.Required || len(s.preloads) > 0:
+		return wire.PythonConfigured
+	}
+	return wire.PythonOnDemand
+}
+
+var errPythonRefused = errors.New("worker: this worker runs no Python code, because the scheduler has programs.senders: nobody or is of " +
+	"an earlier release; to allow it, start the worker with --runtimes=go,python")
+
+// checkAllowed returns an error if clients may not use the process. They can connect to the worker
+// directly, so the scheduler cannot enforce its ban on their code alone.
+func (p *pythonProcess) checkAllowed() error {
+	if p.startReason() != wire.PythonOnDemand {
+		return nil
+	}
+	if !p.isEnabled() {
+		return errors.New("worker: this worker runs no Python code; add python to its runtimes")
+	}
+	if !p.allowedOnDemand.Load() {
+		return errPythonRefused
+	}
+	return nil
 }
 
 // startIfRequired starts the process if the worker must not register without it.
@@ -213,6 +249,10 @@ func (p *pythonProcess) open() (*program.Executable, error) {
 // startOrWithdraw is like start. If the process cannot start, it also asks the scheduler
 // to stop sending Python work here, and then returns an error that reschedules the task.
 func (p *pythonProcess) startOrWithdraw(ctx context.Context) error {
+	if err := p.checkAllowed(); err != nil {
+		return err
+	}
+
 	err := p.start(ctx)
 	if err == nil || !p.hasFailed() || p.w.leaving.Load() || !p.w.schedulerTakesRuntimeUpdates() {
 		return err

@@ -183,6 +183,9 @@ func (w *Worker) startupInformation() map[string]any {
 	if last := w.lastEpoch(); !last.IsZero() {
 		all["gdask_last_epoch"] = map[string]any{"cluster": last.Cluster, "number": last.Number}
 	}
+	if w.python.isEnabled() {
+		all[wire.WorkerPythonStart] = w.python.startReason()
+	}
 	if w.python.isEnabled() && w.python.hasFailed() {
 		all["gdask_withdrawn"] = map[string]any{exec.RuntimePython: w.python.err.Error()}
 	}

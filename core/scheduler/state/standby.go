@@ -1,0 +1,106 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// An operator adds dedicated Python workers because they have the right interpreter and modules.
+// From then on, workers that start Python on demand are on standby: they run only the Python
+// tasks whose restrictions rule out every dedicated worker. That continues after the dedicated
+// workers have left, since a batch system may take hours to replace them, and a task that waits
+// loses nothing.
+
+// standbyState records the dedicated Python workers that are not connected.
+type standbyState struct {
+	active   bool      // workers that start Python on demand are on standby
+	departed []*worker // newest last
+	awaited  time.Time // see AwaitDedicatedPython; zero if none is awaited
+}
+
+// standbyProblem explains why Python tasks wait although workers could start Python.
+const standbyProblem = "the cluster's workers of class python or dask are not connected, and the others leave Python tasks to them; " +
+	"start one, or start the others with --runtimes=go,python,command (cluster.runtimes)"
+
+// PythonStandby reports whether workers that start Python on demand are on standby, or would be.
+func (m *Machine) PythonStandby() bool { return m.workers.expectsDedicated() }
+
+func (w *worker) isDedicatedToPython() bool {
+	return w.registration.PythonStart == wire.PythonDedicated
+}
+
+// skipsStandby reports whether the tasks must not run on w because it is on standby.
+func (l *restrictions) skipsStandby(w *worker) bool {
+	return l.needsDedicated && w.registration.PythonStart == wire.PythonOnDemand
+}
+
+// remember records a worker that left.
+func (s *standbyState) remember(w *worker) {
+	if !w.isDedicatedToPython() {
+		return
+	}
+
+	if len(s.departed) == maxLostWorkers {
+		s.departed = slices.Delete(s.departed, 0, 1)
+	}
+	s.departed = append(s.departed, w)
+}
+
+// anyDedicated reports whether a connected, departed or upcoming dedicated worker matches.
+func (ix *workerIndex) anyDedicated(matches func(*worker) bool) bool {
+	counts := func(w *worker) bool { return w.isDedicatedToPython() && matches(w) }
+	return slices.ContainsFunc(ix.list, counts) ||
+		slices.ContainsFunc(ix.standby.departed, counts) ||
+		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return counts(p.next) })
+}
+
+// needsDedicated computes restrictions.needsDedicated.
+func (ix *workerIndex) needsDedicated(l *restrictions) bool {
+	if !ix.standby.active || l.runtime != pythonRuntime {
+		return false
+	}
+	return l.isFree() || ix.anyDedicated(l.selects)
+}
+
+// updateStandby must be called whenever the workers change.
+func (p *placement) updateStandby() {
+	ix := &p.workers
+	wasActive := ix.standby.active
+
+	onDemand := func(w *worker) bool { return w.registration.PythonStart == wire.PythonOnDemand }
+	hasOnDemand := slices.ContainsFunc(ix.list, onDemand) || slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return onDemand(p.next) })
+	ix.standby.active = hasOnDemand && ix.expectsDedicated()
+
+	if !wasActive && !ix.standby.active {
+		return
+	}
+	p.output.StandbyChanged = p.output.StandbyChanged || wasActive != ix.standby.active
+	for _, l := range p.restrictions {
+		l.needsDedicated = ix.needsDedicated(l)
+	}
+}
+
+func (ix *workerIndex) expectsDedicated() bool {
+	return !ix.standby.awaited.IsZero() || ix.anyDedicated(func(*worker) bool { return true })
+}
+
+// AwaitDedicatedPython reports that a dedicated Python worker is starting, or was connected to the
+// previous scheduler.
+type AwaitDedicatedPython struct{}
+
+func (AwaitDedicatedPython) apply(m *Machine) {
+	m.workers.standby.awaited = m.event.now.Add(rejoinTimeout)
+	m.placement.workersChanged()
+}
+
+// checkAwaitedDedicated gives up on an awaited worker. It may have failed to start, or belong to an
+// earlier deployment.
+func (p *placement) checkAwaitedDedicated() {
+	s := &p.workers.standby
+	if !s.awaited.IsZero() && p.event.now.After(s.awaited) {
+		s.awaited = time.Time{}
+		p.workersChanged()
+	}
+}
