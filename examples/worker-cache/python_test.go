@@ -37,6 +37,8 @@ func (p probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error
 		return p.cache.Execute(ctx, t)
 	case "go-value":
 		return worker.Result{Value: []any{struct{ Sizes []int }{[]int{1, -2}}, make([]float64, 1<<17), "é", []byte{1}, nil, true, uint64(1 << 63)}}, nil
+	case "stored":
+		return worker.Result{Value: []any{1, 2}}, nil
 	case "channel":
 		return worker.Result{Value: make(chan int)}, nil
 	case "empty":
@@ -61,6 +63,12 @@ func (p probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error
 	}
 	if err != nil {
 		value = err.Error()
+	}
+	if action.Text() == "inspect" {
+		return result, err
+	}
+	if action.Text() == "wrap" {
+		value = map[string]any{"value": value}
 	}
 	return worker.Result{Value: value}, nil
 }

@@ -51,6 +51,7 @@ type Class struct {
 	opts       classOptions
 	configured Executor        // nil pointer to the configuration struct, if that is an Executor
 	process    *engine.Process // shared by all workers in this process
+	lossy      lossyCopies
 
 	mu sync.Mutex // guards opts.logger
 }

@@ -80,9 +80,11 @@ func (v *HostedValue) Nbytes() int64 { return v.result.Nbytes }
 // a map[string]any keyed by field name. Decode is meant for inspecting a value; use
 // [Result.MarshalBinary] to keep one unchanged.
 //
-// A Python value can be decoded into a type that contains an interface only if it
-// consists of None, bools, numbers, strings, bytes, lists, dicts and Arrow tables. Tuples
-// and NumPy arrays need a concrete type, such as []int or task.Array[float64].
+// In an interface, Python's tuples and NumPy arrays lose their type. If Execute returns such a
+// copy unmodified, the task keeps its original result. If it returns another Go value that
+// contains a slice, for this task or a later one with the same key, the task fails. To replace
+// such a result, or to decode a restored one, use a concrete type such as []int or
+// task.Array[float64].
 func (v *HostedValue) Decode(into any) error {
 	target := reflect.ValueOf(into)
 	if target.Kind() != reflect.Pointer || target.IsNil() {
@@ -93,11 +95,12 @@ func (v *HostedValue) Decode(into any) error {
 		return err
 	}
 	t := target.Type().Elem()
-	if v.result.Python != nil && holdsInterface(t, nil) && !values.IsPlainPython(encoded) {
+	lossy := v.result.Python != nil && holdsInterface(t, nil) && !values.IsPlainPython(encoded)
+	if lossy && v.result.Run == nil {
 		return fmt.Errorf("worker: cannot decode Python result of type %s into %s without changing it; decode into a concrete "+
 			"type such as []float64, or use Result.MarshalBinary to keep the value", v.Type(), t)
 	}
-	if v.result.Run == nil { // decoded slices alias the frames, which here are the only copy
+	if lossy || v.result.Run == nil { // decoded slices alias the frames, which here are read again
 		encoded.Frames = slices.Clone(encoded.Frames)
 		for i, f := range encoded.Frames {
 			encoded.Frames[i] = bytes.Clone(f)
@@ -106,6 +109,9 @@ func (v *HostedValue) Decode(into any) error {
 	value, err := task.DecodeValue(encoded, t)
 	if err != nil {
 		return fmt.Errorf("worker: cannot decode result of type %s into %s: %w", v.Type(), t, err)
+	}
+	if lossy {
+		v.result.Run.LossyCopyOf.Store(v.result)
 	}
 	if value == nil {
 		target.Elem().SetZero()

@@ -97,6 +97,9 @@ func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 // set, which the client would otherwise mistake for the zero value of its type.
 func (c *Class) execute(ctx context.Context, ex Executor, run *exec.Run) (any, error) {
 	r, err := ex.Execute(ctx, Task{run})
+	if err == nil && run.Runtime() == exec.RuntimePython {
+		r, err = c.lossy.check(run, r)
+	}
 	if hosted, ok := r.Value.(*HostedValue); ok && hosted != nil {
 		return hosted.result, err
 	}

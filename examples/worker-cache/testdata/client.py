@@ -131,7 +131,13 @@ def check_task_methods(client: distributed.Client) -> None:
     for value in [1, "é", {"a": [1.5, None, b"x"]}, list(range(100))]:
         assert probe("decode", lambda v=value: v).result() == value
     for value in [np.ones((2, 2)), (1, 2), [1, (2,)], {"a": np.ones(2)}, [*range(100), (1,)]]:
-        assert "without changing it" in probe("decode", lambda v=value: v).result(), value
+        assert repr(probe("decode", lambda v=value: v).result()) == repr(value)
+        assert "without changing it" in str(probe("wrap", lambda v=value: v).exception()), value
+    same = {"key": "inspected", "workers": [min(client.nthreads())]}
+    future = probe("inspect", tuple, [1, 2], **same)
+    assert future.result() == (1, 2)
+    release(client, future)
+    assert "without changing it" in str(probe("stored", tuple, [1, 2], **same).exception())
     assert "Could not serialize" in probe("marshal", lambda: [threading.Lock()]).result()
     actor = client.submit(Counter, actor=True).result()
     for want in (1, 2):  # the two tasks have the same key, spec and input

@@ -21,6 +21,9 @@ var ErrGoexit = errors.New("worker: task function called runtime.Goexit; return 
 
 // A Run is a single run of a task or a single call to an actor method.
 type Run struct {
+	// LossyCopyOf is the Python result that the worker class decoded with a loss of types, if any.
+	LossyCopyOf atomic.Pointer[Result]
+
 	executor  *Executor
 	key       wire.Key
 	msg       *wire.ComputeTask
