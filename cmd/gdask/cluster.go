@@ -17,8 +17,10 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/security"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 const (
@@ -42,6 +44,9 @@ func (a *app) clusterCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if background != "" { // commands start it implicitly, to continue or read its batches
+					s.Options.Scheduler.StartEmpty = false
+				}
 				return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s, started) })
 			}
 			if background != "" {
@@ -51,7 +56,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		},
 	}
 	addClusterFlags(cmd.Flags(), &pidFile)
-	addGroup(cmd.Flags(), "Logs and files", func(f *pflag.FlagSet) { settings.AddStateFlag(f, "none") })
+	addGroup(cmd.Flags(), "Logs and files", func(f *pflag.FlagSet) { settings.AddStateFlags(f, "none") })
 	cmd.Flags().StringVar(&background, batchconnect.BackgroundFlag, "", "run as the background cluster of `gdask submit`")
 	cmd.Flags().Lookup(batchconnect.BackgroundFlag).Hidden = true
 	return cmd
@@ -119,6 +124,7 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 			if journaled {
 				_, _ = fmt.Fprintf(a.err, "gdask: suspending the cluster; run the same command to continue. To shut it down and cancel its jobs, "+
 					"run `gdask stop %s` while it is running\n", lc.SchedulerAddress())
+				a.warnOfRemainingJobs(lc, s)
 				return lc.Suspend() //nolint:contextcheck // ctx is done, and Suspend has its own deadline
 			}
 			_, _ = fmt.Fprintln(a.err, "gdask: shutting down; interrupt again to kill")
@@ -127,6 +133,20 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 		}
 		return nil
 	})
+}
+
+// warnOfRemainingJobs names the setting that keeps jobs running after a signal. It may come
+// from a file that was written for `gdask scheduler`.
+func (a *app) warnOfRemainingJobs(lc *cluster.LocalCluster, s *settings.Settings) {
+	timeout := cmp.Or(s.Options.Worker.DeathTimeout, worker.DefaultDeathTimeout)
+	for _, p := range lc.Pools() {
+		if cluster.StartsHere(p.Manager) || p.Manager == "ssh" || len(p.Workers) == 0 { // SSH workers exit with their connection
+			continue
+		}
+		_, _ = safetext.Fprintf(a.err, "gdask: warning: not cancelling %s on %s, because scheduler.state-directory is set; workers keep their "+
+			"results for %v (cluster.death-timeout) and then exit. To have signals cancel jobs, set scheduler.journal to false\n",
+			units.Count(len(p.Workers), "job"), p.Manager, timeout)
+	}
 }
 
 // withCluster starts a cluster, calls use and closes the cluster. Unless journaled is set,

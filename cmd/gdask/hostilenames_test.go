@@ -105,6 +105,10 @@ func startHostileCluster(t *testing.T) *hostileCluster {
 			t.Fatal(err)
 		}
 	}
+	err = c.Admin().UploadFile(ctx, writeIn(t, t.TempDir(), hostile, "content"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	h.printed.await(t, "sent ", nil)
 	h.worker.err.await(t, "printed ", h.worker.done)
 	return h
@@ -140,6 +144,7 @@ func (h *hostileCluster) calls(t *testing.T) []hostileCall {
 		{"explain", at(), true}, {"explain", at(hostile + "-stuck"), true}, {"profile", at(hostile), false},
 		{"dump", at("-o", dir+"/\x1b[2J"), false}, {"report", at("--last=1h", "-o", dir+"/\x1b[2J"), false},
 		{"programs", at(), false}, {"programs remove", at(hostile), true}, {"programs test", []string{"--run=hello", plugin}, false},
+		{"uploads", at(), true}, {"uploads enable", at("upload-file-" + hostile), true}, {"uploads remove", at(hostile), true},
 		{"env", at(), false}, {"token", []string{hostile}, true},
 		{"plugin list", []string{"--plugin-dir", dir}, true}, {"plugin inspect", []string{plugin}, false}, {"plugin verify", []string{plugin}, false},
 		{"plugin test", []string{plugin}, false}, {"plugin new", []string{"worker", hostile}, true},

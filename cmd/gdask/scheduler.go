@@ -37,7 +37,8 @@ func (a *app) schedulerCommand() *cobra.Command {
 			"printed at startup.\n\n" +
 			"The scheduler keeps a journal in its state directory. After Ctrl-C, SIGTERM, SIGHUP or a crash, workers\n" +
 			"and programs wait, and a new scheduler at the same address, even a newer release, continues their tasks.\n" +
-			"Use `gdask stop` to shut down the scheduler together with its workers.",
+			"Use `gdask stop` to shut down the scheduler together with its workers, or --start-empty to start\n" +
+			"without the saved state.",
 		Args: arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := refuseJupyter(cmd.Flags()); err != nil {
@@ -80,7 +81,7 @@ func (a *app) schedulerCommand() *cobra.Command {
 	f := cmd.Flags()
 	settings.AddListenFlags(f)
 	settings.AddPluginDirFlag(f)
-	settings.AddStateFlag(f, "gdask in the user's cache directory")
+	settings.AddStateFlags(f, "gdask in the user's cache directory")
 	settings.AddSchedulerFlags(f, strconv.Itoa(defaultPort)+", 0 for a free port")
 	addNoDashboardFlag(f, &noDashboard, "disable the dashboard; same as --dashboard-address=none")
 	addFlagsWithoutEffect(f)

@@ -9,11 +9,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/batch/store"
 	"github.com/gdask/gdask/core/scheduler/journal"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/statefile"
+	"github.com/gdask/gdask/core/scheduler/uploads"
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/status"
@@ -65,6 +69,16 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	if s.options.DisableJournal {
 		return s.recoverBatches(ctx, "")
 	}
+
+	var pools []record.Record
+	if s.options.StartEmpty {
+		var err error
+		pools, err = s.moveStateAside(ctx)
+		if err != nil {
+			return fmt.Errorf("scheduler: cannot move the saved state aside: %w", err)
+		}
+	}
+
 	directory, err := statefile.JournalDirectory(s.options.StateDirectory, s.stateAddress(), s.Address())
 	if err != nil {
 		return err
@@ -73,7 +87,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	defer cancel()
 	j, found, err := s.openJournal(locking, journal.Options{Directory: directory, Log: s.log})
 	if err != nil {
-		return fmt.Errorf("scheduler: %w", err)
+		return unreadableState(err)
 	}
 	s.mu.Lock()
 	s.journal = j
@@ -81,22 +95,33 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	s.awaitOldRelease(locking)
 	old, err := statefile.ReadOld(s.options.StateDirectory, found.State, s.stateAddress(), s.Address())
 	if err != nil {
-		return fmt.Errorf("scheduler: %w", err)
+		return unreadableState(err)
 	}
 	if err := s.recoverBatches(ctx, directory); err != nil {
 		return err
 	}
 	epoch := j.Begin() //nolint:contextcheck // the journal outlives startup
+	if len(pools) > 0 {
+		found.Found = true
+		found.State.Apply(pools...)
+		j.Append(pools)
+	}
+
+	var oldWorkers map[string]record.Worker
 	if old != nil {
+		oldWorkers = old.Workers
 		found.Found, found.Clean, found.Last = true, true, old.Saved
 		found.State.Apply(old.Records...)
 		j.Append(old.Records)
 	}
+
+	var needed []*uploads.Upload
 	err = s.loop.Do(context.WithoutCancel(ctx), func() {
-		s.loop.Recover(j, epoch, found)
+		needed = s.loop.Recover(j, epoch, found, oldWorkers)
 		s.reportRestart(found)
 	})
-	if err = errors.Join(err, s.requests.Recover(ctx, found.State)); err != nil || old == nil {
+	err = errors.Join(err, s.requests.Recover(ctx, found.State, needed))
+	if err != nil || old == nil {
 		return err
 	}
 	if s.loop.Sync(); j.Status().Problem != "" { //nolint:contextcheck // the journal limits the wait
@@ -113,16 +138,20 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 func (s *Scheduler) recoverBatches(ctx context.Context, journalDirectory string) error {
 	directory := s.options.BatchDirectory
 	if directory == "" && journalDirectory != "" {
-		directory = strings.TrimSuffix(journalDirectory, ".journal") + ".batches"
+		directory = batchesNextTo(journalDirectory)
 		s.wg.Go(func() { s.removeOldBatches(filepath.Dir(journalDirectory)) })
 	}
 	if directory == "" {
 		return nil
 	}
 	if err := s.requests.Batches.Recover(ctx, directory); err != nil {
-		return fmt.Errorf("scheduler: %w", err)
+		return unreadableState(err)
 	}
 	return nil
+}
+
+func batchesNextTo(journalDirectory string) string {
+	return strings.TrimSuffix(journalDirectory, ".journal") + ".batches"
 }
 
 // removeOldBatches deletes the expired batches of clusters that were shut down, since no
@@ -151,7 +180,11 @@ func (s *Scheduler) awaitOldRelease(ctx context.Context) {
 
 // reportRestart logs the restart and adds it to the history. It must be called on the loop.
 func (s *Scheduler) reportRestart(found journal.Recovered) {
+	if s.options.StartEmpty {
+		return
+	}
 	if !found.Found {
+		s.reportBatches()
 		return
 	}
 	how, cause := "crashed or was killed", history.Crashed
@@ -159,10 +192,66 @@ func (s *Scheduler) reportRestart(found journal.Recovered) {
 		how, cause = "was stopped", ""
 	}
 	l := s.loop
-	s.log.Info("restored state from the previous scheduler, which "+how, "last write", time.Since(found.Last).Round(time.Millisecond).String()+" ago",
-		"tasks", len(found.State.Tasks()), "clients", len(l.Clients), "workers", len(l.Machine.AbsentWorkers()))
+	age := units.FormatSeconds(max(time.Since(found.Last), 0).Seconds())
+	s.log.Warn(fmt.Sprintf("restored state from the previous scheduler, which %s, last written %s ago: %s; %s",
+		how, age, s.describeRestored(found.State), startEmptyAdvice))
 	l.Apply(state.Happened{Type: status.Recovered, By: "scheduler", Cause: cause, Text: "the scheduler restarted after it " + how})
 	if found.Incomplete != "" {
 		l.ReportLoss(found.Incomplete)
 	}
+}
+
+// reportBatches logs the batches that a cluster left when it was shut down.
+func (s *Scheduler) reportBatches() {
+	batches := s.restoredBatches()
+	if len(batches) == 0 {
+		return
+	}
+
+	age := units.FormatSeconds(max(time.Since(batches[len(batches)-1].Submitted), 0).Seconds())
+	s.log.Warn(fmt.Sprintf("restored %s, the last one submitted %s ago; %s", units.Count(len(batches), "batch"), age, startEmptyAdvice))
+}
+
+func (s *Scheduler) restoredBatches() []batch.Summary {
+	if s.loop.Batches == nil {
+		return nil
+	}
+	batches, _ := s.loop.Batches.List(s.loop.Machine, nil) // fails only for an unknown name
+	return batches
+}
+
+// describeRestored counts what programs can find in the restored state.
+func (s *Scheduler) describeRestored(saved *record.State) string {
+	files, plugins := 0, 0
+	for _, u := range uploads.Describe(time.Now(), s.loop.Uploads.All()) {
+		if u.File != "" {
+			files++
+		} else {
+			plugins++
+		}
+	}
+
+	var parts []string
+	add := func(n int, noun string) {
+		if n > 0 {
+			parts = append(parts, units.Count(n, noun))
+		}
+	}
+	add(len(saved.Tasks()), "task")
+	add(len(record.Datasets.All(saved)), "dataset")
+	add(len(record.Queues.All(saved)), "queue")
+	add(len(record.Variables.All(saved)), "variable")
+	add(len(record.Events.All(saved)), "event")
+	add(len(record.Semaphores.All(saved))+len(record.MultiLocks.All(saved)), "lock")
+	add(len(record.Metadata.All(saved)), "metadata value")
+	add(files, "uploaded file")
+	add(plugins, "plugin")
+	add(len(s.restoredBatches()), "batch")
+	add(len(record.Clients.All(saved)), "client")
+	add(len(record.Workers.All(saved)), "worker")
+
+	if len(parts) == 0 {
+		return "only its history"
+	}
+	return strings.Join(parts, ", ")
 }

@@ -35,6 +35,7 @@ func (p *Program) Commands() []*cobra.Command {
 		p.statusCommand(), p.topCommand(), p.workersCommand(), p.historyCommand(), p.errorsCommand(),
 		p.logsCommand(), p.scaleCommand(), p.adaptCommand(),
 		p.retireCommand(), p.restartCommand(), p.stopCommand(), p.explainCommand(), p.profileCommand(), p.dumpCommand(), p.reportCommand(),
+		p.uploadsCommand(),
 	}
 }
 

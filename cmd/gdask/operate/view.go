@@ -84,7 +84,17 @@ func (v *clusterView) text(width int) string {
 	if len(v.Pools) > 0 {
 		b.WriteString("\n" + v.poolTable())
 	}
-	return cut(b.String(), width) + section("Problems", v.Problems, width) + section("Bottlenecks", sentences(v.Reasons, status.Slow, status.Note), width)
+
+	var warnings, bottlenecks []string
+	for _, r := range v.Reasons {
+		switch {
+		case r.Code == status.DisabledUploads:
+			warnings = append(warnings, r.Text)
+		case r.Level == status.Slow || r.Level == status.Note:
+			bottlenecks = append(bottlenecks, r.Text)
+		}
+	}
+	return cut(b.String(), width) + section("Problems", v.Problems, width) + section("Warnings", warnings, width) + section("Bottlenecks", bottlenecks, width)
 }
 
 // progress formats the current work, or the last work of an idle cluster.

@@ -27,7 +27,7 @@ func sharedFlagKeys() map[string]string {
 		"lifetime-restart": "distributed.worker.lifetime.restart", "no-lifetime-restart": "!distributed.worker.lifetime.restart",
 		"preload": "distributed.worker.preload", "preload-argv": "distributed.worker.preload-argv",
 		"preload-nanny": "distributed.nanny.preload", "resources": "distributed.worker.resources", "log-file": "log-file", "log-format": "log-format",
-		"security": "security", "tls-ca-file": "distributed.comm.tls.ca-file",
+		"start-empty": "scheduler.start-empty", "security": "security", "tls-ca-file": "distributed.comm.tls.ca-file",
 	}
 }
 
@@ -92,9 +92,10 @@ func AddSchedulerFlags(f *pflag.FlagSet, port string) {
 	f.String("worker-saturation", "", "`number` of tasks sent to a worker at a time, per thread; inf for no limit (default 1.1)")
 }
 
-// AddStateFlag adds --state-directory. otherwise describes its default.
-func AddStateFlag(f *pflag.FlagSet, otherwise string) {
+// AddStateFlags adds the journal's flags. otherwise describes the default of --state-directory.
+func AddStateFlags(f *pflag.FlagSet, otherwise string) {
 	f.String("state-directory", "", "keep a journal in this `directory`, and continue from it after a restart or a crash (default "+otherwise+")")
+	flagvalue.Bool(f, "start-empty", false, "move the journal and the batches aside instead of continuing from them; nothing is deleted")
 }
 
 // AddTLSFlags adds the certificate flags of a scheduler or worker.

@@ -20,6 +20,8 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		`"" means gdask in the user's cache directory for gdask scheduler, and no journal for a whole cluster`, &o.StateDirectory).AbsolutePath()
 	config.Var(k, "scheduler.journal", "keep a journal in scheduler.state-directory; if not set, gdask scheduler does, and so does a cluster with "+
 		"a state directory; clusters that exit with their program, as in gdask run, never do", negatedBool, &o.DisableJournal).Default(nil)
+	k.Bool("scheduler.start-empty", "move the journal and the batches aside at every start instead of continuing from them; "+
+		"the background cluster of gdask submit always continues", &o.StartEmpty)
 	k.Text("scheduler.batch-directory", `directory for the batches of gdask submit and their output; `+
 		`"" means next to the journal, or a temporary directory if there is no journal`, &o.BatchDirectory).AbsolutePath()
 	k.Text("scheduler.otlp-endpoint", `OpenTelemetry collector that receives graph and task traces over HTTP, `+
@@ -78,7 +80,10 @@ func negatedBool(v any) (bool, error) {
 // whole cluster, which has no default state directory.
 func (s *Settings) CheckJournal(isCluster bool) error {
 	const journal, directory field.Name = "scheduler.journal", "scheduler.state-directory"
+	const startEmpty field.Name = "scheduler.start-empty"
 	switch o := &s.Options.Scheduler; {
+	case o.StartEmpty && s.loaded.GivenByFlag(string(startEmpty)) && (o.DisableJournal || (isCluster && o.StateDirectory == "")):
+		return field.Errorf("%s has no effect, because there is no journal; remove it, or check %s and %s", startEmpty, directory, journal)
 	case o.DisableJournal && s.loaded.GivenByFlag(string(directory)):
 		return field.Errorf("%s has no effect, because %s is false; remove one of them", directory, journal)
 	case isCluster && !o.DisableJournal && o.StateDirectory == "" && s.loaded.Given(string(journal)):

@@ -57,7 +57,7 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 	setWork(s, m, tasks, now)
 	s.Programs = m.ProgramLoads()
 	found := diagnosis.Latest(m, now)
-	found.Reasons = append(d.loop.BatchProblems(), found.Reasons...)
+	found.Reasons = slices.Concat(d.loop.BatchProblems(), found.Reasons, d.loop.UploadReasons())
 	setDiagnosis(s, found)
 	return s
 }

@@ -100,10 +100,20 @@ func (l *Loop) resumeClient(client *Client, c *wire.Conn) {
 // such as `gdask status` log at debug level, because monitoring tools run them
 // constantly.
 func levelFor(client string) hclog.Level {
-	if strings.HasPrefix(client, "Client-"+status.CommandClient+"-") {
+	if isCommand(client) {
 		return hclog.Debug
 	}
 	return hclog.Info
+}
+
+func isCommand(client string) bool {
+	return strings.HasPrefix(client, "Client-"+status.CommandClient+"-")
+}
+
+// isProgram reports whether the client belongs to neither a command nor a task. It may be
+// called from any goroutine.
+func (c *Client) isProgram() bool {
+	return !isCommand(c.id) && c.taskWorker == "" && !strings.HasPrefix(c.id, "Client-worker-")
 }
 
 // clientDisconnected removes a client that closed its connection. If the connection
@@ -138,7 +148,7 @@ const lostConnection = "lost its connection, or exited without closing it"
 // addClientEvent adds to the history what happened to a client's connection. It skips commands,
 // and the clients of tasks, which disconnect whenever their worker exits.
 func (l *Loop) addClientEvent(client *Client, t status.EventType, what string) {
-	if levelFor(client.id) != hclog.Debug && client.taskWorker == "" && !strings.HasPrefix(client.id, "Client-worker-") {
+	if client.isProgram() {
 		l.Apply(state.Happened{Type: t, Text: "client " + cmp.Or(client.Program, client.id) + " " + what})
 	}
 }

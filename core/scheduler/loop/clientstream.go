@@ -33,6 +33,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	seen.Store(time.Now().UnixNano())
 	// Add the client before replying, since its next requests arrive on other connections.
 	var onWorkers []wire.Opaque
+	var uploadsGate gate
 	r := &clientReader{l: l, conn: c, id: m.Client}
 	ended := make(chan struct{})
 	defer func() {
@@ -44,6 +45,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 		client := l.addClient(m, c)
 		client.lastSeen, onWorkers = seen, l.workerVersions()
 		r.client, r.previous, client.reading = client, client.reading, ended
+		uploadsGate = l.programs
 	})
 	if err != nil {
 		return
@@ -74,6 +76,9 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 			l.WorkersChanged.Notify()
 		}
 	})
+	if r.client.isProgram() { // a plugin's setup may be waiting for its worker's client
+		l.pass(uploadsGate)
+	}
 	closed := l.readClient(r, seen)
 	l.Post(func() { l.clientDisconnected(m.Client, c, closed) })
 }
@@ -165,6 +170,7 @@ func (r *clientReader) handle(m wire.Msg) {
 		r.do(func() {
 			if l.Clients[r.id] != nil { // a removed client's subscription would never be cleaned up
 				l.Topics.subscribe(m.Topic, r.id)
+				l.warnOfDisabledUploads(l.Clients[r.id], m.Topic)
 			}
 		})
 	case *wire.UnsubscribeTopic:

@@ -10,6 +10,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -71,6 +72,7 @@ func (l *Loop) Sync() {
 
 // commit hands the current batch's records to the journal.
 func (l *Loop) commit() {
+	l.Record(l.Uploads.TakeRecords()...)
 	if l.Journal == nil {
 		return
 	}
@@ -78,6 +80,7 @@ func (l *Loop) commit() {
 	counts := l.Machine.Counts()
 	l.Journal.SetTasks(counts.Total())
 	records := l.Machine.TakeRecords()
+	l.recordSharedResults(records)
 	if records = append(records, l.records...); len(records) > 0 {
 		l.Journal.Append(records)
 	}
@@ -119,14 +122,17 @@ func (l *Loop) clientGrace(c *Client) time.Duration {
 }
 
 // Recover continues from what the previous scheduler left in j, and records all later
-// changes there. It must be called on the loop, before any peer connects.
-func (l *Loop) Recover(j *journal.Journal, epoch wire.Epoch, r journal.Recovered) {
+// changes there. It must be called on the loop, before any peer connects. otherWorkers
+// may reconnect although the journal does not list them. Recover returns the uploads that
+// unfinished tasks need, which the caller must enable.
+func (l *Loop) Recover(j *journal.Journal, epoch wire.Epoch, r journal.Recovered, otherWorkers map[string]record.Worker) []*uploads.Upload {
 	l.Journal, l.Epoch, l.Incomplete = j, epoch, r.Incomplete
 	if l.Cluster != nil {
 		l.Apply(state.SetWorkerPools{Pools: l.Cluster.ExpectedPools()})
 		l.Cluster.Recover(j, r, func(e state.Event) { l.Push(e) })
 	}
-	l.Apply(state.Recover{State: r.State, Epoch: epoch.Number, Batches: l.hasUnfinishedBatches()})
+	needed := l.recoverUploads(r, otherWorkers)
+	l.Apply(state.Recover{State: r.State, Epoch: epoch.Number, Batches: l.hasUnfinishedBatches(), Hold: l.programs.isShut()})
 	for _, e := range record.Clients.All(r.State) {
 		c := e.Value
 		l.Clients[e.Key] = &Client{
@@ -141,6 +147,7 @@ func (l *Loop) Recover(j *journal.Journal, epoch wire.Epoch, r journal.Recovered
 			l.removeClient(c, "the scheduler restarted")
 		}
 	}
+	return needed
 }
 
 // recordClient records a client's registration and message count.

@@ -37,6 +37,9 @@ func (e closedError) Pickle() []byte { return pickle.Error("ConnectionError", e.
 // Is matches ErrNotHandled, so that clients know they can retry with the next scheduler.
 func (closedError) Is(target error) bool { return target == knownerrors.ErrNotHandled }
 
+// fireAndForget is the client that owns fire_and_forget tasks, as in Dask.
+const fireAndForget = "fire-and-forget"
+
 // flushEvery is the number of items between flushes of outgoing messages. It lets workers
 // start while a long batch is still being processed.
 const flushEvery = 512
@@ -57,6 +60,7 @@ type Loop struct {
 	statistics
 	environment
 	journaling
+	uploadState
 	batches
 	packages     schedulerPackages
 	failures     failure.Logger
@@ -172,7 +176,7 @@ func (l *Loop) Run() {
 	defer l.closeAfterPanic()
 	defer l.logRemainingFailures()
 	l.now = time.Now()
-	l.Apply(state.AddClient{ID: "fire-and-forget"}) // owns fire_and_forget tasks, as in Dask
+	l.Apply(state.AddClient{ID: fireAndForget})
 	var spare []item
 	for {
 		items, ok := l.inbox.take(spare)

@@ -26,6 +26,7 @@ func (l *Loop) tick() {
 	l.lastTick = l.now
 	l.checkWorkers(gap)
 	l.checkClients(gap)
+	l.tickUploads(gap)
 	l.Apply(state.Tick{BatchBacklog: l.hasBatchBacklog()})
 	l.coordinate(coord.Tick{Stopped: suspendedFor(gap), SilentHosts: l.silentHosts()})
 	l.removeExpiredTopics()

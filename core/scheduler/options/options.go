@@ -101,6 +101,9 @@ type Options struct {
 	StateDirectory string
 	// DisableJournal keeps the state in memory only, so it does not outlive the scheduler.
 	DisableJournal bool
+	// StartEmpty moves the journal and the batches aside instead of continuing from them. It
+	// has no effect without a journal.
+	StartEmpty bool
 	// BatchDirectory is where the scheduler keeps batches and their output. If empty, it is
 	// next to the journal, or a temporary directory if there is no journal.
 	BatchDirectory string

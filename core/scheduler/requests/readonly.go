@@ -24,7 +24,7 @@ import (
 // versions can start Python, broadcast forwards any request, call_stack shows arguments,
 // and events holds whatever programs publish.
 var forReaders = map[string]redactor{
-	"status": inJSON, "history": inJSON, "errors": inJSON, "pools": inJSON,
+	"status": inJSON, "history": inJSON, "errors": inJSON, "pools": inJSON, "uploads": inJSON,
 	"identity": byName,
 	"explain":  inText, "programs": inText, "check_idle": inText,
 	"logs": inText, "get_logs": inText, "worker_logs": inText, "job_logs": inText, "cluster_logs": inText,

@@ -52,7 +52,7 @@ func callOp(t *testing.T, c *wire.Conn, op string) (wire.Opaque, error) {
 func TestTheReadOnlyTokenReachesOnlyTheListedHandlers(t *testing.T) {
 	// Before adding an operation here, read the comment on forReaders.
 	allowed := strings.Fields(`check_idle cluster_logs errors explain get_logs get_task_prefix_states get_task_status has_what history
-		identity job_logs logs nbytes ncores pools processing programs status who_has worker_logs`)
+		identity job_logs logs nbytes ncores pools processing programs status uploads who_has worker_logs`)
 	s := runWithToken(t)
 	ops := slices.Concat(slices.Collect(maps.Keys(s.handlers)), slices.Collect(maps.Keys(s.pythonHandlers)),
 		[]string{"added_later", "feed", "subscribe_worker_status"})

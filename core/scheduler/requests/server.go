@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/batches"
 	"github.com/gdask/gdask/core/scheduler/requests/coordination"
@@ -24,6 +25,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/tasks"
 	"github.com/gdask/gdask/core/scheduler/requests/usercode"
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
+	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
@@ -54,7 +56,7 @@ func New(scheduler *Scheduler) (s *Server, err error) {
 	})
 	s.handlers, err = request.Join(slices.Concat(
 		s.Data.Handlers(), tasks.Handlers(), coordination.Handlers(), s.Workers.Handlers(),
-		operators.New(scheduler, s.Data, s.Workers), s.code.Handlers(), []request.Handlers{s.Batches.Handlers()},
+		operators.New(scheduler, s.Data, s.Workers), s.code.Handlers(), []request.Handlers{s.Batches.Handlers(), s.uploadHandlers()},
 	)...)
 	if err != nil {
 		return nil, err
@@ -64,13 +66,18 @@ func New(scheduler *Scheduler) (s *Server, err error) {
 	return s, err
 }
 
-// Recover restores the handlers' state from the journal. It must be called before any
-// request is served, and not on the loop.
-func (s *Server) Recover(ctx context.Context, saved *record.State) error {
-	s.Workers.Recover(saved)
-	err := s.scheduler.Loop.Do(ctx, func() { s.Data.Recover(saved) })
-	s.code.Recover(ctx, saved)
-	return err
+// Recover restores the handlers' state from the journal, and applies the needed uploads. It
+// must be called before any request is served, and not on the loop.
+func (s *Server) Recover(ctx context.Context, saved *record.State, needed []*uploads.Upload) error {
+	l := s.scheduler.Loop
+	s.Programs.Recover(saved)
+	err := l.Do(ctx, func() { s.Data.Recover(saved) })
+	if err != nil {
+		return err
+	}
+
+	s.continueSession(ctx, func() []*uploads.Upload { return needed })
+	return l.Do(ctx, l.AdmitNewWorkers)
 }
 
 // AwaitAnswers waits until all pending responses have been sent or ctx is done. The
@@ -201,9 +208,12 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		if p := c.Peer(); p.GDask == 0 && !p.SendsTasks {
 			s.prepareGraphReader()
 		}
+		s.recognizeSurvivor(uploads.Peer{Client: m.Client})
 		s.scheduler.Loop.ServeClient(c, m)
 		return true
 	case *wire.RegisterWorker:
+		s.recognizeSurvivor(loop.WorkerPeer(m))
+		s.scheduler.Loop.AwaitSurvivors()
 		s.scheduler.Loop.ServeWorker(c, m)
 		return true
 	case *wire.CloseStream:

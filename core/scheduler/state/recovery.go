@@ -108,6 +108,22 @@ type recovery struct {
 	handles    []heldResult             // actor handles that were reported before their actor
 	waited     time.Duration
 	lastTick   time.Time
+	held       bool // see HoldRecovery
+}
+
+// HoldRecovery keeps the recovered tasks from starting even if no worker is absent, or lifts
+// that hold. It has no effect once the recovery is over.
+type HoldRecovery struct{ Hold bool }
+
+func (e HoldRecovery) apply(m *Machine) {
+	if m.recovery == nil {
+		return
+	}
+
+	m.recovery.held = e.Hold
+	if len(m.recovery.absent) == 0 {
+		m.finishRecovery()
+	}
 }
 
 type heldResult struct {
@@ -127,6 +143,7 @@ type Recover struct {
 	State   *record.State
 	Epoch   int64
 	Batches bool // some batch is unfinished, so workers may be running its tasks
+	Hold    bool // see HoldRecovery
 }
 
 func (e Recover) apply(m *Machine) {
@@ -163,7 +180,10 @@ func (e Recover) apply(m *Machine) {
 	}
 	m.shuffles.recover(e.State)
 	m.recoverSuspects(e.State)
-	if len(r.absent) == 0 || len(r.tasks) == 0 && !e.Batches {
+
+	hasWork := len(r.tasks) > 0 || e.Batches
+	r.held = e.Hold && hasWork
+	if len(r.absent) == 0 || !hasWork {
 		m.finishRecovery()
 	}
 }
@@ -269,7 +289,7 @@ func (m *Machine) workerReturned(w *worker) {
 			}
 		}
 	}
-	m.journal.add(record.Workers.Put(w.address, record.Worker{Name: now.Name, Nanny: now.Nanny, Pid: now.Pid}))
+	m.journal.add(record.Workers.Put(w.address, record.Worker{Name: now.Name, Nanny: now.Nanny, Pid: now.Pid, ID: now.ServerID}))
 	if m.recovery != nil && len(m.recovery.absent) == 0 {
 		m.finishRecovery()
 	}
@@ -295,9 +315,14 @@ type Recovery struct {
 	Lost                    []wire.Key // scattered data and actors that no worker has
 }
 
-// finishRecovery starts the tasks that are needed and releases the results that are not.
+// finishRecovery starts the tasks that are needed and releases the results that are not. It
+// does nothing while the recovery is held.
 func (m *Machine) finishRecovery() {
 	r := m.recovery
+	if r.held {
+		return
+	}
+
 	m.recovery, m.workers.returning = nil, false
 	tasks := slices.DeleteFunc(r.tasks, func(t *task) bool { return t.state == Forgotten || !t.is(flagRecovering) })
 	summary := &Recovery{Tasks: len(tasks), AbsentWorkers: r.absentNames()}

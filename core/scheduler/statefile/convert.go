@@ -27,7 +27,12 @@ type savedState struct {
 
 type savedWorker struct {
 	Address, Name, Nanny string
+	ServerID             string
 	Runtimes             []string
+}
+
+func (w savedWorker) record() record.Worker {
+	return record.Worker{Name: w.Name, Nanny: w.Nanny, ID: w.ServerID}
 }
 
 type savedClient struct {
@@ -98,7 +103,7 @@ type savedPlugin struct {
 func (s *savedState) records() (all []record.Record) {
 	for _, w := range s.Loop.Tasks.Workers {
 		if !slices.Equal(w.Runtimes, []string{"python"}) { // Dask workers do not return with their results
-			all = append(all, record.Workers.Put(w.Address, record.Worker{Name: w.Name, Nanny: w.Nanny}))
+			all = append(all, record.Workers.Put(w.Address, w.record()))
 		}
 	}
 	for _, c := range s.Loop.Clients {

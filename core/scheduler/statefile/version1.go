@@ -27,6 +27,13 @@ type Old struct {
 	Path    string
 	Saved   time.Time
 	Records []record.Record // empty if the journal already has them
+	// Workers holds all workers by address, including those that tasks do not wait for.
+	Workers map[string]record.Worker
+}
+
+// OldPath returns the path of the state file for schedulers at address.
+func OldPath(directory, address string) string {
+	return filepath.Join(directory, url.PathEscape(address)+".state")
 }
 
 // magic starts every file. It is followed by the version and a newline.
@@ -41,7 +48,7 @@ func ReadOld(given string, journal *record.State, addresses ...string) (*Old, er
 		return nil, err
 	}
 	for _, address := range addresses {
-		path := filepath.Join(directory, url.PathEscape(address)+".state")
+		path := OldPath(directory, address)
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 			continue
 		}
@@ -52,6 +59,11 @@ func ReadOld(given string, journal *record.State, addresses ...string) (*Old, er
 		old, id := &Old{Path: path, Saved: s.Saved}, strconv.FormatUint(sum, 16)
 		if _, converted := record.Migrations.Get(journal, id); !converted {
 			old.Records = append(s.records(), record.Migrations.Put(id, true))
+		}
+
+		old.Workers = map[string]record.Worker{}
+		for _, w := range s.Loop.Tasks.Workers {
+			old.Workers[w.Address] = w.record()
 		}
 		return old, nil
 	}

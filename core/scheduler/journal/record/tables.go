@@ -33,6 +33,7 @@ type Worker struct {
 	Name  string `msgpack:"name"`
 	Nanny string `msgpack:"nanny,omitempty"`
 	Pid   int    `msgpack:"pid,omitempty"`
+	ID    string `msgpack:"id,omitempty"` // unique to the worker's lifetime
 }
 
 // Platforms holds the platforms that programs were built for, by program ID.

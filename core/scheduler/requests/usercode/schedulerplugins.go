@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/requests/operators"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -67,9 +67,13 @@ func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 }
 
 func (u *Code) unregisterSchedulerPlugin(c *request.Call) (any, error) {
-	if err := c.Record(record.SchedulerPlugins.Delete(c.Text("name"))); err != nil {
+	id := uploads.ID{Role: uploads.Scheduler, Name: c.Text("name")}
+	wasDisabled := false
+	err := c.Commit(func(l *loop.Loop) { wasDisabled = l.Uploads.Remove(id) })
+	if err != nil || wasDisabled {
 		return nil, err
 	}
+
 	r := c.Loop.SchedulerPlugins.Get(c.Text("name"))
 	if r == nil || c.Text("name") == pythonPluginsName {
 		return nil, u.unregisterPythonPlugin(c)

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/hook"
@@ -75,16 +76,6 @@ type plugins struct {
 	nannies         bool
 }
 
-// Recover restores the plugins and programs from the journal.
-func (w *Workers) Recover(s *record.State) {
-	for _, list := range []*pluginList{&w.plugins.golang, &w.plugins.python, &w.nannyPlugins.golang, &w.nannyPlugins.python} {
-		for _, e := range list.table.All(s) {
-			list.add(e.Key, e.Value.Plugin, e.Value.Program, false)
-		}
-	}
-	w.Programs.Recover(s)
-}
-
 func (w *Workers) pluginHandlers() request.Handlers {
 	return request.Handlers{
 		"register_worker_plugin":   w.plugins.register,
@@ -143,9 +134,13 @@ func (p *plugins) register(c *request.Call) (any, error) {
 
 func (p *plugins) unregister(c *request.Call) (any, error) {
 	name, gdask := c.Text("name"), c.Bool("gdask", false)
-	if known, err := p.forPeers(gdask).unregister(c, name); err != nil {
+	active, disabled, err := p.forPeers(gdask).unregister(c, name)
+	switch {
+	case err != nil:
 		return nil, err
-	} else if !known {
+	case disabled:
+		return message.NewResponse(message.OrderedMap{}), nil
+	case !active:
 		return nil, message.PythonError("ValueError", "no plugin %q is registered; use the name it was registered with", name)
 	}
 	defer c.EndWithCaller()()
@@ -154,6 +149,11 @@ func (p *plugins) unregister(c *request.Call) (any, error) {
 			return nil, err
 		}
 	}
+	return p.uninstall(c, name, gdask)
+}
+
+// uninstall tears down a plugin on all connected peers.
+func (p *plugins) uninstall(c *request.Call, name string, gdask bool) (any, error) {
 	fields := []any{"name", name}
 	if gdask { // the peer may also have a Python plugin with this name
 		fields = append(fields, hook.GoField, true)
@@ -163,8 +163,9 @@ func (p *plugins) unregister(c *request.Call) (any, error) {
 
 // peerSet selects the recipients of a plugin request.
 type peerSet struct {
-	gdask   bool // peers that accept Go plugins, instead of Python plugins
-	started bool // skip the workers that would have to start Python for it
+	gdask   bool            // peers that accept Go plugins, instead of Python plugins
+	started bool            // skip the workers that would have to start Python for it
+	only    map[string]bool // if not nil, skip the peers with other addresses
 }
 
 // sendToPeers sends a request to the selected workers or nannies and returns their
@@ -189,6 +190,9 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 	})
 	if err != nil {
 		return nil, err
+	}
+	if to.only != nil {
+		targets = slices.DeleteFunc(targets, func(t request.Target) bool { return !to.only[t.Address] })
 	}
 	answers, errs := c.CallAll(c.Ctx, targets, op, fields...) // no timeout: plugin setup can be slow
 	omitted := withoutPython(c, targets, errs)
@@ -222,6 +226,8 @@ func hasLeft(c *request.Call, t request.Target, err error) bool {
 // registerNanny responds to a nanny with the plugins to install. The nanny is remembered
 // until its worker joins, so that it also receives plugins registered in the meantime.
 func (p *plugins) registerNanny(c *request.Call) (any, error) {
+	c.Loop.AwaitSurvivors()
+
 	gdask, both := !c.FromDask(), c.Bool(hook.PythonField, false)
 	known, ofPython := p.forPeers(gdask).message(nil, nil), p.python.message(nil, nil)
 	answer := message.OrderedMap{{"status", "OK"}, {"nanny-plugins", &known}}
@@ -268,7 +274,7 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 		op = p.addOp
 		_, err = p.golang.register(c, name, nothing.Raw, "", false)
 	} else {
-		_, err = p.golang.unregister(c, name)
+		_, _, err = p.golang.unregister(c, name)
 	}
 	if err != nil {
 		return err
@@ -281,7 +287,7 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 // for Python peers, and encoded constructor calls for Go peers. As in Dask, peers that
 // join later also receive them.
 type pluginList struct {
-	table record.Table[record.Plugin]
+	id uploads.ID // of its plugins, without a name
 
 	mu       sync.Mutex
 	byName   map[string][]byte // msgpack-encoded pickle or call
@@ -291,21 +297,28 @@ type pluginList struct {
 
 // register is like add, and records the plugin in the journal.
 func (p *pluginList) register(c *request.Call, name string, plugin []byte, program string, idempotent bool) (added bool, err error) {
+	u := &uploads.Upload{ID: p.id, Plugin: record.Plugin{Program: program, Plugin: slices.Clone(plugin)}}
+	u.Name = name
+
 	err = c.Commit(func(l *loop.Loop) {
-		if added = p.add(name, plugin, program, idempotent); added { // deleting it first moves it to the end, as add does
-			l.Record(p.table.Delete(name), p.table.Put(name, record.Plugin{Program: program, Plugin: slices.Clone(plugin)}))
+		added = p.add(name, u.Plugin.Plugin, program, idempotent)
+		if added {
+			l.Uploads.Register(l.Now(), u)
 		}
 	})
 	return added, err
 }
 
-// unregister is like remove, and removes the plugin from the journal.
-func (p *pluginList) unregister(c *request.Call, name string) (known bool, err error) {
+// unregister removes a plugin from the list and the journal, and reports the state it had.
+func (p *pluginList) unregister(c *request.Call, name string) (active, disabled bool, err error) {
+	id := p.id
+	id.Name = name
+
 	err = c.Commit(func(l *loop.Loop) {
-		known = p.remove(name)
-		l.Record(p.table.Delete(name))
+		active = p.remove(name)
+		disabled = l.Uploads.Remove(id)
 	})
-	return known, err
+	return active, disabled, err
 }
 
 // add adds or replaces a plugin. It returns false if the plugin is idempotent and already
@@ -320,7 +333,7 @@ func (p *pluginList) add(name string, plugin []byte, program string, idempotent 
 		p.byName, p.programs = map[string][]byte{}, map[string]string{}
 	}
 	p.delete(name)
-	p.byName[name] = slices.Clone(plugin)
+	p.byName[name] = plugin
 	if program != "" {
 		p.programs[name] = program
 	}

@@ -10,12 +10,12 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/programs"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -35,8 +35,10 @@ func New(s *request.Scheduler) *Workers {
 		nannyPlugins: &plugins{addOp: "plugin_add", removeOp: "plugin_remove", nannies: true},
 		Programs:     programs.New(s.Options.Programs, programCluster{s}, s.Log),
 	}
-	w.plugins.golang.table, w.plugins.python.table = record.GoWorkerPlugins, record.PythonWorkerPlugins
-	w.nannyPlugins.golang.table, w.nannyPlugins.python.table = record.GoNannyPlugins, record.PythonNannyPlugins
+	w.plugins.golang.id = uploads.ID{Role: uploads.Worker, Go: true}
+	w.plugins.python.id = uploads.ID{Role: uploads.Worker}
+	w.nannyPlugins.golang.id = uploads.ID{Role: uploads.Nanny, Go: true}
+	w.nannyPlugins.python.id = uploads.ID{Role: uploads.Nanny}
 	return w
 }
 

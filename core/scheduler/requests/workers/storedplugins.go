@@ -1,0 +1,74 @@
+package workers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/uploads"
+	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func (w *Workers) pluginsOf(u *uploads.Upload) *plugins {
+	if u.Role == uploads.Nanny {
+		return w.nannyPlugins
+	}
+	return w.plugins
+}
+
+// OfferPlugin gives a stored plugin to the workers or nannies that register from now on.
+func (w *Workers) OfferPlugin(u *uploads.Upload) {
+	w.pluginsOf(u).forPeers(u.Go).add(u.Name, u.Plugin.Plugin, u.Plugin.Program, false)
+}
+
+// WithdrawPlugin undoes OfferPlugin.
+func (w *Workers) WithdrawPlugin(u *uploads.Upload) {
+	w.pluginsOf(u).forPeers(u.Go).remove(u.Name)
+}
+
+// InstallPlugin sets up a stored plugin on the workers or nannies with the given addresses.
+func (w *Workers) InstallPlugin(ctx context.Context, u *uploads.Upload, addresses map[string]bool) error {
+	field := "plugin"
+	if u.Go {
+		field = hook.PluginField
+	}
+	fields := []any{"name", u.Name, field, wire.Opaque{Raw: u.Plugin.Plugin}}
+	if u.Plugin.Program != "" {
+		fields = append(fields, hook.ProgramField, u.Plugin.Program)
+	}
+
+	p := w.pluginsOf(u)
+	to := peerSet{gdask: u.Go, started: forwardsLogs(u.Name), only: addresses}
+	responses, err := p.sendToPeers(w.scheduler.NewCall(ctx), to, p.addOp, fields...) //nolint:contextcheck // the call carries ctx
+	if err != nil {
+		return err
+	}
+	return setupErrors(responses)
+}
+
+// UninstallPlugin tears down a stored plugin on all workers or nannies.
+func (w *Workers) UninstallPlugin(ctx context.Context, u *uploads.Upload) error {
+	_, err := w.pluginsOf(u).uninstall(w.scheduler.NewCall(ctx), u.Name, u.Go) //nolint:contextcheck // the call carries ctx
+	return err
+}
+
+// setupErrors joins the errors in the result of sendToPeers.
+func setupErrors(responses any) error {
+	encoded, err := wire.AppendValue(nil, responses)
+	if err != nil {
+		return err
+	}
+
+	var failures []error
+	byAddress := wire.Opaque{Raw: encoded}
+	err = byAddress.Each(func(address string, response wire.Opaque) {
+		outcome, _ := response.Field("status")
+		if outcome.Text() == "error" {
+			text, _ := response.Field("exception_text")
+			failures = append(failures, fmt.Errorf("%s: %s", address, message.Text(text)))
+		}
+	})
+	return errors.Join(append(failures, err)...)
+}

@@ -1,0 +1,123 @@
+package uploads
+
+import (
+	"bytes"
+	"strings"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/hook"
+)
+
+// Role says where a plugin runs.
+type Role string
+
+// The roles, as they appear in the names of operations.
+const (
+	Nanny     Role = "nanny"
+	Worker    Role = "worker"
+	Scheduler Role = "scheduler"
+)
+
+// ID identifies a plugin.
+type ID struct {
+	Role Role
+	Go   bool
+	Name string
+}
+
+// Upload is a registered plugin. Files are plugins too: a worker plugin and, in Python, a
+// scheduler plugin with the same name.
+type Upload struct {
+	ID
+	Plugin  record.Plugin // for a worker or nanny
+	Request record.Value  // for the scheduler: the request that registered it
+
+	state record.Upload
+}
+
+// ForScheduler returns the scheduler plugin that a request registers.
+func ForScheduler(name string, request record.Value) *Upload {
+	_, isGo := request.Opaque().Field(hook.PluginField)
+	return &Upload{ID: ID{Scheduler, isGo, name}, Request: request}
+}
+
+func (id ID) language() string {
+	if id.Go {
+		return "go"
+	}
+	return "python"
+}
+
+// key returns the key in record.Uploads. Go and Python scheduler plugins share their names.
+func (id ID) key() string {
+	key := string(id.Role) + "-plugin/" + id.Name
+	if id.Role == Scheduler {
+		return key
+	}
+	return id.language() + "-" + key
+}
+
+// table returns the table of a worker or nanny plugin.
+func (id ID) table() record.Table[record.Plugin] {
+	switch {
+	case id.Role == Nanny && id.Go:
+		return record.GoNannyPlugins
+	case id.Role == Nanny:
+		return record.PythonNannyPlugins
+	case id.Go:
+		return record.GoWorkerPlugins
+	}
+	return record.PythonWorkerPlugins
+}
+
+func (u *Upload) disabled() bool { return u.state.DisabledIn != 0 }
+
+func (u *Upload) kind() string {
+	if u.file() != "" {
+		return "file"
+	}
+	return string(u.Role) + "-plugin"
+}
+
+// file returns the base name of an uploaded file, or "" for any other plugin.
+func (u *Upload) file() string {
+	switch {
+	case u.Go:
+		name, isFile := strings.CutPrefix(u.Name, "upload-file-")
+		if isFile && u.Role == Worker {
+			return name
+		}
+		return ""
+	case u.Role == Scheduler:
+		plugin, _ := u.Request.Opaque().Field("plugin")
+		return PythonFile(u.Name, plugin.Raw)
+	}
+	return PythonFile(u.Name, u.Plugin.Plugin)
+}
+
+// uuidSuffix matches what Client.upload_file appends to a path to name its plugins.
+var uuidSuffix = lazyregexp.New(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+
+// pickleHead is the number of bytes within which a pickled object names its class.
+const pickleHead = 80
+
+// PythonFile returns the base name of the file if a plugin comes from Client.upload_file,
+// and otherwise "". plugin is a pickle, encoded as msgpack.
+func PythonFile(name string, plugin []byte) string {
+	pickled, _, err := msgp.ReadBytesZC(plugin)
+	if err != nil {
+		return ""
+	}
+
+	head := pickled[:min(len(pickled), pickleHead)]
+	isFile := bytes.Contains(head, []byte("distributed.diagnostics.plugin")) && bytes.Contains(head, []byte("UploadFile"))
+	if !isFile || !uuidSuffix().MatchString(name) {
+		return ""
+	}
+
+	path := uuidSuffix().ReplaceAllString(name, "")
+	return path[strings.LastIndexAny(path, `/\`)+1:] // the client may run on Windows
+}
