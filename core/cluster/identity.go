@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -46,25 +47,11 @@ func (o *LocalOptions) keepIdentity(givenName string) error {
 	if !o.hasJournal() || givenName != "" && !anyPort {
 		return nil
 	}
-	directory, err := statefile.Directory(o.Scheduler.StateDirectory)
+	kept, path, err := readIdentity(o.Scheduler.StateDirectory, givenName, listen)
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(directory, url.PathEscape(givenName+"@"+listen)+".cluster.json")
-	kept := identity{Name: o.Name}
-	text, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(text, &kept)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return field.Errorf("cluster: %s: read the cluster's name and port from %s: %w; repair the file, or remove it and set the port "+
-			"that the cluster had", field.Name("Scheduler.StateDirectory"), path, err)
-	}
-	if kept.Version > identityVersion {
-		return field.Errorf("cluster: %s: %s has format version %d, but this release supports up to %d; use the release that wrote it",
-			field.Name("Scheduler.StateDirectory"), path, kept.Version, identityVersion)
-	}
-	now := identity{Version: identityVersion, Name: kept.Name, Address: listen}
+	now := identity{Version: identityVersion, Name: cmp.Or(kept.Name, o.Name), Address: listen}
 	if anyPort {
 		if now.Address, err = o.chooseAddress(prefix, kept.Address); err != nil {
 			return field.Errorf("cluster: %s: %w", field.Name("Scheduler.Listen"), err)
@@ -78,6 +65,29 @@ func (o *LocalOptions) keepIdentity(givenName string) error {
 		o.Logger.Warn("failed to save the cluster's name and port; to continue after a restart, set the port", "address", now.Address, "error", err)
 	}
 	return nil
+}
+
+// readIdentity returns the zero identity if its file does not exist.
+func readIdentity(stateDirectory, givenName, listen string) (kept identity, path string, err error) {
+	directory, err := statefile.Directory(stateDirectory)
+	if err != nil {
+		return kept, "", err
+	}
+	path = filepath.Join(directory, url.PathEscape(givenName+"@"+listen)+".cluster.json")
+
+	text, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(text, &kept)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return kept, "", field.Errorf("cluster: %s: read the cluster's name and port from %s: %w; repair the file, or remove it and set the port "+
+			"that the cluster had", field.Name("Scheduler.StateDirectory"), path, err)
+	}
+	if kept.Version > identityVersion {
+		return kept, "", field.Errorf("cluster: %s: %s has format version %d, but this release supports up to %d; use the release that wrote it",
+			field.Name("Scheduler.StateDirectory"), path, kept.Version, identityVersion)
+	}
+	return kept, path, nil
 }
 
 // chooseAddress returns the previous address if it has a journal or is free, and

@@ -60,6 +60,7 @@ type LocalCluster struct {
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup // startup and the goroutine that watches workers
 	withdraw func() error   // undoes publish; nil until then
+	endTurn  func()         // see awaitTurn
 	// releaseOutput undoes process.HangUpWithoutReader. It is nil if that was never called.
 	releaseOutput func()
 
@@ -119,10 +120,14 @@ type clusterManagers interface {
 // [LocalCluster.Suspend], Local continues from it, with the same name, port, tasks and
 // pool sizes, and adopts the jobs that are still queued or running.
 func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
+	endTurn := o.awaitTurn(ctx)
+	defer endTurn()
+
 	c, err := prepare(o, true) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return nil, err
 	}
+	c.endTurn = endTurn
 	if mainCalled.Load() { // Main cancels the program's context on hangup
 		c.releaseOutput = process.HangUpWithoutReader()
 	}
@@ -148,6 +153,10 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 			"the call (in tests, call cluster.RunTests from TestMain), or run workers in-process with WorkerClass: worker.Threadpool")
 	}
 	if toStart {
+		err = o.chooseStateDirectory(givenName)
+		if err != nil {
+			return nil, err
+		}
 		if err := o.keepIdentity(givenName); err != nil {
 			return nil, err
 		}
@@ -204,7 +213,7 @@ func newCluster(
 	o LocalOptions, pools []poolSettings, s schedulerServer, classes workerClasses,
 ) *LocalCluster {
 	c := &LocalCluster{
-		options: o, settings: pools, scheduler: s, classes: classes,
+		options: o, settings: pools, scheduler: s, classes: classes, endTurn: func() {},
 		status: created, ended: make(chan struct{}), poolsChanged: make(chan struct{}, 1),
 		log: logs.New(o.Logger, "gdask.cluster", logs.DefaultLength, nil),
 	}

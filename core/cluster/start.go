@@ -73,6 +73,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	if err := c.scheduler.Start(ctx); err != nil {
 		return field.Within("Scheduler", err)
 	}
+	c.endTurn()
 	if err := c.declarePools(ctx); err != nil {
 		return err
 	}
