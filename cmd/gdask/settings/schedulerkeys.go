@@ -98,7 +98,8 @@ func (s *Settings) stateKeys(k *config.Keys) {
 		"returning an error, and always applies to the worker and resource restrictions of Python tasks", failFast, &o.FailFast).
 		Default("fail").AcceptsWords("fail", "wait")
 	k.Text("scheduler.unsupported-tasks", `what to do with a task whose runtime no worker or pool supports: fail immediately, or wait with a warning; `+
-		`"" means fail if the cluster starts its own workers, and otherwise follows scheduler.unsatisfiable`, &s.Options.Scheduler.UnsupportedTasks).
+		`"" means that Python tasks wait, and others fail if the cluster starts its own workers or else follow scheduler.unsatisfiable`,
+		&s.Options.Scheduler.UnsupportedTasks).
 		OneOf("fail", "wait")
 	k.Duration("scheduler.watchdog", "time without progress after which a task is reported in the log; 0 for never", &o.Watchdog).Check(func(v any) string {
 		if d := v.(time.Duration); d != 0 && d < minWatchdog {

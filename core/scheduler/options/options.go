@@ -74,6 +74,7 @@ type Options struct {
 	// supports: "fail" fails it immediately, and "wait" keeps it pending and warns its
 	// client. If empty, such tasks fail in a cluster that starts its own workers, unless
 	// State.NoWorkersTimeout is set or State.FailFast is not. Otherwise those two decide.
+	// Python tasks wait by default.
 	UnsupportedTasks string
 	// ClientGrace is how long a gdask client's futures are kept after it loses its
 	// connection. Zero means 30 seconds, which is how long clients try to reconnect. A

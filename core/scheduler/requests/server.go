@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/requests/batches"
 	"github.com/gdask/gdask/core/scheduler/requests/coordination"
 	"github.com/gdask/gdask/core/scheduler/requests/data"
@@ -156,6 +157,7 @@ func (s *Server) unknownOp(op string) error {
 func (s *Server) ServeConn(nc net.Conn) {
 	settings := s.scheduler.Options.Wire
 	settings.AdmitsReaders = true
+	settings.RefusesRuntimeUpdates = s.scheduler.Options.Programs.Senders == options.Nobody
 	c, err := wire.AcceptConn(s.scheduler.Lifetime, nc, settings)
 	if err != nil {
 		wire.LogRefusal(s.scheduler.Log, s.scheduler.Options.Wire.Access, nc.RemoteAddr(), err)

@@ -156,6 +156,9 @@ func (e Recover) apply(m *Machine) {
 	m.recovery, m.workers.returning = r, true
 	for _, w := range record.Workers.All(e.State) {
 		r.absent[w.Key] = w.Value
+		if w.Value.Python {
+			AwaitDedicatedPython{}.apply(m)
+		}
 	}
 	for _, w := range record.Weights.All(e.State) {
 		m.shareOf(w.Key).weight = w.Value
@@ -289,7 +292,8 @@ func (m *Machine) workerReturned(w *worker) {
 			}
 		}
 	}
-	m.journal.add(record.Workers.Put(w.address, record.Worker{Name: now.Name, Nanny: now.Nanny, Pid: now.Pid, ID: now.ServerID}))
+	saved := record.Worker{Name: now.Name, Nanny: now.Nanny, Pid: now.Pid, ID: now.ServerID, Python: w.isDedicatedToPython()}
+	m.journal.add(record.Workers.Put(w.address, saved))
 	if m.recovery != nil && len(m.recovery.absent) == 0 {
 		m.finishRecovery()
 	}

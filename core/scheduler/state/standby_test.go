@@ -60,3 +60,13 @@ func TestStandby_EndsIfAnAwaitedWorkerNeverJoins(t *testing.T) {
 	s.wait(2 * rejoinTimeout)
 	s.states("x processing")
 }
+
+func TestStandby_ContinuesAfterARestart(t *testing.T) {
+	s := newJournaled(t)
+	s.do(startingPython(wire.PythonDedicated))
+	s.crash()
+
+	s.do(startingPython(wire.PythonOnDemand))
+	s.submit("x", "x")
+	s.has("x", NoWorker)
+}

@@ -74,6 +74,7 @@ type plugins struct {
 	python, golang  pluginList
 	addOp, removeOp string // peer operations that install and remove a plugin
 	nannies         bool
+	pythonNannies   sync.Map // see installOnceVerified
 }
 
 func (w *Workers) pluginHandlers() request.Handlers {
@@ -176,6 +177,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 	err := c.Read(func(l *loop.Loop) {
 		for _, w := range l.ListWorkers() {
 			switch {
+			case p.nannies && !gdask && (w.PythonBanned || w.Standby):
 			case p.nannies && w.Nanny != "" && (w.GDask == gdask || w.NannyOfBoth):
 				targets = append(targets, c.ToNanny(w))
 			case !p.nannies && (gdask && w.GDask || !gdask && w.SpeaksPython() && (!to.started || w.StartedPython())):
@@ -199,7 +201,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		switch {
-		case omitted[i] && !gdask:
+		case (omitted[i] || t.Standby) && !gdask: // a worker on standby may lack the plugin's modules
 		case errs[i] == nil:
 			out = append(out, message.Entry{t.Name, &answers[i]})
 		case t.Ctx.Err() != nil || t.Starting || p.nannies && hasLeft(c, t, errs[i]):
@@ -223,26 +225,6 @@ func hasLeft(c *request.Call, t request.Target, err error) bool {
 	return err == nil && !here
 }
 
-// registerNanny responds to a nanny with the plugins to install. The nanny is remembered
-// until its worker joins, so that it also receives plugins registered in the meantime.
-func (p *plugins) registerNanny(c *request.Call) (any, error) {
-	c.Loop.AwaitSurvivors()
-
-	gdask, both := !c.FromDask(), c.Bool(hook.PythonField, false)
-	known, ofPython := p.forPeers(gdask).message(nil, nil), p.python.message(nil, nil)
-	answer := message.OrderedMap{{"status", "OK"}, {"nanny-plugins", &known}}
-	if both {
-		answer = append(answer, message.Entry{hook.PythonField, &ofPython})
-	}
-	address := c.Text("address")
-	err := c.Change(func(l *loop.Loop) {
-		if address != "" {
-			l.AddNanny(address, c.Text(hook.WorkerField), gdask, both)
-		}
-	})
-	return message.NewResponse(answer), err
-}
-
 // forwardLoggingPrefix is the name prefix of the worker plugins registered by Dask's
 // Client.forward_logging.
 const forwardLoggingPrefix = "forward-logging-"
@@ -250,16 +232,6 @@ const forwardLoggingPrefix = "forward-logging-"
 // forwardsLogs reports whether a plugin forwards logs. Go clients register such Python
 // plugins too, so they must not make a worker start Python.
 func forwardsLogs(name string) bool { return strings.HasPrefix(name, forwardLoggingPrefix) }
-
-// installLogForwarding sends a worker the plugins that were withheld until it started Python.
-func (p *plugins) installLogForwarding(c *request.Call, worker request.Target) error {
-	var errs []error
-	err := p.python.message(nil, forwardsLogs).Each(func(name string, plugin wire.Opaque) {
-		_, failed := c.CallAll(c.Ctx, []request.Target{worker}, p.addOp, "name", name, "plugin", plugin)
-		errs = append(errs, failed...)
-	})
-	return errors.Join(append(errs, err)...)
-}
 
 // forwardLogs enables or disables log forwarding on gdask workers as well. They cannot
 // run the Python plugin, but its name carries all the information they need.
