@@ -43,6 +43,7 @@ func wantAnswer(t *testing.T, s *Scheduler, want any, op string, fields ...any) 
 func TestAcknowledgedRequestsSurviveACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, directory := withState(t)
+		newClient(t, s, "survivor") // plugins apply only if their session has one
 		for _, name := range []string{"kept", "deleted"} {
 			mustRequest(t, s, "publish_put", "name", name, "keys", keysOf(), "data", 1)
 			mustRequest(t, s, "register_worker_plugin", "name", name, hook.PluginField, []byte("call"), hook.ProgramField, "id")
@@ -56,6 +57,7 @@ func TestAcknowledgedRequestsSurviveACrash(t *testing.T) {
 		next := after(s, directory)
 		losePower(t, s)
 		s = start(t, next)
+		newClient(t, s, "survivor")
 		wantAnswer(t, s, []any{"kept"}, "publish_list")
 		wantAnswer(t, s, map[string]any{"b": "new", "c": "kept"}, "get_metadata", "keys", keysOf("a"))
 		_, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", NThreads: 1, Runtimes: []string{"go"}})

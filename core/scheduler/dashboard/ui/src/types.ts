@@ -102,6 +102,8 @@ export interface Prefix {
   seconds_left: number | null;
   inputs: string[];
   colour: number;
+  recent_share: number;
+  work_seconds_left: number | null;
 }
 
 export interface Part {
