@@ -210,7 +210,7 @@ func (s *Server) continueSession(ctx context.Context, choose func() []*uploads.U
 	s.reportFailedInstallation(s.install(ctx, first))
 	l.Post(l.AdmitNewWorkers)
 
-	s.scheduler.Background.Go(func() { //nolint:contextcheck // it outlives startup
+	s.scheduler.Background.Go(func() {
 		s.reportFailedInstallation(s.install(s.scheduler.Lifetime, rest))
 		l.Post(l.EndInstallation)
 	})

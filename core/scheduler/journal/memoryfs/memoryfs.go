@@ -13,7 +13,7 @@ import (
 	"testing/fstest"
 )
 
-type handle = interface {
+type Handle = interface {
 	io.ReaderAt
 	io.WriteCloser
 	Sync() error
@@ -129,13 +129,13 @@ func (m *FS) List() (infos []fs.FileInfo, err error) {
 }
 
 // Open implements journal.FileSystem.
-func (m *FS) Open(name string) (h handle, err error) {
+func (m *FS) Open(name string) (h Handle, err error) {
 	err = m.with("open", name, func(f *file) { h = f })
 	return h, err
 }
 
 // Create implements journal.FileSystem.
-func (m *FS) Create(name string) (handle, error) {
+func (m *FS) Create(name string) (Handle, error) {
 	f := &file{fs: m, name: name}
 	return f, m.do("create", name, func() error {
 		if m.names[name] != nil {

@@ -41,7 +41,7 @@ func (w *Workers) InstallPlugin(ctx context.Context, u *uploads.Upload, addresse
 
 	p := w.pluginsOf(u)
 	to := peerSet{gdask: u.Go, started: forwardsLogs(u.Name), only: addresses}
-	responses, err := p.sendToPeers(w.scheduler.NewCall(ctx), to, p.addOp, fields...) //nolint:contextcheck // the call carries ctx
+	responses, err := p.sendToPeers(w.scheduler.NewCall(ctx), to, p.addOp, fields...)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (w *Workers) InstallPlugin(ctx context.Context, u *uploads.Upload, addresse
 
 // UninstallPlugin tears down a stored plugin on all workers or nannies.
 func (w *Workers) UninstallPlugin(ctx context.Context, u *uploads.Upload) error {
-	_, err := w.pluginsOf(u).uninstall(w.scheduler.NewCall(ctx), u.Name, u.Go) //nolint:contextcheck // the call carries ctx
+	_, err := w.pluginsOf(u).uninstall(w.scheduler.NewCall(ctx), u.Name, u.Go)
 	return err
 }
 
