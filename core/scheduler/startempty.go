@@ -117,7 +117,7 @@ func (s *Scheduler) moveAside(paths []string) error {
 		}
 	}
 
-	s.log.Warn("starting empty; to restore the saved state, stop the scheduler and move it back", "moved from", parent, "to", aside)
+	s.log.Warn("starting empty; to restore the saved state, discard this session with `gdask stop`, then move the files back", "moved from", parent, "to", aside)
 	return nil
 }
 

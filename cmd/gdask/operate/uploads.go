@@ -3,6 +3,7 @@ package operate
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -58,7 +59,12 @@ func (p *Program) changeUploadsCommand(cmd *cobra.Command, change uploadChange) 
 		if err != nil {
 			return err
 		}
-		return q.print(list, uploadTable(list, "no disabled files or plugins\n"))
+
+		text := uploadTable(list, "no disabled files or plugins\n")
+		if slices.ContainsFunc(list, func(u status.Upload) bool { return u.File != "" && u.State == "removed" }) {
+			text += "\nWorkers that already have a removed file keep it until `gdask restart`.\n"
+		}
+		return q.print(list, text)
 	})
 
 	q.addJSON(cmd)

@@ -160,7 +160,7 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 			l.support = p.workers.findSupport(l)
 		}
 		if l.support.problem != "" && l.runtime == pythonRuntime && p.config.RefusesCommands {
-			l.support.problem += "; with programs.senders: nobody, workers of the default class also need --runtimes=go,python"
+			l.support.problem = "programs.senders: nobody turns Python off on default workers without --runtimes=go,python; " + l.support.problem
 		}
 	}
 	return l.placeableNow, l.placeableLater

@@ -36,9 +36,11 @@ func hasField(m wire.Msg, name string) bool {
 // running it or is on standby. It has the same type as a refusal by the target itself.
 func (t Target) RefusePython(m wire.Msg) error {
 	reason := "leaves Python code to the workers of class python or dask, and none is connected"
+	runtimes := "go,python,command"
 	if t.PythonBanned {
+		runtimes = "go,python"
 		reason = "runs no Python code from clients (programs.senders: nobody)"
 	}
-	text := fmt.Sprintf("worker %s %s; to run it there, start the worker with --runtimes=go,python", t.Name, reason)
+	text := fmt.Sprintf("worker %s %s; to run it there, start the worker with --runtimes=%s", t.Name, reason, runtimes)
 	return &wire.RemoteError{Op: m.Op(), Address: t.Address, ExceptionText: text}
 }
