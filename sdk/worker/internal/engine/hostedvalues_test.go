@@ -212,7 +212,10 @@ func TestActorInAProgramHost(t *testing.T) {
 		t.Errorf("got %v (%T)", got, got)
 	}
 	ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("c")}})
-	w.inbox.Do(func(*taskState) {})
+
+	// Requests use another connection, and could overtake that message.
+	ss.Send(computeOther(t, "later", "pid"))
+	waitFinished(t, ss, "later")
 	if _, err := request(t, w, "actor_execute", add(1)); err == nil || !strings.Contains(err.Error(), "actor c not found") {
 		t.Errorf("a call after the end: %v", err)
 	}
