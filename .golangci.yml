@@ -1,7 +1,7 @@
 version: "2"
 
 run:
-  timeout: 60m # CI runs the linters at the lowest priority
+  timeout: 60m # allows for an empty cache on a busy machine
   tests: true
   build-tags: [compatible, manual]
 

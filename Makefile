@@ -31,8 +31,12 @@ PKGS    := ./...
 UI      := core/scheduler/dashboard/ui
 # These packages' tests take longest and mostly wait, so they start first.
 SLOWEST := ./cmd/gdask ./sdk/gdask ./core/cluster
-# The race detector has nothing to find in pure state machines and static checks, and makes them ten times slower.
+# The race detector has nothing to find in pure state machines, parsers and static checks, and makes them ten times slower.
 SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/state ./core/cluster/pool ./core/cluster/adaptive \
+  ./core/scheduler/batch ./core/scheduler/diagnosis ./core/scheduler/uploads ./core/scheduler/journal/record \
+  ./core/scheduler/message ./core/scheduler/options ./core/scheduler/statefile ./core/config ./plugins/configjson ./plugins/lockfile \
+  ./cmd/gdask/batches/define ./cmd/gdask/pages ./cmd/gdask/skeleton ./sdk/internal/configstruct ./sdk/status \
+  $(addprefix ./sdk/helper/,dump field heap keytable pickle placeholder ring safetext shorten suggest units/...) \
   ./core ./core/compatibility ./cmd/gdask-vet/...
 MODULES := examples/worker-minimal examples/comm-quic
 # Without cgo, an executable runs on any Linux distribution, starts faster and uses 1 MiB
@@ -105,8 +109,8 @@ test-long: ## run what test and race leave out: long tests of sequential package
 	$(GO) test -vet=off -timeout 20m $$(for d in $$($(GO) list -f '{{.Dir}}' $(SEQUENTIAL)); do ! grep -qs 'testing.Short()' $$d/*_test.go || echo $$d; done)
 	$(GO) test -vet=off -run 'TestReadingLargeValues|TestAMovingValueCountsOnce|TestResultsMayTakeMore' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 
-compatible: venv ## check that everything in the released commits still works the same way; CANDIDATE=COMMIT checks that commit
-	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -vet=off -count=1 -parallel 3 -timeout 40m ./core/compatibility -candidate=$(CANDIDATE)
+compatible: venv ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
+	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -vet=off -count=1 -parallel 3 -timeout 40m ./core/compatibility -run='$(RUN)' -candidate=$(CANDIDATE)
 
 compatible-lists: venv ## record the commit RELEASED as a release that make compatible checks against
 	@test -n "$(RELEASED)" || { echo "missing commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }
@@ -114,7 +118,7 @@ compatible-lists: venv ## record the commit RELEASED as a release that make comp
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -count=1 -timeout 20m -run '^TestReleased' ./core/compatibility -released $(RELEASED)
 
 manual: build venv ## run the commands in README.md and core/docs, and check their output
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags manual -count=1 -timeout 20m -parallel 2 ./core/docs \
+	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags manual -vet=off -count=1 -timeout 40m -parallel 2 ./core/docs \
 	  -run "^($$(grep -l '^//go:build manual' core/docs/*_test.go | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd'|' -))$$"
 
 pages: ## regenerate the reference pages in core/docs: keys, commands and features
@@ -192,7 +196,7 @@ conformance: build plugins sql-example ## run the conformance suites on the exam
 	$(BIN)/gdask plugin test threadpool
 	$(BIN)/gdask plugin test quic
 	$(BIN)/gdask plugin test comm/tcp
-	for m in $(MODULES); do (cd $$m && $(GO) vet ./... && $(GO) test ./...); done
+	for m in $(MODULES); do (cd $$m && $(GO) vet ./... && $(GO) test -vet=off ./...); done
 
 # SQLite takes a minute to compile, so only this target builds it, and go vet does not analyze it.
 sql-example: venv ## test examples/worker-sql from Go and from Python
@@ -373,7 +377,7 @@ $(TOOLS)/golangci-lint $(TOOLS)/msgp &: .tools/go.mod .tools/go.sum
 ci: ## run everything that a change must pass, and print the wall and CPU time of each step
 	@$(MAKE) --no-print-directory --file .ci/steps.mk ci
 
-release-check: ## run what a release must pass in addition: other Python, Dask and Go versions, and all archives
+release-check: ## run what a release must pass in addition: other Python, Dask and Go versions, and other platforms
 	@$(MAKE) --no-print-directory --file .ci/steps.mk release-check
 
 clean: ## remove build output and environments

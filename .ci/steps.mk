@@ -21,10 +21,10 @@ SETUP := build plugins package-test-wheel golden tour
 
 # Longest first. Much of their time is spent waiting for other processes, so several run at once.
 TESTS := race interop package-test-default compatible manual portable-test dashboard-test test-long \
-  cross dist conformance chaos wire-check dask-tests-reachable
+  dist conformance chaos wire-check dask-tests-reachable
 
 RELEASE_SETUP := build package-test-wheel
-RELEASE_TESTS := dist interop-oldest package-test-oldest package-test-newest newest-go
+RELEASE_TESTS := cross dist interop-oldest package-test-oldest package-test-newest newest-go
 
 # $(call stage,STEPS,FLAGS)
 stage = $(MAKE) -f .ci/steps.mk $(2) $(addprefix step-,$(1))

@@ -17,6 +17,7 @@ import threading
 import pytest
 from distributed import Client
 
+sys.path.insert(0, str(pathlib.Path(__file__).parents[2]))  # the gdask package
 sys.path.append(str(pathlib.Path(__file__).parents[3] / "helper" / "testing" / "testprofile"))
 from testprofile import PATIENCE, background_policies, process_profile, scaled, until  # noqa: F401
 
@@ -170,6 +171,12 @@ def limit():
     yield
     signal.alarm(0)
     signal.signal(signal.SIGALRM, previous)
+
+
+def pytest_collection_modifyitems(items):
+    """Run the modules that share the cluster last, because idle Dask workers use a tenth of a core each."""
+    sharing = {item.module for item in items if "cluster" in item.fixturenames and not hasattr(item.module, "cluster")}
+    items.sort(key=lambda item: item.module in sharing)
 
 
 @pytest.hookimpl(hookwrapper=True)
