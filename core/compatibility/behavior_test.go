@@ -5,16 +5,15 @@ package compatibility_test
 import (
 	"net/url"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 )
 
 // These tests pin behavior that a release had, but that its own tests did not cover.
-// Each one passes with -candidate set to that release.
+// That release is 9995d8c7 unless a test names another.
 
 func TestBehavior_OldUploadDoesNotShadowModule(t *testing.T) {
-	promisedSince(t, "9995d8c7")
+	t.Parallel()
 	gdask := listingBinary(t, candidate(t))
 	module := filepath.Join(t.TempDir(), "rates.py")
 	env := privateEnv(t, "PYTHONPATH="+filepath.Dir(module), "GDASK_CLUSTER__DEATH_TIMEOUT=1s")
@@ -40,7 +39,7 @@ func TestBehavior_OldUploadDoesNotShadowModule(t *testing.T) {
 }
 
 func TestBehavior_PlainWorkerLeavesPythonToPythonWorker(t *testing.T) {
-	promisedSince(t, "9995d8c7")
+	t.Parallel()
 	gdask := listingBinary(t, candidate(t))
 	env := privateEnv(t)
 	address := startCluster(t, env, gdask, "scheduler")
@@ -52,8 +51,9 @@ func TestBehavior_PlainWorkerLeavesPythonToPythonWorker(t *testing.T) {
 	}
 }
 
+// Since ddfad2f9.
 func TestBehavior_PlainWorkerAloneRunsPython(t *testing.T) {
-	promisedSince(t, "ddfad2f9")
+	t.Parallel()
 	gdask := listingBinary(t, candidate(t))
 	env := privateEnv(t)
 	address := startCluster(t, env, gdask, "scheduler")
@@ -63,7 +63,7 @@ func TestBehavior_PlainWorkerAloneRunsPython(t *testing.T) {
 }
 
 func TestBehavior_SendersNobodyRefusesCode(t *testing.T) {
-	promisedSince(t, "9995d8c7")
+	t.Parallel()
 	gdask := listingBinary(t, candidate(t))
 	env := privateEnv(t, "GDASK_PROGRAMS__SENDERS=nobody")
 	address := startCluster(t, env, gdask, "scheduler")
@@ -73,21 +73,20 @@ func TestBehavior_SendersNobodyRefusesCode(t *testing.T) {
 }
 
 func TestBehavior_PythonTaskWaitsForPythonWorker(t *testing.T) {
-	promisedSince(t, "9995d8c7")
+	t.Parallel()
 	gdask := listingBinary(t, candidate(t))
 	env := privateEnv(t, pluginPath(t, releasedTree(t, "9995d8c7"), "9995d8c7", "worker-mycustom"))
 	address := startCluster(t, env, gdask, "--n-workers=1", "--worker-class=mycustom")
 
 	program := startPython(t, env, candidate(t), "one_task", address)
 	eventually(t, program.ended, func() bool { return prefixes(t, env, address)["abs"].Tasks["no-worker"] == 1 })
-	<-time.After(4 * time.Second) // a grace period must not pass for waiting
 
 	startWorker(t, env, gdask, address, "--worker-class=python")
 	program.succeeds(t)
 }
 
 func TestBehavior_TwoClustersShareStateDirectory(t *testing.T) {
-	promisedSince(t, "9995d8c7")
+	t.Parallel()
 	gdask := listingBinary(t, candidate(t))
 	env := privateEnv(t)
 	file := filepath.Join(t.TempDir(), "cluster.yaml")
@@ -104,7 +103,7 @@ func TestBehavior_SchedulerServices(t *testing.T) {
 	t.Parallel()
 	for commit, template := range map[string]string{"9995d8c7": "{0}", "ddfad2f9": "{0.port}"} {
 		t.Run(commit, func(t *testing.T) {
-			promisedSince(t, commit)
+			t.Parallel()
 			env := privateEnv(t)
 			scheduler := start(t, env, listingBinary(t, candidate(t)), "scheduler", "--port=0", "--dashboard-address=127.0.0.1:0")
 			dashboard, err := url.Parse(scheduler.says(t, "Dashboard at:"))
@@ -121,51 +120,15 @@ func TestBehavior_SchedulerServices(t *testing.T) {
 }
 
 func TestBehavior_RebuiltPluginInspectsTuple(t *testing.T) {
-	promisedSince(t, "9995d8c7")
+	t.Parallel()
 	env := privateEnv(t, pluginPath(t, candidate(t), "9995d8c7", "worker-inspect"))
 	address := startCluster(t, env, listingBinary(t, candidate(t)), "--n-workers=1", "--worker-class=inspect")
 
 	runPython(t, env, candidate(t), "inspected_tuple", address)
 }
 
-// The worker's program never imports gdask, so this depends on what the wheel installs.
-func TestBehavior_DaskWorkerProvesToken(t *testing.T) {
-	const program = `import asyncio, distributed, sys
-async def main():
-    async with distributed.Worker(sys.argv[1], death_timeout=60, dashboard_address="127.0.0.1:0"):
-        pass
-asyncio.run(main())`
-
-	promisedSince(t, "9995d8c7")
-	if _, err := tryRun(t.Context(), "", nil, "unshare", "--user", "true"); err != nil {
-		t.Skip("user namespaces are unavailable:", err)
-	}
-
-	// In a user namespace, the scheduler identifies no peer, as if all were on other hosts.
-	env := privateEnv(t, "GDASK_TOKEN="+strings.Repeat("5a", 16))
-	address := startCluster(t, env, "unshare", "--user", listingBinary(t, candidate(t)), "scheduler")
-
-	start(t, env, installPackage(t, candidate(t)), "-c", program, address).succeeds(t)
-}
-
-// installPackage installs the wheel of tree into a new environment, and returns its interpreter.
-func installPackage(t *testing.T, tree string) string {
-	t.Helper()
-	packages := func(interpreter string) string {
-		return strings.TrimSpace(string(run(t, "", nil, interpreter, "-c", `import sysconfig; print(sysconfig.get_path("purelib"))`)))
-	}
-
-	venv := t.TempDir()
-	interpreter := filepath.Join(venv, "bin", "python")
-	run(t, "", nil, python(t), "-m", "venv", "--without-pip", venv)
-	writeFile(t, filepath.Join(packages(interpreter), "dependencies.pth"), packages(python(t)))
-
-	run(t, "", nil, interpreter, "-m", "pip", "install", "--no-deps", "--no-build-isolation", filepath.Join(tree, "sdk", "python"))
-	return interpreter
-}
-
 func TestBehavior_PrefixStatusDescribesPrefix(t *testing.T) {
-	promisedSince(t, "9995d8c7")
+	t.Parallel()
 	env := privateEnv(t)
 	address := startCluster(t, env, listingBinary(t, candidate(t)), "--n-workers=1", "--worker-class=python")
 

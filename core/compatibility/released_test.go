@@ -5,7 +5,6 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"testing"
 )
@@ -18,14 +17,10 @@ type release struct {
 	list   list // nil while the list is being written
 }
 
-// releases returns the released commits that the candidate must be compatible with, oldest first.
+// releases returns the released commits, oldest first.
 func releases(t *testing.T) []string {
 	t.Helper()
-	all := readLines(t, "released.txt")
-	if i := slices.Index(all, *candidateCommit); i >= 0 {
-		return all[:i+1]
-	}
-	return all
+	return readLines(t, "released.txt")
 }
 
 // candidate returns the source directory under test.

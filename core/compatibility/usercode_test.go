@@ -20,7 +20,7 @@ const (
 // forReleases runs a parallel subtest for the release first and for each later one.
 func forReleases(t *testing.T, first string, test func(t *testing.T, commit string)) {
 	t.Helper()
-	promisedSince(t, first)
+	t.Parallel()
 
 	all := releases(t)
 	for _, commit := range all[slices.Index(all, first):] {
@@ -29,15 +29,6 @@ func forReleases(t *testing.T, first string, test func(t *testing.T, commit stri
 			test(t, commit)
 		})
 	}
-}
-
-// promisedSince begins a parallel test of behavior that the given release introduced.
-func promisedSince(t *testing.T, commit string) {
-	t.Helper()
-	if !slices.Contains(releases(t), commit) {
-		t.Skipf("the candidate is older than %s", commit)
-	}
-	t.Parallel()
 }
 
 // userModule returns a module that uses the SDK in tree. It holds user code that was written for

@@ -95,8 +95,8 @@ func TestMixedVersions_LocalCluster(t *testing.T) {
 			env := privateEnv(t, path, "GDASK_BIN="+listingBinary(t, cluster))
 
 			args := []string{"local_cluster", class}
-			if filepath.Base(cluster) != firstWithPackage { // that package does not give sys.path to plugins
-				args = append(args, "nearby")
+			if filepath.Base(cluster) != firstWithPackage { // that package gives plugins neither sys.path nor dask.config
+				args = append(args, "inherits")
 			}
 			runPython(t, env, cluster, args...)
 		})

@@ -29,18 +29,27 @@ func TestStatus_PrefixFieldsDescribeThePrefix(t *testing.T) {
 			graph.Keys = keysOf(after...)
 			c.send(graph)
 		}
+		elapse := func(seconds int) {
+			for range seconds {
+				<-time.After(time.Second)
+				c.send(&wire.HeartbeatClient{})
+			}
+		}
 		runTasks := func(n int) {
 			for range n {
 				task := next[*wire.ComputeTask](w)
 				started := message.UnixNow()
-				<-time.After(time.Second)
-				w.send(ran(task, started, message.UnixNow()))
+				elapse(1)
+
+				finished := finish(task)
+				finished.StartStops = []wire.StartStop{{Action: "compute", Start: started, Stop: message.UnixNow()}}
+				w.send(finished)
 			}
 		}
 
 		submit("early", 10)
 		runTasks(10)
-		<-time.After(45 * time.Second)
+		elapse(45)
 		submit("quick", 40)
 		submit("bulk", 200, "quick-39")
 		runTasks(30)

@@ -13,7 +13,11 @@ func TestKeptTemporary_ReadsVersion1(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(t.TempDir(), "certificates.json")
+	dir := t.TempDir()
+	if err := os.Chmod(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dir, "certificates.json")
 	if err := os.WriteFile(path, sample, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,7 @@ def tasks(address):
         check_tasks(client)
 
 
-def local_cluster(worker_class, *modules):
+def local_cluster(worker_class, *checks):
     pathlib.Path("nearby.py").write_text("def one(): return 1")
     sys.path.append(os.getcwd())
     dask.config.set({"mine.value": 2})
@@ -67,9 +67,9 @@ def local_cluster(worker_class, *modules):
     options = {"n_workers": 1, "threads_per_worker": 1, "dashboard_address": None}
     with gdask.LocalCluster(worker_class=worker_class, **options) as cluster, gdask.Client(cluster) as client:
         check_tasks(client)
-        for name in modules:
-            assert client.submit(importlib.import_module(name).one).result() == 1
-        assert client.submit(lambda: dask.config.get("mine.value")).result() == 2
+        if "inherits" in checks:
+            assert client.submit(importlib.import_module("nearby").one).result() == 1
+            assert client.submit(lambda: dask.config.get("mine.value")).result() == 2
 
 
 def inspected_tuple(address):

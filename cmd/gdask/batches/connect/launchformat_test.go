@@ -13,6 +13,9 @@ func TestReadLaunch_Version1(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
+	if err := os.Chmod(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
 	if err := os.WriteFile(filepath.Join(dir, "launch"), sample, 0o600); err != nil {
 		t.Fatal(err)
 	}

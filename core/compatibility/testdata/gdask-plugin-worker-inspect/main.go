@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"io/fs"
+	"strings"
 
 	"github.com/gdask/gdask/sdk"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
@@ -21,7 +22,7 @@ type inspector struct{}
 // Execute decodes the results of divmod, which are tuples.
 func (inspector) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
 	result, err := t.Run(ctx)
-	if err != nil || t.Prefix() != "divmod" {
+	if err != nil || !strings.HasPrefix(t.String(), "divmod-") {
 		return result, err
 	}
 

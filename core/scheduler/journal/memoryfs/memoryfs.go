@@ -13,6 +13,7 @@ import (
 	"testing/fstest"
 )
 
+// Handle is an open file.
 type Handle = interface {
 	io.ReaderAt
 	io.WriteCloser

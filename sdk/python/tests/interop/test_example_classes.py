@@ -62,7 +62,7 @@ def test_transient_errors_are_retried(plugins, tmp_path):
 
 
 def test_python_tasks_do_not_bypass_containers(plugins, tmp_path):
-    with cluster_of(plugins, "container") as client:
+    with cluster_of(plugins, "container", GDASK_SCHEDULER__UNSUPPORTED_TASKS="fail") as client:
         with pytest.raises(Exception, match=r"(?i)python"):
             client.submit((tmp_path / "escaped").touch).result(timeout=START)
         assert not (tmp_path / "escaped").exists()
