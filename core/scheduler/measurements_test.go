@@ -11,6 +11,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -92,11 +93,15 @@ func TestProfileOfTheSchedulerShowsItsLoop(t *testing.T) {
 		}
 	}
 	s.loop.Post(work)
-	got := mustRequest(t, s, "profile", "scheduler", true)
+
+	// A single sample can fall between two batches.
+	testprofile.Eventually(t, "a sample of the busy loop", func() bool {
+		got := mustRequest(t, s, "profile", "scheduler", true)
+		n, _ := at(t, got, "count").(int64)
+		return n > 0 && strings.Contains(fmt.Sprint(got), "(*Loop).processBatch")
+	})
 	cancel()
-	if n, _ := at(t, got, "count").(int64); n == 0 || !strings.Contains(fmt.Sprint(got), "(*Loop).processBatch") {
-		t.Errorf("%v", got)
-	}
+
 	past := mustRequest(t, s, "profile", "scheduler", true, "stop", 1000)
 	if at(t, past, "count") != int64(0) {
 		t.Errorf("before the scheduler started: %v", past)
