@@ -7,11 +7,11 @@ package pluginhandshake
 
 import (
 	"os"
-	"regexp"
 	"runtime"
 
 	"github.com/hashicorp/go-plugin"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
@@ -75,9 +75,13 @@ func Requested() (kind string, ok bool) {
 	return kind, kind != "" && (describe || os.Getenv(LifelineEnv) != "")
 }
 
+const maxNameLength = 63
+
+var namePattern = lazyregexp.New(`^[a-z][a-z0-9-]*$`)
+
 // ValidName reports whether name is a valid plugin name, matching ^[a-z][a-z0-9-]{0,62}$.
 func ValidName(name string) bool {
-	return regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`).MatchString(name)
+	return len(name) <= maxNameLength && namePattern().MatchString(name)
 }
 
 // BinaryName returns the file name of an external plugin: gdask-plugin-<kind>-<name>,

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
 // checksUntilIdle is the number of consecutive checks that must find a process idle. See
@@ -85,6 +87,12 @@ func (s system) describeIdle(pid int, timeout time.Duration) error {
 func (s system) waitIdle(ctx context.Context, pause time.Duration, pid func() int) bool {
 	next := time.NewTimer(pause)
 	defer next.Stop()
+
+	// Measuring reads several files per thread, and most operations finish before it is needed.
+	if wait.Sleep(ctx, pause/10) != nil {
+		return false
+	}
+
 	last, idle := s.workOf(pid()), 0
 	for idle < checksUntilIdle {
 		select {
