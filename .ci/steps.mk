@@ -21,7 +21,7 @@ SETUP := build plugins package-test-wheel golden tour
 
 # Longest first. Much of their time is spent waiting for other processes, so several run at once.
 TESTS := race interop package-test-default compatible manual portable-test dashboard-test test-long \
-  dist conformance chaos wire-check dask-tests-reachable
+  dist conformance wire-check dask-tests-reachable
 
 RELEASE_SETUP := build package-test-wheel
 RELEASE_TESTS := cross dist interop-oldest package-test-oldest package-test-newest newest-go
@@ -42,6 +42,7 @@ ci-stages:
 	@$(call stage,$(README))
 	@$(call stage,$(SETUP),--jobs=2)
 	@$(call stage,$(TESTS),--jobs=3 --keep-going PLATFORMS=)
+	@$(call stage,chaos)
 
 release-check-stages:
 	@$(call stage,$(RELEASE_SETUP))
@@ -53,6 +54,7 @@ step-dashboard-check: step-generate-check
 step-lint: step-dashboard-check
 step-tour: step-build
 
+# It runs alone, because faults arrive by the clock and a starved cluster never finishes its graph.
 step-chaos: ARGS = CHAOSTIME=15s SEED=1
 
 # --old-file keeps a step from rebuilding what other steps are using.
