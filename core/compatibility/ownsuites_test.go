@@ -20,6 +20,11 @@ func selected(t *testing.T, commit, kind string) []string {
 			entries = append(entries, entry)
 		}
 	}
+
+	// A misspelled kind must not turn its test off.
+	if len(entries) == 0 && kind != "go-skip" {
+		t.Fatalf("testdata/%s/tests.txt has no %q entry", commit, kind)
+	}
 	return entries
 }
 

@@ -6,8 +6,10 @@ favors neither. A ratio is the median of the rounds' ratios, followed by their q
 
 import argparse
 import json
+import shutil
 import statistics
 import subprocess
+import tempfile
 
 # The arguments of gdask bench for each workload, and the labels of its results.
 WORKLOADS = {
@@ -31,6 +33,22 @@ def row(label: str, released: list[float], current: list[float]) -> str:
     return f"| {label} | {medians} | {middle:.2f} ({low:.2f} to {high:.2f}) |"
 
 
+def compare(released_path: str, current_path: str, rounds: int) -> None:
+    print("| Measurement (Go tasks) | Release | This tree | Ratio |")
+    print("| --- | ---: | ---: | ---: |")
+    for workload, labels in WORKLOADS.items():
+        released: list[dict[str, float]] = []
+        current: list[dict[str, float]] = []
+        sides = [(released_path, released), (current_path, current)]
+        for _ in range(rounds):
+            for executable, results in sides:
+                results.append(measure(executable, workload))
+            sides.reverse()
+
+        for name, label in labels.items():
+            print(row(label, [r[name] for r in released], [r[name] for r in current]), flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("released")
@@ -40,19 +58,9 @@ def main() -> None:
     if args.rounds < 2:
         parser.error(f"--rounds is {args.rounds}, but quartiles need at least 2")
 
-    print("| Measurement (Go tasks) | Release | This tree | Ratio |")
-    print("| --- | ---: | ---: | ---: |")
-    for workload, labels in WORKLOADS.items():
-        released: list[dict[str, float]] = []
-        current: list[dict[str, float]] = []
-        sides = [(args.released, released), (args.current, current)]
-        for _ in range(args.rounds):
-            for executable, results in sides:
-                results.append(measure(executable, workload))
-            sides.reverse()
-
-        for name, label in labels.items():
-            print(row(label, [r[name] for r in released], [r[name] for r in current]), flush=True)
+    # Resident memory depends on how much of an executable is in the page cache, so both get new copies.
+    with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as second:
+        compare(shutil.copy(args.released, first), shutil.copy(args.current, second), args.rounds)
 
 
 if __name__ == "__main__":
