@@ -38,7 +38,8 @@ func readFeatures(t *testing.T) pages.Features {
 // TestFeaturesHaveTheirTests checks that every implemented feature lists at least one
 // test and that the listed tests exist.
 func TestFeaturesHaveTheirTests(t *testing.T) {
-	known, count := knownTests(t), 0
+	known := knownTests(t)
+	count := 0
 	for _, s := range readFeatures(t).Sections {
 		for _, f := range s.Features {
 			count++

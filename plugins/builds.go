@@ -46,7 +46,8 @@ func (c *WorkerClasses) chooseBuild(m *delivery.Find, plugin *delivery.Plugin) (
 	if err != nil {
 		return nil, err
 	}
-	platform, locked := m.OS+"/"+m.Arch, lock.Plugins[lockfile.Key(pluginhandshake.KindWorker, m.Class)].Files
+	platform := m.OS + "/" + m.Arch
+	locked := lock.Plugins[lockfile.Key(pluginhandshake.KindWorker, m.Class)].Files
 	own, ownErr := c.ownBuild(m)
 	if own == nil && ownErr == nil {
 		plugin.Pinned = false
@@ -97,7 +98,8 @@ func (c *WorkerClasses) ownBuild(m *delivery.Find) (*build, error) {
 
 // configuredBuild returns the file that matches the checksum in a class's settings.
 func (c *WorkerClasses) configuredBuild(m *delivery.Find, id string, own *build, ownErr error) (*build, error) {
-	platform, key := m.OS+"/"+m.Arch, "plugins.worker."+m.Class+".checksum"
+	platform := m.OS + "/" + m.Arch
+	key := "plugins.worker." + m.Class + ".checksum"
 	switch {
 	case own == nil:
 		return nil, fmt.Errorf("no file matches %s, and on the cluster's machine: %w", key, ownErr)
@@ -114,7 +116,8 @@ func (c *WorkerClasses) configuredBuild(m *delivery.Find, id string, own *build,
 // lockedBuild returns the file that matches a lock file entry. It is this machine's own,
 // one that was installed for the job's platform, or the entry's source.
 func (c *WorkerClasses) lockedBuild(m *delivery.Find, entry lockfile.Binary, own *build, ownErr error) (*build, error) {
-	platform, id := m.OS+"/"+m.Arch, idOf(entry.Checksum)
+	platform := m.OS + "/" + m.Arch
+	id := idOf(entry.Checksum)
 	switch {
 	case own != nil && own.ID == id:
 		return own, nil

@@ -96,7 +96,7 @@ func (c *ClusterManagers) Manager(ctx context.Context, name string) (clustermana
 		case <-ctx.Done():
 			return nil, fmt.Errorf("cluster manager %s has not started yet: %w", name, context.Cause(ctx))
 		}
-		if s.err == nil || !errors.Is(s.err, context.Canceled) && !errors.Is(s.err, context.DeadlineExceeded) {
+		if s.err == nil || (!errors.Is(s.err, context.Canceled) && !errors.Is(s.err, context.DeadlineExceeded)) {
 			return s.manager, s.err
 		} // the first caller gave up, so retry
 	}
@@ -109,7 +109,8 @@ func (c *ClusterManagers) begin(name string) (s *managerStart, first bool, err e
 	if c.closed {
 		return nil, false, ErrClosed
 	}
-	if s = c.starts[name]; s != nil {
+	s = c.starts[name]
+	if s != nil {
 		return s, false, nil
 	}
 	s = &managerStart{done: make(chan struct{})}

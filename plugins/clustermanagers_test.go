@@ -134,7 +134,8 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 				t.Fatal(err)
 			}
 			watching, stop := context.WithCancel(t.Context())
-			news, watched := make(chan struct{}, 10), make(chan error, 1)
+			news := make(chan struct{}, 10)
+			watched := make(chan error, 1)
 			go func() { watched <- m.Watch(watching, func() { news <- struct{}{} }) }()
 			select { // wait until the watch is active, so that it sees the exit
 			case <-news:
@@ -213,13 +214,25 @@ func TestConfigurationsOfManagersAreChecked(t *testing.T) {
 		"good":             {nil, ""},
 		"good and builtin": {builtin, ""},
 		"field":            {func(_ *Settings, m *ManagerSettings) { m.Config = map[string]any{"fil": 1} }, `did you mean "file"`},
-		"field of builtin": {func(s *Settings, m *ManagerSettings) { builtin(s, m); m.Config = map[string]any{"fil": 1} }, `did you mean "file"`},
-		"args of builtin":  {func(s *Settings, m *ManagerSettings) { builtin(s, m); m.Args = []string{"x"} }, `Run to "process"`},
-		"replaces builtin": {func(s *Settings, m *ManagerSettings) { c := m.Command; builtin(s, m); m.Command = c }, "would replace the built-in"},
+		"field of builtin": {func(s *Settings, m *ManagerSettings) {
+			builtin(s, m)
+			m.Config = map[string]any{"fil": 1}
+		}, `did you mean "file"`},
+		"args of builtin": {func(s *Settings, m *ManagerSettings) {
+			builtin(s, m)
+			m.Args = []string{"x"}
+		}, `Run to "process"`},
+		"replaces builtin": {func(s *Settings, m *ManagerSettings) {
+			c := m.Command
+			builtin(s, m)
+			m.Command = c
+		}, "would replace the built-in"},
 		"plugin with a run": {func(s *Settings, m *ManagerSettings) {
 			c := m.Command
 			builtin(s, m)
-			m.Command, m.Override, m.Run = c, true, RunProcess
+			m.Command = c
+			m.Override = true
+			m.Run = RunProcess
 		}, "; remove it"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -227,7 +240,7 @@ func TestConfigurationsOfManagersAreChecked(t *testing.T) {
 			if err == nil {
 				err = managers.Validate(t.Context(), "queue")
 			}
-			if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+			if (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
 				t.Errorf("got %v, want %q", err, c.says)
 			}
 		})

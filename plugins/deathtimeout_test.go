@@ -26,7 +26,8 @@ func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
 	scheduler, stop := schedulerForNannies(t, set)
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) { s.Transports = set })
 	o := options(fakeclass.Plain)
-	o.Scheduler, o.DeathTimeout = scheduler, 10*time.Second // also applies to the starts that must succeed
+	o.Scheduler = scheduler
+	o.DeathTimeout = 10 * time.Second // also applies to the starts that must succeed
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	w, err := f.StartWorker(ctx, "mycustom", false, o)

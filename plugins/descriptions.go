@@ -86,7 +86,8 @@ func (l *launcher[C]) versionOf(name, path string) (string, error) {
 		if err != nil {
 			return nil, err
 		}
-		spec.Version, spec.StartTimeout = "", describeTimeout
+		spec.Version = ""
+		spec.StartTimeout = describeTimeout
 		return launch.Describe(context.Background(), spec)
 	})
 	return d.GetVersion(), err

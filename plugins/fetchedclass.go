@@ -39,7 +39,7 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 	if err := c.settings.CommPlugins.verify(comm.SchemeName(o.Scheduler)); err != nil {
 		return fmt.Errorf("%w; jobs need this plugin to reach the scheduler, so it must be installed on each machine", err)
 	}
-	if !pluginhandshake.ValidName(class) || slices.Contains(c.catalog.Builtins, class) && !c.catalog.Override[class] {
+	if !pluginhandshake.ValidName(class) || (slices.Contains(c.catalog.Builtins, class) && !c.catalog.Override[class]) {
 		return nil
 	}
 	f := &fetchedClass{name: class, worker: o, settings: &c.settings}
@@ -55,7 +55,8 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 		return fmt.Errorf("worker plugin %q: %w", class, err)
 	}
 	if f.provides(class) {
-		c.catalog.Commands[class], c.catalog.HasChecksum[class] = f.current.path, true
+		c.catalog.Commands[class] = f.current.path
+		c.catalog.HasChecksum[class] = true
 	}
 	return nil
 }
@@ -132,7 +133,9 @@ func (f *fetchedClass) provides(name string) bool {
 func (f *fetchedClass) pin(spec *launch.Spec) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	spec.Path, spec.Checksum, spec.Mismatch = f.current.path, f.current.checksum, f.current.path+" changed after it was verified"
+	spec.Path = f.current.path
+	spec.Checksum = f.current.checksum
+	spec.Mismatch = f.current.path + " changed after it was verified"
 }
 
 // fetchTries is the number of attempts to obtain a file, which can be replaced on the
@@ -161,7 +164,8 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		if plugin = f.remember(plugin); plugin == nil {
+		plugin = f.remember(plugin)
+		if plugin == nil {
 			return nil
 		}
 		file, err := f.obtain(ctx, fetcher, plugin)
@@ -199,7 +203,8 @@ func (f *fetchedClass) obtain(ctx context.Context, fetcher *delivery.Fetcher, pl
 		}
 		id, err := program.Hash(opened)
 		_ = opened.Close()
-		if hasOwn = true; err == nil && id == x.ID && process.ExecutableProblem(path, nil) == "" {
+		hasOwn = true
+		if err == nil && id == x.ID && process.ExecutableProblem(path, nil) == "" {
 			file.path, err = filepath.EvalSymlinks(path)
 			return file, err
 		}

@@ -80,7 +80,9 @@ type journey struct {
 
 func TestWhichFileAJobRuns(t *testing.T) {
 	const one, two, far = "#!/bin/sh\n# 1\n", "#!/bin/sh\n# 2\n", "linux/s390x"
-	here, mine, theirs := lockfile.Platform(), binaryFor(t, elf.EM_LOONGARCH), binaryFor(t, elf.EM_S390)
+	here := lockfile.Platform()
+	mine := binaryFor(t, elf.EM_LOONGARCH)
+	theirs := binaryFor(t, elf.EM_S390)
 	both := map[string]string{here: mine, far: theirs}
 	for name, j := range map[string]journey{
 		"found":                    {cluster: one, runs: one, sent: true, byPath: true},
@@ -112,7 +114,8 @@ func TestWhichFileAJobRuns(t *testing.T) {
 
 func (j journey) test(t *testing.T) {
 	const file = "gdask-plugin-worker-mine"
-	dir, host := t.TempDir(), filepath.Join(t.TempDir(), file)
+	dir := t.TempDir()
+	host := filepath.Join(t.TempDir(), file)
 	putFile(t, filepath.Join(dir, file), j.cluster)
 	putFile(t, lockfile.BuildPath(dir, j.platform, "worker", "mine"), j.kept)
 	putFile(t, filepath.Join(dir, "source"), j.source)
@@ -133,7 +136,8 @@ func (j journey) test(t *testing.T) {
 	fetcher := &delivery.Fetcher{Store: program.StoreOptions{Directory: filepath.Join(t.TempDir(), "store")}, Logger: s.Logger}
 	fetcher.Call = func(_ context.Context, m wire.Msg, reply wire.Body) error {
 		data, err := read(m.(*delivery.Read).Offset, delivery.PieceSize)
-		sent, reply.(*delivery.ReadReply).Data = true, delivery.Compress(data)
+		sent = true
+		reply.(*delivery.ReadReply).Data = delivery.Compress(data)
 		return err
 	}
 	f := &fetchedClass{name: "mine", settings: &s, installed: []string{host}}
@@ -151,13 +155,14 @@ func (j journey) test(t *testing.T) {
 	if string(content) != j.runs || sent != j.sent {
 		t.Errorf("runs %q, sent %v; want %q, %v", content, sent, j.runs, j.sent)
 	}
-	if want := checksumOf(j.runs); j.runs != "" && (j.byPath && got.checksum != "" || !j.byPath && got.checksum != want) {
+	if want := checksumOf(j.runs); j.runs != "" && ((j.byPath && got.checksum != "") || (!j.byPath && got.checksum != want)) {
 		t.Errorf("checksum %q; by path: %v", got.checksum, j.byPath)
 	}
 }
 
 func TestAJobKeepsItsPluginUnderASchedulerThatDoesNotKnowIt(t *testing.T) {
-	f, plugin := new(fetchedClass), &delivery.Plugin{Pinned: true}
+	f := new(fetchedClass)
+	plugin := &delivery.Plugin{Pinned: true}
 	if f.remember(nil) != nil || f.remember(plugin) != plugin || f.remember(nil) != plugin {
 		t.Error("the cluster's choice was forgotten")
 	}
@@ -189,7 +194,7 @@ func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
 		classes, err := NewWorkerClasses(s)
 		must(t, err)
 		err = classes.ExplainInJob(classes.JoinCluster(t.Context(), worker.Threadpool, worker.StartOptions{Scheduler: "mine://127.0.0.1:1"}))
-		if c.fails == "" && err != nil || c.fails != "" && (err == nil || !strings.Contains(err.Error(), c.fails) || !strings.HasPrefix(err.Error(), "on host ")) {
+		if (c.fails == "" && err != nil) || (c.fails != "" && (err == nil || !strings.Contains(err.Error(), c.fails) || !strings.HasPrefix(err.Error(), "on host "))) {
 			t.Errorf("%s: got %v, want %q", name, err, c.fails)
 		}
 		must(t, classes.Close(t.Context()))
@@ -206,7 +211,9 @@ func TestARestartRunsTheNewlyLockedFileAtItsNewPath(t *testing.T) {
 		return lockIn(t, first, "worker/mycustom", map[string]string{lockfile.Platform(): script})
 	}
 	f := newFixture(t, func(s *Settings, c *ClassSettings) {
-		s.Dirs, s.LockFile, c.Command = []string{first}, install(second), ""
+		s.Dirs = []string{first}
+		s.LockFile = install(second)
+		c.Command = ""
 		s.Environ = append(s.Environ, "GDASK_PLUGIN_PATH="+second)
 	})
 	w := f.start(t, "mycustom", fakeclass.Plain)

@@ -35,7 +35,7 @@ func TestAPluginOfAnotherVersionIsRefused(t *testing.T) {
 		"2":    "requires 2;", "1.2.3.4": "requires 1.2.3.4",
 	} {
 		f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.Version = version })
-		if err := f.Validate(t.Context(), "mycustom"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := f.Validate(t.Context(), "mycustom"); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("version %q: %v, want %q", version, err, want)
 		}
 	}

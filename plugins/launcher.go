@@ -80,7 +80,8 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 		return launcher[C]{}, errors.New("plugins: Settings.Logger is required")
 	}
 	l := launcher[C]{settings: s, environ: environmentOf(s), classes: classes, builtins: map[string]C{}, runDir: &runDirectory{}}
-	l.described, l.builds = &descriptions{}, &builds{}
+	l.described = &descriptions{}
+	l.builds = &builds{}
 	if s.Output != nil && !s.HideOutput {
 		l.printer = printer.New(s.Output)
 	}
@@ -105,7 +106,8 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 		l.catalog.Builtins = append(l.catalog.Builtins, b.Name())
 	}
 	for name, class := range classes {
-		l.catalog.Override[name], l.catalog.Versions[name] = class.Override, class.Version
+		l.catalog.Override[name] = class.Override
+		l.catalog.Versions[name] = class.Version
 		l.catalog.HasChecksum[name] = l.catalog.HasChecksum[name] || class.Checksum != ""
 		if class.Command != "" {
 			l.catalog.Commands[name] = class.Command
@@ -133,16 +135,19 @@ func (l *launcher[C]) Resolve(name string) (catalog.Entry, error) { return l.cat
 // accept a Config.
 func (l *launcher[C]) checkRun(option, noun string, takesConfig bool) error {
 	for _, name := range slices.Sorted(maps.Keys(l.classes)) {
-		e, s := catalog.Entry{Name: name}, l.classes[name]
+		e := catalog.Entry{Name: name}
+		s := l.classes[name]
 		if _, ok := l.builtins[name]; ok { // external plugins are resolved on demand
 			var err error
 			if e, err = l.catalog.Resolve(name); err != nil {
 				return err
 			}
 		}
-		effect, used := "where its settings have no effect", classSettings{}
+		effect := "where its settings have no effect"
+		used := classSettings{}
 		if takesConfig {
-			effect, used.Config = "where only its config applies", s.Config
+			effect = "where only its config applies"
+			used.Config = s.Config
 		}
 		option := field.Name(option + "[" + name + "]")
 		switch {
@@ -162,7 +167,7 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	spec := launch.Spec{
 		Kind: plugin.Kind, Name: plugin.Name, AnyName: class.Command != "", // the user chose both the file and its name
 		Path: plugin.Path, Args: class.Args, Checksum: class.Checksum, Version: class.Version,
-		MTLS: class.MTLS == "on" || class.MTLS != "off" && !plugin.Builtin, TLSOptional: class.MTLS != "on", StartTimeout: class.StartTimeout,
+		MTLS: class.MTLS == "on" || (class.MTLS != "off" && !plugin.Builtin), TLSOptional: class.MTLS != "on", StartTimeout: class.StartTimeout,
 		Env: l.environment(plugin, class.Env), Config: class.Config, ConfigName: configName(plugin), Dirs: process.RunDirBases(l.environ.get("XDG_RUNTIME_DIR")),
 		Logger: l.settings.Logger.Named(plugin.Name),
 	}
@@ -200,7 +205,9 @@ func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
 		l.fetched.pin(spec)
 		return nil
 	}
-	spec.Path, spec.Checksum, spec.Mismatch = plugin.Path, l.classes[plugin.Name].Checksum, ""
+	spec.Path = plugin.Path
+	spec.Checksum = l.classes[plugin.Name].Checksum
+	spec.Mismatch = ""
 	if spec.Checksum != "" {
 		return nil
 	}
@@ -208,7 +215,8 @@ func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
 	if err != nil {
 		return err
 	}
-	spec.Checksum, spec.Mismatch = locked.Checksum(plugin.Kind, plugin.Name), l.settings.Mismatch(plugin.Path)
+	spec.Checksum = locked.Checksum(plugin.Kind, plugin.Name)
+	spec.Mismatch = l.settings.Mismatch(plugin.Path)
 	if spec.Checksum == "" && l.settings.inJob() {
 		if spec.Checksum, err = l.settings.lockedElsewhere(plugin); err != nil {
 			return err
@@ -270,7 +278,8 @@ func (l *launcher[C]) validate(ctx context.Context, name string, spec func(catal
 
 // applyConfig encodes a built-in class's configuration and passes it to apply.
 func (l *launcher[C]) applyConfig(plugin catalog.Entry, schema []byte, apply func(config []byte) error) error {
-	config, option := l.classes[plugin.Name].Config, configName(plugin)
+	config := l.classes[plugin.Name].Config
+	option := configName(plugin)
 	text, err := configjson.Encode(config, schema)
 	if err != nil {
 		return field.Errorf("%s: %w", option, err)

@@ -23,7 +23,7 @@ func (l Lifetime) random(r float64) time.Duration {
 // Within returns how long a worker runs, on average, in a job with the given time limit. Zero
 // means no limit.
 func (l Lifetime) Within(limit time.Duration) time.Duration {
-	if limit <= 0 || l.Duration > 0 && l.Duration < limit {
+	if limit <= 0 || (l.Duration > 0 && l.Duration < limit) {
 		return max(l.Duration, 0)
 	}
 	return limit
@@ -63,7 +63,8 @@ func (e *workerEnd) renew(l Lifetime) {
 
 // addTo returns o with the worker's current end.
 func (e *workerEnd) addTo(o worker.StartOptions) worker.StartOptions {
-	o.Lifetime, o.StopsAt = e.total, e.job
+	o.Lifetime = e.total
+	o.StopsAt = e.job
 	if at := e.expiry.Load(); at != nil && (e.job.IsZero() || at.Before(e.job)) {
 		o.StopsAt = *at
 	}

@@ -70,7 +70,7 @@ func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry,
 	if spec.Script != nil { // Dask's worker
 		return true, nil
 	}
-	if c.settings.Scripts[worker.Dask] == nil || len(o.Runtimes) > 0 && !slices.Contains(o.Runtimes, pythonRuntime) {
+	if c.settings.Scripts[worker.Dask] == nil || (len(o.Runtimes) > 0 && !slices.Contains(o.Runtimes, pythonRuntime)) {
 		return false, nil
 	}
 	d, err := c.DescribeClass(ctx, plugin.Name)
@@ -92,7 +92,9 @@ func (c *WorkerClasses) nannyProgram(plugin catalog.Entry, spec launch.Spec) lau
 		return spec
 	}
 	if !plugin.Builtin {
-		spec.Checksum, spec.MTLS = "", false // these are about the plugin's executable
+		// These are about the plugin's executable.
+		spec.Checksum = ""
+		spec.MTLS = false
 	}
 	if !plugin.Builtin || plugin.Name != worker.Python {
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{fixedClassEnv: plugin.Name})
@@ -205,7 +207,8 @@ func (n *workerNanny) installPlugins(ctx context.Context, timeout time.Duration)
 			return err
 		}
 		began := time.Now()
-		if n.Install(ctx, plugins); time.Since(began) < longInstall {
+		n.Install(ctx, plugins)
+		if time.Since(began) < longInstall {
 			return nil
 		}
 	}

@@ -47,7 +47,8 @@ func (c *WorkerClasses) addPackagedClasses() error {
 	}
 	c.environ = slices.DeleteFunc(slices.Clone(c.environ), func(e string) bool { return strings.HasPrefix(e, classConfigEnv+"=") })
 	if c.settings.Scripts[worker.Dask] != nil { // otherwise this program has no Python classes at all
-		c.packaged.found, c.catalog.FindInPython = map[string]catalog.Entry{}, c.findInPython
+		c.packaged.found = map[string]catalog.Entry{}
+		c.catalog.FindInPython = c.findInPython
 	}
 	return nil
 }
@@ -146,7 +147,8 @@ func (c *WorkerClasses) ListPythonClasses(ctx context.Context) ([]catalog.Entry,
 	if _, noPython := errors.AsType[*interpreter.MissingError](err); noPython {
 		return nil, nil
 	}
-	others, entries := c.List(), make([]catalog.Entry, len(p.Installed))
+	others := c.List()
+	entries := make([]catalog.Entry, len(p.Installed))
 	var importing sync.WaitGroup // separate processes, so that a broken class hides no other
 	for i, installed := range p.Installed {
 		e := &entries[i]

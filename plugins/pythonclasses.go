@@ -79,7 +79,8 @@ func (c *WorkerClasses) withScript(class string, spec launch.Spec) launch.Spec {
 	if class == worker.Dask { // a command for the dask class would name a plugin
 		class = worker.Python
 	}
-	spec.Script, spec.AnyName = script(c.classes[class].Command), true
+	spec.Script = script(c.classes[class].Command)
+	spec.AnyName = true
 	return spec
 }
 
@@ -109,7 +110,8 @@ func (c *WorkerClasses) checkPython(ctx context.Context, plugin catalog.Entry, s
 	if err != nil {
 		return err
 	}
-	if s = c.withScript(worker.Dask, s); s.Script == nil {
+	s = c.withScript(worker.Dask, s)
+	if s.Script == nil {
 		return nil
 	}
 	return launch.Validate(ctx, s)

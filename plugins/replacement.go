@@ -45,7 +45,10 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 		return err
 	}
 	defer endTurn()
-	isCurrent := func() bool { now := c.Snapshot(); return now.State == supervise.Ready && now.Pid == old.Pid }
+	isCurrent := func() bool {
+		now := c.Snapshot()
+		return now.State == supervise.Ready && now.Pid == old.Pid
+	}
 	if !isCurrent() {
 		return nil
 	}

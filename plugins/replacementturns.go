@@ -42,5 +42,8 @@ func (t turns) await(ctx context.Context, patience time.Duration) (end func(), e
 	}
 	release := sync.OnceFunc(func() { <-t.taken })
 	timer := time.AfterFunc(maxTurn, release)
-	return func() { timer.Stop(); release() }, nil
+	return func() {
+		timer.Stop()
+		release()
+	}, nil
 }

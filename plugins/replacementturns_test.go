@@ -41,7 +41,8 @@ func TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther(t *testing.
 			c.enforceLifetime(w, c.newWorkerEnd(0))
 		}
 		c.background.Wait()
-		together, last := 0, time.Duration(0)
+		together := 0
+		last := time.Duration(0)
 		for i, w := range workers {
 			last = max(last, w.begun.Sub(start)-time.Hour)
 			for _, other := range workers[:i] {

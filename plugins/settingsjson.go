@@ -58,7 +58,9 @@ func (s *Settings) UnmarshalJSON(data []byte) error {
 
 // configs returns the configurations of all plugins, by kind and name.
 func (s *Settings) configs() map[string]map[string]map[string]any {
-	workers, protocols, managers := map[string]map[string]any{}, map[string]map[string]any{}, map[string]map[string]any{}
+	workers := map[string]map[string]any{}
+	protocols := map[string]map[string]any{}
+	managers := map[string]map[string]any{}
 	for name, c := range s.Classes {
 		workers[name] = c.Config
 	}

@@ -145,7 +145,8 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 		}
 		o := end.addTo(o)
 		own, forTasks := withheld.split(spec.Env)
-		spec.Env, o.Environment = own, withEntries(o.Environment, forTasks)
+		spec.Env = own
+		o.Environment = withEntries(o.Environment, forTasks)
 		w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)
 		if err == nil && o.Name == "" {
 			output.setName(w.Address())

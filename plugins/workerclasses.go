@@ -112,7 +112,8 @@ func (c *WorkerClasses) Close(ctx context.Context) error {
 	c.cancel()
 	c.starts.Wait()
 	c.mu.Lock()
-	workers, localDirectories := c.workers, slices.Collect(maps.Keys(c.localDirectories))
+	workers := c.workers
+	localDirectories := slices.Collect(maps.Keys(c.localDirectories))
 	c.workers = nil
 	clear(c.localDirectories)
 	c.mu.Unlock()

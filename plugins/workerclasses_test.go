@@ -112,7 +112,8 @@ func TestNamelessWorkerIsCalledByItsAddress(t *testing.T) {
 func TestAKilledWorkerIsRestarted(t *testing.T) {
 	f := newFixture(t, nil)
 	w := f.start(t, "mycustom", fakeclass.Plain)
-	pid, address := w.Pid(), w.Address()
+	pid := w.Pid()
+	address := w.Address()
 	process, err := os.FindProcess(pid)
 	if err != nil {
 		t.Fatal(err)
@@ -191,7 +192,8 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 		{"no checksum", "mycustom", fakeclass.Plain, func(s *Settings, _ *ClassSettings) { s.Strict = true },
 			[]string{"plugins.strict", "has no checksum", "gdask plugin verify mycustom"}},
 		{"another checksum", "mycustom", fakeclass.Plain, func(s *Settings, c *ClassSettings) {
-			s.Strict, c.Checksum = true, "sha256:"+strings.Repeat("0", 64)
+			s.Strict = true
+			c.Checksum = "sha256:" + strings.Repeat("0", 64)
 		}, []string{"checksum mismatch", "sha256:000", "gdask plugin verify"}},
 		{"relative command", "mycustom", fakeclass.Plain, func(_ *Settings, c *ClassSettings) { c.Command = "x/y" }, []string{"is not an absolute path"}},
 	} {
@@ -312,7 +314,8 @@ func TestCloseCancelsStarts(t *testing.T) {
 // A worker killed during startup may already have created its local directory, which is
 // removed even if no other worker was started.
 func TestCloseRemovesTheDirectoryOfAWorkerThatNeverJoined(t *testing.T) {
-	f, local := newFixture(t, nil), t.TempDir()
+	f := newFixture(t, nil)
+	local := t.TempDir()
 	for _, name := range []string{"worker-abc123.lock", "worker-abc123/result"} {
 		path := filepath.Join(local, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {

@@ -25,7 +25,8 @@ type tellingWorker struct {
 
 func (f *fixture) startTelling(t *testing.T, class string, o worker.StartOptions) tellingWorker {
 	t.Helper()
-	o.Name, o.LocalDirectory = fakeclass.Tells, t.TempDir()
+	o.Name = fakeclass.Tells
+	o.LocalDirectory = t.TempDir()
 	w, err := f.StartWorker(t.Context(), class, false, o)
 	if err != nil {
 		t.Fatal(err)
@@ -49,14 +50,17 @@ func TestTasksSeeTheSameEnvironmentUnderEveryClass(t *testing.T) {
 	f := newFixture(t, func(s *Settings, c *ClassSettings) {
 		s.Environ = append(s.Environ, "AWS_PROFILE=mine", "OMP_NUM_THREADS=8", "LATIN=caf\xe9", "EMPTY=", "MY_A=a", "FORCED=shell",
 			"PYTHONHASHSEED=0", "GDASK_TOKEN=secret", "GDASK_JOB_OPTIONS=secret")
-		s.Nanny.Env, s.Nanny.Environ = map[string]string{"FORCED": "nanny"}, map[string]string{"AWS_PROFILE2": "default", "EMPTY": "default"}
-		c.Env, c.EnvPassthrough = map[string]string{"FORCED": "class"}, []string{"MY*"}
+		s.Nanny.Env = map[string]string{"FORCED": "nanny"}
+		s.Nanny.Environ = map[string]string{"AWS_PROFILE2": "default", "EMPTY": "default"}
+		c.Env = map[string]string{"FORCED": "class"}
+		c.EnvPassthrough = []string{"MY*"}
 	})
 	ofTasks := func(s fakeclass.Start) map[string]string { // as the worker computes it
 		return withEntries(nil, process.FullEnvironment(process.WithDefaults(s.Own, s.ForTasks), nil))
 	}
 	plugin := f.startTelling(t, "mycustom", options("")).told(t)
-	got, builtin := ofTasks(plugin), ofTasks(f.startTelling(t, worker.Subprocess, options("")).told(t))
+	got := ofTasks(plugin)
+	builtin := ofTasks(f.startTelling(t, worker.Subprocess, options("")).told(t))
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(got)), slices.Collect(maps.Keys(builtin))) {
 		if got[name] != builtin[name] {
 			t.Errorf("%s differs between the plugin and the built-in class", name)

@@ -66,7 +66,10 @@ func newService(p Plugin) (Description, *pluginprocess.Service, error) {
 		return Description{}, nil, fmt.Errorf("SDK %s cannot serve %T as a %q plugin; it supports worker classes, comm "+
 			"protocols and cluster managers", Version, p, p.Kind())
 	}
-	d.Kind, d.Name, d.Version, d.SDKVersion = p.Kind(), p.Name(), cmp.Or(d.Version, "0.0.0"), Version
+	d.Kind = p.Kind()
+	d.Name = p.Name()
+	d.Version = cmp.Or(d.Version, "0.0.0")
+	d.SDKVersion = Version
 	s.Description = d.proto()
 	return d, s, nil
 }
@@ -76,7 +79,8 @@ func newService(p Plugin) (Description, *pluginprocess.Service, error) {
 func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 	switch c := p.(type) {
 	case *comm.Class:
-		d, protocol := c.Describe(), service.NewCommServer(c)
+		d := c.Describe()
+		protocol := service.NewCommServer(c)
 		return describe(pluginhandshake.CommV1, d.Version, d.Capabilities, d.ConfigSchema), &pluginprocess.Service{
 			Config: c, Stop: protocol.StopAll, AwaitUnused: protocol.AwaitUnused,
 			Register: func(s *grpc.Server, l hclog.Logger) {
@@ -85,7 +89,8 @@ func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 			},
 		}
 	case *clustermanager.Class:
-		d, manager := c.Describe(), service.NewClusterServer(c)
+		d := c.Describe()
+		manager := service.NewClusterServer(c)
 		return describe(pluginhandshake.ClusterV1, d.Version, d.Capabilities, d.ConfigSchema), &pluginprocess.Service{
 			Config: c, Stop: manager.StopAll,
 			Register: func(s *grpc.Server, _ hclog.Logger) { clusterv1.RegisterClusterServer(s, manager) },
@@ -102,9 +107,11 @@ func serveWorkers(c WorkerClass) (Description, *pluginprocess.Service) {
 	if c.Kind() != pluginhandshake.KindWorker {
 		return Description{}, nil
 	}
-	d, workers := c.Describe(), service.NewWorkerServer(c.StartWorker)
+	d := c.Describe()
+	workers := service.NewWorkerServer(c.StartWorker)
 	description := describe(pluginhandshake.WorkerV1, d.Version, d.Capabilities, d.ConfigSchema)
-	description.Runtimes, description.RuntimeSchemas = d.Runtimes, d.RuntimeSchemas
+	description.Runtimes = d.Runtimes
+	description.RuntimeSchemas = d.RuntimeSchemas
 	return description, &pluginprocess.Service{
 		Config: c, Stop: workers.StopAll,
 		Register: func(s *grpc.Server, l hclog.Logger) {

@@ -69,7 +69,8 @@ func Main(p Plugin, args []string) (code int, err error) {
 // call [Serve] with the matching class. Main in package core/cluster does this
 // automatically.
 func ChildRequested() (kind, name string, ok bool) {
-	kind, name = os.Getenv(pluginhandshake.CookieEnv), os.Getenv(pluginhandshake.NameEnv)
+	kind = os.Getenv(pluginhandshake.CookieEnv)
+	name = os.Getenv(pluginhandshake.NameEnv)
 	return kind, name, kind != "" && name != ""
 }
 

@@ -71,7 +71,8 @@ func child(t *testing.T, env []string, args ...string) (cmd *exec.Cmd, stdout, s
 	}
 	cmd = exec.CommandContext(ctx, exe, args...)
 	stdout, stderr = new(bytes.Buffer), new(bytes.Buffer)
-	cmd.Stdout, cmd.Stderr = stdout, stderr
+	cmd.Stdout = stdout
+	cmd.Stderr = stderr
 	cmd.Env = append([]string{mainEnv + "=1", "TMPDIR=" + t.TempDir(), "PATH=" + os.Getenv("PATH")}, env...)
 	return cmd, stdout, stderr
 }
@@ -167,7 +168,10 @@ func startPlugin(t *testing.T, env ...string) *runningPlugin {
 		t.Fatal(err)
 	}
 	_ = theirs.Close()
-	t.Cleanup(func() { _ = h.lifeline.Close(); _ = h.cmd.Process.Kill() })
+	t.Cleanup(func() {
+		_ = h.lifeline.Close()
+		_ = h.cmd.Process.Kill()
+	})
 	line, err := bufio.NewReader(out).ReadString('\n')
 	go func() { h.ended <- h.cmd.Wait() }()
 	parts := strings.Split(line, "|")
@@ -238,9 +242,12 @@ func TestCallsFromStartToShutdown(t *testing.T) {
 // The process exits even while a worker is starting.
 func TestTheProcessEndsWithItsParent(t *testing.T) {
 	for name, end := range map[string]func(h *runningPlugin){
-		"parent dies":  func(h *runningPlugin) { _ = h.lifeline.Close() },
-		"SIGTERM":      func(h *runningPlugin) { _ = h.cmd.Process.Signal(syscall.SIGTERM) },
-		"both at once": func(h *runningPlugin) { _ = h.lifeline.Close(); _ = h.cmd.Process.Signal(syscall.SIGTERM) },
+		"parent dies": func(h *runningPlugin) { _ = h.lifeline.Close() },
+		"SIGTERM":     func(h *runningPlugin) { _ = h.cmd.Process.Signal(syscall.SIGTERM) },
+		"both at once": func(h *runningPlugin) {
+			_ = h.lifeline.Close()
+			_ = h.cmd.Process.Signal(syscall.SIGTERM)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := startPlugin(t)
@@ -281,7 +288,7 @@ func TestChildRequested(t *testing.T) {
 		t.Setenv(pluginhandshake.CookieEnv, k.kind)
 		t.Setenv(pluginhandshake.NameEnv, k.name)
 		kind, name, ok := ChildRequested()
-		if ok != k.ok || ok && (kind != k.kind || name != k.name) {
+		if ok != k.ok || (ok && (kind != k.kind || name != k.name)) {
 			t.Errorf("got %s, %s, %v", kind, name, ok)
 		}
 	}
@@ -313,7 +320,8 @@ func TestWorkersLogToTheLoggerOfTheirClass(t *testing.T) {
 	class := testClass()
 	setLogger(class, hclog.New(&hclog.LoggerOptions{Output: &log}))
 	o := worker.StartOptions{Scheduler: "tcp://127.0.0.1:1"}
-	o.DeathTimeout, o.LocalDirectory = time.Millisecond, t.TempDir()
+	o.DeathTimeout = time.Millisecond
+	o.LocalDirectory = t.TempDir()
 	o.Preload.Names = []string{"false"}
 	if _, err := class.Start(t.Context(), o); err == nil {
 		t.Fatal("a worker joined nobody")

@@ -82,7 +82,8 @@ func (c batchCluster) testOneTask(t *testing.T, dir string) {
 	r := c.run(t, dir, "submit", "--", "sh", "-c", "exit 2")
 	id := strings.TrimSpace(r.out)
 	r.want(t, exitOK, "batch "+id+" (sh): 1 task\n")
-	if r = c.run(t, dir, "wait", id); r.code != 2 || r.err != "" {
+	r = c.run(t, dir, "wait", id)
+	if r.code != 2 || r.err != "" {
 		t.Errorf("wait returned %+v", r)
 	}
 	other := strings.TrimSpace(c.run(t, dir, "submit", "--", "true").out)
@@ -133,7 +134,8 @@ func (c batchCluster) testLimits(t *testing.T, dir string) {
 	wide.err.await(t, "threads", wide.done)
 	c.run(t, dir, "wait", "wide", "--timeout=300ms").want(t, operate.ExitTimeout, "--timeout")
 	c.run(t, dir, "cancel", "wide", "slow").want(t, exitOK, "(wide): 1 task cancelled", "(slow) has no unfinished tasks")
-	if wide.awaitEnd(t); wide.code != operate.ExitTasksFailed {
+	wide.awaitEnd(t)
+	if wide.code != operate.ExitTasksFailed {
 		t.Errorf("exit code %d after cancel:\n%s", wide.code, wide.err)
 	}
 }
@@ -165,7 +167,8 @@ func (c batchCluster) testFollow(t *testing.T, dir string) {
 	c.run(t, dir, "output", "live").wantOut(t, exitOK, "early\n", "1 task not finished")
 	writeIn(t, dir, "go", "")
 	for _, r := range []*running{submit, follow} {
-		if r.ends(t); r.out.String() != "early\nlate" {
+		r.ends(t)
+		if r.out.String() != "early\nlate" {
 			t.Errorf("standard output is %q", r.out)
 		}
 	}
@@ -229,7 +232,8 @@ func TestSubmitWorksWithinRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := spawnRun(t, nil, self, "submit", "--array=1-2", "--wait", "--shell", "--", "echo {}; [ {} = 1 ]")
-	if c.ends(t, operate.ExitTasksFailed); c.out.String() != "1\n2\n" {
+	c.ends(t, operate.ExitTasksFailed)
+	if c.out.String() != "1\n2\n" {
 		t.Errorf("standard output has %q", c.out)
 	}
 }

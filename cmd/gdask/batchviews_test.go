@@ -79,7 +79,10 @@ func TestViewsOfBatches(t *testing.T) {
 		"--dashboard-address=127.0.0.1:0", "--port=0", "--log-level=debug")
 	v := batchViews{t, r.says(t, "Scheduler at:"), strings.TrimSuffix(r.says(t, "Dashboard at:"), "/status")}
 	r.says(t, "Interrupt (Ctrl-C)")
-	submit := func(code int, args ...string) { t.Helper(); v.as(batchViewsToken, "submit", args...).want(t, code) }
+	submit := func(code int, args ...string) {
+		t.Helper()
+		v.as(batchViewsToken, "submit", args...).want(t, code)
+	}
 	const forever = "echo " + plantedSecret + "; sleep 600"
 	items := writeIn(t, t.TempDir(), "items", strings.Repeat(plantedSecret+"\n", 3))
 	submit(operate.ExitTasksFailed, "--name=my-scans", "--each-line", items, "--retries=1", "--wait", "--shell", "--",

@@ -43,7 +43,9 @@ func (a *app) benchCommand() *cobra.Command {
 			if o.Executable, err = os.Executable(); err != nil {
 				return err
 			}
-			o.Processes, o.Workloads, o.Log = !threads, args, safetext.Raw(a.err)
+			o.Processes = !threads
+			o.Workloads = args
+			o.Log = safetext.Raw(a.err)
 			return a.runBench(cmd, o, reference)
 		},
 	}
@@ -62,7 +64,8 @@ func (a *app) benchCommand() *cobra.Command {
 
 // checkTargetFlags rejects flags that do not apply to the workloads.
 func checkTargetFlags(cmd *cobra.Command, workloads []string, scale float64, threads bool) error {
-	named, targets := slices.ContainsFunc(workloads, hasTarget), strings.Join(bench.Targets(), ", ")
+	named := slices.ContainsFunc(workloads, hasTarget)
+	targets := strings.Join(bench.Targets(), ", ")
 	switch {
 	case !(scale > 0 && scale <= 100):
 		return usagef("invalid --scale value %v: must be greater than 0 and at most 100", scale)
@@ -99,12 +102,15 @@ func (a *app) runBench(cmd *cobra.Command, o bench.Options, reference bool) erro
 func parseSizes(texts []string) ([]int, error) {
 	var sizes []int
 	for _, t := range texts {
-		number, factor := t, 1
+		number := t
+		factor := 1
 		switch {
 		case strings.HasSuffix(t, "k"):
-			number, factor = t[:len(t)-1], 1000
+			number = t[:len(t)-1]
+			factor = 1000
 		case strings.HasSuffix(t, "M"):
-			number, factor = t[:len(t)-1], 1_000_000
+			number = t[:len(t)-1]
+			factor = 1_000_000
 		}
 		n, err := strconv.Atoi(number)
 		if err != nil || n < 1 || n > 1<<30 {

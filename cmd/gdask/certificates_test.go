@@ -137,7 +137,8 @@ func TestTheCheckFindsCertificatesOfOtherAuthorities(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	authority, scheduler := certificateFiles(t, dir, "authority", security.Certificate{Cert: other.CAFile}), certificateFiles(t, dir, "scheduler", o.Scheduler)
+	authority := certificateFiles(t, dir, "authority", security.Certificate{Cert: other.CAFile})
+	scheduler := certificateFiles(t, dir, "scheduler", o.Scheduler)
 	worker := certificateFiles(t, dir, "worker", other.Worker)
 	file := write(t, "cluster.yaml",
 		fmt.Sprintf("distributed:\n  comm:\n    tls:\n      ca-file: %s\n      scheduler: {cert: %s, key: %s}\n      worker: {cert: %s, key: %s}\n",
@@ -163,7 +164,8 @@ func TestWorkersGetNoKeyOfClientsFromTheSchedulerFile(t *testing.T) {
 	if err := schedulerfile.Write(path, []byte(`{"address": "tls://127.0.0.1:1"}`), o); err != nil {
 		t.Fatal(err)
 	}
-	s, flags := new(settings.Settings), workerCommandFlags{file: path}
+	s := new(settings.Settings)
+	flags := workerCommandFlags{file: path}
 	if _, err := flags.findScheduler(t.Context(), new(app), s, nil); err != nil {
 		t.Fatal(err)
 	}

@@ -165,7 +165,8 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, journaled
 	if err != nil {
 		return err
 	}
-	o.Logger, o.Plugins.Output = a.logger(s), a.err
+	o.Logger = a.logger(s)
+	o.Plugins.Output = a.err
 	o.Scheduler.DisableJournal = !journaled
 	if journaled && s.HasTemporaryCertificates() {
 		if err := keepCertificatesAt(&o, o.Logger, true); err != nil {
@@ -207,10 +208,12 @@ func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 		_, _ = safetext.Fprintf(a.out, "  Worker %-7s %s (process %d)\n", w.Name+":", w.Address, w.Pid)
 	}
 	for _, p := range c.Pools() {
-		queued, reason := 0, ""
+		queued := 0
+		reason := ""
 		for _, w := range p.Workers {
 			if w.State == scaling.Queued {
-				queued, reason = queued+1, cmp.Or(reason, w.Reason)
+				queued = queued + 1
+				reason = cmp.Or(reason, w.Reason)
 			}
 		}
 		if queued > 0 {

@@ -134,7 +134,8 @@ func TestWorkersJoinTheNextSchedulerThatWritesTheFile(t *testing.T) {
 
 func TestWorkersFindTheSchedulerByItsFile(t *testing.T) {
 	dir := t.TempDir()
-	file, pid := filepath.Join(dir, "scheduler.json"), filepath.Join(dir, "pid")
+	file := filepath.Join(dir, "scheduler.json")
+	pid := filepath.Join(dir, "pid")
 	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1", "--memory-limit=0") // waits for the file
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file, "--pid-file", pid)
 	address := s.says(t, "Scheduler at:")
@@ -293,7 +294,8 @@ func TestHowToConnectIsPossible(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	withToken, certificates := security.Options{Token: "t"}, security.Options{Token: "t", CAFile: "ca.pem"}
+	withToken := security.Options{Token: "t"}
+	certificates := security.Options{Token: "t", CAFile: "ca.pem"}
 	for _, c := range []struct {
 		address       string
 		security      security.Options
@@ -308,7 +310,8 @@ func TestHowToConnectIsPossible(t *testing.T) {
 		{"secure://10.0.0.7:8786", withToken, false, true},
 		{"secure://10.0.0.7:8786", certificates, false, false},
 	} {
-		got, shell := howToConnect(protocols, c.address, c.security, ""), "  GDASK_SCHEDULER_ADDRESS="+c.address+" go run .\n"
+		got := howToConnect(protocols, c.address, c.security, "")
+		shell := "  GDASK_SCHEDULER_ADDRESS=" + c.address + " go run .\n"
 		if c.token {
 			shell = "  GDASK_TOKEN=t" + shell[1:]
 		}

@@ -81,7 +81,8 @@ func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 		entries = append(entries, kind.list()...)
 	}
 	entries = slices.DeleteFunc(entries, func(e catalog.Entry) bool { return e.Builtin })
-	schemas, errs := make([]settings.PluginSchema, len(entries)), make([]error, len(entries))
+	schemas := make([]settings.PluginSchema, len(entries))
+	errs := make([]error, len(entries))
 	var describing sync.WaitGroup
 	for i, e := range entries {
 		describing.Go(func() { schemas[i], errs[i] = schemaOf(cmd.Context(), known, e) })
@@ -134,7 +135,8 @@ func configMistakes(errs []error) []configMistake {
 	for _, err := range errs {
 		m := configMistake{Text: err.Error()}
 		if at, ok := errors.AsType[*config.Mistake](err); ok {
-			m.File, m.Line = at.File, at.Line
+			m.File = at.File
+			m.Line = at.Line
 		}
 		mistakes = append(mistakes, m)
 	}
@@ -150,7 +152,9 @@ func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), startTimeout)
 	defer cancel()
 	o := &s.Options
-	o.Logger, o.Plugins.Output, o.Plugins.Environ = a.logger(s), a.err, a.environ
+	o.Logger = a.logger(s)
+	o.Plugins.Output = a.err
+	o.Plugins.Environ = a.environ
 	o.Logger.SetLevel(hclog.Error) // the notes repeat these warnings with line numbers
 	notes, err := s.Check(ctx, err)
 	locked, lockErr := a.lockNotes(s)

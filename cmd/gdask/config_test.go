@@ -37,7 +37,8 @@ func TestConfigPrintTellsWhereEachKeyCameFrom(t *testing.T) {
 }
 
 func TestConfigPrintReadsFlagsAfterFiles(t *testing.T) {
-	first, second := write(t, "a.yaml", "log-level: info\n"), write(t, "b.yaml", "log-level: debug\n")
+	first := write(t, "a.yaml", "log-level: info\n")
+	second := write(t, "b.yaml", "log-level: debug\n")
 	command(t, environ(t), "config", "print", "--config", first, "--config", second).want(t, exitOK, "log-level: debug")
 	command(t, environ(t), "config", "print", "--config", "/no/such/file.yaml").want(t, exitFailed, "/no/such/file.yaml")
 }

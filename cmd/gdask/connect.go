@@ -93,7 +93,7 @@ func howToConnect(protocols *comm.Set, address string, o security.Options, class
 	if o.Token != "" && scheduler.NeedsToken(protocols, o, address) {
 		c.Token = security.TokenEnv + "=" + o.Token + " "
 	}
-	c.NeedsPackage = c.Token != "" || !peeruid.IdentifiesTCP() && !o.AllowUnauthenticated
+	c.NeedsPackage = c.Token != "" || (!peeruid.IdentifiesTCP() && !o.AllowUnauthenticated)
 	var text strings.Builder
 	_ = connectTexts.Execute(&text, c) // writes to a Builder cannot fail
 	return text.String()

@@ -157,7 +157,9 @@ func TestDeadlinesAndLostLocksInAnOutage(t *testing.T) {
 	}
 	s := startKillableScheduler(t)
 	client := s.connect(ctx)
-	queue, kept, freed := gdask.NewQueue[int](client, "queue", 0), gdask.NewLock(client, "kept"), gdask.NewLock(client, "freed")
+	queue := gdask.NewQueue[int](client, "queue", 0)
+	kept := gdask.NewLock(client, "kept")
+	freed := gdask.NewLock(client, "freed")
 	check(errors.Join(queue.Put(ctx, 1), kept.Lock(ctx), freed.Lock(ctx)))
 
 	s.end(syscall.SIGKILL)

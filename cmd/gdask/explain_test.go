@@ -31,7 +31,8 @@ func TestMalformedAddressesAreNotTried(t *testing.T) {
 	} {
 		for _, args := range [][]string{{"status", address}, {"worker", address}} {
 			r := command(t, environ(t), args...)
-			if r.want(t, exitFailed, problem); strings.Contains(r.err, "cannot reach a scheduler") || strings.Contains(r.err, "trying") {
+			r.want(t, exitFailed, problem)
+			if strings.Contains(r.err, "cannot reach a scheduler") || strings.Contains(r.err, "trying") {
 				t.Errorf("%v: %s", args, r.err)
 			}
 		}

@@ -68,7 +68,8 @@ func startHostileCluster(t *testing.T) *hostileCluster {
 	t.Helper()
 	h := &hostileCluster{printed: new(transcript)}
 	h.cluster = begin(t, environ(t), "--n-workers=0", "--dashboard-address=127.0.0.1:0", "--log-level=info")
-	h.address, h.dashboard = h.cluster.says(t, "Scheduler at:"), strings.TrimSuffix(h.cluster.says(t, "Dashboard at:"), "/status")
+	h.address = h.cluster.says(t, "Scheduler at:")
+	h.dashboard = strings.TrimSuffix(h.cluster.says(t, "Dashboard at:"), "/status")
 	h.worker = begin(t, environ(t), "worker", h.address, "--nthreads=1", "--name", hostile, "--log-level=info")
 	pid, err := strconv.Atoi(strings.TrimSuffix(h.worker.says(t, "(process "), ")"))
 	if err != nil {
@@ -163,13 +164,15 @@ func (h *hostileCluster) calls(t *testing.T) []hostileCall {
 func TestEveryCommandEscapesNames(t *testing.T) {
 	h := startHostileCluster(t)
 	watch := begin(t, environ(t), "status", h.address, "--watch")
-	calls, root := h.calls(t), (&app{}).root()
+	calls := h.calls(t)
+	root := (&app{}).root()
 	covered := []string{"gdask", "gdask worker"} // these run the cluster
 	for _, c := range calls {
 		covered = append(covered, "gdask "+c.command)
 	}
 	for queue := []*cobra.Command{root}; len(queue) > 0; queue = append(queue[1:], queue[0].Commands()...) {
-		cmd, path := queue[0], queue[0].CommandPath()
+		cmd := queue[0]
+		path := queue[0].CommandPath()
 		onlyHelp := !cmd.Runnable() || slices.Contains([]string{"gdask plugin", "gdask config"}, path)
 		if !onlyHelp && !slices.Contains(covered, path) && withoutHostileNames[path] == "" {
 			t.Errorf("add %q to hostileCluster.calls, or to withoutHostileNames with a reason", path)
@@ -191,7 +194,7 @@ func TestEveryCommandEscapesNames(t *testing.T) {
 		words := strings.Fields(c.command)
 		r := command(t, environ(t), append(words, c.args...)...)
 		wantSafe(t, c.command, r.out+r.err)
-		if r.code == exitUsage && !c.shows || c.shows && !strings.Contains(r.out+r.err, "FORGED") {
+		if (r.code == exitUsage && !c.shows) || (c.shows && !strings.Contains(r.out+r.err, "FORGED")) {
 			t.Errorf("%s shows no name; exit code %d:\n%s%s", c.command, r.code, r.out, r.err)
 		}
 		if cmd, _, _ := root.Find(words); cmd.Flags().Lookup("json") == nil {
@@ -200,15 +203,16 @@ func TestEveryCommandEscapesNames(t *testing.T) {
 		r = command(t, environ(t), slices.Concat(words, []string{"--json"}, c.args)...)
 		wantSafe(t, c.command+" --json", r.out+r.err)
 		var workers []struct{ Name string }
-		if r.out != "" && !json.Valid([]byte(r.out)) ||
-			c.command == "workers" && (json.Unmarshal([]byte(r.out), &workers) != nil || len(workers) != 1 || workers[0].Name != hostile) {
+		if (r.out != "" && !json.Valid([]byte(r.out))) ||
+			(c.command == "workers" && (json.Unmarshal([]byte(r.out), &workers) != nil || len(workers) != 1 || workers[0].Name != hostile)) {
 			t.Errorf("%s --json is invalid or changes names:\n%s", c.command, r.out)
 		}
 	}
 	h.worker.cancel()
 	for name, r := range map[string]*running{"gdask": h.cluster, "worker": h.worker, "status --watch": watch} {
 		r.awaitEnd(t)
-		if wantSafe(t, name, r.out.String()+r.err.String()); !strings.Contains(r.out.String()+r.err.String(), "FORGED") {
+		wantSafe(t, name, r.out.String()+r.err.String())
+		if !strings.Contains(r.out.String()+r.err.String(), "FORGED") {
 			t.Errorf("%s shows no name:\n%s%s", name, r.out, r.err)
 		}
 	}

@@ -20,7 +20,7 @@ func keepCertificates(o *cluster.LocalOptions, log hclog.Logger) error {
 // remembers a port that it chose itself.
 func keepCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort bool) error {
 	scheduler, err := o.SchedulerOptions()
-	if err != nil || !keepsPort && strings.HasSuffix(scheduler.Listen[0], ":0") { // peers cannot reconnect to a random port
+	if err != nil || (!keepsPort && strings.HasSuffix(scheduler.Listen[0], ":0")) { // peers cannot reconnect to a random port
 		return err
 	}
 	directory, err := statefile.Directory(o.Scheduler.StateDirectory)
@@ -34,6 +34,9 @@ func keepCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort boo
 	if renewed != nil {
 		log.Warn("workers and programs using the old certificates cannot connect", "error", renewed)
 	}
-	o.Security.CAFile, o.Security.Client, o.Security.Scheduler, o.Security.Worker = t.CAFile, t.Client, t.Scheduler, t.Worker
+	o.Security.CAFile = t.CAFile
+	o.Security.Client = t.Client
+	o.Security.Scheduler = t.Scheduler
+	o.Security.Worker = t.Worker
 	return nil
 }

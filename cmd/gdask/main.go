@@ -37,7 +37,8 @@ func main() {
 // run executes one command line and returns its exit code.
 func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
 	gdask.SilenceInterrupts()
-	stdout, stderr = safetext.NewWriter(stdout), safetext.NewWriter(stderr)
+	stdout = safetext.NewWriter(stdout)
+	stderr = safetext.NewWriter(stderr)
 	a := &app{environ: environ, out: stdout, err: stderr}
 	root := a.root() //nolint:contextcheck // commands get the context from ExecuteContextC
 	root.SetArgs(args)

@@ -193,7 +193,8 @@ func (w *transcript) await(t *testing.T, text string, ended <-chan struct{}) str
 	limit := time.After(patience)
 	for over := false; ; {
 		w.mu.Lock()
-		all, changed := w.data.String(), w.changed.Next()
+		all := w.data.String()
+		changed := w.changed.Next()
 		w.mu.Unlock()
 		if _, rest, ok := strings.Cut(all, text); ok && strings.Contains(rest, "\n") {
 			line, _, _ := strings.Cut(rest, "\n")

@@ -58,7 +58,8 @@ func TestASchedulerOnKubernetesSurvivesTheEndOfItsPod(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	const token = "0123456789abcdef0123456789abcdef"
-	port, states := freePort(t), t.TempDir()
+	port := freePort(t)
+	states := t.TempDir()
 	k.Kubectl("apply", "--filename="+write(t, "volume.yaml", `
 apiVersion: v1
 kind: PersistentVolume

@@ -55,7 +55,8 @@ func acceptAs(uid int, l *os.File) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	fd, acceptErr := -1, error(nil)
+	fd := -1
+	var acceptErr error
 	err = raw.Read(func(listener uintptr) bool {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
@@ -246,7 +247,8 @@ func TestUsersWithoutAnIDInTheNamespaceAreUnknown(t *testing.T) {
 		return
 	}
 	c := spawnChanged(t, func(cmd *exec.Cmd) {
-		cmd.Path, cmd.Args = "/usr/bin/env", slices.Concat([]string{"env"}, nobody, cmd.Args)
+		cmd.Path = "/usr/bin/env"
+		cmd.Args = slices.Concat([]string{"env"}, nobody, cmd.Args)
 	}, "scheduler", "--host=127.0.0.1", "--port=0", "--dashboard-address=none")
 	address := strings.TrimSpace(c.out.await(t, "Scheduler at:", c.done))
 	users := []int{os.Getuid()}
@@ -273,7 +275,8 @@ func checkSecrecy(t *testing.T, pid, token string) {
 		}
 	}
 	printed := command(t, environ(t, security.TokenEnv+"="+token), "config", "print")
-	if printed.want(t, exitOK, "token: "); strings.Contains(printed.out, token) {
+	printed.want(t, exitOK, "token: ")
+	if strings.Contains(printed.out, token) {
 		t.Error("the configuration is printed with the token")
 	}
 }

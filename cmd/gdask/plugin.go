@@ -36,7 +36,8 @@ func (a *app) pluginCommand() *cobra.Command {
 		use, short string, least, most int, what string,
 		f func(ctx context.Context, s *settings.Settings, args []string, asJSON bool) error,
 	) *cobra.Command {
-		cmd, asJSON := &cobra.Command{Use: use, Short: short, Args: arguments(least, most, what)}, false
+		cmd := &cobra.Command{Use: use, Short: short, Args: arguments(least, most, what)}
+		asJSON := false
 		settings.AddPluginDirFlag(cmd.Flags())
 		addJSONFlag(cmd.Flags(), &asJSON)
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -68,7 +69,9 @@ func (a *app) newWorkerClasses(s *settings.Settings) (*plugins.WorkerClasses, er
 
 func (a *app) pluginSettings(s *settings.Settings) plugins.Settings {
 	o := s.Options.Plugins
-	o.Environ, o.Output, o.Logger = a.environ, a.err, a.logger(s).Named("plugins")
+	o.Environ = a.environ
+	o.Output = a.err
+	o.Logger = a.logger(s).Named("plugins")
 	return o
 }
 
@@ -195,7 +198,8 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 					p.Problem = inOneLine(err)
 					return
 				}
-				p.Version, p.Runtimes = d.Version, d.Runtimes
+				p.Version = d.Version
+				p.Runtimes = d.Runtimes
 				p.abilities = slices.DeleteFunc(d.Capabilities, func(c string) bool { return c == worker.CapabilityPythonNanny }) // internal
 			})
 		}
@@ -210,7 +214,9 @@ func pluginTable(list []listedPlugin, hasLock bool) [][]string {
 		rows[0] = []string{"KIND", "NAME", "LOCATION", "VERSION", "LOCKED", "STATE"}
 	}
 	for _, p := range list {
-		where, version, locked := cmp.Or(p.Path, p.Class, "-"), cmp.Or(p.Version, "-"), p.Locked
+		where := cmp.Or(p.Path, p.Class, "-")
+		version := cmp.Or(p.Version, "-")
+		locked := p.Locked
 		if p.Builtin {
 			where, locked = "builtin", "-"
 		}
@@ -290,7 +296,9 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 		e, err := kind.resolve(name)
 		switch {
 		case err == nil:
-			found, titles, choices = append(found, e), append(titles, "a "+kind.title), append(choices, kind.name+"/"+name)
+			found = append(found, e)
+			titles = append(titles, "a "+kind.title)
+			choices = append(choices, kind.name+"/"+name)
 		case errors.Is(err, catalog.ErrNotFound):
 		default: // the plugin exists but is unusable
 			problem = cmp.Or(problem, err)

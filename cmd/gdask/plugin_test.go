@@ -79,7 +79,7 @@ func TestWhyAPluginDoesNotStartIsToldEverywhere(t *testing.T) {
 		for _, args := range [][]string{{"plugin", "list"}, {"config", "check"}, {"run", "--dashboard-address=none", "--n-workers=1", "--", "true"}} {
 			r := command(t, environ(t), append([]string{"--config", file}, args...)...)
 			all := r.out + r.err
-			if !strings.Contains(all, c.want) || name == "crash" && !strings.Contains(all, "cannot find libcuda.so") {
+			if !strings.Contains(all, c.want) || (name == "crash" && !strings.Contains(all, "cannot find libcuda.so")) {
 				t.Errorf("%s of %s: %q is missing in\n%s", args, name, c.want, all)
 			}
 		}

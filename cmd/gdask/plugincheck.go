@@ -28,8 +28,13 @@ func (in *installation) check(ctx context.Context, p installedPlugin, path strin
 // forFile returns settings that resolve the named plugin to the file at path and require
 // the given checksum.
 func forFile(s plugins.Settings, kind, name, path, checksum string) plugins.Settings {
-	s.LockFile, s.Dirs = "", []string{filepath.Dir(path)} // an installed version in s.Dirs would make the name ambiguous
-	set := func(c *plugins.ClassSettings) { c.Command, c.Version, c.Checksum = "", "", checksum }
+	s.LockFile = ""
+	s.Dirs = []string{filepath.Dir(path)} // an installed version in s.Dirs would make the name ambiguous
+	set := func(c *plugins.ClassSettings) {
+		c.Command = ""
+		c.Version = ""
+		c.Checksum = checksum
+	}
 	switch kind {
 	case pluginhandshake.KindWorker:
 		s.Classes = changed(s.Classes, name, set)

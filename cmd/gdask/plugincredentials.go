@@ -39,10 +39,12 @@ func (in *installation) fetch(
 		err = fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s", source, e.Checksum, in.settings.LockFile, locked.Checksum)
 	case err == nil:
 		if !source.IsCode() {
-			e.Source, e.Omitted = locked.Source, locked.Omitted // restoring a plugin leaves the lock file as it is
+			// Restoring a plugin leaves the lock file as it is.
+			e.Source = locked.Source
+			e.Omitted = locked.Omitted
 		}
 		return e, key, in.compare(e, locked, platform)
-	case ctx.Err() != nil || !source.IsURL() || !denied && locked.Omitted == "":
+	case ctx.Err() != nil || !source.IsURL() || (!denied && locked.Omitted == ""):
 		return e, key, err
 	}
 	return e, key, fmt.Errorf("%w\n%s", err, in.credentialsAdvice(locked, platform))
@@ -57,7 +59,8 @@ func (in *installation) lockedEntry(checksum, platform string) (key string, b lo
 	for _, key := range lock.Keys() {
 		files := lock.Plugins[key].Files
 		for _, other := range slices.Sorted(maps.Keys(files)) { // a script is locked only for the platform that installed it
-			if b = cmp.Or(files[platform], files[other]); b.Checksum == checksum {
+			b = cmp.Or(files[platform], files[other])
+			if b.Checksum == checksum {
 				return key, b, nil
 			}
 		}

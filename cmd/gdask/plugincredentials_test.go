@@ -57,7 +57,8 @@ func TestAPluginWithAQueryTokenIsReinstalledFromItsURL(t *testing.T) {
 		"/demo1": pluginText(t, "1.0.0"), "/demo2": pluginText(t, "2.0.0"),
 		"/far": "\x7fELF\x02\x01\x01" + strings.Repeat("\x00", 9) + "\x02\x00\x16\x00\x01" + strings.Repeat("\x00", 100),
 	})
-	own, build := base+"/demo?sig="+urlSecret+"&ref=1#"+urlSecret, base+"/far?sig="+urlSecret
+	own := base + "/demo?sig=" + urlSecret + "&ref=1#" + urlSecret
+	build := base + "/far?sig=" + urlSecret
 	install, lock := installer(t)
 	first, second := environ(t), environ(t)
 	install(first, own, "--json").want(t, exitOK, "does not record the URL's query", `"source": "`+base+`/demo?ref=1"`)
@@ -86,7 +87,8 @@ func TestAPluginWithAPasswordIsReinstalledWithNetrc(t *testing.T) {
 	source := strings.Replace(base, "//", "//me:"+urlSecret+"@", 1) + "/demo"
 	install, lock := installer(t)
 	install(environ(t), source).want(t, exitOK)
-	locked, second := textOf(t, lock), environ(t)
+	locked := textOf(t, lock)
+	second := environ(t)
 	netrc := filepath.Join(homeOf(second), ".netrc")
 	install(second).want(t, exitFailed, `add "machine 127.0.0.1 login USER password PASSWORD" to `+netrc)
 	if err := os.WriteFile(netrc, []byte("machine 127.0.0.1 login me password "+urlSecret), 0o600); err != nil {

@@ -19,7 +19,8 @@ var printedDirectory = regexp.MustCompile(` --plugin-dir=(\S+) `)
 func startForDebugger(t *testing.T, binary string) string {
 	t.Helper()
 	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), binary, "debug")
-	cmd.Env, cmd.Stderr = environ(t), t.Output()
+	cmd.Env = environ(t)
+	cmd.Stderr = t.Output()
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()

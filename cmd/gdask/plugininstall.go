@@ -106,7 +106,9 @@ var checksumText = lazyregexp.New(`^(sha256:)?[0-9a-fA-F]{64}$`)
 // prepare validates the flags and locates the plugin directories and the lock file. given
 // indicates that the user specified a directory.
 func (in *installation) prepare(s *settings.Settings, given bool, sources int) error {
-	in.settings, in.getter.Environ, in.getter.Messages = s, in.environ, in.err
+	in.settings = s
+	in.getter.Environ = in.environ
+	in.getter.Messages = in.err
 	if sum := in.getter.Checksum; sum != "" {
 		if !checksumText().MatchString(sum) {
 			return usagef("invalid --sha256 %q: must be 64 hexadecimal digits", sum)
@@ -130,7 +132,8 @@ func (in *installation) prepare(s *settings.Settings, given bool, sources int) e
 	if err != nil {
 		return err
 	}
-	if in.dirs = known.Directories(); given {
+	in.dirs = known.Directories()
+	if given {
 		in.dirs = in.dirs[:1]
 	}
 	return nil
@@ -149,7 +152,8 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 	if err != nil {
 		return err
 	}
-	done, errs := []installedPlugin{}, []error(nil)
+	done := []installedPlugin{}
+	var errs []error
 	for _, arg := range sources {
 		text := lockfile.Source(arg)
 		source, err := install.ParseSource(text, here)
@@ -161,9 +165,11 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 			err = fmt.Errorf("failed to install %s: %w", text, err)
 		}
 		for _, p := range files {
-			done, err = append(done, p), errors.Join(err, in.tell(p))
+			done = append(done, p)
+			err = errors.Join(err, in.tell(p))
 		}
-		if errs = append(errs, err); ctx.Err() != nil {
+		errs = append(errs, err)
+		if ctx.Err() != nil {
 			break
 		}
 	}

@@ -142,7 +142,8 @@ func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 		t.Error("the lock file is not beside the configuration alone")
 	}
 
-	missing, advice := command(t, second, "config", "check", config), `run "gdask --config `+config+` plugin install"`
+	missing := command(t, second, "config", "check", config)
+	advice := `run "gdask --config ` + config + ` plugin install"`
 	missing.want(t, exitFailed, `worker plugin "demo" is not installed, but it is listed in `+lock, advice)
 	if strings.Count(missing.err, advice) != 1 {
 		t.Errorf("it says so more than once:\n%s", missing.err)
@@ -165,7 +166,8 @@ func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 }
 
 func TestTwoConfigurationsCanHaveVersionsOfTheirOwn(t *testing.T) {
-	env, dir := environ(t), t.TempDir()
+	env := environ(t)
+	dir := t.TempDir()
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK)
 	shared := write(t, "shared.yaml", "worker-class: demo\n")
 	command(t, env, "--config", shared, "plugin", "install", write(t, "p", pluginText(t, "2.0.0"))).want(t, exitOK,
@@ -320,7 +322,8 @@ func moduleFiles(t *testing.T, module, version string) map[string]string {
 
 // The module is in a subdirectory of a repository that has a tag and a later commit on a branch.
 func TestPluginsAreBuiltFromGoModules(t *testing.T) {
-	repository, module := t.TempDir(), "example.com/plugins.git/examples/worker-demo"
+	repository := t.TempDir()
+	module := "example.com/plugins.git/examples/worker-demo"
 	git := func(args ...string) string {
 		t.Helper()
 		cmd := programWithin(t, patience, "git", append([]string{"-c", "user.name=test", "-c", "user.email=test@example.com", "-C", repository}, args...)...)
@@ -394,7 +397,8 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 }
 
 func TestAFolderWithAModuleIsBuilt(t *testing.T) {
-	env, dir := goEnviron(t), t.TempDir()
+	env := goEnviron(t)
+	dir := t.TempDir()
 	files := moduleFiles(t, "mine", "1.0.0")
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {

@@ -61,7 +61,7 @@ func (a *app) lockNotes(s *settings.Settings) ([]error, error) {
 	var entries []catalog.Entry
 	for _, key := range lock.Keys() {
 		e, err := known.find(key)
-		if errors.Is(err, catalog.ErrNotFound) || err == nil && e.Builtin {
+		if errors.Is(err, catalog.ErrNotFound) || (err == nil && e.Builtin) {
 			continue
 		}
 		entries = append(entries, catalog.Entry{Kind: e.Kind, Name: e.Name})

@@ -29,7 +29,8 @@ func (a *app) pluginNewCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			m.Kind, m.Name = pluginhandshake.KindWorker, args[len(args)-1]
+			m.Kind = pluginhandshake.KindWorker
+			m.Name = args[len(args)-1]
 			if len(args) == 2 {
 				m.Kind = args[0]
 			} else if skeleton.HasKind(m.Name) {

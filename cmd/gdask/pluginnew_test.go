@@ -43,7 +43,8 @@ func TestNewPluginsBuildAndConform(t *testing.T) {
 			}
 			for _, args := range steps {
 				cmd := programWithin(t, buildPatience, "go", args...)
-				cmd.Dir, cmd.Env = dir, append(os.Environ(), offlineBuild()...)
+				cmd.Dir = dir
+				cmd.Env = append(os.Environ(), offlineBuild()...)
 				if out, err := cmd.CombinedOutput(); err != nil {
 					t.Fatalf("go %s: %v\n%s", args[0], err, out)
 				}

@@ -71,7 +71,8 @@ func (in *installation) installSource(ctx context.Context, source install.Source
 	if err != nil {
 		return nil, err
 	}
-	done, platforms := []installedPlugin{p}, map[string]string{}
+	done := []installedPlugin{p}
+	platforms := map[string]string{}
 	if p.Changed && !in.locked {
 		platforms = keptBuilds(in.dirs, p.Kind, p.Name)
 	}
@@ -112,7 +113,7 @@ func (in *installation) pluginOf(source install.Source) (p installedPlugin, err 
 	}
 	for _, key := range lock.Keys() { // sorted, so the longest matching name comes last
 		kind, name, _ := strings.Cut(key, "/")
-		if source.NameContains(pluginhandshake.BinaryName(kind, name)) || len(lock.Plugins) == 1 && !source.NameContains("gdask-plugin-") {
+		if source.NameContains(pluginhandshake.BinaryName(kind, name)) || (len(lock.Plugins) == 1 && !source.NameContains("gdask-plugin-")) {
 			p = installedPlugin{Kind: kind, Name: name, Version: lock.Plugins[key].Version}
 		}
 	}
@@ -128,12 +129,16 @@ func (in *installation) pluginOf(source install.Source) (p installedPlugin, err 
 // returns p if the plugin needs no other build.
 func (in *installation) installLockedBuild(ctx context.Context, p installedPlugin, locked lockfile.Plugin) (installedPlugin, error) {
 	b, isLocked := locked.Files[in.platform]
-	if built, err := platformOf(p.Path); err == nil && built == "" && !isLocked || p.Kind == pluginhandshake.KindCluster {
+	if built, err := platformOf(p.Path); (err == nil && built == "" && !isLocked) || p.Kind == pluginhandshake.KindCluster {
 		return p, nil // scripts run anywhere, and cluster managers run only here
 	}
 	if path := keptBuilds(in.dirs, p.Kind, p.Name)[in.platform]; path != "" {
 		if sum, err := process.Checksum(path); err == nil && sum == b.Checksum {
-			p.Path, p.Source, p.Checksum, p.Platform, p.Changed = path, b.Source, sum, in.platform, false
+			p.Path = path
+			p.Source = b.Source
+			p.Checksum = sum
+			p.Platform = in.platform
+			p.Changed = false
 			return p, nil
 		}
 	}
@@ -150,7 +155,8 @@ func (in *installation) installLockedBuild(ctx context.Context, p installedPlugi
 		if b.ModuleChecksum == "" && b.Checksum != "" { // only rebuilding shows that a directory still has the locked code
 			_, err = in.install(ctx, source, lockfile.Key(p.Kind, p.Name), b)
 		}
-		b.Checksum, b.ModuleChecksum = "", cmp.Or(b.ModuleChecksum, anyModule(locked).ModuleChecksum)
+		b.Checksum = ""
+		b.ModuleChecksum = cmp.Or(b.ModuleChecksum, anyModule(locked).ModuleChecksum)
 	}
 	if err != nil {
 		return p, err
@@ -179,7 +185,9 @@ func (in *installation) installBuild(
 	}
 	identified := p.Name == "" // by --locked
 	p.Kind, p.Name, _ = strings.Cut(key, "/")
-	p.Path, p.Platform, p.LockFile = lockfile.BuildPath(dir, platform, p.Kind, p.Name), platform, in.settings.LockFile
+	p.Path = lockfile.BuildPath(dir, platform, p.Kind, p.Name)
+	p.Platform = platform
+	p.LockFile = in.settings.LockFile
 	replaced, _ := process.Checksum(p.Path) // empty if the file does not exist
 	p.Source, p.Checksum, p.Changed = e.Source, e.Checksum, replaced != e.Checksum
 	err = in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {

@@ -17,7 +17,8 @@ import (
 )
 
 func TestPluginsTravelWithTheClusterAndAreUpgraded(t *testing.T) {
-	hosts, env := sshtest.Start(t, 1), environ(t)
+	hosts := sshtest.Start(t, 1)
+	env := environ(t)
 	t.Setenv("HOME", homeOf(env)) // clusters read the real environment
 	connectOptions, err := json.Marshal(hosts.Options)
 	if err != nil {

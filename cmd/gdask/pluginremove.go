@@ -34,13 +34,16 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			removed, errs := []removedPlugin{}, []error(nil)
+			removed := []removedPlugin{}
+			var errs []error
 			for _, name := range args {
 				p, err := a.removePlugin(cmd.Context(), s, name)
-				if errs = append(errs, err); err != nil {
+				errs = append(errs, err)
+				if err != nil {
 					continue
 				}
-				if removed = append(removed, p); !asJSON {
+				removed = append(removed, p)
+				if !asJSON {
 					_, err = safetext.Fprintf(a.out, "removed %s%s\n", lockfile.Key(p.Kind, p.Name), strings.TrimSuffix(": "+p.Path, ": "))
 					errs = append(errs, err)
 				}

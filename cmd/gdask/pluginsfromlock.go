@@ -27,18 +27,21 @@ func (in *installation) installLocked(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	done, errs := []installedPlugin{}, []error(nil)
+	done := []installedPlugin{}
+	var errs []error
 	for _, key := range lock.Keys() {
 		p, err := in.installKey(ctx, known, key, lock.Plugins[key])
 		if err == nil && in.platform != "" {
 			p, err = in.installLockedBuild(ctx, p, lock.Plugins[key])
 		}
 		if err == nil {
-			done, err = append(done, p), in.tell(p)
+			done = append(done, p)
+			err = in.tell(p)
 		} else {
 			err = fmt.Errorf("failed to install %s: %w", key, err)
 		}
-		if errs = append(errs, err); ctx.Err() != nil {
+		errs = append(errs, err)
+		if ctx.Err() != nil {
 			break
 		}
 	}
@@ -49,7 +52,8 @@ func (in *installation) installLocked(ctx context.Context) error {
 func (in *installation) installKey(ctx context.Context, known knownPlugins, key string, locked lockfile.Plugin) (p installedPlugin, err error) {
 	b, ok := locked.Files[lockfile.Platform()]
 	if !ok {
-		if b = anyModule(locked); b.Source == "" {
+		b = anyModule(locked)
+		if b.Source == "" {
 			return p, fmt.Errorf("%s has no file for %s; add one with: %s", in.settings.LockFile, lockfile.Platform(), in.commandLine("plugin install SOURCE"))
 		}
 	}

@@ -70,7 +70,8 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			}
 			title := p.Path
 			if p.Class == interpreter.ClassPlugin {
-				if title = args[0] + " (Python class)"; pattern == "" {
+				title = args[0] + " (Python class)"
+				if pattern == "" {
 					only = regexp.MustCompile(pythonClassCases)
 				}
 			}
@@ -152,11 +153,12 @@ func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Pro
 	if !e.Builtin {
 		return p, nil
 	}
-	if e.Kind == pluginhandshake.KindWorker && e.Name == worker.Dask || e.Python != nil && e.Python.Dask != "" {
+	if (e.Kind == pluginhandshake.KindWorker && e.Name == worker.Dask) || (e.Python != nil && e.Python.Dask != "") {
 		return p, usagef("worker class %s is Dask's own worker, not a plugin that the suite can test; to try it, run a "+
 			"Dask program with: gdask run --worker-class=%[1]s -- python PROGRAM", e.Name)
 	}
-	if p.Class = e.Name; e.Kind == pluginhandshake.KindWorker && e.Name == worker.Subprocess { // threadpool in a separate process
+	p.Class = e.Name
+	if e.Kind == pluginhandshake.KindWorker && e.Name == worker.Subprocess { // threadpool in a separate process
 		p.Class = worker.Threadpool
 	}
 	var err error
@@ -283,7 +285,8 @@ func (r *testReport) printNotes(indent string) {
 	for _, text := range append(r.notes, r.errors...) {
 		_, _ = fmt.Fprintf(r.app.out, "%s%s\n", indent, strings.ReplaceAll(r.secrets.Text(text), "\n", "\n"+indent))
 	}
-	r.errors, r.notes = nil, nil
+	r.errors = nil
+	r.notes = nil
 }
 
 // Errorf marks the current case as failed.

@@ -58,7 +58,8 @@ func TestTheFirstProgramOfTheReadme(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
-	dir, home := firstProgram(t), t.TempDir()
+	dir := firstProgram(t)
+	home := t.TempDir()
 	env := environ(t, program.DirectoryEnv+"="+filepath.Join(home, "programs"))
 	t.Setenv("GDASK_PLUGIN_PATH", filepath.Dir(conformance.Build(t, filepath.Join(checkout(t), "examples", "worker-minimal"), "mycustom")))
 	for _, name := range []string{"GOCACHE", "GOMODCACHE"} {
@@ -71,7 +72,8 @@ func TestTheFirstProgramOfTheReadme(t *testing.T) {
 	runs := func(t *testing.T, line string) {
 		t.Helper()
 		cmd := programWithin(t, buildPatience, "sh", "-c", line)
-		cmd.Dir, cmd.Env = dir, slices.Concat(env, offlineBuild())
+		cmd.Dir = dir
+		cmd.Env = slices.Concat(env, offlineBuild())
 		var warnings strings.Builder // for example, dashboard port in use
 		cmd.Stderr = &warnings
 		out, err := cmd.Output()

@@ -31,7 +31,8 @@ func inContainer(temp string) func(cmd *exec.Cmd) {
 
 func TestAContainerWithAReadOnlyRootNeedsOnlyTMPDIR(t *testing.T) {
 	probe := exec.Command("true")
-	if inContainer(t.TempDir())(probe); probe.Run() != nil {
+	inContainer(t.TempDir())(probe)
+	if probe.Run() != nil {
 		t.Log("nothing is checked, since this machine allows no mounts")
 		return
 	}

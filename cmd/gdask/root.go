@@ -60,7 +60,8 @@ func (a *app) sources() config.Sources {
 // to configuration keys.
 func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.Settings, error) {
 	sources := a.sources()
-	sources.Flags, sources.FlagKeys = flags, flagKeys
+	sources.Flags = flags
+	sources.FlagKeys = flagKeys
 	s, err := settings.Load(sources)
 	a.settings = s
 	if err != nil {
@@ -144,7 +145,8 @@ func (a *app) logger(s *settings.Settings) hclog.Logger {
 
 func (a *app) root() *cobra.Command {
 	cmd := a.clusterCommand()
-	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SilenceErrors = true
+	cmd.SilenceUsage = true
 	cmd.Version = versionText()
 	cmd.SetVersionTemplate("gdask {{.Version}}\n")
 	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil, "YAML or JSON configuration `file`; may be repeated, with "+
@@ -231,7 +233,8 @@ const helpWidth = 100
 // for an unknown flag.
 func flagError(cmd *cobra.Command, err error) error {
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		text, value := invalid.Unwrap().Error(), strconv.Quote(invalid.GetValue())
+		text := invalid.Unwrap().Error()
+		value := strconv.Quote(invalid.GetValue())
 		if !strings.HasPrefix(text, value) {
 			text = value + "; " + text
 		}

@@ -72,7 +72,9 @@ func (a *app) runCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r.path, r.args, r.showsOutput = path, args, showsOutput(&s.Options)
+			r.path = path
+			r.args = args
+			r.showsOutput = showsOutput(&s.Options)
 			return service.WithPidFile(pidFile, func() error {
 				return a.withCluster(cmd.Context(), s, false, func(lc *cluster.LocalCluster) error { return r.run(cmd.Context(), lc) })
 			})

@@ -37,7 +37,8 @@ func (c caughtSignals) release() {
 // passTo forwards signals to the program until stop is called. Cancellation of ctx is
 // forwarded as SIGTERM.
 func (c caughtSignals) passTo(ctx context.Context, program *os.Process) (stop func()) {
-	done, ended := make(chan struct{}), make(chan struct{})
+	done := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		cancelled := ctx.Done()

@@ -53,7 +53,10 @@ func TestTasksRunOnceWhileTheSchedulerIsKilled(t *testing.T) {
 			t.Fatalf("%v\n%s\n%s", err, s.scheduler.err, s.workers.err)
 		}
 	}
-	dir, open, child, middle := t.TempDir(), openGate(t), testgate.New(t), testgate.New(t)
+	dir := t.TempDir()
+	open := openGate(t)
+	child := testgate.New(t)
+	middle := testgate.New(t)
 	parent := countedParent.Submit(s.client, dir, child.Address())
 	child.Await(t)
 	chain := countedAtGate.Submit(s.client, 0, dir, open)

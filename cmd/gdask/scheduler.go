@@ -118,7 +118,9 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 		return err
 	}
 	defer func() { err = errors.Join(err, closeInTime(ctx, classes.Close)) }()
-	o.GraphReader, o.Logger, o.Transports = reader, log.Named("scheduler"), classes.Transports()
+	o.GraphReader = reader
+	o.Logger = log.Named("scheduler")
+	o.Transports = classes.Transports()
 	s, err := cluster.NewScheduler(o) //nolint:contextcheck // each request has its own context
 	if err != nil {
 		return field.Within("Scheduler", err)

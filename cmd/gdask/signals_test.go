@@ -51,7 +51,9 @@ func spawnChanged(t *testing.T, change func(cmd *exec.Cmd), args ...string) *chi
 	}
 	c := &child{cmd: exec.Command(self, args...), out: new(transcript), err: new(transcript), done: make(chan struct{})}
 	c.cmd.Env = environ(t, commandEnv+"=1", "GORACE=atexit_sleep_ms=0", "XDG_RUNTIME_DIR="+os.Getenv("XDG_RUNTIME_DIR"))
-	c.cmd.Stdout, c.cmd.Stderr, c.cmd.WaitDelay = c.out, c.err, time.Second
+	c.cmd.Stdout = c.out
+	c.cmd.Stderr = c.err
+	c.cmd.WaitDelay = time.Second
 	change(c.cmd)
 	if err := c.cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -23,7 +23,8 @@ func TestHostsBecomeWorkers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	file, list := write(t, "gdask.json", string(config)), write(t, "hosts", "# more of them\n"+hosts.Names[1]+" # the last\n")
+	file := write(t, "gdask.json", string(config))
+	list := write(t, "hosts", "# more of them\n"+hosts.Names[1]+" # the last\n")
 	c := begin(t, environ(t), "ssh", "--config", file, "--hostfile", list, "--host=127.0.0.1", "--dashboard-address=none", hosts.Names[0])
 	address := c.says(t, "Scheduler at:")
 	c.says(t, "Worker 1:")

@@ -24,7 +24,8 @@ func unitLines(t *testing.T, path string) []string {
 
 func TestUnitsOfSystemdAgree(t *testing.T) {
 	for _, name := range []string{"gdask-scheduler", "gdask-worker"} {
-		user, system := unitLines(t, "user/"+name+".service"), unitLines(t, "system/"+name+"@.service")
+		user := unitLines(t, "user/"+name+".service")
+		system := unitLines(t, "system/"+name+"@.service")
 		if !slices.Equal(user, system) {
 			t.Errorf("the units %s differ between user and system:\n%s\n\n%s", name, strings.Join(user, "\n"), strings.Join(system, "\n"))
 		}

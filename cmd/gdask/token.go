@@ -61,7 +61,8 @@ func tokenOf(address string, o security.Options) (string, error) {
 
 // verifyToken connects with a read-only token, so that a wrong one is never handed out.
 func verifyToken(ctx context.Context, address string, o security.Options, token string) error {
-	o.Token, o.TokenFile = token, ""
+	o.Token = token
+	o.TokenFile = ""
 	c, err := gdask.NewClient(ctx, address, gdask.ClientOptions{NotDefault: true, Security: o.ForClients()})
 	if err != nil {
 		return err

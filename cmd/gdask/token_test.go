@@ -22,7 +22,8 @@ func TestTheReadOnlyTokenShowsAClusterAndChangesNothing(t *testing.T) {
 		t.Run(flag, func(t *testing.T) {
 			r := begin(t, environ(t, security.TokenEnv+"="+token), flag, "--no-processes", "--n-workers=1", "--threads-per-worker=1",
 				"--dashboard-address=127.0.0.1:0", "--log-level=error")
-			address, dashboard := r.says(t, "Scheduler at:"), strings.TrimSuffix(r.says(t, "Dashboard at:"), "/status")
+			address := r.says(t, "Scheduler at:")
+			dashboard := strings.TrimSuffix(r.says(t, "Dashboard at:"), "/status")
 			r.says(t, "Interrupt (Ctrl-C)")
 			owner := connect(t, t.Context(), address)
 			defer owner.Close()
@@ -51,7 +52,8 @@ func checkReadOnlyCommands(t *testing.T, address, readOnly, token, failedKey str
 	ask := func(line string, code int, part string) {
 		t.Helper()
 		got := command(t, environ(t, security.TokenEnv+"="+readOnly), strings.Fields(strings.Replace(line, "@", address, 1))...)
-		if got.want(t, code, part); strings.Contains(got.out+got.err, token) {
+		got.want(t, code, part)
+		if strings.Contains(got.out+got.err, token) {
 			t.Errorf("gdask %s shows the token:\n%s%s", line, got.out, got.err)
 		}
 	}

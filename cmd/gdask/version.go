@@ -103,7 +103,8 @@ func describeBuild(version string, info *debug.BuildInfo) build {
 		return b
 	}
 	if parts := pseudoVersion().FindStringSubmatch(info.Main.Version); parts != nil {
-		b.Commit, b.CommitTime = parts[2], parseTime("20060102150405", parts[1])
+		b.Commit = parts[2]
+		b.CommitTime = parseTime("20060102150405", parts[1])
 		modified := strings.HasSuffix(info.Main.Version, "+dirty")
 		b.Modified = &modified
 	}

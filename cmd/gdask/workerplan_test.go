@@ -91,9 +91,12 @@ func TestFlagsOfTheWorkerCommandBecomeOptions(t *testing.T) {
 			Programs: program.StoreOptions{Size: program.DefaultStoreSize},
 		},
 	}
-	want.Preload.Names, want.Preload.Args = []string{"warm-up"}, []string{"a", "b"}
+	want.Preload.Names = []string{"warm-up"}
+	want.Preload.Args = []string{"a", "b"}
 	got := p.workers[1]
-	got.Memory, got.Tuning = nil, worker.Tuning{} // covered by another test
+	// Covered by another test.
+	got.Memory = nil
+	got.Tuning = worker.Tuning{}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("worker\n%+v, want\n%+v", got, want)
 	}

@@ -130,7 +130,7 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 		if err == nil {
 			load = &loads[i]
 		}
-		if at := p.decide(load); next.IsZero() || !at.IsZero() && at.Before(next) {
+		if at := p.decide(load); next.IsZero() || (!at.IsZero() && at.Before(next)) {
 			next = at
 		}
 	}
@@ -139,9 +139,11 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 
 // describe returns the pool's current and potential workers for the scheduler.
 func (p *workerPool) describe() state.WorkerPool {
-	s, d := p.snapshot(), p.settings.described(p.settings.worker.Scheduler)
+	s := p.snapshot()
+	d := p.settings.described(p.settings.worker.Scheduler)
 	d.Maximum = s.Target
-	joined, adopted := 0, map[string]bool{}
+	joined := 0
+	adopted := map[string]bool{}
 	if p.settings.adopts() {
 		for _, j := range p.settings.earlier.jobs {
 			adopted[j.ID] = true
@@ -163,7 +165,8 @@ func (p *workerPool) describe() state.WorkerPool {
 	p.scaling.Lock()
 	defer p.scaling.Unlock()
 	if o := p.controller.Options(); o != nil {
-		d.Maximum, d.TargetDuration = p.controller.Maximum(), o.TargetDuration
+		d.Maximum = p.controller.Maximum()
+		d.TargetDuration = o.TargetDuration
 	}
 	if s.Paused {
 		d.Maximum = joined // no new workers start until the pool is scaled again

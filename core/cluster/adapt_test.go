@@ -228,7 +228,7 @@ func TestWorkersReportTheirTimeLimit(t *testing.T) {
 			defer client.Close()
 			for seconds, fits := range map[float64]bool{600: true, 7200: false} {
 				limited := stamp.With(gdask.Options{Resources: map[string]float64{state.SecondsResource: seconds}})
-				if _, err := limited.Submit(client, int(seconds)).Result(ctx); (err == nil) != fits || !fits && !strings.Contains(err.Error(), "no worker has more") {
+				if _, err := limited.Submit(client, int(seconds)).Result(ctx); (err == nil) != fits || (!fits && !strings.Contains(err.Error(), "no worker has more")) {
 					t.Errorf("a task of %v seconds: %v", seconds, err)
 				}
 			}

@@ -176,7 +176,9 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 		}
 	}
 	works(0)
-	goroutines, files, memory := runtime.NumGoroutine(), openFiles(), heapBytes()
+	goroutines := runtime.NumGoroutine()
+	files := openFiles()
+	memory := heapBytes()
 	servers := map[string]string{"scheduler": c.SchedulerAddress(), "worker": c.Workers()[0].Address}
 	n := 0
 	attackBy := func(s strangers, name string, attack func(*attacker) error) {

@@ -36,13 +36,15 @@ func Check(ctx context.Context, o LocalOptions) error {
 	errs = append(errs, c.checkAddresses()...)
 	errs = append(errs, c.checkMachine(ctx)...)
 	errs = append(errs, c.checkPreloads(ctx)...)
-	p, inUse := c.options.Plugins, map[string]bool{}
+	p := c.options.Plugins
+	inUse := map[string]bool{}
 	for i, err := range c.resolveClasses(ctx) {
 		s := &c.settings[i]
 		if err == nil {
 			err = c.checkClass(ctx, s)
 		}
-		errs, inUse[s.WorkerClass] = append(errs, err), true
+		errs = append(errs, err)
+		inUse[s.WorkerClass] = true
 		if _, configured := p.Managers[s.Manager]; !configured && !s.isLocal() {
 			check(s.field("Manager"), managers.Validate(ctx, s.Manager))
 		}

@@ -28,7 +28,8 @@ func CheckJobs(ctx context.Context, o LocalOptions) (notes []error, err error) {
 			continue
 		}
 		_, isWarning := errors.AsType[clustermanager.Warning](err)
-		if err = field.Errorf("%s: %w", s.field("Manager"), err); isWarning {
+		err = field.Errorf("%s: %w", s.field("Manager"), err)
+		if isWarning {
 			notes = append(notes, err)
 		} else {
 			errs = append(errs, err)

@@ -31,7 +31,8 @@ func joinedWorkers(pools []scaling.Pool) (workers []scaling.Worker) {
 func describe(kind, name, address string, pools []scaling.Pool, available int64) string {
 	var workers, threads int
 	var here, elsewhere int64 // bytes
-	known, limited := true, true
+	known := true
+	limited := true
 	for i, p := range pools {
 		joined := joinedWorkers(pools[i : i+1])
 		memory := &elsewhere
@@ -41,8 +42,10 @@ func describe(kind, name, address string, pools []scaling.Pool, available int64)
 		for _, w := range joined {
 			*memory += cmp.Or(w.MemoryLimit, p.MemoryLimit)
 		}
-		workers, threads = workers+len(joined), threads+len(joined)*p.Threads
-		known, limited = known && p.Threads > 0, limited && p.MemoryLimit > 0
+		workers = workers + len(joined)
+		threads = threads + len(joined)*p.Threads
+		known = known && p.Threads > 0
+		limited = limited && p.MemoryLimit > 0
 	}
 	if available > 0 {
 		here = min(here, available)

@@ -44,7 +44,7 @@ func (o *LocalOptions) hasJournal() bool {
 func (o *LocalOptions) keepIdentity(givenName string) error {
 	listen := o.Scheduler.Listen[0]
 	prefix, anyPort := strings.CutSuffix(listen, ":0")
-	if !o.hasJournal() || givenName != "" && !anyPort {
+	if !o.hasJournal() || (givenName != "" && !anyPort) {
 		return nil
 	}
 	kept, path, err := readIdentity(o.Scheduler.StateDirectory, givenName, listen)
@@ -57,7 +57,8 @@ func (o *LocalOptions) keepIdentity(givenName string) error {
 			return field.Errorf("cluster: %s: %w", field.Name("Scheduler.Listen"), err)
 		}
 	}
-	o.Name, o.Scheduler.Listen[0] = now.Name, now.Address
+	o.Name = now.Name
+	o.Scheduler.Listen[0] = now.Address
 	if now == kept {
 		return nil
 	}

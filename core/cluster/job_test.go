@@ -127,7 +127,8 @@ func startJobs(
 	t.Helper()
 	s := newStrictScheduler(t)
 	printed := new(testoutput.Buffer)
-	settings.Output, settings.Logger = printed, hclog.New(&hclog.LoggerOptions{Output: printed})
+	settings.Output = printed
+	settings.Logger = hclog.New(&hclog.LoggerOptions{Output: printed})
 	managers, err := NewClusterManagers(settings)
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +147,8 @@ func startJobs(
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.Worker.Scheduler, o.Worker.NThreads = cmp.Or(o.Worker.Scheduler, s.Address()), 1
+	o.Worker.Scheduler = cmp.Or(o.Worker.Scheduler, s.Address())
+	o.Worker.NThreads = 1
 	pool, err := o.pool("pool", "", 0)
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +174,10 @@ func await(t *testing.T, m clustermanager.Manager, what string, done func(jobs [
 			}
 		})
 	}()
-	defer func() { cancel(); <-watched }()
+	defer func() {
+		cancel()
+		<-watched
+	}()
 	for {
 		jobs, err := m.List(ctx, "pool")
 		if err != nil {
@@ -273,7 +278,8 @@ func TestJobsEndWhenTheirSchedulerVanishes(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := jobOptions{Class: worker.Threadpool}
-	o.Worker.Scheduler, o.Worker.DeathTimeout = "tcp://"+l.Addr().String(), testprofile.Scale(10*time.Second) // also applies at startup
+	o.Worker.Scheduler = "tcp://" + l.Addr().String()
+	o.Worker.DeathTimeout = testprofile.Scale(10 * time.Second) // also applies at startup
 	s, m, _ := startJobs(t, plugins.Settings{}, o, newJob("1", "one"))
 	vanished := make(chan struct{})
 	var forwarding sync.WaitGroup

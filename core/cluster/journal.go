@@ -88,7 +88,8 @@ func (j *poolJournal) write(before, now *savedPool) {
 		old[job.ID] = job
 	}
 	if now == nil {
-		records, now = append(records, record.Pools.Delete(before.id)), &savedPool{}
+		records = append(records, record.Pools.Delete(before.id))
+		now = &savedPool{}
 	} else if now.Pool != before.Pool {
 		records = append(records, record.Pools.Put(now.id, now.Pool))
 	}
@@ -138,8 +139,10 @@ func (j *poolJournal) takeOver(s *poolSettings) {
 			continue
 		}
 		// Jobs cannot find a scheduler whose address has changed, so only the size carries over.
-		if s.earlier = &old; s.onThisMachine() || old.Scheduler == s.worker.Scheduler {
-			s.id, j.earlier = old.id, slices.Delete(j.earlier, i, i+1)
+		s.earlier = &old
+		if s.onThisMachine() || old.Scheduler == s.worker.Scheduler {
+			s.id = old.id
+			j.earlier = slices.Delete(j.earlier, i, i+1)
 		}
 		return
 	}
@@ -148,16 +151,19 @@ func (j *poolJournal) takeOver(s *poolSettings) {
 // initialSize returns the size that the pool had before the restart, unless the
 // configuration has changed since or no longer allows it.
 func (s *poolSettings) initialSize() (workers int, adapt *scaling.Adaptive) {
-	old, configured := s.earlier, sizeOf(s.Workers, s.Adapt)
+	old := s.earlier
+	configured := sizeOf(s.Workers, s.Adapt)
 	switch {
 	case old == nil:
 		return s.Workers, s.Adapt
 	case old.Configured == configured:
-		if workers = old.Size.Workers; old.Size.Adapts {
+		workers = old.Size.Workers
+		if old.Size.Adapts {
 			adapt = new(scaling.Adaptive(old.Size.Adaptive))
 		}
 	case old.Configured.Workers == s.Workers && s.Adapt != nil:
-		workers, adapt = old.Size.Workers, s.Adapt
+		workers = old.Size.Workers
+		adapt = s.Adapt
 	default:
 		return s.Workers, s.Adapt
 	}
@@ -178,7 +184,9 @@ func (p *workerPool) firstEvent(workers int) pool.Event {
 	}
 	e := pool.Restore{Target: workers, Exited: true}
 	if p.saved.id != "" {
-		e.LastJob, e.Jobs, e.Exited = p.saved.LastJob, p.saved.jobs, p.settings.onThisMachine()
+		e.LastJob = p.saved.LastJob
+		e.Jobs = p.saved.jobs
+		e.Exited = p.settings.onThisMachine()
 	}
 	for _, old := range p.journal.earlier {
 		if !StartsHere(old.Manager) && old.Scheduler == p.journal.contact {

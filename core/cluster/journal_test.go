@@ -29,7 +29,8 @@ import (
 func startJournaled(ctx context.Context, t *testing.T, o LocalOptions) *LocalCluster {
 	t.Helper()
 	printed := new(testoutput.Buffer)
-	o.Logger, o.Scheduler.DashboardAddress = hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info}), "none"
+	o.Logger = hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info})
+	o.Scheduler.DashboardAddress = "none"
 	c, err := Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatalf("%v\n%s", err, printed)
@@ -63,18 +64,23 @@ func testAdoption(t *testing.T, o LocalOptions, living func() int) {
 	withMain(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(4*time.Minute))
 	defer cancel()
-	o.Workers, o.Threads, o.MemoryLimit, o.Scheduler.StateDirectory = 1, 1, "500MiB", t.TempDir()
+	o.Workers = 1
+	o.Threads = 1
+	o.MemoryLimit = "500MiB"
+	o.Scheduler.StateDirectory = t.TempDir()
 	c := startJournaled(ctx, t, o)
 	succeed(t, c.Scale(2))
 	succeed(t, c.WaitForWorkers(ctx, 2))
 	client, err := gdask.NewClient(ctx, c.SchedulerAddress(), gdask.ClientOptions{NotDefault: true})
 	succeed(t, err)
 	defer func() { _ = client.Close() }()
-	jobs, haveChanged := jobsOf(c), computeStamps(ctx, t, client)
+	jobs := jobsOf(c)
+	haveChanged := computeStamps(ctx, t, client)
 	succeed(t, c.Suspend())
 
 	broken := o
-	broken.Logger, broken.Scheduler.DashboardAddress = hclog.NewNullLogger(), "none"
+	broken.Logger = hclog.NewNullLogger()
+	broken.Scheduler.DashboardAddress = "none"
 	broken.Pools = []PoolOptions{{Name: "other", Manager: "missing"}}
 	if _, err := Local(ctx, broken); err == nil {
 		t.Fatal("a cluster with an unknown manager started")
@@ -91,7 +97,9 @@ func testAdoption(t *testing.T, o LocalOptions, living func() int) {
 	succeed(t, client.Close())
 	succeed(t, c.Suspend())
 
-	o.Manager, o.WorkerClass, o.Host = localManagerName, worker.Threadpool, "127.0.0.1"
+	o.Manager = localManagerName
+	o.WorkerClass = worker.Threadpool
+	o.Host = "127.0.0.1"
 	c = startJournaled(ctx, t, o)
 	awaitPool(ctx, t, c, "the end of the removed pool's jobs", func(scaling.Pool) bool { return living() == 0 })
 	succeed(t, c.Close())
@@ -129,7 +137,8 @@ func TestAClusterKeepsItsNamePortAndSizeUntilItIsClosed(t *testing.T) {
 	succeed(t, c.Adapt("", &scaling.Adaptive{Minimum: 3, Maximum: 4}))
 	before := describe(c)
 	succeed(t, c.Suspend())
-	if c = startJournaled(ctx, t, o); describe(c) != before || len(c.Workers()) != 3 {
+	c = startJournaled(ctx, t, o)
+	if describe(c) != before || len(c.Workers()) != 3 {
 		t.Errorf("got %s with %d workers, want %s", describe(c), len(c.Workers()), before)
 	}
 	succeed(t, c.Close())
@@ -139,7 +148,8 @@ func TestAClusterKeepsItsNamePortAndSizeUntilItIsClosed(t *testing.T) {
 }
 
 func TestAChangedConfigurationTakesPrecedenceOverTheJournal(t *testing.T) {
-	small, large := &scaling.Adaptive{Maximum: 4}, &scaling.Adaptive{Maximum: 9}
+	small := &scaling.Adaptive{Maximum: 4}
+	large := &scaling.Adaptive{Maximum: 9}
 	for name, c := range map[string]struct {
 		before, saved record.PoolSize
 		now           poolSettings

@@ -61,7 +61,8 @@ func TestKubernetesStartsAndEndsWorkers(t *testing.T) {
 		t.Errorf("the results of a worker that was not needed any more are lost: %v", err)
 	}
 
-	before, haveChanged := c.Workers(), computeStamps(ctx, t, client)
+	before := c.Workers()
+	haveChanged = computeStamps(ctx, t, client)
 	kubernetes.Kubectl("delete", "pod", "--wait=false", "--selector=gdask/job="+before[0].Job)
 	awaitPool(ctx, t, c, "another worker for the deleted one", func(scaling.Pool) bool {
 		workers := c.Workers()

@@ -83,7 +83,10 @@ var (
 		<-hasInput.c
 		return newLargeValue(kind, n, size)
 	})
-	endChecksum = gdask.Func[bool]("clustertest.endchecksum", func(bool) bool { mayEnd.give(); return true })
+	endChecksum = gdask.Func[bool]("clustertest.endchecksum", func(bool) bool {
+		mayEnd.give()
+		return true
+	})
 )
 
 // Two workers each hold a value larger than half their memory limit. One computes its

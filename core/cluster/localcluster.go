@@ -308,7 +308,8 @@ func (c *LocalCluster) shutDown(ctx context.Context, last string, suspend bool) 
 		err = fmt.Errorf("cluster %s: close: %w", c.options.Name, err)
 	}
 	c.mu.Lock()
-	c.status, c.closeErr = last, err
+	c.status = last
+	c.closeErr = err
 	c.mu.Unlock()
 	c.changed.Notify()
 	if c.releaseOutput != nil {

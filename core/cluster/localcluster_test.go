@@ -130,8 +130,11 @@ func (s *fakeScheduler) WorkerLogs(context.Context) map[string][]string { return
 func (s *fakeScheduler) RecordChange(state.Changed)                     {}
 func (s *fakeScheduler) Suspend(context.Context, time.Duration) error   { return nil }
 func (s *fakeScheduler) SkipRetirement()                                { s.ending = true }
-func (s *fakeScheduler) Close(context.Context) error                    { s.closed++; return nil }
-func (s *fakeScheduler) Done() <-chan struct{}                          { return nil }
+func (s *fakeScheduler) Close(context.Context) error {
+	s.closed++
+	return nil
+}
+func (s *fakeScheduler) Done() <-chan struct{} { return nil }
 
 type fakeWorker struct {
 	name    string

@@ -84,14 +84,17 @@ func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs 
 func (m *localManager) run(ctx context.Context, j *localJob) {
 	defer j.cancel()
 	o := m.options
-	o.Name, o.MemoryLimit = j.name, j.memory
+	o.Name = j.name
+	o.MemoryLimit = j.memory
 	w, err := m.classes.StartWorker(ctx, m.class, m.class == worker.Threadpool, o)
 	if err != nil {
 		m.ended(j, clustermanager.Failed, m.startFailed(err))
 		return
 	}
 	m.mu.Lock()
-	j.worker, j.status.State, j.status.Pid = w, clustermanager.Running, w.Pid()
+	j.worker = w
+	j.status.State = clustermanager.Running
+	j.status.Pid = w.Pid()
 	wanted := j.stopping
 	m.Notify()
 	m.mu.Unlock()
@@ -117,7 +120,8 @@ func (m *localManager) ended(j *localJob, why clustermanager.Cause, err error) {
 	if j.status.State == clustermanager.Ended {
 		return
 	}
-	j.status.State, j.status.Cause = clustermanager.Ended, why
+	j.status.State = clustermanager.Ended
+	j.status.Cause = why
 	if err != nil {
 		j.status.Reason = err.Error()
 	}
@@ -157,7 +161,8 @@ func (m *localManager) Cancel(ctx context.Context, _ string, ids []string, grace
 		if j == nil || j.stopping || j.status.State == clustermanager.Ended {
 			continue
 		}
-		j.stopping, j.grace = true, grace
+		j.stopping = true
+		j.grace = grace
 		if j.worker == nil {
 			j.cancel()
 			continue

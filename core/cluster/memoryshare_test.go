@@ -92,7 +92,8 @@ func TestTheStartSaysWhenWorkersMayUseMoreMemoryThanThereIs(t *testing.T) {
 		if _, _, err := c.options.withDefaults(eight); err != nil {
 			t.Fatal(name, err)
 		}
-		lines, want := strings.Count(log.String(), "\n"), 0
+		lines := strings.Count(log.String(), "\n")
+		want := 0
 		if c.limits != "" {
 			want = 1
 		}

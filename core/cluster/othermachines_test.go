@@ -27,7 +27,8 @@ func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
 		"tcp://127.0.0.1:1": {"", "set the scheduler's host, for example to 0.0.0.0: manager=slurm scheduler=tcp://127.0.0.1:1"},
 		"tcp://10.0.0.1:1":  {token, ""},
 	} {
-		c, printed := twoPools(1, &fakeManager{}), new(testoutput.Buffer)
+		c := twoPools(1, &fakeManager{})
+		printed := new(testoutput.Buffer)
 		c.log.Logger = hclog.New(&hclog.LoggerOptions{Output: printed})
 		c.scheduler.(*fakeScheduler).address = address
 		c.options.Security = owner
@@ -46,7 +47,7 @@ func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
 		if o.Worker.DeathTimeout != jobDeathTimeout {
 			t.Errorf("%s: jobs wait %v for a scheduler that is gone", address, o.Worker.DeathTimeout)
 		}
-		if got := printed.String(); !strings.Contains(got, want.warning) || want.warning == "" && got != "" {
+		if got := printed.String(); !strings.Contains(got, want.warning) || (want.warning == "" && got != "") {
 			t.Errorf("%s: printed %q, want %q", address, got, want.warning)
 		}
 	}
@@ -54,7 +55,8 @@ func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
 
 // Cores and memory are known only on the worker's machine.
 func TestWorkersOnOtherMachinesFitThem(t *testing.T) {
-	here, there := machine.Capacity{Cores: 2, Memory: 4 << 30}, machine.Capacity{Cores: 16, Memory: 64 << 30}
+	here := machine.Capacity{Cores: 2, Memory: 4 << 30}
+	there := machine.Capacity{Cores: 16, Memory: 64 << 30}
 	for name, c := range map[string]struct {
 		options PoolOptions
 		threads int
@@ -65,7 +67,8 @@ func TestWorkersOnOtherMachinesFitThem(t *testing.T) {
 		"memory":        {PoolOptions{MemoryLimit: "1GiB"}, 16, 1 << 30},
 		"no limit":      {PoolOptions{MemoryLimit: "none"}, 16, 0},
 	} {
-		c.options.Name, c.options.Manager = "far", "ssh"
+		c.options.Name = "far"
+		c.options.Manager = "ssh"
 		o, pools, err := LocalOptions{Pools: []PoolOptions{c.options}}.withDefaults(here)
 		if err != nil {
 			t.Fatal(err)
@@ -97,7 +100,8 @@ func (strictManager) Render(_ context.Context, p clustermanager.Pool, _ clusterm
 
 func TestUsersSeeWhatAManagerThinksOfItsJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, printed := twoPools(1, nil), new(testoutput.Buffer)
+		c := twoPools(1, nil)
+		printed := new(testoutput.Buffer)
 		c.managers = strictManager{&fakeManager{}}
 		c.log.Logger = hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Debug})
 		if err := c.start(t.Context()); err != nil {

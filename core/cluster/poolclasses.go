@@ -46,7 +46,8 @@ func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
 
 func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, pythonIsOptIn bool) error {
 	all := c.options.Plugins
-	config, managerConfig := s.withOverrides(all).Classes[s.WorkerClass].Config, all.Managers[s.Manager].Config
+	config := s.withOverrides(all).Classes[s.WorkerClass].Config
+	managerConfig := all.Managers[s.Manager].Config
 	err := errors.Join(
 		cmp.Or(checkSecrets(field.Name("Pools["+s.Name+"]"), s.Config), checkSecrets(s.classOption(), config)),
 		checkSecrets(field.Name("Plugins.Managers["+s.Manager+"]"), managerConfig),
@@ -64,7 +65,7 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 	d, err := c.classesOf(s).DescribeClass(ctx, s.WorkerClass)
 	leavesPython := pythonIsOptIn && len(s.Runtimes) == 0 && !c.hasPythonClass(s)
 	switch {
-	case err != nil && (ctx.Err() != nil || s.Version != "" && s.onThisMachine()):
+	case err != nil && (ctx.Err() != nil || (s.Version != "" && s.onThisMachine())):
 		return errors.Join(mistakesOf(s.field("WorkerClass"), s.attribute(err, all))...)
 	case err != nil: // its workers report the error, unless their hosts have the class
 		c.log.Debug("cannot describe worker class", "class", s.WorkerClass, "error", err)
@@ -154,7 +155,8 @@ func (s *poolSettings) chooseRuntimes(d worker.Description, leavesPython bool) {
 	}
 	others := slices.DeleteFunc(slices.Clone(offered), func(name string) bool { return name == pythonRuntime })
 	if leavesPython && len(others) > 0 && len(others) < len(offered) {
-		offered, s.worker.Runtimes = others, others
+		offered = others
+		s.worker.Runtimes = others
 		if !slices.Contains(d.Capabilities, worker.CapabilityPythonNanny) && len(d.RuntimeSchemas) == 0 {
 			return // the plugin may predate limits, so only its workers can tell
 		}
@@ -172,7 +174,8 @@ func (s *poolSettings) described(address string) state.WorkerPool {
 		Name: s.Name, Maximum: s.Workers, Runtimes: s.runtimes,
 		Next: state.AddWorker{Class: s.WorkerClass, NThreads: s.worker.NThreads, MemoryLimit: s.worker.MemoryLimit, Resources: s.worker.Resources},
 	}
-	d.Next.Lifetime, d.AllCores = s.lifetime, s.allCores
+	d.Next.Lifetime = s.lifetime
+	d.AllCores = s.allCores
 	if s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask {
 		d.Next.PythonStart = wire.PythonDedicated
 	}

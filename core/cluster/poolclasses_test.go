@@ -34,7 +34,8 @@ func (describedWorkers) DescribeClass(_ context.Context, class string) (worker.D
 	case worker.Dask, "only-python":
 		d.Runtimes = []string{"python"}
 	case "sql":
-		d.Runtimes, d.RuntimeSchemas = append(d.Runtimes, "sql"), map[string]json.RawMessage{"sql": json.RawMessage("{}")}
+		d.Runtimes = append(d.Runtimes, "sql")
+		d.RuntimeSchemas = map[string]json.RawMessage{"sql": json.RawMessage("{}")}
 	}
 	return d, nil
 }
@@ -56,7 +57,8 @@ func (r *poolRecorder) PoolLoads(ctx context.Context, pools []state.WorkerPool) 
 func startDescribed(t *testing.T, o LocalOptions) (settings []poolSettings, declared []state.WorkerPool, err error) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		o.Logger, o.Workers = hclog.NewNullLogger(), 1
+		o.Logger = hclog.NewNullLogger()
+		o.Workers = 1
 		if o, settings, err = o.withDefaults(machine.Capacity{Cores: 1}); err != nil {
 			t.Fatal(err)
 		}

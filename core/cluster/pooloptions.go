@@ -129,7 +129,8 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 			errs = append(errs, field.Errorf("cluster: %s has no effect, because class %s takes no configuration; remove it or set %s",
 				p.field("Config"), p.WorkerClass, p.field("WorkerClass")))
 		}
-		p.Workers, p.Threads = cmp.Or(p.Workers, o.Workers), cmp.Or(p.Threads, o.Threads)
+		p.Workers = cmp.Or(p.Workers, o.Workers)
+		p.Threads = cmp.Or(p.Threads, o.Threads)
 		p.MemoryLimit = cmp.Or(p.MemoryLimit, o.MemoryLimit)
 		if p.Adapt == nil {
 			p.Adapt = o.Adapt
@@ -147,7 +148,8 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 // poolSettings returns the settings for each pool. start holds the options common to all
 // workers.
 func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptions, m machine.Capacity) ([]poolSettings, error) {
-	all, here := make([]poolSettings, len(pools)), 0
+	all := make([]poolSettings, len(pools))
+	here := 0
 	for i, p := range pools {
 		allCores := p.Threads == 0 && !p.onThisMachine()
 		if err := p.setCounts(m); err != nil {
@@ -166,7 +168,10 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 	}
 	for i := range all {
 		p := &all[i]
-		p.worker.Pool, p.worker.NThreads, p.worker.Resources, p.worker.Runtimes = p.Name, p.Threads, p.Resources, p.Runtimes
+		p.worker.Pool = p.Name
+		p.worker.NThreads = p.Threads
+		p.worker.Resources = p.Resources
+		p.worker.Runtimes = p.Runtimes
 		p.worker.Lifetime, p.lifetime = p.TimeLimit, o.Plugins.Lifetime.Within(p.TimeLimit)
 		capacity := m
 		if !p.onThisMachine() {
@@ -208,7 +213,8 @@ func (s *PoolOptions) setCounts(m machine.Capacity) error {
 	if !s.onThisMachine() {
 		cores = 1
 	}
-	workers, empty := s.Workers, s.Workers == NoWorkers
+	workers := s.Workers
+	empty := s.Workers == NoWorkers
 	if empty {
 		workers = 1
 	}
@@ -216,7 +222,8 @@ func (s *PoolOptions) setCounts(m machine.Capacity) error {
 	if err != nil {
 		return fmt.Errorf("cluster: %w", s.within(err))
 	}
-	s.Workers, s.Threads = counts.Workers, counts.Threads
+	s.Workers = counts.Workers
+	s.Threads = counts.Threads
 	if empty {
 		s.Workers = 0
 	}

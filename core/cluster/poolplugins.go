@@ -34,7 +34,8 @@ func (s *PoolOptions) withOverrides(all plugins.Settings) plugins.Settings {
 // that do not run there.
 func (s *PoolOptions) forJobs(o LocalOptions) *LocalOptions {
 	p := s.withOverrides(o.Plugins)
-	p.Classes, p.Managers = maps.Clone(p.Classes), maps.Clone(p.Managers)
+	p.Classes = maps.Clone(p.Classes)
+	p.Managers = maps.Clone(p.Managers)
 	for name, class := range p.Classes {
 		if name != s.WorkerClass {
 			class.Config = configjson.WithoutSecrets(class.Config)
@@ -77,7 +78,7 @@ func (s *PoolOptions) attribute(err error, all plugins.Settings) error {
 	rename := func(n field.Name) field.Name {
 		below, ok := strings.CutPrefix(string(n), string(s.classOption())+".Config")
 		path := strings.FieldsFunc(below, func(r rune) bool { return r == '.' || r == '[' })
-		if !ok || len(s.Config) == 0 || len(path) > 0 && !configjson.Has(s.Config, path) && configjson.Has(inherited, path) {
+		if !ok || len(s.Config) == 0 || (len(path) > 0 && !configjson.Has(s.Config, path) && configjson.Has(inherited, path)) {
 			return n
 		}
 		return s.field(field.Name("Config" + below))
@@ -102,7 +103,8 @@ func (s *PoolOptions) renameFields(err error, rename func(field.Name) field.Name
 	}
 	var parts []any
 	for i, part := range strings.Split(text, mark) {
-		if parts = append(parts, part); i%2 == 1 {
+		parts = append(parts, part)
+		if i%2 == 1 {
 			parts[i] = field.Name(part)
 		}
 	}

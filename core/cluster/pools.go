@@ -68,7 +68,7 @@ func (c *LocalCluster) allPools() []*workerPool {
 func (c *LocalCluster) runningPools(verb string) ([]*workerPool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.pools) == 0 || c.status != running && c.status != starting {
+	if len(c.pools) == 0 || (c.status != running && c.status != starting) {
 		return nil, fmt.Errorf("cluster %s: cannot %s: cluster is %s", c.options.Name, verb, c.status)
 	}
 	return c.pools, nil

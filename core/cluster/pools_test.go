@@ -148,7 +148,8 @@ func testEndOfAJob(t *testing.T, cause clustermanager.Cause, removed []string) {
 			t.Fatal(err)
 		}
 		m.mu.Lock()
-		m.jobs[0].State, m.jobs[0].Cause = clustermanager.Ended, cause
+		m.jobs[0].State = clustermanager.Ended
+		m.jobs[0].Cause = cause
 		m.mu.Unlock()
 		w.(*fakeWorker).end()
 		<-time.After(2 * listInterval)

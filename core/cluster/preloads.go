@@ -83,7 +83,8 @@ func (o *LocalOptions) checkWorkerPreloads(ctx context.Context, offersPython boo
 	if err != nil {
 		return fmt.Errorf(notInPython, inPython[0], err)
 	}
-	if missing = strings.TrimSpace(missing); missing != "" {
+	missing = strings.TrimSpace(missing)
+	if missing != "" {
 		return fmt.Errorf(notInPython, missing, errors.New("no such module"))
 	}
 	return nil

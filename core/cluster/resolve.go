@@ -137,14 +137,16 @@ func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice err
 			return both(ip, "Host")
 		}
 		warn(ip, field.Errorf("%s is deprecated; use %s", ip, field.Name("Host")))
-		o.Host, o.IP = o.IP, ""
+		o.Host = o.IP
+		o.IP = ""
 	}
 	if o.DiagnosticsPort != 0 {
 		if o.Scheduler.DashboardAddress != "" {
 			return both(port, "Scheduler.DashboardAddress")
 		}
 		warn(port, field.Errorf("%s is deprecated; use %s", port, field.Name("Scheduler.DashboardAddress")))
-		o.Scheduler.DashboardAddress, o.DiagnosticsPort = ":"+strconv.Itoa(o.DiagnosticsPort), 0
+		o.Scheduler.DashboardAddress = ":" + strconv.Itoa(o.DiagnosticsPort)
+		o.DiagnosticsPort = 0
 	}
 	if o.Start != nil {
 		warn(start, field.Errorf("%s is deprecated and has no effect: a cluster always starts", start))

@@ -135,7 +135,8 @@ func (c *LocalCluster) waitUntil(ctx context.Context, done func(progress) (bool,
 	start := time.Now()
 	for {
 		changed := c.changed.Next()
-		status, s := c.Status(), c.progress()
+		status := c.Status()
+		s := c.progress()
 		ok, want := done(s)
 		switch {
 		case ok:

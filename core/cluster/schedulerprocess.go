@@ -115,7 +115,8 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 		}
 	}
 	text := ""
-	if s.err = c.stop(o.hasJournal() && !s.closed.Load()); s.err != nil {
+	s.err = c.stop(o.hasJournal() && !s.closed.Load())
+	if s.err != nil {
 		text = s.err.Error()
 	}
 	return out.SendMsg(wrapperspb.String(text))

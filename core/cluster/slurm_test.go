@@ -26,7 +26,10 @@ func startSlurm(ctx context.Context, t *testing.T, o LocalOptions, config map[st
 	withMain(t)
 	t.Setenv("XDG_CACHE_HOME", t.TempDir()) // the manager copies this program there
 	printed := new(testoutput.Buffer)
-	o.Manager, o.Threads, o.MemoryLimit, o.Logger = "slurm", 1, "500MiB", hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info})
+	o.Manager = "slurm"
+	o.Threads = 1
+	o.MemoryLimit = "500MiB"
+	o.Logger = hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info})
 	o.Plugins.Managers = map[string]plugins.ManagerSettings{"slurm": {ClassSettings: plugins.ClassSettings{Config: config}}}
 	c, err := Local(ctx, withProfile(o))
 	if err != nil {
@@ -80,7 +83,8 @@ func TestSlurmStartsAndEndsWorkers(t *testing.T) {
 	for _, command := range []string{"scancel JOB", "scontrol update nodename=NODE state=down reason=test"} {
 		victim := strings.Fields(slurm.Run("squeue", "--noheader", "--array", "--states=running", "--format=%i %N"))
 		words := strings.Fields(strings.NewReplacer("JOB", victim[0], "NODE", victim[1]).Replace(command))
-		before, haveChanged := fmt.Sprint(c.Workers()), computeStamps(ctx, t, client)
+		before := fmt.Sprint(c.Workers())
+		haveChanged := computeStamps(ctx, t, client)
 		slurm.Run(words[0], words[1:]...)
 		awaitPool(ctx, t, c, "another worker after "+command, func(scaling.Pool) bool {
 			workers := c.Workers()

@@ -47,8 +47,10 @@ func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
 	hosts := sshtest.Start(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
-	printed, o := new(testoutput.Buffer), onHosts(hosts, 3)
-	o.Plugins.Output, o.Logger = printed, hclog.New(&hclog.LoggerOptions{Output: printed})
+	printed := new(testoutput.Buffer)
+	o := onHosts(hosts, 3)
+	o.Plugins.Output = printed
+	o.Logger = hclog.New(&hclog.LoggerOptions{Output: printed})
 	c, err := Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatalf("%v; printed:\n%s", err, printed)
@@ -63,7 +65,8 @@ func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
 	for _, w := range c.Workers() {
 		used = append(used, w.Host)
 	}
-	if slices.Sort(used); !slices.Equal(used, slices.Sorted(slices.Values(hosts.Names))) {
+	slices.Sort(used)
+	if !slices.Equal(used, slices.Sorted(slices.Values(hosts.Names))) {
 		t.Errorf("the workers are on %q", used)
 	}
 	testResultsOnHosts(ctx, t, c, client)

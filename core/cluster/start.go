@@ -175,7 +175,8 @@ func (c *LocalCluster) startPools(ctx context.Context) error {
 	c.journal.giveUpOnLostWorkers()
 	var pools []*workerPool
 	for _, s := range c.settings {
-		if s.worker.Scheduler = c.scheduler.Address(); !s.onThisMachine() {
+		s.worker.Scheduler = c.scheduler.Address()
+		if !s.onThisMachine() {
 			s.worker.Scheduler = c.contactAddress()
 		}
 		c.journal.takeOver(&s)

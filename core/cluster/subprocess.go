@@ -109,7 +109,9 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	if !o.Plugins.HideOutput {
 		c.printer = printer.New(output)
 	}
-	o.Logger, o.Plugins.Output = nil, nil // the child creates its own and forwards to these
+	// The child creates its own and forwards to these.
+	o.Logger = nil
+	o.Plugins.Output = nil
 	config, err := encodeOptions(o)
 	if err != nil {
 		return err
@@ -243,7 +245,8 @@ func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.status, c.closeErr = last, err
+	c.status = last
+	c.closeErr = err
 	close(c.ended)
 	return err
 }

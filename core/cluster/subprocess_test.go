@@ -37,7 +37,8 @@ import (
 func startedSubprocess(ctx context.Context, t *testing.T, o LocalOptions, frozenAfter time.Duration) (*SubprocessCluster, *gdask.Client) {
 	t.Helper()
 	withMain(t)
-	o.Threads, o.Scheduler.DashboardAddress = 1, ":0"
+	o.Threads = 1
+	o.Scheduler.DashboardAddress = ":0"
 	c, err := startSubprocess(ctx, withProfile(o), frozenAfter)
 	if err != nil {
 		t.Fatal(err)

@@ -125,7 +125,8 @@ func (c *SubprocessCluster) Logs() map[string][]string {
 		own, err := a.ClusterLogs(ctx, 0)
 		slices.Reverse(own)
 		ofScheduler, schedulerErr := a.SchedulerLogs(ctx, 0)
-		all["Cluster"], all["Scheduler"] = own, textOf(ofScheduler)
+		all["Cluster"] = own
+		all["Scheduler"] = textOf(ofScheduler)
 		ofWorkers, workersErr := a.WorkerLogs(ctx, gdask.LogQuery{})
 		for address, lines := range ofWorkers {
 			all[address] = textOf(lines)

@@ -68,9 +68,11 @@ type workerPool struct {
 
 func (c *LocalCluster) newWorkerPool(s poolSettings, m clustermanager.Manager, jobs clustermanager.Pool, describe describeJobs) *workerPool {
 	settings := s.size()
-	settings.TimeLimit, settings.Supervised = s.TimeLimit, s.isLocal()
+	settings.TimeLimit = s.TimeLimit
+	settings.Supervised = s.isLocal()
 	if !s.isLocal() { // the local manager reports every change and stops workers that fail to join
-		settings.JoinTimeout, settings.ListInterval = joinTimeout, listInterval
+		settings.JoinTimeout = joinTimeout
+		settings.ListInterval = listInterval
 	}
 	p := &workerPool{
 		settings: s, size: settings, manager: m, jobs: jobs, describeJobs: describe,

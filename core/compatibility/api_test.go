@@ -25,7 +25,8 @@ const modulePath = "github.com/gdask/gdask"
 // left an alias behind.
 func goAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
-	packages, released := loadPackages(t, tree), against.list
+	packages := loadPackages(t, tree)
+	released := against.list
 	names := releasedNames(packages, released)
 	for {
 		api := &apiPrinter{names: names, entries: list{}, described: map[*types.TypeName]bool{}}
@@ -49,7 +50,8 @@ func loadPackages(t *testing.T, tree string) loadedPackages {
 	t.Helper()
 	args := []string{"list", "-trimpath", "-export", "-deps", "-json=ImportPath,Export,DepOnly"}
 	out := run(t, tree, nil, "go", append(args, publicPackages(t, tree)...)...)
-	exports, public := map[string]string{}, []string(nil)
+	exports := map[string]string{}
+	var public []string
 	for dec := json.NewDecoder(bytes.NewReader(out)); ; {
 		var p struct {
 			ImportPath, Export string
@@ -137,10 +139,13 @@ func findRenamed(t *testing.T, released list, api *apiPrinter) (found bool) {
 		if !ok || is == was || typeName.ReplaceAllString(is, "") != typeName.ReplaceAllString(was, "") {
 			continue
 		}
-		old, now := typeName.FindAllString(was, -1), typeName.FindAllString(is, -1)
+		old := typeName.FindAllString(was, -1)
+		now := typeName.FindAllString(is, -1)
 		for i := range old {
 			if obj := byName[now[i]]; obj != nil && old[i] != now[i] && !known[old[i]] && api.names[obj] == "" && released[old[i]] != "" && !nameable(t, old[i]) {
-				api.names[obj], known[old[i]], found = old[i], true, true
+				api.names[obj] = old[i]
+				known[old[i]] = true
+				found = true
 			}
 		}
 	}

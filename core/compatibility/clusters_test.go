@@ -39,9 +39,11 @@ var clusterCases = []clusterCase{
 // and environment variables.
 func clusters(t *testing.T, tree string, against release) list {
 	t.Helper()
-	l, binary := list{}, listingBinary(t, tree)
+	l := list{}
+	binary := listingBinary(t, tree)
 	for _, c := range clusterCases {
-		env, args := privateEnv(t, c.env...), append(slices.Clip(c.args), "--port=0", "--dashboard-address=none")
+		env := privateEnv(t, c.env...)
+		args := append(slices.Clip(c.args), "--port=0", "--dashboard-address=none")
 		if c.example != "" {
 			args = append(args, "--config="+filepath.Join(releasedTree(t, against.commit), "examples", c.example))
 		}

@@ -30,7 +30,8 @@ var documentedCode = regexp.MustCompile(`(?m)^ +(\d+) +.*$`)
 // endings.
 func exitCodes(t *testing.T, tree string) list {
 	t.Helper()
-	binary, l := listingBinary(t, tree), list{}
+	binary := listingBinary(t, tree)
+	l := list{}
 	for _, m := range documentedCode.FindAllSubmatch(run(t, "", privateEnv(t), binary, "help", "exit-codes"), -1) {
 		l["exit code "+string(m[1])] = "is documented"
 	}

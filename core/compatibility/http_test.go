@@ -35,15 +35,20 @@ var jsonCommands = []string{"status", "workers", "explain", "programs", "logs", 
 // httpAPI lists the endpoints, JSON fields and metric names of a cluster with one worker.
 func httpAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
-	env, file, binary := privateEnv(t), filepath.Join(t.TempDir(), "cluster.yaml"), listingBinary(t, tree)
+	env := privateEnv(t)
+	file := filepath.Join(t.TempDir(), "cluster.yaml")
+	binary := listingBinary(t, tree)
 	writeFile(t, file, oneWorker)
 	c := start(t, env, binary, "--config", file, "--port=0")
 	address := c.says(t, "Scheduler at:")
 	runProgram(t, env, releasedTree(t, against.commit), address) // populates programs and task groups
 	dashboard := strings.TrimSuffix(c.says(t, "Dashboard at:"), "/status")
-	l, rounds, exceptions := list{}, 0, readList(t, against.commit, "exceptions")
+	l := list{}
+	rounds := 0
+	exceptions := readList(t, against.commit, "exceptions")
 	eventually(t, c.ended, func() bool { // some fields appear only after a heartbeat
-		l, rounds = list{}, rounds+1
+		l = list{}
+		rounds = rounds + 1
 		var index struct{ Paths []string }
 		if err := json.Unmarshal(get(t, http.MethodGet, dashboard+"/sitemap.json", "sitemap", list{}), &index); err != nil {
 			t.Fatal(err)
@@ -69,7 +74,7 @@ func httpAPI(t *testing.T, tree string, against release) list {
 				get(t, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d%s", w.Services["dashboard"], path), "GET of a worker "+path, l)
 			}
 		}
-		return rounds == 20 || against.list != nil && len(against.list.broken(l, exceptions)) == 0
+		return rounds == 20 || (against.list != nil && len(against.list.broken(l, exceptions)) == 0)
 	})
 	known := commands(t, tree)
 	for _, command := range jsonCommands {

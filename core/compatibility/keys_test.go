@@ -46,7 +46,8 @@ func join(path, name string) string { return strings.TrimPrefix(path+"."+name, "
 // printed after being set to various kinds of values.
 func configKeys(t *testing.T, tree string) list {
 	t.Helper()
-	binary, l := listingBinary(t, tree), list{}
+	binary := listingBinary(t, tree)
+	l := list{}
 	var root schema
 	if err := json.Unmarshal(run(t, t.TempDir(), privateEnv(t), binary, "config", "schema"), &root); err != nil {
 		t.Fatal(err)

@@ -58,7 +58,7 @@ func (l list) broken(today, exceptions list) []string {
 	for _, name := range slices.Sorted(maps.Keys(l)) {
 		is, ok := today[name]
 		switch {
-		case exceptions[name] != "" || ok && (is == l[name] || "pointer "+is == l[name] || acceptsMore(l[name], is)):
+		case exceptions[name] != "" || (ok && (is == l[name] || "pointer "+is == l[name] || acceptsMore(l[name], is))):
 		case !ok:
 			found = append(found, fmt.Sprintf("%s was removed\n  released: %s", name, l[name]))
 		default:
@@ -135,7 +135,9 @@ func run(t *testing.T, dir string, env []string, name string, args ...string) []
 func tryRun(ctx context.Context, dir string, env []string, name string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	var stderr bytes.Buffer
-	cmd.Dir, cmd.Env, cmd.Stderr = dir, env, &stderr
+	cmd.Dir = dir
+	cmd.Env = env
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, &stderr)

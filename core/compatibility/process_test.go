@@ -38,8 +38,12 @@ func start(t *testing.T, env []string, name string, args ...string) *process {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = env, t.TempDir(), file, file
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, patience
+	cmd.Env = env
+	cmd.Dir = t.TempDir()
+	cmd.Stdout = file
+	cmd.Stderr = file
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = patience
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +137,8 @@ func (p *process) says(t *testing.T, text string) string {
 // is closed.
 func eventually(t *testing.T, ended <-chan struct{}, isTrue func() bool) {
 	t.Helper()
-	tick, tooLate := time.NewTicker(50*time.Millisecond), time.After(patience)
+	tick := time.NewTicker(50 * time.Millisecond)
+	tooLate := time.After(patience)
 	defer tick.Stop()
 	for !isTrue() {
 		select {

@@ -41,13 +41,15 @@ func protoFiles(t *testing.T, tree string) list {
 func readProto(t *testing.T, text string, l list) {
 	t.Helper()
 	text = protoComment.ReplaceAllString(text, "")
-	pkg, blocks := "", []string(nil)
+	pkg := ""
+	var blocks []string
 	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {
 		end := strings.IndexAny(text, ";{}")
 		if end < 0 {
 			t.Fatalf("cannot parse %q", text)
 		}
-		statement, mark := strings.TrimSpace(protoSpace.ReplaceAllString(text[:end], " ")), text[end]
+		statement := strings.TrimSpace(protoSpace.ReplaceAllString(text[:end], " "))
+		mark := text[end]
 		text = text[end+1:]
 		name := func(last string) string {
 			return strings.Join(append([]string{pkg}, append(slices.Clip(blocks), last)...), ".")
@@ -73,7 +75,8 @@ func readProto(t *testing.T, text string, l list) {
 				continue
 			}
 			if field == nil {
-				if field = regexp.MustCompile(`^()(\w+) = (-?\d+)`).FindStringSubmatch(statement); field == nil {
+				field = regexp.MustCompile(`^()(\w+) = (-?\d+)`).FindStringSubmatch(statement)
+				if field == nil {
 					t.Fatalf("cannot parse %q", statement)
 				}
 			}

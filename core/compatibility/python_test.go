@@ -24,7 +24,8 @@ func python(t *testing.T) string {
 // pythonAPI lists the public names and signatures of the Python packages in tree.
 func pythonAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
-	source, args := filepath.Join(tree, "sdk", "python"), []string{"testdata/listpython.py"}
+	source := filepath.Join(tree, "sdk", "python")
+	args := []string{"testdata/listpython.py"}
 	if against.list != nil {
 		args = append(args, "--inherited")
 	}

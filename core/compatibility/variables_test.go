@@ -29,7 +29,7 @@ func variables(t *testing.T, tree string) list {
 		if d.IsDir() && notShipped.MatchString(file) {
 			return fs.SkipDir
 		}
-		if ext := path.Ext(name); d.IsDir() || ext != ".go" && ext != ".py" || strings.HasSuffix(name, "_test.go") {
+		if ext := path.Ext(name); d.IsDir() || (ext != ".go" && ext != ".py") || strings.HasSuffix(name, "_test.go") {
 			return nil
 		}
 		text, err := fs.ReadFile(root, file)

@@ -149,7 +149,8 @@ func (k *Keys) Short(name, meaning string, expand func(v any) (map[string]any, e
 	for part := range strings.SplitSeq(name, ".") {
 		at = at.children[part]
 	}
-	at.meaning, at.short = meaning, expand
+	at.meaning = meaning
+	at.short = expand
 }
 
 // add inserts a node at a dotted path, creating intermediate mappings.
@@ -217,7 +218,8 @@ func (n *node) each(m map[string]any, f func(k *Key, v any)) {
 // find returns the named key, or nil if there is none.
 func (n *node) find(name string) *Key {
 	for part := range strings.SplitSeq(name, ".") {
-		if n = n.child(part); n == nil {
+		n = n.child(part)
+		if n == nil {
 			return nil
 		}
 	}
@@ -227,7 +229,8 @@ func (n *node) find(name string) *Key {
 // unset calls f for every key under n that has no value in m and inherits from another key.
 func (n *node) unset(m map[string]any, f func(k *Key)) {
 	for _, name := range n.names() {
-		c, v := n.children[name], m[name]
+		c := n.children[name]
+		v := m[name]
 		if c.key != nil {
 			if v == nil && c.key.other != "" {
 				f(c.key)
@@ -243,7 +246,8 @@ func (n *node) unset(m map[string]any, f func(k *Key)) {
 func (k *Keys) Has(name string) bool {
 	n := &k.root
 	for part := range strings.SplitSeq(name, ".") {
-		if n = n.children[part]; n == nil {
+		n = n.children[part]
+		if n == nil {
 			return false
 		}
 	}

@@ -15,7 +15,8 @@ import (
 // Default sets the default as users would write it, for keys whose variables use another
 // representation. If v is nil, the key is unset by default and null unsets it.
 func (k *Key) Default(v any) *Key {
-	k.initial, k.unset = v, v == nil
+	k.initial = v
+	k.unset = v == nil
 	return k
 }
 

@@ -298,7 +298,7 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 		if form == "blanks of web pages" {
 			want = "Zoë\u00a0😀"
 		}
-		if got.name != "yours" || got.workers != 4 || got.environ["A"] != want || form == "JSON of Python" && !math.IsInf(got.saturation, 1) {
+		if got.name != "yours" || got.workers != 4 || got.environ["A"] != want || (form == "JSON of Python" && !math.IsInf(got.saturation, 1)) {
 			t.Errorf("%s: %+v", form, got)
 		}
 	}
@@ -360,7 +360,8 @@ func TestUsualPlacesOfFiles(t *testing.T) {
 	if got := strings.Join(s.DaskDirs, " "); got != "/etc/dask /h/.config/dask /d" || s.UserDir != "/h/.config/gdask" || s.Files[0] != "/g.yaml" {
 		t.Errorf("%+v", s)
 	}
-	if s = FromEnvironment([]string{"HOME=/h", "XDG_CONFIG_HOME=/x", "DASK_ROOT_CONFIG=/r"}); s.UserDir != "/x/gdask" || s.DaskDirs[0] != "/r" {
+	s = FromEnvironment([]string{"HOME=/h", "XDG_CONFIG_HOME=/x", "DASK_ROOT_CONFIG=/r"})
+	if s.UserDir != "/x/gdask" || s.DaskDirs[0] != "/r" {
 		t.Errorf("%+v", s)
 	}
 	if _, err := Load(new(sample).keys(), Sources{Files: []string{"/does/not/exist.yaml"}}); err == nil {

@@ -44,15 +44,18 @@ var variableInText = lazyregexp.New(`\$(\w+|\{[^}]*\}?)`)
 // expandVariables expands $NAME and ${NAME} in the values of m, which is from Dask's
 // configuration, as Dask does. Unknown variables are left unchanged.
 func expandVariables(m map[string]any, environ []string) error {
-	values, added := map[string]string{}, 0
+	values := map[string]string{}
+	added := 0
 	for _, e := range slices.Backward(environ) {
 		name, value, _ := strings.Cut(e, "=")
-		values["$"+name], values["${"+name+"}"] = value, value
+		values["$"+name] = value
+		values["${"+name+"}"] = value
 	}
 	replaceStrings(m, func(text string) string {
 		return variableInText().ReplaceAllStringFunc(text, func(found string) string {
 			value, known := values[found]
-			if added += len(value); !known || added > maxExpanded {
+			added += len(value)
+			if !known || added > maxExpanded {
 				return found
 			}
 			return value
@@ -88,7 +91,8 @@ func remove(m map[string]any, path []string) {
 		if !ok || len(below) == 0 {
 			return
 		}
-		if remove(below, path[1:]); len(below) > 0 {
+		remove(below, path[1:])
+		if len(below) > 0 {
 			return
 		}
 	}

@@ -29,7 +29,8 @@ func (n *node) describe(path string) (all []Description) {
 		all = append(all, Description{Name: path, Meaning: n.meaning, Type: "range"})
 	}
 	for _, name := range n.names() {
-		c, at := n.children[name], join(path, name)
+		c := n.children[name]
+		at := join(path, name)
 		if c.key == nil {
 			all = append(all, c.describe(at)...)
 			continue
@@ -59,7 +60,8 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(mapping.Properties)) {
-		p, typeName := mapping.Properties[name], "string"
+		p := mapping.Properties[name]
+		typeName := "string"
 		switch p.Type {
 		case "array":
 			typeName = "list"

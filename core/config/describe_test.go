@@ -9,7 +9,11 @@ import (
 
 func TestKeysAreDescribedForReaders(t *testing.T) {
 	k := new(Keys)
-	size, limit, wait, level, on := int64(64<<20), math.Inf(1), 5*time.Minute, "warn", true
+	size := int64(64 << 20)
+	limit := math.Inf(1)
+	wait := 5 * time.Minute
+	level := "warn"
+	on := true
 	k.Bytes("a.size", "a size", &size)
 	k.Number("a.limit", "a limit", &limit)
 	k.Duration("a.wait", "a time", &wait)

@@ -16,8 +16,10 @@ import (
 // cluster.n-workers. Keys for which isKey returns false are skipped, and so are those
 // that exceed a limit, with an error.
 func (k *Keys) variables(environ []string, prefix string, isKey func(key string) bool) (values map[string]any, names map[string]string, errs []error) {
-	values, names = map[string]any{}, map[string]string{}
-	texts, b := map[string]string{}, new(budget)
+	values = map[string]any{}
+	names = map[string]string{}
+	texts := map[string]string{}
+	b := new(budget)
 	for _, e := range environ {
 		name, value, _ := strings.Cut(e, "=")
 		if strings.HasPrefix(name, prefix) {
@@ -90,7 +92,8 @@ func setBelow(m map[string]any, path []string, value any) {
 		if !ok {
 			below = map[string]any{}
 		}
-		m[name], m = below, below
+		m[name] = below
+		m = below
 	}
 	m[path[len(path)-1]] = value
 }

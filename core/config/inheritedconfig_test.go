@@ -43,7 +43,7 @@ func TestConfigurationOfADaskProgramIsInherited(t *testing.T) {
 			if l.Unused() != nil {
 				unused = l.Unused().Error()
 			}
-			if !strings.Contains(unused, tt.unused) || tt.unused == "" && unused != "" {
+			if !strings.Contains(unused, tt.unused) || (tt.unused == "" && unused != "") {
 				t.Errorf("ignored: %q, want %q", unused, tt.unused)
 			}
 		})

@@ -103,7 +103,8 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 	}
 	out := make(map[string]any, len(m))
 	for _, written := range slices.Sorted(maps.Keys(m)) {
-		key, v := written, m[written]
+		key := written
+		v := m[written]
 		if n.named == nil {
 			key = canonical(written)
 		}
@@ -119,7 +120,8 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 			}
 			continue
 		}
-		if v = l.value(path, v, c); v == nil && (c.key == nil || !c.key.unset) {
+		v = l.value(path, v, c)
+		if v == nil && (c.key == nil || !c.key.unset) {
 			continue // null keeps a lower layer's value
 		}
 		if _, twice := out[key]; twice {
@@ -135,7 +137,8 @@ func (l *layer) value(path string, v any, c *node) any {
 	if c.key != nil && !c.key.mapping {
 		return c.key.orNull(v)
 	}
-	if v = asYAML(v); v == nil && c.key != nil {
+	v = asYAML(v)
+	if v == nil && c.key != nil {
 		return c.key.null
 	}
 	if v == nil && c.short != nil {
@@ -172,7 +175,8 @@ func (l *layer) value(path string, v any, c *node) any {
 // asYAML returns the YAML interpretation of a value for a non-string key, or nil for none.
 func asYAML(v any) any {
 	if x, ok := v.(unquoted.Value); ok {
-		if v = x.YAML; slices.Contains(noneWords, x.Text) {
+		v = x.YAML
+		if slices.Contains(noneWords, x.Text) {
 			return nil
 		}
 	}

@@ -23,7 +23,8 @@ func repeat(n int, format string) string {
 }
 
 func TestOversizedFilesGetShortErrors(t *testing.T) {
-	unknown, unknownJSON := repeat(20_000, "key%d: 1\n"), repeat(20_000, "\"key%d\": 1,\n")
+	unknown := repeat(20_000, "key%d: 1\n")
+	unknownJSON := repeat(20_000, "\"key%d\": 1,\n")
 	var bomb strings.Builder
 	bomb.WriteString("x-0: &a0 [1, 1]\n")
 	for i := range 40 {

@@ -81,7 +81,7 @@ func (l *loader) merge(top *layer, m map[string]any) {
 			return
 		}
 		if _, err := k.read(v); err != nil && v != nil {
-			if valid := k.validItems(v); valid != nil && (top.ofDask || top.source == fromVariable && l.inProgram) {
+			if valid := k.validItems(v); valid != nil && (top.ofDask || (top.source == fromVariable && l.inProgram)) {
 				l.unused = append(l.unused, &Mistake{text: "the invalid items of " + k.name + ": " + err.Error()})
 				setBelow(normal, strings.Split(k.name, "."), valid)
 				return
@@ -276,7 +276,8 @@ func (l *loader) mergeFlags(s Sources) {
 	if s.Flags == nil {
 		return
 	}
-	names, b := map[string]string{}, new(budget)
+	names := map[string]string{}
+	b := new(budget)
 	k := koanf.New(".")
 	s.Flags.Visit(func(f *pflag.Flag) {
 		for key := range strings.FieldsSeq(s.FlagKeys[f.Name]) {
@@ -287,7 +288,8 @@ func (l *loader) mergeFlags(s Sources) {
 			}
 			if rest, negated := strings.CutPrefix(key, "!"); negated {
 				on, err := Bool(value)
-				key, value = rest, err == nil && !on
+				key = rest
+				value = err == nil && !on
 			}
 			names[key] = "--" + f.Name
 			if err := k.Set(key, value); err != nil {

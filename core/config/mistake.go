@@ -66,7 +66,8 @@ func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
 	}
 	var where origin // origin of the first key that is set
 	field.Text(err, func(n field.Name) string {
-		if o := l.originOf(keyOf(n)); where.source == fromDefault {
+		o := l.originOf(keyOf(n))
+		if where.source == fromDefault {
 			where = o
 		}
 		return ""

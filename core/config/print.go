@@ -64,7 +64,7 @@ func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 			}
 		}
 		switch {
-		case len(inner) > 0 || c != nil && c.key == nil && c.named == nil:
+		case len(inner) > 0 || (c != nil && c.key == nil && c.named == nil):
 			p.printf("%s%s:\n", indent(depth), scalarText(name))
 			p.mapping(below, depth+1, inner, c)
 		case set:

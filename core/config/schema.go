@@ -27,7 +27,8 @@ func (k *Keys) Schema(title string) ([]byte, error) {
 	}
 	others["^x-"] = map[string]any{"description": "arbitrary content, such as a mapping with a YAML anchor"}
 	s["patternProperties"] = others
-	s["$schema"], s["title"] = "http://json-schema.org/draft-07/schema#", title
+	s["$schema"] = "http://json-schema.org/draft-07/schema#"
+	s["title"] = title
 	text, err := json.MarshalIndent(s, "", " ")
 	return append(text, '\n'), err
 }
@@ -36,7 +37,8 @@ func (k *Keys) Schema(title string) ([]byte, error) {
 func (n *node) schema(pointer string) map[string]any {
 	s := map[string]any{"type": []string{"object", "null"}, "additionalProperties": false}
 	if n.short != nil {
-		s["type"], s["pattern"] = []string{"object", "boolean", "string", "null"}, `^(\s*[0-9]*\s*:\s*[0-9]*\s*|true|false|yes|no|on|off)$`
+		s["type"] = []string{"object", "boolean", "string", "null"}
+		s["pattern"] = `^(\s*[0-9]*\s*:\s*[0-9]*\s*|true|false|yes|no|on|off)$`
 	}
 	if n.meaning != "" {
 		s["description"] = n.meaning
@@ -45,9 +47,11 @@ func (n *node) schema(pointer string) map[string]any {
 		s["additionalProperties"] = n.named("NAME").schema(pointer + "/additionalProperties")
 		return s
 	}
-	properties, others := map[string]any{}, map[string]any{}
+	properties := map[string]any{}
+	others := map[string]any{}
 	for _, name := range n.names() {
-		c, at := n.children[name], pointer+"/properties/"+name
+		c := n.children[name]
+		at := pointer + "/properties/" + name
 		if c.key != nil {
 			properties[name] = c.key.schema(c.meaning)
 		} else {
@@ -162,7 +166,8 @@ func acceptsType(variable any) map[string]any {
 	case int64:
 		return AcceptsBytes()
 	case time.Duration:
-		unit, number := `(`+strings.Join(units.DurationUnits(), "|")+`)`, `[^a-z]*[0-9][^a-z]*(e[-+]?[0-9]+\s*)?`
+		unit := `(` + strings.Join(units.DurationUnits(), "|") + `)`
+		number := `[^a-z]*[0-9][^a-z]*(e[-+]?[0-9]+\s*)?`
 		return accepted(`^(`+number+unit+`[^a-z]*(and)?)*(`+number+`)?$|^`+unit+`$|^p[0-9ymwdths.,]+$`, "string", "number")
 	case []string:
 		return AcceptsList()

@@ -22,7 +22,7 @@ var otherVariables = []string{
 func isOtherVariable(name string) bool {
 	return slices.ContainsFunc(otherVariables, func(other string) bool {
 		begin, isPattern := strings.CutSuffix(other, "*")
-		return name == other || isPattern && strings.HasPrefix(name, begin)
+		return name == other || (isPattern && strings.HasPrefix(name, begin))
 	})
 }
 

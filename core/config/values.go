@@ -196,7 +196,7 @@ func mapping[T any](v any, parse func(v any) (T, error), nullRemoves bool) (map[
 	}
 	out := make(map[string]T, len(m))
 	for name, item := range m {
-		if x, ok := item.(unquoted.Value); nullRemoves && (item == nil || ok && x.YAML == nil && x.Text != "") {
+		if x, ok := item.(unquoted.Value); nullRemoves && (item == nil || (ok && x.YAML == nil && x.Text != "")) {
 			continue
 		}
 		value, err := parse(item)

@@ -65,7 +65,9 @@ func (d *document) checkExpansion(top *yaml.Node) error {
 	var check func(n, alias *yaml.Node, depth, key int) error
 	check = func(n, alias *yaml.Node, depth, key int) error {
 		if n.Kind == yaml.AliasNode {
-			if alias, n = n, n.Alias; open[n] {
+			alias = n
+			n = n.Alias
+			if open[n] {
 				return d.mistake(alias.Line, "anchor '%s' value contains itself; remove the alias", alias.Value)
 			}
 		}

@@ -10,7 +10,8 @@ import (
 )
 
 func TestCommandAsFuture(t *testing.T) {
-	ctx, client := t.Context(), connectTo(t, cluster.LocalOptions{})
+	ctx := t.Context()
+	client := connectTo(t, cluster.LocalOptions{})
 	out, err := gdask.Command{Args: []any{"echo", "hello"}}.Submit(client).Result(ctx)
 	if err != nil || string(out.Stdout) != "hello\n" {
 		t.Fatalf("got %q, %v; want hello", out.Stdout, err)

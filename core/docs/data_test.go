@@ -102,7 +102,8 @@ var priceOf = gdask.Func[float64]("price", func(article string, prices priceList
 func TestScatteredValuesAreSentOnce(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
-	prices, articles := priceList{"bolt": 0.2, "nut": 0.1}, []string{"nut", "bolt"}
+	prices := priceList{"bolt": 0.2, "nut": 0.1}
+	articles := []string{"nut", "bolt"}
 	got, err := func() ([]float64, error) {
 		lists, err := gdask.Scatter(ctx, client, []priceList{prices}, gdask.ScatterOptions{Broadcast: true})
 		if err != nil {

@@ -42,8 +42,11 @@ var (
 	})
 	neverReturns = gdask.Func[string]("failures.never", func() string { select {} })
 	failToParse  = gdask.Func[int]("failures.parse", func() (int, error) { return 0, &SyntaxError{Line: 3} })
-	exit         = gdask.Func[int]("failures.exit", func() int { os.Exit(3); return 0 })
-	processID    = gdask.Func[int]("failures.process", os.Getpid)
+	exit         = gdask.Func[int]("failures.exit", func() int {
+		os.Exit(3)
+		return 0
+	})
+	processID = gdask.Func[int]("failures.process", os.Getpid)
 )
 
 // This example runs the snippets from failures.md in order, in a single function.

@@ -73,7 +73,8 @@ func TestEveryPageHasOneTitle(t *testing.T) {
 }
 
 func TestLinksLeadSomewhere(t *testing.T) {
-	pages, complete := readPages(t, root+"/CHANGELOG.md", root+"/core/ARCHITECTURE.md", root+"/sdk/README.md"), leadsToManual(t)
+	pages := readPages(t, root+"/CHANGELOG.md", root+"/core/ARCHITECTURE.md", root+"/sdk/README.md")
+	complete := leadsToManual(t)
 	for file, page := range pages {
 		for _, l := range page.Links {
 			if strings.Contains(l.Target, "://") || strings.HasPrefix(l.Target, "mailto:") {
@@ -131,7 +132,7 @@ func TestPiecesOfCodeAreTested(t *testing.T) {
 	for file, page := range pages {
 		for _, b := range page.Blocks {
 			code, ok := tested[b.Language]
-			if !ok || b.File != "" || b.NotRun != "" || b.Language != "go" && b.Language != "python" {
+			if !ok || b.File != "" || b.NotRun != "" || (b.Language != "go" && b.Language != "python") {
 				continue
 			}
 			for piece := range strings.SplitSeq(b.Text, "\n\n") {

@@ -32,7 +32,8 @@ var (
 // connectTo starts a cluster for one test, using o with one worker process and two threads.
 func connectTo(t *testing.T, o cluster.LocalOptions) *gdask.Client {
 	t.Helper()
-	o.Workers, o.Threads = 1, 2
+	o.Workers = 1
+	o.Threads = 2
 	client, err := gdask.NewClient(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +66,8 @@ func runTasks(ctx context.Context) error {
 		return err
 	}
 	defer client.Close()
-	upper, join := upperOf, joinAll
+	upper := upperOf
+	join := joinAll
 	words := upper.Map(client, []string{"a", "b", "c"})
 
 	for word, err := range gdask.AsCompleted(words...).All(ctx) {
@@ -137,7 +139,8 @@ func countFilesIn(ctx context.Context, dir string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	files, below := 0, []*gdask.Future[int]{}
+	files := 0
+	below := []*gdask.Future[int]{}
 	for _, entry := range entries {
 		if entry.IsDir() {
 			below = append(below, countFiles.Submit(client, filepath.Join(dir, entry.Name())))

@@ -23,7 +23,8 @@ const silence = 5 * time.Minute
 // TestTyped runs the commands of the README and of each page, and checks their output.
 // The README starts in this tree, and the pages start in empty directories.
 func TestTyped(t *testing.T) {
-	pages, r := readPages(t), newReader(t)
+	pages := readPages(t)
+	r := newReader(t)
 	r.download(t)
 	for _, file := range slices.Sorted(maps.Keys(pages)) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -61,7 +62,8 @@ func newReader(t *testing.T) *reader {
 // download fills the module cache, since pages run without network access.
 func (r *reader) download(t *testing.T) {
 	t.Helper()
-	dir, env := t.TempDir(), r.environment(t, t.TempDir(), false)
+	dir := t.TempDir()
+	env := r.environment(t, t.TempDir(), false)
 	program := `package main
 
 import (

@@ -27,7 +27,8 @@ func findControlGroups(root fs.FS) controlGroups {
 			dirs := m.dirs(groups[name])
 			switch name {
 			case unified:
-				g.memory, g.cpu = append(g.memory, dirs...), append(g.cpu, dirs...)
+				g.memory = append(g.memory, dirs...)
+				g.cpu = append(g.cpu, dirs...)
 			case "memory":
 				g.memory = append(g.memory, dirs...)
 			case "cpu":
@@ -141,7 +142,7 @@ func (g controlGroups) limitMemory(limit int64) int64 {
 // lowerLimit returns the lower of two limits, where 0 means unlimited. In cgroup v1, a
 // value near 1<<63 also means unlimited.
 func lowerLimit(a, b int64) int64 {
-	if b <= 0 || b >= 1<<62 || a > 0 && a <= b {
+	if b <= 0 || b >= 1<<62 || (a > 0 && a <= b) {
 		return a
 	}
 	return b

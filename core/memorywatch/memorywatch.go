@@ -75,7 +75,8 @@ func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
 			continue // the process just exited, so ctx is about to be cancelled
 		}
 		if float64(used) <= p.Terminate*float64(p.Limit) {
-			if used = d.exceeded(m, p, used); used == 0 {
+			used = d.exceeded(m, p, used)
+			if used == 0 {
 				continue
 			}
 		}

@@ -40,7 +40,8 @@ func watch(t *testing.T, p Process, l hclog.Logger, amounts ...any) (asked []str
 	ctx, cancel := context.WithTimeout(t.Context(), 10*max(p.Interval, defaultInterval))
 	defer cancel()
 	start := time.Now()
-	p.Worker, p.Pid = "w-7", 42
+	p.Worker = "w-7"
+	p.Pid = 42
 	m.Watch(ctx, p, func(kill bool) {
 		asked = append(asked, fmt.Sprintf("%v kill=%v", time.Since(start), kill))
 	})

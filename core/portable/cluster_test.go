@@ -181,7 +181,10 @@ func TestUnixSocketsGetLargerBuffers(t *testing.T) {
 	dialed := must(comm.Unix().Dial(t.Context(), listener.Addr().String()))(t)
 	accepted := must(listener.Accept())(t)
 	plain := must(new(net.Dialer).DialContext(t.Context(), "unix", listener.Addr().String()))(t)
-	if a, b, usual := sendBuffer(t, dialed), sendBuffer(t, accepted), sendBuffer(t, plain); min(a, b) <= usual {
+	a := sendBuffer(t, dialed)
+	b := sendBuffer(t, accepted)
+	usual := sendBuffer(t, plain)
+	if min(a, b) <= usual {
 		t.Errorf("the buffers have %d and %d bytes, and the default is %d", a, b, usual)
 	}
 	for _, c := range []net.Conn{dialed, accepted, plain} {

@@ -44,7 +44,8 @@ func coordinate(ctx context.Context) (err error) {
 		cancel() // unblocks Wait if the program exits for another reason
 		waiting.Wait()
 	}()
-	numbers, squares := gdask.NewQueue[int](c, "numbers", 0), gdask.NewQueue[int](c, "squares", 0)
+	numbers := gdask.NewQueue[int](c, "numbers", 0)
+	squares := gdask.NewQueue[int](c, "squares", 0)
 	for {
 		n, err := numbers.Get(ctx)
 		switch {
@@ -62,7 +63,8 @@ func coordinate(ctx context.Context) (err error) {
 // count increments the "done" variable. It holds a lock because other programs may update
 // the variable concurrently.
 func count(ctx context.Context, c *gdask.Client) (err error) {
-	lock, done := gdask.NewLock(c, "counter"), gdask.NewVariable[int](c, "done")
+	lock := gdask.NewLock(c, "counter")
+	done := gdask.NewVariable[int](c, "done")
 	if err := lock.Lock(ctx); err != nil {
 		return err
 	}

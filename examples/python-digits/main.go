@@ -81,7 +81,8 @@ func search(ctx context.Context, client *gdask.Client) (settings, error) {
 	if err != nil {
 		return settings{}, err
 	}
-	took, work := time.Since(began), 0.0
+	took := time.Since(began)
+	work := 0.0
 	order := make([]int, len(tried))
 	for i := range tried {
 		order[i] = i

@@ -83,7 +83,8 @@ func run(ctx context.Context) error {
 	var all []*gdask.Future[int]
 	for day := range *days {
 		f := features.Submit(client, load.Submit(client, day))
-		all, kept = append(all, f), append(kept, validate.With(gdask.Options{Retries: 1}).Submit(client, f))
+		all = append(all, f)
+		kept = append(kept, validate.With(gdask.Options{Retries: 1}).Submit(client, f))
 		if day%max(*days / *snapshots, 1) == 0 {
 			kept = append(kept, snapshot.Submit(client, f))
 		}

@@ -38,8 +38,10 @@ func TestRidesAreGroupedByTheDayOfTheirPickup(t *testing.T) {
 
 func TestQuantilesAreThoseOfAllRides(t *testing.T) {
 	var a, b Week
-	a[1].Rides, a[1].Minutes[4] = 60, 60
-	b[1].Rides, b[1].Minutes[9] = 40, 40
+	a[1].Rides = 60
+	a[1].Minutes[4] = 60
+	b[1].Rides = 40
+	b[1].Minutes[9] = 40
 	day := merge([]Week{a, b})[1]
 	if day.Rides != 100 || day.within(0.5) != 5 || day.within(0.6) != 5 || day.within(0.61) != 10 || day.within(1) != 10 {
 		t.Errorf("%+v", day)

@@ -103,7 +103,8 @@ func merge(weeks []Week) (sum Week) {
 func (d Day) within(part float64) int {
 	rides := 0
 	for minutes, n := range d.Minutes {
-		if rides += n; float64(rides) >= part*float64(d.Rides) {
+		rides += n
+		if float64(rides) >= part*float64(d.Rides) {
 			return minutes + 1
 		}
 	}

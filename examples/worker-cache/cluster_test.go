@@ -106,7 +106,8 @@ var (
 )
 
 func TestGoResultsSurviveARestart(t *testing.T) {
-	options, log := cachedCluster(t, "cache", 2), callLog{filepath.Join(t.TempDir(), "calls")}
+	options := cachedCluster(t, "cache", 2)
+	log := callLog{filepath.Join(t.TempDir(), "calls")}
 	for run, want := range [][]string{
 		slices.Concat([]string{"changed", "impure", "input", "named", "no-value"},
 			slices.Repeat([]string{"sample"}, len(samples)), []string{"total", "unchanged"}),

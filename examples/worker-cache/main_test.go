@@ -64,7 +64,8 @@ func entries(t *testing.T, directory string) []string {
 }
 
 func TestOnlyPureTasksOfTheSameVersionAreReused(t *testing.T) {
-	directory, s := t.TempDir(), &squares{}
+	directory := t.TempDir()
+	s := &squares{}
 	later := s.task(3)
 	later.CalledLater = true
 	first := start(t, directory, "")
@@ -75,7 +76,8 @@ func TestOnlyPureTasksOfTheSameVersionAreReused(t *testing.T) {
 		t.Errorf("the first worker has %s, and the second %s", a, b)
 	}
 	named, annotated := s.task(3), s.task(3)
-	named.Key, annotated.Annotations = "square", map[string]any{"cache": false}
+	named.Key = "square"
+	annotated.Annotations = map[string]any{"cache": false}
 	s.expect(t, second, named, 2)
 	s.expect(t, second, named, 3)
 	s.expect(t, second, annotated, 4)
@@ -83,7 +85,8 @@ func TestOnlyPureTasksOfTheSameVersionAreReused(t *testing.T) {
 }
 
 func TestFastResultsAreNotStored(t *testing.T) {
-	directory, s := t.TempDir(), &squares{}
+	directory := t.TempDir()
+	s := &squares{}
 	s.expect(t, start(t, directory, `"min-duration": "1h",`), s.task(3), 1)
 	if found := entries(t, directory); len(found) > 0 {
 		t.Errorf("the cache has %v", found)
@@ -91,7 +94,8 @@ func TestFastResultsAreNotStored(t *testing.T) {
 }
 
 func TestCacheErrorsDoNotFailTasks(t *testing.T) {
-	directory, s := t.TempDir(), &squares{}
+	directory := t.TempDir()
+	s := &squares{}
 	w := start(t, directory, "")
 	s.expect(t, w, s.task(3), 1)
 	if err := os.Truncate(entries(t, directory)[0], 50); err != nil {
@@ -114,7 +118,8 @@ func TestCacheErrorsDoNotFailTasks(t *testing.T) {
 
 func TestLeastRecentlyUsedEntriesAreEvicted(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "results")
-	one, other := &store{directory: directory, limit: 35_000}, &store{directory: directory, limit: 35_000}
+	one := &store{directory: directory, limit: 35_000}
+	other := &store{directory: directory, limit: 35_000}
 	data := bytes.Repeat([]byte{1}, 10_000)
 	for i, name := range []string{"used", "unused", "newer"} {
 		if err := one.put(name, data); err != nil {

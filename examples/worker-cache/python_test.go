@@ -74,7 +74,8 @@ func (p probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error
 }
 
 func TestPythonResultsSurviveARestart(t *testing.T) {
-	options, directory := cachedCluster(t, "probe", 2), t.TempDir()
+	options := cachedCluster(t, "probe", 2)
+	directory := t.TempDir()
 	packages, err := filepath.Abs("../../sdk/python")
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +95,8 @@ func TestPythonResultsSurviveARestart(t *testing.T) {
 			defer cancel()
 			script := exec.CommandContext(ctx, os.Getenv("GDASK_PYTHON"), "testdata/client.py", c.SchedulerAddress(), directory, run)
 			script.Env = append(os.Environ(), "PYTHONPATH="+packages, seed)
-			script.Stdout, script.Stderr = t.Output(), t.Output()
+			script.Stdout = t.Output()
+			script.Stderr = t.Output()
 			if err := script.Run(); err != nil {
 				t.Error(err)
 			}

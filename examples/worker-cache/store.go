@@ -105,7 +105,8 @@ func (s *store) evict() error {
 	slices.SortFunc(entries, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	room := s.limit - s.headroom()
 	for _, entry := range entries {
-		if room -= max(entry.Size(), blockSize); room < 0 {
+		room -= max(entry.Size(), blockSize)
+		if room < 0 {
 			err = errors.Join(err, s.remove(entry))
 		}
 	}

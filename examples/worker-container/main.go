@@ -45,7 +45,8 @@ func (c *container) ProgramCommand(cmd *exec.Cmd) error {
 		args = append(args, commandOptions(cmd)...)
 	}
 	args = append(append(args, c.Options...), c.Image)
-	cmd.Path, cmd.Args = docker, append(args, cmd.Args...)
+	cmd.Path = docker
+	cmd.Args = append(args, cmd.Args...)
 	return nil
 }
 

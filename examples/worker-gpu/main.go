@@ -84,7 +84,8 @@ func (g *gpu) available(ctx context.Context, info worker.Info) (devices []string
 	}
 	if list, ok := info.LookupEnv(visibleDevices); ok { // if it is empty, all GPUs are off limits
 		for device := range strings.SplitSeq(list, ",") {
-			if device = strings.TrimSpace(device); isEnd(device) {
+			device = strings.TrimSpace(device)
+			if isEnd(device) {
 				break
 			}
 			devices = append(devices, device)

@@ -44,7 +44,7 @@ func TestWorkersSelectTheirDevice(t *testing.T) {
 		"some hidden": {environment: visible("6,-1,3"), index: 1, fails: "lists only 6;"},
 	} {
 		err := c.config.Setup(worker.WithInfo(t.Context(), worker.Info{Index: c.index, Environment: c.environment}))
-		if got := os.Getenv(visibleDevices); got != c.want || (err != nil) != (c.fails != "") || err != nil && !strings.Contains(err.Error(), c.fails) {
+		if got := os.Getenv(visibleDevices); got != c.want || (err != nil) != (c.fails != "") || (err != nil && !strings.Contains(err.Error(), c.fails)) {
 			t.Errorf("%s: got device %q and error %v, want %q and %q", name, got, err, c.want, c.fails)
 		}
 		if err != nil {
@@ -92,7 +92,8 @@ func TestGoTasksAndCommandsSeeTheGPUOfTheirWorker(t *testing.T) {
 			t.Errorf("a command on the worker with device %s got %q, %v", device, out.Stdout, err)
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, []string{"5", "7"}) {
+	slices.Sort(got)
+	if !slices.Equal(got, []string{"5", "7"}) {
 		t.Errorf("the workers have devices %q, want 5 and 7", got)
 	}
 }

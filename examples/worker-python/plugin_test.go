@@ -30,7 +30,8 @@ const plugin = "gdask-plugin-worker-warm"
 // its path.
 func install(t *testing.T) string {
 	t.Helper()
-	python, dir := os.Getenv("GDASK_PYTHON"), t.TempDir()
+	python := os.Getenv("GDASK_PYTHON")
+	dir := t.TempDir()
 	t.Setenv("PATH", filepath.Dir(python)+string(os.PathListSeparator)+os.Getenv("PATH"))
 	text, err := os.ReadFile(plugin)
 	if err == nil {

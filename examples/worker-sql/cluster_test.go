@@ -79,7 +79,8 @@ func expect[R any](t *testing.T, ctx context.Context, f *gdask.Future[R], want R
 
 // The pool for SQL has no worker yet, so its runtimes and schema come from the class's description.
 func testScalingFromZero(t *testing.T, ctx context.Context, o cluster.LocalOptions) {
-	o.Workers, o.WorkerClass = 0, ""
+	o.Workers = 0
+	o.WorkerClass = ""
 	o.Pools = []cluster.PoolOptions{
 		{Name: "general", Workers: 1},
 		{Name: "sql", WorkerClass: "sql", Workers: cluster.NoWorkers, Adapt: &scaling.Adaptive{Maximum: 1, Interval: 100 * time.Millisecond}},

@@ -107,7 +107,8 @@ func bindValue(stmt *sqlite3.Stmt, position int, value any) error {
 func (d *database) readRows(stmt *sqlite3.Stmt) (rows []map[string]any, err error) {
 	names := make([]string, stmt.ColumnCount())
 	for i := range names {
-		if names[i] = stmt.ColumnName(i); slices.Contains(names[:i], names[i]) {
+		names[i] = stmt.ColumnName(i)
+		if slices.Contains(names[:i], names[i]) {
 			return nil, fmt.Errorf("two columns are named %q; rename one with AS", names[i])
 		}
 	}
@@ -115,7 +116,8 @@ func (d *database) readRows(stmt *sqlite3.Stmt) (rows []map[string]any, err erro
 		if len(rows) == d.MaxRows {
 			return nil, fmt.Errorf("the statement returns more than %d rows; add a LIMIT, or raise max-rows in the class's configuration", d.MaxRows)
 		}
-		values, row := make([]any, len(names)), make(map[string]any, len(names))
+		values := make([]any, len(names))
+		row := make(map[string]any, len(names))
 		if err := stmt.Columns(values...); err != nil {
 			return nil, err
 		}

@@ -31,7 +31,8 @@ func startWorker(t *testing.T, path, settings string) *workertest.Worker {
 
 func TestStatements(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "test.db")
-	writer, reader := startWorker(t, path, `"max-rows": 2`), startWorker(t, path, `"read-only": true`)
+	writer := startWorker(t, path, `"max-rows": 2`)
+	reader := startWorker(t, path, `"read-only": true`)
 	for _, c := range []struct {
 		w    *workertest.Worker
 		sql  string
@@ -57,7 +58,7 @@ func TestStatements(t *testing.T) {
 		{writer, "BEGIN", nil, "cannot span tasks"},
 	} {
 		o := c.w.Run(t.Context(), workertest.Task{Runtime: "sql", Spec: query{c.sql, c.args}})[0]
-		if o.Err == nil && fmt.Sprint(o.Value) != c.want || o.Err != nil && !strings.Contains(o.Err.Error(), c.want) {
+		if (o.Err == nil && fmt.Sprint(o.Value) != c.want) || (o.Err != nil && !strings.Contains(o.Err.Error(), c.want)) {
 			t.Errorf("%q: got %v, %v; want %s", c.sql, o.Value, o.Err, c.want)
 		}
 	}

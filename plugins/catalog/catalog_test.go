@@ -137,7 +137,8 @@ func TestAnExternalPluginReplacesABuiltinClassOnlyIfAllowed(t *testing.T) {
 	found := put(t, file(dir, "threadpool"), 0o755)
 	named := put(t, filepath.Join(dir, "x"), 0o755)
 	c := workers(dir)
-	c.Override["threadpool"], c.Override["subprocess"] = true, true
+	c.Override["threadpool"] = true
+	c.Override["subprocess"] = true
 	c.Commands["subprocess"] = named
 	for name, want := range map[string]string{"threadpool": found, "subprocess": named} {
 		if e, err := c.Resolve(name); err != nil || e.Path != want || e.Builtin {
@@ -148,11 +149,14 @@ func TestAnExternalPluginReplacesABuiltinClassOnlyIfAllowed(t *testing.T) {
 
 // With a configured command, duplicate files are not an error.
 func TestAConfiguredCommandCountsBeforeFiles(t *testing.T) {
-	a, b, c := t.TempDir(), t.TempDir(), workers()
+	a := t.TempDir()
+	b := t.TempDir()
+	c := workers()
 	put(t, file(a, "mycustom"), 0o755)
 	put(t, file(b, "mycustom"), 0o755)
 	named := put(t, filepath.Join(a, "any-name"), 0o755)
-	c.Places, c.Commands["mycustom"] = []Place{{a, b}}, named
+	c.Places = []Place{{a, b}}
+	c.Commands["mycustom"] = named
 	if e, err := c.Resolve("mycustom"); err != nil || e.Path != named {
 		t.Errorf("%+v, %v", e, err)
 	}
@@ -204,9 +208,10 @@ func TestInvalidNamesInTheConfigurationAreListedAsProblems(t *testing.T) {
 	dir := t.TempDir()
 	path := put(t, filepath.Join(dir, "x"), 0o755)
 	c := workers(dir)
-	c.Commands["My_Class"], c.Commands["Worker"] = path, path
+	c.Commands["My_Class"] = path
+	c.Commands["Worker"] = path
 	for _, name := range []string{"unknown", "My_Class", "Worker"} {
-		if _, err := c.Resolve(name); err == nil || !strings.Contains(err.Error(), "threadpool") && !strings.Contains(err.Error(), "lowercase") {
+		if _, err := c.Resolve(name); err == nil || (!strings.Contains(err.Error(), "threadpool") && !strings.Contains(err.Error(), "lowercase")) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

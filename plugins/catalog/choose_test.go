@@ -83,9 +83,10 @@ func TestFilesWithWrongNamesAreListedWithTheRightOne(t *testing.T) {
 		"gdask-plugin-foo":                 "gdask-plugin-KIND-NAME",
 	} {
 		path := put(t, filepath.Join(dir, name), 0o755)
-		c, found := workers(dir), false
+		c := workers(dir)
+		found := false
 		for _, e := range append(c.List(), c.UnknownKinds()...) {
-			found = found || e.Path == path && strings.Contains(e.Problem, right)
+			found = found || (e.Path == path && strings.Contains(e.Problem, right))
 		}
 		if !found {
 			t.Errorf("%s is not listed with %q: %+v", name, right, append(c.List(), c.UnknownKinds()...))

@@ -118,11 +118,12 @@ func (c *Catalog) UnknownKinds() []Entry {
 			path := filepath.Join(dir, f.Name())
 			rest, ok := strings.CutPrefix(strings.TrimSuffix(f.Name(), ".exe"), "gdask-plugin-")
 			kind, name, hasKind := strings.Cut(rest, "-")
-			if !ok || hasKind && slices.Contains(kinds, kind) || !isExecutable(path) {
+			if !ok || (hasKind && slices.Contains(kinds, kind)) || !isExecutable(path) {
 				continue
 			}
 			if !hasKind {
-				kind, name = "?", rest
+				kind = "?"
+				name = rest
 			}
 			out = append(out, Entry{Kind: kind, Name: name, Path: path, Problem: fmt.Sprintf(
 				"unknown plugin kind; valid kinds are %s; rename the file to gdask-plugin-KIND-NAME", strings.Join(kinds, ", "))})

@@ -11,7 +11,8 @@ func TestPythonIsAskedOnlyForDottedAndUnknownNames(t *testing.T) {
 	var asked []string
 	c := Catalog{Kind: "worker", Builtins: []string{"threadpool"}, NotInstalled: map[string]string{"locked": "it is locked"}}
 	c.FindInPython = func(name string) (Entry, error) {
-		if asked = append(asked, name); name == "timd" {
+		asked = append(asked, name)
+		if name == "timd" {
 			return Entry{}, &NotInPythonError{Names: []string{"timed"}, Searched: "python has no such entry point"}
 		}
 		return Entry{Name: name, Python: &PythonClass{}}, nil

@@ -101,7 +101,7 @@ func (m *Manager) Pid() int { return m.supervisor.Snapshot().Pid }
 // Canceled.
 func processHasEnded(ctx context.Context, err error) bool {
 	code := status.Code(err)
-	return code == codes.Unavailable || code == codes.Canceled && ctx.Err() == nil
+	return code == codes.Unavailable || (code == codes.Canceled && ctx.Err() == nil)
 }
 
 // call invokes f on the current process, and retries on the next one if the process exits.
@@ -181,7 +181,8 @@ func (m *Manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 	jobs := make([]clustermanager.JobStatus, len(answer.Jobs))
 	for i, j := range answer.Jobs {
 		jobs[i] = j.Value()
-		jobs[i].Reason, jobs[i].Host = oneLine(jobs[i].Reason), oneLine(jobs[i].Host)
+		jobs[i].Reason = oneLine(jobs[i].Reason)
+		jobs[i].Host = oneLine(jobs[i].Host)
 		switch jobs[i].State {
 		case clustermanager.Queued, clustermanager.Starting, clustermanager.Running, clustermanager.Ended:
 		default:

@@ -98,7 +98,8 @@ func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen
 	defer cancel()
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		if frozen = supervise.WaitFrozen(ctx, i, frozenAfter); frozen != nil {
+		frozen = supervise.WaitFrozen(ctx, i, frozenAfter)
+		if frozen != nil {
 			cancel()
 		}
 	})

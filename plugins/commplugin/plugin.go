@@ -159,7 +159,8 @@ func (p *Plugin) begin() (*start, error) {
 			Policy: p.settings.Policy, FrozenAfter: p.settings.FrozenAfter, Logger: p.settings.Logger,
 		})
 		p.mu.Lock()
-		s.supervisor, s.err = supervisor, err
+		s.supervisor = supervisor
+		s.err = err
 		p.mu.Unlock()
 		close(s.done)
 	})

@@ -27,7 +27,10 @@ func encoded(t *testing.T, v any, schema string) string {
 }
 
 func TestAValueGetsTheTypeThatTheSchemaWants(t *testing.T) {
-	version, octal, thousand, no := written("3.10", 3.1), written("007", 7), written("1e3", 1000.0), written("no", false)
+	version := written("3.10", 3.1)
+	octal := written("007", 7)
+	thousand := written("1e3", 1000.0)
+	no := written("no", false)
 	const text, whole, number = `{"type": "string"}`, `{"type": "integer"}`, `{"type": "number"}`
 	const list, truth = `{"type": "array", "items": {"type": "string"}}`, `{"type": "boolean"}`
 	for _, c := range []struct {

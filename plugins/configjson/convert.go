@@ -72,7 +72,7 @@ func convertList(list []any, s schema) []any {
 // convertScalar returns the form of a scalar that the schema accepts.
 func convertScalar(v any, s schema, isItem bool) any {
 	types := s.types()
-	if len(types) == 0 || isNull(v) && (!isItem || slices.Contains(types, "null")) { // null selects the default
+	if len(types) == 0 || (isNull(v) && (!isItem || slices.Contains(types, "null"))) { // null selects the default
 		return v
 	}
 	var similar any // has the right type but is not in the enum

@@ -99,7 +99,7 @@ func addFields(object map[string]any, r reflect.Value) error {
 			}
 			continue
 		}
-		if !f.IsExported() || name == "-" || strings.Contains(options, "omit") && value.IsZero() {
+		if !f.IsExported() || name == "-" || (strings.Contains(options, "omit") && value.IsZero()) {
 			continue
 		}
 		if name == "" {

@@ -22,7 +22,8 @@ func Merge(base, over map[string]any) map[string]any {
 				name = old
 			}
 		}
-		if below, above := mappingOf(base[name]), mappingOf(v); below != nil && above != nil {
+		below, above := mappingOf(base[name]), mappingOf(v)
+		if below != nil && above != nil {
 			v = Merge(below, above)
 		}
 		out[name] = v

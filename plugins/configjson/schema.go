@@ -68,7 +68,8 @@ func (s schema) values() []any {
 
 // lists reports whether v is allowed by the schema's const or enum.
 func (s schema) lists(v any) bool {
-	values, text := s.values(), jsonText(v)
+	values := s.values()
+	text := jsonText(v)
 	return len(values) == 0 || slices.ContainsFunc(values, func(known any) bool { return jsonText(known) == text })
 }
 
@@ -139,7 +140,7 @@ func (s schema) item(i int) schema {
 // accepts reports whether v has the types, names and values that the schema requires. It
 // is only used to choose between alternatives; the plugin does the full validation.
 func (s schema) accepts(v any) bool {
-	if types := s.types(); len(types) > 0 && !hasType(v, types) || !s.lists(v) {
+	if types := s.types(); (len(types) > 0 && !hasType(v, types)) || !s.lists(v) {
 		return false
 	}
 	switch x := v.(type) {
@@ -187,7 +188,7 @@ func (s schema) acceptsNames(object map[string]any) bool {
 // hasType reports whether a value has one of the types.
 func hasType(v any, types []string) bool {
 	t := typeOf(v)
-	return slices.Contains(types, t) || t == "integer" && slices.Contains(types, "number")
+	return slices.Contains(types, t) || (t == "integer" && slices.Contains(types, "number"))
 }
 
 // typeOf returns the JSON Schema type name of v.

@@ -131,7 +131,8 @@ func NewRedactor(configs ...map[string]any) Redactor {
 	for _, value := range values {
 		forms = append(forms, spellings(value)...)
 		for line := range strings.Lines(value) { // output is processed line by line
-			if line = strings.TrimSpace(line); len(line) >= minSecretLine {
+			line = strings.TrimSpace(line)
+			if len(line) >= minSecretLine {
 				forms = append(forms, spellings(line)...)
 			}
 		}

@@ -21,7 +21,7 @@ const (
 // in JSON, for use with [Read]. It returns nil if plain JSON loses nothing.
 func Written(config map[string]any) any {
 	v, err := plain(config)
-	if err != nil || !losesTexts(config) && !losesTexts(v) { // package json reports the error
+	if err != nil || (!losesTexts(config) && !losesTexts(v)) { // package json reports the error
 		return nil
 	}
 	return write(v)

@@ -31,7 +31,8 @@ func (f *fakeScheduler) Connect(s graphv1.Scheduler_ConnectServer) error {
 		if err != nil {
 			return nil // the client closed the stream
 		}
-		if m, err = begun.add(m); m == nil {
+		m, err = begun.add(m)
+		if m == nil {
 			if err != nil {
 				return err
 			}
@@ -159,7 +160,10 @@ func TestBlockedCodeIsKilledWhenItsCallerHasLeft(t *testing.T) {
 	}
 	p := r.current
 	failed := make(chan error)
-	go func() { _, err := r.Call(ctx, message(t, "block")); failed <- err }()
+	go func() {
+		_, err := r.Call(ctx, message(t, "block"))
+		failed <- err
+	}()
 	leave()
 	if err := <-failed; !errors.Is(err, context.Canceled) {
 		t.Errorf("the caller got %v", err)
@@ -222,7 +226,7 @@ func TestPluginsTakeLimitedMemory(t *testing.T) {
 	r.plugins = []keptPlugin{{"other", [][]byte{make([]byte, maxPluginBytes-1000)}}, {"same", [][]byte{make([]byte, 900)}}}
 	for name, fits := range map[string]bool{"new": false, "same": true} {
 		err := r.checkPluginSize(&keptPlugin{name, [][]byte{make([]byte, 500)}})
-		if (err == nil) != fits || !fits && !strings.Contains(err.Error(), "install the files") {
+		if (err == nil) != fits || (!fits && !strings.Contains(err.Error(), "install the files")) {
 			t.Errorf("plugin %s: %v", name, err)
 		}
 	}

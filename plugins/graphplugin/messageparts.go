@@ -30,7 +30,9 @@ func cut(frames [][]byte) iter.Seq2[[][]byte, uint64] {
 				if !yield(append(part, f[:room]), uint64(len(f)-room)) {
 					return
 				}
-				part, f, room = nil, f[room:], partBytes
+				part = nil
+				f = f[room:]
+				room = partBytes
 			}
 			part = append(part, f)
 			room -= min(room, len(f)+8) // 8 bytes is an upper bound on the frame header

@@ -274,7 +274,8 @@ func (r *Reader) start(ctx context.Context) (*readerProcess, error) {
 	defer r.mu.Unlock()
 	close(r.starting)
 	r.starting = nil
-	if r.current = p; err == nil && r.closed {
+	r.current = p
+	if err == nil && r.closed {
 		r.current = nil
 		p.Close()
 		return nil, errClosed
@@ -328,7 +329,8 @@ func (r *Reader) Close(ctx context.Context) error {
 	r.mu.Lock()
 	r.closed = true
 	r.cancel()
-	p, starting := r.current, r.starting
+	p := r.current
+	starting := r.starting
 	r.current = nil
 	r.mu.Unlock()
 	if starting != nil { // start sees r.closed and stops the new process

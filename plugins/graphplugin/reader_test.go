@@ -155,7 +155,8 @@ func newReader(t *testing.T, s Settings) (r *Reader, starts func() int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, mu := 0, sync.Mutex{}
+	n := 0
+	mu := sync.Mutex{}
 	s.RunDirs = []string{shortDir(t)}
 	s.Env = os.Environ()
 	s.Script = func(context.Context, string, []string) (string, []string, error) {
@@ -173,7 +174,11 @@ func newReader(t *testing.T, s Settings) (r *Reader, starts func() int) {
 			t.Errorf("left behind: %v", left)
 		}
 	})
-	return r, func() int { mu.Lock(); defer mu.Unlock(); return n }
+	return r, func() int {
+		mu.Lock()
+		defer mu.Unlock()
+		return n
+	}
 }
 
 func order(text string) *wire.UpdateGraph {

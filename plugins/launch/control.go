@@ -137,7 +137,9 @@ func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err e
 	select {
 	case <-p.Done():
 		exit := p.Exit()
-		out.Exit, out.Reason, out.Stderr = &exit, exit.Reason(), exit.Stderr
+		out.Exit = &exit
+		out.Reason = exit.Reason()
+		out.Stderr = exit.Stderr
 		out.Err = &callError{err, fmt.Sprintf("exited during startup (%s)", exit)}
 	case <-timeout.C:
 	}
@@ -147,12 +149,15 @@ func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err e
 // lateText describes which step timed out. seen is what was observed, or the plain
 // deadline error.
 func lateText(refused process.Reason, seen string) string {
-	unfinished, perhaps := "worker did not start in time", "worker class setup may be too slow"
+	unfinished := "worker did not start in time"
+	perhaps := "worker class setup may be too slow"
 	switch refused {
 	case process.ReasonConfig:
-		unfinished, perhaps = "did not accept its configuration in time", "the function that builds the class from its configuration may be blocked"
+		unfinished = "did not accept its configuration in time"
+		perhaps = "the function that builds the class from its configuration may be blocked"
 	case process.ReasonHandshake:
-		unfinished, perhaps = "did not identify itself in time", "it may not be responding to calls while it initializes"
+		unfinished = "did not identify itself in time"
+		perhaps = "it may not be responding to calls while it initializes"
 	}
 	if seen == context.DeadlineExceeded.Error() {
 		return unfinished + "; " + perhaps

@@ -64,7 +64,8 @@ func TestACallThatThePluginEndsAtItsDeadlineIsLate(t *testing.T) {
 }
 
 func TestWhatAPluginHasNotDoneInTimeIsSaid(t *testing.T) {
-	late, silent := context.DeadlineExceeded.Error(), "process 7 has done nothing for 1m0s"
+	late := context.DeadlineExceeded.Error()
+	silent := "process 7 has done nothing for 1m0s"
 	for _, c := range []struct {
 		refused    process.Reason
 		seen, want string

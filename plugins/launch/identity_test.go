@@ -28,7 +28,8 @@ func TestAnotherPluginIsRefused(t *testing.T) {
 		{false, "worker", "n", true}, {false, "comm", "n", false}, {false, "worker", "other", false},
 		{true, "worker", "other", true}, {true, "comm", "n", false},
 	} {
-		if s.AnyName = c.anyName; (s.checkIdentity(c.kind, c.name, "1") == nil) != c.accepted {
+		s.AnyName = c.anyName
+		if (s.checkIdentity(c.kind, c.name, "1") == nil) != c.accepted {
 			t.Errorf("%+v: %v", c, s.checkIdentity(c.kind, c.name, "1"))
 		}
 	}

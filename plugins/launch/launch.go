@@ -233,11 +233,13 @@ func (p *Process) handshakeError(err error) error {
 	case started == nil:
 		out.Reason = process.ReasonSpawn
 	case isVersionError(err):
-		out.Reason, out.Stderr = process.ReasonVersion, nil // the output is just the handshake
+		out.Reason = process.ReasonVersion
+		out.Stderr = nil // the output is just the handshake
 	case p.spec.Path == "":
 		out.Err = fmt.Errorf("exited before the handshake (%s)%s", exit, p.spec.mainHint())
 	case ended && p.fileProblem(exit) != "":
-		out.Reason, out.Err = process.ReasonSpawn, errors.New(p.fileProblem(exit))
+		out.Reason = process.ReasonSpawn
+		out.Err = errors.New(p.fileProblem(exit))
 	case ended:
 		out.Err = fmt.Errorf("exited before the handshake (%s); check that it is a gdask %s plugin whose main calls sdk.Serve "+
 			"or cluster.Main", exit, p.spec.Kind)
@@ -252,7 +254,7 @@ func (p *Process) handshakeError(err error) error {
 // could not run it, or that it was built for another platform.
 func (p *Process) fileProblem(exit process.Exit) string {
 	const usage, notExecutable, notFound = 2, 126, 127
-	if p.spec.Script != nil || exit.Signal == "" && !slices.Contains([]int{usage, notExecutable, notFound}, exit.Code) {
+	if p.spec.Script != nil || (exit.Signal == "" && !slices.Contains([]int{usage, notExecutable, notFound}, exit.Code)) {
 		return ""
 	}
 	return process.ExecutableProblem(p.spec.Path, p.spec.Env)

@@ -38,7 +38,8 @@ func parse(text []byte) (*File, error) {
 	if len(root.Content) == 0 || root.Content[0].Kind != yaml.MappingNode {
 		return nil, errNoFormat
 	}
-	top, budget := root.Content[0], maxValues
+	top := root.Content[0]
+	budget := maxValues
 	if err := checkLimits(top, 1, &budget); err != nil {
 		return nil, err
 	}
@@ -75,7 +76,8 @@ func (n newerFormat) Error() string {
 
 // checkLimits bounds the cost of decoding n, and replaces its aliases with their values.
 func checkLimits(n *yaml.Node, depth int, budget *int) error {
-	switch *budget--; {
+	*budget--
+	switch {
 	case *budget < 0:
 		return fmt.Errorf("line %d: file has more than %d values", n.Line, maxValues)
 	case depth > maxDepth:
@@ -182,7 +184,8 @@ func eachEntry(n *yaml.Node, name string, check entryCheck) error {
 		default:
 			err = check(key, value)
 		}
-		if seen[key.Value] = key.Line; err != nil {
+		seen[key.Value] = key.Line
+		if err != nil {
 			return err
 		}
 	}

@@ -46,7 +46,7 @@ func (s Source) URL() (u *url.URL, ok bool) {
 	}
 	// An unescaped /, ? or # in a login ends the host early: https://me:12/34@example.org/x is a valid URL for the host "me".
 	host := u.Hostname()
-	isHost := host == "localhost" || net.ParseIP(host) != nil || strings.Contains(host, ".") && host == u.Host && u.User == nil
+	isHost := host == "localhost" || net.ParseIP(host) != nil || (strings.Contains(host, ".") && host == u.Host && u.User == nil)
 	if !isHost && laterHost().MatchString(string(s)[len(part[1])+len(part[2]):]) {
 		return nil, false
 	}
@@ -81,9 +81,14 @@ func (s Source) Public() (public Source, omitted string) {
 // valid URL with mark, or removes them if mark is empty.
 func (s Source) replaceCredentials(mark string) (text, omitted string) {
 	part := urlParts().FindStringSubmatch(string(s))
-	scheme, login, location, query, fragment := part[1], part[2], part[3]+part[4], part[5], part[6]
+	scheme := part[1]
+	login := part[2]
+	location := part[3] + part[4]
+	query := part[5]
+	fragment := part[6]
 	if login != "" {
-		login, omitted = strings.TrimPrefix(mark+"@", "@"), OmittedLogin
+		login = strings.TrimPrefix(mark+"@", "@")
+		omitted = OmittedLogin
 	}
 	var kept []string
 	for parameter := range strings.SplitSeq(query, "&") {
@@ -96,7 +101,8 @@ func (s Source) replaceCredentials(mark string) (text, omitted string) {
 	if omitted == OmittedQuery && mark != "" {
 		kept = append(kept, mark)
 	}
-	if text = scheme + login + location; len(kept) > 0 {
+	text = scheme + login + location
+	if len(kept) > 0 {
 		text += "?" + strings.Join(kept, "&")
 	}
 	if fragment != "" && mark != "" {

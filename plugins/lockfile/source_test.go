@@ -84,7 +84,8 @@ func FuzzParse(f *testing.F) {
 		}
 		for _, p := range lock.Plugins {
 			for _, b := range p.Files {
-				if wantNoSecret(t, b.Source); !checksum().MatchString(b.Checksum) {
+				wantNoSecret(t, b.Source)
+				if !checksum().MatchString(b.Checksum) {
 					t.Errorf("accepted the checksum %q", b.Checksum)
 				}
 			}

@@ -70,7 +70,9 @@ func transports(t *testing.T) *comm.Set {
 // startNanny starts a nanny that is closed when the test finishes.
 func startNanny(t *testing.T, s Settings) *Nanny {
 	t.Helper()
-	s.Transports, s.Logger, s.Name = transports(t), hclog.NewNullLogger(), "w"
+	s.Transports = transports(t)
+	s.Logger = hclog.NewNullLogger()
+	s.Name = "w"
 	if s.Scheduler == "" {
 		s.Scheduler = "tcp://127.0.0.1:1"
 	}
@@ -108,7 +110,8 @@ func call(t *testing.T, n *Nanny, op string, fields map[string]any) (any, error)
 }
 
 func TestOperationsReachTheSupervisor(t *testing.T) {
-	n, r := startNanny(t, Settings{}), &recorder{}
+	n := startNanny(t, Settings{})
+	r := &recorder{}
 	if _, err := call(t, n, "kill", nil); err == nil || !strings.Contains(err.Error(), "is still starting") {
 		t.Errorf("before there is a process: %v", err)
 	}
@@ -143,7 +146,10 @@ func TestOperationsReachTheSupervisor(t *testing.T) {
 
 func TestARestartThatTakesTooLongIsNoError(t *testing.T) {
 	n := startNanny(t, Settings{})
-	n.Supervise(&recorder{restart: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }})
+	n.Supervise(&recorder{restart: func(ctx context.Context) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}})
 	if got, err := call(t, n, "restart", map[string]any{"timeout": "20 ms"}); err != nil || got != "timed out" {
 		t.Errorf("got %v, %v", got, err)
 	}
@@ -180,8 +186,11 @@ func (c *colour) Setup(_ context.Context, n hook.Nanny) error {
 	return nil
 }
 
-func (c *colour) Teardown(_ context.Context, n hook.Nanny) error { n.Unsetenv("COLOUR"); return nil }
-func (c *colour) Restart() bool                                  { return true }
+func (c *colour) Teardown(_ context.Context, n hook.Nanny) error {
+	n.Unsetenv("COLOUR")
+	return nil
+}
+func (c *colour) Restart() bool { return true }
 
 func colours(t *testing.T) (*task.Registry, func(string) []byte) {
 	t.Helper()
@@ -215,7 +224,8 @@ func colourOf(t *testing.T, n *Nanny) string {
 
 func TestPluginsChangeTheEnvironmentAndRestart(t *testing.T) {
 	reg, pack := colours(t)
-	n, r := startNanny(t, Settings{Registry: reg}), &recorder{}
+	n := startNanny(t, Settings{Registry: reg})
+	r := &recorder{}
 	n.Supervise(r)
 	add := func(v string) string {
 		got, err := call(t, n, "plugin_add", map[string]any{"name": "p", hook.PluginField: pack(v)})

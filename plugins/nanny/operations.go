@@ -29,7 +29,8 @@ func (n *Nanny) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	if err := hook.Blocked(request.Op(), "Nanny", n.settings.Blocked); err != nil {
 		answer = wire.FailureOf(err)
 	} else {
-		ctx, stop := n.ctx, func() {}
+		ctx := n.ctx
+		stop := func() {}
 		if op := request.Op(); in.Reply && (op == "run" || op == "plugin_add" || op == "plugin_remove") { // these can be slow
 			ctx, stop = c.EndWithPeer(ctx)
 		}

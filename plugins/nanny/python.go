@@ -260,7 +260,8 @@ func (p *python) callProcess(ctx context.Context, process *pythonProcess, m wire
 	if ctx.Err() != nil {
 		return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, context.Cause(ctx))
 	}
-	if supervise.AwaitExit(ctx, process, exitDelay); process.HasEnded() {
+	supervise.AwaitExit(ctx, process, exitDelay)
+	if process.HasEnded() {
 		err = fmt.Errorf("the nanny's Python process exited (%s)", process.Exit())
 	}
 	return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, err)

@@ -175,7 +175,7 @@ func TestStartErrorsTellARefusalFromAnExit(t *testing.T) {
 			t.Errorf("%s: got %#v: %v", tt.name, se, err)
 			continue
 		}
-		if (se.Exit == nil) != (tt.exit == nil) || tt.exit != nil && se.Exit.Code != tt.exit.Code {
+		if (se.Exit == nil) != (tt.exit == nil) || (tt.exit != nil && se.Exit.Code != tt.exit.Code) {
 			t.Errorf("%s: the process ended with %v, want %v", tt.name, se.Exit, tt.exit)
 		}
 		for _, w := range tt.want {

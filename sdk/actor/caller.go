@@ -66,7 +66,8 @@ func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
 	defer stop()
 	address := call.Ref.Address
 	if !c.canReach(watched, address) {
-		address, m = c.Scheduler, call.proxyMessage(m)
+		address = c.Scheduler
+		m = call.proxyMessage(m)
 	}
 	err := context.Cause(watched) // the actor may already have been reported lost
 	var o wire.Opaque
@@ -98,7 +99,7 @@ func (c *Caller) canReach(ctx context.Context, address string) bool {
 	_, err := c.Pool.CallRaw(first, address, &wire.UnknownMsg{Name: "identity"})
 	_, refused := errors.AsType[*wire.RemoteError](err)
 	reached := err == nil || refused
-	if reached || first.Err() != nil && ctx.Err() == nil || isAddressError(err) {
+	if reached || (first.Err() != nil && ctx.Err() == nil) || isAddressError(err) {
 		c.reachable.Store(address, reached)
 	}
 	return reached

@@ -151,7 +151,10 @@ func TestCallsToUnreachableWorkersGoThroughTheScheduler(t *testing.T) {
 func TestCallsToLostWorkersFailWithALostError(t *testing.T) {
 	for name, n := range map[string]*fakeNetwork{
 		"frozen": {answer: map[string]func(wire.Opaque) any{
-			worker + " actor_execute": func(wire.Opaque) any { <-time.After(time.Hour); return nil },
+			worker + " actor_execute": func(wire.Opaque) any {
+				<-time.After(time.Hour)
+				return nil
+			},
 		}},
 		"ended":    {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": func(wire.Opaque) any { return nil }}},
 		"another":  {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": failure("no actor a lives here")}},

@@ -86,7 +86,8 @@ func (c *Call) result(o wire.Opaque) (wire.Opaque, error) {
 	}
 	e.known = wire.KnownErrors(o)
 	if e.Message == "" {
-		if e.Message, _ = e.Exception.AsString(); e.Message == "" {
+		e.Message, _ = e.Exception.AsString()
+		if e.Message == "" {
 			e.Message = fmt.Sprintf("undecodable error from another language (%d bytes)", len(e.Exception.Raw))
 		}
 	}

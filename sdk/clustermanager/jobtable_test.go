@@ -39,7 +39,10 @@ func (j *fakeJob) End(why Cause, grace time.Duration) {
 	}
 }
 
-func (j *fakeJob) Kill()                 { j.calls = append(j.calls, "killed"); j.end(Cancelled) }
+func (j *fakeJob) Kill() {
+	j.calls = append(j.calls, "killed")
+	j.end(Cancelled)
+}
 func (j *fakeJob) LastLines() []string   { return []string{"one", "two", "three"} }
 func (j *fakeJob) Done() <-chan struct{} { return j.done }
 
@@ -69,7 +72,8 @@ func TestATableKeepsTheJobsOfEachPool(t *testing.T) {
 			for _, j := range list {
 				got = append(got, fmt.Sprint(j.ID, " ", j.State))
 			}
-			if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+			slices.Sort(got)
+			if err != nil || !slices.Equal(got, want) {
 				t.Errorf("got %q, %v, want %q", got, err, want)
 			}
 		}

@@ -83,7 +83,8 @@ func (p *Process) End(why Cause, grace time.Duration) {
 	switch {
 	case p.process.HasEnded():
 	case p.kill == nil:
-		p.cause, p.killAt = why, at
+		p.cause = why
+		p.killAt = at
 		p.process.Signal(syscall.SIGTERM)
 		p.kill = time.AfterFunc(grace, p.Kill)
 	case at.Before(p.killAt):
@@ -112,7 +113,9 @@ func (p *Process) Status() JobStatus {
 		return s
 	}
 	exit := p.process.Exit()
-	s.State, s.Reason, s.Cause = Ended, exit.String(), p.cause
+	s.State = Ended
+	s.Reason = exit.String()
+	s.Cause = p.cause
 	switch {
 	case s.Cause != "":
 	case exit.Code == 0:
@@ -120,7 +123,8 @@ func (p *Process) Status() JobStatus {
 	case exit.OutOfMemory(0):
 		s.Cause = OutOfMemory
 	default:
-		s.Cause, s.ExitCode = Failed, exit.Code
+		s.Cause = Failed
+		s.ExitCode = exit.Code
 	}
 	return s
 }

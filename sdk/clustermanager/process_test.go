@@ -66,7 +66,10 @@ func TestHowProcessesEnd(t *testing.T) {
 			if got.Pid == 0 || got.Deadline.IsZero() != (c.limit == 0) || got != p.Status() {
 				t.Errorf("got %+v", got)
 			}
-			c.want.State, c.want.Host, c.want.Pid, c.want.Deadline = Ended, host, got.Pid, got.Deadline
+			c.want.State = Ended
+			c.want.Host = host
+			c.want.Pid = got.Pid
+			c.want.Deadline = got.Deadline
 			if got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
 			}

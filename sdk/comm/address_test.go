@@ -118,7 +118,7 @@ func TestInterfaceIPOfTheLoopback(t *testing.T) {
 		if ifi.Flags&net.FlagLoopback == 0 {
 			continue
 		}
-		if ip, err := InterfaceIP(ifi.Name); err != nil || ip != "127.0.0.1" && ip != "::1" {
+		if ip, err := InterfaceIP(ifi.Name); err != nil || (ip != "127.0.0.1" && ip != "::1") {
 			t.Errorf("InterfaceIP(%q) = %q, %v", ifi.Name, ip, err)
 		}
 	}

@@ -17,7 +17,8 @@ func AwaitReader(c net.Conn) (undo func()) {
 	if raw == nil {
 		return nil
 	}
-	timeout, changed := 0, false
+	timeout := 0
+	changed := false
 	err := raw.Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 		if err != nil || info.Unacked > 0 || info.Notsent_bytes == 0 { // a live host acknowledges everything that fits in its window

@@ -82,7 +82,7 @@ type dialer struct {
 // recordError records why an attempt failed. The last attempt often just times out, so an
 // earlier error such as a refused connection takes precedence.
 func (d *dialer) recordError(err error) {
-	if d.last == nil || !errors.Is(err, context.DeadlineExceeded) && !isTimeout(err) {
+	if d.last == nil || (!errors.Is(err, context.DeadlineExceeded) && !isTimeout(err)) {
 		d.last = err
 	}
 }

@@ -18,7 +18,8 @@ type Finder interface {
 // own transports take precedence.
 func (s *Set) WithFinder(f Finder) *Set {
 	with := *s
-	with.finder, with.found = f, new(sync.Map)
+	with.finder = f
+	with.found = new(sync.Map)
 	return &with
 }
 

@@ -40,7 +40,7 @@ func (a ListenArgs) Address() (string, error) {
 		return "", &AddressError{Address: host, Problem: fmt.Sprintf("scheme %q conflicts with protocol %q", scheme, protocol),
 			Fix: "specify only one"}
 	}
-	if isLocal(scheme) || host == "" && a.Port == "" {
+	if isLocal(scheme) || (host == "" && a.Port == "") {
 		return Join(scheme, rest), nil
 	}
 	loc, err := a.withPort(host, strings.TrimSuffix(rest, "/"))

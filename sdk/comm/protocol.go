@@ -154,7 +154,7 @@ func (t *protocolTransport) Contact(bound net.Addr) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("comm: protocol %s: listener address is not host:port, so the protocol must implement Contact: %w", t.name, err)
 	}
-	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() {
+	if ip, err := netip.ParseAddr(host); host == "" || (err == nil && ip.IsUnspecified()) {
 		host = RoutableIP()
 	}
 	return JoinHostPort(host, port), nil

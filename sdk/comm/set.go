@@ -112,7 +112,9 @@ func (s *Set) WithSecurity(o security.Options, role security.Role) (*Set, error)
 		return withHeaders(t, o.Headers)
 	}
 	secured := *s
-	secured.access, secured.secure, secured.found = access, secure, new(sync.Map)
+	secured.access = access
+	secured.secure = secure
+	secured.found = new(sync.Map)
 	secured.byScheme = make(map[string]Transport, len(s.byScheme))
 	for scheme, t := range s.byScheme {
 		secured.byScheme[scheme] = secure(t)

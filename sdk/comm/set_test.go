@@ -192,12 +192,18 @@ func TestDialReportsTheRefusalAndNotTheTimeout(t *testing.T) {
 func TestDialStopsAtFatalErrorsAndCancellation(t *testing.T) {
 	cause := errors.New("bad certificate")
 	calls := 0
-	s := newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) { calls++; return nil, &FatalError{cause} }})
+	s := newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) {
+		calls++
+		return nil, &FatalError{cause}
+	}})
 	if _, err := s.Dial(t.Context(), "x://"); !errors.Is(err, cause) || calls != 1 {
 		t.Errorf("fatal: %v after %d calls", err, calls)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	s = newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) { cancel(); return nil, syscall.ECONNREFUSED }})
+	s = newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) {
+		cancel()
+		return nil, syscall.ECONNREFUSED
+	}})
 	if _, err := s.Dial(ctx, "x://"); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}

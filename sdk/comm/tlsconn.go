@@ -123,7 +123,8 @@ func (c *tlsConn) Write(p []byte) (n int, err error) {
 		c.below.collect(len(step) > maxTLSRecord)
 		k, err := c.Conn.Write(step)
 		c.below.collect(false)
-		if n += k; err != nil {
+		n += k
+		if err != nil {
 			return n, explainTLS(c.below, err)
 		}
 	}

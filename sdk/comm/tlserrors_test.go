@@ -53,8 +53,16 @@ func connect(t *testing.T, listen string, server security.Options, scheme string
 	ctx, cancel := context.WithCancel(t.Context())
 	s := &wire.Server{Logger: hclog.NewNullLogger(), Handle: func(*wire.Conn, wire.Incoming) bool { return true }}
 	done := make(chan struct{})
-	go func() { defer close(done); s.Serve(ctx, l) }()
-	defer func() { cancel(); _ = l.Close(); s.Close(); <-done }()
+	go func() {
+		defer close(done)
+		s.Serve(ctx, l)
+	}()
+	defer func() {
+		cancel()
+		_ = l.Close()
+		s.Close()
+		<-done
+	}()
 	_, rest := comm.Split(l.ContactAddress(), "")
 	nc, err := secured(t, client, security.Client, transport).Dial(ctx, comm.Join(scheme, rest))
 	if err != nil {
@@ -81,7 +89,9 @@ func secured(t *testing.T, o security.Options, role security.Role, transport com
 }
 
 func TestRefusedConnectionsSayWhatToDo(t *testing.T) {
-	ours, others, old := temporary(t), temporary(t), expired(t)
+	ours := temporary(t)
+	others := temporary(t)
+	old := expired(t)
 	with := func(o security.Options, change func(*security.Options)) security.Options {
 		change(&o)
 		return o

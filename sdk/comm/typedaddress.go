@@ -22,9 +22,11 @@ func ReadAddress(text string) (string, error) {
 	if strings.Trim(s, "/") == "" && text != "" { // an empty address could mean all interfaces
 		return "", &AddressError{Address: text, Problem: "address is empty", Fix: "use host:port, for example 127.0.0.1:8786, or omit the address"}
 	}
-	scheme, rest := "", s
+	scheme := ""
+	rest := s
 	if i := strings.LastIndex(s, "://"); i >= 0 {
-		scheme, rest = SchemeName(s[:i]), s[i+len("://"):]
+		scheme = SchemeName(s[:i])
+		rest = s[i+len("://"):]
 	}
 	if scheme != "" && !slices.Contains(schemesWithHosts(), scheme) {
 		return Join(scheme, rest), nil

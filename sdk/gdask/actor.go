@@ -144,7 +144,8 @@ type callOrder struct {
 func (o *callOrder) add() (previous, done chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	previous, done = o.last, make(chan struct{})
+	previous = o.last
+	done = make(chan struct{})
 	o.last = done
 	return previous, done
 }
@@ -196,7 +197,8 @@ func (f *ActorFuture[R]) Result(ctx context.Context) (R, error) {
 func Call[R, T any](ctx context.Context, a Actor[T], method string, args ...any) *ActorFuture[R] {
 	call, f, err := a.encode(method, args)
 	if err == nil {
-		want, have := reflect.TypeFor[R](), f.Result()
+		want := reflect.TypeFor[R]()
+		have := f.Result()
 		if have != nil && have != want && !(want.Kind() == reflect.Interface && have.Implements(want)) {
 			err = fmt.Errorf("gdask: method %s returns %s, not %s", method, have, want)
 		}

@@ -28,7 +28,10 @@ var newTally = gdask.ActorFunc[*tally]("tally", func(n int) (*tally, error) {
 	return &tally{N: n}, nil
 })
 
-func (t *tally) Add(n int) int { t.N += n; return t.N }
+func (t *tally) Add(n int) int {
+	t.N += n
+	return t.N
+}
 
 func (t *tally) Name(s string) { t.Names = append(t.Names, s) }
 
@@ -42,7 +45,8 @@ func (t *tally) Slice() []string { return t.Names }
 
 // Alone fails if two calls run concurrently.
 func (t *tally) Alone(ctx context.Context) error {
-	if t.busy++; t.busy > 1 {
+	t.busy++
+	if t.busy > 1 {
 		return errors.New("two calls at once")
 	}
 	for range 100 {
@@ -52,7 +56,10 @@ func (t *tally) Alone(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (t *tally) Hang(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+func (t *tally) Hang(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
 
 func (t *tally) SetPeer(p gdask.Actor[*tally]) { t.peer = p }
 
@@ -136,7 +143,8 @@ func testActorCalls(t *testing.T, ctx context.Context, c *gdask.Client) {
 		t.Error(names, err)
 	}
 	names[0] = "mine" // must not affect the actor's copy
-	if names, _ = gdask.Attribute[[]string](ctx, a, "Names"); names[0] != "x" {
+	names, _ = gdask.Attribute[[]string](ctx, a, "Names")
+	if names[0] != "x" {
 		t.Error("the caller changed the actor's state")
 	}
 	b := newTally.Submit(c, 10)
@@ -270,7 +278,8 @@ func testActorsAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err := by.Exception(ctx); err != nil { // ensures the scheduler knows the task
 		t.Fatal(err)
 	}
-	in, out := gdask.NewQueue[letter](c, "letters", 0), gdask.NewQueue[letter](other, "letters", 0)
+	in := gdask.NewQueue[letter](c, "letters", 0)
+	out := gdask.NewQueue[letter](other, "letters", 0)
 	if err := in.Put(ctx, letter{a, by}); err != nil {
 		t.Fatal(err)
 	}

@@ -25,9 +25,12 @@ var (
 	twice    = gdask.Func[int]("args.twice", func(x int) int { return 2 * x })
 	countAll = gdask.Func[int]("args.countall", func(xs []int, more ...int) int { return len(xs) + len(more) })
 	gate     = gdask.Func[string]("args.gate", func(string) string { return "open" })
-	spoil    = gdask.Func[int]("args.spoil", func(b []byte) int { b[0]++; return len(b) })
-	secret   = gdask.Func[any]("args.secret", func() any { return secretive{1} })
-	explain  = gdask.Func[string]("args.explain", func(ctx context.Context, p pair) (string, error) {
+	spoil    = gdask.Func[int]("args.spoil", func(b []byte) int {
+		b[0]++
+		return len(b)
+	})
+	secret  = gdask.Func[any]("args.secret", func() any { return secretive{1} })
+	explain = gdask.Func[string]("args.explain", func(ctx context.Context, p pair) (string, error) {
 		if _, err := gdask.CurrentTask(ctx); err != nil {
 			return "", err
 		}
@@ -96,7 +99,7 @@ func TestFuturesThatMayNotFitAreWarnedOfOnce(t *testing.T) {
 			"in list": errorOf(countAll.Submit(c, halfOf.Map(c, []float64{x})).Result(ctx)),
 			"more":    errorOf(countAll.Submit(c, nil, 1, 2, halfOf.Submit(c, x)).Result(ctx)),
 		} {
-			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 				t.Errorf("%s of %v: %v", way, x, err)
 			}
 		}
@@ -160,7 +163,10 @@ func TestActorsAreArgumentsOfDelayedCalls(t *testing.T) {
 				{"persist", func() (any, error) { return addTo.Delay(actor, 4).Persist(c).Result(ctx) }, 19},
 				{"inside of a graph", func() (any, error) { return add.Delay(addTo.Delay(actor, 5), 100).Compute(ctx, c) }, 124},
 				{"a delayed actor", func() (any, error) { return addTo.Delay(newTally.Delay(1), 5).Compute(ctx, c) }, 6},
-				{"graph with keys", func() (any, error) { all, err := g.Get(ctx, c, "sum"); return fmt.Sprint(all), err }, "[125]"},
+				{"graph with keys", func() (any, error) {
+					all, err := g.Get(ctx, c, "sum")
+					return fmt.Sprint(all), err
+				}, "[125]"},
 			} {
 				if got, err := step.got(); got != step.want || err != nil {
 					t.Errorf("%s: %v, %v; want %v", step.name, got, err, step.want)

@@ -19,7 +19,9 @@ func TestClosingAClusterLogsNoWarnings(t *testing.T) {
 			ctx := testContext(t, 90*time.Second)
 			warnings := newLineBuffer()
 			log := hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: warnings})
-			o.Logger, o.Scheduler.DashboardAddress, o.Workers = log, "none", 3
+			o.Logger = log
+			o.Scheduler.DashboardAddress = "none"
+			o.Workers = 3
 			lc, err := cluster.Local(ctx, withProfile(o))
 			if err != nil {
 				t.Fatal(err)

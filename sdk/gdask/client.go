@@ -157,7 +157,8 @@ func NewClient(ctx context.Context, args ...any) (*Client, error) {
 		c.cluster = c.ownCluster
 	}
 	if c.cluster != nil {
-		if address = c.cluster.SchedulerAddress(); address == "" {
+		address = c.cluster.SchedulerAddress()
+		if address == "" {
 			return nil, fmt.Errorf("gdask: cluster %v is not running; start it first", c.cluster)
 		}
 	}
@@ -275,7 +276,8 @@ func parseTarget(args []any) (connectionTarget, error) {
 	for _, a := range args {
 		switch a := a.(type) {
 		case string:
-			if t.address = strings.TrimSpace(a); t.address == "" {
+			t.address = strings.TrimSpace(a)
+			if t.address == "" {
 				return t, errors.New("gdask: empty address passed to NewClient; omit it to start a local cluster")
 			}
 			given++
@@ -283,7 +285,8 @@ func parseTarget(args []any) (connectionTarget, error) {
 			t.starter = a
 			given++
 		case ClientOptions:
-			if t.options = a; !(a.Weight >= 0) || math.IsInf(a.Weight, 1) {
+			t.options = a
+			if !(a.Weight >= 0) || math.IsInf(a.Weight, 1) {
 				return t, fmt.Errorf("gdask: ClientOptions.Weight is %v: must be a positive, finite number, or 0 for the default of 1", a.Weight)
 			}
 		case Cluster:

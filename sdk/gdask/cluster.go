@@ -72,7 +72,8 @@ type localClusterSupport struct {
 func UseLocalClusters(starter ClusterStarter, transports *comm.Set) {
 	localClusters.mu.Lock()
 	defer localClusters.mu.Unlock()
-	localClusters.starter, localClusters.transports = starter, transports
+	localClusters.starter = starter
+	localClusters.transports = transports
 }
 
 func (l *localClusterSupport) getStarter() (ClusterStarter, error) {

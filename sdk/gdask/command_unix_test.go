@@ -69,7 +69,8 @@ func TestCommandsRunAgainIfTheirWorkerIsTerminatedOrKilled(t *testing.T) {
 }
 
 func TestAClusterThatRefusesProgramsRefusesCommands(t *testing.T) {
-	o, ctx := oneWorkerProcess(), testContext(t, 90*time.Second)
+	o := oneWorkerProcess()
+	ctx := testContext(t, 90*time.Second)
 	o.Scheduler.Programs.Senders = "nobody"
 	_, err := gdask.Command{Args: []any{"true"}}.Submit(newClient(t, ctx, o)).Result(ctx)
 	if err == nil || !strings.Contains(err.Error(), "does not accept programs or commands (programs.senders: nobody)") {

@@ -91,7 +91,8 @@ type position struct {
 
 func testQueue(t *testing.T, ctx context.Context, c *gdask.Client) {
 	q := gdask.NewQueue[position](c, "", 2)
-	a, b := position{1, 2, []string{"a"}}, position{X: 3}
+	a := position{1, 2, []string{"a"}}
+	b := position{X: 3}
 	must(t, q.Put(ctx, a))
 	must(t, q.Put(ctx, b))
 	mustTimeOut(t, ctx, func(ctx context.Context) error { return q.Put(ctx, a) })
@@ -106,7 +107,10 @@ func testQueue(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil || len(all) != 1 || all[0].X != 3 {
 		t.Errorf("got %v, %v", all, err)
 	}
-	mustTimeOut(t, ctx, func(ctx context.Context) error { _, err := q.Get(ctx); return err })
+	mustTimeOut(t, ctx, func(ctx context.Context) error {
+		_, err := q.Get(ctx)
+		return err
+	})
 	lists := gdask.NewQueue[any](c, "", 0)
 	must(t, lists.Put(ctx, []any{1, "two", []any{3.5}}))
 	if v, err := lists.Get(ctx); err != nil || !reflect.DeepEqual(v, []any{1, "two", []any{3.5}}) {
@@ -151,7 +155,8 @@ func testQueueOfFutures(t *testing.T, ctx context.Context, c *gdask.Client) {
 }
 
 func testQueueInTasks(t *testing.T, ctx context.Context, c *gdask.Client) {
-	in, out := gdask.NewQueue[int](c, "", 0), gdask.NewQueue[int](c, "", 0)
+	in := gdask.NewQueue[int](c, "", 0)
+	out := gdask.NewQueue[int](c, "", 0)
 	f := passOn.Submit(c, in.Name(), out.Name())
 	must(t, in.Put(ctx, 5))
 	if v, err := out.Get(ctx); v != 6 || err != nil {
@@ -161,7 +166,10 @@ func testQueueInTasks(t *testing.T, ctx context.Context, c *gdask.Client) {
 
 func testVariable(t *testing.T, ctx context.Context, c *gdask.Client) {
 	v := gdask.NewVariable[string](c, "")
-	mustTimeOut(t, ctx, func(ctx context.Context) error { _, err := v.Get(ctx); return err })
+	mustTimeOut(t, ctx, func(ctx context.Context) error {
+		_, err := v.Get(ctx)
+		return err
+	})
 	must(t, v.Set(ctx, "x"))
 	if got, err := v.Get(ctx); got != "x" || err != nil {
 		t.Errorf("got %q, %v", got, err)
@@ -263,7 +271,8 @@ func testSemaphore(t *testing.T, ctx context.Context, c *gdask.Client) {
 }
 
 func testMultiLock(t *testing.T, ctx context.Context, c *gdask.Client) {
-	a, b := gdask.NewMultiLock(c, "x", "y"), gdask.NewMultiLock(c, "y", "z")
+	a := gdask.NewMultiLock(c, "x", "y")
+	b := gdask.NewMultiLock(c, "y", "z")
 	must(t, a.Lock(ctx))
 	mustTimeOut(t, ctx, b.Lock)
 	if ok, err := b.TryLock(ctx); ok || err != nil {

@@ -52,7 +52,9 @@ func TaskClient(ctx context.Context) (*Client, error) {
 		return nil, fmt.Errorf("gdask: create client for task %s: %w: %w", scope.Key(), knownerrors.ErrSchedulerLost, err)
 	}
 	scope.Secede()
-	c.client, c.parentTask, c.afterClose = connection, scope.Key(), func() { _ = scope.Rejoin(ctx) }
+	c.client = connection
+	c.parentTask = scope.Key()
+	c.afterClose = func() { _ = scope.Rejoin(ctx) }
 	return c, nil
 }
 

@@ -27,7 +27,8 @@ func Publish[F AnyFuture](ctx context.Context, c *Client, name string, fs []F, o
 		if err := f.untyped().SubmitError(); err != nil {
 			return err
 		}
-		d.Keys[i], texts[i] = f.TaskKey(), f.Key()
+		d.Keys[i] = f.TaskKey()
+		texts[i] = f.Key()
 	}
 	var err error
 	if d.Data, err = task.EncodeValue(texts); err != nil { // Python clients read the keys as strings

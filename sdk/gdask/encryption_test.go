@@ -74,7 +74,10 @@ func (r *recorder) listen(t *testing.T, target string) (string, error) {
 			wg.Go(func() { r.forward(near, target) })
 		}
 	})
-	t.Cleanup(func() { _ = l.Close(); wg.Wait() })
+	t.Cleanup(func() {
+		_ = l.Close()
+		wg.Wait()
+	})
 	return l.Addr().String(), nil
 }
 
@@ -135,7 +138,8 @@ func TestEncryptedClustersSendNothingReadable(t *testing.T) {
 			set, err := comm.NewSet(recorded{c.transport, t, r})
 			must(t, err)
 			o := cluster.LocalOptions{WorkerClass: worker.Threadpool, Workers: 2, Threads: 1, Security: c.security}
-			o.Scheduler.Transports, o.Plugins.Transports = set, set
+			o.Scheduler.Transports = set
+			o.Plugins.Transports = set
 			o.Scheduler.Listen = []string{c.name + "://127.0.0.1:0"}
 			client := newClient(t, ctx, o)
 			first := joinWords.With(gdask.Options{Key: "key-of-a-task"}).Submit(client, "an-argument-", "of-a-task")

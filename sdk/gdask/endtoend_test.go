@@ -191,7 +191,8 @@ func testWaiting(t *testing.T, ctx context.Context, c *gdask.Client) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if order = append(order, f); len(order) == len(quick) {
+		order = append(order, f)
+		if len(order) == len(quick) {
 			if err := quickAreDone.Set(ctx); err != nil {
 				t.Fatal(err)
 			}

@@ -10,7 +10,10 @@ import (
 // account is a stateful object that lives on one worker.
 type account struct{ Balance int }
 
-func (a *account) Deposit(n int) int { a.Balance += n; return a.Balance }
+func (a *account) Deposit(n int) int {
+	a.Balance += n
+	return a.Balance
+}
 
 var openAccount = gdask.ActorFunc[*account]("example.account", func(n int) *account { return &account{n} })
 

@@ -72,9 +72,11 @@ func storyRows(where string, raw []byte) (rows []StoryRow) {
 		}
 		switch len(columns) {
 		case 6:
-			r.From, r.To = textOf(columns[1]), textOf(columns[2])
+			r.From = textOf(columns[1])
+			r.To = textOf(columns[2])
 		case 7:
-			r.From, r.To = textOf(columns[1]), textOf(columns[3])
+			r.From = textOf(columns[1])
+			r.To = textOf(columns[3])
 		default:
 			r.Event = textOf(columns[1])
 		}

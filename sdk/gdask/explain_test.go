@@ -60,7 +60,7 @@ func testStory(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for i, r := range rows {
 		where[r.Where] = true
 		fmt.Fprintln(&text, r)
-		if r.Key != f.Key() || i > 0 && r.Time.Before(rows[i-1].Time) {
+		if r.Key != f.Key() || (i > 0 && r.Time.Before(rows[i-1].Time)) {
 			t.Errorf("row %d: %v", i, r)
 		}
 	}

@@ -200,7 +200,8 @@ func TestTasksOfAStoppedWorkerRunAgain(t *testing.T) {
 	const n = 8
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["threads"]
-	o.Workers, o.Threads = 1, n
+	o.Workers = 1
+	o.Threads = n
 	c := newClient(t, ctx, o)
 	fs := untilCancelled.With(gdask.Options{Impure: true}).Map(c, make([]int, n))
 	for range n {

@@ -80,7 +80,8 @@ func newFunction[R any](name string, fn any) *Function[R] {
 	f := &Function[R]{name: name, program: thisProgram}
 	f.fn, f.err = addFunction(name, fn)
 	if f.err == nil {
-		want, have := reflect.TypeFor[R](), f.fn.Result()
+		want := reflect.TypeFor[R]()
+		have := f.fn.Result()
 		if have != nil && have != want && !(want.Kind() == reflect.Interface && have.Implements(want)) {
 			f.err = fmt.Errorf("gdask: function %q returns %s but is declared as Func[%s]; the types must match", name, have, want)
 		}

@@ -139,9 +139,11 @@ func releaseSlot(ctx context.Context, c *Client) (rejoin func()) {
 
 // Persist submits the delayed calls as a single graph and returns futures for their results.
 func Persist[R any](c *Client, ds ...*Delayed[R]) []*Future[R] {
-	tasks, keys := make([]*graphTask, len(ds)), make([]wire.Key, len(ds))
+	tasks := make([]*graphTask, len(ds))
+	keys := make([]wire.Key, len(ds))
 	for i, d := range ds {
-		tasks[i], keys[i] = d.task, d.task.key
+		tasks[i] = d.task
+		keys[i] = d.task.key
 	}
 	futures, err := c.persist(tasks, keys)
 	if err == nil || len(ds) == 0 {
@@ -186,7 +188,8 @@ func (c *Client) taskDefs(roots []*graphTask) (defs []wire.TaskDef, known map[wi
 // graphTasks returns roots and their transitive dependencies, deduplicated by key, and
 // the keys of the futures and actors among their arguments.
 func (c *Client) graphTasks(roots []*graphTask) (all []*graphTask, known map[wire.Key]bool, err error) {
-	seen, known := map[wire.Key]bool{}, map[wire.Key]bool{}
+	seen := map[wire.Key]bool{}
+	known = map[wire.Key]bool{}
 	for todo := slices.Clone(roots); len(todo) > 0; {
 		t := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
@@ -335,8 +338,10 @@ func (s *graphSize) add(defs []wire.TaskDef) {
 	s.tasks += int64(len(defs))
 	for i := range defs {
 		n := defs[i].RunSpec.Nbytes()
-		if s.bytes += n; n > s.largestBytes {
-			s.largestBytes, s.largestTask = n, defs[i]
+		s.bytes += n
+		if n > s.largestBytes {
+			s.largestBytes = n
+			s.largestTask = defs[i]
 		}
 	}
 }

@@ -40,7 +40,8 @@ func TestGraphs(t *testing.T) {
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)
-			o.Workers, o.Threads = 1, 1
+			o.Workers = 1
+			o.Threads = 1
 			c := newClient(t, ctx, o)
 			t.Run("delayed", func(t *testing.T) { testDelayed(t, ctx, c) })
 			t.Run("keys", func(t *testing.T) { testGraphWithKeys(t, ctx, c) })
@@ -139,7 +140,8 @@ func testWrongGraphs(t *testing.T, ctx context.Context, c *gdask.Client) {
 // The third element of the priority is the task's position in the graph order.
 func testGraphOrder(t *testing.T, ctx context.Context, c *gdask.Client) {
 	leaf := func(name string) *gdask.Delayed[string] { return order.With(gdask.Options{Key: name}).Delay() }
-	a, b := order.With(gdask.Options{Key: "oa"}).Delay(leaf("oa1")), order.With(gdask.Options{Key: "ob"}).Delay(leaf("ob1"))
+	a := order.With(gdask.Options{Key: "oa"}).Delay(leaf("oa1"))
+	b := order.With(gdask.Options{Key: "ob"}).Delay(leaf("ob1"))
 	got, err := gdask.Compute(ctx, c, a, b)
 	if err != nil || !strings.HasSuffix(got[0], " 1]") || !strings.HasSuffix(got[1], " 3]") {
 		t.Errorf("%q, %v", got, err)

@@ -23,7 +23,10 @@ var (
 	failWith   = gdask.Func[int]("failwith", func(which string) (int, error) { return 0, errorNamed(which) })
 	openPicky  = gdask.ActorFunc[*picky]("openpicky", func() *picky { return &picky{} })
 	nestedFail = gdask.Func[int]("nestedfail", askAnother)
-	waitForEnd = gdask.Func[int]("waitforend", func(ctx context.Context) (int, error) { <-ctx.Done(); return 0, ctx.Err() })
+	waitForEnd = gdask.Func[int]("waitforend", func(ctx context.Context) (int, error) {
+		<-ctx.Done()
+		return 0, ctx.Err()
+	})
 )
 
 func init() { gdask.RegisterErrorType[*syntaxError]("test.syntax") }

@@ -28,7 +28,10 @@ var (
 	notePlug  = gdask.Func[gdask.WorkerPlugin]("note-plugin", func(text string) gdask.WorkerPlugin { return &notePlugin{text} })
 	envPlug   = gdask.Func[gdask.NannyPlugin]("env-plugin", func(name, value string) gdask.NannyPlugin { return &envPlugin{name, value} })
 	countPlug = gdask.Func[gdask.SchedulerPlugin]("count-plugin", func(start string) (gdask.SchedulerPlugin, error) { return &counter{start: start}, nil })
-	noted     = gdask.Func[string]("noted", func() string { s, _ := note.Load().(string); return s })
+	noted     = gdask.Func[string]("noted", func() string {
+		s, _ := note.Load().(string)
+		return s
+	})
 )
 
 func init() {
@@ -102,7 +105,10 @@ func (p *counter) Start(context.Context, hook.Scheduler) error {
 	return nil
 }
 
-func (p *counter) Close(context.Context) error { pluginCalls.closed.Add(1); return nil }
+func (p *counter) Close(context.Context) error {
+	pluginCalls.closed.Add(1)
+	return nil
+}
 
 func (p *counter) Restart() {
 	if p.start == "good" {

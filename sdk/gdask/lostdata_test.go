@@ -25,7 +25,10 @@ type safe struct{ content int }
 
 func (s *safe) Look() any { return secretive{s.content} }
 
-func (s *safe) Put(any) int { s.content++; return s.content }
+func (s *safe) Put(any) int {
+	s.content++
+	return s.content
+}
 
 // TestValuesThatWouldLoseDataAreRefusedEverywhere checks that single-process clusters
 // reject the same values as multi-process ones.

@@ -19,7 +19,9 @@ import (
 // MiB, which is enough for the race detector. A task survives one worker death.
 func smallMemoryLimit() cluster.LocalOptions {
 	o := clusterKinds["processes"]
-	o.Workers, o.Threads, o.MemoryLimit = 1, 1, "512MiB"
+	o.Workers = 1
+	o.Threads = 1
+	o.MemoryLimit = "512MiB"
 	machine := state.DefaultConfig()
 	machine.AllowedFailures = 1
 	o.Scheduler.State = &machine
@@ -62,8 +64,10 @@ func TestMemoryPolicy(t *testing.T) {
 	ctx := testContext(t, 120*time.Second)
 	o := smallMemoryLimit()
 	memory := worker.DefaultMemory()
-	memory.Terminate, memory.Interval = 0.25, 10*time.Millisecond
-	o.MemoryLimit, o.Worker.Memory = "2GiB", &memory
+	memory.Terminate = 0.25
+	memory.Interval = 10 * time.Millisecond
+	o.MemoryLimit = "2GiB"
+	o.Worker.Memory = &memory
 	c := newClient(t, ctx, o)
 	var ke *gdask.KilledWorkerError
 	if _, err := hog.Submit(c, 1<<30, false).Result(ctx); !errors.As(err, &ke) || !strings.Contains(err.Error(), "out of memory") {

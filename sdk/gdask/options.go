@@ -77,7 +77,9 @@ type Options struct {
 //	f := Work.Submit(urgent, 1)
 func (c *Client) Annotate(o Options) *Client {
 	view := *c
-	o.Key, o.Keys, o.BatchSize = "", nil, 0
+	o.Key = ""
+	o.Keys = nil
+	o.BatchSize = 0
 	merged := o
 	if c.options != nil {
 		merged = c.options.merge(o)
@@ -88,7 +90,9 @@ func (c *Client) Annotate(o Options) *Client {
 
 // merge returns o overridden by the fields that are set in inner.
 func (o Options) merge(inner Options) Options {
-	o.Key, o.Keys, o.BatchSize = inner.Key, inner.Keys, inner.BatchSize
+	o.Key = inner.Key
+	o.Keys = inner.Keys
+	o.BatchSize = inner.BatchSize
 	o.Impure = o.Impure || inner.Impure
 	o.Priority = cmp.Or(inner.Priority, o.Priority)
 	o.Retries = cmp.Or(inner.Retries, o.Retries)
@@ -97,7 +101,8 @@ func (o Options) merge(inner Options) Options {
 	o.Memory = cmp.Or(inner.Memory, o.Memory)
 	o.AllowOtherWorkers = o.AllowOtherWorkers || inner.AllowOtherWorkers
 	if inner.Workers != nil {
-		o.Workers, o.AllowOtherWorkers = inner.Workers, inner.AllowOtherWorkers
+		o.Workers = inner.Workers
+		o.AllowOtherWorkers = inner.AllowOtherWorkers
 	}
 	if inner.Resources != nil {
 		o.Resources = inner.Resources

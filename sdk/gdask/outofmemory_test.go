@@ -34,7 +34,9 @@ var holdMemory = gdask.Func[int]("holdmemory", func(ctx context.Context, id, meb
 func TestOnlyTasksThatDoNotFitAloneFail(t *testing.T) {
 	ctx := testContext(t, 3*time.Minute)
 	o := smallMemoryLimit()
-	o.Threads, o.MemoryLimit, o.Scheduler.State.AllowedFailures = 3, "640MiB", 0
+	o.Threads = 3
+	o.MemoryLimit = "640MiB"
+	o.Scheduler.State.AllowedFailures = 0
 	c := newClient(t, ctx, o)
 	var fs []*gdask.Future[int]
 	for i := range 3 {

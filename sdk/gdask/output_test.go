@@ -14,7 +14,10 @@ type fakeWorker struct {
 	events chan any
 }
 
-func (w fakeWorker) LogEvent(_ string, msg any) error { w.events <- msg; return nil }
+func (w fakeWorker) LogEvent(_ string, msg any) error {
+	w.events <- msg
+	return nil
+}
 
 // A client inside a worker prints task output. Forwarding that output again would cause
 // an infinite loop.
@@ -23,7 +26,8 @@ func TestWhatClientsPrintIsNotForwarded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stream, w := in, fakeWorker{events: make(chan any, 10)}
+	stream := in
+	w := fakeWorker{events: make(chan any, 10)}
 	f, err := forwardStream(w, &stream, 1)
 	if err != nil {
 		t.Fatal(err)

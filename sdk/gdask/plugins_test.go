@@ -81,9 +81,18 @@ func (w *eventRecorder) has(note string) bool {
 	return slices.Contains(w.notes, note)
 }
 
-func (w *eventRecorder) Start(context.Context, hook.Scheduler) error { w.note("start"); return nil }
-func (w *eventRecorder) BeforeClose(context.Context) error           { w.note("before close"); return nil }
-func (w *eventRecorder) Close(context.Context) error                 { w.note("close"); return nil }
+func (w *eventRecorder) Start(context.Context, hook.Scheduler) error {
+	w.note("start")
+	return nil
+}
+func (w *eventRecorder) BeforeClose(context.Context) error {
+	w.note("before close")
+	return nil
+}
+func (w *eventRecorder) Close(context.Context) error {
+	w.note("close")
+	return nil
+}
 func (w *eventRecorder) UpdateGraph(client string, keys []wire.Key) {
 	w.note("graph of %s: %v", client, keys)
 }
@@ -219,7 +228,8 @@ func TestWhatTasksPrintIsShownWhereTheClusterRuns(t *testing.T) {
 	for _, hidden := range []bool{false, true} {
 		var out testoutput.Buffer
 		o := oneWorkerProcess()
-		o.Plugins.Output, o.Plugins.HideOutput = &out, hidden
+		o.Plugins.Output = &out
+		o.Plugins.HideOutput = hidden
 		c, err := gdask.NewClient(ctx, withProfile(o))
 		must(t, err)
 		_, err = printOut.Submit(c, "spoken").Result(ctx)

@@ -49,7 +49,8 @@ func (p *Program) ID() (string, error) { return p.id() }
 // types are unknown, [Function.Map] iterates over every slice argument.
 func FuncOf[R any](p *Program, name string) *Function[R] {
 	f := &Function[R]{name: name, program: p}
-	if f.fn, f.err = task.DeclareName(name, reflect.TypeFor[R]()); f.err != nil {
+	f.fn, f.err = task.DeclareName(name, reflect.TypeFor[R]())
+	if f.err != nil {
 		registrationErrors.add(f.err)
 	}
 	return f

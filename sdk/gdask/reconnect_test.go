@@ -215,5 +215,6 @@ func (p *lossProxy) cut() {
 	for _, c := range p.conns { // close first, so that data still in flight is dropped
 		_ = c.Close()
 	}
-	p.conns, p.drop = nil, false
+	p.conns = nil
+	p.drop = false
 }

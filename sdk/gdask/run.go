@@ -78,7 +78,8 @@ func Run[R any](ctx context.Context, c *Client, f *Function[R], o RunOptions, ar
 	if err != nil {
 		return nil, fmt.Errorf("gdask: run %q: %w", f.name, err)
 	}
-	results, failed := map[string]R{}, &RunErrors{map[string]error{}}
+	results := map[string]R{}
+	failed := &RunErrors{map[string]error{}}
 	err = answers.Each(func(address string, answer wire.Opaque) {
 		err := runError(address, answer)
 		if err == nil && !o.NoWait {

@@ -80,7 +80,8 @@ func (r *TaskRuntime[R]) Submit(c *Client, spec any, options ...Options) *Future
 
 // Map is like [TaskRuntime.Submit], for each element of the slice specs.
 func (r *TaskRuntime[R]) Map(c *Client, specs any, options ...Options) []*Future[R] {
-	s, list := r.submission(c, options), reflect.ValueOf(specs)
+	s := r.submission(c, options)
+	list := reflect.ValueOf(specs)
 	if list.Kind() != reflect.Slice {
 		return []*Future[R]{s.refused(fmt.Errorf("gdask: Map of %q requires a slice of specs, got %T", r.name, specs))}
 	}
@@ -94,7 +95,8 @@ func (r *TaskRuntime[R]) Map(c *Client, specs any, options ...Options) []*Future
 	var size graphSize
 	flush := func() {
 		size.add(batch)
-		futures, batch = append(futures, newRuntimeFutures[R](c, c.submitPart(client.Graph{Tasks: batch}))...), nil
+		futures = append(futures, newRuntimeFutures[R](c, c.submitPart(client.Graph{Tasks: batch}))...)
+		batch = nil
 	}
 	for i := range list.Len() {
 		var key wire.Key
@@ -108,7 +110,8 @@ func (r *TaskRuntime[R]) Map(c *Client, specs any, options ...Options) []*Future
 			continue
 		}
 		def.Order = int64(i)
-		if batch = append(batch, def); len(batch) == cmp.Or(s.options.BatchSize, defaultBatchSize) {
+		batch = append(batch, def)
+		if len(batch) == cmp.Or(s.options.BatchSize, defaultBatchSize) {
 			flush()
 		}
 	}
@@ -129,7 +132,8 @@ func (r *TaskRuntime[R]) submission(c *Client, options []Options) *runtimeSubmis
 	s := &runtimeSubmission[R]{*r, c, c.client.RuntimeChecker(r.name)}
 	for _, o := range options {
 		if o.Key == "" && o.Keys == nil {
-			o.Key, o.Keys = s.options.Key, s.options.Keys
+			o.Key = s.options.Key
+			o.Keys = s.options.Keys
 		}
 		o.BatchSize = cmp.Or(o.BatchSize, s.options.BatchSize)
 		s.options = s.options.merge(o)
@@ -168,7 +172,8 @@ func (s *runtimeSubmission[R]) taskDef(value any, key wire.Key) (def wire.TaskDe
 		key = s.key(spec)
 	}
 	def = s.options.taskDef(key, false)
-	def.Runtime, def.RunSpec = s.name, spec.Encoded
+	def.Runtime = s.name
+	def.RunSpec = spec.Encoded
 	for _, d := range spec.Dependencies {
 		def.Dependencies = append(def.Dependencies, d.TaskKey())
 	}

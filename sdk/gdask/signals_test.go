@@ -11,7 +11,8 @@ import (
 func TestSignalsThatArriveTogetherAreOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)
-		cancelled, ended := make(chan struct{}), make(chan int, 1)
+		cancelled := make(chan struct{})
+		ended := make(chan int, 1)
 		go func() {
 			_, status := awaitSecondInterrupt(signals, func() { close(cancelled) })
 			ended <- status
@@ -38,7 +39,8 @@ func TestSignalsThatArriveTogetherAreOne(t *testing.T) {
 func TestAHangUpGivesTheProgramTimeToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)
-		cancelled, ended := make(chan struct{}), make(chan int, 1)
+		cancelled := make(chan struct{})
+		ended := make(chan int, 1)
 		start := time.Now()
 		go func() {
 			_, status := awaitSecondInterrupt(signals, func() { close(cancelled) })

@@ -28,8 +28,11 @@ func TestMoreDataThanMemory(t *testing.T) {
 func smallMemoryTarget(t *testing.T, o cluster.LocalOptions) cluster.LocalOptions {
 	t.Helper()
 	memory := worker.DefaultMemory()
-	memory.Target, memory.Compression = 0.01, "none"
-	o.MemoryLimit, o.Worker.Memory, o.Worker.LocalDirectory = "512MiB", &memory, t.TempDir()
+	memory.Target = 0.01
+	memory.Compression = "none"
+	o.MemoryLimit = "512MiB"
+	o.Worker.Memory = &memory
+	o.Worker.LocalDirectory = t.TempDir()
 	return o
 }
 

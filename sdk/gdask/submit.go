@@ -81,7 +81,8 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 			defs = append(defs, def)
 		}
 		futures = append(futures, newFutures[R](c, submit(defs))...)
-		if start = end; f.options.BatchSize == 0 {
+		start = end
+		if f.options.BatchSize == 0 {
 			batch = min(2*batch, defaultBatchSize)
 		}
 	}
@@ -121,7 +122,10 @@ func (f *Function[R]) mapKeys(n int) (func() wire.Key, error) {
 		seen[k] = true
 	}
 	i := -1
-	return func() wire.Key { i++; return wire.StrKey(f.options.Keys[i]) }, nil
+	return func() wire.Key {
+		i++
+		return wire.StrKey(f.options.Keys[i])
+	}, nil
 }
 
 // countedKeys is like mapKeys, for keys that end in the index of the call.

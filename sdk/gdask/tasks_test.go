@@ -114,7 +114,8 @@ func TestTasks(t *testing.T) {
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)
-			o.Workers, o.Threads = 1, 1
+			o.Workers = 1
+			o.Threads = 1
 			c := newClient(t, ctx, o)
 			t.Run("annotations", func(t *testing.T) { testAnnotations(t, ctx, c) })
 			t.Run("options", func(t *testing.T) { testWrongOptions(t, ctx, c) })
@@ -261,13 +262,15 @@ func testAsCompleted(t *testing.T, ctx context.Context, c *gdask.Client) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got = append(got, v); len(got) == 1 {
+		got = append(got, v)
+		if len(got) == 1 {
 			if err := done.Add(inc.Submit(c, 3)); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, []int{2, 3, 4, 9}) || done.Len() != 0 {
+	slices.Sort(got)
+	if !slices.Equal(got, []int{2, 3, 4, 9}) || done.Len() != 0 {
 		t.Errorf("%v, %d left", got, done.Len())
 	}
 	if _, err := done.Next(ctx); !errors.Is(err, gdask.ErrNoneLeft) {
@@ -292,7 +295,8 @@ func testAsCompleted(t *testing.T, ctx context.Context, c *gdask.Client) {
 }
 
 func testWaitForCancelledFutures(t *testing.T, ctx context.Context, c *gdask.Client) {
-	a, b := untilCancelled.With(gdask.Options{Key: "pa"}).Submit(c, 1), untilCancelled.With(gdask.Options{Key: "pb"}).Submit(c, 2)
+	a := untilCancelled.With(gdask.Options{Key: "pa"}).Submit(c, 1)
+	b := untilCancelled.With(gdask.Options{Key: "pb"}).Submit(c, 2)
 	gdask.Cancel(a, b)
 	err := gdask.Wait(ctx, a, inc.Submit(c, 1), b)
 	var all *gdask.FuturesCancelledError
@@ -369,7 +373,8 @@ func testFuturesAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 var here atomic.Int32
 
 var visit = gdask.Func[int]("visit", func(x int) (int, error) {
-	if here.Add(1); x < 0 {
+	here.Add(1)
+	if x < 0 {
 		return 0, fmt.Errorf("%d is below 0", x)
 	}
 	return 10 * x, nil
@@ -434,7 +439,11 @@ func TestLargeGraphsCauseAWarning(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
-	count := func() int { mu.Lock(); defer mu.Unlock(); return strings.Count(text.String(), "large graph") }
+	count := func() int {
+		mu.Lock()
+		defer mu.Unlock()
+		return strings.Count(text.String(), "large graph")
+	}
 	length.Submit(c, make([]byte, 900_000)).Release()
 	if n := count(); n != 0 {
 		t.Errorf("%d warnings about a small graph", n)

@@ -56,7 +56,10 @@ var (
 
 type mirror struct{ last any }
 
-func (m *mirror) Show(v any) any { m.last = v; return m.last }
+func (m *mirror) Show(v any) any {
+	m.last = v
+	return m.last
+}
 
 // decodeAndEncode round-trips a value of the random type generated from seed. This
 // process cannot look that type up by name.
@@ -179,7 +182,8 @@ func testAllWays(t *testing.T, o cluster.LocalOptions) {
 	c := newClient(t, ctx, o)
 	actor, err := openMirror.Submit(c).Result(ctx)
 	must(t, err)
-	queue, variable := gdask.NewQueue[any](c, "values", 0), gdask.NewVariable[any](c, "value")
+	queue := gdask.NewQueue[any](c, "values", 0)
+	variable := gdask.NewVariable[any](c, "value")
 	here := time.Now().Round(0)
 	for _, v := range []any{
 		int64(5), []string{"a"}, map[string]int16{"a": 1}, time.Second, here, &meeting{At: here, Any: uint8(3), Data: make([]byte, 3<<20)},
@@ -192,11 +196,17 @@ func testAllWays(t *testing.T, o cluster.LocalOptions) {
 				first := sameAny.With(gdask.Options{Workers: []string{"0"}}).Submit(c, v)
 				return sameAny.With(gdask.Options{Workers: []string{"1"}}).Submit(c, first).Result(ctx)
 			},
-			"scattered":       func() (any, error) { return scatterAny(t, ctx, c, v).Result(ctx) },
-			"actor":           func() (any, error) { return gdask.Call[any](ctx, actor, "Show", v).Result(ctx) },
-			"item of a queue": func() (any, error) { must(t, queue.Put(ctx, v)); return queue.Get(ctx) },
-			"variable":        func() (any, error) { must(t, variable.Set(ctx, v)); return variable.Get(ctx) },
-			"dataset":         func() (any, error) { return throughDataset(ctx, c, v) },
+			"scattered": func() (any, error) { return scatterAny(t, ctx, c, v).Result(ctx) },
+			"actor":     func() (any, error) { return gdask.Call[any](ctx, actor, "Show", v).Result(ctx) },
+			"item of a queue": func() (any, error) {
+				must(t, queue.Put(ctx, v))
+				return queue.Get(ctx)
+			},
+			"variable": func() (any, error) {
+				must(t, variable.Set(ctx, v))
+				return variable.Get(ctx)
+			},
+			"dataset": func() (any, error) { return throughDataset(ctx, c, v) },
 		}
 		for name, send := range ways {
 			if got, err := send(); err != nil || !reflect.DeepEqual(got, v) {

@@ -80,7 +80,8 @@ func (d *Completed[F]) Add(fs ...F) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.untyped == nil {
-		d.untyped, d.client = c.NewCompleted(), c
+		d.untyped = c.NewCompleted()
+		d.client = c
 	}
 	if d.client != c {
 		return errDifferentClients
@@ -142,7 +143,7 @@ func (d *Completed[F]) Batches(ctx context.Context) iter.Seq2[[]F, error] {
 	return func(yield func([]F, error) bool) {
 		for {
 			fs, err := d.next(ctx, 0)
-			if err == nil && len(fs) == 0 || !yield(fs, err) || err != nil {
+			if (err == nil && len(fs) == 0) || !yield(fs, err) || err != nil {
 				return
 			}
 		}
@@ -153,7 +154,8 @@ func (d *Completed[F]) Batches(ctx context.Context) iter.Seq2[[]F, error] {
 // futures, or all of them if limit is 0. It returns nil if no futures remain.
 func (d *Completed[F]) next(ctx context.Context, limit int) ([]F, error) {
 	d.mu.Lock()
-	completed, err := d.untyped, d.err
+	completed := d.untyped
+	err := d.err
 	d.mu.Unlock()
 	if err != nil || completed == nil {
 		return nil, err
@@ -216,7 +218,8 @@ const progressInterval = 100 * time.Millisecond
 // at the end. Failed futures are counted but do not cause an error.
 func Progress[F AnyFuture](ctx context.Context, w io.Writer, fs ...F) error {
 	done := AsCompleted(fs...)
-	display, kinds := progress.New(w, time.Now()), newFutureKinds(fs)
+	display := progress.New(w, time.Now())
+	kinds := newFutureKinds(fs)
 	defer func() { display.End(time.Now()) }()
 	for done.Len() > 0 {
 		display.Show(kinds.counts(), time.Now())
@@ -256,7 +259,8 @@ func newFutureKinds[F AnyFuture](fs []F) *futureKinds {
 		i, known := k.byName[name]
 		if !known {
 			i = len(k.kinds)
-			k.byName[name], k.kinds = i, append(k.kinds, progress.Kind{Name: name})
+			k.byName[name] = i
+			k.kinds = append(k.kinds, progress.Kind{Name: name})
 		}
 		k.kinds[i].Total++
 	}

@@ -28,7 +28,10 @@ var (
 	_ = gdask.Func[int]("warm-up", func(phase string, args []string) (int, error) {
 		return 0, os.WriteFile(args[0]+"."+phase, []byte(strings.Join(args, " ")), 0o600)
 	})
-	exitZero = gdask.Func[int]("exit-zero", func() int { os.Exit(0); return 0 })
+	exitZero = gdask.Func[int]("exit-zero", func() int {
+		os.Exit(0)
+		return 0
+	})
 )
 
 // lifetimeGate is a logger that keeps expired workers running until the test releases
@@ -218,7 +221,9 @@ func TestPreloads(t *testing.T) {
 func TestBlockedHandlers(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := oneWorkerProcess()
-	o.Scheduler.BlockedHandlers, o.Worker.BlockedHandlers, o.Plugins.Nanny.BlockedHandlers = []string{"run_function"}, []string{"run"}, []string{"run"}
+	o.Scheduler.BlockedHandlers = []string{"run_function"}
+	o.Worker.BlockedHandlers = []string{"run"}
+	o.Plugins.Nanny.BlockedHandlers = []string{"run"}
 	c := newClient(t, ctx, o)
 	_, onScheduler := gdask.RunOnScheduler(ctx, c, whoami)
 	_, onWorkers := gdask.Run(ctx, c, whoami, gdask.RunOptions{})

@@ -109,7 +109,8 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 	var timedOut []string
 	for i, name := range workers {
 		outcome, _ := answer.Field(addresses[i])
-		if out[name] = RestartOutcome(outcome.Text()); out[name] == RestartTimedOut {
+		out[name] = RestartOutcome(outcome.Text())
+		if out[name] == RestartTimedOut {
 			timedOut = append(timedOut, name)
 		}
 	}
@@ -130,11 +131,13 @@ func (c *Client) addressesOf(ctx context.Context, workers []string) ([]string, e
 	byName := make(map[string]string, 2*len(known))
 	for address, w := range known {
 		m, _ := w.(map[string]any)
-		byName[fmt.Sprint(m["name"])], byName[address] = address, address
+		byName[fmt.Sprint(m["name"])] = address
+		byName[address] = address
 	}
 	addresses := make([]string, len(workers))
 	for i, w := range workers {
-		if addresses[i] = byName[w]; addresses[i] == "" {
+		addresses[i] = byName[w]
+		if addresses[i] == "" {
 			return nil, fmt.Errorf("gdask: unknown worker %q; see SchedulerInfo for the %d known workers", w, len(known))
 		}
 	}
@@ -167,7 +170,7 @@ type RetireReport struct {
 // worker is kept if no other worker can take its results. This is not an error; the
 // reason is reported in RetireReport.Kept.
 func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport, error) {
-	if o.Workers == nil && o.N < 1 || o.Workers != nil && o.N != 0 {
+	if (o.Workers == nil && o.N < 1) || (o.Workers != nil && o.N != 0) {
 		return RetireReport{}, fmt.Errorf("gdask: RetireWorkers called with %d workers and N=%d; set either Workers or N", len(o.Workers), o.N)
 	}
 	fields := append([]any{"close_workers", o.Close, "report", true, "stimulus_id", a.c.ID()}, optionalField("workers", o.Workers)...)

@@ -44,7 +44,10 @@ func TestGuardReturnsErrorsPanicsAndTimeouts(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		release := make(chan struct{})
-		err = Guard(ctx, "it", func(context.Context) error { <-release; return nil })
+		err = Guard(ctx, "it", func(context.Context) error {
+			<-release
+			return nil
+		})
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "it did not return in time") {
 			t.Errorf("a hang: %v", err)
 		}
@@ -55,7 +58,8 @@ func TestGuardReturnsErrorsPanicsAndTimeouts(t *testing.T) {
 func TestPreloadsThatFailAreLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, log := newServer()
-		reg, hang := task.NewRegistry(), make(chan struct{})
+		reg := task.NewRegistry()
+		hang := make(chan struct{})
 		for name, f := range map[string]any{
 			"hangs": func() { <-hang },
 			"bad":   func() error { return errors.New("no luck") },
@@ -125,7 +129,10 @@ func TestDecodePluginsRefusesOtherValues(t *testing.T) {
 
 // Guard must not wait forever for a result that never arrives.
 func TestGuardReturnsWhenTheCodeEndsItsGoroutine(t *testing.T) {
-	err := Guard(context.Background(), "plugin p: setup", func(context.Context) error { runtime.Goexit(); return nil })
+	err := Guard(context.Background(), "plugin p: setup", func(context.Context) error {
+		runtime.Goexit()
+		return nil
+	})
 	if err == nil || !strings.Contains(err.Error(), "plugin p: setup: runtime.Goexit was called") {
 		t.Errorf("got %v", err)
 	}
@@ -156,7 +163,8 @@ func TestUnknownFunctionsOfSchedulersAndNannies(t *testing.T) {
 		nanny     struct{ Nanny }
 		worker    struct{ Worker }
 	)
-	reg, call := task.NewRegistry(), &task.Call{Name: "f"}
+	reg := task.NewRegistry()
+	call := &task.Call{Name: "f"}
 	for want, h := range map[string]Host{"this scheduler's program": scheduler{}, "this nanny's program": nanny{}, "register it": worker{}} {
 		if _, err := callFunction(WithHost(t.Context(), h), reg, call); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%T: error %v, want %q in it", h, err, want)

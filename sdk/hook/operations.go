@@ -145,7 +145,8 @@ func statusOK() map[string]any { return map[string]any{"status": "OK"} }
 
 func pluginFields(m wire.Opaque) (name string, constructor []byte, err error) {
 	o, _ := m.Field("name")
-	if name = o.Text(); name == "" {
+	name = o.Text()
+	if name == "" {
 		return "", nil, errors.New("plugin_add: missing plugin name (field \"name\")")
 	}
 	o, ok := m.Field(PluginField)

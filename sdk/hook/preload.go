@@ -108,7 +108,7 @@ func (r preloadRun) function(ctx context.Context, argv []string) error {
 // Check returns an error if any preload is neither a registered function nor an executable.
 func (p Preload) Check(reg *task.Registry) error {
 	for _, name := range p.Names {
-		if name == pythonToken || reg != nil && reg.Lookup(name) != nil {
+		if name == pythonToken || (reg != nil && reg.Lookup(name) != nil) {
 			continue
 		}
 		if _, err := findProgram(name); err != nil {
@@ -140,7 +140,8 @@ func (r preloadRun) program(ctx context.Context, argv []string) error {
 		cmd.Env = append(cmd.Env, "GDASK_PRELOAD_SCHEDULER="+s.Scheduler())
 	}
 	var out tail
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	err = cmd.Run()
 	for line := range strings.Lines(out.text()) {
 		r.server.Logger().Info("preload output", "preload", r.name, "line", strings.TrimRight(line, "\r\n"))

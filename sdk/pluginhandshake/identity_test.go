@@ -59,7 +59,9 @@ func connect(parent, plugin *tls.Config) error {
 }
 
 func TestOnlyTheTwoEndsOfAConnectionAreAccepted(t *testing.T) {
-	parent, plugin, other := newIdentity(t), newIdentity(t), newIdentity(t)
+	parent := newIdentity(t)
+	plugin := newIdentity(t)
+	other := newIdentity(t)
 	for name, c := range map[string]struct {
 		client, server *Identity
 		accepted       bool

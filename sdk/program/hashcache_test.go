@@ -16,7 +16,8 @@ func TestHashesAreRememberedUntilTheFileChanges(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("XDG_CACHE_HOME", filepath.Join(home, "cache"))
-	known, path := filepath.Join(home, "cache", "gdask", "hashes", "files"), filepath.Join(home, "program")
+	known := filepath.Join(home, "cache", "gdask", "hashes", "files")
+	path := filepath.Join(home, "program")
 	hash := func() string {
 		t.Helper()
 		f, err := os.Open(path)
@@ -77,7 +78,8 @@ func TestHashesAreNotRememberedWhereTimesAreWholeSeconds(t *testing.T) {
 	if v := versionOf(&st); v != "" {
 		t.Errorf("a file that may have changed within a second has the version %q", v)
 	}
-	if st.Ctim.Nsec = 1000; versionOf(&st) == "" {
+	st.Ctim.Nsec = 1000
+	if versionOf(&st) == "" {
 		t.Error("a file with an exact time has no version")
 	}
 }

@@ -27,7 +27,8 @@ func Self() (string, error) {
 			return
 		}
 		defer func() { _ = f.Close() }()
-		if self.id, self.err = cachedHash(f); self.err != nil {
+		self.id, self.err = cachedHash(f)
+		if self.err != nil {
 			self.err = fmt.Errorf("hash own executable: %w", self.err)
 		}
 		self.known.Store(self.err == nil)

@@ -89,7 +89,10 @@ func checkExampleArray(t *testing.T, m *ToWorker) {
 func receive(t *testing.T, data []byte, m wire.Body) {
 	t.Helper()
 	a, b := net.Pipe()
-	go func() { _, _ = a.Write(data); _ = a.Close() }()
+	go func() {
+		_, _ = a.Write(data)
+		_ = a.Close()
+	}()
 	c := wire.NewPlainConn(b, wire.Settings{})
 	defer c.Close()
 	if err := c.RecvValue(m); err != nil {

@@ -31,11 +31,15 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 		Values:  []Value{{Value: large[2]}, {Error: "gone"}}, Hello: &Hello{Connection: ControlConnection, Functions: []Function{{Name: "f"}}},
 	}
 	a, b := net.Pipe()
-	worker, programHost := wire.NewPlainConn(a, wire.Settings{}), wire.NewPlainConn(b, wire.Settings{})
+	worker := wire.NewPlainConn(a, wire.Settings{})
+	programHost := wire.NewPlainConn(b, wire.Settings{})
 	defer worker.Close()
 	defer programHost.Close()
 	sent := make(chan error, 2)
-	go func() { sent <- worker.SendValue(toHost); sent <- programHost.SendValue(toWorker) }()
+	go func() {
+		sent <- worker.SendValue(toHost)
+		sent <- programHost.SendValue(toWorker)
+	}()
 	var gotHost ToHost
 	if err := programHost.RecvValue(&gotHost); err != nil {
 		t.Fatal(err)

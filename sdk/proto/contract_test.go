@@ -26,7 +26,8 @@ func TestTheExampleOfTheContractIsAPlugin(t *testing.T) {
 	if found == nil {
 		t.Fatal("the page has no example")
 	}
-	python, dir := os.Getenv("GDASK_PYTHON"), t.TempDir()
+	python := os.Getenv("GDASK_PYTHON")
+	dir := t.TempDir()
 	t.Setenv("PATH", filepath.Dir(python)+string(os.PathListSeparator)+os.Getenv("PATH"))
 	plugin := filepath.Join(dir, string(found[1]))
 	if err := os.WriteFile(plugin, found[2], 0o700); err != nil {

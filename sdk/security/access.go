@@ -137,6 +137,7 @@ const reportInterval = time.Minute
 
 // ShouldReport reports whether a rejection should be logged.
 func (a *Access) ShouldReport() bool {
-	now, last := time.Now().Unix(), a.lastReport.Load()
+	now := time.Now().Unix()
+	last := a.lastReport.Load()
 	return now-last >= int64(reportInterval/time.Second) && a.lastReport.CompareAndSwap(last, now)
 }

@@ -22,7 +22,9 @@ func (o Options) CheckCertificate(role Role) error {
 	if err != nil {
 		return err
 	}
-	leaf, name, source := own.Leaf, fieldOf(role)+".Cert", describe(o.certificateOf(role).Cert)
+	leaf := own.Leaf
+	name := fieldOf(role) + ".Cert"
+	source := describe(o.certificateOf(role).Cert)
 	if now := time.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
 		return field.Errorf("%s (%s) is only valid from %s to %s; renew it, or check this machine's clock",
 			name, source, leaf.NotBefore.Format(time.DateOnly), leaf.NotAfter.Format(time.DateOnly))

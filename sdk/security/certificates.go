@@ -91,7 +91,8 @@ func (c *certificates) read() (loaded loadedCertificates, err error) {
 	}
 	loaded.server = c.base.Clone()
 	loaded.server.Certificates = []tls.Certificate{loaded.own}
-	loaded.server.ClientAuth, loaded.server.ClientCAs = tls.RequireAndVerifyClientCert, loaded.authorities
+	loaded.server.ClientAuth = tls.RequireAndVerifyClientCert
+	loaded.server.ClientCAs = loaded.authorities
 	return loaded, nil
 }
 

@@ -32,7 +32,8 @@ func parseCiphers(text string) ([]uint16, error) {
 	known := ciphers()
 	var ids []uint16
 	for name := range strings.SplitSeq(text, ":") {
-		if name = strings.TrimSpace(name); name == "" {
+		name = strings.TrimSpace(name)
+		if name == "" {
 			continue
 		}
 		id, ok := known[strings.ToUpper(name)]

@@ -68,13 +68,15 @@ func (o Options) HasCertificates() bool {
 // ForWorkers returns the options for worker processes, with the scheduler and client keys
 // removed. Tasks connect using their worker's certificate.
 func (o Options) ForWorkers() Options {
-	o.Scheduler, o.Client = Certificate{}, Certificate{}
+	o.Scheduler = Certificate{}
+	o.Client = Certificate{}
 	return o
 }
 
 // ForClients returns the options for clients, with the scheduler and worker keys removed.
 func (o Options) ForClients() Options {
-	o.Scheduler, o.Worker = Certificate{}, Certificate{}
+	o.Scheduler = Certificate{}
+	o.Worker = Certificate{}
 	return o
 }
 
@@ -82,14 +84,20 @@ func (o Options) ForClients() Options {
 // and the TLS settings are each taken as a whole from one side.
 func (o Options) WithDefaults(others Options) Options {
 	if o.Token == "" && o.TokenFile == "" {
-		o.Token, o.TokenFile = others.Token, others.TokenFile
+		o.Token = others.Token
+		o.TokenFile = others.TokenFile
 	}
 	if len(o.Headers) == 0 {
 		o.Headers = others.Headers
 	}
 	if !o.HasCertificates() {
-		o.CAFile, o.Client, o.Scheduler, o.Worker = others.CAFile, others.Client, others.Scheduler, others.Worker
-		o.Ciphers, o.MinVersion, o.MaxVersion = others.Ciphers, others.MinVersion, others.MaxVersion
+		o.CAFile = others.CAFile
+		o.Client = others.Client
+		o.Scheduler = others.Scheduler
+		o.Worker = others.Worker
+		o.Ciphers = others.Ciphers
+		o.MinVersion = others.MinVersion
+		o.MaxVersion = others.MaxVersion
 	}
 	o.RequireEncryption = o.RequireEncryption || others.RequireEncryption
 	o.AllowUnauthenticated = o.AllowUnauthenticated || others.AllowUnauthenticated

@@ -103,7 +103,8 @@ func (t *TLS) admittingReaders() *TLS {
 			return config, err
 		}
 		config = config.Clone()
-		config.NextProtos, config.ClientAuth = []string{readOnlyProtocol}, tls.NoClientCert
+		config.NextProtos = []string{readOnlyProtocol}
+		config.ClientAuth = tls.NoClientCert
 		return config, nil
 	}
 	return &changed
@@ -123,7 +124,8 @@ func (o Options) anonymousTLS() (*TLS, error) {
 		}
 	}
 	client := c.clientConfig()
-	client.NextProtos, client.GetClientCertificate = []string{readOnlyProtocol}, nil
+	client.NextProtos = []string{readOnlyProtocol}
+	client.GetClientCertificate = nil
 	client.VerifyConnection = func(s tls.ConnectionState) error {
 		switch {
 		case s.NegotiatedProtocol != readOnlyProtocol:

@@ -27,7 +27,7 @@ func (a *Access) CheckServer(c net.Conn) error {
 		return nil
 	}
 	uid, err := peerUser(c)
-	if err == nil && peeruid.IsOwn(uid) || err != nil && !peeruid.IsLocal(c) {
+	if (err == nil && peeruid.IsOwn(uid)) || (err != nil && !peeruid.IsLocal(c)) {
 		return nil
 	}
 	if err != nil && isClosedByPeer(c) { // so its owner cannot be looked up; the next server may be ours

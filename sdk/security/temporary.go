@@ -53,7 +53,9 @@ func newAuthority() (*authority, error) {
 		return nil, fmt.Errorf("security: generate key: %w", err)
 	}
 	t := newTemplate("gdask temporary authority")
-	t.IsCA, t.BasicConstraintsValid, t.KeyUsage = true, true, x509.KeyUsageCertSign
+	t.IsCA = true
+	t.BasicConstraintsValid = true
+	t.KeyUsage = x509.KeyUsageCertSign
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("security: create CA certificate: %w", err)
@@ -70,7 +72,8 @@ func (a *authority) sign(role Role, usages []x509.ExtKeyUsage) (Certificate, err
 	}
 	t := newTemplate("gdask " + string(role))
 	t.DNSNames = []string{"gdask-" + string(role)}
-	t.KeyUsage, t.ExtKeyUsage = x509.KeyUsageDigitalSignature, usages
+	t.KeyUsage = x509.KeyUsageDigitalSignature
+	t.ExtKeyUsage = usages
 	der, err := x509.CreateCertificate(rand.Reader, t, a.cert, key.Public(), a.key)
 	if err != nil {
 		return Certificate{}, fmt.Errorf("security: create certificate: %w", err)

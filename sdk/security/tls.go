@@ -37,8 +37,10 @@ func (t *TLS) Check() error {
 // WithProtocols returns a copy of t that negotiates the given ALPN protocols, as QUIC requires.
 func (t *TLS) WithProtocols(names ...string) *TLS {
 	changed := *t
-	changed.Client, changed.Server = t.Client.Clone(), t.Server.Clone()
-	changed.Client.NextProtos, changed.Server.NextProtos = names, names
+	changed.Client = t.Client.Clone()
+	changed.Server = t.Server.Clone()
+	changed.Client.NextProtos = names
+	changed.Server.NextProtos = names
 	if latest := t.Server.GetConfigForClient; latest != nil {
 		changed.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			config, err := latest(hello)

@@ -140,7 +140,8 @@ func files(t *testing.T, dir string, o Options, role Role) Options {
 		}
 	}
 	out.CAFile = filepath.Join(dir, "ca.pem")
-	out.Client.Cert, out.Scheduler.Cert = filepath.Join(dir, "own.pem"), filepath.Join(dir, "own.pem")
+	out.Client.Cert = filepath.Join(dir, "own.pem")
+	out.Scheduler.Cert = filepath.Join(dir, "own.pem")
 	return out
 }
 
@@ -181,7 +182,8 @@ func TestCertificatesFollowTheirFiles(t *testing.T) {
 		}
 		return c
 	}
-	client, server := load(files(t, clientDir, first, Client), Client), load(files(t, serverDir, first, Scheduler), Scheduler)
+	client := load(files(t, clientDir, first, Client), Client)
+	server := load(files(t, serverDir, first, Scheduler), Scheduler)
 	expect := func(what string, works bool) {
 		t.Helper()
 		if c, s := handshake(client, server); (c == nil && s == nil) != works {

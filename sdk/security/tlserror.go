@@ -37,7 +37,8 @@ func ExplainTLS(err error) error {
 	case errors.As(err, &invalid):
 		problem = errors.New("peer certificate is invalid; replace it")
 	default:
-		if problem = explainAlert(err); problem == nil {
+		problem = explainAlert(err)
+		if problem == nil {
 			return nil
 		}
 	}

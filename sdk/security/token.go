@@ -48,7 +48,8 @@ func (o Options) WithClientCertificate(getenv func(name string) string) Options 
 	get := func(name string) string {
 		return cmp.Or(getenv("GDASK_"+certificateVariables+name), getenv("DASK_"+certificateVariables+name))
 	}
-	o.CAFile, o.Client = get("CA_FILE"), Certificate{Cert: get("CLIENT__CERT"), Key: get("CLIENT__KEY")}
+	o.CAFile = get("CA_FILE")
+	o.Client = Certificate{Cert: get("CLIENT__CERT"), Key: get("CLIENT__KEY")}
 	return o
 }
 

@@ -74,7 +74,8 @@ func TestThePeerOfAServerFindsItsToken(t *testing.T) {
 }
 
 func TestAProofIsForOneChallengeAndOneToken(t *testing.T) {
-	server, other := Options{Token: strings.Repeat("a", 20)}.Access(), Options{Token: strings.Repeat("b", 20)}.Access()
+	server := Options{Token: strings.Repeat("a", 20)}.Access()
+	other := Options{Token: strings.Repeat("b", 20)}.Access()
 	challenge := NewChallenge()
 	right := prove(server.options.Token, challenge, NewChallenge())
 	if err := server.CheckProof(challenge, right); err != nil {

@@ -10,7 +10,8 @@ func TestJournalProblems(t *testing.T) {
 	if p := s.Problems(); len(p) > 0 {
 		t.Errorf("a healthy journal has the problems %v", p)
 	}
-	s.Journal.Problem, s.Journal.AbsentWorkers = "the disk is full", []string{"a", "b"}
+	s.Journal.Problem = "the disk is full"
+	s.Journal.AbsentWorkers = []string{"a", "b"}
 	p := s.Problems()
 	if len(p) != 2 || p[0].Text != "the disk is full" || !strings.Contains(p[1].Text, "2 workers to reconnect (a, b)") {
 		t.Errorf("problems = %v", p)

@@ -85,7 +85,8 @@ func NewPool(p scaling.Pool) Pool {
 func gap(workers []scaling.Worker) string {
 	var parts []string
 	for _, state := range []scaling.State{scaling.Queued, scaling.Starting, scaling.Retiring, scaling.Closing} {
-		n, reason := 0, ""
+		n := 0
+		reason := ""
 		for _, w := range workers {
 			if w.State == state {
 				n++

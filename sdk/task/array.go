@@ -64,7 +64,7 @@ func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
 			return nil, err
 		}
 	}
-	if t == want && t.Kind() != reflect.Interface || len(h.shape) < 2 {
+	if (t == want && t.Kind() != reflect.Interface) || len(h.shape) < 2 {
 		return asType(numbers.Interface(), t)
 	}
 	rows, err := splitRows(numbers, h.shape)
@@ -85,7 +85,7 @@ func sameMemory(a, b reflect.Kind) bool {
 		}
 		return k
 	}
-	return a == b || reflect.TypeFor[int]().Size() == 8 && word(a) == word(b)
+	return a == b || (reflect.TypeFor[int]().Size() == 8 && word(a) == word(b))
 }
 
 func asBools(data []byte) []bool {

@@ -95,7 +95,9 @@ func (c *Call) LargestArgument() (index int, kind string, bytes int64) {
 	for i := range c.Args {
 		n, k := c.Args[i].encodedSize()
 		if index < 0 || n > bytes {
-			index, kind, bytes = i, k, n
+			index = i
+			kind = k
+			bytes = n
 		}
 	}
 	if kind != "" {
@@ -131,7 +133,8 @@ func (l literal) encodedSize() (n int64, kind string) {
 	_, isFrame := readPlaceholder(l.o.Raw)
 	_ = checkDepth(l.o.Raw, func(_ []byte, frame int) { // errors are reported when the value is decoded
 		h, data, err := fieldInFrame(l.o.Frames, frame)
-		if n += int64(len(data)); isFrame && err == nil {
+		n += int64(len(data))
+		if isFrame && err == nil {
 			kind = h.typ
 		}
 	})

@@ -62,14 +62,16 @@ func (c *codec) read(d *decoder, v reflect.Value) error {
 
 func (c *codec) build() {
 	t := c.typ
-	if c.encode, c.decode = specialCodec(t); c.encode != nil {
+	c.encode, c.decode = specialCodec(t)
+	if c.encode != nil {
 		return
 	}
 	c.buildByKind()
 	if m := methodsOf(t); m != nil {
 		c.encode = m.encode
 		if reflect.PointerTo(t).Implements(m.decoder) {
-			c.decode, c.methods = m.decode, m
+			c.decode = m.decode
+			c.methods = m
 		}
 	}
 }
@@ -78,33 +80,44 @@ func (c *codec) buildByKind() {
 	t := c.typ
 	switch t.Kind() {
 	case reflect.Bool:
-		c.encode, c.decode = encodeBool, decodeBool
+		c.encode = encodeBool
+		c.decode = decodeBool
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		c.encode, c.decode = encodeInt, decodeInt
+		c.encode = encodeInt
+		c.decode = decodeInt
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		c.encode, c.decode = encodeUint, decodeUint
+		c.encode = encodeUint
+		c.decode = decodeUint
 	case reflect.Float32, reflect.Float64:
-		c.encode, c.decode = encodeFloat, decodeFloat
+		c.encode = encodeFloat
+		c.decode = decodeFloat
 	case reflect.String:
-		c.encode, c.decode = encodeString, decodeString
+		c.encode = encodeString
+		c.decode = decodeString
 	case reflect.Slice, reflect.Array:
 		if t.Elem().Kind() == reflect.Uint8 {
-			c.encode, c.decode = encodeBytes, decodeBytes
+			c.encode = encodeBytes
+			c.decode = decodeBytes
 			return
 		}
 		l := list{t, codecOf(t.Elem())}
-		c.encode, c.decode = l.encode, l.decode
+		c.encode = l.encode
+		c.decode = l.decode
 	case reflect.Map:
 		m := mapping{t, codecOf(t.Key()), codecOf(t.Elem())}
-		c.encode, c.decode = m.encode, m.decode
+		c.encode = m.encode
+		c.decode = m.decode
 	case reflect.Pointer:
 		p := pointer{codecOf(t.Elem())}
-		c.encode, c.decode = p.encode, p.decode
+		c.encode = p.encode
+		c.decode = p.decode
 	case reflect.Interface:
-		c.encode, c.decode = encodeInterface, decodeInterface
+		c.encode = encodeInterface
+		c.decode = decodeInterface
 	case reflect.Struct:
 		l := layoutOf(t)
-		c.encode, c.decode = l.encode, l.decode
+		c.encode = l.encode
+		c.decode = l.decode
 	default:
 		c.encode = func(*encoder, reflect.Value) error { return fmt.Errorf("%s cannot be serialized", withArticle(t)) }
 		c.decode = func(*decoder, reflect.Value) error {

@@ -65,7 +65,8 @@ func (c *custom) DecodeMsgpack(d *msgpack.Decoder) error {
 	var ab []int
 	err := d.Decode(&ab)
 	if err == nil {
-		c.a, c.b = ab[0], ab[1]
+		c.a = ab[0]
+		c.b = ab[1]
 	}
 	return err
 }
@@ -145,9 +146,11 @@ func equal(a, b any) bool {
 		if !ok || !n.When.Equal(m.When) {
 			return false
 		}
-		n.When, m.When = time.Time{}, time.Time{}
+		n.When = time.Time{}
+		m.When = time.Time{}
 		if n.Next != nil && m.Next != nil {
-			n.Next.When, m.Next.When = time.Time{}, time.Time{}
+			n.Next.When = time.Time{}
+			m.Next.When = time.Time{}
 		}
 		return fmt.Sprintf("%+v", n.Point) == fmt.Sprintf("%+v", m.Point) && n.Addr == m.Addr && n.Next.Short == m.Next.Short &&
 			len(n.List) == len(m.List) && len(n.ByName) == len(m.ByName)

@@ -161,7 +161,8 @@ func (m *mapping) decode(d *decoder, v reflect.Value) error {
 	}
 	out := reflect.MakeMapWithSize(m.typ, min(n, maxAllocated))
 	for range n {
-		k, elem := reflect.New(m.key.typ).Elem(), reflect.New(m.elem.typ).Elem()
+		k := reflect.New(m.key.typ).Elem()
+		elem := reflect.New(m.elem.typ).Elem()
 		if err := m.key.read(d, k); err != nil {
 			return inPart("map key", err)
 		}

@@ -18,7 +18,8 @@ func DeclareName(name string, result reflect.Type) (*Function, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.sig, f.byName = AnySignature, true
+	f.sig = AnySignature
+	f.byName = true
 	return f, nil
 }
 

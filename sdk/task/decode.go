@@ -116,7 +116,8 @@ func decodeScalar(b []byte, t reflect.Type) (any, bool) {
 func decodeMsgpack(o wire.Opaque, t reflect.Type, plain bool) (v any, err error) {
 	defer func() { // custom decoders may panic
 		if r := recover(); r != nil {
-			v, err = nil, fmt.Errorf("task: decoding %s: panic: %v", withArticle(t), r)
+			v = nil
+			err = fmt.Errorf("task: decoding %s: panic: %v", withArticle(t), r)
 		}
 	}()
 	if err := checkDepth(o.Raw, nil); err != nil {

@@ -129,7 +129,8 @@ func (d *callDecoder) nest(kind NestKind, items, depth int) (Arg, error) {
 			if err != nil {
 				return Arg{}, fmt.Errorf("field name: %w", err)
 			}
-			n.Names, d.b = append(n.Names, name), b
+			n.Names = append(n.Names, name)
+			d.b = b
 		}
 		a, err := d.arg(depth + 1)
 		if err != nil {

@@ -131,7 +131,7 @@ func (d *decoder) skipTypeNote(t reflect.Type) bool {
 	for inner.Kind() == reflect.Pointer {
 		inner = inner.Elem()
 	}
-	if !ok || inner.Kind() == reflect.Interface && (t == inner || name != nameOf(t)) {
+	if !ok || (inner.Kind() == reflect.Interface && (t == inner || name != nameOf(t))) {
 		return false
 	}
 	d.b = value
@@ -165,7 +165,8 @@ func (d *decoder) any() (v any, err error) {
 	case msgp.UintType:
 		var u uint64
 		u, d.b, err = msgp.ReadUint64Bytes(d.b)
-		if v = int(u); u > math.MaxInt {
+		v = int(u)
+		if u > math.MaxInt {
 			v = u
 		}
 	case msgp.Float32Type, msgp.Float64Type:

@@ -104,7 +104,8 @@ func (e *encoder) literal(v any, t reflect.Type) error {
 	}
 	e.b = append(e.b, 0, 0)
 	copy(e.b[start+2:], e.b[start:])
-	e.b[start], e.b[start+1] = 0x92, tagLiteral
+	e.b[start] = 0x92
+	e.b[start+1] = tagLiteral
 	return nil
 }
 
@@ -174,7 +175,7 @@ func (e *encoder) valueAs(v any, t reflect.Type) error {
 }
 
 // usesFrames reports whether the next value may be stored in a frame if it is large.
-func (e *encoder) usesFrames() bool { return e.largeFields || e.wholeFrame && len(e.b) == 0 }
+func (e *encoder) usesFrames() bool { return e.largeFields || (e.wholeFrame && len(e.b) == 0) }
 
 func (e *encoder) text(s string) error {
 	if e.largeFields && len(s) >= FrameSize {
@@ -197,5 +198,5 @@ func checkLength(n int) error {
 // isScalar reports whether the msgpack value that starts with b is neither an array nor
 // a map.
 func isScalar(b byte) bool {
-	return b < 0x80 || b > 0x9f && b < 0xdc || b >= 0xe0
+	return b < 0x80 || (b > 0x9f && b < 0xdc) || b >= 0xe0
 }

@@ -34,9 +34,15 @@ func TestAWriteIntoSharedMemoryIsAnError(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, write := range map[string]func([]byte) int{
-		"element": func(b []byte) int { b[7]++; return 0 },
-		"copy":    func(b []byte) int { return copy(b, "text") },
-		"clear":   func(b []byte) int { clear(b); return 0 },
+		"element": func(b []byte) int {
+			b[7]++
+			return 0
+		},
+		"copy": func(b []byte) int { return copy(b, "text") },
+		"clear": func(b []byte) int {
+			clear(b)
+			return 0
+		},
 	} {
 		var p *PanicError
 		if err := call(t, write, shared); !errors.As(err, &p) || !p.SharedMemory || !strings.Contains(p.Stack, "fault_linux_test.go") {

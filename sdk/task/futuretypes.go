@@ -90,14 +90,16 @@ func mismatchInside(rv reflect.Value, t reflect.Type) (have, want reflect.Type) 
 	sameType := rv.Type().Elem().Kind() != reflect.Interface && rv.Type().Elem().Implements(refType)
 	if rv.Kind() == reflect.Map {
 		for it := rv.MapRange(); it.Next(); {
-			if have, want = mismatch(it.Value().Interface(), t); have != nil || sameType {
+			have, want = mismatch(it.Value().Interface(), t)
+			if have != nil || sameType {
 				return have, want
 			}
 		}
 		return nil, nil
 	}
 	for i := range rv.Len() {
-		if have, want = mismatch(rv.Index(i).Interface(), t); have != nil || sameType {
+		have, want = mismatch(rv.Index(i).Interface(), t)
+		if have != nil || sameType {
 			return have, want
 		}
 	}

@@ -71,11 +71,13 @@ func arrives(t *testing.T, v any, typ reflect.Type, encoded bool) error {
 
 func TestFuturesAreRefusedIfNoResultWouldArrive(t *testing.T) {
 	type pair struct{ have, want reflect.Type }
-	arrived, failed := map[pair]int{}, map[pair]int{}
+	arrived := map[pair]int{}
+	failed := map[pair]int{}
 	for _, v := range samples() {
 		for _, w := range samples() {
 			p := pair{reflect.TypeOf(v), reflect.TypeOf(w)}
-			here, elsewhere := arrives(t, v, p.want, false), arrives(t, v, p.want, true)
+			here := arrives(t, v, p.want, false)
+			elsewhere := arrives(t, v, p.want, true)
 			if here == nil && elsewhere != nil {
 				t.Errorf("%s %v becomes %s in its own process, but not in another one: %v", p.have, v, p.want, elsewhere)
 			}
@@ -137,7 +139,8 @@ func TestFuturesOfInterfacesAreAcceptedIfAValueInThemWouldArrive(t *testing.T) {
 }
 
 func TestFuturesInsideOfArgumentsAreChecked(t *testing.T) {
-	text, number := refTo[string]("a"), refTo[int]("b")
+	text := refTo[string]("a")
+	number := refTo[int]("b")
 	var none *ref
 	for _, c := range []struct {
 		fn   any
@@ -160,7 +163,7 @@ func TestFuturesInsideOfArgumentsAreChecked(t *testing.T) {
 		{func(map[string]int) {}, []any{map[string]typed[string]{}}, "is a future of string, expected int"},
 	} {
 		_, err := mustAdd(t, "f", c.fn).NewCall(c.args...)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("NewCall(%v) of %T = %v, wants %q", c.args, c.fn, err, c.want)
 		}
 	}
@@ -203,7 +206,7 @@ func TestMismatchesAreFuturesThatMayNotFit(t *testing.T) {
 			t.Error(err)
 		}
 		found := f.Mismatches([]any{c.arg})
-		if c.want == (Mismatch{}) && len(found) == 0 || len(found) == 1 && found[0] == c.want {
+		if (c.want == (Mismatch{}) && len(found) == 0) || (len(found) == 1 && found[0] == c.want) {
 			continue
 		}
 		t.Errorf("%T with %v: %v, want %v", c.fn, c.arg, found, c.want)
@@ -231,7 +234,7 @@ func TestNumbersOfOtherProcessesAreNotCutOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := DecodeValue(o, c.typ)
-		if got != c.want || (err == nil) != (c.want != nil) || err != nil && !strings.Contains(err.Error(), "does not fit in") {
+		if got != c.want || (err == nil) != (c.want != nil) || (err != nil && !strings.Contains(err.Error(), "does not fit in")) {
 			t.Errorf("%T %v as %s = %v, %v, want %v", c.v, c.v, c.typ, got, err, c.want)
 		}
 	}

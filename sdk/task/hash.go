@@ -34,7 +34,8 @@ var hashers = sync.Pool{New: func() any { return &hasher{buf: make([]byte, 0, 51
 func (c *Call) AppendHash(dst []byte, program string) ([]byte, error) {
 	h, _ := hashers.Get().(*hasher)
 	defer hashers.Put(h)
-	h.buf, h.h = h.buf[:0], nil
+	h.buf = h.buf[:0]
+	h.h = nil
 	if program != "" {
 		h.text(program)
 	}

@@ -22,7 +22,8 @@ func (f *Function) Invoke(ctx context.Context, args []any) (v any, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // see NewPanicError
 	defer func() {
 		if r := recover(); r != nil {
-			v, err = nil, NewPanicError(r)
+			v = nil
+			err = NewPanicError(r)
 		}
 	}()
 	if err := f.checkCount(len(args)); err != nil {
@@ -97,7 +98,10 @@ func countArguments(n int) string {
 func (f *Function) invoker(fn any) invoker {
 	switch fn := fn.(type) {
 	case func():
-		return func(context.Context, []any) (any, error) { fn(); return nil, nil }
+		return func(context.Context, []any) (any, error) {
+			fn()
+			return nil, nil
+		}
 	case func() error:
 		return func(context.Context, []any) (any, error) { return nil, fn() }
 	case func(context.Context) error:

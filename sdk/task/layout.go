@@ -95,7 +95,7 @@ func (l *layout) add(types []reflect.Type) {
 		}
 	}
 	for f := range t.Fields() {
-		if leftOutOnPurpose(&f) || !f.IsExported() && !f.Anonymous {
+		if leftOutOnPurpose(&f) || (!f.IsExported() && !f.Anonymous) {
 			continue
 		}
 		_, options := tagOf(&f)
@@ -127,15 +127,19 @@ func (l *layout) addField(f structField) {
 // struct has a custom encoding, has no fields, or has a conflicting field name. The
 // struct is then treated as a regular field.
 func (l *layout) inline(f *reflect.StructField, own map[string]bool, outer []reflect.Type) bool {
-	t, isPointer := f.Type, f.Type.Kind() == reflect.Pointer
+	t := f.Type
+	isPointer := f.Type.Kind() == reflect.Pointer
 	if isPointer {
 		t = t.Elem()
 	}
-	if t.Kind() != reflect.Struct || encodesItself(t) || slices.Contains(outer, t) || isPointer && l.asArray {
+	if t.Kind() != reflect.Struct || encodesItself(t) || slices.Contains(outer, t) || (isPointer && l.asArray) {
 		return false
 	}
 	inner := newLayout(t, outer)
-	taken := slices.ContainsFunc(inner.fields, func(f structField) bool { _, ok := l.byName[f.name]; return ok || own[f.name] })
+	taken := slices.ContainsFunc(inner.fields, func(f structField) bool {
+		_, ok := l.byName[f.name]
+		return ok || own[f.name]
+	})
 	if taken || len(inner.fields) == 0 || inner.asArray || inner.clash != "" {
 		return false
 	}
@@ -214,7 +218,8 @@ func (l *layout) decode(d *decoder, v reflect.Value) error {
 		if err != nil {
 			return inPart("field name", err)
 		}
-		i, ok := next, next < len(l.fields) && l.fields[next].name == string(name)
+		i := next
+		ok := next < len(l.fields) && l.fields[next].name == string(name)
 		if !ok {
 			i, ok = l.byName[string(name)]
 		}
@@ -257,7 +262,8 @@ func (l *layout) decodeArray(d *decoder, v reflect.Value) error {
 func (l *layout) decodeField(d *decoder, i int, v reflect.Value) error {
 	f := &l.fields[i]
 	for _, at := range f.index[:len(f.index)-1] {
-		if v = v.Field(at); v.Kind() == reflect.Pointer {
+		v = v.Field(at)
+		if v.Kind() == reflect.Pointer {
 			if v.IsNil() {
 				v.Set(reflect.New(v.Type().Elem()))
 			}

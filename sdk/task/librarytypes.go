@@ -42,7 +42,10 @@ func specialCodec(t reflect.Type) (encode func(*encoder, reflect.Value) error, d
 				}
 				return *ip, nil
 			},
-			func(ip *net.IP, b []byte) error { *ip = bytes.Clone(b); return nil })
+			func(ip *net.IP, b []byte) error {
+				*ip = bytes.Clone(b)
+				return nil
+			})
 	case reflect.TypeFor[url.URL]():
 		return withExact(encodeURL, decodeURL)
 	}

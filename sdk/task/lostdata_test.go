@@ -58,16 +58,22 @@ type (
 	callback struct{ F func() }
 )
 
-func (o ownText) MarshalText() ([]byte, error)               { return []byte(o.text), nil }
-func (o *ownText) UnmarshalText(b []byte) error              { o.text = string(b); return nil }
+func (o ownText) MarshalText() ([]byte, error) { return []byte(o.text), nil }
+func (o *ownText) UnmarshalText(b []byte) error {
+	o.text = string(b)
+	return nil
+}
 func (o *ownMsgpack) EncodeMsgpack(e *msgpack.Encoder) error { return e.EncodeString(o.text) }
 func (o *ownMsgpack) DecodeMsgpack(d *msgpack.Decoder) (e error) {
 	o.text, e = d.DecodeString()
 	return e
 }
-func (o ownOverride) MarshalBinary() ([]byte, error)  { return []byte(o.Label), nil }
-func (o *ownOverride) UnmarshalBinary(b []byte) error { o.Label = string(b); return nil }
-func (c circle) Area() float64                        { return c.R }
+func (o ownOverride) MarshalBinary() ([]byte, error) { return []byte(o.Label), nil }
+func (o *ownOverride) UnmarshalBinary(b []byte) error {
+	o.Label = string(b)
+	return nil
+}
+func (c circle) Area() float64 { return c.R }
 
 // TestValuesThatArriveWhole checks that values accepted by CheckValue arrive intact.
 func TestValuesThatArriveWhole(t *testing.T) {

@@ -40,7 +40,7 @@ func allMethods() []*methods {
 // the value they hold, and structs with promoted methods defer to the embedded field.
 func methodsOf(t reflect.Type) *methods {
 	m := findMethods(t)
-	if m == nil || t.Kind() == reflect.Struct && !declares(t, m.encoderName) {
+	if m == nil || (t.Kind() == reflect.Struct && !declares(t, m.encoderName)) {
 		return nil
 	}
 	return m
@@ -48,7 +48,7 @@ func methodsOf(t reflect.Type) *methods {
 
 // findMethods is like methodsOf but includes promoted methods.
 func findMethods(t reflect.Type) *methods {
-	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface || t.Name() == "" && t.Kind() != reflect.Struct {
+	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface || (t.Name() == "" && t.Kind() != reflect.Struct) {
 		return nil
 	}
 	p := reflect.PointerTo(t)
@@ -66,7 +66,7 @@ func hidesFields(t reflect.Type) bool {
 		return hasNoEncoding(t.Kind())
 	}
 	for f := range t.Fields() {
-		if !leftOutOnPurpose(&f) && (!f.IsExported() && !f.Anonymous || hasNoEncoding(f.Type.Kind())) {
+		if !leftOutOnPurpose(&f) && ((!f.IsExported() && !f.Anonymous) || hasNoEncoding(f.Type.Kind())) {
 			return true
 		}
 	}

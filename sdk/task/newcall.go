@@ -162,10 +162,12 @@ func buildList(rv reflect.Value, t reflect.Type) (Arg, error) {
 }
 
 func buildMap(rv reflect.Value, t reflect.Type) (Arg, error) {
-	key, elem := rv.Type().Key(), anyType
+	key := rv.Type().Key()
+	elem := anyType
 	switch t.Kind() {
 	case reflect.Map:
-		key, elem = t.Key(), t.Elem()
+		key = t.Key()
+		elem = t.Elem()
 	case reflect.Interface:
 	default:
 		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)

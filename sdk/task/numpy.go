@@ -26,7 +26,10 @@ var numPyTypes = map[string]string{
 // toNumPy encodes row-major numbers or bools as a NumPy array.
 func (e *encoder) toNumPy(shape []int, data reflect.Value) {
 	elem := data.Type().Elem()
-	kind, order, size := elem.Kind().String()[:1], "<", int(elem.Size()) // Go and NumPy names both start with b, i, u or f
+	// Go and NumPy names both start with b, i, u or f.
+	kind := elem.Kind().String()[:1]
+	order := "<"
+	size := int(elem.Size())
 	if !littleEndian() {
 		order = ">"
 	}
@@ -91,7 +94,8 @@ func (e *encoder) fromPickledArray(a *pickle.Array) error {
 // numPyType returns the frame type and element size for a NumPy dtype. The size is 0 if
 // Go has no matching type.
 func numPyType(name string) (typ string, size int) {
-	if typ = numPyTypes[strings.TrimLeft(name, "<>|")]; typ != "" {
+	typ = numPyTypes[strings.TrimLeft(name, "<>|")]
+	if typ != "" {
 		size = int(name[len(name)-1] - '0')
 	}
 	return typ, size
@@ -129,7 +133,9 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 	if slices.Contains(shape, 0) {
 		return nil, nil
 	}
-	total, last, inOrder := size, 0, true
+	total := size
+	last := 0
+	inOrder := true
 	for i, length := range slices.Backward(shape) {
 		switch {
 		case length == 1: // the stride is irrelevant
@@ -140,7 +146,8 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 			return nil, fmt.Errorf("it is or contains a broadcast array of shape %v that expands to more than 4 GiB", shape)
 		}
 		inOrder = inOrder && steps[i] == total
-		total, last = total*length, last+(length-1)*steps[i]
+		total = total * length
+		last = last + (length-1)*steps[i]
 	}
 	if last+size > len(data) {
 		return nil, errPythonHeader
@@ -148,11 +155,13 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 	if inOrder {
 		return data[:total], nil
 	}
-	rows, at := make([]byte, 0, total), make([]int, len(shape))
+	rows := make([]byte, 0, total)
+	at := make([]int, len(shape))
 	for from := 0; len(rows) < total; {
 		rows = append(rows, data[from:from+size]...)
 		for i := len(shape) - 1; i >= 0; i-- { // advance to the next element
-			if at[i]++; at[i] < shape[i] {
+			at[i]++
+			if at[i] < shape[i] {
 				from += steps[i]
 				break
 			}

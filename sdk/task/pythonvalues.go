@@ -136,7 +136,9 @@ func (e *encoder) fromPickle(b []byte, v any) (_ []byte, err error) {
 // fromCollection re-encodes a list, tuple or dict. Dask serializes each element
 // separately, in order.
 func (e *encoder) fromCollection(h map[string]any, parts [][]byte, depth int) error {
-	headers, lengths, kind := asList(h["sub-headers"]), asList(h["frame-lengths"]), h["type-serialized"]
+	headers := asList(h["sub-headers"])
+	lengths := asList(h["frame-lengths"])
+	kind := h["type-serialized"]
 	if len(headers) != len(lengths) {
 		return errPythonHeader
 	}
@@ -211,7 +213,8 @@ func integers(v any) (ns []int, ok bool) {
 	l, ok := v.([]any)
 	for _, x := range l {
 		n, isInt := integer(x)
-		ns, ok = append(ns, n), ok && isInt
+		ns = append(ns, n)
+		ok = ok && isInt
 	}
 	return ns, ok
 }

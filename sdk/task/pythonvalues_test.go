@@ -26,7 +26,8 @@ func readPythonValues(t *testing.T) map[string]wire.Opaque {
 	values := map[string]wire.Opaque{}
 	for name, f := range frames {
 		raw := append([]byte{}, f[0]...)
-		if raw[len(raw)-1]--; len(f) < 2 { // Dask's frame indexes include frame 0
+		raw[len(raw)-1]--
+		if len(f) < 2 { // Dask's frame indexes include frame 0
 			t.Fatalf("%s has no frames", name)
 		}
 		values[name] = wire.Opaque{Raw: raw, Frames: f[1:]}

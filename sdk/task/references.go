@@ -72,7 +72,7 @@ func findReference(v reflect.Value, depth int, f func(reflect.Value) bool) bool 
 }
 
 func isNotNil(v reflect.Value) bool {
-	return v.Kind() != reflect.Interface && v.Kind() != reflect.Pointer || !v.IsNil()
+	return (v.Kind() != reflect.Interface && v.Kind() != reflect.Pointer) || !v.IsNil()
 }
 
 var (
@@ -178,7 +178,7 @@ func sameNumber(a, b reflect.Value) bool {
 	if b.CanFloat() && a.CanFloat() {
 		return a.Float() == b.Float() || math.IsNaN(a.Float())
 	}
-	if a.CanInt() && b.CanUint() && a.Int() < 0 || a.CanUint() && b.CanInt() && b.Int() < 0 {
+	if (a.CanInt() && b.CanUint() && a.Int() < 0) || (a.CanUint() && b.CanInt() && b.Int() < 0) {
 		return false
 	}
 	return a.Equal(b.Convert(a.Type()))

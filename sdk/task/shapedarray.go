@@ -42,13 +42,13 @@ func shapeProblem(shape []int, data reflect.Value) string {
 	}
 	count := 1
 	for _, length := range shape {
-		if length < 0 || length > 0 && count > math.MaxInt/length {
+		if length < 0 || (length > 0 && count > math.MaxInt/length) {
 			count = -1
 			break
 		}
 		count *= length
 	}
-	if count == data.Len() || shape == nil && data.IsNil() {
+	if count == data.Len() || (shape == nil && data.IsNil()) {
 		return ""
 	}
 	return fmt.Sprintf("array shape %v does not match its %d elements; the product of Shape must equal the length of Data", shape, data.Len())

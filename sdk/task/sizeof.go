@@ -71,7 +71,7 @@ func indirectSize(v reflect.Value, depth int) int64 {
 
 func indirectElemsSize(v reflect.Value, depth int) int64 {
 	n := v.Len()
-	if n == 0 || v.Kind() == reflect.Slice && isSelfContained(v.Type().Elem()) {
+	if n == 0 || (v.Kind() == reflect.Slice && isSelfContained(v.Type().Elem())) {
 		return 0
 	}
 	step := max(1, n/sizeSample)
@@ -87,7 +87,7 @@ func indirectMapSize(v reflect.Value, depth int) int64 {
 	n := int64(v.Len())
 	t := v.Type()
 	own := n * int64(t.Key().Size()+t.Elem().Size()+8)
-	if n == 0 || isSelfContained(t.Key()) && isSelfContained(t.Elem()) {
+	if n == 0 || (isSelfContained(t.Key()) && isSelfContained(t.Elem())) {
 		return own
 	}
 	var sum, seen int64

@@ -40,7 +40,8 @@ func (t Table) Messages() ([]TableMessage, error) {
 		if len(b) < 8 || binary.LittleEndian.Uint32(b) != continuation {
 			return nil, fmt.Errorf("the Arrow IPC stream has no message marker at byte %d of %d", len(t)-len(b), len(t))
 		}
-		size, rest := uint64(binary.LittleEndian.Uint32(b[4:])), b[8:]
+		size := uint64(binary.LittleEndian.Uint32(b[4:]))
+		rest := b[8:]
 		if size == 0 && len(rest) == 0 {
 			break
 		}

@@ -44,7 +44,8 @@ func TestTablesAndArraysArriveAsTheyWere(t *testing.T) {
 		None    Table
 		Zero    Array[bool]
 	}
-	table, levels := tableOfPython(t), Array[level]{[]int{2, 1}, []level{-1, 1}}
+	table := tableOfPython(t)
+	levels := Array[level]{[]int{2, 1}, []level{-1, 1}}
 	for _, want := range []any{
 		table, levels, Array[bool]{[]int{2}, []bool{true, false}}, Array[float32]{Data: []float32{1.5}}, Array[uint8]{[]int{3, 0}, []uint8{}},
 		fields{Table: table, Pointer: &levels, Any: Array[int]{[]int{1}, []int{7}}}, []any{table, 1},

@@ -220,7 +220,8 @@ func TestResolveNamesBothSides(t *testing.T) {
 
 func TestDependenciesAreInTheOrderOfTheirUse(t *testing.T) {
 	f := mustAdd(t, "f", func([]int, int) int { return 0 })
-	first, second := &ref{wire.StrKey("first"), nil}, &ref{wire.StrKey("second"), nil}
+	first := &ref{wire.StrKey("first"), nil}
+	second := &ref{wire.StrKey("second"), nil}
 	c, err := f.NewCall([]*ref{second, first}, second)
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,8 @@ func encodeTime(e *encoder, v reflect.Value) error {
 	if e.notes {
 		e.b = wire.AppendNote(e.b, timeNote+zoneOf(t))
 	}
-	seconds, nanoseconds := t.Unix(), uint64(t.Nanosecond())
+	seconds := t.Unix()
+	nanoseconds := uint64(t.Nanosecond())
 	if seconds>>34 == 0 {
 		e.b = binary.BigEndian.AppendUint64(append(e.b, 0xd7, 0xff), nanoseconds<<34|uint64(seconds))
 	} else {

@@ -82,9 +82,11 @@ func changes(t time.Time) bool {
 }
 
 func describeLocation(l *time.Location) string {
-	name, prefix := l.String(), ""
+	name := l.String()
+	prefix := ""
 	if l == time.Local {
-		name, prefix = localName(), localZone
+		name = localName()
+		prefix = localZone
 	}
 	hash := hashRules(l)
 	if known, err := time.LoadLocation(name); err == nil && name != "" && name != "Local" && hashRules(known) == hash {

@@ -92,7 +92,8 @@ func TestTheLocalZoneIsFoundInEachSystem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	copied, named := filepath.Join(t.TempDir(), "localtime"), filepath.Join(t.TempDir(), "zoneinfo", "Asia", "Tokyo")
+	copied := filepath.Join(t.TempDir(), "localtime")
+	named := filepath.Join(t.TempDir(), "zoneinfo", "Asia", "Tokyo")
 	err = os.MkdirAll(filepath.Dir(named), 0o700)
 	for _, path := range []string{copied, named} {
 		err = errors.Join(err, os.WriteFile(path, zoneData(tokyo), 0o600))

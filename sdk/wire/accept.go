@@ -27,7 +27,8 @@ func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 		return NewConn(ctx, nc, s)
 	}
 	c := NewPlainConn(nc, s)
-	c.connections, c.readers.admits = s.Connections, s.AdmitsReaders && s.Access != nil
+	c.connections = s.Connections
+	c.readers.admits = s.AdmitsReaders && s.Access != nil
 	if c.connections == nil {
 		c.connections = connectionsOfProcess()
 	}
@@ -38,7 +39,8 @@ func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.awaitsFirst, c.reader.begun = true, c.requestBegins
+	c.awaitsFirst = true
+	c.reader.begun = c.requestBegins
 	return c, nc.SetReadDeadline(time.Now().Add(firstRequestTimeout))
 }
 
@@ -203,7 +205,8 @@ func (c *Conn) needsServerProof(access *security.Access) bool {
 // at its address gave one before. Its address came from a verified scheduler, and workers of
 // earlier releases, which include installed plugins, never challenge such a client.
 func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err error) {
-	challenge, address := c.challenge, c.nc.RemoteAddr().String()
+	challenge := c.challenge
+	address := c.nc.RemoteAddr().String()
 	if challenge == nil && c.serverProof.asks && c.serverProof.peerOffers {
 		if challenge, err = c.readChallenge(); err != nil {
 			return err

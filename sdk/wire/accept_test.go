@@ -88,7 +88,8 @@ func connectTCP(t *testing.T) (client, server net.Conn) {
 func TestWhoMayConnect(t *testing.T) {
 	far := func(c net.Conn) net.Conn { return farConn{c} }
 	near := func(c net.Conn) net.Conn { return c }
-	token, other := security.Options{Token: strings.Repeat("a", 20)}, security.Options{Token: strings.Repeat("b", 20)}
+	token := security.Options{Token: strings.Repeat("a", 20)}
+	other := security.Options{Token: strings.Repeat("b", 20)}
 	none := security.Options{TokenFile: "/no/such/file"}
 	for name, k := range map[string]struct {
 		wrap             func(net.Conn) net.Conn
@@ -109,10 +110,10 @@ func TestWhoMayConnect(t *testing.T) {
 			client, server := connectTCP(t)
 			serverErr, clientErr := accept(t, k.wrap, client, server, k.ofServer, k.client)
 			var refused *UnauthenticatedError
-			if (k.refused == "") != (serverErr == nil) || serverErr != nil && !errors.As(serverErr, &refused) {
+			if (k.refused == "") != (serverErr == nil) || (serverErr != nil && !errors.As(serverErr, &refused)) {
 				t.Errorf("the server's error is %v", serverErr)
 			}
-			if k.refused == "" && clientErr != nil || k.refused != "" && (clientErr == nil || !IsFinal(clientErr) || !strings.Contains(clientErr.Error(), k.refused)) {
+			if (k.refused == "" && clientErr != nil) || (k.refused != "" && (clientErr == nil || !IsFinal(clientErr) || !strings.Contains(clientErr.Error(), k.refused))) {
 				t.Errorf("the client's error is %v, want %q", clientErr, k.refused)
 			}
 		})
@@ -128,7 +129,8 @@ func (unknownServer) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(12
 func TestServersOfOthersAreNotUsed(t *testing.T) {
 	far := func(c net.Conn) net.Conn { return farConn{c} }
 	near := func(c net.Conn) net.Conn { return c }
-	token, other := security.Options{Token: strings.Repeat("a", 20)}, security.Options{Token: strings.Repeat("b", 20)}
+	token := security.Options{Token: strings.Repeat("a", 20)}
+	other := security.Options{Token: strings.Repeat("b", 20)}
 	everybody := security.Options{AllowUnauthenticated: true}
 	for name, k := range map[string]struct {
 		wrap             func(net.Conn) net.Conn
@@ -144,7 +146,7 @@ func TestServersOfOthersAreNotUsed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			client, server := connectTCP(t)
 			_, err := accept(t, k.wrap, unknownServer{client}, server, k.ofServer, k.client)
-			if k.refused != (err != nil) || err != nil && !IsFinal(err) {
+			if k.refused != (err != nil) || (err != nil && !IsFinal(err)) {
 				t.Errorf("the client's error is %v", err)
 			}
 		})
@@ -346,8 +348,10 @@ func TestTheFirstRequestMayTakeLong(t *testing.T) {
 // These cases run as on macOS and Windows, except that the server may see what one on Linux would.
 func TestLocalPeersThatTheSystemCannotIdentify(t *testing.T) {
 	defer peeruid.DisableTCP()()
-	token, other := security.Options{Token: strings.Repeat("a", 20)}, security.Options{Token: strings.Repeat("b", 20)}
-	none, open := security.Options{TokenFile: "/no/such/file"}, security.Options{AllowUnauthenticated: true}
+	token := security.Options{Token: strings.Repeat("a", 20)}
+	other := security.Options{Token: strings.Repeat("b", 20)}
+	none := security.Options{TokenFile: "/no/such/file"}
+	open := security.Options{AllowUnauthenticated: true}
 	for name, k := range map[string]struct {
 		server, client            security.Options
 		tunnel, worker, wasProven bool
@@ -399,7 +403,7 @@ func TestLocalPeersThatTheSystemCannotIdentify(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if err := connect(k.server); (err == nil) != (k.refused == "") || err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.refused)) {
+			if err := connect(k.server); (err == nil) != (k.refused == "") || (err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.refused))) {
 				t.Errorf("got %v, want %q", err, k.refused)
 			}
 		})

@@ -183,9 +183,13 @@ func benchPair(b *testing.B) (near, far *Conn) {
 	if near, err = NewConn(b.Context(), nc, Settings{}); err != nil {
 		b.Fatal(err)
 	}
-	if far = <-accepted; far == nil {
+	far = <-accepted
+	if far == nil {
 		b.Fatal("not accepted")
 	}
-	b.Cleanup(func() { _ = near.Close(); _ = far.Close() })
+	b.Cleanup(func() {
+		_ = near.Close()
+		_ = far.Close()
+	})
 	return near, far
 }

@@ -40,7 +40,8 @@ func readValues(t *testing.T, socket string) {
 	for {
 		in, err := c.Recv()
 		runtime.KeepAlive(last)
-		if last = in; err != nil || c.SendValue("OK") != nil {
+		last = in
+		if err != nil || c.SendValue("OK") != nil {
 			return
 		}
 	}
@@ -89,8 +90,10 @@ func TestBorrowedMemoryGoesBack(t *testing.T) {
 			if !hasSegments(t, processes[0].Process.Pid) {
 				t.Fatal("a reader has no shared memory")
 			}
-			_, _ = processes[0].Process.Kill(), processes[0].Wait()
-			processes, conns = processes[1:], conns[1:]
+			_ = processes[0].Process.Kill()
+			_ = processes[0].Wait()
+			processes = processes[1:]
+			conns = conns[1:]
 		}
 	}
 	for _, c := range conns {

@@ -44,7 +44,8 @@ func (c *Conn) CallRaw(req Msg) (Opaque, error) {
 // limits, Answer sends a failure instead and sets tooLarge.
 func (c *Conn) Answer(v any) (tooLarge bool, err error) {
 	err = c.SendValue(v)
-	if _, tooLarge = errors.AsType[*TooLargeError](err); tooLarge {
+	_, tooLarge = errors.AsType[*TooLargeError](err)
+	if tooLarge {
 		err = c.SendValue(FailureOf(fmt.Errorf("response is too large: %w", err)))
 	}
 	return tooLarge, err

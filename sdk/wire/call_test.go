@@ -26,7 +26,7 @@ func TestTheAnswerIsConfirmed(t *testing.T) {
 			p := NewPool(n.dial, Settings{}, 0)
 			defer func() { _ = p.Close() }()
 			o, err := p.CallConfirmed(ctx, "there", &UnknownMsg{Name: "take"})
-			if (err != nil) != leaves || !leaves && o.Text() != "an item" {
+			if (err != nil) != leaves || (!leaves && o.Text() != "an item") {
 				t.Errorf("got %q, %v", o.Text(), err)
 			}
 			if err := <-heard; (err != nil) != leaves {

@@ -10,8 +10,14 @@ func TestCallOnceIsNotRepeated(t *testing.T) {
 			call func(*Pool) error
 			runs int
 		}{
-			"CallRaw":  {func(p *Pool) error { _, err := p.CallRaw(t.Context(), "a", &UnknownMsg{Name: "work"}); return err }, 2},
-			"CallOnce": {func(p *Pool) error { _, err := p.CallOnce(t.Context(), "a", &UnknownMsg{Name: "work"}); return err }, 1},
+			"CallRaw": {func(p *Pool) error {
+				_, err := p.CallRaw(t.Context(), "a", &UnknownMsg{Name: "work"})
+				return err
+			}, 2},
+			"CallOnce": {func(p *Pool) error {
+				_, err := p.CallOnce(t.Context(), "a", &UnknownMsg{Name: "work"})
+				return err
+			}, 1},
 		} {
 			runs := 0
 			p := newNetwork(t, func(a string, conn *Conn, m Msg) bool {

@@ -129,7 +129,8 @@ func NewPlainConn(nc net.Conn, s Settings) *Conn {
 	}
 	c.writer.limits = c.reader.limits
 	if c.files != nil {
-		c.reader.src, c.writer.socket = c.files, c.files
+		c.reader.src = c.files
+		c.writer.socket = c.files
 	}
 	return c
 }
@@ -155,7 +156,8 @@ func (c *Conn) CanShareMemory() bool { return c.files != nil }
 // copied through the socket. [NewConn] and [AcceptConn] negotiate this automatically. It
 // must not be called concurrently with reads or writes.
 func (c *Conn) ShareMemory() {
-	c.writer.shared.socket, c.reader.shared.socket = c.files, c.files
+	c.writer.shared.socket = c.files
+	c.reader.shared.socket = c.files
 }
 
 // Close closes the connection. It is safe to call more than once and from any goroutine.

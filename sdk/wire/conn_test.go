@@ -43,7 +43,10 @@ func tcpPair(t *testing.T, s Settings) (a, b *Conn) {
 	if r.err != nil {
 		t.Fatal(r.err)
 	}
-	t.Cleanup(func() { _ = a.Close(); _ = r.c.Close() })
+	t.Cleanup(func() {
+		_ = a.Close()
+		_ = r.c.Close()
+	})
 	return a, r.c
 }
 

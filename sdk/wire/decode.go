@@ -29,15 +29,22 @@ func newDecoder() *decoder {
 
 // startMessage resets d for a newly received message.
 func (d *decoder) startMessage(frames [][]byte, reused bool) {
-	d.frames, d.first, d.reused = frames[1:], 1, reused
+	d.frames = frames[1:]
+	d.first = 1
+	d.reused = reused
 	d.mayHavePlaceholders = len(frames) > 1 || hasPlaceholder(frames[0])
-	d.framesUsed, d.err = 0, nil
+	d.framesUsed = 0
+	d.err = nil
 }
 
 // startValue resets d for a value, which may be all or part of a message.
 func (d *decoder) startValue(o Opaque) {
-	d.frames, d.first, d.reused = o.Frames, 0, false
-	d.mayHavePlaceholders, d.framesUsed, d.err = len(o.Frames) > 0, 0, nil
+	d.frames = o.Frames
+	d.first = 0
+	d.reused = false
+	d.mayHavePlaceholders = len(o.Frames) > 0
+	d.framesUsed = 0
+	d.err = nil
 }
 
 func hasPlaceholder(b []byte) bool {
@@ -64,7 +71,8 @@ func (d *decoder) detach(o *Opaque) {
 	}
 	if d.mayHavePlaceholders {
 		var bound bool
-		if bound, d.err = d.attachFrames(o); bound || d.err != nil {
+		bound, d.err = d.attachFrames(o)
+		if bound || d.err != nil {
 			return
 		}
 	}
@@ -105,7 +113,8 @@ func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 	if err != nil || len(mine) == 0 {
 		return false, err
 	}
-	o.Raw, o.Frames = raw, mine
+	o.Raw = raw
+	o.Frames = mine
 	return true, nil
 }
 
@@ -118,7 +127,8 @@ func (d *decoder) framesOfPlaceholder(i int) ([][]byte, error) {
 	}
 	// Each frame must belong to a single placeholder. Otherwise a small message could
 	// grow without bound when it is forwarded.
-	if d.framesUsed += len(group); d.framesUsed > len(d.frames) {
+	d.framesUsed += len(group)
+	if d.framesUsed > len(d.frames) {
 		return nil, fmt.Errorf("wire: placeholders refer to %d frames, but the message has %d", d.framesUsed, len(d.frames))
 	}
 	return group, nil
@@ -138,9 +148,11 @@ func onlyPlaceholder(b []byte) (i int, mark string, ok bool) {
 	const s, p = len(serializedFirst) - 1, len(pickledFirst) - 1
 	switch {
 	case len(b) > s && string(b[:s]) == serializedFirst[:s]:
-		mark, b = serializedFirst, b[s:]
+		mark = serializedFirst
+		b = b[s:]
 	case len(b) > p && string(b[:p]) == pickledFirst[:p]:
-		mark, b = pickledFirst, b[p:]
+		mark = pickledFirst
+		b = b[p:]
 	default:
 		return 0, "", false
 	}

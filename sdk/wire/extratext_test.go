@@ -13,7 +13,10 @@ func TestTextsAmongTheFiguresOfAWorkerArrive(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range []*Metrics{&sent, &received} { // in-process, and over a connection
-		if a, b, c := m.ExtraText(DiskProblem), m.ExtraText("number"), m.ExtraText("missing"); a != "it is full" || b != "" || c != "" {
+		a := m.ExtraText(DiskProblem)
+		b := m.ExtraText("number")
+		c := m.ExtraText("missing")
+		if a != "it is full" || b != "" || c != "" {
 			t.Errorf("%q, %q, %q", a, b, c)
 		}
 	}

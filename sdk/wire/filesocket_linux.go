@@ -52,8 +52,10 @@ func newFileSocket(nc net.Conn) *fileSocket {
 		return nil
 	}
 	s := &fileSocket{socket: socket, control: make([]byte, unix.CmsgSpace(4*maxFiles))}
-	s.reading.raw, s.reading.try = raw, s.reading.receive
-	s.writing.raw, s.writing.try = raw, s.writing.send
+	s.reading.raw = raw
+	s.reading.try = s.reading.receive
+	s.writing.raw = raw
+	s.writing.try = s.writing.send
 	return s
 }
 

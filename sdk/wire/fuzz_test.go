@@ -91,7 +91,8 @@ func FuzzPart(f *testing.F) {
 		d := newDecoder()
 		d.startValue(Opaque{Raw: raw, Frames: [][]byte{first, second}})
 		o := Opaque{Raw: raw}
-		if d.detach(&o); d.err != nil {
+		d.detach(&o)
+		if d.err != nil {
 			return
 		}
 		if rest, err := skip(o.Raw); err != nil || len(rest) > 0 {
@@ -132,11 +133,12 @@ func FuzzKeyNames(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, part string, count uint16) {
 		name := strings.Repeat(part[:min(len(part), 20)], int(count))
-		a, b := TupleKey(StrKey(name), IntKey(0)), TupleKey(StrKey(name), IntKey(1))
-		if name != "" && a.Group() != name || a.Group() != b.Group() || a.Prefix() == "" {
+		a := TupleKey(StrKey(name), IntKey(0))
+		b := TupleKey(StrKey(name), IntKey(1))
+		if (name != "" && a.Group() != name) || a.Group() != b.Group() || a.Prefix() == "" {
 			t.Errorf("%v has group %.50q and prefix %.50q", a, a.Group(), a.Prefix())
 		}
-		if text := fmt.Sprint(a); len(text) > maxShortKey || text == fmt.Sprint(b) || len(a.String()) <= maxShortKey && text != a.String() {
+		if text := fmt.Sprint(a); len(text) > maxShortKey || text == fmt.Sprint(b) || (len(a.String()) <= maxShortKey && text != a.String()) {
 			t.Errorf("%.50q is printed as %.2000q", name, text)
 		}
 	})

@@ -104,9 +104,12 @@ func TestGoldenMessagesAreReencodedUnchanged(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			want, got := goldenIncoming(t, name), second
+			want := goldenIncoming(t, name)
+			got := second
 			if len(want.Msgs) == 1 && !want.Batch {
-				got.Reply, got.Close = want.Reply, want.Close // chosen by the sender of a request
+				// Chosen by the sender of a request.
+				got.Reply = want.Reply
+				got.Close = want.Close
 			}
 			clearBases(&want)
 			clearBases(&got)
@@ -181,7 +184,8 @@ func TestGoldenKeysAreCanonical(t *testing.T) {
 
 func TestGoldenComputeTask(t *testing.T) {
 	in := goldenIncoming(t, "compute-task-buffers")
-	big, small := in.Msgs[0].(*ComputeTask), in.Msgs[1].(*ComputeTask)
+	big := in.Msgs[0].(*ComputeTask)
+	small := in.Msgs[1].(*ComputeTask)
 	if big.Key != TupleKey(StrKey("big"), IntKey(0)) || big.RunID != 7 || !reflect.DeepEqual(big.Priority, Priority{0, 1, 2.5}) {
 		t.Errorf("got %+v", big)
 	}

@@ -133,13 +133,17 @@ func (c *Conn) readHandshake() error {
 	}
 	defer c.reader.release()
 	if c.peer, err = parseHandshake(b); err == nil {
-		if c.peer.SharesMemory = c.files != nil && fieldOf(b, sharesMemoryField) != nil; c.peer.SharesMemory {
+		c.peer.SharesMemory = c.files != nil && fieldOf(b, sharesMemoryField) != nil
+		if c.peer.SharesMemory {
 			c.ShareMemory()
 		}
-		c.writer.peer, c.writer.notes = readerFor(&c.peer, b), fieldOf(b, notesField) != nil
+		c.writer.peer = readerFor(&c.peer, b)
+		c.writer.notes = fieldOf(b, notesField) != nil
 		c.runtimeUpdates = fieldOf(b, runtimeUpdatesField) != nil
-		c.readers.peerAsks, c.readers.peerAdmits = fieldOf(b, readOnlyField) != nil, fieldOf(b, admitsReadersField) != nil
-		c.serverProof.peerAsks, c.serverProof.peerOffers = fieldOf(b, wantsProofField) != nil, fieldOf(b, offersProofField) != nil
+		c.readers.peerAsks = fieldOf(b, readOnlyField) != nil
+		c.readers.peerAdmits = fieldOf(b, admitsReadersField) != nil
+		c.serverProof.peerAsks = fieldOf(b, wantsProofField) != nil
+		c.serverProof.peerOffers = fieldOf(b, offersProofField) != nil
 		// A server only sends a challenge if it cannot otherwise authenticate this side.
 		c.challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil)
 	}

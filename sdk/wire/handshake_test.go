@@ -41,7 +41,11 @@ func handshakeWith(t *testing.T, version, oldest int) (*Conn, error) {
 		_, _ = far.Write(w.out)
 		_, _ = io.Copy(io.Discard, far)
 	}()
-	t.Cleanup(func() { _ = near.Close(); _ = far.Close(); <-done })
+	t.Cleanup(func() {
+		_ = near.Close()
+		_ = far.Close()
+		<-done
+	})
 	return NewConn(context.Background(), near, Settings{})
 }
 

@@ -47,7 +47,7 @@ func PrefixOfGroup(s string) string {
 		} else {
 			next += end + 1
 		}
-		if w := s[end+1 : next]; !allAlpha(w) || len(w) == 8 && allHex(w) {
+		if w := s[end+1 : next]; !allAlpha(w) || (len(w) == 8 && allHex(w)) {
 			break
 		}
 		end = next
@@ -82,7 +82,7 @@ func allAlpha(s string) bool {
 
 func allHex(s string) bool {
 	for i := range len(s) {
-		if c := s[i]; !(c >= '0' && c <= '9' || c >= 'a' && c <= 'f') {
+		if c := s[i]; !((c >= '0' && c <= '9') || (c >= 'a' && c <= 'f')) {
 			return false
 		}
 	}

@@ -71,7 +71,7 @@ func (w *frameWriter) addValue(o *Opaque) {
 		return
 	}
 	n := len(o.Raw)
-	if n >= minFramed || w.small > maxSmall && n >= minSmallFramed {
+	if n >= minFramed || (w.small > maxSmall && n >= minSmallFramed) {
 		o.base = -(1 + len(w.frames))
 		w.framed = true
 		w.frames = append(append(w.frames, msgp.AppendInt([]byte(framedHeader), 1+len(o.Frames)), o.Raw), o.Frames...)
@@ -138,7 +138,8 @@ func (d *decoder) attachFramed(o *Opaque, group [][]byte) error {
 	if err := checkValue(group[1], defaultMaxDepth); err != nil {
 		return err
 	}
-	o.Raw, o.Frames = group[1], nil
+	o.Raw = group[1]
+	o.Frames = nil
 	inner := decoder{frames: group[2:], inFrame: true, mayHavePlaceholders: len(group) > 2 || hasPlaceholder(o.Raw)}
 	inner.detach(o)
 	return inner.err
@@ -178,7 +179,7 @@ func frameKind(group [][]byte) string {
 // isPlainFor reports whether a frame of the given kind must be converted to msgpack for
 // the peer.
 func isPlainFor(kind string, peer reader) bool {
-	return peer != readsAll && (kind == "string" || kind == "msgpack") || kind != "" && peer == readsMsgpack
+	return (peer != readsAll && (kind == "string" || kind == "msgpack")) || (kind != "" && peer == readsMsgpack)
 }
 
 // Plain returns the value with string and msgpack frames inlined as plain msgpack, which

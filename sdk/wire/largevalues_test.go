@@ -33,7 +33,8 @@ func roundTrip(t *testing.T, a, b *Conn, o Opaque) Opaque {
 		_ = a.SendBatch([]Msg{&ComputeTask{Key: StrKey("a"), RunSpec: o}, &ComputeTask{Key: StrKey("b"), RunSpec: o}})
 	}()
 	in := recv(t, b)
-	first, second := in.Msgs[0].(*ComputeTask), in.Msgs[1].(*ComputeTask)
+	first := in.Msgs[0].(*ComputeTask)
+	second := in.Msgs[1].(*ComputeTask)
 	if !reflect.DeepEqual(first.RunSpec, second.RunSpec) {
 		t.Error("two messages with the same value arrive with different ones")
 	}

@@ -139,7 +139,8 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 	z.Raw = append([]byte(nil), raw...)
 	num := func(m []byte, names ...string) float64 {
 		for _, n := range names {
-			if m = fieldOf(m, n); m == nil {
+			m = fieldOf(m, n)
+			if m == nil {
 				return 0
 			}
 		}
@@ -149,13 +150,20 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 		}
 		return f
 	}
-	z.CPU, z.Memory = num(raw, "cpu"), int64(num(raw, "memory"))
+	z.CPU = num(raw, "cpu")
+	z.Memory = int64(num(raw, "memory"))
 	z.Managed = int64(num(raw, "managed_bytes"))
-	z.SpilledMem, z.SpilledDisk = int64(num(raw, "spilled_bytes", "memory")), int64(num(raw, "spilled_bytes", "disk"))
-	z.Executing, z.LongRunning = int(num(raw, "task_counts", "executing")), int(num(raw, "task_counts", "long-running"))
-	z.Ready, z.InMemory = int(num(raw, "task_counts", "ready")), int(num(raw, "task_counts", "memory"))
-	z.Fetching, z.Missing = int(num(raw, "task_counts", "fetch")), int(num(raw, "task_counts", "missing"))
-	z.Bandwidth, z.Tick, z.FDs = num(raw, "bandwidth", "total"), num(raw, "event_loop_interval"), int(num(raw, "num_fds"))
+	z.SpilledMem = int64(num(raw, "spilled_bytes", "memory"))
+	z.SpilledDisk = int64(num(raw, "spilled_bytes", "disk"))
+	z.Executing = int(num(raw, "task_counts", "executing"))
+	z.LongRunning = int(num(raw, "task_counts", "long-running"))
+	z.Ready = int(num(raw, "task_counts", "ready"))
+	z.InMemory = int(num(raw, "task_counts", "memory"))
+	z.Fetching = int(num(raw, "task_counts", "fetch"))
+	z.Missing = int(num(raw, "task_counts", "missing"))
+	z.Bandwidth = num(raw, "bandwidth", "total")
+	z.Tick = num(raw, "event_loop_interval")
+	z.FDs = int(num(raw, "num_fds"))
 	z.Time = num(raw, "time")
 	z.Net = Rates{num(raw, "host_net_io", "read_bps"), num(raw, "host_net_io", "write_bps")}
 	z.Disk = Rates{num(raw, "host_disk_io", "read_bps"), num(raw, "host_disk_io", "write_bps")}

@@ -38,7 +38,7 @@ func AppendNote(b []byte, note string) []byte {
 // ReadNote returns the note on the first value in b, and the bytes starting at the
 // annotated value. It returns false if the value has no note.
 func ReadNote(b []byte) (note, value []byte, ok bool) {
-	if len(b) < 2+len(notePrefix) || b[0] != 0x81 || b[1] < 0xa0 || b[1] > 0xbf && b[1] < 0xd9 || b[1] > 0xdb {
+	if len(b) < 2+len(notePrefix) || b[0] != 0x81 || b[1] < 0xa0 || (b[1] > 0xbf && b[1] < 0xd9) || b[1] > 0xdb {
 		return nil, b, false
 	}
 	key, value, err := msgp.ReadStringZC(b[1:])

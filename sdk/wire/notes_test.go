@@ -22,7 +22,8 @@ func TestPeersThatKnowNoNotesGetTheValuesAlone(t *testing.T) {
 		for _, peer := range []reader{readsMsgpack, readsNumbers, readsAll} {
 			for _, reads := range []bool{true, false} {
 				a, b := tcpPair(t, Settings{})
-				a.writer.peer, a.writer.notes = peer, reads
+				a.writer.peer = peer
+				a.writer.notes = reads
 				want := plain
 				if reads {
 					want = noted

@@ -86,7 +86,7 @@ func (o Opaque) Msgsize() int { return max(1, len(o.Raw)+8) }
 
 // IsNil reports whether the value is None.
 func (o Opaque) IsNil() bool {
-	return o.Ref == nil && (len(o.Raw) == 0 || len(o.Raw) == 1 && o.Raw[0] == 0xc0)
+	return o.Ref == nil && (len(o.Raw) == 0 || (len(o.Raw) == 1 && o.Raw[0] == 0xc0))
 }
 
 // IsZero reports whether o holds no value at all, not even nil. The generated code omits

@@ -92,7 +92,11 @@ func newServer(t *testing.T, answer func(c *Conn, m Msg) bool) *server {
 			wg.Go(func() { serveTest(ctx, nc, answer) })
 		}
 	})
-	t.Cleanup(func() { cancel(); _ = l.Close(); wg.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		_ = l.Close()
+		wg.Wait()
+	})
 	return s
 }
 
@@ -106,7 +110,7 @@ func serveTest(ctx context.Context, nc net.Conn, answer func(c *Conn, m Msg) boo
 	defer func() { _ = c.Close() }()
 	for {
 		in, err := c.Recv()
-		if err != nil || len(in.Msgs) > 0 && !answer(c, in.Msgs[0]) {
+		if err != nil || (len(in.Msgs) > 0 && !answer(c, in.Msgs[0])) {
 			return
 		}
 	}
@@ -158,11 +162,17 @@ func TestPoolUsesAConnectionAgainAfterAnswersFailuresAndData(t *testing.T) {
 
 func TestPoolCallEndsWithItsContextWhenThePeerIsSilent(t *testing.T) {
 	asked := make(chan struct{}, 1)
-	s := newServer(t, func(*Conn, Msg) bool { asked <- struct{}{}; return true })
+	s := newServer(t, func(*Conn, Msg) bool {
+		asked <- struct{}{}
+		return true
+	})
 	p := s.pool(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { _, err := p.CallRaw(ctx, s.address, &UnknownMsg{Name: "wait"}); done <- err }()
+	go func() {
+		_, err := p.CallRaw(ctx, s.address, &UnknownMsg{Name: "wait"})
+		done <- err
+	}()
 	<-asked
 	cancel()
 	if err := <-done; !errors.Is(err, context.Canceled) {
@@ -182,11 +192,15 @@ type valueEnd struct {
 	in  <-chan any
 }
 
-func (v *valueEnd) SendValue(x any) error   { v.out <- x; return nil }
+func (v *valueEnd) SendValue(x any) error {
+	v.out <- x
+	return nil
+}
 func (v *valueEnd) RecvValue() (any, error) { return <-v.in, nil }
 
 func TestByReferencePassesTheMessagesThemselves(t *testing.T) {
-	there, back := make(chan any, 4), make(chan any, 4)
+	there := make(chan any, 4)
+	back := make(chan any, 4)
 	a, err := NewConn(t.Context(), &valueEnd{out: there, in: back}, Settings{})
 	if err != nil {
 		t.Fatal(err)

@@ -137,7 +137,7 @@ func (p *Pool) tryWithConn(ctx context.Context, address, op string, once bool, f
 		case !healthy && p.isClosed():
 			return fmt.Errorf("wire: %s to %s: %w", op, address, ErrPoolClosed)
 		}
-		if !once && !healthy && (kept && isConnectionLost(err) || errors.Is(err, ErrFilesLost)) {
+		if !once && !healthy && ((kept && isConnectionLost(err)) || errors.Is(err, ErrFilesLost)) {
 			continue
 		}
 		return err
@@ -282,7 +282,8 @@ func (p *Pool) Close() error {
 	for c := range p.inUse {
 		cs = append(cs, c)
 	}
-	p.idle, p.idleCount = nil, 0
+	p.idle = nil
+	p.idleCount = 0
 	p.mu.Unlock()
 	var errs []error
 	for _, c := range cs {

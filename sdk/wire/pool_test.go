@@ -29,7 +29,10 @@ func newNetwork(t *testing.T, answer func(string, *Conn, Msg) bool) *network {
 	t.Helper()
 	n := &network{answer: answer, open: make(map[*Conn]string)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	t.Cleanup(func() { n.cancel(); n.wg.Wait() })
+	t.Cleanup(func() {
+		n.cancel()
+		n.wg.Wait()
+	})
 	return n
 }
 
@@ -47,7 +50,10 @@ func (n *network) dial(ctx context.Context, address string) (net.Conn, error) {
 	case "refused":
 		return nil, errors.New("connection refused")
 	case "frozen":
-		n.wg.Go(func() { <-n.ctx.Done(); _ = far.Close() })
+		n.wg.Go(func() {
+			<-n.ctx.Done()
+			_ = far.Close()
+		})
 		return near, nil
 	}
 	n.wg.Go(func() { n.serve(address, far) })
@@ -71,7 +77,7 @@ func (n *network) serve(address string, nc net.Conn) {
 	}()
 	for {
 		in, err := c.Recv()
-		if err != nil || len(in.Msgs) > 0 && !n.answer(address, c, in.Msgs[0]) {
+		if err != nil || (len(in.Msgs) > 0 && !n.answer(address, c, in.Msgs[0])) {
 			return
 		}
 	}
@@ -149,7 +155,10 @@ func TestPoolReplacesConnectionsThatDied(t *testing.T) {
 func TestPoolDoesNotRepeatOnAFreshConnection(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		asked := 0
-		n := newNetwork(t, func(string, *Conn, Msg) bool { asked++; return false })
+		n := newNetwork(t, func(string, *Conn, Msg) bool {
+			asked++
+			return false
+		})
 		if err := ping(t.Context(), n.pool(t, 0), "a"); err == nil || asked != 1 {
 			t.Errorf("asked %d times, %v", asked, err)
 		}
@@ -159,7 +168,10 @@ func TestPoolDoesNotRepeatOnAFreshConnection(t *testing.T) {
 func TestPoolLimitsConnectionsInUse(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		release := make(chan struct{})
-		n := newNetwork(t, func(a string, c *Conn, m Msg) bool { <-release; return echo(a, c, m) })
+		n := newNetwork(t, func(a string, c *Conn, m Msg) bool {
+			<-release
+			return echo(a, c, m)
+		})
 		p := n.pool(t, 2)
 		done := make(chan error)
 		for i := range 3 {

@@ -30,9 +30,11 @@ type rawRead struct {
 }
 
 func (r *rawRead) run(b, control []byte) (n, controlBytes, flags int, err error) {
-	r.b, r.control = b, control
+	r.b = b
+	r.control = control
 	err = r.raw.Read(r.try)
-	r.b, r.control = nil, nil
+	r.b = nil
+	r.control = nil
 	switch {
 	case err != nil:
 		return 0, 0, 0, err
@@ -54,7 +56,10 @@ func (r *rawRead) receive(fd uintptr) bool {
 		message.SetControllen(len(r.control))
 		n, _, errno := unix.RawSyscall(unix.SYS_RECVMSG, fd, uintptr(unsafe.Pointer(&message)), unix.MSG_DONTWAIT|unix.MSG_CMSG_CLOEXEC)
 		if errno != unix.EINTR {
-			r.n, r.controlBytes, r.flags, r.errno = int(n), int(message.Controllen), int(message.Flags), errno
+			r.n = int(n)
+			r.controlBytes = int(message.Controllen)
+			r.flags = int(message.Flags)
+			r.errno = errno
 			return errno != unix.EAGAIN
 		}
 	}
@@ -71,7 +76,9 @@ type rawWrite struct {
 }
 
 func (w *rawWrite) run(b []byte) (int, error) {
-	w.b, w.written, w.errno = b, 0, 0
+	w.b = b
+	w.written = 0
+	w.errno = 0
 	err := w.raw.Write(w.try)
 	w.b = nil
 	if err == nil && w.errno != 0 {

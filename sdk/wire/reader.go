@@ -53,7 +53,8 @@ type frameReader struct {
 // ErrFilesLost, the large frames are missing.
 func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 	if fr.r == fr.w {
-		fr.r, fr.w = 0, 0
+		fr.r = 0
+		fr.w = 0
 	}
 	if err := fr.fill(16); err != nil {
 		if fr.r == fr.w {
@@ -112,7 +113,8 @@ func (fr *frameReader) release() {
 	clear(fr.frames)
 	fr.frames = fr.frames[:0]
 	if cap(fr.frames) > maxBuffer {
-		fr.frames, fr.lengths = nil, nil
+		fr.frames = nil
+		fr.lengths = nil
 	}
 }
 
@@ -124,7 +126,8 @@ func (fr *frameReader) readLengths(n uint64) error {
 	if n > uint64(fr.limits.MaxFrames) {
 		return &LimitError{What: "frames", Value: n, Limit: uint64(fr.limits.MaxFrames)}
 	}
-	fr.lengths, fr.shared.frames = fr.lengths[:0], fr.shared.frames[:0]
+	fr.lengths = fr.lengths[:0]
+	fr.shared.frames = fr.shared.frames[:0]
 	sum := uint64(0)
 	for n > 0 {
 		k := min(n, maxBuffer/8)
@@ -157,7 +160,8 @@ func (fr *frameReader) checkLength(v uint64, sum *uint64) error {
 	if v > limit {
 		return &LimitError{What: fmt.Sprintf("bytes in frame %d", len(fr.lengths)), Value: v, Limit: limit}
 	}
-	if *sum += v; *sum > uint64(fr.limits.MaxBytes) {
+	*sum += v
+	if *sum > uint64(fr.limits.MaxBytes) {
 		return &LimitError{What: "bytes", Value: *sum, Limit: uint64(fr.limits.MaxBytes)}
 	}
 	return nil
@@ -196,7 +200,8 @@ func (fr *frameReader) readRest() error {
 			i++
 			continue
 		}
-		end, sum := i, uint64(0)
+		end := i
+		sum := uint64(0)
 		for end < len(fr.lengths) && fr.lengths[end] < slabFrame && sum < slabBytes {
 			sum += fr.lengths[end]
 			end++
@@ -292,7 +297,8 @@ func checkRegion(total uint64, lengths []uint64) error {
 		return nil
 	}
 	for _, v := range lengths {
-		if at += v; at == total {
+		at += v
+		if at == total {
 			return nil
 		}
 	}

@@ -24,7 +24,8 @@ func TestMemoryOfFramesIsTheirOwn(t *testing.T) {
 			t.Fatalf("asked for %d bytes: %d, room for %d", n, len(a), cap(a))
 		}
 		for i := range a {
-			a[i], b[i] = 1, 2
+			a[i] = 1
+			b[i] = 2
 		}
 		_ = append(a, 3)
 		for i := range a {

@@ -70,7 +70,7 @@ func TestTheReadOnlyTokenNeverGivesFullAccess(t *testing.T) {
 				_, err := NewConn(ctx, client, Settings{Access: k.client.Access()})
 				return err
 			})
-			if got != k.want || (err == nil) != (k.message == "") || err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.message)) {
+			if got != k.want || (err == nil) != (k.message == "") || (err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.message))) {
 				t.Errorf("%s, %s: %s access, error %v", place, name, got, err)
 			}
 		}
@@ -140,7 +140,7 @@ func TestReadersNeedNoCertificate(t *testing.T) {
 			_, err = NewConn(ctx, nc, Settings{Access: k.proves.Access()})
 			return err
 		})
-		if got != k.want || (err == nil) != (k.want == "read-only") || err != nil && !IsFinal(err) {
+		if got != k.want || (err == nil) != (k.want == "read-only") || (err != nil && !IsFinal(err)) {
 			t.Errorf("%s: %s access, error %v", name, got, err)
 		}
 		_ = l.Close()

@@ -71,7 +71,8 @@ func (f *filler) fill(t *testing.T, v reflect.Value) {
 		f.fill(t, v.Index(1))
 	case reflect.Map:
 		v.Set(reflect.MakeMap(v.Type()))
-		k, e := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		k := reflect.New(v.Type().Key()).Elem()
+		e := reflect.New(v.Type().Elem()).Elem()
 		f.fill(t, k)
 		f.fill(t, e)
 		v.SetMapIndex(k, e)
@@ -254,7 +255,8 @@ func TestFieldsThatPythonLeavesUnset(t *testing.T) {
 		}
 		slices.Reverse(names)
 		slices.Reverse(values)
-		names, values = append(names, "a new field"), append(values, []byte{0x92, 1, 2})
+		names = append(names, "a new field")
+		values = append(values, []byte{0x92, 1, 2})
 		got := ops[op]()
 		if _, err := got.UnmarshalMsg(mapOf(names, values)); err != nil {
 			t.Errorf("%s: in another order: %v", op, err)

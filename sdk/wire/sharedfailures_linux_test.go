@@ -26,7 +26,8 @@ func startAgain(t *testing.T, variable, value string) *exec.Cmd {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	c.Env = append(os.Environ(), variable+"="+value)
-	c.Stdout, c.Stderr = os.Stdout, os.Stderr
+	c.Stdout = os.Stdout
+	c.Stderr = os.Stderr
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +72,9 @@ func TestValuesOutliveTheirOwner(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _ = owner.Process.Kill(), owner.Wait() // killed while sending further values
+	// Killed while sending further values.
+	_ = owner.Process.Kill()
+	_ = owner.Wait()
 	if got := in.Raw.Frames[1]; !isMapped(got) || !bytes.Equal(got, value) {
 		t.Errorf("mapped: %v; the value has changed: %v", isMapped(got), !bytes.Equal(got, value))
 	}

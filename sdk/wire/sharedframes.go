@@ -109,7 +109,8 @@ func (r *sharedReader) replacePlaces(frames [][]byte, limits Limits) error {
 			closeFiles(files[n+1:])
 			return failed
 		}
-		offset, length := binary.LittleEndian.Uint64(frames[i]), binary.LittleEndian.Uint64(frames[i][8:])
+		offset := binary.LittleEndian.Uint64(frames[i])
+		length := binary.LittleEndian.Uint64(frames[i][8:])
 		sum += length
 		switch {
 		case offset > uint64(len(memory)) || length > uint64(len(memory))-offset:

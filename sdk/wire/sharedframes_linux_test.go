@@ -84,7 +84,7 @@ func TestLargeFramesAreMappedOnOneMachine(t *testing.T) {
 					t.Errorf("%s: frame %d has another content", network, i)
 				}
 				mapped := sharedmemory.Contains(uintptr(unsafe.Pointer(unsafe.SliceData(f))))
-				if want := len(f) >= minRecycled || network == "unix" && len(f) >= MinShared; mapped != want {
+				if want := len(f) >= minRecycled || (network == "unix" && len(f) >= MinShared); mapped != want {
 					t.Errorf("%s: frame %d of %d bytes is mapped: %v", network, i, len(f), mapped)
 				}
 			}

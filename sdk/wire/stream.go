@@ -84,7 +84,8 @@ func (s *Stream) Queued() int {
 // failLocked fails the stream and closes the connection. If the peer already closed it,
 // the connection is left open so that the peer's last messages can still be read.
 func (s *Stream) failLocked(err error) {
-	s.err, s.queue = err, nil
+	s.err = err
+	s.queue = nil
 	s.wake.Signal()
 	if !isConnectionLost(err) {
 		_ = s.c.Close() // the reader sees the close; err records the cause
@@ -157,7 +158,8 @@ func (s *Stream) next() ([]Msg, bool) {
 func (s *Stream) Close(ctx context.Context, notify bool) error {
 	s.mu.Lock()
 	if !s.closing {
-		s.closing, s.notifyPeer = true, notify
+		s.closing = true
+		s.notifyPeer = notify
 	}
 	s.wake.Signal()
 	s.mu.Unlock()
@@ -167,7 +169,8 @@ func (s *Stream) Close(ctx context.Context, notify bool) error {
 	case <-ctx.Done():
 		err = fmt.Errorf("wire: close stream: %w", context.Cause(ctx))
 	}
-	if cerr := s.c.Close(); err == nil {
+	cerr := s.c.Close()
+	if err == nil {
 		err = ignoreClosed(cerr)
 	}
 	<-s.done

@@ -25,7 +25,10 @@ func (c *failingConn) Read(p []byte) (int, error) {
 	return c.memConn.Read(p)
 }
 
-func (c *failingConn) Close() error { c.closed.Store(true); return nil }
+func (c *failingConn) Close() error {
+	c.closed.Store(true)
+	return nil
+}
 
 // A peer may close its connection after sending a final message. That message must still
 // be readable even if a write to the peer fails first. Any other write error closes the

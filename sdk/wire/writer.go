@@ -104,7 +104,8 @@ func (w *frameWriter) appendData(b []byte, r *GetDataReply) ([]byte, error) {
 		v := &r.Data[i].Value
 		large := v.Raw
 		if p, ok := v.Ref.([]byte); ok && len(p) >= joinBytes {
-			b, large = msgp.AppendBytesHeader(b, uint32(len(p))), p
+			b = msgp.AppendBytesHeader(b, uint32(len(p)))
+			large = p
 		}
 		if len(large) >= joinBytes && len(v.Frames) == 0 && v.base == 0 {
 			w.addLarge(b, large)
@@ -135,7 +136,8 @@ func (w *frameWriter) end(b []byte) {
 	}
 	binary.LittleEndian.PutUint64(b[8:], uint64(1+len(w.frames)))
 	binary.LittleEndian.PutUint64(b[16:], uint64(first))
-	region, open := head-8+first, true
+	region := head - 8 + first
+	open := true
 	for i, f := range w.frames {
 		place, isShared := w.shared.place(f)
 		if isShared {
@@ -146,7 +148,8 @@ func (w *frameWriter) end(b []byte) {
 			length |= isPlace
 		}
 		binary.LittleEndian.PutUint64(b[24+8*i:], length)
-		if open = open && len(f) < splitBytes; open {
+		open = open && len(f) < splitBytes
+		if open {
 			region += len(f)
 		}
 		if len(f) < joinBytes {
@@ -165,13 +168,23 @@ func (w *frameWriter) reset() {
 	clear(w.frames)
 	clear(w.large)
 	clear(w.iov)
-	w.frames, w.large, w.iov, w.cuts, w.bufs = w.frames[:0], w.large[:0], w.iov[:0], w.cuts[:0], nil
-	w.inFirst, w.small, w.framed, w.err = 0, 0, false, nil
+	w.frames = w.frames[:0]
+	w.large = w.large[:0]
+	w.iov = w.iov[:0]
+	w.cuts = w.cuts[:0]
+	w.bufs = nil
+	w.inFirst = 0
+	w.small = 0
+	w.framed = false
+	w.err = nil
 	if cap(w.out) > keepBuffer {
 		w.out = nil
 	}
 	if max(cap(w.frames), cap(w.large)) > maxBuffer {
-		w.frames, w.large, w.iov, w.cuts = nil, nil, nil, nil
+		w.frames = nil
+		w.large = nil
+		w.iov = nil
+		w.cuts = nil
 	}
 }
 
@@ -220,7 +233,8 @@ func (w *frameWriter) flushShared(nc net.Conn, timeout time.Duration) error {
 func (w *frameWriter) endWithoutFiles() {
 	w.shared.reset()
 	clear(w.large[w.inFirst:])
-	w.large, w.cuts = w.large[:w.inFirst], w.cuts[:w.inFirst]
+	w.large = w.large[:w.inFirst]
+	w.cuts = w.cuts[:w.inFirst]
 	socket := w.shared.socket
 	w.shared.socket = nil
 	w.end(w.out[:w.firstEnd])
@@ -229,7 +243,8 @@ func (w *frameWriter) endWithoutFiles() {
 
 func (w *frameWriter) flushPieces(nc net.Conn, timeout time.Duration) error {
 	for at := 0; at < len(w.iov); {
-		end, sum := at, 0
+		end := at
+		sum := 0
 		for end < len(w.iov) && sum < writeStep {
 			sum += len(w.iov[end])
 			end++

@@ -70,13 +70,16 @@ func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 	if err := c.prepare(ctx, run, cmd); err != nil {
 		return nil, command.CannotStart(err)
 	}
-	if cmd.Out, cmd.Err = run.Output(); cmd.Out != nil {
+	cmd.Out, cmd.Err = run.Output()
+	if cmd.Out != nil {
 		return nil, c.run(ctx, cmd)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stdout, stderr := &resultStream{name: "stdout", stop: cancel}, &resultStream{name: "stderr", stop: cancel}
-	cmd.Out, cmd.Err = stdout, stderr
+	stdout := &resultStream{name: "stdout", stop: cancel}
+	stderr := &resultStream{name: "stderr", stop: cancel}
+	cmd.Out = stdout
+	cmd.Err = stderr
 	err := c.run(ctx, cmd)
 	if err = cmp.Or(stdout.err, stderr.err, err); err != nil {
 		return nil, err
@@ -94,8 +97,10 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 	own := map[string]string{"PWD": dir, "GDASK_THREADS": strconv.Itoa(run.ThreadCount())}
 	if item := run.Item(); item != nil {
 		submitted = item.Environment
-		own["GDASK_BATCH"], own["GDASK_INDEX"] = strconv.FormatInt(item.Task.Batch, 10), strconv.Itoa(item.Task.Index)
-		own["GDASK_ITEM"], own["GDASK_ATTEMPT"] = strings.Join(item.Fields, ","), strconv.Itoa(item.Attempt)
+		own["GDASK_BATCH"] = strconv.FormatInt(item.Task.Batch, 10)
+		own["GDASK_INDEX"] = strconv.Itoa(item.Task.Index)
+		own["GDASK_ITEM"] = strings.Join(item.Fields, ",")
+		own["GDASK_ATTEMPT"] = strconv.Itoa(item.Attempt)
 	}
 	cmd.Environment, err = c.environments.Build(submitted, run.ThreadCount(), cmd.Env, own, exec.AssignedFrom(ctx))
 	if err != nil || c.wrapper == nil || len(cmd.Args) == 0 {
@@ -106,7 +111,9 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 	if err := parent.ApplyProgramCommand(wrapped, c.wrapper.ProgramCommand); err != nil {
 		return err
 	}
-	if cmd.Args, cmd.Environment = wrapped.Args, wrapped.Env; wrapped.Path != program || len(cmd.Args) > 0 && cmd.Args[0] != program {
+	cmd.Args = wrapped.Args
+	cmd.Environment = wrapped.Env
+	if wrapped.Path != program || (len(cmd.Args) > 0 && cmd.Args[0] != program) {
 		// The submitter's PATH and directory must not decide which wrapper runs.
 		if cmd.Path, err = osexec.LookPath(wrapped.Path); err == nil {
 			cmd.Path, err = filepath.Abs(cmd.Path)

@@ -38,7 +38,8 @@ func TestWhichClassesOfferPythonAndCommands(t *testing.T) {
 }
 
 func TestAWorkerOffersOnlyTheRuntimesItIsLimitedTo(t *testing.T) {
-	s, class := newScheduler(t), New[struct{}]("c", nil)
+	s := newScheduler(t)
+	class := New[struct{}]("c", nil)
 	s.start(class, StartOptions{Options: Options{Runtimes: []string{"go"}}})
 	if m := s.NextSession().Registration; m.Python || !slices.Equal(m.Runtimes, []string{"go"}) {
 		t.Errorf("registered with runtimes %q and python %v", m.Runtimes, m.Python)
@@ -61,7 +62,8 @@ func (e *identified) Setup(ctx context.Context) error {
 }
 
 func TestSetupLearnsWhichWorkerItIs(t *testing.T) {
-	e, logger := &identified{}, hclog.NewNullLogger().Named("mine")
+	e := &identified{}
+	logger := hclog.NewNullLogger().Named("mine")
 	class := New("c", func(*struct{}) (Executor, error) { return e, nil }, Logger(logger))
 	newScheduler(t).start(class, StartOptions{Name: "gpu-3", Pool: "gpu", Index: 1, NThreads: 2})
 	if i := e.info; i.Name != "gpu-3" || i.Pool != "gpu" || i.Index != 1 || i.Threads != 2 || i.Logger != logger {

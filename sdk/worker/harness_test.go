@@ -30,7 +30,8 @@ func newScheduler(t *testing.T) scheduler {
 // start starts a worker of class c and stops it when the test finishes.
 func (s scheduler) start(c *Class, o StartOptions) *Running {
 	s.t.Helper()
-	o.Scheduler, o.LocalDirectory = s.Address, s.t.TempDir()
+	o.Scheduler = s.Address
+	o.LocalDirectory = s.t.TempDir()
 	ctx, cancel := context.WithTimeout(s.t.Context(), fakescheduler.Timeout)
 	defer cancel()
 	r, err := c.Start(ctx, o)

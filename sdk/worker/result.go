@@ -33,9 +33,11 @@ type Result struct {
 // It returns an error for an actor or a value that cannot be serialized. Execute can
 // still return such a result.
 func (r Result) MarshalBinary() ([]byte, error) {
-	value, typ := r.Value, values.TypeName(r.Value)
+	value := r.Value
+	typ := values.TypeName(r.Value)
 	if hosted, ok := value.(*HostedValue); ok && hosted != nil {
-		value, typ = hosted.result, hosted.Type()
+		value = hosted.result
+		typ = hosted.Type()
 	}
 	data, err := exec.SaveResult(value)
 	if err != nil {

@@ -54,7 +54,7 @@ func TestResultsAreRestoredUnchanged(t *testing.T) {
 	} {
 		data := marshal(t, want)
 		hosted, got := restore(t, bytes.Clone(data))
-		if !reflect.DeepEqual(got, want) || hosted.Nbytes() != task.Sizeof(want) || want != nil && hosted.Type() != reflect.TypeOf(want).String() {
+		if !reflect.DeepEqual(got, want) || hosted.Nbytes() != task.Sizeof(want) || (want != nil && hosted.Type() != reflect.TypeOf(want).String()) {
 			t.Errorf("%T came back as a different %T, reported as %s of %d bytes", want, got, hosted.Type(), hosted.Nbytes())
 		}
 		if !bytes.Equal(marshal(t, hosted), data) {
@@ -112,7 +112,9 @@ func TestStoredResultsStayReadable(t *testing.T) {
 }
 
 func TestFunctionsOfTheClassHaveFingerprints(t *testing.T) {
-	s, reg, e := newScheduler(t), task.NewRegistry(), newRecordingExecutor()
+	s := newScheduler(t)
+	reg := task.NewRegistry()
+	e := newRecordingExecutor()
 	f, err := reg.Add("item", func(o savedOrder, _ any) string { return o.Item })
 	if err != nil {
 		t.Fatal(err)

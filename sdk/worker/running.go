@@ -49,11 +49,13 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	settings, commands := c.settings(o, ex), newCommands(ex, o.Environment)
+	settings := c.settings(o, ex)
+	commands := newCommands(ex, o.Environment)
 	if err := c.chooseRuntimes(&settings, ex, commands); err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
 	}
-	settings.Transports, settings.Logger = set, logger
+	settings.Transports = set
+	settings.Logger = logger
 	r := &Running{executor: ex, commands: commands, done: make(chan struct{})}
 	if r.worker, err = engine.Start(ctx, settings); err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
@@ -77,7 +79,8 @@ func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 		StartOptions: o, Registry: c.opts.registry, Class: c.Name(), ClassVersion: c.core.Version(),
 		OwnProcess: ownProcess, Process: c.process,
 	}
-	s.Resources, s.OneCallPerThread = resources(o, ex), c.opts.oneCall
+	s.Resources = resources(o, ex)
+	s.OneCallPerThread = c.opts.oneCall
 	if p, ok := ex.(ProgramCommand); ok {
 		s.ProgramCommand = p.ProgramCommand
 	}

@@ -94,7 +94,8 @@ func assignment(t *testing.T, key string, f *task.Function, args ...any) *wire.C
 }
 
 func TestExecutorIsCalledInTheDocumentedOrder(t *testing.T) {
-	s, e := newScheduler(t), newRecordingExecutor()
+	s := newScheduler(t)
+	e := newRecordingExecutor()
 	reg, f := registry(t, "f", func(a int) int { return a + 1 })
 	r := s.start(classOf(e, Functions(reg)), StartOptions{Name: "w", Options: Options{Resources: map[string]float64{"GPU": 4}}})
 	ss := s.NextSession()
@@ -181,7 +182,8 @@ func TestFailedStartCleansUp(t *testing.T) {
 		"join":         {"", "no room", "build, setup, teardown", "no room"},
 		"join and end": {"teardown", "no room", "build, setup, teardown", "worker: teardown: on purpose"},
 	} {
-		s, e := newScheduler(t), newRecordingExecutor()
+		s := newScheduler(t)
+		e := newRecordingExecutor()
 		if k.refuse != "" {
 			s.OnRegister = func(*wire.RegisterWorker) any { return &wire.RegisterWorkerReply{Status: "error", Message: k.refuse} }
 		}
@@ -196,9 +198,11 @@ func TestFailedStartCleansUp(t *testing.T) {
 }
 
 func TestPanicsOfTheExecutorDoNotEndTheProcess(t *testing.T) {
-	s, e := newScheduler(t), newRecordingExecutor()
+	s := newScheduler(t)
+	e := newRecordingExecutor()
 	boom := func() error { panic("hook") }
-	e.reactions["teardown"], e.reactions["paused true"] = boom, boom
+	e.reactions["teardown"] = boom
+	e.reactions["paused true"] = boom
 	r := s.start(classOf(e), StartOptions{})
 	ss := s.NextSession()
 	ss.Send(&wire.WorkerStatusChange{Status: "paused"})
@@ -213,7 +217,8 @@ func TestPanicsOfTheExecutorDoNotEndTheProcess(t *testing.T) {
 }
 
 func TestExecutorSeesTheTaskAndItsWorker(t *testing.T) {
-	s, e := newScheduler(t), newRecordingExecutor()
+	s := newScheduler(t)
+	e := newRecordingExecutor()
 	reg, f := registry(t, "f", func(ctx context.Context, a int, b string) string { return fmt.Sprint(FromContext(ctx).Key(), a, b) })
 	r := s.start(classOf(e, Functions(reg), Runtimes("go", "other")), StartOptions{Name: "w"})
 	e.execute = func(ctx context.Context, task Task) (Result, error) {
@@ -261,7 +266,8 @@ func TestExecutorSeesTheTaskAndItsWorker(t *testing.T) {
 
 // Otherwise the client would mistake it for the zero value of the result type.
 func TestAnEmptyResultIsAnError(t *testing.T) {
-	s, e := newScheduler(t), newRecordingExecutor()
+	s := newScheduler(t)
+	e := newRecordingExecutor()
 	reg, number := registry(t, "number", func() int { return 7 })
 	nothing, err := reg.Add("nothing", func() {})
 	if err != nil {
@@ -346,7 +352,8 @@ func TestAWorkerWithoutItsPreloadDoesNotStart(t *testing.T) {
 
 // The class's own functions receive assigned values just as functions in a program host do.
 func TestFunctionsOfTheClassGetWhatItHasForThem(t *testing.T) {
-	s, e := newScheduler(t), newRecordingExecutor()
+	s := newScheduler(t)
+	e := newRecordingExecutor()
 	reg, f := registry(t, "f", func(ctx context.Context) string { return FromContext(ctx).Assigned()["gpu"] })
 	values := map[string]string{"gpu": "3"}
 	got := make(chan string, 2)

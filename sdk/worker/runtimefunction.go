@@ -78,7 +78,8 @@ func newRuntimeFunction(name string, fn any) (*runtimeFunction, error) {
 	if t.NumIn() == 4 {
 		f.receiver = t.In(0)
 	}
-	if f.spec = t.In(t.NumIn() - 1); f.spec.Kind() != reflect.Struct {
+	f.spec = t.In(t.NumIn() - 1)
+	if f.spec.Kind() != reflect.Struct {
 		return nil, fmt.Errorf("spec type %s is not a struct; use a struct whose fields clients can set", f.spec)
 	}
 	var err error

@@ -36,7 +36,8 @@ const CapabilityPythonTasks = "python-tasks"
 // to them. Execute must handle any other runtime listed here itself, using [Task.Spec].
 func Runtimes(names ...string) ClassOption {
 	return func(o *classOptions) {
-		o.runtimes, o.listsRuntimes = append(o.runtimes, names...), o.listsRuntimes || len(names) > 0
+		o.runtimes = append(o.runtimes, names...)
+		o.listsRuntimes = o.listsRuntimes || len(names) > 0
 	}
 }
 
@@ -100,7 +101,8 @@ func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 // must not be called. If the configuration is incomplete, their type may be unknown.
 func (c *Class) sampleExecutor() (ex Executor, known bool) {
 	defer func() { _ = recover() }() // Validate reports the panic if the user's configuration causes it
-	ex, known = c.configured, c.configured != nil
+	ex = c.configured
+	known = c.configured != nil
 	if built, err := c.core.Make(); err == nil {
 		return built, true
 	}
@@ -109,7 +111,8 @@ func (c *Class) sampleExecutor() (ex Executor, known bool) {
 
 // chooseRuntimes sets the runtimes of one worker: the class's, limited by its options.
 func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *commands) error {
-	all, wanted := c.runtimes(ex, commands), s.Options.Runtimes
+	all := c.runtimes(ex, commands)
+	wanted := s.Options.Runtimes
 	for _, name := range wanted {
 		if all.Find(name) == nil {
 			return fmt.Errorf("runtime %q is not supported; limit the runtimes to %s, or use another class", name, strings.Join(all.Names(), ", "))

@@ -18,7 +18,8 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	if err != nil {
 		return err
 	}
-	pool.ID, pool.Env = "gdask-check", nil // an unused name, since a name conflict would fail the dry run
+	pool.ID = "gdask-check" // an unused name, since a name conflict would fail the dry run
+	pool.Env = nil
 	text, err := encode(secretManifest(pool), podManifest(settings, pool, clustermanager.Job{ID: "job"}))
 	if err != nil {
 		return err

@@ -84,7 +84,8 @@ func (s *jobSettings) check() error {
 
 // settingsOf returns the pod settings for a pool.
 func (c *config) settingsOf(pool string) (jobSettings, error) {
-	s, own := c.jobSettings, c.Pools[pool]
+	s := c.jobSettings
+	own := c.Pools[pool]
 	if own.Image != "" {
 		s.Image = own.Image
 	}

@@ -38,7 +38,7 @@ func usedTooMuch(message string) bool {
 	// container's request, it is reported even if it was not exceeded.
 	usage := podUsageMessage().FindStringSubmatch(message)
 	own := usageMessage().FindStringSubmatch(message + " ")
-	if usage == nil || own == nil && strings.Contains(message, ". Container ") { // only sidecars exceeded their requests
+	if usage == nil || (own == nil && strings.Contains(message, ". Container ")) { // only sidecars exceeded their requests
 		usage = own
 	}
 	if usage == nil {

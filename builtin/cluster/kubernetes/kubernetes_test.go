@@ -25,7 +25,7 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 		`{"image": "gdask", "pod": {"metadata": {"labels": {"gdask/pool": "a"}}}}`: "pod.metadata.labels: label gdask/pool is reserved by gdask",
 		`{"image": "gdask", "node-selector": {}}`:                                  "node-selector: unknown key",
 	} {
-		if err := New().Validate([]byte(text)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := New().Validate([]byte(text)); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
@@ -148,7 +148,8 @@ func parsePod(t *testing.T, text string) pod {
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
-	p.Metadata.Name, p.Metadata.Labels = "p", map[string]string{jobLabel: "j"}
+	p.Metadata.Name = "p"
+	p.Metadata.Labels = map[string]string{jobLabel: "j"}
 	return p
 }
 
@@ -244,7 +245,8 @@ func TestWhoIsBlamedForEvictions(t *testing.T) {
 
 // Lists may arrive out of order.
 func TestJobsWhosePodsAreGoneHaveEnded(t *testing.T) {
-	s, start := poolState{jobs: map[string]*knownJob{}}, time.Now()
+	s := poolState{jobs: map[string]*knownJob{}}
+	start := time.Now()
 	at := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
 	running := parsePod(t, `{"status": {"phase": "Running"}}`)
 	for i, c := range []struct {
@@ -283,7 +285,8 @@ func TestWhatKilledClustersLeaveIsRemoved(t *testing.T) {
 		"waits for hours": `{"metadata": {"creationTimestamp": "2026-01-02T20:00:00Z"}, "status": {"phase": "Pending"}}`,
 	} {
 		p := parsePod(t, text)
-		p.Metadata.Name, p.Metadata.Labels = name, map[string]string{poolLabel: "pool that " + name}
+		p.Metadata.Name = name
+		p.Metadata.Labels = map[string]string{poolLabel: "pool that " + name}
 		pods = append(pods, p)
 	}
 	names, needed := abandoned(pods, now)

@@ -244,7 +244,8 @@ func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.Jo
 		switch {
 		case listed[id] || !j.seen.Before(asked): // lists can arrive out of order
 		case j.status.State != clustermanager.Ended: // restart the retention period, since the last list may be old
-			j.status, j.seen = j.pod.deleted(), now
+			j.status = j.pod.deleted()
+			j.seen = now
 		case now.Sub(j.seen) > remembered:
 			delete(s.jobs, id)
 			continue

@@ -51,7 +51,8 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	changed, watched := make(chan struct{}, 1), make(chan error, 1)
+	changed := make(chan struct{}, 1)
+	watched := make(chan error, 1)
 	go func() {
 		watched <- m.Watch(ctx, func() {
 			select {
@@ -107,7 +108,8 @@ func TestWithKubernetes(t *testing.T) {
 			m := newTestManager(t)
 			test(t, c, m)
 			for _, s := range m.pools { // Close only removes the pools that are not in use
-				s.jobs, s.submitted = nil, time.Time{}
+				s.jobs = nil
+				s.submitted = time.Time{}
 			}
 			if err := m.Close(context.Background()); err != nil {
 				t.Error(err)
@@ -239,7 +241,8 @@ func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) 
 // Evict the pod as kubectl drain does. The worker gets time to transfer its results.
 func testEviction(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
-	release, eviction := filepath.Join(t.TempDir(), "release"), filepath.Join(t.TempDir(), "eviction.json")
+	release := filepath.Join(t.TempDir(), "release")
+	eviction := filepath.Join(t.TempDir(), "eviction.json")
 	pool := newPool("is-evicted", `trap "" TERM; echo ready; while [ ! -e `+release+` ]; do sleep 0.1; done`)
 	if err := m.Submit(t.Context(), pool, newJobs(1, 1)); err != nil {
 		t.Fatal(err)
@@ -283,7 +286,8 @@ exec ` + kubectl + ` "$@"
 	}
 	t.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	changed, watched := make(chan struct{}), make(chan error, 1)
+	changed := make(chan struct{})
+	watched := make(chan error, 1)
 	go func() {
 		watched <- m.Watch(ctx, func() {
 			select {
@@ -312,7 +316,8 @@ exec ` + kubectl + ` "$@"
 // An abandoned call may still have reached the server.
 func testHangingServer(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
-	pool, jobs := newPool("hangs", "exec sleep 1000"), newJobs(1, 2)
+	pool := newPool("hangs", "exec sleep 1000")
+	jobs := newJobs(1, 2)
 	settings, err := m.config.settingsOf("")
 	if err != nil {
 		t.Fatal(err)
@@ -338,7 +343,8 @@ func testHangingServer(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 
 func testCleanUp(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
-	ended, waiting := newPool("left-ended", "exit 0"), newPool("left-waiting", "exit 0")
+	ended := newPool("left-ended", "exit 0")
+	waiting := newPool("left-waiting", "exit 0")
 	waiting.Threads = 5 // more than any node has
 	for _, pool := range []clustermanager.Pool{ended, waiting} {
 		if err := errors.Join(m.Submit(t.Context(), pool, newJobs(1, 1)), m.applySecret(t.Context(), pool)); err != nil {
@@ -376,7 +382,8 @@ func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 	if err := os.WriteFile(path, bytes.Replace(config, []byte(`"token":`), []byte(`"as":"limited","token":`), 1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m, pool := newTestManager(t), newPool("rights", "echo hello; exec sleep 1000")
+	m := newTestManager(t)
+	pool := newPool("rights", "echo hello; exec sleep 1000")
 	t.Setenv("KUBECONFIG", path)
 	if err := m.Check(t.Context(), pool); err == nil || !strings.Contains(err.Error(), "; gdask needs permission to "+neededRights) {
 		t.Errorf("without rights: got %v", err)
@@ -434,9 +441,10 @@ func testMistakes(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 		"a memory limit of the namespace": {func(c *config, p *clustermanager.Pool) { c.Namespace, p.Memory = "limited", 0 }, ""},
 		"no image of a pool":              {func(c *config, _ *clustermanager.Pool) { c.Image = "" }, "has no image; set image"},
 	} {
-		m, p := newTestManager(t), pool
+		m := newTestManager(t)
+		p := pool
 		test.change(m.config, &p)
-		if err := m.Check(t.Context(), p); (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+		if err := m.Check(t.Context(), p); (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%s: got %v, want %q", name, err, test.want)
 		}
 	}

@@ -85,7 +85,9 @@ func (p *pod) jobStatus(now time.Time) clustermanager.JobStatus {
 		s.State = clustermanager.Ended
 		s.Cause, s.ExitCode, s.Reason = p.end()
 	case !p.Metadata.DeletionTimestamp.IsZero() && now.After(p.Metadata.DeletionTimestamp.Add(deletionDelay)):
-		s.State, s.Cause, s.Reason = clustermanager.Ended, clustermanager.NodeLost, "node did not delete the pod"
+		s.State = clustermanager.Ended
+		s.Cause = clustermanager.NodeLost
+		s.Reason = "node did not delete the pod"
 	case p.waits():
 		s.State, s.Reason = p.waitReason()
 	default:

@@ -46,7 +46,7 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	var problems []error
 	for line := range strings.Lines(out) {
 		f := strings.Split(strings.TrimSpace(line), "|")
-		if len(f) != 3 || partition == "" && !strings.HasSuffix(f[0], "*") { // an asterisk marks the default partition
+		if len(f) != 3 || (partition == "" && !strings.HasSuffix(f[0], "*")) { // an asterisk marks the default partition
 			continue
 		}
 		problem := checkPartition(strings.TrimSuffix(f[0], "*"), f[1], f[2], timeLimit)

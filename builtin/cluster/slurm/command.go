@@ -16,7 +16,8 @@ import (
 // run runs a Slurm command and returns its output.
 func run(ctx context.Context, env []string, input, name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
-	cmd.Env, cmd.Stdin = env, strings.NewReader(input)
+	cmd.Env = env
+	cmd.Stdin = strings.NewReader(input)
 	out, err := process.Output(ctx, cmd)
 	if errors.Is(err, exec.ErrNotFound) {
 		return "", fmt.Errorf("%s not found; start the cluster on a host with the Slurm commands, such as a login node, or "+

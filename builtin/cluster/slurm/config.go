@@ -83,12 +83,14 @@ func optionWords(option string) []string {
 
 // settingsOf returns the job settings for a pool.
 func (c *config) settingsOf(pool string) jobSettings {
-	s, own := c.jobSettings, c.Pools[pool]
+	s := c.jobSettings
+	own := c.Pools[pool]
 	s.Partition = cmp.Or(own.Partition, s.Partition)
 	s.Account = cmp.Or(own.Account, s.Account)
 	s.QOS = cmp.Or(own.QOS, s.QOS)
 	s.Constraint = cmp.Or(own.Constraint, s.Constraint)
 	s.Executable = cmp.Or(own.Executable, s.Executable)
-	s.Options, s.Prologue = slices.Concat(s.Options, own.Options), slices.Concat(s.Prologue, own.Prologue)
+	s.Options = slices.Concat(s.Options, own.Options)
+	s.Prologue = slices.Concat(s.Prologue, own.Prologue)
 	return s
 }

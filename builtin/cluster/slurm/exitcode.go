@@ -79,7 +79,8 @@ func (j slurmJob) cause() (cause clustermanager.Cause, exitCode int, reason stri
 }
 
 func (j slurmJob) failure() (cause clustermanager.Cause, exitCode int, reason string) {
-	code, signal := j.exit.code, j.exit.signal
+	code := j.exit.code
+	signal := j.exit.signal
 	switch {
 	case signal == noOutput:
 		return clustermanager.Failed, -1, "the node could not write the job's output; set log-directory to a directory " +

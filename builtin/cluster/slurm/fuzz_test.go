@@ -20,7 +20,8 @@ func FuzzParseJob(f *testing.F) {
 func FuzzJobNames(f *testing.F) {
 	f.Add("job-", uint32(9), uint16(2))
 	f.Fuzz(func(t *testing.T, prefix string, n uint32, offset uint16) {
-		first, id := prefix+strconv.Itoa(int(n)), prefix+strconv.Itoa(int(n)+int(offset))
+		first := prefix + strconv.Itoa(int(n))
+		id := prefix + strconv.Itoa(int(n)+int(offset))
 		if index := indexOf(id, first); index >= 0 {
 			if pool, got := parseName(jobName("pool", first, true), strconv.Itoa(index)); pool != "pool" || got != id {
 				t.Errorf("job %q in the array of %q is read as %q of %q", id, first, got, pool)

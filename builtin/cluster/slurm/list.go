@@ -88,7 +88,8 @@ func (j slurmJob) jobStatus(now time.Time) clustermanager.JobStatus {
 	s := clustermanager.JobStatus{ID: j.id, Host: j.host}
 	switch j.state {
 	case "PENDING", "CONFIGURING", "REQUEUED", "REQUEUE_FED", "REQUEUE_HOLD", "RESV_DEL_HOLD", "SPECIAL_EXIT":
-		s.State, s.Reason = clustermanager.Queued, j.describe(cmp.Or(j.knownReason(), j.state))
+		s.State = clustermanager.Queued
+		s.Reason = j.describe(cmp.Or(j.knownReason(), j.state))
 		reason, _, _ := strings.Cut(j.reason, ",") // node names may follow
 		if remedy := remedies[reason]; remedy != "" {
 			s.Reason += ": " + remedy
@@ -108,7 +109,8 @@ func (j slurmJob) jobStatus(now time.Time) clustermanager.JobStatus {
 	s.State = clustermanager.Running // includes unknown states, so a worker is replaced only if it has definitely exited
 	s.Reason = j.describe(j.state)
 	if j.state == "RUNNING" {
-		s.Deadline, s.Reason = j.end, "Slurm job "+j.number
+		s.Deadline = j.end
+		s.Reason = "Slurm job " + j.number
 	}
 	return s
 }

@@ -233,7 +233,9 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 		s := j.jobStatus(now)
 		if s.Cause == clustermanager.Failed && j.exit.signal == int(syscall.SIGKILL) {
 			if line := m.lackedMemory(ctx, pool, j.id); line != "" {
-				s.Cause, s.ExitCode, s.Reason = clustermanager.OutOfMemory, 0, j.describe(line+moreMemory)
+				s.Cause = clustermanager.OutOfMemory
+				s.ExitCode = 0
+				s.Reason = j.describe(line + moreMemory)
 			}
 		}
 		if s.State == clustermanager.Ended && m.output != nil {

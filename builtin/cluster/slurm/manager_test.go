@@ -81,8 +81,8 @@ func TestJobsAreStartedOnceAndEnded(t *testing.T) {
 func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	slurmtest.Start(t, 2, "KillWait=2")
 	m := newTestManager(t, config{})
-	one, two := newPool(`trap "echo terminated; exit 0" TERM; echo started; while :; do sleep 0.1; done`),
-		newPool(`trap "" TERM; echo started; while :; do sleep 0.1; done`)
+	one := newPool(`trap "echo terminated; exit 0" TERM; echo started; while :; do sleep 0.1; done`)
+	two := newPool(`trap "" TERM; echo started; while :; do sleep 0.1; done`)
 	two.ID = "gdask-other"
 	errs := make(chan error, 6)
 	for range cap(errs) / 2 {
@@ -253,7 +253,9 @@ func TestOutputThatCannotBeWrittenIsExplained(t *testing.T) {
 func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 	slurmtest.EachRelease(t, func(t *testing.T) {
 		dir := t.TempDir()
-		busy, epilog, started := filepath.Join(dir, "busy"), filepath.Join(dir, "epilog"), filepath.Join(dir, "started")
+		busy := filepath.Join(dir, "busy")
+		epilog := filepath.Join(dir, "epilog")
+		started := filepath.Join(dir, "started")
 		script := "#!/bin/sh\nwhile [ -e " + busy + " ]; do sleep 0.05; done\n"
 		if err := errors.Join(os.WriteFile(busy, nil, 0o600), os.WriteFile(epilog, []byte(script), 0o700)); err != nil {
 			t.Fatal(err)
@@ -281,7 +283,10 @@ func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 			m.now = time.Now
 			if test.want == clustermanager.Cancelled {
 				// Slurm reports a job as running before its node has launched it.
-				await(t, m, name, "the start", func([]clustermanager.JobStatus) bool { _, err := os.Stat(started); return err == nil })
+				await(t, m, name, "the start", func([]clustermanager.JobStatus) bool {
+					_, err := os.Stat(started)
+					return err == nil
+				})
 				c.Run("scancel", "--name="+name+".job-1")
 			}
 			await(t, m, name, "the epilog", func(jobs []clustermanager.JobStatus) bool { return strings.Contains(jobs[0].Reason, "COMPLETING") })
@@ -330,7 +335,8 @@ func TestAControllerThatHangsStartsNoJobTwice(t *testing.T) {
 func testAControllerThatHangsStartsNoJobTwice(t *testing.T) {
 	c := slurmtest.Start(t, 1)
 	m := newTestManager(t, config{})
-	pool, jobs := newPool("exec sleep 1000"), newJobs(1, 2)
+	pool := newPool("exec sleep 1000")
+	jobs := newJobs(1, 2)
 	if _, err := m.prepare(t.Context(), pool); err != nil {
 		t.Fatal(err)
 	}

@@ -123,7 +123,8 @@ func (k optionKind) last(options []option) (value string, given bool) {
 func (s *jobSettings) allOptions() []option {
 	var options []option
 	for line := range strings.Lines(strings.Join(s.Prologue, "\n")) {
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+		line = strings.TrimSpace(line)
+		if line != "" && line[0] != '#' {
 			break // sbatch stops reading directives here
 		}
 		directive, ok := strings.CutPrefix(line, "#SBATCH ")

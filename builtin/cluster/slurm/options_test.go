@@ -138,7 +138,8 @@ func TestJobsAreFoundOnTheClusterThatTheUserHasChosen(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			pool, jobs := clustermanager.Pool{ID: "gdask-1", Command: []string{"/bin/true"}}, []clustermanager.Job{{ID: "job-1"}}
+			pool := clustermanager.Pool{ID: "gdask-1", Command: []string{"/bin/true"}}
+			jobs := []clustermanager.Job{{ID: "job-1"}}
 			if err := errors.Join(m.Submit(t.Context(), pool, jobs), m.Submit(t.Context(), pool, jobs)); err != nil { // the second call finds the job
 				t.Fatal(err)
 			}

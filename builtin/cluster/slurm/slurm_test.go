@@ -23,7 +23,7 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 		`{"executable": "gdask"}`:                   `executable: "gdask" is not an absolute path`,
 		`{"queue": "main"}`:                         "queue: unknown key",
 	} {
-		if err := New().Validate([]byte(text)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := New().Validate([]byte(text)); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
@@ -204,7 +204,7 @@ func TestClosedPartitionsAndTooShortOnesAreFound(t *testing.T) {
 		{"up", "30:00", "allows at most 30m0s"}, {"drain", "infinite", "unavailable (drain)"},
 	} {
 		err := checkPartition("main", c.state, c.limit, 2*time.Hour)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s, %s: got %v, want %q", c.state, c.limit, err, c.want)
 		}
 	}
@@ -229,7 +229,8 @@ func TestProgramsInTemporaryDirectoriesAreCopied(t *testing.T) {
 }
 
 func TestOldOutputIsRemoved(t *testing.T) {
-	dir, now := t.TempDir(), time.Now()
+	dir := t.TempDir()
+	now := time.Now()
 	old := now.Add(-maxLogAge - time.Hour)
 	for _, file := range []string{"gdask-old/job-1.0.log", "gdask-new/job-1.0.log", "gdask-running/job-1.0.log",
 		"gdask-mine/job-1.0.log", "gdask-mine/notes", "other/job-1.0.log"} {

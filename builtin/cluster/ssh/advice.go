@@ -17,7 +17,9 @@ func (c client) explain(host string, err error) error {
 	}
 	server := "the host"
 	if first := slices.DeleteFunc(slices.Clone(said), isAboutClosing); len(first) > 0 && len(first) < len(said) {
-		said, server = first, "a jump host" // the jump host's error caused the disconnect
+		// The jump host's error caused the disconnect.
+		said = first
+		server = "a jump host"
 	}
 	text := strings.TrimPrefix(strings.TrimPrefix(said.Error(), "ssh: "), host+": ")
 	advice := ""

@@ -32,7 +32,8 @@ type optionValue string
 
 // UnmarshalText converts booleans to ssh's yes and no.
 func (v *optionValue) UnmarshalText(text []byte) error {
-	switch *v = optionValue(text); *v {
+	*v = optionValue(text)
+	switch *v {
 	case "true":
 		*v = "yes"
 	case "false":
@@ -111,7 +112,8 @@ func (s *jobSettings) check() error {
 
 // settingsOf returns the job settings for a pool.
 func (c *config) settingsOf(pool string) (jobSettings, error) {
-	s, own := c.jobSettings, c.Pools[pool]
+	s := c.jobSettings
+	own := c.Pools[pool]
 	if len(own.Hosts) > 0 {
 		s.Hosts = own.Hosts
 	}

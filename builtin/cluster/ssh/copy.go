@@ -50,7 +50,8 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 	}
 	m.Change(func() { j.status.Reason = "copying this program to " + h.name })
 	copyErr := m.copyProgram(ctx, h, source)
-	if path, err = s.ask(ctx, askProgram(source.ID, source.Size)); path != "" {
+	path, err = s.ask(ctx, askProgram(source.ID, source.Size))
+	if path != "" {
 		return path, err
 	}
 	if err = errors.Join(copyErr, err); err == nil {
@@ -83,7 +84,7 @@ func sourceFor(command, platform string, builds []string) (*program.Source, erro
 			return nil, err
 		}
 		for _, s := range sources {
-			if s.OS == "" || s.OS == system && s.Arch == arch {
+			if s.OS == "" || (s.OS == system && s.Arch == arch) {
 				return s, nil
 			}
 		}

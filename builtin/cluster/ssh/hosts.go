@@ -37,7 +37,8 @@ func chooseHost(listed, tried []*host, now time.Time) (best *host) {
 		share[h]++
 	}
 	isBetter := func(a, b *host) bool {
-		if avoidA, avoidB := now.Before(a.avoidUntil), now.Before(b.avoidUntil); avoidA != avoidB {
+		avoidA, avoidB := now.Before(a.avoidUntil), now.Before(b.avoidUntil)
+		if avoidA != avoidB {
 			return avoidB
 		}
 		return (a.jobs+1)*share[b] < (b.jobs+1)*share[a]

@@ -35,7 +35,8 @@ func TestJobsAreSpreadOverHosts(t *testing.T) {
 	if got := order.String(); strings.Count(got, "a") != 4 || strings.Count(got, "b") != 2 || strings.Count(got[:4], "c") != 1 {
 		t.Errorf("the order is %s", got)
 	}
-	b.jobs, b.avoidUntil = 0, now.Add(time.Second)
+	b.jobs = 0
+	b.avoidUntil = now.Add(time.Second)
 	if h := chooseHost(hosts, nil, now); h.name == "b" {
 		t.Error("a host that has failed gets the next job")
 	}
@@ -159,7 +160,9 @@ func TestHostsGetTheBuildForTheirPlatform(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	content[18], content[19] = byte(elf.EM_S390), 0 // ELF machine type
+	// ELF machine type.
+	content[18] = byte(elf.EM_S390)
+	content[19] = 0
 	build := filepath.Join(t.TempDir(), "for-s390x")
 	if err := os.WriteFile(build, content, 0o700); err != nil {
 		t.Fatal(err)

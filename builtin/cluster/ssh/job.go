@@ -70,7 +70,8 @@ func (j *job) End(why clustermanager.Cause, grace time.Duration) {
 	if j.cause != "" && !at.Before(j.killAt) {
 		return // already requested
 	}
-	j.cause, j.killAt = cmp.Or(j.cause, why), at
+	j.cause = cmp.Or(j.cause, why)
+	j.killAt = at
 	j.cancel()
 	select {
 	case j.asked <- struct{}{}:
@@ -98,7 +99,10 @@ func (m *manager) run(j *job) {
 			h.avoidUntil = time.Now().Add(avoidTime)
 		}
 	}
-	j.status.State, j.status.Reason, j.status.Cause, j.status.ExitCode = clustermanager.Ended, end.Reason, cmp.Or(j.cause, end.Cause), end.ExitCode
+	j.status.State = clustermanager.Ended
+	j.status.Reason = end.Reason
+	j.status.Cause = cmp.Or(j.cause, end.Cause)
+	j.status.ExitCode = end.ExitCode
 	if j.cause != "" {
 		j.status.ExitCode = 0
 	}
@@ -139,7 +143,8 @@ func (m *manager) takeHost(j *job, tried []*host) *host {
 	h := chooseHost(j.hosts, tried, time.Now())
 	if h != nil {
 		h.jobs++
-		j.status.Host, j.status.Reason = h.name, "logging in to "+h.name
+		j.status.Host = h.name
+		j.status.Reason = "logging in to " + h.name
 		m.Notify()
 	}
 	return h
@@ -200,7 +205,9 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 		return fmt.Errorf("expected a process ID from the host, got %q", reply)
 	}
 	m.Change(func() {
-		j.status.State, j.status.Pid, j.status.Reason = clustermanager.Running, pid, ""
+		j.status.State = clustermanager.Running
+		j.status.Pid = pid
+		j.status.Reason = ""
 		if j.pool.TimeLimit > 0 {
 			j.status.Deadline = time.Now().Add(j.pool.TimeLimit)
 		}
@@ -211,7 +218,9 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 // await waits for a job's process to exit and returns its status. It stops the process on
 // request or when the time limit expires.
 func (m *manager) await(j *job, s *session) clustermanager.JobStatus {
-	limit, kill, abandon := time.NewTimer(time.Hour), time.NewTimer(time.Hour), time.NewTimer(time.Hour)
+	limit := time.NewTimer(time.Hour)
+	kill := time.NewTimer(time.Hour)
+	abandon := time.NewTimer(time.Hour)
 	for _, t := range []*time.Timer{limit, kill, abandon} {
 		t.Stop()
 		defer t.Stop()
@@ -260,11 +269,13 @@ func exitStatus(reply string, lastLines []string) clustermanager.JobStatus {
 	case code == 0:
 		return clustermanager.JobStatus{Cause: clustermanager.Succeeded, Reason: exit.String()}
 	case code > 128 && code <= 128+maxSignal:
-		exit.Code, exit.Signal = -1, syscall.Signal(code-128).String()
+		exit.Code = -1
+		exit.Signal = syscall.Signal(code - 128).String()
 	}
 	s := clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: exit.String(), ExitCode: exit.Code}
 	if exit.OutOfMemory(0) {
-		s.Cause, s.ExitCode = clustermanager.OutOfMemory, 0
+		s.Cause = clustermanager.OutOfMemory
+		s.ExitCode = 0
 	}
 	return s
 }

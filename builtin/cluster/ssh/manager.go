@@ -65,7 +65,8 @@ func newManager(c *config) (*manager, error) {
 
 // PrintTo implements clustermanager.OutputPrinter.
 func (m *manager) PrintTo(out io.Writer) {
-	m.output, m.log = out, hclog.New(&hclog.LoggerOptions{Output: out, JSONFormat: true})
+	m.output = out
+	m.log = hclog.New(&hclog.LoggerOptions{Output: out, JSONFormat: true})
 }
 
 // Submit implements clustermanager.Manager.

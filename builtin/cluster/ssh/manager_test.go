@@ -87,7 +87,8 @@ func await(t *testing.T, m *manager, id string, state clustermanager.JobState) (
 // submit submits jobs that run a script, using the worker names as job IDs.
 func submit(t *testing.T, m *manager, pool clustermanager.Pool, script string, workers ...string) {
 	t.Helper()
-	pool.ID, pool.Command = "p", []string{"/bin/sh", "-c", script}
+	pool.ID = "p"
+	pool.Command = []string{"/bin/sh", "-c", script}
 	var jobs []clustermanager.Job
 	for _, w := range workers {
 		jobs = append(jobs, clustermanager.Job{ID: w, Worker: w, Env: map[string]string{"WORKER": w}})
@@ -120,7 +121,11 @@ func TestHowJobsEnd(t *testing.T) {
 			if got.Pid == 0 || got.Deadline.IsZero() != (c.limit == 0) {
 				t.Errorf("got %+v", got)
 			}
-			c.want.ID, c.want.State, c.want.Host, c.want.Pid, c.want.Deadline = name, clustermanager.Ended, hosts.Names[0], got.Pid, got.Deadline
+			c.want.ID = name
+			c.want.State = clustermanager.Ended
+			c.want.Host = hosts.Names[0]
+			c.want.Pid = got.Pid
+			c.want.Deadline = got.Deadline
 			if got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
 			}
@@ -155,7 +160,10 @@ func TestVariablesReachJobsUnchangedAndUnseen(t *testing.T) {
 	submit(t, m, clustermanager.Pool{Env: map[string]string{"VALUE": value, "FILE": file}},
 		`echo "worker $WORKER: from a function"; echo "from $WORKER" >&2; printf %s "$VALUE" >"$FILE.new"; mv "$FILE.new" "$FILE"; exec sleep 1000`, "one")
 	await(t, m, "one", clustermanager.Running)
-	testprofile.Eventually(t, "the job writes its variable", func() bool { _, err := os.Stat(file); return err == nil })
+	testprofile.Eventually(t, "the job writes its variable", func() bool {
+		_, err := os.Stat(file)
+		return err == nil
+	})
 	if got, err := os.ReadFile(file); err != nil || string(got) != value {
 		t.Errorf("%d bytes have arrived of %d: %.300q, %v", len(got), len(value), got, err)
 	}
@@ -186,7 +194,8 @@ func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
 	t.Parallel()
 	m, printed, hosts := startOnHosts(t, 2)
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "one", "two")
-	one, two := await(t, m, "one", clustermanager.Running), await(t, m, "two", clustermanager.Running)
+	one := await(t, m, "one", clustermanager.Running)
+	two := await(t, m, "two", clustermanager.Running)
 	if one.Host == two.Host {
 		t.Errorf("both jobs are on %s", one.Host)
 	}
@@ -370,7 +379,7 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 type jobRules struct{ *testing.T }
 
 func (r jobRules) Run(name string, rule func(jobRules)) bool {
-	return !strings.HasPrefix(name, "jobs/") && name != "config/defaults" || r.T.Run(name, func(t *testing.T) { rule(jobRules{t}) })
+	return (!strings.HasPrefix(name, "jobs/") && name != "config/defaults") || r.T.Run(name, func(t *testing.T) { rule(jobRules{t}) })
 }
 
 func TestTheManagerConforms(t *testing.T) {

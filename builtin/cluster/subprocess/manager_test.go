@@ -21,7 +21,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func start(t *testing.T) (*manager, *testoutput.Buffer) {
 	t.Helper()
-	m, printed := newManager(), new(testoutput.Buffer)
+	m := newManager()
+	printed := new(testoutput.Buffer)
 	m.PrintTo(printed)
 	t.Cleanup(func() {
 		if err := m.Close(t.Context()); err != nil {
@@ -44,7 +45,8 @@ func awaitEnd(t *testing.T, m *manager, pool string) clustermanager.JobStatus {
 		if err != nil || len(jobs) != 1 {
 			t.Fatalf("the jobs are %+v, %v", jobs, err)
 		}
-		if job = jobs[0]; job.State == clustermanager.Ended {
+		job = jobs[0]
+		if job.State == clustermanager.Ended {
 			stop()
 		}
 	})
@@ -76,7 +78,11 @@ func TestHowJobsEnd(t *testing.T) {
 			if got.Pid == 0 || got.Deadline.IsZero() != (c.limit == 0) {
 				t.Errorf("got %+v", got)
 			}
-			c.want.ID, c.want.State, c.want.Host, c.want.Pid, c.want.Deadline = "1", clustermanager.Ended, host, got.Pid, got.Deadline
+			c.want.ID = "1"
+			c.want.State = clustermanager.Ended
+			c.want.Host = host
+			c.want.Pid = got.Pid
+			c.want.Deadline = got.Deadline
 			if got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
 			}

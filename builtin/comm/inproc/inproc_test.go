@@ -94,7 +94,10 @@ func TestCloseUnblocksValues(t *testing.T) {
 		}
 		blocked := make(chan error, 2)
 		go func() { blocked <- a.SendValue(0) }()
-		go func() { _, err := a.RecvValue(); blocked <- err }()
+		go func() {
+			_, err := a.RecvValue()
+			blocked <- err
+		}()
 		synctest.Wait()
 		_ = b.Close()
 		for range 2 {

@@ -78,8 +78,10 @@ type stream struct {
 
 func newStream() *stream {
 	s := &stream{}
-	s.readable.L, s.writable.L = &s.mu, &s.mu
-	s.readTimeout.cond, s.writeTimeout.cond = &s.readable, &s.writable
+	s.readable.L = &s.mu
+	s.writable.L = &s.mu
+	s.readTimeout.cond = &s.readable
+	s.writeTimeout.cond = &s.writable
 	return s
 }
 
@@ -98,7 +100,8 @@ func (s *stream) read(p []byte) (int, error) {
 			n := copy(p, s.bytes[s.off:])
 			s.off += n
 			if s.off == len(s.bytes) {
-				s.bytes, s.off = s.bytes[:0], 0
+				s.bytes = s.bytes[:0]
+				s.off = 0
 			}
 			s.writable.Broadcast()
 			return n, nil
@@ -214,7 +217,9 @@ func (s *stream) closeRead() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.readerClosed = true
-	s.bytes, s.off, s.values = nil, 0, valueQueue{}
+	s.bytes = nil
+	s.off = 0
+	s.values = valueQueue{}
 	s.readTimeout.stop()
 	s.wakeAll()
 }
@@ -267,5 +272,6 @@ func (q *valueQueue) grow() {
 	bigger := make([]any, max(8, 2*len(q.buf)))
 	k := copy(bigger, q.buf[q.head:])
 	copy(bigger[k:], q.buf[:q.head])
-	q.buf, q.head = bigger, 0
+	q.buf = bigger
+	q.head = 0
 }

@@ -102,7 +102,8 @@ func variablePrefixes() []string {
 
 // Environment filters environ down to the variables passed to the reader.
 func Environment(environ []string) []string {
-	names, prefixes := variables(), variablePrefixes()
+	names := variables()
+	prefixes := variablePrefixes()
 	return slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
 		return !slices.Contains(names, name) &&

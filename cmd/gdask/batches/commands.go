@@ -73,7 +73,8 @@ func (c *command) onBatches(cmd *cobra.Command, least, most, n int, names string
 		})
 	}
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) (found []string, _ cobra.ShellCompDirective) {
-		if c.address, args = c.cluster.Split(args); len(args) < n {
+		c.address, args = c.cluster.Split(args)
+		if len(args) < n {
 			found = slices.DeleteFunc(c.batchNames(cmd.Context()), func(name string) bool { return slices.Contains(args, name) })
 		}
 		return found, cobra.ShellCompDirectiveNoFileComp
@@ -162,7 +163,8 @@ func (c *command) eachTask(ctx context.Context, r batch.TasksRequest, f func(*ba
 				return r.From, err
 			}
 		}
-		if r.From = page.Next; !page.More {
+		r.From = page.Next
+		if !page.More {
 			return r.From, nil
 		}
 	}

@@ -37,9 +37,11 @@ type cause struct {
 type causes map[string]*cause
 
 func (all causes) add(t *batch.Task) {
-	key, detail := fmt.Sprint(t.ExitCode, " ", pattern(failure(t.Status, t.Detail), t.Fields)), text(t.Detail)
+	key := fmt.Sprint(t.ExitCode, " ", pattern(failure(t.Status, t.Detail), t.Fields))
+	detail := text(t.Detail)
 	if all[key] == nil && len(all) >= maxCauses {
-		key, detail = fmt.Sprint(t.ExitCode), "various messages"
+		key = fmt.Sprint(t.ExitCode)
+		detail = "various messages"
 	}
 	c := all[key]
 	if c == nil {
@@ -47,7 +49,8 @@ func (all causes) add(t *batch.Task) {
 		all[key] = c
 	}
 	c.varies = c.varies || c.Status != text(t.Status) || c.Detail != detail
-	if c.Count++; len(c.Examples) < maxExamples {
+	c.Count++
+	if len(c.Examples) < maxExamples {
 		c.Examples = append(c.Examples, itemOf(t))
 	}
 }
@@ -92,7 +95,8 @@ func replaceWord(s, word string) string {
 	var b strings.Builder
 	for {
 		before, after, found := strings.Cut(s, word)
-		if b.WriteString(before); !found {
+		b.WriteString(before)
+		if !found {
 			return b.String()
 		}
 		left, _ := utf8.DecodeLastRuneInString(b.String())

@@ -107,7 +107,8 @@ func (a *array) add(v any) error {
 	}
 	separator := ","
 	if !a.started {
-		separator, a.started = "[", true
+		separator = "["
+		a.started = true
 	}
 	_, err = fmt.Fprintf(a.w, "%s%s\n", separator, encoded)
 	return err

@@ -49,9 +49,11 @@ func outputCommand(p *operate.Program) *cobra.Command {
 			if err != nil || index < 1 || index > b.Tasks {
 				return usagef("invalid index %q: %s has %s, counted from 1; `%s` lists them", args[1], title(b), tasks(b.Tasks), c.suggest("batches", b))
 			}
-			p.request.From, p.request.To = index, index
+			p.request.From = index
+			p.request.To = index
 		}
-		p.request.Failed, p.live = *failed, !*failed && !c.json
+		p.request.Failed = *failed
+		p.live = !*failed && !c.json
 		if err := p.printAll(ctx, b, *follow); err != nil || !p.incomplete {
 			return err
 		}
@@ -156,7 +158,9 @@ func (p *printer) begin(index int) {
 			p.startOver(i)
 		}
 	}
-	p.index, p.run, p.streams = index, 0, [2]stream{}
+	p.index = index
+	p.run = 0
+	p.streams = [2]stream{}
 }
 
 func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
@@ -169,7 +173,10 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 		p.cancelled++
 	}
 	if t.State == batch.Running {
-		t.Stdout, t.Stderr, t.OutputLost = wire.CapturedOutput{}, wire.CapturedOutput{}, "" // from the previous attempt
+		// From the previous attempt.
+		t.Stdout = wire.CapturedOutput{}
+		t.Stderr = wire.CapturedOutput{}
+		t.OutputLost = ""
 		if p.live {
 			defer func() { p.run = 0 }()
 			return p.printLive(ctx)
@@ -182,7 +189,7 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 		p.reportMissing("its output is missing: " + t.OutputLost)
 	}
 	for i, o := range []wire.CapturedOutput{t.Stdout, t.Stderr} {
-		if t.OutputLost != "" && len(o.Data) == 0 || t.State == batch.Cancelled && o.Size == 0 {
+		if (t.OutputLost != "" && len(o.Data) == 0) || (t.State == batch.Cancelled && o.Size == 0) {
 			continue
 		}
 		if o.Size < p.streams[i].printed {
@@ -213,7 +220,8 @@ func (p *printer) printLive(ctx context.Context) error {
 			return ctx.Err()
 		}
 		restarted := p.run != 0 && p.run != o.Run
-		if p.run = o.Run; restarted {
+		p.run = o.Run
+		if restarted {
 			p.screen.notef("task %d was restarted; output that it repeats is not printed again", p.index)
 			for i := range p.streams {
 				if s := &p.streams[i]; s.printed > int64(len(s.head)) { // too long to compare
@@ -227,7 +235,7 @@ func (p *printer) printLive(ctx context.Context) error {
 			return err
 		}
 		// Keep up with a task that writes fast, because its worker keeps only the latest bytes.
-		if len(o.Stdout.Data)+len(o.Stderr.Data) < 16<<10 || p.watched == nil && max(o.Stdout.Offset, o.Stderr.Offset) > 0 {
+		if len(o.Stdout.Data)+len(o.Stderr.Data) < 16<<10 || (p.watched == nil && max(o.Stdout.Offset, o.Stderr.Offset) > 0) {
 			return nil
 		}
 	}
@@ -256,7 +264,8 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 	if p.run != 0 && max(offset, s.printed) == int64(len(s.head)) {
 		s.head = append(s.head, data[:min(len(data), wire.KeptOutput-len(s.head))]...)
 	}
-	if s.printed = s.next; p.json {
+	s.printed = s.next
+	if p.json {
 		return nil
 	}
 	return p.screen.write([]*sink{&p.screen.stdout, &p.screen.stderr}[i], data)
@@ -265,14 +274,16 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 // startOver forgets what was printed of stream i, because it came from an earlier attempt.
 func (p *printer) startOver(i int) {
 	p.screen.notef("task %d ran again; its %s so far was from an earlier attempt, and starts over", p.index, streamNames[i])
-	p.streams[i].printed, p.streams[i].head = 0, nil
-	p.incomplete = p.incomplete || p.exact && i == 0
+	p.streams[i].printed = 0
+	p.streams[i].head = nil
+	p.incomplete = p.incomplete || (p.exact && i == 0)
 }
 
 const shownMissing = 5
 
 func (p *printer) reportMissing(what string) {
-	if p.missing++; p.missing <= shownMissing {
+	p.missing++
+	if p.missing <= shownMissing {
 		p.screen.notef("task %d: %s", p.index, what)
 	}
 	p.incomplete = true

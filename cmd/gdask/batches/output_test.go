@@ -31,7 +31,9 @@ type oneTask struct {
 func (f *oneTask) summary() batch.Summary {
 	b := status.Batch{Number: 1, Name: "sh", Tasks: 1, State: status.BatchRunning, Running: 1}
 	if len(f.moments) == 0 {
-		b.State, b.Running, b.Done = status.BatchDone, 0, 1
+		b.State = status.BatchDone
+		b.Running = 0
+		b.Done = 1
 	}
 	return batch.Summary{Batch: b}
 }
@@ -47,7 +49,8 @@ func (f *oneTask) serve(_ context.Context, op string, request []byte) ([]byte, e
 			if m.run == 0 {
 				return wire.LiveOutput{}, errors.New("the worker is gone")
 			}
-			from, to := min(int(r.Stdout), len(m.stdout)), len(m.stdout)
+			from := min(int(r.Stdout), len(m.stdout))
+			to := len(m.stdout)
 			if tail := to - wire.KeptOutput; tail > wire.KeptOutput && from < wire.KeptOutput {
 				to = wire.KeptOutput
 			} else if tail > wire.KeptOutput {
@@ -106,15 +109,16 @@ func TestLiveOutputContinuesWithTheFinalOutput(t *testing.T) {
 			}
 			b := c.task.summary()
 			p := cmd.newPrinter(&b)
-			p.live, p.exact = true, true
+			p.live = true
+			p.exact = true
 			err := cmd.awaitOne(t.Context(), &b, p)
-			if code, ok := errors.AsType[ExitCode](err); code != c.code || err != nil && !ok {
+			if code, ok := errors.AsType[ExitCode](err); code != c.code || (err != nil && !ok) {
 				t.Errorf("got %v, want exit code %d", err, c.code)
 			}
 			if out.String() != c.want {
 				t.Errorf("stdout has %d bytes, want %d: %.40q", out.Len(), len(c.want), &out)
 			}
-			if !strings.Contains(notes.String(), c.notes) || c.notes == "" && notes.Len() > 0 {
+			if !strings.Contains(notes.String(), c.notes) || (c.notes == "" && notes.Len() > 0) {
 				t.Errorf("stderr is %q, want %q", &notes, c.notes)
 			}
 		})
@@ -130,7 +134,8 @@ func TestTerminalKeepsColorsAndEscapesTheRest(t *testing.T) {
 		var out bytes.Buffer
 		s := screen{stdout: sink{w: &out, terminal: true}}
 		err := errors.Join(s.write(&s.stdout, []byte(input[:split])), s.write(&s.stdout, []byte(input[split:])))
-		if s.finish(); err != nil || out.String() != want {
+		s.finish()
+		if err != nil || out.String() != want {
 			t.Errorf("split at %d: got %q, %v", split, &out, err)
 		}
 	}

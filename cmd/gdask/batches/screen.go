@@ -40,7 +40,8 @@ func newSink(w io.Writer) sink {
 	s := sink{w: safetext.Raw(w)}
 	if f, ok := s.w.(*os.File); ok {
 		info, err := f.Stat()
-		s.terminal, s.isPipe = term.IsTerminal(int(f.Fd())), err == nil && info.Mode()&os.ModeNamedPipe != 0
+		s.terminal = term.IsTerminal(int(f.Fd()))
+		s.isPipe = err == nil && info.Mode()&os.ModeNamedPipe != 0
 		s.width = func() int {
 			width, _, _ := term.GetSize(int(f.Fd())) // 0 if unknown
 			return cmp.Or(max(width, 0), 80)
@@ -57,7 +58,8 @@ func newScreen(p *operate.Program) *screen {
 
 // write prints a task's output: unchanged to a file or pipe, and made safe for a terminal.
 func (s *screen) write(to *sink, data []byte) error {
-	if s.written += int64(len(data)); to.terminal {
+	s.written += int64(len(data))
+	if to.terminal {
 		data, to.held = forTerminal(append(to.held, data...))
 	}
 	if len(data) == 0 {
@@ -87,7 +89,7 @@ var (
 func forTerminal(data []byte) (safe, rest []byte) {
 	end := len(data)
 	for i := max(0, end-32); i < end; i++ {
-		if !utf8.FullRune(data[i:]) || data[i] == '\x1b' && len(unfinished().Find(data[i:])) == end-i {
+		if !utf8.FullRune(data[i:]) || (data[i] == '\x1b' && len(unfinished().Find(data[i:])) == end-i) {
 			end = i
 		}
 	}
@@ -103,7 +105,8 @@ func forTerminal(data []byte) (safe, rest []byte) {
 func (s *screen) notef(format string, args ...any) {
 	s.eraseBar()
 	if s.midLine {
-		format, s.midLine = "\n"+format, false
+		format = "\n" + format
+		s.midLine = false
 	}
 	_, _ = safetext.Fprintf(s.stderr.w, format+"\n", args...)
 }
@@ -121,7 +124,8 @@ func (s *screen) finish() {
 	for _, to := range []*sink{&s.stdout, &s.stderr} {
 		if len(to.held) > 0 {
 			_, _ = io.WriteString(to.w, safetext.Text(string(to.held)))
-			to.held, s.midLine = nil, true
+			to.held = nil
+			s.midLine = true
 		}
 	}
 	if s.midLine && s.stderr.terminal {
@@ -135,13 +139,17 @@ func (s *screen) showProgress(all []batch.Summary) {
 	if !s.hasBar || s.midLine {
 		return
 	}
-	total, kind := batch.Summary{}, progress.Kind{Name: all[0].Name}
+	total := batch.Summary{}
+	kind := progress.Kind{Name: all[0].Name}
 	if len(all) > 1 {
 		kind.Name = fmt.Sprint(len(all), " batches")
 	}
 	for _, b := range all {
-		kind.Total, kind.Done, kind.Erred = kind.Total+b.Tasks, kind.Done+b.Done+b.Failed+b.Cancelled, kind.Erred+b.Failed
-		total.Running, total.SecondsLeft = total.Running+b.Running, max(total.SecondsLeft, b.SecondsLeft)
+		kind.Total = kind.Total + b.Tasks
+		kind.Done = kind.Done + b.Done + b.Failed + b.Cancelled
+		kind.Erred = kind.Erred + b.Failed
+		total.Running = total.Running + b.Running
+		total.SecondsLeft = max(total.SecondsLeft, b.SecondsLeft)
 	}
 	suffix := fmt.Sprintf(", %d running", total.Running)
 	if left := timeLeft(&total); left != "" {

@@ -76,7 +76,8 @@ func (s *submission) split(cmd *cobra.Command, args []string) ([]string, error) 
 	if f.ArgsLenAtDash() == 0 {
 		return args, nil
 	}
-	if s.address, args = s.cluster.Split(args); s.address != "" {
+	s.address, args = s.cluster.Split(args)
+	if s.address != "" {
 		if err := f.Parse(args); err != nil {
 			return nil, cmd.FlagErrorFunc()(cmd, err)
 		}
@@ -166,7 +167,8 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 		return s.awaitOne(ctx, b, nil)
 	case s.wait:
 		p := s.newPrinter(b)
-		p.live, p.exact = b.Tasks == 1 && b.Options.Retries == 0, true
+		p.live = b.Tasks == 1 && b.Options.Retries == 0
+		p.exact = true
 		return s.awaitOne(ctx, b, p)
 	case s.json:
 		return operate.WriteJSON(s.Out, changeOf(&r))
@@ -202,7 +204,8 @@ type interruptible struct {
 
 func (i interruptible) Read(p []byte) (int, error) {
 	var n int
-	buffer, done := make([]byte, min(len(p), 64<<10)), make(chan error, 1)
+	buffer := make([]byte, min(len(p), 64<<10))
+	done := make(chan error, 1)
 	go func() {
 		var err error
 		n, err = i.r.Read(buffer)

@@ -89,7 +89,7 @@ func (c *command) await(ctx context.Context, p *printer) (results []resultJSON, 
 			return nil, err
 		}
 		results = append(results, r)
-		if c.json || p != nil && b.Tasks <= 1 && b.State == status.BatchDone {
+		if c.json || (p != nil && b.Tasks <= 1 && b.State == status.BatchDone) {
 			continue
 		}
 		if _, err := io.WriteString(out, c.summary(&b, r.Failures)); err != nil {
@@ -103,12 +103,14 @@ func (c *command) await(ctx context.Context, p *printer) (results []resultJSON, 
 // lets p print output unless it is nil.
 func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 	defer s.finish()
-	request, noted := batch.ListRequest{}, make([]string, len(c.watched))
+	request := batch.ListRequest{}
+	noted := make([]string, len(c.watched))
 	for _, b := range c.watched {
 		request.Batches = append(request.Batches, number(&b))
 	}
 	for {
-		if request.Wait = min(max(2*request.Wait, shortPoll), longPoll); s.hasBar {
+		request.Wait = min(max(2*request.Wait, shortPoll), longPoll)
+		if s.hasBar {
 			request.Wait = shortPoll
 		}
 		if p != nil {
@@ -120,7 +122,7 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 				request.Wait = shortPoll
 			}
 		}
-		if p != nil && !p.exact && p.done() || !slices.ContainsFunc(c.watched, func(b batch.Summary) bool { return !b.Settled() }) {
+		if (p != nil && !p.exact && p.done()) || !slices.ContainsFunc(c.watched, func(b batch.Summary) bool { return !b.Settled() }) {
 			break
 		}
 		for i, b := range c.watched {
@@ -164,7 +166,8 @@ func (c *command) noteObstacle(b *batch.Summary) {
 // result returns a batch's exit code if it is settled, and optionally its failures, which a
 // batch of one task needs for its exit code.
 func (c *command) result(ctx context.Context, b *batch.Summary, withFailures bool) (resultJSON, error) {
-	r, found := resultJSON{batchJSON: batchOf(b)}, causes{}
+	r := resultJSON{batchJSON: batchOf(b)}
+	found := causes{}
 	if !b.Settled() {
 		return r, nil
 	}
@@ -177,7 +180,8 @@ func (c *command) result(ctx context.Context, b *batch.Summary, withFailures boo
 			return r, err
 		}
 	}
-	r.Failures, r.ExitCode = found.sorted(), new(operate.ExitTasksFailed)
+	r.Failures = found.sorted()
+	r.ExitCode = new(operate.ExitTasksFailed)
 	if b.State == status.BatchDone {
 		*r.ExitCode = operate.ExitOK
 	} else if b.Tasks == 1 && len(r.Failures) == 1 {

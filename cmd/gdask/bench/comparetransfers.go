@@ -54,7 +54,8 @@ func (r *benchmark) compareTransfers(all []measurement) error {
 			record.OfRawTCP = round(record.Median / raw)
 		}
 		if v := theirs[m.figure]; len(v) > 0 {
-			record.Peer, record.PeerMedian = r.Peer, median(v)
+			record.Peer = r.Peer
+			record.PeerMedian = median(v)
 			record.OfPeer = round(record.Median / record.PeerMedian)
 		}
 		if err := r.emit(record); err != nil {

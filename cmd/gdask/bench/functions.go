@@ -52,7 +52,8 @@ func sendBack(ctx context.Context, address string) (int, error) {
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	n, err := io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) // avoid splice, which real messaging does not use
-	if e := c.Close(); err == nil {
+	e := c.Close()
+	if err == nil {
 		err = e
 	}
 	return int(n), err

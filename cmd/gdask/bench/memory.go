@@ -62,7 +62,8 @@ func (r *benchmark) measureHeap() error {
 	}
 	held := float64(liveHeap()-before) / heldTasks
 	gdask.Release(fs...)
-	if e := r.closeCluster(); err == nil {
+	e := r.closeCluster()
+	if err == nil {
 		err = e
 	}
 	if err != nil {
@@ -91,8 +92,10 @@ func stableFootprint(ctx context.Context, p *childprocess.Process) (uint64, erro
 		case <-tick.C:
 		}
 		now := footprint(p)
-		if unchanged++; max(now, last)-min(now, last) > last/100 {
-			unchanged, last = 0, now
+		unchanged++
+		if max(now, last)-min(now, last) > last/100 {
+			unchanged = 0
+			last = now
 		}
 	}
 	return last, nil

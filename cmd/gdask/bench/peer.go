@@ -66,7 +66,8 @@ func startPeer(ctx context.Context, name, python string) (*peer, error) {
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, err
 	}
-	p.in, p.out = in, bufio.NewReader(out)
+	p.in = in
+	p.out = bufio.NewReader(out)
 	return p, p.command.Start()
 }
 

@@ -119,7 +119,8 @@ func measureBytes(l net.Listener, dial func() (net.Conn, error), size int) (floa
 		return 0, errors.Join(err, out.Close())
 	}
 	defer func() { _ = in.conn.Close() }()
-	data, sent := block(min(size, bigBlock), 0), make(chan error, 1)
+	data := block(min(size, bigBlock), 0)
+	sent := make(chan error, 1)
 	start := time.Now()
 	go func() {
 		var err error

@@ -152,7 +152,8 @@ func (r *benchmark) runWorkload(w workload) error {
 	if err == nil {
 		err = w.run(r)
 	}
-	if e := r.closeCluster(); err == nil {
+	e := r.closeCluster()
+	if err == nil {
 		err = e
 	}
 	return err
@@ -184,7 +185,8 @@ func (r *benchmark) startCluster(workers int) error {
 
 func (r *benchmark) closeCluster() error {
 	err := r.client.Close()
-	if e := r.cluster.Close(); err == nil {
+	e := r.cluster.Close()
+	if err == nil {
 		err = e
 	}
 	return err

@@ -26,11 +26,14 @@ func (r *benchmark) crashes() error {
 	figures := []samples{{figure: "kills", n: n}, {figure: "time", unit: "s", n: n}, {figure: "run twice", unit: "%", n: n, target: "< 1"}}
 	return r.withProcesses(true, 8, func(c *processCluster) error {
 		return r.repeat(1, figures, func() ([]float64, error) {
-			start, sums, want := time.Now(), make([]*gdask.Future[int], groups), make([]int, groups)
+			start := time.Now()
+			sums := make([]*gdask.Future[int], groups)
+			want := make([]int, groups)
 			for i := range sums {
 				xs := r.newArguments(groupSize)
 				leaves := sleep.Map(c.client, xs, 10)
-				sums[i], want[i] = sum.Submit(c.client, leaves), (xs[0]+xs[groupSize-1])*groupSize/2
+				sums[i] = sum.Submit(c.client, leaves)
+				want[i] = (xs[0] + xs[groupSize-1]) * groupSize / 2
 				gdask.Release(leaves...) // so that recovery must tell finished tasks from lost ones
 			}
 			if err := r.killDuring(c, sums, kills); err != nil {
@@ -43,7 +46,8 @@ func (r *benchmark) crashes() error {
 			if !slices.Equal(got, want) {
 				return nil, fmt.Errorf("wrong result: got the sums %v, expected %v", got, want)
 			}
-			took, repeated := time.Since(start), -n
+			took := time.Since(start)
+			repeated := -n
 			if err := c.client.WaitForWorkers(r.ctx, len(c.workers)); err != nil { // one may still be reconnecting
 				return nil, err
 			}
@@ -132,7 +136,8 @@ func (r *benchmark) recovery() error {
 		{figure: "recovery/submission", unit: "%", n: n, target: "<= 200"}}
 	return r.withProcesses(true, 1, func(c *processCluster) error {
 		return r.repeat(1, figures, func() ([]float64, error) {
-			xs, start := r.newArguments(n), time.Now()
+			xs := r.newArguments(n)
+			start := time.Now()
 			fs := sleep.Map(c.client, xs, int(time.Hour.Milliseconds()))
 			defer gdask.Release(fs...)
 			err := r.awaitPending(n)

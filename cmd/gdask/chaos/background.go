@@ -127,7 +127,10 @@ func formatCounts(count map[string]int) string {
 type counter struct{ n int }
 
 // Inc increments the counter and returns the new value.
-func (c *counter) Inc() int { c.n++; return c.n }
+func (c *counter) Inc() int {
+	c.n++
+	return c.n
+}
 
 var newCounter = gdask.ActorFunc[*counter]("gdask.chaos.counter", func(int) *counter { return &counter{} })
 
@@ -137,7 +140,9 @@ var newCounter = gdask.ActorFunc[*counter]("gdask.chaos.counter", func(int) *cou
 func (b *backgroundWork) callActor() func(context.Context) error {
 	var future *gdask.Future[gdask.Actor[*counter]]
 	var actor gdask.Actor[*counter]
-	last, failed, serial := 0, 0, 0
+	last := 0
+	failed := 0
+	serial := 0
 	return func(ctx context.Context) (err error) {
 		if future == nil {
 			serial++
@@ -146,7 +151,9 @@ func (b *backgroundWork) callActor() func(context.Context) error {
 				f.Release()
 				return err
 			}
-			future, last, failed = f, 0, 0
+			future = f
+			last = 0
+			failed = 0
 		}
 		n, err := gdask.Call[int](ctx, actor, "Inc").Result(ctx)
 		switch {
@@ -158,7 +165,8 @@ func (b *backgroundWork) callActor() func(context.Context) error {
 		case n <= last || n > last+1+failed:
 			return violation("actor returned %d after %d, with %d failed calls that may have run", n, last, failed)
 		default:
-			last, failed = n, 0
+			last = n
+			failed = 0
 		}
 		return err
 	}

@@ -20,7 +20,8 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestASeedAlwaysMakesTheSameGraph(t *testing.T) {
-	a, b := newGraph(rand.New(rand.NewPCG(7, 1)), 200), newGraph(rand.New(rand.NewPCG(7, 1)), 200)
+	a := newGraph(rand.New(rand.NewPCG(7, 1)), 200)
+	b := newGraph(rand.New(rand.NewPCG(7, 1)), 200)
 	va, vb := a.sequential(), b.sequential()
 	for i := range va {
 		if err := compareValues(i, va[i], vb[i]); err != nil {
@@ -64,7 +65,10 @@ func echo(t *testing.T) string {
 			_ = c.Close()
 		}
 	}()
-	t.Cleanup(func() { _ = ln.Close(); <-done })
+	t.Cleanup(func() {
+		_ = ln.Close()
+		<-done
+	})
 	return ln.Addr().String()
 }
 

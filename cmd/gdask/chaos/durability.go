@@ -38,7 +38,8 @@ func (q *checkedQueue) step(ctx context.Context) error {
 	if err := q.queue.Put(ctx, q.last); err != nil {
 		return err
 	}
-	if q.owed[q.last] = true; len(q.owed) <= queueBacklog {
+	q.owed[q.last] = true
+	if len(q.owed) <= queueBacklog {
 		return nil
 	}
 	return q.get(ctx)
@@ -63,7 +64,7 @@ func (q *checkedQueue) drain(ctx context.Context) error {
 	defer cancel()
 	for len(q.owed) > 0 {
 		// A Get may still fail on a connection that the last fault cut.
-		if err := q.get(ctx); errors.As(err, new(*violationError)) || err != nil && wait.Sleep(ctx, 100*time.Millisecond) != nil {
+		if err := q.get(ctx); errors.As(err, new(*violationError)) || (err != nil && wait.Sleep(ctx, 100*time.Millisecond) != nil) {
 			return fmt.Errorf("queue did not deliver the acknowledged items %v: %w", slices.Sorted(maps.Keys(q.owed)), err)
 		}
 	}
@@ -73,7 +74,8 @@ func (q *checkedQueue) drain(ctx context.Context) error {
 // holdLock returns a step in which one client holds a lock while another keeps trying to
 // take it. The lock is held most of the time, and so during most restarts.
 func (b *backgroundWork) holdLock() func(context.Context) error {
-	holder, rival := gdask.NewLock(b.direct[0], "chaos-exclusive"), gdask.NewLock(b.direct[1], "chaos-exclusive")
+	holder := gdask.NewLock(b.direct[0], "chaos-exclusive")
+	rival := gdask.NewLock(b.direct[1], "chaos-exclusive")
 	return func(ctx context.Context) error {
 		holder, rival = rival, holder
 		if err := holder.Lock(ctx); err != nil {

@@ -107,7 +107,8 @@ func (i *faultInjector) run(ctx context.Context) {
 		}
 		n := i.random.IntN(total)
 		for _, f := range i.faults {
-			if n -= f.weight; n < 0 {
+			n -= f.weight
+			if n < 0 {
 				if f.inject(i, ctx) {
 					i.options.debugf("fault: %s", f.name)
 					i.mu.Lock()
@@ -198,7 +199,8 @@ func cut(part float64) injectFunc {
 }
 
 func (i *faultInjector) stall(ctx context.Context) bool {
-	connections, d := i.connections(0.2), time.Duration(i.random.IntN(3000))*time.Millisecond
+	connections := i.connections(0.2)
+	d := time.Duration(i.random.IntN(3000)) * time.Millisecond
 	i.wg.Go(func() { stall(ctx, connections, d) })
 	return len(connections) > 0
 }

@@ -127,7 +127,10 @@ func (c *chaosRun) explainLater(ctx context.Context, f *gdask.Future[Value]) (st
 			}
 		}
 	}()
-	return func() { cancel(); <-done }
+	return func() {
+		cancel()
+		<-done
+	}
 }
 
 // submitAhead is the number of tasks submitted before waiting for the first result.

@@ -30,7 +30,8 @@ func fillLarge(b []byte, serial int) (sum uint64) {
 // limit while the client and tasks on all workers read it. Copying the result would get
 // the worker killed.
 func (b *backgroundWork) readLargeResults(memoryLimit int64) func(context.Context) error {
-	size, serial := int(memoryLimit*55/100), 0
+	size := int(memoryLimit * 55 / 100)
+	serial := 0
 	return func(ctx context.Context) error {
 		serial++
 		want := fillLarge(make([]byte, size), serial)

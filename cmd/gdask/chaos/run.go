@@ -108,7 +108,8 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		r, err = c.runGraphs(ctx)
 	}
 	err = errors.Join(err, c.tearDown(ctx))
-	r.Seed, r.Elapsed = o.Seed, time.Since(started)
+	r.Seed = o.Seed
+	r.Elapsed = time.Since(started)
 	return r, errors.Join(err, before.checkLeaks(ctx, filepath.Join(dir, "tmp")))
 }
 
@@ -167,9 +168,13 @@ func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	c.faults.fail, c.faults.lastRestart = fail, time.Now().Add(c.options.Duration)
+	c.faults.fail = fail
+	c.faults.lastRestart = time.Now().Add(c.options.Duration)
 	done := make(chan struct{})
-	go func() { c.faults.run(disturbing); close(done) }()
+	go func() {
+		c.faults.run(disturbing)
+		close(done)
+	}()
 	var r Report
 	random := rand.New(rand.NewPCG(c.options.Seed, 1))
 	for first := time.Now(); err == nil && (r.Graphs == 0 || time.Since(first) < c.options.Duration); {
@@ -183,7 +188,9 @@ func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 	cancel()
 	<-done
 	steps, violations := background.finish(ctx)
-	r.Background, r.Faults, r.WorkersStarted = steps, c.faults.summary(), int(c.workers.started.Load())
+	r.Background = steps
+	r.Faults = c.faults.summary()
+	r.WorkersStarted = int(c.workers.started.Load())
 	return r, errors.Join(append(c.faults.violations, err, violations)...)
 }
 

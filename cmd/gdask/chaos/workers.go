@@ -83,14 +83,16 @@ func (w *workerCommands) runOnce(ctx context.Context, s *slot) (err error) {
 	cmd := w.command(s, listen, contact)
 	s.mu.Lock()
 	if err = cmd.Start(); err == nil {
-		s.cmd, s.proxy = cmd, p
+		s.cmd = cmd
+		s.proxy = p
 	}
 	s.mu.Unlock()
 	if err == nil {
 		w.started.Add(1)
 		err = cmd.Wait()
 		s.mu.Lock()
-		s.cmd, s.proxy = nil, nil
+		s.cmd = nil
+		s.proxy = nil
 		s.mu.Unlock()
 	}
 	return err

@@ -46,7 +46,8 @@ type Command struct {
 // Scheduler starts a scheduler on a free loopback port, with its journal in stateDirectory.
 // If stateDirectory is empty, it has no journal.
 func (c Command) Scheduler(ctx context.Context, stateDirectory string) (*Process, error) {
-	c.prefix, c.args = "Scheduler at:", []string{"scheduler", "--host=127.0.0.1", "--dashboard-address=none", "--log-level=error"}
+	c.prefix = "Scheduler at:"
+	c.args = []string{"scheduler", "--host=127.0.0.1", "--dashboard-address=none", "--log-level=error"}
 	c.Env = append([]string{fmt.Sprint("GDASK_SCHEDULER__JOURNAL=", stateDirectory != "")}, c.Env...)
 	if stateDirectory != "" {
 		c.Env = append(c.Env, "GDASK_SCHEDULER__STATE_DIRECTORY="+stateDirectory)
@@ -57,7 +58,8 @@ func (c Command) Scheduler(ctx context.Context, stateDirectory string) (*Process
 
 // Worker starts a worker that runs its tasks in its own process.
 func (c Command) Worker(ctx context.Context, scheduler string, threads int) (*Process, error) {
-	c.prefix, c.args = "Worker at:", []string{"worker", scheduler, fmt.Sprint("--nthreads=", threads), "--worker-class=threadpool", "--log-level=error"}
+	c.prefix = "Worker at:"
+	c.args = []string{"worker", scheduler, fmt.Sprint("--nthreads=", threads), "--worker-class=threadpool", "--log-level=error"}
 	p := &Process{template: c}
 	return p, p.start(ctx)
 }
@@ -66,7 +68,10 @@ func (c Command) Worker(ctx context.Context, scheduler string, threads int) (*Pr
 func (p *Process) start(ctx context.Context, more ...string) error {
 	c := &p.template
 	cmd := exec.Command(c.Executable, slices.Concat(c.args, more)...) //nolint:noctx // Stop shuts it down gracefully
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = append(os.Environ(), c.Env...), c.Log, c.Attributes, time.Second
+	cmd.Env = append(os.Environ(), c.Env...)
+	cmd.Stderr = c.Log
+	cmd.SysProcAttr = c.Attributes
+	cmd.WaitDelay = time.Second
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -79,7 +84,8 @@ func (p *Process) start(ctx context.Context, more ...string) error {
 	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if rest, ok := strings.CutPrefix(lines.Text(), c.prefix); ok {
-			p.Address, p.cmd = strings.TrimSpace(rest), cmd
+			p.Address = strings.TrimSpace(rest)
+			p.cmd = cmd
 			return nil
 		}
 	}
@@ -96,7 +102,8 @@ func (p *Process) Stop() error { return p.signal(syscall.SIGTERM)() }
 // unless the exit is the expected response to s.
 func (p *Process) signal(s syscall.Signal) (exited func() error) {
 	cmd := p.cmd
-	if p.cmd = nil; cmd == nil {
+	p.cmd = nil
+	if cmd == nil {
 		return func() error { return nil }
 	}
 	_ = cmd.Process.Signal(s) // if it has exited already, Wait reports how
@@ -107,7 +114,7 @@ func (p *Process) signal(s syscall.Signal) (exited func() error) {
 		if state := cmd.ProcessState; state != nil {
 			p.CPUTime += state.UserTime() + state.SystemTime()
 		}
-		if err == nil || s == syscall.SIGKILL && !cmd.ProcessState.Exited() {
+		if err == nil || (s == syscall.SIGKILL && !cmd.ProcessState.Exited()) {
 			return nil
 		}
 		return fmt.Errorf("%s: %w", cmd, err)
@@ -117,7 +124,8 @@ func (p *Process) signal(s syscall.Signal) (exited func() error) {
 // Restart sends s to a scheduler and starts another at the same address after the pause.
 // It does not wait for the first to exit, since the second has to do that itself.
 func (p *Process) Restart(ctx context.Context, s syscall.Signal, pause time.Duration) error {
-	exited, done := p.signal(s), make(chan error)
+	exited := p.signal(s)
+	done := make(chan error)
 	go func() { done <- exited() }()
 	err := wait.Sleep(ctx, pause)
 	if err == nil {

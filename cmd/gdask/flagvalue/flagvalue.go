@@ -81,7 +81,8 @@ func (v *flag[T]) Set(text string) error {
 	if err != nil {
 		return err
 	}
-	if *v.p, v.text = value, text; v.kind == "bool" { // flags accept more spellings than keys, such as 1
+	*v.p, v.text = value, text
+	if v.kind == "bool" { // flags accept more spellings than keys, such as 1
 		v.text = v.format(value)
 	}
 	return nil

@@ -95,7 +95,8 @@ func (g *Getter) bounded(ctx context.Context, r io.Reader, left *int64) io.Reade
 			return 0, context.Cause(ctx)
 		}
 		n, err := r.Read(p)
-		if *left -= int64(n); *left < 0 {
+		*left -= int64(n)
+		if *left < 0 {
 			return 0, g.tooLarge()
 		}
 		return n, err
@@ -114,7 +115,7 @@ type archive func(visit func(name string, mode fs.FileMode, content io.Reader) (
 func rank(name string, mode fs.FileMode, content format) (n int) {
 	base := path.Base(strings.ReplaceAll(name, `\`, "/"))
 	named := strings.HasPrefix(base, "gdask-plugin-")
-	if mode.Perm()&0o111 != 0 || named && (path.Ext(base) == "" || path.Ext(base) == ".exe") {
+	if mode.Perm()&0o111 != 0 || (named && (path.Ext(base) == "" || path.Ext(base) == ".exe")) {
 		n++
 	}
 	if content == formatProgram && (named || n > 0) {
@@ -131,7 +132,9 @@ func (g *Getter) extract(ctx context.Context, a archive, to string) error {
 	var best []string // names of the files with the highest rank
 	var bestName string
 	var bestFormat format
-	bestRank, left, buffer := 0, g.limit(), bufio.NewReader(nil)
+	bestRank := 0
+	left := g.limit()
+	buffer := bufio.NewReader(nil)
 	err := a(func(name string, mode fs.FileMode, content io.Reader) (bool, error) {
 		buffer.Reset(g.bounded(ctx, content, &left))
 		found, err := detect(buffer)
@@ -140,7 +143,10 @@ func (g *Getter) extract(ctx context.Context, a archive, to string) error {
 		}
 		n := rank(name, mode, found)
 		if n > bestRank {
-			best, bestName, bestFormat, bestRank = nil, name, found, n
+			best = nil
+			bestName = name
+			bestFormat = found
+			bestRank = n
 		}
 		if n == bestRank && len(best) < maxListed {
 			best = append(best, fmt.Sprintf("%.200s", name))
@@ -203,7 +209,8 @@ type zipIndex struct {
 }
 
 func (z *zipIndex) ReadAt(p []byte, offset int64) (int, error) {
-	if z.left -= int64(len(p)); z.left < 0 {
+	z.left -= int64(len(p))
+	if z.left < 0 {
 		return 0, fmt.Errorf("its list of files exceeds the size limit of %s", units.FormatBytes(maxIndex))
 	}
 	return z.ReaderAt.ReadAt(p, offset)

@@ -113,7 +113,8 @@ func (e *Executable) takeFrom(bin string, from Source) error {
 	}
 	e.Go, e.GoExperiment = splitGoVersion(info.GoVersion)
 	if from.kind == module {
-		e.Source, e.ModuleChecksum = lockfile.Source(info.Path+"@"+info.Main.Version), info.Main.Sum
+		e.Source = lockfile.Source(info.Path + "@" + info.Main.Version)
+		e.ModuleChecksum = info.Main.Sum
 	}
 	return nil
 }

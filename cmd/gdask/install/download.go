@@ -104,7 +104,7 @@ func downloadError(ctx context.Context, err error) error {
 // name only the host of a redirect, since its path may embed the original URL.
 func (g *Getter) checkScheme(u, start *url.URL) error {
 	switch {
-	case u.Scheme == "https" || g.AllowHTTP && u.Scheme == "http":
+	case u.Scheme == "https" || (g.AllowHTTP && u.Scheme == "http"):
 		return nil
 	case u.Scheme != "http":
 		return fmt.Errorf("redirected to a URL with the unsupported scheme %s", u.Scheme)
@@ -120,7 +120,7 @@ func (g *Getter) checkScheme(u, start *url.URL) error {
 // isLoopback reports whether host is a loopback address.
 func isLoopback(host string) bool {
 	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return host == "localhost" || (ip != nil && ip.IsLoopback())
 }
 
 // proxy returns a function that selects a proxy from the standard environment variables.

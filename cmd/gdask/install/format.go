@@ -71,8 +71,8 @@ func detect(r *bufio.Reader) (format, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", err
 	}
-	if _, err := tar.NewReader(bytes.NewReader(head)).Next(); err == nil || len(head) == 512 && string(head[257:263]) == "ustar\x00" ||
-		len(head) == 512 && string(head[257:265]) == "ustar  \x00" {
+	if _, err := tar.NewReader(bytes.NewReader(head)).Next(); err == nil || (len(head) == 512 && string(head[257:263]) == "ustar\x00") ||
+		(len(head) == 512 && string(head[257:265]) == "ustar  \x00") {
 		return formatTar, nil
 	}
 	for _, s := range signatures {
@@ -102,7 +102,8 @@ const supportedFormats = "supported formats are an executable, a script with a #
 // refuse returns the error for a file of this format, which what refers to. It does not
 // quote the file, since error pages often repeat the URL.
 func (f format) refuse(what string) error {
-	advice, maybeDenied := "unpack it and install the executable", true
+	advice := "unpack it and install the executable"
+	maybeDenied := true
 	switch f {
 	case formatHTML:
 		advice = "it may be a sign-in page or a preview, so check the credentials and use the URL of the raw file"
@@ -111,7 +112,8 @@ func (f format) refuse(what string) error {
 	case formatEmpty, formatUnknown:
 		advice = "check the source"
 	case formatLFS:
-		advice, maybeDenied = "run `git lfs pull` in a clone, or use the URL of the file's download button", false
+		advice = "run `git lfs pull` in a clone, or use the URL of the file's download button"
+		maybeDenied = false
 	default:
 		maybeDenied = false
 	}

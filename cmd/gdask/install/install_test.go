@@ -111,7 +111,9 @@ func samples(t testing.TB) map[string]sample {
 	}
 	const pointer = "version https://git-lfs.github.com/spec/v1\noid sha256:1\n"
 	plugin := entry{"mine-1.0/gdask-plugin-worker-mine", "#!it", 0o755}
-	readme, sums, other := entry{"mine-1.0/README.md", "read", 0o644}, entry{"gdask-plugin-worker-mine.sha256", "0", 0o644}, entry{"helper", "#!it", 0o755}
+	readme := entry{"mine-1.0/README.md", "read", 0o644}
+	sums := entry{"gdask-plugin-worker-mine.sha256", "0", 0o644}
+	other := entry{"helper", "#!it", 0o755}
 	withoutMode := entry{"gdask-plugin-worker-mine", "#!it", 0o644} // as in archives created on Windows
 	return map[string]sample{
 		"tar":           {tarOf(t, readme, plugin, sums, other), "#!it", ""},
@@ -161,7 +163,7 @@ func TestFilesAreUnpackedOrNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := get(t, Getter{largest: 1000}, path)
-		if got != c.want || (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+		if got != c.want || (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 			t.Errorf("%s: %q, %v; want %q, %s", name, got, err, c.want, c.problem)
 		}
 	}
@@ -173,7 +175,8 @@ func FuzzUnpack(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, content []byte) {
 		dir := t.TempDir()
-		from, to := filepath.Join(dir, "download"), filepath.Join(dir, "plugin")
+		from := filepath.Join(dir, "download")
+		to := filepath.Join(dir, "plugin")
 		if err := os.WriteFile(from, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -182,7 +185,7 @@ func FuzzUnpack(f *testing.F) {
 			t.Error(err)
 		}
 		files, _ := os.ReadDir(dir)
-		if info, statErr := os.Stat(to); len(files) > 2 || err == nil && (statErr != nil || info.Size() > 1000) {
+		if info, statErr := os.Stat(to); len(files) > 2 || (err == nil && (statErr != nil || info.Size() > 1000)) {
 			t.Errorf("wrote %v: %v, %v", files, info, statErr)
 		}
 	})

@@ -40,7 +40,8 @@ var (
 // default entry, which would send a password to any host that a lock file names.
 func parseNetrc(text string) map[string]*url.Userinfo {
 	var entries []map[string]string
-	keyword, inMacro := "", false
+	keyword := ""
+	inMacro := false
 	for line := range strings.Lines(text) {
 		if inMacro {
 			inMacro = strings.TrimSpace(line) != ""
@@ -48,7 +49,7 @@ func parseNetrc(text string) map[string]*url.Userinfo {
 		}
 		for _, match := range netrcWord().FindAllStringSubmatch(line, -1) {
 			word := match[0]
-			if keyword == "" && word[0] == '#' || inMacro {
+			if (keyword == "" && word[0] == '#') || inMacro {
 				break
 			}
 			if word == `"`+match[1]+`"` {
@@ -61,7 +62,8 @@ func parseNetrc(text string) map[string]*url.Userinfo {
 				}
 				keyword = ""
 			case word == "machine":
-				entries, keyword = append(entries, map[string]string{}), word
+				entries = append(entries, map[string]string{})
+				keyword = word
 			case word == "default":
 				entries = append(entries, map[string]string{})
 			case word == "login" || word == "password" || word == "account":

@@ -23,7 +23,8 @@ func (g *Getter) report(what string, howFar func() string) (end func()) {
 	if terminal {
 		interval = terminalInterval
 	}
-	stop, stopped := make(chan struct{}), make(chan struct{})
+	stop := make(chan struct{})
+	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		ticker := time.NewTicker(interval)

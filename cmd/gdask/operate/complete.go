@@ -19,7 +19,9 @@ const completeTimeout = 2 * time.Second
 // first argument it also offers cluster names.
 func (q *Query) complete(names func(context.Context, gdask.Admin) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) (found []string, _ cobra.ShellCompDirective) {
-		q.others, q.timeout, q.endless = true, completeTimeout, false
+		q.others = true
+		q.timeout = completeTimeout
+		q.endless = false
 		ctx := cmd.Context()
 		if ctx == nil {
 			ctx = context.Background()

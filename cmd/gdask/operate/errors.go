@@ -51,9 +51,11 @@ func errorsText(groups []status.ErrorGroup, long bool, cluster ...string) string
 			text += fmt.Sprintf(" (%d retried)", g.Retried)
 		}
 		text += fmt.Sprintf(", first %s, last %s\n", localTime(g.First), localTime(g.Last))
-		attempts, lines := g.Latest[:min(len(g.Latest), 3)], g.Latest[0].Message
+		attempts := g.Latest[:min(len(g.Latest), 3)]
+		lines := g.Latest[0].Message
 		if long {
-			attempts, lines = g.Latest, strings.TrimSpace(g.Error+"\n"+g.Traceback)
+			attempts = g.Latest
+			lines = strings.TrimSpace(g.Error + "\n" + g.Traceback)
 		}
 		text += "  " + safetext.Lines(lines, logs.Continued) + "\n"
 		rows := [][]string{{"  TIME", "TASK", "ATTEMPT", "WORKER", "PROGRAM"}}

@@ -62,7 +62,8 @@ func keepKinds(h *status.History, names []string) error {
 		found := false
 		for _, prefix := range known {
 			if prefix == name || batch.HasPrefix(name, prefix) {
-				kept[prefix], found = true, true
+				kept[prefix] = true
+				found = true
 			}
 		}
 		if !found {
@@ -89,7 +90,8 @@ func historyText(h *status.History) string {
 		kinds = append(kinds, status.NamedRuns{Name: k.Name, Runs: k.Runs})
 		for _, w := range k.Workers {
 			if _, known := places[w.Name]; !known {
-				places[w.Name], workers = len(workers), append(workers, status.NamedRuns{Name: w.Name})
+				places[w.Name] = len(workers)
+				workers = append(workers, status.NamedRuns{Name: w.Name})
 			}
 			workers[places[w.Name]].Runs.Add(&w.Runs)
 		}

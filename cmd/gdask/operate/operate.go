@@ -59,7 +59,8 @@ func (q *Query) print(v any, text string) error {
 // addition to the address; names describes them in error messages.
 func (q *Query) command(p *Program, c *cobra.Command, least, most int, names string, run func(context.Context, gdask.Admin, []string) error) *cobra.Command {
 	q.AddTo(p, c)
-	c.Args, c.ValidArgsFunction = q.Arguments(least, most, names), completeCluster
+	c.Args = q.Arguments(least, most, names)
+	c.ValidArgsFunction = completeCluster
 	c.RunE = func(cmd *cobra.Command, args []string) error { return q.Ask(cmd.Context(), args, run) }
 	return c
 }

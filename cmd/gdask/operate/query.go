@@ -41,7 +41,8 @@ type Query struct {
 
 // AddTo adds the query flags to cmd.
 func (q *Query) AddTo(p *Program, cmd *cobra.Command) {
-	q.program, q.flags = p, cmd.Flags()
+	q.program = p
+	q.flags = cmd.Flags()
 	AddSchedulerFile(q.flags, &q.file)
 	flagvalue.DurationVar(q.flags, &q.timeout, "timeout", askTimeout, "give up after this `duration`")
 }
@@ -62,7 +63,7 @@ var hostPort = lazyregexp.New(`^(\[[0-9a-fA-F:.%]+\]|[A-Za-z0-9._-]*[A-Za-z._-][
 // isAddress reports whether arg is a scheduler address as opposed to a name.
 func isAddress(arg string) bool {
 	address, err := comm.ReadAddress(arg)
-	return strings.Contains(arg, "://") || err == nil && hostPort().MatchString(address)
+	return strings.Contains(arg, "://") || (err == nil && hostPort().MatchString(address))
 }
 
 // split separates the address, if any, from the other arguments. The name of a cluster
@@ -79,7 +80,7 @@ func (q *Query) split(args []string) (address string, others []string) {
 
 // IsCluster reports whether arg is a scheduler address or the name of a cluster on this machine.
 func IsCluster(arg string) bool {
-	return isAddress(arg) || isName(arg) && slices.Contains(clusterNames(), arg)
+	return isAddress(arg) || (isName(arg) && slices.Contains(clusterNames(), arg))
 }
 
 // isName reports whether arg is not a number. Numbers always refer to workers or worker counts.

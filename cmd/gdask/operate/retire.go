@@ -64,7 +64,8 @@ func checkWorkers(ctx context.Context, a gdask.Admin, names []string) error {
 	known := map[string]bool{}
 	var list []string
 	for _, w := range s.Workers {
-		known[w.Name], known[w.Address] = true, true
+		known[w.Name] = true
+		known[w.Address] = true
 		list = append(list, w.Name)
 	}
 	for _, name := range names {
@@ -146,7 +147,8 @@ func restartInTurn(ctx context.Context, a gdask.Admin, names []string, timeout t
 		restarting, cancel := context.WithTimeout(ctx, timeout+closeReserve)
 		outcome, err := a.RestartWorkers(restarting, []string{name}, timeout)
 		cancel()
-		if maps.Copy(outcomes, outcome); err == nil && outcome[name] == gdask.RestartOK {
+		maps.Copy(outcomes, outcome)
+		if err == nil && outcome[name] == gdask.RestartOK {
 			continue
 		}
 		if left := names[i+1:]; len(left) > 0 {

@@ -118,7 +118,9 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 	for _, arg := range args {
 		pool, number, hasNumber := strings.Cut(arg, "=")
 		if !hasNumber && !isName(arg) {
-			pool, number, hasNumber = "", arg, arg != ""
+			pool = ""
+			number = arg
+			hasNumber = arg != ""
 		}
 		t := poolTarget{pool, all}
 		if hasNumber {
@@ -191,7 +193,8 @@ func scaleProgress(pools []scaling.Pool, targets []poolTarget, started map[strin
 		kind.Done = min(max(kind.Done, 0), kind.Total)
 		kinds = append(kinds, kind)
 		if len(pool.Workers) != v.Desired || v.Running != v.Desired {
-			done, reason = false, cmp.Or(reason, v.Reason)
+			done = false
+			reason = cmp.Or(reason, v.Reason)
 		}
 	}
 	return kinds, reason, done
@@ -254,7 +257,8 @@ func (p *Program) adaptCommand() *cobra.Command {
 func parseRange(arg string, o scaling.Adaptive) (pool string, _ scaling.Adaptive, err error) {
 	pool, limits, hasPool := strings.Cut(arg, "=")
 	if !hasPool {
-		pool, limits = "", arg
+		pool = ""
+		limits = arg
 	}
 	least, most, ok := strings.Cut(limits, ":")
 	if ok && least != "" {
@@ -266,7 +270,7 @@ func parseRange(arg string, o scaling.Adaptive) (pool string, _ scaling.Adaptive
 	if ok && err == nil && most != "" && o.Minimum > o.Maximum && o.Maximum > 0 {
 		return "", o, usagef("invalid range %q: minimum exceeds maximum; did you mean %d:%d?", arg, o.Maximum, o.Minimum)
 	}
-	if !ok || err != nil || o.Minimum < 0 || o.Maximum < 0 || most != "" && o.Maximum < max(o.Minimum, 1) {
+	if !ok || err != nil || o.Minimum < 0 || o.Maximum < 0 || (most != "" && o.Maximum < max(o.Minimum, 1)) {
 		return "", o, usagef("invalid range %q; use MIN:MAX such as 1:10, 1: for no upper limit, or --off to turn off adaptive scaling", arg)
 	}
 	return pool, o, nil

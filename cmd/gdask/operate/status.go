@@ -111,7 +111,7 @@ func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
 	prefixes := slices.Clone(s.Prefixes)
 	for _, b := range s.Batches {
 		i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == b.Prefix })
-		shown := k.all && i >= 0 || slices.ContainsFunc(k.kinds, func(kind progress.Kind) bool { return kind.Name == b.Prefix })
+		shown := (k.all && i >= 0) || slices.ContainsFunc(k.kinds, func(kind progress.Kind) bool { return kind.Name == b.Prefix })
 		p := status.Prefix{Name: b.Prefix, Finished: int64(b.Done), Tasks: status.Tasks{"erred": b.Failed, "queued": b.Tasks - b.Done - b.Failed}}
 		p.Progress = status.Progress{Tasks: b.Tasks, Done: b.Done, Erred: b.Failed}
 		switch {

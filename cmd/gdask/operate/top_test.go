@@ -50,7 +50,7 @@ func TestTopAccountsForEveryRowAtAnySize(t *testing.T) {
 		for height := 8; height < 60; height++ {
 			text := topText(s, width, height)
 			for line := range strings.Lines(text) {
-				if utf8.RuneCountInString(line) > width+1 || strings.Contains(line, "\x1b") || strings.HasPrefix(line, "node-") && strings.HasSuffix(line, "…\n") {
+				if utf8.RuneCountInString(line) > width+1 || strings.Contains(line, "\x1b") || (strings.HasPrefix(line, "node-") && strings.HasSuffix(line, "…\n")) {
 					t.Fatalf("width %d: line %q", width, line)
 				}
 			}
@@ -81,8 +81,10 @@ func TestStatusAndExplainHaveTheSentencesOfTheScheduler(t *testing.T) {
 
 func TestTopEndsWithQOrControlC(t *testing.T) {
 	for _, keys := range []string{"xq", "\x03"} {
-		r, quit := strings.NewReader(keys+strings.Repeat(" ", 200)), false
-		if awaitQuit(r, func() { quit = true }); !quit || r.Len() == 0 {
+		r := strings.NewReader(keys + strings.Repeat(" ", 200))
+		quit := false
+		awaitQuit(r, func() { quit = true })
+		if !quit || r.Len() == 0 {
 			t.Errorf("%q does not end it", keys)
 		}
 	}

@@ -49,7 +49,8 @@ func fit(blocks []*block, lines int) {
 			return false
 		}
 		before := b.lines()
-		if b.shown++; b.lines()-before > lines {
+		b.shown++
+		if b.lines()-before > lines {
 			b.shown--
 			return false
 		}
@@ -114,7 +115,9 @@ func topHeader(s *status.Cluster) string {
 // not fit, because a number that is cut off would be misread.
 func tableBlock(rows [][]string, noun string, weight, width int) *block {
 	for _, row := range rows {
-		if name, limit := []rune(safetext.Line(row[0])), max(width/4, width-100, 8); width > 0 && len(row) > 3 && len(name) > limit {
+		name := []rune(safetext.Line(row[0]))
+		limit := max(width/4, width-100, 8)
+		if width > 0 && len(row) > 3 && len(name) > limit {
 			row[0] = string(name[:limit/2]) + "…" + string(name[len(name)-(limit-1)/2:]) // numbered names differ at the end
 		}
 	}
@@ -137,7 +140,8 @@ func kindRows(kinds []status.Prefix) [][]string {
 		return cmp.Or(cmp.Compare(min(b.Progress.Tasks, 1), min(a.Progress.Tasks, 1)), cmp.Compare(b.RecentShare, a.RecentShare))
 	}
 	for _, k := range slices.SortedStableFunc(slices.Values(kinds), order) {
-		p, done := k.Progress, "-"
+		p := k.Progress
+		done := "-"
 		if p.Tasks > 0 {
 			done = fmt.Sprintf("%d of %d", p.Done, p.Tasks)
 		}
@@ -165,7 +169,8 @@ func workerRows(workers []status.Worker) [][]string {
 		return 0
 	}
 	for _, w := range slices.SortedStableFunc(slices.Values(workers), func(a, b status.Worker) int { return cmp.Compare(urgency(b), urgency(a)) }) {
-		state, slowdown := w.Status, "-"
+		state := w.Status
+		slowdown := "-"
 		if w.Unresponsive {
 			state = "unresponsive"
 		}

@@ -61,7 +61,8 @@ func (v *clusterView) text(width int) string {
 	line("Dashboard", "%s", cmp.Or(v.Dashboard, "none"))
 	var used, limit int64
 	for _, w := range v.Workers {
-		used, limit = used+w.Memory, limit+w.MemoryLimit
+		used = used + w.Memory
+		limit = limit + w.MemoryLimit
 	}
 	line("Workers", "%d with %s, using %s of memory", len(v.Workers), units.Count(v.Threads, "thread"), memoryOf(used, limit))
 	if v.Exits.Count > 0 && len(v.Exits.Latest) > 0 {
@@ -135,7 +136,8 @@ const maxBatches = 8
 func (v *clusterView) batchTable() string {
 	rows := [][]string{{"BATCH", "NAME", "STATE", "DONE", "FAILED", "RUNNING", "LEFT", "REASON"}}
 	for i := range min(len(v.Batches), maxBatches) {
-		b, left := &v.Batches[i], "-"
+		b := &v.Batches[i]
+		left := "-"
 		if b.SecondsLeft > 0 {
 			left = since(math.Ceil(b.SecondsLeft))
 		}
@@ -187,7 +189,8 @@ func newWorkerViews(s *status.Cluster, pools []scaling.Pool) []workerView {
 				i = len(views) - 1
 				views[i].Restarts, views[i].LastExit = exitsOf(s, w.Name)
 			}
-			views[i].Pool, views[i].Reason = p.Name, w.Reason
+			views[i].Pool = p.Name
+			views[i].Reason = w.Reason
 		}
 	}
 	return views

@@ -190,7 +190,8 @@ func TestAddressesAreToldFromNames(t *testing.T) {
 }
 
 func TestTheOnlyClusterIsFound(t *testing.T) {
-	a, b := &schedulerfile.File{Address: "tcp://a:1", Cluster: "first"}, &schedulerfile.File{Address: "tcp://b:1"}
+	a := &schedulerfile.File{Address: "tcp://a:1", Cluster: "first"}
+	b := &schedulerfile.File{Address: "tcp://b:1"}
 	for _, c := range []struct {
 		running []*schedulerfile.File
 		name    string
@@ -206,7 +207,7 @@ func TestTheOnlyClusterIsFound(t *testing.T) {
 	} {
 		got, err := choose(c.running, c.name)
 		e, _ := errors.AsType[*Error](err)
-		if got != c.want || (err != nil) != (c.code != 0) || e != nil && (e.Code != c.code || !strings.Contains(err.Error(), c.says)) {
+		if got != c.want || (err != nil) != (c.code != 0) || (e != nil && (e.Code != c.code || !strings.Contains(err.Error(), c.says))) {
 			t.Errorf("%d running, name %q: %v, %v", len(c.running), c.name, got, err)
 		}
 	}
@@ -236,7 +237,8 @@ func TestProgressOfScaling(t *testing.T) {
 		}
 		return []scaling.Pool{p, {Name: "cpu", Target: 7}}
 	}
-	targets, started := []poolTarget{{pool: "gpu"}}, map[string]int{}
+	targets := []poolTarget{{pool: "gpu"}}
+	started := map[string]int{}
 	for _, c := range []struct {
 		target, running int
 		want            progress.Kind
@@ -295,7 +297,8 @@ func TestAProfileAsText(t *testing.T) {
 func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
 	s, pools := example()
 	for i := range s.Workers {
-		s.Workers[i].Class, s.Workers[i].ClassVersion = "mycustom", "1.2.0"
+		s.Workers[i].Class = "mycustom"
+		s.Workers[i].ClassVersion = "1.2.0"
 	}
 	if v := newClusterView(s, pools); !strings.Contains(v.text(0), "slurm    subprocess 1.2.0  1 queued") || strings.Contains(v.text(0), "different versions") {
 		t.Errorf("got\n%s", v.text(0))
@@ -324,7 +327,9 @@ func TestWatchFollowsBatches(t *testing.T) {
 		t.Errorf("before the batch starts: %+v", got)
 	}
 	s.Prefixes = []status.Prefix{{Name: "scans#2", Finished: 997}}
-	s.Batches[0].State, s.Batches[0].Done, s.Batches[0].Failed = status.BatchFailed, 997, 3
+	s.Batches[0].State = status.BatchFailed
+	s.Batches[0].Done = 997
+	s.Batches[0].Failed = 3
 	if got := k.update(k.withBatches(s)); len(got) != 1 || got[0].Total != 1000 || got[0].Done != 1000 || got[0].Erred != 3 {
 		t.Errorf("after it has failed: %+v", got)
 	}

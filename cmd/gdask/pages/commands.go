@@ -28,7 +28,9 @@ const aboutCompletion = "Print a shell completion script for commands, flags and
 func Commands(root *cobra.Command, exitCodes string) string {
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
-		completion.Use, completion.Short, completion.Long = "completion SHELL", "Print a shell completion script", aboutCompletion
+		completion.Use = "completion SHELL"
+		completion.Short = "Print a shell completion script"
+		completion.Long = aboutCompletion
 	}
 	c := commandsPage{page: newPage("Command reference"), root: root, shared: sharedFlags(root)}
 	c.paragraph(aboutCommands)

@@ -88,14 +88,16 @@ instead of ` + "`GDASK_`" + `.`
 // Keys returns the configuration key reference page. flags maps each flag to the keys
 // that it sets.
 func Keys(all []config.Description, flags map[string]string) (string, error) {
-	p, flagOf := newPage("Configuration reference"), flagsByKey(flags)
+	p := newPage("Configuration reference")
+	flagOf := flagsByKey(flags)
 	p.paragraph(aboutKeys)
 	var sections []string
 	for _, g := range keyGroups {
 		sections = append(sections, "["+g.title+"](#"+anchor(g.title)+")")
 	}
 	p.paragraph("Sections: " + strings.Join(sections, " · "))
-	keys, known := withoutRepetitions(all), map[string]bool{}
+	keys := withoutRepetitions(all)
+	known := map[string]bool{}
 	for _, k := range all {
 		known[k.Name] = true
 	}

@@ -31,7 +31,7 @@ type allocations struct {
 func (a *allocations) shouldFree(total uint64) bool {
 	grown := total - a.last
 	a.last = total
-	if grown > quietBytes || a.freed > 0 && total-a.freed < worthFreeing {
+	if grown > quietBytes || (a.freed > 0 && total-a.freed < worthFreeing) {
 		return false
 	}
 	a.freed = total
@@ -53,10 +53,14 @@ func FreeMemoryWhenQuiet(ctx context.Context) (stop func()) {
 				return
 			case <-tick.C:
 			}
-			if metrics.Read(sample); a.shouldFree(sample[0].Value.Uint64()) {
+			metrics.Read(sample)
+			if a.shouldFree(sample[0].Value.Uint64()) {
 				debug.FreeOSMemory()
 			}
 		}
 	})
-	return func() { cancel(); running.Wait() }
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }

@@ -43,7 +43,10 @@ func LimitHeapGrowth(ctx context.Context) (stop func()) {
 			}
 		}
 	})
-	return func() { cancel(); running.Wait() }
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 func growthPercent(live uint64) int {

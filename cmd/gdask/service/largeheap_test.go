@@ -19,7 +19,8 @@ func TestALargeHeapGrowsLessBetweenCollections(t *testing.T) {
 			runtime.GC()
 			<-time.After(2 * allocationInterval)
 			sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}
-			if metrics.Read(sample); sample[0].Value.Uint64() != percent {
+			metrics.Read(sample)
+			if sample[0].Value.Uint64() != percent {
 				t.Errorf("GOGC is %d, want %d", sample[0].Value.Uint64(), percent)
 			}
 		}

@@ -32,7 +32,8 @@ func (l *LogFile) Write(message []byte) (int, error) {
 	if err != nil && !l.failing {
 		_, _ = fmt.Fprintf(l.Other, "gdask: cannot write to the log file, logging here instead: %v\n", err)
 	}
-	if l.failing = err != nil; l.failing {
+	l.failing = err != nil
+	if l.failing {
 		_, _ = l.Other.Write(message)
 	}
 	return len(message), nil

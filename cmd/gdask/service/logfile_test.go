@@ -52,7 +52,8 @@ func TestMessagesWithoutALogFileAreNotLost(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := other.String(); !bytes.HasSuffix(other.Bytes(), []byte("\na\nb\n")) {
+	got := other.String()
+	if !bytes.HasSuffix(other.Bytes(), []byte("\na\nb\n")) {
 		t.Errorf("standard error has %q", got)
 	}
 }

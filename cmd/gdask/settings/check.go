@@ -70,12 +70,14 @@ func (s *Settings) withoutFollowing(earlier, err error) error {
 
 // memoryNotes reports memory limits that exceed this machine's memory, individually or in total.
 func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error) {
-	keys, limits := []string{"cluster.memory-limit"}, map[string]string{}
+	keys := []string{"cluster.memory-limit"}
+	limits := map[string]string{}
 	if cluster.StartsHere(o.Manager) {
 		limits[keys[0]] = o.MemoryLimit
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.pools)) {
-		p, key := s.pools[name], "pools."+name+".memory-limit"
+		p := s.pools[name]
+		key := "pools." + name + ".memory-limit"
 		keys = append(keys, key)
 		if cluster.StartsHere(cmp.Or(p.Manager, o.Manager)) {
 			limits[key] = p.MemoryLimit

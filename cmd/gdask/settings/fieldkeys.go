@@ -120,9 +120,11 @@ func (s *Settings) isConfiguredAtTop(key string) bool {
 // configKey returns the key that sets a field in the configuration of the plugin or pool
 // under owner. below is the field's path with a leading dot, or "".
 func (s *Settings) configKey(owner, below string) string {
-	configs, secrets := []string{owner + ".config"}, []string{owner + ".secrets"}
+	configs := []string{owner + ".config"}
+	secrets := []string{owner + ".secrets"}
 	if s.isSelected(owner) && (len(s.selected.Config)+len(s.selected.secrets) > 0 || strings.ContainsAny(s.Options.WorkerClass, ".:")) {
-		configs, secrets = append([]string{"worker-config"}, configs...), append(secrets, "worker-secrets")
+		configs = append([]string{"worker-config"}, configs...)
+		secrets = append(secrets, "worker-secrets")
 	}
 	for path := below; path != ""; path = path[:max(0, strings.LastIndexAny(path, ".["))] {
 		for _, key := range slices.Concat(configs[:1], secrets, configs[1:]) {
@@ -191,7 +193,8 @@ func fieldPointer(v reflect.Value, path []string) any {
 		if v.Kind() != reflect.Struct {
 			return nil
 		}
-		if v = v.FieldByName(name); !v.IsValid() {
+		v = v.FieldByName(name)
+		if !v.IsValid() {
 			return nil
 		}
 	}

@@ -44,7 +44,8 @@ func ClusterFlagKeys() map[string]string {
 func SchedulerFlagKeys() map[string]string {
 	k := withTLSFlagKeys(sharedFlagKeys(), security.Scheduler)
 	delete(k, "dashboard") // the key applies to a cluster's workers
-	k["preload"], k["preload-argv"] = "distributed.scheduler.preload", "distributed.scheduler.preload-argv"
+	k["preload"] = "distributed.scheduler.preload"
+	k["preload-argv"] = "distributed.scheduler.preload-argv"
 	return k
 }
 

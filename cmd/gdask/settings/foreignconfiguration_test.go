@@ -36,7 +36,7 @@ func TestFilesOfDaskNeverKeepGdaskFromStarting(t *testing.T) {
 		if _, err := s.ClusterOptions(); err != nil {
 			t.Errorf("%s\nkeeps a cluster from starting: %v", file, err)
 		}
-		if warning == "" && s.Unused != nil || warning != "" && (s.Unused == nil || !strings.Contains(s.Unused.Error(), warning)) {
+		if (warning == "" && s.Unused != nil) || (warning != "" && (s.Unused == nil || !strings.Contains(s.Unused.Error(), warning))) {
 			t.Errorf("%s\nwarns: %v", file, s.Unused)
 		}
 	}

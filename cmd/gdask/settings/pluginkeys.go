@@ -50,7 +50,8 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		k.Text("run", `where a built-in manager runs: "" for inside the cluster process, `+
 			`or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
-	n, l := &p.Nanny, &p.Lifetime
+	n := &p.Nanny
+	l := &p.Lifetime
 	k.List("distributed.nanny.blocked-handlers", "names of the requests that nannies reject", &n.BlockedHandlers).
 		Check(knownOperations("Nanny")).SeparateItems()
 	k.List("distributed.nanny.preload", "registered functions and executables to run at nanny startup and shutdown", &n.Preload.Names)
@@ -92,7 +93,8 @@ func (c *classSettings) keys(k *config.Keys) {
 // plugins.cluster, and reads their configuration files.
 func (s *Settings) setClasses() error {
 	p := &s.Options.Plugins
-	p.Classes, p.Protocols = make(map[string]plugins.ClassSettings, len(s.classes)), make(map[string]plugins.ProtocolSettings, len(s.protocols))
+	p.Classes = make(map[string]plugins.ClassSettings, len(s.classes))
+	p.Protocols = make(map[string]plugins.ProtocolSettings, len(s.protocols))
 	p.Managers = make(map[string]plugins.ManagerSettings, len(s.managers))
 	var errs []error
 	for name, c := range s.classes {
@@ -118,7 +120,8 @@ func (s *Settings) configureSelectedClass() error {
 		return err
 	}
 	name := cluster.WorkerClass(s.Options.WorkerClass)
-	if key := field.Name(s.firstGiven("worker-config", "worker-secrets")); name == "" && !s.loaded.IsWrong("worker-class") {
+	key := field.Name(s.firstGiven("worker-config", "worker-secrets"))
+	if name == "" && !s.loaded.IsWrong("worker-class") {
 		return field.Errorf("%s configures the class that %s selects, but none is selected; set one, or use a pool's config",
 			key, field.Name("worker-class"))
 	} else if name == "" {

@@ -109,10 +109,12 @@ func startAndClose(t *testing.T, s *Settings) (string, error) {
 		t.Fatal(err)
 	}
 	var out lockedBuffer
-	o.Logger, o.Plugins.Output = hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: &out}), &out
+	o.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: &out})
+	o.Plugins.Output = &out
 	c, err := cluster.Local(t.Context(), o)
 	if err == nil {
-		if err = c.Settled(t.Context()); c.Close() != nil {
+		err = c.Settled(t.Context())
+		if c.Close() != nil {
 			t.Error(c.Close())
 		}
 	}

@@ -39,7 +39,8 @@ func (s *Settings) poolKeys(k *config.Keys) {
 		`ssh, slurm or kubernetes for other machines, or a plugin name; "" means local`, managerName, &o.Manager).
 		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 	s.adapt.keys(k, "cluster.adapt", daskAdaptive)
-	a, d := &s.adaptiveDefaults, daskAdaptive+"."
+	a := &s.adaptiveDefaults
+	d := daskAdaptive + "."
 	k.Int(d+"minimum", "default for cluster.adapt.minimum", &a.Minimum).AtLeast(0)
 	config.Var(k, d+"maximum", "default for cluster.adapt.maximum", workerLimit, &a.Maximum).Default(math.Inf(1)).Accepts(config.AcceptsNumber())
 	k.Duration(d+"interval", "default for cluster.adapt.interval", &a.Interval).Positive("")
@@ -99,7 +100,8 @@ func (p *poolSettings) keys(k *config.Keys) {
 
 // keys adds the adaptive scaling keys under name. Unset keys inherit from the keys under other.
 func (a *adaptSettings) keys(k *config.Keys, name, other string) {
-	o, key := &a.options, name+"."
+	o := &a.options
+	key := name + "."
 	inherited := []*config.Key{
 		k.Int(key+"minimum", "minimum number of workers", &o.Minimum).AtLeast(0),
 		config.Var(k, key+"maximum", "maximum number of workers; inf for no limit", workerLimit, &o.Maximum).Accepts(config.AcceptsNumber()),
@@ -155,7 +157,8 @@ func adaptRange(v any) (map[string]any, error) {
 	}
 	m := map[string]any{"enabled": true}
 	for name, number := range map[string]string{"minimum": first, "maximum": last} {
-		if number = strings.TrimSpace(number); number != "" {
+		number = strings.TrimSpace(number)
+		if number != "" {
 			m[name] = number
 		} else {
 			m[name] = map[string]any{"minimum": 0, "maximum": math.Inf(1)}[name]
@@ -173,7 +176,8 @@ func (s *Settings) setPools() error {
 		o.Adapt = adapt
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.pools)) {
-		p, key := s.pools[name], "pools."+name
+		p := s.pools[name]
+		key := "pools." + name
 		p.Adapt, err = p.adapt.choose(key+".adapt", s.loaded, adapt, p.Workers)
 		errs = append(errs, err)
 		p.Config, err = s.withSecrets(p.Config, key+".config", p.secrets, key+".secrets")

@@ -38,13 +38,15 @@ pools:
 `)
 	adapt := scaling.Adaptive{Minimum: 1, Maximum: 8, Interval: 2 * time.Second, TargetDuration: 7 * time.Second, WaitCount: 3}
 	ofGPU := adapt
-	ofGPU.Minimum, ofGPU.Maximum = 2, 4
+	ofGPU.Minimum = 2
+	ofGPU.Maximum = 4
 	cpu := cluster.PoolOptions{
 		Name: "cpu", Manager: "subprocess", WorkerClass: "subprocess", Workers: 2, Threads: 3, MemoryLimit: "2GiB",
 		Resources: map[string]float64{"DISK": 1}, Adapt: &adapt,
 	}
 	fixed := cpu
-	fixed.Name, fixed.Adapt = "fixed", nil
+	fixed.Name = "fixed"
+	fixed.Adapt = nil
 	want := []cluster.PoolOptions{cpu, fixed, {
 		Name: "gpu", Manager: "slurm", WorkerClass: "cuda", Workers: cluster.NoWorkers, Threads: 1, MemoryLimit: "4GiB",
 		Resources: map[string]float64{"GPU": 2}, TimeLimit: time.Hour, Adapt: &ofGPU,
@@ -91,7 +93,8 @@ func TestWaysToWriteAutomaticScaling(t *testing.T) {
 	usual := scaling.Adaptive{Interval: time.Second, TargetDuration: 5 * time.Second, WaitCount: 3}
 	limits := func(minimum, maximum int) *scaling.Adaptive {
 		a := usual
-		a.Minimum, a.Maximum = minimum, maximum
+		a.Minimum = minimum
+		a.Maximum = maximum
 		return &a
 	}
 	for yaml, want := range map[string]*scaling.Adaptive{

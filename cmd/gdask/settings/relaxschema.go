@@ -151,7 +151,8 @@ func relaxTypes(out, s map[string]any, types []any) {
 			copyKeywords(form, s, "pattern", "minLength", "maxLength")
 			forms = append(forms, form)
 		case "integer", "number":
-			form, amount := config.AcceptsNumber(), config.AcceptsBytes()
+			form := config.AcceptsNumber()
+			amount := config.AcceptsBytes()
 			form["pattern"] = fmt.Sprint(form["pattern"], "|", amount["pattern"]) // 4k is a number
 			copyKeywords(form, s, "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum")
 			forms = append(forms, form)

@@ -11,7 +11,8 @@ import (
 )
 
 func (s *Settings) schedulerKeys(k *config.Keys) {
-	o, w := &s.Options.Scheduler, &s.Options.Worker.Tuning
+	o := &s.Options.Scheduler
+	w := &s.Options.Worker.Tuning
 	k.Duration("scheduler.client-grace", "how long to keep a disconnected client's results; 0 releases them immediately", &o.ClientGrace)
 	k.Text("scheduler.dump-directory",
 		`directory where the scheduler writes cluster dumps requested by clients; "" rejects such requests`,
@@ -132,7 +133,8 @@ func (s *Settings) stateKeys(k *config.Keys) {
 }
 
 func (s *Settings) programKeys(k *config.Keys) {
-	p, w := &s.Options.Scheduler.Programs, &s.Options.Worker.Programs
+	p := &s.Options.Scheduler.Programs
+	w := &s.Options.Worker.Programs
 	k.Text("programs.senders", "which clients may send programs to workers: authenticated (every client that can connect) or nobody", &p.Senders).
 		OneOf(scheduler.SendersOfPrograms()...)
 	k.Bytes("programs.max-size", "maximum size of an executable that the scheduler accepts from a client", &p.MaxSize).AtLeast(1)

@@ -167,7 +167,8 @@ func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 				break
 			}
 			for mistake := range strings.Lines(err.Error()) {
-				if more = strings.Contains(mistake, "not shown; fix these first"); more {
+				more = strings.Contains(mistake, "not shown; fix these first")
+				if more {
 					break
 				}
 				var line int

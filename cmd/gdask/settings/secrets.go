@@ -29,7 +29,8 @@ func (s *Settings) withSecrets(values map[string]any, configKey string, listed m
 		for _, name := range slices.Sorted(maps.Keys(m)) {
 			path := append(slices.Clip(path), name)
 			below := "." + strings.Join(path, ".")
-			key, entry := field.Name(secretsKey+below), mappingIn(m[name])
+			key := field.Name(secretsKey + below)
+			entry := mappingIn(m[name])
 			if len(entry) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(entry)), func(v any) bool { return mappingIn(v) == nil }) {
 				out[name] = convert(path, entry)
 				continue
@@ -38,7 +39,8 @@ func (s *Settings) withSecrets(values map[string]any, configKey string, listed m
 				errs = append(errs, field.Errorf("%s and %s set the same field; remove one of them", key, field.Name(configKey+below)))
 			}
 			secret, err := s.secret(key, entry)
-			if errs = append(errs, err); err == nil {
+			errs = append(errs, err)
+			if err == nil {
 				out[name] = secret
 			}
 		}
@@ -66,7 +68,7 @@ func mappingIn(v any) map[string]any {
 func (s *Settings) secret(key field.Name, source map[string]any) (configjson.Secret, error) {
 	variable, _ := config.Text(source["env"]) // "" unless it is a string
 	file, _ := config.Text(source["file"])
-	if len(source) != 1 || variable == "" && file == "" {
+	if len(source) != 1 || (variable == "" && file == "") {
 		return configjson.Secret{}, field.Errorf("%s must be either {env: NAME} or {file: PATH}", key)
 	}
 	if strings.HasPrefix(variable, "$") {

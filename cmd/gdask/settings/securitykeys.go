@@ -54,7 +54,8 @@ func (s *Settings) setSecurity() error {
 	}
 	s.Options.Security = *o
 	if !given { // client-only certificates are for other clusters
-		s.Options.Security.CAFile, s.Options.Security.Client = "", security.Certificate{}
+		s.Options.Security.CAFile = ""
+		s.Options.Security.Client = security.Certificate{}
 	}
 	return nil
 }

@@ -82,7 +82,8 @@ func newSettings() *Settings {
 		adaptiveDefaults: scaling.Adaptive{Interval: time.Second, TargetDuration: 5 * time.Second, WaitCount: 3}, pools: map[string]*poolSettings{},
 	}
 	s.taskStreamLengths = [2]int{1000, s.Options.Scheduler.TaskStreamLength}
-	s.Options.Scheduler.Wire.WriteTimeout, s.Options.Worker.Tuning.PeerTimeout = peerTimeout, peerTimeout
+	s.Options.Scheduler.Wire.WriteTimeout = peerTimeout
+	s.Options.Worker.Tuning.PeerTimeout = peerTimeout
 	return s
 }
 
@@ -98,11 +99,13 @@ func Load(sources config.Sources) (*Settings, error) {
 		keys := len(sources.WithoutOfDask)
 		for _, e := range config.Split(err) {
 			if found := notIn(sources.WithoutOfDask, s.loaded.DaskKeysIn(e, s.keyOf)); len(found) > 0 {
-				unused, sources.WithoutOfDask = append(unused, e), append(sources.WithoutOfDask, found...)
+				unused = append(unused, e)
+				sources.WithoutOfDask = append(sources.WithoutOfDask, found...)
 			}
 		}
 		if len(sources.WithoutOfDask) == keys {
-			s.Unused, s.sources = errors.Join(append(unused, s.loaded.Unused())...), sources
+			s.Unused = errors.Join(append(unused, s.loaded.Unused())...)
+			s.sources = sources
 			return s, err
 		}
 	}
@@ -198,7 +201,7 @@ func (s *Settings) checkAddresses() error {
 	}
 	scheme, listen := comm.Split(o.Listen[0], "")
 	port, dashboard := portOf(listen), portOf(o.DashboardAddress)
-	if port != dashboard || port == "" || port == "0" || scheme != "tcp" && scheme != "tls" {
+	if port != dashboard || port == "" || port == "0" || (scheme != "tcp" && scheme != "tls") {
 		return nil
 	}
 	return field.Errorf("%s uses port %s, the same as the scheduler; choose another port, or set %s to ws, which can share a port",
@@ -237,7 +240,10 @@ func (s *Settings) ClusterOptions() (cluster.LocalOptions, error) {
 		return o, nil
 	}
 	t, err := security.Temporary()
-	o.Security.CAFile, o.Security.Client, o.Security.Scheduler, o.Security.Worker = t.CAFile, t.Client, t.Scheduler, t.Worker
+	o.Security.CAFile = t.CAFile
+	o.Security.Client = t.Client
+	o.Security.Scheduler = t.Scheduler
+	o.Security.Worker = t.Worker
 	return o, err
 }
 

@@ -176,7 +176,8 @@ distributed:
   diagnostics: { erred-tasks: { max-history: 7 } }
   worker: { memory: { recent-to-old-time: 1 minute, rebalance: { measure: process, sender-min: 0.2, recipient-max: 0.5, sender-recipient-gap: 0.2 } } }
 `)
-	s, m := o.Scheduler, *o.Scheduler.State
+	s := o.Scheduler
+	m := *o.Scheduler.State
 	if s.DumpDirectory != "/var/dumps" || s.ClientGrace != -1 || s.IdleTimeout != 5*time.Minute || s.LogLength != 7 || s.EventLength != 5 ||
 		s.TaskStreamLength != 9 || !s.HTTPAPI || len(s.BlockedHandlers) != 1 {
 		t.Errorf("scheduler: %+v", s)
@@ -221,7 +222,8 @@ distributed:
     environ: {COLOUR: blue, N: 3}
     pre-spawn-environ: {OMP_NUM_THREADS: 4}
 `)
-	w, n := o.Worker, o.Plugins.Nanny
+	w := o.Worker
+	n := o.Plugins.Nanny
 	if w.Resources["GPU"] != 2 || strings.Join(w.Preload.Names, " ") != "warm-up /opt/x" || w.Preload.Args[0] != "--fast" || w.BlockedHandlers[0] != "run" {
 		t.Errorf("worker: %+v", w)
 	}

@@ -13,7 +13,8 @@ import (
 // TestVariablesWithAnotherPurposeAreNoMistakes scans for every environment variable that
 // gdask sets or reads, since only some of them are configuration.
 func TestVariablesWithAnotherPurposeAreNoMistakes(t *testing.T) {
-	name, found := regexp.MustCompile(`"(GDASK_[A-Z_]+[A-Z])"`), 0
+	name := regexp.MustCompile(`"(GDASK_[A-Z_]+[A-Z])"`)
+	found := 0
 	err := fs.WalkDir(os.DirFS("../../.."), ".", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err

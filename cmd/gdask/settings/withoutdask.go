@@ -22,7 +22,8 @@ func (s *Settings) WithoutDask(err error) *Settings {
 	var unused []error
 	for _, e := range config.Split(err) {
 		if keys := notIn(s.sources.WithoutOfDask, s.droppable(e)); len(keys) > 0 {
-			unused, sources.WithoutOfDask = append(unused, e), slices.Concat(sources.WithoutOfDask, keys)
+			unused = append(unused, e)
+			sources.WithoutOfDask = slices.Concat(sources.WithoutOfDask, keys)
 		}
 	}
 	if len(unused) == 0 {

@@ -49,7 +49,8 @@ func notBool(v any) (bool, error) {
 }
 
 func (s *Settings) memoryKeys(k *config.Keys) {
-	m, state := s.Options.Worker.Memory, s.Options.Scheduler.State
+	m := s.Options.Worker.Memory
+	state := s.Options.Scheduler.State
 	const prefix = "distributed.worker.memory."
 	k.Fraction(prefix+"target", "fraction of the memory limit that results may use before some are spilled to disk; false for no limit", &m.Target).Null(0)
 	k.Fraction(prefix+"spill", "fraction of the memory limit that the whole process may use before results are spilled to "+

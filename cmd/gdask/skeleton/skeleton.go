@@ -74,9 +74,11 @@ func (m *Module) Write() error {
 
 // files returns the contents of all files by name.
 func (m *Module) files() (map[string]string, error) {
-	dir, files := "templates/python", map[string]string{}
+	dir := "templates/python"
+	files := map[string]string{}
 	if !m.Python {
-		dir, files["go.mod"] = "templates/"+m.Kind, "module "+m.Path+"\n\ngo "+goVersion+"\n"
+		dir = "templates/" + m.Kind
+		files["go.mod"] = "module " + m.Path + "\n\ngo " + goVersion + "\n"
 	}
 	pythonPackage := strings.ReplaceAll(pluginhandshake.BinaryPrefix(m.Kind)+m.Name, "-", "_")
 	fill := strings.NewReplacer("NAME", m.Name, "COMMANDS", Indent(m.Commands()), "PACKAGE", pythonPackage, "CLASS", m.pythonClass())

@@ -58,7 +58,11 @@ func (c *Controller) Start(o scaling.Adaptive) error {
 		return err
 	}
 	o = withDefaults(o)
-	c.options, c.minimum, c.maximum, c.unneeded, c.latest = &o, minimum, maximum, map[string]int{}, ""
+	c.options = &o
+	c.minimum = minimum
+	c.maximum = maximum
+	c.unneeded = map[string]int{}
+	c.latest = ""
 	c.waitCount = waitCount{minimum: o.WaitCount, current: o.WaitCount}
 	return nil
 }

@@ -47,7 +47,8 @@ func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 		return 0, 0, fmt.Errorf("adaptive scaling: %w", err)
 	}
 	threads := max(w.Threads, 1)
-	minimum, maximum = o.Minimum, noMaximum
+	minimum = o.Minimum
+	maximum = noMaximum
 	minimum = max(minimum, divideUp(int64(o.MinimumCores), int64(threads)))
 	if o.Maximum > 0 {
 		maximum = o.Maximum

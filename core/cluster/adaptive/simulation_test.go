@@ -52,7 +52,7 @@ func simulate(t *testing.T, o scaling.Adaptive, duration func() time.Duration) *
 	s := &simulation{
 		t: t, machine: state.New(state.DefaultConfig()), controller: New(Worker{Threads: 1}), startTime: 2 * time.Second, duration: duration,
 		workers: map[string]*simulatedWorker{},
-		events:  heap.New(func(a, b event) bool { return a.at < b.at || a.at == b.at && a.order < b.order }),
+		events:  heap.New(func(a, b event) bool { return a.at < b.at || (a.at == b.at && a.order < b.order) }),
 	}
 	if err := s.controller.Start(o); err != nil {
 		t.Fatal(err)
@@ -117,7 +117,8 @@ func (s *simulation) work(w *simulatedWorker) {
 		return
 	}
 	task := w.waiting[0]
-	w.running, w.waiting = task, w.waiting[1:]
+	w.running = task
+	w.waiting = w.waiting[1:]
 	d := s.duration()
 	s.after(d, func() {
 		if w.ended {
@@ -234,7 +235,8 @@ func TestASteadyLoadDoesNotFlap(t *testing.T) {
 		s.run(10 * time.Minute)
 		before := len(s.changes)
 		s.run(10 * time.Minute)
-		changes, waiting := len(s.changes)-before, float64(s.submitted-s.finished)*mean.Seconds()
+		changes := len(s.changes) - before
+		waiting := float64(s.submitted-s.finished) * mean.Seconds()
 		if changes > 30 || waiting > 20*busy || s.closedBusy > 0 {
 			t.Errorf("seed %d: tasks of %v keep %.1f workers busy, which take %v to start: "+
 				"%d changes, %d workers, %.0f s of work wait, %d workers ended with a task\n%s",

@@ -24,7 +24,8 @@ func (w *waitCount) countDecision() {
 // workersEnd records a decision to remove workers.
 func (w *waitCount) workersEnd() {
 	if w.sinceChange > 32*w.current {
-		w.current, w.sinceChange = max(w.current/2, w.minimum), 0
+		w.current = max(w.current/2, w.minimum)
+		w.sinceChange = 0
 	}
 	w.sinceEnd = 1
 }
@@ -34,5 +35,7 @@ func (w *waitCount) workersNeeded() {
 	if w.sinceEnd == 0 || w.sinceEnd > 4*w.current {
 		return
 	}
-	w.current, w.sinceEnd, w.sinceChange = min(2*w.current, maxRaise*w.minimum), 0, 0
+	w.current = min(2*w.current, maxRaise*w.minimum)
+	w.sinceEnd = 0
+	w.sinceChange = 0
 }

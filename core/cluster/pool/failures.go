@@ -21,14 +21,15 @@ type failures struct {
 // countFailure records a worker's unexpected exit. w is nil if the manager rejected the job.
 func (p *Pool) countFailure(w *worker, reason string) {
 	f := &p.failure
-	if f.paused || w != nil && f.count > 0 && w.attempt <= f.attempt {
+	if f.paused || (w != nil && f.count > 0 && w.attempt <= f.attempt) {
 		return
 	}
 	if p.hasStableWorker(w) {
 		f.count = 0
 	}
 	f.count++
-	f.attempt, f.text = p.attempt, reason
+	f.attempt = p.attempt
+	f.text = reason
 	delay := firstDelay << (f.count - 1)
 	if f.count == 1 && w != nil && !w.joined.IsZero() {
 		delay = 0 // the worker had joined, so its replacement should too
@@ -117,7 +118,7 @@ func describeEnd(j clustermanager.JobStatus) string {
 		return "unknown reason"
 	case j.Reason == "":
 		return text
-	case text == "" || j.Cause == clustermanager.Failed && j.ExitCode <= 0 || strings.HasPrefix(j.Reason, text):
+	case text == "" || (j.Cause == clustermanager.Failed && j.ExitCode <= 0) || strings.HasPrefix(j.Reason, text):
 		return j.Reason
 	}
 	return text + ": " + j.Reason

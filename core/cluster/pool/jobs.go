@@ -10,13 +10,14 @@ import (
 
 // listJobs requests the state of all jobs, both periodically and whenever it may have changed.
 func (p *Pool) listJobs() {
-	if len(p.workers) == 0 && len(p.unknownJobs) == 0 && !p.list.wanted || !p.list.wanted && p.settings.ListInterval == 0 {
+	if (len(p.workers) == 0 && len(p.unknownJobs) == 0 && !p.list.wanted) || (!p.list.wanted && p.settings.ListInterval == 0) {
 		return
 	}
 	if !p.list.ready(p) {
 		return
 	}
-	p.list.busy, p.list.wanted = true, false
+	p.list.busy = true
+	p.list.wanted = false
 	for _, w := range p.workers {
 		w.listed = w.submitted
 	}
@@ -32,7 +33,7 @@ const (
 )
 
 func (p *Pool) listInterval() time.Duration {
-	isEnding := func(w *worker) bool { return w.stage == ending || !w.lost.IsZero() && p.now.Sub(w.lost) < endingTime }
+	isEnding := func(w *worker) bool { return w.stage == ending || (!w.lost.IsZero() && p.now.Sub(w.lost) < endingTime) }
 	if slices.ContainsFunc(p.workers, isEnding) {
 		return min(endingInterval, p.settings.ListInterval)
 	}
@@ -53,7 +54,9 @@ func (e Listed) apply(p *Pool) {
 		p.list.wanted = true
 		return
 	}
-	p.problems.list, p.answered, p.unlisted = "", true, false
+	p.problems.list = ""
+	p.answered = true
+	p.unlisted = false
 	p.list.next = p.now.Add(p.listInterval())
 	jobs := make(map[string]clustermanager.JobStatus, len(e.Jobs))
 	for _, j := range e.Jobs {
@@ -85,7 +88,8 @@ func (e Listed) apply(p *Pool) {
 }
 
 func (p *Pool) jobLives(w *worker, j clustermanager.JobStatus) {
-	w.submitted, w.job = true, j
+	w.submitted = true
+	w.job = j
 	if j.State != clustermanager.Running && w.started.IsZero() {
 		w.restored = time.Time{} // it has no results, and starts like any other job
 	}
@@ -98,8 +102,11 @@ func (p *Pool) jobLives(w *worker, j clustermanager.JobStatus) {
 // jobEnded removes a worker whose job has finished. The worker is replaced unless its
 // exit was requested.
 func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
-	wanted, staying := w.stage == ending, w.stage == needed && !p.isExpiring(w)
-	if w.stage, w.endedAt = ended, p.now; !w.connected() || p.closing {
+	wanted := w.stage == ending
+	staying := w.stage == needed && !p.isExpiring(w)
+	w.stage = ended
+	w.endedAt = p.now
+	if !w.connected() || p.closing {
 		p.remove(w)
 	}
 	if p.isOver(w) && (j.Cause == clustermanager.Succeeded || j.Cause == "") {
@@ -185,7 +192,8 @@ func (e RetiredByClient) apply(p *Pool) {
 
 // end marks a worker's job for cancellation.
 func (p *Pool) end(w *worker, reason string) {
-	w.stage, w.reason = ending, reason
+	w.stage = ending
+	w.reason = reason
 	if w.attempt == 0 { // never submitted
 		p.remove(w)
 	}
@@ -210,7 +218,8 @@ func (p *Pool) cancelJobs() {
 		p.unknownJobs = nil
 	}
 	if len(ids) > 0 {
-		p.cancel.busy, p.cancelling = true, ids
+		p.cancel.busy = true
+		p.cancelling = ids
 		p.do(Cancel{IDs: ids, Grace: p.grace})
 	}
 }
@@ -229,7 +238,8 @@ func (e Cancelled) apply(p *Pool) {
 			if id != w.job.ID {
 				continue
 			}
-			if w.submitted = true; e.Err != nil {
+			w.submitted = true
+			if e.Err != nil {
 				w.cancelled = time.Time{}
 			}
 		}

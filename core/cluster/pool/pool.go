@@ -156,7 +156,8 @@ func (c *call) ready(p *Pool) bool { return !c.busy && p.reached(c.next) }
 
 // end records the result of the call.
 func (c *call) end(p *Pool, err error) {
-	c.busy, c.next = false, time.Time{}
+	c.busy = false
+	c.next = time.Time{}
 	if err != nil {
 		c.next = p.now.Add(repeatDelay)
 	}
@@ -167,7 +168,9 @@ func New(s Settings) *Pool { return &Pool{settings: s, grace: endGrace, latest: 
 
 // Apply processes an event and returns the actions to perform.
 func (p *Pool) Apply(now time.Time, e Event) []Action {
-	p.now, p.wake, p.actions = now, time.Time{}, nil
+	p.now = now
+	p.wake = time.Time{}
+	p.actions = nil
 	e.apply(p)
 	p.awaiting = p.awaitsWorkers()
 	p.forgetEnded()
@@ -210,13 +213,18 @@ func (e Scale) apply(p *Pool) {
 		return // the caller already checked both
 	}
 	if !e.Automatic {
-		p.failure, p.scaleDownProblem = failures{}, ""
+		p.failure = failures{}
+		p.scaleDownProblem = ""
 		p.retire.next = time.Time{}
 	}
-	p.dropResults, p.endFirst = e.DropResults, e.EndFirst
+	p.dropResults = e.DropResults
+	p.endFirst = e.EndFirst
 	for _, w := range p.workers {
 		if w.byEndAll && w.stage == ending && w.cancelled.IsZero() && !e.DropResults {
-			w.stage, w.reason, w.byEndAll = needed, "", false // the cancellation has not been sent yet
+			// The cancellation has not been sent yet.
+			w.stage = needed
+			w.reason = ""
+			w.byEndAll = false
 		}
 	}
 	if n == p.target && e.Automatic && e.Reason != "" {
@@ -238,6 +246,8 @@ func (p *Pool) decided(n int, reason string) {
 }
 
 func (e Close) apply(p *Pool) {
-	p.closing, p.dropResults, p.grace = true, true, e.Grace
+	p.closing = true
+	p.dropResults = true
+	p.grace = e.Grace
 	p.setTarget(0, "cluster is closing")
 }

@@ -24,7 +24,8 @@ func TestAPoolReachesItsTarget(t *testing.T) {
 			s.TimeLimit = 10 * time.Minute
 		}
 		w := newWorld(t, s, seed)
-		w.faults, w.listFaults = w.random.IntN(20), w.random.IntN(50)
+		w.faults = w.random.IntN(20)
+		w.listFaults = w.random.IntN(50)
 		w.forgotten = 50
 		for range 40 {
 			switch w.random.IntN(6) {
@@ -41,7 +42,8 @@ func TestAPoolReachesItsTarget(t *testing.T) {
 			}
 			w.run(time.Duration(w.random.IntN(int(10 * time.Second))))
 		}
-		w.faults, w.listFaults = 0, 0
+		w.faults = 0
+		w.listFaults = 0
 		w.run(20 * time.Second) // let the pool observe every exit
 		want := w.random.IntN(8)
 		w.apply(scaleTo(want))
@@ -52,7 +54,7 @@ func TestAPoolReachesItsTarget(t *testing.T) {
 				running++
 			}
 		}
-		if got := len(w.p.staying()); got != want || w.p.State().Paused || s.TimeLimit == 0 && running != want {
+		if got := len(w.p.staying()); got != want || w.p.State().Paused || (s.TimeLimit == 0 && running != want) {
 			t.Fatalf("seed %d: %d workers and %d jobs, want %d\n%s", seed, got, running, want, w)
 		}
 		w.apply(Close{Grace: time.Second})
@@ -104,7 +106,7 @@ func TestNamesAreTheLowestFreeNumbers(t *testing.T) {
 	}
 	w.end(w.jobs["job-1"], clustermanager.Failed)
 	w.run(20 * time.Second)
-	if got := w.working(); got != "gpu-0 gpu-2 gpu-3" && got != "gpu-0 gpu-1 gpu-2" || len(w.jobs) != 4 {
+	if got := w.working(); (got != "gpu-0 gpu-2 gpu-3" && got != "gpu-0 gpu-1 gpu-2") || len(w.jobs) != 4 {
 		t.Errorf("workers %s after %d jobs", got, len(w.jobs))
 	}
 }
@@ -318,7 +320,7 @@ func TestAWorkerThatNeverJoinsIsReplaced(t *testing.T) {
 	w.run(50 * time.Second)
 	w.starts = time.Second
 	w.run(time.Minute)
-	if got := w.working(); got != "0" && got != "1" || len(w.jobs) != 2 || !strings.Contains(strings.Join(w.warned, ""), "has not been connected") {
+	if got := w.working(); (got != "0" && got != "1") || len(w.jobs) != 2 || !strings.Contains(strings.Join(w.warned, ""), "has not been connected") {
 		t.Errorf("workers %q after %d jobs, %q", got, len(w.jobs), w.warned)
 	}
 }
@@ -347,7 +349,8 @@ func TestAWorkerThatSetsUpPluginsIsNotReplaced(t *testing.T) {
 // Closing a cluster should not block on a manager whose backend is unavailable.
 func TestAPoolClosesWhenItsManagerHasNeverWorked(t *testing.T) {
 	for _, works := range []bool{false, true} {
-		p, now := New(Settings{ListInterval: time.Second}), time.Now()
+		p := New(Settings{ListInterval: time.Second})
+		now := time.Now()
 		p.Apply(now, scaleTo(2))
 		if works {
 			p.Apply(now, Listed{})
@@ -410,7 +413,8 @@ func TestTargetsInCoresAndMemory(t *testing.T) {
 }
 
 func TestTargetsAreLimited(t *testing.T) {
-	here, elsewhere := Settings{Threads: 2, Memory: 1 << 30, Maximum: 100}, Settings{Threads: 1, Memory: 1}
+	here := Settings{Threads: 2, Memory: 1 << 30, Maximum: 100}
+	elsewhere := Settings{Threads: 1, Memory: 1}
 	for _, target := range []scaling.Target{
 		{Workers: 1_000_000_000}, {Workers: math.MaxInt}, {Cores: math.MaxInt}, {Memory: math.MaxInt64}, {Workers: 1, Cores: math.MaxInt},
 	} {

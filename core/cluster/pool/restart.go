@@ -53,10 +53,13 @@ type Restore struct {
 }
 
 func (e Restore) apply(p *Pool) {
-	p.jobs, p.taken = e.LastJob, e.Taken
+	p.jobs = e.LastJob
+	p.taken = e.Taken
 	p.setTarget(e.Target, "cluster restarted")
 	if !e.Exited {
-		p.attempt, p.unlisted, p.list.wanted = 1, true, true
+		p.attempt = 1
+		p.unlisted = true
+		p.list.wanted = true
 	}
 	for _, j := range e.Jobs {
 		w := &worker{name: WorkerName(p.settings.Name, j.Worker), number: j.Worker, job: clustermanager.JobStatus{ID: j.ID}}
@@ -64,15 +67,19 @@ func (e Restore) apply(p *Pool) {
 			continue
 		}
 		if !e.Exited {
-			w.attempt, w.submitted, w.restored = p.attempt, j.Submitted, p.now
+			w.attempt = p.attempt
+			w.submitted = j.Submitted
+			w.restored = p.now
 			if j.Started != 0 {
 				w.started = time.Unix(j.Started, 0)
 			}
 			if j.Ending {
-				w.stage, w.reason = ending, "cancelled before the cluster restarted"
+				w.stage = ending
+				w.reason = "cancelled before the cluster restarted"
 			}
 		}
-		p.workers, p.latest[w.name] = append(p.workers, w), j.ID
+		p.workers = append(p.workers, w)
+		p.latest[w.name] = j.ID
 	}
 	slices.SortFunc(p.workers, func(a, b *worker) int { return cmp.Compare(a.number, b.number) })
 }

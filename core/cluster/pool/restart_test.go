@@ -27,7 +27,8 @@ func (w *world) maybeCrash() {
 
 // restart replaces the pool with a restored one. The workers reconnect a little later.
 func (w *world) restart(e Restore) {
-	w.p, w.busy = New(w.p.settings), map[string]bool{}
+	w.p = New(w.p.settings)
+	w.busy = map[string]bool{}
 	w.lives++
 	life := w.lives
 	for _, j := range e.Jobs {
@@ -36,7 +37,8 @@ func (w *world) restart(e Restore) {
 		}
 	}
 	for _, j := range w.allJobs() {
-		if j.away = j.joined; j.away {
+		j.away = j.joined
+		if j.away {
 			w.after(3*w.soon(), func() {
 				if life == w.lives {
 					j.away = false
@@ -66,7 +68,9 @@ func remoteSettings() Settings {
 func TestACrashAfterAnyEventStartsNoJobTwiceAndLeaksNone(t *testing.T) {
 	for seed := range uint64(100) {
 		w := newWorld(t, remoteSettings(), seed)
-		w.crashes, w.listFaults, w.forgotten = 1+w.random.IntN(20), w.random.IntN(30), 50
+		w.crashes = 1 + w.random.IntN(20)
+		w.listFaults = w.random.IntN(30)
+		w.forgotten = 50
 		for range 12 {
 			if w.fails(70) {
 				w.apply(scaleTo(w.random.IntN(6)))
@@ -75,7 +79,8 @@ func TestACrashAfterAnyEventStartsNoJobTwiceAndLeaksNone(t *testing.T) {
 			}
 			w.run(time.Duration(w.random.IntN(int(10 * time.Second))))
 		}
-		w.crashes, w.listFaults = 0, 0
+		w.crashes = 0
+		w.listFaults = 0
 		w.run(time.Minute)
 		want := w.random.IntN(6)
 		w.apply(scaleTo(want))
@@ -94,20 +99,26 @@ func TestARestoredPoolContinuesWithItsJobs(t *testing.T) {
 	}{
 		"running jobs are adopted": {func(*world, *Restore) {}, []string{"job-1", "job-2"}, nil},
 		"a finished job is replaced": {func(w *world, _ *Restore) {
-			w.jobs["job-1"].State, w.jobs["job-1"].joined = clustermanager.Ended, false
+			w.jobs["job-1"].State = clustermanager.Ended
+			w.jobs["job-1"].joined = false
 		}, []string{"job-2", "job-3"}, []string{"0"}},
 		"a forgotten job is replaced": {func(w *world, _ *Restore) { delete(w.jobs, "job-1") }, []string{"job-2", "job-3"}, []string{"0"}},
 		"a job that was recorded but never submitted starts": {func(_ *world, e *Restore) {
-			e.Target, e.LastJob, e.Jobs = 3, 3, append(e.Jobs, record.Job{ID: "job-3", Worker: 2})
+			e.Target = 3
+			e.LastJob = 3
+			e.Jobs = append(e.Jobs, record.Job{ID: "job-3", Worker: 2})
 		}, []string{"job-1", "job-2", "job-3"}, nil},
 		"a stray is cancelled, and its ID is not reused": {func(w *world, e *Restore) {
-			e.Target, w.jobs["job-3"] = 3, &fakeJob{JobStatus: clustermanager.JobStatus{ID: "job-3", State: clustermanager.Queued}}
+			e.Target = 3
+			w.jobs["job-3"] = &fakeJob{JobStatus: clustermanager.JobStatus{ID: "job-3", State: clustermanager.Queued}}
 		}, []string{"job-1", "job-2", "job-4"}, nil},
 		"a cancellation is repeated": {func(_ *world, e *Restore) {
-			e.Target, e.Jobs[1].Ending = 1, true
+			e.Target = 1
+			e.Jobs[1].Ending = true
 		}, []string{"job-1"}, nil},
 		"a lower target waits for the workers and retires them": {func(w *world, e *Restore) {
-			e.Target, w.keep["0"] = 1, "it holds x"
+			e.Target = 1
+			w.keep["0"] = "it holds x"
 		}, []string{"job-1"}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -118,7 +129,7 @@ func TestARestoredPoolContinuesWithItsJobs(t *testing.T) {
 			c.meanwhile(w, &w.synced)
 			w.restart(w.synced)
 			w.run(time.Hour)
-			if !slices.Equal(w.living(), c.jobs) || c.gone != nil && !slices.Equal(w.gone, c.gone) || w.p.failure.count > 0 {
+			if !slices.Equal(w.living(), c.jobs) || (c.gone != nil && !slices.Equal(w.gone, c.gone)) || w.p.failure.count > 0 {
 				t.Errorf("jobs %v, want %v; gone %v, want %v; %d failures\n%s", w.living(), c.jobs, w.gone, c.gone, w.p.failure.count, w)
 			}
 		})
@@ -126,7 +137,8 @@ func TestARestoredPoolContinuesWithItsJobs(t *testing.T) {
 }
 
 func TestWorkersThatTheManagerCannotListAreKeptIfTheyReconnect(t *testing.T) {
-	p, now := New(remoteSettings()), time.Unix(1000, 0)
+	p := New(remoteSettings())
+	now := time.Unix(1000, 0)
 	p.Apply(now, Restore{Target: 1, LastJob: 1, Jobs: []record.Job{{ID: "job-1", Submitted: true, Started: 1}}})
 	for _, e := range []Event{Listed{}, Connected{Workers: []Member{{Name: "0", Ready: true}}}, Tick{}, Tick{}, Listed{}} {
 		now = now.Add(2 * time.Second)

@@ -118,7 +118,8 @@ func (p *Pool) retireWorkers(names []string) {
 	var found []string
 	for _, w := range p.workers { // ordered by number
 		if slices.Contains(names, w.name) {
-			w.stage, w.reason = retiring, "transferring results to other workers"
+			w.stage = retiring
+			w.reason = "transferring results to other workers"
 			found = append(found, w.name)
 		}
 	}
@@ -139,7 +140,8 @@ func (e Retired) apply(p *Pool) {
 	interrupted := p.interrupted && e.Err != nil
 	reported := p.scaleDownProblem != ""
 	p.retire.end(p, nil)
-	p.interrupted, p.scaleDownProblem = false, ""
+	p.interrupted = false
+	p.scaleDownProblem = ""
 	var names, kept []string
 	for _, w := range p.workers {
 		if w.stage != retiring {
@@ -151,7 +153,8 @@ func (e Retired) apply(p *Pool) {
 			p.end(w, "retired")
 			continue
 		}
-		w.stage, w.reason = needed, reason
+		w.stage = needed
+		w.reason = reason
 		w.retryRetiring = p.now.Add(repeatDelay)
 		if stays {
 			kept = append(kept, w.name)

@@ -106,7 +106,8 @@ func (p *Pool) find(name string) *worker {
 }
 
 func (e Connected) apply(p *Pool) {
-	p.connected, p.preparing = make(map[string]Member, len(e.Workers)), map[string]bool{}
+	p.connected = make(map[string]Member, len(e.Workers))
+	p.preparing = map[string]bool{}
 	for _, m := range e.Workers {
 		if !m.Preparing {
 			p.connected[m.Name] = m
@@ -128,11 +129,15 @@ func (p *Pool) updateMember(w *worker) {
 		if w.joined.IsZero() {
 			w.joined = p.now
 			if w.stage == ending && w.cancelled.IsZero() && !p.closing {
-				w.stage, w.reason = needed, "" // if it is surplus, it must now be retired first
+				// If it is surplus, it must now be retired first.
+				w.stage = needed
+				w.reason = ""
 			}
 			p.log(Info, "worker %s joined at %s", w.name, m.Address)
 		}
-		w.member, w.lost, w.submitted = m, time.Time{}, true
+		w.member = m
+		w.lost = time.Time{}
+		w.submitted = true
 	case w.connected():
 		w.lost = p.now
 		JobsChanged{}.apply(p) // the job has probably finished
@@ -192,9 +197,11 @@ func (w *worker) view() scaling.Worker {
 	case w.connected():
 		v.State = scaling.Running
 	case !w.joined.IsZero():
-		v.State, v.Reason = scaling.Starting, "connection lost; the process may be restarting"
+		v.State = scaling.Starting
+		v.Reason = "connection lost; the process may be restarting"
 	case w.isAway() && !w.started.IsZero():
-		v.State, v.Reason = scaling.Starting, "has not reconnected since the cluster restarted"
+		v.State = scaling.Starting
+		v.Reason = "has not reconnected since the cluster restarted"
 	case w.job.State == clustermanager.Running, w.job.State == clustermanager.Starting:
 		v.State = scaling.Starting
 	}

@@ -206,7 +206,7 @@ func (w *world) submit(jobs []clustermanager.Job) error {
 			w.t.Fatalf("job %s was for worker %s and is for %s\n%s", j.ID, name, j.Worker, w)
 		}
 		w.asked[j.ID] = j.Worker
-		if w.jobs[j.ID] != nil || lost && w.fails(50) {
+		if w.jobs[j.ID] != nil || (lost && w.fails(50)) {
 			continue
 		}
 		job := &fakeJob{JobStatus: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued}, worker: j.Worker}
@@ -256,12 +256,14 @@ func (w *world) end(j *fakeJob, why clustermanager.Cause) {
 	if j.State == clustermanager.Ended {
 		return
 	}
-	j.State, j.Cause = clustermanager.Ended, why
+	j.State = clustermanager.Ended
+	j.Cause = why
 	if why == clustermanager.Failed {
 		j.ExitCode = 3
 	}
 	w.after(w.soon(), func() {
-		if j.joined = false; !w.unwatched {
+		j.joined = false
+		if !w.unwatched {
 			w.apply(w.members())
 		}
 	})

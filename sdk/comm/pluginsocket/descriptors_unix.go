@@ -25,7 +25,8 @@ func parseRights(control []byte, flags int) (descriptors []int, err error) {
 	messages, err := unix.ParseSocketControlMessage(control)
 	for _, m := range messages {
 		got, rightsErr := unix.ParseUnixRights(&m)
-		descriptors, err = append(descriptors, got...), errors.Join(err, rightsErr)
+		descriptors = append(descriptors, got...)
+		err = errors.Join(err, rightsErr)
 	}
 	if flags&unix.MSG_CTRUNC != 0 {
 		err = errors.Join(err, errors.New("failed to receive file descriptor: this process may have too many open files (ulimit -n)"))
@@ -41,7 +42,8 @@ func duplicate(c syscall.Conn) (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	fd, dupErr := -1, error(nil)
+	fd := -1
+	var dupErr error
 	err = raw.Control(func(own uintptr) { fd, dupErr = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) })
 	return fd, errors.Join(err, dupErr)
 }

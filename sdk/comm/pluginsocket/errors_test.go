@@ -41,8 +41,14 @@ func (f failing) Listen(ctx context.Context, address string) (net.Listener, erro
 func TestErrorsKeepTheirMeaning(t *testing.T) {
 	transport, _ := serve(t, failing{})
 	for name, call := range map[string]func(address string) error{
-		"dial":   func(a string) error { _, err := transport.Dial(t.Context(), a); return err },
-		"listen": func(a string) error { _, err := transport.Listen(t.Context(), a); return err },
+		"dial": func(a string) error {
+			_, err := transport.Dial(t.Context(), a)
+			return err
+		},
+		"listen": func(a string) error {
+			_, err := transport.Listen(t.Context(), a)
+			return err
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var timeout net.Error

@@ -168,7 +168,8 @@ func send(c *net.UnixConn, message any, descriptor int) error {
 		if err != nil {
 			return err
 		}
-		if data = data[n:]; len(data) == 0 { // skip the empty write, since the peer may have closed already
+		data = data[n:]
+		if len(data) == 0 { // skip the empty write, since the peer may have closed already
 			return nil
 		}
 	}
@@ -194,7 +195,8 @@ func newReader(c *net.UnixConn) *reader { return &reader{conn: c, control: make(
 func (r *reader) Read(b []byte) (int, error) {
 	n, control, flags, _, err := r.conn.ReadMsgUnix(b, r.control)
 	if got, lost := parseRights(r.control[:control], flags); lost != nil || len(got) > 0 {
-		r.descriptors, r.lost = append(r.descriptors, got...), lost
+		r.descriptors = append(r.descriptors, got...)
+		r.lost = lost
 	}
 	if err == nil && n == 0 && len(b) > 0 {
 		return 0, io.EOF
@@ -226,7 +228,8 @@ func (r *reader) receive(message any) (descriptor int, err error) {
 	}
 	descriptor = -1
 	if len(r.descriptors) > 0 {
-		descriptor, r.descriptors = r.descriptors[0], r.descriptors[1:]
+		descriptor = r.descriptors[0]
+		r.descriptors = r.descriptors[1:]
 	}
 	r.dropDescriptors() // a message carries at most one
 	return descriptor, nil

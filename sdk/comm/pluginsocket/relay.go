@@ -18,7 +18,10 @@ const (
 	copyBuffer = 64 << 10
 )
 
-var copyBuffers = sync.Pool{New: func() any { b := make([]byte, copyBuffer); return &b }}
+var copyBuffers = sync.Pool{New: func() any {
+	b := make([]byte, copyBuffer)
+	return &b
+}}
 
 // relay copies bytes between a connection in this process and the client process that uses it.
 type relay struct {

@@ -180,7 +180,8 @@ func (r *Running) sockets(name string) []string {
 		found, _ := filepath.Glob(filepath.Join(dir, name+"-*"+socketSuffix))
 		for _, path := range found {
 			if info, err := os.Lstat(path); err == nil && (name == "*" || schemeOf(path) == name) {
-				paths, modified[path] = append(paths, path), info.ModTime().UnixNano()
+				paths = append(paths, path)
+				modified[path] = info.ModTime().UnixNano()
 			}
 		}
 	}

@@ -130,7 +130,8 @@ func (s *Server) remove(c io.Closer) {
 func (s *Server) AwaitUnused(ctx context.Context) {
 	for {
 		s.mu.Lock()
-		if s.closed = s.closed || len(s.open) == 0; s.closed {
+		s.closed = s.closed || len(s.open) == 0
+		if s.closed {
 			s.mu.Unlock()
 			return
 		}

@@ -57,7 +57,8 @@ type known struct {
 // WithSecurity returns a copy of the transport that uses a cluster component's certificates.
 func (t *Transport) WithSecurity(o security.Options, role security.Role) comm.Transport {
 	secured := *t
-	secured.security, secured.role = o, role
+	secured.security = o
+	secured.role = role
 	return &secured
 }
 
@@ -88,7 +89,8 @@ func (t *Transport) addSecurity(r *Request) error {
 	if err != nil {
 		return &comm.FatalError{Err: err}
 	}
-	r.Security, r.Role = &o, t.role
+	r.Security = &o
+	r.Role = t.role
 	return nil
 }
 

@@ -39,7 +39,8 @@ func checkShutdown(ctx context.Context, e *env) error {
 		second <- err
 	}()
 	err = p.shutdown(ctx)
-	if serr := <-second; err == nil && call.Err() != nil {
+	serr := <-second
+	if err == nil && call.Err() != nil {
 		err = fmt.Errorf("concurrent second Shutdown: %w", serr)
 	}
 	return err

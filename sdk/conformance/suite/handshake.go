@@ -175,10 +175,15 @@ func sameDescription(call, command sdk.Description) error {
 	if (len(call.ConfigSchema) > 0) != (len(command.ConfigSchema) > 0) {
 		return errors.New("only one of the Describe call and the describe command includes a configuration schema")
 	}
-	call.ConfigSchema, command.ConfigSchema = nil, nil // the same schema can be formatted differently
-	call.RuntimeSchemas, command.RuntimeSchemas = nil, nil
+	// The same schema can be formatted differently.
+	call.ConfigSchema = nil
+	command.ConfigSchema = nil
+	call.RuntimeSchemas = nil
+	command.RuntimeSchemas = nil
 	for _, d := range []*sdk.Description{&call, &command} { // nil and empty are the same on the wire
-		d.Capabilities, d.Runtimes, d.Services = append([]string{}, d.Capabilities...), append([]string{}, d.Runtimes...), append([]string{}, d.Services...)
+		d.Capabilities = append([]string{}, d.Capabilities...)
+		d.Runtimes = append([]string{}, d.Runtimes...)
+		d.Services = append([]string{}, d.Services...)
 	}
 	if !reflect.DeepEqual(call, command) {
 		return fmt.Errorf("the Describe call returned %+v, but the describe command printed %+v", call, command)

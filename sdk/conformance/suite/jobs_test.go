@@ -50,7 +50,8 @@ func (s *jobStarter) Submit(_ context.Context, pool clustermanager.Pool, jobs []
 			continue
 		}
 		env := maps.Clone(pool.Env)
-		if maps.Copy(env, j.Env); s.mode == "cluster-no-env" {
+		maps.Copy(env, j.Env)
+		if s.mode == "cluster-no-env" {
 			env = j.Env
 		}
 		p, err := children.Start(children.Command{

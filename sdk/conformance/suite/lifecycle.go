@@ -115,7 +115,8 @@ func (p *plugin) watchUntil(ctx context.Context, what string, match func(*worker
 
 func checkWatch(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	var present, ended []*workerv1.WorkerInfo
-	snapshot, stopErr := false, make(chan error, 1)
+	snapshot := false
+	stopErr := make(chan error, 1)
 	err := p.watchUntil(ctx, "the worker's exit event", func(r *workerv1.WatchResponse) bool {
 		switch {
 		case r.SnapshotEnd:

@@ -186,7 +186,8 @@ func (e *env) startRequest(scheduler string, deathTimeout time.Duration) (*worke
 		Scheduler: scheduler, Nthreads: 1, LocalDirectory: e.local(), DeathTimeoutMs: deathTimeout.Milliseconds(), Environment: map[string]string{},
 	}
 	for _, variable := range e.taskEnvironment() {
-		if name, value, _ := strings.Cut(variable, "="); utf8.ValidString(variable) { // as protobuf requires
+		name, value, _ := strings.Cut(variable, "=")
+		if utf8.ValidString(variable) { // as protobuf requires
 			r.Environment[name] = value
 		}
 	}

@@ -58,10 +58,12 @@ func (p *process) openPipes() (theirs []*os.File, err error) {
 		if err != nil {
 			return theirs, err
 		}
-		theirs, p.pipes = append(theirs, w), append(p.pipes, r)
+		theirs = append(theirs, w)
+		p.pipes = append(p.pipes, r)
 		p.copies.Go(func() { _, _ = io.Copy(o, r) }) // until EOF or Close
 	}
-	p.cmd.Stdout, p.cmd.Stderr = theirs[0], theirs[1]
+	p.cmd.Stdout = theirs[0]
+	p.cmd.Stderr = theirs[1]
 	return theirs, nil
 }
 

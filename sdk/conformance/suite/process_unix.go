@@ -25,7 +25,8 @@ func (p *process) spawn(withLifeline bool) error {
 	if err != nil {
 		return err
 	}
-	p.lifeline, p.cmd.ExtraFiles = ours, []*os.File{theirs}
+	p.lifeline = ours
+	p.cmd.ExtraFiles = []*os.File{theirs}
 	err = p.cmd.Start()
 	_ = theirs.Close()
 	if err != nil {

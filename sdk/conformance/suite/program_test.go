@@ -31,7 +31,8 @@ func TestAProgramHostInGoPasses(t *testing.T) {
 func TestAProgramWithoutTheFunctionsOfTheSuitePasses(t *testing.T) {
 	r := &report{ctx: t.Context(), only: "host/error"}
 	p := hostProgram(t, "without-functions")
-	if ProgramHost(r, p); r.name != "" || !strings.Contains(r.notes, "skipped most cases") {
+	ProgramHost(r, p)
+	if r.name != "" || !strings.Contains(r.notes, "skipped most cases") {
 		t.Errorf("the case %q was run; notes are %q", r.name, r.notes)
 	}
 	ProgramHost(t, p)
@@ -82,7 +83,7 @@ func TestBrokenProgramHostsFail(t *testing.T) {
 func TestEveryRuleForProgramsHasAReasonAndARemedy(t *testing.T) {
 	var seen []string
 	for _, r := range programRules {
-		if slices.Contains(seen, r.name) || r.check == nil || !r.measures && (r.why == "" || r.remedy == "") {
+		if slices.Contains(seen, r.name) || r.check == nil || (!r.measures && (r.why == "" || r.remedy == "")) {
 			t.Errorf("rule %q is there twice or lacks a check, a reason or a remedy", r.name)
 		}
 		seen = append(seen, r.name)

@@ -10,7 +10,8 @@ import (
 // benchProgram measures batched runs, single runs and the transfer of large values.
 func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 	const groups, size = 100, 64
-	done, began := 0, time.Now()
+	done := 0
+	began := time.Now()
 	for range groups {
 		runs := make([]programhost.Run, size)
 		for i := range runs {
@@ -55,7 +56,8 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 func (p *startedProgram) countResults(ctx context.Context, seen, runs int) (done int, err error) {
 	position := 0
 	_, err = p.work.received.find(ctx, "the results of a batch", func(m *programhost.ToWorker) bool {
-		if position++; position <= seen {
+		position++
+		if position <= seen {
 			return false
 		}
 		for _, r := range m.Results {

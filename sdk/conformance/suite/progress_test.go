@@ -19,7 +19,8 @@ func (w *whole) Run(name string, f func(*whole)) bool {
 	if !strings.HasPrefix(name, w.prefix) {
 		return true
 	}
-	w.names, w.name = append(w.names, name), name
+	w.names = append(w.names, name)
+	w.name = name
 	f(w)
 	return true
 }

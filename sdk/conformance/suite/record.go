@@ -39,7 +39,9 @@ func (r *record[E]) find(ctx context.Context, what string, match func(E) bool) (
 	defer cancel()
 	for seen := 0; ; {
 		r.mu.Lock()
-		fresh, changed, over := r.all[seen:], r.changes.Next(), r.over
+		fresh := r.all[seen:]
+		changed := r.changes.Next()
+		over := r.over
 		seen = len(r.all)
 		r.mu.Unlock()
 		for _, e := range fresh {

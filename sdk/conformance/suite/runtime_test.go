@@ -61,9 +61,12 @@ func TestCasesSayWhatTheyCouldNotCheck(t *testing.T) {
 	for _, rule := range []string{"worker/cancel", "worker/dependency", "worker/large"} {
 		p := program(t, "text")
 		p.Specs = textSpecs(t)
-		p.Specs.Wait, p.Specs.Large, p.Specs.Use = wire.Opaque{}, wire.Opaque{}, nil
+		p.Specs.Wait = wire.Opaque{}
+		p.Specs.Large = wire.Opaque{}
+		p.Specs.Use = nil
 		r := &report{ctx: t.Context(), only: rule}
-		if Worker(r, p); len(r.failed) > 0 || !strings.Contains(r.notes, "not checked") {
+		Worker(r, p)
+		if len(r.failed) > 0 || !strings.Contains(r.notes, "not checked") {
 			t.Errorf("%s: failed are %q, notes %q\n%s", rule, r.failed, r.notes, r.text)
 		}
 	}
@@ -72,7 +75,8 @@ func TestCasesSayWhatTheyCouldNotCheck(t *testing.T) {
 func TestTasksOfOtherRuntimesAreNotCheckedWithoutSpecs(t *testing.T) {
 	for _, rule := range []string{"worker/tasks", "failure/long-line"} {
 		r := &report{ctx: t.Context(), only: rule}
-		if Worker(r, program(t, "text")); len(r.failed) > 0 || strings.Contains(r.notes, "Program.Specs") != (rule == "worker/tasks") {
+		Worker(r, program(t, "text"))
+		if len(r.failed) > 0 || strings.Contains(r.notes, "Program.Specs") != (rule == "worker/tasks") {
 			t.Errorf("%s: failed are %q, notes %q\n%s", rule, r.failed, r.notes, r.text)
 		}
 	}
@@ -96,7 +100,8 @@ func TestCasesSayWhyTheyRanNoTasks(t *testing.T) {
 			p.TaskProgram = ""
 		}
 		r := &report{ctx: t.Context(), only: c.rule}
-		if Worker(r, p); len(r.failed) > 0 || !strings.Contains(r.notes, c.says) || strings.HasPrefix(r.notes, NotChecked) != (c.says != "") {
+		Worker(r, p)
+		if len(r.failed) > 0 || !strings.Contains(r.notes, c.says) || strings.HasPrefix(r.notes, NotChecked) != (c.says != "") {
 			t.Errorf("%s %s: failed are %q, notes %q\n%s", c.mode, c.rule, r.failed, r.notes, r.text)
 		}
 	}
@@ -106,7 +111,8 @@ func TestCasesEndWithTheirContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	r := &report{ctx: ctx, only: "lifecycle/cycles"}
-	if Worker(r, program(t, "good")); !strings.Contains(r.text, context.Canceled.Error()) {
+	Worker(r, program(t, "good"))
+	if !strings.Contains(r.text, context.Canceled.Error()) {
 		t.Errorf("failed are %q:\n%s", r.failed, r.text)
 	}
 }

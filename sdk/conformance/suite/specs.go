@@ -55,7 +55,8 @@ func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, e
 		known.whyNot = "the worker does not run the suite's program"
 		erred, err = p.session.probe(forStartup(ctx), "probe-program", s)
 	}
-	if known.canRun = erred == nil; known.canRun {
+	known.canRun = erred == nil
+	if known.canRun {
 		return known, err
 	}
 	// A class may accept only its own functions. It then rejects a task by name, without

@@ -193,7 +193,9 @@ func (r *rule) run(t reporter, p Program, far *progress) error {
 		// Unless this case provoked the failure, its advice would mislead, and all
 		// remaining cases would fail in the same way.
 		if plainStderr, plainErr := canStart.attempt(t, p, far); plainErr != nil {
-			r, stderr, err = &canStart, plainStderr, &neededError{fmt.Errorf("the class cannot start any worker: %w", plainErr)}
+			r = &canStart
+			stderr = plainStderr
+			err = &neededError{fmt.Errorf("the class cannot start any worker: %w", plainErr)}
 		}
 	}
 	switch {
@@ -232,7 +234,8 @@ func (r *rule) attempt(t reporter, p Program, far *progress) (stderr string, err
 	}
 	e.progress = far
 	err = r.check(ctx, e)
-	if cerr := e.close(); err == nil {
+	cerr := e.close()
+	if err == nil {
 		err = cerr
 	}
 	return e.stderrText(), err

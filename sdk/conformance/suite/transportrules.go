@@ -86,7 +86,8 @@ func checkResolve(s *transportTest) {
 }
 
 func checkHost(s *transportTest) {
-	a, b := s.transport.Host(s.contact(s.listen())), s.transport.Host(s.contact(s.listen()))
+	a := s.transport.Host(s.contact(s.listen()))
+	b := s.transport.Host(s.contact(s.listen()))
 	if a == "" || a != b {
 		s.Errorf("Host returned %q and %q, want the same non-empty value", a, b)
 	}
@@ -241,7 +242,8 @@ func checkMany(s *transportTest) {
 	}
 	for i, c := range conns {
 		_ = c.SetDeadline(time.Now().Add(s.timeout))
-		want, got := []byte{byte(i), byte(i >> 8)}, make([]byte, 2)
+		want := []byte{byte(i), byte(i >> 8)}
+		got := make([]byte, 2)
 		if _, err := c.Write(want); err != nil {
 			s.Errorf("connection %d: Write: %v", i, err)
 		}

@@ -76,7 +76,8 @@ func (e *Environments) inherit(environ []string, submitted []byte) *inherited {
 	}
 	in := &inherited{process: environ, submitted: bytes.Clone(submitted), index: make(map[string]int, len(all)), threadLimits: limits}
 	for i, name := range slices.Sorted(maps.Keys(all)) {
-		in.variables, in.index[name] = append(in.variables, name+"="+all[name]), i
+		in.variables = append(in.variables, name+"="+all[name])
+		in.index[name] = i
 	}
 	return in
 }

@@ -41,12 +41,16 @@ func (g *guard) start() {
 	}
 	shell := exec.Command("/bin/sh", "-c", guardScript, "gdask-command-guard") //nolint:noctx // must outlive this process
 	// A separate process group and a bare environment keep it from being killed along with the worker's descendants.
-	shell.Env, shell.Dir, shell.ExtraFiles, shell.SysProcAttr = []string{"PATH=/usr/bin:/bin"}, "/", []*os.File{table}, &syscall.SysProcAttr{Setpgid: true}
+	shell.Env = []string{"PATH=/usr/bin:/bin"}
+	shell.Dir = "/"
+	shell.ExtraFiles = []*os.File{table}
+	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if g.pipe, err = shell.StdinPipe(); err != nil || shell.Start() != nil {
 		_ = table.Close()
 		return
 	}
-	g.table, g.shell = table, shell
+	g.table = table
+	g.shell = shell
 }
 
 // reserve returns an unused line of the table.
@@ -55,7 +59,8 @@ func (g *guard) reserve() (line int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if n := len(g.free); n > 0 {
-		line, g.free = g.free[n-1], g.free[:n-1]
+		line = g.free[n-1]
+		g.free = g.free[:n-1]
 		return line
 	}
 	g.write(g.lines, []byte(blankLine)) // a hole would join two lines

@@ -37,7 +37,9 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	}
 	p := &running{polled: [3]unix.PollFd{{Fd: -1}, {Fd: -1}, {Fd: -1}}, writers: [2]io.Writer{c.Out, c.Err}}
 	defer p.closeFiles()
-	slot, oomKills, started := r.guard.reserve(), r.recentOOMKills(), time.Now()
+	slot := r.guard.reserve()
+	oomKills := r.recentOOMKills()
+	started := time.Now()
 	defer r.guard.release(slot)
 	if err := p.start(c); err != nil {
 		return CannotStart(err)
@@ -57,10 +59,13 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		return nil
 	}
 	e := &Error{ExitCode: status.ExitStatus(), Status: fmt.Sprint("exit code ", status.ExitStatus()), Detail: p.lastErrorLine()}
-	if signal := status.Signal(); status.Signaled() {
-		e.ExitCode, e.Status = 128+int(signal), "signal "+cmp.Or(strings.TrimPrefix(unix.SignalName(signal), "SIG"), fmt.Sprint(int(signal)))
+	signal := status.Signal()
+	if status.Signaled() {
+		e.ExitCode = 128 + int(signal)
+		e.Status = "signal " + cmp.Or(strings.TrimPrefix(unix.SignalName(signal), "SIG"), fmt.Sprint(int(signal)))
 		if signal == unix.SIGKILL && childexit.CountOOMKills() > oomKills {
-			if e.Status += ", "; time.Since(started) > childexit.OOMWindow { // the kill may have hit another process long ago
+			e.Status += ", "
+			if time.Since(started) > childexit.OOMWindow { // the kill may have hit another process long ago
 				e.Status += "probably "
 			}
 			e.Status += "out of memory"
@@ -130,7 +135,8 @@ func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
 	}
 	p.polled[exited].Fd = -1
 	p.mu.Lock()
-	if terminated = p.killer != nil; terminated {
+	terminated = p.killer != nil
+	if terminated {
 		p.mu.Unlock()
 		p.awaitGroup() // a shell exits immediately, but its children get the grace period too
 		p.mu.Lock()
@@ -174,7 +180,8 @@ func (p *running) copyOutput(timeout int) (copied bool) {
 		buffer := buffers.Get().(*[bufferSize]byte)
 		if n, _ := unix.Read(int(p.polled[i].Fd), buffer[:]); n > 0 {
 			_, _ = w.Write(buffer[:n])
-			if copied = true; i == 1 {
+			copied = true
+			if i == 1 {
 				p.stderr.add(buffer[:n])
 			}
 		}

@@ -46,7 +46,8 @@ func outcome(t *testing.T, r *Runner, spec Spec) string {
 }
 
 func TestOutcomes(t *testing.T) {
-	r, dir := newRunner(t), t.TempDir()
+	r := newRunner(t)
+	dir := t.TempDir()
 	if err := os.Mkdir(dir+"/bin", 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -153,11 +154,14 @@ func TestCancellation(t *testing.T) {
 		"ignored":                {`trap '' TERM; echo $$; ` + loop, "", time.Millisecond},
 		"ignored by a child":     {`(trap '' TERM; echo $$; ` + loop + `) & wait`, "", 50 * time.Millisecond},
 	} {
-		r, group, last := newRunner(t), 0, ""
+		r := newRunner(t)
+		group := 0
+		last := ""
 		r.grace = c.grace
 		ctx, cancel := context.WithCancel(t.Context())
 		err := r.Run(ctx, newCommand(shell(c.script), onWrite(func(text string) {
-			if last = text; group == 0 {
+			last = text
+			if group == 0 {
 				group, _ = strconv.Atoi(text)
 				last = ""
 				cancel()
@@ -208,7 +212,9 @@ func cpuTime() (total time.Duration) {
 
 // BenchmarkTrue compares the CPU time for running true, including that of true itself, with xargs.
 func BenchmarkTrue(b *testing.B) {
-	r, environments, start := newRunner(b), &Environments{}, cpuTime()
+	r := newRunner(b)
+	environments := &Environments{}
+	start := cpuTime()
 	for b.Loop() {
 		env, _ := environments.Build(nil, 1)
 		if err := r.Run(context.Background(), &Command{Spec: Spec{Args: []string{"true", "x"}}, Environment: env, Out: io.Discard, Err: io.Discard}); err != nil {

@@ -46,7 +46,8 @@ func (r *Runner) recentOOMKills() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now := time.Now(); now.Sub(r.oomCounted) > time.Second {
-		r.oomKills, r.oomCounted = childexit.CountOOMKills(), now
+		r.oomKills = childexit.CountOOMKills()
+		r.oomCounted = now
 	}
 	return r.oomKills
 }
@@ -69,7 +70,8 @@ func (t *tail) add(p []byte) {
 	if text := bytes.TrimRight(p, " \t\r\n"); len(text) < len(p) {
 		p = p[:min(len(p), len(text)+maxDetail)] // blank lines must not push out the last text
 	}
-	if *t = append(*t, p[max(0, len(p)-tailSize):]...); len(*t) > 2*tailSize {
+	*t = append(*t, p[max(0, len(p)-tailSize):]...)
+	if len(*t) > 2*tailSize {
 		end := min(len(*t), len(bytes.TrimRight(*t, " \t\r\n"))+maxDetail)
 		*t = append((*t)[:0], (*t)[max(0, end-tailSize):end]...)
 	}
@@ -83,7 +85,8 @@ func (t tail) lastLine() string {
 
 // shorten returns valid UTF-8 of at most maxDetail bytes.
 func shorten(text string) string {
-	if text = strings.ToValidUTF8(text, "\uFFFD"); len(text) > maxDetail {
+	text = strings.ToValidUTF8(text, "\uFFFD")
+	if len(text) > maxDetail {
 		return strings.ToValidUTF8(text[:maxDetail-len("...")], "") + "..."
 	}
 	return text

@@ -41,14 +41,16 @@ func (p *running) start(c *Command) error {
 	if err != nil {
 		return err
 	}
-	path, args := c.Path, c.Args
+	path := c.Path
+	args := c.Args
 	if path == "" {
 		if path, err = c.lookPath(); err != nil {
 			return fmt.Errorf("%s: %w", c.Args[0], err)
 		}
 	}
 	attributes := &syscall.ProcAttr{Dir: c.Dir, Env: c.Environment, Files: files, Sys: processAttributes()}
-	attributes.Sys.Setsid, attributes.Sys.Setpgid = hasTerminal(), !hasTerminal()
+	attributes.Sys.Setsid = hasTerminal()
+	attributes.Sys.Setpgid = !hasTerminal()
 	p.pid, err = syscall.ForkExec(path, args, attributes)
 	// A file that was just written is busy until every process forked meanwhile has called exec.
 	for try := 0; errors.Is(err, unix.ETXTBSY) && try < 100; try++ {
@@ -73,7 +75,8 @@ func (p *running) start(c *Command) error {
 func (p *running) watchExit() error {
 	fd, err := openPidfd(p.pid)
 	if err == nil {
-		p.files, p.polled[exited] = append(p.files, fd), unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
+		p.files = append(p.files, fd)
+		p.polled[exited] = unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
 		return nil
 	}
 	if fd, err = p.pipe(exited); err != nil {
@@ -95,7 +98,8 @@ func (p *running) pipe(i int) (int, error) {
 	if err := newPipe(ends[:]); err != nil {
 		return 0, fmt.Errorf("create pipe: %w", err)
 	}
-	p.files, p.polled[i] = append(p.files, ends[:]...), unix.PollFd{Fd: int32(ends[0]), Events: unix.POLLIN}
+	p.files = append(p.files, ends[:]...)
+	p.polled[i] = unix.PollFd{Fd: int32(ends[0]), Events: unix.POLLIN}
 	return ends[1], nil
 }
 
@@ -119,9 +123,11 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 		case isSameFile(path, stdin):
 			err = errors.New("is also stdin, and would be emptied before it is read")
 		case i == 1 && p.polled[0].Fd < 0 && isSameFile(path, c.resolve(c.Stdout)):
-			fd, p.stderrFile = int(files[1]), path // separate offsets would overwrite each other
+			fd = int(files[1])
+			p.stderrFile = path // separate offsets would overwrite each other
 		default:
-			if fd, err = p.create(path); i == 1 {
+			fd, err = p.create(path)
+			if i == 1 {
 				p.stderrFile = path
 			}
 		}
@@ -177,7 +183,9 @@ func (c *Command) resolve(path string) string {
 // lookPath finds the program in the command's own PATH. The result is not cached: the
 // search takes microseconds, and an earlier command may have installed another match.
 func (c *Command) lookPath() (string, error) {
-	name, list, problem := c.Args[0], "/usr/local/bin:/usr/bin:/bin", errNotInPath
+	name := c.Args[0]
+	list := "/usr/local/bin:/usr/bin:/bin"
+	problem := errNotInPath
 	if strings.Contains(name, "/") {
 		return name, nil
 	}
@@ -192,7 +200,8 @@ func (c *Command) lookPath() (string, error) {
 		if unix.Stat(c.resolve(path), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
 			continue
 		}
-		if problem = unix.Access(c.resolve(path), unix.X_OK); problem == nil {
+		problem = unix.Access(c.resolve(path), unix.X_OK)
+		if problem == nil {
 			return path, nil
 		}
 	}
@@ -216,7 +225,8 @@ func readPart(path string, end bool) []byte {
 		return nil
 	}
 	defer func() { _ = f.Close() }()
-	part, offset := make([]byte, tailSize), int64(0)
+	part := make([]byte, tailSize)
+	offset := int64(0)
 	if end {
 		offset = max(0, st.Size()-tailSize)
 	}

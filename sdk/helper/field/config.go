@@ -38,7 +38,7 @@ func Errors(err error) []*Error {
 			return errs
 		}
 	case interface{ Unwrap() error }:
-		if errs := Errors(e.Unwrap()); len(errs) > 1 || len(errs) == 1 && errs[0].Field != "" {
+		if errs := Errors(e.Unwrap()); len(errs) > 1 || (len(errs) == 1 && errs[0].Field != "") {
 			return errs
 		}
 	}

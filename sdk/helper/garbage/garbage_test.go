@@ -28,7 +28,8 @@ func TestSmallProcessCollectsLessOften(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	const some = Minimum / 2
 	t.Setenv("GOGC", "100")
-	if AllowMinimum(); collections(some) == 0 {
+	AllowMinimum()
+	if collections(some) == 0 {
 		t.Errorf("no collection while %d bytes of garbage arose, although the user has set GOGC", some)
 	}
 	t.Setenv("GOGC", "")

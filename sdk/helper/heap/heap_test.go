@@ -32,7 +32,8 @@ func popAll(t *testing.T, h *Heap[*item], want int) {
 func TestItemsArePoppedInOrderAfterAnyChanges(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for size := range 60 {
-		h, items := newItems(), []*item{}
+		h := newItems()
+		items := []*item{}
 		for range size {
 			x := &item{value: rng.IntN(20)}
 			items = append(items, x)

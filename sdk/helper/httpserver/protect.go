@@ -47,7 +47,7 @@ func Protect(next http.Handler, p Policy) http.Handler {
 	internal := newInternalNames(hostname, "/etc/resolv.conf", known)
 	known = slices.Concat(known, []string{"", "localhost", normal(hostname), internal.machine}) // HTTP/1.0 has no Host header
 	isMonitor := func(r *http.Request, name string) bool {
-		return !isFromBrowser(r) && (r.URL.Path == p.Health || slices.Contains(p.Monitoring, r.URL.Path) && internal.contains(name))
+		return !isFromBrowser(r) && (r.URL.Path == p.Health || (slices.Contains(p.Monitoring, r.URL.Path) && internal.contains(name)))
 	}
 	crossOrigin := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -58,7 +58,7 @@ func Protect(next http.Handler, p Policy) http.Handler {
 			return
 		}
 		switch refused := crossOrigin.Check(r) != nil; {
-		case !refused && (!isForeignRead(r) || isFrame(r) && slices.Contains(p.Frames, r.URL.Path)):
+		case !refused && (!isForeignRead(r) || (isFrame(r) && slices.Contains(p.Frames, r.URL.Path))):
 			next.ServeHTTP(w, r)
 		case isFrame(r):
 			http.Error(w, "Cross-origin frames are not allowed. To show the dashboard's panels in JupyterLab, enter the dashboard URL as "+

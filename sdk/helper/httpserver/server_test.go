@@ -31,7 +31,9 @@ func testManyConnections(t *testing.T, request string) {
 		began <- true
 		_, _ = io.ReadAll(r.Body) // fails when the connection is closed
 	}))
-	s.ReadHeaderTimeout, s.ReadTimeout = 0, 0 // so that timeouts do not close the connections
+	// So that timeouts do not close the connections.
+	s.ReadHeaderTimeout = 0
+	s.ReadTimeout = 0
 	ended := make(chan error)
 	go func() { ended <- s.Serve(l) }()
 	var conns []net.Conn
@@ -44,7 +46,8 @@ func testManyConnections(t *testing.T, request string) {
 		if _, err := io.WriteString(c, request); err != nil {
 			t.Fatal(err)
 		}
-		if conns = append(conns, c); request != "" {
+		conns = append(conns, c)
+		if request != "" {
 			<-began // ensure that the first connection is the oldest
 		}
 	}

@@ -23,7 +23,8 @@ func TestPartsMakeUpTheWhole(t *testing.T) {
 		for v := range part {
 			seen[*v]++
 		}
-		if from = next; next == 0 {
+		from = next
+		if next == 0 {
 			break
 		}
 		if parts > n {

@@ -85,7 +85,8 @@ func (t *Table[V]) Remove(v *V) bool {
 	}
 	t.freeValue(at)
 	t.removeEntry(i)
-	if t.n--; len(t.entries) > minEntries && 8*t.n < len(t.entries) {
+	t.n--
+	if len(t.entries) > minEntries && 8*t.n < len(t.entries) {
 		t.resize(len(t.entries) / 2)
 	}
 	return true
@@ -131,7 +132,7 @@ func (t *Table[V]) find(h uint32, k wire.Key) int {
 	mask := len(t.entries) - 1
 	for i := int(h >> t.shift); ; i = (i + 1) & mask {
 		e := t.entries[i]
-		if e.at == 0 || e.hash == h && t.key(t.value(e.at)) == k {
+		if e.at == 0 || (e.hash == h && t.key(t.value(e.at)) == k) {
 			return i
 		}
 	}
@@ -154,7 +155,8 @@ func (t *Table[V]) removeEntry(i int) {
 // resize rebuilds the index with size entries.
 func (t *Table[V]) resize(size int) {
 	old := t.entries
-	t.entries, t.shift = make([]entry, size), 32
+	t.entries = make([]entry, size)
+	t.shift = 32
 	for n := size; n > 1; n /= 2 {
 		t.shift--
 	}
@@ -183,12 +185,14 @@ func (t *Table[V]) allocate() uint32 {
 func (t *Table[V]) nextSlab() {
 	t.release(t.current)
 	if end := len(t.free) - 1; end >= 0 {
-		t.current, t.free = t.free[end], t.free[:end]
+		t.current = t.free[end]
+		t.free = t.free[:end]
 	} else {
 		t.current = uint32(len(t.slabs))
 		t.slabs = append(t.slabs, nil)
 	}
-	t.slabs[t.current], t.used = new(slab[V]), 0
+	t.slabs[t.current] = new(slab[V])
+	t.used = 0
 	if t.current == 0 {
 		t.used = 1
 	}

@@ -29,7 +29,8 @@ func add(t *Table[item], k wire.Key, n int) *item {
 
 func TestTableDoesWhatAMapDoes(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	table, model := newItems(), map[wire.Key]*item{}
+	table := newItems()
+	model := map[wire.Key]*item{}
 	for step := range 200_000 {
 		k := wire.IntKey(int64(rng.IntN(1 + step%5000)))
 		switch have := table.Get(k); {
@@ -109,7 +110,8 @@ func TestAllStopsWhenAsked(t *testing.T) {
 	}
 	seen := 0
 	for range table.All() {
-		if seen++; seen == 3 {
+		seen++
+		if seen == 3 {
 			break
 		}
 	}

@@ -42,7 +42,7 @@ func lock(f *os.File) error {
 	}
 	// Another process may have removed or replaced the file before we locked it.
 	named, err := os.Lstat(f.Name())
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(locked, named) {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(locked, named)) {
 		return errLocked
 	}
 	if err != nil {

@@ -70,7 +70,8 @@ func (d *Dir) Close() error {
 	if d.held != nil {
 		err = errors.Join(err, d.held.Close())
 	}
-	d.lock, d.held = nil, nil
+	d.lock = nil
+	d.held = nil
 	return err
 }
 

@@ -38,7 +38,9 @@ func makeDir(t *testing.T, parent string) *Dir {
 
 func TestOnlyDirectoriesOfEndedProcessesAreRemoved(t *testing.T) {
 	parent := t.TempDir()
-	alive, dead, killedEarly := makeDir(t, parent), makeDir(t, parent), makeDir(t, parent)
+	alive := makeDir(t, parent)
+	dead := makeDir(t, parent)
+	killedEarly := makeDir(t, parent)
 	if err := os.MkdirAll(filepath.Join(dead.Path(), "storage", "1"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +142,8 @@ func TestParentsMayBeRemovedMeanwhile(t *testing.T) {
 }
 
 func TestParentsThatOthersCanEnterAreRefused(t *testing.T) {
-	private, open := filepath.Join(t.TempDir(), "new"), t.TempDir()
+	private := filepath.Join(t.TempDir(), "new")
+	open := t.TempDir()
 	for range 2 {
 		if err := MakePrivate(private); err != nil {
 			t.Fatal(err)
@@ -164,7 +167,8 @@ func TestParentsThatOthersCanEnterAreRefused(t *testing.T) {
 // followed, because opening some files, such as devices, has side effects.
 func TestLinksAreNoLockFiles(t *testing.T) {
 	parent := t.TempDir()
-	target, link := filepath.Join(t.TempDir(), "target"), filepath.Join(parent, "x-abcdef.lock")
+	target := filepath.Join(t.TempDir(), "target")
+	link := filepath.Join(parent, "x-abcdef.lock")
 	if err := errors.Join(os.WriteFile(target, nil, 0o600), os.Symlink(target, link)); err != nil {
 		t.Fatal(err)
 	}

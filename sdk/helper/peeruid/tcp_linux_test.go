@@ -77,7 +77,8 @@ func TestOwnersInTheSystemsTable(t *testing.T) {
 // The /proc lookup is the fallback for sock_diag, so the two must agree.
 func TestBothWaysToAskTheKernelAgree(t *testing.T) {
 	client, _ := connect(t, "127.0.0.1:0")
-	own, server := client.LocalAddr().(*net.TCPAddr).AddrPort(), client.RemoteAddr().(*net.TCPAddr).AddrPort()
+	own := client.LocalAddr().(*net.TCPAddr).AddrPort()
+	server := client.RemoteAddr().(*net.TCPAddr).AddrPort()
 	other := netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), server.Port()) // same port as the listener
 	for name, ask := range map[string]func(own, peer netip.AddrPort) (int, error){"sock_diag": askOwner, "/proc": ownerInTable} {
 		uid, err := ask(own, server)

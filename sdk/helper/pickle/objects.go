@@ -132,7 +132,9 @@ func (a *Array) describe(typ, shape any, fortran bool, axes []any) error {
 	if !isType || !isShape {
 		return errDamaged
 	}
-	a.Type, a.Shape, a.Order = t.order+t.kind, lengths, make([]int, len(lengths))
+	a.Type = t.order + t.kind
+	a.Shape = lengths
+	a.Order = make([]int, len(lengths))
 	for i := range a.Order {
 		a.Order[i] = i
 	}
@@ -148,7 +150,8 @@ func (a *Array) describe(typ, shape any, fortran bool, axes []any) error {
 	}
 	a.Shape = make([]int, len(lengths))
 	for i, axis := range from {
-		a.Shape[i], a.Order[axis] = lengths[axis], i
+		a.Shape[i] = lengths[axis]
+		a.Order[axis] = i
 	}
 	return nil
 }
@@ -171,7 +174,8 @@ func integers(v any) ([]int, bool) {
 
 func (t *dtype) number(content any) (any, error) {
 	data, _ := content.([]byte)
-	n, bits := littleEndian(data), 8*len(data)
+	n := littleEndian(data)
+	bits := 8 * len(data)
 	if len(data) > 0 && len(data) <= 8 && (t.order == "<" || t.order == "|") && t.kind == fmt.Sprintf("%c%d", (t.kind + " ")[0], len(data)) {
 		switch {
 		case t.kind == "b1":

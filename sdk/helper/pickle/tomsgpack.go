@@ -77,7 +77,8 @@ func (l *loader) do(op byte, arg []byte) error {
 		if len(l.buffers) == 0 {
 			return errDamaged
 		}
-		l.stack, l.buffers = append(l.stack, l.buffers[0]), l.buffers[1:]
+		l.stack = append(l.stack, l.buffers[0])
+		l.buffers = l.buffers[1:]
 		return nil
 	case 0x94, 'q', 'r': // MEMOIZE, BINPUT, LONG_BINPUT
 		if len(l.stack) == 0 {
@@ -167,7 +168,8 @@ func (l *loader) pop() (any, error) {
 
 // take pops the top n values, or all values above the last mark if n < 0.
 func (l *loader) take(n int) ([]any, error) {
-	from, keep := len(l.stack)-n, len(l.stack)-n
+	from := len(l.stack) - n
+	keep := len(l.stack) - n
 	if n < 0 {
 		from = len(l.stack)
 		for from > 0 && l.stack[from-1] != (mark{}) {
@@ -264,12 +266,14 @@ func (other AppendFunc) appendValue(b []byte, v any, depth int) ([]byte, error) 
 	case *Array, Table:
 		return other(b, v)
 	case *list:
-		b, items = msgp.AppendArrayHeader(b, uint32(len(v.items))), v.items
+		b = msgp.AppendArrayHeader(b, uint32(len(v.items)))
+		items = v.items
 	case *dict:
 		if len(v.items)%2 != 0 {
 			return b, errDamaged
 		}
-		b, items = msgp.AppendMapHeader(b, uint32(len(v.items)/2)), v.items
+		b = msgp.AppendMapHeader(b, uint32(len(v.items)/2))
+		items = v.items
 	default:
 		return b, unreadableObject(v)
 	}

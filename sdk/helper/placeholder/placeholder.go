@@ -90,7 +90,8 @@ func readTemplate(b []byte, parts []Part) (t Template, rest []byte, err error) {
 	for ; n > 1 && err == nil; n-- {
 		var p Part
 		if !bytes.HasPrefix(b, []byte{0x92}) { // an array of two
-			if p.Text, b, err = msgp.ReadStringBytes(b); p.Text == "" {
+			p.Text, b, err = msgp.ReadStringBytes(b)
+			if p.Text == "" {
 				continue
 			}
 		} else if p.Field, b, err = msgp.ReadIntBytes(b[1:]); err == nil {
@@ -108,7 +109,8 @@ func Fill(spec []byte, index int, fields []string) ([]byte, error) {
 	if !bytes.Contains(spec, []byte(marker)) {
 		return spec, nil
 	}
-	out, pending := make([]byte, 0, len(spec)+128), spec
+	out := make([]byte, 0, len(spec)+128)
+	pending := spec
 	// One value replaces another, so containers keep their lengths and nesting can be ignored.
 	for b := spec; len(b) > 0; {
 		var err error
@@ -188,7 +190,8 @@ func (p Part) expand(index int, fields []string) (string, error) {
 		return base[:len(base)-extension], nil
 	case "//": // like dirname; path.Dir would resolve "..", which is wrong after a symbolic link
 		dir, _ := path.Split(strings.TrimRight(s, "/"))
-		if dir = strings.TrimRight(dir, "/"); dir != "" {
+		dir = strings.TrimRight(dir, "/")
+		if dir != "" {
 			return dir, nil
 		} else if path.IsAbs(s) {
 			return "/", nil

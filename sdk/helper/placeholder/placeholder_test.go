@@ -100,7 +100,8 @@ func FuzzFill(f *testing.F) {
 }
 
 func BenchmarkFill(b *testing.B) {
-	spec, fields := exampleSpec(b), []string{"scans/page 17.tif"}
+	spec := exampleSpec(b)
+	fields := []string{"scans/page 17.tif"}
 	for b.Loop() {
 		if _, err := Fill(spec, 17, fields); err != nil {
 			b.Fatal(err)

@@ -78,7 +78,10 @@ func (l *lifecycle) newServer(opts []grpc.ServerOption) *grpc.Server {
 // loses the last lines if the process dies. The original stderr is logged by the parent,
 // which also retains its last lines.
 func (l *lifecycle) restoreOutput(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	l.restored.Do(func() { os.Stdout, os.Stderr = l.stderr, l.stderr })
+	l.restored.Do(func() {
+		os.Stdout = l.stderr
+		os.Stderr = l.stderr
+	})
 	return next(ctx, req)
 }
 

@@ -41,7 +41,7 @@ func Write(path string, write func(io.Writer) error) error {
 // has gained access. Kubernetes does that to all files whenever it mounts a volume with fsGroup.
 func revokeGroup(path string) {
 	st, err := os.Lstat(path)
-	if err != nil || process.OwnerUID(st) != os.Getuid() || !st.IsDir() && !st.Mode().IsRegular() {
+	if err != nil || process.OwnerUID(st) != os.Getuid() || (!st.IsDir() && !st.Mode().IsRegular()) {
 		return
 	}
 	if mode := st.Mode().Perm(); mode&0o070 != 0 && mode&0o007 == 0 {

@@ -84,7 +84,7 @@ func TestExecutablesThatOthersCanExchangeAreRefused(t *testing.T) {
 				if err == nil {
 					must(t, f.Close())
 				}
-				if (want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), want) {
+				if (want == "") != (err == nil) || (err != nil && !strings.Contains(err.Error(), want)) {
 					t.Errorf("with a checksum %v: %v, want %q", hasChecksum, err, want)
 				}
 			}

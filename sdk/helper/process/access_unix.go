@@ -77,7 +77,8 @@ func trustOwnProgram() trust {
 	for path != filepath.Dir(path) {
 		path = filepath.Dir(path)
 		if st, err := os.Lstat(path); err == nil {
-			t.users, t.directories = append(t.users, OwnerUID(st)), append(t.directories, path)
+			t.users = append(t.users, OwnerUID(st))
+			t.directories = append(t.directories, path)
 		}
 	}
 	return t
@@ -110,7 +111,9 @@ func (t trust) checkPath(path string) error {
 	if err != nil {
 		return err
 	}
-	directory, left, links := "/", strings.Split(path, "/"), 0
+	directory := "/"
+	left := strings.Split(path, "/")
+	links := 0
 	for len(left) > 0 {
 		next := filepath.Join(directory, left[0]) // "" and "." resolve to the directory itself
 		left = left[1:]
@@ -127,7 +130,8 @@ func (t trust) checkPath(path string) error {
 			directory = next
 			continue
 		}
-		if links++; links > maxLinks {
+		links++
+		if links > maxLinks {
 			return fmt.Errorf("%s: %w", next, syscall.ELOOP)
 		}
 		target, err := os.Readlink(next)

@@ -25,7 +25,9 @@ const maxErrorText = 2000
 // is done, the error wraps the cause.
 func Output(ctx context.Context, cmd *exec.Cmd) ([]byte, error) {
 	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, outputTimeout
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = outputTimeout
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
@@ -33,7 +35,8 @@ func Output(ctx context.Context, cmd *exec.Cmd) ([]byte, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, withLimit(err)
 	}
-	ended, watched := make(chan struct{}), make(chan struct{})
+	ended := make(chan struct{})
+	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
 		select {

@@ -116,7 +116,7 @@ func (s *descendantSearch) killAll() (found, starting bool) {
 			continue
 		}
 		if id, empty := descendantID(pid); !s.ids[id] {
-			starting = starting || empty && isStarting(pid)
+			starting = starting || (empty && isStarting(pid))
 			continue
 		}
 		p, err := os.FindProcess(pid) // the handle is immune to PID reuse

@@ -43,10 +43,13 @@ func TestDaemonsEndWithTheProcessThatHasStartedThem(t *testing.T) {
 	other, othersDaemon := startWithDaemon(t, true)
 	_, survivor := startWithDaemon(t, false)
 	for name, end := range map[string]func(*Process){
-		"in order":              (*Process).CloseLifeline,
-		"killed":                (*Process).Kill,
-		"killed by the system":  func(p *Process) { _ = unix.Kill(p.Pid(), unix.SIGKILL) },
-		"frozen and then ended": func(p *Process) { p.Signal(unix.SIGSTOP); p.Kill() },
+		"in order":             (*Process).CloseLifeline,
+		"killed":               (*Process).Kill,
+		"killed by the system": func(p *Process) { _ = unix.Kill(p.Pid(), unix.SIGKILL) },
+		"frozen and then ended": func(p *Process) {
+			p.Signal(unix.SIGSTOP)
+			p.Kill()
+		},
 	} {
 		p, daemon := startWithDaemon(t, true)
 		if !alive(daemon) {

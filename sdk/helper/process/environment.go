@@ -27,7 +27,7 @@ func Environment(parent, passthrough []string, own map[string]string) []string {
 			return matched || pattern == name
 		}
 		return slices.ContainsFunc(names, matches) || strings.HasPrefix(name, "LC_") || strings.HasPrefix(name, "SSL_CERT_") ||
-			strings.HasPrefix(name, "GDASK_") && !isSecret(name)
+			(strings.HasPrefix(name, "GDASK_") && !isSecret(name))
 	})
 }
 

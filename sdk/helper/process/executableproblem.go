@@ -198,7 +198,8 @@ func elfTarget(head []byte) (system, machine string, ok bool) {
 	number := order.Uint16(head[machineAt:])
 	machine = nameOf(number, elfMachines)
 	if elf.Machine(number) == elf.EM_PPC64 {
-		if machine = "ppc64"; order == binary.LittleEndian {
+		machine = "ppc64"
+		if order == binary.LittleEndian {
 			machine = "ppc64le"
 		}
 	}

@@ -131,7 +131,7 @@ func collectUntilEnd(child int) int {
 		var status unix.WaitStatus
 		pid, err := unix.Wait4(-1, &status, 0, nil)
 		switch {
-		case errors.Is(err, unix.EINTR) || err == nil && pid != child:
+		case errors.Is(err, unix.EINTR) || (err == nil && pid != child):
 		case err != nil:
 			return 1
 		case status.Signaled():

@@ -31,7 +31,8 @@ func hasOnlyMembers(gid, uid int, users []int, passwd, group string) bool {
 		return true
 	}
 	var names []string
-	userListed, groupListed := false, false
+	userListed := false
+	groupListed := false
 	for line := range strings.Lines(passwd) {
 		fields := strings.Split(strings.TrimSpace(line), ":")
 		if len(fields) < 4 {
@@ -45,7 +46,7 @@ func hasOnlyMembers(gid, uid int, users []int, passwd, group string) bool {
 		if trusted {
 			names = append(names, fields[0])
 		}
-		userListed = userListed || err == nil && id == uid
+		userListed = userListed || (err == nil && id == uid)
 	}
 	for line := range strings.Lines(group) {
 		fields := strings.Split(strings.TrimSpace(line), ":")
@@ -59,5 +60,5 @@ func hasOnlyMembers(gid, uid int, users []int, passwd, group string) bool {
 			}
 		}
 	}
-	return slices.Contains(users, gid) || userListed && groupListed
+	return slices.Contains(users, gid) || (userListed && groupListed)
 }

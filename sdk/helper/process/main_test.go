@@ -72,7 +72,8 @@ func child(mode string) int {
 		cmd := exec.Command("sleep", "1000")
 		if mode == "daemon" { // the intermediate shell exits immediately, as in a double fork
 			cmd = exec.Command("sh", "-c", "setsid sleep 1000 >/dev/null 2>&1 </dev/null & echo $!")
-			cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+			cmd.Stdout = os.Stdout
+			cmd.Stderr = os.Stderr
 			if err := cmd.Run(); err != nil {
 				fmt.Println(err)
 			}

@@ -51,12 +51,14 @@ func (o *output) read(in io.Reader) {
 	r := bufio.NewReaderSize(in, maxLine)
 	for {
 		line, err := r.ReadSlice('\n')
-		long, printed := errors.Is(err, bufio.ErrBufferFull), false
+		long := errors.Is(err, bufio.ErrBufferFull)
+		printed := false
 		if len(line) > 0 {
 			printed = o.handleLine(trimEnd(line))
 		}
 		for errors.Is(err, bufio.ErrBufferFull) {
-			if line, err = r.ReadSlice('\n'); printed {
+			line, err = r.ReadSlice('\n')
+			if printed {
 				o.printRest(trimEnd(line))
 			}
 		}
@@ -77,7 +79,8 @@ func (o *output) read(in io.Reader) {
 func (o *output) printRest(part string) {
 	if len(o.lines) > 0 {
 		for n := 1; n < utf8.UTFMax && part != "" && !utf8.RuneStart(part[0]); n++ {
-			o.lines[len(o.lines)-1], part = o.lines[len(o.lines)-1]+part[:1], part[1:]
+			o.lines[len(o.lines)-1] = o.lines[len(o.lines)-1] + part[:1]
+			part = part[1:]
 		}
 	}
 	o.printLines()

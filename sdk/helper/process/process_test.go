@@ -230,7 +230,8 @@ func TestExecutesTheFileWhoseChecksumWasTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := command("")
-	c.Path, c.Checksum = good, sum
+	c.Path = good
+	c.Checksum = sum
 	exe, err := openExecutable(c)
 	if err != nil {
 		t.Fatal(err)
@@ -287,7 +288,10 @@ func TestAFileThatIsBeingWrittenIsExecutedALittleLater(t *testing.T) {
 	}
 	var closing sync.WaitGroup
 	closing.Add(1)
-	time.AfterFunc(30*time.Millisecond, func() { defer closing.Done(); _ = w.Close() })
+	time.AfterFunc(30*time.Millisecond, func() {
+		defer closing.Done()
+		_ = w.Close()
+	})
 	defer closing.Wait()
 	c := command("")
 	c.Path = path
@@ -343,8 +347,12 @@ func TestAwaitOutputReturnsWhenWhatWasPrintedIsHandled(t *testing.T) {
 	}
 	p := NewOutputPipe(r)
 	p.AwaitRead(testTimeout) // no output yet
-	lines, proceed := make(chan string, 10), make(chan struct{})
-	o := &output{logger: hclog.NewNullLogger(), print: func(all []string) { lines <- all[0]; <-proceed }}
+	lines := make(chan string, 10)
+	proceed := make(chan struct{})
+	o := &output{logger: hclog.NewNullLogger(), print: func(all []string) {
+		lines <- all[0]
+		<-proceed
+	}}
 	var reading sync.WaitGroup
 	reading.Go(func() { o.read(p) })
 	for i := range 1000 {
@@ -352,7 +360,10 @@ func TestAwaitOutputReturnsWhenWhatWasPrintedIsHandled(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaited := make(chan struct{})
-		go func() { p.AwaitRead(testTimeout); close(awaited) }()
+		go func() {
+			p.AwaitRead(testTimeout)
+			close(awaited)
+		}()
 		<-lines
 		select {
 		case <-awaited:

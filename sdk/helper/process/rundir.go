@@ -165,7 +165,9 @@ func maxSocketPath() int {
 
 // checkSocketPath returns an error if socket paths in the run directory dir would be too long.
 func checkSocketPath(dir string) error {
-	if n, limit := len(dir)+SocketPathLength, maxSocketPath(); n > limit {
+	n := len(dir) + SocketPathLength
+	limit := maxSocketPath()
+	if n > limit {
 		return fmt.Errorf("run directory %s: socket paths could be %d bytes long, but the limit is %d; use a path that is %d bytes shorter: %w",
 			dir, n, limit, n-limit, fs.ErrInvalid)
 	}

@@ -61,14 +61,17 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 	if err != nil {
 		return nil, err
 	}
-	out, errPipe := &output{logger: c.Logger, print: c.Print, logsText: c.LogsText}, NewOutputPipe(stderr)
-	pipes, stdoutW := []pipe{{errPipe, out.read}}, stderrW
+	out := &output{logger: c.Logger, print: c.Print, logsText: c.LogsText}
+	errPipe := NewOutputPipe(stderr)
+	pipes := []pipe{{errPipe, out.read}}
+	stdoutW := stderrW
 	if c.Stdout != nil {
 		stdout, w, err := files.pipe()
 		if err != nil {
 			return nil, err
 		}
-		pipes, stdoutW = append(pipes, pipe{NewOutputPipe(stdout), c.Stdout}), w
+		pipes = append(pipes, pipe{NewOutputPipe(stdout), c.Stdout})
+		stdoutW = w
 	}
 	descendantID := ""
 	if c.EndDaemons {

@@ -32,7 +32,8 @@ func (r *Reader) Read() ([]Goroutines, error) {
 	if err := pprof.Lookup("goroutine").WriteTo(&r.text, 1); err != nil {
 		return nil, err
 	}
-	r.all, r.stacks = r.all[:0], r.stacks[:0]
+	r.all = r.all[:0]
+	r.stacks = r.stacks[:0]
 	for line := range bytes.Lines(r.text.Bytes()) {
 		switch {
 		case line[0] >= '0' && line[0] <= '9':

@@ -113,7 +113,7 @@ func (s *Samples) Tree(start, stop time.Time, group string) *Tree {
 	counts := map[task]int64{}
 	var order []task
 	for x := range s.samples.All() {
-		if x.time < first || x.time > last || group != "" && x.group != group {
+		if x.time < first || x.time > last || (group != "" && x.group != group) {
 			continue
 		}
 		t := task{x.group, x.stack}

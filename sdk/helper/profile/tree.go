@@ -120,7 +120,8 @@ func (t *Tree) subtractCallees(other *Tree) (left int64) {
 		if o := other.children[name]; o != nil {
 			c.count = max(c.count-o.count, c.subtractCallees(o))
 		}
-		if left += c.count; c.count == 0 {
+		left += c.count
+		if c.count == 0 {
 			delete(t.children, name)
 		}
 		return c.count == 0
@@ -153,7 +154,8 @@ func (t *Tree) Below(name string, hidden func(file string) bool) *Tree {
 
 func (t *Tree) addCallees(other *Tree, hidden func(file string) bool) {
 	for _, name := range other.names {
-		c, into := other.children[name], t
+		c := other.children[name]
+		into := t
 		if _, file, _ := c.Describe(); !hidden(file) {
 			into = t.child(name, c.description)
 			into.count += c.count

@@ -51,28 +51,37 @@ add      [############               ]  450/1000
 // screen emulates a terminal for the escape sequences that Display uses.
 func screen(t *testing.T, output string) string {
 	t.Helper()
-	lines, row, column := []string{""}, 0, 0
+	lines := []string{""}
+	row := 0
+	column := 0
 	for len(output) > 0 {
 		switch {
 		case strings.HasPrefix(output, eraseLine):
-			lines[row], output = lines[row][:column], output[len(eraseLine):]
+			lines[row] = lines[row][:column]
+			output = output[len(eraseLine):]
 		case strings.HasPrefix(output, eraseBelow):
-			lines[row], output = lines[row][:column], output[len(eraseBelow):]
+			lines[row] = lines[row][:column]
+			output = output[len(eraseBelow):]
 			lines = lines[:row+1]
 		case output[0] == '\x1b':
 			up := int(output[2] - '0')
 			if output[1] != '[' || output[3] != 'A' || up > row {
 				t.Fatalf("unexpected sequence %q in line %d", output[:4], row)
 			}
-			row, column, output = row-up, 0, output[4:]
+			row = row - up
+			column = 0
+			output = output[4:]
 		case output[0] == '\n':
-			if row, column = row+1, 0; row == len(lines) {
+			row = row + 1
+			column = 0
+			if row == len(lines) {
 				lines = append(lines, "")
 			}
 			output = output[1:]
 		default:
 			lines[row] = lines[row][:column] + output[:1] + lines[row][min(column+1, len(lines[row])):]
-			column, output = column+1, output[1:]
+			column = column + 1
+			output = output[1:]
 		}
 	}
 	return strings.Join(lines, "\n")

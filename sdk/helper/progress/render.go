@@ -30,13 +30,18 @@ const (
 // are too many prefixes, the last line aggregates the rest.
 func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
 	kinds = limit(kinds, max(1, height))
-	names, numbers, nameWidth, numberWidth := make([]string, len(kinds)), make([]string, len(kinds)), 0, 0
+	names := make([]string, len(kinds))
+	numbers := make([]string, len(kinds))
+	nameWidth := 0
+	numberWidth := 0
 	for i, k := range kinds {
-		names[i], numbers[i] = shorten(safetext.Line(k.Name), max(8, width/3)), k.numbers()
+		names[i] = shorten(safetext.Line(k.Name), max(8, width/3))
+		numbers[i] = k.numbers()
 		if i == len(kinds)-1 {
 			numbers[i] += "  " + round(elapsed).String()
 		}
-		nameWidth, numberWidth = max(nameWidth, utf8.RuneCountInString(names[i])), max(numberWidth, len(numbers[i]))
+		nameWidth = max(nameWidth, utf8.RuneCountInString(names[i]))
+		numberWidth = max(numberWidth, len(numbers[i]))
 	}
 	bar := min(maxBar, width-nameWidth-numberWidth-len(" []  "))
 	lines := make([]string, len(kinds))
@@ -59,7 +64,9 @@ func limit(kinds []Kind, n int) []Kind {
 	slices.SortStableFunc(kinds, func(a, b Kind) int { return cmp.Compare(min(b.Total-b.Done, 1), min(a.Total-a.Done, 1)) })
 	others := Kind{Name: fmt.Sprint(len(kinds)-n+1, " others")}
 	for _, k := range kinds[n-1:] {
-		others.Total, others.Done, others.Erred = others.Total+k.Total, others.Done+k.Done, others.Erred+k.Erred
+		others.Total = others.Total + k.Total
+		others.Done = others.Done + k.Done
+		others.Erred = others.Erred + k.Erred
 	}
 	return append(kinds[:n-1], others)
 }

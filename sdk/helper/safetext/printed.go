@@ -38,11 +38,14 @@ func appendColored(dst []byte, line string) []byte {
 		}
 		rest, isColor := strings.CutPrefix(strings.TrimLeft(after, "0123456789;:"), "m")
 		if !isColor {
-			dst, line = append(dst, Line(csi)...), after
+			dst = append(dst, Line(csi)...)
+			line = after
 			continue
 		}
 		color := line[len(before) : len(line)-len(rest)]
-		dst, line, colored = append(dst, color...), rest, color != resetColors
+		dst = append(dst, color...)
+		line = rest
+		colored = color != resetColors
 	}
 	if colored {
 		dst = append(dst, resetColors...)

@@ -109,7 +109,7 @@ func escape(s, keep string) string {
 		}
 		r, size := utf8.DecodeRuneInString(s[i:])
 		invalid := r == utf8.RuneError && size == 1
-		if invalid || isUnsafe(r) && !strings.ContainsRune(keep, r) {
+		if invalid || (isUnsafe(r) && !strings.ContainsRune(keep, r)) {
 			b.WriteString(s[copied:i])
 			if invalid || r < ' ' {
 				b.WriteString(strings.Trim(strconv.Quote(s[i:i+1]), `"`))

@@ -46,7 +46,7 @@ func FuzzEscaping(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		if line := Line(s); !isSafe(line) || isSafe(s) && line != s {
+		if line := Line(s); !isSafe(line) || (isSafe(s) && line != s) {
 			t.Errorf("Line = %q", line)
 		}
 		for line := range strings.Lines("| " + Lines(s, "| ")) {
@@ -66,7 +66,7 @@ func FuzzEscaping(f *testing.F) {
 		}
 
 		label := Label(s)
-		if !isSafe(label) || label != s && (label != strconv.Quote(s) || Label(label) == label) {
+		if !isSafe(label) || (label != s && (label != strconv.Quote(s) || Label(label) == label)) {
 			t.Errorf("Label = %q, and its label is %q", label, Label(label))
 		}
 

@@ -25,7 +25,7 @@ const Redacted = "<redacted>"
 // private key. Keys that hold the path to a secret, such as token-file, are not secret.
 func IsSecret(path string) bool {
 	name := path[strings.LastIndexByte(path, '.')+1:]
-	return secretNames().MatchString(name) && !strings.HasSuffix(name, "-file") || tlsKeys().MatchString(path)
+	return (secretNames().MatchString(name) && !strings.HasSuffix(name, "-file")) || tlsKeys().MatchString(path)
 }
 
 // secretTexts lists patterns for secrets embedded in strings, with their replacements.
@@ -86,7 +86,8 @@ func redact(path string, v any) any {
 	case []any:
 		out := make([]any, len(x))
 		for i := range x {
-			if out[i] = redact(path, x[i]); i > 0 && isSecretFlag(x[i-1]) {
+			out[i] = redact(path, x[i])
+			if i > 0 && isSecretFlag(x[i-1]) {
 				out[i] = Redacted
 			}
 		}
@@ -95,7 +96,8 @@ func redact(path string, v any) any {
 		out := make(map[string]any, len(x))
 		for k, inner := range x {
 			below := path + "." + k
-			if out[k] = redact(below, inner); IsSecret(below) {
+			out[k] = redact(below, inner)
+			if IsSecret(below) {
 				out[k] = Redacted
 			}
 		}

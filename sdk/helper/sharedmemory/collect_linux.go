@@ -46,7 +46,8 @@ func (p *pool) countTaken(size int) {
 		p.check = time.AfterFunc(checkInterval, p.checkUnused)
 	}
 	if !p.collecting && p.taken >= max(minTaken, p.inUseBytes-p.taken) && isWorthCollecting(p.taken) {
-		p.taken, p.collecting = 0, true
+		p.taken = 0
+		p.collecting = true
 		go p.collect()
 	}
 }
@@ -126,7 +127,8 @@ func (p *pool) checkUnused() {
 	}
 	p.quiet++
 	if !p.collecting && p.inUseBytes > 0 && bits.OnesCount(p.quiet) == 1 && isWorthCollecting(p.inUseBytes) {
-		p.taken, p.collecting = 0, true
+		p.taken = 0
+		p.collecting = true
 		go p.collect()
 	}
 	p.check = nil

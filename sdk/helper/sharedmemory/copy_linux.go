@@ -33,7 +33,8 @@ func CopyPart(b []byte, whole int) ([]byte, error) {
 	p := &process
 	p.mu.Lock()
 	s := p.takeAgain(roundUp(len(b)))
-	moves, skipped := s == nil && !HasRoom(whole), 0
+	moves := s == nil && !HasRoom(whole)
+	skipped := 0
 	var err error
 	if moves {
 		p.keepNothing()

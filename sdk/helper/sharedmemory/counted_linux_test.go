@@ -16,7 +16,8 @@ import (
 func TestAMovingValueCountsOnce(t *testing.T) {
 	giveAllBack(t)
 	const size = 64 << 20
-	others, value := ofAnotherProcess(t, size), pattern(size)
+	others := ofAnotherProcess(t, size)
+	value := pattern(size)
 	charged := func() int64 {
 		elsewhere := CountedElsewhere(os.Getpid()) // read first, so it is never overestimated
 		status, err := os.ReadFile("/proc/self/status")
@@ -27,8 +28,10 @@ func TestAMovingValueCountsOnce(t *testing.T) {
 	}
 	allowNoMore(t)
 	debug.FreeOSMemory() // otherwise garbage is freed during the move
-	before, most := charged(), int64(0)
-	moved, watched := make(chan struct{}), make(chan struct{})
+	before := charged()
+	most := int64(0)
+	moved := make(chan struct{})
+	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
 		for done := false; !done; {

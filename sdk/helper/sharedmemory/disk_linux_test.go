@@ -26,8 +26,11 @@ func useDisk(t *testing.T) (used *atomic.Int64) {
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	used = new(atomic.Int64)
 	UseDisk(&Disk{
-		Reserve: func(bytes int64) (string, error) { used.Add(bytes); return dir, nil },
-		Free:    func(bytes int64) { used.Add(-bytes) },
+		Reserve: func(bytes int64) (string, error) {
+			used.Add(bytes)
+			return dir, nil
+		},
+		Free: func(bytes int64) { used.Add(-bytes) },
 	})
 	t.Cleanup(func() { UseDisk(nil) })
 	return used

@@ -22,7 +22,8 @@ var fillBuffers = sync.Pool{New: func() any { return new([fillStep]byte) }}
 // fresh memory from Allocate, Fill writes to the backing file, which is twice as fast as
 // faulting in each page.
 func Fill(b []byte, r io.Reader) error {
-	file, at := -1, 0
+	file := -1
+	at := 0
 	if len(b) >= fillStep {
 		file, at = process.fileOfNew(b)
 	}
@@ -42,7 +43,8 @@ func Fill(b []byte, r io.Reader) error {
 			return err
 		}
 		countPages(b[:len(part)])
-		b, at = b[len(part):], at+len(part)
+		b = b[len(part):]
+		at = at + len(part)
 	}
 	return nil
 }
@@ -82,7 +84,8 @@ func writeAt(file int, b []byte, at int) error {
 			return fmt.Errorf("shared memory: %w", err)
 		}
 		n = max(n, 0)
-		b, at = b[n:], at+n
+		b = b[n:]
+		at = at + n
 	}
 	return nil
 }

@@ -30,7 +30,8 @@ func SetMemoryLimit(bytes int64) {
 // countElsewhere adds n to elsewhere and adjusts the runtime's limit. The caller must
 // hold p.mu.
 func (p *pool) countElsewhere(n int) {
-	needed, allowed := elsewhere.Add(int64(n)), allowance.Load()
+	needed := elsewhere.Add(int64(n))
+	allowed := allowance.Load()
 	if step := p.limit / allowanceSteps; p.limit > 0 && (needed > allowed+step || needed < allowed-step) {
 		debug.SetMemoryLimit(p.limit + needed)
 		allowance.Store(needed)

@@ -32,7 +32,8 @@ import (
 func HasRoom(n int) bool {
 	m := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(m)
-	used, limit := m[0].Value.Uint64()-m[1].Value.Uint64(), m[2].Value.Uint64()
+	used := m[0].Value.Uint64() - m[1].Value.Uint64()
+	limit := m[2].Value.Uint64()
 	room := (int64(min(limit, math.MaxInt64/2)) - allowance.Load()) / 4 * 5
 	if d := disk.Load(); d != nil && d.Room > 0 {
 		room = min(room, d.Room)
@@ -72,7 +73,8 @@ func (s *segment) takeOver(b, c []byte) error {
 		return err
 	}
 	defer func() { _ = unix.Close(reader) }()
-	page, before := os.Getpagesize(), bytesBefore(b)
+	page := os.Getpagesize()
+	before := bytesBefore(b)
 	first := -before & (page - 1)
 	last := first + (len(b)-first)&^(page-1)
 	if err := errors.Join(writeAt(s.file, b[:first], before), writeAt(s.file, b[last:], before+last)); err != nil {
@@ -81,7 +83,8 @@ func (s *segment) takeOver(b, c []byte) error {
 	replaced.add(b[first:last])
 	defer runtime.KeepAlive(b)
 	err = inParallel(last-first, func(from, to int) error {
-		from, to = first+from, first+to
+		from = first + from
+		to = first + to
 		if err := writeAt(s.file, b[from:to], before+from); err != nil {
 			return err
 		}

@@ -63,7 +63,8 @@ func peak(t *testing.T, f func()) int64 {
 func TestWithoutRoomForACopyTheValueMoves(t *testing.T) {
 	const size = 100<<20 + 17
 	whole := pattern(size)
-	old, want := whole[5:], checksum(whole[5:])
+	old := whole[5:]
+	want := checksum(whole[5:])
 	allowNoMore(t)
 	var copied []byte
 	var err error

@@ -22,10 +22,12 @@ func TestOwnedMemoryIsFreedByItsLastOwner(t *testing.T) {
 	for range 3 { // the same pages are used again
 		mapped := share(t, original)
 		first, second := Own(mapped, want), Own(mapped[1000:])
-		if first(); !Contains(addressOf(mapped)) || !bytes.Equal(mapped, want) {
+		first()
+		if !Contains(addressOf(mapped)) || !bytes.Equal(mapped, want) {
 			t.Fatal("freed while it has an owner")
 		}
-		if second(); Contains(addressOf(mapped)) {
+		second()
+		if Contains(addressOf(mapped)) {
 			t.Fatal("still mapped without an owner")
 		}
 	}

@@ -185,7 +185,8 @@ func (p *pool) takePages(size int) []byte {
 // use returns a segment's pages. The segment returns to the pool once they are unreachable.
 func (p *pool) use(s *segment) []byte {
 	pages := s.pages
-	s.pages, s.start = nil, addressOf(pages)
+	s.pages = nil
+	s.start = addressOf(pages)
 	i, _ := p.find(s.start)
 	p.inUse = slices.Insert(p.inUse, i, s)
 	if s.elsewhere {
@@ -227,12 +228,14 @@ func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
 	}
 	now := time.Now()
 	if own {
-		s.pages, s.freeSince = pages, now
+		s.pages = pages
+		s.freeSince = now
 		p.free[s.size] = append(p.free[s.size], s)
 	} else {
 		giveBack(pages) // they still count as elsewhere, since they use no memory
 		p.count--
-		p.pages[s.size], p.freeAt = append(p.pages[s.size], pages), now
+		p.pages[s.size] = append(p.pages[s.size], pages)
+		p.freeAt = now
 	}
 	if now.Before(p.scarceUntil) {
 		p.trimFree()
@@ -241,7 +244,8 @@ func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
 
 // trimFree releases memory that has been unused for keepTime. The caller must hold p.mu.
 func (p *pool) trimFree() {
-	now, keepTime := time.Now(), keepTime
+	now := time.Now()
+	keepTime := keepTime
 	if now.Before(p.scarceUntil) {
 		keepTime = 0
 	}
@@ -255,7 +259,8 @@ func (p *pool) trimFree() {
 			p.count--
 			return true
 		})
-		if p.free[size] = free; len(free) == 0 {
+		p.free[size] = free
+		if len(free) == 0 {
 			delete(p.free, size)
 		}
 	}

@@ -21,7 +21,8 @@ func CountedElsewhere(pid int) int64 {
 	if err != nil {
 		return 0
 	}
-	ofFiles, shared := bytesOf(status, "RssFile:"), bytesOf(status, "RssShmem:")
+	ofFiles := bytesOf(status, "RssFile:")
+	shared := bytesOf(status, "RssShmem:")
 	if shared == 0 { // a ledger would count
 		return ofFiles
 	}
@@ -66,7 +67,8 @@ func (c *measurements) usageOf(pid int, resident int64) usage {
 	if m.ledger == "" && m.resident != resident {
 		m = measurement{expires: now.Add(mappedAge), resident: resident}
 		var hasLedger bool
-		if m.usage, hasLedger = listMappings(pid); hasLedger {
+		m.usage, hasLedger = listMappings(pid)
+		if hasLedger {
 			m.ledger = findLedger(pid)
 		}
 	}

@@ -229,7 +229,8 @@ func TestUnusedMemoryIsGivenBackWithoutACollection(t *testing.T) {
 	process.scarceUntil = time.Time{} // set by other tests
 	process.mu.Unlock()
 	collect(t, "nobody uses it", func() bool { return unused() > 0 })
-	if FreeUnused(); unused() > 0 {
+	FreeUnused()
+	if unused() > 0 {
 		t.Error("it is kept")
 	}
 }

@@ -44,7 +44,8 @@ func Text(text string, limit int) string {
 	if len(text) <= limit {
 		return text
 	}
-	from, to := runeStart(text, limit/2), len(text)-limit/2
+	from := runeStart(text, limit/2)
+	to := len(text) - limit/2
 	for i := 1; i < utf8.UTFMax && to < len(text) && !utf8.RuneStart(text[to]); i++ {
 		to++
 	}
@@ -53,7 +54,8 @@ func Text(text string, limit int) string {
 	if at := omission().FindStringSubmatchIndex(text[near:min(near+maxMark, len(text))]); at != nil {
 		earlier, _ = strconv.Atoi(text[near+at[2] : near+at[3]]) // at most 15 digits
 		earlier -= at[1] - at[0]
-		from, to = min(from, near+at[0]), max(to, near+at[1])
+		from = min(from, near+at[0])
+		to = max(to, near+at[1])
 	}
 	return strings.Join([]string{text[:from], "...", strconv.Itoa(to - from + earlier), "bytes omitted ...", text[to:]}, " ")
 }

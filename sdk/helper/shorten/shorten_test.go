@@ -12,9 +12,10 @@ func FuzzShorten(f *testing.F) {
 	f.Add("é€😀", uint16(1000), uint8(7))
 	f.Add("😀", uint16(17), uint8(2))
 	f.Fuzz(func(t *testing.T, part string, count uint16, more uint8) {
-		text, limit := strings.Repeat(part[:min(len(part), 50)], int(count)), 64+int(more)
+		text := strings.Repeat(part[:min(len(part), 50)], int(count))
+		limit := 64 + int(more)
 		name := Name(text, limit)
-		if len(name) > limit || len(text) <= limit && name != text || len(text) > limit && !IsName(name) || name == Name(text+"x", limit) {
+		if len(name) > limit || (len(text) <= limit && name != text) || (len(text) > limit && !IsName(name)) || name == Name(text+"x", limit) {
 			t.Errorf("Name(%q, %d) = %q", text, limit, name)
 		}
 		once := Text(text, limit)

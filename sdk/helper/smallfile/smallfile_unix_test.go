@@ -15,7 +15,8 @@ func TestEndlessFilesAreRefused(t *testing.T) {
 	if _, err := Read("/dev/zero", 1); err == nil || !strings.Contains(err.Error(), "/dev/zero: file is larger than the limit of 1 MiB") {
 		t.Errorf("got %v", err)
 	}
-	silent, written := filepath.Join(t.TempDir(), "silent"), filepath.Join(t.TempDir(), "written")
+	silent := filepath.Join(t.TempDir(), "silent")
+	written := filepath.Join(t.TempDir(), "written")
 	for _, path := range []string{silent, written} {
 		if err := syscall.Mkfifo(path, 0o600); err != nil {
 			t.Fatal(err)

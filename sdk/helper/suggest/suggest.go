@@ -19,10 +19,12 @@ func Closest(word string, candidates []string) string {
 	if len(plain) < 5 {
 		allowed = 1
 	}
-	best, found := allowed+1, ""
+	best := allowed + 1
+	found := ""
 	for _, c := range candidates {
 		if d := distance(plain, fold(c), best); d < best {
-			best, found = d, c
+			best = d
+			found = c
 		}
 	}
 	if best >= max(len(plain), 1) { // every letter would change
@@ -49,13 +51,15 @@ func distance(a, b string, limit int) int {
 	if d := len(a) - len(b); d >= limit || -d >= limit {
 		return limit
 	}
-	before, row := make([]int, len(b)+1), make([]int, len(b)+1)
+	before := make([]int, len(b)+1)
+	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
 	}
 	for i := 1; i <= len(a); i++ {
 		older := before
-		before, row = row, make([]int, len(b)+1)
+		before = row
+		row = make([]int, len(b)+1)
 		row[0] = i
 		for j := 1; j <= len(b); j++ {
 			cost := 1

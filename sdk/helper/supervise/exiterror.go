@@ -79,7 +79,9 @@ func (s *Supervisor) describeExit(p Instance, why exitReason) *ExitError {
 		Code: exit.Code, Signal: exit.Signal, Stderr: exit.Stderr, Err: why.err, Expected: why.clean,
 	}
 	if why.err != nil && why.killed && e.Reason == "" { // we killed it, so its exit status is meaningless
-		e.Reason, e.Code, e.Signal = process.ReasonGaveUp, -1, ""
+		e.Reason = process.ReasonGaveUp
+		e.Code = -1
+		e.Signal = ""
 	}
 	if e.Reason == "" {
 		e.Reason = exit.Reason()
@@ -95,9 +97,13 @@ func failedStart(name string, err error) *ExitError {
 	if !ok {
 		return e
 	}
-	e.Reason, e.Pid, e.Stderr = failure.Reason, failure.Pid, failure.Stderr
+	e.Reason = failure.Reason
+	e.Pid = failure.Pid
+	e.Stderr = failure.Stderr
 	if failure.Exit != nil {
-		e.Code, e.Signal, e.OOM = failure.Exit.Code, failure.Exit.Signal, failure.Exit.OutOfMemory(0)
+		e.Code = failure.Exit.Code
+		e.Signal = failure.Exit.Signal
+		e.OOM = failure.Exit.OutOfMemory(0)
 	}
 	return e
 }

@@ -25,7 +25,10 @@ func TestExpectedExitsAreReportedFirst(t *testing.T) {
 		"it gave up":       {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.endWork(errors.New("no")) }, false},
 		"it crashed":       {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.exitWith(-1, "killed") }, false},
 		"it left":          {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.exitWith(0, "") }, false},
-		"frozen":           {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.stop(); advance(time.Minute) }, false},
+		"frozen": {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) {
+			f.stop()
+			advance(time.Minute)
+		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -38,9 +41,10 @@ func TestExpectedExitsAreReportedFirst(t *testing.T) {
 				set := n.settings()
 				set.Policy = Policy{Mode: Never}
 				var first *fakeProcess
-				note, dead := set.OnExpectedExit, false
+				note := set.OnExpectedExit
+				dead := false
 				set.OnExpectedExit = func(e *ExitError) {
-					dead = dead || e.Pid == 1 && isClosed(first.Done())
+					dead = dead || (e.Pid == 1 && isClosed(first.Done()))
 					note(e)
 				}
 				s := n.start(t, set)

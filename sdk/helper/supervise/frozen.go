@@ -49,7 +49,8 @@ func (s system) waitFrozen(ctx context.Context, pid func() int, ended <-chan str
 	after = cmp.Or(after, FrozenAfter)
 	next := time.NewTimer(after / checksUntilFrozen)
 	defer next.Stop()
-	checks, last := 0, uint64(0)
+	checks := 0
+	last := uint64(0)
 	for {
 		select {
 		case <-next.C:

@@ -65,7 +65,8 @@ func TestTimeWithoutLooksDoesNotCount(t *testing.T) {
 		f.stop()
 		checks := 0
 		slow := func(int) (uint64, bool) {
-			if checks++; checks == 2 {
+			checks++
+			if checks == 2 {
 				<-time.After(time.Hour)
 			}
 			return 1, true

@@ -93,7 +93,8 @@ func (s system) waitIdle(ctx context.Context, pause time.Duration, pid func() in
 		return false
 	}
 
-	last, idle := s.workOf(pid()), 0
+	last := s.workOf(pid())
+	idle := 0
 	for idle < checksUntilIdle {
 		select {
 		case <-next.C:
@@ -101,7 +102,8 @@ func (s system) waitIdle(ctx context.Context, pause time.Duration, pid func() in
 			return false
 		}
 		now := s.workOf(pid())
-		if idle++; now.goneOn(last, pause) {
+		idle++
+		if now.goneOn(last, pause) {
 			idle = 0
 		}
 		last = now

@@ -81,7 +81,10 @@ func TestAProcessMayWaitForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := system{stopOf: func(int) (uint64, bool) { return 0, false }, workOf: func(int) work { return work{} }}
 		asked := 0
-		ctx, cancel := s.withIdleTimeout(t.Context(), time.Minute, func() int { return 7 }, func(context.Context) bool { asked++; return asked < 3 })
+		ctx, cancel := s.withIdleTimeout(t.Context(), time.Minute, func() int { return 7 }, func(context.Context) bool {
+			asked++
+			return asked < 3
+		})
 		defer cancel()
 		begin := time.Now()
 		<-ctx.Done()

@@ -47,7 +47,7 @@ type pastExit struct {
 
 // decide records an exit and returns whether to restart the process, and after what delay.
 func (h *history) decide(p Policy, e pastExit) (restart bool, delay time.Duration) {
-	if p.Mode == Never || p.Mode == OnFailure && e.clean {
+	if p.Mode == Never || (p.Mode == OnFailure && e.clean) {
 		return false, 0
 	}
 	if e.uptime >= p.HealthyAfter {

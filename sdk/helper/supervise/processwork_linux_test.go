@@ -30,7 +30,8 @@ func TestWorkOfARealProcess(t *testing.T) {
 		for range 2000 { // poll until the process settles as busy or idle
 			<-time.After(pause)
 			now := workOf(pid)
-			if seen = now.goneOn(last, pause); seen == busy {
+			seen = now.goneOn(last, pause)
+			if seen == busy {
 				break
 			}
 			last = now
@@ -38,7 +39,8 @@ func TestWorkOfARealProcess(t *testing.T) {
 		if seen != busy {
 			t.Errorf("%q is busy: %v", script, seen)
 		}
-		_, _ = syscall.Kill(-pid, syscall.SIGKILL), in.Close()
+		_ = syscall.Kill(-pid, syscall.SIGKILL)
+		_ = in.Close()
 		_ = child.Wait()
 	}
 }

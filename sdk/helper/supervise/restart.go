@@ -50,7 +50,8 @@ func (s *Supervisor) Restart(ctx context.Context, reason string) error {
 // AwaitReady blocks until the current process is ready.
 func (s *Supervisor) AwaitReady(ctx context.Context) error {
 	for {
-		changed, now := s.changes.Next(), s.Snapshot()
+		changed := s.changes.Next()
+		now := s.Snapshot()
 		if now.State == Ready {
 			return nil
 		}

@@ -49,7 +49,7 @@ func (s system) endProcess(ctx context.Context, p Process, reason string) {
 	defer cancel()
 	wake(p)
 	err := p.Shutdown(asking, grace, reason)
-	if err == nil && s.awaitExit(asking, p, exitTimeout) || ctx.Err() != nil {
+	if (err == nil && s.awaitExit(asking, p, exitTimeout)) || ctx.Err() != nil {
 		return
 	}
 	p.Signal(syscall.SIGTERM)

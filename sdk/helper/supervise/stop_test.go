@@ -27,9 +27,17 @@ func TestEachStepToEndAProcessFollowsOnlyWhenNecessary(t *testing.T) {
 		{"too busy for both", hang, []string{"0s " + reason, "7.5s terminated", "8.75s close"}},
 		{"stopped by the system", (*fakeProcess).stop, []string{"0s goes on", "0s " + reason, "0s close"}},
 		{"stopped while it ends", func(f *fakeProcess) {
-			f.shutdown = func(ctx context.Context) error { f.stop(); return waitForever(ctx) }
+			f.shutdown = func(ctx context.Context) error {
+				f.stop()
+				return waitForever(ctx)
+			}
 		}, []string{"0s " + reason, "7.5s terminated", "7.5s goes on", "8.75s close"}},
-		{"dead already", func(f *fakeProcess) { f.shutdown = func(context.Context) error { f.exitWith(1, ""); return errTest } },
+		{"dead already", func(f *fakeProcess) {
+			f.shutdown = func(context.Context) error {
+				f.exitWith(1, "")
+				return errTest
+			}
+		},
 			[]string{"0s " + reason, "0s terminated", "0s close"}},
 	}
 	for _, tt := range tests {
@@ -203,7 +211,7 @@ func TestStopCancelsARestart(t *testing.T) {
 			stop(t, s)
 			checkState(t, s, Stopped, 1, 0)
 			polite := []string{"1.5s shutdown within 44.625s: the test is over", "1.5s close"}
-			if got := second.calls(); late && !slices.Equal(got, polite) || !late && got != nil {
+			if got := second.calls(); (late && !slices.Equal(got, polite)) || (!late && got != nil) {
 				t.Errorf("late %v: the second process got the calls %q", late, got)
 			}
 			if len(n.unexpectedExits()) != 1 || s.Err() != nil {

@@ -16,7 +16,8 @@ func stopOf(pid int) (number uint64, stopped bool) {
 	}
 	for line := range strings.Lines(string(status)) {
 		name, value, _ := strings.Cut(line, ":")
-		switch value = strings.TrimSpace(value); name {
+		value = strings.TrimSpace(value)
+		switch name {
 		case "State":
 			if !strings.HasPrefix(value, "T") {
 				return 0, false

@@ -42,7 +42,8 @@ func TestStopOfARealProcess(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, _ = child.Process.Kill(), child.Wait()
+	_ = child.Process.Kill()
+	_ = child.Wait()
 	if _, stopped := stopOf(pid); stopped {
 		t.Error("a process that has ended counts as stopped")
 	}

@@ -200,7 +200,9 @@ func (s *Supervisor) Snapshot() Snapshot { return *s.snapshot.Load() }
 // setState publishes the state of a process.
 func (s *Supervisor) setState(state State, p Instance) {
 	now := s.Snapshot()
-	now.State, now.Pid, now.Address = state, p.Pid(), p.Address()
+	now.State = state
+	now.Pid = p.Pid()
+	now.Address = p.Address()
 	s.publish(now)
 }
 

@@ -58,7 +58,7 @@ const signalledTime = 250 * time.Millisecond
 // called.
 func (s *Supervisor) exited(p Instance) exitReason {
 	exit := p.Exit()
-	if clean := exitedCleanly(p); clean || exit.Code != 0 && exit.Signal != syscall.SIGTERM.String() {
+	if clean := exitedCleanly(p); clean || (exit.Code != 0 && exit.Signal != syscall.SIGTERM.String()) {
 		return exitReason{clean: clean}
 	}
 	timer := time.NewTimer(signalledTime)

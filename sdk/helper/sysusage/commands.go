@@ -14,7 +14,8 @@ import (
 // descendants. A command is a child that leads a process group and, unlike a program host,
 // has no descendant ID.
 func DescendantsWithoutCommands(worker int) []int {
-	all, omitted := Descendants(worker), map[int]bool{}
+	all := Descendants(worker)
+	omitted := map[int]bool{}
 	for _, pid := range all {
 		if group, _ := syscall.Getpgid(pid); omitted[pid] || group != pid || bytes.Contains(environmentOf(pid), []byte(process.DescendantEnv+"=")) {
 			continue

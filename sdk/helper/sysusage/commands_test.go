@@ -23,7 +23,8 @@ func TestCommandsAreNotPartOfTheirWorker(t *testing.T) {
 		"subprocess of a task": {"A=b", false, true},
 	} {
 		shell := exec.CommandContext(t.Context(), "/bin/sh", "-c", "exec 3<&0; /bin/cat <&3 & echo $!; wait")
-		shell.Env, shell.SysProcAttr = []string{c.variable}, &syscall.SysProcAttr{Setpgid: c.ownGroup}
+		shell.Env = []string{c.variable}
+		shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: c.ownGroup}
 		stdin, _ := shell.StdinPipe()
 		stdout, _ := shell.StdoutPipe()
 		if err := shell.Start(); err != nil {

@@ -46,7 +46,8 @@ func hostMemory() (uint64, error) {
 func hostNetwork() (received, sent uint64, err error) {
 	all, err := net.IOCounters(false)
 	for _, c := range all {
-		received, sent = received+c.BytesRecv, sent+c.BytesSent
+		received = received + c.BytesRecv
+		sent = sent + c.BytesSent
 	}
 	return received, sent, err
 }

@@ -41,7 +41,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	total := big.NewRat(1, 2) // so that the final truncation rounds to nearest
 	for rest := s; rest != "" || s == ""; rest = strings.TrimPrefix(rest, ",") {
 		m := numberWithUnit().FindStringSubmatch(rest)
-		if m[0] == "" || m[0] != s && (m[1] == "" || m[2] == "") {
+		if m[0] == "" || (m[0] != s && (m[1] == "" || m[2] == "")) {
 			return 0, fmt.Errorf("invalid duration %q: must be one or more numbers with units, such as 30s, 500ms or 1h30m", text)
 		}
 		d, err := multiple(text, m[1], m[2])
@@ -169,7 +169,8 @@ func FormatSeconds(seconds float64) string {
 	if seconds >= 10 {
 		return FormatDuration(time.Duration(seconds+0.5) * time.Second)
 	}
-	d, unit := time.Duration(seconds*float64(time.Second)), time.Nanosecond
+	d := time.Duration(seconds * float64(time.Second))
+	unit := time.Nanosecond
 	for d >= 100*unit {
 		unit *= 10
 	}

@@ -25,7 +25,7 @@ func ParseInt(text string) (int64, error) {
 	}
 	n, err := exact(text, s)
 	switch {
-	case errors.Is(err, errNoNumber) || err == nil && !n.IsInt():
+	case errors.Is(err, errNoNumber) || (err == nil && !n.IsInt()):
 		return 0, fmt.Errorf("invalid integer %q: use only digits, such as 4", text)
 	case err != nil:
 		return 0, err
@@ -115,7 +115,8 @@ func plain(text, s string) (string, error) {
 	if m == nil {
 		return "", errNoNumber
 	}
-	whole, fraction := m[2], ""
+	whole := m[2]
+	fraction := ""
 	if i := strings.LastIndexAny(whole, ".,"); i >= 0 && strings.Count(whole, whole[i:i+1]) == 1 {
 		whole, fraction = whole[:i], whole[i+1:]
 	}

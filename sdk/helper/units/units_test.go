@@ -198,7 +198,7 @@ func FuzzParseNumber(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		x, err := ParseNumber(s)
-		if want, goErr := strconv.ParseFloat(s, 64); err == nil && goErr == nil && x != want || math.IsNaN(x) {
+		if want, goErr := strconv.ParseFloat(s, 64); (err == nil && goErr == nil && x != want) || math.IsNaN(x) {
 			t.Errorf("ParseNumber(%q) = %v, want %v", s, x, want)
 		}
 	})

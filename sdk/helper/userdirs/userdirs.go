@@ -53,7 +53,8 @@ func (b base) find(goos, name string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, "gdask", name)
-	if dir = b.earlier(goos); filepath.IsAbs(dir) && !exists(path) {
+	dir = b.earlier(goos)
+	if filepath.IsAbs(dir) && !exists(path) {
 		if earlier := filepath.Join(dir, "gdask", name); exists(earlier) {
 			return earlier, nil
 		}

@@ -23,10 +23,12 @@ func TestFilesOfEarlierReleasesAreFoundUntilReplaced(t *testing.T) {
 		t.Setenv("HOME", home)
 		t.Setenv("AppData", filepath.Join(home, "Roaming"))
 		t.Setenv("LocalAppData", filepath.Join(home, "Local"))
-		if t.Setenv(k.base.variable, ""); k.xdg != "" {
+		t.Setenv(k.base.variable, "")
+		if k.xdg != "" {
 			t.Setenv(k.base.variable, filepath.Join(home, k.xdg))
 		}
-		earlier, current := filepath.Join(home, k.earlier, "gdask", "file"), filepath.Join(home, k.current, "gdask", "file")
+		earlier := filepath.Join(home, k.earlier, "gdask", "file")
+		current := filepath.Join(home, k.current, "gdask", "file")
 		check := func(goos, want string) {
 			t.Helper()
 			if got, err := k.base.find(goos, "file"); got != want || err != nil {

@@ -150,7 +150,9 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	c.pool = wire.NewPool(c.dial, c.settings.Wire, c.settings.ConnectionLimit)
 	c.actors = &actor.Caller{Pool: c.pool, Scheduler: c.dialled, WatchInterval: c.settings.FetchCheckInterval}
 	c.programs = c.newProgramSender()
-	c.link.current, c.link.peer, c.link.epoch = first, first.conn.Peer(), first.epoch
+	c.link.current = first
+	c.link.peer = first.conn.Peer()
+	c.link.epoch = first.epoch
 	c.byReference = first.conn.ByReference() && c.settings.InProcessAddress == ""
 	if first.confirms() {
 		c.link.outbox.mode = undecided
@@ -241,7 +243,9 @@ func (c *Client) Close(ctx context.Context) error {
 // failLocked fails the client and all of its pending futures with err. The caller must
 // hold c.mu.
 func (c *Client) failLocked(err error) {
-	c.err, c.link.current, c.link.outbox = err, nil, outbox{}
+	c.err = err
+	c.link.current = nil
+	c.link.outbox = outbox{}
 	c.link.confirmed.Notify()
 	c.link.changed.Notify()
 	for s := range c.keys.table.All() {

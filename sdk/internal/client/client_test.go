@@ -159,7 +159,8 @@ func TestWaiting(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if order = append(order, done.Take(1)[0].Index); len(order) == 2 {
+			order = append(order, done.Take(1)[0].Index)
+			if len(order) == 2 {
 				s.send(t, &wire.TaskErred{Key: wire.StrKey("b"), ExceptionText: "boom"})
 			}
 		}
@@ -171,7 +172,8 @@ func TestWaiting(t *testing.T) {
 		if _, err := done.Wait(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("ended wait for the next future: %v", err)
 		}
-		if done.Clear(); more[0].state.waiters != nil || done.Count() != 0 {
+		done.Clear()
+		if more[0].state.waiters != nil || done.Count() != 0 {
 			t.Errorf("%d futures are left after Clear", done.Count())
 		}
 		if _, err := c.Gather(t.Context(), fs, true); err == nil || !strings.Contains(err.Error(), "boom") {
@@ -207,7 +209,8 @@ func TestASmallResultComesWithTheMessageThatItIsThere(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
 		fs := c.Submit(Graph{Tasks: tasks("a")})
-		m, value := f.inMemory("a"), encodedInt(7)
+		m := f.inMemory("a")
+		value := encodedInt(7)
 		m.Value = &value
 		s.send(t, m)
 		o, err := fs[0].Result(t.Context()) // would hang if it sent a request

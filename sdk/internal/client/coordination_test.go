@@ -69,7 +69,8 @@ func TestWaitingForTheFirstRequestEndsWithTheContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dial(Settings{})
-		s, q := c.Semaphore("s", 1), c.Queue("q", 0)
+		s := c.Semaphore("s", 1)
+		q := c.Queue("q", 0)
 		failed := make(chan error, 2)
 		go func() { failed <- s.Acquire(t.Context()) }()
 		register := f.request("semaphore_register")
@@ -132,7 +133,10 @@ func TestClosingASubscriptionEndsAllWaits(t *testing.T) {
 				defer cancel()
 				got := make(chan error, 3)
 				for range cap(got) {
-					go func() { _, err := s.Next(ctx); got <- err }()
+					go func() {
+						_, err := s.Next(ctx)
+						got <- err
+					}()
 				}
 				end(c, s)
 				for range cap(got) {

@@ -59,7 +59,8 @@ func panicPlace(stack string) string {
 		if !ok {
 			return ""
 		}
-		if frames = rest; !strings.HasPrefix(function, "runtime.") { // skip runtime frames, such as bounds checks
+		frames = rest
+		if !strings.HasPrefix(function, "runtime.") { // skip runtime frames, such as bounds checks
 			place, _, _ := strings.Cut(rest, "\n")
 			place, _, _ = strings.Cut(place, " +0x")
 			return place

@@ -130,7 +130,8 @@ func (c *Client) sendWithoutJournal(ctx context.Context, r *request) (wire.Opaqu
 	if onlyOnce[r.op] {
 		call = c.pool.CallOnce
 	} else if confirms { // if the caller stops waiting, the scheduler reclaims the items
-		call, r.fields = c.pool.CallConfirmed, append(r.fields, "confirm", true)
+		call = c.pool.CallConfirmed
+		r.fields = append(r.fields, "confirm", true)
 	}
 	return c.repeat(ctx, onlyOnce[r.op], func() (wire.Opaque, error) { return c.sendOnce(ctx, r, call) })
 }
@@ -147,10 +148,11 @@ func (c *Client) sendUntilAnswered(ctx context.Context, r *request) (wire.Opaque
 			return wire.Opaque{}, err
 		}
 		if session != r.session {
-			r.session, drops = session, 0
+			r.session = session
+			drops = 0
 		}
 		o, err := c.sendOnce(ctx, r, c.pool.CallOnce)
-		if err == nil || ctx.Err() != nil || drops == maxDrops || !isLost(err) && !errors.Is(err, knownerrors.ErrNotHandled) {
+		if err == nil || ctx.Err() != nil || drops == maxDrops || (!isLost(err) && !errors.Is(err, knownerrors.ErrNotHandled)) {
 			return o, err
 		}
 		c.pool.Forget(c.dialled)
@@ -164,8 +166,10 @@ func (c *Client) sendUntilAnswered(ctx context.Context, r *request) (wire.Opaque
 func (c *Client) awaitSession(ctx context.Context, after int) (session int, err error) {
 	for {
 		c.mu.Lock()
-		session, connected, err := c.link.sessions, c.link.current != nil, c.err
-		if err != nil || connected && session > after {
+		session := c.link.sessions
+		connected := c.link.current != nil
+		err := c.err
+		if err != nil || (connected && session > after) {
 			c.mu.Unlock()
 			return session, err
 		}

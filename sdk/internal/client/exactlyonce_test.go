@@ -43,7 +43,10 @@ func TestACancelledGetIsAbandoned(t *testing.T) {
 		c, _ := f.dialCounting(Settings{})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
-		go func() { _, err := c.Queue("q", 0).Get(ctx); done <- err }()
+		go func() {
+			_, err := c.Queue("q", 0).Get(ctx)
+			done <- err
+		}()
 		f.request("queue_create").answer <- true
 		get := f.request("queue_get")
 		cancel()

@@ -57,7 +57,8 @@ func (f *Future) IsRuntimeTask() bool {
 // Wait blocks until the future is done. It fails only if ctx is done first; use Exception
 // to get the task's error.
 func (f *Future) Wait(ctx context.Context) error {
-	c, s := f.c, f.state
+	c := f.c
+	s := f.state
 	c.mu.Lock()
 	for !s.status.done() {
 		if s.doneSignal == nil {
@@ -123,7 +124,8 @@ func ReleaseAll(fs []Future) {
 // AddDoneCallback arranges for call to run when the future is done, whether or not it
 // succeeded. A client runs its callbacks one at a time on a dedicated goroutine.
 func (f *Future) AddDoneCallback(call func()) {
-	c, s := f.c, f.state
+	c := f.c
+	s := f.state
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s.status.done() {
@@ -135,7 +137,8 @@ func (f *Future) AddDoneCallback(call func()) {
 
 // releaseLocked is like Release, but the caller must hold c.mu.
 func (c *Client) releaseLocked(s *keyState) {
-	if s.futures--; s.futures > 0 {
+	s.futures--
+	if s.futures > 0 {
 		return
 	}
 	if s.status != Erred && s.status != Cancelled { // the scheduler may now drop the result

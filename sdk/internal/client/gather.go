@@ -156,7 +156,7 @@ func addToBatch(batches []*fetchBatch, open map[string]*fetchBatch, s *keyState,
 		address = s.workers[i%len(s.workers)]
 	}
 	b := open[address]
-	if b == nil || len(b.indexes) >= maxFetchKeys || b.bytes+s.nbytes > maxFetchBytes && b.bytes > 0 {
+	if b == nil || len(b.indexes) >= maxFetchKeys || (b.bytes+s.nbytes > maxFetchBytes && b.bytes > 0) {
 		b = &fetchBatch{address: address}
 		open[address] = b
 		batches = append(batches, b)
@@ -219,7 +219,8 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 			byKey = valuesByKey(data)
 		}
 		if v, ok := byKey[keys[i]]; ok {
-			g.outcomes[j], g.fetched[j] = Outcome{Value: v}, true
+			g.outcomes[j] = Outcome{Value: v}
+			g.fetched[j] = true
 		} else {
 			missing = append(missing, j)
 		}
@@ -254,7 +255,8 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 	versions := make([]uint32, len(g.missing))
 	g.c.mu.Lock()
 	for i, j := range g.missing {
-		keys[i], versions[i] = g.futures[j].state.key, g.futures[j].state.version
+		keys[i] = g.futures[j].state.key
+		versions[i] = g.futures[j].state.version
 	}
 	g.c.mu.Unlock()
 	data, err := g.c.gatherByScheduler(ctx, keys)
@@ -271,10 +273,12 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 	for i, j := range g.missing {
 		s := g.futures[j].state
 		if v, ok := values[keys[i]]; ok {
-			g.outcomes[j], g.fetched[j] = Outcome{Value: v}, true
+			g.outcomes[j] = Outcome{Value: v}
+			g.fetched[j] = true
 		} else if why := g.refused[j]; why != nil && s.version == versions[i] { // the scheduler already retried, including other workers
 			g.unreadable = fmt.Errorf("client: cannot read the result of %s: %w", s.key, why)
-			g.outcomes[j], g.fetched[j] = Outcome{Err: g.unreadable}, true
+			g.outcomes[j] = Outcome{Err: g.unreadable}
+			g.fetched[j] = true
 		} else if s.version == versions[i] && s.status == Finished && s.inTable {
 			s.reset(Lost)
 			questions = append(questions, &wire.ReportKey{Key: s.key})

@@ -105,7 +105,9 @@ func (c *Client) keyInMemory(m *wire.KeyInMemory) {
 	if s == nil || s.status == Cancelled {
 		return
 	}
-	s.workers, s.nbytes, s.resumed = m.Workers, m.Nbytes, false
+	s.workers = m.Workers
+	s.nbytes = m.Nbytes
+	s.resumed = false
 	s.resultType = cmp.Or(m.Typename, s.resultType) // a recovered result has no type
 	if m.Value != nil {
 		s.value = m.Value
@@ -124,7 +126,8 @@ func (c *Client) cancelKey(k wire.Key, reason, msg string) {
 	}
 	if s.resumed && c.link.loss != "" && (reason == "unknown" || reason == "lost dependencies") {
 		if reason == "unknown" {
-			reason, msg = "lost-data", c.link.loss+"; submit or scatter it again"
+			reason = "lost-data"
+			msg = c.link.loss + "; submit or scatter it again"
 		} else {
 			msg += "; " + c.link.loss
 		}

@@ -79,7 +79,8 @@ func TestPlanKeepsFewResultsInMemory(t *testing.T) {
 	if err != nil || len(out) != 127 {
 		t.Fatal(len(out), err)
 	}
-	held, most := map[wire.Key]bool{}, 0
+	held := map[wire.Key]bool{}
+	most := 0
 	for _, d := range out {
 		held[d.Key] = true
 		most = max(most, len(held))

@@ -64,7 +64,8 @@ func (q *Queue) create(ctx context.Context) error {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.created = true; q.closed { // Close was called while the queue was being created
+	q.created = true
+	if q.closed { // Close was called while the queue was being created
 		return errors.Join(errQueueClosed, q.c.sendOp("queue_release", "name", q.name))
 	}
 	return nil

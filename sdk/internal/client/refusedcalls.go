@@ -71,7 +71,8 @@ func (r *refusedCalls) add(function string, reason error) error {
 		r.byFunction[function] = f
 	}
 	if f.calls == 0 {
-		f.reason, f.known = reason, new(atomic.Bool)
+		f.reason = reason
+		f.known = new(atomic.Bool)
 		f.timer = time.AfterFunc(f.after, func() { r.reportFunction(function) })
 	}
 	f.calls++
@@ -82,8 +83,12 @@ func (r *refusedCalls) add(function string, reason error) error {
 func (r *refusedCalls) reportFunction(function string) {
 	r.mu.Lock()
 	f := r.byFunction[function]
-	calls, reason, known := f.calls, f.reason, f.known
-	f.calls, f.reason, f.known = 0, nil, nil
+	calls := f.calls
+	reason := f.reason
+	known := f.known
+	f.calls = 0
+	f.reason = nil
+	f.known = nil
 	if f.timer != nil {
 		f.timer.Stop()
 	}
@@ -117,7 +122,8 @@ func (c *Client) RefuseCalls(function string, err error, keys ...wire.Key) []Fut
 	err = c.refused.add(function, err)
 	futures := make([]Future, len(keys))
 	for i, k := range keys {
-		futures[i].c, futures[i].state = c, failedState(k, err)
+		futures[i].c = c
+		futures[i].state = failedState(k, err)
 	}
 	return futures
 }

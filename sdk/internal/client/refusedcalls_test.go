@@ -25,10 +25,16 @@ func refusing() (*Client, *[]string) {
 func TestRefusedCallsAreReportedUnlessTheProgramAsks(t *testing.T) {
 	broken := errors.New("takes 1 argument")
 	for name, fetch := range map[string]func(f *Future) error{
-		"nobody":       func(*Future) error { return nil },
-		"Exception":    func(f *Future) error { return f.Exception(t.Context()) },
-		"Result":       func(f *Future) error { _, err := f.Result(t.Context()); return err },
-		"Gather":       func(f *Future) error { _, err := f.c.Gather(t.Context(), []*Future{f}, true); return err },
+		"nobody":    func(*Future) error { return nil },
+		"Exception": func(f *Future) error { return f.Exception(t.Context()) },
+		"Result": func(f *Future) error {
+			_, err := f.Result(t.Context())
+			return err
+		},
+		"Gather": func(f *Future) error {
+			_, err := f.c.Gather(t.Context(), []*Future{f}, true)
+			return err
+		},
 		"another call": func(f *Future) error { return f.SubmitError() },
 	} {
 		synctest.Test(t, func(t *testing.T) {

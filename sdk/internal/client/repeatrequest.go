@@ -30,7 +30,7 @@ func (c *Client) repeat(ctx context.Context, once bool, ask func() (wire.Opaque,
 			return o, err
 		}
 		notHandled := errors.Is(err, knownerrors.ErrNotHandled)
-		if !notHandled && !isLost(err) || !c.awaitNextSession(ctx, session) {
+		if (!notHandled && !isLost(err)) || !c.awaitNextSession(ctx, session) {
 			return o, err
 		}
 		if once && !notHandled && !isNotSent(err) && !c.endedOnPurpose(session) {
@@ -75,8 +75,11 @@ func (c *Client) awaitNextSession(ctx context.Context, session int) bool {
 	defer noticed.Stop()
 	for {
 		c.mu.Lock()
-		changed, link, failed := c.link.changed.Next(), &c.link, c.err != nil
-		ended, next := link.current == nil || link.sessions != session, link.current != nil && link.sessions != session
+		changed := c.link.changed.Next()
+		link := &c.link
+		failed := c.err != nil
+		ended := link.current == nil || link.sessions != session
+		next := link.current != nil && link.sessions != session
 		c.mu.Unlock()
 		if failed || next {
 			return next && !failed

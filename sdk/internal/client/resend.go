@@ -58,7 +58,8 @@ func (o *outbox) confirm(count int64) bool {
 	if count < o.confirmed || count > o.total() {
 		return false
 	}
-	o.messages, o.confirmed = slices.Delete(o.messages, 0, int(count-o.confirmed)), count
+	o.messages = slices.Delete(o.messages, 0, int(count-o.confirmed))
+	o.confirmed = count
 	if len(o.messages) == 0 && cap(o.messages) > 1<<14 {
 		o.messages = nil
 	}
@@ -114,7 +115,8 @@ func (o *outbox) lasting() (n int) {
 // send sends messages immediately, or after the next reconnect if disconnected. The
 // caller must hold c.mu, which keeps the messages in order.
 func (c *Client) send(ms ...wire.Msg) {
-	o, n := &c.link.outbox, c.link.current
+	o := &c.link.outbox
+	n := c.link.current
 	switch {
 	case c.err != nil:
 	case n == nil:
@@ -137,7 +139,8 @@ func (c *Client) requestConfirmation() {
 	switch o := &c.link.outbox; {
 	case o.asked || len(o.messages) == 0:
 	case o.mode == byCount:
-		o.asked, o.backlog = true, 0
+		o.asked = true
+		o.backlog = 0
 		c.link.current.stream.Send(&wire.ConfirmMessages{})
 	default:
 		c.sendHeartbeat()
@@ -147,7 +150,8 @@ func (c *Client) requestConfirmation() {
 // sendHeartbeat sends a heartbeat. The client must be connected and the caller must hold c.mu.
 func (c *Client) sendHeartbeat() {
 	if o := &c.link.outbox; o.mode == undecided || o.mode == byHeartbeat {
-		o.heartbeats, o.backlog = append(o.heartbeats, o.total()), 0
+		o.heartbeats = append(o.heartbeats, o.total())
+		o.backlog = 0
 	}
 	c.link.current.stream.Send(&wire.HeartbeatClient{})
 }
@@ -165,7 +169,9 @@ func (c *Client) heartbeatAnswered() {
 // messagesConfirmed handles the scheduler's count on the current connection.
 func (c *Client) messagesConfirmed(count int64) {
 	o := &c.link.outbox
-	o.mode, o.heartbeats, o.asked = byCount, nil, false
+	o.mode = byCount
+	o.heartbeats = nil
+	o.asked = false
 	o.confirm(count)
 	c.link.confirmed.Notify()
 	if o.backlog >= confirmEvery {
@@ -178,7 +184,8 @@ func (c *Client) messagesConfirmed(count int64) {
 func (c *Client) awaitLasting(ctx context.Context) error {
 	for {
 		c.mu.Lock()
-		left, confirmed := c.link.outbox.lasting(), c.link.confirmed.Next()
+		left := c.link.outbox.lasting()
+		confirmed := c.link.confirmed.Next()
 		if left > 0 && c.link.current != nil {
 			c.requestConfirmation()
 		}

@@ -118,13 +118,17 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 		return
 	}
 	link := &c.link
-	count, exact := int64(0), false
+	count := int64(0)
+	exact := false
 	if reply != nil {
-		count, exact = reply.Received, reply.Known && link.outbox.confirm(reply.Received)
+		count = reply.Received
+		exact = reply.Known && link.outbox.confirm(reply.Received)
 		c.noteLoss(n, reply, exact)
 	}
 	missing := link.outbox.restart(mode, count, exact)
-	link.current, link.peer, link.epoch = n, n.conn.Peer(), n.epoch
+	link.current = n
+	link.peer = n.conn.Peer()
+	link.epoch = n.epoch
 	link.sessions++
 	link.changed.Notify()
 	link.confirmed.Notify()
@@ -160,7 +164,8 @@ func (c *Client) unfinishedKeys(reply *wire.ClientResumed) (keys []wire.Key) {
 			s.reset(Lost)
 		}
 		if !s.status.done() {
-			s.resumed, keys = true, append(keys, s.key)
+			s.resumed = true
+			keys = append(keys, s.key)
 		}
 	}
 	return keys
@@ -212,7 +217,9 @@ func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	for {
 		c.mu.Lock()
-		n, changed, err := c.link.current, c.link.changed.Next(), c.err
+		n := c.link.current
+		changed := c.link.changed.Next()
+		err := c.err
 		c.mu.Unlock()
 		if err != nil {
 			return nil, err

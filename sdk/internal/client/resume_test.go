@@ -150,7 +150,9 @@ func TestOlderSchedulersConfirmByHeartbeat(t *testing.T) {
 }
 
 func TestADroppedMessageHasNoNumber(t *testing.T) {
-	a, dropped, b := &wire.ReportKey{Key: "a"}, &wire.ReportKey{}, &wire.ReportKey{Key: "b"}
+	a := &wire.ReportKey{Key: "a"}
+	dropped := &wire.ReportKey{}
+	b := &wire.ReportKey{Key: "b"}
 	var o outbox
 	o.add([]wire.Msg{a, dropped, b})
 	o.remove(dropped)

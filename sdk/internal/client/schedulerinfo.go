@@ -75,7 +75,9 @@ func summarize(identity map[string]any) Info {
 	var info Info
 	info.DashboardLink, _ = identity["gdask_dashboard"].(string)
 	if len(workers) == 0 {
-		info.Workers, info.Threads, info.Memory = int(toInt(identity["n_workers"])), int(toInt(identity["total_threads"])), toInt(identity["total_memory"])
+		info.Workers = int(toInt(identity["n_workers"]))
+		info.Threads = int(toInt(identity["total_threads"]))
+		info.Memory = toInt(identity["total_memory"])
 		return info
 	}
 	limited := true

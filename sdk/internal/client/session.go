@@ -79,7 +79,8 @@ func (c *Client) register(n *connection) error {
 	conn := n.conn
 	m := &wire.RegisterClient{Client: c.id, Worker: c.settings.Worker}
 	if conn.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
-		m.Process, m.Weight = describeProcess(), c.settings.Weight
+		m.Process = describeProcess()
+		m.Weight = c.settings.Weight
 	}
 	if err := conn.Send(m); err != nil {
 		return err
@@ -101,7 +102,9 @@ func (c *Client) register(n *connection) error {
 	if start.Epoch.Precedes(c.link.newest) {
 		return fmt.Errorf("its epoch is %d, but this client has seen %d: %w", start.Epoch.Number, c.link.newest.Number, errOutdated)
 	}
-	n.epoch, n.lost, c.link.newest = start.Epoch, start.Lost, cmp.Or(start.Epoch, c.link.newest)
+	n.epoch = start.Epoch
+	n.lost = start.Lost
+	c.link.newest = cmp.Or(start.Epoch, c.link.newest)
 	if start.Warning != "" {
 		c.settings.Logger.Warn("warning from scheduler", "warning", start.Warning)
 	}
@@ -165,7 +168,8 @@ func (c *Client) fail(cause error) {
 func (c *Client) heartbeats() {
 	t := time.NewTicker(c.settings.Heartbeat)
 	defer t.Stop()
-	missed, interval := 0, 0.0
+	missed := 0
+	interval := 0.0
 	for {
 		select {
 		case <-c.ctx.Done():
@@ -201,7 +205,8 @@ func (c *Client) heartbeat(missed int) int {
 		return 0
 	default:
 	}
-	if missed++; missed > c.settings.MissedHeartbeats {
+	missed++
+	if missed > c.settings.MissedHeartbeats {
 		c.settings.Logger.Warn("scheduler is unresponsive; closing the connection", "address", c.Address(), "missed heartbeats", missed)
 		_ = n.conn.Close()
 		return 0

@@ -81,7 +81,8 @@ type waiter struct {
 
 // complete sets a key's final status and notifies its waiters. The caller must hold c.mu.
 func (c *Client) complete(s *keyState, to Status, err error) {
-	s.status, s.err = to, err
+	s.status = to
+	s.err = err
 	s.version++
 	if s.doneSignal != nil {
 		close(s.doneSignal)
@@ -104,7 +105,7 @@ func (c *Client) notify(e *waiterEntry, to Status) {
 		w.completed.add(w, e.index)
 	default:
 		w.failed = w.failed || to != Finished
-		if w.pending == 0 || w.failed && w.failFast {
+		if w.pending == 0 || (w.failed && w.failFast) {
 			signal(w.wake)
 		}
 	}
@@ -120,6 +121,9 @@ func signal(c chan struct{}) {
 
 // reset reverts a final status because the task is being rerun. The caller must hold Client.mu.
 func (s *keyState) reset(to Status) {
-	s.status, s.err, s.workers, s.value = to, nil, nil, nil
+	s.status = to
+	s.err = nil
+	s.workers = nil
+	s.value = nil
 	s.version++
 }

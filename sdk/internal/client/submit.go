@@ -47,9 +47,10 @@ func (c *Client) Submit(g Graph) []Future {
 			known++
 			s.futures++
 		}
-		futures[i].c, futures[i].state = c, s
+		futures[i].c = c
+		futures[i].state = s
 	}
-	if known < n || n == 0 && len(g.Tasks) > 0 {
+	if known < n || (n == 0 && len(g.Tasks) > 0) {
 		c.sendGraph(g)
 	}
 	return futures
@@ -93,7 +94,9 @@ func (c *Client) newState(k wire.Key) *keyState {
 		old.inTable = false
 	}
 	s := c.keys.table.Add(k)
-	s.key, s.futures, s.inTable = k, 1, true
+	s.key = k
+	s.futures = 1
+	s.inTable = true
 	return s
 }
 
@@ -130,7 +133,8 @@ func (c *Client) FuturesOf(keys []wire.Key) []Future {
 		} else {
 			s.futures++
 		}
-		futures[i].c, futures[i].state = c, s
+		futures[i].c = c
+		futures[i].state = s
 	}
 	if len(questions) > 0 {
 		c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})

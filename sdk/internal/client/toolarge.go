@@ -46,10 +46,12 @@ func describeLargest(tasks []wire.TaskDef) string {
 	if len(tasks) == 0 {
 		return "an empty graph"
 	}
-	largest, bytes := &tasks[0], int64(0)
+	largest := &tasks[0]
+	bytes := int64(0)
 	for i := range tasks {
 		if n := tasks[i].RunSpec.Nbytes(); n > bytes {
-			largest, bytes = &tasks[i], n
+			largest = &tasks[i]
+			bytes = n
 		}
 	}
 	text := fmt.Sprintf("task %s of size %s", largest.Key, units.FormatBytes(bytes))

@@ -19,7 +19,9 @@ func TestTooLargeTaskFailsAtOnce(t *testing.T) {
 		c, s := f.dial(Settings{Wire: wire.Settings{Limits: wire.Limits{MaxHeaderBytes: 10_000}}})
 		large := tasks("large")
 		large[0].RunSpec = wire.StringOpaque(strings.Repeat("x", 20_000))
-		first, second, third := c.Submit(Graph{Tasks: tasks("a")}), c.Submit(Graph{Tasks: large}), c.Submit(Graph{Tasks: tasks("b")})
+		first := c.Submit(Graph{Tasks: tasks("a")})
+		second := c.Submit(Graph{Tasks: large})
+		third := c.Submit(Graph{Tasks: tasks("b")})
 		var tooLarge *wire.TooLargeError
 		err := second[0].Exception(t.Context())
 		if !errors.As(err, &tooLarge) || !strings.Contains(err.Error(), "task large of size 19.53 kiB") {

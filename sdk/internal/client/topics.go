@@ -63,7 +63,8 @@ func (s *Subscription) Close() {
 	if s.closed {
 		return
 	}
-	s.closed, s.queue = true, nil
+	s.closed = true
+	s.queue = nil
 	signal(s.wake)
 	left := slices.DeleteFunc(c.topics[s.topic], func(x *Subscription) bool { return x == s })
 	if len(left) > 0 {
@@ -97,7 +98,8 @@ func (s *Subscription) pop() (e TopicEvent, ok bool, err error) {
 	ended := s.closed || s.c.err != nil
 	switch {
 	case len(s.queue) > 0:
-		e, ok = s.queue[0], true
+		e = s.queue[0]
+		ok = true
 		s.queue[0] = TopicEvent{}
 		s.queue = s.queue[1:]
 	case s.c.err != nil:

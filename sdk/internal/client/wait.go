@@ -176,7 +176,8 @@ func (d *Completed) Take(limit int) []CompletedFuture {
 	for i, f := range d.queue.futures[:n] {
 		a := d.added[f.waiter]
 		taken[i] = CompletedFuture{Owner: a.owner, Index: f.index}
-		if a.left--; a.left == 0 {
+		a.left--
+		if a.left == 0 {
 			delete(d.added, f.waiter)
 		}
 	}
@@ -192,7 +193,8 @@ func (d *Completed) Take(limit int) []CompletedFuture {
 func (d *Completed) Wait(ctx context.Context) (bool, error) {
 	for {
 		d.c.mu.Lock()
-		done, count := len(d.queue.futures), d.count
+		done := len(d.queue.futures)
+		count := d.count
 		if count == 0 {
 			signal(d.queue.wake) // wake any other waiting goroutine
 		}
@@ -216,6 +218,7 @@ func (d *Completed) Clear() {
 		d.c.removeWaiter(a.futures, w)
 	}
 	clear(d.added)
-	d.count, d.queue.futures = 0, nil
+	d.count = 0
+	d.queue.futures = nil
 	signal(d.queue.wake)
 }

@@ -160,7 +160,8 @@ func (r *reader) readStruct(path string, data json.RawMessage, v reflect.Value) 
 		r.fail(path, fmt.Errorf("%s is not a mapping; use the form {NAME: VALUE}", shown(data)))
 		return
 	}
-	object, known := objectOf(data), fieldsOf(v.Type())
+	object := objectOf(data)
+	known := fieldsOf(v.Type())
 	given := map[string]string{} // field name to the name as written
 	for _, written := range slices.Sorted(maps.Keys(object)) {
 		f := known.find(written)

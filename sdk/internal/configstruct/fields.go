@@ -21,7 +21,8 @@ func fieldsOf(t reflect.Type) fields { return appendFields(nil, t, nil) }
 
 func appendFields(known fields, t reflect.Type, path []int) fields {
 	for i := range t.NumField() {
-		f, index := t.Field(i), slices.Concat(path, []int{i})
+		f := t.Field(i)
+		index := slices.Concat(path, []int{i})
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch {
 		case promoted(f) && len(path) < maxDepth:

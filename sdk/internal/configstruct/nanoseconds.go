@@ -53,7 +53,8 @@ func convertDurations(v *any, t reflect.Type) (changed bool) {
 	case map[string]any:
 		for name, item := range value {
 			if field := typeOfField(t, name); field != nil && convertDurations(&item, field) {
-				value[name], changed = item, true
+				value[name] = item
+				changed = true
 			}
 		}
 	}

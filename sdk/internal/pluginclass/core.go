@@ -35,9 +35,11 @@ type Core[T any] struct {
 // configuration.
 func New[C, T any](what, name string, build func(cfg *C) (T, error)) *Core[T] {
 	makeWith := func(config []byte) (made T, err error) {
-		cfg, none := new(C), made
+		cfg := new(C)
+		none := made
 		wrong := configstruct.Decode(config, cfg)
-		if made, err = build(cfg); wrong != nil {
+		made, err = build(cfg)
+		if wrong != nil {
 			err = errors.Join(wrong, configstruct.OtherMistakes(config, wrong, err))
 		}
 		if err != nil {

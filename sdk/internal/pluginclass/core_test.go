@@ -96,8 +96,8 @@ func TestSchemaMatchesTheConfiguration(t *testing.T) {
 			t.Errorf("%s: %+v, want a %s", name, p, typ)
 		}
 		delete(schema.Properties, name)
-		if name == "path" && (p.Default != "/tmp/x" || p.Description != "where it is") ||
-			name == "level" && p.Default != 3.0 || name == "limits" && p.Properties["files"].Default != 16.0 {
+		if (name == "path" && (p.Default != "/tmp/x" || p.Description != "where it is")) ||
+			(name == "level" && p.Default != 3.0) || (name == "limits" && p.Properties["files"].Default != 16.0) {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}
@@ -157,7 +157,8 @@ func TestEachCallGetsAConfigurationOfItsOwn(t *testing.T) {
 	if len(seen) != 5 { // two of these are validations
 		t.Fatalf("got %+v", seen)
 	}
-	if first, second, third := seen[1], seen[2], seen[4]; first == second || len(second.Names) != 1 || len(third.Names) != 2 || third.Names[1] != "b" {
+	first, second, third := seen[1], seen[2], seen[4]
+	if first == second || len(second.Names) != 1 || len(third.Names) != 2 || third.Names[1] != "b" {
 		t.Errorf("got %+v", seen)
 	}
 }

@@ -101,9 +101,11 @@ func decodeSpecial(value any, v reflect.Value) (ok bool, err error) {
 	var parse func(text []byte) error
 	switch own := v.Addr().Interface().(type) {
 	case *time.Time:
-		want, parse = formats[formatTime], own.UnmarshalText
+		want = formats[formatTime]
+		parse = own.UnmarshalText
 	case *time.Duration:
-		want, parse = formats[configstruct.Duration], func([]byte) (err error) {
+		want = formats[configstruct.Duration]
+		parse = func([]byte) (err error) {
 			if *own, err = time.ParseDuration(text); err != nil {
 				*own, err = units.ParseDuration(text)
 			}
@@ -115,7 +117,8 @@ func decodeSpecial(value any, v reflect.Value) (ok bool, err error) {
 		}
 		parse = own.UnmarshalText
 	case json.Unmarshaler, *json.Number:
-		isText, parse = true, func([]byte) error {
+		isText = true
+		parse = func([]byte) error {
 			data, err := json.Marshal(value)
 			if err != nil {
 				return err
@@ -123,7 +126,8 @@ func decodeSpecial(value any, v reflect.Value) (ok bool, err error) {
 			return json.Unmarshal(data, own)
 		}
 	case encoding.TextUnmarshaler:
-		want, parse = "a string", own.UnmarshalText
+		want = "a string"
+		parse = own.UnmarshalText
 	default:
 		return false, nil
 	}
@@ -231,7 +235,8 @@ func (d decoder) mapping(value any, v reflect.Value) error {
 	}
 	v.Set(reflect.MakeMapWithSize(v.Type(), entries.Len()))
 	for k, item := range entries.Seq2() {
-		key, elem := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		key := reflect.New(v.Type().Key()).Elem()
+		elem := reflect.New(v.Type().Elem()).Elem()
 		if err := d.decode(k.Interface(), key); err != nil {
 			return fmt.Errorf("has a key that %w", err)
 		}
@@ -249,7 +254,8 @@ func (d decoder) object(value any, v reflect.Value) error {
 		return wrongType(value, "a mapping with string keys")
 	}
 	l := layoutOf(v.Type())
-	keys, unknown := make([]*string, len(l.fields)), []string(nil)
+	keys := make([]*string, len(l.fields))
+	var unknown []string
 	for _, key := range slices.Sorted(maps.Keys(entries)) {
 		switch i := l.find(key); {
 		case i < 0 && d.isSpec:

@@ -62,7 +62,8 @@ func (l *layout) add(t reflect.Type, path []int, outer []reflect.Type) {
 func (l *layout) put(f field) {
 	switch i := slices.Index(l.names, f.name); {
 	case i < 0:
-		l.fields, l.names = append(l.fields, f), append(l.names, f.name)
+		l.fields = append(l.fields, f)
+		l.names = append(l.names, f.name)
 	case len(f.Index) < len(l.fields[i].Index):
 		l.fields[i] = f
 	}
@@ -98,7 +99,7 @@ func (f *field) omits(v reflect.Value) bool {
 	if f.omitEmpty && (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) {
 		return v.Len() == 0
 	}
-	return (f.omitZero || f.omitEmpty && v.Kind() != reflect.Struct) && v.IsZero()
+	return (f.omitZero || (f.omitEmpty && v.Kind() != reflect.Struct)) && v.IsZero()
 }
 
 // in returns the field within the struct v, allocating embedded structs as needed.

@@ -76,7 +76,7 @@ func (c converter) plain(v reflect.Value, depth int) (any, error) {
 // special converts a value whose type has its own representation.
 func (c converter) special(v reflect.Value) (value any, ok bool, err error) {
 	t := v.Type()
-	if t == tableType || c.keepArrays && isArrayOrTable(t) {
+	if t == tableType || (c.keepArrays && isArrayOrTable(t)) {
 		return v.Interface(), true, nil
 	}
 	if t.Kind() != reflect.Pointer && t.PkgPath() == "" { // the common case, which has no methods
@@ -124,7 +124,7 @@ func (c converter) special(v reflect.Value) (value any, ok bool, err error) {
 // isArrayOrTable reports whether t is one of the containers that package task encodes for
 // NumPy and Arrow.
 func isArrayOrTable(t reflect.Type) bool {
-	return t == tableType || t.PkgPath() == tableType.PkgPath() && strings.HasPrefix(t.Name(), "Array[")
+	return t == tableType || (t.PkgPath() == tableType.PkgPath() && strings.HasPrefix(t.Name(), "Array["))
 }
 
 func (c converter) fromJSON(m json.Marshaler) (any, error) {
@@ -189,7 +189,8 @@ func isNumber(t reflect.Type) bool {
 }
 
 func (c converter) mapping(v reflect.Value, depth int) (any, error) {
-	named, numbered := make(map[string]any, v.Len()), map[any]any{}
+	named := make(map[string]any, v.Len())
+	numbered := map[any]any{}
 	for k, item := range v.Seq2() {
 		key, err := converter{}.plain(k, depth+1)
 		if err != nil {

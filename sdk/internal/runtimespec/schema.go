@@ -102,7 +102,8 @@ func typeSchema(t reflect.Type, outer []reflect.Type) (Schema, error) {
 }
 
 func structSchema(t reflect.Type, outer []reflect.Type) (Schema, error) {
-	defaults, l := reflect.New(t), layoutOf(t)
+	defaults := reflect.New(t)
+	l := layoutOf(t)
 	if err := configstruct.Decode(nil, defaults.Interface()); err != nil {
 		return nil, fmt.Errorf("has an invalid %w", err)
 	}
@@ -240,9 +241,9 @@ func hasType(value any, name, format string) bool {
 	}
 	switch value := value.(type) {
 	case int, uint64:
-		return name == "integer" || name == "number" || name == "string" && format == configstruct.Bytes
+		return name == "integer" || name == "number" || (name == "string" && format == configstruct.Bytes)
 	case float64:
-		return name == "number" || name == "integer" && isWhole(value)
+		return name == "number" || (name == "integer" && isWhole(value))
 	case string:
 		return name == "string" && format != formatBinary
 	case time.Time:

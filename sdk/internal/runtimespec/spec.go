@@ -26,7 +26,8 @@ type Spec struct {
 
 // New converts v to a spec. If accept is not nil, it can reject each future in v.
 func New(v any, accept func(task.Reference) error) (*Spec, error) {
-	s, seen := &Spec{}, map[wire.Key]bool{}
+	s := &Spec{}
+	seen := map[wire.Key]bool{}
 	c := converter{future: func(r task.Reference) (any, error) {
 		if accept != nil {
 			if err := accept(r); err != nil {

@@ -144,7 +144,7 @@ func TestResultsThatDoNotFit(t *testing.T) {
 		if err == nil {
 			_, err = DecodeResult[filter](encoded)
 		}
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%v: got %v, want %q", value, err, want)
 		}
 	}

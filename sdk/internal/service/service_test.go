@@ -41,13 +41,21 @@ func newFake(name string) *fakeWorker {
 	return &fakeWorker{name: name, done: make(chan struct{}), changes: make(chan string)}
 }
 
-func (f *fakeWorker) end(err error) { f.once.Do(func() { f.err = err; close(f.done) }) }
+func (f *fakeWorker) end(err error) {
+	f.once.Do(func() {
+		f.err = err
+		close(f.done)
+	})
+}
 
 func (f *fakeWorker) Name() string          { return f.name }
 func (f *fakeWorker) Address() string       { return "mem://" + f.name }
 func (f *fakeWorker) Pid() int              { return 1 }
 func (f *fakeWorker) Done() <-chan struct{} { return f.done }
-func (f *fakeWorker) Err() error            { <-f.done; return f.err }
+func (f *fakeWorker) Err() error {
+	<-f.done
+	return f.err
+}
 
 func (f *fakeWorker) Stop(ctx context.Context, _ string) error {
 	f.mu.Lock()
@@ -81,7 +89,10 @@ func (f *fakeWorker) Watch(context.Context) iter.Seq[string] {
 }
 
 // waitForever blocks until ctx is done.
-func waitForever(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+func waitForever(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
 
 func starterOf(f *fakeWorker) Starter {
 	return func(context.Context, worker.StartOptions) (Running, error) { return f, nil }
@@ -268,7 +279,8 @@ func TestShutdownCancelsStarts(t *testing.T) {
 	for name, obeys := range map[string]bool{"start ends with its context": true, "start ignores its context": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f, proceed := newFake("w"), make(chan struct{})
+				f := newFake("w")
+				proceed := make(chan struct{})
 				w := NewWorkerServer(func(ctx context.Context, _ worker.StartOptions) (Running, error) {
 					<-ctx.Done()
 					if obeys {
@@ -278,7 +290,10 @@ func TestShutdownCancelsStarts(t *testing.T) {
 					return f, nil
 				})
 				started := make(chan error)
-				go func() { _, err := w.Start(t.Context(), startRequest()); started <- err }()
+				go func() {
+					_, err := w.Start(t.Context(), startRequest())
+					started <- err
+				}()
 				synctest.Wait()
 				stopped := make(chan error)
 				go func() { stopped <- w.StopAll(t.Context(), "test") }()
@@ -298,7 +313,8 @@ func TestShutdownCancelsStarts(t *testing.T) {
 
 func TestShutdownIsAnsweredWithinItsGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, quit := newFake("w"), 0
+		f := newFake("w")
+		quit := 0
 		f.stop = waitForever
 		w := NewWorkerServer(starterOf(f))
 		if _, err := w.Start(t.Context(), startRequest()); err != nil {
@@ -338,13 +354,16 @@ func TestTheEndOfWorkersIsSentBeforeTheAnswerToShutdown(t *testing.T) {
 				if _, err := w.Start(t.Context(), startRequest()); err != nil {
 					t.Fatal(err)
 				}
-				out, answered, done := &slowWatcher{watcher{ctx: t.Context()}, make(chan struct{})}, make(chan error, 1), make(chan error)
+				out := &slowWatcher{watcher{ctx: t.Context()}, make(chan struct{})}
+				answered := make(chan error, 1)
+				done := make(chan error)
 				go func() { done <- w.Watch(nil, out) }()
 				synctest.Wait()
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 				defer cancel()
 				go func() { answered <- w.StopAll(ctx, "test") }()
-				if synctest.Wait(); len(answered) > 0 {
+				synctest.Wait()
+				if len(answered) > 0 {
 					t.Error("answered before the watcher has been told")
 				}
 				if frozen {
@@ -370,7 +389,10 @@ func TestAWorkerIsStoppedWhenItsStartWasCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("w")
 		ctx, cancel := context.WithCancel(t.Context())
-		w := NewWorkerServer(func(context.Context, worker.StartOptions) (Running, error) { cancel(); return f, nil })
+		w := NewWorkerServer(func(context.Context, worker.StartOptions) (Running, error) {
+			cancel()
+			return f, nil
+		})
 		_, err := w.Start(ctx, startRequest())
 		checkError(t, err, codes.Canceled, ReasonStart, "canceled")
 		<-f.done
@@ -415,7 +437,8 @@ func (c *class) Configure(b []byte) error {
 }
 
 func TestAWrongConfigurationIsExplainedAndNotKept(t *testing.T) {
-	c, level := &class{}, ""
+	c := &class{}
+	level := ""
 	b := &PluginServer{Class: c, SetLevel: func(l string) { level = l }, Description: &pluginv1.DescribeResponse{Name: "x"}}
 	for config, want := range map[string][]string{
 		"good": nil, "": nil, "odd": {"no such field"}, "both": {"first", "second"},

@@ -71,10 +71,14 @@ func (t *workerTable) failUnfinished(e *workerEntry) {
 // setJoined marks a worker as running and tracks it until it exits. It returns errClosing
 // if the plugin is shutting down.
 func (t *workerTable) setJoined(e *workerEntry, run Running) error {
-	name, address := run.Name(), run.Address() // calls into the class, so do not hold the lock
+	// Calls into the class, so do not hold the lock.
+	name := run.Name()
+	address := run.Address()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e.worker, e.name, e.addr = run, name, address
+	e.worker = run
+	e.name = name
+	e.addr = address
 	e.state = workerv1.WorkerState_WORKER_STATE_RUNNING
 	go t.follow(e, run) // returns when the worker exits
 	t.changed.Notify()
@@ -135,9 +139,11 @@ func (t *workerTable) setState(e *workerEntry, s workerv1.WorkerState) {
 func (t *workerTable) setExited(e *workerEntry, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e.state, e.joinedTooLate = workerv1.WorkerState_WORKER_STATE_EXITED, false
+	e.state = workerv1.WorkerState_WORKER_STATE_EXITED
+	e.joinedTooLate = false
 	if err != nil {
-		e.err, e.schedulerLost = err.Error(), errors.Is(err, knownerrors.ErrSchedulerLost)
+		e.err = err.Error()
+		e.schedulerLost = errors.Is(err, knownerrors.ErrSchedulerLost)
 	}
 	over := -maxExited
 	for _, x := range t.entries {
@@ -262,7 +268,8 @@ func (t *workerTable) joiningLocked() (n int) {
 func (t *workerTable) waitForNone(ctx context.Context, countLocked func() int, what string) error {
 	for {
 		t.mu.Lock()
-		n, changed := countLocked(), t.changed.Next()
+		n := countLocked()
+		changed := t.changed.Next()
 		t.mu.Unlock()
 		if n == 0 {
 			return nil

@@ -54,7 +54,7 @@ func (Credentials) OverrideServerName(string) error { return nil }
 // other users out.
 func isOwn(c net.Conn) func(uid int) bool {
 	return func(uid int) bool {
-		return uid == peeruid.Unknown || peeruid.IsOwn(uid) || uid == os.Getuid() && peeruid.IsRelative(c)
+		return uid == peeruid.Unknown || peeruid.IsOwn(uid) || (uid == os.Getuid() && peeruid.IsRelative(c))
 	}
 }
 

@@ -113,7 +113,8 @@ func find(sources []*program.Source, id string) *program.Source {
 
 // sendOffer sends a copy of o and returns the reply.
 func (s *Sender) sendOffer(ctx context.Context, o *Offer) (*OfferReply, error) {
-	m, reply := *o, new(OfferReply) // sending a message transfers its ownership
+	m := *o // sending a message transfers its ownership
+	reply := new(OfferReply)
 	return reply, s.Call.untilAnswered(ctx, &m, reply)
 }
 
@@ -155,7 +156,8 @@ func (s *Sender) upload(ctx context.Context, x *program.Source, ticket string) e
 		if reply.Done {
 			return nil
 		}
-		if offset = reply.Next; offset < 0 || offset >= x.Size {
+		offset = reply.Next
+		if offset < 0 || offset >= x.Size {
 			return fmt.Errorf("scheduler requested invalid offset %d of %d bytes", offset, x.Size)
 		}
 		if time.Since(reported) > reportAfter {
@@ -166,7 +168,7 @@ func (s *Sender) upload(ctx context.Context, x *program.Source, ticket string) e
 			return err
 		}
 		n, err := io.ReadFull(content, piece)
-		if n == 0 || err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
+		if n == 0 || (err != nil && !errors.Is(err, io.ErrUnexpectedEOF)) {
 			return fmt.Errorf("read executable: %w", err)
 		}
 		data = Compress(piece[:n])

@@ -13,7 +13,8 @@ func TestAnIdleProgramReturnsFreedMemory(t *testing.T) {
 	const freed = 200 << 20
 	p := start(t, "testdata/allocators.py")
 	report := of[[]int64](p, "allocate_and_free", freed)
-	host, peak := system.Process{Pid: int32(report[0])}, uint64(report[1])
+	host := system.Process{Pid: int32(report[0])}
+	peak := uint64(report[1])
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for deadline := time.Now().Add(testTimeout); ; <-ticker.C {

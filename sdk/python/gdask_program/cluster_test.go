@@ -147,9 +147,11 @@ func newSpillingCluster(t *testing.T) (context.Context, *gdask.Client, string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	t.Cleanup(cancel)
 	memory := worker.DefaultMemory()
-	memory.Target, memory.Compression = 0.01, "none"
+	memory.Target = 0.01
+	memory.Compression = "none"
 	o := cluster.LocalOptions{Workers: 1, Threads: 1, MemoryLimit: "1GiB", Scheduler: scheduler.Options{DashboardAddress: "none"}}
-	o.Worker.Memory, o.Worker.LocalDirectory = &memory, t.TempDir()
+	o.Worker.Memory = &memory
+	o.Worker.LocalDirectory = t.TempDir()
 	c, err := gdask.NewClient(ctx, o)
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,9 @@ func TestFunctionsSeeTheirTaskAndWhatTheWorkerClassHasForIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	first, second := p.call("current"), p.call("current")
-	first.Key, first.Priority, first.Annotations = wire.StrKey("a"), []float64{1, 2}, annotations
+	first.Key = wire.StrKey("a")
+	first.Priority = []float64{1, 2}
+	first.Annotations = annotations
 	first.Assigned = map[string]string{"gpu": "3", "größe": "\xff"}
 	for i, run := range []programhost.Run{first, second} {
 		r := p.run(run)[0] // in one batch, the second is returned unstarted if the first is slow

@@ -64,14 +64,17 @@ func startOf(t *testing.T, file string, sends bool) *program {
 	cmd := exec.CommandContext(ctx, path)
 	cmd.Env = append(os.Environ(), programhost.SocketEnv+"="+dir+"/socket", programhost.TokenEnv+"=secret", "PYTHONPATH="+dir)
 	out, in := io.Pipe()
-	cmd.Stdout, cmd.Stderr = in, in
+	cmd.Stdout = in
+	cmd.Stderr = in
 	p.output = bufio.NewReader(out)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
 		err := cmd.Wait()
-		_, _ = in.CloseWithError(io.EOF), socket.Close() // the program can no longer connect
+		// The program can no longer connect.
+		_ = in.CloseWithError(io.EOF)
+		_ = socket.Close()
 		p.ended <- err
 	}()
 	p.control = p.accept(socket)

@@ -105,7 +105,8 @@ func TestArraysStayInTheProgramAndAreRead(t *testing.T) {
 }
 
 func TestValuesAreTheSameInAnotherProcess(t *testing.T) {
-	a, b := start(t, "testdata/functions.py"), start(t, "testdata/functions.py")
+	a := start(t, "testdata/functions.py")
+	b := start(t, "testdata/functions.py")
 	for _, c := range []struct{ function, then, want string }{
 		{"matrix", "kind_of_array", "ndarray int64 (2, 3)"}, {"parts", "kind", "dict"}, {"matrix", "is_writeable", "false"},
 		{"large_matrix", "kind_of_array", "ndarray float32 (300, 200)"}, {"large_matrix", "is_writeable", "false"},

@@ -69,7 +69,8 @@ var moduleName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
 func Executable(interpreter, main string, files map[string][]byte) ([]byte, error) {
 	begin := ""
 	if interpreter == "" {
-		interpreter, begin = defaultInterpreter, start
+		interpreter = defaultInterpreter
+		begin = start
 	}
 	if len(interpreter) > maxInterpreter || strings.ContainsAny(interpreter, "\r\n") {
 		return nil, fmt.Errorf("python: invalid interpreter %q: must be a single line of at most %d bytes", interpreter, maxInterpreter)

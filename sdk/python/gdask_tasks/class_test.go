@@ -80,7 +80,7 @@ func TestGoTasksPassThroughAPythonClass(t *testing.T) {
 			switch got, err := f.Result(ctx); {
 			case test.text == "" && (err != nil || got == ""):
 				t.Errorf("%+v: got %q, %v; want the variable that setup set", test, got, err)
-			case test.text != "" && (err == nil || !strings.Contains(err.Error(), test.text) || test.is != nil && !errors.Is(err, test.is)):
+			case test.text != "" && (err == nil || !strings.Contains(err.Error(), test.text) || (test.is != nil && !errors.Is(err, test.is))):
 				t.Errorf("%+v: got %q, %v", test, got, err)
 			}
 		}

@@ -19,7 +19,7 @@ import (
 type withoutTasks struct{ *testing.T }
 
 func (t withoutTasks) Run(name string, f func(withoutTasks)) bool {
-	if strings.HasPrefix(name, "worker/") && name != "worker/python" || name == "handshake/mtls" {
+	if (strings.HasPrefix(name, "worker/") && name != "worker/python") || name == "handshake/mtls" {
 		return true
 	}
 	return t.T.Run(name, func(t *testing.T) { f(withoutTasks{t}) })

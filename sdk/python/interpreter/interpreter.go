@@ -144,7 +144,10 @@ func check(ctx context.Context, name string, env []string) (found, error) {
 	for i := range lines {
 		lines[i] = strings.TrimSpace(lines[i])
 	}
-	executable, version, lacks, release := lines[0], lines[1], lines[2], lines[3]
+	executable := lines[0]
+	version := lines[1]
+	lacks := lines[2]
+	release := lines[3]
 	if isOlder(version) {
 		return found{}, fmt.Errorf("%s is Python %s, but Dask requires %s or newer", executable, version, OldestPython)
 	}
@@ -159,7 +162,7 @@ func isOlder(version string) bool {
 	var major, minor, oldestMajor, oldestMinor int
 	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
 	_, _ = fmt.Sscanf(OldestPython, "%d.%d", &oldestMajor, &oldestMinor) // cannot fail for a constant
-	return err == nil && (major < oldestMajor || major == oldestMajor && minor < oldestMinor)
+	return err == nil && (major < oldestMajor || (major == oldestMajor && minor < oldestMinor))
 }
 
 // Marker is the line printed before and after a script's output, to separate it from
@@ -178,7 +181,8 @@ const end = "\nprint(\"\\n" + Marker + "\")\n"
 // Output runs a short script with the given interpreter and returns its output.
 func Output(ctx context.Context, python string, env []string, script string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, python, append([]string{"-c", prelude + script + end}, args...)...)
-	cmd.Env, cmd.WaitDelay = env, time.Second
+	cmd.Env = env
+	cmd.WaitDelay = time.Second
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -27,7 +27,8 @@ func TestMissingInterpretersAndPackagesAreNamed(t *testing.T) {
 	broken := fakePython(t, "echo noise >&2; echo 'bad install' >&2; exit 1")
 	ancient := fakePython(t, "echo /usr/bin/python3; echo 3.6.8")
 	shim := fakePython(t, `printf "pyenv: python3: command not found\n\nThe python3 command exists in these versions:\n  3.11.7\n" >&2; exit 127`)
-	goneLink, goneWrapper := filepath.Join(t.TempDir(), "python"), filepath.Join(t.TempDir(), "python")
+	goneLink := filepath.Join(t.TempDir(), "python")
+	goneWrapper := filepath.Join(t.TempDir(), "python")
 	if err := errors.Join(os.Symlink("/gone/python3.9", goneLink), os.WriteFile(goneWrapper, []byte("#!/gone/bash\n"), 0o700)); err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,8 @@ func (f *File) ForClient(others security.Options) security.Options {
 		return others.WithDefaults(written)
 	}
 	if (others.Token != "" || others.TokenFile != "") && others.Access().ReadOnly() {
-		written.Token, written.TokenFile = "", ""
+		written.Token = ""
+		written.TokenFile = ""
 	}
 	return written.WithDefaults(others)
 }
@@ -82,7 +83,8 @@ const pollInterval = 50 * time.Millisecond
 
 // Wait waits for a scheduler file to exist and be complete, then reads it.
 func Wait(ctx context.Context, path string) (*File, error) {
-	start, again := time.Now(), time.NewTicker(pollInterval)
+	start := time.Now()
+	again := time.NewTicker(pollInterval)
 	defer again.Stop()
 	for {
 		f, err := Read(path)
@@ -130,7 +132,10 @@ func (f *File) UntilReplaced(ctx context.Context) (_ context.Context, stop func(
 			}
 		}
 	}()
-	return ctx, func() { cancel(nil); <-watched }
+	return ctx, func() {
+		cancel(nil)
+		<-watched
+	}
 }
 
 // Write atomically writes a scheduler file that only the current user can read. The
@@ -161,7 +166,8 @@ func forPeers(o security.Options) security.Options {
 	if token, err := o.ReadToken(); err == nil {
 		o.Token = token
 	}
-	o.TokenFile, o.Scheduler = "", security.Certificate{}
+	o.TokenFile = ""
+	o.Scheduler = security.Certificate{}
 	return o.WithAbsolutePaths()
 }
 

@@ -26,7 +26,8 @@ func (m *Machine) Check() error {
 			users[d]++
 		}
 		if t.hasSlot {
-			slots, extra = slots+1, extra+int(t.extraSlots)
+			slots = slots + 1
+			extra = extra + int(t.extraSlots)
 		}
 		switch t.State {
 		case Fetch:
@@ -50,10 +51,11 @@ func (m *Machine) Check() error {
 	}
 	for _, o := range m.slots.overdue {
 		if o.hasSlot {
-			slots, extra = slots+1, extra+int(o.extraSlots)
+			slots = slots + 1
+			extra = extra + int(o.extraSlots)
 		}
 	}
-	if extra != m.slots.extra || extra > 0 && m.freeSlots() < 0 {
+	if extra != m.slots.extra || (extra > 0 && m.freeSlots() < 0) {
 		report("extra slots %d/%d, %d slots free", extra, m.slots.extra, m.freeSlots())
 	}
 	for t := range m.tasks.All() {
@@ -111,10 +113,11 @@ func (m *Machine) checkResources(report func(format string, args ...any)) {
 func (m *Machine) checkRuns(report func(format string, args ...any)) {
 	mem := &m.memory
 	var want needs
-	running, probing := make(map[*estimate]int), make(map[*estimate]bool)
+	running := make(map[*estimate]int)
+	probing := make(map[*estimate]bool)
 	for i := range mem.runs {
 		r := &mem.runs[i]
-		if int(r.task.run) != i+1 || !r.task.hasSlot || r.need < 0 || r.probe && probing[r.estimate] {
+		if int(r.task.run) != i+1 || !r.task.hasSlot || r.need < 0 || (r.probe && probing[r.estimate]) {
 			report("task %q, %s: invalid reservation of %d bytes", r.task.Key, r.task.State, r.need)
 		}
 		want.reserved += r.need
@@ -139,7 +142,9 @@ func (m *Machine) checkRuns(report func(format string, args ...any)) {
 
 // checkPeers verifies each peer's value count and the consistency of the peer list.
 func (m *Machine) checkPeers() error {
-	values, asked, inFlightBytes := make(map[*peer]int), 0, int64(0)
+	values := make(map[*peer]int)
+	asked := 0
+	inFlightBytes := int64(0)
 	for t := range m.tasks.All() {
 		for _, p := range t.whoHas {
 			values[p]++
@@ -185,11 +190,11 @@ func (m *Machine) checkTask(t *Task) error {
 			problem = "not in any queue"
 		}
 	case Fetch:
-		if len(t.whoHas) == 0 || t.dependents == 0 && !t.replicaWanted {
+		if len(t.whoHas) == 0 || (t.dependents == 0 && !t.replicaWanted) {
 			problem = "has no holders or is not needed"
 		}
 	case Flight:
-		if t.source == nil || t.dependents == 0 && !t.replicaWanted {
+		if t.source == nil || (t.dependents == 0 && !t.replicaWanted) {
 			problem = "in flight but not needed"
 		}
 	case Missing:
@@ -278,12 +283,14 @@ func (m *Machine) checkMemory(h valueCounts) error {
 	n := 0
 	var newer *Task
 	for t := m.memory.head; t != nil; newer, t = t, t.older {
-		if n++; t.location != spillable || t.newer != newer || t.State != Memory || t.needed || t.isNeeded() {
+		n++
+		if t.location != spillable || t.newer != newer || t.State != Memory || t.needed || t.isNeeded() {
 			return fmt.Errorf("task %q, %s: invalid spill list entry", t.Key, t.State)
 		}
 	}
 	for i, t := range m.memory.needed.Items() {
-		if n++; t.location != spillable || t.index != i || t.State != Memory || !t.needed || !t.isNeeded() {
+		n++
+		if t.location != spillable || t.index != i || t.State != Memory || !t.needed || !t.isNeeded() {
 			return fmt.Errorf("task %q, %s: invalid entry among the needed values", t.Key, t.State)
 		}
 	}

@@ -22,11 +22,14 @@ func (m *Machine) compute(msg *wire.ComputeTask) {
 		m.sendFinished(t, nil)
 	case Flight:
 		t.replicaWanted = false
-		t.previous, t.next, t.Msg = Flight, Waiting, msg
+		t.previous = Flight
+		t.next = Waiting
+		t.Msg = msg
 		m.setState(t, Resumed)
 	case Cancelled, Resumed:
 		t.replicaWanted = false
-		t.next, t.Msg = Waiting, msg
+		t.next = Waiting
+		t.Msg = msg
 		m.setState(t, Resumed)
 	default: // duplicate request
 	}
@@ -34,7 +37,11 @@ func (m *Machine) compute(msg *wire.ComputeTask) {
 
 // toWaiting moves t to Waiting and starts fetching its missing inputs.
 func (m *Machine) toWaiting(t *Task, msg *wire.ComputeTask) {
-	t.Msg, t.Needs, t.replicaWanted, t.Actor, t.transfers = msg, msg.ResourceRestrictions, false, msg.Actor, nil
+	t.Msg = msg
+	t.Needs = msg.ResourceRestrictions
+	t.replicaWanted = false
+	t.Actor = msg.Actor
+	t.transfers = nil
 	m.setState(t, Waiting)
 	m.sequence++
 	t.priority = Priority{3: m.sequence}
@@ -112,8 +119,9 @@ func (m *Machine) startTasks() {
 	}
 	// The executor counts one slot per task, so it would start a prefetched task on a thread
 	// that belongs to a task with several.
-	for !m.paused && !m.blocked && (m.freeSlots() > 0 || m.slots.extra == 0 && m.freeSlots()+m.slots.prefetch > 0) {
-		t, from := m.slots.ready.first(), (*resourceQueue)(nil)
+	for !m.paused && !m.blocked && (m.freeSlots() > 0 || (m.slots.extra == 0 && m.freeSlots()+m.slots.prefetch > 0)) {
+		t := m.slots.ready.first()
+		var from *resourceQueue
 		if len(m.slots.constrained) > 0 {
 			t, from = m.bestConstrained(t)
 		}
@@ -169,7 +177,9 @@ func (m *Machine) handleRevoked(k wire.Key) {
 
 // endRun frees the slot and resources of a finished run.
 func (m *Machine) endRun(t *Task) {
-	t.Run, t.offered, t.freed = nil, false, false
+	t.Run = nil
+	t.offered = false
+	t.freed = false
 	m.freeSlot(t)
 	m.releaseResources(t)
 	m.untrackRun(t)
@@ -200,7 +210,7 @@ func (m *Machine) handleDone(e *Done) {
 		return
 	}
 	previous := t.State
-	if previous == LongRunning || previous != Executing && t.previous == LongRunning {
+	if previous == LongRunning || (previous != Executing && t.previous == LongRunning) {
 		m.slots.longRunning--
 		m.stopRejoining(t)
 	}
@@ -216,7 +226,8 @@ func (m *Machine) handleDone(e *Done) {
 	}
 	if t.foreign {
 		m.discardResult(e)
-		t.foreign, e = false, &Done{Key: e.Key, Reschedule: true}
+		t.foreign = false
+		e = &Done{Key: e.Key, Reschedule: true}
 	}
 	replacement := t.replacement
 	t.replacement = nil
@@ -253,7 +264,8 @@ func (m *Machine) handleDone(e *Done) {
 }
 
 func (m *Machine) storeResult(t *Task, e *Done) {
-	t.Hosted, t.mapped = e.Hosted, false
+	t.Hosted = e.Hosted
+	t.mapped = false
 	if e.Nbytes >= orderedSize {
 		t.usedAt = m.memory.finished
 	}
@@ -262,7 +274,8 @@ func (m *Machine) storeResult(t *Task, e *Done) {
 
 // storeItem stores a value received from a peer or client.
 func (m *Machine) storeItem(t *Task, item *Item) {
-	t.Hosted, t.mapped = item.Hosted, item.Mapped
+	t.Hosted = item.Hosted
+	t.mapped = item.Mapped
 	m.memory.arrived += item.Nbytes
 	m.toMemory(t, item.Data, item.Nbytes, 0, item.Type)
 }
@@ -280,7 +293,9 @@ func (m *Machine) storeResumedResult(t *Task, e *Done) {
 
 func (m *Machine) fail(t *Task, why *Failure, e *Done) *wire.TaskErred {
 	m.dropInputs(t)
-	t.Failure, t.Msg, t.hasOutcome = why, nil, false
+	t.Failure = why
+	t.Msg = nil
+	t.hasOutcome = false
 	m.setState(t, Error)
 	return m.sendErred(t, e)
 }
@@ -292,7 +307,11 @@ func (m *Machine) toMemory(t *Task, data any, nbytes, diskBytes int64, typ strin
 	if len(t.whoHas) > 0 {
 		m.setWhoHas(t, nil)
 	}
-	t.Data, t.Nbytes, t.Type, t.Msg, t.hasOutcome = data, nbytes, typ, nil, false
+	t.Data = data
+	t.Nbytes = nbytes
+	t.Type = typ
+	t.Msg = nil
+	t.hasOutcome = false
 	m.setState(t, Memory)
 	m.addValue(t, diskBytes)
 	waiting := t.waiters
@@ -301,7 +320,8 @@ func (m *Machine) toMemory(t *Task, data any, nbytes, diskBytes int64, typ strin
 		if w.outdated() {
 			continue
 		}
-		if w.task.missingInputs--; w.task.missingInputs == 0 {
+		w.task.missingInputs--
+		if w.task.missingInputs == 0 {
 			m.toReady(w.task)
 		}
 	}

@@ -12,7 +12,8 @@ import (
 func (m *Machine) ensureFetch(d *Task, addresses []string, priority *Priority) {
 	switch d.State {
 	case Released, Error:
-		d.priority, d.Failure = *priority, nil
+		d.priority = *priority
+		d.Failure = nil
 		m.setWhoHas(d, addresses)
 		m.toFetch(d)
 	case Missing:
@@ -170,7 +171,8 @@ func (m *Machine) storeCopy(item *Item, p *peer) {
 	case t.State == Flight: // the peer cannot send it
 		m.removeHolder(t, p)
 		m.setState(t, Released)
-		if t.sendFailures++; (item.Permanent || t.sendFailures >= maxSendFailures) && len(t.whoHas) == 0 {
+		t.sendFailures++
+		if (item.Permanent || t.sendFailures >= maxSendFailures) && len(t.whoHas) == 0 {
 			m.failWaiters(t, item)
 			return
 		}
@@ -207,7 +209,8 @@ func (m *Machine) failWaiters(t *Task, item *Item) {
 			ExceptionText: why.Text, Exception: why.Exception,
 		})
 	}
-	t.replicaWanted, t.sendFailures = false, 0
+	t.replicaWanted = false
+	t.sendFailures = 0
 	waiting := t.waiters
 	t.waiters = nil
 	t.dependents++ // keep t alive until all waiters have failed
@@ -231,7 +234,8 @@ func (m *Machine) reportCopies() {
 // copyFailed handles a key that was requested from a peer but not received.
 func (m *Machine) copyFailed(t *Task, p *peer, e *Gathered) {
 	foreign := t.foreign
-	t.source, t.foreign = nil, false
+	t.source = nil
+	t.foreign = false
 	if !e.Busy && !foreign {
 		m.removeHolder(t, p)
 	}
@@ -257,7 +261,8 @@ func (m *Machine) acquireReplicas(e *wire.AcquireReplicas) {
 		if t.State == Memory || t.queued() || t.State == Executing || t.State == LongRunning {
 			continue
 		}
-		t.replicaWanted, m.copies.replicas = true, true
+		t.replicaWanted = true
+		m.copies.replicas = true
 		if n := sizeOf(e.Nbytes, i, t.Key); n > 0 {
 			t.Nbytes = n
 		}

@@ -135,7 +135,8 @@ func New(c Config) *Machine {
 		tasks: keytable.New(func(t *Task) wire.Key { return t.Key }), slots: slots{ready: newTaskQueue(), freeResources: make(map[string]float64)},
 		copies: copies{peers: make(map[string]*peer)}, log: ring.New[Transition](c.LogLength), out: new(Output), spare: new(Output),
 	}
-	m.memory.spillOrder, m.memory.estimates = newSpillOrder(), make(map[string]*estimate)
+	m.memory.spillOrder = newSpillOrder()
+	m.memory.estimates = make(map[string]*estimate)
 	m.outcomes = newOutcomes(c.Seed)
 	maps.Copy(m.slots.freeResources, c.Resources)
 	m.slots.freeResources[wire.MemoryResource] = float64(c.ReservableMemory)
@@ -159,8 +160,13 @@ func (m *Machine) Each(f func(*Task)) {
 // Stats returns the current counts.
 func (m *Machine) Stats() Stats {
 	s := m.stats
-	s.Executing, s.LongRunning, s.Fetching, s.InFlight = m.slots.executing, m.slots.longRunning, m.copies.fetching, m.copies.inFlight
-	s.Ready, s.Missing, s.Tasks = m.slots.ready.len(), m.copies.missing, m.tasks.Len()
+	s.Executing = m.slots.executing
+	s.LongRunning = m.slots.longRunning
+	s.Fetching = m.copies.fetching
+	s.InFlight = m.copies.inFlight
+	s.Ready = m.slots.ready.len()
+	s.Missing = m.copies.missing
+	s.Tasks = m.tasks.Len()
 	s.InFlightBytes = m.copies.inFlightBytes
 	for _, c := range m.slots.constrained {
 		s.Ready += c.queue.len()
@@ -171,7 +177,8 @@ func (m *Machine) Stats() Stats {
 // Drain returns the accumulated instructions and starts a new Output.
 func (m *Machine) Drain() *Output {
 	o := m.out
-	m.out, m.spare = m.spare, o
+	m.out = m.spare
+	m.spare = o
 	m.out.reset()
 	return o
 }
@@ -305,7 +312,8 @@ func (m *Machine) handleOther(e Event) error {
 // Schedule starts as many tasks and transfers as slots, resources and limits allow.
 func (m *Machine) Schedule() {
 	m.stimulus = "schedule"
-	m.memory.holding, m.memory.makingRoom = false, false
+	m.memory.holding = false
+	m.memory.makingRoom = false
 	if m.blocked {
 		m.returnReadyTasks()
 	}

@@ -159,7 +159,8 @@ func TestBusyPeerIsAskedAgainLater(t *testing.T) {
 	if len(o.Gather) != 0 || len(o.Timers) != 1 {
 		t.Fatalf("%+v", o)
 	}
-	if o = apply(t, m, o.Timers[0].Event); len(o.Gather) != 1 {
+	o = apply(t, m, o.Timers[0].Event)
+	if len(o.Gather) != 1 {
 		t.Errorf("%+v", o)
 	}
 }
@@ -267,7 +268,8 @@ func TestASecededTaskKeepsItsResources(t *testing.T) {
 			t.Fatalf("%s: execute %v, the second gpu task is %s", name, o.Execute, state(m, 2))
 		}
 		apply(t, m, &Done{Key: key(4), Data: 1})
-		if o = apply(t, m, end); len(o.Execute) != 1 || o.Execute[0].Key != key(2) {
+		o = apply(t, m, end)
+		if len(o.Execute) != 1 || o.Execute[0].Key != key(2) {
 			t.Errorf("%s: execute %v", name, o.Execute)
 		}
 	}
@@ -279,7 +281,8 @@ func TestPausedWorkerStartsNothing(t *testing.T) {
 	if !o.Empty() {
 		t.Errorf("paused: %+v", o)
 	}
-	if o = apply(t, m, Unpause{}); len(o.Execute) != 1 || len(o.Gather) != 1 {
+	o = apply(t, m, Unpause{})
+	if len(o.Execute) != 1 || len(o.Gather) != 1 {
 		t.Errorf("unpaused: %+v", o)
 	}
 }
@@ -291,10 +294,12 @@ func TestSecedeFreesTheSlotAndRejoinWaits(t *testing.T) {
 	if msg := sent[*wire.LongRunning](t, o); msg.ComputeDuration != 2 || len(o.Execute) != 1 {
 		t.Errorf("secede: %+v", o)
 	}
-	if o = apply(t, m, &Rejoin{key(1)}); len(o.Rejoined) != 0 {
+	o = apply(t, m, &Rejoin{key(1)})
+	if len(o.Rejoined) != 0 {
 		t.Errorf("rejoined a full worker")
 	}
-	if o = apply(t, m, &Done{Key: key(2), Data: 1}); len(o.Rejoined) != 1 {
+	o = apply(t, m, &Done{Key: key(2), Data: 1})
+	if len(o.Rejoined) != 1 {
 		t.Errorf("not rejoined: %+v", o)
 	}
 }
@@ -412,7 +417,8 @@ func TestActorStaysUntilItIsFreed(t *testing.T) {
 	if len(o.EndedActors) != 1 || o.EndedActors[0] != "object" || state(m, 1) != Forgotten {
 		t.Errorf("freed: ended %v, %s", o.EndedActors, state(m, 1))
 	}
-	if o = *m.Drain(); len(o.EndedActors) != 0 {
+	o = *m.Drain()
+	if len(o.EndedActors) != 0 {
 		t.Errorf("ended twice: %v", o.EndedActors)
 	}
 }

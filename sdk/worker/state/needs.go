@@ -96,7 +96,8 @@ type needs struct {
 
 // estimateFor returns the estimate for t's prefix.
 func (m *Machine) estimateFor(t *Task) *estimate {
-	n, prefix := &m.memory.needs, t.Key.Prefix()
+	n := &m.memory.needs
+	prefix := t.Key.Prefix()
 	e := n.estimates[prefix]
 	if e == nil {
 		if len(n.estimates) >= maxPrefixes {
@@ -109,7 +110,7 @@ func (m *Machine) estimateFor(t *Task) *estimate {
 		n.estimates[prefix] = e
 	}
 	unused := time.Duration(m.now - e.lastUse)
-	if e.running == 0 && (unused > estimateLifetime || !e.long && e.need < large && unused > shortEstimateLifetime) {
+	if e.running == 0 && (unused > estimateLifetime || (!e.long && e.need < large && unused > shortEstimateLifetime)) {
 		*e = estimate{}
 	}
 	e.lastUse = m.now
@@ -126,7 +127,8 @@ func (m *Machine) planRun(t *Task) run {
 			r.spilled += d.Nbytes
 		}
 	}
-	if r.need = r.estimate.needFor(r.inputs); !r.estimate.inPlace {
+	r.need = r.estimate.needFor(r.inputs)
+	if !r.estimate.inPlace {
 		r.need += r.spilled
 	}
 	r.need = min(max(r.need, t.Msg.Memory), m.config.Memory.Limit)
@@ -137,9 +139,14 @@ func (m *Machine) planRun(t *Task) run {
 // trackRun reserves memory for a run that is starting.
 func (m *Machine) trackRun(r *run) {
 	mem := &m.memory
-	r.start, r.unmanaged = mem.unmanaged+m.resident(), mem.unmanaged
-	r.arrived, r.readBack, r.written, r.freed = mem.arrived, mem.readBack, mem.written, mem.freed
-	r.garbage, r.peak = max(mem.unmanaged-mem.baseline-mem.reserved, 0), r.start
+	r.start = mem.unmanaged + m.resident()
+	r.unmanaged = mem.unmanaged
+	r.arrived = mem.arrived
+	r.readBack = mem.readBack
+	r.written = mem.written
+	r.freed = mem.freed
+	r.garbage = max(mem.unmanaged-mem.baseline-mem.reserved, 0)
+	r.peak = r.start
 	mem.runs = append(mem.runs, *r)
 	r.task.run = int32(len(mem.runs))
 	r.estimate.running++
@@ -156,7 +163,8 @@ func (m *Machine) untrackRun(t *Task) {
 		return
 	}
 	n := &m.memory.needs
-	r, last := &n.runs[t.run-1], len(n.runs)-1
+	r := &n.runs[t.run-1]
+	last := len(n.runs) - 1
 	r.endProbe()
 	r.estimate.running--
 	r.estimate.lastUse = m.now
@@ -165,14 +173,16 @@ func (m *Machine) untrackRun(t *Task) {
 		n.alone--
 	}
 	*r = n.runs[last]
-	r.task.run, t.run = t.run, 0
+	r.task.run = t.run
+	t.run = 0
 	n.runs[last] = run{}
 	n.runs = n.runs[:last]
 }
 
 func (r *run) endProbe() {
 	if r.probe {
-		r.probe, r.estimate.probing = false, false
+		r.probe = false
+		r.estimate.probing = false
 	}
 }
 
@@ -181,7 +191,8 @@ func (r *run) endProbe() {
 func (m *Machine) untrackSeceded(t *Task) {
 	if t.run != 0 {
 		e := m.memory.runs[t.run-1].estimate
-		e.known, e.long = true, true
+		e.known = true
+		e.long = true
 		m.untrackRun(t)
 	}
 }
@@ -189,10 +200,13 @@ func (m *Machine) untrackSeceded(t *Task) {
 // observeRuns records the peak of the process since the previous sample.
 func (m *Machine) observeRuns(peak int64) {
 	mem := &m.memory
-	concurrency, reserved := int64(min(len(mem.runs), m.config.NThreads)), mem.reserved
+	concurrency := int64(min(len(mem.runs), m.config.NThreads))
+	reserved := mem.reserved
 	for i := range mem.runs {
 		r := &mem.runs[i]
-		r.peak, r.othersNeed, r.concurrency = max(r.peak, peak), max(r.othersNeed, reserved-r.need), max(r.concurrency, concurrency)
+		r.peak = max(r.peak, peak)
+		r.othersNeed = max(r.othersNeed, reserved-r.need)
+		r.concurrency = max(r.concurrency, concurrency)
 		if r.measured { // otherwise the growth may predate a run that has only just started
 			m.raiseEstimate(r, r.peak-r.start-(mem.arrived-r.arrived))
 		}
@@ -209,9 +223,11 @@ func (m *Machine) observeProbe(r *run) {
 	step := max(m.config.Memory.Limit/int64(256*m.config.NThreads), large)
 	switch {
 	case !r.measured || mem.starting || r.peak >= r.probePeak+step:
-		r.probePeak, r.grewAt = r.peak, mem.now
+		r.probePeak = r.peak
+		r.grewAt = mem.now
 	case mem.now-r.grewAt >= probeTime:
-		r.estimate.known, r.estimate.long = true, true
+		r.estimate.known = true
+		r.estimate.long = true
 		r.endProbe()
 	}
 }
@@ -219,7 +235,8 @@ func (m *Machine) observeProbe(r *run) {
 // raiseEstimate accounts for growth of the process during r. Concurrent runs share
 // whatever their estimates do not explain.
 func (m *Machine) raiseEstimate(r *run, growth int64) {
-	e, need := r.estimate, growth
+	e := r.estimate
+	need := growth
 	if r.concurrency > 1 {
 		expected := min(e.needFor(r.inputs), r.need)
 		switch excess := growth - expected - r.othersNeed; {
@@ -232,7 +249,8 @@ func (m *Machine) raiseEstimate(r *run, growth int64) {
 		}
 	}
 	if need > e.need && need >= large {
-		e.need, e.inputs = need, max(e.inputs, r.inputs)
+		e.need = need
+		e.inputs = max(e.inputs, r.inputs)
 	}
 	if need >= large {
 		r.proven = max(r.proven, need)
@@ -248,8 +266,10 @@ func (n *needs) reserve(r *run, need int64) {
 // learn updates the estimate for a task that has finished. It is called before the result
 // is stored.
 func (m *Machine) learn(t *Task, done *Done) {
-	mem, result := &m.memory, done.Nbytes
-	mem.dirty, mem.stall = true, stall{}
+	mem := &m.memory
+	result := done.Nbytes
+	mem.dirty = true
+	mem.stall = stall{}
 	mem.finished++
 	if done.Memory != nil {
 		pending := result
@@ -264,7 +284,8 @@ func (m *Machine) learn(t *Task, done *Done) {
 	r := &mem.runs[t.run-1]
 	e := r.estimate
 	e.finished++
-	e.known, e.result = true, result
+	e.known = true
+	e.result = result
 	if r.spilled >= large {
 		e.inPlace = mem.readBack-r.readBack < r.spilled/2
 	}
@@ -283,9 +304,11 @@ func (m *Machine) learn(t *Task, done *Done) {
 // can hide the need: the inputs of the previous task are often freed just after the start,
 // and allocators keep memory after the end.
 func (m *Machine) learnFromPeak(r *run, done *Done) {
-	mem, e := &m.memory, r.estimate
+	mem := &m.memory
+	e := r.estimate
 	e.long = true
-	rise, fall := r.peak-r.start, r.peak-done.Memory.Process+done.Nbytes
+	rise := r.peak - r.start
+	fall := r.peak - done.Memory.Process + done.Nbytes
 	reused := r.garbage + mem.freed - r.freed // the result may also be a view, which takes no memory
 	least := done.Nbytes
 	if rise >= large { // otherwise the peak is just the level at the start

@@ -101,7 +101,8 @@ func (m *Machine) endBatchRun(t *Task, e *Done, freed bool) bool {
 	}
 	m.outcomes.add(o)
 	if resumed || t.State == Executing || t.State == LongRunning {
-		t.foreign, t.replacement = false, nil
+		t.foreign = false
+		t.replacement = nil
 		m.reportOutcome(t, o, e)
 		return true
 	}
@@ -114,7 +115,7 @@ func (m *Machine) endBatchRun(t *Task, e *Done, freed bool) bool {
 // whether it did. The request may have crossed the outcome after a reconnect.
 func (m *Machine) repeatOutcome(t *Task, item *wire.BatchItem) bool {
 	o := m.outcomes.final[item.Task]
-	if o == nil || t.State != Released && t.State != Memory && t.State != Error {
+	if o == nil || (t.State != Released && t.State != Memory && t.State != Error) {
 		return false
 	}
 	if t.State == Memory {

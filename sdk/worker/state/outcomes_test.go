@@ -78,7 +78,8 @@ func TestHowAnOutcomeIsReported(t *testing.T) {
 }
 
 func TestUnsavedOutputHoldsBackBatchTasks(t *testing.T) {
-	m, done := New(Config{}), ended(1, "a", "")
+	m := New(Config{})
+	done := ended(1, "a", "")
 	done.Outcome.Stdout.Data = make([]byte, maxUnsavedBytes)
 	if o := apply(t, m, batchTask(1, "a"), batchTask(2, "a"), done); len(o.Execute) > 0 {
 		t.Fatal("a task started")
@@ -119,25 +120,30 @@ func (s *crashingScheduler) step(rng *rand.Rand) {
 		s.apply(batchTask(k, "a"))
 	case n >= 7 && n < 12 && len(s.running) > 0:
 		i := rng.IntN(len(s.running))
-		k, s.running = s.running[i], slices.Delete(slices.Clone(s.running), i, i+1)
+		k = s.running[i]
+		s.running = slices.Delete(slices.Clone(s.running), i, i+1)
 		s.runs[k]++
 		s.apply(ended(k, "a", []string{"", "error"}[k%2]))
 	case n >= 12 && n < 15 && len(s.received) > 0:
 		o := s.received[0]
-		s.received, s.saved[o.Task.Index] = s.received[1:], true
+		s.received = s.received[1:]
+		s.saved[o.Task.Index] = true
 		if n > 12 {
 			s.apply(&wire.OutcomesSaved{Numbers: []uint64{o.Number}})
 			s.apply(&wire.FreeKeys{Keys: keys(o.Task.Index)})
 		}
 	case n == 15 && s.online:
-		s.online, s.received, s.assigned = false, nil, map[int]bool{}
+		s.online = false
+		s.received = nil
+		s.assigned = map[int]bool{}
 		s.apply(Disconnect{})
 	case n > 15 && !s.online:
 		held, running := s.m.Snapshot()
 		if len(held) > 0 {
 			s.t.Fatalf("finished tasks are held: %v", held)
 		}
-		if s.online = n > 17; s.online { // otherwise the registration failed
+		s.online = n > 17
+		if s.online { // otherwise the registration failed
 			s.received = s.m.UnsavedOutcomes() // tasks may be assigned again before these are saved
 			for k := range worldKeys {
 				s.assigned[k] = slices.ContainsFunc(running, func(r wire.RunningTask) bool { return r.Key == key(k) })
@@ -152,7 +158,8 @@ func TestBatchTasksRunOnceAcrossSchedulerCrashes(t *testing.T) {
 		s := &crashingScheduler{t: t, m: New(Config{NThreads: 2, Seed: seed}), assigned: map[int]bool{}, saved: map[int]bool{}, runs: map[int]int{}}
 		s.apply(SetPrefetch{Tasks: int(seed % 3)})
 		for step := 0; len(s.saved) < worldKeys; step++ {
-			if s.step(rng); step > 100_000 {
+			s.step(rng)
+			if step > 100_000 {
 				t.Fatalf("seed %d: only %v were saved", seed, s.saved)
 			}
 		}

@@ -24,8 +24,11 @@ type EndOverdue struct{ Function *Overdue }
 
 // keepSlot transfers a run's slot and resources to its overdue function.
 func (m *Machine) keepSlot(t *Task, o *Overdue) {
-	o.hasSlot, o.extraSlots, o.usedResources = t.hasSlot, t.extraSlots, t.usedResources
-	t.hasSlot, t.usedResources = false, nil
+	o.hasSlot = t.hasSlot
+	o.extraSlots = t.extraSlots
+	o.usedResources = t.usedResources
+	t.hasSlot = false
+	t.usedResources = nil
 	m.slots.overdue = append(m.slots.overdue, o)
 }
 

@@ -46,7 +46,8 @@ func TestATaskRunsAgainWhileItsOverdueFunctionGoesOn(t *testing.T) {
 	if o := apply(t, m, task(1, 0)); len(o.Execute) != 1 {
 		t.Fatal("the retry waits for the old function")
 	}
-	if apply(t, m, &EndOverdue{function}); state(m, 1) != Executing {
+	apply(t, m, &EndOverdue{function})
+	if state(m, 1) != Executing {
 		t.Errorf("the end of the old function made the retry %s", state(m, 1))
 	}
 	f := sent[*wire.TaskFinished](t, apply(t, m, &Done{Key: key(1), Data: 7, Nbytes: 8}))
@@ -73,7 +74,8 @@ func TestOverdueFunctionsThatHaveSecededKeepNoSlot(t *testing.T) {
 	if s := m.Stats(); s.Executing != 1 || s.LongRunning != 0 {
 		t.Errorf("%+v", s)
 	}
-	if apply(t, m, &EndOverdue{function}); m.Stats().Executing != 1 {
+	apply(t, m, &EndOverdue{function})
+	if m.Stats().Executing != 1 {
 		t.Error("it freed the slot of another task")
 	}
 }

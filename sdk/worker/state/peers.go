@@ -79,7 +79,7 @@ func (m *Machine) getOrCreatePeer(address string) *peer {
 func (m *Machine) startCopies() {
 	for m.copies.fetching > 0 && !m.throttled() {
 		p := m.bestPeer()
-		if p == nil || m.paused && !m.takesWhilePaused(p.nextRequested()) || m.holdsBackFetch(p.nextRequested()) {
+		if p == nil || (m.paused && !m.takesWhilePaused(p.nextRequested())) || m.holdsBackFetch(p.nextRequested()) {
 			return
 		}
 		m.startGather(p)
@@ -101,8 +101,8 @@ func (m *Machine) throttled() bool {
 	if m.copies.inFlight == 0 {
 		return false
 	}
-	return m.copies.inFlight >= m.config.MaxPeers && m.copies.inFlightBytes >= m.config.ThrottleFrom ||
-		m.config.TransferLimit > 0 && m.copies.inFlightBytes >= m.config.TransferLimit
+	return (m.copies.inFlight >= m.config.MaxPeers && m.copies.inFlightBytes >= m.config.ThrottleFrom) ||
+		(m.config.TransferLimit > 0 && m.copies.inFlightBytes >= m.config.TransferLimit)
 }
 
 // bestPeer returns the peer with the most urgent request. Ties go to a peer on this host,
@@ -120,9 +120,11 @@ func (m *Machine) bestPeer() *peer {
 		}
 		switch {
 		case c > 0:
-			best, ties = p, 1
+			best = p
+			ties = 1
 		case c == 0:
-			if ties++; m.rng.IntN(ties) == 0 {
+			ties++
+			if m.rng.IntN(ties) == 0 {
 				best = p
 			}
 		}
@@ -140,7 +142,9 @@ func (m *Machine) comparePeers(p, q *peer) int {
 	case b.less(&a):
 		return -1
 	}
-	if x, y := p.host == m.host, q.host == m.host; x != y {
+	x := p.host == m.host
+	y := q.host == m.host
+	if x != y {
 		if x {
 			return 1
 		}
@@ -164,7 +168,7 @@ func (m *Machine) startGather(p *peer) {
 	var last Priority // values needed by the same task share a priority
 	for t := p.nextRequested(); t != nil; t = p.nextRequested() {
 		size := max(t.Nbytes, 1)
-		if len(g.Keys) > 0 && g.Nbytes+size > limit || len(g.Keys) >= maxGatheredTogether && t.priority != last {
+		if (len(g.Keys) > 0 && g.Nbytes+size > limit) || (len(g.Keys) >= maxGatheredTogether && t.priority != last) {
 			break
 		}
 		if len(g.Keys) > 0 && t.priority != last && size >= orderedSize && m.memoryIsTight(g.Nbytes+size) {
@@ -180,7 +184,8 @@ func (m *Machine) startGather(p *peer) {
 	if len(g.Keys) == 1 {
 		g.Program = programOfWaiters(m.tasks.Get(g.Keys[0]))
 	}
-	p.inFlight, p.inFlightBytes = true, g.Nbytes
+	p.inFlight = true
+	p.inFlightBytes = g.Nbytes
 	m.copies.inFlight++
 	m.copies.inFlightBytes += g.Nbytes
 	m.out.Gather = append(m.out.Gather, g)

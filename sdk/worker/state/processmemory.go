@@ -112,7 +112,8 @@ func (m *Machine) sampleMemory(e *MemorySample) {
 	mem := &m.memory
 	m.measure(e, 0)
 	if e.Collected > 0 {
-		mem.collecting, mem.collectedSinceWrite = false, true
+		mem.collecting = false
+		mem.collectedSinceWrite = true
 		mem.nextCollection = e.Now + max(collectionShare*e.Collected, minCollectionInterval)
 		mem.nextRelease = e.Now + (releaseShare-1)*e.Collected
 	}
@@ -134,7 +135,8 @@ type ForceResume struct{}
 func (m *Machine) forceResume() {
 	if m.paused {
 		m.memory.pauseDisabled = true
-		m.out.Memory.Status, m.out.Memory.MemoryShort = "running", true
+		m.out.Memory.Status = "running"
+		m.out.Memory.MemoryShort = true
 	}
 }
 
@@ -178,9 +180,10 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 	case needed > l.Pause:
 		m.orderCollection()
 		if e.Status == "running" && !m.releases(m.garbage(), true) && !m.memory.pauseDisabled {
-			m.out.Memory.Status, m.memory.pausedSince = "paused", e.Now
+			m.out.Memory.Status = "paused"
+			m.memory.pausedSince = e.Now
 		}
-	case e.Status == "paused" && (needed < l.Floor || needed < l.Resume && (m.memory.freesAtOnce || e.Now-m.memory.pausedSince >= minPause)):
+	case e.Status == "paused" && (needed < l.Floor || (needed < l.Resume && (m.memory.freesAtOnce || e.Now-m.memory.pausedSince >= minPause))):
 		m.out.Memory.Status = "running"
 	case e.Status == "paused":
 		m.orderCollection() // so that garbage does not prolong the pause
@@ -202,17 +205,21 @@ func (m *Machine) orderCollection() bool {
 }
 
 func (m *Machine) collect() {
-	m.memory.collecting, m.memory.dirty, m.out.Memory.Collect = true, false, true
+	m.memory.collecting = true
+	m.memory.dirty = false
+	m.out.Memory.Collect = true
 }
 
 // spillForProcess spills values while process memory is too high. Each round spills as
 // many bytes as the process is above Floor and then collects garbage to measure the
 // effect.
 func (m *Machine) spillForProcess(e *MemorySample) {
-	mem, l := &m.memory, &m.config.Memory
-	mem.spilling = l.Spill > 0 && (e.Process > l.Spill || mem.spilling && e.Process > l.Floor)
+	mem := &m.memory
+	l := &m.config.Memory
+	mem.spilling = l.Spill > 0 && (e.Process > l.Spill || (mem.spilling && e.Process > l.Floor))
 	if mem.heapRaised && e.Process <= l.Floor {
-		mem.heapRaised, m.out.Memory.HeapLimit = false, HeapNormal
+		mem.heapRaised = false
+		m.out.Memory.HeapLimit = HeapNormal
 	}
 	if mem.spilling && mem.freesAtOnce && mem.hasSpillable() {
 		// Allocators keep freed memory, and releasing that is cheaper than spilling.
@@ -245,16 +252,21 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 func (m *Machine) warnNothingToSpill() {
 	mem := &m.memory
 	if !mem.heapRaised {
-		mem.heapRaised, m.out.Memory.HeapLimit = true, HeapRaised
+		mem.heapRaised = true
+		m.out.Memory.HeapLimit = HeapRaised
 	}
 	if mem.warned && mem.now < mem.nextWarning {
 		return
 	}
-	mem.warned, mem.nextWarning = true, mem.now+warningInterval
+	mem.warned = true
+	mem.nextWarning = mem.now + warningInterval
 	m.out.Memory.Warn = true
 }
 
-func (m *Machine) writeSucceeded() { m.memory.failedWrites, m.memory.collectedSinceWrite = 0, false }
+func (m *Machine) writeSucceeded() {
+	m.memory.failedWrites = 0
+	m.memory.collectedSinceWrite = false
+}
 
 // writeFailed suspends spilling for a while, since the disk is probably full.
 func (m *Machine) writeFailed() {
@@ -277,7 +289,7 @@ func (m *Machine) diskIsFull() bool {
 // written one at a time until a write succeeds.
 func (m *Machine) canWrite() bool {
 	mem := &m.memory
-	return mem.failedWrites == 0 || mem.now >= mem.nextWrite && mem.writingBytes == 0
+	return mem.failedWrites == 0 || (mem.now >= mem.nextWrite && mem.writingBytes == 0)
 }
 
 // Values of MemoryOrders.HeapLimit.

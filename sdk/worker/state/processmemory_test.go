@@ -88,19 +88,23 @@ func TestValuesGoToDiskUntilTheProcessIsSmallEnough(t *testing.T) {
 	first, second := o.Spill[0], o.Spill[1]
 	wantSpills(t, apply(t, m, sampleAt(1.2, 71, "running")))
 	apply(t, m, &Spilled{Spill: first, Data: "a", DiskBytes: 1}, &Spilled{Spill: second, Data: "b", DiskBytes: 1})
-	if o = apply(t, m, sampleAt(1.3, 71, "running")); !o.Empty() {
+	o = apply(t, m, sampleAt(1.3, 71, "running"))
+	if !o.Empty() {
 		t.Errorf("before the next collection: %+v", o)
 	}
-	if o = apply(t, m, sampleAt(2, 71, "running")); !o.Memory.Collect {
+	o = apply(t, m, sampleAt(2, 71, "running"))
+	if !o.Memory.Collect {
 		t.Errorf("wants to see what that helped: %+v", o)
 	}
 	wantSpills(t, apply(t, m, sampleAfterCollection(2.1, 65, "running")), 2) // between Floor and Spill, so spilling continues
 	m.memory.writingBytes = 0
 	m.Task(key(2)).location = unspillable
-	if apply(t, m, sampleAt(3, 60, "running")); m.memory.spilling {
+	apply(t, m, sampleAt(3, 60, "running"))
+	if m.memory.spilling {
 		t.Error("goes on below the floor")
 	}
-	if o = apply(t, m, sampleAt(4, 69, "running")); !o.Empty() {
+	o = apply(t, m, sampleAt(4, 69, "running"))
+	if !o.Empty() {
 		t.Errorf("starts again before the threshold: %+v", o)
 	}
 }

@@ -106,7 +106,8 @@ func (w *world) checkGathers(e Event, o Output) {
 	case *PeerRetry:
 		delete(w.busy, e.Peer)
 	}
-	limit, sum := w.m.config.TransferLimit, w.m.Stats().InFlightBytes
+	limit := w.m.config.TransferLimit
+	sum := w.m.Stats().InFlightBytes
 	for _, g := range slices.Backward(o.Gather) {
 		if w.busy[g.Peer] {
 			w.t.Fatalf("step %d, after %T: %s is busy, and is asked again", w.step, e, g.Peer)
@@ -208,10 +209,12 @@ func (w *world) finish() {
 	case 2:
 		d.Lost = w.unreadable()
 	case 3:
-		d.Nbytes, d.DiskBytes = 50*w.unit, 5
+		d.Nbytes = 50 * w.unit
+		d.DiskBytes = 5
 		d.Data = w.file()
 	case 4, 5:
-		d.Hosted, d.Data = true, w.hostedValue()
+		d.Hosted = true
+		d.Data = w.hostedValue()
 	}
 	w.apply(d)
 }
@@ -346,13 +349,16 @@ func TestRandomEventsKeepTheInvariants(t *testing.T) {
 		w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), unit: 1}
 		limits := MemoryLimits{Target: 30, Spill: 40, Floor: 30, Pause: 50, Resume: 45}
 		if seed >= 120 { // large enough for the machine to make room for tasks
-			w.unit, limits = mib, limitsOf(60*mib)
+			w.unit = mib
+			limits = limitsOf(60 * mib)
 		}
 		w.m = New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 2, "mem": 3}, ReservableMemory: 3, MaxPeers: 2, BatchBytes: 20 * w.unit, ThrottleFrom: 1,
 			TransferLimit: 25 * int64(seed%2) * w.unit, Memory: limits})
 		w.m.SetReportFreedKeys(seed%2 == 0)
-		w.copies, w.busy = make(map[wire.Key]bool), make(map[string]bool)
-		w.files, w.hosted = make(map[*fakeFile]bool), make(map[*fakeHosted]bool)
+		w.copies = make(map[wire.Key]bool)
+		w.busy = make(map[string]bool)
+		w.files = make(map[*fakeFile]bool)
+		w.hosted = make(map[*fakeHosted]bool)
 		for w.step = range 400 {
 			w.random()
 			if w.step == 200 && seed%3 == 0 {
@@ -369,6 +375,7 @@ func TestRandomEventsKeepTheInvariants(t *testing.T) {
 // left returns the machine's remaining counts.
 func (w *world) left() Stats {
 	s := w.m.Stats()
-	s.Reads, s.ReadBytes = 0, 0
+	s.Reads = 0
+	s.ReadBytes = 0
 	return s
 }

@@ -52,7 +52,8 @@ func (t *Task) started() bool {
 func (m *Machine) reset(keepStarted bool) {
 	var all []*Task
 	for t := range m.tasks.All() {
-		t.replicaWanted, t.offered = false, false
+		t.replicaWanted = false
+		t.offered = false
 		if t.State != Memory && !(keepStarted && t.started()) {
 			all = append(all, t)
 		}

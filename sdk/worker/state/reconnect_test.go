@@ -8,7 +8,8 @@ import (
 )
 
 func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
-	done, failed := &Done{Key: key(9), Data: 1}, &Done{Key: key(9), Failure: &Failure{Text: "no"}}
+	done := &Done{Key: key(9), Data: 1}
+	failed := &Done{Key: key(9), Failure: &Failure{Text: "no"}}
 	free := &wire.FreeKeys{Keys: keys(9)}
 	running := []wire.RunningTask{{Key: key(9), RunID: 109}}
 	seceded := []wire.RunningTask{{Key: key(9), RunID: 109, Seceded: true}}
@@ -46,7 +47,7 @@ func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
 					t.Errorf("held %q, running %+v", held, running)
 				}
 			}
-			if o := m.Drain(); c.erred && (len(o.Send) != 1 || sent[*wire.TaskErred](t, *o).RunID != 109) || !c.erred && len(o.Send) > 0 {
+			if o := m.Drain(); (c.erred && (len(o.Send) != 1 || sent[*wire.TaskErred](t, *o).RunID != 109)) || (!c.erred && len(o.Send) > 0) {
 				t.Errorf("sent %v", o.Send)
 			}
 		})
@@ -68,7 +69,8 @@ func TestClearDiscardsEverythingFromAnotherCluster(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := New(Config{})
-			if apply(t, m, c.events...); state(m, 9) != c.want {
+			apply(t, m, c.events...)
+			if state(m, 9) != c.want {
 				t.Errorf("the task is %v, want %v", state(m, 9), c.want)
 			}
 		})
@@ -87,7 +89,8 @@ func TestARunThatTheNextSchedulerDeclinesStartsAgain(t *testing.T) {
 		m := New(Config{})
 		apply(t, m, task(9, 0), Disconnect{})
 		m.Snapshot()
-		if apply(t, m, c.decline, task(9, 0), &Done{Key: key(9), Data: 1}); state(m, 9) != c.want {
+		apply(t, m, c.decline, task(9, 0), &Done{Key: key(9), Data: 1})
+		if state(m, 9) != c.want {
 			t.Errorf("%s: the task is %v, want %v", name, state(m, 9), c.want)
 		}
 	}

@@ -21,7 +21,8 @@ func (m *Machine) freeKey(k wire.Key, stimulus string) {
 	if t.State == Memory && m.reportFreedKeys {
 		m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: stimulus})
 	}
-	t.replicaWanted, t.freed = false, t.Running()
+	t.replicaWanted = false
+	t.freed = t.Running()
 	m.cancel(t)
 }
 
@@ -32,7 +33,8 @@ func (m *Machine) cancel(t *Task) {
 	switch t.State {
 	case Executing, LongRunning:
 		m.dropInputs(t)
-		t.previous, t.foreign = t.State, t.offered
+		t.previous = t.State
+		t.foreign = t.offered
 		m.setState(t, Cancelled)
 		m.out.Cancel = append(m.out.Cancel, t.Key)
 	case Flight:
@@ -70,7 +72,12 @@ func (m *Machine) release(t *Task) {
 			m.out.EndedActors = append(m.out.EndedActors, t.Data)
 		}
 	}
-	t.Data, t.Msg, t.Failure, t.replicaWanted, t.Actor, t.sendFailures = nil, nil, nil, false, false, 0
+	t.Data = nil
+	t.Msg = nil
+	t.Failure = nil
+	t.replicaWanted = false
+	t.Actor = false
+	t.sendFailures = 0
 	m.setState(t, Released)
 	m.forget(t)
 	if t.State == Released && t.hasWaiters() {
@@ -102,7 +109,8 @@ func (m *Machine) dropInputs(t *Task) {
 	deps := t.Deps
 	t.Deps = nil
 	for _, d := range deps {
-		if d.dependents--; d.dependents == 0 {
+		d.dependents--
+		if d.dependents == 0 {
 			m.markUnneeded(d)
 		}
 		if d.dependents > 0 || d.replicaWanted {

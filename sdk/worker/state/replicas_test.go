@@ -53,7 +53,8 @@ func TestTheSchedulerLearnsThatACopyCannotCome(t *testing.T) {
 // The scheduler frees an input for which it had also requested a replica. The input is
 // still fetched as long as a task needs it.
 func TestFreedInputsComeOnlyForTheirTasks(t *testing.T) {
-	freeInput, freeTask := &wire.FreeKeys{Keys: []wire.Key{key(1)}}, &wire.FreeKeys{Keys: []wire.Key{key(9)}}
+	freeInput := &wire.FreeKeys{Keys: []wire.Key{key(1)}}
+	freeTask := &wire.FreeKeys{Keys: []wire.Key{key(9)}}
 	m := New(Config{})
 	apply(t, m, task(9, 0, at(1, peerA)), &wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(1, peerA)}}, freeInput)
 	if s := state(m, 1); s != Flight {

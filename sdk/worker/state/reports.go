@@ -42,11 +42,18 @@ func (s *slabs) startStop(e *Done) []wire.StartStop {
 // a run, e is nil.
 func (m *Machine) sendFinished(t *Task, e *Done) *wire.TaskFinished {
 	f := m.slabs.taskFinished()
-	f.Key, f.RunID, f.Nbytes, f.Typename, f.Status = t.Key, t.RunID, t.Nbytes, t.Type, "OK"
+	f.Key = t.Key
+	f.RunID = t.RunID
+	f.Nbytes = t.Nbytes
+	f.Typename = t.Type
+	f.Status = "OK"
 	if e != nil {
-		f.StartStops, f.Value = t.withTransfers(m.slabs.startStop(e)), e.Encoded
+		f.StartStops = t.withTransfers(m.slabs.startStop(e))
+		f.Value = e.Encoded
 		if p := e.Python; p != nil {
-			f.Type, f.Thread, f.Metadata = p.Class, p.Thread, p.Metadata
+			f.Type = p.Class
+			f.Thread = p.Thread
+			f.Metadata = p.Metadata
 		}
 	}
 	m.out.Send = append(m.out.Send, f)

@@ -30,7 +30,8 @@ func TestABlockedWorkerReturnsTheTasksThatOthersCanRun(t *testing.T) {
 			t.Errorf("after %T, %v are returned and %d begin", event, rescheduled(o), len(o.Execute))
 		}
 	}
-	if apply(t, m, Blocked(false)); state(m, 4) != Executing {
+	apply(t, m, Blocked(false))
+	if state(m, 4) != Executing {
 		t.Errorf("the task whose input is in the blocked process is %s", state(m, 4))
 	}
 }

@@ -35,11 +35,13 @@ func (m *Machine) resourceQueueFor(needs wire.Resources) *resourceQueue {
 	// Threads and memory are capped so that a task that asks for too much runs alone instead of never.
 	c := &resourceQueue{name: name, needs: maps.Clone(needs), threads: 1, queue: newTaskQueue()}
 	if n := needs[wire.ThreadsResource]; n > 1 {
-		c.threads, c.weighted = int(min(math.Ceil(n), float64(m.config.NThreads))), true
+		c.threads = int(min(math.Ceil(n), float64(m.config.NThreads)))
+		c.weighted = true
 	}
 	delete(c.needs, wire.ThreadsResource)
 	if n := needs[wire.MemoryResource]; n > 0 {
-		c.needs[wire.MemoryResource], c.weighted = min(math.Ceil(n), float64(m.config.ReservableMemory)), true
+		c.needs[wire.MemoryResource] = min(math.Ceil(n), float64(m.config.ReservableMemory))
+		c.weighted = true
 	}
 	m.slots.constrained = slices.DeleteFunc(m.slots.constrained, func(c *resourceQueue) bool { return c.queue.len() == 0 })
 	m.slots.constrained = append(m.slots.constrained, c)
@@ -54,7 +56,7 @@ func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
 	var best *resourceQueue
 	for _, c := range m.slots.constrained {
 		head := c.queue.first()
-		if head == nil || best != nil && !head.priority.less(&best.queue.first().priority) || !c.weighted && m.freeSlots() <= 0 {
+		if head == nil || (best != nil && !head.priority.less(&best.queue.first().priority)) || (!c.weighted && m.freeSlots() <= 0) {
 			continue
 		}
 		// Without executing tasks, the memory is held by seceded ones, which may be waiting for other tasks.
@@ -62,7 +64,7 @@ func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
 			best = c
 		}
 	}
-	if best == nil || ready != nil && ready.priority.less(&best.queue.first().priority) {
+	if best == nil || (ready != nil && ready.priority.less(&best.queue.first().priority)) {
 		return ready, nil
 	}
 	if lacksMemory, _ := m.lacks(best); lacksMemory {
@@ -94,7 +96,8 @@ func (m *Machine) Resources() map[string]float64 { return m.config.Resources }
 func (m *Machine) lacks(c *resourceQueue) (memory, others bool) {
 	for name, n := range c.needs {
 		if m.slots.freeResources[name] < n {
-			memory, others = memory || name == wire.MemoryResource, others || name != wire.MemoryResource
+			memory = memory || name == wire.MemoryResource
+			others = others || name != wire.MemoryResource
 		}
 	}
 	return memory, others
@@ -102,13 +105,15 @@ func (m *Machine) lacks(c *resourceQueue) (memory, others bool) {
 
 // acquireResources gives t what the tasks in c need. c is nil for a task without needs.
 func (m *Machine) acquireResources(t *Task, c *resourceQueue) {
-	if t.extraSlots = 0; c == nil {
+	t.extraSlots = 0
+	if c == nil {
 		return
 	}
 	for name, n := range c.needs {
 		m.slots.freeResources[name] -= n
 	}
-	t.usedResources, t.extraSlots = c.needs, int32(c.threads-1)
+	t.usedResources = c.needs
+	t.extraSlots = int32(c.threads - 1)
 }
 
 func (m *Machine) releaseResources(t *Task) {

@@ -10,7 +10,8 @@ import (
 // requiring returns task k, which is more urgent than those with higher numbers.
 func requiring(k int, needs wire.Resources) *wire.ComputeTask {
 	c := task(k, 0)
-	c.Priority, c.ResourceRestrictions = []float64{0, 0, float64(k)}, needs
+	c.Priority = []float64{0, 0, float64(k)}
+	c.ResourceRestrictions = needs
 	return c
 }
 

@@ -54,10 +54,15 @@ func (m *Machine) resident() int64 { return m.stats.Managed - m.stats.SpilledMem
 func (m *Machine) measure(e *MemorySample, pending int64) {
 	mem := &m.memory
 	if e.Now >= mem.now || e.Collected > 0 { // samples from different goroutines can overtake each other
-		mem.now, mem.process, mem.added, mem.starting = max(mem.now, e.Now), e.Process, -pending, e.Starting
-		mem.unmanaged, mem.freesAtOnce = e.Process-m.resident()-pending, e.FreesAtOnce || m.config.Memory.FreesAtOnce
+		mem.now = max(mem.now, e.Now)
+		mem.process = e.Process
+		mem.added = -pending
+		mem.starting = e.Starting
+		mem.unmanaged = e.Process - m.resident() - pending
+		mem.freesAtOnce = e.FreesAtOnce || m.config.Memory.FreesAtOnce
 		if !mem.sampled || e.Collected > 0 || mem.unmanaged < mem.baseline {
-			mem.sampled, mem.baseline = true, max(mem.unmanaged, 0) // views make values look larger than the process
+			mem.sampled = true
+			mem.baseline = max(mem.unmanaged, 0) // views make values look larger than the process
 		}
 	}
 	m.observeRuns(max(e.Peak, e.Process))
@@ -105,7 +110,8 @@ func (m *Machine) garbage() int64 {
 // releases reports whether a collection is in progress, after ordering one if that much
 // garbage justifies it.
 func (m *Machine) releases(garbage int64, urgent bool) bool {
-	mem, limit := &m.memory, m.config.Memory.Limit
+	mem := &m.memory
+	limit := m.config.Memory.Limit
 	if !mem.collecting && mem.dirty && limit > 0 && garbage >= limit/garbageShare && (urgent || mem.now >= mem.nextRelease) {
 		m.collect()
 	}
@@ -120,11 +126,11 @@ func (m *Machine) admit(t *Task) bool {
 		return true
 	}
 	r := m.planRun(t)
-	if r.probe && r.estimate.probing || mem.alone > 0 && !mem.stall.over {
+	if (r.probe && r.estimate.probing) || (mem.alone > 0 && !mem.stall.over) {
 		m.hold()
 		return false
 	}
-	if (r.need >= large || r.alone || r.probe && mem.reserved >= large) && m.taskWaits(&r) {
+	if (r.need >= large || r.alone || (r.probe && mem.reserved >= large)) && m.taskWaits(&r) {
 		return false
 	}
 	mem.stall.over = false
@@ -143,7 +149,7 @@ func (m *Machine) taskWaits(r *run) bool {
 		mem.awaited = r.estimate.result // the worker pauses instead of filling up with results
 		return true
 	}
-	if r.alone && !mem.stall.over && (m.slots.executing > 0 || m.copies.inFlightBytes >= large) || m.waitsForRoom(r.need, r.proven, r.task) {
+	if (r.alone && !mem.stall.over && (m.slots.executing > 0 || m.copies.inFlightBytes >= large)) || m.waitsForRoom(r.need, r.proven, r.task) {
 		mem.makingRoom = true
 		m.hold()
 		return true
@@ -156,7 +162,8 @@ func (m *Machine) hold() {
 	mem := &m.memory
 	mem.holding = true
 	if !mem.sampleOrdered {
-		mem.sampleOrdered, m.out.Memory.Sample = true, true
+		mem.sampleOrdered = true
+		m.out.Memory.Sample = true
 	}
 }
 
@@ -165,7 +172,8 @@ func (m *Machine) hold() {
 // once waiting cannot help, whether or not there is room. Only the proven part of need is
 // worth a long wait; a received value that does not fit goes to disk.
 func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
-	mem, l := &m.memory, &m.config.Memory
+	mem := &m.memory
+	l := &m.config.Memory
 	ceiling, floor, hard := l.thresholds()
 	expected := m.expected() + need
 	freed := max(mem.process+mem.added-mem.unmanaged-m.resident(), 0) // since the last sample, so perhaps still resident
@@ -173,7 +181,7 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	if expected <= ceiling && !urgent {
 		return false
 	}
-	othersHold := (mem.reserved >= l.Limit/runningShare || t != nil && m.copies.inFlightBytes >= l.Limit/runningShare) && !mem.stall.over
+	othersHold := (mem.reserved >= l.Limit/runningShare || (t != nil && m.copies.inFlightBytes >= l.Limit/runningShare)) && !mem.stall.over
 	if mem.stall.doubted && (proven < large || expected-need+proven <= hard) {
 		othersHold = false
 	}
@@ -192,7 +200,7 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 		garbage = l.Limit
 	}
 	// Go's runtime keeps its heap below the spill threshold, but Python's allocators have no limit.
-	overshoots := urgent || mem.freesAtOnce && expected > ceiling+l.Limit/garbageShare
+	overshoots := urgent || (mem.freesAtOnce && expected > ceiling+l.Limit/garbageShare)
 	if mem.writingBytes == 0 && (overshoots || live > ceiling) && m.releases(garbage, overshoots) {
 		return true
 	}
@@ -204,7 +212,8 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	}
 	if mem.writingBytes > 0 && (live > ceiling || overshoots) {
 		if mem.now >= mem.nextSlowdown {
-			mem.nextSlowdown, m.out.Memory.Slowdown = mem.now+warningInterval, true
+			mem.nextSlowdown = mem.now + warningInterval
+			m.out.Memory.Slowdown = true
 		}
 		return true
 	}
@@ -246,10 +255,10 @@ func (m *Machine) holdsBackFetch(d *Task) bool {
 		m.hold()
 		return true
 	}
-	if d.Nbytes < orderedSize || !mem.makingRoom && !m.memoryIsTight(d.Nbytes) {
+	if d.Nbytes < orderedSize || (!mem.makingRoom && !m.memoryIsTight(d.Nbytes)) {
 		return false
 	}
-	if next := m.slots.ready.first(); mem.makingRoom || next != nil && !d.priority.less(&next.priority) {
+	if next := m.slots.ready.first(); mem.makingRoom || (next != nil && !d.priority.less(&next.priority)) {
 		return true
 	}
 	if m.waitsForRoom(d.Nbytes, 0, nil) {

@@ -141,7 +141,8 @@ func TestResultCountsUnlessItIsAView(t *testing.T) {
 
 func TestInputsThatAreUsedInTheirFilesNeedNoRoom(t *testing.T) {
 	for readBack, want := range map[bool]int64{false: 0, true: 700 * mib} {
-		m, input := roomyMachine(t, 1), wire.StrKey("input")
+		m := roomyMachine(t, 1)
+		input := wire.StrKey("input")
 		apply(t, m, written(apply(t, m, stored("input", 700)))...)
 		apply(t, m, named("sum-1", "input"), collected(100))
 		if readBack {
@@ -284,7 +285,8 @@ func TestOnlyTheNextTasksInputsAreFetchedWhileMemoryIsTight(t *testing.T) {
 	apply(t, m, stored("cold", 440), named("running"), Pause{})
 	for _, name := range []string{"a", "b"} {
 		c := named("uses-"+name, name)
-		c.WhoHas[0].Addresses, c.InputSizes = []string{peerA}, []int64{20 * mib}
+		c.WhoHas[0].Addresses = []string{peerA}
+		c.InputSizes = []int64{20 * mib}
 		apply(t, m, c)
 	}
 	wantOrders(t, apply(t, m, Unpause{}), "fetch a")
@@ -307,7 +309,8 @@ func TestEstimatesFallAndAreForgotten(t *testing.T) {
 	if n := need(); n < 10*mib || n > 12*mib {
 		t.Errorf("%d MiB", n/mib)
 	}
-	if m.SetNow(int64(2 * estimateLifetime)); need() != 0 {
+	m.SetNow(int64(2 * estimateLifetime))
+	if need() != 0 {
 		t.Error("not forgotten")
 	}
 	for i := range 3 * maxPrefixes {

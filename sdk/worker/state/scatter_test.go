@@ -100,7 +100,7 @@ func TestResetCancelsInAFixedOrder(t *testing.T) {
 			apply(t, m, task(k, 0))
 		}
 		got := apply(t, m, Reset{}).Cancel
-		if len(got) != 12 || first != nil && !slices.Equal(got, first) {
+		if len(got) != 12 || (first != nil && !slices.Equal(got, first)) {
 			t.Fatalf("cancelled %q, before %q", got, first)
 		}
 		first = slices.Clone(got)

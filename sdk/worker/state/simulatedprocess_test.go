@@ -61,7 +61,9 @@ func (p *process) apply(e Event) {
 	for _, t := range o.Execute {
 		p.running = append(p.running, p.tasks[t.Key])
 	}
-	p.most, p.spills, p.collect = max(p.most, len(p.running)), append(p.spills, o.Spill...), p.collect || o.Memory.Collect
+	p.most = max(p.most, len(p.running))
+	p.spills = append(p.spills, o.Spill...)
+	p.collect = p.collect || o.Memory.Collect
 	if status := o.Memory.Status; status != "" {
 		p.status = status
 		p.apply(map[string]Event{"paused": Pause{}, "running": Unpause{}}[status])
@@ -71,7 +73,8 @@ func (p *process) apply(e Event) {
 func (p *process) step() {
 	p.now += 10 * time.Millisecond
 	if p.collect {
-		p.collect, p.free = false, 0
+		p.collect = false
+		p.free = 0
 		s := p.sample()
 		s.Collected = 10 * time.Millisecond
 		p.apply(s)
@@ -80,9 +83,12 @@ func (p *process) step() {
 		p.advance(t)
 	}
 	if len(p.spills) > 0 {
-		if p.written += 5 * mib; p.written >= p.spills[0].Nbytes {
+		p.written += 5 * mib
+		if p.written >= p.spills[0].Nbytes {
 			s := p.spills[0]
-			p.spills, p.written, p.values = p.spills[1:], 0, p.values-s.Nbytes
+			p.spills = p.spills[1:]
+			p.written = 0
+			p.values = p.values - s.Nbytes
 			p.release(s.Nbytes)
 			p.apply(&Spilled{Spill: s, Data: "file", DiskBytes: 1})
 		}
@@ -94,14 +100,17 @@ func (p *process) step() {
 
 func (p *process) advance(t *simulatedTask) {
 	more := min(t.need-t.allocated, 40*mib)
-	t.allocated, p.free = t.allocated+more, max(p.free-more, 0)
-	if p.peak = max(p.peak, p.size()); p.peak > 950*mib {
+	t.allocated = t.allocated + more
+	p.free = max(p.free-more, 0)
+	p.peak = max(p.peak, p.size())
+	if p.peak > 950*mib {
 		p.t.Fatalf("killed after %v, with %d MiB of values and %d tasks", p.now, p.values/mib, len(p.running))
 	}
 	if more > 0 {
 		return
 	}
-	if t.steps--; t.steps > 0 {
+	t.steps--
+	if t.steps > 0 {
 		return
 	}
 	p.running = slices.DeleteFunc(p.running, func(other *simulatedTask) bool { return other == t })
@@ -124,7 +133,8 @@ func runJob(t *testing.T, seed uint64, threads int, need int64) *process {
 		p.apply(c)
 	}
 	for len(p.tasks) > 0 {
-		if p.step(); p.now > 5*time.Minute {
+		p.step()
+		if p.now > 5*time.Minute {
 			t.Fatalf("%d tasks never finished", len(p.tasks))
 		}
 	}

@@ -99,7 +99,10 @@ func (m *Machine) removeValue(t *Task) {
 		m.dropFile(t)
 	}
 	m.freeHosted(t)
-	t.location, t.Scattered, t.usedAt, m.memory.dirty = noValue, false, 0, true
+	t.location = noValue
+	t.Scattered = false
+	t.usedAt = 0
+	m.memory.dirty = true
 }
 
 // freeHosted releases t's value if it is in a program host.
@@ -121,7 +124,8 @@ func (m *Machine) discardResult(e *Done) {
 }
 
 func (m *Machine) markOnDisk(t *Task, diskBytes int64) {
-	t.location, t.diskBytes = onDisk, diskBytes
+	t.location = onDisk
+	t.diskBytes = diskBytes
 	m.stats.OnDisk++
 	m.stats.SpilledMemory += t.Nbytes
 	m.stats.SpilledDisk += diskBytes
@@ -236,7 +240,7 @@ func (m *Machine) handleUnspilled(e *Unspilled) {
 func (m *Machine) handleLost(lost []Lost) {
 	for i := range lost {
 		t := m.tasks.Get(lost[i].Key)
-		if t == nil || t.location != onDisk && !t.Hosted || t.Data != lost[i].From {
+		if t == nil || (t.location != onDisk && !t.Hosted) || t.Data != lost[i].From {
 			continue
 		}
 		m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: t.Key, StimulusID: "value-lost"})

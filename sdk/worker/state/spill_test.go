@@ -133,7 +133,8 @@ func TestValueReadBackIsRecentlyUsed(t *testing.T) {
 		t.Errorf("drops %v, has %v", o.DropFiles, m.Task(key(0)).Data)
 	}
 	wantSpills(t, o, 1)
-	if o = apply(t, m, &Unspilled{Key: key(0), From: "file", Data: "again"}); m.Task(key(0)).Data != "value" || len(o.DropFiles) > 0 {
+	o = apply(t, m, &Unspilled{Key: key(0), From: "file", Data: "again"})
+	if m.Task(key(0)).Data != "value" || len(o.DropFiles) > 0 {
 		t.Error("read back twice")
 	}
 }
@@ -196,7 +197,8 @@ func TestValueThatCannotBeReadIsReleased(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 50)
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
-	if o = apply(t, m, []Lost{{Key: key(0), From: "another"}}); len(o.Send) > 0 {
+	o = apply(t, m, []Lost{{Key: key(0), From: "another"}})
+	if len(o.Send) > 0 {
 		t.Error("lost by a stale file")
 	}
 	sent[*wire.ReleaseWorkerData](t, apply(t, m, []Lost{{Key: key(0), From: "file"}}))
@@ -213,7 +215,8 @@ func TestLargeResultsArriveOnDisk(t *testing.T) {
 		t.Errorf("%+v, %+v", f, m.Stats())
 	}
 	apply(t, m, task(2, 0), &wire.FreeKeys{Keys: []wire.Key{key(2)}})
-	if o = apply(t, m, &Done{Key: key(2), Data: "file2", Nbytes: 500, DiskBytes: 9}); !slices.Equal(o.DropFiles, []any{"file2"}) {
+	o = apply(t, m, &Done{Key: key(2), Data: "file2", Nbytes: 500, DiskBytes: 9})
+	if !slices.Equal(o.DropFiles, []any{"file2"}) {
 		t.Errorf("a cancelled task's file stays: %v", o.DropFiles)
 	}
 }
@@ -248,10 +251,12 @@ func TestCopyInAProgramHostIsFreed(t *testing.T) {
 	if len(o.FreedValues) > 0 || !m.Task(key(1)).Hosted {
 		t.Errorf("frees %v while a task needs it", o.FreedValues)
 	}
-	if o = apply(t, m, &Done{Key: key(2)}, free(2), free(1)); !slices.Equal(o.FreedValues, []any{"needed"}) {
+	o = apply(t, m, &Done{Key: key(2)}, free(2), free(1))
+	if !slices.Equal(o.FreedValues, []any{"needed"}) {
 		t.Errorf("frees %v", o.FreedValues)
 	}
-	if o = apply(t, m, task(3, 0, at(1, peerA)), free(3), copied("not needed")); !slices.Equal(o.FreedValues, []any{"not needed"}) {
+	o = apply(t, m, task(3, 0, at(1, peerA)), free(3), copied("not needed"))
+	if !slices.Equal(o.FreedValues, []any{"not needed"}) {
 		t.Errorf("frees %v when no task needs the copy any more", o.FreedValues)
 	}
 }

@@ -34,11 +34,13 @@ func (t *Task) isNeeded() bool { return t.dependents > 0 && t.Nbytes >= orderedS
 
 func (m *Machine) addToSpillList(t *Task) {
 	t.location = spillable
-	if t.needed = t.isNeeded(); t.needed {
+	t.needed = t.isNeeded()
+	if t.needed {
 		m.memory.needed.Push(t)
 		return
 	}
-	t.older, t.newer = m.memory.head, nil
+	t.older = m.memory.head
+	t.newer = nil
 	if t.older != nil {
 		t.older.newer = t
 	} else {
@@ -63,12 +65,13 @@ func (m *Machine) removeFromSpillList(t *Task) {
 	} else {
 		m.memory.tail = t.newer
 	}
-	t.older, t.newer = nil, nil
+	t.older = nil
+	t.newer = nil
 }
 
 // markNeeded records that a task with the given priority was assigned that needs d's value.
 func (m *Machine) markNeeded(d *Task, priority *Priority) {
-	if d.Nbytes < orderedSize || d.dependents > 1 && !priority.less(&d.priority) {
+	if d.Nbytes < orderedSize || (d.dependents > 1 && !priority.less(&d.priority)) {
 		return
 	}
 	if d.location != spillable {

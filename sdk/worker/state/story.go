@@ -21,7 +21,11 @@ func (m *Machine) SetNow(now int64) { m.now = now }
 func (m *Machine) setState(t *Task, s State) {
 	if t.State != s {
 		r := m.log.Next()
-		r.Key, r.Stimulus, r.At, r.From, r.To = t.Key, m.stimulus, m.now, t.State, s
+		r.Key = t.Key
+		r.Stimulus = m.stimulus
+		r.At = m.now
+		r.From = t.State
+		r.To = s
 		t.State = s
 	}
 }

@@ -67,7 +67,8 @@ func BenchmarkTaskWithStory(b *testing.B) {
 	for name, length := range map[string]int{"story": DefaultLogLength, "none": -1} {
 		b.Run(name, func(b *testing.B) {
 			m := New(Config{LogLength: length})
-			c, done := task(1, 0), &Done{Key: key(1), Data: 1}
+			c := task(1, 0)
+			done := &Done{Key: key(1), Data: 1}
 			free := &wire.FreeKeys{Keys: []wire.Key{key(1)}}
 			b.ReportAllocs()
 			for b.Loop() {

@@ -27,7 +27,8 @@ func (assigner) Execute(ctx context.Context, t worker.Task) (worker.Result, erro
 type wrapper struct{ worker.Passthrough }
 
 func (wrapper) ProgramCommand(cmd *exec.Cmd) error {
-	cmd.Path, cmd.Args = "echo", append([]string{"echo", "in", cmd.Dir}, cmd.Args...)
+	cmd.Path = "echo"
+	cmd.Args = append([]string{"echo", "in", cmd.Dir}, cmd.Args...)
 	return nil
 }
 
@@ -59,7 +60,8 @@ func runCommand(t *testing.T, class *worker.Class, task workertest.Task) string 
 
 func TestCommandsPassThroughTheClass(t *testing.T) {
 	t.Setenv("GDASK_SECURITY__TOKEN", "secret")
-	listed, defined := worker.Runtimes(command.Runtime), worker.Runtime(command.Runtime, echoSpec)
+	listed := worker.Runtimes(command.Runtime)
+	defined := worker.Runtime(command.Runtime, echoSpec)
 	printEnvironment := command.Spec{
 		Args: []string{"sh", "-c", "echo $DEVICE $OWN $PWD $GDASK_THREADS $GDASK_SECURITY__TOKEN"}, Dir: "/",
 		Env: map[string]string{"DEVICE": "own", "OWN": "caf\xe9"},

@@ -81,7 +81,8 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 	h.mu.Unlock()
 	runs := []*exec.Run{run}
 	executor.RunFrom(func() (next []*exec.Run, ok bool) {
-		next, runs = runs, nil
+		next = runs
+		runs = nil
 		return next, len(next) > 0
 	})
 	d := <-done
@@ -102,7 +103,10 @@ func resultOf(id uint64, d *state.Done) programhost.Result {
 		r.Outcome = programhost.Failed
 		r.Failure = &programhost.Failure{Text: d.Failure.Text, Traceback: d.Failure.TracebackText, Exception: d.Failure.Exception, Errors: d.Failure.KnownErrors}
 	default:
-		r.Type, r.Nbytes, r.Kept, r.Value = d.Type, d.Nbytes, true, wire.Opaque{Ref: d.Data}
+		r.Type = d.Type
+		r.Nbytes = d.Nbytes
+		r.Kept = true
+		r.Value = wire.Opaque{Ref: d.Data}
 	}
 	return r
 }

@@ -65,7 +65,10 @@ func (h *host) Keys() []wire.Key       { return nil }
 func (h *host) Logger() hclog.Logger   { return h.logger }
 func (h *host) Transports() *comm.Set  { return h.transports }
 func (h *host) Actors() *actor.Caller  { return &actor.Caller{Pool: h.pool, Scheduler: address} }
-func (h *host) Go(f func()) bool       { h.goroutines.Go(f); return true }
+func (h *host) Go(f func()) bool {
+	h.goroutines.Go(f)
+	return true
+}
 
 // LogEvent implements hook.Worker.
 func (h *host) LogEvent(topic string, msg any) error {

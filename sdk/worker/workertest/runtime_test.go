@@ -47,7 +47,8 @@ func newGreeter(options ...worker.ClassOption) *worker.Class {
 }
 
 func TestRuntimesOfAClass(t *testing.T) {
-	method, function := newGreeter(worker.Runtime("r", (*greeter).greet)), worker.Runtime("r", echoSpec)
+	method := newGreeter(worker.Runtime("r", (*greeter).greet))
+	function := worker.Runtime("r", echoSpec)
 	spec := map[string]any{"names": []any{"ann", workertest.ResultOf("name", "bob")}}
 	for _, c := range []struct {
 		class *worker.Class

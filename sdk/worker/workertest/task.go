@@ -65,7 +65,8 @@ func (w *Worker) add(ctx context.Context, o Task) (*startedTask, error) {
 	if w.tasks[o.Key] != nil {
 		return nil, fmt.Errorf("a task with key %q is already running; use a unique key for each task", o.Key)
 	}
-	w.tasks[o.Key], t.msg.Key = t, wire.StrKey(o.Key)
+	w.tasks[o.Key] = t
+	t.msg.Key = wire.StrKey(o.Key)
 	t.run = w.newRun(t)
 	return t, nil
 }
@@ -120,7 +121,8 @@ func (t *startedTask) setWork(o Task, runtimes []string) (err error) {
 			t.inputs = append(t.inputs, &state.Task{Key: r.TaskKey(), Data: &hostedValue{value: r.value}})
 		}
 	}
-	t.msg.Runtime, t.msg.Program = exec.RuntimeGo, otherProgram
+	t.msg.Runtime = exec.RuntimeGo
+	t.msg.Program = otherProgram
 	t.msg.RunSpec, err = call.Encode()
 	return err
 }

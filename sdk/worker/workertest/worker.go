@@ -154,7 +154,8 @@ func (w *Worker) Call(ctx context.Context, function any, args ...any) (any, erro
 // A task with a timeout may complete before its function returns. If ctx is done, the
 // tasks are cancelled, but Run still waits for Execute to return.
 func (w *Worker) Run(ctx context.Context, tasks ...Task) []Outcome {
-	outcomes, started := make([]Outcome, len(tasks)), make([]*startedTask, len(tasks))
+	outcomes := make([]Outcome, len(tasks))
+	started := make([]*startedTask, len(tasks))
 	var runs []*exec.Run
 	for i := range tasks {
 		t, err := w.add(ctx, tasks[i])

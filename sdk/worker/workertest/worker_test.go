@@ -150,7 +150,10 @@ func TestThreadsRunAtTheSameTime(t *testing.T) {
 	w := start(t, classOf(&custom{}, worker.OneCallPerThread()), workertest.Options{Threads: 2})
 	var both sync.WaitGroup
 	both.Add(2)
-	meet := func() { both.Done(); both.Wait() }
+	meet := func() {
+		both.Done()
+		both.Wait()
+	}
 	for _, o := range w.Run(t.Context(), workertest.Task{Function: meet}, workertest.Task{Function: meet}) {
 		if o.Err != nil {
 			t.Error(o.Err)
@@ -192,7 +195,7 @@ func TestErrorsAreThoseOfACluster(t *testing.T) {
 		{workertest.Task{Runtime: "shell", Spec: "ls"}, nil, `unsupported runtime "shell": the class supports go`},
 	} {
 		o := w.Run(t.Context(), c.task)[0]
-		if o.Err == nil || !strings.Contains(o.Err.Error(), c.text) || c.is != nil && !errors.Is(o.Err, c.is) || errors.Is(o.Err, own) {
+		if o.Err == nil || !strings.Contains(o.Err.Error(), c.text) || (c.is != nil && !errors.Is(o.Err, c.is)) || errors.Is(o.Err, own) {
 			t.Errorf("want %q, got %v", c.text, o.Err)
 		}
 	}

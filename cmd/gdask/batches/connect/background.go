@@ -210,7 +210,8 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 	_, _ = log.WriteString(heading) // the cluster can run without a log
 	cmd, err := s.command(l)
 	if err == nil {
-		cmd.Stdout, cmd.Stderr = log, log
+		cmd.Stdout = log
+		cmd.Stderr = log
 		err = cmd.Start()
 	}
 	if err != nil {

@@ -77,7 +77,9 @@ func (s *Session) withBatches(ctx context.Context, candidates []*schedulerfile.F
 	var latest time.Time
 	for _, f := range candidates {
 		if list := s.probe(ctx, f, batches); len(list) > 0 && (!found || list[0].Submitted.After(latest)) {
-			chosen, found, latest = f, true, list[0].Submitted
+			chosen = f
+			found = true
+			latest = list[0].Submitted
 		}
 	}
 	return chosen, found
@@ -113,6 +115,6 @@ func nameOf(f *schedulerfile.File) string {
 // other state directories are recognized by their name.
 func otherClusters(own *started) []*schedulerfile.File {
 	return slices.DeleteFunc(schedulerfile.Published(), func(f *schedulerfile.File) bool {
-		return f.Cluster == backgroundName || own != nil && f.ID == own.ID
+		return f.Cluster == backgroundName || (own != nil && f.ID == own.ID)
 	})
 }

@@ -37,7 +37,8 @@ func TestDefaultsYieldToTheConfiguration(t *testing.T) {
 		{"ssh", "plugins: {cluster: {ssh: {config: {hosts: [a, b]}}}}", "ADAPT=0:2 HOST", "THREADS MEMORY"},
 		{"slurm", "pools: {a-b: {time-limit: 1h}, c: {n-workers: 1}}", "POOLS__A_B__ADAPT=0:10", "POOLS__C__ADAPT"},
 	} {
-		dir, l := filepath.Join(t.TempDir(), `a: #b "c"`), launchWith(t, k.manager, k.yaml)
+		dir := filepath.Join(t.TempDir(), `a: #b "c"`)
+		l := launchWith(t, k.manager, k.yaml)
 		s, err := l.resolve(dir)
 		if err != nil {
 			t.Fatal(err)
@@ -118,7 +119,10 @@ func sessionWith(t *testing.T, handlers ...func(*wire.Conn)) *Session {
 	s.locate = func(context.Context) (*schedulerfile.File, error) {
 		return &schedulerfile.File{Address: "tcp://" + listener.Addr().String()}, nil
 	}
-	t.Cleanup(func() { _, _ = s.Close(), listener.Close(); <-done })
+	t.Cleanup(func() {
+		_, _ = s.Close(), listener.Close()
+		<-done
+	})
 	return s
 }
 

@@ -36,7 +36,8 @@ type Flags struct {
 
 // AddTo adds --scheduler-file to cmd, and --cluster if the command may start a cluster.
 func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
-	f.program, f.flags = p, cmd.Flags()
+	f.program = p
+	f.flags = cmd.Flags()
 	operate.AddSchedulerFile(f.flags, &f.file)
 	if mayStart {
 		f.flags.StringVar(&f.manager, "cluster", "", "run in the background cluster, with workers from this `manager`: local, ssh, slurm, kubernetes or a plugin")
@@ -66,7 +67,7 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 	}
 	s := &Session{flags: f, security: o.ForClients(), patience: reconnectTimeout, need: need, hint: address}
 	s.Batches = s.call
-	named := f.file != "" || address != "" && address != backgroundName
+	named := f.file != "" || (address != "" && address != backgroundName)
 	if named && f.manager != "" {
 		return nil, &operate.Error{Code: operate.ExitUsage, Err: errors.New("--cluster applies to the background cluster; " +
 			"remove it, or remove the address or --scheduler-file")}

@@ -52,7 +52,8 @@ type configFile struct {
 }
 
 func readLaunch(dir string) (*launch, error) {
-	path, l := filepath.Join(dir, launchFile), new(launch)
+	path := filepath.Join(dir, launchFile)
+	l := new(launch)
 	f, _, err := privatefile.Open(path)
 	if err != nil {
 		return nil, err
@@ -81,7 +82,10 @@ func (l *launch) readFiles(dir string) error {
 		switch {
 		case os.IsNotExist(err) && f.Content != nil:
 			l.Files[i].Path = filepath.Join(dir, "config", strconv.Itoa(i)+"-"+filepath.Base(f.Path))
-			err = privatefile.Write(l.Files[i].Path, func(w io.Writer) error { _, err := w.Write(f.Content); return err })
+			err = privatefile.Write(l.Files[i].Path, func(w io.Writer) error {
+				_, err := w.Write(f.Content)
+				return err
+			})
 		case err == nil && !info.Mode().IsRegular():
 			err = fmt.Errorf("the background cluster cannot read its configuration from %s; use a regular file", f.Path)
 		case err == nil:
@@ -102,7 +106,8 @@ func (l *launch) load(defaults []string) (*settings.Settings, error) {
 		sources.Files = append(sources.Files, f.Path)
 	}
 	if l.Manager != "" {
-		sources.Flags, sources.FlagKeys = pflag.NewFlagSet("", pflag.ContinueOnError), settings.ClusterFlagKeys()
+		sources.Flags = pflag.NewFlagSet("", pflag.ContinueOnError)
+		sources.FlagKeys = settings.ClusterFlagKeys()
 		sources.Flags.String("cluster", "", "")
 		_ = sources.Flags.Set("cluster", l.Manager) // any string is valid
 	}
@@ -111,12 +116,14 @@ func (l *launch) load(defaults []string) (*settings.Settings, error) {
 
 // resolve loads the user's configuration and sets the fields that depend on it.
 func (l *launch) resolve(dir string) (s *settings.Settings, err error) {
-	if s = l.loaded; s == nil {
+	s = l.loaded
+	if s == nil {
 		if s, err = l.load(nil); err != nil {
 			return nil, err
 		}
 	}
-	l.Values, l.BatchDirectory = s.GivenValues(), cmp.Or(s.Options.Scheduler.BatchDirectory, filepath.Join(dir, "batches"))
+	l.Values = s.GivenValues()
+	l.BatchDirectory = cmp.Or(s.Options.Scheduler.BatchDirectory, filepath.Join(dir, "batches"))
 	l.Values["cluster.manager"] = cmp.Or(s.Options.Manager, "local")
 	return s, nil
 }
@@ -154,12 +161,14 @@ func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 	set("distributed.scheduler.idle-timeout", idleTimeout.Seconds())
 	set("scheduler.state-directory", strconv.Quote(filepath.Join(dir, "state")))
 	set("scheduler.batch-directory", strconv.Quote(l.BatchDirectory))
-	pools, remote := s.Options.Pools, false
+	pools := s.Options.Pools
+	remote := false
 	if len(pools) == 0 {
 		pools = []cluster.PoolOptions{{}}
 	}
 	for _, p := range pools {
-		key, manager := "cluster.", cmp.Or(p.Manager, s.Options.Manager)
+		key := "cluster."
+		manager := cmp.Or(p.Manager, s.Options.Manager)
 		if p.Name != "" {
 			key = "pools." + p.Name + "."
 		}

@@ -111,7 +111,9 @@ func parseRequest(op string, payload []byte) (*request, error) {
 		Wait           time.Duration
 	}
 	err := msgpack.Unmarshal(payload, &fields)
-	r.batches, r.options, r.wait = slices.Concat(fields.Batches, fields.After), fields.Options, fields.Wait
+	r.batches = slices.Concat(fields.Batches, fields.After)
+	r.options = fields.Options
+	r.wait = fields.Wait
 	if name := fields.Name + fields.Batch; name != "" && len(r.batches) == 0 {
 		r.batches = []string{name}
 	}

@@ -95,14 +95,16 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 		return nil, false, fmt.Errorf("the background cluster (%s) has unfinished batches, so it cannot restart with a different %s; "+
 			"wait for them or run `gdask cancel %s`, and try again", saved.Values["cluster.manager"], firstFew(changed), strings.Join(busy[:min(len(busy), 20)], " "))
 	case len(changed) == 0 && inUse:
-		next.Threads, next.Memory = saved.Threads, saved.Memory
+		next.Threads = saved.Threads
+		next.Memory = saved.Memory
 	}
 	if !next.usesDirectory() {
 		next.Directory = ""
 	}
 	before := next.defaults(loaded, s.dir)
 	if r.options != nil {
-		next.Threads, next.Memory = max(next.Threads, r.options.Threads), max(next.Memory, r.options.Memory)
+		next.Threads = max(next.Threads, r.options.Threads)
+		next.Memory = max(next.Memory, r.options.Memory)
 	}
 	defaults := next.defaults(loaded, s.dir)
 	if !running || len(changed) > 0 || !slices.Equal(before, defaults) {
@@ -129,7 +131,9 @@ func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 		l.Files = append(l.Files, configFile{Path: path})
 	}
 	if inUse && !s.flags.choosesCluster() {
-		l.Manager, l.Files, l.Directory = saved.Manager, saved.Files, saved.Directory
+		l.Manager = saved.Manager
+		l.Files = saved.Files
+		l.Directory = saved.Directory
 	}
 	if l.Manager == "" && len(l.Files) == len(sources.Files) && !isRetry { // loading again would take a third of a submit's time
 		l.loaded = s.flags.program.Settings()
@@ -148,7 +152,7 @@ func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 // cluster would otherwise start, and leave the batch waiting.
 func (s *Session) checkJobs(ctx context.Context, l *launch, defaults []string) error {
 	loaded, err := l.load(defaults)
-	if err != nil || cluster.StartsHere(loaded.Options.Manager) && len(loaded.Options.Pools) == 0 {
+	if err != nil || (cluster.StartsHere(loaded.Options.Manager) && len(loaded.Options.Pools) == 0) {
 		return err
 	}
 	o, err := loaded.ClusterOptions()

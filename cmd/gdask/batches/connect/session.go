@@ -190,7 +190,7 @@ func (s *Session) route(ctx context.Context, r *request) (l *link, release func(
 	}
 	release = func() {}
 	switch {
-	case s.locate == nil && (r.addsTasks() || r.op == runtimesOp && s.need != Read):
+	case s.locate == nil && (r.addsTasks() || (r.op == runtimesOp && s.need != Read)):
 		if release, err = s.lock(ctx); err != nil {
 			return nil, nil, err
 		}

@@ -24,15 +24,18 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	env := f.variables(d, p, in.Environ)
 	var argv []any
 	if f.shell {
-		d.Request.Label, d.Request.Command = "sh", strings.Join(args, " ")
+		d.Request.Label = "sh"
+		d.Request.Command = strings.Join(args, " ")
 		argv = []any{"/bin/sh", "-c", rewriteScript(p, d.Request.Command, env)}
 	} else {
-		if d.Request.Label = filepath.Base(args[0]); strings.ContainsAny(args[0], " \t\n=") {
+		d.Request.Label = filepath.Base(args[0])
+		if strings.ContainsAny(args[0], " \t\n=") {
 			d.Request.Label = "command" // it may be a whole command line, and read-only users see the label
 		}
 		for i, arg := range args {
 			t := p.parse(arg)
-			if argv = append(argv, specValue(t)); len(t.Parts) > 1 && isScript(args, i) && p.requireIntegers(t.Parts) != nil {
+			argv = append(argv, specValue(t))
+			if len(t.Parts) > 1 && isScript(args, i) && p.requireIntegers(t.Parts) != nil {
 				p.warnf("the shell will parse each item as part of %s; use --shell to pass items unchanged", quote(arg))
 			}
 		}
@@ -44,9 +47,11 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 		dir = placeholder.Template{Type: placeholder.Path, Parts: slices.Insert(dir.Parts, 0, placeholder.Part{Text: in.Dir + "/"})}
 	}
 	d.identify("directory", filepath.Clean(in.path(f.dir)))
-	spec, files := map[string]any{"args": argv, "dir": specValue(dir), "env": env}, map[string]placeholder.Template{}
+	spec := map[string]any{"args": argv, "dir": specValue(dir), "env": env}
+	files := map[string]placeholder.Template{}
 	for stream, name := range map[string]string{"stdin": f.stdin, "stdout": f.stdout, "stderr": f.stderr} {
-		if d.identify("--"+stream, name); name == "-" {
+		d.identify("--"+stream, name)
+		if name == "-" {
 			return usagef("--%s must name a file, because tasks are not connected to this terminal", stream)
 		} else if name != "" {
 			files[stream] = p.parse(name)
@@ -64,7 +69,8 @@ var variableSyntax = lazyregexp.New(`^[A-Za-z_]\w*$`)
 
 // variables returns the variables of --env.
 func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string]any {
-	env, given := map[string]any{}, map[string]string{}
+	env := map[string]any{}
+	given := map[string]string{}
 	for _, entry := range f.env {
 		name, value, ok := strings.Cut(entry, "=")
 		if !variableSyntax().MatchString(name) || name == placeholder.Mark {
@@ -72,7 +78,8 @@ func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string
 		} else if ok {
 			env[name] = specValue(p.parse(value))
 		} else if i := slices.IndexFunc(environ, func(kv string) bool { return strings.HasPrefix(kv, name+"=") }); i >= 0 {
-			env[name], entry = environ[i][len(name)+1:], environ[i]
+			env[name] = environ[i][len(name)+1:]
+			entry = environ[i]
 		} else {
 			p.failf("--env %s: the environment variable is not set; export it, or use %[1]s=VALUE", name)
 		}
@@ -108,7 +115,8 @@ func checkFiles(it *items, dir placeholder.Template, files map[string]placeholde
 		index int32
 		reads bool
 	}
-	seed, users := maphash.MakeSeed(), map[uint64]use{} // the names themselves would double the memory
+	seed := maphash.MakeSeed()
+	users := map[uint64]use{} // the names themselves would double the memory
 	streams := slices.Sorted(maps.Keys(files))
 	return it.each(func(index int, fields []string) error {
 		for _, stream := range streams {
@@ -117,9 +125,10 @@ func checkFiles(it *items, dir placeholder.Template, files map[string]placeholde
 				return fmt.Errorf("the file name for --%s is empty", stream)
 			}
 			full := filepath.Clean(Input{Dir: expand(dir, index, fields)}.path(name))
-			key, now := maphash.String(seed, full), use{int32(index), stream == "stdin"}
+			key := maphash.String(seed, full)
+			now := use{int32(index), stream == "stdin"}
 			switch before, ok := users[key]; {
-			case full == "/dev/null" || full == "/dev/stdout" || full == "/dev/stderr" || now.reads && len(files) == 1:
+			case full == "/dev/null" || full == "/dev/stdout" || full == "/dev/stderr" || (now.reads && len(files) == 1):
 			case !ok:
 				users[key] = now
 			case before.reads != now.reads:

@@ -37,7 +37,8 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 	}
 	var delimiters []rune
 	if m := separatorLine().FindSubmatch(data); m != nil {
-		delimiters, data = bytes.Runes(m[1]), data[len(bytes.TrimRight(m[0], "\n")):] // the line still counts
+		delimiters = bytes.Runes(m[1])
+		data = data[len(bytes.TrimRight(m[0], "\n")):] // the line still counts
 	}
 	at := headerLine().FindSubmatchIndex(data)
 	header := quotedText().ReplaceAllString(string(data[at[2]:at[3]]), "x")
@@ -51,7 +52,8 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 	var found *table
 	var first error
 	for _, delimiter := range delimiters {
-		t, s := &table{delimiter: delimiter}, string(delimiter)
+		t := &table{delimiter: delimiter}
+		s := string(delimiter)
 		// A file that has "a, b" as its header also puts spaces before its values.
 		padded := delimiter != '\t' && strings.Contains(header, s) && strings.Count(header, s) == strings.Count(header, s+" ")
 		if err := t.read(data, padded); err != nil {
@@ -66,7 +68,9 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 	if found == nil {
 		return batch.Items{}, first
 	}
-	if it.names, it.lines = found.names, found.lines; found.warning != "" {
+	it.names = found.names
+	it.lines = found.lines
+	if found.warning != "" {
 		it.warnings = append(it.warnings, it.source+", "+found.warning)
 	}
 	return batch.Items{Columns: max(1, len(it.names)), Rows: found.rows}, nil
@@ -84,8 +88,12 @@ type table struct {
 
 func (t *table) read(data []byte, padded bool) error {
 	r := csv.NewReader(bytes.NewReader(data))
-	r.Comma, r.FieldsPerRecord, r.ReuseRecord, r.TrimLeadingSpace = t.delimiter, -1, true, padded
-	t.rows, t.lines = make([]byte, 0, len(data)+1), make([]int32, 0, lineAt(data, len(data)))
+	r.Comma = t.delimiter
+	r.FieldsPerRecord = -1
+	r.ReuseRecord = true
+	r.TrimLeadingSpace = padded
+	t.rows = make([]byte, 0, len(data)+1)
+	t.lines = make([]int32, 0, lineAt(data, len(data)))
 	for blank := " \t\r\n" + string(t.delimiter); ; {
 		start := r.InputOffset()
 		record, err := r.Read()
@@ -113,7 +121,8 @@ func (t *table) read(data []byte, padded bool) error {
 func (t *table) setHeader(record []string) error {
 	for _, name := range record {
 		name = strings.TrimSpace(name)
-		if t.header = append(t.header, name); slices.Contains(t.names, name) {
+		t.header = append(t.header, name)
+		if slices.Contains(t.names, name) {
 			return fmt.Errorf("two columns are named %q; the first row must give each column its own name", name)
 		} else if name != "" {
 			t.names = append(t.names, name)

@@ -60,7 +60,8 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	}
 	defineSpec := f.runtimeSpec
 	if f.Runtime == command.Runtime {
-		if defineSpec = f.commandSpec; len(args) == 0 || args[0] == "" {
+		defineSpec = f.commandSpec
+		if len(args) == 0 || args[0] == "" {
 			return nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}")
 		}
 	}
@@ -68,13 +69,15 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	if d.items, err = f.readItems(in); err != nil {
 		return nil, err
 	}
-	d.Request.Items, d.Tasks = d.items.Items, d.items.Count
+	d.Request.Items = d.items.Items
+	d.Tasks = d.items.Count
 	p := &parser{items: d.items, used: map[int]bool{}}
 	err = defineSpec(d, p, args, in)
 	if err = cmp.Or(p.finish(), err); err != nil { // a misspelled placeholder causes other errors
 		return nil, err
 	}
-	if d.Warnings = p.warnings; d.ignoresRows() {
+	d.Warnings = p.warnings
+	if d.ignoresRows() {
 		d.Warnings = append(d.Warnings, "the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM")
 	}
 	d.identify("runtime", f.Runtime)
@@ -98,7 +101,7 @@ func (f *Flags) check() error {
 	for _, name := range []string{"array", "each-line", "csv", "name", "runtime", "dir", "stdin", "stdout", "stderr", "env", "shell", "after"} {
 		switch flag := f.set.Lookup(name); {
 		case !flag.Changed:
-		case flag.Value.String() == "" || name == "after" && (len(f.after) == 0 || slices.Contains(f.after, "")): // probably an unset shell variable
+		case flag.Value.String() == "" || (name == "after" && (len(f.after) == 0 || slices.Contains(f.after, ""))): // probably an unset shell variable
 			return usagef("--%s is empty; give it a value or omit it", name)
 		case name == "array" || name == "each-line" || name == "csv":
 			sources = append(sources, name)

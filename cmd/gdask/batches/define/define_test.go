@@ -199,7 +199,8 @@ func TestRuntime(t *testing.T) {
 	} {
 		in := Input{Stdin: strings.NewReader(c[0]), Dir: dir, Schema: []byte(sqlSchema), Environ: []string{"A=1"}}
 		d, err := defineIn(in, "--runtime sql --each-line -", strings.Fields(c[1])...)
-		if expect(t, c[:2], outcome(d, err), c[2]); err == nil && (d.Request.Environment != nil || d.Request.Label != "sql") {
+		expect(t, c[:2], outcome(d, err), c[2])
+		if err == nil && (d.Request.Environment != nil || d.Request.Label != "sql") {
 			t.Errorf("environment %q, label %q", d.Request.Environment, d.Request.Label)
 		}
 	}
@@ -231,7 +232,7 @@ func TestIdentityAndEnvironment(t *testing.T) {
 	}
 	for want, r := range changed {
 		for part, digest := range r.Identity {
-			if (digest != base.Identity[part]) != (part == want) || r.Identity[want] == "" && want != "" || r.ID == base.ID {
+			if (digest != base.Identity[part]) != (part == want) || (r.Identity[want] == "" && want != "") || r.ID == base.ID {
 				t.Errorf("wrong digest of %s after changing %q", part, want)
 			}
 		}
@@ -240,7 +241,8 @@ func TestIdentityAndEnvironment(t *testing.T) {
 
 func TestOptionFlags(t *testing.T) {
 	apply := func(flags string) (batch.Options, error) {
-		set, o := pflag.NewFlagSet("retry", pflag.ContinueOnError), batch.Options{Threads: 4, Limit: 9}
+		set := pflag.NewFlagSet("retry", pflag.ContinueOnError)
+		o := batch.Options{Threads: 4, Limit: 9}
 		apply := AddOptionFlags(set)
 		err := errors.Join(set.Parse(strings.Fields(flags)), apply(&o))
 		return o, err

@@ -29,7 +29,8 @@ type items struct {
 }
 
 func (f *Flags) readItems(in Input) (*items, error) {
-	it, name := &items{}, cmp.Or(f.eachLine, f.csv)
+	it := &items{}
+	name := cmp.Or(f.eachLine, f.csv)
 	var all batch.Items
 	var err error
 	if f.array != "" {
@@ -38,7 +39,8 @@ func (f *Flags) readItems(in Input) (*items, error) {
 		}
 	} else if name != "" {
 		var data []byte
-		if it.source = name; name == "-" {
+		it.source = name
+		if name == "-" {
 			it.source = "standard input"
 			data, err = readAll(in.Stdin, it.source, batch.MaxItemBytes)
 		} else {
@@ -151,10 +153,12 @@ func lineAt(data []byte, offset int) int { return 1 + bytes.Count(data[:offset],
 
 // split makes a row of each line that is not blank, in place.
 func (it *items) split(data []byte, separator byte) (batch.Items, error) {
-	rows, number := data[:0], int32(0)
+	rows := data[:0]
+	number := int32(0)
 	it.lines = make([]int32, 0, bytes.Count(data, []byte{separator})+1)
 	for line := range bytes.SplitSeq(data, []byte{separator}) {
-		if number++; separator != 0 {
+		number++
+		if separator != 0 {
 			line = bytes.TrimPrefix(bytes.TrimRight(line, "\r"), []byte(bom)) // concatenated files have several
 			if bytes.IndexByte(line, '\r') >= 0 {
 				return batch.Items{}, fmt.Errorf("line %d: contains a carriage return; use one kind of line ending, or --null if it is part of the item", number)
@@ -164,7 +168,8 @@ func (it *items) split(data []byte, separator byte) (batch.Items, error) {
 			}
 		}
 		if len(line) > 0 {
-			rows, it.lines = append(append(rows, line...), 0), append(it.lines, number)
+			rows = append(append(rows, line...), 0)
+			it.lines = append(it.lines, number)
 		}
 	}
 	return batch.Items{Columns: 1, Rows: rows}, nil

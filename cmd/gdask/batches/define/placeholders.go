@@ -89,7 +89,8 @@ func (p *parser) finish() error {
 
 // parse splits text into literal parts and placeholders.
 func (p *parser) parse(text string) placeholder.Template {
-	t, start := placeholder.Template{Type: placeholder.String}, 0
+	t := placeholder.Template{Type: placeholder.String}
+	start := 0
 	literal := func(end int) {
 		if end > start {
 			t.Parts = append(t.Parts, placeholder.Part{Text: text[start:end]})
@@ -102,7 +103,8 @@ func (p *parser) parse(text string) placeholder.Template {
 			p.variable(text[i:])
 		} else if part, n := p.match(text[i:]); n > 0 {
 			literal(i)
-			t.Parts, start = append(t.Parts, part), i+n
+			t.Parts = append(t.Parts, part)
+			start = i + n
 		}
 	}
 	literal(len(text))

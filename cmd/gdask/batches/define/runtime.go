@@ -42,7 +42,8 @@ func (s schema) field(name string) schema {
 func (s schema) kind() string {
 	name := s["type"]
 	if list, ok := name.([]any); ok {
-		if list = slices.DeleteFunc(slices.Clone(list), func(t any) bool { return t == "null" }); len(list) == 1 {
+		list = slices.DeleteFunc(slices.Clone(list), func(t any) bool { return t == "null" })
+		if len(list) == 1 {
 			name = list[0]
 		}
 	}
@@ -84,7 +85,8 @@ func buildSpec(d *Definition, p *parser, args []string, in Input) (err error) {
 	if json.Unmarshal(in.Schema, &s) != nil {
 		p.warnf("no schema is known for runtime %s, so values that are valid JSON are sent as JSON, and only workers check them", d.Request.Runtime)
 	}
-	spec, identity := map[string]any{}, []string{}
+	spec := map[string]any{}
+	identity := []string{}
 	for _, arg := range args {
 		name, text, ok := strings.Cut(arg, "=")
 		if _, repeated := spec[name]; repeated {
@@ -93,7 +95,8 @@ func buildSpec(d *Definition, p *parser, args []string, in Input) (err error) {
 			return fmt.Errorf("argument %q is not FIELD=VALUE or FIELD=@FILE", arg)
 		}
 		fp := fieldParser{parser: p, name: name, fromFile: strings.HasPrefix(text, "@") && !strings.HasPrefix(text, "@@")}
-		if text = strings.TrimPrefix(text, "@"); fp.fromFile {
+		text = strings.TrimPrefix(text, "@")
+		if fp.fromFile {
 			if text, err = fp.read(in, text, s.field(name)); err != nil {
 				return fmt.Errorf("field %q: %w", name, err)
 			}
@@ -165,7 +168,7 @@ func (p fieldParser) convert(value any, s schema) (_ any, err error) {
 		}
 	case map[string]any:
 		for _, key := range slices.Sorted(maps.Keys(v)) {
-			if key == placeholder.Mark || !p.fromFile && !isConstant(p.parse(key)) {
+			if key == placeholder.Mark || (!p.fromFile && !isConstant(p.parse(key))) {
 				return nil, fmt.Errorf("field %q has the key %q, but only values can have placeholders", p.name, key)
 			} else if v[key], err = p.convert(v[key], s.field(key)); err != nil {
 				break
@@ -190,7 +193,8 @@ func (p fieldParser) scalar(text, kind string) (any, error) {
 		return convert(text)
 	}
 	t := p.parse(text)
-	if t.Type = kind; isConstant(t) {
+	t.Type = kind
+	if isConstant(t) {
 		return convert(text)
 	}
 	return t, p.each(func(index int, fields []string) error {

@@ -83,7 +83,8 @@ func (s *script) substitute(format string) {
 		s.values = append(s.values, part)
 	}
 	fmt.Fprintf(&s.out, format, "${"+variableName(slices.Index(s.values, part))+"}")
-	s.word, s.rest = append(s.word, part), s.rest[n:]
+	s.word = append(s.word, part)
+	s.rest = s.rest[n:]
 }
 
 var heredocStart = lazyregexp.New(`^<<(-?)[ \t]*((?:'[^']*'|"[^"]*"|[^\s;&|<>()])+)`)
@@ -112,9 +113,11 @@ func (s *script) commands(nested bool) {
 		case strings.IndexByte(";&|()\n", c) >= 0:
 			if !slices.Contains(words, "[[") || slices.Contains(words, "]]") {
 				s.checkCommand(words, values, nested)
-				words, values = nil, nil
+				words = nil
+				values = nil
 			}
-			if s.copy(1); c == '(' {
+			s.copy(1)
+			if c == '(' {
 				s.commands(true)
 			} else if c == '\n' {
 				s.heredocTexts()
@@ -249,7 +252,7 @@ func (s *script) heredocTexts() {
 		delimiter := strings.NewReplacer(`'`, "", `"`, "", `\`, "").Replace(m[2])
 		size, last := 0, 0
 		for line := range strings.Lines(s.rest) {
-			if text := strings.TrimSuffix(line, "\n"); text == delimiter || m[1] == "-" && strings.TrimLeft(text, "\t") == delimiter {
+			if text := strings.TrimSuffix(line, "\n"); text == delimiter || (m[1] == "-" && strings.TrimLeft(text, "\t") == delimiter) {
 				last = len(line)
 				break
 			}
@@ -280,13 +283,14 @@ func (s *script) checkCommand(words []string, values [][]placeholder.Part, neste
 		switch {
 		case name == "eval" || name == "let" || name == "trap" || name == "alias":
 			s.evaluated("in "+name, values[i])
-		case name == "[[" && (comparison().MatchString(words[i-1]) || i+1 < len(words) && comparison().MatchString(words[i+1])),
+		case name == "[[" && (comparison().MatchString(words[i-1]) || (i+1 < len(words) && comparison().MatchString(words[i+1]))),
 			subscript().MatchString(word) && strings.Contains(word[:strings.IndexByte(word, ']')], "{"):
 			s.evaluated("in arithmetic", values[i])
 		case isScript(words, i):
 			s.evaluated("in the script of another shell", values[i])
 		case name == "" && !commandPrefix().MatchString(word):
-			if name = word; name == "case" && nested { // its patterns have unpaired parentheses
+			name = word
+			if name == "case" && nested { // its patterns have unpaired parentheses
 				s.lost = "after a case statement in parentheses"
 			}
 		}

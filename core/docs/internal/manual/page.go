@@ -61,11 +61,13 @@ var (
 
 // Read parses a page. Errors include the line number.
 func Read(text string) (*Page, error) {
-	p, anchors := &Page{}, map[string]int{}
+	p := &Page{}
+	anchors := map[string]int{}
 	lines := strings.Split(text, "\n")
 	var remark string // HTML comment immediately preceding the current line
 	for i := 0; i < len(lines); i++ {
-		line, number := lines[i], i+1
+		line := lines[i]
+		number := i + 1
 		if f := fence.FindStringSubmatch(line); f != nil {
 			end := i + 1
 			for end < len(lines) && strings.TrimSpace(lines[end]) != f[2] {
@@ -80,7 +82,8 @@ func Read(text string) (*Page, error) {
 			}
 			b.Line = number
 			p.add(b)
-			i, remark = end, ""
+			i = end
+			remark = ""
 			continue
 		}
 		if strings.TrimSpace(line) == "" {

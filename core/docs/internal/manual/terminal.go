@@ -84,7 +84,8 @@ func Open(dir, files string, env []string, silence time.Duration) (*Terminal, er
 
 func (t *Terminal) command(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(name, args...) //nolint:noctx // Close stops the process group
-	cmd.Dir, cmd.Env = t.Dir, t.env
+	cmd.Dir = t.Dir
+	cmd.Env = t.env
 	return cmd
 }
 
@@ -176,7 +177,8 @@ func (t *Terminal) TypeElsewhere(b Block) error {
 	}
 	defer func() { _ = file.Close() }()
 	cmd := t.command("bash", "-e", block)
-	cmd.Stdout, cmd.Stderr = file, file
+	cmd.Stdout = file
+	cmd.Stderr = file
 	g, err := start(cmd, "INT")
 	if err != nil {
 		return err
@@ -191,7 +193,8 @@ func (t *Terminal) TypeElsewhere(b Block) error {
 		last := g.hasEnded() || time.Now().After(deadline) // check first, so that the final read sees all output
 		printed, err := read(output)
 		if printed != before { // the remaining output should follow shortly
-			before, deadline = printed, time.Now().Add(t.silence/5)
+			before = printed
+			deadline = time.Now().Add(t.silence / 5)
 		}
 		if err == nil {
 			err = Begins(*b.Prints, printed)

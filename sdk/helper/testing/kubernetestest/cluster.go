@@ -218,7 +218,11 @@ func startProcess(name string, args, env []string, dir string, output *os.File) 
 		return nil, nil, err
 	}
 	cmd := exec.Command("/bin/sh", append([]string{"-c", script, name}, args...)...) //nolint:noctx // killed when the test finishes
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = env, dir, output, output, []*os.File{theirs}
+	cmd.Env = env
+	cmd.Dir = dir
+	cmd.Stdout = output
+	cmd.Stderr = output
+	cmd.ExtraFiles = []*os.File{theirs}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := errors.Join(cmd.Start(), theirs.Close()); err != nil {
 		return nil, nil, errors.Join(err, ours.Close())

@@ -176,10 +176,12 @@ func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, ended <-chan stru
 			r.reportEnd(ctx, code, container, "", reason)
 			return deleted
 		case grace := <-r.end:
-			deleted, kill = true, time.After(grace)
+			deleted = true
+			kill = time.After(grace)
 			_ = cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
 		case <-deadline:
-			reason, kill = "DeadlineExceeded", time.After(time.Second)
+			reason = "DeadlineExceeded"
+			kill = time.After(time.Second)
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 		case <-kill:
 			_ = cmd.Process.Kill()

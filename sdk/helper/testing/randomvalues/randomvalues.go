@@ -102,7 +102,8 @@ func (c Code) MarshalText() ([]byte, error) { return []byte("code " + c), nil }
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (c *Code) UnmarshalText(b []byte) error {
 	text, ok := strings.CutPrefix(string(b), "code ")
-	if *c = Code(text); !ok {
+	*c = Code(text)
+	if !ok {
 		return errors.New("not a code")
 	}
 	return nil
@@ -112,7 +113,10 @@ func (c *Code) UnmarshalText(b []byte) error {
 func (p *Packed) MarshalBinary() ([]byte, error) { return []byte(p.text), nil }
 
 // UnmarshalBinary implements encoding.BinaryUnmarshaler.
-func (p *Packed) UnmarshalBinary(b []byte) error { p.text = string(b); return nil }
+func (p *Packed) UnmarshalBinary(b []byte) error {
+	p.text = string(b)
+	return nil
+}
 
 var named = []reflect.Type{
 	reflect.TypeFor[time.Time](), reflect.TypeFor[time.Time](), reflect.TypeFor[time.Duration](),
@@ -243,7 +247,8 @@ func (g *Generator) length(elem reflect.Type) int {
 func (g *Generator) fillMap(v reflect.Value, depth int) {
 	v.Set(reflect.MakeMap(v.Type()))
 	for range g.values.IntN(4) {
-		k, elem := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		k := reflect.New(v.Type().Key()).Elem()
+		elem := reflect.New(v.Type().Elem()).Elem()
 		if k.Kind() == reflect.Interface { // other types may contain pointers, which do not work as keys across processes
 			key := reflect.New(pick(g.values, basic[:len(basic)-1])).Elem()
 			g.fill(key, 1)
@@ -357,7 +362,7 @@ func Same(a, b reflect.Value) bool {
 	}
 	switch a.Kind() {
 	case reflect.Float32, reflect.Float64:
-		return math.Float64bits(a.Float()) == math.Float64bits(b.Float()) || a.Float() != a.Float() && b.Float() != b.Float()
+		return math.Float64bits(a.Float()) == math.Float64bits(b.Float()) || (a.Float() != a.Float() && b.Float() != b.Float())
 	case reflect.Pointer, reflect.Interface:
 		return a.IsNil() == b.IsNil() && (a.IsNil() || Same(a.Elem(), b.Elem()))
 	case reflect.Slice:

@@ -95,7 +95,8 @@ func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	cmd := exec.Command("sh", append([]string{"-c", script, "cluster.sh"}, names...)...) //nolint:noctx // exits when its stdin is closed
-	cmd.Dir, cmd.Stderr = dir, os.Stderr
+	cmd.Dir = dir
+	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

@@ -77,7 +77,8 @@ func Start(t testing.TB, n int) *Hosts {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.ports, h.servers = make([]string, n), make([]*exec.Cmd, n)
+	h.ports = make([]string, n)
+	h.servers = make([]*exec.Cmd, n)
 	for i := range n {
 		h.makeKey("host" + strconv.Itoa(i))
 		for try := 1; ; try++ { // another process may take the port before the server binds it
@@ -114,7 +115,8 @@ func (h *Hosts) writeConfig(i int) {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	port, name := strconv.Itoa(l.Addr().(*net.TCPAddr).Port), "host"+strconv.Itoa(i)
+	port := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
+	name := "host" + strconv.Itoa(i)
 	_ = l.Close()
 	h.ports[i] = port
 	key, err := os.ReadFile(h.path(name + ".pub"))
@@ -163,7 +165,10 @@ func (h *Hosts) startServer(i int) error {
 	}
 	var log bytes.Buffer
 	cmd := exec.Command("/bin/sh", "-c", serverScript, server, "-D", "-e", "-f", h.path("host"+strconv.Itoa(i)+".conf"))
-	cmd.Stderr, cmd.Env, cmd.WaitDelay, cmd.ExtraFiles = &log, []string{}, time.Second, []*os.File{theirs}
+	cmd.Stderr = &log
+	cmd.Env = []string{}
+	cmd.WaitDelay = time.Second
+	cmd.ExtraFiles = []*os.File{theirs}
 	if err := errors.Join(cmd.Start(), theirs.Close()); err != nil {
 		return errors.Join(err, ours.Close())
 	}

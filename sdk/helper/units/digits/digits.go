@@ -30,7 +30,8 @@ func Seconds(seconds float64) string {
 	case seconds >= 59.5:
 		return units.FormatSeconds(min(seconds, 1e9))
 	case seconds > 0:
-		d, unit := time.Duration(seconds*float64(time.Second)), time.Nanosecond
+		d := time.Duration(seconds * float64(time.Second))
+		unit := time.Nanosecond
 		for d >= 1000*unit {
 			unit *= 10
 		}

@@ -196,7 +196,8 @@ func (a *Actor) runCalls() {
 		}
 	}()
 	for {
-		if c = a.next(); c == nil {
+		c = a.next()
+		if c == nil {
 			returned = true
 			a.closeObject()
 			return

@@ -118,7 +118,8 @@ func decodeArgs(method *task.Function, request wire.Opaque) ([]any, error) {
 		if err != nil {
 			return nil, fmt.Errorf("argument %d: %w", i+1, err)
 		}
-		args, b = append(args, v), rest
+		args = append(args, v)
+		b = rest
 	}
 	return args, nil
 }

@@ -21,7 +21,10 @@ type diary struct {
 	begun  chan struct{}
 }
 
-func (d *diary) Write(s string) int { d.Lines = append(d.Lines, s); return len(d.Lines) }
+func (d *diary) Write(s string) int {
+	d.Lines = append(d.Lines, s)
+	return len(d.Lines)
+}
 
 func (d *diary) Quit() { runtime.Goexit() }
 
@@ -33,7 +36,10 @@ func (d *diary) Wait(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (d *diary) Close() error { close(d.closed); return errors.New("cannot be closed") }
+func (d *diary) Close() error {
+	close(d.closed)
+	return errors.New("cannot be closed")
+}
 
 func newDiary() *diary { return &diary{closed: make(chan struct{}), begun: make(chan struct{}, 1)} }
 
@@ -111,10 +117,17 @@ func TestFreedActorFailsItsCallsAndIsClosed(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns(d)}.run})
 		ss.Send(actorTask("a"))
 		waitFinished(t, ss, "a")
-		running, queued := make(chan error, 1), make(chan error, 1)
-		go func() { _, err := callActor(t, w, "Wait"); running <- err }()
+		running := make(chan error, 1)
+		queued := make(chan error, 1)
+		go func() {
+			_, err := callActor(t, w, "Wait")
+			running <- err
+		}()
 		<-d.begun
-		go func() { _, err := callActor(t, w, "Write", "x"); queued <- err }()
+		go func() {
+			_, err := callActor(t, w, "Write", "x")
+			queued <- err
+		}()
 		synctest.Wait()
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("a")}})
 		<-d.closed
@@ -137,7 +150,10 @@ func TestActorsAreClosedWithTheirWorker(t *testing.T) {
 		ss.Send(actorTask("a"))
 		waitFinished(t, ss, "a")
 		running := make(chan error, 1)
-		go func() { _, err := callActor(t, w, "Wait"); running <- err }()
+		go func() {
+			_, err := callActor(t, w, "Wait")
+			running <- err
+		}()
 		<-d.begun
 		if err := w.Stop(t.Context(), "test"); err != nil {
 			t.Fatal(err)

@@ -95,7 +95,8 @@ func (w *Worker) awaitSavedOutcomes(tasksEnded <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(context.Background(), saveOutcomesTimeout)
 	defer cancel()
 	for w.session.stream.Load() != nil {
-		pending, ended := false, false
+		pending := false
+		ended := false
 		select {
 		case <-tasksEnded:
 			ended = true

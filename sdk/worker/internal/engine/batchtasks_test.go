@@ -137,7 +137,8 @@ func TestOutcomesOfBatchTasks(t *testing.T) {
 
 func TestLiveOutputAndRetriesByTheClass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		next, calls := make(chan struct{}), 0
+		next := make(chan struct{})
+		calls := 0
 		twice := func(ctx context.Context, r *exec.Run) (any, error) {
 			_, _ = r.Invoke(ctx)
 			return r.Invoke(ctx)
@@ -190,7 +191,10 @@ func TestOnlyTheSchedulersCancellationYieldsAnOutcome(t *testing.T) {
 func TestOutcomesAreListedUntilTheyAreSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		finish := make(chan struct{})
-		s, _, ss := startBatchWorker(t, Settings{}, func(context.Context, *exec.Run) (any, error) { <-finish; return 1, nil })
+		s, _, ss := startBatchWorker(t, Settings{}, func(context.Context, *exec.Run) (any, error) {
+			<-finish
+			return 1, nil
+		})
 		if _, ok := ss.Registration.Extra.Field(wire.WorkerRunsBatches); !ok {
 			t.Error("the worker does not announce batches")
 		}
@@ -293,7 +297,9 @@ func TestTheSpecIsFilledInBeforeExecute(t *testing.T) {
 		_, w, ss := startBatchWorker(t, Settings{Execute: echo}, nil)
 		template, _ := placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Field: 1}, {Text: "-"}, {}}}.MarshalMsg(nil)
 		good, bad := batchTask(4), batchTask(5)
-		good.RunSpec.Raw, good.Item.Fields, bad.RunSpec.Raw = template, []string{"item"}, template
+		good.RunSpec.Raw = template
+		good.Item.Fields = []string{"item"}
+		bad.RunSpec.Raw = template
 		w.post([]wire.Msg{good, bad}) // by reference, as from an in-process scheduler
 		if o := nextOutcome(ss); string(o.Stdout.Data) != "\"item-4\"\n" || !bytes.Equal(good.RunSpec.Raw, template) {
 			t.Errorf("stdout %q, shared spec %q", o.Stdout.Data, good.RunSpec.Raw)

@@ -61,7 +61,8 @@ func adaptForDask(messages []wire.Msg) {
 		switch m := m.(type) {
 		case *wire.TaskFinished:
 			// The task may have finished before the worker joined this scheduler.
-			m.StimulusID, m.Value = cmp.Or(m.StimulusID, "task-finished"), nil
+			m.StimulusID = cmp.Or(m.StimulusID, "task-finished")
+			m.Value = nil
 			if m.StartStops == nil {
 				m.StartStops = []wire.StartStop{}
 			}

@@ -45,7 +45,10 @@ func dasksScheduler(t *testing.T) (address string, received chan []byte) {
 			})
 		}
 	})
-	t.Cleanup(func() { _ = l.Close(); wg.Wait() })
+	t.Cleanup(func() {
+		_ = l.Close()
+		wg.Wait()
+	})
 	return "tcp://" + l.Addr().String(), received
 }
 
@@ -61,7 +64,8 @@ func TestOnlyWorkersForPythonJoinDasksScheduler(t *testing.T) {
 			s = withPython()
 			s.Python.Required = false // a Dask scheduler is what makes it necessary
 		}
-		s.StartOptions, s.Transports = startOptions(address, t.TempDir()), tcpTransport(t)
+		s.StartOptions = startOptions(address, t.TempDir())
+		s.Transports = tcpTransport(t)
 		go func() {
 			_, err := Start(ctx, s)
 			joined <- err

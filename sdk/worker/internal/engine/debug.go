@@ -101,13 +101,15 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 		return nil, fmt.Errorf("worker: dump_state: %w", err)
 	}
 	dump := w.identity()
-	dump["versions"], dump["runtimes"] = versions(), w.settings.Runtimes.Names()
+	dump["versions"] = versions()
+	dump["runtimes"] = w.settings.Runtimes.Names()
 	dump["logs"] = w.logs.Reply(wire.Opaque{})
 	w.python.addToDump(dump)
 	var tasks []taskDump
 	var log []state.Transition
 	w.inbox.Do(func(s *taskState) { // only copy here; encoding is slow and would block tasks
-		tasks, log = dumpTasks(s.machine), s.machine.Story()
+		tasks = dumpTasks(s.machine)
+		log = s.machine.Story()
 		dump["stats"] = statsMap(s.machine.Stats())
 	})
 	dump["log"] = storyRows(log)
@@ -199,7 +201,8 @@ func (t *taskDump) fields(exclude []string) map[string]any {
 		fields["type"] = t.typ
 	}
 	if t.failure != nil {
-		fields["exception_text"], fields["traceback_text"] = t.failure.Text, t.failure.TracebackText
+		fields["exception_text"] = t.failure.Text
+		fields["traceback_text"] = t.failure.TracebackText
 	}
 	if len(t.deps) > 0 {
 		fields["dependencies"] = t.deps

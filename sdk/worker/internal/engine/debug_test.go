@@ -21,7 +21,8 @@ func TestStoryHasTheTransitionsOfATask(t *testing.T) {
 	if len(rows) != 4 {
 		t.Fatalf("%v", rows)
 	}
-	first, last := rows[0].([]any), rows[3].([]any)
+	first := rows[0].([]any)
+	last := rows[3].([]any)
 	if fmt.Sprint(first[:6]) != "[a released waiting waiting map[] graph-7]" || fmt.Sprint(last[:6]) != "[a executing memory memory map[] run-ended]" {
 		t.Errorf("%v ... %v", first, last)
 	}
@@ -43,12 +44,20 @@ func TestCallStackShowsTheTaskAndItsGoroutines(t *testing.T) {
 	up := make(chan struct{}, 3)
 	blocks := func(ctx context.Context, _ *exec.Run) (any, error) {
 		done := make(chan struct{})
-		go func() { defer close(done); up <- struct{}{}; waitsInside(ctx) }()
+		go func() {
+			defer close(done)
+			up <- struct{}{}
+			waitsInside(ctx)
+		}()
 		up <- struct{}{}
 		<-done
 		return nil, ctx.Err()
 	}
-	other := func(ctx context.Context, _ *exec.Run) (any, error) { up <- struct{}{}; <-ctx.Done(); return nil, nil }
+	other := func(ctx context.Context, _ *exec.Run) (any, error) {
+		up <- struct{}{}
+		<-ctx.Done()
+		return nil, nil
+	}
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{StartOptions: options.StartOptions{NThreads: 2}, Execute: taskFuncs{"a": blocks, "b": other}.run})
 	ss.Send(compute("a"), compute("b"))
 	for range 3 {

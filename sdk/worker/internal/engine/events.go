@@ -56,7 +56,8 @@ func (w *Worker) handle(s *taskState, event any) {
 	case *state.Done:
 		s.prefetch.Add(e.Stop - e.Start)
 		if e.Failure != nil && w.failedByOutage(e) {
-			e.Failure, e.Reschedule = nil, true
+			e.Failure = nil
+			e.Reschedule = true
 		}
 		w.apply(s, e)
 		if a, ok := e.Data.(*actors.Actor); ok {

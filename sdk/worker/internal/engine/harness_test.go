@@ -56,7 +56,8 @@ func startOptions(scheduler, directory string) options.StartOptions {
 // start starts a worker and stops it when the test finishes.
 func (s scheduler) start(set Settings) (*Worker, *fakescheduler.Session) {
 	s.t.Helper()
-	set.Scheduler, set.Transports = s.Address, s.set
+	set.Scheduler = s.Address
+	set.Transports = s.set
 	if set.LocalDirectory == "" {
 		set.LocalDirectory = s.t.TempDir()
 	}

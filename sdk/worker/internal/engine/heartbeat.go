@@ -32,7 +32,9 @@ func (w *Worker) sendHeartbeats() {
 	defer timer.Stop()
 	var files fileWatch
 	var stats *state.Stats
-	lastAnswer, lastKeepAlive, lastFindMissing := time.Now(), time.Now(), time.Now()
+	lastAnswer := time.Now()
+	lastKeepAlive := time.Now()
+	lastFindMissing := time.Now()
 	for {
 		select {
 		case <-w.ctx.Done():
@@ -102,7 +104,9 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 
 // heartbeatMetrics returns the load metrics to include in a heartbeat.
 func (w *Worker) heartbeatMetrics() wire.Metrics {
-	s, usage, t := w.stats.Load(), w.settings.Process.usage, &w.transfers
+	s := w.stats.Load()
+	usage := w.settings.Process.usage
+	t := &w.transfers
 	_, tick := w.memory.ticks.last()
 	m := wire.Metrics{
 		CPU:    usage.cpu() + w.programsCPU.percent(w.programs.Usage().CPU, time.Now()),

@@ -46,7 +46,10 @@ func addValueFunctions(reg *task.Registry) {
 		"hide":    func(n int) secret { return secret{make([]byte, n)} },
 		"hidden":  func(s secret) int { return len(s.b) },
 		"counter": func(n int) *counter { return &counter{n} },
-		"wait":    func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+		"wait": func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		},
 	} {
 		if err := reg.Register(name, f); err != nil {
 			panic(err)
@@ -135,7 +138,8 @@ func TestProgramHostCopiesALargeValueThatItsTasksNeed(t *testing.T) {
 	nbytes := waitFinished(t, ss, "a").Nbytes
 	useCopy := func(key, program string) {
 		c := computeWith(t, w, key, "sum", "a")
-		c.Program, c.Nbytes = program, wire.KeySizes{{Key: wire.StrKey("a"), Nbytes: nbytes}}
+		c.Program = program
+		c.Nbytes = wire.KeySizes{{Key: wire.StrKey("a"), Nbytes: nbytes}}
 		peerSession.Send(c)
 		waitFinished(t, peerSession, key)
 		if n := getResult[int](t, peer, key); n != minGatheredByProgramHost {
@@ -250,7 +254,10 @@ func addFileFunctions(reg *task.Registry) {
 	for name, f := range map[string]any{
 		"read cut file": read,
 		"read cut file in Python": func(path string, b []byte) (n int) {
-			if err := sharedmemory.CatchReadError(func() error { n = read(path, b); return nil }); err != nil {
+			if err := sharedmemory.CatchReadError(func() error {
+				n = read(path, b)
+				return nil
+			}); err != nil {
 				_ = syscall.Exec("/bin/sh", []string{"sh", "-c", "kill -BUS $$"}, nil) // mimic Python, which dies from SIGBUS
 			}
 			return n

@@ -64,10 +64,12 @@ func TestLargeValueStaysOnDiskWhenATaskHasReadIt(t *testing.T) {
 func TestValuesThatBecomeUnreadableAreComputedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w *Worker
-		a, runs := noise(2<<20), 0
+		a := noise(2 << 20)
+		runs := 0
 		w, ss := startWithSmallMemory(t, taskFuncs{"a": returns(a), "uses a": func(_ context.Context, r *exec.Run) (any, error) {
 			v, err := loadInput(r, wire.StrKey("a"), reflect.TypeFor[[]byte]())
-			if runs++; err == nil && runs == 1 {
+			runs++
+			if err == nil && runs == 1 {
 				path := spilledFiles(t, w)[0]
 				err = errors.Join(os.Chmod(path, 0o600), os.Truncate(path, 1<<20))
 			}

@@ -176,7 +176,9 @@ func (w *Worker) watchMemory() {
 			sharedmemory.FreeUnused() // unused memory plus new values could exceed the limit
 		}
 		sample := w.sampleMemory()
-		sample.Status, sample.Collected, requested = w.Status(), collected, nil
+		sample.Status = w.Status()
+		sample.Collected = collected
+		requested = nil
 		w.memory.used.Store(sample.Process)
 		w.post(sample)
 		if sample.Status == "running" && sample.Process < w.memoryLimits().Floor && w.bytesInMemory() < w.memoryLimits().Floor {
@@ -238,7 +240,8 @@ const maxExcess = time.Second
 // immediately if they also exceed the memory limit, and otherwise only if garbage
 // collection does not help.
 func (w *Worker) endLargestProgramHost(own int64, now time.Time) {
-	m, limit := &w.memory, w.settings.MemoryLimit
+	m := &w.memory
+	limit := w.settings.MemoryLimit
 	allowed := int64(w.settings.Memory.Terminate * float64(limit))
 	programHosts := w.programs.Usage().Memory
 	if allowed <= 0 || programHosts == 0 || own+programHosts <= allowed {
@@ -299,7 +302,8 @@ func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
 	if o.HeapLimit != "" {
 		w.memory.heapRaised.Store(o.HeapLimit == state.HeapRaised)
 	}
-	used, limit := units.FormatBytes(w.memory.used.Load()), units.FormatBytes(w.settings.MemoryLimit)
+	used := units.FormatBytes(w.memory.used.Load())
+	limit := units.FormatBytes(w.settings.MemoryLimit)
 	if o.Warn {
 		w.logs.Warn("unmanaged memory use is high and there is nothing left to spill; tasks may be leaking memory or holding it while they run",
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
@@ -352,10 +356,12 @@ func (w *Worker) restartProcess() {
 // includes waiting for a turn, starting a successor and copying the results, each of
 // which the nanny limits.
 func (w *Worker) requestRestart() error {
-	op, risk := "kill", error(nil)
+	op := "kill"
+	var risk error
 	if w.hasScatteredValues() {
 		if others, err := w.otherWorkersRun(); err != nil || !others {
-			op, risk = "replace", errors.Join(errNoOtherWorker, err) // refused unless a successor can take the values
+			op = "replace" // refused unless a successor can take the values
+			risk = errors.Join(errNoOtherWorker, err)
 		}
 	}
 	m, err := wire.NewRequest(op, "reason", "worker-memory", "timeout", restartTimeout.Seconds())

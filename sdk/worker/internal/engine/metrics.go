@@ -44,7 +44,8 @@ func (c *collector) collectTasks(out *metricsPage) {
 }
 
 func (c *collector) collectMemory(out *metricsPage) {
-	process, s := c.worker.memoryInUse(), c.worker.stats.Load()
+	process := c.worker.memoryInUse()
+	s := c.worker.stats.Load()
 	managed := min(process, c.worker.bytesInMemory())
 	for typ, n := range map[string]int64{"managed": managed, "unmanaged": process - managed, "spilled": s.SpilledDisk} {
 		out.gauge("dask_worker_memory_bytes", "Memory breakdown", float64(n), "type", typ)
@@ -52,7 +53,8 @@ func (c *collector) collectMemory(out *metricsPage) {
 }
 
 func (c *collector) collectTransfers(out *metricsPage) {
-	s, t := c.worker.stats.Load(), &c.worker.transfers
+	s := c.worker.stats.Load()
+	t := &c.worker.transfers
 	out.gauge("dask_worker_transfer_incoming_bytes", "Total size of open data transfers from other workers", float64(s.InFlightBytes))
 	out.gauge("dask_worker_transfer_incoming_count", "Number of open data transfers from other workers", float64(s.InFlight))
 	out.counter("dask_worker_transfer_incoming_count_total", "Total number of data transfers from other workers since the worker was started",

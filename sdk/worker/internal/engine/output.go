@@ -42,7 +42,8 @@ func (l *outputLimit) add(n int, now time.Time) (ok, first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.second) >= time.Second {
-		l.second, l.sent = now, 0
+		l.second = now
+		l.sent = 0
 	}
 	before := l.sent
 	l.sent += n

@@ -56,7 +56,8 @@ func (w *Worker) assignPlugins(scheduler wire.Peer, assigned wire.Opaque, progra
 	w.plugins.forwardAssignedLogs(assigned)
 	w.plugins.mu.Lock()
 	defer w.plugins.mu.Unlock()
-	w.plugins.assigned, w.plugins.programs = assigned, programs
+	w.plugins.assigned = assigned
+	w.plugins.programs = programs
 }
 
 // installPlugins sets up the assigned plugins, skipping any installed in an earlier
@@ -66,7 +67,8 @@ func (w *Worker) installPlugins() {
 	p.installing.Lock()
 	defer p.installing.Unlock()
 	p.mu.Lock()
-	assigned, programs := p.assigned, p.programs
+	assigned := p.assigned
+	programs := p.programs
 	p.mu.Unlock()
 	names, packed, err := hook.DecodePlugins(assigned)
 	if err != nil {
@@ -134,7 +136,8 @@ func (w *Worker) updateTransitionPlugins() {
 // queueTransitions queues the transitions since the previous call without blocking.
 func (w *Worker) queueTransitions(s *taskState) {
 	var transitions []state.Transition
-	if transitions, s.transitionsSent = s.machine.TransitionsSince(s.transitionsSent); len(transitions) == 0 {
+	transitions, s.transitionsSent = s.machine.TransitionsSince(s.transitionsSent)
+	if len(transitions) == 0 {
 		return
 	}
 	select {

@@ -63,7 +63,8 @@ func (p *journalPlugin) Teardown(context.Context, hook.Worker) error {
 // a function that encodes calls to the constructor.
 func pluginRegistry(t *testing.T) (*task.Registry, *journal, func(text string) []byte) {
 	t.Helper()
-	reg, d := task.NewRegistry(), &journal{}
+	reg := task.NewRegistry()
+	d := &journal{}
 	f, err := reg.Add("noted", func(text string) hook.WorkerPlugin { return &journalPlugin{d, text} })
 	if err != nil {
 		t.Fatal(err)
@@ -143,7 +144,8 @@ func (f *follower) Transition(key wire.Key, from, to string) {
 
 func TestPluginsFollowTransitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		reg, heard := task.NewRegistry(), make(chan string, 100)
+		reg := task.NewRegistry()
+		heard := make(chan string, 100)
 		f, err := reg.Add("follower", func() hook.WorkerPlugin { return &follower{journalPlugin{&journal{}, "f"}, heard} })
 		if err != nil {
 			t.Fatal(err)
@@ -194,7 +196,8 @@ func TestPluginsOfOtherProgramsAreRefused(t *testing.T) {
 
 func TestRunGivesTheFunctionAccessToTheWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		reg, ran := task.NewRegistry(), make(chan string, 1)
+		reg := task.NewRegistry()
+		ran := make(chan string, 1)
 		who, err := reg.Add("who", func(ctx context.Context) string {
 			w := hook.HostFrom[hook.Worker](ctx)
 			if hook.HostFrom[hook.Nanny](ctx) != nil {

@@ -129,7 +129,8 @@ func (u *usage) memory() int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if now := time.Now(); now.Sub(u.memoryTime) >= maxMemoryAge {
-		u.bytes, u.memoryTime = u.measureMemory(), now
+		u.bytes = u.measureMemory()
+		u.memoryTime = now
 	}
 	return u.bytes
 }
@@ -180,7 +181,8 @@ func (r *cpuRate) percent(seconds float64, now time.Time) float64 {
 	if r.time.IsZero() || passed <= 0 {
 		rate = 0
 	}
-	r.time, r.seconds = now, seconds
+	r.time = now
+	r.seconds = seconds
 	return max(rate, 0)
 }
 
@@ -222,5 +224,6 @@ func (c *ioCounters) update(read, written uint64, passed time.Duration, first bo
 	if !first && read >= c.read && written >= c.written {
 		c.rates = wire.Rates{Read: float64(read-c.read) / passed.Seconds(), Write: float64(written-c.written) / passed.Seconds()}
 	}
-	c.read, c.written = read, written
+	c.read = read
+	c.written = written
 }

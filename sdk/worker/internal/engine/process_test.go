@@ -13,7 +13,8 @@ import (
 // fakeProcess returns a Process that reads its memory use from bytes.
 func fakeProcess(bytes *atomic.Int64) *Process {
 	p := NewProcess()
-	p.usage.measureMemory, p.freeMemory = bytes.Load, func() {}
+	p.usage.measureMemory = bytes.Load
+	p.freeMemory = func() {}
 	return p
 }
 

@@ -56,7 +56,10 @@ func TestProfileShowsWhatTasksDo(t *testing.T) {
 	}
 	works := func(ctx context.Context, _ *exec.Run) (any, error) {
 		done := make(chan struct{})
-		go func() { defer close(done); worksInside(ctx) }()
+		go func() {
+			defer close(done)
+			worksInside(ctx)
+		}()
 		<-done
 		return nil, nil
 	}
@@ -96,7 +99,11 @@ func TestProfileHasTasksOfOtherPrograms(t *testing.T) {
 
 func TestProfilesCanBeSwitchedOff(t *testing.T) {
 	up := make(chan struct{})
-	waits := func(ctx context.Context, _ *exec.Run) (any, error) { close(up); waitsInside(ctx); return nil, nil }
+	waits := func(ctx context.Context, _ *exec.Run) (any, error) {
+		close(up)
+		waitsInside(ctx)
+		return nil, nil
+	}
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
 		StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{NoProfiles: true}}}, Execute: taskFuncs{"a": waits}.run,
 	})

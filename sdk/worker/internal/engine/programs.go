@@ -66,7 +66,7 @@ func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executabl
 	}
 	start := time.Now()
 	e, err := f.Open(ctx, id)
-	if errors.Is(err, delivery.ErrElsewhere) || err != nil && w.hadOutageSince(state.UnixSeconds(start)) {
+	if errors.Is(err, delivery.ErrElsewhere) || (err != nil && w.hadOutageSince(state.UnixSeconds(start))) {
 		err = fmt.Errorf("%w: %w", task.ErrReschedule, err)
 	}
 	return e, err

@@ -198,7 +198,8 @@ func TestGarbageIsCollectedBeforeAProgramIsEndedForMemory(t *testing.T) {
 				Process:      fakeProcess(&own),
 			})
 			callOther(t, w, "bytes", 1)
-			now, allowed := time.Now(), int64(memory.Terminate*float64(tt.limit))
+			now := time.Now()
+			allowed := int64(memory.Terminate * float64(tt.limit))
 			w.endLargestProgramHost(allowed-1, now.Add(-time.Hour))
 			w.endLargestProgramHost(0, now) // usage briefly dropped below the threshold
 			for i, ended := range tt.ended {
@@ -326,7 +327,8 @@ func TestTasksSurviveTheDeathsOfTheirProgram(t *testing.T) {
 		case *wire.TaskErred:
 			t.Errorf("%s failed: %s", m.Key, m.ExceptionText)
 		case *wire.Reschedule:
-			if blamed++; m.Death == nil || m.Death.Signal != "killed" {
+			blamed++
+			if m.Death == nil || m.Death.Signal != "killed" {
 				t.Errorf("%s is sent back with %+v", m.Key, m.Death)
 			}
 			ss.Send(messages[m.Key.String()])

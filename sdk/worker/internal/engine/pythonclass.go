@@ -99,7 +99,8 @@ type callOutcome struct {
 //
 //nolint:contextcheck // see above
 func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
-	id, returned := p.lastExecution.Add(1), false
+	id := p.lastExecution.Add(1)
+	returned := false
 	defer func() {
 		if !returned { // the worker is stopping, or the function called runtime.Goexit
 			if m, err := wire.NewRequest("gdask-abandon", "id", id); err == nil {
@@ -120,11 +121,14 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 		switch {
 		case call.err == nil:
 		case ctx.Err() != nil:
-			failure, text = "cancelled", call.err.Error()
+			failure = "cancelled"
+			text = call.err.Error()
 		case errors.Is(call.err, task.ErrReschedule):
-			failure, text = "reschedule", call.err.Error()
+			failure = "reschedule"
+			text = call.err.Error()
 		default:
-			failure, text = "error", call.err.Error()
+			failure = "error"
+			text = call.err.Error()
 		}
 		step, err = p.ask(p.w.ctx, "gdask-resume", "id", id, "call", len(calls)-1, "failure", failure, "text", strings.ToValidUTF8(text, "?"))
 	}

@@ -23,7 +23,8 @@ func (p *pythonProcess) completeRegistration(m *wire.RegisterWorker, scheduler *
 	p.allowedOnDemand.Store(scheduler.TakesRuntimeUpdates() || scheduler.Peer().GDask == 0)
 
 	if started := p.started.Load(); started != nil && p.checkAllowed() == nil {
-		m.Versions, m.Name = started.versions, started.name
+		m.Versions = started.versions
+		m.Name = started.name
 	} else if p.hasFailed() || !scheduler.TakesRuntimeUpdates() {
 		m.Runtimes = slices.DeleteFunc(m.Runtimes, func(name string) bool { return name == exec.RuntimePython })
 	}
@@ -41,7 +42,8 @@ func (p *pythonProcess) startupInformation() map[string]any {
 // addToDump adds the process's versions and configuration to a state dump.
 func (p *pythonProcess) addToDump(dump map[string]any) {
 	if started := p.started.Load(); started != nil {
-		dump["versions"], dump["config"] = started.versions, started.config
+		dump["versions"] = started.versions
+		dump["config"] = started.config
 	}
 }
 
@@ -142,7 +144,8 @@ func (p *pythonProcess) died(exit *parent.ExitError) {
 // the worker itself dies; otherwise a shuffle would continue without its partitions.
 // While the process or the worker is starting, the start fails or calls this again.
 func (p *pythonProcess) endIfExited() {
-	w, exit := p.w, p.exit.Load()
+	w := p.w
+	exit := p.exit.Load()
 	if exit == nil || !p.isRunning() || w.Status() == "init" {
 		return
 	}
@@ -164,7 +167,8 @@ func (p *pythonProcess) endIfExited() {
 // reportExit sends the scheduler the exit report that a nanny would send for a Dask
 // worker, plus the tasks that were running.
 func (p *pythonProcess) reportExit(exit *parent.ExitError) error {
-	w, d := p.w, exit.Death()
+	w := p.w
+	d := exit.Death()
 	m, err := wire.NewRequest("worker_exited", "address", w.address, "pid", exit.Pid, "code", d.ExitCode, "signal", d.Signal,
 		"out_of_memory", d.OutOfMemory, "last_log", d.LastLog, "cause", d.Cause, "reason", string(exit.Reason),
 		"running", parent.RunningKeys(filepath.Join(w.directory.Path(), runningDirectory)))

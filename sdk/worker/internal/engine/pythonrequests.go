@@ -190,7 +190,8 @@ func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 func (p *pythonProcess) assignPlugins(scheduler wire.Peer, answer *wire.RegisterWorkerReply) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.plugins = answer.PythonPlugins; scheduler.GDask == 0 { // Dask has only Python plugins
+	p.plugins = answer.PythonPlugins
+	if scheduler.GDask == 0 { // Dask has only Python plugins
 		p.plugins = answer.WorkerPlugins
 	}
 }
@@ -203,7 +204,8 @@ const shufflePlugin = "shuffle"
 // earlier session. Failures are logged and do not stop the worker.
 func (p *pythonProcess) installPlugins() {
 	p.mu.Lock()
-	w, assigned := p.w, p.plugins
+	w := p.w
+	assigned := p.plugins
 	p.mu.Unlock()
 	names, pickled, err := hook.DecodePlugins(assigned)
 	if err != nil {

@@ -92,7 +92,7 @@ type pythonStart struct {
 func (s *PythonSettings) takePreloads(p *hook.Preload, registry *task.Registry) {
 	var inGo []string
 	for _, name := range p.Names {
-		if registry.Lookup(name) != nil || !s.Required && (hook.Preload{Names: []string{name}}).Check(registry) == nil {
+		if registry.Lookup(name) != nil || (!s.Required && (hook.Preload{Names: []string{name}}).Check(registry) == nil) {
 			inGo = append(inGo, name)
 		} else {
 			s.preloads = append(s.preloads, name)
@@ -159,7 +159,7 @@ func (p *pythonProcess) checkAllowed() error {
 // startIfRequired starts the process if the worker must not register without it.
 func (p *pythonProcess) startIfRequired(ctx context.Context) error {
 	s := &p.w.settings.Python
-	if s.Class == nil && (!p.isEnabled() || !s.Required && len(s.preloads) == 0) {
+	if s.Class == nil && (!p.isEnabled() || (!s.Required && len(s.preloads) == 0)) {
 		return nil
 	}
 	err := p.start(ctx)
@@ -197,7 +197,8 @@ func (p *pythonProcess) launch(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("worker: failed to prepare Python process: %w", err)
 	}
-	p.executable, p.args = program.Executable{ID: PythonHost, Name: "python", Path: path}, args
+	p.executable = program.Executable{ID: PythonHost, Name: "python", Path: path}
+	p.args = args
 	started, err := p.prepare(ctx)
 	if err != nil {
 		return fmt.Errorf("worker: failed to start Python process: %w", err)

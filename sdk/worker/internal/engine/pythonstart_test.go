@@ -15,11 +15,14 @@ import (
 // onDemand returns settings whose Python process starts when it is needed, and the number
 // of attempts to start it. If broken is not nil, they fail with that error.
 func onDemand(broken error) (Settings, *atomic.Int32) {
-	s, starts := withPython(), new(atomic.Int32)
+	s := withPython()
+	starts := new(atomic.Int32)
 	command := s.Python.Command
-	s.NThreads, s.Python.Required = 2, false
+	s.NThreads = 2
+	s.Python.Required = false
 	s.Python.Command = func(ctx context.Context, dir string, env []string) (string, []string, error) {
-		if starts.Add(1); broken != nil {
+		starts.Add(1)
+		if broken != nil {
 			return "", nil, broken
 		}
 		return command(ctx, dir, env)
@@ -29,7 +32,8 @@ func onDemand(broken error) (Settings, *atomic.Int32) {
 
 func pythonTask(key string) *wire.ComputeTask {
 	task := compute(key)
-	task.Runtime, task.RunSpec = "", wire.StringOpaque(key)
+	task.Runtime = ""
+	task.RunSpec = wire.StringOpaque(key)
 	return task
 }
 
@@ -90,7 +94,9 @@ func TestAWorkerWithdrawsPythonIfItCannotStart(t *testing.T) {
 func TestAWorkerThatRequiresPythonDoesNotStartWithoutIt(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	settings, _ := onDemand(errors.New("no interpreter"))
-	settings.StartOptions, settings.Transports, settings.Python.Required = startOptions(s.Address, t.TempDir()), s.set, true
+	settings.StartOptions = startOptions(s.Address, t.TempDir())
+	settings.Transports = s.set
+	settings.Python.Required = true
 	if _, err := Start(t.Context(), settings); err == nil || !strings.Contains(err.Error(), "no interpreter") {
 		t.Errorf("got %v", err)
 	}

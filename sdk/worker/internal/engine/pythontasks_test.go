@@ -132,7 +132,8 @@ func TestTasksAndRequestsOfPythonGoToThePythonProcess(t *testing.T) {
 		t.Error("the scheduler's plugin is not there")
 	}
 	task := compute("x")
-	task.Runtime, task.RunSpec = "", wire.StringOpaque("a task")
+	task.Runtime = ""
+	task.RunSpec = wire.StringOpaque("a task")
 	w.post([]wire.Msg{task})
 	finished := waitFinished(t, session, "x")
 	if got := decodeAny(t, finished.Type); string(got.([]byte)) != "class" || finished.Value == nil || string(decodeAny(t, *finished.Value).([]byte)) != "value" {

@@ -111,7 +111,8 @@ func TestAnotherClusterGetsNothingFromThePreviousOne(t *testing.T) {
 			ss := o.NextSession()
 			ss.Send(compute("a"))
 			o.outcome <- nil
-			if waitFinished(t, ss, "a"); o.runs.Load() != 2 {
+			waitFinished(t, ss, "a")
+			if o.runs.Load() != 2 {
 				t.Errorf("%d runs", o.runs.Load())
 			}
 		})

@@ -48,7 +48,8 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			reply = wire.AnswerOperation(m, w.runOperation)
 			break
 		}
-		ctx, stop := w.ctx, func() {}
+		ctx := w.ctx
+		stop := func() {}
 		if in.Reply {
 			ctx, stop = c.EndWithPeer(ctx)
 		}

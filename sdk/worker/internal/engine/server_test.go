@@ -24,7 +24,9 @@ func TestLimitOfPeersServedAtOnce(t *testing.T) {
 	if far, near := w.maxSending(false), w.maxSending(true); far != 3 || near != 6 {
 		t.Errorf("%d to other hosts, %d to this, of 3", far, near)
 	}
-	w.status.current, w.settings.MemoryLimit, w.settings.Memory = "closing_gracefully", 1000, &options.Memory{Pause: 0.8}
+	w.status.current = "closing_gracefully"
+	w.settings.MemoryLimit = 1000
+	w.settings.Memory = &options.Memory{Pause: 0.8}
 	w.memory.used.Store(801)
 	if w.maxSending(true) != 1 {
 		t.Error("a worker that retires sends values from disk until its memory is full")
@@ -240,7 +242,8 @@ func TestOtherRequestsAreAnswered(t *testing.T) {
 		} {
 			fields := map[string]any{}
 			if text == "" {
-				fields, text = map[string]any{"who_has": 3, "keys": 3}, op
+				fields = map[string]any{"who_has": 3, "keys": 3}
+				text = op
 			}
 			if _, err := request(t, w, op, fields); err == nil || !strings.Contains(err.Error(), text) {
 				t.Errorf("%s: got %v", op, err)

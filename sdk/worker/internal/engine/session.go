@@ -51,7 +51,10 @@ func (w *Worker) join(ctx context.Context) error {
 			w.beginSession(c, epoch) //nolint:contextcheck // the session outlives ctx
 			return nil
 		}
-		w.inbox.Do(func(s *taskState) { s.registering, s.unsent = false, nil })
+		w.inbox.Do(func(s *taskState) {
+			s.registering = false
+			s.unsent = nil
+		})
 		_, refused := errors.AsType[*refusedError](err)
 		if refused || wire.IsFinal(err) || ctx.Err() != nil {
 			return fmt.Errorf("worker: failed to join %s: %w", w.Scheduler(), errors.Join(err, context.Cause(ctx)))
@@ -106,9 +109,11 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 		m.Runtimes = w.settings.Runtimes.Names()
 		w.inbox.Do(func(s *taskState) {
 			m.Held, m.Running = s.machine.Snapshot()
-			m.Outcomes, s.registering = s.machine.UnsavedOutcomes(), true
+			m.Outcomes = s.machine.UnsavedOutcomes()
+			s.registering = true
 		})
-		m.Program, m.Platform = program.KnownSelf(), runtime.GOOS+"/"+runtime.GOARCH
+		m.Program = program.KnownSelf()
+		m.Platform = runtime.GOOS + "/" + runtime.GOARCH
 	}
 	w.python.completeRegistration(m, c)
 	if err := c.Send(m); err != nil {
@@ -165,10 +170,12 @@ func (w *Worker) registration() *wire.RegisterWorker {
 func (w *Worker) startupInformation() map[string]any {
 	all := map[string]any{"gdask_runs_alone": true, wire.WorkerRunsBatches: true, "gdask_reservable_memory": w.reservableMemory()}
 	if end := w.settings.StopsAt; !end.IsZero() { // a duration, since the scheduler's clock may differ
-		all["gdask_lifetime"], all["gdask_seconds_left"] = w.settings.Lifetime.Seconds(), max(time.Until(end), time.Millisecond).Seconds()
+		all["gdask_lifetime"] = w.settings.Lifetime.Seconds()
+		all["gdask_seconds_left"] = max(time.Until(end), time.Millisecond).Seconds()
 	}
 	if w.settings.Class != "" {
-		all[wire.WorkerClass], all[wire.WorkerClassVersion] = w.settings.Class, w.settings.ClassVersion
+		all[wire.WorkerClass] = w.settings.Class
+		all[wire.WorkerClassVersion] = w.settings.ClassVersion
 	}
 	if w.settings.Page != nil {
 		all[wire.WorkerPage] = true
@@ -235,7 +242,8 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 			s.unsent = s.machine.UnlistedOutcomes()
 		}
 		stream.Send(s.unsent...)
-		s.registering, s.unsent = false, nil
+		s.registering = false
+		s.unsent = nil
 		w.session.conn.Store(c)
 		w.session.stream.Store(stream)
 	})

@@ -98,7 +98,10 @@ func TestRefusedRegistrationIsNotRepeated(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newScheduler(t, memoryTransport(t))
 				asked := 0
-				s.OnRegister = func(*wire.RegisterWorker) any { asked++; return k.reply }
+				s.OnRegister = func(*wire.RegisterWorker) any {
+					asked++
+					return k.reply
+				}
 				dir := t.TempDir()
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
@@ -154,7 +157,10 @@ func TestSchedulerOfAnotherVersionIsNotTriedAgain(t *testing.T) {
 			_ = nc.Close()
 		}
 	}()
-	defer func() { _ = ln.Close(); <-done }()
+	defer func() {
+		_ = ln.Close()
+		<-done
+	}()
 	_, err = Start(t.Context(), Settings{StartOptions: startOptions("tcp://"+ln.Addr().String(), t.TempDir()), Transports: tcpTransport(t)})
 	if err == nil || !strings.Contains(err.Error(), "incompatible gdask protocol versions") ||
 		!strings.Contains(err.Error(), "; upgrade this program") || calls.Load() != 1 {
@@ -303,9 +309,12 @@ func TestWorkerEndsWhenItsSchedulerStaysAway(t *testing.T) {
 		within time.Duration
 		end    func(scheduler)
 	}{
-		"killed":            {30 * time.Second, 31 * time.Second, func(s scheduler) { s.Kill() }},
-		"no rejoin":         {-1, time.Second, func(s scheduler) { s.CloseConns() }},
-		"refuses":           {time.Hour, 5 * time.Second, func(s scheduler) { refuse(s); s.CloseConns() }},
+		"killed":    {30 * time.Second, 31 * time.Second, func(s scheduler) { s.Kill() }},
+		"no rejoin": {-1, time.Second, func(s scheduler) { s.CloseConns() }},
+		"refuses": {time.Hour, 5 * time.Second, func(s scheduler) {
+			refuse(s)
+			s.CloseConns()
+		}},
 		"frozen for good":   {30 * time.Second, 100 * time.Second, freeze},
 		"frozen, impatient": {-1, 40 * time.Second, freeze},
 	} {
@@ -365,8 +374,11 @@ func freeze(s scheduler) {
 
 func TestStopDoesNotWaitForARejoin(t *testing.T) {
 	for name, end := range map[string]func(scheduler){
-		"gone":   func(s scheduler) { s.Kill() },
-		"frozen": func(s scheduler) { freeze(s); s.CloseConns() },
+		"gone": func(s scheduler) { s.Kill() },
+		"frozen": func(s scheduler) {
+			freeze(s)
+			s.CloseConns()
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -25,7 +25,7 @@ func TestSmallResultsAreSentWithTheReportOfTheirTask(t *testing.T) {
 			}
 			ss.Send(goTask(t, key, call))
 			m := waitFinished(t, ss, key)
-			if (m.Value != nil) != (size == 5) || m.Value != nil && m.Value.Text() != "xxxxx" {
+			if (m.Value != nil) != (size == 5) || (m.Value != nil && m.Value.Text() != "xxxxx") {
 				t.Errorf("%s: the report has %+v", key, m.Value)
 			}
 		}

@@ -264,7 +264,8 @@ func TestValuesWithUnreadableFilesAreComputedAgain(t *testing.T) {
 func TestFilesStayWithinMaxSpill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		memory := options.DefaultMemory()
-		memory.MaxSpill, memory.Compression = 500, "none"
+		memory.MaxSpill = 500
+		memory.Compression = "none"
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
 			StartOptions: options.StartOptions{MemoryLimit: 1000, Options: options.Options{Memory: &memory}}, Process: fakeProcess(new(atomic.Int64)),
 			Execute: func(context.Context, *exec.Run) (any, error) { return make([]byte, 250), nil },
@@ -329,7 +330,9 @@ func TestLargeValueStaysOnDiskWhileTasksReadIt(t *testing.T) {
 // file is removed only after the function returns.
 func TestFileStaysWhileATaskMayReadIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		began, freed, read := make(chan struct{}), make(chan struct{}), make(chan error)
+		began := make(chan struct{})
+		freed := make(chan struct{})
+		read := make(chan error)
 		w, ss := startWithSmallMemory(t, taskFuncs{
 			"a": returns(make([]byte, 700)), "uses a": func(_ context.Context, r *exec.Run) (any, error) {
 				close(began)

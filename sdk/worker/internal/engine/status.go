@@ -85,10 +85,11 @@ func (s *status) set(status string) (previous string, changed bool) {
 	defer s.mu.Unlock()
 	previous = s.current
 	back := leavingStage(status) < leavingStage(previous)
-	if status == previous || back && !(s.cancelRetirement && previous == "closing_gracefully") {
+	if status == previous || (back && !(s.cancelRetirement && previous == "closing_gracefully")) {
 		return previous, false
 	}
-	s.current, s.cancelRetirement = status, false
+	s.current = status
+	s.cancelRetirement = false
 	s.changes.Notify()
 	return previous, true
 }

@@ -73,7 +73,8 @@ func TestRetiringWorkerFinishesItsTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, ss := s.start(Settings{Execute: taskFuncs{}.run})
-		over, drained := make(chan struct{}), make(chan error)
+		over := make(chan struct{})
+		drained := make(chan error)
 		s.Configure(func() {
 			s.OnRetire = func(wire.Opaque) any { return fakescheduler.Delayed{Until: over, Reply: map[string]any{}} }
 		})
@@ -120,7 +121,7 @@ func TestStopEndsInTime(t *testing.T) {
 					t.Error(err)
 				}
 				took := time.Since(start)
-				if holds && took != 10*time.Second || !holds && took > closeStreamTimeout {
+				if (holds && took != 10*time.Second) || (!holds && took > closeStreamTimeout) {
 					t.Errorf("took %v of 20 s", took)
 				}
 			})
@@ -161,11 +162,16 @@ func TestStopDoesNotWaitForADrain(t *testing.T) {
 // The worker exits later, once the task returns.
 func TestStopReportsTasksThatIgnoreTheirContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		release, began := make(chan struct{}), make(chan struct{})
+		release := make(chan struct{})
+		began := make(chan struct{})
 		dir := t.TempDir()
 		inDir := options.StartOptions{Options: options.Options{LocalDirectory: dir}}
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{StartOptions: inDir, Execute: taskFuncs{
-			"deaf": func(context.Context, *exec.Run) (any, error) { close(began); <-release; return 1, nil },
+			"deaf": func(context.Context, *exec.Run) (any, error) {
+				close(began)
+				<-release
+				return 1, nil
+			},
 		}.run})
 		ss.Send(compute("deaf"))
 		<-began
@@ -189,7 +195,10 @@ func TestSchedulerCanCloseAWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, ss := s.start(Settings{Execute: taskFuncs{
-			"long": func(ctx context.Context, _ *exec.Run) (any, error) { <-ctx.Done(); return nil, ctx.Err() },
+			"long": func(ctx context.Context, _ *exec.Run) (any, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			},
 		}.run})
 		ss.Send(compute("long"), &wire.CloseWorker{Reason: "scaled down"})
 		waitEnded(t, w)
@@ -275,7 +284,9 @@ func (l *orderingLogger) Log(_ hclog.Level, msg string, args ...any) {
 
 func TestAnOrderToCloseMayArriveWhileTheWorkerBeginsToClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, l, ordered := newScheduler(t, memoryTransport(t)), &orderingLogger{Logger: hclog.NewNullLogger()}, false
+		s := newScheduler(t, memoryTransport(t))
+		l := &orderingLogger{Logger: hclog.NewNullLogger()}
+		ordered := false
 		w, _ := s.start(Settings{Logger: l, Execute: taskFuncs{}.run})
 		l.order = func() {
 			ordered = true

@@ -23,7 +23,11 @@ func TestRepeatedAndUnknownMessagesDoNoHarm(t *testing.T) {
 		runs := 0
 		release := make(chan struct{})
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
-			"a": func(context.Context, *exec.Run) (any, error) { runs++; <-release; return 1, nil },
+			"a": func(context.Context, *exec.Run) (any, error) {
+				runs++
+				<-release
+				return 1, nil
+			},
 		}.run})
 		again := compute("a")
 		again.RunID = 2
@@ -161,11 +165,14 @@ func TestFaultyCodeFailsOnlyItsTask(t *testing.T) {
 		text  string
 		trace string
 	}{
-		"error":         {func(context.Context, *exec.Run) (any, error) { return nil, errors.New("no luck") }, "no luck", ""},
-		"panic":         {panicking("boom"), "panic: boom", "TestFaultyCodeFailsOnlyItsTask"},
-		"panic error":   {panicking(errors.New("deep")), "panic: deep", "TestFaultyCodeFailsOnlyItsTask"},
-		"nil pointer":   {func(context.Context, *exec.Run) (any, error) { return noError().text, nil }, "nil pointer", "TestFaultyCodeFailsOnlyItsTask"},
-		"goexit":        {func(context.Context, *exec.Run) (any, error) { runtime.Goexit(); return nil, nil }, "runtime.Goexit", ""},
+		"error":       {func(context.Context, *exec.Run) (any, error) { return nil, errors.New("no luck") }, "no luck", ""},
+		"panic":       {panicking("boom"), "panic: boom", "TestFaultyCodeFailsOnlyItsTask"},
+		"panic error": {panicking(errors.New("deep")), "panic: deep", "TestFaultyCodeFailsOnlyItsTask"},
+		"nil pointer": {func(context.Context, *exec.Run) (any, error) { return noError().text, nil }, "nil pointer", "TestFaultyCodeFailsOnlyItsTask"},
+		"goexit": {func(context.Context, *exec.Run) (any, error) {
+			runtime.Goexit()
+			return nil, nil
+		}, "runtime.Goexit", ""},
 		"nil error":     {func(context.Context, *exec.Run) (any, error) { return nil, (*nilError)(nil) }, "*engine.nilError", ""},
 		"size of value": {func(context.Context, *exec.Run) (any, error) { return badSize{}, nil }, "no size", "SizeBytes"},
 	} {
@@ -253,7 +260,8 @@ func TestTasksOfOtherRuntimesFail(t *testing.T) {
 
 func TestCancelEndsTheTasksContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		began, ended := make(chan struct{}), make(chan error)
+		began := make(chan struct{})
+		ended := make(chan error)
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"long": func(ctx context.Context, _ *exec.Run) (any, error) {
 			close(began)
 			<-ctx.Done()
@@ -289,8 +297,14 @@ func TestCancelledTasksDoNotStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
-			"first":  func(context.Context, *exec.Run) (any, error) { <-release; return 1, nil },
-			"second": func(context.Context, *exec.Run) (any, error) { t.Error("a freed task ran"); return 1, nil },
+			"first": func(context.Context, *exec.Run) (any, error) {
+				<-release
+				return 1, nil
+			},
+			"second": func(context.Context, *exec.Run) (any, error) {
+				t.Error("a freed task ran")
+				return 1, nil
+			},
 		}.run})
 		ss.Send(compute("first"), compute("second"), compute("third"))
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("second")}}, &wire.StealRequest{Key: wire.StrKey("third")})
@@ -340,7 +354,8 @@ func TestTaskCanAskToRunElsewhere(t *testing.T) {
 func TestTaskCanSecedeRepeatedly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rounds = 3
-		ask, answered := make(chan int), make(chan struct{})
+		ask := make(chan int)
+		answered := make(chan struct{})
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"parent": func(ctx context.Context, r *exec.Run) (any, error) {
 			for i := range rounds {
 				r.Secede()
@@ -370,7 +385,9 @@ func TestTaskCanSecedeRepeatedly(t *testing.T) {
 
 func TestInterruptedRejoinTakesNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		free, rejoin, result := make(chan struct{}), make(chan context.Context), make(chan error)
+		free := make(chan struct{})
+		rejoin := make(chan context.Context)
+		result := make(chan error)
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
 			"parent": func(_ context.Context, r *exec.Run) (any, error) {
 				r.Secede()
@@ -379,7 +396,10 @@ func TestInterruptedRejoinTakesNoSlot(t *testing.T) {
 				}
 				return 1, nil
 			},
-			"child": func(context.Context, *exec.Run) (any, error) { <-free; return 1, nil },
+			"child": func(context.Context, *exec.Run) (any, error) {
+				<-free
+				return 1, nil
+			},
 		}.run})
 		ss.Send(compute("parent"))
 		fakescheduler.Receive[*wire.LongRunning](ss)

@@ -18,7 +18,8 @@ type ticks struct {
 func (t *ticks) add(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.count++; !t.previous.IsZero() {
+	t.count++
+	if !t.previous.IsZero() {
 		t.interval = now.Sub(t.previous)
 		t.longest = max(t.longest, t.interval)
 	}
@@ -45,7 +46,8 @@ func (t *ticks) takeLongest(now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	longest := t.longest
-	if t.longest = 0; !t.previous.IsZero() {
+	t.longest = 0
+	if !t.previous.IsZero() {
 		longest = max(longest, now.Sub(t.previous))
 	}
 	return longest

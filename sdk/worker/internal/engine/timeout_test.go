@@ -39,7 +39,10 @@ func TestATaskFailsAtItsTimeoutAlthoughItsFunctionGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
-			"deaf": func(context.Context, *exec.Run) (any, error) { <-release; return "late", nil },
+			"deaf": func(context.Context, *exec.Run) (any, error) {
+				<-release
+				return "late", nil
+			},
 		}.run})
 		start := time.Now()
 		ss.Send(withTimeout("deaf", 0.2), compute("next"))
@@ -69,13 +72,22 @@ func TestWhatAFunctionReturnsAfterItsTimeoutDoesNotCount(t *testing.T) {
 		"an error":   func() (any, error) { return nil, errors.New("connection refused") },
 		"reschedule": func() (any, error) { return nil, task.ErrReschedule },
 		"a panic":    func() (any, error) { panic("too late") },
-		"goexit":     func() (any, error) { runtime.Goexit(); return nil, nil },
+		"goexit": func() (any, error) {
+			runtime.Goexit()
+			return nil, nil
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
-					"soon": func(ctx context.Context, _ *exec.Run) (any, error) { <-ctx.Done(); return end() },
-					"late": func(context.Context, *exec.Run) (any, error) { <-time.After(5 * time.Second); return end() },
+					"soon": func(ctx context.Context, _ *exec.Run) (any, error) {
+						<-ctx.Done()
+						return end()
+					},
+					"late": func(context.Context, *exec.Run) (any, error) {
+						<-time.After(5 * time.Second)
+						return end()
+					},
 				}.run})
 				for _, k := range []string{"soon", "late"} {
 					ss.Send(withTimeout(k, 2))
@@ -95,7 +107,8 @@ func TestARetryRunsBesideTheFunctionThatIgnoredItsTimeout(t *testing.T) {
 		second := make(chan struct{})
 		runs := 0
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"x": func(ctx context.Context, r *exec.Run) (any, error) {
-			if runs++; runs == 1 {
+			runs++
+			if runs == 1 {
 				r.Secede()
 				(<-first)(r)
 				return "first", nil
@@ -132,7 +145,10 @@ func TestAWorkerDoesNotWaitForFunctionsThatIgnoreTheirTimeout(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
-			"deaf": func(context.Context, *exec.Run) (any, error) { <-release; return 1, nil },
+			"deaf": func(context.Context, *exec.Run) (any, error) {
+				<-release
+				return 1, nil
+			},
 		}.run})
 		ss.Send(withTimeout("deaf", 1))
 		waitTimedOut(t, ss, "deaf")

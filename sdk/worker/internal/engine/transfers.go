@@ -100,8 +100,10 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 		result.Busy = true
 		return result
 	}
-	took, nbytes := time.Since(start), int64(0)
-	result.Start, result.Stop = state.UnixSeconds(start), state.UnixSeconds(start.Add(took))
+	took := time.Since(start)
+	nbytes := int64(0)
+	result.Start = state.UnixSeconds(start)
+	result.Stop = state.UnixSeconds(start.Add(took))
 	result.Items = make([]state.Item, len(reply.Data))
 	// Values for Python tasks only pass through this process. A peer in this process would
 	// still use the memory that it sent.
@@ -113,7 +115,8 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 		}
 		result.Items[i] = values.NewItem(reply.Data[i].Key, reply.Data[i].Value)
 		if relays && values.HasSharedFrames(reply.Data[i].Value) {
-			result.Items[i].Data, result.Items[i].Hosted = values.NewMapped(reply.Data[i].Value), true
+			result.Items[i].Data = values.NewMapped(reply.Data[i].Value)
+			result.Items[i].Hosted = true
 			result.Items[i].Mapped = true
 		}
 		nbytes += result.Items[i].Nbytes
@@ -129,7 +132,9 @@ func (w *Worker) gatherOneByOne(ctx context.Context, result *state.Gathered) *st
 	for i := range result.Keys {
 		one := w.gather(ctx, result.Peer, result.Keys[i:i+1])
 		result.Items = append(result.Items, one.Items...)
-		if result.Busy, result.Err = one.Busy, one.Err; result.Busy || result.Err != nil {
+		result.Busy = one.Busy
+		result.Err = one.Err
+		if result.Busy || result.Err != nil {
 			break
 		}
 	}
@@ -295,7 +300,8 @@ func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbyte
 		if v, ok := t.Data.(values.Retained); ok {
 			v.Retain()
 		}
-		found, nbytes = append(found, storedValue{k, t.Data}), nbytes+t.Nbytes
+		found = append(found, storedValue{k, t.Data})
+		nbytes = nbytes + t.Nbytes
 	}
 	return found, nbytes
 }

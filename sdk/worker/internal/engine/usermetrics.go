@@ -148,12 +148,15 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 	limited, cancel := context.WithTimeout(hook.WithHost(ctx, m.worker), metricsTimeout)
 	defer cancel()
 	var v any
-	abandoned, returned := false, false // guarded by m.mu
+	// Guarded by m.mu.
+	abandoned := false
+	returned := false
 	err := hook.Guard(limited, what, func(ctx context.Context) (err error) {
 		defer func() {
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			if returned = true; abandoned {
+			returned = true
+			if abandoned {
 				s.running = false
 			}
 		}()
@@ -161,10 +164,12 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 		return err
 	})
 	m.mu.Lock()
-	if abandoned = !returned; returned {
+	abandoned = !returned
+	if returned {
 		s.running = false
 	}
-	if s.latest = nil; err == nil {
+	s.latest = nil
+	if err == nil {
 		s.latest = v
 	}
 	m.mu.Unlock()

@@ -51,11 +51,13 @@ func TestUserMetricsAreInHeartbeats(t *testing.T) {
 
 func TestHangingMetricDoesNotDelayHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		reg, hang := task.NewRegistry(), make(chan struct{})
+		reg := task.NewRegistry()
+		hang := make(chan struct{})
 		t.Cleanup(func() { close(hang) })
 		calls := 0
 		if err := reg.Register("metric:slow", func() int {
-			if calls++; calls > 1 {
+			calls++
+			if calls > 1 {
 				<-hang
 			}
 			return calls
@@ -74,10 +76,12 @@ func TestHangingMetricDoesNotDelayHeartbeats(t *testing.T) {
 
 func TestMetricInterruptedByStopIsNotLoggedAsFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		reg, asked := task.NewRegistry(), make(chan struct{}, 1)
+		reg := task.NewRegistry()
+		asked := make(chan struct{}, 1)
 		calls := 0
 		if err := reg.Register("metric:slow", func(ctx context.Context) (int, error) {
-			if calls++; calls == 1 {
+			calls++
+			if calls == 1 {
 				return 1, nil
 			}
 			asked <- struct{}{}
@@ -93,7 +97,8 @@ func TestMetricInterruptedByStopIsNotLoggedAsFailed(t *testing.T) {
 		if err := w.Stop(t.Context(), "test"); err != nil {
 			t.Error(err)
 		}
-		if synctest.Wait(); log.Len() > 0 {
+		synctest.Wait()
+		if log.Len() > 0 {
 			t.Error(log.String())
 		}
 	})
@@ -149,7 +154,8 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 // Otherwise a hung function would leak memory on every heartbeat and hold up the other metrics.
 func TestAHangingMetricIsNotCalledAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hang, calls := make(chan struct{}), atomic.Int64{}
+		hang := make(chan struct{})
+		calls := atomic.Int64{}
 		s := newScheduler(t, memoryTransport(t))
 		reg := task.NewRegistry()
 		if err := reg.Register("metric:good", func() int { return 1 }); err != nil {

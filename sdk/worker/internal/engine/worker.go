@@ -132,7 +132,8 @@ func newWorker(s Settings) *Worker {
 	w.ctx, w.cancel = context.WithCancelCause(context.Background())
 	w.logs = logs.New(s.Logger, cmp.Or(s.Logger.Name(), "gdask.worker"), s.Tuning.LogLength, w.forwardLine)
 	w.plugins = newPlugins(w)
-	w.python.w, w.python.attempted = w, make(chan struct{})
+	w.python.w = w
+	w.python.attempted = make(chan struct{})
 	w.stats.Store(&state.Stats{})
 	w.pool = wire.NewPool(w.dial, s.Wire, 0)
 	w.server = &wire.Server{Settings: s.Wire, Logger: w.logs, Handle: w.serveRequest}
@@ -200,7 +201,8 @@ func (w *Worker) open(ctx context.Context) (err error) {
 // openTasks creates the components that run tasks and store their results in memory or
 // under directory.
 func (w *Worker) openTasks(directory string) {
-	s, limits := &w.settings, w.memoryLimits()
+	s := &w.settings
+	limits := w.memoryLimits()
 	w.spiller = spill.New(spill.Settings{
 		Dir: filepath.Join(directory, storageDirectory), MaxBytes: s.Memory.MaxSpill, Compression: spill.Compression(strings.ToLower(s.Memory.Compression)),
 		MaxInMemory: limits.Target, Post: w.post, Logger: w.logs,

@@ -126,9 +126,12 @@ func (r *Run) addOutcome(d *state.Done, err error) {
 			known = command.Error{ExitCode: 1, Status: "error", Detail: f.Text}
 			b.stderr.writeLine([]byte(f.Text + "\n" + f.TracebackText))
 		}
-		o.ExitCode, o.Status, o.Detail = known.ExitCode, known.Status, firstLine(known.Detail)
+		o.ExitCode = known.ExitCode
+		o.Status = known.Status
+		o.Detail = firstLine(known.Detail)
 	}
-	o.Stdout, o.Stderr = b.stdout.close(), b.stderr.close()
+	o.Stdout = b.stdout.close()
+	o.Stderr = b.stderr.close()
 	d.Outcome = o
 }
 
@@ -151,7 +154,8 @@ func firstLine(text string) string {
 	if end := strings.IndexAny(text, "\r\n"); end >= 0 {
 		text = text[:end]
 	}
-	if text = strings.ToValidUTF8(text, "?"); len(text) > maxDetail {
+	text = strings.ToValidUTF8(text, "?")
+	if len(text) > maxDetail {
 		return strings.ToValidUTF8(text[:maxDetail-len("...")], "") + "..."
 	}
 	return strings.Clone(text) // the outcome must not keep a huge message alive

@@ -125,7 +125,8 @@ func splitDump(dump []byte) []string {
 // stacksOf returns the stack of each goroutine in ids, followed by the stacks of its
 // descendants.
 func stacksOf(dump []string, ids map[uint64]bool) map[uint64][]string {
-	stacks, parents := map[uint64]string{}, map[uint64]uint64{}
+	stacks := map[uint64]string{}
+	parents := map[uint64]uint64{}
 	var order []uint64
 	for _, s := range dump {
 		id, ok := parseGoroutineID(s)

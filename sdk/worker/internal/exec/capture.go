@@ -62,7 +62,8 @@ func (c *capture) isEmpty() bool {
 func (c *capture) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.data, c.size = nil, 0
+	c.data = nil
+	c.size = 0
 }
 
 // since returns the first contiguous bytes that are kept at or after offset.

@@ -85,7 +85,8 @@ func (e *Executor) Submit(runs []*Run) {
 	if e.head > 0 && len(e.queue)+len(runs) > cap(e.queue) {
 		n := copy(e.queue, e.queue[e.head:])
 		clear(e.queue[n:])
-		e.queue, e.head = e.queue[:n], 0
+		e.queue = e.queue[:n]
+		e.head = 0
 	}
 	e.queue = append(e.queue, runs...)
 	waiting := len(e.queue) - e.head
@@ -116,7 +117,8 @@ func (e *Executor) runSlot() {
 			returned = true
 			return
 		}
-		last, r.labels = r, labels
+		last = r
+		r.labels = labels
 		if r.remote == nil {
 			r.Execute()
 		} else {
@@ -143,7 +145,8 @@ func (e *Executor) next(last *Run, id uint64) *Run {
 			e.queue[e.head] = nil
 			e.head++
 			if e.head == len(e.queue) {
-				e.queue, e.head = e.queue[:0], 0
+				e.queue = e.queue[:0]
+				e.head = 0
 			}
 			e.running[r] = id
 			return r
@@ -280,7 +283,8 @@ func (e *Executor) isClosed() bool {
 func (e *Executor) Close(err error) <-chan struct{} {
 	e.mu.Lock()
 	e.closed = true
-	e.queue, e.head = nil, 0
+	e.queue = nil
+	e.head = 0
 	running := make([]*Run, 0, len(e.running))
 	for r := range e.running {
 		running = append(running, r)

@@ -40,7 +40,8 @@ const maxErrorText = 16 << 20
 
 // shortenFailure truncates or drops fields that are too large for the scheduler.
 func shortenFailure(f *state.Failure) {
-	f.Text, f.TracebackText = shorten(f.Text), shorten(f.TracebackText)
+	f.Text = shorten(f.Text)
+	f.TracebackText = shorten(f.TracebackText)
 	if f.Exception.Nbytes() > 2*maxErrorText { // a pickled exception cannot be truncated
 		f.Exception = wire.StringOpaque(f.Text)
 	}
@@ -69,7 +70,8 @@ func shorten(text string) string {
 		end--
 	}
 	missing := int64(len(text) - end)
-	if from := maxErrorText - utf8.UTFMax; missing <= maxWrapping {
+	from := maxErrorText - utf8.UTFMax
+	if missing <= maxWrapping {
 		if at := cutMark().FindStringSubmatchIndex(text[from:]); at != nil {
 			earlier, _ := units.ParseBytes(text[from+at[2] : from+at[3]]) // 0 if it only looks like a size
 			end = min(end, from+at[0])

@@ -24,17 +24,20 @@ func TestInputsInOrderAreFoundWithoutASearch(t *testing.T) {
 		t.Fatal(err)
 	}
 	call := &task.Call{Name: sum.Name(), Sig: sum.Sig(), Args: make([]task.Arg, n)}
-	inputs, want := make([]input, n), make([]any, n)
+	inputs := make([]input, n)
+	want := make([]any, n)
 	for i := range n {
 		call.Args[i].Key = wire.StrKey("x")
-		inputs[i], want[i] = input{wire.StrKey("x"), i}, i
+		inputs[i] = input{wire.StrKey("x"), i}
+		want[i] = i
 	}
 	spec, err := call.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &Run{executor: New(Settings{Registry: registry}), msg: &wire.ComputeTask{Runtime: RuntimeGo, RunSpec: spec}, inputs: inputs}
-	first, second := &inputFinder{run: r}, &inputFinder{run: r}
+	first := &inputFinder{run: r}
+	second := &inputFinder{run: r}
 	for i := range n {
 		a, _ := first.load(wire.StrKey("x"), nil)
 		if b, _ := second.load(wire.StrKey("x"), nil); a != i || b != i {

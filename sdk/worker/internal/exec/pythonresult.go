@@ -25,7 +25,8 @@ func (r *Run) convertForPython() {
 		}
 	}
 	if err != nil { // Dask's client would retry the fetch forever
-		d.Data, d.Failure = nil, failureOf(fmt.Errorf("worker: Execute returned a %s for Python task %s: %w", d.Type, r.key, err))
+		d.Data = nil
+		d.Failure = failureOf(fmt.Errorf("worker: Execute returned a %s for Python task %s: %w", d.Type, r.key, err))
 		d.Nbytes = 0
 		return
 	}
@@ -34,7 +35,8 @@ func (r *Run) convertForPython() {
 		d.Data = values.NewEncoded(o)
 		return
 	}
-	d.Data, d.Type = values.NewPickled(pickled), class
+	d.Data = values.NewPickled(pickled)
+	d.Type = class
 	d.Python = pythonReport(wire.BytesOpaque(pickle.Class("builtins", class).Bytes()))
 	if len(pickled) <= maxSentResult && r.executor.sendsResults() {
 		small := wire.BytesOpaque(pickled)

@@ -67,7 +67,8 @@ func (e *Executor) TakeWaiting(r *Run) []*Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	share := (len(e.queue) - e.head + e.slots - 1) / e.slots
-	taken, goroutine := append(make([]*Run, 0, share+1), r), e.running[r]
+	taken := append(make([]*Run, 0, share+1), r)
+	goroutine := e.running[r]
 	for ; share > 0; share-- {
 		next := e.queue[e.head]
 		if next.remote == nil || next.msg.Program != r.msg.Program {
@@ -79,7 +80,8 @@ func (e *Executor) TakeWaiting(r *Run) []*Run {
 		taken = append(taken, next)
 	}
 	if e.head == len(e.queue) {
-		e.queue, e.head = e.queue[:0], 0
+		e.queue = e.queue[:0]
+		e.head = 0
 	}
 	return taken
 }
@@ -126,7 +128,10 @@ func (r *Run) setRemoteResult(v *Result) {
 			"the task's own Run call, or copy it with Result.MarshalBinary", v.Run.key, r.key))
 		return
 	}
-	d.Data, d.Type, d.Nbytes, d.Python = v.Data, v.Type, v.Nbytes, v.Python
+	d.Data = v.Data
+	d.Type = v.Type
+	d.Nbytes = v.Nbytes
+	d.Python = v.Python
 	if !v.Pickled.IsZero() && r.executor.sendsResults() {
 		pickled := v.Pickled // copy, because v is reused
 		d.Encoded = &pickled
@@ -141,7 +146,8 @@ func (r *Run) setRemoteResult(v *Result) {
 	if !ok || r.msg.Actor {
 		return
 	}
-	if r.spillLarge(); !d.Hosted { // spilled, or too large even for the disk
+	r.spillLarge()
+	if !d.Hosted { // spilled, or too large even for the disk
 		hosted.Release()
 	}
 }

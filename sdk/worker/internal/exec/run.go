@@ -89,7 +89,8 @@ func (e *Executor) NewRun(t *state.Task) *Run {
 func (e *Executor) newRun(msg *wire.ComputeTask) *Run {
 	if e.remote != nil {
 		if r, call := e.remote.NewRun(msg); r != nil {
-			r.remote, r.msg = call, msg
+			r.remote = call
+			r.msg = msg
 			return r
 		}
 	}
@@ -253,7 +254,8 @@ func (r *Run) callExecute() (value any, err error) {
 
 // finish reports the run's outcome to the state machine.
 func (r *Run) finish(start time.Time, value any, err error) {
-	began, ended := state.UnixSeconds(start), state.UnixSeconds(time.Now())
+	began := state.UnixSeconds(start)
+	ended := state.UnixSeconds(time.Now())
 	if r.remote != nil {
 		r.remote.Finish(began, ended, value, err)
 		return
@@ -276,7 +278,8 @@ func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 		}
 		if r.limit.passed() {
 			r.dropResult(value, err)
-			value, err = nil, r.TimeoutError(err)
+			value = nil
+			err = r.TimeoutError(err)
 		}
 	}
 	r.result = state.Done{Key: r.key, Start: start, Stop: stop}
@@ -325,7 +328,8 @@ func (r *Run) setResult(value any, err error) {
 	case errors.Is(err, task.ErrReschedule):
 		r.result.Reschedule = true
 	case err != nil:
-		if r.result.Death = DeathOf(err); r.result.Death != nil {
+		r.result.Death = DeathOf(err)
+		if r.result.Death != nil {
 			r.result.Reschedule = true
 			return
 		}
@@ -349,11 +353,14 @@ func (r *Run) setValue(value any) {
 			d.Failure = failureOf(err)
 			return
 		}
-		d.Nbytes, d.Data, d.Type = task.Sizeof(value), actor, values.TypeName(value)
+		d.Nbytes = task.Sizeof(value)
+		d.Data = actor
+		d.Type = values.TypeName(value)
 		return
 	}
 	d.Nbytes = task.Sizeof(value) // first, because it may panic
-	d.Data, d.Type = values.Store(value, d.Nbytes), values.TypeName(value)
+	d.Data = values.Store(value, d.Nbytes)
+	d.Type = values.TypeName(value)
 	r.convertForPython()
 	r.spillLarge()
 }

@@ -55,7 +55,9 @@ func (e *Executor) runFrom(runs []*Run, next func() ([]*Run, bool)) {
 			current.Execute()
 			e.Forget(current)
 		}
-		current, runs = nil, nil // do not keep values reachable while waiting
+		// Do not keep values reachable while waiting.
+		current = nil
+		runs = nil
 		runs, ok = next()
 	}
 	returned = true

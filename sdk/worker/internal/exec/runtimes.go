@@ -100,7 +100,7 @@ func (t Runtimes) call(ctx context.Context, r *Run) (any, error) {
 // interprets the run spec itself.
 func (r *Run) CallsFunction() bool {
 	runtime := r.executor.settings.Runtimes.Find(r.msg.Runtime)
-	return runtime != nil && (runtime.Call != nil && !runtime.CallIsOptional || runtime.Host != "")
+	return runtime != nil && ((runtime.Call != nil && !runtime.CallIsOptional) || runtime.Host != "")
 }
 
 // callFunction calls a Go function of this process.

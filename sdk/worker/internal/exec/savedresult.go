@@ -41,7 +41,8 @@ func SaveResult(value any) (saved []byte, err error) {
 	}
 	report := savedReport{Type: v.Type, Nbytes: v.Nbytes}
 	if v.Python != nil {
-		report.Class, report.Pickled = v.Python.Class.Raw, v.Pickled.Raw
+		report.Class = v.Python.Class.Raw
+		report.Pickled = v.Pickled.Raw
 	}
 	text, err := json.Marshal(report)
 	if err != nil {

@@ -10,7 +10,8 @@ const maxSentResult = 1 << 10
 // This saves a waiting client a fetch, which costs as much as the rest of a short task.
 // It is skipped while other tasks are queued, because bulk fetches are cheaper then.
 func (r *Run) encodeSmallResult() {
-	d, e := &r.result, r.executor
+	d := &r.result
+	e := r.executor
 	if d.Python != nil { // Python clients need a pickle, which small values already have
 		return
 	}

@@ -122,7 +122,8 @@ func (l *timeLimit) setAwaited(awaited bool) {
 	if l != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.awaited, l.awaitedUntil = awaited, time.Now()
+		l.awaited = awaited
+		l.awaitedUntil = time.Now()
 	}
 }
 

@@ -56,7 +56,8 @@ func failureOf(err error) *state.Failure {
 	f := NewFailure(err.Error(), err)
 	if _, timedOut := errors.AsType[*timeoutError](err); timedOut {
 		f.KnownErrors = knownerrors.Join(knownerrors.Encode(context.DeadlineExceeded), f.KnownErrors)
-		f.Exception, f.Traceback = wire.StringOpaque(f.Text), wire.Opaque{}
+		f.Exception = wire.StringOpaque(f.Text)
+		f.Traceback = wire.Opaque{}
 	}
 	return f
 }

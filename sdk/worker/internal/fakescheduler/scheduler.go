@@ -191,7 +191,9 @@ func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 				return
 			}
 		}
-		seen, ended, change := OpsOf(ss.queue), ss.closed, ss.changes.Next()
+		seen := OpsOf(ss.queue)
+		ended := ss.closed
+		change := ss.changes.Next()
 		ss.mu.Unlock()
 		if ended {
 			ss.s.t.Fatalf("worker stream closed before %s; received %v", what, seen)
@@ -210,7 +212,9 @@ func (ss *Session) WaitClosed() []wire.Msg {
 	late := time.After(Timeout)
 	for {
 		ss.mu.Lock()
-		queue, ended, change := ss.queue, ss.closed, ss.changes.Next()
+		queue := ss.queue
+		ended := ss.closed
+		change := ss.changes.Next()
 		ss.mu.Unlock()
 		if ended {
 			return queue

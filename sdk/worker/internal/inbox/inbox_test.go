@@ -47,7 +47,8 @@ func TestEveryEventIsHandledByOneGoroutineAtATime(t *testing.T) {
 func TestEventPostedAtTheEndOfABatchIsHandled(t *testing.T) {
 	const longWait = 2 * time.Millisecond
 	for round := range 20 {
-		ending, locked := make(chan struct{}), make(chan struct{})
+		ending := make(chan struct{})
+		locked := make(chan struct{})
 		b := New(counter{}, counting(sync.OnceFunc(func() {
 			close(ending)
 			<-locked

@@ -19,7 +19,8 @@ func TestAnotherUsersDirectoryIsAvoided(t *testing.T) {
 	open := func(failed error) func(string) (*lockeddir.Dir, error) {
 		tried = nil
 		return func(parent string) (*lockeddir.Dir, error) {
-			if tried = append(tried, parent); len(tried) == 1 {
+			tried = append(tried, parent)
+			if len(tried) == 1 {
 				return nil, failed
 			}
 			return &lockeddir.Dir{}, nil

@@ -77,14 +77,18 @@ func (s *store) shouldCompress(data []byte) bool {
 	if len(data) < minCompressedSize {
 		return false
 	}
-	size, count := sampleSize, samples
+	size := sampleSize
+	count := samples
 	if len(data) <= size*count {
-		size, count = len(data), 1
+		size = len(data)
+		count = 1
 	}
 	buffer := make([]byte, s2.MaxEncodedLen(size))
-	saved, fastest := 0, time.Duration(math.MaxInt64) // the others may have been preempted
+	saved := 0
+	fastest := time.Duration(math.MaxInt64) // the others may have been preempted
 	for i := range count {
-		at, start := (len(data)-size)/max(count-1, 1)*i, time.Now()
+		at := (len(data) - size) / max(count-1, 1) * i
+		start := time.Now()
 		saved += size - len(s2.Encode(buffer, data[at:at+size]))
 		fastest = min(fastest, time.Since(start))
 	}
@@ -114,9 +118,12 @@ func (s *speed) add(bytes int64, took time.Duration) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.bytes, s.took = s.bytes+bytes, s.took+took
+	s.bytes = s.bytes + bytes
+	s.took = s.took + took
 	if s.bytes >= speedWindow {
-		s.last, s.bytes, s.took = s.took.Seconds()/float64(s.bytes), 0, 0
+		s.last = s.took.Seconds() / float64(s.bytes)
+		s.bytes = 0
+		s.took = 0
 	}
 }
 
@@ -158,7 +165,8 @@ func decompressPart(packed []byte, size uint64) ([]byte, error) {
 			return nil, errors.New("compressed block is missing its length prefix")
 		}
 		n := uint64(binary.LittleEndian.Uint32(packed))
-		if packed = packed[lengthSize:]; n > uint64(len(packed)) {
+		packed = packed[lengthSize:]
+		if n > uint64(len(packed)) {
 			return nil, fmt.Errorf("truncated compressed block: need %d bytes, have %d", n, len(packed))
 		}
 		length, err := s2.DecodedLen(packed[:n])
@@ -171,7 +179,9 @@ func decompressPart(packed []byte, size uint64) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		size, rest, packed = size-uint64(length), rest[length:], packed[n:]
+		size = size - uint64(length)
+		rest = rest[length:]
+		packed = packed[n:]
 	}
 	if size > 0 {
 		return nil, fmt.Errorf("decompressed data is %d bytes short", size)

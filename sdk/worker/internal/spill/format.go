@@ -116,7 +116,7 @@ func (w *fileWriter) write(parts []part, mayCompress bool) (err error) {
 			return err
 		}
 		compressed := mayCompress && w.store.shouldCompress(head)
-		w.mappable = w.mappable || i > 0 && p.size >= wire.MinShared && !compressed
+		w.mappable = w.mappable || (i > 0 && p.size >= wire.MinShared && !compressed)
 		if err := w.writePart(header[fixedSize+i*entrySize:], p, compressed); err != nil {
 			return err
 		}
@@ -143,7 +143,8 @@ func (w *fileWriter) reserve(n int) error {
 
 // writePart writes a part and fills in its header entry.
 func (w *fileWriter) writePart(entry []byte, p part, compressed bool) (err error) {
-	codec, size := uint64(codecNone), p.size
+	codec := uint64(codecNone)
+	size := p.size
 	if compressed {
 		codec = codecS2
 		size, err = w.writeCompressed(p)
@@ -221,7 +222,8 @@ func checkFile(r io.Reader, size int64) error {
 	if n*entrySize > size-fixedSize {
 		return fmt.Errorf("invalid header: %d parts in %d bytes", n, size)
 	}
-	entries, sum := make([]byte, n*entrySize), crc32.New(checksumTable())
+	entries := make([]byte, n*entrySize)
+	sum := crc32.New(checksumTable())
 	_, err := io.ReadFull(r, entries)
 	if err == nil {
 		_, err = io.Copy(sum, r)
@@ -241,7 +243,8 @@ func (s *store) unpack(content []byte) (data wire.Opaque, err error) {
 	if n < 1 || n > maxParts || int64(n)*entrySize > int64(len(content)-fixedSize) {
 		return data, fmt.Errorf("invalid header: %d parts in %d bytes", n, len(content))
 	}
-	entries, rest := content[fixedSize:], content[fixedSize+int(n)*entrySize:]
+	entries := content[fixedSize:]
+	rest := content[fixedSize+int(n)*entrySize:]
 	parts := make([][]byte, n)
 	for i := range parts {
 		if parts[i], rest, err = s.unpackPart(entries[i*entrySize:], rest); err != nil {
@@ -257,12 +260,14 @@ func (s *store) unpack(content []byte) (data wire.Opaque, err error) {
 
 // unpackPart returns the part described by entry and the remaining content.
 func (s *store) unpackPart(entry, content []byte) (part, rest []byte, err error) {
-	codec, packedSize := binary.LittleEndian.Uint64(entry), binary.LittleEndian.Uint64(entry[8:])
+	codec := binary.LittleEndian.Uint64(entry)
+	packedSize := binary.LittleEndian.Uint64(entry[8:])
 	size := binary.LittleEndian.Uint64(entry[16:])
 	if packedSize > math.MaxInt32*1024 || paddedSize(int(packedSize)) > len(content) {
 		return nil, nil, fmt.Errorf("truncated: need %d bytes, have %d", packedSize, len(content))
 	}
-	rest, part = content[paddedSize(int(packedSize)):], content[:packedSize:packedSize]
+	rest = content[paddedSize(int(packedSize)):]
+	part = content[:packedSize:packedSize]
 	if codec == codecNone {
 		return part, rest, nil
 	}

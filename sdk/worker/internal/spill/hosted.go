@@ -25,12 +25,13 @@ import (
 // writeHosted writes v. The error wraps [errors.ErrUnsupported] if v must be fetched instead.
 func (s *store) writeHosted(v values.FileWriter) (*file, error) {
 	mayCompress := s.mayCompress()
-	if s.maxBytes == 0 && (!mayCompress || s.unsampled.Add(-1) >= 0 && !s.savesSpace()) {
+	if s.maxBytes == 0 && (!mayCompress || (s.unsampled.Add(-1) >= 0 && !s.savesSpace())) {
 		return s.create(func(w *fileWriter) error { return w.writeDirectly(v) })
 	}
 	return s.create(func(w *fileWriter) error {
 		err := w.writeThroughPipe(v, mayCompress)
-		if s.unsampled.Store(0); w.compressing == 0 {
+		s.unsampled.Store(0)
+		if w.compressing == 0 {
 			s.unsampled.Store(skippedSamples)
 		}
 		return err
@@ -62,7 +63,7 @@ func (w *fileWriter) writeDirectly(v values.FileWriter) error {
 	size := 0
 	for i, p := range parts {
 		size += paddedSize(p.size)
-		w.mappable = w.mappable || i > 0 && p.size >= wire.MinShared
+		w.mappable = w.mappable || (i > 0 && p.size >= wire.MinShared)
 	}
 	buffer := checksumBuffers.Get().(*[checksumStep]byte)
 	defer checksumBuffers.Put(buffer)
@@ -119,7 +120,8 @@ func (w *fileWriter) writeThroughPipe(v values.FileWriter, mayCompress bool) err
 	if err == nil {
 		size := len(header)
 		for i := range parts {
-			parts[i].stream, size = stream, size+paddedSize(parts[i].size)
+			parts[i].stream = stream
+			size = size + paddedSize(parts[i].size)
 		}
 		err = w.write(parts, mayCompress)
 		// After a failure, read the rest so that the program host neither blocks nor gets SIGPIPE.

@@ -54,7 +54,7 @@ func TestProgramHostsWriteTheirValues(t *testing.T) {
 			s := newStore(t.TempDir(), tt.maxBytes, tt.compression)
 			tt.host.value = value
 			f, err := s.writeHosted(&tt.host)
-			if tt.host.wrote != nil || (err != nil) != tt.fails || tt.cause != nil && !errors.Is(err, tt.cause) {
+			if tt.host.wrote != nil || (err != nil) != tt.fails || (tt.cause != nil && !errors.Is(err, tt.cause)) {
 				t.Fatalf("host: %v; store: %v", tt.host.wrote, err)
 			}
 			if tt.fails {
@@ -74,17 +74,20 @@ func TestProgramHostsWriteTheirValues(t *testing.T) {
 }
 
 func TestCompressionOnlyIfItPays(t *testing.T) {
-	s, zeros := newStore(t.TempDir(), 0, Auto), make([]byte, blockSize)
+	s := newStore(t.TempDir(), 0, Auto)
+	zeros := make([]byte, blockSize)
 	if s.savesSpace() { // the test machine's disk is small or in memory
 		if !s.mayCompress() || !s.shouldCompress(zeros) {
 			t.Error("not compressed although space is short")
 		}
 		return
 	}
-	if s.speed.add(speedWindow, time.Millisecond); s.mayCompress() {
+	s.speed.add(speedWindow, time.Millisecond)
+	if s.mayCompress() {
 		t.Error("compressed for a fast disk")
 	}
-	if s.speed.add(speedWindow, 1000*time.Hour); !s.mayCompress() || !s.shouldCompress(zeros) || s.shouldCompress(noise(blockSize)) {
+	s.speed.add(speedWindow, 1000*time.Hour)
+	if !s.mayCompress() || !s.shouldCompress(zeros) || s.shouldCompress(noise(blockSize)) {
 		t.Error("a slow disk must get exactly the compressible data compressed")
 	}
 }
@@ -106,10 +109,12 @@ func TestSpilledValuesAreUnmappedAfterTheirLastReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	taskDone()
-	if v.Release(); values.HasSharedFrames(forTask) || !bytes.Equal(forPeer.Frames[1], largeValue().Frames[1]) {
+	v.Release()
+	if values.HasSharedFrames(forTask) || !bytes.Equal(forPeer.Frames[1], largeValue().Frames[1]) {
 		t.Error("the task's mapping must be gone, and the peer's intact")
 	}
-	if peerDone(); values.HasSharedFrames(forPeer) {
+	peerDone()
+	if values.HasSharedFrames(forPeer) {
 		t.Error("the peer's mapping is still there")
 	}
 }

@@ -40,17 +40,21 @@ func (j *janitor) startLocked() {
 	}
 	shell := exec.Command("/bin/sh", "-c", `read -r _; exec rm -rf -- "$1"`, "gdask-spill-janitor", j.dir) //nolint:noctx // must outlive this process
 	// A separate process group and a bare environment keep it from being killed along with the worker's descendants.
-	shell.Env, shell.SysProcAttr = []string{"PATH=/usr/bin:/bin:" + os.Getenv("PATH")}, ownProcessGroup()
+	shell.Env = []string{"PATH=/usr/bin:/bin:" + os.Getenv("PATH")}
+	shell.SysProcAttr = ownProcessGroup()
 	if pipe, err := shell.StdinPipe(); err == nil && shell.Start() == nil {
-		j.shell, j.pipe = shell, pipe
+		j.shell = shell
+		j.pipe = pipe
 	}
 }
 
 // close has the janitor remove the directory, and waits for it to exit.
 func (j *janitor) close() {
 	j.mu.Lock()
-	shell, pipe := j.shell, j.pipe
-	j.enabled, j.shell = false, nil
+	shell := j.shell
+	pipe := j.pipe
+	j.enabled = false
+	j.shell = nil
 	j.mu.Unlock()
 	if shell != nil {
 		_ = pipe.Close()

@@ -30,7 +30,8 @@ func dropFromCache(tb testing.TB, path string, size int64) {
 	}
 	for deadline := time.Now().Add(10 * time.Second); err == nil && isCached(file, size); {
 		runtime.GC()
-		if err = unix.Fadvise(file, 0, 0, unix.FADV_DONTNEED); time.Now().After(deadline) {
+		err = unix.Fadvise(file, 0, 0, unix.FADV_DONTNEED)
+		if time.Now().After(deadline) {
 			err = errors.New("the file is still in the cache; is it on a disk?")
 		}
 	}

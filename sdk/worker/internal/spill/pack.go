@@ -12,7 +12,8 @@ import (
 // classes store the output, so [Unpack] must be able to read it in every later release.
 func Pack(b []byte, data wire.Opaque) []byte {
 	parts := append([][]byte{data.Raw}, data.Frames...)
-	entries, size := make([]byte, 0, len(parts)*entrySize), fixedSize
+	entries := make([]byte, 0, len(parts)*entrySize)
+	size := fixedSize
 	var sum uint32
 	for _, p := range parts {
 		for _, field := range []int{codecNone, len(p), len(p)} {

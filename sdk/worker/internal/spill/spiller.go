@@ -131,8 +131,10 @@ func (s *Spiller) runNext() bool {
 	var next *state.Spill
 	if len(unneeded) == 0 && len(s.pending) > 0 {
 		first := s.pending[0]
-		next, s.pending[0] = &first, state.Spill{}
-		if s.pending = s.pending[1:]; len(s.pending) == 0 {
+		next = &first
+		s.pending[0] = state.Spill{}
+		s.pending = s.pending[1:]
+		if len(s.pending) == 0 {
 			s.pending = nil
 		}
 	}
@@ -207,7 +209,8 @@ func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
 			err = &task.CodecError{Type: typ, Why: err.Error()}
 		}
 	case wire.Opaque:
-		data, spilled.typ = v, opaqueType
+		data = v
+		spilled.typ = opaqueType
 	case *values.Large:
 		spilled.typ = v.Type()
 		data, err = s.encode(v, spilled.typ, typ)
@@ -258,7 +261,9 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 	}
 	v, err := s.write(d.Data, d.Type, d.Nbytes)
 	if err == nil {
-		d.Data, d.DiskBytes, d.Hosted = v, v.file.size, false
+		d.Data = v
+		d.DiskBytes = v.file.size
+		d.Hosted = false
 		return nil
 	}
 	if _, impossible := errors.AsType[*task.CodecError](err); !impossible {

@@ -71,7 +71,8 @@ func (s *store) write(data wire.Opaque) (*file, error) {
 
 // create returns the new file that fill writes. It leaves nothing behind if that fails.
 func (s *store) create(fill func(w *fileWriter) error) (*file, error) {
-	start, w := time.Now(), &fileWriter{store: s, path: filepath.Join(s.dir, strconv.FormatInt(s.lastFile.Add(1), 10))}
+	start := time.Now()
+	w := &fileWriter{store: s, path: filepath.Join(s.dir, strconv.FormatInt(s.lastFile.Add(1), 10))}
 	err := sharedmemory.CatchReadError(func() error { return fill(w) })
 	if w.file != nil {
 		err = errors.Join(err, w.file.Close())

@@ -123,7 +123,8 @@ func (v *Value) decode(data wire.Opaque) (any, error) {
 	switch v.typ {
 	case nil:
 		mapped := isMapped(data)
-		if v.mapped.Store(mapped); mapped {
+		v.mapped.Store(mapped)
+		if mapped {
 			return values.NewMapped(data), nil
 		}
 		return values.NewEncoded(data), nil
@@ -158,7 +159,8 @@ func isMapped(data wire.Opaque) bool {
 		if len(f) < wire.MinShared {
 			continue
 		}
-		if mapped = sharedmemory.Contains(uintptr(unsafe.Pointer(unsafe.SliceData(f)))); !mapped {
+		mapped = sharedmemory.Contains(uintptr(unsafe.Pointer(unsafe.SliceData(f))))
+		if !mapped {
 			return false
 		}
 	}

@@ -8,7 +8,9 @@ import (
 
 // Many tasks finish in less time than it takes to sample all goroutines.
 func TestShortTasksHaveTheirNameIfTheNextOneHasIt(t *testing.T) {
-	add1, add2, sum := wire.StrKey("add-1"), wire.StrKey("add-2"), wire.StrKey("sum-1")
+	add1 := wire.StrKey("add-1")
+	add2 := wire.StrKey("add-2")
+	sum := wire.StrKey("sum-1")
 	for _, c := range []struct {
 		before, after wire.Key
 		name          string

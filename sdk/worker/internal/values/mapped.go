@@ -57,12 +57,16 @@ func (m *Mapped) Retain() {
 // Release implements Retained.
 func (m *Mapped) Release() {
 	m.mu.Lock()
-	if m.users--; m.users > 0 {
+	m.users--
+	if m.users > 0 {
 		m.mu.Unlock()
 		return
 	}
-	unmap, caches := m.unmap, m.caches
-	m.value, m.unmap, m.caches = nil, nil, nil
+	unmap := m.unmap
+	caches := m.caches
+	m.value = nil
+	m.unmap = nil
+	m.caches = nil
 	m.mu.Unlock()
 	if unmap != nil {
 		unmap()

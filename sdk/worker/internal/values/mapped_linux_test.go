@@ -21,17 +21,20 @@ func TestMappedIsUnmappedUnlessItIsExposed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, cache := NewMapped(wire.Opaque{Raw: []byte{0xc0}, Frames: [][]byte{frame}}), &countingCache{}
+		m := NewMapped(wire.Opaque{Raw: []byte{0xc0}, Frames: [][]byte{frame}})
+		cache := &countingCache{}
 		m.CachedIn(cache)
 		m.CachedIn(cache)
 		data, giveBack, err := m.Lend()
 		if exposed && err == nil {
 			_, err = m.Encode()
 		}
-		if m.Release(); err != nil || !HasSharedFrames(data) || !bytes.Equal(data.Frames[0], want) || cache.forgotten > 0 {
+		m.Release()
+		if err != nil || !HasSharedFrames(data) || !bytes.Equal(data.Frames[0], want) || cache.forgotten > 0 {
 			t.Fatalf("freed while it is lent, %v", err)
 		}
-		if giveBack(); HasSharedFrames(data) != exposed || cache.forgotten != 1 {
+		giveBack()
+		if HasSharedFrames(data) != exposed || cache.forgotten != 1 {
 			t.Errorf("exposed: %v, mapped: %v, forgotten %d times", exposed, HasSharedFrames(data), cache.forgotten)
 		}
 		if _, _, err := m.Lend(); err == nil {

@@ -34,7 +34,7 @@ func isPlainPart(header any, frames [][]byte) bool {
 	case h["serializer"] == "pickle":
 		return len(frames) == 1 && isPlainPickle(frames[0])
 	}
-	return h["serializer"] == "gdask" || h["serializer"] == "dask" && (h["type"] == "bytes" || h["type"] == "pyarrow.lib.Table")
+	return h["serializer"] == "gdask" || (h["serializer"] == "dask" && (h["type"] == "bytes" || h["type"] == "pyarrow.lib.Table"))
 }
 
 func arePlainElements(h map[string]any, frames [][]byte) bool {
@@ -56,8 +56,11 @@ func arePlainElements(h map[string]any, frames [][]byte) bool {
 // isPlainPickle reports whether a pickle has only the opcodes of plain values.
 func isPlainPickle(b []byte) bool {
 	for len(b) > 0 {
-		op, skip, lengthSize := b[0], uint64(0), 0
-		switch b = b[1:]; op {
+		op := b[0]
+		skip := uint64(0)
+		lengthSize := 0
+		b = b[1:]
+		switch op {
 		case '.':
 			return true
 		case 'N', '(', ']', '}', 'a', 'e', 's', 'u', 0x88, 0x89, 0x94:
@@ -148,9 +151,15 @@ func appendCollection(b, raw []byte, depth int) (out, rest []byte, err error) {
 	if depth == 0 {
 		return b, raw, errors.New("value is nested too deeply")
 	}
-	read, empty, fill, perItem := msgp.ReadArrayHeaderBytes, byte(']'), byte('e'), 1
+	read := msgp.ReadArrayHeaderBytes
+	empty := byte(']')
+	fill := byte('e')
+	perItem := 1
 	if msgp.NextType(raw) == msgp.MapType {
-		read, empty, fill, perItem = msgp.ReadMapHeaderBytes, '}', 'u', 2
+		read = msgp.ReadMapHeaderBytes
+		empty = '}'
+		fill = 'u'
+		perItem = 2
 	}
 	n, raw, err := read(raw)
 	b = append(b, empty, '(')

@@ -86,7 +86,8 @@ func (e *Encoded) EncodeShared() (wire.Opaque, error) {
 		e.shared = true
 		var ok bool
 		if e.data, ok = e.data.Share(); ok {
-			e.decoded, e.typ = nil, nil // it may pin the old frames, which are no longer needed
+			e.decoded = nil // it may pin the old frames, which are no longer needed
+			e.typ = nil
 		}
 	}
 	return e.data, nil
@@ -111,7 +112,8 @@ func (e *Encoded) As(t reflect.Type) (any, error) {
 		return nil, err
 	}
 	if e.typ == nil {
-		e.decoded, e.typ = v, t
+		e.decoded = v
+		e.typ = t
 	}
 	return v, nil
 }

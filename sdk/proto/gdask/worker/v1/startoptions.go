@@ -33,7 +33,11 @@ func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
 			others.BinaryEnvironment = append(others.BinaryEnvironment, []byte(entry))
 		}
 	}
-	others.Resources, others.LocalDirectory, others.DashboardAddress, others.DeathTimeout, others.Memory = nil, "", "", 0, nil
+	others.Resources = nil
+	others.LocalDirectory = ""
+	others.DashboardAddress = ""
+	others.DeathTimeout = 0
+	others.Memory = nil
 	options, err := json.Marshal(others)
 	if err != nil {
 		return nil, fmt.Errorf("encode options for worker %s: %w", o.Name, err)
@@ -65,7 +69,10 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	if err := json.Unmarshal(x.OptionsJson, &others); err != nil {
 		return o, fmt.Errorf("decode options_json for worker %s: %w", o.Name, err)
 	}
-	o.Options, o.SchedulerFile, o.Lifetime, o.StopsAt = others.Options, others.SchedulerFile, others.Lifetime, others.StopsAt
+	o.Options = others.Options
+	o.SchedulerFile = others.SchedulerFile
+	o.Lifetime = others.Lifetime
+	o.StopsAt = others.StopsAt
 	for _, entry := range others.BinaryEnvironment {
 		if o.Environment == nil {
 			o.Environment = map[string]string{}
@@ -85,7 +92,8 @@ func newMemory(m *worker.Memory) *Memory {
 		SpillCompression: m.Compression, MonitorIntervalMs: m.Interval.Milliseconds(),
 	}
 	if strings.EqualFold(m.Compression, "always") { // older workers would reject it
-		x.SpillCompression, x.AlwaysCompress = "auto", true
+		x.SpillCompression = "auto"
+		x.AlwaysCompress = true
 	}
 	return x
 }

@@ -68,7 +68,8 @@ func (c *call) begin(on Connection) bool {
 	if c.cancelled != "" {
 		return false
 	}
-	c.connection, c.id = on, on.NewID()
+	c.connection = on
+	c.id = on.NewID()
 	return true
 }
 
@@ -76,7 +77,9 @@ func (c *call) begin(on Connection) bool {
 func (c *call) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.connection, c.id, c.cancelled = nil, 0, ""
+	c.connection = nil
+	c.id = 0
+	c.cancelled = ""
 }
 
 func (c *call) isCancelled() bool {

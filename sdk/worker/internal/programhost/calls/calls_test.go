@@ -298,7 +298,8 @@ func TestOnlyTheRunThatEndsItsProgramHostIsBlamed(t *testing.T) {
 
 func TestCancelledRunIsNotSent(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
-	started, release := make(chan struct{}), make(chan struct{})
+	started := make(chan struct{})
+	release := make(chan struct{})
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 		close(started)
 		<-release
@@ -318,7 +319,8 @@ func TestCancelledRunIsNotSent(t *testing.T) {
 
 func TestCancelReachesTheProgramHost(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
-	cancelled, started := make(chan struct{}), make(chan struct{})
+	cancelled := make(chan struct{})
+	started := make(chan struct{})
 	f.programHost.onCancel = cancelled
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 		close(started)

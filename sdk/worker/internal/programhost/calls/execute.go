@@ -54,7 +54,8 @@ func (s *Sender) execute(runs []*exec.Run) {
 		return
 	}
 	g := &executions{wake: make(chan struct{}, 1), preparing: len(runs), open: len(runs)}
-	g.waiting, g.events = make([]*call, 0, len(runs)), make([]state.Event, 0, len(runs))
+	g.waiting = make([]*call, 0, len(runs))
+	g.events = make([]state.Event, 0, len(runs))
 	for _, r := range runs {
 		c := callOf(r)
 		c.execution = &execution{group: g}
@@ -113,10 +114,12 @@ func (g *executions) next() (functions []*call, events []state.Event, ended bool
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.preparing == 0 || g.hurry {
-		functions, g.waiting = g.waiting, nil
+		functions = g.waiting
+		g.waiting = nil
 	}
 	if g.open == 0 || g.hurry {
-		events, g.events = g.events, nil
+		events = g.events
+		g.events = nil
 	}
 	return functions, events, g.open == 0
 }
@@ -172,9 +175,11 @@ func (g *executions) call(c *call) bool {
 // answer delivers outcomes to the waiting calls.
 func (g *executions) answer(outcomes []outcome) {
 	for i := range outcomes {
-		o, x := &outcomes[i], outcomes[i].call.execution
+		o := &outcomes[i]
+		x := outcomes[i].call.execution
 		if o.notBegun {
-			o.err, x.givenBack = exec.ErrCalledLater, true
+			o.err = exec.ErrCalledLater
+			x.givenBack = true
 			g.add(o.call.run.GivenBack())
 		}
 		x.outcome = *o

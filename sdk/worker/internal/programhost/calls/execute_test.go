@@ -105,7 +105,10 @@ func TestExecuteOfARunThatIsGivenBackIsIgnored(t *testing.T) {
 	}
 	f.submit("k0", "k1")
 	all := f.collect(t, 2)
-	if i := slices.IndexFunc(all, func(e state.Event) bool { _, ok := e.(*state.Revoked); return ok }); i < 0 || len(all) != 2 {
+	if i := slices.IndexFunc(all, func(e state.Event) bool {
+		_, ok := e.(*state.Revoked)
+		return ok
+	}); i < 0 || len(all) != 2 {
 		t.Errorf("%+v", all)
 	}
 	for range 2 {
@@ -116,7 +119,8 @@ func TestExecuteOfARunThatIsGivenBackIsIgnored(t *testing.T) {
 }
 
 func TestContextOfExecuteEndsTheFunction(t *testing.T) {
-	begun, cancelled := make(chan struct{}), make(chan struct{})
+	begun := make(chan struct{})
+	cancelled := make(chan struct{})
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()

@@ -38,7 +38,8 @@ func (e *functionError) Describe(f *state.Failure) {
 	if e.failure == nil {
 		return
 	}
-	f.TracebackText, f.Input = e.failure.Traceback, e.failure.Input
+	f.TracebackText = e.failure.Traceback
+	f.Input = e.failure.Input
 	if e.failure.Errors != nil { // includes errors known only to the client's program
 		f.KnownErrors = e.failure.Errors
 	}

@@ -58,7 +58,8 @@ func (s *Sender) Rejoin(ctx context.Context, id uint64) error {
 		c.mu.Unlock()
 		return fmt.Errorf("worker: task %s is already waiting for a slot", c.run.Key())
 	}
-	own.stopRejoin, own.gaveUp = cancel, false
+	own.stopRejoin = cancel
+	own.gaveUp = false
 	c.mu.Unlock()
 	err := c.run.Rejoin(ctx)
 	c.mu.Lock()

@@ -56,7 +56,8 @@ func (g *sentGroup) recycle() {
 func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)) {
 	g := sentGroups.Get().(*sentGroup)
 	defer g.recycle()
-	g.sender, g.report = s, report
+	g.sender = s
+	g.report = report
 	for _, c := range calls {
 		c.run.PauseTimeLimit()
 	}
@@ -74,7 +75,8 @@ func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)
 		g.add(c)
 	}
 	g.flush()
-	if g.calls = g.sent; len(g.calls) == 0 {
+	g.calls = g.sent
+	if len(g.calls) == 0 {
 		return
 	}
 	g.sentAt = time.Now()
@@ -117,7 +119,8 @@ func (g *sentGroup) add(c *call) {
 	if err == nil {
 		var m programhost.Run
 		if m, err = c.message(); err == nil {
-			g.sent, g.messages = append(g.sent, c), append(g.messages, m)
+			g.sent = append(g.sent, c)
+			g.messages = append(g.messages, m)
 			return
 		}
 	}
@@ -204,7 +207,8 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 	case programhost.Reschedule:
 		o.err = task.ErrReschedule
 	case programhost.NotBegun, programhost.NotReceived:
-		if o.notBegun = !c.isCancelled(); !o.notBegun {
+		o.notBegun = !c.isCancelled()
+		if !o.notBegun {
 			o.err = context.Canceled
 		}
 	default:
@@ -224,5 +228,6 @@ func (g *sentGroup) checkTime(o *outcome) {
 	if v, ok := o.result.Data.(values.Hosted); ok {
 		v.Release()
 	}
-	o.result, o.err = exec.Result{}, o.call.run.TimeoutError(o.err)
+	o.result = exec.Result{}
+	o.err = o.call.run.TimeoutError(o.err)
 }

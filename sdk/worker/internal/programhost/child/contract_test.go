@@ -69,7 +69,8 @@ func withoutJSON(t *testing.T, v any) any {
 		}
 	case map[string]any:
 		for name, x := range v {
-			if v[name] = withoutJSON(t, x); name == hook.CallField || name == hook.PluginField {
+			v[name] = withoutJSON(t, x)
+			if name == hook.CallField || name == hook.PluginField {
 				v[name], err = base64.StdEncoding.DecodeString(x.(string))
 			}
 		}
@@ -102,15 +103,21 @@ func decodeExample(t *testing.T, o wire.Opaque) any {
 
 // The example requests in the contract produce the documented responses.
 func TestRequestsOfTheContract(t *testing.T) {
-	calls, started, goOn := make(chan string, 10), make(chan struct{}), make(chan struct{})
+	calls := make(chan string, 10)
+	started := make(chan struct{})
+	goOn := make(chan struct{})
 	w := startProgramHost(t, map[string]any{
 		"double":  func(n int) int { return 2 * n },
 		"counter": func(n int) *counter { return &counter{n, make(chan struct{})} },
 		"watch":   func() hook.WorkerPlugin { return &follower{calls} },
-		"sum":     func() { close(started); <-goOn },
+		"sum": func() {
+			close(started)
+			<-goOn
+		},
 	})
 	create := w.run("counter", 5)
-	create.Key, create.Actor = wire.StrKey("counter-1"), true
+	create.Key = wire.StrKey("counter-1")
+	create.Actor = true
 	if r := w.result(create); !r.Kept {
 		t.Fatalf("got %+v", r)
 	}

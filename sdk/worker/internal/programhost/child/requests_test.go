@@ -23,8 +23,14 @@ type counter struct {
 	closed chan struct{}
 }
 
-func (c *counter) Add(n int) int { c.N += n; return c.N }
-func (c *counter) Close() error  { close(c.closed); return nil }
+func (c *counter) Add(n int) int {
+	c.N += n
+	return c.N
+}
+func (c *counter) Close() error {
+	close(c.closed)
+	return nil
+}
 
 func TestActorsLiveInTheProgramHost(t *testing.T) {
 	closed := make(chan struct{})
@@ -147,8 +153,14 @@ type follower struct {
 	calls chan string
 }
 
-func (f *follower) Setup(context.Context, hook.Worker) error    { f.calls <- "setup"; return nil }
-func (f *follower) Teardown(context.Context, hook.Worker) error { f.calls <- "teardown"; return nil }
+func (f *follower) Setup(context.Context, hook.Worker) error {
+	f.calls <- "setup"
+	return nil
+}
+func (f *follower) Teardown(context.Context, hook.Worker) error {
+	f.calls <- "teardown"
+	return nil
+}
 func (f *follower) Transition(key wire.Key, from, to string) {
 	f.calls <- key.String() + " " + from + " " + to
 }
@@ -192,8 +204,12 @@ func TestPluginsRunInTheProgramHost(t *testing.T) {
 }
 
 func TestCallStacks(t *testing.T) {
-	started, goOn := make(chan struct{}), make(chan struct{})
-	w := startProgramHost(t, map[string]any{"block": func() { close(started); <-goOn }})
+	started := make(chan struct{})
+	goOn := make(chan struct{})
+	w := startProgramHost(t, map[string]any{"block": func() {
+		close(started)
+		<-goOn
+	}})
 	run := w.run("block")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{run}})
 	<-started
@@ -237,7 +253,10 @@ func TestGoroutinesOfFunctionsEndWithTheProgramHost(t *testing.T) {
 	var ended atomic.Bool
 	w := startProgramHost(t, map[string]any{"leave": func(ctx context.Context) bool {
 		worker, ok := exec.FromContext(ctx).Worker().(*Worker)
-		return ok && worker.Go(func() { <-worker.programHost.ctx.Done(); ended.Store(true) })
+		return ok && worker.Go(func() {
+			<-worker.programHost.ctx.Done()
+			ended.Store(true)
+		})
 	}})
 	if r := w.result(w.run("leave")); !decode[bool](t, r.Value) {
 		t.Errorf("got %+v", r)

@@ -63,7 +63,8 @@ func (h *programHost) resultOf(id uint64, d *state.Done) programhost.Result {
 		r.Failure = &programhost.Failure{Text: d.Failure.Text, Traceback: d.Failure.TracebackText, Exception: d.Failure.Exception, Errors: d.Failure.KnownErrors}
 		return r
 	}
-	r.Type, r.Nbytes = d.Type, d.Nbytes
+	r.Type = d.Type
+	r.Nbytes = d.Nbytes
 	if v, ok := encodePlain(d.Data); ok {
 		r.Value = v
 		return r
@@ -87,7 +88,8 @@ func (w *workConnection) endLocked(i int, r programhost.Result) {
 	for w.first < len(w.runs) && w.runs[w.first].run == nil {
 		w.first++
 	}
-	if w.unfinished--; w.unfinished == 0 {
+	w.unfinished--
+	if w.unfinished == 0 {
 		w.timer.Stop()
 	}
 }
@@ -100,7 +102,8 @@ const printTimeout = 2 * time.Second
 func (w *workConnection) send() {
 	w.mu.Lock()
 	results := w.results
-	w.results, w.spare = w.spare, nil
+	w.results = w.spare
+	w.spare = nil
 	c := w.conn
 	w.mu.Unlock()
 	if len(results) == 0 {

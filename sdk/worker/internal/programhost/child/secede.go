@@ -27,7 +27,9 @@ func (w *workConnection) rejoin(key wire.Key) {
 	if i < 0 {
 		return
 	}
-	id, run, secessions := w.runs[i].id, w.runs[i].run, w.runs[i].secessions
+	id := w.runs[i].id
+	run := w.runs[i].run
+	secessions := w.runs[i].secessions
 	w.programHost.wg.Go(func() {
 		if _, err := w.programHost.request(w.programHost.ctx, programhost.OpRejoin, id, wire.Opaque{}); err != nil {
 			w.programHost.worker.logger.Warn("failed to reacquire slot; task is continuing without one", "key", key.Short(), "error", err)

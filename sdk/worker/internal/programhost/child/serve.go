@@ -129,7 +129,10 @@ func connect(ctx context.Context, s Settings, hello *programhost.Hello) (*wire.C
 	socketbuffer.Enlarge(nc)
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	c.ReadNotes() // the worker relays values
-	hello.Token, hello.SharedMemory, hello.LargeValues, hello.Notes = s.Token, c.CanShareMemory(), true, true
+	hello.Token = s.Token
+	hello.SharedMemory = c.CanShareMemory()
+	hello.LargeValues = true
+	hello.Notes = true
 	if err := c.SendValue(&programhost.ToWorker{Hello: hello}); err != nil {
 		return nil, errors.Join(fmt.Errorf("program host: %w", err), c.Close())
 	}

@@ -27,8 +27,13 @@ func TestHello(t *testing.T) {
 
 // When the worker goes away, the program host cancels its functions and then exits.
 func TestProgramHostEndsWithTheWorker(t *testing.T) {
-	started, cause := make(chan struct{}), make(chan error, 1)
-	w := startProgramHost(t, map[string]any{"wait": func(ctx context.Context) { close(started); <-ctx.Done(); cause <- ctx.Err() }})
+	started := make(chan struct{})
+	cause := make(chan error, 1)
+	w := startProgramHost(t, map[string]any{"wait": func(ctx context.Context) {
+		close(started)
+		<-ctx.Done()
+		cause <- ctx.Err()
+	}})
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{w.run("wait")}})
 	<-started
 	_ = w.control.Close()
@@ -42,8 +47,12 @@ func TestProgramHostEndsWithTheWorker(t *testing.T) {
 
 // A function that ignores its context delays shutdown only for the worker's grace period.
 func TestStopHasPatience(t *testing.T) {
-	started, goOn := make(chan struct{}), make(chan struct{})
-	w := startProgramHost(t, map[string]any{"ignore": func() { close(started); <-goOn }})
+	started := make(chan struct{})
+	goOn := make(chan struct{})
+	w := startProgramHost(t, map[string]any{"ignore": func() {
+		close(started)
+		<-goOn
+	}})
 	defer close(goOn)
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{w.run("ignore")}})
 	<-started

@@ -43,7 +43,7 @@ func isPlain(t reflect.Type) bool {
 const maxTypeDepth = 8
 
 func hasNoMethods(t reflect.Type, depth int) bool {
-	if depth > maxTypeDepth || t.NumMethod() > 0 || t.Name() != "" && reflect.PointerTo(t).NumMethod() > 0 {
+	if depth > maxTypeDepth || t.NumMethod() > 0 || (t.Name() != "" && reflect.PointerTo(t).NumMethod() > 0) {
 		return false
 	}
 	switch t.Kind() {

@@ -32,14 +32,17 @@ func TestCopiesOfSmallResultsTravel(t *testing.T) {
 	if p := fetch[point](w, r.Run); p.X != 1 {
 		t.Errorf("the program host has %+v", p)
 	}
-	if r = w.result(w.run("bytes", 100)); !r.Kept || len(decode[[]byte](t, r.Value)) != 100 {
+	r = w.result(w.run("bytes", 100))
+	if !r.Kept || len(decode[[]byte](t, r.Value)) != 100 {
 		t.Errorf("got %+v", r)
 	}
-	if r = w.result(w.run("bytes", 2*maxCopy)); !r.Kept || !r.Value.IsZero() {
+	r = w.result(w.run("bytes", 2*maxCopy))
+	if !r.Kept || !r.Value.IsZero() {
 		t.Errorf("a larger value travels: %+v", r)
 	}
 	for _, f := range []string{"itself", "pointer", "tree"} {
-		if r = w.result(w.run(f)); !r.Kept || !r.Value.IsZero() {
+		r = w.result(w.run(f))
+		if !r.Kept || !r.Value.IsZero() {
 			t.Errorf("%s: %+v, want no copy", f, r)
 		}
 	}

@@ -36,7 +36,10 @@ func TestManySlotsAtOnce(t *testing.T) {
 	w := startProgramHost(t, map[string]any{
 		"length": func(b []byte) int { return len(b) },
 		"bytes":  func(n int) []byte { return make([]byte, n) },
-		"wait":   func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+		"wait": func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		},
 		"secede": func(ctx context.Context) error {
 			r := exec.FromContext(ctx)
 			r.Secede()

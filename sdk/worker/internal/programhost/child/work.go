@@ -100,7 +100,8 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 		err := w.conn.RecvValue(&m)
 		if errors.Is(err, wire.ErrFilesLost) {
 			w.refuse(m.Runs, err)
-			m.Runs, err = nil, nil
+			m.Runs = nil
+			err = nil
 		}
 		if m.NoFiles {
 			w.conn.PauseSharing()
@@ -171,7 +172,9 @@ func (w *workConnection) prepare(sent []programhost.Run) []*exec.Run {
 	runs := make([]*exec.Run, 0, len(sent))
 	w.mu.Lock()
 	if w.unfinished == 0 {
-		w.runs, w.first, w.early = w.runs[:0], 0, false
+		w.runs = w.runs[:0]
+		w.first = 0
+		w.early = false
 	}
 	w.unfinished += len(sent)
 	for i := range sent {

@@ -57,7 +57,10 @@ func TestResultsTravelOrStay(t *testing.T) {
 func TestInputsAreKeptUnderTheirHandle(t *testing.T) {
 	seen := make(chan []int, 10)
 	w := startProgramHost(t, map[string]any{
-		"see":  func(s []int) int { seen <- s; return len(s) },
+		"see": func(s []int) int {
+			seen <- s
+			return len(s)
+		},
 		"none": func() {},
 	})
 	value, err := task.EncodeValue([]int{1, 2, 3})
@@ -91,8 +94,11 @@ func TestFailuresAreThoseOfTheirRun(t *testing.T) {
 		"panic":      func() { panic("oh") },
 		"goexit":     func() { runtime.Goexit() },
 		"reschedule": func() error { return task.ErrReschedule },
-		"slow":       func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
-		"fine":       func() int { return 1 },
+		"slow": func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		},
+		"fine": func() int { return 1 },
 	})
 	slow := w.run("slow")
 	slow.Timeout = 0.001
@@ -154,7 +160,10 @@ func TestRunsBehindALongOneAreGivenBack(t *testing.T) {
 	goOn := make(chan struct{})
 	w := startProgramHost(t, map[string]any{
 		"short": func() int { return 1 },
-		"long":  func() int { <-goOn; return 2 },
+		"long": func() int {
+			<-goOn
+			return 2
+		},
 	})
 	short, long, behind := w.run("short"), w.run("long"), w.run("short")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{short, long, behind}})
@@ -170,7 +179,11 @@ func TestRunsBehindALongOneAreGivenBack(t *testing.T) {
 
 func TestCancel(t *testing.T) {
 	started := make(chan struct{}, 1)
-	w := startProgramHost(t, map[string]any{"wait": func(ctx context.Context) error { started <- struct{}{}; <-ctx.Done(); return ctx.Err() }})
+	w := startProgramHost(t, map[string]any{"wait": func(ctx context.Context) error {
+		started <- struct{}{}
+		<-ctx.Done()
+		return ctx.Err()
+	}})
 	running, never := w.run("wait"), w.run("wait")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{running}})
 	<-started

@@ -246,7 +246,8 @@ func failIncomplete(results []programhost.Result, err error) {
 
 func (c *Connection) send(runs []programhost.Run) error {
 	c.attachInputs(runs)
-	c.out.Runs, c.out.Release = runs, c.programHost.handles.takeReleased(c.out.Release)
+	c.out.Runs = runs
+	c.out.Release = c.programHost.handles.takeReleased(c.out.Release)
 	err := c.conn.SendValue(&c.out)
 	c.out.Runs = nil
 	if err == nil {

@@ -48,7 +48,8 @@ func (h *programHost) connectionForRuns(ctx context.Context) (*Connection, error
 // findBlocked reports whether the process is slow to respond to a ping. If so, it counts
 // as blocked until it responds.
 func (h *programHost) findBlocked() bool {
-	p, answered := h.programs, make(chan struct{})
+	p := h.programs
+	answered := make(chan struct{})
 	blocked := make(chan bool, 1)
 	p.wg.Go(func() {
 		_, _ = h.control.request(h.ctx, "ping", 0, wire.Opaque{})

@@ -103,7 +103,8 @@ func (h *programHost) describeExit() *ExitError {
 		Program: h.program.id, Name: h.name, Pid: h.process.Pid(), Reason: exit.Reason(), Code: exit.Code, Signal: exit.Signal, Output: exit.Stderr,
 	}
 	if by := h.killedBy.Load(); by != nil {
-		e.Reason, e.Err = by.reason, by.err
+		e.Reason = by.reason
+		e.Err = by.err
 	}
 	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(0)
 	return e

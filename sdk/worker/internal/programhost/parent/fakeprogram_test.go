@@ -87,7 +87,8 @@ func runFakeProgramHost() {
 			m.Connect += m.Welcome.Connections
 		}
 		for range m.Connect {
-			if opened++; maxWork == 0 || opened <= maxWork {
+			opened++
+			if maxWork == 0 || opened <= maxWork {
 				go h.work()
 			}
 		}
@@ -144,7 +145,8 @@ func (h *fakeProgramHost) connect(hello *programhost.Hello) *wire.Conn {
 		panic(err)
 	}
 	c := wire.NewPlainConn(nc, wire.Settings{})
-	hello.Token, hello.SharedMemory = os.Getenv(programhost.TokenEnv), os.Getenv(noSharingEnv) == ""
+	hello.Token = os.Getenv(programhost.TokenEnv)
+	hello.SharedMemory = os.Getenv(noSharingEnv) == ""
 	h.send(c, &programhost.ToWorker{Hello: hello})
 	return c
 }
@@ -230,7 +232,9 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 	case "return":
 	case "keep": // store a value of n bytes, each set to 7
 		h.keep(run.ID, bytes.Repeat([]byte{7}, n))
-		r.Kept, r.Type, r.Nbytes = true, "[]uint8", int64(n)
+		r.Kept = true
+		r.Type = "[]uint8"
+		r.Nbytes = int64(n)
 		return r
 	case "copy": // store the value and also send a copy inline
 		h.keep(run.ID, 1)
@@ -270,7 +274,8 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 		a := <-h.answers
 		r.Value = a.Body
 		if a.Error != "" {
-			r.Outcome, r.Failure = programhost.Failed, &programhost.Failure{Text: a.Error}
+			r.Outcome = programhost.Failed
+			r.Failure = &programhost.Failure{Text: a.Error}
 		}
 		return r
 	case "flood": // send requests without reading the responses
@@ -281,7 +286,8 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 		fmt.Fprintln(os.Stderr, "giving up")
 		os.Exit(n)
 	case "wait": // block until cancelled
-		r.Outcome, r.Failure = programhost.Failed, &programhost.Failure{Text: <-h.cancel(run.ID)}
+		r.Outcome = programhost.Failed
+		r.Failure = &programhost.Failure{Text: <-h.cancel(run.ID)}
 		return r
 	case "secede":
 		h.send(c, &programhost.ToWorker{Results: []programhost.Result{{Run: run.ID, Outcome: programhost.Seceded}}})

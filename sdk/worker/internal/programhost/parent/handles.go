@@ -49,7 +49,8 @@ type keptInput struct {
 }
 
 func (hs *handles) init(h *programHost) {
-	hs.programHost, hs.inputs = h, make(map[values.Convertible]*keptInput)
+	hs.programHost = h
+	hs.inputs = make(map[values.Convertible]*keptInput)
 	hs.timer = time.AfterFunc(time.Hour, hs.sendReleased)
 	hs.timer.Stop()
 }
@@ -70,7 +71,8 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 		return in, err
 	case *values.Encoded:
 		o, _ := v.Encode() // never fails
-		if in.Handle = c.keepInput(v, o); in.Handle != 0 {
+		in.Handle = c.keepInput(v, o)
+		if in.Handle != 0 {
 			return in, nil
 		}
 	case *values.Mapped:
@@ -79,7 +81,8 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 			return in, err
 		}
 		v.CachedIn(&c.programHost.handles)
-		if in.Handle = c.keepInput(v, o); in.Handle == 0 {
+		in.Handle = c.keepInput(v, o)
+		if in.Handle == 0 {
 			in.Value = o
 		}
 		return in, nil
@@ -158,7 +161,8 @@ func (c *Connection) inputsReceived() {
 	defer hs.mu.Unlock()
 	for _, in := range c.inputs {
 		if !slices.Contains(c.unsent, in) {
-			in.received, in.sender = true, nil
+			in.received = true
+			in.sender = nil
 		}
 	}
 }
@@ -190,7 +194,8 @@ func (c *Connection) dropKeptInputs() {
 	}
 	clear(c.inputs)
 	clear(c.unsent)
-	c.inputs, c.unsent = c.inputs[:0], c.unsent[:0]
+	c.inputs = c.inputs[:0]
+	c.unsent = c.unsent[:0]
 }
 
 // Forget implements [values.Cache].

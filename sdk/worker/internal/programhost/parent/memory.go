@@ -71,11 +71,14 @@ func (p *Programs) measure() map[*programHost]Usage {
 		return m.programHosts
 	}
 	hasWorked := idleID == 0 || idleID != m.groupedID
-	if age := now.Sub(m.grouped); len(programHosts) > 0 && (hasWorked && age >= maxGroupAge || age >= maxIdleGroupAge) {
-		m.groups, m.grouped, m.groupedID = sysusage.ProcessGroups(), now, idleID
+	if age := now.Sub(m.grouped); len(programHosts) > 0 && ((hasWorked && age >= maxGroupAge) || age >= maxIdleGroupAge) {
+		m.groups = sysusage.ProcessGroups()
+		m.grouped = now
+		m.groupedID = idleID
 	}
 	last := m.programHosts
-	m.programHosts, m.measured = make(map[*programHost]Usage, len(programHosts)), now
+	m.programHosts = make(map[*programHost]Usage, len(programHosts))
+	m.measured = now
 	for _, h := range programHosts {
 		pid := h.process.Pid()
 		u := usageOf(pid)

@@ -32,7 +32,8 @@ func (m *peakMeter) take(pid int) int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	unmapped := max(m.mapped-mapped, 0) // inputs that were used in place, and never counted
-	m.mapped, m.stuck = mapped, m.stuck || stuck
+	m.mapped = mapped
+	m.stuck = m.stuck || stuck
 	if m.stuck || above < minPeak {
 		return 0
 	}

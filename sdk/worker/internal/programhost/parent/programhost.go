@@ -168,7 +168,8 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 			err = fmt.Errorf("%w%s", err, mainHint(exe))
 		}
 	case <-starting.Done():
-		if err = context.Cause(starting); h.ctx.Err() == nil {
+		err = context.Cause(starting)
+		if h.ctx.Err() == nil {
 			err = fmt.Errorf("process did not connect: %w%s", err, mainHint(exe))
 		}
 	}
@@ -219,8 +220,11 @@ func (h *programHost) welcome(first hello) error {
 		h.asked = min(h.asked, m.MaxRuns)
 	}
 	welcome := p.settings.Welcome()
-	welcome.Version, welcome.Threads, welcome.Connections = version, p.settings.Slots, h.asked
-	welcome.SharedMemory, welcome.LargeValues = first.conn.CanShareMemory(), true
+	welcome.Version = version
+	welcome.Threads = p.settings.Slots
+	welcome.Connections = h.asked
+	welcome.SharedMemory = first.conn.CanShareMemory()
+	welcome.LargeValues = true
 	h.program.backoff.started()
 	p.mu.Unlock()
 	if err := first.conn.SendValue(&programhost.ToHost{Welcome: &welcome}); err != nil {

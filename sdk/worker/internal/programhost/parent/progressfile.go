@@ -117,7 +117,8 @@ func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func
 		timer.Stop()
 		c.reporting.Lock()
 		defer c.reporting.Unlock()
-		stopped, c.reported = true, c.reported[:0]
+		stopped = true
+		c.reported = c.reported[:0]
 		c.setBlocked(false)
 	}
 }

@@ -66,7 +66,8 @@ func TestRunsOfABlockedThreadAreReportedOnce(t *testing.T) {
 			h := borrow(t, p, "a").programHost
 			near, far := net.Pipe()
 			defer func() { _ = far.Close() }()
-			thread, path := wire.NewPlainConn(far, wire.Settings{}), filepath.Join(t.TempDir(), "progress")
+			thread := wire.NewPlainConn(far, wire.Settings{})
+			path := filepath.Join(t.TempDir(), "progress")
 			writeProgress(t, path, c.begun, "", c.finished...)
 			go func() {
 				defer close(events)

@@ -48,7 +48,9 @@ func change(c *process.Command, by func(*exec.Cmd) error) error {
 		c.Args = cmd.Args[1:]
 	}
 	if cmd.Path != c.Path { // a wrapper starts the program by path
-		c.Path, c.File, c.Argv0 = cmd.Path, nil, ""
+		c.Path = cmd.Path
+		c.File = nil
+		c.Argv0 = ""
 	}
 	return nil
 }

@@ -20,9 +20,13 @@ func TestAWorkerClassChangesHowProgramsAreStarted(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, change := range map[string]func(*exec.Cmd) error{
-		"variable": func(c *exec.Cmd) error { c.Env = append(c.Env, "TEST_DEVICE=gpu 1"); return nil },
+		"variable": func(c *exec.Cmd) error {
+			c.Env = append(c.Env, "TEST_DEVICE=gpu 1")
+			return nil
+		},
 		"command": func(c *exec.Cmd) error {
-			c.Path, c.Args = env, append([]string{"env", "TEST_DEVICE=gpu 1"}, c.Args...)
+			c.Path = env
+			c.Args = append([]string{"env", "TEST_DEVICE=gpu 1"}, c.Args...)
 			return nil
 		},
 	} {
@@ -34,8 +38,14 @@ func TestAWorkerClassChangesHowProgramsAreStarted(t *testing.T) {
 	for want, change := range map[string]func(*exec.Cmd) error{
 		"no device is free": func(*exec.Cmd) error { return errors.New("no device is free") },
 		"panic: oh":         func(*exec.Cmd) error { panic("oh") },
-		"set cmd.Dir":       func(c *exec.Cmd) error { c.Dir = "/"; return nil },
-		"no-such-command":   func(c *exec.Cmd) error { *c = *exec.Command("no-such-command", c.Args...); return nil },
+		"set cmd.Dir": func(c *exec.Cmd) error {
+			c.Dir = "/"
+			return nil
+		},
+		"no-such-command": func(c *exec.Cmd) error {
+			*c = *exec.Command("no-such-command", c.Args...)
+			return nil
+		},
 	} {
 		p := newPrograms(t, Settings{Command: change})
 		if _, err := p.Borrow(t.Context(), "a", nil); err == nil || !strings.Contains(err.Error(), want) {

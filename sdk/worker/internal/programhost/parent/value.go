@@ -161,13 +161,15 @@ func Fetch(vs []*Value, request *wire.GetData) []Fetched {
 	for h, positions := range byProgramHost {
 		var how programhost.ToHost
 		if request != nil && h.isWorkers {
-			how.Recipient, how.Serializers = request.Who, request.Serializers
+			how.Recipient = request.Who
+			how.Serializers = request.Serializers
 		}
 		for len(positions) > 0 {
 			var next []*Value
 			size := int64(0)
 			for _, at := range positions {
-				if size += vs[at].Nbytes; size > maxFetch && len(next) > 0 {
+				size += vs[at].Nbytes
+				if size > maxFetch && len(next) > 0 {
 					break
 				}
 				next = append(next, vs[at])
