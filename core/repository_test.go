@@ -47,7 +47,8 @@ func goFiles(t *testing.T) []goFile {
 			return err
 		}
 		name := d.Name()
-		if d.IsDir() && path != "." && (strings.HasPrefix(name, ".") || name == "testdata" || name == "bin" || name == "node_modules") {
+		if d.IsDir() && path != "." &&
+			(strings.HasPrefix(name, ".") || name == "testdata" || name == "bin" || name == "node_modules") {
 			return filepath.SkipDir
 		}
 		if d.IsDir() || !strings.HasSuffix(name, ".go") {
@@ -181,7 +182,8 @@ func TestTopLevel(t *testing.T) {
 		}
 	}
 	licence, err := os.ReadFile("LICENSE")
-	if err != nil || !strings.Contains(string(licence), "Apache License") || !strings.Contains(string(licence), "END OF TERMS AND CONDITIONS") {
+	if err != nil || !strings.Contains(string(licence), "Apache License") ||
+		!strings.Contains(string(licence), "END OF TERMS AND CONDITIONS") {
 		t.Errorf("LICENSE is not the whole Apache License: %v", err)
 	}
 }

@@ -104,7 +104,8 @@ func (c *WorkerClasses) configuredBuild(m *delivery.Find, id string, own *build,
 	case own == nil:
 		return nil, fmt.Errorf("no file matches %s, and on the cluster's machine: %w", key, ownErr)
 	case own.ID != id:
-		return nil, fmt.Errorf("no file matches %s, not even the cluster's %s; restore that file or change the key", key, own.path)
+		return nil, fmt.Errorf("no file matches %s, not even the cluster's %s; restore that file or change the key",
+			key, own.path)
 	case !own.runsOn(platform):
 		return nil, fmt.Errorf("this machine is %s, but %s pins a build for %s/%s; on the cluster's machine, remove that key, and run "+
 			"\"%s %s\" and then \"%[5]s --platform %[1]s FILE\" with a build for this machine",

@@ -28,7 +28,9 @@ func (c *WorkerClasses) RuntimesWithoutClientCode(ctx context.Context, class str
 	if err != nil {
 		return nil, err
 	}
-	kept := slices.DeleteFunc(slices.Clone(d.Runtimes), func(name string) bool { return name == pythonRuntime || name == command.Runtime })
+	kept := slices.DeleteFunc(slices.Clone(d.Runtimes), func(name string) bool {
+		return name == pythonRuntime || name == command.Runtime
+	})
 	if len(kept) == len(d.Runtimes) {
 		return nil, nil
 	}

@@ -128,7 +128,9 @@ func (c *ClusterManagers) start(ctx context.Context, e catalog.Entry) (clusterma
 		return nil, err
 	}
 	m, err := clusterplugin.Start(ctx, clusterplugin.Settings{
-		Name: e.Name, Policy: s.Restart, Logger: c.settings.Logger,
+		Name:        e.Name,
+		Policy:      s.Restart,
+		Logger:      c.settings.Logger,
 		FrozenAfter: c.frozenAfter,
 		Launch:      func(ctx context.Context) (*launch.Process, error) { return launch.StartConfigured(ctx, spec) },
 	})

@@ -84,9 +84,15 @@ func newManagers(t *testing.T, change func(s *Settings, m *ManagerSettings)) (*C
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := Settings{Environ: append(os.Environ(), "XDG_RUNTIME_DIR="+runtime, "XDG_DATA_HOME="+runtime), Logger: hclog.NewNullLogger()}
+	s := Settings{
+		Environ: append(os.Environ(), "XDG_RUNTIME_DIR="+runtime, "XDG_DATA_HOME="+runtime),
+		Logger:  hclog.NewNullLogger(),
+	}
 	m := ManagerSettings{ClassSettings: ClassSettings{
-		Command: exe, MTLS: "off", Config: map[string]any{"file": file}, Restart: supervise.Policy{FirstDelay: 10 * time.Millisecond},
+		Command: exe,
+		MTLS:    "off",
+		Config:  map[string]any{"file": file},
+		Restart: supervise.Policy{FirstDelay: 10 * time.Millisecond},
 	}}
 	if change != nil {
 		change(&s, &m)
@@ -164,7 +170,10 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 				return err == nil
 			})
 			deadline := time.UnixMilli(1e12)
-			want := []clustermanager.JobStatus{{ID: "1", State: clustermanager.Queued, Deadline: deadline}, {ID: "2", State: clustermanager.Queued, Deadline: deadline}}
+			want := []clustermanager.JobStatus{
+				{ID: "1", State: clustermanager.Queued, Deadline: deadline},
+				{ID: "2", State: clustermanager.Queued, Deadline: deadline},
+			}
 			if !reflect.DeepEqual(jobs, want) || m.Pid() == pid {
 				t.Errorf("process %d, formerly %d, lists %+v", m.Pid(), pid, jobs)
 			}
@@ -197,7 +206,8 @@ func TestErrorsOfAManager(t *testing.T) {
 		t.Errorf("a manager without Check says %v", err)
 	}
 	err := m.Cancel(t.Context(), "p", []string{"1"}, time.Minute)
-	if want := "cluster manager queue: cancel: the queue does not let go of p [1] within 1m0s"; err == nil || err.Error() != want {
+	if want := "cluster manager queue: cancel: the queue does not let go of p [1] within 1m0s"; err == nil ||
+		err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }

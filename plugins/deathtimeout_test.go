@@ -73,7 +73,8 @@ func schedulerForNannies(t *testing.T, set *comm.Set) (address string, stop func
 			if err != nil {
 				continue
 			}
-			if _, err = c.Recv(); err == nil && c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}}) == nil {
+			if _, err = c.Recv(); err == nil &&
+				c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}}) == nil {
 				_, _ = c.Recv() // the nanny's acknowledgment
 			}
 			_ = c.Close()

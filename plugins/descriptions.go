@@ -49,16 +49,26 @@ func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker
 	}
 	if plugin.Builtin { // Dask's own workers
 		return worker.Description{
-			Kind: worker.Kind, Name: plugin.Name, Runtimes: []string{"python"}, Capabilities: []string{worker.CapabilityPythonNanny},
+			Kind:         worker.Kind,
+			Name:         plugin.Name,
+			Runtimes:     []string{"python"},
+			Capabilities: []string{worker.CapabilityPythonNanny},
 		}, nil
 	}
-	d, err := c.described.of(plugin.Path, plugin.Name, func() (*pluginv1.DescribeResponse, error) { return c.Describe(ctx, plugin) })
+	d, err := c.described.of(plugin.Path, plugin.Name, func() (*pluginv1.DescribeResponse, error) {
+		return c.Describe(ctx, plugin)
+	})
 	if err != nil {
 		return worker.Description{}, err
 	}
 	described := worker.Description{
-		Kind: d.Kind, Name: d.Name, Version: d.Version, Capabilities: d.Capabilities, Runtimes: d.Runtimes,
-		ConfigSchema: json.RawMessage(d.ConfigSchema), RuntimeSchemas: map[string]json.RawMessage{},
+		Kind:           d.Kind,
+		Name:           d.Name,
+		Version:        d.Version,
+		Capabilities:   d.Capabilities,
+		Runtimes:       d.Runtimes,
+		ConfigSchema:   json.RawMessage(d.ConfigSchema),
+		RuntimeSchemas: map[string]json.RawMessage{},
 	}
 	for name, schema := range d.RuntimeSchemas {
 		described.RuntimeSchemas[name] = json.RawMessage(schema)
@@ -69,8 +79,12 @@ func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker
 // DescribePythonClass returns the description of an entry whose Python field is set.
 func DescribePythonClass(e catalog.Entry) worker.Description {
 	d := worker.Description{
-		Kind: worker.Kind, Name: e.Name, Version: e.Python.Version, ConfigSchema: e.Python.Schema,
-		Runtimes: []string{"go", "python", "command"}, Capabilities: []string{worker.CapabilityPythonNanny},
+		Kind:         worker.Kind,
+		Name:         e.Name,
+		Version:      e.Python.Version,
+		ConfigSchema: e.Python.Schema,
+		Runtimes:     []string{"go", "python", "command"},
+		Capabilities: []string{worker.CapabilityPythonNanny},
 	}
 	if e.Python.Dask != "" {
 		d.Runtimes = []string{"python"}

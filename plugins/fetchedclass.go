@@ -47,7 +47,8 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 		f.installed = []string{command}
 	} else {
 		for _, dir := range c.Directories() {
-			f.installed = append(f.installed, filepath.Join(dir, pluginhandshake.BinaryName(pluginhandshake.KindWorker, class)))
+			f.installed = append(f.installed,
+				filepath.Join(dir, pluginhandshake.BinaryName(pluginhandshake.KindWorker, class)))
 		}
 	}
 	c.fetched = f
@@ -94,7 +95,8 @@ func (c *CommPlugins) verify(scheme string) error {
 	got, err := process.Checksum(e.Path)
 	if err == nil && idOf(got) != idOf(spec.Checksum) {
 		err = fmt.Errorf("comm plugin %q: %w: got %s, expected %s: %s", scheme, process.ErrChecksum, got, spec.Checksum,
-			cmp.Or(spec.Mismatch, fmt.Sprintf("replace %s with the file that plugins.comm.%s.checksum pins", e.Path, scheme)))
+			cmp.Or(spec.Mismatch, fmt.Sprintf("replace %s with the file that plugins.comm.%s.checksum pins",
+				e.Path, scheme)))
 	}
 	return err
 }
@@ -151,16 +153,23 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	pool := wire.NewPool(transports.Dial, wire.Settings{WriteTimeout: time.Minute, Access: transports.Access(), OnlySchedulers: true}, 1)
+	pool := wire.NewPool(transports.Dial, wire.Settings{
+		WriteTimeout:   time.Minute,
+		Access:         transports.Access(),
+		OnlySchedulers: true,
+	}, 1)
 	defer func() { _ = pool.Close() }()
 	fetcher := &delivery.Fetcher{
-		Worker: f.worker.Name, Store: f.worker.Programs, Logger: f.settings.Logger,
+		Worker: f.worker.Name,
+		Store:  f.worker.Programs,
+		Logger: f.settings.Logger,
 		Call: func(ctx context.Context, request wire.Msg, reply wire.Body) error {
 			return pool.Call(ctx, f.worker.Scheduler, request, reply)
 		},
 	}
 	for try := 1; ; try++ {
-		plugin, err := fetcher.FindPlugin(ctx, name, f.settings.Classes[name].Version, cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout))
+		plugin, err := fetcher.FindPlugin(ctx, name, f.settings.Classes[name].Version,
+			cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout))
 		if err != nil {
 			return err
 		}

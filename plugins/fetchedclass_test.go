@@ -85,27 +85,58 @@ func TestWhichFileAJobRuns(t *testing.T) {
 	theirs := binaryFor(t, elf.EM_S390)
 	both := map[string]string{here: mine, far: theirs}
 	for name, j := range map[string]journey{
-		"found":                    {cluster: one, runs: one, sent: true, byPath: true},
-		"found on both":            {cluster: one, host: one, runs: one, byPath: true},
-		"found, other on host":     {cluster: one, host: two, runs: one, sent: true, byPath: true},
-		"found, strict":            {cluster: one, host: one, strict: true, fails: "plugins.strict is set"},
-		"found, no interpreter":    {cluster: "#!/no/such/python\n", host: two, sent: true},
-		"found, far":               {cluster: mine, platform: far, fails: "is linux/s390x, but the cluster's"},
-		"found, far, on host":      {cluster: mine, host: two, platform: far},
-		"only on host":             {host: two},
-		"locked":                   {cluster: one, host: two, locked: map[string]string{here: one}, strict: true, runs: one, sent: true},
-		"locked, on host":          {cluster: one, host: one, locked: map[string]string{here: one}, runs: one},
-		"locked, only on host":     {host: one, locked: map[string]string{here: one}, runs: one},
-		"locked, only other":       {host: two, locked: map[string]string{here: one}, fails: "is not installed"},
-		"locked, modified":         {cluster: two, host: two, locked: map[string]string{here: one}, fails: "does not match"},
-		"locked script, far":       {cluster: one, locked: map[string]string{here: one}, platform: far, runs: one, sent: true},
-		"locked, far, kept":        {cluster: mine, kept: theirs, locked: both, platform: far, runs: theirs, sent: true},
-		"locked, far, source":      {cluster: mine, source: theirs, locked: both, platform: far, runs: theirs, sent: true},
-		"locked, far, outdated":    {cluster: mine, kept: theirs + "old", locked: both, platform: far, fails: "plugin install --platform linux/s390x"},
-		"locked, far, no build":    {cluster: mine, host: two, locked: map[string]string{here: mine}, platform: far, fails: "has builds only for " + here},
-		"checksum":                 {cluster: one, host: two, checksumOf: one, locked: map[string]string{here: two}, runs: one, sent: true},
-		"checksum of host's":       {cluster: mine, host: two, checksumOf: two, platform: far, runs: two},
-		"checksum of no file":      {cluster: one, host: one, checksumOf: two, fails: "no file matches plugins.worker.mine.checksum"},
+		"found":                 {cluster: one, runs: one, sent: true, byPath: true},
+		"found on both":         {cluster: one, host: one, runs: one, byPath: true},
+		"found, other on host":  {cluster: one, host: two, runs: one, sent: true, byPath: true},
+		"found, strict":         {cluster: one, host: one, strict: true, fails: "plugins.strict is set"},
+		"found, no interpreter": {cluster: "#!/no/such/python\n", host: two, sent: true},
+		"found, far":            {cluster: mine, platform: far, fails: "is linux/s390x, but the cluster's"},
+		"found, far, on host":   {cluster: mine, host: two, platform: far},
+		"only on host":          {host: two},
+		"locked": {
+			cluster: one,
+			host:    two,
+			locked:  map[string]string{here: one},
+			strict:  true,
+			runs:    one,
+			sent:    true,
+		},
+		"locked, on host":      {cluster: one, host: one, locked: map[string]string{here: one}, runs: one},
+		"locked, only on host": {host: one, locked: map[string]string{here: one}, runs: one},
+		"locked, only other":   {host: two, locked: map[string]string{here: one}, fails: "is not installed"},
+		"locked, modified":     {cluster: two, host: two, locked: map[string]string{here: one}, fails: "does not match"},
+		"locked script, far":   {cluster: one, locked: map[string]string{here: one}, platform: far, runs: one, sent: true},
+		"locked, far, kept":    {cluster: mine, kept: theirs, locked: both, platform: far, runs: theirs, sent: true},
+		"locked, far, source":  {cluster: mine, source: theirs, locked: both, platform: far, runs: theirs, sent: true},
+		"locked, far, outdated": {
+			cluster:  mine,
+			kept:     theirs + "old",
+			locked:   both,
+			platform: far,
+			fails:    "plugin install --platform linux/s390x",
+		},
+		"locked, far, no build": {
+			cluster:  mine,
+			host:     two,
+			locked:   map[string]string{here: mine},
+			platform: far,
+			fails:    "has builds only for " + here,
+		},
+		"checksum": {
+			cluster:    one,
+			host:       two,
+			checksumOf: one,
+			locked:     map[string]string{here: two},
+			runs:       one,
+			sent:       true,
+		},
+		"checksum of host's": {cluster: mine, host: two, checksumOf: two, platform: far, runs: two},
+		"checksum of no file": {
+			cluster:    one,
+			host:       one,
+			checksumOf: two,
+			fails:      "no file matches plugins.worker.mine.checksum",
+		},
 		"checksum, other platform": {cluster: mine, checksumOf: mine, platform: far, fails: "pins a build for linux/loong64"},
 	} {
 		t.Run(name, j.test)
@@ -120,7 +151,13 @@ func (j journey) test(t *testing.T) {
 	putFile(t, lockfile.BuildPath(dir, j.platform, "worker", "mine"), j.kept)
 	putFile(t, filepath.Join(dir, "source"), j.source)
 	putFile(t, host, j.host)
-	s := Settings{Dirs: []string{dir}, LockFile: lockIn(t, dir, "worker/mine", j.locked), Strict: j.strict, Environ: []string{}, Logger: hclog.NewNullLogger()}
+	s := Settings{
+		Dirs:     []string{dir},
+		LockFile: lockIn(t, dir, "worker/mine", j.locked),
+		Strict:   j.strict,
+		Environ:  []string{},
+		Logger:   hclog.NewNullLogger(),
+	}
 	if j.checksumOf != "" {
 		s.Classes = map[string]ClassSettings{"mine": {Checksum: checksumOf(j.checksumOf)}}
 	}
@@ -179,7 +216,11 @@ func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		putFile(t, filepath.Join(dir, "gdask-plugin-comm-mine"), c.host)
-		sent, err := Settings{Dirs: []string{dir}, Strict: true, LockFile: lockIn(t, dir, "comm/mine", map[string]string{c.platform: locked})}.ForJob()
+		sent, err := Settings{
+			Dirs:     []string{dir},
+			Strict:   true,
+			LockFile: lockIn(t, dir, "comm/mine", map[string]string{c.platform: locked}),
+		}.ForJob()
 		must(t, err)
 		text, err := json.Marshal(sent)
 		must(t, err)
@@ -193,8 +234,11 @@ func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
 		must(t, err)
 		classes, err := NewWorkerClasses(s)
 		must(t, err)
-		err = classes.ExplainInJob(classes.JoinCluster(t.Context(), worker.Threadpool, worker.StartOptions{Scheduler: "mine://127.0.0.1:1"}))
-		if (c.fails == "" && err != nil) || (c.fails != "" && (err == nil || !strings.Contains(err.Error(), c.fails) || !strings.HasPrefix(err.Error(), "on host "))) {
+		err = classes.ExplainInJob(classes.JoinCluster(t.Context(), worker.Threadpool,
+			worker.StartOptions{Scheduler: "mine://127.0.0.1:1"}))
+		if (c.fails == "" && err != nil) ||
+			(c.fails != "" && (err == nil || !strings.Contains(err.Error(), c.fails) ||
+				!strings.HasPrefix(err.Error(), "on host "))) {
 			t.Errorf("%s: got %v, want %q", name, err, c.fails)
 		}
 		must(t, classes.Close(t.Context()))

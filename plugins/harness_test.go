@@ -42,7 +42,11 @@ func newFixture(t *testing.T, change func(s *Settings, class *ClassSettings)) *f
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fixture{reports: make(chan worker.ExitReport, 100), expected: make(chan worker.ExitReport, 100), base: filepath.Join(runtime, "gdask")}
+	f := &fixture{
+		reports:  make(chan worker.ExitReport, 100),
+		expected: make(chan worker.ExitReport, 100),
+		base:     filepath.Join(runtime, "gdask"),
+	}
 	s := Settings{
 		Builtins: []*worker.Class{worker.New[struct{}](worker.Threadpool, nil)},
 		Environ:  append(os.Environ(), "XDG_RUNTIME_DIR="+runtime, "XDG_DATA_HOME="+runtime),

@@ -30,12 +30,17 @@ func TestAFileWithTheNameOfAnotherPluginIsRefused(t *testing.T) {
 
 func TestAPluginOfAnotherVersionIsRefused(t *testing.T) {
 	for version, want := range map[string]string{
-		"": "", "1": "", "1.2": "", "1.2.3": "",
-		"1.20": "is version 1.2.3, but the configuration requires 1.20; install that version or change plugins.worker.mycustom.version",
-		"2":    "requires 2;", "1.2.3.4": "requires 1.2.3.4",
+		"":        "",
+		"1":       "",
+		"1.2":     "",
+		"1.2.3":   "",
+		"1.20":    "is version 1.2.3, but the configuration requires 1.20; install that version or change plugins.worker.mycustom.version",
+		"2":       "requires 2;",
+		"1.2.3.4": "requires 1.2.3.4",
 	} {
 		f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.Version = version })
-		if err := f.Validate(t.Context(), "mycustom"); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
+		if err := f.Validate(t.Context(), "mycustom"); (err == nil) != (want == "") ||
+			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("version %q: %v, want %q", version, err, want)
 		}
 	}

@@ -68,7 +68,8 @@ func (s *Settings) lockedElsewhere(plugin catalog.Entry) (string, error) {
 	if err != nil || slices.Contains(slices.Collect(maps.Values(checksums)), checksum) {
 		return checksum, err
 	}
-	return "", fmt.Errorf("%s plugin %q: %s", plugin.Kind, plugin.Name, s.noBuild(lockfile.Platform(), slices.Sorted(maps.Keys(checksums))))
+	return "", fmt.Errorf("%s plugin %q: %s", plugin.Kind, plugin.Name,
+		s.noBuild(lockfile.Platform(), slices.Sorted(maps.Keys(checksums))))
 }
 
 // noBuild explains that a plugin is locked only for other platforms than a job's.

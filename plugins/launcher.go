@@ -79,17 +79,28 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 	if s.Logger == nil {
 		return launcher[C]{}, errors.New("plugins: Settings.Logger is required")
 	}
-	l := launcher[C]{settings: s, environ: environmentOf(s), classes: classes, builtins: map[string]C{}, runDir: &runDirectory{}}
+	l := launcher[C]{
+		settings: s,
+		environ:  environmentOf(s),
+		classes:  classes,
+		builtins: map[string]C{},
+		runDir:   &runDirectory{},
+	}
 	l.described = &descriptions{}
 	l.builds = &builds{}
 	if s.Output != nil && !s.HideOutput {
 		l.printer = printer.New(s.Output)
 	}
 	l.catalog = catalog.Catalog{
-		Kind: kind, Commands: map[string]string{}, Override: map[string]bool{}, HasChecksum: map[string]bool{},
-		Versions: map[string]string{}, NotInstalled: map[string]string{},
-		VersionOf: l.versionOf,
-		Places:    catalog.DefaultPlaces(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"), l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME")),
+		Kind:         kind,
+		Commands:     map[string]string{},
+		Override:     map[string]bool{},
+		HasChecksum:  map[string]bool{},
+		Versions:     map[string]string{},
+		NotInstalled: map[string]string{},
+		VersionOf:    l.versionOf,
+		Places: catalog.DefaultPlaces(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"),
+			l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME")),
 	}
 	locked, err := s.readLock()
 	if err != nil {
@@ -154,7 +165,8 @@ func (l *launcher[C]) checkRun(option, noun string, takesConfig bool) error {
 		case !e.Builtin && s.Run != "":
 			return field.Errorf("%s: supported only for built-in %ss; remove it", option+".Run", noun)
 		case e.Builtin && s.Run != RunProcess && !reflect.DeepEqual(s, used):
-			return field.Errorf("%s: the built-in %s runs in this process, %s; set %s to %q", option, noun, effect, option+".Run", RunProcess)
+			return field.Errorf("%s: the built-in %s runs in this process, %s; set %s to %q",
+				option, noun, effect, option+".Run", RunProcess)
 		}
 	}
 	return nil
@@ -167,7 +179,8 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	spec := launch.Spec{
 		Kind: plugin.Kind, Name: plugin.Name, AnyName: class.Command != "", // the user chose both the file and its name
 		Path: plugin.Path, Args: class.Args, Checksum: class.Checksum, Version: class.Version,
-		MTLS: class.MTLS == "on" || (class.MTLS != "off" && !plugin.Builtin), TLSOptional: class.MTLS != "on", StartTimeout: class.StartTimeout,
+		MTLS: class.MTLS == "on" ||
+			(class.MTLS != "off" && !plugin.Builtin), TLSOptional: class.MTLS != "on", StartTimeout: class.StartTimeout,
 		Env: l.environment(plugin, class.Env), Config: class.Config, ConfigName: configName(plugin), Dirs: process.RunDirBases(l.environ.get("XDG_RUNTIME_DIR")),
 		Logger: l.settings.Logger.Named(plugin.Name),
 	}
@@ -289,7 +302,11 @@ func (l *launcher[C]) applyConfig(plugin catalog.Entry, schema []byte, apply fun
 
 // configName returns the name of the option that holds a plugin's configuration.
 func configName(plugin catalog.Entry) field.Name {
-	group := map[string]string{pluginhandshake.KindWorker: "Classes", pluginhandshake.KindComm: "Protocols", pluginhandshake.KindCluster: "Managers"}[plugin.Kind]
+	group := map[string]string{
+		pluginhandshake.KindWorker:  "Classes",
+		pluginhandshake.KindComm:    "Protocols",
+		pluginhandshake.KindCluster: "Managers",
+	}[plugin.Kind]
 	return field.Name("Plugins." + group + "[" + plugin.Name + "].Config")
 }
 

@@ -53,9 +53,16 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 	}
 	var err error
 	started.Nanny, err = nanny.Start(ctx, nanny.Settings{
-		Scheduler: o.Scheduler, Name: o.Name, Address: o.NannyListen, Transports: c.settings.Transports, Registry: c.settings.Functions,
-		Blocked: c.settings.Nanny.BlockedHandlers, Preload: c.settings.Nanny.Preload, Logger: c.settings.Logger.Named("nanny"),
-		Security: o.Security, Python: python,
+		Scheduler:  o.Scheduler,
+		Name:       o.Name,
+		Address:    o.NannyListen,
+		Transports: c.settings.Transports,
+		Registry:   c.settings.Functions,
+		Blocked:    c.settings.Nanny.BlockedHandlers,
+		Preload:    c.settings.Nanny.Preload,
+		Logger:     c.settings.Logger.Named("nanny"),
+		Security:   o.Security,
+		Python:     python,
 	})
 	if err != nil {
 		return nil, errors.Join(err, started.removeDirectory())
@@ -76,7 +83,8 @@ func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry,
 	d, err := c.DescribeClass(ctx, plugin.Name)
 	switch {
 	case err != nil: // usually the worker then fails to start, with a better error
-		return false, fmt.Errorf("cannot tell whether worker class %q allows Python code on its nannies: %w", plugin.Name, err)
+		return false, fmt.Errorf("cannot tell whether worker class %q allows Python code on its nannies: %w",
+			plugin.Name, err)
 	case slices.Contains(d.Capabilities, worker.CapabilityPythonNanny):
 		return true, nil
 	case slices.Contains(d.Runtimes, pythonRuntime):

@@ -46,7 +46,8 @@ func TestNanniesRunPythonUnlessTheirClassMayIsolateTasks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		runs, refusal := c.pythonOnNanny(t.Context(), plugin, launch.Spec{}, worker.StartOptions{Options: worker.Options{Runtimes: tt.runtimes}})
+		runs, refusal := c.pythonOnNanny(t.Context(), plugin, launch.Spec{},
+			worker.StartOptions{Options: worker.Options{Runtimes: tt.runtimes}})
 		if runs != tt.runs || (refusal != nil) != tt.refuses {
 			t.Errorf("%s with runtimes %q: runs Python: %v, refusal: %v", tt.class, tt.runtimes, runs, refusal)
 		}

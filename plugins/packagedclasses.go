@@ -45,7 +45,9 @@ func (c *WorkerClasses) addPackagedClasses() error {
 			return fmt.Errorf("%s is not a JSON object: %w", classConfigEnv, err)
 		}
 	}
-	c.environ = slices.DeleteFunc(slices.Clone(c.environ), func(e string) bool { return strings.HasPrefix(e, classConfigEnv+"=") })
+	c.environ = slices.DeleteFunc(slices.Clone(c.environ), func(e string) bool {
+		return strings.HasPrefix(e, classConfigEnv+"=")
+	})
 	if c.settings.Scripts[worker.Dask] != nil { // otherwise this program has no Python classes at all
 		c.packaged.found = map[string]catalog.Entry{}
 		c.catalog.FindInPython = c.findInPython
@@ -66,7 +68,8 @@ type probed struct {
 
 // probeScript runs findclass.py. It exits abruptly because an imported module may have
 // started threads.
-var probeScript = gdasktasks.FindClass + fmt.Sprintf("\nprobe(sys.argv[1])\nprint(%q, flush=True)\nos._exit(0)", "\n"+interpreter.Marker)
+var probeScript = gdasktasks.FindClass + fmt.Sprintf("\nprobe(sys.argv[1])\nprint(%q, flush=True)\nos._exit(0)",
+	"\n"+interpreter.Marker)
 
 // probe asks the workers' interpreter about the named class, or only for the installed
 // ones if name is empty. It uses the environment of the selected class. If config is not
@@ -116,9 +119,11 @@ func (c *WorkerClasses) describeInPython(ctx context.Context, name string) (cata
 	case err != nil:
 		return catalog.Entry{}, fmt.Errorf("worker class %s on %s: %w", name, host, err)
 	case p.Error != "":
-		return catalog.Entry{}, fmt.Errorf("worker class %s cannot be loaded by %s on %s: %s", name, p.Python, host, p.Error)
+		return catalog.Entry{}, fmt.Errorf("worker class %s cannot be loaded by %s on %s: %s",
+			name, p.Python, host, p.Error)
 	}
-	missing := &catalog.NotInPythonError{Searched: fmt.Sprintf("%s on %s has no such entry point in %s", p.Python, host, entryPointGroup)}
+	missing := &catalog.NotInPythonError{Searched: fmt.Sprintf("%s on %s has no such entry point in %s",
+		p.Python, host, entryPointGroup)}
 	target := name
 	for _, installed := range p.Installed {
 		missing.Names = append(missing.Names, installed.Name)
@@ -182,7 +187,10 @@ func (c *WorkerClasses) withPythonClass(plugin catalog.Entry, spec launch.Spec) 
 			spec.Config = c.packaged.checkedConfig
 		}
 		described, _ := json.Marshal(interpreter.Class{Name: plugin.Name, Version: class.Version, Schema: class.Schema}) // the schema is valid JSON
-		spec.Env = process.WithOverrides(spec.Env, map[string]string{pluginhandshake.NameEnv: interpreter.ClassPlugin, interpreter.ClassEnv: string(described)})
+		spec.Env = process.WithOverrides(spec.Env, map[string]string{
+			pluginhandshake.NameEnv: interpreter.ClassPlugin,
+			interpreter.ClassEnv:    string(described),
+		})
 		return spec
 	}
 	config := map[string]any{"class": class.Dask}
@@ -235,9 +243,11 @@ func (c *WorkerClasses) checkDaskSubclass(ctx context.Context, plugin catalog.En
 		switch {
 		case err != nil:
 		case p.Class == nil:
-			err = fmt.Errorf("%s cannot be loaded by %s: %s", config.Class, p.Python, cmp.Or(p.Error, "expected a dotted name, such as package.Worker"))
+			err = fmt.Errorf("%s cannot be loaded by %s: %s",
+				config.Class, p.Python, cmp.Or(p.Error, "expected a dotted name, such as package.Worker"))
 		case p.Class.Dask == "" || p.Class.Directory != "" || !catalog.IsDotted(config.Class):
-			err = fmt.Errorf("must name a subclass of distributed.Worker on the module path; select this class with worker-class: %s", config.Class)
+			err = fmt.Errorf("must name a subclass of distributed.Worker on the module path; select this class with worker-class: %s",
+				config.Class)
 		default:
 			return nil
 		}

@@ -64,7 +64,8 @@ func (tr sourceTree) add(path string) error {
 		return err
 	}
 	for _, d := range file.Decls {
-		if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil && (strings.HasPrefix(f.Name.Name, "Test") || strings.HasPrefix(f.Name.Name, "Fuzz")) {
+		if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil &&
+			(strings.HasPrefix(f.Name.Name, "Test") || strings.HasPrefix(f.Name.Name, "Fuzz")) {
 			tr.tests[dir+"."+f.Name.Name] = true
 		}
 	}

@@ -91,9 +91,11 @@ func (c *WorkerClasses) daskIfNeeded(plugin catalog.Entry, spec launch.Spec, n *
 	}
 	switch changed := environment(spec.Env).get(nannyChangesEnv); {
 	case changed != "":
-		n.Logger().Info("falling back to dask worker class because nanny plugins changed the worker's options", "options", changed)
+		n.Logger().Info("falling back to dask worker class because nanny plugins changed the worker's options",
+			"options", changed)
 	case n.SchedulerIsOlder():
-		n.Logger().Info("falling back to dask worker class because the scheduler runs an older release", "scheduler", n.Scheduler())
+		n.Logger().Info("falling back to dask worker class because the scheduler runs an older release",
+			"scheduler", n.Scheduler())
 	default:
 		return spec
 	}

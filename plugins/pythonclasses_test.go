@@ -24,7 +24,8 @@ func pythonClasses(t *testing.T, pluginDirectory string) *WorkerClasses {
 			return func(context.Context, string, []string) (string, []string, error) { return python, nil, nil }
 		}},
 		Classes: map[string]ClassSettings{worker.Python: {Command: "/env/python"}},
-		Dirs:    []string{pluginDirectory}, Logger: hclog.NewNullLogger(),
+		Dirs:    []string{pluginDirectory},
+		Logger:  hclog.NewNullLogger(),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -48,8 +49,10 @@ func specOfClass(t *testing.T, c *WorkerClasses, class string) launch.Spec {
 
 func TestTheCommandOfTheClassPythonIsTheInterpreterOfBothClasses(t *testing.T) {
 	c := pythonClasses(t, t.TempDir())
-	if spec := specOfClass(t, c, worker.Python); spec.Script != nil || environment(spec.Env).get(interpreter.PythonEnv) != "/env/python" {
-		t.Errorf("the class python has a script (%v), or the interpreter %q", spec.Script != nil, environment(spec.Env).get(interpreter.PythonEnv))
+	if spec := specOfClass(t, c, worker.Python); spec.Script != nil ||
+		environment(spec.Env).get(interpreter.PythonEnv) != "/env/python" {
+		t.Errorf("the class python has a script (%v), or the interpreter %q",
+			spec.Script != nil, environment(spec.Env).get(interpreter.PythonEnv))
 	}
 	if path, _, _ := specOfClass(t, c, worker.Dask).Script(t.Context(), "", nil); path != "/env/python" {
 		t.Errorf("the class dask has the interpreter %q", path)
@@ -61,7 +64,8 @@ func TestAnInstalledPluginNamedDaskGoesFirst(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(directory, "gdask-plugin-worker-dask"), []byte("#!/bin/sh\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if spec := specOfClass(t, pythonClasses(t, directory), worker.Dask); spec.Script != nil || filepath.Base(spec.Path) != "gdask-plugin-worker-dask" {
+	if spec := specOfClass(t, pythonClasses(t, directory), worker.Dask); spec.Script != nil ||
+		filepath.Base(spec.Path) != "gdask-plugin-worker-dask" {
 		t.Errorf("the class dask is %q, with a script: %v", spec.Path, spec.Script != nil)
 	}
 }

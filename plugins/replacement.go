@@ -82,7 +82,8 @@ func (c nannyControl) moveResults(ctx context.Context, worker string, keepData b
 		return replacedReason, nil
 	}
 	if c.nanny.HandOver(ctx, worker, nanny.Rescue) != nil && ctx.Err() == nil {
-		c.nanny.Logger().Warn("replacing worker although some of its results will have to be recomputed", "worker", worker, "error", err)
+		c.nanny.Logger().Warn("replacing worker although some of its results will have to be recomputed",
+			"worker", worker, "error", err)
 	}
 	return replacedReason, nil
 }

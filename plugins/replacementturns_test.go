@@ -29,7 +29,10 @@ func (w *replacedWorker) Restart(ctx context.Context, _ string) error {
 
 func TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := NewWorkerClasses(Settings{Lifetime: Lifetime{Duration: time.Hour, Restart: true}, Logger: hclog.NewNullLogger()})
+		c, err := NewWorkerClasses(Settings{
+			Lifetime: Lifetime{Duration: time.Hour, Restart: true},
+			Logger:   hclog.NewNullLogger(),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -92,7 +92,8 @@ func (s *Settings) installCommand() string { return cmp.Or(s.InstallCommand, "gd
 // Mismatch returns the error message for a file whose checksum does not match the lock file.
 func (s *Settings) Mismatch(path string) string {
 	if s.inJob() {
-		return fmt.Sprintf("%s does not match the cluster's %s; replace it with the locked build for %s", path, s.LockFile, lockfile.Platform())
+		return fmt.Sprintf("%s does not match the cluster's %s; replace it with the locked build for %s",
+			path, s.LockFile, lockfile.Platform())
 	}
 	return fmt.Sprintf("%s does not match %s; run \"%s\" to restore the locked file, or \"%s %s\" to accept this one",
 		path, s.LockFile, s.installCommand(), s.installCommand(), path)
@@ -112,7 +113,10 @@ type NannySettings struct {
 // from starting threads.
 func DefaultPreSpawn() map[string]string {
 	return map[string]string{
-		"MALLOC_TRIM_THRESHOLD_": "65536", "OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1",
+		"MALLOC_TRIM_THRESHOLD_": "65536",
+		"OMP_NUM_THREADS":        "1",
+		"MKL_NUM_THREADS":        "1",
+		"OPENBLAS_NUM_THREADS":   "1",
 	}
 }
 

@@ -71,6 +71,8 @@ func (s *Settings) configs() map[string]map[string]map[string]any {
 		managers[name] = c.Config
 	}
 	return map[string]map[string]map[string]any{
-		pluginhandshake.KindWorker: workers, pluginhandshake.KindComm: protocols, pluginhandshake.KindCluster: managers,
+		pluginhandshake.KindWorker:  workers,
+		pluginhandshake.KindComm:    protocols,
+		pluginhandshake.KindCluster: managers,
 	}
 }

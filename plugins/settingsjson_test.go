@@ -18,8 +18,11 @@ func TestSettingsKeepTheTextsOfConfigurationsInJSON(t *testing.T) {
 			"a": {Command: "/a", Config: map[string]any{"version": version, "list": []any{"x", version}}},
 			"b": {Config: map[string]any{"n": json.Number("12345678901234567890")}},
 		},
-		Protocols: map[string]ProtocolSettings{"p": {Run: RunProcess, ClassSettings: ClassSettings{Config: map[string]any{"version": version}}}},
-		Managers:  map[string]ManagerSettings{"m": {}},
+		Protocols: map[string]ProtocolSettings{"p": {
+			Run:           RunProcess,
+			ClassSettings: ClassSettings{Config: map[string]any{"version": version}},
+		}},
+		Managers: map[string]ManagerSettings{"m": {}},
 	}
 	text, err := json.Marshal(s)
 	if err != nil {
@@ -31,7 +34,8 @@ func TestSettingsKeepTheTextsOfConfigurationsInJSON(t *testing.T) {
 	}
 	type released Settings // drop the methods
 	var old released
-	if err := json.Unmarshal(text, &old); err != nil || old.Classes["a"].Config["version"] != 3.1 || old.Protocols["p"].Run != RunProcess {
+	if err := json.Unmarshal(text, &old); err != nil || old.Classes["a"].Config["version"] != 3.1 ||
+		old.Protocols["p"].Run != RunProcess {
 		t.Errorf("an older release reads %+v, %v", old, err)
 	}
 }

@@ -35,7 +35,8 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 		return nil, err
 	}
 	if inProcess && (c.builtins[plugin.Name] == nil || plugin.Name == worker.Subprocess || c.hasPythonProcess(plugin)) {
-		return nil, fmt.Errorf("worker class %q requires a separate process; enable processes, or use %s", plugin.Name, worker.Threadpool)
+		return nil, fmt.Errorf("worker class %q requires a separate process; enable processes, or use %s",
+			plugin.Name, worker.Threadpool)
 	}
 	if o, err = o.WithReadAddresses(); err != nil {
 		return nil, err
@@ -154,8 +155,11 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 		return w, err
 	})
 	supervisor, err := supervise.Start(ctx, supervise.Settings{
-		Name: fmt.Sprintf("plugin %q", plugin.Name), Policy: c.classes[plugin.Name].Restart, Logger: nanny.logger(c.settings.Logger),
-		FrozenAfter: c.frozenAfter, Launch: next.take,
+		Name:             fmt.Sprintf("plugin %q", plugin.Name),
+		Policy:           c.classes[plugin.Name].Restart,
+		Logger:           nanny.logger(c.settings.Logger),
+		FrozenAfter:      c.frozenAfter,
+		Launch:           next.take,
 		Memory:           c.memoryWatcher(plugin, o),
 		OnMemoryExceeded: func(e *supervise.ExitError) { report(e, true) },
 		OnExpectedExit:   func(e *supervise.ExitError) { report(e, true) },
@@ -167,7 +171,11 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 	if err != nil {
 		if failed, ok := errors.AsType[*process.StartError](err); ok && failed.Exit != nil { // the worker may have started a task
 			report(&supervise.ExitError{
-				Pid: failed.Pid, Code: failed.Exit.Code, Signal: failed.Exit.Signal, OOM: failed.Exit.OutOfMemory(0), Stderr: failed.Stderr,
+				Pid:    failed.Pid,
+				Code:   failed.Exit.Code,
+				Signal: failed.Exit.Signal,
+				OOM:    failed.Exit.OutOfMemory(0),
+				Stderr: failed.Stderr,
 			}, false)
 		}
 		nanny.close(c.settings.Logger)
@@ -200,7 +208,8 @@ func (c *WorkerClasses) launchWorker(
 		return nil, err
 	}
 	if version := p.Version(); version != "" {
-		c.settings.Logger.Info("plugin worker started", "class", plugin.Name, "version", version, "worker", cmp.Or(o.Name, w.Address()))
+		c.settings.Logger.Info("plugin worker started",
+			"class", plugin.Name, "version", version, "worker", cmp.Or(o.Name, w.Address()))
 	}
 	return w, nil
 }
@@ -228,7 +237,12 @@ func (c *WorkerClasses) memoryWatcher(plugin catalog.Entry, o worker.StartOption
 	if o.Memory != nil {
 		memory = *o.Memory
 	}
-	p := WatchedProcess{Worker: cmp.Or(o.Name, plugin.Name), Limit: o.MemoryLimit, Terminate: memory.Terminate, Interval: memory.Interval}
+	p := WatchedProcess{
+		Worker:    cmp.Or(o.Name, plugin.Name),
+		Limit:     o.MemoryLimit,
+		Terminate: memory.Terminate,
+		Interval:  memory.Interval,
+	}
 	if c.hasPythonProcess(plugin) {
 		p.Interval = max(p.Interval, pythonWatchInterval)
 	}
@@ -243,8 +257,16 @@ func (c *WorkerClasses) memoryWatcher(plugin catalog.Entry, o worker.StartOption
 // otherwise to the scheduler. ending means that the process is still running.
 func (c *WorkerClasses) reportExit(n *workerNanny, class string, e *supervise.ExitError, ending bool) {
 	report := worker.ExitReport{
-		Class: class, Address: e.Address, Pid: e.Pid, Code: e.Code, Signal: e.Signal, OOM: e.OOM, LastLog: e.Stderr,
-		Ending: ending, Expected: e.Expected, Reason: string(e.Reason),
+		Class:    class,
+		Address:  e.Address,
+		Pid:      e.Pid,
+		Code:     e.Code,
+		Signal:   e.Signal,
+		OOM:      e.OOM,
+		LastLog:  e.Stderr,
+		Ending:   ending,
+		Expected: e.Expected,
+		Reason:   string(e.Reason),
 	}
 	if e.Reason == process.ReasonFrozen {
 		report.Cause = e.Err.Error()

@@ -58,7 +58,12 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &WorkerClasses{launcher: l, localDirectories: map[string]bool{}, printed: map[string]*lastLines{}, turns: newTurns()}
+	c := &WorkerClasses{
+		launcher:         l,
+		localDirectories: map[string]bool{},
+		printed:          map[string]*lastLines{},
+		turns:            newTurns(),
+	}
 	c.closing, c.cancel = context.WithCancel(context.Background())
 	if threadpool := c.builtins[worker.Threadpool]; threadpool != nil {
 		c.builtins[worker.Subprocess] = threadpool
@@ -141,6 +146,7 @@ func (c *WorkerClasses) waitForBackground(ctx context.Context) error {
 	case <-wait.Done(&c.background):
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("plugins: nannies are still running functions that ignore their context: %w", context.Cause(ctx))
+		return fmt.Errorf("plugins: nannies are still running functions that ignore their context: %w",
+			context.Cause(ctx))
 	}
 }

@@ -47,7 +47,8 @@ func TestExternalAndBuiltinClassesStartAndStop(t *testing.T) {
 	f := newFixture(t, nil)
 	for _, class := range []string{"mycustom", worker.Subprocess} {
 		w := f.start(t, class, fakeclass.Plain)
-		if w.Name() != fakeclass.Plain || w.Pid() == os.Getpid() || w.Address() != fmt.Sprintf("tcp://127.0.0.1:%d", w.Pid()) || w.Err() != nil {
+		if w.Name() != fakeclass.Plain || w.Pid() == os.Getpid() ||
+			w.Address() != fmt.Sprintf("tcp://127.0.0.1:%d", w.Pid()) || w.Err() != nil {
 			t.Errorf("%s: worker %q at %s in process %d: %v", class, w.Name(), w.Address(), w.Pid(), w.Err())
 		}
 		if err := w.Stop(t.Context(), "test"); err != nil {
@@ -122,7 +123,8 @@ func TestAKilledWorkerIsRestarted(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := f.report(t)
-	if e.Class != "mycustom" || e.Address != address || e.Pid != pid || e.Code != -1 || e.Signal != "killed" || e.OOM || e.Ending {
+	if e.Class != "mycustom" || e.Address != address || e.Pid != pid || e.Code != -1 || e.Signal != "killed" ||
+		e.OOM || e.Ending {
 		t.Errorf("reported %+v", e)
 	}
 	if text := strings.Join(e.LastLog, "\n"); !strings.Contains(text, "worker plain of mycustom starts") {
@@ -185,9 +187,13 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 		{"unknown class", "mycustm", fakeclass.Plain, nil, []string{`no worker plugin "mycustm", did you mean "mycustom"?`}},
 		{"refuses", "mycustom", fakeclass.Refuse, nil, []string{`"mycustom"`, fakeclass.ErrRefused.Error()}},
 		{"dies", "mycustom", fakeclass.Exit, nil, []string{`"mycustom"`, "worker exit of mycustom starts"}},
-		{"unknown key", "mycustom", fakeclass.Plain, func(_ *Settings, c *ClassSettings) { c.Config = map[string]any{"modell": 1} },
+		{"unknown key", "mycustom", fakeclass.Plain, func(_ *Settings, c *ClassSettings) {
+			c.Config = map[string]any{"modell": 1}
+		},
 			[]string{`"mycustom"`, `Plugins.Classes[mycustom].Config.modell: unknown key`, `did you mean "model"?`}},
-		{"value of another type", "mycustom", fakeclass.Plain, func(_ *Settings, c *ClassSettings) { c.Config = map[string]any{"size": "big"} },
+		{"value of another type", "mycustom", fakeclass.Plain, func(_ *Settings, c *ClassSettings) {
+			c.Config = map[string]any{"size": "big"}
+		},
 			[]string{`"mycustom"`, "size"}},
 		{"no checksum", "mycustom", fakeclass.Plain, func(s *Settings, _ *ClassSettings) { s.Strict = true },
 			[]string{"plugins.strict", "has no checksum", "gdask plugin verify mycustom"}},

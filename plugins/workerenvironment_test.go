@@ -48,7 +48,8 @@ func (w tellingWorker) told(t *testing.T) (s fakeclass.Start) {
 
 func TestTasksSeeTheSameEnvironmentUnderEveryClass(t *testing.T) {
 	f := newFixture(t, func(s *Settings, c *ClassSettings) {
-		s.Environ = append(s.Environ, "AWS_PROFILE=mine", "OMP_NUM_THREADS=8", "LATIN=caf\xe9", "EMPTY=", "MY_A=a", "FORCED=shell",
+		s.Environ = append(s.Environ,
+			"AWS_PROFILE=mine", "OMP_NUM_THREADS=8", "LATIN=caf\xe9", "EMPTY=", "MY_A=a", "FORCED=shell",
 			"PYTHONHASHSEED=0", "GDASK_TOKEN=secret", "GDASK_JOB_OPTIONS=secret")
 		s.Nanny.Env = map[string]string{"FORCED": "nanny"}
 		s.Nanny.Environ = map[string]string{"AWS_PROFILE2": "default", "EMPTY": "default"}
@@ -67,7 +68,13 @@ func TestTasksSeeTheSameEnvironmentUnderEveryClass(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{
-		"AWS_PROFILE": "mine", "OMP_NUM_THREADS": "8", "LATIN": "caf\xe9", "EMPTY": "", "FORCED": "nanny", "AWS_PROFILE2": "default", "PYTHONHASHSEED": "6640",
+		"AWS_PROFILE":     "mine",
+		"OMP_NUM_THREADS": "8",
+		"LATIN":           "caf\xe9",
+		"EMPTY":           "",
+		"FORCED":          "nanny",
+		"AWS_PROFILE2":    "default",
+		"PYTHONHASHSEED":  "6640",
 	} {
 		if value, ok := got[name]; !ok || value != want {
 			t.Errorf("%s is %q, want %q", name, value, want)

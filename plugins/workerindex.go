@@ -34,7 +34,8 @@ var errLocked = errors.New("lock is held")
 
 // take locks the lowest free index for a worker of the given class.
 func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOptions) (*workerIndex, error) {
-	group := sha256.Sum256(fmt.Appendf(nil, "%d %q %q %q", os.Getuid(), schedulerIdentity(ctx, o.Scheduler), o.Pool, class))
+	group := sha256.Sum256(fmt.Appendf(nil, "%d %q %q %q", os.Getuid(),
+		schedulerIdentity(ctx, o.Scheduler), o.Pool, class))
 	x.mu.Lock()
 	for w, index := range x.held {
 		if hasEnded(w) { // its replacement can get here before the goroutine in holdFor wakes up

@@ -77,7 +77,9 @@ func (e indexError) Error() string { return fmt.Sprint("index ", int(e)) }
 
 func TestInProcessWorkersHaveAnIndex(t *testing.T) {
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) {
-		s.Builtins = []*worker.Class{worker.New(worker.Threadpool, func(*struct{}) (worker.Executor, error) { return &indexInSetup{}, nil })}
+		s.Builtins = []*worker.Class{worker.New(worker.Threadpool, func(*struct{}) (worker.Executor, error) {
+			return &indexInSetup{}, nil
+		})}
 	})
 	o := ownScheduler(t, "tcp://127.0.0.1:1")
 	taken, err := f.indexes.take(t.Context(), worker.Threadpool, o)

@@ -82,7 +82,9 @@ func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 		d := c.Describe()
 		protocol := service.NewCommServer(c)
 		return describe(pluginhandshake.CommV1, d.Version, d.Capabilities, d.ConfigSchema), &pluginprocess.Service{
-			Config: c, Stop: protocol.StopAll, AwaitUnused: protocol.AwaitUnused,
+			Config:      c,
+			Stop:        protocol.StopAll,
+			AwaitUnused: protocol.AwaitUnused,
 			Register: func(s *grpc.Server, l hclog.Logger) {
 				protocol.SetLogger(l)
 				commv1.RegisterCommServer(s, protocol)
@@ -92,7 +94,8 @@ func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 		d := c.Describe()
 		manager := service.NewClusterServer(c)
 		return describe(pluginhandshake.ClusterV1, d.Version, d.Capabilities, d.ConfigSchema), &pluginprocess.Service{
-			Config: c, Stop: manager.StopAll,
+			Config:   c,
+			Stop:     manager.StopAll,
 			Register: func(s *grpc.Server, _ hclog.Logger) { clusterv1.RegisterClusterServer(s, manager) },
 		}
 	case *worker.Class:
@@ -113,7 +116,8 @@ func serveWorkers(c WorkerClass) (Description, *pluginprocess.Service) {
 	description.Runtimes = d.Runtimes
 	description.RuntimeSchemas = d.RuntimeSchemas
 	return description, &pluginprocess.Service{
-		Config: c, Stop: workers.StopAll,
+		Config: c,
+		Stop:   workers.StopAll,
 		Register: func(s *grpc.Server, l hclog.Logger) {
 			setLogger(c, l)
 			workerv1.RegisterWorkerServer(s, workers)
@@ -125,7 +129,10 @@ func serveWorkers(c WorkerClass) (Description, *pluginprocess.Service) {
 // without the fields that newService sets.
 func describe(service, version string, capabilities []string, schema json.RawMessage) Description {
 	return Description{
-		Version: version, Services: []string{pluginhandshake.PluginV1, service}, Capabilities: capabilities, ConfigSchema: schema,
+		Version:      version,
+		Services:     []string{pluginhandshake.PluginV1, service},
+		Capabilities: capabilities,
+		ConfigSchema: schema,
 	}
 }
 
@@ -136,8 +143,14 @@ func (d Description) proto() *pluginv1.DescribeResponse {
 		schemas[name] = string(schema)
 	}
 	return &pluginv1.DescribeResponse{
-		Kind: d.Kind, Name: d.Name, Version: d.Version, SdkVersion: d.SDKVersion,
-		Services: d.Services, Capabilities: d.Capabilities,
-		ConfigSchema: string(d.ConfigSchema), Runtimes: d.Runtimes, RuntimeSchemas: schemas,
+		Kind:           d.Kind,
+		Name:           d.Name,
+		Version:        d.Version,
+		SdkVersion:     d.SDKVersion,
+		Services:       d.Services,
+		Capabilities:   d.Capabilities,
+		ConfigSchema:   string(d.ConfigSchema),
+		Runtimes:       d.Runtimes,
+		RuntimeSchemas: schemas,
 	}
 }

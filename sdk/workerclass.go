@@ -51,7 +51,11 @@ var _ WorkerClass = runtimeClass{}
 func (c runtimeClass) Describe() Description {
 	d := c.Class.Describe()
 	return Description{
-		Version: d.Version, Capabilities: d.Capabilities, Runtimes: d.Runtimes, RuntimeSchemas: d.RuntimeSchemas, ConfigSchema: d.ConfigSchema,
+		Version:        d.Version,
+		Capabilities:   d.Capabilities,
+		Runtimes:       d.Runtimes,
+		RuntimeSchemas: d.RuntimeSchemas,
+		ConfigSchema:   d.ConfigSchema,
 	}
 }
 

@@ -62,7 +62,8 @@ func writeOverlay(root, out string) error {
 		if err != nil || path == root {
 			return err
 		}
-		if name := entry.Name(); entry.IsDir() && (name[0] == '.' || slices.Contains([]string{"bin", "dist", "node_modules", "testdata"}, name)) {
+		if name := entry.Name(); entry.IsDir() &&
+			(name[0] == '.' || slices.Contains([]string{"bin", "dist", "node_modules", "testdata"}, name)) {
 			return filepath.SkipDir
 		}
 		if entry.IsDir() || filepath.Ext(path) != ".go" {
@@ -114,7 +115,9 @@ func selected(path string) bool {
 	}
 	siblings, _ := filepath.Glob(prefix + "_*.go") // fails only for invalid patterns
 	has := func(goos string) bool {
-		return slices.ContainsFunc(siblings, func(s string) bool { return !strings.HasSuffix(s, "_test.go") && matches(goos, s) })
+		return slices.ContainsFunc(siblings, func(s string) bool {
+			return !strings.HasSuffix(s, "_test.go") && matches(goos, s)
+		})
 	}
 	return has("darwin") && !has(genericUnix)
 }

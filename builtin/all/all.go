@@ -68,5 +68,6 @@ func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin
 		}
 		return nil, fmt.Errorf("this program has no built-in cluster manager %q", name)
 	}
-	return nil, fmt.Errorf("this program has no built-in plugins of kind %q; supported kinds are %q, %q and %q", kind, worker.Kind, comm.Kind, clustermanager.Kind)
+	return nil, fmt.Errorf("this program has no built-in plugins of kind %q; supported kinds are %q, %q and %q",
+		kind, worker.Kind, comm.Kind, clustermanager.Kind)
 }

@@ -177,7 +177,8 @@ func TestBackgroundClusterFollowsItsConfiguration(t *testing.T) {
 	}
 	submit("worker-class: missing").want(t, exitFailed, "cannot start the background cluster", "missing")
 	submit("cluster: {n-workers: 1, threads-per-worker: 3}").want(t, exitOK, "started a cluster with 3 threads")
-	submit("cluster: {n-workers: 1, threads-per-worker: 5}").want(t, exitOK, "restarted the background cluster with 5 threads", "batch 2")
+	submit("cluster: {n-workers: 1, threads-per-worker: 5}").want(t, exitOK, "restarted the background cluster with 5 threads",
+		"batch 2")
 }
 
 func TestBackgroundClusterAdoptsAndEnlargesSlurmJobs(t *testing.T) {
@@ -188,7 +189,8 @@ func TestBackgroundClusterAdoptsAndEnlargesSlurmJobs(t *testing.T) {
 	u.run("submit", "--cluster=slurm", "--name=long", "--", "sh", "-c", script).want(t, exitOK, "on slurm with 0 to 10 jobs")
 	awaitStart()
 	u.kill()
-	u.run("submit", "--threads=2", "--memory=1GiB", "--after=long", "--name=wide", "--", "true").want(t, exitOK, "jobs of 2 threads")
+	u.run("submit", "--threads=2", "--memory=1GiB", "--after=long", "--name=wide", "--", "true").want(t,
+		exitOK, "jobs of 2 threads")
 	writeIn(t, u.home, "open", "")
 	u.run("wait", "wide").want(t, exitOK)
 	if runs, _ := os.ReadFile(filepath.Join(u.home, "runs")); len(runs) != 1 {

@@ -56,8 +56,15 @@ func TestBatchCommands(t *testing.T) {
 	cluster := begin(t, environ(t), "--n-workers=1", "--threads-per-worker=3", "--dashboard-address=none", "--port=0")
 	c := batchCluster{cluster.says(t, "Scheduler at:")}
 	for name, test := range map[string]func(*testing.T, string){
-		"output in order": c.testOutputInOrder, "one task": c.testOneTask, "failures": c.testFailures, "limits": c.testLimits,
-		"resume": c.testResume, "follow": c.testFollow, "cut output": c.testCutOutput, "runtime": c.testRuntime, "mistakes": c.testMistakes,
+		"output in order": c.testOutputInOrder,
+		"one task":        c.testOneTask,
+		"failures":        c.testFailures,
+		"limits":          c.testLimits,
+		"resume":          c.testResume,
+		"follow":          c.testFollow,
+		"cut output":      c.testCutOutput,
+		"runtime":         c.testRuntime,
+		"mistakes":        c.testMistakes,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, t.TempDir()) })
 	}
@@ -67,11 +74,13 @@ func TestBatchCommands(t *testing.T) {
 func (c batchCluster) testOutputInOrder(t *testing.T, dir string) {
 	const items = "first\n-n\n$(exit 1) 'x\n\xff\x1b[2J\n"
 	script := `if [ {#} = 1 ]; then ` + untilGo + `; fi; printf '%s\n' {}; echo {#} >&2; if [ {#} = 4 ]; then touch "$D/go"; fi`
-	r := c.run(t, dir, "submit", "--name=order", "--each-line", writeIn(t, dir, "items", items), "--wait", "--shell", "--", script)
+	r := c.run(t, dir, "submit", "--name=order", "--each-line", writeIn(t, dir, "items", items),
+		"--wait", "--shell", "--", script)
 	r.wantOut(t, exitOK, items, "(order): 4 tasks\n1\n2\n3\n4\n", "(order): 4 done\n")
 	c.run(t, dir, "output", "order").wantOut(t, exitOK, items)
 	c.run(t, dir, "output", "order", "2").wantOut(t, exitOK, "-n\n")
-	c.run(t, dir, "output", "order", "4", "--json").want(t, exitOK, `"item":[{"base64":"/xtbMko="}]`, `"stdout":{"base64":"/xtbMkoK"}`, `"stderr":"4\n"`)
+	c.run(t, dir, "output", "order", "4", "--json").want(t, exitOK,
+		`"item":[{"base64":"/xtbMko="}]`, `"stdout":{"base64":"/xtbMkoK"}`, `"stderr":"4\n"`)
 	c.run(t, dir, "batches", "order").want(t, exitOK, "4/4", `\xff\x1b[2J`)
 	c.run(t, dir, "submit", "--each-line", writeIn(t, dir, "none", ""), "--wait", "--", "false").wantOut(t, exitOK, "", "no tasks")
 }
@@ -125,7 +134,8 @@ func (c batchCluster) testLimits(t *testing.T, dir string) {
 	}
 	submit("--retries=2", "--", `echo $GDASK_ATTEMPT; [ $GDASK_ATTEMPT = 3 ]`).wantOut(t, exitOK, "3\n")
 	submit("--array=1-6", "--limit=1", "--", `mkdir "$D/lock" && sleep 0.02 && rmdir "$D/lock"`).want(t, exitOK, "6 done")
-	submit("--array=1-50", "--limit=1", "--max-failures=2", "--", "false").want(t, operate.ExitTasksFailed, "2 failed, 48 cancelled")
+	submit("--array=1-50", "--limit=1", "--max-failures=2", "--", "false").want(t,
+		operate.ExitTasksFailed, "2 failed, 48 cancelled")
 	submit("--name=slow", "--time-limit=50ms", "--", untilGo).want(t, 124, "time limit")
 	writeIn(t, dir, "go", "")
 	c.run(t, dir, "retry", "slow", "--time-limit=1h", "--wait").want(t, exitOK)
@@ -146,7 +156,8 @@ func (c batchCluster) testResume(t *testing.T, dir string) {
 	first.says(t, "1")
 	first.cancel()
 	first.awaitEnd(t)
-	result{first.code, first.out.String(), first.err.String()}.wantOut(t, operate.ExitInterrupted, "1\n", "continues", "gdask wait "+c.address+" resumed")
+	result{first.code, first.out.String(), first.err.String()}.wantOut(t, operate.ExitInterrupted,
+		"1\n", "continues", "gdask wait "+c.address+" resumed")
 	c.run(t, dir, "output", "resumed").wantOut(t, exitOK, "1\n", "2 tasks not finished")
 	c.run(t, dir, "cancel", "resumed", "--json").want(t, exitOK, `"changed": 2`)
 	c.run(t, dir, "submit", "--name=resumed", "--", "true").want(t, exitFailed, "resumed")
@@ -160,7 +171,8 @@ func (c batchCluster) testResume(t *testing.T, dir string) {
 }
 
 func (c batchCluster) testFollow(t *testing.T, dir string) {
-	submit := begin(t, environ(t, "D="+dir), "submit", c.address, "--name=live", "--wait", "--shell", "--", "echo early; "+untilGo+"; printf late")
+	submit := begin(t, environ(t, "D="+dir), "submit", c.address,
+		"--name=live", "--wait", "--shell", "--", "echo early; "+untilGo+"; printf late")
 	submit.says(t, "early")
 	follow := begin(t, environ(t), "output", c.address, "live", "--follow")
 	follow.says(t, "early")
@@ -203,7 +215,8 @@ func (c batchCluster) testRuntime(t *testing.T, dir string) {
 	worker := begin(t, environ(t), "worker", c.address, "--worker-class=greeter", "--plugin-dir", dir, "--nthreads=1")
 	worker.says(t, "(process ")
 	people := writeIn(t, dir, "people.csv", "who\nAda\nBo\n")
-	c.run(t, dir, "submit", "--runtime=greet", "--csv", people, "--wait", "--", "name={who}").wantOut(t, exitOK, "[\"hello\",\"Ada\"]\n[\"hello\",\"Bo\"]\n")
+	c.run(t, dir, "submit", "--runtime=greet", "--csv", people, "--wait", "--", "name={who}").wantOut(t,
+		exitOK, "[\"hello\",\"Ada\"]\n[\"hello\",\"Bo\"]\n")
 	c.run(t, dir, "submit", "--runtime=greet", "--", "namee=Ada").want(t, exitUsage, `did you mean "name"?`)
 	c.run(t, dir, "submit", "--runtime=greet", "--help").want(t, exitOK, "who to greet")
 	c.run(t, dir, "submit", "--runtime=gret", "--help").want(t, exitFailed, `did you mean "greet"?`)

@@ -30,7 +30,8 @@ const batchViewsToken = "0123456789abcdef0123456789abcdef"
 
 func (v batchViews) as(token, verb string, args ...string) result {
 	v.Helper()
-	return command(v.T, environ(v.T, security.TokenEnv+"="+token, "PLANTED="+plantedSecret), slices.Concat([]string{verb, v.address}, args)...)
+	return command(v.T, environ(v.T, security.TokenEnv+"="+token, "PLANTED="+plantedSecret),
+		slices.Concat([]string{verb, v.address}, args)...)
 }
 
 func (v batchViews) check(what, text string, parts []string) {
@@ -95,13 +96,18 @@ func TestViewsOfBatches(t *testing.T) {
 	v.shows("explain big", exitOK, "batch 3 (big): running", "only 1 task at a time (--limit)")
 	submit(exitOK, "--name=busy", "--array=1-1000", "--shell", "--", forever)
 
-	v.shows("status --check", operate.ExitProblems, "500 waiting, 2000 no-worker", "3 big running 0/1000000 0 1", "4 later waiting 0/500 0 0 - after big",
-		"batch 2 (next) is blocked by failed or cancelled tasks in batch 1 (my-scans)", "batch gpu cannot run on any connected worker")
+	v.shows("status --check", operate.ExitProblems, "500 waiting, 2000 no-worker",
+		"3 big running 0/1000000 0 1", "4 later waiting 0/500 0 0 - after big",
+		"batch 2 (next) is blocked by failed or cancelled tasks in batch 1 (my-scans)",
+		"batch gpu cannot run on any connected worker")
 	v.shows("explain next 4 gpu busy command", exitOK, "run `gdask retry my-scans`", "waiting for batch big to succeed (--after)",
-		"no worker can run it: its tasks need the resource GPU", "waiting for free workers, with 999 tasks still to start", "batch 6 (command): failed")
+		"no worker can run it: its tasks need the resource GPU",
+		"waiting for free workers, with 999 tasks still to start", "batch 6 (command): failed")
 	v.shows("explain my_scans#1-1 my_scans#1-3 big#3-1 big#3-999999", exitOK, "task 1 of batch 1 (my-scans) succeeded",
-		"failed: exit code 2 (attempt 2, on worker 0)", "big#3-1 is processing", "task 999999 of batch 3 (big) is waiting for its turn")
-	v.shows("errors", exitOK, "2 failures (1 retried)", "exit code 1 TIME", "exit code 2 TIME", "my_scans#1-3.1 2 0 batch my-scans",
+		"failed: exit code 2 (attempt 2, on worker 0)",
+		"big#3-1 is processing", "task 999999 of batch 3 (big) is waiting for its turn")
+	v.shows("errors", exitOK, "2 failures (1 retried)",
+		"exit code 1 TIME", "exit code 2 TIME", "my_scans#1-3.1 2 0 batch my-scans",
 		"gdask output "+v.address+" my-scans 3", "gdask output "+v.address+" 6 1")
 	v.shows("history my-scans", exitOK, "my_scans#1 5 4", "submitted 1000000 tasks of batch 3 (big), by ")
 	for _, line := range []string{"status --json", "errors --json", "history --json", "explain", "logs", "logs 0", "programs"} {
@@ -113,11 +119,16 @@ func TestViewsOfBatches(t *testing.T) {
 		v.shows(line, exitFailed, "the token is read-only")
 	}
 
-	v.page("/metrics", `dask_scheduler_tasks{state="no-worker"} 2000`, `dask_scheduler_tasks{state="queued"} 1.00099`, `code="blocked-batch"`)
+	v.page("/metrics", `dask_scheduler_tasks{state="no-worker"} 2000`,
+		`dask_scheduler_tasks{state="queued"} 1.00099`, `code="blocked-batch"`)
 	v.page("/info/main/exceptions.html", "submitted by batch my-scans</p>", "gdask output my-scans 3")
 	v.page("/info/main/tasks.html?state=waiting", "Not listed: 500 in batches")
 	v.page("/info/kind/"+url.PathEscape("big#3")+".html", "999999 queued", "(--limit)")
-	for key, part := range map[string]string{"big#3-1": "Batch</th><td>big", "big#3-77": "waiting for its turn", "my_scans#1-2": "failed: exit code 1"} {
+	for key, part := range map[string]string{
+		"big#3-1":      "Batch</th><td>big",
+		"big#3-77":     "waiting for its turn",
+		"my_scans#1-2": "failed: exit code 1",
+	} {
 		v.page("/info/task/"+url.PathEscape(key)+".html", part)
 	}
 	for _, path := range []string{"/status", "/json/snapshot.json", "/json/exceptions.json", "/info/main/events.html", "/info/main/logs.html"} {

@@ -22,7 +22,8 @@ func (a *app) benchCommand() *cobra.Command {
 		o                             bench.Options
 	)
 	cmd := &cobra.Command{
-		Use: "bench [WORKLOAD ...]", Short: "Benchmark a two-worker cluster on this machine",
+		Use:   "bench [WORKLOAD ...]",
+		Short: "Benchmark a two-worker cluster on this machine",
 		Long: "Benchmark a cluster of two single-threaded workers, running either as separate processes or\n" +
 			"inside this process. Prints one line of JSON per measurement.\n\n" +
 			"Workloads: " + strings.Join(bench.Names(), ", ") + "\n\n" +
@@ -54,7 +55,8 @@ func (a *app) benchCommand() *cobra.Command {
 	f.BoolVar(&threads, "threads", false, "run both workers in this process")
 	flagvalue.IntVar(f, &o.Repeats, "repeats", "", 3, "number of times to run each workload; the median is reported")
 	f.StringSliceVar(&sizes, "n", nil, "task `counts` for the noop workload (default 1k,10k,100k,1M)")
-	f.Float64Var(&o.Scale, "scale", 1, "multiply the task and kill counts of the workloads that have targets by this `factor`")
+	f.Float64Var(&o.Scale, "scale", 1,
+		"multiply the task and kill counts of the workloads that have targets by this `factor`")
 	f.StringVar(&o.WorkerClass, "worker-class", "", "also run the hosts workload on workers of this `class`")
 	f.StringVar(&o.Peer, "peer", "", "compare large transfers with this `system`: "+strings.Join(bench.PeerNames(), " or "))
 	f.StringVar(&o.Python, "python", "python3", "Python `command` that has the peer's packages installed")

@@ -11,7 +11,9 @@ import (
 // the Python package. Users generate certificates with --security instead.
 func (a *app) certificatesCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "certificates", Short: "Generate scheduler, worker and client certificates for a cluster as JSON", Hidden: true,
+		Use:    "certificates",
+		Short:  "Generate scheduler, worker and client certificates for a cluster as JSON",
+		Hidden: true,
 		Long: "Generate scheduler, worker and client certificates for a cluster and print them as JSON, including\n" +
 			"the private keys. They are valid for 30 days. Keep the output secret: it grants access to the cluster.",
 		Args: arguments(0, 0, ""),

@@ -109,8 +109,12 @@ func ownAuthority(t *testing.T) (cert, key string) {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "cluster"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IsCA: true, BasicConstraintsValid: true,
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "cluster"},
+		NotBefore:             time.Now().Add(-time.Hour),
+		NotAfter:              time.Now().Add(time.Hour),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
 	}
 	signed, err := x509.CreateCertificate(rand.Reader, template, template, secret.Public(), secret)
 	if err != nil {
@@ -181,13 +185,18 @@ func TestClientsOfTheSameUserFindTheTemporaryCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	var variables []string
-	for name, text := range map[string]string{"CA_FILE": others.CAFile, "CLIENT__CERT": others.Client.Cert, "CLIENT__KEY": others.Client.Key} {
+	for name, text := range map[string]string{
+		"CA_FILE":      others.CAFile,
+		"CLIENT__CERT": others.Client.Cert,
+		"CLIENT__KEY":  others.Client.Key,
+	} {
 		name = "DASK_DISTRIBUTED__COMM__TLS__" + name
 		t.Setenv(name, text) // for compute
 		variables = append(variables, name+"="+text)
 	}
 	environ := func(more ...string) []string { return environ(t, append(more, variables...)...) }
-	r := begin(t, environ("GDASK_SECURITY=true"), "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--log-level=error")
+	r := begin(t, environ("GDASK_SECURITY=true"),
+		"--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--log-level=error")
 	address := r.says(t, "Scheduler at:")
 	if !strings.HasPrefix(address, "tls://127.0.0.1:") {
 		t.Errorf("the scheduler is at %s", address)

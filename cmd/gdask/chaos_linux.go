@@ -17,7 +17,9 @@ func (a *app) chaosCommand() *cobra.Command {
 	var o chaos.Options
 	var verbose bool
 	cmd := &cobra.Command{
-		Use: "chaos", Short: "Run random graphs on this machine while injecting faults", Args: arguments(0, 0, ""),
+		Use:   "chaos",
+		Short: "Run random graphs on this machine while injecting faults",
+		Args:  arguments(0, 0, ""),
 		Long: "Run random graphs on a local scheduler and worker processes while killing workers, freezing\n" +
 			"them, starving them of memory and cutting their connections. Half of the workers run their\n" +
 			"tasks in program hosts, which are also killed and frozen. The scheduler is killed or stopped,\n" +
@@ -47,7 +49,8 @@ func (a *app) chaosCommand() *cobra.Command {
 	f.IntVar(&o.Workers, "workers", 0, "number of worker processes (default 4)")
 	f.StringVar(&o.MemoryLimit, "memory-limit", "", "memory limit of each worker (default 256MiB)")
 	f.DurationVar(&o.Pause, "pause", 0, "average time between faults (default 600ms)")
-	f.StringSliceVar(&o.Faults, "faults", nil, "inject only these faults, such as \"kill program host,freeze worker\" (default all)")
+	f.StringSliceVar(&o.Faults, "faults", nil,
+		"inject only these faults, such as \"kill program host,freeze worker\" (default all)")
 	f.Uint64Var(&o.Seed, "seed", 0, "random seed; reuse it to repeat the same graphs and faults (default from the clock)")
 	f.BoolVar(&verbose, "verbose", false, "print worker output, each fault, and the reasons for missing results")
 	return cmd

@@ -31,7 +31,9 @@ const (
 func (a *app) clusterCommand() *cobra.Command {
 	var pidFile, background string
 	cmd := &cobra.Command{
-		Use: "gdask", Short: "Run a scheduler, workers and a dashboard on this machine", Args: arguments(0, 0, ""),
+		Use:   "gdask",
+		Short: "Run a scheduler, workers and a dashboard on this machine",
+		Args:  arguments(0, 0, ""),
 		Long: "Run a scheduler, workers and a dashboard on this machine until interrupted with Ctrl-C.\n" +
 			"Go and Python programs connect to the address printed at startup.\n\n" +
 			"With --state-directory, the cluster survives a crash, and Ctrl-C, SIGTERM and SIGHUP only suspend it:\n" +
@@ -78,14 +80,17 @@ func (a *app) loadCluster(f *pflag.FlagSet) (*settings.Settings, error) {
 	for _, note := range s.TimeLimitNotes() {
 		_, _ = fmt.Fprintf(a.err, "gdask: %v\n", note)
 	}
-	return a.check(s, func(s *settings.Settings) error { return s.CheckCertificates(security.Scheduler, security.Worker) })
+	return a.check(s, func(s *settings.Settings) error {
+		return s.CheckCertificates(security.Scheduler, security.Worker)
+	})
 }
 
 // addClusterFlags adds the flags of commands that start a whole cluster.
 func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 	addGroup(f, "Number of workers", func(f *pflag.FlagSet) {
 		flagvalue.Int(f, "n-workers", 0, "number of workers (default based on the number of cores)")
-		flagvalue.Int(f, "threads-per-worker", 0, "number of tasks each worker runs concurrently (default based on the number of cores)")
+		flagvalue.Int(f, "threads-per-worker", 0,
+			"number of tasks each worker runs concurrently (default based on the number of cores)")
 		f.String("adapt", "", "scale the number of workers adaptively within this `range`, MINIMUM:MAXIMUM, such as 1:10; 1: means no upper limit")
 		f.String("cluster", "", "cluster `manager` that starts the workers: local, subprocess, ssh, slurm, kubernetes or a plugin (default local)")
 		flagvalue.Bool(f, "processes", true, "run each worker in a separate process")
@@ -98,10 +103,13 @@ func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 		f.Bool("no-dashboard", false, "disable the dashboard; same as --dashboard-address=none")
 	})
 	addGroup(f, "Network and security", settings.AddListenFlags, func(f *pflag.FlagSet) {
-		flagvalue.Bool(f, "security", false, "encrypt all connections with generated certificates, which your programs find automatically")
+		flagvalue.Bool(f, "security", false,
+			"encrypt all connections with generated certificates, which your programs find automatically")
 		settings.AddTLSFlags(f)
 	})
-	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) { service.AddPidFlag(f, pidFile) })
+	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) {
+		service.AddPidFlag(f, pidFile)
+	})
 	settings.AddDeprecatedFlags(f)
 }
 
@@ -217,7 +225,8 @@ func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 			}
 		}
 		if queued > 0 {
-			_, _ = safetext.Fprintf(a.out, "  Queued:        %d, waiting for %s to start them; see `gdask status`\n", queued, p.Manager)
+			_, _ = safetext.Fprintf(a.out, "  Queued:        %d, waiting for %s to start them; see `gdask status`\n",
+				queued, p.Manager)
 		}
 		if reason != "" {
 			_, _ = safetext.Fprintf(a.out, "                 %s\n", reason)

@@ -62,7 +62,8 @@ func TestTheCommandRunsAClusterUntilItIsInterrupted(t *testing.T) {
 				t.Errorf("the dashboard is at %q, which is not loopback", link)
 			}
 			r.says(t, "Interrupt (Ctrl-C)")
-			if !strings.HasPrefix(address, "tcp://127.0.0.1:") || !strings.Contains(r.out.String(), "mine") || strings.Count(r.out.String(), "  Worker ") != 2 {
+			if !strings.HasPrefix(address, "tcp://127.0.0.1:") || !strings.Contains(r.out.String(), "mine") ||
+				strings.Count(r.out.String(), "  Worker ") != 2 {
 				t.Errorf("it says\n%s", r.out)
 			}
 			compute(t, address, 2)
@@ -190,13 +191,15 @@ func TestAWorkerWithoutASchedulerEndsWithAnError(t *testing.T) {
 		command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class", class, "--death-timeout=200ms").
 			want(t, exitFailed, class+" worker failed to join scheduler tcp://127.0.0.1:1 within 200ms")
 	}
-	command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class=treadpool").want(t, exitFailed, `did you mean "threadpool"?`)
+	command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class=treadpool").want(t,
+		exitFailed, `did you mean "threadpool"?`)
 }
 
 func TestAWorkerReportsThatItIsWaitingForItsScheduler(t *testing.T) {
 	var workers []*running
 	for _, class := range []string{"threadpool", "subprocess"} {
-		workers = append(workers, begin(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class", class, "--death-timeout=1h"))
+		workers = append(workers, begin(t, environ(t),
+			"worker", "tcp://127.0.0.1:1", "--worker-class", class, "--death-timeout=1h"))
 	}
 	for _, w := range workers {
 		w.err.await(t, "yet; retrying for up to 1h0m0s", w.done)
@@ -249,7 +252,8 @@ func TestUnsatisfiableTasksFailOrWait(t *testing.T) {
 		"wait": {"wait", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := begin(t, environ(t, "GDASK_SCHEDULER__UNSATISFIABLE="+c.choice), "--no-processes", "--n-workers=1", "--dashboard-address=none")
+			r := begin(t, environ(t, "GDASK_SCHEDULER__UNSATISFIABLE="+c.choice),
+				"--no-processes", "--n-workers=1", "--dashboard-address=none")
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
 			cl := connect(t, ctx, r.says(t, "Scheduler at:"))
@@ -290,7 +294,8 @@ or from Python (on other machines, set the same GDASK_TOKEN):
 }
 
 func TestHowToConnectIsPossible(t *testing.T) {
-	protocols, err := comm.NewSet(comm.TCP(), comm.TLS(), comm.Unix(), comm.NewTransport("plugin", comm.TCP()), comm.NewTransport("secure", comm.TLS()))
+	protocols, err := comm.NewSet(comm.TCP(), comm.TLS(), comm.Unix(),
+		comm.NewTransport("plugin", comm.TCP()), comm.NewTransport("secure", comm.TLS()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -332,7 +337,8 @@ func TestFlagsOfDasksScheduler(t *testing.T) {
 	if out := s.out.String(); strings.Contains(out, "Dashboard") {
 		t.Errorf("a dashboard in spite of --no-dashboard:\n%s", out)
 	}
-	command(t, environ(t), "scheduler", "--port=0", "--preload=/no/setup.py").want(t, exitFailed, "--preload: /no/setup.py: no such file")
+	command(t, environ(t), "scheduler", "--port=0", "--preload=/no/setup.py").want(t, exitFailed,
+		"--preload: /no/setup.py: no such file")
 	command(t, environ(t), "scheduler", "--port=0", "--jupyter").want(t, exitUsage, "run `jupyter server`")
 	command(t, environ(t), "scheduler", "--no-dashboard", "--dashboard-address=:1").want(t, exitUsage, "remove one of them")
 	command(t, environ(t), "scheduler", "--version").want(t, exitOK, "gdask ")

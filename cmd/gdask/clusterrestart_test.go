@@ -21,7 +21,8 @@ func TestAClusterWithAStateDirectorySurvivesSIGKILLAndSIGTERM(t *testing.T) {
 	runtimeDirectory(t)
 	states := t.TempDir()
 	start := func(workers string) (*child, string) {
-		c := spawn(t, "--state-directory="+states, "--n-workers="+workers, "--threads-per-worker=1", "--memory-limit=0", "--dashboard-address=none", "--security")
+		c := spawn(t, "--state-directory="+states, "--n-workers="+workers,
+			"--threads-per-worker=1", "--memory-limit=0", "--dashboard-address=none", "--security")
 		address := c.out.await(t, "Scheduler at:", c.done)
 		c.out.await(t, "to suspend the cluster", c.done)
 		return c, address
@@ -74,6 +75,7 @@ func TestJournalSettingsApplyOnlyWhereTheyCan(t *testing.T) {
 	if files := filesBelow(t, states); len(files) > 0 {
 		t.Errorf("gdask run wrote %v", files)
 	}
-	command(t, environ(t, "GDASK_SCHEDULER__JOURNAL=true"), "--no-dashboard").want(t, exitFailed, "needs a directory for its journal")
+	command(t, environ(t, "GDASK_SCHEDULER__JOURNAL=true"), "--no-dashboard").want(t, exitFailed,
+		"needs a directory for its journal")
 	command(t, environ(t, "GDASK_SCHEDULER__JOURNAL=false"), "scheduler", "--state-directory=state").want(t, exitFailed, "has no effect")
 }

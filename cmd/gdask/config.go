@@ -19,7 +19,9 @@ import (
 
 func (a *app) configCommand() *cobra.Command {
 	show := &cobra.Command{
-		Use: "print", Short: "Print every key with its description, value and source", Args: arguments(0, 0, ""),
+		Use:   "print",
+		Short: "Print every key with its description, value and source",
+		Args:  arguments(0, 0, ""),
 		Long: "Print the configuration as YAML. Comments describe each key and show the source of its value:\n" +
 			"a default, a file or an environment variable. The output can be used as a configuration file.\n" +
 			"Secrets are redacted.",
@@ -33,7 +35,9 @@ func (a *app) configCommand() *cobra.Command {
 	}
 	asJSON := false
 	check := &cobra.Command{
-		Use: "check [FILE...]", Short: "Check the configuration for errors", Args: cobra.ArbitraryArgs,
+		Use:   "check [FILE...]",
+		Short: "Check the configuration for errors",
+		Args:  cobra.ArbitraryArgs,
 		Long: "Check the configuration for errors that would prevent `gdask` from starting. This covers the given\n" +
 			"files, the --config files, the default locations and environment variables. Each plugin is run\n" +
 			"briefly to validate its own section, even if it is not in use yet; nothing else is started.\n" +
@@ -45,7 +49,9 @@ func (a *app) configCommand() *cobra.Command {
 	}
 	addJSONFlag(check.Flags(), &asJSON)
 	schema := &cobra.Command{
-		Use: "schema", Short: "Print the JSON Schema for configuration files", Args: arguments(0, 0, ""),
+		Use:   "schema",
+		Short: "Print the JSON Schema for configuration files",
+		Args:  arguments(0, 0, ""),
 		Long: "Print the JSON Schema for configuration files. Editors use it for completion, documentation and\n" +
 			"validation when the first line of a file refers to it:\n\n" +
 			"  # yaml-language-server: $schema=gdask.schema.json\n\n" +
@@ -166,7 +172,11 @@ func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 	}
 	if asJSON {
 		mistakes := config.Split(s.Explain(err))
-		return errors.Join(err, operate.WriteJSON(a.out, checkedConfig{Valid: err == nil, Mistakes: configMistakes(mistakes), Notes: configMistakes(notes)}))
+		return errors.Join(err, operate.WriteJSON(a.out, checkedConfig{
+			Valid:    err == nil,
+			Mistakes: configMistakes(mistakes),
+			Notes:    configMistakes(notes),
+		}))
 	}
 	for _, note := range notes {
 		_, _ = fmt.Fprintf(a.err, "gdask: %v\n", note)

@@ -54,7 +54,8 @@ func TestConfigCheckExplainsMistakes(t *testing.T) {
 		"absent plugin":  {"plugins:\n  worker:\n    absent: {}\n", `no worker plugin "absent"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", c.yaml)).want(t, exitFailed, "Error: ", c.says)
+			command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", c.yaml)).want(t,
+				exitFailed, "Error: ", c.says)
 		})
 	}
 	command(t, environ(t, "GDASK_LOG_LEVEL=wran"), "config", "check").want(t, exitFailed, `did you mean "warn"?`)
@@ -155,5 +156,6 @@ func TestLogMessagesGoToTheConfiguredFile(t *testing.T) {
 	if got := r.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
 	}
-	command(t, environ(t), "--log-file", "/no/such/gdask.log").want(t, exitFailed, `--log-file is "/no/such/gdask.log", but its directory does not exist`)
+	command(t, environ(t), "--log-file", "/no/such/gdask.log").want(t, exitFailed,
+		`--log-file is "/no/such/gdask.log", but its directory does not exist`)
 }

@@ -32,6 +32,7 @@ func TestCheckAsksTheSystemOfTheManager(t *testing.T) {
 
 func TestCheckFindsWrongVariables(t *testing.T) {
 	for _, c := range []string{"check", "print"} {
-		command(t, append(environ(t), "GDASK_N_WORKERS=3"), "config", c).want(t, exitFailed, "did you mean GDASK_CLUSTER__N_WORKERS?")
+		command(t, append(environ(t), "GDASK_N_WORKERS=3"), "config", c).want(t, exitFailed,
+			"did you mean GDASK_CLUSTER__N_WORKERS?")
 	}
 }

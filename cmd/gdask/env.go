@@ -18,7 +18,8 @@ import (
 func (a *app) envCommand() *cobra.Command {
 	var q operate.Query
 	cmd := &cobra.Command{
-		Use: "env [ADDRESS]", Short: "Print the environment variables for connecting to a cluster",
+		Use:   "env [ADDRESS]",
+		Short: "Print the environment variables for connecting to a cluster",
 		Long: "Print shell commands that export a cluster's address, token and certificates, if any. With these\n" +
 			"environment variables set, Go programs, gdask and Python's Client() connect to the cluster.\n" +
 			"Keep the output secret: it grants access to the cluster.",
@@ -34,7 +35,8 @@ func (a *app) envCommand() *cobra.Command {
 				variables[security.TokenEnv] = o.Token
 			}
 			for _, name := range slices.Sorted(maps.Keys(variables)) { // a shell evaluates these, so paths must be exact
-				_, _ = fmt.Fprintf(safetext.Raw(a.out), "export %s='%s'\n", name, strings.ReplaceAll(variables[name], "'", `'\''`))
+				_, _ = fmt.Fprintf(safetext.Raw(a.out), "export %s='%s'\n", name,
+					strings.ReplaceAll(variables[name], "'", `'\''`))
 			}
 			return nil
 		},

@@ -15,12 +15,14 @@ func TestCommandsFailWhenNobodyListens(t *testing.T) {
 	const address = "tcp://127.0.0.1:1" // another process could take a recently freed port
 	file := write(t, "scheduler.json", `{"address": "`+address+`"}`)
 	for _, args := range [][]string{{"explain", address, "x"}, {"dump", address}} {
-		command(t, environ(t), args...).want(t, operate.ExitNoCluster, "cannot reach a scheduler at "+address, "refused", "check that it is running")
+		command(t, environ(t), args...).want(t, operate.ExitNoCluster,
+			"cannot reach a scheduler at "+address, "refused", "check that it is running")
 	}
 	const stays = "which may have been left behind by a killed scheduler"
 	command(t, environ(t), "dump", "--scheduler-file", file).want(t, operate.ExitNoCluster,
 		"cannot reach a scheduler at "+address, "scheduler file "+file, stays)
-	command(t, environ(t), "worker", "--scheduler-file", file, "--death-timeout=200ms").want(t, exitFailed, "scheduler file "+file, stays)
+	command(t, environ(t), "worker", "--scheduler-file", file, "--death-timeout=200ms").want(t,
+		exitFailed, "scheduler file "+file, stays)
 }
 
 func TestMalformedAddressesAreNotTried(t *testing.T) {

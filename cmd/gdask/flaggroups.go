@@ -73,7 +73,9 @@ var addTemplateFunctions = sync.OnceFunc(func() { cobra.AddTemplateFunc("flagGro
 func setHelp(cmd *cobra.Command) {
 	addTemplateFunctions()
 	t := cmd.UsageTemplate()
-	t = strings.ReplaceAll(t, "Flags:\n{{.LocalFlags.FlagUsages | trimTrailingWhitespaces}}", "{{flagGroups .LocalFlags}}")
-	t = strings.ReplaceAll(t, "Global Flags:\n{{.InheritedFlags.FlagUsages | trimTrailingWhitespaces}}", "Global {{flagGroups .InheritedFlags}}")
+	t = strings.ReplaceAll(t, "Flags:\n{{.LocalFlags.FlagUsages | trimTrailingWhitespaces}}",
+		"{{flagGroups .LocalFlags}}")
+	t = strings.ReplaceAll(t, "Global Flags:\n{{.InheritedFlags.FlagUsages | trimTrailingWhitespaces}}",
+		"Global {{flagGroups .InheritedFlags}}")
 	cmd.SetUsageTemplate(t)
 }

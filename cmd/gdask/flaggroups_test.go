@@ -12,11 +12,17 @@ import (
 // Every `gdask worker` flag should have an equivalent in `gdask`.
 func TestTheClusterHasTheFlagsOfWorkers(t *testing.T) {
 	others := map[string]string{
-		"nworkers": "--n-workers", "nthreads": "--threads-per-worker", "nanny": "--processes", "no-nanny": "--no-processes",
-		"scheduler-file": "names the scheduler, which the cluster has itself", "death-timeout": "the workers end with the cluster",
-		"worker-port": "only this machine connects to them", "nanny-port": "only this machine connects to them",
-		"listen-address": "--host and --port", "contact-address": "only this machine connects to them",
-		"no-dashboard": "--dashboard-address=none, which is that of the scheduler",
+		"nworkers":        "--n-workers",
+		"nthreads":        "--threads-per-worker",
+		"nanny":           "--processes",
+		"no-nanny":        "--no-processes",
+		"scheduler-file":  "names the scheduler, which the cluster has itself",
+		"death-timeout":   "the workers end with the cluster",
+		"worker-port":     "only this machine connects to them",
+		"nanny-port":      "only this machine connects to them",
+		"listen-address":  "--host and --port",
+		"contact-address": "only this machine connects to them",
+		"no-dashboard":    "--dashboard-address=none, which is that of the scheduler",
 	}
 	a := &app{}
 	cluster := a.clusterCommand().Flags()

@@ -16,7 +16,8 @@ import (
 func startWithPidFile(t *testing.T, change func(cmd *exec.Cmd)) (c *child, pidFile string, worker int) {
 	t.Helper()
 	pidFile = filepath.Join(t.TempDir(), "pid")
-	c = spawnChanged(t, change, "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--memory-limit=0", "--pid-file", pidFile)
+	c = spawnChanged(t, change,
+		"--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--memory-limit=0", "--pid-file", pidFile)
 	c.out.await(t, "Interrupt (Ctrl-C)", c.done)
 	return c, pidFile, pids(t, c.out.String())[0]
 }

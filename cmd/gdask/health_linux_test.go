@@ -18,14 +18,16 @@ import (
 
 // leakMemory leaks n bytes and returns the ID of its process.
 var leakMemory = gdask.Func[int]("cmdtest.leakMemory", func(n int) (int, error) {
-	_, err := syscall.Mmap(-1, 0, n, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_POPULATE)
+	_, err := syscall.Mmap(-1, 0, n, syscall.PROT_READ|syscall.PROT_WRITE,
+		syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_POPULATE)
 	return os.Getpid(), err
 })
 
 // connectTo returns a client of the command's scheduler, and a function that reads its status.
 func connectTo(t *testing.T, ctx context.Context, c *child) (*gdask.Client, func() *status.Cluster) {
 	t.Helper()
-	client, err := gdask.NewClient(ctx, c.out.await(t, "Scheduler at:", c.done), gdask.ClientOptions{NotDefault: true, ReconnectTimeout: time.Second})
+	client, err := gdask.NewClient(ctx, c.out.await(t, "Scheduler at:", c.done),
+		gdask.ClientOptions{NotDefault: true, ReconnectTimeout: time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,8 +68,10 @@ func TestTheOnlyWorkerIsReplacedForALeakWithoutLosingResults(t *testing.T) {
 		t.Errorf("the next task ran in process %d: %v", got, err)
 	}
 	address := current().Address
-	command(t, environ(t), "status", address).want(t, exitOK, "replaced because 4", "probably leaking, which caused 1 worker replacement")
-	command(t, environ(t), "history", address).want(t, exitOK, "worker 0 was replaced because 4", "of its memory were not results")
+	command(t, environ(t), "status", address).want(t, exitOK, "replaced because 4",
+		"probably leaking, which caused 1 worker replacement")
+	command(t, environ(t), "history", address).want(t, exitOK, "worker 0 was replaced because 4",
+		"of its memory were not results")
 	c.signal(t, syscall.SIGINT)
 	c.ends(t, exitOK)
 }
@@ -79,7 +83,8 @@ func TestSpillFilesDoNotOutliveAKilledWorker(t *testing.T) {
 	dir := t.TempDir()
 	client, current := connectTo(t, ctx, spawn(t, "scheduler", "--port=0", "--dashboard-address=none"))
 	config := write(t, "memory.yaml", "distributed: {worker: {memory: {target: 0.001}}}")
-	w := spawn(t, "worker", current().Address, "--no-nanny", "--nthreads=1", "--memory-limit=1GiB", "--local-directory="+dir, "--config="+config)
+	w := spawn(t, "worker", current().Address,
+		"--no-nanny", "--nthreads=1", "--memory-limit=1GiB", "--local-directory="+dir, "--config="+config)
 	w.out.await(t, "Worker at:", w.done)
 	scattered, err := gdask.Scatter(ctx, client, []string{strings.Repeat("x", 3<<20)}, gdask.ScatterOptions{})
 	if err != nil {

@@ -82,7 +82,8 @@ func startHostileCluster(t *testing.T) *hostileCluster {
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	c, err := gdask.NewClient(ctx, h.address, gdask.ClientOptions{Name: hostile, NotDefault: true, Stdout: h.printed, Stderr: h.printed})
+	c, err := gdask.NewClient(ctx, h.address,
+		gdask.ClientOptions{Name: hostile, NotDefault: true, Stdout: h.printed, Stderr: h.printed})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +179,8 @@ func TestEveryCommandEscapesNames(t *testing.T) {
 			t.Errorf("add %q to hostileCluster.calls, or to withoutHostileNames with a reason", path)
 		}
 		if cmd.ValidArgsFunction != nil {
-			r := command(t, environ(t), slices.Concat([]string{"__complete"}, strings.Fields(path)[1:], []string{h.address, ""})...)
+			r := command(t, environ(t),
+				slices.Concat([]string{"__complete"}, strings.Fields(path)[1:], []string{h.address, ""})...)
 			if strings.Contains(r.out, "FORGED") {
 				t.Errorf("%s completes a name that the shell cannot insert: %q", path, r.out)
 			}
@@ -204,7 +206,8 @@ func TestEveryCommandEscapesNames(t *testing.T) {
 		wantSafe(t, c.command+" --json", r.out+r.err)
 		var workers []struct{ Name string }
 		if (r.out != "" && !json.Valid([]byte(r.out))) ||
-			(c.command == "workers" && (json.Unmarshal([]byte(r.out), &workers) != nil || len(workers) != 1 || workers[0].Name != hostile)) {
+			(c.command == "workers" && (json.Unmarshal([]byte(r.out), &workers) != nil || len(workers) != 1 ||
+				workers[0].Name != hostile)) {
 			t.Errorf("%s --json is invalid or changes names:\n%s", c.command, r.out)
 		}
 	}
@@ -229,7 +232,8 @@ func (h *hostileCluster) checkDashboard(t *testing.T) {
 		}
 		body, err := io.ReadAll(response.Body)
 		page := string(body)
-		if err := errors.Join(err, response.Body.Close()); err != nil || response.StatusCode != http.StatusOK || !strings.Contains(page, "FORGED") {
+		if err := errors.Join(err, response.Body.Close()); err != nil || response.StatusCode != http.StatusOK ||
+			!strings.Contains(page, "FORGED") {
 			t.Errorf("%s: %s, %v:\n%s", path, response.Status, err, page)
 		}
 		if n := strings.Count(page, "\ndask_semaphore_max_leases{"); path == "/metrics" && n != 3 {

@@ -55,7 +55,9 @@ func busyCluster(t *testing.T, ctx context.Context, flags ...string) (c *child, 
 func TestKilledClusterLeavesNothing(t *testing.T) {
 	ownProcess := write(t, "process.yaml", "plugins: {cluster: {subprocess: {run: process}}}")
 	for name, flags := range map[string][]string{
-		"local": nil, "subprocess": {"--cluster=subprocess"}, "subprocess in a process": {"--cluster=subprocess", "--config=" + ownProcess},
+		"local":                   nil,
+		"subprocess":              {"--cluster=subprocess"},
+		"subprocess in a process": {"--cluster=subprocess", "--config=" + ownProcess},
 	} {
 		t.Run(name, func(t *testing.T) { testKilledCluster(t, flags) })
 	}

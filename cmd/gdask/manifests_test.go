@@ -71,7 +71,8 @@ spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: 
 		"--filename="+manifests(t, "workers.yaml", port, states))
 	k.Kubectl("wait", "pod/gdask-scheduler-0", "--for=jsonpath={.status.phase}=Running", "--timeout=1m")
 
-	client, err := gdask.NewClient(ctx, "tcp://127.0.0.1:"+port, gdask.ClientOptions{NotDefault: true, Security: security.Options{Token: token}})
+	client, err := gdask.NewClient(ctx, "tcp://127.0.0.1:"+port,
+		gdask.ClientOptions{NotDefault: true, Security: security.Options{Token: token}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +92,8 @@ spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: 
 	}
 	g.Open()
 	if got, err := future.Result(ctx); err != nil || got != 7 {
-		t.Errorf("the task under way has the result %d, %v; the scheduler has printed\n%s", got, err, k.Kubectl("logs", "gdask-scheduler-0"))
+		t.Errorf("the task under way has the result %d, %v; the scheduler has printed\n%s",
+			got, err, k.Kubectl("logs", "gdask-scheduler-0"))
 	}
 }
 
@@ -100,7 +102,11 @@ func TestAClusterOnKubernetesMayStartItsWorkers(t *testing.T) {
 	file := manifests(t, "autoscaling.yaml", freePort(t), t.TempDir())
 	k.Kubectl("apply", "--validate=strict", "--filename="+file)
 	account := "--as=system:serviceaccount:default:gdask-cluster"
-	for resource, verbs := range map[string]string{"pods": "create get list watch delete", "pods/log": "get", "secrets": "create patch delete"} {
+	for resource, verbs := range map[string]string{
+		"pods":     "create get list watch delete",
+		"pods/log": "get",
+		"secrets":  "create patch delete",
+	} {
 		for verb := range strings.FieldsSeq(verbs) {
 			if got := k.Kubectl("auth", "can-i", verb, resource, account); got != "yes\n" {
 				t.Errorf("may it %s %s? %s", verb, resource, got)

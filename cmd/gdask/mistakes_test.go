@@ -221,7 +221,8 @@ func TestFlagsThatNoPoolTakesAreRefused(t *testing.T) {
 	path := write(t, "cluster.yaml", "pools:\n  cpu: {n-workers: 2, adapt: 1:4}\n")
 	command(t, environ(t), "--config", path, "--n-workers=3").want(t, exitFailed,
 		"--n-workers has no effect because every pool overrides it", "pools.cpu.n-workers")
-	command(t, environ(t), "--config", path, "--adapt=1:3").want(t, exitFailed, "--adapt has no effect because every pool", "pools.cpu.adapt")
+	command(t, environ(t), "--config", path, "--adapt=1:3").want(t, exitFailed, "--adapt has no effect because every pool",
+		"pools.cpu.adapt")
 }
 
 func TestAnAdaptRangeHasItsMinimumFirst(t *testing.T) {

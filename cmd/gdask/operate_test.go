@@ -14,7 +14,8 @@ import (
 // Operating a local cluster requires only its name.
 func TestARunningClusterIsOperatedByItsName(t *testing.T) {
 	name := fmt.Sprint("operated-", os.Getpid()) // other tests may be running on this machine
-	r := begin(t, environ(t), "--name", name, "--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none", "--no-processes", "--log-level=error")
+	r := begin(t, environ(t), "--name", name,
+		"--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none", "--no-processes", "--log-level=error")
 	address := r.says(t, "Scheduler at:")
 	r.says(t, "Interrupt (Ctrl-C)")
 	ask := func(code int, line string, parts ...string) string {
@@ -47,7 +48,8 @@ func TestARunningClusterIsOperatedByItsName(t *testing.T) {
 	if err := json.Unmarshal([]byte(ask(exitOK, "status --json "+name)), &status); err != nil {
 		t.Fatal(err)
 	}
-	if status.Name != name || len(status.Pools) != 1 || status.Pools[0].Running != 2 || status.Pools[0].Desired != 2 || len(status.Workers) != 2 {
+	if status.Name != name || len(status.Pools) != 1 || status.Pools[0].Running != 2 ||
+		status.Pools[0].Desired != 2 || len(status.Workers) != 2 {
 		t.Errorf("status %+v", status)
 	}
 	r.close(t)

@@ -193,7 +193,8 @@ func ask(ctx context.Context, uid int, address string, o *security.Options, op s
 
 func TestOtherUsersOfTheMachineCannotUseACluster(t *testing.T) {
 	token := security.Options{Token: "the token of this test"}
-	r := begin(t, environ(t, security.TokenEnv+"="+token.Token), "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none")
+	r := begin(t, environ(t, security.TokenEnv+"="+token.Token),
+		"--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none")
 	scheduler := r.says(t, "Scheduler at:")
 	workerAddress, process, _ := strings.Cut(r.says(t, "Worker 0:"), " ")
 	identity, err := ask(t.Context(), os.Getuid(), scheduler, nil, "identity")
@@ -283,7 +284,8 @@ func checkSecrecy(t *testing.T, pid, token string) {
 
 func TestWorkersAndClientsFindTheTokenInTheSchedulerFile(t *testing.T) {
 	file := t.TempDir() + "/scheduler.json"
-	s := begin(t, environ(t, security.TokenEnv+"=the token of this test"), "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)
+	s := begin(t, environ(t, security.TokenEnv+"=the token of this test"),
+		"scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)
 	s.says(t, "Scheduler at:")
 	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1")
 	address, _, _ := strings.Cut(w.says(t, "Worker at:"), " ")

@@ -50,9 +50,11 @@ func (a *app) pluginCommand() *cobra.Command {
 		return cmd
 	}
 	return group("plugin", "Install, list, check and create plugins",
-		sub("list", "List built-in and installed worker classes, comm protocols and cluster managers", 0, 0, "", a.listPlugins),
+		sub("list", "List built-in and installed worker classes, comm protocols and cluster managers",
+			0, 0, "", a.listPlugins),
 		sub("inspect [KIND/]NAME", "Print a plugin's metadata", 1, 1, "a plugin name", a.inspectPlugin),
-		sub("verify [KIND/]NAME", "Verify a plugin's executable and print its checksum", 1, 1, "a plugin name", a.verifyPlugin),
+		sub("verify [KIND/]NAME", "Verify a plugin's executable and print its checksum",
+			1, 1, "a plugin name", a.verifyPlugin),
 		a.pluginInstallCommand(), a.pluginRemoveCommand(), a.pluginNewCommand(), a.pluginTestCommand(),
 	)
 }
@@ -147,7 +149,14 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 	missing := a.missingPlugins(lock, entries)
 	list := make([]listedPlugin, 0, len(entries)+len(missing))
 	for _, e := range append(entries, known.UnknownKinds()...) {
-		list = append(list, listedPlugin{Kind: e.Kind, Name: e.Name, Builtin: e.Builtin, Path: e.Path, Problem: e.Problem, Locked: compareWithLock(lock, e)})
+		list = append(list, listedPlugin{
+			Kind:    e.Kind,
+			Name:    e.Name,
+			Builtin: e.Builtin,
+			Path:    e.Path,
+			Problem: e.Problem,
+			Locked:  compareWithLock(lock, e),
+		})
 	}
 	var inPython []catalog.Entry
 	var listing sync.WaitGroup
@@ -172,7 +181,14 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 // listedPythonClasses converts the worker classes of Python packages, sorted by name.
 func listedPythonClasses(entries []catalog.Entry) (list []listedPlugin) {
 	for _, e := range entries {
-		p := listedPlugin{Kind: e.Kind, Name: e.Name, Class: e.Python.Target, Version: e.Python.Version, Problem: e.Problem, Locked: lockNot}
+		p := listedPlugin{
+			Kind:    e.Kind,
+			Name:    e.Name,
+			Class:   e.Python.Target,
+			Version: e.Python.Version,
+			Problem: e.Problem,
+			Locked:  lockNot,
+		}
 		if e.Problem == "" {
 			p.Runtimes = plugins.DescribePythonClass(e).Runtimes
 		}
@@ -252,8 +268,13 @@ func (k knownPlugins) describe(ctx context.Context, e catalog.Entry) (d sdk.Desc
 			return d, err
 		}
 		d = sdk.Description{
-			Kind: says.Kind, Name: says.Name, Version: says.Version, SDKVersion: says.SdkVersion, Services: says.Services,
-			Capabilities: says.Capabilities, Runtimes: says.Runtimes,
+			Kind:         says.Kind,
+			Name:         says.Name,
+			Version:      says.Version,
+			SDKVersion:   says.SdkVersion,
+			Services:     says.Services,
+			Capabilities: says.Capabilities,
+			Runtimes:     says.Runtimes,
 		}
 		if json.Valid([]byte(says.ConfigSchema)) {
 			d.ConfigSchema = json.RawMessage(says.ConfigSchema)
@@ -307,7 +328,8 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 	isPlugin := func(e catalog.Entry) bool { return !e.Builtin }
 	switch {
 	case len(found) > 1 && slices.ContainsFunc(found, isPlugin):
-		return found[0], fmt.Errorf("%q is ambiguous: it names %s; use %s", name, strings.Join(titles, " and "), strings.Join(choices, " or "))
+		return found[0], fmt.Errorf("%q is ambiguous: it names %s; use %s",
+			name, strings.Join(titles, " and "), strings.Join(choices, " or "))
 	case len(found) > 0:
 		return found[0], nil
 	case problem != nil:
@@ -347,16 +369,23 @@ func (a *app) inspectPlugin(ctx context.Context, s *settings.Settings, args []st
 	if e.Python != nil {
 		d := plugins.DescribePythonClass(e)
 		return a.printInspected(asJSON, inspectedPlugin{Class: e.Python.Target, Description: sdk.Description{
-			Kind: d.Kind, Name: d.Name, Version: d.Version, Services: []string{}, Runtimes: d.Runtimes, ConfigSchema: d.ConfigSchema,
+			Kind:         d.Kind,
+			Name:         d.Name,
+			Version:      d.Version,
+			Services:     []string{},
+			Runtimes:     d.Runtimes,
+			ConfigSchema: d.ConfigSchema,
 		}})
 	}
 	if e.Builtin && asJSON {
 		return operate.WriteJSON(a.out, inspectedPlugin{
-			Builtin: true, Description: sdk.Description{Kind: e.Kind, Name: e.Name, ConfigSchema: managerSchema(e)},
+			Builtin:     true,
+			Description: sdk.Description{Kind: e.Kind, Name: e.Name, ConfigSchema: managerSchema(e)},
 		})
 	}
 	if e.Builtin {
-		_, err = fmt.Fprintf(a.out, "%s is a built-in %s in gdask %s\n%s", e.Name, known.title(e.Kind), versionText(), describeManagerConfig(e))
+		_, err = fmt.Fprintf(a.out, "%s is a built-in %s in gdask %s\n%s",
+			e.Name, known.title(e.Kind), versionText(), describeManagerConfig(e))
 		return err
 	}
 	d, err := known.describe(ctx, e)
@@ -442,6 +471,7 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 	case asJSON:
 		return operate.WriteJSON(a.out, p)
 	}
-	_, err = safetext.Fprintf(a.out, "# %s\nplugins:\n  %s:\n    %s:\n      checksum: %s\n", e.Path, e.Kind, e.Name, p.Checksum)
+	_, err = safetext.Fprintf(a.out, "# %s\nplugins:\n  %s:\n    %s:\n      checksum: %s\n",
+		e.Path, e.Kind, e.Name, p.Checksum)
 	return err
 }

@@ -49,7 +49,8 @@ func TestPluginListShowsWhichPluginsCanBeUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := command(t, environ(t), "plugin", "list", "--plugin-dir", dir)
-	r.want(t, exitOK, "KIND", "would replace the built-in", "is world-writable", `identifies as the worker plugin "demo", not "renamed"`,
+	r.want(t, exitOK, "KIND", "would replace the built-in",
+		"is world-writable", `identifies as the worker plugin "demo", not "renamed"`,
 		`invalid name "demo-1.2.3"`, "unknown plugin kind")
 	states := map[string]string{}
 	for line := range strings.SplitSeq(strings.TrimSpace(r.out), "\n") {
@@ -94,7 +95,8 @@ func TestTheVersionOfAPluginIsShownWhileItRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster := []string{"run", "--worker-class=demo", "--plugin-dir", dir, "--n-workers=1", "--dashboard-address=none", "--log-level=info", "--", self}
-	command(t, environ(t, commandEnv+"=1"), append(cluster, "workers", "--json")...).want(t, exitOK, `"class": "demo"`, `"class_version": "1.2.3"`,
+	command(t, environ(t, commandEnv+"=1"), append(cluster, "workers", "--json")...).want(t, exitOK,
+		`"class": "demo"`, `"class_version": "1.2.3"`,
 		"worker joined", "class=demo version=1.2.3")
 	command(t, environ(t, commandEnv+"=1"), append(cluster, "status")...).want(t, exitOK, "demo 1.2.3")
 }
@@ -113,7 +115,8 @@ func TestPluginInspectPrintsWhatThePluginSaysOfItself(t *testing.T) {
 	r.want(t, exitOK, path+"\n", `  "version": "1.2.3"`, `  "services": [`, `"config_schema": {`)
 	command(t, environ(t), "plugin", "inspect", "threadpool").want(t, exitOK, "built-in worker class")
 	command(t, environ(t), "plugin", "inspect", "ssh").want(t, exitOK, "plugins.cluster.ssh.config", "hosts to run workers on")
-	command(t, environ(t), "plugin", "inspect", "demmo", "--plugin-dir", dir).want(t, exitFailed, `plugin "demmo" not found; did you mean "demo"?`)
+	command(t, environ(t), "plugin", "inspect", "demmo", "--plugin-dir", dir).want(t, exitFailed,
+		`plugin "demmo" not found; did you mean "demo"?`)
 	command(t, environ(t), "plugin", "inspect", "my.module.Class").want(t, exitFailed, "worker class my.module.Class")
 	command(t, environ(t), "plugin", "inspect", "mute", "--plugin-dir", dir).want(t, exitFailed, "is not a handshake")
 }
@@ -127,7 +130,8 @@ func TestPluginVerifyPrintsTheChecksum(t *testing.T) {
 	file := write(t, "pin.yaml", pin) // the output is valid configuration
 	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitOK)
 	script(t, dir, "demo", demo+" ")
-	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitFailed, "configuration expects sha256:")
+	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t,
+		exitFailed, "configuration expects sha256:")
 	command(t, environ(t), "plugin", "verify", "subprocess").want(t, exitOK, "is built in")
 }
 
@@ -151,7 +155,8 @@ func TestPluginTestOfAFileThatIsNoPlugin(t *testing.T) {
 	command(t, environ(t), "plugin", "test", "demo", "--plugin-dir", dir, "--run", "zebra").want(t, exitUsage, "static/file")
 	command(t, environ(t), "plugin", "test", "demo", "--run", "(").want(t, exitUsage, "--run")
 	command(t, environ(t), "plugin", "test", "./no-such-file").want(t, exitFailed, "no-such-file")
-	command(t, environ(t), "plugin", "test", "no-such-name").want(t, exitFailed, `plugin "no-such-name" not found; `, "--plugin-dir")
+	command(t, environ(t), "plugin", "test", "no-such-name").want(t, exitFailed, `plugin "no-such-name" not found; `,
+		"--plugin-dir")
 }
 
 func TestPluginTestHidesSecrets(t *testing.T) {
@@ -160,7 +165,8 @@ func TestPluginTestHidesSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := write(t, "c.yaml", "plugins: {worker: {demo: {env-passthrough: [DB_*], secrets: {password: {env: DB_PASSWORD}}}}}")
-	r := command(t, environ(t, "DB_PASSWORD=open-sesame"), "plugin", "test", "demo", "--plugin-dir", dir, "--config", file, "--run", "handshake/line")
+	r := command(t, environ(t, "DB_PASSWORD=open-sesame"),
+		"plugin", "test", "demo", "--plugin-dir", dir, "--config", file, "--run", "handshake/line")
 	r.want(t, exitFailed, "login <redacted>")
 }
 
@@ -172,6 +178,7 @@ func TestPluginTestGivesThePluginItsSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := write(t, "c.yaml", "plugins:\n  worker:\n    demo: {args: [--fast], env: {VERSION: 4.5.6}}\n")
-	r := command(t, environ(t), "plugin", "test", "demo", "--plugin-dir", dir, "--config", file, "--run", "^static/(semver|describe)")
+	r := command(t, environ(t), "plugin", "test", "demo", "--plugin-dir", dir, "--config", file,
+		"--run", "^static/(semver|describe)")
 	r.want(t, exitFailed, "ok    static/semver", `name is "--fast describe"`)
 }

@@ -36,7 +36,8 @@ func (in *installation) fetch(
 	case locked.Source == "":
 		return e, key, err
 	case err == nil && locked.Omitted == lockfile.OmittedQuery && e.Checksum != locked.Checksum:
-		err = fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s", source, e.Checksum, in.settings.LockFile, locked.Checksum)
+		err = fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s",
+			source, e.Checksum, in.settings.LockFile, locked.Checksum)
 	case err == nil:
 		if !source.IsCode() {
 			// Restoring a plugin leaves the lock file as it is.
@@ -74,7 +75,8 @@ func (in *installation) credentialsAdvice(b lockfile.Binary, platform string) st
 	again := in.installCommand("--locked 'URL'", platform)
 	u, ok := b.Source.URL()
 	if !ok || b.Omitted == lockfile.OmittedQuery || b.Source.HasSecret() {
-		return fmt.Sprintf("to reinstall from %s, pass the full URL with its query parameters and valid credentials: %s", b.Source, again)
+		return fmt.Sprintf("to reinstall from %s, pass the full URL with its query parameters and valid credentials: %s",
+			b.Source, again)
 	}
 	return fmt.Sprintf("to log in when reinstalling from %s, add \"machine %s login USER password PASSWORD\" to %s, or pass the URL "+
 		"with its credentials: %s", b.Source, u.Hostname(), in.getter.NetrcPath(), again)

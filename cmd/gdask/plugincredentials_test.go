@@ -54,8 +54,9 @@ func installer(t *testing.T) (install func(env []string, args ...string) result,
 func TestAPluginWithAQueryTokenIsReinstalledFromItsURL(t *testing.T) {
 	const far = "--platform=linux/s390x"
 	base := privateServer(t, map[string]string{
-		"/demo1": pluginText(t, "1.0.0"), "/demo2": pluginText(t, "2.0.0"),
-		"/far": "\x7fELF\x02\x01\x01" + strings.Repeat("\x00", 9) + "\x02\x00\x16\x00\x01" + strings.Repeat("\x00", 100),
+		"/demo1": pluginText(t, "1.0.0"),
+		"/demo2": pluginText(t, "2.0.0"),
+		"/far":   "\x7fELF\x02\x01\x01" + strings.Repeat("\x00", 9) + "\x02\x00\x16\x00\x01" + strings.Repeat("\x00", 100),
 	})
 	own := base + "/demo?sig=" + urlSecret + "&ref=1#" + urlSecret
 	build := base + "/far?sig=" + urlSecret
@@ -118,7 +119,8 @@ func TestALockFileWithASecretInstallsAndWarns(t *testing.T) {
 	if after := textOf(t, lockPath(env)); after != old {
 		t.Errorf("other machines can no longer use the lock file:\n%s", after)
 	}
-	if r := discreet(t, env, "plugin", "install", source); strings.Contains(r.err, "may contain") || strings.Contains(textOf(t, lockPath(env)), urlSecret) {
+	if r := discreet(t, env, "plugin", "install", source); strings.Contains(r.err, "may contain") ||
+		strings.Contains(textOf(t, lockPath(env)), urlSecret) {
 		t.Errorf("the advice did not remove the secret: %s", r.err)
 	}
 }

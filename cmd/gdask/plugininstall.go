@@ -53,7 +53,9 @@ type installedPlugin struct {
 func (a *app) pluginInstallCommand() *cobra.Command {
 	in := installation{app: a}
 	cmd := &cobra.Command{
-		Use: "install [SOURCE...]", Short: "Install plugins and lock their versions and checksums", Args: cobra.ArbitraryArgs,
+		Use:   "install [SOURCE...]",
+		Short: "Install plugins and lock their versions and checksums",
+		Args:  cobra.ArbitraryArgs,
 		Long: "Install plugins from files, URLs or Go modules into your plugin directory. SOURCE is one of:\n\n" +
 			"  ./gdask-plugin-worker-mine                      an executable, or a .zip, .tar.gz or other archive of one\n" +
 			"  ./mine                                          a directory containing a Go module\n" +
@@ -194,7 +196,8 @@ func (in *installation) tell(p installedPlugin) error {
 		done = "already installed"
 	}
 	if p.Platform != "" {
-		_, err := safetext.Fprintf(in.out, "%s %s %s for %s\n  file       %s\n", done, lockfile.Key(p.Kind, p.Name), p.Version, p.Platform, p.Path)
+		_, err := safetext.Fprintf(in.out, "%s %s %s for %s\n  file       %s\n",
+			done, lockfile.Key(p.Kind, p.Name), p.Version, p.Platform, p.Path)
 		return err
 	}
 	_, err := safetext.Fprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", done,
@@ -236,8 +239,12 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 		return p, fmt.Errorf("%s plugin %q is not supported by this version of gdask", about.Kind, about.Name)
 	}
 	p = installedPlugin{
-		Kind: about.Kind, Name: about.Name, Source: e.Source, Checksum: e.Checksum, LockFile: in.settings.LockFile,
-		Path: filepath.Join(dir, pluginhandshake.BinaryName(about.Kind, about.Name)),
+		Kind:     about.Kind,
+		Name:     about.Name,
+		Source:   e.Source,
+		Checksum: e.Checksum,
+		LockFile: in.settings.LockFile,
+		Path:     filepath.Join(dir, pluginhandshake.BinaryName(about.Kind, about.Name)),
 	}
 	checked := filepath.Join(staged.Path(), filepath.Base(p.Path))
 	if err := os.Rename(e.Path, checked); err != nil {
@@ -245,7 +252,8 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 	}
 	if p.Version, err = in.check(ctx, p, checked); err != nil {
 		// The staged path no longer exists by the time the error is shown.
-		return p, withScriptHint(errors.New(strings.ReplaceAll(inOneLine(err), checked, "the file")), checked, p.Kind+"."+p.Name)
+		return p, withScriptHint(errors.New(strings.ReplaceAll(inOneLine(err), checked, "the file")),
+			checked, p.Kind+"."+p.Name)
 	}
 	if err := in.place(ctx, &p, checked, e.Binary); err != nil {
 		return p, err
@@ -363,7 +371,8 @@ func (in *installation) warn(p installedPlugin) error {
 		_, err = fmt.Fprintf(in.err, "gdask: %s is installed but does not match %s.checksum; remove that key, since the lock "+
 			"file records the checksum\n", p.Name, option)
 	case !catalog.HasVersion(p.Version, pinned.Version):
-		_, err = safetext.Fprintf(in.err, "gdask: %s %s is installed, but %s.version requires %s\n", p.Name, p.Version, option, pinned.Version)
+		_, err = safetext.Fprintf(in.err, "gdask: %s %s is installed, but %s.version requires %s\n",
+			p.Name, p.Version, option, pinned.Version)
 	}
 	return err
 }

@@ -129,7 +129,9 @@ func TestWhatIsNoUsablePluginIsNotInstalled(t *testing.T) {
 // during the test.
 func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 	text := pluginText(t, "1.2.3")
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, text) }))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, text)
+	}))
 	defer server.Close()
 	config := write(t, "cluster.yaml", "worker-class: demo\n")
 	lock := filepath.Join(filepath.Dir(config), lockfile.Name)
@@ -179,7 +181,8 @@ func TestTwoConfigurationsCanHaveVersionsOfTheirOwn(t *testing.T) {
 	if r.err != "" {
 		t.Errorf("it complains: %s", r.err)
 	}
-	command(t, env, "--config", own, "plugin", "install", write(t, "p", pluginText(t, "2.0.0"))).want(t, exitOK, "already installed")
+	command(t, env, "--config", own, "plugin", "install", write(t, "p", pluginText(t, "2.0.0"))).want(t,
+		exitOK, "already installed")
 	command(t, env, "plugin", "list").want(t, exitOK, "1.0.0    yes     ok")
 	command(t, env, "--config", own, "plugin", "list").want(t, exitOK, "2.0.0    yes      ok")
 }
@@ -205,7 +208,8 @@ func TestAStartRefusesAFileThatIsNotTheLockedOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	command(t, env, start...).want(t, exitOK)
-	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.2.5"))).want(t, exitOK, "does not match plugins.worker.demo.checksum")
+	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.2.5"))).want(t, exitOK,
+		"does not match plugins.worker.demo.checksum")
 }
 
 func TestPluginsAreRemovedWithTheirLock(t *testing.T) {
@@ -260,8 +264,14 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 	var installed []installedPlugin
 	read(&installed, "plugin", "install", file)
 	want := installedPlugin{
-		Kind: "worker", Name: "demo", Version: "1.2.3", Path: installedPath(env), Source: lockfile.Source(file),
-		Checksum: sum, LockFile: lockPath(env), Changed: true,
+		Kind:     "worker",
+		Name:     "demo",
+		Version:  "1.2.3",
+		Path:     installedPath(env),
+		Source:   lockfile.Source(file),
+		Checksum: sum,
+		LockFile: lockPath(env),
+		Changed:  true,
 	}
 	if len(installed) != 1 || installed[0] != want {
 		t.Errorf("%+v, want %+v", installed, want)
@@ -284,7 +294,8 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 	}
 	var checked checkedConfig
 	read(&checked, "config", "check", write(t, "bad.yaml", "\nworker-clas: x\n"))
-	if checked.Valid || len(checked.Mistakes) != 1 || checked.Mistakes[0].Line != 2 || !strings.Contains(checked.Mistakes[0].Text, "worker-clas") {
+	if checked.Valid || len(checked.Mistakes) != 1 || checked.Mistakes[0].Line != 2 ||
+		!strings.Contains(checked.Mistakes[0].Text, "worker-clas") {
 		t.Errorf("%+v", checked)
 	}
 	var removed []removedPlugin
@@ -326,7 +337,8 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 	module := "example.com/plugins.git/examples/worker-demo"
 	git := func(args ...string) string {
 		t.Helper()
-		cmd := programWithin(t, patience, "git", append([]string{"-c", "user.name=test", "-c", "user.email=test@example.com", "-C", repository}, args...)...)
+		cmd := programWithin(t, patience,
+			"git", append([]string{"-c", "user.name=test", "-c", "user.email=test@example.com", "-C", repository}, args...)...)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("git %v: %v\n%s", args, err, out)
@@ -368,7 +380,8 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 		!strings.Contains(locked, "go: "+runtime.Version()) {
 		t.Errorf("lock file:\n%s", locked)
 	}
-	command(t, env, "plugin", "install", module+"@replaced").want(t, exitFailed, "replace or exclude directives", "plugin install ./DIRECTORY")
+	command(t, env, "plugin", "install", module+"@replaced").want(t, exitFailed, "replace or exclude directives",
+		"plugin install ./DIRECTORY")
 	command(t, env, "plugin", "install", module+"@v3.0.0").want(t, exitFailed, "build failed")
 
 	second := goEnviron(t, fromRepository...) // another machine builds an identical file
@@ -391,7 +404,8 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 	}
 
 	command(t, env, "plugin", "install", module+"@main").want(t, exitOK, "installed worker/demo 1.1.0")
-	if text := textOf(t, lockPath(env)); !strings.Contains(text, "source: "+module+"@v1.0.1-0.") || !strings.Contains(text, newer) {
+	if text := textOf(t, lockPath(env)); !strings.Contains(text, "source: "+module+"@v1.0.1-0.") ||
+		!strings.Contains(text, newer) {
 		t.Errorf("the branch is not a version in the lock file:\n%s", text)
 	}
 }

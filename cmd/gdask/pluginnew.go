@@ -17,8 +17,9 @@ func (a *app) pluginNewCommand() *cobra.Command {
 	var m skeleton.Module
 	var language string
 	cmd := &cobra.Command{
-		Use: "new [KIND] NAME", Short: "Create a Go module or Python package for a new plugin",
-		Args: arguments(1, 2, "a plugin name, optionally preceded by its kind"),
+		Use:   "new [KIND] NAME",
+		Short: "Create a Go module or Python package for a new plugin",
+		Args:  arguments(1, 2, "a plugin name, optionally preceded by its kind"),
 		Long: "Create a Go module for a new plugin, containing the program, a test that runs the conformance\n" +
 			"suite, and a README. KIND is worker for a worker class (the default), comm for a comm protocol,\n" +
 			"or cluster for a cluster manager, which starts workers. The command fails if any of the files\n" +
@@ -34,7 +35,8 @@ func (a *app) pluginNewCommand() *cobra.Command {
 			if len(args) == 2 {
 				m.Kind = args[0]
 			} else if skeleton.HasKind(m.Name) {
-				return usagef("%q is a plugin kind; add a name after it, such as `gdask plugin new %s mine`", m.Name, m.Name)
+				return usagef("%q is a plugin kind; add a name after it, such as `gdask plugin new %s mine`",
+					m.Name, m.Name)
 			}
 			if err := setLanguage(&m, language); err != nil {
 				return err
@@ -117,6 +119,7 @@ func (a *app) newPlugin(s *settings.Settings, m skeleton.Module) error {
 	if err := m.Write(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.out, "Created %s with a new %s plugin. Next steps:\n\n%s\n", m.Dir, m.Kind, skeleton.Indent(m.Commands()))
+	_, err := fmt.Fprintf(a.out, "Created %s with a new %s plugin. Next steps:\n\n%s\n",
+		m.Dir, m.Kind, skeleton.Indent(m.Commands()))
 	return err
 }

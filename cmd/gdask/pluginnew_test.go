@@ -30,7 +30,8 @@ func TestNewPluginsBuildAndConform(t *testing.T) {
 	} {
 		t.Run(c.kind, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "new one")
-			r := command(t, environ(t), "plugin", "new", c.kind, "shout", "--dir", dir, "--module", "example.com/shout", "--replace", checkout(t))
+			r := command(t, environ(t), "plugin", "new", c.kind, "shout", "--dir", dir,
+				"--module", "example.com/shout", "--replace", checkout(t))
 			r.want(t, exitOK, c.next)
 			checkNewFiles(t, dir)
 			if testing.Short() {
@@ -109,7 +110,8 @@ func TestNewPluginWithoutACheckout(t *testing.T) {
 	t.Chdir(t.TempDir())
 	command(t, environ(t), "plugin", "new", "shout").want(t, exitOK, "go mod tidy")
 	mod, err := os.ReadFile("gdask-plugin-worker-shout/go.mod")
-	if want := "module gdask-plugin-worker-shout\n"; err != nil || !strings.HasPrefix(string(mod), want) || strings.Contains(string(mod), "replace") {
+	if want := "module gdask-plugin-worker-shout\n"; err != nil || !strings.HasPrefix(string(mod), want) ||
+		strings.Contains(string(mod), "replace") {
 		t.Fatalf("go.mod: %v\n%s", err, mod)
 	}
 }
@@ -144,7 +146,8 @@ func TestNewPluginRefusesWrongNames(t *testing.T) {
 		})
 	}
 	empty := t.TempDir()
-	command(t, environ(t), "plugin", "new", "x", "--dir", empty, "--replace", t.TempDir()).want(t, exitFailed, "is not a gdask checkout")
+	command(t, environ(t), "plugin", "new", "x", "--dir", empty, "--replace", t.TempDir()).want(t,
+		exitFailed, "is not a gdask checkout")
 }
 
 func TestNewPluginKeepsWhatExists(t *testing.T) {

@@ -55,7 +55,8 @@ func keptBuilds(dirs []string, kind, name string) map[string]string {
 // also built for every other platform in use, so that one command upgrades all machines.
 func (in *installation) installSource(ctx context.Context, source install.Source) ([]installedPlugin, error) {
 	if in.locked && source.IsCode() {
-		return nil, usagef("--locked applies only to files and URLs; to build the locked source code, run: %s", in.commandLine("plugin install"))
+		return nil, usagef("--locked applies only to files and URLs; to build the locked source code, run: %s",
+			in.commandLine("plugin install"))
 	}
 	if in.platform != "" && !source.IsCode() {
 		p, err := in.pluginOf(source)
@@ -113,7 +114,8 @@ func (in *installation) pluginOf(source install.Source) (p installedPlugin, err 
 	}
 	for _, key := range lock.Keys() { // sorted, so the longest matching name comes last
 		kind, name, _ := strings.Cut(key, "/")
-		if source.NameContains(pluginhandshake.BinaryName(kind, name)) || (len(lock.Plugins) == 1 && !source.NameContains("gdask-plugin-")) {
+		if source.NameContains(pluginhandshake.BinaryName(kind, name)) ||
+			(len(lock.Plugins) == 1 && !source.NameContains("gdask-plugin-")) {
 			p = installedPlugin{Kind: kind, Name: name, Version: lock.Plugins[key].Version}
 		}
 	}
@@ -129,7 +131,8 @@ func (in *installation) pluginOf(source install.Source) (p installedPlugin, err 
 // returns p if the plugin needs no other build.
 func (in *installation) installLockedBuild(ctx context.Context, p installedPlugin, locked lockfile.Plugin) (installedPlugin, error) {
 	b, isLocked := locked.Files[in.platform]
-	if built, err := platformOf(p.Path); (err == nil && built == "" && !isLocked) || p.Kind == pluginhandshake.KindCluster {
+	if built, err := platformOf(p.Path); (err == nil && built == "" && !isLocked) ||
+		p.Kind == pluginhandshake.KindCluster {
 		return p, nil // scripts run anywhere, and cluster managers run only here
 	}
 	if path := keptBuilds(in.dirs, p.Kind, p.Name)[in.platform]; path != "" {
@@ -181,7 +184,8 @@ func (in *installation) installBuild(
 	if built, err := platformOf(e.Path); err != nil {
 		return p, err
 	} else if built != platform {
-		return p, fmt.Errorf("the file is for %s, not %s; pass a binary built for that platform", cmp.Or(built, "an interpreter"), platform)
+		return p, fmt.Errorf("the file is for %s, not %s; pass a binary built for that platform",
+			cmp.Or(built, "an interpreter"), platform)
 	}
 	identified := p.Name == "" // by --locked
 	p.Kind, p.Name, _ = strings.Cut(key, "/")

@@ -80,10 +80,12 @@ func TestBuildsForOtherPlatformsAreKept(t *testing.T) {
 	env := environ(t)
 	build := write(t, "p", "\x7fELF\x02\x01\x01"+strings.Repeat("\x00", 9)+"\x02\x00\x16\x00\x01"+strings.Repeat("\x00", 100))
 	kept := lockfile.BuildPath(filepath.Dir(installedPath(env)), far, "worker", "demo")
-	command(t, env, "plugin", "install", "--platform", far, build).want(t, exitFailed, "install the plugin for this machine first")
+	command(t, env, "plugin", "install", "--platform", far, build).want(t, exitFailed,
+		"install the plugin for this machine first")
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK)
 	command(t, env, "plugin", "install", "--platform=s390x", build).want(t, exitUsage, "must be GOOS/GOARCH")
-	command(t, env, "plugin", "install", "--platform=linux/riscv64", build).want(t, exitFailed, "the file is for linux/s390x, not linux/riscv64")
+	command(t, env, "plugin", "install", "--platform=linux/riscv64", build).want(t, exitFailed,
+		"the file is for linux/s390x, not linux/riscv64")
 	command(t, env, "plugin", "install", "--platform", far, build).want(t, exitOK, "installed worker/demo 1.0.0 for "+far, kept)
 	command(t, env, "plugin", "install", "--platform", far).want(t, exitOK, "already installed worker/demo 1.0.0 for "+far)
 	if err := os.Remove(kept); err != nil {
@@ -93,7 +95,8 @@ func TestBuildsForOtherPlatformsAreKept(t *testing.T) {
 	if textOf(t, kept) != textOf(t, build) {
 		t.Error("the locked build was not restored")
 	}
-	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.1.0"))).want(t, exitOK, "the build of demo for "+far+" is outdated")
+	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.1.0"))).want(t, exitOK,
+		"the build of demo for "+far+" is outdated")
 	command(t, env, "plugin", "remove", "demo").want(t, exitOK)
 	if got := names(t, filepath.Dir(installedPath(env))); got != "" {
 		t.Errorf("the plugin directory has %s", got)

@@ -27,8 +27,10 @@ type removedPlugin struct {
 func (a *app) pluginRemoveCommand() *cobra.Command {
 	asJSON := false
 	cmd := &cobra.Command{
-		Use: "remove [KIND/]NAME...", Short: "Remove plugins and their lock file entries", Args: cobra.MinimumNArgs(1),
-		Long: "Remove plugins from their plugin directory and from plugins.lock. Running processes are not affected.",
+		Use:   "remove [KIND/]NAME...",
+		Short: "Remove plugins and their lock file entries",
+		Args:  cobra.MinimumNArgs(1),
+		Long:  "Remove plugins from their plugin directory and from plugins.lock. Running processes are not affected.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
 			if err != nil {
@@ -44,7 +46,8 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 				}
 				removed = append(removed, p)
 				if !asJSON {
-					_, err = safetext.Fprintf(a.out, "removed %s%s\n", lockfile.Key(p.Kind, p.Name), strings.TrimSuffix(": "+p.Path, ": "))
+					_, err = safetext.Fprintf(a.out, "removed %s%s\n", lockfile.Key(p.Kind, p.Name),
+						strings.TrimSuffix(": "+p.Path, ": "))
 					errs = append(errs, err)
 				}
 			}
@@ -114,11 +117,13 @@ func (k knownPlugins) removable(lock *lockfile.File, name string) (p removedPlug
 		} else if err == nil && e.Builtin {
 			return p, fmt.Errorf("%s is built in and cannot be removed", name)
 		} else if err == nil {
-			return p, fmt.Errorf("%s is not in a plugin directory: it is configured by plugins.%s.%s.cmd; remove that key", name, e.Kind, e.Name)
+			return p, fmt.Errorf("%s is not in a plugin directory: it is configured by plugins.%s.%s.cmd; remove that key",
+				name, e.Kind, e.Name)
 		}
 		return p, fmt.Errorf("plugin %q is not installed; run `gdask plugin list` to see installed plugins", name)
 	case 1:
 		return found[0], nil
 	}
-	return p, fmt.Errorf("%q is ambiguous: it names several plugins; use %s/%s or %s/%s", name, found[0].Kind, name, found[1].Kind, name)
+	return p, fmt.Errorf("%q is ambiguous: it names several plugins; use %s/%s or %s/%s",
+		name, found[0].Kind, name, found[1].Kind, name)
 }

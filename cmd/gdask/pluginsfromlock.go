@@ -54,13 +54,20 @@ func (in *installation) installKey(ctx context.Context, known knownPlugins, key 
 	if !ok {
 		b = anyModule(locked)
 		if b.Source == "" {
-			return p, fmt.Errorf("%s has no file for %s; add one with: %s", in.settings.LockFile, lockfile.Platform(), in.commandLine("plugin install SOURCE"))
+			return p, fmt.Errorf("%s has no file for %s; add one with: %s",
+				in.settings.LockFile, lockfile.Platform(), in.commandLine("plugin install SOURCE"))
 		}
 	}
 	if e, err := known.find(key); err == nil && !e.Builtin {
 		if sum, err := process.Checksum(e.Path); err == nil && sum == b.Checksum {
 			return installedPlugin{
-				Kind: e.Kind, Name: e.Name, Version: locked.Version, Path: e.Path, Source: b.Source, Checksum: sum, LockFile: in.settings.LockFile,
+				Kind:     e.Kind,
+				Name:     e.Name,
+				Version:  locked.Version,
+				Path:     e.Path,
+				Source:   b.Source,
+				Checksum: sum,
+				LockFile: in.settings.LockFile,
 			}, nil
 		}
 	}

@@ -43,7 +43,9 @@ const pythonClassCases = "^worker/(tasks|error|cancel|dependency|large|python)$"
 func (a *app) pluginTestCommand() *cobra.Command {
 	var pattern string
 	cmd := &cobra.Command{
-		Use: "test NAME|PATH", Short: "Run the conformance suite on a plugin", Args: arguments(1, 1, "a plugin name or the path to an executable"),
+		Use:   "test NAME|PATH",
+		Short: "Run the conformance suite on a plugin",
+		Args:  arguments(1, 1, "a plugin name or the path to an executable"),
 		Long: "Start a plugin written in any language and check everything gdask relies on: the executable,\n" +
 			"handshake, configuration, startup and shutdown, followed by tasks and data, connections, or jobs.\n" +
 			"Prints one line per case, and for each failure the violated rule and how to fix it. Stops early\n" +
@@ -186,7 +188,8 @@ func (a *app) withPythonClass(p suite.Program, e catalog.Entry, s plugins.ClassS
 		}
 	}
 	p.Class = interpreter.ClassPlugin
-	p.Env = append(p.Env, interpreter.ClassEnv+"="+string(class), "PYTHONPATH="+strings.Join(modules, string(os.PathListSeparator)))
+	p.Env = append(p.Env, interpreter.ClassEnv+"="+string(class),
+		"PYTHONPATH="+strings.Join(modules, string(os.PathListSeparator)))
 	return p, nil
 }
 
@@ -231,7 +234,8 @@ func (a *app) runSuite(ctx context.Context, path string, only *regexp.Regexp, na
 	}
 	summary := fmt.Sprintf("all %d cases passed", r.cases)
 	if n := len(r.unchecked); n > 0 {
-		summary = fmt.Sprintf("%d cases passed, %d %s: %s", r.cases-n, n, suite.NotChecked, strings.Join(r.unchecked, ", "))
+		summary = fmt.Sprintf("%d cases passed, %d %s: %s",
+			r.cases-n, n, suite.NotChecked, strings.Join(r.unchecked, ", "))
 	}
 	_, err := fmt.Fprintln(a.out, summary)
 	return err

@@ -42,7 +42,8 @@ func sharePorts(worker, nanny string, n int) ([]portPair, error) {
 	}
 	shared := w.size() > 0 && w == ny
 	if !shared && w.size() > 0 && ny.size() > 0 && w.first <= ny.last && ny.first <= w.last {
-		return nil, usagef("--worker-port %s and --nanny-port %s overlap; the ranges must be identical or disjoint", worker, nanny)
+		return nil, usagef("--worker-port %s and --nanny-port %s overlap; the ranges must be identical or disjoint",
+			worker, nanny)
 	}
 	if shared {
 		parts, err := splitRange("--worker-port and --nanny-port", w, 2*n)
@@ -78,7 +79,8 @@ func splitRange(flag string, r portRange, n int) ([]portRange, error) {
 		return parts, nil
 	}
 	if size < n {
-		return nil, usagef("%s has %d ports for %d listeners; use a range of at least %d, such as %d:%d", flag, size, n, n, r.first, r.first+n-1)
+		return nil, usagef("%s has %d ports for %d listeners; use a range of at least %d, such as %d:%d",
+			flag, size, n, n, r.first, r.first+n-1)
 	}
 	for i := range parts {
 		parts[i] = portRange{r.first + i*size/n, r.first + (i+1)*size/n - 1}
@@ -98,7 +100,8 @@ func parsePorts(flag, text string) (portRange, error) {
 	first, err1 := strconv.Atoi(a)
 	last, err2 := strconv.Atoi(b)
 	if err1 != nil || err2 != nil || first < 1 || last > 65535 || first > last {
-		return portRange{}, usagef("invalid %s %q: must be a port between 1 and 65535, or a range such as 8000:8100", flag, text)
+		return portRange{}, usagef("invalid %s %q: must be a port between 1 and 65535, or a range such as 8000:8100",
+			flag, text)
 	}
 	return portRange{first, last}, nil
 }

@@ -23,7 +23,8 @@ func (a *app) programsCommand() *cobra.Command {
 	var q operate.Query
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use: "programs [ADDRESS]", Short: "List the client programs that run on a scheduler's workers",
+		Use:   "programs [ADDRESS]",
+		Short: "List the client programs that run on a scheduler's workers",
 		Long: "List the client programs that workers have requested, and the clients and workers using them.\n" +
 			"A program is not listed if every worker is already an instance of it.",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -70,7 +71,8 @@ func (a *app) printPrograms(list []gdask.ProgramInfo) error {
 func (a *app) programRemoveCommand() *cobra.Command {
 	var q operate.Query
 	cmd := &cobra.Command{
-		Use: "remove [ADDRESS] PROGRAM...", Short: "Remove programs from a scheduler",
+		Use:   "remove [ADDRESS] PROGRAM...",
+		Short: "Remove programs from a scheduler",
 		Long: "Remove programs by ID, ID prefix or name. Workers already running them are not affected.\n" +
 			"Clients that are allowed to send programs can upload them again.",
 		Args: q.Arguments(1, 100, "program names or IDs"),
@@ -94,7 +96,9 @@ func (a *app) programRemoveCommand() *cobra.Command {
 func (a *app) programTestCommand() *cobra.Command {
 	var pattern string
 	cmd := &cobra.Command{
-		Use: "test PATH [ARGUMENTS]", Short: "Check that workers can run a program's functions", Args: arguments(1, 1000, "the path to an executable"),
+		Use:   "test PATH [ARGUMENTS]",
+		Short: "Check that workers can run a program's functions",
+		Args:  arguments(1, 1000, "the path to an executable"),
 		Long: "Start a program written in any language the same way a worker does, and check everything workers\n" +
 			"rely on: connections, calls, values and shutdown. Most cases require the conformance suite's\n" +
 			"functions; see ProgramHost in package sdk/conformance. Exits with code 1 if any case fails.",
@@ -111,7 +115,9 @@ func (a *app) programTestCommand() *cobra.Command {
 				return err
 			}
 			p := suite.Program{Path: path, Args: args[1:], Env: a.environ}
-			return a.runSuite(cmd.Context(), path, only, suite.ProgramHostNames(), func(r *testReport) { suite.ProgramHost(r, p) })
+			return a.runSuite(cmd.Context(), path, only, suite.ProgramHostNames(), func(r *testReport) {
+				suite.ProgramHost(r, p)
+			})
 		},
 	}
 	cmd.Flags().SetInterspersed(false) // arguments after the path belong to the program

@@ -76,7 +76,8 @@ func TestAnyProgramRunsOnACluster(t *testing.T) {
 	command(t, env, "programs", address).want(t, exitOK, "users-program", id[:12], " 0        1\n")
 	r := command(t, env, "programs", "--json", address)
 	var list []gdask.ProgramInfo
-	if err := json.Unmarshal([]byte(r.out), &list); err != nil || len(list) != 1 || list[0].ID != id || !list[0].Stored || len(list[0].Workers) != 1 {
+	if err := json.Unmarshal([]byte(r.out), &list); err != nil || len(list) != 1 || list[0].ID != id ||
+		!list[0].Stored || len(list[0].Workers) != 1 {
 		t.Errorf("%v in\n%s%s", err, r.out, r.err)
 	}
 	command(t, env, "programs", "remove", address, "other").want(t, exitFailed, `program "other" not found`)

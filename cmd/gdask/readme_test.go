@@ -41,7 +41,10 @@ func firstProgram(t *testing.T) (dir string) {
 }
 
 func TestTheManualNamesTheOldestPython(t *testing.T) {
-	for page, release := range map[string]string{"python-functions.md": gdaskprogram.OldestPython, "dask.md": interpreter.OldestPython} {
+	for page, release := range map[string]string{
+		"python-functions.md": gdaskprogram.OldestPython,
+		"dask.md":             interpreter.OldestPython,
+	} {
 		text, err := os.ReadFile(filepath.Join(checkout(t), "core", "docs", page))
 		if err != nil {
 			t.Fatal(err)
@@ -61,7 +64,8 @@ func TestTheFirstProgramOfTheReadme(t *testing.T) {
 	dir := firstProgram(t)
 	home := t.TempDir()
 	env := environ(t, program.DirectoryEnv+"="+filepath.Join(home, "programs"))
-	t.Setenv("GDASK_PLUGIN_PATH", filepath.Dir(conformance.Build(t, filepath.Join(checkout(t), "examples", "worker-minimal"), "mycustom")))
+	t.Setenv("GDASK_PLUGIN_PATH", filepath.Dir(conformance.Build(t,
+		filepath.Join(checkout(t), "examples", "worker-minimal"), "mycustom")))
 	for _, name := range []string{"GOCACHE", "GOMODCACHE"} {
 		value, err := programWithin(t, patience, "go", "env", name).Output()
 		if err != nil {

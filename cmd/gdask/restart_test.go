@@ -28,7 +28,8 @@ func startSession(ctx context.Context, t *testing.T, scheme string, workerFlags 
 	t.Helper()
 	s := &session{port: freePort(t), states: t.TempDir()}
 	s.address = scheme + "://127.0.0.1:" + s.port
-	s.config = write(t, "scheduler.json", fmt.Sprintf(`{"security": %t, "scheduler": {"state-directory": %q}}`, scheme == "tls", s.states))
+	s.config = write(t, "scheduler.json", fmt.Sprintf(`{"security": %t, "scheduler": {"state-directory": %q}}`,
+		scheme == "tls", s.states))
 	s.startScheduler(t)
 	s.workers = spawn(t, append([]string{"worker", s.address, "--nworkers=2", "--nthreads=1", "--memory-limit=0"}, workerFlags...)...)
 	client, err := gdask.NewClient(ctx, s.address, gdask.ClientOptions{NotDefault: true})
@@ -163,7 +164,8 @@ func TestFireAndForgetSurvivesACrashAndLostStateIsNamed(t *testing.T) {
 	if err := s.client.WaitForWorkers(ctx, 2); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := scattered[0].Result(ctx); err == nil || !strings.Contains(err.Error(), "restarted without its predecessor's journal") {
+	if _, err := scattered[0].Result(ctx); err == nil ||
+		!strings.Contains(err.Error(), "restarted without its predecessor's journal") {
 		t.Errorf("without a journal, scattered data fails with %v", err)
 	}
 	if err := s.client.Close(); err != nil {

@@ -86,7 +86,8 @@ func (a *app) use(s *settings.Settings) error {
 		sharedmemory.SwitchOff()
 	}
 	if s.Unused != nil {
-		_, _ = fmt.Fprintf(a.err, "gdask: ignoring values in Dask's configuration: %s\n", safetext.Lines(s.Unused.Error(), "  "))
+		_, _ = fmt.Fprintf(a.err, "gdask: ignoring values in Dask's configuration: %s\n",
+			safetext.Lines(s.Unused.Error(), "  "))
 	}
 	if a.complete == nil {
 		return nil
@@ -140,7 +141,12 @@ func (a *app) logger(s *settings.Settings) hclog.Logger {
 		}
 		out = a.log
 	}
-	return logs.NewOutput(hclog.LoggerOptions{Name: "gdask", Level: hclog.LevelFromString(s.LogLevel), Output: out, JSONFormat: s.LogFormat == "json"})
+	return logs.NewOutput(hclog.LoggerOptions{
+		Name:       "gdask",
+		Level:      hclog.LevelFromString(s.LogLevel),
+		Output:     out,
+		JSONFormat: s.LogFormat == "json",
+	})
 }
 
 func (a *app) root() *cobra.Command {
@@ -153,15 +159,17 @@ func (a *app) root() *cobra.Command {
 		"later files taking precedence")
 	addCommands(cmd, "start", "Start a cluster:", a.runCommand(), a.schedulerCommand(), a.workerCommand(), a.sshCommand())
 	addCommands(cmd, "batches", "Run commands as batches:", batches.Commands(a.operator(), a.environ)...)
-	addCommands(cmd, "operate", "Operate a running cluster:", append(a.operator().Commands(), a.programsCommand(), a.envCommand(), a.tokenCommand())...)
+	addCommands(cmd, "operate", "Operate a running cluster:",
+		append(a.operator().Commands(), a.programsCommand(), a.envCommand(), a.tokenCommand())...)
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)
 	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), operate.ExitCodesHelp())
 	for flag, complete := range map[string]cobra.CompletionFunc{
-		"worker-class": a.completePlugins(pluginhandshake.KindWorker), "protocol": a.completePlugins(pluginhandshake.KindComm),
-		"cluster":    a.completePlugins(pluginhandshake.KindCluster, "local"),
-		"log-format": cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp),
-		"log-level":  cobra.FixedCompletions(settings.LogLevels(), cobra.ShellCompDirectiveNoFileComp),
+		"worker-class": a.completePlugins(pluginhandshake.KindWorker),
+		"protocol":     a.completePlugins(pluginhandshake.KindComm),
+		"cluster":      a.completePlugins(pluginhandshake.KindCluster, "local"),
+		"log-format":   cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp),
+		"log-level":    cobra.FixedCompletions(settings.LogLevels(), cobra.ShellCompDirectiveNoFileComp),
 	} {
 		for _, c := range append(cmd.Commands(), cmd) {
 			if c.Flags().Lookup(flag) != nil {
@@ -215,7 +223,11 @@ func addCommands(root *cobra.Command, id, title string, commands ...*cobra.Comma
 // operator returns the commands that operate a running cluster.
 func (a *app) operator() *operate.Program {
 	return &operate.Program{
-		Out: a.out, Err: a.err, Getenv: a.getenv, Sources: a.sources, Settings: func() *settings.Settings { return a.settings },
+		Out:      a.out,
+		Err:      a.err,
+		Getenv:   a.getenv,
+		Sources:  a.sources,
+		Settings: func() *settings.Settings { return a.settings },
 		Security: func(flags *pflag.FlagSet) (security.Options, error) {
 			s, err := a.load(flags, nil)
 			if err != nil {
@@ -257,10 +269,19 @@ func flagError(cmd *cobra.Command, err error) error {
 
 // otherFlags maps flag names used by Dask or by other commands to their equivalents.
 var otherFlags = map[string]string{
-	"--nthreads": "--threads-per-worker", "--threads": "--threads-per-worker", "--cores": "--threads-per-worker",
-	"--nworkers": "--n-workers", "--workers": "--n-workers",
-	"--threads-per-worker": "--nthreads", "--n-workers": "--nworkers", "--scheduler-port": "--port", "--temporary-directory": "--local-directory",
-	"--silence-logs": "--log-level", "--memory": "--memory-limit", "--manager": "--cluster", "--plugin-path": "--plugin-dir",
+	"--nthreads":            "--threads-per-worker",
+	"--threads":             "--threads-per-worker",
+	"--cores":               "--threads-per-worker",
+	"--nworkers":            "--n-workers",
+	"--workers":             "--n-workers",
+	"--threads-per-worker":  "--nthreads",
+	"--n-workers":           "--nworkers",
+	"--scheduler-port":      "--port",
+	"--temporary-directory": "--local-directory",
+	"--silence-logs":        "--log-level",
+	"--memory":              "--memory-limit",
+	"--manager":             "--cluster",
+	"--plugin-path":         "--plugin-dir",
 }
 
 // arguments returns a validator for the number of positional arguments. what describes
@@ -298,8 +319,10 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 // group returns a command that only holds subcommands.
 func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: use, Short: short, Args: arguments(0, 0, ""),
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Use:   use,
+		Short: short,
+		Args:  arguments(0, 0, ""),
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(commands...)
 	return cmd

@@ -47,7 +47,8 @@ func (a *app) runCommand() *cobra.Command {
 	r := programRun{app: a}
 	var pidFile string
 	cmd := &cobra.Command{
-		Use: "run [flags] -- PROGRAM [ARGUMENTS]", Short: "Run a program on a temporary cluster",
+		Use:   "run [flags] -- PROGRAM [ARGUMENTS]",
+		Short: "Run a program on a temporary cluster",
 		Long: "Start a cluster with the same flags and configuration as `gdask`, run a program that connects to\n" +
 			"it, and shut the cluster down when the program exits. The command exits with the program's code.\n" +
 			"The cluster keeps no journal, even if the configuration names a state directory.\n\n" +
@@ -76,7 +77,9 @@ func (a *app) runCommand() *cobra.Command {
 			r.args = args
 			r.showsOutput = showsOutput(&s.Options)
 			return service.WithPidFile(pidFile, func() error {
-				return a.withCluster(cmd.Context(), s, false, func(lc *cluster.LocalCluster) error { return r.run(cmd.Context(), lc) })
+				return a.withCluster(cmd.Context(), s, false, func(lc *cluster.LocalCluster) error {
+					return r.run(cmd.Context(), lc)
+				})
 			})
 		},
 	}
@@ -110,7 +113,14 @@ func showsOutput(o *cluster.LocalOptions) bool {
 
 func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	address := lc.SchedulerAddress()
-	cmd := &exec.Cmd{Path: r.path, Args: r.args, Stdin: os.Stdin, Stdout: safetext.Raw(r.app.out), Stderr: safetext.Raw(r.app.err), WaitDelay: outputDelay}
+	cmd := &exec.Cmd{
+		Path:      r.path,
+		Args:      r.args,
+		Stdin:     os.Stdin,
+		Stdout:    safetext.Raw(r.app.out),
+		Stderr:    safetext.Raw(r.app.err),
+		WaitDelay: outputDelay,
+	}
 	env := clientVariables(address, lc.Security())
 	if r.showsOutput {
 		env[wire.OutputShownEnv] = address
@@ -150,7 +160,11 @@ func clientVariables(address string, o security.Options) map[string]string {
 	if shares, set := os.LookupEnv(sharedmemory.Env); set { // may come from the configuration
 		env[sharedmemory.Env] = shares
 	}
-	for name, value := range map[string]string{"CA_FILE": o.CAFile, "CLIENT__CERT": o.Client.Cert, "CLIENT__KEY": o.Client.Key} {
+	for name, value := range map[string]string{
+		"CA_FILE":      o.CAFile,
+		"CLIENT__CERT": o.Client.Cert,
+		"CLIENT__KEY":  o.Client.Key,
+	} {
 		if value != "" {
 			env["DASK_DISTRIBUTED__COMM__TLS__"+name] = value
 		}
@@ -168,7 +182,12 @@ func (r *programRun) observe(ctx context.Context, lc *cluster.LocalCluster, cmd 
 	ctx = context.WithoutCancel(ctx) // signals are meant for the program
 	start, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	c, err := gdask.NewClient(start, lc, gdask.ClientOptions{Name: "run", NotDefault: true, Stdout: io.Discard, Stderr: io.Discard})
+	c, err := gdask.NewClient(start, lc, gdask.ClientOptions{
+		Name:       "run",
+		NotDefault: true,
+		Stdout:     io.Discard,
+		Stderr:     io.Discard,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -110,7 +110,10 @@ func TestSignalsWaitForTheProgram(t *testing.T) {
 
 func TestExitCodesAreThoseOfShells(t *testing.T) {
 	for code, program := range map[int][]string{
-		128 + 9: {"sh", "-c", "kill -KILL $$"}, exitNotFound: {"no-such-program"}, exitNotExecutable: {t.TempDir()}, exitUsage: {},
+		128 + 9:           {"sh", "-c", "kill -KILL $$"},
+		exitNotFound:      {"no-such-program"},
+		exitNotExecutable: {t.TempDir()},
+		exitUsage:         {},
 	} {
 		spawnRun(t, nil, program...).ends(t, code)
 	}
@@ -135,7 +138,8 @@ func TestProgramsGetTheCertificatesOfTheirCluster(t *testing.T) {
 	c := spawnRun(t, []string{"--security"}, "sh", "-c", `echo "$DASK_SCHEDULER_ADDRESS `+
 		`$DASK_DISTRIBUTED__COMM__TLS__CA_FILE"; echo "$DASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT $DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY"`)
 	c.ends(t, exitOK)
-	if out := c.out.String(); !strings.HasPrefix(out, "tls://") || strings.Count(out, "BEGIN CERTIFICATE") != 2 || !strings.Contains(out, "BEGIN PRIVATE KEY") {
+	if out := c.out.String(); !strings.HasPrefix(out, "tls://") || strings.Count(out, "BEGIN CERTIFICATE") != 2 ||
+		!strings.Contains(out, "BEGIN PRIVATE KEY") {
 		t.Errorf("the program has\n%s", out)
 	}
 }

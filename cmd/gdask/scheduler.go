@@ -32,7 +32,9 @@ func (a *app) schedulerCommand() *cobra.Command {
 	var file, pidFile string
 	var noDashboard bool
 	cmd := &cobra.Command{
-		Use: "scheduler", Version: versionText(), Short: "Run a scheduler for Go and Python workers and clients",
+		Use:     "scheduler",
+		Version: versionText(),
+		Short:   "Run a scheduler for Go and Python workers and clients",
 		Long: "Run a scheduler for Go and Python workers and clients. The scheduler and dashboard addresses are\n" +
 			"printed at startup.\n\n" +
 			"The scheduler keeps a journal in its state directory. After Ctrl-C, SIGTERM, SIGHUP or a crash, workers\n" +
@@ -86,7 +88,8 @@ func (a *app) schedulerCommand() *cobra.Command {
 	addNoDashboardFlag(f, &noDashboard, "disable the dashboard; same as --dashboard-address=none")
 	addFlagsWithoutEffect(f)
 	addJupyterFlag(f)
-	f.StringSlice("preload", nil, "`name` of an executable or Python module to run at scheduler startup and shutdown; may be repeated")
+	f.StringSlice("preload", nil,
+		"`name` of an executable or Python module to run at scheduler startup and shutdown; may be repeated")
 	f.StringSlice("preload-argv", nil, "`argument` to pass to preloads; may be repeated")
 	settings.AddTLSFlags(f)
 	settings.AddLogFlags(f)
@@ -148,7 +151,8 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	}
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
 	if scheduler.NeedsToken(o.Transports, o.Security, s.Address()) || o.Transports.IsReadable(s.Address()) {
-		_, _ = fmt.Fprintf(a.out, "Run programs on this cluster %s", howToConnect(o.Transports, s.Address(), o.Security, ""))
+		_, _ = fmt.Fprintf(a.out, "Run programs on this cluster %s",
+			howToConnect(o.Transports, s.Address(), o.Security, ""))
 	}
 	if link := s.DashboardLink(); link != "" {
 		_, _ = fmt.Fprintf(a.out, "Dashboard at: %s\n", link)
@@ -191,6 +195,9 @@ func writeSchedulerFile(ctx context.Context, s *scheduler.Scheduler, file string
 func graphReader(s *settings.Settings, l hclog.Logger) *graphplugin.Reader {
 	program := python.Program{Python: s.Python}
 	return graphplugin.New(graphplugin.Settings{
-		Script: program.Script, Env: python.Environment(os.Environ()), PackageVersions: program.PackageVersions, Logger: l.Named("graph"),
+		Script:          program.Script,
+		Env:             python.Environment(os.Environ()),
+		PackageVersions: program.PackageVersions,
+		Logger:          l.Named("graph"),
 	})
 }

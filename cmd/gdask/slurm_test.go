@@ -14,7 +14,8 @@ func TestWorkersThatWaitInSlurmAreShown(t *testing.T) {
 	r := begin(t, environ(t), "--config", file, "--dashboard-address=none")
 	address := r.says(t, "Scheduler at:")
 	r.says(t, "3, waiting for slurm to start them")
-	command(t, environ(t), "status", address).want(t, exitOK, "3 queued (Slurm job ", "PartitionDown: the partition is unavailable; choose another partition")
+	command(t, environ(t), "status", address).want(t, exitOK, "3 queued (Slurm job ",
+		"PartitionDown: the partition is unavailable; choose another partition")
 	command(t, environ(t), "explain", address).want(t, exitOK, "3 queued (Slurm job ")
 	r.close(t)
 }

@@ -18,7 +18,8 @@ import (
 func (a *app) sshCommand() *cobra.Command {
 	var pidFile, hostFile string
 	cmd := &cobra.Command{
-		Use: "ssh HOST...", Short: "Run a local scheduler and start workers over SSH",
+		Use:   "ssh HOST...",
+		Short: "Run a local scheduler and start workers over SSH",
 		Long: "Run a scheduler and a dashboard on this machine and a worker on each HOST, until interrupted with\n" +
 			"Ctrl-C. `ssh HOST` must log in without prompting; ~/.ssh/config is honored. Nothing needs to be\n" +
 			"installed on the hosts, because gdask copies itself there. List a host twice to run two workers.\n\n" +
@@ -69,7 +70,8 @@ func hostsOf(text string) (hosts []string) {
 // number of workers is already configured.
 func useHosts(o *cluster.LocalOptions, hosts []string) error {
 	if o.Manager != "" && o.Manager != ssh.Name {
-		return usagef("gdask ssh conflicts with cluster.manager %q; remove that key or use gdask --cluster=%[1]s", o.Manager)
+		return usagef("gdask ssh conflicts with cluster.manager %q; remove that key or use gdask --cluster=%[1]s",
+			o.Manager)
 	}
 	o.Manager = ssh.Name
 	m := o.Plugins.Managers[ssh.Name]

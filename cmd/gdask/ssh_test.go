@@ -25,7 +25,8 @@ func TestHostsBecomeWorkers(t *testing.T) {
 	}
 	file := write(t, "gdask.json", string(config))
 	list := write(t, "hosts", "# more of them\n"+hosts.Names[1]+" # the last\n")
-	c := begin(t, environ(t), "ssh", "--config", file, "--hostfile", list, "--host=127.0.0.1", "--dashboard-address=none", hosts.Names[0])
+	c := begin(t, environ(t), "ssh", "--config", file, "--hostfile", list,
+		"--host=127.0.0.1", "--dashboard-address=none", hosts.Names[0])
 	address := c.says(t, "Scheduler at:")
 	c.says(t, "Worker 1:")
 	compute(t, address, 1)
@@ -60,10 +61,12 @@ func TestAShellGetsWhatProgramsNeedToConnect(t *testing.T) {
 	address := c.says(t, "Scheduler at:")
 	r := command(t, environ(t), "env", address)
 	r.want(t, exitOK, "export GDASK_SCHEDULER_ADDRESS='"+address+"'")
-	shell := exec.CommandContext(t.Context(), "sh", "-c", r.out+"\n"+`echo "$DASK_SCHEDULER_ADDRESS $DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY"`)
+	shell := exec.CommandContext(t.Context(),
+		"sh", "-c", r.out+"\n"+`echo "$DASK_SCHEDULER_ADDRESS $DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY"`)
 	shell.Env = os.Environ()
 	out, err := shell.Output()
-	if err != nil || !strings.HasPrefix(string(out), address+" -----BEGIN ") || !strings.HasSuffix(string(out), "PRIVATE KEY-----\n\n") {
+	if err != nil || !strings.HasPrefix(string(out), address+" -----BEGIN ") ||
+		!strings.HasSuffix(string(out), "PRIVATE KEY-----\n\n") {
 		t.Errorf("the shell has %s, %v", out, err)
 	}
 	c.close(t)

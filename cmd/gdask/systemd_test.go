@@ -27,7 +27,8 @@ func TestUnitsOfSystemdAgree(t *testing.T) {
 		user := unitLines(t, "user/"+name+".service")
 		system := unitLines(t, "system/"+name+"@.service")
 		if !slices.Equal(user, system) {
-			t.Errorf("the units %s differ between user and system:\n%s\n\n%s", name, strings.Join(user, "\n"), strings.Join(system, "\n"))
+			t.Errorf("the units %s differ between user and system:\n%s\n\n%s",
+				name, strings.Join(user, "\n"), strings.Join(system, "\n"))
 		}
 		// Without these, systemd would signal all processes, kill them while they save
 		// their tasks, or restart them after gdask stop.

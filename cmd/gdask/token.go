@@ -16,7 +16,8 @@ func (a *app) tokenCommand() *cobra.Command {
 	var q operate.Query
 	var readOnly bool
 	cmd := &cobra.Command{
-		Use: "token [ADDRESS]", Short: "Print a cluster's token or its read-only token",
+		Use:   "token [ADDRESS]",
+		Short: "Print a cluster's token or its read-only token",
 		Long: "Print the token of a running cluster. Keep it secret: it lets anyone run code on the cluster.\n" +
 			"The read-only token shows the status, history, errors, logs and dashboard, and can change nothing.\n" +
 			"It is derived from the token, and remains valid until that changes.",

@@ -20,7 +20,8 @@ func TestTheReadOnlyTokenShowsAClusterAndChangesNothing(t *testing.T) {
 	const token = "0123456789abcdef0123456789abcdef"
 	for _, flag := range []string{"--protocol=tcp", "--security"} {
 		t.Run(flag, func(t *testing.T) {
-			r := begin(t, environ(t, security.TokenEnv+"="+token), flag, "--no-processes", "--n-workers=1", "--threads-per-worker=1",
+			r := begin(t, environ(t, security.TokenEnv+"="+token), flag,
+				"--no-processes", "--n-workers=1", "--threads-per-worker=1",
 				"--dashboard-address=127.0.0.1:0", "--log-level=error")
 			address := r.says(t, "Scheduler at:")
 			dashboard := strings.TrimSuffix(r.says(t, "Dashboard at:"), "/status")
@@ -58,16 +59,31 @@ func checkReadOnlyCommands(t *testing.T, address, readOnly, token, failedKey str
 		}
 	}
 	for line, part := range map[string]string{
-		"status @": ", 1 client\n", "workers --json @": `"running"`, "history @": "leakText", "errors @": "leaked <redacted>",
-		"explain @ " + failedKey: "leaked <redacted>", "logs @": "==> scheduler <==", "logs @ 0": "", "programs @": "", "env @": readOnly,
+		"status @":               ", 1 client\n",
+		"workers --json @":       `"running"`,
+		"history @":              "leakText",
+		"errors @":               "leaked <redacted>",
+		"explain @ " + failedKey: "leaked <redacted>",
+		"logs @":                 "==> scheduler <==",
+		"logs @ 0":               "",
+		"programs @":             "",
+		"env @":                  readOnly,
 	} {
 		ask(line, exitOK, part)
 	}
 	file := filepath.Join(t.TempDir(), "out")
 	for line, operation := range map[string]string{
-		"scale @ 2": `"scale"`, "adapt @ 1:2": `"adapt"`, "retire @ 0": `"retire_workers"`, "restart @": `"restart"`, "stop @": `"terminate"`,
-		"profile @": `"profile"`, "dump @ -o " + file: "", "report @ --last=1m -o " + file: `"performance_report"`,
-		"token @": "printing the full token", "worker @": "starting a worker", "scheduler --port=0": "starting a scheduler",
+		"scale @ 2":                     `"scale"`,
+		"adapt @ 1:2":                   `"adapt"`,
+		"retire @ 0":                    `"retire_workers"`,
+		"restart @":                     `"restart"`,
+		"stop @":                        `"terminate"`,
+		"profile @":                     `"profile"`,
+		"dump @ -o " + file:             "",
+		"report @ --last=1m -o " + file: `"performance_report"`,
+		"token @":                       "printing the full token",
+		"worker @":                      "starting a worker",
+		"scheduler --port=0":            "starting a scheduler",
 	} {
 		ask(line, exitFailed, operation+" is not allowed: the token is read-only")
 	}
@@ -88,7 +104,11 @@ func checkReadOnlyProgram(t *testing.T, address, readOnly string) {
 	}
 	_, submitErr := double.Submit(c, 21).Result(ctx)
 	_, stackErr := c.Admin().CallStack(ctx)
-	for name, err := range map[string]error{"Submit": submitErr, "CallStack": stackErr, "SetEnviron": c.Admin().SetEnviron(ctx, map[string]string{"A": "b"})} {
+	for name, err := range map[string]error{
+		"Submit":     submitErr,
+		"CallStack":  stackErr,
+		"SetEnviron": c.Admin().SetEnviron(ctx, map[string]string{"A": "b"}),
+	} {
 		if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "the token is read-only") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -102,8 +122,13 @@ func checkReadOnlyDashboard(t *testing.T, dashboard, readOnly, token, failedKey 
 	t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for path, want := range map[string]int{
-		"/status": http.StatusOK, "/json/snapshot.json": http.StatusOK, "/json/history.json": http.StatusOK, "/json/exceptions.json": http.StatusOK,
-		"/info/main/exceptions.html": http.StatusOK, "/info/task/" + failedKey + ".html": http.StatusOK, "/profile": http.StatusForbidden,
+		"/status":                           http.StatusOK,
+		"/json/snapshot.json":               http.StatusOK,
+		"/json/history.json":                http.StatusOK,
+		"/json/exceptions.json":             http.StatusOK,
+		"/info/main/exceptions.html":        http.StatusOK,
+		"/info/task/" + failedKey + ".html": http.StatusOK,
+		"/profile":                          http.StatusForbidden,
 	} {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, dashboard+path, nil)
 		if err != nil {
@@ -115,7 +140,8 @@ func checkReadOnlyDashboard(t *testing.T, dashboard, readOnly, token, failedKey 
 			t.Fatal(err)
 		}
 		body, err := io.ReadAll(response.Body)
-		if err = errors.Join(err, response.Body.Close()); err != nil || response.StatusCode != want || strings.Contains(string(body), token) {
+		if err = errors.Join(err, response.Body.Close()); err != nil || response.StatusCode != want ||
+			strings.Contains(string(body), token) {
 			t.Errorf("%s: %s, %v\n%s", path, response.Status, err, body)
 		}
 	}

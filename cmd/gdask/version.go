@@ -26,7 +26,9 @@ const newestTestedDask = "2026.11.0"
 func (a *app) versionCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use: "version", Short: "Print the version, commit and supported Dask releases", Args: arguments(0, 0, ""),
+		Use:   "version",
+		Short: "Print the version, commit and supported Dask releases",
+		Args:  arguments(0, 0, ""),
 		RunE: func(*cobra.Command, []string) error {
 			info, _ := debug.ReadBuildInfo()
 			b := describeBuild(versionText(), info)
@@ -96,8 +98,12 @@ var pseudoVersion = lazyregexp.New(`[-.](\d{14})-([0-9a-f]{12})(?:\+.*)?$`)
 // which includes the commit if it is untagged.
 func describeBuild(version string, info *debug.BuildInfo) build {
 	b := build{
-		Version: version, SDK: sdk.Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH,
-		Dask: daskRange{Oldest: wire.OldestDask, NewestTested: newestTestedDask},
+		Version: version,
+		SDK:     sdk.Version,
+		Go:      runtime.Version(),
+		OS:      runtime.GOOS,
+		Arch:    runtime.GOARCH,
+		Dask:    daskRange{Oldest: wire.OldestDask, NewestTested: newestTestedDask},
 	}
 	if info == nil {
 		return b

@@ -29,7 +29,8 @@ func TestTheVersionIsPrinted(t *testing.T) {
 	if err := json.Unmarshal([]byte(j.out), &got); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.HasPrefix(first, "gdask "+got.Version+" ") || got.OS != runtime.GOOS || got.Go != runtime.Version() || got.Dask.Oldest != wire.OldestDask {
+	if !strings.HasPrefix(first, "gdask "+got.Version+" ") || got.OS != runtime.GOOS ||
+		got.Go != runtime.Version() || got.Dask.Oldest != wire.OldestDask {
 		t.Errorf("--json printed %+v", got)
 	}
 }
@@ -37,8 +38,11 @@ func TestTheVersionIsPrinted(t *testing.T) {
 func TestTheVersionNamesItsCommit(t *testing.T) {
 	const hash = "03d529e31e824699ce93e28eff8a082fa619277c"
 	vcs := func(modified string) []debug.BuildSetting {
-		return []debug.BuildSetting{{Key: "vcs.revision", Value: hash}, {Key: "vcs.time", Value: "2026-12-24T11:28:34Z"},
-			{Key: "vcs.modified", Value: modified}}
+		return []debug.BuildSetting{
+			{Key: "vcs.revision", Value: hash},
+			{Key: "vcs.time", Value: "2026-12-24T11:28:34Z"},
+			{Key: "vcs.modified", Value: modified},
+		}
 	}
 	for name, c := range map[string]struct {
 		version string // from the linker or the module

@@ -24,7 +24,9 @@ import (
 func (a *app) workerCommand() *cobra.Command {
 	var o workerCommandFlags
 	cmd := &cobra.Command{
-		Use: "worker [ADDRESS]", Version: versionText(), Short: "Run workers for a scheduler",
+		Use:     "worker [ADDRESS]",
+		Version: versionText(),
+		Short:   "Run workers for a scheduler",
 		Long: "Run workers for the scheduler at ADDRESS. If ADDRESS is omitted, it is read from --scheduler-file,\n" +
 			"GDASK_SCHEDULER_ADDRESS or DASK_SCHEDULER_ADDRESS.\n\n" +
 			"The command exits when all workers have exited. On Ctrl-C, the workers first hand their data over\n" +
@@ -60,7 +62,9 @@ func (a *app) workerCommand() *cobra.Command {
 	o.addTo(f)
 	addGroup(f, "Workers", settings.AddWorkerFlags)
 	addGroup(f, "Security", settings.AddTLSFlags)
-	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) { service.AddPidFlag(f, &o.pidFile) })
+	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) {
+		service.AddPidFlag(f, &o.pidFile)
+	})
 	return cmd
 }
 
@@ -134,7 +138,8 @@ func (a *app) startWorker(
 		return nil, err
 	}
 	defer logs.WhenSlow(min(3*time.Second, limit/10), func() {
-		_, _ = fmt.Fprintf(a.err, "gdask: no worker has joined scheduler %s yet; retrying for up to %v\n", o.Scheduler, limit)
+		_, _ = fmt.Fprintf(a.err, "gdask: no worker has joined scheduler %s yet; retrying for up to %v\n",
+			o.Scheduler, limit)
 	})()
 	w, err := classes.StartWorker(ctx, class, e.Name == worker.Threadpool, o)
 	switch {

@@ -34,13 +34,15 @@ type workerCommandFlags struct {
 func (o *workerCommandFlags) addTo(f *pflag.FlagSet) {
 	addAliases(f, map[string]string{"n-workers": "nworkers", "n-threads": "nthreads"})
 	f.StringVar(&o.workers, "nworkers", "1", "`number` of workers; auto chooses based on the cores, -1 means one per core, -2 one fewer")
-	flagvalue.IntVar(f, &o.threads, "nthreads", "", 0, "number of tasks each worker runs concurrently (default its share of the cores)")
+	flagvalue.IntVar(f, &o.threads, "nthreads", "", 0,
+		"number of tasks each worker runs concurrently (default its share of the cores)")
 	f.StringVar(&o.name, "name", "", "worker `name`; multiple workers are named name-0, name-1 and so on (default their addresses)")
 	f.StringVar(&o.file, "scheduler-file", "", "JSON `file` containing the scheduler address; the command waits for it to appear")
 	f.StringVar(&o.death, "death-timeout", "", "exit with an error if the scheduler is unreachable for this `duration` (default 5m)")
 	f.BoolVar(&o.nanny, "nanny", true, "run each worker in a separate process that is restarted if it fails")
 	f.BoolVar(&o.noNanny, "no-nanny", false, "run a single worker in this process")
-	f.StringVar(&o.ports.worker, "worker-port", "", "worker `port`, or a range such as 8000:8100 shared by all workers (default a free port)")
+	f.StringVar(&o.ports.worker,
+		"worker-port", "", "worker `port`, or a range such as 8000:8100 shared by all workers (default a free port)")
 	f.StringVar(&o.ports.nanny, "nanny-port", "", "nanny `port` or port range (default a free port)")
 	f.String("protocol", "", "`protocol` for worker connections: tcp, tls, ws, wss, unix, inproc or a comm plugin (default the scheduler's)")
 	f.String("host", "", "`address` to listen on (default 127.0.0.1 if the scheduler listens there)")
@@ -48,7 +50,8 @@ func (o *workerCommandFlags) addTo(f *pflag.FlagSet) {
 	f.StringVar(&o.listen, "listen-address", "", "`address` to listen on, including scheme and port; replaces --host and --worker-port")
 	f.StringVar(&o.contact, "contact-address", "", "`address` advertised to peers, if different from --listen-address")
 	f.StringVar(&o.dashboard, "dashboard-address", "", "Dask-compatible alias for --worker-dashboard-address, taking the same `address`")
-	addNoDashboardFlag(f, &o.noDashboard, "disable the /health, /ready and /metrics endpoints, even if an address is configured for them")
+	addNoDashboardFlag(f, &o.noDashboard,
+		"disable the /health, /ready and /metrics endpoints, even if an address is configured for them")
 }
 
 // addAliases adds flag aliases. other maps each alias to the canonical name.
@@ -91,7 +94,8 @@ func (o *workerCommandFlags) findScheduler(ctx context.Context, a *app, s *setti
 		return nil, err
 	}
 	if f.Address == "" {
-		return nil, usagef("gdask worker requires a scheduler address, such as tcp://127.0.0.1:%d, or --scheduler-file", defaultPort)
+		return nil, usagef("gdask worker requires a scheduler address, such as tcp://127.0.0.1:%d, or --scheduler-file",
+			defaultPort)
 	}
 	s.Options.Worker.Security = s.Options.Security.ForWorkers().WithDefaults(f.Security.ForWorkers())
 	if !s.Options.Worker.Security.HasCertificates() {
@@ -108,7 +112,8 @@ func (o *workerCommandFlags) checkAddresses(s *settings.Settings, n int) error {
 	case o.listen != "" && n > 1:
 		return usagef("--listen-address cannot be shared by %d workers; use --host and a --worker-port range", n)
 	case o.listen != "" && (o.ports.worker != "" || s.Options.Host != "" || s.Options.Interface != ""):
-		return usagef("--listen-address %q already sets the host and port; remove --host, --interface and --worker-port", o.listen)
+		return usagef("--listen-address %q already sets the host and port; remove --host, --interface and --worker-port",
+			o.listen)
 	}
 	for flag, a := range map[string]*string{"--listen-address": &o.listen, "--contact-address": &o.contact} {
 		if *a == "" {

@@ -62,7 +62,8 @@ func (o *workerCommandFlags) plan(s *settings.Settings, address string, l hclog.
 // counts returns the number of workers and the number of threads per worker.
 func (o *workerCommandFlags) counts(cores int) (workers, threads int, err error) {
 	if o.threads < 0 {
-		return 0, 0, usagef("invalid --nthreads %d: must be at least 1, or 0 for the worker's share of the cores", o.threads)
+		return 0, 0, usagef("invalid --nthreads %d: must be at least 1, or 0 for the worker's share of the cores",
+			o.threads)
 	}
 	threads = o.threads
 	if o.workers == "auto" {
@@ -76,7 +77,8 @@ func (o *workerCommandFlags) counts(cores int) (workers, threads int, err error)
 		workers += cores + 1
 	}
 	if workers < 1 {
-		return 0, 0, usagef("--nworkers %s leaves no workers on a machine with %d cores; use at least 1, or auto", o.workers, cores)
+		return 0, 0, usagef("--nworkers %s leaves no workers on a machine with %d cores; use at least 1, or auto",
+			o.workers, cores)
 	}
 	if threads == 0 {
 		threads = max(1, cores/workers)
@@ -123,7 +125,12 @@ func (o *workerCommandFlags) startOptions(
 		options.DashboardAddress = ""
 	}
 	return worker.StartOptions{
-		Scheduler: address, Name: o.name, NThreads: threads, MemoryLimit: memory, ContactAddress: o.contact, Options: options,
+		Scheduler:      address,
+		Name:           o.name,
+		NThreads:       threads,
+		MemoryLimit:    memory,
+		ContactAddress: o.contact,
+		Options:        options,
 	}, nil
 }
 

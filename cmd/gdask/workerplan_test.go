@@ -85,10 +85,17 @@ func TestFlagsOfTheWorkerCommandBecomeOptions(t *testing.T) {
 		t.Fatalf("%d of %s", len(p.workers), p.class)
 	}
 	want := worker.StartOptions{
-		Scheduler: "tcp://127.0.0.1:8786", Name: "w-1", NThreads: 3, MemoryLimit: 1 << 30, ListenAddress: "tcp://127.0.0.1:8002:8003",
+		Scheduler:     "tcp://127.0.0.1:8786",
+		Name:          "w-1",
+		NThreads:      3,
+		MemoryLimit:   1 << 30,
+		ListenAddress: "tcp://127.0.0.1:8002:8003",
 		Options: worker.Options{
-			Resources: map[string]float64{"GPU": 2}, LocalDirectory: "/tmp/x", DeathTimeout: 30 * time.Second, DashboardAddress: "127.0.0.1:0",
-			Programs: program.StoreOptions{Size: program.DefaultStoreSize},
+			Resources:        map[string]float64{"GPU": 2},
+			LocalDirectory:   "/tmp/x",
+			DeathTimeout:     30 * time.Second,
+			DashboardAddress: "127.0.0.1:0",
+			Programs:         program.StoreOptions{Size: program.DefaultStoreSize},
 		},
 	}
 	want.Preload.Names = []string{"warm-up"}

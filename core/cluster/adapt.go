@@ -205,12 +205,20 @@ func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 		}
 	}
 	if step := p.controller.Decide(seen); step.Reason != "" {
-		p.apply(pool.Scale{Target: scaling.Target{Workers: step.Target}, EndFirst: step.Close, Reason: step.Reason, Automatic: true})
+		p.apply(pool.Scale{
+			Target:    scaling.Target{Workers: step.Target},
+			EndFirst:  step.Close,
+			Reason:    step.Reason,
+			Automatic: true,
+		})
 		if step.Target != s.Target {
 			text := workers.DescribeScale(p.settings.Name, scaling.Target{Workers: step.Target}) + ": " + step.Reason
 			p.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: "adaptive scaling", Text: text})
 		}
-		p.logMessage(pool.Log{Level: pool.Info, Message: fmt.Sprintf("adaptive scaling from %d to %d workers: %s", s.Target, step.Target, step.Reason)})
+		p.logMessage(pool.Log{
+			Level:   pool.Info,
+			Message: fmt.Sprintf("adaptive scaling from %d to %d workers: %s", s.Target, step.Target, step.Reason),
+		})
 	}
 	return p.nextDecision
 }

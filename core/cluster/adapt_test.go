@@ -61,8 +61,10 @@ func TestWorkersFollowTheLoad(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 			defer cancel()
 			c, err := Local(ctx, withProfile(LocalOptions{
-				Manager: manager, Workers: NoWorkers, Threads: 1,
-				Adapt: &scaling.Adaptive{Maximum: 3, Interval: 50 * time.Millisecond, TargetDuration: 500 * time.Millisecond},
+				Manager: manager,
+				Workers: NoWorkers,
+				Threads: 1,
+				Adapt:   &scaling.Adaptive{Maximum: 3, Interval: 50 * time.Millisecond, TargetDuration: 500 * time.Millisecond},
 			}))
 			if err != nil {
 				t.Fatal(err)
@@ -138,7 +140,8 @@ func TestAdaptAndScale(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait() // the first decision is immediate
-		if p := c.Pools()[0]; p.Target != 4 || p.Adaptive == nil || p.Decisions[len(p.Decisions)-1].Reason != "the minimum is 4 workers" {
+		if p := c.Pools()[0]; p.Target != 4 || p.Adaptive == nil ||
+			p.Decisions[len(p.Decisions)-1].Reason != "the minimum is 4 workers" {
 			t.Errorf("adapting: %+v", p)
 		}
 		if text := strings.Join(c.Logs()["Cluster"], "\n"); !strings.Contains(text, "adaptive scaling from 2 to 4 workers: the minimum is 4 workers") {
@@ -178,7 +181,8 @@ func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
 	defer cancel()
 	byLoad := &scaling.Adaptive{Maximum: 2, Interval: 50 * time.Millisecond}
 	c, err := Local(ctx, withProfile(LocalOptions{WorkerClass: worker.Threadpool, Threads: 1, Pools: []PoolOptions{
-		{Name: "cpu", Workers: 1}, {Name: "gpu", Adapt: byLoad, Workers: NoWorkers, Resources: map[string]float64{"GPU": 1}},
+		{Name: "cpu", Workers: 1},
+		{Name: "gpu", Adapt: byLoad, Workers: NoWorkers, Resources: map[string]float64{"GPU": 1}},
 		{Name: "big", Adapt: byLoad, Workers: NoWorkers},
 	}}))
 	if err != nil {
@@ -228,7 +232,8 @@ func TestWorkersReportTheirTimeLimit(t *testing.T) {
 			defer client.Close()
 			for seconds, fits := range map[float64]bool{600: true, 7200: false} {
 				limited := stamp.With(gdask.Options{Resources: map[string]float64{state.SecondsResource: seconds}})
-				if _, err := limited.Submit(client, int(seconds)).Result(ctx); (err == nil) != fits || (!fits && !strings.Contains(err.Error(), "no worker has more")) {
+				if _, err := limited.Submit(client, int(seconds)).Result(ctx); (err == nil) != fits ||
+					(!fits && !strings.Contains(err.Error(), "no worker has more")) {
 					t.Errorf("a task of %v seconds: %v", seconds, err)
 				}
 			}

@@ -25,16 +25,21 @@ func (o *LocalOptions) setAddress(inThisProcess bool) error {
 	case len(o.Scheduler.Listen) > 0:
 		return nil
 	case o.SchedulerPort < 0 || o.SchedulerPort > 65535:
-		return field.Errorf("cluster: invalid %s %d: must be between 1 and 65535, or 0 to pick a free port", field.Name("SchedulerPort"), o.SchedulerPort)
+		return field.Errorf("cluster: invalid %s %d: must be between 1 and 65535, or 0 to pick a free port",
+			field.Name("SchedulerPort"), o.SchedulerPort)
 	}
 	args := comm.ListenArgs{
-		Host: o.Host, Interface: o.Interface, Protocol: o.Protocol, DefaultPort: o.SchedulerPort,
-		Encryption: o.Security.RequireEncryption || o.Security.HasCertificates(),
+		Host:        o.Host,
+		Interface:   o.Interface,
+		Protocol:    o.Protocol,
+		DefaultPort: o.SchedulerPort,
+		Encryption:  o.Security.RequireEncryption || o.Security.HasCertificates(),
 	}
 	if inThisProcess && !letsOthersConnect && !args.Encryption {
 		args.Protocol = "inproc"
 	}
-	if scheme := comm.SchemeName(args.Protocol); o.Host == "" && o.Interface == "" && scheme != "unix" && scheme != "inproc" {
+	if scheme := comm.SchemeName(args.Protocol); o.Host == "" && o.Interface == "" && scheme != "unix" &&
+		scheme != "inproc" {
 		args.Host = "127.0.0.1"
 	}
 	address, err := args.Address()
@@ -64,7 +69,8 @@ func (o *LocalOptions) readAddresses() (err error) {
 	}
 	dashboard, err := options.CompleteDashboardAddress(o.Scheduler.DashboardAddress)
 	if err != nil {
-		return field.Errorf("cluster: invalid %s %q: %w", field.Name("Scheduler.DashboardAddress"), o.Scheduler.DashboardAddress, err)
+		return field.Errorf("cluster: invalid %s %q: %w",
+			field.Name("Scheduler.DashboardAddress"), o.Scheduler.DashboardAddress, err)
 	}
 	if dashboard != "" { // "" means disabled or unset
 		o.Scheduler.DashboardAddress, err = comm.ReadWebAddress(o.Scheduler.DashboardAddress)
@@ -90,9 +96,11 @@ func (o *LocalOptions) checkContact(pools []PoolOptions) error {
 	case o.ContactAddress == "":
 		return nil
 	case !strings.Contains(o.ContactAddress, "://"):
-		return field.Errorf("cluster: %s is %q; include the protocol and port, as in tcp://gdask-cluster:8786", option, o.ContactAddress)
+		return field.Errorf("cluster: %s is %q; include the protocol and port, as in tcp://gdask-cluster:8786",
+			option, o.ContactAddress)
 	case !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.onThisMachine() }):
-		return field.Errorf("cluster: %s has no effect, because all workers run on this machine; remove it or set %s", option, field.Name("Manager"))
+		return field.Errorf("cluster: %s has no effect, because all workers run on this machine; remove it or set %s",
+			option, field.Name("Manager"))
 	}
 	return nil
 }
@@ -117,7 +125,13 @@ func (o LocalOptions) WorkerAddress(scheduler, port string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	args := comm.ListenArgs{Host: o.Host, Port: port, Interface: o.Interface, Protocol: o.Protocol, Encryption: o.Security.RequireEncryption}
+	args := comm.ListenArgs{
+		Host:       o.Host,
+		Port:       port,
+		Interface:  o.Interface,
+		Protocol:   o.Protocol,
+		Encryption: o.Security.RequireEncryption,
+	}
 	if args.Host == "" && args.Interface == "" && comm.IsLoopback(scheduler) {
 		args.Host = "127.0.0.1"
 	}

@@ -39,7 +39,8 @@ func TestWhereTheSchedulerListensFollowsFromTheOptions(t *testing.T) {
 		{"the old name of Host", LocalOptions{IP: "10.0.0.1"}, "tcp://10.0.0.1:0"},
 	} {
 		c.options.Logger = hclog.NewNullLogger()
-		if o, _, err := c.options.withDefaults(machine.Capacity{Cores: 2, Memory: 4 << 30}); err != nil || o.Scheduler.Listen[0] != c.want {
+		if o, _, err := c.options.withDefaults(machine.Capacity{Cores: 2, Memory: 4 << 30}); err != nil ||
+			o.Scheduler.Listen[0] != c.want {
 			t.Errorf("%s: %q, %v; want %s", c.why, o.Scheduler.Listen, err, c.want)
 		}
 	}

@@ -89,9 +89,16 @@ func attackedCluster(t *testing.T, token security.Options) (*LocalCluster, *gdas
 func clusterWithClient(t *testing.T, protocol string, transports *comm.Set, s security.Options) (*LocalCluster, *gdask.Client) {
 	t.Helper()
 	c, err := Local(t.Context(), withProfile(LocalOptions{
-		Workers: 2, Threads: 1, WorkerClass: worker.Threadpool, Security: s,
-		Scheduler: scheduler.Options{Transports: transports, Listen: []string{protocol + "://127.0.0.1:0"}, DashboardAddress: "none"},
-		Plugins:   plugins.Settings{Transports: transports},
+		Workers:     2,
+		Threads:     1,
+		WorkerClass: worker.Threadpool,
+		Security:    s,
+		Scheduler: scheduler.Options{
+			Transports:       transports,
+			Listen:           []string{protocol + "://127.0.0.1:0"},
+			DashboardAddress: "none",
+		},
+		Plugins: plugins.Settings{Transports: transports},
 	}))
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +166,10 @@ func TestAClusterWithTLSSurvivesAttacks(t *testing.T) {
 		t.Fatal(err)
 	}
 	c, client := clusterWithClient(t, "tls", nil, certificates)
-	requests := map[string]func(*attacker) error{"function": request("run", "function", []byte("x")), "many requests": many(500, greeting())}
+	requests := map[string]func(*attacker) error{
+		"function":      request("run", "function", []byte("x")),
+		"many requests": many(500, greeting()),
+	}
 	survive(t, c, client, certificates, strangers{dialTLS, "", requests}, strangers{dialTCP, "", floods(rejectedFlood)})
 }
 
@@ -212,7 +222,8 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 		select {
 		case <-again:
 		case <-deadline:
-			t.Fatalf("%d goroutines and %d files are left, before the attacks were %d and %d", runtime.NumGoroutine(), openFiles(), goroutines, files)
+			t.Fatalf("%d goroutines and %d files are left, before the attacks were %d and %d",
+				runtime.NumGoroutine(), openFiles(), goroutines, files)
 		}
 	}
 	if now := heapBytes(); now > memory+32<<20 {
@@ -235,10 +246,16 @@ func TestWorkersAndNanniesWithAnotherTokenEndAtOnce(t *testing.T) {
 	defer func() { _ = classes.Close(context.WithoutCancel(t.Context())) }()
 	o := worker.StartOptions{Scheduler: c.SchedulerAddress(), NThreads: 1}
 	o.Security.Token = strings.Repeat("x", 20)
-	if w, err := classes.StartWorker(t.Context(), worker.Threadpool, true, o); err == nil || !strings.Contains(err.Error(), "a different token") {
+	if w, err := classes.StartWorker(t.Context(), worker.Threadpool, true, o); err == nil ||
+		!strings.Contains(err.Error(), "a different token") {
 		t.Errorf("the worker %v: %v", w, err)
 	}
-	n, err := nanny.Start(t.Context(), nanny.Settings{Scheduler: c.SchedulerAddress(), Transports: far, Security: o.Security, Logger: hclog.NewNullLogger()})
+	n, err := nanny.Start(t.Context(), nanny.Settings{
+		Scheduler:  c.SchedulerAddress(),
+		Transports: far,
+		Security:   o.Security,
+		Logger:     hclog.NewNullLogger(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -45,7 +45,13 @@ func TestBuiltinProtocolsInAProcessOfTheirOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for protocol, address := range map[string]string{"tcp": "127.0.0.1:0", "tls": "127.0.0.1:0", "ws": "127.0.0.1:0", "wss": "127.0.0.1:0", "unix": ""} {
+	for protocol, address := range map[string]string{
+		"tcp":  "127.0.0.1:0",
+		"tls":  "127.0.0.1:0",
+		"ws":   "127.0.0.1:0",
+		"wss":  "127.0.0.1:0",
+		"unix": "",
+	} {
 		t.Run(protocol, func(t *testing.T) {
 			classes, err := runProtocol(t, protocol)
 			if err != nil {

@@ -171,7 +171,8 @@ func checkDirectory(path string) error {
 		return nil
 	}
 	existing := filepath.Clean(path)
-	for _, err := os.Stat(existing); errors.Is(err, fs.ErrNotExist) && existing != filepath.Dir(existing); _, err = os.Stat(existing) {
+	for _, err := os.Stat(existing); errors.Is(err, fs.ErrNotExist) &&
+		existing != filepath.Dir(existing); _, err = os.Stat(existing) {
 		existing = filepath.Dir(existing)
 	}
 	probe, err := os.MkdirTemp(existing, "gdask-check-")

@@ -35,7 +35,8 @@ func CheckJobs(ctx context.Context, o LocalOptions) (notes []error, err error) {
 			errs = append(errs, err)
 		}
 	}
-	return notes, errors.Join(append(errs, c.classes.(*plugins.WorkerClasses).Close(ctx), c.managers.(*plugins.ClusterManagers).Close(ctx))...)
+	return notes, errors.Join(append(errs, c.classes.(*plugins.WorkerClasses).Close(ctx),
+		c.managers.(*plugins.ClusterManagers).Close(ctx))...)
 }
 
 func (c *LocalCluster) checkJobs(ctx context.Context, s *poolSettings) error {

@@ -63,7 +63,8 @@ func (o *LocalOptions) keepIdentity(givenName string) error {
 		return nil
 	}
 	if err := privatefile.Write(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(now) }); err != nil {
-		o.Logger.Warn("failed to save the cluster's name and port; to continue after a restart, set the port", "address", now.Address, "error", err)
+		o.Logger.Warn("failed to save the cluster's name and port; to continue after a restart, set the port",
+			"address", now.Address, "error", err)
 	}
 	return nil
 }

@@ -53,8 +53,12 @@ type jobOptions struct {
 // jobOptionsOf returns the job options for a pool.
 func jobOptionsOf(s *poolSettings, o *LocalOptions) jobOptions {
 	return jobOptions{
-		Class: s.WorkerClass, Worker: s.worker, AllCores: s.allCores, AutoMemory: s.hasAutoMemory() && !s.onThisMachine(),
-		Plugins: o.Plugins, LogLevel: o.Logger.GetLevel().String(),
+		Class:      s.WorkerClass,
+		Worker:     s.worker,
+		AllCores:   s.allCores,
+		AutoMemory: s.hasAutoMemory() && !s.onThisMachine(),
+		Plugins:    o.Plugins,
+		LogLevel:   o.Logger.GetLevel().String(),
 	}
 }
 
@@ -132,7 +136,9 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 	}
 	o.Worker.Name = name
 	o.Plugins.Logger = logs.NewOutput(hclog.LoggerOptions{
-		Name: "gdask", Level: hclog.LevelFromString(cmp.Or(o.LogLevel, "warn")), Output: os.Stderr,
+		Name:       "gdask",
+		Level:      hclog.LevelFromString(cmp.Or(o.LogLevel, "warn")),
+		Output:     os.Stderr,
 		JSONFormat: isChild, // the parent process logs the entries
 	})
 	return func(ctx context.Context) error {
@@ -204,7 +210,10 @@ var _ workers.PluginSource = clientPools{}
 // FindPlugin tells a job which file to run for its worker class.
 func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Reader) {
 	classes, ok := c.classes.(*plugins.WorkerClasses)
-	if !ok || !slices.ContainsFunc(c.settings, func(s poolSettings) bool { return !s.isLocal() && s.WorkerClass == m.Class }) {
+	if !ok || !slices.ContainsFunc(c.settings, func(s poolSettings) bool {
+		return !s.isLocal() &&
+			s.WorkerClass == m.Class
+	}) {
 		return nil, nil
 	}
 	return classes.PluginForJob(m)

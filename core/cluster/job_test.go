@@ -86,7 +86,13 @@ func TestEveryOptionOfAWorkerReachesItsJob(t *testing.T) {
 		t.Errorf("arrived as\n%+v, sent\n%+v", got, sent)
 	}
 	want := clustermanager.Pool{
-		ID: "id", Name: "gpu", Command: []string{pool.Command[0], "worker", "text"}, Env: pool.Env, Threads: 1<<53 + 1, Memory: 1<<53 + 1, TimeLimit: time.Hour,
+		ID:        "id",
+		Name:      "gpu",
+		Command:   []string{pool.Command[0], "worker", "text"},
+		Env:       pool.Env,
+		Threads:   1<<53 + 1,
+		Memory:    1<<53 + 1,
+		TimeLimit: time.Hour,
 	}
 	if !reflect.DeepEqual(pool, want) {
 		t.Errorf("the pool is\n%+v, want\n%+v", pool, want)
@@ -202,7 +208,8 @@ var inJob = gdask.Func[[]string]("clustertest.in-job", func(text string) []strin
 
 func TestJobsBringWorkers(t *testing.T) {
 	for run, settings := range map[string]plugins.Settings{
-		"in this process": {}, "in a process": {Managers: map[string]plugins.ManagerSettings{"subprocess": {Run: plugins.RunProcess}}},
+		"in this process": {},
+		"in a process":    {Managers: map[string]plugins.ManagerSettings{"subprocess": {Run: plugins.RunProcess}}},
 	} {
 		for _, class := range []string{worker.Subprocess, worker.Threadpool} {
 			t.Run(class+" "+run, func(t *testing.T) { testJobs(t, settings, class) })
@@ -232,7 +239,8 @@ func testJobs(t *testing.T, settings plugins.Settings, class string) {
 	}
 	await(t, m, "the end of a cancelled job", func(jobs []clustermanager.JobStatus) bool {
 		return slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool {
-			return j.ID == "1" && j.State == clustermanager.Ended && j.Cause == clustermanager.Cancelled && j.Reason == "exit code 0"
+			return j.ID == "1" && j.State == clustermanager.Ended && j.Cause == clustermanager.Cancelled &&
+				j.Reason == "exit code 0"
 		})
 	})
 	after, err := inJob.With(gdask.Options{}).Submit(c, "hello").Result(ctx) // same task; its result must have moved
@@ -338,7 +346,8 @@ func TestTheSchedulerLearnsHowTheWorkerOfAJobHasEnded(t *testing.T) {
 	defer func() { _ = c.Close() }()
 	_, err = exit.Submit(c, 7).Result(ctx)
 	killed, ok := errors.AsType[*gdask.KilledWorkerError](err)
-	if !ok || len(killed.Attempts) != 1 || killed.Attempts[0].ExitCode != 7 || !slices.Contains(killed.Attempts[0].LastLog, "leaving") {
+	if !ok || len(killed.Attempts) != 1 || killed.Attempts[0].ExitCode != 7 ||
+		!slices.Contains(killed.Attempts[0].LastLog, "leaving") {
 		t.Errorf("got %v", err)
 	}
 }

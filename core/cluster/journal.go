@@ -114,7 +114,11 @@ func (p *workerPool) save() {
 	}
 	s := &p.settings
 	now := savedPool{id: s.id, Pool: record.Pool{
-		Name: s.Name, Manager: s.Manager, Scheduler: s.worker.Scheduler, Size: sizeOf(p.state.Target, p.adapting), Configured: sizeOf(s.Workers, s.Adapt),
+		Name:       s.Name,
+		Manager:    s.Manager,
+		Scheduler:  s.worker.Scheduler,
+		Size:       sizeOf(p.state.Target, p.adapting),
+		Configured: sizeOf(s.Workers, s.Adapt),
 	}}
 	now.LastJob, now.jobs = p.machine.Jobs()
 	p.journal.write(&p.saved, &now)

@@ -31,9 +31,14 @@ func TestKubernetesStartsAndEndsWorkers(t *testing.T) {
 	}
 	printed := new(testoutput.Buffer)
 	c, err := Local(ctx, withProfile(LocalOptions{
-		Manager: "kubernetes", Workers: 3, Threads: 1, MemoryLimit: "500MiB", Logger: hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info}),
+		Manager:     "kubernetes",
+		Workers:     3,
+		Threads:     1,
+		MemoryLimit: "500MiB",
+		Logger:      hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info}),
 		Plugins: plugins.Settings{Managers: map[string]plugins.ManagerSettings{"kubernetes": {ClassSettings: plugins.ClassSettings{Config: map[string]any{
-			"image": kubernetestest.Image, "executable": self,
+			"image":      kubernetestest.Image,
+			"executable": self,
 		}}}}},
 	}))
 	if err != nil {

@@ -109,7 +109,12 @@ func testReadingLargeValues(t *testing.T, protocol, kind string) {
 	const size = limit * 55 / 100 &^ 7
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
-	c, err := Local(ctx, withProfile(LocalOptions{Workers: 2, Threads: 2, Protocol: protocol, MemoryLimit: units.FormatBytes(limit)}))
+	c, err := Local(ctx, withProfile(LocalOptions{
+		Workers:     2,
+		Threads:     2,
+		Protocol:    protocol,
+		MemoryLimit: units.FormatBytes(limit),
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +130,8 @@ func testReadingLargeValues(t *testing.T, protocol, kind string) {
 		addresses = append(addresses, w.Address)
 		on = append(on, gdask.Options{Workers: []string{w.Address}})
 	}
-	small, err := gdask.Scatter(ctx, client, []string{"nobody can", "compute these again"}, gdask.ScatterOptions{Workers: addresses})
+	small, err := gdask.Scatter(ctx, client, []string{"nobody can", "compute these again"},
+		gdask.ScatterOptions{Workers: addresses})
 	if err != nil {
 		t.Fatal(err)
 	}

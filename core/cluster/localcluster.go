@@ -213,9 +213,15 @@ func newCluster(
 	o LocalOptions, pools []poolSettings, s schedulerServer, classes workerClasses,
 ) *LocalCluster {
 	c := &LocalCluster{
-		options: o, settings: pools, scheduler: s, classes: classes, endTurn: func() {},
-		status: created, ended: make(chan struct{}), poolsChanged: make(chan struct{}, 1),
-		log: logs.New(o.Logger, "gdask.cluster", logs.DefaultLength, nil),
+		options:      o,
+		settings:     pools,
+		scheduler:    s,
+		classes:      classes,
+		endTurn:      func() {},
+		status:       created,
+		ended:        make(chan struct{}),
+		poolsChanged: make(chan struct{}, 1),
+		log:          logs.New(o.Logger, "gdask.cluster", logs.DefaultLength, nil),
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c

@@ -72,7 +72,12 @@ func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs 
 			continue
 		}
 		ctx, cancel := context.WithCancel(m.ctx)
-		job := &localJob{status: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued}, name: j.Worker, memory: pool.Memory, cancel: cancel}
+		job := &localJob{
+			status: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued},
+			name:   j.Worker,
+			memory: pool.Memory,
+			cancel: cancel,
+		}
 		m.jobs[j.ID] = job
 		m.wg.Go(func() { m.run(ctx, job) })
 	}

@@ -65,7 +65,8 @@ func TestTheMachineLimitsTheNumberOfWorkers(t *testing.T) {
 		t.Errorf("scale: %v, %+v", err, c.Pools()[0])
 	}
 	_, _, err := (LocalOptions{Workers: 1_000_000_000}).withDefaults(machine.Capacity{Cores: 8, Memory: 8 << 30})
-	if err == nil || !strings.Contains(err.Error(), "Workers") || !strings.Contains(err.Error(), "enough memory for at most 128") {
+	if err == nil || !strings.Contains(err.Error(), "Workers") ||
+		!strings.Contains(err.Error(), "enough memory for at most 128") {
 		t.Errorf("start: %v", err)
 	}
 }
@@ -73,17 +74,23 @@ func TestTheMachineLimitsTheNumberOfWorkers(t *testing.T) {
 func TestTheStartSaysWhenWorkersMayUseMoreMemoryThanThereIs(t *testing.T) {
 	eight := machine.Capacity{Cores: 8, Memory: 8 << 30}
 	pools := func(manager string) []PoolOptions {
-		return []PoolOptions{{Name: "a", Workers: 2, MemoryLimit: "3GiB"}, {Name: "b", Workers: 1, MemoryLimit: "4GiB", Manager: manager}}
+		return []PoolOptions{
+			{Name: "a", Workers: 2, MemoryLimit: "3GiB"},
+			{Name: "b", Workers: 1, MemoryLimit: "4GiB", Manager: manager},
+		}
 	}
 	for name, c := range map[string]struct {
 		options LocalOptions
 		limits  string
 	}{
-		"an even share":            {LocalOptions{Workers: 5}, ""},
-		"enough":                   {LocalOptions{Workers: 2, MemoryLimit: "4GiB"}, ""},
-		"no limits":                {LocalOptions{Workers: 20, MemoryLimit: "0"}, ""},
-		"too many workers":         {LocalOptions{Workers: 3, MemoryLimit: "4GiB"}, "12.00 GiB"},
-		"too many workers later":   {LocalOptions{Workers: 1, MemoryLimit: "4GiB", Adapt: &scaling.Adaptive{Maximum: 4}}, "16.00 GiB"},
+		"an even share":    {LocalOptions{Workers: 5}, ""},
+		"enough":           {LocalOptions{Workers: 2, MemoryLimit: "4GiB"}, ""},
+		"no limits":        {LocalOptions{Workers: 20, MemoryLimit: "0"}, ""},
+		"too many workers": {LocalOptions{Workers: 3, MemoryLimit: "4GiB"}, "12.00 GiB"},
+		"too many workers later": {
+			LocalOptions{Workers: 1, MemoryLimit: "4GiB", Adapt: &scaling.Adaptive{Maximum: 4}},
+			"16.00 GiB",
+		},
 		"pools":                    {LocalOptions{Pools: pools("local")}, "10.00 GiB"},
 		"one pool on this machine": {LocalOptions{Pools: pools("slurm")}, ""},
 	} {

@@ -29,13 +29,39 @@ func TestAClusterFitsTheMachine(t *testing.T) {
 		"Dask's Nanny":    {LocalOptions{WorkerClass: "Nanny"}, "subprocess", "tcp://127.0.0.1:0", 4, 2, 2 << 30},
 		"a plugin":        {LocalOptions{WorkerClass: "mycustom", Workers: 2}, "mycustom", "tcp://127.0.0.1:0", 2, 4, 4 << 30},
 		"in this process, with clients": {
-			LocalOptions{WorkerClass: worker.Threadpool, Scheduler: listen("tcp://127.0.0.1:8786")}, "threadpool", "tcp://127.0.0.1:8786", 1, 8, 8 << 30,
+			LocalOptions{WorkerClass: worker.Threadpool, Scheduler: listen("tcp://127.0.0.1:8786")},
+			"threadpool",
+			"tcp://127.0.0.1:8786",
+			1,
+			8,
+			8 << 30,
 		},
-		"two workers in this process":   {LocalOptions{WorkerClass: worker.Threadpool, Workers: 2, MemoryLimit: "0"}, "threadpool", "inproc://", 2, 4, 0},
-		"no processes":                  {LocalOptions{Processes: new(false)}, "threadpool", "inproc://", 1, 8, 8 << 30},
-		"processes in spite of a class": {LocalOptions{Processes: new(true), WorkerClass: "Worker"}, "subprocess", "tcp://127.0.0.1:0", 4, 2, 2 << 30},
-		"threads are given":             {LocalOptions{Threads: 1}, "subprocess", "tcp://127.0.0.1:0", 8, 1, 1 << 30},
-		"empty":                         {LocalOptions{Workers: NoWorkers, MemoryLimit: "1 GiB"}, "subprocess", "tcp://127.0.0.1:0", 0, 8, 1 << 30},
+		"two workers in this process": {
+			LocalOptions{WorkerClass: worker.Threadpool, Workers: 2, MemoryLimit: "0"},
+			"threadpool",
+			"inproc://",
+			2,
+			4,
+			0,
+		},
+		"no processes": {LocalOptions{Processes: new(false)}, "threadpool", "inproc://", 1, 8, 8 << 30},
+		"processes in spite of a class": {
+			LocalOptions{Processes: new(true), WorkerClass: "Worker"},
+			"subprocess",
+			"tcp://127.0.0.1:0",
+			4,
+			2,
+			2 << 30,
+		},
+		"threads are given": {LocalOptions{Threads: 1}, "subprocess", "tcp://127.0.0.1:0", 8, 1, 1 << 30},
+		"empty": {
+			LocalOptions{Workers: NoWorkers, MemoryLimit: "1 GiB"},
+			"subprocess",
+			"tcp://127.0.0.1:0",
+			0,
+			8,
+			1 << 30,
+		},
 	} {
 		o, pools, err := c.options.withDefaults(eight)
 		if err != nil {
@@ -79,14 +105,18 @@ func TestWorkerProcessesNeedMain(t *testing.T) {
 func TestDeprecatedOptionsWorkAndWarn(t *testing.T) {
 	var log bytes.Buffer
 	o := LocalOptions{
-		IP: "127.0.0.2", DiagnosticsPort: 8788, Start: new(false), Dashboard: new(true),
-		Logger: hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn}),
+		IP:              "127.0.0.2",
+		DiagnosticsPort: 8788,
+		Start:           new(false),
+		Dashboard:       new(true),
+		Logger:          hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn}),
 	}
 	o, _, err := o.withDefaults(machine.Capacity{Cores: 2, Memory: 4 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if o.Scheduler.Listen[0] != "tcp://127.0.0.2:0" || o.Scheduler.DashboardAddress != ":8788" || o.Worker.DashboardAddress != "127.0.0.1:0" {
+	if o.Scheduler.Listen[0] != "tcp://127.0.0.2:0" || o.Scheduler.DashboardAddress != ":8788" ||
+		o.Worker.DashboardAddress != "127.0.0.1:0" {
 		t.Errorf("%+v", o)
 	}
 	for _, want := range []string{"use Host", "use Scheduler.DashboardAddress", "Start is deprecated", "use Worker.DashboardAddress"} {

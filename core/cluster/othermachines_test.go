@@ -75,7 +75,8 @@ func TestWorkersOnOtherMachinesFitThem(t *testing.T) {
 		}
 		job := jobOptionsOf(&pools[0], &o)
 		if err := job.fitMachine(there); err != nil || job.Worker.NThreads != c.threads || job.Worker.MemoryLimit != c.memory {
-			t.Errorf("%s: %d threads and %d bytes, %v; want %d and %d", name, job.Worker.NThreads, job.Worker.MemoryLimit, err, c.threads, c.memory)
+			t.Errorf("%s: %d threads and %d bytes, %v; want %d and %d",
+				name, job.Worker.NThreads, job.Worker.MemoryLimit, err, c.threads, c.memory)
 		}
 		if known := pools[0].knownThreads(); known != c.options.Threads {
 			t.Errorf("%s: the cluster shows %d threads", name, known)

@@ -137,7 +137,8 @@ func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 func scripts(s *plugins.Settings) map[string]func(string) launch.Script {
 	dask := func(interpreter string) launch.Script { return python.Program{Python: interpreter}.Script }
 	all := map[string]func(string) launch.Script{worker.Dask: dask}
-	if len(s.Classes[worker.Python].Config) > 0 || !slices.ContainsFunc(s.Builtins, func(c *worker.Class) bool { return c.Name() == worker.Python }) {
+	if len(s.Classes[worker.Python].Config) > 0 ||
+		!slices.ContainsFunc(s.Builtins, func(c *worker.Class) bool { return c.Name() == worker.Python }) {
 		all[worker.Python] = dask
 	}
 	return all
@@ -160,6 +161,14 @@ func NewClusterManagers(s plugins.Settings) (*plugins.ClusterManagers, error) {
 // workerExit converts a worker exit report to the scheduler's type.
 func workerExit(e worker.ExitReport) state.WorkerExit {
 	return state.WorkerExit{
-		Address: e.Address, Pid: e.Pid, ExitCode: e.Code, Signal: e.Signal, OOM: e.OOM, LastLog: e.LastLog, Expected: e.Expected, Cause: e.Cause, Reason: e.Reason,
+		Address:  e.Address,
+		Pid:      e.Pid,
+		ExitCode: e.Code,
+		Signal:   e.Signal,
+		OOM:      e.OOM,
+		LastLog:  e.LastLog,
+		Expected: e.Expected,
+		Cause:    e.Cause,
+		Reason:   e.Reason,
 	}
 }

@@ -32,7 +32,9 @@ const (
 // It returns one error per pool, which is nil if the pool can start.
 func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
 	errs := make([]error, len(c.settings))
-	hasPythonPool := slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask })
+	hasPythonPool := slices.ContainsFunc(c.settings, func(s poolSettings) bool {
+		return s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask
+	})
 	// Python tasks carry their code, so they must not get around a ban on programs.
 	pythonIsOptIn := hasPythonPool || c.options.Scheduler.Programs.Senders == options.Nobody
 	var resolving sync.WaitGroup
@@ -171,8 +173,15 @@ func (s *poolSettings) chooseRuntimes(d worker.Description, leavesPython bool) {
 // requested. address is the scheduler's.
 func (s *poolSettings) described(address string) state.WorkerPool {
 	d := state.WorkerPool{
-		Name: s.Name, Maximum: s.Workers, Runtimes: s.runtimes,
-		Next: state.AddWorker{Class: s.WorkerClass, NThreads: s.worker.NThreads, MemoryLimit: s.worker.MemoryLimit, Resources: s.worker.Resources},
+		Name:     s.Name,
+		Maximum:  s.Workers,
+		Runtimes: s.runtimes,
+		Next: state.AddWorker{
+			Class:       s.WorkerClass,
+			NThreads:    s.worker.NThreads,
+			MemoryLimit: s.worker.MemoryLimit,
+			Resources:   s.worker.Resources,
+		},
 	}
 	d.Next.Lifetime = s.lifetime
 	d.AllCores = s.allCores

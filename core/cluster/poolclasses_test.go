@@ -102,7 +102,8 @@ func TestPoolsLeavePythonToPythonPools(t *testing.T) {
 		for _, name := range slices.Sorted(maps.Keys(pools[0].Runtimes)) {
 			declared = append(declared, name+pools[0].Runtimes[name])
 		}
-		if limit := settings[0].worker.Runtimes; strings.Join(limit, " ") != c.limit || strings.Join(declared, " ") != c.declared {
+		if limit := settings[0].worker.Runtimes; strings.Join(limit, " ") != c.limit ||
+			strings.Join(declared, " ") != c.declared {
 			t.Errorf("%+v: limit %q, declared %q", c, limit, declared)
 		}
 	}
@@ -119,7 +120,8 @@ func TestPythonIsOptInIfProgramsAreBanned(t *testing.T) {
 
 func TestAPluginWithoutPythonGetsAdvice(t *testing.T) {
 	_, _, err := startDescribed(t, LocalOptions{WorkerClass: "old", Worker: worker.Options{Runtimes: []string{"python"}}})
-	if want := `Worker.Runtimes lists "python", but worker class old offers only go; rebuild`; err == nil || !strings.Contains(err.Error(), want) {
+	if want := `Worker.Runtimes lists "python", but worker class old offers only go; rebuild`; err == nil ||
+		!strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }
@@ -128,7 +130,8 @@ func TestPythonPreloadsSkipPoolsWithoutPython(t *testing.T) {
 	o := LocalOptions{Pools: []PoolOptions{{Name: "go"}, {Name: "python", WorkerClass: worker.Python}}}
 	o.Worker.Preload.Names = []string{"my_module", freeze.Name()}
 	settings, _, err := startDescribed(t, o)
-	if inGo, inPython := settings[0].worker.Preload.Names, settings[1].worker.Preload.Names; err != nil || len(inGo) != 1 || len(inPython) != 2 {
+	if inGo, inPython := settings[0].worker.Preload.Names, settings[1].worker.Preload.Names; err != nil ||
+		len(inGo) != 1 || len(inPython) != 2 {
 		t.Errorf("%q and %q, %v", inGo, inPython, err)
 	}
 }

@@ -115,7 +115,8 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 	for i := range pools {
 		p := &pools[i]
 		if len(o.Pools) > 0 && !poolName().MatchString(p.Name) {
-			return nil, field.Errorf("cluster: %s: invalid pool name; use lowercase letters, digits and hyphens, such as gpu", field.Name("Pools["+p.Name+"]"))
+			return nil, field.Errorf("cluster: %s: invalid pool name; use lowercase letters, digits and hyphens, such as gpu",
+				field.Name("Pools["+p.Name+"]"))
 		}
 		if names[p.Name] {
 			return nil, fmt.Errorf("cluster: duplicate pool name %q", p.Name)

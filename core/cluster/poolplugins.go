@@ -78,7 +78,8 @@ func (s *PoolOptions) attribute(err error, all plugins.Settings) error {
 	rename := func(n field.Name) field.Name {
 		below, ok := strings.CutPrefix(string(n), string(s.classOption())+".Config")
 		path := strings.FieldsFunc(below, func(r rune) bool { return r == '.' || r == '[' })
-		if !ok || len(s.Config) == 0 || (len(path) > 0 && !configjson.Has(s.Config, path) && configjson.Has(inherited, path)) {
+		if !ok || len(s.Config) == 0 ||
+			(len(path) > 0 && !configjson.Has(s.Config, path) && configjson.Has(inherited, path)) {
 			return n
 		}
 		return s.field(field.Name("Config" + below))

@@ -19,10 +19,17 @@ func (c *LocalCluster) Pools() []scaling.Pool {
 	for i, p := range pools {
 		s := p.snapshot()
 		out[i] = scaling.Pool{
-			Name: p.settings.Name, Manager: p.settings.Manager, WorkerClass: p.settings.WorkerClass,
-			Threads: p.settings.knownThreads(), MemoryLimit: p.settings.worker.MemoryLimit,
-			Target: s.Target, Workers: s.Workers, Decisions: s.Decisions, Adaptive: p.adaptive(), Paused: s.Paused,
-			Problem: cmp.Or(s.StartProblem, s.ScaleDownProblem, s.ManagerProblem),
+			Name:        p.settings.Name,
+			Manager:     p.settings.Manager,
+			WorkerClass: p.settings.WorkerClass,
+			Threads:     p.settings.knownThreads(),
+			MemoryLimit: p.settings.worker.MemoryLimit,
+			Target:      s.Target,
+			Workers:     s.Workers,
+			Decisions:   s.Decisions,
+			Adaptive:    p.adaptive(),
+			Paused:      s.Paused,
+			Problem:     cmp.Or(s.StartProblem, s.ScaleDownProblem, s.ManagerProblem),
 		}
 	}
 	return out
@@ -86,7 +93,8 @@ func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*wo
 		}
 	}
 	if all[0].settings.Name == "" {
-		return nil, nil, fmt.Errorf("cluster %s has no pool %q: all workers are in a single unnamed pool", c.options.Name, name)
+		return nil, nil, fmt.Errorf("cluster %s has no pool %q: all workers are in a single unnamed pool",
+			c.options.Name, name)
 	}
 	return nil, nil, fmt.Errorf("cluster %s has no pool %q; available pools: %s", c.options.Name, name, poolNames(all))
 }

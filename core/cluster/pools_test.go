@@ -68,8 +68,14 @@ func (m *fakeManager) Close(context.Context) error {
 func twoPools(n int, m *fakeManager) *LocalCluster {
 	workers := newFakeWorkers()
 	c := newCluster(LocalOptions{Name: "foo", Logger: hclog.NewNullLogger()}, []poolSettings{
-		{PoolOptions: PoolOptions{Name: "here", Manager: localManagerName, Workers: 1, WorkerClass: "x"}, worker: worker.StartOptions{NThreads: 2}},
-		{PoolOptions: PoolOptions{Name: "far", Manager: "slurm", Workers: n, WorkerClass: "x"}, worker: worker.StartOptions{NThreads: 2}},
+		{
+			PoolOptions: PoolOptions{Name: "here", Manager: localManagerName, Workers: 1, WorkerClass: "x"},
+			worker:      worker.StartOptions{NThreads: 2},
+		},
+		{
+			PoolOptions: PoolOptions{Name: "far", Manager: "slurm", Workers: n, WorkerClass: "x"},
+			worker:      worker.StartOptions{NThreads: 2},
+		},
 	}, &fakeScheduler{workers: workers}, workers)
 	c.managers = m
 	return c
@@ -154,7 +160,8 @@ func testEndOfAJob(t *testing.T, cause clustermanager.Cause, removed []string) {
 		w.(*fakeWorker).end()
 		<-time.After(2 * listInterval)
 		synctest.Wait()
-		if len(s.exits) != 1 || !s.exits[0].Expected || s.exits[0].Reason != string(cause) || s.exits[0].Address != "fake://wfar-0" {
+		if len(s.exits) != 1 || !s.exits[0].Expected || s.exits[0].Reason != string(cause) ||
+			s.exits[0].Address != "fake://wfar-0" {
 			t.Errorf("the scheduler was told %+v", s.exits)
 		}
 		if !slices.Equal(s.removed, removed) {
@@ -172,7 +179,8 @@ func testEndOfAJob(t *testing.T, cause clustermanager.Cause, removed []string) {
 func TestOptionsOfPools(t *testing.T) {
 	eight := machine.Capacity{Cores: 8, Memory: 8 << 30}
 	o := LocalOptions{Threads: 2, Pools: []PoolOptions{
-		{Name: "cpu", Workers: 3}, {Name: "gpu", Workers: 1, Manager: "subprocess", Resources: map[string]float64{"GPU": 1}},
+		{Name: "cpu", Workers: 3},
+		{Name: "gpu", Workers: 1, Manager: "subprocess", Resources: map[string]float64{"GPU": 1}},
 		{Name: "slurm", Manager: "slurm", Threads: 16, MemoryLimit: "64GiB"},
 		{Name: "later", Adapt: &scaling.Adaptive{Maximum: 9}, Manager: "slurm"},
 	}}
@@ -187,7 +195,8 @@ func TestOptionsOfPools(t *testing.T) {
 		resource         string
 	}{{3, 2, 2 << 30, "disk"}, {1, 2, 2 << 30, "GPU"}, {1, 16, 64 << 30, "disk"}, {0, 2, 0, "disk"}} {
 		p := pools[i]
-		if p.Workers != want.workers || p.worker.NThreads != want.threads || p.worker.MemoryLimit != want.memory || p.worker.Resources[want.resource] != 1 {
+		if p.Workers != want.workers || p.worker.NThreads != want.threads || p.worker.MemoryLimit != want.memory ||
+			p.worker.Resources[want.resource] != 1 {
 			t.Errorf("pool %s: %+v, %+v", p.Name, p.PoolOptions, p.worker)
 		}
 	}

@@ -36,7 +36,9 @@ func (o LocalOptions) CheckPreloads(ctx context.Context) error {
 		return nil
 	}
 	var errs []error
-	offersPython := slices.ContainsFunc(pools, func(p PoolOptions) bool { return len(p.Runtimes) == 0 || slices.Contains(p.Runtimes, pythonRuntime) })
+	offersPython := slices.ContainsFunc(pools, func(p PoolOptions) bool {
+		return len(p.Runtimes) == 0 || slices.Contains(p.Runtimes, pythonRuntime)
+	})
 	if err := o.checkWorkerPreloads(ctx, offersPython); err != nil {
 		errs = append(errs, field.Errorf("%s: %w", field.Name("Worker.Preload.Names"), err))
 	}
@@ -113,7 +115,9 @@ func (c *LocalCluster) dividePreloads() {
 	}
 	for i := range c.settings {
 		if s := &c.settings[i]; s.onThisMachine() && s.hasDefaultClass() && !offersPython(*s) {
-			s.worker.Preload.Names = slices.DeleteFunc(slices.Clone(s.worker.Preload.Names), func(name string) bool { return !isGoPreload(name) })
+			s.worker.Preload.Names = slices.DeleteFunc(slices.Clone(s.worker.Preload.Names), func(name string) bool {
+				return !isGoPreload(name)
+			})
 		}
 	}
 }

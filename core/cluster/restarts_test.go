@@ -44,7 +44,8 @@ func TestTheStatusShowsHowOftenWorkersWereStartedAgain(t *testing.T) {
 		if w.Restarts != deaths || s.Exits.Count != deaths || len(s.Exits.Latest) != deaths {
 			t.Fatalf("after %d deaths: %+v, %+v", deaths, w, s.Exits)
 		}
-		if deaths > 0 && (w.LastExit == nil || w.LastExit.Reason != "killed" || w.LastExit.Cause != "terminated by signal SIGKILL" || w.LastExit.Worker != w.Name) {
+		if deaths > 0 && (w.LastExit == nil || w.LastExit.Reason != "killed" ||
+			w.LastExit.Cause != "terminated by signal SIGKILL" || w.LastExit.Worker != w.Name) {
 			t.Fatalf("the last end is %+v", w.LastExit)
 		}
 		if deaths == 2 {

@@ -34,39 +34,59 @@ func roles() []role {
 	return []role{{
 		// Started by a worker built from a different program, to run this program's
 		// functions. See sdk/worker/internal/programhost.
-		name: "program host", variables: []string{process.ProgramSocketEnv, process.ProgramTokenEnv},
-		requested: worker.ProgramHostRequested, main: runFunctions, joinsPlugins: true,
+		name:         "program host",
+		variables:    []string{process.ProgramSocketEnv, process.ProgramTokenEnv},
+		requested:    worker.ProgramHostRequested,
+		main:         runFunctions,
+		joinsPlugins: true,
 	}, {
 		// Started by a cluster manager, on any machine, to run one worker. See
 		// builtin/cluster and job.go.
-		name: "job", variables: []string{jobOptionsEnv, jobWorkerEnv},
-		requested: jobRequested, main: runJob,
+		name:      "job",
+		variables: []string{jobOptionsEnv, jobWorkerEnv},
+		requested: jobRequested,
+		main:      runJob,
 	}, {
 		// Started by a SubprocessCluster to run its scheduler, as the only plugin of its
 		// kind. See subprocess.go and schedulerprocess.go.
-		name: "scheduler", variables: pluginVariables,
-		requested: schedulerRequested, main: serveScheduler,
+		name:      "scheduler",
+		variables: pluginVariables,
+		requested: schedulerRequested,
+		main:      serveScheduler,
 	}, {
 		// Started by package plugins for a worker that runs in its own process.
 		// GDASK_PLUGIN_NAME is unset if this program is configured as a plugin.
-		name: "worker", variables: pluginVariables,
-		requested: pluginRequested(worker.Kind), main: servePlugin, joinsPlugins: true,
+		name:         "worker",
+		variables:    pluginVariables,
+		requested:    pluginRequested(worker.Kind),
+		main:         servePlugin,
+		joinsPlugins: true,
 	}, {
 		// Started by package plugins for a comm protocol configured with "run: process".
-		name: "comm plugin", variables: pluginVariables,
-		requested: pluginRequested(comm.Kind), main: servePlugin, joinsPlugins: true,
+		name:         "comm plugin",
+		variables:    pluginVariables,
+		requested:    pluginRequested(comm.Kind),
+		main:         servePlugin,
+		joinsPlugins: true,
 	}, {
 		// Started by package plugins for a cluster manager configured with "run: process".
-		name: "cluster manager", variables: pluginVariables,
-		requested: pluginRequested(clustermanager.Kind), main: servePlugin, joinsPlugins: true,
+		name:         "cluster manager",
+		variables:    pluginVariables,
+		requested:    pluginRequested(clustermanager.Kind),
+		main:         servePlugin,
+		joinsPlugins: true,
 	}, {
 		// Started by a gdask version that supports more plugin kinds. The parent gets an error.
-		name: "unknown plugin", variables: pluginVariables,
-		requested: pluginRequested(""), main: servePlugin, joinsPlugins: true,
+		name:         "unknown plugin",
+		variables:    pluginVariables,
+		requested:    pluginRequested(""),
+		main:         servePlugin,
+		joinsPlugins: true,
 	}, {
 		// Started by the user. Main handles this role itself because the process may keep
 		// running afterward.
-		name: "user's program", requested: func() bool { return true },
+		name:      "user's program",
+		requested: func() bool { return true },
 	}}
 }
 

@@ -32,7 +32,8 @@ func (c *LocalCluster) Scale(n int) error {
 		return err
 	}
 	if len(pools) > 1 {
-		return fmt.Errorf("cluster %s has multiple pools (%s); use ScaleTo to scale one by name", c.options.Name, poolNames(pools))
+		return fmt.Errorf("cluster %s has multiple pools (%s); use ScaleTo to scale one by name",
+			c.options.Name, poolNames(pools))
 	}
 	return c.ScaleTo(pools[0].settings.Name, scaling.Target{Workers: n})
 }
@@ -42,7 +43,11 @@ func (c *LocalCluster) Scale(n int) error {
 func (c *LocalCluster) ScaleTo(name string, target scaling.Target) error {
 	err := c.scaleTo(name, target)
 	if err == nil {
-		c.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: ownProgram, Text: workers.DescribeScale(name, target)})
+		c.scheduler.RecordChange(state.Changed{
+			Type: status.Scaled,
+			By:   ownProgram,
+			Text: workers.DescribeScale(name, target),
+		})
 		err = c.journal.sync(c.ctx)
 	}
 	return err
@@ -61,7 +66,11 @@ func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 		return fmt.Errorf("cluster %s: %w", c.options.Name, err)
 	}
 	othersEmpty := !slices.ContainsFunc(pools, func(o *workerPool) bool { return o != p && o.snapshot().Target > 0 })
-	p.scaleByHand(pool.Scale{Target: target, DropResults: n == 0 && othersEmpty, Reason: fmt.Sprintf("manually scaled to %d", n)})
+	p.scaleByHand(pool.Scale{
+		Target:      target,
+		DropResults: n == 0 && othersEmpty,
+		Reason:      fmt.Sprintf("manually scaled to %d", n),
+	})
 	c.lookAtLoad()
 	return nil
 }
@@ -149,7 +158,8 @@ func (c *LocalCluster) waitUntil(ctx context.Context, done func(progress) (bool,
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("only %d of %d workers arrived after %v: %w", s.running, want, time.Since(start).Round(time.Millisecond), context.Cause(ctx))
+			return fmt.Errorf("only %d of %d workers arrived after %v: %w",
+				s.running, want, time.Since(start).Round(time.Millisecond), context.Cause(ctx))
 		}
 	}
 }

@@ -157,8 +157,11 @@ func TestTheStartSaysWhatItWaitsFor(t *testing.T) {
 func TestTheStartSaysWhyItWaitsWhenThatIsKnown(t *testing.T) {
 	c, _, _ := newFake(t, 0)
 	c.pools = []*workerPool{{state: pool.State{Workers: []scaling.Worker{
-		{State: scaling.Starting, Reason: "a gets a copy"}, {State: scaling.Starting, Reason: "a gets a copy"}, {State: scaling.Running, Reason: "none"},
-		{State: scaling.Queued}, {State: scaling.Queued, Reason: "no image"},
+		{State: scaling.Starting, Reason: "a gets a copy"},
+		{State: scaling.Starting, Reason: "a gets a copy"},
+		{State: scaling.Running, Reason: "none"},
+		{State: scaling.Queued},
+		{State: scaling.Queued, Reason: "no image"},
 	}}}}
 	if got := c.startReasons(); !slices.Equal(got, []string{"a gets a copy", "no image"}) {
 		t.Errorf("the reasons are %q", got)
@@ -208,7 +211,8 @@ func TestCloseDoesNotBlameTasksThatDoNotExist(t *testing.T) {
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(c.Logs()["Cluster"], "\n"); !strings.Contains(got, "waiting for workers to exit") || strings.Contains(got, "tasks") {
+		if got := strings.Join(c.Logs()["Cluster"], "\n"); !strings.Contains(got, "waiting for workers to exit") ||
+			strings.Contains(got, "tasks") {
 			t.Errorf("logged %q", got)
 		}
 	})

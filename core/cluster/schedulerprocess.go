@@ -45,7 +45,9 @@ func serveScheduler() error {
 	s.asked, s.end = context.WithCancel(context.Background())
 	return pluginprocess.Serve(pluginprocess.Service{
 		Description: &pluginv1.DescribeResponse{Kind: schedulerKind, Name: schedulerKind},
-		Config:      s, Register: s.register, Stop: s.stop,
+		Config:      s,
+		Register:    s.register,
+		Stop:        s.stop,
 	})
 }
 
@@ -80,8 +82,9 @@ func (s *schedulerProcess) register(server *grpc.Server, l hclog.Logger) {
 	s.logger = l
 	run := func(_ any, out grpc.ServerStream) error { return s.run(out) }
 	server.RegisterService(&grpc.ServiceDesc{
-		ServiceName: schedulerService, HandlerType: (*any)(nil),
-		Streams: []grpc.StreamDesc{{StreamName: runMethod, Handler: run, ServerStreams: true, ClientStreams: true}},
+		ServiceName: schedulerService,
+		HandlerType: (*any)(nil),
+		Streams:     []grpc.StreamDesc{{StreamName: runMethod, Handler: run, ServerStreams: true, ClientStreams: true}},
 	}, s)
 }
 
@@ -153,7 +156,8 @@ func runScheduler(ctx context.Context, p *launch.Process) (*runningScheduler, er
 	s.cancel = cancel
 	detach := context.AfterFunc(ctx, cancel)
 	address := new(wrapperspb.StringValue)
-	call, err := p.Conn().NewStream(calling, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+schedulerService+"/"+runMethod)
+	call, err := p.Conn().NewStream(calling, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true},
+		"/"+schedulerService+"/"+runMethod)
 	if err == nil {
 		err = call.RecvMsg(address)
 	}

@@ -88,7 +88,9 @@ func TestSlurmStartsAndEndsWorkers(t *testing.T) {
 		slurm.Run(words[0], words[1:]...)
 		awaitPool(ctx, t, c, "another worker after "+command, func(scaling.Pool) bool {
 			workers := c.Workers()
-			return len(workers) == 3 && slices.ContainsFunc(workers, func(w scaling.Worker) bool { return !strings.Contains(before, w.Job+" ") })
+			return len(workers) == 3 && slices.ContainsFunc(workers, func(w scaling.Worker) bool {
+				return !strings.Contains(before, w.Job+" ")
+			})
 		})
 		if haveChanged() { // Slurm gives workers a grace period
 			t.Errorf("%s: the worker has not handed its results to others", command)

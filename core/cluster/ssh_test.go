@@ -25,8 +25,11 @@ import (
 func onHosts(hosts *sshtest.Hosts, workers int) LocalOptions {
 	config := map[string]any{"hosts": hosts.Names, "connect-options": hosts.Options}
 	return LocalOptions{
-		Manager: "ssh", Workers: workers, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: ":0"},
-		Plugins: plugins.Settings{Managers: map[string]plugins.ManagerSettings{"ssh": {ClassSettings: plugins.ClassSettings{Config: config}}}},
+		Manager:   "ssh",
+		Workers:   workers,
+		Threads:   1,
+		Scheduler: scheduler.Options{DashboardAddress: ":0"},
+		Plugins:   plugins.Settings{Managers: map[string]plugins.ManagerSettings{"ssh": {ClassSettings: plugins.ClassSettings{Config: config}}}},
 	}
 }
 

@@ -61,7 +61,9 @@ type countedPlugin struct{}
 
 var (
 	countedPlugins   atomic.Int32
-	newCountedPlugin = gdask.Func[gdask.SchedulerPlugin]("test.counted-plugin", func() gdask.SchedulerPlugin { return countedPlugin{} })
+	newCountedPlugin = gdask.Func[gdask.SchedulerPlugin]("test.counted-plugin", func() gdask.SchedulerPlugin {
+		return countedPlugin{}
+	})
 )
 
 func (countedPlugin) Start(context.Context, hook.Scheduler) error {

@@ -100,7 +100,8 @@ func reportUnended(pools []*workerPool) error {
 			jobs = append(jobs, fmt.Sprintf("%s (worker %s)", w.Job, w.Name))
 		}
 		if len(jobs) > 0 && !p.settings.isLocal() {
-			errs = append(errs, fmt.Errorf("cluster manager %s did not stop these jobs in time: %s", p.settings.Manager, strings.Join(jobs, ", ")))
+			errs = append(errs, fmt.Errorf("cluster manager %s did not stop these jobs in time: %s",
+				p.settings.Manager, strings.Join(jobs, ", ")))
 		}
 	}
 	return errors.Join(errs...)

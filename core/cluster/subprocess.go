@@ -85,7 +85,13 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 		return nil, err
 	}
 	o.Name = complete.Name
-	c := &SubprocessCluster{options: complete, frozenAfter: frozenAfter, transports: set, status: starting, ended: make(chan struct{})}
+	c := &SubprocessCluster{
+		options:     complete,
+		frozenAfter: frozenAfter,
+		transports:  set,
+		status:      starting,
+		ended:       make(chan struct{}),
+	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	if err := c.start(ctx, o); err != nil {
 		refused, ok := errors.AsType[*process.StartError](err)
@@ -120,8 +126,11 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 		return err
 	}
 	c.supervisor, err = supervise.Start(ctx, supervise.Settings{
-		Name: "scheduler for cluster " + o.Name, Policy: supervise.Policy{Mode: supervise.Never}, Logger: c.options.Logger, FrozenAfter: c.frozenAfter,
-		Launch: func(ctx context.Context) (supervise.Instance, error) { return c.launch(ctx, config) },
+		Name:        "scheduler for cluster " + o.Name,
+		Policy:      supervise.Policy{Mode: supervise.Never},
+		Logger:      c.options.Logger,
+		FrozenAfter: c.frozenAfter,
+		Launch:      func(ctx context.Context) (supervise.Instance, error) { return c.launch(ctx, config) },
 	})
 	if err != nil {
 		return err
@@ -131,7 +140,10 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 		c.cancel(cmp.Or(c.supervisor.Err(), errEnded))
 	}()
 	c.client, err = gdask.NewClient(ctx, connection{c.supervisor.Snapshot().Address, c.Security(), c.transports}, gdask.ClientOptions{
-		Name: "cluster-" + o.Name, NotDefault: true, ReconnectTimeout: -1, Logger: hclog.NewNullLogger(),
+		Name:             "cluster-" + o.Name,
+		NotDefault:       true,
+		ReconnectTimeout: -1,
+		Logger:           hclog.NewNullLogger(),
 	})
 	if err != nil {
 		return err

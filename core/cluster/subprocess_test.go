@@ -56,7 +56,8 @@ func TestSubprocessCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	c, client := startedSubprocess(ctx, t, LocalOptions{Name: "mine", Workers: 3}, 0)
-	if got := c.String(); !strings.HasPrefix(got, "SubprocessCluster(mine, 'tcp://127.0.0.1:") || !strings.Contains(got, "workers=3, threads=3, memory=") {
+	if got := c.String(); !strings.HasPrefix(got, "SubprocessCluster(mine, 'tcp://127.0.0.1:") ||
+		!strings.Contains(got, "workers=3, threads=3, memory=") {
 		t.Error(got)
 	}
 	if c.Status() != running || c.Name() != "mine" || !strings.HasPrefix(c.DashboardLink(), "http://127.0.0.1:") {
@@ -94,7 +95,8 @@ func TestSubprocessCluster(t *testing.T) {
 }
 
 func testChangingSubprocess(ctx context.Context, t *testing.T, c *SubprocessCluster) {
-	if err := c.Adapt("", &scaling.Adaptive{Minimum: 5, Maximum: 2}); err == nil || !strings.Contains(err.Error(), "minimum of 5 workers") {
+	if err := c.Adapt("", &scaling.Adaptive{Minimum: 5, Maximum: 2}); err == nil ||
+		!strings.Contains(err.Error(), "minimum of 5 workers") {
 		t.Errorf("adapt: %v", err)
 	}
 	if err := c.Adapt("", &scaling.Adaptive{Minimum: 2}); err != nil {
@@ -140,7 +142,10 @@ func TestTheSchedulersProcessDies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 			defer cancel()
-			cluster, _ := startedSubprocess(ctx, t, LocalOptions{Workers: 2, Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: io.Discard})},
+			cluster, _ := startedSubprocess(ctx, t, LocalOptions{
+				Workers: 2,
+				Logger:  hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: io.Discard}),
+			},
 				300*time.Millisecond)
 			pid := cluster.supervisor.Snapshot().Pid
 			pids := []int{pid}
@@ -174,7 +179,8 @@ var freeze = gdask.Func[any]("clustertest.freeze", func() error { return syscall
 
 func TestAProcessThatFreezesAsItStarts(t *testing.T) {
 	withMain(t)
-	_, err := startSubprocess(t.Context(), LocalOptions{Scheduler: scheduler.Options{Preload: hook.Preload{Names: []string{freeze.Name()}}}},
+	_, err := startSubprocess(t.Context(),
+		LocalOptions{Scheduler: scheduler.Options{Preload: hook.Preload{Names: []string{freeze.Name()}}}},
 		300*time.Millisecond)
 	if err == nil || !strings.Contains(err.Error(), "has been suspended for") {
 		t.Errorf("got %v", err)

@@ -92,7 +92,9 @@ func (c *SubprocessCluster) WaitForWorkers(ctx context.Context, n int) error {
 func (c *SubprocessCluster) Settled(ctx context.Context) error {
 	return c.waitUntil(ctx, func(pools []scaling.Pool) bool {
 		return !slices.ContainsFunc(pools, func(p scaling.Pool) bool {
-			return len(p.Workers) != p.Target || slices.ContainsFunc(p.Workers, func(w scaling.Worker) bool { return w.State != scaling.Running })
+			return len(p.Workers) != p.Target || slices.ContainsFunc(p.Workers, func(w scaling.Worker) bool {
+				return w.State != scaling.Running
+			})
 		})
 	})
 }
@@ -148,5 +150,6 @@ func textOf(lines []gdask.LogLine) []string {
 //
 //	SubprocessCluster(5f1a0c3e, 'tcp://127.0.0.1:41229', workers=4, threads=4, memory=7.76 GiB)
 func (c *SubprocessCluster) String() string {
-	return describe("SubprocessCluster", c.options.Name, c.supervisor.Snapshot().Address, c.Pools(), machine.LocalCapacity().Memory)
+	return describe("SubprocessCluster", c.options.Name, c.supervisor.Snapshot().Address, c.Pools(),
+		machine.LocalCapacity().Memory)
 }

@@ -75,9 +75,19 @@ func (c *LocalCluster) newWorkerPool(s poolSettings, m clustermanager.Manager, j
 		settings.ListInterval = listInterval
 	}
 	p := &workerPool{
-		settings: s, size: settings, manager: m, jobs: jobs, describeJobs: describe,
-		scheduler: c.scheduler, journal: c.journal, log: c.log, changed: c.changed.Notify, workersHere: c.workersHere,
-		woken: make(chan struct{}, 1), machine: pool.New(settings), controller: adaptive.New(s.limits()),
+		settings:     s,
+		size:         settings,
+		manager:      m,
+		jobs:         jobs,
+		describeJobs: describe,
+		scheduler:    c.scheduler,
+		journal:      c.journal,
+		log:          c.log,
+		changed:      c.changed.Notify,
+		workersHere:  c.workersHere,
+		woken:        make(chan struct{}, 1),
+		machine:      pool.New(settings),
+		controller:   adaptive.New(s.limits()),
 	}
 	if s.earlier != nil && s.earlier.id == s.id {
 		p.saved = *s.earlier
@@ -106,7 +116,8 @@ func (p *workerPool) start() error {
 			err := within(p.ctx, func() error { return w.Watch(p.ctx, func() { p.apply(pool.JobsChanged{}) }) })
 			if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
 				err = p.settings.redactor.Error(err)
-				p.log.Warn("cluster manager watch failed, falling back to polling", "manager", p.settings.Manager, "error", err)
+				p.log.Warn("cluster manager watch failed, falling back to polling",
+					"manager", p.settings.Manager, "error", err)
 			}
 		})
 	}
@@ -332,8 +343,13 @@ func within(ctx context.Context, call func() error) error {
 // report notifies the scheduler that a worker exited. It skips unexpected exits of local
 // workers, which OnExit has already reported in more detail.
 func (p *workerPool) report(r pool.Report) {
-	e := state.WorkerExit{Address: r.Worker.Address, Expected: r.Expected, ExitCode: r.Job.ExitCode,
-		OOM: r.Job.Cause == clustermanager.OutOfMemory, Reason: string(r.Job.Cause)}
+	e := state.WorkerExit{
+		Address:  r.Worker.Address,
+		Expected: r.Expected,
+		ExitCode: r.Job.ExitCode,
+		OOM:      r.Job.Cause == clustermanager.OutOfMemory,
+		Reason:   string(r.Job.Cause),
+	}
 	if r.Expected {
 		e.Pid = r.Worker.Pid // override the report from the worker's own supervisor
 	} else if p.settings.isLocal() {

@@ -142,7 +142,8 @@ func findRenamed(t *testing.T, released list, api *apiPrinter) (found bool) {
 		old := typeName.FindAllString(was, -1)
 		now := typeName.FindAllString(is, -1)
 		for i := range old {
-			if obj := byName[now[i]]; obj != nil && old[i] != now[i] && !known[old[i]] && api.names[obj] == "" && released[old[i]] != "" && !nameable(t, old[i]) {
+			if obj := byName[now[i]]; obj != nil && old[i] != now[i] && !known[old[i]] && api.names[obj] == "" &&
+				released[old[i]] != "" && !nameable(t, old[i]) {
 				api.names[obj] = old[i]
 				known[old[i]] = true
 				found = true

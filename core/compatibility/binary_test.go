@@ -15,7 +15,9 @@ const cobraPath = "github.com/spf13/cobra"
 // commands and flags if COBRA_LIST_COMMANDS is set.
 func listingBinary(t *testing.T, tree string) string {
 	t.Helper()
-	return create(t, filepath.Join(tree, "bin", "compatible", "gdask"), func(binary string) { buildListingBinary(t, tree, binary) })
+	return create(t, filepath.Join(tree, "bin", "compatible", "gdask"), func(binary string) {
+		buildListingBinary(t, tree, binary)
+	})
 }
 
 func buildListingBinary(t *testing.T, tree, binary string) {

@@ -27,7 +27,11 @@ var clusterCases = []clusterCase{
 		"--n-workers=2", "--threads-per-worker=3", "--memory-limit=300MB", "--resources=GPU=2 MEM=10e9",
 		"--name=mine", "--adapt=2:4", "--worker-class=threadpool", "--protocol=ws",
 	}},
-	{name: "in one process", workers: 1, args: []string{"--no-processes", "--n-workers=1", "--threads-per-worker=2", "--memory-limit=0"}},
+	{
+		name:    "in one process",
+		workers: 1,
+		args:    []string{"--no-processes", "--n-workers=1", "--threads-per-worker=2", "--memory-limit=0"},
+	},
 	{name: "variables", workers: 1, env: []string{
 		"GDASK_CLUSTER__N_WORKERS=1", "GDASK_CLUSTER__THREADS_PER_WORKER=2", "GDASK_CLUSTER__MEMORY_LIMIT=0.3GiB",
 		"DASK_DISTRIBUTED__WORKER__RESOURCES__GPU=1", "GDASK_CLUSTER__MANAGER=subprocess",
@@ -62,7 +66,8 @@ func clusters(t *testing.T, tree string, against release) list {
 		})
 		read(t, run(t, "", env, binary, "status", address, "--json"), &status)
 		for _, pool := range status.Pools {
-			l.addValues(t, c.name+" pool "+asJSON(t, pool["name"]), pool, "adaptive", "desired", "manager", "memory_limit_bytes", "threads", "worker_class")
+			l.addValues(t, c.name+" pool "+asJSON(t, pool["name"]), pool,
+				"adaptive", "desired", "manager", "memory_limit_bytes", "threads", "worker_class")
 		}
 		for _, w := range workers {
 			l.addValues(t, c.name+" worker "+asJSON(t, w["name"]), w, "memory_limit_bytes", "pool", "threads")

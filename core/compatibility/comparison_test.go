@@ -24,7 +24,9 @@ func TestBrokenEntriesAreFound(t *testing.T) {
 // common to both.
 var (
 	apiStubs = map[string]string{
-		"go.mod": "module " + modulePath + "\n\ngo 1.26\n", "core/scheduler/a.go": "package scheduler", "sdk/helper/process/a.go": "package process",
+		"go.mod":                  "module " + modulePath + "\n\ngo 1.26\n",
+		"core/scheduler/a.go":     "package scheduler",
+		"sdk/helper/process/a.go": "package process",
 	}
 	apiBefore = map[string]string{
 		"core/machine/a.go": `package machine

@@ -68,7 +68,8 @@ func httpAPI(t *testing.T, tree string, against release) list {
 		}
 		for worker, w := range identity.Workers {
 			for _, page := range []string{"worker", "logs", "call-stacks"} {
-				get(t, http.MethodGet, dashboard+"/info/"+page+"/"+url.PathEscape(worker)+".html", "GET /info/"+page+"/ADDRESS.html", l)
+				get(t, http.MethodGet, dashboard+"/info/"+page+"/"+url.PathEscape(worker)+".html",
+					"GET /info/"+page+"/ADDRESS.html", l)
 			}
 			for _, path := range []string{"/health", "/metrics"} {
 				get(t, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d%s", w.Services["dashboard"], path), "GET of a worker "+path, l)

@@ -32,7 +32,8 @@ func selected(t *testing.T, commit, kind string) []string {
 func TestOwnSuite_Examples(t *testing.T) {
 	forReleases(t, firstRelease, func(t *testing.T, commit string) {
 		// All of the code must still compile, including the tests of generated plugins.
-		run(t, userModule(t, candidate(t), commit), nil, "go", "list", "-trimpath", "-buildvcs=false", "-export", "-test", "./...")
+		run(t, userModule(t, candidate(t), commit), nil,
+			"go", "list", "-trimpath", "-buildvcs=false", "-export", "-test", "./...")
 
 		for _, name := range selected(t, commit, "example") {
 			t.Run(name, func(t *testing.T) {

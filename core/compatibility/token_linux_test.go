@@ -29,7 +29,8 @@ asyncio.run(main())`
 func installPackage(t *testing.T, tree string) string {
 	t.Helper()
 	packages := func(interpreter string) string {
-		return strings.TrimSpace(string(run(t, "", nil, interpreter, "-c", `import sysconfig; print(sysconfig.get_path("purelib"))`)))
+		return strings.TrimSpace(string(run(t, "", nil, interpreter,
+			"-c", `import sysconfig; print(sysconfig.get_path("purelib"))`)))
 	}
 
 	venv := t.TempDir()
@@ -37,6 +38,7 @@ func installPackage(t *testing.T, tree string) string {
 	run(t, "", nil, python(t), "-m", "venv", "--without-pip", venv)
 	writeFile(t, filepath.Join(packages(interpreter), "dependencies.pth"), packages(python(t)))
 
-	run(t, "", nil, interpreter, "-m", "pip", "install", "--no-deps", "--no-build-isolation", filepath.Join(tree, "sdk", "python"))
+	run(t, "", nil, interpreter,
+		"-m", "pip", "install", "--no-deps", "--no-build-isolation", filepath.Join(tree, "sdk", "python"))
 	return interpreter
 }

@@ -60,7 +60,8 @@ func recordJournal(t *testing.T, commit string) {
 	env := privateEnv(t)
 	state := t.TempDir()
 
-	scheduler := start(t, env, listingBinary(t, old), "scheduler", "--port=0", "--dashboard-address=none", "--state-directory="+state)
+	scheduler := start(t, env, listingBinary(t, old),
+		"scheduler", "--port=0", "--dashboard-address=none", "--state-directory="+state)
 	address := scheduler.says(t, "Scheduler at:")
 	runPython(t, env, old, "store_state", address)
 	scheduler.interrupt()
@@ -85,7 +86,8 @@ func TestUpgrade_BackgroundCluster(t *testing.T) {
 		dir := t.TempDir()
 		port := freePort(t)
 		address := "tcp://127.0.0.1:" + port // by name, stop could find the user's own cluster
-		writeFile(t, filepath.Join(dir, "cluster.yaml"), "cluster: {n-workers: 1, threads-per-worker: 3, scheduler-port: "+port+"}\n")
+		writeFile(t, filepath.Join(dir, "cluster.yaml"),
+			"cluster: {n-workers: 1, threads-per-worker: 3, scheduler-port: "+port+"}\n")
 		writeFile(t, filepath.Join(dir, "1"), "one\n")
 		defer func() { _, _ = tryRun(t.Context(), dir, env, current, "stop", address) }() // it may not be running
 

@@ -28,9 +28,12 @@ func TestTextsStayAsTyped(t *testing.T) {
 			t.Fatal(err)
 		}
 		for source, s := range map[string]Sources{
-			"YAML":                  {Files: []string{write(t, t.TempDir()+"/c.yaml", "cluster:\n  environ:\n    A: "+text+"\n")}},
-			"YAML with quotes":      {Files: []string{write(t, t.TempDir()+"/c.yaml", "cluster:\n  environ:\n    A: "+string(quoted)+"\n")}},
-			"JSON":                  {Files: []string{write(t, t.TempDir()+"/c.json", `{"cluster": {"environ": {"A": `+string(quoted)+`}}}`)}},
+			"YAML": {Files: []string{write(t, t.TempDir()+"/c.yaml",
+				"cluster:\n  environ:\n    A: "+text+"\n")}},
+			"YAML with quotes": {Files: []string{write(t, t.TempDir()+"/c.yaml",
+				"cluster:\n  environ:\n    A: "+string(quoted)+"\n")}},
+			"JSON": {Files: []string{write(t, t.TempDir()+"/c.json",
+				`{"cluster": {"environ": {"A": `+string(quoted)+`}}}`)}},
 			"a variable":            {Env: []string{"GDASK_CLUSTER__ENVIRON__A=" + text}},
 			"a variable of Dask's":  {Env: []string{"DASK_DISTRIBUTED__NANNY__ENVIRON__A=" + text}},
 			"a variable with pairs": {Env: []string{"GDASK_CLUSTER__ENVIRON=A=" + text}},
@@ -104,8 +107,10 @@ func TestNoneMeansTheSameInAllSources(t *testing.T) {
 		}
 	}
 	below := write(t, t.TempDir()+"/below.yaml", "cluster: {limit: 3GiB}")
-	for _, s := range []Sources{{Files: []string{below}, Env: []string{"GDASK_CLUSTER__LIMIT="}},
-		{Files: []string{below, write(t, t.TempDir()+"/c.yaml", "cluster:\n  limit:\n")}}} {
+	for _, s := range []Sources{
+		{Files: []string{below}, Env: []string{"GDASK_CLUSTER__LIMIT="}},
+		{Files: []string{below, write(t, t.TempDir()+"/c.yaml", "cluster:\n  limit:\n")}},
+	} {
 		if got, _ := load(t, s); got.limit != 3<<30 {
 			t.Errorf("where nothing is written, the limit is %d", got.limit)
 		}

@@ -126,7 +126,8 @@ func (k *Keys) List(name, meaning string, targets ...*[]string) *Key {
 // Map adds a key for a mapping from user-defined names to values of one type.
 func Map[T any](k *Keys, name, meaning string, parse func(v any) (T, error), targets ...*map[string]T) *Key {
 	var key *Key
-	key = Var(k, name, meaning, func(v any) (map[string]T, error) { return mapping(v, parse, key.nullRemoves) }, targets...)
+	key = Var(k, name, meaning,
+		func(v any) (map[string]T, error) { return mapping(v, parse, key.nullRemoves) }, targets...)
 	key.mapping = true
 	key.isNumber = isNumber(*new(T))
 	key.accepts = acceptsMapping(any(*new(T)))

@@ -42,8 +42,15 @@ type samplePlugin struct {
 }
 
 func (s *sample) keys() *Keys {
-	*s = sample{name: "mine", mode: "auto", saturation: 1.1, target: 0.6, timeout: time.Minute,
-		environ: map[string]string{"A": "1"}, plugins: map[string]*samplePlugin{}}
+	*s = sample{
+		name:       "mine",
+		mode:       "auto",
+		saturation: 1.1,
+		target:     0.6,
+		timeout:    time.Minute,
+		environ:    map[string]string{"A": "1"},
+		plugins:    map[string]*samplePlugin{},
+	}
 	k := new(Keys)
 	k.Text("name", "name of the cluster", &s.name).OneOf("mine", "yours")
 	k.Int("cluster.n-workers", "number of workers", &s.workers).Default(nil).AtLeast(0)
@@ -93,8 +100,13 @@ func TestLaterLayersReplaceEarlierOnes(t *testing.T) {
 	dir := t.TempDir()
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.String("saturation", "", "")
-	sources := Sources{DaskDirs: []string{dir + "/dask"}, SystemDir: dir + "/etc", UserDir: dir + "/home",
-		Flags: flags, FlagKeys: map[string]string{"saturation": key}}
+	sources := Sources{
+		DaskDirs:  []string{dir + "/dask"},
+		SystemDir: dir + "/etc",
+		UserDir:   dir + "/home",
+		Flags:     flags,
+		FlagKeys:  map[string]string{"saturation": key},
+	}
 	expect := func(want float64, origin string) {
 		t.Helper()
 		s, l := load(t, sources)
@@ -138,9 +150,19 @@ plugins:
 `)
 	got, _ := load(t, Sources{Files: []string{file}})
 	want := &sample{
-		name: "yours", mode: "auto", workers: 4, strict: true, saturation: math.Inf(1), limit: 2 << 30, dirs: []string{"/a", "/b"},
-		environ: map[string]string{"A": "1", "B": "2"}, resources: map[string]float64{"GPU": 2},
-		plugins: map[string]*samplePlugin{"one": {"/x", map[string]any{"model_size": "small", "n": unquoted.Value{Text: "3", YAML: 3}}}, "two": {}},
+		name:       "yours",
+		mode:       "auto",
+		workers:    4,
+		strict:     true,
+		saturation: math.Inf(1),
+		limit:      2 << 30,
+		dirs:       []string{"/a", "/b"},
+		environ:    map[string]string{"A": "1", "B": "2"},
+		resources:  map[string]float64{"GPU": 2},
+		plugins: map[string]*samplePlugin{
+			"one": {"/x", map[string]any{"model_size": "small", "n": unquoted.Value{Text: "3", YAML: 3}}},
+			"two": {},
+		},
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -159,7 +181,8 @@ func TestNullIsNoneOrTheValueOfALowerLayer(t *testing.T) {
 }
 
 func TestWhatIsPrintedReadsBack(t *testing.T) {
-	file := write(t, t.TempDir()+"/c.yaml", "cluster: {n-workers: 4, environ: {A_TOKEN: hush, DB: redis://u:hush@h}}\nplugins: {worker: {one: {cmd: /x}}}")
+	file := write(t, t.TempDir()+"/c.yaml",
+		"cluster: {n-workers: 4, environ: {A_TOKEN: hush, DB: redis://u:hush@h}}\nplugins: {worker: {one: {cmd: /x}}}")
 	s, l := load(t, Sources{Files: []string{file}})
 	var out bytes.Buffer
 	if err := l.Print(&out); err != nil {
@@ -176,13 +199,15 @@ func TestWhatIsPrintedReadsBack(t *testing.T) {
 	if strings.Contains(out.String(), "hush") {
 		t.Errorf("a secret is printed:\n%s", &out)
 	}
-	again, _ := load(t, Sources{Files: []string{write(t, t.TempDir()+"/again.yaml", strings.ReplaceAll(out.String(), secrets.Redacted, "hush"))}})
+	again, _ := load(t, Sources{Files: []string{write(t, t.TempDir()+"/again.yaml",
+		strings.ReplaceAll(out.String(), secrets.Redacted, "hush"))}})
 	if !reflect.DeepEqual(again, s) {
 		t.Errorf("%+v is read from\n%s", again, &out)
 	}
 	out.Reset()
 	_, l = load(t, Sources{})
-	if err := l.Print(&out); err != nil || !strings.Contains(out.String(), "\n  # n-workers:  ") || !strings.Contains(out.String(), "# not set\n") {
+	if err := l.Print(&out); err != nil || !strings.Contains(out.String(), "\n  # n-workers:  ") ||
+		!strings.Contains(out.String(), "# not set\n") {
 		t.Errorf("%v, no key that is not set in\n%s", err, &out)
 	}
 }
@@ -298,7 +323,8 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 		if form == "blanks of web pages" {
 			want = "Zoë\u00a0😀"
 		}
-		if got.name != "yours" || got.workers != 4 || got.environ["A"] != want || (form == "JSON of Python" && !math.IsInf(got.saturation, 1)) {
+		if got.name != "yours" || got.workers != 4 || got.environ["A"] != want ||
+			(form == "JSON of Python" && !math.IsInf(got.saturation, 1)) {
 			t.Errorf("%s: %+v", form, got)
 		}
 	}
@@ -315,13 +341,17 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 func TestWhatGdaskCannotUseInDasksFilesIsIgnored(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir+"/d.yaml", "array: {chunk-size: 1}\ndistributed: {brand-new: 1, scheduler: {newer: 2, worker-saturation: 7}}")
-	s, _ := load(t, Sources{DaskDirs: []string{dir}, Env: []string{"DASK_ARRAY__X=1", "DASK_DISTRIBUTED__WORKER__NEW=2", "DASK_CONFIG=y"}})
+	s, _ := load(t, Sources{
+		DaskDirs: []string{dir},
+		Env:      []string{"DASK_ARRAY__X=1", "DASK_DISTRIBUTED__WORKER__NEW=2", "DASK_CONFIG=y"},
+	})
 	if s.saturation != 7 {
 		t.Errorf("%+v", s)
 	}
 	write(t, dir+"/d.yaml", "distributed: {scheduler: {worker-saturation: often}}")
 	s, l := load(t, Sources{DaskDirs: []string{dir}})
-	if s.saturation != 1.1 || l.Unused() == nil || l.Unused().Error() != dir+`/d.yaml:1: distributed.scheduler.worker-saturation is "often"; must be a number` {
+	if s.saturation != 1.1 || l.Unused() == nil ||
+		l.Unused().Error() != dir+`/d.yaml:1: distributed.scheduler.worker-saturation is "often"; must be a number` {
 		t.Errorf("%+v, ignored: %v", s, l.Unused())
 	}
 }
@@ -349,7 +379,8 @@ func TestWrongVariablesAreErrorsInTheirOwnNames(t *testing.T) {
 		"GDASK_DISTRIBUTED__WORKER__RESOURCES={GPU: two}": `GDASK_DISTRIBUTED__WORKER__RESOURCES: GPU is "two"; must be a number`,
 	} {
 		flags := map[string]string{"n-workers": "cluster.n-workers"}
-		if _, err := Load(new(sample).keys(), Sources{Env: []string{variable}, FlagKeys: flags}); err == nil || err.Error() != want {
+		if _, err := Load(new(sample).keys(), Sources{Env: []string{variable}, FlagKeys: flags}); err == nil ||
+			err.Error() != want {
 			t.Errorf("%s:\ngot  %v\nwant %s", variable, err, want)
 		}
 	}
@@ -357,7 +388,8 @@ func TestWrongVariablesAreErrorsInTheirOwnNames(t *testing.T) {
 
 func TestUsualPlacesOfFiles(t *testing.T) {
 	s := FromEnvironment([]string{"HOME=/h", "DASK_CONFIG=/d", "GDASK_CONFIG=/g.yaml"})
-	if got := strings.Join(s.DaskDirs, " "); got != "/etc/dask /h/.config/dask /d" || s.UserDir != "/h/.config/gdask" || s.Files[0] != "/g.yaml" {
+	if got := strings.Join(s.DaskDirs, " "); got != "/etc/dask /h/.config/dask /d" ||
+		s.UserDir != "/h/.config/gdask" || s.Files[0] != "/g.yaml" {
 		t.Errorf("%+v", s)
 	}
 	s = FromEnvironment([]string{"HOME=/h", "XDG_CONFIG_HOME=/x", "DASK_ROOT_CONFIG=/r"})

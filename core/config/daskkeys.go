@@ -103,7 +103,8 @@ func adviceForDaskKey(path string) string {
 		}
 	}
 	top, _, _ := strings.Cut(path, ".")
-	if below, ok := strings.CutPrefix(path, "distributed."); (ok && isUnusedDaskKey(below)) || slices.Contains(daskLibraries, top) {
+	if below, ok := strings.CutPrefix(path, "distributed."); (ok && isUnusedDaskKey(below)) ||
+		slices.Contains(daskLibraries, top) {
 		return "remove it here (it can stay in Dask's own files)"
 	}
 	return ""

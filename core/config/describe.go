@@ -35,7 +35,12 @@ func (n *node) describe(path string) (all []Description) {
 			all = append(all, c.describe(at)...)
 			continue
 		}
-		d := Description{Name: at, Meaning: c.meaning, Type: c.key.typeName(c.meaning), Default: defaultText(c.key.initial)}
+		d := Description{
+			Name:    at,
+			Meaning: c.meaning,
+			Type:    c.key.typeName(c.meaning),
+			Default: defaultText(c.key.initial),
+		}
 		if c.key.other != "" {
 			d.Default = "same as " + c.key.other
 		}
@@ -68,7 +73,12 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 		case "object":
 			typeName = "mapping"
 		}
-		all = append(all, Description{Name: join(path, name), Meaning: p.Description, Type: typeName, Default: defaultText(p.Default)})
+		all = append(all, Description{
+			Name:    join(path, name),
+			Meaning: p.Description,
+			Type:    typeName,
+			Default: defaultText(p.Default),
+		})
 	}
 	return all, nil
 }

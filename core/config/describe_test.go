@@ -41,7 +41,13 @@ func TestSchemasAreDescribed(t *testing.T) {
 }
 
 func TestDefaultsAreShort(t *testing.T) {
-	for d, want := range map[time.Duration]string{0: "0", time.Hour: "1h", 90 * time.Minute: "1h30m", 20 * time.Second: "20s", 10 * time.Minute: "10m"} {
+	for d, want := range map[time.Duration]string{
+		0:                "0",
+		time.Hour:        "1h",
+		90 * time.Minute: "1h30m",
+		20 * time.Second: "20s",
+		10 * time.Minute: "10m",
+	} {
 		if got := shortDuration(d); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}

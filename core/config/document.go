@@ -79,7 +79,8 @@ func (d *document) exceeds(line int, limit error) *Mistake {
 func (d *document) set(m map[string]any, prefix, name string, line int, value func() any) {
 	key := join(prefix, name)
 	if old, twice := m[name]; twice && !d.lastWins {
-		d.mistakes = append(d.mistakes, d.mistake(line, "%s is already defined on line %d; merge the two entries", key, d.firstLine[key]))
+		d.mistakes = append(d.mistakes,
+			d.mistake(line, "%s is already defined on line %d; merge the two entries", key, d.firstLine[key]))
 		return
 	} else if twice {
 		d.forgetLines(key, old)

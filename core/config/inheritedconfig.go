@@ -29,7 +29,11 @@ func (l *loader) readInherited(environ []string) map[string]any {
 		return nil
 	}
 	if err != nil {
-		l.unused = append(l.unused, &Mistake{File: inheritedVariable, text: "not a valid serialized Dask configuration", err: err})
+		l.unused = append(l.unused, &Mistake{
+			File: inheritedVariable,
+			text: "not a valid serialized Dask configuration",
+			err:  err,
+		})
 		return nil
 	}
 	return onlyDistributed(d.values)

@@ -75,7 +75,8 @@ func TestNullInADaskProgramOverridesFilesAndDefaults(t *testing.T) {
 		return ""
 	})
 	l, err := config.Load(keys, config.Sources{
-		DaskDirs: []string{file}, Env: []string{"DASK_INTERNAL_INHERIT_CONFIG=" + base64.URLEncoding.EncodeToString([]byte(program))},
+		DaskDirs: []string{file},
+		Env:      []string{"DASK_INTERNAL_INHERIT_CONFIG=" + base64.URLEncoding.EncodeToString([]byte(program))},
 	})
 	if got, want := fmt.Sprintf("%q %v %v %v", directory, environ, resources, blocked), `"" map[C:1] map[TPU:2] [run]`; err != nil || got != want {
 		t.Errorf("got %s (%v), want %s", got, err, want)

@@ -233,7 +233,8 @@ func (k *Key) isNone(text string) bool {
 // failMapping records an error for a value given where a mapping is expected.
 func (l *layer) failMapping(path string, v any, c *node) {
 	if text, ok := v.(string); ok && missingBlank().MatchString(text) {
-		l.fail(path, " is %q; add a space after the colon, as in %s", text, missingBlank().ReplaceAllString(text, "$1: $2"))
+		l.fail(path, " is %q; add a space after the colon, as in %s",
+			text, missingBlank().ReplaceAllString(text, "$1: $2"))
 		return
 	}
 	if text, ok := v.(string); ok {
@@ -285,7 +286,8 @@ func (l *layer) reportUnknown() {
 
 // unknown records an error for a key that node n does not have.
 func (l *layer) unknown(path string, n *node) {
-	if c := n.children["config"]; c != nil && c.key != nil && c.key.mapping && strings.HasPrefix(path, "plugins.") && !n.isLike(path) {
+	if c := n.children["config"]; c != nil && c.key != nil && c.key.mapping && strings.HasPrefix(path, "plugins.") &&
+		!n.isLike(path) {
 		l.fail(path, " is not a gdask key; if it belongs to the plugin, move it under %s", join(parent(path), "config"))
 		return
 	}
@@ -330,7 +332,8 @@ func (k *Keys) similar(path string, n *node) string {
 	for _, end := range []string{path, name} {
 		found := ""
 		k.root.all("", func(key string) {
-			if strings.HasSuffix("."+key, "."+end) && (found == "" || strings.Count(key, ".") < strings.Count(found, ".")) {
+			if strings.HasSuffix("."+key, "."+end) &&
+				(found == "" || strings.Count(key, ".") < strings.Count(found, ".")) {
 				found = key
 			}
 		})

@@ -20,9 +20,11 @@ const (
 )
 
 var (
-	errTooLarge = fmt.Errorf("configuration is larger than the limit of %d MiB; remove or shorten some values", maxFileSize>>20)
-	errTooDeep  = fmt.Errorf("values are nested more than %d levels deep; flatten them", maxDepth)
-	errLongKey  = fmt.Errorf("a key is longer than the limit of %d bytes, including the keys above it; shorten it", maxKeyLength)
+	errTooLarge = fmt.Errorf("configuration is larger than the limit of %d MiB; remove or shorten some values",
+		maxFileSize>>20)
+	errTooDeep = fmt.Errorf("values are nested more than %d levels deep; flatten them", maxDepth)
+	errLongKey = fmt.Errorf("a key is longer than the limit of %d bytes, including the keys above it; shorten it",
+		maxKeyLength)
 	errTooMany  = fmt.Errorf("configuration has more than %d values; remove some of them", maxValues)
 	errExpanded = fmt.Errorf("keys and values expand to more than %d MiB; use fewer or shorter ones", maxExpanded>>20)
 )

@@ -62,7 +62,8 @@ func TestOversizedFilesGetShortErrors(t *testing.T) {
 	} {
 		var s sample
 		_, err := Load(s.keys(), Sources{Files: []string{write(t, filepath.Join(t.TempDir(), "gdask.yaml"), tt.text)}})
-		if errs := Split(err); len(errs) != tt.errors || !strings.Contains(errs[len(errs)-1].Error(), tt.want) || len(err.Error()) > 10_000 {
+		if errs := Split(err); len(errs) != tt.errors || !strings.Contains(errs[len(errs)-1].Error(), tt.want) ||
+			len(err.Error()) > 10_000 {
 			t.Errorf("%s: got %d errors, want %d ending with %q: %.3000v", name, len(errs), tt.errors, tt.want, err)
 		}
 	}
@@ -90,7 +91,14 @@ func TestLimitsApplyToEverySource(t *testing.T) {
 		{Sources{Env: []string{"DASK_DISTRIBUTED__NANNY__ENVIRON=" + deep}}, true, "ENVIRON: values are nested"},
 		{Sources{Env: []string{inheritedVariable + "=" + base64.URLEncoding.EncodeToString([]byte(deep))}}, true, "values are nested"},
 		{Sources{DaskDirs: daskFile(deep)}, true, "dask.yaml:1: values are nested"},
-		{Sources{DaskDirs: daskFile("distributed: {a: " + strings.Repeat("$A", 1000) + "}"), Env: []string{"A=" + strings.Repeat("a", 10_000)}}, true, "expand to"},
+		{
+			Sources{
+				DaskDirs: daskFile("distributed: {a: " + strings.Repeat("$A", 1000) + "}"),
+				Env:      []string{"A=" + strings.Repeat("a", 10_000)},
+			},
+			true,
+			"expand to",
+		},
 	} {
 		l, err := Load(new(sample).keys(), tt.sources)
 		if tt.ofDask && err == nil {
@@ -108,8 +116,10 @@ func TestCostIsLinear(t *testing.T) {
 	for name, text := range map[string]func(n int) string{
 		"unknown keys":   func(n int) string { return repeat(n, "key%d: 1\n") },
 		"invalid values": func(n int) string { return "plugins:\n worker:\n" + repeat(n, "  p%d: {cmd: [], config: {a: 1}}\n") },
-		"plugin config":  func(n int) string { return "plugins:\n worker:\n  p:\n   config:\n" + repeat(n, "    k%d: {a: [1]}\n") },
-		"syntax error":   func(n int) string { return repeat(n, "x-%d: 1\n") + "a: b: c\n" + repeat(n, "x-a%d: 1\n") },
+		"plugin config": func(n int) string {
+			return "plugins:\n worker:\n  p:\n   config:\n" + repeat(n, "    k%d: {a: [1]}\n")
+		},
+		"syntax error": func(n int) string { return repeat(n, "x-%d: 1\n") + "a: b: c\n" + repeat(n, "x-a%d: 1\n") },
 		"duplicates": func(n int) string {
 			return repeat(n, "x-a%d-of-a-name-that-is-too-long-for-the-stack: 1\n") + strings.Repeat("name: mine\n", n)
 		},

@@ -41,9 +41,13 @@ type loader struct {
 // the rest.
 func Load(keys *Keys, s Sources) (*Loaded, error) {
 	l := &loader{withoutOfDask: s.WithoutOfDask, Loaded: Loaded{
-		keys: keys, values: koanf.New("."),
-		origin: map[string]origin{}, groups: map[string]origin{}, flags: map[string]string{},
-		below: map[string]string{}, wrong: map[string]bool{},
+		keys:   keys,
+		values: koanf.New("."),
+		origin: map[string]origin{},
+		groups: map[string]origin{},
+		flags:  map[string]string{},
+		below:  map[string]string{},
+		wrong:  map[string]bool{},
 	}}
 	for flag, names := range s.FlagKeys {
 		for key := range strings.FieldsSeq(names) {

@@ -168,7 +168,8 @@ func acceptsType(variable any) map[string]any {
 	case time.Duration:
 		unit := `(` + strings.Join(units.DurationUnits(), "|") + `)`
 		number := `[^a-z]*[0-9][^a-z]*(e[-+]?[0-9]+\s*)?`
-		return accepted(`^(`+number+unit+`[^a-z]*(and)?)*(`+number+`)?$|^`+unit+`$|^p[0-9ymwdths.,]+$`, "string", "number")
+		return accepted(`^(`+number+unit+`[^a-z]*(and)?)*(`+number+`)?$|^`+unit+`$|^p[0-9ymwdths.,]+$`,
+			"string", "number")
 	case []string:
 		return AcceptsList()
 	}

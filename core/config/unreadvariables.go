@@ -51,7 +51,8 @@ func (l *loader) misnamedVariables(environ []string) []error {
 			continue
 		}
 		if near := suggest.Closest(word, words); near != "" {
-			errs = append(errs, &Mistake{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?", name, variableName(meant[near]))})
+			errs = append(errs, &Mistake{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?",
+				name, variableName(meant[near]))})
 		}
 	}
 	return errs

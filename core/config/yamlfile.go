@@ -25,7 +25,8 @@ func (d *document) readYAML(text []byte) error {
 		second := new(yaml.Node)
 		err = decoder.Decode(second)
 		if err == nil {
-			return d.mistake(separatorAbove(text, second.Line), "multiple YAML documents are not supported; remove the --- line")
+			return d.mistake(separatorAbove(text, second.Line),
+				"multiple YAML documents are not supported; remove the --- line")
 		}
 	}
 	if !errors.Is(err, io.EOF) {
@@ -150,7 +151,8 @@ func (d *document) merge(m map[string]any, prefix string, n *yaml.Node) {
 		return
 	}
 	if n.Kind != yaml.MappingNode {
-		d.mistakes = append(d.mistakes, d.mistake(n.Line, "<< requires a mapping, such as an alias *NAME of an anchor &NAME"))
+		d.mistakes = append(d.mistakes,
+			d.mistake(n.Line, "<< requires a mapping, such as an alias *NAME of an anchor &NAME"))
 		return
 	}
 	other := &document{path: d.path, lastWins: true, lines: map[string]int{}}

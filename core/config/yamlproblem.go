@@ -42,7 +42,8 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 	}
 	at := func(n int) string { return strings.TrimRight(string(lines[n-1]), " \r\n") }
 	problem := strings.TrimPrefix(err.Error(), "yaml: ")
-	if line > 1 && (missingBlank().MatchString(at(line-1)) || noKey().MatchString(at(line-1))) && !strings.Contains(at(line), "\t") {
+	if line > 1 && (missingBlank().MatchString(at(line-1)) || noKey().MatchString(at(line-1))) &&
+		!strings.Contains(at(line), "\t") {
 		line--
 	}
 	now := at(line)

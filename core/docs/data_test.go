@@ -52,7 +52,8 @@ func TestNumbersOfAnotherTypeBecomeArgumentsIfTheyFitExactly(t *testing.T) {
 	march, err := monthOf.Submit(client, halve.Submit(client, 6)).Result(ctx) // 3.0 becomes 3
 	_, wrong := monthOf.Submit(client, halve.Submit(client, 7)).Result(ctx)   // 3.5 is an error
 	_, tooLarge := monthOf.Submit(client, large).Result(ctx)                  // overflows int
-	if march != time.March || err != nil || !strings.Contains(fmt.Sprint(wrong), "is 3.5, which does not fit in int") || tooLarge == nil {
+	if march != time.March || err != nil ||
+		!strings.Contains(fmt.Sprint(wrong), "is 3.5, which does not fit in int") || tooLarge == nil {
 		t.Errorf("got %v, %v; %v; %v", march, err, wrong, tooLarge)
 	}
 }

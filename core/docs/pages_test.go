@@ -92,7 +92,8 @@ func TestLinksLeadSomewhere(t *testing.T) {
 				continue
 			}
 			to := pages[strings.TrimPrefix(target, root+"/core/docs/")]
-			if anchor != "" && (to == nil || !slices.ContainsFunc(to.Headings, func(h manual.Heading) bool { return h.Anchor == anchor })) {
+			if anchor != "" && (to == nil ||
+				!slices.ContainsFunc(to.Headings, func(h manual.Heading) bool { return h.Anchor == anchor })) {
 				t.Errorf("%s:%d: link %s points to a missing heading", file, l.Line, l.Target)
 			}
 		}
@@ -137,7 +138,8 @@ func TestPiecesOfCodeAreTested(t *testing.T) {
 			}
 			for piece := range strings.SplitSeq(b.Text, "\n\n") {
 				if !strings.Contains(code, withoutSpace(piece)) {
-					t.Errorf("%s:%d: snippet is not tested; add it to core/docs/%s or to a file under examples:\n%s", file, b.Line, testFile(file), piece)
+					t.Errorf("%s:%d: snippet is not tested; add it to core/docs/%s or to a file under examples:\n%s",
+						file, b.Line, testFile(file), piece)
 				}
 			}
 		}

@@ -17,7 +17,8 @@ import (
 )
 
 var shop = gdask.PythonProgram("shop.py", gdask.PythonOptions{
-	Files: os.DirFS("testdata"), Include: []string{"rates.csv"},
+	Files:   os.DirFS("testdata"),
+	Include: []string{"rates.csv"},
 })
 
 var (

@@ -118,7 +118,10 @@ func TestTasksReserveThreadsAndMemory(t *testing.T) {
 	if got, err := large.Submit(client, "a").Result(ctx); got != "A" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
-	for want, o := range map[string]gdask.Options{"the largest worker has 2 threads": {Threads: 3}, "has 1.00 GiB of memory": {Memory: 2 << 30}} {
+	for want, o := range map[string]gdask.Options{
+		"the largest worker has 2 threads": {Threads: 3},
+		"has 1.00 GiB of memory":           {Memory: 2 << 30},
+	} {
 		if _, err := upper.Submit(client.Annotate(o), want).Result(ctx); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("a task with %+v fails with: %v", o, err)
 		}

@@ -114,7 +114,8 @@ func (m *groupMount) dirs(group string) (dirs []string) {
 func (g controlGroups) limitCores(cpus int) int {
 	cores := max(cpus, 1)
 	for _, dir := range g.cpu {
-		cores = withQuota(cores, readNumber(g.root, dir+"/cpu.cfs_quota_us"), readNumber(g.root, dir+"/cpu.cfs_period_us"))
+		cores = withQuota(cores, readNumber(g.root, dir+"/cpu.cfs_quota_us"),
+			readNumber(g.root, dir+"/cpu.cfs_period_us"))
 		if f := strings.Fields(read(g.root, dir+"/cpu.max")); len(f) == 2 {
 			cores = withQuota(cores, parseNumber(f[0]), parseNumber(f[1]))
 		}

@@ -38,27 +38,43 @@ func TestCoresByQuota(t *testing.T) {
 		{"v2 unlimited", map[string]string{"sys/fs/cgroup/cpu.max": "max 100000"}, 8},
 		{"v2 tiny", map[string]string{"sys/fs/cgroup/cpu.max": "1000 100000"}, 1},
 		{"v2 above", map[string]string{"sys/fs/cgroup/cpu.max": "6400000 100000"}, 8},
-		{"v1", map[string]string{"sys/fs/cgroup/cpu/cpu.cfs_quota_us": "150000", "sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000"}, 2},
-		{"v1 unlimited", map[string]string{"sys/fs/cgroup/cpu/cpu.cfs_quota_us": "-1", "sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000"}, 8},
+		{"v1", map[string]string{
+			"sys/fs/cgroup/cpu/cpu.cfs_quota_us":  "150000",
+			"sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000",
+		}, 2},
+		{"v1 unlimited", map[string]string{
+			"sys/fs/cgroup/cpu/cpu.cfs_quota_us":  "-1",
+			"sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000",
+		}, 8},
 		{"junk", map[string]string{"sys/fs/cgroup/cpu.max": "x y z", own: "what", mounts: "- cgroup2"}, 8},
 		{"v2 own group", map[string]string{
-			mounts: mountsV2, own: "0::/user.slice/job", "sys/fs/cgroup/user.slice/job/cpu.max": "200000 100000",
-			"sys/fs/cgroup/user.slice/cpu.max": "400000 100000",
+			mounts:                                 mountsV2,
+			own:                                    "0::/user.slice/job",
+			"sys/fs/cgroup/user.slice/job/cpu.max": "200000 100000",
+			"sys/fs/cgroup/user.slice/cpu.max":     "400000 100000",
 		}, 2},
 		{"v2 group around", map[string]string{
-			mounts: mountsV2, own: "0::/user.slice/job", "sys/fs/cgroup/user.slice/job/cpu.max": "max 100000",
-			"sys/fs/cgroup/user.slice/cpu.max": "400000 100000",
+			mounts:                                 mountsV2,
+			own:                                    "0::/user.slice/job",
+			"sys/fs/cgroup/user.slice/job/cpu.max": "max 100000",
+			"sys/fs/cgroup/user.slice/cpu.max":     "400000 100000",
 		}, 4},
 		{"v1 own group", map[string]string{
-			mounts: mountsV1, own: "3:cpu,cpuacct:/job\n4:memory:/", "sys/fs/cgroup/cpu,cpuacct/job/cpu.cfs_quota_us": "500000",
+			mounts: mountsV1,
+			own:    "3:cpu,cpuacct:/job\n4:memory:/",
+			"sys/fs/cgroup/cpu,cpuacct/job/cpu.cfs_quota_us":  "500000",
 			"sys/fs/cgroup/cpu,cpuacct/job/cpu.cfs_period_us": "100000",
 		}, 5},
 		{"v1 container", map[string]string{
-			mounts: mountsContainer, own: "3:cpu:/docker/abc", "sys/fs/cgroup/cpu/cpu.cfs_quota_us": "300000",
+			mounts:                                mountsContainer,
+			own:                                   "3:cpu:/docker/abc",
+			"sys/fs/cgroup/cpu/cpu.cfs_quota_us":  "300000",
 			"sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000",
 		}, 3},
 		{"another's group", map[string]string{
-			mounts: mountsV2, own: "0::/job", "sys/fs/cgroup/other/cpu.max": "100000 100000",
+			mounts:                        mountsV2,
+			own:                           "0::/job",
+			"sys/fs/cgroup/other/cpu.max": "100000 100000",
 		}, 8},
 	} {
 		if got := findControlGroups(tree(c.files)).limitCores(8); got != c.want {
@@ -76,21 +92,39 @@ func TestMemoryOfMachine(t *testing.T) {
 		want  int64
 	}{
 		{"physical", nil, 1000},
-		{"v2", map[string]string{"sys/fs/cgroup/memory.max": "max", "sys/fs/cgroup/memory.high": "300", "sys/fs/cgroup/memory.low": "5"}, 300},
+		{"v2", map[string]string{
+			"sys/fs/cgroup/memory.max":  "max",
+			"sys/fs/cgroup/memory.high": "300",
+			"sys/fs/cgroup/memory.low":  "5",
+		}, 300},
 		{"v1", map[string]string{
-			"sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712", "sys/fs/cgroup/memory/memory.soft_limit_in_bytes": "700",
+			"sys/fs/cgroup/memory/memory.limit_in_bytes":      "9223372036854771712",
+			"sys/fs/cgroup/memory/memory.soft_limit_in_bytes": "700",
 		}, 700},
 		{"large pages", map[string]string{"sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854710272"}, 1000},
 		{"v2 nested", map[string]string{
-			mounts: mountsV2, own: "0::/a/b", "sys/fs/cgroup/a/b/memory.max": "600", "sys/fs/cgroup/a/memory.max": "500",
+			mounts:                          mountsV2,
+			own:                             "0::/a/b",
+			"sys/fs/cgroup/a/b/memory.max":  "600",
+			"sys/fs/cgroup/a/memory.max":    "500",
 			"sys/fs/cgroup/a/b/memory.high": "max",
 		}, 500},
 		{"v1 in both", map[string]string{
-			mounts: mountsBoth, own: "9:name=systemd:/x\n4:memory:/job\n0::/", "sys/fs/cgroup/memory/job/memory.limit_in_bytes": "400",
-			"sys/fs/cgroup/memory/memory.limit_in_bytes": "900",
+			mounts: mountsBoth,
+			own:    "9:name=systemd:/x\n4:memory:/job\n0::/",
+			"sys/fs/cgroup/memory/job/memory.limit_in_bytes": "400",
+			"sys/fs/cgroup/memory/memory.limit_in_bytes":     "900",
 		}, 400},
-		{"container", map[string]string{mounts: mountsContainer, own: "4:memory:/docker/abc/job", "sys/fs/cgroup/memory/job/memory.limit_in_bytes": "350"}, 350},
-		{"outside of what is mounted", map[string]string{mounts: mountsContainer, own: "4:memory:/other", "sys/fs/cgroup/memory/memory.limit_in_bytes": "800"}, 800},
+		{"container", map[string]string{
+			mounts: mountsContainer,
+			own:    "4:memory:/docker/abc/job",
+			"sys/fs/cgroup/memory/job/memory.limit_in_bytes": "350",
+		}, 350},
+		{"outside of what is mounted", map[string]string{
+			mounts: mountsContainer,
+			own:    "4:memory:/other",
+			"sys/fs/cgroup/memory/memory.limit_in_bytes": "800",
+		}, 800},
 		{"above its namespace", map[string]string{mounts: mountsV2, own: "0::/../up", "sys/fs/cgroup/memory.max": "100"}, 100},
 	} {
 		if got := findControlGroups(tree(c.files)).limitMemory(1000); got != c.want {

@@ -78,7 +78,8 @@ func checkMinimum(text string, limit int64) error {
 			}
 		}
 	}
-	return fmt.Errorf("%q is only %s, but a worker needs at least %s%s", text, units.FormatBytes(limit), units.FormatBytes(MinMemoryLimit), hint)
+	return fmt.Errorf("%q is only %s, but a worker needs at least %s%s",
+		text, units.FormatBytes(limit), units.FormatBytes(MinMemoryLimit), hint)
 }
 
 // WarnOfLowered logs that a worker's memory limit is lower than the user requested.

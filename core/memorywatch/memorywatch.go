@@ -124,7 +124,8 @@ func (d *descendantsWatch) exceeded(m *Monitor, p Process, own int64) int64 {
 }
 
 func (m *Monitor) warn(message string, p Process, used int64) {
-	m.log.Warn(message, "worker", p.Worker, "pid", p.Pid, "resident", units.FormatBytes(used), "limit", units.FormatBytes(p.Limit),
+	m.log.Warn(message, "worker", p.Worker, "pid", p.Pid, "resident", units.FormatBytes(used),
+		"limit", units.FormatBytes(p.Limit),
 		"used", percent(float64(used)/float64(p.Limit)), "allowed", percent(p.Terminate))
 }
 

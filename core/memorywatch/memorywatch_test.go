@@ -55,16 +55,40 @@ func TestAProcessOverItsLimitIsAskedToEndAndThenKilled(t *testing.T) {
 		amounts []any
 		want    []string
 	}{
-		"just within its limit":       {Process{Limit: 1000, Terminate: 0.95}, []any{0, 500, 950}, nil},
-		"grows":                       {Process{Limit: 1000, Terminate: 0.95}, []any{900, 951, 951}, []string{"200ms kill=false", "300ms kill=true"}},
-		"recovers":                    {Process{Limit: 1000, Terminate: 0.95}, []any{990, 10, 10}, []string{"100ms kill=false"}},
-		"recovers and grows again":    {Process{Limit: 1000, Terminate: 0.5}, []any{501, 400, 500, 600}, []string{"100ms kill=false", "400ms kill=true"}},
-		"cannot be read for a moment": {Process{Limit: 1000, Terminate: 0.95}, []any{ended, 990, ended, 990}, []string{"200ms kill=false", "400ms kill=true"}},
-		"killed only once":            {Process{Limit: 1000, Terminate: 0.5}, []any{600, 600, 600, 600}, []string{"100ms kill=false", "200ms kill=true"}},
-		"another interval":            {Process{Limit: 1000, Terminate: 0.95, Interval: time.Minute}, []any{1000}, []string{"1m0s kill=false"}},
-		"switched off":                {Process{Limit: 1000}, []any{5000, 5000}, nil},
-		"no limit":                    {Process{Terminate: 0.95}, []any{5000, 5000}, nil},
-		"large":                       {Process{Limit: 1 << 50, Terminate: 0.95}, []any{1 << 49, 1 << 50}, []string{"200ms kill=false"}},
+		"just within its limit": {Process{Limit: 1000, Terminate: 0.95}, []any{0, 500, 950}, nil},
+		"grows": {
+			Process{Limit: 1000, Terminate: 0.95},
+			[]any{900, 951, 951},
+			[]string{"200ms kill=false", "300ms kill=true"},
+		},
+		"recovers": {Process{Limit: 1000, Terminate: 0.95}, []any{990, 10, 10}, []string{"100ms kill=false"}},
+		"recovers and grows again": {
+			Process{Limit: 1000, Terminate: 0.5},
+			[]any{501, 400, 500, 600},
+			[]string{"100ms kill=false", "400ms kill=true"},
+		},
+		"cannot be read for a moment": {
+			Process{Limit: 1000, Terminate: 0.95},
+			[]any{ended, 990, ended, 990},
+			[]string{"200ms kill=false", "400ms kill=true"},
+		},
+		"killed only once": {
+			Process{Limit: 1000, Terminate: 0.5},
+			[]any{600, 600, 600, 600},
+			[]string{"100ms kill=false", "200ms kill=true"},
+		},
+		"another interval": {
+			Process{Limit: 1000, Terminate: 0.95, Interval: time.Minute},
+			[]any{1000},
+			[]string{"1m0s kill=false"},
+		},
+		"switched off": {Process{Limit: 1000}, []any{5000, 5000}, nil},
+		"no limit":     {Process{Terminate: 0.95}, []any{5000, 5000}, nil},
+		"large": {
+			Process{Limit: 1 << 50, Terminate: 0.95},
+			[]any{1 << 49, 1 << 50},
+			[]string{"200ms kill=false"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

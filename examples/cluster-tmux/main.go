@@ -132,5 +132,6 @@ func variables(env map[string]string) (list []string) {
 }
 
 func main() {
-	sdk.Serve(clustermanager.New("tmux", func(*struct{}) (*manager, error) { return new(manager), nil }, clustermanager.Version("0.1.0")))
+	sdk.Serve(clustermanager.New("tmux", func(*struct{}) (*manager, error) { return new(manager), nil },
+		clustermanager.Version("0.1.0")))
 }

@@ -28,7 +28,10 @@ func TestConformance(t *testing.T) {
 
 func TestCluster(t *testing.T) {
 	t.Setenv("GDASK_PLUGIN_PATH", filepath.Dir(conformance.BuildComm(t, ".", "quic")))
-	o := cluster.LocalOptions{Workers: 2, Scheduler: scheduler.Options{Listen: []string{"quic://127.0.0.1:0"}, DashboardAddress: "none"}}
+	o := cluster.LocalOptions{
+		Workers:   2,
+		Scheduler: scheduler.Options{Listen: []string{"quic://127.0.0.1:0"}, DashboardAddress: "none"},
+	}
 	client, err := gdask.NewClient(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)

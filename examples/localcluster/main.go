@@ -68,7 +68,8 @@ func clientAlone(ctx context.Context) (err error) {
 	}
 	defer closeAfter(&err, client) // also closes the cluster that the client started
 	pid, err := process.Submit(client).Result(ctx)
-	fmt.Printf("  %s\n  client PID: %d, task PID: %d\n  dashboard: %s\n", client, os.Getpid(), pid, client.DashboardLink())
+	fmt.Printf("  %s\n  client PID: %d, task PID: %d\n  dashboard: %s\n",
+		client, os.Getpid(), pid, client.DashboardLink())
 	return errors.Join(err, check(pid != os.Getpid(), "task ran in the client process, want a worker process"))
 }
 
@@ -173,7 +174,10 @@ func adapt(ctx context.Context) (err error) {
 
 // prefix corresponds to Dask's LocalCluster(service_kwargs={'dashboard': {'prefix': '/foo'}}).
 func prefix(ctx context.Context) (err error) {
-	c, err := cluster.Local(ctx, cluster.LocalOptions{WorkerClass: worker.Threadpool, Scheduler: scheduler.Options{DashboardPrefix: "/foo"}})
+	c, err := cluster.Local(ctx, cluster.LocalOptions{
+		WorkerClass: worker.Threadpool,
+		Scheduler:   scheduler.Options{DashboardPrefix: "/foo"},
+	})
 	if err != nil {
 		return err
 	}
@@ -199,13 +203,19 @@ func encryption(ctx context.Context) (err error) {
 	}
 	defer closeAfter(&err, client)
 	fmt.Printf("  %s\n", client)
-	return check(strings.HasPrefix(c.SchedulerAddress(), "tls://"), "scheduler address is %s, want a tls:// address", c.SchedulerAddress())
+	return check(strings.HasPrefix(c.SchedulerAddress(), "tls://"), "scheduler address is %s, want a tls:// address",
+		c.SchedulerAddress())
 }
 
 // memoryLimits corresponds to Dask's LocalCluster(memory_limit=...).
 func memoryLimits(ctx context.Context) error {
 	for _, limit := range []string{"auto", "0.25", "512MiB", "0"} {
-		c, err := cluster.Local(ctx, cluster.LocalOptions{Workers: 2, Threads: 1, WorkerClass: worker.Threadpool, MemoryLimit: limit})
+		c, err := cluster.Local(ctx, cluster.LocalOptions{
+			Workers:     2,
+			Threads:     1,
+			WorkerClass: worker.Threadpool,
+			MemoryLimit: limit,
+		})
 		if err != nil {
 			return err
 		}
@@ -242,5 +252,6 @@ func checkPage(ctx context.Context, address string) (err error) {
 	}
 	defer closeAfter(&err, answer.Body)
 	_, err = io.Copy(io.Discard, answer.Body)
-	return errors.Join(err, check(answer.StatusCode == http.StatusOK, "GET %s: unexpected status %s", address, answer.Status))
+	return errors.Join(err, check(answer.StatusCode == http.StatusOK, "GET %s: unexpected status %s",
+		address, answer.Status))
 }

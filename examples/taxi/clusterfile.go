@@ -29,5 +29,9 @@ func readOptions(path string) (cluster.LocalOptions, error) {
 	if err := in.Decode(&keys); err != nil {
 		return cluster.LocalOptions{}, fmt.Errorf("%s: %w", path, err)
 	}
-	return cluster.LocalOptions{WorkerClass: keys.WorkerClass, Workers: keys.Cluster.Workers, Threads: keys.Cluster.Threads}, nil
+	return cluster.LocalOptions{
+		WorkerClass: keys.WorkerClass,
+		Workers:     keys.Cluster.Workers,
+		Threads:     keys.Cluster.Threads,
+	}, nil
 }

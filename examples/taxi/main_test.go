@@ -28,7 +28,8 @@ func TestRidesAreGroupedByTheDayOfTheirPickup(t *testing.T) {
 		rides += day.Rides
 		median, most := day.within(0.5), day.within(0.95)
 		if mean := day.Cents / day.Rides; median < 8 || median > 18 || most < 2*median || mean < 1000 || mean > 2500 {
-			t.Errorf("half of %d rides take %d minutes, 95 %% take %d, and their mean fare is %d cents", day.Rides, median, most, mean)
+			t.Errorf("half of %d rides take %d minutes, 95 %% take %d, and their mean fare is %d cents",
+				day.Rides, median, most, mean)
 		}
 	}
 	if rides != 1000 {

@@ -53,8 +53,10 @@ func cachedCluster(t *testing.T, name string, workers int) cluster.LocalOptions 
 	}
 	settings := plugins.ClassSettings{Config: map[string]any{"directory": directory, "min-duration": "0s"}}
 	return cluster.LocalOptions{
-		WorkerClass: name, Workers: workers, Threads: 1,
-		Plugins: plugins.Settings{Dirs: []string{directory}, Classes: map[string]plugins.ClassSettings{name: settings}},
+		WorkerClass: name,
+		Workers:     workers,
+		Threads:     1,
+		Plugins:     plugins.Settings{Dirs: []string{directory}, Classes: map[string]plugins.ClassSettings{name: settings}},
 	}
 }
 
@@ -92,9 +94,15 @@ type order struct {
 }
 
 var samples = map[string]any{
-	"nil": nil, "nil-pointer": (*order)(nil), "int": 7, "int8": int8(7), "empty": []int{},
-	"struct": order{"tea", time.Unix(1e9, 0).UTC(), uint16(3)}, "nested": []any{&order{Item: "milk", At: time.Unix(0, 0).UTC()}, float32(1)},
-	"numbers": slices.Repeat([]float64{1.5}, 1<<18), "text": strings.Repeat("x", 1<<21),
+	"nil":         nil,
+	"nil-pointer": (*order)(nil),
+	"int":         7,
+	"int8":        int8(7),
+	"empty":       []int{},
+	"struct":      order{"tea", time.Unix(1e9, 0).UTC(), uint16(3)},
+	"nested":      []any{&order{Item: "milk", At: time.Unix(0, 0).UTC()}, float32(1)},
+	"numbers":     slices.Repeat([]float64{1.5}, 1<<18),
+	"text":        strings.Repeat("x", 1<<21),
 }
 
 var (

@@ -137,8 +137,16 @@ func (c *cache) save(t worker.Task, name string, result worker.Result) {
 func (c *cache) Metrics(context.Context) []worker.Metric {
 	return []worker.Metric{
 		{Name: "cache_hits_total", Help: "Total number of results read from the cache.", Value: float64(c.hits.Load())},
-		{Name: "cache_misses_total", Help: "Total number of pure tasks that had to run.", Value: float64(c.misses.Load())},
-		{Name: "cache_errors_total", Help: "Total number of failed cache reads and writes.", Value: float64(c.errors.Load())},
+		{
+			Name:  "cache_misses_total",
+			Help:  "Total number of pure tasks that had to run.",
+			Value: float64(c.misses.Load()),
+		},
+		{
+			Name:  "cache_errors_total",
+			Help:  "Total number of failed cache reads and writes.",
+			Value: float64(c.errors.Load()),
+		},
 	}
 }
 

@@ -19,7 +19,10 @@ func start(t *testing.T, directory, settings string) *workertest.Worker {
 	if !strings.Contains(settings, "min-duration") {
 		settings += `"min-duration": 0,`
 	}
-	w, err := workertest.Start(t.Context(), class, workertest.Options{Config: fmt.Sprintf(`{%s "directory": %q}`, settings, directory), Output: t.Output()})
+	w, err := workertest.Start(t.Context(), class, workertest.Options{
+		Config: fmt.Sprintf(`{%s "directory": %q}`, settings, directory),
+		Output: t.Output(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -83,7 +83,10 @@ func TestPythonResultsSurviveARestart(t *testing.T) {
 	for _, run := range []string{"1", "2"} {
 		t.Run("cluster "+run, func(t *testing.T) {
 			seed := "PYTHONHASHSEED=" + run // differs between the runs, as it does by default
-			reader := graphplugin.New(graphplugin.Settings{Script: python.Program{}.Script, Env: append(python.Environment(os.Environ()), seed)})
+			reader := graphplugin.New(graphplugin.Settings{
+				Script: python.Program{}.Script,
+				Env:    append(python.Environment(os.Environ()), seed),
+			})
 			defer func() { _ = reader.Close(t.Context()) }()
 			options.Scheduler.GraphReader = reader
 			c, err := cluster.Local(t.Context(), options)
@@ -93,7 +96,8 @@ func TestPythonResultsSurviveARestart(t *testing.T) {
 			defer c.Close()
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
-			script := exec.CommandContext(ctx, os.Getenv("GDASK_PYTHON"), "testdata/client.py", c.SchedulerAddress(), directory, run)
+			script := exec.CommandContext(ctx, os.Getenv("GDASK_PYTHON"),
+				"testdata/client.py", c.SchedulerAddress(), directory, run)
 			script.Env = append(os.Environ(), "PYTHONPATH="+packages, seed)
 			script.Stdout = t.Output()
 			script.Stderr = t.Output()

@@ -56,7 +56,9 @@ func TestFunctionsAndCommandsRunInTheImage(t *testing.T) {
 	}
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
-		WorkerClass: "container", Workers: 1, Threads: 1,
+		WorkerClass: "container",
+		Workers:     1,
+		Threads:     1,
 		Plugins: plugins.Settings{
 			Dirs:    []string{filepath.Dir(conformance.Build(t, ".", "container"))},
 			Classes: map[string]plugins.ClassSettings{"container": {Config: map[string]any{"image": "example/models:3"}}},
@@ -70,7 +72,11 @@ func TestFunctionsAndCommandsRunInTheImage(t *testing.T) {
 	if err != nil || len(got) != 2 || got[0] != "example/models:3" || got[1] != "" {
 		t.Errorf("the image and the PATH in the container are %q, %v", got, err)
 	}
-	command := gdask.Command{Args: []any{"/bin/sh", "-c", "echo $IMAGE $GDASK_THREADS"}, Dir: t.TempDir(), Env: map[string]string{"PATH": "/absent"}}
+	command := gdask.Command{
+		Args: []any{"/bin/sh", "-c", "echo $IMAGE $GDASK_THREADS"},
+		Dir:  t.TempDir(),
+		Env:  map[string]string{"PATH": "/absent"},
+	}
 	if out, err := command.Submit(client).Result(t.Context()); err != nil || string(out.Stdout) != "example/models:3 1\n" {
 		t.Errorf("the command printed %q, %v", out.Stdout, err)
 	}

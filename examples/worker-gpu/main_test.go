@@ -44,7 +44,8 @@ func TestWorkersSelectTheirDevice(t *testing.T) {
 		"some hidden": {environment: visible("6,-1,3"), index: 1, fails: "lists only 6;"},
 	} {
 		err := c.config.Setup(worker.WithInfo(t.Context(), worker.Info{Index: c.index, Environment: c.environment}))
-		if got := os.Getenv(visibleDevices); got != c.want || (err != nil) != (c.fails != "") || (err != nil && !strings.Contains(err.Error(), c.fails)) {
+		if got := os.Getenv(visibleDevices); got != c.want || (err != nil) != (c.fails != "") ||
+			(err != nil && !strings.Contains(err.Error(), c.fails)) {
 			t.Errorf("%s: got device %q and error %v, want %q and %q", name, got, err, c.want, c.fails)
 		}
 		if err != nil {
@@ -73,7 +74,10 @@ var getenv = gdask.Func[string]("getenv", os.Getenv)
 func TestGoTasksAndCommandsSeeTheGPUOfTheirWorker(t *testing.T) {
 	t.Setenv(visibleDevices, "5,7")
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
-		WorkerClass: "gpu", Workers: 2, Threads: 1, Plugins: plugins.Settings{Dirs: []string{filepath.Dir(conformance.Build(t, ".", "gpu"))}},
+		WorkerClass: "gpu",
+		Workers:     2,
+		Threads:     1,
+		Plugins:     plugins.Settings{Dirs: []string{filepath.Dir(conformance.Build(t, ".", "gpu"))}},
 	})
 	if err != nil {
 		t.Fatal(err)

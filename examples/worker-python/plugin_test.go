@@ -62,9 +62,16 @@ func TestItsWorkersGetTheCertificatesOfTheCluster(t *testing.T) {
 func startWorker(t *testing.T, certificates security.Options) {
 	t.Helper()
 	settings := plugins.ClassSettings{Config: map[string]any{"modules": []any{"decimal"}}}
-	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{WorkerClass: "warm", Workers: 1, Security: certificates, Plugins: plugins.Settings{
-		Dirs: []string{install(t)}, Classes: map[string]plugins.ClassSettings{"warm": settings}, Output: io.Discard,
-	}})
+	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
+		WorkerClass: "warm",
+		Workers:     1,
+		Security:    certificates,
+		Plugins: plugins.Settings{
+			Dirs:    []string{install(t)},
+			Classes: map[string]plugins.ClassSettings{"warm": settings},
+			Output:  io.Discard,
+		},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,9 @@ func (r *retry) mayPass(err error) bool {
 		return false
 	}
 	message := strings.ToLower(err.Error()) // Python capitalizes the messages of system errors, and Go does not
-	return slices.ContainsFunc(r.Errors, func(text string) bool { return strings.Contains(message, strings.ToLower(text)) })
+	return slices.ContainsFunc(r.Errors, func(text string) bool {
+		return strings.Contains(message, strings.ToLower(text))
+	})
 }
 
 // Metrics returns the retry count, which is served at the worker's and the scheduler's

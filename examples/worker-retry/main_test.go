@@ -40,7 +40,8 @@ func TestFunctionsRunAgainAfterErrorsThatMayPass(t *testing.T) {
 			function, calls := failing(c.fails, c.error)
 			_, err = w.Call(t.Context(), function)
 			metrics, metricsErr := w.Metrics(t.Context())
-			if (err == nil) != c.succeeds || calls.Load() != c.calls || metricsErr != nil || metrics[0].Value != float64(c.again) {
+			if (err == nil) != c.succeeds || calls.Load() != c.calls || metricsErr != nil ||
+				metrics[0].Value != float64(c.again) {
 				t.Errorf("after %d calls the error is %v; metrics are %v, %v", calls.Load(), err, metrics, metricsErr)
 			}
 		})
@@ -54,7 +55,8 @@ func TestTasksThatAreCalledLaterAreNoFailures(t *testing.T) {
 	}
 	defer func() { _ = w.Close() }()
 	function, _ := failing(0, "")
-	if got := w.Run(t.Context(), workertest.Task{Function: function, CalledLater: true}); got[0].Value != "done" || got[0].Err != nil {
+	if got := w.Run(t.Context(), workertest.Task{Function: function, CalledLater: true}); got[0].Value != "done" ||
+		got[0].Err != nil {
 		t.Errorf("the outcome is %+v", got[0])
 	}
 }

@@ -28,8 +28,10 @@ type sale struct {
 var (
 	sql     = gdask.Runtime[[]sale]("sql")
 	largest = gdask.Func[int64]("largest", func() int64 { return math.MaxInt64 })
-	planned = gdask.Func[query]("planned", func() query { return query{SQL: "SELECT ? AS region, 1 AS total_cents", Args: []any{"east"}} })
-	first   = gdask.Func[sale]("first", func(rows []sale) sale { return rows[0] })
+	planned = gdask.Func[query]("planned", func() query {
+		return query{SQL: "SELECT ? AS region, 1 AS total_cents", Args: []any{"east"}}
+	})
+	first = gdask.Func[sale]("first", func(rows []sale) sale { return rows[0] })
 )
 
 // clusterOptions returns the options for a cluster of this class with an empty database.
@@ -37,9 +39,13 @@ func clusterOptions(t *testing.T) cluster.LocalOptions {
 	t.Helper()
 	settings := plugins.ClassSettings{Config: map[string]any{"path": filepath.Join(t.TempDir(), "test.db")}}
 	return cluster.LocalOptions{
-		WorkerClass: "sql", Workers: 2, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"},
+		WorkerClass: "sql",
+		Workers:     2,
+		Threads:     1,
+		Scheduler:   scheduler.Options{DashboardAddress: "none"},
 		Plugins: plugins.Settings{
-			Dirs: []string{filepath.Dir(conformance.Build(t, ".", "sql"))}, Classes: map[string]plugins.ClassSettings{"sql": settings},
+			Dirs:    []string{filepath.Dir(conformance.Build(t, ".", "sql"))},
+			Classes: map[string]plugins.ClassSettings{"sql": settings},
 		},
 	}
 }
@@ -83,14 +89,20 @@ func testScalingFromZero(t *testing.T, ctx context.Context, o cluster.LocalOptio
 	o.WorkerClass = ""
 	o.Pools = []cluster.PoolOptions{
 		{Name: "general", Workers: 1},
-		{Name: "sql", WorkerClass: "sql", Workers: cluster.NoWorkers, Adapt: &scaling.Adaptive{Maximum: 1, Interval: 100 * time.Millisecond}},
+		{
+			Name:        "sql",
+			WorkerClass: "sql",
+			Workers:     cluster.NoWorkers,
+			Adapt:       &scaling.Adaptive{Maximum: 1, Interval: 100 * time.Millisecond},
+		},
 	}
 	c, err := gdask.NewClient(ctx, o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if err := sql.Submit(c, map[string]any{"sqll": ""}).Exception(ctx); err == nil || !strings.HasPrefix(err.Error(), "gdask: runtime sql: spec has") {
+	if err := sql.Submit(c, map[string]any{"sqll": ""}).Exception(ctx); err == nil ||
+		!strings.HasPrefix(err.Error(), "gdask: runtime sql: spec has") {
 		t.Errorf("got %v, want an error from the client", err)
 	}
 	expect(t, ctx, sql.Submit(c, query{SQL: "SELECT 1 AS total_cents"}), []sale{{Cents: 1}})
@@ -112,11 +124,13 @@ func testDependencies(t *testing.T, ctx context.Context, c *gdask.Client) {
 func testOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	expect(t, ctx, sql.Submit(c, query{SQL: "CREATE TABLE log (n)"}), []sale{})
 	insert := query{SQL: "INSERT INTO log VALUES (1)"}
-	inserts := append(sql.Map(c, []query{insert, insert}), sql.Submit(c, insert), sql.Pure().Submit(c, insert), sql.Pure().Submit(c, insert))
+	inserts := append(sql.Map(c, []query{insert, insert}), sql.Submit(c, insert),
+		sql.Pure().Submit(c, insert), sql.Pure().Submit(c, insert))
 	if _, err := gdask.Gather(ctx, inserts); err != nil {
 		t.Fatal(err)
 	}
-	count := sql.With(gdask.Options{Key: "count"}).Submit(c, query{SQL: "SELECT count(*) AS total_cents FROM log"}, gdask.Options{Retries: 1})
+	count := sql.With(gdask.Options{Key: "count"}).Submit(c,
+		query{SQL: "SELECT count(*) AS total_cents FROM log"}, gdask.Options{Retries: 1})
 	expect(t, ctx, count, []sale{{Cents: 4}})
 	if count.Key() != "count" || inserts[0].TaskKey().Prefix() != "sql" {
 		t.Errorf("got keys %s and %s", count.Key(), inserts[0].Key())

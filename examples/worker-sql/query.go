@@ -114,7 +114,8 @@ func (d *database) readRows(stmt *sqlite3.Stmt) (rows []map[string]any, err erro
 	}
 	for stmt.Step() {
 		if len(rows) == d.MaxRows {
-			return nil, fmt.Errorf("the statement returns more than %d rows; add a LIMIT, or raise max-rows in the class's configuration", d.MaxRows)
+			return nil, fmt.Errorf("the statement returns more than %d rows; add a LIMIT, or raise max-rows in the class's configuration",
+				d.MaxRows)
 		}
 		values := make([]any, len(names))
 		row := make(map[string]any, len(names))

@@ -74,7 +74,8 @@ func TestCancellationInterruptsAStatement(t *testing.T) {
 
 func TestAMissingDatabaseStopsAReadOnlyWorker(t *testing.T) {
 	config := fmt.Sprintf(`{"path": %q, "read-only": true}`, filepath.Join(t.TempDir(), "missing.db"))
-	if _, err := workertest.Start(t.Context(), class, workertest.Options{Config: config}); err == nil || !strings.Contains(err.Error(), "missing.db") {
+	if _, err := workertest.Start(t.Context(), class, workertest.Options{Config: config}); err == nil ||
+		!strings.Contains(err.Error(), "missing.db") {
 		t.Errorf("got %v, want an error that names the file", err)
 	}
 }

@@ -130,7 +130,8 @@ func (c *Catalog) externalEntry(name, path string) (Entry, error) {
 	}
 	resolved, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return e, fmt.Errorf("%s plugin %q: %s does not exist; build the plugin there or fix the path", c.Kind, name, path)
+		return e, fmt.Errorf("%s plugin %q: %s does not exist; build the plugin there or fix the path",
+			c.Kind, name, path)
 	}
 	if err != nil {
 		return e, fmt.Errorf("%s plugin %q: %s: %w", c.Kind, name, path, err)

@@ -37,15 +37,19 @@ func file(dir, name string) string { return filepath.Join(dir, "gdask-plugin-wor
 // workers returns a catalog with two built-in classes and the given directories.
 func workers(dirs ...string) *Catalog {
 	return &Catalog{
-		Kind: "worker", Builtins: []string{"subprocess", "threadpool"}, Places: []Place{dirs},
-		Commands: map[string]string{}, Override: map[string]bool{},
+		Kind:     "worker",
+		Builtins: []string{"subprocess", "threadpool"},
+		Places:   []Place{dirs},
+		Commands: map[string]string{},
+		Override: map[string]bool{},
 	}
 }
 
 func TestBuiltinClassesAreFoundByName(t *testing.T) {
 	c := workers()
 	for name, want := range map[string]string{
-		"threadpool": "threadpool", "subprocess": "subprocess",
+		"threadpool": "threadpool",
+		"subprocess": "subprocess",
 	} {
 		if e, err := c.Resolve(name); err != nil || e != (Entry{Kind: "worker", Name: want, Builtin: true}) {
 			t.Errorf("%s: %+v, %v", name, e, err)
@@ -198,7 +202,8 @@ func TestListHasAllPluginsWithTheirProblems(t *testing.T) {
 		t.Errorf("listed are %q, want %q", names, want)
 	}
 	if len(problems) != 3 || !strings.Contains(problems["Not_A_Name"], "rename the file to gdask-plugin-worker-not-a-name") ||
-		!strings.Contains(problems["bad"], "world-writable") || !strings.Contains(problems["threadpool"], "replace the built-in") {
+		!strings.Contains(problems["bad"], "world-writable") ||
+		!strings.Contains(problems["threadpool"], "replace the built-in") {
 		t.Errorf("problems: %q", problems)
 	}
 }
@@ -211,7 +216,8 @@ func TestInvalidNamesInTheConfigurationAreListedAsProblems(t *testing.T) {
 	c.Commands["My_Class"] = path
 	c.Commands["Worker"] = path
 	for _, name := range []string{"unknown", "My_Class", "Worker"} {
-		if _, err := c.Resolve(name); err == nil || (!strings.Contains(err.Error(), "threadpool") && !strings.Contains(err.Error(), "lowercase")) {
+		if _, err := c.Resolve(name); err == nil ||
+			(!strings.Contains(err.Error(), "threadpool") && !strings.Contains(err.Error(), "lowercase")) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

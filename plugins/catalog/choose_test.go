@@ -37,7 +37,9 @@ func TestAnEarlierPlaceHidesPluginsOfLaterOnes(t *testing.T) {
 func TestTheConfiguredVersionChoosesAmongSeveralFiles(t *testing.T) {
 	a, b, later := t.TempDir(), t.TempDir(), t.TempDir()
 	versions := map[string]string{
-		put(t, file(a, "mycustom"), 0o755): "0.1.2", put(t, file(b, "mycustom"), 0o755): "0.10.0", put(t, file(later, "mycustom"), 0o755): "0.1.9",
+		put(t, file(a, "mycustom"), 0o755):     "0.1.2",
+		put(t, file(b, "mycustom"), 0o755):     "0.10.0",
+		put(t, file(later, "mycustom"), 0o755): "0.1.9",
 	}
 	broken := put(t, file(t.TempDir(), "mycustom"), 0o755)
 	c := workers()
@@ -56,7 +58,8 @@ func TestTheConfiguredVersionChoosesAmongSeveralFiles(t *testing.T) {
 	}
 	c.Versions["mycustom"] = "0.1.9"
 	for _, e := range c.List() {
-		if e.Path == file(a, "mycustom") && !strings.Contains(e.Problem, "configured version 0.1.9 is provided by "+file(later, "mycustom")) {
+		if e.Path == file(a, "mycustom") &&
+			!strings.Contains(e.Problem, "configured version 0.1.9 is provided by "+file(later, "mycustom")) {
 			t.Errorf("listed as %+v", e)
 		}
 	}

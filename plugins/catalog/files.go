@@ -42,7 +42,8 @@ func (c *Catalog) checkFile(name, path string) error {
 	}
 	if f, withChecksum := process.OpenExecutable(path, true); withChecksum == nil { // only the directory is writable by others
 		_ = f.Close()
-		return fmt.Errorf("%w, or set plugins.%s.%s.checksum to sha256: followed by the file's sha256sum", err, c.Kind, name)
+		return fmt.Errorf("%w, or set plugins.%s.%s.checksum to sha256: followed by the file's sha256sum",
+			err, c.Kind, name)
 	}
 	return err
 }

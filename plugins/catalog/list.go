@@ -126,7 +126,8 @@ func (c *Catalog) UnknownKinds() []Entry {
 				name = rest
 			}
 			out = append(out, Entry{Kind: kind, Name: name, Path: path, Problem: fmt.Sprintf(
-				"unknown plugin kind; valid kinds are %s; rename the file to gdask-plugin-KIND-NAME", strings.Join(kinds, ", "))})
+				"unknown plugin kind; valid kinds are %s; rename the file to gdask-plugin-KIND-NAME",
+				strings.Join(kinds, ", "))})
 		}
 	}
 	return out

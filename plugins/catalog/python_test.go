@@ -17,13 +17,20 @@ func TestPythonIsAskedOnlyForDottedAndUnknownNames(t *testing.T) {
 		}
 		return Entry{Name: name, Python: &PythonClass{}}, nil
 	}
-	for name, inPython := range map[string]bool{"threadpool": false, "locked": false, "./a.b": false, "timed": true, "my.Class": true} {
+	for name, inPython := range map[string]bool{
+		"threadpool": false,
+		"locked":     false,
+		"./a.b":      false,
+		"timed":      true,
+		"my.Class":   true,
+	} {
 		if e, _ := c.Resolve(name); (e.Python != nil) != inPython || slices.Contains(asked, name) != inPython {
 			t.Errorf("%s is %+v, and Python was asked for %q", name, e, asked)
 		}
 	}
 	_, err := c.Resolve("timd")
-	if !errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), `did you mean "timed"`) || !strings.HasSuffix(err.Error(), "no such entry point") {
+	if !errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), `did you mean "timed"`) ||
+		!strings.HasSuffix(err.Error(), "no such entry point") {
 		t.Errorf("a misspelled entry point gives %v", err)
 	}
 }

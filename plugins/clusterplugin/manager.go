@@ -68,7 +68,10 @@ func Start(ctx context.Context, s Settings) (*Manager, error) {
 	}
 	var err error
 	m.supervisor, err = supervise.Start(ctx, supervise.Settings{
-		Name: fmt.Sprintf("cluster manager %q", s.Name), Policy: s.Policy, FrozenAfter: s.FrozenAfter, Logger: s.Logger,
+		Name:        fmt.Sprintf("cluster manager %q", s.Name),
+		Policy:      s.Policy,
+		FrozenAfter: s.FrozenAfter,
+		Logger:      s.Logger,
 		Launch: func(ctx context.Context) (supervise.Instance, error) {
 			p, err := s.Launch(ctx)
 			if err != nil {
@@ -151,7 +154,8 @@ func (m *Manager) failure(what string, err error) error {
 	case s.Code() == codes.Unimplemented:
 		return fmt.Errorf("cluster manager %s: %s: %w", m.name, what, errors.ErrUnsupported)
 	case s.Code() == codes.DeadlineExceeded:
-		return fmt.Errorf("cluster manager %s: %s: process %d did not respond in time: %w", m.name, what, m.Pid(), context.DeadlineExceeded)
+		return fmt.Errorf("cluster manager %s: %s: process %d did not respond in time: %w",
+			m.name, what, m.Pid(), context.DeadlineExceeded)
 	case s.Code() == codes.Canceled:
 		return fmt.Errorf("cluster manager %s: %s: %w", m.name, what, context.Canceled)
 	}
@@ -187,7 +191,8 @@ func (m *Manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 		case clustermanager.Queued, clustermanager.Starting, clustermanager.Running, clustermanager.Ended:
 		default:
 			return nil, fmt.Errorf("cluster manager %s: list jobs: job %q has invalid state %q; must be %q, %q, %q or %q",
-				m.name, j.Id, j.State, clustermanager.Queued, clustermanager.Starting, clustermanager.Running, clustermanager.Ended)
+				m.name, j.Id, j.State, clustermanager.Queued, clustermanager.Starting,
+				clustermanager.Running, clustermanager.Ended)
 		}
 	}
 	return jobs, nil

@@ -55,7 +55,11 @@ func (p *Plugin) join(ctx context.Context) (supervise.Instance, error) {
 		case isNotServed(err):
 			return nil, nil
 		case !pluginsocket.HasEnded(err) || ctx.Err() != nil:
-			return nil, &process.StartError{Name: p.title(), Reason: process.ReasonStart, Err: fmt.Errorf("process serving %s: %w", path, err)}
+			return nil, &process.StartError{
+				Name:   p.title(),
+				Reason: process.ReasonStart,
+				Err:    fmt.Errorf("process serving %s: %w", path, err),
+			}
 		}
 		_ = wait.Sleep(ctx, retryPause) // the next attempt checks ctx
 	}
@@ -131,7 +135,11 @@ func (p *Plugin) startProcess(ctx context.Context) (_ supervise.Instance, err er
 		return nil, child.StartFailed(ctx, process.ReasonStart, err)
 	}
 	i := &instance{
-		socket: p.settings.Socket, info: pluginsocket.Info{Name: p.settings.Name, Pid: child.Pid()}, use: use, child: child, ended: make(chan struct{}),
+		socket: p.settings.Socket,
+		info:   pluginsocket.Info{Name: p.settings.Name, Pid: child.Pid()},
+		use:    use,
+		child:  child,
+		ended:  make(chan struct{}),
 	}
 	i.watcher.Go(i.watch)
 	return i, nil

@@ -86,12 +86,19 @@ func newPlugin(dir string, config map[string]any) *Plugin {
 	logger := hclog.NewNullLogger()
 	env := process.Environment(os.Environ(), nil, nil)
 	return New(Settings{
-		Name: "mine", Socket: pluginsocket.SocketPath(dir, "mine", []byte{1, 2, 3, 4}),
+		Name:   "mine",
+		Socket: pluginsocket.SocketPath(dir, "mine", []byte{1, 2, 3, 4}),
 		Spec: launch.Spec{
-			Kind: pluginhandshake.KindComm, Name: "mine", Path: "/proc/self/exe", Env: env, Logger: logger,
-			Dirs: []string{dir}, Config: config,
+			Kind:   pluginhandshake.KindComm,
+			Name:   "mine",
+			Path:   "/proc/self/exe",
+			Env:    env,
+			Logger: logger,
+			Dirs:   []string{dir},
+			Config: config,
 		},
-		Policy: supervise.Policy{FirstDelay: 10 * time.Millisecond}, Logger: logger,
+		Policy:      supervise.Policy{FirstDelay: 10 * time.Millisecond},
+		Logger:      logger,
 		FrozenAfter: 300 * time.Millisecond,
 	})
 }
@@ -116,7 +123,8 @@ func otherProgram(t *testing.T, dir string) (program *os.Process, plugin int) {
 	}
 	defer r.Close()
 	program, err = os.StartProcess("/proc/self/exe", []string{"program"}, &os.ProcAttr{
-		Env: append(os.Environ(), programEnv+"="+dir), Files: []*os.File{nil, w, os.Stderr},
+		Env:   append(os.Environ(), programEnv+"="+dir),
+		Files: []*os.File{nil, w, os.Stderr},
 	})
 	_ = w.Close()
 	if err != nil {

@@ -92,7 +92,8 @@ func (p *Plugin) Connect(ctx context.Context) (*net.UnixConn, error) {
 			return c, nil
 		}
 		if wait.Sleep(ctx, retryPause) != nil { // the process just exited; give the supervisor time to notice
-			return nil, fmt.Errorf("comm: cannot connect to the process for plugin %s: %w", p.settings.Name, errors.Join(err, ctx.Err()))
+			return nil, fmt.Errorf("comm: cannot connect to the process for plugin %s: %w",
+				p.settings.Name, errors.Join(err, ctx.Err()))
 		}
 	}
 }
@@ -155,8 +156,11 @@ func (p *Plugin) begin() (*start, error) {
 	p.started.Go(func() {
 		defer cancel()
 		supervisor, err := supervise.Start(ctx, supervise.Settings{
-			Name: fmt.Sprintf("comm plugin %q", p.settings.Name), Launch: p.launch,
-			Policy: p.settings.Policy, FrozenAfter: p.settings.FrozenAfter, Logger: p.settings.Logger,
+			Name:        fmt.Sprintf("comm plugin %q", p.settings.Name),
+			Launch:      p.launch,
+			Policy:      p.settings.Policy,
+			FrozenAfter: p.settings.FrozenAfter,
+			Logger:      p.settings.Logger,
 		})
 		p.mu.Lock()
 		s.supervisor = supervisor
@@ -198,7 +202,11 @@ func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
 	}
 	unlock, err := lockeddir.Lock(ctx, p.settings.Socket+".lock")
 	if err != nil {
-		return nil, &process.StartError{Name: p.title(), Reason: process.ReasonSpawn, Err: fmt.Errorf("acquiring startup lock: %w", err)}
+		return nil, &process.StartError{
+			Name:   p.title(),
+			Reason: process.ReasonSpawn,
+			Err:    fmt.Errorf("acquiring startup lock: %w", err),
+		}
 	}
 	defer unlock()
 	if i, err := p.join(ctx); i != nil || err != nil { // another program got there first

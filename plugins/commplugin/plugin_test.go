@@ -64,7 +64,9 @@ func killPlugin(t *testing.T, pid int) {
 
 func awaitEnd(t *testing.T, pid int) {
 	t.Helper()
-	testprofile.Eventually(t, "the end of the plugin's process", func() bool { return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) })
+	testprofile.Eventually(t, "the end of the plugin's process", func() bool {
+		return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
+	})
 }
 
 func TestProgramsShareAProcess(t *testing.T) {
@@ -189,7 +191,8 @@ func TestConnectionsOutliveTheProcess(t *testing.T) {
 			connect(t, other.transport, ln)
 			before.check(t)
 			if next := owner.pid(t); next == pid || next != other.pid(t) {
-				t.Errorf("the next process is %d for one program and %d for the other; the last one was %d", next, other.pid(t), pid)
+				t.Errorf("the next process is %d for one program and %d for the other; the last one was %d",
+					next, other.pid(t), pid)
 			}
 		})
 	}
@@ -204,7 +207,8 @@ func TestRelayedConnectionsKeepTheProcess(t *testing.T) {
 	}
 	c := connect(t, p.transport, ln)
 	if c.near.RemoteAddr().String() != ln.Addr().String() || c.near.LocalAddr().String() != c.far.RemoteAddr().String() {
-		t.Errorf("a connection from %v to %v is one from %v to %v", c.far.RemoteAddr(), ln.Addr(), c.near.LocalAddr(), c.near.RemoteAddr())
+		t.Errorf("a connection from %v to %v is one from %v to %v",
+			c.far.RemoteAddr(), ln.Addr(), c.near.LocalAddr(), c.near.RemoteAddr())
 	}
 	if uid, err := peeruid.OfTCP(c.far); err != nil || uid != os.Getuid() {
 		t.Errorf("the peer is user %d, %v", uid, err)

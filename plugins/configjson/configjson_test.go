@@ -56,7 +56,11 @@ func TestAValueGetsTheTypeThatTheSchemaWants(t *testing.T) {
 		{[]any{version, version}, `{"type": "array", "items": [{"type": "string"}, {"type": "number"}]}`, `["3.10",3.10]`},
 		{[]any{version, version}, `{"type": "array", "prefixItems": [{"type": "number"}], "items": {"type": "string"}}`, `[3.10,"3.10"]`},
 		{map[string]any{"a": version}, `{"type": "object", "additionalProperties": {"type": "string"}}`, `{"a":"3.10"}`},
-		{map[string]any{"x-a": version, "b": version}, `{"patternProperties": {"^x-": {"type": "string"}}}`, `{"b":3.1,"x-a":"3.10"}`},
+		{
+			map[string]any{"x-a": version, "b": version},
+			`{"patternProperties": {"^x-": {"type": "string"}}}`,
+			`{"b":3.1,"x-a":"3.10"}`,
+		},
 
 		{version, `{"type": ["string", "null"]}`, `"3.10"`}, {version, `{"type": ["string", "number"]}`, `3.10`},
 		{version, `{"anyOf": [{"type": "string"}, {"type": "null"}]}`, `"3.10"`},
@@ -106,7 +110,10 @@ func TestDurationsOfProgramsReachPluginsWithTheirUnit(t *testing.T) {
 		v    any
 		want string
 	}{
-		{map[string]any{"grace": 2 * time.Second, "all": []any{map[string]any{"wait": time.Minute}}, "n": 3}, `{"all":[{"wait":"1m0s"}],"grace":"2s","n":3}`},
+		{
+			map[string]any{"grace": 2 * time.Second, "all": []any{map[string]any{"wait": time.Minute}}, "n": 3},
+			`{"all":[{"wait":"1m0s"}],"grace":"2s","n":3}`,
+		},
 		{[]time.Duration{time.Second}, `["1s"]`}, {map[string]time.Duration{"a": time.Hour}, `{"a":"1h0m0s"}`},
 		{&limits{Wait: time.Second, Name: "x"}, `{"Name":"x","wait":"1s"}`}, {[]byte("abc"), `"YWJj"`}, {(*limits)(nil), `null`}, {math.Inf(1), `"+Inf"`},
 		{time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), `"2026-01-02T03:04:05Z"`}, {map[int]string{1: "a"}, `{"1":"a"}`},
@@ -125,7 +132,10 @@ func TestDurationsOfProgramsReachPluginsWithTheirUnit(t *testing.T) {
 
 func TestTextsSurviveJSON(t *testing.T) {
 	config := map[string]any{
-		"version": written("3.10", 3.1), "n": written("5", 5), "deep": map[string]any{"text": []any{"x", written("007", 7)}}, "none": written("null", nil),
+		"version":  written("3.10", 3.1),
+		"n":        written("5", 5),
+		"deep":     map[string]any{"text": []any{"x", written("007", 7)}},
+		"none":     written("null", nil),
 		"variable": written("[3.10]", []any{written("3.10", 3.1)}),
 	}
 	text, err := json.Marshal(Written(config))
@@ -138,8 +148,11 @@ func TestTextsSurviveJSON(t *testing.T) {
 	}
 	version := written("3.10", json.Number("3.1"))
 	want := map[string]any{
-		"version": version, "n": written("5", json.Number("5")), "none": written("null", nil),
-		"deep": map[string]any{"text": []any{"x", written("007", json.Number("7"))}}, "variable": written("[3.10]", []any{version}),
+		"version":  version,
+		"n":        written("5", json.Number("5")),
+		"none":     written("null", nil),
+		"deep":     map[string]any{"text": []any{"x", written("007", json.Number("7"))}},
+		"variable": written("[3.10]", []any{version}),
 	}
 	if got := Read(v); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %#v\nwant %#v", got, want)

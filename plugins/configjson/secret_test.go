@@ -29,7 +29,12 @@ func TestSecretsSurviveOnlyTheEncodingForJobs(t *testing.T) {
 }
 
 func TestRedactor(t *testing.T) {
-	r := NewRedactor(map[string]any{"a": secretOf("p@ss'\"w"), "b": secretOf("{\n  private line\n}"), "c": secretOf("red"), "d": secretOf("")})
+	r := NewRedactor(map[string]any{
+		"a": secretOf("p@ss'\"w"),
+		"b": secretOf("{\n  private line\n}"),
+		"c": secretOf("red"),
+		"d": secretOf(""),
+	})
 	for text, want := range map[string]string{
 		`p@ss'"w "p@ss'\"w" 'p@ss\'"w' p%40ss%27%22w`: `<redacted> "<redacted>" '<redacted>' <redacted>`,
 		"{ private line }":                            "{ <redacted> }",

@@ -106,7 +106,13 @@ func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 		cancel()
 		return nil, fmt.Errorf("graph reader: %w", err)
 	}
-	calls := &callStream{ctx: ctx, stream: stream, answer: answer, waiting: map[int64]chan [][]byte{}, done: make(chan struct{})}
+	calls := &callStream{
+		ctx:     ctx,
+		stream:  stream,
+		answer:  answer,
+		waiting: map[int64]chan [][]byte{},
+		done:    make(chan struct{}),
+	}
 	err = r.runInBackground(func() {
 		defer cancel()
 		var guard sync.WaitGroup

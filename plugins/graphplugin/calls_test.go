@@ -67,7 +67,11 @@ func (f *fakeScheduler) answer(s graphv1.Scheduler_ConnectServer, call wire.Opaq
 	case "echo":
 		return value
 	case "raise":
-		return &wire.Failure{Status: "uncaught-error", ExceptionText: "KeyError: 'x'", Exception: wire.BytesOpaque(pickle.Error("KeyError", "x"))}
+		return &wire.Failure{
+			Status:        "uncaught-error",
+			ExceptionText: "KeyError: 'x'",
+			Exception:     wire.BytesOpaque(pickle.Error("KeyError", "x")),
+		}
 	case "die":
 		os.Exit(7)
 	case "block":
@@ -145,7 +149,8 @@ func TestACallSaysHowTheProcessEnded(t *testing.T) {
 	if _, err := r.Call(t.Context(), message(t, "die")); err == nil || !strings.Contains(err.Error(), "7") {
 		t.Errorf("the error does not name the exit code: %v", err)
 	}
-	if got, err := r.Call(t.Context(), message(t, "echo", "value", "again")); err != nil || got.Text() != "again" || starts() != 2 {
+	if got, err := r.Call(t.Context(), message(t, "echo", "value", "again")); err != nil || got.Text() != "again" ||
+		starts() != 2 {
 		t.Errorf("the next process: %q, %v", got.Text(), err)
 	}
 }

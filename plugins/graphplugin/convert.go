@@ -16,8 +16,11 @@ const runtime = "python"
 // code and span metadata, can be large.
 func requestFrames(g *wire.UpdateGraph) ([][]byte, error) {
 	frames, err := wire.EncodeFrames(&wire.UpdateGraph{
-		ExprSer: g.ExprSer, Keys: g.Keys, InternalPriority: g.InternalPriority,
-		Actors: g.Actors, Annotations: g.Annotations,
+		ExprSer:          g.ExprSer,
+		Keys:             g.Keys,
+		InternalPriority: g.InternalPriority,
+		Actors:           g.Actors,
+		Annotations:      g.Annotations,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("graph reader: encoding request: %w", err)
@@ -42,8 +45,13 @@ type converter struct{ known map[string]wire.Key }
 
 func (c *converter) task(def *wire.TaskDef, t *graphv1.Task) (err error) {
 	*def = wire.TaskDef{
-		Runtime: runtime, Order: t.Order, Priority: t.Priority, Retries: int(t.Retries),
-		Workers: t.Workers, AllowOther: t.AllowOtherWorkers, Actor: t.Actor,
+		Runtime:    runtime,
+		Order:      t.Order,
+		Priority:   t.Priority,
+		Retries:    int(t.Retries),
+		Workers:    t.Workers,
+		AllowOther: t.AllowOtherWorkers,
+		Actor:      t.Actor,
 	}
 	if def.Key, err = c.key(t.Key); err != nil {
 		return err

@@ -55,7 +55,8 @@ func (j *joiner) add(part [][]byte, rest uint64) error {
 			continue
 		}
 		if uint64(len(f)) > j.rest {
-			return fmt.Errorf("invalid message part: got a %d-byte continuation frame, but only %d bytes remain", len(f), j.rest)
+			return fmt.Errorf("invalid message part: got a %d-byte continuation frame, but only %d bytes remain",
+				len(f), j.rest)
 		}
 		last := &j.frames[len(j.frames)-1]
 		*last = append(*last, f...)
@@ -67,7 +68,8 @@ func (j *joiner) add(part [][]byte, rest uint64) error {
 		*last = append(make([]byte, 0, uint64(len(*last))+rest), *last...)
 	}
 	if j.rest != rest {
-		return fmt.Errorf("invalid message part: announces %d remaining bytes of its last frame, expected %d", rest, j.rest)
+		return fmt.Errorf("invalid message part: announces %d remaining bytes of its last frame, expected %d",
+			rest, j.rest)
 	}
 	return nil
 }

@@ -43,7 +43,13 @@ func startProcess(ctx context.Context, s Settings) (*readerProcess, error) {
 		return path, args, err
 	}
 	p, err := launch.Start(ctx, launch.Spec{
-		Kind: pluginhandshake.KindGraph, Name: name, Script: script, Env: s.Env, StartTimeout: s.StartTimeout, Dirs: s.RunDirs, Logger: s.Logger,
+		Kind:         pluginhandshake.KindGraph,
+		Name:         name,
+		Script:       script,
+		Env:          s.Env,
+		StartTimeout: s.StartTimeout,
+		Dirs:         s.RunDirs,
+		Logger:       s.Logger,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("graph reader: %w", err)
@@ -57,7 +63,8 @@ func startProcess(ctx context.Context, s Settings) (*readerProcess, error) {
 func warnOfAccess(python string, logger hclog.Logger) {
 	f, err := process.OpenExecutable(python, false)
 	if err != nil {
-		logger.Warn("other users can modify the Python interpreter that reads graphs, which lets them run code as this user", "error", err)
+		logger.Warn("other users can modify the Python interpreter that reads graphs, which lets them run code as this user",
+			"error", err)
 		return
 	}
 	_ = f.Close()

@@ -150,7 +150,12 @@ func (r *Reader) Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef,
 		return nil, err
 	}
 	if e := answer.Error; e != nil {
-		return nil, &sdkgraph.Error{Text: e.Text, Exception: e.Exception, Traceback: e.Traceback, TracebackText: e.TracebackText}
+		return nil, &sdkgraph.Error{
+			Text:          e.Text,
+			Exception:     e.Exception,
+			Traceback:     e.Traceback,
+			TracebackText: e.TracebackText,
+		}
 	}
 	return taskDefs(answer.Tasks)
 }
@@ -227,9 +232,11 @@ func (r *Reader) guardCall(ctx context.Context, p *readerProcess, f func(ctx con
 func (r *Reader) explainReadError(err error) error {
 	switch status.Code(err) {
 	case codes.ResourceExhausted:
-		return fmt.Errorf("graph reader: task annotations exceed %d MiB: %w; pass large data as an argument instead", maxPart>>20, err)
+		return fmt.Errorf("graph reader: task annotations exceed %d MiB: %w; pass large data as an argument instead",
+			maxPart>>20, err)
 	case codes.DeadlineExceeded:
-		return fmt.Errorf("graph reader: timed out reading the graph after %v: %w; submit it in smaller parts", r.settings.CallTimeout, err)
+		return fmt.Errorf("graph reader: timed out reading the graph after %v: %w; submit it in smaller parts",
+			r.settings.CallTimeout, err)
 	}
 	return fmt.Errorf("graph reader: %w", err)
 }

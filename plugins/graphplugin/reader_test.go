@@ -112,9 +112,18 @@ func answerGraph(frames [][]byte) (*graphv1.ReadResponse, error) {
 		return &graphv1.ReadResponse{Tasks: []*graphv1.Task{{Key: []byte{0xc1}}}}, nil
 	}
 	return &graphv1.ReadResponse{Tasks: []*graphv1.Task{
-		{Key: key("a"), RunSpec: [][]byte{[]byte("header"), []byte("buffer")}, Order: 1, Priority: 2.5, Retries: 3,
-			Workers: []string{"w"}, AllowOtherWorkers: true, Resources: map[string]float64{"GPU": 1}, Actor: true,
-			Annotations: [][]byte{{0x80}}},
+		{
+			Key:               key("a"),
+			RunSpec:           [][]byte{[]byte("header"), []byte("buffer")},
+			Order:             1,
+			Priority:          2.5,
+			Retries:           3,
+			Workers:           []string{"w"},
+			AllowOtherWorkers: true,
+			Resources:         map[string]float64{"GPU": 1},
+			Actor:             true,
+			Annotations:       [][]byte{{0x80}},
+		},
 		{Key: key("b"), Dependencies: [][]byte{key("a"), key("elsewhere")}},
 	}}, nil
 }
@@ -199,7 +208,8 @@ func TestReadConvertsEveryField(t *testing.T) {
 		len(a.Workers) != 1 || !a.AllowOther || a.Resources["GPU"] != 1 || !a.Actor || len(a.Annotations.Raw) != 1 {
 		t.Errorf("task a: %+v", a)
 	}
-	if len(a.RunSpec.Frames) != 2 || string(a.RunSpec.Frames[1]) != "buffer" || !strings.Contains(string(a.RunSpec.Raw), "__Pickled__") {
+	if len(a.RunSpec.Frames) != 2 || string(a.RunSpec.Frames[1]) != "buffer" ||
+		!strings.Contains(string(a.RunSpec.Raw), "__Pickled__") {
 		t.Errorf("run spec of a: %+v", a.RunSpec)
 	}
 	if len(b.Dependencies) != 2 || b.Dependencies[1] != wire.StrKey("elsewhere") || !b.RunSpec.IsNil() {
@@ -238,11 +248,14 @@ func TestPrepareStartsTheProcessOnce(t *testing.T) {
 
 func TestCloseInterruptsPrepare(t *testing.T) {
 	started := make(chan struct{})
-	r := New(Settings{RunDirs: []string{shortDir(t)}, Script: func(ctx context.Context, _ string, _ []string) (string, []string, error) {
-		close(started)
-		<-ctx.Done()
-		return "", nil, ctx.Err()
-	}})
+	r := New(Settings{
+		RunDirs: []string{shortDir(t)},
+		Script: func(ctx context.Context, _ string, _ []string) (string, []string, error) {
+			close(started)
+			<-ctx.Done()
+			return "", nil, ctx.Err()
+		},
+	})
 	r.Prepare()
 	<-started
 	if err := r.Close(t.Context()); err != nil {
@@ -299,7 +312,8 @@ func TestGraphsAndTasksTravelInParts(t *testing.T) {
 	if err != nil || len(got) != 3 {
 		t.Fatalf("%d tasks, %v", len(got), err)
 	}
-	if frames := got[2].RunSpec.Frames; len(frames) != 2 || !bytes.Equal(frames[0], large) || string(frames[1]) != "small" || got[2].Key != wire.StrKey("large") {
+	if frames := got[2].RunSpec.Frames; len(frames) != 2 || !bytes.Equal(frames[0], large) ||
+		string(frames[1]) != "small" || got[2].Key != wire.StrKey("large") {
 		t.Errorf("a frame of %d bytes came back as %d frames", len(large), len(frames))
 	}
 }

@@ -172,12 +172,14 @@ func (r *Reader) restartAfterExit(p *readerProcess) {
 		}
 		delay := r.restartDelay
 		r.mu.Unlock()
-		r.settings.Logger.Warn("scheduler's Python process exited, restarting it with its plugins", "exit", p.Exit().String(), "delay", delay)
+		r.settings.Logger.Warn("scheduler's Python process exited, restarting it with its plugins",
+			"exit", p.Exit().String(), "delay", delay)
 		if wait.Sleep(r.ctx, delay) != nil {
 			return
 		}
 		if _, err := r.process(r.ctx); err != nil && r.ctx.Err() == nil {
-			r.settings.Logger.Error("failed to restart the scheduler's Python process; its plugins will resume with the next graph", "error", err)
+			r.settings.Logger.Error("failed to restart the scheduler's Python process; its plugins will resume with the next graph",
+				"error", err)
 		}
 	})
 }

@@ -16,11 +16,15 @@ var _ sdkgraph.ShufflePlanner = (*Reader)(nil)
 // NewShuffleRun implements [sdkgraph.ShufflePlanner].
 func (r *Reader) NewShuffleRun(ctx context.Context, q *sdkgraph.ShuffleRequest) (*sdkgraph.ShuffleRun, error) {
 	req := &graphv1.NewRunRequest{
-		BarrierRunSpec: q.BarrierRunSpec.Frames, RunId: q.RunID, Workers: q.Workers, PartitionWorkers: q.PartitionWorkers,
+		BarrierRunSpec:   q.BarrierRunSpec.Frames,
+		RunId:            q.RunID,
+		Workers:          q.Workers,
+		PartitionWorkers: q.PartitionWorkers,
 	}
 	explain := func(err error) error { return fmt.Errorf("graph reader: preparing shuffle: %w", err) }
 	answer, err := callReader(ctx, r, explain, func(ctx context.Context, c *grpc.ClientConn) (*graphv1.NewRunResponse, error) {
-		return graphv1.NewShuffleClient(c).NewRun(ctx, req, grpc.MaxCallRecvMsgSize(maxPart), grpc.MaxCallSendMsgSize(maxPart))
+		return graphv1.NewShuffleClient(c).NewRun(ctx, req, grpc.MaxCallRecvMsgSize(maxPart),
+			grpc.MaxCallSendMsgSize(maxPart))
 	})
 	if err != nil {
 		return nil, err
@@ -30,6 +34,7 @@ func (r *Reader) NewShuffleRun(ctx context.Context, q *sdkgraph.ShuffleRequest) 
 	}
 	return &sdkgraph.ShuffleRun{
 		RunSpec:          wire.Opaque{Raw: pickledPlaceholder(), Frames: answer.RunSpec},
-		PartitionWorkers: answer.PartitionWorkers, OutputWorkers: answer.OutputWorkers,
+		PartitionWorkers: answer.PartitionWorkers,
+		OutputWorkers:    answer.OutputWorkers,
 	}, nil
 }

@@ -45,7 +45,10 @@ func (p *Process) Configure(ctx context.Context, config []byte, logLevel string)
 		return err
 	}
 	_, err = pluginv1.NewPluginClient(p.conn).Configure(ctx, &pluginv1.ConfigureRequest{
-		ConfigJson: config, LogLevel: logLevel, RunDir: p.dir.path, Services: services,
+		ConfigJson: config,
+		LogLevel:   logLevel,
+		RunDir:     p.dir.path,
+		Services:   services,
 	})
 	switch {
 	case status.Code(err) == codes.InvalidArgument && p.spec.ConfigName != "":
@@ -98,7 +101,8 @@ func Describe(ctx context.Context, spec Spec) (*pluginv1.DescribeResponse, error
 // Shutdown asks the plugin to stop its work and exit within the grace period. It returns
 // once the plugin has responded; use Done to wait for the process to exit.
 func (p *Process) Shutdown(ctx context.Context, grace time.Duration, reason string) error {
-	_, err := pluginv1.NewPluginClient(p.conn).Shutdown(ctx, &pluginv1.ShutdownRequest{GraceMs: grace.Milliseconds(), Reason: reason})
+	_, err := pluginv1.NewPluginClient(p.conn).Shutdown(ctx,
+		&pluginv1.ShutdownRequest{GraceMs: grace.Milliseconds(), Reason: reason})
 	if err == nil && p.isMadeWithSDK() {
 		p.CloseLifeline() // otherwise it briefly waits for more calls
 	}

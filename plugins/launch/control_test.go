@@ -55,7 +55,8 @@ func TestACallThatThePluginEndsAtItsDeadlineIsLate(t *testing.T) {
 	p := start(t, s)
 	for _, code := range []codes.Code{codes.Canceled, codes.DeadlineExceeded} {
 		ctx, cancel := context.WithTimeout(t.Context(), exitDelay/10)
-		err := p.StartFailed(ctx, process.ReasonConfig, status.Error(code, "stream terminated by RST_STREAM with error code: CANCEL"))
+		err := p.StartFailed(ctx, process.ReasonConfig,
+			status.Error(code, "stream terminated by RST_STREAM with error code: CANCEL"))
 		cancel()
 		if !strings.Contains(err.Error(), "did not accept its configuration in time; the function") {
 			t.Errorf("%v: got %v", code, err)

@@ -28,7 +28,8 @@ const (
 )
 
 // ownHandshake matches the start of this program's own handshake.
-var ownHandshake = lazyregexp.New(fmt.Sprintf(`%d\|%d\|(unix|tcp)\|`, plugin.CoreProtocolVersion, pluginhandshake.Bootstrap))
+var ownHandshake = lazyregexp.New(fmt.Sprintf(`%d\|%d\|(unix|tcp)\|`, plugin.CoreProtocolVersion,
+	pluginhandshake.Bootstrap))
 
 // firstOutput reads a process's stdout up to the handshake. Two kinds of process may
 // print before it: a program that re-executes itself as a worker, whose main may do other

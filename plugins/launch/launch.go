@@ -96,15 +96,25 @@ func Start(ctx context.Context, spec Spec) (*Process, error) {
 	var identity *pluginhandshake.Identity
 	if spec.MTLS {
 		if identity, err = pluginhandshake.NewIdentity(); err != nil {
-			return nil, errors.Join(&process.StartError{Name: spec.title(), Reason: process.ReasonSpawn, Err: err}, dir.remove())
+			return nil, errors.Join(&process.StartError{
+				Name:   spec.title(),
+				Reason: process.ReasonSpawn,
+				Err:    err,
+			}, dir.remove())
 		}
 		env = append(env, pluginhandshake.ClientCertEnv+"="+identity.PEM())
 	}
 	p := &Process{spec: spec, dir: dir, identity: identity, runner: newRunner(process.Command{
-		Name: spec.title(), Path: spec.Path, Checksum: spec.Checksum, CheckAccess: spec.Script == nil, Args: spec.Args, Logger: spec.Logger, Print: spec.Print,
-		Env:        env,
-		EndDaemons: spec.Kind != "cluster" && spec.Kind != "scheduler", // jobs outlive their manager's process
-		LogsText:   spec.Kind != pluginhandshake.KindWorker,
+		Name:        spec.title(),
+		Path:        spec.Path,
+		Checksum:    spec.Checksum,
+		CheckAccess: spec.Script == nil,
+		Args:        spec.Args,
+		Logger:      spec.Logger,
+		Print:       spec.Print,
+		Env:         env,
+		EndDaemons:  spec.Kind != "cluster" && spec.Kind != "scheduler", // jobs outlive their manager's process
+		LogsText:    spec.Kind != pluginhandshake.KindWorker,
 	})}
 	p.client = plugin.NewClient(p.config())
 	if err := p.connect(ctx); err != nil {

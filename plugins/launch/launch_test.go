@@ -36,7 +36,10 @@ func spec(t *testing.T, mode string) (Spec, *testoutput.Buffer) {
 	t.Cleanup(func() { _ = dir.Close() })
 	log := &testoutput.Buffer{}
 	return Spec{
-		Kind: "worker", Name: "helper", Dir: dir, Env: append(os.Environ(), helperEnv+"="+mode),
+		Kind:   "worker",
+		Name:   "helper",
+		Dir:    dir,
+		Env:    append(os.Environ(), helperEnv+"="+mode),
 		Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: log}),
 	}, log
 }

@@ -93,7 +93,13 @@ func parent() {
 	if err == nil {
 		var p *Process
 		env := append(os.Environ(), helperEnv+"=grandchild")
-		p, err = Start(context.Background(), Spec{Kind: "worker", Name: "child", Env: env, Dir: dir, Logger: hclog.NewNullLogger()})
+		p, err = Start(context.Background(), Spec{
+			Kind:   "worker",
+			Name:   "child",
+			Env:    env,
+			Dir:    dir,
+			Logger: hclog.NewNullLogger(),
+		})
 		if err == nil {
 			var r *workerv1.StartResponse
 			r, err = startWorker(context.Background(), p)

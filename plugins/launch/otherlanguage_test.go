@@ -68,7 +68,12 @@ func awaitLifeline(fd, milliseconds int) bool {
 }
 
 func (o otherLanguage) Describe(context.Context, *pluginv1.DescribeRequest) (*pluginv1.DescribeResponse, error) {
-	return &pluginv1.DescribeResponse{Kind: "other", Name: "helper", Version: "1.0.0", Services: []string{pluginhandshake.PluginV1}}, nil
+	return &pluginv1.DescribeResponse{
+		Kind:     "other",
+		Name:     "helper",
+		Version:  "1.0.0",
+		Services: []string{pluginhandshake.PluginV1},
+	}, nil
 }
 
 func (o otherLanguage) Configure(context.Context, *pluginv1.ConfigureRequest) (*pluginv1.ConfigureResponse, error) {

@@ -177,7 +177,8 @@ func TestTextBeforeTheHandshakeIsAnErrorOfPluginsOnly(t *testing.T) {
 	}
 	s.Path, _ = os.Executable()
 	_, err := Start(t.Context(), s)
-	if err == nil || !strings.Contains(err.Error(), "first line of stdout") || !strings.Contains(err.Error(), "hello from an init function") {
+	if err == nil || !strings.Contains(err.Error(), "first line of stdout") ||
+		!strings.Contains(err.Error(), "hello from an init function") {
 		t.Fatalf("got %v", err)
 	}
 }

@@ -32,7 +32,10 @@ type processRunner struct {
 var _ runner.Runner = (*processRunner)(nil)
 
 func newRunner(command process.Command) *processRunner {
-	r := &processRunner{command: command, output: firstOutput{mayPrint: command.Path == "" || !command.CheckAccess, print: command.Print}}
+	r := &processRunner{
+		command: command,
+		output:  firstOutput{mayPrint: command.Path == "" || !command.CheckAccess, print: command.Print},
+	}
 	r.handshake, r.handshakeWriter = io.Pipe()
 	r.command.Stdout = func(in io.Reader) { r.output.forward(in, r.handshakeWriter) }
 	return r

@@ -94,7 +94,8 @@ func (s service) missing(d *pluginv1.DescribeResponse) error {
 	knows := fmt.Sprintf("this gdask (%s) supports %s", sdk.Version, strings.Join(s.versions, " and "))
 	switch {
 	case len(others) == 0:
-		return &versionError{fmt.Sprintf("plugin version %s does not serve %s; update the plugin", d.Version, s.versions[0])}
+		return &versionError{fmt.Sprintf("plugin version %s does not serve %s; update the plugin",
+			d.Version, s.versions[0])}
 	case newer:
 		update := "update gdask"
 		if d.SdkVersion != "" && d.SdkVersion != sdk.Version {
@@ -103,7 +104,8 @@ func (s service) missing(d *pluginv1.DescribeResponse) error {
 		return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; %s, or use an older version of the plugin",
 			d.Version, strings.Join(others, " and "), knows, update)}
 	}
-	return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; update the plugin", d.Version, strings.Join(others, " and "), knows)}
+	return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; update the plugin",
+		d.Version, strings.Join(others, " and "), knows)}
 }
 
 // isNewer compares two version numbers. A non-numeric version counts as newer, since all

@@ -35,11 +35,21 @@ func serveServices() {
 		return nil, errors.New("started")
 	}
 	err := pluginprocess.Serve(pluginprocess.Service{
-		Description: &pluginv1.DescribeResponse{Kind: "worker", Name: "helper", Version: "2.0.1", SdkVersion: "9.1.0", Services: strings.Fields(os.Getenv(saidEnv))},
-		Config:      &class{},
+		Description: &pluginv1.DescribeResponse{
+			Kind:       "worker",
+			Name:       "helper",
+			Version:    "2.0.1",
+			SdkVersion: "9.1.0",
+			Services:   strings.Fields(os.Getenv(saidEnv)),
+		},
+		Config: &class{},
 		Register: func(s *grpc.Server, _ hclog.Logger) {
 			for name := range strings.FieldsSeq(os.Getenv(servedEnv)) {
-				s.RegisterService(&grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil), Methods: []grpc.MethodDesc{{MethodName: "Start", Handler: started}}}, nil)
+				s.RegisterService(&grpc.ServiceDesc{
+					ServiceName: name,
+					HandlerType: (*any)(nil),
+					Methods:     []grpc.MethodDesc{{MethodName: "Start", Handler: started}},
+				}, nil)
 			}
 		},
 		Stop: func(context.Context, string) error { return nil },
@@ -50,7 +60,8 @@ func serveServices() {
 }
 
 func TestTheBestVersionThatBothKnowIsUsed(t *testing.T) {
-	update := fmt.Sprintf("plugin version 2.0.1 supports only %%s, but this gdask (%s) supports gdask.worker.v1.Worker; update ", sdk.Version)
+	update := fmt.Sprintf("plugin version 2.0.1 supports only %%s, but this gdask (%s) supports gdask.worker.v1.Worker; update ",
+		sdk.Version)
 	for _, c := range []struct{ served, said, refused string }{
 		{pluginhandshake.WorkerV1, pluginhandshake.PluginV1 + " " + pluginhandshake.WorkerV1, ""},
 		{workerV2 + " " + pluginhandshake.WorkerV1, pluginhandshake.PluginV1 + " " + workerV2 + " " + pluginhandshake.WorkerV1, ""},
@@ -76,7 +87,8 @@ func TestTheBestVersionThatBothKnowIsUsed(t *testing.T) {
 			continue
 		}
 		for _, err := range []error{err, described, Validate(t.Context(), s)} {
-			if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonVersion || !strings.Contains(err.Error(), c.refused) {
+			if failed, ok := errors.AsType[*process.StartError](err); !ok ||
+				failed.Reason != process.ReasonVersion || !strings.Contains(err.Error(), c.refused) {
 				t.Errorf("%+v: %v", c, err)
 			}
 		}
@@ -93,7 +105,8 @@ func TestAnotherVersionOfTheHandshakeSaysWhoMustBeUpdated(t *testing.T) {
 		s.Path, _ = os.Executable()
 		s.Env = append(s.Env, saidEnv+"="+line)
 		_, err := Start(t.Context(), s)
-		if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonVersion || !strings.Contains(err.Error(), want) {
+		if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonVersion ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", line, err, want)
 		}
 	}
@@ -105,7 +118,8 @@ func TestAPluginMayServeWithoutTLS(t *testing.T) {
 	s.MTLS = true
 	s.Env = append(s.Env, "LAUNCH_TEST_WITHOUT_TLS=1")
 	_, err := Start(t.Context(), s)
-	if err == nil || !strings.Contains(err.Error(), "does not use TLS") || !strings.Contains(err.Error(), "plugins.worker.helper.mtls: auto") {
+	if err == nil || !strings.Contains(err.Error(), "does not use TLS") ||
+		!strings.Contains(err.Error(), "plugins.worker.helper.mtls: auto") {
 		t.Errorf("with mtls: on: got %v", err)
 	}
 	s.TLSOptional = true

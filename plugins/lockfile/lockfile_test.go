@@ -37,8 +37,10 @@ func TestFilesOfTheFirstFormatAreReadAndWritten(t *testing.T) {
 	const stored = "testdata/format-1.lock"
 	f := read(t, stored)
 	mine := Plugin{Version: "0.1.0", Files: map[string]Binary{"linux/amd64": {
-		Checksum: "sha256:" + strings.Repeat("3", 64), Source: "example.com/gdask-plugin-worker-mine@v0.1.0",
-		ModuleChecksum: "h1:YwvEF63i2PrUQ0kg9VvJJqEox+NbWce0clQZ2yx6b2w=", Go: "go1.26.8",
+		Checksum:       "sha256:" + strings.Repeat("3", 64),
+		Source:         "example.com/gdask-plugin-worker-mine@v0.1.0",
+		ModuleChecksum: "h1:YwvEF63i2PrUQ0kg9VvJJqEox+NbWce0clQZ2yx6b2w=",
+		Go:             "go1.26.8",
 	}}}
 	if !reflect.DeepEqual(f.Plugins["worker/mine"], mine) || len(f.Plugins["comm/quic"].Files) != 2 {
 		t.Errorf("%+v", f)
@@ -93,10 +95,12 @@ func TestWrongFilesSayWhatToDo(t *testing.T) {
 func TestFilesForOtherSystemsStayWithTheSameVersion(t *testing.T) {
 	f := read(t, "")
 	f.Plugins["worker/a"] = Plugin{Version: "1", Files: map[string]Binary{
-		"plan9/386": {Source: "https://example.org/a"}, "plan9/arm": {Source: "example.com/a@v1", ModuleChecksum: "h1:old"},
+		"plan9/386": {Source: "https://example.org/a"},
+		"plan9/arm": {Source: "example.com/a@v1", ModuleChecksum: "h1:old"},
 	}}
 	f.Set("worker/a", "1", Binary{Checksum: "x", ModuleChecksum: "h1:new"})
-	if files := f.Plugins["worker/a"].Files; len(files) != 2 || files["plan9/386"].Source == "" || f.Checksum("worker", "a") != "x" {
+	if files := f.Plugins["worker/a"].Files; len(files) != 2 || files["plan9/386"].Source == "" ||
+		f.Checksum("worker", "a") != "x" {
 		t.Errorf("the same version from another source: %v", files)
 	}
 	f.Set("worker/a", "2", Binary{Checksum: "y"})

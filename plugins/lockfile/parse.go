@@ -71,7 +71,8 @@ var errNoFormat = errors.New(`not a plugin lock file: missing a line such as "fo
 type newerFormat int
 
 func (n newerFormat) Error() string {
-	return fmt.Sprintf("unsupported lock file format %d: this gdask supports up to format %d; update gdask", int(n), Format)
+	return fmt.Sprintf("unsupported lock file format %d: this gdask supports up to format %d; update gdask",
+		int(n), Format)
 }
 
 // checkLimits bounds the cost of decoding n, and replaces its aliases with their values.
@@ -114,8 +115,10 @@ func checkFormat(top *yaml.Node) error {
 }
 
 func checkPlugin(key, plugin *yaml.Node) error {
-	if kind, name, _ := strings.Cut(key.Value, "/"); !pluginhandshake.ValidName(kind) || !pluginhandshake.ValidName(name) {
-		return fmt.Errorf("line %d: invalid plugin key %q: expected KIND/NAME, such as worker/mine", key.Line, shorten(key.Value))
+	if kind, name, _ := strings.Cut(key.Value, "/"); !pluginhandshake.ValidName(kind) ||
+		!pluginhandshake.ValidName(name) {
+		return fmt.Errorf("line %d: invalid plugin key %q: expected KIND/NAME, such as worker/mine",
+			key.Line, shorten(key.Value))
 	}
 	return eachEntry(plugin, key.Value, func(field, value *yaml.Node) error {
 		if field.Value == "version" {
@@ -140,7 +143,8 @@ func checkBinary(name string, binary *yaml.Node) error {
 		return checkString(field, value)
 	})
 	if err == nil && !checksum().MatchString(sum.Value) {
-		return fmt.Errorf("line %d: %s has invalid checksum %q: expected sha256: followed by 64 hexadecimal digits", sum.Line, name, shorten(sum.Value))
+		return fmt.Errorf("line %d: %s has invalid checksum %q: expected sha256: followed by 64 hexadecimal digits",
+			sum.Line, name, shorten(sum.Value))
 	}
 	return err
 }
@@ -178,7 +182,8 @@ func eachEntry(n *yaml.Node, name string, check entryCheck) error {
 		case key.Kind != yaml.ScalarNode || key.ShortTag() == "!!binary":
 			err = wrongType(key, "a key", "a name")
 		case seen[key.Value] != 0:
-			err = fmt.Errorf("line %d: duplicate key %q, first used on line %d", key.Line, shorten(key.Value), seen[key.Value])
+			err = fmt.Errorf("line %d: duplicate key %q, first used on line %d",
+				key.Line, shorten(key.Value), seen[key.Value])
 		case key.ShortTag() == "!!merge" && key.Value == "<<":
 			err = eachEntry(value, "<<", check)
 		default:

@@ -46,7 +46,8 @@ func (s Source) URL() (u *url.URL, ok bool) {
 	}
 	// An unescaped /, ? or # in a login ends the host early: https://me:12/34@example.org/x is a valid URL for the host "me".
 	host := u.Hostname()
-	isHost := host == "localhost" || net.ParseIP(host) != nil || (strings.Contains(host, ".") && host == u.Host && u.User == nil)
+	isHost := host == "localhost" || net.ParseIP(host) != nil ||
+		(strings.Contains(host, ".") && host == u.Host && u.User == nil)
 	if !isHost && laterHost().MatchString(string(s)[len(part[1])+len(part[2]):]) {
 		return nil, false
 	}

@@ -45,7 +45,8 @@ func TestSourcesAreRedacted(t *testing.T) {
 		if want.public == "" {
 			want.public = want.shown
 		}
-		if public, omitted := source.Public(); source.String() != want.shown || string(public) != want.public || omitted != want.omitted {
+		if public, omitted := source.Public(); source.String() != want.shown || string(public) != want.public ||
+			omitted != want.omitted {
 			t.Errorf("%s: got %s, %s, %q; want %+v", string(source), source, string(public), omitted, want)
 		}
 		if source.HasSecret() != strings.Contains(string(source), secret) {

@@ -43,7 +43,8 @@ func (n *Nanny) sendReports(reported chan struct{}) {
 		n.mu.Unlock()
 		ctx, cancel := context.WithTimeout(n.ctx, reportTimeout)
 		if err := n.sendReport(ctx, e); err != nil {
-			n.log.Debug("failed to report process exit to scheduler", "scheduler", n.settings.Scheduler, "pid", e.Pid, "error", err)
+			n.log.Debug("failed to report process exit to scheduler",
+				"scheduler", n.settings.Scheduler, "pid", e.Pid, "error", err)
 		}
 		cancel()
 	}
@@ -59,7 +60,8 @@ func (n *Nanny) sendReport(ctx context.Context, e worker.ExitReport) error {
 	if c.Peer().GDask == 0 {
 		return nil // Dask's scheduler does not support this operation
 	}
-	m, err := wire.NewRequest("worker_exited", "address", e.Address, "pid", e.Pid, "code", e.Code, "signal", e.Signal, "out_of_memory", e.OOM,
+	m, err := wire.NewRequest("worker_exited", "address", e.Address, "pid", e.Pid, "code", e.Code,
+		"signal", e.Signal, "out_of_memory", e.OOM,
 		"last_log", e.LastLog, "expected", e.Expected, "cause", e.Cause, "reason", e.Reason)
 	if err != nil {
 		return err

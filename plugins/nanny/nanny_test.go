@@ -117,7 +117,11 @@ func TestOperationsReachTheSupervisor(t *testing.T) {
 	}
 	n.Supervise(r)
 	for op, want := range map[string]any{
-		"kill": nil, "restart": "OK", "instantiate": "running", "close_gracefully": nil, "terminate": "OK",
+		"kill":             nil,
+		"restart":          "OK",
+		"instantiate":      "running",
+		"close_gracefully": nil,
+		"terminate":        "OK",
 	} {
 		if got, err := call(t, n, op, map[string]any{"reason": "test", "timeout": 3}); err != nil || got != want {
 			t.Errorf("%s: %v, %v, want %v", op, got, err, want)
@@ -127,7 +131,8 @@ func TestOperationsReachTheSupervisor(t *testing.T) {
 	if m, ok := id.(map[string]any); err != nil || !ok || m["type"] != "Nanny" || m["worker"] != r.Worker() {
 		t.Errorf("identity %v, %v", id, err)
 	}
-	if _, err := call(t, n, "nonsense", nil); err == nil || !strings.Contains(err.Error(), `"nonsense"`) || !strings.Contains(err.Error(), "plugin_add") {
+	if _, err := call(t, n, "nonsense", nil); err == nil || !strings.Contains(err.Error(), `"nonsense"`) ||
+		!strings.Contains(err.Error(), "plugin_add") {
 		t.Errorf("unknown: %v", err)
 	}
 	lines, err := call(t, n, "get_logs", map[string]any{"n": 2})
@@ -290,7 +295,8 @@ func TestASetupEndsWithTheClientThatWaitsForIt(t *testing.T) {
 	if _, err := pool.CallRaw(ctx, n.Address(), m); !errors.Is(err, context.Canceled) {
 		t.Fatalf("got %v", err)
 	}
-	if _, err := call(t, n, "plugin_add", map[string]any{"name": "p", hook.PluginField: pack("red")}); err != nil || colourOf(t, n) != "red" {
+	if _, err := call(t, n, "plugin_add", map[string]any{"name": "p", hook.PluginField: pack("red")}); err != nil ||
+		colourOf(t, n) != "red" {
 		t.Errorf("the next plugin: %v", err)
 	}
 }

@@ -35,7 +35,9 @@ func (n *Nanny) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			ctx, stop = c.EndWithPeer(ctx)
 		}
 		defer stop()
-		answer = wire.AnswerOperation(request, func(op string, m wire.Opaque) (any, error) { return n.execute(ctx, op, m) })
+		answer = wire.AnswerOperation(request, func(op string, m wire.Opaque) (any, error) {
+			return n.execute(ctx, op, m)
+		})
 	}
 	return in.Reply && c.SendValue(answer) != nil
 }
@@ -68,8 +70,13 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 
 func (n *Nanny) identity() map[string]any {
 	return map[string]any{
-		"type": "Nanny", "id": n.Address(), "name": n.settings.Name, "address": n.Address(), "scheduler": n.settings.Scheduler,
-		"worker": n.Worker(), "pid": n.Pid(),
+		"type":      "Nanny",
+		"id":        n.Address(),
+		"name":      n.settings.Name,
+		"address":   n.Address(),
+		"scheduler": n.settings.Scheduler,
+		"worker":    n.Worker(),
+		"pid":       n.Pid(),
 	}
 }
 

@@ -252,7 +252,10 @@ func (p *python) callProcess(ctx context.Context, process *pythonProcess, m wire
 		return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, err)
 	}
 	answer, err := process.client.Call(ctx, &workerv1.CallRequest{
-		Frames: frames, Worker: p.nanny.Worker(), Pid: int64(p.nanny.Pid()), Starting: starting,
+		Frames:   frames,
+		Worker:   p.nanny.Worker(),
+		Pid:      int64(p.nanny.Pid()),
+		Starting: starting,
 	}, anySize...)
 	if err == nil {
 		return wire.DecodeAnswer(answer.Frames, op, "the nanny's Python process")
@@ -285,7 +288,8 @@ func (p *python) prepare(ctx context.Context) *workerv1.ChangesResponse {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {
-		p.nanny.log.Error("failed to get changes from nanny plugins, starting worker with the previous ones", "error", err)
+		p.nanny.log.Error("failed to get changes from nanny plugins, starting worker with the previous ones",
+			"error", err)
 		return p.changes
 	}
 	p.changes = changes

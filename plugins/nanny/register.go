@@ -77,7 +77,8 @@ func (n *Nanny) registerOnce(ctx context.Context) (*Plugins, error) {
 
 	fields := []any{"address", n.Address()}
 	if c.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
-		fields = append(fields, hook.WorkerField, n.settings.Name, hook.PythonField, runsPython, wire.WorkerPythonStart, start)
+		fields = append(fields, hook.WorkerField, n.settings.Name, hook.PythonField, runsPython,
+			wire.WorkerPythonStart, start)
 	}
 	m, err := wire.NewRequest("register_nanny", fields...)
 	if err != nil {

@@ -66,7 +66,8 @@ func (w *Process) watch(ctx context.Context, client workerv1.WorkerClient, watch
 		ofOurs := info.GetId() == w.id
 		present = present || ofOurs
 		// A worker that is missing from the snapshot exited before the watch started.
-		if (ofOurs && info.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED) || (event.GetSnapshotEnd() && !present) {
+		if (ofOurs && info.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED) ||
+			(event.GetSnapshotEnd() && !present) {
 			w.workerErr = w.Redactor().Error(errorOf(info))
 			close(w.workerDone)
 			return

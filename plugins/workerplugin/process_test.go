@@ -59,7 +59,13 @@ func spec(t *testing.T) launch.Spec {
 		_ = dir.Close()
 		_ = os.RemoveAll(base)
 	})
-	return launch.Spec{Kind: pluginhandshake.KindWorker, Name: "mycustom", Env: os.Environ(), Dir: dir, Logger: hclog.NewNullLogger()}
+	return launch.Spec{
+		Kind:   pluginhandshake.KindWorker,
+		Name:   "mycustom",
+		Env:    os.Environ(),
+		Dir:    dir,
+		Logger: hclog.NewNullLogger(),
+	}
 }
 
 // startWorker launches and configures the plugin and starts a worker, as gdask does.

@@ -46,12 +46,15 @@ func Version(v string) ClassOption { return func(c *Class) { c.core.SetVersion(v
 // M should be the manager's concrete type, not an interface, because gdask inspects it to
 // find out which optional interfaces the manager implements.
 func New[C any, M Manager](name string, build func(cfg *C) (M, error), options ...ClassOption) *Class {
-	c := &Class{manager: reflect.TypeFor[M](), core: pluginclass.New("cluster manager", name, func(cfg *C) (Manager, error) {
-		if build == nil {
-			return nil, errors.New("clustermanager.New was called with a nil build function")
-		}
-		return build(cfg)
-	})}
+	c := &Class{
+		manager: reflect.TypeFor[M](),
+		core: pluginclass.New("cluster manager", name, func(cfg *C) (Manager, error) {
+			if build == nil {
+				return nil, errors.New("clustermanager.New was called with a nil build function")
+			}
+			return build(cfg)
+		}),
+	}
 	for _, o := range options {
 		o(c)
 	}

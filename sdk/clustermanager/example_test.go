@@ -22,7 +22,8 @@ type queue struct{ partition string }
 
 func (q *queue) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	for _, job := range jobs {
-		submit := exec.CommandContext(ctx, "queue", "submit", "--once", "--partition="+q.partition, "--name="+pool.ID+"/"+job.ID, "--")
+		submit := exec.CommandContext(ctx, "queue", "submit", "--once", "--partition="+q.partition,
+			"--name="+pool.ID+"/"+job.ID, "--")
 		submit.Args = append(submit.Args, pool.Command...)
 		submit.Env = os.Environ()
 		for _, variables := range []map[string]string{pool.Env, job.Env} { // the batch system passes these to the job

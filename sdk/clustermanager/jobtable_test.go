@@ -91,7 +91,8 @@ func TestATableKeepsTheJobsOfEachPool(t *testing.T) {
 		}
 		<-time.After(remembered + time.Second)
 		check("2 running")
-		if _, err := table.Logs(t.Context(), "p", "1", 2); err == nil || !strings.Contains(err.Error(), "finished more than 10m0s ago") {
+		if _, err := table.Logs(t.Context(), "p", "1", 2); err == nil ||
+			!strings.Contains(err.Error(), "finished more than 10m0s ago") {
 			t.Errorf("logs of a job that is forgotten: %v", err)
 		}
 	})

@@ -47,8 +47,12 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 	maps.Copy(own, job.Env)
 	worker := cmp.Or(job.Worker, job.ID)
 	started, err := process.Start(process.Command{
-		Name: "job for worker " + worker, Path: pool.Command[0], Args: pool.Command[1:],
-		Env: process.FullEnvironment(os.Environ(), own), Logger: JobLogger(out, worker), Print: JobPrinter(out, worker),
+		Name:   "job for worker " + worker,
+		Path:   pool.Command[0],
+		Args:   pool.Command[1:],
+		Env:    process.FullEnvironment(os.Environ(), own),
+		Logger: JobLogger(out, worker),
+		Print:  JobPrinter(out, worker),
 	})
 	if err != nil {
 		return nil, err

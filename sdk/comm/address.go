@@ -53,8 +53,11 @@ func SplitHostPort(address string, defaultPort int) (host string, port int, err 
 	}
 	if text == "" {
 		if defaultPort == NoPort {
-			return "", 0, &AddressError{Address: address, Problem: "missing port number",
-				Fix: "use host:port, for example " + exampleFor(host)}
+			return "", 0, &AddressError{
+				Address: address,
+				Problem: "missing port number",
+				Fix:     "use host:port, for example " + exampleFor(host),
+			}
 		}
 		return host, defaultPort, nil
 	}
@@ -98,15 +101,21 @@ func splitHost(address, rest string) (host, port string, err error) {
 }
 
 func badBrackets(address, problem string) error {
-	return &AddressError{Address: address, Problem: problem,
-		Fix: "enclose IPv6 addresses in brackets, for example [::1]:8786"}
+	return &AddressError{
+		Address: address,
+		Problem: problem,
+		Fix:     "enclose IPv6 addresses in brackets, for example [::1]:8786",
+	}
 }
 
 func parsePort(address, text string) (int, error) {
 	port, err := strconv.ParseUint(text, 10, 16)
 	if err != nil || text[0] == '+' {
-		return 0, &AddressError{Address: address, Problem: "port " + strconv.Quote(text) + " must be a number between 0 and 65535",
-			Fix: "use host:port, for example 127.0.0.1:8786"}
+		return 0, &AddressError{
+			Address: address,
+			Problem: "port " + strconv.Quote(text) + " must be a number between 0 and 65535",
+			Fix:     "use host:port, for example 127.0.0.1:8786",
+		}
 	}
 	return int(port), nil
 }

@@ -126,8 +126,15 @@ func TestInterfaceIPOfTheLoopback(t *testing.T) {
 
 func TestLoopback(t *testing.T) {
 	for address, want := range map[string]bool{
-		"tcp://127.0.0.1:1": true, "tcp://[::1]:1": true, "localhost:1": true, "inproc://x": true,
-		"unix:///s": true, "ws://127.0.0.1:1/path": true, "tcp://:1": false, "tcp://10.0.0.1:1": false, "tcp://h:x": false,
+		"tcp://127.0.0.1:1":     true,
+		"tcp://[::1]:1":         true,
+		"localhost:1":           true,
+		"inproc://x":            true,
+		"unix:///s":             true,
+		"ws://127.0.0.1:1/path": true,
+		"tcp://:1":              false,
+		"tcp://10.0.0.1:1":      false,
+		"tcp://h:x":             false,
 	} {
 		if IsLoopback(address) != want {
 			t.Errorf("Loopback(%q) = %v", address, !want)

@@ -24,7 +24,8 @@ func AwaitReader(c net.Conn) (undo func()) {
 		if err != nil || info.Unacked > 0 || info.Notsent_bytes == 0 { // a live host acknowledges everything that fits in its window
 			return
 		}
-		if timeout, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil || timeout == 0 {
+		if timeout, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil ||
+			timeout == 0 {
 			return
 		}
 		changed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 0) == nil
@@ -33,7 +34,9 @@ func AwaitReader(c net.Conn) (undo func()) {
 		return nil
 	}
 	return func() {
-		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, timeout) })
+		_ = raw.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, timeout)
+		})
 	}
 }
 

@@ -68,7 +68,8 @@ func (e *DialError) Error() string {
 	if e.Timeout() {
 		problem = "Timed out trying to connect to" // same wording as Dask
 	}
-	return fmt.Sprintf("%s %s after %v (attempts: %d): %v; %s", problem, e.Address, e.Elapsed.Round(time.Millisecond), e.Attempts, e.Err, advice)
+	return fmt.Sprintf("%s %s after %v (attempts: %d): %v; %s",
+		problem, e.Address, e.Elapsed.Round(time.Millisecond), e.Attempts, e.Err, advice)
 }
 
 // Unwrap returns the underlying error.

@@ -28,8 +28,11 @@ func (a ListenArgs) Address() (string, error) {
 		protocol = "tls"
 	}
 	if protocol == "inproc" && (a.Host != "" || a.Interface != "") {
-		return "", &AddressError{Address: a.Host + a.Interface, Problem: "the inproc protocol does not take a host or interface",
-			Fix: "omit them or use a different protocol"}
+		return "", &AddressError{
+			Address: a.Host + a.Interface,
+			Problem: "the inproc protocol does not take a host or interface",
+			Fix:     "omit them or use a different protocol",
+		}
 	}
 	host, err := a.host()
 	if err != nil {
@@ -37,8 +40,11 @@ func (a ListenArgs) Address() (string, error) {
 	}
 	scheme, rest := Split(host, protocol)
 	if a.Protocol != "" && scheme != protocol {
-		return "", &AddressError{Address: host, Problem: fmt.Sprintf("scheme %q conflicts with protocol %q", scheme, protocol),
-			Fix: "specify only one"}
+		return "", &AddressError{
+			Address: host,
+			Problem: fmt.Sprintf("scheme %q conflicts with protocol %q", scheme, protocol),
+			Fix:     "specify only one",
+		}
 	}
 	if isLocal(scheme) || (host == "" && a.Port == "") {
 		return Join(scheme, rest), nil
@@ -51,13 +57,20 @@ func (a ListenArgs) host() (string, error) {
 	if a.Interface == "" {
 		host, err := ReadAddress(a.Host)
 		if isNumber(host) && host != "0" { // "0" is shorthand for 0.0.0.0
-			err = &AddressError{Address: a.Host, Problem: "missing host before port", Fix: "use host:port, for example " + exampleFor(host)}
+			err = &AddressError{
+				Address: a.Host,
+				Problem: "missing host before port",
+				Fix:     "use host:port, for example " + exampleFor(host),
+			}
 		}
 		return host, err
 	}
 	if a.Host != "" {
-		return "", &AddressError{Address: a.Host, Problem: fmt.Sprintf("host conflicts with interface %q", a.Interface),
-			Fix: "specify only one"}
+		return "", &AddressError{
+			Address: a.Host,
+			Problem: fmt.Sprintf("host conflicts with interface %q", a.Interface),
+			Fix:     "specify only one",
+		}
 	}
 	return InterfaceIP(a.Interface)
 }
@@ -67,8 +80,11 @@ func (a ListenArgs) withPort(given, rest string) (string, error) {
 	host, port, err := SplitHostPort(rest, NoPort)
 	if err == nil {
 		if a.Port != "" && port != 0 && a.Port != strconv.Itoa(port) {
-			return "", &AddressError{Address: given, Problem: "port in address conflicts with port " + a.Port,
-				Fix: "specify only one"}
+			return "", &AddressError{
+				Address: given,
+				Problem: "port in address conflicts with port " + a.Port,
+				Fix:     "specify only one",
+			}
 		}
 		return JoinHostPort(host, port), nil
 	}
@@ -106,8 +122,11 @@ func ListenAddresses(a ListenArgs) ([]string, error) {
 			case n:
 				*f = strings.TrimSpace(lists[i][k])
 			default:
-				return nil, &AddressError{Address: strings.Join(lists[i], ","), Problem: fmt.Sprintf("got %d values, expected %d", len(lists[i]), n),
-					Fix: "host, port, interface and protocol must each have one value or the same number of values"}
+				return nil, &AddressError{
+					Address: strings.Join(lists[i], ","),
+					Problem: fmt.Sprintf("got %d values, expected %d", len(lists[i]), n),
+					Fix:     "host, port, interface and protocol must each have one value or the same number of values",
+				}
 			}
 		}
 		address, err := a.Address()
@@ -129,8 +148,11 @@ func InterfaceIP(name string) (string, error) {
 		for i := range all {
 			names[i] = all[i].Name
 		}
-		return "", &AddressError{Address: name, Problem: "no such network interface",
-			Fix: "available interfaces: " + strings.Join(names, ", ")}
+		return "", &AddressError{
+			Address: name,
+			Problem: "no such network interface",
+			Fix:     "available interfaces: " + strings.Join(names, ", "),
+		}
 	}
 	addrs, err := ifi.Addrs()
 	if err != nil {
@@ -174,8 +196,11 @@ func portRange(address, text string) (first, last int, err error) {
 		return 0, 0, err
 	}
 	if last < first || first == 0 {
-		return 0, 0, &AddressError{Address: address, Problem: fmt.Sprintf("port range %s is empty", text),
-			Fix: "put the lower port first, and make it at least 1"}
+		return 0, 0, &AddressError{
+			Address: address,
+			Problem: fmt.Sprintf("port range %s is empty", text),
+			Fix:     "put the lower port first, and make it at least 1",
+		}
 	}
 	return first, last, nil
 }

@@ -28,7 +28,8 @@ func TestPeersOnOneMachineConnectByUnixSockets(t *testing.T) {
 				t.Fatal(err)
 			}
 			if c.LocalAddr().Network() != accepted.LocalAddr().Network() || PeerHost(accepted) == "" || PeerHost(c) == "" {
-				t.Errorf("%s: %v from %v, hosts %q and %q", address, accepted.LocalAddr().Network(), c.LocalAddr(), PeerHost(accepted), PeerHost(c))
+				t.Errorf("%s: %v from %v, hosts %q and %q",
+					address, accepted.LocalAddr().Network(), c.LocalAddr(), PeerHost(accepted), PeerHost(c))
 			}
 			_, _ = c.Close(), accepted.Close()
 		}

@@ -152,7 +152,8 @@ func (t *protocolTransport) Contact(bound net.Addr) (string, error) {
 	}
 	host, port, err := SplitHostPort(bound.String(), NoPort)
 	if err != nil {
-		return "", fmt.Errorf("comm: protocol %s: listener address is not host:port, so the protocol must implement Contact: %w", t.name, err)
+		return "", fmt.Errorf("comm: protocol %s: listener address is not host:port, so the protocol must implement Contact: %w",
+			t.name, err)
 	}
 	if ip, err := netip.ParseAddr(host); host == "" || (err == nil && ip.IsUnspecified()) {
 		host = RoutableIP()

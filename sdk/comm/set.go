@@ -170,8 +170,11 @@ func (s *Set) Lookup(address string) (Transport, string, error) {
 	}
 	t, err := s.find(scheme)
 	if (err != nil || t == nil) && (scheme == "http" || scheme == "https") {
-		err = &AddressError{Address: address, Problem: "this is the URL of a web page, such as the dashboard",
-			Fix: "use the scheduler's address, such as " + schedulerBeside(rest)}
+		err = &AddressError{
+			Address: address,
+			Problem: "this is the URL of a web page, such as the dashboard",
+			Fix:     "use the scheduler's address, such as " + schedulerBeside(rest),
+		}
 	} else if err == nil && t == nil {
 		err = unknownScheme(address, scheme, s.knownSchemes())
 	}
@@ -271,9 +274,11 @@ func (s *Set) Listen(ctx context.Context, address string) (*Listener, error) {
 	if _, isTCP := t.(*tcp); isTCP {
 		ln = listenLocal(ctx, ln, contact)
 	}
-	return &Listener{Listener: ln,
-		listen:  Join(t.Scheme(), ln.Addr().String()),
-		contact: Join(t.Scheme(), contact)}, nil
+	return &Listener{
+		Listener: ln,
+		listen:   Join(t.Scheme(), ln.Addr().String()),
+		contact:  Join(t.Scheme(), contact),
+	}, nil
 }
 
 // Listener is a net.Listener returned by [Set.Listen].

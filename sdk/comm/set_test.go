@@ -71,7 +71,8 @@ func TestListenAndDial(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if scheme, _ := Split(address, "tcp"); !strings.HasPrefix(ln.ContactAddress(), scheme+"://") || ln.ListenAddress() != ln.ContactAddress() {
+		if scheme, _ := Split(address, "tcp"); !strings.HasPrefix(ln.ContactAddress(), scheme+"://") ||
+			ln.ListenAddress() != ln.ContactAddress() {
 			t.Errorf("%s: listen address %q, contact address %q", address, ln.ListenAddress(), ln.ContactAddress())
 		}
 		if resolved, err := s.Resolve(t.Context(), ln.ContactAddress()); resolved != ln.ContactAddress() || err != nil {
@@ -148,7 +149,8 @@ func TestDialTimesOutWithTheLastError(t *testing.T) {
 			t.Errorf("took %v", d)
 		}
 		var timeout net.Error
-		if !errors.Is(err, syscall.ECONNREFUSED) || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "x://a") {
+		if !errors.Is(err, syscall.ECONNREFUSED) || !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "x://a") {
 			t.Errorf("got %v", err)
 		}
 		if !errors.As(err, &timeout) || !timeout.Timeout() {
@@ -161,13 +163,17 @@ func TestDialTimesOutWithTheLastError(t *testing.T) {
 // of file descriptors.
 func TestDialWithoutFreeFilesEndsSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) { return nil, os.NewSyscallError("socket", syscall.EMFILE) }})
+		s := newSet(t, &fake{
+			scheme: "x",
+			dial:   func(context.Context) (net.Conn, error) { return nil, os.NewSyscallError("socket", syscall.EMFILE) },
+		})
 		start := time.Now()
 		_, err := s.Dial(t.Context(), "x://a")
 		if d := time.Since(start); d < filesTime || d > filesTime+maxPause {
 			t.Errorf("took %v", d)
 		}
-		if !errors.Is(err, syscall.EMFILE) || !strings.Contains(err.Error(), "ulimit -n") || strings.Contains(err.Error(), "firewall") {
+		if !errors.Is(err, syscall.EMFILE) || !strings.Contains(err.Error(), "ulimit -n") ||
+			strings.Contains(err.Error(), "firewall") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -183,7 +189,8 @@ func TestDialReportsTheRefusalAndNotTheTimeout(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}})
-		if _, err := s.Dial(t.Context(), "x://a"); !errors.Is(err, syscall.ECONNREFUSED) || !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := s.Dial(t.Context(), "x://a"); !errors.Is(err, syscall.ECONNREFUSED) ||
+			!errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
 	})

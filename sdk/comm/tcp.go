@@ -52,8 +52,12 @@ func (*tcp) Scheme() string { return "tcp" }
 func (t *tcp) keepAlive() net.KeepAliveConfig {
 	idle := max(2*time.Second, t.timeout/4)
 	interval := max(time.Second, ((t.timeout - idle) / keepAliveProbes).Truncate(time.Second))
-	return net.KeepAliveConfig{Enable: true, Idle: t.timeout - interval*keepAliveProbes,
-		Interval: interval, Count: keepAliveProbes}
+	return net.KeepAliveConfig{
+		Enable:   true,
+		Idle:     t.timeout - interval*keepAliveProbes,
+		Interval: interval,
+		Count:    keepAliveProbes,
+	}
 }
 
 // control sets the socket options that package net does not expose. Options that the
@@ -69,8 +73,11 @@ func (t *tcp) Dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, err
 	}
 	if port == 0 {
-		return nil, &AddressError{Address: address, Problem: "cannot connect to port 0",
-			Fix: "use the port printed by the listener"}
+		return nil, &AddressError{
+			Address: address,
+			Problem: "cannot connect to port 0",
+			Fix:     "use the port printed by the listener",
+		}
 	}
 	d := net.Dialer{KeepAliveConfig: t.keepAlive(), Control: t.control}
 	return d.DialContext(ctx, "tcp", JoinHostPort(host, port))
@@ -107,7 +114,8 @@ func (t *tcp) Listen(ctx context.Context, address string) (net.Listener, error) 
 // splitListen splits a listen address into a host and a port range.
 func splitListen(address string) (host string, first, last int, err error) {
 	if i := strings.LastIndexByte(address, ':'); i > 0 && isNumber(address[i+1:]) {
-		if j := strings.LastIndexByte(address[:i], ':'); j >= 0 && isNumber(address[j+1:i]) && !strings.Contains(address[j:], "]") {
+		if j := strings.LastIndexByte(address[:i], ':'); j >= 0 && isNumber(address[j+1:i]) &&
+			!strings.Contains(address[j:], "]") {
 			if first, last, err = portRange(address, address[j+1:]); err != nil {
 				return "", 0, 0, err
 			}
@@ -130,7 +138,8 @@ func bindError(address string, first, last int, err error) error {
 	case !errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("comm: cannot listen on tcp address %q: %w", address, err)
 	case first != last:
-		return fmt.Errorf("comm: cannot listen on tcp address %q: all %d ports in the range are in use; use a wider range or port 0: %w", address, last-first+1, err)
+		return fmt.Errorf("comm: cannot listen on tcp address %q: all %d ports in the range are in use; use a wider range or port 0: %w",
+			address, last-first+1, err)
 	}
 	return &portInUseError{address, err}
 }
@@ -162,8 +171,12 @@ func (*tcp) Resolve(ctx context.Context, address string) (string, error) {
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil || len(ips) == 0 {
-		return "", &AddressError{Address: address, Problem: "failed to resolve host name", Err: err,
-			Fix: "check the spelling or use an IP address"}
+		return "", &AddressError{
+			Address: address,
+			Problem: "failed to resolve host name",
+			Err:     err,
+			Fix:     "check the spelling or use an IP address",
+		}
 	}
 	best := ips[0]
 	for _, ip := range ips {

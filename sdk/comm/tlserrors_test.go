@@ -38,7 +38,9 @@ func expired(t *testing.T) (o security.Options) {
 type withoutCertificate struct{ comm.SecureTransport }
 
 func (w withoutCertificate) WithTLS(c *security.TLS) comm.Transport {
-	c.Client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return new(tls.Certificate), nil }
+	c.Client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		return new(tls.Certificate), nil
+	}
 	return w.SecureTransport.WithTLS(c)
 }
 
@@ -104,25 +106,65 @@ func TestRefusedConnectionsSayWhatToDo(t *testing.T) {
 		want           string         // empty if the connection should succeed
 	}{
 		{name: "right certificates", server: ours, client: ours},
-		{name: "server of another authority", server: others, client: ours, want: "peer certificate is not signed by a trusted CA"},
-		{name: "client of another authority", server: ours, client: with(ours, func(o *security.Options) { o.Client = others.Client }),
-			want: "does not trust the CA that signed the local certificate"},
+		{
+			name:   "server of another authority",
+			server: others,
+			client: ours,
+			want:   "peer certificate is not signed by a trusted CA",
+		},
+		{
+			name:   "client of another authority",
+			server: ours,
+			client: with(ours, func(o *security.Options) { o.Client = others.Client }),
+			want:   "does not trust the CA that signed the local certificate",
+		},
 		{name: "expired server", server: old, client: old, want: "peer certificate has expired"},
-		{name: "expired client", server: with(ours, func(o *security.Options) { o.CAFile += old.CAFile }),
-			client: with(ours, func(o *security.Options) { o.Client = old.Client }), want: "local certificate has expired"},
-		{name: "client as scheduler", server: with(ours, func(o *security.Options) { o.Scheduler = o.Client }), client: ours, want: "for a different role"},
-		{name: "client without a certificate", server: ours, client: ours, transport: withoutCertificate{comm.TLS()},
-			want: "peer requires a certificate, but none is configured"},
-		{name: "only other roles have certificates", server: ours, client: with(ours, func(o *security.Options) { o.Client = security.Certificate{} }),
-			want: "set Security.Client.Cert"},
+		{
+			name:   "expired client",
+			server: with(ours, func(o *security.Options) { o.CAFile += old.CAFile }),
+			client: with(ours, func(o *security.Options) { o.Client = old.Client }),
+			want:   "local certificate has expired",
+		},
+		{
+			name:   "client as scheduler",
+			server: with(ours, func(o *security.Options) { o.Scheduler = o.Client }),
+			client: ours,
+			want:   "for a different role",
+		},
+		{
+			name:      "client without a certificate",
+			server:    ours,
+			client:    ours,
+			transport: withoutCertificate{comm.TLS()},
+			want:      "peer requires a certificate, but none is configured",
+		},
+		{
+			name:   "only other roles have certificates",
+			server: ours,
+			client: with(ours, func(o *security.Options) { o.Client = security.Certificate{} }),
+			want:   "set Security.Client.Cert",
+		},
 		{name: "no certificates", server: ours, want: "none is running at this address"},
-		{name: "no authority", server: ours, client: with(ours, func(o *security.Options) { o.CAFile = "" }), want: "set Security.CAFile"},
+		{
+			name:   "no authority",
+			server: ours,
+			client: with(ours, func(o *security.Options) { o.CAFile = "" }),
+			want:   "set Security.CAFile",
+		},
 		{name: "plain client", dial: "tcp", server: ours, client: ours, want: "use tls:// instead of tcp://"},
 		{name: "plain server", listen: "tcp", server: ours, client: ours, want: "peer is not using TLS"},
-		{name: "no common version", server: with(ours, func(o *security.Options) { o.MinVersion = "1.3" }),
-			client: with(ours, func(o *security.Options) { o.MaxVersion = "1.2" }), want: "no TLS version in common"},
-		{name: "no common cipher", server: with(ours, func(o *security.Options) { o.Ciphers = "ECDHE-ECDSA-AES128-GCM-SHA256" }),
-			client: with(ours, func(o *security.Options) { o.MaxVersion, o.Ciphers = "1.2", "ECDHE-ECDSA-AES256-GCM-SHA384" }), want: "no cipher in common"},
+		{
+			name:   "no common version",
+			server: with(ours, func(o *security.Options) { o.MinVersion = "1.3" }),
+			client: with(ours, func(o *security.Options) { o.MaxVersion = "1.2" }),
+			want:   "no TLS version in common",
+		},
+		{
+			name:   "no common cipher",
+			server: with(ours, func(o *security.Options) { o.Ciphers = "ECDHE-ECDSA-AES128-GCM-SHA256" }),
+			client: with(ours, func(o *security.Options) { o.MaxVersion, o.Ciphers = "1.2", "ECDHE-ECDSA-AES256-GCM-SHA384" }),
+			want:   "no cipher in common",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.transport == nil {
@@ -185,8 +227,12 @@ func TestWhatOthersOnTheNetworkCanRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	for address, want := range map[string]bool{
-		"tcp://10.0.0.7:1": true, "mine://10.0.0.7:1": true, "10.0.0.7:1": true,
-		"tls://10.0.0.7:1": false, "tcp://127.0.0.1:1": false, "unix:///tmp/s": false,
+		"tcp://10.0.0.7:1":  true,
+		"mine://10.0.0.7:1": true,
+		"10.0.0.7:1":        true,
+		"tls://10.0.0.7:1":  false,
+		"tcp://127.0.0.1:1": false,
+		"unix:///tmp/s":     false,
 	} {
 		if got := set.IsReadable(address); got != want {
 			t.Errorf("%s: %t", address, got)
@@ -205,7 +251,8 @@ func TestRequiredEncryptionRefusesReadableProtocols(t *testing.T) {
 	_, listenError := set.Listen(t.Context(), "tcp://127.0.0.1:0")
 	_, dialError := set.Dial(t.Context(), "tcp://127.0.0.1:1")
 	for _, err := range []error{listenError, dialError} {
-		if _, fatal := errors.AsType[*comm.FatalError](err); !fatal || !strings.Contains(err.Error(), "Security.RequireEncryption") {
+		if _, fatal := errors.AsType[*comm.FatalError](err); !fatal ||
+			!strings.Contains(err.Error(), "Security.RequireEncryption") {
 			t.Errorf("tcp: %v", err)
 		}
 	}

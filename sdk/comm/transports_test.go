@@ -49,7 +49,12 @@ func TestTCPWildcardContact(t *testing.T) {
 }
 
 func TestTCPResolve(t *testing.T) {
-	for in, want := range map[string]string{"localhost:1": "127.0.0.1:1", ":1": "127.0.0.1:1", "[::1]:2": "[::1]:2", "10.1.2.3:4": "10.1.2.3:4"} {
+	for in, want := range map[string]string{
+		"localhost:1": "127.0.0.1:1",
+		":1":          "127.0.0.1:1",
+		"[::1]:2":     "[::1]:2",
+		"10.1.2.3:4":  "10.1.2.3:4",
+	} {
 		if got, err := TCP().Resolve(t.Context(), in); got != want || err != nil {
 			t.Errorf("Resolve(%q) = %q, %v; want %q", in, got, err, want)
 		}
@@ -74,7 +79,8 @@ func TestUnixPathLimit(t *testing.T) {
 		errorOf(Unix().Listen(t.Context(), long)),
 		errorOf(Unix().Resolve(t.Context(), long)),
 	} {
-		if !isAddressError(err) || !strings.Contains(err.Error(), strconv.Itoa(maxSocketPath())) || !strings.Contains(err.Error(), long) {
+		if !isAddressError(err) || !strings.Contains(err.Error(), strconv.Itoa(maxSocketPath())) ||
+			!strings.Contains(err.Error(), long) {
 			t.Errorf("got %v, want the limit and the path", err)
 		}
 	}

@@ -20,7 +20,11 @@ import (
 func ReadAddress(text string) (string, error) {
 	s := withoutQuotes(text)
 	if strings.Trim(s, "/") == "" && text != "" { // an empty address could mean all interfaces
-		return "", &AddressError{Address: text, Problem: "address is empty", Fix: "use host:port, for example 127.0.0.1:8786, or omit the address"}
+		return "", &AddressError{
+			Address: text,
+			Problem: "address is empty",
+			Fix:     "use host:port, for example 127.0.0.1:8786, or omit the address",
+		}
 	}
 	scheme := ""
 	rest := s
@@ -76,17 +80,28 @@ func readHostPort(text, s string) (string, error) {
 	s = blankBeforePort().ReplaceAllString(blanksAtColon().ReplaceAllString(s, ":"), "$1:$2")
 	s = strings.ReplaceAll(s, "%25", "%")     // URLs escape the % before an IPv6 zone
 	if hasHost && strings.HasPrefix(s, ":") { // would otherwise mean all interfaces
-		return "", &AddressError{Address: text, Problem: "missing host before port", Fix: "use host:port, for example 127.0.0.1" + s}
+		return "", &AddressError{
+			Address: text,
+			Problem: "missing host before port",
+			Fix:     "use host:port, for example 127.0.0.1" + s,
+		}
 	}
 	if strings.Contains(s, " ") {
-		return "", &AddressError{Address: text, Problem: "address contains whitespace", Fix: "use host:port, for example 127.0.0.1:8786"}
+		return "", &AddressError{
+			Address: text,
+			Problem: "address contains whitespace",
+			Fix:     "use host:port, for example 127.0.0.1:8786",
+		}
 	}
 	last := strings.LastIndexByte(s, ':')
 	withPort := last > 0 && isIPv6(s[:last]) && isNumber(s[last+1:])
 	switch {
 	case isIPv6(s) && withPort:
-		return "", &AddressError{Address: text, Problem: "ambiguous IPv6 address, which may or may not include a port",
-			Fix: "use " + JoinHostPort(s, NoPort) + " or [" + s[:last] + "]" + s[last:]}
+		return "", &AddressError{
+			Address: text,
+			Problem: "ambiguous IPv6 address, which may or may not include a port",
+			Fix:     "use " + JoinHostPort(s, NoPort) + " or [" + s[:last] + "]" + s[last:],
+		}
 	case isIPv6(s):
 		return JoinHostPort(s, NoPort), nil
 	case withPort:
@@ -120,7 +135,12 @@ func readHost(text, host string) (string, error) {
 	}
 	ascii, err := idna.Lookup.ToASCII(host)
 	if err != nil {
-		return "", &AddressError{Address: text, Problem: "invalid host name", Err: err, Fix: "check the spelling or use an IP address"}
+		return "", &AddressError{
+			Address: text,
+			Problem: "invalid host name",
+			Err:     err,
+			Fix:     "check the spelling or use an IP address",
+		}
 	}
 	return ascii, nil
 }
@@ -137,12 +157,19 @@ func ReadWebAddress(text string) (string, error) {
 	hostPort, path, _ := strings.Cut(rest, "/")
 	switch {
 	case scheme == "https":
-		err = &AddressError{Address: text, Problem: "HTTPS cannot be enabled through the listen address",
-			Fix: "use " + hostPort + " and configure a certificate for the HTTP server"}
+		err = &AddressError{
+			Address: text,
+			Problem: "HTTPS cannot be enabled through the listen address",
+			Fix:     "use " + hostPort + " and configure a certificate for the HTTP server",
+		}
 	case scheme != "http":
 		err = &AddressError{Address: text, Problem: "browsers do not support protocol " + scheme, Fix: "use host:port"}
 	case strings.Contains(path, "/"):
-		err = &AddressError{Address: text, Problem: "the path suggests that this is a proxy URL", Fix: "use the server's own host:port"}
+		err = &AddressError{
+			Address: text,
+			Problem: "the path suggests that this is a proxy URL",
+			Fix:     "use the server's own host:port",
+		}
 	}
 	return hostPort, err
 }

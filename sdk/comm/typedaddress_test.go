@@ -34,8 +34,15 @@ func TestAddressesAreReadAsPeopleWriteThem(t *testing.T) {
 		}
 	}
 	for in, want := range map[string]string{
-		"::1:8786": "[::1:8786] or [::1]:8786", "tcp://2001:db8::ff00:42:8329": "[2001:db8::ff00:42]:8329", "my host:1": "whitespace", "host 1 2": "whitespace",
-		"  ": "address is empty", `""`: "address is empty", "bü cher:1": "whitespace", "'':1": "missing host", "ü_.example:1": "invalid host name",
+		"::1:8786":                     "[::1:8786] or [::1]:8786",
+		"tcp://2001:db8::ff00:42:8329": "[2001:db8::ff00:42]:8329",
+		"my host:1":                    "whitespace",
+		"host 1 2":                     "whitespace",
+		"  ":                           "address is empty",
+		`""`:                           "address is empty",
+		"bü cher:1":                    "whitespace",
+		"'':1":                         "missing host",
+		"ü_.example:1":                 "invalid host name",
 	} {
 		if got, err := ReadAddress(in); !isAddressError(err) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is read as %q, %v; want an *AddressError with %q", in, got, err, want)
@@ -45,19 +52,26 @@ func TestAddressesAreReadAsPeopleWriteThem(t *testing.T) {
 
 func TestLinksAreAddressesOfWebServers(t *testing.T) {
 	for in, want := range map[string]string{
-		"http://127.0.0.1:8787/status": "127.0.0.1:8787", "HTTP://[::1]:8787": "[::1]:8787",
-		"*:8787": "0.0.0.0:8787", ":8787": ":8787", "host:1": "host:1", "http://host": "host",
+		"http://127.0.0.1:8787/status": "127.0.0.1:8787",
+		"HTTP://[::1]:8787":            "[::1]:8787",
+		"*:8787":                       "0.0.0.0:8787",
+		":8787":                        ":8787",
+		"host:1":                       "host:1",
+		"http://host":                  "host",
 	} {
 		if got, err := ReadWebAddress(in); err != nil || got != want {
 			t.Errorf("%q is read as %q, %v; want %q", in, got, err, want)
 		}
 	}
 	for in, want := range map[string]string{
-		"https://host:8787/status": "HTTPS cannot be enabled", "tcp://host:8786": "browsers",
-		"http://hub:8000/user/jane/proxy/8787/status": "proxy", "::1:8787": "[::1]:8787",
+		"https://host:8787/status":                    "HTTPS cannot be enabled",
+		"tcp://host:8786":                             "browsers",
+		"http://hub:8000/user/jane/proxy/8787/status": "proxy",
+		"::1:8787": "[::1]:8787",
 	} {
 		_, err := ReadWebAddress(in)
-		if wrong := (*AddressError)(nil); !errors.As(err, &wrong) || !strings.Contains(wrong.Reason(), want) || strings.Contains(wrong.Reason(), "comm:") {
+		if wrong := (*AddressError)(nil); !errors.As(err, &wrong) || !strings.Contains(wrong.Reason(), want) ||
+			strings.Contains(wrong.Reason(), "comm:") {
 			t.Errorf("%q: %v, want an *AddressError with %q", in, err, want)
 		}
 	}
@@ -77,7 +91,8 @@ func FuzzReadAddress(f *testing.F) {
 			return
 		}
 		host, _, err := SplitHostPort(got, 0)
-		if before, _, beforeErr := SplitHostPort(s, 0); err == nil && beforeErr == nil && host == "" && strings.ContainsFunc(before, unicode.IsLetter) {
+		if before, _, beforeErr := SplitHostPort(s, 0); err == nil && beforeErr == nil && host == "" &&
+			strings.ContainsFunc(before, unicode.IsLetter) {
 			t.Errorf("%q is read as %q, which has no host", s, got)
 		}
 	})

@@ -41,11 +41,17 @@ func checkSocketPath(path string) error {
 	case path == "":
 		return &AddressError{Address: path, Problem: "missing path", Fix: "use unix:///path/to/socket"}
 	case path[0] == '@' || path[0] == 0:
-		return &AddressError{Address: path, Problem: "abstract sockets are accessible to every user on the machine",
-			Fix: "use a path in a private directory"}
+		return &AddressError{
+			Address: path,
+			Problem: "abstract sockets are accessible to every user on the machine",
+			Fix:     "use a path in a private directory",
+		}
 	case len(path) > limit:
-		return &AddressError{Address: path, Problem: "path is " + strconv.Itoa(len(path)) + " bytes long, but the socket path limit is " + strconv.Itoa(limit),
-			Fix: "use a shorter directory, for example by setting TMPDIR=/tmp"}
+		return &AddressError{
+			Address: path,
+			Problem: "path is " + strconv.Itoa(len(path)) + " bytes long, but the socket path limit is " + strconv.Itoa(limit),
+			Fix:     "use a shorter directory, for example by setting TMPDIR=/tmp",
+		}
 	}
 	return nil
 }

@@ -167,10 +167,12 @@ func testActorErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 		t.Fatal(err)
 	}
 	var ce *gdask.ActorCallError
-	if _, err := gdask.Call[int](ctx, a, "Fail").Result(ctx); !errors.As(err, &ce) || ce.Message != "cannot count" || ce.Method != "Fail" {
+	if _, err := gdask.Call[int](ctx, a, "Fail").Result(ctx); !errors.As(err, &ce) || ce.Message != "cannot count" ||
+		ce.Method != "Fail" {
 		t.Errorf("method: %v", err)
 	}
-	if _, err := gdask.Call[int](ctx, a, "Panic").Result(ctx); !errors.As(err, &ce) || !strings.Contains(ce.Stack, "actor_test.go") {
+	if _, err := gdask.Call[int](ctx, a, "Panic").Result(ctx); !errors.As(err, &ce) ||
+		!strings.Contains(ce.Stack, "actor_test.go") {
 		t.Errorf("panic: %v", err)
 	}
 	pending := inc.Submit(c, 5)
@@ -254,7 +256,8 @@ func testActorsCallActors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if n, err := gdask.Call[int](ctx, made[0], "Relay", "Add").Result(ctx); err != nil || n != 102 {
 		t.Errorf("%d, %v", n, err)
 	}
-	if n, err := gdask.Call[int](ctx, made[0], "Relay", "Relay").Result(ctx); err == nil || !strings.Contains(err.Error(), "would deadlock") {
+	if n, err := gdask.Call[int](ctx, made[0], "Relay", "Relay").Result(ctx); err == nil ||
+		!strings.Contains(err.Error(), "would deadlock") {
 		t.Errorf("an actor that waits for itself: %d, %v", n, err)
 	}
 }
@@ -325,7 +328,8 @@ func testEndOfAnActor(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for err == nil {
 		_, err = gdask.Call[int](ctx, a, "Add", 1).Result(ctx)
 	}
-	if lost, ok := errors.AsType[*gdask.ActorLostError](err); !ok || !strings.HasPrefix(lost.Error(), "Worker holding Actor was lost: tally-") {
+	if lost, ok := errors.AsType[*gdask.ActorLostError](err); !ok ||
+		!strings.HasPrefix(lost.Error(), "Worker holding Actor was lost: tally-") {
 		t.Errorf("an actor that has ended: %v", err)
 	}
 }

@@ -43,7 +43,11 @@ func logged(t *testing.T, ctx context.Context) (*gdask.Client, func() string) {
 	t.Helper()
 	var text bytes.Buffer
 	var mu sync.Mutex
-	options := cluster.LocalOptions{WorkerClass: worker.Threadpool, Workers: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}}
+	options := cluster.LocalOptions{
+		WorkerClass: worker.Threadpool,
+		Workers:     1,
+		Scheduler:   scheduler.Options{DashboardAddress: "none"},
+	}
 	c, err := gdask.NewClient(ctx, withProfile(options),
 		gdask.ClientOptions{Logger: hclog.New(&hclog.LoggerOptions{Output: &text, Mutex: &mu})})
 	must(t, err)

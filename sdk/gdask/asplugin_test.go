@@ -15,8 +15,10 @@ func TestAProgramCanBeNamedAsAPlugin(t *testing.T) {
 	must(t, err)
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, cluster.LocalOptions{
-		Workers: 1, Threads: 1, WorkerClass: "first",
-		Plugins: plugins.Settings{Classes: map[string]plugins.ClassSettings{"first": {Command: self}}},
+		Workers:     1,
+		Threads:     1,
+		WorkerClass: "first",
+		Plugins:     plugins.Settings{Classes: map[string]plugins.ClassSettings{"first": {Command: self}}},
 	})
 	if got, err := inc.Submit(c, 1).Result(ctx); err != nil || got != 2 {
 		t.Errorf("got %d, %v", got, err)

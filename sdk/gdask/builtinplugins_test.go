@@ -8,7 +8,8 @@ import (
 // The file name is untrusted input from a client.
 func TestUploadedNamesStayInTheDirectory(t *testing.T) {
 	for _, name := range []string{"", ".", "..", "/", "a/b", "../a", "/a"} {
-		if err := (&uploadedFile{name: name}).Setup(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "invalid file name") {
+		if err := (&uploadedFile{name: name}).Setup(t.Context(), nil); err == nil ||
+			!strings.Contains(err.Error(), "invalid file name") {
 			t.Errorf("%q: %v", name, err)
 		}
 	}

@@ -65,7 +65,8 @@ func (f *Function[R]) encodedCall(args []any) (wire.Opaque, error) {
 		return wire.Opaque{}, err
 	}
 	if deps := call.Dependencies(); len(deps) > 0 {
-		return wire.Opaque{}, fmt.Errorf("gdask: Call of %q received future %s, but Call runs without a cluster; pass the value instead", f.name, deps[0])
+		return wire.Opaque{}, fmt.Errorf("gdask: Call of %q received future %s, but Call runs without a cluster; pass the value instead",
+			f.name, deps[0])
 	}
 	if f.options.Key == "" && !f.options.Impure { // Submit derives the key from the arguments
 		if _, err := call.Hash(""); err != nil {

@@ -106,7 +106,11 @@ type Client struct {
 
 // newClient returns an unconnected client.
 func newClient(o ClientOptions) *Client {
-	c := &Client{largeGraphBytes: cmp.Or(o.LargeGraphBytes, defaultLargeGraph), logger: o.Logger, closeOnce: new(sync.Once)}
+	c := &Client{
+		largeGraphBytes: cmp.Or(o.LargeGraphBytes, defaultLargeGraph),
+		logger:          o.Logger,
+		closeOnce:       new(sync.Once),
+	}
 	if c.logger == nil {
 		c.logger = logs.NewOutput(hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
 	}
@@ -192,7 +196,8 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 	defer cancel()
 	target := cmp.Or(o.SchedulerFile, address)
 	defer logs.WhenSlow(min(3*time.Second, o.Timeout/10), func() {
-		c.logger.Warn("still waiting for the scheduler; check that it is running and the address is correct", "address", target, "trying-for", o.Timeout)
+		c.logger.Warn("still waiting for the scheduler; check that it is running and the address is correct",
+			"address", target, "trying-for", o.Timeout)
 	})()
 	for _, path := range o.Executables {
 		if err := program.ProvideOtherBuild(path); err != nil {
@@ -239,10 +244,15 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 	}
 	connecting, stop := scheduler.UntilReplaced(ctx)
 	c.client, err = dial(connecting, scheduler.Address, client.Settings{
-		Transports: set, InProcessAddress: inProcess, Name: cmp.Or(o.Name, filepath.Base(os.Args[0])),
-		ReconnectTimeout: o.ReconnectTimeout, SchedulerFile: o.SchedulerFile, Weight: o.Weight,
-		Logger: c.logger, Report: func(text string) { c.logger.Warn(text) },
-		CallsRefused: c.logRefusedCalls,
+		Transports:       set,
+		InProcessAddress: inProcess,
+		Name:             cmp.Or(o.Name, filepath.Base(os.Args[0])),
+		ReconnectTimeout: o.ReconnectTimeout,
+		SchedulerFile:    o.SchedulerFile,
+		Weight:           o.Weight,
+		Logger:           c.logger,
+		Report:           func(text string) { c.logger.Warn(text) },
+		CallsRefused:     c.logRefusedCalls,
 	})
 	stop()
 	switch {
@@ -287,7 +297,8 @@ func parseTarget(args []any) (connectionTarget, error) {
 		case ClientOptions:
 			t.options = a
 			if !(a.Weight >= 0) || math.IsInf(a.Weight, 1) {
-				return t, fmt.Errorf("gdask: ClientOptions.Weight is %v: must be a positive, finite number, or 0 for the default of 1", a.Weight)
+				return t, fmt.Errorf("gdask: ClientOptions.Weight is %v: must be a positive, finite number, or 0 for the default of 1",
+					a.Weight)
 			}
 		case Cluster:
 			t.cluster = a

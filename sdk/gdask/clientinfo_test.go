@@ -17,8 +17,11 @@ func TestAClientByAddressKnowsTheClusterAndItsDashboard(t *testing.T) {
 	t.Parallel() // it mostly waits
 	ctx := testContext(t, time.Minute)
 	lc, err := cluster.Local(ctx, withProfile(cluster.LocalOptions{
-		Workers: 2, Threads: 3, WorkerClass: worker.Threadpool, MemoryLimit: "0",
-		Scheduler: scheduler.Options{Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: ":0", DashboardPrefix: "/foo"},
+		Workers:     2,
+		Threads:     3,
+		WorkerClass: worker.Threadpool,
+		MemoryLimit: "0",
+		Scheduler:   scheduler.Options{Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: ":0", DashboardPrefix: "/foo"},
 	}))
 	must(t, err)
 	defer func() { must(t, lc.Close()) }()
@@ -32,7 +35,9 @@ func TestAClientByAddressKnowsTheClusterAndItsDashboard(t *testing.T) {
 		t.Errorf("dashboard at %q, and the cluster says %q", link, lc.DashboardLink())
 	}
 	must(t, lc.Scale(1))
-	testprofile.Eventually(t, "the client notices that a worker has gone", func() bool { return strings.Contains(c.String(), "processes=1 threads=3") })
+	testprofile.Eventually(t, "the client notices that a worker has gone", func() bool {
+		return strings.Contains(c.String(), "processes=1 threads=3")
+	})
 }
 
 func TestClosingAClientClosesOnlyItsOwnCluster(t *testing.T) {

@@ -27,7 +27,8 @@ func TestMetadataDescribeTheCluster(t *testing.T) {
 		if info["name"] != "mine" || info["colour"] != "blue" || len(pools) != 1 {
 			t.Fatalf("%v", info)
 		}
-		if text := fmt.Sprint(pools[0]); !strings.Contains(text, "worker_class:threadpool workers:1") || !strings.Contains(text, "threads:3") {
+		if text := fmt.Sprint(pools[0]); !strings.Contains(text, "worker_class:threadpool workers:1") ||
+			!strings.Contains(text, "threads:3") {
 			t.Error(text)
 		}
 	})

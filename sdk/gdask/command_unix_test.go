@@ -25,7 +25,8 @@ func TestCommands(t *testing.T) {
 	names, err := gdask.Scatter(ctx, c, []string{"a $(b)"}, gdask.ScatterOptions{})
 	must(t, err)
 	f := gdask.Command{Args: []any{"/bin/sh", "-c", `printf '%s,' "$@"; echo e >&2`, "sh", names[0], "\xff", []byte("b"), 7}}.Submit(c)
-	if out, err := f.Result(ctx); err != nil || string(out.Stdout) != "a $(b),\xff,b,7," || string(out.Stderr) != "e\n" || f.TaskKey().Prefix() != "sh" {
+	if out, err := f.Result(ctx); err != nil || string(out.Stdout) != "a $(b),\xff,b,7," ||
+		string(out.Stderr) != "e\n" || f.TaskKey().Prefix() != "sh" {
 		t.Errorf("task %s returned %q, %v", f.TaskKey(), out, err)
 	}
 	out, err := shellCommand("", "env | grep -E '^(GDASK|PLUGIN)_'").Submit(c).Result(ctx)
@@ -33,7 +34,8 @@ func TestCommands(t *testing.T) {
 		t.Errorf("the environment has %q, %v", out.Stdout, err)
 	}
 	_, err = shellCommand("", "echo first >&2; echo last >&2; exit 3").Submit(c).Result(ctx)
-	if e, ok := errors.AsType[*gdask.CommandError](err); !ok || e.ExitCode != 3 || !strings.HasSuffix(err.Error(), "exit code 3: last") {
+	if e, ok := errors.AsType[*gdask.CommandError](err); !ok || e.ExitCode != 3 ||
+		!strings.HasSuffix(err.Error(), "exit code 3: last") {
 		t.Errorf("got %v", err)
 	}
 	_, err = shellCommand("", "sleep 1000").Submit(c, gdask.Options{Timeout: 50 * time.Millisecond}).Result(ctx)

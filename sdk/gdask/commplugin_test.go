@@ -82,13 +82,16 @@ func TestAClusterOverAProtocolOfOthers(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "bytes")
 	var output testoutput.Buffer // output of the workers and the protocol
 	c, err := gdask.NewClient(ctx, withProfile(cluster.LocalOptions{
-		Workers: 2, Threads: 1, WorkerClass: "strict",
-		Scheduler: scheduler.Options{Listen: []string{"counting://127.0.0.1:0"}, DashboardAddress: "none"},
+		Workers:     2,
+		Threads:     1,
+		WorkerClass: "strict",
+		Scheduler:   scheduler.Options{Listen: []string{"counting://127.0.0.1:0"}, DashboardAddress: "none"},
 		Plugins: plugins.Settings{
 			Output:  &output,
 			Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}},
 			Protocols: map[string]plugins.ProtocolSettings{"counting": {ClassSettings: plugins.ClassSettings{
-				Command: copyOfThisProgram(t, countingPlugin), Config: map[string]any{"file": file},
+				Command: copyOfThisProgram(t, countingPlugin),
+				Config:  map[string]any{"file": file},
 			}}},
 		},
 	}))

@@ -26,7 +26,8 @@ func TestWhatNewClientConnectsTo(t *testing.T) {
 		t.Errorf("nothing: %+v, %v", got, err)
 	}
 	t.Setenv("GDASK_SCHEDULER_ADDRESS", "tcp://env:2")
-	if got, err := parseTarget([]any{ClientOptions{Name: "x"}}); err != nil || got.address != "tcp://env:2" || got.options.Name != "x" {
+	if got, err := parseTarget([]any{ClientOptions{Name: "x"}}); err != nil || got.address != "tcp://env:2" ||
+		got.options.Name != "x" {
 		t.Errorf("options: %+v, %v", got, err)
 	}
 	if got, err := parseTarget([]any{"tcp://a:3"}); err != nil || got.address != "tcp://a:3" {

@@ -46,8 +46,13 @@ func TaskClient(ctx context.Context) (*Client, error) {
 	dial, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	c := newClient(ClientOptions{})
-	connection, err := client.Dial(dial, scope.Scheduler(), client.Settings{Transports: scope.Transports(), Name: "task", Worker: scope.Worker(),
-		CallsRefused: c.logRefusedCalls, ReconnectTimeout: taskReconnectTimeout})
+	connection, err := client.Dial(dial, scope.Scheduler(), client.Settings{
+		Transports:       scope.Transports(),
+		Name:             "task",
+		Worker:           scope.Worker(),
+		CallsRefused:     c.logRefusedCalls,
+		ReconnectTimeout: taskReconnectTimeout,
+	})
 	if err != nil { // the worker reruns the task if the cause is an outage
 		return nil, fmt.Errorf("gdask: create client for task %s: %w: %w", scope.Key(), knownerrors.ErrSchedulerLost, err)
 	}

@@ -49,7 +49,8 @@ func testDatasets(t *testing.T, ctx context.Context, c *gdask.Client) {
 	must(t, err)
 	fs := add.Map(publisher, []int{1, 2, 3}, []int{10, 20, 30})
 	must(t, gdask.Publish(ctx, publisher, "sums", fs))
-	if err := gdask.Publish(ctx, publisher, "sums", fs[:1]); !errors.Is(err, gdask.ErrExists) || errors.Is(err, gdask.ErrNotFound) {
+	if err := gdask.Publish(ctx, publisher, "sums", fs[:1]); !errors.Is(err, gdask.ErrExists) ||
+		errors.Is(err, gdask.ErrNotFound) {
 		t.Errorf("published twice: %v", err)
 	}
 	must(t, gdask.Publish(ctx, publisher, "other", fs[:1]))

@@ -56,7 +56,12 @@ func TestAPluginThatRunsInADebuggerIsUsed(t *testing.T) {
 	}
 	for range 2 { // the plugin outlives the first cluster
 		ctx := testContext(t, 90*time.Second)
-		options := cluster.LocalOptions{Workers: 2, Threads: 1, WorkerClass: "strict", Plugins: plugins.Settings{Dirs: []string{directory}}}
+		options := cluster.LocalOptions{
+			Workers:     2,
+			Threads:     1,
+			WorkerClass: "strict",
+			Plugins:     plugins.Settings{Dirs: []string{directory}},
+		}
 		c, err := gdask.NewClient(ctx, withProfile(options))
 		must(t, err)
 		future := assigned.Submit(c, nil)

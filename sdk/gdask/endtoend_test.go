@@ -120,7 +120,8 @@ func testErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := gdask.Gather(ctx, []*gdask.Future[int]{ok, bad}); err == nil {
 		t.Error("Gather returns no error")
 	}
-	if got, err := gdask.Gather(ctx, []*gdask.Future[int]{ok, bad}, gdask.SkipErrors); err != nil || !slices.Equal(got, []int{2}) {
+	if got, err := gdask.Gather(ctx, []*gdask.Future[int]{ok, bad}, gdask.SkipErrors); err != nil ||
+		!slices.Equal(got, []int{2}) {
 		t.Errorf("Gather with SkipErrors: %v, %v", got, err)
 	}
 }

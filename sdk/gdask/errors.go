@@ -175,7 +175,10 @@ func registerOwnErrors() error {
 		task.RegisterErrorFields("gdask.KilledWorkerError", func(e *KilledWorkerError) killedWorker {
 			return killedWorker{e.Task.Key, e.Task.Message, e.Task.Stack, e.Attempts}
 		}, func(k killedWorker) *KilledWorkerError {
-			return &KilledWorkerError{Task: &TaskError{Key: k.Key, Message: k.Message, Stack: k.Stack}, Attempts: k.Attempts}
+			return &KilledWorkerError{
+				Task:     &TaskError{Key: k.Key, Message: k.Message, Stack: k.Stack},
+				Attempts: k.Attempts,
+			}
 		}),
 		task.RegisterErrorFields("gdask.ActorCallError", func(e *ActorCallError) actorCall {
 			return actorCall{e.Key, e.Method, e.Message, e.Stack}

@@ -19,11 +19,16 @@ func TestCommentsListTheFieldsOfAliases(t *testing.T) {
 		source += string(text)
 	}
 	for name, alias := range map[string]reflect.Type{
-		"TaskError": reflect.TypeFor[TaskError](), "KilledWorkerError": reflect.TypeFor[KilledWorkerError](),
-		"WorkerDeath": reflect.TypeFor[WorkerDeath](), "CancelledError": reflect.TypeFor[CancelledError](),
-		"FuturesCancelledError": reflect.TypeFor[FuturesCancelledError](), "ConnectionError": reflect.TypeFor[ConnectionError](),
-		"ActorLostError": reflect.TypeFor[ActorLostError](), "ActorCallError": reflect.TypeFor[ActorCallError](),
-		"CopiesError": reflect.TypeFor[CopiesError](), "TopicEvent": reflect.TypeFor[TopicEvent](),
+		"TaskError":             reflect.TypeFor[TaskError](),
+		"KilledWorkerError":     reflect.TypeFor[KilledWorkerError](),
+		"WorkerDeath":           reflect.TypeFor[WorkerDeath](),
+		"CancelledError":        reflect.TypeFor[CancelledError](),
+		"FuturesCancelledError": reflect.TypeFor[FuturesCancelledError](),
+		"ConnectionError":       reflect.TypeFor[ConnectionError](),
+		"ActorLostError":        reflect.TypeFor[ActorLostError](),
+		"ActorCallError":        reflect.TypeFor[ActorCallError](),
+		"CopiesError":           reflect.TypeFor[CopiesError](),
+		"TopicEvent":            reflect.TypeFor[TopicEvent](),
 	} {
 		_, comment, _ := strings.Cut(source, "\n// "+name+" ")
 		comment, _, _ = strings.Cut(comment, "\ntype ")

@@ -56,12 +56,17 @@ var (
 	prices    = gdask.Func[map[string]float64]("prices", func() map[string]float64 { return map[string]float64{"tea": 2.5} })
 	forgotten = gdask.Func[int]("forgotten", func() int { return 7 })
 	nothing   = gdask.Func[any]("forgotten-nothing", func() {})
-	inspected = gdask.Func[any]("inspected", func(p purchase, prices map[string]float64) any { return float64(p.Count) * prices[p.Item] })
+	inspected = gdask.Func[any]("inspected", func(p purchase, prices map[string]float64) any {
+		return float64(p.Count) * prices[p.Item]
+	})
 )
 
 func TestExecutorSeesTasksOfAnotherProgram(t *testing.T) {
 	c, err := cluster.Local(t.Context(), withProfile(cluster.LocalOptions{
-		WorkerClass: "inspecting", Workers: 1, Threads: 1, Plugins: plugins.Settings{Dirs: []string{pluginDirectory}},
+		WorkerClass: "inspecting",
+		Workers:     1,
+		Threads:     1,
+		Plugins:     plugins.Settings{Dirs: []string{pluginDirectory}},
 	}))
 	if err != nil {
 		t.Fatal(err)

@@ -171,7 +171,9 @@ func (a Admin) Explain(ctx context.Context, tasks ...any) (map[string][]string, 
 		return nil, err
 	}
 	sentences := make(map[string][]string, len(keys))
-	err = a.c.callForMap(ctx, "explain", []any{"keys", keys}, func(k wire.Key, lines []byte) { sentences[k.String()] = textsOf(lines) })
+	err = a.c.callForMap(ctx, "explain", []any{"keys", keys}, func(k wire.Key, lines []byte) {
+		sentences[k.String()] = textsOf(lines)
+	})
 	return sentences, err
 }
 

@@ -17,7 +17,9 @@ import (
 )
 
 // stands blocks in standsHere until cancelled, so that function appears in its stack.
-var stands = gdask.Func[string]("standsHere", func(ctx context.Context, mark string) (string, error) { return "", standsHere(ctx, mark) })
+var stands = gdask.Func[string]("standsHere", func(ctx context.Context, mark string) (string, error) {
+	return "", standsHere(ctx, mark)
+})
 
 // standsHere writes the marker file itself, so once the file exists it is guaranteed to
 // be on the stack.
@@ -108,7 +110,8 @@ func testExplain(t *testing.T, ctx context.Context, c *gdask.Client) {
 	defer f.Cancel()
 	waitForFile(t, ctx, mark)
 	why, err := c.Admin().Explain(ctx, f, "standsHere-ot")
-	if err != nil || len(why) != 2 || !strings.Contains(why[f.Key()][0], "is processing on") || !strings.Contains(why["standsHere-ot"][0], "is unknown") {
+	if err != nil || len(why) != 2 || !strings.Contains(why[f.Key()][0], "is processing on") ||
+		!strings.Contains(why["standsHere-ot"][0], "is unknown") {
 		t.Errorf("%v, %v", why, err)
 	}
 }
@@ -261,7 +264,8 @@ func TestMissingSchedulerFileIsAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "none.json")
 		_, err := gdask.NewClient(t.Context(), gdask.ClientOptions{SchedulerFile: path, Timeout: 30 * time.Millisecond})
-		if err == nil || !strings.Contains(err.Error(), "scheduler file "+path) || !strings.Contains(err.Error(), "--scheduler-file") {
+		if err == nil || !strings.Contains(err.Error(), "scheduler file "+path) ||
+			!strings.Contains(err.Error(), "--scheduler-file") {
 			t.Error(err)
 		}
 		if _, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1", gdask.ClientOptions{SchedulerFile: path}); err == nil ||

@@ -241,7 +241,10 @@ func TestBusyPortIsAClearError(t *testing.T) {
 	o.Scheduler.Listen = []string{"tcp://127.0.0.1:0"}
 	c := newClient(t, ctx, o)
 	port := c.SchedulerAddress()[strings.LastIndexByte(c.SchedulerAddress(), ':')+1:]
-	_, err := gdask.NewClient(ctx, cluster.LocalOptions{Workers: cluster.NoWorkers, Scheduler: scheduler.Options{Listen: []string{"tcp://127.0.0.1:" + port}}})
+	_, err := gdask.NewClient(ctx, cluster.LocalOptions{
+		Workers:   cluster.NoWorkers,
+		Scheduler: scheduler.Options{Listen: []string{"tcp://127.0.0.1:" + port}},
+	})
 	if err == nil || !strings.Contains(err.Error(), port) {
 		t.Errorf("second cluster on port %s: %v", port, err)
 	}

@@ -83,7 +83,8 @@ func newFunction[R any](name string, fn any) *Function[R] {
 		want := reflect.TypeFor[R]()
 		have := f.fn.Result()
 		if have != nil && have != want && !(want.Kind() == reflect.Interface && have.Implements(want)) {
-			f.err = fmt.Errorf("gdask: function %q returns %s but is declared as Func[%s]; the types must match", name, have, want)
+			f.err = fmt.Errorf("gdask: function %q returns %s but is declared as Func[%s]; the types must match",
+				name, have, want)
 		}
 	}
 	if f.err != nil {

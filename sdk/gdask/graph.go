@@ -65,7 +65,14 @@ type actorArgument interface {
 // as well as other delayed calls. Invalid arguments are reported when the graph is
 // submitted.
 func (f *Function[R]) Delay(args ...any) *Delayed[R] {
-	t := &graphTask{key: wire.StrKey(f.name), function: f.fn, program: f.program, options: f.options, actor: f.actor, err: f.err}
+	t := &graphTask{
+		key:      wire.StrKey(f.name),
+		function: f.fn,
+		program:  f.program,
+		options:  f.options,
+		actor:    f.actor,
+		err:      f.err,
+	}
 	for _, a := range args {
 		task.EachReference(a, t.addReference)
 	}

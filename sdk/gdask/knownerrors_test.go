@@ -90,7 +90,10 @@ func TestErrorsOfTasksAreFoundByErrorsIs(t *testing.T) {
 func TestErrorsOfThisPackageTravel(t *testing.T) {
 	k := wire.StrKey("x-1")
 	for _, err := range []error{
-		&gdask.KilledWorkerError{Task: &gdask.TaskError{Key: k, Message: "m", Stack: "s"}, Attempts: []gdask.WorkerDeath{{Name: "0", Reported: true, ExitCode: 7}}},
+		&gdask.KilledWorkerError{
+			Task:     &gdask.TaskError{Key: k, Message: "m", Stack: "s"},
+			Attempts: []gdask.WorkerDeath{{Name: "0", Reported: true, ExitCode: 7}},
+		},
 		&gdask.TaskError{Key: k, Message: "m", Stack: "s"},
 		&gdask.ActorLostError{Key: k, Address: "tcp://x:1", Err: errors.New("gone")},
 		&gdask.ActorCallError{Key: k, Method: "M", Message: "m", Stack: "s"},
@@ -139,8 +142,12 @@ func (e secretError) Error() string { return e.text }
 
 func TestWrongRegistrationsOfErrors(t *testing.T) {
 	for text, register := range map[string]func(){
-		`error "test.empty": error "test.empty" is already registered`: func() { gdask.RegisterError("test.empty", errors.New("x")) },
-		"field text of gdask_test.secretError is not exported":         func() { gdask.RegisterErrorType[secretError]("test.secret") },
+		`error "test.empty": error "test.empty" is already registered`: func() {
+			gdask.RegisterError("test.empty", errors.New("x"))
+		},
+		"field text of gdask_test.secretError is not exported": func() {
+			gdask.RegisterErrorType[secretError]("test.secret")
+		},
 	} {
 		if err := gdask.RegistrationError(register); err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("got %v, want %s", err, text)

@@ -62,7 +62,9 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 	defer cancel()
 	limits := wire.Limits{MaxHeaderBytes: 1 << 20}
 	local, err := cluster.Local(ctx, withProfile(cluster.LocalOptions{
-		Workers: 2, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none", Wire: wire.Settings{Limits: limits}},
+		Workers:   2,
+		Threads:   1,
+		Scheduler: scheduler.Options{DashboardAddress: "none", Wire: wire.Settings{Limits: limits}},
 	}))
 	if err != nil {
 		t.Fatal(err)
@@ -74,8 +76,17 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 	}
 	defer func() { _ = c.Close() }()
 	text := strings.Repeat("text", 1<<19)
-	page := document{Title: "page", Text: text, Scan: bytes.Repeat([]byte{1, 2}, 1<<20), Numbers: slices.Repeat([]float64{0.5}, 1<<18)}
-	book := document{Title: "book", Pages: []document{page, {Title: "empty"}}, More: map[string]any{"a": text, "b": []any{page.Scan, "c"}}}
+	page := document{
+		Title:   "page",
+		Text:    text,
+		Scan:    bytes.Repeat([]byte{1, 2}, 1<<20),
+		Numbers: slices.Repeat([]float64{0.5}, 1<<18),
+	}
+	book := document{
+		Title: "book",
+		Pages: []document{page, {Title: "empty"}},
+		More:  map[string]any{"a": text, "b": []any{page.Scan, "c"}},
+	}
 	checkPassedOn(ctx, t, c, sameDocument, book)
 	checkPassedOn(ctx, t, c, sameText, text)
 	checkPassedOn(ctx, t, c, sameTexts, slices.Repeat([]string{"many small texts"}, 1<<17))
@@ -90,7 +101,8 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 func TestLongErrorCostsNoWorker(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(5*time.Minute))
 	defer cancel()
-	c, err := gdask.NewClient(ctx, withProfile(cluster.LocalOptions{Workers: 1, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}}))
+	c, err := gdask.NewClient(ctx,
+		withProfile(cluster.LocalOptions{Workers: 1, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}}))
 	if err != nil {
 		t.Fatal(err)
 	}

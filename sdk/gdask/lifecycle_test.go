@@ -26,9 +26,13 @@ var (
 	getenv    = gdask.Func[string]("getenv", os.Getenv)
 	refuse    = gdask.Func[int]("refuse", func(ctx context.Context, name string) (int, error) { return 1, refuseOn(ctx, name) })
 	notePlug  = gdask.Func[gdask.WorkerPlugin]("note-plugin", func(text string) gdask.WorkerPlugin { return &notePlugin{text} })
-	envPlug   = gdask.Func[gdask.NannyPlugin]("env-plugin", func(name, value string) gdask.NannyPlugin { return &envPlugin{name, value} })
-	countPlug = gdask.Func[gdask.SchedulerPlugin]("count-plugin", func(start string) (gdask.SchedulerPlugin, error) { return &counter{start: start}, nil })
-	noted     = gdask.Func[string]("noted", func() string {
+	envPlug   = gdask.Func[gdask.NannyPlugin]("env-plugin", func(name, value string) gdask.NannyPlugin {
+		return &envPlugin{name, value}
+	})
+	countPlug = gdask.Func[gdask.SchedulerPlugin]("count-plugin", func(start string) (gdask.SchedulerPlugin, error) {
+		return &counter{start: start}, nil
+	})
+	noted = gdask.Func[string]("noted", func() string {
 		s, _ := note.Load().(string)
 		return s
 	})
@@ -165,11 +169,13 @@ func TestRunReturnsResultsAndErrors(t *testing.T) {
 	if got, err = gdask.Run(ctx, c, refuse, gdask.RunOptions{NoWait: true}, "1"); len(got) != 0 || err != nil {
 		t.Errorf("without waiting: %v, %v", got, err)
 	}
-	if _, err := gdask.Run(ctx, c, refuse, gdask.RunOptions{Workers: []string{"nobody"}}, "1"); err == nil || !strings.Contains(err.Error(), `"nobody"`) {
+	if _, err := gdask.Run(ctx, c, refuse, gdask.RunOptions{Workers: []string{"nobody"}}, "1"); err == nil ||
+		!strings.Contains(err.Error(), `"nobody"`) {
 		t.Errorf("unknown worker: %v", err)
 	}
 	//lint:ignore gdask the mistakes are what is tested
-	if _, err := gdask.Run(ctx, c, inc, gdask.RunOptions{}, inc.Submit(c, 1)); err == nil || !strings.Contains(err.Error(), "cannot take futures") {
+	if _, err := gdask.Run(ctx, c, inc, gdask.RunOptions{}, inc.Submit(c, 1)); err == nil ||
+		!strings.Contains(err.Error(), "cannot take futures") {
 		t.Errorf("a future: %v", err)
 	}
 }

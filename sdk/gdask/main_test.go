@@ -74,7 +74,12 @@ func addOtherProgram() (remove func(), err error) {
 		return remove, err
 	}
 	content = append(content, "\nanother program"...)
-	clusterKinds["other program"] = cluster.LocalOptions{WorkerClass: "other", Workers: 2, Threads: 1, Plugins: plugins.Settings{Dirs: []string{dir}}}
+	clusterKinds["other program"] = cluster.LocalOptions{
+		WorkerClass: "other",
+		Workers:     2,
+		Threads:     1,
+		Plugins:     plugins.Settings{Dirs: []string{dir}},
+	}
 	pluginDirectory = dir
 	if err := os.WriteFile(filepath.Join(dir, otherProgram), content, 0o700); err != nil {
 		return remove, err

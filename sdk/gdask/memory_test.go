@@ -70,7 +70,8 @@ func TestMemoryPolicy(t *testing.T) {
 	o.Worker.Memory = &memory
 	c := newClient(t, ctx, o)
 	var ke *gdask.KilledWorkerError
-	if _, err := hog.Submit(c, 1<<30, false).Result(ctx); !errors.As(err, &ke) || !strings.Contains(err.Error(), "out of memory") {
+	if _, err := hog.Submit(c, 1<<30, false).Result(ctx); !errors.As(err, &ke) ||
+		!strings.Contains(err.Error(), "out of memory") {
 		t.Errorf("%v", err)
 	}
 }

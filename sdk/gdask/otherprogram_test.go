@@ -59,8 +59,10 @@ func copyOfThisProgram(t *testing.T, name string) string {
 func TestFunctionsRunUnderAClassOfOthers(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	c := newClient(t, ctx, cluster.LocalOptions{
-		Workers: 2, Threads: 1, WorkerClass: "strict",
-		Plugins: plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
+		Workers:     2,
+		Threads:     1,
+		WorkerClass: "strict",
+		Plugins:     plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
 	})
 	squares := make([]*gdask.Future[int], 100)
 	for i := range squares {
@@ -89,8 +91,10 @@ func TestFunctionsRunUnderAClassOfOthers(t *testing.T) {
 func TestFunctionsGetWhatTheirWorkerClassHasForThem(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	c := newClient(t, ctx, cluster.LocalOptions{
-		Workers: 1, Threads: 2, WorkerClass: "strict",
-		Plugins: plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
+		Workers:     1,
+		Threads:     2,
+		WorkerClass: "strict",
+		Plugins:     plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
 	})
 	futures := make([]*gdask.Future[[]string], 100) // chains of two tasks
 	var keys []string

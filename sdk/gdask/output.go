@@ -263,7 +263,9 @@ type LogQuery struct {
 func (a Admin) WorkerLogs(ctx context.Context, q LogQuery) (map[string][]LogLine, error) {
 	logs := map[string][]LogLine{}
 	fields := append([]any{"n", q.N, "nanny", q.Nanny}, optionalField("workers", q.Workers)...)
-	err := a.c.callForMap(ctx, "worker_logs", fields, func(worker wire.Key, raw []byte) { logs[worker.String()] = logLines(raw) })
+	err := a.c.callForMap(ctx, "worker_logs", fields, func(worker wire.Key, raw []byte) {
+		logs[worker.String()] = logLines(raw)
+	})
 	return logs, err
 }
 
@@ -286,7 +288,8 @@ func (a Admin) ForwardLogging(ctx context.Context, to hclog.Logger) (stop func(c
 	}
 	plugin := pickle.Call("distributed.diagnostics.plugin", "ForwardLoggingPlugin",
 		pickle.None, pickle.Int(pythonLevels[to.GetLevel()]), pickle.Text(logTopic))
-	_, err = a.c.client.Call(ctx, "register_worker_plugin", "plugin", wire.BytesOpaque(plugin.Bytes()), "name", logPlugin, "idempotent", false)
+	_, err = a.c.client.Call(ctx, "register_worker_plugin", "plugin", wire.BytesOpaque(plugin.Bytes()),
+		"name", logPlugin, "idempotent", false)
 	if err != nil {
 		s.Close()
 		return nil, fmt.Errorf("gdask: forward logs: %w", err)

@@ -73,7 +73,8 @@ func register[P any](ctx context.Context, c *Client, kind string, f *Function[P]
 	if o.Name == "" {
 		o.Name = f.name
 	}
-	answer, err := c.client.Call(ctx, "register_"+kind+"_plugin", append(fields, "name", o.Name, "idempotent", o.Idempotent)...)
+	answer, err := c.client.Call(ctx, "register_"+kind+"_plugin",
+		append(fields, "name", o.Name, "idempotent", o.Idempotent)...)
 	if err == nil {
 		err = runErrorsOf(answer)
 	}
@@ -201,7 +202,9 @@ func (e *environ) Restart() bool { return true }
 const maxUpload = 256 << 20
 
 // uploadPlugin writes a file to the worker's local directory.
-var uploadPlugin = Func[WorkerPlugin]("gdask.upload-file", func(name string, data []byte) WorkerPlugin { return &uploadedFile{name, data} })
+var uploadPlugin = Func[WorkerPlugin]("gdask.upload-file", func(name string, data []byte) WorkerPlugin {
+	return &uploadedFile{name, data}
+})
 
 // UploadFile sends a file of up to 256 MiB to all current and future workers. Before
 // running another task, each worker stores it under its base name in the worker's local
@@ -210,7 +213,8 @@ var uploadPlugin = Func[WorkerPlugin]("gdask.upload-file", func(name string, dat
 func (a Admin) UploadFile(ctx context.Context, path string) error {
 	info, err := os.Stat(path)
 	if err == nil && info.Size() > maxUpload {
-		err = fmt.Errorf("%s is %d bytes, over the limit of %d; store it where all workers can read it", path, info.Size(), maxUpload)
+		err = fmt.Errorf("%s is %d bytes, over the limit of %d; store it where all workers can read it",
+			path, info.Size(), maxUpload)
 	}
 	if err != nil {
 		return fmt.Errorf("gdask: upload file: %w", err)
@@ -283,7 +287,12 @@ func forwardStream(w hook.Worker, stream **os.File, number int) (*stdstreams.Red
 	}
 	return stdstreams.Redirect(stream, func(line string) {
 		_ = w.LogEvent(topicPrint, map[string]any{ // without a scheduler, the line is only printed locally
-			"args": []any{line}, "sep": " ", "end": "", "file": number, "flush": true, forwardedProgram: id,
+			"args":           []any{line},
+			"sep":            " ",
+			"end":            "",
+			"file":           number,
+			"flush":          true,
+			forwardedProgram: id,
 		})
 	})
 }

@@ -255,7 +255,8 @@ func TestClientsOfAClusterElsewhereShowTheOutputOfTheirTasks(t *testing.T) {
 	other, err := gdask.NewClient(ctx, owner.SchedulerAddress(), gdask.ClientOptions{Stderr: &atOther, NotDefault: true})
 	must(t, err)
 	for _, text := range []string{"spoken", "forwarded"} {
-		c, err := gdask.NewClient(ctx, owner.SchedulerAddress(), gdask.ClientOptions{Stdout: &atClient, Stderr: &atClient, NotDefault: true})
+		c, err := gdask.NewClient(ctx, owner.SchedulerAddress(),
+			gdask.ClientOptions{Stdout: &atClient, Stderr: &atClient, NotDefault: true})
 		must(t, err)
 		_, err = printOut.Submit(c, text).Result(ctx)
 		must(t, err)

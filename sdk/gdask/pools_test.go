@@ -105,7 +105,8 @@ func TestPoolsDiffer(t *testing.T) {
 	if err := lc.Scale(1); err == nil || !strings.Contains(err.Error(), "has multiple pools (cpu, gpu); use ScaleTo") {
 		t.Errorf("Scale: %v", err)
 	}
-	if err := lc.ScaleTo("tpu", scaling.Target{}); err == nil || !strings.Contains(err.Error(), `no pool "tpu"; available pools: cpu, gpu`) {
+	if err := lc.ScaleTo("tpu", scaling.Target{}); err == nil ||
+		!strings.Contains(err.Error(), `no pool "tpu"; available pools: cpu, gpu`) {
 		t.Errorf("ScaleTo: %v", err)
 	}
 }
@@ -123,7 +124,8 @@ func TestClustersAndSchedulersAgreeAboutRetiredWorkers(t *testing.T) {
 			}
 			must(t, lc.Settled(ctx))
 			threads, err := c.Admin().NThreads(ctx)
-			if p := lc.Pools()[0]; err != nil || len(threads) != 1 || p.Target != 1 || len(p.Workers) != 1 || p.Workers[0].Name != "1" {
+			if p := lc.Pools()[0]; err != nil || len(threads) != 1 || p.Target != 1 || len(p.Workers) != 1 ||
+				p.Workers[0].Name != "1" {
 				t.Errorf("%s, close %t: the scheduler has %v, the cluster %+v, %v", manager, closing, threads, p, err)
 			}
 		}

@@ -31,7 +31,8 @@ func TestProfileNamesTheFunctionsOfTasks(t *testing.T) {
 	testprofile.Eventually(t, "a sample of the task", func() bool {
 		p, err := c.Admin().Profile(ctx, gdask.ProfileOptions{Task: "works", Start: time.Now().Add(-time.Minute)})
 		must(t, err)
-		if p.Samples > 0 && (p.Functions[0].Total == 0 || !slices.ContainsFunc(p.Functions, func(f gdask.ProfiledFunction) bool { return f.Name == "works" })) {
+		if p.Samples > 0 && (p.Functions[0].Total == 0 ||
+			!slices.ContainsFunc(p.Functions, func(f gdask.ProfiledFunction) bool { return f.Name == "works" })) {
 			t.Errorf("the task has not its name: %+v", p)
 		}
 		return slices.ContainsFunc(p.Functions, isWorksHere)

@@ -209,7 +209,13 @@ func (a Admin) RemoveProgram(ctx context.Context, name string) (ProgramInfo, err
 
 func newProgramInfo(i *delivery.Info) ProgramInfo {
 	return ProgramInfo{
-		ID: i.ID, Name: i.Name, Platforms: i.Platforms, Size: i.Size, Stored: i.Stored,
-		Since: time.UnixMilli(int64(i.Since * 1000)), Clients: i.Clients, Workers: i.Workers,
+		ID:        i.ID,
+		Name:      i.Name,
+		Platforms: i.Platforms,
+		Size:      i.Size,
+		Stored:    i.Stored,
+		Since:     time.UnixMilli(int64(i.Since * 1000)),
+		Clients:   i.Clients,
+		Workers:   i.Workers,
 	}
 }

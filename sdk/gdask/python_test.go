@@ -13,8 +13,11 @@ import (
 
 func TestPythonProgramsHaveTheFilesThatTheyNeed(t *testing.T) {
 	files := fstest.MapFS{
-		"py/stats.py": {Data: []byte("import helpers")}, "helpers/__init__.py": {Data: []byte("mark 1")}, "helpers/x.pyc": {Data: []byte("mark 2")},
-		"data.csv": {Data: []byte("mark 3")}, "secret": {Data: []byte("mark 4")},
+		"py/stats.py":         {Data: []byte("import helpers")},
+		"helpers/__init__.py": {Data: []byte("mark 1")},
+		"helpers/x.pyc":       {Data: []byte("mark 2")},
+		"data.csv":            {Data: []byte("mark 3")},
+		"secret":              {Data: []byte("mark 4")},
 	}
 	id, err := gdask.PythonProgram("py/stats.py", gdask.PythonOptions{Files: files, Include: []string{"helpers", "data.csv"}}).ID()
 	must(t, err)
@@ -28,7 +31,13 @@ func TestPythonProgramsHaveTheFilesThatTheyNeed(t *testing.T) {
 	defer content.Close()
 	data, err := io.ReadAll(content)
 	must(t, err)
-	for text, want := range map[string]bool{"import helpers": true, "mark 1": true, "mark 2": false, "mark 3": true, "mark 4": false} {
+	for text, want := range map[string]bool{
+		"import helpers": true,
+		"mark 1":         true,
+		"mark 2":         false,
+		"mark 3":         true,
+		"mark 4":         false,
+	} {
 		if got := bytes.Contains(data, []byte(text)); got != want {
 			t.Errorf("%s is there: %v, want %v", text, got, want)
 		}

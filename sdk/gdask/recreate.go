@@ -19,7 +19,8 @@ func (f *Future[R]) Recreate(ctx context.Context) (R, error) {
 	}
 	r, ok := v.(R)
 	if !ok {
-		return zero, fmt.Errorf("gdask: task %s returned a %T when run locally, want %s", f.Key(), v, reflect.TypeFor[R]())
+		return zero, fmt.Errorf("gdask: task %s returned a %T when run locally, want %s",
+			f.Key(), v, reflect.TypeFor[R]())
 	}
 	return r, nil
 }
@@ -64,7 +65,8 @@ func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
 		return nil, fmt.Errorf("gdask: task %s is not a Go function call: %w", k, err)
 	}
 	if call.Sig == task.AnySignature {
-		return nil, fmt.Errorf("gdask: task %s calls %q, which belongs to another program and cannot run in this process", k, call.Name)
+		return nil, fmt.Errorf("gdask: task %s calls %q, which belongs to another program and cannot run in this process",
+			k, call.Name)
 	}
 	f, err := functions.Resolve(call)
 	if err != nil {

@@ -30,7 +30,11 @@ func (a Admin) Replicate(ctx context.Context, o ReplicateOptions, fs ...AnyFutur
 	if err != nil {
 		return err
 	}
-	return a.c.client.Replicate(ctx, keys, client.Replication{N: o.N, Workers: o.Workers, BranchingFactor: o.BranchingFactor})
+	return a.c.client.Replicate(ctx, keys, client.Replication{
+		N:               o.N,
+		Workers:         o.Workers,
+		BranchingFactor: o.BranchingFactor,
+	})
 }
 
 // RebalanceOptions configures [Admin.Rebalance].

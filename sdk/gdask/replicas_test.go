@@ -39,13 +39,15 @@ func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
 					t.Errorf("%s has %d copies, want 2", f.Key(), n)
 				}
 			}
-			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{N: 1}, one); err != nil || countCopies(t, ctx, c, one) != 1 {
+			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{N: 1}, one); err != nil ||
+				countCopies(t, ctx, c, one) != 1 {
 				t.Errorf("after asking for one copy there are %d: %v", countCopies(t, ctx, c, one), err)
 			}
 			if got, err := one.Result(ctx); err != nil || got != 41 {
 				t.Errorf("result %d, %v", got, err)
 			}
-			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{N: -1}, one); err == nil || !strings.Contains(err.Error(), "invalid n -1") {
+			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{N: -1}, one); err == nil ||
+				!strings.Contains(err.Error(), "invalid n -1") {
 				t.Errorf("less than no copies: %v", err)
 			}
 			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{Workers: []string{"nobody"}}, one); err == nil || !strings.Contains(err.Error(), "nobody") {
@@ -156,10 +158,12 @@ func TestRebalance(t *testing.T) {
 		t.Error(err)
 	}
 	var missing *gdask.CopiesError
-	if err := gdask.RebalanceKeys(ctx, c, wire.StrKey("nothing"), all[0].TaskKey()); !errors.As(err, &missing) || len(missing.Keys) != 1 {
+	if err := gdask.RebalanceKeys(ctx, c, wire.StrKey("nothing"), all[0].TaskKey()); !errors.As(err, &missing) ||
+		len(missing.Keys) != 1 {
 		t.Errorf("rebalance of what is gone: %v", err)
 	}
-	if err := c.Admin().Rebalance(ctx, gdask.RebalanceOptions{Workers: []string{"nobody"}}); err == nil || !strings.Contains(err.Error(), "nobody") {
+	if err := c.Admin().Rebalance(ctx, gdask.RebalanceOptions{Workers: []string{"nobody"}}); err == nil ||
+		!strings.Contains(err.Error(), "nobody") {
 		t.Errorf("rebalance of an unknown worker: %v", err)
 	}
 }

@@ -68,11 +68,15 @@ func decodeRun(raw []byte) (TaskRun, error) {
 	}
 	k, _, err := wire.ParseKey(field(raw, "key"))
 	r := TaskRun{
-		Key: k.String(), Worker: textOf(field(raw, "worker")), Erred: textOf(field(raw, "status")) == "error",
-		Nbytes: int64(numberOf(field(raw, "nbytes"))), Type: textOf(field(raw, "typename")),
+		Key:    k.String(),
+		Worker: textOf(field(raw, "worker")),
+		Erred:  textOf(field(raw, "status")) == "error",
+		Nbytes: int64(numberOf(field(raw, "nbytes"))),
+		Type:   textOf(field(raw, "typename")),
 	}
 	for _, p := range items(field(raw, "startstops")) {
-		r.Phases = append(r.Phases, TaskPhase{textOf(field(p, "action")), textOf(field(p, "source")), timeOf(field(p, "start")), timeOf(field(p, "stop"))})
+		r.Phases = append(r.Phases,
+			TaskPhase{textOf(field(p, "action")), textOf(field(p, "source")), timeOf(field(p, "start")), timeOf(field(p, "stop"))})
 	}
 	return r, err
 }
@@ -106,7 +110,8 @@ func (a Admin) PerformanceReport(ctx context.Context, file string, do func(ctx c
 // 20,000 if any client has called [Admin.StartTaskStream]. The code argument describes
 // what was run.
 func (a Admin) PerformancePage(ctx context.Context, since time.Time, code string) (string, error) {
-	page, err := a.c.client.Call(ctx, "performance_report", "start", float64(since.UnixNano())/1e9, "last_count", 0, "code", code)
+	page, err := a.c.client.Call(ctx, "performance_report", "start", float64(since.UnixNano())/1e9,
+		"last_count", 0, "code", code)
 	return page.Text(), err
 }
 

@@ -138,8 +138,12 @@ func runError(address string, answer wire.Opaque) error {
 	}
 	text, _ := answer.Field("exception_text")
 	stack, _ := answer.Field("traceback_text")
-	return &RunError{Where: address, Text: cmp.Or(text.Text(), "response contains neither a result nor an error"), Stack: stack.Text(),
-		known: wire.KnownErrors(answer)}
+	return &RunError{
+		Where: address,
+		Text:  cmp.Or(text.Text(), "response contains neither a result nor an error"),
+		Stack: stack.Text(),
+		known: wire.KnownErrors(answer),
+	}
 }
 
 // encodeCall returns the fields of a request to call f. The call itself is stored under

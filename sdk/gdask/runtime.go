@@ -64,7 +64,8 @@ func (r *TaskRuntime[R]) Pure() *TaskRuntime[R] {
 func (r *TaskRuntime[R]) Submit(c *Client, spec any, options ...Options) *Future[R] {
 	s := r.submission(c, options)
 	if s.options.Keys != nil {
-		return s.refused(fmt.Errorf("gdask: single call to %q has %d Keys, but Keys is only for Map; use Key instead", r.name, len(s.options.Keys)))
+		return s.refused(fmt.Errorf("gdask: single call to %q has %d Keys, but Keys is only for Map; use Key instead",
+			r.name, len(s.options.Keys)))
 	}
 	var key wire.Key
 	if s.options.Key != "" {

@@ -72,7 +72,10 @@ func TestClientsScaleThePoolsOfACluster(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	s, c := startScheduler(t, ctx)
 	admin := c.Admin()
-	r := &recordedPools{pools: []scaling.Pool{{Name: "cpu", Target: 2, Workers: []scaling.Worker{{Name: "cpu-0", State: scaling.Running}}}, {Name: "gpu"}}}
+	r := &recordedPools{pools: []scaling.Pool{
+		{Name: "cpu", Target: 2, Workers: []scaling.Worker{{Name: "cpu-0", State: scaling.Running}}},
+		{Name: "gpu"},
+	}}
 	s.SetPools(r)
 	pools, err := admin.Pools(ctx)
 	if err != nil || !reflect.DeepEqual(pools, r.pools) {
@@ -136,5 +139,7 @@ func TestClientsDescribeTheirCluster(t *testing.T) {
 		t.Error(c)
 	}
 	startWorker(t, ctx, plugins.Settings{}, worker.StartOptions{Scheduler: s.Address(), MemoryLimit: 1 << 30})
-	testprofile.Eventually(t, "news of the worker", func() bool { return strings.Contains(c.String(), "processes=1 threads=1, memory=1.00 GiB") })
+	testprofile.Eventually(t, "news of the worker", func() bool {
+		return strings.Contains(c.String(), "processes=1 threads=1, memory=1.00 GiB")
+	})
 }

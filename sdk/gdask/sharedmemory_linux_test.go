@@ -66,7 +66,8 @@ func TestWorkersOfOneMachineReadNumbersAtTheSamePages(t *testing.T) {
 		must(t, err)
 		all = append(all, pages)
 	}
-	if want := fmt.Sprint(" ", float64(n)*(n-1)/2); all[0] != all[1] || all[0] != all[2] || strings.HasPrefix(all[0], "0 ") || !strings.HasSuffix(all[0], want) {
+	if want := fmt.Sprint(" ", float64(n)*(n-1)/2); all[0] != all[1] || all[0] != all[2] ||
+		strings.HasPrefix(all[0], "0 ") || !strings.HasSuffix(all[0], want) {
 		t.Errorf("the workers read %q, want the same memory with the sum%s", all, want)
 	}
 }

@@ -39,10 +39,13 @@ func TestProgramsShareACluster(t *testing.T) {
 
 	blocking := sleep.Submit(small, 600_000, -1)
 	defer blocking.Cancel()
-	testprofile.Eventually(t, "explain names the other program", func() bool { return strings.Contains(explain(), "(weight 2.5), which has 1 task") })
+	testprofile.Eventually(t, "explain names the other program", func() bool {
+		return strings.Contains(explain(), "(weight 2.5), which has 1 task")
+	})
 
 	for _, weight := range []float64{-1, math.NaN(), math.Inf(1)} {
-		if _, err := gdask.NewClient(ctx, gdask.ClientOptions{Weight: weight}); err == nil || !strings.Contains(err.Error(), "ClientOptions.Weight") {
+		if _, err := gdask.NewClient(ctx, gdask.ClientOptions{Weight: weight}); err == nil ||
+			!strings.Contains(err.Error(), "ClientOptions.Weight") {
 			t.Errorf("weight %v: %v", weight, err)
 		}
 	}

@@ -39,7 +39,8 @@ func smallMemoryTarget(t *testing.T, o cluster.LocalOptions) cluster.LocalOption
 func filesOnDisk(t *testing.T, o cluster.LocalOptions) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(o.Worker.LocalDirectory, "worker-*", "storage", "*"))
-	withNanny, nannyErr := filepath.Glob(filepath.Join(o.Worker.LocalDirectory, "worker-*", "dask-scratch-space", "worker-*", "storage", "*"))
+	withNanny, nannyErr := filepath.Glob(filepath.Join(o.Worker.LocalDirectory,
+		"worker-*", "dask-scratch-space", "worker-*", "storage", "*"))
 	if err != nil || nannyErr != nil {
 		t.Fatal(err, nannyErr)
 	}

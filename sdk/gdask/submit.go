@@ -106,13 +106,15 @@ func (c *Client) logRefusedCalls(function string, calls int, reason error) {
 // derived from the arguments.
 func (f *Function[R]) mapKeys(n int) (func() wire.Key, error) {
 	if f.options.BatchSize < 0 {
-		return nil, fmt.Errorf("gdask: invalid BatchSize %d: must be positive, or 0 for the default of up to %d", f.options.BatchSize, defaultBatchSize)
+		return nil, fmt.Errorf("gdask: invalid BatchSize %d: must be positive, or 0 for the default of up to %d",
+			f.options.BatchSize, defaultBatchSize)
 	}
 	if f.options.Keys == nil {
 		return f.countedKeys(), nil
 	}
 	if len(f.options.Keys) != n {
-		return nil, fmt.Errorf("gdask: Map of %q has %d keys for %d calls; provide one key per call", f.name, len(f.options.Keys), n)
+		return nil, fmt.Errorf("gdask: Map of %q has %d keys for %d calls; provide one key per call",
+			f.name, len(f.options.Keys), n)
 	}
 	seen := make(map[string]bool, n)
 	for _, k := range f.options.Keys {
@@ -173,8 +175,17 @@ func (f *Function[R]) taskDef(c *Client, args []any, nextKey func() wire.Key) (w
 
 // taskDef returns a task definition with these options, to which the call has yet to be added.
 func (o *Options) taskDef(k wire.Key, actor bool) wire.TaskDef {
-	return wire.TaskDef{Key: k, Runtime: runtimeGo, Priority: o.Priority, Retries: o.Retries, Workers: o.Workers,
-		AllowOther: o.AllowOtherWorkers, Resources: o.resources(), Timeout: o.Timeout.Seconds(), Actor: actor}
+	return wire.TaskDef{
+		Key:        k,
+		Runtime:    runtimeGo,
+		Priority:   o.Priority,
+		Retries:    o.Retries,
+		Workers:    o.Workers,
+		AllowOther: o.AllowOtherWorkers,
+		Resources:  o.resources(),
+		Timeout:    o.Timeout.Seconds(),
+		Actor:      actor,
+	}
 }
 
 // addCall adds the call and annotations to def, whose key must already be set.
@@ -237,7 +248,8 @@ func (c *Client) warnOfMismatches(f *task.Function, found []task.Mismatch) {
 // key returns the key of a call that is not part of a Map.
 func (f *Function[R]) key(call *task.Call) (wire.Key, error) {
 	if f.options.Keys != nil {
-		return wire.StrKey(f.name), fmt.Errorf("gdask: single call to %q has %d Keys, but Keys is only for Map; use Key instead", f.name, len(f.options.Keys))
+		return wire.StrKey(f.name), fmt.Errorf("gdask: single call to %q has %d Keys, but Keys is only for Map; use Key instead",
+			f.name, len(f.options.Keys))
 	}
 	if f.options.Key != "" {
 		return wire.StrKey(f.options.Key), nil

@@ -26,7 +26,9 @@ var (
 	secedeUntilFile  = gdask.Func[int]("stepaside", stepAsideAndBack)
 	touchFile        = gdask.Func[int]("touchfile", touch)
 	succeedThirdTime = gdask.Func[int]("thirdtime", failTwice)
-	returnNoFuture   = gdask.Func[*gdask.Future[int]]("returnNoFuture", func(ctx context.Context) (*gdask.Future[int], error) { return nil, ctx.Err() })
+	returnNoFuture   = gdask.Func[*gdask.Future[int]]("returnNoFuture", func(ctx context.Context) (*gdask.Future[int], error) {
+		return nil, ctx.Err()
+	})
 )
 
 // These functions submit themselves, so registering them in their declarations would be
@@ -46,8 +48,14 @@ func lookInside(ctx context.Context) (map[string]any, error) {
 	}
 	info, err := gdask.CurrentTask(ctx)
 	return map[string]any{
-		"key": info.Key, "priority": info.Priority[0], "generation": info.Priority[1], "annotations": info.Annotations,
-		"name": w.Name(), "address": w.Address(), "scheduler": w.Scheduler(), "directory": w.LocalDirectory(),
+		"key":         info.Key,
+		"priority":    info.Priority[0],
+		"generation":  info.Priority[1],
+		"annotations": info.Annotations,
+		"name":        w.Name(),
+		"address":     w.Address(),
+		"scheduler":   w.Scheduler(),
+		"directory":   w.LocalDirectory(),
 	}, err
 }
 
@@ -136,13 +144,15 @@ func TestTasks(t *testing.T) {
 func testAnnotations(t *testing.T, ctx context.Context, c *gdask.Client) {
 	outer := c.Annotate(gdask.Options{Priority: 3, Annotations: map[string]any{"colour": "red", "size": 1}})
 	view := outer.Annotate(gdask.Options{Annotations: map[string]any{
-		"size": 2, "name": func(key string) any { return "of " + key },
+		"size": 2,
+		"name": func(key string) any { return "of " + key },
 	}})
 	got, err := describeTask.With(gdask.Options{Key: "noted", Priority: 7}).Submit(view).Result(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s := fmt.Sprint(got["annotations"]); s != "map[colour:red name:of noted size:2]" || fmt.Sprint(got["priority"]) != "-7" || got["key"] != "noted" {
+	if s := fmt.Sprint(got["annotations"]); s != "map[colour:red name:of noted size:2]" ||
+		fmt.Sprint(got["priority"]) != "-7" || got["key"] != "noted" {
 		t.Errorf("%v", got)
 	}
 	for _, what := range []string{"name", "address", "scheduler", "directory"} {
@@ -165,10 +175,14 @@ func testAnnotations(t *testing.T, ctx context.Context, c *gdask.Client) {
 
 func testWrongOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for want, o := range map[string]gdask.Options{
-		"invalid Retries -1": {Retries: -1}, "invalid Timeout -1s": {Timeout: -time.Second},
-		"invalid Threads -1": {Threads: -1}, "invalid Memory -1": {Memory: -1},
-		"requires Workers": {AllowOtherWorkers: true}, "-1 for resource GPU": {Resources: map[string]float64{"GPU": -1}},
-		"Keys is only for Map": {Keys: []string{"a"}}, "annotations of": {Annotations: map[string]any{"f": make(chan int)}},
+		"invalid Retries -1":   {Retries: -1},
+		"invalid Timeout -1s":  {Timeout: -time.Second},
+		"invalid Threads -1":   {Threads: -1},
+		"invalid Memory -1":    {Memory: -1},
+		"requires Workers":     {AllowOtherWorkers: true},
+		"-1 for resource GPU":  {Resources: map[string]float64{"GPU": -1}},
+		"Keys is only for Map": {Keys: []string{"a"}},
+		"annotations of":       {Annotations: map[string]any{"f": make(chan int)}},
 	} {
 		if _, err := inc.With(o).Submit(c, 1).Result(ctx); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v; want an error with %q", err, want)
@@ -190,7 +204,8 @@ func testSecedeAndReschedule(t *testing.T, ctx context.Context, c *gdask.Client)
 	if got, err := gdask.Gather(ctx, []*gdask.Future[int]{first, second}); err != nil || got[0] != 1 {
 		t.Errorf("%v, %v", got, err)
 	}
-	if err := errors.Join(gdask.Secede(ctx), gdask.Rejoin(ctx)); err == nil || strings.Count(err.Error(), "context passed to a task") != 2 {
+	if err := errors.Join(gdask.Secede(ctx), gdask.Rejoin(ctx)); err == nil ||
+		strings.Count(err.Error(), "context passed to a task") != 2 {
 		t.Errorf("outside of tasks: %v", err)
 	}
 	if _, err := rescheduleOnce.Submit(c, filepath.Join(t.TempDir(), "once")).Result(ctx); err != nil {
@@ -242,7 +257,9 @@ func testMapOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 		t.Errorf("%v, %v", got, err)
 	}
 	for want, o := range map[string]gdask.Options{
-		"1 keys for 3 calls": {Keys: []string{"a"}}, "duplicate key \"a\"": {Keys: []string{"a", "b", "a"}}, "invalid BatchSize -1": {BatchSize: -1},
+		"1 keys for 3 calls":   {Keys: []string{"a"}},
+		"duplicate key \"a\"":  {Keys: []string{"a", "b", "a"}},
+		"invalid BatchSize -1": {BatchSize: -1},
 	} {
 		if err := inc.With(o).Map(c, []int{1, 2, 3})[0].Exception(ctx); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v; want an error with %q", err, want)
@@ -301,7 +318,8 @@ func testWaitForCancelledFutures(t *testing.T, ctx context.Context, c *gdask.Cli
 	err := gdask.Wait(ctx, a, inc.Submit(c, 1), b)
 	var all *gdask.FuturesCancelledError
 	var one *gdask.CancelledError
-	if !errors.As(err, &all) || len(all.ByReason["user"]) != 2 || !errors.As(err, &one) || !strings.Contains(err.Error(), "reason user (2): pa pb") {
+	if !errors.As(err, &all) || len(all.ByReason["user"]) != 2 || !errors.As(err, &one) ||
+		!strings.Contains(err.Error(), "reason user (2): pa pb") {
 		t.Errorf("%v", err)
 	}
 	if !a.Cancelled() {
@@ -329,7 +347,8 @@ func testFuturesAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 	defer func() { _ = other.Close() }()
 	f := inc.Submit(c, 41)
 	text := rescheduleOnce.With(gdask.Options{Impure: true}).Submit(c, os.DevNull)
-	box, err := gdask.Scatter(ctx, c, []parcel{{First: f, Others: map[string]*gdask.Future[string]{"x": text}}}, gdask.ScatterOptions{NoHash: true})
+	box, err := gdask.Scatter(ctx, c,
+		[]parcel{{First: f, Others: map[string]*gdask.Future[string]{"x": text}}}, gdask.ScatterOptions{NoHash: true})
 	if err != nil {
 		t.Fatal(err)
 	}

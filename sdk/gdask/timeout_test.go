@@ -22,8 +22,10 @@ func TestATimeoutEndsTasksWhoseFunctionsIgnoreIt(t *testing.T) {
 		t.Skip("takes long")
 	}
 	kinds := map[string]cluster.LocalOptions{"class of others": {
-		Workers: 2, Threads: 1, WorkerClass: "strict",
-		Plugins: plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
+		Workers:     2,
+		Threads:     1,
+		WorkerClass: "strict",
+		Plugins:     plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
 	}}
 
 	// It mostly waits. The copy is written first, since a concurrent fork would hold it open.

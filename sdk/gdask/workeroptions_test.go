@@ -166,7 +166,10 @@ func TestNannyEnvironment(t *testing.T) {
 	o.Plugins.Nanny.Environ = map[string]string{"GDASK_TEST_A": "config", "GDASK_TEST_B": "config", "GDASK_TEST_C": "config"}
 	c := newClient(t, ctx, o)
 	for name, want := range map[string]string{
-		"GDASK_TEST_A": "given", "GDASK_TEST_B": "real", "GDASK_TEST_C": "config", "MALLOC_TRIM_THRESHOLD_": "65536",
+		"GDASK_TEST_A":           "given",
+		"GDASK_TEST_B":           "real",
+		"GDASK_TEST_C":           "config",
+		"MALLOC_TRIM_THRESHOLD_": "65536",
 	} {
 		if set, ok := os.LookupEnv(name); ok && want != "given" {
 			want = set

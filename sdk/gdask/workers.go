@@ -100,7 +100,8 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 	if err != nil {
 		return nil, err
 	}
-	answer, err := a.c.client.Call(ctx, "restart_workers", "workers", addresses, "timeout", timeout.Seconds(), "on_error", "return",
+	answer, err := a.c.client.Call(ctx, "restart_workers", "workers", addresses,
+		"timeout", timeout.Seconds(), "on_error", "return",
 		"client", a.c.ID(), "stimulus_id", "client-restart-workers")
 	if err != nil {
 		return nil, err
@@ -116,7 +117,8 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 	}
 	if len(timedOut) > 0 {
 		slices.Sort(timedOut)
-		err = fmt.Errorf("gdask: %d of %d workers did not restart within %v: %q; check their nannies' logs", len(timedOut), len(out), timeout, timedOut)
+		err = fmt.Errorf("gdask: %d of %d workers did not restart within %v: %q; check their nannies' logs",
+			len(timedOut), len(out), timeout, timedOut)
 	}
 	return out, err
 }
@@ -171,9 +173,11 @@ type RetireReport struct {
 // reason is reported in RetireReport.Kept.
 func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport, error) {
 	if (o.Workers == nil && o.N < 1) || (o.Workers != nil && o.N != 0) {
-		return RetireReport{}, fmt.Errorf("gdask: RetireWorkers called with %d workers and N=%d; set either Workers or N", len(o.Workers), o.N)
+		return RetireReport{}, fmt.Errorf("gdask: RetireWorkers called with %d workers and N=%d; set either Workers or N",
+			len(o.Workers), o.N)
 	}
-	fields := append([]any{"close_workers", o.Close, "report", true, "stimulus_id", a.c.ID()}, optionalField("workers", o.Workers)...)
+	fields := append([]any{"close_workers", o.Close, "report", true, "stimulus_id", a.c.ID()},
+		optionalField("workers", o.Workers)...)
 	if o.Workers == nil {
 		fields = append(fields, "n", o.N)
 	}

@@ -18,7 +18,8 @@ type BlockedError struct {
 
 // Error returns the same message as Dask.
 func (e *BlockedError) Error() string {
-	return fmt.Sprintf("The '%s' handler has been explicitly disallowed in %s, possibly due to security concerns.", e.Op, e.Role)
+	return fmt.Sprintf("The '%s' handler has been explicitly disallowed in %s, possibly due to security concerns.",
+		e.Op, e.Role)
 }
 
 // Pickle returns the error as a pickled Python exception.
@@ -70,7 +71,8 @@ func CheckBlocked(role string, blocked []string) error {
 	known := strings.Fields(operations[role])
 	for _, op := range blocked {
 		if !slices.Contains(known, op) {
-			return fmt.Errorf("cannot block %q: a %s has no such operation%s", op, strings.ToLower(role), suggest.DidYouMean(op, known))
+			return fmt.Errorf("cannot block %q: a %s has no such operation%s",
+				op, strings.ToLower(role), suggest.DidYouMean(op, known))
 		}
 	}
 	return nil

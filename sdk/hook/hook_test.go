@@ -34,7 +34,8 @@ func newServer() (server, *bytes.Buffer) {
 func TestGuardReturnsErrorsPanicsAndTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failed := errors.New("on purpose")
-		if err := Guard(t.Context(), "it", func(context.Context) error { return failed }); !errors.Is(err, failed) || err.Error() != "it: on purpose" {
+		if err := Guard(t.Context(), "it", func(context.Context) error { return failed }); !errors.Is(err, failed) ||
+			err.Error() != "it: on purpose" {
 			t.Errorf("an error: %v", err)
 		}
 		err := Guard(t.Context(), "it", func(context.Context) error { panic("boom") })
@@ -152,7 +153,8 @@ func TestOnlyTheEndOfAPreloadsOutputIsKept(t *testing.T) {
 		}
 	}
 	got := many.text()
-	if cap(many.last) > 4*maxOutput || len(got) < maxOutput/2 || !strings.HasPrefix(got, "line ") || !strings.HasSuffix(got, "line 99999\n") {
+	if cap(many.last) > 4*maxOutput || len(got) < maxOutput/2 || !strings.HasPrefix(got, "line ") ||
+		!strings.HasSuffix(got, "line 99999\n") {
 		t.Errorf("%d bytes in %d: %.20q", len(got), cap(many.last), got)
 	}
 }
@@ -165,7 +167,11 @@ func TestUnknownFunctionsOfSchedulersAndNannies(t *testing.T) {
 	)
 	reg := task.NewRegistry()
 	call := &task.Call{Name: "f"}
-	for want, h := range map[string]Host{"this scheduler's program": scheduler{}, "this nanny's program": nanny{}, "register it": worker{}} {
+	for want, h := range map[string]Host{
+		"this scheduler's program": scheduler{},
+		"this nanny's program":     nanny{},
+		"register it":              worker{},
+	} {
 		if _, err := callFunction(WithHost(t.Context(), h), reg, call); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%T: error %v, want %q in it", h, err, want)
 		}

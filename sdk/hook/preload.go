@@ -99,7 +99,8 @@ func (r preloadRun) function(ctx context.Context, argv []string) error {
 		fits = f.In(i) == reflect.TypeOf(given[i])
 	}
 	if !fits {
-		return fmt.Errorf("invalid preload signature %s: must be func([context.Context][, phase string][, args []string]) [error]", f.Signature())
+		return fmt.Errorf("invalid preload signature %s: must be func([context.Context][, phase string][, args []string]) [error]",
+			f.Signature())
 	}
 	_, err := f.Invoke(ctx, given[:f.NumIn()])
 	return err

@@ -32,7 +32,13 @@ func NewSet[H Host](server H, reg *task.Registry) *Set[H] {
 	if reg == nil {
 		reg = task.NewRegistry()
 	}
-	return &Set[H]{server: server, reg: reg, changing: make(mutex, 1), lock: make(mutex, 1), plugins: map[string]Plugin[H]{}}
+	return &Set[H]{
+		server:   server,
+		reg:      reg,
+		changing: make(mutex, 1),
+		lock:     make(mutex, 1),
+		plugins:  map[string]Plugin[H]{},
+	}
 }
 
 // Add creates a plugin and sets it up, first tearing down any installed plugin with the
@@ -80,7 +86,8 @@ func NewPlugin[P any](ctx context.Context, reg *task.Registry, name string, cons
 	}
 	p, ok := made.(P)
 	if !ok {
-		return none, fmt.Errorf("plugin %s: function %s returned a %T, which is not a %T; see package hook", name, call.Name, made, &none)
+		return none, fmt.Errorf("plugin %s: function %s returned a %T, which is not a %T; see package hook",
+			name, call.Name, made, &none)
 	}
 	return p, nil
 }

@@ -50,10 +50,15 @@ func NewIdentity() (*Identity, error) {
 	}
 	now := time.Now()
 	template := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: serverName, Organization: []string{"gdask"}}, DNSNames: []string{serverName},
-		NotBefore: now.Add(-validBefore), NotAfter: now.Add(validFor), IsCA: true, BasicConstraintsValid: true,
-		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
+		SerialNumber:          serial,
+		Subject:               pkix.Name{CommonName: serverName, Organization: []string{"gdask"}},
+		DNSNames:              []string{serverName},
+		NotBefore:             now.Add(-validBefore),
+		NotAfter:              now.Add(validFor),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
@@ -88,6 +93,9 @@ func (i *Identity) ServerTLS(parent string) (*tls.Config, error) {
 		return nil, errors.New(ClientCertEnv + " does not contain a valid certificate")
 	}
 	return &tls.Config{
-		Certificates: []tls.Certificate{i.certificate}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients, MinVersion: tls.VersionTLS12,
+		Certificates: []tls.Certificate{i.certificate},
+		ClientAuth:   tls.RequireAndVerifyClientCert,
+		ClientCAs:    clients,
+		MinVersion:   tls.VersionTLS12,
 	}, nil
 }

@@ -66,9 +66,18 @@ func TestOnlyTheTwoEndsOfAConnectionAreAccepted(t *testing.T) {
 		client, server *Identity
 		accepted       bool
 	}{
-		"both": {parent, plugin, true}, "another client": {other, plugin, false}, "another server": {parent, other, false},
+		"both":           {parent, plugin, true},
+		"another client": {other, plugin, false},
+		"another server": {parent, other, false},
 	} {
-		line, err := ParseLine(Line{Core: "1", Version: "1", Network: "unix", Address: "/a", Protocol: "grpc", Certificate: plugin.DER()}.String())
+		line, err := ParseLine(Line{
+			Core:        "1",
+			Version:     "1",
+			Network:     "unix",
+			Address:     "/a",
+			Protocol:    "grpc",
+			Certificate: plugin.DER(),
+		}.String())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,7 +113,11 @@ func TestHandshakeLines(t *testing.T) {
 	if l, err := ParseLine("2|7|what|ever"); err != nil || l.Core != "2" || l.Version != "7" {
 		t.Errorf("a later version: %+v, %v", l, err)
 	}
-	for text, want := range map[string]string{"hello": `"hello" on stdout: expected core|app`, "1|1|unix|/s|grpc|!": "field 6", "": "core|app"} {
+	for text, want := range map[string]string{
+		"hello":              `"hello" on stdout: expected core|app`,
+		"1|1|unix|/s|grpc|!": "field 6",
+		"":                   "core|app",
+	} {
 		if _, err := ParseLine(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}

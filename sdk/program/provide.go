@@ -134,6 +134,12 @@ func selfSource(id string) (*Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open own executable: %w", err)
 	}
-	return &Source{ID: id, Name: filepath.Base(os.Args[0]), OS: runtime.GOOS, Arch: runtime.GOARCH, Size: st.Size(),
-		open: func() (io.ReadSeekCloser, error) { return openSelf() }}, nil
+	return &Source{
+		ID:   id,
+		Name: filepath.Base(os.Args[0]),
+		OS:   runtime.GOOS,
+		Arch: runtime.GOARCH,
+		Size: st.Size(),
+		open: func() (io.ReadSeekCloser, error) { return openSelf() },
+	}, nil
 }

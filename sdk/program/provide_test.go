@@ -32,7 +32,8 @@ func TestProvidedPrograms(t *testing.T) {
 	if b, err := io.ReadAll(f); err != nil || string(b) != content {
 		t.Errorf("content %q, %v", b, err)
 	}
-	if _, err := Provide("text", []byte("hello")); err == nil || !strings.Contains(err.Error(), "program text: not an executable") {
+	if _, err := Provide("text", []byte("hello")); err == nil ||
+		!strings.Contains(err.Error(), "program text: not an executable") {
 		t.Errorf("the error is %v", err)
 	}
 	if _, err := ProvideFile(filepath.Join(t.TempDir(), "none")); err == nil {

@@ -97,7 +97,8 @@ func TestPlatform(t *testing.T) {
 		{"MZ", "", "EOF"},
 	} {
 		system, arch, err := Platform(strings.NewReader(c.content))
-		if system != c.system || arch != "" || (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
+		if system != c.system || arch != "" || (err == nil) != (c.problem == "") ||
+			(err != nil && !strings.Contains(err.Error(), c.problem)) {
 			t.Errorf("%q: %q %q %v", c.content, system, arch, err)
 		}
 	}

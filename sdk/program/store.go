@@ -169,7 +169,8 @@ func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 		}
 		_ = f.Close()
 		if err := wait.Sleep(ctx, lockPause); err != nil {
-			return nil, fmt.Errorf("%s is locked by another process; stop that process or remove the file: %w", s.path(id), err)
+			return nil, fmt.Errorf("%s is locked by another process; stop that process or remove the file: %w",
+				s.path(id), err)
 		}
 	}
 }
@@ -272,7 +273,8 @@ func (s *Store) makeRoom(added int64) error {
 // fullError returns the error for a program of the given size that does not fit alongside
 // inUse bytes of programs in use.
 func (s *Store) fullError(size, inUse int64) error {
-	text := fmt.Sprintf("program size is %s, but the program store %s is limited to %s", units.FormatBytes(size), s.dir, units.FormatBytes(s.limit))
+	text := fmt.Sprintf("program size is %s, but the program store %s is limited to %s",
+		units.FormatBytes(size), s.dir, units.FormatBytes(s.limit))
 	if inUse > 0 {
 		text += fmt.Sprintf(", of which %s is taken by programs in use", units.FormatBytes(inUse))
 	}

@@ -327,7 +327,8 @@ func TestProcessesWithoutAHomeHaveAStore(t *testing.T) {
 			t.Errorf("HOME=%s: %v", home, err)
 		}
 	}
-	if _, err := OpenStore(StoreOptions{Directory: "/proc/no-such-directory"}); err == nil || !strings.Contains(err.Error(), "programs.directory") {
+	if _, err := OpenStore(StoreOptions{Directory: "/proc/no-such-directory"}); err == nil ||
+		!strings.Contains(err.Error(), "programs.directory") {
 		t.Errorf("the error is %v", err)
 	}
 }

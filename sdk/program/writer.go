@@ -105,7 +105,8 @@ func (w *Writer) Write(b []byte) (int, error) {
 // On error, the partial file is removed.
 func (w *Writer) Commit(ctx context.Context) error {
 	if found := hex.EncodeToString(w.hash.Sum(nil)); w.written != w.size || found != w.id {
-		err := fmt.Errorf("program %s was corrupted in transit: received %d of %d bytes, with hash %s", w.id, w.written, w.size, found)
+		err := fmt.Errorf("program %s was corrupted in transit: received %d of %d bytes, with hash %s",
+			w.id, w.written, w.size, found)
 		return errors.Join(err, w.Close())
 	}
 	return w.commit(ctx)

@@ -20,15 +20,33 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 	}
 	call := wire.StringOpaque("call")
 	toHost := &ToHost{
-		Release: []uint64{3}, Runs: []Run{
-			{ID: 7, Key: wire.StrKey("a"), Call: large[0], Inputs: []Input{{Key: wire.StrKey("x"), Handle: 1, Value: large[1]}, {Key: wire.StrKey("y"), Handle: 2}}},
-			{ID: 8, Key: wire.StrKey("b"), Call: call, Annotations: wire.StringOpaque("note"), Timeout: 1.5, Priority: []float64{1, 2}},
+		Release: []uint64{3},
+		Runs: []Run{
+			{
+				ID:     7,
+				Key:    wire.StrKey("a"),
+				Call:   large[0],
+				Inputs: []Input{{Key: wire.StrKey("x"), Handle: 1, Value: large[1]}, {Key: wire.StrKey("y"), Handle: 2}},
+			},
+			{
+				ID:          8,
+				Key:         wire.StrKey("b"),
+				Call:        call,
+				Annotations: wire.StringOpaque("note"),
+				Timeout:     1.5,
+				Priority:    []float64{1, 2},
+			},
 		},
-		Request: &Request{ID: 9, Op: "call_stack", Body: large[2]}, Stop: &Stop{Patience: 2},
+		Request: &Request{ID: 9, Op: "call_stack", Body: large[2]},
+		Stop:    &Stop{Patience: 2},
 	}
 	toWorker := &ToWorker{
-		Results: []Result{{Run: 7, Value: large[0], Start: 1, Stop: 2}, {Run: 8, Outcome: Failed, Failure: &Failure{Text: "no", Exception: large[1]}}},
-		Values:  []Value{{Value: large[2]}, {Error: "gone"}}, Hello: &Hello{Connection: ControlConnection, Functions: []Function{{Name: "f"}}},
+		Results: []Result{
+			{Run: 7, Value: large[0], Start: 1, Stop: 2},
+			{Run: 8, Outcome: Failed, Failure: &Failure{Text: "no", Exception: large[1]}},
+		},
+		Values: []Value{{Value: large[2]}, {Error: "gone"}},
+		Hello:  &Hello{Connection: ControlConnection, Functions: []Function{{Name: "f"}}},
 	}
 	a, b := net.Pipe()
 	worker := wire.NewPlainConn(a, wire.Settings{})
@@ -62,10 +80,12 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 			t.Errorf("value %d has %T and %v, want %d bytes", i, v, err, want)
 		}
 	}
-	if r := gotHost.Runs[1]; r.ID != 8 || r.Timeout != 1.5 || len(r.Priority) != 2 || r.Annotations.Text() != "note" || r.Call.Text() != "call" {
+	if r := gotHost.Runs[1]; r.ID != 8 || r.Timeout != 1.5 || len(r.Priority) != 2 ||
+		r.Annotations.Text() != "note" || r.Call.Text() != "call" {
 		t.Errorf("got %+v", r)
 	}
-	if gotHost.Stop.Patience != 2 || gotHost.Release[0] != 3 || gotWorker.Values[1].Error != "gone" || gotWorker.Hello.Functions[0].Name != "f" {
+	if gotHost.Stop.Patience != 2 || gotHost.Release[0] != 3 || gotWorker.Values[1].Error != "gone" ||
+		gotWorker.Hello.Functions[0].Name != "f" {
 		t.Errorf("got %+v and %+v", gotHost, gotWorker)
 	}
 }

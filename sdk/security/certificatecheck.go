@@ -69,5 +69,6 @@ func (o Options) CheckAuthority(role Role) error {
 // isFor reports whether c permits the given usage. A certificate with no extended key
 // usages permits all.
 func isFor(c *x509.Certificate, use x509.ExtKeyUsage) bool {
-	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, use) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
+	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, use) ||
+		slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }

@@ -111,7 +111,8 @@ func (c Certificate) read(name field.Name) (tls.Certificate, error) {
 	pair, err := tls.X509KeyPair(cert, key)
 	switch {
 	case err != nil && c.Key == "":
-		return pair, field.Errorf("%s (%s) must include the private key unless %s is set: %w", name+".Cert", describe(c.Cert), name+".Key", err)
+		return pair, field.Errorf("%s (%s) must include the private key unless %s is set: %w",
+			name+".Cert", describe(c.Cert), name+".Key", err)
 	case err != nil:
 		return pair, field.Errorf("%s (%s) and %s (%s) are not a valid key pair: %w; use the private key that matches the certificate",
 			name+".Cert", describe(c.Cert), name+".Key", describe(c.Key), err)
@@ -137,10 +138,19 @@ func readAuthorities(name field.Name, source string) (*x509.CertPool, error) {
 // no permission to read the files.
 func (o Options) WithText(role Role) (Options, error) {
 	out := Options{
-		RequireEncryption: o.RequireEncryption, Headers: o.Headers, CAFile: o.CAFile, Ciphers: o.Ciphers, MinVersion: o.MinVersion, MaxVersion: o.MaxVersion,
+		RequireEncryption: o.RequireEncryption,
+		Headers:           o.Headers,
+		CAFile:            o.CAFile,
+		Ciphers:           o.Ciphers,
+		MinVersion:        o.MinVersion,
+		MaxVersion:        o.MaxVersion,
 	}
 	own := o.certificateOf(role)
-	for name, source := range map[field.Name]*string{authoritiesField: &out.CAFile, fieldOf(role) + ".Cert": &own.Cert, fieldOf(role) + ".Key": &own.Key} {
+	for name, source := range map[field.Name]*string{
+		authoritiesField:        &out.CAFile,
+		fieldOf(role) + ".Cert": &own.Cert,
+		fieldOf(role) + ".Key":  &own.Key,
+	} {
 		if *source == "" {
 			continue
 		}

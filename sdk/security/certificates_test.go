@@ -17,8 +17,10 @@ func TestTextOfCertificates(t *testing.T) {
 		return path
 	}
 	o := Options{
-		CAFile: file("CA"), Token: "secret", Scheduler: Certificate{Cert: file("SCHEDULER")},
-		Worker: Certificate{Cert: "-----BEGIN WORKER", Key: file("KEY")},
+		CAFile:    file("CA"),
+		Token:     "secret",
+		Scheduler: Certificate{Cert: file("SCHEDULER")},
+		Worker:    Certificate{Cert: "-----BEGIN WORKER", Key: file("KEY")},
 	}
 	got, err := o.WithText(Worker)
 	if err != nil {

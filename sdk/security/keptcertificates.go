@@ -61,7 +61,8 @@ func readKept(path string) (Options, error) {
 		return Options{}, fmt.Errorf("file is corrupt: %w", err)
 	}
 	if k.Version != keptVersion {
-		return Options{}, fmt.Errorf("unsupported format version %d: this release reads version %d", k.Version, keptVersion)
+		return Options{}, fmt.Errorf("unsupported format version %d: this release reads version %d",
+			k.Version, keptVersion)
 	}
 	return k.Security, k.Security.checkKept(time.Now())
 }

@@ -18,7 +18,8 @@ func TestTemporaryCertificatesSurviveARestart(t *testing.T) {
 		t.Errorf("%v, %v", st, err)
 	}
 	again, renewed, err := KeptTemporary(path)
-	if err != nil || renewed != nil || again.Scheduler != first.Scheduler || again.CAFile != first.CAFile || !again.RequireEncryption {
+	if err != nil || renewed != nil || again.Scheduler != first.Scheduler || again.CAFile != first.CAFile ||
+		!again.RequireEncryption {
 		t.Errorf("the next scheduler has other certificates: %v, %v", renewed, err)
 	}
 	for want, spoil := range map[string]func() error{
@@ -38,7 +39,8 @@ func TestTemporaryCertificatesSurviveARestart(t *testing.T) {
 			t.Errorf("%s: the new file: %v, %v", want, st, err)
 		}
 	}
-	if err := first.checkKept(time.Now().Add(temporaryLifetime - renewBefore + time.Minute)); err == nil || !strings.Contains(err.Error(), "expire at") {
+	if err := first.checkKept(time.Now().Add(temporaryLifetime - renewBefore + time.Minute)); err == nil ||
+		!strings.Contains(err.Error(), "expire at") {
 		t.Errorf("certificates that are about to end: %v", err)
 	}
 }

@@ -7,8 +7,12 @@ import (
 
 func TestWhatOptionsLackComesFromOthers(t *testing.T) {
 	found := Options{
-		Token: "found", CAFile: "found-ca", Client: Certificate{Cert: "found-cert"}, MinVersion: "1.3",
-		Headers: map[string]string{"A": "found"}, RequireEncryption: true,
+		Token:             "found",
+		CAFile:            "found-ca",
+		Client:            Certificate{Cert: "found-cert"},
+		MinVersion:        "1.3",
+		Headers:           map[string]string{"A": "found"},
+		RequireEncryption: true,
 	}
 	own := Options{TokenFile: "own", Client: Certificate{Cert: "own-cert"}, Headers: map[string]string{"A": "own"}}
 	if got := (Options{}).WithDefaults(found); !reflect.DeepEqual(got, found) {

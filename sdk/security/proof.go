@@ -83,7 +83,8 @@ func (a *Access) Prove(server net.Conn, challenge []byte) (Proof, error) {
 		return Proof{}, refused
 	}
 	if len(challenge) != randomSize {
-		refused.Problem = fmt.Sprintf("challenge is %d bytes, expected %d; the server does not speak the gdask protocol", len(challenge), randomSize)
+		refused.Problem = fmt.Sprintf("challenge is %d bytes, expected %d; the server does not speak the gdask protocol",
+			len(challenge), randomSize)
 		return Proof{}, refused
 	}
 	return prove(token, challenge, NewChallenge()), nil

@@ -87,7 +87,8 @@ func (o Options) baseConfig() (*tls.Config, error) {
 		MinVersion: tls.VersionTLS12,
 		// Connections are long-lived and carry large messages, so small initial records
 		// and unused session tickets would only add overhead.
-		DynamicRecordSizingDisabled: true, SessionTicketsDisabled: true,
+		DynamicRecordSizingDisabled: true,
+		SessionTicketsDisabled:      true,
 	}
 	var err error
 	if c.CipherSuites, err = parseCiphers(o.Ciphers); err != nil {
@@ -141,7 +142,9 @@ func (c *certificates) serverConfig() *tls.Config {
 // valid for server authentication.
 func (c *certificates) checkServer(s tls.ConnectionState) error {
 	options := x509.VerifyOptions{
-		Roots: c.latest().authorities, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		Roots:         c.latest().authorities,
+		Intermediates: x509.NewCertPool(),
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	for _, cert := range s.PeerCertificates[1:] {
 		options.Intermediates.AddCert(cert)

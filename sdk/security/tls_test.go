@@ -83,7 +83,8 @@ func TestCertificatesOfOtherAuthoritiesAreFound(t *testing.T) {
 		t.Error(err)
 	}
 	o.CAFile = other.CAFile
-	if err := o.CheckAuthority(Worker); err == nil || !strings.Contains(err.Error(), "Security.Worker.Cert (PEM text) is not signed by a CA in Security.CAFile") {
+	if err := o.CheckAuthority(Worker); err == nil ||
+		!strings.Contains(err.Error(), "Security.Worker.Cert (PEM text) is not signed by a CA in Security.CAFile") {
 		t.Error(err)
 	}
 }

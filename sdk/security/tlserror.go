@@ -28,7 +28,8 @@ func ExplainTLS(err error) error {
 	case errors.As(err, &plain):
 		problem = errors.New("peer is not using TLS; use tls:// on both sides, or tcp:// on both sides")
 	case errors.As(err, &authority):
-		problem = field.Errorf("peer certificate is not signed by a trusted CA; use the same %s on both sides", authoritiesField)
+		problem = field.Errorf("peer certificate is not signed by a trusted CA; use the same %s on both sides",
+			authoritiesField)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		problem = errors.New("peer certificate has expired or is not yet valid; renew it, or check this machine's clock")
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
@@ -53,9 +54,11 @@ func explainAlert(err error) error {
 	}
 	switch strings.TrimPrefix(remote.Err.Error(), "tls: ") {
 	case "certificate required":
-		return field.Errorf("peer requires a certificate, but none is configured; set %s and the certificate for this role", authoritiesField)
+		return field.Errorf("peer requires a certificate, but none is configured; set %s and the certificate for this role",
+			authoritiesField)
 	case "unknown certificate authority":
-		return field.Errorf("peer does not trust the CA that signed the local certificate; use the same %s on both sides", authoritiesField)
+		return field.Errorf("peer does not trust the CA that signed the local certificate; use the same %s on both sides",
+			authoritiesField)
 	case "expired certificate":
 		return errors.New("local certificate has expired or is not yet valid; renew it, or check the peer's clock")
 	case "bad certificate", "unsupported certificate", "unknown certificate", "revoked certificate":

@@ -141,7 +141,8 @@ func readTokenFile(path string) (text string, owner int, err error) {
 	}
 	text = strings.TrimSpace(string(b))
 	if st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" && !IsReadOnlyToken(text) { // a read-only token is meant to be shared
-		return "", -1, fmt.Errorf("token file %s is accessible by other users (mode %04o); run chmod 600 on it", path, st.Mode().Perm())
+		return "", -1, fmt.Errorf("token file %s is accessible by other users (mode %04o); run chmod 600 on it",
+			path, st.Mode().Perm())
 	}
 	if len(text) < minToken {
 		return "", -1, fmt.Errorf("token in %s is too short: got %d characters, need at least %d; remove the file to generate a new token",

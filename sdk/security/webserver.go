@@ -24,7 +24,8 @@ const webServerField field.Name = "DashboardTLS"
 func (w WebServer) TLS() (*tls.Config, error) {
 	if w.Cert == "" {
 		if w.Key != "" || w.CAFile != "" {
-			return nil, field.Errorf("%s is missing; set it, or unset %s and %s", webServerField+".Cert", webServerField+".Key", webServerField+".CAFile")
+			return nil, field.Errorf("%s is missing; set it, or unset %s and %s",
+				webServerField+".Cert", webServerField+".Key", webServerField+".CAFile")
 		}
 		return nil, nil //nolint:nilnil // TLS is optional
 	}

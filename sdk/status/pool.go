@@ -56,8 +56,13 @@ func NewPools(pools []scaling.Pool) []Pool {
 // NewPool converts a pool to its status representation.
 func NewPool(p scaling.Pool) Pool {
 	v := Pool{
-		Name: p.Name, Manager: p.Manager, WorkerClass: p.WorkerClass, Threads: p.Threads, MemoryLimit: p.MemoryLimit, Desired: p.Target,
-		Decisions: []Decision{},
+		Name:        p.Name,
+		Manager:     p.Manager,
+		WorkerClass: p.WorkerClass,
+		Threads:     p.Threads,
+		MemoryLimit: p.MemoryLimit,
+		Desired:     p.Target,
+		Decisions:   []Decision{},
 	}
 	for _, w := range p.Workers {
 		if w.State == scaling.Running {
@@ -69,9 +74,15 @@ func NewPool(p scaling.Pool) Pool {
 	}
 	if a := p.Adaptive; a != nil {
 		v.Adaptive = &Adaptive{
-			Minimum: a.Minimum, Maximum: a.Maximum, MinimumCores: a.MinimumCores, MaximumCores: a.MaximumCores,
-			MinimumMemory: a.MinimumMemory, MaximumMemory: a.MaximumMemory,
-			Interval: a.Interval.Seconds(), TargetDuration: a.TargetDuration.Seconds(), WaitCount: a.WaitCount,
+			Minimum:        a.Minimum,
+			Maximum:        a.Maximum,
+			MinimumCores:   a.MinimumCores,
+			MaximumCores:   a.MaximumCores,
+			MinimumMemory:  a.MinimumMemory,
+			MaximumMemory:  a.MaximumMemory,
+			Interval:       a.Interval.Seconds(),
+			TargetDuration: a.TargetDuration.Seconds(),
+			WaitCount:      a.WaitCount,
 		}
 	}
 	for _, d := range p.Decisions {

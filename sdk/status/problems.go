@@ -19,7 +19,8 @@ func WorkerPart(name, address string) Part {
 // unless the scheduler predates that field.
 func (s *Cluster) Problems() (problems []Reason) {
 	if n := s.Tasks.Unfinished(); len(s.Workers) == 0 && n > 0 {
-		problems = append(problems, NewReason("no-workers", Problem, "%v cannot run because there are no workers", units.Count(n, "task")).
+		problems = append(problems, NewReason("no-workers", Problem, "%v cannot run because there are no workers",
+			units.Count(n, "task")).
 			WithAdvice("Start workers, for example with `gdask scale 2`."))
 	}
 	if s.Journal != nil {
@@ -55,7 +56,8 @@ func (j *Journal) problems() (problems []Reason) {
 
 func (w *Worker) problems() (problems []Reason) {
 	add := func(code, advice, format string, value any) {
-		problems = append(problems, NewReason(code, Problem, "worker %v "+format, WorkerPart(w.Name, w.Address), value).WithAdvice(advice))
+		problems = append(problems,
+			NewReason(code, Problem, "worker %v "+format, WorkerPart(w.Name, w.Address), value).WithAdvice(advice))
 	}
 	const freeDisk = "Free up disk space, or set a different `--local-directory`."
 	switch paused := w.Status == "paused"; {
@@ -67,20 +69,23 @@ func (w *Worker) problems() (problems []Reason) {
 	case w.DiskProblem != "":
 		add("disk-problem", freeDisk, "cannot spill results to disk: %v", w.DiskProblem)
 	case w.SilentPython != "" && paused:
-		add("paused-worker", "Use more workers with one thread each.", "is paused because a task has held the GIL for %v", w.SilentPython)
+		add("paused-worker", "Use more workers with one thread each.",
+			"is paused because a task has held the GIL for %v", w.SilentPython)
 	case paused:
 		memory := digits.Bytes(w.Memory)
 		if w.MemoryLimit > 0 {
 			memory += " of " + digits.Bytes(w.MemoryLimit)
 		}
-		add("paused-worker", "Give workers more memory, or keep fewer results.", "is paused because it is using %v of memory", memory)
+		add("paused-worker", "Give workers more memory, or keep fewer results.",
+			"is paused because it is using %v of memory", memory)
 	}
 	if w.RuntimeProblem != "" {
 		add("runtime-problem", "Fix the problem on that machine and run `gdask restart`, or limit the worker's runtimes with `--runtimes`.",
 			"could not start the runtime %v", w.RuntimeProblem)
 	}
 	if w.OverdueFunctions != "" {
-		add("overdue-functions", "Make the functions return when their context is cancelled.", "is still running functions that timed out: %v", w.OverdueFunctions)
+		add("overdue-functions", "Make the functions return when their context is cancelled.",
+			"is still running functions that timed out: %v", w.OverdueFunctions)
 	}
 	return problems
 }

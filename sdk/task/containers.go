@@ -133,7 +133,8 @@ func (m *mapping) encode(e *encoder, v reflect.Value) error {
 func (m *mapping) encodeSorted(e *encoder, v reflect.Value) error {
 	keys := v.MapKeys()
 	if len(keys) == 1 && wire.IsReserved(keys[0].String()) {
-		return &LostDataError{m.typ.String(), fmt.Sprintf("its only key, %q, is reserved by the message format; add another key", keys[0])}
+		return &LostDataError{m.typ.String(), fmt.Sprintf("its only key, %q, is reserved by the message format; add another key",
+			keys[0])}
 	}
 	slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
 	for _, k := range keys {

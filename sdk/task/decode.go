@@ -300,7 +300,8 @@ func fieldInFrame(frames [][]byte, i int) (h header, data []byte, err error) {
 			"strings, bytes, lists or dicts from the Python task", h.serializer)
 	}
 	if h.frames != 1 || i+1 >= len(frames) {
-		return h, nil, fmt.Errorf("value in frame %d declares %d sub-frames and %d are present, expected 1", i, h.frames, len(frames)-i-1)
+		return h, nil, fmt.Errorf("value in frame %d declares %d sub-frames and %d are present, expected 1",
+			i, h.frames, len(frames)-i-1)
 	}
 	return h, frames[i+1], nil
 }

@@ -52,7 +52,12 @@ func encodeValue(v any, e encoder) (wire.Opaque, error) {
 // Encode encodes the call for another process as the msgpack array [name, signature,
 // arguments...]. Large literals are stored in frames.
 func (c *Call) Encode() (wire.Opaque, error) {
-	e := encoder{largeFields: true, notes: true, types: c.Sig != AnySignature, b: make([]byte, 0, 32+len(c.Name)+16*len(c.Args))}
+	e := encoder{
+		largeFields: true,
+		notes:       true,
+		types:       c.Sig != AnySignature,
+		b:           make([]byte, 0, 32+len(c.Name)+16*len(c.Args)),
+	}
 	e.b = msgp.AppendArrayHeader(e.b, uint32(2+len(c.Args)))
 	e.b = msgp.AppendString(e.b, c.Name)
 	e.b = msgp.AppendUint64(e.b, c.Sig)

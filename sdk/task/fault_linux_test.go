@@ -45,13 +45,15 @@ func TestAWriteIntoSharedMemoryIsAnError(t *testing.T) {
 		},
 	} {
 		var p *PanicError
-		if err := call(t, write, shared); !errors.As(err, &p) || !p.SharedMemory || !strings.Contains(p.Stack, "fault_linux_test.go") {
+		if err := call(t, write, shared); !errors.As(err, &p) || !p.SharedMemory ||
+			!strings.Contains(p.Stack, "fault_linux_test.go") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	var p *PanicError
 	var nowhere *int
-	if err := call(t, func([]byte) int { return *nowhere }, shared); !errors.As(err, &p) || p.SharedMemory || !strings.Contains(err.Error(), "nil pointer") {
+	if err := call(t, func([]byte) int { return *nowhere }, shared); !errors.As(err, &p) || p.SharedMemory ||
+		!strings.Contains(err.Error(), "nil pointer") {
 		t.Errorf("a nil pointer: %v", err)
 	}
 }
@@ -68,7 +70,8 @@ func TestOtherFaultsEndTheProcess(t *testing.T) {
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), "TASK_FAULT=1")
 	out, err := child.CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "unexpected fault address") || !strings.Contains(string(out), "TestOtherFaultsEndTheProcess.func1") {
+	if err == nil || !strings.Contains(string(out), "unexpected fault address") ||
+		!strings.Contains(string(out), "TestOtherFaultsEndTheProcess.func1") {
 		t.Errorf("%v: %s", err, out)
 	}
 }
@@ -92,7 +95,8 @@ func TestAReadErrorIsAnError(t *testing.T) {
 	}
 	var p *PanicError
 	err = call(t, func(b []byte) int { return bytes.Count(b, []byte{0}) }, mapped)
-	if !errors.As(err, &p) || p.ReadError == nil || p.SharedMemory || !strings.Contains(err.Error(), "failed to read a function argument") {
+	if !errors.As(err, &p) || p.ReadError == nil || p.SharedMemory ||
+		!strings.Contains(err.Error(), "failed to read a function argument") {
 		t.Error(err)
 	}
 }

@@ -76,7 +76,8 @@ func mismatch(v any, t reflect.Type) (have, want reflect.Type) {
 	}
 	rv := reflect.ValueOf(v)
 	switch k := rv.Kind(); {
-	case k != reflect.Slice && k != reflect.Array && k != reflect.Map, t.Kind() != reflect.Slice && t.Kind() != reflect.Array && t.Kind() != reflect.Map:
+	case k != reflect.Slice && k != reflect.Array &&
+		k != reflect.Map, t.Kind() != reflect.Slice && t.Kind() != reflect.Array && t.Kind() != reflect.Map:
 		return nil, nil
 	case !mayHoldReference(rv.Type().Elem(), nil):
 		return nil, nil

@@ -99,13 +99,15 @@ func TestFuturesAreRefusedIfNoResultWouldArrive(t *testing.T) {
 			p := pair{reflect.TypeOf(v), reflect.TypeOf(w)}
 			refused := checkFutureType(p.have, p.want) != nil
 			if refused != (arrived[p] == 0) {
-				t.Errorf("a future of %s for %s is refused: %v; but %d values arrive and %d do not", p.have, p.want, refused, arrived[p], failed[p])
+				t.Errorf("a future of %s for %s is refused: %v; but %d values arrive and %d do not",
+					p.have, p.want, refused, arrived[p], failed[p])
 			}
 			if p.have.Kind() == reflect.Slice && p.have.Elem().Kind() == reflect.Interface {
 				continue // the element types are unknown
 			}
 			if doubtful := arrived[p] > 0 && mayNotFit(p.have, p.want); doubtful != (arrived[p] > 0 && failed[p] > 0) {
-				t.Errorf("a future of %s may not fit %s: %v; but %d values arrive and %d do not", p.have, p.want, doubtful, arrived[p], failed[p])
+				t.Errorf("a future of %s may not fit %s: %v; but %d values arrive and %d do not",
+					p.have, p.want, doubtful, arrived[p], failed[p])
 			}
 		}
 	}

@@ -11,7 +11,8 @@ import (
 
 func FuzzDecodeCall(f *testing.F) {
 	fn := mustAdd(f, "f", func(context.Context, []int, map[string]point, any, holder, ...string) int { return 0 })
-	c, err := fn.NewCall([]any{1, refTo[int]("a")}, map[string]any{"x": refTo[point]("p")}, make([]byte, FrameSize), holder{refTo[int]("b"), 1}, "s")
+	c, err := fn.NewCall([]any{1, refTo[int]("a")}, map[string]any{"x": refTo[point]("p")},
+		make([]byte, FrameSize), holder{refTo[int]("b"), 1}, "s")
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -126,7 +126,8 @@ func TestArgumentsWithoutAHash(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Hash(""); err == nil || !strings.Contains(err.Error(), text) || !strings.Contains(err.Error(), `argument 1 of "f"`) {
+		if _, err := c.Hash(""); err == nil || !strings.Contains(err.Error(), text) ||
+			!strings.Contains(err.Error(), `argument 1 of "f"`) {
 			t.Errorf("got %v, want %s", err, text)
 		}
 	}

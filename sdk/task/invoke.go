@@ -81,7 +81,8 @@ func (f *Function) checkCount(n int) error {
 	case n == want, f.variadic && n >= want-1:
 		return nil
 	case f.variadic:
-		return fmt.Errorf("task: function %q, %s, takes at least %s, got %d", f.name, f.Signature(), countArguments(want-1), n)
+		return fmt.Errorf("task: function %q, %s, takes at least %s, got %d",
+			f.name, f.Signature(), countArguments(want-1), n)
 	}
 	return fmt.Errorf("task: function %q, %s, takes %s, got %d", f.name, f.Signature(), countArguments(want), n)
 }

@@ -64,8 +64,19 @@ func many(n int) []any {
 	inner := &photo{Name: "inner", Data: data, Text: text}
 	return []any{
 		text, data, numbers, celsius(1), blob(data), []string{text, "", text}, []blob{data, nil, {}}, []any{text, 1, data, nil, []any{text}},
-		photo{Name: "p", Data: data, Text: text, Tags: []string{"a", text}, Sizes: numbers, Times: slices.Repeat([]int32{-1}, n/4), More: inner,
-			Any: map[string]any{"a": text, "b": []any{data}}, Raw: json.RawMessage(text), Maps: map[string]string{"k": text}, Error: errors.New(text)},
+		photo{
+			Name:  "p",
+			Data:  data,
+			Text:  text,
+			Tags:  []string{"a", text},
+			Sizes: numbers,
+			Times: slices.Repeat([]int32{-1}, n/4),
+			More:  inner,
+			Any:   map[string]any{"a": text, "b": []any{data}},
+			Raw:   json.RawMessage(text),
+			Maps:  map[string]string{"k": text},
+			Error: errors.New(text),
+		},
 		map[string]photo{"x": *inner}, map[string]any{"x": text, "y": data, "z": 1}, map[string]string{text: text}, map[int][]byte{3: data},
 		[]*photo{inner, nil, inner}, struct{ P **[]byte }{new(&data)}, struct{ P *string }{&text}, map[string][2]string{"x": {text, text}},
 		&reusing{[][]byte{bytes.Repeat([]byte{1}, n), bytes.Repeat([]byte{2}, n)}}, []any{names{"a": text}}, packed{data}, []packed{{data}, {[]byte("x")}},

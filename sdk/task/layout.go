@@ -68,7 +68,10 @@ func jsonNameOf(f *reflect.StructField) string {
 // similar returns the position of the field for a key that names none exactly, or -1. Values
 // from other languages use a field's json name, or its name in another case.
 func (l *layout) similar(key string) int {
-	if i := slices.IndexFunc(l.fields, func(f structField) bool { return f.jsonName == key && key != "" && key != "-" }); i >= 0 {
+	if i := slices.IndexFunc(l.fields, func(f structField) bool {
+		return f.jsonName == key && key != "" &&
+			key != "-"
+	}); i >= 0 {
 		return i
 	}
 	key = withoutSeparators.Replace(key)
@@ -103,7 +106,11 @@ func (l *layout) add(types []reflect.Type) {
 			continue
 		}
 		l.addField(structField{
-			name: encodedName(f), jsonName: jsonNameOf(&f), index: f.Index, codec: codecOf(f.Type), omitZero: omitAll || slices.Contains(options, "omitempty"),
+			name:     encodedName(f),
+			jsonName: jsonNameOf(&f),
+			index:    f.Index,
+			codec:    codecOf(f.Type),
+			omitZero: omitAll || slices.Contains(options, "omitempty"),
 		})
 		for _, o := range options {
 			if alias, ok := strings.CutPrefix(o, "alias:"); ok {

@@ -102,8 +102,17 @@ func encodeURL(u *url.URL) ([]byte, error) {
 		return nil, nil
 	}
 	f := urlFields{
-		Scheme: u.Scheme, Opaque: u.Opaque, Host: u.Host, Path: u.Path, RawPath: u.RawPath, RawQuery: u.RawQuery,
-		Fragment: u.Fragment, RawFragment: u.RawFragment, OmitHost: u.OmitHost, ForceQuery: u.ForceQuery, HasUser: u.User != nil,
+		Scheme:      u.Scheme,
+		Opaque:      u.Opaque,
+		Host:        u.Host,
+		Path:        u.Path,
+		RawPath:     u.RawPath,
+		RawQuery:    u.RawQuery,
+		Fragment:    u.Fragment,
+		RawFragment: u.RawFragment,
+		OmitHost:    u.OmitHost,
+		ForceQuery:  u.ForceQuery,
+		HasUser:     u.User != nil,
 	}
 	if f.HasUser {
 		f.User = u.User.Username()
@@ -120,8 +129,16 @@ func decodeURL(u *url.URL, b []byte) error {
 	}
 	f, _ := v.(urlFields)
 	*u = url.URL{
-		Scheme: f.Scheme, Opaque: f.Opaque, Host: f.Host, Path: f.Path, RawPath: f.RawPath, RawQuery: f.RawQuery,
-		Fragment: f.Fragment, RawFragment: f.RawFragment, OmitHost: f.OmitHost, ForceQuery: f.ForceQuery,
+		Scheme:      f.Scheme,
+		Opaque:      f.Opaque,
+		Host:        f.Host,
+		Path:        f.Path,
+		RawPath:     f.RawPath,
+		RawQuery:    f.RawQuery,
+		Fragment:    f.Fragment,
+		RawFragment: f.RawFragment,
+		OmitHost:    f.OmitHost,
+		ForceQuery:  f.ForceQuery,
 	}
 	switch {
 	case f.HasPassword:

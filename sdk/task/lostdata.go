@@ -252,7 +252,8 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 		return known.why
 	}
 	if depth == 0 {
-		return fmt.Sprintf("it is cyclic or nested deeper than %d levels; use keys or indexes instead of pointers", maxDepth)
+		return fmt.Sprintf("it is cyclic or nested deeper than %d levels; use keys or indexes instead of pointers",
+			maxDepth)
 	}
 	switch {
 	case v.Type() == tableType:
@@ -276,7 +277,8 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 	case reflect.Map:
 		for it := v.MapRange(); it.Next(); {
 			if k := it.Key(); k.Kind() == reflect.Interface && !k.IsNil() && holdsPointer(k.Elem().Type()) {
-				return fmt.Sprintf("a key of %s contains a pointer, which loses its identity in another process", withArticle(v.Type()))
+				return fmt.Sprintf("a key of %s contains a pointer, which loses its identity in another process",
+					withArticle(v.Type()))
 			}
 			if why := l.inValue(it.Key(), depth-1) + l.inValue(it.Value(), depth-1); why != "" {
 				return why

@@ -140,7 +140,8 @@ func TestArgumentsAndResultsThatWouldLoseDataAreRefused(t *testing.T) {
 	f := mustAdd(t, "f", func(int, secretive, ...any) any { return nil })
 	for _, args := range [][]any{{1, secretive{}}, {1, refTo[secretive]("a"), 1, secretive{}}, {1, refTo[secretive]("a"), []any{refTo[int]("b"), secretive{}}}} {
 		_, err := f.NewCall(args...)
-		if _, ok := errors.AsType[*LostDataError](err); !ok || !strings.Contains(err.Error(), `of "f": cannot send a task.secretive`) {
+		if _, ok := errors.AsType[*LostDataError](err); !ok ||
+			!strings.Contains(err.Error(), `of "f": cannot send a task.secretive`) {
 			t.Errorf("%v: %v", args, err)
 		}
 	}

@@ -73,7 +73,10 @@ func TestEachReference(t *testing.T) {
 		c any
 	}
 	for want, v := range map[string]any{
-		"": 5, "a": named("a"), "a b": []any{named("a"), 1, []any{named("b")}}, "x": map[string]any{"k": named("x"), "l": nil},
+		"":    5,
+		"a":   named("a"),
+		"a b": []any{named("a"), 1, []any{named("b")}},
+		"x":   map[string]any{"k": named("x"), "l": nil},
 		"p q": box{A: named("p"), B: []any{"no", &box{A: named("q")}}, c: nil},
 	} {
 		var got []string

@@ -197,7 +197,8 @@ func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)
 	}
 	if t.Kind() == reflect.Interface {
-		return Arg{}, fmt.Errorf("is a %s that contains futures; declare the parameter as %s instead of %s", rv.Type(), rv.Type(), t)
+		return Arg{}, fmt.Errorf("is a %s that contains futures; declare the parameter as %s instead of %s",
+			rv.Type(), rv.Type(), t)
 	}
 	base := reflect.New(t).Elem()
 	base.Set(rv)

@@ -19,8 +19,17 @@ const numPyArray = "numpy.ndarray"
 
 // numPyTypes maps NumPy dtypes to frame types.
 var numPyTypes = map[string]string{
-	"b1": "[]bool", "i1": "[]int8", "i2": "[]int16", "i4": "[]int32", "i8": "[]int64",
-	"u1": "[]uint8", "u2": "[]uint16", "u4": "[]uint32", "u8": "[]uint64", "f4": "[]float32", "f8": "[]float64",
+	"b1": "[]bool",
+	"i1": "[]int8",
+	"i2": "[]int16",
+	"i4": "[]int32",
+	"i8": "[]int64",
+	"u1": "[]uint8",
+	"u2": "[]uint16",
+	"u4": "[]uint32",
+	"u8": "[]uint64",
+	"f4": "[]float32",
+	"f8": "[]float64",
 }
 
 // toNumPy encodes row-major numbers or bools as a NumPy array.

@@ -53,7 +53,10 @@ func TestValuesThatPythonHasPickledAreRead(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]any{
-		"None": nil, "int": 7, "list": []any{1.0, 2.5}, "dict": map[string]any{"a": 1, "b": []any{2, 3}},
+		"None":  nil,
+		"int":   7,
+		"list":  []any{1.0, 2.5},
+		"dict":  map[string]any{"a": 1, "b": []any{2, 3}},
 		"array": []float64{0, 1, 2, 3},
 	} {
 		if got, err := DecodeValue(values[name], nil); err != nil || !reflect.DeepEqual(got, want) {
@@ -68,11 +71,16 @@ func TestValuesThatPythonHasPickledAreRead(t *testing.T) {
 func TestErrorsNameThePythonObjectThatGoCannotRead(t *testing.T) {
 	values := readPythonValues(t)
 	for name, want := range map[string]string{
-		"set": "set", "date": "datetime.date", "complex array": "<c16", "texts of numpy": "<U1",
-		"object": "collections.OrderedDict", "objects in an array": "Python objects",
+		"set":                 "set",
+		"date":                "datetime.date",
+		"complex array":       "<c16",
+		"texts of numpy":      "<U1",
+		"object":              "collections.OrderedDict",
+		"objects in an array": "Python objects",
 	} {
 		_, err := DecodeValue(values[name], nil)
-		if err == nil || !strings.Contains(err.Error(), "Python object that Go cannot read") || !strings.Contains(err.Error(), want) {
+		if err == nil || !strings.Contains(err.Error(), "Python object that Go cannot read") ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -87,7 +95,8 @@ func TestDamagedPythonValuesAreRefused(t *testing.T) {
 				frames[f][i] ^= 0x55
 				_, _ = DecodeValue(wire.Opaque{Raw: v.Raw, Frames: frames}, nil) // must not panic
 				frames[f] = v.Frames[f][:i]
-				if _, err := DecodeValue(wire.Opaque{Raw: v.Raw, Frames: frames}, nil); err == nil && !strings.Contains(name, "bytes") {
+				if _, err := DecodeValue(wire.Opaque{Raw: v.Raw, Frames: frames}, nil); err == nil &&
+					!strings.Contains(name, "bytes") {
 					t.Errorf("%s with %d of %d bytes of frame %d is read", name, i, len(v.Frames[f]), f)
 				}
 			}

@@ -164,15 +164,21 @@ func newFunction(name string, fn any) (*Function, error) {
 		in := t.In(i)
 		if in == ctxType {
 			if i > 0 {
-				return nil, fmt.Errorf("task: %q takes a context.Context as parameter %d; it must be the first parameter", name, i+1)
+				return nil, fmt.Errorf("task: %q takes a context.Context as parameter %d; it must be the first parameter",
+					name, i+1)
 			}
 			f.hasCtx = true
 			continue
 		}
 		if why := unusableReason(in); why != "" {
-			return nil, fmt.Errorf("task: parameter %d of %q has type %s, but %s cannot be sent to a worker", i+1, name, in, why)
+			return nil, fmt.Errorf("task: parameter %d of %q has type %s, but %s cannot be sent to a worker",
+				i+1, name, in, why)
 		}
-		f.params = append(f.params, param{typ: in, mayHoldReference: mayHoldReference(in, nil), mayLoseData: mayLoseData(in)})
+		f.params = append(f.params, param{
+			typ:              in,
+			mayHoldReference: mayHoldReference(in, nil),
+			mayLoseData:      mayLoseData(in),
+		})
 	}
 	if err := f.setResults(t); err != nil {
 		return nil, err
@@ -193,7 +199,8 @@ func (f *Function) setResults(t reflect.Type) error {
 	}
 	if n == 1 {
 		if why := unusableReason(t.Out(0)); why != "" {
-			return fmt.Errorf("task: result of %q has type %s, but %s cannot be returned from a worker", f.name, t.Out(0), why)
+			return fmt.Errorf("task: result of %q has type %s, but %s cannot be returned from a worker",
+				f.name, t.Out(0), why)
 		}
 		f.result = t.Out(0)
 		f.resultMayLoseData = mayLoseData(f.result)

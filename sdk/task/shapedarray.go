@@ -38,7 +38,8 @@ func partsOfArray(v reflect.Value) (shape []int, data reflect.Value) {
 // shapeProblem describes why shape does not match data, or returns "".
 func shapeProblem(shape []int, data reflect.Value) string {
 	if len(shape) > maxDimensions {
-		return fmt.Sprintf("array has %d dimensions, but NumPy allows at most %d; merge some of them", len(shape), maxDimensions)
+		return fmt.Sprintf("array has %d dimensions, but NumPy allows at most %d; merge some of them",
+			len(shape), maxDimensions)
 	}
 	count := 1
 	for _, length := range shape {
@@ -51,7 +52,8 @@ func shapeProblem(shape []int, data reflect.Value) string {
 	if count == data.Len() || (shape == nil && data.IsNil()) {
 		return ""
 	}
-	return fmt.Sprintf("array shape %v does not match its %d elements; the product of Shape must equal the length of Data", shape, data.Len())
+	return fmt.Sprintf("array shape %v does not match its %d elements; the product of Shape must equal the length of Data",
+		shape, data.Len())
 }
 
 func encodeArray(e *encoder, v reflect.Value) error {

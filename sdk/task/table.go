@@ -47,7 +47,8 @@ func (t Table) Messages() ([]TableMessage, error) {
 		}
 		body, ok := bodyLength(rest[:min(size, uint64(len(rest)))])
 		if !ok || size > uint64(len(rest)) || body > uint64(len(rest))-size {
-			return nil, fmt.Errorf("the Arrow IPC message at byte %d of %d is corrupt or truncated", len(t)-len(b), len(t))
+			return nil, fmt.Errorf("the Arrow IPC message at byte %d of %d is corrupt or truncated",
+				len(t)-len(b), len(t))
 		}
 		messages = append(messages, TableMessage{rest[:size:size], rest[size:][:body:body]})
 		b = rest[size+body:]

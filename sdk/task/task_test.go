@@ -204,7 +204,8 @@ func TestResolveNamesBothSides(t *testing.T) {
 	if err := worker.Register("count-words", func(int) int { return 0 }); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := worker.Resolve(&Call{Name: "countwords"}); err == nil || !strings.Contains(err.Error(), `no function "countwords"; did you mean "count-words"?`) {
+	if _, err := worker.Resolve(&Call{Name: "countwords"}); err == nil ||
+		!strings.Contains(err.Error(), `no function "countwords"; did you mean "count-words"?`) {
 		t.Errorf("misspelt: %v", err)
 	}
 	if err := worker.Register("f", func(string) int { return 0 }); err != nil {

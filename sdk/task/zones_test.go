@@ -56,7 +56,9 @@ func TestTimesHaveTheSameRulesAfterATrip(t *testing.T) {
 func TestTimesWhoseZoneIsNotTheSameHereAreRefused(t *testing.T) {
 	type order struct{ At time.Time }
 	for zone, want := range map[string]string{
-		"Europe/Berlin 00000000": "Europe/Berlin has different rules", "Mars/Base 00000000": "unknown time zone: ", "=x 0 no data": "malformed time zone",
+		"Europe/Berlin 00000000": "Europe/Berlin has different rules",
+		"Mars/Base 00000000":     "unknown time zone: ",
+		"=x 0 no data":           "malformed time zone",
 	} {
 		b := wire.AppendNote([]byte("\x81\xa2At"), timeNote+zone)
 		_, err := DecodeValue(wire.Opaque{Raw: append(b, "\xd6\xff\x00\x00\x00\x05"...)}, reflect.TypeFor[order]())
@@ -102,7 +104,11 @@ func TestTheLocalZoneIsFoundInEachSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	for tz, want := range map[string]string{
-		"Asia/Tokyo": "local Asia/Tokyo ", ":" + named: "local Asia/Tokyo ", copied: "local =", "": "local UTC ", "UTC": "local UTC ",
+		"Asia/Tokyo": "local Asia/Tokyo ",
+		":" + named:  "local Asia/Tokyo ",
+		copied:       "local =",
+		"":           "local UTC ",
+		"UTC":        "local UTC ",
 	} {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		child.Env = append(os.Environ(), "TZ="+tz, marker+"=1")

@@ -162,7 +162,10 @@ func (c *Conn) proveReadOnly(access *security.Access) error {
 	}
 	confirmed, err := c.prove(access, challenge)
 	if err == nil && !confirmed {
-		err = &security.TokenError{Server: c.nc.RemoteAddr().String(), Problem: "the server did not prove that it knows the token"}
+		err = &security.TokenError{
+			Server:  c.nc.RemoteAddr().String(),
+			Problem: "the server did not prove that it knows the token",
+		}
 	}
 	return err
 }
@@ -222,7 +225,8 @@ func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err erro
 		}
 	}
 	err = access.CheckServer(c.nc)
-	if other, ok := errors.AsType[*security.OtherUserError](err); ok && mayBeWorker && c.serverProof.asks && other.UID == peeruid.Unknown {
+	if other, ok := errors.AsType[*security.OtherUserError](err); ok && mayBeWorker && c.serverProof.asks &&
+		other.UID == peeruid.Unknown {
 		if _, proven := provenServers.Load(address); !proven {
 			return nil
 		}
@@ -290,7 +294,8 @@ type UnauthenticatedError struct{ Reason error }
 
 // Error implements error.
 func (e *UnauthenticatedError) Error() string {
-	return fmt.Sprintf("peer is not a local process of the same user, has no cluster certificate, and did not present a valid token: %v", e.Reason) +
+	return fmt.Sprintf("peer is not a local process of the same user, has no cluster certificate, and did not present a valid token: %v",
+		e.Reason) +
 		security.WhyOwnUserIsUnknown()
 }
 

@@ -113,7 +113,9 @@ func TestWhoMayConnect(t *testing.T) {
 			if (k.refused == "") != (serverErr == nil) || (serverErr != nil && !errors.As(serverErr, &refused)) {
 				t.Errorf("the server's error is %v", serverErr)
 			}
-			if (k.refused == "" && clientErr != nil) || (k.refused != "" && (clientErr == nil || !IsFinal(clientErr) || !strings.Contains(clientErr.Error(), k.refused))) {
+			if (k.refused == "" && clientErr != nil) ||
+				(k.refused != "" && (clientErr == nil || !IsFinal(clientErr) ||
+					!strings.Contains(clientErr.Error(), k.refused))) {
 				t.Errorf("the client's error is %v, want %q", clientErr, k.refused)
 			}
 		})
@@ -184,7 +186,8 @@ func TestDaskPeersAreToldWhyTheyAreRefused(t *testing.T) {
 		}},
 		"request": {&UnknownMsg{Name: "identity"}, func(in Incoming) string {
 			failure := new(Failure)
-			if err := DecodeBody(in.Raw, failure); err != nil || !strings.HasPrefix(failure.Exception.Text(), "cbuiltins\nPermissionError\n") {
+			if err := DecodeBody(in.Raw, failure); err != nil ||
+				!strings.HasPrefix(failure.Exception.Text(), "cbuiltins\nPermissionError\n") {
 				t.Errorf("%+v, %v", failure, err)
 			}
 			return failure.ExceptionText
@@ -258,8 +261,9 @@ func TestTheLongestIdleConnectionIsClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &Server{
-		Settings: Settings{Connections: NewConnections(4, 3)}, Logger: hclog.NewNullLogger(),
-		Handle: func(c *Conn, _ Incoming) bool { return c.SendValue("pong") != nil },
+		Settings: Settings{Connections: NewConnections(4, 3)},
+		Logger:   hclog.NewNullLogger(),
+		Handle:   func(c *Conn, _ Incoming) bool { return c.SendValue("pong") != nil },
 	}
 	var served sync.WaitGroup
 	served.Go(func() { s.Serve(t.Context(), l) })
@@ -357,16 +361,22 @@ func TestLocalPeersThatTheSystemCannotIdentify(t *testing.T) {
 		tunnel, worker, wasProven bool
 		refused                   string // substring of the client's error; "" if accepted
 	}{
-		"token":                                 {server: token, client: token},
-		"no token":                              {server: token, client: none, refused: "requires the cluster token"},
-		"another token":                         {server: token, client: other, refused: "different token"},
-		"worker, another token":                 {server: token, client: other, worker: true, refused: "different token"},
-		"scheduler that proves nothing":         {server: open, client: token, refused: "did not prove that it knows your token"},
-		"open scheduler, open client":           {server: open, client: open},
-		"tunnel":                                {server: token, client: token, tunnel: true},
-		"tunnel, another token":                 {server: token, client: other, tunnel: true, refused: "different token"},
-		"worker of an earlier release":          {server: open, client: token, worker: true},
-		"another server on a proven one's port": {server: open, client: token, worker: true, wasProven: true, refused: "did not prove"},
+		"token":                         {server: token, client: token},
+		"no token":                      {server: token, client: none, refused: "requires the cluster token"},
+		"another token":                 {server: token, client: other, refused: "different token"},
+		"worker, another token":         {server: token, client: other, worker: true, refused: "different token"},
+		"scheduler that proves nothing": {server: open, client: token, refused: "did not prove that it knows your token"},
+		"open scheduler, open client":   {server: open, client: open},
+		"tunnel":                        {server: token, client: token, tunnel: true},
+		"tunnel, another token":         {server: token, client: other, tunnel: true, refused: "different token"},
+		"worker of an earlier release":  {server: open, client: token, worker: true},
+		"another server on a proven one's port": {
+			server:    open,
+			client:    token,
+			worker:    true,
+			wasProven: true,
+			refused:   "did not prove",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			provenServers.Clear()
@@ -403,7 +413,8 @@ func TestLocalPeersThatTheSystemCannotIdentify(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if err := connect(k.server); (err == nil) != (k.refused == "") || (err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.refused))) {
+			if err := connect(k.server); (err == nil) != (k.refused == "") ||
+				(err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.refused))) {
 				t.Errorf("got %v, want %q", err, k.refused)
 			}
 		})

@@ -14,22 +14,38 @@ func (*discard) Write(p []byte) (int, error) { return len(p), nil }
 
 func benchCompute() Msg {
 	return &ComputeTask{
-		Key: TupleKey(StrKey("add-0123456789abcdef"), IntKey(7)), RunID: 7, Priority: Priority{0, 1, 2}, StimulusID: "s-12",
-		WhoHas:  KeyAddresses{{StrKey("inc-1"), []string{"tcp://127.0.0.1:40001"}}, {StrKey("inc-2"), []string{"tcp://127.0.0.1:40002"}}},
-		Nbytes:  KeySizes{{StrKey("inc-1"), 28}, {StrKey("inc-2"), 28}},
-		RunSpec: StringOpaque("add with two arguments as a call of forty bytes"), Annotations: Opaque{Raw: []byte{0x80}}, Runtime: "go",
+		Key:         TupleKey(StrKey("add-0123456789abcdef"), IntKey(7)),
+		RunID:       7,
+		Priority:    Priority{0, 1, 2},
+		StimulusID:  "s-12",
+		WhoHas:      KeyAddresses{{StrKey("inc-1"), []string{"tcp://127.0.0.1:40001"}}, {StrKey("inc-2"), []string{"tcp://127.0.0.1:40002"}}},
+		Nbytes:      KeySizes{{StrKey("inc-1"), 28}, {StrKey("inc-2"), 28}},
+		RunSpec:     StringOpaque("add with two arguments as a call of forty bytes"),
+		Annotations: Opaque{Raw: []byte{0x80}},
+		Runtime:     "go",
 	}
 }
 
 func benchFinished() Msg {
 	return &TaskFinished{
-		Key: StrKey("add-0123456789abcdef"), RunID: 7, Nbytes: 28, Typename: "int", Metadata: Opaque{Raw: []byte{0x80}},
-		StartStops: []StartStop{{Action: "compute", Start: 1.7e9, Stop: 1.7e9}}, Status: "OK", StimulusID: "s-12",
+		Key:        StrKey("add-0123456789abcdef"),
+		RunID:      7,
+		Nbytes:     28,
+		Typename:   "int",
+		Metadata:   Opaque{Raw: []byte{0x80}},
+		StartStops: []StartStop{{Action: "compute", Start: 1.7e9, Stop: 1.7e9}},
+		Status:     "OK",
+		StimulusID: "s-12",
 	}
 }
 
 func benchInMemory() Msg {
-	return &KeyInMemory{Key: StrKey("add-0123456789abcdef"), Workers: []string{"tcp://127.0.0.1:40001"}, Typename: "int", Nbytes: 28}
+	return &KeyInMemory{
+		Key:      StrKey("add-0123456789abcdef"),
+		Workers:  []string{"tcp://127.0.0.1:40001"},
+		Typename: "int",
+		Nbytes:   28,
+	}
 }
 
 var benchMsgs = []struct {

@@ -121,9 +121,12 @@ func newConn(ctx context.Context, nc net.Conn, s Settings, mayBeWorker bool) (*C
 // the same message format but their own handshake.
 func NewPlainConn(nc net.Conn, s Settings) *Conn {
 	c := &Conn{
-		nc: nc, writeTimeout: orDefault(s.WriteTimeout, 5*time.Minute), files: newFileSocket(nc),
-		reader:  &frameReader{src: nc, limits: s.Limits.withDefaults()},
-		decoder: newDecoder(), writer: newFrameWriter(),
+		nc:           nc,
+		writeTimeout: orDefault(s.WriteTimeout, 5*time.Minute),
+		files:        newFileSocket(nc),
+		reader:       &frameReader{src: nc, limits: s.Limits.withDefaults()},
+		decoder:      newDecoder(),
+		writer:       newFrameWriter(),
 
 		refusesRuntimeUpdates: s.RefusesRuntimeUpdates,
 	}

@@ -66,8 +66,14 @@ func TestBatchTravelsWithPayloadFramesUntouched(t *testing.T) {
 	header = append(header, "num-sub-frames"...)
 	header = append(header, 2)
 	spec := Opaque{Raw: append(append([]byte{0x81, 0xae}, serializedMark...), 0), Frames: [][]byte{header, big, {}}}
-	want := &ComputeTask{Key: TupleKey(StrKey("x"), IntKey(3)), RunID: 5, Priority: Priority{0, 1, -0.5}, RunSpec: spec,
-		WhoHas: KeyAddresses{{Key: StrKey("d"), Addresses: []string{"tcp://1", "tcp://2"}}}, Nbytes: KeySizes{{StrKey("d"), 9}}}
+	want := &ComputeTask{
+		Key:      TupleKey(StrKey("x"), IntKey(3)),
+		RunID:    5,
+		Priority: Priority{0, 1, -0.5},
+		RunSpec:  spec,
+		WhoHas:   KeyAddresses{{Key: StrKey("d"), Addresses: []string{"tcp://1", "tcp://2"}}},
+		Nbytes:   KeySizes{{StrKey("d"), 9}},
+	}
 	go func() { _ = a.SendBatch([]Msg{&FreeKeys{Keys: []Key{StrKey("k")}}, want, &KeepAlive{}}) }()
 	in := recv(t, b)
 	if !in.Batch || len(in.Msgs) != 3 {
@@ -93,7 +99,10 @@ func TestValuesAreSentWithoutBeingCopied(t *testing.T) {
 	answer := &GetDataReply{Status: "OK", Data: DataMap{
 		{StrKey("small"), StringOpaque("x")},
 		{StrKey("large"), large},
-		{StrKey("with frames"), Opaque{Raw: []byte(serializedFirst), Frames: [][]byte{[]byte("\x81\xaenum-sub-frames\x01"), large.Raw}}},
+		{StrKey("with frames"), Opaque{
+			Raw:    []byte(serializedFirst),
+			Frames: [][]byte{[]byte("\x81\xaenum-sub-frames\x01"), large.Raw},
+		}},
 		{StrKey("nil"), Opaque{}},
 		{StrKey("large again"), large},
 		{StrKey("by reference"), Opaque{Ref: large.Raw}},
@@ -117,8 +126,10 @@ func TestValuesAreSentWithoutBeingCopied(t *testing.T) {
 func TestPlaceholdersOfSeveralMessagesAreRebased(t *testing.T) {
 	a, b := tcpPair(t, Settings{})
 	one := func(v byte) Opaque {
-		return Opaque{Raw: append(append([]byte{0x92, 0xc3, 0x81, 0xae}, serializedMark...), 0),
-			Frames: [][]byte{append(append([]byte{0x81, 0xae}, "num-sub-frames"...), 1), {v}}}
+		return Opaque{
+			Raw:    append(append([]byte{0x92, 0xc3, 0x81, 0xae}, serializedMark...), 0),
+			Frames: [][]byte{append(append([]byte{0x81, 0xae}, "num-sub-frames"...), 1), {v}},
+		}
 	}
 	go func() {
 		_ = a.Send(&GetData{Keys: KeySet{StrKey("a")}})

@@ -10,8 +10,18 @@ import (
 
 func TestOldReleasesOfDaskAreRefused(t *testing.T) {
 	for release, accepted := range map[string]bool{
-		OldestDask: true, "2025.4.1": true, "2025.10.0": true, "2031.1.0": true, "2026.7.1+3.gabc": true, "2026.7.1.dev0": true, "": true, "unknown": true,
-		"2025.3.1": false, "2024.12.1": false, "2022.12.1+ds.1": false, "2.30.0": false,
+		OldestDask:        true,
+		"2025.4.1":        true,
+		"2025.10.0":       true,
+		"2031.1.0":        true,
+		"2026.7.1+3.gabc": true,
+		"2026.7.1.dev0":   true,
+		"":                true,
+		"unknown":         true,
+		"2025.3.1":        false,
+		"2024.12.1":       false,
+		"2022.12.1+ds.1":  false,
+		"2.30.0":          false,
 	} {
 		err := CheckDaskRelease("client", release)
 		if (err == nil) != accepted {

@@ -129,7 +129,8 @@ func (d *decoder) framesOfPlaceholder(i int) ([][]byte, error) {
 	// grow without bound when it is forwarded.
 	d.framesUsed += len(group)
 	if d.framesUsed > len(d.frames) {
-		return nil, fmt.Errorf("wire: placeholders refer to %d frames, but the message has %d", d.framesUsed, len(d.frames))
+		return nil, fmt.Errorf("wire: placeholders refer to %d frames, but the message has %d",
+			d.framesUsed, len(d.frames))
 	}
 	return group, nil
 }

@@ -138,7 +138,8 @@ func FuzzKeyNames(f *testing.F) {
 		if (name != "" && a.Group() != name) || a.Group() != b.Group() || a.Prefix() == "" {
 			t.Errorf("%v has group %.50q and prefix %.50q", a, a.Group(), a.Prefix())
 		}
-		if text := fmt.Sprint(a); len(text) > maxShortKey || text == fmt.Sprint(b) || (len(a.String()) <= maxShortKey && text != a.String()) {
+		if text := fmt.Sprint(a); len(text) > maxShortKey || text == fmt.Sprint(b) ||
+			(len(a.String()) <= maxShortKey && text != a.String()) {
 			t.Errorf("%.50q is printed as %.2000q", name, text)
 		}
 	})

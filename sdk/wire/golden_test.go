@@ -232,9 +232,11 @@ func TestGoldenClientBatch(t *testing.T) {
 	in := goldenIncoming(t, "client-batch")
 	g := in.Msgs[1].(*UpdateGraph)
 	if len(g.ExprSer.Frames) < 2 || len(g.Code.Frames) != 1 || len(g.Annotations.Frames) != 1 || len(g.SpanMetadata.Frames) != 1 {
-		t.Errorf("frames %d %d %d %d", len(g.ExprSer.Frames), len(g.Code.Frames), len(g.Annotations.Frames), len(g.SpanMetadata.Frames))
+		t.Errorf("frames %d %d %d %d",
+			len(g.ExprSer.Frames), len(g.Code.Frames), len(g.Annotations.Frames), len(g.SpanMetadata.Frames))
 	}
-	if !reflect.DeepEqual(g.Keys, KeySet{TupleKey(StrKey("x"), IntKey(0))}) || g.SubmittingTask != "" || g.FifoTimeout != 0.1 || g.Tasks != nil {
+	if !reflect.DeepEqual(g.Keys, KeySet{TupleKey(StrKey("x"), IntKey(0))}) || g.SubmittingTask != "" ||
+		g.FifoTimeout != 0.1 || g.Tasks != nil {
 		t.Errorf("got %+v", g)
 	}
 	if c := in.Msgs[3].(*CancelKeys); !c.Force || c.Reason != "" || len(c.Keys) != 1 {
@@ -252,7 +254,8 @@ func TestGoldenWorkerMessages(t *testing.T) {
 	if in.Reply || w.Name.Text() != "3" || w.MemoryLimit != 0 || w.NThreads != 2 || w.Resources == nil || len(w.Resources) != 0 {
 		t.Errorf("got %+v", w)
 	}
-	if m := w.Metrics; m.CPU != 3 || m.Memory != 12345678 || m.Managed != 9 || m.Executing != 1 || m.InMemory != 4 || m.Bandwidth != 1e8 {
+	if m := w.Metrics; m.CPU != 3 || m.Memory != 12345678 || m.Managed != 9 || m.Executing != 1 || m.InMemory != 4 ||
+		m.Bandwidth != 1e8 {
 		t.Errorf("metrics %+v", m)
 	}
 	get := goldenIncoming(t, "get-data")

@@ -55,7 +55,13 @@ func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange fu
 	ctx, cancel := context.WithTimeout(ctx, orDefault(timeout, 10*time.Second))
 	defer cancel()
 	limits := c.reader.limits
-	c.reader.limits = Limits{MaxFrames: 16, MaxFrameBytes: maxBuffer, MaxBytes: maxBuffer, MaxHeaderBytes: maxBuffer, MaxDepth: 16}
+	c.reader.limits = Limits{
+		MaxFrames:      16,
+		MaxFrameBytes:  maxBuffer,
+		MaxBytes:       maxBuffer,
+		MaxHeaderBytes: maxBuffer,
+		MaxDepth:       16,
+	}
 	stop := context.AfterFunc(ctx, func() { _ = c.nc.SetDeadline(past) })
 	err := exchange(ctx)
 	c.reader.limits = limits
@@ -100,7 +106,8 @@ func IsFinal(err error) bool {
 	if errors.As(err, &address) && address.Err == nil { // a cause, such as an unresponsive plugin, may be temporary
 		return true
 	}
-	return errors.As(err, &fatal) || errors.As(err, &token) || errors.As(err, &user) || errors.As(err, &readOnly) || errors.As(err, &version)
+	return errors.As(err, &fatal) || errors.As(err, &token) || errors.As(err, &user) || errors.As(err, &readOnly) ||
+		errors.As(err, &version)
 }
 
 // exchangeHandshakes sends this side's supported versions and reads the peer's. The

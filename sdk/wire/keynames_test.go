@@ -69,8 +69,12 @@ func TestNamesOfBrokenKeysAreFound(t *testing.T) {
 
 func TestKeysAsText(t *testing.T) {
 	for want, k := range map[string]Key{
-		"add-1": StrKey("add-1"), "('x', 0, 1.5)": TupleKey(StrKey("x"), IntKey(0), FloatKey(1.5)), "('x',)": TupleKey(StrKey("x")),
-		"5": IntKey(5), `"\xc1"`: "\xc1", "<no key>": "",
+		"add-1":         StrKey("add-1"),
+		"('x', 0, 1.5)": TupleKey(StrKey("x"), IntKey(0), FloatKey(1.5)),
+		"('x',)":        TupleKey(StrKey("x")),
+		"5":             IntKey(5),
+		`"\xc1"`:        "\xc1",
+		"<no key>":      "",
 	} {
 		if got := k.String(); got != want {
 			t.Errorf("%q: %s, want %s", string(k), got, want)

@@ -346,13 +346,15 @@ type TooLargeError struct {
 // Error implements error.
 func (e *TooLargeError) Error() string {
 	if e.What == whatFrames {
-		return fmt.Sprintf("cannot send a message with %d large parts: the limit is %d; split it into smaller pieces", e.Size/2, e.Limit/2)
+		return fmt.Sprintf("cannot send a message with %d large parts: the limit is %d; split it into smaller pieces",
+			e.Size/2, e.Limit/2)
 	}
 	advice := "split it into smaller pieces"
 	if e.Old {
 		advice = "upgrade the peer, which runs an older release, or " + advice
 	}
-	return fmt.Sprintf("cannot send %s of %s: the limit is %s; %s", e.What, units.FormatBytes(e.Size), units.FormatBytes(e.Limit), advice)
+	return fmt.Sprintf("cannot send %s of %s: the limit is %s; %s",
+		e.What, units.FormatBytes(e.Size), units.FormatBytes(e.Limit), advice)
 }
 
 const whatFrames = "frames"

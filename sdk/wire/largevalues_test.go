@@ -57,8 +57,10 @@ func TestPeersGetLargeValuesInAFormThatTheyRead(t *testing.T) {
 		} {
 			a, b := tcpPair(t, Settings{})
 			a.writer.peer = c.peer
-			if got := roundTrip(t, a, b, value); !bytes.Equal(got.Raw, c.want.Raw) || !reflect.DeepEqual(got.Frames, c.want.Frames) {
-				t.Errorf("%s value for peer %d: got %d bytes and %q, want %d and %q", name, c.peer, len(got.Raw), got.Frames, len(c.want.Raw), c.want.Frames)
+			if got := roundTrip(t, a, b, value); !bytes.Equal(got.Raw, c.want.Raw) ||
+				!reflect.DeepEqual(got.Frames, c.want.Frames) {
+				t.Errorf("%s value for peer %d: got %d bytes and %q, want %d and %q",
+					name, c.peer, len(got.Raw), got.Frames, len(c.want.Raw), c.want.Frames)
 			}
 		}
 	}
@@ -104,7 +106,8 @@ func TestTooLargeMessageIsNotSent(t *testing.T) {
 			reply.Data = append(reply.Data, DataItem{Key: IntKey(int64(i)), Value: v})
 		}
 		var tooLarge *TooLargeError
-		if err := a.SendValue(reply); !errors.As(err, &tooLarge) || tooLarge.Size <= tooLarge.Limit || tooLarge.Old != (c.peer != readsAll) {
+		if err := a.SendValue(reply); !errors.As(err, &tooLarge) || tooLarge.Size <= tooLarge.Limit ||
+			tooLarge.Old != (c.peer != readsAll) {
 			t.Errorf("%s: got %v", name, err)
 		}
 		go func() { _ = a.SendValue("next") }()

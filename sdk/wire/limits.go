@@ -44,5 +44,6 @@ type LimitError struct {
 
 // Error implements error.
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("wire: message has %d %s, exceeding the limit of %d; raise Limits if the peer is trusted", e.Value, e.What, e.Limit)
+	return fmt.Sprintf("wire: message has %d %s, exceeding the limit of %d; raise Limits if the peer is trusted",
+		e.Value, e.What, e.Limit)
 }

@@ -6,7 +6,10 @@ import (
 )
 
 func TestNewRequestHoldsOpAndFields(t *testing.T) {
-	value := Opaque{Raw: []byte("\x81\xae__Serialized__\x00"), Frames: [][]byte{[]byte("\x81\xaenum-sub-frames\x01"), []byte("data")}}
+	value := Opaque{
+		Raw:    []byte("\x81\xae__Serialized__\x00"),
+		Frames: [][]byte{[]byte("\x81\xaenum-sub-frames\x01"), []byte("data")},
+	}
 	m, err := NewRequest("ask", "key", StrKey("a"), "keys", []Key{StrKey("b")}, "n", 3, "value", value)
 	if err != nil {
 		t.Fatal(err)

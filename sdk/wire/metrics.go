@@ -168,8 +168,10 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 	z.Net = Rates{num(raw, "host_net_io", "read_bps"), num(raw, "host_net_io", "write_bps")}
 	z.Disk = Rates{num(raw, "host_disk_io", "read_bps"), num(raw, "host_disk_io", "write_bps")}
 	z.Transfer = Transfer{
-		InBytes: int64(num(raw, "transfer", "incoming_bytes")), OutBytes: int64(num(raw, "transfer", "outgoing_bytes")),
-		InCount: int(num(raw, "transfer", "incoming_count")), OutCount: int(num(raw, "transfer", "outgoing_count")),
+		InBytes:       int64(num(raw, "transfer", "incoming_bytes")),
+		OutBytes:      int64(num(raw, "transfer", "outgoing_bytes")),
+		InCount:       int(num(raw, "transfer", "incoming_count")),
+		OutCount:      int(num(raw, "transfer", "outgoing_count")),
 		InCountTotal:  int64(num(raw, "transfer", "incoming_count_total")),
 		OutCountTotal: int64(num(raw, "transfer", "outgoing_count_total")),
 	}

@@ -25,13 +25,25 @@ func (z *Failure) EachOpaque(f func(*Opaque)) {
 }
 
 func (z *Failure) remote(op, address string) *RemoteError {
-	return &RemoteError{Op: op, Address: address, ExceptionText: z.ExceptionText, Traceback: z.TracebackText, Exception: z.Exception, KnownErrors: z.KnownErrors}
+	return &RemoteError{
+		Op:            op,
+		Address:       address,
+		ExceptionText: z.ExceptionText,
+		Traceback:     z.TracebackText,
+		Exception:     z.Exception,
+		KnownErrors:   z.KnownErrors,
+	}
 }
 
 // FailureOf returns the response that reports err. If err is a [Pickler], Python receives
 // its pickled exception; otherwise it receives an Exception with the error message.
 func FailureOf(err error) *Failure {
-	f := &Failure{Status: "uncaught-error", ExceptionText: err.Error(), Exception: StringOpaque(err.Error()), KnownErrors: knownerrors.Encode(err)}
+	f := &Failure{
+		Status:        "uncaught-error",
+		ExceptionText: err.Error(),
+		Exception:     StringOpaque(err.Error()),
+		KnownErrors:   knownerrors.Encode(err),
+	}
 	if p, ok := err.(Pickler); ok {
 		f.Exception = BytesOpaque(p.Pickle())
 	}

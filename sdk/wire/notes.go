@@ -51,7 +51,8 @@ func ReadNote(b []byte) (note, value []byte, ok bool) {
 // IsReserved reports whether a map with key as its only key has a special meaning, as a
 // frame placeholder or a note.
 func IsReserved(key string) bool {
-	return strings.HasPrefix(key, "__") && (key == serializedMark || key == pickledMark || strings.HasPrefix(key, notePrefix))
+	return strings.HasPrefix(key, "__") &&
+		(key == serializedMark || key == pickledMark || strings.HasPrefix(key, notePrefix))
 }
 
 // hasNotes reports whether raw may contain notes.

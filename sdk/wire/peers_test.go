@@ -55,7 +55,10 @@ func TestStreamCoalescesWhatPilesUpWhileItWrites(t *testing.T) {
 func TestStreamToFrozenReaderEndsWithTheWriteTimeout(t *testing.T) {
 	a, _ := tcpPair(t, Settings{WriteTimeout: 50 * time.Millisecond})
 	s := NewStream(a)
-	big := Opaque{Raw: []byte(serializedFirst), Frames: [][]byte{append([]byte("\x81\xae"), "num-sub-frames\x01"...), make([]byte, 64<<20)}}
+	big := Opaque{
+		Raw:    []byte(serializedFirst),
+		Frames: [][]byte{append([]byte("\x81\xae"), "num-sub-frames\x01"...), make([]byte, 64<<20)},
+	}
 	s.Send(&ComputeTask{Key: StrKey("k"), RunSpec: big})
 	<-s.Done()
 	if err := s.Err(); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -149,7 +152,8 @@ func TestPoolUsesAConnectionAgainAfterAnswersFailuresAndData(t *testing.T) {
 		t.Fatalf("got %+v, %v", r, err)
 	}
 	var remote *RemoteError
-	if _, err := p.CallRaw(t.Context(), s.address, &UnknownMsg{Name: "odd"}); !errors.As(err, &remote) || remote.ExceptionText != "no such thing" {
+	if _, err := p.CallRaw(t.Context(), s.address, &UnknownMsg{Name: "odd"}); !errors.As(err, &remote) ||
+		remote.ExceptionText != "no such thing" {
 		t.Fatalf("got %v", err)
 	}
 	if _, err := p.GetData(t.Context(), s.address, &GetData{}); err != nil {

@@ -39,8 +39,11 @@ const idlePerAddress = 8
 // NewPool returns a pool that uses at most limit connections at a time. A limit of 0 means 512.
 func NewPool(dial DialFunc, s Settings, limit int) *Pool {
 	p := &Pool{
-		dial: dial, settings: s, slots: make(chan struct{}, orDefault(limit, 512)),
-		idle: map[string][]*Conn{}, inUse: map[*Conn]struct{}{},
+		dial:     dial,
+		settings: s,
+		slots:    make(chan struct{}, orDefault(limit, 512)),
+		idle:     map[string][]*Conn{},
+		inUse:    map[*Conn]struct{}{},
 	}
 	p.ctx, p.close = context.WithCancelCause(context.Background())
 	return p

@@ -183,7 +183,8 @@ func TestPoolLimitsConnectionsInUse(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := ping(ctx, p, "late"); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "ping to late") {
+		if err := ping(ctx, p, "late"); !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "ping to late") {
 			t.Errorf("got %v", err)
 		}
 		close(release)
@@ -229,18 +230,21 @@ func TestPoolGivesSlotsBackAfterFailures(t *testing.T) {
 		})
 		p := n.pool(t, 1)
 		for range 5 {
-			if err := ping(t.Context(), p, "refused"); err == nil || !strings.Contains(err.Error(), "ping to refused: connection refused") {
+			if err := ping(t.Context(), p, "refused"); err == nil ||
+				!strings.Contains(err.Error(), "ping to refused: connection refused") {
 				t.Errorf("got %v", err)
 			}
 			if err := p.Call(t.Context(), "a", &UnknownMsg{Name: "garbage"}, nil); err == nil {
 				t.Error("garbage is no answer")
 			}
 			err := p.Call(t.Context(), "a", &UnknownMsg{Name: "fail"}, nil)
-			if remote, ok := errors.AsType[*RemoteError](err); !ok || err.Error() != "fail on a: on purpose" || remote.Op != "fail" {
+			if remote, ok := errors.AsType[*RemoteError](err); !ok || err.Error() != "fail on a: on purpose" ||
+				remote.Op != "fail" {
 				t.Errorf("got %v", err)
 			}
 			var r HeartbeatReply
-			if err := p.Call(t.Context(), "a", &UnknownMsg{Name: "ping"}, &r); err == nil || !strings.Contains(err.Error(), `response to "ping" from a`) {
+			if err := p.Call(t.Context(), "a", &UnknownMsg{Name: "ping"}, &r); err == nil ||
+				!strings.Contains(err.Error(), `response to "ping" from a`) {
 				t.Errorf("an answer of another shape: %v", err)
 			}
 		}

@@ -54,7 +54,8 @@ func (r *rawRead) receive(fd uintptr) bool {
 	message.SetIovlen(1)
 	for {
 		message.SetControllen(len(r.control))
-		n, _, errno := unix.RawSyscall(unix.SYS_RECVMSG, fd, uintptr(unsafe.Pointer(&message)), unix.MSG_DONTWAIT|unix.MSG_CMSG_CLOEXEC)
+		n, _, errno := unix.RawSyscall(unix.SYS_RECVMSG, fd, uintptr(unsafe.Pointer(&message)),
+			unix.MSG_DONTWAIT|unix.MSG_CMSG_CLOEXEC)
 		if errno != unix.EINTR {
 			r.n = int(n)
 			r.controlBytes = int(message.Controllen)
@@ -91,7 +92,8 @@ func (w *rawWrite) run(b []byte) (int, error) {
 func (w *rawWrite) send(fd uintptr) bool {
 	for w.written < len(w.b) {
 		rest := w.b[w.written:]
-		n, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, fd, uintptr(unsafe.Pointer(&rest[0])), uintptr(len(rest)), unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
+		n, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, fd, uintptr(unsafe.Pointer(&rest[0])),
+			uintptr(len(rest)), unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
 		switch errno {
 		case 0:
 			w.written += int(n)

@@ -70,7 +70,8 @@ func TestTheReadOnlyTokenNeverGivesFullAccess(t *testing.T) {
 				_, err := NewConn(ctx, client, Settings{Access: k.client.Access()})
 				return err
 			})
-			if got != k.want || (err == nil) != (k.message == "") || (err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.message))) {
+			if got != k.want || (err == nil) != (k.message == "") ||
+				(err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.message))) {
 				t.Errorf("%s, %s: %s access, error %v", place, name, got, err)
 			}
 		}

@@ -41,10 +41,24 @@ func (f *filler) fill(t *testing.T, v reflect.Value) {
 		return
 	case *Metrics: // Raw is only set by the decoder
 		*p = Metrics{
-			CPU: 1.5, Memory: 2, Managed: 3, SpilledMem: 4, SpilledDisk: 5, Executing: 6, Ready: 7, InMemory: 8, Bandwidth: 9,
-			LongRunning: 10, Fetching: 11, Missing: 12, Tick: 0.5, FDs: 13,
-			Time: 20, Net: Rates{21, 22}, Disk: Rates{23, 24},
-			Transfer: Transfer{InBytes: 14, OutBytes: 15, InCount: 16, OutCount: 17, InCountTotal: 18, OutCountTotal: 19},
+			CPU:         1.5,
+			Memory:      2,
+			Managed:     3,
+			SpilledMem:  4,
+			SpilledDisk: 5,
+			Executing:   6,
+			Ready:       7,
+			InMemory:    8,
+			Bandwidth:   9,
+			LongRunning: 10,
+			Fetching:    11,
+			Missing:     12,
+			Tick:        0.5,
+			FDs:         13,
+			Time:        20,
+			Net:         Rates{21, 22},
+			Disk:        Rates{23, 24},
+			Transfer:    Transfer{InBytes: 14, OutBytes: 15, InCount: 16, OutCount: 17, InCountTotal: 18, OutCountTotal: 19},
 		}
 		return
 	case *Priority:
@@ -342,12 +356,17 @@ func TestSmallMessagesStaySmall(t *testing.T) {
 		return append([]byte{0xdd, 0, n >> 16, 0, 0}, bytes.Repeat([]byte{item}, n)...)
 	}
 	for name, body := range map[string][]byte{
-		"graph of empty tasks":  mapOf([]string{"op", "gdask_tasks"}, [][]byte{msgp.AppendString(nil, "update-graph"), list(0x80)}),
-		"graph of no tasks":     mapOf([]string{"op", "gdask_tasks"}, [][]byte{msgp.AppendString(nil, "update-graph"), list(1)}),
-		"array of 2^31":         mapOf([]string{"op", "keys"}, [][]byte{msgp.AppendString(nil, "free-keys"), {0xdd, 0x80, 0, 0, 0}}),
-		"map of 2^31":           mapOf([]string{"op", "who_has"}, [][]byte{msgp.AppendString(nil, "acquire-replicas"), {0xdf, 0x80, 0, 0, 0}}),
-		"text of 2^31":          mapOf([]string{"op", "key"}, [][]byte{msgp.AppendString(nil, "report-key"), {0xdb, 0x80, 0, 0, 0}}),
-		"start-stops of a task": mapOf([]string{"op", "startstops"}, [][]byte{msgp.AppendString(nil, "task-finished"), list(0x80)}),
+		"graph of empty tasks": mapOf([]string{"op", "gdask_tasks"},
+			[][]byte{msgp.AppendString(nil, "update-graph"), list(0x80)}),
+		"graph of no tasks": mapOf([]string{"op", "gdask_tasks"}, [][]byte{msgp.AppendString(nil, "update-graph"), list(1)}),
+		"array of 2^31": mapOf([]string{"op", "keys"},
+			[][]byte{msgp.AppendString(nil, "free-keys"), {0xdd, 0x80, 0, 0, 0}}),
+		"map of 2^31": mapOf([]string{"op", "who_has"},
+			[][]byte{msgp.AppendString(nil, "acquire-replicas"), {0xdf, 0x80, 0, 0, 0}}),
+		"text of 2^31": mapOf([]string{"op", "key"},
+			[][]byte{msgp.AppendString(nil, "report-key"), {0xdb, 0x80, 0, 0, 0}}),
+		"start-stops of a task": mapOf([]string{"op", "startstops"},
+			[][]byte{msgp.AppendString(nil, "task-finished"), list(0x80)}),
 	} {
 		data := rawMessage(body)
 		var before, after runtime.MemStats

@@ -64,7 +64,8 @@ func (s *Stream) Send(ms ...Msg) {
 		return
 	}
 	if len(s.queue)+len(ms) > maxQueued {
-		s.failLocked(fmt.Errorf("wire: peer is not reading: %d messages are queued, the limit is %d", len(s.queue), maxQueued))
+		s.failLocked(fmt.Errorf("wire: peer is not reading: %d messages are queued, the limit is %d",
+			len(s.queue), maxQueued))
 		return
 	}
 	first := len(s.queue) == 0

@@ -51,7 +51,8 @@ func TestLastMessagesAreReadAfterAFailedWrite(t *testing.T) {
 		s.Send(&KeepAlive{})
 		<-s.Done()
 		in, err := c.Recv()
-		if heard := err == nil && len(in.Msgs) == 1 && in.Msgs[0].Op() == "close-client"; heard != tt.read || !errors.Is(s.Err(), tt.err) {
+		if heard := err == nil && len(in.Msgs) == 1 &&
+			in.Msgs[0].Op() == "close-client"; heard != tt.read || !errors.Is(s.Err(), tt.err) {
 			t.Errorf("%v: read %+v, %v; the stream says %v", tt.err, in, err, s.Err())
 		}
 		if _, err := c.Recv(); tt.read && !errors.Is(err, io.EOF) {

@@ -30,8 +30,12 @@ const (
 // Aliases returns a map from Dask's class names to the names of the built-in worker classes.
 func Aliases() map[string]string {
 	return map[string]string{
-		"Worker": Threadpool, "distributed.Worker": Threadpool, "dask.distributed.Worker": Threadpool,
-		"Nanny": Subprocess, "distributed.Nanny": Subprocess, "dask.distributed.Nanny": Subprocess,
+		"Worker":                  Threadpool,
+		"distributed.Worker":      Threadpool,
+		"dask.distributed.Worker": Threadpool,
+		"Nanny":                   Subprocess,
+		"distributed.Nanny":       Subprocess,
+		"dask.distributed.Nanny":  Subprocess,
 	}
 }
 
@@ -152,8 +156,13 @@ func (c *Class) Describe() Description {
 	ex, known := c.sampleExecutor()
 	runtimes := c.runtimes(ex, nil)
 	d := Description{
-		Kind: Kind, Name: c.Name(), Version: c.core.Version(), Capabilities: c.opts.capabilities,
-		Runtimes: runtimes.Names(), RuntimeSchemas: runtimes.Schemas(), ConfigSchema: c.core.Schema(),
+		Kind:           Kind,
+		Name:           c.Name(),
+		Version:        c.core.Version(),
+		Capabilities:   c.opts.capabilities,
+		Runtimes:       runtimes.Names(),
+		RuntimeSchemas: runtimes.Schemas(),
+		ConfigSchema:   c.core.Schema(),
 	}
 	if _, wraps := ex.(ProgramCommand); known && !wraps && slices.Contains(d.Runtimes, exec.RuntimePython) {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonNanny)

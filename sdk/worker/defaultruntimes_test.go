@@ -31,7 +31,8 @@ func TestWhichClassesOfferPythonAndCommands(t *testing.T) {
 		"unknown executor":        {New("c", opaque), "go python command", false},
 	} {
 		d := c.class.Describe()
-		if got := strings.Join(d.Runtimes, " "); got != c.want || slices.Contains(d.Capabilities, CapabilityPythonNanny) != c.nanny {
+		if got := strings.Join(d.Runtimes, " "); got != c.want ||
+			slices.Contains(d.Capabilities, CapabilityPythonNanny) != c.nanny {
 			t.Errorf("%s: got runtimes %q and capabilities %q, want %q and nanny %v", name, got, d.Capabilities, c.want, c.nanny)
 		}
 	}

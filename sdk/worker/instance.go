@@ -18,7 +18,9 @@ func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 	commands := newCommands(ex, InfoFrom(ctx).Environment)
 	table := c.runtimes(ex, commands)
 	i := &instance.Instance{
-		OneCallPerThread: c.opts.oneCall, Runtimes: table.Names(), Table: table,
+		OneCallPerThread: c.opts.oneCall,
+		Runtimes:         table.Names(),
+		Table:            table,
 		Teardown: func() error {
 			commands.runner.Close()
 			return teardown(ex)

@@ -30,7 +30,10 @@ func ServeProgram(ctx context.Context, functions *task.Registry, transports *com
 	isProgramHost.Store(true)
 	process.CloseExecutable() // keep subprocesses started by tasks from inheriting it
 	s := child.Settings{
-		Socket: os.Getenv(programhost.SocketEnv), Token: os.Getenv(programhost.TokenEnv), Registry: functions, Transports: transports,
+		Socket:     os.Getenv(programhost.SocketEnv),
+		Token:      os.Getenv(programhost.TokenEnv),
+		Registry:   functions,
+		Transports: transports,
 	}
 	for _, name := range []string{programhost.SocketEnv, programhost.TokenEnv} {
 		if err := os.Unsetenv(name); err != nil {

@@ -54,7 +54,8 @@ func TestResultsAreRestoredUnchanged(t *testing.T) {
 	} {
 		data := marshal(t, want)
 		hosted, got := restore(t, bytes.Clone(data))
-		if !reflect.DeepEqual(got, want) || hosted.Nbytes() != task.Sizeof(want) || (want != nil && hosted.Type() != reflect.TypeOf(want).String()) {
+		if !reflect.DeepEqual(got, want) || hosted.Nbytes() != task.Sizeof(want) ||
+			(want != nil && hosted.Type() != reflect.TypeOf(want).String()) {
 			t.Errorf("%T came back as a different %T, reported as %s of %d bytes", want, got, hosted.Type(), hosted.Nbytes())
 		}
 		if !bytes.Equal(marshal(t, hosted), data) {
@@ -69,7 +70,8 @@ func TestResultsAreRestoredUnchanged(t *testing.T) {
 
 func TestValuesThatWouldChangeAreNotMarshaled(t *testing.T) {
 	for _, value := range []any{make(chan int), struct{ hidden int }{1}} {
-		if _, err := (Result{value}).MarshalBinary(); err == nil || !strings.Contains(err.Error(), "cannot marshal result of type") {
+		if _, err := (Result{value}).MarshalBinary(); err == nil ||
+			!strings.Contains(err.Error(), "cannot marshal result of type") {
 			t.Errorf("%T: got %v", value, err)
 		}
 	}
@@ -122,7 +124,8 @@ func TestFunctionsOfTheClassHaveFingerprints(t *testing.T) {
 	e.execute = func(_ context.Context, running Task) (Result, error) {
 		fingerprint, err := running.Fingerprint()
 		if running.Pure() != (err == nil) || len(running.Program()) != 64 || running.Prefix() != "item" {
-			t.Errorf("%s: pure %v, program %q, prefix %q, error %v", running, running.Pure(), running.Program(), running.Prefix(), err)
+			t.Errorf("%s: pure %v, program %q, prefix %q, error %v",
+				running, running.Pure(), running.Program(), running.Prefix(), err)
 		}
 		var restored Result
 		if err == nil {
@@ -148,7 +151,8 @@ func TestFunctionsOfTheClassHaveFingerprints(t *testing.T) {
 		ss.Send(m)
 	}
 	send([]int{1}, "")
-	if m := fakescheduler.Receive[*wire.TaskFinished](ss); m.Typename != "string" || m.Nbytes != task.Sizeof(strings.Repeat("0", 64)) {
+	if m := fakescheduler.Receive[*wire.TaskFinished](ss); m.Typename != "string" ||
+		m.Nbytes != task.Sizeof(strings.Repeat("0", 64)) {
 		t.Errorf("the restored result is reported as %s of %d bytes", m.Typename, m.Nbytes)
 	}
 	send([]int{1}, strings.Repeat("0", 32))

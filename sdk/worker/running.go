@@ -45,7 +45,14 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 		}
 	}
 	logger := c.logger()
-	ex, err := c.executor(WithInfo(ctx, Info{Name: o.Name, Pool: o.Pool, Index: o.Index, Threads: max(o.NThreads, 1), Logger: logger, Environment: o.Environment}))
+	ex, err := c.executor(WithInfo(ctx, Info{
+		Name:        o.Name,
+		Pool:        o.Pool,
+		Index:       o.Index,
+		Threads:     max(o.NThreads, 1),
+		Logger:      logger,
+		Environment: o.Environment,
+	}))
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +83,12 @@ func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 		program.SetSelf(o.Program)
 	}
 	s := engine.Settings{
-		StartOptions: o, Registry: c.opts.registry, Class: c.Name(), ClassVersion: c.core.Version(),
-		OwnProcess: ownProcess, Process: c.process,
+		StartOptions: o,
+		Registry:     c.opts.registry,
+		Class:        c.Name(),
+		ClassVersion: c.core.Version(),
+		OwnProcess:   ownProcess,
+		Process:      c.process,
 	}
 	s.Resources = resources(o, ex)
 	s.OneCallPerThread = c.opts.oneCall
@@ -164,7 +175,8 @@ func (r *Running) followStatus() {
 func (r *Running) notifyPause(p Pause, paused bool) {
 	defer func() {
 		if v := recover(); v != nil {
-			r.worker.Logger().Error("executor panicked in Pause", "worker", r.Name(), "paused", paused, "error", task.NewPanicError(v))
+			r.worker.Logger().Error("executor panicked in Pause",
+				"worker", r.Name(), "paused", paused, "error", task.NewPanicError(v))
 		}
 	}()
 	p.Pause(paused)

@@ -219,7 +219,9 @@ func TestPanicsOfTheExecutorDoNotEndTheProcess(t *testing.T) {
 func TestExecutorSeesTheTaskAndItsWorker(t *testing.T) {
 	s := newScheduler(t)
 	e := newRecordingExecutor()
-	reg, f := registry(t, "f", func(ctx context.Context, a int, b string) string { return fmt.Sprint(FromContext(ctx).Key(), a, b) })
+	reg, f := registry(t, "f", func(ctx context.Context, a int, b string) string {
+		return fmt.Sprint(FromContext(ctx).Key(), a, b)
+	})
 	r := s.start(classOf(e, Functions(reg), Runtimes("go", "other")), StartOptions{Name: "w"})
 	e.execute = func(ctx context.Context, task Task) (Result, error) {
 		sc := FromContext(ctx)
@@ -333,14 +335,18 @@ func TestExecutorsChangeTheCommandOfPrograms(t *testing.T) {
 		t.Error("an executor changes the command without the method for it")
 	}
 	var cmd exec.Cmd
-	if err := c.settings(StartOptions{}, gpuExecutor{}).ProgramCommand(&cmd); err != nil || !slices.Equal(cmd.Env, []string{"CUDA_VISIBLE_DEVICES=1"}) {
+	if err := c.settings(StartOptions{}, gpuExecutor{}).ProgramCommand(&cmd); err != nil ||
+		!slices.Equal(cmd.Env, []string{"CUDA_VISIBLE_DEVICES=1"}) {
 		t.Errorf("the command has %q, %v", cmd.Env, err)
 	}
 }
 
 func TestAWorkerWithoutItsPreloadDoesNotStart(t *testing.T) {
 	t.Setenv("GDASK_PYTHON", "/no/such/python")
-	o := StartOptions{Scheduler: newScheduler(t).Address, Options: Options{LocalDirectory: t.TempDir(), Preload: hook.Preload{Names: []string{"missing.py"}}}}
+	o := StartOptions{
+		Scheduler: newScheduler(t).Address,
+		Options:   Options{LocalDirectory: t.TempDir(), Preload: hook.Preload{Names: []string{"missing.py"}}},
+	}
 	for _, o.Runtimes = range [][]string{nil, {"go"}} {
 		e := newRecordingExecutor()
 		_, err := classOf(e).Start(t.Context(), o)
@@ -387,7 +393,8 @@ func TestMetricsOfTheExecutorAreInHeartbeats(t *testing.T) {
 	s := newScheduler(t)
 	s.start(New("measured", func(*struct{}) (Executor, error) { return measured{newRecordingExecutor()}, nil }), StartOptions{})
 	m := s.NextHeartbeat()
-	if got := usermetrics.Of(&m.Metrics); len(got) != 1 || got[0].Name != "hits_total" || got[0].Value != 7 || got[0].Labels["gpu"] != "0" {
+	if got := usermetrics.Of(&m.Metrics); len(got) != 1 || got[0].Name != "hits_total" || got[0].Value != 7 ||
+		got[0].Labels["gpu"] != "0" {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -89,7 +89,8 @@ func newRuntimeFunction(name string, fn any) (*runtimeFunction, error) {
 
 func isRuntimeSignature(t reflect.Type) bool {
 	n := t.NumIn()
-	return (n == 3 || n == 4) && t.In(n-3) == reflect.TypeFor[context.Context]() && t.In(n-2) == reflect.TypeFor[Task]() &&
+	return (n == 3 || n == 4) && t.In(n-3) == reflect.TypeFor[context.Context]() &&
+		t.In(n-2) == reflect.TypeFor[Task]() &&
 		t.NumOut() == 2 && t.Out(1) == reflect.TypeFor[error]()
 }
 
@@ -129,7 +130,11 @@ func (c *Class) Err() error {
 
 // runtime returns the table entry that calls the function, as a method of ex if it is one.
 func (f *runtimeFunction) runtime(ex Executor) exec.Runtime {
-	return exec.Runtime{Name: f.name, Schema: f.schema, Call: func(ctx context.Context, run *exec.Run) (any, error) { return f.call(ctx, ex, run) }}
+	return exec.Runtime{
+		Name:   f.name,
+		Schema: f.schema,
+		Call:   func(ctx context.Context, run *exec.Run) (any, error) { return f.call(ctx, ex, run) },
+	}
 }
 
 // runningKey is the context key for the run whose runtime function is being called.
@@ -157,7 +162,12 @@ func encodedResult(runtime string, run *exec.Run, value any) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("runtime %s: %w", runtime, err)
 	}
-	return &exec.Result{Data: values.NewEncoded(encoded), Type: values.TypeName(value), Nbytes: encoded.Nbytes(), Run: run}, nil
+	return &exec.Result{
+		Data:   values.NewEncoded(encoded),
+		Type:   values.TypeName(value),
+		Nbytes: encoded.Nbytes(),
+		Run:    run,
+	}, nil
 }
 
 // inputLoader returns a function that loads the result of one of run's dependencies.

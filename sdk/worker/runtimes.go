@@ -115,10 +115,13 @@ func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *comman
 	wanted := s.Options.Runtimes
 	for _, name := range wanted {
 		if all.Find(name) == nil {
-			return fmt.Errorf("runtime %q is not supported; limit the runtimes to %s, or use another class", name, strings.Join(all.Names(), ", "))
+			return fmt.Errorf("runtime %q is not supported; limit the runtimes to %s, or use another class",
+				name, strings.Join(all.Names(), ", "))
 		}
 	}
-	s.Runtimes = slices.DeleteFunc(all, func(r exec.Runtime) bool { return len(wanted) > 0 && !slices.Contains(wanted, r.Name) })
+	s.Runtimes = slices.DeleteFunc(all, func(r exec.Runtime) bool {
+		return len(wanted) > 0 && !slices.Contains(wanted, r.Name)
+	})
 	if s.Runtimes.Find(exec.RuntimePython) == nil { // otherwise preloads may name Python modules
 		if err := s.Preload.Check(s.Registry); err != nil {
 			return fmt.Errorf("preload %w", err)
@@ -136,7 +139,11 @@ func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *comman
 // command that starts it.
 func pythonCommand(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
 	return interpreter.Plugin(ctx, "", interpreter.WorkerKey, env, dir, gdasktasks.Name, map[string]fs.FS{
-		gdasktasks.Name: gdasktasks.Source, gdaskprogram.Name: gdaskprogram.Source, gdaskworker.Name: gdaskworker.Source,
-		gdaskplugin.Name: gdaskplugin.Source, gdasktoken.Name: gdasktoken.Source, gdaskcompat.Name: gdaskcompat.Source,
+		gdasktasks.Name:   gdasktasks.Source,
+		gdaskprogram.Name: gdaskprogram.Source,
+		gdaskworker.Name:  gdaskworker.Source,
+		gdaskplugin.Name:  gdaskplugin.Source,
+		gdasktoken.Name:   gdasktoken.Source,
+		gdaskcompat.Name:  gdaskcompat.Source,
 	})
 }

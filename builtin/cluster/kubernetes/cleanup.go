@@ -107,6 +107,7 @@ func (m *manager) Close(ctx context.Context) error {
 	if len(pools) == 0 {
 		return nil
 	}
-	_, err := m.config.kubectl(ctx, "", "delete", "pods", "--wait=false", "--selector="+poolLabel+" in ("+strings.Join(pools, ",")+")")
+	_, err := m.config.kubectl(ctx,
+		"", "delete", "pods", "--wait=false", "--selector="+poolLabel+" in ("+strings.Join(pools, ",")+")")
 	return errors.Join(err, m.deleteObjects(ctx, "secrets", secrets))
 }

@@ -31,9 +31,14 @@ const defaultExecutable = "gdask"
 // for the user.
 var reserved = map[string]map[string]string{
 	"metadata": {
-		"name": "gdask identifies its pods by name", "generateName": "gdask identifies its pods by name", "namespace": "use the manager's namespace option instead",
+		"name":         "gdask identifies its pods by name",
+		"generateName": "gdask identifies its pods by name",
+		"namespace":    "use the manager's namespace option instead",
 	},
-	"spec": {"restartPolicy": "gdask replaces workers that exit", "activeDeadlineSeconds": "use the pool's time-limit instead"},
+	"spec": {
+		"restartPolicy":         "gdask replaces workers that exit",
+		"activeDeadlineSeconds": "use the pool's time-limit instead",
+	},
 }
 
 func (c *config) check() error {
@@ -63,7 +68,8 @@ func (s *jobSettings) check() error {
 		}
 		for _, name := range slices.Sorted(maps.Keys(remedies)) {
 			if _, ok := fields[name]; ok {
-				errs = append(errs, sdk.FieldErrorf("pod."+part+"."+name, "reserved by gdask; remove it: %s", remedies[name]))
+				errs = append(errs, sdk.FieldErrorf("pod."+part+"."+name, "reserved by gdask; remove it: %s",
+					remedies[name]))
 			}
 		}
 	}
@@ -76,8 +82,10 @@ func (s *jobSettings) check() error {
 	}
 	spec, _ := s.Pod["spec"].(map[string]any)
 	containers, _ := spec["containers"].([]any)
-	if areObjects(containers) && slices.ContainsFunc(containers, func(c any) bool { return c.(map[string]any)["name"] == nil }) {
-		errs = append(errs, sdk.FieldErrorf("pod.spec.containers", "every container must have a name; the gdask container is named %s", container))
+	if areObjects(containers) &&
+		slices.ContainsFunc(containers, func(c any) bool { return c.(map[string]any)["name"] == nil }) {
+		errs = append(errs, sdk.FieldErrorf("pod.spec.containers", "every container must have a name; the gdask container is named %s",
+			container))
 	}
 	return errors.Join(errs...)
 }

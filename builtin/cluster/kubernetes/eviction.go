@@ -32,7 +32,8 @@ func evictedFor(message string) clustermanager.Cause {
 
 func usedTooMuch(message string) bool {
 	if !strings.Contains(message, "low on resource") { // a pod, volume or container limit
-		return strings.Contains(message, "exceed") && (!strings.HasPrefix(message, "Container ") || strings.HasPrefix(message, "Container "+container+" "))
+		return strings.Contains(message, "exceed") &&
+			(!strings.HasPrefix(message, "Container ") || strings.HasPrefix(message, "Container "+container+" "))
 	}
 	// A pod-level request takes precedence, as it does when the kubelet ranks pods. Unlike a
 	// container's request, it is reported even if it was not exceeded.

@@ -25,7 +25,8 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 		`{"image": "gdask", "pod": {"metadata": {"labels": {"gdask/pool": "a"}}}}`: "pod.metadata.labels: label gdask/pool is reserved by gdask",
 		`{"image": "gdask", "node-selector": {}}`:                                  "node-selector: unknown key",
 	} {
-		if err := New().Validate([]byte(text)); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
+		if err := New().Validate([]byte(text)); (err == nil) != (want == "") ||
+			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
@@ -130,8 +131,13 @@ func TestWhatIsSubmitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	pool := clustermanager.Pool{
-		ID: "gdask-1", Name: "gpu", Command: []string{"/bin/gdask", "worker", "tcp://10.0.0.1:8786"}, Threads: 4,
-		Memory: 2<<30 + 1, TimeLimit: time.Hour, Env: map[string]string{"OPTIONS": "secret"},
+		ID:        "gdask-1",
+		Name:      "gpu",
+		Command:   []string{"/bin/gdask", "worker", "tcp://10.0.0.1:8786"},
+		Threads:   4,
+		Memory:    2<<30 + 1,
+		TimeLimit: time.Hour,
+		Env:       map[string]string{"OPTIONS": "secret"},
 	}
 	got, err := m.Render(t.Context(), pool, clustermanager.Job{ID: "job-7", Env: map[string]string{"WORKER": "gpu-$(0)"}})
 	if err != nil {
@@ -161,35 +167,69 @@ func TestStatesOfPods(t *testing.T) {
 		`{"status": {"phase": "Pending"}}`: {State: clustermanager.Queued, Reason: "pod p: not yet scheduled"},
 		`{"status": {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False", ` +
 			`"reason": "Unschedulable", "message": "0/3 nodes are available"}]}}`: {
-			State: clustermanager.Queued, Reason: "pod p: Unschedulable: 0/3 nodes are available"},
+			State:  clustermanager.Queued,
+			Reason: "pod p: Unschedulable: 0/3 nodes are available",
+		},
 		`{"spec": {"nodeName": "n"}, "status": {"phase": "Pending"}}`: {State: clustermanager.Starting, Host: "n", Reason: "pod p: ContainerCreating"},
 		`{"spec": {"nodeName": "n"}, "status": {"phase": "Pending", ` +
 			`"initContainerStatuses": [{"name": "a", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}], ` +
 			worker + `{"waiting": {"reason": "PodInitializing"}}}]}}`: {State: clustermanager.Queued, Host: "n", Reason: "pod p: CrashLoopBackOff"},
 		`{"spec": {"nodeName": "n", "activeDeadlineSeconds": 60}, "status": {"phase": "Running", "startTime": "2026-01-02T03:00:00Z"}}`: {
-			State: clustermanager.Running, Host: "n", Reason: "pod p", Deadline: now.Add(time.Minute)},
+			State:    clustermanager.Running,
+			Host:     "n",
+			Reason:   "pod p",
+			Deadline: now.Add(time.Minute),
+		},
 		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Running"}}`: {
-			State: clustermanager.Running, Reason: "pod p: being deleted",
+			State:  clustermanager.Running,
+			Reason: "pod p: being deleted",
 		},
 		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:00Z"}, "status": {"phase": "Running"}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.NodeLost, Reason: "pod p: node did not delete the pod"},
+			State:  clustermanager.Ended,
+			Cause:  clustermanager.NodeLost,
+			Reason: "pod p: node did not delete the pod",
+		},
 		`{"status": {"phase": "Running", ` + worker + `{"terminated": {"exitCode": 2, "reason": "Error"}}}]}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.Failed, ExitCode: 2, Reason: "pod p: Error"},
+			State:    clustermanager.Ended,
+			Cause:    clustermanager.Failed,
+			ExitCode: 2,
+			Reason:   "pod p: Error",
+		},
 		`{"status": {"phase": "Failed", ` + worker + `{"terminated": {"exitCode": 137, "reason": "OOMKilled"}}}]}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.OutOfMemory, Reason: "pod p: OOMKilled"},
+			State:  clustermanager.Ended,
+			Cause:  clustermanager.OutOfMemory,
+			Reason: "pod p: OOMKilled",
+		},
 		`{"status": {"phase": "Failed", "reason": "Evicted", "message": "The node was low on resource: memory."}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.Preempted, Reason: "pod p: Evicted: The node was low on resource: memory."},
+			State:  clustermanager.Ended,
+			Cause:  clustermanager.Preempted,
+			Reason: "pod p: Evicted: The node was low on resource: memory.",
+		},
 		`{"status": {"phase": "Failed", "reason": "Evicted", "message": "Pod ephemeral local storage usage exceeds the total limit of containers 1Gi."}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.Failed,
-			Reason: "pod p: Evicted: Pod ephemeral local storage usage exceeds the total limit of containers 1Gi."},
+			State:  clustermanager.Ended,
+			Cause:  clustermanager.Failed,
+			Reason: "pod p: Evicted: Pod ephemeral local storage usage exceeds the total limit of containers 1Gi.",
+		},
 		`{"status": {"phase": "Failed", "reason": "OutOfcpu", "message": "Node didn't have enough resource: cpu"}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.Preempted, Reason: "pod p: OutOfcpu: Node didn't have enough resource: cpu"},
-		`{"status": {"phase": "Failed", "reason": "NodeLost"}}`: {State: clustermanager.Ended, Cause: clustermanager.NodeLost, Reason: "pod p: NodeLost"},
+			State:  clustermanager.Ended,
+			Cause:  clustermanager.Preempted,
+			Reason: "pod p: OutOfcpu: Node didn't have enough resource: cpu",
+		},
+		`{"status": {"phase": "Failed", "reason": "NodeLost"}}`: {
+			State:  clustermanager.Ended,
+			Cause:  clustermanager.NodeLost,
+			Reason: "pod p: NodeLost",
+		},
 		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Failed", ` +
 			`"conditions": [{"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}]}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.Preempted, Reason: "pod p: PreemptionByScheduler"},
+			State:  clustermanager.Ended,
+			Cause:  clustermanager.Preempted,
+			Reason: "pod p: PreemptionByScheduler",
+		},
 		`{"metadata": {"deletionTimestamp": "2026-01-02T02:59:50Z"}, "status": {"phase": "Succeeded"}}`: {
-			State: clustermanager.Ended, Cause: clustermanager.Cancelled, Reason: "pod p: deleted",
+			State:  clustermanager.Ended,
+			Cause:  clustermanager.Cancelled,
+			Reason: "pod p: deleted",
 		},
 	} {
 		p := parsePod(t, text)
@@ -291,7 +331,8 @@ func TestWhatKilledClustersLeaveIsRemoved(t *testing.T) {
 	}
 	names, needed := abandoned(pods, now)
 	slices.Sort(names)
-	if !slices.Equal(names, []string{"ended long ago", "waits for long"}) || len(needed) != 1 || !needed["pool that waits for hours"] {
+	if !slices.Equal(names, []string{"ended long ago", "waits for long"}) || len(needed) != 1 ||
+		!needed["pool that waits for hours"] {
 		t.Errorf("removed are the pods %q, and needed the Secrets %v", names, needed)
 	}
 }

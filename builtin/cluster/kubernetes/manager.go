@@ -157,7 +157,8 @@ func (m *manager) applySecret(ctx context.Context, pool clustermanager.Pool) err
 	if err != nil {
 		return err
 	}
-	_, err = m.config.kubectl(ctx, text, "apply", "--server-side", "--force-conflicts", "--field-manager=gdask", "--filename=-")
+	_, err = m.config.kubectl(ctx, text,
+		"apply", "--server-side", "--force-conflicts", "--field-manager=gdask", "--filename=-")
 	return err
 }
 
@@ -281,7 +282,8 @@ func (m *manager) deleteObjects(ctx context.Context, kind string, names []string
 
 // Logs implements clustermanager.LogReader.
 func (m *manager) Logs(ctx context.Context, pool, id string, lines int) ([]string, error) {
-	out, err := m.config.kubectl(ctx, "", "logs", podName(pool, id), "--container="+container, "--tail="+strconv.Itoa(max(lines, 0)))
+	out, err := m.config.kubectl(ctx, "", "logs", podName(pool, id), "--container="+container,
+		"--tail="+strconv.Itoa(max(lines, 0)))
 	if err != nil && strings.Contains(err.Error(), "is waiting to start") {
 		return nil, nil
 	}

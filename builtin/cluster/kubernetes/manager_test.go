@@ -34,14 +34,21 @@ func newTestManager(t *testing.T) *manager {
 
 func newPool(id, script string) clustermanager.Pool {
 	return clustermanager.Pool{
-		ID: id, Command: []string{"/bin/gdask", "-c", script}, Threads: 1, Memory: 100 << 20, Env: map[string]string{"SECRET": "hush'\" $(NAME)\n"},
+		ID:      id,
+		Command: []string{"/bin/gdask", "-c", script},
+		Threads: 1,
+		Memory:  100 << 20,
+		Env:     map[string]string{"SECRET": "hush'\" $(NAME)\n"},
 	}
 }
 
 func newJobs(first, count int) []clustermanager.Job {
 	jobs := make([]clustermanager.Job, count)
 	for i := range jobs {
-		jobs[i] = clustermanager.Job{ID: fmt.Sprintf("job-%d", first+i), Env: map[string]string{"NAME": fmt.Sprintf("it's $(SECRET) %d", first+i)}}
+		jobs[i] = clustermanager.Job{
+			ID:  fmt.Sprintf("job-%d", first+i),
+			Env: map[string]string{"NAME": fmt.Sprintf("it's $(SECRET) %d", first+i)},
+		}
 	}
 	return jobs
 }
@@ -150,7 +157,9 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 	if err := other.Cancel(t.Context(), one.ID, []string{"job-2", "job-3"}, time.Minute); err != nil {
 		t.Error(err)
 	}
-	left := await(t, other, one.ID, "the end of a job", func(jobs []clustermanager.JobStatus) bool { return jobs[1].State == clustermanager.Ended })
+	left := await(t, other, one.ID, "the end of a job", func(jobs []clustermanager.JobStatus) bool {
+		return jobs[1].State == clustermanager.Ended
+	})
 	if left[0].State != clustermanager.Running || left[1].Cause != clustermanager.Cancelled {
 		t.Errorf("one job was cancelled, and the jobs are %+v", left)
 	}
@@ -385,7 +394,8 @@ func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 	m := newTestManager(t)
 	pool := newPool("rights", "echo hello; exec sleep 1000")
 	t.Setenv("KUBECONFIG", path)
-	if err := m.Check(t.Context(), pool); err == nil || !strings.Contains(err.Error(), "; gdask needs permission to "+neededRights) {
+	if err := m.Check(t.Context(), pool); err == nil ||
+		!strings.Contains(err.Error(), "; gdask needs permission to "+neededRights) {
 		t.Errorf("without rights: got %v", err)
 	}
 	admin := filepath.Join(t.TempDir(), "admin")
@@ -444,7 +454,8 @@ func testMistakes(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 		m := newTestManager(t)
 		p := pool
 		test.change(m.config, &p)
-		if err := m.Check(t.Context(), p); (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
+		if err := m.Check(t.Context(), p); (err == nil) != (test.want == "") ||
+			(err != nil && !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%s: got %v, want %q", name, err, test.want)
 		}
 	}

@@ -47,9 +47,13 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 		"restartPolicy": "Never", // gdask replaces workers itself
 		// The pod runs user code, which needs neither cluster credentials nor service
 		// environment variables.
-		"automountServiceAccountToken": false, "enableServiceLinks": false,
+		"automountServiceAccountToken": false,
+		"enableServiceLinks":           false,
 		"containers": []any{map[string]any{
-			"name": container, "image": s.Image, "command": command, "env": env,
+			"name":      container,
+			"image":     s.Image,
+			"command":   command,
+			"env":       env,
 			"envFrom":   []any{map[string]any{"secretRef": map[string]any{"name": secretName(pool.ID)}}},
 			"resources": map[string]any{"requests": limits, "limits": limits},
 		}},
@@ -58,11 +62,17 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 		spec["activeDeadlineSeconds"] = max(int64(pool.TimeLimit.Seconds()), 1)
 	}
 	return merge(map[string]any{
-		"apiVersion": "v1", "kind": "Pod",
+		"apiVersion": "v1",
+		"kind":       "Pod",
 		"metadata": map[string]any{
 			"name": podName(pool.ID, job.ID),
-			"labels": map[string]any{"app.kubernetes.io/name": "gdask", "app.kubernetes.io/component": "worker",
-				ownLabel: ownValue, poolLabel: pool.ID, jobLabel: job.ID},
+			"labels": map[string]any{
+				"app.kubernetes.io/name":      "gdask",
+				"app.kubernetes.io/component": "worker",
+				ownLabel:                      ownValue,
+				poolLabel:                     pool.ID,
+				jobLabel:                      job.ID,
+			},
 		},
 		"spec": spec,
 	}, s.Pod)
@@ -75,8 +85,13 @@ func secretManifest(pool clustermanager.Pool) map[string]any {
 		data[name] = []byte(value) // encoded as base64 in JSON
 	}
 	return map[string]any{
-		"apiVersion": "v1", "kind": "Secret", "data": data,
-		"metadata": map[string]any{"name": secretName(pool.ID), "labels": map[string]any{ownLabel: ownValue, poolLabel: pool.ID}},
+		"apiVersion": "v1",
+		"kind":       "Secret",
+		"data":       data,
+		"metadata": map[string]any{
+			"name":   secretName(pool.ID),
+			"labels": map[string]any{ownLabel: ownValue, poolLabel: pool.ID},
+		},
 	}
 }
 

@@ -136,7 +136,10 @@ const creating = "ContainerCreating"
 
 // remedies holds hints for waiting reasons that require user action.
 var remedies = map[string]string{
-	"ErrImagePull": imageRemedy, "ImagePullBackOff": imageRemedy, "ErrImageNeverPull": imageRemedy, "InvalidImageName": imageRemedy,
+	"ErrImagePull":      imageRemedy,
+	"ImagePullBackOff":  imageRemedy,
+	"ErrImageNeverPull": imageRemedy,
+	"InvalidImageName":  imageRemedy,
 }
 
 const imageRemedy = "; fix image in the kubernetes manager's configuration, or set imagePullSecrets in its pod settings"
@@ -163,7 +166,8 @@ func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
 	// The pod made room for others, or the node was full.
 	case p.Status.Reason == "Evicted" || p.Status.Reason == "Preempting" || strings.HasPrefix(p.Status.Reason, "OutOf"):
 		return clustermanager.Preempted, 0, reason
-	case p.Status.Reason == "NodeLost" || p.Status.Reason == "NodeShutdown" || p.Status.Reason == "Terminated" || p.Status.Reason == "Shutdown":
+	case p.Status.Reason == "NodeLost" || p.Status.Reason == "NodeShutdown" || p.Status.Reason == "Terminated" ||
+		p.Status.Reason == "Shutdown":
 		return clustermanager.NodeLost, 0, reason
 	case ended.ExitCode == 0 || p.Status.Phase == "Succeeded":
 		return clustermanager.Succeeded, 0, cmp.Or(reason, ended.Reason)
@@ -205,7 +209,10 @@ func (p *pod) endedBefore(t time.Time) bool {
 func (p *pod) deleted() clustermanager.JobStatus {
 	cause, reason := p.disruption()
 	return clustermanager.JobStatus{
-		ID: p.Metadata.Labels[jobLabel], State: clustermanager.Ended, Cause: cmp.Or(cause, clustermanager.Cancelled), Host: p.Spec.NodeName,
+		ID:     p.Metadata.Labels[jobLabel],
+		State:  clustermanager.Ended,
+		Cause:  cmp.Or(cause, clustermanager.Cancelled),
+		Host:   p.Spec.NodeName,
 		Reason: p.describe(cmp.Or(reason, "deleted")),
 	}
 }

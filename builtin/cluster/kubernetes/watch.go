@@ -49,7 +49,10 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 		return errNoProgram
 	}
 	p, err := process.Start(process.Command{
-		Name: "kubectl", Path: path, Env: process.FullEnvironment(os.Environ(), nil), Logger: hclog.NewNullLogger(),
+		Name:   "kubectl",
+		Path:   path,
+		Env:    process.FullEnvironment(os.Environ(), nil),
+		Logger: hclog.NewNullLogger(),
 		Args: m.config.arguments("get", "pods", "--watch", "--output=name", "--selector="+ownLabel+"="+ownValue,
 			fmt.Sprintf("--request-timeout=%v", watchTime), "-v=6"),
 		Print: func(log []string) { // -v=6 logs requests; no change is missed after the watch request

@@ -60,7 +60,8 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 
 func checkPartition(name, state, limit string, wanted time.Duration) error {
 	if state != "up" {
-		return fmt.Errorf("partition %s is unavailable (%s); choose another partition or wait until it is up", name, state)
+		return fmt.Errorf("partition %s is unavailable (%s); choose another partition or wait until it is up",
+			name, state)
 	}
 	if most, _ := units.ParseSlurmTime(limit); most > 0 && wanted > most {
 		return fmt.Errorf("partition %s allows at most %v, but the workers' time limit is %v; lower the limit or choose "+

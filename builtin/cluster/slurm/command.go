@@ -74,7 +74,8 @@ func remedyFor(text string) string {
 // selection method that every command supports.
 func queryEnvironment(clusters string) []string {
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
-		return strings.HasPrefix(kv, "SQUEUE_") || strings.HasPrefix(kv, "SINFO_") || strings.HasPrefix(kv, "SCANCEL_") || strings.HasPrefix(kv, "SLURM_CLUSTERS=")
+		return strings.HasPrefix(kv, "SQUEUE_") || strings.HasPrefix(kv, "SINFO_") ||
+			strings.HasPrefix(kv, "SCANCEL_") || strings.HasPrefix(kv, "SLURM_CLUSTERS=")
 	})
 	if clusters != "" {
 		env = append(env, "SLURM_CLUSTERS="+clusters)

@@ -42,7 +42,8 @@ func (c *config) check() error {
 		}
 	}
 	if c.LogDirectory != "" && !filepath.IsAbs(c.LogDirectory) {
-		errs = append(errs, sdk.FieldErrorf("log-directory", "%q is not an absolute path; it must start with /", c.LogDirectory))
+		errs = append(errs, sdk.FieldErrorf("log-directory", "%q is not an absolute path; it must start with /",
+			c.LogDirectory))
 	}
 	return errors.Join(errs...)
 }
@@ -65,7 +66,8 @@ func (s *jobSettings) check() error {
 		}
 	}
 	if s.Executable != "" && !filepath.IsAbs(s.Executable) {
-		errs = append(errs, sdk.FieldErrorf("executable", "%q is not an absolute path; it must start with /", s.Executable))
+		errs = append(errs, sdk.FieldErrorf("executable", "%q is not an absolute path; it must start with /",
+			s.Executable))
 	}
 	return errors.Join(errs...)
 }

@@ -82,7 +82,8 @@ func (m *manager) Logs(_ context.Context, pool, id string, lines int) ([]string,
 func (m *manager) lackedMemory(ctx context.Context, pool, id string) string {
 	lines, _ := m.Logs(ctx, pool, id, 10) // without output, the cause stays unknown
 	for _, line := range lines {
-		if strings.HasPrefix(line, "slurmstepd") && (strings.Contains(line, "memory limit") || strings.Contains(line, "oom")) {
+		if strings.HasPrefix(line, "slurmstepd") &&
+			(strings.Contains(line, "memory limit") || strings.Contains(line, "oom")) {
 			return line
 		}
 	}

@@ -74,7 +74,13 @@ func newManager(c *config) (*manager, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	return &manager{config: c, submitting: make(chan struct{}, 1), now: time.Now, pools: map[string]bool{}, alive: map[string]bool{}}, nil
+	return &manager{
+		config:     c,
+		submitting: make(chan struct{}, 1),
+		now:        time.Now,
+		pools:      map[string]bool{},
+		alive:      map[string]bool{},
+	}, nil
 }
 
 // PrintTo implements clustermanager.OutputPrinter.
@@ -173,7 +179,8 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 
 // isTooMany reports whether a smaller submission might succeed.
 func isTooMany(err error) bool {
-	return strings.Contains(err.Error(), "Invalid job array specification") || strings.Contains(err.Error(), "job submit limit")
+	return strings.Contains(err.Error(), "Invalid job array specification") ||
+		strings.Contains(err.Error(), "job submit limit")
 }
 
 func (m *manager) submission(pool clustermanager.Pool, jobs []clustermanager.Job) (submission, error) {
@@ -249,7 +256,9 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 		}
 	}
 	m.mu.Lock()
-	m.alive[pool] = slices.ContainsFunc(list, func(s clustermanager.JobStatus) bool { return s.State != clustermanager.Ended })
+	m.alive[pool] = slices.ContainsFunc(list, func(s clustermanager.JobStatus) bool {
+		return s.State != clustermanager.Ended
+	})
 	m.mu.Unlock()
 	// A hung controller may accept a job after the submission was retried. Keep the first
 	// and cancel the duplicates.
@@ -266,7 +275,8 @@ func (m *manager) Cancel(ctx context.Context, pool string, ids []string, _ time.
 	}
 	var living []slurmJob
 	for _, j := range jobs {
-		if j.pool == pool && slices.Contains(ids, j.id) && j.state != "COMPLETING" && j.jobStatus(m.now()).State != clustermanager.Ended {
+		if j.pool == pool && slices.Contains(ids, j.id) && j.state != "COMPLETING" &&
+			j.jobStatus(m.now()).State != clustermanager.Ended {
 			living = append(living, j)
 		}
 	}

@@ -42,8 +42,11 @@ func newPool(script string) clustermanager.Pool {
 func newJobs(first, count int) []clustermanager.Job {
 	jobs := make([]clustermanager.Job, count)
 	for i := range jobs {
-		jobs[i] = clustermanager.Job{ID: fmt.Sprintf("job-%d", first+i), Worker: fmt.Sprintf("w%d", first+i),
-			Env: map[string]string{"NAME": fmt.Sprintf("it's %d", first+i)}}
+		jobs[i] = clustermanager.Job{
+			ID:     fmt.Sprintf("job-%d", first+i),
+			Worker: fmt.Sprintf("w%d", first+i),
+			Env:    map[string]string{"NAME": fmt.Sprintf("it's %d", first+i)},
+		}
 	}
 	return jobs
 }
@@ -70,7 +73,9 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 }
 
 func haveEnded(jobs []clustermanager.JobStatus) bool {
-	return len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool { return j.State != clustermanager.Ended })
+	return len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool {
+		return j.State != clustermanager.Ended
+	})
 }
 
 // Several pools make concurrent calls, and some calls are repeated.
@@ -112,7 +117,9 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	}
 	isEnded := func(id string) func([]clustermanager.JobStatus) bool {
 		return func(jobs []clustermanager.JobStatus) bool {
-			return slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool { return j.ID == id && j.Cause == clustermanager.Cancelled })
+			return slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool {
+				return j.ID == id && j.Cause == clustermanager.Cancelled
+			})
 		}
 	}
 	left := await(t, m, one.ID, "the end of one job", isEnded("job-2"))
@@ -136,7 +143,9 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 		t.Error(err)
 	}
 	await(t, m, one.ID, "the start of a job", func(jobs []clustermanager.JobStatus) bool {
-		return slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool { return j.ID == "job-10" && j.State == clustermanager.Running })
+		return slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool {
+			return j.ID == "job-10" && j.State == clustermanager.Running
+		})
 	})
 	var ids []string
 	for _, j := range waiting[1:] {
@@ -146,7 +155,9 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 		t.Error(err)
 	}
 	await(t, m, one.ID, "the end of all but one", func(jobs []clustermanager.JobStatus) bool {
-		living := slices.DeleteFunc(slices.Clone(jobs), func(j clustermanager.JobStatus) bool { return j.State == clustermanager.Ended || j.ID == "job-1" })
+		living := slices.DeleteFunc(slices.Clone(jobs), func(j clustermanager.JobStatus) bool {
+			return j.State == clustermanager.Ended || j.ID == "job-1"
+		})
 		return len(living) == 1 && living[0].ID == "job-10"
 	})
 }
@@ -171,14 +182,16 @@ func testManyJobsStartTogether(t *testing.T) {
 		id := fmt.Sprintf("job-%d", 995+i)
 		j := jobs[slices.IndexFunc(jobs, func(j clustermanager.JobStatus) bool { return j.ID == id })]
 		lines, err := m.Logs(t.Context(), "gdask-test", id, 1)
-		if want := fmt.Sprintf("I am it's %d, ", 995+i); err != nil || j.Cause != clustermanager.Succeeded || !slices.Equal(lines, []string{want}) {
+		if want := fmt.Sprintf("I am it's %d, ", 995+i); err != nil || j.Cause != clustermanager.Succeeded ||
+			!slices.Equal(lines, []string{want}) {
 			t.Errorf("%+v has printed %q, %v; want %q", j, lines, err, want)
 		}
 	}
 	if err := m.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if text := printed.String(); strings.Count(text, "\n") != count || !strings.Contains(text, "worker w1001: I am it's 1001, \n") {
+	if text := printed.String(); strings.Count(text, "\n") != count ||
+		!strings.Contains(text, "worker w1001: I am it's 1001, \n") {
 		t.Errorf("users see\n%s", text)
 	}
 }
@@ -289,7 +302,9 @@ func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 				})
 				c.Run("scancel", "--name="+name+".job-1")
 			}
-			await(t, m, name, "the epilog", func(jobs []clustermanager.JobStatus) bool { return strings.Contains(jobs[0].Reason, "COMPLETING") })
+			await(t, m, name, "the epilog", func(jobs []clustermanager.JobStatus) bool {
+				return strings.Contains(jobs[0].Reason, "COMPLETING")
+			})
 			m.now = func() time.Time { return time.Now().Add(time.Hour) }
 			if got := await(t, m, name, "the end", haveEnded)[0]; got.Cause != test.want {
 				t.Errorf("%s: got %+v, want %s", name, got, test.want)
@@ -318,7 +333,8 @@ func TestSlurmAcceptsOptionsOfTheUserBesideThoseOfGdask(t *testing.T) {
 	if err := m.Submit(t.Context(), pool, newJobs(1, 1)); err != nil {
 		t.Fatal(err)
 	}
-	job := await(t, m, pool.ID, "the start", func(jobs []clustermanager.JobStatus) bool { return jobs[0].State == clustermanager.Running })[0]
+	job := await(t, m, pool.ID,
+		"the start", func(jobs []clustermanager.JobStatus) bool { return jobs[0].State == clustermanager.Running })[0]
 	if left := time.Until(job.Deadline); left <= 0 || left > 10*time.Minute {
 		t.Errorf("the job ends in %v, and not within the 10 minutes of its user", left)
 	}
@@ -372,7 +388,9 @@ func TestSecretsAreInNoPlaceThatOthersSee(t *testing.T) {
 	if err := m.Submit(t.Context(), pool, newJobs(1, 1)); err != nil {
 		t.Fatal(err)
 	}
-	await(t, m, pool.ID, "the start", func(jobs []clustermanager.JobStatus) bool { return jobs[0].State == clustermanager.Running })
+	await(t, m, pool.ID, "the start", func(jobs []clustermanager.JobStatus) bool {
+		return jobs[0].State == clustermanager.Running
+	})
 	await(t, m, pool.ID, "the output", func([]clustermanager.JobStatus) bool {
 		lines, err := m.Logs(t.Context(), pool.ID, "job-1", 1)
 		return err == nil && slices.Equal(lines, []string{fmt.Sprint(len(secret))})
@@ -382,7 +400,9 @@ func TestSecretsAreInNoPlaceThatOthersSee(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, text := range map[string]string{
-		"scontrol": c.Run("scontrol", "show", "job", "--details"), "squeue": c.Run("squeue", "--format=%all"), "Render": rendered,
+		"scontrol": c.Run("scontrol", "show", "job", "--details"),
+		"squeue":   c.Run("squeue", "--format=%all"),
+		"Render":   rendered,
 	} {
 		if len(text) < 100 || strings.Contains(text, "hush") {
 			t.Errorf("%s shows %q", what, text)

@@ -48,8 +48,19 @@ const cpusOfTRES = "tres-per-task=cpu"
 
 // shortNames maps short options to their long names in optionKinds.
 var shortNames = map[byte]string{
-	'n': "ntasks", 'c': "cpus-per-task", 't': "time", 'M': "clusters", 'p': "partition", 'A': "account", 'q': "qos", 'C': "constraint",
-	'a': "array", 'o': "output", 'e': "error", 'J': "job-name", 'W': "wait",
+	'n': "ntasks",
+	'c': "cpus-per-task",
+	't': "time",
+	'M': "clusters",
+	'p': "partition",
+	'A': "account",
+	'q': "qos",
+	'C': "constraint",
+	'a': "array",
+	'o': "output",
+	'e': "error",
+	'J': "job-name",
+	'W': "wait",
 }
 
 // lettersAlone lists the short options that take no value and can be combined with others

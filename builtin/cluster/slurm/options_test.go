@@ -23,19 +23,36 @@ func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
 		"none": {left: []string{tasks, cpus, memory, limit, partition}},
 		"others": {
 			settings: jobSettings{Options: []string{"--gres=gpu:1", "--mem-bind=local", "--time-min=10",
-				"--tres-per-task=gres/gpu:1", "-Q"}}, left: []string{tasks, cpus, memory, limit, partition},
+				"--tres-per-task=gres/gpu:1", "-Q"}},
+			left: []string{tasks, cpus, memory, limit, partition},
 		},
-		"memory":           {settings: jobSettings{Options: []string{"--mem=0"}}, left: []string{tasks, cpus, limit, partition}},
-		"two words":        {settings: jobSettings{Options: []string{"--mem 4G"}}, left: []string{tasks, cpus, limit, partition}},
-		"memory by CPU":    {settings: jobSettings{Options: []string{"--mem-per-cpu=2G"}}, left: []string{tasks, cpus, limit, partition}},
-		"memory by GPU":    {settings: jobSettings{Options: []string{" --mem-per-gpu 2G"}}, left: []string{tasks, cpus, limit, partition}},
-		"shortened":        {settings: jobSettings{Options: []string{"--mem-per-c=2G", "--part=x"}}, left: []string{tasks, cpus, limit}},
+		"memory":    {settings: jobSettings{Options: []string{"--mem=0"}}, left: []string{tasks, cpus, limit, partition}},
+		"two words": {settings: jobSettings{Options: []string{"--mem 4G"}}, left: []string{tasks, cpus, limit, partition}},
+		"memory by CPU": {
+			settings: jobSettings{Options: []string{"--mem-per-cpu=2G"}},
+			left:     []string{tasks, cpus, limit, partition},
+		},
+		"memory by GPU": {
+			settings: jobSettings{Options: []string{" --mem-per-gpu 2G"}},
+			left:     []string{tasks, cpus, limit, partition},
+		},
+		"shortened": {
+			settings: jobSettings{Options: []string{"--mem-per-c=2G", "--part=x"}},
+			left:     []string{tasks, cpus, limit},
+		},
 		"letter and value": {settings: jobSettings{Options: []string{"-c4", "-t 10", "-px"}}, left: []string{tasks, memory}},
 		"several letters":  {settings: jobSettings{Options: []string{"-HOn2"}}, left: []string{cpus, memory, limit, partition}},
-		"CPUs by GPU":      {settings: jobSettings{Options: []string{"--cpus-per-gpu=2"}}, left: []string{tasks, memory, limit, partition}},
-		"CPUs as TRES":     {settings: jobSettings{Options: []string{"--tres-per-task=gres/gpu:1,cpu:2"}}, left: []string{tasks, memory, limit, partition}},
+		"CPUs by GPU": {
+			settings: jobSettings{Options: []string{"--cpus-per-gpu=2"}},
+			left:     []string{tasks, memory, limit, partition},
+		},
+		"CPUs as TRES": {
+			settings: jobSettings{Options: []string{"--tres-per-task=gres/gpu:1,cpu:2"}},
+			left:     []string{tasks, memory, limit, partition},
+		},
 		"letters of values": {
-			settings: jobSettings{Options: []string{"-Jtest", "-wnode-c4", "--comment=--mem=0"}}, left: []string{tasks, cpus, memory, limit, partition},
+			settings: jobSettings{Options: []string{"-Jtest", "-wnode-c4", "--comment=--mem=0"}},
+			left:     []string{tasks, cpus, memory, limit, partition},
 		},
 		"lines for sbatch": {
 			settings: jobSettings{Prologue: []string{"#SBATCH --gres=gpu:1 --mem-per-cpu 2G\n#SBATCH -t 10", "# CUDA", "module load cuda", "#SBATCH -c4"}},
@@ -148,7 +165,8 @@ func TestJobsAreFoundOnTheClusterThatTheUserHasChosen(t *testing.T) {
 			if err := os.WriteFile(other, []byte("7|RUNNING|0:0|NONE|n1|None|another|\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if list, err := m.List(t.Context(), pool.ID); err != nil || len(list) != 1 || list[0].State != clustermanager.Running {
+			if list, err := m.List(t.Context(), pool.ID); err != nil || len(list) != 1 ||
+				list[0].State != clustermanager.Running {
 				t.Errorf("the jobs are %+v, %v", list, err)
 			}
 			if err := m.Cancel(t.Context(), pool.ID, []string{"job-1"}, time.Second); err != nil {

@@ -89,7 +89,8 @@ func (s submission) text() string {
 // quote quotes a string as a single shell word.
 func quote(text string) string {
 	isPlain := func(r rune) bool {
-		return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("-_=/.,:%+@", r)
+		return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') ||
+			strings.ContainsRune("-_=/.,:%+@", r)
 	}
 	if text != "" && !strings.ContainsFunc(text, func(r rune) bool { return !isPlain(r) }) {
 		return text

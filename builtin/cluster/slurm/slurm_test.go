@@ -23,7 +23,8 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 		`{"executable": "gdask"}`:                   `executable: "gdask" is not an absolute path`,
 		`{"queue": "main"}`:                         "queue: unknown key",
 	} {
-		if err := New().Validate([]byte(text)); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
+		if err := New().Validate([]byte(text)); (err == nil) != (want == "") ||
+			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
@@ -31,9 +32,18 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 
 func TestWhatIsSubmitted(t *testing.T) {
 	c := config{
-		jobSettings: jobSettings{Partition: "main", Account: "physics", Options: []string{"--exclusive"}, Prologue: []string{"module load go"}},
-		Pools: map[string]jobSettings{"gpu": {Partition: "gpu", Options: []string{"-G 1"},
-			Prologue: []string{"module load cuda\n"}, Executable: "/opt/my gdask"}},
+		jobSettings: jobSettings{
+			Partition: "main",
+			Account:   "physics",
+			Options:   []string{"--exclusive"},
+			Prologue:  []string{"module load go"},
+		},
+		Pools: map[string]jobSettings{"gpu": {
+			Partition:  "gpu",
+			Options:    []string{"-G 1"},
+			Prologue:   []string{"module load cuda\n"},
+			Executable: "/opt/my gdask",
+		}},
 		LogDirectory: t.TempDir() + "/100%",
 	}
 	m, err := newManager(&c)
@@ -41,8 +51,13 @@ func TestWhatIsSubmitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	pool := clustermanager.Pool{
-		ID: "gdask-1", Name: "gpu", Command: []string{"/bin/gdask", "worker", "tcp://10.0.0.1:8786"}, Threads: 4,
-		Memory: 2<<30 + 1, TimeLimit: time.Hour + time.Second, Env: map[string]string{"OPTIONS": "secret"},
+		ID:        "gdask-1",
+		Name:      "gpu",
+		Command:   []string{"/bin/gdask", "worker", "tcp://10.0.0.1:8786"},
+		Threads:   4,
+		Memory:    2<<30 + 1,
+		TimeLimit: time.Hour + time.Second,
+		Env:       map[string]string{"OPTIONS": "secret"},
 	}
 	got, err := m.Render(t.Context(), pool, clustermanager.Job{ID: "job-7", Env: map[string]string{"WORKER": "gpu-0"}})
 	if err != nil {
@@ -100,38 +115,75 @@ func TestStatesOfJobs(t *testing.T) {
 	for line, want := range map[string]clustermanager.JobStatus{
 		"12|PENDING|0|N/A|n/a|Resources|p.job-5|": {State: clustermanager.Queued, Reason: "Slurm job 12: Resources"},
 		"12_3|PENDING|0|N/A|n/a|None|p.job-2+|":   {State: clustermanager.Queued, Reason: "Slurm job 12_3: PENDING"},
-		"12|PENDING|0|N/A|n/a|PartitionTimeLimit|p.job-5|": {State: clustermanager.Queued,
+		"12|PENDING|0|N/A|n/a|PartitionTimeLimit|p.job-5|": {
+			State: clustermanager.Queued,
 			Reason: "Slurm job 12: PartitionTimeLimit: the time limit exceeds the partition's maximum; " +
-				"lower the workers' time limit or choose another partition"},
-		"12|RUNNING|0|2000|n1|None|p.job-5|":    {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12", Deadline: time.Unix(2000, 0)},
+				"lower the workers' time limit or choose another partition",
+		},
+		"12|RUNNING|0|2000|n1|None|p.job-5|": {
+			State:    clustermanager.Running,
+			Host:     "n1",
+			Reason:   "Slurm job 12",
+			Deadline: time.Unix(2000, 0),
+		},
 		"12|RUNNING|0|NONE|n1|None|p.job-5|":    {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12"},
 		"12|SUSPENDED|0|NONE|n1|None|p.job-5|":  {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SUSPENDED"},
 		"12|COMPLETING|15|990|n1|None|p.job-5|": {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: COMPLETING"},
 		"12|COMPLETING|15|900|n1|None|p.job-5|": {
-			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: COMPLETING", Cause: clustermanager.Cancelled,
+			State:  clustermanager.Ended,
+			Host:   "n1",
+			Reason: "Slurm job 12: COMPLETING",
+			Cause:  clustermanager.Cancelled,
 		},
 		"12|COMPLETING|256|900|n1|NonZeroExitCode|p.job-5|": {
-			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: COMPLETING", Cause: clustermanager.Failed, ExitCode: 1,
+			State:    clustermanager.Ended,
+			Host:     "n1",
+			Reason:   "Slurm job 12: COMPLETING",
+			Cause:    clustermanager.Failed,
+			ExitCode: 1,
 		},
 		"12|TIMEOUT|0|900|n1|TimeLimit|p.job-5|": {
-			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: TIMEOUT", Cause: clustermanager.TimeLimit,
+			State:  clustermanager.Ended,
+			Host:   "n1",
+			Reason: "Slurm job 12: TIMEOUT",
+			Cause:  clustermanager.TimeLimit,
 		},
 		"12|PREEMPTED|0|900|n1|None|p.job-5|": {
-			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: PREEMPTED", Cause: clustermanager.Preempted,
+			State:  clustermanager.Ended,
+			Host:   "n1",
+			Reason: "Slurm job 12: PREEMPTED",
+			Cause:  clustermanager.Preempted,
 		},
 		"12|OUT_OF_MEMORY|0|900|n1|OutOfMemory|p.job-5|": {
-			State: clustermanager.Ended, Host: "n1", Reason: "Slurm job 12: OUT_OF_MEMORY; increase the workers' memory limit", Cause: clustermanager.OutOfMemory,
+			State:  clustermanager.Ended,
+			Host:   "n1",
+			Reason: "Slurm job 12: OUT_OF_MEMORY; increase the workers' memory limit",
+			Cause:  clustermanager.OutOfMemory,
 		},
 		"12|FAILED|1|900||BadConstraints|p.job-5|": {
-			State: clustermanager.Ended, Reason: "Slurm job 12: BadConstraints", Cause: clustermanager.Failed, ExitCode: -1,
+			State:    clustermanager.Ended,
+			Reason:   "Slurm job 12: BadConstraints",
+			Cause:    clustermanager.Failed,
+			ExitCode: -1,
 		},
-		"12|FAILED|4021|900|n1|JobLaunchFailure|p.job-5|": {State: clustermanager.Ended, Host: "n1",
+		"12|FAILED|4021|900|n1|JobLaunchFailure|p.job-5|": {
+			State: clustermanager.Ended,
+			Host:  "n1",
 			Reason: "Slurm job 12: the node could not write the job's output; " +
-				"set log-directory to a directory available on the nodes, or to /dev/null", Cause: clustermanager.Failed, ExitCode: -1},
-		"12|PENDING|0|N/A|n/a|ReqNodeNotAvail, UnavailableNodes:n1|p.job-5|": {State: clustermanager.Queued,
+				"set log-directory to a directory available on the nodes, or to /dev/null",
+			Cause:    clustermanager.Failed,
+			ExitCode: -1,
+		},
+		"12|PENDING|0|N/A|n/a|ReqNodeNotAvail, UnavailableNodes:n1|p.job-5|": {
+			State: clustermanager.Queued,
 			Reason: "Slurm job 12: ReqNodeNotAvail, UnavailableNodes:n1: nodes are down or reserved, " +
-				"for example for maintenance; wait, or lower the workers' time limit so that they finish before the reservation"},
-		"12|SOMETHING_NEW|0|900|n1|None|p.job-5|": {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SOMETHING_NEW"},
+				"for example for maintenance; wait, or lower the workers' time limit so that they finish before the reservation",
+		},
+		"12|SOMETHING_NEW|0|900|n1|None|p.job-5|": {
+			State:  clustermanager.Running,
+			Host:   "n1",
+			Reason: "Slurm job 12: SOMETHING_NEW",
+		},
 	} {
 		j, ok := parseJob(line + "\n")
 		want.ID = "job-5"
@@ -153,34 +205,50 @@ func TestEndsOfJobsAreUnderstoodInAllReleases(t *testing.T) {
 		{"COMPLETED|0|900|n1|None", "COMPLETED|0:0|900|n1|None"}:                   {Cause: clustermanager.Succeeded},
 		{"FAILED|768|900|n1|NonZeroExitCode", "FAILED|3:0|900|n1|NonZeroExitCode"}: {Cause: clustermanager.Failed, ExitCode: 3},
 		{"FAILED|32512|900|n1|NonZeroExitCode", "FAILED|127:0|900|n1|NonZeroExitCode"}: {
-			Cause: clustermanager.Failed, ExitCode: 127, Reason: cannotRun,
+			Cause:    clustermanager.Failed,
+			ExitCode: 127,
+			Reason:   cannotRun,
 		},
 		{"FAILED|32256|900|n1|NonZeroExitCode", "FAILED|126:0|900|n1|NonZeroExitCode"}: {
-			Cause: clustermanager.Failed, ExitCode: 126, Reason: cannotRun,
+			Cause:    clustermanager.Failed,
+			ExitCode: 126,
+			Reason:   cannotRun,
 		},
 		{"FAILED|53|900|n1|JobLaunchFailure", "FAILED|0:53|900|n1|RaisedSignal:53(Real-time signal 19)"}: {
-			Cause: clustermanager.Failed, ExitCode: -1, Reason: cannotWrite,
+			Cause:    clustermanager.Failed,
+			ExitCode: -1,
+			Reason:   cannotWrite,
 		},
 		{"FAILED|9|900|n1|JobLaunchFailure", "FAILED|0:9|900|n1|RaisedSignal:9(Killed)"}: {
-			Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed",
+			Cause:    clustermanager.Failed,
+			ExitCode: -1,
+			Reason:   "signal: killed",
 		},
 		{"FAILED|139|900|n1|JobLaunchFailure", "FAILED|0:11|900|n1|RaisedSignal:11(Segmentation fault)"}: {
-			Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: segmentation fault",
+			Cause:    clustermanager.Failed,
+			ExitCode: -1,
+			Reason:   "signal: segmentation fault",
 		},
 		{"OUT_OF_MEMORY|253|900|n1|OutOfMemory", "OUT_OF_MEMORY|0:125|900|n1|OutOfMemory"}: {
-			Cause: clustermanager.OutOfMemory, Reason: "increase the workers' memory limit",
+			Cause:  clustermanager.OutOfMemory,
+			Reason: "increase the workers' memory limit",
 		},
 		{"NODE_FAIL|-2|900|n1|NodeDown", "NODE_FAIL||900|n1|NodeDown"}:                     {Cause: clustermanager.NodeLost},
 		{"CANCELLED|15|900|n1|None", "CANCELLED|0:15|900|n1|None"}:                         {Cause: clustermanager.Cancelled},
 		{"COMPLETING|768|900|n1|NonZeroExitCode", "COMPLETING|3:0|900|n1|NonZeroExitCode"}: {Cause: clustermanager.Failed, ExitCode: 3},
 		{"COMPLETING|9|900|n1|JobLaunchFailure", "COMPLETING|0:9|900|n1|RaisedSignal:9(Killed)"}: {
-			Cause: clustermanager.Failed, ExitCode: -1, Reason: "signal: killed",
+			Cause:    clustermanager.Failed,
+			ExitCode: -1,
+			Reason:   "signal: killed",
 		},
 		{"COMPLETING|53|900|n1|JobLaunchFailure", "COMPLETING|0:53|900|n1|RaisedSignal:53(Real-time signal)"}: {
-			Cause: clustermanager.Failed, ExitCode: -1, Reason: cannotWrite,
+			Cause:    clustermanager.Failed,
+			ExitCode: -1,
+			Reason:   cannotWrite,
 		},
 		{"COMPLETING|253|900|n1|OutOfMemory", "COMPLETING|0:125|900|n1|OutOfMemory"}: {
-			Cause: clustermanager.OutOfMemory, Reason: "increase the workers' memory limit",
+			Cause:  clustermanager.OutOfMemory,
+			Reason: "increase the workers' memory limit",
 		},
 		{"COMPLETING|0|900|n1|TimeLimit", "COMPLETING|0:0|900|n1|TimeLimit"}:             {Cause: clustermanager.TimeLimit},
 		{"COMPLETING|-2|900|n1|NodeDown", "COMPLETING||900|n1|NodeDown"}:                 {Cause: clustermanager.NodeLost},
@@ -191,7 +259,8 @@ func TestEndsOfJobsAreUnderstoodInAllReleases(t *testing.T) {
 		for _, line := range lines {
 			j, ok := parseJob("12|" + line + "|p.job-5|\n")
 			got := j.jobStatus(time.Unix(1000, 0))
-			if !ok || got.State != clustermanager.Ended || got.Cause != want.Cause || got.ExitCode != want.ExitCode || !strings.Contains(got.Reason, want.Reason) {
+			if !ok || got.State != clustermanager.Ended || got.Cause != want.Cause ||
+				got.ExitCode != want.ExitCode || !strings.Contains(got.Reason, want.Reason) {
 				t.Errorf("%s\ngot  %+v\nwant %+v", line, got, want)
 			}
 		}
@@ -217,7 +286,10 @@ func TestProgramsInTemporaryDirectoriesAreCopied(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
-	for path, want := range map[string]string{self: os.Getenv("XDG_CACHE_HOME") + "/gdask/programs/", "/usr/bin/gdask": "/usr/bin/gdask"} {
+	for path, want := range map[string]string{
+		self:             os.Getenv("XDG_CACHE_HOME") + "/gdask/programs/",
+		"/usr/bin/gdask": "/usr/bin/gdask",
+	} {
 		got, err := sharedProgram(t.Context(), path)
 		if err != nil || !strings.HasPrefix(got, want) {
 			t.Errorf("%s is %s for the nodes, %v; want %s", path, got, err, want)
@@ -249,7 +321,8 @@ func TestOldOutputIsRemoved(t *testing.T) {
 	for i := range left {
 		left[i], _ = filepath.Rel(dir, left[i])
 	}
-	if got := strings.Join(left, " "); err != nil || got != "gdask-mine/notes gdask-new/job-1.0.log gdask-running/job-1.0.log other/job-1.0.log" {
+	if got := strings.Join(left, " "); err != nil ||
+		got != "gdask-mine/notes gdask-new/job-1.0.log gdask-running/job-1.0.log other/job-1.0.log" {
 		t.Errorf("left are %s, %v", got, err)
 	}
 }
@@ -260,8 +333,12 @@ func TestOutputThatSaysNothingIsRemovedAtTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	cancelled := "slurmstepd-n1: error: *** JOB 8 ON n1 CANCELLED AT 2026-01-01T00:00:00 ***\n"
-	for file, text := range map[string]string{"quiet/job-1.0.log": "", "quiet/job-1.1.log": cancelled,
-		"loud/job-1.0.log": cancelled, "loud/job-1.1.log": "hello\n" + cancelled} {
+	for file, text := range map[string]string{
+		"quiet/job-1.0.log": "",
+		"quiet/job-1.1.log": cancelled,
+		"loud/job-1.0.log":  cancelled,
+		"loud/job-1.1.log":  "hello\n" + cancelled,
+	} {
 		path := filepath.Join(m.config.LogDirectory, file)
 		m.pools[filepath.Dir(file)] = true
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {

@@ -54,7 +54,8 @@ func (c *config) options() (options []string, err error) {
 			errs = append(errs, sdk.FieldErrorf("connect-options."+name, "%q is not an ssh option; see \"man ssh_config\" for "+
 				"valid names, such as IdentityFile", name))
 		case value == "":
-			errs = append(errs, sdk.FieldErrorf("connect-options."+name, "value is empty; specify a string or number, as in ~/.ssh/config"))
+			errs = append(errs, sdk.FieldErrorf("connect-options."+name,
+				"value is empty; specify a string or number, as in ~/.ssh/config"))
 		}
 		if strings.EqualFold(name, "IgnoreUnknown") {
 			value = "*" // as in ownOptions, which the user's value would override
@@ -103,7 +104,8 @@ func (s *jobSettings) readHosts() {
 func (s *jobSettings) check() error {
 	var errs []error
 	for _, h := range s.Hosts {
-		if h == "" || strings.HasPrefix(h, "-") || strings.ContainsFunc(h, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
+		if h == "" || strings.HasPrefix(h, "-") ||
+			strings.ContainsFunc(h, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
 			errs = append(errs, sdk.FieldErrorf("hosts", "invalid host name %q; use an ssh destination such as node1 or me@node1", h))
 		}
 	}

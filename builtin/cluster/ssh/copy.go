@@ -73,7 +73,14 @@ func sourceFor(command, platform string, builds []string) (*program.Source, erro
 	}
 	system, machine, _ := strings.Cut(strings.ToLower(platform), " ")
 	arch, ok := map[string]string{
-		"x86_64": "amd64", "amd64": "amd64", "aarch64": "arm64", "arm64": "arm64", "i386": "386", "i686": "386", "armv6l": "arm", "armv7l": "arm",
+		"x86_64":  "amd64",
+		"amd64":   "amd64",
+		"aarch64": "arm64",
+		"arm64":   "arm64",
+		"i386":    "386",
+		"i686":    "386",
+		"armv6l":  "arm",
+		"armv7l":  "arm",
 	}[machine]
 	if !ok {
 		arch = machine // other architectures have the same name in Go

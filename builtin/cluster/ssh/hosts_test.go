@@ -57,7 +57,9 @@ func TestPoolsCanHaveHostsOfTheirOwn(t *testing.T) {
 		Pools:       map[string]jobSettings{"gpu": {Hosts: []string{"b"}}, "arm": {Executable: "gdask-arm"}},
 	}
 	for pool, want := range map[string]jobSettings{
-		"": c.jobSettings, "gpu": {Hosts: []string{"b"}, Executable: "gdask"}, "arm": {Hosts: []string{"a"}, Executable: "gdask-arm"},
+		"":    c.jobSettings,
+		"gpu": {Hosts: []string{"b"}, Executable: "gdask"},
+		"arm": {Hosts: []string{"a"}, Executable: "gdask-arm"},
 	} {
 		if got, err := c.settingsOf(pool); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("pool %q: %+v, %v", pool, got, err)
@@ -71,9 +73,17 @@ func TestPoolsCanHaveHostsOfTheirOwn(t *testing.T) {
 
 func TestHostsAreReadAsPeopleWriteThem(t *testing.T) {
 	for in, want := range map[string]string{
-		"node1": "node1", "Node1": "Node1", "me@node1": "me@node1", "node1:22": "ssh://node1:22",
-		"me@node1:2222": "ssh://me@node1:2222", "SSH://me@node1:22/": "ssh://me@node1:22",
-		"'node1',": "node1", "::1": "::1", "[::1]": "::1", "me@[::1]:22": "ssh://me@[::1]:22", "fe80::1%eth0": "fe80::1%eth0",
+		"node1":              "node1",
+		"Node1":              "Node1",
+		"me@node1":           "me@node1",
+		"node1:22":           "ssh://node1:22",
+		"me@node1:2222":      "ssh://me@node1:2222",
+		"SSH://me@node1:22/": "ssh://me@node1:22",
+		"'node1',":           "node1",
+		"::1":                "::1",
+		"[::1]":              "::1",
+		"me@[::1]:22":        "ssh://me@[::1]:22",
+		"fe80::1%eth0":       "fe80::1%eth0",
 	} {
 		c := config{jobSettings: jobSettings{Hosts: []string{in}}, Pools: map[string]jobSettings{"gpu": {Hosts: []string{in}}}}
 		if err := c.check(); err != nil || c.Hosts[0] != want || c.Pools["gpu"].Hosts[0] != want {
@@ -90,8 +100,13 @@ func TestHostsAreReadAsPeopleWriteThem(t *testing.T) {
 // ssh accepts only host names and IPv4 addresses in URLs.
 func TestSSHAcceptsAllHostsThatUsersCanGive(t *testing.T) {
 	for host, want := range map[string]string{
-		"node1": "node1 22", "node1:2222": "node1 2222", "127.0.0.1:2222": "127.0.0.1 2222", "me@[::1]:2222": "::1 2222",
-		"ssh://[::1]:2222/": "::1 2222", "[::1]": "::1 22", "ssh://[fe80::1%lo]": "fe80::1%lo 22",
+		"node1":              "node1 22",
+		"node1:2222":         "node1 2222",
+		"127.0.0.1:2222":     "127.0.0.1 2222",
+		"me@[::1]:2222":      "::1 2222",
+		"ssh://[::1]:2222/":  "::1 2222",
+		"[::1]":              "::1 22",
+		"ssh://[fe80::1%lo]": "fe80::1%lo 22",
 	} {
 		c := config{jobSettings: jobSettings{Hosts: []string{host}}}
 		if err := c.check(); err != nil {
@@ -139,7 +154,8 @@ func TestProgramsForOtherPlatformsAreNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := sourceFor(self, "OpenBSD riscv64", nil); err == nil || !strings.Contains(err.Error(), "GOOS=openbsd GOARCH=riscv64") {
+	if _, err := sourceFor(self, "OpenBSD riscv64", nil); err == nil ||
+		!strings.Contains(err.Error(), "GOOS=openbsd GOARCH=riscv64") {
 		t.Errorf("got %v", err)
 	}
 	machine := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
@@ -170,7 +186,8 @@ func TestHostsGetTheBuildForTheirPlatform(t *testing.T) {
 	if s, err := sourceFor(self, "Linux s390x", []string{"/bin/sh", build}); err != nil || s.Name != "for-s390x" {
 		t.Errorf("got %+v, %v", s, err)
 	}
-	if _, err := sourceFor(self, "Linux riscv64", []string{"/no/such/build"}); err == nil || !strings.Contains(err.Error(), "builds option: ") {
+	if _, err := sourceFor(self, "Linux riscv64", []string{"/no/such/build"}); err == nil ||
+		!strings.Contains(err.Error(), "builds option: ") {
 		t.Errorf("got %v", err)
 	}
 }

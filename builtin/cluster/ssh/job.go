@@ -129,7 +129,8 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 		}
 		err = m.client.explain(h.name, err)
 		if isNew && len(j.hosts) > 1 {
-			m.log.Warn("failed to start worker on host, temporarily preferring other hosts", "for", avoidTime, "error", err)
+			m.log.Warn("failed to start worker on host, temporarily preferring other hosts",
+				"for", avoidTime, "error", err)
 		}
 		tried, reasons = append(tried, h), append(reasons, err.Error())
 	}
@@ -170,7 +171,8 @@ func (m *manager) startOn(j *job, h *host) (*session, error) {
 	case <-j.start.Done():
 		return nil, j.start.Err()
 	}
-	s, err := m.client.open(h.name, clustermanager.JobLogger(m.output, j.job.Worker), clustermanager.JobPrinter(m.output, j.job.Worker))
+	s, err := m.client.open(h.name, clustermanager.JobLogger(m.output, j.job.Worker),
+		clustermanager.JobPrinter(m.output, j.job.Worker))
 	if err == nil {
 		m.Change(func() { j.session = s })
 		_, err = s.ask(j.start, askReady)
@@ -284,5 +286,8 @@ func exitStatus(reply string, lastLines []string) clustermanager.JobStatus {
 // still up, the job exits on its own.
 func lostConnection(host string, s *session) clustermanager.JobStatus {
 	s.close()
-	return clustermanager.JobStatus{Cause: clustermanager.NodeLost, Reason: fmt.Sprintf("lost connection to %s: ssh exited with %v", host, s.process.Exit())}
+	return clustermanager.JobStatus{
+		Cause:  clustermanager.NodeLost,
+		Reason: fmt.Sprintf("lost connection to %s: ssh exited with %v", host, s.process.Exit()),
+	}
 }

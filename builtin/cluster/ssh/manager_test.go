@@ -201,7 +201,8 @@ func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
 	}
 	lost := slices.Index(hosts.Names, one.Host)
 	hosts.SwitchOff(lost)
-	if got := await(t, m, "one", clustermanager.Ended); got.Cause != clustermanager.NodeLost || !strings.Contains(got.Reason, "lost connection to "+one.Host) {
+	if got := await(t, m, "one", clustermanager.Ended); got.Cause != clustermanager.NodeLost ||
+		!strings.Contains(got.Reason, "lost connection to "+one.Host) {
 		t.Errorf("got %+v", got)
 	}
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "three", "four")
@@ -212,7 +213,8 @@ func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
 	}
 	m.Change(func() { m.hosts[one.Host].avoidUntil = time.Time{} }) // as if a minute had passed
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "five")
-	if got := await(t, m, "five", clustermanager.Running); got.Host != two.Host || !strings.Contains(printed.String(), "no SSH server is listening") {
+	if got := await(t, m, "five", clustermanager.Running); got.Host != two.Host ||
+		!strings.Contains(printed.String(), "no SSH server is listening") {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -292,12 +294,18 @@ func TestMistakesOfUsersAreExplained(t *testing.T) {
 	}{
 		"unknown-host": {config{jobSettings: jobSettings{Hosts: []string{"host.invalid"}}}, []string{"host.invalid: ", "fix the name in hosts"}},
 		"unknown-key": {
-			config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("UserKnownHostsFile", "/dev/null"))},
+			config{
+				jobSettings:    jobSettings{Hosts: hosts.Names},
+				ConnectOptions: optionsOf(options("UserKnownHostsFile", "/dev/null")),
+			},
 			[]string{"the key for the host is unknown", "-o UserKnownHostsFile=/dev/null " + hosts.Names[0]},
 		},
 		"other-key": {
-			config{jobSettings: jobSettings{Hosts: hosts.Names},
-				ConnectOptions: optionsOf(options("UserKnownHostsFile", otherKeys))}, []string{"host key has changed", "ssh-keygen -R"},
+			config{
+				jobSettings:    jobSettings{Hosts: hosts.Names},
+				ConnectOptions: optionsOf(options("UserKnownHostsFile", otherKeys)),
+			},
+			[]string{"host key has changed", "ssh-keygen -R"},
 		},
 		"no-login": {
 			config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(options("IdentityFile", "/dev/null"))},
@@ -305,8 +313,11 @@ func TestMistakesOfUsersAreExplained(t *testing.T) {
 		},
 		"no-server": {config{jobSettings: jobSettings{Hosts: []string{"ssh://127.0.0.1:1"}}}, []string{"no SSH server is listening"}},
 		"missing-executable": {
-			config{jobSettings: jobSettings{Hosts: hosts.Names, Executable: "/no/such/gdask"},
-				ConnectOptions: optionsOf(hosts.Options)}, []string{"executable /no/such/gdask not found"},
+			config{
+				jobSettings:    jobSettings{Hosts: hosts.Names, Executable: "/no/such/gdask"},
+				ConnectOptions: optionsOf(hosts.Options),
+			},
+			[]string{"executable /no/such/gdask not found"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -348,7 +359,8 @@ func TestHostsMayPrintWhateverTheyLike(t *testing.T) {
 			if got.Cause != c.want.Cause || got.Reason != c.want.Reason {
 				t.Errorf("got %+v", got)
 			}
-			if text := printed.String(); strings.Contains(text, "careful") || (c.want.Cause == clustermanager.Succeeded) != (text == "worker 1: works\n") {
+			if text := printed.String(); strings.Contains(text, "careful") ||
+				(c.want.Cause == clustermanager.Succeeded) != (text == "worker 1: works\n") {
 				t.Errorf("printed %q", text)
 			}
 		})
@@ -369,7 +381,8 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 		}
 	}
 	c := config{ConnectOptions: optionsOf(map[string]any{"Port": 2222, "Compression": true, "User": "007"})}
-	if got, err := c.options(); err != nil || !slices.Equal(got, []string{"-o", "Compression=yes", "-o", "Port=2222", "-o", "User=007"}) {
+	if got, err := c.options(); err != nil ||
+		!slices.Equal(got, []string{"-o", "Compression=yes", "-o", "Port=2222", "-o", "User=007"}) {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
@@ -379,7 +392,8 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 type jobRules struct{ *testing.T }
 
 func (r jobRules) Run(name string, rule func(jobRules)) bool {
-	return (!strings.HasPrefix(name, "jobs/") && name != "config/defaults") || r.T.Run(name, func(t *testing.T) { rule(jobRules{t}) })
+	return (!strings.HasPrefix(name, "jobs/") && name != "config/defaults") ||
+		r.T.Run(name, func(t *testing.T) { rule(jobRules{t}) })
 }
 
 func TestTheManagerConforms(t *testing.T) {

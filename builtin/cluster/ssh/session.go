@@ -117,8 +117,14 @@ func (c client) open(host string, logger hclog.Logger, printLines func([]string)
 	port, name := destination(host)
 	s := &session{input: w, replies: make(chan string, maxReplies)}
 	s.process, err = process.Start(process.Command{
-		Name: "ssh " + host, Path: path, Args: slices.Concat(c.options, ownOptions(), port, []string{"--", name, remoteShell}),
-		Env: environment(), WithoutTerminal: true, Stdin: r, Stdout: s.readReplies, Logger: logger,
+		Name:            "ssh " + host,
+		Path:            path,
+		Args:            slices.Concat(c.options, ownOptions(), port, []string{"--", name, remoteShell}),
+		Env:             environment(),
+		WithoutTerminal: true,
+		Stdin:           r,
+		Stdout:          s.readReplies,
+		Logger:          logger,
 		Print: func(lines []string) {
 			if s.working.Load() {
 				printLines(lines)

@@ -71,7 +71,8 @@ func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (stri
 	b.WriteString(`newline=$(printf '\n.'); newline=${newline%.}; `)
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		if !variableName().MatchString(name) {
-			return "", fmt.Errorf("invalid environment variable name %q in job %s; use only letters, digits and underscores", name, j.ID)
+			return "", fmt.Errorf("invalid environment variable name %q in job %s; use only letters, digits and underscores",
+				name, j.ID)
 		}
 		b.WriteString("export " + name + "=" + quote(variables[name]) + "; ")
 	}

@@ -69,7 +69,8 @@ func TestLinesForOtherUsesOfAHostDoNoHarm(t *testing.T) {
 			useConfig(t, hosts, "Host host0\n"+lines)
 			m, printed := start(t, config{jobSettings: jobSettings{Hosts: []string{"host0"}}})
 			submit(t, m, clustermanager.Pool{}, "echo works", "1")
-			if got := await(t, m, "1", clustermanager.Ended); got.Cause != clustermanager.Succeeded || !strings.Contains(printed.String(), "works") {
+			if got := await(t, m, "1", clustermanager.Ended); got.Cause != clustermanager.Succeeded ||
+				!strings.Contains(printed.String(), "works") {
 				t.Errorf("got %+v, printed %q", got, printed)
 			}
 		})

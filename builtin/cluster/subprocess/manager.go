@@ -16,7 +16,8 @@ const Name = "subprocess"
 
 // New returns the manager's class.
 func New() *clustermanager.Class {
-	return clustermanager.New(Name, func(*struct{}) (*manager, error) { return newManager(), nil }, clustermanager.Version("1.0.0"))
+	return clustermanager.New(Name, func(*struct{}) (*manager, error) { return newManager(), nil },
+		clustermanager.Version("1.0.0"))
 }
 
 type manager struct {

@@ -94,7 +94,11 @@ func TestHowJobsEnd(t *testing.T) {
 func TestTheOutputOfJobsHasTheNamesOfWorkers(t *testing.T) {
 	m, printed := start(t)
 	script := `echo "worker $NAME: from a function"; echo "from $FROM" >&2; echo '{"@level":"warn","@message":"careful"}'`
-	pool := clustermanager.Pool{ID: "p", Command: []string{"/bin/sh", "-c", script}, Env: map[string]string{"FROM": "the pool", "NAME": "?"}}
+	pool := clustermanager.Pool{
+		ID:      "p",
+		Command: []string{"/bin/sh", "-c", script},
+		Env:     map[string]string{"FROM": "the pool", "NAME": "?"},
+	}
 	if err := m.Submit(t.Context(), pool, []clustermanager.Job{{ID: "1", Worker: "one", Env: map[string]string{"NAME": "one"}}}); err != nil {
 		t.Fatal(err)
 	}

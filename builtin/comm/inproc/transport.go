@@ -43,12 +43,18 @@ func (t *Transport) Scheme() string { return Name }
 func (t *Transport) check(address string) error {
 	parts := strings.Split(address, "/")
 	if len(parts) != 3 || parts[2] == "" {
-		return &comm.AddressError{Address: address, Problem: "not of the form ip/pid/n",
-			Fix: "use the address printed by the listener"}
+		return &comm.AddressError{
+			Address: address,
+			Problem: "not of the form ip/pid/n",
+			Fix:     "use the address printed by the listener",
+		}
 	}
 	if parts[0] != t.host || parts[1] != t.pid {
-		return &comm.AddressError{Address: address, Problem: "belongs to another process; this process is " + t.host + "/" + t.pid,
-			Fix: "inproc works only within one process; use tcp or unix"}
+		return &comm.AddressError{
+			Address: address,
+			Problem: "belongs to another process; this process is " + t.host + "/" + t.pid,
+			Fix:     "inproc works only within one process; use tcp or unix",
+		}
 	}
 	return nil
 }
@@ -68,7 +74,8 @@ func (t *Transport) Listen(_ context.Context, address string) (net.Listener, err
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.listeners[address] != nil {
-		return nil, fmt.Errorf("inproc: cannot listen on %q: %w; close the existing listener or use an empty address", address, syscall.EADDRINUSE)
+		return nil, fmt.Errorf("inproc: cannot listen on %q: %w; close the existing listener or use an empty address",
+			address, syscall.EADDRINUSE)
 	}
 	l := &listener{transport: t, addr: addr(address), queue: make(chan *conn, backlog), closed: make(chan struct{})}
 	t.listeners[address] = l

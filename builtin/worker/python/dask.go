@@ -23,6 +23,9 @@ type Program struct {
 // *interpreter.MissingError.
 func (p Program) Script(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
 	return interpreter.Plugin(ctx, p.Python, interpreter.WorkerKey, env, dir, gdaskworker.Name+".server", map[string]fs.FS{
-		gdaskworker.Name: gdaskworker.Source, gdaskplugin.Name: gdaskplugin.Source, gdasktoken.Name: gdasktoken.Source, gdaskcompat.Name: gdaskcompat.Source,
+		gdaskworker.Name: gdaskworker.Source,
+		gdaskplugin.Name: gdaskplugin.Source,
+		gdasktoken.Name:  gdasktoken.Source,
+		gdaskcompat.Name: gdaskcompat.Source,
 	})
 }

@@ -13,5 +13,6 @@ import (
 // New returns the "python" class. Its workers start their Python process before they join
 // the cluster, and can also run the Go functions in reg.
 func New(reg *task.Registry, transports *comm.Set) *worker.Class {
-	return worker.New[struct{}](worker.Python, nil, worker.Functions(reg), worker.Transports(transports), worker.Version(sdk.Version), worker.PythonTasks(nil))
+	return worker.New[struct{}](worker.Python, nil, worker.Functions(reg),
+		worker.Transports(transports), worker.Version(sdk.Version), worker.PythonTasks(nil))
 }

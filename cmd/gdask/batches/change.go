@@ -14,7 +14,8 @@ import (
 
 func retryCommand(p *operate.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "retry [ADDRESS] BATCH", Short: "Run a batch's failed and cancelled tasks again",
+		Use:   "retry [ADDRESS] BATCH",
+		Short: "Run a batch's failed and cancelled tasks again",
 		Long: "Queue the failed and cancelled tasks of a batch again. Tasks that succeeded do not run again.\n" +
 			"The flags change the batch's settings; those that you omit keep their values.",
 		Example: "  gdask retry scans\n  gdask retry scans --memory 8GiB --wait",
@@ -55,7 +56,8 @@ func retryCommand(p *operate.Program) *cobra.Command {
 
 func cancelCommand(p *operate.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "cancel [ADDRESS] BATCH...", Short: "Cancel the unfinished tasks of batches",
+		Use:   "cancel [ADDRESS] BATCH...",
+		Short: "Cancel the unfinished tasks of batches",
 		Long: "Cancel the queued and running tasks of batches. A running command and its children receive SIGTERM,\n" +
 			"and SIGKILL 10 seconds later. Finished tasks keep their output, and `gdask retry` runs the rest.",
 		Example: "  gdask cancel scans\n  gdask cancel 4 5 6",

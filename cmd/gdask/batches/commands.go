@@ -50,7 +50,8 @@ func newCommand(p *operate.Program, cmd *cobra.Command, mayStart bool) *command 
 	c := &command{Program: p}
 	c.cluster.AddTo(p, cmd, mayStart)
 	cmd.Flags().BoolVar(&c.json, "json", false, "print JSON with stable field names")
-	flagvalue.DurationVar(cmd.Flags(), &c.timeout, "timeout", 0, "stop waiting after this `duration`; tasks keep running (default no limit)")
+	flagvalue.DurationVar(cmd.Flags(), &c.timeout, "timeout", 0,
+		"stop waiting after this `duration`; tasks keep running (default no limit)")
 	return c
 }
 
@@ -75,7 +76,9 @@ func (c *command) onBatches(cmd *cobra.Command, least, most, n int, names string
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) (found []string, _ cobra.ShellCompDirective) {
 		c.address, args = c.cluster.Split(args)
 		if len(args) < n {
-			found = slices.DeleteFunc(c.batchNames(cmd.Context()), func(name string) bool { return slices.Contains(args, name) })
+			found = slices.DeleteFunc(c.batchNames(cmd.Context()), func(name string) bool {
+				return slices.Contains(args, name)
+			})
 		}
 		return found, cobra.ShellCompDirectiveNoFileComp
 	}

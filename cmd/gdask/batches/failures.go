@@ -58,7 +58,9 @@ func (all causes) add(t *batch.Task) {
 // sorted returns the groups, largest first.
 func (all causes) sorted() []*cause {
 	list := slices.AppendSeq([]*cause{}, maps.Values(all))
-	slices.SortFunc(list, func(a, b *cause) int { return cmp.Or(b.Count-a.Count, a.Examples[0].Index-b.Examples[0].Index) })
+	slices.SortFunc(list, func(a, b *cause) int {
+		return cmp.Or(b.Count-a.Count, a.Examples[0].Index-b.Examples[0].Index)
+	})
 	return list
 }
 
@@ -124,7 +126,8 @@ func formatCauses(list []*cause) string {
 		if c.varies {
 			similar = " (or similar)"
 		}
-		b.WriteString(safetext.Sprintf("  %s × %s%s\n", thousands(c.Count), failure(string(c.Status), string(c.Detail)), similar))
+		b.WriteString(safetext.Sprintf("  %s × %s%s\n", thousands(c.Count),
+			failure(string(c.Status), string(c.Detail)), similar))
 		var examples []string
 		for _, e := range c.Examples {
 			var fields []string

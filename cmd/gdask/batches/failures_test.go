@@ -24,7 +24,13 @@ func TestFailuresAreGroupedByCause(t *testing.T) {
 		{1, "8", "no\x1b[2J"},
 		{1, "caf\xe9.tif", `cat: 'caf'$'\351''.tif': No such file`},
 	} {
-		found.add(&batch.Task{Index: i + 1, Fields: []string{f.item}, ExitCode: f.code, Status: fmt.Sprint("exit code ", f.code), Detail: f.detail})
+		found.add(&batch.Task{
+			Index:    i + 1,
+			Fields:   []string{f.item},
+			ExitCode: f.code,
+			Status:   fmt.Sprint("exit code ", f.code),
+			Detail:   f.detail,
+		})
 	}
 	const want = `  5 × exit code 1: cat: 'scans/a 17.tif': No such file (or similar)
       task 2 (scans/a 17.tif), task 3 (scans/o.tif), task 5 (scans/17.tif), and 2 more
@@ -47,7 +53,8 @@ func TestNumberOfCausesIsBounded(t *testing.T) {
 		found.add(&batch.Task{Index: i + 1, ExitCode: 1, Status: "exit code 1", Detail: word})
 	}
 	got := formatCauses(found.sorted())
-	if len(found) != maxCauses+1 || !strings.HasPrefix(got, "  2,000 × exit code 1: various messages\n") || !strings.HasSuffix(got, "  991 × other causes\n") {
+	if len(found) != maxCauses+1 || !strings.HasPrefix(got, "  2,000 × exit code 1: various messages\n") ||
+		!strings.HasSuffix(got, "  991 × other causes\n") {
 		t.Errorf("%d causes:\n%s", len(found), got)
 	}
 }

@@ -20,7 +20,8 @@ import (
 
 func listCommand(p *operate.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "batches [ADDRESS] [BATCH...]", Short: "List batches, or the tasks of one batch",
+		Use:   "batches [ADDRESS] [BATCH...]",
+		Short: "List batches, or the tasks of one batch",
 		Long: "List all batches, or those given by number or name. For one batch, also list its tasks.\n\n" +
 			"With --json, the result is always an array of batches. Each has the `exit_code` of `gdask wait`,\n" +
 			"or null while that would still wait. The tasks of one batch are in its `task_list`.",

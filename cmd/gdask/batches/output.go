@@ -20,7 +20,8 @@ import (
 
 func outputCommand(p *operate.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "output [ADDRESS] BATCH [INDEX]", Short: "Print the output of a batch's tasks",
+		Use:   "output [ADDRESS] BATCH [INDEX]",
+		Short: "Print the output of a batch's tasks",
 		Long: "Print the stdout and stderr of all tasks in order, or of the task at INDEX, which counts from 1.\n" +
 			"A running task shows its output so far. Files and pipes receive the exact bytes; on a terminal,\n" +
 			"control characters other than colors and line editing are escaped. The exit code is 1 if output\n" +
@@ -47,7 +48,8 @@ func outputCommand(p *operate.Program) *cobra.Command {
 		if len(args) == 2 {
 			index, err := strconv.Atoi(args[1])
 			if err != nil || index < 1 || index > b.Tasks {
-				return usagef("invalid index %q: %s has %s, counted from 1; `%s` lists them", args[1], title(b), tasks(b.Tasks), c.suggest("batches", b))
+				return usagef("invalid index %q: %s has %s, counted from 1; `%s` lists them",
+					args[1], title(b), tasks(b.Tasks), c.suggest("batches", b))
 			}
 			p.request.From = index
 			p.request.To = index
@@ -89,7 +91,9 @@ type stream struct {
 
 func (c *command) newPrinter(b *batch.Summary) *printer {
 	return &printer{
-		command: c, screen: newScreen(c.Program), array: array{w: c.Out},
+		command: c,
+		screen:  newScreen(c.Program),
+		array:   array{w: c.Out},
 		request: batch.TasksRequest{Batch: number(b), From: 1, To: b.Tasks, Output: true},
 	}
 }
@@ -212,7 +216,12 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 // printLive prints what the current task has written since the last call.
 func (p *printer) printLive(ctx context.Context) error {
 	for {
-		o, err := p.session.Batches.Live(ctx, batch.LiveRequest{Batch: p.request.Batch, Index: p.index, Stdout: p.streams[0].next, Stderr: p.streams[1].next})
+		o, err := p.session.Batches.Live(ctx, batch.LiveRequest{
+			Batch:  p.request.Batch,
+			Index:  p.index,
+			Stdout: p.streams[0].next,
+			Stderr: p.streams[1].next,
+		})
 		if err != nil && ctx.Err() == nil && p.watched == nil {
 			p.reportMissing(fmt.Sprint("cannot read its output so far: ", err))
 		}
@@ -235,7 +244,8 @@ func (p *printer) printLive(ctx context.Context) error {
 			return err
 		}
 		// Keep up with a task that writes fast, because its worker keeps only the latest bytes.
-		if len(o.Stdout.Data)+len(o.Stderr.Data) < 16<<10 || (p.watched == nil && max(o.Stdout.Offset, o.Stderr.Offset) > 0) {
+		if len(o.Stdout.Data)+len(o.Stderr.Data) < 16<<10 ||
+			(p.watched == nil && max(o.Stdout.Offset, o.Stderr.Offset) > 0) {
 			return nil
 		}
 	}
@@ -255,7 +265,8 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 		p.startOver(i)
 	}
 	if offset > s.printed {
-		p.reportMissing(fmt.Sprintf("%s of its %s were cut after byte %d", units.FormatBytes(offset-s.printed), streamNames[i], s.printed))
+		p.reportMissing(fmt.Sprintf("%s of its %s were cut after byte %d",
+			units.FormatBytes(offset-s.printed), streamNames[i], s.printed))
 	}
 	if s.next <= s.printed {
 		return nil
@@ -273,7 +284,8 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 
 // startOver forgets what was printed of stream i, because it came from an earlier attempt.
 func (p *printer) startOver(i int) {
-	p.screen.notef("task %d ran again; its %s so far was from an earlier attempt, and starts over", p.index, streamNames[i])
+	p.screen.notef("task %d ran again; its %s so far was from an earlier attempt, and starts over",
+		p.index, streamNames[i])
 	p.streams[i].printed = 0
 	p.streams[i].head = nil
 	p.incomplete = p.incomplete || (p.exact && i == 0)

@@ -56,7 +56,10 @@ func (f *oneTask) serve(_ context.Context, op string, request []byte) ([]byte, e
 			} else if tail > wire.KeptOutput {
 				from = max(from, tail)
 			}
-			return wire.LiveOutput{Run: m.run, Stdout: wire.OutputChunk{Offset: int64(from), Data: []byte(m.stdout[from:to])}}, nil
+			return wire.LiveOutput{
+				Run:    m.run,
+				Stdout: wire.OutputChunk{Offset: int64(from), Data: []byte(m.stdout[from:to])},
+			}, nil
 		})
 	}
 	return batch.Serve(request, func(batch.TasksRequest) (batch.TasksPage, error) {
@@ -158,7 +161,8 @@ func TestProgressBarStaysOutOfTheOutput(t *testing.T) {
 	for line := range strings.Lines(out.String()) {
 		visible += line[strings.LastIndex("\r\x1b[K"+line, "\r\x1b[K"):]
 	}
-	if visible != "one\ntwo\n" || strings.Count(out.String(), "5/10, 1 failed") != 3 || !strings.Contains(out.String(), "2 running, 1m10s left") {
+	if visible != "one\ntwo\n" || strings.Count(out.String(), "5/10, 1 failed") != 3 ||
+		!strings.Contains(out.String(), "2 running, 1m10s left") {
 		t.Errorf("the terminal received %q", &out)
 	}
 }

@@ -27,7 +27,8 @@ type submission struct {
 
 func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "submit [ADDRESS] [flags] -- COMMAND [ARGUMENTS]", Short: "Run a command once, or once for each item of a list",
+		Use:   "submit [ADDRESS] [flags] -- COMMAND [ARGUMENTS]",
+		Short: "Run a command once, or once for each item of a list",
 		Long: "Submit a batch with one task for each item of --array, --each-line or --csv, or else with a single\n" +
 			"task, and print its number. The batch continues after you log out. If no cluster is running, one\n" +
 			"starts in the background. Submitting a named batch again resumes it.\n\n" +

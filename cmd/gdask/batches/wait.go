@@ -26,7 +26,8 @@ const (
 
 func waitCommand(p *operate.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "wait [ADDRESS] BATCH...", Short: "Wait for batches and summarize their failures",
+		Use:   "wait [ADDRESS] BATCH...",
+		Short: "Wait for batches and summarize their failures",
 		Long: "Wait until batches have finished, then print their failures grouped by cause. Ctrl-C only stops\n" +
 			"waiting. If the background cluster is not running, as after a reboot, it starts again.\n\n" +
 			"The exit code is 0 if all tasks succeeded. It is 6 if some failed or were cancelled, or if a batch\n" +
@@ -122,7 +123,8 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 				request.Wait = shortPoll
 			}
 		}
-		if (p != nil && !p.exact && p.done()) || !slices.ContainsFunc(c.watched, func(b batch.Summary) bool { return !b.Settled() }) {
+		if (p != nil && !p.exact && p.done()) ||
+			!slices.ContainsFunc(c.watched, func(b batch.Summary) bool { return !b.Settled() }) {
 			break
 		}
 		for i, b := range c.watched {
@@ -148,7 +150,8 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 func obstacle(b *batch.Summary) string {
 	switch after := strings.Join(b.After, ", "); {
 	case b.State == status.BatchBlocked:
-		return fmt.Sprintf("%s is blocked by failed or cancelled tasks in batch %s; it starts once they are retried and succeed", title(b), after)
+		return fmt.Sprintf("%s is blocked by failed or cancelled tasks in batch %s; it starts once they are retried and succeed",
+			title(b), after)
 	case b.State == status.BatchWaiting:
 		return fmt.Sprintf("%s waits for batch %s", title(b), after)
 	case b.Reason != "":

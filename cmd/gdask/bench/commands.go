@@ -51,7 +51,8 @@ func (r *benchmark) runCommand(stdin string, name string, args ...string) (float
 }
 
 func (r *benchmark) submit(c *processCluster, tasks int, args ...string) (float64, error) {
-	return r.runCommand("", r.Executable, slices.Concat([]string{"submit", c.scheduler.Address, fmt.Sprint("--array=1-", tasks)}, args)...)
+	return r.runCommand("", r.Executable,
+		slices.Concat([]string{"submit", c.scheduler.Address, fmt.Sprint("--array=1-", tasks)}, args)...)
 }
 
 // commands alternates between xargs and a batch, which both run `true` in two slots.
@@ -62,7 +63,9 @@ func (r *benchmark) commands() error {
 		return err
 	}
 	figures := []samples{
-		{figure: "CPU", unit: "us/task", n: n}, {figure: "xargs CPU", unit: "us/task", n: n}, {figure: "CPU/xargs", unit: "%", n: n, target: "<= 115"},
+		{figure: "CPU", unit: "us/task", n: n},
+		{figure: "xargs CPU", unit: "us/task", n: n},
+		{figure: "CPU/xargs", unit: "%", n: n, target: "<= 115"},
 	}
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		xargs, err := r.runCommand(strings.Repeat("1\n", n), "xargs", "-P2", "-I{}", program)
@@ -82,7 +85,10 @@ func (r *benchmark) commands() error {
 // array measures the cost of accepting a large batch.
 func (r *benchmark) array() error {
 	n := r.scaled(1_000_000)
-	figures := []samples{{figure: "CPU", unit: "s", n: n, target: "<= 0.2"}, {figure: "scheduler memory", unit: "MB", n: n, target: "<= 50"}}
+	figures := []samples{
+		{figure: "CPU", unit: "s", n: n, target: "<= 0.2"},
+		{figure: "scheduler memory", unit: "MB", n: n, target: "<= 50"},
+	}
 	return r.repeat(r.Repeats, figures, func() (values []float64, err error) {
 		_, err = r.withBatchCluster(func(c *processCluster) error {
 			before, err1 := c.schedulerCPU()

@@ -42,8 +42,18 @@ type samples struct {
 }
 
 func (s samples) record(workload, mode string) Record {
-	r := Record{Workload: workload, Mode: mode, N: s.n, Figure: s.figure, Unit: s.unit, Repeats: len(s.values), Target: s.target,
-		Median: median(s.values), Min: round(slices.Min(s.values)), Max: round(slices.Max(s.values))}
+	r := Record{
+		Workload: workload,
+		Mode:     mode,
+		N:        s.n,
+		Figure:   s.figure,
+		Unit:     s.unit,
+		Repeats:  len(s.values),
+		Target:   s.target,
+		Median:   median(s.values),
+		Min:      round(slices.Min(s.values)),
+		Max:      round(slices.Max(s.values)),
+	}
 	if ref, ok := daskFigures[figureKey{workload, s.figure, s.n}]; ok {
 		r.Reference = ref.value
 		r.Ratio = round(r.Median / ref.value)

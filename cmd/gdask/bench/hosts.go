@@ -24,8 +24,10 @@ type hostedFunctions struct {
 func functionsOf(path string) hostedFunctions {
 	p := gdask.ProgramFile(path)
 	return hostedFunctions{
-		noop: gdask.FuncOf[int](p, "gdask.bench.noop"), inc: gdask.FuncOf[int](p, "gdask.bench.inc"),
-		consume: gdask.FuncOf[int](p, "gdask.bench.consume"), produce: gdask.FuncOf[[]byte](p, "gdask.bench.produce"),
+		noop:    gdask.FuncOf[int](p, "gdask.bench.noop"),
+		inc:     gdask.FuncOf[int](p, "gdask.bench.inc"),
+		consume: gdask.FuncOf[int](p, "gdask.bench.consume"),
+		produce: gdask.FuncOf[[]byte](p, "gdask.bench.produce"),
 	}
 }
 
@@ -85,7 +87,10 @@ func (r *benchmark) hosts() error {
 func (r *benchmark) hostsUnderClass(own func() (float64, error), f hostedFunctions) (err error) {
 	ownClient := r.client
 	c, err := cluster.Local(r.ctx, cluster.LocalOptions{
-		Workers: 2, Threads: 1, WorkerClass: r.WorkerClass, Scheduler: scheduler.Options{DashboardAddress: "none"},
+		Workers:     2,
+		Threads:     1,
+		WorkerClass: r.WorkerClass,
+		Scheduler:   scheduler.Options{DashboardAddress: "none"},
 	})
 	if err != nil {
 		return err
@@ -111,7 +116,9 @@ func (r *benchmark) hostsUnderClass(own func() (float64, error), f hostedFunctio
 // compare alternates a measurement between the worker's own process and program hosts.
 func (r *benchmark) compare(name, unit string, n int, own, hosted func() (float64, error)) error {
 	figures := []samples{
-		{figure: name + " in worker", unit: unit, n: n}, {figure: name + " in host", unit: unit, n: n}, {figure: name + " host/worker", unit: "%", n: n},
+		{figure: name + " in worker", unit: unit, n: n},
+		{figure: name + " in host", unit: unit, n: n},
+		{figure: name + " host/worker", unit: "%", n: n},
 	}
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		a, err := own()

@@ -21,8 +21,11 @@ func (r *benchmark) memory() error {
 	if !r.Processes {
 		return r.measureHeap()
 	}
-	idle := []samples{{figure: "scheduler idle", unit: "MiB"}, {figure: "worker idle", unit: "MiB"},
-		{figure: "scheduler per task", unit: "B", n: heldTasks}}
+	idle := []samples{
+		{figure: "scheduler idle", unit: "MiB"},
+		{figure: "worker idle", unit: "MiB"},
+		{figure: "scheduler per task", unit: "B", n: heldTasks},
+	}
 	return r.repeat(1, idle, r.measureProcesses)
 }
 
@@ -69,7 +72,12 @@ func (r *benchmark) measureHeap() error {
 	if err != nil {
 		return err
 	}
-	return r.emit(samples{figure: "all per task", unit: "B", n: heldTasks, values: []float64{held}}.record(r.name, r.mode()))
+	return r.emit(samples{
+		figure: "all per task",
+		unit:   "B",
+		n:      heldTasks,
+		values: []float64{held},
+	}.record(r.name, r.mode()))
 }
 
 func liveHeap() int64 {

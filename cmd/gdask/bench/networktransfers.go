@@ -49,7 +49,10 @@ func (r *benchmark) networkMeasurements() (ms []measurement, closeAll func(), er
 			return nil, nil, fmt.Errorf("%s: %w", scheme, err)
 		}
 		conns = append(conns, from, to)
-		ms = append(ms, measurement{figure: "network " + scheme, measure: func() (float64, error) { return sendValues(from, to, value) }})
+		ms = append(ms, measurement{
+			figure:  "network " + scheme,
+			measure: func() (float64, error) { return sendValues(from, to, value) },
+		})
 	}
 	return ms, closeAll, nil
 }

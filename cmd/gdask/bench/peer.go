@@ -57,7 +57,11 @@ func checkPeer(ctx context.Context, name, python string) error {
 }
 
 func startPeer(ctx context.Context, name, python string) (*peer, error) {
-	p := &peer{name: name, command: exec.CommandContext(ctx, python, "-c", peerSource, name, fmt.Sprint(bigBlock), fmt.Sprint(transferWorkers))}
+	p := &peer{
+		name: name,
+		command: exec.CommandContext(ctx, python, "-c", peerSource, name, fmt.Sprint(bigBlock),
+			fmt.Sprint(transferWorkers)),
+	}
 	p.command.Stderr = os.Stderr
 	p.command.Env = append(os.Environ(), "RAY_USAGE_STATS_ENABLED=0")
 	p.command.WaitDelay = stopTimeout

@@ -38,7 +38,11 @@ func (r *benchmark) protocols() (err error) {
 		return err
 	}
 	inProcess := map[string]plugins.ProtocolSettings{"tcp": {Run: plugins.RunProcess}, "tls": {Run: plugins.RunProcess}}
-	c, err := plugins.NewCommPlugins(plugins.Settings{Transports: base, Protocols: inProcess, Logger: hclog.NewNullLogger()})
+	c, err := plugins.NewCommPlugins(plugins.Settings{
+		Transports: base,
+		Protocols:  inProcess,
+		Logger:     hclog.NewNullLogger(),
+	})
 	if err != nil {
 		return err
 	}

@@ -116,12 +116,14 @@ func Run(ctx context.Context, o Options, emit func(Record) error) error {
 			o.Workloads = []string{"transfer"}
 		}
 		if !slices.Contains(o.Workloads, "transfer") {
-			return fmt.Errorf("--peer %s only applies to the transfer workload; add transfer to %s", o.Peer, strings.Join(o.Workloads, ", "))
+			return fmt.Errorf("--peer %s only applies to the transfer workload; add transfer to %s",
+				o.Peer, strings.Join(o.Workloads, ", "))
 		}
 	}
 	for _, name := range o.Workloads {
 		if !slices.Contains(Names(), name) {
-			return fmt.Errorf("unknown workload %q; available workloads: %s%s", name, strings.Join(Names(), ", "), suggest.DidYouMean(name, Names()))
+			return fmt.Errorf("unknown workload %q; available workloads: %s%s",
+				name, strings.Join(Names(), ", "), suggest.DidYouMean(name, Names()))
 		}
 	}
 	if len(o.Workloads) == 0 {

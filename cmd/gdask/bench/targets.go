@@ -23,7 +23,11 @@ func (r *benchmark) crashes() error {
 	const groupSize = 100
 	groups, kills := r.scaled(100_000/groupSize), r.scaled(20)
 	n := groups * groupSize
-	figures := []samples{{figure: "kills", n: n}, {figure: "time", unit: "s", n: n}, {figure: "run twice", unit: "%", n: n, target: "< 1"}}
+	figures := []samples{
+		{figure: "kills", n: n},
+		{figure: "time", unit: "s", n: n},
+		{figure: "run twice", unit: "%", n: n, target: "< 1"},
+	}
 	return r.withProcesses(true, 8, func(c *processCluster) error {
 		return r.repeat(1, figures, func() ([]float64, error) {
 			start := time.Now()
@@ -83,12 +87,15 @@ func (r *benchmark) journal() error {
 	n := r.scaled(100_000)
 	var figures []samples
 	for _, s := range []samples{
-		{figure: "rate", unit: "tasks/s", n: n, target: ">= 80"}, {figure: "latency", unit: "us", n: r.scaled(latencyTasks), target: "<= 110"},
+		{figure: "rate", unit: "tasks/s", n: n, target: ">= 80"},
+		{figure: "latency", unit: "us", n: r.scaled(latencyTasks), target: "<= 110"},
 	} {
-		figures = append(figures, samples{figure: s.figure + " with", unit: s.unit, n: s.n}, samples{figure: s.figure + " without", unit: s.unit, n: s.n},
+		figures = append(figures, samples{figure: s.figure + " with", unit: s.unit, n: s.n},
+			samples{figure: s.figure + " without", unit: s.unit, n: s.n},
 			samples{figure: s.figure + " with/without", unit: "%", n: s.n, target: s.target})
 	}
-	figures = append(figures, samples{figure: "scheduler CPU with", unit: "us/task", n: n}, samples{figure: "scheduler CPU without", unit: "us/task", n: n})
+	figures = append(figures, samples{figure: "scheduler CPU with", unit: "us/task", n: n},
+		samples{figure: "scheduler CPU without", unit: "us/task", n: n})
 	return r.withProcesses(true, 1, func(with *processCluster) error {
 		return r.withProcesses(false, 1, func(without *processCluster) error {
 			return r.repeat(r.Repeats, figures, func() ([]float64, error) {
@@ -132,8 +139,11 @@ func (r *benchmark) measureNoops(c *processCluster, n int) (noopCosts, error) {
 // recovery compares the time to recover pending tasks with the time to submit them.
 func (r *benchmark) recovery() error {
 	n := r.scaled(1_000_000)
-	figures := []samples{{figure: "submission", unit: "s", n: n}, {figure: "recovery", unit: "s", n: n},
-		{figure: "recovery/submission", unit: "%", n: n, target: "<= 200"}}
+	figures := []samples{
+		{figure: "submission", unit: "s", n: n},
+		{figure: "recovery", unit: "s", n: n},
+		{figure: "recovery/submission", unit: "%", n: n, target: "<= 200"},
+	}
 	return r.withProcesses(true, 1, func(c *processCluster) error {
 		return r.repeat(1, figures, func() ([]float64, error) {
 			xs := r.newArguments(n)
@@ -176,7 +186,10 @@ func (r *benchmark) awaitPending(n int) error {
 func (r *benchmark) journalSize() error {
 	const batches = 100
 	batch := r.scaled(100_000)
-	figures := []samples{{figure: "final", unit: "MB", n: batches * batch, target: "< 150"}, {figure: "peak", unit: "MB", n: batches * batch}}
+	figures := []samples{
+		{figure: "final", unit: "MB", n: batches * batch, target: "< 150"},
+		{figure: "peak", unit: "MB", n: batches * batch},
+	}
 	return r.withProcesses(true, 1, func(c *processCluster) error {
 		return r.repeat(1, figures, func() (_ []float64, err error) {
 			sampling, stop := context.WithCancel(r.ctx)

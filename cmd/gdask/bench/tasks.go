@@ -70,8 +70,10 @@ func (r *benchmark) timeNoops(f *gdask.Function[int], n int) (time.Duration, err
 // it with a TCP round trip to a worker.
 func (r *benchmark) latency() error {
 	figures := []samples{
-		{figure: "p50", unit: "us", n: latencyTasks}, {figure: "p99", unit: "us", n: latencyTasks},
-		{figure: "raw round trip", unit: "us", n: roundTrips}, {figure: "p50 in round trips", unit: "x", n: latencyTasks},
+		{figure: "p50", unit: "us", n: latencyTasks},
+		{figure: "p99", unit: "us", n: latencyTasks},
+		{figure: "raw round trip", unit: "us", n: roundTrips},
+		{figure: "p50 in round trips", unit: "x", n: latencyTasks},
 	}
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		took, err := r.timeResults(inc, latencyTasks)
@@ -120,8 +122,11 @@ func (r *benchmark) chain() error {
 // compareWithNoops alternates between graph, which returns its task rate, and the same
 // number of independent no-op tasks.
 func (r *benchmark) compareWithNoops(tasks int, graph func() (float64, error)) error {
-	figures := []samples{{figure: "rate", unit: "tasks/s", n: tasks}, {figure: "rate of noop", unit: "tasks/s", n: tasks},
-		{figure: "of noop", unit: "%", n: tasks}}
+	figures := []samples{
+		{figure: "rate", unit: "tasks/s", n: tasks},
+		{figure: "rate of noop", unit: "tasks/s", n: tasks},
+		{figure: "of noop", unit: "%", n: tasks},
+	}
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		got, err := graph()
 		if err != nil {

@@ -40,15 +40,22 @@ type backgroundWork struct {
 // startBackgroundWork starts goroutines that run until ctx is done.
 func (c *chaosRun) startBackgroundWork(ctx context.Context) (_ *backgroundWork, err error) {
 	b := &backgroundWork{options: c.options, client: c.client, queue: newCheckedQueue(c.client), count: map[string]int{}}
-	b.keepsData = !slices.ContainsFunc(c.chosen, func(f fault) bool { return f.name != killScheduler && f.name != stopScheduler })
+	b.keepsData = !slices.ContainsFunc(c.chosen, func(f fault) bool {
+		return f.name != killScheduler && f.name != stopScheduler
+	})
 	for i := range b.direct {
 		if b.direct[i], err = gdask.NewClient(ctx, c.scheduler.Address, gdask.ClientOptions{NotDefault: true}); err != nil {
 			return nil, errors.Join(err, b.closeClients())
 		}
 	}
 	for name, step := range map[string]func(context.Context) error{
-		"actor calls": b.callActor(), "queue items": b.queue.step, "locks": b.contendForLock(), "events": b.publishEvents(), "broadcasts": b.broadcast,
-		"large results": b.readLargeResults(c.faults.memoryLimit), "exclusive locks": b.holdLock(),
+		"actor calls":           b.callActor(),
+		"queue items":           b.queue.step,
+		"locks":                 b.contendForLock(),
+		"events":                b.publishEvents(),
+		"broadcasts":            b.broadcast,
+		"large results":         b.readLargeResults(c.faults.memoryLimit),
+		"exclusive locks":       b.holdLock(),
 		"fire-and-forget tasks": fireAndForget(c.scheduler.Address, c.dir),
 	} {
 		b.wg.Go(func() { b.repeat(ctx, name, step) })
@@ -77,7 +84,8 @@ func violation(format string, args ...any) error {
 // repeat runs step in a loop until ctx is done.
 func (b *backgroundWork) repeat(ctx context.Context, name string, step func(context.Context) error) {
 	for ctx.Err() == nil {
-		stepCtx, cancel := context.WithTimeoutCause(ctx, stepTimeout, violation("%s: step did not finish within %v", name, stepTimeout))
+		stepCtx, cancel := context.WithTimeoutCause(ctx, stepTimeout,
+			violation("%s: step did not finish within %v", name, stepTimeout))
 		err := step(stepCtx)
 		if late := context.Cause(stepCtx); late != nil && ctx.Err() == nil {
 			err = errors.Join(late, err)

@@ -35,7 +35,10 @@ func TestValuesDependOnAllInputs(t *testing.T) {
 	in := []Value{{Sum: 1, Pad: []byte{1}}, {Sum: 2}}
 	right := compute(Node{ID: 5, Size: 10}, in)
 	for name, wrong := range map[string][]Value{
-		"order": {in[1], in[0]}, "fewer": in[:1], "sum": {in[0], {Sum: 3}}, "bytes": {{Sum: 1, Pad: []byte{2}}, in[1]},
+		"order": {in[1], in[0]},
+		"fewer": in[:1],
+		"sum":   {in[0], {Sum: 3}},
+		"bytes": {{Sum: 1, Pad: []byte{2}}, in[1]},
 	} {
 		if compareValues(5, compute(Node{ID: 5, Size: 10}, wrong), right) == nil {
 			t.Errorf("%s: the value is the same", name)
@@ -165,10 +168,12 @@ func TestFaultsAreChosenByName(t *testing.T) {
 	if all, err := chooseFaults(nil); err != nil || len(all) != len(faults) {
 		t.Errorf("%d faults without names, %v", len(all), err)
 	}
-	if some, err := chooseFaults([]string{"freeze worker", "kill program host"}); err != nil || len(some) != 2 || some[1].name != "kill program host" {
+	if some, err := chooseFaults([]string{"freeze worker", "kill program host"}); err != nil || len(some) != 2 ||
+		some[1].name != "kill program host" {
 		t.Errorf("%v, %v", some, err)
 	}
-	if _, err := Run(t.Context(), Options{Faults: []string{"kill the world"}}); err == nil || !strings.Contains(err.Error(), "kill program host") {
+	if _, err := Run(t.Context(), Options{Faults: []string{"kill the world"}}); err == nil ||
+		!strings.Contains(err.Error(), "kill program host") {
 		t.Errorf("an unknown fault: %v", err)
 	}
 }

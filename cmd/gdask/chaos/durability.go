@@ -64,8 +64,10 @@ func (q *checkedQueue) drain(ctx context.Context) error {
 	defer cancel()
 	for len(q.owed) > 0 {
 		// A Get may still fail on a connection that the last fault cut.
-		if err := q.get(ctx); errors.As(err, new(*violationError)) || (err != nil && wait.Sleep(ctx, 100*time.Millisecond) != nil) {
-			return fmt.Errorf("queue did not deliver the acknowledged items %v: %w", slices.Sorted(maps.Keys(q.owed)), err)
+		if err := q.get(ctx); errors.As(err, new(*violationError)) ||
+			(err != nil && wait.Sleep(ctx, 100*time.Millisecond) != nil) {
+			return fmt.Errorf("queue did not deliver the acknowledged items %v: %w",
+				slices.Sorted(maps.Keys(q.owed)), err)
 		}
 	}
 	return nil

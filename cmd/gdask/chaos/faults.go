@@ -221,7 +221,8 @@ func (i *faultInjector) exhaustMemory(ctx context.Context) bool {
 		case ctx.Err() != nil:
 		case err != nil && !errors.As(err, new(*gdask.KilledWorkerError)):
 			i.mu.Lock()
-			i.violations = append(i.violations, fmt.Errorf("memory exhaustion task failed for an unexpected reason: %w", err))
+			i.violations = append(i.violations,
+				fmt.Errorf("memory exhaustion task failed for an unexpected reason: %w", err))
 			i.mu.Unlock()
 		case err == nil && !killed: // the nanny may be frozen
 			i.options.logf("a worker used twice its memory limit and was not killed")

@@ -62,7 +62,8 @@ func (g graph) sequential() []Value {
 // compareValues returns an error if the result of task i differs from want.
 func compareValues(i int, got, want Value) error {
 	if got.Sum != want.Sum || !bytes.Equal(got.Pad, want.Pad) {
-		return fmt.Errorf("task %d returned sum %x and %d bytes, but the sequential run returned %x and %d", i, got.Sum, len(got.Pad), want.Sum, len(want.Pad))
+		return fmt.Errorf("task %d returned sum %x and %d bytes, but the sequential run returned %x and %d",
+			i, got.Sum, len(got.Pad), want.Sum, len(want.Pad))
 	}
 	return nil
 }
@@ -71,7 +72,8 @@ func compareValues(i int, got, want Value) error {
 // of the futures are released unread. If such a result is lost and needed again, its
 // dependencies must be recomputed too.
 func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, c.options.GraphTimeout, fmt.Errorf("graph %d did not finish within %v", serial, c.options.GraphTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, c.options.GraphTimeout,
+		fmt.Errorf("graph %d did not finish within %v", serial, c.options.GraphTimeout))
 	defer cancel()
 	g := newGraph(r, c.options.Tasks)
 	futures := make([]*gdask.Future[Value], 0, len(g.nodes))

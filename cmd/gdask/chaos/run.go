@@ -129,7 +129,8 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 		return fmt.Errorf("memory limit %q: %w", c.options.MemoryLimit, err)
 	}
 	c.scheduler, err = childprocess.Command{
-		Executable: c.options.Executable, Log: c.options.Out,
+		Executable: c.options.Executable,
+		Log:        c.options.Out,
 		Env: []string{
 			"GDASK_DISTRIBUTED__SCHEDULER__VALIDATE=true",
 			"GDASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES=254", // most workers die from injected faults, not from their tasks
@@ -151,15 +152,24 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 		return err
 	}
 	c.faults = &faultInjector{
-		options: c.options, faults: c.chosen, random: rand.New(rand.NewPCG(c.options.Seed, 2)), workers: c.workers, proxy: c.proxy, client: c.client,
-		scheduler: c.scheduler, dir: c.dir, memoryLimit: limit, count: map[string]int{},
+		options:     c.options,
+		faults:      c.chosen,
+		random:      rand.New(rand.NewPCG(c.options.Seed, 2)),
+		workers:     c.workers,
+		proxy:       c.proxy,
+		client:      c.client,
+		scheduler:   c.scheduler,
+		dir:         c.dir,
+		memoryLimit: limit,
+		count:       map[string]int{},
 	}
 	return c.client.WaitForWorkers(ctx, c.options.Workers)
 }
 
 // runGraphs runs graphs sequentially while faults are injected.
 func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
-	c.options.logf("seed %d: graphs of %d tasks on %d workers for %v", c.options.Seed, c.options.Tasks, c.options.Workers, c.options.Duration)
+	c.options.logf("seed %d: graphs of %d tasks on %d workers for %v",
+		c.options.Seed, c.options.Tasks, c.options.Workers, c.options.Duration)
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	disturbing, cancel := context.WithCancel(ctx)

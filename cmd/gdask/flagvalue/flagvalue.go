@@ -55,7 +55,14 @@ func parseBool(text string) (bool, error) {
 
 func add[T any](f *pflag.FlagSet, p *T, kind string, parse func(string) (T, error), format func(T) string, name, short string, value T, usage string) {
 	*p = value
-	f.VarP(&flag[T]{p: p, initial: value, kind: kind, parse: parse, format: format, text: format(value)}, name, short, usage)
+	f.VarP(&flag[T]{
+		p:       p,
+		initial: value,
+		kind:    kind,
+		parse:   parse,
+		format:  format,
+		text:    format(value),
+	}, name, short, usage)
 }
 
 // flag implements pflag.Value.

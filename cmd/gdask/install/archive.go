@@ -236,7 +236,8 @@ func zipArchive(f *os.File) archive {
 			if file.Flags&1 != 0 {
 				return errors.New("the zip archive is encrypted; unpack it and install the executable")
 			} else if errors.Is(err, zip.ErrAlgorithm) {
-				return fmt.Errorf("the zip archive uses compression method %d, not Deflate; unpack it and install the executable", file.Method)
+				return fmt.Errorf("the zip archive uses compression method %d, not Deflate; unpack it and install the executable",
+					file.Method)
 			} else if err != nil {
 				return err
 			}

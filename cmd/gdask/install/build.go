@@ -31,7 +31,8 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 	if err != nil {
 		return errors.New("go not found in PATH; install it from https://go.dev/dl, or install the plugin from an executable")
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, buildTimeout, fmt.Errorf("build timed out after %s", units.FormatDuration(buildTimeout)))
+	ctx, cancel := context.WithTimeoutCause(ctx, buildTimeout,
+		fmt.Errorf("build timed out after %s", units.FormatDuration(buildTimeout)))
 	defer cancel()
 	bin := filepath.Join(filepath.Dir(e.Path), "bin")
 	if err := os.Mkdir(bin, 0o700); err != nil {
@@ -39,7 +40,8 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 	}
 	cmd := exec.CommandContext(ctx, program, "install", "-trimpath", string(from.text))
 	if from.kind == folder {
-		cmd = exec.CommandContext(ctx, program, "build", "-trimpath", "-buildvcs=false", "-o", bin+string(filepath.Separator), ".")
+		cmd = exec.CommandContext(ctx, program,
+			"build", "-trimpath", "-buildvcs=false", "-o", bin+string(filepath.Separator), ".")
 		cmd.Dir = string(from.text)
 	}
 	platform := cmp.Or(g.Platform, lockfile.Platform())
@@ -53,12 +55,18 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 		if err != nil {
 			return buildError(from, err)
 		}
-		cmd.Env = process.WithOverrides(cmd.Env, map[string]string{"GOBIN": "", "GOPATH": filepath.Dir(bin), "GOMODCACHE": strings.TrimSpace(string(cache))})
+		cmd.Env = process.WithOverrides(cmd.Env, map[string]string{
+			"GOBIN":      "",
+			"GOPATH":     filepath.Dir(bin),
+			"GOMODCACHE": strings.TrimSpace(string(cache)),
+		})
 		bin = filepath.Join(bin, system+"_"+arch)
 	}
 	cmd.Env = process.WithOverrides(cmd.Env, g.toolchain(ctx, program, built))
 	began := time.Now()
-	end := g.report("building "+from.String(), func() string { return units.FormatDuration(time.Since(began).Round(time.Second)) + " elapsed" })
+	end := g.report("building "+from.String(), func() string {
+		return units.FormatDuration(time.Since(began).Round(time.Second)) + " elapsed"
+	})
 	_, err = process.Output(ctx, cmd)
 	end()
 	if err != nil {
@@ -147,13 +155,17 @@ func buildError(from Source, err error) error {
 	if len(text) >= 2000 { // process.Output keeps only this much of the end, which may start inside a URL
 		text = text[strings.IndexAny(text, " \n")+1:]
 	}
-	lines := slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return strings.HasPrefix(line, "go: downloading ") })
+	lines := slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool {
+		return strings.HasPrefix(line, "go: downloading ")
+	})
 	text = redactURLs(strings.Join(lines, "\n"))
 	switch {
-	case from.kind == module && (strings.Contains(text, "replace directives") || strings.Contains(text, "exclude directives")):
+	case from.kind == module &&
+		(strings.Contains(text, "replace directives") || strings.Contains(text, "exclude directives")):
 		return errors.New("its go.mod has replace or exclude directives, which apply only in the main module; clone the " +
 			"repository and run `gdask plugin install ./DIRECTORY`")
-	case from.kind == folder && (strings.Contains(text, "go mod tidy") || strings.Contains(text, "go.sum") || strings.Contains(text, "no required module") ||
+	case from.kind == folder && (strings.Contains(text, "go mod tidy") || strings.Contains(text, "go.sum") ||
+		strings.Contains(text, "no required module") ||
 		strings.Contains(text, "go get ")):
 		return fmt.Errorf("module has missing dependencies; run `go -C %s mod tidy` and try again:\n%s", from.text, text)
 	}

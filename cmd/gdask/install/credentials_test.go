@@ -17,7 +17,9 @@ import (
 const secret = "s3cr3t"
 
 func TestServersCannotEchoCredentials(t *testing.T) {
-	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = fmt.Fprint(w, "#!", r.Header) }))
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = fmt.Fprint(w, "#!", r.Header)
+	}))
 	defer other.Close()
 	responses := map[string]struct{ text, want string }{ // $ is the request's URL
 		"/status":    {"HTTP/1.1 500 cannot serve $\r\n\r\n", "500 Internal Server Error"},
@@ -38,7 +40,8 @@ func TestServersCannotEchoCredentials(t *testing.T) {
 	defer server.Close()
 	for path, response := range responses {
 		var messages strings.Builder
-		content, err := get(t, Getter{Messages: &messages}, strings.Replace(server.URL, "//", "//me:"+secret+"@", 1)+path+"?t="+secret)
+		content, err := get(t, Getter{Messages: &messages},
+			strings.Replace(server.URL, "//", "//me:"+secret+"@", 1)+path+"?t="+secret)
 		all := fmt.Sprint(content, err, &messages)
 		if strings.Contains(all, secret) || strings.Contains(all, "Authorization") || !strings.Contains(all, response.want) {
 			t.Errorf("%s: %s; want %s", path, all, response.want)
@@ -68,7 +71,8 @@ func TestBuildErrorsAreRedacted(t *testing.T) {
 		"see https://golang.org/doc/faq#git_https"
 	for _, text := range []string{output, "e:s3cr3t@a.org/cut " + strings.Repeat("a", 2000) + "\n" + output} {
 		got := buildError(Source{module, "a.org/x@v1"}, errors.New("exit status 1: "+text)).Error()
-		if strings.Contains(got, secret) || !strings.Contains(got, "@proxy.example/a.org/x/@v/list: 401") || !strings.Contains(got, "faq#git_https") {
+		if strings.Contains(got, secret) || !strings.Contains(got, "@proxy.example/a.org/x/@v/list: 401") ||
+			!strings.Contains(got, "faq#git_https") {
 			t.Error(got)
 		}
 	}

@@ -49,10 +49,16 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watch := time.AfterFunc(stalled, func() { cancel(fmt.Errorf("no data received for %s", units.FormatDuration(stalled))) })
+	watch := time.AfterFunc(stalled, func() {
+		cancel(fmt.Errorf("no data received for %s", units.FormatDuration(stalled)))
+	})
 	defer watch.Stop()
 	g.addLogin(start)
-	response, err := client.Do((&http.Request{Method: http.MethodGet, URL: start, Header: http.Header{}}).WithContext(ctx))
+	response, err := client.Do((&http.Request{
+		Method: http.MethodGet,
+		URL:    start,
+		Header: http.Header{},
+	}).WithContext(ctx))
 	if err != nil {
 		return downloadError(ctx, err)
 	}
@@ -126,7 +132,11 @@ func isLoopback(host string) bool {
 // proxy returns a function that selects a proxy from the standard environment variables.
 func (g *Getter) proxy() func(*http.Request) (*url.URL, error) {
 	get := func(name string) string { return cmp.Or(g.getenv(name), g.getenv(strings.ToLower(name))) }
-	find := (&httpproxy.Config{HTTPProxy: get("HTTP_PROXY"), HTTPSProxy: get("HTTPS_PROXY"), NoProxy: get("NO_PROXY")}).ProxyFunc()
+	find := (&httpproxy.Config{
+		HTTPProxy:  get("HTTP_PROXY"),
+		HTTPSProxy: get("HTTPS_PROXY"),
+		NoProxy:    get("NO_PROXY"),
+	}).ProxyFunc()
 	return func(r *http.Request) (*url.URL, error) { return find(r.URL) }
 }
 

@@ -71,7 +71,8 @@ func detect(r *bufio.Reader) (format, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", err
 	}
-	if _, err := tar.NewReader(bytes.NewReader(head)).Next(); err == nil || (len(head) == 512 && string(head[257:263]) == "ustar\x00") ||
+	if _, err := tar.NewReader(bytes.NewReader(head)).Next(); err == nil ||
+		(len(head) == 512 && string(head[257:263]) == "ustar\x00") ||
 		(len(head) == 512 && string(head[257:265]) == "ustar  \x00") {
 		return formatTar, nil
 	}

@@ -124,7 +124,8 @@ const describeTimeout = time.Minute
 
 // Describe runs the executable at path and returns its description.
 func Describe(ctx context.Context, path string, environ []string) (d sdk.Description, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, describeTimeout, fmt.Errorf("no response within %s", units.FormatDuration(describeTimeout)))
+	ctx, cancel := context.WithTimeoutCause(ctx, describeTimeout,
+		fmt.Errorf("no response within %s", units.FormatDuration(describeTimeout)))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, "describe")
 	cmd.Env = process.Environment(environ, nil, nil)

@@ -223,14 +223,20 @@ func TestDownloadsSayWhatIsWrong(t *testing.T) {
 	}))
 	defer server.Close()
 	for path, want := range map[string]string{
-		"/away": "redirected to http://plugins.example, which is not encrypted", "/round": "stopped after 10 redirects", "/page": "an HTML page",
-		"/large": "exceeds the size limit", "/endless": "exceeds the size limit", "/missing": "404 Not Found", "/text": "plain text",
+		"/away":    "redirected to http://plugins.example, which is not encrypted",
+		"/round":   "stopped after 10 redirects",
+		"/page":    "an HTML page",
+		"/large":   "exceeds the size limit",
+		"/endless": "exceeds the size limit",
+		"/missing": "404 Not Found",
+		"/text":    "plain text",
 	} {
 		if got, err := get(t, Getter{largest: 1000}, server.URL+path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %q, %v; want %s", path, got, err, want)
 		}
 	}
-	if _, err := get(t, Getter{stalled: 10 * time.Millisecond}, server.URL+"/stalled"); err == nil || !strings.Contains(err.Error(), "no data received for") {
+	if _, err := get(t, Getter{stalled: 10 * time.Millisecond}, server.URL+"/stalled"); err == nil ||
+		!strings.Contains(err.Error(), "no data received for") {
 		t.Errorf("a server that sends nothing: %v", err)
 	}
 	for _, path := range []string{"/plugin", "/moved"} {
@@ -307,9 +313,12 @@ func TestSourcesAreToldApart(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"": "is empty", "./example.com/other": "file ./example.com/other does not exist",
-		"mine": "file mine does not exist", "./empty": "a directory without a Go module",
-		"ftp://example.org/x": `unsupported URL scheme "ftp"`, "https:///x": "invalid URL",
+		"":                    "is empty",
+		"./example.com/other": "file ./example.com/other does not exist",
+		"mine":                "file mine does not exist",
+		"./empty":             "a directory without a Go module",
+		"ftp://example.org/x": `unsupported URL scheme "ftp"`,
+		"https:///x":          "invalid URL",
 	} {
 		if got, err := ParseSource(lockfile.Source(text), dir); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, %v; want %s", text, got, err, want)

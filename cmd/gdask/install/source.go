@@ -85,14 +85,16 @@ const sourceHint = "specify the path to an executable, a URL such as https://exa
 
 // isPath reports whether text is unambiguously a path.
 func isPath(text string) bool {
-	return filepath.IsAbs(text) || strings.HasPrefix(text, ".") || strings.HasPrefix(text, "~") || strings.Contains(text, `\`)
+	return filepath.IsAbs(text) || strings.HasPrefix(text, ".") || strings.HasPrefix(text, "~") ||
+		strings.Contains(text, `\`)
 }
 
 // isPackage reports whether text can be a downloadable Go package, meaning that its first
 // element is a host name.
 func isPackage(text string) bool {
 	host, rest, _ := strings.Cut(text, "/")
-	return strings.Contains(host, ".") && !strings.Contains(host, ":") && host[0] != '-' && rest != "" && !strings.ContainsAny(text, " \t")
+	return strings.Contains(host, ".") && !strings.Contains(host, ":") && host[0] != '-' && rest != "" &&
+		!strings.ContainsAny(text, " \t")
 }
 
 // locked returns the source as recorded in a lock file in dir: paths under dir are

@@ -24,7 +24,8 @@ func (p *Program) errorsCommand() *cobra.Command {
 	var last time.Duration
 	var all bool
 	cmd := q.command(p, &cobra.Command{
-		Use: "errors [ADDRESS]", Short: "Show task failures, grouped by error",
+		Use:   "errors [ADDRESS]",
+		Short: "Show task failures, grouped by error",
 		Long: "Show task failures since the scheduler started, including tasks that were retried and tasks whose\n" +
 			"program has exited. Failures of the same function are grouped if their messages differ only in\n" +
 			"numbers other than exit codes, and the most recent few are listed.",
@@ -36,8 +37,10 @@ func (p *Program) errorsCommand() *cobra.Command {
 		return q.print(e, errorsText(e.Groups, all, q.flags.Args()...))
 	})
 	q.addJSON(cmd)
-	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only errors that occurred within this `duration` (default all)")
-	cmd.Flags().BoolVar(&all, "long", false, "show full messages, tracebacks, and the last 20 failures per error instead of 3")
+	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0,
+		"show only errors that occurred within this `duration` (default all)")
+	cmd.Flags().BoolVar(&all, "long", false,
+		"show full messages, tracebacks, and the last 20 failures per error instead of 3")
 	return cmd
 }
 

@@ -34,7 +34,8 @@ func usagef(format string, args ...any) error { return &Error{ExitUsage, fmt.Err
 // ExitCodesHelp returns the `gdask help exit-codes` topic.
 func ExitCodesHelp() *cobra.Command {
 	return &cobra.Command{
-		Use: "exit-codes", Short: "Exit codes used by gdask",
+		Use:   "exit-codes",
+		Short: "Exit codes used by gdask",
 		Long: "All commands use these exit codes:\n\n" +
 			"  0  success\n" +
 			"  1  failure; the last lines on stderr give the reason\n" +

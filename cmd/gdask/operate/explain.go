@@ -17,7 +17,8 @@ import (
 func (p *Program) explainCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "explain [ADDRESS] [KEY | BATCH | POOL]...", Short: "Explain bottlenecks, stuck tasks and scaling decisions",
+		Use:   "explain [ADDRESS] [KEY | BATCH | POOL]...",
+		Short: "Explain bottlenecks, stuck tasks and scaling decisions",
 		Long: "For a task KEY, explain why the task is not running or what happened to it, with one sentence per\n" +
 			"cause. Pass a function name as KEY to explain one of its tasks in each state. For a BATCH, explain\n" +
 			"what it is waiting for; use its number if a cluster or pool has the same name. For a POOL, list\n" +

@@ -18,7 +18,8 @@ func (p *Program) dumpCommand() *cobra.Command {
 	var out string
 	var o gdask.DumpOptions
 	cmd := q.command(p, &cobra.Command{
-		Use: "dump [ADDRESS] -o FILE", Short: "Dump scheduler and worker state to a file",
+		Use:   "dump [ADDRESS] -o FILE",
+		Short: "Dump scheduler and worker state to a file",
 		Long: "Write the state of the scheduler and its workers to a file in Dask's cluster dump format. The\n" +
 			"default is FILE.msgpack.gz; select YAML or JSON with the file extension or with --format.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
@@ -46,7 +47,8 @@ func (p *Program) reportCommand() *cobra.Command {
 	var out string
 	var duration, last time.Duration
 	cmd := q.command(p, &cobra.Command{
-		Use: "report [ADDRESS] -o FILE", Short: "Record cluster activity and write a performance report",
+		Use:   "report [ADDRESS] -o FILE",
+		Short: "Record cluster activity and write a performance report",
 		Long: "Record cluster activity until Ctrl-C or for --duration, then write a self-contained HTML report.\n" +
 			"It includes the bottlenecks, the status page's charts and tables, profiles and the scheduler log.\n" +
 			"With --last, report on past activity immediately instead of recording.",
@@ -75,7 +77,8 @@ func (p *Program) reportCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVarP(&out, "output", "o", "dask-report.html", "output `file`")
 	flagvalue.DurationVar(f, &duration, "duration", 0, "record for this `duration` (default until Ctrl-C)")
-	flagvalue.DurationVar(f, &last, "last", 0, "report on the last `duration` of activity, using the scheduler's retained history")
+	flagvalue.DurationVar(f, &last, "last", 0,
+		"report on the last `duration` of activity, using the scheduler's retained history")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if last != 0 && duration != 0 {
 			return usagef("--last and --duration are mutually exclusive")

@@ -27,7 +27,8 @@ func (p *Program) historyCommand() *cobra.Command {
 	var q Query
 	var last time.Duration
 	cmd := q.command(p, &cobra.Command{
-		Use: "history [ADDRESS] [PREFIX]...", Short: "Show a cluster's task and event history",
+		Use:   "history [ADDRESS] [PREFIX]...",
+		Short: "Show a cluster's task and event history",
 		Long: "Show task runs since the cluster started, by task prefix, by worker and by minute. Also\n" +
 			"list the workers that joined, left or died, scheduler restarts, clients that lost their connection,\n" +
 			"and who scaled, retired, restarted or cancelled what.\n" +
@@ -44,7 +45,8 @@ func (p *Program) historyCommand() *cobra.Command {
 		return q.print(h, historyText(h))
 	})
 	q.addJSON(cmd)
-	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0, "show only the last `duration` of activity; runs are counted in whole minutes (default all)")
+	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0,
+		"show only the last `duration` of activity; runs are counted in whole minutes (default all)")
 	return cmd
 }
 
@@ -67,7 +69,8 @@ func keepKinds(h *status.History, names []string) error {
 			}
 		}
 		if !found {
-			return fmt.Errorf("no %q tasks ran in that period%s; run `gdask history` to list the task prefixes", name, suggest.DidYouMean(name, known))
+			return fmt.Errorf("no %q tasks ran in that period%s; run `gdask history` to list the task prefixes",
+				name, suggest.DidYouMean(name, known))
 		}
 	}
 	h.Kinds = slices.DeleteFunc(h.Kinds, func(k status.KindHistory) bool { return !kept[k.Name] })

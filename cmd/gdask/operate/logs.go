@@ -28,7 +28,8 @@ func (p *Program) logsCommand() *cobra.Command {
 	var q Query
 	l := logReader{program: p, query: &q, shown: map[string][]gdask.LogLine{}}
 	cmd := q.command(p, &cobra.Command{
-		Use: "logs [ADDRESS] [scheduler | workers | cluster | WORKER]...", Short: "Print cluster logs",
+		Use:   "logs [ADDRESS] [scheduler | workers | cluster | WORKER]...",
+		Short: "Print cluster logs",
 		Long: "Print the logs of the scheduler, all workers, the cluster that starts the workers, or individual\n" +
 			"workers. By default, all logs are printed. For a worker that never joined the scheduler, its\n" +
 			"process output is printed instead; --output does the same for all workers.",

@@ -17,7 +17,8 @@ func (p *Program) profileCommand() *cobra.Command {
 	var last time.Duration
 	var lines int
 	cmd := q.command(p, &cobra.Command{
-		Use: "profile [ADDRESS] [TASK]", Short: "Show the functions in which tasks spend their time",
+		Use:   "profile [ADDRESS] [TASK]",
+		Short: "Show the functions in which tasks spend their time",
 		Long: "Show the functions in which tasks spent their time during the last few minutes, either for all\n" +
 			"tasks or for those named TASK. Time spent waiting is included. The dashboard's /profile page also\n" +
 			"shows the call tree.",

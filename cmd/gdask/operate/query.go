@@ -120,7 +120,12 @@ func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, 
 		return err
 	}
 	c, err := gdask.NewClient(limited, address, gdask.ClientOptions{
-		Name: status.CommandClient, NotDefault: true, Timeout: q.timeout, Security: o, Stdout: io.Discard, Stderr: io.Discard,
+		Name:       status.CommandClient,
+		NotDefault: true,
+		Timeout:    q.timeout,
+		Security:   o,
+		Stdout:     io.Discard,
+		Stderr:     io.Discard,
 	})
 	if err != nil {
 		return q.explainTimeout(limited, err)
@@ -196,7 +201,8 @@ func Reach(ctx context.Context, f *schedulerfile.File, o security.Options) (*com
 		return nil, err
 	}
 	if err != nil && f.Path != "" {
-		return nil, &Error{ExitNoCluster, schedulerfile.Unreachable(f.Path, fmt.Errorf("cannot reach a scheduler at %s: %w", f.Address, err))}
+		return nil, &Error{ExitNoCluster, schedulerfile.Unreachable(f.Path,
+			fmt.Errorf("cannot reach a scheduler at %s: %w", f.Address, err))}
 	}
 	if err != nil {
 		return nil, &Error{ExitNoCluster, fmt.Errorf("cannot reach a scheduler at %s: %w; check that it is running and that "+
@@ -240,7 +246,8 @@ func choose(running []*schedulerfile.File, name string) (*schedulerfile.File, er
 		return nil, &Error{ExitNoCluster, errors.New("no cluster is running on this machine for the current user; specify a " +
 			"scheduler address or start a cluster with `gdask`")}
 	case len(found) == 0:
-		return nil, &Error{ExitNoCluster, fmt.Errorf("cluster %q is not running on this machine; running clusters:%s", name, &list)}
+		return nil, &Error{ExitNoCluster, fmt.Errorf("cluster %q is not running on this machine; running clusters:%s",
+			name, &list)}
 	}
 	return nil, usagef("multiple clusters are running on this machine; specify one by name or address:%s", &list)
 }

@@ -22,7 +22,8 @@ const closeReserve = 5 * time.Second
 func (p *Program) retireCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "retire [ADDRESS] WORKER...", Short: "Shut down workers without losing their results",
+		Use:   "retire [ADDRESS] WORKER...",
+		Short: "Shut down workers without losing their results",
 		Long: "Shut down workers gracefully. They first finish their tasks and hand their results to other\n" +
 			"workers. A worker keeps running if no other worker can take its results. The cluster does not\n" +
 			"replace retired workers. Specify workers by name, or by address after the scheduler's address.",
@@ -72,7 +73,8 @@ func checkWorkers(ctx context.Context, a gdask.Admin, names []string) error {
 		if !known[name] && len(list) == 0 {
 			return fmt.Errorf("unknown worker %q: the cluster has no workers", name)
 		} else if !known[name] {
-			return fmt.Errorf("unknown worker %q; available workers: %s", name, strings.Join(list[:min(len(list), 20)], ", "))
+			return fmt.Errorf("unknown worker %q; available workers: %s",
+				name, strings.Join(list[:min(len(list), 20)], ", "))
 		}
 	}
 	return nil
@@ -82,7 +84,8 @@ func (p *Program) restartCommand() *cobra.Command {
 	var q Query
 	var noWait, rolling bool
 	cmd := q.command(p, &cobra.Command{
-		Use: "restart [ADDRESS] [WORKER...]", Short: "Restart the whole cluster or individual workers",
+		Use:   "restart [ADDRESS] [WORKER...]",
+		Short: "Restart the whole cluster or individual workers",
 		Long: "Without arguments, cancel the tasks of all clients, discard all results and restart every worker.\n" +
 			"With worker names, restart only those workers; other workers take over their tasks and results.\n" +
 			"With --rolling, restart the named workers, or all of them, one at a time, so that results are kept.",
@@ -115,8 +118,10 @@ func (p *Program) restartCommand() *cobra.Command {
 		return err
 	})
 	q.addJSON(cmd)
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return once the old workers have exited, without waiting for the new ones")
-	cmd.Flags().BoolVar(&rolling, "rolling", false, "restart one worker at a time, keeping tasks and results; --timeout applies to each")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false,
+		"return once the old workers have exited, without waiting for the new ones")
+	cmd.Flags().BoolVar(&rolling, "rolling", false,
+		"restart one worker at a time, keeping tasks and results; --timeout applies to each")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if rolling && noWait {
 			return usagef("--rolling conflicts with --no-wait, because it waits for each worker")
@@ -152,7 +157,8 @@ func restartInTurn(ctx context.Context, a gdask.Admin, names []string, timeout t
 			continue
 		}
 		if left := names[i+1:]; len(left) > 0 {
-			err = errors.Join(err, fmt.Errorf("stopped before restarting the remaining workers: %s", strings.Join(left, ", ")))
+			err = errors.Join(err, fmt.Errorf("stopped before restarting the remaining workers: %s",
+				strings.Join(left, ", ")))
 		}
 		return outcomes, err
 	}

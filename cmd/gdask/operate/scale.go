@@ -24,7 +24,8 @@ func (p *Program) scaleCommand() *cobra.Command {
 	var memory string
 	var wait bool
 	cmd := q.command(p, &cobra.Command{
-		Use: "scale [ADDRESS] [N | POOL=N | POOL]...", Short: "Set the number of workers",
+		Use:   "scale [ADDRESS] [N | POOL=N | POOL]...",
+		Short: "Set the number of workers",
 		Long: "Set the number of workers in a cluster or its pools, and turn off adaptive scaling for them. With\n" +
 			"--cores or --memory, use as many workers as it takes to reach that total. The command returns\n" +
 			"immediately, while workers are still starting or handing over their results; use --wait to block\n" +
@@ -75,7 +76,8 @@ func checkPoolNamed(pools []scaling.Pool, name, example string) error {
 	for i, p := range pools {
 		names[i] = p.Name
 	}
-	return usagef("the cluster has multiple pools (%s); specify one, such as %s%s", strings.Join(names, ", "), names[0], example)
+	return usagef("the cluster has multiple pools (%s); specify one, such as %s%s",
+		strings.Join(names, ", "), names[0], example)
 }
 
 // printPools prints the state of the pools after a change if --json is set.
@@ -128,7 +130,8 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 				return nil, usagef("invalid number of workers %q; use a value such as 10 or POOL=10", arg)
 			}
 		} else if all == (scaling.Target{}) {
-			return nil, usagef("missing number of workers; specify a value such as %s, or use --cores or --memory", strings.TrimPrefix(pool+"=10", "="))
+			return nil, usagef("missing number of workers; specify a value such as %s, or use --cores or --memory",
+				strings.TrimPrefix(pool+"=10", "="))
 		}
 		targets = append(targets, t)
 	}
@@ -186,9 +189,17 @@ func scaleProgress(pools []scaling.Pool, targets []poolTarget, started map[strin
 			first = v.Running
 			started[pool.Name] = first
 		}
-		kind := progress.Kind{Name: strings.TrimSpace(pool.Name + " workers started"), Total: v.Desired - first, Done: v.Running - first}
+		kind := progress.Kind{
+			Name:  strings.TrimSpace(pool.Name + " workers started"),
+			Total: v.Desired - first,
+			Done:  v.Running - first,
+		}
 		if v.Desired < first {
-			kind = progress.Kind{Name: strings.TrimSpace(pool.Name + " workers stopped"), Total: first - v.Desired, Done: first - v.Running}
+			kind = progress.Kind{
+				Name:  strings.TrimSpace(pool.Name + " workers stopped"),
+				Total: first - v.Desired,
+				Done:  first - v.Running,
+			}
 		}
 		kind.Done = min(max(kind.Done, 0), kind.Total)
 		kinds = append(kinds, kind)
@@ -205,7 +216,8 @@ func (p *Program) adaptCommand() *cobra.Command {
 	var off bool
 	var o scaling.Adaptive
 	cmd := q.command(p, &cobra.Command{
-		Use: "adapt [ADDRESS] [POOL=]MIN:MAX...", Short: "Scale the number of workers with the load",
+		Use:   "adapt [ADDRESS] [POOL=]MIN:MAX...",
+		Short: "Scale the number of workers with the load",
 		Long: "Turn on adaptive scaling for a cluster or its pools, between MIN and MAX workers. Omit MAX for no\n" +
 			"upper limit. Use `gdask explain` to see the scaling decisions and their reasons.",
 		Example: "  gdask adapt 1:10\n  gdask adapt cpu=1:20 gpu=0:4\n  gdask adapt --off",
@@ -244,9 +256,11 @@ func (p *Program) adaptCommand() *cobra.Command {
 	})
 	q.addJSON(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&off, "off", false, "turn off adaptive scaling for the cluster or the named pools, keeping the current workers")
+	f.BoolVar(&off, "off", false,
+		"turn off adaptive scaling for the cluster or the named pools, keeping the current workers")
 	flagvalue.DurationVar(f, &o.Interval, "interval", 0, "`time` between scaling decisions (default 1s)")
-	flagvalue.DurationVar(f, &o.TargetDuration, "target-duration", 0, "target `time` for finishing the current work (default 5s)")
+	flagvalue.DurationVar(f, &o.TargetDuration, "target-duration", 0,
+		"target `time` for finishing the current work (default 5s)")
 	flagvalue.IntVar(f, &o.WaitCount, "wait-count", "", 0, "`number` of consecutive decisions that must find a worker "+
 		"unneeded before it is retired (default 3)")
 	cmd.ValidArgsFunction = q.complete(poolNames)

@@ -18,7 +18,8 @@ func (p *Program) statusCommand() *cobra.Command {
 	var q Query
 	var watch, check bool
 	cmd := q.command(p, &cobra.Command{
-		Use: "status [ADDRESS]", Short: "Show a cluster's activity, pools and problems",
+		Use:   "status [ADDRESS]",
+		Short: "Show a cluster's activity, pools and problems",
 		Long: "Show the scheduler, workers, task counts by state, batches, pools with their current and desired sizes,\n" +
 			"problems and bottlenecks. With --watch, show the progress of each task prefix and batch until Ctrl-C.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
@@ -111,8 +112,14 @@ func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
 	prefixes := slices.Clone(s.Prefixes)
 	for _, b := range s.Batches {
 		i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == b.Prefix })
-		shown := (k.all && i >= 0) || slices.ContainsFunc(k.kinds, func(kind progress.Kind) bool { return kind.Name == b.Prefix })
-		p := status.Prefix{Name: b.Prefix, Finished: int64(b.Done), Tasks: status.Tasks{"erred": b.Failed, "queued": b.Tasks - b.Done - b.Failed}}
+		shown := (k.all && i >= 0) || slices.ContainsFunc(k.kinds, func(kind progress.Kind) bool {
+			return kind.Name == b.Prefix
+		})
+		p := status.Prefix{
+			Name:     b.Prefix,
+			Finished: int64(b.Done),
+			Tasks:    status.Tasks{"erred": b.Failed, "queued": b.Tasks - b.Done - b.Failed},
+		}
 		p.Progress = status.Progress{Tasks: b.Tasks, Done: b.Done, Erred: b.Failed}
 		switch {
 		case b.Settled() && !shown:
@@ -169,8 +176,9 @@ func (k *taskKinds) count(p *status.Prefix) progress.Kind {
 func (p *Program) workersCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "workers [ADDRESS]", Short: "List a cluster's workers",
-		Long: "List a cluster's workers, including those that were requested but have not joined yet.",
+		Use:   "workers [ADDRESS]",
+		Short: "List a cluster's workers",
+		Long:  "List a cluster's workers, including those that were requested but have not joined yet.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		workers, err := listWorkers(ctx, a)
 		if err != nil {

@@ -14,7 +14,8 @@ import (
 func (p *Program) stopCommand() *cobra.Command {
 	var q Query
 	cmd := q.command(p, &cobra.Command{
-		Use: "stop [ADDRESS]", Short: "Shut down a cluster and all its workers",
+		Use:   "stop [ADDRESS]",
+		Short: "Shut down a cluster and all its workers",
 		Long: "Shut down the scheduler and all its workers immediately. Results are lost and all futures fail.\n" +
 			"To restart only the scheduler, stop it with a signal instead, for example with Ctrl-C or systemd.\n" +
 			"Its workers then keep their results and wait for the next scheduler.",
@@ -32,7 +33,8 @@ func (p *Program) stopCommand() *cobra.Command {
 			Address string `json:"address"`
 			Workers int    `json:"workers"`
 		}{s.Name, s.Address, len(s.Workers)},
-			safetext.Sprintf("stopped %s with %s\n", strings.TrimSpace(s.Name+" "+s.Address), units.Count(len(s.Workers), "worker")))
+			safetext.Sprintf("stopped %s with %s\n",
+				strings.TrimSpace(s.Name+" "+s.Address), units.Count(len(s.Workers), "worker")))
 	})
 	q.addJSON(cmd)
 	return cmd

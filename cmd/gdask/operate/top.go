@@ -28,7 +28,8 @@ const (
 func (p *Program) topCommand() *cobra.Command {
 	q := Query{endless: true}
 	return q.command(p, &cobra.Command{
-		Use: "top [ADDRESS]", Short: "Monitor a cluster live in the terminal",
+		Use:   "top [ADDRESS]",
+		Short: "Monitor a cluster live in the terminal",
 		Long: "Show progress, findings, task prefixes, memory by worker, programs and recent events, refreshing every\n" +
 			"second until you press q or Ctrl-C. Workers that need attention come first, and rows that do not fit\n" +
 			"are counted. If the output is a file or pipe, print a single snapshot with all rows.",

@@ -20,7 +20,15 @@ func largeCluster() *status.Cluster {
 		s.Workers = append(s.Workers, status.Worker{Name: fmt.Sprint("node-", i), Status: "running", Slowdown: 1})
 		s.Events = append(s.Events, status.Event{Text: strings.Repeat("long ", 40)})
 	}
-	s.Workers[77] = status.Worker{Name: "node-77", Status: "running", Slowdown: 5, Slow: true, Memory: 300 << 20, MemoryLimit: 1 << 30, Spilled: 2 << 30}
+	s.Workers[77] = status.Worker{
+		Name:        "node-77",
+		Status:      "running",
+		Slowdown:    5,
+		Slow:        true,
+		Memory:      300 << 20,
+		MemoryLimit: 1 << 30,
+		Spilled:     2 << 30,
+	}
 	s.Prefixes = []status.Prefix{
 		{Name: "earlier", RecentShare: 0.9, Finished: 80},
 		{Name: "train", RecentShare: 0.1, Finished: 50, Progress: status.Progress{Tasks: 7, Done: 3, Running: 2}},
@@ -50,13 +58,15 @@ func TestTopAccountsForEveryRowAtAnySize(t *testing.T) {
 		for height := 8; height < 60; height++ {
 			text := topText(s, width, height)
 			for line := range strings.Lines(text) {
-				if utf8.RuneCountInString(line) > width+1 || strings.Contains(line, "\x1b") || (strings.HasPrefix(line, "node-") && strings.HasSuffix(line, "…\n")) {
+				if utf8.RuneCountInString(line) > width+1 || strings.Contains(line, "\x1b") ||
+					(strings.HasPrefix(line, "node-") && strings.HasSuffix(line, "…\n")) {
 					t.Fatalf("width %d: line %q", width, line)
 				}
 			}
 			hidden := fmt.Sprintf("… %d of 200 workers hidden\n", 200-strings.Count(text, "\nnode-"))
 			lines := strings.Count(text, "\n")
-			if lines > height || lines < height-1 || !strings.Contains(text, hidden) || !strings.Contains(text, "200 events hidden") {
+			if lines > height || lines < height-1 || !strings.Contains(text, hidden) ||
+				!strings.Contains(text, "200 events hidden") {
 				t.Fatalf("want %d lines with %q:\n%s", height, hidden, text)
 			}
 		}
@@ -73,7 +83,8 @@ func TestStatusAndExplainHaveTheSentencesOfTheScheduler(t *testing.T) {
 		t.Errorf("problems %q", v.Problems)
 	}
 	for _, text := range []string{v.text(0), (&explanation{Reasons: s.Reasons}).text(0)} {
-		if strings.Count(text, s.Reasons[0].Text) != 1 || !strings.Contains(text, s.Reasons[2].Text) || strings.Contains(text, "\x1b") {
+		if strings.Count(text, s.Reasons[0].Text) != 1 || !strings.Contains(text, s.Reasons[2].Text) ||
+			strings.Contains(text, "\x1b") {
 			t.Error(text)
 		}
 	}

@@ -102,7 +102,8 @@ func topText(s *status.Cluster, width, height int) string {
 func topHeader(s *status.Cluster) string {
 	v := clusterView{Cluster: s}
 	text := safetext.Sprintf("%s  %s, %s, %.0f tasks/s, scheduler load %.0f%%\n",
-		s.Address, units.Count(len(s.Workers), "worker"), units.Count(s.Threads, "thread"), s.TasksPerSecond, 100*s.Saturation)
+		s.Address, units.Count(len(s.Workers), "worker"), units.Count(s.Threads, "thread"),
+		s.TasksPerSecond, 100*s.Saturation)
 	if w := s.Work; w.Tasks > 0 {
 		const barWidth = 10
 		filled := min(barWidth*(w.Done+w.Erred)/w.Tasks, barWidth)
@@ -137,7 +138,8 @@ func tableBlock(rows [][]string, noun string, weight, width int) *block {
 func kindRows(kinds []status.Prefix) [][]string {
 	rows := [][]string{{"PREFIX", "DONE", "RUNNING", "ERRED", "SHARE", "MEAN", "HELD", "LONGEST"}}
 	order := func(a, b status.Prefix) int {
-		return cmp.Or(cmp.Compare(min(b.Progress.Tasks, 1), min(a.Progress.Tasks, 1)), cmp.Compare(b.RecentShare, a.RecentShare))
+		return cmp.Or(cmp.Compare(min(b.Progress.Tasks, 1), min(a.Progress.Tasks, 1)),
+			cmp.Compare(b.RecentShare, a.RecentShare))
 	}
 	for _, k := range slices.SortedStableFunc(slices.Values(kinds), order) {
 		p := k.Progress

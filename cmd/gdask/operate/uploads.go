@@ -40,7 +40,8 @@ func (p *Program) uploadsCommand() *cobra.Command {
 		Long: "Unregister files and plugins, by name or file name, and delete them from the journal. Running workers\n" +
 			"keep the files and modules that they already have until `gdask restart`.",
 	}
-	cmd.AddCommand(p.changeUploadsCommand(enable, gdask.Admin.EnableUploads), p.changeUploadsCommand(remove, gdask.Admin.RemoveUploads))
+	cmd.AddCommand(p.changeUploadsCommand(enable, gdask.Admin.EnableUploads),
+		p.changeUploadsCommand(remove, gdask.Admin.RemoveUploads))
 	return cmd
 }
 
@@ -69,7 +70,8 @@ func (p *Program) changeUploadsCommand(cmd *cobra.Command, change uploadChange) 
 
 	q.addJSON(cmd)
 	cmd.Flags().BoolVar(&selection.Disabled, "disabled", false, "select all disabled files and plugins")
-	cmd.Flags().StringVar(&selection.Kind, "kind", "", "select only this `kind`: file, worker-plugin, nanny-plugin or scheduler-plugin")
+	cmd.Flags().StringVar(&selection.Kind,
+		"kind", "", "select only this `kind`: file, worker-plugin, nanny-plugin or scheduler-plugin")
 	return cmd
 }
 

@@ -43,7 +43,9 @@ func problemsOf(s *status.Cluster) []string {
 	}
 	var problems []string // older schedulers do not report reasons
 	if n := s.Tasks["no-worker"]; n > 0 && len(s.Workers) > 0 {
-		problems = append(problems, fmt.Sprintf("%s cannot run on any current worker; run `gdask explain KEY` for details", units.Count(n, "task")))
+		problems = append(problems,
+			fmt.Sprintf("%s cannot run on any current worker; run `gdask explain KEY` for details",
+				units.Count(n, "task")))
 	}
 	return append(problems, sentences(s.Problems(), status.Problem)...)
 }
@@ -64,7 +66,8 @@ func (v *clusterView) text(width int) string {
 		used = used + w.Memory
 		limit = limit + w.MemoryLimit
 	}
-	line("Workers", "%d with %s, using %s of memory", len(v.Workers), units.Count(v.Threads, "thread"), memoryOf(used, limit))
+	line("Workers", "%d with %s, using %s of memory",
+		len(v.Workers), units.Count(v.Threads, "thread"), memoryOf(used, limit))
 	if v.Exits.Count > 0 && len(v.Exits.Latest) > 0 {
 		last := v.Exits.Latest[0]
 		line("Restarts", "%s; most recently worker %s, %s ago: %s", units.Count(v.Exits.Count, "unplanned worker exit"),
@@ -184,7 +187,11 @@ func newWorkerViews(s *status.Cluster, pools []scaling.Pool) []workerView {
 			i := slices.IndexFunc(views, func(v workerView) bool { return v.Address != "" && v.Address == w.Address })
 			if i < 0 {
 				views = append(views, workerView{Worker: status.Worker{
-					Name: w.Name, Address: w.Address, Status: string(w.State), Threads: p.Threads, MemoryLimit: p.MemoryLimit,
+					Name:        w.Name,
+					Address:     w.Address,
+					Status:      string(w.State),
+					Threads:     p.Threads,
+					MemoryLimit: p.MemoryLimit,
 				}})
 				i = len(views) - 1
 				views[i].Restarts, views[i].LastExit = exitsOf(s, w.Name)
@@ -256,7 +263,8 @@ func reasonText(workers []workerView) string {
 // decisionText formats a pool's latest scaling decisions.
 func decisionText(p *status.Pool) string {
 	var b strings.Builder
-	_, _ = safetext.Fprintf(&b, "%s: %d of %d workers running; scaling is %s\n", strings.TrimSpace("pool "+p.Name), p.Running, p.Desired, p.Scaling())
+	_, _ = safetext.Fprintf(&b, "%s: %d of %d workers running; scaling is %s\n",
+		strings.TrimSpace("pool "+p.Name), p.Running, p.Desired, p.Scaling())
 	if p.Reason != "" {
 		_, _ = safetext.Fprintf(&b, "  now: %s\n", p.Reason)
 	}

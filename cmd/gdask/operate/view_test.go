@@ -20,28 +20,71 @@ import (
 func example() (*status.Cluster, []scaling.Pool) {
 	exit := status.Exit{Worker: "cpu-0", SecondsAgo: 75, Cause: "signal: killed"}
 	s := &status.Cluster{
-		Exits: status.Exits{Count: 2, Latest: []status.Exit{exit}},
-		Name:  "mine", Address: "tcp://10.0.0.1:8786", Dashboard: "http://10.0.0.1:8787/status", Uptime: 200, Threads: 3, Clients: 1,
-		Saturation: 0.95, ResultBytes: 3 << 30, Tasks: status.Tasks{"processing": 3, "memory": 40, "no-worker": 1, "erred": 2, "released": 0},
+		Exits:       status.Exits{Count: 2, Latest: []status.Exit{exit}},
+		Name:        "mine",
+		Address:     "tcp://10.0.0.1:8786",
+		Dashboard:   "http://10.0.0.1:8787/status",
+		Uptime:      200,
+		Threads:     3,
+		Clients:     1,
+		Saturation:  0.95,
+		ResultBytes: 3 << 30,
+		Tasks:       status.Tasks{"processing": 3, "memory": 40, "no-worker": 1, "erred": 2, "released": 0},
 		Workers: []status.Worker{
-			{Name: "cpu-0", Address: "tcp://10.0.0.2:1", Status: "running", Threads: 2, CPU: 130.4, Memory: 1 << 30,
-				MemoryLimit: 4 << 30, Processing: 3, InMemory: 40,
-				Restarts: 2, LastExit: &exit},
-			{Name: "gpu-0", Address: "tcp://10.0.0.3:1", Status: "paused", Threads: 1, Memory: 4 << 30, MemoryLimit: 4 << 30, Silent: 75, Unresponsive: true},
+			{
+				Name:        "cpu-0",
+				Address:     "tcp://10.0.0.2:1",
+				Status:      "running",
+				Threads:     2,
+				CPU:         130.4,
+				Memory:      1 << 30,
+				MemoryLimit: 4 << 30,
+				Processing:  3,
+				InMemory:    40,
+				Restarts:    2,
+				LastExit:    &exit,
+			},
+			{
+				Name:         "gpu-0",
+				Address:      "tcp://10.0.0.3:1",
+				Status:       "paused",
+				Threads:      1,
+				Memory:       4 << 30,
+				MemoryLimit:  4 << 30,
+				Silent:       75,
+				Unresponsive: true,
+			},
 			{Name: "gpu-1", Address: "tcp://10.0.0.3:2", Status: "paused", Memory: 4 << 30, MemoryLimit: 4 << 30},
 		},
 	}
 	return s, []scaling.Pool{
-		{Name: "cpu", Manager: "local", WorkerClass: "subprocess", Target: 1,
-			Workers: []scaling.Worker{{Name: "cpu-0", State: scaling.Running, Address: "tcp://10.0.0.2:1"}}},
 		{
-			Name: "gpu", Manager: "slurm", WorkerClass: "subprocess", Threads: 1, MemoryLimit: 4 << 30, Target: 4,
-			Adaptive: &scaling.Adaptive{Minimum: 1, Maximum: 4, Interval: 2 * time.Second},
+			Name:        "cpu",
+			Manager:     "local",
+			WorkerClass: "subprocess",
+			Target:      1,
+			Workers:     []scaling.Worker{{Name: "cpu-0", State: scaling.Running, Address: "tcp://10.0.0.2:1"}},
+		},
+		{
+			Name:        "gpu",
+			Manager:     "slurm",
+			WorkerClass: "subprocess",
+			Threads:     1,
+			MemoryLimit: 4 << 30,
+			Target:      4,
+			Adaptive:    &scaling.Adaptive{Minimum: 1, Maximum: 4, Interval: 2 * time.Second},
 			Workers: []scaling.Worker{
-				{Name: "gpu-0", State: scaling.Running, Address: "tcp://10.0.0.3:1"}, {Name: "gpu-1", State: scaling.Running, Address: "tcp://10.0.0.3:2"},
-				{Name: "gpu-2", State: scaling.Queued, Reason: "the partition is full"}, {Name: "gpu-3", State: scaling.Starting},
+				{Name: "gpu-0", State: scaling.Running, Address: "tcp://10.0.0.3:1"},
+				{Name: "gpu-1", State: scaling.Running, Address: "tcp://10.0.0.3:2"},
+				{Name: "gpu-2", State: scaling.Queued, Reason: "the partition is full"},
+				{Name: "gpu-3", State: scaling.Starting},
 			},
-			Decisions: []scaling.Decision{{Time: time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local), From: 2, To: 4, Reason: "40 s of work"}},
+			Decisions: []scaling.Decision{{
+				Time:   time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local),
+				From:   2,
+				To:     4,
+				Reason: "40 s of work",
+			}},
 		},
 	}
 }
@@ -150,9 +193,13 @@ func TestTargets(t *testing.T) {
 			t.Errorf("%q: %+v, %v", c.args, got, err)
 		}
 	}
-	for args, want := range map[string]string{"": "specify a value such as 10", "gpu": "such as gpu=10",
-		"gpu=x": `invalid number of workers "gpu=x"`, "cpu=-1": "invalid number of workers",
-		"-3": `invalid number of workers "-3"`} {
+	for args, want := range map[string]string{
+		"":       "specify a value such as 10",
+		"gpu":    "such as gpu=10",
+		"gpu=x":  `invalid number of workers "gpu=x"`,
+		"cpu=-1": "invalid number of workers",
+		"-3":     `invalid number of workers "-3"`,
+	} {
 		_, err := parseTargets(strings.Fields(args), 0, "")
 		if e, ok := errors.AsType[*Error](err); !ok || e.Code != ExitUsage || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", args, err, want)
@@ -162,11 +209,14 @@ func TestTargets(t *testing.T) {
 
 func TestRanges(t *testing.T) {
 	for arg, want := range map[string]poolTarget{ // Workers is the minimum, Cores the maximum
-		"1:10": {"", scaling.Target{Workers: 1, Cores: 10}}, "gpu=0:4": {"gpu", scaling.Target{Cores: 4}},
-		"2:": {"", scaling.Target{Workers: 2}}, ":3": {"", scaling.Target{Cores: 3}},
+		"1:10":    {"", scaling.Target{Workers: 1, Cores: 10}},
+		"gpu=0:4": {"gpu", scaling.Target{Cores: 4}},
+		"2:":      {"", scaling.Target{Workers: 2}},
+		":3":      {"", scaling.Target{Cores: 3}},
 	} {
 		pool, o, err := parseRange(arg, scaling.Adaptive{WaitCount: 7})
-		if err != nil || pool != want.pool || o.Minimum != want.target.Workers || o.Maximum != want.target.Cores || o.WaitCount != 7 {
+		if err != nil || pool != want.pool || o.Minimum != want.target.Workers || o.Maximum != want.target.Cores ||
+			o.WaitCount != 7 {
 			t.Errorf("%s: %q %+v, %v", arg, pool, o, err)
 		}
 	}
@@ -179,9 +229,19 @@ func TestRanges(t *testing.T) {
 
 func TestAddressesAreToldFromNames(t *testing.T) {
 	for arg, want := range map[string]bool{
-		"tcp://10.0.0.1:8786": true, "unix:///tmp/s": true, "localhost:8786": true, "10.0.0.1:8786": true,
-		"[::1]:8786": true, "node-7.example:1": true, " 'node-7:1' ": true,
-		"1:10": false, "10": false, "gpu=4": false, "inc-5c1f": false, "('sum', 1)": false, "scheduler": false,
+		"tcp://10.0.0.1:8786": true,
+		"unix:///tmp/s":       true,
+		"localhost:8786":      true,
+		"10.0.0.1:8786":       true,
+		"[::1]:8786":          true,
+		"node-7.example:1":    true,
+		" 'node-7:1' ":        true,
+		"1:10":                false,
+		"10":                  false,
+		"gpu=4":               false,
+		"inc-5c1f":            false,
+		"('sum', 1)":          false,
+		"scheduler":           false,
 	} {
 		if isAddress(arg) != want {
 			t.Errorf("%s: %v", arg, !want)
@@ -207,7 +267,8 @@ func TestTheOnlyClusterIsFound(t *testing.T) {
 	} {
 		got, err := choose(c.running, c.name)
 		e, _ := errors.AsType[*Error](err)
-		if got != c.want || (err != nil) != (c.code != 0) || (e != nil && (e.Code != c.code || !strings.Contains(err.Error(), c.says))) {
+		if got != c.want || (err != nil) != (c.code != 0) ||
+			(e != nil && (e.Code != c.code || !strings.Contains(err.Error(), c.says))) {
 			t.Errorf("%d running, name %q: %v, %v", len(c.running), c.name, got, err)
 		}
 	}
@@ -280,7 +341,9 @@ func TestWatchedProgressOmitsEarlierWork(t *testing.T) {
 
 func TestAProfileAsText(t *testing.T) {
 	p := &gdask.Profile{Samples: 8, Functions: []gdask.ProfiledFunction{
-		{Name: "parse", File: "load.go", Own: 5, Total: 6}, {Name: "load", File: "load.go", Own: 1, Total: 8}, {Name: "Sum", File: "crc.go", Own: 1, Total: 1},
+		{Name: "parse", File: "load.go", Own: 5, Total: 6},
+		{Name: "load", File: "load.go", Own: 1, Total: 8},
+		{Name: "Sum", File: "crc.go", Own: 1, Total: 1},
 	}}
 	want := `SELF   TOTAL   FUNCTION  FILE
 62.5%  75.0%   parse     load.go
@@ -300,12 +363,14 @@ func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
 		s.Workers[i].Class = "mycustom"
 		s.Workers[i].ClassVersion = "1.2.0"
 	}
-	if v := newClusterView(s, pools); !strings.Contains(v.text(0), "slurm    subprocess 1.2.0  1 queued") || strings.Contains(v.text(0), "different versions") {
+	if v := newClusterView(s, pools); !strings.Contains(v.text(0), "slurm    subprocess 1.2.0  1 queued") ||
+		strings.Contains(v.text(0), "different versions") {
 		t.Errorf("got\n%s", v.text(0))
 	}
 	s.Workers[2].ClassVersion = "1.10.0"
 	want := "workers in pool gpu run different versions of mycustom: 1.10.0 (gpu-1) and 1.2.0 (gpu-0); run `gdask restart"
-	if v := newClusterView(s, pools); !strings.Contains(v.text(0), want) || !strings.Contains(v.text(0), "subprocess 1.10.0, 1.2.0") {
+	if v := newClusterView(s, pools); !strings.Contains(v.text(0), want) ||
+		!strings.Contains(v.text(0), "subprocess 1.10.0, 1.2.0") {
 		t.Errorf("got\n%s", v.text(0))
 	}
 	if got := workerTable(newWorkerViews(s, pools)); !strings.Contains(got, "tcp://10.0.0.3:2  1.10.0   0") {

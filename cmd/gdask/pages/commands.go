@@ -34,7 +34,9 @@ func Commands(root *cobra.Command, exitCodes string) string {
 	}
 	c := commandsPage{page: newPage("Command reference"), root: root, shared: sharedFlags(root)}
 	c.paragraph(aboutCommands)
-	commands := slices.DeleteFunc(root.Commands(), func(c *cobra.Command) bool { return !c.IsAvailableCommand() || c.Name() == "help" })
+	commands := slices.DeleteFunc(root.Commands(), func(c *cobra.Command) bool {
+		return !c.IsAvailableCommand() || c.Name() == "help"
+	})
 	slices.SortStableFunc(commands, func(a, b *cobra.Command) int { return cmp.Compare(place(a), place(b)) })
 	groups := root.Groups()
 	c.table(commands, groups)

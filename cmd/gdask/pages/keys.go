@@ -118,7 +118,9 @@ func Keys(all []config.Description, flags map[string]string) (string, error) {
 			if found == 0 {
 				return "", fmt.Errorf("unknown key %s in section %q; remove it from keyGroups", prefix, g.title)
 			}
-			keys = slices.DeleteFunc(keys, func(k config.Description) bool { return k.Name == prefix || strings.HasPrefix(k.Name, prefix+".") })
+			keys = slices.DeleteFunc(keys, func(k config.Description) bool {
+				return k.Name == prefix || strings.HasPrefix(k.Name, prefix+".")
+			})
 		}
 	}
 	if len(keys) > 0 {

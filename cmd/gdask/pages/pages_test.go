@@ -11,7 +11,8 @@ func TestLinesOfPagesAreShort(t *testing.T) {
 	p := new(page)
 	p.item(strings.Repeat("word ", 40)+"`one two`", "facts")
 	lines := strings.Split(strings.TrimSpace(p.String()), "\n")
-	if len(lines) != 3 || !strings.HasPrefix(lines[0], "- word") || !strings.HasPrefix(lines[1], "  word") || lines[2] != "  facts" {
+	if len(lines) != 3 || !strings.HasPrefix(lines[0], "- word") || !strings.HasPrefix(lines[1], "  word") ||
+		lines[2] != "  facts" {
 		t.Errorf("%q", lines)
 	}
 	for _, line := range lines {
@@ -39,7 +40,8 @@ func TestWhatPeopleTypeIsMarkedAsCode(t *testing.T) {
 
 // Every new key must be assigned to a section.
 func TestEveryKeyHasItsPlace(t *testing.T) {
-	if _, err := Keys([]config.Description{{Name: "cluster.host"}}, nil); err == nil || !strings.Contains(err.Error(), "unknown key cluster.n-workers") {
+	if _, err := Keys([]config.Description{{Name: "cluster.host"}}, nil); err == nil ||
+		!strings.Contains(err.Error(), "unknown key cluster.n-workers") {
 		t.Errorf("error %v", err)
 	}
 	var all []config.Description
@@ -48,7 +50,8 @@ func TestEveryKeyHasItsPlace(t *testing.T) {
 			all = append(all, config.Description{Name: name})
 		}
 	}
-	if _, err := Keys(append(all, config.Description{Name: "unheard-of"}), nil); err == nil || !strings.Contains(err.Error(), "unheard-of has no section") {
+	if _, err := Keys(append(all, config.Description{Name: "unheard-of"}), nil); err == nil ||
+		!strings.Contains(err.Error(), "unheard-of has no section") {
 		t.Errorf("error %v", err)
 	}
 }

@@ -87,7 +87,10 @@ func (s *Settings) keyOf(n field.Name) string {
 		return s.keyOf(field.Name(member+"]")) + ".run"
 	}
 	for group, key := range map[string]string{
-		"Pools[": "pools.", "Plugins.Classes[": "plugins.worker.", "Plugins.Protocols[": "plugins.comm.", "Plugins.Managers[": "plugins.cluster.",
+		"Pools[":             "pools.",
+		"Plugins.Classes[":   "plugins.worker.",
+		"Plugins.Protocols[": "plugins.comm.",
+		"Plugins.Managers[":  "plugins.cluster.",
 	} {
 		member, ok := strings.CutPrefix(name, group)
 		if plugin, below, isConfig := strings.Cut(member, "].Config"); ok && isConfig { // the plugin defines these fields
@@ -122,7 +125,8 @@ func (s *Settings) isConfiguredAtTop(key string) bool {
 func (s *Settings) configKey(owner, below string) string {
 	configs := []string{owner + ".config"}
 	secrets := []string{owner + ".secrets"}
-	if s.isSelected(owner) && (len(s.selected.Config)+len(s.selected.secrets) > 0 || strings.ContainsAny(s.Options.WorkerClass, ".:")) {
+	if s.isSelected(owner) && (len(s.selected.Config)+len(s.selected.secrets) > 0 ||
+		strings.ContainsAny(s.Options.WorkerClass, ".:")) {
 		configs = append([]string{"worker-config"}, configs...)
 		secrets = append(secrets, "worker-secrets")
 	}

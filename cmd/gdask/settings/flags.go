@@ -96,7 +96,8 @@ func AddSchedulerFlags(f *pflag.FlagSet, port string) {
 // AddStateFlags adds the journal's flags. otherwise describes the default of --state-directory.
 func AddStateFlags(f *pflag.FlagSet, otherwise string) {
 	f.String("state-directory", "", "keep a journal in this `directory`, and continue from it after a restart or a crash (default "+otherwise+")")
-	flagvalue.Bool(f, "start-empty", false, "move the journal and the batches aside instead of continuing from them; nothing is deleted")
+	flagvalue.Bool(f, "start-empty", false,
+		"move the journal and the batches aside instead of continuing from them; nothing is deleted")
 }
 
 // AddTLSFlags adds the certificate flags of a scheduler or worker.
@@ -117,7 +118,8 @@ func withTLSFlagKeys(keys map[string]string, role security.Role) map[string]stri
 func AddWorkerFlags(f *pflag.FlagSet) {
 	f.String("worker-class", "", "worker class `name`: subprocess, threadpool, python (starts Python immediately), dask (Dask's "+
 		"own workers), a plugin, or a Python class such as mypackage.MyClass (default subprocess)")
-	f.StringSlice("runtimes", nil, "`names` of the only runtimes that workers offer, such as go,python (default all runtimes of the class)")
+	f.StringSlice("runtimes", nil,
+		"`names` of the only runtimes that workers offer, such as go,python (default all runtimes of the class)")
 	f.String("memory-limit", "", "memory `limit` per worker: auto for an equal share, 0 for no limit, a fraction of the "+
 		"machine's memory such as 0.5, or a size such as 2GiB (default auto)")
 	f.String("local-directory", "", "`directory` for worker files (default the system temporary directory)")
@@ -125,7 +127,8 @@ func AddWorkerFlags(f *pflag.FlagSet) {
 	f.String("resources", "", "resource `amounts` per worker, such as \"GPU=2 MEM=10e9\"")
 	f.StringSlice("preload", nil, "`name` of a registered function, executable or Python module to run at worker startup and "+
 		"shutdown; may be repeated")
-	f.StringSlice("preload-nanny", nil, "`name` of a registered function or executable to run at nanny startup and shutdown; may be repeated")
+	f.StringSlice("preload-nanny", nil,
+		"`name` of a registered function or executable to run at nanny startup and shutdown; may be repeated")
 	f.StringSlice("preload-argv", nil, "`argument` to pass to preloads; may be repeated")
 	f.String("lifetime", "", "`duration` after which a worker hands its data to other workers and exits (default never)")
 	f.String("lifetime-stagger", "", "randomly lengthen or shorten each lifetime by up to this `duration`")
@@ -145,8 +148,10 @@ func AddDeprecatedFlags(f *pflag.FlagSet) {
 	flagvalue.Bool(f, "start", true, "")
 	flagvalue.Bool(f, "dashboard", true, "")
 	for flag, advice := range map[string]string{
-		"ip": "use --host", "diagnostics-port": "use --dashboard-address", "start": "a cluster always starts, so it can be removed",
-		"dashboard": "use --worker-dashboard-address, or --dashboard-address for the scheduler's dashboard",
+		"ip":               "use --host",
+		"diagnostics-port": "use --dashboard-address",
+		"start":            "a cluster always starts, so it can be removed",
+		"dashboard":        "use --worker-dashboard-address, or --dashboard-address for the scheduler's dashboard",
 	} {
 		if err := f.MarkDeprecated(flag, advice); err != nil {
 			panic(err) // the flag was not added above

@@ -36,7 +36,8 @@ func TestFilesOfDaskNeverKeepGdaskFromStarting(t *testing.T) {
 		if _, err := s.ClusterOptions(); err != nil {
 			t.Errorf("%s\nkeeps a cluster from starting: %v", file, err)
 		}
-		if (warning == "" && s.Unused != nil) || (warning != "" && (s.Unused == nil || !strings.Contains(s.Unused.Error(), warning))) {
+		if (warning == "" && s.Unused != nil) ||
+			(warning != "" && (s.Unused == nil || !strings.Contains(s.Unused.Error(), warning))) {
 			t.Errorf("%s\nwarns: %v", file, s.Unused)
 		}
 	}
@@ -50,11 +51,15 @@ distributed:
   scheduler: {allowed-failures: 8}
   worker: {lifetime: {duration: 1h, stagger: 2h}}
 `)
-	s, err := Load(config.Sources{DaskDirs: []string{file}, Env: []string{"SCRATCH=/scratch/me", "DASK_DISTRIBUTED__SCHEDULER__DEFAULT_DATA_SIZE=2 XB"}})
+	s, err := Load(config.Sources{
+		DaskDirs: []string{file},
+		Env:      []string{"SCRATCH=/scratch/me", "DASK_DISTRIBUTED__SCHEDULER__DEFAULT_DATA_SIZE=2 XB"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if o := s.Options; o.Scheduler.State.AllowedFailures != 8 || o.Worker.LocalDirectory != "/scratch/me/dask" || o.Plugins.Lifetime.Stagger != 0 {
+	if o := s.Options; o.Scheduler.State.AllowedFailures != 8 || o.Worker.LocalDirectory != "/scratch/me/dask" ||
+		o.Plugins.Lifetime.Stagger != 0 {
 		t.Errorf("%+v", o)
 	}
 	if s.Unused == nil || !strings.Contains(s.Unused.Error(), "DASK_DISTRIBUTED__SCHEDULER__DEFAULT_DATA_SIZE") {
@@ -90,11 +95,21 @@ func TestServicesOfOthersAreNotConfiguration(t *testing.T) {
 
 func TestLevelsAreReadAsPythonWritesThem(t *testing.T) {
 	for text, want := range map[string]string{
-		"INFO": "info", "WARNING": "warn", "warning": "warn", "Warn": "warn", "critical": "error", "FATAL": "error",
-		"30": "warn", "logging.DEBUG": "debug", "OFF": "off", "None": "warn", "null": "warn",
+		"INFO":          "info",
+		"WARNING":       "warn",
+		"warning":       "warn",
+		"Warn":          "warn",
+		"critical":      "error",
+		"FATAL":         "error",
+		"30":            "warn",
+		"logging.DEBUG": "debug",
+		"OFF":           "off",
+		"None":          "warn",
+		"null":          "warn",
 	} {
 		for source, sources := range map[string]config.Sources{
-			"a file": {Files: []string{write(t, "c.yaml", "log-level: "+text)}}, "a variable": {Env: []string{"GDASK_LOG_LEVEL=" + text}},
+			"a file":     {Files: []string{write(t, "c.yaml", "log-level: "+text)}},
+			"a variable": {Env: []string{"GDASK_LOG_LEVEL=" + text}},
 		} {
 			if s, err := Load(sources); err != nil || s.LogLevel != want {
 				t.Errorf("%s in %s is %q, %v; want %q", text, source, s.LogLevel, err, want)

@@ -56,8 +56,17 @@ func LogLevels() []string { return []string{"trace", "debug", "info", "warn", "e
 
 // otherLogLevels maps Python's level names and numbers, and other common aliases, to log levels.
 var otherLogLevels = map[string]string{
-	"warning": "warn", "critical": "error", "fatal": "error", "err": "error", "information": "info", "verbose": "debug",
-	"10": "debug", "20": "info", "30": "warn", "40": "error", "50": "error",
+	"warning":     "warn",
+	"critical":    "error",
+	"fatal":       "error",
+	"err":         "error",
+	"information": "info",
+	"verbose":     "debug",
+	"10":          "debug",
+	"20":          "info",
+	"30":          "warn",
+	"40":          "error",
+	"50":          "error",
 }
 
 func logLevel(v any) (string, error) {
@@ -87,7 +96,8 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	k.Text("token-file",
 		`file containing the token, created if missing; "" means gdask/token in the user's configuration directory`,
 		&s.Security.TokenFile).AbsolutePath()
-	k.Bool("allow-unauthenticated", "allow anyone who can connect to run code on the cluster, as Dask does", &s.Security.AllowUnauthenticated)
+	k.Bool("allow-unauthenticated", "allow anyone who can connect to run code on the cluster, as Dask does",
+		&s.Security.AllowUnauthenticated)
 	k.Text("temporary-directory",
 		`directory for worker files, unless cluster.local-directory is set; "" means the system temporary directory`,
 		&s.temporaryDirectory).Check(noTilde)
@@ -105,7 +115,8 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		"the machine's memory up to 1, or a size such as 2GiB; at least 64MiB",
 		memoryLimit, &o.MemoryLimit).Null("0")
 	k.Text("cluster.host", `address to listen on; "" means 127.0.0.1`, &o.Host)
-	k.Text("cluster.interface", "network interface, such as eth0, whose address is used instead of cluster.host", &o.Interface)
+	k.Text("cluster.interface", "network interface, such as eth0, whose address is used instead of cluster.host",
+		&o.Interface)
 	k.Text("cluster.contact-address", `address at which jobs on other machines connect to the scheduler, such as tcp://gdask-cluster:8786; `+
 		`"" means this machine's IP address`, &o.ContactAddress)
 	k.Int("cluster.scheduler-port", "scheduler port; 0 means a free port, or 8786 for gdask scheduler", &o.SchedulerPort).Check(func(v any) string {
@@ -122,7 +133,8 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		return ""
 	})
 	k.Text("cluster.worker-dashboard-address",
-		`host:port for each worker's /health, /ready and /metrics endpoints; "" disables them`, &o.Worker.DashboardAddress).
+		`host:port for each worker's /health, /ready and /metrics endpoints; "" disables them`,
+		&o.Worker.DashboardAddress).
 		Null("").Check(func(v any) string {
 		if _, err := worker.ReadDashboardAddress(v.(string)); err != nil {
 			return "must be host:port, such as 127.0.0.1:0 for a free port"

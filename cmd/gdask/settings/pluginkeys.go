@@ -23,7 +23,8 @@ type classSettings struct {
 func (s *Settings) pluginKeys(k *config.Keys) {
 	p := &s.Options.Plugins
 	k.List("plugins.dirs", "directories to search for plugins before the default locations", &p.Dirs).AbsolutePath()
-	k.Bool("plugins.hide-output", "log the output of task and plugin processes at debug level instead of showing it", &p.HideOutput)
+	k.Bool("plugins.hide-output", "log the output of task and plugin processes at debug level instead of showing it",
+		&p.HideOutput)
 	k.Bool("plugins.strict", "reject plugins that have no checksum in the configuration or the lock file", &p.Strict)
 	k.Text("plugins.graph.python.cmd",
 		`absolute path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`,
@@ -54,7 +55,8 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 	l := &p.Lifetime
 	k.List("distributed.nanny.blocked-handlers", "names of the requests that nannies reject", &n.BlockedHandlers).
 		Check(knownOperations("Nanny")).SeparateItems()
-	k.List("distributed.nanny.preload", "registered functions and executables to run at nanny startup and shutdown", &n.Preload.Names)
+	k.List("distributed.nanny.preload", "registered functions and executables to run at nanny startup and shutdown",
+		&n.Preload.Names)
 	k.List("distributed.nanny.preload-argv", "arguments to pass to preloads", &n.Preload.Args)
 	config.Map(k, "distributed.nanny.environ",
 		"environment variables for worker processes, unless already set in gdask's environment", config.Text, &n.Environ).
@@ -72,9 +74,11 @@ func (c *classSettings) keys(k *config.Keys) {
 	k.Text("cmd", `absolute path of the executable; "" looks it up by plugin name. For the python worker class, `+
 		`this is the Python interpreter for both python and dask workers`, &c.Command).AbsolutePath()
 	k.List("args", "arguments to pass to the executable", &c.Args)
-	k.Text("checksum", "checksum of the executable as printed by gdask plugin verify: sha256: followed by 64 hexadecimal digits", &c.Checksum).
+	k.Text("checksum", "checksum of the executable as printed by gdask plugin verify: sha256: followed by 64 hexadecimal digits",
+		&c.Checksum).
 		Matches(`^sha256:[0-9a-fA-F]{64}$`, "must be sha256: followed by 64 hexadecimal digits, as printed by `gdask plugin verify`")
-	k.Text("version", "required plugin version, such as 1.2.0, or a prefix such as 1.2; also selects among multiple installed files", &c.Version)
+	k.Text("version", "required plugin version, such as 1.2.0, or a prefix such as 1.2; also selects among multiple installed files",
+		&c.Version)
 	config.Map(k, "env", "environment variables to set for the plugin", config.Text, &c.Env).CaseSensitive()
 	k.List("env-passthrough", "names of environment variables to pass from gdask to the plugin", &c.EnvPassthrough)
 	k.Text("mtls", "encrypt the plugin's control connection: on, off, or auto to let the plugin decide", &c.MTLS).OneOf("auto", "on", "off")
@@ -86,7 +90,8 @@ func (c *classSettings) keys(k *config.Keys) {
 	k.Bool("override", "allow the plugin to replace the built-in class of the same name", &c.Override)
 	config.Map(k, "config", "the plugin's own configuration, validated by the plugin", config.Any, &c.Config)
 	config.Map(k, "secrets", secretsMeaning("config"), config.Any, &c.secrets)
-	k.Text("config-file", "JSON or YAML file containing the plugin's own configuration, as an alternative to config", &c.configFile)
+	k.Text("config-file", "JSON or YAML file containing the plugin's own configuration, as an alternative to config",
+		&c.configFile)
 }
 
 // setClasses sets the options for the plugins under plugins.worker, plugins.comm and
@@ -142,7 +147,8 @@ func (s *Settings) completeClass(c *classSettings, key, name string) error {
 			"lowercase letters, digits and dashes", field.Name(key)))
 	}
 	if c.configFile != "" && c.Config != nil {
-		errs = append(errs, field.Errorf("%s and %s are mutually exclusive; remove one of them", field.Name(key+".config-file"), field.Name(key+".config")))
+		errs = append(errs, field.Errorf("%s and %s are mutually exclusive; remove one of them",
+			field.Name(key+".config-file"), field.Name(key+".config")))
 	} else if c.configFile != "" {
 		var err error
 		if c.Config, err = s.loaded.ReadMapping(c.configFile, key+".config"); err != nil {

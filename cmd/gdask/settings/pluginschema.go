@@ -63,7 +63,10 @@ func (p PluginSchema) addTo(kind map[string]any) error {
 		return fmt.Errorf("schema of %s plugin %s is not a JSON object: %w", p.Kind, p.Name, err)
 	}
 	pointer := "#/properties/plugins/properties/" + p.Kind
-	relaxed := relaxer{root: config, pointer: pointer + "/properties/" + p.Name + "/allOf/1/properties/config"}.relax(config, "").(map[string]any)
+	relaxed := relaxer{
+		root:    config,
+		pointer: pointer + "/properties/" + p.Name + "/allOf/1/properties/config",
+	}.relax(config, "").(map[string]any)
 	relaxed["type"] = []string{"object", "string", "null"} // a NAME=VALUE string is also a mapping
 	names, _ := kind["properties"].(map[string]any)
 	if names == nil {

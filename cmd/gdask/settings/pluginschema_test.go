@@ -39,9 +39,12 @@ func TestTheSchemaHasTheConfigurationsOfPlugins(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]bool{
-		"plugins: {worker: {nice: {cmd: /x, config: {model: a}}, other: {config: {any: [thing]}}}}": true, "plugins: {worker: {nice: }}": true,
-		"plugins: {worker: {nice: {nice: 7}}}": false, "plugins: {cluster: {slurm: {config: {partition: gpu, log_directory: /x}}}}": true,
-		"plugins: {cluster: {slurm: {config: {partiton: gpu}}}}": false, "plugins: {comm: {without: {config: {a: 1}}}}": true,
+		"plugins: {worker: {nice: {cmd: /x, config: {model: a}}, other: {config: {any: [thing]}}}}": true,
+		"plugins: {worker: {nice: }}":                                                true,
+		"plugins: {worker: {nice: {nice: 7}}}":                                       false,
+		"plugins: {cluster: {slurm: {config: {partition: gpu, log_directory: /x}}}}": true,
+		"plugins: {cluster: {slurm: {config: {partiton: gpu}}}}":                     false,
+		"plugins: {comm: {without: {config: {a: 1}}}}":                               true,
 	} {
 		if err := valid(t, s, text); (err == nil) != want {
 			t.Errorf("%s: %v", text, err)

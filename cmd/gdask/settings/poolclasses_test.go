@@ -59,7 +59,8 @@ func (p *probe) Setup(ctx context.Context) error {
 	if p.Label == "failing" {
 		return fmt.Errorf("cannot log in with %s", p.Password)
 	}
-	return os.WriteFile(filepath.Join(p.Directory, info.Pool), []byte(os.Getenv(probeVersionEnv)+" "+p.Label+" "+p.Password), 0o600)
+	return os.WriteFile(filepath.Join(p.Directory, info.Pool),
+		[]byte(os.Getenv(probeVersionEnv)+" "+p.Label+" "+p.Password), 0o600)
 }
 
 func (*probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error) { return t.Run(ctx) }
@@ -87,7 +88,8 @@ func withProbes(t *testing.T, yaml, lock string, env ...string) (*Settings, erro
 		}
 	}
 	return Load(config.Sources{Files: []string{file}, Env: append(env,
-		"GDASK_PLUGINS__DIRS="+strings.Join(dirs, ","), "GDASK_CLUSTER__DASHBOARD_ADDRESS=none", "GDASK_CLUSTER__N_WORKERS=1", "PASSWORD="+password)})
+		"GDASK_PLUGINS__DIRS="+strings.Join(dirs, ","),
+		"GDASK_CLUSTER__DASHBOARD_ADDRESS=none", "GDASK_CLUSTER__N_WORKERS=1", "PASSWORD="+password)})
 }
 
 type lockedBuffer struct {
@@ -198,7 +200,8 @@ func TestSetupErrorsAreRedacted(t *testing.T) {
 		t.Fatal(err)
 	}
 	output, err := startAndClose(t, s)
-	if err == nil || !strings.Contains(err.Error(), "cannot log in with <redacted>") || strings.Contains(err.Error()+output, "hunter") {
+	if err == nil || !strings.Contains(err.Error(), "cannot log in with <redacted>") ||
+		strings.Contains(err.Error()+output, "hunter") {
 		t.Errorf("%v\n%s", err, output)
 	}
 }

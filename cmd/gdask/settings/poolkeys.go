@@ -67,7 +67,8 @@ func managerName(v any) (string, error) {
 // import paths keep their uppercase letters.
 func className(v any) (string, error) {
 	text, err := config.Text(v)
-	if _, isDasks := worker.Aliases()[text]; !isDasks && cluster.ManagerOf(text) == "" && !strings.ContainsAny(text, ".:") {
+	if _, isDasks := worker.Aliases()[text]; !isDasks && cluster.ManagerOf(text) == "" &&
+		!strings.ContainsAny(text, ".:") {
 		text = strings.ToLower(text)
 	}
 	return text, err
@@ -82,9 +83,11 @@ func (p *poolSettings) keys(k *config.Keys) {
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
 	config.Var(k, "runtimes", "the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
 		"does not offer python", runtimeNames, &p.Runtimes).OrElse("cluster.runtimes")
-	config.Map(k, "config", "configuration of the pool's worker class, merged over its config under plugins.worker", config.Any, &p.Config)
+	config.Map(k, "config", "configuration of the pool's worker class, merged over its config under plugins.worker",
+		config.Any, &p.Config)
 	config.Map(k, "secrets", secretsMeaning("config"), config.Any, &p.secrets)
-	k.Text("version", "required version of the pool's worker class, such as 1.2.0 or 1.2; selects among multiple installed files", &p.Version)
+	k.Text("version", "required version of the pool's worker class, such as 1.2.0 or 1.2; selects among multiple installed files",
+		&p.Version)
 	config.Var(k, "n-workers", "initial number of workers", workerCount, &p.Workers).Accepts(countSchema()).OrElse("cluster.n-workers")
 	k.Int("threads-per-worker", "number of tasks each worker runs concurrently", &p.Threads).OrElse("cluster.threads-per-worker").AtLeast(1)
 	config.Var(k, "memory-limit", "memory limit per worker, in the same format as cluster.memory-limit", memoryLimit,
@@ -222,12 +225,14 @@ func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.
 		low, high int64
 	}{{"", int64(o.Minimum), int64(o.Maximum)}, {"-cores", int64(o.MinimumCores), int64(o.MaximumCores)}, {"-memory", o.MinimumMemory, o.MaximumMemory}} {
 		if limit.high > 0 && limit.low > limit.high {
-			if minimum := key + ".minimum" + limit.name; l.GivenByFlag(minimum) && l.GivenByFlag(key+".maximum"+limit.name) {
+			if minimum := key + ".minimum" + limit.name; l.GivenByFlag(minimum) &&
+				l.GivenByFlag(key+".maximum"+limit.name) {
 				return nil, field.Errorf("%s is %d:%d, but the minimum must come first; use %d:%d", field.Name(minimum),
 					limit.low, limit.high, limit.high, limit.low)
 			}
 			return nil, field.Errorf("%s (%d) must not exceed %s (%d)",
-				givenLimit(l, key, ".minimum"+limit.name), limit.low, givenLimit(l, key, ".maximum"+limit.name), limit.high)
+				givenLimit(l, key, ".minimum"+limit.name), limit.low,
+				givenLimit(l, key, ".maximum"+limit.name), limit.high)
 		}
 	}
 	// A pool may inherit the cluster's worker count, which does not have to fit the

@@ -41,15 +41,28 @@ pools:
 	ofGPU.Minimum = 2
 	ofGPU.Maximum = 4
 	cpu := cluster.PoolOptions{
-		Name: "cpu", Manager: "subprocess", WorkerClass: "subprocess", Workers: 2, Threads: 3, MemoryLimit: "2GiB",
-		Resources: map[string]float64{"DISK": 1}, Adapt: &adapt,
+		Name:        "cpu",
+		Manager:     "subprocess",
+		WorkerClass: "subprocess",
+		Workers:     2,
+		Threads:     3,
+		MemoryLimit: "2GiB",
+		Resources:   map[string]float64{"DISK": 1},
+		Adapt:       &adapt,
 	}
 	fixed := cpu
 	fixed.Name = "fixed"
 	fixed.Adapt = nil
 	want := []cluster.PoolOptions{cpu, fixed, {
-		Name: "gpu", Manager: "slurm", WorkerClass: "cuda", Workers: cluster.NoWorkers, Threads: 1, MemoryLimit: "4GiB",
-		Resources: map[string]float64{"GPU": 2}, TimeLimit: time.Hour, Adapt: &ofGPU,
+		Name:        "gpu",
+		Manager:     "slurm",
+		WorkerClass: "cuda",
+		Workers:     cluster.NoWorkers,
+		Threads:     1,
+		MemoryLimit: "4GiB",
+		Resources:   map[string]float64{"GPU": 2},
+		TimeLimit:   time.Hour,
+		Adapt:       &ofGPU,
 	}}
 	if !reflect.DeepEqual(o.Pools, want) || o.Adapt != nil {
 		t.Errorf("got\n%+v, want\n%+v", o.Pools, want)
@@ -61,13 +74,21 @@ func TestTimeLimitsAreReadAsSlurmWritesThem(t *testing.T) {
 		want time.Duration
 		note string // expected note, if any
 	}{
-		"04:00:00": {4 * time.Hour, ""}, "1-12": {36 * time.Hour, ""}, "1-12:00:00": {36 * time.Hour, ""}, "1-12:30": {36*time.Hour + 30*time.Minute, ""},
-		"90:00": {90 * time.Minute, ""}, `"90:00"`: {90 * time.Minute, ""}, "UNLIMITED": {0, ""}, "infinite": {0, ""},
-		"0": {0, ""}, "null": {0, ""}, "4h": {4 * time.Hour, ""},
-		"240":   {4 * time.Minute, "240 has no unit and is read as 240 seconds, while Slurm would read 240 minutes; write 4m or 240m"},
-		`"90"`:  {90 * time.Second, "write 90s or 90m"},
-		"4:00":  {4 * time.Minute, "write 4h if you mean hours, or 4m"},
-		"01:30": {90 * time.Second, "write 01h30m if you mean hours, or 90s"},
+		"04:00:00":   {4 * time.Hour, ""},
+		"1-12":       {36 * time.Hour, ""},
+		"1-12:00:00": {36 * time.Hour, ""},
+		"1-12:30":    {36*time.Hour + 30*time.Minute, ""},
+		"90:00":      {90 * time.Minute, ""},
+		`"90:00"`:    {90 * time.Minute, ""},
+		"UNLIMITED":  {0, ""},
+		"infinite":   {0, ""},
+		"0":          {0, ""},
+		"null":       {0, ""},
+		"4h":         {4 * time.Hour, ""},
+		"240":        {4 * time.Minute, "240 has no unit and is read as 240 seconds, while Slurm would read 240 minutes; write 4m or 240m"},
+		`"90"`:       {90 * time.Second, "write 90s or 90m"},
+		"4:00":       {4 * time.Minute, "write 4h if you mean hours, or 4m"},
+		"01:30":      {90 * time.Second, "write 01h30m if you mean hours, or 90s"},
 	} {
 		s, err := configured(t, "pools: {gpu: {time-limit: "+text+"}}")
 		if err != nil {
@@ -78,7 +99,8 @@ func TestTimeLimitsAreReadAsSlurmWritesThem(t *testing.T) {
 		if got := s.Options.Pools[0].TimeLimit; got != c.want || (notes == nil) != (c.note == "") {
 			t.Errorf("%s: %v, want %v; notes: %v", text, got, c.want, notes)
 		}
-		if notes != nil && (!strings.Contains(notes.Error(), c.note) || !strings.Contains(notes.Error(), "pools.gpu.time-limit: ")) {
+		if notes != nil && (!strings.Contains(notes.Error(), c.note) ||
+			!strings.Contains(notes.Error(), "pools.gpu.time-limit: ")) {
 			t.Errorf("%s: the note is %q, want %q", text, notes, c.note)
 		}
 	}

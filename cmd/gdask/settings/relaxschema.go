@@ -126,7 +126,9 @@ func (r relaxer) relaxObject(out, s map[string]any, path string) {
 		out["additionalProperties"] = r.relax(others, path+"/additionalProperties")
 	}
 	required, _ := s["required"].([]any)
-	required = slices.DeleteFunc(slices.Clone(required), func(name any) bool { return strings.ContainsAny(fmt.Sprint(name), "-_") })
+	required = slices.DeleteFunc(slices.Clone(required), func(name any) bool {
+		return strings.ContainsAny(fmt.Sprint(name), "-_")
+	})
 	if len(required) > 0 {
 		out["required"] = required
 	}

@@ -13,7 +13,8 @@ import (
 func (s *Settings) schedulerKeys(k *config.Keys) {
 	o := &s.Options.Scheduler
 	w := &s.Options.Worker.Tuning
-	k.Duration("scheduler.client-grace", "how long to keep a disconnected client's results; 0 releases them immediately", &o.ClientGrace)
+	k.Duration("scheduler.client-grace", "how long to keep a disconnected client's results; 0 releases them immediately",
+		&o.ClientGrace)
 	k.Text("scheduler.dump-directory",
 		`directory where the scheduler writes cluster dumps requested by clients; "" rejects such requests`,
 		&o.DumpDirectory).AbsolutePath()
@@ -35,8 +36,10 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 			}
 			return ""
 		})
-	k.Duration("distributed.scheduler.idle-timeout", "shut down the scheduler after it has been idle for this long; 0 for never", &o.IdleTimeout)
-	k.Duration("distributed.scheduler.events-cleanup-delay", "how long to keep the events of a worker or client after it leaves", &o.EventsCleanupDelay)
+	k.Duration("distributed.scheduler.idle-timeout", "shut down the scheduler after it has been idle for this long; 0 for never",
+		&o.IdleTimeout)
+	k.Duration("distributed.scheduler.events-cleanup-delay", "how long to keep the events of a worker or client after it leaves",
+		&o.EventsCleanupDelay)
 	k.Duration("distributed.scheduler.locks.lease-validation-interval", "time between checks for expired semaphore leases", &o.Coord.CheckInterval).Positive("")
 	k.Duration("distributed.scheduler.locks.lease-timeout",
 		"time after which a Python client's unrefreshed lease expires, for semaphores created by a Go client", &o.LeaseTimeout).Positive("")
@@ -52,7 +55,8 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		"reports, once a client has requested them", &s.taskStreamLengths[0]).AtLeast(1)
 	k.Int("distributed.scheduler.dashboard.tasks.task-stream-length", "same as "+
 		"distributed.scheduler.dashboard.status.task-stream-length; the larger value applies", &s.taskStreamLengths[1]).AtLeast(1)
-	k.List("distributed.scheduler.blocked-handlers", "names of the requests that the scheduler rejects", &o.BlockedHandlers).
+	k.List("distributed.scheduler.blocked-handlers", "names of the requests that the scheduler rejects",
+		&o.BlockedHandlers).
 		Check(knownOperations("Scheduler")).SeparateItems()
 	k.List("distributed.scheduler.preload", "registered functions, executables and Python modules to run at scheduler startup "+
 		"and shutdown", &o.Preload.Names)
@@ -83,12 +87,15 @@ func (s *Settings) CheckJournal(isCluster bool) error {
 	const journal, directory field.Name = "scheduler.journal", "scheduler.state-directory"
 	const startEmpty field.Name = "scheduler.start-empty"
 	switch o := &s.Options.Scheduler; {
-	case o.StartEmpty && s.loaded.GivenByFlag(string(startEmpty)) && (o.DisableJournal || (isCluster && o.StateDirectory == "")):
-		return field.Errorf("%s has no effect, because there is no journal; remove it, or check %s and %s", startEmpty, directory, journal)
+	case o.StartEmpty && s.loaded.GivenByFlag(string(startEmpty)) &&
+		(o.DisableJournal || (isCluster && o.StateDirectory == "")):
+		return field.Errorf("%s has no effect, because there is no journal; remove it, or check %s and %s",
+			startEmpty, directory, journal)
 	case o.DisableJournal && s.loaded.GivenByFlag(string(directory)):
 		return field.Errorf("%s has no effect, because %s is false; remove one of them", directory, journal)
 	case isCluster && !o.DisableJournal && o.StateDirectory == "" && s.loaded.Given(string(journal)):
-		return field.Errorf("%s is true, but a cluster needs a directory for its journal; set %s or pass --state-directory", journal, directory)
+		return field.Errorf("%s is true, but a cluster needs a directory for its journal; set %s or pass --state-directory",
+			journal, directory)
 	}
 	return nil
 }
@@ -115,13 +122,17 @@ func (s *Settings) stateKeys(k *config.Keys) {
 	config.Map(k, prefix+"default-task-durations", "assumed task durations by function name, until the function has run",
 		positiveDuration, &o.DefaultTaskDurations)
 	k.Bytes(prefix+"default-data-size", "assumed size of a result whose size is unknown", &o.DefaultDataSize)
-	k.Duration(prefix+"no-workers-timeout", "time after which a task that no worker can run fails; 0 for never", &o.NoWorkersTimeout)
+	k.Duration(prefix+"no-workers-timeout", "time after which a task that no worker can run fails; 0 for never",
+		&o.NoWorkersTimeout)
 	k.Bool(prefix+"work-stealing", "move tasks that have not started from busy workers to idle ones", &o.WorkStealing)
 	k.Duration(prefix+"work-stealing-interval", "time between work stealing rounds", &o.WorkStealingInterval).Positive(", or work-stealing: false")
 	k.Number(prefix+"worker-saturation", "number of tasks sent to a worker at a time, per thread; inf for no limit", &o.WorkerSaturation).Positive(", or inf")
-	k.Duration(prefix+"worker-ttl", "time without a heartbeat after which a worker is considered lost; 0 for never", &o.WorkerTTL)
-	k.Duration(prefix+"unknown-task-duration", "assumed duration of a task whose function has not run yet", &o.UnknownTaskDuration)
-	k.Bool(prefix+"validate", "validate the scheduler's entire state after every event, for debugging gdask; slow", &o.Validate)
+	k.Duration(prefix+"worker-ttl", "time without a heartbeat after which a worker is considered lost; 0 for never",
+		&o.WorkerTTL)
+	k.Duration(prefix+"unknown-task-duration", "assumed duration of a task whose function has not run yet",
+		&o.UnknownTaskDuration)
+	k.Bool(prefix+"validate", "validate the scheduler's entire state after every event, for debugging gdask; slow",
+		&o.Validate)
 
 	m := &o.MemoryManager
 	k.Bool(prefix+"active-memory-manager.start", "start the memory manager with the scheduler", &m.Start)
@@ -135,7 +146,8 @@ func (s *Settings) stateKeys(k *config.Keys) {
 func (s *Settings) programKeys(k *config.Keys) {
 	p := &s.Options.Scheduler.Programs
 	w := &s.Options.Worker.Programs
-	k.Text("programs.senders", "which clients may send programs to workers: authenticated (every client that can connect) or nobody", &p.Senders).
+	k.Text("programs.senders", "which clients may send programs to workers: authenticated (every client that can connect) or nobody",
+		&p.Senders).
 		OneOf(scheduler.SendersOfPrograms()...)
 	k.Bytes("programs.max-size", "maximum size of an executable that the scheduler accepts from a client", &p.MaxSize).AtLeast(1)
 	k.Text("programs.directory", `private directory where schedulers and workers store client programs; `+

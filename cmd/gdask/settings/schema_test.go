@@ -71,7 +71,8 @@ func TestTheSchemaOfTheExamplesIsTheLatest(t *testing.T) {
 	}
 	have, err := os.ReadFile(exampleSchema)
 	if err != nil || !bytes.Equal(have, text) {
-		t.Errorf("%s is not what the keys say (%v); run `go run ./cmd/gdask config schema > examples/gdask.schema.json`", exampleSchema, err)
+		t.Errorf("%s is not what the keys say (%v); run `go run ./cmd/gdask config schema > examples/gdask.schema.json`",
+			exampleSchema, err)
 	}
 }
 

@@ -36,7 +36,8 @@ func (s *Settings) withSecrets(values map[string]any, configKey string, listed m
 				continue
 			}
 			if configjson.Has(values, path) {
-				errs = append(errs, field.Errorf("%s and %s set the same field; remove one of them", key, field.Name(configKey+below)))
+				errs = append(errs, field.Errorf("%s and %s set the same field; remove one of them",
+					key, field.Name(configKey+below)))
 			}
 			secret, err := s.secret(key, entry)
 			errs = append(errs, err)

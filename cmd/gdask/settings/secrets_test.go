@@ -44,7 +44,8 @@ func TestInvalidSecretsAreExplainedWithoutTheirValues(t *testing.T) {
 		"worker-config: {a: hunter2}":                                       "worker-config configures the class that worker-class selects",
 		"cluster: {runtimes: []}":                                           "must list one or more runtimes",
 	} {
-		if _, err := configured(t, yaml); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter") {
+		if _, err := configured(t, yaml); err == nil || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "hunter") {
 			t.Errorf("%s: %v, want %q", yaml, err, want)
 		}
 	}

@@ -24,15 +24,18 @@ func (s *Settings) securityKeys(k *config.Keys) {
 	config.Var(k, prefix+"require-encryption", "reject protocols that send unencrypted data over the network; if not set, "+
 		"true when distributed.comm.tls has certificates",
 		optionalBool, &s.requireEncryption).Default(nil)
-	k.Text(prefix+"tls.ca-file", "CA certificates that signed the cluster's certificates, as a PEM file path or PEM text", &o.CAFile)
-	k.Text(prefix+"tls.ciphers", `TLS 1.2 ciphers, as colon-separated OpenSSL names; "" allows all secure ciphers`, &o.Ciphers)
+	k.Text(prefix+"tls.ca-file", "CA certificates that signed the cluster's certificates, as a PEM file path or PEM text",
+		&o.CAFile)
+	k.Text(prefix+"tls.ciphers", `TLS 1.2 ciphers, as colon-separated OpenSSL names; "" allows all secure ciphers`,
+		&o.Ciphers)
 	k.Text(prefix+"tls.min-version", `minimum TLS version: 1.2 or 1.3; "" means 1.2`, &o.MinVersion).OneOf("1.2", "1.3")
 	k.Text(prefix+"tls.max-version", `maximum TLS version: 1.2 or 1.3; "" for no limit`, &o.MaxVersion).OneOf("1.2", "1.3")
 	for _, role := range []struct {
 		name        string
 		certificate *security.Certificate
 	}{{"client", &o.Client}, {"scheduler", &o.Scheduler}, {"worker", &o.Worker}} {
-		k.Text(prefix+"tls."+role.name+".cert", "TLS certificate of the "+role.name+", as a PEM file path or PEM text", &role.certificate.Cert)
+		k.Text(prefix+"tls."+role.name+".cert",
+			"TLS certificate of the "+role.name+", as a PEM file path or PEM text", &role.certificate.Cert)
 		k.Text(prefix+"tls."+role.name+".key",
 			"private key of the "+role.name+` certificate, as a PEM file path or PEM text; "" if cert includes it`,
 			&role.certificate.Key)

@@ -24,9 +24,14 @@ distributed:
       worker: { cert: /worker.pem, key: /worker.key }
 `)
 	want := security.Options{
-		RequireEncryption: true, CAFile: "/ca.pem", Ciphers: "ECDHE-RSA-AES128-GCM-SHA256", MinVersion: "1.2", MaxVersion: "1.3",
-		Client: security.Certificate{Cert: "/client.pem"}, Scheduler: security.Certificate{Cert: "/scheduler.pem", Key: "/scheduler.key"},
-		Worker: security.Certificate{Cert: "/worker.pem", Key: "/worker.key"},
+		RequireEncryption: true,
+		CAFile:            "/ca.pem",
+		Ciphers:           "ECDHE-RSA-AES128-GCM-SHA256",
+		MinVersion:        "1.2",
+		MaxVersion:        "1.3",
+		Client:            security.Certificate{Cert: "/client.pem"},
+		Scheduler:         security.Certificate{Cert: "/scheduler.pem", Key: "/scheduler.key"},
+		Worker:            security.Certificate{Cert: "/worker.pem", Key: "/worker.key"},
 	}
 	if !reflect.DeepEqual(o.Security, want) {
 		t.Errorf("got %v, want %v", o.Security, want)
@@ -59,7 +64,8 @@ func TestPrintedConfigurationHasNoPrivateKeys(t *testing.T) {
 	}
 	// The certificate and its key may be in a single string.
 	text, err := json.Marshal(map[string]any{"distributed": map[string]any{"comm": map[string]any{"tls": map[string]any{
-		"worker": map[string]any{"key": o.Worker.Key}, "client": map[string]any{"cert": o.Client.Cert + o.Client.Key},
+		"worker": map[string]any{"key": o.Worker.Key},
+		"client": map[string]any{"cert": o.Client.Cert + o.Client.Key},
 	}}}})
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +75,8 @@ func TestPrintedConfigurationHasNoPrivateKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	if err := s.Print(&out); err != nil || strings.Contains(out.String(), "PRIVATE KEY") || strings.Count(out.String(), "redacted") != 2 {
+	if err := s.Print(&out); err != nil || strings.Contains(out.String(), "PRIVATE KEY") ||
+		strings.Count(out.String(), "redacted") != 2 {
 		t.Errorf("%v, %s", err, &out)
 	}
 }

@@ -74,12 +74,19 @@ type Settings struct {
 func newSettings() *Settings {
 	s := &Settings{
 		Options: cluster.LocalOptions{
-			MemoryLimit: "auto", Scheduler: scheduler.DefaultOptions(), Worker: worker.DefaultOptions(),
-			Plugins: plugins.Settings{Nanny: plugins.NannySettings{PreSpawn: plugins.DefaultPreSpawn()}},
+			MemoryLimit: "auto",
+			Scheduler:   scheduler.DefaultOptions(),
+			Worker:      worker.DefaultOptions(),
+			Plugins:     plugins.Settings{Nanny: plugins.NannySettings{PreSpawn: plugins.DefaultPreSpawn()}},
 		},
-		LogLevel: "warn", LogFormat: "text", defaultProtocol: comm.DefaultScheme,
-		classes: map[string]*classSettings{}, protocols: map[string]*classSettings{}, managers: map[string]*classSettings{},
-		adaptiveDefaults: scaling.Adaptive{Interval: time.Second, TargetDuration: 5 * time.Second, WaitCount: 3}, pools: map[string]*poolSettings{},
+		LogLevel:         "warn",
+		LogFormat:        "text",
+		defaultProtocol:  comm.DefaultScheme,
+		classes:          map[string]*classSettings{},
+		protocols:        map[string]*classSettings{},
+		managers:         map[string]*classSettings{},
+		adaptiveDefaults: scaling.Adaptive{Interval: time.Second, TargetDuration: 5 * time.Second, WaitCount: 3},
+		pools:            map[string]*poolSettings{},
 	}
 	s.taskStreamLengths = [2]int{1000, s.Options.Scheduler.TaskStreamLength}
 	s.Options.Scheduler.Wire.WriteTimeout = peerTimeout
@@ -151,7 +158,8 @@ func (s *Settings) complete() error {
 	}
 	o.Scheduler.TaskStreamLength = max(s.taskStreamLengths[0], s.taskStreamLengths[1])
 	o.Worker.LocalDirectory = cmp.Or(o.Worker.LocalDirectory, s.temporaryDirectory)
-	return errors.Join(s.setSecurity(), s.checkAddresses(), s.setClasses(), s.setPools(), s.checkLogFile(), s.checkLifetime())
+	return errors.Join(s.setSecurity(), s.checkAddresses(), s.setClasses(), s.setPools(),
+		s.checkLogFile(), s.checkLifetime())
 }
 
 // replaceDeprecated moves the values of deprecated keys to their replacements.
@@ -178,7 +186,8 @@ func (s *Settings) checkLogFile() error {
 		return field.Errorf("%s is %q, which is a directory; specify a file", field.Name("log-file"), s.LogFile)
 	}
 	if _, err := os.Stat(filepath.Dir(s.LogFile)); err != nil {
-		return field.Errorf("%s is %q, but its directory does not exist; create it or choose another file", field.Name("log-file"), s.LogFile)
+		return field.Errorf("%s is %q, but its directory does not exist; create it or choose another file",
+			field.Name("log-file"), s.LogFile)
 	}
 	return nil
 }
@@ -187,7 +196,8 @@ func (s *Settings) checkLogFile() error {
 func (s *Settings) checkLifetime() error {
 	if l := s.Options.Plugins.Lifetime; l.Stagger > l.Duration {
 		return field.Errorf("%s (%v) must not exceed %s (%v)",
-			field.Name("distributed.worker.lifetime.stagger"), l.Stagger, field.Name("distributed.worker.lifetime.duration"), l.Duration)
+			field.Name("distributed.worker.lifetime.stagger"), l.Stagger,
+			field.Name("distributed.worker.lifetime.duration"), l.Duration)
 	}
 	return nil
 }

@@ -121,7 +121,8 @@ func TestEveryOptionHasAKey(t *testing.T) {
 		}
 		for field, value := range v.Fields() {
 			below := strings.TrimPrefix(path+"."+field.Name, ".")
-			part := strings.Count(below, ".") == 1 && (strings.HasPrefix(below, "Scheduler.") || strings.HasPrefix(below, "Plugins."))
+			part := strings.Count(below, ".") == 1 &&
+				(strings.HasPrefix(below, "Scheduler.") || strings.HasPrefix(below, "Plugins."))
 			if program := below == "Logger" || part; program && slices.Contains(ofProgram, field.Name) {
 				continue
 			}
@@ -145,14 +146,21 @@ func TestTheDefaultConfigurationHasTheDefaultsOfEachPart(t *testing.T) {
 		t.Errorf("state of the scheduler:\n%+v, want\n%+v", *o.Scheduler.State, state.DefaultConfig())
 	}
 	tuning := worker.Tuning{
-		LogLength: 10_000, StoryLength: 1000, Incoming: 10, Outgoing: 50, MessageBytes: 50_000_000,
-		PeerTimeout: 30 * time.Second, ConnectTimeout: 30 * time.Second, ProgramIdleTimeout: time.Minute,
-		ProfileInterval: 100 * time.Millisecond,
+		LogLength:          10_000,
+		StoryLength:        1000,
+		Incoming:           10,
+		Outgoing:           50,
+		MessageBytes:       50_000_000,
+		PeerTimeout:        30 * time.Second,
+		ConnectTimeout:     30 * time.Second,
+		ProgramIdleTimeout: time.Minute,
+		ProfileInterval:    100 * time.Millisecond,
 	}
 	if o.Worker.Tuning != tuning {
 		t.Errorf("sizes and timeouts of workers: %+v", o.Worker.Tuning)
 	}
-	if o.Workers != 0 || o.Threads != 0 || o.WorkerClass != "" || o.MemoryLimit != "auto" || listen(t, o) != "tcp://127.0.0.1:0" ||
+	if o.Workers != 0 || o.Threads != 0 || o.WorkerClass != "" || o.MemoryLimit != "auto" ||
+		listen(t, o) != "tcp://127.0.0.1:0" ||
 		o.Scheduler.TaskStreamLength != 100_000 || o.Scheduler.HTTPAPI || o.Plugins.Nanny.PreSpawn["OMP_NUM_THREADS"] != "1" {
 		t.Errorf("cluster: %+v", o)
 	}
@@ -178,13 +186,15 @@ distributed:
 `)
 	s := o.Scheduler
 	m := *o.Scheduler.State
-	if s.DumpDirectory != "/var/dumps" || s.ClientGrace != -1 || s.IdleTimeout != 5*time.Minute || s.LogLength != 7 || s.EventLength != 5 ||
+	if s.DumpDirectory != "/var/dumps" || s.ClientGrace != -1 || s.IdleTimeout != 5*time.Minute ||
+		s.LogLength != 7 || s.EventLength != 5 ||
 		s.TaskStreamLength != 9 || !s.HTTPAPI || len(s.BlockedHandlers) != 1 {
 		t.Errorf("scheduler: %+v", s)
 	}
 	if m.Watchdog != 0 || m.FailFast || m.WorkerTTL != 0 || m.Bandwidth != 1e9 || m.TransitionLogLength != 5 ||
 		m.FailedTasksLength != 7 || m.DefaultTaskDurations["my-load"] != 2*time.Second ||
-		m.MemoryManager != (state.MemoryManagerConfig{Interval: 500 * time.Millisecond, Measure: "managed"}) || m.RecentToOldTime != time.Minute ||
+		m.MemoryManager != (state.MemoryManagerConfig{Interval: 500 * time.Millisecond, Measure: "managed"}) ||
+		m.RecentToOldTime != time.Minute ||
 		m.Rebalance != (state.RebalanceConfig{Measure: "process", SenderMin: 0.2, RecipientMax: 0.5, SenderRecipientGap: 0.2}) {
 		t.Errorf("state: %+v", m)
 	}
@@ -224,17 +234,27 @@ distributed:
 `)
 	w := o.Worker
 	n := o.Plugins.Nanny
-	if w.Resources["GPU"] != 2 || strings.Join(w.Preload.Names, " ") != "warm-up /opt/x" || w.Preload.Args[0] != "--fast" || w.BlockedHandlers[0] != "run" {
+	if w.Resources["GPU"] != 2 || strings.Join(w.Preload.Names, " ") != "warm-up /opt/x" ||
+		w.Preload.Args[0] != "--fast" || w.BlockedHandlers[0] != "run" {
 		t.Errorf("worker: %+v", w)
 	}
-	memory := worker.Memory{Spill: 0.65, Pause: 0.9, Terminate: 1, Transfer: 0.2, MaxSpill: 10e9, Compression: "none", Interval: 50 * time.Millisecond}
+	memory := worker.Memory{
+		Spill:       0.65,
+		Pause:       0.9,
+		Terminate:   1,
+		Transfer:    0.2,
+		MaxSpill:    10e9,
+		Compression: "none",
+		Interval:    50 * time.Millisecond,
+	}
 	if *w.Memory != memory {
 		t.Errorf("memory: %+v", *w.Memory)
 	}
 	if o.Plugins.Lifetime != (plugins.Lifetime{Duration: time.Hour, Stagger: 5 * time.Minute, Restart: true}) {
 		t.Errorf("lifetime: %+v", o.Plugins.Lifetime)
 	}
-	if n.Environ["COLOUR"] != "blue" || n.Environ["N"] != "3" || n.PreSpawn["OMP_NUM_THREADS"] != "4" || n.PreSpawn["MALLOC_TRIM_THRESHOLD_"] != "65536" {
+	if n.Environ["COLOUR"] != "blue" || n.Environ["N"] != "3" || n.PreSpawn["OMP_NUM_THREADS"] != "4" ||
+		n.PreSpawn["MALLOC_TRIM_THRESHOLD_"] != "65536" {
 		t.Errorf("nanny: %+v", n)
 	}
 }
@@ -260,10 +280,15 @@ plugins:
 `)
 	want := map[string]plugins.ClassSettings{
 		"mycustom": {
-			Command: "/opt/x/gdask-plugin-worker-mycustom", Args: []string{"--fast"}, Checksum: "sha256:" + strings.Repeat("ab", 32),
-			Env: map[string]string{"FOO_BAR": "baz"}, EnvPassthrough: []string{"CUDA_VISIBLE_DEVICES"}, MTLS: "auto", StartTimeout: 10 * time.Second,
-			Restart: supervise.Policy{Mode: "on-failure", MaxRestarts: 5, Window: time.Minute},
-			Config:  map[string]any{"model_size": "small", "n": unquoted.Value{Text: "3", YAML: 3}},
+			Command:        "/opt/x/gdask-plugin-worker-mycustom",
+			Args:           []string{"--fast"},
+			Checksum:       "sha256:" + strings.Repeat("ab", 32),
+			Env:            map[string]string{"FOO_BAR": "baz"},
+			EnvPassthrough: []string{"CUDA_VISIBLE_DEVICES"},
+			MTLS:           "auto",
+			StartTimeout:   10 * time.Second,
+			Restart:        supervise.Policy{Mode: "on-failure", MaxRestarts: 5, Window: time.Minute},
+			Config:         map[string]any{"model_size": "small", "n": unquoted.Value{Text: "3", YAML: 3}},
 		},
 		"other": {Config: map[string]any{"model": "small"}},
 	}
@@ -375,7 +400,9 @@ func TestAClusterWithoutWorkersIsWritten0(t *testing.T) {
 // cluster.local-directory takes precedence over Dask's temporary-directory.
 func TestDasksDirectoryGivesWayToGdasksOwn(t *testing.T) {
 	for want, yaml := range map[string]string{
-		"": "", "/scratch": "temporary-directory: /scratch", "/own": "{temporary-directory: /scratch, cluster: {local-directory: /own}}",
+		"":         "",
+		"/scratch": "temporary-directory: /scratch",
+		"/own":     "{temporary-directory: /scratch, cluster: {local-directory: /own}}",
 	} {
 		if got := options(t, yaml).Worker.LocalDirectory; got != want {
 			t.Errorf("%s: %q", yaml, got)

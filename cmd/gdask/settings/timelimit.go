@@ -30,7 +30,8 @@ func (p *poolSettings) readTimeLimit(v any) (time.Duration, error) {
 		return config.Duration(v)
 	}
 	p.typedLimit = typed.Clean(text)
-	isSlurms := minutesSeconds().MatchString(p.typedLimit) || strings.EqualFold(p.typedLimit, "unlimited") || strings.EqualFold(p.typedLimit, "infinite")
+	isSlurms := minutesSeconds().MatchString(p.typedLimit) || strings.EqualFold(p.typedLimit, "unlimited") ||
+		strings.EqualFold(p.typedLimit, "infinite")
 	if limit, ok := units.ParseSlurmTime(p.typedLimit); ok && isSlurms {
 		return limit, nil
 	}

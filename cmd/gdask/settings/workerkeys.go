@@ -58,15 +58,21 @@ func (s *Settings) memoryKeys(k *config.Keys) {
 	k.Fraction(prefix+"pause", "fraction of the memory limit above which a worker stops starting tasks; false for no limit", &m.Pause).Null(0)
 	k.Fraction(prefix+"terminate", "fraction of the memory limit above which a worker process is killed and restarted; false "+
 		"for no limit", &m.Terminate, &state.Terminate).Null(0)
-	k.Fraction(prefix+"transfer", "fraction of the memory limit that incoming transfers may use; false for no limit", &m.Transfer)
+	k.Fraction(prefix+"transfer", "fraction of the memory limit that incoming transfers may use; false for no limit",
+		&m.Transfer)
 	k.Bytes(prefix+"max-spill", "maximum disk space for a worker's spilled results; 0 for no limit", &m.MaxSpill).AtLeast(0)
-	config.Var(k, prefix+"spill-compression", "compression for spilled results: auto (when it pays), always or none", compression, &m.Compression)
+	config.Var(k, prefix+"spill-compression", "compression for spilled results: auto (when it pays), always or none",
+		compression, &m.Compression)
 	k.Duration(prefix+"monitor-interval", "time between checks of a worker's memory", &m.Interval)
 	k.Duration(prefix+"recent-to-old-time", "time after which unmanaged memory is considered old", &state.RecentToOldTime).Positive("")
 	b := &state.Rebalance
 	config.Var(k, prefix+"rebalance.measure", "memory measure that rebalancing evens out", memoryMeasure, &b.Measure).OneOf(memoryMeasures()...)
-	k.Fraction(prefix+"rebalance.sender-min", "fraction of the memory limit below which a worker sends no data during rebalancing", &b.SenderMin)
-	k.Fraction(prefix+"rebalance.recipient-max", "fraction of the memory limit above which a worker receives no data during rebalancing", &b.RecipientMax)
+	k.Fraction(prefix+"rebalance.sender-min",
+		"fraction of the memory limit below which a worker sends no data during rebalancing",
+		&b.SenderMin)
+	k.Fraction(prefix+"rebalance.recipient-max",
+		"fraction of the memory limit above which a worker receives no data during rebalancing",
+		&b.RecipientMax)
 	k.Fraction(prefix+"rebalance.sender-recipient-gap", "fraction of the memory limit around the cluster mean within which "+
 		"rebalancing moves no data", &b.SenderRecipientGap)
 }

@@ -26,14 +26,16 @@ func TestModulesResolveAFixedM1CPU(t *testing.T) {
 		modules = append(modules, filepath.Join(m.Dir, "go.mod"))
 	}
 	for _, module := range modules {
-		list := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{(or .Replace .).Version}}", "github.com/shoenig/go-m1cpu")
+		list := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{(or .Replace .).Version}}",
+			"github.com/shoenig/go-m1cpu")
 		list.Dir = filepath.Dir(module)
 		out, err := list.Output()
 		if err != nil {
 			t.Fatalf("go list in %s: %v", list.Dir, err)
 		}
 		var v [3]int
-		if _, err := fmt.Sscanf(string(out), "v%d.%d.%d", &v[0], &v[1], &v[2]); err != nil || slices.Compare(v[:], []int{0, 2, 1}) < 0 {
+		if _, err := fmt.Sscanf(string(out), "v%d.%d.%d", &v[0], &v[1], &v[2]); err != nil ||
+			slices.Compare(v[:], []int{0, 2, 1}) < 0 {
 			t.Errorf("%s resolves go-m1cpu %q, want v0.2.1 or later", module, out)
 		}
 	}

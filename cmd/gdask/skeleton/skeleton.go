@@ -25,7 +25,9 @@ var templates embed.FS
 
 // flags maps each plugin kind to the gdask flag that selects a plugin of that kind.
 var flags = map[string]string{
-	pluginhandshake.KindWorker: "worker-class", pluginhandshake.KindComm: "protocol", pluginhandshake.KindCluster: "cluster",
+	pluginhandshake.KindWorker:  "worker-class",
+	pluginhandshake.KindComm:    "protocol",
+	pluginhandshake.KindCluster: "cluster",
 }
 
 // HasKind reports whether there is a skeleton for the plugin kind.
@@ -81,7 +83,8 @@ func (m *Module) files() (map[string]string, error) {
 		files["go.mod"] = "module " + m.Path + "\n\ngo " + goVersion + "\n"
 	}
 	pythonPackage := strings.ReplaceAll(pluginhandshake.BinaryPrefix(m.Kind)+m.Name, "-", "_")
-	fill := strings.NewReplacer("NAME", m.Name, "COMMANDS", Indent(m.Commands()), "PACKAGE", pythonPackage, "CLASS", m.pythonClass())
+	fill := strings.NewReplacer("NAME", m.Name, "COMMANDS", Indent(m.Commands()),
+		"PACKAGE", pythonPackage, "CLASS", m.pythonClass())
 	err := fs.WalkDir(templates, dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err

@@ -87,7 +87,9 @@ func (c *Controller) Decide(o Observation) Step {
 	want := c.want(&o.Load)
 	c.waitCount.countDecision()
 	have := len(o.Queued) + len(o.Starting) + len(o.Running)
-	expiring := slices.DeleteFunc(slices.Clone(o.Load.Expiring), func(name string) bool { return !slices.Contains(o.Running, name) })
+	expiring := slices.DeleteFunc(slices.Clone(o.Load.Expiring), func(name string) bool {
+		return !slices.Contains(o.Running, name)
+	})
 	if len(expiring) > 0 && have <= o.Target { // the next decision starts their replacements
 		text := "replacing " + units.Count(len(expiring), "idle worker") + " with too little time left or too few resources for the waiting tasks"
 		return c.step(o.Target, o.Target-len(expiring), expiring, reason{tooLittleTime, text})
@@ -113,7 +115,8 @@ func (c *Controller) Decide(o Observation) Step {
 	if len(closing) > 0 {
 		c.waitCount.workersEnd()
 	}
-	return c.step(o.Target, o.Target-missing-len(closing), closing, c.explainSurplus(&o, missing, len(candidates), closing))
+	return c.step(o.Target, o.Target-missing-len(closing), closing,
+		c.explainSurplus(&o, missing, len(candidates), closing))
 }
 
 // mayEnd updates the count of consecutive decisions in which each worker was unneeded,

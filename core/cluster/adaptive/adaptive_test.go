@@ -23,7 +23,11 @@ func TestLimits(t *testing.T) {
 		{scaling.Adaptive{Minimum: 1, Maximum: 10}, worker, "1 10"},
 		{scaling.Adaptive{MinimumCores: 9, MaximumCores: 23}, worker, "3 5"},
 		{scaling.Adaptive{MinimumMemory: 21, MaximumMemory: 49}, worker, "3 4"},
-		{scaling.Adaptive{Minimum: 2, MinimumCores: 5, MinimumMemory: 25, Maximum: 9, MaximumCores: 33, MaximumMemory: 75}, worker, "3 7"},
+		{
+			scaling.Adaptive{Minimum: 2, MinimumCores: 5, MinimumMemory: 25, Maximum: 9, MaximumCores: 33, MaximumMemory: 75},
+			worker,
+			"3 7",
+		},
 		{scaling.Adaptive{MaximumMemory: 1 << 62}, worker, fmt.Sprint("0 ", noMaximum)},
 		{scaling.Adaptive{}, Worker{Maximum: 7}, "0 7"},
 		{scaling.Adaptive{Maximum: 9}, Worker{Maximum: 7}, "0 7"},
@@ -54,7 +58,13 @@ func observe(queued, starting, running int, load state.PoolLoad) Observation {
 		return r
 	}
 	load.Joined = running
-	return Observation{Load: load, Target: queued + starting + running, Queued: names("q", queued), Starting: names("s", starting), Running: names("r", running)}
+	return Observation{
+		Load:     load,
+		Target:   queued + starting + running,
+		Queued:   names("q", queued),
+		Starting: names("s", starting),
+		Running:  names("r", running),
+	}
 }
 
 func TestDecisions(t *testing.T) {
@@ -97,8 +107,13 @@ func TestDecisions(t *testing.T) {
 			"the load requires 1 worker; 1 worker will be stopped unless the load increases"},
 		"first those that wait, then idle ones": {scaling.Adaptive{WaitCount: 1}, []Observation{observe(2, 1, 3, idle(1, "r2", "r0", "r1"))}, 1, "q1 q0 s0 r2 r0",
 			"the load requires 1 worker; unneeded for 1s: q1, q0, s0, r2, r0"},
-		"not below the minimum": {scaling.Adaptive{WaitCount: 1, Minimum: 2}, []Observation{observe(0, 0, 3, idle(0, "r2", "r0", "r1"))}, 2, "r2",
-			"the minimum is 2 workers; unneeded for 1s: r2"},
+		"not below the minimum": {
+			scaling.Adaptive{WaitCount: 1, Minimum: 2},
+			[]Observation{observe(0, 0, 3, idle(0, "r2", "r0", "r1"))},
+			2,
+			"r2",
+			"the minimum is 2 workers; unneeded for 1s: r2",
+		},
 		"at once those that could not start": {scaling.Adaptive{},
 			[]Observation{{Target: 5, Load: state.PoolLoad{Workers: 1, Joined: 2}, Running: []string{"r0", "r1"}}}, 2, "",
 			"the load requires 1 worker; no longer trying to start 3 workers"},

@@ -69,7 +69,8 @@ func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 	case maximum == 0:
 		err = fmt.Errorf("maximum is less than one worker (%s); raise it or use smaller workers", w)
 	case minimum > maximum:
-		err = fmt.Errorf("minimum of %s exceeds maximum of %d; lower the minimum or raise the maximum", units.Count(minimum, "worker"), maximum)
+		err = fmt.Errorf("minimum of %s exceeds maximum of %d; lower the minimum or raise the maximum",
+			units.Count(minimum, "worker"), maximum)
 	default:
 		return minimum, maximum, nil
 	}

@@ -50,9 +50,13 @@ type simulatedWorker struct {
 func simulate(t *testing.T, o scaling.Adaptive, duration func() time.Duration) *simulation {
 	t.Helper()
 	s := &simulation{
-		t: t, machine: state.New(state.DefaultConfig()), controller: New(Worker{Threads: 1}), startTime: 2 * time.Second, duration: duration,
-		workers: map[string]*simulatedWorker{},
-		events:  heap.New(func(a, b event) bool { return a.at < b.at || (a.at == b.at && a.order < b.order) }),
+		t:          t,
+		machine:    state.New(state.DefaultConfig()),
+		controller: New(Worker{Threads: 1}),
+		startTime:  2 * time.Second,
+		duration:   duration,
+		workers:    map[string]*simulatedWorker{},
+		events:     heap.New(func(a, b event) bool { return a.at < b.at || (a.at == b.at && a.order < b.order) }),
 	}
 	if err := s.controller.Start(o); err != nil {
 		t.Fatal(err)
@@ -127,7 +131,9 @@ func (s *simulation) work(w *simulatedWorker) {
 		w.running = nil
 		s.finished++
 		s.apply(state.TaskFinished{Worker: w.name, TaskFinished: &wire.TaskFinished{
-			Key: task.Key, RunID: task.RunID, StartStops: []wire.StartStop{{Action: "compute", Start: 1, Stop: 1 + d.Seconds()}},
+			Key:        task.Key,
+			RunID:      task.RunID,
+			StartStops: []wire.StartStop{{Action: "compute", Start: 1, Stop: 1 + d.Seconds()}},
 		}})
 		s.apply(state.ClientReleasesKeys{Client: "c", Keys: []wire.Key{task.Key}})
 		s.work(w)
@@ -156,7 +162,11 @@ func (s *simulation) decide() {
 		}
 	}
 	o.Target = len(s.names)
-	s.apply(state.SetWorkerPools{Pools: []state.WorkerPool{{Workers: s.names, Next: state.AddWorker{NThreads: 1}, Maximum: s.controller.Maximum()}}})
+	s.apply(state.SetWorkerPools{Pools: []state.WorkerPool{{
+		Workers: s.names,
+		Next:    state.AddWorker{NThreads: 1},
+		Maximum: s.controller.Maximum(),
+	}}})
 	o.Load = s.machine.PoolLoads(nil)[0]
 	step := s.controller.Decide(o)
 	if step.Target != o.Target {

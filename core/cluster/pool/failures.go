@@ -82,7 +82,8 @@ func (e LogRead) apply(p *Pool) {
 }
 
 func (p *Pool) reportPause() {
-	p.failure.text = fmt.Sprintf("stopped starting workers after %d consecutive failures; scale the pool to retry; last failure: %s", maxFailures, p.failure.text)
+	p.failure.text = fmt.Sprintf("stopped starting workers after %d consecutive failures; scale the pool to retry; last failure: %s",
+		maxFailures, p.failure.text)
 	p.log(Error, "%s", p.failure.text)
 }
 

@@ -10,7 +10,8 @@ import (
 
 // listJobs requests the state of all jobs, both periodically and whenever it may have changed.
 func (p *Pool) listJobs() {
-	if (len(p.workers) == 0 && len(p.unknownJobs) == 0 && !p.list.wanted) || (!p.list.wanted && p.settings.ListInterval == 0) {
+	if (len(p.workers) == 0 && len(p.unknownJobs) == 0 && !p.list.wanted) ||
+		(!p.list.wanted && p.settings.ListInterval == 0) {
 		return
 	}
 	if !p.list.ready(p) {
@@ -76,7 +77,11 @@ func (e Listed) apply(p *Pool) {
 			// A job missing from the list has finished, unless its worker is still
 			// connected. For a cancelled job, ignore the connection: a closing cluster no
 			// longer watches the scheduler.
-			p.jobEnded(w, clustermanager.JobStatus{ID: w.job.ID, State: clustermanager.Ended, Reason: "job is no longer listed by the cluster manager"})
+			p.jobEnded(w, clustermanager.JobStatus{
+				ID:     w.job.ID,
+				State:  clustermanager.Ended,
+				Reason: "job is no longer listed by the cluster manager",
+			})
 		}
 	}
 	p.unknownJobs = p.unknownJobs[:0]
@@ -173,7 +178,8 @@ func (p *Pool) replaceUnconnected() {
 		if w.stage != needed || since.IsZero() || p.preparing[w.name] || !p.reached(since.Add(p.settings.JoinTimeout)) {
 			continue
 		}
-		reason := fmt.Sprintf("process is running but has not been connected to the scheduler for %v", p.settings.JoinTimeout)
+		reason := fmt.Sprintf("process is running but has not been connected to the scheduler for %v",
+			p.settings.JoinTimeout)
 		p.end(w, reason)
 		p.countFailure(w, fmt.Sprintf("replacing worker %s: %s", w.name, reason))
 	}
@@ -255,7 +261,8 @@ func (p *Pool) giveUp() {
 		return
 	}
 	if len(p.workers) > 0 {
-		p.log(Warn, "%s; any jobs that started despite the errors will exit when they cannot reach the scheduler", p.problems.cancel)
+		p.log(Warn, "%s; any jobs that started despite the errors will exit when they cannot reach the scheduler",
+			p.problems.cancel)
 	}
 	p.workers = nil
 }

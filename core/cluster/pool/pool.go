@@ -77,7 +77,8 @@ const MaxWorkers = 10_000
 // the pool's maximum.
 func (s Settings) Workers(t scaling.Target) (int, error) {
 	if t.Workers < 0 || t.Cores < 0 || t.Memory < 0 {
-		return 0, fmt.Errorf("cannot scale to %d workers, %d cores and %s of memory: values must not be negative", t.Workers, t.Cores, units.FormatBytes(t.Memory))
+		return 0, fmt.Errorf("cannot scale to %d workers, %d cores and %s of memory: values must not be negative",
+			t.Workers, t.Cores, units.FormatBytes(t.Memory))
 	}
 	n := int64(t.Workers)
 	if t.Cores > 0 {

@@ -258,7 +258,8 @@ func TestPreparingAJobIsNeitherWaitingNorRunning(t *testing.T) {
 	p.Apply(now, Submitted{})
 	for range 2 {
 		p.Apply(now, Listed{Jobs: []clustermanager.JobStatus{{ID: "job-1", State: clustermanager.Starting, Reason: "copying"}}})
-		if s := p.State(); s.InQueue != 0 || len(s.Workers) != 1 || s.Workers[0].State != scaling.Starting || s.Workers[0].Reason != "copying" {
+		if s := p.State(); s.InQueue != 0 || len(s.Workers) != 1 || s.Workers[0].State != scaling.Starting ||
+			s.Workers[0].Reason != "copying" {
 			t.Errorf("got %+v", s)
 		}
 		now = now.Add(time.Hour)
@@ -320,7 +321,8 @@ func TestAWorkerThatNeverJoinsIsReplaced(t *testing.T) {
 	w.run(50 * time.Second)
 	w.starts = time.Second
 	w.run(time.Minute)
-	if got := w.working(); (got != "0" && got != "1") || len(w.jobs) != 2 || !strings.Contains(strings.Join(w.warned, ""), "has not been connected") {
+	if got := w.working(); (got != "0" && got != "1") || len(w.jobs) != 2 ||
+		!strings.Contains(strings.Join(w.warned, ""), "has not been connected") {
 		t.Errorf("workers %q after %d jobs, %q", got, len(w.jobs), w.warned)
 	}
 }
@@ -398,7 +400,11 @@ func TestAPoolThatHasScaledOftenClosesAtOnce(t *testing.T) {
 func TestTargetsInCoresAndMemory(t *testing.T) {
 	s := Settings{Threads: 4, Memory: 1 << 30}
 	for target, want := range map[scaling.Target]int{
-		{}: 0, {Workers: 3}: 3, {Cores: 9}: 3, {Memory: 1<<30 + 1}: 2, {Workers: 1, Cores: 4, Memory: 5 << 30}: 5,
+		{}:                                      0,
+		{Workers: 3}:                            3,
+		{Cores: 9}:                              3,
+		{Memory: 1<<30 + 1}:                     2,
+		{Workers: 1, Cores: 4, Memory: 5 << 30}: 5,
 	} {
 		if got, err := s.Workers(target); got != want || err != nil {
 			t.Errorf("%+v: %d workers, %v, want %d", target, got, err, want)
@@ -418,7 +424,8 @@ func TestTargetsAreLimited(t *testing.T) {
 	for _, target := range []scaling.Target{
 		{Workers: 1_000_000_000}, {Workers: math.MaxInt}, {Cores: math.MaxInt}, {Memory: math.MaxInt64}, {Workers: 1, Cores: math.MaxInt},
 	} {
-		if n, err := here.Workers(target); err == nil || !strings.Contains(err.Error(), "this machine has enough memory for at most 100") {
+		if n, err := here.Workers(target); err == nil ||
+			!strings.Contains(err.Error(), "this machine has enough memory for at most 100") {
 			t.Errorf("%+v on this machine: %d workers, %v", target, n, err)
 		}
 		if n, err := elsewhere.Workers(target); err == nil || !strings.Contains(err.Error(), "a pool can have at most 10000") {

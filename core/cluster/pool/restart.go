@@ -62,7 +62,11 @@ func (e Restore) apply(p *Pool) {
 		p.list.wanted = true
 	}
 	for _, j := range e.Jobs {
-		w := &worker{name: WorkerName(p.settings.Name, j.Worker), number: j.Worker, job: clustermanager.JobStatus{ID: j.ID}}
+		w := &worker{
+			name:   WorkerName(p.settings.Name, j.Worker),
+			number: j.Worker,
+			job:    clustermanager.JobStatus{ID: j.ID},
+		}
 		if e.Exited && j.Ending {
 			continue
 		}

@@ -130,7 +130,8 @@ func TestARestoredPoolContinuesWithItsJobs(t *testing.T) {
 			w.restart(w.synced)
 			w.run(time.Hour)
 			if !slices.Equal(w.living(), c.jobs) || (c.gone != nil && !slices.Equal(w.gone, c.gone)) || w.p.failure.count > 0 {
-				t.Errorf("jobs %v, want %v; gone %v, want %v; %d failures\n%s", w.living(), c.jobs, w.gone, c.gone, w.p.failure.count, w)
+				t.Errorf("jobs %v, want %v; gone %v, want %v; %d failures\n%s",
+					w.living(), c.jobs, w.gone, c.gone, w.p.failure.count, w)
 			}
 		})
 	}
@@ -155,8 +156,10 @@ func TestWorkersThatTheManagerCannotListAreKeptIfTheyReconnect(t *testing.T) {
 
 func TestWorkersThatExitedWithTheClusterStartAgainImmediately(t *testing.T) {
 	jobs := []record.Job{{ID: "job-4", Worker: 2, Submitted: true}, {ID: "job-5", Worker: 3, Ending: true}}
-	actions := New(Settings{Supervised: true}).Apply(time.Unix(1000, 0), Restore{Target: 2, LastJob: 5, Jobs: jobs, Exited: true, Taken: []string{"0"}})
-	if s, ok := actions[0].(Submit); !ok || len(s.Jobs) != 2 || s.Jobs[0].Worker != "1" || s.Jobs[0].ID != "job-6" || s.Jobs[1].Worker != "2" {
+	actions := New(Settings{Supervised: true}).Apply(time.Unix(1000, 0),
+		Restore{Target: 2, LastJob: 5, Jobs: jobs, Exited: true, Taken: []string{"0"}})
+	if s, ok := actions[0].(Submit); !ok || len(s.Jobs) != 2 || s.Jobs[0].Worker != "1" || s.Jobs[0].ID != "job-6" ||
+		s.Jobs[1].Worker != "2" {
 		t.Errorf("%+v", actions)
 	}
 }

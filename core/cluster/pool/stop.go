@@ -164,7 +164,8 @@ func (e Retired) apply(p *Pool) {
 	case interrupted || len(names) == 0:
 		return
 	case e.Err != nil:
-		p.scaleDownProblem = fmt.Sprintf("failed to retire workers %s: %v; retrying every %v", strings.Join(names, ", "), e.Err, retireDelay)
+		p.scaleDownProblem = fmt.Sprintf("failed to retire workers %s: %v; retrying every %v",
+			strings.Join(names, ", "), e.Err, retireDelay)
 	case len(kept) > 0:
 		p.scaleDownProblem = describeKept(kept, e.Kept[kept[0]])
 	default:

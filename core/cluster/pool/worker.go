@@ -75,7 +75,11 @@ const jobPrefix = "job-"
 
 func (p *Pool) insertWorker(at, number int) {
 	p.jobs++
-	w := &worker{name: WorkerName(p.settings.Name, number), number: number, job: clustermanager.JobStatus{ID: jobPrefix + strconv.Itoa(p.jobs)}}
+	w := &worker{
+		name:   WorkerName(p.settings.Name, number),
+		number: number,
+		job:    clustermanager.JobStatus{ID: jobPrefix + strconv.Itoa(p.jobs)},
+	}
 	p.workers = slices.Insert(p.workers, at, w)
 	p.latest[w.name] = w.job.ID
 }
@@ -169,8 +173,13 @@ type State struct {
 // State returns a snapshot of the pool.
 func (p *Pool) State() State {
 	s := State{
-		Target: p.target, Decisions: slices.Clone(p.decisions), StartProblem: p.failure.text, Paused: p.failure.paused, ScaleDownProblem: p.scaleDownProblem,
-		ManagerProblem: cmp.Or(p.problems.list, p.problems.cancel), Recovering: p.awaiting,
+		Target:           p.target,
+		Decisions:        slices.Clone(p.decisions),
+		StartProblem:     p.failure.text,
+		Paused:           p.failure.paused,
+		ScaleDownProblem: p.scaleDownProblem,
+		ManagerProblem:   cmp.Or(p.problems.list, p.problems.cancel),
+		Recovering:       p.awaiting,
 	}
 	for _, w := range p.workers {
 		v := w.view()
@@ -186,7 +195,13 @@ func (p *Pool) State() State {
 
 func (w *worker) view() scaling.Worker {
 	v := scaling.Worker{
-		Name: w.name, Job: w.job.ID, State: scaling.Queued, Reason: w.reason, Address: w.member.Address, Host: w.job.Host, Pid: w.member.Pid,
+		Name:        w.name,
+		Job:         w.job.ID,
+		State:       scaling.Queued,
+		Reason:      w.reason,
+		Address:     w.member.Address,
+		Host:        w.job.Host,
+		Pid:         w.member.Pid,
 		MemoryLimit: w.member.MemoryLimit,
 	}
 	switch {

@@ -81,8 +81,16 @@ type fakeJob struct {
 func newWorld(t *testing.T, s Settings, seed uint64) *world {
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	return &world{
-		t: t, random: rand.New(rand.NewPCG(seed, 1)), p: New(s), start: start, now: start, starts: time.Second,
-		jobs: map[string]*fakeJob{}, asked: map[string]string{}, busy: map[string]bool{}, keep: map[string]string{},
+		t:      t,
+		random: rand.New(rand.NewPCG(seed, 1)),
+		p:      New(s),
+		start:  start,
+		now:    start,
+		starts: time.Second,
+		jobs:   map[string]*fakeJob{},
+		asked:  map[string]string{},
+		busy:   map[string]bool{},
+		keep:   map[string]string{},
 	}
 }
 

@@ -47,7 +47,10 @@ func (l *listener) listen(ctx context.Context, address string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.address == nil {
-		l.address = &listenerAddress{address: connectionAddress{l.transport.name, answer.Address}, contact: answer.Contact}
+		l.address = &listenerAddress{
+			address: connectionAddress{l.transport.name, answer.Address},
+			contact: answer.Contact,
+		}
 	}
 	l.in = in
 	if l.ctx.Err() != nil { // closed concurrently

@@ -100,7 +100,10 @@ type AddressError struct {
 
 // newError converts err to its wire form.
 func newError(err error) *Error {
-	e := &Error{Text: err.Error(), Timeout: errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)}
+	e := &Error{
+		Text:    err.Error(),
+		Timeout: errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded),
+	}
 	if address, ok := errors.AsType[*comm.AddressError](err); ok {
 		e.Address = &AddressError{Address: address.Address, Problem: address.Problem, Fix: address.Fix}
 		if address.Err != nil {

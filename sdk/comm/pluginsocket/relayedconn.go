@@ -20,7 +20,8 @@ func (a *Answer) connection(fd int) (net.Conn, error) {
 		return nil, errors.Join(errors.New("comm: plugin sent a relayed connection that is not a unix socket"), c.Close())
 	}
 	description := relayed{
-		local: parseAddress(a.Connection.Network, a.Connection.Local), remote: parseAddress(a.Connection.Network, a.Connection.Remote),
+		local:             parseAddress(a.Connection.Network, a.Connection.Local),
+		remote:            parseAddress(a.Connection.Network, a.Connection.Remote),
 		peerAuthenticated: a.Connection.PeerAuthenticated,
 	}
 	if a.Connection.HalfClose {

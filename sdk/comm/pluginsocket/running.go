@@ -110,7 +110,9 @@ func (r *Running) transport(scheme string) *Transport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.found[scheme] == nil {
-		r.found[scheme] = NewTransport(scheme, func(ctx context.Context) (*net.UnixConn, error) { return r.connect(ctx, scheme) })
+		r.found[scheme] = NewTransport(scheme, func(ctx context.Context) (*net.UnixConn, error) {
+			return r.connect(ctx, scheme)
+		})
 	}
 	return r.found[scheme]
 }

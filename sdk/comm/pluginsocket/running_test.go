@@ -24,7 +24,10 @@ func TestRunningPluginsAreFound(t *testing.T) {
 	}
 	defer os.RemoveAll(runtime)
 	told := filepath.Join(runtime, "told")
-	paths := map[string]string{told: "tcp", pluginsocket.SocketPath(filepath.Join(runtime, "gdask"), "my-own", []byte{1, 2, 3, 4}): "my-own"}
+	paths := map[string]string{
+		told: "tcp",
+		pluginsocket.SocketPath(filepath.Join(runtime, "gdask"), "my-own", []byte{1, 2, 3, 4}): "my-own",
+	}
 	for path, name := range paths {
 		s, err := pluginsocket.Serve(path, name, comm.TCP(), hclog.NewNullLogger())
 		if err != nil {
@@ -32,7 +35,10 @@ func TestRunningPluginsAreFound(t *testing.T) {
 		}
 		defer func() { _ = s.Close(t.Context()) }()
 	}
-	variables := map[string]string{"XDG_RUNTIME_DIR": runtime, pluginsocket.SocketsEnv: pluginsocket.FormatSockets(map[string]string{"tcp": told})}
+	variables := map[string]string{
+		"XDG_RUNTIME_DIR":       runtime,
+		pluginsocket.SocketsEnv: pluginsocket.FormatSockets(map[string]string{"tcp": told}),
+	}
 	running := pluginsocket.FindRunning(func(name string) string { return variables[name] })
 	set, err := comm.NewSet(comm.TCP())
 	if err != nil {

@@ -60,11 +60,19 @@ func Serve(path, name string, protocol comm.Protocol, logger hclog.Logger) (*Ser
 		return nil, errUnsupported
 	}
 	s := &Server{
-		protocol: protocol, transport: comm.NewTransport(name, protocol), logger: logger,
-		open: map[io.Closer]struct{}{}, certificates: map[string]*security.TLS{},
-		handshakes: waitingconns.Conns{Max: maxHandshakes},
+		protocol:     protocol,
+		transport:    comm.NewTransport(name, protocol),
+		logger:       logger,
+		open:         map[io.Closer]struct{}{},
+		certificates: map[string]*security.TLS{},
+		handshakes:   waitingconns.Conns{Max: maxHandshakes},
 	}
-	s.info = Info{Name: name, Pid: os.Getpid(), Encrypted: s.transport.(comm.Encrypted).Encrypted(), OwnAddresses: s.transport.(comm.OwnAddresses).OwnAddresses()}
+	s.info = Info{
+		Name:         name,
+		Pid:          os.Getpid(),
+		Encrypted:    s.transport.(comm.Encrypted).Encrypted(),
+		OwnAddresses: s.transport.(comm.OwnAddresses).OwnAddresses(),
+	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	var err error
 	if s.listener, err = comm.Unix().Listen(s.ctx, path); err != nil { // replaces a stale socket left by a killed process
@@ -160,7 +168,8 @@ func (s *Server) Close(ctx context.Context) error {
 	select {
 	case <-wait.Done(&s.wg):
 	case <-ctx.Done():
-		return fmt.Errorf("comm protocol %s: listeners and connections did not close in time: %w", s.info.Name, context.Cause(ctx))
+		return fmt.Errorf("comm protocol %s: listeners and connections did not close in time: %w",
+			s.info.Name, context.Cause(ctx))
 	}
 	if p, ok := s.protocol.(io.Closer); ok {
 		return p.Close()
@@ -232,7 +241,8 @@ func (s *Server) answer(ctx context.Context, c *net.UnixConn, r *Request) (err e
 			return s.hand(c, conn)
 		}
 	default:
-		err = &comm.FatalError{Err: fmt.Errorf("plugin %s does not support operation %q; rebuild it with a newer SDK", s.info.Name, r.Operation)}
+		err = &comm.FatalError{Err: fmt.Errorf("plugin %s does not support operation %q; rebuild it with a newer SDK",
+			s.info.Name, r.Operation)}
 	}
 	if err != nil {
 		a = Answer{Error: newError(err)}

@@ -205,7 +205,8 @@ func (t *Transport) ask(ctx context.Context, r *Request) (answer *Answer, in *re
 		case ctx.Err() != nil:
 			return nil, nil, -1, fmt.Errorf("comm: plugin %s did not respond: %w", t.name, ctx.Err())
 		case !HasEnded(err) || deaths == maxDeaths:
-			return nil, nil, -1, fmt.Errorf("comm: plugin %s exited while handling %s %q: %w", t.name, r.Operation, r.Address, err)
+			return nil, nil, -1, fmt.Errorf("comm: plugin %s exited while handling %s %q: %w",
+				t.name, r.Operation, r.Address, err)
 		}
 		if wait.Sleep(ctx, retryPause) != nil {
 			return nil, nil, -1, ctx.Err()
@@ -216,7 +217,8 @@ func (t *Transport) ask(ctx context.Context, r *Request) (answer *Answer, in *re
 // HasEnded reports whether a request error indicates that the plugin process is exiting
 // or was killed.
 func HasEnded(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) ||
+		errors.Is(err, syscall.EPIPE)
 }
 
 // exchange sends a request and waits for the first response or until ctx is done. It

@@ -13,22 +13,37 @@ import (
 
 // configRules check how the plugin handles its configuration.
 var configRules = []rule{
-	{name: "config/defaults", check: with((*env).startPlugin, checkDefaults),
+	{
+		name:  "config/defaults",
+		check: with((*env).startPlugin, checkDefaults),
 		why: "an empty configuration and the empty object must be valid and select the defaults, unless the suite was " +
 			"given a configuration for the plugin",
-		remedy: "give every field a default, or pass the suite a configuration if a required field has none: " + howToConfigure},
-	{name: "config/unknown-key", check: with((*env).startPlugin, checkUnknownKey),
+		remedy: "give every field a default, or pass the suite a configuration if a required field has none: " + howToConfigure,
+	},
+	{
+		name:   "config/unknown-key",
+		check:  with((*env).startPlugin, checkUnknownKey),
 		why:    "Validate and Configure must reject an unknown key with an error that names it, so that typos are not silently ignored",
-		remedy: "decode with sdk.DecodeConfig, or reject unknown fields yourself"},
-	{name: "config/no-object", check: with((*env).startPlugin, checkNoObject),
+		remedy: "decode with sdk.DecodeConfig, or reject unknown fields yourself",
+	},
+	{
+		name:   "config/no-object",
+		check:  with((*env).startPlugin, checkNoObject),
 		why:    "a configuration that is not a JSON object must be rejected",
-		remedy: "check for errors when decoding the configuration"},
-	{name: "config/validate-is-pure", check: with((*env).startConfigured, checkValidateChangesNothing),
+		remedy: "check for errors when decoding the configuration",
+	},
+	{
+		name:   "config/validate-is-pure",
+		check:  with((*env).startConfigured, checkValidateChangesNothing),
 		why:    "Validate must have no side effects: after it rejects a configuration, the plugin keeps working with its current one",
-		remedy: "decode into a new value in Validate"},
-	{name: "config/configure-twice", check: with((*env).startConfigured, checkConfigureTwice),
+		remedy: "decode into a new value in Validate",
+	},
+	{
+		name:   "config/configure-twice",
+		check:  with((*env).startConfigured, checkConfigureTwice),
 		why:    "Configure may be called repeatedly and concurrently, and the last call wins",
-		remedy: "guard the configuration with a lock"},
+		remedy: "guard the configuration with a lock",
+	},
 }
 
 func checkDefaults(ctx context.Context, e *env, p *plugin) error {

@@ -21,7 +21,8 @@ func checkLine(l pluginhandshake.Line, sockets string) error {
 	case l.Version != fmt.Sprint(pluginhandshake.Bootstrap):
 		return fmt.Errorf("version is %q, but the host only offered %d", l.Version, pluginhandshake.Bootstrap)
 	case l.Network != "unix":
-		return fmt.Errorf("network is %q, want unix: hosts verify the listener's user, which is not possible over TCP", l.Network)
+		return fmt.Errorf("network is %q, want unix: hosts verify the listener's user, which is not possible over TCP",
+			l.Network)
 	case l.Protocol != "grpc":
 		return fmt.Errorf("protocol is %q, want grpc", l.Protocol)
 	case !strings.HasPrefix(filepath.Clean(l.Address), sockets+"/"):

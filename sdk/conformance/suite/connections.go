@@ -21,21 +21,31 @@ import (
 // transport rules, checked through the plugin's socket, and the rules for its process.
 func connectionRules() []rule {
 	all := []rule{
-		{name: "connections/socket", check: with((*env).startConfigured, checkPrivateSocket),
+		{
+			name:   "connections/socket",
+			check:  with((*env).startConfigured, checkPrivateSocket),
 			why:    "the socket that hands out connections must only be accessible to the plugin's user (mode 0600)",
-			remedy: "set the mode before accepting the first connection (sdk.Serve does this)"},
-		{name: "connections/used-by-others", check: with((*env).startConfigured, checkUsedByOthers),
+			remedy: "set the mode before accepting the first connection (sdk.Serve does this)",
+		},
+		{
+			name:   "connections/used-by-others",
+			check:  with((*env).startConfigured, checkUsedByOthers),
 			why:    "processes on one machine share the plugin, so after its host exits it must keep running while it is in use, and then exit",
-			remedy: "count the socket's connections and the relayed connections; exit once there are none and the lifeline is closed"},
+			remedy: "count the socket's connections and the relayed connections; exit once there are none and the lifeline is closed",
+		},
 	}
 	for _, r := range transportRules {
-		all = append(all, rule{name: "connections/" + r.Name, why: r.Why, remedy: "fix Listen, Dial or the connections that they return",
+		all = append(all, rule{
+			name:   "connections/" + r.Name,
+			why:    r.Why,
+			remedy: "fix Listen, Dial or the connections that they return",
 			check: with((*env).startConfigured, func(ctx context.Context, e *env, p *plugin) error {
 				if err := p.serve(ctx, e); err != nil {
 					return err
 				}
 				return checkWith(ctx, func(t TransportT) { r.Check(t, p.transport, p.listenAddress()) })
-			})})
+			}),
+		})
 	}
 	return all
 }
@@ -64,7 +74,9 @@ func (p *plugin) serve(ctx context.Context, e *env) error {
 	if _, err := commv1.NewCommClient(p.conn).Serve(call, &commv1.ServeRequest{Socket: socket}); err != nil {
 		return fmt.Errorf("calling Serve: %w", err)
 	}
-	p.transport = pluginsocket.NewTransport(d.Name, func(ctx context.Context) (*net.UnixConn, error) { return pluginsocket.DialSocket(ctx, socket) })
+	p.transport = pluginsocket.NewTransport(d.Name, func(ctx context.Context) (*net.UnixConn, error) {
+		return pluginsocket.DialSocket(ctx, socket)
+	})
 	return nil
 }
 

@@ -10,13 +10,19 @@ import (
 
 // endRules check how a plugin of any kind shuts down.
 var endRules = []rule{
-	{name: "lifecycle/shutdown", check: checkShutdown,
+	{
+		name:  "lifecycle/shutdown",
+		check: checkShutdown,
 		why: "Shutdown must stop the plugin's work within the grace period and respond, and the process must then exit " +
 			"with status 0, whether idle or busy, even if Shutdown is called twice",
-		remedy: "stop the work, respond, stop the server, and return from main"},
-	{name: "lifecycle/cycles", check: checkCycles,
+		remedy: "stop the work, respond, stop the server, and return from main",
+	},
+	{
+		name:   "lifecycle/cycles",
+		check:  checkCycles,
 		why:    "a plugin must not leave any processes, sockets or files behind after it shuts down",
-		remedy: "remove sockets and directories before exiting"},
+		remedy: "remove sockets and directories before exiting",
+	},
 }
 
 func checkShutdown(ctx context.Context, e *env) error {
@@ -62,7 +68,8 @@ func checkCycles(ctx context.Context, e *env) error {
 	return eventually(ctx, func() error {
 		left, err := e.files()
 		if err != nil || len(left) > 0 {
-			return errors.Join(err, fmt.Errorf("files left behind after %d cycles: %s", cycles, shorten(fmt.Sprint(left))))
+			return errors.Join(err, fmt.Errorf("files left behind after %d cycles: %s",
+				cycles, shorten(fmt.Sprint(left))))
 		}
 		return nil
 	})

@@ -9,20 +9,32 @@ import (
 
 // failureRules check how a plugin handles the death of its host and excessive output.
 var failureRules = []rule{
-	{name: "failure/host-gone", check: with((*env).startWithWorker, checkHostGone),
+	{
+		name:  "failure/host-gone",
+		check: with((*env).startWithWorker, checkHostGone),
 		why: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE) and the output pipes, the plugin, " +
 			"its subprocesses and their workers must exit promptly",
 		remedy: "read the lifeline in the background; on EOF, stop the workers, terminate the process group and exit; handle " +
-			"SIGPIPE, or a log line will kill the process too early"},
-	{name: "failure/host-gone-early", check: checkHostGoneEarly,
+			"SIGPIPE, or a log line will kill the process too early",
+	},
+	{
+		name:   "failure/host-gone-early",
+		check:  checkHostGoneEarly,
 		why:    "a plugin must also exit if its host dies before the first call",
-		remedy: "start reading the lifeline before the handshake"},
-	{name: "failure/sigterm", check: with((*env).startWithWorker, checkSIGTERM),
+		remedy: "start reading the lifeline before the handshake",
+	},
+	{
+		name:   "failure/sigterm",
+		check:  with((*env).startWithWorker, checkSIGTERM),
 		why:    "on SIGTERM, which service managers and supervisors send before killing a process, the plugin must stop its workers and exit",
-		remedy: "handle SIGTERM: stop the workers, stop the server, and return from main"},
-	{name: "failure/long-line", check: with((*env).startWithWorker, checkLongLine),
+		remedy: "handle SIGTERM: stop the workers, stop the server, and return from main",
+	},
+	{
+		name:   "failure/long-line",
+		check:  with((*env).startWithWorker, checkLongLine),
 		why:    "a 70 KiB line in a log or in a task's output must not block the plugin or reach stdout",
-		remedy: "write logs to stderr; let go-plugin or your own goroutine consume task output"},
+		remedy: "write logs to stderr; let go-plugin or your own goroutine consume task output",
+	},
 }
 
 func checkHostGone(ctx context.Context, _ *env, p *pluginWithWorker) error {

@@ -43,7 +43,10 @@ type handmadePlugin struct {
 
 func (handmadePlugin) Describe(context.Context, *pluginv1.DescribeRequest) (*pluginv1.DescribeResponse, error) {
 	return &pluginv1.DescribeResponse{
-		Kind: "worker", Name: "helper", Version: "1.0.0", Runtimes: []string{"go"},
+		Kind:     "worker",
+		Name:     "helper",
+		Version:  "1.0.0",
+		Runtimes: []string{"go"},
 		Services: []string{pluginhandshake.PluginV1, pluginhandshake.WorkerV1},
 	}, nil
 }

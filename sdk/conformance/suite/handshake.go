@@ -18,38 +18,62 @@ import (
 
 // handshakeRules check the plugin's startup, up to its first calls.
 var handshakeRules = []rule{
-	{name: "handshake/line", check: checkHandshakeLine,
+	{
+		name:   "handshake/line",
+		check:  checkHandshakeLine,
 		why:    "the first line on stdout must be the handshake: core version 1, version 1, a unix socket in PLUGIN_UNIX_SOCKET_DIR, and grpc",
-		remedy: "do not print anything before the handshake line (sdk.Serve keeps stdout clean)"},
-	{name: "handshake/version-offer", check: checkVersionOffer,
+		remedy: "do not print anything before the handshake line (sdk.Serve keeps stdout clean)",
+	},
+	{
+		name:  "handshake/version-offer",
+		check: checkVersionOffer,
 		why: "if the host only offers unsupported versions, the handshake must name a version that the plugin supports, so " +
 			"that the host can report both",
-		remedy: "choose from the plugin's own versions instead of echoing PLUGIN_PROTOCOL_VERSIONS"},
-	{name: "handshake/mtls", check: checkMTLS,
+		remedy: "choose from the plugin's own versions instead of echoing PLUGIN_PROTOCOL_VERSIONS",
+	},
+	{
+		name:  "handshake/mtls",
+		check: checkMTLS,
 		why: "a plugin that serves TLS must put its certificate in field 6 of the handshake line, and only accept the " +
 			"client whose certificate is in PLUGIN_CLIENT_CERT",
 		remedy: "generate a P-256 certificate for localhost and make the gRPC server require the certificate in " +
-			"PLUGIN_CLIENT_CERT (sdk.Serve does this), or serve without TLS"},
-	{name: "handshake/health", check: with((*env).startPlugin, checkHealth),
+			"PLUGIN_CLIENT_CERT (sdk.Serve does this), or serve without TLS",
+	},
+	{
+		name:  "handshake/health",
+		check: with((*env).startPlugin, checkHealth),
 		why: "the standard health service must report SERVING for the service \"plugin\"; hosts poll it every few seconds " +
 			"and replace an unresponsive plugin",
-		remedy: "register grpc.health.v1.Health and set the service \"plugin\" to SERVING before printing the handshake line"},
-	{name: "handshake/describe", check: with((*env).startPlugin, checkDescribeCall),
+		remedy: "register grpc.health.v1.Health and set the service \"plugin\" to SERVING before printing the handshake line",
+	},
+	{
+		name:   "handshake/describe",
+		check:  with((*env).startPlugin, checkDescribeCall),
 		why:    "the Describe call must return the same description as the describe command",
-		remedy: "generate both from a single description"},
+		remedy: "generate both from a single description",
+	},
 }
 
 // configuredRules check a plugin after it has been configured.
 var configuredRules = []rule{
-	{name: "handshake/stdout-clean", check: with((*env).startConfigured, checkStdoutClean),
+	{
+		name:   "handshake/stdout-clean",
+		check:  with((*env).startConfigured, checkStdoutClean),
 		why:    "nothing may follow the handshake line on stdout: hosts do not read it, and it can disrupt some of them",
-		remedy: "log to stderr"},
-	{name: "handshake/services", check: with((*env).startConfigured, checkServices),
+		remedy: "log to stderr",
+	},
+	{
+		name:   "handshake/services",
+		check:  with((*env).startConfigured, checkServices),
 		why:    "every service listed in the description must be served",
-		remedy: "list exactly the services that you register"},
-	{name: "handshake/unknown-call", check: with((*env).startConfigured, checkUnknownCall),
+		remedy: "list exactly the services that you register",
+	},
+	{
+		name:   "handshake/unknown-call",
+		check:  with((*env).startConfigured, checkUnknownCall),
 		why:    "an unknown call must return Unimplemented and have no effect, since newer hosts may try such calls",
-		remedy: "let the gRPC library handle unknown calls"},
+		remedy: "let the gRPC library handle unknown calls",
+	},
 }
 
 func checkHandshakeLine(ctx context.Context, e *env) error {
@@ -217,7 +241,8 @@ func checkServices(ctx context.Context, e *env, p *plugin) error {
 func checkUnknownCall(ctx context.Context, _ *env, p *plugin) error {
 	call, cancel := withTimeout(ctx, "the response to an unknown call")
 	defer cancel()
-	err := p.conn.Invoke(call, "/gdask.plugin.v1.Plugin/NoSuchCall", &emptypb.Empty{}, &emptypb.Empty{}, grpc.WaitForReady(true))
+	err := p.conn.Invoke(call, "/gdask.plugin.v1.Plugin/NoSuchCall", &emptypb.Empty{}, &emptypb.Empty{},
+		grpc.WaitForReady(true))
 	if status.Code(err) != codes.Unimplemented {
 		return fmt.Errorf("an unknown call returned %s (%w), want Unimplemented", status.Code(err), err)
 	}

@@ -61,7 +61,8 @@ func helper(mode string) {
 	if mode == "isolates" || mode == "cannot-isolate" {
 		x = isolator{x, mode}
 	}
-	c := worker.New("helper", func(*helperConfig) (worker.Executor, error) { return x, nil }, worker.Functions(reg), worker.Version(version))
+	c := worker.New("helper", func(*helperConfig) (worker.Executor, error) { return x, nil },
+		worker.Functions(reg), worker.Version(version))
 	if mode == "good" || mode == "bare" {
 		sdk.Serve(c)
 	}

@@ -17,38 +17,68 @@ import (
 
 // jobRules check a cluster manager's jobs.
 var jobRules = []rule{
-	{name: "jobs/submit", check: with((*env).startConfigured, checkSubmit),
+	{
+		name:  "jobs/submit",
+		check: with((*env).startConfigured, checkSubmit),
 		why: "Submit must start each job with the pool's command and the environment variables of both the pool and the " +
 			"job, and List must show it",
-		remedy: "merge Pool.Env and Job.Env; store the ID with the job, for example in its name, so that List can find it"},
-	{name: "jobs/submit-twice", check: with((*env).startConfigured, checkSubmitTwice),
+		remedy: "merge Pool.Env and Job.Env; store the ID with the job, for example in its name, so that List can find it",
+	},
+	{
+		name:   "jobs/submit-twice",
+		check:  with((*env).startConfigured, checkSubmitTwice),
 		why:    "a job that is submitted again must not start again, even if it has finished, because gdask retries calls whose response was lost",
-		remedy: "check for an existing job with the ID before starting one, while holding a lock; remember finished jobs for a few minutes"},
-	{name: "jobs/pools", check: with((*env).startConfigured, checkPools),
+		remedy: "check for an existing job with the ID before starting one, while holding a lock; remember finished jobs for a few minutes",
+	},
+	{
+		name:   "jobs/pools",
+		check:  with((*env).startConfigured, checkPools),
 		why:    "jobs in different pools may have the same ID, and List and Cancel must only affect one pool",
-		remedy: "identify a job by its pool ID and job ID together"},
-	{name: "jobs/cancel", check: with((*env).startConfigured, checkCancelJob),
+		remedy: "identify a job by its pool ID and job ID together",
+	},
+	{
+		name:   "jobs/cancel",
+		check:  with((*env).startConfigured, checkCancelJob),
 		why:    "Cancel must send SIGTERM (or the system's equivalent) and give the job time to exit, so that workers can transfer their results",
-		remedy: "only kill the job after the grace period"},
-	{name: "jobs/cancel-by-force", check: with((*env).startConfigured, checkCancelByForce),
+		remedy: "only kill the job after the grace period",
+	},
+	{
+		name:   "jobs/cancel-by-force",
+		check:  with((*env).startConfigured, checkCancelByForce),
 		why:    "a job that does not exit within the grace period must be killed",
-		remedy: "send SIGKILL to the job's processes after the grace period, or let the system do so"},
-	{name: "jobs/cancel-unknown", check: with((*env).startConfigured, checkCancelUnknown),
+		remedy: "send SIGKILL to the job's processes after the grace period, or let the system do so",
+	},
+	{
+		name:   "jobs/cancel-unknown",
+		check:  with((*env).startConfigured, checkCancelUnknown),
 		why:    "Cancel must succeed for finished and unknown jobs, since gdask may cancel them late",
-		remedy: "treat missing jobs as finished"},
-	{name: "jobs/exit", check: with((*env).startConfigured, checkExit),
+		remedy: "treat missing jobs as finished",
+	},
+	{
+		name:   "jobs/exit",
+		check:  with((*env).startConfigured, checkExit),
 		why:    "a job that exits must be unlisted or listed as ended; if a cause is reported, the cause and exit code must be correct",
-		remedy: "leave the cause empty if the system does not report it"},
-	{name: "jobs/capabilities", check: with((*env).startConfigured, checkCapabilities),
-		why: "the optional calls Check, Render, Logs and Watch must work if the description lists them, and return UNIMPLEMENTED otherwise",
+		remedy: "leave the cause empty if the system does not report it",
+	},
+	{
+		name:  "jobs/capabilities",
+		check: with((*env).startConfigured, checkCapabilities),
+		why:   "the optional calls Check, Render, Logs and Watch must work if the description lists them, and return UNIMPLEMENTED otherwise",
 		remedy: "list the optional calls that you implement in capabilities: check, render, logs, watch (in Go, pass " +
-			"clustermanager.New a function that returns your concrete type, not an interface)"},
-	{name: "jobs/sigterm", check: with((*env).startConfigured, checkManagerSIGTERM),
+			"clustermanager.New a function that returns your concrete type, not an interface)",
+	},
+	{
+		name:   "jobs/sigterm",
+		check:  with((*env).startConfigured, checkManagerSIGTERM),
 		why:    "the plugin must exit on SIGTERM, which service managers and supervisors send before killing a process",
-		remedy: "handle SIGTERM: stop the server and return from main"},
-	{name: "jobs/host-gone", check: with((*env).startConfigured, checkManagerHostGone),
+		remedy: "handle SIGTERM: stop the server and return from main",
+	},
+	{
+		name:   "jobs/host-gone",
+		check:  with((*env).startConfigured, checkManagerHostGone),
 		why:    "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE), the plugin must exit promptly",
-		remedy: "read the lifeline in the background; on EOF, terminate the process group and exit"},
+		remedy: "read the lifeline in the background; on EOF, terminate the process group and exit",
+	},
 }
 
 func checkSubmit(ctx context.Context, e *env, p *plugin) error {
@@ -220,7 +250,8 @@ func checkExit(ctx context.Context, e *env, p *plugin) error {
 			return err
 		}
 		if s.GetCause() != "" && (s.GetCause() != string(want) || fmt.Sprint(s.GetExitCode()) != code) {
-			return fmt.Errorf("for a job that exited with code %s, List reports cause %q and exit code %d, want %s or no cause", code, s.Cause, s.ExitCode, want)
+			return fmt.Errorf("for a job that exited with code %s, List reports cause %q and exit code %d, want %s or no cause",
+				code, s.Cause, s.ExitCode, want)
 		}
 	}
 	return nil
@@ -237,7 +268,10 @@ func checkCapabilities(ctx context.Context, e *env, p *plugin) error {
 	}
 	var errs []error
 	for name, check := range map[string]func(context.Context, *jobs) error{
-		"check": checkAccepts, "render": checkRender, "watch": checkNews, "logs": checkJobLogs,
+		"check":  checkAccepts,
+		"render": checkRender,
+		"watch":  checkNews,
+		"logs":   checkJobLogs,
 	} {
 		call, cancel := withTimeout(ctx, name)
 		err := check(call, j)
@@ -270,7 +304,8 @@ func checkRender(ctx context.Context, j *jobs) error {
 		return fmt.Errorf("calling Render: %w", err)
 	}
 	if r.Text == "" || strings.Contains(r.Text, "hush-hush") {
-		return fmt.Errorf("the Render response is empty or contains the value of an environment variable, which may be secret: %q", shorten(r.Text))
+		return fmt.Errorf("the Render response is empty or contains the value of an environment variable, which may be secret: %q",
+			shorten(r.Text))
 	}
 	return nil
 }

@@ -55,7 +55,10 @@ func (s *jobStarter) Submit(_ context.Context, pool clustermanager.Pool, jobs []
 			env = j.Env
 		}
 		p, err := children.Start(children.Command{
-			Path: pool.Command[0], Args: pool.Command[1:], Env: children.Environment(os.Environ(), nil, env), Logger: hclog.NewNullLogger(),
+			Path:   pool.Command[0],
+			Args:   pool.Command[1:],
+			Env:    children.Environment(os.Environ(), nil, env),
+			Logger: hclog.NewNullLogger(),
 		})
 		if err != nil {
 			return err

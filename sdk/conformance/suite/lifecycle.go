@@ -15,24 +15,39 @@ import (
 
 // lifecycleRules check how workers start and stop.
 var lifecycleRules = []rule{
-	{name: "lifecycle/start", check: with((*env).startConfigured, checkStart),
+	{
+		name:  "lifecycle/start",
+		check: with((*env).startConfigured, checkStart),
 		why: "Start must return once the worker has registered with the scheduler under the name and address in the " +
 			"response, and List must show it as running",
-		remedy: "only respond to Start after the scheduler has replied OK to register-worker"},
-	{name: "lifecycle/watch", check: with((*env).startWithWorker, checkWatch),
+		remedy: "only respond to Start after the scheduler has replied OK to register-worker",
+	},
+	{
+		name:  "lifecycle/watch",
+		check: with((*env).startWithWorker, checkWatch),
 		why: "Watch must send the existing workers, one event with snapshot_end, and then every change; a stopped worker " +
 			"must be reported as exited, without an error",
-		remedy: "send the snapshot first, and the EXITED state when a worker exits"},
-	{name: "lifecycle/order", check: with((*env).startConfigured, checkOrder),
+		remedy: "send the snapshot first, and the EXITED state when a worker exits",
+	},
+	{
+		name:  "lifecycle/order",
+		check: with((*env).startConfigured, checkOrder),
 		why: "calls in an unexpected order must be harmless: Stop succeeds for an unknown or already stopped worker, Drain " +
 			"returns NotFound for an unknown worker, and Start fails without a scheduler",
-		remedy: "look up workers by id, and treat missing ones as exited"},
-	{name: "lifecycle/drain", check: with((*env).startWithWorker, checkDrain),
+		remedy: "look up workers by id, and treat missing ones as exited",
+	},
+	{
+		name:   "lifecycle/drain",
+		check:  with((*env).startWithWorker, checkDrain),
 		why:    "Drain must retire the worker and return once it has exited",
-		remedy: "notify the scheduler that the worker is leaving, finish the running tasks, and stop the worker"},
-	{name: "lifecycle/unreachable", check: with((*env).startConfigured, checkUnreachable),
+		remedy: "notify the scheduler that the worker is leaving, finish the running tasks, and stop the worker",
+	},
+	{
+		name:   "lifecycle/unreachable",
+		check:  with((*env).startConfigured, checkUnreachable),
 		why:    "if the scheduler is unreachable, Start must fail within its deadline, leave no worker behind, and not affect the next Start",
-		remedy: "stop trying to register after death_timeout_ms or at the call's deadline"},
+		remedy: "stop trying to register after death_timeout_ms or at the call's deadline",
+	},
 }
 
 // pluginWithWorker is a plugin with one worker that has registered with the suite's scheduler.
@@ -82,7 +97,8 @@ func checkStart(ctx context.Context, e *env, p *plugin) error {
 		errs = append(errs, errors.New("the Start response has no id"))
 	}
 	if r.Address != w.reg.Address {
-		errs = append(errs, fmt.Errorf("the Start response has address %q, but the worker registered as %q", r.Address, w.reg.Address))
+		errs = append(errs, fmt.Errorf("the Start response has address %q, but the worker registered as %q",
+			r.Address, w.reg.Address))
 	}
 	infos, err := p.listWorkers(ctx)
 	if err != nil {

@@ -62,7 +62,13 @@ func (e *env) connectPlugin(ctx context.Context) (*plugin, error) {
 	if err := awaitReady(ctx, conn); err != nil {
 		return nil, err
 	}
-	out := &plugin{process: p, line: h, conn: conn, pluginClient: pluginv1.NewPluginClient(conn), workerClient: workerv1.NewWorkerClient(conn)}
+	out := &plugin{
+		process:      p,
+		line:         h,
+		conn:         conn,
+		pluginClient: pluginv1.NewPluginClient(conn),
+		workerClient: workerv1.NewWorkerClient(conn),
+	}
 	return out, e.drainOutput(ctx, conn)
 }
 
@@ -151,8 +157,13 @@ func (p *plugin) description(ctx context.Context) (sdk.Description, error) {
 		return sdk.Description{}, fmt.Errorf("calling Describe: %w", err)
 	}
 	d := sdk.Description{
-		Kind: r.Kind, Name: r.Name, Version: r.Version, SDKVersion: r.SdkVersion, Services: r.Services,
-		Capabilities: r.Capabilities, Runtimes: r.Runtimes,
+		Kind:         r.Kind,
+		Name:         r.Name,
+		Version:      r.Version,
+		SDKVersion:   r.SdkVersion,
+		Services:     r.Services,
+		Capabilities: r.Capabilities,
+		Runtimes:     r.Runtimes,
 	}
 	if r.ConfigSchema != "" {
 		d.ConfigSchema = json.RawMessage(r.ConfigSchema)
@@ -183,7 +194,11 @@ var errStart = errors.New("calling Start")
 // startRequest returns the request for a worker with one thread.
 func (e *env) startRequest(scheduler string, deathTimeout time.Duration) (*workerv1.StartRequest, error) {
 	r := &workerv1.StartRequest{
-		Scheduler: scheduler, Nthreads: 1, LocalDirectory: e.local(), DeathTimeoutMs: deathTimeout.Milliseconds(), Environment: map[string]string{},
+		Scheduler:      scheduler,
+		Nthreads:       1,
+		LocalDirectory: e.local(),
+		DeathTimeoutMs: deathTimeout.Milliseconds(),
+		Environment:    map[string]string{},
 	}
 	for _, variable := range e.taskEnvironment() {
 		name, value, _ := strings.Cut(variable, "=")
@@ -199,7 +214,11 @@ func (e *env) startRequest(scheduler string, deathTimeout time.Duration) (*worke
 func (p *plugin) stopWorker(ctx context.Context, id, reason string) error {
 	ctx, cancel := withTimeout(ctx, "Stop")
 	defer cancel()
-	_, err := p.workerClient.Stop(ctx, &workerv1.StopRequest{Id: id, TimeoutMs: (waitTimeout(ctx) / 2).Milliseconds(), Reason: reason})
+	_, err := p.workerClient.Stop(ctx, &workerv1.StopRequest{
+		Id:        id,
+		TimeoutMs: (waitTimeout(ctx) / 2).Milliseconds(),
+		Reason:    reason,
+	})
 	if err != nil {
 		return fmt.Errorf("Stop(%q): %w", id, err)
 	}
@@ -247,7 +266,10 @@ func (e *env) startWorking(ctx context.Context) (*plugin, error) {
 func (p *plugin) shutdown(ctx context.Context) error {
 	call, cancel := withTimeout(ctx, "the response to Shutdown")
 	defer cancel()
-	_, err := p.pluginClient.Shutdown(call, &pluginv1.ShutdownRequest{GraceMs: (waitTimeout(ctx) / 3).Milliseconds(), Reason: "conformance test finished"})
+	_, err := p.pluginClient.Shutdown(call, &pluginv1.ShutdownRequest{
+		GraceMs: (waitTimeout(ctx) / 3).Milliseconds(),
+		Reason:  "conformance test finished",
+	})
 	if err != nil {
 		return fmt.Errorf("calling Shutdown: %w", err)
 	}

@@ -32,7 +32,12 @@ const pipeDelay = 2 * time.Second
 // start executes the program, optionally with a lifeline.
 func (e *env) start(args, environ []string, lifeline bool) (*process, error) {
 	p := &process{stdout: newOutput(), stderr: newOutput(), done: make(chan struct{})}
-	p.cmd = &exec.Cmd{Path: e.program.Path, Args: append([]string{e.program.Path}, args...), Env: environ, Dir: e.directory}
+	p.cmd = &exec.Cmd{
+		Path: e.program.Path,
+		Args: append([]string{e.program.Path}, args...),
+		Env:  environ,
+		Dir:  e.directory,
+	}
 	theirs, err := p.openPipes()
 	if err == nil {
 		err = p.spawn(lifeline)

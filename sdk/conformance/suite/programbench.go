@@ -47,7 +47,8 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 	if _, err := p.valueOf(ctx, r); err != nil {
 		return err
 	}
-	e.logf("transfer rate of a large value to the worker: %.0f MiB/s", float64(largeSize)/(1<<20)/time.Since(began).Seconds())
+	e.logf("transfer rate of a large value to the worker: %.0f MiB/s",
+		float64(largeSize)/(1<<20)/time.Since(began).Seconds())
 	return nil
 }
 

@@ -62,8 +62,13 @@ func (e *env) startProgramOf(ctx context.Context, shares bool) (*startedProgram,
 
 func (e *env) welcome() *programhost.Welcome {
 	return &programhost.Welcome{
-		Version: programhost.Version, Worker: "tcp://127.0.0.1:1", Name: "suite-worker", Scheduler: "tcp://127.0.0.1:2",
-		LocalDirectory: e.local(), Threads: 1, Connections: 1,
+		Version:        programhost.Version,
+		Worker:         "tcp://127.0.0.1:1",
+		Name:           "suite-worker",
+		Scheduler:      "tcp://127.0.0.1:2",
+		LocalDirectory: e.local(),
+		Threads:        1,
+		Connections:    1,
 	}
 }
 
@@ -87,7 +92,8 @@ func (e *env) executeProgram(ctx context.Context, shares bool) (*startedProgram,
 		<-done
 		return err
 	})
-	p.process, err = e.start(e.program.Args, e.environment(programhost.SocketEnv+"="+path, programhost.TokenEnv+"="+programToken), false)
+	p.process, err = e.start(e.program.Args,
+		e.environment(programhost.SocketEnv+"="+path, programhost.TokenEnv+"="+programToken), false)
 	return p, err
 }
 
@@ -155,7 +161,8 @@ func (p *startedProgram) nextConnection(ctx context.Context, kind string) (*host
 	select {
 	case c = <-p.accept:
 	case <-p.process.done:
-		return nil, fmt.Errorf("the process exited (%s) while the suite was waiting for %s", p.process.cmd.ProcessState, what)
+		return nil, fmt.Errorf("the process exited (%s) while the suite was waiting for %s",
+			p.process.cmd.ProcessState, what)
 	case <-limited.Done():
 		return nil, context.Cause(limited)
 	}

@@ -18,7 +18,11 @@ func checkInputs(ctx context.Context, _ *env, p *startedProgram) error {
 	}
 	key := wire.StrKey("input")
 	const handle = 1 << 40
-	for i, in := range []programhost.Input{{Key: key, Value: value}, {Key: key, Handle: handle, Value: value}, {Key: key, Handle: handle}} {
+	for i, in := range []programhost.Input{
+		{Key: key, Value: value},
+		{Key: key, Handle: handle, Value: value},
+		{Key: key, Handle: handle},
+	} {
 		got, err := p.echoInput(ctx, in)
 		if err != nil {
 			return fmt.Errorf("input %d: %w", i+1, err)
@@ -59,7 +63,8 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 		return err
 	}
 	if r.Outcome != "" || !r.Kept || r.Nbytes < largeSize {
-		return fmt.Errorf("result has kept=%v, %d bytes and outcome %q%s, want a kept result of %d bytes", r.Kept, r.Nbytes, r.Outcome, textOfFailure(r), largeSize)
+		return fmt.Errorf("result has kept=%v, %d bytes and outcome %q%s, want a kept result of %d bytes",
+			r.Kept, r.Nbytes, r.Outcome, textOfFailure(r), largeSize)
 	}
 	for range 2 {
 		v, err := decodeResult[[]byte](ctx, p, r)
@@ -122,7 +127,8 @@ func (p *startedProgram) checkCopy(ctx context.Context, want []byte) error {
 		return err
 	}
 	if !bytes.Equal(got, want) {
-		return fmt.Errorf("%s returned %d bytes that differ from the %d bytes it was given", copyName, len(got), len(want))
+		return fmt.Errorf("%s returned %d bytes that differ from the %d bytes it was given",
+			copyName, len(got), len(want))
 	}
 	return p.work.send(&programhost.ToHost{Release: []uint64{r.Run}})
 }

@@ -32,7 +32,8 @@ func TestOneCauseIsReportedOnce(t *testing.T) {
 	} {
 		w := &whole{report: &report{ctx: t.Context()}, prefix: c.prefix}
 		Worker(w, program(t, c.mode))
-		if len(w.failed) != 1 || !strings.Contains(w.text, c.says) || strings.Contains(w.text, "Validate") || !strings.Contains(w.notes, c.note) {
+		if len(w.failed) != 1 || !strings.Contains(w.text, c.says) || strings.Contains(w.text, "Validate") ||
+			!strings.Contains(w.notes, c.note) {
 			t.Errorf("%s: failed are %q, notes %q\n%s", c.mode, w.failed, w.notes, w.text)
 		}
 	}

@@ -17,7 +17,8 @@ import (
 // takes longer than all other cases together.
 func checkPython(ctx context.Context, e *env, p *pluginWithWorker) error {
 	if have := p.session.runtimes(); !slices.Contains(have, pythonRuntime) {
-		return fmt.Errorf("%w: no Python tasks were sent, because the worker supports only %s", errNotChecked, strings.Join(have, ", "))
+		return fmt.Errorf("%w: no Python tasks were sent, because the worker supports only %s",
+			errNotChecked, strings.Join(have, ", "))
 	}
 	for _, check := range []func(context.Context, *session) error{checkPythonResults, checkPythonDependencies, checkPythonException} {
 		if err := check(forStartup(ctx), p.session); err != nil {

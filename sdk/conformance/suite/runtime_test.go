@@ -43,8 +43,13 @@ func textSpecs(t *testing.T) *Specs {
 		t.Fatal(err)
 	}
 	return &Specs{
-		Runtime: "text", Quick: wire.StringOpaque("quick"), Fail: wire.StringOpaque("fail"), Wait: wire.StringOpaque("wait"),
-		Large: wire.StringOpaque("large"), Value: value, Use: func(wire.Key) wire.Opaque { return wire.StringOpaque("use") },
+		Runtime: "text",
+		Quick:   wire.StringOpaque("quick"),
+		Fail:    wire.StringOpaque("fail"),
+		Wait:    wire.StringOpaque("wait"),
+		Large:   wire.StringOpaque("large"),
+		Value:   value,
+		Use:     func(wire.Key) wire.Opaque { return wire.StringOpaque("use") },
 	}
 }
 

@@ -60,8 +60,12 @@ func (e *env) newScheduler(ctx context.Context) (*scheduler, error) {
 		return nil, err
 	}
 	s := &scheduler{
-		set: set, ln: ln, sessions: &record[*session]{},
-		byAddr: map[string]*session{}, data: map[wire.Key]wire.Opaque{}, requests: map[wire.Key]int{},
+		set:      set,
+		ln:       ln,
+		sessions: &record[*session]{},
+		byAddr:   map[string]*session{},
+		data:     map[wire.Key]wire.Opaque{},
+		requests: map[wire.Key]int{},
 	}
 	var settings wire.Settings
 	if o := clusterSecurity(); o.Token != "" {

@@ -24,8 +24,12 @@ type session struct {
 // register accepts a registration and reads the worker's messages until the connection closes.
 func (s *scheduler) register(c *wire.Conn, m *wire.RegisterWorker) {
 	w := &session{
-		s: s, reg: m, conn: c, ended: make(chan struct{}),
-		messages: &record[wire.Msg]{}, heartbeats: &record[*wire.HeartbeatWorker]{},
+		s:          s,
+		reg:        m,
+		conn:       c,
+		ended:      make(chan struct{}),
+		messages:   &record[wire.Msg]{},
+		heartbeats: &record[*wire.HeartbeatWorker]{},
 	}
 	s.mu.Lock()
 	s.byAddr[m.Address] = w
@@ -88,8 +92,13 @@ func (w *session) send(ms ...wire.Msg) error {
 func (w *session) compute(key, runtime string, spec wire.Opaque, dependencies ...wire.KeyAddress) error {
 	w.runs++
 	m := &wire.ComputeTask{
-		Key: wire.StrKey(key), RunID: w.runs, Priority: wire.Priority{0, 1, float64(w.runs)}, StimulusID: "suite",
-		RunSpec: spec, Runtime: runtime, WhoHas: dependencies,
+		Key:        wire.StrKey(key),
+		RunID:      w.runs,
+		Priority:   wire.Priority{0, 1, float64(w.runs)},
+		StimulusID: "suite",
+		RunSpec:    spec,
+		Runtime:    runtime,
+		WhoHas:     dependencies,
 	}
 	switch runtime {
 	case goRuntime:
@@ -165,7 +174,8 @@ func (w *session) value(ctx context.Context, key string) (wire.Opaque, error) {
 		return wire.Opaque{}, err
 	}
 	if r.Status != "OK" || len(r.Data) != 1 {
-		return wire.Opaque{}, fmt.Errorf("get_data for %s returned status %q with %d values, want OK with 1", key, r.Status, len(r.Data))
+		return wire.Opaque{}, fmt.Errorf("get_data for %s returned status %q with %d values, want OK with 1",
+			key, r.Status, len(r.Data))
 	}
 	return r.Data[0].Value, nil
 }

@@ -81,7 +81,8 @@ func (w *session) probe(ctx context.Context, key string, s *Specs) (*wire.TaskEr
 // startWithSpecs calls startWithWorker and then findSpecs.
 func (e *env) startWithSpecs(ctx context.Context) (*pluginWithWorker, knownSpecs, error) {
 	if e.progress.tasksFail {
-		return nil, knownSpecs{}, fmt.Errorf("%w: the worker could not run the simplest task in an earlier case", errNotChecked)
+		return nil, knownSpecs{}, fmt.Errorf("%w: the worker could not run the simplest task in an earlier case",
+			errNotChecked)
 	}
 	p, err := e.startWithWorker(ctx)
 	if err != nil {

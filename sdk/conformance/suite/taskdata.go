@@ -122,7 +122,8 @@ func checkDependency(ctx context.Context, e *env) error {
 		return err
 	}
 	if p.scheduler.requestCount(dep) == 0 {
-		return fmt.Errorf("the task completed, but the worker never requested its dependency from peer %s", p.scheduler.address())
+		return fmt.Errorf("the task completed, but the worker never requested its dependency from peer %s",
+			p.scheduler.address())
 	}
 	if !s.canRun || s.Runtime != "go" {
 		return nil
@@ -184,7 +185,8 @@ func checkClose(ctx context.Context, _ *env, p *pluginWithWorker) error {
 		return err
 	}
 	if p.exited() {
-		return fmt.Errorf("the process exited (%s) along with its worker; only the host may stop the process", p.cmd.ProcessState)
+		return fmt.Errorf("the process exited (%s) along with its worker; only the host may stop the process",
+			p.cmd.ProcessState)
 	}
 	return p.health(ctx)
 }

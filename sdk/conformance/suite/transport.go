@@ -62,7 +62,13 @@ type transportTest struct {
 
 func newTransportTest(t TransportT, transport comm.Transport, address string) *transportTest {
 	ctx := t.Context()
-	return &transportTest{TransportT: t, ctx: ctx, transport: transport, addr: address, timeout: min(transportTimeout, waitTimeout(ctx))}
+	return &transportTest{
+		TransportT: t,
+		ctx:        ctx,
+		transport:  transport,
+		addr:       address,
+		timeout:    min(transportTimeout, waitTimeout(ctx)),
+	}
 }
 
 // listen opens a listener on the test's address and closes it when the test finishes.

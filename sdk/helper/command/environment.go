@@ -67,14 +67,21 @@ func (e *Environments) inherit(environ []string, submitted []byte) *inherited {
 		}
 	}
 	// Workers set these to 1 by default, which is right only for tasks with one thread.
-	limits := slices.DeleteFunc([]string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS"}, func(name string) bool { return all[name] != "1" })
+	limits := slices.DeleteFunc([]string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS"}, func(name string) bool {
+		return all[name] != "1"
+	})
 	for variable := range strings.SplitSeq(string(submitted), "\x00") {
 		if name, value, ok := strings.Cut(variable, "="); ok && name != "" {
 			all[name] = value
 			limits = slices.DeleteFunc(limits, func(limit string) bool { return limit == name })
 		}
 	}
-	in := &inherited{process: environ, submitted: bytes.Clone(submitted), index: make(map[string]int, len(all)), threadLimits: limits}
+	in := &inherited{
+		process:      environ,
+		submitted:    bytes.Clone(submitted),
+		index:        make(map[string]int, len(all)),
+		threadLimits: limits,
+	}
 	for i, name := range slices.Sorted(maps.Keys(all)) {
 		in.variables = append(in.variables, name+"="+all[name])
 		in.index[name] = i
@@ -85,5 +92,6 @@ func (e *Environments) inherit(environ []string, submitted []byte) *inherited {
 // configuresWorker reports whether a variable of the worker is withheld from commands. Any
 // configuration key can hold a secret, and a command may be a gdask program with another role.
 func configuresWorker(name string) bool {
-	return strings.HasPrefix(name, "GDASK_") || strings.HasPrefix(name, "DASK_DISTRIBUTED__COMM__TLS__") || name == "DASK_INTERNAL_INHERIT_CONFIG"
+	return strings.HasPrefix(name, "GDASK_") || strings.HasPrefix(name, "DASK_DISTRIBUTED__COMM__TLS__") ||
+		name == "DASK_INTERNAL_INHERIT_CONFIG"
 }

@@ -8,8 +8,17 @@ import (
 
 func TestEnvironmentPrecedence(t *testing.T) {
 	for name, value := range map[string]string{
-		"T_WORKER": "worker", "T_SUBMITTER": "worker", "T_OVERLAY": "worker", "OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "3",
-		"GDASK_TOKEN": "x", "GDASK_SECURITY__TOKEN": "x", "GDASK_PLUGIN": "x", "PLUGIN_MIN_PORT": "x", "DASK_DISTRIBUTED__COMM__TLS__WORKER__KEY": "x",
+		"T_WORKER":              "worker",
+		"T_SUBMITTER":           "worker",
+		"T_OVERLAY":             "worker",
+		"OMP_NUM_THREADS":       "1",
+		"MKL_NUM_THREADS":       "1",
+		"OPENBLAS_NUM_THREADS":  "3",
+		"GDASK_TOKEN":           "x",
+		"GDASK_SECURITY__TOKEN": "x",
+		"GDASK_PLUGIN":          "x",
+		"PLUGIN_MIN_PORT":       "x",
+		"DASK_DISTRIBUTED__COMM__TLS__WORKER__KEY": "x",
 	} {
 		t.Setenv(name, value)
 	}

@@ -58,7 +58,11 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	case status.Exited() && status.ExitStatus() == 0:
 		return nil
 	}
-	e := &Error{ExitCode: status.ExitStatus(), Status: fmt.Sprint("exit code ", status.ExitStatus()), Detail: p.lastErrorLine()}
+	e := &Error{
+		ExitCode: status.ExitStatus(),
+		Status:   fmt.Sprint("exit code ", status.ExitStatus()),
+		Detail:   p.lastErrorLine(),
+	}
 	signal := status.Signal()
 	if status.Signaled() {
 		e.ExitCode = 128 + int(signal)
@@ -160,7 +164,8 @@ func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
 
 // awaitGroup copies output until the group has no live process.
 func (p *running) awaitGroup() {
-	for pause := time.Millisecond; unix.Kill(-p.pid, 0) == nil && hasLiveMember(p.pid); pause = min(2*pause, 200*time.Millisecond) {
+	for pause := time.Millisecond; unix.Kill(-p.pid, 0) == nil &&
+		hasLiveMember(p.pid); pause = min(2*pause, 200*time.Millisecond) {
 		for end := time.Now().Add(pause); time.Now().Before(end); {
 			p.copyOutput(max(1, int(time.Until(end).Milliseconds())))
 		}

@@ -51,7 +51,12 @@ func TestOutcomes(t *testing.T) {
 	if err := os.Mkdir(dir+"/bin", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range map[string]string{"bare": "echo bare $1", "crlf": "#!/bin/sh\r\n", "foreign": "\x7fELF\x00\x00", "data": "text"} {
+	for name, text := range map[string]string{
+		"bare":    "echo bare $1",
+		"crlf":    "#!/bin/sh\r\n",
+		"foreign": "\x7fELF\x00\x00",
+		"data":    "text",
+	} {
 		mode := map[bool]os.FileMode{true: 0o600, false: 0o700}[name == "data"]
 		if err := os.WriteFile(filepath.Join(dir, "bin", name), []byte(text), mode); err != nil {
 			t.Fatal(err)
@@ -77,7 +82,10 @@ func TestOutcomes(t *testing.T) {
 		{args("crlf"), "||127 cannot start: bin/crlf: its interpreter: no such file or directory; check its #! line, which must not end in CRLF"},
 		{args("echo", "a\x00b"), "||126 cannot start: an argument contains a NUL byte, which programs cannot receive"},
 		{args(), "||126 cannot start: the command is empty; the first argument must name a program"},
-		{Spec{Args: []string{"true"}, Dir: dir + "/absent", Stdout: "f"}, "||127 cannot start: directory " + dir + "/absent: no such file or directory"},
+		{
+			Spec{Args: []string{"true"}, Dir: dir + "/absent", Stdout: "f"},
+			"||127 cannot start: directory " + dir + "/absent: no such file or directory",
+		},
 		{redirect("cat", "absent", "", ""), "||127 cannot start: stdin absent: no such file or directory"},
 		{redirect("cat", "bin", "", ""), "||126 cannot start: stdin bin: is a directory"},
 		{redirect("cat", "bin/data", "./bin/data", ""), "||126 cannot start: stdout ./bin/data: is also stdin, and would be emptied before it is read"},

@@ -21,7 +21,8 @@ var openPidfd = func(pid int) (int, error) { return unix.PidfdOpen(pid, 0) }
 // which costs a tenth as much as the shortest commands do.
 func awaitBriefly(fd unix.PollFd) {
 	timeout := unix.NsecToTimespec(2e6)
-	_, _, _ = unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&fd)), 1, uintptr(unsafe.Pointer(&timeout)), 0, 0, 0)
+	_, _, _ = unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&fd)), 1,
+		uintptr(unsafe.Pointer(&timeout)), 0, 0, 0)
 }
 
 func newPipe(ends []int) error { return unix.Pipe2(ends, unix.O_CLOEXEC) }

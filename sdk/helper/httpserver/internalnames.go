@@ -53,7 +53,8 @@ func (n *internalNames) contains(name string) bool {
 		// A pod's first search domain is NAMESPACE.svc.CLUSTER-DOMAIN.
 		namespace, cluster, inPod := strings.Cut(domain, ".svc.")
 		below := func(parent string) bool { return strings.HasSuffix(name, "."+parent) }
-		if (inPod && (below(namespace) || below("svc."+cluster) || below("pod."+cluster))) || name == n.machine+"."+domain {
+		if (inPod && (below(namespace) || below("svc."+cluster) || below("pod."+cluster))) ||
+			name == n.machine+"."+domain {
 			return true
 		}
 	}
@@ -64,7 +65,8 @@ func (n *internalNames) contains(name string) bool {
 // domains that RFC 2606 reserves for examples and tests stand for such domains.
 func isPublic(name string) bool {
 	suffix, icann := publicsuffix.PublicSuffix(name)
-	return (suffix != name && (icann || slices.Contains([]string{"example", "invalid", "test"}, suffix))) || strings.Contains(suffix, ".")
+	return (suffix != name && (icann || slices.Contains([]string{"example", "invalid", "test"}, suffix))) ||
+		strings.Contains(suffix, ".")
 }
 
 // canonicalName returns what `hostname -f` prints, or "" if the lookup fails.

@@ -47,12 +47,14 @@ func Protect(next http.Handler, p Policy) http.Handler {
 	internal := newInternalNames(hostname, "/etc/resolv.conf", known)
 	known = slices.Concat(known, []string{"", "localhost", normal(hostname), internal.machine}) // HTTP/1.0 has no Host header
 	isMonitor := func(r *http.Request, name string) bool {
-		return !isFromBrowser(r) && (r.URL.Path == p.Health || (slices.Contains(p.Monitoring, r.URL.Path) && internal.contains(name)))
+		return !isFromBrowser(r) &&
+			(r.URL.Path == p.Health || (slices.Contains(p.Monitoring, r.URL.Path) && internal.contains(name)))
 	}
 	crossOrigin := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := normal(withoutPort(r.Host))
-		if _, err := netip.ParseAddr(name); err != nil && !slices.Contains(known, name) && !isBehindHTTPSProxy(r) && !isMonitor(r, name) {
+		if _, err := netip.ParseAddr(name); err != nil && !slices.Contains(known, name) && !isBehindHTTPSProxy(r) &&
+			!isMonitor(r, name) {
 			http.Error(w, fmt.Sprintf("Host %q is not allowed. Use the server's IP address, its hostname or localhost. If you reach the server "+
 				"by this name through a proxy or DNS alias, add it to cluster.dashboard-hosts in the gdask configuration.", name), http.StatusForbidden)
 			return
@@ -64,7 +66,8 @@ func Protect(next http.Handler, p Policy) http.Handler {
 			http.Error(w, "Cross-origin frames are not allowed. To show the dashboard's panels in JupyterLab, enter the dashboard URL as "+
 				"/proxy/PORT, or add JupyterLab's origin to cluster.dashboard-frame-origins in the gdask configuration.", http.StatusForbidden)
 		default:
-			http.Error(w, "Cross-origin requests are not allowed. Open the server's URL directly in your browser.", http.StatusForbidden)
+			http.Error(w, "Cross-origin requests are not allowed. Open the server's URL directly in your browser.",
+				http.StatusForbidden)
 		}
 	})
 }
@@ -77,7 +80,8 @@ func Protect(next http.Handler, p Policy) http.Handler {
 // cannot remove it: the Fetch standard adds the header to every request that lacks it.
 func isFromBrowser(r *http.Request) bool {
 	has := func(header string) bool { return r.Header[header] != nil }
-	return strings.HasPrefix(r.UserAgent(), "Mozilla/") || slices.ContainsFunc([]string{"Accept-Language", "Origin", "Referer", "Sec-Fetch-Site"}, has)
+	return strings.HasPrefix(r.UserAgent(), "Mozilla/") ||
+		slices.ContainsFunc([]string{"Accept-Language", "Origin", "Referer", "Sec-Fetch-Site"}, has)
 }
 
 // isFrame reports whether a browser is loading r into an iframe.
@@ -94,7 +98,8 @@ func isFrame(r *http.Request) bool {
 // the page's Origin.
 func isBehindHTTPSProxy(r *http.Request) bool {
 	h := r.Header
-	proxySaysSo := strings.HasPrefix(h.Get("X-Forwarded-Proto"), "https") || h.Get("X-Scheme") == "https" || h.Get("X-Forwarded-Context") != "" ||
+	proxySaysSo := strings.HasPrefix(h.Get("X-Forwarded-Proto"), "https") || h.Get("X-Scheme") == "https" ||
+		h.Get("X-Forwarded-Context") != "" ||
 		strings.Contains(h.Get("Forwarded"), "proto=https")
 	return proxySaysSo && (h.Get("Sec-Fetch-Site") != "" || strings.EqualFold(h.Get("Origin"), "https://"+r.Host))
 }

@@ -14,8 +14,10 @@ import (
 func TestForeignPagesAreRefused(t *testing.T) {
 	page := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })
 	protected := httpserver.Protect(page, httpserver.Policy{
-		Hosts:  []string{"Cluster.example.", "hub.example", "https://Proxy.example:8443/gdask/"},
-		Health: "/health", Monitoring: []string{"/metrics"}, Frames: []string{"/panel"},
+		Hosts:      []string{"Cluster.example.", "hub.example", "https://Proxy.example:8443/gdask/"},
+		Health:     "/health",
+		Monitoring: []string{"/metrics"},
+		Frames:     []string{"/panel"},
 	})
 	const frame = "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: iframe"
 	machine, err := os.Hostname()
@@ -39,43 +41,137 @@ func TestForeignPagesAreRefused(t *testing.T) {
 		{why: "name that begins like an own one", host: "localhost.evil.example", refusal: `"localhost.evil.example"`},
 
 		{why: "HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: same-origin; X-Forwarded-Proto: https"},
-		{why: "websocket through Jupyter's proxy", host: "jupyter.example", headers: "Origin: https://jupyter.example; X-Forwarded-Context: /proxy/8787"},
-		{why: "page that poses as a proxy", host: "evil.example:8787",
-			headers: "Origin: http://evil.example:8787; X-Forwarded-Proto: https; X-Forwarded-Context: /", refusal: "cluster.dashboard-hosts"},
+		{
+			why:     "websocket through Jupyter's proxy",
+			host:    "jupyter.example",
+			headers: "Origin: https://jupyter.example; X-Forwarded-Context: /proxy/8787",
+		},
+		{
+			why:     "page that poses as a proxy",
+			host:    "evil.example:8787",
+			headers: "Origin: http://evil.example:8787; X-Forwarded-Proto: https; X-Forwarded-Context: /",
+			refusal: "cluster.dashboard-hosts",
+		},
 		{why: "no proxy", host: "evil.example:8787", headers: "Sec-Fetch-Site: same-origin", refusal: "cluster.dashboard-hosts"},
-		{why: "other page through an HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: cross-site; X-Forwarded-Proto: https", refusal: "Cross-origin"},
+		{
+			why:     "other page through an HTTPS proxy",
+			host:    "jupyter.example",
+			headers: "Sec-Fetch-Site: cross-site; X-Forwarded-Proto: https",
+			refusal: "Cross-origin",
+		},
 
-		{why: "own page", host: "localhost", headers: "Sec-Fetch-Site: same-origin; Sec-Fetch-Mode: cors; Origin: http://localhost"},
-		{why: "address line of the browser", host: "localhost", headers: "Sec-Fetch-Site: none; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document"},
-		{why: "link on another page", host: "localhost", headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document"},
-		{why: "frame in another page", host: "localhost",
-			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: iframe", refusal: "Cross-origin"},
-		{why: "script of another page", host: "localhost",
-			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: no-cors; Sec-Fetch-Dest: script", refusal: "Cross-origin"},
-		{why: "page at another port", host: "localhost:8787", headers: "Sec-Fetch-Site: same-site; Sec-Fetch-Mode: cors", refusal: "Cross-origin"},
-		{why: "other page, seen by Origin alone", host: "10.1.2.3:8787", headers: "Origin: http://10.1.2.3:80", refusal: "Cross-origin"},
+		{
+			why:     "own page",
+			host:    "localhost",
+			headers: "Sec-Fetch-Site: same-origin; Sec-Fetch-Mode: cors; Origin: http://localhost",
+		},
+		{
+			why:     "address line of the browser",
+			host:    "localhost",
+			headers: "Sec-Fetch-Site: none; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document",
+		},
+		{
+			why:     "link on another page",
+			host:    "localhost",
+			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document",
+		},
+		{
+			why:     "frame in another page",
+			host:    "localhost",
+			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: iframe",
+			refusal: "Cross-origin",
+		},
+		{
+			why:     "script of another page",
+			host:    "localhost",
+			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: no-cors; Sec-Fetch-Dest: script",
+			refusal: "Cross-origin",
+		},
+		{
+			why:     "page at another port",
+			host:    "localhost:8787",
+			headers: "Sec-Fetch-Site: same-site; Sec-Fetch-Mode: cors",
+			refusal: "Cross-origin",
+		},
+		{
+			why:     "other page, seen by Origin alone",
+			host:    "10.1.2.3:8787",
+			headers: "Origin: http://10.1.2.3:80",
+			refusal: "Cross-origin",
+		},
 		{why: "hidden origin", host: "10.1.2.3:8787", headers: "Origin: null", refusal: "Cross-origin"},
 		{why: "own page, seen by Origin alone", host: "10.1.2.3:8787", headers: "Origin: http://10.1.2.3:8787"},
 
 		{why: "frame that may be allowed", host: "localhost", path: "/panel", headers: frame},
 		{why: "frame of a page", host: "localhost", headers: frame, refusal: "cluster.dashboard-frame-origins"},
-		{why: "form that targets a frame", method: http.MethodPost, host: "localhost", path: "/panel", headers: frame, refusal: "Cross-origin"},
-		{why: "fetch of a panel", host: "localhost", path: "/panel", headers: "Sec-Fetch-Site: same-site; Sec-Fetch-Mode: cors", refusal: "Cross-origin"},
+		{
+			why:     "form that targets a frame",
+			method:  http.MethodPost,
+			host:    "localhost",
+			path:    "/panel",
+			headers: frame,
+			refusal: "Cross-origin",
+		},
+		{
+			why:     "fetch of a panel",
+			host:    "localhost",
+			path:    "/panel",
+			headers: "Sec-Fetch-Site: same-site; Sec-Fetch-Mode: cors",
+			refusal: "Cross-origin",
+		},
 
-		{why: "Prometheus", host: "Scheduler.team.svc.:8787", path: "/metrics", headers: "User-Agent: Prometheus/3.5.0; Accept-Encoding: gzip"},
+		{
+			why:     "Prometheus",
+			host:    "Scheduler.team.svc.:8787",
+			path:    "/metrics",
+			headers: "User-Agent: Prometheus/3.5.0; Accept-Encoding: gzip",
+		},
 		{why: "load balancer", host: "gdask.example.org", path: "/health", headers: "User-Agent: Envoy/HC"},
 		{why: "other page under a service name", host: "scheduler.team.svc", refusal: "cluster.dashboard-hosts"},
-		{why: "path below the metrics", host: "scheduler.team.svc", path: "/metrics/../status", refusal: "cluster.dashboard-hosts"},
+		{
+			why:     "path below the metrics",
+			host:    "scheduler.team.svc",
+			path:    "/metrics/../status",
+			refusal: "cluster.dashboard-hosts",
+		},
 		{why: "metrics under a public name", host: "evil.example", path: "/metrics", refusal: "cluster.dashboard-hosts"},
-		{why: "browser under an internal name", host: "evil.local", path: "/metrics", headers: "User-Agent: Mozilla/5.0", refusal: "cluster.dashboard-hosts"},
-		{why: "page that poses as Prometheus", host: "evil.local", path: "/metrics",
-			headers: "User-Agent: Prometheus/3.5.0; Accept-Language: ", refusal: "cluster.dashboard-hosts"},
-		{why: "page that reads the probe", host: "evil.example", path: "/health", headers: "Accept-Language: en", refusal: "cluster.dashboard-hosts"},
+		{
+			why:     "browser under an internal name",
+			host:    "evil.local",
+			path:    "/metrics",
+			headers: "User-Agent: Mozilla/5.0",
+			refusal: "cluster.dashboard-hosts",
+		},
+		{
+			why:     "page that poses as Prometheus",
+			host:    "evil.local",
+			path:    "/metrics",
+			headers: "User-Agent: Prometheus/3.5.0; Accept-Language: ",
+			refusal: "cluster.dashboard-hosts",
+		},
+		{
+			why:     "page that reads the probe",
+			host:    "evil.example",
+			path:    "/health",
+			headers: "Accept-Language: en",
+			refusal: "cluster.dashboard-hosts",
+		},
 
 		{why: "program", method: http.MethodPost, host: "localhost"},
-		{why: "form of another page", method: http.MethodPost, host: "localhost",
-			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document", refusal: "Cross-origin"},
-		{why: "form, seen by Origin alone", method: http.MethodPost, host: "localhost", headers: "Origin: http://evil.example", refusal: "Cross-origin"},
+		{
+			why:     "form of another page",
+			method:  http.MethodPost,
+			host:    "localhost",
+			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document",
+			refusal: "Cross-origin",
+		},
+		{
+			why:     "form, seen by Origin alone",
+			method:  http.MethodPost,
+			host:    "localhost",
+			headers: "Origin: http://evil.example",
+			refusal: "Cross-origin",
+		},
 	} {
 		r := httptest.NewRequestWithContext(t.Context(), c.method, cmp.Or(c.path, "/json/counts.json"), nil)
 		r.Host = c.host
@@ -86,7 +182,8 @@ func TestForeignPagesAreRefused(t *testing.T) {
 		}
 		w := httptest.NewRecorder()
 		protected.ServeHTTP(w, r)
-		if refused := w.Code == http.StatusForbidden; refused != (c.refusal != "") || !strings.Contains(w.Body.String(), c.refusal) {
+		if refused := w.Code == http.StatusForbidden; refused != (c.refusal != "") ||
+			!strings.Contains(w.Body.String(), c.refusal) {
 			t.Errorf("%s: %d %s", c.why, w.Code, w.Body)
 		}
 	}

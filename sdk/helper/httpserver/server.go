@@ -53,7 +53,9 @@ func New(handler http.Handler) *http.Server {
 				open.Add(c) // including active ones, whose peer may never read the response
 			}
 		},
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return context.WithValue(ctx, connKey{}, c)
+		},
 	}
 }
 

@@ -28,7 +28,8 @@ func TestKnownErrorsAreFoundAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, missing := os.Open("/does/not/exist")
-	sent := errors.Join(fmt.Errorf("reading: %w", missing), context.DeadlineExceeded, mine, &lineError{"line 3"}, errors.New("unknown"))
+	sent := errors.Join(fmt.Errorf("reading: %w", missing), context.DeadlineExceeded, mine,
+		&lineError{"line 3"}, errors.New("unknown"))
 	got := errors.Join(Decode(Encode(sent))...)
 	for _, want := range []error{fs.ErrNotExist, context.DeadlineExceeded, mine} {
 		if !errors.Is(got, want) {
@@ -66,7 +67,9 @@ func TestJoinKeepsTheErrorsOfBothSides(t *testing.T) {
 
 func TestWrongRegistrations(t *testing.T) {
 	for text, err := range map[string]error{
-		"must not be empty": Register("", errors.New("x")), "nil error": Register("test.nil", nil), "already registered": Register("io.EOF", errors.New("x")),
+		"must not be empty":  Register("", errors.New("x")),
+		"nil error":          Register("test.nil", nil),
+		"already registered": Register("io.EOF", errors.New("x")),
 	} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("got %v, want %s", err, text)

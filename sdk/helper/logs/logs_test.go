@@ -20,7 +20,8 @@ func TestLoggerKeepsTheNewestLines(t *testing.T) {
 	l.Debug("not kept")
 	l.Warn("five", "port", 1)
 	lines := l.Lines()
-	if len(lines) != 3 || !strings.HasSuffix(lines[0], " - gdask.test - WARNING - five port=1") || !strings.HasSuffix(lines[2], " - INFO - three") {
+	if len(lines) != 3 || !strings.HasSuffix(lines[0], " - gdask.test - WARNING - five port=1") ||
+		!strings.HasSuffix(lines[2], " - INFO - three") {
 		t.Errorf("kept %q", lines)
 	}
 	if a, b := logs.LevelOf(lines[0]), logs.LevelOf("printed - by a worker"); a != "WARNING" || b != "" {

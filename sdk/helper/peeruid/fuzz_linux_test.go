@@ -13,7 +13,8 @@ func FuzzReadOwner(f *testing.F) {
 	f.Fuzz(func(t *testing.T, table string) {
 		own := netip.MustParseAddrPort("127.0.0.1:1")
 		peer := netip.MustParseAddrPort("127.0.0.1:2")
-		if user, err := readOwner(strings.NewReader(table), own, peer); err == nil && strings.Count(strings.ToUpper(table), "7F") < 2 {
+		if user, err := readOwner(strings.NewReader(table), own, peer); err == nil &&
+			strings.Count(strings.ToUpper(table), "7F") < 2 {
 			t.Errorf("found user %d", user)
 		}
 	})

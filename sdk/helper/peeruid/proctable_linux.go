@@ -39,7 +39,8 @@ func readOwner(table io.Reader, own, peer netip.AddrPort) (int, error) {
 	for lines.Scan() {
 		f := strings.Fields(lines.Text())
 		// State 01 is ESTABLISHED. The inode is 0 if no process has the socket open.
-		if len(f) > inode && f[state] == "01" && f[inode] != "0" && parseAddress(f[address]) == own && parseAddress(f[peerAddress]) == peer {
+		if len(f) > inode && f[state] == "01" && f[inode] != "0" && parseAddress(f[address]) == own &&
+			parseAddress(f[peerAddress]) == peer {
 			return strconv.Atoi(f[user])
 		}
 	}

@@ -57,9 +57,12 @@ func knownClass(module, name any) (class, error) {
 // classesOf maps the internal constructors that appear in pickles to the class names that
 // users know.
 var classesOf = map[class]class{
-	"pyarrow.lib._restore_array": "pyarrow.Array", "pyarrow.lib.chunked_array": "pyarrow.ChunkedArray",
-	"pyarrow.lib._reconstruct_table": "pyarrow.Table nested in a pickle", "pyarrow.lib._reconstruct_record_batch": "pyarrow.RecordBatch nested in a pickle",
-	"pandas.core.indexes.base._new_Index": "pandas.Index", "numpy.ma.core._mareconstruct": "numpy.ma.MaskedArray",
+	"pyarrow.lib._restore_array":            "pyarrow.Array",
+	"pyarrow.lib.chunked_array":             "pyarrow.ChunkedArray",
+	"pyarrow.lib._reconstruct_table":        "pyarrow.Table nested in a pickle",
+	"pyarrow.lib._reconstruct_record_batch": "pyarrow.RecordBatch nested in a pickle",
+	"pandas.core.indexes.base._new_Index":   "pandas.Index",
+	"numpy.ma.core._mareconstruct":          "numpy.ma.MaskedArray",
 }
 
 func unreadableObject(v any) error {
@@ -176,7 +179,8 @@ func (t *dtype) number(content any) (any, error) {
 	data, _ := content.([]byte)
 	n := littleEndian(data)
 	bits := 8 * len(data)
-	if len(data) > 0 && len(data) <= 8 && (t.order == "<" || t.order == "|") && t.kind == fmt.Sprintf("%c%d", (t.kind + " ")[0], len(data)) {
+	if len(data) > 0 && len(data) <= 8 && (t.order == "<" || t.order == "|") &&
+		t.kind == fmt.Sprintf("%c%d", (t.kind + " ")[0], len(data)) {
 		switch {
 		case t.kind == "b1":
 			return n != 0, nil
@@ -195,7 +199,15 @@ func (t *dtype) number(content any) (any, error) {
 
 // TypeName returns a human-readable form of a NumPy type string such as <c16.
 func TypeName(typ string) string {
-	kinds := map[byte]string{'c': "complex", 'M': "datetime64", 'm': "timedelta64", 'O': "Python objects", 'U': "strings", 'S': "bytes", 'V': "records"}
+	kinds := map[byte]string{
+		'c': "complex",
+		'M': "datetime64",
+		'm': "timedelta64",
+		'O': "Python objects",
+		'U': "strings",
+		'S': "bytes",
+		'V': "records",
+	}
 	kind := strings.TrimLeft(typ, "<>|")
 	if kind == "f2" {
 		return typ + " (float16)"

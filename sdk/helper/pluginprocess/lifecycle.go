@@ -55,7 +55,13 @@ type lifecycle struct {
 }
 
 func newLifecycle(s Service, logger hclog.Logger) *lifecycle {
-	return &lifecycle{service: s, logger: logger, stderr: os.Stderr, ready: make(chan struct{}), stopped: make(chan struct{})}
+	return &lifecycle{
+		service: s,
+		logger:  logger,
+		stderr:  os.Stderr,
+		ready:   make(chan struct{}),
+		stopped: make(chan struct{}),
+	}
 }
 
 // newServer creates the gRPC server. Without TLS, it accepts connections only from the

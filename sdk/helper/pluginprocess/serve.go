@@ -48,7 +48,12 @@ func Serve(s Service) error {
 	}
 	defer restore()
 	kind := s.Description.Kind
-	logger := hclog.New(&hclog.LoggerOptions{Name: s.Description.Name, Level: hclog.Info, Output: os.Stderr, JSONFormat: true})
+	logger := hclog.New(&hclog.LoggerOptions{
+		Name:       s.Description.Name,
+		Level:      hclog.Info,
+		Output:     os.Stderr,
+		JSONFormat: true,
+	})
 	line, err := lifeline.Open(os.Getenv(process.LifelineEnv))
 	forgetStart()
 	if err != nil {

@@ -94,7 +94,8 @@ func (p *Printer) write(idle chan struct{}) {
 		}
 		lines, p.lines = p.lines, lines[:0]
 		if p.omitted > 0 {
-			lines = fmt.Appendf(lines, "gdask: dropped %d lines of worker output because writing was blocked for %v\n", p.omitted, printTimeout)
+			lines = fmt.Appendf(lines, "gdask: dropped %d lines of worker output because writing was blocked for %v\n",
+				p.omitted, printTimeout)
 			p.omitted = 0
 		}
 		p.taken.Notify()

@@ -93,7 +93,8 @@ func TestATerminalThatTakesNothingHoldsWorkersUpOnlyOnce(t *testing.T) {
 		var omitted int
 		rest := w.text()
 		rest = rest[strings.LastIndex(rest, "x\n")+2:]
-		if _, err := fmt.Sscanf(rest, "gdask: dropped %d lines of worker output", &omitted); err != nil || !strings.HasSuffix(rest, "\nworker 0: later\n") {
+		if _, err := fmt.Sscanf(rest, "gdask: dropped %d lines of worker output", &omitted); err != nil ||
+			!strings.HasSuffix(rest, "\nworker 0: later\n") {
 			t.Errorf("the end is %q: %v", rest, err)
 		}
 		if written := strings.Count(w.text(), "x\n"); written+omitted != lines || omitted == 0 {

@@ -46,7 +46,9 @@ func TestAFileThatOthersMayHaveChangedIsRefused(t *testing.T) {
 	for want, spoil := range map[string]func(path string) error{
 		"file is accessible by other users (mode 0644": func(path string) error { return os.Chmod(path, 0o644) },
 		"is accessible by other users (mode 0755)":     func(path string) error { return os.Chmod(filepath.Dir(path), 0o755) },
-		"not a regular file":                           func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
+		"not a regular file": func(path string) error {
+			return errors.Join(os.Remove(path), os.Mkdir(path, 0o700))
+		},
 	} {
 		path := filepath.Join(t.TempDir(), "private", "x.txt")
 		if err := Write(path, text("x")); err != nil {

@@ -90,14 +90,16 @@ func (t trust) check(path string, st fs.FileInfo) error {
 	owner, ok := st.Sys().(*syscall.Stat_t)
 	switch {
 	case !ok || !slices.Contains(t.users, int(owner.Uid)):
-		return fmt.Errorf("%s is owned by uid %d instead of you or root; run chown on it, or copy the plugin to a directory that you own", path, OwnerUID(st))
+		return fmt.Errorf("%s is owned by uid %d instead of you or root; run chown on it, or copy the plugin to a directory that you own",
+			path, OwnerUID(st))
 	// Other users cannot alter a symlink, or our entries in a sticky directory.
 	case mode&fs.ModeSymlink != 0, mode.IsDir() && mode&fs.ModeSticky != 0:
 		return nil
 	case mode.Perm()&0o002 != 0:
 		return fmt.Errorf("%s is world-writable (mode %04o); run chmod o-w %s", path, mode.Perm(), path)
 	case mode.Perm()&0o020 != 0 && !t.trustsGroup(int(owner.Gid)):
-		return fmt.Errorf("%s is writable by group %d (mode %04o), which includes other users; run chmod g-w %s", path, owner.Gid, mode.Perm(), path)
+		return fmt.Errorf("%s is writable by group %d (mode %04o), which includes other users; run chmod g-w %s",
+			path, owner.Gid, mode.Perm(), path)
 	}
 	return nil
 }

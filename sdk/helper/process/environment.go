@@ -26,7 +26,8 @@ func Environment(parent, passthrough []string, own map[string]string) []string {
 			matched, _ := path.Match(pattern, name) // a malformed pattern can still equal the name
 			return matched || pattern == name
 		}
-		return slices.ContainsFunc(names, matches) || strings.HasPrefix(name, "LC_") || strings.HasPrefix(name, "SSL_CERT_") ||
+		return slices.ContainsFunc(names, matches) || strings.HasPrefix(name, "LC_") ||
+			strings.HasPrefix(name, "SSL_CERT_") ||
 			(strings.HasPrefix(name, "GDASK_") && !isSecret(name))
 	})
 }
@@ -46,7 +47,9 @@ func IsLocalVariable(name string) bool {
 		"TMUX", "TMUX_PANE", "STY", "NOTIFY_SOCKET", "JOURNAL_STREAM", "INVOCATION_ID":
 		return true
 	}
-	return slices.ContainsFunc([]string{"SLURM_", "SLURMD_", "XDG_SESSION_", "SSH_"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	return slices.ContainsFunc([]string{"SLURM_", "SLURMD_", "XDG_SESSION_", "SSH_"}, func(prefix string) bool {
+		return strings.HasPrefix(name, prefix)
+	})
 }
 
 // WithDefaults returns environ with any missing variables added from sets. Earlier sets

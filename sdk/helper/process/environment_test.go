@@ -6,7 +6,8 @@ import (
 )
 
 func TestVariablesAreAddedAndReplaced(t *testing.T) {
-	env := WithDefaults([]string{"A=real", "B="}, map[string]string{"A": "1", "C": "1"}, map[string]string{"C": "2", "B": "2", "D": "2"})
+	env := WithDefaults([]string{"A=real", "B="}, map[string]string{"A": "1", "C": "1"},
+		map[string]string{"C": "2", "B": "2", "D": "2"})
 	if want := []string{"A=real", "B=", "C=1", "D=2"}; !slices.Equal(env, want) {
 		t.Errorf("beneath: %q, want %q", env, want)
 	}

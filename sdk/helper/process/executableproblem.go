@@ -52,7 +52,8 @@ func ExecutableProblem(path string, environ []string) string {
 	if isText(head) {
 		return "script has no #! line; start it with a line such as #!/usr/bin/env python3"
 	}
-	return fmt.Sprintf("not a valid executable for %s/%s or any other platform; rebuild it or copy it again", runtime.GOOS, runtime.GOARCH)
+	return fmt.Sprintf("not a valid executable for %s/%s or any other platform; rebuild it or copy it again",
+		runtime.GOOS, runtime.GOARCH)
 }
 
 // isText reports whether head looks like the start of a UTF-8 file.
@@ -83,11 +84,14 @@ func scriptProblem(head string, environ []string) string {
 	if filepath.Base(words[0]) != "env" {
 		return ""
 	}
-	program := slices.IndexFunc(words[1:], func(w string) bool { return !strings.HasPrefix(w, "-") && !strings.Contains(w, "=") })
+	program := slices.IndexFunc(words[1:], func(w string) bool {
+		return !strings.HasPrefix(w, "-") && !strings.Contains(w, "=")
+	})
 	if program < 0 || onPath(words[1+program], environ) {
 		return ""
 	}
-	return fmt.Sprintf("interpreter %s not found in PATH; install it or use its full path in the #! line", words[1+program])
+	return fmt.Sprintf("interpreter %s not found in PATH; install it or use its full path in the #! line",
+		words[1+program])
 }
 
 // onPath reports whether name can be found in the PATH of environ.
@@ -166,15 +170,28 @@ func fatMachine() string {
 
 var (
 	elfMachines = map[uint16]string{
-		uint16(elf.EM_X86_64): "amd64", uint16(elf.EM_AARCH64): "arm64", uint16(elf.EM_386): "386", uint16(elf.EM_ARM): "arm",
-		uint16(elf.EM_RISCV): "riscv64", uint16(elf.EM_S390): "s390x", uint16(elf.EM_LOONGARCH): "loong64", uint16(elf.EM_MIPS): "mips",
+		uint16(elf.EM_X86_64):    "amd64",
+		uint16(elf.EM_AARCH64):   "arm64",
+		uint16(elf.EM_386):       "386",
+		uint16(elf.EM_ARM):       "arm",
+		uint16(elf.EM_RISCV):     "riscv64",
+		uint16(elf.EM_S390):      "s390x",
+		uint16(elf.EM_LOONGARCH): "loong64",
+		uint16(elf.EM_MIPS):      "mips",
 	}
 	elfSystems = map[byte]string{
-		byte(elf.ELFOSABI_FREEBSD): "freebsd", byte(elf.ELFOSABI_NETBSD): "netbsd",
-		byte(elf.ELFOSABI_OPENBSD): "openbsd", byte(elf.ELFOSABI_SOLARIS): "solaris",
+		byte(elf.ELFOSABI_FREEBSD): "freebsd",
+		byte(elf.ELFOSABI_NETBSD):  "netbsd",
+		byte(elf.ELFOSABI_OPENBSD): "openbsd",
+		byte(elf.ELFOSABI_SOLARIS): "solaris",
 	}
-	machoMachines = map[uint32]string{uint32(macho.CpuAmd64): "amd64", uint32(macho.CpuArm64): "arm64", uint32(macho.Cpu386): "386", uint32(macho.CpuArm): "arm"}
-	peMachines    = map[uint16]string{0x8664: "amd64", 0xaa64: "arm64", 0x14c: "386", 0x1c4: "arm"} // IMAGE_FILE_MACHINE_* in debug/pe
+	machoMachines = map[uint32]string{
+		uint32(macho.CpuAmd64): "amd64",
+		uint32(macho.CpuArm64): "arm64",
+		uint32(macho.Cpu386):   "386",
+		uint32(macho.CpuArm):   "arm",
+	}
+	peMachines = map[uint16]string{0x8664: "amd64", 0xaa64: "arm64", 0x14c: "386", 0x1c4: "arm"} // IMAGE_FILE_MACHINE_* in debug/pe
 )
 
 // nameOf returns the GOARCH name for a machine type, or a description with its number if

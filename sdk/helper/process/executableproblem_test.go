@@ -68,8 +68,12 @@ func TestAFileThatTheSystemRefusesHasItsTrueCause(t *testing.T) {
 func TestProgramsOfOtherSystemsAreRecognised(t *testing.T) {
 	macho := "\xcf\xfa\xed\xfe\x0c\x00\x00\x01" // 64-bit, arm64
 	for head, want := range map[string]string{
-		elfHeader(62, 9): "freebsd/amd64", elfHeader(183, 12): "openbsd/arm64", elfHeader(21, 9): "freebsd/ppc64le",
-		peHeader(0x8664): "windows/amd64", macho: "darwin/arm64", "\xca\xfe\xba\xbe\x00\x00\x00\x02": "darwin/" + fatMachine(),
+		elfHeader(62, 9):                   "freebsd/amd64",
+		elfHeader(183, 12):                 "openbsd/arm64",
+		elfHeader(21, 9):                   "freebsd/ppc64le",
+		peHeader(0x8664):                   "windows/amd64",
+		macho:                              "darwin/arm64",
+		"\xca\xfe\xba\xbe\x00\x00\x00\x02": "darwin/" + fatMachine(),
 	} {
 		if system, machine, ok := builtFor([]byte(head)); !ok || system+"/"+machine != want {
 			t.Errorf("%q: %s/%s, want %s", head[:8], system, machine, want)
@@ -102,10 +106,12 @@ func TestWhatTheSystemLacksIsNotBlamedOnTheFile(t *testing.T) {
 	if err := os.WriteFile(empty, nil, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := RefusedError(empty, nil, syscall.EAGAIN); !errors.Is(err, syscall.EAGAIN) || strings.Contains(err.Error(), "empty;") {
+	if err := RefusedError(empty, nil, syscall.EAGAIN); !errors.Is(err, syscall.EAGAIN) ||
+		strings.Contains(err.Error(), "empty;") {
 		t.Errorf("got %v", err)
 	}
-	if err := RefusedError(empty, nil, syscall.ENOEXEC); !errors.Is(err, syscall.ENOEXEC) || !strings.Contains(err.Error(), "is empty") {
+	if err := RefusedError(empty, nil, syscall.ENOEXEC); !errors.Is(err, syscall.ENOEXEC) ||
+		!strings.Contains(err.Error(), "is empty") {
 		t.Errorf("got %v", err)
 	}
 }

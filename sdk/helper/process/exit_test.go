@@ -17,7 +17,8 @@ func TestTheBeginningOfAPanicIsKept(t *testing.T) {
 	if len(lines) != maxLastLines || lines[len(lines)-1] != "the end" {
 		t.Errorf("%d lines are kept: %q", len(lines), lines)
 	}
-	if got := QuoteLines(lines); !strings.Contains(got, "ulimit -u") || !strings.Contains(got, "newosproc") || strings.Count(got, "\n") != maxQuotedLines {
+	if got := QuoteLines(lines); !strings.Contains(got, "ulimit -u") || !strings.Contains(got, "newosproc") ||
+		strings.Count(got, "\n") != maxQuotedLines {
 		t.Errorf("quoted %s", got)
 	}
 }
@@ -29,12 +30,16 @@ func TestLackOfMemoryIsSeenFromTheExit(t *testing.T) {
 		limit int64
 		want  bool
 	}{
-		"killed near its limit":    {killed, 100, false},
-		"killed by the kernel":     {Exit{Signal: "killed", OOMKilled: true}, 0, true},
-		"killed far from it":       {killed, 200, false},
-		"killed without a limit":   {killed, 0, false},
-		"ended near its limit":     {Exit{Code: 1, MaxRSS: 95}, 100, false},
-		"the runtime got no more":  {Exit{Code: 2, Stderr: []string{"fatal error: runtime: out of memory", "goroutine 1"}}, 0, true},
+		"killed near its limit":  {killed, 100, false},
+		"killed by the kernel":   {Exit{Signal: "killed", OOMKilled: true}, 0, true},
+		"killed far from it":     {killed, 200, false},
+		"killed without a limit": {killed, 0, false},
+		"ended near its limit":   {Exit{Code: 1, MaxRSS: 95}, 100, false},
+		"the runtime got no more": {
+			Exit{Code: 2, Stderr: []string{"fatal error: runtime: out of memory", "goroutine 1"}},
+			0,
+			true,
+		},
 		"a function says the same": {Exit{Code: 2, Stderr: []string{"my error: out of memory"}}, 0, false},
 	} {
 		if got := tt.exit.OutOfMemory(tt.limit); got != tt.want {

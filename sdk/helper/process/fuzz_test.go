@@ -38,7 +38,8 @@ func FuzzOutput(f *testing.F) {
 		if tail := o.tail(); len(strings.Join(tail, "")) > maxLastLines*maxLastLineLength {
 			t.Errorf("%d lines are retained", len(tail))
 		}
-		if !strings.Contains(text, "{") && strings.Join(printed, "") != strings.ReplaceAll(text, "\n", "") && !strings.Contains(text, "\r") {
+		if !strings.Contains(text, "{") && strings.Join(printed, "") != strings.ReplaceAll(text, "\n", "") &&
+			!strings.Contains(text, "\r") {
 			t.Errorf("%d times %q was not printed in full", count, part)
 		}
 	})

@@ -58,8 +58,11 @@ func child(mode string) int {
 		return 3
 	case "orphan": // starts a process with a daemon, and kills its group when the lifeline closes
 		c := Command{
-			Env: []string{modeEnv + "=daemon", "PATH=" + os.Getenv("PATH")}, Logger: hclog.NewNullLogger(),
-			EndDaemons: true, EndWithGroup: true, Stdout: func(r io.Reader) { _, _ = io.Copy(os.Stdout, r) },
+			Env:          []string{modeEnv + "=daemon", "PATH=" + os.Getenv("PATH")},
+			Logger:       hclog.NewNullLogger(),
+			EndDaemons:   true,
+			EndWithGroup: true,
+			Stdout:       func(r io.Reader) { _, _ = io.Copy(os.Stdout, r) },
 		}
 		if _, err := Start(c); err != nil {
 			fmt.Println(err)

@@ -76,7 +76,8 @@ func TestOutputIsLoggedAndItsLastLinesAreKept(t *testing.T) {
 	if !slices.Equal(e.Stderr, want) {
 		t.Errorf("kept %q, want %q in this order", e.Stderr, want)
 	}
-	if got := log.String(); !strings.Contains(got, "[DEBUG] out 1\n[DEBUG] err 1\n") || !strings.Contains(got, "[WARN]  an entry: n=1") {
+	if got := log.String(); !strings.Contains(got, "[DEBUG] out 1\n[DEBUG] err 1\n") ||
+		!strings.Contains(got, "[WARN]  an entry: n=1") {
 		t.Errorf("logged %s", got)
 	}
 	if e.Code != 3 || e.Reason() != ReasonExit || e.MaxRSS == 0 {
@@ -331,10 +332,14 @@ func TestTextThatLooksLikeALogIsPrintedUnlessTheProcessRunsNoTasks(t *testing.T)
 		var log bytes.Buffer
 		var printed []string
 		e := exit(t, start(t, Command{
-			Path: "/bin/sh", Args: []string{"-c", `printf %s "$0"; exit 1`, strings.Join(lines, "\n")}, LogsText: logsText,
-			Logger: hclog.New(&hclog.LoggerOptions{Output: &log}), Print: func(lines []string) { printed = append(printed, lines...) },
+			Path:     "/bin/sh",
+			Args:     []string{"-c", `printf %s "$0"; exit 1`, strings.Join(lines, "\n")},
+			LogsText: logsText,
+			Logger:   hclog.New(&hclog.LoggerOptions{Output: &log}),
+			Print:    func(lines []string) { printed = append(printed, lines...) },
 		}))
-		if !slices.Equal(printed, want) || strings.Contains(log.String(), "[INFO]  bracket") != logsText || e.Panicked != logsText {
+		if !slices.Equal(printed, want) || strings.Contains(log.String(), "[INFO]  bracket") != logsText ||
+			e.Panicked != logsText {
 			t.Errorf("LogsText %v: printed %q, logged %q, Panicked %v", logsText, printed, log.String(), e.Panicked)
 		}
 	}

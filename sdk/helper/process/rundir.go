@@ -100,7 +100,8 @@ func UserDir(bases ...string) (string, error) {
 // noRunDir returns the error reported when no base is usable. errs holds the failure for
 // each base.
 func noRunDir(errs []error) error {
-	err := fmt.Errorf("no usable directory for sockets: set XDG_RUNTIME_DIR to a short path that the current user (uid %d) can write to", os.Getuid())
+	err := fmt.Errorf("no usable directory for sockets: set XDG_RUNTIME_DIR to a short path that the current user (uid %d) can write to",
+		os.Getuid())
 	for _, cause := range errs {
 		err = fmt.Errorf("%w; %w", err, cause)
 	}

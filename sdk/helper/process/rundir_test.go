@@ -35,7 +35,8 @@ func TestARunDirectoryInUseIsNotRemoved(t *testing.T) {
 
 func TestARunDirectoryWithALongPathIsRefused(t *testing.T) {
 	_, err := NewRunDir("/tmp/" + strings.Repeat("x", 60))
-	if err == nil || !strings.Contains(err.Error(), "xxx") || !regexp.MustCompile(`the limit is 10[37]`).MatchString(err.Error()) {
+	if err == nil || !strings.Contains(err.Error(), "xxx") ||
+		!regexp.MustCompile(`the limit is 10[37]`).MatchString(err.Error()) {
 		t.Fatalf("got %v", err)
 	}
 	base := shortDir(t)

@@ -81,8 +81,12 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 	oomKills := childexit.CountOOMKills()
 	cmd, err := startCommand(func() *exec.Cmd {
 		cmd := &exec.Cmd{
-			Path: exe.path, Args: append([]string{cmp.Or(c.Argv0, exe.name)}, c.Args...), Env: append(slices.Clip(c.Env), LifelineEnv+"="+strconv.Itoa(lifelineFD)),
-			Stdout: stdoutW, Stderr: stderrW, ExtraFiles: []*os.File{theirs},
+			Path:       exe.path,
+			Args:       append([]string{cmp.Or(c.Argv0, exe.name)}, c.Args...),
+			Env:        append(slices.Clip(c.Env), LifelineEnv+"="+strconv.Itoa(lifelineFD)),
+			Stdout:     stdoutW,
+			Stderr:     stderrW,
+			ExtraFiles: []*os.File{theirs},
 			// A new session also creates a new process group.
 			SysProcAttr: &syscall.SysProcAttr{Setpgid: !c.WithoutTerminal, Setsid: c.WithoutTerminal},
 		}
@@ -98,7 +102,15 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 	if err != nil {
 		return nil, RefusedError(exe.name, c.Env, err)
 	}
-	p := &Process{cmd: cmd, output: out, stderr: errPipe, lifeline: ours, oomKills: oomKills, done: make(chan struct{}), descendantID: descendantID}
+	p := &Process{
+		cmd:          cmd,
+		output:       out,
+		stderr:       errPipe,
+		lifeline:     ours,
+		oomKills:     oomKills,
+		done:         make(chan struct{}),
+		descendantID: descendantID,
+	}
 	if c.EndWithGroup {
 		dependents.Store(p, nil)
 	}

@@ -22,7 +22,8 @@ func (t *Tree) Functions() []Function {
 		all = append(all, *f)
 	}
 	slices.SortFunc(all, func(a, b Function) int {
-		return cmp.Or(cmp.Compare(b.Own, a.Own), cmp.Compare(b.Total, a.Total), strings.Compare(a.File+a.Name, b.File+b.Name))
+		return cmp.Or(cmp.Compare(b.Own, a.Own), cmp.Compare(b.Total, a.Total),
+			strings.Compare(a.File+a.Name, b.File+b.Name))
 	})
 	return all
 }

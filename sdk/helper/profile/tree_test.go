@@ -25,7 +25,8 @@ func TestAPartOfAProfileGetsTheNameOfItsKind(t *testing.T) {
 	for _, f := range all.Functions() {
 		got = append(got, fmt.Sprint(f.Name, " ", f.Own, "/", f.Total))
 	}
-	if text := strings.Join(got, ", "); text != "inc 6/6, dec 3/3, load 0/6, call 0/3" || all.Count() != 9 || len(part.Below("inc", hidden).Functions()) != 1 {
+	if text := strings.Join(got, ", "); text != "inc 6/6, dec 3/3, load 0/6, call 0/3" || all.Count() != 9 ||
+		len(part.Below("inc", hidden).Functions()) != 1 {
 		t.Errorf("%d samples: %s", all.Count(), text)
 	}
 }

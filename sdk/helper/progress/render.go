@@ -61,7 +61,9 @@ func limit(kinds []Kind, n int) []Kind {
 		return kinds
 	}
 	kinds = slices.Clone(kinds)
-	slices.SortStableFunc(kinds, func(a, b Kind) int { return cmp.Compare(min(b.Total-b.Done, 1), min(a.Total-a.Done, 1)) })
+	slices.SortStableFunc(kinds, func(a, b Kind) int {
+		return cmp.Compare(min(b.Total-b.Done, 1), min(a.Total-a.Done, 1))
+	})
 	others := Kind{Name: fmt.Sprint(len(kinds)-n+1, " others")}
 	for _, k := range kinds[n-1:] {
 		others.Total = others.Total + k.Total

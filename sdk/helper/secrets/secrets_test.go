@@ -7,12 +7,16 @@ import (
 
 func TestHideRedactsByName(t *testing.T) {
 	in := map[string]any{
-		"user": "u", "API_KEY": "k", "list": []any{map[string]any{"Password": "p", "x": 1}, "s"},
-		"inner": map[string]any{"auth-token": []any{"t"}, "monkey": "m"},
+		"user":    "u",
+		"API_KEY": "k",
+		"list":    []any{map[string]any{"Password": "p", "x": 1}, "s"},
+		"inner":   map[string]any{"auth-token": []any{"t"}, "monkey": "m"},
 	}
 	want := map[string]any{
-		"user": "u", "API_KEY": Redacted, "list": []any{map[string]any{"Password": Redacted, "x": 1}, "s"},
-		"inner": map[string]any{"auth-token": Redacted, "monkey": "m"},
+		"user":    "u",
+		"API_KEY": Redacted,
+		"list":    []any{map[string]any{"Password": Redacted, "x": 1}, "s"},
+		"inner":   map[string]any{"auth-token": Redacted, "monkey": "m"},
 	}
 	if got := Redact(in); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v", got)
@@ -53,12 +57,18 @@ func TestSecretsInsideOfTextsAreRedacted(t *testing.T) {
 
 func TestKeysBelowTLSAreSecret(t *testing.T) {
 	in := map[string]any{
-		"tls":  map[string]any{"ca-file": "ca.pem", "scheduler": map[string]any{"key": "k", "cert": "c"}},
-		"args": []string{"--password", "hush", "--key", "v"}, "key": "plain", "tls_client_key": "k", "token-file": "/t",
+		"tls":            map[string]any{"ca-file": "ca.pem", "scheduler": map[string]any{"key": "k", "cert": "c"}},
+		"args":           []string{"--password", "hush", "--key", "v"},
+		"key":            "plain",
+		"tls_client_key": "k",
+		"token-file":     "/t",
 	}
 	want := map[string]any{
-		"tls":  map[string]any{"ca-file": "ca.pem", "scheduler": map[string]any{"key": Redacted, "cert": "c"}},
-		"args": []any{"--password", Redacted, "--key", "v"}, "key": "plain", "tls_client_key": Redacted, "token-file": "/t",
+		"tls":            map[string]any{"ca-file": "ca.pem", "scheduler": map[string]any{"key": Redacted, "cert": "c"}},
+		"args":           []any{"--password", Redacted, "--key", "v"},
+		"key":            "plain",
+		"tls_client_key": Redacted,
+		"token-file":     "/t",
 	}
 	if got := Redact(in); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v", got)

@@ -45,7 +45,10 @@ func TestFillReadsIntoAnyMemory(t *testing.T) {
 	process.inUse[i].freeSince = time.Now()
 	process.mu.Unlock()
 	for name, b := range map[string][]byte{
-		"new": newMemory(t, len(want)), "a part of new": newMemory(t, len(want)+100)[100:], "used": used, "of Go": make([]byte, len(want)),
+		"new":           newMemory(t, len(want)),
+		"a part of new": newMemory(t, len(want)+100)[100:],
+		"used":          used,
+		"of Go":         make([]byte, len(want)),
 	} {
 		if err := Fill(b, bytes.NewReader(want)); err != nil || !bytes.Equal(b, want) {
 			t.Errorf("%s memory: another content, or %v", name, err)

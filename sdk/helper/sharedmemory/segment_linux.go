@@ -193,7 +193,8 @@ func checkFile(file int) (size int, err error) {
 		return 0, errors.New("shared memory: file is not protected against truncation")
 	}
 	if status.Size < smallest || status.Size > maxSize() {
-		return 0, fmt.Errorf("shared memory: invalid file size %d: must be between %d and %d bytes", status.Size, smallest, maxSize())
+		return 0, fmt.Errorf("shared memory: invalid file size %d: must be between %d and %d bytes",
+			status.Size, smallest, maxSize())
 	}
 	return int(status.Size), nil
 }
@@ -234,7 +235,8 @@ func mapPrivately(pages []byte, file, offset int) error {
 }
 
 func mapAt(pages []byte, protection, flags, file, offset int) error {
-	_, _, number := unix.Syscall6(unix.SYS_MMAP, addressOf(pages), uintptr(len(pages)), uintptr(protection), uintptr(unix.MAP_FIXED|flags),
+	_, _, number := unix.Syscall6(unix.SYS_MMAP, addressOf(pages), uintptr(len(pages)),
+		uintptr(protection), uintptr(unix.MAP_FIXED|flags),
 		uintptr(file), uintptr(offset))
 	if number != 0 {
 		return number

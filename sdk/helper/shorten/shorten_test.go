@@ -15,7 +15,8 @@ func FuzzShorten(f *testing.F) {
 		text := strings.Repeat(part[:min(len(part), 50)], int(count))
 		limit := 64 + int(more)
 		name := Name(text, limit)
-		if len(name) > limit || (len(text) <= limit && name != text) || (len(text) > limit && !IsName(name)) || name == Name(text+"x", limit) {
+		if len(name) > limit || (len(text) <= limit && name != text) || (len(text) > limit && !IsName(name)) ||
+			name == Name(text+"x", limit) {
 			t.Errorf("Name(%q, %d) = %q", text, limit, name)
 		}
 		once := Text(text, limit)
@@ -25,7 +26,11 @@ func FuzzShorten(f *testing.F) {
 		if len(text) <= limit || strings.Contains(text, "omitted") {
 			return
 		}
-		for short, size := range map[string]int{once: len(text), Text(once, limit): len(text), Text(once+" and more", limit): len(text) + 9} {
+		for short, size := range map[string]int{
+			once:                          len(text),
+			Text(once, limit):             len(text),
+			Text(once+" and more", limit): len(text) + 9,
+		} {
 			mark := omission().FindStringSubmatch(short)
 			if omitted, _ := strconv.Atoi(mark[1]); len(short)-len(mark[0])+omitted != size || len(short) > limit+maxMark {
 				t.Errorf("%d bytes became %q", size, short)

@@ -39,7 +39,11 @@ func readWithin(path string, mebibytes int, timeout time.Duration) ([]byte, erro
 	case err := <-done:
 		return data, err
 	case <-time.After(timeout):
-		return nil, &fs.PathError{Op: "read", Path: path, Err: fmt.Errorf("pipe or device did not end within %v; save its contents to a file first", timeout)}
+		return nil, &fs.PathError{
+			Op:   "read",
+			Path: path,
+			Err:  fmt.Errorf("pipe or device did not end within %v; save its contents to a file first", timeout),
+		}
 	}
 }
 

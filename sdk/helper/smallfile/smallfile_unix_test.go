@@ -12,7 +12,8 @@ import (
 )
 
 func TestEndlessFilesAreRefused(t *testing.T) {
-	if _, err := Read("/dev/zero", 1); err == nil || !strings.Contains(err.Error(), "/dev/zero: file is larger than the limit of 1 MiB") {
+	if _, err := Read("/dev/zero", 1); err == nil ||
+		!strings.Contains(err.Error(), "/dev/zero: file is larger than the limit of 1 MiB") {
 		t.Errorf("got %v", err)
 	}
 	silent := filepath.Join(t.TempDir(), "silent")

@@ -75,8 +75,15 @@ func (e *PermanentError) Unwrap() error { return e.Err }
 func (s *Supervisor) describeExit(p Instance, why exitReason) *ExitError {
 	exit := p.Exit()
 	e := &ExitError{
-		Name: s.settings.Name, Address: p.Address(), Pid: p.Pid(), Reason: why.cause,
-		Code: exit.Code, Signal: exit.Signal, Stderr: exit.Stderr, Err: why.err, Expected: why.clean,
+		Name:     s.settings.Name,
+		Address:  p.Address(),
+		Pid:      p.Pid(),
+		Reason:   why.cause,
+		Code:     exit.Code,
+		Signal:   exit.Signal,
+		Stderr:   exit.Stderr,
+		Err:      why.err,
+		Expected: why.clean,
 	}
 	if why.err != nil && why.killed && e.Reason == "" { // we killed it, so its exit status is meaningless
 		e.Reason = process.ReasonGaveUp

@@ -24,14 +24,22 @@ func TestExitErrorText(t *testing.T) {
 	}{
 		{ExitError{Pid: 5, Code: 3, Reason: process.ReasonExit}, head + "exit code 3"},
 		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonSignal}, head + "signal: killed"},
-		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonSignal, OOM: true}, head + "signal: killed, probably out of memory"},
+		{
+			ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonSignal, OOM: true},
+			head + "signal: killed, probably out of memory",
+		},
 		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonOOM, OOM: true}, head + "memory limit exceeded"},
 		{ExitError{Pid: 5, Code: -1, Signal: "killed", Reason: process.ReasonFrozen}, head + "process was frozen"},
 		{ExitError{Pid: 5, Code: 2, Reason: process.ReasonPanic}, head + "panic"},
 		{ExitError{Pid: 5, Code: -1, Reason: process.ReasonGaveUp, Err: errTest}, head + "process gave up: no such model"},
-		{ExitError{Code: -1, Reason: process.ReasonStart, Err: errTest}, `plugin "p" exited unexpectedly: failed to start: no such model`},
-		{ExitError{Pid: 5, Code: 1, Reason: process.ReasonExit, Stderr: lines},
-			head + "exit code 1; last output:\n  " + strings.Join(lines[2:], "\n  ")},
+		{
+			ExitError{Code: -1, Reason: process.ReasonStart, Err: errTest},
+			`plugin "p" exited unexpectedly: failed to start: no such model`,
+		},
+		{
+			ExitError{Pid: 5, Code: 1, Reason: process.ReasonExit, Stderr: lines},
+			head + "exit code 1; last output:\n  " + strings.Join(lines[2:], "\n  "),
+		},
 	} {
 		tt.e.Name = `plugin "p"`
 		if got := tt.e.Error(); got != tt.want {
@@ -90,7 +98,8 @@ func TestAnExitReportHasAllDetails(t *testing.T) {
 		(<-n.launched).exitWith(-1, "killed")
 		advance(time.Second)
 		e := n.unexpectedExits()[0]
-		if e.Name != `plugin "mycustom"` || e.Address != "tcp://127.0.0.1:1" || e.Pid != 1 || e.Code != -1 || e.Signal != "killed" ||
+		if e.Name != `plugin "mycustom"` || e.Address != "tcp://127.0.0.1:1" || e.Pid != 1 || e.Code != -1 ||
+			e.Signal != "killed" ||
 			e.Reason != process.ReasonSignal || !slices.Equal(e.Stderr, []string{"last"}) || e.Err != nil {
 			t.Errorf("reported %+v", e)
 		}

@@ -187,9 +187,13 @@ func (n *fakeLauncher) settings() Settings {
 		}
 	}
 	return Settings{
-		Name: `plugin "mycustom"`, Launch: n.launch, Logger: hclog.NewNullLogger(),
-		OnExit: keep(&n.unexpected), OnMemoryExceeded: keep(&n.memoryExceeded), OnExpectedExit: keep(&n.expected),
-		system: system{stopOf: n.stopOf, workOf: func(int) work { return work{} }},
+		Name:             `plugin "mycustom"`,
+		Launch:           n.launch,
+		Logger:           hclog.NewNullLogger(),
+		OnExit:           keep(&n.unexpected),
+		OnMemoryExceeded: keep(&n.memoryExceeded),
+		OnExpectedExit:   keep(&n.expected),
+		system:           system{stopOf: n.stopOf, workOf: func(int) work { return work{} }},
 	}
 }
 

@@ -60,7 +60,8 @@ func TestAProcessOverItsMemoryLimitIsEndedAndThenKilled(t *testing.T) {
 				}
 				checkState(t, s, Ready, 2, 1)
 				reports := n.unexpectedExits()
-				if len(reports) != 1 || reports[0].Reason != process.ReasonOOM || !reports[0].OOM || !reports[0].Restart || reports[0].Signal != tt.signal {
+				if len(reports) != 1 || reports[0].Reason != process.ReasonOOM || !reports[0].OOM ||
+					!reports[0].Restart || reports[0].Signal != tt.signal {
 					t.Errorf("reported %+v", reports)
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)

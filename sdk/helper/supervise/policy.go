@@ -24,8 +24,11 @@ type Policy struct {
 
 func (p Policy) withDefaults() Policy {
 	return Policy{
-		Mode: cmp.Or(p.Mode, OnFailure), MaxRestarts: cmp.Or(max(0, p.MaxRestarts), 5), Window: cmp.Or(max(0, p.Window), time.Minute),
-		FirstDelay: cmp.Or(max(0, p.FirstDelay), 200*time.Millisecond), MaxDelay: cmp.Or(max(0, p.MaxDelay), 30*time.Second),
+		Mode:         cmp.Or(p.Mode, OnFailure),
+		MaxRestarts:  cmp.Or(max(0, p.MaxRestarts), 5),
+		Window:       cmp.Or(max(0, p.Window), time.Minute),
+		FirstDelay:   cmp.Or(max(0, p.FirstDelay), 200*time.Millisecond),
+		MaxDelay:     cmp.Or(max(0, p.MaxDelay), 30*time.Second),
 		HealthyAfter: cmp.Or(max(0, p.HealthyAfter), time.Minute),
 	}
 }

@@ -86,7 +86,8 @@ func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, ol
 		s.setState(Stopped, old)
 		return nil
 	}
-	return s.restartAfterExit(past, pastExit{now: time.Now(), beforeReady: !diedWhileStarting(err)}, failedStart(s.settings.Name, err), old)
+	return s.restartAfterExit(past, pastExit{now: time.Now(), beforeReady: !diedWhileStarting(err)},
+		failedStart(s.settings.Name, err), old)
 }
 
 // restartAfterExit applies the restart policy after an unexpected exit. It returns the

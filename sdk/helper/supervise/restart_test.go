@@ -93,9 +93,20 @@ func TestGivesUpAfterTooManyExits(t *testing.T) {
 
 // A process that dies on its own during startup counts only once.
 func TestFailedStartsCountTwice(t *testing.T) {
-	refused := &process.StartError{Name: `plugin "mycustom"`, Reason: process.ReasonConfig, Err: errTest, Pid: 9, Stderr: []string{"bad"}}
-	died := &process.StartError{Name: `plugin "mycustom"`, Reason: process.ReasonExit, Err: errTest, Pid: 9,
-		Exit: &process.Exit{Code: 4, Stderr: []string{"fatal error: runtime: out of memory"}}}
+	refused := &process.StartError{
+		Name:   `plugin "mycustom"`,
+		Reason: process.ReasonConfig,
+		Err:    errTest,
+		Pid:    9,
+		Stderr: []string{"bad"},
+	}
+	died := &process.StartError{
+		Name:   `plugin "mycustom"`,
+		Reason: process.ReasonExit,
+		Err:    errTest,
+		Pid:    9,
+		Exit:   &process.Exit{Code: 4, Stderr: []string{"fatal error: runtime: out of memory"}},
+	}
 	for _, tt := range []struct {
 		name   string
 		err    error
@@ -126,7 +137,8 @@ func TestFailedStartsCountTwice(t *testing.T) {
 				checkState(t, s, Failed, 1, 0)
 				reports := n.unexpectedExits()
 				last := reports[len(reports)-1]
-				if last.Pid != tt.report.Pid || last.Reason != tt.report.Reason || last.Code != tt.report.Code || last.OOM != tt.report.OOM {
+				if last.Pid != tt.report.Pid || last.Reason != tt.report.Reason || last.Code != tt.report.Code ||
+					last.OOM != tt.report.OOM {
 					t.Errorf("reported %+v, want %+v", last, tt.report)
 				}
 				if !errors.Is(s.Err(), errTest) {

@@ -121,7 +121,13 @@ func (s *Supervisor) endProcess(p Instance, why exitReason) (killed bool) {
 // tasks for it even if the process is frozen and has to be killed.
 func (s *Supervisor) announceExit(address string, pid int) {
 	if s.settings.OnExpectedExit != nil {
-		s.settings.OnExpectedExit(&ExitError{Name: s.settings.Name, Address: address, Pid: pid, Reason: process.ReasonShutdown, Expected: true})
+		s.settings.OnExpectedExit(&ExitError{
+			Name:     s.settings.Name,
+			Address:  address,
+			Pid:      pid,
+			Reason:   process.ReasonShutdown,
+			Expected: true,
+		})
 	}
 }
 
@@ -132,8 +138,13 @@ func (s *Supervisor) announceExit(address string, pid int) {
 func (s *Supervisor) endForMemory(p Instance) {
 	if s.settings.OnMemoryExceeded != nil {
 		s.settings.OnMemoryExceeded(&ExitError{
-			Name: s.settings.Name, Address: p.Address(), Pid: p.Pid(), Reason: process.ReasonOOM, Code: -1,
-			Signal: syscall.SIGTERM.String(), OOM: true,
+			Name:    s.settings.Name,
+			Address: p.Address(),
+			Pid:     p.Pid(),
+			Reason:  process.ReasonOOM,
+			Code:    -1,
+			Signal:  syscall.SIGTERM.String(),
+			OOM:     true,
 		})
 	}
 	p.Signal(syscall.SIGTERM)

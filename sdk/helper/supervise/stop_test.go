@@ -129,7 +129,8 @@ func TestStopReturnsWhenAKilledProcessDoesNotEnd(t *testing.T) {
 		if took := time.Since(start); took != time.Second+reapTimeout {
 			t.Errorf("took %v", took)
 		}
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "process 1 did not exit after being killed") {
+		if !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "process 1 did not exit after being killed") {
 			t.Errorf("got %v", err)
 		}
 		close(u.release)

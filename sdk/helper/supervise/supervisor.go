@@ -108,8 +108,11 @@ func Start(ctx context.Context, settings Settings) (*Supervisor, error) {
 		settings.system = thisSystem
 	}
 	s := &Supervisor{
-		settings: settings, stops: make(chan stopRequest, 1), restarts: make(chan *restartRequest), memoryExceeded: make(chan bool, 2),
-		done: make(chan struct{}),
+		settings:       settings,
+		stops:          make(chan stopRequest, 1),
+		restarts:       make(chan *restartRequest),
+		memoryExceeded: make(chan bool, 2),
+		done:           make(chan struct{}),
 	}
 	s.snapshot.Store(&Snapshot{State: Starting})
 	p, err := settings.Launch(ctx)
@@ -183,7 +186,8 @@ func waitClosed(ctx context.Context, closed <-chan struct{}) bool {
 }
 
 func (s *Supervisor) reapError(ctx context.Context) error {
-	return fmt.Errorf("%s: process %d did not exit after being killed: %w", s.settings.Name, s.Snapshot().Pid, context.Cause(ctx))
+	return fmt.Errorf("%s: process %d did not exit after being killed: %w",
+		s.settings.Name, s.Snapshot().Pid, context.Cause(ctx))
 }
 
 // Done returns a channel that is closed once the last process has exited and will not be

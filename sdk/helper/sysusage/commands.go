@@ -17,7 +17,8 @@ func DescendantsWithoutCommands(worker int) []int {
 	all := Descendants(worker)
 	omitted := map[int]bool{}
 	for _, pid := range all {
-		if group, _ := syscall.Getpgid(pid); omitted[pid] || group != pid || bytes.Contains(environmentOf(pid), []byte(process.DescendantEnv+"=")) {
+		if group, _ := syscall.Getpgid(pid); omitted[pid] || group != pid ||
+			bytes.Contains(environmentOf(pid), []byte(process.DescendantEnv+"=")) {
 			continue
 		}
 		if parentOf(pid) == worker {

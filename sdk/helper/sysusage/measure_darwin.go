@@ -22,7 +22,8 @@ var ticksPerSecond = sync.OnceValues(func() (uint64, error) { return unix.Sysctl
 // readRusage makes the system call behind proc_pid_rusage(3), for which x/sys has no wrapper.
 func readRusage(pid int) (*rusageInfo, error) {
 	var r rusageInfo
-	_, _, errno := syscall.Syscall6(syscall.SYS_PROC_INFO, procInfoCallPidRusage, uintptr(pid), rusageInfoV4, 0, uintptr(unsafe.Pointer(&r)), 0)
+	_, _, errno := syscall.Syscall6(syscall.SYS_PROC_INFO, procInfoCallPidRusage, uintptr(pid),
+		rusageInfoV4, 0, uintptr(unsafe.Pointer(&r)), 0)
 	if errno != 0 {
 		return nil, os.NewSyscallError("proc_pid_rusage", errno)
 	}

@@ -32,13 +32,27 @@ func TestRusageIsDecoded(t *testing.T) {
 	}
 	const year = 365 * 24 * 3600
 	for _, hz := range []uint64{24e6, 1e9} {
-		b := encode(t, v4{User: year * hz, System: 2 * hz, Pageins: 7, Resident: 9 << 30, Footprint: 5 << 30,
-			ChildUser: hz, ChildSystem: hz / 2, ChildPageins: 4, Runnable: hz / 4})
+		b := encode(t, v4{
+			User:         year * hz,
+			System:       2 * hz,
+			Pageins:      7,
+			Resident:     9 << 30,
+			Footprint:    5 << 30,
+			ChildUser:    hz,
+			ChildSystem:  hz / 2,
+			ChildPageins: 4,
+			Runnable:     hz / 4,
+		})
 		if len(b) != len(rusageInfo{}) {
 			t.Fatalf("the kernel writes %d bytes into a buffer of %d", len(b), len(rusageInfo{}))
 		}
 		r := (*rusageInfo)(b)
-		want := Activity{CPU: (year + 2) * time.Second, ChildCPU: 1500 * time.Millisecond, Runnable: 250 * time.Millisecond, PageIns: 11}
+		want := Activity{
+			CPU:      (year + 2) * time.Second,
+			ChildCPU: 1500 * time.Millisecond,
+			Runnable: 250 * time.Millisecond,
+			PageIns:  11,
+		}
 		if got := r.activity(hz); got != want || r.footprint() != 5<<30 {
 			t.Errorf("at %d Hz: got %+v and a footprint of %d, want %+v", hz, got, r.footprint(), want)
 		}

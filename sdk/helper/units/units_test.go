@@ -37,7 +37,12 @@ func TestParseBytes(t *testing.T) {
 
 func TestFormatBytes(t *testing.T) {
 	for n, want := range map[int64]string{
-		0: "0 B", 900: "900 B", 1000: "0.98 kiB", 1 << 30: "1.00 GiB", 3 << 29: "1.50 GiB", 1 << 40: "1.00 TiB",
+		0:       "0 B",
+		900:     "900 B",
+		1000:    "0.98 kiB",
+		1 << 30: "1.00 GiB",
+		3 << 29: "1.50 GiB",
+		1 << 40: "1.00 TiB",
 	} {
 		if got := FormatBytes(n); got != want {
 			t.Errorf("%d: %q, want %q", n, got, want)
@@ -79,9 +84,17 @@ func TestParseDuration(t *testing.T) {
 
 func TestTimesOfSlurmAreReadAsSlurmDoes(t *testing.T) {
 	for text, want := range map[string]time.Duration{
-		"30": 30 * time.Minute, "90:00": 90 * time.Minute, "1:30": 90 * time.Second, "04:00:00": 4 * time.Hour, "100:00:01": 100*time.Hour + time.Second,
-		"1-12": 36 * time.Hour, "1-12:30": 36*time.Hour + 30*time.Minute, "1-12:00:05": 36*time.Hour + 5*time.Second,
-		"0-0:10": 10 * time.Minute, "UNLIMITED": 0, "infinite": 0,
+		"30":         30 * time.Minute,
+		"90:00":      90 * time.Minute,
+		"1:30":       90 * time.Second,
+		"04:00:00":   4 * time.Hour,
+		"100:00:01":  100*time.Hour + time.Second,
+		"1-12":       36 * time.Hour,
+		"1-12:30":    36*time.Hour + 30*time.Minute,
+		"1-12:00:05": 36*time.Hour + 5*time.Second,
+		"0-0:10":     10 * time.Minute,
+		"UNLIMITED":  0,
+		"infinite":   0,
 	} {
 		if got, ok := ParseSlurmTime(text); !ok || got != want {
 			t.Errorf("%q: %v, %v; want %v", text, got, ok, want)
@@ -130,8 +143,15 @@ func TestParseNumber(t *testing.T) {
 		}
 	}
 	for text, why := range map[string]string{
-		"": "invalid number", "nan": "invalid number", ".nan": "invalid number", "50%": "invalid number", ".": "invalid number",
-		"1.2.3": "invalid number", "1,000": "either 1000 or 1\n", "010": "octal", "1e999": "out of range",
+		"":      "invalid number",
+		"nan":   "invalid number",
+		".nan":  "invalid number",
+		"50%":   "invalid number",
+		".":     "invalid number",
+		"1.2.3": "invalid number",
+		"1,000": "either 1000 or 1\n",
+		"010":   "octal",
+		"1e999": "out of range",
 	} {
 		if got, err := ParseNumber(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
 			t.Errorf("%q: %v, %v; want %q", text, got, err, why)
@@ -140,7 +160,15 @@ func TestParseNumber(t *testing.T) {
 }
 
 func TestParseFraction(t *testing.T) {
-	for text, want := range map[string]float64{"0.6": 0.6, "0,6": 0.6, "60%": 0.6, "12.5 %": 0.125, "60％": 0.6, "100%": 1, "1": 1} {
+	for text, want := range map[string]float64{
+		"0.6":    0.6,
+		"0,6":    0.6,
+		"60%":    0.6,
+		"12.5 %": 0.125,
+		"60％":    0.6,
+		"100%":   1,
+		"1":      1,
+	} {
 		if got, err := ParseFraction(text); err != nil || got != want {
 			t.Errorf("%q: %v, %v; want %v", text, got, err, want)
 		}

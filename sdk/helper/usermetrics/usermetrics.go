@@ -101,7 +101,8 @@ func Select(all []Metric) (good []Metric, wrong []error) {
 		good = append(good, m)
 	}
 	if len(good) > maxMetrics {
-		wrong = append(wrong, fmt.Errorf("more than %d metrics; dropping %s and all later ones", maxMetrics, good[maxMetrics].id()))
+		wrong = append(wrong, fmt.Errorf("more than %d metrics; dropping %s and all later ones",
+			maxMetrics, good[maxMetrics].id()))
 		good = good[:maxMetrics]
 	}
 	slices.SortStableFunc(good, func(a, b Metric) int { return cmp.Compare(a.Name, b.Name) })

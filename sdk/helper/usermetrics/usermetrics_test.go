@@ -8,7 +8,13 @@ import (
 )
 
 func TestNamesOfFunctionsBecomeNamesOfMetrics(t *testing.T) {
-	for name, want := range map[string]string{"load": "load", "gpu load %": "gpu_load__", "2nd-disk": "_2nd_disk", "größe": "gr__e", "a:b": "a:b"} {
+	for name, want := range map[string]string{
+		"load":       "load",
+		"gpu load %": "gpu_load__",
+		"2nd-disk":   "_2nd_disk",
+		"größe":      "gr__e",
+		"a:b":        "a:b",
+	} {
 		m := Metric{Name: CleanName(name)}
 		if err := m.Check(); m.Name != want || err != nil {
 			t.Errorf("%q becomes %q, want %q; %v", name, m.Name, want, err)

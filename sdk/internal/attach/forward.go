@@ -59,7 +59,8 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 	}
 	c, err := connect(socket)
 	if err != nil {
-		return fmt.Errorf("plugin %s is no longer running in the debugger: %w; restart it there and use the command it prints", s.Description.Name, err)
+		return fmt.Errorf("plugin %s is no longer running in the debugger: %w; restart it there and use the command it prints",
+			s.Description.Name, err)
 	}
 	var stopping atomic.Bool
 	first := make(chan net.Conn, 1)
@@ -76,7 +77,8 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 			return nil, errEnded
 		}
 	}
-	conn, err := grpc.NewClient("passthrough:debugger", grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn, err := grpc.NewClient("passthrough:debugger", grpc.WithContextDialer(dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithIdleTimeout(0), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pluginhandshake.MaxMessage)))
 	if err != nil {
 		return errors.Join(err, c.Close())

@@ -42,7 +42,9 @@ const (
 
 // flags maps each plugin kind to the gdask flag that selects a plugin of that kind.
 var flags = map[string]string{
-	pluginhandshake.KindWorker: "worker-class", pluginhandshake.KindComm: "protocol", pluginhandshake.KindCluster: "cluster",
+	pluginhandshake.KindWorker:  "worker-class",
+	pluginhandshake.KindComm:    "protocol",
+	pluginhandshake.KindCluster: "cluster",
 }
 
 // Serve writes a gdask command line to out and serves the plugin to every gdask started
@@ -106,7 +108,8 @@ func listen(dir string, about *pluginv1.DescribeResponse) (net.Listener, error) 
 	}
 	socket := filepath.Join(dir, "attach")
 	script := fmt.Sprintf("#!/bin/sh\n%s=%s exec %s \"$@\"\n", SocketEnv, quote(socket), quote(executable))
-	config := fmt.Sprintf("plugins: {%s: {%s: {checksum: \"sha256:%x\"}}}\n", about.Kind, about.Name, sha256.Sum256([]byte(script)))
+	config := fmt.Sprintf("plugins: {%s: {%s: {checksum: \"sha256:%x\"}}}\n",
+		about.Kind, about.Name, sha256.Sum256([]byte(script)))
 	err = errors.Join(
 		os.WriteFile(filepath.Join(dir, pluginhandshake.BinaryName(about.Kind, about.Name)), []byte(script), 0o700),
 		os.WriteFile(filepath.Join(dir, configFile), []byte(config), 0o600),
@@ -139,9 +142,11 @@ func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newServi
 		grpc.ChainUnaryInterceptor(service.RecoverUnary), grpc.StreamInterceptor(service.RecoverStream),
 	)
 	pluginv1.RegisterPluginServer(server, &service.PluginServer{
-		Description: s.Description, Class: s.Config, StopAll: s.Stop,
-		SetLevel:   func(level string) { logger.SetLevel(hclog.LevelFromString(level)) },
-		StopServer: func() {}, // the session stops when its connection closes
+		Description: s.Description,
+		Class:       s.Config,
+		StopAll:     s.Stop,
+		SetLevel:    func(level string) { logger.SetLevel(hclog.LevelFromString(level)) },
+		StopServer:  func() {}, // the session stops when its connection closes
 	})
 	s.Register(server, logger)
 	defer context.AfterFunc(ctx, server.Stop)()

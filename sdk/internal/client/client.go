@@ -131,13 +131,19 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 		return nil, errors.New("client: Settings.Transports is required")
 	}
 	c := &Client{
-		address: address, dialled: cmp.Or(s.InProcessAddress, address), id: newID(s.Name), settings: s.withDefaults(),
-		link: schedulerLink{newInterval: make(chan float64, 1), sessions: 1}, keys: newKeyStates(), cluster: clusterInfo{file: s.SchedulerFile},
-		refused: refusedCalls{report: s.CallsRefused},
+		address:  address,
+		dialled:  cmp.Or(s.InProcessAddress, address),
+		id:       newID(s.Name),
+		settings: s.withDefaults(),
+		link:     schedulerLink{newInterval: make(chan float64, 1), sessions: 1},
+		keys:     newKeyStates(),
+		cluster:  clusterInfo{file: s.SchedulerFile},
+		refused:  refusedCalls{report: s.CallsRefused},
 	}
 	first, err := c.connect(ctx)
 	// If the scheduler exits during the handshake, dialing again waits for its successor.
-	for retries := 0; retries < 2 && isLost(err) && !isNotSent(err) && wait.Sleep(ctx, 50*time.Millisecond) == nil; retries++ {
+	for retries := 0; retries < 2 && isLost(err) && !isNotSent(err) &&
+		wait.Sleep(ctx, 50*time.Millisecond) == nil; retries++ {
 		first, err = c.connect(ctx)
 	}
 	if err != nil {

@@ -62,11 +62,13 @@ func TestErrorsHaveTypes(t *testing.T) {
 			&wire.TaskErred{Key: wire.StrKey("b"), Exception: killed, ExceptionText: "b killed 4 workers"},
 			&wire.CancelledKeys{Keys: []wire.Key{wire.StrKey("c")}, Reason: "lost dependencies"})
 		var te *TaskError
-		if err := fs[0].Exception(t.Context()); !errors.As(err, &te) || te.Message != "boom" || te.Stack != "main.go:1" || err.Error() != "task a: boom" {
+		if err := fs[0].Exception(t.Context()); !errors.As(err, &te) || te.Message != "boom" ||
+			te.Stack != "main.go:1" || err.Error() != "task a: boom" {
 			t.Errorf("a: %v", err)
 		}
 		var ke *KilledWorkerError
-		if err := fs[1].Exception(t.Context()); !errors.As(err, &ke) || !errors.As(err, &te) || !strings.Contains(err.Error(), "killed 4 workers") {
+		if err := fs[1].Exception(t.Context()); !errors.As(err, &ke) || !errors.As(err, &te) ||
+			!strings.Contains(err.Error(), "killed 4 workers") {
 			t.Errorf("b: %v", err)
 		}
 		var ce *CancelledError

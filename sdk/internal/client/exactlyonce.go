@@ -31,8 +31,17 @@ type request struct {
 // needsID is the set of operations that must not take effect twice, or must be undone if
 // their caller gives up.
 var needsID = map[string]bool{
-	"queue_create": true, "queue_put": true, "queue_get": true, "variable_set": true, "event_set": true, "event_clear": true,
-	"semaphore_acquire": true, "semaphore_release": true, "semaphore_close": true, "multi_lock_acquire": true, "multi_lock_release": true,
+	"queue_create":       true,
+	"queue_put":          true,
+	"queue_get":          true,
+	"variable_set":       true,
+	"event_set":          true,
+	"event_clear":        true,
+	"semaphore_acquire":  true,
+	"semaphore_release":  true,
+	"semaphore_close":    true,
+	"multi_lock_acquire": true,
+	"multi_lock_release": true,
 }
 
 // requestID identifies a request. A lane has one request at a time.
@@ -152,7 +161,8 @@ func (c *Client) sendUntilAnswered(ctx context.Context, r *request) (wire.Opaque
 			drops = 0
 		}
 		o, err := c.sendOnce(ctx, r, c.pool.CallOnce)
-		if err == nil || ctx.Err() != nil || drops == maxDrops || (!isLost(err) && !errors.Is(err, knownerrors.ErrNotHandled)) {
+		if err == nil || ctx.Err() != nil || drops == maxDrops ||
+			(!isLost(err) && !errors.Is(err, knownerrors.ErrNotHandled)) {
 			return o, err
 		}
 		c.pool.Forget(c.dialled)

@@ -30,7 +30,8 @@ func TestALockIsClaimedFromTheNextScheduler(t *testing.T) {
 		}
 		f.restart(stream, epoch("x", 3), &wire.ClientResumed{Known: true})
 		claim := f.request("multi_lock_claim")
-		if locks, _ := claim.msg.(*wire.UnknownMsg).Map.Field("locks"); claim.id() != acquire.id() || string(locks.Raw) != string(got.Raw) {
+		if locks, _ := claim.msg.(*wire.UnknownMsg).Map.Field("locks"); claim.id() != acquire.id() ||
+			string(locks.Raw) != string(got.Raw) {
 			t.Errorf("request %q claims %q, want %q and %q", claim.id(), locks.Raw, acquire.id(), got.Raw)
 		}
 		claim.answer <- true

@@ -56,7 +56,13 @@ type Outcome struct {
 // errors are reported in the outcomes, and Gather fails only if ctx is done. If a worker
 // is lost, Gather waits for its results to be recomputed.
 func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Outcome, error) {
-	g := &gathering{c: c, futures: fs, outcomes: make([]Outcome, len(fs)), fetched: make([]bool, len(fs)), remaining: make([]int, len(fs))}
+	g := &gathering{
+		c:         c,
+		futures:   fs,
+		outcomes:  make([]Outcome, len(fs)),
+		fetched:   make([]bool, len(fs)),
+		remaining: make([]int, len(fs)),
+	}
 	for i := range fs {
 		g.remaining[i] = i
 	}

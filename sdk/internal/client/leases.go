@@ -63,7 +63,8 @@ func (l *leases) keepClaiming(ctx context.Context, claim *request) {
 		}
 		o, err := l.c.sendUntilAnswered(ctx, claim)
 		if held, err := readBool(claim.result(ctx, o, err)); err == nil && !held && ctx.Err() == nil {
-			l.c.settings.Logger.Warn("a lock is no longer held after reconnecting to the scheduler; others can acquire it", "lock", l.name)
+			l.c.settings.Logger.Warn("a lock is no longer held after reconnecting to the scheduler; others can acquire it",
+				"lock", l.name)
 			return
 		}
 	}

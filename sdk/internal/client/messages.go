@@ -143,8 +143,11 @@ func (c *Client) resetKey(k wire.Key, to Status) {
 
 func taskError(m *wire.TaskErred) error {
 	e := &TaskError{
-		Key: cmp.Or(m.FailedTask, m.Key), Message: m.ExceptionText, Stack: m.TracebackText,
-		Exception: m.Exception, known: knownerrors.Decode(m.KnownErrors),
+		Key:       cmp.Or(m.FailedTask, m.Key),
+		Message:   m.ExceptionText,
+		Stack:     m.TracebackText,
+		Exception: m.Exception,
+		known:     knownerrors.Decode(m.KnownErrors),
 	}
 	if e.Message == "" {
 		e.Message = exceptionText(m.Exception)

@@ -14,7 +14,13 @@ import (
 // that needs the most memory first. The isKnown function reports whether a key already
 // exists and so needs no task. Plan returns an error for cycles and unknown keys.
 func Plan(tasks []wire.TaskDef, wanted []wire.Key, isKnown func(wire.Key) bool) ([]wire.TaskDef, error) {
-	p := planner{tasks: tasks, isKnown: isKnown, index: make(map[wire.Key]int, len(tasks)), heldResults: make([]int, len(tasks)), state: make([]uint8, len(tasks))}
+	p := planner{
+		tasks:       tasks,
+		isKnown:     isKnown,
+		index:       make(map[wire.Key]int, len(tasks)),
+		heldResults: make([]int, len(tasks)),
+		state:       make([]uint8, len(tasks)),
+	}
 	for i := range tasks {
 		if _, twice := p.index[tasks[i].Key]; !twice {
 			p.index[tasks[i].Key] = i
@@ -107,7 +113,8 @@ func (p *planner) indexesOf(keys []wire.Key, dependent wire.Key) ([]int, error) 
 		if dependent == "" {
 			return nil, fmt.Errorf("client: graph of %d tasks has no key %s; add a task for it", len(p.tasks), k)
 		}
-		return nil, fmt.Errorf("client: task %s depends on %s, which is neither in the graph nor a future; add a task for it", dependent, k)
+		return nil, fmt.Errorf("client: task %s depends on %s, which is neither in the graph nor a future; add a task for it",
+			dependent, k)
 	}
 	return out, nil
 }

@@ -16,8 +16,9 @@ var wantedOp = new(delivery.Wanted).Op()
 func (c *Client) newProgramSender() *delivery.Sender {
 	s := &c.settings
 	return &delivery.Sender{
-		Client: c.id, Report: s.Report,
-		Store: program.StoreOptions{Directory: os.Getenv(program.DirectoryEnv)},
+		Client: c.id,
+		Report: s.Report,
+		Store:  program.StoreOptions{Directory: os.Getenv(program.DirectoryEnv)},
 		Call: func(ctx context.Context, request wire.Msg, reply wire.Body) error {
 			return c.pool.Call(ctx, c.dialled, request, reply)
 		},

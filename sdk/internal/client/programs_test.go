@@ -36,7 +36,8 @@ func TestClientOffersItsProgramWhenAsked(t *testing.T) {
 		if err := s.conn.SendBatch([]wire.Msg{&delivery.Wanted{Program: id}}); err != nil {
 			t.Fatal(err)
 		}
-		if o := f.offered(); o.Client != c.ID() || o.Program != id || len(o.Executables) != 1 || o.Executables[0].Name != "script" || o.Leaving {
+		if o := f.offered(); o.Client != c.ID() || o.Program != id || len(o.Executables) != 1 ||
+			o.Executables[0].Name != "script" || o.Leaving {
 			t.Errorf("the client offers %+v", o)
 		}
 		if err := s.conn.SendBatch([]wire.Msg{&delivery.Wanted{Program: "another"}}); err != nil {

@@ -16,9 +16,14 @@ import (
 // in-process connections cannot be restricted.
 func DialReadOnly(ctx context.Context, address string, s Settings) (*Client, error) {
 	c := &Client{
-		address: address, dialled: address, id: newID(s.Name), settings: s.withDefaults(), keys: newKeyStates(),
-		cluster: clusterInfo{file: s.SchedulerFile}, refused: refusedCalls{report: s.CallsRefused},
-		err: &security.ReadOnlyError{Operation: "submitting tasks or sending messages to the scheduler"},
+		address:  address,
+		dialled:  address,
+		id:       newID(s.Name),
+		settings: s.withDefaults(),
+		keys:     newKeyStates(),
+		cluster:  clusterInfo{file: s.SchedulerFile},
+		refused:  refusedCalls{report: s.CallsRefused},
+		err:      &security.ReadOnlyError{Operation: "submitting tasks or sending messages to the scheduler"},
 	}
 	nc, err := s.Transports.Dial(ctx, address)
 	var conn *wire.Conn

@@ -68,7 +68,8 @@ func TestManyRefusedCallsAreReportedTogether(t *testing.T) {
 		c.ReportRefusedCalls()
 		c.ReportRefusedCalls()
 		synctest.Wait()
-		if n := len(*reports); n > 20 || n < 5 || !strings.HasSuffix((*reports)[0], " of add: wrong 0") || !slices.Contains(*reports, "1 of open: no such type") {
+		if n := len(*reports); n > 20 || n < 5 || !strings.HasSuffix((*reports)[0], " of add: wrong 0") ||
+			!slices.Contains(*reports, "1 of open: no such type") {
 			t.Errorf("%d reports: %q", n, *reports)
 		}
 	})

@@ -39,7 +39,8 @@ func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 			return nil, fmt.Errorf("could not reconnect: %w", err)
 		case errors.Is(err, errOutdated) && refusal == nil:
 			refusal = err
-			c.settings.Logger.Warn("refusing an outdated scheduler; still trying to reconnect", "address", c.Address(), "error", err)
+			c.settings.Logger.Warn("refusing an outdated scheduler; still trying to reconnect",
+				"address", c.Address(), "error", err)
 		}
 		if wait.Sleep(ctx, pause) != nil {
 			if refusal != nil {
@@ -146,7 +147,8 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 			c.send(&wire.ReportKey{Key: k})
 		}
 	}
-	c.settings.Logger.Info("reconnected to the scheduler", "address", c.Address(), "keys", c.keys.table.Len(), "resent", len(missing))
+	c.settings.Logger.Info("reconnected to the scheduler",
+		"address", c.Address(), "keys", c.keys.table.Len(), "resent", len(missing))
 }
 
 // unfinishedKeys resets the finished futures whose results the scheduler has not

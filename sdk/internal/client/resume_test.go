@@ -187,7 +187,8 @@ func TestLostFuturesSayWhy(t *testing.T) {
 			s = f.restart(s, next.start, &next.reply)
 			s.expect(t, "client-desires-keys a")
 			s.send(t, &wire.CancelledKeys{Keys: keys("a"), Reason: "unknown"})
-			if err, ok := errors.AsType[*CancelledError](a[0].Exception(t.Context())); !ok || err.Reason != "lost-data" || !strings.Contains(err.Msg, want) {
+			if err, ok := errors.AsType[*CancelledError](a[0].Exception(t.Context())); !ok ||
+				err.Reason != "lost-data" || !strings.Contains(err.Msg, want) {
 				t.Errorf("got %v, want %q", err, want)
 			}
 		}

@@ -127,7 +127,8 @@ func (c *Client) WaitForWorkers(ctx context.Context, n int) error {
 			return err
 		}
 		if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return fmt.Errorf("only %d of %d workers are running after %v: %w", running, n, time.Since(start).Round(time.Millisecond), context.Cause(ctx))
+			return fmt.Errorf("only %d of %d workers are running after %v: %w",
+				running, n, time.Since(start).Round(time.Millisecond), context.Cause(ctx))
 		}
 	}
 }

@@ -21,8 +21,11 @@ type Semaphore struct {
 func (c *Client) Semaphore(name string, limit int) *Semaphore {
 	name = nameOrRandom("semaphore", name)
 	return &Semaphore{
-		c: c, name: name, limit: limit, registering: newCtxMutex(),
-		held: leases{c: c, name: name, kind: "semaphore", fields: []any{"name", name, "lease_id"}},
+		c:           c,
+		name:        name,
+		limit:       limit,
+		registering: newCtxMutex(),
+		held:        leases{c: c, name: name, kind: "semaphore", fields: []any{"name", name, "lease_id"}},
 	}
 }
 

@@ -90,17 +90,20 @@ func (c *Client) register(n *connection) error {
 		return err
 	}
 	if len(in.Msgs) != 1 {
-		return fmt.Errorf("handshake returned %d messages, want a single stream-start; check that the address is a scheduler's", len(in.Msgs))
+		return fmt.Errorf("handshake returned %d messages, want a single stream-start; check that the address is a scheduler's",
+			len(in.Msgs))
 	}
 	start, ok := in.Msgs[0].(*wire.StreamStart)
 	if !ok {
-		return fmt.Errorf("handshake returned %q, want stream-start; check that the address is a scheduler's", in.Msgs[0].Op())
+		return fmt.Errorf("handshake returned %q, want stream-start; check that the address is a scheduler's",
+			in.Msgs[0].Op())
 	}
 	if start.Error != "" {
 		return fmt.Errorf("the scheduler rejected this client: %s", start.Error)
 	}
 	if start.Epoch.Precedes(c.link.newest) {
-		return fmt.Errorf("its epoch is %d, but this client has seen %d: %w", start.Epoch.Number, c.link.newest.Number, errOutdated)
+		return fmt.Errorf("its epoch is %d, but this client has seen %d: %w",
+			start.Epoch.Number, c.link.newest.Number, errOutdated)
 	}
 	n.epoch = start.Epoch
 	n.lost = start.Lost
@@ -138,7 +141,8 @@ func (c *Client) run(n *connection) {
 		c.link.changed.Notify()
 		c.mu.Unlock()
 		c.pool.Forget(c.dialled) // pooled connections are dead too
-		c.settings.Logger.Warn("lost connection to the scheduler; reconnecting", "address", c.Address(), "timeout", timeout, "error", cause)
+		c.settings.Logger.Warn("lost connection to the scheduler; reconnecting",
+			"address", c.Address(), "timeout", timeout, "error", cause)
 		next, err := c.reconnect(timeout)
 		if err != nil {
 			c.fail(errors.Join(cause, err))
@@ -207,7 +211,8 @@ func (c *Client) heartbeat(missed int) int {
 	}
 	missed++
 	if missed > c.settings.MissedHeartbeats {
-		c.settings.Logger.Warn("scheduler is unresponsive; closing the connection", "address", c.Address(), "missed heartbeats", missed)
+		c.settings.Logger.Warn("scheduler is unresponsive; closing the connection",
+			"address", c.Address(), "missed heartbeats", missed)
 		_ = n.conn.Close()
 		return 0
 	}

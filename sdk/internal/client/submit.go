@@ -67,7 +67,8 @@ func (c *Client) refuseGraph(g *Graph, n int) []Future {
 	}
 	reason := errPythonScheduler
 	if len(g.Tasks) > 0 && g.Tasks[0].Runtime != "go" {
-		reason = fmt.Errorf("client: connected to a Dask scheduler, which has no runtime %q; run `gdask scheduler` instead", g.Tasks[0].Runtime)
+		reason = fmt.Errorf("client: connected to a Dask scheduler, which has no runtime %q; run `gdask scheduler` instead",
+			g.Tasks[0].Runtime)
 	}
 	return c.RefuseCalls(keys[0].Prefix(), reason, keys...)
 }
@@ -103,7 +104,12 @@ func (c *Client) newState(k wire.Key) *keyState {
 func (c *Client) sendGraph(g Graph) {
 	c.flushReleases()
 	c.notePrograms(&g)
-	m := &wire.UpdateGraph{Tasks: g.Tasks, Program: g.Program, SubmittingTask: g.SubmittingTask, FifoTimeout: wire.Duration(g.FifoTimeout)}
+	m := &wire.UpdateGraph{
+		Tasks:          g.Tasks,
+		Program:        g.Program,
+		SubmittingTask: g.SubmittingTask,
+		FifoTimeout:    wire.Duration(g.FifoTimeout),
+	}
 	if g.FifoTimeout == 0 {
 		m.FifoTimeout = 0.1
 	}

@@ -59,7 +59,8 @@ func TestResultThatCannotBeSentIsAnError(t *testing.T) {
 		if n, _, _ := msgp.ReadInt64Bytes(out[0].Value.Raw); n != 7 || out[0].Err != nil {
 			t.Errorf("the other result is %v, %v", out[0].Value, out[0].Err)
 		}
-		if err := out[1].Err; err == nil || !strings.Contains(err.Error(), "cannot read the result of large") || !strings.Contains(err.Error(), "too large") {
+		if err := out[1].Err; err == nil || !strings.Contains(err.Error(), "cannot read the result of large") ||
+			!strings.Contains(err.Error(), "too large") {
 			t.Errorf("got %v", err)
 		}
 	})

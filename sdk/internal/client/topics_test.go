@@ -45,7 +45,8 @@ func TestSubscriptionsGoOnAfterAReconnect(t *testing.T) {
 			t.Fatal(err)
 		}
 		receive[*wire.SubscribeTopic](t, s)
-		s.send(t, eventOf(t, "x", "one"), eventOf(t, "y", "not mine"), &wire.Event{Topic: "x", Event: wire.StringOpaque("no pair")})
+		s.send(t, eventOf(t, "x", "one"), eventOf(t, "y", "not mine"),
+			&wire.Event{Topic: "x", Event: wire.StringOpaque("no pair")})
 		for _, sub := range []*Subscription{a, b} {
 			if got := nextText(t, sub); got != "one" {
 				t.Errorf("got %q", got)

@@ -29,8 +29,13 @@ func TestDurationsAreTextsOrSeconds(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := config{
-		timeouts: timeouts{time.Second}, Delay: 90 * time.Second, Steps: []time.Duration{time.Second, 5 * time.Second, time.Second / 2, 2 * time.Minute},
-		ByName: map[string]time.Duration{"a": 2 * time.Millisecond}, Text: "3s", Big: 9007199254740993, Plain: &timeouts{4 * time.Hour},
+		timeouts: timeouts{time.Second},
+		Delay:    90 * time.Second,
+		Steps:    []time.Duration{time.Second, 5 * time.Second, time.Second / 2, 2 * time.Minute},
+		ByName:   map[string]time.Duration{"a": 2 * time.Millisecond},
+		Text:     "3s",
+		Big:      9007199254740993,
+		Plain:    &timeouts{4 * time.Hour},
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
@@ -38,7 +43,8 @@ func TestDurationsAreTextsOrSeconds(t *testing.T) {
 	if err := Decode([]byte(`{"delay": -2}`), &got); err == nil {
 		t.Errorf("a negative duration is %v", got.Delay)
 	}
-	if err := Decode([]byte(`{"delay": "soon"}`), &got); err == nil || !strings.Contains(err.Error(), `delay: invalid duration "soon": unknown unit`) {
+	if err := Decode([]byte(`{"delay": "soon"}`), &got); err == nil ||
+		!strings.Contains(err.Error(), `delay: invalid duration "soon": unknown unit`) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -149,14 +149,18 @@ func TestAllMistakesAreReportedWithTheirFields(t *testing.T) {
 
 func TestWhatIsNotAConfigurationIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
-		`{} {}`: "trailing data after the JSON object", `[1]`: "must be a mapping", `{"buffer": `: "unexpected EOF", `7`: "must be a mapping",
+		`{} {}`:       "trailing data after the JSON object",
+		`[1]`:         "must be a mapping",
+		`{"buffer": `: "unexpected EOF",
+		`7`:           "must be a mapping",
 	} {
 		err := Decode([]byte(text), new(everything))
 		if _, isField := errors.AsType[*field.Error](err); isField || err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
-	if err := Decode([]byte(`{"a": 1}`), new(struct{})); err == nil || err.Error() != "a: unknown key; no keys are accepted here, so remove it" {
+	if err := Decode([]byte(`{"a": 1}`), new(struct{})); err == nil ||
+		err.Error() != "a: unknown key; no keys are accepted here, so remove it" {
 		t.Error(err)
 	}
 }

@@ -55,13 +55,27 @@ func configured(t *testing.T, data string) *config {
 }
 
 func TestConfigurationHasDefaults(t *testing.T) {
-	want := &config{common: common{3}, Path: "/tmp/x", Ratio: 0.5, On: true, Every: 90 * time.Second,
-		Names: []string{"a", "b"}, Limits: limits{16, "fast"}}
+	want := &config{
+		common: common{3},
+		Path:   "/tmp/x",
+		Ratio:  0.5,
+		On:     true,
+		Every:  90 * time.Second,
+		Names:  []string{"a", "b"},
+		Limits: limits{16, "fast"},
+	}
 	if got := configured(t, ""); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 	got := configured(t, `{"path": "", "on": false, "names": ["c"], "limits": {"files": 3}, "level": 9, "Plain": 7}`)
-	want = &config{common: common{9}, Ratio: 0.5, Every: 90 * time.Second, Names: []string{"c"}, Limits: limits{3, "fast"}, Plain: 7}
+	want = &config{
+		common: common{9},
+		Ratio:  0.5,
+		Every:  90 * time.Second,
+		Names:  []string{"c"},
+		Limits: limits{3, "fast"},
+		Plain:  7,
+	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
@@ -88,8 +102,16 @@ func TestSchemaMatchesTheConfiguration(t *testing.T) {
 		t.Errorf("got %s", text)
 	}
 	for name, typ := range map[string]string{
-		"path": "string", "ratio": "number", "on": "boolean", "every": "string", "names": "array", "env": "object",
-		"limits": "object", "maybe": "object", "Plain": "integer", "level": "integer",
+		"path":   "string",
+		"ratio":  "number",
+		"on":     "boolean",
+		"every":  "string",
+		"names":  "array",
+		"env":    "object",
+		"limits": "object",
+		"maybe":  "object",
+		"Plain":  "integer",
+		"level":  "integer",
 	} {
 		p, ok := schema.Properties[name]
 		if !ok || p.Type != typ {
@@ -185,7 +207,12 @@ func TestWrongDefaultIsAnError(t *testing.T) {
 func TestMistakesThatOnlyTheClassFindsAreReportedWithTheOthers(t *testing.T) {
 	c := New("worker class", "c", func(cfg *config) (any, error) {
 		var errs []error
-		for name, isWrong := range map[string]bool{"path": cfg.Path == "relative", "limits.files": cfg.Limits.Files == 16, "Plain": cfg.Plain == 0, "ratio": true} {
+		for name, isWrong := range map[string]bool{
+			"path":         cfg.Path == "relative",
+			"limits.files": cfg.Limits.Files == 16,
+			"Plain":        cfg.Plain == 0,
+			"ratio":        true,
+		} {
 			if isWrong {
 				errs = append(errs, &field.Error{Field: name, Err: errors.New("wrong")})
 			}

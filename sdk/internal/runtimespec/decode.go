@@ -47,7 +47,8 @@ func (d decoder) decode(value any, v reflect.Value) error {
 	case t.Kind() == reflect.Pointer:
 		v.Set(reflect.New(t.Elem()))
 		return d.decodeNew(value, v.Elem())
-	case value != nil && reflect.TypeOf(value).AssignableTo(t) && (t.PkgPath() == "" || t.Kind() == reflect.Interface || reflect.TypeOf(value) == t):
+	case value != nil && reflect.TypeOf(value).AssignableTo(t) &&
+		(t.PkgPath() == "" || t.Kind() == reflect.Interface || reflect.TypeOf(value) == t):
 		v.Set(reflect.ValueOf(value))
 		return nil
 	}
@@ -88,10 +89,14 @@ func rawString(value any) any {
 	return value
 }
 
-var basicTypes = map[reflect.Kind]reflect.Type{reflect.Bool: reflect.TypeFor[bool](), reflect.String: reflect.TypeFor[string]()}
+var basicTypes = map[reflect.Kind]reflect.Type{
+	reflect.Bool:   reflect.TypeFor[bool](),
+	reflect.String: reflect.TypeFor[string](),
+}
 
 func isNullable(t reflect.Type) bool {
-	return t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface || t.Kind() == reflect.Slice || t.Kind() == reflect.Map
+	return t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface || t.Kind() == reflect.Slice ||
+		t.Kind() == reflect.Map
 }
 
 // decodeSpecial decodes into a variable whose type has its own representation.

@@ -235,7 +235,8 @@ func (c converter) object(v reflect.Value, depth int) (any, error) {
 	l := layoutOf(v.Type())
 	for _, f := range l.unexported {
 		if value, err := v.FieldByIndexErr(f.Index); err == nil && !value.IsZero() {
-			return nil, fmt.Errorf("is a %s, whose unexported field %s would be lost; export it, or tag it `json:\"-\"`", v.Type(), f.Name)
+			return nil, fmt.Errorf("is a %s, whose unexported field %s would be lost; export it, or tag it `json:\"-\"`",
+				v.Type(), f.Name)
 		}
 	}
 	object := make(map[string]any, len(l.fields))

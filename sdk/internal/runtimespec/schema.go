@@ -25,10 +25,19 @@ const (
 // formats and types describe what each format and type of a schema accepts.
 var (
 	formats = map[string]string{
-		formatBinary: "bytes", formatTime: "a time", configstruct.Duration: `a duration such as "1m30s"`, configstruct.Bytes: `a size such as "64MiB"`,
+		formatBinary:          "bytes",
+		formatTime:            "a time",
+		configstruct.Duration: `a duration such as "1m30s"`,
+		configstruct.Bytes:    `a size such as "64MiB"`,
 	}
 	types = map[string]string{
-		"null": "null", "boolean": "a boolean", "integer": "an integer", "number": "a number", "string": "a string", "array": "a list", "object": "a mapping",
+		"null":    "null",
+		"boolean": "a boolean",
+		"integer": "an integer",
+		"number":  "a number",
+		"string":  "a string",
+		"array":   "a list",
+		"object":  "a mapping",
 	}
 )
 

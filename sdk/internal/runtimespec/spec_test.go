@@ -62,12 +62,20 @@ func send(t *testing.T, value any, results object) (checked error, got sample, e
 
 func TestValuesArriveUnchanged(t *testing.T) {
 	want := sample{
-		Count: math.MaxInt64, Ratio: math.Inf(-1), Data: []byte{0xff}, At: time.Unix(1, 1).UTC(), Wait: -time.Nanosecond, Size: 1<<30 + 1,
-		Host: netip.MustParseAddr("::1"), Filters: []filter{{"a", 0}}, Names: map[int]string{1: "one"},
-		Any: []any{uint64(math.MaxUint64), 1.0, nil, []byte{}, time.Unix(2, 0).UTC()},
+		Count:   math.MaxInt64,
+		Ratio:   math.Inf(-1),
+		Data:    []byte{0xff},
+		At:      time.Unix(1, 1).UTC(),
+		Wait:    -time.Nanosecond,
+		Size:    1<<30 + 1,
+		Host:    netip.MustParseAddr("::1"),
+		Filters: []filter{{"a", 0}},
+		Names:   map[int]string{1: "one"},
+		Any:     []any{uint64(math.MaxUint64), 1.0, nil, []byte{}, time.Unix(2, 0).UTC()},
 	}
 	for _, value := range []any{want, &want, future("whole")} {
-		if checked, got, err := send(t, value, object{"whole": want}); checked != nil || err != nil || !reflect.DeepEqual(got, want) {
+		if checked, got, err := send(t, value, object{"whole": want}); checked != nil || err != nil ||
+			!reflect.DeepEqual(got, want) {
 			t.Errorf("%T: got %+v, %v, %v; want %+v", value, got, checked, err, want)
 		}
 	}
@@ -82,7 +90,11 @@ func TestValuesArriveUnchanged(t *testing.T) {
 
 func TestFuturesAndDefaults(t *testing.T) {
 	lookalike := object{"Column": "b", "Limit": 3} // a struct that a Go function returned
-	spec := object{"filters": []any{object{"column": future("a")}, future("b")}, "next": object{"ratio": future("nan")}, "any": future("floats")}
+	spec := object{
+		"filters": []any{object{"column": future("a")}, future("b")},
+		"next":    object{"ratio": future("nan")},
+		"any":     future("floats"),
+	}
 	checked, got, err := send(t, spec, object{"a": "a", "b": lookalike, "nan": math.NaN(), "floats": []float32{0.5}})
 	if checked != nil || err != nil {
 		t.Fatal(checked, err)

@@ -441,7 +441,10 @@ func TestAWrongConfigurationIsExplainedAndNotKept(t *testing.T) {
 	level := ""
 	b := &PluginServer{Class: c, SetLevel: func(l string) { level = l }, Description: &pluginv1.DescribeResponse{Name: "x"}}
 	for config, want := range map[string][]string{
-		"good": nil, "": nil, "odd": {"no such field"}, "both": {"first", "second"},
+		"good":    nil,
+		"":        nil,
+		"odd":     {"no such field"},
+		"both":    {"first", "second"},
 		"wrapped": {"one sentence: this because of that"},
 	} {
 		r, err := b.Validate(t.Context(), &pluginv1.ValidateRequest{ConfigJson: []byte(config)})

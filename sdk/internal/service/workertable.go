@@ -51,7 +51,12 @@ func (t *workerTable) add(name string, cancelStart context.CancelCauseFunc) (*wo
 		return nil, errClosing
 	}
 	t.lastID++
-	e := &workerEntry{id: strconv.Itoa(t.lastID), cancelStart: cancelStart, name: name, state: workerv1.WorkerState_WORKER_STATE_STARTING}
+	e := &workerEntry{
+		id:          strconv.Itoa(t.lastID),
+		cancelStart: cancelStart,
+		name:        name,
+		state:       workerv1.WorkerState_WORKER_STATE_STARTING,
+	}
 	t.entries = append(t.entries, e)
 	t.changed.Notify()
 	return e, nil
@@ -182,7 +187,12 @@ func (t *workerTable) snapshot() (infos []*workerv1.WorkerInfo, changed <-chan s
 	defer t.mu.Unlock()
 	for _, e := range t.entries {
 		infos = append(infos, &workerv1.WorkerInfo{
-			Id: e.id, Name: e.name, Address: e.addr, State: e.state, Error: e.err, SchedulerLost: e.schedulerLost,
+			Id:            e.id,
+			Name:          e.name,
+			Address:       e.addr,
+			State:         e.state,
+			Error:         e.err,
+			SchedulerLost: e.schedulerLost,
 		})
 	}
 	return infos, t.changed.Next(), t.closed && t.runningLocked() == 0

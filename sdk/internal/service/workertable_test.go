@@ -10,7 +10,10 @@ import (
 )
 
 func TestALostSchedulerIsReportedInItsOwnField(t *testing.T) {
-	for err, want := range map[error]bool{fmt.Errorf("worker: %w", knownerrors.ErrSchedulerLost): true, errors.New("killed"): false} {
+	for err, want := range map[error]bool{
+		fmt.Errorf("worker: %w", knownerrors.ErrSchedulerLost): true,
+		errors.New("killed"): false,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake("w")
 			w := NewWorkerServer(starterOf(f))

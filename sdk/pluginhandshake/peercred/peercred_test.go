@@ -51,9 +51,12 @@ func TestOnlyOurUserAndRootAreAccepted(t *testing.T) {
 		{peer: 1001, own: 1000},
 		{peer: 1000, own: 0},
 	} {
-		c, _, err := check(a, func(net.Conn) (int, error) { return tt.peer, nil }, func(uid int) bool { return uid <= 0 || uid == tt.own })
+		c, _, err := check(a, func(net.Conn) (int, error) { return tt.peer, nil }, func(uid int) bool {
+			return uid <= 0 || uid == tt.own
+		})
 		if accepted := err == nil && c != nil; accepted != tt.accepted {
-			t.Errorf("user %d at the socket of user %d: accepted is %v (%v), want %v", tt.peer, tt.own, accepted, err, tt.accepted)
+			t.Errorf("user %d at the socket of user %d: accepted is %v (%v), want %v",
+				tt.peer, tt.own, accepted, err, tt.accepted)
 		}
 	}
 }

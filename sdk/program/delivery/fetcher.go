@@ -55,7 +55,13 @@ const maxTries = 3
 // start jobs of that class, or rejects the request, as older releases do.
 func (f *Fetcher) FindPlugin(ctx context.Context, class, version string, patience time.Duration) (*Plugin, error) {
 	reply := new(FindReply)
-	err := f.Call.retry(ctx, patience, &Find{Class: class, Version: version, Worker: f.Worker, OS: runtime.GOOS, Arch: runtime.GOARCH}, reply)
+	err := f.Call.retry(ctx, patience, &Find{
+		Class:   class,
+		Version: version,
+		Worker:  f.Worker,
+		OS:      runtime.GOOS,
+		Arch:    runtime.GOARCH,
+	}, reply)
 	if _, refused := errors.AsType[refusal](err); refused {
 		f.Logger.Warn("scheduler does not provide plugins", "class", class, "error", err)
 		return nil, nil
@@ -124,6 +130,7 @@ func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executab
 	if err := w.Commit(ctx); err != nil {
 		return err
 	}
-	f.Logger.Info("downloaded program from scheduler", "program", e.Name, "id", e.ID, "bytes", e.Size, "took", time.Since(start))
+	f.Logger.Info("downloaded program from scheduler",
+		"program", e.Name, "id", e.ID, "bytes", e.Size, "took", time.Since(start))
 	return nil
 }

@@ -162,7 +162,8 @@ func (s *Sender) upload(ctx context.Context, x *program.Source, ticket string) e
 		}
 		if time.Since(reported) > reportAfter {
 			reported = time.Now()
-			s.Report(fmt.Sprintf("uploading program %s to the scheduler: %s of %s", x.Name, units.FormatBytes(offset), units.FormatBytes(x.Size)))
+			s.Report(fmt.Sprintf("uploading program %s to the scheduler: %s of %s",
+				x.Name, units.FormatBytes(offset), units.FormatBytes(x.Size)))
 		}
 		if _, err = content.Seek(offset, io.SeekStart); err != nil {
 			return err

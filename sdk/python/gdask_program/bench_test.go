@@ -33,7 +33,8 @@ func BenchmarkArrays(b *testing.B) {
 	const length = 100_000_000 / 8
 	ctx, cancel := context.WithTimeout(b.Context(), 10*time.Minute)
 	defer cancel()
-	c, err := gdask.NewClient(ctx, cluster.LocalOptions{Workers: 2, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}})
+	c, err := gdask.NewClient(ctx,
+		cluster.LocalOptions{Workers: 2, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -71,7 +71,11 @@ func newCluster(t *testing.T, workers, threads int) (context.Context, *gdask.Cli
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	t.Cleanup(cancel)
-	c, err := gdask.NewClient(ctx, cluster.LocalOptions{Workers: workers, Threads: threads, Scheduler: scheduler.Options{DashboardAddress: "none"}})
+	c, err := gdask.NewClient(ctx, cluster.LocalOptions{
+		Workers:   workers,
+		Threads:   threads,
+		Scheduler: scheduler.Options{DashboardAddress: "none"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +258,8 @@ func TestRunCallsFunctionsInPythonOnAllWorkers(t *testing.T) {
 	if len(pids) != 2 || err != nil {
 		t.Errorf("got %v, %v", pids, err)
 	}
-	if _, err = gdask.Run(ctx, c, fail, gdask.RunOptions{}); !errors.Is(err, errValue) || !strings.Contains(err.Error(), "NoPrices: no prices for monday") {
+	if _, err = gdask.Run(ctx, c, fail, gdask.RunOptions{}); !errors.Is(err, errValue) ||
+		!strings.Contains(err.Error(), "NoPrices: no prices for monday") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -263,7 +268,8 @@ func TestFailuresInPythonReachTheClient(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	_, err := fail.Submit(c).Result(ctx)
 	failed, ok := errors.AsType[*gdask.TaskError](err)
-	if !ok || !strings.HasSuffix(failed.Message, "NoPrices: no prices for monday") || !strings.Contains(failed.Stack, `raise NoPrices("monday")`) {
+	if !ok || !strings.HasSuffix(failed.Message, "NoPrices: no prices for monday") ||
+		!strings.Contains(failed.Stack, `raise NoPrices("monday")`) {
 		t.Errorf("got %v, %+v", err, failed)
 	}
 	if missing, ok := errors.AsType[*noPrices](err); !ok || missing.Day != "monday" || !errors.Is(err, errValue) {

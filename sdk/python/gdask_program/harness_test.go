@@ -80,7 +80,12 @@ func startOf(t *testing.T, file string, sends bool) *program {
 	p.control = p.accept(socket)
 	p.hello = p.greeting(p.control)
 	p.send(p.control, &programhost.ToHost{Welcome: &programhost.Welcome{
-		Version: 1, Connections: 1, Threads: 1, SharedMemory: !sends, LargeValues: true, ProfileInterval: 0.001,
+		Version:         1,
+		Connections:     1,
+		Threads:         1,
+		SharedMemory:    !sends,
+		LargeValues:     true,
+		ProfileInterval: 0.001,
 	}})
 	p.work = p.accept(socket)
 	if h := p.greeting(p.work); h.Connection != programhost.WorkConnection {

@@ -44,7 +44,11 @@ func TestValuesArriveAndComeBack(t *testing.T) {
 	large[7] = 7
 	for _, v := range []any{nil, true, 1 << 40, -5, 1.5, "grüße", "\xff\x00", strings.Repeat("x", 70_000), []byte("abc"), make([]byte, 300_000),
 		[]any{1, "a", []any{}}, map[string]any{"a": []any{1.5}, "b": nil}, large, []string{"a", "b"},
-		map[string]any{"text": strings.Repeat("ü", 70_000), "bytes": make([]byte, 70_000), "more": []any{strings.Repeat("x", 300_000)}},
+		map[string]any{
+			"text":  strings.Repeat("ü", 70_000),
+			"bytes": make([]byte, 70_000),
+			"more":  []any{strings.Repeat("x", 300_000)},
+		},
 		slices.Repeat([]string{"many", strings.Repeat("x", 1000)}, 300), append(slices.Repeat([]string{"many"}, 100_000), strings.Repeat("x", 70_000))} {
 		as := reflect.TypeOf(v)
 		if _, ok := v.([]any); ok {
@@ -71,7 +75,11 @@ func TestTimesKeepTheirZone(t *testing.T) {
 		t.Fatal(err)
 	}
 	noon := time.Date(2026, 7, 1, 12, 0, 0, 5000, time.UTC)
-	for want, at := range map[string]time.Time{"12:00 UTC": noon, "14:00 CEST": noon.In(berlin), "07:00 EST": noon.In(time.FixedZone("EST", -5*3600))} {
+	for want, at := range map[string]time.Time{
+		"12:00 UTC":  noon,
+		"14:00 CEST": noon.In(berlin),
+		"07:00 EST":  noon.In(time.FixedZone("EST", -5*3600)),
+	} {
 		if got := of[string](p, "clock", at); got != want {
 			t.Errorf("Python sees %s, want %s", got, want)
 		}
@@ -249,7 +257,10 @@ func TestCancelAndTimeoutEndFunctions(t *testing.T) {
 		}
 	}
 	early := p.call("sleep")
-	p.send(p.work, &programhost.ToHost{Cancel: []programhost.Cancel{{Run: early.ID, Cause: "cancelled"}}, Runs: []programhost.Run{early}})
+	p.send(p.work, &programhost.ToHost{
+		Cancel: []programhost.Cancel{{Run: early.ID, Cause: "cancelled"}},
+		Runs:   []programhost.Run{early},
+	})
 	if r := p.results(1)[0]; r.Outcome != programhost.NotBegun {
 		t.Errorf("got %+v for a run that was cancelled before", r)
 	}
@@ -266,7 +277,8 @@ func TestLongFunctionsGiveOthersBack(t *testing.T) {
 	p.send(p.control, &programhost.ToHost{Request: &programhost.Request{ID: 5, Op: programhost.OpCallStack}})
 	a := p.receive(p.control).Answer
 	stack, err := task.DecodeValue(a.Body, reflect.TypeFor[map[string][]string]())
-	if lines := strings.Join(stack.(map[string][]string)["sleep"], ""); err != nil || !strings.Contains(lines, "time.sleep(600)") {
+	if lines := strings.Join(stack.(map[string][]string)["sleep"], ""); err != nil ||
+		!strings.Contains(lines, "time.sleep(600)") {
 		t.Errorf("the call stack is %v, %v", stack, err)
 	}
 	p.send(p.control, &programhost.ToHost{Cancel: []programhost.Cancel{{Run: long.ID, Cause: "cancelled"}}})

@@ -74,7 +74,8 @@ func TestArraysAreOnTheSamePages(t *testing.T) {
 		if got, want := p.value(p.use("file_of", in), reflect.TypeFor[string]()), fileOf(t, in.Frames[1]); (got == want) == sends {
 			t.Errorf("sent: %v; the argument is in file %s, and in %s here", sends, got, want)
 		}
-		if r := p.use("write", in); r.Outcome != programhost.Failed || r.Failure.Text != "ValueError: assignment destination is read-only" {
+		if r := p.use("write", in); r.Outcome != programhost.Failed ||
+			r.Failure.Text != "ValueError: assignment destination is read-only" {
 			t.Errorf("writing into the argument gives %+v", r.Failure)
 		}
 		back := p.use("second_half", in)
@@ -89,7 +90,8 @@ func TestArraysAreOnTheSamePages(t *testing.T) {
 		}
 		made := p.run(p.call("nested", 100_000))[0]
 		first, second := p.encoded(made.Run), p.encoded(made.Run)
-		if isSame := fileOf(t, first.Frames[1]) == fileOf(t, second.Frames[1]) && fileOf(t, first.Frames[1]) != "0"; isSame == sends {
+		if isSame := fileOf(t, first.Frames[1]) == fileOf(t, second.Frames[1]) &&
+			fileOf(t, first.Frames[1]) != "0"; isSame == sends {
 			t.Errorf("sent: %v; a result is copied once: %v", sends, isSame)
 		}
 		v, err := task.DecodeValue(second, reflect.TypeFor[map[string][][]float64]())
@@ -140,7 +142,8 @@ func TestValuesOnDiskAreReadInTheirFile(t *testing.T) {
 func TestObjectsAreCopiedOnce(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	for description, call := range map[string]programhost.Run{
-		"DataFrame of 100000, last 99999.0": p.call("table", 100_000), "bytes of 1000000, last 7": p.call("filled_bytes", 7, 1_000_000),
+		"DataFrame of 100000, last 99999.0": p.call("table", 100_000),
+		"bytes of 1000000, last 7":          p.call("filled_bytes", 7, 1_000_000),
 	} {
 		made := p.run(call)[0]
 		var places []string

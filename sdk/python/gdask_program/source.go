@@ -73,14 +73,17 @@ func Executable(interpreter, main string, files map[string][]byte) ([]byte, erro
 		begin = start
 	}
 	if len(interpreter) > maxInterpreter || strings.ContainsAny(interpreter, "\r\n") {
-		return nil, fmt.Errorf("python: invalid interpreter %q: must be a single line of at most %d bytes", interpreter, maxInterpreter)
+		return nil, fmt.Errorf("python: invalid interpreter %q: must be a single line of at most %d bytes",
+			interpreter, maxInterpreter)
 	}
 	if !moduleName().MatchString(main) {
 		return nil, fmt.Errorf("python: cannot import %s.py: file name must contain only letters, digits and underscores", main)
 	}
-	all := map[string][]byte{"__main__.py": fmt.Appendf(nil, "%s%sfrom %s import main\n\nmain(%q)\n", begin, check(), Name, main)}
+	all := map[string][]byte{"__main__.py": fmt.Appendf(nil, "%s%sfrom %s import main\n\nmain(%q)\n",
+		begin, check(), Name, main)}
 	for name, text := range files {
-		if _, taken := all[name]; taken || !fs.ValidPath(name) || strings.HasPrefix(name, Name+"/") || name == Name+".py" {
+		if _, taken := all[name]; taken || !fs.ValidPath(name) || strings.HasPrefix(name, Name+"/") ||
+			name == Name+".py" {
 			return nil, fmt.Errorf("python: file name %s is reserved or invalid; rename the file", name)
 		}
 		all[name] = text

@@ -29,7 +29,10 @@ func TestProgramsAreOneFileThatIsAlwaysTheSame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]string{"data/table.csv": "1,2\n", "__main__.py": "from gdask_program import main\n\nmain(\"stats\")\n"} {
+	for name, want := range map[string]string{
+		"data/table.csv": "1,2\n",
+		"__main__.py":    "from gdask_program import main\n\nmain(\"stats\")\n",
+	} {
 		f, err := archive.Open(name)
 		if err != nil {
 			t.Fatal(err)

@@ -52,8 +52,11 @@ func TestGoTasksPassThroughAPythonClass(t *testing.T) {
 	const class = "testdata.guard.Guard"
 	directory := t.TempDir()
 	options := cluster.LocalOptions{
-		WorkerClass: class, Workers: 1, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"},
-		Plugins: plugins.Settings{Classes: map[string]plugins.ClassSettings{class: {Config: map[string]any{"directory": directory}}}},
+		WorkerClass: class,
+		Workers:     1,
+		Threads:     1,
+		Scheduler:   scheduler.Options{DashboardAddress: "none"},
+		Plugins:     plugins.Settings{Classes: map[string]plugins.ClassSettings{class: {Config: map[string]any{"directory": directory}}}},
 	}
 	options.Worker.Runtimes = []string{"go"}
 	c, err := gdask.NewClient(ctx, options)
@@ -80,7 +83,8 @@ func TestGoTasksPassThroughAPythonClass(t *testing.T) {
 			switch got, err := f.Result(ctx); {
 			case test.text == "" && (err != nil || got == ""):
 				t.Errorf("%+v: got %q, %v; want the variable that setup set", test, got, err)
-			case test.text != "" && (err == nil || !strings.Contains(err.Error(), test.text) || (test.is != nil && !errors.Is(err, test.is))):
+			case test.text != "" && (err == nil || !strings.Contains(err.Error(), test.text) ||
+				(test.is != nil && !errors.Is(err, test.is))):
 				t.Errorf("%+v: got %q, %v", test, got, err)
 			}
 		}

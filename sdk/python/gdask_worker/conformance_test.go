@@ -31,6 +31,10 @@ func TestConformance(t *testing.T) {
 		t.Fatal(err)
 	}
 	suite.Worker(withoutTasks{t}, suite.Program{
-		Path: path, Args: args, Env: os.Environ(), Class: worker.Dask, Specs: &suite.Specs{Runtime: "python"},
+		Path:  path,
+		Args:  args,
+		Env:   os.Environ(),
+		Class: worker.Dask,
+		Specs: &suite.Specs{Runtime: "python"},
 	})
 }

@@ -47,7 +47,8 @@ const commandEnv = "GDASK_PYTHON_WORKER_COMMAND"
 func flagsOf(path string, env []string) []string {
 	for _, e := range env {
 		var words []string
-		if text, ok := strings.CutPrefix(e, commandEnv+"="); ok && json.Unmarshal([]byte(text), &words) == nil && slices.Index(words, path) == 0 {
+		if text, ok := strings.CutPrefix(e, commandEnv+"="); ok && json.Unmarshal([]byte(text), &words) == nil &&
+			slices.Index(words, path) == 0 {
 			return words[1:]
 		}
 	}
@@ -76,7 +77,8 @@ func changedVariables(before []string, after string) map[string]string {
 	}
 	own := []string{"_", "SHLVL", "PWD", "OLDPWD", "LC_CTYPE"} // set by the shell or by Python itself
 	maps.DeleteFunc(now, func(name, value string) bool {
-		return slices.Contains(own, name) || slices.Contains(before, name+"="+value) || !variableName().MatchString(name) || strings.HasPrefix(name, "__") ||
+		return slices.Contains(own, name) || slices.Contains(before, name+"="+value) ||
+			!variableName().MatchString(name) || strings.HasPrefix(name, "__") ||
 			strings.ContainsRune(value, '\uFFFD') // not valid UTF-8
 	})
 	return now

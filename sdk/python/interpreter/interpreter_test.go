@@ -95,7 +95,8 @@ func TestTheSearchPathIsTheLastResort(t *testing.T) {
 
 func TestThePluginHasWhatAWrapperScriptSets(t *testing.T) {
 	wrapper := fakePython(t, `echo /bin/sh; echo 3.12.1; echo; echo; echo '{"A": "given", "MODULES": "it'"'"'s loaded", "PWD": "/"}'`)
-	path, args, err := Plugin(t.Context(), wrapper, "key", []string{"A=given"}, t.TempDir(), "plugin.server", map[string]fs.FS{"plugin": fstest.MapFS{}})
+	path, args, err := Plugin(t.Context(), wrapper, "key", []string{"A=given"}, t.TempDir(),
+		"plugin.server", map[string]fs.FS{"plugin": fstest.MapFS{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +118,8 @@ func TestInstallWritesOnlyPython(t *testing.T) {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(script)
-	if want := "from plugin.server import main\n\nif __name__ == \"__main__\":\n    main()\n"; err != nil || string(text) != raiseFileLimit+want {
+	if want := "from plugin.server import main\n\nif __name__ == \"__main__\":\n    main()\n"; err != nil ||
+		string(text) != raiseFileLimit+want {
 		t.Errorf("the script is %q, %v", text, err)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "plugin", "*"))

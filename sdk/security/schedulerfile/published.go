@@ -110,7 +110,8 @@ func readPublished(pattern string) (files []*File) {
 // DASK_SCHEDULER_ADDRESS or, if neither is set, the scheduler file path from
 // GDASK_SCHEDULER_FILE. It looks up the environment variables with getenv.
 func FromEnvironment(getenv func(name string) string) (address, path string) {
-	address = cmp.Or(strings.TrimSpace(getenv("GDASK_SCHEDULER_ADDRESS")), strings.TrimSpace(getenv("DASK_SCHEDULER_ADDRESS")))
+	address = cmp.Or(strings.TrimSpace(getenv("GDASK_SCHEDULER_ADDRESS")),
+		strings.TrimSpace(getenv("DASK_SCHEDULER_ADDRESS")))
 	if address != "" {
 		return address, ""
 	}

@@ -18,15 +18,21 @@ func TestSchedulersOfAUserAreFoundByTheirAddresses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := security.Options{Token: strings.Repeat("a", 20), Scheduler: security.Certificate{Key: "secret"}, Client: security.Certificate{Cert: "c"}}
+	s := security.Options{
+		Token:     strings.Repeat("a", 20),
+		Scheduler: security.Certificate{Key: "secret"},
+		Client:    security.Certificate{Cert: "c"},
+	}
 	addresses := []string{"tcp://127.0.0.1:1", "unix:///tmp/a b"}
-	remove, err := Publish(addresses, []byte(`{"address": "tcp://127.0.0.1:1", "id": "x", "gdask_cluster": "mine", "workers": {}}`), s)
+	remove, err := Publish(addresses,
+		[]byte(`{"address": "tcp://127.0.0.1:1", "id": "x", "gdask_cluster": "mine", "workers": {}}`), s)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, a := range addresses {
 		f := Find(a)
-		if f == nil || f.ID != "x" || f.Security.Token != s.Token || f.Security.Client.Cert != certificate || f.Security.Scheduler.Key != "" {
+		if f == nil || f.ID != "x" || f.Security.Token != s.Token || f.Security.Client.Cert != certificate ||
+			f.Security.Scheduler.Key != "" {
 			t.Errorf("%s: found %+v", a, f)
 		}
 	}
@@ -38,7 +44,10 @@ func TestSchedulersOfAUserAreFoundByTheirAddresses(t *testing.T) {
 	if f, err := Locate(t.Context(), "::1:8786", "", os.Getenv); err == nil {
 		t.Errorf("an address that can mean two is %+v", f)
 	}
-	if published := Published(); !slices.ContainsFunc(published, func(f *File) bool { return f.ID == "x" && f.Cluster == "mine" }) {
+	if published := Published(); !slices.ContainsFunc(published, func(f *File) bool {
+		return f.ID == "x" &&
+			f.Cluster == "mine"
+	}) {
 		t.Errorf("published are %+v", published)
 	}
 	user, err := process.UserDir(bases()...)

@@ -53,7 +53,8 @@ func inInterface[T Type[T]](from, to T) Values {
 		return Unknown
 	case IsNumber(kind):
 		return Unknown // it may hold a named numeric type with methods
-	case to.Name() == "" && (kind == reflect.Slice || kind == reflect.Map || kind == reflect.Array || kind == reflect.Struct):
+	case to.Name() == "" && (kind == reflect.Slice || kind == reflect.Map || kind == reflect.Array ||
+		kind == reflect.Struct):
 		return Unknown // it may hold a named type that is assignable to this one
 	}
 	return None

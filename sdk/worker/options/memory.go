@@ -39,24 +39,41 @@ type Memory struct {
 // DefaultMemory returns Dask's defaults: Target 0.6, Spill 0.7, Pause 0.8, Terminate 0.95
 // and Transfer 0.1, sampled every 100 ms.
 func DefaultMemory() Memory {
-	return Memory{Target: 0.60, Spill: 0.70, Pause: 0.80, Terminate: 0.95, Transfer: 0.10, Compression: "auto", Interval: 100 * time.Millisecond}
+	return Memory{
+		Target:      0.60,
+		Spill:       0.70,
+		Pause:       0.80,
+		Terminate:   0.95,
+		Transfer:    0.10,
+		Compression: "auto",
+		Interval:    100 * time.Millisecond,
+	}
 }
 
 // Check returns an error that lists every invalid field.
 func (m Memory) Check() error {
 	var errs []error
-	for name, f := range map[string]float64{"Target": m.Target, "Spill": m.Spill, "Pause": m.Pause, "Terminate": m.Terminate, "Transfer": m.Transfer} {
+	for name, f := range map[string]float64{
+		"Target":    m.Target,
+		"Spill":     m.Spill,
+		"Pause":     m.Pause,
+		"Terminate": m.Terminate,
+		"Transfer":  m.Transfer,
+	} {
 		if !(f >= 0 && f <= 1) {
-			errs = append(errs, field.Errorf("%s is %v; must be a fraction of the memory limit up to 1, or 0 to disable", field.Name("Memory."+name), f))
+			errs = append(errs, field.Errorf("%s is %v; must be a fraction of the memory limit up to 1, or 0 to disable",
+				field.Name("Memory."+name), f))
 		}
 	}
 	if m.MaxSpill < 0 {
-		errs = append(errs, field.Errorf("%s is %d; must be a positive number of bytes, or 0 for no limit", field.Name("Memory.MaxSpill"), m.MaxSpill))
+		errs = append(errs, field.Errorf("%s is %d; must be a positive number of bytes, or 0 for no limit",
+			field.Name("Memory.MaxSpill"), m.MaxSpill))
 	}
 	switch strings.ToLower(m.Compression) {
 	case "", "auto", "always", "none":
 	default:
-		errs = append(errs, field.Errorf("%s is %q; must be auto, always or none", field.Name("Memory.Compression"), m.Compression))
+		errs = append(errs, field.Errorf("%s is %q; must be auto, always or none",
+			field.Name("Memory.Compression"), m.Compression))
 	}
 	return errors.Join(errs...)
 }

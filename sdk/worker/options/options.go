@@ -140,9 +140,15 @@ type Tuning struct {
 // and ProgramIdleTimeout.
 func DefaultTuning() Tuning {
 	return Tuning{
-		LogLength: 10_000, StoryLength: 1_000, Incoming: 10, Outgoing: 50, MessageBytes: 50e6,
-		PeerTimeout: time.Minute, ConnectTimeout: comm.DefaultConnectTimeout, ProgramIdleTimeout: time.Minute,
-		ProfileInterval: 100 * time.Millisecond,
+		LogLength:          10_000,
+		StoryLength:        1_000,
+		Incoming:           10,
+		Outgoing:           50,
+		MessageBytes:       50e6,
+		PeerTimeout:        time.Minute,
+		ConnectTimeout:     comm.DefaultConnectTimeout,
+		ProgramIdleTimeout: time.Minute,
+		ProfileInterval:    100 * time.Millisecond,
 	}
 }
 

@@ -63,8 +63,10 @@ func (m *Machine) Check() error {
 			report("task %q has %d dependents, but its counter is %d", t.Key, users[t], t.dependents)
 		}
 	}
-	if slots != m.slots.executing || long != m.slots.longRunning || fetching != m.copies.fetching || missing != m.copies.missing {
-		report("slots %d/%d, long-running %d/%d, fetch %d/%d, missing %d/%d", slots, m.slots.executing, long, m.slots.longRunning,
+	if slots != m.slots.executing || long != m.slots.longRunning || fetching != m.copies.fetching ||
+		missing != m.copies.missing {
+		report("slots %d/%d, long-running %d/%d, fetch %d/%d, missing %d/%d",
+			slots, m.slots.executing, long, m.slots.longRunning,
 			fetching, m.copies.fetching, missing, m.copies.missing)
 	}
 	if memory != m.stats.InMemory || managed != m.stats.Managed {
@@ -161,10 +163,12 @@ func (m *Machine) checkPeers() error {
 		delete(values, p)
 	}
 	if len(values) > 0 || len(m.copies.peers) != len(m.copies.peerList) {
-		return fmt.Errorf("%d forgotten peers still hold values; %d/%d peers are listed", len(values), len(m.copies.peerList), len(m.copies.peers))
+		return fmt.Errorf("%d forgotten peers still hold values; %d/%d peers are listed",
+			len(values), len(m.copies.peerList), len(m.copies.peers))
 	}
 	if asked != m.copies.inFlight || inFlightBytes != m.copies.inFlightBytes {
-		return fmt.Errorf("in-flight peers %d/%d, bytes %d/%d", asked, m.copies.inFlight, inFlightBytes, m.copies.inFlightBytes)
+		return fmt.Errorf("in-flight peers %d/%d, bytes %d/%d",
+			asked, m.copies.inFlight, inFlightBytes, m.copies.inFlightBytes)
 	}
 	return nil
 }
@@ -298,7 +302,8 @@ func (m *Machine) checkMemory(h valueCounts) error {
 		return fmt.Errorf("spill list has %d values, expected %d", n, h.spillable)
 	}
 	s := &m.stats
-	if h.writingBytes != m.memory.writingBytes || h.onDisk != s.OnDisk || h.spilledMemory != s.SpilledMemory || h.files != s.SpilledDisk {
+	if h.writingBytes != m.memory.writingBytes || h.onDisk != s.OnDisk || h.spilledMemory != s.SpilledMemory ||
+		h.files != s.SpilledDisk {
 		return fmt.Errorf("bytes being written %d/%d, values on disk %d/%d, spilled bytes %d/%d, file bytes %d/%d",
 			h.writingBytes, m.memory.writingBytes, h.onDisk, s.OnDisk,
 			h.spilledMemory, s.SpilledMemory, h.files, s.SpilledDisk)

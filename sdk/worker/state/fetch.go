@@ -205,8 +205,12 @@ func (m *Machine) failWaiters(t *Task, item *Item) {
 	if t.replicaWanted {
 		m.sequence++
 		m.out.Send = append(m.out.Send, &wire.TaskErred{
-			Key: t.Key, RunID: -1, Status: "error", StimulusID: fmt.Sprintf("copy-failed-%v", m.sequence),
-			ExceptionText: why.Text, Exception: why.Exception,
+			Key:           t.Key,
+			RunID:         -1,
+			Status:        "error",
+			StimulusID:    fmt.Sprintf("copy-failed-%v", m.sequence),
+			ExceptionText: why.Text,
+			Exception:     why.Exception,
 		})
 	}
 	t.replicaWanted = false

@@ -131,9 +131,15 @@ type Stats struct {
 func New(c Config) *Machine {
 	c = c.withDefaults()
 	m := &Machine{
-		config: c, host: c.Host(c.Address), rng: rand.New(rand.NewPCG(c.Seed, 1)),
-		tasks: keytable.New(func(t *Task) wire.Key { return t.Key }), slots: slots{ready: newTaskQueue(), freeResources: make(map[string]float64)},
-		copies: copies{peers: make(map[string]*peer)}, log: ring.New[Transition](c.LogLength), out: new(Output), spare: new(Output),
+		config: c,
+		host:   c.Host(c.Address),
+		rng:    rand.New(rand.NewPCG(c.Seed, 1)),
+		tasks:  keytable.New(func(t *Task) wire.Key { return t.Key }),
+		slots:  slots{ready: newTaskQueue(), freeResources: make(map[string]float64)},
+		copies: copies{peers: make(map[string]*peer)},
+		log:    ring.New[Transition](c.LogLength),
+		out:    new(Output),
+		spare:  new(Output),
 	}
 	m.memory.spillOrder = newSpillOrder()
 	m.memory.estimates = make(map[string]*estimate)
@@ -193,9 +199,16 @@ func (o *Output) reset() {
 	clear(o.EndedActors)
 	clear(o.FreedValues)
 	*o = Output{
-		Execute: o.Execute[:0], Cancel: o.Cancel[:0], Rejoined: o.Rejoined[:0],
-		Gather: o.Gather[:0], Send: o.Send[:0], Timers: o.Timers[:0],
-		Spill: o.Spill[:0], DropFiles: o.DropFiles[:0], EndedActors: o.EndedActors[:0], FreedValues: o.FreedValues[:0],
+		Execute:     o.Execute[:0],
+		Cancel:      o.Cancel[:0],
+		Rejoined:    o.Rejoined[:0],
+		Gather:      o.Gather[:0],
+		Send:        o.Send[:0],
+		Timers:      o.Timers[:0],
+		Spill:       o.Spill[:0],
+		DropFiles:   o.DropFiles[:0],
+		EndedActors: o.EndedActors[:0],
+		FreedValues: o.FreedValues[:0],
 	}
 }
 

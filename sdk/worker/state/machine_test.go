@@ -259,7 +259,8 @@ func TestASecededTaskKeepsItsResources(t *testing.T) {
 		return c
 	}
 	for name, end := range map[string]Event{
-		"result": &Done{Key: key(1), Data: 1}, "failure": &Done{Key: key(1), Failure: &Failure{Text: "no"}},
+		"result":     &Done{Key: key(1), Data: 1},
+		"failure":    &Done{Key: key(1), Failure: &Failure{Text: "no"}},
 		"reschedule": &Done{Key: key(1), Reschedule: true},
 	} {
 		m := New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 1}})

@@ -15,7 +15,10 @@ func batchTask(k int, batch string) *wire.ComputeTask {
 }
 
 func ended(k int, batch, status string) *Done {
-	d := &Done{Key: key(k), Outcome: &wire.Outcome{Task: batchTask(k, batch).Item.Task, Status: status, Interrupted: status == "killed"}}
+	d := &Done{
+		Key:     key(k),
+		Outcome: &wire.Outcome{Task: batchTask(k, batch).Item.Task, Status: status, Interrupted: status == "killed"},
+	}
 	if status != "" {
 		d.Failure = &Failure{Text: "secret"}
 	}
@@ -66,7 +69,8 @@ func TestHowAnOutcomeIsReported(t *testing.T) {
 				if outcomeIn(msg) != nil {
 					op += msg.Op()
 				}
-				if erred, ok := msg.(*wire.TaskErred); ok && (erred.ExceptionText != "error" || erred.Exception.Text() != "error") {
+				if erred, ok := msg.(*wire.TaskErred); ok &&
+					(erred.ExceptionText != "error" || erred.Exception.Text() != "error") {
 					t.Errorf("the task's error is %+v, want only the status", erred)
 				}
 			}
@@ -155,7 +159,13 @@ func (s *crashingScheduler) step(rng *rand.Rand) {
 func TestBatchTasksRunOnceAcrossSchedulerCrashes(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 3))
-		s := &crashingScheduler{t: t, m: New(Config{NThreads: 2, Seed: seed}), assigned: map[int]bool{}, saved: map[int]bool{}, runs: map[int]int{}}
+		s := &crashingScheduler{
+			t:        t,
+			m:        New(Config{NThreads: 2, Seed: seed}),
+			assigned: map[int]bool{},
+			saved:    map[int]bool{},
+			runs:     map[int]int{},
+		}
 		s.apply(SetPrefetch{Tasks: int(seed % 3)})
 		for step := 0; len(s.saved) < worldKeys; step++ {
 			s.step(rng)

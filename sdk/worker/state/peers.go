@@ -65,8 +65,9 @@ func (m *Machine) getOrCreatePeer(address string) *peer {
 	p := m.copies.peers[address]
 	if p == nil {
 		p = &peer{
-			address: address, host: m.config.Host(address),
-			queue: heap.New(func(a, b *fetchRequest) bool { return a.priority.less(&b.priority) }),
+			address: address,
+			host:    m.config.Host(address),
+			queue:   heap.New(func(a, b *fetchRequest) bool { return a.priority.less(&b.priority) }),
 		}
 		p.alone = []*peer{p}
 		m.copies.peers[address] = p

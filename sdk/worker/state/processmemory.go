@@ -183,7 +183,8 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 			m.out.Memory.Status = "paused"
 			m.memory.pausedSince = e.Now
 		}
-	case e.Status == "paused" && (needed < l.Floor || (needed < l.Resume && (m.memory.freesAtOnce || e.Now-m.memory.pausedSince >= minPause))):
+	case e.Status == "paused" &&
+		(needed < l.Floor || (needed < l.Resume && (m.memory.freesAtOnce || e.Now-m.memory.pausedSince >= minPause))):
 		m.out.Memory.Status = "running"
 	case e.Status == "paused":
 		m.orderCollection() // so that garbage does not prolong the pause

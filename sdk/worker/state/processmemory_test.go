@@ -250,7 +250,10 @@ func TestAPausedWorkerTakesSmallResultsThatWouldBeLost(t *testing.T) {
 	} {
 		m := limitedMachine()
 		apply(t, m, sampleAfterCollection(1, tt.process, "running"), Pause{})
-		o := apply(t, m, &wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(1, peerA)}, Nbytes: wire.KeySizes{{Key: key(1), Nbytes: tt.nbytes}}})
+		o := apply(t, m, &wire.AcquireReplicas{
+			WhoHas: wire.KeyAddresses{at(1, peerA)},
+			Nbytes: wire.KeySizes{{Key: key(1), Nbytes: tt.nbytes}},
+		})
 		if len(o.Gather) != tt.want {
 			t.Errorf("%s: it asks for %+v", name, o.Gather)
 		}

@@ -173,7 +173,10 @@ func (w *world) computeTask() *wire.ComputeTask {
 	}
 	if w.rng.IntN(4) == 0 {
 		names := []string{"gpu", "mem", wire.ThreadsResource, wire.MemoryResource}
-		e.ResourceRestrictions = wire.Resources{names[w.rng.IntN(4)]: float64(1 + w.rng.IntN(2)), names[w.rng.IntN(4)]: float64(1 + w.rng.IntN(2))}
+		e.ResourceRestrictions = wire.Resources{
+			names[w.rng.IntN(4)]: float64(1 + w.rng.IntN(2)),
+			names[w.rng.IntN(4)]: float64(1 + w.rng.IntN(2)),
+		}
 	}
 	return e
 }
@@ -352,8 +355,16 @@ func TestRandomEventsKeepTheInvariants(t *testing.T) {
 			w.unit = mib
 			limits = limitsOf(60 * mib)
 		}
-		w.m = New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 2, "mem": 3}, ReservableMemory: 3, MaxPeers: 2, BatchBytes: 20 * w.unit, ThrottleFrom: 1,
-			TransferLimit: 25 * int64(seed%2) * w.unit, Memory: limits})
+		w.m = New(Config{
+			NThreads:         2,
+			Resources:        map[string]float64{"gpu": 2, "mem": 3},
+			ReservableMemory: 3,
+			MaxPeers:         2,
+			BatchBytes:       20 * w.unit,
+			ThrottleFrom:     1,
+			TransferLimit:    25 * int64(seed%2) * w.unit,
+			Memory:           limits,
+		})
 		w.m.SetReportFreedKeys(seed%2 == 0)
 		w.copies = make(map[wire.Key]bool)
 		w.busy = make(map[string]bool)

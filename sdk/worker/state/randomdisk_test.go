@@ -104,7 +104,12 @@ func (w *world) unreadable() []Lost {
 
 func (w *world) sample() *MemorySample {
 	process := int64(w.rng.IntN(60)) * w.unit
-	return &MemorySample{Now: w.clock, Process: process, Peak: process + int64(w.rng.IntN(20))*w.unit, FreesAtOnce: w.rng.IntN(2) == 0}
+	return &MemorySample{
+		Now:         w.clock,
+		Process:     process,
+		Peak:        process + int64(w.rng.IntN(20))*w.unit,
+		FreesAtOnce: w.rng.IntN(2) == 0,
+	}
 }
 
 func (w *world) randomMemory() {

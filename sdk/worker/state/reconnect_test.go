@@ -19,9 +19,16 @@ func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
 		running []wire.RunningTask
 		erred   bool
 	}{
-		"running":             {events: []Event{task(9, 0), Disconnect{}}, running: running},
-		"not started":         {events: []Event{task(9, 0), task(1, 0), task(2, 0, at(3, peerA)), Disconnect{}}, running: running},
-		"with an input":       {events: []Event{task(9, 0, at(7, peerA)), arrival(7, 1), Disconnect{}}, held: keys(7), running: running},
+		"running": {events: []Event{task(9, 0), Disconnect{}}, running: running},
+		"not started": {
+			events:  []Event{task(9, 0), task(1, 0), task(2, 0, at(3, peerA)), Disconnect{}},
+			running: running,
+		},
+		"with an input": {
+			events:  []Event{task(9, 0, at(7, peerA)), arrival(7, 1), Disconnect{}},
+			held:    keys(7),
+			running: running,
+		},
 		"seceded":             {events: []Event{task(9, 0), Disconnect{}, &Secede{Key: key(9)}}, running: seceded},
 		"returned":            {events: []Event{task(9, 0), Disconnect{}, Pause{}, &Revoked{Key: key(9)}}, running: running},
 		"finished before":     {events: []Event{task(9, 0), done, Disconnect{}}, held: keys(9)},
@@ -47,7 +54,8 @@ func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
 					t.Errorf("held %q, running %+v", held, running)
 				}
 			}
-			if o := m.Drain(); (c.erred && (len(o.Send) != 1 || sent[*wire.TaskErred](t, *o).RunID != 109)) || (!c.erred && len(o.Send) > 0) {
+			if o := m.Drain(); (c.erred && (len(o.Send) != 1 || sent[*wire.TaskErred](t, *o).RunID != 109)) ||
+				(!c.erred && len(o.Send) > 0) {
 				t.Errorf("sent %v", o.Send)
 			}
 		})

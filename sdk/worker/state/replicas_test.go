@@ -41,7 +41,11 @@ func TestWantedCopiesOutliveTheTasksThatNeedThem(t *testing.T) {
 func TestTheSchedulerLearnsThatACopyCannotCome(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, &wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(1, peerA)}})
-	refused := &Gathered{Peer: peerA, Keys: []wire.Key{key(1)}, Items: []Item{{Key: key(1), Err: errors.New("cannot be encoded")}}}
+	refused := &Gathered{
+		Peer:  peerA,
+		Keys:  []wire.Key{key(1)},
+		Items: []Item{{Key: key(1), Err: errors.New("cannot be encoded")}},
+	}
 	again := &wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{at(1, peerA)}}
 	apply(t, m, refused, again, refused, again)
 	e := sent[*wire.TaskErred](t, apply(t, m, refused))

@@ -62,10 +62,15 @@ func (m *Machine) sendFinished(t *Task, e *Done) *wire.TaskFinished {
 
 func (m *Machine) sendErred(t *Task, e *Done) *wire.TaskErred {
 	msg := &wire.TaskErred{
-		Key: t.Key, RunID: t.RunID, Status: "error",
-		Exception: t.Failure.Exception, Traceback: t.Failure.Traceback,
-		ExceptionText: t.Failure.Text, TracebackText: t.Failure.TracebackText, KnownErrors: t.Failure.KnownErrors,
-		FailedTask: t.Failure.Input,
+		Key:           t.Key,
+		RunID:         t.RunID,
+		Status:        "error",
+		Exception:     t.Failure.Exception,
+		Traceback:     t.Failure.Traceback,
+		ExceptionText: t.Failure.Text,
+		TracebackText: t.Failure.TracebackText,
+		KnownErrors:   t.Failure.KnownErrors,
+		FailedTask:    t.Failure.Input,
 	}
 	if e != nil {
 		msg.StartStops = t.withTransfers(m.slabs.startStop(e))

@@ -39,7 +39,11 @@ func TestABlockedWorkerReturnsTheTasksThatOthersCanRun(t *testing.T) {
 func TestAMappedInputDoesNotKeepATaskOnABlockedWorker(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	apply(t, m, task(1, 1), task(3, 3, at(2, peerA)))
-	apply(t, m, &Gathered{Peer: peerA, Keys: []wire.Key{key(2)}, Items: []Item{{Key: key(2), Data: 2, Hosted: true, Mapped: true}}})
+	apply(t, m, &Gathered{
+		Peer:  peerA,
+		Keys:  []wire.Key{key(2)},
+		Items: []Item{{Key: key(2), Data: 2, Hosted: true, Mapped: true}},
+	})
 	if got := rescheduled(apply(t, m, Blocked(true))); !slices.Equal(got, []wire.Key{key(3)}) {
 		t.Errorf("returned %v, want task 3", got)
 	}

@@ -43,7 +43,9 @@ func (m *Machine) resourceQueueFor(needs wire.Resources) *resourceQueue {
 		c.needs[wire.MemoryResource] = min(math.Ceil(n), float64(m.config.ReservableMemory))
 		c.weighted = true
 	}
-	m.slots.constrained = slices.DeleteFunc(m.slots.constrained, func(c *resourceQueue) bool { return c.queue.len() == 0 })
+	m.slots.constrained = slices.DeleteFunc(m.slots.constrained, func(c *resourceQueue) bool {
+		return c.queue.len() == 0
+	})
 	m.slots.constrained = append(m.slots.constrained, c)
 	return c
 }
@@ -56,7 +58,8 @@ func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
 	var best *resourceQueue
 	for _, c := range m.slots.constrained {
 		head := c.queue.first()
-		if head == nil || (best != nil && !head.priority.less(&best.queue.first().priority)) || (!c.weighted && m.freeSlots() <= 0) {
+		if head == nil || (best != nil && !head.priority.less(&best.queue.first().priority)) ||
+			(!c.weighted && m.freeSlots() <= 0) {
 			continue
 		}
 		// Without executing tasks, the memory is held by seceded ones, which may be waiting for other tasks.

@@ -57,7 +57,8 @@ func TestAWideTaskGivesUpAndRegainsAllItsSlots(t *testing.T) {
 
 func TestATaskThatLacksAGPUHoldsNothingBack(t *testing.T) {
 	m := New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 1}})
-	apply(t, m, requiring(1, wire.Resources{"gpu": 1}), requiring(2, wire.Resources{"gpu": 1, wire.ThreadsResource: 2}), requiring(3, nil))
+	apply(t, m, requiring(1, wire.Resources{"gpu": 1}),
+		requiring(2, wire.Resources{"gpu": 1, wire.ThreadsResource: 2}), requiring(3, nil))
 	expectExecuting(t, m, 1, 3)
 }
 

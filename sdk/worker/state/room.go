@@ -112,7 +112,8 @@ func (m *Machine) garbage() int64 {
 func (m *Machine) releases(garbage int64, urgent bool) bool {
 	mem := &m.memory
 	limit := m.config.Memory.Limit
-	if !mem.collecting && mem.dirty && limit > 0 && garbage >= limit/garbageShare && (urgent || mem.now >= mem.nextRelease) {
+	if !mem.collecting && mem.dirty && limit > 0 && garbage >= limit/garbageShare &&
+		(urgent || mem.now >= mem.nextRelease) {
 		m.collect()
 	}
 	return mem.collecting
@@ -145,11 +146,13 @@ func (m *Machine) taskWaits(r *run) bool {
 	if m.slots.executing >= m.config.NThreads { // memory is not freed for a task that would only be prefetched
 		return r.alone || m.expected()+r.need > ceiling
 	}
-	if m.diskIsFull() && r.estimate.result >= large && m.config.Memory.Pause > 0 && mem.process+mem.added+r.estimate.result > hard {
+	if m.diskIsFull() && r.estimate.result >= large && m.config.Memory.Pause > 0 &&
+		mem.process+mem.added+r.estimate.result > hard {
 		mem.awaited = r.estimate.result // the worker pauses instead of filling up with results
 		return true
 	}
-	if (r.alone && !mem.stall.over && (m.slots.executing > 0 || m.copies.inFlightBytes >= large)) || m.waitsForRoom(r.need, r.proven, r.task) {
+	if (r.alone && !mem.stall.over && (m.slots.executing > 0 || m.copies.inFlightBytes >= large)) ||
+		m.waitsForRoom(r.need, r.proven, r.task) {
 		mem.makingRoom = true
 		m.hold()
 		return true
@@ -181,7 +184,8 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	if expected <= ceiling && !urgent {
 		return false
 	}
-	othersHold := (mem.reserved >= l.Limit/runningShare || (t != nil && m.copies.inFlightBytes >= l.Limit/runningShare)) && !mem.stall.over
+	othersHold := (mem.reserved >= l.Limit/runningShare ||
+		(t != nil && m.copies.inFlightBytes >= l.Limit/runningShare)) && !mem.stall.over
 	if mem.stall.doubted && (proven < large || expected-need+proven <= hard) {
 		othersHold = false
 	}

@@ -14,7 +14,14 @@ const mib = 1 << 20
 // limitsOf returns the default thresholds for a memory limit.
 func limitsOf(limit int64) MemoryLimits {
 	percent := limit / 100
-	return MemoryLimits{Limit: limit, Target: 60 * percent, Spill: 70 * percent, Floor: 60 * percent, Pause: 80 * percent, Resume: 78 * percent}
+	return MemoryLimits{
+		Limit:  limit,
+		Target: 60 * percent,
+		Spill:  70 * percent,
+		Floor:  60 * percent,
+		Pause:  80 * percent,
+		Resume: 78 * percent,
+	}
 }
 
 // named returns a task whose inputs are on the worker. Tasks run in the order of their assignment.
@@ -94,7 +101,10 @@ func TestTaskThatNeedsTheWholeLimitRunsAlone(t *testing.T) {
 	o := wantOrders(t, apply(t, m, collected(101)), "spill value")
 	wantOrders(t, apply(t, m, written(o)...), "collect")
 	wantOrders(t, apply(t, m, collected(100)), "run suspect")
-	fetching := &wire.ComputeTask{Key: wire.StrKey("fetching"), WhoHas: wire.KeyAddresses{{Key: wire.StrKey("remote"), Addresses: []string{peerA}}}}
+	fetching := &wire.ComputeTask{
+		Key:    wire.StrKey("fetching"),
+		WhoHas: wire.KeyAddresses{{Key: wire.StrKey("remote"), Addresses: []string{peerA}}},
+	}
 	wantOrders(t, apply(t, m, fetching))
 	wantOrders(t, apply(t, m, finished("suspect", 900, 100)), "run later", "fetch remote")
 }
@@ -219,7 +229,8 @@ func TestTaskStartsWhenNothingCanBeFreed(t *testing.T) {
 	for name, prepare := range map[string]func(m *Machine){
 		"a seceded task": func(m *Machine) { apply(t, m, needing("parent", 1000), &Secede{Key: wire.StrKey("parent")}) },
 		"an actor": func(m *Machine) {
-			apply(t, m, &wire.ComputeTask{Key: wire.StrKey("actor"), Actor: true}, &Done{Key: wire.StrKey("actor"), Nbytes: 500 * mib})
+			apply(t, m, &wire.ComputeTask{Key: wire.StrKey("actor"), Actor: true},
+				&Done{Key: wire.StrKey("actor"), Nbytes: 500 * mib})
 		},
 		"a value that cannot be spilled": func(m *Machine) {
 			apply(t, m, &SpillFailed{Spill: apply(t, m, stored("value", 650)).Spill[0], Permanent: true})
@@ -265,7 +276,8 @@ func TestValuesThatAreNeededLastAreSpilledFirst(t *testing.T) {
 	apply(t, m, named("one", "running"), named("two", "soon"), named("three", "late"))
 	wantOrders(t, apply(t, m, stored("new", 250)), "spill idle")
 	wantOrders(t, apply(t, m, named("four", "new"), stored("newer", 100)), "spill newer")
-	wantOrders(t, apply(t, m, &MemorySample{Process: 2000 * mib, FreesAtOnce: true}), "spill new", "spill late", "spill soon", "collect")
+	wantOrders(t, apply(t, m, &MemorySample{Process: 2000 * mib, FreesAtOnce: true}),
+		"spill new", "spill late", "spill soon", "collect")
 }
 
 func TestValueThatWasReadBackOnceKeepsItsFile(t *testing.T) {

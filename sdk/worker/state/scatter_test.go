@@ -18,24 +18,58 @@ func TestScatteredValuesAreStoredInEveryState(t *testing.T) {
 		data     any
 		finished bool // reported as a run's result
 	}{
-		"unknown":                      {data: 5},
-		"waiting":                      {before: []Event{task(9, 0, at(1, peerA))}, data: 5, finished: true},
-		"ready":                        {before: []Event{task(1, 0), task(9, 0)}, data: 5, finished: true},
-		"executing, which fails":       {before: []Event{task(9, 0)}, after: []Event{failed}, data: 5, finished: true},
-		"executing, which works":       {before: []Event{task(9, 0)}, after: []Event{&Done{Key: key(9), Data: 6}}, data: 6, finished: true},
-		"executing, which reschedules": {before: []Event{task(9, 0)}, after: []Event{&Done{Key: key(9), Reschedule: true}}, data: 5, finished: true},
-		"seceded, which fails":         {before: []Event{task(9, 0), &Secede{Key: key(9)}}, after: []Event{failed}, data: 5, finished: true},
-		"cancelled":                    {before: []Event{task(9, 0), free(9)}, after: []Event{failed}, data: 5},
-		"resumed":                      {before: []Event{task(9, 0), free(9), task(9, 0)}, after: []Event{failed}, data: 5, finished: true},
-		"resumed as an input":          {before: []Event{task(9, 0), free(9), task(8, 0, at(9, peerA))}, after: []Event{failed}, data: 5},
-		"in flight":                    {before: []Event{task(8, 0, at(9, peerA))}, after: []Event{arrival(9, 5)}, data: 5},
-		"in flight for nobody":         {before: []Event{task(8, 0, at(9, peerA)), free(8)}, after: []Event{arrival(9, 5)}, data: 5},
+		"unknown":                {data: 5},
+		"waiting":                {before: []Event{task(9, 0, at(1, peerA))}, data: 5, finished: true},
+		"ready":                  {before: []Event{task(1, 0), task(9, 0)}, data: 5, finished: true},
+		"executing, which fails": {before: []Event{task(9, 0)}, after: []Event{failed}, data: 5, finished: true},
+		"executing, which works": {
+			before:   []Event{task(9, 0)},
+			after:    []Event{&Done{Key: key(9), Data: 6}},
+			data:     6,
+			finished: true,
+		},
+		"executing, which reschedules": {
+			before:   []Event{task(9, 0)},
+			after:    []Event{&Done{Key: key(9), Reschedule: true}},
+			data:     5,
+			finished: true,
+		},
+		"seceded, which fails": {
+			before:   []Event{task(9, 0), &Secede{Key: key(9)}},
+			after:    []Event{failed},
+			data:     5,
+			finished: true,
+		},
+		"cancelled": {before: []Event{task(9, 0), free(9)}, after: []Event{failed}, data: 5},
+		"resumed": {
+			before:   []Event{task(9, 0), free(9), task(9, 0)},
+			after:    []Event{failed},
+			data:     5,
+			finished: true,
+		},
+		"resumed as an input": {
+			before: []Event{task(9, 0), free(9), task(8, 0, at(9, peerA))},
+			after:  []Event{failed},
+			data:   5,
+		},
+		"in flight": {before: []Event{task(8, 0, at(9, peerA))}, after: []Event{arrival(9, 5)}, data: 5},
+		"in flight for nobody": {
+			before: []Event{task(8, 0, at(9, peerA)), free(8)},
+			after:  []Event{arrival(9, 5)},
+			data:   5,
+		},
 		"in flight for nobody, in vain": {
 			before: []Event{task(8, 0, at(9, peerA)), free(8)},
-			after:  []Event{&Gathered{Peer: peerA, Keys: []wire.Key{key(9)}}}, data: 5,
+			after:  []Event{&Gathered{Peer: peerA, Keys: []wire.Key{key(9)}}},
+			data:   5,
 		},
-		"in flight and to be run": {before: []Event{task(8, 0, at(9, peerA)), task(9, 0)}, after: []Event{arrival(9, 5)}, data: 5, finished: true},
-		"freed after it came":     {before: []Event{task(9, 0)}, after: []Event{free(9), failed}},
+		"in flight and to be run": {
+			before:   []Event{task(8, 0, at(9, peerA)), task(9, 0)},
+			after:    []Event{arrival(9, 5)},
+			data:     5,
+			finished: true,
+		},
+		"freed after it came": {before: []Event{task(9, 0)}, after: []Event{free(9), failed}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := New(Config{})

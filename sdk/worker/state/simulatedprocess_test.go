@@ -129,7 +129,12 @@ func runJob(t *testing.T, seed uint64, threads int, need int64) *process {
 	p.apply(p.sample())
 	for i := range 40 {
 		c := named(fmt.Sprint("job-", i))
-		p.tasks[c.Key] = &simulatedTask{key: c.Key, need: need - rng.Int64N(need/10), result: rng.Int64N(need / 2), steps: 1 + rng.IntN(30)}
+		p.tasks[c.Key] = &simulatedTask{
+			key:    c.Key,
+			need:   need - rng.Int64N(need/10),
+			result: rng.Int64N(need / 2),
+			steps:  1 + rng.IntN(30),
+		}
 		p.apply(c)
 	}
 	for len(p.tasks) > 0 {

@@ -174,7 +174,14 @@ func (m *Machine) spill(t *Task) {
 	t.location = beingWritten
 	t.epoch++
 	m.memory.writingBytes += t.Nbytes
-	m.out.Spill = append(m.out.Spill, Spill{Key: t.Key, Data: t.Data, Nbytes: t.Nbytes, Type: t.Type, task: t, epoch: t.epoch})
+	m.out.Spill = append(m.out.Spill, Spill{
+		Key:    t.Key,
+		Data:   t.Data,
+		Nbytes: t.Nbytes,
+		Type:   t.Type,
+		task:   t,
+		epoch:  t.epoch,
+	})
 }
 
 // isBeingWritten reports whether s is still current. Its value may have been freed or

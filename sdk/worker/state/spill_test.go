@@ -244,7 +244,11 @@ func TestValueInAProgramHostIsFreed(t *testing.T) {
 func TestCopyInAProgramHostIsFreed(t *testing.T) {
 	m := New(Config{Address: "tcp://10.0.0.9:1"})
 	copied := func(value string) *Gathered {
-		return &Gathered{Peer: peerA, Keys: []wire.Key{key(1)}, Items: []Item{{Key: key(1), Data: value, Nbytes: 8, Hosted: true}}}
+		return &Gathered{
+			Peer:  peerA,
+			Keys:  []wire.Key{key(1)},
+			Items: []Item{{Key: key(1), Data: value, Nbytes: 8, Hosted: true}},
+		}
 	}
 	free := func(k int) *wire.FreeKeys { return &wire.FreeKeys{Keys: []wire.Key{key(k)}} }
 	o := apply(t, m, task(2, 0, at(1, peerA)), copied("needed"))

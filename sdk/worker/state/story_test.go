@@ -31,7 +31,8 @@ func TestStoryHasEveryTransition(t *testing.T) {
 	if got := path(story); got != "released>waiting waiting>ready ready>executing executing>error error>released released>forgotten" {
 		t.Fatal(got)
 	}
-	if story[0].At != 7 || story[2].At != 8 || story[3].At != 9 || story[0].Stimulus != "graph-1" || story[3].Stimulus != "run-ended" {
+	if story[0].At != 7 || story[2].At != 8 || story[3].At != 9 || story[0].Stimulus != "graph-1" ||
+		story[3].Stimulus != "run-ended" {
 		t.Errorf("%+v", story)
 	}
 	if got := path(m.Story(key(1))); got != "released>fetch fetch>flight flight>memory" {

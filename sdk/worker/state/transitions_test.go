@@ -36,7 +36,11 @@ var daskRows = []struct {
 		task(8, 0, at(9, peerA)), refusal, located, refusal, located, refusal,
 	}, []State{Flight, Missing, Flight, Missing, Flight, Forgotten}},
 	{"F5.1/inputs/flight->error/the value cannot be pickled", []Event{
-		task(8, 0, at(9, peerA)), &Gathered{Peer: peerA, Keys: keys(9), Items: []Item{{Key: key(9), Err: errors.New("no"), Permanent: true}}},
+		task(8, 0, at(9, peerA)), &Gathered{
+			Peer:  peerA,
+			Keys:  keys(9),
+			Items: []Item{{Key: key(9), Err: errors.New("no"), Permanent: true}},
+		},
 	}, []State{Flight, Forgotten}},
 	{"F5.1/inputs/flight->fetch/another one may have it better", []Event{
 		task(8, 0, at(9, peerA, peerB)), refusal,

@@ -63,8 +63,9 @@ func TestCommandsPassThroughTheClass(t *testing.T) {
 	listed := worker.Runtimes(command.Runtime)
 	defined := worker.Runtime(command.Runtime, echoSpec)
 	printEnvironment := command.Spec{
-		Args: []string{"sh", "-c", "echo $DEVICE $OWN $PWD $GDASK_THREADS $GDASK_SECURITY__TOKEN"}, Dir: "/",
-		Env: map[string]string{"DEVICE": "own", "OWN": "caf\xe9"},
+		Args: []string{"sh", "-c", "echo $DEVICE $OWN $PWD $GDASK_THREADS $GDASK_SECURITY__TOKEN"},
+		Dir:  "/",
+		Env:  map[string]string{"DEVICE": "own", "OWN": "caf\xe9"},
 	}
 	for _, c := range []struct {
 		class *worker.Class

@@ -52,12 +52,19 @@ func (h *programHost) Run(runs []programhost.Run, report func([]programhost.Resu
 func (h *programHost) call(sent *programhost.Run) programhost.Result {
 	t := h.worker.find(sent.Key)
 	if t == nil { // the task has already timed out
-		return programhost.Result{Run: sent.ID, Outcome: programhost.Failed, Failure: &programhost.Failure{Text: context.DeadlineExceeded.Error()}}
+		return programhost.Result{
+			Run:     sent.ID,
+			Outcome: programhost.Failed,
+			Failure: &programhost.Failure{Text: context.DeadlineExceeded.Error()},
+		}
 	}
 	done := make(chan *state.Done, 1)
 	var run *exec.Run
 	executor := exec.New(exec.Settings{
-		Registry: t.functions, Spiller: spill.New(spill.Settings{}), Worker: h.worker.host, AwaitFunctions: true,
+		Registry:       t.functions,
+		Spiller:        spill.New(spill.Settings{}),
+		Worker:         h.worker.host,
+		AwaitFunctions: true,
 		Post: func(event state.Event) {
 			switch e := event.(type) {
 			case func():
@@ -70,7 +77,12 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 		},
 	})
 	run = executor.NewRunOfMessage(&wire.ComputeTask{
-		Key: sent.Key, RunSpec: sent.Call, Runtime: exec.RuntimeGo, Timeout: sent.Timeout, Priority: sent.Priority, Annotations: sent.Annotations,
+		Key:         sent.Key,
+		RunSpec:     sent.Call,
+		Runtime:     exec.RuntimeGo,
+		Timeout:     sent.Timeout,
+		Priority:    sent.Priority,
+		Annotations: sent.Annotations,
 	}, len(sent.Inputs))
 	for _, in := range sent.Inputs {
 		run.AddInput(in.Key, values.NewEncoded(in.Value))
@@ -101,7 +113,12 @@ func resultOf(id uint64, d *state.Done) programhost.Result {
 		r.Outcome = programhost.Reschedule
 	case d.Failure != nil:
 		r.Outcome = programhost.Failed
-		r.Failure = &programhost.Failure{Text: d.Failure.Text, Traceback: d.Failure.TracebackText, Exception: d.Failure.Exception, Errors: d.Failure.KnownErrors}
+		r.Failure = &programhost.Failure{
+			Text:      d.Failure.Text,
+			Traceback: d.Failure.TracebackText,
+			Exception: d.Failure.Exception,
+			Errors:    d.Failure.KnownErrors,
+		}
 	default:
 		r.Type = d.Type
 		r.Nbytes = d.Nbytes

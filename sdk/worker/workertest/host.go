@@ -39,7 +39,8 @@ var _ hook.Worker = (*host)(nil)
 func newHost(threads int, to io.Writer) (*host, error) {
 	h := &host{threads: threads, output: &output{to: to}}
 	h.logger = logs.NewOutput(hclog.LoggerOptions{Output: h.output, Level: hclog.Debug, DisableTime: true})
-	h.pool = wire.NewPool(func(context.Context, string) (net.Conn, error) { return nil, errNoCluster }, wire.Settings{}, 0)
+	h.pool = wire.NewPool(func(context.Context, string) (net.Conn, error) { return nil, errNoCluster },
+		wire.Settings{}, 0)
 	var err error
 	if h.transports, err = comm.NewSet(); err != nil {
 		return nil, err

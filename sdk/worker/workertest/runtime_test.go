@@ -77,7 +77,11 @@ func TestRuntimesOfAClass(t *testing.T) {
 func TestRuntimesAreDescribed(t *testing.T) {
 	const schema = `{"additionalProperties":false,"properties":{"names":{"description":"whom to greet","items":{"type":"string"},` +
 		`"type":["array","null"]}},"required":["names"],"type":"object"}`
-	for want, options := range map[string][]worker.ClassOption{"go python command r": nil, "r": {worker.Runtimes("r")}, "go r": {worker.Runtimes("go")}} {
+	for want, options := range map[string][]worker.ClassOption{
+		"go python command r": nil,
+		"r":                   {worker.Runtimes("r")},
+		"go r":                {worker.Runtimes("go")},
+	} {
 		d, err := sdk.Describe(newGreeter(append(options, worker.Runtime("r", echoSpec))...))
 		if err != nil || !slices.Equal(d.Runtimes, strings.Fields(want)) || string(d.RuntimeSchemas["r"]) != schema {
 			t.Errorf("got %v, %s, %v; want %s", d.Runtimes, d.RuntimeSchemas, err, want)

@@ -97,7 +97,8 @@ func (r *result) TaskType() reflect.Type { return reflect.TypeOf(r.value) }
 func (t *startedTask) setWork(o Task, runtimes []string) (err error) {
 	if o.Runtime != "" && o.Runtime != exec.RuntimeGo {
 		if !slices.Contains(runtimes, o.Runtime) {
-			return fmt.Errorf("unsupported runtime %q: the class supports %s; see worker.Runtimes", o.Runtime, strings.Join(runtimes, ", "))
+			return fmt.Errorf("unsupported runtime %q: the class supports %s; see worker.Runtimes",
+				o.Runtime, strings.Join(runtimes, ", "))
 		}
 		t.msg.Runtime = o.Runtime
 		return t.setSpec(o.Spec)

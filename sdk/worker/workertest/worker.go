@@ -62,11 +62,19 @@ func Start(ctx context.Context, class *worker.Class, o Options) (*Worker, error)
 	}
 	w.functions = &programHost{worker: w, running: make(map[uint64]*exec.Run)}
 	w.executor = exec.New(exec.Settings{
-		Slots: host.threads, Runtimes: w.instance.Table, Execute: w.execute, Post: w.post, Spiller: spill.New(spill.Settings{}), Worker: host,
+		Slots:    host.threads,
+		Runtimes: w.instance.Table,
+		Execute:  w.execute,
+		Post:     w.post,
+		Spiller:  spill.New(spill.Settings{}),
+		Worker:   host,
 	})
 	sender := calls.New(w.executor, calls.Settings{
-		Program: func() string { return "" }, OneCallPerSlot: w.instance.OneCallPerThread,
-		Borrow: func(context.Context, string, *parent.Value) (calls.Connection, error) { return w.functions, nil },
+		Program:        func() string { return "" },
+		OneCallPerSlot: w.instance.OneCallPerThread,
+		Borrow: func(context.Context, string, *parent.Value) (calls.Connection, error) {
+			return w.functions, nil
+		},
 	})
 	w.executor.SetRemote(&remote{sender, w})
 	return w, nil

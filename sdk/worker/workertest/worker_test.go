@@ -92,8 +92,10 @@ func TestResultsOfAllKindsReachTheTest(t *testing.T) {
 	large := make([]float64, 1<<20)
 	large[7] = 7
 	for name, f := range map[string]any{
-		"[]float64": func() []float64 { return large }, "string": func() string { return "" },
-		"<nil>": func() error { return nil }, "int": func(ctx context.Context) int { return 1 },
+		"[]float64": func() []float64 { return large },
+		"string":    func() string { return "" },
+		"<nil>":     func() error { return nil },
+		"int":       func(ctx context.Context) int { return 1 },
 	} {
 		if got, err := w.Call(t.Context(), f); fmt.Sprintf("%T", got) != name || err != nil {
 			t.Errorf("want a %s, got a %T, %v", name, got, err)
@@ -195,7 +197,8 @@ func TestErrorsAreThoseOfACluster(t *testing.T) {
 		{workertest.Task{Runtime: "shell", Spec: "ls"}, nil, `unsupported runtime "shell": the class supports go`},
 	} {
 		o := w.Run(t.Context(), c.task)[0]
-		if o.Err == nil || !strings.Contains(o.Err.Error(), c.text) || (c.is != nil && !errors.Is(o.Err, c.is)) || errors.Is(o.Err, own) {
+		if o.Err == nil || !strings.Contains(o.Err.Error(), c.text) || (c.is != nil && !errors.Is(o.Err, c.is)) ||
+			errors.Is(o.Err, own) {
 			t.Errorf("want %q, got %v", c.text, o.Err)
 		}
 	}
@@ -264,31 +267,35 @@ func TestFunctionsSeeTheirTaskAndWorker(t *testing.T) {
 	var output bytes.Buffer
 	w := start(t, classOf(&custom{}), workertest.Options{Output: &output, Threads: 3})
 	var directory string
-	o := w.Run(t.Context(), workertest.Task{Key: "k", Annotations: map[string]any{"colour": "red"}, Function: func(ctx context.Context) error {
-		task, err := gdask.CurrentTask(ctx)
-		if err != nil || task.Key != "k" || task.Annotations["colour"] != "red" || task.Assigned != nil {
-			t.Errorf("got %+v, %v", task, err)
-		}
-		self, err := gdask.CurrentWorker(ctx)
-		if err != nil || self.NThreads() != 3 {
-			t.Errorf("got %+v, %v", self, err)
-		}
-		directory = self.LocalDirectory()
-		gdask.Logger(ctx).Warn("nearly full", "disk", "/data")
-		if err := gdask.Warn(ctx, "careful"); err != nil {
-			t.Error(err)
-		}
-		if err := gdask.Secede(ctx); err != nil {
-			t.Error(err)
-		}
-		if err := gdask.Rejoin(ctx); err != nil {
-			t.Error(err)
-		}
-		if _, err := gdask.TaskClient(ctx); err == nil {
-			t.Error("there is a client without a cluster")
-		}
-		return gdask.Print(ctx, "done", 3)
-	}})[0]
+	o := w.Run(t.Context(), workertest.Task{
+		Key:         "k",
+		Annotations: map[string]any{"colour": "red"},
+		Function: func(ctx context.Context) error {
+			task, err := gdask.CurrentTask(ctx)
+			if err != nil || task.Key != "k" || task.Annotations["colour"] != "red" || task.Assigned != nil {
+				t.Errorf("got %+v, %v", task, err)
+			}
+			self, err := gdask.CurrentWorker(ctx)
+			if err != nil || self.NThreads() != 3 {
+				t.Errorf("got %+v, %v", self, err)
+			}
+			directory = self.LocalDirectory()
+			gdask.Logger(ctx).Warn("nearly full", "disk", "/data")
+			if err := gdask.Warn(ctx, "careful"); err != nil {
+				t.Error(err)
+			}
+			if err := gdask.Secede(ctx); err != nil {
+				t.Error(err)
+			}
+			if err := gdask.Rejoin(ctx); err != nil {
+				t.Error(err)
+			}
+			if _, err := gdask.TaskClient(ctx); err == nil {
+				t.Error("there is a client without a cluster")
+			}
+			return gdask.Print(ctx, "done", 3)
+		},
+	})[0]
 	if o.Err != nil {
 		t.Error(o.Err)
 	}
@@ -341,7 +348,8 @@ func TestMetricsAreCheckedAsInACluster(t *testing.T) {
 		return &counting{metrics: []worker.Metric{good, {Name: "bad name"}}}, nil
 	})
 	got, err := start(t, class, workertest.Options{}).Metrics(t.Context())
-	if len(got) != 1 || !reflect.DeepEqual(got[0], good) || err == nil || !strings.Contains(err.Error(), `invalid metric name "bad name"`) {
+	if len(got) != 1 || !reflect.DeepEqual(got[0], good) || err == nil ||
+		!strings.Contains(err.Error(), `invalid metric name "bad name"`) {
 		t.Errorf("got %v, %v", got, err)
 	}
 	if got, err := start(t, classOf(&custom{}), workertest.Options{}).Metrics(t.Context()); got != nil || err != nil {
@@ -359,7 +367,11 @@ func TestResultsOfOtherTasksAreArguments(t *testing.T) {
 		return task.Run(ctx)
 	}}), workertest.Options{})
 	for _, later := range []bool{false, true} {
-		o := w.Run(t.Context(), workertest.Task{Function: double, Args: []any{workertest.ResultOf("origin", point{1, 2})}, CalledLater: later})[0]
+		o := w.Run(t.Context(), workertest.Task{
+			Function:    double,
+			Args:        []any{workertest.ResultOf("origin", point{1, 2})},
+			CalledLater: later,
+		})[0]
 		if p, ok := o.Value.(*point); !ok || *p != (point{2, 4}) || o.Err != nil {
 			t.Errorf("got %+v", o)
 		}

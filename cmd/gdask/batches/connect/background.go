@@ -60,7 +60,9 @@ func (s *Session) path(name string) string { return filepath.Join(s.dir, name) }
 func (s *Session) lock(ctx context.Context) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.patience)
 	defer cancel()
-	defer logs.WhenSlow(slowResponse, func() { s.notef("waiting for another gdask command, whose process ID is in %s", s.path(commandLock)) })()
+	defer logs.WhenSlow(slowResponse, func() {
+		s.notef("waiting for another gdask command, whose process ID is in %s", s.path(commandLock))
+	})()
 	return lockeddir.Lock(ctx, s.path(commandLock))
 }
 
@@ -111,12 +113,18 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 		}
 	}
 	if r.op == runtimesOp {
-		return nil, &operate.Error{Code: operate.ExitNoCluster, Err: errors.New("no cluster is running on this machine to describe the runtime; " +
-			"specify a scheduler address or start a cluster with `gdask`")}
+		return nil, &operate.Error{
+			Code: operate.ExitNoCluster,
+			Err: errors.New("no cluster is running on this machine to describe the runtime; " +
+				"specify a scheduler address or start a cluster with `gdask`"),
+		}
 	}
 	if _, err := os.Stat(s.path(launchFile)); errors.Is(err, fs.ErrNotExist) {
-		return nil, &operate.Error{Code: operate.ExitNoCluster, Err: fmt.Errorf("no cluster is running on this machine, and %s has no "+
-			"batches; submit one with `gdask submit`, or specify a scheduler address%s", s.dir, s.otherHosts())}
+		return nil, &operate.Error{
+			Code: operate.ExitNoCluster,
+			Err: fmt.Errorf("no cluster is running on this machine, and %s has no "+
+				"batches; submit one with `gdask submit`, or specify a scheduler address%s", s.dir, s.otherHosts()),
+		}
 	}
 	unlock, err := s.lock(ctx)
 	if err != nil {
@@ -195,7 +203,8 @@ func (s *Session) otherHosts() string {
 func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*link, error) {
 	s.launches = append(slices.DeleteFunc(s.launches, func(t time.Time) bool { return time.Since(t) > time.Minute }), time.Now())
 	if len(s.launches) > maxLaunches {
-		return nil, fmt.Errorf("the background cluster exited %d times within a minute; see %s", maxLaunches, s.path(logFile))
+		return nil, fmt.Errorf("the background cluster exited %d times within a minute; see %s",
+			maxLaunches, s.path(logFile))
 	}
 	if err := errors.Join(l.readFiles(s.dir), l.save(s.dir), os.RemoveAll(s.path(startedFile))); err != nil {
 		return nil, err
@@ -235,7 +244,8 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 	}
 	select {
 	case err = <-exit:
-		return nil, lostError{fmt.Errorf("the background cluster exited during startup (%w); see %s", cmp.Or(err, errors.New("exit status 0")), s.path(logFile))}
+		return nil, lostError{fmt.Errorf("the background cluster exited during startup (%w); see %s",
+			cmp.Or(err, errors.New("exit status 0")), s.path(logFile))}
 	default:
 		return nil, fmt.Errorf("start the background cluster: %w; see %s", context.Cause(waiting), s.path(logFile))
 	}

@@ -53,8 +53,11 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 	case len(r.batches) > 0 && !r.addsTasks():
 		return fmt.Errorf("no cluster has batch %s; looked in %s", strings.Join(r.batches, " and "), s.looked)
 	default:
-		return &operate.Error{Code: operate.ExitUsage, Err: fmt.Errorf("multiple clusters are running on this machine; specify one by name "+
-			"or address: %s", strings.Join(names, ", "))}
+		return &operate.Error{
+			Code: operate.ExitUsage,
+			Err: fmt.Errorf("multiple clusters are running on this machine; specify one by name "+
+				"or address: %s", strings.Join(names, ", ")),
+		}
 	}
 	if len(candidates) > 1 {
 		s.hint = nameOf(chosen)

@@ -50,7 +50,8 @@ func TestDefaultsYieldToTheConfiguration(t *testing.T) {
 			}
 		}
 		loaded, err := l.load(defaults)
-		if err != nil || loaded.Options.Scheduler.BatchDirectory != filepath.Join(dir, "batches") || len(loaded.Options.Pools) != len(s.Options.Pools) {
+		if err != nil || loaded.Options.Scheduler.BatchDirectory != filepath.Join(dir, "batches") ||
+			len(loaded.Options.Pools) != len(s.Options.Pools) {
 			t.Errorf("%s: %v, %+v", k.yaml, err, loaded.Options)
 		}
 	}
@@ -60,10 +61,13 @@ func TestConfigurationsAreComparedByValue(t *testing.T) {
 	const plugin = "plugins: {cluster: {slurm: {config: {partition: a, options: [-H]}}}}\n"
 	first := launchWith(t, "slurm", plugin+"cluster: {n-workers: 2}")
 	for want, other := range map[string]*launch{
-		"":                                       launchWith(t, "", "# a comment\n"+plugin+"cluster: {manager: slurm}", "GDASK_CLUSTER__N_WORKERS=2", "OTHER=1"),
-		"cluster.manager cluster.n-workers":      launchWith(t, "", plugin),
-		"plugins.cluster.slurm.config.partition": launchWith(t, "slurm", strings.Replace(plugin, ": a", ": b", 1)+"cluster: {n-workers: 2}"),
-		"plugins.cluster.slurm.config.options":   launchWith(t, "slurm", strings.Replace(plugin, "-H", "-O", 1)+"cluster: {n-workers: 2}"),
+		"": launchWith(t,
+			"", "# a comment\n"+plugin+"cluster: {manager: slurm}", "GDASK_CLUSTER__N_WORKERS=2", "OTHER=1"),
+		"cluster.manager cluster.n-workers": launchWith(t, "", plugin),
+		"plugins.cluster.slurm.config.partition": launchWith(t,
+			"slurm", strings.Replace(plugin, ": a", ": b", 1)+"cluster: {n-workers: 2}"),
+		"plugins.cluster.slurm.config.options": launchWith(t,
+			"slurm", strings.Replace(plugin, "-H", "-O", 1)+"cluster: {n-workers: 2}"),
 	} {
 		for _, l := range []*launch{first, other} {
 			if _, err := l.resolve(os.TempDir()); err != nil {
@@ -149,7 +153,8 @@ func TestSessionGivesUp(t *testing.T) {
 		s := sessionWith(t, handler)
 		s.patience = 100 * time.Millisecond
 		_, err := s.Batches.List(t.Context(), batch.ListRequest{})
-		if e, ok := errors.AsType[*operate.Error](err); !ok || e.Code != operate.ExitNoCluster || !strings.Contains(err.Error(), "no response") {
+		if e, ok := errors.AsType[*operate.Error](err); !ok || e.Code != operate.ExitNoCluster ||
+			!strings.Contains(err.Error(), "no response") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

@@ -40,7 +40,8 @@ func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 	f.flags = cmd.Flags()
 	operate.AddSchedulerFile(f.flags, &f.file)
 	if mayStart {
-		f.flags.StringVar(&f.manager, "cluster", "", "run in the background cluster, with workers from this `manager`: local, ssh, slurm, kubernetes or a plugin")
+		f.flags.StringVar(&f.manager,
+			"cluster", "", "run in the background cluster, with workers from this `manager`: local, ssh, slurm, kubernetes or a plugin")
 	}
 }
 
@@ -69,8 +70,11 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 	s.Batches = s.call
 	named := f.file != "" || (address != "" && address != backgroundName)
 	if named && f.manager != "" {
-		return nil, &operate.Error{Code: operate.ExitUsage, Err: errors.New("--cluster applies to the background cluster; " +
-			"remove it, or remove the address or --scheduler-file")}
+		return nil, &operate.Error{
+			Code: operate.ExitUsage,
+			Err: errors.New("--cluster applies to the background cluster; " +
+				"remove it, or remove the address or --scheduler-file"),
+		}
 	}
 	s.chosen = address != "" || f.manager != ""
 	if variable, file := schedulerfile.FromEnvironment(f.program.Getenv); !named && (s.chosen || variable+file == "") {

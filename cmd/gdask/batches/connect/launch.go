@@ -70,7 +70,9 @@ func readLaunch(dir string) (*launch, error) {
 
 func (l *launch) save(dir string) error {
 	l.Version = launchVersion
-	return privatefile.Write(filepath.Join(dir, launchFile), func(w io.Writer) error { return msgpack.NewEncoder(w).Encode(l) })
+	return privatefile.Write(filepath.Join(dir, launchFile), func(w io.Writer) error {
+		return msgpack.NewEncoder(w).Encode(l)
+	})
 }
 
 // readFiles records the current content of the configuration files, and replaces the ones

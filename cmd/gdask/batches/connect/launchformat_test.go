@@ -26,13 +26,17 @@ func TestReadLaunch_Version1(t *testing.T) {
 	}
 
 	want := &launch{
-		Version:        1,
-		Files:          []configFile{{"/tmp/sample/cluster.yaml", []byte("cluster: {n-workers: 1, threads-per-worker: 3}\n")}},
-		Environ:        []string{"HOME=/tmp/sample", "PATH=/usr/bin:/bin"},
-		Directory:      "/tmp/sample",
-		Threads:        2,
-		Memory:         100 << 20,
-		Values:         map[string]string{"cluster.manager": "local", "cluster.n-workers": "1", "cluster.threads-per-worker": "3"},
+		Version:   1,
+		Files:     []configFile{{"/tmp/sample/cluster.yaml", []byte("cluster: {n-workers: 1, threads-per-worker: 3}\n")}},
+		Environ:   []string{"HOME=/tmp/sample", "PATH=/usr/bin:/bin"},
+		Directory: "/tmp/sample",
+		Threads:   2,
+		Memory:    100 << 20,
+		Values: map[string]string{
+			"cluster.manager":            "local",
+			"cluster.n-workers":          "1",
+			"cluster.threads-per-worker": "3",
+		},
 		BatchDirectory: "/tmp/sample/.local/state/gdask/background/node1/batches",
 	}
 	if !reflect.DeepEqual(got, want) {

@@ -75,7 +75,8 @@ func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error
 		reply, err := pool.CallRaw(ctx, f.Address, request)
 		if remote, ok := errors.AsType[*wire.RemoteError](err); ok && !errors.Is(err, knownerrors.ErrNotHandled) {
 			if strings.HasPrefix(remote.ExceptionText, "no operation ") {
-				return nil, fmt.Errorf("the scheduler at %s does not support batches; upgrade it to this release of gdask", f.Address)
+				return nil, fmt.Errorf("the scheduler at %s does not support batches; upgrade it to this release of gdask",
+					f.Address)
 			}
 			return nil, operate.WithoutRoute(err)
 		}

@@ -64,14 +64,17 @@ func ServeInBackground(ctx context.Context, dir string, run func(defaults []stri
 	path := filepath.Join(dir, startedFile)
 	defer func() { _ = os.Remove(path) }() // the next launch removes it too
 	return run(l.defaults(s, dir), func(c *cluster.LocalCluster) error {
-		f := cmp.Or(schedulerfile.Find(c.SchedulerAddress()), &schedulerfile.File{Address: c.SchedulerAddress(), Security: c.Security()})
+		f := cmp.Or(schedulerfile.Find(c.SchedulerAddress()),
+			&schedulerfile.File{Address: c.SchedulerAddress(), Security: c.Security()})
 		idle := idleTimeout
 		if s.Given("distributed.scheduler.idle-timeout") {
 			idle = s.Options.Scheduler.IdleTimeout
 		}
 		content := started{*f, os.Getpid(), describe(c.Pools(), idle)}
 		err := l.save(dir) // a file may have changed since the last launch
-		return errors.Join(err, privatefile.Write(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(content) }))
+		return errors.Join(err, privatefile.Write(path, func(w io.Writer) error {
+			return json.NewEncoder(w).Encode(content)
+		}))
 	})
 }
 

@@ -129,7 +129,9 @@ func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, 
 		case time.Since(lostAt) > s.patience:
 			return nil, s.giveUp(lost.error)
 		case time.Since(lostAt) > briefOutage:
-			s.outage.Do(func() { s.notef("lost the connection to the scheduler; trying to reconnect for up to %v", s.patience) })
+			s.outage.Do(func() {
+				s.notef("lost the connection to the scheduler; trying to reconnect for up to %v", s.patience)
+			})
 		}
 		if err := wait.Sleep(ctx, pause); err != nil {
 			return nil, err
@@ -138,7 +140,10 @@ func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, 
 }
 
 func (s *Session) giveUp(err error) error {
-	return &operate.Error{Code: operate.ExitNoCluster, Err: fmt.Errorf("no response from the scheduler for %v: %w", s.patience, err)}
+	return &operate.Error{
+		Code: operate.ExitNoCluster,
+		Err:  fmt.Errorf("no response from the scheduler for %v: %w", s.patience, err),
+	}
 }
 
 // explain adds to an unknown batch's error where it was looked for.

@@ -44,7 +44,10 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	if f.dir == "" && in.Dir != "" {
 		dir.Parts = []placeholder.Part{{Text: in.Dir}}
 	} else if in.Dir != "" {
-		dir = placeholder.Template{Type: placeholder.Path, Parts: slices.Insert(dir.Parts, 0, placeholder.Part{Text: in.Dir + "/"})}
+		dir = placeholder.Template{
+			Type:  placeholder.Path,
+			Parts: slices.Insert(dir.Parts, 0, placeholder.Part{Text: in.Dir + "/"}),
+		}
 	}
 	d.identify("directory", filepath.Clean(in.path(f.dir)))
 	spec := map[string]any{"args": argv, "dir": specValue(dir), "env": env}
@@ -134,7 +137,8 @@ func checkFiles(it *items, dir placeholder.Template, files map[string]placeholde
 			case before.reads != now.reads:
 				return fmt.Errorf("%q is a task's --stdin, and would be overwritten with output; choose another name", name)
 			case !now.reads && before != now:
-				return fmt.Errorf("--%s %q would overwrite the output of task %d; add {#} to the name", stream, name, before.index)
+				return fmt.Errorf("--%s %q would overwrite the output of task %d; add {#} to the name",
+					stream, name, before.index)
 			}
 		}
 		return nil

@@ -44,7 +44,9 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 	header := quotedText().ReplaceAllString(string(data[at[2]:at[3]]), "x")
 	if delimiters == nil {
 		delimiters = slices.DeleteFunc([]rune(",;\t"), func(r rune) bool { return !strings.ContainsRune(header, r) })
-		slices.SortStableFunc(delimiters, func(a, b rune) int { return strings.Count(header, string(b)) - strings.Count(header, string(a)) })
+		slices.SortStableFunc(delimiters, func(a, b rune) int {
+			return strings.Count(header, string(b)) - strings.Count(header, string(a))
+		})
 	}
 	if len(delimiters) == 0 {
 		delimiters = []rune{','}
@@ -55,7 +57,8 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 		t := &table{delimiter: delimiter}
 		s := string(delimiter)
 		// A file that has "a, b" as its header also puts spaces before its values.
-		padded := delimiter != '\t' && strings.Contains(header, s) && strings.Count(header, s) == strings.Count(header, s+" ")
+		padded := delimiter != '\t' && strings.Contains(header, s) &&
+			strings.Count(header, s) == strings.Count(header, s+" ")
 		if err := t.read(data, padded); err != nil {
 			first = cmp.Or(first, err)
 		} else if found != nil {
@@ -100,7 +103,8 @@ func (t *table) read(data []byte, padded bool) error {
 		if errors.Is(err, io.EOF) {
 			return nil
 		} else if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
-			return fmt.Errorf(`line %d: %w; enclose the field in quotes, and write each quote in it as ""`, syntax.StartLine, syntax.Err)
+			return fmt.Errorf(`line %d: %w; enclose the field in quotes, and write each quote in it as ""`,
+				syntax.StartLine, syntax.Err)
 		} else if err != nil {
 			return fmt.Errorf("line 1: %w", err)
 		}

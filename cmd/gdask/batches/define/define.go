@@ -53,7 +53,12 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 		return nil, err
 	}
 	d := &Definition{showDir: f.dir != "", Request: batch.SubmitRequest{
-		ID: rand.Text(), Name: f.name, Runtime: f.Runtime, After: f.after, Command: quoteAll(args), Identity: map[string]string{},
+		ID:       rand.Text(),
+		Name:     f.name,
+		Runtime:  f.Runtime,
+		After:    f.after,
+		Command:  quoteAll(args),
+		Identity: map[string]string{},
 	}}
 	if err := f.options(&d.Request.Options); err != nil {
 		return nil, err
@@ -78,7 +83,8 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	}
 	d.Warnings = p.warnings
 	if d.ignoresRows() {
-		d.Warnings = append(d.Warnings, "the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM")
+		d.Warnings = append(d.Warnings,
+			"the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM")
 	}
 	d.identify("runtime", f.Runtime)
 	d.identify("column names", d.items.names...)
@@ -89,7 +95,8 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 // ignoresRows reports whether all lines or rows give the same command. Users of xargs expect
 // them to be appended.
 func (d *Definition) ignoresRows() bool {
-	if r := &d.Request; r.Runtime == command.Runtime && r.Items.Columns > 0 && d.Tasks > 0 && !strings.Contains(r.Command, "GDASK_I") {
+	if r := &d.Request; r.Runtime == command.Runtime && r.Items.Columns > 0 && d.Tasks > 0 &&
+		!strings.Contains(r.Command, "GDASK_I") {
 		filled, err := placeholder.Fill(r.Spec, 1, d.items.Row(1))
 		return err == nil && bytes.Equal(filled, r.Spec)
 	}
@@ -111,11 +118,13 @@ func (f *Flags) check() error {
 	}
 	switch {
 	case len(sources) > 1:
-		return usagef("--%s and --%s cannot be combined; for several values per task, use --csv alone", sources[0], sources[1])
+		return usagef("--%s and --%s cannot be combined; for several values per task, use --csv alone",
+			sources[0], sources[1])
 	case f.null && f.eachLine == "":
 		return usagef("--null requires --each-line")
 	case f.Runtime == "go" || f.Runtime == "python":
-		return usagef("runtime %s runs functions, which only programs can submit; to run a program, omit --runtime", f.Runtime)
+		return usagef("runtime %s runs functions, which only programs can submit; to run a program, omit --runtime",
+			f.Runtime)
 	}
 	if err := batch.CheckName(f.name); f.name != "" && err != nil {
 		return &UsageError{err}

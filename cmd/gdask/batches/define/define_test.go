@@ -89,7 +89,8 @@ func TestEquivalentInputs(t *testing.T) {
 			d, err := define(input, flags, "true")
 			if err != nil {
 				t.Errorf("%q: %v", input, err)
-			} else if !reflect.DeepEqual(d.Request.Items, clean.Request.Items) || !maps.Equal(d.Request.Identity, clean.Request.Identity) {
+			} else if !reflect.DeepEqual(d.Request.Items, clean.Request.Items) ||
+				!maps.Equal(d.Request.Identity, clean.Request.Identity) {
 				t.Errorf("%q gives %q with columns %q", input, d.Request.Items.Rows, d.items.names)
 			}
 		}
@@ -224,8 +225,11 @@ func TestIdentityAndEnvironment(t *testing.T) {
 		t.Errorf("environment %q, label %q", got, base.Label)
 	}
 	changed := map[string]batch.SubmitRequest{
-		"": request("/d", "a", "--retries 2 --dir .", "bin/e"), "directory": request("/e", "a", "", "bin/e"),
-		"column names": request("/d", "b", "", "bin/e"), "command": request("/d", "a", "", "e"), "--shell": request("/d", "a", "--shell", "bin/e"),
+		"":             request("/d", "a", "--retries 2 --dir .", "bin/e"),
+		"directory":    request("/e", "a", "", "bin/e"),
+		"column names": request("/d", "b", "", "bin/e"),
+		"command":      request("/d", "a", "", "e"),
+		"--shell":      request("/d", "a", "--shell", "bin/e"),
 	}
 	for _, flag := range []string{"--env", "--stdin", "--stdout", "--stderr", "--after"} {
 		changed[flag] = request("/d", "a", flag+" a=b", "bin/e")
@@ -248,8 +252,15 @@ func TestOptionFlags(t *testing.T) {
 		return o, err
 	}
 	got, err := apply("--memory 1GiB --resources GPU=1,a=0.5 --time-limit 30m --priority -1 --limit 0 --retries 2 --max-failures 3")
-	want := batch.Options{Threads: 4, Memory: 1 << 30, Resources: map[string]float64{"GPU": 1, "a": 0.5},
-		TimeLimit: 30 * time.Minute, Priority: -1, Retries: 2, MaxFailures: 3}
+	want := batch.Options{
+		Threads:     4,
+		Memory:      1 << 30,
+		Resources:   map[string]float64{"GPU": 1, "a": 0.5},
+		TimeLimit:   30 * time.Minute,
+		Priority:    -1,
+		Retries:     2,
+		MaxFailures: 3,
+	}
 	if !reflect.DeepEqual(got, want) || err != nil {
 		t.Errorf("got %+v, %v", got, err)
 	}

@@ -44,13 +44,16 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 	set.StringVar(&f.name, "name", "", "`name` of the batch; submitting the same batch again resumes it")
 	set.StringSliceVar(&f.after, "after", nil, "start when this `batch` has succeeded (repeatable)")
 	flagvalue.BoolVar(set, &f.DryRun, "dry-run", false, "print the commands instead of submitting them")
-	flagvalue.BoolVar(set, &f.shell, "shell", false, "run the command as a /bin/sh script; the shell does not parse the values of placeholders")
-	set.StringArrayVar(&f.env, "env", nil, "set an environment variable, as `NAME=VALUE`, or pass one on, as NAME (repeatable)")
+	flagvalue.BoolVar(set, &f.shell, "shell", false,
+		"run the command as a /bin/sh script; the shell does not parse the values of placeholders")
+	set.StringArrayVar(&f.env, "env", nil,
+		"set an environment variable, as `NAME=VALUE`, or pass one on, as NAME (repeatable)")
 	set.StringVar(&f.dir, "dir", "", "working `directory` of the tasks (default the current one)")
 	set.StringVar(&f.stdin, "stdin", "", "`file` that a task reads as standard input")
 	set.StringVar(&f.stdout, "stdout", "", "`file` that receives a task's standard output, such as logs/{#}.out (default kept by the scheduler)")
 	set.StringVar(&f.stderr, "stderr", "", "`file` that receives a task's standard error (default kept by the scheduler)")
-	set.StringVar(&f.Runtime, "runtime", command.Runtime, "`name` of the runtime; other runtimes take FIELD=VALUE arguments, which --help then lists")
+	set.StringVar(&f.Runtime, "runtime", command.Runtime,
+		"`name` of the runtime; other runtimes take FIELD=VALUE arguments, which --help then lists")
 	f.options = AddOptionFlags(set)
 }
 
@@ -60,12 +63,14 @@ func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
 	var given batch.Options
 	flagvalue.IntVar(set, &given.Threads, "threads", "", 0, "threads that each task occupies (default 1)")
 	memory := set.String("memory", "", "memory to reserve for each task, as a `size` such as 4GiB; not enforced")
-	resources := set.StringArray("resources", nil, "resource `amounts` that each task needs, such as \"GPU=1 licenses=2\"")
+	resources := set.StringArray("resources", nil,
+		"resource `amounts` that each task needs, such as \"GPU=1 licenses=2\"")
 	flagvalue.DurationVar(set, &given.TimeLimit, "time-limit", 0, "kill a task that runs longer than this, such as 30m")
 	priority := set.String("priority", "", "tasks with a higher `number` run first (default 0)")
 	flagvalue.IntVar(set, &given.Limit, "limit", "", 0, "run at most this many tasks at a time")
 	flagvalue.IntVar(set, &given.Retries, "retries", "", 0, "run a failed task again up to this many times")
-	flagvalue.IntVar(set, &given.MaxFailures, "max-failures", "", 0, "cancel the rest of the batch once this many tasks have failed")
+	flagvalue.IntVar(set, &given.MaxFailures, "max-failures", "", 0,
+		"cancel the rest of the batch once this many tasks have failed")
 	return func(o *batch.Options) (first error) {
 		set.VisitAll(func(flag *pflag.Flag) {
 			if !flag.Changed || first != nil {

@@ -123,7 +123,11 @@ func parseArray(text string) (ranges []batch.Range, _ error) {
 		if last < first || step == 0 {
 			return nil, fmt.Errorf("%q must count upward, in steps of at least 1", part)
 		}
-		ranges = append(ranges, batch.Range{First: first, Step: step, Count: int(min((last-first)/step, batch.MaxTasks)) + 1})
+		ranges = append(ranges, batch.Range{
+			First: first,
+			Step:  step,
+			Count: int(min((last-first)/step, batch.MaxTasks)) + 1,
+		})
 	}
 	return ranges, nil
 }

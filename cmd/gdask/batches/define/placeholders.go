@@ -48,7 +48,8 @@ func (p *parser) match(text string) (placeholder.Part, int) {
 	case m[1] == "#":
 		return placeholder.Part{}, len(m[0])
 	case generic && p.Columns > 1:
-		p.failf("%s is ambiguous, because %s has several columns; use one of {%s}", m[0], p.source, strings.Join(p.names, m[1]+"}, {")+m[1])
+		p.failf("%s is ambiguous, because %s has several columns; use one of {%s}",
+			m[0], p.source, strings.Join(p.names, m[1]+"}, {")+m[1])
 	case generic && p.Columns+len(p.Ranges) > 0: // without items, find -exec needs its braces
 		return placeholder.Part{Field: 1, Modifier: m[1]}, len(m[0])
 	}
@@ -79,9 +80,11 @@ func (p *parser) finish() error {
 		switch {
 		case name == "print" || name == "next" || name == "exit": // awk
 		case closest != "" && !p.used[slices.Index(p.names, closest)+1]:
-			p.failf("%s has no column %q; did you mean {%s}? If the braces are not a placeholder, write { %[2]s }", p.source, name, closest)
+			p.failf("%s has no column %q; did you mean {%s}? If the braces are not a placeholder, write { %[2]s }",
+				p.source, name, closest)
 		case closest != "" || !strings.Contains(name, " "):
-			p.warnf("{%s} is left unchanged, because the columns of %s are: %s", name, p.source, strings.Join(p.names, ", "))
+			p.warnf("{%s} is left unchanged, because the columns of %s are: %s",
+				name, p.source, strings.Join(p.names, ", "))
 		}
 	}
 	return p.err

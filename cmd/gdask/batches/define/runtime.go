@@ -83,7 +83,8 @@ func (f *Flags) runtimeSpec(d *Definition, p *parser, args []string, in Input) e
 func buildSpec(d *Definition, p *parser, args []string, in Input) (err error) {
 	var s schema
 	if json.Unmarshal(in.Schema, &s) != nil {
-		p.warnf("no schema is known for runtime %s, so values that are valid JSON are sent as JSON, and only workers check them", d.Request.Runtime)
+		p.warnf("no schema is known for runtime %s, so values that are valid JSON are sent as JSON, and only workers check them",
+			d.Request.Runtime)
 	}
 	spec := map[string]any{}
 	identity := []string{}

@@ -252,7 +252,8 @@ func (s *script) heredocTexts() {
 		delimiter := strings.NewReplacer(`'`, "", `"`, "", `\`, "").Replace(m[2])
 		size, last := 0, 0
 		for line := range strings.Lines(s.rest) {
-			if text := strings.TrimSuffix(line, "\n"); text == delimiter || (m[1] == "-" && strings.TrimLeft(text, "\t") == delimiter) {
+			if text := strings.TrimSuffix(line, "\n"); text == delimiter ||
+				(m[1] == "-" && strings.TrimLeft(text, "\t") == delimiter) {
 				last = len(line)
 				break
 			}
@@ -283,7 +284,8 @@ func (s *script) checkCommand(words []string, values [][]placeholder.Part, neste
 		switch {
 		case name == "eval" || name == "let" || name == "trap" || name == "alias":
 			s.evaluated("in "+name, values[i])
-		case name == "[[" && (comparison().MatchString(words[i-1]) || (i+1 < len(words) && comparison().MatchString(words[i+1]))),
+		case name == "[[" && (comparison().MatchString(words[i-1]) ||
+			(i+1 < len(words) && comparison().MatchString(words[i+1]))),
 			subscript().MatchString(word) && strings.Contains(word[:strings.IndexByte(word, ']')], "{"):
 			s.evaluated("in arithmetic", values[i])
 		case isScript(words, i):
@@ -308,7 +310,8 @@ func isScript(words []string, i int) bool {
 
 func (s *script) evaluated(where string, parts []placeholder.Part) {
 	if err := s.requireIntegers(parts); err != nil {
-		s.failf("%w, and the shell would evaluate it %s; pass the placeholder as an argument of a command instead", err, where)
+		s.failf("%w, and the shell would evaluate it %s; pass the placeholder as an argument of a command instead",
+			err, where)
 	}
 }
 

@@ -72,7 +72,8 @@ func TestShellRefusals(t *testing.T) {
 		"echo $(({}))", `echo "$[{}]"`, "(({}))", "let x={}", "[[ a && {} -eq 1 ]]", "a[{}]=1", "echo >& {}",
 		"if x=1 eval echo '{}'; then :; fi", `echo $(env bash -ec "cat {}")`, "trap 'rm {}' EXIT", `sh -c -- "cat {}"`,
 	} {
-		expect(t, script, outcome(define("1\n010\n", "--each-line - --shell", script)), `usage: standard input, line 2: "010" is not a plain integer…`)
+		expect(t, script, outcome(define("1\n010\n", "--each-line - --shell", script)),
+			`usage: standard input, line 2: "010" is not a plain integer…`)
 	}
 	for _, script := range []string{
 		"echo ${x:-{}}", "echo $'{}'", `echo $'\'' {}`, "cat <<'E'\n{}\nE", "cat <<{}", "echo `echo \\`echo {}\\``", `echo "$(case a in a) echo {};; esac)"`,

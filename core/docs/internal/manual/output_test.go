@@ -38,7 +38,10 @@ func TestPrintedTextMayDifferWherePagesHaveDots(t *testing.T) {
 }
 
 func TestTheFirstLineThatDiffersIsNamed(t *testing.T) {
-	for printed, says := range map[string]string{"a\n...\nx\n": `output mismatch: expected "b"`, "a\nb\nc\nd\n": "expected end of output"} {
+	for printed, says := range map[string]string{
+		"a\n...\nx\n":  `output mismatch: expected "b"`,
+		"a\nb\nc\nd\n": "expected end of output",
+	} {
 		if err := Printed("a\nb\nc\n", printed); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("error %v, want %q", err, says)
 		}

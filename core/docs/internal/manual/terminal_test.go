@@ -83,7 +83,10 @@ func TestSilentCommandsTimeOutWithTheirOutput(t *testing.T) {
 
 func TestWhatRunsInAnotherTerminalIsInterruptedAtTheEnd(t *testing.T) {
 	terminal := open(t, time.Minute)
-	server := Block{Text: "trap 'echo interrupted >end; exit' INT\necho ready\necho more\nwhile true; do sleep 0.1; done\n", Prints: new("ready\n")}
+	server := Block{
+		Text:   "trap 'echo interrupted >end; exit' INT\necho ready\necho more\nwhile true; do sleep 0.1; done\n",
+		Prints: new("ready\n"),
+	}
 	if err := terminal.TypeElsewhere(server); err != nil {
 		t.Fatal(err)
 	}

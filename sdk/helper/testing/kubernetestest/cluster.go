@@ -70,7 +70,8 @@ func Start(t testing.TB, nodes int) *Cluster {
 		if _, err := exec.LookPath(name); err == nil {
 			continue
 		}
-		message := fmt.Sprintf("test requires %s; install %s, and set KUBERNETES_BIN to their directory", name, strings.Join(programs, ", "))
+		message := fmt.Sprintf("test requires %s; install %s, and set KUBERNETES_BIN to their directory",
+			name, strings.Join(programs, ", "))
 		if os.Getenv("CI") != "" && os.Getenv("KUBERNETES_BIN") != "" {
 			t.Fatal(message)
 		}
@@ -117,7 +118,8 @@ func (c *Cluster) start() error {
 	if err := c.awaitServer(); err != nil {
 		return err
 	}
-	_, err = c.startProgram("kube-scheduler", "--kubeconfig="+c.path("kubeconfig"), "--leader-elect=false", "--secure-port=0")
+	_, err = c.startProgram("kube-scheduler", "--kubeconfig="+c.path("kubeconfig"),
+		"--leader-elect=false", "--secure-port=0")
 	return err
 }
 
@@ -142,15 +144,23 @@ func (c *Cluster) writeFiles() error {
 		return []any{map[string]any{"name": name, kind: fields}}
 	}
 	config, err := json.Marshal(map[string]any{
-		"apiVersion": "v1", "kind": "Config", "current-context": "test",
-		"clusters": named("test", "cluster", map[string]any{"server": c.url(), "certificate-authority": c.path("apiserver.crt")}),
+		"apiVersion":      "v1",
+		"kind":            "Config",
+		"current-context": "test",
+		"clusters": named("test", "cluster", map[string]any{
+			"server":                c.url(),
+			"certificate-authority": c.path("apiserver.crt"),
+		}),
 		"users":    named("test", "user", map[string]any{"token": token}),
 		"contexts": named("test", "context", map[string]any{"cluster": "test", "user": "test"}),
 	})
 	return errors.Join(err,
 		os.WriteFile(c.path("kubeconfig"), config, 0o600),
 		os.WriteFile(c.path("tokens"), []byte(token+`,admin,admin,"system:masters"`+"\n"), 0o600),
-		os.WriteFile(c.path("key"), pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}), 0o600))
+		os.WriteFile(c.path("key"), pem.EncodeToMemory(&pem.Block{
+			Type:  "RSA PRIVATE KEY",
+			Bytes: x509.MarshalPKCS1PrivateKey(key),
+		}), 0o600))
 }
 
 func (c *Cluster) url() string { return fmt.Sprintf("https://127.0.0.1:%d", c.port) }

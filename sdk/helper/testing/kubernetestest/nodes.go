@@ -42,7 +42,12 @@ type event struct {
 // finishes.
 func (c *Cluster) startNodes(count int) {
 	c.t.Helper()
-	n := &nodes{api: c.api, dir: c.path("pods"), pods: map[string]*runningPod{}, fail: func(err error) { c.t.Errorf("nodes: %v", err) }}
+	n := &nodes{
+		api:  c.api,
+		dir:  c.path("pods"),
+		pods: map[string]*runningPod{},
+		fail: func(err error) { c.t.Errorf("nodes: %v", err) },
+	}
 	n.logs = httptest.NewTLSServer(http.HandlerFunc(n.serveLogs))
 	if err := os.Mkdir(n.dir, 0o700); err != nil {
 		c.t.Fatal(err)
@@ -76,7 +81,8 @@ func (n *nodes) register(ctx context.Context, name string) error {
 	return n.api.call(ctx, http.MethodPost, "/api/v1/nodes", map[string]any{
 		"metadata": map[string]any{"name": name, "labels": map[string]any{"kubernetes.io/hostname": name}},
 		"status": map[string]any{
-			"capacity": resources, "allocatable": resources,
+			"capacity":        resources,
+			"allocatable":     resources,
 			"addresses":       []any{map[string]any{"type": "InternalIP", "address": "127.0.0.1"}},
 			"daemonEndpoints": map[string]any{"kubeletEndpoint": map[string]any{"Port": number}},
 			"conditions":      []any{map[string]any{"type": "Ready", "status": "True"}},
@@ -138,7 +144,8 @@ func (n *nodes) serveLogs(w http.ResponseWriter, r *http.Request) {
 	}
 	text, err := os.ReadFile(n.logPath(parts[3]))
 	if err != nil {
-		http.Error(w, fmt.Sprintf("container %q in pod %q is waiting to start", parts[4], parts[3]), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("container %q in pod %q is waiting to start", parts[4], parts[3]),
+			http.StatusBadRequest)
 		return
 	}
 	lines := slices.Collect(strings.Lines(string(text)))

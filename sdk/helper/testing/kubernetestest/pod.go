@@ -72,8 +72,14 @@ func (r *runningPod) path() string {
 // report updates the pod's status. state is the container's state.
 func (r *runningPod) report(ctx context.Context, phase, reason string, state map[string]any) {
 	status := map[string]any{
-		"phase": phase, "containerStatuses": []any{map[string]any{
-			"name": r.pod.Spec.Containers[0].Name, "image": Image, "imageID": Image, "ready": phase == "Running", "restartCount": 0, "state": state,
+		"phase": phase,
+		"containerStatuses": []any{map[string]any{
+			"name":         r.pod.Spec.Containers[0].Name,
+			"image":        Image,
+			"imageID":      Image,
+			"ready":        phase == "Running",
+			"restartCount": 0,
+			"state":        state,
 		}},
 	}
 	if phase == "Running" {
@@ -199,7 +205,10 @@ func (r *runningPod) reportEnd(ctx context.Context, code int, containerReason, m
 		phase = "Failed"
 	}
 	r.report(ctx, phase, reason, map[string]any{"terminated": map[string]any{
-		"exitCode": code, "reason": containerReason, "message": message, "finishedAt": time.Now().UTC().Format(time.RFC3339),
+		"exitCode":   code,
+		"reason":     containerReason,
+		"message":    message,
+		"finishedAt": time.Now().UTC().Format(time.RFC3339),
 	}})
 }
 

@@ -362,7 +362,8 @@ func Same(a, b reflect.Value) bool {
 	}
 	switch a.Kind() {
 	case reflect.Float32, reflect.Float64:
-		return math.Float64bits(a.Float()) == math.Float64bits(b.Float()) || (a.Float() != a.Float() && b.Float() != b.Float())
+		return math.Float64bits(a.Float()) == math.Float64bits(b.Float()) ||
+			(a.Float() != a.Float() && b.Float() != b.Float())
 	case reflect.Pointer, reflect.Interface:
 		return a.IsNil() == b.IsNil() && (a.IsNil() || Same(a.Elem(), b.Elem()))
 	case reflect.Slice:

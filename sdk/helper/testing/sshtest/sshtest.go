@@ -70,8 +70,11 @@ func Start(t testing.TB, n int) *Hosts {
 	h := &Hosts{t: t, directory: t.TempDir()}
 	h.makeKey("key")
 	h.Options = map[string]any{
-		"IdentityFile": h.path("key"), "IdentitiesOnly": "yes", "IdentityAgent": "none",
-		"UserKnownHostsFile": h.path("known_hosts"), "GlobalKnownHostsFile": "/dev/null",
+		"IdentityFile":         h.path("key"),
+		"IdentitiesOnly":       "yes",
+		"IdentityAgent":        "none",
+		"UserKnownHostsFile":   h.path("known_hosts"),
+		"GlobalKnownHostsFile": "/dev/null",
 	}
 	me, err := user.Current()
 	if err != nil {

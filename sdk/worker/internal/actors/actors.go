@@ -143,7 +143,8 @@ func (a *Actor) As(t reflect.Type) (any, error) {
 	}
 	v, err := task.DecodeValue(a.ref().Opaque(), t)
 	if err != nil {
-		return nil, fmt.Errorf("worker: %s is an actor of type %T; tasks receive a handle to it, which cannot be converted to %s: %w", a.key, a.object, t, err)
+		return nil, fmt.Errorf("worker: %s is an actor of type %T; tasks receive a handle to it, which cannot be converted to %s: %w",
+			a.key, a.object, t, err)
 	}
 	return v, nil
 }

@@ -37,7 +37,8 @@ func (as *Actors) parse(op string, request wire.Opaque) (*Actor, *call, error) {
 	}
 	a := as.find(key)
 	if a == nil {
-		return nil, nil, fmt.Errorf("worker: %s: actor %s not found on %s; it may have been released or be on another worker", op, key, as.settings.Address)
+		return nil, nil, fmt.Errorf("worker: %s: actor %s not found on %s; it may have been released or be on another worker",
+			op, key, as.settings.Address)
 	}
 	if op == OpAttribute {
 		name, _ := request.Field("attribute")

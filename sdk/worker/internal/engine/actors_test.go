@@ -80,7 +80,9 @@ func TestActorsAnswerCalls(t *testing.T) {
 			t.Errorf("%v, %v", n, err)
 		}
 		for method, want := range map[string]string{
-			"Quit": "runtime.Goexit", "Rite": "did you mean \"Write\"", "Broken": "a channel",
+			"Quit":   "runtime.Goexit",
+			"Rite":   "did you mean \"Write\"",
+			"Broken": "a channel",
 		} {
 			if _, err := callActor(t, w, method); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v; want %q", method, err, want)

@@ -46,7 +46,9 @@ func (w *Worker) send(s *taskState, stream *wire.Stream, messages []wire.Msg) {
 		stream.Send(messages...)
 	case waiting == 0:
 		h.messages = append(h.messages, messages...)
-		h.timer = time.AfterFunc(maxReportDelay, func() { w.inbox.Post(func(s *taskState) { s.held.due = len(s.held.messages) > 0 }) })
+		h.timer = time.AfterFunc(maxReportDelay, func() {
+			w.inbox.Post(func(s *taskState) { s.held.due = len(s.held.messages) > 0 })
+		})
 	}
 }
 

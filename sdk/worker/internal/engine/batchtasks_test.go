@@ -24,8 +24,11 @@ import (
 
 func batchTask(index int) *wire.ComputeTask {
 	return &wire.ComputeTask{
-		Key: wire.StrKey(fmt.Sprint("b#1-", index)), RunID: 1, Runtime: "own", RunSpec: wire.StringOpaque("spec"),
-		Item: &wire.BatchItem{Task: wire.BatchTask{Batch: 1, ID: "id", Index: index}},
+		Key:     wire.StrKey(fmt.Sprint("b#1-", index)),
+		RunID:   1,
+		Runtime: "own",
+		RunSpec: wire.StringOpaque("spec"),
+		Item:    &wire.BatchItem{Task: wire.BatchTask{Batch: 1, ID: "id", Index: index}},
 	}
 }
 
@@ -79,7 +82,10 @@ func untilCancelled(ctx context.Context, _ *exec.Run) (any, error) {
 func TestOutcomesOfBatchTasks(t *testing.T) {
 	long := strings.Repeat("é", 200)
 	odd := map[string]any{
-		"b": []byte{255}, "f": []float64{math.NaN(), math.Inf(-1), 0.5}, "m": map[int]string{1: "<\n>"}, "n": uint64(math.MaxUint64),
+		"b": []byte{255},
+		"f": []float64{math.NaN(), math.Inf(-1), 0.5},
+		"m": map[int]string{1: "<\n>"},
+		"n": uint64(math.MaxUint64),
 		"t": time.Date(2020, 1, 2, 3, 4, 5, 0, time.FixedZone("", 3600)),
 	}
 	const oddJSON = `{"b":"/w==","f":["NaN","-Infinity",0.5],"m":{"1":"<\n>"},"n":18446744073709551615,"t":"2020-01-02T02:04:05Z"}` + "\n"
@@ -89,31 +95,62 @@ func TestOutcomesOfBatchTasks(t *testing.T) {
 		code                           int
 		status, detail, stdout, stderr string
 	}{
-		"command":        {run: printing("a", 1, nil), change: func(m *wire.ComputeTask) { m.Runtime = command.Runtime }, stdout: "a"},
+		"command": {
+			run:    printing("a", 1, nil),
+			change: func(m *wire.ComputeTask) { m.Runtime = command.Runtime },
+			stdout: "a",
+		},
 		"result":         {run: printing("a", []int{1}, nil), stdout: "a\n[1]\n"},
 		"only output":    {run: printing("a", nil, nil), stdout: "a"},
 		"nothing":        {run: printing("", nil, nil), stdout: "null\n"},
 		"encoded result": {run: encoded(odd), stdout: oddJSON},
 		"Go result":      {run: printing("", odd, nil), stdout: oddJSON},
-		"array":          {run: encoded(task.Array[int64]{Shape: []int{2, 1}, Data: []int64{1, 2}}), stdout: `{"Data":[1,2],"Shape":[2,1]}` + "\n"},
+		"array": {
+			run:    encoded(task.Array[int64]{Shape: []int{2, 1}, Data: []int64{1, 2}}),
+			stdout: `{"Data":[1,2],"Shape":[2,1]}` + "\n",
+		},
 		"not JSON": {
-			run: printing("", make(chan int), nil), code: 1, status: "error",
+			run:    printing("", make(chan int), nil),
+			code:   1,
+			status: "error",
 			detail: "cannot print the task's result as JSON: result is a chan int, which cannot be sent",
 			stderr: "cannot print the task's result as JSON: result is a chan int, which cannot be sent\n",
 		},
 		"exit code": {
-			run:  printing("a", nil, fmt.Errorf("wrapped: %w", &command.Error{ExitCode: 3, Status: "exit code 3", Detail: "why"})),
-			code: 3, status: "exit code 3", detail: "why", stdout: "a",
+			run:    printing("a", nil, fmt.Errorf("wrapped: %w", &command.Error{ExitCode: 3, Status: "exit code 3", Detail: "why"})),
+			code:   3,
+			status: "exit code 3",
+			detail: "why",
+			stdout: "a",
 		},
-		"error":      {run: printing("", nil, errors.New("one\ntwo")), code: 1, status: "error", detail: "one", stderr: "one\ntwo\n"},
-		"long error": {run: printing("", nil, errors.New(long)), code: 1, status: "error", detail: long[:296] + "...", stderr: long + "\n"},
-		"time limit": {run: untilCancelled, change: func(m *wire.ComputeTask) { m.Timeout = 60 }, code: 124, status: "time limit of 1m exceeded"},
+		"error": {
+			run:    printing("", nil, errors.New("one\ntwo")),
+			code:   1,
+			status: "error",
+			detail: "one",
+			stderr: "one\ntwo\n",
+		},
+		"long error": {
+			run:    printing("", nil, errors.New(long)),
+			code:   1,
+			status: "error",
+			detail: long[:296] + "...",
+			stderr: long + "\n",
+		},
+		"time limit": {
+			run:    untilCancelled,
+			change: func(m *wire.ComputeTask) { m.Timeout = 60 },
+			code:   124,
+			status: "time limit of 1m exceeded",
+		},
 		"overdue": {
 			run: func(context.Context, *exec.Run) (any, error) {
 				<-time.After(time.Minute + 20*time.Second)
 				return 1, nil
 			},
-			change: func(m *wire.ComputeTask) { m.Timeout = 70 }, code: 124, status: "time limit of 1m10s exceeded",
+			change: func(m *wire.ComputeTask) { m.Timeout = 70 },
+			code:   124,
+			status: "time limit of 1m10s exceeded",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -125,7 +162,8 @@ func TestOutcomesOfBatchTasks(t *testing.T) {
 				}
 				ss.Send(m)
 				o := nextOutcome(ss)
-				if o.Task != m.Item.Task || o.ExitCode != c.code || o.Status != c.status || o.Detail != c.detail || o.Interrupted ||
+				if o.Task != m.Item.Task || o.ExitCode != c.code || o.Status != c.status || o.Detail != c.detail ||
+					o.Interrupted ||
 					string(o.Stdout.Data) != c.stdout || string(o.Stderr.Data) != c.stderr {
 					t.Errorf("got %+v with stdout %q and stderr %q", o, o.Stdout.Data, o.Stderr.Data)
 				}
@@ -162,7 +200,8 @@ func TestLiveOutputAndRetriesByTheClass(t *testing.T) {
 		next <- struct{}{}
 		second := read()
 		next <- struct{}{}
-		if first.Run != 1 || first.Stderr.Offset != 2 || string(first.Stderr.Data) != "ll 1" || second.Run <= 1 || string(second.Stderr.Data) != "ll 2" {
+		if first.Run != 1 || first.Stderr.Offset != 2 || string(first.Stderr.Data) != "ll 1" || second.Run <= 1 ||
+			string(second.Stderr.Data) != "ll 2" {
 			t.Errorf("got %+v, then %+v", first, second)
 		}
 		if o := nextOutcome(ss); string(o.Stderr.Data) != "call 2" || read().Run != 0 {
@@ -177,7 +216,8 @@ func TestOnlyTheSchedulersCancellationYieldsAnOutcome(t *testing.T) {
 		ss.Send(batchTask(1), batchTask(2))
 		synctest.Wait()
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{batchTask(1).Key}})
-		if o := fakescheduler.Receive[*wire.Outcome](ss); !o.Interrupted || o.Task.Index != 1 || o.Status != "cancelled" || o.Stderr.Size > 0 {
+		if o := fakescheduler.Receive[*wire.Outcome](ss); !o.Interrupted || o.Task.Index != 1 ||
+			o.Status != "cancelled" || o.Stderr.Size > 0 {
 			t.Errorf("got %+v", o)
 		}
 		synctest.Wait()
@@ -295,7 +335,10 @@ func TestTheSpecIsFilledInBeforeExecute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		echo := func(_ context.Context, r *exec.Run) (any, error) { return r.Spec().Text(), nil }
 		_, w, ss := startBatchWorker(t, Settings{Execute: echo}, nil)
-		template, _ := placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Field: 1}, {Text: "-"}, {}}}.MarshalMsg(nil)
+		template, _ := placeholder.Template{
+			Type:  placeholder.String,
+			Parts: []placeholder.Part{{Field: 1}, {Text: "-"}, {}},
+		}.MarshalMsg(nil)
 		good, bad := batchTask(4), batchTask(5)
 		good.RunSpec.Raw = template
 		good.Item.Fields = []string{"item"}

@@ -43,7 +43,11 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 		page.ServeHTTP(rw, r)
 	})
 	host, _, _ := net.SplitHostPort(w.settings.DashboardAddress) // already validated by Listen
-	policy := httpserver.Policy{Hosts: append([]string{host}, w.settings.DashboardHosts...), Health: "/health", Monitoring: []string{"/ready", "/metrics"}}
+	policy := httpserver.Policy{
+		Hosts:      append([]string{host}, w.settings.DashboardHosts...),
+		Health:     "/health",
+		Monitoring: []string{"/ready", "/metrics"},
+	}
 	handler := httpserver.Protect(mux, policy) //nolint:contextcheck // all requests share the host name lookup
 	d := &dashboard{server: httpserver.New(handler), done: make(chan struct{})}
 	if a, ok := listener.Addr().(*net.TCPAddr); ok {

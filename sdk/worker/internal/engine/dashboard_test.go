@@ -48,10 +48,12 @@ func get(t *testing.T, url string, want int) string {
 func TestDashboardServesHealthAndMetrics(t *testing.T) {
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
 		StartOptions: options.StartOptions{
-			NThreads: 3, MemoryLimit: 1000,
-			Options: options.Options{DashboardAddress: "127.0.0.1:0", Memory: &options.Memory{Target: 0.6}},
+			NThreads:    3,
+			MemoryLimit: 1000,
+			Options:     options.Options{DashboardAddress: "127.0.0.1:0", Memory: &options.Memory{Target: 0.6}},
 		},
-		Execute: taskFuncs{"bad": returns(badSize{}), "big": returns(make([]byte, 1000))}.run, Process: fakeProcess(new(atomic.Int64)),
+		Execute: taskFuncs{"bad": returns(badSize{}), "big": returns(make([]byte, 1000))}.run,
+		Process: fakeProcess(new(atomic.Int64)),
 	})
 	ss.Send(compute("big"))
 	waitFinished(t, ss, "big")

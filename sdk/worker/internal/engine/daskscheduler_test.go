@@ -120,7 +120,8 @@ func TestMessagesHaveWhatDasksSchedulerRequires(t *testing.T) {
 		}
 	}
 	o, _ := wire.MapOf(messages[1])
-	if e, _ := o.Field("exception"); !strings.Contains(string(e.Raw), "RuntimeError") || !strings.Contains(string(e.Raw), "no luck") {
+	if e, _ := o.Field("exception"); !strings.Contains(string(e.Raw), "RuntimeError") ||
+		!strings.Contains(string(e.Raw), "no luck") {
 		t.Errorf("the exception is %q", e.Raw)
 	}
 	o, _ = wire.MapOf(messages[7])

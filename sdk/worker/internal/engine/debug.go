@@ -215,7 +215,14 @@ func (t *taskDump) fields(exclude []string) map[string]any {
 
 func statsMap(s state.Stats) map[string]any {
 	return map[string]any{
-		"executing": s.Executing, "long-running": s.LongRunning, "ready": s.Ready, "memory": s.InMemory,
-		"fetch": s.Fetching, "flight": s.InFlight, "missing": s.Missing, "tasks": s.Tasks, "managed_bytes": s.Managed,
+		"executing":     s.Executing,
+		"long-running":  s.LongRunning,
+		"ready":         s.Ready,
+		"memory":        s.InMemory,
+		"fetch":         s.Fetching,
+		"flight":        s.InFlight,
+		"missing":       s.Missing,
+		"tasks":         s.Tasks,
+		"managed_bytes": s.Managed,
 	}
 }

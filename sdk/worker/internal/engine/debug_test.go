@@ -23,7 +23,8 @@ func TestStoryHasTheTransitionsOfATask(t *testing.T) {
 	}
 	first := rows[0].([]any)
 	last := rows[3].([]any)
-	if fmt.Sprint(first[:6]) != "[a released waiting waiting map[] graph-7]" || fmt.Sprint(last[:6]) != "[a executing memory memory map[] run-ended]" {
+	if fmt.Sprint(first[:6]) != "[a released waiting waiting map[] graph-7]" ||
+		fmt.Sprint(last[:6]) != "[a executing memory memory map[] run-ended]" {
 		t.Errorf("%v ... %v", first, last)
 	}
 	if at, ok := last[6].(float64); !ok || at < 1e9 || at < first[6].(float64) {
@@ -32,7 +33,8 @@ func TestStoryHasTheTransitionsOfATask(t *testing.T) {
 	if rows := decodeAny(t, mustRequest(t, w, "get_story", map[string]any{"keys_or_stimuli": []any{}})); len(rows.([]any)) != 0 {
 		t.Errorf("without keys: %v", rows)
 	}
-	if _, err := request(t, w, "get_story", map[string]any{"keys_or_stimuli": 7}); err == nil || !strings.Contains(err.Error(), "keys_or_stimuli") {
+	if _, err := request(t, w, "get_story", map[string]any{"keys_or_stimuli": 7}); err == nil ||
+		!strings.Contains(err.Error(), "keys_or_stimuli") {
 		t.Error(err)
 	}
 }
@@ -58,7 +60,10 @@ func TestCallStackShowsTheTaskAndItsGoroutines(t *testing.T) {
 		<-ctx.Done()
 		return nil, nil
 	}
-	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{StartOptions: options.StartOptions{NThreads: 2}, Execute: taskFuncs{"a": blocks, "b": other}.run})
+	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
+		StartOptions: options.StartOptions{NThreads: 2},
+		Execute:      taskFuncs{"a": blocks, "b": other}.run,
+	})
 	ss.Send(compute("a"), compute("b"))
 	for range 3 {
 		<-up

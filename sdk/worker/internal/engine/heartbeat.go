@@ -54,7 +54,8 @@ func (w *Worker) sendHeartbeats() {
 		if w.sendHeartbeat(interval) || w.session.stream.Load() == nil {
 			lastAnswer = time.Now()
 		} else if time.Since(lastAnswer) > heartbeatTimeout {
-			w.logs.Warn("scheduler is not responding to heartbeats; reconnecting", "silent for", time.Since(lastAnswer).Round(time.Second))
+			w.logs.Warn("scheduler is not responding to heartbeats; reconnecting",
+				"silent for", time.Since(lastAnswer).Round(time.Second))
 			w.closeSession()
 			lastAnswer = time.Now()
 		}
@@ -80,7 +81,10 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 	defer cancel()
 	var reply wire.HeartbeatReply
 	err := w.pool.Call(ctx, w.settings.Scheduler, &wire.HeartbeatWorker{
-		Address: w.address, Now: state.UnixSeconds(now), Metrics: w.heartbeatMetrics(), Executing: w.executor.Durations(now),
+		Address:    w.address,
+		Now:        state.UnixSeconds(now),
+		Metrics:    w.heartbeatMetrics(),
+		Executing:  w.executor.Durations(now),
 		Extensions: mapOpaque(nil),
 	}, &reply)
 	if err != nil {
@@ -109,13 +113,28 @@ func (w *Worker) heartbeatMetrics() wire.Metrics {
 	t := &w.transfers
 	_, tick := w.memory.ticks.last()
 	m := wire.Metrics{
-		CPU:    usage.cpu() + w.programsCPU.percent(w.programs.Usage().CPU, time.Now()),
-		Memory: w.memoryInUse(), Managed: s.Managed, SpilledMem: s.SpilledMemory, SpilledDisk: s.SpilledDisk,
-		Executing: s.Executing, LongRunning: s.LongRunning, Ready: s.Ready, Fetching: s.Fetching, Missing: s.Missing, InMemory: s.InMemory,
-		Bandwidth: w.bandwidth(), Tick: tick.Seconds(), FDs: sysusage.OpenFiles(), Time: state.UnixSeconds(time.Now()),
+		CPU:         usage.cpu() + w.programsCPU.percent(w.programs.Usage().CPU, time.Now()),
+		Memory:      w.memoryInUse(),
+		Managed:     s.Managed,
+		SpilledMem:  s.SpilledMemory,
+		SpilledDisk: s.SpilledDisk,
+		Executing:   s.Executing,
+		LongRunning: s.LongRunning,
+		Ready:       s.Ready,
+		Fetching:    s.Fetching,
+		Missing:     s.Missing,
+		InMemory:    s.InMemory,
+		Bandwidth:   w.bandwidth(),
+		Tick:        tick.Seconds(),
+		FDs:         sysusage.OpenFiles(),
+		Time:        state.UnixSeconds(time.Now()),
 		Transfer: wire.Transfer{
-			InBytes: s.InFlightBytes, InCount: s.InFlight, InCountTotal: t.received.Load(),
-			OutBytes: t.sendingBytes.Load(), OutCount: int(t.sending.Load()), OutCountTotal: t.sent.Load(),
+			InBytes:       s.InFlightBytes,
+			InCount:       s.InFlight,
+			InCountTotal:  t.received.Load(),
+			OutBytes:      t.sendingBytes.Load(),
+			OutCount:      int(t.sending.Load()),
+			OutCountTotal: t.sent.Load(),
 		},
 		Extra: w.plugins.userMetrics.latest(w.ctx, w.wg.Go),
 	}

@@ -227,7 +227,8 @@ func TestActorInAProgramHost(t *testing.T) {
 
 func TestTimeoutAndCancelOfAFunctionInAProgramHost(t *testing.T) {
 	for name, execute := range map[string]func(context.Context, *exec.Run) (any, error){
-		"builtin": nil, "third party": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },
+		"builtin":     nil,
+		"third party": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },
 	} {
 		_, _, ss := startWithPrograms(t, Settings{Execute: execute})
 		c := computeOther(t, "slow", "wait")

@@ -71,8 +71,15 @@ func (w *Worker) forwardLine(line logs.Line) {
 		return
 	}
 	record, err := wire.OpaqueOf(map[string]any{
-		"name": line.Logger, "levelno": pythonLevels[line.Level], "levelname": line.Level, "msg": line.Text, "args": nil, "exc_info": nil,
-		"created": state.UnixSeconds(line.Time), "process": os.Getpid(), "worker": w.address,
+		"name":      line.Logger,
+		"levelno":   pythonLevels[line.Level],
+		"levelname": line.Level,
+		"msg":       line.Text,
+		"args":      nil,
+		"exc_info":  nil,
+		"created":   state.UnixSeconds(line.Time),
+		"process":   os.Getpid(),
+		"worker":    w.address,
 	})
 	if err == nil {
 		_ = w.PublishEvent(record, topics...) // lines are dropped while disconnected

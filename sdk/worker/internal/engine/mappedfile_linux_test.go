@@ -34,7 +34,8 @@ func TestLargeValueStaysOnDiskWhenATaskHasReadIt(t *testing.T) {
 		memory := options.DefaultMemory()
 		memory.Spill = 0 // otherwise b is spilled for what the task itself may allocate
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
-			StartOptions: options.StartOptions{MemoryLimit: 10 << 20, Options: options.Options{Memory: &memory}}, Process: fakeProcess(new(atomic.Int64)),
+			StartOptions: options.StartOptions{MemoryLimit: 10 << 20, Options: options.Options{Memory: &memory}},
+			Process:      fakeProcess(new(atomic.Int64)),
 			Execute: taskFuncs{"a": returns(a), "b": returns(b), "uses a": func(_ context.Context, r *exec.Run) (any, error) {
 				v, err := loadInput(r, wire.StrKey("a"), reflect.TypeFor[[]byte]())
 				return bytes.Equal(v.([]byte), a), err

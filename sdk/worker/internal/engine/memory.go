@@ -34,7 +34,11 @@ func (w *Worker) memoryLimits() state.MemoryLimits {
 	bytes := func(fraction float64) int64 { return int64(math.Ceil(fraction * float64(w.settings.MemoryLimit))) }
 	l := state.MemoryLimits{
 		Limit:  w.settings.MemoryLimit,
-		Target: bytes(m.Target), Spill: bytes(m.Spill), Floor: bytes(m.Target), Pause: bytes(m.Pause), Resume: bytes(resumeFraction * m.Pause),
+		Target: bytes(m.Target),
+		Spill:  bytes(m.Spill),
+		Floor:  bytes(m.Target),
+		Pause:  bytes(m.Pause),
+		Resume: bytes(resumeFraction * m.Pause),
 	}
 	if l.Floor == 0 || l.Floor > l.Spill {
 		l.Floor = l.Spill
@@ -111,9 +115,12 @@ func (w *Worker) sampleMemory() *state.MemorySample {
 	hosts := w.programs.Usage()
 	process := w.settings.Process.memoryOf(w) + hosts.Memory
 	return &state.MemorySample{
-		Now: time.Since(w.memory.start), Process: process, Peak: process + above, FreesAtOnce: w.python.isRunning(),
-		CPU:      time.Duration(hosts.CPU*float64(time.Second)) + w.settings.Process.usage.totalCPU(),
-		Starting: starting || w.python.isStarting(),
+		Now:         time.Since(w.memory.start),
+		Process:     process,
+		Peak:        process + above,
+		FreesAtOnce: w.python.isRunning(),
+		CPU:         time.Duration(hosts.CPU*float64(time.Second)) + w.settings.Process.usage.totalCPU(),
+		Starting:    starting || w.python.isStarting(),
 	}
 }
 
@@ -181,7 +188,8 @@ func (w *Worker) watchMemory() {
 		requested = nil
 		w.memory.used.Store(sample.Process)
 		w.post(sample)
-		if sample.Status == "running" && sample.Process < w.memoryLimits().Floor && w.bytesInMemory() < w.memoryLimits().Floor {
+		if sample.Status == "running" && sample.Process < w.memoryLimits().Floor &&
+			w.bytesInMemory() < w.memoryLimits().Floor {
 			w.spiller.ForgetProblem()
 		}
 		if w.memory.hasFreedMuch(w.bytesInMemory(), sample.Process, w.settings.MemoryLimit) {

@@ -38,7 +38,11 @@ func TestFractionsOfMemoryInBytes(t *testing.T) {
 
 func TestHeapLimitIsBelowTheSpillThreshold(t *testing.T) {
 	for want, m := range map[int64]options.Memory{
-		680: options.DefaultMemory(), 750: {Pause: 0.8}, 900: {}, 580: {Spill: 0.6, Target: 0.1}, 100: {Spill: 0.01},
+		680: options.DefaultMemory(),
+		750: {Pause: 0.8},
+		900: {},
+		580: {Spill: 0.6, Target: 0.1},
+		100: {Spill: 0.01},
 	} {
 		w := workerWithMemory(m)
 		if got := w.heapLimit(); math.Abs(float64(got-want)) > 1 {
@@ -77,7 +81,11 @@ func TestTicksHaveTheLongestInterval(t *testing.T) {
 func startPausedWorker(t *testing.T, s scheduler, nanny string) (*Worker, *fakescheduler.Session, *atomic.Int64) {
 	t.Helper()
 	var process atomic.Int64
-	w, ss := s.start(Settings{StartOptions: options.StartOptions{Nanny: nanny, MemoryLimit: 1000}, Execute: taskFuncs{}.run, Process: fakeProcess(&process)})
+	w, ss := s.start(Settings{
+		StartOptions: options.StartOptions{Nanny: nanny, MemoryLimit: 1000},
+		Execute:      taskFuncs{}.run,
+		Process:      fakeProcess(&process),
+	})
 	ss.Send(compute("before"))
 	waitFinished(t, ss, "before")
 	process.Store(850)
@@ -129,7 +137,9 @@ func TestPausedWorkerAsksItsNannyForANewProcess(t *testing.T) {
 
 func TestPausedWorkerThatCannotBeReplacedGoesOn(t *testing.T) {
 	for name, tt := range map[string]struct{ nanny, scattered bool }{
-		"no nanny": {}, "a nanny that refuses": {nanny: true}, "scattered data that nobody can take": {true, true},
+		"no nanny":                            {},
+		"a nanny that refuses":                {nanny: true},
+		"scattered data that nobody can take": {true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -166,7 +176,9 @@ func TestWorkerPausesWhileMemoryIsShort(t *testing.T) {
 		const limit = 1 << 40
 		var process atomic.Int64
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
-			StartOptions: options.StartOptions{MemoryLimit: limit}, Execute: taskFuncs{}.run, Process: fakeProcess(&process),
+			StartOptions: options.StartOptions{MemoryLimit: limit},
+			Execute:      taskFuncs{}.run,
+			Process:      fakeProcess(&process),
 		})
 		occupies := process.Store
 		ss.WaitStatus("running")

@@ -25,8 +25,10 @@ func (c *collector) collect(out *metricsPage) {
 	out.gauge("dask_worker_threads", "Number of worker threads", float64(w.settings.NThreads))
 	out.gauge("dask_worker_latency_seconds", "Latency of worker connection", w.session.latency.get().Seconds())
 	out.counter("dask_worker_gc_collection_seconds_total", "Total time spent on garbage collection", collectionSeconds())
-	out.counter("dask_worker_tasks_executed_total", "Total number of task runs completed since the worker was started", float64(finished))
-	out.counter("dask_worker_tasks_failed_total", "Total number of task runs that failed since the worker was started", float64(failed))
+	out.counter("dask_worker_tasks_executed_total", "Total number of task runs completed since the worker was started",
+		float64(finished))
+	out.counter("dask_worker_tasks_failed_total", "Total number of task runs that failed since the worker was started",
+		float64(failed))
 }
 
 // collectTasks counts tasks by state. As in Dask, spilled values are reported as a
@@ -55,12 +57,16 @@ func (c *collector) collectMemory(out *metricsPage) {
 func (c *collector) collectTransfers(out *metricsPage) {
 	s := c.worker.stats.Load()
 	t := &c.worker.transfers
-	out.gauge("dask_worker_transfer_incoming_bytes", "Total size of open data transfers from other workers", float64(s.InFlightBytes))
-	out.gauge("dask_worker_transfer_incoming_count", "Number of open data transfers from other workers", float64(s.InFlight))
+	out.gauge("dask_worker_transfer_incoming_bytes", "Total size of open data transfers from other workers",
+		float64(s.InFlightBytes))
+	out.gauge("dask_worker_transfer_incoming_count", "Number of open data transfers from other workers",
+		float64(s.InFlight))
 	out.counter("dask_worker_transfer_incoming_count_total", "Total number of data transfers from other workers since the worker was started",
 		float64(t.received.Load()))
-	out.gauge("dask_worker_transfer_outgoing_bytes", "Total size of open data transfers to other workers", float64(t.sendingBytes.Load()))
-	out.gauge("dask_worker_transfer_outgoing_count", "Number of open data transfers to other workers", float64(t.sending.Load()))
+	out.gauge("dask_worker_transfer_outgoing_bytes", "Total size of open data transfers to other workers",
+		float64(t.sendingBytes.Load()))
+	out.gauge("dask_worker_transfer_outgoing_count", "Number of open data transfers to other workers",
+		float64(t.sending.Load()))
 	out.counter("dask_worker_transfer_outgoing_bytes_total", "Total size of data transfers to other workers since the worker was started "+
 		"(including in-progress and failed transfers)", float64(t.sentBytes.Load()))
 	out.counter("dask_worker_transfer_outgoing_count_total", "Total number of data transfers to other workers since the worker was started",

@@ -60,10 +60,14 @@ func (p *metricsPage) addTo(name, help string, typ dto.MetricType, m *dto.Metric
 
 // sorted returns the metrics sorted by name and then by label values.
 func (p *metricsPage) sorted() []*dto.MetricFamily {
-	all := slices.SortedFunc(maps.Values(p.families), func(a, b *dto.MetricFamily) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	all := slices.SortedFunc(maps.Values(p.families), func(a, b *dto.MetricFamily) int {
+		return cmp.Compare(a.GetName(), b.GetName())
+	})
 	for _, f := range all {
 		slices.SortFunc(f.Metric, func(a, b *dto.Metric) int {
-			return slices.CompareFunc(a.Label, b.Label, func(a, b *dto.LabelPair) int { return cmp.Compare(a.GetValue(), b.GetValue()) })
+			return slices.CompareFunc(a.Label, b.Label, func(a, b *dto.LabelPair) int {
+				return cmp.Compare(a.GetValue(), b.GetValue())
+			})
 		})
 	}
 	return all

@@ -26,7 +26,12 @@ func TestThePageOfMetricsIsThatOfPrometheusOwnPackage(t *testing.T) {
 	page.gauge("tasks", "Tasks.\nIn each state.", 3, "state", `m"e\m`)
 	page.counter("b_total", "", 1e9)
 	page.gauge("tasks", "Tasks.\nIn each state.", 0.25, "state", "error")
-	page.add(usermetrics.Metric{Name: "a_total", Help: "Hits.", Value: 7, Labels: map[string]string{"gpu": "0", "cache": "größe"}})
+	page.add(usermetrics.Metric{
+		Name:   "a_total",
+		Help:   "Hits.",
+		Value:  7,
+		Labels: map[string]string{"gpu": "0", "cache": "größe"},
+	})
 	page.add(usermetrics.Metric{Name: "a_total", Help: "Hits.", Value: 8, Labels: map[string]string{"gpu": "1", "cache": "b"}})
 
 	metric := func(name, help string, kind prometheus.ValueType, v float64, labels prometheus.Labels) prometheus.Metric {

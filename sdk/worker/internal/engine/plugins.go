@@ -39,7 +39,8 @@ type plugins struct {
 
 func newPlugins(w *Worker) plugins {
 	return plugins{
-		installed: hook.NewSet[hook.Worker](w, w.settings.Registry), userMetrics: newUserMetrics(w, w.settings),
+		installed:   hook.NewSet[hook.Worker](w, w.settings.Registry),
+		userMetrics: newUserMetrics(w, w.settings),
 		transitions: make(chan []state.Transition, maxQueuedTransitions),
 	}
 }

@@ -110,10 +110,12 @@ func TestPluginsAreSetUpReplacedAndTornDown(t *testing.T) {
 			t.Errorf("setup: %s %s", status, text)
 		}
 		addPlugin(t, w, "p", pack("two"))
-		if status, text := addPlugin(t, w, "p", pack("bad")); status != "error" || !strings.Contains(text, "plugin p: setup: no setup today") {
+		if status, text := addPlugin(t, w, "p", pack("bad")); status != "error" ||
+			!strings.Contains(text, "plugin p: setup: no setup today") {
 			t.Errorf("setup that fails: %s %q", status, text)
 		}
-		if status, text := addPlugin(t, w, "q", pack("panics")); status != "error" || !strings.Contains(text, "panic: no setup at all") {
+		if status, text := addPlugin(t, w, "q", pack("panics")); status != "error" ||
+			!strings.Contains(text, "panic: no setup at all") {
 			t.Errorf("setup that panics: %s %q", status, text)
 		}
 		if o := mustRequest(t, w, "plugin-remove", map[string]any{"name": "p"}); field(t, o, "status") != "error" {
@@ -158,7 +160,10 @@ func TestPluginsFollowTransitions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: func(context.Context, *exec.Run) (any, error) { return 1, nil }, Registry: reg})
+		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
+			Execute:  func(context.Context, *exec.Run) (any, error) { return 1, nil },
+			Registry: reg,
+		})
 		ss.Send(compute("before"))
 		fakescheduler.Receive[*wire.TaskFinished](ss)
 		if status, text := addPlugin(t, w, "p", packed); status != "OK" {

@@ -30,7 +30,12 @@ const maxCollectionAge = 100 * time.Millisecond
 
 // NewProcess returns a Process with no workers.
 func NewProcess() *Process {
-	return &Process{usage: newUsage(), freeMemory: sharedmemory.FreeOSMemory, sampler: taskprofile.NewSampler(), workers: make(map[*Worker]struct{})}
+	return &Process{
+		usage:      newUsage(),
+		freeMemory: sharedmemory.FreeOSMemory,
+		sampler:    taskprofile.NewSampler(),
+		workers:    make(map[*Worker]struct{}),
+	}
 }
 
 func (p *Process) add(w *Worker) {
@@ -222,7 +227,10 @@ func (h *hostIO) rates() (network, disks wire.Rates) {
 // the previous rates are kept.
 func (c *ioCounters) update(read, written uint64, passed time.Duration, first bool) {
 	if !first && read >= c.read && written >= c.written {
-		c.rates = wire.Rates{Read: float64(read-c.read) / passed.Seconds(), Write: float64(written-c.written) / passed.Seconds()}
+		c.rates = wire.Rates{
+			Read:  float64(read-c.read) / passed.Seconds(),
+			Write: float64(written-c.written) / passed.Seconds(),
+		}
 	}
 	c.read = read
 	c.written = written

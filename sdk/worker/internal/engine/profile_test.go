@@ -64,7 +64,8 @@ func TestProfileShowsWhatTasksDo(t *testing.T) {
 		return nil, nil
 	}
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
-		StartOptions: options.StartOptions{NThreads: 2}, Execute: taskFuncs{"wait-1": waits, "work-1": works}.run,
+		StartOptions: options.StartOptions{NThreads: 2},
+		Execute:      taskFuncs{"wait-1": waits, "work-1": works}.run,
 	})
 	began := time.Now()
 	ss.Send(compute("wait-1"), compute("work-1"))
@@ -105,7 +106,8 @@ func TestProfilesCanBeSwitchedOff(t *testing.T) {
 		return nil, nil
 	}
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
-		StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{NoProfiles: true}}}, Execute: taskFuncs{"a": waits}.run,
+		StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{NoProfiles: true}}},
+		Execute:      taskFuncs{"a": waits}.run,
 	})
 	ss.Send(compute("a"))
 	<-up

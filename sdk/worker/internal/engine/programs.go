@@ -27,15 +27,29 @@ func (w *Worker) newPrograms() *parent.Programs {
 	w.output = newHostedOutput(w)
 	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // always representable as JSON
 	return parent.New(parent.Settings{
-		Open: w.openAnyProgram, Args: func(string) []string { return w.python.args }, Environ: w.taskEnvironment,
-		Command: w.settings.ProgramCommand, Slots: w.settings.NThreads,
-		Answer: w.answerProgram, Ended: w.giveUpLostValues, Died: w.python.died, Blocked: w.setBlocked, Print: w.printHosted, Logger: w.logs,
-		OwnLogger: w.logs.Relay(), IdleTimeout: w.settings.Tuning.ProgramIdleTimeout,
+		Open:        w.openAnyProgram,
+		Args:        func(string) []string { return w.python.args },
+		Environ:     w.taskEnvironment,
+		Command:     w.settings.ProgramCommand,
+		Slots:       w.settings.NThreads,
+		Answer:      w.answerProgram,
+		Ended:       w.giveUpLostValues,
+		Died:        w.python.died,
+		Blocked:     w.setBlocked,
+		Print:       w.printHosted,
+		Logger:      w.logs,
+		OwnLogger:   w.logs.Relay(),
+		IdleTimeout: w.settings.Tuning.ProgramIdleTimeout,
 		Welcome: func() programhost.Welcome {
 			return programhost.Welcome{
-				Worker: w.address, Name: w.name, Scheduler: w.Scheduler(), LocalDirectory: w.directory.Path(),
-				LogLevel: w.logs.GetLevel().String(), Security: security, ProfileInterval: w.profileInterval().Seconds(),
-				MemoryTarget: w.memoryLimits().Target,
+				Worker:          w.address,
+				Name:            w.name,
+				Scheduler:       w.Scheduler(),
+				LocalDirectory:  w.directory.Path(),
+				LogLevel:        w.logs.GetLevel().String(),
+				Security:        security,
+				ProfileInterval: w.profileInterval().Seconds(),
+				MemoryTarget:    w.memoryLimits().Target,
 			}
 		},
 	})
@@ -59,7 +73,9 @@ func (w *Worker) openAnyProgram(ctx context.Context, id string) (*program.Execut
 // The caller must close it.
 func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executable, error) {
 	f := delivery.Fetcher{
-		Worker: w.address, Store: w.settings.Programs, Logger: w.logs,
+		Worker: w.address,
+		Store:  w.settings.Programs,
+		Logger: w.logs,
 		Call: func(ctx context.Context, request wire.Msg, reply wire.Body) error {
 			return w.pool.Call(ctx, w.settings.Scheduler, request, reply)
 		},
@@ -108,7 +124,8 @@ func (w *Worker) otherProgram(request wire.Opaque) (id string, other bool) {
 func (w *Worker) ownProgram() string {
 	id, err := program.Self()
 	if err != nil && !w.programUnknown.Swap(true) { // log only once
-		w.logs.Warn("failed to identify the worker's own program; running all program functions in separate processes", "error", err)
+		w.logs.Warn("failed to identify the worker's own program; running all program functions in separate processes",
+			"error", err)
 	}
 	return id
 }

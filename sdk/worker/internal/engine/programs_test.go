@@ -90,7 +90,10 @@ func runProgram() {
 	set, err := comm.NewSet(comm.TCP(), comm.Unix())
 	if err == nil {
 		err = child.Serve(context.Background(), child.Settings{
-			Socket: os.Getenv(programhost.SocketEnv), Token: os.Getenv(programhost.TokenEnv), Registry: programFunctions(), Transports: set,
+			Socket:     os.Getenv(programhost.SocketEnv),
+			Token:      os.Getenv(programhost.TokenEnv),
+			Registry:   programFunctions(),
+			Transports: set,
 		})
 	}
 	if err != nil {
@@ -172,7 +175,8 @@ func TestFunctionsOfAnotherProgramAreCalledThere(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(keys, []string{"x"}) {
 		t.Errorf("the function sees the keys %v, %v", keys, err)
 	}
-	if all := strings.Join(w.logs.Lines(), "\n"); !strings.Contains(all, "WARNING - hello") || !strings.Contains(all, "name=w1 status=running") {
+	if all := strings.Join(w.logs.Lines(), "\n"); !strings.Contains(all, "WARNING - hello") ||
+		!strings.Contains(all, "name=w1 status=running") {
 		t.Errorf("logged:\n%s", all)
 	}
 	if w.memoryInUse() <= w.settings.Process.memoryOf(w) || w.heartbeatMetrics().Memory <= w.settings.Process.memoryOf(w) {
@@ -241,7 +245,8 @@ func TestAssignedPluginsOfAnotherProgram(t *testing.T) {
 	}
 	lines := make(chan struct{}, 1)
 	_, w, _ := startWithPlugins(t, Settings{Logger: hclog.New(&hclog.LoggerOptions{Output: notifier(lines)})}, &wire.RegisterWorkerReply{
-		Status: "OK", WorkerPlugins: wire.Opaque{Raw: msgp.AppendBytes(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "p"), packed)},
+		Status:         "OK",
+		WorkerPlugins:  wire.Opaque{Raw: msgp.AppendBytes(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "p"), packed)},
 		PluginPrograms: map[string]string{"p": otherProgram},
 	})
 	awaitLog(t, w, lines, "plugin set up")
@@ -372,11 +377,13 @@ func TestAProgramThatTakesTooMuchMemoryIsEnded(t *testing.T) {
 	var own atomic.Int64 // memory use of the worker process itself
 	memory := options.DefaultMemory()
 	_, w, ss := startWithPrograms(t, Settings{
-		StartOptions: options.StartOptions{MemoryLimit: 300 << 20, Options: options.Options{Memory: &memory}}, Process: fakeProcess(&own),
+		StartOptions: options.StartOptions{MemoryLimit: 300 << 20, Options: options.Options{Memory: &memory}},
+		Process:      fakeProcess(&own),
 	})
 	ss.Send(computeOther(t, "hog", "fill", "x", 600<<20))
 	m := fakescheduler.Receive[*wire.Reschedule](ss)
-	if d := m.Death; m.Key.String() != "hog" || d == nil || !d.OutOfMemory || !strings.Contains(d.Cause, "(memory limit 285.00 MiB)") {
+	if d := m.Death; m.Key.String() != "hog" || d == nil || !d.OutOfMemory ||
+		!strings.Contains(d.Cause, "(memory limit 285.00 MiB)") {
 		t.Errorf("%s is sent back with %+v", m.Key, m.Death)
 	}
 	if w.Status() == "closing" {

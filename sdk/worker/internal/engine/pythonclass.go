@@ -34,7 +34,8 @@ type PythonClass struct {
 // routes all tasks through it.
 func (p *pythonProcess) loadClass(ctx context.Context, class *PythonClass, started *pythonStart) error {
 	w := p.w
-	answer, err := p.ask(ctx, "gdask-load-class", "name", class.Name, "config", string(class.Config), "pool", w.settings.Pool, "index", w.settings.Index)
+	answer, err := p.ask(ctx, "gdask-load-class", "name", class.Name, "config", string(class.Config),
+		"pool", w.settings.Pool, "index", w.settings.Index)
 	if err == nil {
 		err = pluginError(answer)
 	}
@@ -109,7 +110,8 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 		}
 	}()
 	var calls []callOutcome
-	step, err := p.ask(p.w.ctx, "gdask-execute", "id", id, "key", wire.Opaque{Raw: []byte(r.Key())}, "runtime", r.Runtime(), "annotations", r.Annotations())
+	step, err := p.ask(p.w.ctx, "gdask-execute", "id", id, "key", wire.Opaque{Raw: []byte(r.Key())},
+		"runtime", r.Runtime(), "annotations", r.Annotations())
 	for err == nil {
 		if kind, _ := step.Field("step"); kind.Text() != "run" {
 			returned = true
@@ -130,7 +132,8 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 			failure = "error"
 			text = call.err.Error()
 		}
-		step, err = p.ask(p.w.ctx, "gdask-resume", "id", id, "call", len(calls)-1, "failure", failure, "text", strings.ToValidUTF8(text, "?"))
+		step, err = p.ask(p.w.ctx, "gdask-resume", "id", id, "call", len(calls)-1, "failure", failure,
+			"text", strings.ToValidUTF8(text, "?"))
 	}
 	return nil, err
 }

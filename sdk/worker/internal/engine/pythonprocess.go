@@ -169,7 +169,8 @@ func (p *pythonProcess) endIfExited() {
 func (p *pythonProcess) reportExit(exit *parent.ExitError) error {
 	w := p.w
 	d := exit.Death()
-	m, err := wire.NewRequest("worker_exited", "address", w.address, "pid", exit.Pid, "code", d.ExitCode, "signal", d.Signal,
+	m, err := wire.NewRequest("worker_exited", "address", w.address, "pid", exit.Pid,
+		"code", d.ExitCode, "signal", d.Signal,
 		"out_of_memory", d.OutOfMemory, "last_log", d.LastLog, "cause", d.Cause, "reason", string(exit.Reason),
 		"running", parent.RunningKeys(filepath.Join(w.directory.Path(), runningDirectory)))
 	if err != nil {

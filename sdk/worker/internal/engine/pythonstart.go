@@ -164,7 +164,8 @@ func (p *pythonProcess) startIfRequired(ctx context.Context) error {
 	}
 	err := p.start(ctx)
 	if err != nil && !s.Required {
-		return fmt.Errorf("preloads %q are neither registered functions nor executables, and Python could not load them: %w", s.preloads, err)
+		return fmt.Errorf("preloads %q are neither registered functions nor executables, and Python could not load them: %w",
+			s.preloads, err)
 	}
 	return err
 }
@@ -193,7 +194,8 @@ func (p *pythonProcess) start(ctx context.Context) error {
 // launch starts the process and runs its preloads.
 func (p *pythonProcess) launch(ctx context.Context) error {
 	w := p.w
-	path, args, err := w.settings.Python.Command(ctx, filepath.Join(w.directory.Path(), pythonDirectory), w.taskEnvironment())
+	path, args, err := w.settings.Python.Command(ctx,
+		filepath.Join(w.directory.Path(), pythonDirectory), w.taskEnvironment())
 	if err != nil {
 		return fmt.Errorf("worker: failed to prepare Python process: %w", err)
 	}

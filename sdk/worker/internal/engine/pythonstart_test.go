@@ -82,7 +82,8 @@ func TestAWorkerWithdrawsPythonIfItCannotStart(t *testing.T) {
 	if reason, _ := lastRuntimeUpdate(s, "error"); !strings.Contains(reason.Text(), "no interpreter") {
 		t.Errorf("the scheduler was told %q", reason.Text())
 	}
-	if _, err := request(t, w, "run", map[string]any{"function": []byte("pickled")}); err == nil || !strings.Contains(err.Error(), "no interpreter") {
+	if _, err := request(t, w, "run", map[string]any{"function": []byte("pickled")}); err == nil ||
+		!strings.Contains(err.Error(), "no interpreter") {
 		t.Errorf("a Python request returned %v", err)
 	}
 	s.CloseConns()
@@ -128,7 +129,8 @@ func TestTheTaskEnvironmentYieldsToTheWorkersOwn(t *testing.T) {
 	w := &Worker{}
 	w.settings.Environment = map[string]string{"SET_BY_CLASS": "user", "SET_BY_USER": "user"}
 	env := w.taskEnvironment()
-	if !slices.Contains(env, "SET_BY_CLASS=class") || slices.Contains(env, "SET_BY_CLASS=user") || !slices.Contains(env, "SET_BY_USER=user") {
+	if !slices.Contains(env, "SET_BY_CLASS=class") || slices.Contains(env, "SET_BY_CLASS=user") ||
+		!slices.Contains(env, "SET_BY_USER=user") {
 		t.Errorf("got %q", env)
 	}
 }

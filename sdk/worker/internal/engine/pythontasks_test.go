@@ -25,8 +25,11 @@ const pythonArgument = "python"
 // run spec as its result.
 func runPython() {
 	control := connectPython(programhost.Hello{
-		Connection: programhost.ControlConnection, Version: programhost.Version, OldestVersion: programhost.OldestVersion,
-		Functions: []programhost.Function{{Name: "dask"}}, Operations: []string{programhost.OpForward},
+		Connection:    programhost.ControlConnection,
+		Version:       programhost.Version,
+		OldestVersion: programhost.OldestVersion,
+		Functions:     []programhost.Function{{Name: "dask"}},
+		Operations:    []string{programhost.OpForward},
 	})
 	for {
 		var m programhost.ToHost
@@ -54,7 +57,8 @@ func answerInPython(answer *programhost.Answer, m wire.Opaque) {
 	switch op, _ := m.Field("op"); op.Text() {
 	case "gdask-start":
 		preload, _ := m.Field("preload")
-		started, _ := wire.NewRequest("", "status", "OK", "name", 7, "versions", preload, "resources", map[string]float64{"GPU": 1})
+		started, _ := wire.NewRequest("", "status", "OK", "name", 7, "versions", preload,
+			"resources", map[string]float64{"GPU": 1})
 		answer.Body, _ = framesOf(started)
 	case "die":
 		os.Exit(3)
@@ -81,7 +85,14 @@ func runPythonTasks(c *wire.Conn) {
 		var results []programhost.Result
 		for _, r := range m.Runs {
 			results = append(results, programhost.Result{
-				Run: r.ID, Value: r.Call, Type: "str", Nbytes: 1, Start: 1, Stop: 2, Class: wire.BytesOpaque([]byte("class")), Pickled: wire.BytesOpaque([]byte("value")),
+				Run:     r.ID,
+				Value:   r.Call,
+				Type:    "str",
+				Nbytes:  1,
+				Start:   1,
+				Stop:    2,
+				Class:   wire.BytesOpaque([]byte("class")),
+				Pickled: wire.BytesOpaque([]byte("value")),
 			})
 		}
 		if len(results) > 0 {
@@ -136,7 +147,8 @@ func TestTasksAndRequestsOfPythonGoToThePythonProcess(t *testing.T) {
 	task.RunSpec = wire.StringOpaque("a task")
 	w.post([]wire.Msg{task})
 	finished := waitFinished(t, session, "x")
-	if got := decodeAny(t, finished.Type); string(got.([]byte)) != "class" || finished.Value == nil || string(decodeAny(t, *finished.Value).([]byte)) != "value" {
+	if got := decodeAny(t, finished.Type); string(got.([]byte)) != "class" || finished.Value == nil ||
+		string(decodeAny(t, *finished.Value).([]byte)) != "value" {
 		t.Errorf("the report has the class %v and the value %v", got, finished.Value)
 	}
 	if got := getResult[string](t, w, "x"); got != "a task" {

@@ -41,7 +41,8 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler %s: %w", w.Scheduler(), cause))
 		return
 	}
-	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting", "scheduler", w.Scheduler(), "error", cause, "timeout", timeout.String())
+	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting",
+		"scheduler", w.Scheduler(), "error", cause, "timeout", timeout.String())
 	running := w.disconnect()
 	ctx, cancel := context.WithCancelCause(w.ctx)
 	w.wg.Go(func() {
@@ -52,7 +53,8 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	err := w.join(ctx)
 	cancel(nil)
 	if err != nil {
-		w.startLeaving(fmt.Errorf("worker: %w (%w); the connection %s %v: %w", knownerrors.ErrSchedulerLost, cause, options.GaveUp, timeout, err))
+		w.startLeaving(fmt.Errorf("worker: %w (%w); the connection %s %v: %w",
+			knownerrors.ErrSchedulerLost, cause, options.GaveUp, timeout, err))
 		return
 	}
 	w.installPlugins()

@@ -54,7 +54,9 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			ctx, stop = c.EndWithPeer(ctx)
 		}
 		defer stop()
-		reply = wire.AnswerOperation(m, func(op string, request wire.Opaque) (any, error) { return w.changePlugin(ctx, op, request), nil })
+		reply = wire.AnswerOperation(m, func(op string, request wire.Opaque) (any, error) {
+			return w.changePlugin(ctx, op, request), nil
+		})
 	}
 	if !in.Reply {
 		return false
@@ -138,10 +140,19 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 
 func (w *Worker) identity() map[string]any {
 	return map[string]any{
-		"type": "Worker", "id": w.id, "name": w.name, "address": w.address, "scheduler": w.Scheduler(),
-		"nthreads": w.settings.NThreads, "memory_limit": w.settings.MemoryLimit, "local_directory": w.directory.Path(),
-		"status": w.Status(), "pid": os.Getpid(), "nanny": w.settings.Nanny, "resources": w.resources(),
-		"listen_address": w.listenedAddress(),
+		"type":            "Worker",
+		"id":              w.id,
+		"name":            w.name,
+		"address":         w.address,
+		"scheduler":       w.Scheduler(),
+		"nthreads":        w.settings.NThreads,
+		"memory_limit":    w.settings.MemoryLimit,
+		"local_directory": w.directory.Path(),
+		"status":          w.Status(),
+		"pid":             os.Getpid(),
+		"nanny":           w.settings.Nanny,
+		"resources":       w.resources(),
+		"listen_address":  w.listenedAddress(),
 	}
 }
 

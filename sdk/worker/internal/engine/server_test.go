@@ -16,7 +16,10 @@ import (
 )
 
 func TestLimitOfPeersServedAtOnce(t *testing.T) {
-	w := &Worker{status: newStatus(), settings: Settings{StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{}.WithDefaults()}}}}
+	w := &Worker{
+		status:   newStatus(),
+		settings: Settings{StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{}.WithDefaults()}}},
+	}
 	if far, near := w.maxSending(false), w.maxSending(true); far != 10 || near != 20 {
 		t.Errorf("%d to other hosts, %d to this", far, near)
 	}
@@ -166,7 +169,9 @@ func TestPeersBeyondTheLimitAreAnsweredBusy(t *testing.T) {
 func TestPeersAreToldWhyAValueCannotBeSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
-			"panics": returns(badBinary{1}), "chan": returns(make(chan int)), "good": returns("x"),
+			"panics": returns(badBinary{1}),
+			"chan":   returns(make(chan int)),
+			"good":   returns("x"),
 		}.run})
 		ss.Send(compute("panics"), compute("chan"), compute("good"))
 		for _, k := range []string{"panics", "chan", "good"} {
@@ -237,8 +242,12 @@ func TestOtherRequestsAreAnswered(t *testing.T) {
 			t.Errorf("versions: %q", o.Raw)
 		}
 		for op, text := range map[string]string{
-			"actor_execute": "invalid actor field", "plugin-add": "missing plugin name", "nonsense": `unknown operation "nonsense"`,
-			"run": "can only run registered functions", "gather": "", "free_keys": "",
+			"actor_execute": "invalid actor field",
+			"plugin-add":    "missing plugin name",
+			"nonsense":      `unknown operation "nonsense"`,
+			"run":           "can only run registered functions",
+			"gather":        "",
+			"free_keys":     "",
 		} {
 			fields := map[string]any{}
 			if text == "" {
@@ -301,7 +310,10 @@ func TestRequestsDuringTheStartAreAnswered(t *testing.T) {
 		_, err := pool.GetData(t.Context(), address, &wire.GetData{Keys: wire.KeySet{wire.StrKey("k")}})
 		answered <- err
 	}()
-	s.start(Settings{StartOptions: options.StartOptions{ListenAddress: address, Options: options.Options{DashboardAddress: "127.0.0.1:0"}}})
+	s.start(Settings{StartOptions: options.StartOptions{
+		ListenAddress: address,
+		Options:       options.Options{DashboardAddress: "127.0.0.1:0"},
+	}})
 	if err := <-answered; err != nil {
 		t.Error(err)
 	}

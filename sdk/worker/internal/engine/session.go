@@ -90,7 +90,8 @@ func (w *Worker) register(ctx context.Context) (_ *wire.Conn, epoch wire.Epoch, 
 		err = context.Cause(ctx)
 	}
 	if last := w.lastEpoch(); err == nil && reply.Epoch.Precedes(last) {
-		err = fmt.Errorf("the scheduler has epoch %d and was replaced by one with epoch %d; stop the older scheduler", reply.Epoch.Number, last.Number)
+		err = fmt.Errorf("the scheduler has epoch %d and was replaced by one with epoch %d; stop the older scheduler",
+			reply.Epoch.Number, last.Number)
 	}
 	if err != nil {
 		return nil, epoch, errors.Join(err, c.Close())
@@ -157,18 +158,33 @@ func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 
 func (w *Worker) registration() *wire.RegisterWorker {
 	return &wire.RegisterWorker{
-		Address: w.address, Status: w.Status(), NThreads: w.settings.NThreads, Name: wire.StringOpaque(w.name),
-		Now: state.UnixSeconds(time.Now()), Resources: w.resources(), MemoryLimit: wire.Number(w.settings.MemoryLimit),
-		LocalDirectory: w.directory.Path(), Services: w.dashboard.services(), Nanny: textOrNil(w.settings.Nanny), Pid: os.Getpid(),
-		Versions: mapOpaque(versions()), Metrics: w.heartbeatMetrics(), Extra: mapOpaque(w.startupInformation()), ServerID: w.id,
-		StimulusID: "worker-connect",
+		Address:        w.address,
+		Status:         w.Status(),
+		NThreads:       w.settings.NThreads,
+		Name:           wire.StringOpaque(w.name),
+		Now:            state.UnixSeconds(time.Now()),
+		Resources:      w.resources(),
+		MemoryLimit:    wire.Number(w.settings.MemoryLimit),
+		LocalDirectory: w.directory.Path(),
+		Services:       w.dashboard.services(),
+		Nanny:          textOrNil(w.settings.Nanny),
+		Pid:            os.Getpid(),
+		Versions:       mapOpaque(versions()),
+		Metrics:        w.heartbeatMetrics(),
+		Extra:          mapOpaque(w.startupInformation()),
+		ServerID:       w.id,
+		StimulusID:     "worker-connect",
 	}
 }
 
 // startupInformation returns the extra fields that schedulers display for this worker:
 // its class and the results of the user's startup functions.
 func (w *Worker) startupInformation() map[string]any {
-	all := map[string]any{"gdask_runs_alone": true, wire.WorkerRunsBatches: true, "gdask_reservable_memory": w.reservableMemory()}
+	all := map[string]any{
+		"gdask_runs_alone":        true,
+		wire.WorkerRunsBatches:    true,
+		"gdask_reservable_memory": w.reservableMemory(),
+	}
 	if end := w.settings.StopsAt; !end.IsZero() { // a duration, since the scheduler's clock may differ
 		all["gdask_lifetime"] = w.settings.Lifetime.Seconds()
 		all["gdask_seconds_left"] = max(time.Until(end), time.Millisecond).Seconds()

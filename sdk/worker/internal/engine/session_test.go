@@ -52,8 +52,17 @@ func TestRegistrationDescribesTheWorker(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	dir := t.TempDir()
 	w, ss := s.start(Settings{
-		StartOptions: options.StartOptions{Name: "alice", NThreads: 3, MemoryLimit: 1 << 40, Nanny: "tcp://127.0.0.1:9",
-			Options: options.Options{Resources: map[string]float64{"GPU": 2}, LocalDirectory: dir, DashboardAddress: "127.0.0.1:0"}},
+		StartOptions: options.StartOptions{
+			Name:        "alice",
+			NThreads:    3,
+			MemoryLimit: 1 << 40,
+			Nanny:       "tcp://127.0.0.1:9",
+			Options: options.Options{
+				Resources:        map[string]float64{"GPU": 2},
+				LocalDirectory:   dir,
+				DashboardAddress: "127.0.0.1:0",
+			},
+		},
 		Runtimes: exec.Runtimes{exec.GoRuntime(), {Name: "command"}},
 	})
 	r := ss.Registration
@@ -69,7 +78,8 @@ func TestRegistrationDescribesTheWorker(t *testing.T) {
 	if !slices.Equal(r.Runtimes, []string{"go", "command"}) || len(r.Held) > 0 {
 		t.Errorf("runtimes %v, held %v", r.Runtimes, r.Held)
 	}
-	if r.Pid <= 0 || r.ServerID == "" || r.Now <= 0 || !strings.HasPrefix(r.LocalDirectory, dir) || r.LocalDirectory != w.LocalDirectory() {
+	if r.Pid <= 0 || r.ServerID == "" || r.Now <= 0 || !strings.HasPrefix(r.LocalDirectory, dir) ||
+		r.LocalDirectory != w.LocalDirectory() {
 		t.Errorf("registration: %+v", r)
 	}
 	if port, ok := r.Services.Field("dashboard"); !ok || port.IsNil() {
@@ -161,7 +171,10 @@ func TestSchedulerOfAnotherVersionIsNotTriedAgain(t *testing.T) {
 		_ = ln.Close()
 		<-done
 	}()
-	_, err = Start(t.Context(), Settings{StartOptions: startOptions("tcp://"+ln.Addr().String(), t.TempDir()), Transports: tcpTransport(t)})
+	_, err = Start(t.Context(), Settings{
+		StartOptions: startOptions("tcp://"+ln.Addr().String(), t.TempDir()),
+		Transports:   tcpTransport(t),
+	})
 	if err == nil || !strings.Contains(err.Error(), "incompatible gdask protocol versions") ||
 		!strings.Contains(err.Error(), "; upgrade this program") || calls.Load() != 1 {
 		t.Errorf("after %d calls: %v", calls.Load(), err)
@@ -199,7 +212,8 @@ func TestDeathTimeoutLimitsJoining(t *testing.T) {
 				start := time.Now()
 				_, err := Start(context.Background(), Settings{
 					StartOptions: options.StartOptions{
-						Scheduler: k(s), Options: options.Options{LocalDirectory: t.TempDir(), DeathTimeout: 70 * time.Second},
+						Scheduler: k(s),
+						Options:   options.Options{LocalDirectory: t.TempDir(), DeathTimeout: 70 * time.Second},
 					},
 					Transports: s.set,
 				})
@@ -290,7 +304,8 @@ func TestWorkerRejoinsWithItsData(t *testing.T) {
 				if len(held) != 1 || held[0].Key.String() != "a" || held[0].Nbytes <= 0 {
 					t.Errorf("came back with %v", held)
 				}
-				if back.Registration.Address != w.Address() || back.Registration.ServerID != ss.Registration.ServerID || back.Registration.Status != "running" {
+				if back.Registration.Address != w.Address() ||
+					back.Registration.ServerID != ss.Registration.ServerID || back.Registration.Status != "running" {
 					t.Errorf("came back as %+v", back.Registration)
 				}
 				if got := getResult[string](t, w, "a"); got != "kept" {
@@ -347,7 +362,10 @@ func TestDeathTimeoutLimitsRejoining(t *testing.T) {
 	for _, nanny := range []string{"", "mem://nanny"} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newScheduler(t, memoryTransport(t))
-			w, _ := s.start(Settings{StartOptions: options.StartOptions{Nanny: nanny, Options: options.Options{DeathTimeout: time.Minute}}, Execute: taskFuncs{}.run})
+			w, _ := s.start(Settings{
+				StartOptions: options.StartOptions{Nanny: nanny, Options: options.Options{DeathTimeout: time.Minute}},
+				Execute:      taskFuncs{}.run,
+			})
 			start := time.Now()
 			s.Kill()
 			waitEnded(t, w)

@@ -16,15 +16,26 @@ func TestStartReportsWrongSettings(t *testing.T) {
 		set  Settings
 		want string
 	}{
-		"no scheduler":   {Settings{Transports: memoryTransport(t)}, "missing scheduler address"},
-		"no transports":  {Settings{StartOptions: options.StartOptions{Scheduler: "mem://x"}}, "missing transports"},
-		"unknown scheme": {Settings{StartOptions: options.StartOptions{Scheduler: "men://x"}, Transports: memoryTransport(t)}, "mem"},
-		"listen": {Settings{StartOptions: options.StartOptions{Scheduler: "mem://x", ListenAddress: "nix://y"}, Transports: memoryTransport(t)},
-			"listen on nix://y"},
-		"dashboard": {Settings{StartOptions: options.StartOptions{
-			Scheduler: "mem://x", Options: options.Options{DashboardAddress: "256.0.0.1:0"},
-		}, Transports: memoryTransport(t)},
-			"dashboard on 256.0.0.1:0"},
+		"no scheduler":  {Settings{Transports: memoryTransport(t)}, "missing scheduler address"},
+		"no transports": {Settings{StartOptions: options.StartOptions{Scheduler: "mem://x"}}, "missing transports"},
+		"unknown scheme": {
+			Settings{StartOptions: options.StartOptions{Scheduler: "men://x"}, Transports: memoryTransport(t)},
+			"mem",
+		},
+		"listen": {
+			Settings{
+				StartOptions: options.StartOptions{Scheduler: "mem://x", ListenAddress: "nix://y"},
+				Transports:   memoryTransport(t),
+			},
+			"listen on nix://y",
+		},
+		"dashboard": {
+			Settings{StartOptions: options.StartOptions{
+				Scheduler: "mem://x",
+				Options:   options.Options{DashboardAddress: "256.0.0.1:0"},
+			}, Transports: memoryTransport(t)},
+			"dashboard on 256.0.0.1:0",
+		},
 	} {
 		dir := t.TempDir()
 		k.set.LocalDirectory = dir
@@ -41,10 +52,13 @@ func TestStartReportsWrongSettings(t *testing.T) {
 func TestStartReportsWrongMemorySettings(t *testing.T) {
 	s := newScheduler(t, memoryTransport(t))
 	for want, m := range map[string]options.Memory{
-		"Memory.Spill is 1.5": {Spill: 1.5}, "Memory.MaxSpill is -1": {MaxSpill: -1}, `"zip"`: {Compression: "zip"},
+		"Memory.Spill is 1.5":   {Spill: 1.5},
+		"Memory.MaxSpill is -1": {MaxSpill: -1},
+		`"zip"`:                 {Compression: "zip"},
 	} {
 		_, err := Start(t.Context(), Settings{StartOptions: options.StartOptions{
-			Scheduler: s.Address, Options: options.Options{Memory: &m, LocalDirectory: t.TempDir()},
+			Scheduler: s.Address,
+			Options:   options.Options{Memory: &m, LocalDirectory: t.TempDir()},
 		}, Transports: s.set})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not say %q", err, want)
@@ -64,7 +78,12 @@ func TestTuningHasItsEffects(t *testing.T) {
 		}
 		one, two := newPeer(t, s.set, slow), newPeer(t, s.set, slow)
 		w, ss := s.start(Settings{StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{
-			LogLength: 2, StoryLength: 5, Outgoing: 1, MessageBytes: 10e6, PeerTimeout: time.Hour, ConnectTimeout: time.Second,
+			LogLength:      2,
+			StoryLength:    5,
+			Outgoing:       1,
+			MessageBytes:   10e6,
+			PeerTimeout:    time.Hour,
+			ConnectTimeout: time.Second,
 		}}}, Execute: returnInputs})
 		deps := []wire.KeyAddress{heldBy("a", one.Address), heldBy("b", one.Address), heldBy("c", two.Address)}
 		m := compute("sum", deps...)

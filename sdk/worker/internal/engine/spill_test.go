@@ -48,7 +48,11 @@ func returnInput(of string, t reflect.Type) func(context.Context, *exec.Run) (an
 func startWithSmallMemory(t *testing.T, run taskFuncs, process *atomic.Int64) (*Worker, *fakescheduler.Session) {
 	t.Helper()
 	s := newScheduler(t, memoryTransport(t))
-	return s.start(Settings{StartOptions: options.StartOptions{MemoryLimit: 1000}, Execute: run.run, Process: fakeProcess(process)})
+	return s.start(Settings{
+		StartOptions: options.StartOptions{MemoryLimit: 1000},
+		Execute:      run.run,
+		Process:      fakeProcess(process),
+	})
 }
 
 func spilledFiles(t *testing.T, w *Worker) []string {
@@ -83,8 +87,11 @@ func TestValuesGoToDiskAndComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &point{X: make([]int, 30), Y: []int{1}}
 		w, ss := startWithSmallMemory(t, taskFuncs{
-			"a": returns(a), "b": returns(bytes.Repeat([]byte("b"), 250)), "c": returns(bytes.Repeat([]byte("c"), 250)),
-			"uses a": returnInput("a", reflect.TypeFor[*point]()), "uses r": returnInput("r", reflect.TypeFor[string]()),
+			"a":      returns(a),
+			"b":      returns(bytes.Repeat([]byte("b"), 250)),
+			"c":      returns(bytes.Repeat([]byte("c"), 250)),
+			"uses a": returnInput("a", reflect.TypeFor[*point]()),
+			"uses r": returnInput("r", reflect.TypeFor[string]()),
 		}, new(atomic.Int64))
 		runTasks(t, ss, "a")
 		scatter(t, w, "r", strings.Repeat("r", 100))
@@ -103,7 +110,8 @@ func TestValuesGoToDiskAndComeBack(t *testing.T) {
 			t.Error("a peer's question brought it to memory")
 		}
 		ss.Send(compute("uses a", heldBy("a", w.Address())))
-		if phases := waitFinished(t, ss, "uses a").StartStops; len(phases) != 2 || phases[0].Action != "disk-read" || phases[1].Start < phases[0].Stop {
+		if phases := waitFinished(t, ss, "uses a").StartStops; len(phases) != 2 || phases[0].Action != "disk-read" ||
+			phases[1].Start < phases[0].Stop {
 			t.Errorf("the run has the phases %v", phases)
 		}
 		if got := getResult[*point](t, w, "uses a"); !reflect.DeepEqual(got, a) {
@@ -131,7 +139,8 @@ func TestValuesGoToDiskAndComeBack(t *testing.T) {
 func TestValueReadForATaskIsInMemoryAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{
-			"a": returns(make([]byte, 300)), "b": returns(make([]byte, 300)),
+			"a": returns(make([]byte, 300)),
+			"b": returns(make([]byte, 300)),
 			"uses a": func(_ context.Context, r *exec.Run) (any, error) {
 				_, err := loadInput(r, wire.StrKey("a"), reflect.TypeFor[[]byte]())
 				return nil, err
@@ -193,8 +202,12 @@ func TestValuesThatCannotBeEncodedStayInMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		none := make(chan int)
 		w, ss := startWithSmallMemory(t, taskFuncs{
-			"big": returns(badCodec{size: 601}), "small": returns(badCodec{size: 400}), "untyped": returns(untyped{V: int8(1)}),
-			"x": returns(make([]byte, 300)), "fine": returns(make([]byte, 700)), "chan": returns(none),
+			"big":     returns(badCodec{size: 601}),
+			"small":   returns(badCodec{size: 400}),
+			"untyped": returns(untyped{V: int8(1)}),
+			"x":       returns(make([]byte, 300)),
+			"fine":    returns(make([]byte, 700)),
+			"chan":    returns(none),
 		}, new(atomic.Int64))
 		ss.Send(compute("big"))
 		e := waitFailed(t, ss, "big")
@@ -233,7 +246,9 @@ func (*badCodec) UnmarshalBinary(_ []byte) error { return nil }
 func TestValuesWithUnreadableFilesAreComputedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{
-			"a": returns(make([]byte, 300)), "b": returns(make([]byte, 300)), "c": returns(make([]byte, 300)),
+			"a":      returns(make([]byte, 300)),
+			"b":      returns(make([]byte, 300)),
+			"c":      returns(make([]byte, 300)),
 			"uses a": returnInput("a", reflect.TypeFor[[]byte]()),
 		}, new(atomic.Int64))
 		runTasks(t, ss, "a", "b", "c")
@@ -267,8 +282,9 @@ func TestFilesStayWithinMaxSpill(t *testing.T) {
 		memory.MaxSpill = 500
 		memory.Compression = "none"
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
-			StartOptions: options.StartOptions{MemoryLimit: 1000, Options: options.Options{Memory: &memory}}, Process: fakeProcess(new(atomic.Int64)),
-			Execute: func(context.Context, *exec.Run) (any, error) { return make([]byte, 250), nil },
+			StartOptions: options.StartOptions{MemoryLimit: 1000, Options: options.Options{Memory: &memory}},
+			Process:      fakeProcess(new(atomic.Int64)),
+			Execute:      func(context.Context, *exec.Run) (any, error) { return make([]byte, 250), nil },
 		})
 		runTasks(t, ss, "a", "b", "c", "d", "e")
 		if n := len(spilledFiles(t, w)); n != 1 {
@@ -293,8 +309,9 @@ func TestZeroSwitchesThresholdsOff(t *testing.T) {
 		var process atomic.Int64
 		process.Store(990)
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
-			StartOptions: options.StartOptions{MemoryLimit: 1000, Options: options.Options{Memory: &options.Memory{}}}, Process: fakeProcess(&process),
-			Execute: func(context.Context, *exec.Run) (any, error) { return make([]byte, 900), nil },
+			StartOptions: options.StartOptions{MemoryLimit: 1000, Options: options.Options{Memory: &options.Memory{}}},
+			Process:      fakeProcess(&process),
+			Execute:      func(context.Context, *exec.Run) (any, error) { return make([]byte, 900), nil },
 		})
 		runTasks(t, ss, "a", "b")
 		<-time.After(time.Minute)
@@ -307,7 +324,8 @@ func TestZeroSwitchesThresholdsOff(t *testing.T) {
 func TestLargeValueStaysOnDiskWhileTasksReadIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{
-			"big": returns(bytes.Repeat([]byte("x"), 700)), "length": func(_ context.Context, r *exec.Run) (any, error) {
+			"big": returns(bytes.Repeat([]byte("x"), 700)),
+			"length": func(_ context.Context, r *exec.Run) (any, error) {
 				v, err := loadInput(r, wire.StrKey("big"), reflect.TypeFor[[]byte]())
 				b, _ := v.([]byte)
 				return len(b), err
@@ -334,7 +352,8 @@ func TestFileStaysWhileATaskMayReadIt(t *testing.T) {
 		freed := make(chan struct{})
 		read := make(chan error)
 		w, ss := startWithSmallMemory(t, taskFuncs{
-			"a": returns(make([]byte, 700)), "uses a": func(_ context.Context, r *exec.Run) (any, error) {
+			"a": returns(make([]byte, 700)),
+			"uses a": func(_ context.Context, r *exec.Run) (any, error) {
 				close(began)
 				<-freed
 				_, err := loadInput(r, wire.StrKey("a"), reflect.TypeFor[[]byte]())

@@ -26,7 +26,8 @@ func TestSchedulerChangesTheStatus(t *testing.T) {
 		ss.WaitStatus("running")
 		ss.Send(compute("b"))
 		waitFinished(t, ss, "b")
-		ss.Send(&wire.WorkerStatusChange{Status: "closing_gracefully"}, &wire.WorkerStatusChange{Status: "running"}, &wire.WorkerStatusChange{Status: "paused"})
+		ss.Send(&wire.WorkerStatusChange{Status: "closing_gracefully"},
+			&wire.WorkerStatusChange{Status: "running"}, &wire.WorkerStatusChange{Status: "paused"})
 		for _, want := range []string{"closing_gracefully", "running", "paused"} {
 			ss.WaitStatus(want)
 		}

@@ -115,7 +115,8 @@ func retireRequest(ctx context.Context, address string, gdask bool) (wire.Msg, e
 func (w *Worker) leave(ctx context.Context, reason error) error {
 	w.startLeaving(reason) //nolint:contextcheck // the shutdown outlives ctx
 	if !waitFor(ctx, w.done) {
-		return fmt.Errorf("worker %s: failed to stop: tasks that ignore cancellation are still running: %w", w.address, context.Cause(ctx))
+		return fmt.Errorf("worker %s: failed to stop: tasks that ignore cancellation are still running: %w",
+			w.address, context.Cause(ctx))
 	}
 	return nil
 }

@@ -22,7 +22,10 @@ func TestDrainHandsDataOnBeforeTheWorkerLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		dir := t.TempDir()
-		w, ss := s.start(Settings{StartOptions: options.StartOptions{Options: options.Options{LocalDirectory: dir}}, Execute: taskFuncs{}.run})
+		w, ss := s.start(Settings{
+			StartOptions: options.StartOptions{Options: options.Options{LocalDirectory: dir}},
+			Execute:      taskFuncs{}.run,
+		})
 		ss.Send(compute("a"))
 		waitFinished(t, ss, "a")
 		handed := ""
@@ -214,7 +217,10 @@ func TestWorkerClosedByAnEndingSchedulerDoesNotRejoin(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var warnings strings.Builder
 			s := newScheduler(t, memoryTransport(t))
-			w, ss := s.start(Settings{Execute: taskFuncs{}.run, Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: &warnings})})
+			w, ss := s.start(Settings{
+				Execute: taskFuncs{}.run,
+				Logger:  hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: &warnings}),
+			})
 			ss.Send(&wire.CloseWorker{Reason: "the scheduler ends"})
 			s.CloseConns()
 			waitEnded(t, w)
@@ -240,15 +246,19 @@ func TestTerminateRequestEndsTheWorker(t *testing.T) {
 func TestTasksCancelledByStopAreNotReportedAsFailed(t *testing.T) {
 	failed := errors.New("failed by itself")
 	began := make(chan struct{})
-	w := newWorker(Settings{StartOptions: options.StartOptions{NThreads: 1, Options: options.Options{Memory: &options.Memory{}}},
-		Transports: memoryTransport(t), Logger: hclog.NewNullLogger(), Execute: func(ctx context.Context, r *exec.Run) (any, error) {
+	w := newWorker(Settings{
+		StartOptions: options.StartOptions{NThreads: 1, Options: options.Options{Memory: &options.Memory{}}},
+		Transports:   memoryTransport(t),
+		Logger:       hclog.NewNullLogger(),
+		Execute: func(ctx context.Context, r *exec.Run) (any, error) {
 			if r.Key() == wire.StrKey("bad") {
 				return nil, failed
 			}
 			close(began)
 			<-ctx.Done()
 			return nil, ctx.Err()
-		}})
+		},
+	})
 	defer w.cancel(nil)
 	w.openTasks(t.TempDir())
 	compute := func(k string) wire.Msg {

@@ -72,12 +72,15 @@ func TestBusySlotsDoNotDelayHeartbeats(t *testing.T) {
 	s.OnHeartbeat = func(*wire.HeartbeatWorker) any { return &wire.HeartbeatReply{Status: "OK", HeartbeatInterval: 0.01} }
 	var stop atomic.Bool
 	var spun atomic.Int64
-	_, ss := s.start(Settings{StartOptions: options.StartOptions{NThreads: slots}, Execute: func(context.Context, *exec.Run) (any, error) {
-		for !stop.Load() {
-			spun.Add(1)
-		}
-		return nil, nil
-	}})
+	_, ss := s.start(Settings{
+		StartOptions: options.StartOptions{NThreads: slots},
+		Execute: func(context.Context, *exec.Run) (any, error) {
+			for !stop.Load() {
+				spun.Add(1)
+			}
+			return nil, nil
+		},
+	})
 	for i := range slots {
 		ss.Send(compute(fmt.Sprintf("spin-%d", i)))
 	}
@@ -113,14 +116,17 @@ func TestNoMoreTasksRunThanThereAreSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		var now, most atomic.Int64
-		_, ss := s.start(Settings{StartOptions: options.StartOptions{NThreads: 3}, Execute: func(context.Context, *exec.Run) (any, error) {
-			if n := now.Add(1); n > most.Load() {
-				most.Store(n)
-			}
-			defer now.Add(-1)
-			<-time.After(time.Second)
-			return 1, nil
-		}})
+		_, ss := s.start(Settings{
+			StartOptions: options.StartOptions{NThreads: 3},
+			Execute: func(context.Context, *exec.Run) (any, error) {
+				if n := now.Add(1); n > most.Load() {
+					most.Store(n)
+				}
+				defer now.Add(-1)
+				<-time.After(time.Second)
+				return 1, nil
+			},
+		})
 		start := time.Now()
 		var ms []wire.Msg
 		for i := range 30 {

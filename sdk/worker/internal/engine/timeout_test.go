@@ -28,7 +28,8 @@ func withTimeout(key string, seconds float64) *wire.ComputeTask {
 func waitTimedOut(t *testing.T, ss *fakescheduler.Session, key string) *wire.TaskErred {
 	t.Helper()
 	m := waitFailed(t, ss, key)
-	if err := errors.Join(knownerrors.Decode(m.KnownErrors)...); !errors.Is(err, context.DeadlineExceeded) || !strings.HasPrefix(m.ExceptionText, "timeout of ") {
+	if err := errors.Join(knownerrors.Decode(m.KnownErrors)...); !errors.Is(err, context.DeadlineExceeded) ||
+		!strings.HasPrefix(m.ExceptionText, "timeout of ") {
 		t.Errorf("%s fails with %q, %v", key, m.ExceptionText, err)
 	}
 	return m

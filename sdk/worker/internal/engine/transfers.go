@@ -71,7 +71,10 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	w.transfers.bandwidth.add(v.Nbytes, took)
 	w.transfers.received.Add(1)
 	return &state.Gathered{
-		Peer: g.Peer, Keys: g.Keys, Start: state.UnixSeconds(start), Stop: state.UnixSeconds(start.Add(took)),
+		Peer:  g.Peer,
+		Keys:  g.Keys,
+		Start: state.UnixSeconds(start),
+		Stop:  state.UnixSeconds(start.Add(took)),
 		Items: []state.Item{{Key: g.Keys[0], Data: v, Nbytes: v.Nbytes, Hosted: true}},
 	}
 }
@@ -222,7 +225,8 @@ func (w *Worker) updateData(data wire.DataMap) any {
 		reply.Nbytes[i] = wire.KeySize{Key: data[i].Key, Nbytes: items[i].Nbytes}
 	}
 	if !w.storeItems(items) {
-		return wire.FailureOf(fmt.Errorf("worker %s cannot accept values while disconnected from its scheduler; try again", w.address))
+		return wire.FailureOf(fmt.Errorf("worker %s cannot accept values while disconnected from its scheduler; try again",
+			w.address))
 	}
 	return reply
 }

@@ -307,7 +307,10 @@ func TestGatherTriesAllHolders(t *testing.T) {
 		refusing := newPeer(t, s.set, func(int, *wire.GetData) any { return wire.FailureOf(errors.New("cannot be serialized")) })
 		w, _ := s.start(Settings{})
 		reply := mustRequest(t, w, "gather", map[string]any{"who_has": map[string]any{
-			"a": []any{bad.Address, busy.Address}, "b": []any{refusing.Address, busy.Address}, "c": []any{bad.Address}, "d": []any{},
+			"a": []any{bad.Address, busy.Address},
+			"b": []any{refusing.Address, busy.Address},
+			"c": []any{bad.Address},
+			"d": []any{},
 		}})
 		if status := field(t, reply, "status"); status != "partial-fail" {
 			t.Errorf("status %v", status)
@@ -392,7 +395,8 @@ func TestInputThatNoPeerCanSendFailsItsTask(t *testing.T) {
 		fakescheduler.Receive[*wire.RequestRefreshWhoHas](ss)
 		ss.Send(&wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{heldBy("bad", p.Address)}})
 		e := fakescheduler.Receive[*wire.TaskErred](ss)
-		if e.Key != wire.StrKey("sum") || e.FailedTask != wire.StrKey("bad") || !strings.Contains(e.ExceptionText, "cannot be serialised") {
+		if e.Key != wire.StrKey("sum") || e.FailedTask != wire.StrKey("bad") ||
+			!strings.Contains(e.ExceptionText, "cannot be serialised") {
 			t.Errorf("%v failed: %s", e.Key, e.ExceptionText)
 		}
 	})

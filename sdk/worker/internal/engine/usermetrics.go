@@ -45,11 +45,14 @@ type metricSource struct {
 func newUserMetrics(worker hook.Worker, s Settings) *userMetrics {
 	m := &userMetrics{worker: worker, registry: s.Registry, warned: make(map[string]bool)}
 	if s.Metrics != nil {
-		m.sources = append(m.sources, &metricSource{call: func(ctx context.Context) (any, error) { return s.Metrics(ctx), nil }})
+		m.sources = append(m.sources, &metricSource{call: func(ctx context.Context) (any, error) {
+			return s.Metrics(ctx), nil
+		}})
 	}
 	for _, f := range functionsWithPrefix(s.Registry, hook.MetricPrefix) {
 		m.sources = append(m.sources, &metricSource{
-			name: strings.TrimPrefix(f.Name(), hook.MetricPrefix), call: func(ctx context.Context) (any, error) { return f.Invoke(ctx, nil) },
+			name: strings.TrimPrefix(f.Name(), hook.MetricPrefix),
+			call: func(ctx context.Context) (any, error) { return f.Invoke(ctx, nil) },
 		})
 	}
 	return m
@@ -202,7 +205,11 @@ func (m *userMetrics) metrics() []usermetrics.Metric {
 		if list, ok := s.latest.([]usermetrics.Metric); ok {
 			all = append(all, list...)
 		} else if value, ok := numberOf(s.latest); ok {
-			all = append(all, usermetrics.Metric{Name: usermetrics.CleanName(s.name), Help: "Result of the program's metric function " + s.name + ".", Value: value})
+			all = append(all, usermetrics.Metric{
+				Name:  usermetrics.CleanName(s.name),
+				Help:  "Result of the program's metric function " + s.name + ".",
+				Value: value,
+			})
 		}
 	}
 	m.mu.Unlock()

@@ -107,8 +107,10 @@ func TestMetricInterruptedByStopIsNotLoggedAsFailed(t *testing.T) {
 func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 	reg := task.NewRegistry()
 	for name, f := range map[string]any{
-		"metric:gpu load": func() float32 { return 0.5 }, "metric:memory": func() int { return 1 }, "metric:text": func() string { return "x" },
-		"metric:panics": func() int { panic("ouch") },
+		"metric:gpu load": func() float32 { return 0.5 },
+		"metric:memory":   func() int { return 1 },
+		"metric:text":     func() string { return "x" },
+		"metric:panics":   func() int { panic("ouch") },
 	} {
 		if err := reg.Register(name, f); err != nil {
 			t.Fatal(err)
@@ -117,12 +119,17 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 	log := new(testoutput.Buffer)
 	s := newScheduler(t, tcpTransport(t))
 	w, _ := s.start(Settings{
-		StartOptions: options.StartOptions{Options: options.Options{DashboardAddress: "127.0.0.1:0"}}, Registry: reg,
+		StartOptions: options.StartOptions{Options: options.Options{DashboardAddress: "127.0.0.1:0"}},
+		Registry:     reg,
 		Metrics: func(context.Context) []usermetrics.Metric {
 			return []usermetrics.Metric{
-				{Name: "queries_total", Help: "Queries.\nOf all threads.", Value: 7}, {Name: "busy", Labels: map[string]string{"gpu": "0\xff"}, Value: 1},
-				{Name: "busy", Labels: map[string]string{"gpu": "1"}}, {Name: "busy", Labels: map[string]string{"gpu": "1"}},
-				{Name: "not valid"}, {Name: "dask_worker_threads"}, {Name: "x", Labels: map[string]string{"worker": "a"}},
+				{Name: "queries_total", Help: "Queries.\nOf all threads.", Value: 7},
+				{Name: "busy", Labels: map[string]string{"gpu": "0\xff"}, Value: 1},
+				{Name: "busy", Labels: map[string]string{"gpu": "1"}},
+				{Name: "busy", Labels: map[string]string{"gpu": "1"}},
+				{Name: "not valid"},
+				{Name: "dask_worker_threads"},
+				{Name: "x", Labels: map[string]string{"worker": "a"}},
 			}
 		},
 		Logger: hclog.New(&hclog.LoggerOptions{Output: log, Level: hclog.Warn}),

@@ -123,8 +123,12 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 // newWorker allocates a worker without opening any resources.
 func newWorker(s Settings) *Worker {
 	w := &Worker{
-		settings: s, id: newID("Worker"), done: make(chan struct{}),
-		session: newSession(), status: newStatus(), memory: newMemoryMonitor(),
+		settings: s,
+		id:       newID("Worker"),
+		done:     make(chan struct{}),
+		session:  newSession(),
+		status:   newStatus(),
+		memory:   newMemoryMonitor(),
 	}
 	if s.OpenProgram == nil {
 		w.settings.OpenProgram = w.openProgram
@@ -204,25 +208,51 @@ func (w *Worker) openTasks(directory string) {
 	s := &w.settings
 	limits := w.memoryLimits()
 	w.spiller = spill.New(spill.Settings{
-		Dir: filepath.Join(directory, storageDirectory), MaxBytes: s.Memory.MaxSpill, Compression: spill.Compression(strings.ToLower(s.Memory.Compression)),
-		MaxInMemory: limits.Target, Post: w.post, Logger: w.logs,
+		Dir:         filepath.Join(directory, storageDirectory),
+		MaxBytes:    s.Memory.MaxSpill,
+		Compression: spill.Compression(strings.ToLower(s.Memory.Compression)),
+		MaxInMemory: limits.Target,
+		Post:        w.post,
+		Logger:      w.logs,
 	})
 	s.ProgramCommand = withMallocSettings(s.NThreads, s.ProgramCommand)
 	w.programs = w.newPrograms()
 	w.executor = exec.New(exec.Settings{
-		Slots: s.NThreads, Registry: s.Registry, Runtimes: s.Runtimes, Execute: s.Execute, Post: w.postFromExecutor, Spiller: w.spiller, Worker: w,
+		Slots:        s.NThreads,
+		Registry:     s.Registry,
+		Runtimes:     s.Runtimes,
+		Execute:      s.Execute,
+		Post:         w.postFromExecutor,
+		Spiller:      w.spiller,
+		Worker:       w,
 		SendsResults: w.sendsResults,
 		NewActor:     func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },
 	})
-	w.calls = calls.New(w.executor, calls.Settings{Program: w.ownProgram, Borrow: w.borrowProgramHost, OneCallPerSlot: s.OneCallPerThread})
+	w.calls = calls.New(w.executor, calls.Settings{
+		Program:        w.ownProgram,
+		Borrow:         w.borrowProgramHost,
+		OneCallPerSlot: s.OneCallPerThread,
+	})
 	tasks := newTaskState(state.Config{
-		Address: w.address, Host: s.Transports.Host, NThreads: s.NThreads, Resources: s.Resources, ReservableMemory: w.reservableMemory(),
-		TransferLimit: int64(s.Memory.Transfer * float64(s.MemoryLimit)), Memory: limits, Seed: uint64(time.Now().UnixNano()),
-		MaxPeers: s.Tuning.Outgoing, BatchBytes: s.Tuning.MessageBytes, LogLength: s.Tuning.StoryLength,
+		Address:          w.address,
+		Host:             s.Transports.Host,
+		NThreads:         s.NThreads,
+		Resources:        s.Resources,
+		ReservableMemory: w.reservableMemory(),
+		TransferLimit:    int64(s.Memory.Transfer * float64(s.MemoryLimit)),
+		Memory:           limits,
+		Seed:             uint64(time.Now().UnixNano()),
+		MaxPeers:         s.Tuning.Outgoing,
+		BatchBytes:       s.Tuning.MessageBytes,
+		LogLength:        s.Tuning.StoryLength,
 	})
 	w.profile = taskprofile.NewRecorder(s.NThreads, w.executor.RunningTasks)
 	w.actors = actors.New(w.ctx, actors.Settings{Address: w.address, Executor: w.executor, Logger: w.logs})
-	w.inbox = inbox.New(tasks, inbox.Handler[taskState]{BeforeBatch: w.beforeBatch, Handle: w.handle, AfterBatch: w.afterBatch})
+	w.inbox = inbox.New(tasks, inbox.Handler[taskState]{
+		BeforeBatch: w.beforeBatch,
+		Handle:      w.handle,
+		AfterBatch:  w.afterBatch,
+	})
 }
 
 // post sends an event to the state machine without waiting.

@@ -86,7 +86,8 @@ func (f *inputFinder) load(key wire.Key, t reflect.Type) (any, error) {
 	if f.next >= len(inputs) || inputs[f.next].key != key {
 		i := f.search(key)
 		if i < 0 {
-			return nil, fmt.Errorf("worker: task %s requires %s, which the scheduler did not list as a dependency", f.run.key, key)
+			return nil, fmt.Errorf("worker: task %s requires %s, which the scheduler did not list as a dependency",
+				f.run.key, key)
 		}
 		f.next = i
 	}

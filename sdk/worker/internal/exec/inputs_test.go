@@ -35,7 +35,11 @@ func TestInputsInOrderAreFoundWithoutASearch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Run{executor: New(Settings{Registry: registry}), msg: &wire.ComputeTask{Runtime: RuntimeGo, RunSpec: spec}, inputs: inputs}
+	r := &Run{
+		executor: New(Settings{Registry: registry}),
+		msg:      &wire.ComputeTask{Runtime: RuntimeGo, RunSpec: spec},
+		inputs:   inputs,
+	}
 	first := &inputFinder{run: r}
 	second := &inputFinder{run: r}
 	for i := range n {

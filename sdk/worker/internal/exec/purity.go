@@ -154,7 +154,8 @@ var shuffleMarks = []string{"distributed.shuffle", "shuffle_transfer", "merge_tr
 
 func (r *Run) checkPurePython() error {
 	name := keyName(r.key)
-	if !isToken(name[strings.LastIndexByte(name, '-')+1:]) || !strings.Contains(name, "-") || impureName().MatchString(name) {
+	if !isToken(name[strings.LastIndexByte(name, '-')+1:]) || !strings.Contains(name, "-") ||
+		impureName().MatchString(name) {
 		return errKeyNotDerived
 	}
 	spec := r.msg.RunSpec

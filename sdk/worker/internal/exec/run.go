@@ -154,7 +154,8 @@ func (r *Run) Call() (*task.Call, error) {
 		return c, nil
 	}
 	if r.msg.Runtime != RuntimeGo {
-		return nil, fmt.Errorf("worker: task %s has runtime %q, so it is not a call to a Go function", r.key, r.msg.Runtime)
+		return nil, fmt.Errorf("worker: task %s has runtime %q, so it is not a call to a Go function",
+			r.key, r.msg.Runtime)
 	}
 	c, err := task.DecodeCall(r.msg.RunSpec)
 	r.call.Store(c)

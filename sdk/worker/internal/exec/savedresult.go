@@ -64,7 +64,8 @@ func RestoreResult(saved []byte) (*Result, error) {
 	content, ok := bytes.CutPrefix(saved, []byte(savedLine))
 	switch {
 	case !ok && len(saved) > len(savedLine) && bytes.HasPrefix(saved, []byte(savedPrefix)):
-		return nil, fmt.Errorf("unsupported format %q; upgrade the worker class to the release of gdask that wrote it", saved[:len(savedLine)-1])
+		return nil, fmt.Errorf("unsupported format %q; upgrade the worker class to the release of gdask that wrote it",
+			saved[:len(savedLine)-1])
 	case !ok:
 		return nil, errors.New("the data is not the output of Result.MarshalBinary")
 	}
@@ -80,7 +81,12 @@ func RestoreResult(saved []byte) (*Result, error) {
 	if len(parts.Frames) > 1 {
 		o.Frames = parts.Frames[1:]
 	}
-	v := &Result{Data: values.NewEncoded(o), Type: report.Type, Nbytes: report.Nbytes, Pickled: wire.Opaque{Raw: report.Pickled}}
+	v := &Result{
+		Data:    values.NewEncoded(o),
+		Type:    report.Type,
+		Nbytes:  report.Nbytes,
+		Pickled: wire.Opaque{Raw: report.Pickled},
+	}
 	if report.Class != nil {
 		v.Python = pythonReport(wire.Opaque{Raw: report.Class})
 	}

@@ -105,7 +105,13 @@ func (l *timeLimit) failTask() {
 	r.executor.finished.Add(1)
 	r.executor.failed.Add(1)
 	err := r.TimeoutError(errStillRuns)
-	done := &state.Done{Key: r.key, Start: float64(r.startedAt.Load()) / 1e9, Stop: state.UnixSeconds(now), Failure: failureOf(err), Overdue: l.overdue}
+	done := &state.Done{
+		Key:     r.key,
+		Start:   float64(r.startedAt.Load()) / 1e9,
+		Stop:    state.UnixSeconds(now),
+		Failure: failureOf(err),
+		Overdue: l.overdue,
+	}
 	r.addOutcome(done, err)
 	r.executor.settings.Post(done)
 	l.timer = time.AfterFunc(min(max(l.timeout, minKeptSlot), maxKeptSlot), l.giveSlotAway)

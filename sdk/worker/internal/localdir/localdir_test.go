@@ -27,10 +27,12 @@ func TestAnotherUsersDirectoryIsAvoided(t *testing.T) {
 		}
 	}
 	own := "/scratch-" + strconv.Itoa(os.Getuid())
-	if _, err := openFirstAllowed(parentsFor("/scratch/"), open(fs.ErrPermission)); err != nil || !slices.Equal(tried, []string{"/scratch/", own}) {
+	if _, err := openFirstAllowed(parentsFor("/scratch/"), open(fs.ErrPermission)); err != nil ||
+		!slices.Equal(tried, []string{"/scratch/", own}) {
 		t.Errorf("%v after %q", err, tried)
 	}
-	if _, err := openFirstAllowed(parentsFor("/scratch"), open(fs.ErrInvalid)); !errors.Is(err, fs.ErrInvalid) || len(tried) != 1 {
+	if _, err := openFirstAllowed(parentsFor("/scratch"), open(fs.ErrInvalid)); !errors.Is(err, fs.ErrInvalid) ||
+		len(tried) != 1 {
 		t.Errorf("%v after %q", err, tried)
 	}
 	if _, err := openFirstAllowed(parentsFor(""), open(fs.ErrPermission)); !errors.Is(err, fs.ErrPermission) || len(tried) != 1 {

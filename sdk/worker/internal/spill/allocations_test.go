@@ -34,7 +34,9 @@ func TestWritingTakesLittleMemory(t *testing.T) {
 		value []byte
 		most  uint64
 	}{
-		"cannot be compressed": {full, 1 << 20}, "half as large": {half, size * 7 / 10}, "zeros": {make([]byte, size), 2 << 20},
+		"cannot be compressed": {full, 1 << 20},
+		"half as large":        {half, size * 7 / 10},
+		"zeros":                {make([]byte, size), 2 << 20},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStore(filepath.Join(t.TempDir(), "storage"), 0, Always)

@@ -16,8 +16,12 @@ func TestDamagedBlocksAreErrors(t *testing.T) {
 		packed []byte
 		size   uint64
 	}{
-		"too short": {packed, size + 1}, "too long": {packed, size - 1}, "far too long": {packed, 1 << 60}, "cut off": {packed[:len(packed)-1], size},
-		"a length is missing": {append(bytes.Clone(packed), 1), size}, "no block": {append(bytes.Clone(packed), 1, 0, 0, 0, 0xff), size},
+		"too short":           {packed, size + 1},
+		"too long":            {packed, size - 1},
+		"far too long":        {packed, 1 << 60},
+		"cut off":             {packed[:len(packed)-1], size},
+		"a length is missing": {append(bytes.Clone(packed), 1), size},
+		"no block":            {append(bytes.Clone(packed), 1, 0, 0, 0, 0xff), size},
 	} {
 		if got, err := decompressPart(tt.packed, tt.size); err == nil {
 			t.Errorf("%s: got %d bytes", name, len(got))

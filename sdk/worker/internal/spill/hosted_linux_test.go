@@ -31,7 +31,10 @@ func (h *fakeHost) WriteFile(path string) (time.Duration, error) {
 }
 
 func TestProgramHostsWriteTheirValues(t *testing.T) {
-	value := wire.Opaque{Raw: []byte{0x90}, Frames: [][]byte{[]byte("head"), noise(blockSize + 1001), {}, make([]byte, 2*blockSize+3)}}
+	value := wire.Opaque{
+		Raw:    []byte{0x90},
+		Frames: [][]byte{[]byte("head"), noise(blockSize + 1001), {}, make([]byte, 2*blockSize+3)},
+	}
 	for name, tt := range map[string]struct {
 		host        fakeHost
 		maxBytes    int64
@@ -47,8 +50,18 @@ func TestProgramHostsWriteTheirValues(t *testing.T) {
 		"over the limit":     {compression: Never, maxBytes: 1000, fails: true, cause: errFull},
 		"short file":         {compression: Never, host: fakeHost{missing: 8}, fails: true},
 		"short pipe":         {compression: Always, host: fakeHost{missing: 8}, fails: true},
-		"disk full":          {compression: Never, host: fakeHost{missing: blockSize, err: syscall.ENOSPC}, fails: true, cause: syscall.ENOSPC},
-		"host gives up":      {compression: Always, host: fakeHost{missing: 8, err: errors.ErrUnsupported}, fails: true, cause: errors.ErrUnsupported},
+		"disk full": {
+			compression: Never,
+			host:        fakeHost{missing: blockSize, err: syscall.ENOSPC},
+			fails:       true,
+			cause:       syscall.ENOSPC,
+		},
+		"host gives up": {
+			compression: Always,
+			host:        fakeHost{missing: 8, err: errors.ErrUnsupported},
+			fails:       true,
+			cause:       errors.ErrUnsupported,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStore(t.TempDir(), tt.maxBytes, tt.compression)

@@ -13,7 +13,12 @@ import (
 // When memory stays full, operators need to see that the disk is the cause.
 func TestAFullDiskIsAProblemUntilAValueFits(t *testing.T) {
 	var events []state.Event
-	s := New(Settings{Dir: t.TempDir(), MaxBytes: 1000, Logger: hclog.NewNullLogger(), Post: func(e state.Event) { events = append(events, e) }})
+	s := New(Settings{
+		Dir:      t.TempDir(),
+		MaxBytes: 1000,
+		Logger:   hclog.NewNullLogger(),
+		Post:     func(e state.Event) { events = append(events, e) },
+	})
 	for _, c := range []struct {
 		bytes   int
 		problem string

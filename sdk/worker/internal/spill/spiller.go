@@ -58,15 +58,22 @@ type Spiller struct {
 // New returns a new Spiller. The caller must call Run to start it.
 func New(s Settings) *Spiller {
 	return &Spiller{
-		settings: s, store: newStore(s.Dir, s.MaxBytes, s.Compression), wake: make(chan struct{}, 1),
-		logged: make(map[string]bool), undecodable: make(map[reflect.Type]bool),
+		settings:    s,
+		store:       newStore(s.Dir, s.MaxBytes, s.Compression),
+		wake:        make(chan struct{}, 1),
+		logged:      make(map[string]bool),
+		undecodable: make(map[reflect.Type]bool),
 	}
 }
 
 // Disk returns the disk storage for incoming values that would take the process above
 // room bytes. They count toward the same limit as spilled values.
 func (s *Spiller) Disk(room int64) *sharedmemory.Disk {
-	return &sharedmemory.Disk{Room: room, Reserve: func(bytes int64) (string, error) { return s.store.dir, s.store.reserve(0, bytes) }, Free: s.store.free}
+	return &sharedmemory.Disk{
+		Room:    room,
+		Reserve: func(bytes int64) (string, error) { return s.store.dir, s.store.reserve(0, bytes) },
+		Free:    s.store.free,
+	}
 }
 
 // Stats returns cumulative read and write statistics.
@@ -183,7 +190,8 @@ func (s *Spiller) logOnce(order *state.Spill, err error) {
 	s.logged[order.Type] = true
 	s.mu.Unlock()
 	if !logged {
-		s.settings.Logger.Warn("cannot spill values of this type; keeping them in memory", "type", order.Type, "key", order.Key.Short(), "error", err)
+		s.settings.Logger.Warn("cannot spill values of this type; keeping them in memory",
+			"type", order.Type, "key", order.Key.Short(), "error", err)
 	}
 }
 
@@ -267,7 +275,8 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 		return nil
 	}
 	if _, impossible := errors.AsType[*task.CodecError](err); !impossible {
-		s.settings.Logger.Error("failed to spill large result; keeping it in memory", "key", d.Key.Short(), "bytes", d.Nbytes, "error", err)
+		s.settings.Logger.Error("failed to spill large result; keeping it in memory",
+			"key", d.Key.Short(), "bytes", d.Nbytes, "error", err)
 		return nil
 	}
 	if _, err := values.Encode(d.Data); err != nil {

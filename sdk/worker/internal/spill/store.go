@@ -97,7 +97,8 @@ func (s *store) reserve(before, size int64) error {
 	defer s.mu.Unlock()
 	s.freeUnmapped()
 	if limit := s.maxBytes; limit > 0 && s.bytes+size > limit {
-		return fmt.Errorf("cannot write %d bytes with %d of %d bytes in use: %w", before+size, s.bytes-before, limit, errFull)
+		return fmt.Errorf("cannot write %d bytes with %d of %d bytes in use: %w",
+			before+size, s.bytes-before, limit, errFull)
 	}
 	if !s.dirMade {
 		if err := os.MkdirAll(s.dir, 0o700); err != nil {

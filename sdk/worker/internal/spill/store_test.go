@@ -79,7 +79,8 @@ func TestFilesStayWithinTheirLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.write(wire.Opaque{Raw: noise(600)}); !errors.Is(err, errFull) || !strings.Contains(err.Error(), "of 1000 bytes in use") {
+	if _, err := s.write(wire.Opaque{Raw: noise(600)}); !errors.Is(err, errFull) ||
+		!strings.Contains(err.Error(), "of 1000 bytes in use") {
 		t.Errorf("%v", err)
 	}
 	if err := f.remove(); err != nil {
@@ -157,7 +158,12 @@ func TestActivitiesAreCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := map[string][2]int64{"disk-write": {1, f.size}, "disk-read": {2, 2 * f.size}, "compress": {1, 16_000}, "decompress": {2, 32_000}}
+	want := map[string][2]int64{
+		"disk-write": {1, f.size},
+		"disk-read":  {2, 2 * f.size},
+		"compress":   {1, 16_000},
+		"decompress": {2, 32_000},
+	}
 	for _, a := range s.meter.stats() {
 		if w := want[a.Activity]; a.Count != w[0] || a.Bytes != w[1] {
 			t.Errorf("%+v, want %v", a, w)

@@ -43,7 +43,8 @@ type Recorder struct {
 func NewRecorder(threads int, running func() map[uint64]wire.Key) *Recorder {
 	return &Recorder{
 		running: running,
-		tasks:   profile.NewSamples(keptSamples*max(threads, 1), callsOfTask), beside: profile.NewSamples(keptSamples, callsBesideTasks),
+		tasks:   profile.NewSamples(keptSamples*max(threads, 1), callsOfTask),
+		beside:  profile.NewSamples(keptSamples, callsBesideTasks),
 	}
 }
 

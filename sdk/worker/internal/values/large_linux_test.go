@@ -37,7 +37,8 @@ func TestLargeValuesAreCopiedToSharedMemoryOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, v := range map[string]any{
-		"bytes": Store(text, int64(len(text))), "own codec": Store(&document{text: text}, int64(len(text))),
+		"bytes":       Store(text, int64(len(text))),
+		"own codec":   Store(&document{text: text}, int64(len(text))),
 		"from a peer": NewItem(wire.StrKey("x"), encoded).Data,
 	} {
 		typ := reflect.TypeFor[[]byte]()

@@ -34,7 +34,8 @@ func isPlainPart(header any, frames [][]byte) bool {
 	case h["serializer"] == "pickle":
 		return len(frames) == 1 && isPlainPickle(frames[0])
 	}
-	return h["serializer"] == "gdask" || (h["serializer"] == "dask" && (h["type"] == "bytes" || h["type"] == "pyarrow.lib.Table"))
+	return h["serializer"] == "gdask" ||
+		(h["serializer"] == "dask" && (h["type"] == "bytes" || h["type"] == "pyarrow.lib.Table"))
 }
 
 func arePlainElements(h map[string]any, frames [][]byte) bool {
@@ -105,8 +106,15 @@ func Pickle(o wire.Opaque) (pickled []byte, class string, err error) {
 }
 
 var pythonClasses = map[msgp.Type]string{
-	msgp.BoolType: "bool", msgp.IntType: "int", msgp.UintType: "int", msgp.Float32Type: "float", msgp.Float64Type: "float",
-	msgp.StrType: "str", msgp.BinType: "bytes", msgp.ArrayType: "list", msgp.MapType: "dict",
+	msgp.BoolType:    "bool",
+	msgp.IntType:     "int",
+	msgp.UintType:    "int",
+	msgp.Float32Type: "float",
+	msgp.Float64Type: "float",
+	msgp.StrType:     "str",
+	msgp.BinType:     "bytes",
+	msgp.ArrayType:   "list",
+	msgp.MapType:     "dict",
 }
 
 const maxPickleDepth = 512

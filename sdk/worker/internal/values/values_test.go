@@ -52,7 +52,8 @@ func TestReceivedBytesAreNotCopiedForATask(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := As(NewItem(wire.StrKey("x"), data).Data, reflect.TypeFor[[]byte]())
-	if b, ok := got.([]byte); !ok || err != nil || !bytes.Equal(b, text) || &b[len(b)-1] != &data.Raw[len(data.Raw)-1] || cap(b) != len(b) {
+	if b, ok := got.([]byte); !ok || err != nil || !bytes.Equal(b, text) ||
+		&b[len(b)-1] != &data.Raw[len(data.Raw)-1] || cap(b) != len(b) {
 		t.Errorf("the task gets another slice: %T, %v", got, err)
 	}
 }

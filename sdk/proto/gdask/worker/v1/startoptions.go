@@ -43,23 +43,46 @@ func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
 		return nil, fmt.Errorf("encode options for worker %s: %w", o.Name, err)
 	}
 	return &StartRequest{
-		Scheduler: o.Scheduler, Name: o.Name, Nthreads: int32(o.NThreads), MemoryLimit: o.MemoryLimit,
-		Resources: o.Resources, LocalDirectory: o.LocalDirectory, ListenAddress: o.ListenAddress,
-		ContactAddress: o.ContactAddress, DashboardAddress: o.DashboardAddress,
-		DeathTimeoutMs: o.DeathTimeout.Milliseconds(), Nanny: o.Nanny, Memory: newMemory(o.Memory), OptionsJson: options, Program: o.Program,
-		Pool: o.Pool, Index: int32(o.Index), Environment: environment,
+		Scheduler:        o.Scheduler,
+		Name:             o.Name,
+		Nthreads:         int32(o.NThreads),
+		MemoryLimit:      o.MemoryLimit,
+		Resources:        o.Resources,
+		LocalDirectory:   o.LocalDirectory,
+		ListenAddress:    o.ListenAddress,
+		ContactAddress:   o.ContactAddress,
+		DashboardAddress: o.DashboardAddress,
+		DeathTimeoutMs:   o.DeathTimeout.Milliseconds(),
+		Nanny:            o.Nanny,
+		Memory:           newMemory(o.Memory),
+		OptionsJson:      options,
+		Program:          o.Program,
+		Pool:             o.Pool,
+		Index:            int32(o.Index),
+		Environment:      environment,
 	}, nil
 }
 
 // StartOptions returns the options in the request.
 func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	o := worker.StartOptions{
-		Scheduler: x.Scheduler, Name: x.Name, NThreads: max(1, int(x.Nthreads)), MemoryLimit: x.MemoryLimit,
-		ListenAddress: x.ListenAddress, ContactAddress: x.ContactAddress, Nanny: x.Nanny, Program: x.Program,
-		Pool: x.Pool, Index: int(x.Index), Environment: maps.Clone(x.Environment),
+		Scheduler:      x.Scheduler,
+		Name:           x.Name,
+		NThreads:       max(1, int(x.Nthreads)),
+		MemoryLimit:    x.MemoryLimit,
+		ListenAddress:  x.ListenAddress,
+		ContactAddress: x.ContactAddress,
+		Nanny:          x.Nanny,
+		Program:        x.Program,
+		Pool:           x.Pool,
+		Index:          int(x.Index),
+		Environment:    maps.Clone(x.Environment),
 		Options: worker.Options{
-			Resources: x.Resources, LocalDirectory: x.LocalDirectory, DashboardAddress: x.DashboardAddress,
-			DeathTimeout: time.Duration(x.DeathTimeoutMs) * time.Millisecond, Memory: x.Memory.options(),
+			Resources:        x.Resources,
+			LocalDirectory:   x.LocalDirectory,
+			DashboardAddress: x.DashboardAddress,
+			DeathTimeout:     time.Duration(x.DeathTimeoutMs) * time.Millisecond,
+			Memory:           x.Memory.options(),
 		},
 	}
 	if len(x.OptionsJson) == 0 {
@@ -88,8 +111,14 @@ func newMemory(m *worker.Memory) *Memory {
 		return nil
 	}
 	x := &Memory{
-		Target: m.Target, Spill: m.Spill, Pause: m.Pause, Terminate: m.Terminate, Transfer: m.Transfer, MaxSpill: m.MaxSpill,
-		SpillCompression: m.Compression, MonitorIntervalMs: m.Interval.Milliseconds(),
+		Target:            m.Target,
+		Spill:             m.Spill,
+		Pause:             m.Pause,
+		Terminate:         m.Terminate,
+		Transfer:          m.Transfer,
+		MaxSpill:          m.MaxSpill,
+		SpillCompression:  m.Compression,
+		MonitorIntervalMs: m.Interval.Milliseconds(),
 	}
 	if strings.EqualFold(m.Compression, "always") { // older workers would reject it
 		x.SpillCompression = "auto"
@@ -103,8 +132,14 @@ func (x *Memory) options() *worker.Memory {
 		return nil
 	}
 	m := &worker.Memory{
-		Target: x.Target, Spill: x.Spill, Pause: x.Pause, Terminate: x.Terminate, Transfer: x.Transfer, MaxSpill: x.MaxSpill,
-		Compression: x.SpillCompression, Interval: time.Duration(x.MonitorIntervalMs) * time.Millisecond,
+		Target:      x.Target,
+		Spill:       x.Spill,
+		Pause:       x.Pause,
+		Terminate:   x.Terminate,
+		Transfer:    x.Transfer,
+		MaxSpill:    x.MaxSpill,
+		Compression: x.SpillCompression,
+		Interval:    time.Duration(x.MonitorIntervalMs) * time.Millisecond,
 	}
 	if x.AlwaysCompress {
 		m.Compression = "always"

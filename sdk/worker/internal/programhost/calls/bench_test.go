@@ -12,7 +12,8 @@ import (
 // BenchmarkCalls measures grouped short calls, excluding the program host.
 func BenchmarkCalls(b *testing.B) {
 	for name, execute := range map[string]func(context.Context, *exec.Run) (any, error){
-		"directly": nil, "by Execute": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },
+		"directly":   nil,
+		"by Execute": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },
 	} {
 		b.Run(name, func(b *testing.B) {
 			f := newFixture(b, Settings{}, execute)

@@ -51,7 +51,9 @@ func (c *call) Cancel(err error) {
 func (c *call) Kill() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.connection != nil && c.connection.Kill(fmt.Errorf("task %s was still running long after its timeout of %v s", c.run.Key(), c.run.Message().Timeout))
+	return c.connection != nil &&
+		c.connection.Kill(fmt.Errorf("task %s was still running long after its timeout of %v s",
+			c.run.Key(), c.run.Message().Timeout))
 }
 
 // returned records that the program host has finished with the call.

@@ -67,7 +67,15 @@ func (h *fakeProgramHost) Run(runs []programhost.Run, report func([]programhost.
 }
 
 func success(r *programhost.Run) programhost.Result {
-	return programhost.Result{Run: r.ID, Type: "string", Nbytes: 5, Kept: true, Start: 1e9, Stop: 2e9, Value: wire.StringOpaque(r.Key.String())}
+	return programhost.Result{
+		Run:    r.ID,
+		Type:   "string",
+		Nbytes: 5,
+		Kept:   true,
+		Start:  1e9,
+		Stop:   2e9,
+		Value:  wire.StringOpaque(r.Key.String()),
+	}
 }
 
 func (h *fakeProgramHost) Cancel(run uint64, cause string) {
@@ -153,7 +161,11 @@ func newFixture(t testing.TB, s Settings, execute func(context.Context, *exec.Ru
 		f.events <- []state.Event{e}
 	}
 	f.Executor = exec.New(exec.Settings{
-		Slots: 1, Registry: task.NewRegistry(), Execute: execute, Post: post, Spiller: spill.New(spill.Settings{}),
+		Slots:    1,
+		Registry: task.NewRegistry(),
+		Execute:  execute,
+		Post:     post,
+		Spiller:  spill.New(spill.Settings{}),
 	})
 	f.sender = New(f.Executor, s)
 	t.Cleanup(func() { <-f.Close(context.Canceled) })
@@ -203,7 +215,8 @@ func TestWaitingTasksOfAProgramGoToItsProgramHostTogether(t *testing.T) {
 	f.submit(keys(50)...)
 	for i, e := range f.next(t) {
 		d, ok := e.(*state.Done)
-		if !ok || d.Key != wire.StrKey(fmt.Sprint("k", i)) || !d.Hosted || d.Type != "string" || d.Nbytes != 5 || d.Start != 1 || d.Stop != 2 {
+		if !ok || d.Key != wire.StrKey(fmt.Sprint("k", i)) || !d.Hosted || d.Type != "string" || d.Nbytes != 5 ||
+			d.Start != 1 || d.Stop != 2 {
 			t.Fatalf("%d: %+v", i, e)
 		}
 	}
@@ -326,7 +339,8 @@ func TestCancelReachesTheProgramHost(t *testing.T) {
 		close(started)
 		<-cancelled
 		report([]programhost.Result{{
-			Run: runs[0].ID, Outcome: programhost.Failed,
+			Run:     runs[0].ID,
+			Outcome: programhost.Failed,
 			Failure: &programhost.Failure{Text: "no", Traceback: "here", Errors: []byte("known")},
 		}})
 		return nil
@@ -347,7 +361,9 @@ func TestTaskWithALostInputRunsAgain(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	input := &fakeValue{lost: errors.New("its program host has ended")}
 	r := f.NewRun(&state.Task{
-		Key: wire.StrKey("k"), Msg: &wire.ComputeTask{Runtime: exec.RuntimeGo, Program: "other"}, Deps: []*state.Task{{Key: wire.StrKey("in"), Data: input}},
+		Key:  wire.StrKey("k"),
+		Msg:  &wire.ComputeTask{Runtime: exec.RuntimeGo, Program: "other"},
+		Deps: []*state.Task{{Key: wire.StrKey("in"), Data: input}},
 	})
 	f.Submit([]*exec.Run{r})
 	d, ok := f.next(t)[0].(*state.Done)

@@ -140,7 +140,11 @@ func TestContextOfExecuteEndsTheFunction(t *testing.T) {
 		if len(f.programHost.messages) == 1 {
 			close(begun)
 			<-cancelled
-			result = programhost.Result{Run: runs[0].ID, Outcome: programhost.Failed, Failure: &programhost.Failure{Text: "stopped"}}
+			result = programhost.Result{
+				Run:     runs[0].ID,
+				Outcome: programhost.Failed,
+				Failure: &programhost.Failure{Text: "stopped"},
+			}
 		}
 		report([]programhost.Result{result})
 		return nil

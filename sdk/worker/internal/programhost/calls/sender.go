@@ -63,7 +63,11 @@ var _ exec.Remote = (*Sender)(nil)
 // New returns a Sender and installs it as e's Remote.
 func New(e *exec.Executor, s Settings) *Sender {
 	sender := &Sender{
-		executor: e, settings: s, executions: make(chan *call), seceded: make(map[uint64]*call), alone: make(map[string]int),
+		executor:   e,
+		settings:   s,
+		executions: make(chan *call),
+		seceded:    make(map[uint64]*call),
+		alone:      make(map[string]int),
 	}
 	sender.ctx, sender.cancel = context.WithCancel(context.Background())
 	e.SetRemote(sender)

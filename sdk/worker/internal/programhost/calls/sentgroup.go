@@ -132,8 +132,14 @@ func (g *sentGroup) add(c *call) {
 func (c *call) message() (m programhost.Run, err error) {
 	msg := c.run.Message()
 	m = programhost.Run{
-		ID: c.id, Key: c.run.Key(), Call: msg.RunSpec, Timeout: msg.Timeout, Priority: msg.Priority,
-		Annotations: msg.Annotations, Actor: msg.Actor, Assigned: c.assigned,
+		ID:          c.id,
+		Key:         c.run.Key(),
+		Call:        msg.RunSpec,
+		Timeout:     msg.Timeout,
+		Priority:    msg.Priority,
+		Annotations: msg.Annotations,
+		Actor:       msg.Actor,
+		Assigned:    c.assigned,
 	}
 	if call, ok := m.Call.Ref.(*task.Call); ok {
 		if m.Call, err = call.Encode(); err != nil {
@@ -200,7 +206,13 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 	o := outcome{call: c, start: result.Start, stop: result.Stop}
 	switch result.Outcome {
 	case "":
-		o.result = exec.Result{Data: g.connection.Stored(result), Type: result.Type, Nbytes: result.Nbytes, Run: &c.run, Pickled: result.Pickled}
+		o.result = exec.Result{
+			Data:    g.connection.Stored(result),
+			Type:    result.Type,
+			Nbytes:  result.Nbytes,
+			Run:     &c.run,
+			Pickled: result.Pickled,
+		}
 		if !result.Class.IsZero() {
 			o.result.Python = &state.PythonReport{Class: result.Class, Thread: result.Thread, Metadata: result.Metadata}
 		}

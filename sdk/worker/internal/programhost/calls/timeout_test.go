@@ -39,7 +39,8 @@ func (f *fixture) nextTimeout(t *testing.T) *state.Done {
 
 // executes covers classes with and without an Execute.
 var executes = map[string]func(context.Context, *exec.Run) (any, error){
-	"directly": nil, "by Execute": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },
+	"directly":   nil,
+	"by Execute": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },
 }
 
 func TestATaskFailsAtItsTimeoutAlthoughItsProgramHostIsSilent(t *testing.T) {

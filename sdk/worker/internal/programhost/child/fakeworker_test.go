@@ -49,8 +49,12 @@ func startProgramHost(t testing.TB, functions map[string]any) *fakeWorker {
 func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fakeWorker {
 	t.Helper()
 	w := &fakeWorker{
-		shares: shares, t: t, registry: task.NewRegistry(), ended: make(chan error, 1),
-		requests: make(chan *programhost.Request, 100), answers: make(chan *programhost.Answer, 100),
+		shares:   shares,
+		t:        t,
+		registry: task.NewRegistry(),
+		ended:    make(chan error, 1),
+		requests: make(chan *programhost.Request, 100),
+		answers:  make(chan *programhost.Answer, 100),
 	}
 	for name, f := range functions {
 		if err := w.registry.Register(name, f); err != nil {
@@ -76,9 +80,15 @@ func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fa
 	})
 	w.control, w.hello = w.accept()
 	w.send(w.control, &programhost.ToHost{Welcome: &programhost.Welcome{
-		Version: programhost.Version, Worker: "tcp://127.0.0.1:1", Name: "w1", Scheduler: "tcp://127.0.0.1:2",
-		LocalDirectory: "/tmp/w1", Threads: 3, Connections: 1, LogLevel: "debug",
-		SharedMemory: shares,
+		Version:        programhost.Version,
+		Worker:         "tcp://127.0.0.1:1",
+		Name:           "w1",
+		Scheduler:      "tcp://127.0.0.1:2",
+		LocalDirectory: "/tmp/w1",
+		Threads:        3,
+		Connections:    1,
+		LogLevel:       "debug",
+		SharedMemory:   shares,
 	}})
 	w.work, _ = w.accept()
 	go w.readControl()

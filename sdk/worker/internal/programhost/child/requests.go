@@ -82,8 +82,12 @@ const transitionsTimeout = 30 * time.Second
 // operations returns the handlers for requests from the worker.
 func operations() map[string]func(h *programHost, body wire.Opaque) (any, error) {
 	return map[string]func(h *programHost, body wire.Opaque) (any, error){
-		programhost.OpActorExecute:   func(h *programHost, b wire.Opaque) (any, error) { return h.actors.Call(actors.OpExecute, b), nil },
-		programhost.OpActorAttribute: func(h *programHost, b wire.Opaque) (any, error) { return h.actors.Call(actors.OpAttribute, b), nil },
+		programhost.OpActorExecute: func(h *programHost, b wire.Opaque) (any, error) {
+			return h.actors.Call(actors.OpExecute, b), nil
+		},
+		programhost.OpActorAttribute: func(h *programHost, b wire.Opaque) (any, error) {
+			return h.actors.Call(actors.OpAttribute, b), nil
+		},
 		programhost.OpRun: func(h *programHost, b wire.Opaque) (any, error) {
 			return hook.Run(h.ctx, h.worker, h.settings.Registry, b, func(f func()) { h.executor.Go(f) }), nil
 		},

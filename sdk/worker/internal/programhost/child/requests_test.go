@@ -43,7 +43,12 @@ func TestActorsLiveInTheProgramHost(t *testing.T) {
 	if r := w.result(create); !r.Kept || r.Type != "*child.counter" {
 		t.Fatalf("got %+v", r)
 	}
-	add, err := wire.OpaqueOf(map[string]any{"actor": create.Key, "function": "Add", "args": []any{2}, "kwargs": map[string]any{}})
+	add, err := wire.OpaqueOf(map[string]any{
+		"actor":    create.Key,
+		"function": "Add",
+		"args":     []any{2},
+		"kwargs":   map[string]any{},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +71,8 @@ func TestActorsLiveInTheProgramHost(t *testing.T) {
 	}
 	w.send(w.work, &programhost.ToHost{Release: []uint64{create.ID}})
 	<-closed
-	if answer, err = w.request(programhost.OpActorAttribute, read); err != nil || !strings.Contains(string(answer.Raw), " released") {
+	if answer, err = w.request(programhost.OpActorAttribute, read); err != nil ||
+		!strings.Contains(string(answer.Raw), " released") {
 		t.Errorf("got %s and %v for an actor that was released", answer.Raw, err)
 	}
 }
@@ -214,7 +220,8 @@ func TestCallStacks(t *testing.T) {
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{run}})
 	<-started
 	answer, err := w.request(programhost.OpCallStack, wire.Opaque{})
-	if err != nil || !strings.Contains(string(answer.Raw), "TestCallStacks") || !strings.HasPrefix(string(answer.Raw[1:]), string(run.Key)) {
+	if err != nil || !strings.Contains(string(answer.Raw), "TestCallStacks") ||
+		!strings.HasPrefix(string(answer.Raw[1:]), string(run.Key)) {
 		t.Errorf("got %q and %v", answer.Raw, err)
 	}
 	other, err := wire.OpaqueOf(map[string]any{"keys": []wire.Key{wire.StrKey("other")}})

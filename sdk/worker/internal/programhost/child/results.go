@@ -60,7 +60,12 @@ func (h *programHost) resultOf(id uint64, d *state.Done) programhost.Result {
 		return r
 	case d.Failure != nil:
 		r.Outcome = programhost.Failed
-		r.Failure = &programhost.Failure{Text: d.Failure.Text, Traceback: d.Failure.TracebackText, Exception: d.Failure.Exception, Errors: d.Failure.KnownErrors}
+		r.Failure = &programhost.Failure{
+			Text:      d.Failure.Text,
+			Traceback: d.Failure.TracebackText,
+			Exception: d.Failure.Exception,
+			Errors:    d.Failure.KnownErrors,
+		}
 		return r
 	}
 	r.Type = d.Type

@@ -32,7 +32,8 @@ func (w *workConnection) rejoin(key wire.Key) {
 	secessions := w.runs[i].secessions
 	w.programHost.wg.Go(func() {
 		if _, err := w.programHost.request(w.programHost.ctx, programhost.OpRejoin, id, wire.Opaque{}); err != nil {
-			w.programHost.worker.logger.Warn("failed to reacquire slot; task is continuing without one", "key", key.Short(), "error", err)
+			w.programHost.worker.logger.Warn("failed to reacquire slot; task is continuing without one",
+				"key", key.Short(), "error", err)
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()

@@ -108,7 +108,9 @@ func Serve(ctx context.Context, s Settings) error {
 	if interval := time.Duration(welcome.ProfileInterval * float64(time.Second)); interval > 0 {
 		sampler := taskprofile.NewSampler()
 		h.wg.Go(func() {
-			taskprofile.Repeat(h.ctx, func() time.Duration { return sampler.Sample(interval, []*taskprofile.Recorder{h.profile}) })
+			taskprofile.Repeat(h.ctx, func() time.Duration {
+				return sampler.Sample(interval, []*taskprofile.Recorder{h.profile})
+			})
 		})
 	}
 	for range welcome.Connections {
@@ -141,8 +143,12 @@ func connect(ctx context.Context, s Settings, hello *programhost.Hello) (*wire.C
 
 func helloOf(registry *task.Registry) *programhost.Hello {
 	hello := &programhost.Hello{
-		Connection: programhost.ControlConnection, Version: programhost.Version, OldestVersion: programhost.OldestVersion,
-		Pid: os.Getpid(), Language: "go", Operations: slices.Sorted(maps.Keys(operations())),
+		Connection:    programhost.ControlConnection,
+		Version:       programhost.Version,
+		OldestVersion: programhost.OldestVersion,
+		Pid:           os.Getpid(),
+		Language:      "go",
+		Operations:    slices.Sorted(maps.Keys(operations())),
 	}
 	for _, f := range registry.Functions() {
 		hello.Functions = append(hello.Functions, programhost.Function{Name: f.Name(), Signature: f.Signature()})
@@ -183,8 +189,11 @@ func withSecurityOf(welcome *programhost.Welcome, transports *comm.Set) (*comm.S
 
 func newProgramHost(s Settings, control *wire.Conn, welcome *programhost.Welcome) *programHost {
 	h := &programHost{
-		settings: s, control: control, spiller: spill.New(spill.Settings{}),
-		work: map[*workConnection]struct{}{}, messages: make(chan *programhost.Request, maxQueuedMessages),
+		settings: s,
+		control:  control,
+		spiller:  spill.New(spill.Settings{}),
+		work:     map[*workConnection]struct{}{},
+		messages: make(chan *programhost.Request, maxQueuedMessages),
 	}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
 	h.worker = newWorker(h, welcome)

@@ -77,7 +77,10 @@ func (w *fakeWorker) answerRejoins(stop <-chan struct{}) {
 	for {
 		select {
 		case r := <-w.requests:
-			m := &programhost.ToHost{Answer: &programhost.Answer{ID: r.ID}, Request: &programhost.Request{ID: r.ID, Op: programhost.OpCallStack}}
+			m := &programhost.ToHost{
+				Answer:  &programhost.Answer{ID: r.ID},
+				Request: &programhost.Request{ID: r.ID, Op: programhost.OpCallStack},
+			}
 			if w.control.SendValue(m) != nil {
 				return
 			}

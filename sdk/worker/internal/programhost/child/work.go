@@ -48,7 +48,10 @@ type sentRun struct {
 func newWorkConnection(h *programHost) *workConnection {
 	w := &workConnection{programHost: h}
 	w.executor = exec.New(exec.Settings{
-		Registry: h.settings.Registry, Post: w.post, Spiller: h.spiller, Worker: h.worker,
+		Registry:       h.settings.Registry,
+		Post:           w.post,
+		Spiller:        h.spiller,
+		Worker:         h.worker,
 		NewActor:       func(key wire.Key, object any) (any, error) { return h.actors.Create(key, object) },
 		AwaitFunctions: true,
 	})
@@ -82,12 +85,14 @@ func (w *workConnection) open() {
 // temporarily out of file descriptors, and the worker is waiting for the connection.
 func (w *workConnection) connect() (*wire.Conn, error) {
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		c, err := connect(w.programHost.ctx, w.programHost.settings, &programhost.Hello{Connection: programhost.WorkConnection})
+		c, err := connect(w.programHost.ctx, w.programHost.settings,
+			&programhost.Hello{Connection: programhost.WorkConnection})
 		if err == nil || w.programHost.ctx.Err() != nil {
 			return c, err
 		}
 		if pause == 10*time.Millisecond {
-			w.programHost.worker.logger.Warn("program failed to open another connection to its worker; retrying", "error", err)
+			w.programHost.worker.logger.Warn("program failed to open another connection to its worker; retrying",
+				"error", err)
 		}
 		_ = wait.Sleep(w.programHost.ctx, pause) // the next attempt detects cancellation
 	}
@@ -109,7 +114,8 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 		if err == nil {
 			w.programHost.values.release(m.Release, w.programHost.actors)
 			if len(m.Get) > 0 {
-				err = w.conn.SendValue(&programhost.ToWorker{Values: w.programHost.values.encode(m.Get, m.Exact, w.conn.SharesMemory())})
+				err = w.conn.SendValue(&programhost.ToWorker{Values: w.programHost.values.encode(m.Get,
+					m.Exact, w.conn.SharesMemory())})
 			}
 		}
 		if err != nil {
@@ -132,7 +138,11 @@ func (w *workConnection) refuse(runs []programhost.Run, why error) {
 		"close files or raise the limit (ulimit -n)")
 	w.mu.Lock()
 	for i := range runs {
-		w.results = append(w.results, programhost.Result{Run: runs[i].ID, Outcome: programhost.NotReceived, Failure: &programhost.Failure{Text: why.Error()}})
+		w.results = append(w.results, programhost.Result{
+			Run:     runs[i].ID,
+			Outcome: programhost.NotReceived,
+			Failure: &programhost.Failure{Text: why.Error()},
+		})
 	}
 	w.mu.Unlock()
 	w.send()
@@ -180,13 +190,22 @@ func (w *workConnection) prepare(sent []programhost.Run) []*exec.Run {
 	for i := range sent {
 		s := &sent[i]
 		messages[i] = wire.ComputeTask{
-			Key: s.Key, RunSpec: s.Call, Runtime: exec.RuntimeGo, Timeout: s.Timeout, Priority: s.Priority, Annotations: s.Annotations, Actor: s.Actor,
+			Key:         s.Key,
+			RunSpec:     s.Call,
+			Runtime:     exec.RuntimeGo,
+			Timeout:     s.Timeout,
+			Priority:    s.Priority,
+			Annotations: s.Annotations,
+			Actor:       s.Actor,
 		}
 		r := w.executor.NewRunOfMessage(&messages[i], len(s.Inputs))
 		r.SetAssigned(s.Assigned)
 		w.runs = append(w.runs, sentRun{id: s.ID, run: r})
 		if err := w.addInputs(r, s.Inputs); err != nil {
-			w.endLocked(len(w.runs)-1, programhost.Result{Outcome: programhost.Failed, Failure: &programhost.Failure{Text: err.Error()}})
+			w.endLocked(len(w.runs)-1, programhost.Result{
+				Outcome: programhost.Failed,
+				Failure: &programhost.Failure{Text: err.Error()},
+			})
 			continue
 		}
 		if w.programHost.cancelled.has(s.ID) {

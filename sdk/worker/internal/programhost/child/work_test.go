@@ -27,7 +27,8 @@ func TestResultsTravelOrStay(t *testing.T) {
 		"large": func(n int) []int { return make([]int, n) },
 		"count": func(s []int) int { return len(s) },
 	})
-	if r := w.result(w.run("add", 1, 2)); r.Kept || decode[int](t, r.Value) != 3 || r.Type != "int" || r.Start == 0 || r.Stop < r.Start {
+	if r := w.result(w.run("add", 1, 2)); r.Kept || decode[int](t, r.Value) != 3 || r.Type != "int" ||
+		r.Start == 0 || r.Stop < r.Start {
 		t.Errorf("got %+v, want 3 with the answer", r)
 	}
 	large := w.run("large", 100_000)
@@ -188,7 +189,8 @@ func TestCancel(t *testing.T) {
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{running}})
 	<-started
 	w.send(w.control, &programhost.ToHost{Cancel: []programhost.Cancel{{Run: running.ID, Cause: "cancelled"}, {Run: never.ID, Cause: "cancelled"}}})
-	if r := w.finalResults(1)[running.ID]; r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, "context canceled") {
+	if r := w.finalResults(1)[running.ID]; r.Outcome != programhost.Failed ||
+		!strings.Contains(r.Failure.Text, "context canceled") {
 		t.Errorf("got %+v", r)
 	}
 	if r := w.result(never); r.Outcome != programhost.NotBegun {

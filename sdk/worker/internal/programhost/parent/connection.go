@@ -148,7 +148,9 @@ func (c *Connection) NewID() uint64 { return c.programHost.programs.lastID.Add(1
 // Cancel cancels a run's context without waiting for the run to finish. The cause is
 // [programhost.CauseCancelled] or [programhost.CauseTimeout].
 func (c *Connection) Cancel(run uint64, cause string) {
-	c.programHost.control.order(func(m *programhost.ToHost) { m.Cancel = append(m.Cancel, programhost.Cancel{Run: run, Cause: cause}) })
+	c.programHost.control.order(func(m *programhost.ToHost) {
+		m.Cancel = append(m.Cancel, programhost.Cancel{Run: run, Cause: cause})
+	})
 }
 
 // Kill kills the program host if it runs only one function at a time, as Python program
@@ -159,7 +161,8 @@ func (c *Connection) Kill(why error) bool {
 	alone := h.program.maxRuns == 1
 	h.programs.mu.Unlock()
 	if alone {
-		h.logger.Warn("killing program; the next task will restart it", "program", h.name, "pid", h.process.Pid(), "cause", why)
+		h.logger.Warn("killing program; the next task will restart it",
+			"program", h.name, "pid", h.process.Pid(), "cause", why)
 		h.kill(process.ReasonShutdown, why)
 	}
 	return alone
@@ -227,7 +230,9 @@ func (c *Connection) receiveResults(report func([]programhost.Result)) error {
 		c.inputsReceived()
 	}
 	if len(c.reported) > 0 {
-		c.in.Results = slices.DeleteFunc(c.in.Results, func(r programhost.Result) bool { return slices.Contains(c.reported, r.Run) })
+		c.in.Results = slices.DeleteFunc(c.in.Results, func(r programhost.Result) bool {
+			return slices.Contains(c.reported, r.Run)
+		})
 	}
 	c.programHost.awaitOutput()
 	report(c.in.Results)
@@ -239,7 +244,13 @@ func (c *Connection) receiveResults(report func([]programhost.Result)) error {
 func failIncomplete(results []programhost.Result, err error) {
 	for i := range results {
 		if r := &results[i]; len(r.Value.Frames) > 0 {
-			*r = programhost.Result{Run: r.Run, Outcome: programhost.Failed, Failure: &programhost.Failure{Text: err.Error()}, Start: r.Start, Stop: r.Stop}
+			*r = programhost.Result{
+				Run:     r.Run,
+				Outcome: programhost.Failed,
+				Failure: &programhost.Failure{Text: err.Error()},
+				Start:   r.Start,
+				Stop:    r.Stop,
+			}
 		}
 	}
 }

@@ -72,7 +72,8 @@ func (c *control) send(m *programhost.ToHost) {
 	c.mu.Unlock()
 	c.wakeWriter()
 	if unread > maxUnread && c.programHost.pid() != 0 {
-		c.programHost.kill(process.ReasonFrozen, fmt.Errorf("process stopped reading from the worker (%d messages queued)", unread))
+		c.programHost.kill(process.ReasonFrozen,
+			fmt.Errorf("process stopped reading from the worker (%d messages queued)", unread))
 	}
 }
 
@@ -175,7 +176,8 @@ func (c *control) serve(r *programhost.Request) {
 	c.mu.Unlock()
 	answer := &programhost.Answer{ID: r.ID}
 	if tooMany {
-		answer.Error = fmt.Sprintf("too many concurrent requests from this program (limit %d); wait for some to complete", maxRequests)
+		answer.Error = fmt.Sprintf("too many concurrent requests from this program (limit %d); wait for some to complete",
+			maxRequests)
 		c.send(&programhost.ToHost{Answer: answer})
 		return
 	}

@@ -39,7 +39,14 @@ func (e *ExitError) Unwrap() error { return e.Err }
 
 // Death returns the exit report for the scheduler.
 func (e *ExitError) Death() *wire.WorkerDeath {
-	d := &wire.WorkerDeath{ProgramName: e.Name, Reported: true, ExitCode: e.Code, Signal: e.Signal, OutOfMemory: e.OOM, LastLog: e.Output}
+	d := &wire.WorkerDeath{
+		ProgramName: e.Name,
+		Reported:    true,
+		ExitCode:    e.Code,
+		Signal:      e.Signal,
+		OutOfMemory: e.OOM,
+		LastLog:     e.Output,
+	}
 	if e.Err != nil {
 		d.Cause = e.Err.Error()
 	}
@@ -86,7 +93,13 @@ func (e *StartError) Death() *wire.WorkerDeath {
 	if !passing && !e.notProgram {
 		return nil
 	}
-	return &wire.WorkerDeath{ProgramName: e.Name, Reported: true, ExitCode: -1, LastLog: e.Output, Cause: "failed to start: " + e.Err.Error()}
+	return &wire.WorkerDeath{
+		ProgramName: e.Name,
+		Reported:    true,
+		ExitCode:    -1,
+		LastLog:     e.Output,
+		Cause:       "failed to start: " + e.Err.Error(),
+	}
 }
 
 // mayPass reports whether startErr may be transient, such as a process limit. Tasks then
@@ -100,7 +113,13 @@ func mayPass(startErr error) bool {
 func (h *programHost) describeExit() *ExitError {
 	exit := h.process.Exit()
 	e := &ExitError{
-		Program: h.program.id, Name: h.name, Pid: h.process.Pid(), Reason: exit.Reason(), Code: exit.Code, Signal: exit.Signal, Output: exit.Stderr,
+		Program: h.program.id,
+		Name:    h.name,
+		Pid:     h.process.Pid(),
+		Reason:  exit.Reason(),
+		Code:    exit.Code,
+		Signal:  exit.Signal,
+		Output:  exit.Stderr,
 	}
 	if by := h.killedBy.Load(); by != nil {
 		e.Reason = by.reason

@@ -69,11 +69,20 @@ func runFakeProgramHost() {
 	if os.Getenv(startEnv) == "old" { // use a version that the worker does not support
 		version = 0
 	}
-	h := &fakeProgramHost{values: map[uint64]any{}, cancelled: map[uint64]chan string{}, answers: make(chan *programhost.Answer, 1)}
+	h := &fakeProgramHost{
+		values:    map[uint64]any{},
+		cancelled: map[uint64]chan string{},
+		answers:   make(chan *programhost.Answer, 1),
+	}
 	h.maxRuns, _ = strconv.Atoi(os.Getenv(maxRunsEnv))
 	h.control = h.connect(&programhost.Hello{
-		Connection: programhost.ControlConnection, Version: version, OldestVersion: version, Pid: os.Getpid(),
-		Language: "test", MaxRuns: h.maxRuns, Operations: []string{programhost.OpGather},
+		Connection:    programhost.ControlConnection,
+		Version:       version,
+		OldestVersion: version,
+		Pid:           os.Getpid(),
+		Language:      "test",
+		MaxRuns:       h.maxRuns,
+		Operations:    []string{programhost.OpGather},
 	})
 	opened, maxWork := 0, 0
 	_, _ = fmt.Sscan(os.Getenv(maxWorkEnv), &maxWork)

@@ -72,7 +72,12 @@ func (p *Programs) useGatherer(program string, f func(*programHost)) bool {
 func (h *programHost) gather(ctx context.Context, peer string, key wire.Key) (*Value, error) {
 	deadline, _ := ctx.Deadline()
 	handle := h.programs.lastID.Add(1)
-	body, err := wire.BodyOpaque(&programhost.Gather{Peer: peer, Key: key, Handle: handle, Timeout: time.Until(deadline).Seconds()})
+	body, err := wire.BodyOpaque(&programhost.Gather{
+		Peer:    peer,
+		Key:     key,
+		Handle:  handle,
+		Timeout: time.Until(deadline).Seconds(),
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -173,10 +173,12 @@ func TestRequestsBothWays(t *testing.T) {
 	if got, err := p.Request(t.Context(), "abc", "echo", wire.StringOpaque("hello")); err != nil || got.Text() != "hello" {
 		t.Errorf("got %v, %v", got, err)
 	}
-	if _, err := p.Request(t.Context(), "abc", "nonsense", wire.Opaque{}); err == nil || !strings.Contains(err.Error(), "nonsense") {
+	if _, err := p.Request(t.Context(), "abc", "nonsense", wire.Opaque{}); err == nil ||
+		!strings.Contains(err.Error(), "nonsense") {
 		t.Errorf("an unknown request: %v", err)
 	}
-	if all := p.RequestAll(t.Context(), "echo", wire.StringOpaque("hi")); len(all) != 1 || all[0].Body.Text() != "hi" || all[0].Program != "abc" {
+	if all := p.RequestAll(t.Context(), "echo", wire.StringOpaque("hi")); len(all) != 1 ||
+		all[0].Body.Text() != "hi" || all[0].Program != "abc" {
 		t.Errorf("all answered %+v", all)
 	}
 }
@@ -314,7 +316,8 @@ func TestAProgramHostThatAsksAndDoesNotListenIsKilled(t *testing.T) {
 	s := borrow(t, p, "a")
 	defer s.Return()
 	err := run(s, []programhost.Run{prepare(t, s, "flood")}, func(*programhost.Result) {})
-	if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Reason != process.ReasonFrozen || !strings.Contains(err.Error(), "stopped reading") {
+	if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Reason != process.ReasonFrozen ||
+		!strings.Contains(err.Error(), "stopped reading") {
 		t.Errorf("got %v", err)
 	}
 }

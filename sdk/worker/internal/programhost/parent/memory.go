@@ -57,7 +57,9 @@ func (p *Programs) Usage() Usage {
 
 // measure returns the usage of each program host that is not being killed.
 func (p *Programs) measure() map[*programHost]Usage {
-	programHosts := slices.DeleteFunc(p.programHosts(""), func(h *programHost) bool { return h.pid() == 0 || h.killedBy.Load() != nil })
+	programHosts := slices.DeleteFunc(p.programHosts(""), func(h *programHost) bool {
+		return h.pid() == 0 || h.killedBy.Load() != nil
+	})
 	idleID := p.idleID(programHosts)
 	m := &p.meter
 	m.mu.Lock()

@@ -70,8 +70,14 @@ type killCause struct {
 
 func newProgramHost(p *Programs, prog *startedProgram) *programHost {
 	h := &programHost{
-		programs: p, program: prog, hellos: make(chan hello, 1), ready: make(chan struct{}), gone: make(chan struct{}),
-		name: shortID(prog.id), logger: p.settings.Logger, conns: make(map[*Connection]struct{}),
+		programs: p,
+		program:  prog,
+		hellos:   make(chan hello, 1),
+		ready:    make(chan struct{}),
+		gone:     make(chan struct{}),
+		name:     shortID(prog.id),
+		logger:   p.settings.Logger,
+		conns:    make(map[*Connection]struct{}),
 	}
 	h.ctx, h.cancel = context.WithCancelCause(p.ctx)
 	h.control = newControl(h)
@@ -173,7 +179,13 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 			err = fmt.Errorf("process did not connect: %w%s", err, mainHint(exe))
 		}
 	}
-	return &StartError{Program: h.program.id, Name: h.name, Err: err, Output: h.process.LastLines(), notProgram: notProgram}
+	return &StartError{
+		Program:    h.program.id,
+		Name:       h.name,
+		Err:        err,
+		Output:     h.process.LastLines(),
+		notProgram: notProgram,
+	}
 }
 
 // mainHint returns a hint about the most common reason that a binary fails to connect. It

@@ -234,7 +234,12 @@ func (p *Programs) newProgramHostLocked(prog *startedProgram) (*programHost, err
 	if p.socket == nil {
 		s, err := listen(p)
 		if err != nil {
-			return nil, &StartError{Program: prog.id, Name: shortID(prog.id), Err: fmt.Errorf("failed to create program host socket: %w", err), notProgram: true}
+			return nil, &StartError{
+				Program:    prog.id,
+				Name:       shortID(prog.id),
+				Err:        fmt.Errorf("failed to create program host socket: %w", err),
+				notProgram: true,
+			}
 		}
 		p.socket = s
 	}
@@ -249,7 +254,8 @@ func (p *Programs) newProgramHostLocked(prog *startedProgram) (*programHost, err
 func (p *Programs) removeProgramHost(h *programHost, startErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	h.program.programHosts = slices.DeleteFunc(h.program.programHosts, func(other *programHost) bool { return other == h })
+	h.program.programHosts = slices.DeleteFunc(h.program.programHosts,
+		func(other *programHost) bool { return other == h })
 	for s := range h.conns {
 		_ = s.conn.Close()
 	}
@@ -257,7 +263,8 @@ func (p *Programs) removeProgramHost(h *programHost, startErr error) {
 		return
 	}
 	h.program.backoff.exited(time.Now(), time.Since(h.started), startErr)
-	if len(h.program.programHosts) == 0 && len(h.program.plugins) > 0 && h.program.backoff.failures <= maxPluginRestarts && !p.closed {
+	if len(h.program.programHosts) == 0 && len(h.program.plugins) > 0 &&
+		h.program.backoff.failures <= maxPluginRestarts && !p.closed {
 		p.wg.Go(func() { p.restartForPlugins(h.program.id) })
 	}
 }

@@ -303,7 +303,8 @@ func TestAProgramHostThatExitsIsReportedAndStartedAgain(t *testing.T) {
 	err := run(s, []programhost.Run{prepare(t, s, "exit 3"), prepare(t, s, "return 1")}, func(*programhost.Result) { finished++ })
 	s.Return()
 	exit, ok := errors.AsType[*ExitError](err)
-	if !ok || exit.Code != 3 || finished != 0 || !strings.Contains(err.Error(), "exit code 3") || !strings.Contains(err.Error(), "giving up") {
+	if !ok || exit.Code != 3 || finished != 0 || !strings.Contains(err.Error(), "exit code 3") ||
+		!strings.Contains(err.Error(), "giving up") {
 		t.Errorf("got %v", err)
 	}
 	if _, err := kept.Encode(); !errors.Is(err, exit) || !errors.Is(kept.Lost(), exit) {
@@ -349,7 +350,8 @@ func TestProgramsThatDoNotStart(t *testing.T) {
 			}
 			p := newPrograms(t, s)
 			_, err := p.Borrow(t.Context(), "a", nil)
-			if start, ok := errors.AsType[*StartError](err); !ok || (start.Death() != nil) != slices.Contains([]string{"silent", "killed", "late"}, tt.start) {
+			if start, ok := errors.AsType[*StartError](err); !ok ||
+				(start.Death() != nil) != slices.Contains([]string{"silent", "killed", "late"}, tt.start) {
 				t.Errorf("whether it may start at another time is wrong in %#v", err)
 			}
 			for _, want := range tt.want {

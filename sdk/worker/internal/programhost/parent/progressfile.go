@@ -128,7 +128,8 @@ func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func
 func (c *Connection) takeBack(report func([]programhost.Result)) {
 	p, err := withdraw(c.progressFile, slices.Max(c.pending))
 	if err != nil {
-		c.programHost.logger.Warn("failed to withdraw tasks from a possibly blocked thread", "program", c.programHost.name, "error", err)
+		c.programHost.logger.Warn("failed to withdraw tasks from a possibly blocked thread",
+			"program", c.programHost.name, "error", err)
 		return
 	}
 	results := p.resultsOf(c.pending)

@@ -59,7 +59,12 @@ func listen(p *Programs) (*socket, error) {
 		return nil, err
 	}
 	s := &socket{
-		programs: p, dir: dir, remove: remove, path: filepath.Join(dir, "s"), programHosts: make(map[string]*programHost), fresh: make(map[net.Conn]struct{}),
+		programs:     p,
+		dir:          dir,
+		remove:       remove,
+		path:         filepath.Join(dir, "s"),
+		programHosts: make(map[string]*programHost),
+		fresh:        make(map[net.Conn]struct{}),
 	}
 	var config net.ListenConfig
 	if s.listener, err = config.Listen(p.ctx, "unix", s.path); err != nil {

@@ -17,8 +17,13 @@ import (
 func (h *programHost) command(exe *program.Executable, token string) (process.Command, error) {
 	variables := map[string]string{programhost.SocketEnv: h.programs.socket.path, programhost.TokenEnv: token}
 	c := process.Command{
-		Name: "program " + strconv.Quote(h.name), Path: exe.Path, File: exe.File, Logger: h.logger,
-		Env: process.FullEnvironment(h.programs.settings.Environ(), variables), EndDaemons: true, EndWithGroup: true,
+		Name:         "program " + strconv.Quote(h.name),
+		Path:         exe.Path,
+		File:         exe.File,
+		Logger:       h.logger,
+		Env:          process.FullEnvironment(h.programs.settings.Environ(), variables),
+		EndDaemons:   true,
+		EndWithGroup: true,
 	}
 	if exe.File != nil {
 		c.Argv0 = exe.Name
@@ -81,7 +86,8 @@ func checkCommand(cmd *exec.Cmd) error {
 		return cmd.Err
 	}
 	for field, value := range reflect.ValueOf(cmd).Elem().Fields() {
-		if known := field.Name == "Path" || field.Name == "Args" || field.Name == "Env"; !known && field.IsExported() && !value.IsZero() {
+		if known := field.Name == "Path" || field.Name == "Args" ||
+			field.Name == "Env"; !known && field.IsExported() && !value.IsZero() {
 			return fmt.Errorf("ProgramCommand set cmd.%s; only Path, Args and Env may be changed", field.Name)
 		}
 	}

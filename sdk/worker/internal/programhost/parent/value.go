@@ -192,7 +192,8 @@ func (h *programHost) fetch(vs []*Value, how programhost.ToHost) []Fetched {
 		case err != nil:
 			fetched[i].Err = err
 		case answers[i].Error != "":
-			fetched[i].Err = fmt.Errorf("worker: cannot send value of type %s from program %s: %s", v.Type, h.name, answers[i].Error)
+			fetched[i].Err = fmt.Errorf("worker: cannot send value of type %s from program %s: %s",
+				v.Type, h.name, answers[i].Error)
 		default:
 			fetched[i].Value = answers[i].Value
 		}
