@@ -24,10 +24,12 @@ var keywords = strings.Fields(`
 
 func readFeatures(t *testing.T) pages.Features {
 	t.Helper()
+
 	text, err := os.ReadFile(featuresFile)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	features, err := pages.ReadFeatures(text)
 	if err != nil {
 		t.Fatalf("%s: %v", featuresFile, err)
@@ -46,6 +48,7 @@ func TestFeaturesHaveTheirTests(t *testing.T) {
 			if problem := problemOf(f); problem != "" {
 				t.Errorf("%s: %s: %s", s.Section, f.Name, problem)
 			}
+
 			for name := range strings.FieldsSeq(f.Tests) {
 				if !known[name] {
 					t.Errorf("%s: %s: there is no test %s", s.Section, f.Name, name)
@@ -53,6 +56,7 @@ func TestFeaturesHaveTheirTests(t *testing.T) {
 			}
 		}
 	}
+
 	if count < 300 {
 		t.Errorf("%s has only %d features", featuresFile, count)
 	}
@@ -72,6 +76,7 @@ func problemOf(f pages.Feature) string {
 	default:
 		return "the status is " + f.Status + ", which is not one of those at the top of the file"
 	}
+
 	if f.Note == "" && f.Status != pages.Same && f.Status != pages.OnlyInGdask {
 		return f.Status + " without a word on how or why"
 	}
@@ -88,6 +93,7 @@ func TestFeaturesNameEveryKeywordOfLocalCluster(t *testing.T) {
 			named = append(named, strings.Trim(f.Name, "`"))
 		}
 	}
+
 	for _, k := range keywords {
 		if !slices.Contains(named, k) {
 			t.Errorf("nothing is said about %s", k)
@@ -101,6 +107,7 @@ var pythonTest = regexp.MustCompile(`(?m)^(?:async )?def (test_\w+)`)
 // or just Function in sdk/gdask. Python tests are named file::function.
 func knownTests(t *testing.T) map[string]bool {
 	t.Helper()
+
 	known := map[string]bool{}
 	for _, f := range goFiles(t) {
 		for _, d := range f.ast.Decls {
@@ -112,11 +119,13 @@ func knownTests(t *testing.T) map[string]bool {
 			known[strings.TrimPrefix(dir+"."+fn.Name.Name, "sdk/gdask.")] = true
 		}
 	}
+
 	for _, pattern := range []string{"sdk/python/tests/interop/test_*.py", "sdk/python/tests/unit/test_*.py", "sdk/python/tests/wheel/test_*.py"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %d files, %v", pattern, len(files), err)
 		}
+
 		for _, file := range files {
 			text, err := os.ReadFile(file)
 			if err != nil {
@@ -127,5 +136,6 @@ func knownTests(t *testing.T) map[string]bool {
 			}
 		}
 	}
+
 	return known
 }

@@ -21,6 +21,7 @@ type importRule struct {
 	below  string
 	except string // space-separated directories exempt from the rule
 	deny   []string
+
 	// direct limits the rule to direct imports. Use it when a permitted dependency
 	// imports a denied package.
 	direct bool
@@ -111,16 +112,19 @@ func TestImportRule(t *testing.T) {
 				slices.ContainsFunc(strings.Fields(r.except), func(dir string) bool { return below(p.ImportPath, dir) }) {
 				continue
 			}
+
 			reached := p.Deps
 			if r.direct {
 				reached = p.Imports
 			}
+
 			for _, dep := range reached {
 				if slices.ContainsFunc(r.deny, func(d string) bool { return denied(dep, d) }) {
 					t.Errorf("%s imports %s: %s", p.ImportPath, dep, r.why)
 				}
 			}
 		}
+
 		koanf := slices.ContainsFunc(p.Imports, func(i string) bool { return strings.HasPrefix(i, "github.com/knadh/koanf") })
 		if koanf && !below(p.ImportPath, "core/config") {
 			t.Errorf("%s imports koanf: configuration is read in core/config only", p.ImportPath)
@@ -145,8 +149,10 @@ func TestOnlySysusageImportsGopsutil(t *testing.T) {
 
 func builtOnMacOS(t *testing.T, path string) bool {
 	t.Helper()
+
 	mac := build.Default
 	mac.GOOS = "darwin"
+
 	for _, mac.GOARCH = range []string{"arm64", "amd64"} {
 		for _, mac.CgoEnabled = range []bool{false, true} {
 			if match, err := mac.MatchFile(filepath.Split(path)); err != nil {
@@ -161,13 +167,16 @@ func builtOnMacOS(t *testing.T, path string) bool {
 
 func listPackages(t *testing.T) []listedPackage {
 	t.Helper()
+
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-json=ImportPath,Imports,Deps", "./...")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
+
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("go list: %v\n%s", err, &stderr)
 	}
+
 	var all []listedPackage
 	for dec := json.NewDecoder(bytes.NewReader(out)); ; {
 		var p listedPackage
@@ -178,9 +187,11 @@ func listPackages(t *testing.T) []listedPackage {
 		}
 		all = append(all, p)
 	}
+
 	if len(all) < 10 {
 		t.Fatalf("go list shows %d packages", len(all))
 	}
+
 	return all
 }
 
@@ -223,6 +234,7 @@ func TestLibrariesLeaveTheProcessAlone(t *testing.T) {
 		if f.test() || f.generated || strings.HasPrefix(f.path, "cmd/") || strings.HasPrefix(f.path, "examples/") {
 			continue
 		}
+
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.FuncDecl:
@@ -267,6 +279,7 @@ func TestTestsDoNotSkip(t *testing.T) {
 			if i, ok := n.(*ast.IfStmt); ok && onlyIfShort(i.Cond) {
 				return false
 			}
+
 			c, ok := n.(*ast.CallExpr)
 			if !ok || !f.test() {
 				return true

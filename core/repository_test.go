@@ -41,11 +41,13 @@ func (f goFile) line(p token.Pos) int { return f.fset.Position(p).Line }
 // bin and node_modules.
 func goFiles(t *testing.T) []goFile {
 	t.Helper()
+
 	var files []goFile
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
+
 		name := d.Name()
 		if d.IsDir() && path != "." &&
 			(strings.HasPrefix(name, ".") || name == "testdata" || name == "bin" || name == "node_modules") {
@@ -54,24 +56,29 @@ func goFiles(t *testing.T) []goFile {
 		if d.IsDir() || !strings.HasSuffix(name, ".go") {
 			return nil
 		}
+
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
+
 		fset := token.NewFileSet()
 		parsed, err := parser.ParseFile(fset, path, text, parser.ParseComments)
 		if err != nil {
 			return err
 		}
+
 		files = append(files, goFile{filepath.ToSlash(path), string(text), parsed, fset, ast.IsGenerated(parsed)})
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if len(files) < 20 {
 		t.Fatalf("found %d Go files; the test must see the whole tree", len(files))
 	}
+
 	return files
 }
 
@@ -84,6 +91,7 @@ func TestEveryPackageHasAComment(t *testing.T) {
 		dir := filepath.Dir(f.path)
 		documented[dir] = documented[dir] || f.ast.Doc != nil
 	}
+
 	for dir, ok := range documented {
 		if !ok {
 			t.Errorf("package in %s has no package comment", dir)
@@ -96,6 +104,7 @@ func TestEveryExportedNameIsDocumented(t *testing.T) {
 		if f.test() || f.generated || f.ast.Name.Name == "main" {
 			continue
 		}
+
 		for _, d := range f.ast.Decls {
 			switch d := d.(type) {
 			case *ast.FuncDecl:
@@ -115,6 +124,7 @@ func conventional(d *ast.FuncDecl) bool {
 	if d.Recv == nil {
 		return false
 	}
+
 	switch d.Name.Name {
 	case "Error", "Unwrap", "Is", "As", "String", "Close", "Len", "Less", "Swap", "Push", "Pop", "Read", "Write",
 		"MarshalText", "UnmarshalText", "MarshalBinary", "UnmarshalBinary", "MarshalJSON", "UnmarshalJSON":
@@ -127,6 +137,7 @@ func exportedReceiver(d *ast.FuncDecl) bool {
 	if d.Recv == nil {
 		return true
 	}
+
 	typ := d.Recv.List[0].Type
 	for {
 		switch x := typ.(type) {
@@ -146,6 +157,7 @@ func exportedReceiver(d *ast.FuncDecl) bool {
 
 func checkSpecs(t *testing.T, f goFile, d *ast.GenDecl) {
 	t.Helper()
+
 	for _, s := range d.Specs {
 		switch s := s.(type) {
 		case *ast.TypeSpec:
@@ -170,17 +182,20 @@ func TestTopLevel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, e := range entries {
 		// bin and dist are build output that Git ignores.
 		if n := e.Name(); !topLevel.MatchString(n) && n != "bin" && n != "dist" {
 			t.Errorf("%s has no place at the top level", n)
 		}
 	}
+
 	for _, must := range []string{"LICENSE", "CHANGELOG.md", "README.md", "Makefile", ".golangci.yml", ".ci/run", ".tools/go.mod", "core/ARCHITECTURE.md"} {
 		if _, err := os.Stat(must); err != nil {
 			t.Errorf("%v", err)
 		}
 	}
+
 	licence, err := os.ReadFile("LICENSE")
 	if err != nil || !strings.Contains(string(licence), "Apache License") ||
 		!strings.Contains(string(licence), "END OF TERMS AND CONDITIONS") {
@@ -197,10 +212,12 @@ func TestArchitectureNamesWhatExists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	paths := architecturePath.FindAllStringSubmatch(string(text), -1)
 	if len(paths) < 20 {
 		t.Errorf("found only %d paths", len(paths))
 	}
+
 	for _, p := range paths {
 		if found, err := filepath.Glob(p[1]); err != nil || len(found) == 0 {
 			t.Errorf("there is no %s", p[1])

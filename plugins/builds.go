@@ -34,6 +34,7 @@ func (c *WorkerClasses) PluginForJob(m *delivery.Find) (plugin *delivery.Plugin,
 	if b == nil {
 		return plugin, nil
 	}
+
 	plugin.Executable = b.Executable
 	plugin.Executable.Name = pluginhandshake.BinaryName(pluginhandshake.KindWorker, m.Class)
 	return plugin, b.read
@@ -46,6 +47,7 @@ func (c *WorkerClasses) chooseBuild(m *delivery.Find, plugin *delivery.Plugin) (
 	if err != nil {
 		return nil, err
 	}
+
 	platform := m.OS + "/" + m.Arch
 	locked := lock.Plugins[lockfile.Key(pluginhandshake.KindWorker, m.Class)].Files
 	own, ownErr := c.ownBuild(m)
@@ -53,14 +55,17 @@ func (c *WorkerClasses) chooseBuild(m *delivery.Find, plugin *delivery.Plugin) (
 		plugin.Pinned = false
 		return nil, nil
 	}
+
 	if checksum := c.classes[m.Class].Checksum; checksum != "" {
 		plugin.Executable.ID = idOf(checksum)
 		return c.configuredBuild(m, plugin.Executable.ID, own, ownErr)
 	}
+
 	entry, ok := locked[platform]
 	if !ok && own != nil && own.runsOn(platform) { // a script is locked only for the platform that installed it
 		entry, ok = locked[lockfile.Platform()]
 	}
+
 	switch {
 	case ok:
 		plugin.Executable.ID = idOf(entry.Checksum)
@@ -70,7 +75,9 @@ func (c *WorkerClasses) chooseBuild(m *delivery.Find, plugin *delivery.Plugin) (
 	case own != nil && c.settings.Strict:
 		return nil, strictError(catalog.Entry{Kind: pluginhandshake.KindWorker, Name: m.Class, Path: own.path})
 	}
+
 	plugin.Pinned = false
+
 	switch {
 	case errors.Is(ownErr, catalog.ErrNotFound):
 		return nil, nil
@@ -81,6 +88,7 @@ func (c *WorkerClasses) chooseBuild(m *delivery.Find, plugin *delivery.Plugin) (
 			"\"%s %[2]s\" and then \"%[5]s --platform %[1]s FILE\" with a build for this machine",
 			platform, own.path, own.OS, own.Arch, c.settings.installCommand())
 	}
+
 	return own, nil
 }
 
@@ -111,6 +119,7 @@ func (c *WorkerClasses) configuredBuild(m *delivery.Find, id string, own *build,
 			"\"%s %s\" and then \"%[5]s --platform %[1]s FILE\" with a build for this machine",
 			platform, key, own.OS, own.Arch, c.settings.installCommand(), own.path)
 	}
+
 	return own, nil
 }
 
@@ -127,19 +136,23 @@ func (c *WorkerClasses) lockedBuild(m *delivery.Find, entry lockfile.Binary, own
 	case platform == lockfile.Platform():
 		return nil, fmt.Errorf("on the cluster's machine: %w", ownErr)
 	}
+
 	var paths []string
 	for _, dir := range c.Directories() {
 		paths = append(paths, lockfile.BuildPath(dir, platform, pluginhandshake.KindWorker, m.Class))
 	}
+
 	source := string(entry.Source)
 	if !filepath.IsAbs(source) {
 		source = filepath.Join(filepath.Dir(c.settings.LockFile), source)
 	}
+
 	for _, path := range append(paths, source) {
 		if b, err := c.builds.at(path); err == nil && b.ID == id {
 			return b, nil
 		}
 	}
+
 	return nil, fmt.Errorf("this machine is %s, and the cluster's machine (%s) has not installed the build that %s locks for it; "+
 		"run \"%s --platform %[1]s\" there", platform, lockfile.Platform(), c.settings.LockFile, c.settings.installCommand())
 }
@@ -172,9 +185,11 @@ func (b *build) read(offset int64, size int) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
+
 	if file, err := f.Stat(); err != nil || !b.is(file) {
 		return nil, errors.Join(fmt.Errorf("%s was replaced during the transfer", b.path), err)
 	}
+
 	data := make([]byte, size)
 	n, err := f.ReadAt(data, offset)
 	if errors.Is(err, io.EOF) {
@@ -193,21 +208,25 @@ type builds struct {
 func (all *builds) at(path string) (*build, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
+
 	file, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
+
 	if b := all.byPath[path]; b != nil && b.is(file) {
 		return b, nil
 	}
 	if !file.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
+
 	b := &build{path: path}
 	if b.file, err = f.Stat(); err == nil { // the file may have been replaced since the first call
 		b.OS, b.Arch, err = program.Platform(f)
@@ -215,13 +234,16 @@ func (all *builds) at(path string) (*build, error) {
 	if err == nil {
 		b.ID, err = program.Hash(f)
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	b.Size = b.file.Size()
 	if all.byPath == nil {
 		all.byPath = map[string]*build{}
 	}
+
 	all.byPath[path] = b
 	return b, nil
 }

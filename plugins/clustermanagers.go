@@ -49,6 +49,7 @@ func NewClusterManagers(s Settings) (*ClusterManagers, error) {
 	if err := l.checkRun("Plugins.Managers", "manager", true); err != nil {
 		return nil, err
 	}
+
 	c := &ClusterManagers{launcher: l, starts: map[string]*managerStart{}}
 	c.closing, c.cancel = context.WithCancel(context.Background())
 	return c, nil
@@ -72,30 +73,36 @@ func (c *ClusterManagers) Manager(ctx context.Context, name string) (clustermana
 	if err != nil {
 		return nil, err
 	}
+
 	for {
 		s, first, err := c.begin(e.Name)
 		if err != nil {
 			return nil, err
 		}
+
 		if first {
 			starting, cancel := context.WithCancel(ctx)
 			stop := context.AfterFunc(c.closing, cancel) //nolint:contextcheck // Close also aborts startup
 			s.manager, s.err = c.start(starting, e)
 			stop()
 			cancel()
+
 			if s.err != nil { // let the next caller retry
 				c.mu.Lock()
 				delete(c.starts, e.Name)
 				c.mu.Unlock()
 			}
+
 			close(s.done)
 			return s.manager, s.err
 		}
+
 		select {
 		case <-s.done:
 		case <-ctx.Done():
 			return nil, fmt.Errorf("cluster manager %s has not started yet: %w", name, context.Cause(ctx))
 		}
+
 		if s.err == nil || (!errors.Is(s.err, context.Canceled) && !errors.Is(s.err, context.DeadlineExceeded)) {
 			return s.manager, s.err
 		} // the first caller gave up, so retry
@@ -106,13 +113,16 @@ func (c *ClusterManagers) Manager(ctx context.Context, name string) (clustermana
 func (c *ClusterManagers) begin(name string) (s *managerStart, first bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return nil, false, ErrClosed
 	}
+
 	s = c.starts[name]
 	if s != nil {
 		return s, false, nil
 	}
+
 	s = &managerStart{done: make(chan struct{})}
 	c.starts[name] = s
 	return s, true, nil
@@ -123,10 +133,12 @@ func (c *ClusterManagers) start(ctx context.Context, e catalog.Entry) (clusterma
 	if e.Builtin && s.Run != RunProcess {
 		return c.startInProcess(e)
 	}
+
 	spec, err := c.launchSpec(e)
 	if err != nil {
 		return nil, err
 	}
+
 	m, err := clusterplugin.Start(ctx, clusterplugin.Settings{
 		Name:        e.Name,
 		Policy:      s.Restart,
@@ -145,10 +157,12 @@ func (c *ClusterManagers) startInProcess(e catalog.Entry) (clustermanager.Manage
 	if err := c.applyConfig(e, schemaOf(class), class.Configure); err != nil {
 		return nil, err
 	}
+
 	m, err := class.Manager()
 	if err != nil {
 		return nil, err
 	}
+
 	if p, ok := m.(clustermanager.OutputPrinter); ok {
 		p.PrintTo(c.output(e.Name))
 	}
@@ -173,6 +187,7 @@ func (c *ClusterManagers) output(name string) io.Writer {
 	r, w := io.Pipe()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.outputs = append(c.outputs, w)
 	c.readers.Go(func() { process.ReadOutput(r, c.settings.Logger.Named(name), c.printAs("")) })
 	return w
@@ -187,6 +202,7 @@ func (c *ClusterManagers) Close(ctx context.Context) error {
 	starts := c.starts
 	c.starts = map[string]*managerStart{}
 	c.mu.Unlock()
+
 	errs := make(chan error, len(starts))
 	var closing sync.WaitGroup
 	for name, s := range starts {
@@ -199,17 +215,21 @@ func (c *ClusterManagers) Close(ctx context.Context) error {
 			}
 		})
 	}
+
 	closing.Wait()
 	close(errs)
+
 	var all []error
 	for err := range errs {
 		all = append(all, err)
 	}
+
 	c.mu.Lock()
 	for _, w := range c.outputs {
 		_ = w.Close()
 	}
 	c.mu.Unlock()
+
 	c.readers.Wait()
 	return errors.Join(append(all, c.close(ctx))...)
 }

@@ -71,23 +71,28 @@ func (q *queue) Watch(ctx context.Context, changed func()) error {
 
 func newManagers(t *testing.T, change func(s *Settings, m *ManagerSettings)) (*ClusterManagers, error) {
 	t.Helper()
+
 	runtime, err := os.MkdirTemp("/tmp", "gm") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(runtime) })
+
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(runtime, "queue")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	s := Settings{
 		Environ: append(os.Environ(), "XDG_RUNTIME_DIR="+runtime, "XDG_DATA_HOME="+runtime),
 		Logger:  hclog.NewNullLogger(),
 	}
+
 	m := ManagerSettings{ClassSettings: ClassSettings{
 		Command: exe,
 		MTLS:    "off",
@@ -97,15 +102,18 @@ func newManagers(t *testing.T, change func(s *Settings, m *ManagerSettings)) (*C
 	if change != nil {
 		change(&s, &m)
 	}
+
 	s.Managers = map[string]ManagerSettings{"queue": m}
 	c, err := NewClusterManagers(s)
 	if err != nil {
 		return nil, err
 	}
+
 	c.frozenAfter = 300 * time.Millisecond
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), limit)
 		defer cancel()
+
 		if err := c.Close(ctx); err != nil {
 			t.Error(err)
 		}
@@ -118,10 +126,12 @@ func newManagers(t *testing.T, change func(s *Settings, m *ManagerSettings)) (*C
 
 func startQueue(t *testing.T) *clusterplugin.Manager {
 	t.Helper()
+
 	c, err := newManagers(t, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := c.Manager(t.Context(), "queue")
 	if err != nil {
 		t.Fatal(err)
@@ -139,16 +149,19 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 			if err := m.Submit(t.Context(), clustermanager.Pool{ID: "p"}, []clustermanager.Job{{ID: "1"}, {ID: "2"}}); err != nil {
 				t.Fatal(err)
 			}
+
 			watching, stop := context.WithCancel(t.Context())
 			news := make(chan struct{}, 10)
 			watched := make(chan error, 1)
 			go func() { watched <- m.Watch(watching, func() { news <- struct{}{} }) }()
+
 			select { // wait until the watch is active, so that it sees the exit
 			case <-news:
 			case <-t.Context().Done():
 			case err := <-watched:
 				t.Fatalf("Watch ended with %v", err)
 			}
+
 			pid := m.Pid()
 			if err := syscall.Kill(pid, signal); err != nil {
 				t.Fatal(err)
@@ -156,12 +169,15 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 			if signal == syscall.SIGSTOP { // a running thread could still respond
 				testprofile.Eventually(t, "the stop of all threads", func() bool { return isStopped(pid) })
 			}
+
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
+
 			var jobs []clustermanager.JobStatus
 			testprofile.Eventually(t, "the answer of another process", func() bool {
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
 				defer cancel()
+
 				var err error
 				jobs, err = m.List(ctx, "p")
 				if err != nil && !errors.Is(err, context.DeadlineExceeded) {
@@ -169,6 +185,7 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 				}
 				return err == nil
 			})
+
 			deadline := time.UnixMilli(1e12)
 			want := []clustermanager.JobStatus{
 				{ID: "1", State: clustermanager.Queued, Deadline: deadline},
@@ -177,11 +194,13 @@ func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
 			if !reflect.DeepEqual(jobs, want) || m.Pid() == pid {
 				t.Errorf("process %d, formerly %d, lists %+v", m.Pid(), pid, jobs)
 			}
+
 			select {
 			case <-news:
 			case <-ctx.Done():
 				t.Error("the death of the process was no news")
 			}
+
 			stop()
 			if err := <-watched; !errors.Is(err, context.Canceled) {
 				t.Errorf("Watch ended with %v", err)
@@ -205,6 +224,7 @@ func TestErrorsOfAManager(t *testing.T) {
 	if err := m.Check(t.Context(), clustermanager.Pool{}); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("a manager without Check says %v", err)
 	}
+
 	err := m.Cancel(t.Context(), "p", []string{"1"}, time.Minute)
 	if want := "cluster manager queue: cancel: the queue does not let go of p [1] within 1m0s"; err == nil ||
 		err.Error() != want {
@@ -217,6 +237,7 @@ func TestConfigurationsOfManagersAreChecked(t *testing.T) {
 		s.BuiltinManagers = []*clustermanager.Class{clustermanager.New("queue", func(q *queue) (*queue, error) { return q, nil })}
 		m.ClassSettings = ClassSettings{Config: m.Config}
 	}
+
 	for name, c := range map[string]struct {
 		change func(s *Settings, m *ManagerSettings)
 		says   string

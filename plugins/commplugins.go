@@ -57,14 +57,17 @@ func NewCommPlugins(s Settings) (*CommPlugins, error) {
 	if s.Transports == nil {
 		return nil, errors.New("plugins: Settings.Transports is required")
 	}
+
 	var builtins []builtinProtocol
 	for _, scheme := range s.Transports.Schemes() {
 		builtins = append(builtins, builtinProtocol(scheme))
 	}
+
 	l, err := newLauncher(pluginhandshake.KindComm, s, withRun(s.Protocols), builtins)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &CommPlugins{launcher: l, running: pluginsocket.FindRunning(l.environ.get), found: map[string]foundProtocol{}}
 	inPlugins, err := c.inPlugins()
 	if err != nil {
@@ -73,10 +76,12 @@ func NewCommPlugins(s Settings) (*CommPlugins, error) {
 	if err := c.checkRun("Plugins.Protocols", "protocol", false); err != nil {
 		return nil, err
 	}
+
 	set, err := s.Transports.With(inPlugins...)
 	if err != nil {
 		return nil, err
 	}
+
 	c.transports = set.WithFinder(c)
 	return c, nil
 }
@@ -89,6 +94,7 @@ func (c *CommPlugins) inPlugins() (transports []comm.Transport, err error) {
 		if !configured {
 			continue
 		}
+
 		e, err := c.Resolve(name)
 		if err != nil {
 			return nil, err
@@ -97,6 +103,7 @@ func (c *CommPlugins) inPlugins() (transports []comm.Transport, err error) {
 			return nil, field.Errorf("%s: inproc works within one process and takes no settings; remove this entry",
 				field.Name("Plugins.Protocols["+name+"]"))
 		}
+
 		if !e.Builtin || s.Run == RunProcess {
 			t, err := c.transport(e)
 			if err != nil {
@@ -105,6 +112,7 @@ func (c *CommPlugins) inPlugins() (transports []comm.Transport, err error) {
 			transports = append(transports, t)
 		}
 	}
+
 	return transports, nil
 }
 
@@ -134,6 +142,7 @@ func (c *CommPlugins) Find(scheme string) (comm.Transport, error) {
 	if err == nil {
 		return c.transport(e)
 	}
+
 	if errors.Is(err, catalog.ErrNotFound) {
 		if t, runningErr := c.running.Find(scheme); t != nil || runningErr != nil {
 			return t, runningErr
@@ -146,16 +155,19 @@ func (c *CommPlugins) Find(scheme string) (comm.Transport, error) {
 func (c *CommPlugins) transport(e catalog.Entry) (comm.Transport, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if f, ok := c.found[e.Name]; ok {
 		return f.transport, nil
 	}
 	if c.closed {
 		return nil, ErrClosed
 	}
+
 	s, err := c.pluginSettings(e)
 	if err != nil {
 		return nil, err
 	}
+
 	plugin := commplugin.New(s)
 	f := foundProtocol{plugin, pluginsocket.NewTransport(e.Name, plugin.Connect)}
 	c.found[e.Name] = f
@@ -171,15 +183,18 @@ func (c *CommPlugins) pluginSettings(e catalog.Entry) (s commplugin.Settings, er
 	if s.Spec, err = c.launchSpec(e); err != nil {
 		return s, err
 	}
+
 	hash, err := hashOf(s.Spec, class.Env)
 	if err != nil {
 		return s, fmt.Errorf("comm plugin %q: %w", e.Name, err)
 	}
+
 	userDir, err := process.UserDir(s.Spec.Dirs...)
 	if err != nil {
 		return s, err
 	}
 	s.Socket = pluginsocket.SocketPath(userDir, e.Name, hash)
+
 	if !configured {
 		s.Find = func(ctx context.Context) string { return c.running.Socket(ctx, e.Name) }
 	}
@@ -201,22 +216,27 @@ func hashOf(s launch.Spec, env map[string]string) ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	file, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
+
 	config, err := configjson.Encode(s.Config, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	parts := []any{path, file.Size(), file.ModTime().UnixNano(), s.Args, env, config}
 	if written := configjson.Written(s.Config); written != nil { // 3.1 and 3.10 may be different versions
 		parts = append(parts, written)
 	}
+
 	text, err := json.Marshal(parts)
 	if err != nil {
 		return nil, err
 	}
+
 	hash := sha256.Sum256(text)
 	return hash[:], nil
 }
@@ -226,6 +246,7 @@ func hashOf(s launch.Spec, env map[string]string) ([]byte, error) {
 func (c *CommPlugins) Sockets() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	paths := make(map[string]string, len(c.found))
 	for name, f := range c.found {
 		paths[name] = f.plugin.Socket()
@@ -243,11 +264,13 @@ func (c *CommPlugins) Close(ctx context.Context) error {
 		plugins = append(plugins, f.plugin)
 	}
 	c.mu.Unlock()
+
 	errs := make([]error, len(plugins))
 	var closing sync.WaitGroup
 	for i, p := range plugins {
 		closing.Go(func() { errs[i] = p.Close(ctx) })
 	}
+
 	closing.Wait()
 	return errors.Join(append(errs, c.close(ctx))...)
 }

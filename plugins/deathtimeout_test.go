@@ -57,22 +57,27 @@ func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
 // register_nanny, until stop is called.
 func schedulerForNannies(t *testing.T, set *comm.Set) (address string, stop func()) {
 	t.Helper()
+
 	l, err := set.Listen(t.Context(), "tcp://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
+
 		for {
 			nc, err := l.Accept()
 			if err != nil {
 				return
 			}
+
 			c, err := wire.NewConn(context.Background(), nc, wire.Settings{})
 			if err != nil {
 				continue
 			}
+
 			if _, err = c.Recv(); err == nil &&
 				c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}}) == nil {
 				_, _ = c.Recv() // the nanny's acknowledgment
@@ -80,6 +85,7 @@ func schedulerForNannies(t *testing.T, set *comm.Set) (address string, stop func
 			_ = c.Close()
 		}
 	}()
+
 	stop = func() {
 		_ = l.Close()
 		<-ended

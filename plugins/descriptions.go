@@ -44,9 +44,11 @@ func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker
 	if plugin.Python != nil {
 		return DescribePythonClass(plugin), nil
 	}
+
 	if builtin := c.builtins[plugin.Name]; plugin.Builtin && builtin != nil {
 		return builtin.Describe(), nil
 	}
+
 	if plugin.Builtin { // Dask's own workers
 		return worker.Description{
 			Kind:         worker.Kind,
@@ -55,12 +57,14 @@ func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker
 			Capabilities: []string{worker.CapabilityPythonNanny},
 		}, nil
 	}
+
 	d, err := c.described.of(plugin.Path, plugin.Name, func() (*pluginv1.DescribeResponse, error) {
 		return c.Describe(ctx, plugin)
 	})
 	if err != nil {
 		return worker.Description{}, err
 	}
+
 	described := worker.Description{
 		Kind:           d.Kind,
 		Name:           d.Name,
@@ -123,21 +127,26 @@ type knownDescription struct {
 func (v *descriptions) of(path, name string, query func() (*pluginv1.DescribeResponse, error)) (*pluginv1.DescribeResponse, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	file, err := os.Stat(path)
 	if err != nil {
 		return query() // its error explains a missing file better
 	}
+
 	k, ok := v.known[[2]string{path, name}]
 	if ok && os.SameFile(k.file, file) && k.file.ModTime().Equal(file.ModTime()) && k.file.Size() == file.Size() {
 		return k.description, nil
 	}
+
 	d, err := query()
 	if err != nil {
 		return nil, err
 	}
+
 	if v.known == nil {
 		v.known = map[[2]string]knownDescription{}
 	}
+
 	v.known[[2]string{path, name}] = knownDescription{file, d}
 	return d, nil
 }

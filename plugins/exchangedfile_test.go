@@ -18,6 +18,7 @@ func TestAFileThatAnotherUserHasExchangedIsNotExecutedAtARestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "plugin")
 	exchange := func(mode os.FileMode, owner int) {
 		t.Helper()
+
 		self, err := os.Executable()
 		must(t, err)
 		content, err := os.ReadFile(self)
@@ -30,6 +31,7 @@ func TestAFileThatAnotherUserHasExchangedIsNotExecutedAtARestart(t *testing.T) {
 	exchange(0o755, os.Getuid())
 	f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.Command, c.Restart.MaxRestarts = path, 1 })
 	w := f.start(t, "mycustom", fakeclass.Plain)
+
 	want := "is world-writable"
 	if os.Getuid() == 0 {
 		exchange(0o755, 12345)
@@ -37,6 +39,7 @@ func TestAFileThatAnotherUserHasExchangedIsNotExecutedAtARestart(t *testing.T) {
 	} else {
 		exchange(0o777, os.Getuid())
 	}
+
 	must(t, unix.Kill(w.Pid(), unix.SIGKILL))
 	done(t, w)
 	if err := w.Err(); err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), want) {

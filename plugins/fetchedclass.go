@@ -32,6 +32,7 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 	if !c.settings.inJob() { // started by an older release
 		return nil
 	}
+
 	o, err := o.WithReadAddresses()
 	if err != nil {
 		return err
@@ -39,9 +40,11 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 	if err := c.settings.CommPlugins.verify(comm.SchemeName(o.Scheduler)); err != nil {
 		return fmt.Errorf("%w; jobs need this plugin to reach the scheduler, so it must be installed on each machine", err)
 	}
+
 	if !pluginhandshake.ValidName(class) || (slices.Contains(c.catalog.Builtins, class) && !c.catalog.Override[class]) {
 		return nil
 	}
+
 	f := &fetchedClass{name: class, worker: o, settings: &c.settings}
 	if command := c.catalog.Commands[class]; command != "" {
 		f.installed = []string{command}
@@ -51,14 +54,17 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 				filepath.Join(dir, pluginhandshake.BinaryName(pluginhandshake.KindWorker, class)))
 		}
 	}
+
 	c.fetched = f
 	if err := f.update(ctx, class); err != nil {
 		return fmt.Errorf("worker plugin %q: %w", class, err)
 	}
+
 	if f.provides(class) {
 		c.catalog.Commands[class] = f.current.path
 		c.catalog.HasChecksum[class] = true
 	}
+
 	return nil
 }
 
@@ -81,6 +87,7 @@ func (c *CommPlugins) verify(scheme string) error {
 	if _, builtin := c.builtins[scheme]; builtin && !c.catalog.Override[scheme] {
 		return nil
 	}
+
 	e, err := c.Resolve(scheme)
 	if errors.Is(err, catalog.ErrNotFound) && slices.Contains(c.running.Schemes(), scheme) {
 		return nil
@@ -88,10 +95,12 @@ func (c *CommPlugins) verify(scheme string) error {
 	if err != nil || e.Builtin {
 		return err
 	}
+
 	spec, err := c.launchSpec(e)
 	if err != nil || spec.Checksum == "" {
 		return err
 	}
+
 	got, err := process.Checksum(e.Path)
 	if err == nil && idOf(got) != idOf(spec.Checksum) {
 		err = fmt.Errorf("comm plugin %q: %w: got %s, expected %s: %s", scheme, process.ErrChecksum, got, spec.Checksum,
@@ -126,6 +135,7 @@ func (f *fetchedClass) provides(name string) bool {
 	if f == nil || name != f.name {
 		return false
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.current.path != ""
@@ -149,16 +159,19 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 	if f == nil || name != f.name {
 		return nil
 	}
+
 	transports, err := f.settings.Transports.WithSecurity(f.worker.Security, security.Worker)
 	if err != nil {
 		return err
 	}
+
 	pool := wire.NewPool(transports.Dial, wire.Settings{
 		WriteTimeout:   time.Minute,
 		Access:         transports.Access(),
 		OnlySchedulers: true,
 	}, 1)
 	defer func() { _ = pool.Close() }()
+
 	fetcher := &delivery.Fetcher{
 		Worker: f.worker.Name,
 		Store:  f.worker.Programs,
@@ -167,20 +180,24 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 			return pool.Call(ctx, f.worker.Scheduler, request, reply)
 		},
 	}
+
 	for try := 1; ; try++ {
 		plugin, err := fetcher.FindPlugin(ctx, name, f.settings.Classes[name].Version,
 			cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout))
 		if err != nil {
 			return err
 		}
+
 		plugin = f.remember(plugin)
 		if plugin == nil {
 			return nil
 		}
+
 		file, err := f.obtain(ctx, fetcher, plugin)
 		if err == nil {
 			return f.use(file)
 		}
+
 		if try == fetchTries || plugin.Executable.Size == 0 || ctx.Err() != nil {
 			return err
 		}
@@ -204,20 +221,24 @@ func (f *fetchedClass) obtain(ctx context.Context, fetcher *delivery.Fetcher, pl
 	if isScript && !plugin.Pinned { // as on the cluster's machine, it can find the files next to it
 		file.checksum = ""
 	}
+
 	hasOwn := false
 	for _, path := range f.installed {
 		opened, err := process.OpenExecutable(path, x.ID != "" && file.checksum != "")
 		if err != nil {
 			continue
 		}
+
 		id, err := program.Hash(opened)
 		_ = opened.Close()
 		hasOwn = true
+
 		if err == nil && id == x.ID && process.ExecutableProblem(path, nil) == "" {
 			file.path, err = filepath.EvalSymlinks(path)
 			return file, err
 		}
 	}
+
 	mayUseOwn := hasOwn && !plugin.Pinned
 	switch {
 	case x.Size == 0 && (plugin.Problem == "" || mayUseOwn):
@@ -225,14 +246,17 @@ func (f *fetchedClass) obtain(ctx context.Context, fetcher *delivery.Fetcher, pl
 	case x.Size == 0:
 		return file, errors.New(plugin.Problem)
 	}
+
 	var err error
 	if file.stored, err = fetcher.OpenFound(ctx, x); err != nil {
 		return file, fmt.Errorf("fetch %s: %w", x.Name, err)
 	}
+
 	file.path = file.stored.Path
 	if mayUseOwn && process.ExecutableProblem(file.path, environmentOf(*f.settings)) != "" { // it needs another interpreter or C library
 		return fetchedFile{}, file.stored.Close()
 	}
+
 	return file, nil
 }
 
@@ -242,6 +266,7 @@ func (f *fetchedClass) use(file fetchedFile) error {
 	old := f.current
 	f.current = file
 	f.mu.Unlock()
+
 	if old.stored == nil {
 		return nil
 	}
@@ -261,11 +286,14 @@ func (f *fetchedClass) hint(err error) string {
 	if _, failed := errors.AsType[*process.StartError](err); f == nil || !failed {
 		return ""
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.current.stored == nil || f.current.stored.OS != "" {
 		return ""
 	}
+
 	return fmt.Sprintf("; only the script itself was copied from the cluster's machine, so if it needs other files, install "+
 		"the same script with them at %s", strings.Join(f.installed, " or "))
 }

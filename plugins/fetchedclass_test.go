@@ -52,13 +52,16 @@ func putFile(t *testing.T, path, content string) {
 // lockIn writes a lock file with the contents of one plugin by platform, and returns its path.
 func lockIn(t *testing.T, dir, key string, contents map[string]string) string {
 	t.Helper()
+
 	lock := &lockfile.File{Format: lockfile.Format, Plugins: map[string]lockfile.Plugin{}}
 	if len(contents) > 0 {
 		lock.Plugins[key] = lockfile.Plugin{Files: map[string]lockfile.Binary{}}
 	}
+
 	for platform, content := range contents {
 		lock.Plugins[key].Files[platform] = lockfile.Binary{Checksum: checksumOf(content), Source: "./source"}
 	}
+
 	path := filepath.Join(dir, lockfile.Name)
 	must(t, lock.Write(path, func() error { return nil }))
 	return path
@@ -151,6 +154,7 @@ func (j journey) test(t *testing.T) {
 	putFile(t, lockfile.BuildPath(dir, j.platform, "worker", "mine"), j.kept)
 	putFile(t, filepath.Join(dir, "source"), j.source)
 	putFile(t, host, j.host)
+
 	s := Settings{
 		Dirs:     []string{dir},
 		LockFile: lockIn(t, dir, "worker/mine", j.locked),
@@ -161,12 +165,15 @@ func (j journey) test(t *testing.T) {
 	if j.checksumOf != "" {
 		s.Classes = map[string]ClassSettings{"mine": {Checksum: checksumOf(j.checksumOf)}}
 	}
+
 	cluster, err := NewWorkerClasses(s)
 	must(t, err)
 	defer func() { must(t, cluster.Close(t.Context())) }()
+
 	if j.platform == "" {
 		j.platform = lockfile.Platform()
 	}
+
 	system, arch, _ := strings.Cut(j.platform, "/")
 	plugin, read := cluster.PluginForJob(&delivery.Find{Class: "mine", OS: system, Arch: arch})
 	sent := false
@@ -177,6 +184,7 @@ func (j journey) test(t *testing.T) {
 		reply.(*delivery.ReadReply).Data = delivery.Compress(data)
 		return err
 	}
+
 	f := &fetchedClass{name: "mine", settings: &s, installed: []string{host}}
 	got, err := f.obtain(t.Context(), fetcher, plugin)
 	if j.fails != "" {
@@ -185,9 +193,11 @@ func (j journey) test(t *testing.T) {
 		}
 		return
 	}
+
 	must(t, err)
 	must(t, f.use(got))
 	defer func() { must(t, f.close()) }()
+
 	content, _ := os.ReadFile(got.path) // empty if there is no path
 	if string(content) != j.runs || sent != j.sent {
 		t.Errorf("runs %q, sent %v; want %q, %v", content, sent, j.runs, j.sent)
@@ -216,6 +226,7 @@ func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		putFile(t, filepath.Join(dir, "gdask-plugin-comm-mine"), c.host)
+
 		sent, err := Settings{
 			Dirs:     []string{dir},
 			Strict:   true,
@@ -225,6 +236,7 @@ func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
 		text, err := json.Marshal(sent)
 		must(t, err)
 		must(t, os.Remove(sent.LockFile))
+
 		s := Settings{Environ: []string{"XDG_RUNTIME_DIR=" + dir}, Logger: hclog.NewNullLogger()}
 		s.Builtins = []*worker.Class{worker.New[struct{}](worker.Threadpool, nil)}
 		must(t, json.Unmarshal(text, &s))
@@ -234,6 +246,7 @@ func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
 		must(t, err)
 		classes, err := NewWorkerClasses(s)
 		must(t, err)
+
 		err = classes.ExplainInJob(classes.JoinCluster(t.Context(), worker.Threadpool,
 			worker.StartOptions{Scheduler: "mine://127.0.0.1:1"}))
 		if (c.fails == "" && err != nil) ||
@@ -248,20 +261,24 @@ func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
 func TestARestartRunsTheNewlyLockedFileAtItsNewPath(t *testing.T) {
 	self, err := os.Executable()
 	must(t, err)
+
 	first, second := t.TempDir(), t.TempDir()
 	install := func(dir string) string {
 		script := fmt.Sprintf("#!/bin/sh\n: >'%s/ran'\nexec '%s'\n", dir, self)
 		putFile(t, filepath.Join(dir, "gdask-plugin-worker-mycustom"), script)
 		return lockIn(t, first, "worker/mycustom", map[string]string{lockfile.Platform(): script})
 	}
+
 	f := newFixture(t, func(s *Settings, c *ClassSettings) {
 		s.Dirs = []string{first}
 		s.LockFile = install(second)
 		c.Command = ""
 		s.Environ = append(s.Environ, "GDASK_PLUGIN_PATH="+second)
 	})
+
 	w := f.start(t, "mycustom", fakeclass.Plain)
 	install(first)
+
 	must(t, w.(worker.Restarter).Restart(t.Context(), "upgrade"))
 	if _, err := os.Stat(filepath.Join(first, "ran")); err != nil {
 		t.Errorf("the new file did not run: %v", err)

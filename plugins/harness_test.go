@@ -33,20 +33,24 @@ type fixture struct {
 // finishes. change may modify its settings.
 func newFixture(t *testing.T, change func(s *Settings, class *ClassSettings)) *fixture {
 	t.Helper()
+
 	runtime, err := os.MkdirTemp("/tmp", "gh") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(runtime) })
+
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f := &fixture{
 		reports:  make(chan worker.ExitReport, 100),
 		expected: make(chan worker.ExitReport, 100),
 		base:     filepath.Join(runtime, "gdask"),
 	}
+
 	s := Settings{
 		Builtins: []*worker.Class{worker.New[struct{}](worker.Threadpool, nil)},
 		Environ:  append(os.Environ(), "XDG_RUNTIME_DIR="+runtime, "XDG_DATA_HOME="+runtime),
@@ -59,11 +63,13 @@ func newFixture(t *testing.T, change func(s *Settings, class *ClassSettings)) *f
 		},
 		Logger: hclog.NewNullLogger(),
 	}
+
 	class := ClassSettings{Command: exe, MTLS: "off", Restart: supervise.Policy{FirstDelay: 10 * time.Millisecond}}
 	if change != nil {
 		change(&s, &class)
 	}
 	s.Classes = map[string]ClassSettings{"mycustom": class}
+
 	if f.WorkerClasses, err = NewWorkerClasses(s); err != nil {
 		t.Fatal(err)
 	}
@@ -74,8 +80,10 @@ func newFixture(t *testing.T, change func(s *Settings, class *ClassSettings)) *f
 // end closes the fixture and checks that its directory is empty.
 func (f *fixture) end(t *testing.T) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
+
 	if err := f.Close(ctx); err != nil {
 		t.Errorf("close: %v", err)
 	}
@@ -113,6 +121,7 @@ func options(name string) worker.StartOptions {
 // report waits for the next report of an unexpected exit.
 func (f *fixture) report(t *testing.T) worker.ExitReport {
 	t.Helper()
+
 	select {
 	case e := <-f.reports:
 		return e
@@ -134,9 +143,11 @@ func done(t *testing.T, w worker.Handle) {
 // freeze sends SIGSTOP and waits until the process has stopped.
 func freeze(t *testing.T, pid int) {
 	t.Helper()
+
 	if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
+
 	var status unix.WaitStatus
 	if _, err := unix.Wait4(pid, &status, unix.WUNTRACED, nil); err != nil || !status.Stopped() {
 		t.Fatalf("process %d is not stopped: %v", pid, err)

@@ -16,11 +16,13 @@ func lockOnHost(name string) (unlock func(), err error) {
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
+
 	unlock = func() { _ = unix.Close(fd) }
 	if err = unix.Bind(fd, &unix.SockaddrUnix{Name: "@gdask/" + name}); err == nil {
 		return unlock, nil
 	}
 	unlock()
+
 	if errors.Is(err, unix.EADDRINUSE) {
 		return nil, errLocked
 	}

@@ -19,6 +19,7 @@ func TestAFileWithTheNameOfAnotherPluginIsRefused(t *testing.T) {
 	content, err := os.ReadFile(self)
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(dir, "gdask-plugin-worker-other"), content, 0o700))
+
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) { s.Dirs = []string{dir} })
 	_, startErr := f.try(t, "other", fakeclass.Plain)
 	for what, err := range map[string]error{"start": startErr, "validate": f.Validate(t.Context(), "other")} {

@@ -19,6 +19,7 @@ func (s Settings) ForJob() (Settings, error) {
 	if err != nil {
 		return s, err
 	}
+
 	s.Checksums = map[string]map[string]string{}
 	for key, plugin := range locked.Plugins {
 		s.Checksums[key] = map[string]string{}
@@ -37,6 +38,7 @@ func (s *Settings) readLock() (*lockfile.File, error) {
 	if !s.inJob() {
 		return lockfile.Read(s.LockFile)
 	}
+
 	locked := &lockfile.File{Plugins: map[string]lockfile.Plugin{}}
 	for key, checksums := range s.Checksums {
 		locked.Plugins[key] = lockfile.Plugin{Files: map[string]lockfile.Binary{}}
@@ -64,10 +66,12 @@ func (s *Settings) lockedElsewhere(plugin catalog.Entry) (string, error) {
 	if len(checksums) == 0 {
 		return "", nil
 	}
+
 	checksum, err := process.Checksum(plugin.Path)
 	if err != nil || slices.Contains(slices.Collect(maps.Values(checksums)), checksum) {
 		return checksum, err
 	}
+
 	return "", fmt.Errorf("%s plugin %q: %s", plugin.Kind, plugin.Name,
 		s.noBuild(lockfile.Platform(), slices.Sorted(maps.Keys(checksums))))
 }

@@ -79,6 +79,7 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 	if s.Logger == nil {
 		return launcher[C]{}, errors.New("plugins: Settings.Logger is required")
 	}
+
 	l := launcher[C]{
 		settings: s,
 		environ:  environmentOf(s),
@@ -88,9 +89,11 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 	}
 	l.described = &descriptions{}
 	l.builds = &builds{}
+
 	if s.Output != nil && !s.HideOutput {
 		l.printer = printer.New(s.Output)
 	}
+
 	l.catalog = catalog.Catalog{
 		Kind:         kind,
 		Commands:     map[string]string{},
@@ -102,20 +105,24 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 		Places: catalog.DefaultPlaces(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"),
 			l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME")),
 	}
+
 	locked, err := s.readLock()
 	if err != nil {
 		return launcher[C]{}, err
 	}
+
 	for _, key := range locked.Keys() {
 		if lockedKind, name, _ := strings.Cut(key, "/"); lockedKind == kind {
 			l.catalog.NotInstalled[name] = s.notInstalled(kind, name, l.Directories())
 			l.catalog.HasChecksum[name] = locked.Checksum(kind, name) != ""
 		}
 	}
+
 	for _, b := range builtins {
 		l.builtins[b.Name()] = b
 		l.catalog.Builtins = append(l.catalog.Builtins, b.Name())
 	}
+
 	for name, class := range classes {
 		l.catalog.Override[name] = class.Override
 		l.catalog.Versions[name] = class.Version
@@ -124,6 +131,7 @@ func newLauncher[C builtinClass](kind string, s Settings, classes map[string]cla
 			l.catalog.Commands[name] = class.Command
 		}
 	}
+
 	return l, nil
 }
 
@@ -148,18 +156,21 @@ func (l *launcher[C]) checkRun(option, noun string, takesConfig bool) error {
 	for _, name := range slices.Sorted(maps.Keys(l.classes)) {
 		e := catalog.Entry{Name: name}
 		s := l.classes[name]
+
 		if _, ok := l.builtins[name]; ok { // external plugins are resolved on demand
 			var err error
 			if e, err = l.catalog.Resolve(name); err != nil {
 				return err
 			}
 		}
+
 		effect := "where its settings have no effect"
 		used := classSettings{}
 		if takesConfig {
 			effect = "where only its config applies"
 			used.Config = s.Config
 		}
+
 		option := field.Name(option + "[" + name + "]")
 		switch {
 		case !e.Builtin && s.Run != "":
@@ -169,6 +180,7 @@ func (l *launcher[C]) checkRun(option, noun string, takesConfig bool) error {
 				option, noun, effect, option+".Run", RunProcess)
 		}
 	}
+
 	return nil
 }
 
@@ -187,6 +199,7 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	if plugin.Builtin {
 		return spec, nil
 	}
+
 	// The first start runs the file that the caller chose. Restarts pick up upgrades.
 	var started atomic.Bool
 	spec.Locate = func(ctx context.Context, s *launch.Spec) error {
@@ -203,6 +216,7 @@ func (l *launcher[C]) relocate(ctx context.Context, plugin catalog.Entry, spec *
 	if err := l.fetched.update(ctx, plugin.Name); err != nil {
 		return err
 	}
+
 	if !l.fetched.provides(plugin.Name) {
 		// After an error, the previous path is still worth trying, and is verified as usual.
 		if now, err := l.catalog.Resolve(plugin.Name); err == nil && !now.Builtin {
@@ -218,26 +232,33 @@ func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
 		l.fetched.pin(spec)
 		return nil
 	}
+
 	spec.Path = plugin.Path
 	spec.Checksum = l.classes[plugin.Name].Checksum
 	spec.Mismatch = ""
+
 	if spec.Checksum != "" {
 		return nil
 	}
+
 	locked, err := l.settings.readLock()
 	if err != nil {
 		return err
 	}
+
 	spec.Checksum = locked.Checksum(plugin.Kind, plugin.Name)
 	spec.Mismatch = l.settings.Mismatch(plugin.Path)
+
 	if spec.Checksum == "" && l.settings.inJob() {
 		if spec.Checksum, err = l.settings.lockedElsewhere(plugin); err != nil {
 			return err
 		}
 	}
+
 	if l.settings.Strict && spec.Checksum == "" {
 		return strictError(plugin)
 	}
+
 	return nil
 }
 
@@ -254,9 +275,11 @@ func (l *launcher[C]) environment(plugin catalog.Entry, own map[string]string) [
 	if !plugin.Builtin {
 		return process.Environment(l.environ, l.classes[plugin.Name].EnvPassthrough, own)
 	}
+
 	served := map[string]string{}
 	maps.Copy(served, own)
 	served[pluginhandshake.NameEnv] = plugin.Name
+
 	if class, ok := l.builtins[plugin.Name]; ok { // the names can differ: subprocess is threadpool in a separate process
 		served[pluginhandshake.NameEnv] = class.Name()
 	}
@@ -282,6 +305,7 @@ func (l *launcher[C]) validate(ctx context.Context, name string, spec func(catal
 	if class, ok := l.builtins[plugin.Name]; ok && plugin.Builtin {
 		return l.applyConfig(plugin, schemaOf(class), class.Validate)
 	}
+
 	s, err := spec(plugin)
 	if err != nil {
 		return err

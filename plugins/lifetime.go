@@ -44,10 +44,12 @@ func (c *WorkerClasses) newWorkerEnd(limit time.Duration) *workerEnd {
 			limit = left
 		}
 	}
+
 	e := &workerEnd{total: c.settings.Lifetime.Within(limit)}
 	if limit > 0 {
 		e.job = time.Now().Add(limit)
 	}
+
 	e.renew(c.settings.Lifetime)
 	return e
 }
@@ -78,6 +80,7 @@ func (c *WorkerClasses) enforceLifetime(w worker.Handle, end *workerEnd) {
 	if lifetime.Duration <= 0 {
 		return
 	}
+
 	c.background.Go(func() {
 		for {
 			timer := time.NewTimer(end.length)
@@ -90,6 +93,7 @@ func (c *WorkerClasses) enforceLifetime(w worker.Handle, end *workerEnd) {
 				timer.Stop()
 				return
 			}
+
 			end.renew(lifetime) // for the process that a restart launches
 			if !c.endLifetime(w, lifetime.Restart) {
 				return
@@ -106,9 +110,12 @@ func (c *WorkerClasses) endLifetime(w worker.Handle, restart bool) (running bool
 		return false // Close stops the worker
 	}
 	defer endTurn()
+
 	ctx, cancel := context.WithTimeout(c.closing, retireTimeout)
 	defer cancel()
+
 	c.settings.Logger.Info("worker lifetime expired", "worker", w.Name(), "restart", restart)
+
 	if r, ok := w.(worker.Restarter); ok && restart {
 		err := r.Restart(ctx, "worker-lifetime-reached")
 		switch {
@@ -117,11 +124,14 @@ func (c *WorkerClasses) endLifetime(w worker.Handle, restart bool) (running bool
 		case c.closing.Err() != nil:
 			return false
 		}
+
 		c.settings.Logger.Warn("failed to restart worker after its lifetime expired", "worker", w.Name(), "error", err)
 		return !hasEnded(w)
 	}
+
 	if err := w.Stop(ctx, "worker-lifetime-reached"); err != nil && c.closing.Err() == nil {
 		c.settings.Logger.Warn("failed to stop worker after its lifetime expired", "worker", w.Name(), "error", err)
 	}
+
 	return false
 }

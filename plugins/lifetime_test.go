@@ -35,6 +35,7 @@ func TestWorkersAreToldTheirEarliestEnd(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		o := classes.newWorkerEnd(c.limit).addTo(worker.StartOptions{})
 		if o.Lifetime.Round(time.Hour) != c.want || max(time.Until(o.StopsAt), 0).Round(time.Hour) != c.want {
 			t.Errorf("%+v: lifetime %v, stops at %v", c, o.Lifetime, o.StopsAt)
@@ -57,9 +58,11 @@ func TestNoWarningWhenACloseCutsARetirementShort(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			w := &retiringWorker{asked: make(chan struct{}), fails: make(chan struct{}), done: make(chan struct{})}
 			h.enforceLifetime(w, h.newWorkerEnd(0))
 			<-w.asked
+
 			if !closes {
 				close(w.done)
 				close(w.fails)

@@ -16,9 +16,11 @@ func TestMain(m *testing.M) {
 	if fakeclass.Serve() {
 		return
 	}
+
 	if os.Getenv(pluginhandshake.CookieEnv) == pluginhandshake.KindCluster {
 		serveQueue()
 	}
+
 	testprofile.Use()
 	goleak.VerifyTestMain(m)
 }

@@ -38,6 +38,7 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 	if c.settings.Transports == nil || o.Nanny != "" {
 		return nil, nil
 	}
+
 	started := &workerNanny{}
 	var python *nanny.PythonSettings
 	switch runsPython, refusal := c.pythonOnNanny(ctx, plugin, *spec, *o); {
@@ -51,6 +52,7 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 		python = &nanny.PythonSettings{Worker: *o, Launch: started.pythonLauncher(c.nannyProgram(plugin, *spec))}
 		python.Start = c.pythonStart(ctx, plugin, *o)
 	}
+
 	var err error
 	started.Nanny, err = nanny.Start(ctx, nanny.Settings{
 		Scheduler:  o.Scheduler,
@@ -67,6 +69,7 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 	if err != nil {
 		return nil, errors.Join(err, started.removeDirectory())
 	}
+
 	o.Nanny = started.Address()
 	return started, nil
 }
@@ -80,6 +83,7 @@ func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry,
 	if c.settings.Scripts[worker.Dask] == nil || (len(o.Runtimes) > 0 && !slices.Contains(o.Runtimes, pythonRuntime)) {
 		return false, nil
 	}
+
 	d, err := c.DescribeClass(ctx, plugin.Name)
 	switch {
 	case err != nil: // usually the worker then fails to start, with a better error
@@ -91,6 +95,7 @@ func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry,
 		return false, fmt.Errorf("worker class %q may isolate its tasks, so its nannies run no Python code; use a WorkerPlugin "+
 			"instead, or rebuild the class with the capability %q", plugin.Name, worker.CapabilityPythonNanny)
 	}
+
 	return false, nil
 }
 
@@ -99,11 +104,13 @@ func (c *WorkerClasses) nannyProgram(plugin catalog.Entry, spec launch.Spec) lau
 	if spec.Script != nil {
 		return spec
 	}
+
 	if !plugin.Builtin {
 		// These are about the plugin's executable.
 		spec.Checksum = ""
 		spec.MTLS = false
 	}
+
 	if !plugin.Builtin || plugin.Name != worker.Python {
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{fixedClassEnv: plugin.Name})
 	}
@@ -122,10 +129,12 @@ func makeNannyDirectory(spec *launch.Spec, o *worker.StartOptions) (remove func(
 	if err != nil {
 		return nil, err
 	}
+
 	o.LocalDirectory = filepath.Join(path, scratchSpace)
 	if err := os.Mkdir(o.LocalDirectory, 0o700); err != nil {
 		return nil, errors.Join(err, remove())
 	}
+
 	spec.Env = process.WithOverrides(spec.Env, map[string]string{process.NannyDirectoryEnv: path})
 	return remove, nil
 }
@@ -145,6 +154,7 @@ func (n *workerNanny) pythonLauncher(spec launch.Spec) func(ctx context.Context)
 		path, args, err = script(ctx, dir, env)
 		return path, append(args, "nanny"), err
 	}
+
 	return func(ctx context.Context) (*launch.Process, error) {
 		spec := spec
 		spec.Logger = n.Logger()
@@ -161,14 +171,17 @@ func (n *workerNanny) prepare(ctx context.Context, spec launch.Spec, o worker.St
 	if n == nil {
 		return spec, nil
 	}
+
 	if n.remove != nil {
 		worker.PurgeLeftovers(o.LocalDirectory) // in case the previous process was killed
 	}
+
 	timeout := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)
 	left := timeout
 	if schedulerLost {
 		left = min(left, lastTry)
 	}
+
 	err := n.installPlugins(ctx, left)
 	switch {
 	case err == nil:
@@ -182,6 +195,7 @@ func (n *workerNanny) prepare(ctx context.Context, spec launch.Spec, o worker.St
 	default:
 		n.Logger().Warn("starting worker without the scheduler's nanny plugins", "error", err)
 	}
+
 	spec.Env = n.Environ(ctx, spec.Env)
 	return spec, nil
 }
@@ -192,6 +206,7 @@ func (n *workerNanny) workerIsRegistered(ctx context.Context) bool {
 	if n == nil {
 		return false
 	}
+
 	registered, err := n.WorkerIsRegistered(ctx)
 	if err != nil {
 		n.Logger().Warn("failed to check whether worker has joined", "scheduler", n.Scheduler(), "error", err)
@@ -211,9 +226,11 @@ func (n *workerNanny) installPlugins(ctx context.Context, timeout time.Duration)
 		registering, cancel := context.WithTimeout(ctx, timeout)
 		plugins, err := n.Register(registering)
 		cancel()
+
 		if err != nil {
 			return err
 		}
+
 		began := time.Now()
 		n.Install(ctx, plugins)
 		if time.Since(began) < longInstall {
@@ -236,6 +253,7 @@ func (c *WorkerClasses) connectNanny(n *workerNanny, w *supervisedWorker, next *
 	if n == nil {
 		return
 	}
+
 	n.Supervise(nannyControl{w.supervisor, n.Nanny, c.turns, next})
 	c.background.Go(func() {
 		<-w.Done()
@@ -248,6 +266,7 @@ func (n *workerNanny) close(l hclog.Logger) {
 	if n == nil {
 		return
 	}
+
 	if err := n.Close(); err != nil {
 		l.Warn("failed to close nanny", "worker", n.Name(), "error", err)
 	}

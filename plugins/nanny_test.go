@@ -32,6 +32,7 @@ func TestNanniesRunPythonUnlessTheirClassMayIsolateTasks(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
+
 	for _, tt := range []struct {
 		class         string
 		runtimes      []string
@@ -46,6 +47,7 @@ func TestNanniesRunPythonUnlessTheirClassMayIsolateTasks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		runs, refusal := c.pythonOnNanny(t.Context(), plugin, launch.Spec{},
 			worker.StartOptions{Options: worker.Options{Runtimes: tt.runtimes}})
 		if runs != tt.runs || (refusal != nil) != tt.refuses {

@@ -17,6 +17,7 @@ func TestWhatWorkerProcessesPrintIsShownWithTheNameOfTheWorker(t *testing.T) {
 		var w testoutput.Buffer
 		h := newFixture(t, func(s *Settings, _ *ClassSettings) { s.Output, s.HideOutput = &w, hidden })
 		h.start(t, "mycustom", fakeclass.Plain)
+
 		h.start(t, "subprocess", "")
 		if _, err := h.try(t, "mycustom", fakeclass.Refuse); err == nil {
 			t.Error("the worker has started")
@@ -27,6 +28,7 @@ func TestWhatWorkerProcessesPrintIsShownWithTheNameOfTheWorker(t *testing.T) {
 		if err := h.Close(context.WithoutCancel(t.Context())); err != nil {
 			t.Error(err)
 		}
+
 		for _, want := range []string{
 			"worker plain: worker plain of mycustom starts\n", "worker refuse: worker refuse of mycustom starts\n",
 			": worker  of threadpool starts\n", // labeled with the class or the address, whichever is known when the line is read
@@ -36,6 +38,7 @@ func TestWhatWorkerProcessesPrintIsShownWithTheNameOfTheWorker(t *testing.T) {
 				t.Errorf("hidden is %v; %q is there or not in\n%s", hidden, want, w.String())
 			}
 		}
+
 		if named := regexp.MustCompile(`(?m)^worker tcp://127\.0\.0\.1:\d+: worker stops$`); named.MatchString(w.String()) == hidden {
 			t.Errorf("hidden is %v; a worker without a name is called by its address or not in\n%s", hidden, w.String())
 		}

@@ -45,9 +45,11 @@ func (c *WorkerClasses) addPackagedClasses() error {
 			return fmt.Errorf("%s is not a JSON object: %w", classConfigEnv, err)
 		}
 	}
+
 	c.environ = slices.DeleteFunc(slices.Clone(c.environ), func(e string) bool {
 		return strings.HasPrefix(e, classConfigEnv+"=")
 	})
+
 	if c.settings.Scripts[worker.Dask] != nil { // otherwise this program has no Python classes at all
 		c.packaged.found = map[string]catalog.Entry{}
 		c.catalog.FindInPython = c.findInPython
@@ -79,6 +81,7 @@ func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config
 	if config != nil { // not an argument, which other users could read
 		env = process.WithOverrides(env, map[string]string{classConfigEnv: string(config)})
 	}
+
 	python := cmp.Or(c.interpreter(), environment(env).get(interpreter.PythonEnv))
 	out, err := interpreter.Ask(ctx, python, interpreter.WorkerKey, env, probeScript, name)
 	if err == nil {
@@ -92,11 +95,14 @@ func (c *WorkerClasses) findInPython(name string) (catalog.Entry, error) {
 	if c.packaged.checkedConfig != nil && catalog.IsDotted(name) {
 		return pythonEntry(name, catalog.PythonClass{Target: name}), nil
 	}
+
 	c.packaged.mu.Lock()
 	defer c.packaged.mu.Unlock()
+
 	if e, ok := c.packaged.found[name]; ok {
 		return e, nil
 	}
+
 	e, err := c.describeInPython(c.closing, name)
 	if err == nil {
 		c.packaged.found[name] = e
@@ -122,6 +128,7 @@ func (c *WorkerClasses) describeInPython(ctx context.Context, name string) (cata
 		return catalog.Entry{}, fmt.Errorf("worker class %s cannot be loaded by %s on %s: %s",
 			name, p.Python, host, p.Error)
 	}
+
 	missing := &catalog.NotInPythonError{Searched: fmt.Sprintf("%s on %s has no such entry point in %s",
 		p.Python, host, entryPointGroup)}
 	target := name
@@ -131,10 +138,13 @@ func (c *WorkerClasses) describeInPython(ctx context.Context, name string) (cata
 			target = installed.Target
 		}
 	}
+
 	if p.Class == nil {
 		return catalog.Entry{}, missing
 	}
+
 	p.Class.Target = target
+
 	switch s := c.classes[name]; {
 	case s.Checksum != "" || len(s.Args) > 0:
 		err = fmt.Errorf("worker class %s is a Python class, so checksum and args do not apply to it; remove them", name)
@@ -142,6 +152,7 @@ func (c *WorkerClasses) describeInPython(ctx context.Context, name string) (cata
 		err = fmt.Errorf("worker class %s is version %s for %s on %s, but the configuration requires %s; install that version or change the requirement",
 			name, p.Class.Version, p.Python, host, s.Version)
 	}
+
 	return pythonEntry(name, p.Class.PythonClass), err
 }
 
@@ -152,12 +163,14 @@ func (c *WorkerClasses) ListPythonClasses(ctx context.Context) ([]catalog.Entry,
 	if _, noPython := errors.AsType[*interpreter.MissingError](err); noPython {
 		return nil, nil
 	}
+
 	others := c.List()
 	entries := make([]catalog.Entry, len(p.Installed))
 	var importing sync.WaitGroup // separate processes, so that a broken class hides no other
 	for i, installed := range p.Installed {
 		e := &entries[i]
 		*e = pythonEntry(installed.Name, catalog.PythonClass{Target: installed.Target, Version: installed.Version})
+
 		switch {
 		case !pluginhandshake.ValidName(e.Name):
 			e.Problem = "invalid name; rename the entry point, using lowercase letters, digits and hyphens"
@@ -173,6 +186,7 @@ func (c *WorkerClasses) ListPythonClasses(ctx context.Context) ([]catalog.Entry,
 			})
 		}
 	}
+
 	importing.Wait()
 	return entries, err
 }
@@ -182,10 +196,12 @@ func (c *WorkerClasses) ListPythonClasses(ctx context.Context) ([]catalog.Entry,
 func (c *WorkerClasses) withPythonClass(plugin catalog.Entry, spec launch.Spec) launch.Spec {
 	class := plugin.Python
 	spec.Version = "" // checked when the class was found
+
 	if class.Dask == "" {
 		if c.packaged.checkedConfig != nil && catalog.IsDotted(plugin.Name) {
 			spec.Config = c.packaged.checkedConfig
 		}
+
 		described, _ := json.Marshal(interpreter.Class{Name: plugin.Name, Version: class.Version, Schema: class.Schema}) // the schema is valid JSON
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{
 			pluginhandshake.NameEnv: interpreter.ClassPlugin,
@@ -193,16 +209,19 @@ func (c *WorkerClasses) withPythonClass(plugin catalog.Entry, spec launch.Spec) 
 		})
 		return spec
 	}
+
 	config := map[string]any{"class": class.Dask}
 	if len(spec.Config) > 0 {
 		config["options"] = spec.Config
 	}
 	spec.Config = config
+
 	if class.Directory != "" {
 		const pathEnv = "PYTHONPATH"
 		path := strings.TrimPrefix(environment(spec.Env).get(pathEnv)+string(os.PathListSeparator)+class.Directory, string(os.PathListSeparator))
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{pathEnv: path})
 	}
+
 	return c.withScript(worker.Dask, spec)
 }
 
@@ -212,14 +231,17 @@ func (c *WorkerClasses) validatePythonClass(ctx context.Context, plugin catalog.
 	if len(plugin.Python.Schema) == 0 {
 		return nil
 	}
+
 	return c.applyConfig(plugin, plugin.Python.Schema, func(config []byte) error {
 		if config == nil {
 			config = []byte("{}")
 		}
+
 		p, err := c.probe(ctx, plugin.Name, plugin.Name, config)
 		if err != nil || p.Class == nil {
 			return cmp.Or(err, errors.New(p.Error))
 		}
+
 		var errs []error
 		for _, problem := range p.Class.Problems {
 			errs = append(errs, &field.Error{Field: problem[0], Err: errors.New(problem[1])})
@@ -234,11 +256,13 @@ func (c *WorkerClasses) checkDaskSubclass(ctx context.Context, plugin catalog.En
 	if !plugin.Builtin || c.settings.Scripts[plugin.Name] == nil || c.classes[plugin.Name].Config["class"] == nil {
 		return nil
 	}
+
 	return c.applyConfig(plugin, nil, func(text []byte) error {
 		var config struct{ Class string }
 		if err := json.Unmarshal(text, &config); err != nil {
 			return err
 		}
+
 		p, err := c.probe(ctx, plugin.Name, config.Class, nil)
 		switch {
 		case err != nil:
@@ -251,6 +275,7 @@ func (c *WorkerClasses) checkDaskSubclass(ctx context.Context, plugin catalog.En
 		default:
 			return nil
 		}
+
 		return &field.Error{Field: "class", Err: err}
 	})
 }

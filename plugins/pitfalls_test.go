@@ -22,6 +22,7 @@ var pythonTest = regexp.MustCompile(`(?m)^def (test_\w+)\(`)
 
 func readTree(t *testing.T) sourceTree {
 	t.Helper()
+
 	tr := sourceTree{map[string]bool{}, map[string]string{}}
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
 		switch name := d.Name(); {
@@ -46,6 +47,7 @@ func (tr sourceTree) add(path string) error {
 	if ext != ".go" && ext != ".py" {
 		return nil
 	}
+
 	text, err := os.ReadFile(path)
 	switch {
 	case err != nil:
@@ -59,16 +61,19 @@ func (tr sourceTree) add(path string) error {
 		tr.sources[path] = string(text)
 		return nil
 	}
+
 	file, err := parser.ParseFile(token.NewFileSet(), path, text, 0)
 	if err != nil {
 		return err
 	}
+
 	for _, d := range file.Decls {
 		if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil &&
 			(strings.HasPrefix(f.Name.Name, "Test") || strings.HasPrefix(f.Name.Name, "Fuzz")) {
 			tr.tests[dir+"."+f.Name.Name] = true
 		}
 	}
+
 	return nil
 }
 
@@ -78,10 +83,12 @@ func TestEveryKnownPitfallOfPluginsHasAnAnswer(t *testing.T) {
 	if len(tr.tests) < 100 || len(tr.sources) < 100 {
 		t.Fatalf("found %d tests and %d sources", len(tr.tests), len(tr.sources))
 	}
+
 	const count = 34
 	if len(pitfalls) != count {
 		t.Errorf("%d pitfalls, want %d", len(pitfalls), count)
 	}
+
 	for i, x := range pitfalls {
 		if x.number != i+1 {
 			t.Errorf("pitfall %d stands at place %d", x.number, i+1)
@@ -92,11 +99,13 @@ func TestEveryKnownPitfallOfPluginsHasAnAnswer(t *testing.T) {
 		if len(x.shown) == 0 && x.absent == "" {
 			t.Errorf("pitfall %d: nothing shows that %q does not happen", x.number, x.what)
 		}
+
 		for _, test := range x.shown {
 			if !tr.tests[test] {
 				t.Errorf("pitfall %d: there is no test %s", x.number, test)
 			}
 		}
+
 		for path, text := range tr.sources {
 			// This package starts the commands of tasks, not plugins, and keeps the forking thread alive.
 			startsCommands := x.absent == "Pdeathsig" && strings.HasPrefix(filepath.ToSlash(path), "../sdk/helper/command/")
@@ -113,6 +122,7 @@ func TestOtherSystemsAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, want := range []string{
 		"//go:build !unix\n", "Reason: ReasonSpawn, Err: errUnix}",
 		"worker and plugin processes require a Unix system; use the in-process threadpool worker class",

@@ -28,6 +28,7 @@ func (c *WorkerClasses) addScripts() {
 			c.catalog.Builtins = append(c.catalog.Builtins, name)
 		}
 	}
+
 	c.catalog.Override[worker.Dask] = true // plugins could use this name before the built-in class existed
 	for _, name := range c.catalog.Builtins {
 		interpreted := c.settings.Scripts[name] != nil || c.builtins[name].RequiresPython()
@@ -61,6 +62,7 @@ func (c *WorkerClasses) withInterpreter(plugin catalog.Entry, spec launch.Spec) 
 	if python := c.interpreter(); python != "" {
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{interpreter.PythonEnv: python})
 	}
+
 	if !plugin.Builtin {
 		return spec
 	}
@@ -76,9 +78,11 @@ func (c *WorkerClasses) withScript(class string, spec launch.Spec) launch.Spec {
 	if script == nil {
 		return spec
 	}
+
 	if class == worker.Dask { // a command for the dask class would name a plugin
 		class = worker.Python
 	}
+
 	spec.Script = script(c.classes[class].Command)
 	spec.AnyName = true
 	return spec
@@ -89,6 +93,7 @@ func (c *WorkerClasses) daskIfNeeded(plugin catalog.Entry, spec launch.Spec, n *
 	if n == nil || plugin.Python != nil || !c.hasPythonProcess(plugin) { // Dask's worker would bypass a Python class
 		return spec
 	}
+
 	switch changed := environment(spec.Env).get(nannyChangesEnv); {
 	case changed != "":
 		n.Logger().Info("falling back to dask worker class because nanny plugins changed the worker's options",
@@ -99,6 +104,7 @@ func (c *WorkerClasses) daskIfNeeded(plugin catalog.Entry, spec launch.Spec, n *
 	default:
 		return spec
 	}
+
 	return c.withScript(worker.Dask, spec)
 }
 
@@ -108,10 +114,12 @@ func (c *WorkerClasses) checkPython(ctx context.Context, plugin catalog.Entry, s
 	if !c.hasPythonProcess(plugin) {
 		return c.checkDaskSubclass(ctx, plugin)
 	}
+
 	s, err := spec(plugin)
 	if err != nil {
 		return err
 	}
+
 	s = c.withScript(worker.Dask, s)
 	if s.Script == nil {
 		return nil

@@ -17,6 +17,7 @@ import (
 // dask class's script is that interpreter.
 func pythonClasses(t *testing.T, pluginDirectory string) *WorkerClasses {
 	t.Helper()
+
 	none := func(context.Context, string, []string) (string, []string, error) { return "", nil, nil }
 	c, err := NewWorkerClasses(Settings{
 		Builtins: []*worker.Class{worker.New[struct{}](worker.Python, nil, worker.PythonTasks(none))},
@@ -36,10 +37,12 @@ func pythonClasses(t *testing.T, pluginDirectory string) *WorkerClasses {
 
 func specOfClass(t *testing.T, c *WorkerClasses, class string) launch.Spec {
 	t.Helper()
+
 	plugin, err := c.Resolve(class)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	spec, err := c.launchSpec(plugin)
 	if err != nil {
 		t.Fatal(err)

@@ -15,8 +15,10 @@ const (
 	// replaceTimeout limits the whole replacement of a worker, which may have to copy a
 	// disk full of results. The scheduler gives up much sooner if none of them move.
 	replaceTimeout = time.Hour
+
 	// replacedStopTimeout is how long the old process has to exit and the new one to join.
 	replacedStopTimeout = time.Minute
+
 	// replacedReason tells a worker that its results have been moved, so it need not retire.
 	replacedReason = "worker-replaced"
 )
@@ -29,6 +31,7 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 	old := c.Snapshot()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), replaceTimeout) // the caller allows time only for the exit
 	defer cancel()
+
 	go func() { // exits with ctx
 		select {
 		case <-c.Done():
@@ -36,15 +39,19 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 		case <-ctx.Done():
 		}
 	}()
+
 	if !c.successors.replacing.TryLock() {
 		return nil // workers of older releases repeat the request
 	}
+
 	defer c.successors.replacing.Unlock()
+
 	endTurn, err := c.turns.await(ctx, memoryPatience)
 	if err != nil {
 		return err
 	}
 	defer endTurn()
+
 	isCurrent := func() bool {
 		now := c.Snapshot()
 		return now.State == supervise.Ready && now.Pid == old.Pid
@@ -52,10 +59,12 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 	if !isCurrent() {
 		return nil
 	}
+
 	reason, err := c.moveResults(ctx, old.Address, keepData, isCurrent)
 	if err != nil || !isCurrent() {
 		return err
 	}
+
 	stopping, stop := context.WithTimeout(ctx, replacedStopTimeout)
 	defer stop()
 	return c.Restart(stopping, reason)
@@ -73,6 +82,7 @@ func (c nannyControl) moveResults(ctx context.Context, worker string, keepData b
 		}
 		return nanny.MemoryReason, nil // the worker retires in the usual way
 	}
+
 	if err = c.successors.prepare(ctx, isCurrent); err != nil {
 		err = fmt.Errorf("failed to start a second process to take over the results: %w", err)
 		if keepData {
@@ -81,10 +91,12 @@ func (c nannyControl) moveResults(ctx context.Context, worker string, keepData b
 	} else if err = c.nanny.HandOver(ctx, worker, nanny.Move); err == nil {
 		return replacedReason, nil
 	}
+
 	if c.nanny.HandOver(ctx, worker, nanny.Rescue) != nil && ctx.Err() == nil {
 		c.nanny.Logger().Warn("replacing worker although some of its results will have to be recomputed",
 			"worker", worker, "error", err)
 	}
+
 	return replacedReason, nil
 }
 
@@ -92,6 +104,7 @@ func (c nannyControl) moveResults(ctx context.Context, worker string, keepData b
 type successors struct {
 	launch    func(ctx context.Context) (supervise.Instance, error)
 	replacing sync.Mutex // set by TryLock during a replacement; never waited for
+
 	// next holds the process that was started ahead, or nil. It is empty while a process
 	// is starting, so that only one starts at a time.
 	next chan supervise.Instance
@@ -121,12 +134,15 @@ func (s *successors) take(ctx context.Context) (supervise.Instance, error) {
 func (s *successors) prepare(ctx context.Context, needed func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
+
 	select {
 	case p := <-s.next:
 		defer func() { s.next <- p }()
+
 		if p != nil || !needed() {
 			return nil
 		}
+
 		started, err := s.launch(ctx)
 		if err == nil {
 			p = started

@@ -13,6 +13,7 @@ const (
 	// maxTurn limits how long others wait for one worker, from its stop request until its
 	// replacement has joined.
 	maxTurn = 30 * time.Second
+
 	// memoryPatience limits how long a worker that is out of memory waits for its turn.
 	// It runs no tasks in the meantime.
 	memoryPatience = 20 * time.Second
@@ -33,6 +34,7 @@ func (t turns) await(ctx context.Context, patience time.Duration) (end func(), e
 		defer timer.Stop()
 		late = timer.C
 	}
+
 	select {
 	case t.taken <- struct{}{}:
 	case <-late:
@@ -40,6 +42,7 @@ func (t turns) await(ctx context.Context, patience time.Duration) (end func(), e
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+
 	release := sync.OnceFunc(func() { <-t.taken })
 	timer := time.AfterFunc(maxTurn, release)
 	return func() {

@@ -22,6 +22,7 @@ func (w *replacedWorker) Restart(ctx context.Context, _ string) error {
 	case <-time.After(w.takes):
 	case <-ctx.Done():
 	}
+
 	w.end = time.Now()
 	close(w.done)
 	return nil
@@ -36,6 +37,7 @@ func TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther(t *testing.
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		start := time.Now()
 		var workers []*replacedWorker
 		for _, takes := range []time.Duration{time.Second, time.Second, time.Minute, time.Second} {
@@ -43,7 +45,9 @@ func TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther(t *testing.
 			workers = append(workers, w)
 			c.enforceLifetime(w, c.newWorkerEnd(0))
 		}
+
 		c.background.Wait()
+
 		together := 0
 		last := time.Duration(0)
 		for i, w := range workers {
@@ -54,6 +58,7 @@ func TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther(t *testing.
 				}
 			}
 		}
+
 		// No worker waits longer than maxTurn for the stuck one.
 		if limit := maxTurn + 3*time.Second; together > 3 || last > limit {
 			t.Errorf("%d pairs were replaced at the same time, and the last one began after %v", together, last)
@@ -74,17 +79,21 @@ func TestAWorkerWithoutMemoryWaitsForItsTurnOnlyForAWhile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		start := time.Now()
 		endOther, err := turns.await(t.Context(), memoryPatience)
 		if took := time.Since(start); err != nil || took != memoryPatience {
 			t.Errorf("waited %v, %v", took, err)
 		}
 		endOther() // a no-op, since it never got a turn
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		if _, err := turns.await(ctx, 0); err == nil {
 			t.Error("two workers have their turn")
 		}
+
 		end()
 		end, err = turns.await(t.Context(), 0)
 		if err != nil {

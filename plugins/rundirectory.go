@@ -16,13 +16,16 @@ type runDirectory struct {
 func (r *runDirectory) get(e environment) (*process.RunDir, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.dir != nil {
 		return r.dir, nil
 	}
+
 	dir, err := process.NewRunDir(process.RunDirBases(e.get("XDG_RUNTIME_DIR"))...)
 	if err != nil {
 		return nil, err
 	}
+
 	r.dir = dir
 	return dir, nil
 }
@@ -30,9 +33,11 @@ func (r *runDirectory) get(e environment) (*process.RunDir, error) {
 func (r *runDirectory) close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.dir == nil {
 		return nil
 	}
+
 	dir := r.dir
 	r.dir = nil
 	return dir.Close()

@@ -26,63 +26,83 @@ type Settings struct {
 	// Dirs lists plugin directories. They are searched before GDASK_PLUGIN_PATH and the
 	// directories of installed plugins.
 	Dirs []string
+
 	// Strict rejects external plugins that have no checksum.
 	Strict bool
+
 	// LockFile is the path of a lock file; see package lockfile. A plugin without a
 	// checksum in its settings must match the one in the lock file. The file is reread
 	// each time a plugin starts, so plugins can be replaced while a cluster is running.
 	// If LockFile is empty or does not exist, nothing is locked.
 	LockFile string `json:",omitempty"`
+
 	// Checksums takes the place of LockFile in a job, whose machine may not have that
 	// file. It holds the locked checksums by plugin, such as "comm/quic", and then by
 	// platform, such as "linux/amd64". See [Settings.ForJob].
 	Checksums map[string]map[string]string `json:",omitzero"`
+
 	// InstallCommand is the command that error messages suggest for installing the
 	// plugins in the lock file. The default is "gdask plugin install".
 	InstallCommand string `json:",omitempty"`
+
 	// Classes holds the worker class settings, by name.
 	Classes map[string]ClassSettings
+
 	// Protocols holds the comm plugin settings, by name.
 	Protocols map[string]ProtocolSettings
+
 	// Managers holds the cluster manager settings, by name.
 	Managers map[string]ManagerSettings
+
 	// Nanny configures the supervision of worker processes.
 	Nanny NannySettings
+
 	// Lifetime is how long workers run before they retire.
 	Lifetime Lifetime
+
 	// HideOutput stops the output of task and plugin processes from being written to
 	// Output. It is logged at debug level instead.
 	HideOutput bool
 
 	// Builtins lists this program's worker classes.
 	Builtins []*worker.Class `json:"-"`
+
 	// Scripts holds this program's interpreted worker classes, by name. Each function
 	// receives the interpreter that the user configured as the class's command, or "" for
 	// the default. A script replaces a class of the same name in Builtins.
 	Scripts map[string]func(interpreter string) launch.Script `json:"-"`
+
 	// BuiltinManagers lists this program's cluster managers.
 	BuiltinManagers []*clustermanager.Class `json:"-"`
+
 	// Transports holds the protocols that nannies listen on. If it is nil, workers have
 	// no nannies and only this process can restart them.
 	Transports *comm.Set `json:"-"`
+
 	// CommPlugins holds the comm plugins used by Transports, or nil. WorkerClasses closes them.
 	CommPlugins *CommPlugins `json:"-"`
+
 	// Functions holds the functions that clients can run on nannies, and the constructors
 	// for nanny plugins.
 	Functions *task.Registry `json:"-"`
+
 	// Environ is this process's environment. If nil, os.Environ is used.
 	Environ []string `json:"-"`
+
 	// Memory monitors worker processes that have a memory limit. If nil, they are not monitored.
 	Memory MemoryWatch `json:"-"`
+
 	// OnExit is called when a worker process exits, and must not block. If a process is
 	// stopped for exceeding its memory limit, OnExit is called beforehand with Ending
 	// set, and again after the exit. For a requested stop, it is called only beforehand,
 	// with Expected set. If OnExit is nil, the worker's nanny notifies the scheduler.
 	OnExit func(worker.ExitReport) `json:"-"`
+
 	// Output receives the output of task and plugin processes as whole lines, each
 	// prefixed with its worker or protocol name. Lines are dropped if it blocks for 5
 	// seconds. If nil, output is only logged; package core/cluster sets it to os.Stderr.
 	Output io.Writer `json:"-"`
+
 	// Logger receives plugin logs.
 	Logger hclog.Logger `json:"-"`
 }
@@ -148,6 +168,7 @@ const RunProcess = "process"
 // ProtocolSettings configures one comm protocol.
 type ProtocolSettings struct {
 	ClassSettings
+
 	// Run selects where a built-in protocol runs: "" for inside each process that uses
 	// it, or "process" for a separate shared process. External plugins always run in a
 	// separate process.
@@ -157,6 +178,7 @@ type ProtocolSettings struct {
 // ManagerSettings configures one cluster manager.
 type ManagerSettings struct {
 	ClassSettings
+
 	// Run selects where a built-in manager runs: "" for this process, or "process" for a
 	// separate one. External plugins always run in a separate process.
 	Run string
@@ -167,27 +189,37 @@ type ClassSettings struct {
 	// Command is the absolute path of the executable, which may declare any class name.
 	// If empty, it is looked up by class name.
 	Command string
+
 	// Args holds the command's arguments.
 	Args []string
+
 	// Checksum is the executable's expected checksum, as "sha256:...". If empty, it is
 	// not verified.
 	Checksum string
+
 	// Version is the version that the plugin must report, such as 1.2.0, or 1.2 for any
 	// 1.2.x. It also selects among multiple files. If empty, any version is accepted.
 	Version string
+
 	// Env holds environment variables for the plugin's processes.
 	Env map[string]string
+
 	// EnvPassthrough names the environment variables to inherit from this process.
 	EnvPassthrough []string
+
 	// Override allows the plugin to replace a built-in class of the same name.
 	Override bool
+
 	// MTLS is "auto", "on" or "off". The default, "auto", enables it for external plugins.
 	MTLS string
+
 	// StartTimeout is how long the plugin may be idle before it responds. The default is
 	// 30 seconds.
 	StartTimeout time.Duration
+
 	// Restart controls whether the plugin is restarted after it exits.
 	Restart supervise.Policy
+
 	// Config is the plugin's own configuration.
 	Config map[string]any
 }

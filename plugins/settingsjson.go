@@ -42,10 +42,13 @@ func (s *Settings) UnmarshalJSON(data []byte) error {
 	all := settingsJSON{plainSettings: plainSettings(*s)}
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber() // configurations may contain large integers
+
 	if err := d.Decode(&all); err != nil {
 		return err
 	}
+
 	*s = Settings(all.plainSettings)
+
 	for kind, configs := range s.configs() {
 		for name, config := range configs {
 			if written, ok := configjson.Read(all.Written[kind][name]).(map[string]any); ok {
@@ -61,15 +64,19 @@ func (s *Settings) configs() map[string]map[string]map[string]any {
 	workers := map[string]map[string]any{}
 	protocols := map[string]map[string]any{}
 	managers := map[string]map[string]any{}
+
 	for name, c := range s.Classes {
 		workers[name] = c.Config
 	}
+
 	for name, c := range s.Protocols {
 		protocols[name] = c.Config
 	}
+
 	for name, c := range s.Managers {
 		managers[name] = c.Config
 	}
+
 	return map[string]map[string]map[string]any{
 		pluginhandshake.KindWorker:  workers,
 		pluginhandshake.KindComm:    protocols,

@@ -24,14 +24,17 @@ func TestSettingsKeepTheTextsOfConfigurationsInJSON(t *testing.T) {
 		}},
 		Managers: map[string]ManagerSettings{"m": {}},
 	}
+
 	text, err := json.Marshal(s)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got Settings
 	if err := json.Unmarshal(text, &got); err != nil || !reflect.DeepEqual(got, s) {
 		t.Errorf("%v\ngot  %+v\nwant %+v", err, got, s)
 	}
+
 	type released Settings // drop the methods
 	var old released
 	if err := json.Unmarshal(text, &old); err != nil || old.Classes["a"].Config["version"] != 3.1 ||

@@ -38,25 +38,31 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 		return nil, fmt.Errorf("worker class %q requires a separate process; enable processes, or use %s",
 			plugin.Name, worker.Threadpool)
 	}
+
 	if o, err = o.WithReadAddresses(); err != nil {
 		return nil, err
 	}
+
 	if c.settings.Transports != nil { // activate the comm plugin so that the child process can find it
 		if _, _, err := c.settings.Transports.Lookup(o.Scheduler); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := c.beginStart(); err != nil {
 		return nil, err
 	}
 	defer c.starts.Done()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.closing, cancel)() //nolint:contextcheck // Close also aborts startup
+
 	start := c.startProcess
 	if inProcess {
 		start = c.startInProcess
 	}
+
 	index, err := c.indexes.take(ctx, plugin.Name, o)
 	if err != nil {
 		if !inProcess {
@@ -66,6 +72,7 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 		index = &workerIndex{release: func() {}}
 	}
 	o.Index = index.number
+
 	end := c.newWorkerEnd(o.Lifetime)
 	w, err := start(ctx, plugin, o, end)
 	if err != nil {
@@ -75,9 +82,12 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 		}
 		return nil, err
 	}
+
 	c.indexes.holdFor(w, index, &c.background)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.workers = append(slices.DeleteFunc(c.workers, hasEnded), w)
 	c.enforceLifetime(w, end) //nolint:contextcheck // bound to the worker's lifetime
 	return w, nil
@@ -96,6 +106,7 @@ func hasEnded(w worker.Handle) bool {
 func (c *WorkerClasses) beginStart() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return ErrClosed
 	}
@@ -121,39 +132,48 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 	if err != nil {
 		return nil, err
 	}
+
 	withheld := c.withheldFrom(plugin, spec.Env)
 	spec.Env = withHashSeed(process.WithDefaults(spec.Env, withheld)) // the tasks' environment, which nanny plugins see and change
 	output := c.workerOutput(plugin.Name, o.Name)
 	spec.Print = output.print()
+
 	c.mu.Lock()
 	c.localDirectories[o.LocalDirectory] = true // record it first: a process killed during startup leaves files behind
 	c.mu.Unlock()
+
 	nanny, err := c.startNanny(ctx, plugin, &spec, &o)
 	if err != nil {
 		return nil, err
 	}
+
 	// Once a worker has given up on its scheduler, the nanny makes only one short attempt
 	// before it exits too.
 	var schedulerLost atomic.Bool
 	report := func(e *supervise.ExitError, ending bool) { c.reportExit(nanny, plugin.Name, e, ending) } //nolint:contextcheck // reports are sent in the background
+
 	next := newSuccessors(func(ctx context.Context) (supervise.Instance, error) {
 		spec, err := nanny.prepare(ctx, spec, o, schedulerLost.Load())
 		if err != nil {
 			return nil, err
 		}
+
 		if plugin.Name == worker.Python {
 			spec = c.daskIfNeeded(plugin, spec, nanny)
 		}
+
 		o := end.addTo(o)
 		own, forTasks := withheld.split(spec.Env)
 		spec.Env = own
 		o.Environment = withEntries(o.Environment, forTasks)
+
 		w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)
 		if err == nil && o.Name == "" {
 			output.setName(w.Address())
 		}
 		return w, err
 	})
+
 	supervisor, err := supervise.Start(ctx, supervise.Settings{
 		Name:             fmt.Sprintf("plugin %q", plugin.Name),
 		Policy:           c.classes[plugin.Name].Restart,
@@ -178,9 +198,11 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 				Stderr: failed.Stderr,
 			}, false)
 		}
+
 		nanny.close(c.settings.Logger)
 		return nil, err
 	}
+
 	w := &supervisedWorker{supervisor: supervisor, name: o.Name}
 	c.connectNanny(nanny, w, next)
 	return w, nil
@@ -197,16 +219,20 @@ func (c *WorkerClasses) launchWorker(
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := supervise.WithIdleTimeoutUnless(ctx, joinTimeout, p.Pid, registered)
 	defer cancel()
+
 	if plugin.Builtin && spec.Script == nil { // same executable, so the child need not read it again
 		o.Program, _ = program.Self()
 	}
+
 	w, err := workerplugin.StartWorker(ctx, p, o)
 	if err != nil {
 		p.Close()
 		return nil, err
 	}
+
 	if version := p.Version(); version != "" {
 		c.settings.Logger.Info("plugin worker started",
 			"class", plugin.Name, "version", version, "worker", cmp.Or(o.Name, w.Address()))
@@ -223,6 +249,7 @@ func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	if spec.Dir, err = c.runDir.get(c.environ); err != nil {
 		return spec, err
 	}
+
 	spec.Env = c.processEnvironment(plugin)
 	return c.withInterpreter(plugin, spec), nil
 }
@@ -233,10 +260,12 @@ func (c *WorkerClasses) memoryWatcher(plugin catalog.Entry, o worker.StartOption
 	if c.settings.Memory == nil || o.MemoryLimit <= 0 {
 		return nil
 	}
+
 	memory := worker.DefaultMemory()
 	if o.Memory != nil {
 		memory = *o.Memory
 	}
+
 	p := WatchedProcess{
 		Worker:    cmp.Or(o.Name, plugin.Name),
 		Limit:     o.MemoryLimit,
@@ -246,6 +275,7 @@ func (c *WorkerClasses) memoryWatcher(plugin catalog.Entry, o worker.StartOption
 	if c.hasPythonProcess(plugin) {
 		p.Interval = max(p.Interval, pythonWatchInterval)
 	}
+
 	return func(ctx context.Context, pid int, terminate func(kill bool)) {
 		p := p
 		p.Pid = pid
@@ -268,9 +298,11 @@ func (c *WorkerClasses) reportExit(n *workerNanny, class string, e *supervise.Ex
 		Expected: e.Expected,
 		Reason:   string(e.Reason),
 	}
+
 	if e.Reason == process.ReasonFrozen {
 		report.Cause = e.Err.Error()
 	}
+
 	if c.settings.OnExit != nil {
 		c.settings.OnExit(report)
 	} else if n != nil {

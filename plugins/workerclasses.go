@@ -50,14 +50,17 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 	if s.Nanny.PreSpawn == nil {
 		s.Nanny.PreSpawn = DefaultPreSpawn()
 	}
+
 	classes := make(map[string]classSettings, len(s.Classes))
 	for name, class := range s.Classes {
 		classes[name] = classSettings{ClassSettings: class}
 	}
+
 	l, err := newLauncher(pluginhandshake.KindWorker, s, classes, s.Builtins)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &WorkerClasses{
 		launcher:         l,
 		localDirectories: map[string]bool{},
@@ -65,15 +68,18 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 		turns:            newTurns(),
 	}
 	c.closing, c.cancel = context.WithCancel(context.Background())
+
 	if threadpool := c.builtins[worker.Threadpool]; threadpool != nil {
 		c.builtins[worker.Subprocess] = threadpool
 		c.catalog.Builtins = append(c.catalog.Builtins, worker.Subprocess)
 	}
+
 	c.addScripts()
 	if err := c.addPackagedClasses(); err != nil {
 		c.cancel()
 		return nil, err
 	}
+
 	return c, nil
 }
 
@@ -87,6 +93,7 @@ func (c *WorkerClasses) Validate(ctx context.Context, class string) error {
 		return err
 	}
 	defer c.starts.Done()
+
 	plugin, err := c.Resolve(class)
 	if err != nil {
 		return err
@@ -94,6 +101,7 @@ func (c *WorkerClasses) Validate(ctx context.Context, class string) error {
 	if plugin.Python != nil {
 		return c.validatePythonClass(ctx, plugin)
 	}
+
 	spec := func(plugin catalog.Entry) (launch.Spec, error) {
 		spec, err := c.launchSpec(plugin)
 		spec.Print = c.workerOutput(class, "").print()
@@ -114,14 +122,17 @@ func (c *WorkerClasses) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
+
 	c.cancel()
 	c.starts.Wait()
+
 	c.mu.Lock()
 	workers := c.workers
 	localDirectories := slices.Collect(maps.Keys(c.localDirectories))
 	c.workers = nil
 	clear(c.localDirectories)
 	c.mu.Unlock()
+
 	errs := make([]error, len(workers))
 	var stopping sync.WaitGroup
 	for i, w := range workers {
@@ -129,14 +140,17 @@ func (c *WorkerClasses) Close(ctx context.Context) error {
 			stopping.Go(func() { errs[i] = w.Stop(ctx, "cluster is closing") })
 		}
 	}
+
 	stopping.Wait()
 	errs = append(errs, c.waitForBackground(ctx), c.close(ctx))
 	for _, dir := range localDirectories {
 		worker.PurgeLeftovers(dir)
 	}
+
 	if c.settings.CommPlugins != nil {
 		errs = append(errs, c.settings.CommPlugins.Close(ctx))
 	}
+
 	return errors.Join(errs...)
 }
 

@@ -54,15 +54,18 @@ func TestExternalAndBuiltinClassesStartAndStop(t *testing.T) {
 		if err := w.Stop(t.Context(), "test"); err != nil {
 			t.Errorf("%s: %v", class, err)
 		}
+
 		done(t, w)
 		if err := w.Err(); err != nil {
 			t.Errorf("%s: %v", class, err)
 		}
+
 		gone(t, w.Pid())
 		if err := w.Stop(t.Context(), "again"); err != nil {
 			t.Errorf("%s: %v", class, err)
 		}
 	}
+
 	if len(f.reports) != 0 {
 		t.Errorf("reported %+v", <-f.reports)
 	}
@@ -75,12 +78,15 @@ func TestWorkerProcessesLearnTheirProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	lines := make(chan string, 1000)
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) {
 		s.Logger = hclog.New(&hclog.LoggerOptions{Output: lineWriter(lines)})
 	})
+
 	for class, want := range map[string]string{worker.Subprocess: "program=" + id, "mycustom": `program=""`} {
 		f.start(t, class, fakeclass.Plain)
+
 		for line := ""; !strings.Contains(line, "worker starts with a warning"); {
 			select {
 			case line = <-lines:
@@ -115,6 +121,7 @@ func TestAKilledWorkerIsRestarted(t *testing.T) {
 	w := f.start(t, "mycustom", fakeclass.Plain)
 	pid := w.Pid()
 	address := w.Address()
+
 	process, err := os.FindProcess(pid)
 	if err != nil {
 		t.Fatal(err)
@@ -122,6 +129,7 @@ func TestAKilledWorkerIsRestarted(t *testing.T) {
 	if err := process.Kill(); err != nil {
 		t.Fatal(err)
 	}
+
 	e := f.report(t)
 	if e.Class != "mycustom" || e.Address != address || e.Pid != pid || e.Code != -1 || e.Signal != "killed" ||
 		e.OOM || e.Ending {
@@ -130,6 +138,7 @@ func TestAKilledWorkerIsRestarted(t *testing.T) {
 	if text := strings.Join(e.LastLog, "\n"); !strings.Contains(text, "worker plain of mycustom starts") {
 		t.Errorf("the last lines are %q", text)
 	}
+
 	testprofile.Eventually(t, "the restart", func() bool { return w.Pid() != pid })
 	if w.Address() == address || w.Err() != nil {
 		t.Errorf("now at %s: %v", w.Address(), w.Err())
@@ -142,10 +151,12 @@ func TestFrozenWorkerIsReplaced(t *testing.T) {
 	f.frozenAfter = 500 * time.Millisecond
 	w := f.start(t, "mycustom", fakeclass.Plain)
 	pid := w.Pid()
+
 	freeze(t, pid)
 	if e := f.report(t); e.Pid != pid || e.Signal != "killed" {
 		t.Errorf("reported %+v", e)
 	}
+
 	testprofile.Eventually(t, "the restart", func() bool { return w.Pid() != pid })
 	gone(t, pid)
 }
@@ -154,6 +165,7 @@ func TestFrozenWorkerIsReplaced(t *testing.T) {
 func TestOnlyWorkersThatFailAreRestarted(t *testing.T) {
 	f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.Restart.MaxRestarts = 1 })
 	w := f.start(t, "mycustom", fakeclass.Ends)
+
 	done(t, w)
 	if w.Err() != nil || len(f.reports) != 0 {
 		t.Errorf("ended with %v, %d reports", w.Err(), len(f.reports))
@@ -161,12 +173,14 @@ func TestOnlyWorkersThatFailAreRestarted(t *testing.T) {
 	if len(f.expected) != 1 {
 		t.Errorf("%d reports of expected exits", len(f.expected))
 	}
+
 	w = f.start(t, "mycustom", fakeclass.Fails)
 	done(t, w)
 	if err := w.Err(); err == nil || !strings.Contains(err.Error(), fakeclass.ErrFailed.Error()) ||
 		!strings.Contains(err.Error(), "giving up after more than 1 exits") {
 		t.Errorf("ended with %v", err)
 	}
+
 	for range 2 {
 		if e := f.report(t); e.Code != -1 || e.Signal != "" || e.OOM {
 			t.Errorf("reported %+v", e)
@@ -209,11 +223,13 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 			if err == nil {
 				t.Fatal("it started")
 			}
+
 			for _, w := range tt.want {
 				if !strings.Contains(err.Error(), w) {
 					t.Errorf("%q is missing in %v", w, err)
 				}
 			}
+
 			if tt.name == "dies" { // a task may have caused it
 				if e := f.report(t); e.Code != 7 || e.Pid == 0 {
 					t.Errorf("reported %+v", e)
@@ -248,8 +264,10 @@ func TestOnlyBuiltinClassesRunInThisProcess(t *testing.T) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
+
 	if _, err := f.StartWorker(ctx, worker.Threadpool, true, options("x")); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a worker joined a scheduler that is not there: %v", err)
 	}
@@ -257,6 +275,7 @@ func TestOnlyBuiltinClassesRunInThisProcess(t *testing.T) {
 
 func TestCloseLeavesNothing(t *testing.T) {
 	t.Parallel() // it mostly waits
+
 	f := newFixture(t, nil)
 	var pids []int
 	for _, name := range []string{fakeclass.Plain, fakeclass.Deaf, fakeclass.Plain, fakeclass.Ends} {
@@ -264,17 +283,21 @@ func TestCloseLeavesNothing(t *testing.T) {
 		pids = append(pids, w.Pid())
 	}
 	freeze(t, pids[2])
+
 	// Given a deadline, Close would kill the deaf worker just before it and then have to
 	// finish in the remaining time.
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	defer time.AfterFunc(limit, cancel).Stop()
+
 	if err := f.Close(ctx); err != nil {
 		t.Error(err)
 	}
+
 	for _, pid := range pids {
 		gone(t, pid)
 	}
+
 	f.nothingLeft(t)
 	if len(f.reports) != 0 {
 		t.Errorf("reported %+v", <-f.reports)
@@ -301,16 +324,19 @@ func TestCloseCancelsStarts(t *testing.T) {
 			}
 		})})
 	})
+
 	got := make(chan error, 1)
 	go func() {
 		_, err := f.StartWorker(context.Background(), "mycustom", false, options(fakeclass.Hang))
 		got <- err
 	}()
+
 	select {
 	case <-begun:
 	case err := <-got:
 		t.Fatal(err)
 	}
+
 	f.end(t)
 	if err := <-got; !errors.Is(err, ErrClosed) {
 		t.Errorf("the start says %v", err)
@@ -328,11 +354,13 @@ func TestCloseRemovesTheDirectoryOfAWorkerThatNeverJoined(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	o := options(fakeclass.Refuse)
 	o.LocalDirectory = local
 	if _, err := f.StartWorker(t.Context(), "mycustom", false, o); err == nil {
 		t.Fatal("the worker has started")
 	}
+
 	f.end(t)
 	if left, err := os.ReadDir(local); err != nil || len(left) > 0 {
 		t.Errorf("left %v, %v", left, err)
@@ -362,17 +390,21 @@ func TestEveryProcessWithAMemoryLimitIsWatched(t *testing.T) {
 	f.start(t, "mycustom", fakeclass.Ends) // no memory limit
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
+
 	o := options(fakeclass.Plain)
 	o.MemoryLimit = 1000
+
 	w, err := f.StartWorker(ctx, "mycustom", false, o)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	announced, ended := f.report(t), f.report(t)
 	if !announced.Ending || !announced.OOM || ended.Ending || !ended.OOM || announced.Pid != ended.Pid {
 		t.Errorf("reported %+v, then %+v", announced, ended)
 	}
 	testprofile.Eventually(t, "the restart", func() bool { return w.Pid() != ended.Pid })
+
 	memory := worker.DefaultMemory()
 	for _, pid := range []int{ended.Pid, w.Pid()} {
 		if p := <-watched; p != (WatchedProcess{fakeclass.Plain, pid, 1000, memory.Terminate, memory.Interval}) {

@@ -18,8 +18,10 @@ func (c *WorkerClasses) processEnvironment(plugin catalog.Entry) []string {
 	if protocols := c.settings.CommPlugins; protocols != nil {
 		own[pluginsocket.SocketsEnv] = protocols.Sockets()
 	}
+
 	maps.Copy(own, c.classes[plugin.Name].Env)
 	maps.Copy(own, nanny.Env)
+
 	env := c.environment(plugin, own)
 	overridden := c.withheldFrom(plugin, env) // otherwise a default in the plugin's process would hide the user's value from tasks
 	maps.DeleteFunc(overridden, func(name, _ string) bool {
@@ -39,6 +41,7 @@ func (c *WorkerClasses) withheldFrom(plugin catalog.Entry, env []string) withhel
 	if plugin.Builtin {
 		return nil
 	}
+
 	withheld := withEntries(nil, process.FullEnvironment(c.environ, nil))
 	for name := range withEntries(nil, env) {
 		delete(withheld, name)

@@ -25,6 +25,7 @@ type tellingWorker struct {
 
 func (f *fixture) startTelling(t *testing.T, class string, o worker.StartOptions) tellingWorker {
 	t.Helper()
+
 	o.Name = fakeclass.Tells
 	o.LocalDirectory = t.TempDir()
 	w, err := f.StartWorker(t.Context(), class, false, o)
@@ -36,6 +37,7 @@ func (f *fixture) startTelling(t *testing.T, class string, o worker.StartOptions
 
 func (w tellingWorker) told(t *testing.T) (s fakeclass.Start) {
 	t.Helper()
+
 	b, err := os.ReadFile(filepath.Join(w.directory, strconv.Itoa(w.Pid())))
 	if err == nil {
 		err = gob.NewDecoder(bytes.NewReader(b)).Decode(&s)
@@ -56,9 +58,11 @@ func TestTasksSeeTheSameEnvironmentUnderEveryClass(t *testing.T) {
 		c.Env = map[string]string{"FORCED": "class"}
 		c.EnvPassthrough = []string{"MY*"}
 	})
+
 	ofTasks := func(s fakeclass.Start) map[string]string { // as the worker computes it
 		return withEntries(nil, process.FullEnvironment(process.WithDefaults(s.Own, s.ForTasks), nil))
 	}
+
 	plugin := f.startTelling(t, "mycustom", options("")).told(t)
 	got := ofTasks(plugin)
 	builtin := ofTasks(f.startTelling(t, worker.Subprocess, options("")).told(t))
@@ -67,6 +71,7 @@ func TestTasksSeeTheSameEnvironmentUnderEveryClass(t *testing.T) {
 			t.Errorf("%s differs between the plugin and the built-in class", name)
 		}
 	}
+
 	for name, want := range map[string]string{
 		"AWS_PROFILE":     "mine",
 		"OMP_NUM_THREADS": "8",
@@ -80,10 +85,12 @@ func TestTasksSeeTheSameEnvironmentUnderEveryClass(t *testing.T) {
 			t.Errorf("%s is %q, want %q", name, value, want)
 		}
 	}
+
 	own := environment(plugin.Own)
 	if own.get("AWS_PROFILE") != "" || own.get("LATIN") != "" || own.get("MY_A") != "a" {
 		t.Errorf("the plugin has AWS_PROFILE=%q, LATIN=%q and MY_A=%q", own.get("AWS_PROFILE"), own.get("LATIN"), own.get("MY_A"))
 	}
+
 	for _, name := range []string{"GDASK_TOKEN", "GDASK_JOB_OPTIONS"} {
 		if own.get(name) != "" || plugin.ForTasks[name] != "" {
 			t.Errorf("the plugin got %s", name)

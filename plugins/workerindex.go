@@ -36,6 +36,7 @@ var errLocked = errors.New("lock is held")
 func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOptions) (*workerIndex, error) {
 	group := sha256.Sum256(fmt.Appendf(nil, "%d %q %q %q", os.Getuid(),
 		schedulerIdentity(ctx, o.Scheduler), o.Pool, class))
+
 	x.mu.Lock()
 	for w, index := range x.held {
 		if hasEnded(w) { // its replacement can get here before the goroutine in holdFor wakes up
@@ -43,6 +44,7 @@ func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOp
 		}
 	}
 	x.mu.Unlock()
+
 	for number := 0; ; number++ {
 		unlock, err := lockOnHost(fmt.Sprintf("worker-%x-%d", group[:12], number))
 		if err == nil {
@@ -58,10 +60,13 @@ func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOp
 func (x *workerIndexes) holdFor(w worker.Handle, index *workerIndex, owner *sync.WaitGroup) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+
 	if x.held == nil {
 		x.held = map[worker.Handle]*workerIndex{}
 	}
+
 	x.held[w] = index
+
 	owner.Go(func() {
 		<-w.Done()
 		index.release()
@@ -82,15 +87,19 @@ func schedulerIdentity(ctx context.Context, address string) string {
 	if err != nil {
 		return location
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
+
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil || len(ips) == 0 {
 		return location
 	}
+
 	for i := range ips {
 		ips[i] = ips[i].Unmap()
 	}
+
 	if slices.ContainsFunc(ips, isOfThisHost) {
 		return ":" + port
 	}
@@ -101,6 +110,7 @@ func isOfThisHost(ip netip.Addr) bool {
 	if ip.IsLoopback() || ip.IsUnspecified() {
 		return true
 	}
+
 	own, _ := net.InterfaceAddrs() // without them, the host is identified by its address like any other
 	return slices.ContainsFunc(own, func(a net.Addr) bool {
 		network, ok := a.(*net.IPNet)

@@ -81,12 +81,14 @@ func TestInProcessWorkersHaveAnIndex(t *testing.T) {
 			return &indexInSetup{}, nil
 		})}
 	})
+
 	o := ownScheduler(t, "tcp://127.0.0.1:1")
 	taken, err := f.indexes.take(t.Context(), worker.Threadpool, o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.release()
+
 	if _, err := f.StartWorker(t.Context(), worker.Threadpool, true, o); !errors.Is(err, indexError(1)) {
 		t.Errorf("got %v, want index 1", err)
 	}

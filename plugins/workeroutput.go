@@ -38,11 +38,14 @@ func (c *WorkerClasses) Printed(worker string, n int) []string {
 	c.mu.Lock()
 	l := c.printed[worker]
 	c.mu.Unlock()
+
 	if l == nil {
 		return nil
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	lines := slices.Collect(l.lines.All())
 	return lines[max(0, len(lines)-n):]
 }
@@ -64,6 +67,7 @@ func (c *WorkerClasses) workerOutput(class, name string) *workerOutput {
 		c.mu.Unlock()
 	}
 	o.setName(name)
+
 	if name == "" {
 		o.title.Store("worker class " + class)
 	}

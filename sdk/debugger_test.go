@@ -26,8 +26,10 @@ var printedDirectory = regexp.MustCompile(` gdask --config=\S+/debug.yaml --plug
 // variable to set for the proxy that gdask starts.
 func startForDebugger(t *testing.T) (cmd *exec.Cmd, variable string) {
 	t.Helper()
+
 	cmd, _, _ = child(t, nil, "debug")
 	cmd.Stdout = nil
+
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -35,6 +37,7 @@ func startForDebugger(t *testing.T) (cmd *exec.Cmd, variable string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	line, err := bufio.NewReader(out).ReadString('\n')
 	printed := printedDirectory.FindStringSubmatch(line)
 	if printed == nil {
@@ -49,6 +52,7 @@ func TestThePluginEndsWithTheOneInTheDebugger(t *testing.T) {
 	if _, err := h.plugin().Configure(t.Context(), &pluginv1.ConfigureRequest{}); err != nil {
 		t.Fatal(err)
 	}
+
 	watch, err := h.workers().Watch(t.Context(), &workerv1.WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -59,12 +63,14 @@ func TestThePluginEndsWithTheOneInTheDebugger(t *testing.T) {
 	if err := debugged.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
+
 	if got := h.exit(); got != "exit status 1" || !strings.Contains(h.stderr.String(), "running in the debugger exited") {
 		t.Errorf("ended with %s: %s", got, h.stderr)
 	}
 	if err := debugged.Wait(); err != nil {
 		t.Errorf("the one in the debugger ended with %v", err)
 	}
+
 	cmd, _, stderr := child(t, []string{variable, pluginhandshake.CookieEnv + "=worker"})
 	if got := code(t, cmd.Run()); got != 1 || !strings.Contains(stderr.String(), "is no longer running in the debugger") {
 		t.Errorf("afterwards, another one ended with %d: %s", got, stderr)

@@ -25,6 +25,7 @@ import (
 type Plugin interface {
 	// Kind returns the plugin kind: "worker", "comm", "cluster" or "graph".
 	Kind() string
+
 	// Name returns the name that users select the class by.
 	Name() string
 }
@@ -40,6 +41,7 @@ type Description struct {
 	Capabilities []string        `json:"capabilities,omitempty"`  // optional features
 	ConfigSchema json.RawMessage `json:"config_schema,omitempty"` // JSON schema, if it takes a configuration
 	Runtimes     []string        `json:"runtimes,omitempty"`      // task runtimes that its workers support, such as "go"
+
 	// RuntimeSchemas holds the JSON schema of each runtime that a worker class defines, by name.
 	RuntimeSchemas map[string]json.RawMessage `json:"runtime_schemas,omitempty"`
 }
@@ -56,16 +58,19 @@ func newService(p Plugin) (Description, *pluginprocess.Service, error) {
 		return Description{}, nil, fmt.Errorf("invalid plugin name %q: must be a lowercase letter followed by up to 62 "+
 			"letters, digits and dashes", p.Name())
 	}
+
 	if c, ok := p.(*worker.Class); ok {
 		if err := c.Err(); err != nil {
 			return Description{}, nil, fmt.Errorf("worker class %s: %w", c.Name(), err)
 		}
 	}
+
 	d, s := serviceOf(p)
 	if s == nil {
 		return Description{}, nil, fmt.Errorf("SDK %s cannot serve %T as a %q plugin; it supports worker classes, comm "+
 			"protocols and cluster managers", Version, p, p.Kind())
 	}
+
 	d.Kind = p.Kind()
 	d.Name = p.Name()
 	d.Version = cmp.Or(d.Version, "0.0.0")
@@ -103,6 +108,7 @@ func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 	case WorkerClass:
 		return serveWorkers(c)
 	}
+
 	return Description{}, nil
 }
 
@@ -110,11 +116,13 @@ func serveWorkers(c WorkerClass) (Description, *pluginprocess.Service) {
 	if c.Kind() != pluginhandshake.KindWorker {
 		return Description{}, nil
 	}
+
 	d := c.Describe()
 	workers := service.NewWorkerServer(c.StartWorker)
 	description := describe(pluginhandshake.WorkerV1, d.Version, d.Capabilities, d.ConfigSchema)
 	description.Runtimes = d.Runtimes
 	description.RuntimeSchemas = d.RuntimeSchemas
+
 	return description, &pluginprocess.Service{
 		Config: c,
 		Stop:   workers.StopAll,
@@ -142,6 +150,7 @@ func (d Description) proto() *pluginv1.DescribeResponse {
 	for name, schema := range d.RuntimeSchemas {
 		schemas[name] = string(schema)
 	}
+
 	return &pluginv1.DescribeResponse{
 		Kind:           d.Kind,
 		Name:           d.Name,

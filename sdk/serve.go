@@ -39,6 +39,7 @@ func Main(p Plugin, args []string) (code int, err error) {
 	if err != nil {
 		return 1, err
 	}
+
 	_, _, child := ChildRequested()
 	switch {
 	case child: // ignore the arguments, which are the parent's
@@ -50,6 +51,7 @@ func Main(p Plugin, args []string) (code int, err error) {
 			return service, err
 		}))
 	}
+
 	switch kind := os.Getenv(pluginhandshake.CookieEnv); kind {
 	case p.Kind():
 		if socket := os.Getenv(attach.SocketEnv); socket != "" {

@@ -63,12 +63,15 @@ func TestMain(m *testing.M) {
 // child returns a command that runs this test binary as a plugin.
 func child(t *testing.T, env []string, args ...string) (cmd *exec.Cmd, stdout, stderr *bytes.Buffer) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
+
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd = exec.CommandContext(ctx, exe, args...)
 	stdout, stderr = new(bytes.Buffer), new(bytes.Buffer)
 	cmd.Stdout = stdout
@@ -79,9 +82,11 @@ func child(t *testing.T, env []string, args ...string) (cmd *exec.Cmd, stdout, s
 
 func code(t *testing.T, err error) int {
 	t.Helper()
+
 	if err == nil {
 		return 0
 	}
+
 	exit, ok := errors.AsType[*exec.ExitError](err)
 	if !ok {
 		t.Fatal(err)
@@ -108,6 +113,7 @@ func TestAPluginThatIsStartedWronglySaysWhatToDo(t *testing.T) {
 		if got := code(t, cmd.Run()); got != k.code {
 			t.Errorf("%s: exit code %d, want %d: %s", name, got, k.code, stderr)
 		}
+
 		for _, text := range k.text {
 			if !strings.Contains(stderr.String(), text) {
 				t.Errorf("%s: %q is missing in %q", name, text, stderr)
@@ -124,6 +130,7 @@ func TestDescribePrintsJSON(t *testing.T) {
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%v: %s", err, stderr)
 	}
+
 	var d Description
 	if err := json.Unmarshal(stdout.Bytes(), &d); err != nil {
 		t.Fatalf("%v: %q", err, stdout)
@@ -148,18 +155,22 @@ type runningPlugin struct {
 // and connects to it.
 func startPlugin(t *testing.T, env ...string) *runningPlugin {
 	t.Helper()
+
 	ours, theirs, err := lifeline.New()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h := &runningPlugin{t: t, lifeline: ours, ended: make(chan error, 1)}
 	h.cmd, _, h.stderr = child(t, append(env,
 		pluginhandshake.CookieEnv+"=worker", pluginhandshake.NameEnv+"=tested", pluginhandshake.LifelineEnv+"=3",
 		"PLUGIN_PROTOCOL_VERSIONS=1",
 	))
+
 	h.cmd.Stdout = nil
 	h.cmd.ExtraFiles = []*os.File{theirs}
 	h.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
 	out, err := h.cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -167,17 +178,21 @@ func startPlugin(t *testing.T, env ...string) *runningPlugin {
 	if err := h.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = theirs.Close()
 	t.Cleanup(func() {
 		_ = h.lifeline.Close()
 		_ = h.cmd.Process.Kill()
 	})
+
 	line, err := bufio.NewReader(out).ReadString('\n')
 	go func() { h.ended <- h.cmd.Wait() }()
+
 	parts := strings.Split(line, "|")
 	if err != nil || len(parts) < 5 || parts[1] != "1" || parts[2] != "unix" || parts[4] != "grpc" {
 		t.Fatalf("the line is %q, %v", line, err)
 	}
+
 	h.conn, err = grpc.NewClient("unix:"+parts[3], grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
@@ -193,6 +208,7 @@ func (h *runningPlugin) workers() workerv1.WorkerClient { return workerv1.NewWor
 // output until then.
 func (h *runningPlugin) exit() string {
 	h.t.Helper()
+
 	select {
 	case err := <-h.ended:
 		if err == nil {
@@ -209,10 +225,12 @@ func TestCallsFromStartToShutdown(t *testing.T) {
 	h := startPlugin(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	d, err := h.plugin().Describe(ctx, &pluginv1.DescribeRequest{})
 	if err != nil || d.Name != "tested" || d.SdkVersion != Version {
 		t.Fatalf("got %v, %v", d, err)
 	}
+
 	v, err := h.plugin().Validate(ctx, &pluginv1.ValidateRequest{ConfigJson: []byte(`{"pth": 1}`)})
 	if err != nil || len(v.Errors) != 1 || !strings.Contains(v.Errors[0].Message, `did you mean "path"`) {
 		t.Errorf("got %v, %v", v, err)
@@ -220,10 +238,12 @@ func TestCallsFromStartToShutdown(t *testing.T) {
 	if _, err := h.plugin().Configure(ctx, &pluginv1.ConfigureRequest{ConfigJson: []byte(`{"path": "/x"}`), LogLevel: "debug"}); err != nil {
 		t.Error(err)
 	}
+
 	_, err = h.workers().Start(ctx, &workerv1.StartRequest{Scheduler: "tcp://127.0.0.1:1", DeathTimeoutMs: 50})
 	if status.Code(err) != codes.DeadlineExceeded || !strings.Contains(err.Error(), "death timeout") {
 		t.Errorf("nobody listens there: %v", err)
 	}
+
 	watch, err := h.workers().Watch(ctx, &workerv1.WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -253,6 +273,7 @@ func TestTheProcessEndsWithItsParent(t *testing.T) {
 			h := startPlugin(t)
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
+
 			watch, err := h.workers().Watch(ctx, &workerv1.WatchRequest{})
 			if err != nil {
 				t.Fatal(err)
@@ -260,6 +281,7 @@ func TestTheProcessEndsWithItsParent(t *testing.T) {
 			if _, err := watch.Recv(); err != nil { // the plugin is now serving
 				t.Fatal(err)
 			}
+
 			joining := make(chan error, 1)
 			go func() { // this join would never complete
 				_, err := h.workers().Start(ctx, &workerv1.StartRequest{Scheduler: "tcp://127.0.0.1:1"})
@@ -268,6 +290,7 @@ func TestTheProcessEndsWithItsParent(t *testing.T) {
 			if w, err := watch.Recv(); err != nil || w.Worker.GetState() != workerv1.WorkerState_WORKER_STATE_STARTING {
 				t.Fatalf("got %v, %v", w, err)
 			}
+
 			end(h)
 			got := h.exit()
 			if name == "SIGTERM" && got != "clean" {
@@ -310,6 +333,7 @@ func TestPluginsThatCannotBeServed(t *testing.T) {
 			t.Errorf("%T: %d, %v", p, c, err)
 		}
 	}
+
 	if c, err := Main(testClass(), []string{"x"}); c != 2 || err == nil {
 		t.Errorf("by hand: %d, %v", c, err)
 	}
@@ -319,10 +343,12 @@ func TestWorkersLogToTheLoggerOfTheirClass(t *testing.T) {
 	var log bytes.Buffer
 	class := testClass()
 	setLogger(class, hclog.New(&hclog.LoggerOptions{Output: &log}))
+
 	o := worker.StartOptions{Scheduler: "tcp://127.0.0.1:1"}
 	o.DeathTimeout = time.Millisecond
 	o.LocalDirectory = t.TempDir()
 	o.Preload.Names = []string{"false"}
+
 	if _, err := class.Start(t.Context(), o); err == nil {
 		t.Fatal("a worker joined nobody")
 	}

@@ -24,15 +24,19 @@ import (
 // All methods may be called concurrently.
 type WorkerClass interface {
 	Plugin
+
 	// Describe returns the class's version, capabilities, runtimes and configuration
 	// schema. The SDK fills in the other fields.
 	Describe() Description
+
 	// Validate checks a configuration, given as a JSON object. The returned error should
 	// join all problems found; see [FieldErrorf].
 	Validate(config []byte) error
+
 	// Configure stores the configuration for workers started afterward. An empty
 	// configuration selects the defaults.
 	Configure(config []byte) error
+
 	// StartWorker starts a worker and returns once it has joined the scheduler. The
 	// context applies only to startup.
 	StartWorker(ctx context.Context, o worker.StartOptions) (RunningWorker, error)

@@ -57,6 +57,7 @@ func writeOverlay(root, out string) error {
 	if out, err = filepath.Abs(out); err != nil {
 		return err
 	}
+
 	replace := map[string]string{}
 	err = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || path == root {
@@ -69,16 +70,19 @@ func writeOverlay(root, out string) error {
 		if entry.IsDir() || filepath.Ext(path) != ".go" {
 			return nil
 		}
+
 		if !selected(path) {
 			if matches("linux", path) {
 				replace[path] = ""
 			}
 			return nil
 		}
+
 		source, changed, err := rewrite(path)
 		if err != nil || !changed {
 			return err
 		}
+
 		// The suffix keeps gofmt and "go build ./..." away from the copies.
 		replace[path] = filepath.Join(out, "overlay", strings.TrimPrefix(path, root)+".txt")
 		if err := os.MkdirAll(filepath.Dir(replace[path]), 0o750); err != nil {
@@ -89,6 +93,7 @@ func writeOverlay(root, out string) error {
 	if err != nil {
 		return err
 	}
+
 	text, err := json.MarshalIndent(map[string]any{"Replace": replace}, "", "\t")
 	if err != nil {
 		return err
@@ -109,10 +114,12 @@ func selected(path string) bool {
 	if matches(genericUnix, path) {
 		return true
 	}
+
 	prefix, ok := strings.CutSuffix(path, "_linux.go")
 	if !ok || !matches("linux", path) {
 		return false
 	}
+
 	siblings, _ := filepath.Glob(prefix + "_*.go") // fails only for invalid patterns
 	has := func(goos string) bool {
 		return slices.ContainsFunc(siblings, func(s string) bool {
@@ -127,11 +134,13 @@ func rewrite(path string) (source []byte, changed bool, err error) {
 	if source, err = os.ReadFile(path); err != nil {
 		return nil, false, err
 	}
+
 	files := token.NewFileSet()
 	file, err := parser.ParseFile(files, path, source, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return nil, false, err
 	}
+
 	insert := map[token.Pos]string{}
 	if !matches("linux", path) {
 		for _, group := range file.Comments {
@@ -142,9 +151,11 @@ func rewrite(path string) (source []byte, changed bool, err error) {
 			}
 		}
 	}
+
 	if !strings.HasSuffix(path, "_linux.go") {
 		hideLinux(file, !strings.HasSuffix(path, "_test.go"), insert)
 	}
+
 	var result []byte
 	for offset, b := range source {
 		result = append(append(result, insert[file.FileStart+token.Pos(offset)]...), b)
@@ -162,6 +173,7 @@ func hideLinux(file *ast.File, paths bool, insert map[token.Pos]string) {
 			}
 		}
 	}
+
 	ast.Inspect(file, func(node ast.Node) bool {
 		switch n := node.(type) {
 		case *ast.BinaryExpr:
@@ -179,6 +191,7 @@ func hideLinux(file *ast.File, paths bool, insert map[token.Pos]string) {
 				insert[n.Pos()+1] = "/hidden"
 			}
 		}
+
 		return true
 	})
 }

@@ -44,22 +44,26 @@ func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin
 		if name == interpreter.ClassPlugin {
 			return python.RequestedClass(reg, set)
 		}
+
 		for _, c := range Workers(reg, set) {
 			if c.Name() == name {
 				return c, nil
 			}
 		}
 		return nil, fmt.Errorf("this program has no built-in worker class %q", name)
+
 	case comm.Kind:
 		own, err := Transports() // set may depend on the process being started
 		if err != nil {
 			return nil, err
 		}
+
 		t, _, err := own.Lookup(comm.Join(name, ""))
 		if err != nil || name == "inproc" {
 			return nil, fmt.Errorf("this program has no built-in comm protocol %q that can run in a separate process", name)
 		}
 		return comm.New(name, func(*struct{}) (comm.Protocol, error) { return t, nil }, comm.Version("1.0.0")), nil
+
 	case clustermanager.Kind:
 		for _, c := range Managers() {
 			if c.Name() == name {
@@ -68,6 +72,7 @@ func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin
 		}
 		return nil, fmt.Errorf("this program has no built-in cluster manager %q", name)
 	}
+
 	return nil, fmt.Errorf("this program has no built-in plugins of kind %q; supported kinds are %q, %q and %q",
 		kind, worker.Kind, comm.Kind, clustermanager.Kind)
 }

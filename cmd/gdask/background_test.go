@@ -29,10 +29,12 @@ type backgroundUser struct {
 
 func newBackgroundUser(t *testing.T) *backgroundUser {
 	t.Helper()
+
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	u := &backgroundUser{t: t, home: t.TempDir()}
 	u.state = filepath.Join(u.home, ".local", "state", "gdask", "background", host)
 	t.Cleanup(u.stop)
@@ -48,6 +50,7 @@ func (u *backgroundUser) start(verb string, args ...string) *child {
 
 func (c *child) result(t *testing.T) result {
 	t.Helper()
+
 	select {
 	case <-c.done:
 	case <-time.After(2 * patience):
@@ -88,6 +91,7 @@ func (u *backgroundUser) kill() {
 func (u *backgroundUser) awaitExit() {
 	ctx, cancel := context.WithTimeout(context.Background(), patience) // also runs during cleanup
 	defer cancel()
+
 	unlock, err := lockeddir.Lock(ctx, filepath.Join(u.state, "cluster.lock"))
 	if err != nil {
 		u.kill()
@@ -102,11 +106,13 @@ func (u *backgroundUser) gated() (script string, awaitStart func()) {
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		u.t.Fatal(err)
 	}
+
 	starts, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		u.t.Fatal(err)
 	}
 	u.t.Cleanup(func() { _ = starts.Close() })
+
 	lines := bufio.NewReader(starts)
 	return "echo >>runs; echo >starts; until test -e open; do sleep 0.05; done", func() {
 		u.t.Helper()
@@ -119,12 +125,15 @@ func (u *backgroundUser) gated() (script string, awaitStart func()) {
 
 func TestConcurrentSubmitsStartOneBackgroundCluster(t *testing.T) {
 	t.Parallel()
+
 	u := newBackgroundUser(t)
 	u.run("batches").want(t, operate.ExitNoCluster, "no cluster is running")
+
 	var submits []*child
 	for i := range 5 {
 		submits = append(submits, u.start("submit", "--name=b"+strconv.Itoa(i), "--wait", "--", "echo", "hello"))
 	}
+
 	notes := ""
 	for _, c := range submits {
 		r := c.result(t)
@@ -134,8 +143,10 @@ func TestConcurrentSubmitsStartOneBackgroundCluster(t *testing.T) {
 	if strings.Count(notes, "started a cluster with ") != 1 || !strings.Contains(notes, "10 idle minutes") {
 		t.Errorf("standard error:\n%s", notes)
 	}
+
 	u.stop()
 	u.run("output", "b3").want(t, exitOK, "hello")
+
 	u.run("wait", "b3").want(t, exitOK, "1 done")
 	if u.cluster().Pid != 0 {
 		t.Error("a finished batch started the cluster")
@@ -144,24 +155,29 @@ func TestConcurrentSubmitsStartOneBackgroundCluster(t *testing.T) {
 
 func TestBackgroundClusterRestartsAfterACrashButNotAfterStop(t *testing.T) {
 	t.Parallel()
+
 	u := newBackgroundUser(t)
 	script, awaitStart := u.gated()
 	file := writeIn(t, u.home, "cluster.yaml", "cluster: {n-workers: 1, threads-per-worker: 3}")
 	u.run("submit", "--config=cluster.yaml", "--name=long", "--", "sh", "-c", script).want(t, exitOK, "with 3 threads")
+
 	awaitStart()
 	u.run("submit", "--cluster=local", "--", "true").want(t, exitFailed, "different cluster.n-workers", "gdask cancel long")
+
 	u.kill()
 	u.awaitExit()
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
 	u.run("batches").want(t, exitOK, "not running", "gdask wait long")
+
 	waiting := u.start("output", "long", "1", "--follow")
 	for _, end := range []func(){u.kill, u.stop} {
 		awaitStart()
 		u.run("batches").want(t, exitOK) // waits until the cluster has started
 		end()
 	}
+
 	r := waiting.result(t)
 	u.run("wait", "long").want(t, operate.ExitTasksFailed, "1 cancelled")
 	if strings.Count(r.err, "restarted the background cluster with 3 threads") != 2 || u.cluster().Pid != 0 {
@@ -171,6 +187,7 @@ func TestBackgroundClusterRestartsAfterACrashButNotAfterStop(t *testing.T) {
 
 func TestBackgroundClusterFollowsItsConfiguration(t *testing.T) {
 	t.Parallel()
+
 	u := newBackgroundUser(t)
 	submit := func(yaml string) result {
 		return u.run("submit", "--config", writeIn(t, u.home, "cluster.yaml", yaml), "--wait", "--", "true")
@@ -187,10 +204,12 @@ func TestBackgroundClusterAdoptsAndEnlargesSlurmJobs(t *testing.T) {
 	script, awaitStart := u.gated()
 	u.run("submit", "--cluster=slurm", "--threads=64", "--", "true").want(t, exitFailed, "sbatch")
 	u.run("submit", "--cluster=slurm", "--name=long", "--", "sh", "-c", script).want(t, exitOK, "on slurm with 0 to 10 jobs")
+
 	awaitStart()
 	u.kill()
 	u.run("submit", "--threads=2", "--memory=1GiB", "--after=long", "--name=wide", "--", "true").want(t,
 		exitOK, "jobs of 2 threads")
+
 	writeIn(t, u.home, "open", "")
 	u.run("wait", "wide").want(t, exitOK)
 	if runs, _ := os.ReadFile(filepath.Join(u.home, "runs")); len(runs) != 1 {

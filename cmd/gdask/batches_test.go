@@ -68,6 +68,7 @@ func TestBatchCommands(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { test(t, t.TempDir()) })
 	}
+
 	cluster.close(t)
 }
 
@@ -88,15 +89,19 @@ func (c batchCluster) testOutputInOrder(t *testing.T, dir string) {
 func (c batchCluster) testOneTask(t *testing.T, dir string) {
 	c.run(t, dir, "submit", "--wait", "echo", "hi", "--json", "--help").wantOut(t, exitOK, "hi --json --help\n")
 	c.run(t, dir, "submit", "--wait", "--", "no-such-program").want(t, 127, "no-such-program")
+
 	r := c.run(t, dir, "submit", "--", "sh", "-c", "exit 2")
 	id := strings.TrimSpace(r.out)
 	r.want(t, exitOK, "batch "+id+" (sh): 1 task\n")
+
 	r = c.run(t, dir, "wait", id)
 	if r.code != 2 || r.err != "" {
 		t.Errorf("wait returned %+v", r)
 	}
+
 	other := strings.TrimSpace(c.run(t, dir, "submit", "--", "true").out)
 	c.run(t, dir, "wait", id, other).want(t, operate.ExitTasksFailed, "0 done, 1 failed", "(true): 1 done")
+
 	states := decodeResult[[]map[string]any](t, c.run(t, dir, "batches", "--json", other, id))
 	if len(states) != 2 || states[0]["exit_code"] != 0.0 || states[1]["exit_code"] != 2.0 || states[1]["state"] != "failed" {
 		t.Errorf("batches --json returned %v", states)
@@ -113,15 +118,18 @@ func (c batchCluster) testFailures(t *testing.T, dir string) {
 	c.run(t, dir, "wait", "scans", "--json").want(t, operate.ExitTasksFailed, `"exit_code": 6`, `"count": 3`, `"exit_code": 137`)
 	c.run(t, dir, "batches").want(t, exitOK, "blocked by scans")
 	c.run(t, dir, "output", "scans", "--failed").want(t, exitOK, "task 4: exit code 1\nbad header in 4.tif\n")
+
 	type listed struct {
 		TaskList []struct{ Index int } `json:"task_list"`
 	}
 	if got := decodeResult[[]listed](t, c.run(t, dir, "batches", "scans", "--failed", "--json")); len(got[0].TaskList) != 4 || got[0].TaskList[3].Index != 6 {
 		t.Errorf("failed tasks: %v", got)
 	}
+
 	writeIn(t, dir, "go", "")
 	c.run(t, dir, "retry", "scans", "--wait").want(t, exitOK, "4 tasks queued again", "(scans): 6 done\n")
 	c.run(t, dir, "output", "next", "--follow").wantOut(t, exitOK, "next\n")
+
 	c.run(t, dir, "retry", "scans").want(t, exitOK, "no failed or cancelled tasks")
 	if ran, err := os.ReadFile(dir + "/ran"); strings.Join(strings.Fields(string(ran)), "") != "1234562346" {
 		t.Errorf("these tasks ran: %q, %v", ran, err)
@@ -162,8 +170,10 @@ func (c batchCluster) testResume(t *testing.T, dir string) {
 	c.run(t, dir, "cancel", "resumed", "--json").want(t, exitOK, `"changed": 2`)
 	c.run(t, dir, "submit", "--name=resumed", "--", "true").want(t, exitFailed, "resumed")
 	c.run(t, dir, "wait", "resumed").want(t, operate.ExitTasksFailed, "1 done, 2 cancelled")
+
 	writeIn(t, dir, "go", "")
 	c.run(t, dir, "submit", args...).wantOut(t, exitOK, "1\n2\n3\n", "already exists; ", "queued again")
+
 	c.run(t, dir, "submit", args...).wantOut(t, exitOK, "1\n2\n3\n", "do not run again")
 	if ran, err := os.ReadFile(dir + "/ran"); strings.Count(string(ran), "1") != 1 || strings.Count(string(ran), "3") != 1 {
 		t.Errorf("these tasks ran: %q, %v", ran, err)
@@ -177,6 +187,7 @@ func (c batchCluster) testFollow(t *testing.T, dir string) {
 	follow := begin(t, environ(t), "output", c.address, "live", "--follow")
 	follow.says(t, "early")
 	c.run(t, dir, "output", "live").wantOut(t, exitOK, "early\n", "1 task not finished")
+
 	writeIn(t, dir, "go", "")
 	for _, r := range []*running{submit, follow} {
 		r.ends(t)
@@ -212,6 +223,7 @@ func (c batchCluster) testRuntime(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	writeIn(t, dir, "gdask-plugin-worker-greeter", "#!/bin/sh\n"+greeterEnv+"=1 exec '"+self+"'\n")
+
 	worker := begin(t, environ(t), "worker", c.address, "--worker-class=greeter", "--plugin-dir", dir, "--nthreads=1")
 	worker.says(t, "(process ")
 	people := writeIn(t, dir, "people.csv", "who\nAda\nBo\n")
@@ -235,6 +247,7 @@ func (c batchCluster) testMistakes(t *testing.T, dir string) {
 	command(t, environ(t), "__complete", "wait", c.address, "").want(t, exitOK, "short\n")
 	command(t, environ(t), "submit", "stopped", "--wait", "--", "true").want(t, exitUsage, `"stopped" is not`)
 	command(t, environ(t), "submit", "tcp://127.0.0.1:1", "--dry-run", "--array=7-8", "--", "echo", "{}").wantOut(t, exitOK, "echo 7\necho 8\n")
+
 	r := command(t, environ(t), "submit", "tcp://127.0.0.1:1", "--dry-run", "--runtime=greet", "--", "name=Ada")
 	r.wantOut(t, exitOK, `{"name":"Ada"}`+"\n", "no schema is known")
 }
@@ -244,6 +257,7 @@ func TestSubmitWorksWithinRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := spawnRun(t, nil, self, "submit", "--array=1-2", "--wait", "--shell", "--", "echo {}; [ {} = 1 ]")
 	c.ends(t, operate.ExitTasksFailed)
 	if c.out.String() != "1\n2\n" {

@@ -36,9 +36,11 @@ func (v batchViews) as(token, verb string, args ...string) result {
 
 func (v batchViews) check(what, text string, parts []string) {
 	v.Helper()
+
 	if strings.Contains(text, plantedSecret) {
 		v.Errorf("%s shows the secret:\n%s", what, text)
 	}
+
 	for _, part := range parts {
 		if !strings.Contains(strings.Join(strings.Fields(text), " "), part) {
 			v.Errorf("%s lacks %q:\n%s", what, part, text)
@@ -57,17 +59,21 @@ func (v batchViews) shows(line string, code int, parts ...string) {
 // page fetches a page with the full token, since no page may show the secret to anyone.
 func (v batchViews) page(path string, parts ...string) {
 	v.Helper()
+
 	request, err := http.NewRequestWithContext(v.Context(), http.MethodGet, v.dashboard+path, nil)
 	if err != nil {
 		v.Fatal(err)
 	}
+
 	request.SetBasicAuth("", batchViewsToken)
 	request.Close = true
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		v.Fatal(err)
 	}
 	defer response.Body.Close()
+
 	body, err := io.ReadAll(response.Body)
 	if err != nil || response.StatusCode != http.StatusOK {
 		v.Errorf("%s: %s, %v", path, response.Status, err)

@@ -21,6 +21,7 @@ func (a *app) benchCommand() *cobra.Command {
 		sizes                         []string
 		o                             bench.Options
 	)
+
 	cmd := &cobra.Command{
 		Use:   "bench [WORKLOAD ...]",
 		Short: "Benchmark a two-worker cluster on this machine",
@@ -37,6 +38,7 @@ func (a *app) benchCommand() *cobra.Command {
 			if err := checkTargetFlags(cmd, args, o.Scale, threads); err != nil {
 				return err
 			}
+
 			var err error
 			if o.Sizes, err = parseSizes(sizes); err != nil {
 				return err
@@ -44,12 +46,14 @@ func (a *app) benchCommand() *cobra.Command {
 			if o.Executable, err = os.Executable(); err != nil {
 				return err
 			}
+
 			o.Processes = !threads
 			o.Workloads = args
 			o.Log = safetext.Raw(a.err)
 			return a.runBench(cmd, o, reference)
 		},
 	}
+
 	f := cmd.Flags()
 	f.BoolVar(&processes, "processes", false, "run each worker in a separate process (default)")
 	f.BoolVar(&threads, "threads", false, "run both workers in this process")
@@ -91,9 +95,11 @@ func (a *app) runBench(cmd *cobra.Command, o bench.Options, reference bool) erro
 	if !reference && o.Peer == "" && !slices.ContainsFunc(o.Workloads, hasTarget) {
 		return err
 	}
+
 	if reference {
 		_, _ = fmt.Fprintf(a.err, "\nReference: %s.\n", bench.ReferenceLabel)
 	}
+
 	for _, r := range all {
 		_, _ = fmt.Fprintln(a.err, r)
 	}
@@ -114,11 +120,13 @@ func parseSizes(texts []string) ([]int, error) {
 			number = t[:len(t)-1]
 			factor = 1_000_000
 		}
+
 		n, err := strconv.Atoi(number)
 		if err != nil || n < 1 || n > 1<<30 {
 			return nil, usagef("invalid --n value %q: must be a number such as 1000, 10k or 1M", t)
 		}
 		sizes = append(sizes, n*factor)
 	}
+
 	return sizes, nil
 }

@@ -14,10 +14,12 @@ import (
 // The values depend on the machine's load, so only their presence is checked.
 func TestEachTargetIsMeasured(t *testing.T) {
 	testprofile.EnablePolicies(t) // the targets apply to the defaults
+
 	for _, workload := range bench.Targets() {
 		t.Run(workload, func(t *testing.T) {
 			c := spawn(t, "bench", "--scale=0.001", "--repeats=1", workload)
 			c.ends(t, exitOK)
+
 			targets := 0
 			for line := range strings.Lines(c.out.String()) {
 				var r bench.Record
@@ -28,6 +30,7 @@ func TestEachTargetIsMeasured(t *testing.T) {
 					targets++
 				}
 			}
+
 			if targets == 0 {
 				t.Errorf("no result is printed with its target:\n%s\n%s", c.out, c.err)
 			}

@@ -27,6 +27,7 @@ import (
 // certificateFiles writes a role's certificate and key and returns their paths.
 func certificateFiles(t *testing.T, dir string, role string, c security.Certificate) security.Certificate {
 	t.Helper()
+
 	paths := security.Certificate{Cert: filepath.Join(dir, role+".pem"), Key: filepath.Join(dir, role+".key")}
 	for path, text := range map[string]string{paths.Cert: c.Cert, paths.Key: c.Key} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -104,10 +105,12 @@ func TestCommandsFindTheOnlyCertificateOfACluster(t *testing.T) {
 // the certificate and key paths.
 func ownAuthority(t *testing.T) (cert, key string) {
 	t.Helper()
+
 	secret, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
 		Subject:               pkix.Name{CommonName: "cluster"},
@@ -116,14 +119,17 @@ func ownAuthority(t *testing.T) (cert, key string) {
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 	}
+
 	signed, err := x509.CreateCertificate(rand.Reader, template, template, secret.Public(), secret)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	encoded, err := x509.MarshalPKCS8PrivateKey(secret)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	paths := certificateFiles(t, t.TempDir(), "cluster", security.Certificate{
 		Cert: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed})),
 		Key:  string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded})),
@@ -136,10 +142,12 @@ func TestTheCheckFindsCertificatesOfOtherAuthorities(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	other, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	authority := certificateFiles(t, dir, "authority", security.Certificate{Cert: other.CAFile})
 	scheduler := certificateFiles(t, dir, "scheduler", o.Scheduler)
@@ -164,10 +172,12 @@ func TestWorkersGetNoKeyOfClientsFromTheSchedulerFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(t.TempDir(), "scheduler.json")
 	if err := schedulerfile.Write(path, []byte(`{"address": "tls://127.0.0.1:1"}`), o); err != nil {
 		t.Fatal(err)
 	}
+
 	s := new(settings.Settings)
 	flags := workerCommandFlags{file: path}
 	if _, err := flags.findScheduler(t.Context(), new(app), s, nil); err != nil {
@@ -184,6 +194,7 @@ func TestClientsOfTheSameUserFindTheTemporaryCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var variables []string
 	for name, text := range map[string]string{
 		"CA_FILE":      others.CAFile,
@@ -194,6 +205,7 @@ func TestClientsOfTheSameUserFindTheTemporaryCertificates(t *testing.T) {
 		t.Setenv(name, text) // for compute
 		variables = append(variables, name+"="+text)
 	}
+
 	environ := func(more ...string) []string { return environ(t, append(more, variables...)...) }
 	r := begin(t, environ("GDASK_SECURITY=true"),
 		"--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--log-level=error")
@@ -201,8 +213,10 @@ func TestClientsOfTheSameUserFindTheTemporaryCertificates(t *testing.T) {
 	if !strings.HasPrefix(address, "tls://127.0.0.1:") {
 		t.Errorf("the scheduler is at %s", address)
 	}
+
 	compute(t, address, 1)
 	command(t, environ(), "programs", address).want(t, exitOK, "no programs")
+
 	w := begin(t, environ(), "worker", address, "--nthreads=1", "--memory-limit=0")
 	w.says(t, "Worker at:")
 	w.close(t)
@@ -219,6 +233,7 @@ func TestProgramsGetCertificatesForTheClusterThatTheyStart(t *testing.T) {
 	if !o.RequireEncryption {
 		t.Error("the cluster would also accept readable connections")
 	}
+
 	for _, role := range []security.Role{security.Scheduler, security.Worker, security.Client} {
 		if err := errors.Join(o.CheckCertificate(role), o.CheckAuthority(role)); err != nil {
 			t.Error(err)

@@ -31,18 +31,22 @@ func (a *app) chaosCommand() *cobra.Command {
 			if o.Executable, err = os.Executable(); err != nil {
 				return err
 			}
+
 			o.Out = a.err
 			if verbose {
 				o.WorkerLog = safetext.Raw(a.err)
 			}
+
 			report, err := chaos.Run(cmd.Context(), o)
 			if err != nil {
 				return fmt.Errorf("seed %d: %w", report.Seed, err)
 			}
+
 			_, _ = fmt.Fprintln(a.out, report)
 			return nil
 		},
 	}
+
 	f := cmd.Flags()
 	f.DurationVar(&o.Duration, "duration", 0, "how long to keep starting new graphs (default 1m)")
 	f.IntVar(&o.Tasks, "tasks", 0, "number of tasks in each graph (default 1000)")

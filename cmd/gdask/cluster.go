@@ -46,17 +46,20 @@ func (a *app) clusterCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+
 				if background != "" { // commands start it implicitly, to continue or read its batches
 					s.Options.Scheduler.StartEmpty = false
 				}
 				return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s, started) })
 			}
+
 			if background != "" {
 				return batchconnect.ServeInBackground(cmd.Context(), background, run)
 			}
 			return run(nil, nil)
 		},
 	}
+
 	addClusterFlags(cmd.Flags(), &pidFile)
 	addGroup(cmd.Flags(), "Logs and files", func(f *pflag.FlagSet) { settings.AddStateFlags(f, "none") })
 	cmd.Flags().StringVar(&background, batchconnect.BackgroundFlag, "", "run as the background cluster of `gdask submit`")
@@ -73,13 +76,16 @@ func (a *app) loadCluster(f *pflag.FlagSet) (*settings.Settings, error) {
 			return nil, err
 		}
 	}
+
 	s, err := a.load(f, settings.ClusterFlagKeys())
 	if err != nil {
 		return s, err
 	}
+
 	for _, note := range s.TimeLimitNotes() {
 		_, _ = fmt.Fprintf(a.err, "gdask: %v\n", note)
 	}
+
 	return a.check(s, func(s *settings.Settings) error {
 		return s.CheckCertificates(security.Scheduler, security.Worker)
 	})
@@ -96,17 +102,20 @@ func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 		flagvalue.Bool(f, "processes", true, "run each worker in a separate process")
 		flagvalue.Bool(f, "no-processes", false, "run all workers in this process")
 	})
+
 	addGroup(f, "Workers", settings.AddWorkerFlags)
 	addGroup(f, "Scheduler and dashboard", func(f *pflag.FlagSet) {
 		f.String("name", "", "`name` of the cluster (default random)")
 		settings.AddSchedulerFlags(f, "a free port")
 		f.Bool("no-dashboard", false, "disable the dashboard; same as --dashboard-address=none")
 	})
+
 	addGroup(f, "Network and security", settings.AddListenFlags, func(f *pflag.FlagSet) {
 		flagvalue.Bool(f, "security", false,
 			"encrypt all connections with generated certificates, which your programs find automatically")
 		settings.AddTLSFlags(f)
 	})
+
 	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) {
 		service.AddPidFlag(f, pidFile)
 	})
@@ -118,6 +127,7 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 	if err := s.CheckJournal(true); err != nil {
 		return err
 	}
+
 	journaled := s.Options.Scheduler.StateDirectory != "" && !s.Options.Scheduler.DisableJournal
 	return a.withCluster(ctx, s, journaled, func(lc *cluster.LocalCluster) error {
 		if started != nil {
@@ -125,8 +135,10 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 				return errors.Join(err, lc.Suspend()) //nolint:contextcheck // it has its own deadline
 			}
 		}
+
 		a.banner(lc, journaled)
 		defer service.FreeMemoryWhenQuiet(ctx)()
+
 		select {
 		case <-ctx.Done():
 			if journaled {
@@ -139,6 +151,7 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 		case <-lc.Done():
 			_, _ = fmt.Fprintln(a.err, "gdask: shutting down because the scheduler stopped")
 		}
+
 		return nil
 	})
 }
@@ -173,18 +186,22 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, journaled
 	if err != nil {
 		return err
 	}
+
 	o.Logger = a.logger(s)
 	o.Plugins.Output = a.err
 	o.Scheduler.DisableJournal = !journaled
+
 	if journaled && s.HasTemporaryCertificates() {
 		if err := keepCertificatesAt(&o, o.Logger, true); err != nil {
 			return err
 		}
 	}
+
 	reader := graphReader(s, o.Logger)
 	o.Scheduler.GraphReader = reader
 	start, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+
 	lc, err := cluster.Local(start, o)
 	if err != nil {
 		if ctx.Err() != nil { // the original error only reports the cancellation
@@ -192,6 +209,7 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, journaled
 		}
 		return errors.Join(err, closeInTime(ctx, reader.Close))
 	}
+
 	err = use(lc)
 	if closeErr := lc.Close(); !errors.Is(err, closeErr) { //nolint:contextcheck // it has its own deadline; after Suspend, it repeats that error
 		err = errors.Join(err, closeErr)
@@ -212,9 +230,11 @@ func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 	if link := c.DashboardLink(); link != "" {
 		_, _ = safetext.Fprintf(a.out, "  Dashboard at:  %s\n", link)
 	}
+
 	for _, w := range c.Workers() {
 		_, _ = safetext.Fprintf(a.out, "  Worker %-7s %s (process %d)\n", w.Name+":", w.Address, w.Pid)
 	}
+
 	for _, p := range c.Pools() {
 		queued := 0
 		reason := ""
@@ -224,6 +244,7 @@ func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 				reason = cmp.Or(reason, w.Reason)
 			}
 		}
+
 		if queued > 0 {
 			_, _ = safetext.Fprintf(a.out, "  Queued:        %d, waiting for %s to start them; see `gdask status`\n",
 				queued, p.Manager)
@@ -232,14 +253,17 @@ func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 			_, _ = safetext.Fprintf(a.out, "                 %s\n", reason)
 		}
 	}
+
 	class := ""
 	if pools := c.Pools(); len(pools) == 1 {
 		class = pools[0].WorkerClass
 	}
+
 	effect := "close"
 	if journaled {
 		effect = "suspend the cluster, or run `gdask stop` to shut it down"
 	}
+
 	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\nInterrupt (Ctrl-C) to %s.\n",
 		howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), class), effect)
 }

@@ -34,8 +34,10 @@ func connect(t *testing.T, ctx context.Context, address string) *gdask.Client {
 // compute runs a task on the cluster at address.
 func compute(t *testing.T, address string, workers int) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	c := connect(t, ctx, address)
 	if err := c.WaitForWorkers(ctx, workers); err != nil {
 		t.Error(err)
@@ -61,11 +63,13 @@ func TestTheCommandRunsAClusterUntilItIsInterrupted(t *testing.T) {
 			if link := r.says(t, "Dashboard at:"); !strings.HasPrefix(link, "http://127.0.0.1:") {
 				t.Errorf("the dashboard is at %q, which is not loopback", link)
 			}
+
 			r.says(t, "Interrupt (Ctrl-C)")
 			if !strings.HasPrefix(address, "tcp://127.0.0.1:") || !strings.Contains(r.out.String(), "mine") ||
 				strings.Count(r.out.String(), "  Worker ") != 2 {
 				t.Errorf("it says\n%s", r.out)
 			}
+
 			compute(t, address, 2)
 			r.close(t)
 			if got := r.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
@@ -94,6 +98,7 @@ func TestWorkersJoinTheSchedulerOfAnotherCommand(t *testing.T) {
 	if at := w.says(t, "Worker at:"); !strings.HasPrefix(at, "tcp://127.0.0.1:") {
 		t.Errorf("the worker is at %q, which is not loopback", at)
 	}
+
 	compute(t, address, 2)
 	w.close(t)
 	s.close(t)
@@ -105,6 +110,7 @@ func TestWorkerInterruptedWhileJoiningExitsCleanly(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = frozen.Close() }()
+
 	w := begin(t, environ(t), "worker", "tcp://"+frozen.Addr().String(), "--nthreads=1", "--memory-limit=0")
 	conn, err := frozen.Accept()
 	if err != nil {
@@ -121,11 +127,13 @@ func TestWorkersJoinTheNextSchedulerThatWritesTheFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = frozen.Close() }()
+
 	file := write(t, "scheduler.json", `{"address": "tcp://`+frozen.Addr().String()+`"}`)
 	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1", "--memory-limit=0")
 	if _, err := frozen.Accept(); err != nil {
 		t.Fatal(err)
 	}
+
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)
 	w.says(t, "Worker at:")
 	compute(t, s.says(t, "Scheduler at:"), 1)
@@ -140,10 +148,12 @@ func TestWorkersFindTheSchedulerByItsFile(t *testing.T) {
 	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1", "--memory-limit=0") // waits for the file
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file, "--pid-file", pid)
 	address := s.says(t, "Scheduler at:")
+
 	b, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var id struct{ Address, Type string }
 	if err := json.Unmarshal(b, &id); err != nil || id.Address != address || id.Type != "Scheduler" {
 		t.Fatalf("%s holds %s", file, b)
@@ -151,10 +161,12 @@ func TestWorkersFindTheSchedulerByItsFile(t *testing.T) {
 	if b, err := os.ReadFile(pid); err != nil || strings.TrimSpace(string(b)) != strconv.Itoa(os.Getpid()) {
 		t.Errorf("the pid file has %q, %v", b, err)
 	}
+
 	w.says(t, "Worker at:")
 	compute(t, address, 1)
 	w.close(t)
 	s.close(t)
+
 	for _, left := range []string{file, pid} {
 		if _, err := os.Stat(left); !os.IsNotExist(err) {
 			t.Errorf("%s is still there: %v", left, err)
@@ -201,6 +213,7 @@ func TestAWorkerReportsThatItIsWaitingForItsScheduler(t *testing.T) {
 		workers = append(workers, begin(t, environ(t),
 			"worker", "tcp://127.0.0.1:1", "--worker-class", class, "--death-timeout=1h"))
 	}
+
 	for _, w := range workers {
 		w.err.await(t, "yet; retrying for up to 1h0m0s", w.done)
 	}
@@ -233,9 +246,11 @@ func TestClusterEndsWithItsScheduler(t *testing.T) {
 	r.says(t, "Interrupt (Ctrl-C)")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	if err := connect(t, ctx, address).Admin().Shutdown(ctx); err != nil {
 		t.Error(err)
 	}
+
 	r.ends(t)
 	if got := r.err.String(); got != "gdask: shutting down because the scheduler stopped\n" {
 		t.Errorf("standard error has %q", got)
@@ -256,8 +271,10 @@ func TestUnsatisfiableTasksFailOrWait(t *testing.T) {
 				"--no-processes", "--n-workers=1", "--dashboard-address=none")
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
+
 			cl := connect(t, ctx, r.says(t, "Scheduler at:"))
 			defer func() { _ = cl.Close() }()
+
 			f := double.With(gdask.Options{Resources: map[string]float64{"GPU": 1}}).Submit(cl, 1)
 			if !c.waits {
 				if err := f.Exception(ctx); err == nil || !strings.Contains(err.Error(), "GPU") {
@@ -265,8 +282,10 @@ func TestUnsatisfiableTasksFailOrWait(t *testing.T) {
 				}
 				return
 			}
+
 			long, stop := context.WithTimeout(ctx, 2500*time.Millisecond) // the task would fail after one second
 			defer stop()
+
 			if err := f.Exception(long); long.Err() == nil || f.Done() {
 				t.Errorf("it does not wait, it is %v: %v", f.Status(), err)
 			}
@@ -279,6 +298,7 @@ func TestACommandSaysHowToConnect(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const want = `from a shell on any machine:
 
   GDASK_TOKEN=t GDASK_SCHEDULER_ADDRESS=tcp://10.0.0.7:8786 go run .
@@ -299,6 +319,7 @@ func TestHowToConnectIsPossible(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	withToken := security.Options{Token: "t"}
 	certificates := security.Options{Token: "t", CAFile: "ca.pem"}
 	for _, c := range []struct {
@@ -333,6 +354,7 @@ func TestFlagsOfDasksScheduler(t *testing.T) {
 		"--no-jupyter", "--preload=true", "--preload-argv=x")
 	s.says(t, "Scheduler at:")
 	s.cancel()
+
 	s.awaitEnd(t)
 	if out := s.out.String(); strings.Contains(out, "Dashboard") {
 		t.Errorf("a dashboard in spite of --no-dashboard:\n%s", out)
@@ -359,9 +381,11 @@ func TestCommandsGiveMemoryBackToTheSystem(t *testing.T) {
 			before := forcedCollections()
 			burst = make([]byte, 64<<20)
 			burst = nil
+
 			deadline := time.After(patience)
 			tick := time.NewTicker(100 * time.Millisecond)
 			defer tick.Stop()
+
 			for forcedCollections() == before {
 				select {
 				case <-deadline:

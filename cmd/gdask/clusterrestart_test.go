@@ -71,6 +71,7 @@ func TestAClusterWithAStateDirectorySurvivesSIGKILLAndSIGTERM(t *testing.T) {
 func TestJournalSettingsApplyOnlyWhereTheyCan(t *testing.T) {
 	states := t.TempDir()
 	file := write(t, "state.yaml", fmt.Sprintf("scheduler: {state-directory: %q}", states))
+
 	command(t, environ(t), "run", "--config="+file, "--no-processes", "--no-dashboard", "--", "true").want(t, exitOK)
 	if files := filesBelow(t, states); len(files) > 0 {
 		t.Errorf("gdask run wrote %v", files)

@@ -33,6 +33,7 @@ func (a *app) configCommand() *cobra.Command {
 			return s.Print(a.out)
 		},
 	}
+
 	asJSON := false
 	check := &cobra.Command{
 		Use:   "check [FILE...]",
@@ -47,7 +48,9 @@ func (a *app) configCommand() *cobra.Command {
 			return a.checkConfig(cmd, asJSON)
 		},
 	}
+
 	addJSONFlag(check.Flags(), &asJSON)
+
 	schema := &cobra.Command{
 		Use:   "schema",
 		Short: "Print the JSON Schema for configuration files",
@@ -73,6 +76,7 @@ func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 	leftOut := func(what string, err error) {
 		_, _ = fmt.Fprintf(a.err, "gdask: schema omits the configuration of %s: %v\n", what, err)
 	}
+
 	s, err := a.load(cmd.Flags(), nil)
 	var known knownPlugins
 	if err == nil {
@@ -82,10 +86,12 @@ func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 		leftOut("plugins", err)
 		return nil
 	}
+
 	var entries []catalog.Entry
 	for _, kind := range known.kinds() {
 		entries = append(entries, kind.list()...)
 	}
+
 	entries = slices.DeleteFunc(entries, func(e catalog.Entry) bool { return e.Builtin })
 	schemas := make([]settings.PluginSchema, len(entries))
 	errs := make([]error, len(entries))
@@ -94,11 +100,13 @@ func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 		describing.Go(func() { schemas[i], errs[i] = schemaOf(cmd.Context(), known, e) })
 	}
 	describing.Wait()
+
 	for i, e := range entries {
 		if errs[i] != nil {
 			leftOut(fmt.Sprintf("the %s plugin %s", e.Kind, e.Name), errs[i])
 		}
 	}
+
 	return schemas
 }
 
@@ -107,6 +115,7 @@ func schemaOf(ctx context.Context, known knownPlugins, e catalog.Entry) (schema 
 	if e.Problem != "" {
 		return schema, errors.New(e.Problem)
 	}
+
 	d, err := known.describe(ctx, e)
 	if err != nil {
 		return schema, err
@@ -114,10 +123,12 @@ func schemaOf(ctx context.Context, known knownPlugins, e catalog.Entry) (schema 
 	if len(d.ConfigSchema) == 0 {
 		return schema, nil
 	}
+
 	var fields map[string]any
 	if err := json.Unmarshal(d.ConfigSchema, &fields); err != nil || len(fields) == 0 {
 		return schema, err
 	}
+
 	config, err := json.Marshal(fields)
 	return settings.PluginSchema{Kind: e.Kind, Name: e.Name, Config: config}, err
 }
@@ -155,13 +166,16 @@ func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 	if s == nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(cmd.Context(), startTimeout)
 	defer cancel()
+
 	o := &s.Options
 	o.Logger = a.logger(s)
 	o.Plugins.Output = a.err
 	o.Plugins.Environ = a.environ
 	o.Logger.SetLevel(hclog.Error) // the notes repeat these warnings with line numbers
+
 	notes, err := s.Check(ctx, err)
 	locked, lockErr := a.lockNotes(s)
 	if err == nil { // otherwise err already covers it
@@ -170,6 +184,7 @@ func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 	if err == nil || asJSON { // an error usually reports the same problem for the plugin in use
 		notes = append(notes, locked...)
 	}
+
 	if asJSON {
 		mistakes := config.Split(s.Explain(err))
 		return errors.Join(err, operate.WriteJSON(a.out, checkedConfig{
@@ -178,12 +193,15 @@ func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 			Notes:    configMistakes(notes),
 		}))
 	}
+
 	for _, note := range notes {
 		_, _ = fmt.Fprintf(a.err, "gdask: %v\n", note)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	_, err = fmt.Fprintln(a.out, "configuration is valid")
 	return err
 }

@@ -23,6 +23,7 @@ func TestConfigPrintTellsWhereEachKeyCameFrom(t *testing.T) {
 	file := write(t, "my.yaml", "cluster:\n  n-workers: 3\nplugins:\n  worker:\n    demo:\n      config: {password: hunter2}\n")
 	r := command(t, environ(t, "GDASK_LOG_LEVEL=info", "DASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES=7"), "config", "print", "--config", file)
 	r.want(t, exitOK)
+
 	for _, line := range []string{
 		`worker-saturation: 1\.1 +# default`, `n-workers: 3 +# .*my\.yaml`, `log-level: info +# .*GDASK_LOG_LEVEL`,
 		`allowed-failures: 7 +# .*DASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES`, `password: <redacted>`,
@@ -31,6 +32,7 @@ func TestConfigPrintTellsWhereEachKeyCameFrom(t *testing.T) {
 			t.Errorf("no line %s", line)
 		}
 	}
+
 	if strings.Contains(r.out, "hunter2") || t.Failed() {
 		t.Fatal(r.out)
 	}
@@ -45,6 +47,7 @@ func TestConfigPrintReadsFlagsAfterFiles(t *testing.T) {
 
 func TestConfigCheckExplainsMistakes(t *testing.T) {
 	command(t, environ(t), "config", "check").want(t, exitOK, "configuration is valid\n")
+
 	for name, c := range map[string]struct{ yaml, says string }{
 		"wrong word":     {"log-level: wran\n", `log-level is "wran"; must be one of trace, debug, info, warn, error, off; did you mean "warn"?`},
 		"unknown key":    {"cluster:\n  n-wrokers: 2\n", `did you mean cluster.n-workers?`},
@@ -58,6 +61,7 @@ func TestConfigCheckExplainsMistakes(t *testing.T) {
 				exitFailed, "Error: ", c.says)
 		})
 	}
+
 	command(t, environ(t, "GDASK_LOG_LEVEL=wran"), "config", "check").want(t, exitFailed, `did you mean "warn"?`)
 }
 
@@ -67,6 +71,7 @@ func TestConfigCheckAsksPlugins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for config, c := range map[string]struct {
 		code int
 		says string
@@ -78,6 +83,7 @@ func TestConfigCheckAsksPlugins(t *testing.T) {
 		text := "plugins:\n  worker:\n    demo:\n      cmd: " + self + "\n      env: {" + pluginEnv + ": 1.2.3}\n      config: " + config + "\n"
 		command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", text)).want(t, c.code, c.says)
 	}
+
 	builtin := "plugins:\n  worker:\n    subprocess:\n      config: {zebra: small}\n"
 	command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", builtin)).want(t, exitFailed,
 		`plugins.worker.subprocess.config.zebra: unknown key`)
@@ -86,6 +92,7 @@ func TestConfigCheckAsksPlugins(t *testing.T) {
 // withDemo writes a configuration that uses this test binary as the demo plugin.
 func withDemo(t *testing.T, config string) (path string) {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -109,6 +116,7 @@ func TestTheSchemaKnowsTheInstalledPlugins(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "gdask-plugin-comm-mute"), []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	r := command(t, environ(t, "GDASK_PLUGIN_PATH="+dir), "config", "schema", "--config", withDemo(t, "        model: small\n"))
 	r.want(t, exitOK, `"description": "memory for values that wait"`, "schema omits the configuration of the comm plugin mute: ")
 	if schema := strings.TrimSpace(r.out); !json.Valid([]byte(schema)) || strings.Contains(schema, `"mute"`) {
@@ -135,6 +143,7 @@ func TestAllMistakesInTheConfigurationOfAPluginHaveALine(t *testing.T) {
         cpus: [1, two]
         flies: 4
 `)
+
 	for _, args := range [][]string{{"config", "check"}, {"--n-workers=1", "--dashboard-address=none"}} {
 		command(t, environ(t), append(args, "--config", path)...).want(t, exitFailed,
 			path+`:8: plugins.worker.demo.config.model: there is no model "x.bin"`+"\n",
@@ -149,6 +158,7 @@ func TestLogMessagesGoToTheConfiguredFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "gdask.log")
 	r := begin(t, environ(t), "--no-processes", "--n-workers=1", "--dashboard-address=none", "--log-level=info", "--log-file", path)
 	r.says(t, "Scheduler at:")
+
 	r.close(t)
 	if b, err := os.ReadFile(path); err != nil || !bytes.Contains(b, []byte("[INFO]")) {
 		t.Errorf("the file has %q, %v", b, err)

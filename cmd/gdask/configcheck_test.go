@@ -19,11 +19,14 @@ func TestCheckAsksTheSystemOfTheManager(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
 	const file = "cluster: {manager: slurm, memory-limit: 1GiB}\nplugins: {cluster: {slurm: {config: {options: [OPTION]}}}}\n"
 	command(t, environ(t), "config", "check", write(t, "good.yaml", strings.ReplaceAll(file, "OPTION", "--nice=3"))).want(t, exitOK, "valid")
+
 	bad := write(t, "bad.yaml", strings.ReplaceAll(file, "OPTION", "--mem-per-cpu=2G"))
 	command(t, environ(t), "config", "check", bad).want(t, exitFailed, "bad.yaml:1: cluster.manager", "mutually exclusive")
+
 	if err := os.WriteFile(filepath.Join(programs, "down"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

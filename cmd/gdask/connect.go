@@ -20,10 +20,12 @@ func startOptions(s *settings.Settings) (o cluster.LocalOptions, err error) {
 	if o, err = s.ClusterOptions(); err != nil {
 		return o, err
 	}
+
 	scheduler, err := o.SchedulerOptions()
 	if err != nil {
 		return o, err
 	}
+
 	needsToken := func(address string) bool {
 		scheme, _ := comm.Split(address, "")
 		return !comm.IsLoopback(address) && scheme != "tls" && scheme != "wss"
@@ -90,9 +92,11 @@ func howToConnect(protocols *comm.Set, address string, o security.Options, class
 		c.Class = "--worker-class=" + class + " "
 	}
 	c.Scheme, _ = comm.Split(address, "")
+
 	if o.Token != "" && scheduler.NeedsToken(protocols, o, address) {
 		c.Token = security.TokenEnv + "=" + o.Token + " "
 	}
+
 	c.NeedsPackage = c.Token != "" || (!peeruid.IdentifiesTCP() && !o.AllowUnauthenticated)
 	var text strings.Builder
 	_ = connectTexts.Execute(&text, c) // writes to a Builder cannot fail

@@ -45,6 +45,7 @@ func (s *killableScheduler) end(how os.Signal) {
 
 func (s *killableScheduler) connect(ctx context.Context) *gdask.Client {
 	s.t.Helper()
+
 	client, err := gdask.NewClient(ctx, "tcp://127.0.0.1:"+s.port, gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		s.t.Fatal(err)
@@ -71,6 +72,7 @@ func (c *contenders) pass(ctx context.Context, queue *gdask.Queue[int]) (produce
 		}
 		return queue.Put(ctx, end)
 	}
+
 	return produce, func() error {
 		for want := 0; ; want++ {
 			got, err := queue.Get(ctx)
@@ -80,6 +82,7 @@ func (c *contenders) pass(ctx context.Context, queue *gdask.Queue[int]) (produce
 			if got != want {
 				return fmt.Errorf("got item %d, want %d", got, want)
 			}
+
 			select {
 			case c.progress <- struct{}{}:
 			default:
@@ -96,6 +99,7 @@ func (c *contenders) takeTurns(ctx context.Context, client *gdask.Client, kind i
 	if kind == 1 {
 		lock = gdask.NewMultiLock(client, "a", "b")
 	}
+
 	return func() error {
 		for !c.stop.Load() {
 			if err := lock.Lock(ctx); err != nil {
@@ -104,12 +108,14 @@ func (c *contenders) takeTurns(ctx context.Context, client *gdask.Client, kind i
 			if c.inside[kind].Add(1) > 1 {
 				return fmt.Errorf("%T has two holders", lock)
 			}
+
 			_, err := gdask.NewEvent(client, "unset").IsSet(ctx) // keeps the lock through some outages
 			c.inside[kind].Add(-1)
 			if err = errors.Join(err, lock.Unlock(ctx)); err != nil {
 				return err
 			}
 		}
+
 		return nil
 	}
 }
@@ -117,11 +123,13 @@ func (c *contenders) takeTurns(ctx context.Context, client *gdask.Client, kind i
 func TestQueuesAndLocksRunThroughKillsOfTheScheduler(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
 	defer cancel()
+
 	s := startKillableScheduler(t)
 	c := &contenders{progress: make(chan struct{})}
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer c.stop.Store(true)
+
 	for i, client := range []*gdask.Client{s.connect(ctx), s.connect(ctx)} {
 		produce, consume := c.pass(ctx, gdask.NewQueue[int](client, fmt.Sprint("numbers-", i), 3))
 		for _, run := range []func() error{produce, consume, c.takeTurns(ctx, client, 0), c.takeTurns(ctx, client, 1)} {
@@ -133,6 +141,7 @@ func TestQueuesAndLocksRunThroughKillsOfTheScheduler(t *testing.T) {
 			})
 		}
 	}
+
 	for _, how := range []os.Signal{syscall.SIGKILL, syscall.SIGKILL, syscall.SIGTERM, syscall.SIGKILL, syscall.SIGKILL, syscall.SIGKILL} {
 		for range 20 {
 			select {
@@ -141,6 +150,7 @@ func TestQueuesAndLocksRunThroughKillsOfTheScheduler(t *testing.T) {
 				t.Fatalf("no progress:\n%s", s.process.err)
 			}
 		}
+
 		s.end(how)
 		s.start()
 	}

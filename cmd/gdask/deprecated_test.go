@@ -18,10 +18,12 @@ func TestDeprecatedKeysWorkAndWarn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o := s.Options
 	if o.Host != "127.0.0.2" || o.Scheduler.DashboardAddress != ":8788" || o.Worker.DashboardAddress != "127.0.0.1:0" {
 		t.Errorf("%+v", o)
 	}
+
 	for _, want := range []string{"use cluster.host", "use cluster.dashboard-address", "a cluster always starts", "use cluster.worker-dashboard-address"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
@@ -35,9 +37,11 @@ func TestDeprecatedFlagsWorkAndWarn(t *testing.T) {
 	cmd := a.clusterCommand()
 	f := cmd.Flags()
 	f.SetOutput(&out)
+
 	if err := f.Parse([]string{"--ip=127.0.0.2", "--diagnostics-port=8788"}); err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := a.load(f, settings.ClusterFlagKeys())
 	if err != nil || s.Options.Host != "127.0.0.2" || s.Options.Scheduler.DashboardAddress != ":8788" {
 		t.Errorf("%+v, %v", s, err)

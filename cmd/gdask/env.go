@@ -30,10 +30,12 @@ func (a *app) envCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			variables := clientVariables(address, o)
 			if o.Token != "" {
 				variables[security.TokenEnv] = o.Token
 			}
+
 			for _, name := range slices.Sorted(maps.Keys(variables)) { // a shell evaluates these, so paths must be exact
 				_, _ = fmt.Fprintf(safetext.Raw(a.out), "export %s='%s'\n", name,
 					strings.ReplaceAll(variables[name], "'", `'\''`))
@@ -41,6 +43,7 @@ func (a *app) envCommand() *cobra.Command {
 			return nil
 		},
 	}
+
 	q.AddTo(a.operator(), cmd)
 	return cmd
 }

@@ -14,10 +14,12 @@ import (
 func TestCommandsFailWhenNobodyListens(t *testing.T) {
 	const address = "tcp://127.0.0.1:1" // another process could take a recently freed port
 	file := write(t, "scheduler.json", `{"address": "`+address+`"}`)
+
 	for _, args := range [][]string{{"explain", address, "x"}, {"dump", address}} {
 		command(t, environ(t), args...).want(t, operate.ExitNoCluster,
 			"cannot reach a scheduler at "+address, "refused", "check that it is running")
 	}
+
 	const stays = "which may have been left behind by a killed scheduler"
 	command(t, environ(t), "dump", "--scheduler-file", file).want(t, operate.ExitNoCluster,
 		"cannot reach a scheduler at "+address, "scheduler file "+file, stays)
@@ -48,8 +50,10 @@ func TestExplainAndDumpAskTheScheduler(t *testing.T) {
 	address := s.says(t, "Scheduler at:")
 	command(t, environ(t), "explain", address, "x-1", "x-1").want(t, exitOK, "x-1 is unknown: it was never submitted")
 	command(t, environ(t), "explain", "--scheduler-file", file, "x-2").want(t, exitOK, "x-2 is unknown")
+
 	r := command(t, environ(t), "dump", address, "-o", filepath.Join(dir, "one.json"))
 	r.want(t, exitOK, "one.json")
+
 	b, err := os.ReadFile(filepath.Join(dir, "one.json"))
 	if err != nil || !strings.Contains(string(b), `"transition_log"`) {
 		t.Errorf("%s, %v", b, err)

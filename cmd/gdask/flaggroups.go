@@ -18,12 +18,14 @@ func addGroup(f *pflag.FlagSet, title string, add ...func(*pflag.FlagSet)) {
 	for _, a := range add {
 		a(group)
 	}
+
 	group.VisitAll(func(flag *pflag.Flag) {
 		if flag.Annotations == nil {
 			flag.Annotations = map[string][]string{}
 		}
 		flag.Annotations[groupAnnotation] = []string{title}
 	})
+
 	f.SortFlags = false // keep the groups in order
 	f.AddFlagSet(group)
 }
@@ -34,6 +36,7 @@ func flagGroups(f *pflag.FlagSet) string {
 	groups := map[string]*pflag.FlagSet{}
 	titles := []string{"Flags"}
 	f.SortFlags = false // make VisitAll use insertion order
+
 	f.VisitAll(func(flag *pflag.Flag) {
 		title := strings.Join(append(slices.Clone(flag.Annotations[groupAnnotation]), "Flags")[:1], "")
 		if groups[title] == nil {
@@ -42,6 +45,7 @@ func flagGroups(f *pflag.FlagSet) string {
 				titles = append(titles, title)
 			}
 		}
+
 		copied := *flag
 		if flag.Value.Type() == "bool" {
 			copied.Value = plainSwitch{flag.Value}
@@ -49,9 +53,11 @@ func flagGroups(f *pflag.FlagSet) string {
 		if flag.DefValue == "0s" { // the usage text describes the default
 			copied.DefValue = ""
 		}
+
 		flag = &copied
 		groups[title].AddFlag(flag)
 	})
+
 	var b strings.Builder
 	for _, title := range titles {
 		if g := groups[title]; g != nil && g.HasAvailableFlags() {

@@ -24,6 +24,7 @@ func TestTheClusterHasTheFlagsOfWorkers(t *testing.T) {
 		"contact-address": "only this machine connects to them",
 		"no-dashboard":    "--dashboard-address=none, which is that of the scheduler",
 	}
+
 	a := &app{}
 	cluster := a.clusterCommand().Flags()
 	a.workerCommand().Flags().VisitAll(func(f *pflag.Flag) {
@@ -32,6 +33,7 @@ func TestTheClusterHasTheFlagsOfWorkers(t *testing.T) {
 		}
 		delete(others, f.Name)
 	})
+
 	if len(others) > 0 {
 		t.Errorf("`gdask worker` does not have %v", others)
 	}
@@ -50,6 +52,7 @@ func TestHelpNamesADefaultOnce(t *testing.T) {
 func TestFlagsSetTheirKeys(t *testing.T) {
 	a := &app{environ: environ(t)}
 	f := a.clusterCommand().Flags()
+
 	args := []string{
 		"--resources=GPU=2 MEM=10e9", "--lifetime=1h", "--lifetime-stagger=1m", "--lifetime-restart", "--preload=a", "--preload-nanny=b", "--preload-argv=c",
 		"--tls-cert=/c", "--tls-ca-file=/a", "--adapt=1:3", "--cluster=subprocess",
@@ -57,10 +60,12 @@ func TestFlagsSetTheirKeys(t *testing.T) {
 	if err := f.Parse(args); err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := a.load(f, settings.ClusterFlagKeys())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o := s.Options
 	if r := o.Worker.Resources; r["GPU"] != 2 || r["MEM"] != 10e9 {
 		t.Errorf("resources %v", r)

@@ -24,6 +24,7 @@ func startWithPidFile(t *testing.T, change func(cmd *exec.Cmd)) (c *child, pidFi
 
 func checkCleanedUp(t *testing.T, pidFile string, worker int) {
 	t.Helper()
+
 	if _, err := os.Stat(pidFile); !os.IsNotExist(err) {
 		t.Errorf("the pid file is still there: %v", err)
 	}
@@ -38,9 +39,11 @@ func TestAHangUpEndsAClusterInOrder(t *testing.T) {
 	if err := syscall.Kill(worker, syscall.SIGHUP); err != nil { // as a logout may do
 		t.Fatal(err)
 	}
+
 	c.signal(t, syscall.SIGHUP)
 	c.err.await(t, "gdask: shutting down", c.done)
 	_ = c.cmd.Process.Signal(syscall.SIGHUP) // the process may have exited
+
 	c.ends(t, exitOK)
 	if got := c.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
@@ -54,13 +57,16 @@ func TestNohupKeepsAClusterRunning(t *testing.T) {
 		cmd.Path = "/bin/sh"
 	})
 	c.signal(t, syscall.SIGHUP)
+
 	if err := syscall.Kill(worker, syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
+
 	compute(t, c.out.await(t, "Scheduler at:", c.done), 1)
 	if err := syscall.Kill(worker, 0); err != nil {
 		t.Errorf("the worker has ended: %v", err)
 	}
+
 	c.signal(t, syscall.SIGINT)
 	c.ends(t, exitOK)
 	checkCleanedUp(t, pidFile, worker)
@@ -72,12 +78,15 @@ func TestAClusterWhoseOutputNobodyReadsEndsInOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, pidFile, worker := startWithPidFile(t, func(cmd *exec.Cmd) { cmd.Stderr = w })
 	_ = w.Close()
 	_ = r.Close()
+
 	if err := syscall.Kill(worker, syscall.SIGKILL); err != nil { // makes the cluster write a log message
 		t.Fatal(err)
 	}
+
 	c.ends(t, exitOK)
 	for end := time.Now().Add(patience); syscall.Kill(worker, 0) == nil && time.Now().Before(end); {
 		<-time.After(10 * time.Millisecond)

@@ -126,6 +126,7 @@ type hostileCall struct {
 // calls returns the commands to run, with those that change the cluster last.
 func (h *hostileCluster) calls(t *testing.T) []hostileCall {
 	t.Helper()
+
 	dir := t.TempDir()
 	description, err := json.Marshal(map[string]string{"kind": "worker", "name": "demo", "version": hostile})
 	settings, err2 := json.Marshal(map[string]any{"cluster": map[string]string{"local-directory": hostile}})
@@ -133,11 +134,13 @@ func (h *hostileCluster) calls(t *testing.T) []hostileCall {
 	if err := errors.Join(err, err2, os.WriteFile(config, settings, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	plugin := dir + "/gdask-plugin-worker-demo"
 	text := []byte("#!/bin/sh\ncat <<'END' >&2\n" + hostile + "\nEND\ncat <<'END'\n" + string(description) + "\nEND\n")
 	if err := errors.Join(os.WriteFile(plugin, text, 0o755), os.WriteFile(dir+"/gdask-plugin-worker-"+hostile, text, 0o755)); err != nil {
 		t.Fatal(err)
 	}
+
 	items := writeIn(t, dir, "items", hostile+"\xff\x00")
 	at := func(args ...string) []string { return append([]string{h.address}, args...) }
 	return []hostileCall{
@@ -224,12 +227,14 @@ func TestEveryCommandEscapesNames(t *testing.T) {
 
 func (h *hostileCluster) checkDashboard(t *testing.T) {
 	t.Helper()
+
 	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, path := range []string{"/metrics", "/json/status.json", "/info/main/logs.html", "/info/main/exceptions.html"} {
 		response, err := client.Get(h.dashboard + path) //nolint:noctx // the client has a timeout
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		body, err := io.ReadAll(response.Body)
 		page := string(body)
 		if err := errors.Join(err, response.Body.Close()); err != nil || response.StatusCode != http.StatusOK ||

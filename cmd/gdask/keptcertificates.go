@@ -23,10 +23,12 @@ func keepCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort boo
 	if err != nil || (!keepsPort && strings.HasSuffix(scheduler.Listen[0], ":0")) { // peers cannot reconnect to a random port
 		return err
 	}
+
 	directory, err := statefile.Directory(o.Scheduler.StateDirectory)
 	if err != nil {
 		return err
 	}
+
 	t, renewed, err := security.KeptTemporary(statefile.CertificatesPath(directory, scheduler.Listen[0]))
 	if err != nil {
 		return err
@@ -34,6 +36,7 @@ func keepCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort boo
 	if renewed != nil {
 		log.Warn("workers and programs using the old certificates cannot connect", "error", renewed)
 	}
+
 	o.Security.CAFile = t.CAFile
 	o.Security.Client = t.Client
 	o.Security.Scheduler = t.Scheduler

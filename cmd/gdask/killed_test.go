@@ -28,22 +28,27 @@ var waitAtGate = gdask.Func[int]("cmdtest.waitAtGate", func(ctx context.Context,
 // busyCluster starts a cluster in a separate process, with a job that runs until the gate opens.
 func busyCluster(t *testing.T, ctx context.Context, flags ...string) (c *child, workers []int, job []*gdask.Future[int], g *testgate.Gate) {
 	t.Helper()
+
 	g = testgate.New(t)
 	c = spawn(t, append(flags, "--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none", "--memory-limit=0")...)
 	address := c.out.await(t, "Scheduler at:", c.done)
 	c.out.await(t, "Interrupt (Ctrl-C)", c.done)
+
 	client, err := gdask.NewClient(ctx, address, gdask.ClientOptions{NotDefault: true, ReconnectTimeout: 2 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = client.Close() }) // the scheduler may be gone
+
 	for i := range 100 {
 		job = append(job, waitAtGate.Submit(client, i, g.Address()))
 	}
+
 	workers = pids(t, c.out.String())
 	if len(workers) != 2 {
 		t.Fatalf("%v in\n%s", workers, c.out)
 	}
+
 	for range workers {
 		g.Await(t)
 	}
@@ -66,11 +71,13 @@ func TestKilledClusterLeavesNothing(t *testing.T) {
 func testKilledCluster(t *testing.T, flags []string) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	private := filepath.Join(runtimeDirectory(t), "gdask")
 	c, processes, fs, _ := busyCluster(t, ctx, flags...)
 	if len(filesBelow(t, private)) == 0 {
 		t.Fatalf("the cluster does not use %s", private)
 	}
+
 	for _, pid := range processes[:2] { // add the processes between the worker and the command
 		for pid = parentOf(t, pid); pid != c.cmd.Process.Pid; pid = parentOf(t, pid) {
 			processes = append(processes, pid)
@@ -79,11 +86,13 @@ func testKilledCluster(t *testing.T, flags []string) {
 	if len(flags) > 0 && len(processes) < 4 {
 		t.Errorf("the workers are no children of jobs: %v", processes)
 	}
+
 	c.signal(t, syscall.SIGKILL)
 	var lost *gdask.ConnectionError
 	if _, err := gdask.Gather(ctx, fs); !errors.As(err, &lost) {
 		t.Errorf("the job ends with %v", err)
 	}
+
 	for _, pid := range processes {
 		for syscall.Kill(pid, 0) == nil {
 			if wait.Sleep(ctx, 20*time.Millisecond) != nil {
@@ -91,6 +100,7 @@ func testKilledCluster(t *testing.T, flags []string) {
 			}
 		}
 	}
+
 	if files := filesBelow(t, private); len(files) > 0 {
 		t.Errorf("the processes have left %q", files)
 	}
@@ -100,6 +110,7 @@ func testKilledCluster(t *testing.T, flags []string) {
 // processes.
 func runtimeDirectory(t *testing.T) string {
 	t.Helper()
+
 	dir, err := os.MkdirTemp("/tmp", "gdask-run-") //nolint:usetesting // socket paths must be short
 	if err == nil {
 		t.Cleanup(func() { _ = os.RemoveAll(dir) })
@@ -108,12 +119,14 @@ func runtimeDirectory(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("XDG_RUNTIME_DIR", dir)
 	return dir
 }
 
 func filesBelow(t *testing.T, dir string) (files []string) {
 	t.Helper()
+
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			files = append(files, path)
@@ -131,6 +144,7 @@ func filesBelow(t *testing.T, dir string) (files []string) {
 
 func parentOf(t *testing.T, pid int) int {
 	t.Helper()
+
 	text, err := programWithin(t, patience, "ps", "-o", "ppid=", "-p", strconv.Itoa(pid)).Output()
 	parent, parseErr := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err = errors.Join(err, parseErr); err != nil || parent <= 1 {
@@ -143,20 +157,24 @@ func parentOf(t *testing.T, pid int) int {
 func TestStoppedClusterGoesOn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	c, _, fs, g := busyCluster(t, ctx)
 	c.signal(t, syscall.SIGSTOP)
 	<-time.After(time.Second)
 	c.signal(t, syscall.SIGCONT)
 	g.Open()
+
 	got, err := gdask.Gather(ctx, fs)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, x := range got {
 		if x != i {
 			t.Fatalf("result %d is %d", i, x)
 		}
 	}
+
 	c.signal(t, syscall.SIGINT)
 	c.ends(t, exitOK)
 }
@@ -167,6 +185,7 @@ func TestKilledWorkersWhileBusy(t *testing.T) {
 	testprofile.EnablePolicies(t) // replacements steal tasks
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	c, workers, fs, g := busyCluster(t, ctx)
 	for _, pid := range workers {
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
@@ -174,9 +193,11 @@ func TestKilledWorkersWhileBusy(t *testing.T) {
 		}
 	}
 	g.Open()
+
 	if _, err := gdask.Gather(ctx, fs); err != nil {
 		t.Fatal(err)
 	}
+
 	c.signal(t, syscall.SIGINT)
 	c.ends(t, exitOK)
 }

@@ -39,11 +39,13 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	gdask.SilenceInterrupts()
 	stdout = safetext.NewWriter(stdout)
 	stderr = safetext.NewWriter(stderr)
+
 	a := &app{environ: environ, out: stdout, err: stderr}
 	root := a.root() //nolint:contextcheck // commands get the context from ExecuteContextC
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
+
 	cmd, err := root.ExecuteContextC(ctx)
 	if a.log != nil {
 		err = errors.Join(err, a.log.Close())
@@ -51,23 +53,28 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	if err == nil {
 		return exitOK
 	}
+
 	if end, ok := errors.AsType[*programEnd](err); ok { // the program has already reported its error
 		return end.code
 	}
 	if code, ok := errors.AsType[batches.ExitCode](err); ok {
 		return int(code)
 	}
+
 	code := exitFailed
 	if e, ok := errors.AsType[*operate.Error](err); ok {
 		code = e.Code
 	}
+
 	if a.settings != nil {
 		err = a.settings.Explain(err)
 	}
+
 	_, _ = fmt.Fprintf(stderr, "Error: %s\n", redactArguments(packagePrefix().ReplaceAllString(safetext.Error(err), ""), args))
 	if code == exitUsage {
 		_, _ = fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", cmd.CommandPath())
 	}
+
 	return code
 }
 

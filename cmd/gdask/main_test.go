@@ -75,14 +75,17 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+
 	if version := os.Getenv(pluginEnv); version != "" {
 		sdk.Serve(worker.New("demo", (*pluginConfig).newExecutor, worker.Version(version)))
 	}
 	if os.Getenv(greeterEnv) != "" {
 		sdk.Serve(worker.New("greeter", (*pluginConfig).newExecutor, worker.Runtime("greet", greet)))
 	}
+
 	removeDirs := testdirs.Use()
 	registerFunctions()
+
 	if address := os.Getenv(clientEnv); address != "" {
 		cluster.Main(func(ctx context.Context) error { return printProgram(ctx, address) })
 		return
@@ -91,8 +94,10 @@ func TestMain(m *testing.M) {
 		cluster.Main(func(ctx context.Context) error { return computeAndExit(ctx, code) })
 		return
 	}
+
 	cluster.Main(func(context.Context) error {
 		testprofile.Use()
+
 		waiting := goleak.IgnoreCurrent() // Main waits for signals
 		code := m.Run()
 		if code == 0 {
@@ -101,6 +106,7 @@ func TestMain(m *testing.M) {
 				code = 1
 			}
 		}
+
 		removeDirs()
 		os.Exit(code)
 		return nil
@@ -132,9 +138,11 @@ func command(t *testing.T, env []string, args ...string) result {
 // want checks the exit code and that the output contains all parts.
 func (r result) want(t *testing.T, code int, parts ...string) {
 	t.Helper()
+
 	if r.code != code {
 		t.Errorf("exit code %d, want %d", r.code, code)
 	}
+
 	for _, part := range parts {
 		if !strings.Contains(r.out+r.err, part) {
 			t.Errorf("nothing said %q", part)
@@ -160,6 +168,7 @@ func programWithin(t *testing.T, limit time.Duration, name string, args ...strin
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	t.Cleanup(cancel)
+
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.WaitDelay = time.Second
 	return cmd
@@ -190,12 +199,14 @@ func (w *transcript) String() string {
 // command exits first or the wait times out.
 func (w *transcript) await(t *testing.T, text string, ended <-chan struct{}) string {
 	t.Helper()
+
 	limit := time.After(patience)
 	for over := false; ; {
 		w.mu.Lock()
 		all := w.data.String()
 		changed := w.changed.Next()
 		w.mu.Unlock()
+
 		if _, rest, ok := strings.Cut(all, text); ok && strings.Contains(rest, "\n") {
 			line, _, _ := strings.Cut(rest, "\n")
 			return strings.TrimSpace(line)
@@ -203,6 +214,7 @@ func (w *transcript) await(t *testing.T, text string, ended <-chan struct{}) str
 		if over {
 			t.Fatalf("the command ended without %q:\n%s", text, all)
 		}
+
 		select {
 		case <-changed:
 		case <-ended:
@@ -224,6 +236,7 @@ type running struct {
 // begin starts a command in this process.
 func begin(t *testing.T, env []string, args ...string) *running {
 	t.Helper()
+
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &running{out: new(transcript), err: new(transcript), cancel: cancel, done: make(chan struct{})}
 	go func() {
@@ -240,6 +253,7 @@ func begin(t *testing.T, env []string, args ...string) *running {
 // awaitEnd waits for the command to exit. On timeout, it fails the test with a goroutine dump.
 func (r *running) awaitEnd(t *testing.T) {
 	t.Helper()
+
 	select {
 	case <-r.done:
 	case <-time.After(patience):

@@ -23,10 +23,12 @@ import (
 // as local processes: service names are removed and directories point into the test.
 func manifests(t *testing.T, name, port, directory string) string {
 	t.Helper()
+
 	text, err := os.ReadFile(filepath.Join(checkout(t), "examples", "kubernetes", name))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	changed := strings.NewReplacer(
 		"registry.example.org/gdask:1.0", kubernetestest.Image, "registry.example.org/gdask-kubectl:1.0", kubernetestest.Image,
 		"gdask-scheduler:8786", "127.0.0.1:"+port, "--port=8786", "--port="+port, "--host=0.0.0.0", "--host=127.0.0.1",
@@ -39,10 +41,12 @@ func manifests(t *testing.T, name, port, directory string) string {
 // installCommand adds the test binary to PATH as gdask.
 func installCommand(t *testing.T) {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	directory := t.TempDir()
 	script := fmt.Sprintf("#!/bin/sh\n%s=1 GORACE=atexit_sleep_ms=0 exec '%s' \"$@\"\n", commandEnv, self)
 	if err := os.WriteFile(filepath.Join(directory, "gdask"), []byte(script), 0o700); err != nil {
@@ -101,6 +105,7 @@ func TestAClusterOnKubernetesMayStartItsWorkers(t *testing.T) {
 	k := kubernetestest.Start(t, 1)
 	file := manifests(t, "autoscaling.yaml", freePort(t), t.TempDir())
 	k.Kubectl("apply", "--validate=strict", "--filename="+file)
+
 	account := "--as=system:serviceaccount:default:gdask-cluster"
 	for resource, verbs := range map[string]string{
 		"pods":     "create get list watch delete",
@@ -113,16 +118,19 @@ func TestAClusterOnKubernetesMayStartItsWorkers(t *testing.T) {
 			}
 		}
 	}
+
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var first struct {
 		Data map[string]string `yaml:"data"`
 	}
 	if err := yaml.Unmarshal(text, &first); err != nil { // the first document
 		t.Fatal(err)
 	}
+
 	env := environ(t, "KUBECONFIG="+os.Getenv("KUBECONFIG"))
 	command(t, env, "config", "check", write(t, "cluster.yaml", first.Data["cluster.yaml"])).want(t, exitOK)
 }
@@ -132,6 +140,7 @@ func TestTheImageInstallsCACertificatesAsRoot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, stage, _ := strings.Cut(string(text), "\nFROM debian:")
 	asRoot, _, _ := strings.Cut(stage, "\nUSER ")
 	install := regexp.MustCompile(`(?m)^RUN apt-get update && apt-get install --yes [^&]*\bca-certificates\b`)

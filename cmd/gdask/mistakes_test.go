@@ -15,6 +15,7 @@ func (m mistake) check(t *testing.T) {
 	file := write(t, "cluster.yaml", m.file)
 	r := command(t, environ(t), "config", "check", file)
 	r.want(t, exitFailed)
+
 	r.err = checked.ReplaceAllString(places.ReplaceAllString(r.err, ""), "but FILE has no checksum")
 	if got := strings.TrimSuffix(strings.ReplaceAll(strings.TrimPrefix(r.err, "Error: "), file, "cluster.yaml"), "\n"); got != m.says {
 		t.Errorf("%s\ngot  %s\nwant %s", m.file, got, m.says)
@@ -236,6 +237,7 @@ func TestTheCheckSaysWhenWorkersMayUseMoreMemoryThanThereIs(t *testing.T) {
 	if r := command(t, environ(t), "config", "check", path); r.code != exitOK || strings.Count(r.err, note) != 1 {
 		t.Errorf("%+v, want %q", r, note)
 	}
+
 	path = write(t, "cluster.yaml", "cluster:\n  n-workers: 2\n  memory-limit: 0.5\n")
 	if r := command(t, environ(t), "config", "check", path); r.code != exitOK || r.err != "" {
 		t.Errorf("%+v", r)

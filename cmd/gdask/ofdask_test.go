@@ -19,6 +19,7 @@ func TestDasksFilesNeverKeepAClusterFromStarting(t *testing.T) {
 		return command(t, append(env, "DASK_CONFIG="+directory),
 			append(append([]string{"run", "--n-workers=1", "--no-dashboard"}, flags...), "--", "echo", "it runs")...)
 	}
+
 	for file, warning := range map[string]string{
 		certificates: "ca-file",
 		"distributed: {worker: {preload: [a_python_module]}}": "distributed.worker.preload",
@@ -28,5 +29,6 @@ func TestDasksFilesNeverKeepAClusterFromStarting(t *testing.T) {
 	} {
 		start(file).want(t, exitOK, "it runs", "ignoring values in Dask's configuration: ", warning)
 	}
+
 	start(certificates, "--host=0.0.0.0").want(t, exitFailed, "/missing.pem") // never drop encryption on a public address
 }

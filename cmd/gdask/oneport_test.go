@@ -15,6 +15,7 @@ import (
 // freePort returns a port below the system's ephemeral range.
 func freePort(t *testing.T) string {
 	t.Helper()
+
 	for range 100 {
 		l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(20_000+rand.N(10_000)))
 		if err == nil {
@@ -22,6 +23,7 @@ func freePort(t *testing.T) string {
 			return strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 		}
 	}
+
 	t.Fatal("no port is free")
 	return ""
 }
@@ -33,20 +35,25 @@ func TestAClusterIsReachableThroughOnePortAndAProxy(t *testing.T) {
 	if address := s.says(t, "Scheduler at:"); address != "ws://127.0.0.1:"+port {
 		t.Fatalf("the scheduler is at %s", address)
 	}
+
 	target := &url.URL{Scheme: "http", Host: "127.0.0.1:" + port}
 	proxy := httptest.NewServer(http.StripPrefix("/team/cluster", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}))
 	defer proxy.Close()
+
 	address := "ws" + strings.TrimPrefix(proxy.URL, "http") + "/team/cluster/"
 	w := begin(t, environ(t), "worker", address, "--nthreads=1", "--memory-limit=0")
 	compute(t, address, 1)
+
 	page, err := (&http.Client{Timeout: patience}).Get(proxy.URL + "/team/cluster/info/main/workers.html")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_ = page.Body.Close()
 	if page.StatusCode != http.StatusOK {
 		t.Errorf("the page of workers answers %s", page.Status)
 	}
+
 	w.close(t)
 	s.close(t)
 }

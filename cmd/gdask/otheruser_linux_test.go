@@ -31,18 +31,23 @@ func dialAs(uid int, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	own, err := unix.SetfsuidRetUid(uid) // affects only this thread
 	if err != nil {
 		return nil, err
 	}
+
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if _, back := unix.SetfsuidRetUid(own); back != nil || err != nil {
 		return nil, errors.Join(back, err)
 	}
+
 	f := os.NewFile(uintptr(fd), "socket")
 	defer func() { _ = f.Close() }()
+
 	if err := unix.Connect(fd, &unix.SockaddrInet4{Addr: to.Addr().As4(), Port: int(to.Port())}); err != nil {
 		return nil, err
 	}
@@ -55,22 +60,27 @@ func acceptAs(uid int, l *os.File) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	fd := -1
 	var acceptErr error
 	err = raw.Read(func(listener uintptr) bool {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
+
 		own, err := unix.SetfsuidRetUid(uid)
 		if err == nil {
 			fd, _, err = unix.Accept4(int(listener), unix.SOCK_CLOEXEC)
 		}
+
 		_, back := unix.SetfsuidRetUid(own)
 		acceptErr = errors.Join(err, back)
 		return !errors.Is(err, unix.EAGAIN)
 	})
+
 	if err = errors.Join(err, acceptErr); err != nil {
 		return nil, err
 	}
+
 	f := os.NewFile(uintptr(fd), "socket")
 	defer func() { _ = f.Close() }()
 	return withDeadline(f)
@@ -92,19 +102,24 @@ func TestWorkersDoNotRegisterWithAnotherUser(t *testing.T) {
 		t.Log("only root can listen as another user, so nothing is checked")
 		return
 	}
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var received bytes.Buffer
 	defer l.Close()
+
 	listener, err := l.(*net.TCPListener).File()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
+
 		for {
 			nc, err := acceptAs(otherUser, listener)
 			if err != nil {
@@ -115,8 +130,10 @@ func TestWorkersDoNotRegisterWithAnotherUser(t *testing.T) {
 			_ = nc.Close()
 		}
 	}()
+
 	command(t, environ(t), "worker", "tcp://"+l.Addr().String(), "--nthreads=1").want(t, exitFailed, "is run by UID 65534")
 	_ = listener.Close()
+
 	<-ended
 	if received.Len() == 0 || bytes.Contains(received.Bytes(), []byte("register")) {
 		t.Errorf("another user has received %q", &received)
@@ -129,31 +146,37 @@ func TestThisUsersTokenIsNotProvedToAnotherUser(t *testing.T) {
 		t.Log("only root can listen as another user, so nothing is checked")
 		return
 	}
+
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	own, err := security.Options{}.ReadOrCreateToken()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	listener, err := l.(*net.TCPListener).File()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	client, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	server, err := acceptAs(otherUser, listener)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	for name, c := range map[string]struct {
 		options security.Options
 		refused bool
@@ -174,16 +197,20 @@ func ask(ctx context.Context, uid int, address string, o *security.Options, op s
 	if err != nil {
 		return wire.Opaque{}, err
 	}
+
 	var c *wire.Conn
 	if o != nil {
 		c, err = wire.NewConn(ctx, nc, wire.Settings{Access: o.Access()})
 	} else if c = wire.NewPlainConn(nc, wire.Settings{}); c.SendValue(map[string]any{"compression": nil}) == nil {
 		_, err = c.Recv() // the handshake
 	}
+
 	if err != nil {
 		return wire.Opaque{}, err
 	}
+
 	defer func() { _ = c.Close() }()
+
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
 		return wire.Opaque{}, err
@@ -197,19 +224,23 @@ func TestOtherUsersOfTheMachineCannotUseACluster(t *testing.T) {
 		"--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none")
 	scheduler := r.says(t, "Scheduler at:")
 	workerAddress, process, _ := strings.Cut(r.says(t, "Worker 0:"), " ")
+
 	identity, err := ask(t.Context(), os.Getuid(), scheduler, nil, "identity")
 	if err != nil {
 		t.Fatal("this user is refused: ", err)
 	}
+
 	workers, _ := identity.Field("workers")
 	w, _ := workers.Field(workerAddress)
 	nanny, _ := w.Field("nanny")
 	checkSecrecy(t, strings.TrimSuffix(strings.TrimPrefix(process, "(process "), ")"), token.Token)
+
 	if os.Getuid() != 0 {
 		t.Log("only root can connect as another user, so nothing else is checked")
 		r.close(t)
 		return
 	}
+
 	function := []byte("cos\nsystem\n(S'true'\ntR.")
 	for server, operations := range map[string][]string{
 		scheduler: {"identity", "run_function", "broadcast", "register_scheduler_plugin", "register_worker_plugin",
@@ -223,6 +254,7 @@ func TestOtherUsersOfTheMachineCannotUseACluster(t *testing.T) {
 				t.Errorf("%s at %s as a client of Dask: %v", op, server, err)
 			}
 		}
+
 		var refused *security.TokenError
 		if _, err := ask(t.Context(), otherUser, server, &security.Options{Token: "another token, too long"}, "identity"); !errors.As(err, &refused) {
 			t.Errorf("another token at %s: %v", server, err)
@@ -230,11 +262,13 @@ func TestOtherUsersOfTheMachineCannotUseACluster(t *testing.T) {
 		if _, err := ask(t.Context(), otherUser, server, &token, "identity"); err != nil {
 			t.Errorf("the token at %s: %v", server, err)
 		}
+
 		readOnly := security.Options{Token: security.ReadOnlyToken(token.Token)}
 		if _, err := ask(t.Context(), otherUser, server, &readOnly, "identity"); (err == nil) != (server == scheduler) {
 			t.Errorf("the read-only token at %s: %v", server, err)
 		}
 	}
+
 	compute(t, scheduler, 1)
 	r.close(t)
 }
@@ -247,21 +281,25 @@ func TestUsersWithoutAnIDInTheNamespaceAreUnknown(t *testing.T) {
 		t.Logf("nothing is checked, since this machine allows no user namespaces: %v %s", err, out)
 		return
 	}
+
 	c := spawnChanged(t, func(cmd *exec.Cmd) {
 		cmd.Path = "/usr/bin/env"
 		cmd.Args = slices.Concat([]string{"env"}, nobody, cmd.Args)
 	}, "scheduler", "--host=127.0.0.1", "--port=0", "--dashboard-address=none")
+
 	address := strings.TrimSpace(c.out.await(t, "Scheduler at:", c.done))
 	users := []int{os.Getuid()}
 	if users[0] == 0 {
 		users = append(users, otherUser, 1000)
 	}
+
 	for _, user := range users {
 		_, err := ask(t.Context(), user, address, nil, "identity")
 		if err == nil || !strings.Contains(err.Error(), "UID 65534 is shared by all unmapped users in this user namespace") {
 			t.Errorf("user %d: %v", user, err)
 		}
 	}
+
 	c.signal(t, syscall.SIGTERM)
 	c.ends(t, exitOK)
 }
@@ -269,12 +307,14 @@ func TestUsersWithoutAnIDInTheNamespaceAreUnknown(t *testing.T) {
 // checkSecrecy checks that the token is not visible to other processes or users.
 func checkSecrecy(t *testing.T, pid, token string) {
 	t.Helper()
+
 	for _, file := range []string{"environ", "cmdline"} {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%s/%s", pid, file))
 		if err != nil || len(b) == 0 || strings.Contains(string(b), token) {
 			t.Errorf("%s of the worker's process has the token, or cannot be read: %v", file, err)
 		}
 	}
+
 	printed := command(t, environ(t, security.TokenEnv+"="+token), "config", "print")
 	printed.want(t, exitOK, "token: ")
 	if strings.Contains(printed.out, token) {
@@ -287,6 +327,7 @@ func TestWorkersAndClientsFindTheTokenInTheSchedulerFile(t *testing.T) {
 	s := begin(t, environ(t, security.TokenEnv+"=the token of this test"),
 		"scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)
 	s.says(t, "Scheduler at:")
+
 	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1")
 	address, _, _ := strings.Cut(w.says(t, "Worker at:"), " ")
 	if os.Getuid() == 0 { // the worker requires its scheduler's token
@@ -294,6 +335,7 @@ func TestWorkersAndClientsFindTheTokenInTheSchedulerFile(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	w.close(t)
 	s.close(t)
 }

@@ -39,6 +39,7 @@ func TestGeneratedPages(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
+
 		file := filepath.Join(checkout(t), "core", "docs", name)
 		if *writePages {
 			if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
@@ -46,6 +47,7 @@ func TestGeneratedPages(t *testing.T) {
 			}
 			continue
 		}
+
 		if now, err := os.ReadFile(file); err != nil || string(now) != text {
 			t.Errorf("core/docs/%s is not what the program says now (%v); run make pages", name, err)
 		}

@@ -40,6 +40,7 @@ func (a *app) pluginCommand() *cobra.Command {
 		asJSON := false
 		settings.AddPluginDirFlag(cmd.Flags())
 		addJSONFlag(cmd.Flags(), &asJSON)
+
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
 			if err != nil {
@@ -49,6 +50,7 @@ func (a *app) pluginCommand() *cobra.Command {
 		}
 		return cmd
 	}
+
 	return group("plugin", "Install, list, check and create plugins",
 		sub("list", "List built-in and installed worker classes, comm protocols and cluster managers",
 			0, 0, "", a.listPlugins),
@@ -137,15 +139,18 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 	if err != nil {
 		return err
 	}
+
 	a.warnOfSecrets(s.Options.Plugins.LockFile)
 	known, err := a.knownPlugins(s)
 	if err != nil {
 		return err
 	}
+
 	var entries []catalog.Entry
 	for _, kind := range known.kinds() {
 		entries = append(entries, kind.list()...)
 	}
+
 	missing := a.missingPlugins(lock, entries)
 	list := make([]listedPlugin, 0, len(entries)+len(missing))
 	for _, e := range append(entries, known.UnknownKinds()...) {
@@ -158,22 +163,27 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 			Locked:  compareWithLock(lock, e),
 		})
 	}
+
 	var inPython []catalog.Entry
 	var listing sync.WaitGroup
 	listing.Go(func() { inPython, err = known.ListPythonClasses(ctx) })
 	known.describeAll(ctx, list)
 	listing.Wait()
+
 	if err != nil {
 		_, _ = fmt.Fprintf(a.err, "gdask: cannot list the worker classes of Python packages: %v\n", err)
 	}
+
 	workers := slices.IndexFunc(list, func(p listedPlugin) bool { return p.Kind != pluginhandshake.KindWorker }) // built-in protocols follow
 	list = slices.Insert(list, workers, listedPythonClasses(inPython)...)
 	for _, e := range missing {
 		list = append(list, listedPlugin{Kind: e.Kind, Name: e.Name, Problem: e.Problem, Locked: lockMissing})
 	}
+
 	if asJSON {
 		return operate.WriteJSON(a.out, list)
 	}
+
 	_, err = io.WriteString(a.out, operate.Table(pluginTable(list, len(lock.Plugins) > 0)))
 	return err
 }
@@ -194,6 +204,7 @@ func listedPythonClasses(entries []catalog.Entry) (list []listedPlugin) {
 		}
 		list = append(list, p)
 	}
+
 	slices.SortStableFunc(list, func(a, b listedPlugin) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
@@ -207,6 +218,7 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 			d, _ := k.DescribeClass(ctx, p.Name) // fails only if a file conflicts with it, which is listed too
 			p.Runtimes = d.Runtimes
 		}
+
 		if !p.Builtin && p.Problem == "" {
 			describing.Go(func() {
 				d, err := k.describe(ctx, catalog.Entry{Kind: p.Kind, Name: p.Name, Path: p.Path})
@@ -214,12 +226,14 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 					p.Problem = inOneLine(err)
 					return
 				}
+
 				p.Version = d.Version
 				p.Runtimes = d.Runtimes
 				p.abilities = slices.DeleteFunc(d.Capabilities, func(c string) bool { return c == worker.CapabilityPythonNanny }) // internal
 			})
 		}
 	}
+
 	describing.Wait()
 }
 
@@ -229,6 +243,7 @@ func pluginTable(list []listedPlugin, hasLock bool) [][]string {
 	if hasLock {
 		rows[0] = []string{"KIND", "NAME", "LOCATION", "VERSION", "LOCKED", "STATE"}
 	}
+
 	for _, p := range list {
 		where := cmp.Or(p.Path, p.Class, "-")
 		version := cmp.Or(p.Version, "-")
@@ -239,12 +254,14 @@ func pluginTable(list []listedPlugin, hasLock bool) [][]string {
 		if len(p.abilities) > 0 {
 			version += " (" + strings.Join(p.abilities, ", ") + ")"
 		}
+
 		row := []string{p.Kind, p.Name, where, version}
 		if hasLock {
 			row = append(row, locked)
 		}
 		rows = append(rows, append(row, cmp.Or(p.Problem, "ok")))
 	}
+
 	return rows
 }
 
@@ -263,10 +280,12 @@ func (k knownPlugins) describe(ctx context.Context, e catalog.Entry) (d sdk.Desc
 		if kind.name != e.Kind {
 			continue
 		}
+
 		says, err := kind.describe(ctx, e)
 		if err != nil {
 			return d, err
 		}
+
 		d = sdk.Description{
 			Kind:         says.Kind,
 			Name:         says.Name,
@@ -276,10 +295,12 @@ func (k knownPlugins) describe(ctx context.Context, e catalog.Entry) (d sdk.Desc
 			Capabilities: says.Capabilities,
 			Runtimes:     says.Runtimes,
 		}
+
 		if json.Valid([]byte(says.ConfigSchema)) {
 			d.ConfigSchema = json.RawMessage(says.ConfigSchema)
 		}
 	}
+
 	return d, nil
 }
 
@@ -301,19 +322,23 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 	var found []catalog.Entry
 	var titles, choices []string
 	var problem error
+
 	lists := func(kind pluginKind) bool {
 		return slices.ContainsFunc(kind.list(), func(e catalog.Entry) bool { return e.Name == name })
 	}
+
 	isListed := slices.ContainsFunc(k.kinds(), lists)
 	for _, kind := range k.kinds() {
 		if short, ok := strings.CutPrefix(name, kind.name+"/"); ok {
 			return kind.resolve(short)
 		}
 	}
+
 	for _, kind := range k.kinds() {
 		if isListed && !lists(kind) { // resolving an unknown worker class would start Python
 			continue
 		}
+
 		e, err := kind.resolve(name)
 		switch {
 		case err == nil:
@@ -325,6 +350,7 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 			problem = cmp.Or(problem, err)
 		}
 	}
+
 	isPlugin := func(e catalog.Entry) bool { return !e.Builtin }
 	switch {
 	case len(found) > 1 && slices.ContainsFunc(found, isPlugin):
@@ -335,12 +361,14 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 	case problem != nil:
 		return catalog.Entry{}, problem
 	}
+
 	var names []string
 	for _, kind := range k.kinds() {
 		for _, e := range kind.list() {
 			names = append(names, e.Name)
 		}
 	}
+
 	return catalog.Entry{}, fmt.Errorf("plugin %q not found%s", name, cmp.Or(suggest.DidYouMean(name, names),
 		"; run `gdask plugin list` to see available plugins, or use --plugin-dir to add a directory to search for gdask-plugin-KIND-"+name))
 }
@@ -366,6 +394,7 @@ func (a *app) inspectPlugin(ctx context.Context, s *settings.Settings, args []st
 	if err != nil {
 		return err
 	}
+
 	if e.Python != nil {
 		d := plugins.DescribePythonClass(e)
 		return a.printInspected(asJSON, inspectedPlugin{Class: e.Python.Target, Description: sdk.Description{
@@ -377,17 +406,20 @@ func (a *app) inspectPlugin(ctx context.Context, s *settings.Settings, args []st
 			ConfigSchema: d.ConfigSchema,
 		}})
 	}
+
 	if e.Builtin && asJSON {
 		return operate.WriteJSON(a.out, inspectedPlugin{
 			Builtin:     true,
 			Description: sdk.Description{Kind: e.Kind, Name: e.Name, ConfigSchema: managerSchema(e)},
 		})
 	}
+
 	if e.Builtin {
 		_, err = fmt.Fprintf(a.out, "%s is a built-in %s in gdask %s\n%s",
 			e.Name, known.title(e.Kind), versionText(), describeManagerConfig(e))
 		return err
 	}
+
 	d, err := known.describe(ctx, e)
 	if err != nil {
 		return err
@@ -400,10 +432,12 @@ func (a *app) printInspected(asJSON bool, p inspectedPlugin) error {
 	if asJSON {
 		return operate.WriteJSON(a.out, p)
 	}
+
 	b, err := json.MarshalIndent(p.Description, "", "  ")
 	if err != nil {
 		return err
 	}
+
 	_, err = fmt.Fprintf(a.out, "%s\n%s\n", safetext.Line(cmp.Or(p.Path, p.Class)), b)
 	return err
 }
@@ -444,6 +478,7 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 	if err != nil {
 		return err
 	}
+
 	_, e, err := a.findPlugin(s, args[0])
 	if err != nil {
 		return err
@@ -451,16 +486,19 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 	if e.Python != nil {
 		return fmt.Errorf("%s is a Python class, which has no executable to verify; pin its package with pip instead", e.Name)
 	}
+
 	p := verifiedPlugin{Kind: e.Kind, Name: e.Name, Builtin: e.Builtin, Path: e.Path, Locked: compareWithLock(lock, e)}
 	if e.Builtin && !asJSON {
 		_, err = fmt.Fprintf(a.out, "%s is built in and has no file to verify\n", e.Name)
 		return err
 	}
+
 	if !e.Builtin {
 		if p.Checksum, err = process.Checksum(e.Path); err != nil {
 			return err
 		}
 	}
+
 	want := settingsOf(s, e).Checksum
 	switch {
 	case want != "" && !strings.EqualFold(want, p.Checksum):
@@ -471,6 +509,7 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 	case asJSON:
 		return operate.WriteJSON(a.out, p)
 	}
+
 	_, err = safetext.Fprintf(a.out, "# %s\nplugins:\n  %s:\n    %s:\n      checksum: %s\n",
 		e.Path, e.Kind, e.Name, p.Checksum)
 	return err

@@ -24,10 +24,12 @@ const demo = `{"kind": "worker", "name": "demo", "version": "1.2.3"}`
 // demoPlugin installs the test binary's demo plugin under the given name.
 func demoPlugin(t *testing.T, dir, name string) string {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(dir, "gdask-plugin-worker-"+name)
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+pluginEnv+"=1.2.3 exec '"+self+"'\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -39,19 +41,23 @@ func TestPluginListShowsWhichPluginsCanBeUsed(t *testing.T) {
 	dir := t.TempDir()
 	path := demoPlugin(t, dir, "demo")
 	demoPlugin(t, dir, "threadpool")
+
 	open := demoPlugin(t, dir, "open")
 	if err := os.Chmod(open, 0o777); err != nil {
 		t.Fatal(err)
 	}
+
 	demoPlugin(t, dir, "renamed")
 	demoPlugin(t, dir, "demo-1.2.3")
 	if err := os.Rename(demoPlugin(t, dir, "x"), filepath.Join(dir, "gdask-plugin-scheduler-x")); err != nil {
 		t.Fatal(err)
 	}
+
 	r := command(t, environ(t), "plugin", "list", "--plugin-dir", dir)
 	r.want(t, exitOK, "KIND", "would replace the built-in",
 		"is world-writable", `identifies as the worker plugin "demo", not "renamed"`,
 		`invalid name "demo-1.2.3"`, "unknown plugin kind")
+
 	states := map[string]string{}
 	for line := range strings.SplitSeq(strings.TrimSpace(r.out), "\n") {
 		f := strings.Fields(line)
@@ -76,6 +82,7 @@ func TestWhyAPluginDoesNotStartIsToldEverywhere(t *testing.T) {
 		if err := os.WriteFile(path, []byte(c.text), 0o755); err != nil {
 			t.Fatal(err)
 		}
+
 		file := write(t, name+".yaml", "worker-class: "+name+"\nplugins: {dirs: ["+dir+"]}\n")
 		for _, args := range [][]string{{"plugin", "list"}, {"config", "check"}, {"run", "--dashboard-address=none", "--n-workers=1", "--", "true"}} {
 			r := command(t, environ(t), append([]string{"--config", file}, args...)...)
@@ -90,10 +97,12 @@ func TestWhyAPluginDoesNotStartIsToldEverywhere(t *testing.T) {
 func TestTheVersionOfAPluginIsShownWhileItRuns(t *testing.T) {
 	dir := t.TempDir()
 	demoPlugin(t, dir, "demo")
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cluster := []string{"run", "--worker-class=demo", "--plugin-dir", dir, "--n-workers=1", "--dashboard-address=none", "--log-level=info", "--", self}
 	command(t, environ(t, commandEnv+"=1"), append(cluster, "workers", "--json")...).want(t, exitOK,
 		`"class": "demo"`, `"class_version": "1.2.3"`,
@@ -111,6 +120,7 @@ func TestPluginInspectPrintsWhatThePluginSaysOfItself(t *testing.T) {
 	dir := t.TempDir()
 	path := demoPlugin(t, dir, "demo")
 	script(t, dir, "mute", "no handshake")
+
 	r := command(t, environ(t), "plugin", "inspect", "demo", "--plugin-dir", dir)
 	r.want(t, exitOK, path+"\n", `  "version": "1.2.3"`, `  "services": [`, `"config_schema": {`)
 	command(t, environ(t), "plugin", "inspect", "threadpool").want(t, exitOK, "built-in worker class")
@@ -126,9 +136,11 @@ func TestPluginVerifyPrintsTheChecksum(t *testing.T) {
 	path := script(t, dir, "demo", demo)
 	r := command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir)
 	r.want(t, exitOK, path+"\nplugins:\n  worker:\n    demo:\n      checksum: sha256:")
+
 	_, pin, _ := strings.Cut(r.out, "\n")
 	file := write(t, "pin.yaml", pin) // the output is valid configuration
 	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t, exitOK)
+
 	script(t, dir, "demo", demo+" ")
 	command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir, "--config", file).want(t,
 		exitFailed, "configuration expects sha256:")
@@ -164,6 +176,7 @@ func TestPluginTestHidesSecrets(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "gdask-plugin-worker-demo"), []byte("#!/bin/sh\necho \"login $DB_PASSWORD\" >&2\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	file := write(t, "c.yaml", "plugins: {worker: {demo: {env-passthrough: [DB_*], secrets: {password: {env: DB_PASSWORD}}}}}")
 	r := command(t, environ(t, "DB_PASSWORD=open-sesame"),
 		"plugin", "test", "demo", "--plugin-dir", dir, "--config", file, "--run", "handshake/line")
@@ -177,6 +190,7 @@ func TestPluginTestGivesThePluginItsSettings(t *testing.T) {
 	if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	file := write(t, "c.yaml", "plugins:\n  worker:\n    demo: {args: [--fast], env: {VERSION: 4.5.6}}\n")
 	r := command(t, environ(t), "plugin", "test", "demo", "--plugin-dir", dir, "--config", file,
 		"--run", "^static/(semver|describe)")

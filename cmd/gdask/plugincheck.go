@@ -13,14 +13,17 @@ import (
 func (in *installation) check(ctx context.Context, p installedPlugin, path string) (version string, err error) {
 	s := *in.settings
 	s.Options.Plugins = forFile(s.Options.Plugins, p.Kind, p.Name, path, p.Checksum)
+
 	known, err := in.knownPlugins(&s)
 	if err != nil {
 		return "", err
 	}
+
 	e, err := known.find(p.Kind + "/" + p.Name)
 	if err != nil {
 		return "", err
 	}
+
 	d, err := known.describe(ctx, e)
 	return d.Version, err
 }
@@ -30,11 +33,13 @@ func (in *installation) check(ctx context.Context, p installedPlugin, path strin
 func forFile(s plugins.Settings, kind, name, path, checksum string) plugins.Settings {
 	s.LockFile = ""
 	s.Dirs = []string{filepath.Dir(path)} // an installed version in s.Dirs would make the name ambiguous
+
 	set := func(c *plugins.ClassSettings) {
 		c.Command = ""
 		c.Version = ""
 		c.Checksum = checksum
 	}
+
 	switch kind {
 	case pluginhandshake.KindWorker:
 		s.Classes = changed(s.Classes, name, set)
@@ -43,6 +48,7 @@ func forFile(s plugins.Settings, kind, name, path, checksum string) plugins.Sett
 	case pluginhandshake.KindCluster:
 		s.Managers = changed(s.Managers, name, func(m *plugins.ManagerSettings) { set(&m.ClassSettings) })
 	}
+
 	return s
 }
 
@@ -52,6 +58,7 @@ func changed[S any](all map[string]S, name string, change func(*S)) map[string]S
 	if next == nil {
 		next = map[string]S{}
 	}
+
 	s := next[name]
 	change(&s)
 	next[name] = s

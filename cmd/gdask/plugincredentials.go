@@ -27,6 +27,7 @@ func (in *installation) fetch(
 ) (_ install.Executable, foundKey string, _ error) {
 	getter := in.getter
 	getter.Platform = platform
+
 	e, err := getter.Get(ctx, source, dir, locked)
 	_, denied := errors.AsType[install.DeniedError](err)
 	switch {
@@ -48,6 +49,7 @@ func (in *installation) fetch(
 	case ctx.Err() != nil || !source.IsURL() || (!denied && locked.Omitted == ""):
 		return e, key, err
 	}
+
 	return e, key, fmt.Errorf("%w\n%s", err, in.credentialsAdvice(locked, platform))
 }
 
@@ -57,6 +59,7 @@ func (in *installation) lockedEntry(checksum, platform string) (key string, b lo
 	if err != nil {
 		return "", b, err
 	}
+
 	for _, key := range lock.Keys() {
 		files := lock.Plugins[key].Files
 		for _, other := range slices.Sorted(maps.Keys(files)) { // a script is locked only for the platform that installed it
@@ -66,6 +69,7 @@ func (in *installation) lockedEntry(checksum, platform string) (key string, b lo
 			}
 		}
 	}
+
 	return "", b, fmt.Errorf("checksum mismatch: got %s, which %s does not lock for %s; if you trust the new contents, omit --locked",
 		checksum, in.settings.LockFile, platform)
 }
@@ -78,6 +82,7 @@ func (in *installation) credentialsAdvice(b lockfile.Binary, platform string) st
 		return fmt.Sprintf("to reinstall from %s, pass the full URL with its query parameters and valid credentials: %s",
 			b.Source, again)
 	}
+
 	return fmt.Sprintf("to log in when reinstalling from %s, add \"machine %s login USER password PASSWORD\" to %s, or pass the URL "+
 		"with its credentials: %s", b.Source, u.Hostname(), in.getter.NetrcPath(), again)
 }
@@ -140,6 +145,7 @@ func redactArguments(message string, args []string) string {
 	isPluginCommand := slices.Contains(args, "plugin")
 	for _, arg := range args {
 		arg = strings.TrimSpace(flagPrefix().ReplaceAllString(arg, ""))
+
 		isURL := strings.HasPrefix(arg, "http://") || strings.HasPrefix(arg, "https://")
 		if source := lockfile.Source(arg); (isURL || isPluginCommand) && source.HasSecret() {
 			shown := safetext.Line(source.String())

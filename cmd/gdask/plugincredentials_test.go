@@ -20,6 +20,7 @@ const urlSecret = "s3cr3t"
 // parameter, and a sign-in page to others.
 func privateServer(t *testing.T, files map[string]string) string {
 	t.Helper()
+
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, password, _ := r.BasicAuth(); password != urlSecret && r.FormValue("sig") != urlSecret {
 			_, _ = io.WriteString(w, "<!DOCTYPE html><html>Sign in to see "+r.URL.String())
@@ -88,13 +89,16 @@ func TestAPluginWithAPasswordIsReinstalledWithNetrc(t *testing.T) {
 	source := strings.Replace(base, "//", "//me:"+urlSecret+"@", 1) + "/demo"
 	install, lock := installer(t)
 	install(environ(t), source).want(t, exitOK)
+
 	locked := textOf(t, lock)
 	second := environ(t)
 	netrc := filepath.Join(homeOf(second), ".netrc")
 	install(second).want(t, exitFailed, `add "machine 127.0.0.1 login USER password PASSWORD" to `+netrc)
+
 	if err := os.WriteFile(netrc, []byte("machine 127.0.0.1 login me password "+urlSecret), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	install(second).want(t, exitOK, "installed worker/demo 1.0.0")
 	if after := textOf(t, lock); after != locked || strings.Contains(after, urlSecret) {
 		t.Errorf("lock file before:\n%s\nafter:\n%s", locked, after)
@@ -106,13 +110,16 @@ func TestALockFileWithASecretInstallsAndWarns(t *testing.T) {
 	source := privateServer(t, map[string]string{"/demo": pluginText(t, "1.0.0")}) + "/demo?sig=" + urlSecret
 	env := environ(t)
 	discreet(t, env, "plugin", "install", source).want(t, exitOK)
+
 	old := strings.Replace(textOf(t, lockPath(env)), "\n        omitted: query", "?sig="+urlSecret, 1)
 	if err := os.WriteFile(lockPath(env), []byte(old), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := os.Remove(installedPath(env)); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, line := range []string{"plugin install --json", "plugin install --json", "plugin list", "config check"} {
 		discreet(t, env, strings.Fields(line)...).want(t, exitOK, "may contain a secret in the URL of worker/demo")
 	}

@@ -18,9 +18,11 @@ var printedDirectory = regexp.MustCompile(` --plugin-dir=(\S+) `)
 // attaches gdask to that process.
 func startForDebugger(t *testing.T, binary string) string {
 	t.Helper()
+
 	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), binary, "debug")
 	cmd.Env = environ(t)
 	cmd.Stderr = t.Output()
+
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -34,6 +36,7 @@ func startForDebugger(t *testing.T, binary string) string {
 			t.Errorf("the plugin ended with %v", err)
 		}
 	})
+
 	line, err := bufio.NewReader(out).ReadString('\n')
 	printed := printedDirectory.FindStringSubmatch(line)
 	if printed == nil {

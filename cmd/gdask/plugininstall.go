@@ -83,12 +83,14 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 				return err
 			}
 			defer a.warnOfSecrets(s.LockFile) // afterwards, since installing may remove them
+
 			if len(args) == 0 {
 				return in.installLocked(cmd.Context())
 			}
 			return in.installAll(cmd.Context(), args)
 		},
 	}
+
 	f := cmd.Flags()
 	settings.AddPluginDirFlag(f)
 	f.StringVar(&in.getter.Checksum, "sha256", "", "expected `checksum` of the file, as published by its author; for an "+
@@ -111,6 +113,7 @@ func (in *installation) prepare(s *settings.Settings, given bool, sources int) e
 	in.settings = s
 	in.getter.Environ = in.environ
 	in.getter.Messages = in.err
+
 	if sum := in.getter.Checksum; sum != "" {
 		if !checksumText().MatchString(sum) {
 			return usagef("invalid --sha256 %q: must be 64 hexadecimal digits", sum)
@@ -120,24 +123,30 @@ func (in *installation) prepare(s *settings.Settings, given bool, sources int) e
 		}
 		in.getter.Checksum = "sha256:" + strings.ToLower(strings.TrimPrefix(sum, "sha256:"))
 	}
+
 	if in.platform != "" && !platformText().MatchString(in.platform) {
 		return usagef("invalid --platform %q: must be GOOS/GOARCH, such as linux/arm64", in.platform)
 	}
+
 	if in.platform == lockfile.Platform() {
 		in.platform = ""
 	}
+
 	if s.LockFile == "" {
 		return errNoLockFile
 	}
+
 	in.getter.LockDir = filepath.Dir(s.LockFile)
 	known, err := in.withoutLock()
 	if err != nil {
 		return err
 	}
+
 	in.dirs = known.Directories()
 	if given {
 		in.dirs = in.dirs[:1]
 	}
+
 	return nil
 }
 
@@ -154,6 +163,7 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 	if err != nil {
 		return err
 	}
+
 	done := []installedPlugin{}
 	var errs []error
 	for _, arg := range sources {
@@ -166,15 +176,18 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 		if err != nil {
 			err = fmt.Errorf("failed to install %s: %w", text, err)
 		}
+
 		for _, p := range files {
 			done = append(done, p)
 			err = errors.Join(err, in.tell(p))
 		}
+
 		errs = append(errs, err)
 		if ctx.Err() != nil {
 			break
 		}
 	}
+
 	return in.end(done, errs)
 }
 
@@ -191,15 +204,18 @@ func (in *installation) tell(p installedPlugin) error {
 	if in.json {
 		return nil
 	}
+
 	done := "installed"
 	if !p.Changed {
 		done = "already installed"
 	}
+
 	if p.Platform != "" {
 		_, err := safetext.Fprintf(in.out, "%s %s %s for %s\n  file       %s\n",
 			done, lockfile.Key(p.Kind, p.Name), p.Version, p.Platform, p.Path)
 		return err
 	}
+
 	_, err := safetext.Fprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", done,
 		lockfile.Key(p.Kind, p.Name), p.Version, p.Path, p.LockFile,
 		in.commandLine(skeleton.Flag(p.Kind, p.Name)))
@@ -224,10 +240,12 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 		return p, err
 	}
 	defer func() { err = errors.Join(err, staged.Close()) }()
+
 	e, key, err := in.fetch(ctx, source, staged.Path(), key, locked, "")
 	if err != nil {
 		return p, err
 	}
+
 	about, err := install.Describe(ctx, e.Path, in.environ)
 	if err != nil {
 		return p, withScriptHint(err, e.Path, "KIND.NAME")
@@ -238,6 +256,7 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 	if !pluginhandshake.ValidName(about.Name) || !skeleton.HasKind(about.Kind) {
 		return p, fmt.Errorf("%s plugin %q is not supported by this version of gdask", about.Kind, about.Name)
 	}
+
 	p = installedPlugin{
 		Kind:     about.Kind,
 		Name:     about.Name,
@@ -246,21 +265,26 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 		LockFile: in.settings.LockFile,
 		Path:     filepath.Join(dir, pluginhandshake.BinaryName(about.Kind, about.Name)),
 	}
+
 	checked := filepath.Join(staged.Path(), filepath.Base(p.Path))
 	if err := os.Rename(e.Path, checked); err != nil {
 		return p, err
 	}
+
 	if p.Version, err = in.check(ctx, p, checked); err != nil {
 		// The staged path no longer exists by the time the error is shown.
 		return p, withScriptHint(errors.New(strings.ReplaceAll(inOneLine(err), checked, "the file")),
 			checked, p.Kind+"."+p.Name)
 	}
+
 	if err := in.place(ctx, &p, checked, e.Binary); err != nil {
 		return p, err
 	}
+
 	if key == "" {
 		in.noteOmitted(e.Binary, "")
 	}
+
 	return p, in.warn(p)
 }
 
@@ -294,6 +318,7 @@ func (in *installation) stage() (dir string, staged *lockeddir.Dir, err error) {
 		}
 		errs = append(errs, err)
 	}
+
 	return "", nil, fmt.Errorf("no writable plugin directory; specify one with --plugin-dir: %w", errors.Join(errs...))
 }
 
@@ -305,6 +330,7 @@ func (in *installation) place(ctx context.Context, p *installedPlugin, from stri
 		lock.Set(key, p.Version, b)
 		p.replaced, _ = process.Checksum(p.Path) // empty if the file does not exist
 		p.Changed = p.replaced != p.Checksum
+
 		return func() error {
 			if !p.Changed {
 				return nil
@@ -320,19 +346,23 @@ func (a *app) changeLock(ctx context.Context, change func(*lockfile.File) (befor
 	if a.settings.LockFile == "" {
 		return errNoLockFile
 	}
+
 	dir, err := process.UserDir(process.RunDirBases(a.getenv("XDG_RUNTIME_DIR"))...)
 	if err != nil {
 		return err
 	}
+
 	unlock, err := lockeddir.Lock(ctx, filepath.Join(dir, "plugins"))
 	if err != nil {
 		return err
 	}
 	defer unlock()
+
 	lock, err := lockfile.Read(a.settings.LockFile)
 	if err != nil {
 		return err
 	}
+
 	before, err := change(lock)
 	if err != nil {
 		return err
@@ -358,6 +388,7 @@ func (in *installation) warn(p installedPlugin) error {
 	if err != nil {
 		return err
 	}
+
 	e, err := known.find(p.Kind + "/" + p.Name)
 	path, _ := filepath.EvalSymlinks(p.Path) // the catalog resolves symlinks too
 	pinned := settingsOf(in.settings, catalog.Entry{Kind: p.Kind, Name: p.Name})
@@ -374,5 +405,6 @@ func (in *installation) warn(p installedPlugin) error {
 		_, err = safetext.Fprintf(in.err, "gdask: %s %s is installed, but %s.version requires %s\n",
 			p.Name, p.Version, option, pinned.Version)
 	}
+
 	return err
 }

@@ -53,10 +53,12 @@ func textOf(t *testing.T, path string) string {
 // names lists the files in a directory, including hidden ones.
 func names(t *testing.T, dir string) string {
 	t.Helper()
+
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all []string
 	for _, e := range entries {
 		all = append(all, e.Name())
@@ -68,12 +70,14 @@ func TestAnInstalledPluginIsLockedAndUsed(t *testing.T) {
 	env := environ(t)
 	file := write(t, "any-name", pluginText(t, "1.2.3"))
 	r := command(t, env, "plugin", "install", file)
+
 	r.want(t, exitOK, "installed worker/demo 1.2.3", installedPath(env), lockPath(env), "gdask --worker-class=demo")
 	if got := names(t, filepath.Dir(installedPath(env))); got != "gdask-plugin-worker-demo" {
 		t.Errorf("the plugin directory has %s", got)
 	}
 	command(t, env, "plugin", "list").want(t, exitOK, "LOCKED", "1.2.3    yes     ok")
 	command(t, env, "plugin", "install", file).want(t, exitOK, "already installed worker/demo 1.2.3")
+
 	t.Setenv("HOME", homeOf(env)) // clusters read the real environment
 	command(t, env, "run", "--worker-class=demo", "--n-workers=1", "--dashboard-address=none", "--", "true").want(t, exitOK)
 }
@@ -81,11 +85,13 @@ func TestAnInstalledPluginIsLockedAndUsed(t *testing.T) {
 func TestANewVersionTakesThePlaceOfOneThatRuns(t *testing.T) {
 	env := environ(t)
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK, "1.0.0")
+
 	running, err := os.Open(installedPath(env))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer running.Close()
+
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.1.0"))).want(t, exitOK, "installed worker/demo 1.1.0")
 	if old, err := io.ReadAll(running); string(old) != pluginText(t, "1.0.0") || err != nil {
 		t.Errorf("the open file has changed: %v\n%s", err, old)
@@ -100,6 +106,7 @@ func TestWhatIsNoUsablePluginIsNotInstalled(t *testing.T) {
 	describes := func(kind, name string) string {
 		return fmt.Sprintf("#!/bin/sh\necho '{\"kind\": %q, \"name\": %q, \"version\": \"1.0.0\"}'\n", kind, name)
 	}
+
 	elf := "\x7fELF\x02\x01\x01" + strings.Repeat("\x00", 9) + "\x02\x00\xf3\x00" + strings.Repeat("\x00", 100)
 	for text, want := range map[string]string{
 		"#!/bin/sh\necho no >&2\nexit 3\n": "not a gdask plugin",
@@ -115,6 +122,7 @@ func TestWhatIsNoUsablePluginIsNotInstalled(t *testing.T) {
 			t.Errorf("the error names a file that has gone: %s", r.err)
 		}
 	}
+
 	if got := names(t, filepath.Dir(installedPath(env))); got != "" {
 		t.Errorf("the plugin directory has %s", got)
 	}
@@ -171,12 +179,15 @@ func TestTwoConfigurationsCanHaveVersionsOfTheirOwn(t *testing.T) {
 	env := environ(t)
 	dir := t.TempDir()
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK)
+
 	shared := write(t, "shared.yaml", "worker-class: demo\n")
 	command(t, env, "--config", shared, "plugin", "install", write(t, "p", pluginText(t, "2.0.0"))).want(t, exitOK,
 		lockPath(env)+" still locks the previous version of demo", "plugins.dirs")
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK)
+
 	own := write(t, "own.yaml", "worker-class: demo\nplugins: {dirs: ["+dir+"]}\n")
 	r := command(t, env, "--config", own, "plugin", "install", write(t, "p", pluginText(t, "2.0.0")))
+
 	r.want(t, exitOK, filepath.Join(dir, "gdask-plugin-worker-demo"))
 	if r.err != "" {
 		t.Errorf("it complains: %s", r.err)
@@ -215,6 +226,7 @@ func TestAStartRefusesAFileThatIsNotTheLockedOne(t *testing.T) {
 func TestPluginsAreRemovedWithTheirLock(t *testing.T) {
 	env := environ(t)
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.2.3"))).want(t, exitOK)
+
 	command(t, env, "plugin", "remove", "worker/demo").want(t, exitOK, "removed worker/demo: "+installedPath(env))
 	if got := names(t, filepath.Dir(installedPath(env))); got != "" {
 		t.Errorf("the plugin directory has %s", got)
@@ -224,6 +236,7 @@ func TestPluginsAreRemovedWithTheirLock(t *testing.T) {
 	}
 	command(t, env, "plugin", "remove", "demo").want(t, exitFailed, `plugin "demo" is not installed`)
 	command(t, env, "plugin", "remove", "threadpool").want(t, exitFailed, "built in and cannot be removed")
+
 	named := write(t, "c.yaml", "plugins: {worker: {demo: {cmd: "+write(t, "p", pluginText(t, "1"))+"}}}\n")
 	if err := os.Chmod(strings.TrimSuffix(strings.SplitAfter(textOf(t, named), "cmd: ")[1], "}}}\n"), 0o700); err != nil {
 		t.Fatal(err)
@@ -240,10 +253,12 @@ func TestAnInterruptedDownloadLeavesNothing(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	defer server.Close()
+
 	env := environ(t)
 	r := begin(t, env, "plugin", "install", server.URL+"/demo")
 	<-began
 	r.cancel()
+
 	r.awaitEnd(t)
 	if got := names(t, filepath.Dir(installedPath(env))); got != "" || r.code != exitFailed {
 		t.Errorf("exit code %d, the plugin directory has %q", r.code, got)
@@ -254,6 +269,7 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 	env := environ(t)
 	file := write(t, "p", pluginText(t, "1.2.3"))
 	sum := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(textOf(t, file))))
+
 	read := func(v any, args ...string) {
 		t.Helper()
 		r := command(t, env, append(args, "--json")...)
@@ -261,8 +277,10 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 			t.Fatalf("%v: %v\n%s%s", args, err, r.out, r.err)
 		}
 	}
+
 	var installed []installedPlugin
 	read(&installed, "plugin", "install", file)
+
 	want := installedPlugin{
 		Kind:     "worker",
 		Name:     "demo",
@@ -276,28 +294,34 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 	if len(installed) != 1 || installed[0] != want {
 		t.Errorf("%+v, want %+v", installed, want)
 	}
+
 	var list []listedPlugin
 	read(&list, "plugin", "list")
+
 	// The first entry is the builtin dask class.
 	if p := list[1]; p.Name != "demo" || p.Version != "1.2.3" || p.Locked != lockAgrees || p.Problem != "" || !list[0].Builtin {
 		t.Errorf("%+v", list)
 	}
+
 	var verified verifiedPlugin
 	read(&verified, "plugin", "verify", "demo")
 	if verified.Checksum != sum || verified.Locked != lockAgrees {
 		t.Errorf("%+v", verified)
 	}
+
 	var inspected inspectedPlugin
 	read(&inspected, "plugin", "inspect", "demo")
 	if inspected.Path != installedPath(env) || inspected.Version != "1.2.3" {
 		t.Errorf("%+v", inspected)
 	}
+
 	var checked checkedConfig
 	read(&checked, "config", "check", write(t, "bad.yaml", "\nworker-clas: x\n"))
 	if checked.Valid || len(checked.Mistakes) != 1 || checked.Mistakes[0].Line != 2 ||
 		!strings.Contains(checked.Mistakes[0].Text, "worker-clas") {
 		t.Errorf("%+v", checked)
 	}
+
 	var removed []removedPlugin
 	read(&removed, "plugin", "remove", "demo")
 	if len(removed) != 1 || removed[0] != (removedPlugin{"worker", "demo", installedPath(env)}) {
@@ -308,6 +332,7 @@ func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
 // goEnviron returns an environment in which Go can only find this test's modules.
 func goEnviron(t *testing.T, more ...string) []string {
 	t.Helper()
+
 	out, err := programWithin(t, patience, "go", "env", "GOCACHE").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -319,10 +344,12 @@ func goEnviron(t *testing.T, more ...string) []string {
 // moduleFiles returns a dependency-free module whose program executes the demo plugin.
 func moduleFiles(t *testing.T, module, version string) map[string]string {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return map[string]string{
 		"go.mod": "module " + module + "\n\ngo 1.26.0\n",
 		"main.go": fmt.Sprintf("package main\n\nimport (\n\t\"os\"\n\t\"syscall\"\n)\n\nfunc main() "+
@@ -420,6 +447,7 @@ func TestAFolderWithAModuleIsBuilt(t *testing.T) {
 		}
 	}
 	command(t, env, "plugin", "install", dir).want(t, exitOK, "installed worker/demo 1.0.0")
+
 	unknown := "package main\n\nimport _ \"example.com/other\"\n"
 	if err := os.WriteFile(filepath.Join(dir, "other.go"), []byte(unknown), 0o600); err != nil {
 		t.Fatal(err)

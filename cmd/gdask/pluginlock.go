@@ -26,6 +26,7 @@ func compareWithLock(lock *lockfile.File, e catalog.Entry) string {
 	if e.Builtin || want == "" {
 		return lockNot
 	}
+
 	if sum, err := process.Checksum(e.Path); err != nil || sum != want {
 		return lockDiffers
 	}
@@ -47,6 +48,7 @@ func (a *app) missingPlugins(lock *lockfile.File, entries []catalog.Entry) (miss
 			})
 		}
 	}
+
 	return missing
 }
 
@@ -57,10 +59,12 @@ func (a *app) lockNotes(s *settings.Settings) ([]error, error) {
 	if err != nil || len(lock.Plugins) == 0 {
 		return nil, err
 	}
+
 	known, err := a.knownPlugins(s)
 	if err != nil {
 		return nil, err
 	}
+
 	notes := a.secretNotes(lock, s.Options.Plugins.LockFile)
 	var entries []catalog.Entry
 	for _, key := range lock.Keys() {
@@ -69,12 +73,15 @@ func (a *app) lockNotes(s *settings.Settings) ([]error, error) {
 			continue
 		}
 		entries = append(entries, catalog.Entry{Kind: e.Kind, Name: e.Name})
+
 		if err == nil && compareWithLock(lock, e) == lockDiffers {
 			notes = append(notes, errors.New(s.Options.Plugins.Mismatch(e.Path)))
 		}
 	}
+
 	for _, e := range a.missingPlugins(lock, entries) {
 		notes = append(notes, fmt.Errorf("%s: %s", lockfile.Key(e.Kind, e.Name), e.Problem))
 	}
+
 	return notes, nil
 }

@@ -30,20 +30,24 @@ func (a *app) pluginNewCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			m.Kind = pluginhandshake.KindWorker
 			m.Name = args[len(args)-1]
+
 			if len(args) == 2 {
 				m.Kind = args[0]
 			} else if skeleton.HasKind(m.Name) {
 				return usagef("%q is a plugin kind; add a name after it, such as `gdask plugin new %s mine`",
 					m.Name, m.Name)
 			}
+
 			if err := setLanguage(&m, language); err != nil {
 				return err
 			}
 			return a.newPlugin(s, m)
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&m.Dir, "dir", "", "output `directory` (default gdask-plugin-KIND-NAME)")
 	f.StringVar(&m.Path, "module", "", "module `path` (default gdask-plugin-KIND-NAME)")
@@ -55,6 +59,7 @@ func (a *app) pluginNewCommand() *cobra.Command {
 // setLanguage applies the --language flag, and rejects flags that the language has no use for.
 func setLanguage(m *skeleton.Module, language string) error {
 	m.Python = language == "python"
+
 	switch {
 	case language == "go":
 	case !m.Python:
@@ -80,16 +85,19 @@ func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 	if !pluginhandshake.ValidName(m.Name) {
 		return usagef("invalid plugin name %q: must start with a letter and contain at most 63 lowercase letters, digits and dashes", m.Name)
 	}
+
 	known, err := a.knownPlugins(s)
 	if err != nil {
 		return err
 	}
+
 	var entries []catalog.Entry
 	for _, kind := range known.kinds() {
 		if kind.name == m.Kind {
 			entries = kind.list()
 		}
 	}
+
 	for _, e := range entries {
 		if e.Builtin && e.Name == m.Name {
 			return usagef("plugin name %q is taken by a built-in %s; choose another name", m.Name, known.title(m.Kind))
@@ -99,16 +107,20 @@ func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 				"Remove it before you install the new one, or choose another name.\n", m.Name, e.Path)
 		}
 	}
+
 	base := pluginhandshake.BinaryPrefix(m.Kind) + m.Name
 	if m.Path == "" {
 		m.Path = base
 	}
+
 	if !modulePath().MatchString(m.Path) || strings.Contains(m.Path, "//") {
 		return usagef("invalid --module %q: must be a Go module path, such as example.com/%s", m.Path, base)
 	}
+
 	if m.Dir == "" {
 		m.Dir = base
 	}
+
 	return nil
 }
 
@@ -119,6 +131,7 @@ func (a *app) newPlugin(s *settings.Settings, m skeleton.Module) error {
 	if err := m.Write(); err != nil {
 		return err
 	}
+
 	_, err := fmt.Fprintf(a.out, "Created %s with a new %s plugin. Next steps:\n\n%s\n",
 		m.Dir, m.Kind, skeleton.Indent(m.Commands()))
 	return err

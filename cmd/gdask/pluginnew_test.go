@@ -34,14 +34,17 @@ func TestNewPluginsBuildAndConform(t *testing.T) {
 				"--module", "example.com/shout", "--replace", checkout(t))
 			r.want(t, exitOK, c.next)
 			checkNewFiles(t, dir)
+
 			if testing.Short() {
 				t.Skip("compiling them takes long")
 			}
+
 			binary := filepath.Join(dir, "gdask-plugin-"+c.kind+"-shout")
 			steps := [][]string{{"vet", "./..."}, {"build", "-o", binary, "."}}
 			if c.kind == "worker" { // the others have only the conformance test, which vet type-checks
 				steps = append(steps, []string{"test", "-vet=off", "-run", "TestExecute", "."})
 			}
+
 			for _, args := range steps {
 				cmd := programWithin(t, buildPatience, "go", args...)
 				cmd.Dir = dir
@@ -50,8 +53,10 @@ func TestNewPluginsBuildAndConform(t *testing.T) {
 					t.Fatalf("go %s: %v\n%s", args[0], err, out)
 				}
 			}
+
 			command(t, environ(t), "plugin", "test", binary, "--run", c.only).want(t, exitOK, c.passed)
 			command(t, environ(t), "plugin", "test", startForDebugger(t, binary), "--run", c.only).want(t, exitOK, c.passed)
+
 			if c.kind == "worker" {
 				command(t, environ(t), "plugin", "test", binary, "--run", "worker/(tasks|error|cancel)").want(t, exitOK, "all 3 cases passed")
 			}
@@ -65,6 +70,7 @@ func TestNewPluginsBuildAndConform(t *testing.T) {
 // checkStartsWorkers runs a cluster with the shout manager.
 func checkStartsWorkers(t *testing.T, binary string) {
 	t.Helper()
+
 	config := write(t, "shout.yaml", fmt.Sprintf("plugins: {cluster: {shout: {cmd: %q}}}", binary))
 	c := spawn(t, "--cluster=shout", "--config="+config, "--n-workers=2", "--dashboard-address=none")
 	c.out.await(t, "Worker 1:", c.done)
@@ -76,6 +82,7 @@ func checkStartsWorkers(t *testing.T, binary string) {
 // checkNewFiles checks the human-readable files of a new plugin.
 func checkNewFiles(t *testing.T, dir string) {
 	t.Helper()
+
 	text, err := os.ReadFile(filepath.Join(dir, "main.go"))
 	if err != nil {
 		t.Fatal(err)
@@ -83,6 +90,7 @@ func checkNewFiles(t *testing.T, dir string) {
 	if n := strings.Count(string(text), "\n"); n > 25 {
 		t.Errorf("main.go has %d lines; a plugin must fit into 25", n)
 	}
+
 	readme, err := os.ReadFile(filepath.Join(dir, "README.md"))
 	if err != nil || strings.Contains(string(readme), "NAME") || strings.Contains(string(readme), "COMMANDS") {
 		t.Errorf("README.md: %v\n%s", err, readme)
@@ -99,6 +107,7 @@ func TestNewPluginSaysThatItsNameIsTaken(t *testing.T) {
 	if err := os.WriteFile(taken, []byte("#!/bin/sh\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Chdir(t.TempDir())
 	env := environ(t, "GDASK_PLUGIN_PATH="+plugins)
 	command(t, env, "plugin", "new", "shout").want(t, exitOK, "plugin shout already exists: "+taken)
@@ -145,6 +154,7 @@ func TestNewPluginRefusesWrongNames(t *testing.T) {
 			}
 		})
 	}
+
 	empty := t.TempDir()
 	command(t, environ(t), "plugin", "new", "x", "--dir", empty, "--replace", t.TempDir()).want(t,
 		exitFailed, "is not a gdask checkout")
@@ -157,6 +167,7 @@ func TestNewPluginKeepsWhatExists(t *testing.T) {
 		t.Fatal(err)
 	}
 	command(t, environ(t), "plugin", "new", "shout", "--dir", dir).want(t, exitFailed, path+" already exists")
+
 	entries, err := os.ReadDir(dir)
 	text, rerr := os.ReadFile(path)
 	if err != nil || rerr != nil || len(entries) != 1 || string(text) != "mine" {

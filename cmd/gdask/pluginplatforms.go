@@ -58,6 +58,7 @@ func (in *installation) installSource(ctx context.Context, source install.Source
 		return nil, usagef("--locked applies only to files and URLs; to build the locked source code, run: %s",
 			in.commandLine("plugin install"))
 	}
+
 	if in.platform != "" && !source.IsCode() {
 		p, err := in.pluginOf(source)
 		if err == nil {
@@ -68,10 +69,12 @@ func (in *installation) installSource(ctx context.Context, source install.Source
 		}
 		return []installedPlugin{p}, nil
 	}
+
 	p, err := in.install(ctx, source, "", lockfile.Binary{})
 	if err != nil {
 		return nil, err
 	}
+
 	done := []installedPlugin{p}
 	platforms := map[string]string{}
 	if p.Changed && !in.locked {
@@ -80,22 +83,26 @@ func (in *installation) installSource(ctx context.Context, source install.Source
 	if in.platform != "" {
 		platforms[in.platform] = ""
 	}
+
 	for _, platform := range slices.Sorted(maps.Keys(platforms)) {
 		if !source.IsCode() {
 			_, _ = fmt.Fprintf(in.err, "gdask: the build of %s for %s is outdated; before restarting workers, run: %s\n",
 				p.Name, platform, in.commandLine("plugin install --platform "+platform+" SOURCE"))
 			continue
 		}
+
 		same, err := install.ParseSource(p.Source, in.getter.LockDir) // the exact version, even if the user gave a branch
 		if err != nil {
 			return done, err
 		}
+
 		other, err := in.installBuild(ctx, p, platform, same, lockfile.Binary{})
 		if err != nil {
 			return done, fmt.Errorf("for %s: %w", platform, err)
 		}
 		done = append(done, other)
 	}
+
 	return done, nil
 }
 
@@ -109,9 +116,11 @@ func (in *installation) pluginOf(source install.Source) (p installedPlugin, err 
 	if len(lock.Plugins) == 0 {
 		return p, fmt.Errorf("no plugins in %s; install the plugin for this machine first", in.settings.LockFile)
 	}
+
 	if in.locked {
 		return p, nil // installBuild identifies it by its checksum
 	}
+
 	for _, key := range lock.Keys() { // sorted, so the longest matching name comes last
 		kind, name, _ := strings.Cut(key, "/")
 		if source.NameContains(pluginhandshake.BinaryName(kind, name)) ||
@@ -119,10 +128,12 @@ func (in *installation) pluginOf(source install.Source) (p installedPlugin, err 
 			p = installedPlugin{Kind: kind, Name: name, Version: lock.Plugins[key].Version}
 		}
 	}
+
 	if p.Name == "" {
 		return p, fmt.Errorf("cannot tell which plugin this is a build of: its file name must contain gdask-plugin-KIND-NAME for one of %s; "+
 			"rename it, or install the plugin for this machine first", strings.Join(lock.Keys(), ", "))
 	}
+
 	return p, nil
 }
 
@@ -135,6 +146,7 @@ func (in *installation) installLockedBuild(ctx context.Context, p installedPlugi
 		p.Kind == pluginhandshake.KindCluster {
 		return p, nil // scripts run anywhere, and cluster managers run only here
 	}
+
 	if path := keptBuilds(in.dirs, p.Kind, p.Name)[in.platform]; path != "" {
 		if sum, err := process.Checksum(path); err == nil && sum == b.Checksum {
 			p.Path = path
@@ -145,15 +157,18 @@ func (in *installation) installLockedBuild(ctx context.Context, p installedPlugi
 			return p, nil
 		}
 	}
+
 	if !isLocked {
 		b = locked.Files[lockfile.Platform()]
 		b.Source = p.Source
 	}
+
 	source, err := install.ParseSource(b.Source, in.getter.LockDir)
 	if !isLocked && (err != nil || !source.IsCode()) {
 		return p, fmt.Errorf("%s has no file for %s; add one with: %s", in.settings.LockFile, in.platform,
 			in.commandLine("plugin install --platform "+in.platform+" SOURCE"))
 	}
+
 	if err == nil && !isLocked {
 		if b.ModuleChecksum == "" && b.Checksum != "" { // only rebuilding shows that a directory still has the locked code
 			_, err = in.install(ctx, source, lockfile.Key(p.Kind, p.Name), b)
@@ -161,9 +176,11 @@ func (in *installation) installLockedBuild(ctx context.Context, p installedPlugi
 		b.Checksum = ""
 		b.ModuleChecksum = cmp.Or(b.ModuleChecksum, anyModule(locked).ModuleChecksum)
 	}
+
 	if err != nil {
 		return p, err
 	}
+
 	return in.installBuild(ctx, p, in.platform, source, b)
 }
 
@@ -177,16 +194,19 @@ func (in *installation) installBuild(
 		return p, err
 	}
 	defer func() { err = errors.Join(err, staged.Close()) }()
+
 	e, key, err := in.fetch(ctx, source, staged.Path(), lockfile.Key(p.Kind, p.Name), locked, platform)
 	if err != nil {
 		return p, err
 	}
+
 	if built, err := platformOf(e.Path); err != nil {
 		return p, err
 	} else if built != platform {
 		return p, fmt.Errorf("the file is for %s, not %s; pass a binary built for that platform",
 			cmp.Or(built, "an interpreter"), platform)
 	}
+
 	identified := p.Name == "" // by --locked
 	p.Kind, p.Name, _ = strings.Cut(key, "/")
 	p.Path = lockfile.BuildPath(dir, platform, p.Kind, p.Name)
@@ -194,6 +214,7 @@ func (in *installation) installBuild(
 	p.LockFile = in.settings.LockFile
 	replaced, _ := process.Checksum(p.Path) // empty if the file does not exist
 	p.Source, p.Checksum, p.Changed = e.Source, e.Checksum, replaced != e.Checksum
+
 	err = in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {
 		now := lock.Plugins[key]
 		if identified {
@@ -202,6 +223,7 @@ func (in *installation) installBuild(
 		if now.Files == nil || now.Version != p.Version {
 			return nil, fmt.Errorf("another command changed %s in %s; try again", key, in.settings.LockFile)
 		}
+
 		in.warnOfNewContents(now.Files[platform], e.Binary)
 		now.Files[platform] = e.Binary
 		return func() error { return os.Rename(e.Path, p.Path) }, os.MkdirAll(filepath.Dir(p.Path), 0o755)

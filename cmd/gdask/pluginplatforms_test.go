@@ -88,15 +88,18 @@ func TestBuildsForOtherPlatformsAreKept(t *testing.T) {
 		"the file is for linux/s390x, not linux/riscv64")
 	command(t, env, "plugin", "install", "--platform", far, build).want(t, exitOK, "installed worker/demo 1.0.0 for "+far, kept)
 	command(t, env, "plugin", "install", "--platform", far).want(t, exitOK, "already installed worker/demo 1.0.0 for "+far)
+
 	if err := os.Remove(kept); err != nil {
 		t.Fatal(err)
 	}
+
 	command(t, env, "plugin", "install", "--platform", far).want(t, exitOK, kept)
 	if textOf(t, kept) != textOf(t, build) {
 		t.Error("the locked build was not restored")
 	}
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.1.0"))).want(t, exitOK,
 		"the build of demo for "+far+" is outdated")
+
 	command(t, env, "plugin", "remove", "demo").want(t, exitOK)
 	if got := names(t, filepath.Dir(installedPath(env))); got != "" {
 		t.Errorf("the plugin directory has %s", got)

@@ -36,6 +36,7 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			removed := []removedPlugin{}
 			var errs []error
 			for _, name := range args {
@@ -45,18 +46,21 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 					continue
 				}
 				removed = append(removed, p)
+
 				if !asJSON {
 					_, err = safetext.Fprintf(a.out, "removed %s%s\n", lockfile.Key(p.Kind, p.Name),
 						strings.TrimSuffix(": "+p.Path, ": "))
 					errs = append(errs, err)
 				}
 			}
+
 			if asJSON {
 				errs = append(errs, operate.WriteJSON(a.out, removed))
 			}
 			return errors.Join(errs...)
 		},
 	}
+
 	settings.AddPluginDirFlag(cmd.Flags())
 	addJSONFlag(cmd.Flags(), &asJSON)
 	return cmd
@@ -66,15 +70,19 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 func (a *app) removePlugin(ctx context.Context, s *settings.Settings, name string) (p removedPlugin, err error) {
 	free := *s
 	free.Options.Plugins.LockFile = ""
+
 	known, err := a.knownPlugins(&free)
 	if err != nil {
 		return p, err
 	}
+
 	err = a.changeLock(ctx, func(lock *lockfile.File) (func() error, error) {
 		if p, err = known.removable(lock, name); err != nil {
 			return nil, err
 		}
+
 		delete(lock.Plugins, lockfile.Key(p.Kind, p.Name))
+
 		return func() error {
 			for _, path := range keptBuilds(known.Directories(), p.Kind, p.Name) {
 				if err := os.Remove(path); err != nil {
@@ -82,6 +90,7 @@ func (a *app) removePlugin(ctx context.Context, s *settings.Settings, name strin
 				}
 				_ = os.Remove(filepath.Dir(path)) // fails if other plugins have builds there
 			}
+
 			if p.Path == "" {
 				return nil
 			}
@@ -99,6 +108,7 @@ func (k knownPlugins) removable(lock *lockfile.File, name string) (p removedPlug
 		if !hasKind && strings.Contains(name, "/") {
 			continue
 		}
+
 		p := removedPlugin{Kind: kind.name, Name: short}
 		for _, dir := range k.Directories() {
 			path := filepath.Join(dir, pluginhandshake.BinaryName(kind.name, short))
@@ -106,10 +116,12 @@ func (k knownPlugins) removable(lock *lockfile.File, name string) (p removedPlug
 				p.Path = path
 			}
 		}
+
 		if _, locked := lock.Plugins[lockfile.Key(p.Kind, p.Name)]; locked || p.Path != "" {
 			found = append(found, p)
 		}
 	}
+
 	switch len(found) {
 	case 0:
 		if e, err := k.find(name); err == nil && e.Python != nil {
@@ -124,6 +136,7 @@ func (k knownPlugins) removable(lock *lockfile.File, name string) (p removedPlug
 	case 1:
 		return found[0], nil
 	}
+
 	return p, fmt.Errorf("%q is ambiguous: it names several plugins; use %s/%s or %s/%s",
 		name, found[0].Kind, name, found[1].Kind, name)
 }

@@ -23,10 +23,12 @@ func (in *installation) installLocked(ctx context.Context) error {
 	if len(lock.Plugins) == 0 {
 		return usagef("no plugins in %s; specify a source to install", path)
 	}
+
 	known, err := in.withoutLock()
 	if err != nil {
 		return err
 	}
+
 	done := []installedPlugin{}
 	var errs []error
 	for _, key := range lock.Keys() {
@@ -34,17 +36,20 @@ func (in *installation) installLocked(ctx context.Context) error {
 		if err == nil && in.platform != "" {
 			p, err = in.installLockedBuild(ctx, p, lock.Plugins[key])
 		}
+
 		if err == nil {
 			done = append(done, p)
 			err = in.tell(p)
 		} else {
 			err = fmt.Errorf("failed to install %s: %w", key, err)
 		}
+
 		errs = append(errs, err)
 		if ctx.Err() != nil {
 			break
 		}
 	}
+
 	return in.end(done, errs)
 }
 
@@ -58,6 +63,7 @@ func (in *installation) installKey(ctx context.Context, known knownPlugins, key 
 				in.settings.LockFile, lockfile.Platform(), in.commandLine("plugin install SOURCE"))
 		}
 	}
+
 	if e, err := known.find(key); err == nil && !e.Builtin {
 		if sum, err := process.Checksum(e.Path); err == nil && sum == b.Checksum {
 			return installedPlugin{
@@ -71,6 +77,7 @@ func (in *installation) installKey(ctx context.Context, known knownPlugins, key 
 			}, nil
 		}
 	}
+
 	source, err := install.ParseSource(b.Source, filepath.Dir(in.settings.LockFile))
 	if err != nil {
 		return p, err
@@ -97,6 +104,7 @@ func (in *installation) compare(e install.Executable, locked lockfile.Binary, pl
 	if strings.ContainsAny(source, "?&<> ") {
 		source = "'" + source + "'"
 	}
+
 	again := in.installCommand(source, platform)
 	switch {
 	case locked.ModuleChecksum != e.ModuleChecksum:
@@ -108,6 +116,7 @@ func (in *installation) compare(e install.Executable, locked lockfile.Binary, pl
 		return fmt.Errorf("checksum mismatch for %s built with %s: got %s, %s expects %s; the Go settings may differ; to accept this build, run: %s",
 			locked.Source, e.Go, e.Checksum, in.settings.LockFile, locked.Checksum, again)
 	}
+
 	return fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s; if you trust the new contents, run: %s",
 		locked.Source, e.Checksum, in.settings.LockFile, locked.Checksum, again)
 }

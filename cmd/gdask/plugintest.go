@@ -62,14 +62,17 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			only, err := regexp.Compile(pattern)
 			if err != nil {
 				return usagef("--run %q: %w", pattern, err)
 			}
+
 			p, secrets, err := a.findProgram(cmd.Context(), s, args[0])
 			if err != nil {
 				return err
 			}
+
 			title := p.Path
 			if p.Class == interpreter.ClassPlugin {
 				title = args[0] + " (Python class)"
@@ -77,18 +80,22 @@ func (a *app) pluginTestCommand() *cobra.Command {
 					only = regexp.MustCompile(pythonClassCases)
 				}
 			}
+
 			if p.TaskProgram, err = os.Executable(); err != nil {
 				return err
 			}
+
 			if python := s.Options.Plugins.Classes[worker.Python]; python.Command != "" && !python.Override { // otherwise it names a plugin
 				p.Env = append(p.Env, interpreter.PythonEnv+"="+python.Command)
 			}
+
 			return a.runSuite(cmd.Context(), title, only, suite.Names(p.Kind), func(r *testReport) {
 				r.secrets = secrets
 				suite.Plugin(r, p)
 			})
 		},
 	}
+
 	settings.AddPluginDirFlag(cmd.Flags())
 	addCaseFlag(cmd.Flags(), &pattern, "^lifecycle/")
 	return cmd
@@ -102,10 +109,12 @@ func (a *app) findProgram(ctx context.Context, s *settings.Settings, arg string)
 		p, err = programAt(arg)
 		return p, secrets, err
 	}
+
 	known, e, err := a.findPlugin(s, arg)
 	if err != nil {
 		return p, secrets, err
 	}
+
 	class := settingsOf(s, e)
 	if p, err = a.pluginProgram(e, class); err == nil {
 		p.Config, err = encodeConfig(ctx, known, e, class.Config)
@@ -119,6 +128,7 @@ func programAt(file string) (suite.Program, error) {
 	if err != nil {
 		return suite.Program{}, err
 	}
+
 	info, err := os.Stat(file)
 	if err == nil && info.IsDir() { // a module from "plugin new" builds an executable with the same name
 		if _, err = os.Stat(filepath.Join(file, filepath.Base(file))); err != nil {
@@ -127,6 +137,7 @@ func programAt(file string) (suite.Program, error) {
 		}
 		file = filepath.Join(file, filepath.Base(file))
 	}
+
 	p := suite.Program{Kind: pluginhandshake.KindWorker, Path: file}
 	for _, kind := range []string{pluginhandshake.KindComm, pluginhandshake.KindCluster} {
 		if strings.HasPrefix(filepath.Base(file), pluginhandshake.BinaryPrefix(kind)) {
@@ -149,9 +160,11 @@ func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Pro
 			p.Env = append(p.Env, variable)
 		}
 	}
+
 	for k, v := range s.Env {
 		p.Env = append(p.Env, k+"="+v)
 	}
+
 	if !e.Builtin {
 		return p, nil
 	}
@@ -159,14 +172,17 @@ func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Pro
 		return p, usagef("worker class %s is Dask's own worker, not a plugin that the suite can test; to try it, run a "+
 			"Dask program with: gdask run --worker-class=%[1]s -- python PROGRAM", e.Name)
 	}
+
 	p.Class = e.Name
 	if e.Kind == pluginhandshake.KindWorker && e.Name == worker.Subprocess { // threadpool in a separate process
 		p.Class = worker.Threadpool
 	}
+
 	var err error
 	if p.Path, err = os.Executable(); err != nil || e.Python == nil {
 		return p, err
 	}
+
 	return a.withPythonClass(p, e, s)
 }
 
@@ -176,17 +192,20 @@ func (a *app) withPythonClass(p suite.Program, e catalog.Entry, s plugins.ClassS
 	if err != nil {
 		return p, err
 	}
+
 	// The suite starts workers in other directories, where they would not find a module in
 	// the current one.
 	modules := filepath.SplitList(cmp.Or(s.Env["PYTHONPATH"], a.getenv("PYTHONPATH")))
 	if catalog.IsDotted(e.Name) {
 		modules = append(modules, ".")
 	}
+
 	for i := range modules {
 		if modules[i], err = filepath.Abs(modules[i]); err != nil {
 			return p, err
 		}
 	}
+
 	p.Class = interpreter.ClassPlugin
 	p.Env = append(p.Env, interpreter.ClassEnv+"="+string(class),
 		"PYTHONPATH="+strings.Join(modules, string(os.PathListSeparator)))
@@ -198,6 +217,7 @@ func encodeConfig(ctx context.Context, known knownPlugins, e catalog.Entry, conf
 	if len(config) == 0 {
 		return nil, nil
 	}
+
 	schema := managerSchema(e)
 	if e.Python != nil {
 		schema = e.Python.Schema
@@ -206,6 +226,7 @@ func encodeConfig(ctx context.Context, known knownPlugins, e catalog.Entry, conf
 			schema = says.Config
 		}
 	}
+
 	text, err := configjson.Encode(config, schema)
 	if err != nil {
 		return nil, fmt.Errorf("plugins.%s.%s.config: %w", e.Kind, e.Name, err)
@@ -224,6 +245,7 @@ func (a *app) runSuite(ctx context.Context, path string, only *regexp.Regexp, na
 	r := &testReport{app: a, ctx: ctx, only: only, noted: map[string]bool{}}
 	run(r)
 	r.printNotes("")
+
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted after %d cases", r.cases)
@@ -232,11 +254,13 @@ func (a *app) runSuite(ctx context.Context, path string, only *regexp.Regexp, na
 	case r.failures > 0:
 		return fmt.Errorf("%d of %d cases failed", r.failures, r.cases)
 	}
+
 	summary := fmt.Sprintf("all %d cases passed", r.cases)
 	if n := len(r.unchecked); n > 0 {
 		summary = fmt.Sprintf("%d cases passed, %d %s: %s",
 			r.cases-n, n, suite.NotChecked, strings.Join(r.unchecked, ", "))
 	}
+
 	_, err := fmt.Fprintln(a.out, summary)
 	return err
 }
@@ -262,12 +286,15 @@ func (r *testReport) Run(name string, f func(*testReport)) bool {
 	if r.ctx.Err() != nil || !r.only.MatchString(name) {
 		return true
 	}
+
 	began := time.Now()
 	f(r)
 	if r.ctx.Err() != nil { // the case failed because of the interrupt
 		return false
 	}
+
 	r.cases++
+
 	word := "ok  "
 	switch {
 	case len(r.errors) > 0:
@@ -277,6 +304,7 @@ func (r *testReport) Run(name string, f func(*testReport)) bool {
 		word = "-   "
 		r.unchecked = append(r.unchecked, name)
 	}
+
 	r.checksNothing = false
 	_, _ = fmt.Fprintf(r.app.out, "%s  %-30s %6.2f s\n", word, name, time.Since(began).Seconds())
 	failed := len(r.errors) > 0

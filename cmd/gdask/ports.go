@@ -36,15 +36,18 @@ func sharePorts(worker, nanny string, n int) ([]portPair, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ny, err := parsePorts("--nanny-port", nanny)
 	if err != nil {
 		return nil, err
 	}
+
 	shared := w.size() > 0 && w == ny
 	if !shared && w.size() > 0 && ny.size() > 0 && w.first <= ny.last && ny.first <= w.last {
 		return nil, usagef("--worker-port %s and --nanny-port %s overlap; the ranges must be identical or disjoint",
 			worker, nanny)
 	}
+
 	if shared {
 		parts, err := splitRange("--worker-port and --nanny-port", w, 2*n)
 		if err != nil {
@@ -52,10 +55,12 @@ func sharePorts(worker, nanny string, n int) ([]portPair, error) {
 		}
 		return pairs(parts[:n], parts[n:]), nil
 	}
+
 	ws, err := splitRange("--worker-port", w, n)
 	if err != nil {
 		return nil, err
 	}
+
 	nys, err := splitRange("--nanny-port", ny, n)
 	if err != nil {
 		return nil, err
@@ -82,6 +87,7 @@ func splitRange(flag string, r portRange, n int) ([]portRange, error) {
 		return nil, usagef("%s has %d ports for %d listeners; use a range of at least %d, such as %d:%d",
 			flag, size, n, n, r.first, r.first+n-1)
 	}
+
 	for i := range parts {
 		parts[i] = portRange{r.first + i*size/n, r.first + (i+1)*size/n - 1}
 	}
@@ -93,10 +99,12 @@ func parsePorts(flag, text string) (portRange, error) {
 	if text == "" || text == "0" {
 		return portRange{}, nil
 	}
+
 	a, b, isRange := strings.Cut(text, ":")
 	if !isRange {
 		b = a
 	}
+
 	first, err1 := strconv.Atoi(a)
 	last, err2 := strconv.Atoi(b)
 	if err1 != nil || err2 != nil || first < 1 || last > 65535 || first > last {

@@ -39,6 +39,7 @@ func (a *app) programsCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+
 				if asJSON {
 					return operate.WriteJSON(a.out, list)
 				}
@@ -46,6 +47,7 @@ func (a *app) programsCommand() *cobra.Command {
 			})
 		},
 	}
+
 	q.AddTo(a.operator(), cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print full program details as JSON")
 	cmd.AddCommand(a.programRemoveCommand(), a.programTestCommand())
@@ -57,6 +59,7 @@ func (a *app) printPrograms(list []gdask.ProgramInfo) error {
 		_, err := fmt.Fprintln(a.out, "no programs: workers have only run functions compiled into them")
 		return err
 	}
+
 	rows := [][]string{{"NAME", "ID", "PLATFORMS", "SIZE", "SINCE", "CLIENTS", "WORKERS"}}
 	for _, p := range list {
 		rows = append(rows, []string{
@@ -64,6 +67,7 @@ func (a *app) printPrograms(list []gdask.ProgramInfo) error {
 			p.Since.Local().Format(time.DateTime), fmt.Sprint(len(p.Clients)), fmt.Sprint(len(p.Workers)),
 		})
 	}
+
 	_, err := io.WriteString(a.out, operate.Table(rows))
 	return err
 }
@@ -89,6 +93,7 @@ func (a *app) programRemoveCommand() *cobra.Command {
 			})
 		},
 	}
+
 	q.AddTo(a.operator(), cmd)
 	return cmd
 }
@@ -107,6 +112,7 @@ func (a *app) programTestCommand() *cobra.Command {
 			if err != nil {
 				return usagef("--run %q: %w", pattern, err)
 			}
+
 			path, err := exec.LookPath(args[0])
 			if err == nil {
 				path, err = filepath.Abs(path)
@@ -114,12 +120,14 @@ func (a *app) programTestCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			p := suite.Program{Path: path, Args: args[1:], Env: a.environ}
 			return a.runSuite(cmd.Context(), path, only, suite.ProgramHostNames(), func(r *testReport) {
 				suite.ProgramHost(r, p)
 			})
 		},
 	}
+
 	cmd.Flags().SetInterspersed(false) // arguments after the path belong to the program
 	addCaseFlag(cmd.Flags(), &pattern, "cancel")
 	return cmd

@@ -26,6 +26,7 @@ func printProgram(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
+
 	id, err := whichProgram.With(gdask.Options{Impure: true}).Submit(c).Result(ctx)
 	if err == nil {
 		fmt.Println("the function ran in", id)
@@ -36,19 +37,23 @@ func printProgram(ctx context.Context, address string) error {
 // anotherBuild returns the path and ID of a different build of the test binary.
 func anotherBuild(t *testing.T, change string) (path, id string) {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path = filepath.Join(t.TempDir(), "users-program")
 	if err := otherbuild.Copy(self, path, change); err != nil {
 		t.Fatal(err)
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = f.Close() }()
+
 	if id, err = program.Hash(f); err != nil {
 		t.Fatal(err)
 	}
@@ -63,17 +68,20 @@ func TestAnyProgramRunsOnACluster(t *testing.T) {
 	w := begin(t, env, "worker", address, "--nthreads=1")
 	w.says(t, "Worker at:")
 	command(t, env, "programs", address).want(t, exitOK, "no programs")
+
 	runProgram := func(path string) (string, error) {
 		cmd := programWithin(t, patience, path)
 		cmd.Env = append(slices.Clip(env), clientEnv+"="+address)
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
+
 	path, id := anotherBuild(t, "accepted")
 	if out, err := runProgram(path); err != nil || !strings.Contains(out, "the function ran in "+id) {
 		t.Errorf("%v\n%s", err, out)
 	}
 	command(t, env, "programs", address).want(t, exitOK, "users-program", id[:12], " 0        1\n")
+
 	r := command(t, env, "programs", "--json", address)
 	var list []gdask.ProgramInfo
 	if err := json.Unmarshal([]byte(r.out), &list); err != nil || len(list) != 1 || list[0].ID != id ||
@@ -83,6 +91,7 @@ func TestAnyProgramRunsOnACluster(t *testing.T) {
 	command(t, env, "programs", "remove", address, "other").want(t, exitFailed, `program "other" not found`)
 	command(t, env, "programs", "remove", address, id[:8]).want(t, exitOK, "removed users-program")
 	command(t, env, "programs", address).want(t, exitOK, "no programs")
+
 	w.close(t)
 	s.close(t)
 }
@@ -98,6 +107,7 @@ func TestProgramsTest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	env := environ(t)
 	command(t, env, "programs", "test", "--run", "host/(hello|cancel|large)", self).want(t, exitOK, "ok    host/hello",
 		"ok    host/cancel", "all 3 cases passed")

@@ -18,6 +18,7 @@ import (
 // firstProgram creates a module outside the repository that contains the README's first program.
 func firstProgram(t *testing.T) (dir string) {
 	t.Helper()
+
 	root := checkout(t)
 	read := func(name string) string {
 		t.Helper()
@@ -27,11 +28,13 @@ func firstProgram(t *testing.T) (dir string) {
 		}
 		return string(text)
 	}
+
 	_, text, _ := strings.Cut(read("README.md"), "```go main.go\n")
 	text, _, _ = strings.Cut(text, "```")
 	mod := strings.Replace(read("go.mod"), "module github.com/gdask/gdask\n", "module example.com/first\n", 1) +
 		"\nrequire github.com/gdask/gdask v0.0.0\n\nreplace github.com/gdask/gdask => " + root + "\n"
 	dir = t.TempDir()
+
 	for name, text := range map[string]string{"main.go": text, "go.mod": mod, "go.sum": read("go.sum")} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -61,11 +64,13 @@ func TestTheFirstProgramOfTheReadme(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	dir := firstProgram(t)
 	home := t.TempDir()
 	env := environ(t, program.DirectoryEnv+"="+filepath.Join(home, "programs"))
 	t.Setenv("GDASK_PLUGIN_PATH", filepath.Dir(conformance.Build(t,
 		filepath.Join(checkout(t), "examples", "worker-minimal"), "mycustom")))
+
 	for _, name := range []string{"GOCACHE", "GOMODCACHE"} {
 		value, err := programWithin(t, patience, "go", "env", name).Output()
 		if err != nil {
@@ -73,19 +78,24 @@ func TestTheFirstProgramOfTheReadme(t *testing.T) {
 		}
 		env = append(env, name+"="+strings.TrimSpace(string(value)))
 	}
+
 	runs := func(t *testing.T, line string) {
 		t.Helper()
+
 		cmd := programWithin(t, buildPatience, "sh", "-c", line)
 		cmd.Dir = dir
 		cmd.Env = slices.Concat(env, offlineBuild())
 		var warnings strings.Builder // for example, dashboard port in use
 		cmd.Stderr = &warnings
+
 		out, err := cmd.Output()
 		if err != nil || string(out) != "49\n" {
 			t.Errorf("%s\nprints %q, %v, want 49; standard error:\n%s", line, out, err, &warnings)
 		}
 	}
+
 	t.Run("alone", func(t *testing.T) { runs(t, "go run .") })
+
 	for name, class := range map[string]string{"cluster": "subprocess", "plugin": "mycustom"} {
 		t.Run(name, func(t *testing.T) {
 			r := begin(t, env, "--worker-class="+class, "--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none")
@@ -94,6 +104,7 @@ func TestTheFirstProgramOfTheReadme(t *testing.T) {
 			r.close(t)
 		})
 	}
+
 	t.Run("scheduler and workers", func(t *testing.T) {
 		s := begin(t, env, "scheduler", "--port=0", "--dashboard-address=none")
 		address := s.says(t, "Scheduler at:")

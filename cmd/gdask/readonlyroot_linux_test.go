@@ -32,21 +32,25 @@ func inContainer(temp string) func(cmd *exec.Cmd) {
 func TestAContainerWithAReadOnlyRootNeedsOnlyTMPDIR(t *testing.T) {
 	probe := exec.Command("true")
 	inContainer(t.TempDir())(probe)
+
 	if probe.Run() != nil {
 		t.Log("nothing is checked, since this machine allows no mounts")
 		return
 	}
+
 	cluster := []string{"run", "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--", "true"}
 	temp, err := os.MkdirTemp("/tmp", "g") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(temp)
+
 	c := spawnChanged(t, inContainer(temp), cluster...)
 	c.ends(t, exitOK)
 	if c.err.String() != "" {
 		t.Errorf("standard error has %q", c.err)
 	}
+
 	nowhere := spawnChanged(t, inContainer(""), cluster...)
 	nowhere.ends(t, exitFailed)
 	if want := fmt.Sprintf("set XDG_RUNTIME_DIR to a short path that the current user (uid %d) can write to",

@@ -26,18 +26,22 @@ type session struct {
 
 func startSession(ctx context.Context, t *testing.T, scheme string, workerFlags ...string) *session {
 	t.Helper()
+
 	s := &session{port: freePort(t), states: t.TempDir()}
 	s.address = scheme + "://127.0.0.1:" + s.port
 	s.config = write(t, "scheduler.json", fmt.Sprintf(`{"security": %t, "scheduler": {"state-directory": %q}}`,
 		scheme == "tls", s.states))
 	s.startScheduler(t)
 	s.workers = spawn(t, append([]string{"worker", s.address, "--nworkers=2", "--nthreads=1", "--memory-limit=0"}, workerFlags...)...)
+
 	client, err := gdask.NewClient(ctx, s.address, gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.client = client
 	t.Cleanup(func() { _ = client.Close() }) // the scheduler may be gone
+
 	if err := client.WaitForWorkers(ctx, 2); err != nil {
 		t.Fatal(err)
 	}
@@ -52,6 +56,7 @@ func (s *session) startScheduler(t *testing.T) {
 
 func (s *session) stopScheduler(t *testing.T) {
 	t.Helper()
+
 	s.scheduler.signal(t, syscall.SIGTERM)
 	s.scheduler.ends(t, exitOK)
 	for _, want := range []string{"wait for a new scheduler", "gdask stop", "waiting for up to"} {
@@ -177,9 +182,11 @@ func TestFireAndForgetSurvivesACrashAndLostStateIsNamed(t *testing.T) {
 // queue, and the value it scattered.
 func (s *session) checkStored(ctx context.Context, t *testing.T, scattered *gdask.Future[int], queue *gdask.Queue[int]) {
 	t.Helper()
+
 	if got, err := scattered.Result(ctx); err != nil || got != 7 {
 		t.Errorf("scattered value: %d, %v", got, err)
 	}
+
 	published, err := gdask.Dataset[int](ctx, s.client, "dataset")
 	if err != nil {
 		t.Fatal(err)
@@ -201,10 +208,12 @@ func (s *session) checkStored(ctx context.Context, t *testing.T, scattered *gdas
 func TestTemporaryCertificatesOfASchedulerAreKeptForTheNextOne(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	runtimeDirectory(t)
 	s := startSession(ctx, t, "tls")
 	f := waitAtGate.Submit(s.client, 1, openGate(t))
 	s.stopScheduler(t)
+
 	s.startScheduler(t)
 	if got, err := f.Result(ctx); err != nil || got != 1 {
 		t.Errorf("%d, %v\n%s\n%s", got, err, s.scheduler.err, s.workers.err)
@@ -223,10 +232,13 @@ func openGate(t *testing.T) string {
 
 func TestWorkersEndWhenNoSchedulerFollows(t *testing.T) {
 	t.Parallel() // it mostly waits
+
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	s := startSession(ctx, t, "tcp", "--death-timeout=10s") // also applies at startup
 	s.stopScheduler(t)
+
 	s.workers.ends(t, exitFailed)
 	if got := s.workers.err.String(); !strings.Contains(got, "death timeout of 10s") {
 		t.Errorf("the error does not say why:\n%s", got)
@@ -236,8 +248,10 @@ func TestWorkersEndWhenNoSchedulerFollows(t *testing.T) {
 func TestStopEndsSchedulerAndWorkers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	s := startSession(ctx, t, "tcp")
 	command(t, environ(t), "stop", s.address).want(t, exitOK, "stopped "+s.address+" with 2 workers")
+
 	s.scheduler.ends(t, exitOK)
 	s.workers.ends(t, exitOK)
 	if files, _ := filepath.Glob(filepath.Join(s.states, "*", "*", "*")); len(files) > 0 {
@@ -247,15 +261,19 @@ func TestStopEndsSchedulerAndWorkers(t *testing.T) {
 
 func TestReportEndsWithTheCluster(t *testing.T) {
 	t.Parallel() // it mostly waits
+
 	if testing.Short() {
 		t.Skip("the command looks for the scheduler for 30 seconds")
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	s := startSession(ctx, t, "tcp")
 	report := spawn(t, "report", s.address, "--output", filepath.Join(t.TempDir(), "report.html"))
 	report.err.await(t, "recording", report.done)
 	command(t, environ(t), "stop", s.address).want(t, exitOK, "stopped "+s.address)
+
 	report.ends(t, exitFailed)
 	if got := report.err.String(); !strings.Contains(got, "cluster shut down before the report was written") {
 		t.Errorf("the error does not say why:\n%s", got)

@@ -30,6 +30,7 @@ import (
 type app struct {
 	environ []string
 	files   []string // --config
+
 	// out receives command output, and err diagnostics. Both escape everything unsafe but
 	// newlines and tabs, so print names with [safetext.Fprintf] or [operate.Table].
 	out, err io.Writer
@@ -64,12 +65,14 @@ func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.
 	sources.FlagKeys = flagKeys
 	s, err := settings.Load(sources)
 	a.settings = s
+
 	if err != nil {
 		return s, err
 	}
 	if err := a.use(s); err != nil {
 		return s, err
 	}
+
 	for _, advice := range s.Deprecated {
 		_, _ = safetext.Fprintf(a.err, "gdask: %s\n", advice)
 	}
@@ -82,6 +85,7 @@ func (a *app) use(s *settings.Settings) error {
 	a.settings = s
 	s.Options.Scheduler.Version = versionText()
 	s.Options.Plugins.InstallCommand = a.commandLine("plugin install")
+
 	if s.Options.Worker.Tuning.NoSharedMemory {
 		sharedmemory.SwitchOff()
 	}
@@ -89,6 +93,7 @@ func (a *app) use(s *settings.Settings) error {
 		_, _ = fmt.Fprintf(a.err, "gdask: ignoring values in Dask's configuration: %s\n",
 			safetext.Lines(s.Unused.Error(), "  "))
 	}
+
 	if a.complete == nil {
 		return nil
 	}
@@ -121,6 +126,7 @@ func (a *app) start(ctx context.Context, s *settings.Settings, run func(s *setti
 		if err == nil || isStarted || ctx.Err() != nil {
 			return err
 		}
+
 		next := s.WithoutDask(err)
 		if next == nil {
 			return err
@@ -141,6 +147,7 @@ func (a *app) logger(s *settings.Settings) hclog.Logger {
 		}
 		out = a.log
 	}
+
 	return logs.NewOutput(hclog.LoggerOptions{
 		Name:       "gdask",
 		Level:      hclog.LevelFromString(s.LogLevel),
@@ -154,6 +161,7 @@ func (a *app) root() *cobra.Command {
 	cmd.SilenceErrors = true
 	cmd.SilenceUsage = true
 	cmd.Version = versionText()
+
 	cmd.SetVersionTemplate("gdask {{.Version}}\n")
 	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil, "YAML or JSON configuration `file`; may be repeated, with "+
 		"later files taking precedence")
@@ -164,6 +172,7 @@ func (a *app) root() *cobra.Command {
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)
 	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), operate.ExitCodesHelp())
+
 	for flag, complete := range map[string]cobra.CompletionFunc{
 		"worker-class": a.completePlugins(pluginhandshake.KindWorker),
 		"protocol":     a.completePlugins(pluginhandshake.KindComm),
@@ -177,11 +186,13 @@ func (a *app) root() *cobra.Command {
 			}
 		}
 	}
+
 	cmd.SetFlagErrorFunc(flagError)
 	setHelp(cmd)
 	cmd.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(strings.ReplaceAll(name, "_", "-"))
 	})
+
 	return cmd
 }
 
@@ -193,11 +204,13 @@ func (a *app) completePlugins(kind string, others ...string) cobra.CompletionFun
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveError
 		}
+
 		known, err := a.knownPlugins(s)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveError
 		}
 		defer func() { _ = closeInTime(cmd.Context(), known.Close) }()
+
 		names := slices.Clone(others)
 		for _, k := range known.kinds() {
 			if k.name != kind {
@@ -207,6 +220,7 @@ func (a *app) completePlugins(kind string, others ...string) cobra.CompletionFun
 				names = append(names, e.Name)
 			}
 		}
+
 		return names, cobra.ShellCompDirectiveNoFileComp
 	}
 }
@@ -252,14 +266,17 @@ func flagError(cmd *cobra.Command, err error) error {
 		}
 		return usagef("--%s: %s", invalid.GetFlag().Name, text)
 	}
+
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) || unknown.GetSpecifiedName() == "" || len(unknown.GetSpecifiedName()) == 1 {
 		return &operate.Error{Code: exitUsage, Err: err}
 	}
+
 	var names []string
 	collect := func(f *pflag.Flag) { names = append(names, "--"+f.Name) }
 	cmd.Flags().VisitAll(collect)
 	cmd.InheritedFlags().VisitAll(collect)
+
 	word := "--" + unknown.GetSpecifiedName()
 	if other := otherFlags[strings.ReplaceAll(word, "_", "-")]; slices.Contains(names, other) {
 		return usagef("unknown flag %s; did you mean %q?", word, other)
@@ -291,6 +308,7 @@ func arguments(least, most int, what string) cobra.PositionalArgs {
 		if cmd.HasAvailableSubCommands() && len(args) > 0 {
 			return unknownCommand(cmd, args[0])
 		}
+
 		switch {
 		case len(args) < least:
 			return usagef("%s requires %s", cmd.CommandPath(), what)
@@ -310,6 +328,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 			names = append(names, c.Name())
 		}
 	}
+
 	if hint := suggest.DidYouMean(name, names); hint != "" {
 		return usagef("unknown command %q for %s%s", name, cmd.CommandPath(), hint)
 	}

@@ -50,15 +50,18 @@ func TestHelpFitsTheScreen(t *testing.T) {
 		if c.Short == "" {
 			t.Errorf("%s has no description", c.CommandPath())
 		}
+
 		for line := range strings.Lines(c.UsageString()) {
 			if len(strings.TrimSpace(line)) > helpWidth {
 				t.Errorf("help of %s has the line %q", c.CommandPath(), line)
 			}
 		}
+
 		for _, sub := range c.Commands() {
 			walk(sub)
 		}
 	}
+
 	a := &app{}
 	root := a.root()
 	root.InitDefaultHelpCmd()

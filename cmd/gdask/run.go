@@ -66,16 +66,20 @@ func (a *app) runCommand() *cobra.Command {
 				}
 				return &programEnd{exitNotExecutable}
 			}
+
 			if err := operate.CheckOutput("--report", r.report); err != nil { // fail now, not after hours of work
 				return err
 			}
+
 			s, err := a.loadCluster(cmd.Flags())
 			if err != nil {
 				return err
 			}
+
 			r.path = path
 			r.args = args
 			r.showsOutput = showsOutput(&s.Options)
+
 			return service.WithPidFile(pidFile, func() error {
 				return a.withCluster(cmd.Context(), s, false, func(lc *cluster.LocalCluster) error {
 					return r.run(cmd.Context(), lc)
@@ -83,6 +87,7 @@ func (a *app) runCommand() *cobra.Command {
 			})
 		},
 	}
+
 	f := cmd.Flags()
 	f.SetInterspersed(false) // arguments after the program belong to it
 	addClusterFlags(f, &pidFile)
@@ -98,6 +103,7 @@ type programRun struct {
 	args     []string // including the program name
 	progress bool
 	report   string
+
 	// showsOutput is true if the cluster already writes task output to this terminal, so
 	// the program does not have to.
 	showsOutput bool
@@ -121,15 +127,18 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 		Stderr:    safetext.Raw(r.app.err),
 		WaitDelay: outputDelay,
 	}
+
 	env := clientVariables(address, lc.Security())
 	if r.showsOutput {
 		env[wire.OutputShownEnv] = address
 	}
 	cmd.Env = process.WithOverrides(r.app.environ, env)
+
 	end, err := r.observe(ctx, lc, cmd)
 	if err != nil {
 		return err
 	}
+
 	signals := catchSignals()
 	started := cmd.Start()
 	if started == nil {
@@ -138,9 +147,11 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 		stop()
 	}
 	signals.release()
+
 	if err := end(); err != nil {
 		_, _ = safetext.Fprintf(r.app.err, "gdask: %v\n", err)
 	}
+
 	if started != nil {
 		_, _ = safetext.Fprintf(r.app.err, "gdask: %v\n", started)
 		return &programEnd{exitNotExecutable}
@@ -148,6 +159,7 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	if code := exitCode(cmd.ProcessState); code != exitOK {
 		return &programEnd{code}
 	}
+
 	return nil
 }
 
@@ -160,6 +172,7 @@ func clientVariables(address string, o security.Options) map[string]string {
 	if shares, set := os.LookupEnv(sharedmemory.Env); set { // may come from the configuration
 		env[sharedmemory.Env] = shares
 	}
+
 	for name, value := range map[string]string{
 		"CA_FILE":      o.CAFile,
 		"CLIENT__CERT": o.Client.Cert,
@@ -169,6 +182,7 @@ func clientVariables(address string, o security.Options) map[string]string {
 			env["DASK_DISTRIBUTED__COMM__TLS__"+name] = value
 		}
 	}
+
 	return env
 }
 
@@ -178,10 +192,12 @@ func (r *programRun) observe(ctx context.Context, lc *cluster.LocalCluster, cmd 
 	if !r.progress && r.report == "" {
 		return func() error { return nil }, nil
 	}
+
 	since := time.Now()
 	ctx = context.WithoutCancel(ctx) // signals are meant for the program
 	start, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+
 	c, err := gdask.NewClient(start, lc, gdask.ClientOptions{
 		Name:       "run",
 		NotDefault: true,
@@ -191,15 +207,18 @@ func (r *programRun) observe(ctx context.Context, lc *cluster.LocalCluster, cmd 
 	if err != nil {
 		return nil, err
 	}
+
 	if r.report != "" {
 		if _, err := c.Admin().StartTaskStream(start); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 	}
+
 	stopProgress := func() {}
 	if r.progress {
 		stopProgress = r.showProgress(ctx, c.Admin(), cmd)
 	}
+
 	return func() error {
 		stopProgress()
 		return errors.Join(r.writeReport(ctx, c.Admin(), since), c.Close())
@@ -216,9 +235,11 @@ func (r *programRun) showProgress(ctx context.Context, a gdask.Admin, cmd *exec.
 			cmd.Stdout = d
 		}
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	var showing sync.WaitGroup
 	showing.Go(func() { _ = operate.ShowTasks(ctx, a, d, true) }) // fails if the program shuts down the cluster
+
 	return func() {
 		cancel()
 		showing.Wait()
@@ -230,8 +251,10 @@ func (r *programRun) writeReport(ctx context.Context, a gdask.Admin, since time.
 	if r.report == "" {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
+
 	page, err := a.PerformancePage(ctx, since, strings.Join(r.args, " "))
 	if err == nil {
 		err = os.WriteFile(r.report, []byte(page), 0o644)

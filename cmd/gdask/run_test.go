@@ -24,14 +24,17 @@ func computeAndExit(ctx context.Context, code string) error {
 	if err != nil {
 		return err
 	}
+
 	result, err := double.Submit(c, 21).Result(ctx)
 	if err != nil {
 		return err
 	}
 	fmt.Println("the cluster says", result)
+
 	if code == "shutdown" {
 		return c.Admin().Shutdown(ctx)
 	}
+
 	n, err := strconv.Atoi(code)
 	if err = errors.Join(err, c.Close()); err == nil {
 		os.Exit(n)
@@ -60,6 +63,7 @@ func userProgram(t *testing.T, code string) []string {
 func TestRunStartsAClusterForAProgram(t *testing.T) {
 	report := filepath.Join(t.TempDir(), "report.html")
 	c := spawnRun(t, []string{"--progress", "--report", report}, userProgram(t, "7")...)
+
 	c.ends(t, 7)
 	if c.out.String() != "the cluster says 42\n" {
 		t.Errorf("standard output has %q", c.out)
@@ -94,14 +98,17 @@ func TestSignalsGoToTheProgram(t *testing.T) {
 func TestSignalsWaitForTheProgram(t *testing.T) {
 	signals := catchSignals()
 	defer signals.release()
+
 	if err := syscall.Kill(os.Getpid(), syscall.SIGUSR1); err != nil {
 		t.Fatal(err)
 	}
+
 	program := programWithin(t, patience, "sleep", "600")
 	if err := program.Start(); err != nil {
 		t.Fatal(err)
 	}
 	defer signals.passTo(t.Context(), program.Process)()
+
 	_ = program.Wait() // ProcessState has the details
 	if code := exitCode(program.ProcessState); code != 128+int(syscall.SIGUSR1) {
 		t.Errorf("the program ended with %s", program.ProcessState)
@@ -127,6 +134,7 @@ func TestProcessesThatAProgramLeavesDoNotDelayTheEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.ends(t, 3)
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Errorf("the process that was left behind: %v", err)

@@ -41,6 +41,7 @@ func (c caughtSignals) passTo(ctx context.Context, program *os.Process) (stop fu
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
+
 		cancelled := ctx.Done()
 		for {
 			select {
@@ -56,6 +57,7 @@ func (c caughtSignals) passTo(ctx context.Context, program *os.Process) (stop fu
 			}
 		}
 	}()
+
 	return func() {
 		close(done)
 		<-ended

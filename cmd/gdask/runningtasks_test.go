@@ -34,6 +34,7 @@ var countedParent = gdask.Func[int]("cmdtest.countedParent", func(ctx context.Co
 	if err := noteRun(dir); err != nil {
 		return 0, err
 	}
+
 	c, err := gdask.TaskClient(ctx)
 	if err != nil {
 		return 0, err
@@ -46,6 +47,7 @@ func TestTasksRunOnceWhileTheSchedulerIsKilled(t *testing.T) {
 	testprofile.EnablePolicies(t) // stealing must not repeat a task either
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
+
 	s := startSession(ctx, t, "tcp")
 	check := func(err error) {
 		t.Helper()
@@ -53,16 +55,19 @@ func TestTasksRunOnceWhileTheSchedulerIsKilled(t *testing.T) {
 			t.Fatalf("%v\n%s\n%s", err, s.scheduler.err, s.workers.err)
 		}
 	}
+
 	dir := t.TempDir()
 	open := openGate(t)
 	child := testgate.New(t)
 	middle := testgate.New(t)
 	parent := countedParent.Submit(s.client, dir, child.Address())
 	child.Await(t)
+
 	chain := countedAtGate.Submit(s.client, 0, dir, open)
 	chain = countedAtGate.Submit(s.client, chain, dir, middle.Address())
 	chain = countedAtGate.Submit(s.client, chain, dir, open)
 	middle.Await(t)
+
 	for _, g := range []*testgate.Gate{middle, child} { // the child runs through the first outage and finishes in the second
 		check(gdask.Publish(ctx, s.client, g.Address(), []*gdask.Future[int]{chain})) // the response waits for the journal
 		s.scheduler.signal(t, syscall.SIGKILL)
@@ -73,6 +78,7 @@ func TestTasksRunOnceWhileTheSchedulerIsKilled(t *testing.T) {
 			t.Fatalf("got %d, %v\n%s\n%s", n, err, s.scheduler.err, s.workers.err)
 		}
 	}
+
 	n, err := parent.Result(ctx)
 	check(err)
 	if runs, err := filepath.Glob(filepath.Join(dir, "run-*")); err != nil || n != 101 || len(runs) != 5 {

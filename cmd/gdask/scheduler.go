@@ -46,11 +46,13 @@ func (a *app) schedulerCommand() *cobra.Command {
 			if err := refuseJupyter(cmd.Flags()); err != nil {
 				return err
 			}
+
 			if noDashboard {
 				if err := switchDashboardOff(cmd.Flags()); err != nil {
 					return err
 				}
 			}
+
 			exitsWithParent := os.Getenv(process.LifelineEnv) != ""
 			a.complete = func(s *settings.Settings) error {
 				s.Options.Scheduler.DisableJournal = s.Options.Scheduler.DisableJournal || exitsWithParent
@@ -59,20 +61,24 @@ func (a *app) schedulerCommand() *cobra.Command {
 				}
 				return nil
 			}
+
 			s, err := a.load(cmd.Flags(), settings.SchedulerFlagKeys())
 			if err == nil {
 				s, err = a.check(s, func(s *settings.Settings) error {
 					return errors.Join(s.CheckCertificates(security.Scheduler), s.CheckJournal(false))
 				})
 			}
+
 			if err != nil {
 				return err
 			}
+
 			ctx, stop, err := service.EndWithParent(cmd.Context())
 			if err != nil {
 				return err
 			}
 			defer stop()
+
 			return service.WithPidFile(pidFile, func() error {
 				return a.start(ctx, s, func(s *settings.Settings, started func()) error {
 					return a.runScheduler(ctx, s, file, started)
@@ -80,6 +86,7 @@ func (a *app) schedulerCommand() *cobra.Command {
 			})
 		},
 	}
+
 	f := cmd.Flags()
 	settings.AddListenFlags(f)
 	settings.AddPluginDirFlag(f)
@@ -104,35 +111,44 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	if err != nil {
 		return err
 	}
+
 	log := a.logger(set)
 	if set.HasTemporaryCertificates() {
 		if err := keepCertificates(&all, log); err != nil {
 			return err
 		}
 	}
+
 	o, err := all.SchedulerOptions()
 	if err != nil {
 		return err
 	}
+
 	reader := graphReader(set, log)
 	defer func() { err = errors.Join(err, closeInTime(ctx, reader.Close)) }()
+
 	classes, err := a.newWorkerClasses(set)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, closeInTime(ctx, classes.Close)) }()
+
 	o.GraphReader = reader
 	o.Logger = log.Named("scheduler")
 	o.Transports = classes.Transports()
+
 	s, err := cluster.NewScheduler(o) //nolint:contextcheck // each request has its own context
 	if err != nil {
 		return field.Within("Scheduler", err)
 	}
+
 	start, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+
 	if err := s.Start(start); err != nil {
 		return field.Within("Scheduler", err)
 	}
+
 	started()
 	withdraw, err := cluster.Publish(start, s, o.Security)
 	if err != nil {
@@ -143,26 +159,31 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	defer func() {
 		err = errors.Join(err, stopScheduler(ctx, s, cmp.Or(all.Worker.DeathTimeout, worker.DefaultDeathTimeout)))
 	}()
+
 	if file != "" {
 		if err := writeSchedulerFile(start, s, file, o.Security); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, os.Remove(file)) }() // first, while the next scheduler still waits for this one
 	}
+
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
 	if scheduler.NeedsToken(o.Transports, o.Security, s.Address()) || o.Transports.IsReadable(s.Address()) {
 		_, _ = fmt.Fprintf(a.out, "Run programs on this cluster %s",
 			howToConnect(o.Transports, s.Address(), o.Security, ""))
 	}
+
 	if link := s.DashboardLink(); link != "" {
 		_, _ = fmt.Fprintf(a.out, "Dashboard at: %s\n", link)
 	}
 	defer service.FreeMemoryWhenQuiet(ctx)()
 	defer service.LimitHeapGrowth(ctx)()
+
 	select {
 	case <-ctx.Done():
 	case <-s.Done():
 	}
+
 	return nil
 }
 
@@ -182,6 +203,7 @@ func writeSchedulerFile(ctx context.Context, s *scheduler.Scheduler, file string
 	if err != nil {
 		return err
 	}
+
 	if !o.HasCertificates() && !o.AllowUnauthenticated {
 		if o.Token, err = o.ReadOrCreateToken(); err != nil {
 			return err

@@ -27,10 +27,12 @@ func TestSharedMemoryCanBeSwitchedOffForAllWorkers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	file := filepath.Join(t.TempDir(), "cluster.yaml")
 	if err := os.WriteFile(file, []byte("cluster: {shared-memory: false}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, c := range map[string]struct {
 		variable string
 		flags    []string
@@ -47,11 +49,13 @@ func TestSharedMemoryCanBeSwitchedOffForAllWorkers(t *testing.T) {
 					cmd.Env = append(cmd.Env, sharedmemory.Env+c.variable)
 				}
 			}, append(c.flags, "--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none")...)
+
 			scheduler := cluster.out.await(t, "Scheduler at:", cluster.done)
 			cluster.out.await(t, "Interrupt (Ctrl-C)", cluster.done)
 			if got := readsAtAnotherWorker(t, strings.TrimSpace(scheduler)); got != c.shares {
 				t.Errorf("a worker maps files: %v, want %v", got, c.shares)
 			}
+
 			cluster.signal(t, syscall.SIGTERM)
 			cluster.ends(t, exitOK)
 		})
@@ -62,15 +66,19 @@ func TestSharedMemoryCanBeSwitchedOffForAllWorkers(t *testing.T) {
 // whether it used shared memory.
 func readsAtAnotherWorker(t *testing.T, scheduler string) bool {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	client := connect(t, ctx, scheduler)
 	defer func() { _ = client.Close() }()
+
 	threads, err := client.Admin().NThreads(ctx)
 	workers := slices.Collect(maps.Keys(threads))
 	if err != nil || len(workers) != 2 {
 		t.Fatalf("workers %q: %v", workers, err)
 	}
+
 	value := largeValue.With(gdask.Options{Workers: workers[:1]}).Submit(client, 10<<20)
 	mapped, err := mapsFiles.With(gdask.Options{Workers: workers[1:]}).Submit(client, value).Result(ctx)
 	if err != nil {

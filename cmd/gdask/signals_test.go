@@ -45,23 +45,28 @@ func spawn(t *testing.T, args ...string) *child {
 // spawnChanged applies change to the command and starts it.
 func spawnChanged(t *testing.T, change func(cmd *exec.Cmd), args ...string) *child {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := &child{cmd: exec.Command(self, args...), out: new(transcript), err: new(transcript), done: make(chan struct{})}
 	c.cmd.Env = environ(t, commandEnv+"=1", "GORACE=atexit_sleep_ms=0", "XDG_RUNTIME_DIR="+os.Getenv("XDG_RUNTIME_DIR"))
 	c.cmd.Stdout = c.out
 	c.cmd.Stderr = c.err
 	c.cmd.WaitDelay = time.Second
 	change(c.cmd)
+
 	if err := c.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	go func() {
 		_ = c.cmd.Wait() // ProcessState has the details
 		close(c.done)
 	}()
+
 	t.Cleanup(func() {
 		_ = c.cmd.Process.Kill()
 		<-c.done
@@ -79,6 +84,7 @@ func (c *child) signal(t *testing.T, s os.Signal) {
 // ends waits for the command to exit and checks the exit code.
 func (c *child) ends(t *testing.T, code int) {
 	t.Helper()
+
 	select {
 	case <-c.done:
 	case <-time.After(patience):
@@ -95,9 +101,11 @@ func TestSignalsEndTheSchedulerInOrder(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "scheduler.json")
 			c := spawn(t, "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)
 			c.out.await(t, "Scheduler at:", c.done)
+
 			if _, err := os.Stat(file); err != nil {
 				t.Fatal(err)
 			}
+
 			c.signal(t, s)
 			c.ends(t, exitOK)
 			if _, err := os.Stat(file); !os.IsNotExist(err) {
@@ -117,14 +125,17 @@ func TestInterruptEndsWorkerProcesses(t *testing.T) {
 	c.out.await(t, "Interrupt (Ctrl-C)", c.done)
 	compute(t, address, 2)
 	c.signal(t, syscall.SIGINT)
+
 	c.ends(t, exitOK)
 	if got := c.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
 	}
+
 	workers := pids(t, c.out.String())
 	if len(workers) != 2 {
 		t.Fatalf("%v in\n%s", workers, c.out)
 	}
+
 	for _, pid := range workers {
 		if err := syscall.Kill(pid, 0); !errors.Is(err, syscall.ESRCH) {
 			t.Errorf("the worker process %d lives on: %v", pid, err)
@@ -139,28 +150,35 @@ func TestSecondInterruptKills(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = ln.Close() }()
+
 	if err := ln.(*net.TCPListener).SetDeadline(time.Now().Add(patience)); err != nil {
 		t.Fatal(err)
 	}
+
 	c := spawn(t, "--no-processes", "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none")
 	address := c.out.await(t, "Scheduler at:", c.done)
 	c.out.await(t, "Interrupt (Ctrl-C)", c.done)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	client := connect(t, ctx, address)
 	defer func() { _ = client.Close() }() // the scheduler gets killed
+
 	f := stubborn.Submit(client, ln.Addr().String())
 	running, err := ln.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = running.Close() }()
+
 	c.signal(t, syscall.SIGINT)
 	c.err.await(t, "gdask: shutting down; interrupt again to kill", c.done)
+
 	waiting := c.err.await(t, "waiting for workers to exit", c.done) // logged after a second, so the next signal is not ignored
 	if !strings.Contains(waiting, "cmdtest.stubborn") {
 		t.Errorf("it does not say which task is waited for: %s", waiting)
 	}
+
 	c.signal(t, syscall.SIGINT)
 	c.ends(t, 130)
 	if !strings.Contains(c.err.String(), "gdask: killed by a second interrupt") {
@@ -172,6 +190,7 @@ func TestSecondInterruptKills(t *testing.T) {
 // pids returns the worker pids listed in a cluster's banner.
 func pids(t *testing.T, banner string) []int {
 	t.Helper()
+
 	var all []int
 	for _, m := range regexp.MustCompile(`\(process (\d+)\)`).FindAllStringSubmatch(banner, -1) {
 		n, err := strconv.Atoi(m[1])

@@ -35,9 +35,11 @@ func (a *app) sshCommand() *cobra.Command {
 				}
 				hosts = append(hosts, hostsOf(string(text))...)
 			}
+
 			if len(hosts) == 0 {
 				return usagef("gdask ssh requires at least one host, as an argument or in --hostfile")
 			}
+
 			a.complete = func(s *settings.Settings) error { return useHosts(&s.Options, hosts) }
 			s, err := a.loadCluster(cmd.Flags())
 			if err != nil {
@@ -46,14 +48,17 @@ func (a *app) sshCommand() *cobra.Command {
 			return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s, nil) })
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&hostFile, "hostfile", "", "`file` listing additional hosts, one per line")
 	addClusterFlags(f, &pidFile)
 	f.Lookup("n-workers").Usage = "number of workers (default one per host)"
 	f.Lookup("threads-per-worker").Usage = "number of tasks each worker runs concurrently (default the host's number of cores)"
+
 	for _, name := range []string{"cluster", "processes", "no-processes"} {
 		_ = f.MarkHidden(name) // fails only for unknown flags
 	}
+
 	return cmd
 }
 
@@ -73,6 +78,7 @@ func useHosts(o *cluster.LocalOptions, hosts []string) error {
 		return usagef("gdask ssh conflicts with cluster.manager %q; remove that key or use gdask --cluster=%[1]s",
 			o.Manager)
 	}
+
 	o.Manager = ssh.Name
 	m := o.Plugins.Managers[ssh.Name]
 	config := map[string]any{}
@@ -80,6 +86,7 @@ func useHosts(o *cluster.LocalOptions, hosts []string) error {
 	config["hosts"] = hosts
 	m.Config = config
 	o.Plugins.Managers[ssh.Name] = m
+
 	if o.Workers == 0 && o.Adapt == nil {
 		o.Workers = len(hosts)
 	}

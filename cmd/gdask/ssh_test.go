@@ -16,6 +16,7 @@ func TestHostsBecomeWorkers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	hosts := sshtest.Start(t, 2)
 	config, err := json.Marshal(map[string]any{"plugins": map[string]any{"cluster": map[string]any{"ssh": map[string]any{
 		"config": map[string]any{"connect-options": hosts.Options},
@@ -23,6 +24,7 @@ func TestHostsBecomeWorkers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := write(t, "gdask.json", string(config))
 	list := write(t, "hosts", "# more of them\n"+hosts.Names[1]+" # the last\n")
 	c := begin(t, environ(t), "ssh", "--config", file, "--hostfile", list,
@@ -31,6 +33,7 @@ func TestHostsBecomeWorkers(t *testing.T) {
 	c.says(t, "Worker 1:")
 	compute(t, address, 1)
 	command(t, environ(t), "workers", address).want(t, exitOK, "running")
+
 	c.close(t)
 	if got := c.err.String(); strings.Count(got, "interrupt again to kill") != 1 {
 		t.Errorf("workers give the advice about interrupts, too:\n%s", got)
@@ -43,6 +46,7 @@ func TestASchedulerForHostsListensForOtherMachines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o := &s.Options
 	if err := useHosts(o, []string{"node1", "node2"}); err != nil || o.Host != "0.0.0.0" || o.Workers != 2 || o.Manager != "ssh" {
 		t.Errorf("host %q, %d workers by %q, %v", o.Host, o.Workers, o.Manager, err)
@@ -61,9 +65,11 @@ func TestAShellGetsWhatProgramsNeedToConnect(t *testing.T) {
 	address := c.says(t, "Scheduler at:")
 	r := command(t, environ(t), "env", address)
 	r.want(t, exitOK, "export GDASK_SCHEDULER_ADDRESS='"+address+"'")
+
 	shell := exec.CommandContext(t.Context(),
 		"sh", "-c", r.out+"\n"+`echo "$DASK_SCHEDULER_ADDRESS $DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY"`)
 	shell.Env = os.Environ()
+
 	out, err := shell.Output()
 	if err != nil || !strings.HasPrefix(string(out), address+" -----BEGIN ") ||
 		!strings.HasSuffix(string(out), "PRIVATE KEY-----\n\n") {

@@ -12,10 +12,12 @@ import (
 // differ between user and system units.
 func unitLines(t *testing.T, path string) []string {
 	t.Helper()
+
 	text, err := os.ReadFile(filepath.Join(checkout(t), "examples", "systemd", path))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool {
 		return slices.ContainsFunc([]string{"#", "Description=", "User=", "ExecSearchPath="},
 			func(prefix string) bool { return strings.HasPrefix(line, prefix) })
@@ -30,6 +32,7 @@ func TestUnitsOfSystemdAgree(t *testing.T) {
 			t.Errorf("the units %s differ between user and system:\n%s\n\n%s",
 				name, strings.Join(user, "\n"), strings.Join(system, "\n"))
 		}
+
 		// Without these, systemd would signal all processes, kill them while they save
 		// their tasks, or restart them after gdask stop.
 		for _, must := range []string{"KillMode=mixed", "TimeoutStopSec=2min", "Restart=on-failure"} {

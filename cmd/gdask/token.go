@@ -28,6 +28,7 @@ func (a *app) tokenCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			token, err := tokenOf(address, o)
 			if err == nil && readOnly {
 				token = security.ReadOnlyToken(token)
@@ -35,13 +36,16 @@ func (a *app) tokenCommand() *cobra.Command {
 			} else if security.IsReadOnlyToken(token) {
 				err = &security.ReadOnlyError{Operation: "printing the full token"}
 			}
+
 			if err != nil {
 				return err
 			}
+
 			_, err = fmt.Fprintln(a.out, token)
 			return err
 		},
 	}
+
 	q.AddTo(a.operator(), cmd)
 	cmd.Flags().BoolVar(&readOnly, "read-only", false, "print the read-only token")
 	return cmd

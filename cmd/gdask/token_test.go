@@ -50,6 +50,7 @@ func TestTheReadOnlyTokenShowsAClusterAndChangesNothing(t *testing.T) {
 
 func checkReadOnlyCommands(t *testing.T, address, readOnly, token, failedKey string) {
 	t.Helper()
+
 	ask := func(line string, code int, part string) {
 		t.Helper()
 		got := command(t, environ(t, security.TokenEnv+"="+readOnly), strings.Fields(strings.Replace(line, "@", address, 1))...)
@@ -58,6 +59,7 @@ func checkReadOnlyCommands(t *testing.T, address, readOnly, token, failedKey str
 			t.Errorf("gdask %s shows the token:\n%s%s", line, got.out, got.err)
 		}
 	}
+
 	for line, part := range map[string]string{
 		"status @":               ", 1 client\n",
 		"workers --json @":       `"running"`,
@@ -71,6 +73,7 @@ func checkReadOnlyCommands(t *testing.T, address, readOnly, token, failedKey str
 	} {
 		ask(line, exitOK, part)
 	}
+
 	file := filepath.Join(t.TempDir(), "out")
 	for line, operation := range map[string]string{
 		"scale @ 2":                     `"scale"`,
@@ -91,6 +94,7 @@ func checkReadOnlyCommands(t *testing.T, address, readOnly, token, failedKey str
 
 func checkReadOnlyProgram(t *testing.T, address, readOnly string) {
 	t.Helper()
+
 	ctx := t.Context()
 	c, err := gdask.NewClient(ctx, address, gdask.ClientOptions{NotDefault: true, Security: security.Options{Token: readOnly}})
 	if err != nil {
@@ -102,6 +106,7 @@ func checkReadOnlyProgram(t *testing.T, address, readOnly string) {
 	if held, err := c.Admin().HasWhat(ctx); err != nil || len(held) != 1 {
 		t.Errorf("HasWhat: %v, %v", held, err)
 	}
+
 	_, submitErr := double.Submit(c, 21).Result(ctx)
 	_, stackErr := c.Admin().CallStack(ctx)
 	for name, err := range map[string]error{
@@ -113,6 +118,7 @@ func checkReadOnlyProgram(t *testing.T, address, readOnly string) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
@@ -120,6 +126,7 @@ func checkReadOnlyProgram(t *testing.T, address, readOnly string) {
 
 func checkReadOnlyDashboard(t *testing.T, dashboard, readOnly, token, failedKey string) {
 	t.Helper()
+
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for path, want := range map[string]int{
 		"/status":                           http.StatusOK,
@@ -135,10 +142,12 @@ func checkReadOnlyDashboard(t *testing.T, dashboard, readOnly, token, failedKey 
 			t.Fatal(err)
 		}
 		request.SetBasicAuth("", readOnly)
+
 		response, err := client.Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		body, err := io.ReadAll(response.Body)
 		if err = errors.Join(err, response.Body.Close()); err != nil || response.StatusCode != want ||
 			strings.Contains(string(body), token) {

@@ -39,6 +39,7 @@ func (a *app) versionCommand() *cobra.Command {
 			return err
 		},
 	}
+
 	addJSONFlag(cmd.Flags(), &asJSON)
 	return cmd
 }
@@ -82,6 +83,7 @@ func (b build) String() string {
 			commit += ", with uncommitted changes"
 		}
 	}
+
 	return fmt.Sprintf("gdask %s (sdk %s, %s, %s/%s)\ncommit: %s\nDask:   %s and newer; tested up to %s\n",
 		b.Version, b.SDK, b.Go, b.OS, b.Arch, commit, b.Dask.Oldest, b.Dask.NewestTested)
 }
@@ -108,12 +110,14 @@ func describeBuild(version string, info *debug.BuildInfo) build {
 	if info == nil {
 		return b
 	}
+
 	if parts := pseudoVersion().FindStringSubmatch(info.Main.Version); parts != nil {
 		b.Commit = parts[2]
 		b.CommitTime = parseTime("20060102150405", parts[1])
 		modified := strings.HasSuffix(info.Main.Version, "+dirty")
 		b.Modified = &modified
 	}
+
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
@@ -125,6 +129,7 @@ func describeBuild(version string, info *debug.BuildInfo) build {
 			b.Modified = &modified
 		}
 	}
+
 	return b
 }
 

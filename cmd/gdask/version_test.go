@@ -16,6 +16,7 @@ import (
 func TestTheVersionIsPrinted(t *testing.T) {
 	r := command(t, environ(t), "version")
 	r.want(t, exitOK)
+
 	first, rest, _ := strings.Cut(r.out, "\n")
 	if !regexp.MustCompile(`^gdask \S+ \(sdk \d+\.\d+\.\d+, go\S+, \w+/\w+\)$`).MatchString(first) || r.err != "" {
 		t.Errorf("printed %q and %q; scripts read the first line", r.out, r.err)
@@ -23,9 +24,11 @@ func TestTheVersionIsPrinted(t *testing.T) {
 	if !strings.Contains(rest, "commit: ") || !strings.Contains(rest, wire.OldestDask) {
 		t.Errorf("%q lacks the commit or the oldest release of Dask", rest)
 	}
+
 	var got build
 	j := command(t, environ(t), "version", "--json")
 	j.want(t, exitOK)
+
 	if err := json.Unmarshal([]byte(j.out), &got); err != nil {
 		t.Fatal(err)
 	}
@@ -44,6 +47,7 @@ func TestTheVersionNamesItsCommit(t *testing.T) {
 			{Key: "vcs.modified", Value: modified},
 		}
 	}
+
 	for name, c := range map[string]struct {
 		version string // from the linker or the module
 		info    *debug.BuildInfo

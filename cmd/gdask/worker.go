@@ -42,11 +42,13 @@ func (a *app) workerCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			ctx, stop, err := service.EndWithParent(cmd.Context())
 			if err != nil {
 				return err
 			}
 			defer stop()
+
 			for {
 				found, err := o.findScheduler(ctx, a, s, args)
 				if err == nil {
@@ -58,13 +60,16 @@ func (a *app) workerCommand() *cobra.Command {
 			}
 		},
 	}
+
 	f := cmd.Flags()
 	o.addTo(f)
 	addGroup(f, "Workers", settings.AddWorkerFlags)
 	addGroup(f, "Security", settings.AddTLSFlags)
+
 	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) {
 		service.AddPidFlag(f, &o.pidFile)
 	})
+
 	return cmd
 }
 
@@ -75,25 +80,31 @@ func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *sched
 	if err != nil {
 		return err
 	}
+
 	classes, err := a.newWorkerClasses(s)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, closeInTime(ctx, classes.Close)) }()
 	defer service.FreeMemoryWhenQuiet(ctx)()
+
 	if s.Options.Scheduler.Programs.Senders == options.Nobody {
 		if err := a.refuseClientCode(ctx, classes, plan.class, plan.workers); err != nil {
 			return err
 		}
 	}
+
 	starting, stop := found.UntilReplaced(ctx)
 	defer stop()
+
 	running := make([]worker.Handle, len(plan.workers))
 	for i := range running {
 		if found.Path != "" {
 			plan.workers[i].SchedulerFile, _ = filepath.Abs(found.Path) // a plugin has another working directory
 		}
+
 		running[i], err = a.startWorker(starting, classes, plan.class, plan.workers[i])
+
 		switch {
 		case err != nil && ctx.Err() != nil: // an interrupt is not a failure
 			return waitForWorkers(ctx, running[:i])
@@ -104,8 +115,10 @@ func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *sched
 		case err != nil:
 			return err
 		}
+
 		_, _ = fmt.Fprintf(a.out, "Worker at: %s (process %d)\n", running[i].Address(), running[i].Pid())
 	}
+
 	stop()
 	return waitForWorkers(ctx, running)
 }
@@ -133,14 +146,17 @@ func (a *app) startWorker(
 	limit := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	e, err := classes.Resolve(class)
 	if err != nil {
 		return nil, err
 	}
+
 	defer logs.WhenSlow(min(3*time.Second, limit/10), func() {
 		_, _ = fmt.Fprintf(a.err, "gdask: no worker has joined scheduler %s yet; retrying for up to %v\n",
 			o.Scheduler, limit)
 	})()
+
 	w, err := classes.StartWorker(ctx, class, e.Name == worker.Threadpool, o)
 	switch {
 	case err == nil:

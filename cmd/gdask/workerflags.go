@@ -70,6 +70,7 @@ func (o *workerCommandFlags) deathTimeout() (time.Duration, error) {
 	if o.death == "" {
 		return 0, nil
 	}
+
 	d, err := units.ParseDuration(o.death)
 	if err != nil || d < 0 {
 		return 0, usagef("invalid --death-timeout %q: must be a duration such as 60s, or a number of seconds", o.death)
@@ -83,12 +84,15 @@ func (o *workerCommandFlags) findScheduler(ctx context.Context, a *app, s *setti
 	if len(args) == 1 && o.file != "" {
 		return nil, usagef("ADDRESS and --scheduler-file are mutually exclusive")
 	}
+
 	death, err := o.deathTimeout()
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(death, s.Options.Worker.DeathTimeout, worker.DefaultDeathTimeout))
 	defer cancel()
+
 	f, err := schedulerfile.Locate(ctx, strings.Join(args, ""), o.file, a.getenv)
 	if err != nil {
 		return nil, err
@@ -97,10 +101,12 @@ func (o *workerCommandFlags) findScheduler(ctx context.Context, a *app, s *setti
 		return nil, usagef("gdask worker requires a scheduler address, such as tcp://127.0.0.1:%d, or --scheduler-file",
 			defaultPort)
 	}
+
 	s.Options.Worker.Security = s.Options.Security.ForWorkers().WithDefaults(f.Security.ForWorkers())
 	if !s.Options.Worker.Security.HasCertificates() {
 		return f, s.RefuseTemporaryCertificates("gdask worker")
 	}
+
 	return f, nil
 }
 
@@ -115,10 +121,12 @@ func (o *workerCommandFlags) checkAddresses(s *settings.Settings, n int) error {
 		return usagef("--listen-address %q already sets the host and port; remove --host, --interface and --worker-port",
 			o.listen)
 	}
+
 	for flag, a := range map[string]*string{"--listen-address": &o.listen, "--contact-address": &o.contact} {
 		if *a == "" {
 			continue
 		}
+
 		var err error
 		if *a, err = comm.ReadAddress(*a); err == nil && !strings.HasPrefix(*a, "unix://") {
 			_, _, err = comm.SplitHostPort(*a, comm.NoPort)
@@ -127,5 +135,6 @@ func (o *workerCommandFlags) checkAddresses(s *settings.Settings, n int) error {
 			return usagef("%s: %v", flag, err)
 		}
 	}
+
 	return nil
 }

@@ -26,29 +26,36 @@ func (o *workerCommandFlags) plan(s *settings.Settings, address string, l hclog.
 	if err != nil {
 		return nil, err
 	}
+
 	p := &workerPlan{class: cluster.WorkerClass(s.Options.WorkerClass)}
 	if err := o.setClass(p, n); err != nil {
 		return nil, err
 	}
+
 	if err := o.checkAddresses(s, n); err != nil {
 		return nil, err
 	}
+
 	start, err := o.startOptions(s, address, n, threads, m, l)
 	if err != nil {
 		return nil, err
 	}
+
 	ports, err := sharePorts(o.ports.worker, o.ports.nanny, n)
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range n {
 		w := start
 		if n > 1 && o.name != "" {
 			w.Name = fmt.Sprintf("%s-%d", o.name, i)
 		}
+
 		if w.ListenAddress, err = o.listenAddress(s, address, ports[i].worker); err != nil {
 			return nil, err
 		}
+
 		if ports[i].nanny != "" {
 			if w.NannyListen, err = o.listenAddress(s, address, ports[i].nanny); err != nil {
 				return nil, err
@@ -56,6 +63,7 @@ func (o *workerCommandFlags) plan(s *settings.Settings, address string, l hclog.
 		}
 		p.workers = append(p.workers, w)
 	}
+
 	return p, nil
 }
 
@@ -65,24 +73,30 @@ func (o *workerCommandFlags) counts(cores int) (workers, threads int, err error)
 		return 0, 0, usagef("invalid --nthreads %d: must be at least 1, or 0 for the worker's share of the cores",
 			o.threads)
 	}
+
 	threads = o.threads
 	if o.workers == "auto" {
 		c, err := machine.WorkersFor(cores, 0, threads, true)
 		return c.Workers, c.Threads, err
 	}
+
 	if workers, err = strconv.Atoi(o.workers); err != nil {
 		return 0, 0, usagef("invalid --nworkers %q: must be a number or auto", o.workers)
 	}
+
 	if workers < 0 {
 		workers += cores + 1
 	}
+
 	if workers < 1 {
 		return 0, 0, usagef("--nworkers %s leaves no workers on a machine with %d cores; use at least 1, or auto",
 			o.workers, cores)
 	}
+
 	if threads == 0 {
 		threads = max(1, cores/workers)
 	}
+
 	return workers, threads, nil
 }
 
@@ -114,16 +128,19 @@ func (o *workerCommandFlags) startOptions(
 		machine.WarnOfLowered(l, s.Options.MemoryLimit, memory)
 	}
 	m.WarnOfTotal(l, int64(n)*memory)
+
 	options := s.Options.Worker
 	death, err := o.deathTimeout()
 	if err != nil {
 		return worker.StartOptions{}, err
 	}
+
 	options.DeathTimeout = cmp.Or(death, options.DeathTimeout)
 	options.DashboardAddress = cmp.Or(o.dashboard, options.DashboardAddress)
 	if o.noDashboard {
 		options.DashboardAddress = ""
 	}
+
 	return worker.StartOptions{
 		Scheduler:      address,
 		Name:           o.name,
@@ -139,6 +156,7 @@ func (o *workerCommandFlags) listenAddress(s *settings.Settings, scheduler, port
 	if o.listen != "" {
 		return o.listen, nil
 	}
+
 	address, err := s.Options.WorkerAddress(scheduler, port)
 	if err != nil {
 		return "", usagef("%v", err)

@@ -41,6 +41,7 @@ func TestWorkersAndNanniesShareRangesOfPorts(t *testing.T) {
 			}
 			continue
 		}
+
 		if err != nil || !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: %v, %v, want %v", name, got, err, c.want)
 		}
@@ -50,6 +51,7 @@ func TestWorkersAndNanniesShareRangesOfPorts(t *testing.T) {
 // planned returns the worker plan for a command line.
 func planned(t *testing.T, args ...string) (*workerPlan, *settings.Settings, error) {
 	t.Helper()
+
 	var o workerCommandFlags
 	a := &app{environ: environ(t)}
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -57,13 +59,16 @@ func planned(t *testing.T, args ...string) (*workerPlan, *settings.Settings, err
 		add(f)
 	}
 	o.addTo(f)
+
 	if err := f.Parse(args); err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := a.load(f, settings.WorkerFlagKeys())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p, err := o.plan(s, "tcp://127.0.0.1:8786", hclog.NewNullLogger())
 	return p, s, err
 }
@@ -84,6 +89,7 @@ func TestFlagsOfTheWorkerCommandBecomeOptions(t *testing.T) {
 	if p.class != worker.Subprocess || len(p.workers) != 2 {
 		t.Fatalf("%d of %s", len(p.workers), p.class)
 	}
+
 	want := worker.StartOptions{
 		Scheduler:     "tcp://127.0.0.1:8786",
 		Name:          "w-1",
@@ -98,9 +104,11 @@ func TestFlagsOfTheWorkerCommandBecomeOptions(t *testing.T) {
 			Programs:         program.StoreOptions{Size: program.DefaultStoreSize},
 		},
 	}
+
 	want.Preload.Names = []string{"warm-up"}
 	want.Preload.Args = []string{"a", "b"}
 	got := p.workers[1]
+
 	// Covered by another test.
 	got.Memory = nil
 	got.Tuning = worker.Tuning{}
@@ -126,6 +134,7 @@ func TestContradictingWorkerFlagsAreRefused(t *testing.T) {
 			t.Errorf("%v: %v does not say %q", args, err, says)
 		}
 	}
+
 	for _, n := range []string{"auto", "-1"} {
 		if p, _, err := planned(t, "--nworkers="+n); err != nil || len(p.workers) < 1 || p.workers[0].NThreads < 1 {
 			t.Errorf("--nworkers=%s: %+v, %v", n, p, err)

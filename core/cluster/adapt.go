@@ -40,6 +40,7 @@ func (c *LocalCluster) adapt(name string, o *scaling.Adaptive) error {
 	if err := p.adapt(o); err != nil {
 		return fmt.Errorf("cluster %s: %w", c.options.Name, err)
 	}
+
 	c.lookAtLoad()
 	return nil
 }
@@ -49,11 +50,13 @@ func (c *LocalCluster) adapt(name string, o *scaling.Adaptive) error {
 func (p *workerPool) adapt(o *scaling.Adaptive) error {
 	p.scaling.Lock()
 	defer p.scaling.Unlock()
+
 	if o == nil {
 		p.controller.Stop()
 	} else if err := p.controller.Start(*o); err != nil {
 		return err
 	}
+
 	p.nextDecision = time.Time{}
 	p.setAdapting(p.controller.Options())
 	p.apply(pool.Tick{}) // saves the options
@@ -100,6 +103,7 @@ func (c *LocalCluster) followLoad() {
 		if next.IsZero() {
 			timer.Stop() // no pool is adaptive
 		}
+
 		select {
 		case <-timer.C:
 		case <-c.poolsChanged:
@@ -116,15 +120,18 @@ func (c *LocalCluster) followLoad() {
 func (c *LocalCluster) scaleByLoad() (next time.Time) {
 	ctx, cancel := context.WithTimeout(c.ctx, loadTimeout)
 	defer cancel()
+
 	pools := c.allPools()
 	described := make([]state.WorkerPool, len(pools))
 	for i, p := range pools {
 		described[i] = p.describe()
 	}
+
 	loads, err := c.scheduler.PoolLoads(ctx, described)
 	if err != nil && c.ctx.Err() == nil {
 		c.log.Warn("failed to get load from scheduler, keeping current worker count", "error", err)
 	}
+
 	for i, p := range pools {
 		var load *state.PoolLoad
 		if err == nil {
@@ -134,6 +141,7 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 			next = at
 		}
 	}
+
 	return next
 }
 
@@ -143,27 +151,33 @@ func (p *workerPool) describe() state.WorkerPool {
 	d := p.settings.described(p.settings.worker.Scheduler)
 	d.Maximum = s.Target
 	joined := 0
+
 	adopted := map[string]bool{}
 	if p.settings.adopts() {
 		for _, j := range p.settings.earlier.jobs {
 			adopted[j.ID] = true
 		}
 	}
+
 	for _, w := range s.Workers {
 		if w.State == scaling.Retiring || w.State == scaling.Closing {
 			d.Ending = append(d.Ending, w.Name)
 			continue
 		}
+
 		d.Workers = append(d.Workers, w.Name)
 		if adopted[w.Job] {
 			d.Adopted = append(d.Adopted, w.Name)
 		}
+
 		if w.Address != "" {
 			joined++
 		}
 	}
+
 	p.scaling.Lock()
 	defer p.scaling.Unlock()
+
 	if o := p.controller.Options(); o != nil {
 		d.Maximum = p.controller.Maximum()
 		d.TargetDuration = o.TargetDuration
@@ -171,6 +185,7 @@ func (p *workerPool) describe() state.WorkerPool {
 	if s.Paused {
 		d.Maximum = joined // no new workers start until the pool is scaled again
 	}
+
 	return d
 }
 
@@ -179,19 +194,23 @@ func (p *workerPool) describe() state.WorkerPool {
 func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 	p.scaling.Lock()
 	defer p.scaling.Unlock()
+
 	o := p.controller.Options()
 	if o == nil {
 		return time.Time{}
 	}
+
 	now := time.Now()
 	if now.Before(p.nextDecision) {
 		return p.nextDecision
 	}
 	p.nextDecision = now.Add(o.Interval)
+
 	s := p.snapshot()
 	if load == nil || s.Recovering { // recovered tasks are not part of the load yet
 		return p.nextDecision
 	}
+
 	seen := adaptive.Observation{Load: *load, Target: s.Target}
 	for _, w := range s.Workers {
 		switch w.State {
@@ -204,6 +223,7 @@ func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 		case scaling.Retiring, scaling.Closing:
 		}
 	}
+
 	if step := p.controller.Decide(seen); step.Reason != "" {
 		p.apply(pool.Scale{
 			Target:    scaling.Target{Workers: step.Target},
@@ -211,14 +231,17 @@ func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 			Reason:    step.Reason,
 			Automatic: true,
 		})
+
 		if step.Target != s.Target {
 			text := workers.DescribeScale(p.settings.Name, scaling.Target{Workers: step.Target}) + ": " + step.Reason
 			p.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: "adaptive scaling", Text: text})
 		}
+
 		p.logMessage(pool.Log{
 			Level:   pool.Info,
 			Message: fmt.Sprintf("adaptive scaling from %d to %d workers: %s", s.Target, step.Target, step.Reason),
 		})
 	}
+
 	return p.nextDecision
 }

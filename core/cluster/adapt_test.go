@@ -36,6 +36,7 @@ func withMain(t *testing.T) {
 // awaitPool waits until the cluster's only pool satisfies done.
 func awaitPool(ctx context.Context, t *testing.T, c interface{ Pools() []scaling.Pool }, what string, done func(p scaling.Pool) bool) {
 	t.Helper()
+
 	for {
 		p := c.Pools()[0]
 		if done(p) {
@@ -56,10 +57,12 @@ func isSize(n int) func(p scaling.Pool) bool {
 func TestWorkersFollowTheLoad(t *testing.T) {
 	testprofile.EnablePolicies(t) // new workers steal tasks
 	withMain(t)
+
 	for _, manager := range []string{localManagerName, subprocessManagerName} {
 		t.Run(manager, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 			defer cancel()
+
 			c, err := Local(ctx, withProfile(LocalOptions{
 				Manager: manager,
 				Workers: NoWorkers,
@@ -74,6 +77,7 @@ func TestWorkersFollowTheLoad(t *testing.T) {
 					t.Error(err)
 				}
 			}()
+
 			client, err := gdask.NewClient(ctx, c)
 			if err != nil {
 				t.Fatal(err)
@@ -90,19 +94,24 @@ func testFollowingLoad(ctx context.Context, t *testing.T, c *LocalCluster, clien
 	for i := range 30 {
 		results = append(results, heldStamp.Submit(client, i, gate.Address()))
 	}
+
 	for range 3 { // one task per worker
 		gate.Await(t)
 	}
+
 	awaitPool(ctx, t, c, "work for three workers", isSize(3))
 	gate.Open()
+
 	before, err := gdask.Gather(ctx, results)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	scattered, err := gdask.Scatter(ctx, client, []string{"a", "b", "c", "d", "e", "f", "g", "h", "i"}, gdask.ScatterOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	awaitPool(ctx, t, c, "no work, but results", isSize(1))
 	after, err := gdask.Gather(ctx, results)
 	if err != nil || !slices.Equal(before, after) {
@@ -111,12 +120,15 @@ func testFollowingLoad(ctx context.Context, t *testing.T, c *LocalCluster, clien
 	if data, err := gdask.Gather(ctx, scattered); err != nil || strings.Join(data, "") != "abcdefghi" {
 		t.Errorf("scattered data: %q, %v", data, err)
 	}
+
 	for _, f := range results {
 		f.Release()
 	}
+
 	for _, f := range scattered {
 		f.Release()
 	}
+
 	awaitPool(ctx, t, c, "nothing at all", isSize(0))
 	for _, d := range c.Pools()[0].Decisions {
 		if d.Reason == "" || d.To > 3 {
@@ -136,9 +148,11 @@ func TestAdaptAndScale(t *testing.T) {
 				t.Error(err)
 			}
 		}()
+
 		if err := c.Adapt("", &scaling.Adaptive{Minimum: 4, Interval: time.Second}); err != nil {
 			t.Fatal(err)
 		}
+
 		synctest.Wait() // the first decision is immediate
 		if p := c.Pools()[0]; p.Target != 4 || p.Adaptive == nil ||
 			p.Decisions[len(p.Decisions)-1].Reason != "the minimum is 4 workers" {
@@ -153,20 +167,25 @@ func TestAdaptAndScale(t *testing.T) {
 		if err := c.Adapt("cpu", &scaling.Adaptive{}); err == nil || !strings.Contains(err.Error(), `no pool "cpu"`) {
 			t.Errorf("no such pool: %v", err)
 		}
+
 		if err := c.Scale(1); err != nil {
 			t.Fatal(err)
 		}
+
 		<-time.After(time.Minute)
 		if p := c.Pools()[0]; p.Target != 1 || p.Adaptive != nil {
 			t.Errorf("scaled by hand: %+v", p)
 		}
+
 		if err := c.Adapt("", &scaling.Adaptive{Minimum: 3}); err != nil {
 			t.Fatal(err)
 		}
+
 		synctest.Wait()
 		if err := c.Adapt("", nil); err != nil {
 			t.Fatal(err)
 		}
+
 		<-time.After(time.Minute)
 		if p := c.Pools()[0]; p.Target != 3 || p.Adaptive != nil {
 			t.Errorf("no longer adapting: %+v", p)
@@ -179,6 +198,7 @@ func TestAdaptAndScale(t *testing.T) {
 func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
+
 	byLoad := &scaling.Adaptive{Maximum: 2, Interval: 50 * time.Millisecond}
 	c, err := Local(ctx, withProfile(LocalOptions{WorkerClass: worker.Threadpool, Threads: 1, Pools: []PoolOptions{
 		{Name: "cpu", Workers: 1},
@@ -193,16 +213,19 @@ func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = client.Close() }()
+
 	onGPU := stamp.With(gdask.Options{Resources: map[string]float64{"GPU": 1}})
 	first, second := onGPU.Submit(client, 1), onGPU.Submit(client, 2)
 	if _, err := gdask.Gather(ctx, []*gdask.Future[string]{first, second}); err != nil {
 		t.Fatal(err)
 	}
+
 	started := map[string]int{}
 	for _, p := range c.Pools() {
 		for _, d := range p.Decisions {
@@ -212,6 +235,7 @@ func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
 	if started["cpu"] != 1 || started["gpu"] == 0 || started["big"] != 0 {
 		t.Errorf("the pools had up to %v workers", started)
 	}
+
 	impossible := stamp.With(gdask.Options{Resources: map[string]float64{"GPU": 2}}).Submit(client, 3)
 	if _, err := impossible.Result(ctx); err == nil || !strings.Contains(err.Error(), "GPU >= 2") {
 		t.Errorf("a task that no pool can run: %v", err)
@@ -220,16 +244,19 @@ func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
 
 func TestWorkersReportTheirTimeLimit(t *testing.T) {
 	withMain(t)
+
 	for _, manager := range []string{localManagerName, subprocessManagerName} {
 		t.Run(manager, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 			defer cancel()
+
 			options := LocalOptions{Pools: []PoolOptions{{Name: "p", Manager: manager, Workers: 1, Threads: 1, TimeLimit: time.Hour}}}
 			client, err := gdask.NewClient(ctx, withProfile(options))
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer client.Close()
+
 			for seconds, fits := range map[float64]bool{600: true, 7200: false} {
 				limited := stamp.With(gdask.Options{Resources: map[string]float64{state.SecondsResource: seconds}})
 				if _, err := limited.Submit(client, int(seconds)).Result(ctx); (err == nil) != fits ||

@@ -18,6 +18,7 @@ func (o *LocalOptions) setAddress(inThisProcess bool) error {
 	if err := o.readAddresses(); err != nil {
 		return err
 	}
+
 	letsOthersConnect := o.Host != "" || o.Interface != "" || o.Protocol != "" || o.SchedulerPort != 0
 	switch {
 	case len(o.Scheduler.Listen) > 0 && letsOthersConnect:
@@ -28,6 +29,7 @@ func (o *LocalOptions) setAddress(inThisProcess bool) error {
 		return field.Errorf("cluster: invalid %s %d: must be between 1 and 65535, or 0 to pick a free port",
 			field.Name("SchedulerPort"), o.SchedulerPort)
 	}
+
 	args := comm.ListenArgs{
 		Host:        o.Host,
 		Interface:   o.Interface,
@@ -42,10 +44,12 @@ func (o *LocalOptions) setAddress(inThisProcess bool) error {
 		scheme != "inproc" {
 		args.Host = "127.0.0.1"
 	}
+
 	address, err := args.Address()
 	if err != nil {
 		return field.Errorf("cluster: %s: %w", o.addressField(), err)
 	}
+
 	o.Scheduler.Listen = []string{address}
 	return nil
 }
@@ -58,15 +62,18 @@ func (o *LocalOptions) readAddresses() (err error) {
 	if o.ContactAddress, err = comm.ReadAddress(o.ContactAddress); err != nil {
 		return field.Errorf("cluster: %s: %w", field.Name("ContactAddress"), err)
 	}
+
 	o.Scheduler.Listen = slices.Clone(o.Scheduler.Listen)
 	for i, address := range o.Scheduler.Listen {
 		if o.Scheduler.Listen[i], err = comm.ReadAddress(address); err != nil {
 			return field.Errorf("cluster: %s: %w", field.Name("Scheduler.Listen"), err)
 		}
 	}
+
 	if o.Worker.DashboardAddress, err = workeroptions.ReadDashboardAddress(o.Worker.DashboardAddress); err != nil {
 		return field.Errorf("cluster: %s: %w", field.Name("Worker.DashboardAddress"), err)
 	}
+
 	dashboard, err := options.CompleteDashboardAddress(o.Scheduler.DashboardAddress)
 	if err != nil {
 		return field.Errorf("cluster: invalid %s %q: %w",
@@ -121,10 +128,12 @@ func (o LocalOptions) WorkerAddress(scheduler, port string) (string, error) {
 	if port == "" && o.Host == "" && o.Interface == "" {
 		return "", nil
 	}
+
 	scheduler, err := comm.ReadAddress(scheduler)
 	if err != nil {
 		return "", err
 	}
+
 	args := comm.ListenArgs{
 		Host:       o.Host,
 		Port:       port,

@@ -44,6 +44,7 @@ func TestWhereTheSchedulerListensFollowsFromTheOptions(t *testing.T) {
 			t.Errorf("%s: %q, %v; want %s", c.why, o.Scheduler.Listen, err, c.want)
 		}
 	}
+
 	for want, o := range map[string]LocalOptions{
 		`host conflicts with interface "lo"`: {Host: "127.0.0.1", Interface: "lo"},
 		"available interfaces: ":             {Interface: "no-such-card"},

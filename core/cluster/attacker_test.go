@@ -45,6 +45,7 @@ func (a *attacker) send(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	_, _ = c.Write(b) // the server may close the connection early
+
 	answer, err := io.ReadAll(c)
 	if n, ok := errors.AsType[net.Error](err); ok && n.Timeout() {
 		return answer, errors.New("the server leaves the connection open")
@@ -100,6 +101,7 @@ func request(op string, fields ...any) func(*attacker) error {
 		for i := 0; i < len(fields); i += 2 {
 			m[fields[i].(string)] = fields[i+1]
 		}
+
 		answer, err := a.send(append(greeting(), message(m)...))
 		if err == nil && op != "register_nanny" && !bytes.Contains(answer, []byte(a.refusal)) {
 			err = fmt.Errorf("the server answers %q", answer)
@@ -115,17 +117,21 @@ func replay(register wire.Msg) func(*attacker) error {
 		if err != nil {
 			return err
 		}
+
 		r := &recorder{Conn: nc}
 		c, err := wire.NewConn(context.Background(), r, wire.Settings{Access: a.token.Access()})
 		if err != nil {
 			return err
 		}
+
 		if err = c.Send(register); err == nil {
 			_, err = c.Recv()
 		}
+
 		if err = errors.Join(err, c.Close()); err != nil {
 			return fmt.Errorf("with the token: %w", err)
 		}
+
 		answer, err := a.send(r.sent.Bytes())
 		if err == nil && (!bytes.Contains(answer, []byte("a different token")) ||
 			bytes.Contains(answer, []byte("stream-start")) || bytes.Contains(answer, []byte("heartbeat-interval"))) {

@@ -47,6 +47,7 @@ func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 
 
 var (
 	increment = gdask.Func[int]("increment", func(x int) int { return x + 1 })
+
 	// incrementElsewhere connects from a worker to the scheduler, and to other workers to
 	// fetch the result.
 	incrementElsewhere = gdask.Func[int]("increment-elsewhere", func(ctx context.Context, x int) (int, error) {
@@ -88,6 +89,7 @@ func attackedCluster(t *testing.T, token security.Options) (*LocalCluster, *gdas
 // may be nil.
 func clusterWithClient(t *testing.T, protocol string, transports *comm.Set, s security.Options) (*LocalCluster, *gdask.Client) {
 	t.Helper()
+
 	c, err := Local(t.Context(), withProfile(LocalOptions{
 		Workers:     2,
 		Threads:     1,
@@ -108,6 +110,7 @@ func clusterWithClient(t *testing.T, protocol string, transports *comm.Set, s se
 			t.Error(err)
 		}
 	})
+
 	client, err := gdask.NewClient(t.Context(), c, gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		t.Fatal(err)
@@ -129,10 +132,12 @@ type strangers struct {
 
 var (
 	dialTCP = func(address string) (net.Conn, error) { return net.Dial("tcp", address) }
+
 	// dialTLS connects without a certificate.
 	dialTLS = func(address string) (net.Conn, error) {
 		return tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true})
 	}
+
 	// dialProxy connects over WebSocket like a proxy, which the kernel cannot authenticate.
 	dialProxy = func(address string) (net.Conn, error) {
 		proxy := websocket.WS().(comm.HeaderTransport).WithHeaders(map[string]string{"X-Forwarded-For": "192.0.2.1"})
@@ -161,10 +166,12 @@ func TestAClusterWithTLSSurvivesAttacks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	certificates, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, client := clusterWithClient(t, "tls", nil, certificates)
 	requests := map[string]func(*attacker) error{
 		"function":      request("run", "function", []byte("x")),
@@ -177,6 +184,7 @@ func TestAClusterWithTLSSurvivesAttacks(t *testing.T) {
 // client throughout, and must not leak memory or file descriptors.
 func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security.Options, all ...strangers) {
 	t.Helper()
+
 	works := func(x int) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
@@ -188,6 +196,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 	works(0)
 	goroutines := runtime.NumGoroutine()
 	files := openFiles()
+
 	memory := heapBytes()
 	servers := map[string]string{"scheduler": c.SchedulerAddress(), "worker": c.Workers()[0].Address}
 	n := 0
@@ -196,26 +205,31 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 			if strings.HasPrefix(name, "replayed") && (server == "worker" || s.refusal == "") {
 				continue // no registration to replay
 			}
+
 			_, address, _ = strings.Cut(address, "://")
 			a := &attacker{dial: func() (net.Conn, error) { return s.dial(address) }, token: token, refusal: s.refusal}
 			if err := attack(a); err != nil {
 				t.Errorf("%s against the %s: %v", name, server, err)
 			}
+
 			n++
 			works(n)
 			if now := heapBytes(); now > memory+128<<20 {
 				t.Errorf("%s against the %s: %d bytes are in use, before it were %d", name, server, now, memory)
 			}
+
 			for _, c := range a.open {
 				_ = c.Close()
 			}
 		}
 	}
+
 	for _, s := range all {
 		for name, attack := range s.attacks {
 			attackBy(s, name, attack)
 		}
 	}
+
 	const pooled = 40 // the client's tasks keep a few connections open; the attacks opened thousands
 	deadline := time.After(testprofile.Patience())
 	for again := time.Tick(10 * time.Millisecond); runtime.NumGoroutine() > goroutines+pooled || openFiles() > files+pooled; {
@@ -226,6 +240,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 				runtime.NumGoroutine(), openFiles(), goroutines, files)
 		}
 	}
+
 	if now := heapBytes(); now > memory+32<<20 {
 		t.Errorf("%d bytes are in use, before the attacks were %d", now, memory)
 	}
@@ -239,17 +254,20 @@ func TestWorkersAndNanniesWithAnotherTokenEndAtOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	classes, err := NewHost(plugins.Settings{Transports: far})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = classes.Close(context.WithoutCancel(t.Context())) }()
+
 	o := worker.StartOptions{Scheduler: c.SchedulerAddress(), NThreads: 1}
 	o.Security.Token = strings.Repeat("x", 20)
 	if w, err := classes.StartWorker(t.Context(), worker.Threadpool, true, o); err == nil ||
 		!strings.Contains(err.Error(), "a different token") {
 		t.Errorf("the worker %v: %v", w, err)
 	}
+
 	n, err := nanny.Start(t.Context(), nanny.Settings{
 		Scheduler:  c.SchedulerAddress(),
 		Transports: far,

@@ -17,11 +17,13 @@ import (
 // runProtocol returns worker classes that run the protocol in a separate process.
 func runProtocol(t *testing.T, protocol string) (*plugins.WorkerClasses, error) {
 	t.Helper()
+
 	runtime, err := os.MkdirTemp("/tmp", "gb") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(runtime) })
+
 	classes, err := NewHost(plugins.Settings{
 		Protocols: map[string]plugins.ProtocolSettings{protocol: {Run: plugins.RunProcess}},
 		Environ:   append(os.Environ(), "XDG_RUNTIME_DIR="+runtime),
@@ -41,10 +43,12 @@ func TestBuiltinProtocolsInAProcessOfTheirOwn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	certificates, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for protocol, address := range map[string]string{
 		"tcp":  "127.0.0.1:0",
 		"tls":  "127.0.0.1:0",
@@ -57,15 +61,18 @@ func TestBuiltinProtocolsInAProcessOfTheirOwn(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			set, err := classes.Transports().WithSecurity(certificates, security.Worker)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			conformance.Transport(t, func(t *testing.T) (comm.Transport, string) {
 				transport, _, err := set.Lookup(comm.Join(protocol, ""))
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				info, err := transport.(*pluginsocket.Transport).Info(t.Context())
 				if err != nil || info.Pid == os.Getpid() || info.Encrypted != (protocol == "tls" || protocol == "wss") {
 					t.Errorf("the protocol says that it is %+v, %v", info, err)
@@ -74,6 +81,7 @@ func TestBuiltinProtocolsInAProcessOfTheirOwn(t *testing.T) {
 			})
 		})
 	}
+
 	if _, err := runProtocol(t, "inproc"); err == nil {
 		t.Error("inproc has a process of its own")
 	}
@@ -84,29 +92,35 @@ func TestPeersOfARelayedConnectionAreAuthenticated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	certificates, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	set, err := classes.Transports().WithSecurity(certificates, security.Worker)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ln, err := set.Listen(t.Context(), "tls://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
 	if c, err := set.Dial(t.Context(), ln.ContactAddress()); err != nil {
 		t.Error(err)
 	} else {
 		defer c.Close()
 	}
+
 	c, err := ln.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	if peer, ok := c.(interface{ PeerAuthenticated() bool }); !ok || !peer.PeerAuthenticated() {
 		t.Errorf("the peer of a %T has shown no certificate", c)
 	}

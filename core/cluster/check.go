@@ -29,6 +29,7 @@ func Check(ctx context.Context, o LocalOptions) error {
 		return err
 	}
 	defer c.cancel()
+
 	classes := c.classes.(*plugins.WorkerClasses) // set by prepare
 	managers := c.managers.(*plugins.ClusterManagers)
 	var errs []error
@@ -36,6 +37,7 @@ func Check(ctx context.Context, o LocalOptions) error {
 	errs = append(errs, c.checkAddresses()...)
 	errs = append(errs, c.checkMachine(ctx)...)
 	errs = append(errs, c.checkPreloads(ctx)...)
+
 	p := c.options.Plugins
 	inUse := map[string]bool{}
 	for i, err := range c.resolveClasses(ctx) {
@@ -43,23 +45,28 @@ func Check(ctx context.Context, o LocalOptions) error {
 		if err == nil {
 			err = c.checkClass(ctx, s)
 		}
+
 		errs = append(errs, err)
 		inUse[s.WorkerClass] = true
 		if _, configured := p.Managers[s.Manager]; !configured && !s.isLocal() {
 			check(s.field("Manager"), managers.Validate(ctx, s.Manager))
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(p.Classes)) {
 		if !inUse[name] { // otherwise the settings may be complete only with a pool's
 			check(field.Name("Plugins.Classes["+name+"]"), classes.Validate(ctx, name))
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(p.Protocols)) {
 		check(field.Name("Plugins.Protocols["+name+"]"), classes.CommPlugins().Validate(ctx, name))
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(p.Managers)) {
 		check(field.Name("Plugins.Managers["+name+"]"), managers.Validate(ctx, name))
 	}
+
 	reported := map[string]bool{}
 	errs = slices.DeleteFunc(errs, func(err error) bool { // pools may share a class
 		text := fmt.Sprint(err)
@@ -76,6 +83,7 @@ func (c *LocalCluster) checkClass(ctx context.Context, s *poolSettings) error {
 	if _, configured := c.options.Plugins.Classes[s.WorkerClass]; configured && !s.overridesClass() {
 		option = s.classOption()
 	}
+
 	err := c.classesOf(s).(*plugins.WorkerClasses).Validate(ctx, s.WorkerClass)
 	if err == nil && s.onThisMachine() && s.hasDefaultClass() && slices.Contains(s.Runtimes, pythonRuntime) {
 		option = s.runtimesOption(c.options.Worker.Runtimes)
@@ -92,20 +100,24 @@ func mistakesOf(option field.Name, err error) []error {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		errs = joined.Unwrap()
 	}
+
 	for i, e := range errs {
 		if e == nil {
 			continue
 		}
+
 		isNamed := false
 		field.Text(e, func(field.Name) string {
 			isNamed = true
 			return ""
 		})
+
 		if !isNamed {
 			e = field.Errorf("%s: %w", option, e)
 		}
 		errs[i] = field.At(option, e)
 	}
+
 	return errs
 }
 
@@ -130,6 +142,7 @@ func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 		if err != nil {
 			return // a file path, a plugin address, or empty
 		}
+
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
 		if err != nil {
 			errs = append(errs, field.Errorf("%s: %q is not an address of this machine; omit it to listen on loopback only, "+
@@ -138,22 +151,27 @@ func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 		}
 		_ = l.Close()
 	}
+
 	for _, address := range o.Scheduler.Listen {
 		if scheme, rest := comm.Split(address, ""); slices.Contains([]string{"tcp", "tls", "ws", "wss"}, scheme) {
 			checkHost("Scheduler.Listen", rest)
 		}
 	}
+
 	if address, err := options.CompleteDashboardAddress(o.Scheduler.DashboardAddress); err == nil {
 		checkHost("Scheduler.DashboardAddress", address)
 	}
+
 	if !slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.onThisMachine() }) {
 		return errs // all workers are remote
 	}
+
 	checkHost("Worker.DashboardAddress", o.Worker.DashboardAddress)
 	workers := 0
 	for _, s := range c.settings {
 		workers += s.Workers
 	}
+
 	if _, port, err := net.SplitHostPort(o.Worker.DashboardAddress); err == nil && port != "0" && workers > 1 {
 		errs = append(errs, field.Errorf("%s uses port %s, which %d workers cannot share; use port 0 to give each worker a free port",
 			field.Name("Worker.DashboardAddress"), port, workers))
@@ -161,6 +179,7 @@ func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 	if err := checkDirectory(o.Worker.LocalDirectory); err != nil {
 		errs = append(errs, field.Errorf("%s: %w", field.Name("Worker.LocalDirectory"), err))
 	}
+
 	return errs
 }
 
@@ -170,11 +189,13 @@ func checkDirectory(path string) error {
 	if path == "" {
 		return nil
 	}
+
 	existing := filepath.Clean(path)
 	for _, err := os.Stat(existing); errors.Is(err, fs.ErrNotExist) &&
 		existing != filepath.Dir(existing); _, err = os.Stat(existing) {
 		existing = filepath.Dir(existing)
 	}
+
 	probe, err := os.MkdirTemp(existing, "gdask-check-")
 	if err != nil {
 		return fmt.Errorf("workers cannot write to %s: %w; choose another directory", existing, errors.Unwrap(err))
@@ -189,19 +210,23 @@ func (c *LocalCluster) checkAddresses() []error {
 	if err != nil {
 		return []error{err}
 	}
+
 	var errs []error
 	for _, address := range o.Scheduler.Listen {
 		if err := set.Check(address); err != nil {
 			errs = append(errs, field.Errorf("%s: %w", field.Name("Scheduler.Listen"), err))
 		}
+
 		if scheme := comm.SchemeName(address); scheme != "tls" && scheme != "wss" {
 			continue
 		}
+
 		for _, role := range []security.Role{security.Scheduler, security.Worker} {
 			certificates, err := o.Security.TLS(role)
 			if err == nil {
 				err = certificates.Check()
 			}
+
 			if err != nil {
 				if certificates == nil { // the error does not name the option that requires them
 					err = field.Errorf("%s: %w", field.Name("Scheduler.Listen"), err)
@@ -211,5 +236,6 @@ func (c *LocalCluster) checkAddresses() []error {
 			}
 		}
 	}
+
 	return errs
 }

@@ -18,23 +18,28 @@ func CheckJobs(ctx context.Context, o LocalOptions) (notes []error, err error) {
 		return nil, err
 	}
 	defer c.cancel()
+
 	var errs []error
 	for _, s := range c.settings {
 		if s.isLocal() {
 			continue
 		}
+
 		err := c.checkJobs(ctx, &s)
 		if err == nil {
 			continue
 		}
+
 		_, isWarning := errors.AsType[clustermanager.Warning](err)
 		err = field.Errorf("%s: %w", s.field("Manager"), err)
+
 		if isWarning {
 			notes = append(notes, err)
 		} else {
 			errs = append(errs, err)
 		}
 	}
+
 	return notes, errors.Join(append(errs, c.classes.(*plugins.WorkerClasses).Close(ctx),
 		c.managers.(*plugins.ClusterManagers).Close(ctx))...)
 }
@@ -44,18 +49,22 @@ func (c *LocalCluster) checkJobs(ctx context.Context, s *poolSettings) error {
 	if err != nil {
 		return err
 	}
+
 	checker, ok := m.(clustermanager.Checker)
 	if !ok {
 		return nil
 	}
+
 	s.worker.Scheduler = c.options.Scheduler.Listen[0]
 	o := jobOptionsOf(s, s.forJobs(c.options))
 	jobs, err := o.pool("gdask-check", s.Name, s.TimeLimit)
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
 	defer cancel()
+
 	if err = within(ctx, func() error { return checker.Check(ctx, jobs) }); errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}

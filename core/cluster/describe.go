@@ -39,17 +39,21 @@ func describe(kind, name, address string, pools []scaling.Pool, available int64)
 		if StartsHere(p.Manager) {
 			memory = &here
 		}
+
 		for _, w := range joined {
 			*memory += cmp.Or(w.MemoryLimit, p.MemoryLimit)
 		}
+
 		workers = workers + len(joined)
 		threads = threads + len(joined)*p.Threads
 		known = known && p.Threads > 0
 		limited = limited && p.MemoryLimit > 0
 	}
+
 	if available > 0 {
 		here = min(here, available)
 	}
+
 	text := fmt.Sprintf("%s(%s, '%s', workers=%d", kind, name, address, workers)
 	if known {
 		text += fmt.Sprintf(", threads=%d", threads)

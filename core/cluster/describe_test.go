@@ -11,6 +11,7 @@ func TestADescriptionHasOnlyMemoryThatExists(t *testing.T) {
 	worker := func(limit int64) scaling.Worker {
 		return scaling.Worker{Address: "tcp://127.0.0.1:1", State: scaling.Running, MemoryLimit: limit}
 	}
+
 	// The first worker started alone and got all the memory. The next two got a third each.
 	here := scaling.Pool{
 		Manager:     localManagerName,
@@ -18,12 +19,14 @@ func TestADescriptionHasOnlyMemoryThatExists(t *testing.T) {
 		MemoryLimit: 24 * gib,
 		Workers:     []scaling.Worker{worker(24 * gib), worker(8 * gib), worker(8 * gib)},
 	}
+
 	fixed := scaling.Pool{
 		Manager:     localManagerName,
 		Threads:     1,
 		MemoryLimit: 2 * gib,
 		Workers:     []scaling.Worker{worker(2 * gib), worker(0)},
 	}
+
 	elsewhere := scaling.Pool{Manager: "ssh", Threads: 1, MemoryLimit: 64 * gib, Workers: []scaling.Worker{worker(64 * gib)}}
 	for _, tt := range []struct {
 		pools     []scaling.Pool

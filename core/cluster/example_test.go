@@ -19,11 +19,13 @@ func ExampleLocal() {
 			return err
 		}
 		defer c.Close()
+
 		client, err := gdask.NewClient(ctx, c)
 		if err != nil {
 			return err
 		}
 		defer client.Close()
+
 		squares, err := gdask.Gather(ctx, square.Map(client, []int{1, 2, 3}))
 		fmt.Println(squares, err)
 		return err
@@ -42,6 +44,7 @@ func ExampleLocalCluster_ScaleTo() {
 			return err
 		}
 		defer c.Close()
+
 		if err := c.ScaleTo("cpu", scaling.Target{Cores: 16}); err != nil {
 			return err
 		}

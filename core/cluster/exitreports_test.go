@@ -34,9 +34,11 @@ func TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 	defer func() { _ = host.Close(ctx) }()
+
 	var workers [2]worker.Handle
 	for i := range workers {
 		if workers[i], err = host.StartWorker(ctx, worker.Subprocess, false,
@@ -44,16 +46,19 @@ func TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	c, err := gdask.NewClient(ctx, s.Address())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = ln.Close() }()
+
 	_ = ln.SetDeadline(time.Now().Add(time.Minute)) // a failed task is not rerun
 	f := answered.With(gdask.Options{Workers: []string{"0"}, AllowOtherWorkers: true}).Submit(c, ln.Addr().String())
 	first, err := ln.Accept()
@@ -61,17 +66,21 @@ func TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = first.Close() }()
+
 	if err := syscall.Kill(workers[0].Pid(), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
+
 	stopping, cancelStop := context.WithTimeout(ctx, time.Second)
 	defer cancelStop()
+
 	_ = workers[0].Stop(stopping, "test")
 	second, err := ln.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = second.Close() }()
+
 	if _, err := second.Write([]byte{1}); err != nil {
 		t.Fatal(err)
 	}

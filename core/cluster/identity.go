@@ -47,25 +47,30 @@ func (o *LocalOptions) keepIdentity(givenName string) error {
 	if !o.hasJournal() || (givenName != "" && !anyPort) {
 		return nil
 	}
+
 	kept, path, err := readIdentity(o.Scheduler.StateDirectory, givenName, listen)
 	if err != nil {
 		return err
 	}
+
 	now := identity{Version: identityVersion, Name: cmp.Or(kept.Name, o.Name), Address: listen}
 	if anyPort {
 		if now.Address, err = o.chooseAddress(prefix, kept.Address); err != nil {
 			return field.Errorf("cluster: %s: %w", field.Name("Scheduler.Listen"), err)
 		}
 	}
+
 	o.Name = now.Name
 	o.Scheduler.Listen[0] = now.Address
 	if now == kept {
 		return nil
 	}
+
 	if err := privatefile.Write(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(now) }); err != nil {
 		o.Logger.Warn("failed to save the cluster's name and port; to continue after a restart, set the port",
 			"address", now.Address, "error", err)
 	}
+
 	return nil
 }
 
@@ -103,10 +108,12 @@ func (o *LocalOptions) chooseAddress(prefix, previous string) (string, error) {
 		if _, err := os.Lstat(directory); err == nil {
 			return previous, nil
 		}
+
 		if _, err := tryPort(previous); err == nil {
 			return previous, nil
 		}
 	}
+
 	port, err := tryPort(prefix + ":0")
 	return prefix + ":" + strconv.Itoa(port), err
 }
@@ -118,6 +125,7 @@ func tryPort(address string) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("listen on %q: %w", address, err)
 	}
+
 	l, err := net.ListenTCP("tcp", a)
 	if err != nil {
 		return 0, fmt.Errorf("listen on %q: %w", address, err)

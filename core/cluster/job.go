@@ -83,6 +83,7 @@ func (o jobOptions) pool(id, name string, timeLimit time.Duration) (clustermanag
 	if o.Plugins, err = o.Plugins.ForJob(); err != nil {
 		return clustermanager.Pool{}, fmt.Errorf("cluster: %w", err)
 	}
+
 	text, err := json.Marshal(o)
 	if err != nil {
 		return clustermanager.Pool{}, fmt.Errorf("cluster: encoding worker options: %w", err)
@@ -91,6 +92,7 @@ func (o jobOptions) pool(id, name string, timeLimit time.Duration) (clustermanag
 		return clustermanager.Pool{}, fmt.Errorf("cluster: worker options are too large for an environment variable: %d "+
 			"bytes, limit is %d; pass certificates and large plugin configurations as files", len(text), maxJobOptions)
 	}
+
 	return clustermanager.Pool{
 		ID: id, Name: name, Command: []string{exe, "worker", o.Worker.Scheduler}, // the arguments are only for display in ps
 		Env:     map[string]string{jobOptionsEnv: string(text)},
@@ -127,20 +129,24 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 	line, err := lifeline.Open(os.Getenv(process.LifelineEnv))
 	isChild := os.Getenv(process.LifelineEnv) != ""
 	process.CloseExecutable()
+
 	for _, variable := range []string{jobOptionsEnv, jobWorkerEnv, process.LifelineEnv} {
 		err = errors.Join(err, os.Unsetenv(variable))
 	}
+
 	o, parseErr := parseJobOptions(text)
 	if err = errors.Join(err, parseErr); err != nil {
 		return nil, fmt.Errorf("worker %s: invalid job options in %s: %w", name, jobOptionsEnv, err)
 	}
 	o.Worker.Name = name
+
 	o.Plugins.Logger = logs.NewOutput(hclog.LoggerOptions{
 		Name:       "gdask",
 		Level:      hclog.LevelFromString(cmp.Or(o.LogLevel, "warn")),
 		Output:     os.Stderr,
 		JSONFormat: isChild, // the parent process logs the entries
 	})
+
 	return func(ctx context.Context) error {
 		if line != nil {
 			defer lifeline.IgnoreBrokenPipes()()
@@ -148,7 +154,9 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 			ctx, stop = process.EndWithParent(ctx, line)
 			defer stop()
 		}
+
 		defer schedulerfile.RemoveAbandoned() // left behind if this worker's scheduler was killed
+
 		if err := o.run(ctx); err != nil {
 			return fmt.Errorf("worker %s: %w", name, err)
 		}
@@ -169,6 +177,7 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 	if err := o.fitMachine(machine.LocalCapacity()); err != nil {
 		return err
 	}
+
 	classes, err := NewHost(o.Plugins)
 	if err != nil {
 		return err
@@ -178,6 +187,7 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 		defer cancel()
 		err = errors.Join(err, classes.Close(ctx))
 	}()
+
 	w, err := o.start(ctx, classes)
 	if err != nil {
 		if ctx.Err() != nil { // cancelled before the worker joined
@@ -185,6 +195,7 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 		}
 		return classes.ExplainInJob(err)
 	}
+
 	select {
 	case <-w.Done():
 		return classes.ExplainInJob(w.Err())
@@ -198,6 +209,7 @@ func (o jobOptions) start(ctx context.Context, classes *plugins.WorkerClasses) (
 	if err := classes.JoinCluster(ctx, o.Class, o.Worker); err != nil {
 		return nil, err
 	}
+
 	e, err := classes.Resolve(o.Class)
 	if err != nil {
 		return nil, err

@@ -34,10 +34,12 @@ import (
 // serialized stay nil.
 func fill(t *testing.T, v reflect.Value) {
 	t.Helper()
+
 	if moment, ok := reflect.TypeAssert[*time.Time](v.Addr()); ok {
 		*moment = time.Unix(1e9, 1).UTC()
 		return
 	}
+
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString("text")
@@ -74,10 +76,12 @@ func fill(t *testing.T, v reflect.Value) {
 func TestEveryOptionOfAWorkerReachesItsJob(t *testing.T) {
 	var sent jobOptions
 	fill(t, reflect.ValueOf(&sent).Elem())
+
 	pool, err := sent.pool("id", "gpu", time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := parseJobOptions(pool.Env[jobOptionsEnv])
 	if err != nil {
 		t.Fatal(err)
@@ -85,6 +89,7 @@ func TestEveryOptionOfAWorkerReachesItsJob(t *testing.T) {
 	if !reflect.DeepEqual(got, sent) {
 		t.Errorf("arrived as\n%+v, sent\n%+v", got, sent)
 	}
+
 	want := clustermanager.Pool{
 		ID:        "id",
 		Name:      "gpu",
@@ -109,8 +114,10 @@ func TestOptionsThatAreTooLongForAJobAreRefused(t *testing.T) {
 // newStrictScheduler starts a scheduler that tolerates no worker deaths.
 func newStrictScheduler(t *testing.T) *scheduler.Scheduler {
 	t.Helper()
+
 	config := state.DefaultConfig()
 	config.AllowedFailures = 0
+
 	s, err := NewScheduler(scheduler.Options{Listen: []string{"tcp://127.0.0.1:0"}, State: &config})
 	if err != nil {
 		t.Fatal(err)
@@ -131,10 +138,12 @@ func startJobs(
 	t *testing.T, settings plugins.Settings, o jobOptions, jobs ...clustermanager.Job,
 ) (*scheduler.Scheduler, clustermanager.Manager, *testoutput.Buffer) {
 	t.Helper()
+
 	s := newStrictScheduler(t)
 	printed := new(testoutput.Buffer)
 	settings.Output = printed
 	settings.Logger = hclog.New(&hclog.LoggerOptions{Output: printed})
+
 	managers, err := NewClusterManagers(settings)
 	if err != nil {
 		t.Fatal(err)
@@ -142,6 +151,7 @@ func startJobs(
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), testprofile.Patience())
 		defer cancel()
+
 		if err := managers.Close(ctx); err != nil {
 			t.Error(err)
 		}
@@ -149,12 +159,15 @@ func startJobs(
 			t.Logf("printed:\n%s", printed)
 		}
 	})
+
 	m, err := managers.Manager(t.Context(), "subprocess")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o.Worker.Scheduler = cmp.Or(o.Worker.Scheduler, s.Address())
 	o.Worker.NThreads = 1
+
 	pool, err := o.pool("pool", "", 0)
 	if err != nil {
 		t.Fatal(err)
@@ -162,14 +175,17 @@ func startJobs(
 	if err := m.Submit(t.Context(), pool, jobs); err != nil {
 		t.Fatal(err)
 	}
+
 	return s, m, printed
 }
 
 // await waits until the manager reports a job list that satisfies done.
 func await(t *testing.T, m clustermanager.Manager, what string, done func(jobs []clustermanager.JobStatus) bool) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
+
 	news := make(chan struct{}, 1)
 	watched := make(chan error, 1)
 	go func() {
@@ -184,6 +200,7 @@ func await(t *testing.T, m clustermanager.Manager, what string, done func(jobs [
 		cancel()
 		<-watched
 	}()
+
 	for {
 		jobs, err := m.List(ctx, "pool")
 		if err != nil {
@@ -192,6 +209,7 @@ func await(t *testing.T, m clustermanager.Manager, what string, done func(jobs [
 		if done(jobs) {
 			return
 		}
+
 		select {
 		case <-news:
 		case <-ctx.Done():
@@ -221,14 +239,17 @@ func testJobs(t *testing.T, settings plugins.Settings, class string) {
 	s, m, printed := startJobs(t, settings, jobOptions{Class: class}, newJob("1", "one"), newJob("2", "two"))
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
+
 	c, err := gdask.NewClient(ctx, s.Address())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	if err := c.WaitForWorkers(ctx, 2); err != nil {
 		t.Fatal(err)
 	}
+
 	f := inJob.With(gdask.Options{Workers: []string{"one"}, AllowOtherWorkers: true}).Submit(c, "hello")
 	before, err := f.Result(ctx)
 	if err != nil || before[1] != "" || before[2] != "" {
@@ -237,16 +258,19 @@ func testJobs(t *testing.T, settings plugins.Settings, class string) {
 	if err := m.Cancel(ctx, "pool", []string{"1"}, time.Minute); err != nil {
 		t.Fatal(err)
 	}
+
 	await(t, m, "the end of a cancelled job", func(jobs []clustermanager.JobStatus) bool {
 		return slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool {
 			return j.ID == "1" && j.State == clustermanager.Ended && j.Cause == clustermanager.Cancelled &&
 				j.Reason == "exit code 0"
 		})
 	})
+
 	after, err := inJob.With(gdask.Options{}).Submit(c, "hello").Result(ctx) // same task; its result must have moved
 	if err != nil || after[0] != before[0] {
 		t.Errorf("the result of the cancelled job was lost: %q, %v; it was %q", after, err, before)
 	}
+
 	runtime.KeepAlive(f) // keep the scheduler from releasing the result
 	if !strings.Contains(printed.String(), "worker one: hello\n") {
 		t.Error("what the task has printed is missing")
@@ -256,8 +280,10 @@ func testJobs(t *testing.T, settings plugins.Settings, class string) {
 // awaitWorker waits until a scheduler has a worker.
 func awaitWorker(t *testing.T, address string) error {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
+
 	c, err := gdask.NewClient(ctx, address)
 	if err != nil {
 		return err
@@ -270,9 +296,11 @@ func TestJobsEndWithTheirScheduler(t *testing.T) {
 	if err := awaitWorker(t, s.Address()); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	await(t, m, "the end of the job", func(jobs []clustermanager.JobStatus) bool {
 		return jobs[0].State == clustermanager.Ended && jobs[0].Cause == clustermanager.Succeeded
 	})
@@ -285,9 +313,11 @@ func TestJobsEndWhenTheirSchedulerVanishes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o := jobOptions{Class: worker.Threadpool}
 	o.Worker.Scheduler = "tcp://" + l.Addr().String()
 	o.Worker.DeathTimeout = testprofile.Scale(10 * time.Second) // also applies at startup
+
 	s, m, _ := startJobs(t, plugins.Settings{}, o, newJob("1", "one"))
 	vanished := make(chan struct{})
 	var forwarding sync.WaitGroup
@@ -300,13 +330,16 @@ func TestJobsEndWhenTheirSchedulerVanishes(t *testing.T) {
 			forwarding.Go(func() { forward(t, c, strings.TrimPrefix(s.Address(), "tcp://"), vanished) })
 		}
 	})
+
 	err = awaitWorker(t, s.Address())
 	_ = l.Close()
 	close(vanished)
 	forwarding.Wait()
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	await(t, m, "the end of the job", func(jobs []clustermanager.JobStatus) bool {
 		return jobs[0].State == clustermanager.Ended && jobs[0].Cause == clustermanager.Failed
 	})
@@ -319,6 +352,7 @@ func forward(t *testing.T, c net.Conn, address string, vanished <-chan struct{})
 		t.Error(err)
 		return
 	}
+
 	var copying sync.WaitGroup
 	copying.Go(func() { _, _ = io.Copy(to, c) })
 	copying.Go(func() { _, _ = io.Copy(c, to) })
@@ -339,11 +373,13 @@ func TestTheSchedulerLearnsHowTheWorkerOfAJobHasEnded(t *testing.T) {
 	s, _, _ := startJobs(t, plugins.Settings{}, jobOptions{Class: worker.Subprocess}, newJob("1", "one"))
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
+
 	c, err := gdask.NewClient(ctx, s.Address())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	_, err = exit.Submit(c, 7).Result(ctx)
 	killed, ok := errors.AsType[*gdask.KilledWorkerError](err)
 	if !ok || len(killed.Attempts) != 1 || killed.Attempts[0].ExitCode != 7 ||

@@ -24,9 +24,11 @@ type poolJournal struct {
 	apply   func(state.Event) // delivers an event to the scheduler
 	resumed bool              // an earlier process left the journal
 	contact string            // the address that jobs on other machines connect to
+
 	// earlier holds the pools of the earlier process that no pool has taken over. It is
 	// used only during startup.
 	earlier []savedPool
+
 	// stopped is set when shutdown begins, since the next process must find the pools as
 	// they were before.
 	stopped atomic.Bool
@@ -52,6 +54,7 @@ func (c clientPools) Recover(j *journal.Journal, r journal.Recovered, apply func
 		id, _, _ := strings.Cut(e.Key, "/")
 		jobs[id] = append(jobs[id], e.Value)
 	}
+
 	for _, e := range record.Pools.All(r.State) {
 		c.journal.earlier = append(c.journal.earlier, savedPool{Pool: e.Value, id: e.Key, jobs: jobs[e.Key]})
 	}
@@ -70,8 +73,10 @@ func (j *poolJournal) sync(ctx context.Context) error {
 	if j == nil {
 		return nil
 	}
+
 	synced := make(chan struct{})
 	j.journal.AfterSync(true, func() { close(synced) })
+
 	select {
 	case <-synced:
 		return nil
@@ -87,21 +92,25 @@ func (j *poolJournal) write(before, now *savedPool) {
 	for _, job := range before.jobs {
 		old[job.ID] = job
 	}
+
 	if now == nil {
 		records = append(records, record.Pools.Delete(before.id))
 		now = &savedPool{}
 	} else if now.Pool != before.Pool {
 		records = append(records, record.Pools.Put(now.id, now.Pool))
 	}
+
 	for _, job := range now.jobs {
 		if old[job.ID] != job {
 			records = append(records, record.Jobs.Put(now.id+"/"+job.ID, job))
 		}
 		delete(old, job.ID)
 	}
+
 	for id := range old {
 		records = append(records, record.Jobs.Delete(before.id+"/"+id))
 	}
+
 	if len(records) > 0 && !j.stopped.Load() {
 		j.journal.Append(records)
 	}
@@ -112,6 +121,7 @@ func (p *workerPool) save() {
 	if p.journal == nil {
 		return
 	}
+
 	s := &p.settings
 	now := savedPool{id: s.id, Pool: record.Pool{
 		Name:       s.Name,
@@ -138,10 +148,12 @@ func (j *poolJournal) takeOver(s *poolSettings) {
 	if j == nil {
 		return
 	}
+
 	for i, old := range slices.Backward(j.earlier) {
 		if old.Name != s.Name || old.Manager != s.Manager {
 			continue
 		}
+
 		// Jobs cannot find a scheduler whose address has changed, so only the size carries over.
 		s.earlier = &old
 		if s.onThisMachine() || old.Scheduler == s.worker.Scheduler {
@@ -171,6 +183,7 @@ func (s *poolSettings) initialSize() (workers int, adapt *scaling.Adaptive) {
 	default:
 		return s.Workers, s.Adapt
 	}
+
 	_, err := s.size().Workers(scaling.Target{Workers: workers})
 	if err == nil && adapt != nil {
 		_, _, err = adaptive.Limits(*adapt, s.limits())
@@ -178,6 +191,7 @@ func (s *poolSettings) initialSize() (workers int, adapt *scaling.Adaptive) {
 	if err != nil {
 		return s.Workers, s.Adapt
 	}
+
 	return workers, adapt
 }
 
@@ -186,12 +200,14 @@ func (p *workerPool) firstEvent(workers int) pool.Event {
 	if p.journal == nil || !p.journal.resumed {
 		return pool.Scale{Target: scaling.Target{Workers: workers}, Reason: "cluster is starting"}
 	}
+
 	e := pool.Restore{Target: workers, Exited: true}
 	if p.saved.id != "" {
 		e.LastJob = p.saved.LastJob
 		e.Jobs = p.saved.jobs
 		e.Exited = p.settings.onThisMachine()
 	}
+
 	for _, old := range p.journal.earlier {
 		if !StartsHere(old.Manager) && old.Scheduler == p.journal.contact {
 			e.Taken = append(e.Taken, old.workerNames()...)
@@ -211,6 +227,7 @@ func (j *poolJournal) giveUpOnLostWorkers() {
 	if j == nil {
 		return
 	}
+
 	for _, old := range j.earlier {
 		if StartsHere(old.Manager) || old.Scheduler != j.contact {
 			j.apply(state.WorkersGone{Names: old.workerNames()})
@@ -224,6 +241,7 @@ func (c *LocalCluster) removeEarlierPools() {
 	if c.journal == nil {
 		return
 	}
+
 	for _, old := range c.journal.earlier {
 		c.wg.Go(func() {
 			if err := c.cancelEarlierJobs(&old); err == nil {
@@ -240,14 +258,17 @@ func (c *LocalCluster) cancelEarlierJobs(old *savedPool) error {
 	if StartsHere(old.Manager) {
 		return nil
 	}
+
 	c.log.Warn("cancelling the jobs of a pool from before the restart, because its name, its manager or the scheduler's address has changed",
 		"pool", old.Name, "manager", old.Manager, "jobs", len(old.jobs))
 	ctx, cancel := context.WithTimeoutCause(c.ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
 	defer cancel()
+
 	m, err := c.managers.Manager(ctx, old.Manager)
 	if err != nil {
 		return err
 	}
+
 	cancelJobs := func(states ...clustermanager.JobState) error {
 		jobs, err := m.List(ctx, old.id)
 		var ids []string
@@ -256,12 +277,15 @@ func (c *LocalCluster) cancelEarlierJobs(old *savedPool) error {
 				ids = append(ids, j.ID)
 			}
 		}
+
 		if err != nil || len(ids) == 0 {
 			return err
 		}
 		return m.Cancel(ctx, old.id, ids, closeTimeout)
 	}
+
 	defer c.journal.apply(state.WorkersGone{Names: old.workerNames()})
+
 	return within(ctx, func() error {
 		if err := cancelJobs(clustermanager.Queued, clustermanager.Starting); err != nil {
 			return err

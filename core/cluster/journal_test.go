@@ -28,9 +28,11 @@ import (
 // startJournaled starts a cluster that logs to the test if it fails.
 func startJournaled(ctx context.Context, t *testing.T, o LocalOptions) *LocalCluster {
 	t.Helper()
+
 	printed := new(testoutput.Buffer)
 	o.Logger = hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info})
 	o.Scheduler.DashboardAddress = "none"
+
 	c, err := Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatalf("%v\n%s", err, printed)
@@ -126,21 +128,26 @@ func TestKubernetesPodsAreAdoptedAfterARestart(t *testing.T) {
 func TestAClusterKeepsItsNamePortAndSizeUntilItIsClosed(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
+
 	o := LocalOptions{WorkerClass: worker.Threadpool, Workers: 1, Threads: 1, MemoryLimit: "0", Host: "127.0.0.1"}
 	o.Scheduler.StateDirectory = t.TempDir()
+
 	describe := func(c *LocalCluster) string {
 		p := c.Pools()[0]
 		return fmt.Sprint(c.Name(), c.SchedulerAddress(), p.Target, p.Adaptive)
 	}
+
 	c := startJournaled(ctx, t, o)
 	succeed(t, c.Scale(3))
 	succeed(t, c.Adapt("", &scaling.Adaptive{Minimum: 3, Maximum: 4}))
 	before := describe(c)
 	succeed(t, c.Suspend())
+
 	c = startJournaled(ctx, t, o)
 	if describe(c) != before || len(c.Workers()) != 3 {
 		t.Errorf("got %s with %d workers, want %s", describe(c), len(c.Workers()), before)
 	}
+
 	succeed(t, c.Close())
 	if left, err := filepath.Glob(filepath.Join(o.Scheduler.StateDirectory, "*", "*.journal", "*")); err != nil || len(left) > 0 {
 		t.Errorf("Close left %v, %v", left, err)

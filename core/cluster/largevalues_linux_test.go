@@ -73,6 +73,7 @@ var hasInput, mayEnd = signal{c: make(chan struct{})}, signal{c: make(chan struc
 var (
 	largeResult = gdask.Func[largeValue]("clustertest.largeresult", newLargeValue)
 	checksumOf  = gdask.Func[int]("clustertest.checksumof", func(v largeValue, _ int) int { return v.checksum() })
+
 	// These run concurrently on one worker.
 	checksumLater = gdask.Func[int]("clustertest.checksumlater", func(v largeValue) int {
 		hasInput.give()
@@ -98,6 +99,7 @@ func TestReadingLargeValuesCostsNoWorker(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	withMain(t)
 	for _, c := range []struct{ protocol, kind string }{{"tcp", "texts"}, {"ws", "numbers"}} {
 		t.Run(c.protocol+" "+c.kind, func(t *testing.T) { testReadingLargeValues(t, c.protocol, c.kind) })
@@ -109,6 +111,7 @@ func testReadingLargeValues(t *testing.T, protocol, kind string) {
 	const size = limit * 55 / 100 &^ 7
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
+
 	c, err := Local(ctx, withProfile(LocalOptions{
 		Workers:     2,
 		Threads:     2,
@@ -119,28 +122,33 @@ func testReadingLargeValues(t *testing.T, protocol, kind string) {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = client.Close() }()
+
 	var on []gdask.Options
 	var addresses []string
 	for _, w := range c.Workers() {
 		addresses = append(addresses, w.Address)
 		on = append(on, gdask.Options{Workers: []string{w.Address}})
 	}
+
 	small, err := gdask.Scatter(ctx, client, []string{"nobody can", "compute these again"},
 		gdask.ScatterOptions{Workers: addresses})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	first := largeResult.With(on[0]).Submit(client, kind, 0, size)
 	reader := checksumLater.With(on[1]).Submit(client, first)
 	second := resultMeanwhile.With(on[1]).Submit(client, kind, 1, size)
 	if err := gdask.Wait(ctx, second); err != nil {
 		t.Fatal(err)
 	}
+
 	var readers sync.WaitGroup
 	for i, large := range []*gdask.Future[largeValue]{first, second} {
 		want := checksum(filled(i, size))
@@ -149,22 +157,26 @@ func testReadingLargeValues(t *testing.T, protocol, kind string) {
 				t.Errorf("a client reads another value, or %v", err)
 			}
 		})
+
 		readers.Go(func() {
 			if got, err := checksumOf.With(on[1-i]).Submit(client, large, i).Result(ctx); err != nil || got != want {
 				t.Errorf("a task reads another value, or %v", err)
 			}
 		})
 	}
+
 	if _, err := endChecksum.With(on[1]).Submit(client, true).Result(ctx); err != nil {
 		t.Error(err)
 	}
 	if got, err := reader.Result(ctx); err != nil || got != checksum(filled(0, size)) {
 		t.Errorf("the first task reads another value, or %v", err)
 	}
+
 	readers.Wait()
 	if texts, err := gdask.Gather(ctx, small); err != nil || len(texts) != len(small) {
 		t.Errorf("scattered values are lost: %q, %v", texts, err)
 	}
+
 	for _, w := range c.Workers() {
 		if !slices.Contains(addresses, w.Address) {
 			t.Errorf("there is a new worker at %s: another one was lost", w.Address)

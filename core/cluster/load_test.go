@@ -30,6 +30,7 @@ func TestScalingUnderLoad(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	withMain(t)
 	for _, manager := range []string{localManagerName, subprocessManagerName} {
 		t.Run(manager, func(t *testing.T) { testScalingUnderLoad(t, manager) })
@@ -40,18 +41,22 @@ func testScalingUnderLoad(t *testing.T, manager string) {
 	const n, size = 30, 2 << 20
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(3*time.Minute))
 	defer cancel()
+
 	c, err := Local(ctx, withProfile(LocalOptions{Manager: manager, Workers: 3, Threads: 1, MemoryLimit: "512MiB"}))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	large := make([]*gdask.Future[[]byte], n)
 	for i := range large {
 		large[i] = largeStamp.Submit(client, i, size)
 	}
+
 	before := gatherStamps(ctx, t, large)
 	var clients sync.WaitGroup
 	for i := range uint64(3) {
@@ -63,10 +68,12 @@ func testScalingUnderLoad(t *testing.T, manager string) {
 				return
 			}
 			defer func() { _ = other.Close() }()
+
 			for range 2 {
 				if err := other.Admin().Scale(ctx, "", scaling.Target{Workers: 1 + random.IntN(4)}); err != nil {
 					t.Error(err)
 				}
+
 				for j, f := range large {
 					if got, err := lengthOf.Submit(client, f, j).Result(ctx); err != nil || got != size+j {
 						t.Errorf("task %d: %d, %v", j, got, err)
@@ -76,6 +83,7 @@ func testScalingUnderLoad(t *testing.T, manager string) {
 			}
 		})
 	}
+
 	clients.Wait()
 	if err := c.Scale(1); err != nil {
 		t.Fatal(err)
@@ -97,10 +105,12 @@ func testScalingUnderLoad(t *testing.T, manager string) {
 // gatherStamps returns the timestamp prefix of each large value.
 func gatherStamps(ctx context.Context, t *testing.T, fs []*gdask.Future[[]byte]) (stamps []string) {
 	t.Helper()
+
 	values, err := gdask.Gather(ctx, fs)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, b := range values {
 		stamps = append(stamps, string(b[:32]))
 	}

@@ -29,6 +29,7 @@ const (
 	// closeTimeout is how long the workers and the scheduler have to shut down before
 	// they are killed.
 	closeTimeout = 30 * time.Second
+
 	// workerLogsTimeout is how long Logs waits for worker logs.
 	workerLogsTimeout = 5 * time.Second
 )
@@ -61,6 +62,7 @@ type LocalCluster struct {
 	wg       sync.WaitGroup // startup and the goroutine that watches workers
 	withdraw func() error   // undoes publish; nil until then
 	endTurn  func()         // see awaitTurn
+
 	// releaseOutput undoes process.HangUpWithoutReader. It is nil if that was never called.
 	releaseOutput func()
 
@@ -143,6 +145,7 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 	if err := gdask.CheckFunctions(); err != nil {
 		return nil, err
 	}
+
 	givenName := o.Name
 	o, pools, err := o.withDefaults(machine.LocalCapacity())
 	if err != nil {
@@ -152,6 +155,7 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 		return nil, errors.New("cluster: worker processes re-execute this program, so main must call cluster.Main first; add " +
 			"the call (in tests, call cluster.RunTests from TestMain), or run workers in-process with WorkerClass: worker.Threadpool")
 	}
+
 	if toStart {
 		err = o.chooseStateDirectory(givenName)
 		if err != nil {
@@ -161,24 +165,30 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 			return nil, err
 		}
 	}
+
 	if o.Scheduler.Logger == nil {
 		o.Scheduler.Logger = o.Logger.Named("scheduler")
 	}
+
 	settings := o.Plugins
 	if settings.Logger == nil {
 		settings.Logger = o.Logger.Named("plugins")
 	}
+
 	if settings, err = completeSettings(settings); err != nil {
 		return nil, err
 	}
+
 	if o.Scheduler.Transports == nil {
 		o.Scheduler.Transports = settings.Transports
 	}
+
 	o.Scheduler.DisableJournal = !o.hasJournal()
 	s, err := NewScheduler(o.Scheduler)
 	if err != nil {
 		return nil, field.Within("Scheduler", err)
 	}
+
 	onExit := settings.OnExit
 	settings.OnExit = func(e worker.ExitReport) {
 		s.WorkerExited(workerExit(e))
@@ -186,16 +196,20 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 			onExit(e)
 		}
 	}
+
 	classes, err := plugins.NewWorkerClasses(settings)
 	if err != nil {
 		return nil, err
 	}
+
 	managers, err := NewClusterManagers(settings)
 	if err != nil {
 		return nil, err
 	}
+
 	c := newCluster(o, pools, s, classes)
 	c.managers = managers
+
 	c.newClasses = func(p *PoolOptions) (workerClasses, error) {
 		own := p.withOverrides(settings)
 		own.Scripts = o.Plugins.Scripts // the defaults depend on the configuration
@@ -205,6 +219,7 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 		}
 		return classes, nil
 	}
+
 	return c, nil
 }
 
@@ -244,9 +259,11 @@ func (c *LocalCluster) watchWorkers() {
 		if err != nil {
 			return // the scheduler or the cluster shut down
 		}
+
 		for _, p := range c.allPools() {
 			p.joined(workers)
 		}
+
 		c.lookAtLoad()
 		select {
 		case <-changed:
@@ -260,6 +277,7 @@ func (c *LocalCluster) watchWorkers() {
 func (c *LocalCluster) beginClosing() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.status == closing || c.status == closed || c.status == failed {
 		return false
 	}
@@ -293,19 +311,24 @@ func (c *LocalCluster) stop(suspend bool) error {
 func (c *LocalCluster) shutDown(ctx context.Context, last string, suspend bool) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
+
 	c.cancel()
 	c.wg.Wait()
+
 	var withdrawErr error
 	if c.withdraw != nil {
 		withdrawErr = c.withdraw()
 	}
+
 	if c.journal != nil {
 		c.journal.stopped.Store(true)
 	}
+
 	end := c.endSession
 	if suspend {
 		end = c.keepSession
 	}
+
 	err := errors.Join(withdrawErr, end(ctx), c.closeClasses(ctx))
 	if c.managers != nil {
 		err = errors.Join(err, within(ctx, func() error { return c.managers.Close(ctx) }))
@@ -313,14 +336,17 @@ func (c *LocalCluster) shutDown(ctx context.Context, last string, suspend bool) 
 	if err != nil {
 		err = fmt.Errorf("cluster %s: close: %w", c.options.Name, err)
 	}
+
 	c.mu.Lock()
 	c.status = last
 	c.closeErr = err
 	c.mu.Unlock()
+
 	c.changed.Notify()
 	if c.releaseOutput != nil {
 		c.releaseOutput()
 	}
+
 	close(c.ended)
 	return err
 }

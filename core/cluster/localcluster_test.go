@@ -39,6 +39,7 @@ func TestMain(m *testing.M) {
 		runParent()
 		return
 	}
+
 	testprofile.Use()
 	goleak.VerifyTestMain(m)
 }
@@ -71,6 +72,7 @@ func (s *fakeScheduler) DashboardLink() string       { return "http://127.0.0.1:
 func (s *fakeScheduler) Workers(context.Context) (workers []scheduler.ConnectedWorker, changed <-chan struct{}, err error) {
 	s.workers.mu.Lock()
 	defer s.workers.mu.Unlock()
+
 	for _, w := range s.workers.all {
 		if !hasEnded(w) {
 			workers = append(workers, scheduler.ConnectedWorker{Name: w.name, Address: w.Address(), Pid: 1, Ready: true})
@@ -154,10 +156,12 @@ func (w *fakeWorker) Pid() int        { return 1 }
 func (w *fakeWorker) Stop(_ context.Context, reason string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.stopped = append(w.stopped, reason)
 	if w.ending > 0 {
 		<-time.After(w.ending)
 	}
+
 	w.end()
 	return nil
 }
@@ -182,11 +186,14 @@ func (h *fakeWorkers) StartWorker(_ context.Context, _ string, _ bool, o worker.
 	if h.slow > 0 {
 		<-time.After(h.slow)
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if err := h.fail[o.Name]; err != nil {
 		return nil, err
 	}
+
 	w := &fakeWorker{name: o.Name, memory: o.MemoryLimit, workers: h, done: make(chan struct{})}
 	w.end = sync.OnceFunc(func() {
 		close(w.done)
@@ -194,6 +201,7 @@ func (h *fakeWorkers) StartWorker(_ context.Context, _ string, _ bool, o worker.
 		defer h.mu.Unlock()
 		h.changed.Notify()
 	})
+
 	h.all = append(h.all, w)
 	h.changed.Notify()
 	return w, nil
@@ -228,12 +236,14 @@ func TestAClusterStartsScalesAndCloses(t *testing.T) {
 	if got := c.String(); got != "LocalCluster(foo, '<Not Connected>', workers=0, threads=0, memory=0 B)" {
 		t.Error(got)
 	}
+
 	if err := c.start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if got := c.String(); got != "LocalCluster(foo, 'fake://1', workers=2, threads=4, memory=2.00 GiB)" {
 		t.Error(got)
 	}
+
 	for _, n := range []int{4, 1, 3} {
 		if err := c.Scale(n); err != nil {
 			t.Fatal(err)
@@ -245,6 +255,7 @@ func TestAClusterStartsScalesAndCloses(t *testing.T) {
 			t.Errorf("scaled to %d, have %d", n, got)
 		}
 	}
+
 	if got := c.Workers()[0].Name; got != "0" {
 		t.Errorf("the first worker should survive, have %s", got)
 	}
@@ -254,6 +265,7 @@ func TestAClusterStartsScalesAndCloses(t *testing.T) {
 	if err := c.Close(); err != nil || s.closed != 1 || !s.ending {
 		t.Errorf("second close: %v, scheduler closed %d times", err, s.closed)
 	}
+
 	for _, w := range workers.all {
 		if len(w.stopped) != 1 {
 			t.Errorf("worker %s was stopped %d times", w.name, len(w.stopped))
@@ -270,10 +282,12 @@ func TestAClusterStartsScalesAndCloses(t *testing.T) {
 func TestAFailedStartClosesWhatHasStarted(t *testing.T) {
 	c, s, workers := newFake(t, 3)
 	workers.fail["1"] = errors.New("no luck")
+
 	err := c.start(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "worker 1 failed to start: class x: no luck") {
 		t.Fatalf("start: %v", err)
 	}
+
 	for _, w := range workers.all {
 		if len(w.stopped) != 1 {
 			t.Errorf("worker %s was stopped %d times", w.name, len(w.stopped))
@@ -293,8 +307,10 @@ func TestAWorkerThatCrashesIsReplaced(t *testing.T) {
 		if err := c.start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		first := slices.IndexFunc(workers.all, func(w *fakeWorker) bool { return w.name == "0" })
 		workers.all[first].crash()
+
 		synctest.Wait()
 		if err := c.Settled(t.Context()); err != nil {
 			t.Error(err)
@@ -314,6 +330,7 @@ func TestAWorkerThatEndsAsRequestedLeavesTheCluster(t *testing.T) {
 		if err := c.start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		workers.all[0].end()
 		synctest.Wait()
 		if n := len(c.Workers()); n != 1 || c.Pools()[0].Target != 1 {
@@ -330,6 +347,7 @@ func TestWaitingForWorkersEndsWithItsContext(t *testing.T) {
 	if err := c.start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := c.WaitForWorkers(ctx, 3); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "1 of 3") {
@@ -338,6 +356,7 @@ func TestWaitingForWorkersEndsWithItsContext(t *testing.T) {
 	if c.WaitForWorkers(t.Context(), 0) == nil || c.Scale(-1) == nil {
 		t.Error("nonsense accepted")
 	}
+
 	workers.fail["1"] = errors.New("no luck")
 	if err := c.Scale(2); err != nil {
 		t.Fatal(err)
@@ -380,6 +399,7 @@ func TestClosingDuringTheStartEndsTheStart(t *testing.T) {
 	c := fakeCluster(2, s, workers)
 	started := make(chan error, 1)
 	go func() { started <- c.start(context.Background()) }()
+
 	<-workers.began
 	if err := c.Close(); err != nil {
 		t.Error(err)
@@ -390,6 +410,7 @@ func TestClosingDuringTheStartEndsTheStart(t *testing.T) {
 	if s.closed != 1 || c.Status() != closed {
 		t.Errorf("the scheduler was closed %d times, status %s", s.closed, c.Status())
 	}
+
 	for _, w := range workers.all {
 		if len(w.stopped) != 1 {
 			t.Errorf("worker %s was stopped %d times", w.name, len(w.stopped))

@@ -67,10 +67,12 @@ func newLocalManager(classes workerClasses, class string, o worker.StartOptions)
 func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error { //nolint:contextcheck // workers outlive the call
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, j := range jobs {
 		if m.jobs[j.ID] != nil {
 			continue
 		}
+
 		ctx, cancel := context.WithCancel(m.ctx)
 		job := &localJob{
 			status: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued},
@@ -81,6 +83,7 @@ func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs 
 		m.jobs[j.ID] = job
 		m.wg.Go(func() { m.run(ctx, job) })
 	}
+
 	m.Notify()
 	return nil
 }
@@ -88,14 +91,17 @@ func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs 
 // run starts a worker and waits for it to exit.
 func (m *localManager) run(ctx context.Context, j *localJob) {
 	defer j.cancel()
+
 	o := m.options
 	o.Name = j.name
 	o.MemoryLimit = j.memory
+
 	w, err := m.classes.StartWorker(ctx, m.class, m.class == worker.Threadpool, o)
 	if err != nil {
 		m.ended(j, clustermanager.Failed, m.startFailed(err))
 		return
 	}
+
 	m.mu.Lock()
 	j.worker = w
 	j.status.State = clustermanager.Running
@@ -103,15 +109,18 @@ func (m *localManager) run(ctx context.Context, j *localJob) {
 	wanted := j.stopping
 	m.Notify()
 	m.mu.Unlock()
+
 	if wanted { // the job was cancelled during startup
 		m.stop(ctx, j)
 		return
 	}
+
 	select {
 	case <-w.Done():
 	case <-ctx.Done(): // the job was cancelled or the manager is closing
 		return
 	}
+
 	if err := w.Err(); err != nil {
 		m.ended(j, clustermanager.Failed, err)
 		return
@@ -122,9 +131,11 @@ func (m *localManager) run(ctx context.Context, j *localJob) {
 func (m *localManager) ended(j *localJob, why clustermanager.Cause, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if j.status.State == clustermanager.Ended {
 		return
 	}
+
 	j.status.State = clustermanager.Ended
 	j.status.Cause = why
 	if err != nil {
@@ -139,9 +150,11 @@ func (m *localManager) ended(j *localJob, why clustermanager.Cause, err error) {
 func (m *localManager) List(ctx context.Context, _ string) ([]clustermanager.JobStatus, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if err := ctx.Err(); err != nil {
 		return nil, err // the caller would discard the list
 	}
+
 	out := make([]clustermanager.JobStatus, 0, len(m.jobs))
 	for id, j := range m.jobs {
 		out = append(out, j.status)
@@ -150,6 +163,7 @@ func (m *localManager) List(ctx context.Context, _ string) ([]clustermanager.Job
 			m.told = append(m.told, id)
 		}
 	}
+
 	for len(m.told) > endedJobs {
 		delete(m.jobs, m.told[0])
 		m.told = m.told[1:]
@@ -161,19 +175,23 @@ func (m *localManager) List(ctx context.Context, _ string) ([]clustermanager.Job
 func (m *localManager) Cancel(ctx context.Context, _ string, ids []string, grace time.Duration) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, id := range ids {
 		j := m.jobs[id]
 		if j == nil || j.stopping || j.status.State == clustermanager.Ended {
 			continue
 		}
+
 		j.stopping = true
 		j.grace = grace
+
 		if j.worker == nil {
 			j.cancel()
 			continue
 		}
 		m.wg.Go(func() { m.stop(ctx, j) })
 	}
+
 	return nil
 }
 
@@ -181,6 +199,7 @@ func (m *localManager) Cancel(ctx context.Context, _ string, ids []string, grace
 func (m *localManager) stop(ctx context.Context, j *localJob) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), j.grace)
 	defer cancel()
+
 	err := j.worker.Stop(ctx, "no longer needed by the cluster")
 	if err != nil {
 		m.mu.Lock()
@@ -195,6 +214,7 @@ func (m *localManager) Logs(_ context.Context, _, id string, lines int) ([]strin
 	m.mu.Lock()
 	j := m.jobs[id]
 	m.mu.Unlock()
+
 	if j == nil {
 		return nil, fmt.Errorf("job %s not found: it does not exist or finished too long ago", id)
 	}
@@ -209,6 +229,7 @@ func (m *localManager) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("timed out waiting for %s workers to exit: %w", m.class, context.Cause(ctx))
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return errors.Join(m.errs...)

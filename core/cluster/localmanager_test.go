@@ -19,25 +19,31 @@ func TestJobsAreForgottenAfterTheirEndWasTold(t *testing.T) {
 		_, _, workers := newFake(t, 0)
 		workers.fail["bad"] = errors.New("crashed")
 		m := newLocalManager(workers, "x", worker.StartOptions{})
+
 		const others = 3 * endedJobs
 		jobs := []clustermanager.Job{{ID: "first", Worker: "0"}}
 		for i := range others {
 			jobs = append(jobs, clustermanager.Job{ID: fmt.Sprint(i), Worker: "bad"})
 		}
+
 		if err := m.Submit(t.Context(), clustermanager.Pool{}, jobs); err != nil {
 			t.Fatal(err)
 		}
+
 		synctest.Wait()
 		abandoned, cancel := context.WithCancel(t.Context())
+
 		cancel()
 		if _, err := m.List(abandoned, ""); err == nil {
 			t.Error("a list that nobody reads has no error")
 		}
 		checkJobs(t, m, others, 1)
 		checkJobs(t, m, endedJobs, 1)
+
 		if err := m.Cancel(t.Context(), "", []string{"first"}, time.Second); err != nil {
 			t.Fatal(err)
 		}
+
 		synctest.Wait()
 		checkJobs(t, m, endedJobs+1, 0)
 		if err := m.Close(t.Context()); err != nil {
@@ -49,10 +55,12 @@ func TestJobsAreForgottenAfterTheirEndWasTold(t *testing.T) {
 // checkJobs checks the number of finished and running jobs that List returns.
 func checkJobs(t *testing.T, m *localManager, ended, running int) {
 	t.Helper()
+
 	list, err := m.List(t.Context(), "")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, j := range list {
 		if j.State == clustermanager.Ended {
 			ended--
@@ -60,6 +68,7 @@ func checkJobs(t *testing.T, m *localManager, ended, running int) {
 			running--
 		}
 	}
+
 	if ended != 0 || running != 0 {
 		t.Errorf("the list of %d jobs lacks %d that have ended and %d that run", len(list), ended, running)
 	}
@@ -72,6 +81,7 @@ func TestAClusterThatHasScaledOftenEndsAtOnce(t *testing.T) {
 		if err := c.start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		for i := range 40 {
 			for _, n := range []int{12 + i%3, 2} {
 				if err := c.Scale(n); err != nil {
@@ -82,6 +92,7 @@ func TestAClusterThatHasScaledOftenEndsAtOnce(t *testing.T) {
 				}
 			}
 		}
+
 		start := time.Now()
 		if err := c.Close(); err != nil {
 			t.Error(err)

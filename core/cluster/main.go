@@ -48,10 +48,12 @@ func Main(run func(ctx context.Context) error) {
 	mainCalled.Store(true)
 	gdask.MainCalled()
 	r := requestedRole()
+
 	_, err := transports()
 	if err == nil {
 		err = gdask.CheckFunctions()
 	}
+
 	switch {
 	case err != nil:
 	case r.main == nil:
@@ -60,6 +62,7 @@ func Main(run func(ctx context.Context) error) {
 	default:
 		err = r.main()
 	}
+
 	code := 0
 	if err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, safetext.Error(err))

@@ -16,10 +16,12 @@ import (
 // startFake starts a cluster of fake workers on a machine with 8 cores and 8 GiB.
 func startFake(t *testing.T, o LocalOptions) (*LocalCluster, *fakeWorkers) {
 	t.Helper()
+
 	o, pools, err := o.withDefaults(machine.Capacity{Cores: 8, Memory: 8 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	workers := newFakeWorkers()
 	c := newCluster(o, pools, &fakeScheduler{workers: workers}, workers)
 	if err := c.start(t.Context()); err != nil {
@@ -37,6 +39,7 @@ func startFake(t *testing.T, o LocalOptions) (*LocalCluster, *fakeWorkers) {
 func (h *fakeWorkers) memoryLimits() (all []int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, w := range h.all {
 		all = append(all, w.memory>>30)
 	}
@@ -49,6 +52,7 @@ func TestAddedWorkersGetAnEvenShareOfTheMemory(t *testing.T) {
 		if err := c.Scale(4); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := c.Settled(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -64,6 +68,7 @@ func TestTheMachineLimitsTheNumberOfWorkers(t *testing.T) {
 		!strings.Contains(err.Error(), "enough memory for at most 128") || c.Pools()[0].Target != 1 {
 		t.Errorf("scale: %v, %+v", err, c.Pools()[0])
 	}
+
 	_, _, err := (LocalOptions{Workers: 1_000_000_000}).withDefaults(machine.Capacity{Cores: 8, Memory: 8 << 30})
 	if err == nil || !strings.Contains(err.Error(), "Workers") ||
 		!strings.Contains(err.Error(), "enough memory for at most 128") {
@@ -79,6 +84,7 @@ func TestTheStartSaysWhenWorkersMayUseMoreMemoryThanThereIs(t *testing.T) {
 			{Name: "b", Workers: 1, MemoryLimit: "4GiB", Manager: manager},
 		}
 	}
+
 	for name, c := range map[string]struct {
 		options LocalOptions
 		limits  string
@@ -99,6 +105,7 @@ func TestTheStartSaysWhenWorkersMayUseMoreMemoryThanThereIs(t *testing.T) {
 		if _, _, err := c.options.withDefaults(eight); err != nil {
 			t.Fatal(name, err)
 		}
+
 		lines := strings.Count(log.String(), "\n")
 		want := 0
 		if c.limits != "" {

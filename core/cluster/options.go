@@ -21,10 +21,12 @@ const NoWorkers = -1
 type LocalOptions struct {
 	// Name is the cluster's name. The default is 8 random hexadecimal digits.
 	Name string
+
 	// Workers is the initial number of workers, and Threads is the number of tasks that
 	// each runs concurrently. Zero derives the value from the number of cores, including
 	// on remote machines. Set Workers to [NoWorkers] to start an empty cluster.
 	Workers, Threads int
+
 	// WorkerClass is worker.Subprocess (the default), worker.Threadpool, worker.Python,
 	// worker.Dask, the name of a plugin, or the import path of a Python class. The
 	// built-in classes run tasks from Python clients, and all but worker.Dask, which
@@ -32,22 +34,27 @@ type LocalOptions struct {
 	// run in this process and pass values by reference. The Dask names Nanny and Worker
 	// are also accepted.
 	WorkerClass string
+
 	// MemoryLimit is the memory limit per worker: "auto" or "" for an even share of the
 	// machine's memory, "0" for no limit, a fraction of the machine's memory such as
 	// "0.5", or a size such as "2GiB". It must be at least 64 MiB. With an even share,
 	// workers added later get a smaller limit, and existing workers keep theirs.
 	MemoryLimit string
+
 	// Manager is the cluster manager that starts the workers: "local" (the default),
 	// "subprocess", "ssh", "slurm", "kubernetes", or the name of a cluster plugin.
 	// Managers are configured in Plugins.Managers.
 	Manager string
+
 	// Processes controls whether each worker runs in its own process. If nil, WorkerClass
 	// decides. Otherwise it selects between worker.Subprocess and worker.Threadpool;
 	// false is an error for classes that require a process.
 	Processes *bool
+
 	// Adapt enables adaptive scaling. If nil, the cluster is scaled manually with
 	// [LocalCluster.Scale].
 	Adapt *scaling.Adaptive
+
 	// Pools defines groups of workers with different settings, for example with and
 	// without GPUs. If it is set, the options above are the defaults for each pool.
 	Pools []PoolOptions
@@ -56,16 +63,20 @@ type LocalOptions struct {
 	// protocol and port, as in "tls://10.0.0.1:8786". The default is loopback; use
 	// 0.0.0.0 to listen on all interfaces.
 	Host string
+
 	// Interface is the name of a network interface, such as eth0, whose address is used
 	// instead of Host.
 	Interface string
+
 	// SchedulerPort is the port that the scheduler listens on. Zero picks a free port.
 	// Dask's default is 8786.
 	SchedulerPort int
+
 	// ContactAddress is where jobs on other machines connect to the scheduler, such as
 	// "tcp://gdask-cluster:8786". The default is this machine's IP address. Set it if that
 	// address can change when the cluster restarts, as it does in a pod.
 	ContactAddress string
+
 	// Protocol is the comm protocol, such as tcp, tls, ws or one provided by a plugin.
 	// The default is tls if certificates are configured and tcp otherwise, or inproc if
 	// all workers run in this process and none of Host, Interface and SchedulerPort is
@@ -93,14 +104,17 @@ type LocalOptions struct {
 	//
 	// Deprecated: use Host.
 	IP string
+
 	// DiagnosticsPort is the dashboard port.
 	//
 	// Deprecated: use Scheduler.DashboardAddress.
 	DiagnosticsPort int
+
 	// Start has no effect.
 	//
 	// Deprecated: a cluster always starts.
 	Start *bool
+
 	// Dashboard controls whether workers serve a dashboard.
 	//
 	// Deprecated: use Worker.DashboardAddress, or Scheduler.DashboardAddress for the
@@ -114,23 +128,28 @@ type PoolOptions struct {
 	// Name is the prefix of the pool's worker names, as in gpu-0. It may contain
 	// lowercase letters, digits and hyphens.
 	Name string
+
 	// See LocalOptions.
 	Manager, WorkerClass string
 	Workers, Threads     int
 	MemoryLimit          string
 	Adapt                *scaling.Adaptive
+
 	// Resources holds each worker's resources by name. It overrides the resources in
 	// LocalOptions.Worker.
 	Resources map[string]float64
+
 	// Runtimes limits the pool's workers to the named runtimes, such as "go" or "python".
 	// It overrides the runtimes in LocalOptions.Worker. If neither is set, workers offer
 	// every runtime of their class, except that they leave Python tasks to the cluster's
 	// pools of class worker.Python or worker.Dask, if it has any.
 	Runtimes []string
+
 	// Config is merged over the worker class's configuration in Plugins.Classes. Version
 	// replaces its version, and selects among the installed files of the class.
 	Config  map[string]any
 	Version string
+
 	// TimeLimit is how long each worker may run; zero means no limit. Before the limit
 	// expires, the worker transfers its results to other workers and is replaced.
 	TimeLimit time.Duration

@@ -68,6 +68,7 @@ func TestAClusterFitsTheMachine(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
+
 		p := pools[0]
 		if p.WorkerClass != c.class || o.Scheduler.Listen[0] != c.listen || p.Workers != c.workers ||
 			p.worker.NThreads != c.threads || p.worker.MemoryLimit != c.memory {
@@ -111,6 +112,7 @@ func TestDeprecatedOptionsWorkAndWarn(t *testing.T) {
 		Dashboard:       new(true),
 		Logger:          hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn}),
 	}
+
 	o, _, err := o.withDefaults(machine.Capacity{Cores: 2, Memory: 4 << 30})
 	if err != nil {
 		t.Fatal(err)
@@ -119,6 +121,7 @@ func TestDeprecatedOptionsWorkAndWarn(t *testing.T) {
 		o.Worker.DashboardAddress != "127.0.0.1:0" {
 		t.Errorf("%+v", o)
 	}
+
 	for _, want := range []string{"use Host", "use Scheduler.DashboardAddress", "Start is deprecated", "use Worker.DashboardAddress"} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("no %q in\n%s", want, &log)

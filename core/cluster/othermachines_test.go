@@ -23,6 +23,7 @@ func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for address, want := range map[string]struct{ token, warning string }{
 		"tcp://127.0.0.1:1": {"", "set the scheduler's host, for example to 0.0.0.0: manager=slurm scheduler=tcp://127.0.0.1:1"},
 		"tcp://10.0.0.1:1":  {token, ""},
@@ -32,14 +33,17 @@ func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
 		c.log.Logger = hclog.New(&hclog.LoggerOptions{Output: printed})
 		c.scheduler.(*fakeScheduler).address = address
 		c.options.Security = owner
+
 		_, describe, err := c.managerOf(t.Context(), &c.settings[1])
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		jobs, err := describe(0)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		o, err := parseJobOptions(jobs.Env[jobOptionsEnv])
 		if err != nil || o.Worker.Security.Token != want.token {
 			t.Errorf("%s: jobs get the token %q, %v; want %q", address, o.Worker.Security.Token, err, want.token)
@@ -69,10 +73,12 @@ func TestWorkersOnOtherMachinesFitThem(t *testing.T) {
 	} {
 		c.options.Name = "far"
 		c.options.Manager = "ssh"
+
 		o, pools, err := LocalOptions{Pools: []PoolOptions{c.options}}.withDefaults(here)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		job := jobOptionsOf(&pools[0], &o)
 		if err := job.fitMachine(there); err != nil || job.Worker.NThreads != c.threads || job.Worker.MemoryLimit != c.memory {
 			t.Errorf("%s: %d threads and %d bytes, %v; want %d and %d",
@@ -105,9 +111,11 @@ func TestUsersSeeWhatAManagerThinksOfItsJobs(t *testing.T) {
 		printed := new(testoutput.Buffer)
 		c.managers = strictManager{&fakeManager{}}
 		c.log.Logger = hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Debug})
+
 		if err := c.start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		synctest.Wait()
 		for _, want := range []string{"job check failed, workers may never start: pool=far error=\"no machine is large enough for far\"", "script of far"} {
 			if !strings.Contains(printed.String(), want) {

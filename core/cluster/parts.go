@@ -43,6 +43,7 @@ func newTransports() (*comm.Set, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if requestedRole().joinsPlugins {
 		if set, err = pluginsocket.FindRunning(os.Getenv).AddTo(set); err != nil {
 			return nil, err
@@ -54,6 +55,7 @@ func newTransports() (*comm.Set, error) {
 		}
 		set = c.Transports()
 	}
+
 	gdask.UseLocalClusters(LocalOptions{}, set)
 	return set, nil
 }
@@ -69,6 +71,7 @@ func NewScheduler(o scheduler.Options) (*scheduler.Scheduler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if o.Transports == nil {
 		o.Transports = set
 	}
@@ -98,6 +101,7 @@ func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 	if err != nil {
 		return s, err
 	}
+
 	if s.Transports == nil {
 		s.Transports = set
 	}
@@ -110,24 +114,28 @@ func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 	if s.Output == nil {
 		s.Output = os.Stderr
 	}
+
 	if s.CommPlugins == nil {
 		if s.CommPlugins, err = plugins.NewCommPlugins(s); err != nil {
 			return s, err
 		}
 		s.Transports = s.CommPlugins.Transports()
 	}
+
 	if s.Builtins == nil {
 		s.Builtins = all.Workers(s.Functions, s.Transports)
 	}
 	if s.Scripts == nil {
 		s.Scripts = scripts(&s)
 	}
+
 	if s.Memory == nil {
 		monitor := memorywatch.New(s.Logger.Named("nanny"))
 		s.Memory = func(ctx context.Context, p plugins.WatchedProcess, terminate func(kill bool)) {
 			monitor.Watch(ctx, memorywatch.Process(p), terminate)
 		}
 	}
+
 	return s, nil
 }
 

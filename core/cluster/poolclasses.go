@@ -35,12 +35,14 @@ func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
 	hasPythonPool := slices.ContainsFunc(c.settings, func(s poolSettings) bool {
 		return s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask
 	})
+
 	// Python tasks carry their code, so they must not get around a ban on programs.
 	pythonIsOptIn := hasPythonPool || c.options.Scheduler.Programs.Senders == options.Nobody
 	var resolving sync.WaitGroup
 	for i := range c.settings {
 		resolving.Go(func() { errs[i] = c.resolveClass(ctx, &c.settings[i], pythonIsOptIn) })
 	}
+
 	resolving.Wait()
 	c.dividePreloads()
 	return errs
@@ -58,12 +60,14 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 	if err != nil {
 		return err
 	}
+
 	s.redactor = configjson.NewRedactor(config, managerConfig)
 	if s.overridesClass() {
 		if s.classes, err = c.newClasses(&s.PoolOptions); err != nil {
 			return err
 		}
 	}
+
 	d, err := c.classesOf(s).DescribeClass(ctx, s.WorkerClass)
 	leavesPython := pythonIsOptIn && len(s.Runtimes) == 0 && !c.hasPythonClass(s)
 	switch {
@@ -83,9 +87,11 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 	case len(d.Runtimes) == 0: // optional for plugins that do not use the SDK
 		return nil
 	}
+
 	if err := s.checkRuntimes(d, c.options.Worker.Runtimes); err != nil {
 		return err
 	}
+
 	s.chooseRuntimes(d, leavesPython)
 	return nil
 }
@@ -105,14 +111,17 @@ func (s *PoolOptions) checkLockedVersion(all plugins.Settings) error {
 	if s.Version == "" || all.Classes[s.WorkerClass].Checksum != "" {
 		return nil
 	}
+
 	f, err := lockfile.Read(all.LockFile)
 	if err != nil {
 		return err
 	}
+
 	locked := f.Plugins[lockfile.Key(worker.Kind, s.WorkerClass)].Version
 	if locked == "" || catalog.HasVersion(locked, s.Version) {
 		return nil
 	}
+
 	return field.Errorf("%s is %s, but %s pins %s at version %s and allows one version per name; to run both, give version %s "+
 		"another name with plugins.worker.NAME.cmd and checksum, and use that name as %s",
 		s.field("Version"), s.Version, all.LockFile, s.WorkerClass, locked, s.Version, s.field("WorkerClass"))
@@ -135,6 +144,7 @@ func (s *PoolOptions) checkRuntimes(d worker.Description, inherited []string) er
 		if slices.Contains(d.Runtimes, name) {
 			continue
 		}
+
 		advice := suggest.DidYouMean(name, d.Runtimes)
 		if name == pythonRuntime || name == command.Runtime {
 			advice = `; rebuild the plugin with the current SDK, and if it implements ProgramCommand or calls worker.Runtimes, ` +
@@ -142,9 +152,11 @@ func (s *PoolOptions) checkRuntimes(d worker.Description, inherited []string) er
 		} else if advice == "" {
 			advice = "; remove it, or use another class"
 		}
+
 		errs = append(errs, field.Errorf("%s lists %q, but worker class %s offers only %s%s",
 			option, name, s.WorkerClass, strings.Join(d.Runtimes, ", "), advice))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -155,6 +167,7 @@ func (s *poolSettings) chooseRuntimes(d worker.Description, leavesPython bool) {
 	if len(offered) == 0 {
 		offered = d.Runtimes
 	}
+
 	others := slices.DeleteFunc(slices.Clone(offered), func(name string) bool { return name == pythonRuntime })
 	if leavesPython && len(others) > 0 && len(others) < len(offered) {
 		offered = others
@@ -163,6 +176,7 @@ func (s *poolSettings) chooseRuntimes(d worker.Description, leavesPython bool) {
 			return // the plugin may predate limits, so only its workers can tell
 		}
 	}
+
 	s.runtimes = make(map[string]string, len(offered))
 	for _, name := range offered {
 		s.runtimes[name] = string(d.RuntimeSchemas[name])
@@ -185,6 +199,7 @@ func (s *poolSettings) described(address string) state.WorkerPool {
 	}
 	d.Next.Lifetime = s.lifetime
 	d.AllCores = s.allCores
+
 	if s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask {
 		d.Next.PythonStart = wire.PythonDedicated
 	}
@@ -194,6 +209,7 @@ func (s *poolSettings) described(address string) state.WorkerPool {
 	if s.onThisMachine() {
 		d.Next.Host, _, _ = comm.SplitHostPort(address, 0) // "" if the address has no host
 	}
+
 	return d
 }
 
@@ -224,6 +240,7 @@ func (c *LocalCluster) closeClasses(ctx context.Context) error {
 			closing.Go(func() { errs[i] = s.classes.Close(ctx) })
 		}
 	}
+
 	err := c.classes.Close(ctx)
 	closing.Wait()
 	return errors.Join(append(errs, err)...)

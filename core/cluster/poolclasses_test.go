@@ -37,6 +37,7 @@ func (describedWorkers) DescribeClass(_ context.Context, class string) (worker.D
 		d.Runtimes = append(d.Runtimes, "sql")
 		d.RuntimeSchemas = map[string]json.RawMessage{"sql": json.RawMessage("{}")}
 	}
+
 	return d, nil
 }
 
@@ -56,12 +57,14 @@ func (r *poolRecorder) PoolLoads(ctx context.Context, pools []state.WorkerPool) 
 // startDescribed starts and closes a cluster of fake workers.
 func startDescribed(t *testing.T, o LocalOptions) (settings []poolSettings, declared []state.WorkerPool, err error) {
 	t.Helper()
+
 	synctest.Test(t, func(t *testing.T) {
 		o.Logger = hclog.NewNullLogger()
 		o.Workers = 1
 		if o, settings, err = o.withDefaults(machine.Capacity{Cores: 1}); err != nil {
 			t.Fatal(err)
 		}
+
 		workers := newFakeWorkers()
 		s := &poolRecorder{fakeScheduler: &fakeScheduler{workers: workers}}
 		c := newCluster(o, settings, s, describedWorkers{workers})
@@ -69,6 +72,7 @@ func startDescribed(t *testing.T, o LocalOptions) (settings []poolSettings, decl
 		err = errors.Join(c.start(t.Context()), c.Close())
 		declared = s.pools
 	})
+
 	return settings, declared, err
 }
 
@@ -98,6 +102,7 @@ func TestPoolsLeavePythonToPythonPools(t *testing.T) {
 		if err != nil || len(pools) != 2 || pools[0].Maximum != 1 || settings[0].worker.Pool != "a" {
 			t.Fatalf("%+v: %v; the scheduler knows %+v", c, err, pools)
 		}
+
 		var declared []string
 		for _, name := range slices.Sorted(maps.Keys(pools[0].Runtimes)) {
 			declared = append(declared, name+pools[0].Runtimes[name])
@@ -140,9 +145,11 @@ func TestAPoolsSecretsReachOnlyItsOwnJobs(t *testing.T) {
 	secret := func(value string) plugins.ClassSettings {
 		return plugins.ClassSettings{Config: map[string]any{"password": plugins.NewSecret(value)}}
 	}
+
 	o := LocalOptions{Pools: []PoolOptions{{WorkerClass: "a", Config: map[string]any{"key": plugins.NewSecret("of the pool")}}}}
 	o.Plugins.Classes = map[string]plugins.ClassSettings{"a": secret("of the class"), "b": secret("hidden")}
 	o.Plugins.Managers = map[string]plugins.ManagerSettings{"ssh": {ClassSettings: secret("hidden")}}
+
 	text, err := encodeOptions(o) // as in a SubprocessCluster
 	if err == nil {
 		o, err = decodeOptions(text)
@@ -153,6 +160,7 @@ func TestAPoolsSecretsReachOnlyItsOwnJobs(t *testing.T) {
 	if err != nil || strings.Contains(string(text), "hidden") {
 		t.Fatalf("%s, %v", text, err)
 	}
+
 	job, err := parseJobOptions(string(text))
 	if got, _ := configjson.Encode(job.Plugins.Classes["a"].Config, nil); string(got) != `{"key":"of the pool","password":"of the class"}` {
 		t.Errorf("the job got %s, %v", got, err)

@@ -105,12 +105,14 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 	if len(pools) == 0 {
 		pools = []PoolOptions{{}}
 	}
+
 	var errs []error
 	if o.Processes != nil && !*o.Processes && o.Manager != "" && o.Manager != localManagerName {
 		errs = append(errs, field.Errorf("cluster: %s runs workers in this process, but %s is %q, which starts separate "+
 			"processes; remove one of them",
 			field.Name("Processes"), field.Name("Manager"), o.Manager))
 	}
+
 	names := map[string]bool{}
 	for i := range pools {
 		p := &pools[i]
@@ -121,18 +123,22 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 		if names[p.Name] {
 			return nil, fmt.Errorf("cluster: duplicate pool name %q", p.Name)
 		}
+
 		names[p.Name] = true
 		p.Manager = cmp.Or(p.Manager, o.Manager, localManagerName)
 		var err error
 		p.WorkerClass, err = o.chooseClass(p)
 		errs = append(errs, err)
+
 		if p.inThisProcess() && len(p.Config) > 0 {
 			errs = append(errs, field.Errorf("cluster: %s has no effect, because class %s takes no configuration; remove it or set %s",
 				p.field("Config"), p.WorkerClass, p.field("WorkerClass")))
 		}
+
 		p.Workers = cmp.Or(p.Workers, o.Workers)
 		p.Threads = cmp.Or(p.Threads, o.Threads)
 		p.MemoryLimit = cmp.Or(p.MemoryLimit, o.MemoryLimit)
+
 		if p.Adapt == nil {
 			p.Adapt = o.Adapt
 		}
@@ -143,6 +149,7 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 			p.Runtimes = o.Worker.Runtimes
 		}
 	}
+
 	return pools, errors.Join(errs...)
 }
 
@@ -156,17 +163,20 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 		if err := p.setCounts(m); err != nil {
 			return nil, err
 		}
+
 		if p.onThisMachine() {
 			here += max(p.Workers, 1)
 			if p.Adapt != nil {
 				here += max(p.Adapt.Maximum-max(p.Workers, 1), 0)
 			}
 		}
+
 		if pools[i].Workers == 0 && p.Adapt != nil {
 			p.Workers = p.Adapt.Minimum // more start when there is work
 		}
 		all[i] = poolSettings{PoolOptions: p, worker: start, allCores: allCores}
 	}
+
 	for i := range all {
 		p := &all[i]
 		p.worker.Pool = p.Name
@@ -174,10 +184,12 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 		p.worker.Resources = p.Resources
 		p.worker.Runtimes = p.Runtimes
 		p.worker.Lifetime, p.lifetime = p.TimeLimit, o.Plugins.Lifetime.Within(p.TimeLimit)
+
 		capacity := m
 		if !p.onThisMachine() {
 			capacity.Memory = 0 // unknown
 		}
+
 		limit, lowered, err := machine.MemoryLimit(p.MemoryLimit, here, capacity)
 		if err != nil {
 			return nil, field.Errorf("cluster: %s: %w", p.field("MemoryLimit"), err)
@@ -185,15 +197,18 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 		if lowered {
 			machine.WarnOfLowered(o.Logger, p.MemoryLimit, limit)
 		}
+
 		p.worker.MemoryLimit = limit
 		p.shareMemory(m)
 		if _, err := p.size().Workers(scaling.Target{Workers: p.Workers}); err != nil {
 			return nil, field.Errorf("cluster: %s: %w", p.field("Workers"), err)
 		}
+
 		if p.Adapt != nil {
 			if _, _, err := adaptive.Limits(*p.Adapt, p.limits()); err != nil {
 				return nil, fmt.Errorf("cluster: %w", err)
 			}
+
 			// Named pools may inherit the cluster's worker count, which need not fit
 			// their own limits.
 			if most := p.Adapt.Maximum; most > 0 && o.Workers > most && len(o.Pools) == 0 {
@@ -202,6 +217,7 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 			}
 		}
 	}
+
 	m.WarnOfTotal(o.Logger, totalMemoryLimit(all))
 	return all, nil
 }
@@ -214,15 +230,18 @@ func (s *PoolOptions) setCounts(m machine.Capacity) error {
 	if !s.onThisMachine() {
 		cores = 1
 	}
+
 	workers := s.Workers
 	empty := s.Workers == NoWorkers
 	if empty {
 		workers = 1
 	}
+
 	counts, err := machine.WorkersFor(cores, workers, s.Threads, !s.inThisProcess())
 	if err != nil {
 		return fmt.Errorf("cluster: %w", s.within(err))
 	}
+
 	s.Workers = counts.Workers
 	s.Threads = counts.Threads
 	if empty {

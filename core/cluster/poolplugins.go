@@ -19,11 +19,13 @@ func (s *PoolOptions) withOverrides(all plugins.Settings) plugins.Settings {
 	if !s.overridesClass() {
 		return all
 	}
+
 	class := all.Classes[s.WorkerClass]
 	class.Config = configjson.Merge(class.Config, s.Config)
 	if s.Version != "" {
 		class.Version = s.Version
 	}
+
 	classes := map[string]plugins.ClassSettings{}
 	maps.Copy(classes, all.Classes)
 	classes[s.WorkerClass], all.Classes = class, classes
@@ -36,16 +38,19 @@ func (s *PoolOptions) forJobs(o LocalOptions) *LocalOptions {
 	p := s.withOverrides(o.Plugins)
 	p.Classes = maps.Clone(p.Classes)
 	p.Managers = maps.Clone(p.Managers)
+
 	for name, class := range p.Classes {
 		if name != s.WorkerClass {
 			class.Config = configjson.WithoutSecrets(class.Config)
 			p.Classes[name] = class
 		}
 	}
+
 	for name, manager := range p.Managers {
 		manager.Config = configjson.WithoutSecrets(manager.Config)
 		p.Managers[name] = manager
 	}
+
 	o.Plugins = p
 	return &o
 }
@@ -74,6 +79,7 @@ func (s *PoolOptions) attribute(err error, all plugins.Settings) error {
 	if err == nil || !s.overridesClass() {
 		return err
 	}
+
 	inherited := all.Classes[s.WorkerClass].Config
 	rename := func(n field.Name) field.Name {
 		below, ok := strings.CutPrefix(string(n), string(s.classOption())+".Config")
@@ -84,6 +90,7 @@ func (s *PoolOptions) attribute(err error, all plugins.Settings) error {
 		}
 		return s.field(field.Name("Config" + below))
 	}
+
 	var errs []error
 	for _, e := range splitErrors(err) {
 		errs = append(errs, s.renameFields(e, rename))
@@ -102,6 +109,7 @@ func (s *PoolOptions) renameFields(err error, rename func(field.Name) field.Name
 	if s.Version != "" { // the catalog's advice names the class's key
 		text = strings.ReplaceAll(text, "plugins.worker."+s.WorkerClass+".version", mark+string(s.field("Version"))+mark)
 	}
+
 	var parts []any
 	for i, part := range strings.Split(text, mark) {
 		parts = append(parts, part)
@@ -109,6 +117,7 @@ func (s *PoolOptions) renameFields(err error, rename func(field.Name) field.Name
 			parts[i] = field.Name(part)
 		}
 	}
+
 	renamed := field.Errorf(strings.Repeat("%s", len(parts)), parts...)
 	if last == "" {
 		return renamed
@@ -122,6 +131,7 @@ func splitErrors(err error) (errs []error) {
 	if !ok || len(joined.Unwrap()) == 0 || errors.Join(joined.Unwrap()...).Error() != err.Error() {
 		return []error{err}
 	}
+
 	for _, e := range joined.Unwrap() {
 		errs = append(errs, splitErrors(e)...)
 	}

@@ -32,6 +32,7 @@ func (c *LocalCluster) Pools() []scaling.Pool {
 			Problem:     cmp.Or(s.StartProblem, s.ScaleDownProblem, s.ManagerProblem),
 		}
 	}
+
 	return out
 }
 
@@ -49,19 +50,23 @@ func (c *LocalCluster) JobLogs(ctx context.Context, name string, lines int) ([]s
 	if lines <= 0 {
 		lines = defaultLogLines
 	}
+
 	for _, p := range c.allPools() {
 		job, address := p.jobOf(name)
 		if job == "" {
 			continue
 		}
+
 		printed, err := p.readJobLog(ctx, job, lines)
 		if err != nil || len(printed) > 0 || address == "" {
 			return printed, err
 		}
+
 		logged := slices.Clone(c.scheduler.WorkerLogs(ctx)[address])
 		slices.Reverse(logged)
 		return p.settings.redactor.Lines(logged[max(0, len(logged)-lines):]), nil
 	}
+
 	return nil, fmt.Errorf("cluster %s has no worker %s; run \"gdask workers\" to list workers", c.options.Name, name)
 }
 
@@ -75,6 +80,7 @@ func (c *LocalCluster) allPools() []*workerPool {
 func (c *LocalCluster) runningPools(verb string) ([]*workerPool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if len(c.pools) == 0 || (c.status != running && c.status != starting) {
 		return nil, fmt.Errorf("cluster %s: cannot %s: cluster is %s", c.options.Name, verb, c.status)
 	}
@@ -87,11 +93,13 @@ func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*wo
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, p := range all {
 		if p.settings.Name == name {
 			return p, all, nil
 		}
 	}
+
 	if all[0].settings.Name == "" {
 		return nil, nil, fmt.Errorf("cluster %s has no pool %q: all workers are in a single unnamed pool",
 			c.options.Name, name)

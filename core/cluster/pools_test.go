@@ -37,6 +37,7 @@ func (m *fakeManager) Submit(_ context.Context, _ clustermanager.Pool, jobs []cl
 	m.answer()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, j := range jobs {
 		m.jobs = append(m.jobs, clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued, Reason: "Priority"})
 	}
@@ -87,6 +88,7 @@ func TestTheStartDoesNotWaitForAQueue(t *testing.T) {
 		if err := c.start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		far := c.Pools()[1]
 		if w := far.Workers; len(w) != 3 || w[2].Name != "far-2" || w[2].State != scaling.Queued || w[2].Reason != "Priority" {
 			t.Errorf("workers %+v", w)
@@ -104,17 +106,21 @@ func TestAFrozenManagerDelaysNobodyElse(t *testing.T) {
 		if err := c.start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := errors.Join(c.ScaleTo("far", scaling.Target{Workers: 2}), c.ScaleTo("here", scaling.Target{Cores: 6})); err != nil {
 			t.Fatal(err)
 		}
+
 		begin := time.Now()
 		if err := c.WaitForWorkers(t.Context(), 3); err != nil || time.Since(begin) > 0 {
 			t.Errorf("the other pool took %v, %v", time.Since(begin), err)
 		}
+
 		<-time.After(2 * managerTimeout)
 		if p := c.Pools()[1].Problem; !strings.Contains(p, "no response within 1m0s") {
 			t.Errorf("problem %q", p)
 		}
+
 		begin = time.Now()
 		err := c.Close()
 		if err == nil || !strings.Contains(err.Error(), "cluster manager slurm did not stop these jobs in time: job-1 (worker far-0)") {
@@ -139,12 +145,14 @@ func TestTheSchedulerLosesWorkersWithTheirMachines(t *testing.T) {
 
 func testEndOfAJob(t *testing.T, cause clustermanager.Cause, removed []string) {
 	t.Helper()
+
 	synctest.Test(t, func(t *testing.T) {
 		m := &fakeManager{}
 		c := twoPools(1, m)
 		if err := c.start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		s := c.scheduler.(*fakeScheduler)
 		w, err := s.workers.StartWorker(t.Context(), "x", false, worker.StartOptions{Options: worker.Options{}, Name: "far-0"})
 		if err != nil {
@@ -153,12 +161,15 @@ func testEndOfAJob(t *testing.T, cause clustermanager.Cause, removed []string) {
 		if err := c.Settled(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		m.mu.Lock()
 		m.jobs[0].State = clustermanager.Ended
 		m.jobs[0].Cause = cause
 		m.mu.Unlock()
+
 		w.(*fakeWorker).end()
 		<-time.After(2 * listInterval)
+
 		synctest.Wait()
 		if len(s.exits) != 1 || !s.exits[0].Expected || s.exits[0].Reason != string(cause) ||
 			s.exits[0].Address != "fake://wfar-0" {
@@ -185,10 +196,12 @@ func TestOptionsOfPools(t *testing.T) {
 		{Name: "later", Adapt: &scaling.Adaptive{Maximum: 9}, Manager: "slurm"},
 	}}
 	o.Worker.Resources = map[string]float64{"disk": 1}
+
 	o, pools, err := o.withDefaults(eight)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, want := range []struct {
 		workers, threads int
 		memory           int64
@@ -200,9 +213,11 @@ func TestOptionsOfPools(t *testing.T) {
 			t.Errorf("pool %s: %+v, %+v", p.Name, p.PoolOptions, p.worker)
 		}
 	}
+
 	if o.Scheduler.Listen[0] != "tcp://127.0.0.1:0" {
 		t.Errorf("nobody has asked for the address %s", o.Scheduler.Listen[0])
 	}
+
 	for want, pools := range map[string][]PoolOptions{
 		`Pools[]: invalid pool name`:       {{}},
 		`Pools[My GPU]: invalid pool name`: {{Name: "My GPU"}},

@@ -35,6 +35,7 @@ func (o LocalOptions) CheckPreloads(ctx context.Context) error {
 	if len(pools) == 0 || slices.ContainsFunc(pools, isOther) {
 		return nil
 	}
+
 	var errs []error
 	offersPython := slices.ContainsFunc(pools, func(p PoolOptions) bool {
 		return len(p.Runtimes) == 0 || slices.Contains(p.Runtimes, pythonRuntime)
@@ -64,10 +65,12 @@ func (o *LocalOptions) checkWorkerPreloads(ctx context.Context, offersPython boo
 	if len(inPython) == 0 {
 		return nil
 	}
+
 	const notInGo = "%q is neither a registered function nor an executable, and "
 	if !offersPython {
 		return fmt.Errorf(notInGo+"the workers' runtimes do not include python", inPython[0])
 	}
+
 	const notInPython = notInGo + "Python cannot load it: %w"
 	var modules []string
 	for _, name := range inPython { // Dask also accepts URLs and source code
@@ -81,14 +84,17 @@ func (o *LocalOptions) checkWorkerPreloads(ctx context.Context, offersPython boo
 			modules = append(modules, name)
 		}
 	}
+
 	missing, err := o.askPython(ctx, findModules, modules...)
 	if err != nil {
 		return fmt.Errorf(notInPython, inPython[0], err)
 	}
+
 	missing = strings.TrimSpace(missing)
 	if missing != "" {
 		return fmt.Errorf(notInPython, missing, errors.New("no such module"))
 	}
+
 	return nil
 }
 
@@ -113,6 +119,7 @@ func (c *LocalCluster) dividePreloads() {
 	if !slices.ContainsFunc(c.settings, offersPython) {
 		return
 	}
+
 	for i := range c.settings {
 		if s := &c.settings[i]; s.onThisMachine() && s.hasDefaultClass() && !offersPython(*s) {
 			s.worker.Preload.Names = slices.DeleteFunc(slices.Clone(s.worker.Preload.Names), func(name string) bool {

@@ -23,15 +23,18 @@ func encodeOptions(o LocalOptions) ([]byte, error) {
 	if name := partOfProgram("LocalOptions", reflect.ValueOf(o)); name != "" {
 		return nil, fmt.Errorf("cluster: %s cannot be serialized for the scheduler process; leave it unset, or use cluster.Local", name)
 	}
+
 	if s := o.Scheduler.State; s != nil && math.IsInf(s.WorkerSaturation, 1) {
 		rules := *s
 		rules.WorkerSaturation = math.MaxFloat64 // JSON cannot represent infinity; this is equivalent
 		o.Scheduler.State = &rules
 	}
+
 	all := optionsJSON{LocalOptions: o}
 	for _, p := range o.Pools {
 		all.PoolConfigs = append(all.PoolConfigs, configjson.Written(p.Config))
 	}
+
 	text, err := json.Marshal(all)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: encoding options for the scheduler process: %w", err)
@@ -43,9 +46,11 @@ func decodeOptions(text []byte) (LocalOptions, error) {
 	var o optionsJSON
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber() // plugin configurations may contain large integers
+
 	if err := d.Decode(&o); err != nil {
 		return LocalOptions{}, fmt.Errorf("cluster: decoding options: %w", err)
 	}
+
 	for i, written := range o.PoolConfigs {
 		if config, ok := configjson.Read(written).(map[string]any); ok {
 			o.Pools[i].Config = config
@@ -90,5 +95,6 @@ func partOfProgram(name string, v reflect.Value) string {
 		}
 	default: // numbers and strings
 	}
+
 	return ""
 }

@@ -19,10 +19,12 @@ func Publish(ctx context.Context, s *scheduler.Scheduler, o security.Options) (w
 	if len(addresses) == 0 {
 		return func() error { return nil }, nil
 	}
+
 	identity, err := s.Identity(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	if o.Client == (security.Certificate{}) && o.Scheduler.Cert == o.CAFile {
 		o.Client = o.Scheduler
 	}

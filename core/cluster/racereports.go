@@ -26,10 +26,12 @@ func collectRaceReports(detector bool) (*raceReports, error) {
 	if !detector || strings.Contains(options, raceLogPath) {
 		return &raceReports{}, nil
 	}
+
 	dir, err := os.MkdirTemp("", "gdask-races-")
 	if err != nil {
 		return nil, err
 	}
+
 	file := "'" + filepath.Join(dir, "process") + "'" // the detector splits options on spaces, commas and colons
 	return &raceReports{dir}, os.Setenv(raceOptions, strings.TrimSpace(options+" "+raceLogPath+"="+file))
 }
@@ -39,11 +41,14 @@ func (r *raceReports) print(to io.Writer) (processes int, err error) {
 	if r.dir == "" {
 		return 0, nil
 	}
+
 	defer func() { _ = os.RemoveAll(r.dir) }()
+
 	files, err := filepath.Glob(filepath.Join(r.dir, "process.*"))
 	if err != nil {
 		return 0, err
 	}
+
 	for _, file := range files {
 		report, err := os.ReadFile(file)
 		if err != nil {
@@ -62,6 +67,7 @@ func runAndFindRaces(tests interface{ Run() int }, detector bool) int {
 		_, _ = fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+
 	code := tests.Run()
 	races, err := reports.print(os.Stderr)
 	switch {

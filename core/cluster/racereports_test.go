@@ -15,6 +15,7 @@ func (run testsThat) Run() int { return run() }
 func TestARaceInAWorkerProcessFailsTheTests(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	t.Setenv(raceOptions, "history_size=2")
+
 	var file string
 	race := func() int {
 		options, path, _ := strings.Cut(os.Getenv(raceOptions), " log_path=")
@@ -35,6 +36,7 @@ func TestARaceInAWorkerProcessFailsTheTests(t *testing.T) {
 func TestTestsWithoutRacesKeepTheirExitStatus(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	t.Setenv(raceOptions, "")
+
 	for _, detector := range []bool{true, false} {
 		for _, want := range []int{0, 1} {
 			if code := runAndFindRaces(testsThat(func() int { return want }), detector); code != want {
@@ -42,6 +44,7 @@ func TestTestsWithoutRacesKeepTheirExitStatus(t *testing.T) {
 			}
 		}
 	}
+
 	t.Setenv(raceOptions, "log_path=mine")
 	if code := runAndFindRaces(testsThat(func() int { return len(os.Getenv(raceOptions)) }), true); code != len("log_path=mine") {
 		t.Error("the user's own file is not used")

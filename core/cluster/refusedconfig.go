@@ -19,6 +19,7 @@ func (m *localManager) startFailed(err error) error {
 		m.refusedConfig = err
 		m.mu.Unlock()
 	}
+
 	return fmt.Errorf("class %s: %s", m.class, field.Text(err, func(n field.Name) string {
 		_, below, isConfig := strings.Cut(string(n), "].Config")
 		if !isConfig {
@@ -36,16 +37,19 @@ func (c *LocalCluster) refusedConfig() error {
 			m.mu.Lock()
 			err := m.refusedConfig
 			m.mu.Unlock()
+
 			if start, ok := errors.AsType[*process.StartError](err); ok && p.settings.overridesClass() {
 				ofPool := *start
 				ofPool.Err = p.settings.attribute(mistakesIn(start), c.options.Plugins)
 				return &ofPool
 			}
+
 			if err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 

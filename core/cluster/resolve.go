@@ -27,8 +27,10 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 	if o.Logger == nil {
 		o.Logger = logs.NewOutput(hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
 	}
+
 	err := o.ReplaceDeprecated(func(_ field.Name, advice error) { o.Logger.Warn("option " + advice.Error()) })
 	o.shareSecurity()
+
 	pools, poolsErr := o.pools()
 	inThisProcess := !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.inThisProcess() })
 	if err = errors.Join(err, o.checkBlocked(), poolsErr, o.setAddress(inThisProcess)); err != nil {
@@ -37,16 +39,19 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 	if err := errors.Join(o.checkReach(inThisProcess), o.checkContact(pools)); err != nil {
 		return o, nil, err
 	}
+
 	if o.Name == "" {
 		var b [4]byte
 		_, _ = rand.Read(b[:]) // never fails
 		o.Name = hex.EncodeToString(b[:])
 	}
+
 	if memory := o.Worker.Memory; memory != nil {
 		if err := memory.Check(); err != nil {
 			return o, nil, fmt.Errorf("cluster: %w", field.Within("Worker", err))
 		}
 	}
+
 	settings, err := o.poolSettings(pools, worker.StartOptions{Options: o.Worker}, m)
 	return o, settings, err
 }
@@ -80,6 +85,7 @@ func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 		return "", field.Errorf("cluster: %s is %s, which is a cluster type, not a worker class; set %s to %q",
 			p.field("WorkerClass"), class, p.field("Manager"), manager)
 	}
+
 	switch {
 	case o.Processes == nil:
 		return cmp.Or(class, worker.Subprocess), nil
@@ -90,6 +96,7 @@ func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 	case class == "" || class == worker.Threadpool:
 		return worker.Threadpool, nil
 	}
+
 	return "", field.Errorf("cluster: %s conflicts with worker class %q, which requires separate processes; remove it, or set %s to %q",
 		field.Name("Processes"), class, p.field("WorkerClass"), worker.Threadpool)
 }
@@ -131,6 +138,7 @@ func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice err
 	both := func(old, other field.Name) error {
 		return field.Errorf("cluster: deprecated option %s conflicts with %s; remove the deprecated option", old, other)
 	}
+
 	const ip, port, start, dashboard field.Name = "IP", "DiagnosticsPort", "Start", "Dashboard"
 	if o.IP != "" {
 		if o.Host != "" && o.Host != o.IP {
@@ -140,6 +148,7 @@ func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice err
 		o.Host = o.IP
 		o.IP = ""
 	}
+
 	if o.DiagnosticsPort != 0 {
 		if o.Scheduler.DashboardAddress != "" {
 			return both(port, "Scheduler.DashboardAddress")
@@ -148,10 +157,12 @@ func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice err
 		o.Scheduler.DashboardAddress = ":" + strconv.Itoa(o.DiagnosticsPort)
 		o.DiagnosticsPort = 0
 	}
+
 	if o.Start != nil {
 		warn(start, field.Errorf("%s is deprecated and has no effect: a cluster always starts", start))
 		o.Start = nil
 	}
+
 	if o.Dashboard != nil {
 		warn(dashboard, field.Errorf("%s is deprecated; use %s, or %s for the scheduler's dashboard",
 			dashboard, field.Name("Worker.DashboardAddress"), field.Name("Scheduler.DashboardAddress")))
@@ -162,5 +173,6 @@ func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice err
 		}
 		o.Dashboard = nil
 	}
+
 	return nil
 }

@@ -21,6 +21,7 @@ type role struct {
 	variables []string     // select the role; must not be inherited by children
 	requested func() bool  // reports whether this process was started in the role
 	main      func() error // runs the role; the process exits afterward
+
 	// joinsPlugins means that the process uses comm plugins that are already running
 	// instead of starting its own.
 	joinsPlugins bool
@@ -132,6 +133,7 @@ func servePlugin() error {
 	if err != nil {
 		return err
 	}
+
 	kind, name, _ := requestedClass()
 	class, err := all.FindClass(kind, name, gdask.Functions(), set)
 	if err == nil {

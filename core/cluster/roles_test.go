@@ -37,6 +37,7 @@ func runMain(name string) {
 		fmt.Println("the user's program")
 		return nil
 	}
+
 	switch name {
 	case "cluster.Main":
 		Main(program)
@@ -56,14 +57,17 @@ func runMain(name string) {
 func TestABusyProgramAnswersTheFirstInterrupt(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
 	cmd.Env = append(os.Environ(), mainEnv+"=busy")
+
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	messages, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -77,10 +81,12 @@ func TestABusyProgramAnswersTheFirstInterrupt(t *testing.T) {
 	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
+
 	line, err := bufio.NewReader(messages).ReadString('\n')
 	if line != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("it says %q, %v", line, err)
 	}
+
 	_ = in.Close()
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("it did not go on: %v", err)
@@ -95,6 +101,7 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 		host = "/no/socket"                   // unreachable
 		job  = `: no worker plugin "missing"` // follows the names of the worker and its host
 	)
+
 	var wg sync.WaitGroup
 	for _, c := range []struct{ main, start, want string }{
 		{"cluster.Main", "", user},
@@ -146,6 +153,7 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 }
 
@@ -164,13 +172,16 @@ func TestVariablesOfARoleAreForOneProcess(t *testing.T) {
 func whatItIs(t *testing.T, main string, start []string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(5*time.Minute))
 	defer cancel()
+
 	ours, theirs, err := lifeline.New()
 	if err != nil {
 		return err.Error()
 	}
 	defer ours.Close()
+
 	cmd := exec.CommandContext(ctx, os.Args[0])
 	cmd.Env = []string{mainEnv + "=" + main, "TMPDIR=" + t.TempDir(), "HOME=/none", "PLUGIN_PROTOCOL_VERSIONS=1"}
+
 	for _, word := range start {
 		if strings.Contains(word, "=") {
 			cmd.Env = append(cmd.Env, "GDASK_"+word)
@@ -178,23 +189,28 @@ func whatItIs(t *testing.T, main string, start []string) string {
 			cmd.Args = append(cmd.Args, word)
 		}
 	}
+
 	cmd.ExtraFiles = []*os.File{theirs}
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
+
 	stdout, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
 	}
+
 	_ = theirs.Close()
 	if err != nil {
 		return err.Error()
 	}
+
 	out := bufio.NewReader(stdout)
 	line, _ := out.ReadString('\n')
 	if parts := strings.Split(line, "|"); len(parts) > 4 {
 		line = askPlugin(ctx, parts[3])
 		_ = cmd.Process.Kill()
 	}
+
 	rest, _ := io.ReadAll(out)
 	_ = cmd.Wait() // the output is more informative
 	return line + string(rest) + stderr.String()
@@ -207,6 +223,7 @@ func askPlugin(ctx context.Context, socket string) string {
 		return err.Error()
 	}
 	defer conn.Close()
+
 	d, err := pluginv1.NewPluginClient(conn).Describe(ctx, &pluginv1.DescribeRequest{})
 	if err != nil {
 		return err.Error()

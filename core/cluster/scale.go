@@ -27,6 +27,7 @@ func (c *LocalCluster) Scale(n int) error {
 	if n < 0 {
 		return fmt.Errorf("cluster %s: cannot scale to %d workers: count must not be negative", c.options.Name, n)
 	}
+
 	pools, err := c.runningPools("scale")
 	if err != nil {
 		return err
@@ -61,16 +62,19 @@ func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 	if err != nil {
 		return err
 	}
+
 	n, err := p.size.Workers(target)
 	if err != nil {
 		return fmt.Errorf("cluster %s: %w", c.options.Name, err)
 	}
+
 	othersEmpty := !slices.ContainsFunc(pools, func(o *workerPool) bool { return o != p && o.snapshot().Target > 0 })
 	p.scaleByHand(pool.Scale{
 		Target:      target,
 		DropResults: n == 0 && othersEmpty,
 		Reason:      fmt.Sprintf("manually scaled to %d", n),
 	})
+
 	c.lookAtLoad()
 	return nil
 }
@@ -106,6 +110,7 @@ func progressOf(pools []*workerPool) (s progress) {
 		state := p.snapshot()
 		s.target += state.Target
 		s.queued += state.InQueue
+
 		for _, w := range state.Workers {
 			switch w.State {
 			case scaling.Running:
@@ -117,21 +122,25 @@ func progressOf(pools []*workerPool) (s progress) {
 			}
 			s.other++
 		}
+
 		if s.err == nil {
 			s.err = p.failure(&state)
 		}
 	}
+
 	return s
 }
 
 // failure returns the reason the pool cannot reach its target, or nil if it still can.
 func (p *workerPool) failure(s *pool.State) error {
 	text := s.ScaleDownProblem
+
 	// A local worker that failed to start would fail again, so report it without waiting
 	// for the retries.
 	if s.StartProblem != "" && (s.Paused || p.settings.isLocal()) {
 		text = s.StartProblem
 	}
+
 	if text == "" {
 		return nil
 	}
@@ -155,6 +164,7 @@ func (c *LocalCluster) waitUntil(ctx context.Context, done func(progress) (bool,
 		case s.err != nil && s.ending == 0:
 			return fmt.Errorf("cluster %s: %w", c.options.Name, s.err)
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

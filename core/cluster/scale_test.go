@@ -18,14 +18,17 @@ func TestWorkersRetireBeforeTheyEnd(t *testing.T) {
 	if err := c.start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	var asked []string
 	s.retire = func(_ context.Context, names []string) (map[string]string, error) {
 		asked = names
 		return map[string]string{"2": "it holds x"}, nil
 	}
+
 	if err := c.Scale(1); err != nil {
 		t.Fatal(err)
 	}
+
 	err := c.Settled(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "worker 2 cannot be retired: it holds x") {
 		t.Errorf("settled: %v", err)
@@ -33,6 +36,7 @@ func TestWorkersRetireBeforeTheyEnd(t *testing.T) {
 	if !slices.Equal(asked, []string{"1", "2", "3"}) {
 		t.Errorf("asked to retire %q", asked)
 	}
+
 	var left []string
 	for _, w := range c.Workers() {
 		left = append(left, w.Name)
@@ -40,11 +44,13 @@ func TestWorkersRetireBeforeTheyEnd(t *testing.T) {
 	if !slices.Equal(left, []string{"0", "2"}) {
 		t.Errorf("%q are left", left)
 	}
+
 	for _, w := range workers.all {
 		if n := len(w.stopped); (n == 1) != (w.name == "1" || w.name == "3") {
 			t.Errorf("worker %s was stopped %d times", w.name, n)
 		}
 	}
+
 	s.retire = func(context.Context, []string) (map[string]string, error) { return nil, errors.New("no luck") }
 	if err := c.Scale(1); err != nil {
 		t.Fatal(err)
@@ -52,10 +58,12 @@ func TestWorkersRetireBeforeTheyEnd(t *testing.T) {
 	if err := c.Settled(t.Context()); err == nil || !strings.Contains(err.Error(), "no luck") || len(c.Workers()) != 2 {
 		t.Errorf("settled: %v with %d workers", err, len(c.Workers()))
 	}
+
 	s.retire = func(context.Context, []string) (map[string]string, error) {
 		t.Error("asked to retire all")
 		return nil, nil
 	}
+
 	if err := c.Scale(0); err != nil {
 		t.Fatal(err)
 	}
@@ -72,15 +80,18 @@ func TestScalingUpEndsARetirement(t *testing.T) {
 	if err := c.start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	began := make(chan struct{})
 	s.retire = func(ctx context.Context, _ []string) (map[string]string, error) {
 		close(began)
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	}
+
 	if err := c.Scale(1); err != nil {
 		t.Fatal(err)
 	}
+
 	<-began
 	if err := c.Scale(3); err != nil {
 		t.Fatal(err)
@@ -104,6 +115,7 @@ func TestAWorkerThatDiesAsItsRetirementFails(t *testing.T) {
 		if err := c.start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		s.retire = func(_ context.Context, names []string) (map[string]string, error) {
 			for _, w := range workers.all {
 				if w.name == names[0] {
@@ -113,6 +125,7 @@ func TestAWorkerThatDiesAsItsRetirementFails(t *testing.T) {
 			<-time.After(time.Second) // let the cluster see the exit first
 			return map[string]string{names[0]: "it holds everything"}, nil
 		}
+
 		if err := c.Scale(2); err != nil {
 			t.Fatal(err)
 		}
@@ -129,6 +142,7 @@ func TestAWorkerThatDiesAsItsRetirementFails(t *testing.T) {
 func TestACancelledStartFails(t *testing.T) {
 	c, _, _ := newFake(t, 0)
 	ctx, cancel := context.WithCancel(t.Context())
+
 	cancel()
 	if err := c.start(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("start: %v", err)
@@ -163,6 +177,7 @@ func TestTheStartSaysWhyItWaitsWhenThatIsKnown(t *testing.T) {
 		{State: scaling.Queued},
 		{State: scaling.Queued, Reason: "no image"},
 	}}}}
+
 	if got := c.startReasons(); !slices.Equal(got, []string{"a gets a copy", "no image"}) {
 		t.Errorf("the reasons are %q", got)
 	}
@@ -179,14 +194,17 @@ func TestCloseSaysWhatItWaitsFor(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.tasks = map[string][]string{"fake://w0": {"sum"}, "fake://w1": {"count-1", "count-2"}}
+
 			for _, w := range workers.all {
 				if w.name == "1" {
 					w.ending = ending
 				}
 			}
+
 			if err := c.Close(); err != nil {
 				t.Fatal(err)
 			}
+
 			var warnings []string
 			for _, line := range c.Logs()["Cluster"] {
 				if strings.Contains(line, " - WARNING - ") {
@@ -208,6 +226,7 @@ func TestCloseDoesNotBlameTasksThatDoNotExist(t *testing.T) {
 			t.Fatal(err)
 		}
 		workers.all[0].ending = 2 * slowStop
+
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}

@@ -43,6 +43,7 @@ func serveScheduler() error {
 	s := &schedulerProcess{free: make(chan struct{}, 1)}
 	s.free <- struct{}{}
 	s.asked, s.end = context.WithCancel(context.Background())
+
 	return pluginprocess.Serve(pluginprocess.Service{
 		Description: &pluginv1.DescribeResponse{Kind: schedulerKind, Name: schedulerKind},
 		Config:      s,
@@ -93,16 +94,21 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 	ctx, cancel := context.WithCancel(out.Context())
 	defer cancel()
 	defer context.AfterFunc(s.asked, cancel)()
+
 	select {
 	case <-s.free:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	defer func() { s.free <- struct{}{} }()
+
 	s.mu.Lock()
 	o := s.options
 	s.mu.Unlock()
+
 	o.Logger = s.logger
+
 	c, err := Local(ctx, o)
 	switch {
 	case err == nil:
@@ -111,12 +117,14 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 	default:
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
+
 	if out.SendMsg(wrapperspb.String(c.SchedulerAddress())) == nil { // fails if the parent has exited
 		select {
 		case <-c.Done():
 		case <-ctx.Done():
 		}
 	}
+
 	text := ""
 	s.err = c.stop(o.hasJournal() && !s.closed.Load())
 	if s.err != nil {
@@ -155,6 +163,7 @@ func runScheduler(ctx context.Context, p *launch.Process) (*runningScheduler, er
 	calling, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	s.cancel = cancel
 	detach := context.AfterFunc(ctx, cancel)
+
 	address := new(wrapperspb.StringValue)
 	call, err := p.Conn().NewStream(calling, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true},
 		"/"+schedulerService+"/"+runMethod)
@@ -168,6 +177,7 @@ func runScheduler(ctx context.Context, p *launch.Process) (*runningScheduler, er
 		cancel()
 		return nil, p.StartFailed(ctx, process.ReasonStart, err)
 	}
+
 	s.address = address.Value
 	go s.awaitEnd(call)
 	return s, nil
@@ -177,6 +187,7 @@ func runScheduler(ctx context.Context, p *launch.Process) (*runningScheduler, er
 // is unresponsive, and the supervisor detects that itself.
 func (s *runningScheduler) awaitEnd(call grpc.ClientStream) {
 	defer close(s.called)
+
 	problem := new(wrapperspb.StringValue)
 	if call.RecvMsg(problem) != nil {
 		return

@@ -23,6 +23,7 @@ import (
 // startSlurm starts a cluster whose workers are Slurm jobs.
 func startSlurm(ctx context.Context, t *testing.T, o LocalOptions, config map[string]any) (*LocalCluster, *gdask.Client) {
 	t.Helper()
+
 	withMain(t)
 	t.Setenv("XDG_CACHE_HOME", t.TempDir()) // the manager copies this program there
 	printed := new(testoutput.Buffer)
@@ -31,6 +32,7 @@ func startSlurm(ctx context.Context, t *testing.T, o LocalOptions, config map[st
 	o.MemoryLimit = "500MiB"
 	o.Logger = hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Info})
 	o.Plugins.Managers = map[string]plugins.ManagerSettings{"slurm": {ClassSettings: plugins.ClassSettings{Config: config}}}
+
 	c, err := Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatal(err)
@@ -41,6 +43,7 @@ func startSlurm(ctx context.Context, t *testing.T, o LocalOptions, config map[st
 			t.Logf("printed:\n%s", printed)
 		}
 	})
+
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		t.Fatal(err)
@@ -108,10 +111,12 @@ func TestSlurmStartsAndEndsWorkers(t *testing.T) {
 // recomputed since.
 func computeStamps(ctx context.Context, t *testing.T, client *gdask.Client) (haveChanged func() bool) {
 	t.Helper()
+
 	var results []*gdask.Future[string]
 	for i := range 30 {
 		results = append(results, stamp.With(gdask.Options{Impure: true}).Submit(client, i))
 	}
+
 	gather := func() []string {
 		values, err := gdask.Gather(ctx, results)
 		if err != nil {
@@ -119,6 +124,7 @@ func computeStamps(ctx context.Context, t *testing.T, client *gdask.Client) (hav
 		}
 		return values
 	}
+
 	before := gather()
 	return func() bool { return !slices.Equal(before, gather()) }
 }

@@ -36,6 +36,7 @@ func onHosts(hosts *sshtest.Hosts, workers int) LocalOptions {
 // awaitNoProcesses waits until no processes are left on the hosts.
 func awaitNoProcesses(ctx context.Context, t *testing.T, hosts *sshtest.Hosts) {
 	t.Helper()
+
 	for i := range hosts.Names {
 		for left := hosts.Processes(i); len(left) > 0; left = hosts.Processes(i) {
 			if wait.Sleep(ctx, 20*time.Millisecond) != nil {
@@ -50,31 +51,38 @@ func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
 	hosts := sshtest.Start(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
+
 	printed := new(testoutput.Buffer)
 	o := onHosts(hosts, 3)
 	o.Plugins.Output = printed
 	o.Logger = hclog.New(&hclog.LoggerOptions{Output: printed})
+
 	c, err := Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatalf("%v; printed:\n%s", err, printed)
 	}
 	defer func() { _ = c.Close() }()
+
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = client.Close() }()
+
 	var used []string
 	for _, w := range c.Workers() {
 		used = append(used, w.Host)
 	}
+
 	slices.Sort(used)
 	if !slices.Equal(used, slices.Sorted(slices.Values(hosts.Names))) {
 		t.Errorf("the workers are on %q", used)
 	}
+
 	testResultsOnHosts(ctx, t, c, client)
 	lost := slices.Index(hosts.Names, c.Workers()[0].Host)
 	hosts.SwitchOff(lost)
+
 	awaitPool(ctx, t, c, "another worker", func(p scaling.Pool) bool {
 		return len(p.Workers) == 3 && !slices.ContainsFunc(p.Workers,
 			func(w scaling.Worker) bool { return w.Host == hosts.Names[lost] || w.State != scaling.Running })
@@ -82,6 +90,7 @@ func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
 	if _, err := inJob.Submit(client, "hello from a host").Result(ctx); err != nil {
 		t.Error(err)
 	}
+
 	for !strings.Contains(printed.String(), ": hello from a host\n") { // output and results use different connections
 		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
 			t.Fatalf("printed:\n%s", printed)
@@ -96,14 +105,17 @@ func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
 // testResultsOnHosts scales a cluster down and back up, and checks that no result is lost.
 func testResultsOnHosts(ctx context.Context, t *testing.T, c *LocalCluster, client *gdask.Client) {
 	t.Helper()
+
 	var results []*gdask.Future[string]
 	for i := range 30 {
 		results = append(results, stamp.Submit(client, i))
 	}
+
 	before, err := gdask.Gather(ctx, results)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, n := range []int{1, 3} {
 		if err := c.Scale(n); err != nil {
 			t.Fatal(err)
@@ -112,6 +124,7 @@ func testResultsOnHosts(ctx context.Context, t *testing.T, c *LocalCluster, clie
 			t.Fatalf("%d workers, %v", len(c.Workers()), err)
 		}
 	}
+
 	if after, err := gdask.Gather(ctx, results); err != nil || !slices.Equal(before, after) {
 		t.Errorf("results have changed: %v\n%q\n%q", err, before, after)
 	}

@@ -39,20 +39,24 @@ func (c *LocalCluster) start(ctx context.Context) error {
 	if c.options.Worker.Tuning.NoSharedMemory {
 		sharedmemory.SwitchOff()
 	}
+
 	c.mu.Lock()
 	c.status = starting
 	c.wg.Add(1) // make Close wait for startup
 	c.mu.Unlock()
+
 	err := c.startSchedulerAndWorkers(ctx)
 	c.wg.Done()
 	if err == nil {
 		return nil
 	}
+
 	if causes := append(c.checkMachine(ctx), c.checkPreloads(ctx)...); len(causes) > 0 && ctx.Err() == nil {
 		err = causes[0] // unlike the component's error, this one names the option
 	} else if refused := c.refusedConfig(); refused != nil {
 		err = refused
 	}
+
 	err = fmt.Errorf("cluster %s failed to start: %w", c.options.Name, err)
 	if c.beginClosing() {
 		// Keep what an earlier process left for the next attempt, and report the original error.
@@ -66,21 +70,26 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)() //nolint:contextcheck // closing the cluster also aborts startup
+
 	if err := errors.Join(c.resolveClasses(ctx)...); err != nil {
 		return err
 	}
+
 	c.scheduler.SetPools(clientPools{c}) // first, since the pools are recovered and jobs may connect immediately
 	if err := c.scheduler.Start(ctx); err != nil {
 		return field.Within("Scheduler", err)
 	}
+
 	c.endTurn()
 	if err := c.declarePools(ctx); err != nil {
 		return err
 	}
+
 	c.publish(ctx)
 	if err := c.startPools(ctx); err != nil {
 		return err
 	}
+
 	c.wg.Go(c.watchWorkers)
 	c.wg.Go(c.followLoad)
 	defer logs.WhenSlow(slowStart, func() {
@@ -91,17 +100,22 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 			c.log.Warn("waiting for workers to start", "reasons", reasons)
 			return
 		}
+
 		c.log.Warn("waiting for workers to start; worker class setup may be slow",
 			"class", c.classNames())
 	})()
+
 	if err := c.awaitStart(ctx); err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.status != starting {
 		return errors.New("cluster was closed during startup")
 	}
+
 	c.status = running
 	c.removeEarlierPools() //nolint:contextcheck // it outlives startup
 	return nil
@@ -124,6 +138,7 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 		case s.running+s.queued >= s.target && !recovering:
 			return nil
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -162,6 +177,7 @@ func (c *LocalCluster) publish(ctx context.Context) {
 	if !ok {
 		return // fake scheduler in tests
 	}
+
 	withdraw, err := Publish(ctx, s, c.options.Security)
 	if err != nil {
 		c.log.Debug("failed to publish cluster token and certificates", "error", err)
@@ -173,31 +189,37 @@ func (c *LocalCluster) publish(ctx context.Context) {
 // startPools requests the initial workers for all pools.
 func (c *LocalCluster) startPools(ctx context.Context) error {
 	c.journal.giveUpOnLostWorkers()
+
 	var pools []*workerPool
 	for _, s := range c.settings {
 		s.worker.Scheduler = c.scheduler.Address()
 		if !s.onThisMachine() {
 			s.worker.Scheduler = c.contactAddress()
 		}
+
 		c.journal.takeOver(&s)
 		m, describe, err := c.managerOf(ctx, &s)
 		if err != nil {
 			return err
 		}
+
 		jobs, err := describe(s.worker.MemoryLimit)
 		if err != nil {
 			return err
 		}
 		pools = append(pools, c.newWorkerPool(s, m, jobs, describe))
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock() // no request may reach a pool before its first event
+
 	c.pools = pools
 	for _, p := range pools {
 		if err := p.start(); err != nil { //nolint:contextcheck // the pool outlives startup
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -213,21 +235,25 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 			return clustermanager.Pool{Name: s.Name, Memory: memoryLimit}, nil
 		}, nil
 	}
+
 	m, err := c.managers.Manager(ctx, s.Manager)
 	if err != nil {
 		return nil, nil, field.Errorf("%s: %w", s.field("Manager"), err)
 	}
+
 	if !s.onThisMachine() {
 		if err := c.admitOtherMachines(s); err != nil {
 			return nil, nil, err
 		}
 	}
+
 	id := s.id
 	o := jobOptionsOf(s, s.forJobs(c.options))
 	if c.journal != nil {
 		o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, worker.DefaultDeathTimeout)
 	}
 	o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, jobDeathTimeout)
+
 	return m, func(memoryLimit int64) (clustermanager.Pool, error) {
 		o := o
 		o.Worker.MemoryLimit = memoryLimit
@@ -246,6 +272,7 @@ func (c *LocalCluster) admitOtherMachines(s *poolSettings) (err error) {
 			"manager", s.Manager, "scheduler", address)
 		return nil
 	}
+
 	o := c.options.Security
 	if !scheduler.NeedsToken(c.options.Scheduler.Transports, o, address) {
 		return nil

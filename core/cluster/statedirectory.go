@@ -20,6 +20,7 @@ const (
 	// handoverTimeout is how long a cluster may take to notice a signal and release its port.
 	// After that, it is assumed to be staying.
 	handoverTimeout = 3 * time.Second
+
 	// turnTimeout is how long a cluster waits for others that are starting in its state directory.
 	turnTimeout = time.Minute
 )

@@ -16,6 +16,7 @@ import (
 const (
 	// slowStop is how long to wait before logging which workers have not exited yet.
 	slowStop = 2 * time.Second
+
 	// killTime is the part of closeTimeout reserved for managers to kill workers that did
 	// not exit.
 	killTime = 5 * time.Second
@@ -37,6 +38,7 @@ func (c *LocalCluster) keepSession(ctx context.Context) error {
 		}
 	default:
 	}
+
 	var here []*workerPool
 	for _, p := range c.allPools() {
 		if p.settings.onThisMachine() {
@@ -45,6 +47,7 @@ func (c *LocalCluster) keepSession(ctx context.Context) error {
 			p.close()
 		}
 	}
+
 	err := c.scheduler.Suspend(ctx, cmp.Or(c.options.Worker.DeathTimeout, worker.DefaultDeathTimeout))
 	return errors.Join(err, c.endWorkers(ctx, here))
 }
@@ -56,16 +59,20 @@ func (c *LocalCluster) endWorkers(ctx context.Context, pools []*workerPool) erro
 	for _, p := range pools {
 		p.apply(pool.Close{Grace: closeTimeout - killTime}) //nolint:contextcheck // the calls are bound to the pool's lifetime
 	}
+
 	slow := time.NewTimer(slowStop)
 	defer slow.Stop()
+
 	waiting, cancel := context.WithTimeout(ctx, closeTimeout-2*abandonAfter) // leave time to abandon unresponsive managers
 	defer cancel()
+
 	for waiting.Err() == nil {
 		changed := c.changed.Next()
 		left := unendedWorkers(pools)
 		if len(left) == 0 {
 			break
 		}
+
 		select {
 		case <-changed:
 		case <-slow.C:
@@ -73,6 +80,7 @@ func (c *LocalCluster) endWorkers(ctx context.Context, pools []*workerPool) erro
 		case <-waiting.Done():
 		}
 	}
+
 	errs := []error{reportUnended(pools)}
 	for _, p := range pools {
 		p.close()
@@ -99,6 +107,7 @@ func reportUnended(pools []*workerPool) error {
 		for _, w := range p.snapshot().Workers {
 			jobs = append(jobs, fmt.Sprintf("%s (worker %s)", w.Job, w.Name))
 		}
+
 		if len(jobs) > 0 && !p.settings.isLocal() {
 			errs = append(errs, fmt.Errorf("cluster manager %s did not stop these jobs in time: %s",
 				p.settings.Manager, strings.Join(jobs, ", ")))
@@ -128,6 +137,7 @@ func (c *LocalCluster) logSlowWorkers(ctx context.Context, workers []scaling.Wor
 		}
 		slow = append(slow, text)
 	}
+
 	args := []any{"workers", slow}
 	if end, ok := ctx.Deadline(); ok {
 		args = append(args, "at-most", time.Until(end).Round(time.Second))

@@ -72,10 +72,12 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 		return nil, errors.New("cluster: the scheduler and worker processes re-execute this program, so main must call " +
 			"cluster.Main first; add the call (in tests, call cluster.RunTests from TestMain)")
 	}
+
 	set, err := transports()
 	if err != nil {
 		return nil, err
 	}
+
 	o.Manager = cmp.Or(o.Manager, subprocessManagerName)
 	complete, _, err := o.withDefaults(machine.LocalCapacity())
 	if err != nil {
@@ -85,6 +87,7 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 		return nil, err
 	}
 	o.Name = complete.Name
+
 	c := &SubprocessCluster{
 		options:     complete,
 		frozenAfter: frozenAfter,
@@ -93,6 +96,7 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 		ended:       make(chan struct{}),
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+
 	if err := c.start(ctx, o); err != nil {
 		refused, ok := errors.AsType[*process.StartError](err)
 		if ok && refused.Reason == process.ReasonStart && refused.Exit == nil {
@@ -100,9 +104,11 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 		} else {
 			err = fmt.Errorf("cluster %s failed to start: %w", o.Name, err)
 		}
+
 		_ = c.shutDown(context.WithoutCancel(ctx), failed) // report the original error
 		return nil, err
 	}
+
 	return c, nil
 }
 
@@ -115,9 +121,11 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	if !o.Plugins.HideOutput {
 		c.printer = printer.New(output)
 	}
+
 	// The child creates its own and forwards to these.
 	o.Logger = nil
 	o.Plugins.Output = nil
+
 	config, err := encodeOptions(o)
 	if err != nil {
 		return err
@@ -125,6 +133,7 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	if c.dir, err = process.NewRunDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...); err != nil {
 		return err
 	}
+
 	c.supervisor, err = supervise.Start(ctx, supervise.Settings{
 		Name:        "scheduler for cluster " + o.Name,
 		Policy:      supervise.Policy{Mode: supervise.Never},
@@ -135,10 +144,12 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	if err != nil {
 		return err
 	}
+
 	go func() { // Close waits for this goroutine
 		<-c.supervisor.Done()
 		c.cancel(cmp.Or(c.supervisor.Err(), errEnded))
 	}()
+
 	c.client, err = gdask.NewClient(ctx, connection{c.supervisor.Snapshot().Address, c.Security(), c.transports}, gdask.ClientOptions{
 		Name:             "cluster-" + o.Name,
 		NotDefault:       true,
@@ -148,8 +159,10 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	if err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.status = running
 	return nil
 }
@@ -174,6 +187,7 @@ func (c *SubprocessCluster) launch(ctx context.Context, config []byte) (supervis
 	if environ == nil {
 		environ = os.Environ()
 	}
+
 	spec := launch.Spec{
 		Kind: schedulerKind, Name: schedulerKind, Args: []string{schedulerKind}, // only for display in ps
 		Env: process.FullEnvironment(environ, map[string]string{process.PluginNameEnv: schedulerKind}),
@@ -182,12 +196,15 @@ func (c *SubprocessCluster) launch(ctx context.Context, config []byte) (supervis
 	if c.printer != nil {
 		spec.Print = func(lines []string) { c.printer.Print("", lines) }
 	}
+
 	p, err := launch.Start(ctx, spec)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
@@ -195,22 +212,26 @@ func (c *SubprocessCluster) launch(ctx context.Context, config []byte) (supervis
 			cancel(err)
 		}
 	}()
+
 	err = p.Configure(ctx, config, c.options.Logger.GetLevel().String())
 	var s *runningScheduler
 	if err == nil {
 		s, err = runScheduler(ctx, p)
 	}
+
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
 		}
 		p.Close()
 	}
+
 	cancel(nil)
 	<-watched
 	if err != nil {
 		return nil, err
 	}
+
 	return s, nil
 }
 
@@ -224,9 +245,11 @@ func (c *SubprocessCluster) Close() error {
 		c.status = closing
 	}
 	c.mu.Unlock()
+
 	if first {
 		return c.shutDown(context.Background(), closed)
 	}
+
 	<-c.ended
 	return c.closeErr
 }
@@ -234,10 +257,12 @@ func (c *SubprocessCluster) Close() error {
 func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
+
 	var errs []error
 	if c.client != nil {
 		_ = c.client.Close() // this client holds no futures
 	}
+
 	if c.supervisor != nil {
 		errs = append(errs, c.supervisor.Stop(ctx, closeReason))
 		select {
@@ -245,18 +270,22 @@ func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
 		case <-ctx.Done(): // a killed process is still present
 		}
 	}
+
 	if c.printer != nil {
 		c.printer.Flush(ctx)
 	}
 	if c.dir != nil {
 		errs = append(errs, c.dir.Close())
 	}
+
 	err := errors.Join(errs...)
 	if err != nil {
 		err = fmt.Errorf("cluster %s: %w", c.options.Name, err)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.status = last
 	c.closeErr = err
 	close(c.ended)
@@ -287,6 +316,7 @@ func (c *SubprocessCluster) Name() string { return c.options.Name }
 func (c *SubprocessCluster) Status() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.status == running && c.Err() != nil {
 		return failed
 	}

@@ -36,14 +36,17 @@ import (
 // startedSubprocess starts a cluster that is closed when the test finishes.
 func startedSubprocess(ctx context.Context, t *testing.T, o LocalOptions, frozenAfter time.Duration) (*SubprocessCluster, *gdask.Client) {
 	t.Helper()
+
 	withMain(t)
 	o.Threads = 1
 	o.Scheduler.DashboardAddress = ":0"
+
 	c, err := startSubprocess(ctx, withProfile(o), frozenAfter)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() }) // passing tests check the error themselves
+
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		t.Fatal(err)
@@ -55,6 +58,7 @@ func startedSubprocess(ctx context.Context, t *testing.T, o LocalOptions, frozen
 func TestSubprocessCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
+
 	c, client := startedSubprocess(ctx, t, LocalOptions{Name: "mine", Workers: 3}, 0)
 	if got := c.String(); !strings.HasPrefix(got, "SubprocessCluster(mine, 'tcp://127.0.0.1:") ||
 		!strings.Contains(got, "workers=3, threads=3, memory=") {
@@ -63,6 +67,7 @@ func TestSubprocessCluster(t *testing.T) {
 	if c.Status() != running || c.Name() != "mine" || !strings.HasPrefix(c.DashboardLink(), "http://127.0.0.1:") {
 		t.Errorf("%s is %s, and its dashboard is at %q", c.Name(), c.Status(), c.DashboardLink())
 	}
+
 	pids := []int{os.Getpid(), c.supervisor.Snapshot().Pid}
 	for i, w := range c.Workers() {
 		if w.Name != strconv.Itoa(i) || slices.Contains(pids, w.Pid) {
@@ -70,10 +75,12 @@ func TestSubprocessCluster(t *testing.T) {
 		}
 		pids = append(pids, w.Pid)
 	}
+
 	var results []*gdask.Future[string]
 	for i := range 30 {
 		results = append(results, stamp.Submit(client, i))
 	}
+
 	before, err := gdask.Gather(ctx, results)
 	if err != nil {
 		t.Fatal(err)
@@ -87,6 +94,7 @@ func TestSubprocessCluster(t *testing.T) {
 	if after, err := gdask.Gather(ctx, results); err != nil || !slices.Equal(before, after) {
 		t.Errorf("results have changed: %v\n%q\n%q", err, before, after)
 	}
+
 	testChangingSubprocess(ctx, t, c)
 	if err := c.Close(); err != nil || c.Status() != closed || c.SchedulerAddress() != "" {
 		t.Errorf("%v, the cluster is %s", err, c.Status())
@@ -108,6 +116,7 @@ func testChangingSubprocess(ctx context.Context, t *testing.T, c *SubprocessClus
 	if err := c.ScaleTo("gpu", scaling.Target{Workers: 1}); err == nil || !strings.Contains(err.Error(), `no pool "gpu"`) {
 		t.Errorf("scale: %v", err)
 	}
+
 	logs := c.Logs()
 	for _, w := range c.Workers() {
 		if len(logs[w.Address]) == 0 {
@@ -122,6 +131,7 @@ func testChangingSubprocess(ctx context.Context, t *testing.T, c *SubprocessClus
 // awaitEnd waits for the processes to exit.
 func awaitEnd(ctx context.Context, t *testing.T, pids []int) {
 	t.Helper()
+
 	for _, pid := range pids {
 		for syscall.Kill(pid, 0) == nil {
 			if wait.Sleep(ctx, 10*time.Millisecond) != nil {
@@ -142,19 +152,23 @@ func TestTheSchedulersProcessDies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 			defer cancel()
+
 			cluster, _ := startedSubprocess(ctx, t, LocalOptions{
 				Workers: 2,
 				Logger:  hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: io.Discard}),
 			},
 				300*time.Millisecond)
+
 			pid := cluster.supervisor.Snapshot().Pid
 			pids := []int{pid}
 			for _, w := range cluster.Workers() {
 				pids = append(pids, w.Pid)
 			}
+
 			if err := syscall.Kill(pid, c.signal); err != nil {
 				t.Fatal(err)
 			}
+
 			select {
 			case <-cluster.Done():
 			case <-ctx.Done():
@@ -198,15 +212,18 @@ func runParent() {
 		fmt.Println(err)
 		return
 	}
+
 	c, err := Subprocess(context.Background(), o)
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	fmt.Print(c.supervisor.Snapshot().Pid)
+
 	for _, w := range c.Workers() {
 		fmt.Print(" ", w.Pid)
 	}
+
 	fmt.Println()
 	select {}
 }
@@ -219,15 +236,19 @@ func TestNothingIsLeftWhenTheProgramIsKilled(t *testing.T) {
 // waits for the cluster's processes to exit.
 func killProgram(t *testing.T, o LocalOptions) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
+
 	o.Scheduler.DashboardAddress = ":0"
 	options, err := encodeOptions(o)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	parent := exec.CommandContext(ctx, os.Args[0])
 	parent.Env = append(os.Environ(), parentEnv+"="+string(options))
+
 	out, err := parent.StdoutPipe()
 	if err == nil {
 		err = parent.Start()
@@ -235,6 +256,7 @@ func killProgram(t *testing.T, o LocalOptions) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	line, _ := bufio.NewReader(out).ReadString('\n')
 	var pids []int
 	for field := range strings.FieldsSeq(line) {
@@ -244,9 +266,11 @@ func killProgram(t *testing.T, o LocalOptions) {
 		}
 		pids = append(pids, pid)
 	}
+
 	if len(pids) != 3 {
 		t.Errorf("processes %q", line)
 	}
+
 	_ = parent.Process.Kill()
 	_ = parent.Wait() // killed above
 	awaitEnd(ctx, t, pids)
@@ -256,10 +280,12 @@ func TestEveryOptionReachesTheSchedulersProcess(t *testing.T) {
 	var sent LocalOptions
 	fillSent(t, "LocalOptions", reflect.ValueOf(&sent).Elem())
 	sent.Plugins.Environ = nil // passed as the process's environment
+
 	text, err := encodeOptions(sent)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := decodeOptions(text)
 	if err != nil {
 		t.Fatal(err)
@@ -272,6 +298,7 @@ func TestEveryOptionReachesTheSchedulersProcess(t *testing.T) {
 // fillSent sets every serializable option to a non-zero value.
 func fillSent(t *testing.T, name string, v reflect.Value) {
 	t.Helper()
+
 	for field, value := range v.Fields() {
 		name := name + "." + field.Name
 		switch kind := value.Kind(); {
@@ -290,6 +317,7 @@ func isOnlyHere(t reflect.Type) bool {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
 		t = t.Elem()
 	}
+
 	if t.Kind() == reflect.Struct {
 		for field := range t.Fields() {
 			if !field.IsExported() {
@@ -302,6 +330,7 @@ func isOnlyHere(t reflect.Type) bool {
 
 func TestOptionsThatCannotBeSent(t *testing.T) {
 	withMain(t)
+
 	for name, o := range map[string]LocalOptions{
 		"LocalOptions.Scheduler.DashboardHandlers": {Scheduler: scheduler.Options{DashboardHandlers: map[string]http.Handler{"/x": http.NotFoundHandler()}}},
 		"LocalOptions.Scheduler.Logger":            {Scheduler: scheduler.Options{Logger: hclog.NewNullLogger()}},
@@ -312,6 +341,7 @@ func TestOptionsThatCannotBeSent(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	rules := state.DefaultConfig()
 	rules.WorkerSaturation = math.Inf(1)
 	if _, err := encodeOptions(LocalOptions{Scheduler: scheduler.Options{State: &rules},

@@ -17,6 +17,7 @@ import (
 const (
 	// requestTimeout limits scheduler requests made by methods that take no context.
 	requestTimeout = 10 * time.Second
+
 	// askInterval is how often the state of the pools is polled.
 	askInterval = 100 * time.Millisecond
 )
@@ -61,10 +62,12 @@ func (c *SubprocessCluster) ask(ctx context.Context, do func(ctx context.Context
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.ctx, func() { cancel(context.Cause(c.ctx)) })() //nolint:contextcheck // also cancel the call if the scheduler exits
+
 	err := do(ctx, c.client.Admin())
 	if err == nil {
 		return nil
 	}
+
 	exit := context.Cause(c.ctx) //nolint:contextcheck // AfterFunc may not have run yet
 	return fmt.Errorf("cluster %s: %w", c.options.Name, cmp.Or(exit, context.Cause(ctx), err))
 }
@@ -107,11 +110,13 @@ func (c *SubprocessCluster) waitUntil(ctx context.Context, done func([]scaling.P
 			if err != nil || done(pools) {
 				return err
 			}
+
 			for _, p := range pools {
 				if p.Paused {
 					return errors.New(p.Problem)
 				}
 			}
+
 			if wait.Sleep(ctx, askInterval) != nil {
 				return ctx.Err()
 			}
@@ -129,12 +134,14 @@ func (c *SubprocessCluster) Logs() map[string][]string {
 		ofScheduler, schedulerErr := a.SchedulerLogs(ctx, 0)
 		all["Cluster"] = own
 		all["Scheduler"] = textOf(ofScheduler)
+
 		ofWorkers, workersErr := a.WorkerLogs(ctx, gdask.LogQuery{})
 		for address, lines := range ofWorkers {
 			all[address] = textOf(lines)
 		}
 		return errors.Join(err, schedulerErr, workersErr)
 	})
+
 	return all
 }
 

@@ -20,11 +20,14 @@ import (
 const (
 	// managerTimeout limits each call to a cluster manager.
 	managerTimeout = time.Minute
+
 	// maxRetirement limits how long retiring workers may spend transferring results. The
 	// scheduler gives up earlier if the transfer stalls.
 	maxRetirement = 6 * time.Hour
+
 	// abandonAfter is how long to wait for a call to return after its context is done.
 	abandonAfter = time.Second
+
 	// failureLogLines is the number of job log lines included in a failure message.
 	failureLogLines = 20
 )
@@ -70,10 +73,12 @@ func (c *LocalCluster) newWorkerPool(s poolSettings, m clustermanager.Manager, j
 	settings := s.size()
 	settings.TimeLimit = s.TimeLimit
 	settings.Supervised = s.isLocal()
+
 	if !s.isLocal() { // the local manager reports every change and stops workers that fail to join
 		settings.JoinTimeout = joinTimeout
 		settings.ListInterval = listInterval
 	}
+
 	p := &workerPool{
 		settings:     s,
 		size:         settings,
@@ -89,9 +94,11 @@ func (c *LocalCluster) newWorkerPool(s poolSettings, m clustermanager.Manager, j
 		machine:      pool.New(settings),
 		controller:   adaptive.New(s.limits()),
 	}
+
 	if s.earlier != nil && s.earlier.id == s.id {
 		p.saved = *s.earlier
 	}
+
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -99,6 +106,7 @@ func (c *LocalCluster) newWorkerPool(s poolSettings, m clustermanager.Manager, j
 const (
 	// joinTimeout is how long a job may run before its worker must have joined.
 	joinTimeout = 2 * time.Minute
+
 	// listInterval is how often job states are polled.
 	listInterval = 5 * time.Second
 )
@@ -111,6 +119,7 @@ func (p *workerPool) start() error {
 	p.apply(p.firstEvent(workers))
 	p.wg.Go(p.keepTime)
 	p.wg.Go(p.checkJobs)
+
 	if w, ok := p.manager.(clustermanager.Watcher); ok {
 		p.wg.Go(func() {
 			err := within(p.ctx, func() error { return w.Watch(p.ctx, func() { p.apply(pool.JobsChanged{}) }) })
@@ -121,6 +130,7 @@ func (p *workerPool) start() error {
 			}
 		})
 	}
+
 	return p.adapt(adapt)
 }
 
@@ -130,6 +140,7 @@ func (p *workerPool) start() error {
 func (p *workerPool) checkJobs() {
 	ctx, cancel := context.WithTimeoutCause(p.ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
 	defer cancel()
+
 	if m, ok := p.manager.(clustermanager.Checker); ok {
 		err := within(ctx, func() error { return m.Check(ctx, p.jobs) })
 		if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
@@ -140,6 +151,7 @@ func (p *workerPool) checkJobs() {
 			p.log.Warn(message, "pool", p.settings.Name, "error", p.settings.redactor.Error(err))
 		}
 	}
+
 	if m, ok := p.manager.(clustermanager.Renderer); ok && p.log.IsDebug() {
 		err := within(ctx, func() error {
 			text, err := m.Render(ctx, p.jobs, newJob("job-1", "NAME"))
@@ -158,14 +170,18 @@ func (p *workerPool) checkJobs() {
 func (p *workerPool) keepTime() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+
 	for {
 		p.mu.Lock()
 		wake := p.machine.Wake()
 		p.mu.Unlock()
+
 		if wake.IsZero() {
 			wake = time.Now().Add(time.Hour)
 		}
+
 		timer.Reset(time.Until(wake))
+
 		select {
 		case <-timer.C:
 			p.apply(pool.Tick{})
@@ -185,6 +201,7 @@ func (p *workerPool) apply(e pool.Event) {
 		actions := p.machine.Apply(time.Now(), e)
 		p.state = p.machine.State()
 		p.save()
+
 		for _, a := range actions {
 			if m, ok := a.(pool.Log); ok {
 				messages = append(messages, m)
@@ -193,6 +210,7 @@ func (p *workerPool) apply(e pool.Event) {
 			}
 		}
 	}
+
 	if !p.machine.Wake().Equal(wake) {
 		select {
 		case p.woken <- struct{}{}:
@@ -200,6 +218,7 @@ func (p *workerPool) apply(e pool.Event) {
 		}
 	}
 	p.mu.Unlock()
+
 	for _, m := range messages {
 		p.logMessage(m)
 	}
@@ -211,6 +230,7 @@ func (p *workerPool) logMessage(m pool.Log) {
 	if p.settings.Name != "" {
 		args = []any{"pool", p.settings.Name}
 	}
+
 	switch m.Level {
 	case pool.Info:
 		p.log.Info(m.Message, args...)
@@ -229,11 +249,13 @@ func (p *workerPool) begin(a pool.Action) {
 		for i, j := range a.Jobs {
 			jobs[i] = newJob(j.ID, j.Worker)
 		}
+
 		p.call(managerTimeout, func(ctx context.Context) error {
 			described, err := p.describeJobs(p.memoryLimit())
 			if err != nil {
 				return err
 			}
+
 			if !p.settings.onThisMachine() { // otherwise a crash would leak the jobs
 				if err := p.journal.sync(ctx); err != nil {
 					return err
@@ -241,6 +263,7 @@ func (p *workerPool) begin(a pool.Action) {
 			}
 			return p.manager.Submit(ctx, described, jobs)
 		}, func(err error) pool.Event { return pool.Submitted{Err: err} })
+
 	case pool.List:
 		var jobs []clustermanager.JobStatus
 		p.call(managerTimeout, func(ctx context.Context) (err error) {
@@ -255,10 +278,12 @@ func (p *workerPool) begin(a pool.Action) {
 			}
 			return pool.Listed{Jobs: jobs}
 		})
+
 	case pool.Cancel:
 		p.call(managerTimeout, func(ctx context.Context) error {
 			return p.manager.Cancel(ctx, p.jobs.ID, a.IDs, a.Grace)
 		}, func(err error) pool.Event { return pool.Cancelled{Err: err} })
+
 	case pool.ReadLog:
 		var lines []string
 		p.call(managerTimeout, func(ctx context.Context) (err error) {
@@ -270,6 +295,7 @@ func (p *workerPool) begin(a pool.Action) {
 			}
 			return pool.LogRead{Lines: lines}
 		})
+
 	default:
 		p.beginAtScheduler(a)
 	}
@@ -292,6 +318,7 @@ func (p *workerPool) beginAtScheduler(a pool.Action) {
 	case pool.Retire:
 		ctx, cancel := context.WithCancel(p.ctx)
 		p.stopRetiring = cancel
+
 		var kept map[string]string
 		p.call(maxRetirement, func(limit context.Context) (err error) {
 			defer cancel()
@@ -327,11 +354,13 @@ func (p *workerPool) call(limit time.Duration, call func(ctx context.Context) er
 func within(ctx context.Context, call func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- call() }()
+
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
 	}
+
 	select {
 	case err := <-done:
 		return err
@@ -355,9 +384,11 @@ func (p *workerPool) report(r pool.Report) {
 	} else if p.settings.isLocal() {
 		return
 	}
+
 	if r.Job.Reason != "" {
 		e.LastLog = []string{r.Job.Reason}
 	}
+
 	p.scheduler.WorkerExited(e)
 	if r.Job.Cause == clustermanager.NodeLost {
 		p.scheduler.RemoveWorker(r.Worker.Address)
@@ -385,6 +416,7 @@ func (p *workerPool) snapshot() pool.State {
 func (p *workerPool) jobOf(name string) (id, address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, w := range p.state.Workers {
 		if w.Name == name {
 			address = w.Address
@@ -410,6 +442,7 @@ func (p *workerPool) readJobLog(ctx context.Context, job string, n int) ([]strin
 	if !ok {
 		return nil, nil
 	}
+
 	lines, err := r.Logs(ctx, p.jobs.ID, job, n)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil, nil

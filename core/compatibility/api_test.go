@@ -25,6 +25,7 @@ const modulePath = "github.com/gdask/gdask"
 // left an alias behind.
 func goAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
+
 	packages := loadPackages(t, tree)
 	released := against.list
 	names := releasedNames(packages, released)
@@ -48,6 +49,7 @@ type loadedPackages struct {
 // on the Go version used by an earlier run.
 func loadPackages(t *testing.T, tree string) loadedPackages {
 	t.Helper()
+
 	args := []string{"list", "-trimpath", "-export", "-deps", "-json=ImportPath,Export,DepOnly"}
 	out := run(t, tree, nil, "go", append(args, publicPackages(t, tree)...)...)
 	exports := map[string]string{}
@@ -62,17 +64,20 @@ func loadPackages(t *testing.T, tree string) loadedPackages {
 		} else if err != nil {
 			t.Fatal(err)
 		}
+
 		exports[p.ImportPath] = p.Export
 		if !p.DepOnly {
 			public = append(public, p.ImportPath)
 		}
 	}
+
 	imports := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
 		if exports[path] == "" {
 			return nil, fmt.Errorf("package %s not found", path)
 		}
 		return os.Open(exports[path])
 	})
+
 	loaded := loadedPackages{load: imports.Import}
 	for _, path := range public {
 		p, err := imports.Import(path)
@@ -101,14 +106,17 @@ func releasedNames(packages loadedPackages, released list) map[*types.TypeName]s
 		if !strings.HasPrefix(is, "type ") || strings.HasPrefix(is, "type = ") {
 			continue
 		}
+
 		p, err := packages.load(path.Join(modulePath, path.Dir(name), dir))
 		if err != nil {
 			continue
 		}
+
 		obj, ok := p.Scope().Lookup(ident).(*types.TypeName)
 		if !ok {
 			continue
 		}
+
 		if n, ok := types.Unalias(obj.Type()).(*types.Named); ok {
 			moved := n.Origin().Obj()
 			if names[moved] == "" || !obj.IsAlias() {
@@ -116,6 +124,7 @@ func releasedNames(packages loadedPackages, released list) map[*types.TypeName]s
 			}
 		}
 	}
+
 	return names
 }
 
@@ -126,19 +135,23 @@ var typeName = regexp.MustCompile(`\w[\w./-]*\.\w+`)
 // that use the type, and reports whether it added anything to api.names.
 func findRenamed(t *testing.T, released list, api *apiPrinter) (found bool) {
 	t.Helper()
+
 	known := map[string]bool{}
 	for _, name := range api.names {
 		known[name] = true
 	}
+
 	byName := map[string]*types.TypeName{}
 	for obj := range api.described {
 		byName[api.name(obj)] = obj
 	}
+
 	for key, was := range released {
 		is, ok := api.entries[key]
 		if !ok || is == was || typeName.ReplaceAllString(is, "") != typeName.ReplaceAllString(was, "") {
 			continue
 		}
+
 		old := typeName.FindAllString(was, -1)
 		now := typeName.FindAllString(is, -1)
 		for i := range old {
@@ -150,6 +163,7 @@ func findRenamed(t *testing.T, released list, api *apiPrinter) (found bool) {
 			}
 		}
 	}
+
 	return found
 }
 
@@ -174,6 +188,7 @@ func (a *apiPrinter) describePackage(p *types.Package) {
 		if !obj.Exported() {
 			continue
 		}
+
 		switch obj := obj.(type) {
 		case *types.Const:
 			a.entries[key] = "const " + a.typ(obj.Type())
@@ -197,7 +212,9 @@ func (a *apiPrinter) describe(t *types.Named) {
 	if a.described[t.Obj()] {
 		return
 	}
+
 	a.described[t.Obj()] = true
+
 	key := a.name(t.Obj())
 	var kind string
 	switch u := t.Underlying().(type) {
@@ -213,6 +230,7 @@ func (a *apiPrinter) describe(t *types.Named) {
 	default:
 		kind = a.typ(u)
 	}
+
 	a.entries[key] = "type " + a.typeParams(t.TypeParams()) + kind
 	if types.Comparable(t) && !types.IsInterface(t) {
 		a.entries[key+"=="] = "comparable"
@@ -231,6 +249,7 @@ func (a *apiPrinter) interfaceKind(u *types.Interface) string {
 		names = append(names, m.Name())
 	}
 	slices.Sort(names)
+
 	if !u.IsMethodSet() {
 		return a.typ(u)
 	}
@@ -243,6 +262,7 @@ func (a *apiPrinter) describeMethods(key string, t *types.Named) {
 	if !types.IsInterface(t) {
 		all = types.NewMethodSet(types.NewPointer(t))
 	}
+
 	for m := range all.Methods() {
 		if m.Obj().Exported() {
 			text := "method " + a.typ(m.Type())
@@ -259,6 +279,7 @@ func (a *apiPrinter) field(s *types.Struct, f *types.Var) string {
 	if f.Embedded() {
 		text = "embedded " + text
 	}
+
 	for i := range s.NumFields() {
 		if s.Field(i) == f && s.Tag(i) != "" {
 			text += " `" + s.Tag(i) + "`"

@@ -59,6 +59,7 @@ func writeFile(t *testing.T, name, text string) {
 
 func replaceIn(t *testing.T, file, old, with string) {
 	t.Helper()
+
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

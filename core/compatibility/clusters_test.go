@@ -43,6 +43,7 @@ var clusterCases = []clusterCase{
 // and environment variables.
 func clusters(t *testing.T, tree string, against release) list {
 	t.Helper()
+
 	l := list{}
 	binary := listingBinary(t, tree)
 	for _, c := range clusterCases {
@@ -51,40 +52,49 @@ func clusters(t *testing.T, tree string, against release) list {
 		if c.example != "" {
 			args = append(args, "--config="+filepath.Join(releasedTree(t, against.commit), "examples", c.example))
 		}
+
 		p := start(t, env, binary, args...)
 		address := p.says(t, "Scheduler at:")
 		protocol, _, _ := strings.Cut(address, ":")
 		l[c.name+" protocol"] = protocol
+
 		var status struct {
 			Name  string
 			Pools []map[string]any
 		}
+
 		var workers []map[string]any
 		eventually(t, p.ended, func() bool {
 			read(t, run(t, "", env, binary, "workers", address, "--json"), &workers)
 			return len(workers) >= c.workers
 		})
+
 		read(t, run(t, "", env, binary, "status", address, "--json"), &status)
 		for _, pool := range status.Pools {
 			l.addValues(t, c.name+" pool "+asJSON(t, pool["name"]), pool,
 				"adaptive", "desired", "manager", "memory_limit_bytes", "threads", "worker_class")
 		}
+
 		for _, w := range workers {
 			l.addValues(t, c.name+" worker "+asJSON(t, w["name"]), w, "memory_limit_bytes", "pool", "threads")
 		}
+
 		var dump struct{ Workers map[string]map[string]any }
 		file := filepath.Join(t.TempDir(), "dump.json")
 		run(t, "", env, binary, "dump", address, "--output="+file)
+
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
 		read(t, text, &dump)
+
 		for _, w := range dump.Workers {
 			l.addValues(t, c.name+" worker "+asJSON(t, w["name"]), w, "resources")
 		}
 		p.interrupt()
 	}
+
 	return l
 }
 
@@ -97,6 +107,7 @@ func read(t *testing.T, text []byte, v any) {
 
 func (l list) addValues(t *testing.T, name string, of map[string]any, fields ...string) {
 	t.Helper()
+
 	for _, field := range fields {
 		if below, ok := of[field].(map[string]any); ok {
 			l.addValues(t, name+" "+field, below, slices.Sorted(maps.Keys(below))...)

@@ -14,6 +14,7 @@ func TestBrokenEntriesAreFound(t *testing.T) {
 		parseList("same: 1\nchanged: 20\nnew: 5\naccepts more: [\"array\",\"string\"], default 1\n"),
 		parseList("# comment: none\ncorrected: it was wrong\n"),
 	)
+
 	want := []string{"changed has changed\n  released: 2\n  now:      20", "gone was removed\n  released: 3"}
 	if !slices.Equal(found, want) {
 		t.Errorf("got %q, want %q", found, want)
@@ -82,7 +83,9 @@ func firstLines(messages []string) []string {
 
 func writeTree(t *testing.T, files map[string]string) (dir string) {
 	t.Helper()
+
 	dir = t.TempDir()
+
 	for _, files := range []map[string]string{apiStubs, files} {
 		for name, text := range files {
 			if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700); err != nil {
@@ -107,6 +110,7 @@ func TestProtoFilesAreRead(t *testing.T) {
 			oneof kind { string text = 4; }
 			enum State { NONE = 0; }
 		}`, l)
+
 	want := `a.v1.M: message
 a.v1.M.State: enum
 a.v1.M.State.NONE: = 0

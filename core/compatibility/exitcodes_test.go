@@ -30,16 +30,19 @@ var documentedCode = regexp.MustCompile(`(?m)^ +(\d+) +.*$`)
 // endings.
 func exitCodes(t *testing.T, tree string) list {
 	t.Helper()
+
 	binary := listingBinary(t, tree)
 	l := list{}
 	for _, m := range documentedCode.FindAllSubmatch(run(t, "", privateEnv(t), binary, "help", "exit-codes"), -1) {
 		l["exit code "+string(m[1])] = "is documented"
 	}
+
 	for _, line := range endings {
 		args := strings.Split(placeholders.Replace(line), " ")
 		for i := range args {
 			args[i] = strings.ReplaceAll(args[i], "\t", " ")
 		}
+
 		_, err := tryRun(t.Context(), "", privateEnv(t), binary, args...)
 		end := "0"
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -49,5 +52,6 @@ func exitCodes(t *testing.T, tree string) list {
 		}
 		l["gdask "+strings.ReplaceAll(line, "\t", " ")] = end
 	}
+
 	return l
 }

@@ -35,13 +35,16 @@ var jsonCommands = []string{"status", "workers", "explain", "programs", "logs", 
 // httpAPI lists the endpoints, JSON fields and metric names of a cluster with one worker.
 func httpAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
+
 	env := privateEnv(t)
 	file := filepath.Join(t.TempDir(), "cluster.yaml")
 	binary := listingBinary(t, tree)
 	writeFile(t, file, oneWorker)
+
 	c := start(t, env, binary, "--config", file, "--port=0")
 	address := c.says(t, "Scheduler at:")
 	runProgram(t, env, releasedTree(t, against.commit), address) // populates programs and task groups
+
 	dashboard := strings.TrimSuffix(c.says(t, "Dashboard at:"), "/status")
 	l := list{}
 	rounds := 0
@@ -49,23 +52,28 @@ func httpAPI(t *testing.T, tree string, against release) list {
 	eventually(t, c.ended, func() bool { // some fields appear only after a heartbeat
 		l = list{}
 		rounds = rounds + 1
+
 		var index struct{ Paths []string }
 		if err := json.Unmarshal(get(t, http.MethodGet, dashboard+"/sitemap.json", "sitemap", list{}), &index); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, path := range index.Paths {
 			get(t, http.MethodGet, dashboard+path, "GET "+path, l)
 		}
+
 		for _, request := range requests {
 			method, path, _ := strings.Cut(request, " ")
 			get(t, method, dashboard+path, request, l)
 		}
+
 		var identity struct {
 			Workers map[string]struct{ Services map[string]int }
 		}
 		if err := json.Unmarshal(get(t, http.MethodGet, dashboard+"/json/identity.json", "identity", list{}), &identity); err != nil {
 			t.Fatal(err)
 		}
+
 		for worker, w := range identity.Workers {
 			for _, page := range []string{"worker", "logs", "call-stacks"} {
 				get(t, http.MethodGet, dashboard+"/info/"+page+"/"+url.PathEscape(worker)+".html",
@@ -75,8 +83,10 @@ func httpAPI(t *testing.T, tree string, against release) list {
 				get(t, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d%s", w.Services["dashboard"], path), "GET of a worker "+path, l)
 			}
 		}
+
 		return rounds == 20 || (against.list != nil && len(against.list.broken(l, exceptions)) == 0)
 	})
+
 	known := commands(t, tree)
 	for _, command := range jsonCommands {
 		name, rest, _ := strings.Cut(command, " ")
@@ -86,28 +96,34 @@ func httpAPI(t *testing.T, tree string, against release) list {
 		args := append([]string{name, address, "--json"}, strings.Fields(rest)...)
 		addJSON(t, run(t, "", env, binary, args...), "gdask "+command+" --json", l)
 	}
+
 	return l
 }
 
 // get sends a request, records the response in l, and returns the body.
 func get(t *testing.T, method, address, name string, l list) []byte {
 	t.Helper()
+
 	r, err := http.NewRequestWithContext(t.Context(), method, address, strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	answer, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = answer.Body.Close() }()
+
 	body, err := io.ReadAll(answer.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	contentType, _, _ := strings.Cut(answer.Header.Get("Content-Type"), ";")
 	l[name] = strings.TrimSpace(fmt.Sprint(answer.StatusCode, " ", contentType, " ", answer.Header.Get("Location")))
+
 	switch {
 	case contentType == "application/json":
 		addJSON(t, body, name, l)
@@ -116,6 +132,7 @@ func get(t *testing.T, method, address, name string, l list) []byte {
 			l[name+" "+m[1]] = m[2]
 		}
 	}
+
 	return body
 }
 

@@ -32,9 +32,11 @@ func (s schema) leaves(path string, f func(path string, s schema)) {
 	if below.Properties != nil {
 		below.leaves(join(path, "any"), f)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
 		s.Properties[name].leaves(join(path, name), f)
 	}
+
 	if s.Properties == nil && below.Properties == nil {
 		f(path, s)
 	}
@@ -46,12 +48,14 @@ func join(path, name string) string { return strings.TrimPrefix(path+"."+name, "
 // printed after being set to various kinds of values.
 func configKeys(t *testing.T, tree string) list {
 	t.Helper()
+
 	binary := listingBinary(t, tree)
 	l := list{}
 	var root schema
 	if err := json.Unmarshal(run(t, t.TempDir(), privateEnv(t), binary, "config", "schema"), &root); err != nil {
 		t.Fatal(err)
 	}
+
 	var paths []string
 	root.leaves("", func(path string, s schema) {
 		if path != "cluster.interface" { // mutually exclusive with cluster.host
@@ -62,6 +66,7 @@ func configKeys(t *testing.T, tree string) list {
 			l[path+" "+asJSON(t, v)] = "is one of the values"
 		}
 	})
+
 	for _, value := range []string{
 		"null", "true", "'no'", "0", "7", "0.5", "'3'", "2GiB", "1h 30m", "1h30m", "90 Seconds", "5 MB",
 		"inf", "auto", "tcp", "/x", "[a, b]", `{"A":1}`, `{"A":2s}`, "1:3", "1.2", "debug",
@@ -70,6 +75,7 @@ func configKeys(t *testing.T, tree string) list {
 			l[path+" "+value] = "is " + printed
 		}
 	}
+
 	return l
 }
 
@@ -88,14 +94,17 @@ var mistakeLine = regexp.MustCompile(`keys\.yaml:(\d+):`)
 // resulting values of the rest.
 func accepted(t *testing.T, binary string, paths []string, value string) map[string]string {
 	t.Helper()
+
 	file := filepath.Join(t.TempDir(), "keys.yaml")
 	for paths = slices.Clone(paths); ; {
 		text, pathOf := yamlFile(paths, value)
 		writeFile(t, file, text)
+
 		out, err := tryRun(t.Context(), "", privateEnv(t), binary, "--config", file, "config", "print")
 		if err == nil {
 			return valuesOf(t, out, paths)
 		}
+
 		before := len(paths)
 		for _, m := range mistakeLine.FindAllStringSubmatch(err.Error(), -1) {
 			line, _ := strconv.Atoi(m[1]) // the pattern matches only digits
@@ -113,6 +122,7 @@ func yamlFile(paths []string, value string) (text string, pathOf map[int]string)
 	var b strings.Builder
 	var last []string
 	pathOf = map[int]string{}
+
 	line := 0
 	for _, path := range paths {
 		parts := strings.Split(path, ".")
@@ -120,6 +130,7 @@ func yamlFile(paths []string, value string) (text string, pathOf map[int]string)
 		for same < min(len(last), len(parts)) && last[same] == parts[same] {
 			same++
 		}
+
 		for depth := same; depth < len(parts); depth++ {
 			line++
 			fmt.Fprintf(&b, "%s%s:", strings.Repeat("  ", depth), parts[depth])
@@ -129,17 +140,21 @@ func yamlFile(paths []string, value string) (text string, pathOf map[int]string)
 			}
 			b.WriteString("\n")
 		}
+
 		last = parts
 	}
+
 	return b.String(), pathOf
 }
 
 func valuesOf(t *testing.T, printed []byte, paths []string) map[string]string {
 	t.Helper()
+
 	var all any
 	if err := yaml.Unmarshal(printed, &all); err != nil {
 		t.Fatal(err)
 	}
+
 	values := map[string]string{}
 	for _, path := range paths {
 		v := all
@@ -149,5 +164,6 @@ func valuesOf(t *testing.T, printed []byte, paths []string) map[string]string {
 		}
 		values[path] = strings.TrimSpace(fmt.Sprint(v))
 	}
+
 	return values
 }

@@ -138,6 +138,7 @@ func tryRun(ctx context.Context, dir string, env []string, name string, args ...
 	cmd.Dir = dir
 	cmd.Env = env
 	cmd.Stderr = &stderr
+
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, &stderr)

@@ -31,12 +31,14 @@ type process struct {
 // interrupted as if by Ctrl-C.
 func start(t *testing.T, env []string, name string, args ...string) *process {
 	t.Helper()
+
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &process{output: filepath.Join(t.TempDir(), "output"), ended: make(chan struct{}), stop: cancel}
 	file, err := os.Create(p.output)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = env
 	cmd.Dir = t.TempDir()
@@ -44,14 +46,17 @@ func start(t *testing.T, env []string, name string, args ...string) *process {
 	cmd.Stderr = file
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = patience
+
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	go func() {
 		defer close(p.ended)
 		p.err = cmd.Wait()
 		_ = file.Close() // only the subprocess writes to it
 	}()
+
 	t.Cleanup(func() {
 		p.interrupt()
 		if t.Failed() {
@@ -80,6 +85,7 @@ var usedPorts atomic.Int32
 // so that no other socket gets it in between.
 func freePort(t *testing.T) string {
 	t.Helper()
+
 	for range 100 {
 		port := strconv.Itoa(18000 + int(usedPorts.Add(1)))
 		listener, err := net.Listen("tcp", "127.0.0.1:"+port)
@@ -88,6 +94,7 @@ func freePort(t *testing.T) string {
 			return port
 		}
 	}
+
 	t.Fatal("no free port")
 	return ""
 }
@@ -123,6 +130,7 @@ func (p *process) text() string {
 // says waits for text to appear in the output and returns the rest of that line.
 func (p *process) says(t *testing.T, text string) string {
 	t.Helper()
+
 	var rest string
 	eventually(t, p.ended, func() bool {
 		_, after, found := strings.Cut(p.text(), text)
@@ -137,9 +145,11 @@ func (p *process) says(t *testing.T, text string) string {
 // is closed.
 func eventually(t *testing.T, ended <-chan struct{}, isTrue func() bool) {
 	t.Helper()
+
 	tick := time.NewTicker(50 * time.Millisecond)
 	tooLate := time.After(patience)
 	defer tick.Stop()
+
 	for !isTrue() {
 		select {
 		case <-tick.C:

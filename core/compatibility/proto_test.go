@@ -20,6 +20,7 @@ var (
 // in every language are generated.
 func protoFiles(t *testing.T, tree string) list {
 	t.Helper()
+
 	l := list{}
 	err := fs.WalkDir(os.DirFS(tree+"/sdk/proto"), ".", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".proto") {
@@ -40,7 +41,9 @@ func protoFiles(t *testing.T, tree string) list {
 // qualified names.
 func readProto(t *testing.T, text string, l list) {
 	t.Helper()
+
 	text = protoComment.ReplaceAllString(text, "")
+
 	pkg := ""
 	var blocks []string
 	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {
@@ -48,12 +51,15 @@ func readProto(t *testing.T, text string, l list) {
 		if end < 0 {
 			t.Fatalf("cannot parse %q", text)
 		}
+
 		statement := strings.TrimSpace(protoSpace.ReplaceAllString(text[:end], " "))
 		mark := text[end]
 		text = text[end+1:]
+
 		name := func(last string) string {
 			return strings.Join(append([]string{pkg}, append(slices.Clip(blocks), last)...), ".")
 		}
+
 		method := protoMethod.FindStringSubmatch(statement)
 		switch {
 		case method != nil:
@@ -74,6 +80,7 @@ func readProto(t *testing.T, text string, l list) {
 			if strings.HasPrefix(statement, "reserved ") {
 				continue
 			}
+
 			if field == nil {
 				field = regexp.MustCompile(`^()(\w+) = (-?\d+)`).FindStringSubmatch(statement)
 				if field == nil {

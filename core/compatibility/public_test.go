@@ -12,10 +12,12 @@ import (
 // readLines returns the lines of a file in testdata, without comments.
 func readLines(t *testing.T, name string) []string {
 	t.Helper()
+
 	text, err := os.ReadFile(filepath.Join("testdata", name))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var lines []string
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
@@ -30,6 +32,7 @@ func readLines(t *testing.T, name string) []string {
 // list. Some of them are missing from older releases.
 func publicPackages(t *testing.T, tree string) []string {
 	t.Helper()
+
 	var found []string
 	for _, dir := range readLines(t, "public.txt") {
 		if files, _ := filepath.Glob(filepath.Join(tree, dir, "*.go")); len(files) > 0 {

@@ -24,11 +24,13 @@ func python(t *testing.T) string {
 // pythonAPI lists the public names and signatures of the Python packages in tree.
 func pythonAPI(t *testing.T, tree string, against release) list {
 	t.Helper()
+
 	source := filepath.Join(tree, "sdk", "python")
 	args := []string{"testdata/listpython.py"}
 	if against.list != nil {
 		args = append(args, "--inherited")
 	}
+
 	for _, name := range pythonPackages {
 		if _, err := os.Stat(filepath.Join(source, name, "__init__.py")); err == nil {
 			args = append(args, name)
@@ -41,6 +43,7 @@ func TestChangesOfThePythonAPIAreFound(t *testing.T) {
 	tree := func(source string) string {
 		return writeTree(t, map[string]string{"sdk/python/gdask/__init__.py": "import queue\n" + source})
 	}
+
 	before := tree(`__all__ = ["Client", "gone", "grows"]
 class Client(queue.Queue):
     def qsize(self): ...
@@ -49,6 +52,7 @@ class Client(queue.Queue):
     def close(self): ...
 def gone(): ...
 def grows(a): ...`)
+
 	after := tree(`__all__ = ["Client", "grows", "added"]
 class Client(queue.Queue):
     def renamed(self, new): ...
@@ -56,8 +60,10 @@ class Client(queue.Queue):
     def close(self, *, reason): ...
 def grows(a, b=None): ...
 def added(): ...`)
+
 	released := pythonAPI(t, before, release{})
 	found := firstLines(released.broken(pythonAPI(t, after, release{list: released}), nil))
+
 	want := []string{
 		"gdask.Client.close requires has changed",
 		"gdask.Client.renamed requires has changed",

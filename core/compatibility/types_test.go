@@ -52,10 +52,12 @@ func (a *apiPrinter) named(t *types.Named) string {
 	if ours(t.Obj().Pkg()) {
 		a.describe(t.Origin())
 	}
+
 	text := a.name(t.Origin().Obj())
 	if t.TypeArgs().Len() == 0 {
 		return text
 	}
+
 	var args []string
 	for arg := range t.TypeArgs().Types() {
 		args = append(args, a.typ(arg))
@@ -67,11 +69,13 @@ func (a *apiPrinter) constraint(t *types.Interface) string {
 	if t.Empty() {
 		return "any"
 	}
+
 	var parts []string
 	for m := range t.Methods() {
 		parts = append(parts, m.Name()+a.signature(m.Signature()))
 	}
 	slices.Sort(parts)
+
 	if !t.IsMethodSet() {
 		for e := range t.EmbeddedTypes() {
 			parts = append(parts, a.typ(e))
@@ -84,6 +88,7 @@ func (a *apiPrinter) typeParams(params *types.TypeParamList) string {
 	if params.Len() == 0 {
 		return ""
 	}
+
 	var constraints []string
 	for p := range params.TypeParams() {
 		constraints = append(constraints, a.typ(p.Constraint()))
@@ -96,14 +101,17 @@ func (a *apiPrinter) signature(s *types.Signature) string {
 	for p := range s.Params().Variables() {
 		params = append(params, a.typ(p.Type()))
 	}
+
 	if s.Variadic() {
 		last := len(params) - 1
 		params[last] = "..." + strings.TrimPrefix(params[last], "[]")
 	}
+
 	var results []string
 	for r := range s.Results().Variables() {
 		results = append(results, a.typ(r.Type()))
 	}
+
 	text := "(" + strings.Join(params, ", ") + ")"
 	switch len(results) {
 	case 0:

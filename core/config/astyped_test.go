@@ -27,6 +27,7 @@ func TestTextsStayAsTyped(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for source, s := range map[string]Sources{
 			"YAML": {Files: []string{write(t, t.TempDir()+"/c.yaml",
 				"cluster:\n  environ:\n    A: "+text+"\n")}},
@@ -41,6 +42,7 @@ func TestTextsStayAsTyped(t *testing.T) {
 			if source == "YAML" && notPlain[text] {
 				continue
 			}
+
 			got, l := load(t, s)
 			value := got.environ["A"]
 			if source == "a variable of Dask's" {
@@ -49,10 +51,12 @@ func TestTextsStayAsTyped(t *testing.T) {
 			if value != text {
 				t.Errorf("%q in %s is %q", text, source, value)
 			}
+
 			var printed bytes.Buffer
 			if err := l.Print(&printed); err != nil {
 				t.Fatal(err)
 			}
+
 			again, _ := load(t, Sources{Files: []string{write(t, t.TempDir()+"/again.yaml", printed.String())}})
 			if !maps.Equal(again.environ, got.environ) || !maps.Equal(again.nannyEnviron, got.nannyEnviron) {
 				t.Errorf("%q in %s is printed as\n%s", text, source, &printed)
@@ -69,6 +73,7 @@ func TestNamesOfClustersStayAsTyped(t *testing.T) {
 		if err := flags.Set("title", text); err != nil {
 			t.Fatal(err)
 		}
+
 		sources := map[string]Sources{
 			"a variable": {Env: []string{"GDASK_TITLE=" + text}},
 			"a flag":     {Flags: flags, FlagKeys: map[string]string{"title": "title"}},
@@ -76,6 +81,7 @@ func TestNamesOfClustersStayAsTyped(t *testing.T) {
 		if !strings.ContainsAny(text, "[{") && !notPlain[text] {
 			sources["a file"] = Sources{Files: []string{write(t, t.TempDir()+"/c.yaml", "title: "+text)}}
 		}
+
 		for source, s := range sources {
 			if got, _ := load(t, s); got.title != text {
 				t.Errorf("%q in %s is %q", text, source, got.title)
@@ -92,6 +98,7 @@ func TestNoneMeansTheSameInAllSources(t *testing.T) {
 		if err := flags.Set("limit", word); err != nil {
 			t.Fatal(err)
 		}
+
 		below := write(t, t.TempDir()+"/below.yaml", "cluster: {limit: 3GiB}\ndistributed: {worker: {memory: {target: 0.3}}}\n")
 		for source, s := range map[string]Sources{
 			"a file":     {Files: []string{below, write(t, t.TempDir()+"/c.yaml", "cluster: {limit: "+word+"}")}},
@@ -102,10 +109,12 @@ func TestNoneMeansTheSameInAllSources(t *testing.T) {
 				t.Errorf("%s in %s is %+v", word, source, got)
 			}
 		}
+
 		if got, _ := load(t, Sources{Env: []string{"GDASK_MODE=" + word}}); got.mode != map[bool]string{true: "none", false: "auto"}[word == "none"] {
 			t.Errorf("%s, where none is a word of the key, is %q", word, got.mode)
 		}
 	}
+
 	below := write(t, t.TempDir()+"/below.yaml", "cluster: {limit: 3GiB}")
 	for _, s := range []Sources{
 		{Files: []string{below}, Env: []string{"GDASK_CLUSTER__LIMIT="}},
@@ -125,6 +134,7 @@ func TestNamesInVariablesKeepTheirLettersWhereTheyCount(t *testing.T) {
 	if e := got.environ; e["OMP_NUM_THREADS"] != "4" || e["http_proxy"] != "x" || e["MY__NAME"] != "y" || len(e) != 4 {
 		t.Errorf("%v", e)
 	}
+
 	config, err := json.Marshal(got.plugins["mine"].config)
 	if err != nil || string(config) != `{"gpu":{"count":2},"model_size":"small"}` {
 		t.Errorf("%s, %v", config, err)

@@ -55,14 +55,17 @@ func Var[T any](k *Keys, name, meaning string, parse func(v any) (T, error), tar
 	_, key.isText = any(*targets[0]).(string)
 	key.isNumber = isNumber(*targets[0])
 	key.parse = func(v any) (any, error) { return parse(v) }
+
 	key.set = func(v any) {
 		for _, t := range targets {
 			*t = v.(T)
 		}
 	}
+
 	for _, t := range targets {
 		key.targets = append(key.targets, t)
 	}
+
 	k.add(name, &node{meaning: meaning, key: key})
 	return key
 }
@@ -238,6 +241,7 @@ func (n *node) unset(m map[string]any, f func(k *Key)) {
 			}
 			continue
 		}
+
 		inner, _ := v.(map[string]any)
 		c.unset(inner, f)
 	}
@@ -262,6 +266,7 @@ func (n *node) nameOf(pointer any) string {
 	if n.key != nil && slices.Contains(n.key.targets, pointer) {
 		return n.key.name
 	}
+
 	for _, child := range n.names() {
 		if name := n.children[child].nameOf(pointer); name != "" {
 			return name

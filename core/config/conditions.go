@@ -58,6 +58,7 @@ func (k *Key) validItems(v any) []string {
 	if !k.separateItems || err != nil {
 		return nil
 	}
+
 	return slices.DeleteFunc(slices.Clone(items), func(item string) bool {
 		_, err := k.read([]string{item})
 		return err != nil
@@ -91,6 +92,7 @@ func (k *Key) Check(f func(v any) string) *Key {
 // OneOf restricts the value to the given words, in any case, or "".
 func (k *Key) OneOf(words ...string) *Key {
 	k.AcceptsWords(words...)
+
 	parse := k.parse
 	k.parse = func(v any) (any, error) {
 		value, err := parse(v)
@@ -102,6 +104,7 @@ func (k *Key) OneOf(words ...string) *Key {
 		}
 		return value, err
 	}
+
 	return k.Check(func(v any) string {
 		if text, _ := v.(string); text != "" && !slices.Contains(words, text) {
 			return "must be one of " + strings.Join(words, ", ") + suggest.DidYouMean(text, words)
@@ -125,6 +128,7 @@ func (k *Key) Matches(expression, advice string) *Key {
 // AbsolutePath restricts the value to absolute paths and "".
 func (k *Key) AbsolutePath() *Key {
 	k.restrict("pattern", `^$|^/|^[A-Za-z]:|^\\\\`)
+
 	return k.Check(func(v any) string {
 		paths, isList := v.([]string)
 		if !isList {
@@ -178,6 +182,7 @@ func (k *Key) read(v any) (any, error) {
 	if v == nil && k.unset {
 		return nil, errNotSet
 	}
+
 	value, err := k.parse(v)
 	for _, check := range k.checks {
 		if err != nil {

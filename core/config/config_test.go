@@ -51,6 +51,7 @@ func (s *sample) keys() *Keys {
 		environ:    map[string]string{"A": "1"},
 		plugins:    map[string]*samplePlugin{},
 	}
+
 	k := new(Keys)
 	k.Text("name", "name of the cluster", &s.name).OneOf("mine", "yours")
 	k.Int("cluster.n-workers", "number of workers", &s.workers).Default(nil).AtLeast(0)
@@ -65,17 +66,20 @@ func (s *sample) keys() *Keys {
 	k.Text("title", "any text", &s.title).AnyText()
 	k.Text("mode", "auto or none", &s.mode).OneOf("auto", "none")
 	Map(k, "distributed.worker.resources", "amounts", Number, &s.resources)
+
 	k.Named("plugins.worker", "plugins by name", func(name string, k *Keys) {
 		p := new(samplePlugin)
 		s.plugins[name] = p
 		k.Text("cmd", "the executable", &p.command)
 		Map(k, "config", "the plugin's own", Any, &p.config)
 	})
+
 	return k
 }
 
 func write(t *testing.T, path, text string) string {
 	t.Helper()
+
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -87,6 +91,7 @@ func write(t *testing.T, path, text string) string {
 
 func load(t *testing.T, sources Sources) (*sample, *Loaded) {
 	t.Helper()
+
 	var s sample
 	l, err := Load(s.keys(), sources)
 	if err != nil {
@@ -100,6 +105,7 @@ func TestLaterLayersReplaceEarlierOnes(t *testing.T) {
 	dir := t.TempDir()
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.String("saturation", "", "")
+
 	sources := Sources{
 		DaskDirs:  []string{dir + "/dask"},
 		SystemDir: dir + "/etc",
@@ -107,6 +113,7 @@ func TestLaterLayersReplaceEarlierOnes(t *testing.T) {
 		Flags:     flags,
 		FlagKeys:  map[string]string{"saturation": key},
 	}
+
 	expect := func(want float64, origin string) {
 		t.Helper()
 		s, l := load(t, sources)
@@ -115,19 +122,26 @@ func TestLaterLayersReplaceEarlierOnes(t *testing.T) {
 		}
 	}
 	expect(1.1, "default")
+
 	f := write(t, dir+"/dask/distributed.yaml", "distributed: {scheduler: {worker-saturation: 2}}")
 	expect(2, f+":1")
+
 	sources.Env = append(sources.Env, "DASK_DISTRIBUTED__SCHEDULER__WORKER_SATURATION=3")
 	expect(3, "DASK_DISTRIBUTED__SCHEDULER__WORKER_SATURATION")
+
 	f = write(t, dir+"/etc/gdask.yaml", "distributed: {scheduler: {worker_saturation: 4}}")
 	expect(4, f+":1")
+
 	f = write(t, dir+"/home/b.yaml", "distributed: {scheduler: {worker-saturation: 5.5}}")
 	expect(5.5, f+":1")
+
 	f = write(t, dir+"/x.json", `{"distributed": {"scheduler": {"worker-saturation": 6}}}`)
 	sources.Files = []string{f}
 	expect(6, f+":1")
+
 	sources.Env = append(sources.Env, "GDASK_DISTRIBUTED__SCHEDULER__WORKER_SATURATION=7")
 	expect(7, "GDASK_DISTRIBUTED__SCHEDULER__WORKER_SATURATION")
+
 	if err := flags.Set("saturation", "8"); err != nil {
 		t.Fatal(err)
 	}
@@ -148,6 +162,7 @@ plugins:
     one: { cmd: /x, config: { model_size: small, n: 3 } }
     two: null
 `)
+
 	got, _ := load(t, Sources{Files: []string{file}})
 	want := &sample{
 		name:       "yours",
@@ -188,6 +203,7 @@ func TestWhatIsPrintedReadsBack(t *testing.T) {
 	if err := l.Print(&out); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, want := range []string{
 		"A_TOKEN: <redacted>", `DB: "redis://u:<redacted>@h"`, "# " + file + ":1\n", "# default\n",
 		"    # fraction of the limit\n", "  strict: false ", "      cmd: /x ", "  connect: 1m0s ",
@@ -196,14 +212,17 @@ func TestWhatIsPrintedReadsBack(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, &out)
 		}
 	}
+
 	if strings.Contains(out.String(), "hush") {
 		t.Errorf("a secret is printed:\n%s", &out)
 	}
+
 	again, _ := load(t, Sources{Files: []string{write(t, t.TempDir()+"/again.yaml",
 		strings.ReplaceAll(out.String(), secrets.Redacted, "hush"))}})
 	if !reflect.DeepEqual(again, s) {
 		t.Errorf("%+v is read from\n%s", again, &out)
 	}
+
 	out.Reset()
 	_, l = load(t, Sources{})
 	if err := l.Print(&out); err != nil || !strings.Contains(out.String(), "\n  # n-workers:  ") ||
@@ -275,6 +294,7 @@ func TestAllMistakesAreReportedInTheOrderOfLines(t *testing.T) {
 	for line := range strings.Lines(err.Error()) {
 		lines = append(lines, strings.TrimPrefix(line, file+":")[:2])
 	}
+
 	if got := strings.Join(lines, " "); got != "1: 2: 4: 5: 6: GD" {
 		t.Errorf("%s in\n%v", got, err)
 	}
@@ -306,6 +326,7 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 		}
 		return string(b)
 	}
+
 	for form, file := range map[string]struct{ name, text string }{
 		"with a byte order mark":     {"c.yaml", "\ufeff" + text},
 		"UTF-16 of Windows":          {"c.yaml", utf16Text(binary.LittleEndian)},
@@ -328,6 +349,7 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 			t.Errorf("%s: %+v", form, got)
 		}
 	}
+
 	var s sample
 	if _, err := Load(s.keys(),
 		Sources{Files: []string{write(t, t.TempDir()+"/c.yaml", "name: yours\n# Zo\xeb\n")}}); err == nil ||
@@ -341,6 +363,7 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 func TestWhatGdaskCannotUseInDasksFilesIsIgnored(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir+"/d.yaml", "array: {chunk-size: 1}\ndistributed: {brand-new: 1, scheduler: {newer: 2, worker-saturation: 7}}")
+
 	s, _ := load(t, Sources{
 		DaskDirs: []string{dir},
 		Env:      []string{"DASK_ARRAY__X=1", "DASK_DISTRIBUTED__WORKER__NEW=2", "DASK_CONFIG=y"},
@@ -348,6 +371,7 @@ func TestWhatGdaskCannotUseInDasksFilesIsIgnored(t *testing.T) {
 	if s.saturation != 7 {
 		t.Errorf("%+v", s)
 	}
+
 	write(t, dir+"/d.yaml", "distributed: {scheduler: {worker-saturation: often}}")
 	s, l := load(t, Sources{DaskDirs: []string{dir}})
 	if s.saturation != 1.1 || l.Unused() == nil ||
@@ -392,6 +416,7 @@ func TestUsualPlacesOfFiles(t *testing.T) {
 		s.UserDir != "/h/.config/gdask" || s.Files[0] != "/g.yaml" {
 		t.Errorf("%+v", s)
 	}
+
 	s = FromEnvironment([]string{"HOME=/h", "XDG_CONFIG_HOME=/x", "DASK_ROOT_CONFIG=/r"})
 	if s.UserDir != "/x/gdask" || s.DaskDirs[0] != "/r" {
 		t.Errorf("%+v", s)
@@ -415,6 +440,7 @@ func FuzzLoadFile(f *testing.F) {
 		"distributed: {scheduler: null}", "- 1", "cluster: {n-workers: null}"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		path := write(t, t.TempDir()+"/f.yaml", text)
 		if l, err := Load(new(sample).keys(), Sources{Files: []string{path}}); err == nil {

@@ -46,11 +46,13 @@ var variableInText = lazyregexp.New(`\$(\w+|\{[^}]*\}?)`)
 func expandVariables(m map[string]any, environ []string) error {
 	values := map[string]string{}
 	added := 0
+
 	for _, e := range slices.Backward(environ) {
 		name, value, _ := strings.Cut(e, "=")
 		values["$"+name] = value
 		values["${"+name+"}"] = value
 	}
+
 	replaceStrings(m, func(text string) string {
 		return variableInText().ReplaceAllStringFunc(text, func(found string) string {
 			value, known := values[found]
@@ -61,6 +63,7 @@ func expandVariables(m map[string]any, environ []string) error {
 			return value
 		})
 	})
+
 	if added > maxExpanded {
 		return errExpanded
 	}
@@ -92,6 +95,7 @@ func remove(m map[string]any, path []string) {
 			return
 		}
 		remove(below, path[1:])
+
 		if len(below) > 0 {
 			return
 		}

@@ -102,6 +102,7 @@ func adviceForDaskKey(path string) string {
 			return advice
 		}
 	}
+
 	top, _, _ := strings.Cut(path, ".")
 	if below, ok := strings.CutPrefix(path, "distributed."); (ok && isUnusedDaskKey(below)) ||
 		slices.Contains(daskLibraries, top) {

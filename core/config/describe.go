@@ -25,9 +25,11 @@ func (n *node) describe(path string) (all []Description) {
 	if n.named != nil {
 		return n.named("NAME").describe(join(path, "NAME"))
 	}
+
 	if n.short != nil {
 		all = append(all, Description{Name: path, Meaning: n.meaning, Type: "range"})
 	}
+
 	for _, name := range n.names() {
 		c := n.children[name]
 		at := join(path, name)
@@ -35,6 +37,7 @@ func (n *node) describe(path string) (all []Description) {
 			all = append(all, c.describe(at)...)
 			continue
 		}
+
 		d := Description{
 			Name:    at,
 			Meaning: c.meaning,
@@ -46,6 +49,7 @@ func (n *node) describe(path string) (all []Description) {
 		}
 		all = append(all, d)
 	}
+
 	return all
 }
 
@@ -58,12 +62,14 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 			Default     any
 		}
 	}
+
 	if len(schema) == 0 { // nothing to configure
 		return nil, nil
 	}
 	if err := json.Unmarshal(schema, &mapping); err != nil {
 		return nil, err
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(mapping.Properties)) {
 		p := mapping.Properties[name]
 		typeName := "string"
@@ -73,6 +79,7 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 		case "object":
 			typeName = "mapping"
 		}
+
 		all = append(all, Description{
 			Name:    join(path, name),
 			Meaning: p.Description,
@@ -80,6 +87,7 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 			Default: defaultText(p.Default),
 		})
 	}
+
 	return all, nil
 }
 
@@ -92,6 +100,7 @@ func (k *Key) typeName(meaning string) string {
 		}
 		return "list"
 	}
+
 	if k.mapping {
 		return "mapping"
 	}
@@ -101,6 +110,7 @@ func (k *Key) typeName(meaning string) string {
 	if _, isSize := k.initial.(int64); isSize {
 		return "size"
 	}
+
 	switch k.targets[0].(type) {
 	case *bool, **bool:
 		return "boolean"
@@ -115,6 +125,7 @@ func (k *Key) typeName(meaning string) string {
 	case *[]string:
 		return "list of strings"
 	}
+
 	return "string"
 }
 
@@ -133,6 +144,7 @@ func defaultText(v any) string {
 			return "inf"
 		}
 	}
+
 	return valueText(v)
 }
 
@@ -141,6 +153,7 @@ func shortDuration(d time.Duration) string {
 	if d == 0 {
 		return "0"
 	}
+
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {
 		text = strings.TrimSuffix(text, "0s")

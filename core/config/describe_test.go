@@ -20,6 +20,7 @@ func TestKeysAreDescribedForReaders(t *testing.T) {
 	k.Text("level", "how much", &level).OneOf("warn", "info")
 	k.Bool("on", "whether", &on)
 	k.Named("pools", "groups", func(_ string, k *Keys) { k.Duration("wait", "a time", new(time.Duration)).OrElse("a.wait") })
+
 	want := []Description{
 		{"a.limit", "a limit", "number", "inf"},
 		{"a.size", "a size", "size", "64MiB"},
@@ -52,6 +53,7 @@ func TestDefaultsAreShort(t *testing.T) {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
+
 	for n, want := range map[int64]string{0: "0", 50e6: "50MB", 1 << 30: "1GiB", 1023: "1023"} {
 		if got := sizeText(n); got != want {
 			t.Errorf("%s, want %s", got, want)

@@ -40,15 +40,18 @@ func parseDocument(path string, text []byte, lastWins bool) (*document, error) {
 	if len(text) > maxFileSize {
 		return nil, d.exceeds(0, errTooLarge)
 	}
+
 	text, line := toUTF8(text)
 	if line > 0 {
 		return nil, d.mistake(line, "invalid UTF-8; save the file in UTF-8 encoding")
 	}
 	text = withoutTraces(text)
+
 	isJSON := strings.EqualFold(filepath.Ext(path), ".json")
 	if isJSON {
 		text = quoteNumbers(text)
 	}
+
 	switch line, problem := jsonProblem(text); {
 	case line == 0: // YAML parsers do not accept all JSON
 		return d, d.readJSON(text)
@@ -85,9 +88,11 @@ func (d *document) set(m map[string]any, prefix, name string, line int, value fu
 	} else if twice {
 		d.forgetLines(key, old)
 	}
+
 	if d.firstLine == nil {
 		d.firstLine = map[string]int{}
 	}
+
 	d.firstLine[key] = line
 	d.noteLine(key, line)
 	m[name] = value()
@@ -106,6 +111,7 @@ func (d *document) noteLine(key string, line int) {
 func (d *document) forgetLines(key string, old any) {
 	delete(d.lines, key)
 	delete(d.lines, canonical(key))
+
 	switch x := old.(type) {
 	case map[string]any:
 		for name, v := range x {
@@ -125,13 +131,16 @@ func (l *Loaded) ReadMapping(path, key string) (map[string]any, error) {
 	if m, ok := errors.AsType[*Mistake](err); ok && m.err != nil { // an unreadable file is an error in the key that names it
 		return nil, m.err
 	}
+
 	l.files = append(l.files, path)
 	if err != nil {
 		return nil, err
 	}
+
 	for below, line := range d.lines {
 		l.setOrigin(join(key, below), origin{source: fromFile, name: path, line: line})
 	}
+
 	var errs []error
 	for _, m := range d.mistakes {
 		errs = append(errs, m)

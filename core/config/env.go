@@ -20,21 +20,25 @@ func (k *Keys) variables(environ []string, prefix string, isKey func(key string)
 	names = map[string]string{}
 	texts := map[string]string{}
 	b := new(budget)
+
 	for _, e := range environ {
 		name, value, _ := strings.Cut(e, "=")
 		if strings.HasPrefix(name, prefix) {
 			texts[name] = value
 		}
 	}
+
 	var sorted []string
 	for name := range texts {
 		sorted = append(sorted, name)
 	}
 	slices.Sort(sorted) // GDASK_CLUSTER__NAME overrides GDASK_CLUSTER
+
 	for _, name := range sorted {
 		if !isKey(keyOfVariable(name, prefix)) {
 			continue
 		}
+
 		path, of := k.root.pathOf(strings.TrimPrefix(name, prefix), prefix == "DASK_")
 		key := strings.Join(path, ".")
 		value, err := variableValue(key, texts[name], of, b)
@@ -43,13 +47,16 @@ func (k *Keys) variables(environ []string, prefix string, isKey func(key string)
 		} else if err == nil {
 			err = b.spend(len(key), 0)
 		}
+
 		if err != nil {
 			errs = append(errs, &Mistake{text: name + ": " + err.Error()})
 			continue
 		}
+
 		names[key] = name
 		setBelow(values, path, value)
 	}
+
 	return values, names, errs
 }
 
@@ -69,19 +76,23 @@ func (n *node) pathOf(variable string, ofDask bool) (path []string, of *Key) {
 				name = canonical(name)
 			}
 			path = append(path, name)
+
 			if n != nil {
 				n = n.child(name)
 			}
 			continue
 		}
+
 		if n.key.caseSensitive && !(ofDask && n.key.lowerInDask) {
 			return append(path, strings.Join(words[i:], "__")), n.key
 		}
 		path = append(path, strings.ToLower(word))
 	}
+
 	if n == nil {
 		return path, nil
 	}
+
 	return path, n.key
 }
 
@@ -115,6 +126,7 @@ func variableValue(key, text string, of *Key, b *budget) (any, error) {
 	if secrets.IsSecret(key) && !isMapping {
 		return text, nil
 	}
+
 	value, err := textValue(text, b)
 	if _, isText := value.(string); isText && isMapping && json.Valid([]byte(text)) { // YAML parsers do not accept all JSON
 		d := &document{lines: map[string]int{}, lastWins: true, budget: b}
@@ -122,6 +134,7 @@ func variableValue(key, text string, of *Key, b *budget) (any, error) {
 			return unquoted.Value{Text: text, YAML: d.values}, err
 		}
 	}
+
 	if s, ok := value.(string); ok && (of == nil || !of.mapping) {
 		return strings.TrimSpace(s), nil
 	}
@@ -134,6 +147,7 @@ func textValue(text string, b *budget) (any, error) {
 	if len(text) > maxFileSize {
 		return nil, errTooLarge
 	}
+
 	var root yaml.Node
 	err := yaml.Unmarshal([]byte("v: "+text), &root)
 	if err != nil && strings.Contains(err.Error(), parserDepth) {
@@ -142,6 +156,7 @@ func textValue(text string, b *budget) (any, error) {
 	if err != nil || len(root.Content) != 1 || len(root.Content[0].Content) != 2 {
 		return text, nil //nolint:nilerr // text that is not YAML is a string
 	}
+
 	d := &document{lines: map[string]int{}, lastWins: true, budget: b}
 	n := root.Content[0].Content[1]
 	switch {
@@ -149,6 +164,7 @@ func textValue(text string, b *budget) (any, error) {
 		if n.Style&yaml.FlowStyle == 0 { // starts with "- " or spans several lines
 			return text, nil
 		}
+
 		if err := d.checkExpansion(n); isLimit(err) {
 			return nil, err
 		} else if err != nil {
@@ -160,6 +176,7 @@ func textValue(text string, b *budget) (any, error) {
 	case n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle) == 0 && n.Value != strings.TrimSpace(text): // part of it looks like a comment
 		return text, nil
 	}
+
 	return scalar(n), nil
 }
 

@@ -25,8 +25,10 @@ func toUTF8(text []byte) (utf8Text []byte, line int) {
 			return []byte(string(utf16.Decode(units))), 0
 		}
 	}
+
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	line = 1
+
 	for part := range bytes.Lines(text) {
 		if !utf8.Valid(part) {
 			return nil, line
@@ -39,6 +41,7 @@ func toUTF8(text []byte) (utf8Text []byte, line int) {
 var (
 	// fence matches the code fences around a file copied from a Markdown page.
 	fence = lazyregexp.New("(?m)^```\\w*[ \t\r]*$")
+
 	// hardBlanks matches the non-breaking spaces that web pages put where YAML requires
 	// plain spaces: before and after a key.
 	hardBlanks = lazyregexp.New(`(?m)^[ \x{a0}\x{2007}\x{202f}\x{3000}]*([-\w]+:[\x{a0}\x{2007}\x{202f}\x{3000}]+)?`)
@@ -49,6 +52,7 @@ func withoutTraces(text []byte) []byte {
 	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("```")) {
 		text = fence().ReplaceAll(text, nil)
 	}
+
 	return hardBlanks().ReplaceAllFunc(text, func(found []byte) []byte {
 		return bytes.Map(func(r rune) rune {
 			if r > 0x7f {

@@ -19,6 +19,7 @@ func (l *loader) readInherited(environ []string) map[string]any {
 	if i < 0 {
 		return nil
 	}
+
 	text, err := base64.URLEncoding.DecodeString(strings.TrimPrefix(environ[i], inheritedVariable+"="))
 	var d *document
 	if err == nil {
@@ -28,6 +29,7 @@ func (l *loader) readInherited(environ []string) map[string]any {
 		l.unused = append(l.unused, err)
 		return nil
 	}
+
 	if err != nil {
 		l.unused = append(l.unused, &Mistake{
 			File: inheritedVariable,
@@ -36,6 +38,7 @@ func (l *loader) readInherited(environ []string) map[string]any {
 		})
 		return nil
 	}
+
 	return onlyDistributed(d.values)
 }
 
@@ -62,5 +65,6 @@ func takeNulls(prefix string, m map[string]any, n *node) (keys []string) {
 			}
 		}
 	}
+
 	return keys
 }

@@ -17,6 +17,7 @@ func TestConfigurationOfADaskProgramIsInherited(t *testing.T) {
 	inherited := func(text string) string {
 		return "DASK_INTERNAL_INHERIT_CONFIG=" + base64.URLEncoding.EncodeToString([]byte(text))
 	}
+
 	const own = `{"array": {"chunk-size": "1MiB"}, "distributed": {"scheduler": {"idle_timeout": "5 minutes"}}}`
 	tests := map[string]struct {
 		environ []string
@@ -30,15 +31,18 @@ func TestConfigurationOfADaskProgramIsInherited(t *testing.T) {
 			"dask.config: distributed.scheduler.idle-timeout"},
 		"not as Dask writes it": {[]string{"DASK_INTERNAL_INHERIT_CONFIG=%"}, 0, "DASK_INTERNAL_INHERIT_CONFIG: not a valid serialized Dask configuration"},
 	}
+
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			var timeout time.Duration
 			keys := new(config.Keys)
 			keys.Duration("distributed.scheduler.idle-timeout", "", &timeout)
+
 			l, err := config.Load(keys, config.Sources{Env: tt.environ})
 			if err != nil || timeout != tt.want {
 				t.Errorf("the timeout is %v (%v), want %v", timeout, err, tt.want)
 			}
+
 			unused := ""
 			if l.Unused() != nil {
 				unused = l.Unused().Error()
@@ -57,6 +61,7 @@ func TestNullInADaskProgramOverridesFilesAndDefaults(t *testing.T) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	const program = `{"temporary_directory": null, "distributed": {"environ": {"B": null, "D": null}, "resources": {"GPU": null}}}`
 	var (
 		directory string
@@ -64,16 +69,19 @@ func TestNullInADaskProgramOverridesFilesAndDefaults(t *testing.T) {
 		resources map[string]float64
 		environ   = map[string]string{"A": "1", "B": "1", "C": "1"}
 	)
+
 	keys := new(config.Keys)
 	keys.Text("temporary-directory", "", &directory)
 	config.Map(keys, "distributed.environ", "", config.Text, &environ).NullRemoves()
 	config.Map(keys, "distributed.resources", "", config.Number, &resources)
+
 	keys.List("distributed.blocked", "", &blocked).SeparateItems().Check(func(v any) string {
 		if slices.Contains(v.([]string), "nothing") {
 			return "cannot block nothing"
 		}
 		return ""
 	})
+
 	l, err := config.Load(keys, config.Sources{
 		DaskDirs: []string{file},
 		Env:      []string{"DASK_INTERNAL_INHERIT_CONFIG=" + base64.URLEncoding.EncodeToString([]byte(program))},

@@ -21,6 +21,7 @@ func jsonProblem(text []byte) (line int, problem string) {
 	if strings.Contains(syntax.Error(), parserDepth) {
 		return lineOf(text, syntax.Offset), errTooDeep.Error()
 	}
+
 	return lineOf(text, syntax.Offset), "invalid JSON: " + syntax.Error() + "; check this line and the previous one " +
 		"for a missing comma or bracket, or an extra comma"
 }
@@ -70,13 +71,16 @@ func (d *document) readJSON(text []byte) error {
 	r := &jsonReader{document: d, text: text, decoder: json.NewDecoder(bytes.NewReader(text))}
 	r.decoder.UseNumber()
 	v := r.value("")
+
 	if r.err != nil {
 		return r.err
 	}
+
 	values, ok := v.(map[string]any)
 	if !ok && v != nil {
 		return d.notAMapping(r.line())
 	}
+
 	d.values = values
 	return nil
 }
@@ -88,13 +92,16 @@ func (r *jsonReader) value(prefix string) any {
 		r.err = r.exceeds(r.line(), err)
 		return nil
 	}
+
 	switch x := token.(type) {
 	case json.Delim:
 		r.depth++
 		defer func() { r.depth-- }()
+
 		if r.depth > maxDepth {
 			r.err = r.exceeds(r.line(), errTooDeep)
 		}
+
 		if x == '[' {
 			return r.list(prefix)
 		}
@@ -104,6 +111,7 @@ func (r *jsonReader) value(prefix string) any {
 	case bool:
 		return unquoted.Value{Text: map[bool]string{true: "true", false: "false"}[x], YAML: x}
 	}
+
 	return token
 }
 
@@ -137,10 +145,12 @@ func (r *jsonReader) mapping(prefix string) any {
 			read = true
 			return r.value(join(prefix, name))
 		})
+
 		if !read { // duplicate key
 			_ = r.decoder.Decode(new(json.RawMessage)) // already validated
 		}
 	}
+
 	_, _ = r.decoder.Token()
 	return m
 }

@@ -38,12 +38,14 @@ type unknownKey struct {
 // ancestor that has a known line or name.
 func (l *layer) originOf(key string) (o origin, below string) {
 	o = origin{source: l.source, name: l.file, ofDask: l.ofDask}
+
 	for at := key; at != ""; at = parent(at) { // a variable or flag may hold a whole mapping
 		below = strings.TrimPrefix(key[len(at):], ".")
 		if line, ok := l.lines[at]; ok {
 			o.line = line
 			return o, below
 		}
+
 		if name, ok := l.names[at]; ok {
 			o.name = name
 			return o, below
@@ -84,6 +86,7 @@ func shown(key string, v any) string {
 	if secrets.IsSecret(key) {
 		return secrets.Redacted
 	}
+
 	v = secrets.Redact(v)
 	if text, ok := v.(string); ok {
 		return fmt.Sprintf("%q", shorten.Text(text, maxShown))
@@ -101,6 +104,7 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 		l.fail(prefix, " has %d entries, but the limit is %d; remove some of them", len(m), maxNamed)
 		return map[string]any{}
 	}
+
 	out := make(map[string]any, len(m))
 	for _, written := range slices.Sorted(maps.Keys(m)) {
 		key := written
@@ -108,11 +112,13 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 		if n.named == nil {
 			key = canonical(written)
 		}
+
 		path := join(prefix, key)
 		if strings.Contains(key, ".") {
 			l.fail(path, " is written with a dot; nest the keys instead, as in cluster: {n-workers: 4}")
 			continue
 		}
+
 		c := n.child(key)
 		if c == nil {
 			if !l.ofDask && !strings.HasPrefix(path, "x-") { // x- keys hold anchors, as in Docker Compose files
@@ -120,15 +126,18 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 			}
 			continue
 		}
+
 		v = l.value(path, v, c)
 		if v == nil && (c.key == nil || !c.key.unset) {
 			continue // null keeps a lower layer's value
 		}
+
 		if _, twice := out[key]; twice {
 			l.fail(path, " is defined twice, with - and with _; remove one of them")
 		}
 		out[key] = v
 	}
+
 	return out
 }
 
@@ -137,6 +146,7 @@ func (l *layer) value(path string, v any, c *node) any {
 	if c.key != nil && !c.key.mapping {
 		return c.key.orNull(v)
 	}
+
 	v = asYAML(v)
 	if v == nil && c.key != nil {
 		return c.key.null
@@ -147,6 +157,7 @@ func (l *layer) value(path string, v any, c *node) any {
 	if v == nil {
 		return map[string]any{} // a user-defined name without keys
 	}
+
 	m, ok := v.(map[string]any)
 	if text, isText := v.(string); isText && c.key != nil {
 		if m, ok = pairs(text); !ok {
@@ -154,6 +165,7 @@ func (l *layer) value(path string, v any, c *node) any {
 			return nil
 		}
 	}
+
 	if c.short != nil && len(m) == 0 {
 		var err error
 		if m, err = c.short(v); err != nil {
@@ -162,6 +174,7 @@ func (l *layer) value(path string, v any, c *node) any {
 		}
 		ok = true
 	}
+
 	if !ok {
 		l.failMapping(path, v, c)
 		return nil
@@ -169,6 +182,7 @@ func (l *layer) value(path string, v any, c *node) any {
 	if c.key != nil {
 		return m
 	}
+
 	return l.normalize(path, m, c)
 }
 
@@ -196,6 +210,7 @@ func (k *Key) orNull(v any) any {
 		if x.YAML == nil || k.isNone(x.Text) {
 			return k.none()
 		}
+
 		if isContainer(x.YAML) && k.isText {
 			return x.Text
 		} else if isContainer(x.YAML) {
@@ -206,6 +221,7 @@ func (k *Key) orNull(v any) any {
 			return k.none()
 		}
 	}
+
 	return v
 }
 
@@ -237,12 +253,14 @@ func (l *layer) failMapping(path string, v any, c *node) {
 			text, missingBlank().ReplaceAllString(text, "$1: $2"))
 		return
 	}
+
 	if text, ok := v.(string); ok {
 		if key, value, ok := strings.Cut(text, " "); ok && slices.Contains(c.names(), canonical(key)) {
 			l.fail(path, " is %q; add a colon after the key, as in %s: %s", text, key, strings.TrimSpace(value))
 			return
 		}
 	}
+
 	if _, isList := v.([]any); isList && c.named != nil {
 		l.fail(path, " is a list, but must be a mapping; replace each - with the item's name and a colon, and indent its keys below it")
 		return
@@ -250,6 +268,7 @@ func (l *layer) failMapping(path string, v any, c *node) {
 		l.fail(path, " is a list, but must be a mapping, such as {NAME: VALUE}")
 		return
 	}
+
 	example := "NAME: VALUE"
 	if names := c.names(); len(names) > 0 && c.named == nil {
 		example = names[0] + ": ..."
@@ -267,6 +286,7 @@ func (l *layer) addUnknown(path string, n *node, v any) {
 		}
 		return
 	}
+
 	o, _ := l.originOf(path)
 	l.extra = append(l.extra, unknownKey{path, n, o.line})
 }
@@ -291,10 +311,12 @@ func (l *layer) unknown(path string, n *node) {
 		l.fail(path, " is not a gdask key; if it belongs to the plugin, move it under %s", join(parent(path), "config"))
 		return
 	}
+
 	if advice := adviceForDaskKey(path); advice != "" {
 		l.fail(path, " is a Dask key that has no effect in gdask; %s", advice)
 		return
 	}
+
 	advice := "; valid keys: " + strings.Join(n.names(), ", ")
 	if similar := l.keys.similar(path, n); similar != "" {
 		if l.source == fromVariable {
@@ -306,6 +328,7 @@ func (l *layer) unknown(path string, n *node) {
 	} else if len(n.names()) == 0 {
 		advice = ""
 	}
+
 	if l.source == fromVariable {
 		l.fail(path, " is not a gdask environment variable%s", advice)
 		return
@@ -324,11 +347,13 @@ func (k *Keys) similar(path string, n *node) string {
 	if near := suggest.Closest(name, n.names()); near != "" {
 		return join(parent(path), near)
 	}
+
 	for _, known := range n.names() { // such as min for minimum, or Dask's nthreads for threads-per-worker
 		if len(name) > 2 && (strings.HasPrefix(known, name) || strings.HasPrefix("n"+known, name)) {
 			return join(parent(path), known)
 		}
 	}
+
 	for _, end := range []string{path, name} {
 		found := ""
 		k.root.all("", func(key string) {
@@ -337,10 +362,12 @@ func (k *Keys) similar(path string, n *node) string {
 				found = key
 			}
 		})
+
 		if found != "" {
 			return found
 		}
 	}
+
 	return ""
 }
 

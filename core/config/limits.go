@@ -5,15 +5,20 @@ import "fmt"
 // The limits on one source of configuration. They are documented in core/docs/limits.md.
 const (
 	maxFileSize = 1 << 20
+
 	// maxDepth is the maximum nesting depth of mappings and lists.
 	maxDepth = 100
+
 	// maxKeyLength is the maximum length of a key's full dotted name.
 	maxKeyLength = 1000
+
 	// maxValues is the maximum number of values. A value counts once per use of an alias.
 	maxValues = 100_000
+
 	// maxExpanded is the maximum total size of those values and of their full dotted names,
 	// under which they are stored.
 	maxExpanded = 8 << 20
+
 	// maxNamed is the maximum number of user-defined names, such as pools, in one mapping.
 	// Each has its own set of keys.
 	maxNamed = 1000
@@ -36,6 +41,7 @@ type budget struct{ values, bytes int }
 func (b *budget) spend(key, text int) error {
 	b.values++
 	b.bytes += key + text
+
 	switch {
 	case key > maxKeyLength:
 		return errLongKey

@@ -27,12 +27,15 @@ func TestOversizedFilesGetShortErrors(t *testing.T) {
 	unknownJSON := repeat(20_000, "\"key%d\": 1,\n")
 	var bomb strings.Builder
 	bomb.WriteString("x-0: &a0 [1, 1]\n")
+
 	for i := range 40 {
 		fmt.Fprintf(&bomb, "x-%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
 	}
+
 	nested := func(open, inner string, depth int) string {
 		return strings.Repeat(open, depth) + inner + strings.Repeat("}", depth)
 	}
+
 	long := strings.Repeat("x", 20_000)
 	for name, tt := range map[string]struct {
 		text, want string
@@ -74,9 +77,11 @@ func TestLimitsApplyToEverySource(t *testing.T) {
 	const config = "GDASK_PLUGINS__WORKER__P__CONFIG"
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.String("environ", "", "")
+
 	if err := flags.Set("environ", deep); err != nil {
 		t.Fatal(err)
 	}
+
 	daskFile := func(text string) []string { return []string{write(t, filepath.Join(t.TempDir(), "dask.yaml"), text)} }
 	for _, tt := range []struct {
 		sources Sources
@@ -143,6 +148,7 @@ func FuzzLoadOtherSources(f *testing.F) {
 		f.Add("PLUGINS__WORKER__P__CONFIG", s)
 		f.Add("DISTRIBUTED__NANNY__ENVIRON", s)
 	}
+
 	f.Fuzz(func(t *testing.T, name, text string) {
 		for _, sources := range []Sources{
 			{Files: []string{write(t, filepath.Join(t.TempDir(), "f.json"), text)}},
@@ -155,6 +161,7 @@ func FuzzLoadOtherSources(f *testing.F) {
 			} else if err != nil {
 				continue
 			}
+
 			var printed bytes.Buffer
 			if err := l.Print(&printed); err != nil {
 				t.Fatal(err)

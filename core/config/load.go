@@ -49,6 +49,7 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 		below:  map[string]string{},
 		wrong:  map[string]bool{},
 	}}
+
 	for flag, names := range s.FlagKeys {
 		for key := range strings.FieldsSeq(names) {
 			if !strings.HasPrefix(key, "!") {
@@ -56,12 +57,15 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 			}
 		}
 	}
+
 	l.merge(&layer{}, keys.root.defaults())
 	l.mergeDask(s)
+
 	for _, path := range slices.Concat(configFiles(s.SystemDir), configFiles(s.UserDir), s.Files) {
 		l.own = true
 		l.mergeFile(path, false, nil)
 	}
+
 	l.mergeVariables(keys.withoutServices(s.Env))
 	l.mergeFlags(s)
 	l.setVariables()
@@ -73,17 +77,20 @@ func (l *loader) merge(top *layer, m map[string]any) {
 	top.keys = l.keys
 	normal := top.normalize("", m, &l.keys.root)
 	top.reportUnknown()
+
 	if top.ofDask {
 		for _, key := range l.withoutOfDask {
 			remove(normal, strings.Split(key, "."))
 		}
 	}
+
 	// Edit normal before loading it: koanf indexes all of its keys again after each change.
 	l.keys.root.each(normal, func(k *Key, v any) { // validate now, since a higher layer may hide the error
 		if n, err := Int(v); top.ofDask && k.atLeastOne && n == 0 && err == nil { // Dask users set 0 to save memory
 			setBelow(normal, strings.Split(k.name, "."), 1)
 			return
 		}
+
 		if _, err := k.read(v); err != nil && v != nil {
 			if valid := k.validItems(v); valid != nil && (top.ofDask || (top.source == fromVariable && l.inProgram)) {
 				l.unused = append(l.unused, &Mistake{text: "the invalid items of " + k.name + ": " + err.Error()})
@@ -94,18 +101,22 @@ func (l *loader) merge(top *layer, m map[string]any) {
 			remove(normal, strings.Split(k.name, "."))
 		}
 	})
+
 	if len(normal) > 0 {
 		if err := l.values.Load(confmap.Provider(normal, ""), nil); err != nil {
 			l.errs = append(l.errs, err)
 		}
 	}
+
 	if top.source != fromDefault {
 		l.noteOrigins(top, "", normal)
 	}
+
 	if top.ofDask {
 		l.unused = append(l.unused, top.errs...)
 		return
 	}
+
 	l.errs = append(l.errs, top.errs...)
 	for _, key := range top.wrong {
 		for ; key != "" && !l.wrong[key]; key = parent(key) {
@@ -164,6 +175,7 @@ func (l *Loaded) originOf(key string) origin {
 	if o, ok := l.origin[key]; ok || key == "" {
 		return o
 	}
+
 	o := l.origin[l.below[key]]
 	if group, ok := l.groups[key]; ok && o.source == fromFile {
 		return group
@@ -180,10 +192,12 @@ func (l *loader) setVariables() {
 			l.errs = append(l.errs, o.mistake(k.name+" is "+shown(k.name, v)+"; "+err.Error()))
 			return
 		}
+
 		if err == nil {
 			k.set(value)
 		}
 	}
+
 	merged := l.values.Raw()
 	l.keys.root.unset(merged, func(k *Key) {
 		for from := l.keys.root.find(k.other); from != nil; from = l.keys.root.find(from.other) {
@@ -193,6 +207,7 @@ func (l *loader) setVariables() {
 			}
 		}
 	})
+
 	l.keys.root.each(merged, func(k *Key, v any) { store(k, k.name, v) })
 }
 
@@ -201,15 +216,18 @@ func (l *loader) mergeDask(s Sources) {
 	inherited := l.readInherited(s.Env)
 	l.inProgram = inherited != nil
 	l.withoutOfDask = slices.Concat(s.WithoutOfDask, takeNulls("", inherited, &l.keys.root))
+
 	for _, place := range s.DaskDirs {
 		for _, path := range configFiles(place) {
 			l.mergeFile(path, true, s.Env)
 		}
 	}
+
 	l.withoutOfDask = s.WithoutOfDask
 	l.merge(&layer{source: fromFile, file: inheritedName, ofDask: true}, inherited)
 	m, names, errs := l.keys.variables(s.Env, "DASK_", isDaskKey)
 	l.unused = append(l.unused, errs...)
+
 	if err := expandVariables(m, s.Env); err != nil {
 		l.unused = append(l.unused, &Mistake{text: "DASK_* environment variables: " + err.Error()})
 		return
@@ -219,6 +237,7 @@ func (l *loader) mergeDask(s Sources) {
 
 func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
 	l.files = append(l.files, path)
+
 	d, err := readDocument(path, ofDask)
 	if err != nil {
 		if !ofDask {
@@ -228,6 +247,7 @@ func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
 		}
 		return
 	}
+
 	for _, m := range d.mistakes {
 		if ofDask {
 			l.unused = append(l.unused, m)
@@ -235,6 +255,7 @@ func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
 			l.errs = append(l.errs, m)
 		}
 	}
+
 	if ofDask {
 		d.values = onlyDistributed(d.values)
 		if err := expandVariables(d.values, environ); err != nil {
@@ -242,6 +263,7 @@ func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
 			return
 		}
 	}
+
 	for key, line := range d.lines {
 		l.groups[key] = origin{source: fromFile, name: path, line: line, ofDask: ofDask}
 	}
@@ -280,6 +302,7 @@ func (l *loader) mergeFlags(s Sources) {
 	if s.Flags == nil {
 		return
 	}
+
 	names := map[string]string{}
 	b := new(budget)
 	k := koanf.New(".")
@@ -290,17 +313,20 @@ func (l *loader) mergeFlags(s Sources) {
 				l.errs = append(l.errs, &Mistake{text: "--" + f.Name + ": " + err.Error()})
 				return
 			}
+
 			if rest, negated := strings.CutPrefix(key, "!"); negated {
 				on, err := Bool(value)
 				key = rest
 				value = err == nil && !on
 			}
+
 			names[key] = "--" + f.Name
 			if err := k.Set(key, value); err != nil {
 				l.errs = append(l.errs, err)
 			}
 		}
 	})
+
 	l.merge(&layer{source: fromFlag, names: names}, k.Raw())
 }
 
@@ -314,6 +340,7 @@ func flagValue(f *pflag.Flag, b *budget) (any, error) {
 		}
 		return items, nil
 	}
+
 	text := f.Value.String()
 	v, err := textValue(text, b)
 	if _, ok := v.(unquoted.Value); ok {
@@ -328,6 +355,7 @@ func configFiles(path string) []string {
 	if path == "" {
 		return nil
 	}
+
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil
@@ -335,11 +363,13 @@ func configFiles(path string) []string {
 	if !info.IsDir() {
 		return []string{path}
 	}
+
 	var files []string
 	for _, pattern := range []string{"*.yaml", "*.yml", "*.json"} {
 		found, _ := filepath.Glob(filepath.Join(path, pattern)) // the pattern is well formed
 		files = append(files, found...)
 	}
+
 	slices.Sort(files)
 	return files
 }

@@ -64,6 +64,7 @@ func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
 	if _, ok := errors.AsType[*Mistake](err); ok {
 		return err
 	}
+
 	var where origin // origin of the first key that is set
 	field.Text(err, func(n field.Name) string {
 		o := l.originOf(keyOf(n))
@@ -72,26 +73,31 @@ func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
 		}
 		return ""
 	})
+
 	named := false
 	text := field.Text(err, func(n field.Name) string {
 		key := keyOf(n)
 		if key == "" {
 			return string(n)
 		}
+
 		named = true
 		if o := l.originOf(key); o.source == fromVariable || o.source == fromFlag {
 			return o.name
 		} else if o.source == fromFile {
 			return key
 		}
+
 		if where.source == fromDefault && !l.own {
 			return origin{source: fromFlag}.nameOf(key, l.flags)
 		}
 		return where.nameOf(key, l.flags)
 	})
+
 	if !named {
 		return err
 	}
+
 	m := where.mistake(packagePrefix().ReplaceAllString(text, "$1"))
 	m.err = err
 	return m
@@ -105,16 +111,19 @@ func Split(err error) []error {
 	if err == nil {
 		return nil
 	}
+
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
 		return []error{err}
 	}
+
 	var texts []string
 	var errs []error
 	for _, e := range joined.Unwrap() {
 		texts = append(texts, e.Error())
 		errs = append(errs, Split(e)...)
 	}
+
 	if strings.Join(texts, "\n") != err.Error() {
 		return []error{err}
 	}
@@ -129,6 +138,7 @@ func (l *Loaded) join(errs []error) error {
 		more += n
 		return err == nil || n > 0
 	})
+
 	position := func(err error) (file, line int) {
 		m, ok := errors.AsType[*Mistake](err)
 		if !ok || m.File == "" {
@@ -141,18 +151,22 @@ func (l *Loaded) join(errs []error) error {
 		fileB, lineB := position(b)
 		return cmp.Or(cmp.Compare(fileA, fileB), cmp.Compare(lineA, lineB))
 	})
+
 	errs = slices.CompactFunc(errs, func(a, b error) bool { return a.Error() == b.Error() })
 	if len(errs) > field.MaxErrors {
 		errs, more = errs[:field.MaxErrors], more+len(errs)-field.MaxErrors
 	}
+
 	for i, err := range errs {
 		if errors.Unwrap(err) == nil { // errors from plugins may quote secrets that the caller has yet to redact
 			errs[i] = Shorten(err)
 		}
 	}
+
 	if more > 0 {
 		errs = append(errs, field.MoreErrors(more))
 	}
+
 	return errors.Join(errs...)
 }
 

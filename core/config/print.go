@@ -45,16 +45,19 @@ func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 		names = append(names, n.names()...)
 	}
 	slices.Sort(names)
+
 	for _, name := range slices.Compact(names) {
 		var c *node
 		if n != nil {
 			c = n.children[name]
 		}
+
 		v, set := m[name]
 		set = set && v != nil && (c == nil || c.named == nil)
 		if c != nil && c.meaning != "" {
 			p.printf("%s# %s\n", indent(depth), c.meaning)
 		}
+
 		below := join(path, name)
 		inner, _ := v.(map[string]any)
 		if c != nil && c.key != nil && c.key.mapping && c.key.isNumber {
@@ -63,6 +66,7 @@ func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 				inner[name] = c.key.understood(inner[name])
 			}
 		}
+
 		switch {
 		case len(inner) > 0 || (c != nil && c.key == nil && c.named == nil):
 			p.printf("%s%s:\n", indent(depth), scalarText(name))
@@ -105,6 +109,7 @@ func (k *Key) understood(v any) any {
 	if n, err := Int(text); err == nil {
 		return n
 	}
+
 	if f, err := Number(text); err == nil && !math.IsInf(f, 0) {
 		return f
 	}
@@ -154,6 +159,7 @@ func valueText(v any) string {
 		}
 		return "{" + strings.Join(items, ", ") + "}"
 	}
+
 	text, err := jsonText(v)
 	if err != nil {
 		return scalarText(fmt.Sprint(v))
@@ -188,9 +194,11 @@ func scalarText(s string) string {
 	case "true", "false", "yes", "no", "on", "off", "null", "none", "y", "n":
 		return strconv.Quote(s)
 	}
+
 	if plain().MatchString(s) {
 		return s
 	}
+
 	text, err := jsonText(s)
 	if err != nil {
 		return strconv.Quote(s)

@@ -25,6 +25,7 @@ func (k *Keys) Schema(title string) ([]byte, error) {
 	if others == nil {
 		others = map[string]any{}
 	}
+
 	others["^x-"] = map[string]any{"description": "arbitrary content, such as a mapping with a YAML anchor"}
 	s["patternProperties"] = others
 	s["$schema"] = "http://json-schema.org/draft-07/schema#"
@@ -43,10 +44,12 @@ func (n *node) schema(pointer string) map[string]any {
 	if n.meaning != "" {
 		s["description"] = n.meaning
 	}
+
 	if n.named != nil {
 		s["additionalProperties"] = n.named("NAME").schema(pointer + "/additionalProperties")
 		return s
 	}
+
 	properties := map[string]any{}
 	others := map[string]any{}
 	for _, name := range n.names() {
@@ -57,14 +60,17 @@ func (n *node) schema(pointer string) map[string]any {
 		} else {
 			properties[name] = c.schema(at)
 		}
+
 		if strings.Contains(name, "-") {
 			others[withUnderscores(name)] = map[string]any{"$ref": at}
 		}
 	}
+
 	s["properties"] = properties
 	if len(others) > 0 {
 		s["patternProperties"] = others
 	}
+
 	return s
 }
 
@@ -173,6 +179,7 @@ func acceptsType(variable any) map[string]any {
 	case []string:
 		return AcceptsList()
 	}
+
 	return map[string]any{}
 }
 
@@ -238,6 +245,7 @@ func anyCase(expression string) string {
 		case r == ']' && !escaped:
 			inClass = false
 		}
+
 		upper := unicode.ToUpper(r)
 		switch {
 		case escaped || upper == r || r > 'z':
@@ -248,5 +256,6 @@ func anyCase(expression string) string {
 			b.WriteString("[" + string(r) + string(upper) + "]")
 		}
 	}
+
 	return b.String()
 }

@@ -14,17 +14,21 @@ import (
 type Sources struct {
 	// Env is the environment in os.Environ format. DASK_* and GDASK_* variables are read.
 	Env []string
+
 	// DaskDirs lists the directories or files with Dask's configuration; later entries
 	// take precedence. SystemDir and UserDir hold gdask's configuration. Missing paths
 	// are ignored, and the files in a directory are read in alphabetical order.
 	DaskDirs  []string
 	SystemDir string
 	UserDir   string
+
 	// WithoutOfDask lists keys to ignore in Dask's files and environment variables. See
 	// [Loaded.DaskKeysIn].
 	WithoutOfDask []string
+
 	// Files lists the files specified by the user, which must exist.
 	Files []string
+
 	// Flags holds the command's flags, of which only those that were set are read.
 	// FlagKeys maps each flag name to the space-separated keys that it sets. A "!" before
 	// a key negates the flag's value.
@@ -43,12 +47,14 @@ func FromEnvironment(environ []string) Sources {
 		}
 		return ""
 	}
+
 	s := Sources{Env: environ, SystemDir: "/etc/gdask"}
 	root := get("DASK_ROOT_CONFIG")
 	if root == "" {
 		root = "/etc/dask"
 	}
 	s.DaskDirs = append(s.DaskDirs, root)
+
 	home := get("HOME")
 	if runtime.GOOS == "windows" { // as in os.UserHomeDir and Python
 		home = get("USERPROFILE")
@@ -56,16 +62,20 @@ func FromEnvironment(environ []string) Sources {
 	if home != "" {
 		s.DaskDirs = append(s.DaskDirs, filepath.Join(home, ".config", "dask"))
 	}
+
 	if own := get("DASK_CONFIG"); own != "" {
 		s.DaskDirs = append(s.DaskDirs, own)
 	}
+
 	if xdg := get("XDG_CONFIG_HOME"); xdg != "" {
 		s.UserDir = filepath.Join(xdg, "gdask")
 	} else if home != "" {
 		s.UserDir = filepath.Join(home, ".config", "gdask")
 	}
+
 	if file := get("GDASK_CONFIG"); file != "" {
 		s.Files = append(s.Files, file)
 	}
+
 	return s
 }

@@ -35,9 +35,11 @@ func (l *loader) misnamedVariables(environ []string) []error {
 			meant[strings.ReplaceAll(key, ".", "-")] = key
 		}
 	})
+
 	for key, flag := range l.flags {
 		meant[flag] = key
 	}
+
 	var errs []error
 	words := slices.Sorted(maps.Keys(meant))
 	for _, e := range environ {
@@ -46,15 +48,18 @@ func (l *loader) misnamedVariables(environ []string) []error {
 		if !ok || strings.Contains(rest, "__") || isOtherVariable(rest) {
 			continue
 		}
+
 		word := canonical(strings.ToLower(rest))
 		if l.keys.isOwnKey(word) {
 			continue
 		}
+
 		if near := suggest.Closest(word, words); near != "" {
 			errs = append(errs, &Mistake{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?",
 				name, variableName(meant[near]))})
 		}
 	}
+
 	return errs
 }
 
@@ -74,6 +79,7 @@ func (k *Keys) withoutServices(environ []string) []string {
 			links = append(links, m[1])
 		}
 	}
+
 	return slices.DeleteFunc(slices.Clone(environ), func(e string) bool {
 		if m := servicePort().FindStringSubmatch(e); m != nil {
 			return k.isService(m[1], environ)

@@ -36,6 +36,7 @@ func Bool(v any) (bool, error) {
 	if on, ok := v.(bool); ok {
 		return on, nil
 	}
+
 	if text, ok := written(v); ok {
 		switch strings.ToLower(strings.TrimSpace(text)) {
 		case "true", "yes", "on":
@@ -68,10 +69,12 @@ func Int(v any) (int, error) {
 			return int(x), nil
 		}
 	}
+
 	text, ok := written(v)
 	if !ok || !strings.ContainsAny(text, digits) {
 		return 0, Advice("must be an integer")
 	}
+
 	n, err := units.ParseInt(text)
 	return int(n), err
 }
@@ -86,10 +89,12 @@ func Number(v any) (float64, error) {
 	case int:
 		return float64(x), nil
 	}
+
 	text, ok := written(v)
 	if !ok {
 		return 0, Advice("must be a number")
 	}
+
 	f, err := units.ParseNumber(text)
 	if err != nil && !strings.ContainsAny(text, digits) {
 		err = Advice("must be a number")
@@ -101,6 +106,7 @@ func fraction(v any) (float64, error) {
 	if on, err := Bool(v); err == nil && !on {
 		return 0, nil
 	}
+
 	f, err := Number(v)
 	if err != nil {
 		return 0, Advice("must be a number up to 1, or false")
@@ -116,6 +122,7 @@ func Bytes(v any) (int64, error) {
 	if on, err := Bool(v); err == nil && !on {
 		return 0, nil
 	}
+
 	text, err := Text(v)
 	if err != nil {
 		return 0, Advice("must be a number of bytes or a size such as 2GiB")
@@ -128,6 +135,7 @@ func Duration(v any) (time.Duration, error) {
 	if d, ok := v.(time.Duration); ok {
 		return d, nil
 	}
+
 	text, err := Text(v)
 	if err != nil {
 		return 0, Advice("must be a number of seconds or a duration such as 5m")
@@ -161,6 +169,7 @@ func List(v any) ([]string, error) {
 		}
 		return list, nil
 	}
+
 	return nil, Advice("must be a list, such as [a, b]")
 }
 
@@ -194,17 +203,20 @@ func mapping[T any](v any, parse func(v any) (T, error), nullRemoves bool) (map[
 	if !ok {
 		return nil, Advice("must be a mapping, such as {a: 1}")
 	}
+
 	out := make(map[string]T, len(m))
 	for name, item := range m {
 		if x, ok := item.(unquoted.Value); nullRemoves && (item == nil || (ok && x.YAML == nil && x.Text != "")) {
 			continue
 		}
+
 		value, err := parse(item)
 		if err != nil {
 			return nil, &entryError{name, item, err}
 		}
 		out[name] = value
 	}
+
 	return out, nil
 }
 
@@ -220,6 +232,7 @@ func initial(v any) any {
 	case x.IsNil():
 		return nil
 	}
+
 	m := map[string]any{}
 	for name, item := range x.Seq2() {
 		m[name.String()] = item.Interface()

@@ -21,6 +21,7 @@ func (d *document) readYAML(text []byte) error {
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
+
 	if err == nil {
 		second := new(yaml.Node)
 		err = decoder.Decode(second)
@@ -29,23 +30,28 @@ func (d *document) readYAML(text []byte) error {
 				"multiple YAML documents are not supported; remove the --- line")
 		}
 	}
+
 	if !errors.Is(err, io.EOF) {
 		line, problem := yamlProblem(text, len(text)-rest.Len(), err)
 		return d.mistake(line, "%s", problem)
 	}
+
 	top := root.Content[0]
 	if top.Kind == yaml.ScalarNode && top.ShortTag() == "!!null" {
 		return nil
 	}
+
 	if top.Kind != yaml.MappingNode {
 		if assignment().Match(text) || section().Match(text) {
 			return d.mistake(top.Line, otherFormat)
 		}
 		return d.notAMapping(top.Line)
 	}
+
 	if err := d.checkExpansion(top); err != nil {
 		return err
 	}
+
 	d.values = d.yamlMapping("", top)
 	return nil
 }
@@ -72,19 +78,23 @@ func (d *document) checkExpansion(top *yaml.Node) error {
 				return d.mistake(alias.Line, "anchor '%s' value contains itself; remove the alias", alias.Value)
 			}
 		}
+
 		if err := d.budget.spend(key, len(n.Value)); err != nil && alias != nil {
 			return d.exceeds(alias.Line, fmt.Errorf("excessive aliasing: %w", err))
 		} else if err != nil {
 			return d.exceeds(n.Line, err)
 		}
+
 		if len(n.Content) == 0 {
 			return nil
 		}
 		if depth > maxDepth {
 			return d.exceeds(n.Line, errTooDeep)
 		}
+
 		open[n] = true
 		defer delete(open, n)
+
 		for i, child := range n.Content {
 			below := key
 			if n.Kind == yaml.MappingNode {
@@ -93,10 +103,12 @@ func (d *document) checkExpansion(top *yaml.Node) error {
 				}
 				below += min(key, 1) + len(n.Content[i-1].Value)
 			}
+
 			if err := check(child, alias, depth+1, below); err != nil {
 				return err
 			}
 		}
+
 		return nil
 	}
 	return check(top, nil, 1, 0)
@@ -133,6 +145,7 @@ func (d *document) yamlMapping(prefix string, n *yaml.Node) map[string]any {
 			d.set(m, prefix, key.Value, key.Line, func() any { return d.yamlValue(join(prefix, key.Value), value) })
 		}
 	}
+
 	for _, value := range merged { // explicit keys take precedence
 		d.merge(m, prefix, value)
 	}
@@ -144,23 +157,27 @@ func (d *document) merge(m map[string]any, prefix string, n *yaml.Node) {
 	for n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
+
 	if n.Kind == yaml.SequenceNode {
 		for _, item := range n.Content {
 			d.merge(m, prefix, item)
 		}
 		return
 	}
+
 	if n.Kind != yaml.MappingNode {
 		d.mistakes = append(d.mistakes,
 			d.mistake(n.Line, "<< requires a mapping, such as an alias *NAME of an anchor &NAME"))
 		return
 	}
+
 	other := &document{path: d.path, lastWins: true, lines: map[string]int{}}
 	for name, v := range other.yamlMapping(prefix, n) {
 		if _, own := m[name]; !own {
 			m[name] = v
 		}
 	}
+
 	for key, line := range other.lines {
 		d.noteLine(key, line)
 	}
@@ -179,6 +196,7 @@ func scalar(n *yaml.Node) any {
 	if tag == "!!str" || tag == "!!timestamp" {
 		return n.Value
 	}
+
 	var v any
 	if n.Decode(&v) != nil {
 		return n.Value

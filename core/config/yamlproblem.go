@@ -23,6 +23,7 @@ func firstInvalidLine(lines [][]byte, from int, err error) int {
 		}
 		parsed += len(start)
 	}
+
 	named := from
 	_, _ = fmt.Sscanf(err.Error(), "yaml: line %d:", &named) // not all errors name a line
 	return min(named, from)
@@ -32,20 +33,25 @@ func firstInvalidLine(lines [][]byte, from int, err error) int {
 // parser, which stopped after the given number of bytes, often reports a different line.
 func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 	lines := bytes.SplitAfter(text, []byte("\n"))
+
 	// The parser gives up on the rest of the file.
 	if found := section().FindIndex(text); found != nil && strings.Contains(err.Error(), "document start") {
 		return 1 + bytes.Count(text[:found[1]], []byte("\n")), otherFormat
 	}
+
 	line = firstInvalidLine(lines, lineOf(text, int64(read)), err)
 	if strings.Contains(err.Error(), parserDepth) {
 		return line, errTooDeep.Error()
 	}
+
 	at := func(n int) string { return strings.TrimRight(string(lines[n-1]), " \r\n") }
 	problem := strings.TrimPrefix(err.Error(), "yaml: ")
+
 	if line > 1 && (missingBlank().MatchString(at(line-1)) || noKey().MatchString(at(line-1))) &&
 		!strings.Contains(at(line), "\t") {
 		line--
 	}
+
 	now := at(line)
 	has := func(words ...string) bool {
 		for _, w := range words {
@@ -55,6 +61,7 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 		}
 		return false
 	}
+
 	switch indentation := now[:len(now)-len(strings.TrimLeft(now, " \t"))]; {
 	case strings.Contains(indentation, "\t"):
 		return line, "line is indented with a tab; use spaces"
@@ -81,6 +88,7 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 	case has("unknown anchor"):
 		return line, "value starts with *, which YAML reads as an alias; quote the value"
 	}
+
 	return line, problem
 }
 

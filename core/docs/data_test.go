@@ -34,6 +34,7 @@ func TestTheErrorOfARefusedValueNamesTheField(t *testing.T) {
 	if errors.As(err, &lost) {
 		fmt.Println(lost.Type, lost.Why)
 	}
+
 	const want = "cannot send a docs_test.account to another process: field balance of docs_test.account is not exported"
 	if lost == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("the error is %v", err)
@@ -48,6 +49,7 @@ var (
 func TestNumbersOfAnotherTypeBecomeArgumentsIfTheyFitExactly(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
+
 	large := uint64(1) << 63
 	march, err := monthOf.Submit(client, halve.Submit(client, 6)).Result(ctx) // 3.0 becomes 3
 	_, wrong := monthOf.Submit(client, halve.Submit(client, 7)).Result(ctx)   // 3.5 is an error
@@ -80,6 +82,7 @@ var (
 func TestLargeArgumentsAreReadOnly(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
+
 	workers := client.Cluster().(*cluster.LocalCluster).Workers()
 	on := func(i int) gdask.Options { return gdask.Options{Workers: []string{workers[i].Address}} }
 	noise := noiseOf.With(on(0)).Submit(client, 100_000)
@@ -87,9 +90,11 @@ func TestLargeArgumentsAreReadOnly(t *testing.T) {
 	if err != nil || len(inOrder) != 100_000 || !slices.IsSorted(inOrder) {
 		t.Errorf("got %d numbers, %v", len(inOrder), err)
 	}
+
 	if runtime.GOOS != "linux" {
 		return
 	}
+
 	_, err = overwrite.With(on(1)).Submit(client, noise).Result(ctx)
 	if err == nil || !strings.Contains(err.Error(), "function modified an argument") {
 		t.Errorf("writing into the argument: %v", err)
@@ -129,6 +134,7 @@ func countAll(ctx context.Context, client *gdask.Client, files []string) (total 
 		if err != nil {
 			return 0, err
 		}
+
 		lines, err := done.Result(ctx)
 		if err != nil {
 			return 0, err
@@ -145,6 +151,7 @@ func TestTasksReadFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	files, err := filepath.Glob(filepath.Join(dir, "*.csv"))
 	if err != nil {
 		t.Fatal(err)
@@ -156,6 +163,7 @@ func TestTasksReadFiles(t *testing.T) {
 
 func connectToTwoWorkers(t *testing.T) *gdask.Client {
 	t.Helper()
+
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{Workers: 2, Threads: 1})
 	if err != nil {
 		t.Fatal(err)

@@ -25,6 +25,7 @@ var (
 		}
 		return n / 2, nil
 	})
+
 	// thirdAttempt fails on its first two calls. It counts calls by appending to a file.
 	thirdAttempt = gdask.Func[string]("failures.third", func(file string) (string, error) {
 		f, err := os.OpenFile(file, os.O_APPEND|os.O_CREATE|os.O_RDWR, 0o600)
@@ -32,6 +33,7 @@ var (
 			return "", err
 		}
 		defer f.Close()
+
 		if _, err := f.WriteString("."); err != nil {
 			return "", err
 		}
@@ -112,6 +114,7 @@ func TestTheErrorNamesTheDeathsOfWorkers(t *testing.T) {
 			fmt.Println(death.Name, death.ExitCode, death.Signal, death.OutOfMemory)
 		}
 	}
+
 	if killed == nil || len(killed.Attempts) != 4 || killed.Attempts[3].ExitCode != 3 {
 		t.Errorf("the error is %v", err)
 	}
@@ -125,6 +128,7 @@ func TestLostResultsAreComputedAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	worker, err := os.FindProcess(pid)
 	if err != nil {
 		t.Fatal(err)
@@ -132,6 +136,7 @@ func TestLostResultsAreComputedAgain(t *testing.T) {
 	if err := worker.Kill(); err != nil {
 		t.Fatal(err)
 	}
+
 	next := squareOf.With(gdask.Options{Impure: true}).Submit(client, future)
 	if got, err := next.Result(ctx); err != nil || got == pid*pid {
 		t.Errorf("the task got the result %d of the worker that has died, %v", pid, err)

@@ -26,19 +26,23 @@ func TestResultsMayTakeMoreThanTheMemoryLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = client.Close() }()
+
 	const n, size = 40, 4_000_000
 	numbers := make([]int, n)
 	for i := range numbers {
 		numbers[i] = i
 	}
+
 	tables := tableOf.Map(client, numbers, size)
 	if err := gdask.Wait(ctx, tables...); err != nil {
 		t.Fatal(err)
 	}
+
 	sizes, err := client.Admin().NBytesByPrefix(ctx) // for example, map[table:160000000]
 	if err != nil || sizes["table"] < n*size {
 		t.Errorf("the results take %v, %v", sizes, err)
 	}
+
 	for i, f := range tables {
 		table, err := f.Result(ctx)
 		if err != nil || len(table) != size || table[size-1] != byte(i*(size-1)>>5) {

@@ -18,24 +18,29 @@ import (
 // for other users it does nothing and returns false.
 func useOwnNetwork(t *testing.T) bool {
 	t.Helper()
+
 	runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 	if unix.Unshare(unix.CLONE_NEWNET|unix.CLONE_NEWNS) != nil {
 		return false
 	}
+
 	if err := switchLoopbackOn(); err != nil {
 		t.Fatal("loopback interface: ", err)
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		t.Fatal("private mounts: ", err)
 	}
+
 	paths := lockeddir.UserPaths("/tmp", "gdask")
 	if err := os.Mkdir(paths[0], 0o700); err != nil && !os.IsExist(err) {
 		t.Fatal(err)
 	}
+
 	for _, path := range paths {
 		if _, err := os.Stat(path); err != nil {
 			continue
 		}
+
 		own := t.TempDir()
 		err := os.Chmod(own, 0o700) // cluster directories must not be readable by other users
 		if err == nil {
@@ -45,6 +50,7 @@ func useOwnNetwork(t *testing.T) bool {
 			t.Fatalf("mounting a private %s: %v", path, err)
 		}
 	}
+
 	return true
 }
 
@@ -54,10 +60,12 @@ func switchLoopbackOn() error {
 		return err
 	}
 	defer func() { _ = unix.Close(socket) }()
+
 	request, err := unix.NewIfreq("lo")
 	if err != nil {
 		return err
 	}
+
 	request.SetUint16(unix.IFF_UP)
 	return unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, request)
 }

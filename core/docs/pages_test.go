@@ -25,14 +25,17 @@ const readme = root + "/README.md"
 // keyed by path, which for manual pages is just the file name.
 func readPages(t *testing.T, more ...string) map[string]*manual.Page {
 	t.Helper()
+
 	files, err := filepath.Glob("*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pages := map[string]*manual.Page{}
 	if leadsToManual(t) {
 		files = append(files, readme)
 	}
+
 	for _, file := range slices.Concat(files, more) {
 		page, err := manual.Read(read(t, file))
 		if err != nil {
@@ -41,6 +44,7 @@ func readPages(t *testing.T, more ...string) map[string]*manual.Page {
 		}
 		pages[file] = page
 	}
+
 	return pages
 }
 
@@ -80,17 +84,20 @@ func TestLinksLeadSomewhere(t *testing.T) {
 			if strings.Contains(l.Target, "://") || strings.HasPrefix(l.Target, "mailto:") {
 				continue
 			}
+
 			path, anchor, _ := strings.Cut(l.Target, "#")
 			target := file
 			if path != "" {
 				target = filepath.Join(filepath.Dir(file), path)
 			}
+
 			if _, err := os.Stat(target); err != nil {
 				if complete || filepath.Dir(target) != "." { // an incomplete manual may link to unwritten pages
 					t.Errorf("%s:%d: broken link %s", file, l.Line, l.Target)
 				}
 				continue
 			}
+
 			to := pages[strings.TrimPrefix(target, root+"/core/docs/")]
 			if anchor != "" && (to == nil ||
 				!slices.ContainsFunc(to.Headings, func(h manual.Heading) bool { return h.Anchor == anchor })) {
@@ -105,12 +112,14 @@ func TestReadmeNamesEveryPage(t *testing.T) {
 	if !leadsToManual(t) {
 		return
 	}
+
 	named := map[string]bool{}
 	for _, l := range pages[readme].Links {
 		if page, ok := strings.CutPrefix(l.Target, "core/docs/"); ok {
 			named[page] = true
 		}
 	}
+
 	for file := range pages {
 		if file != readme && !named[file] {
 			t.Errorf("README.md has no link to core/docs/%s", file)
@@ -130,12 +139,14 @@ func TestPiecesOfCodeAreTested(t *testing.T) {
 			}
 		}
 	}
+
 	for file, page := range pages {
 		for _, b := range page.Blocks {
 			code, ok := tested[b.Language]
 			if !ok || b.File != "" || b.NotRun != "" || (b.Language != "go" && b.Language != "python") {
 				continue
 			}
+
 			for piece := range strings.SplitSeq(b.Text, "\n\n") {
 				if !strings.Contains(code, withoutSpace(piece)) {
 					t.Errorf("%s:%d: snippet is not tested; add it to core/docs/%s or to a file under examples:\n%s",
@@ -156,6 +167,7 @@ func testFile(page string) string {
 // that are run with Dask.
 func testedCode(t *testing.T, extension string) string {
 	t.Helper()
+
 	var code strings.Builder
 	for _, dir := range []string{".", root + "/examples", root + "/sdk/python/tests/interop", root + "/sdk/python/tests/wheel"} {
 		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -168,6 +180,7 @@ func testedCode(t *testing.T, extension string) string {
 			t.Fatal(err)
 		}
 	}
+
 	return code.String()
 }
 
@@ -200,14 +213,17 @@ func TestGoFilesOfPagesAreFormatted(t *testing.T) {
 func TestConfigurationsOfPagesAreValid(t *testing.T) {
 	pages := readPages(t)
 	t.Chdir(t.TempDir())
+
 	for file, page := range pages {
 		for _, b := range page.Blocks {
 			if b.Language != "yaml" || b.File != "" || b.NotRun != "" {
 				continue
 			}
+
 			if err := os.WriteFile("cluster.yaml", []byte(b.Text), 0o600); err != nil {
 				t.Fatal(err)
 			}
+
 			s, err := settings.Load(config.Sources{Files: []string{"cluster.yaml"}})
 			if s != nil {
 				_, err = s.Check(t.Context(), err)

@@ -42,6 +42,7 @@ func TestStructsBecomeADataFrame(t *testing.T) {
 	if err != nil || !maps.Equal(byCountry, map[string]float64{"de": 10, "fr": 4}) {
 		t.Errorf("got %v, %v", byCountry, err)
 	}
+
 	steps, err := changes.Submit(client, []float64{1, 2, 3, 7}).Result(ctx) // [1 1 4]
 	if err != nil || !slices.Equal(steps, []float64{1, 1, 4}) {
 		t.Errorf("got %v, %v", steps, err)
@@ -71,6 +72,7 @@ func TestExceptionsAreErrorsOfGo(t *testing.T) {
 	if !errors.As(err, &soldOut) || soldOut.Article != "bolts" {
 		t.Errorf("no SoldOut in %v", err)
 	}
+
 	var failed *gdask.TaskError
 	if !errors.As(err, &failed) || !strings.Contains(failed.Stack, `File "shop.py", line`) {
 		t.Errorf("no traceback in %v", err)

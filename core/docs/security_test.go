@@ -17,14 +17,17 @@ func TestAProgramNamesItsCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := cluster.Local(t.Context(), cluster.LocalOptions{WorkerClass: worker.Threadpool, Security: o})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	if err := connectWithCertificates(t.Context(), c.SchedulerAddress()); err == nil {
 		t.Error("it connects without its certificates")
 	}
+
 	for path, text := range map[string]string{"cert.pem": o.Client.Cert + o.CAFile, "key.pem": o.Client.Key} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

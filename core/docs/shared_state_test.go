@@ -55,10 +55,12 @@ func TestALockLetsOneTaskInAtATime(t *testing.T) {
 	if err := lines.Set(ctx, 0); err != nil {
 		t.Fatal(err)
 	}
+
 	var texts []string
 	for i := range 8 {
 		texts = append(texts, fmt.Sprint(i))
 	}
+
 	got, err := gdask.Gather(ctx, appendLine.Map(client, texts))
 	slices.Sort(got)
 	if n, more := lines.Get(ctx); err != nil || more != nil || n != 8 || !slices.Equal(got, []int{1, 2, 3, 4, 5, 6, 7, 8}) {
@@ -70,6 +72,7 @@ func TestAnEventWakesWhoeverWaits(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	wait := make(chan error, 1)
+
 	go func() { wait <- gdask.NewEvent(client, "prices are there").Wait(ctx) }()
 	if err := gdask.NewEvent(client, "prices are there").Set(ctx); err != nil {
 		t.Error(err)
@@ -88,9 +91,11 @@ func TestATopicReachesWhoeverListens(t *testing.T) {
 			return "", err
 		}
 		defer news.Close()
+
 		if err := client.LogEvent("half way", "news"); err != nil { // in a task: gdask.LogEvent(ctx, ...)
 			return "", err
 		}
+
 		event, err := news.Next(ctx)
 		if err != nil {
 			return "", err
@@ -109,6 +114,7 @@ func TestMetadataIsATree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	last, err := gdask.Metadata[time.Time](ctx, client, "imports", "prices", "last")
 	if err != nil || last.Year() != 2026 {
 		t.Errorf("got %v, %v", last, err)
@@ -123,11 +129,13 @@ func TestDatasetsOutliveTheirClient(t *testing.T) {
 	}(); err != nil {
 		t.Fatal(err)
 	}
+
 	other, err := gdask.NewClient(ctx, client.SchedulerAddress())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = other.Close() }()
+
 	months, err := func(client *gdask.Client) ([]time.Month, error) {
 		futures, err := gdask.Dataset[time.Month](ctx, client, "months")
 		if err != nil {
@@ -159,12 +167,15 @@ func TestActorsKeepTheirState(t *testing.T) {
 		if err != nil {
 			return 0, nil, err
 		}
+
 		first := gdask.Call[int](ctx, stock, "Add", "bolts", 5) // does not block
 		second := gdask.Call[int](ctx, stock, "Add", "bolts", 2)
 		bolts, err := second.Result(ctx) // 7
+
 		if _, firstErr := first.Result(ctx); firstErr != nil {
 			return 0, nil, firstErr
 		}
+
 		pieces, more := gdask.Attribute[map[string]int](ctx, stock, "Pieces")
 		return bolts, pieces, errors.Join(err, more)
 	}()

@@ -19,6 +19,7 @@ var (
 	squareOf = gdask.Func[int]("tasks.square", func(x int) int { return x * x })
 	joinAll  = gdask.Func[string]("tasks.join", strings.Join)
 	upperOf  = gdask.Func[string]("tasks.upper", strings.ToUpper)
+
 	// untilCancelled writes one file when it starts and another when its context is cancelled.
 	untilCancelled = gdask.Func[int]("tasks.until-cancelled", func(ctx context.Context, file string) (int, error) {
 		if err := os.WriteFile(file+".started", nil, 0o600); err != nil {
@@ -32,8 +33,10 @@ var (
 // connectTo starts a cluster for one test, using o with one worker process and two threads.
 func connectTo(t *testing.T, o cluster.LocalOptions) *gdask.Client {
 	t.Helper()
+
 	o.Workers = 1
 	o.Threads = 2
+
 	client, err := gdask.NewClient(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
@@ -104,6 +107,7 @@ func TestTasksRunWhereTheirResourcesAre(t *testing.T) {
 	if got, err := onGPU.Submit(client, "a").Result(ctx); got != "A" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
+
 	onTwo := squareOf.With(gdask.Options{Resources: map[string]float64{"GPU": 2}})
 	if _, err := onTwo.Submit(client, 4).Result(ctx); err == nil || !strings.Contains(err.Error(), "resource GPU >= 2") {
 		t.Errorf("a task that no worker can run fails with: %v", err)
@@ -118,6 +122,7 @@ func TestTasksReserveThreadsAndMemory(t *testing.T) {
 	if got, err := large.Submit(client, "a").Result(ctx); got != "A" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
+
 	for want, o := range map[string]gdask.Options{
 		"the largest worker has 2 threads": {Threads: 3},
 		"has 1.00 GiB of memory":           {Memory: 2 << 30},
@@ -138,10 +143,12 @@ func countFilesIn(ctx context.Context, dir string) (int, error) {
 		return 0, err
 	}
 	defer client.Close()
+
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return 0, err
 	}
+
 	files := 0
 	below := []*gdask.Future[int]{}
 	for _, entry := range entries {
@@ -151,6 +158,7 @@ func countFilesIn(ctx context.Context, dir string) (int, error) {
 			files++
 		}
 	}
+
 	counts, err := gdask.Gather(ctx, below)
 	for _, n := range counts {
 		files += n
@@ -166,6 +174,7 @@ func TestTasksSubmitTasks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	client := connectTo(t, cluster.LocalOptions{})
 	if got, err := countFiles.Submit(client, dir).Result(t.Context()); got != 5 || err != nil {
 		t.Errorf("got %d, %v", got, err)
@@ -189,10 +198,12 @@ func TestCancellingEndsTheContextOfTheFunction(t *testing.T) {
 
 func awaitFile(t *testing.T, file string) {
 	t.Helper()
+
 	for {
 		if _, err := os.Stat(file); err == nil {
 			return
 		}
+
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-t.Context().Done():

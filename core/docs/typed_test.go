@@ -26,6 +26,7 @@ func TestTyped(t *testing.T) {
 	pages := readPages(t)
 	r := newReader(t)
 	r.download(t)
+
 	for _, file := range slices.Sorted(maps.Keys(pages)) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
@@ -44,14 +45,17 @@ type reader struct {
 
 func newReader(t *testing.T) *reader {
 	t.Helper()
+
 	gdask := os.Getenv("GDASK_BIN")
 	if gdask == "" {
 		t.Fatal("set GDASK_BIN to the gdask command, or run make manual")
 	}
+
 	clone, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &reader{clone: clone, bin: t.TempDir()}
 	if err := os.WriteFile(filepath.Join(r.bin, "gdask"), []byte(read(t, gdask)), 0o755); err != nil {
 		t.Fatal(err)
@@ -62,8 +66,10 @@ func newReader(t *testing.T) *reader {
 // download fills the module cache, since pages run without network access.
 func (r *reader) download(t *testing.T) {
 	t.Helper()
+
 	dir := t.TempDir()
 	env := r.environment(t, t.TempDir(), false)
+
 	program := `package main
 
 import (
@@ -75,6 +81,7 @@ import (
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	run(t, env, "bash", "-ec", `
 		cd "$0"
 		go mod init example.com/program
@@ -88,6 +95,7 @@ import (
 // run returns the output of a command. A nil env means the test's own environment.
 func run(t *testing.T, env []string, name string, args ...string) string {
 	t.Helper()
+
 	cmd := exec.CommandContext(t.Context(), name, args...)
 	cmd.Env = env
 	out, err := cmd.CombinedOutput()
@@ -103,6 +111,7 @@ func (r *reader) follow(t *testing.T, file string, page *manual.Page) {
 	if file == readme {
 		dir = r.clone
 	}
+
 	env := r.environment(t, home, page.Python)
 	if useOwnNetwork(t) {
 		env = append(env, "GOPROXY=file://"+run(t, nil, "go", "env", "GOMODCACHE")+"/cache/download", "GOSUMDB=off")
@@ -110,6 +119,7 @@ func (r *reader) follow(t *testing.T, file string, page *manual.Page) {
 		r.hostNetwork.Lock()
 		defer r.hostNetwork.Unlock()
 	}
+
 	terminal, err := manual.Open(dir, t.TempDir(), env, silence)
 	if err != nil {
 		t.Fatal(err)
@@ -119,11 +129,13 @@ func (r *reader) follow(t *testing.T, file string, page *manual.Page) {
 			t.Errorf("%s: %v", file, err)
 		}
 	}()
+
 	for _, b := range page.Blocks {
 		if err := do(terminal, b); err != nil {
 			t.Fatalf("%s:%d: %v", file, b.Line, err)
 		}
 	}
+
 	for _, settings := range []string{".gitconfig", ".config/git", ".config/go/env"} {
 		if _, err := os.Stat(filepath.Join(home, settings)); err == nil {
 			t.Errorf("%s changes the user's global settings in ~/%s", file, settings)
@@ -149,6 +161,7 @@ func do(terminal *manual.Terminal, b manual.Block) error {
 // machine's Go caches.
 func (r *reader) environment(t *testing.T, home string, python bool) []string {
 	t.Helper()
+
 	env := slices.DeleteFunc(os.Environ(), func(e string) bool {
 		return slices.ContainsFunc([]string{"GDASK_", "DASK_", "XDG_", "GIT_", "GOPATH=", "GOBIN=", "GOENV=", "VIRTUAL_ENV="},
 			func(prefix string) bool { return strings.HasPrefix(e, prefix) })
@@ -156,6 +169,7 @@ func (r *reader) environment(t *testing.T, home string, python bool) []string {
 	for _, name := range []string{"GOCACHE", "GOMODCACHE", "GOPROXY", "GOSUMDB", "GOFLAGS", "GOTOOLCHAIN"} {
 		env = append(env, name+"="+run(t, nil, "go", "env", name))
 	}
+
 	path := []string{filepath.Join(home, "go", "bin"), r.bin}
 	if python {
 		interpreter := os.Getenv("GDASK_PYTHON")
@@ -165,6 +179,7 @@ func (r *reader) environment(t *testing.T, home string, python bool) []string {
 		path = append(path, filepath.Dir(interpreter))
 		env = append(env, "PYTHONPATH="+filepath.Join(r.clone, "sdk", "python")) // stands in for pip install
 	}
+
 	path = append(path, os.Getenv("PATH"))
 	return append(env, "GDASKROOT="+r.clone, "HOME="+home, "PATH="+strings.Join(path, ":"))
 }

@@ -19,6 +19,7 @@ func TestManagerOfTmuxConforms(t *testing.T) {
 			_ = exec.Command("tmux", "-S", socket, "kill-server").Run()
 		}
 	})
+
 	manager := conformance.BuildCluster(t, "../../examples/cluster-tmux", "tmux")
 	conformance.Cluster(t, conformance.Program{Path: manager, Env: []string{"TMUX_TMPDIR=" + sockets}})
 }

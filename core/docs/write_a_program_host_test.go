@@ -29,10 +29,12 @@ func TestFunctionsInJavaScriptRunAsTasks(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	sum := add.Submit(client, 1.5, 2)
 	if got, err := add.Submit(client, sum, 1).Result(t.Context()); got != 4.5 || err != nil {
 		t.Errorf("the sum is %v, %v", got, err)
 	}
+
 	got, err := titles.Submit(client, []string{"<title>Go</title>", "none"}).Result(t.Context())
 	if want := []string{"Go", ""}; !reflect.DeepEqual(got, want) || err != nil {
 		t.Errorf("the titles are %q, %v", got, err)
@@ -57,6 +59,7 @@ func TestProgramHostInJavaScriptConforms(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(t.TempDir(), "functions.js")
 	text = bytes.Replace(text, []byte("const functions = {\n"), []byte(functions), 1)
 	if err := os.WriteFile(path, text, 0o700); err != nil {

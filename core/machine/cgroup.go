@@ -36,6 +36,7 @@ func findControlGroups(root fs.FS) controlGroups {
 			}
 		}
 	}
+
 	return g
 }
 
@@ -73,6 +74,7 @@ func groupMounts(root fs.FS) (mounts []groupMount) {
 		if !ok || len(mount) < 5 || len(fileSystem) < 3 {
 			continue
 		}
+
 		m := groupMount{top: mount[3], dir: strings.TrimPrefix(mount[4], "/")}
 		switch fileSystem[0] {
 		case "cgroup2":
@@ -82,8 +84,10 @@ func groupMounts(root fs.FS) (mounts []groupMount) {
 		default:
 			continue
 		}
+
 		mounts = append(mounts, m)
 	}
+
 	if len(mounts) == 0 {
 		mounts = []groupMount{
 			{[]string{unified}, "/", defaultMount},
@@ -91,6 +95,7 @@ func groupMounts(root fs.FS) (mounts []groupMount) {
 			{[]string{"cpu"}, "/", defaultMount + "/cpu"},
 		}
 	}
+
 	return mounts
 }
 
@@ -102,6 +107,7 @@ func (m *groupMount) dirs(group string) (dirs []string) {
 	if !inside || strings.HasPrefix(group, "/..") {
 		below = ""
 	}
+
 	for below = path.Clean("/" + below); ; below = path.Dir(below) {
 		dirs = append(dirs, path.Join(m.dir, below))
 		if below == "/" {

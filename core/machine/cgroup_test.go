@@ -131,6 +131,7 @@ func TestMemoryOfMachine(t *testing.T) {
 			t.Errorf("%s: %d bytes, want %d", c.name, got, c.want)
 		}
 	}
+
 	if got := lowerLimit(1000, 200); got != 200 || lowerLimit(0, 7) != 7 || lowerLimit(7, 0) != 7 {
 		t.Errorf("lower: %d", got)
 	}
@@ -163,6 +164,7 @@ func FuzzControlGroups(f *testing.F) {
 	f.Add(mountsBoth, "4:memory:/job")
 	f.Add(mountsContainer, "0::/../..")
 	f.Add("1 1 1:1 // // - cgroup2 c c", "0::"+strings.Repeat("/x", 20))
+
 	f.Fuzz(func(t *testing.T, mounts, groups string) {
 		g := findControlGroups(tree(map[string]string{"proc/self/mountinfo": mounts, "proc/self/cgroup": groups}))
 		if n := g.limitCores(8); n != 8 || g.limitMemory(1000) != 1000 {

@@ -24,7 +24,9 @@ func WorkersFor(cores, workers, threads int, processes bool) (Counts, error) {
 		return Counts{}, field.Errorf("%s (%d) and %s (%d) must not be negative; use 0 to derive them from the number of cores",
 			field.Name("Workers"), workers, field.Name("Threads"), threads)
 	}
+
 	cores = max(cores, 1)
+
 	switch {
 	case workers > 0 && threads > 0:
 		return Counts{workers, threads}, nil
@@ -37,6 +39,7 @@ func WorkersFor(cores, workers, threads int, processes bool) (Counts, error) {
 	case processes:
 		return nearSquare(cores), nil
 	}
+
 	return Counts{1, cores}, nil
 }
 
@@ -49,6 +52,7 @@ func nearSquare(n int) Counts {
 	if n <= 4 {
 		return Counts{n, 1}
 	}
+
 	p := int(math.Ceil(math.Sqrt(float64(n))))
 	for n%p != 0 {
 		p++

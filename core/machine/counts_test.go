@@ -40,6 +40,7 @@ func TestGivenNumbersOfWorkersAndThreadsAreKept(t *testing.T) {
 			t.Errorf("%s: %v, %v; want %v", c.name, got, err, c.want)
 		}
 	}
+
 	for _, bad := range [][2]int{{-1, 0}, {0, -1}, {1, -2}} {
 		if got, err := WorkersFor(4, bad[0], bad[1], true); err == nil {
 			t.Errorf("counts %v accepted as %v", bad, got)
@@ -66,6 +67,7 @@ func TestMemoryLimit(t *testing.T) {
 			t.Errorf("%q of %d: %d, %v, %v; want %d, %v", c.text, c.n, got, clamped, err, c.want, c.clamped)
 		}
 	}
+
 	for text, want := range map[string]string{
 		"1.5":     `"1.5" is only 1 B, but a worker needs at least 64.00 MiB; did you mean "1.5GiB"?`,
 		"512":     `did you mean "512MiB"?`,
@@ -77,9 +79,11 @@ func TestMemoryLimit(t *testing.T) {
 			t.Errorf("%q: %d, %v; want an error with %q", text, got, err, want)
 		}
 	}
+
 	if got, _, err := MemoryLimit("64MiB", 1, m); err != nil || got != MinMemoryLimit {
 		t.Errorf("the smallest limit: %d, %v", got, err)
 	}
+
 	for _, bad := range []string{"abc", "-1", "-0.5", "1XiB", "1e30", "nan", "150%", "1,000"} {
 		if got, _, err := MemoryLimit(bad, 1, m); err == nil {
 			t.Errorf("%q accepted as %d", bad, got)

@@ -30,11 +30,13 @@ func (c Capacity) withinSlurm(getenv func(name string) string) Capacity {
 	if cores := parseNumber(getenv("SLURM_CPUS_ON_NODE")); cores > 0 {
 		c.Cores = min(c.Cores, int(min(cores, math.MaxInt32)))
 	}
+
 	const unit = 1 << 20
 	memory := parseNumber(getenv("SLURM_MEM_PER_NODE"))
 	if memory == 0 {
 		memory = parseNumber(getenv("SLURM_MEM_PER_CPU")) * int64(c.Cores)
 	}
+
 	c.Memory = lowerLimit(c.Memory, memory*unit)
 	return c
 }

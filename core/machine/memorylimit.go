@@ -45,6 +45,7 @@ func memoryLimit(text string, share int64, m Capacity) (limit int64, lowered boo
 	case "none":
 		return 0, false, nil
 	}
+
 	x, err := units.ParseFraction(text)
 	switch {
 	case err == nil && x >= 0 && x <= 1:
@@ -53,6 +54,7 @@ func memoryLimit(text string, share int64, m Capacity) (limit int64, lowered boo
 	case strings.HasSuffix(text, "%"):
 		return 0, false, fmt.Errorf("invalid percentage %q: must be between 0%% and 100%%", text)
 	}
+
 	limit, err = units.ParseBytes(text)
 	if err != nil {
 		return 0, false, err
@@ -69,6 +71,7 @@ func checkMinimum(text string, limit int64) error {
 	if limit == 0 || limit >= MinMemoryLimit {
 		return nil
 	}
+
 	hint := ""
 	if x, err := units.ParseNumber(text); err == nil && x > 1 {
 		for _, unit := range []string{"KiB", "MiB", "GiB"} {
@@ -78,6 +81,7 @@ func checkMinimum(text string, limit int64) error {
 			}
 		}
 	}
+
 	return fmt.Errorf("%q is only %s, but a worker needs at least %s%s",
 		text, units.FormatBytes(limit), units.FormatBytes(MinMemoryLimit), hint)
 }

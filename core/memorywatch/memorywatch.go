@@ -21,6 +21,7 @@ const (
 	// descendantsInterval is how often a worker's descendants are measured, which is
 	// slower than measuring the worker alone.
 	descendantsInterval = time.Second
+
 	// descendantsPatience is how long a worker and its descendants may exceed the limit
 	// together. A healthy worker kills its children before then.
 	descendantsPatience = 3 * time.Second
@@ -57,11 +58,14 @@ func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
 	if p.Limit <= 0 || !(p.Terminate > 0) {
 		return
 	}
+
 	if p.Interval <= 0 {
 		p.Interval = defaultInterval
 	}
+
 	tick := time.NewTicker(p.Interval)
 	defer tick.Stop()
+
 	asked := false
 	var d descendantsWatch
 	for {
@@ -70,21 +74,25 @@ func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
 		case <-ctx.Done():
 			return
 		}
+
 		used, err := m.sample(p.Pid)
 		if err != nil {
 			continue // the process just exited, so ctx is about to be cancelled
 		}
+
 		if float64(used) <= p.Terminate*float64(p.Limit) {
 			used = d.exceeded(m, p, used)
 			if used == 0 {
 				continue
 			}
 		}
+
 		if asked {
 			m.warn("worker process still exceeds its memory limit, killing it", p, used)
 			end(true)
 			return
 		}
+
 		asked = true
 		m.warn("worker process exceeded its memory limit, terminating it", p, used)
 		end(false)
@@ -106,12 +114,14 @@ func (d *descendantsWatch) exceeded(m *Monitor, p Process, own int64) int64 {
 		return 0
 	}
 	d.next = now.Add(descendantsInterval)
+
 	total := own
 	for _, pid := range m.descendants(p.Pid) {
 		if used, err := m.sample(pid); err == nil {
 			total += used
 		}
 	}
+
 	switch {
 	case float64(total) <= p.Terminate*float64(p.Limit):
 		d.since = time.Time{}
@@ -120,6 +130,7 @@ func (d *descendantsWatch) exceeded(m *Monitor, p Process, own int64) int64 {
 	case now.Sub(d.since) >= descendantsPatience:
 		return total
 	}
+
 	return 0
 }
 

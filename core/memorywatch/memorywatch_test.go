@@ -21,30 +21,38 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // returns the termination requests and their times.
 func watch(t *testing.T, p Process, l hclog.Logger, amounts ...any) (asked []string) {
 	t.Helper()
+
 	m := New(l)
 	m.descendants = func(int) []int { return nil }
+
 	next := 0
 	m.sample = func(pid int) (int64, error) {
 		if pid != 42 {
 			t.Errorf("looked at process %d", pid)
 		}
+
 		if next == len(amounts) {
 			return 0, nil
 		}
+
 		next++
 		if err, ok := amounts[next-1].(error); ok {
 			return 0, err
 		}
 		return int64(amounts[next-1].(int)), nil
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 10*max(p.Interval, defaultInterval))
 	defer cancel()
+
 	start := time.Now()
 	p.Worker = "w-7"
 	p.Pid = 42
+
 	m.Watch(ctx, p, func(kill bool) {
 		asked = append(asked, fmt.Sprintf("%v kill=%v", time.Since(start), kill))
 	})
+
 	return asked
 }
 
@@ -106,15 +114,18 @@ func TestChildrenCountAfterSomeSeconds(t *testing.T) {
 		m := New(hclog.NewNullLogger())
 		start := time.Now()
 		m.descendants = func(int) []int { return []int{43, 44} }
+
 		m.sample = func(pid int) (int64, error) {
 			if pid == 44 && time.Since(start) < 5*time.Second {
 				return 0, errors.New("no such process")
 			}
 			return 400, nil
 		}
+
 		var asked []string
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		m.Watch(ctx, Process{Pid: 42, Limit: 1000, Terminate: 0.95}, func(kill bool) {
 			asked = append(asked, fmt.Sprintf("%v kill=%v", time.Since(start).Truncate(time.Second), kill))
 		})

@@ -43,13 +43,16 @@ func linuxFeatures() (found []string, err error) {
 	if sharedmemory.CanShare() {
 		found = append(found, "shared memory")
 	}
+
 	files, err := os.ReadDir("/proc/self/fd")
 	for _, f := range files {
 		if target, _ := os.Readlink("/proc/self/fd/" + f.Name()); strings.Contains(target, "memfd:") {
 			found = append(found, target)
 		}
+
 		var fd int
 		_, _ = fmt.Sscan(f.Name(), &fd)
+
 		for _, name := range []func(int) (unix.Sockaddr, error){unix.Getsockname, unix.Getpeername} {
 			address, _ := name(fd) // fails unless fd is a socket
 			if a, ok := address.(*unix.SockaddrUnix); ok && len(a.Name) > 1 && a.Name[0] == '@' {
@@ -57,6 +60,7 @@ func linuxFeatures() (found []string, err error) {
 			}
 		}
 	}
+
 	return found, err
 }
 
@@ -84,6 +88,7 @@ func must[T any](value T, err error) func(*testing.T) T {
 func start(t *testing.T, o cluster.LocalOptions) (context.Context, *gdask.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
+
 	o.Threads = 1
 	o.Plugins = plugins.Settings{Dirs: []string{filepath.Join(filepath.Dir(os.Getenv("GDASK_BIN")), "plugins")}}
 	client := must(gdask.NewClient(ctx, o))(t)
@@ -92,6 +97,7 @@ func start(t *testing.T, o cluster.LocalOptions) (context.Context, *gdask.Client
 			t.Error(err)
 		}
 	})
+
 	if err := client.WaitForWorkers(ctx, o.Workers); err != nil {
 		t.Fatal(err)
 	}
@@ -146,10 +152,12 @@ func TestSpilling(t *testing.T) {
 	for i := range seeds {
 		seeds[i] = i
 	}
+
 	values := large.Map(client, seeds)
 	if err := gdask.Wait(ctx, values...); err != nil {
 		t.Fatal(err)
 	}
+
 	spilled := 0
 	_ = filepath.WalkDir(o.Worker.LocalDirectory, func(path string, _ fs.DirEntry, _ error) error {
 		if filepath.Base(filepath.Dir(path)) == "storage" {
@@ -157,9 +165,11 @@ func TestSpilling(t *testing.T) {
 		}
 		return nil
 	})
+
 	if spilled < len(seeds)/3 {
 		t.Errorf("%d of %d values are on disk, although they take twice the memory limit", spilled, len(seeds))
 	}
+
 	for i, got := range must(gdask.Gather(ctx, checksum.Map(client, values)))(t) {
 		if got != crc32.ChecksumIEEE(content(i)) {
 			t.Errorf("value %d changed", i)
@@ -178,8 +188,10 @@ func sendBuffer(t *testing.T, c net.Conn) (size int) {
 func TestUnixSocketsGetLargerBuffers(t *testing.T) {
 	listener := must(comm.Unix().Listen(t.Context(), ""))(t)
 	defer func() { _ = listener.Close() }()
+
 	dialed := must(comm.Unix().Dial(t.Context(), listener.Addr().String()))(t)
 	accepted := must(listener.Accept())(t)
+
 	plain := must(new(net.Dialer).DialContext(t.Context(), "unix", listener.Addr().String()))(t)
 	a := sendBuffer(t, dialed)
 	b := sendBuffer(t, accepted)
@@ -187,6 +199,7 @@ func TestUnixSocketsGetLargerBuffers(t *testing.T) {
 	if min(a, b) <= usual {
 		t.Errorf("the buffers have %d and %d bytes, and the default is %d", a, b, usual)
 	}
+
 	for _, c := range []net.Conn{dialed, accepted, plain} {
 		_ = c.Close()
 	}

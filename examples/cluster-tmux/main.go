@@ -31,11 +31,13 @@ type manager struct {
 // server's environment, which keeps the pool's secrets off the command line.
 func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	m.pools.Store(pool.ID, true)
+
 	for _, job := range jobs {
 		args := []string{"start-server", ";", "set-option", "-g", "remain-on-exit", "on", ";"}
 		args = append(args, "new-session", "-d", "-s", job.ID, "env")
 		cmd := tmux(ctx, pool.ID, slices.Concat(args, variables(job.Env), pool.Command)...)
 		cmd.Env = append(os.Environ(), variables(pool.Env)...)
+
 		out, err := cmd.CombinedOutput()
 		switch {
 		case strings.Contains(string(out), "duplicate session"): // gdask retried an earlier call
@@ -45,6 +47,7 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 			fmt.Fprintf(os.Stderr, "to watch worker %s, run: tmux -L %s attach -t %s\n", job.Worker, pool.ID, job.ID)
 		}
 	}
+
 	return nil
 }
 
@@ -56,13 +59,16 @@ func (m *manager) List(ctx context.Context, pool string) (jobs []clustermanager.
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && isGone(failed.Stderr) {
 		return nil, nil // no server means no running jobs
 	}
+
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Split(strings.TrimSpace(line), " ")
 		job := clustermanager.JobStatus{ID: fields[0], State: clustermanager.Running}
 		job.Pid, _ = strconv.Atoi(fields[1])
+
 		if fields[2] == "1" {
 			job.State = clustermanager.Ended
 		}
+
 		switch signal, code, _ := strings.Cut(fields[3], "-"); {
 		case signal == "" && code == "": // exit status unknown
 		case signal == "" && code == "0":
@@ -71,8 +77,10 @@ func (m *manager) List(ctx context.Context, pool string) (jobs []clustermanager.
 			job.Cause = clustermanager.Failed
 			job.ExitCode, _ = strconv.Atoi(code)
 		}
+
 		jobs = append(jobs, job)
 	}
+
 	return jobs, err
 }
 

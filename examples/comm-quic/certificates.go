@@ -25,6 +25,7 @@ func certificatesOf(ctx context.Context) (*security.TLS, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		c = &security.TLS{
 			Server: &tls.Config{Certificates: []tls.Certificate{own}},
 			Client: &tls.Config{InsecureSkipVerify: true},

@@ -32,11 +32,13 @@ func TestCluster(t *testing.T) {
 		Workers:   2,
 		Scheduler: scheduler.Options{Listen: []string{"quic://127.0.0.1:0"}, DashboardAddress: "none"},
 	}
+
 	client, err := gdask.NewClient(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	if got, err := square.Submit(client, 7).Result(t.Context()); err != nil || got != 49 {
 		t.Errorf("got %d, %v", got, err)
 	}

@@ -28,9 +28,11 @@ type connection struct {
 func (c *connection) Read(p []byte) (int, error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()
+
 	if c.closed.Load() {
 		return 0, net.ErrClosed
 	}
+
 	n, err := c.stream.Read(p)
 	if err != nil && c.closed.Load() {
 		err = net.ErrClosed
@@ -42,9 +44,11 @@ func (c *connection) Read(p []byte) (int, error) {
 func (c *connection) Write(p []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
+
 	if c.closed.Load() {
 		return 0, net.ErrClosed
 	}
+
 	n, err := c.stream.Write(p)
 	if err != nil && c.closed.Load() {
 		err = net.ErrClosed
@@ -76,9 +80,11 @@ func (c *connection) Close() error {
 func (c *connection) linger() {
 	c.reading.Lock()
 	defer c.reading.Unlock()
+
 	ctx, cancel := context.WithTimeout(c.quic.Context(), lingerTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = c.stream.SetReadDeadline(time.Unix(1, 0)) })()
+
 	_ = c.stream.SetReadDeadline(time.Time{})
 	if _, err := io.Copy(io.Discard, c.stream); err == nil {
 		if received, err := c.quic.OpenUniStream(); err == nil {

@@ -45,12 +45,14 @@ func (l *listener) acceptConnections() {
 func (l *listener) open(q *quic.Conn) {
 	ctx, cancel := context.WithTimeout(l.ctx, openTimeout)
 	defer cancel()
+
 	stream, err := q.AcceptStream(ctx)
 	if err == nil {
 		_ = stream.SetReadDeadline(time.Now().Add(openTimeout))
 		_, err = io.ReadFull(stream, make([]byte, 1))
 		_ = stream.SetReadDeadline(time.Time{})
 	}
+
 	if err == nil {
 		select {
 		case l.ready <- &connection{stream: stream, quic: q}:

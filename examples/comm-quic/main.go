@@ -31,6 +31,7 @@ func (p *protocol) Listen(ctx context.Context, address string) (net.Listener, er
 	if err != nil {
 		return nil, err
 	}
+
 	l, err := quic.ListenAddr(address, certificates.Server, p.config())
 	if err != nil {
 		return nil, err
@@ -44,10 +45,12 @@ func (p *protocol) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	q, err := quic.DialAddr(ctx, address, certificates.Client, p.config())
 	if err != nil {
 		return nil, err
 	}
+
 	stream, err := q.OpenStreamSync(ctx)
 	if err == nil {
 		_, err = stream.Write([]byte{0}) // see listener.open

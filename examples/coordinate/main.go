@@ -23,6 +23,7 @@ func main() { gdask.Main(coordinate) }
 func coordinate(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	address, err := gdask.FindScheduler(ctx, "", os.Getenv)
 	if len(os.Args) == 2 {
 		address = os.Args[1]
@@ -30,11 +31,13 @@ func coordinate(ctx context.Context) (err error) {
 	if address == "" {
 		return errors.Join(err, errors.New("coordinate: missing scheduler address; pass one such as tcp://127.0.0.1:8786"))
 	}
+
 	c, err := gdask.NewClient(ctx, address)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	var waiting sync.WaitGroup
 	waiting.Go(func() {
 		_ = gdask.NewEvent(c, "enough").Wait(ctx) // an error also stops the program
@@ -44,6 +47,7 @@ func coordinate(ctx context.Context) (err error) {
 		cancel() // unblocks Wait if the program exits for another reason
 		waiting.Wait()
 	}()
+
 	numbers := gdask.NewQueue[int](c, "numbers", 0)
 	squares := gdask.NewQueue[int](c, "squares", 0)
 	for {
@@ -54,6 +58,7 @@ func coordinate(ctx context.Context) (err error) {
 		case err != nil:
 			return err
 		}
+
 		if err := errors.Join(squares.Put(ctx, n*n), count(ctx, c)); err != nil {
 			return err
 		}
@@ -69,6 +74,7 @@ func count(ctx context.Context, c *gdask.Client) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Unlock(ctx)) }()
+
 	n, err := done.Get(ctx)
 	if err != nil {
 		return err

@@ -57,6 +57,7 @@ func tour(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", step.title, err)
 		}
 	}
+
 	return nil
 }
 
@@ -67,6 +68,7 @@ func clientAlone(ctx context.Context) (err error) {
 		return err
 	}
 	defer closeAfter(&err, client) // also closes the cluster that the client started
+
 	pid, err := process.Submit(client).Result(ctx)
 	fmt.Printf("  %s\n  client PID: %d, task PID: %d\n  dashboard: %s\n",
 		client, os.Getpid(), pid, client.DashboardLink())
@@ -80,6 +82,7 @@ func threads(ctx context.Context) (err error) {
 		return err
 	}
 	defer closeAfter(&err, client)
+
 	pid, err := process.Submit(client).Result(ctx)
 	fmt.Printf("  %s\n", client)
 	return errors.Join(err, check(pid == os.Getpid(), "task ran in process %d, want the client process", pid))
@@ -93,20 +96,24 @@ func clusterThenClient(ctx context.Context) (err error) {
 		return err
 	}
 	defer closeAfter(&err, c)
+
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		return err
 	}
 	defer closeAfter(&err, client)
+
 	squares, err := gdask.Gather(ctx, square.Map(client, []int{1, 2, 3}))
 	if err != nil {
 		return err
 	}
+
 	logs := c.Logs()
 	fmt.Printf("  %s\n  squares: %v\n  dashboard: %s\n", c, squares, c.DashboardLink())
 	for part, lines := range logs {
 		fmt.Printf("  %s log: %d lines\n", part, len(lines))
 	}
+
 	return errors.Join(
 		check(slices.Equal(squares, []int{1, 4, 9}), "incorrect squares, want [1 4 9]"),
 		check(len(logs) == 4, "got %d logs, want 4 (cluster, scheduler and two workers)", len(logs)),
@@ -132,11 +139,13 @@ func scale(ctx context.Context) (err error) {
 		return err
 	}
 	defer closeAfter(&err, c)
+
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		return err
 	}
 	defer closeAfter(&err, client)
+
 	results := square.Map(client, []int{1, 2, 3, 4, 5, 6})
 	for _, n := range []int{4, 2} {
 		if err := errors.Join(c.Scale(n), c.Settled(ctx)); err != nil {
@@ -144,6 +153,7 @@ func scale(ctx context.Context) (err error) {
 		}
 		fmt.Printf("  %s\n", c)
 	}
+
 	squares, err := gdask.Gather(ctx, results)
 	fmt.Printf("  results are preserved after scaling down: %v\n", squares)
 	return errors.Join(err, check(len(c.Workers()) == 2, "got %d workers, want 2", len(c.Workers())))
@@ -156,9 +166,11 @@ func adapt(ctx context.Context) (err error) {
 		return err
 	}
 	defer closeAfter(&err, c)
+
 	if err := c.Adapt("", &scaling.Adaptive{Minimum: 1, Maximum: 3, Interval: 100 * time.Millisecond}); err != nil {
 		return err
 	}
+
 	for len(c.Workers()) > 1 {
 		select {
 		case <-time.After(50 * time.Millisecond):
@@ -166,6 +178,7 @@ func adapt(ctx context.Context) (err error) {
 			return fmt.Errorf("idle cluster still has %d workers, want 1", len(c.Workers()))
 		}
 	}
+
 	for _, d := range c.Pools()[0].Decisions {
 		fmt.Printf("  scaled from %d to %d workers: %s\n", d.From, d.To, d.Reason)
 	}
@@ -182,6 +195,7 @@ func prefix(ctx context.Context) (err error) {
 		return err
 	}
 	defer closeAfter(&err, c)
+
 	fmt.Printf("  dashboard: %s\n", c.DashboardLink())
 	return errors.Join(check(strings.HasSuffix(c.DashboardLink(), "/foo/status"), "dashboard URL is missing the prefix"), checkPage(ctx, c.DashboardLink()))
 }
@@ -192,16 +206,19 @@ func encryption(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	c, err := cluster.Local(ctx, cluster.LocalOptions{Workers: 1, Security: certificates})
 	if err != nil {
 		return err
 	}
 	defer closeAfter(&err, c)
+
 	client, err := gdask.NewClient(ctx, c) // uses the cluster's certificates
 	if err != nil {
 		return err
 	}
 	defer closeAfter(&err, client)
+
 	fmt.Printf("  %s\n", client)
 	return check(strings.HasPrefix(c.SchedulerAddress(), "tls://"), "scheduler address is %s, want a tls:// address",
 		c.SchedulerAddress())
@@ -219,13 +236,16 @@ func memoryLimits(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		text := c.String()
 		fmt.Printf("  %-7s %s\n", limit, text)
+
 		ok := strings.Contains(text, "memory=") == (limit != "0")
 		if err := errors.Join(c.Close(), check(ok, "unexpected cluster for memory limit %s: %s", limit, text)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -246,11 +266,13 @@ func checkPage(ctx context.Context, address string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	answer, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
 	defer closeAfter(&err, answer.Body)
+
 	_, err = io.Copy(io.Discard, answer.Body)
 	return errors.Join(err, check(answer.StatusCode == http.StatusOK, "GET %s: unexpected status %s",
 		address, answer.Status))

@@ -76,11 +76,13 @@ func search(ctx context.Context, client *gdask.Client) (settings, error) {
 			penalties, gammas = append(penalties, penalty), append(gammas, gamma)
 		}
 	}
+
 	began := time.Now()
 	verdicts, err := gdask.Gather(ctx, judge.Map(client, penalties, gammas))
 	if err != nil {
 		return settings{}, err
 	}
+
 	took := time.Since(began)
 	work := 0.0
 	order := make([]int, len(tried))
@@ -88,11 +90,13 @@ func search(ctx context.Context, client *gdask.Client) (settings, error) {
 		order[i] = i
 		work += verdicts[i].Seconds
 	}
+
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(verdicts[b].Right, verdicts[a].Right) })
 	fmt.Println("penalty   gamma   accuracy")
 	for _, i := range order[:5] {
 		fmt.Printf("%7g %7g   %.1f%%\n", tried[i].penalty, tried[i].gamma, 100*verdicts[i].Right)
 	}
+
 	fmt.Printf("Evaluated %d models: %.1f s of task time, %.1f s elapsed\n", len(tried), work, took.Seconds())
 	return tried[order[0]], nil
 }

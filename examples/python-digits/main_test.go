@@ -33,10 +33,12 @@ func TestTheDrawingsAreRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	best, err := search(t.Context(), client)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	found, err := read.Submit(client, train.Submit(client, best.penalty, best.gamma), images()).Result(t.Context())
 	if err != nil || !slices.Equal(found, []int{0, 1, 2, 5, 4}) {
 		t.Errorf("the drawings are read as %v, %v", found, err)

@@ -24,6 +24,7 @@ func TestSquaresOnACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	got, err := gdask.Gather(t.Context(), square.Map(client, []int{1, 2, 3}))
 	if err != nil || !slices.Equal(got, []int{1, 4, 9}) {
 		t.Errorf("%v, %v", got, err)

@@ -19,16 +19,19 @@ func readOptions(path string) (cluster.LocalOptions, error) {
 			Threads int `yaml:"threads-per-worker"`
 		}
 	}
+
 	file, err := os.Open(path)
 	if err != nil {
 		return cluster.LocalOptions{}, err
 	}
 	defer file.Close()
+
 	in := yaml.NewDecoder(file)
 	in.KnownFields(true) // reject keys that this program would ignore
 	if err := in.Decode(&keys); err != nil {
 		return cluster.LocalOptions{}, fmt.Errorf("%s: %w", path, err)
 	}
+
 	return cluster.LocalOptions{
 		WorkerClass: keys.WorkerClass,
 		Workers:     keys.Cluster.Workers,

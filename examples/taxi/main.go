@@ -38,6 +38,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer client.Close()
+
 	dir, err := os.MkdirTemp("", "taxi")
 	if err != nil {
 		return err
@@ -53,6 +54,7 @@ func connect(ctx context.Context, files []string) (*gdask.Client, error) {
 	if len(files) == 0 {
 		return gdask.NewClient(ctx)
 	}
+
 	options, err := readOptions(files[0])
 	if err != nil {
 		return nil, err

@@ -19,10 +19,12 @@ func TestRidesAreGroupedByTheDayOfTheirPickup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	week, err := count(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rides := 0
 	for _, day := range week {
 		rides += day.Rides
@@ -32,6 +34,7 @@ func TestRidesAreGroupedByTheDayOfTheirPickup(t *testing.T) {
 				day.Rides, median, most, mean)
 		}
 	}
+
 	if rides != 1000 {
 		t.Errorf("%d rides were counted", rides)
 	}
@@ -43,6 +46,7 @@ func TestQuantilesAreThoseOfAllRides(t *testing.T) {
 	a[1].Minutes[4] = 60
 	b[1].Rides = 40
 	b[1].Minutes[9] = 40
+
 	day := merge([]Week{a, b})[1]
 	if day.Rides != 100 || day.within(0.5) != 5 || day.within(0.6) != 5 || day.within(0.61) != 10 || day.within(1) != 10 {
 		t.Errorf("%+v", day)
@@ -55,9 +59,11 @@ func TestTheClusterFindsWhatTheLoopFinds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	if err := compare(t.Context(), client, t.TempDir(), 20, 100); err != nil { // fails if the results differ
 		t.Error(err)
 	}
+
 	broken := filepath.Join(t.TempDir(), "broken.csv.gz")
 	if err := os.WriteFile(broken, []byte("no rides"), 0o600); err != nil {
 		t.Fatal(err)
@@ -71,19 +77,23 @@ func TestAFileNamesThePluginWhoseWorkersTheProgramStarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds a plugin")
 	}
+
 	t.Setenv("GDASK_PLUGIN_PATH", filepath.Dir(conformance.Build(t, "../worker-minimal", "mycustom")))
 	client, err := connect(t.Context(), []string{"cluster.yaml"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	if err := compare(t.Context(), client, t.TempDir(), 20, 100); err != nil {
 		t.Error(err)
 	}
+
 	status, err := client.Admin().Status(t.Context())
 	if err != nil || len(status.Workers) == 0 {
 		t.Fatalf("the cluster has the workers %+v, %v", status, err)
 	}
+
 	for _, w := range status.Workers {
 		if w.Class != "mycustom" || w.Threads != 1 {
 			t.Errorf("%+v is not as cluster.yaml says", w)

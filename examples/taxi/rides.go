@@ -26,6 +26,7 @@ func write(dir string, number, rides int) (path string, err error) {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
+
 	out, _ := gzip.NewWriterLevel(file, gzip.BestSpeed) // fails only for an invalid level
 	random := rand.New(rand.NewPCG(uint64(number), 0))
 	typical := [...]float64{8, 12, 12, 13, 13, 15, 11} // minutes, indexed by time.Weekday
@@ -37,6 +38,7 @@ func write(dir string, number, rides int) (path string, err error) {
 			return "", err
 		}
 	}
+
 	return path, out.Close()
 }
 
@@ -58,12 +60,15 @@ func count(path string) (week Week, err error) {
 		return week, err
 	}
 	defer file.Close()
+
 	in, err := gzip.NewReader(file)
 	if err != nil {
 		return week, err
 	}
+
 	rides := csv.NewReader(in)
 	rides.ReuseRecord = true
+
 	for {
 		ride, err := rides.Read()
 		if err == io.EOF {
@@ -72,12 +77,14 @@ func count(path string) (week Week, err error) {
 		if err != nil {
 			return week, err
 		}
+
 		pickup, err1 := time.Parse(layout, ride[0])
 		dropoff, err2 := time.Parse(layout, ride[1])
 		fare, err3 := strconv.ParseFloat(ride[2], 64)
 		if err := errors.Join(err1, err2, err3); err != nil {
 			return week, fmt.Errorf("%s: %w", path, err)
 		}
+
 		day := &week[pickup.Weekday()]
 		day.Rides++
 		day.Cents += int(math.Round(fare * 100))

@@ -30,6 +30,7 @@ func TestMain(m *testing.M) {
 	if name, ok := strings.CutPrefix(filepath.Base(os.Args[0]), pluginPrefix); ok {
 		sdk.Serve(served[name])
 	}
+
 	remove := testdirs.Use()
 	cluster.Main(func(context.Context) error {
 		code := m.Run()
@@ -43,14 +44,17 @@ func TestMain(m *testing.M) {
 // another build than the test, so functions run in program hosts.
 func cachedCluster(t *testing.T, name string, workers int) cluster.LocalOptions {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	directory := t.TempDir()
 	if err := otherbuild.Copy(self, filepath.Join(directory, pluginPrefix+name), "plugin"); err != nil {
 		t.Fatal(err)
 	}
+
 	settings := plugins.ClassSettings{Config: map[string]any{"directory": directory, "min-duration": "0s"}}
 	return cluster.LocalOptions{
 		WorkerClass: name,
@@ -77,6 +81,7 @@ func (l callLog) add(name string) error {
 // take returns the calls since the last take, sorted.
 func (l callLog) take(t *testing.T) []string {
 	t.Helper()
+
 	text, err := os.ReadFile(l.Path)
 	if err == nil {
 		err = os.Remove(l.Path)
@@ -127,11 +132,13 @@ func TestGoResultsSurviveARestart(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
+
 			client, err := gdask.NewClient(t.Context(), c)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer client.Close()
+
 			checkSamples(t, client, log)
 			checkKeys(t, client, log, run)
 			if got := log.take(t); !slices.Equal(got, want) {
@@ -143,6 +150,7 @@ func TestGoResultsSurviveARestart(t *testing.T) {
 
 func checkSamples(t *testing.T, client *gdask.Client, log callLog) {
 	t.Helper()
+
 	for name, want := range samples {
 		future := sample.Submit(client, log, name)
 		if got, err := future.Result(t.Context()); err != nil || !reflect.DeepEqual(got, want) {
@@ -152,6 +160,7 @@ func checkSamples(t *testing.T, client *gdask.Client, log callLog) {
 			t.Errorf("%s: a dependent task got a different value, %v", name, err)
 		}
 	}
+
 	if got, err := noValue.Submit(client, log).Result(t.Context()); got != nil || err != nil {
 		t.Errorf("no value: got %v, %v", got, err)
 	}
@@ -160,6 +169,7 @@ func checkSamples(t *testing.T, client *gdask.Client, log callLog) {
 // checkKeys submits tasks whose keys are the same in each run, although their results differ.
 func checkKeys(t *testing.T, client *gdask.Client, log callLog, run int) {
 	t.Helper()
+
 	input := identity.With(gdask.Options{Key: "input"}).Submit(client, log, run, "input")
 	changed := identity.Submit(client, log, input, "changed")
 	named := identity.With(gdask.Options{Key: "identity-" + strings.Repeat("0f", 16)}).Submit(client, log, 1, "named")

@@ -59,6 +59,7 @@ func build(c *cache) (worker.Executor, error) {
 // means that the configuration is wrong.
 func (c *cache) Setup(ctx context.Context) error {
 	c.logger = worker.InfoFrom(ctx).Logger
+
 	directory := c.Directory
 	if directory == "" {
 		parent, err := os.UserCacheDir()
@@ -67,6 +68,7 @@ func (c *cache) Setup(ctx context.Context) error {
 		}
 		directory = filepath.Join(parent, "gdask-worker-cache")
 	}
+
 	c.store = &store{directory: filepath.Join(directory, "results"), limit: int64(c.MaxSize)}
 	return c.store.open()
 }
@@ -76,25 +78,30 @@ func (c *cache) Execute(ctx context.Context, t worker.Task) (worker.Result, erro
 	if optedOut(t) {
 		return t.Run(ctx)
 	}
+
 	fingerprint, err := t.Fingerprint()
 	if err != nil {
 		c.logger.Debug("not using the cache", "reason", err)
 		return t.Run(ctx)
 	}
+
 	name := fmt.Sprintf("%x", sha256.Sum256([]byte(fingerprint+c.Version)))
 	if result, ok := c.load(t, name); ok {
 		c.hits.Add(1)
 		return result, nil
 	}
+
 	start := time.Now()
 	result, err := t.Run(ctx)
 	if errors.Is(err, worker.ErrCalledLater) { // not a miss yet: Execute receives the task again later
 		return result, err
 	}
+
 	c.misses.Add(1)
 	if err == nil && ctx.Err() == nil && time.Since(start) >= c.MinDuration { // a cancelled function may return a partial result
 		c.save(t, name, result)
 	}
+
 	return result, err
 }
 
@@ -121,11 +128,13 @@ func (c *cache) save(t worker.Task, name string, result worker.Result) {
 	if hosted, ok := result.Value.(*worker.HostedValue); ok && hosted.Nbytes() > int64(c.MaxSize) {
 		return // avoid copying a value that will not fit
 	}
+
 	data, err := result.MarshalBinary()
 	if err != nil {
 		c.logger.Debug("not caching result", "task", t.String(), "reason", err)
 		return
 	}
+
 	if err := c.store.put(name, data); err != nil {
 		c.errors.Add(1)
 		c.logger.Warn("failed to cache result", "task", t.String(), "error", err)

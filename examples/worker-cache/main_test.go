@@ -16,9 +16,11 @@ import (
 // start starts a worker that caches every result in directory. The settings are JSON fields.
 func start(t *testing.T, directory, settings string) *workertest.Worker {
 	t.Helper()
+
 	if !strings.Contains(settings, "min-duration") {
 		settings += `"min-duration": 0,`
 	}
+
 	w, err := workertest.Start(t.Context(), class, workertest.Options{
 		Config: fmt.Sprintf(`{%s "directory": %q}`, settings, directory),
 		Output: t.Output(),
@@ -73,11 +75,13 @@ func TestOnlyPureTasksOfTheSameVersionAreReused(t *testing.T) {
 	later.CalledLater = true
 	first := start(t, directory, "")
 	s.expect(t, first, later, 1)
+
 	second := start(t, directory, "")
 	s.expect(t, second, s.task(3), 1)
 	if a, b := counters(t, first), counters(t, second); a != "hits 0, misses 1, errors 0" || b != "hits 1, misses 0, errors 0" {
 		t.Errorf("the first worker has %s, and the second %s", a, b)
 	}
+
 	named, annotated := s.task(3), s.task(3)
 	named.Key = "square"
 	annotated.Annotations = map[string]any{"cache": false}
@@ -101,18 +105,22 @@ func TestCacheErrorsDoNotFailTasks(t *testing.T) {
 	s := &squares{}
 	w := start(t, directory, "")
 	s.expect(t, w, s.task(3), 1)
+
 	if err := os.Truncate(entries(t, directory)[0], 50); err != nil {
 		t.Fatal(err)
 	}
 	s.expect(t, w, s.task(3), 2)
 	s.expect(t, w, s.task(3), 2) // the entry was replaced
+
 	results := filepath.Join(directory, "results")
 	if err := os.RemoveAll(results); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := os.WriteFile(results, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	s.expect(t, w, s.task(3), 3)
 	if got := counters(t, w); got != "hits 1, misses 3, errors 3" {
 		t.Errorf("the worker has %s", got)
@@ -132,14 +140,17 @@ func TestLeastRecentlyUsedEntriesAreEvicted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := one.get("used"); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, data := range map[string][]byte{"newest": data, "huge": make([]byte, 40_000)} {
 		if err := other.put(name, data); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for name, want := range map[string]bool{"used": true, "unused": false, "newer": true, "newest": true, "huge": false} {
 		if _, err := one.get(name); (err == nil) != want {
 			t.Errorf("entry %s: %v, want kept = %v", name, err, want)

@@ -19,6 +19,7 @@ func checkPrivate(directory string) error {
 		return fmt.Errorf("cache directory %s belongs to user %d, but the worker runs as user %d; choose another directory",
 			directory, stat.Uid, os.Geteuid())
 	}
+
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
 		return fmt.Errorf("cache directory %s has mode %o, so other users can access it; run \"chmod 700\" on it or delete it",
 			directory, mode)

@@ -48,6 +48,7 @@ func (p probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error
 		inputs, err := t.Inputs()
 		return worker.Result{Value: fmt.Sprint(t.Prefix(), "|", t.Function(), t.Program(), "|", t.Pure(), "|", inputs, "|", argsErr)}, err
 	}
+
 	result, err := t.Run(ctx)
 	if action.Text() == "twice" {
 		return t.Run(ctx)
@@ -55,21 +56,26 @@ func (p probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error
 	if err != nil {
 		return result, err
 	}
+
 	var value any
 	if action.Text() == "marshal" {
 		_, err = result.MarshalBinary()
 	} else {
 		err = result.Value.(*worker.HostedValue).Decode(&value)
 	}
+
 	if err != nil {
 		value = err.Error()
 	}
+
 	if action.Text() == "inspect" {
 		return result, err
 	}
+
 	if action.Text() == "wrap" {
 		value = map[string]any{"value": value}
 	}
+
 	return worker.Result{Value: value}, nil
 }
 
@@ -80,6 +86,7 @@ func TestPythonResultsSurviveARestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, run := range []string{"1", "2"} {
 		t.Run("cluster "+run, func(t *testing.T) {
 			seed := "PYTHONHASHSEED=" + run // differs between the runs, as it does by default
@@ -88,18 +95,22 @@ func TestPythonResultsSurviveARestart(t *testing.T) {
 				Env:    append(python.Environment(os.Environ()), seed),
 			})
 			defer func() { _ = reader.Close(t.Context()) }()
+
 			options.Scheduler.GraphReader = reader
 			c, err := cluster.Local(t.Context(), options)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer c.Close()
+
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
+
 			script := exec.CommandContext(ctx, os.Getenv("GDASK_PYTHON"),
 				"testdata/client.py", c.SchedulerAddress(), directory, run)
 			script.Env = append(os.Environ(), "PYTHONPATH="+packages, seed)
 			script.Stdout = t.Output()
+
 			script.Stderr = t.Output()
 			if err := script.Run(); err != nil {
 				t.Error(err)

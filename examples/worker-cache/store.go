@@ -13,10 +13,13 @@ import (
 const (
 	entrySuffix     = ".result"
 	temporarySuffix = ".partial"
+
 	// abandonedAfter is the age at which a temporary file must belong to a worker that died.
 	abandonedAfter = time.Hour
+
 	// blockSize is the least disk space that a file takes.
 	blockSize = 4096
+
 	// scansPerLimit is how often a worker scans the directory while it writes limit bytes.
 	scansPerLimit = 16
 )
@@ -62,13 +65,16 @@ func (s *store) put(name string, data []byte) error {
 	if size > s.limit-s.headroom() {
 		return nil
 	}
+
 	if err := s.makeDirectory(); err != nil { // users may delete it to clear the cache
 		return err
 	}
+
 	f, err := os.CreateTemp(s.directory, "*"+temporarySuffix)
 	if err != nil {
 		return err
 	}
+
 	_, err = f.Write(data)
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = os.Rename(f.Name(), filepath.Join(s.directory, name+entrySuffix))
@@ -76,9 +82,11 @@ func (s *store) put(name string, data []byte) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
+
 	if s.written.Add(size) < s.headroom() || !s.scanning.CompareAndSwap(false, true) {
 		return nil
 	}
+
 	defer s.scanning.Store(false)
 	return s.evict()
 }
@@ -91,6 +99,7 @@ func (s *store) headroom() int64 { return s.limit / scansPerLimit }
 // files. It scans the directory in order to see the entries of other workers.
 func (s *store) evict() error {
 	s.written.Store(0)
+
 	files, err := os.ReadDir(s.directory)
 	var entries []fs.FileInfo
 	for _, f := range files {
@@ -102,7 +111,9 @@ func (s *store) evict() error {
 			err = errors.Join(err, s.remove(info))
 		}
 	}
+
 	slices.SortFunc(entries, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
+
 	room := s.limit - s.headroom()
 	for _, entry := range entries {
 		room -= max(entry.Size(), blockSize)

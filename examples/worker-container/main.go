@@ -38,12 +38,14 @@ func (c *container) ProgramCommand(cmd *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
+
 	args := []string{"docker", "run", "--rm", "--network=host", fmt.Sprintf("--user=%d:%d", os.Getuid(), os.Getgid())}
 	if cmd.Dir == "" {
 		args = append(args, programOptions(cmd)...)
 	} else {
 		args = append(args, commandOptions(cmd)...)
 	}
+
 	args = append(append(args, c.Options...), c.Image)
 	cmd.Path = docker
 	cmd.Args = append(args, cmd.Args...)
@@ -58,6 +60,7 @@ func programOptions(cmd *exec.Cmd) (options []string) {
 		if !strings.HasPrefix(name, "GDASK_PROGRAM_") {
 			continue
 		}
+
 		options = append(options, "--env="+name) // docker reads the value from its environment
 		if filepath.IsAbs(value) {
 			options = append(options, "--volume="+filepath.Dir(value)+":"+filepath.Dir(value))
@@ -75,10 +78,12 @@ var hostVariable = regexp.MustCompile(`^(PATH|HOME|TMPDIR|(LD|DYLD|DOCKER|XDG)_\
 func commandOptions(cmd *exec.Cmd) []string {
 	options := []string{"--init", "--interactive", "--volume=" + cmd.Dir + ":" + cmd.Dir, "--workdir=" + cmd.Dir}
 	cmd.Env = slices.DeleteFunc(cmd.Env, hostVariable.MatchString)
+
 	for _, variable := range cmd.Env {
 		name, _, _ := strings.Cut(variable, "=")
 		options = append(options, "--env="+name)
 	}
+
 	for _, variable := range os.Environ() {
 		if hostVariable.MatchString(variable) {
 			cmd.Env = append(cmd.Env, variable)

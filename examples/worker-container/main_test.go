@@ -55,6 +55,7 @@ func TestFunctionsAndCommandsRunInTheImage(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
 		WorkerClass: "container",
 		Workers:     1,
@@ -68,10 +69,12 @@ func TestFunctionsAndCommandsRunInTheImage(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	got, err := environment.Submit(client, "IMAGE", "PATH").Result(t.Context())
 	if err != nil || len(got) != 2 || got[0] != "example/models:3" || got[1] != "" {
 		t.Errorf("the image and the PATH in the container are %q, %v", got, err)
 	}
+
 	command := gdask.Command{
 		Args: []any{"/bin/sh", "-c", "echo $IMAGE $GDASK_THREADS"},
 		Dir:  t.TempDir(),

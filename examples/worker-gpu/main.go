@@ -68,10 +68,12 @@ func (g *gpu) Setup(ctx context.Context) error {
 	case !inUse.CompareAndSwap(false, true):
 		return errors.New("this process already has a worker, and can select only one GPU; use --n-workers=1 while debugging")
 	}
+
 	g.restore = func() error { return os.Unsetenv(visibleDevices) }
 	if before, ok := os.LookupEnv(visibleDevices); ok {
 		g.restore = func() error { return os.Setenv(visibleDevices, before) }
 	}
+
 	g.device = devices[info.Index%len(devices)]
 	info.Logger.Info("selected GPU", "device", g.device, "from", source)
 	return os.Setenv(visibleDevices, g.device)
@@ -82,6 +84,7 @@ func (g *gpu) available(ctx context.Context, info worker.Info) (devices []string
 	if len(g.Devices) > 0 {
 		return g.Devices, "the configuration", nil
 	}
+
 	if list, ok := info.LookupEnv(visibleDevices); ok { // if it is empty, all GPUs are off limits
 		for device := range strings.SplitSeq(list, ",") {
 			device = strings.TrimSpace(device)
@@ -92,10 +95,13 @@ func (g *gpu) available(ctx context.Context, info worker.Info) (devices []string
 		}
 		return devices, visibleDevices, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, time.Minute) // a broken driver can hang
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, "nvidia-smi", "--query-gpu=index", "--format=csv,noheader")
 	cmd.WaitDelay = time.Second
+
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, "", fmt.Errorf("cannot list GPUs with nvidia-smi: %w%s; set %s or plugins.worker.gpu.config.devices",

@@ -23,11 +23,13 @@ func TestWorkersSelectTheirDevice(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(bin, "nvidia-smi"), []byte("#!/bin/sh\necho 0; echo 1; echo 2\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("PATH", bin)
 	t.Setenv(visibleDevices, "") // restores the variable afterward
 	if err := os.Unsetenv(visibleDevices); err != nil {
 		t.Fatal(err)
 	}
+
 	visible := func(list string) map[string]string { return map[string]string{visibleDevices: list} }
 	for name, c := range map[string]struct {
 		config      gpu
@@ -51,6 +53,7 @@ func TestWorkersSelectTheirDevice(t *testing.T) {
 		if err != nil {
 			continue
 		}
+
 		if err := new(gpu).Setup(t.Context()); err == nil || !strings.Contains(err.Error(), "already has a worker") {
 			t.Errorf("%s: a second worker in the process got error %v", name, err)
 		}
@@ -83,6 +86,7 @@ func TestGoTasksAndCommandsSeeTheGPUOfTheirWorker(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	var got []string
 	for _, name := range []string{"0", "1"} {
 		there := getenv.With(gdask.Options{Workers: []string{name}, Resources: map[string]float64{"GPU": 1}, Impure: true})
@@ -91,11 +95,13 @@ func TestGoTasksAndCommandsSeeTheGPUOfTheirWorker(t *testing.T) {
 			t.Fatal(err)
 		}
 		got = append(got, device)
+
 		printenv := gdask.Command{Args: []any{"printenv", visibleDevices}, Env: map[string]string{visibleDevices: "0,1"}}
 		if out, err := printenv.Submit(client, gdask.Options{Workers: []string{name}}).Result(t.Context()); err != nil || string(out.Stdout) != device+"\n" {
 			t.Errorf("a command on the worker with device %s got %q, %v", device, out.Stdout, err)
 		}
 	}
+
 	slices.Sort(got)
 	if !slices.Equal(got, []string{"5", "7"}) {
 		t.Errorf("the workers have devices %q, want 5 and 7", got)

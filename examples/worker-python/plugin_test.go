@@ -30,9 +30,11 @@ const plugin = "gdask-plugin-worker-warm"
 // its path.
 func install(t *testing.T) string {
 	t.Helper()
+
 	python := os.Getenv("GDASK_PYTHON")
 	dir := t.TempDir()
 	t.Setenv("PATH", filepath.Dir(python)+string(os.PathListSeparator)+os.Getenv("PATH"))
+
 	text, err := os.ReadFile(plugin)
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, plugin), text, 0o700)
@@ -40,6 +42,7 @@ func install(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := exec.CommandContext(t.Context(), python, "-m", "grpc_tools.protoc", "-I", "../../sdk/proto", "--python_out="+dir, "--grpc_python_out="+dir,
 		"gdask/plugin/v1/plugin.proto", "gdask/worker/v1/worker.proto").CombinedOutput()
 	if err != nil {
@@ -61,6 +64,7 @@ func TestItsWorkersGetTheCertificatesOfTheCluster(t *testing.T) {
 
 func startWorker(t *testing.T, certificates security.Options) {
 	t.Helper()
+
 	settings := plugins.ClassSettings{Config: map[string]any{"modules": []any{"decimal"}}}
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
 		WorkerClass: "warm",
@@ -76,6 +80,7 @@ func startWorker(t *testing.T, certificates security.Options) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	info, err := client.Admin().SchedulerInfo(t.Context())
 	if workers, _ := info["workers"].(map[string]any); err != nil || len(workers) != 1 {
 		t.Errorf("workers are %v, %v", info["workers"], err)

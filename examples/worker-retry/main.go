@@ -40,6 +40,7 @@ func (r *retry) Execute(ctx context.Context, t worker.Task) (worker.Result, erro
 		if err == nil || attempt == r.Attempts || !r.mayPass(err) {
 			return result, err
 		}
+
 		select {
 		case <-time.After(r.Wait):
 			r.again.Add(1)

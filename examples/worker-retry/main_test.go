@@ -37,8 +37,10 @@ func TestFunctionsRunAgainAfterErrorsThatMayPass(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer func() { _ = w.Close() }()
+
 			function, calls := failing(c.fails, c.error)
 			_, err = w.Call(t.Context(), function)
+
 			metrics, metricsErr := w.Metrics(t.Context())
 			if (err == nil) != c.succeeds || calls.Load() != c.calls || metricsErr != nil ||
 				metrics[0].Value != float64(c.again) {
@@ -54,6 +56,7 @@ func TestTasksThatAreCalledLaterAreNoFailures(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = w.Close() }()
+
 	function, _ := failing(0, "")
 	if got := w.Run(t.Context(), workertest.Task{Function: function, CalledLater: true}); got[0].Value != "done" ||
 		got[0].Err != nil {

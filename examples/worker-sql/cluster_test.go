@@ -37,6 +37,7 @@ var (
 // clusterOptions returns the options for a cluster of this class with an empty database.
 func clusterOptions(t *testing.T) cluster.LocalOptions {
 	t.Helper()
+
 	settings := plugins.ClassSettings{Config: map[string]any{"path": filepath.Join(t.TempDir(), "test.db")}}
 	return cluster.LocalOptions{
 		WorkerClass: "sql",
@@ -56,21 +57,26 @@ var otherClients = map[string]func(t *testing.T, address string){}
 func TestCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
+
 	options := clusterOptions(t)
 	t.Run("scaling from zero", func(t *testing.T) { testScalingFromZero(t, ctx, options) })
+
 	local, err := cluster.Local(ctx, options)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer local.Close()
+
 	c, err := gdask.NewClient(ctx, local)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	t.Run("dependencies", func(t *testing.T) { testDependencies(t, ctx, c) })
 	t.Run("options", func(t *testing.T) { testOptions(t, ctx, c) })
 	t.Run("errors", func(t *testing.T) { testErrors(t, ctx, c) })
+
 	for name, test := range otherClients {
 		t.Run(name, func(t *testing.T) { test(t, local.SchedulerAddress()) })
 	}
@@ -87,6 +93,7 @@ func expect[R any](t *testing.T, ctx context.Context, f *gdask.Future[R], want R
 func testScalingFromZero(t *testing.T, ctx context.Context, o cluster.LocalOptions) {
 	o.Workers = 0
 	o.WorkerClass = ""
+
 	o.Pools = []cluster.PoolOptions{
 		{Name: "general", Workers: 1},
 		{
@@ -96,11 +103,13 @@ func testScalingFromZero(t *testing.T, ctx context.Context, o cluster.LocalOptio
 			Adapt:       &scaling.Adaptive{Maximum: 1, Interval: 100 * time.Millisecond},
 		},
 	}
+
 	c, err := gdask.NewClient(ctx, o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	if err := sql.Submit(c, map[string]any{"sqll": ""}).Exception(ctx); err == nil ||
 		!strings.HasPrefix(err.Error(), "gdask: runtime sql: spec has") {
 		t.Errorf("got %v, want an error from the client", err)
@@ -114,6 +123,7 @@ func testDependencies(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil || !reflect.DeepEqual(rows, []sale{{"west", 1}}) {
 		t.Fatalf("got %v, %v", rows, err)
 	}
+
 	north := sql.Submit(c, map[string]any{"sql": "SELECT 'north' AS region, ? AS total_cents", "args": []any{largest.Submit(c)}})
 	expect(t, ctx, north, []sale{{"north", math.MaxInt64}})
 	expect(t, ctx, first.Submit(c, north), sale{"north", math.MaxInt64})
@@ -129,12 +139,15 @@ func testOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := gdask.Gather(ctx, inserts); err != nil {
 		t.Fatal(err)
 	}
+
 	count := sql.With(gdask.Options{Key: "count"}).Submit(c,
 		query{SQL: "SELECT count(*) AS total_cents FROM log"}, gdask.Options{Retries: 1})
+
 	expect(t, ctx, count, []sale{{Cents: 4}})
 	if count.Key() != "count" || inserts[0].TaskKey().Prefix() != "sql" {
 		t.Errorf("got keys %s and %s", count.Key(), inserts[0].Key())
 	}
+
 	err := sql.Submit(c, query{SQL: endless}, gdask.Options{Timeout: 100 * time.Millisecond}).Exception(ctx)
 	if !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v, want a timeout", err)

@@ -64,13 +64,16 @@ func (d *database) open(ctx context.Context) (*sqlite3.Conn, error) {
 	if d.ReadOnly {
 		flags = sqlite3.OPEN_READONLY
 	}
+
 	conn, err := sqlite3.OpenFlags(d.Path, flags)
 	if err != nil {
 		return nil, fmt.Errorf("cannot open database %s: %w", d.Path, err)
 	}
+
 	if d.ReadOnly { // otherwise VACUUM INTO could write files
 		conn.Limit(sqlite3.LIMIT_ATTACHED, 0)
 	}
+
 	conn.SetInterrupt(ctx)
 	if err := conn.BusyTimeout(d.BusyTimeout); err != nil {
 		return nil, errors.Join(err, conn.Close())

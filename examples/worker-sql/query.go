@@ -29,13 +29,16 @@ func (d *database) run(ctx context.Context, _ worker.Task, q query) (rows []map[
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
+
 	stmt, err := prepare(conn, q.SQL)
 	if err != nil {
 		return nil, err
 	}
+
 	// Closing an unfinished INSERT ... RETURNING would commit it, although the task failed.
 	conn.CommitHook(func() bool { return err == nil })
 	defer func() { _ = stmt.Close() }() // only repeats the statement's error
+
 	if err := bind(stmt, q.Args); err != nil {
 		return nil, err
 	}
@@ -50,6 +53,7 @@ func prepare(conn *sqlite3.Conn, text string) (*sqlite3.Stmt, error) {
 	if strings.ContainsRune(text, 0) {
 		return nil, errors.New("sql contains a NUL character; pass such values in args")
 	}
+
 	stmt, tail, err := conn.Prepare(text)
 	if err != nil {
 		return nil, err
@@ -57,6 +61,7 @@ func prepare(conn *sqlite3.Conn, text string) (*sqlite3.Stmt, error) {
 	if stmt == nil {
 		return nil, errors.New("sql contains no statement")
 	}
+
 	if next, _, err := conn.Prepare(tail); next != nil || err != nil {
 		return nil, errors.Join(errors.New("sql contains more than one statement; submit a task for each"), next.Close(), stmt.Close())
 	}
@@ -67,6 +72,7 @@ func bind(stmt *sqlite3.Stmt, args []any) error {
 	if len(args) != stmt.BindCount() { // SQLite would use NULL for missing ones
 		return fmt.Errorf("the statement has %d parameters, but args has %d values", stmt.BindCount(), len(args))
 	}
+
 	for i, arg := range args {
 		if err := bindValue(stmt, i+1, arg); err != nil {
 			return fmt.Errorf("args[%d]: %w", i, err)
@@ -101,6 +107,7 @@ func bindValue(stmt *sqlite3.Stmt, position int, value any) error {
 		}
 		return stmt.BindRawText(position, text)
 	}
+
 	return fmt.Errorf("SQLite cannot represent this %T; pass it as a string", value)
 }
 
@@ -112,16 +119,19 @@ func (d *database) readRows(stmt *sqlite3.Stmt) (rows []map[string]any, err erro
 			return nil, fmt.Errorf("two columns are named %q; rename one with AS", names[i])
 		}
 	}
+
 	for stmt.Step() {
 		if len(rows) == d.MaxRows {
 			return nil, fmt.Errorf("the statement returns more than %d rows; add a LIMIT, or raise max-rows in the class's configuration",
 				d.MaxRows)
 		}
+
 		values := make([]any, len(names))
 		row := make(map[string]any, len(names))
 		if err := stmt.Columns(values...); err != nil {
 			return nil, err
 		}
+
 		for i, name := range names {
 			if text, ok := values[i].(string); ok && !utf8.ValidString(text) {
 				return nil, fmt.Errorf("column %q holds text that is not valid UTF-8; CAST it AS BLOB", name)
@@ -130,5 +140,6 @@ func (d *database) readRows(stmt *sqlite3.Stmt) (rows []map[string]any, err erro
 		}
 		rows = append(rows, row)
 	}
+
 	return rows, stmt.Err()
 }

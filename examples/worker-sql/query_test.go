@@ -17,6 +17,7 @@ const endless = "WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c)
 
 func startWorker(t *testing.T, path, settings string) *workertest.Worker {
 	t.Helper()
+
 	w, err := workertest.Start(t.Context(), class, workertest.Options{Config: fmt.Sprintf(`{"path": %q, %s}`, path, settings)})
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ type Entry struct {
 	Builtin    bool
 	Path       string // executable path with symlinks resolved; "" for a built-in class
 	Problem    string // why the plugin is unusable; "" if it is usable
+
 	// Python is set for a worker class from a Python package or module. Builtin is then set
 	// too, because this program runs its workers.
 	Python *PythonClass
@@ -32,26 +33,35 @@ type Entry struct {
 type Catalog struct {
 	// Kind is the plugin kind, such as worker.
 	Kind string
+
 	// Builtins lists the names of the built-in classes.
 	Builtins []string
+
 	// Commands maps plugin names to explicitly configured executables.
 	Commands map[string]string
+
 	// Override is the set of plugins that may replace a built-in class of the same name.
 	Override map[string]bool
+
 	// HasChecksum is the set of plugins with a configured checksum.
 	HasChecksum map[string]bool
+
 	// NotInstalled maps each plugin in the lock file to the hint shown if its executable
 	// is missing.
 	NotInstalled map[string]string
+
 	// Places lists the plugin directories. A plugin in an earlier place shadows plugins
 	// of the same name in later ones.
 	Places []Place
+
 	// Versions maps plugin names to configured versions, which select among multiple
 	// files with the same name.
 	Versions map[string]string
+
 	// VersionOf returns the version of the named plugin's executable at path. It is
 	// required if Versions is set.
 	VersionOf func(name, path string) (string, error)
+
 	// FindInPython, if non-nil, looks up dotted names and names that are otherwise unknown.
 	// For an unknown name, it returns a *NotInPythonError.
 	FindInPython func(name string) (Entry, error)
@@ -72,13 +82,16 @@ func (c *Catalog) Resolve(name string) (Entry, error) {
 	if !pluginhandshake.ValidName(name) {
 		return Entry{}, c.invalidName(name)
 	}
+
 	e, err := c.find(name)
 	if !errors.Is(err, ErrNotFound) {
 		return e, err
 	}
+
 	if c.FindInPython == nil || c.NotInstalled[name] != "" { // a package must not stand in for a locked executable
 		return Entry{}, c.notFound(name, &NotInPythonError{})
 	}
+
 	e, err = c.FindInPython(name)
 	if inPython, ok := errors.AsType[*NotInPythonError](err); ok {
 		err = c.notFound(name, inPython)
@@ -101,6 +114,7 @@ func (c *Catalog) find(name string) (Entry, error) {
 		}
 		return c.externalEntry(name, cmd)
 	}
+
 	files, err := c.choose(name, builtin && !c.Override[name])
 	switch {
 	case err != nil:
@@ -118,6 +132,7 @@ func (c *Catalog) find(name string) (Entry, error) {
 	case builtin:
 		return Entry{Kind: c.Kind, Name: name, Builtin: true}, nil
 	}
+
 	return Entry{}, ErrNotFound
 }
 
@@ -128,6 +143,7 @@ func (c *Catalog) externalEntry(name, path string) (Entry, error) {
 	if !filepath.IsAbs(path) {
 		return e, fmt.Errorf("%s plugin %q: command %q is not an absolute path", c.Kind, name, path)
 	}
+
 	resolved, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return e, fmt.Errorf("%s plugin %q: %s does not exist; build the plugin there or fix the path",
@@ -137,6 +153,7 @@ func (c *Catalog) externalEntry(name, path string) (Entry, error) {
 		return e, fmt.Errorf("%s plugin %q: %s: %w", c.Kind, name, path, err)
 	}
 	e.Path = resolved
+
 	if err := c.checkFile(name, path); err != nil {
 		return e, fmt.Errorf("%s plugin %q: %w", c.Kind, name, err)
 	}
@@ -164,18 +181,22 @@ func (c *Catalog) notFound(name string, inPython *NotInPythonError) error {
 			return &notFoundError{fmt.Sprintf("no %s plugin %q: %s is misnamed; %s", c.Kind, name, e.Path, e.Problem)}
 		}
 	}
+
 	if advice := c.NotInstalled[name]; advice != "" {
 		return &notFoundError{fmt.Sprintf("%s plugin %q is not installed, but %s", c.Kind, name, advice)}
 	}
+
 	known := "; available"
 	hint := c.hint(name, inPython.Names)
 	if hint != "" { // the hint ends with a question mark
 		known = " Available"
 	}
+
 	searched := strings.Join(slices.Concat(c.Places...), ", ")
 	if inPython.Searched != "" {
 		searched += "; " + inPython.Searched
 	}
+
 	return &notFoundError{fmt.Sprintf("no %s plugin %q%s%s plugins: %s; searched for %s in %s",
 		c.Kind, name, hint, known, c.known(inPython.Names...), pluginhandshake.BinaryName(c.Kind, name), searched)}
 }
@@ -193,6 +214,7 @@ func (c *Catalog) hint(name string, others []string) string {
 			names = append(names, e.Name)
 		}
 	}
+
 	if near := suggest.Closest(name, names); near != "" {
 		return fmt.Sprintf(", did you mean %q?", near)
 	}
@@ -206,6 +228,7 @@ func (c *Catalog) known(others ...string) string {
 			names = append(names, e.Name)
 		}
 	}
+
 	slices.Sort(names)
 	return strings.Join(slices.Compact(names), ", ")
 }

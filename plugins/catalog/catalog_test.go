@@ -15,6 +15,7 @@ import (
 // put creates an executable with the given mode and returns its path with symlinks resolved.
 func put(t *testing.T, path string, mode os.FileMode) string {
 	t.Helper()
+
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -24,6 +25,7 @@ func put(t *testing.T, path string, mode os.FileMode) string {
 	if err := os.Chmod(path, mode); err != nil { // bypass the umask
 		t.Fatal(err)
 	}
+
 	resolved, err := filepath.EvalSymlinks(path)
 	if err != nil {
 		t.Fatal(err)
@@ -62,6 +64,7 @@ func TestFilesAreFoundByName(t *testing.T) {
 	first := put(t, file(a, "mycustom"), 0o755)
 	second := put(t, file(b, "other-2"), 0o500)
 	put(t, filepath.Join(a, "gdask-plugin-comm-fast"), 0o755)
+
 	c := workers(a, b, filepath.Join(a, "missing"))
 	for name, want := range map[string]string{"mycustom": first, "other-2": second} {
 		if e, err := c.Resolve(name); err != nil || e != (Entry{Kind: "worker", Name: name, Path: want}) {
@@ -80,10 +83,12 @@ func TestSymbolicLinksAreFollowed(t *testing.T) {
 	if err := os.Symlink(target, file(dir, "linked")); err != nil {
 		t.Fatal(err)
 	}
+
 	c := workers(dir)
 	if e, err := c.Resolve("linked"); err != nil || e.Path != target {
 		t.Errorf("%+v, %v", e, err)
 	}
+
 	put(t, target, 0o777)
 	if _, err := c.Resolve("linked"); err == nil || !strings.Contains(err.Error(), target+" is world-writable") {
 		t.Errorf("got %v", err)
@@ -99,11 +104,14 @@ func TestResolveErrorsSayWhatToDo(t *testing.T) {
 	put(t, file(dir, "twice"), 0o755)
 	put(t, file(twin, "twice"), 0o755)
 	put(t, file(dir, "mycustom"), 0o755)
+
 	if err := os.Mkdir(file(dir, "folder"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	c := workers(dir, twin)
 	c.Commands = map[string]string{"relative": "bin/x", "gone": "/does/not/exist", "subprocess": file(dir, "mycustom")}
+
 	for name, want := range map[string][]string{
 		"open":                     {"is world-writable", "chmod o-w"},
 		"plain":                    {"is not executable", "chmod +x"},
@@ -128,6 +136,7 @@ func TestResolveErrorsSayWhatToDo(t *testing.T) {
 			t.Errorf("%q was accepted", name)
 			continue
 		}
+
 		for _, w := range want {
 			if !strings.Contains(err.Error(), w) {
 				t.Errorf("%q: %q is missing in %v", name, w, err)
@@ -144,6 +153,7 @@ func TestAnExternalPluginReplacesABuiltinClassOnlyIfAllowed(t *testing.T) {
 	c.Override["threadpool"] = true
 	c.Override["subprocess"] = true
 	c.Commands["subprocess"] = named
+
 	for name, want := range map[string]string{"threadpool": found, "subprocess": named} {
 		if e, err := c.Resolve(name); err != nil || e.Path != want || e.Builtin {
 			t.Errorf("%s: %+v, %v", name, e, err)
@@ -160,6 +170,7 @@ func TestAConfiguredCommandCountsBeforeFiles(t *testing.T) {
 	put(t, file(b, "mycustom"), 0o755)
 	named := put(t, filepath.Join(a, "any-name"), 0o755)
 	c.Places = []Place{{a, b}}
+
 	c.Commands["mycustom"] = named
 	if e, err := c.Resolve("mycustom"); err != nil || e.Path != named {
 		t.Errorf("%+v, %v", e, err)
@@ -169,6 +180,7 @@ func TestAConfiguredCommandCountsBeforeFiles(t *testing.T) {
 func TestADirectoryThatIsNamedTwiceIsNoConflict(t *testing.T) {
 	dir := t.TempDir()
 	put(t, file(dir, "mycustom"), 0o755)
+
 	c := workers(dir, dir)
 	if _, err := c.Resolve("mycustom"); err != nil {
 		t.Error(err)
@@ -187,6 +199,7 @@ func TestListHasAllPluginsWithTheirProblems(t *testing.T) {
 	put(t, filepath.Join(dir, "README"), 0o755)
 	c := workers(dir)
 	c.Commands["mine"] = filepath.Join(dir, "README")
+
 	var names []string
 	problems := map[string]string{}
 	for _, e := range c.List() {
@@ -198,9 +211,11 @@ func TestListHasAllPluginsWithTheirProblems(t *testing.T) {
 			t.Errorf("%+v", e)
 		}
 	}
+
 	if want := []string{"Not_A_Name", "bad", "good", "mine", "subprocess", "threadpool", "threadpool"}; !slices.Equal(names, want) {
 		t.Errorf("listed are %q, want %q", names, want)
 	}
+
 	if len(problems) != 3 || !strings.Contains(problems["Not_A_Name"], "rename the file to gdask-plugin-worker-not-a-name") ||
 		!strings.Contains(problems["bad"], "world-writable") ||
 		!strings.Contains(problems["threadpool"], "replace the built-in") {
@@ -215,12 +230,14 @@ func TestInvalidNamesInTheConfigurationAreListedAsProblems(t *testing.T) {
 	c := workers(dir)
 	c.Commands["My_Class"] = path
 	c.Commands["Worker"] = path
+
 	for _, name := range []string{"unknown", "My_Class", "Worker"} {
 		if _, err := c.Resolve(name); err == nil ||
 			(!strings.Contains(err.Error(), "threadpool") && !strings.Contains(err.Error(), "lowercase")) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	for _, e := range c.List() {
 		if bad := e.Name == "My_Class" || e.Name == "Worker"; bad != (e.Problem != "") {
 			t.Errorf("listed as %+v", e)
@@ -244,6 +261,7 @@ func TestPlacesOfPluginsInTheirOrder(t *testing.T) {
 	if exe, err = filepath.EvalSymlinks(exe); err != nil {
 		t.Fatal(err)
 	}
+
 	beside := filepath.Join(filepath.Dir(exe), "plugins")
 	for _, tt := range []struct {
 		given            []string
@@ -269,6 +287,7 @@ func TestDirectoriesThatOthersCanChangeNeedAChecksum(t *testing.T) {
 	if err := os.Chmod(dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
+
 	c := workers(dir)
 	_, err := c.Resolve("mycustom")
 	for _, want := range []string{path, "run chmod o-w " + dir, "plugins.worker.mycustom.checksum"} {
@@ -276,9 +295,11 @@ func TestDirectoriesThatOthersCanChangeNeedAChecksum(t *testing.T) {
 			t.Errorf("%q is missing in %v", want, err)
 		}
 	}
+
 	if l := c.List(); err != nil && l[0].Problem != err.Error() {
 		t.Errorf("listed as %+v", l[0])
 	}
+
 	c.HasChecksum = map[string]bool{"mycustom": true}
 	if _, err := c.Resolve("mycustom"); (err == nil) != (runtime.GOOS == "linux") {
 		t.Error(err)
@@ -291,6 +312,7 @@ func TestFilesThatCannotBeUsedAreNoConflict(t *testing.T) {
 	own := put(t, file(dir, "mycustom"), 0o755)
 	put(t, file(foreign, "mycustom"), 0o777)
 	put(t, file(foreign, "threadpool"), 0o777)
+
 	c := workers(foreign, dir)
 	if e, err := c.Resolve("mycustom"); err != nil || e.Path != own {
 		t.Errorf("%+v, %v", e, err)
@@ -298,6 +320,7 @@ func TestFilesThatCannotBeUsedAreNoConflict(t *testing.T) {
 	if e, err := c.Resolve("threadpool"); err != nil || !e.Builtin {
 		t.Errorf("%+v, %v", e, err)
 	}
+
 	c.Override["threadpool"] = true
 	if _, err := c.Resolve("threadpool"); err == nil || !strings.Contains(err.Error(), "world-writable") {
 		t.Errorf("got %v", err)

@@ -42,10 +42,12 @@ func (c *Catalog) choose(name string, builtin bool) ([]string, error) {
 				unusable = append(unusable, path)
 			}
 		}
+
 		if len(usable) > 0 {
 			places, all = append(places, usable), append(all, usable...)
 		}
 	}
+
 	switch {
 	case len(all) == 0 && len(unusable) > 0 && !builtin:
 		return unusable[:1], nil // let the caller report what is wrong with it
@@ -54,6 +56,7 @@ func (c *Catalog) choose(name string, builtin bool) ([]string, error) {
 	case len(all) > 1 && c.Versions[name] != "":
 		return c.chooseVersion(name, places)
 	}
+
 	return places[0], nil
 }
 
@@ -74,10 +77,12 @@ func (c *Catalog) chooseVersion(name string, places [][]string) ([]string, error
 				others = append(others, fmt.Sprintf("%s (version %s)", path, version))
 			}
 		}
+
 		if len(fit) > 0 {
 			return fit, nil
 		}
 	}
+
 	return nil, fmt.Errorf("%s plugin %q: version %s is required, but found only %s; install that version or change plugins.%s.%s.version",
 		c.Kind, name, c.Versions[name], strings.Join(others, " and "), c.Kind, name)
 }

@@ -26,6 +26,7 @@ func executableDir() string {
 	if err != nil {
 		return ""
 	}
+
 	if resolved, err := filepath.EvalSymlinks(exe); err == nil {
 		exe = resolved
 	}
@@ -40,6 +41,7 @@ func (c *Catalog) checkFile(name, path string) error {
 	if err == nil {
 		return f.Close()
 	}
+
 	if f, withChecksum := process.OpenExecutable(path, true); withChecksum == nil { // only the directory is writable by others
 		_ = f.Close()
 		return fmt.Errorf("%w, or set plugins.%s.%s.checksum to sha256: followed by the file's sha256sum",
@@ -60,6 +62,7 @@ func DefaultPlaces(given []string, pluginPath, dataHome, home string) []Place {
 	case filepath.IsAbs(home):
 		installed = append(installed, filepath.Join(home, ".local/share/gdask/plugins"))
 	}
+
 	own := executableDir()
 	if own == "" {
 		return []Place{given, absoluteDirs(pluginPath), installed}

@@ -18,15 +18,18 @@ func (c *Catalog) List() []Entry {
 	for _, n := range c.Builtins {
 		out = append(out, Entry{Kind: c.Kind, Name: n, Builtin: true})
 	}
+
 	for name, path := range c.Commands {
 		out = append(out, c.listed(name, path))
 	}
+
 	prefix := pluginhandshake.BinaryPrefix(c.Kind)
 	for _, dir := range c.Directories() {
 		files, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			out = append(out, Entry{Kind: c.Kind, Name: "?", Path: dir, Problem: err.Error()})
 		}
+
 		for _, f := range files {
 			path := filepath.Join(dir, f.Name())
 			name, ok := strings.CutPrefix(strings.TrimSuffix(f.Name(), ".exe"), prefix)
@@ -39,6 +42,7 @@ func (c *Catalog) List() []Entry {
 			}
 		}
 	}
+
 	slices.SortStableFunc(out, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }
@@ -61,6 +65,7 @@ func (c *Catalog) listed(name, path string) Entry {
 	if err == nil {
 		used, err = c.find(name)
 	}
+
 	switch {
 	case !pluginhandshake.ValidName(name):
 		e.Problem = nameProblem(name, c.Kind)
@@ -72,6 +77,7 @@ func (c *Catalog) listed(name, path string) Entry {
 			e.Problem = fmt.Sprintf("not used: the configured version %s is provided by %s", version, used.Path)
 		}
 	}
+
 	return e
 }
 
@@ -100,6 +106,7 @@ func validNameFor(name string) string {
 	extension := regexp.MustCompile(`(~|\.[a-z0-9]+)$`)
 	notInNames := regexp.MustCompile(`[^a-z0-9]+`)
 	name = versionInName.ReplaceAllString(strings.ToLower(name), "")
+
 	name = strings.Trim(notInNames.ReplaceAllString(extension.ReplaceAllString(name, ""), "-"), "-")
 	if !pluginhandshake.ValidName(name) {
 		return ""
@@ -125,10 +132,12 @@ func (c *Catalog) UnknownKinds() []Entry {
 				kind = "?"
 				name = rest
 			}
+
 			out = append(out, Entry{Kind: kind, Name: name, Path: path, Problem: fmt.Sprintf(
 				"unknown plugin kind; valid kinds are %s; rename the file to gdask-plugin-KIND-NAME",
 				strings.Join(kinds, ", "))})
 		}
 	}
+
 	return out
 }

@@ -12,9 +12,11 @@ type PythonClass struct {
 	Target  string // dotted name, or the value of the entry point
 	Version string
 	Schema  json.RawMessage // JSON schema of its configuration, if known
+
 	// Dask is the import path of a subclass of Dask's worker. It is "" for a subclass of
 	// gdask.WorkerClass.
 	Dask string
+
 	// Directory is the working directory, if Dask needs it to import the class.
 	Directory string
 }

@@ -17,6 +17,7 @@ func TestPythonIsAskedOnlyForDottedAndUnknownNames(t *testing.T) {
 		}
 		return Entry{Name: name, Python: &PythonClass{}}, nil
 	}
+
 	for name, inPython := range map[string]bool{
 		"threadpool": false,
 		"locked":     false,
@@ -28,6 +29,7 @@ func TestPythonIsAskedOnlyForDottedAndUnknownNames(t *testing.T) {
 			t.Errorf("%s is %+v, and Python was asked for %q", name, e, asked)
 		}
 	}
+
 	_, err := c.Resolve("timd")
 	if !errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), `did you mean "timed"`) ||
 		!strings.HasSuffix(err.Error(), "no such entry point") {

@@ -25,6 +25,7 @@ import (
 const (
 	// callTimeout is the timeout for calls whose context has no deadline.
 	callTimeout = 30 * time.Second
+
 	// retryPause is the delay before retrying a call that did not reach the process.
 	retryPause = 50 * time.Millisecond
 )
@@ -63,9 +64,11 @@ func Start(ctx context.Context, s Settings) (*Manager, error) {
 	if s.Policy.Mode == "" {
 		s.Policy.Mode = supervise.Always
 	}
+
 	if s.Policy.MaxRestarts == 0 { // jobs cannot be cancelled without the manager
 		s.Policy.MaxRestarts = math.MaxInt
 	}
+
 	var err error
 	m.supervisor, err = supervise.Start(ctx, supervise.Settings{
 		Name:        fmt.Sprintf("cluster manager %q", s.Name),
@@ -85,6 +88,7 @@ func Start(ctx context.Context, s Settings) (*Manager, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return m, nil
 }
 
@@ -114,16 +118,19 @@ func call[T any](ctx context.Context, m *Manager, what string, f func(ctx contex
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 	}
+
 	for {
 		p, err := m.ready(ctx)
 		if err != nil {
 			var none T
 			return none, m.failure(what, err)
 		}
+
 		answer, err := f(ctx, clusterv1.NewClusterClient(p.Conn()))
 		if !processHasEnded(ctx, err) {
 			return answer, m.failure(what, err)
 		}
+
 		if wait.Sleep(ctx, retryPause) != nil { // give the supervisor time to notice the exit
 			return answer, m.failure(what, errors.Join(err, ctx.Err()))
 		}
@@ -136,6 +143,7 @@ func (m *Manager) ready(ctx context.Context) (*launch.Process, error) {
 	if err == nil {
 		return m.process.Load(), nil
 	}
+
 	if exit := m.lastExit.Load(); exit != nil {
 		err = fmt.Errorf("%w; %w", err, exit)
 	}
@@ -147,6 +155,7 @@ func (m *Manager) failure(what string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	s, ok := status.FromError(err)
 	switch {
 	case !ok:
@@ -159,6 +168,7 @@ func (m *Manager) failure(what string, err error) error {
 	case s.Code() == codes.Canceled:
 		return fmt.Errorf("cluster manager %s: %s: %w", m.name, what, context.Canceled)
 	}
+
 	return fmt.Errorf("cluster manager %s: %s: %s", m.name, what, s.Message())
 }
 
@@ -168,6 +178,7 @@ func (m *Manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	for _, j := range jobs {
 		r.Jobs = append(r.Jobs, clusterv1.NewJob(j))
 	}
+
 	_, err := call(ctx, m, "submit", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.SubmitResponse, error) {
 		return c.Submit(ctx, r)
 	})
@@ -182,11 +193,13 @@ func (m *Manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 	if err != nil {
 		return nil, err
 	}
+
 	jobs := make([]clustermanager.JobStatus, len(answer.Jobs))
 	for i, j := range answer.Jobs {
 		jobs[i] = j.Value()
 		jobs[i].Reason = oneLine(jobs[i].Reason)
 		jobs[i].Host = oneLine(jobs[i].Host)
+
 		switch jobs[i].State {
 		case clustermanager.Queued, clustermanager.Starting, clustermanager.Running, clustermanager.Ended:
 		default:
@@ -195,6 +208,7 @@ func (m *Manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 				clustermanager.Running, clustermanager.Ended)
 		}
 	}
+
 	return jobs, nil
 }
 
@@ -207,6 +221,7 @@ func oneLine(text string) string {
 	if len(text) > maxText {
 		text = text[:maxText] + "..."
 	}
+
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return ' '
@@ -254,18 +269,21 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 		if err != nil {
 			return m.failure("watch", err)
 		}
+
 		stream, err := clusterv1.NewClusterClient(p.Conn()).Watch(ctx, &clusterv1.WatchRequest{})
 		for err == nil {
 			if _, err = stream.Recv(); err == nil {
 				changed()
 			}
 		}
+
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if !processHasEnded(ctx, err) {
 			return m.failure("watch", err)
 		}
+
 		changed()
 		if wait.Sleep(ctx, retryPause) != nil {
 			return ctx.Err()

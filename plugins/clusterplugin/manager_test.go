@@ -16,6 +16,7 @@ func TestAClosedConnectionIsTheEndOfAProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client := clusterv1.NewClusterClient(conn)
 	ctx, cancel := context.WithCancel(t.Context())
 	if err := conn.Close(); err != nil {
@@ -24,6 +25,7 @@ func TestAClosedConnectionIsTheEndOfAProcess(t *testing.T) {
 	if _, err := client.List(ctx, &clusterv1.ListRequest{}); !processHasEnded(ctx, err) {
 		t.Errorf("the process still runs, although %v", err)
 	}
+
 	cancel()
 	if _, err := client.List(ctx, &clusterv1.ListRequest{}); processHasEnded(ctx, err) {
 		t.Errorf("the process has ended, although the caller has cancelled the call: %v", err)

@@ -11,10 +11,12 @@ import (
 // bytesOf returns the total number of bytes that a process has read and written.
 func bytesOf(t *testing.T, pid int) (total int) {
 	t.Helper()
+
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for line := range strings.SplitSeq(string(text), "\n") {
 		var n int
 		if _, err := fmt.Sscanf(line, "rchar: %d", &n); err == nil {
@@ -24,6 +26,7 @@ func bytesOf(t *testing.T, pid int) (total int) {
 			total += n
 		}
 	}
+
 	return total
 }
 
@@ -34,6 +37,7 @@ func TestThePluginDoesNotSeeTheBytesOfHandedOverConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
 	c := connect(t, p.transport, ln)
 	pid := p.pid(t)
 	before := bytesOf(t, pid)
@@ -42,6 +46,7 @@ func TestThePluginDoesNotSeeTheBytesOfHandedOverConnections(t *testing.T) {
 		_, _ = c.near.Write(make([]byte, size))
 		_ = c.near.Close()
 	}()
+
 	if n, err := io.Copy(io.Discard, c.far); err != nil || n != size {
 		t.Errorf("received %d bytes, %v", n, err)
 	}

@@ -46,6 +46,7 @@ func (p *Plugin) join(ctx context.Context) (supervise.Instance, error) {
 	if p.settings.Find != nil {
 		path = cmp.Or(p.settings.Find(ctx), path)
 	}
+
 	for {
 		i, err := p.joinAt(ctx, path)
 		switch {
@@ -61,6 +62,7 @@ func (p *Plugin) join(ctx context.Context) (supervise.Instance, error) {
 				Err:    fmt.Errorf("process serving %s: %w", path, err),
 			}
 		}
+
 		_ = wait.Sleep(ctx, retryPause) // the next attempt checks ctx
 	}
 }
@@ -77,6 +79,7 @@ func (p *Plugin) joinAt(ctx context.Context, path string) (*instance, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	i := &instance{socket: path, use: use, ended: make(chan struct{})}
 	frozen, err := i.check(ctx, p.settings.FrozenAfter)
 	if frozen != nil {
@@ -85,9 +88,11 @@ func (p *Plugin) joinAt(ctx context.Context, path string) (*instance, error) {
 			err = io.EOF
 		}
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, use.Close())
 	}
+
 	i.watcher.Go(i.watch)
 	return i, nil
 }
@@ -98,8 +103,10 @@ func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen
 	if c, ok := i.use.(*net.UnixConn); ok {
 		i.info.Pid, _ = serverPid(c) // without a PID, only ctx limits the wait
 	}
+
 	ctx, cancel := supervise.WithIdleTimeout(ctx, joinTimeout, i.Pid)
 	defer cancel()
+
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		frozen = supervise.WaitFrozen(ctx, i, frozenAfter)
@@ -107,6 +114,7 @@ func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen
 			cancel()
 		}
 	})
+
 	info, err := pluginsocket.Check(ctx, i.socket)
 	cancel()
 	watcher.Wait()
@@ -125,15 +133,19 @@ func (p *Plugin) startProcess(ctx context.Context) (_ supervise.Instance, err er
 			child.Close()
 		}
 	}()
+
 	ctx, cancel := supervise.WithIdleTimeout(ctx, startTimeout, child.Pid)
 	defer cancel()
+
 	if _, err := commv1.NewCommClient(child.Conn()).Serve(ctx, &commv1.ServeRequest{Socket: p.settings.Socket}); err != nil {
 		return nil, child.StartFailed(ctx, process.ReasonStart, err)
 	}
+
 	use, err := pluginsocket.Use(ctx, p.settings.Socket)
 	if err != nil {
 		return nil, child.StartFailed(ctx, process.ReasonStart, err)
 	}
+
 	i := &instance{
 		socket: p.settings.Socket,
 		info:   pluginsocket.Info{Name: p.settings.Name, Pid: child.Pid()},
@@ -197,20 +209,24 @@ func (i *instance) Shutdown(ctx context.Context, _ time.Duration, _ string) erro
 		i.end(true)
 		return nil
 	}
+
 	i.child.CloseLifeline()
 	timeout := time.NewTimer(leaveTimeout)
 	defer timeout.Stop()
+
 	select {
 	case <-i.child.Done():
 		return nil
 	case <-timeout.C:
 	}
+
 	if _, err := pluginsocket.Check(ctx, i.socket); err != nil { // it is exiting, or was too busy until now
 		if supervise.AwaitExit(ctx, i, leaveTimeout) {
 			return nil
 		}
 		return err
 	}
+
 	i.end(true)
 	return nil
 }
@@ -231,11 +247,13 @@ func (i *instance) Close() {
 			_ = killServer(context.Background(), i.socket)
 		}
 	}
+
 	_ = i.use.Close()
 	if i.child == nil {
 		i.watcher.Wait()
 		return
 	}
+
 	if i.left {
 		go func() { // reap the child, however long others keep using it
 			<-i.child.Done()
@@ -244,5 +262,6 @@ func (i *instance) Close() {
 	} else {
 		i.child.Close()
 	}
+
 	i.watcher.Wait()
 }

@@ -17,6 +17,7 @@ func killServer(ctx context.Context, path string) error {
 		return err
 	}
 	defer func() { _ = c.Close() }()
+
 	pid, err := serverPid(c)
 	if err != nil {
 		return err

@@ -117,20 +117,25 @@ func runProgram(dir string) {
 // otherProgram starts another program and returns its process and its plugin's process ID.
 func otherProgram(t *testing.T, dir string) (program *os.Process, plugin int) {
 	t.Helper()
+
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Close()
+
 	program, err = os.StartProcess("/proc/self/exe", []string{"program"}, &os.ProcAttr{
 		Env:   append(os.Environ(), programEnv+"="+dir),
 		Files: []*os.File{nil, w, os.Stderr},
 	})
+
 	_ = w.Close()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { kill(program) })
+
 	if _, err := fmt.Fscan(bufio.NewReader(r), &plugin); err != nil {
 		t.Fatal(err)
 	}
@@ -146,14 +151,17 @@ func kill(p *os.Process) {
 // thread could still respond.
 func freeze(t *testing.T, pid int) {
 	t.Helper()
+
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
+
 	testprofile.Eventually(t, "the stop of the process", func() bool {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		return !slices.ContainsFunc(threads, func(path string) bool {
 			stat, err := os.ReadFile(path)
 			return err == nil && !strings.Contains(string(stat), ") T ")
@@ -165,6 +173,7 @@ func freeze(t *testing.T, pid int) {
 // finishes.
 func userDir(t *testing.T) string {
 	t.Helper()
+
 	dir, err := os.MkdirTemp("/tmp", "gc") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)

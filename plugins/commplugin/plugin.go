@@ -47,6 +47,7 @@ const otherTimeout = 2 * time.Second
 type Settings struct {
 	Name   string // address scheme
 	Socket string // path that the plugin process listens on
+
 	// Find locates a process started by another program. If nil, only Socket is used.
 	Find        func(ctx context.Context) (path string)
 	Spec        launch.Spec      // launch spec; the process gets its own directory
@@ -87,10 +88,12 @@ func (p *Plugin) Connect(ctx context.Context) (*net.UnixConn, error) {
 		if err := p.awaitReady(ctx); err != nil {
 			return nil, err
 		}
+
 		c, err := pluginsocket.DialSocket(ctx, p.Socket())
 		if err == nil {
 			return c, nil
 		}
+
 		if wait.Sleep(ctx, retryPause) != nil { // the process just exited; give the supervisor time to notice
 			return nil, fmt.Errorf("comm: cannot connect to the process for plugin %s: %w",
 				p.settings.Name, errors.Join(err, ctx.Err()))
@@ -102,6 +105,7 @@ func (p *Plugin) Connect(ctx context.Context) (*net.UnixConn, error) {
 func (p *Plugin) Socket() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if s := p.start; s != nil && s.supervisor != nil {
 		if path := s.supervisor.Snapshot().Address; path != "" {
 			return path
@@ -116,14 +120,17 @@ func (p *Plugin) awaitReady(ctx context.Context) error {
 	if err != nil {
 		return &comm.FatalError{Err: fmt.Errorf("comm: plugin %s: %w", p.settings.Name, err)}
 	}
+
 	select {
 	case <-s.done:
 	case <-ctx.Done():
 		return fmt.Errorf("comm: plugin %s has not started yet: %w", p.settings.Name, ctx.Err())
 	}
+
 	if s.err != nil {
 		return &comm.FatalError{Err: s.err}
 	}
+
 	err = s.supervisor.AwaitReady(ctx)
 	if errors.Is(err, supervise.ErrEnded) {
 		return &comm.FatalError{Err: err}
@@ -136,9 +143,11 @@ func (p *Plugin) awaitReady(ctx context.Context) error {
 func (p *Plugin) begin() (*start, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed {
 		return nil, errClosed
 	}
+
 	if s := p.start; s != nil {
 		select {
 		case <-s.done:
@@ -149,12 +158,15 @@ func (p *Plugin) begin() (*start, error) {
 			return s, nil
 		}
 	}
+
 	s := &start{done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
 	p.start = s
+
 	p.started.Go(func() {
 		defer cancel()
+
 		supervisor, err := supervise.Start(ctx, supervise.Settings{
 			Name:        fmt.Sprintf("comm plugin %q", p.settings.Name),
 			Launch:      p.launch,
@@ -162,12 +174,14 @@ func (p *Plugin) begin() (*start, error) {
 			FrozenAfter: p.settings.FrozenAfter,
 			Logger:      p.settings.Logger,
 		})
+
 		p.mu.Lock()
 		s.supervisor = supervisor
 		s.err = err
 		p.mu.Unlock()
 		close(s.done)
 	})
+
 	return s, nil
 }
 
@@ -178,14 +192,17 @@ func (p *Plugin) Close(ctx context.Context) error {
 	p.closed = true
 	s := p.start
 	p.mu.Unlock()
+
 	if s == nil {
 		return nil
 	}
+
 	s.cancel()
 	p.started.Wait()
 	if s.supervisor == nil {
 		return nil
 	}
+
 	err := s.supervisor.Stop(ctx, "the program using it is shutting down")
 	_ = os.Remove(filepath.Dir(p.settings.Socket)) // fails if other sockets remain
 	return err
@@ -200,6 +217,7 @@ func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
 	if i != nil || err != nil {
 		return i, err
 	}
+
 	unlock, err := lockeddir.Lock(ctx, p.settings.Socket+".lock")
 	if err != nil {
 		return nil, &process.StartError{
@@ -209,9 +227,11 @@ func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
 		}
 	}
 	defer unlock()
+
 	if i, err := p.join(ctx); i != nil || err != nil { // another program got there first
 		return i, err
 	}
+
 	p.joinedOther = false
 	return p.startProcess(ctx)
 }
@@ -221,6 +241,7 @@ func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
 func (p *Plugin) awaitOther(ctx context.Context) (supervise.Instance, error) {
 	timeout := time.NewTimer(otherTimeout)
 	defer timeout.Stop()
+
 	for {
 		select {
 		case <-time.After(retryPause):
@@ -229,6 +250,7 @@ func (p *Plugin) awaitOther(ctx context.Context) (supervise.Instance, error) {
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
+
 		if i, err := p.join(ctx); i != nil || err != nil {
 			return i, err
 		}

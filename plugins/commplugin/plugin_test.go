@@ -37,6 +37,7 @@ func (p *program) close(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
+
 	if err := p.Close(ctx); err != nil {
 		t.Error(err)
 	}
@@ -45,9 +46,11 @@ func (p *program) close(t *testing.T) {
 // pid returns the ID of the plugin process that currently serves the program.
 func (p *program) pid(t *testing.T) int {
 	t.Helper()
+
 	if _, err := p.transport.Resolve(t.Context(), "127.0.0.1:1"); err != nil {
 		t.Fatal(err)
 	}
+
 	info, err := pluginsocket.Check(t.Context(), p.Socket())
 	if err != nil {
 		t.Fatal(err)
@@ -76,15 +79,18 @@ func TestProgramsShareAProcess(t *testing.T) {
 	if second.pid(t) != pid {
 		t.Error("each program has a process of its own")
 	}
+
 	for path, want := range map[string]os.FileMode{first.Socket(): 0o600, filepath.Dir(first.Socket()): 0o700} {
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != want {
 			t.Errorf("%s has mode %v, %v; want %v", path, info.Mode(), err, want)
 		}
 	}
+
 	first.close(t)
 	if second.pid(t) != pid {
 		t.Error("the process has ended with the program that had started it")
 	}
+
 	second.close(t)
 	awaitEnd(t, pid)
 	if _, err := second.transport.Dial(t.Context(), "127.0.0.1:1"); !errors.Is(err, errClosed) {
@@ -100,6 +106,7 @@ func TestManyProgramsStartOneProcess(t *testing.T) {
 		p := newProgram(t, dir, nil)
 		go func() { pids <- p.pid(t) }()
 	}
+
 	first := <-pids
 	for range n - 1 {
 		if pid := <-pids; pid != first {
@@ -113,6 +120,7 @@ func TestAProgramStartsWhileTheLastOneLeaves(t *testing.T) {
 	dir := userDir(t)
 	last := newProgram(t, dir, nil)
 	last.pid(t)
+
 	for range 30 {
 		next := newProgram(t, dir, nil)
 		left := make(chan struct{})
@@ -120,6 +128,7 @@ func TestAProgramStartsWhileTheLastOneLeaves(t *testing.T) {
 			last.close(t)
 			close(left)
 		}()
+
 		next.pid(t)
 		<-left
 		last = next
@@ -131,8 +140,10 @@ type connection struct{ near, far net.Conn }
 
 func connect(t *testing.T, transport comm.Transport, ln net.Listener) connection {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
+
 	accepted := make(chan net.Conn, 1)
 	go func() {
 		c, err := ln.Accept()
@@ -141,6 +152,7 @@ func connect(t *testing.T, transport comm.Transport, ln net.Listener) connection
 		}
 		accepted <- c
 	}()
+
 	var near net.Conn
 	for { // retry like comm.Set, since the listener may not be back yet
 		var err error
@@ -150,8 +162,10 @@ func connect(t *testing.T, transport comm.Transport, ln net.Listener) connection
 			t.Fatal(err)
 		}
 	}
+
 	c := connection{near, <-accepted}
 	t.Cleanup(func() { _, _ = c.near.Close(), c.far.Close() })
+
 	c.check(t)
 	return c
 }
@@ -159,11 +173,13 @@ func connect(t *testing.T, transport comm.Transport, ln net.Listener) connection
 // check sends a byte in each direction.
 func (c connection) check(t *testing.T) {
 	t.Helper()
+
 	for _, way := range [][2]net.Conn{{c.near, c.far}, {c.far, c.near}} {
 		b := make([]byte, 1)
 		if _, err := way[0].Write([]byte{7}); err != nil {
 			t.Error(err)
 		}
+
 		_ = way[1].SetReadDeadline(time.Now().Add(limit))
 		if _, err := way[1].Read(b); err != nil || b[0] != 7 {
 			t.Errorf("read %v, %v", b, err)
@@ -183,12 +199,15 @@ func TestConnectionsOutliveTheProcess(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer ln.Close()
+
 			before := connect(t, other.transport, ln)
 			if _, ok := before.near.(*net.TCPConn); !ok {
 				t.Errorf("the connection is a %T", before.near)
 			}
+
 			end(t, pid)
 			connect(t, other.transport, ln)
+
 			before.check(t)
 			if next := owner.pid(t); next == pid || next != other.pid(t) {
 				t.Errorf("the next process is %d for one program and %d for the other; the last one was %d",
@@ -205,6 +224,7 @@ func TestRelayedConnectionsKeepTheProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := connect(t, p.transport, ln)
 	if c.near.RemoteAddr().String() != ln.Addr().String() || c.near.LocalAddr().String() != c.far.RemoteAddr().String() {
 		t.Errorf("a connection from %v to %v is one from %v to %v",
@@ -213,9 +233,11 @@ func TestRelayedConnectionsKeepTheProcess(t *testing.T) {
 	if uid, err := peeruid.OfTCP(c.far); err != nil || uid != os.Getuid() {
 		t.Errorf("the peer is user %d, %v", uid, err)
 	}
+
 	_ = ln.Close()
 	p.close(t)
 	c.check(t)
+
 	_, _ = c.near.Close(), c.far.Close()
 	awaitEnd(t, pid)
 }
@@ -227,10 +249,12 @@ func TestAnotherProgramTakesOver(t *testing.T) {
 	if p.pid(t) != pid {
 		t.Fatal("the program has not joined the process")
 	}
+
 	kill(owner)
 	if p.pid(t) != pid {
 		t.Error("the process has ended with its program")
 	}
+
 	killPlugin(t, pid)
 	testprofile.Eventually(t, "the start of another process", func() bool {
 		info, err := pluginsocket.Check(t.Context(), p.Socket())
@@ -243,10 +267,12 @@ func TestAProgramWithoutSettingsKeepsThoseOfAnotherOne(t *testing.T) {
 	configured, other := newProgram(t, dir, nil), newProgram(t, dir, nil)
 	other.settings.Socket += "2" // where its own process would listen
 	other.settings.Find = func(context.Context) string { return configured.Socket() }
+
 	pid := configured.pid(t)
 	if other.pid(t) != pid {
 		t.Fatal("the program has not joined the process")
 	}
+
 	killPlugin(t, pid)
 	awaitEnd(t, pid)
 	if configured.pid(t) != other.pid(t) {
@@ -261,6 +287,7 @@ func TestNothingStaysWhenEverybodyIsKilled(t *testing.T) {
 	if same != pid {
 		t.Error("each program has a process of its own")
 	}
+
 	kill(owner)
 	kill(other)
 	awaitEnd(t, pid)
@@ -273,8 +300,10 @@ func TestAFrozenProcessIsReplacedWhenItsProgramIsFrozenToo(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	owner, pid := otherProgram(t, dir)
 	freeze(t, owner.Pid)
+
 	freeze(t, pid)
 	if next := newProgram(t, dir, nil).pid(t); next == pid {
 		t.Error("the frozen process is still used")

@@ -14,11 +14,13 @@ func serverPid(c *net.UnixConn) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	var peer *unix.Ucred
 	var peerErr error
 	err = raw.Control(func(fd uintptr) {
 		peer, peerErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	})
+
 	if err = errors.Join(err, peerErr); err != nil {
 		return 0, err
 	}

@@ -15,10 +15,12 @@ func written(text string, yaml any) unquoted.Value { return unquoted.Value{Text:
 
 func encoded(t *testing.T, v any, schema string) string {
 	t.Helper()
+
 	text, err := Encode(map[string]any{"v": v}, []byte(`{"type": "object", "properties": {"v": `+schema+`}}`))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(text, &object); err != nil {
 		t.Fatal(err)
@@ -29,6 +31,7 @@ func encoded(t *testing.T, v any, schema string) string {
 func TestAValueGetsTheTypeThatTheSchemaWants(t *testing.T) {
 	version := written("3.10", 3.1)
 	octal := written("007", 7)
+
 	thousand := written("1e3", 1000.0)
 	no := written("no", false)
 	const text, whole, number = `{"type": "string"}`, `{"type": "integer"}`, `{"type": "number"}`
@@ -106,6 +109,7 @@ func TestDurationsOfProgramsReachPluginsWithTheirUnit(t *testing.T) {
 		Since time.Time     `json:"since,omitzero"`
 		Name  string
 	}
+
 	for _, c := range []struct {
 		v    any
 		want string
@@ -122,6 +126,7 @@ func TestDurationsOfProgramsReachPluginsWithTheirUnit(t *testing.T) {
 			t.Errorf("%v is %s, want %s", c.v, got, c.want)
 		}
 	}
+
 	if _, err := Encode(map[string]any{"f": func() {}}, nil); err == nil {
 		t.Error("a function is a configuration")
 	}
@@ -138,14 +143,17 @@ func TestTextsSurviveJSON(t *testing.T) {
 		"none":     written("null", nil),
 		"variable": written("[3.10]", []any{written("3.10", 3.1)}),
 	}
+
 	text, err := json.Marshal(Written(config))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	v, err := decode(text)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	version := written("3.10", json.Number("3.1"))
 	want := map[string]any{
 		"version":  version,

@@ -31,20 +31,24 @@ func convert(v any, s schema, isItem bool) any {
 	default:
 		v = convertScalar(v, s, isItem)
 	}
+
 	for _, part := range s.all("allOf") {
 		v = convert(v, part, isItem)
 	}
+
 	alternatives := append(s.all("anyOf"), s.all("oneOf")...)
 	for _, a := range alternatives { // prefer alternatives that accept the YAML interpretation
 		if a.accepts(v) {
 			return convert(v, a, isItem)
 		}
 	}
+
 	for _, a := range alternatives {
 		if converted := convert(v, a, isItem); a.accepts(converted) {
 			return converted
 		}
 	}
+
 	return v
 }
 
@@ -75,6 +79,7 @@ func convertScalar(v any, s schema, isItem bool) any {
 	if len(types) == 0 || (isNull(v) && (!isItem || slices.Contains(types, "null"))) { // null selects the default
 		return v
 	}
+
 	var similar any // has the right type but is not in the enum
 	for _, form := range forms(v) {
 		if !hasType(form, types) {
@@ -83,10 +88,12 @@ func convertScalar(v any, s schema, isItem bool) any {
 		if s.lists(form) {
 			return form
 		}
+
 		if similar == nil {
 			similar = form
 		}
 	}
+
 	switch u, _ := v.(unquoted.Value); {
 	case similar != nil:
 		return similar
@@ -95,6 +102,7 @@ func convertScalar(v any, s schema, isItem bool) any {
 	case slices.Contains(types, "array"):
 		return convertList(elements(v), s)
 	}
+
 	return forms(v)[0]
 }
 
@@ -135,6 +143,7 @@ func number(text string) []any {
 	if json.Valid([]byte(text)) && strings.ContainsAny(text[:1], "-0123456789") { // preserve all digits
 		return []any{json.Number(text)}
 	}
+
 	if f, err := units.ParseNumber(text); err == nil {
 		if encoded, err := json.Marshal(f); err == nil { // fails for infinity, which JSON cannot represent
 			return []any{json.Number(encoded)}
@@ -160,6 +169,7 @@ func elements(v any) []any {
 	if !ok {
 		return []any{v}
 	}
+
 	list := []any{}
 	for part := range strings.SplitSeq(text, ",") {
 		if text != "" {

@@ -19,6 +19,7 @@ func Encode(config map[string]any, schema []byte) ([]byte, error) {
 	if len(config) == 0 {
 		return nil, nil
 	}
+
 	value, err := plain(config)
 	if err != nil {
 		return nil, err
@@ -50,6 +51,7 @@ func plain(v any) (any, error) {
 	case json.Marshaler, encoding.TextMarshaler:
 		return viaJSON(v)
 	}
+
 	r := reflect.ValueOf(v)
 	switch r.Kind() {
 	case reflect.Pointer:
@@ -57,10 +59,12 @@ func plain(v any) (any, error) {
 			return nil, nil
 		}
 		return plain(r.Elem().Interface())
+
 	case reflect.Slice, reflect.Array:
 		if r.Type().Elem().Kind() == reflect.Uint8 {
 			return viaJSON(v) // as base64
 		}
+
 		list := make([]any, r.Len())
 		for i := range list {
 			var err error
@@ -69,10 +73,12 @@ func plain(v any) (any, error) {
 			}
 		}
 		return list, nil
+
 	case reflect.Map:
 		if r.Type().Key().Kind() != reflect.String {
 			return viaJSON(v)
 		}
+
 		object := make(map[string]any, r.Len())
 		for name, item := range r.Seq2() {
 			value, err := plain(item.Interface())
@@ -82,10 +88,12 @@ func plain(v any) (any, error) {
 			object[name.String()] = value
 		}
 		return object, nil
+
 	case reflect.Struct:
 		object := map[string]any{}
 		return object, addFields(object, r)
 	}
+
 	return viaJSON(v)
 }
 
@@ -99,17 +107,21 @@ func addFields(object map[string]any, r reflect.Value) error {
 			}
 			continue
 		}
+
 		if !f.IsExported() || name == "-" || (strings.Contains(options, "omit") && value.IsZero()) {
 			continue
 		}
+
 		if name == "" {
 			name = f.Name
 		}
+
 		var err error
 		if object[name], err = plain(value.Interface()); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -12,8 +12,10 @@ func Merge(base, over map[string]any) map[string]any {
 	if len(over) == 0 {
 		return base
 	}
+
 	out := make(map[string]any, len(base)+len(over))
 	maps.Copy(out, base)
+
 	spelled := byFoldedKey(base)
 	for name, v := range over {
 		if _, exact := base[name]; !exact {
@@ -22,12 +24,14 @@ func Merge(base, over map[string]any) map[string]any {
 				name = old
 			}
 		}
+
 		below, above := mappingOf(base[name]), mappingOf(v)
 		if below != nil && above != nil {
 			v = Merge(below, above)
 		}
 		out[name] = v
 	}
+
 	return out
 }
 

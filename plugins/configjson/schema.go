@@ -50,6 +50,7 @@ func (s schema) types() []string {
 		}
 		return types
 	}
+
 	var types []string
 	for _, v := range s.values() {
 		types = append(types, typeOf(v))
@@ -85,6 +86,7 @@ func (s schema) spelling(name string, object map[string]any) string {
 	if _, exact := properties[name]; exact || s.pattern(name) != nil || asSchema(s["additionalProperties"]) != nil {
 		return name
 	}
+
 	found := name
 	for property := range properties {
 		if _, there := object[property]; there || !SameKey(property, name) {
@@ -95,6 +97,7 @@ func (s schema) spelling(name string, object map[string]any) string {
 		}
 		found = property
 	}
+
 	return found
 }
 
@@ -131,6 +134,7 @@ func (s schema) item(i int) schema {
 	if i < len(first) {
 		return first[i]
 	}
+
 	if rest := asSchema(s["additionalItems"]); rest != nil {
 		return rest
 	}
@@ -143,16 +147,19 @@ func (s schema) accepts(v any) bool {
 	if types := s.types(); (len(types) > 0 && !hasType(v, types)) || !s.lists(v) {
 		return false
 	}
+
 	switch x := v.(type) {
 	case map[string]any:
 		if !s.acceptsNames(x) {
 			return false
 		}
+
 		for name := range x {
 			if p, _ := s.property(name); !p.accepts(x[name]) {
 				return false
 			}
 		}
+
 	case []any:
 		for i := range x {
 			if !s.item(i).accepts(x[i]) {
@@ -160,6 +167,7 @@ func (s schema) accepts(v any) bool {
 			}
 		}
 	}
+
 	accepted := func(part schema) bool { return part.accepts(v) }
 	alternatives := append(s.all("anyOf"), s.all("oneOf")...)
 	return !slices.ContainsFunc(s.all("allOf"), func(part schema) bool { return !part.accepts(v) }) &&
@@ -174,9 +182,11 @@ func (s schema) acceptsNames(object map[string]any) bool {
 			return false
 		}
 	}
+
 	if open, ok := s["additionalProperties"].(bool); !ok || open {
 		return true
 	}
+
 	for name := range object {
 		if _, known := asSchema(s["properties"])[name]; !known && s.pattern(name) == nil {
 			return false
@@ -211,8 +221,10 @@ func typeOf(v any) string {
 			}
 		}
 	}
+
 	if strings.ContainsAny(jsonText(v), ".eE") {
 		return "number"
 	}
+
 	return "integer"
 }

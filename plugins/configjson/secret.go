@@ -56,6 +56,7 @@ func ReadFile(path string) (string, error) {
 	} else if err != nil {
 		return "", fmt.Errorf("cannot read %s: %w", path, errors.Unwrap(err))
 	}
+
 	text, found := strings.CutSuffix(string(data), "\n")
 	if found {
 		text = strings.TrimSuffix(text, "\r")
@@ -110,6 +111,7 @@ func WithoutSecrets(config map[string]any) map[string]any {
 		found = true
 		return Secret{}
 	}).(map[string]any)
+
 	if !found {
 		return config
 	}
@@ -137,6 +139,7 @@ func NewRedactor(configs ...map[string]any) Redactor {
 			}
 		}
 	}
+
 	slices.SortFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // one secret may start with another
 	var pairs []string
 	for _, form := range forms {
@@ -144,9 +147,11 @@ func NewRedactor(configs ...map[string]any) Redactor {
 			pairs = append(pairs, form, secrets.Redacted)
 		}
 	}
+
 	if pairs == nil {
 		return Redactor{}
 	}
+
 	return Redactor{strings.NewReplacer(append([]string{secrets.Redacted, secrets.Redacted}, pairs...)...)} // text may pass through twice
 }
 
@@ -176,6 +181,7 @@ func (r Redactor) Lines(lines []string) []string {
 	if r.IsZero() {
 		return lines
 	}
+
 	lines = slices.Clone(lines)
 	for i := range lines {
 		lines[i] = r.Text(lines[i])

@@ -15,10 +15,12 @@ func TestSecretsSurviveOnlyTheEncodingForJobs(t *testing.T) {
 	if all := fmt.Sprintf("%s %v %#v", plainText, config, config); err != nil || strings.Contains(all, "hunter2") {
 		t.Errorf("%s, %v", all, err)
 	}
+
 	sent, err := viaJSON(Written(config))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	received, _ := Read(sent).(map[string]any)
 	if got, err := Encode(received, nil); string(got) != `{"env":{"KEY":"hunter2"}}` || NewRedactor(received).IsZero() {
 		t.Errorf("the job got %s, %v", got, err)
@@ -35,6 +37,7 @@ func TestRedactor(t *testing.T) {
 		"c": secretOf("red"),
 		"d": secretOf(""),
 	})
+
 	for text, want := range map[string]string{
 		`p@ss'"w "p@ss'\"w" 'p@ss\'"w' p%40ss%27%22w`: `<redacted> "<redacted>" '<redacted>' <redacted>`,
 		"{ private line }":                            "{ <redacted> }",

@@ -42,6 +42,7 @@ func losesTexts(v any) bool {
 	case []any:
 		return slices.ContainsFunc(x, losesTexts)
 	}
+
 	return false
 }
 
@@ -60,6 +61,7 @@ func write(v any) any {
 	case []any:
 		return eachIn(x, write)
 	}
+
 	return v
 }
 
@@ -76,11 +78,14 @@ func Read(v any) any {
 		if problem, ok := x[problemName].(string); ok {
 			return NewSecret(func() (string, error) { return "", errors.New(problem) })
 		}
+
 		object, _ := x[mappingName].(map[string]any)
 		return eachOf(object, Read)
+
 	case []any:
 		return eachIn(x, Read)
 	}
+
 	return v
 }
 

@@ -36,6 +36,7 @@ func (r *Reader) Call(ctx context.Context, m wire.Msg) (wire.Opaque, error) {
 	if err != nil {
 		return wire.Opaque{}, fmt.Errorf("graph reader: %w", err)
 	}
+
 	p, err := r.process(ctx)
 	if err != nil {
 		return wire.Opaque{}, err
@@ -48,6 +49,7 @@ func (r *Reader) callProcess(ctx context.Context, p *readerProcess, op string, f
 	if err != nil {
 		return wire.Opaque{}, err
 	}
+
 	answer, err := calls.call(ctx, frames)
 	switch {
 	case err == nil:
@@ -56,6 +58,7 @@ func (r *Reader) callProcess(ctx context.Context, p *readerProcess, op string, f
 		r.killIfBlocked(p) //nolint:contextcheck // ctx is done, and Close also stops the process
 		return wire.Opaque{}, fmt.Errorf("%s in the scheduler's Python process: %w", op, context.Cause(ctx))
 	}
+
 	supervise.AwaitExit(ctx, p, exitDelay)
 	return wire.Opaque{}, fmt.Errorf("%s in the scheduler's Python process: %w", op, p.explain(err))
 }
@@ -74,14 +77,17 @@ func (r *Reader) killIfBlocked(p *readerProcess) {
 func (r *Reader) awaitPing(p *readerProcess, calls *callStream) {
 	ctx, cancel := context.WithTimeout(r.ctx, r.settings.BlockedTimeout)
 	defer cancel()
+
 	ping, err := wire.NewRequest("ping")
 	if err != nil {
 		return
 	}
+
 	frames, err := wire.EncodeFrames(ping)
 	if err != nil {
 		return
 	}
+
 	if _, err = calls.call(ctx, frames); err != nil && ctx.Err() != nil && r.ctx.Err() == nil {
 		r.settings.Logger.Warn("restarting the scheduler's Python process because abandoned client code is blocking it",
 			"pid", p.Pid(), "blocked for", r.settings.BlockedTimeout)
@@ -93,12 +99,15 @@ func (r *Reader) awaitPing(p *readerProcess, calls *callStream) {
 func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 	p.connecting.Lock()
 	defer p.connecting.Unlock()
+
 	if p.calls != nil {
 		return p.calls, nil
 	}
+
 	r.mu.Lock()
 	answer := r.answer
 	r.mu.Unlock()
+
 	ctx, cancel := context.WithCancel(r.ctx)
 	stream, err := graphv1.NewSchedulerClient(p.Conn()).Connect(ctx,
 		grpc.MaxCallRecvMsgSize(maxPart), grpc.MaxCallSendMsgSize(maxPart))
@@ -106,6 +115,7 @@ func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 		cancel()
 		return nil, fmt.Errorf("graph reader: %w", err)
 	}
+
 	calls := &callStream{
 		ctx:     ctx,
 		stream:  stream,
@@ -113,6 +123,7 @@ func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 		waiting: map[int64]chan [][]byte{},
 		done:    make(chan struct{}),
 	}
+
 	err = r.runInBackground(func() {
 		defer cancel()
 		var guard sync.WaitGroup
@@ -125,6 +136,7 @@ func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 		cancel()
 		return nil, err
 	}
+
 	p.calls = calls
 	return calls, nil
 }
@@ -149,6 +161,7 @@ var errNoScheduler = errors.New("this process has no scheduler")
 // call sends a call and waits for its response.
 func (s *callStream) call(ctx context.Context, frames [][]byte) ([][]byte, error) {
 	answer := make(chan [][]byte, 1)
+
 	s.mu.Lock()
 	s.last++
 	number := s.last
@@ -159,9 +172,11 @@ func (s *callStream) call(ctx context.Context, frames [][]byte) ([][]byte, error
 		delete(s.waiting, number)
 		s.mu.Unlock()
 	}()
+
 	if err := s.send(number, false, frames); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
+
 	select { // after io.EOF, receive reports the cause
 	case got := <-answer:
 		return got, nil
@@ -196,6 +211,7 @@ func (s *callStream) receive() {
 		if err == nil {
 			m, err = begun.add(m)
 		}
+
 		if err != nil {
 			if errors.Is(err, io.EOF) {
 				err = errors.New("process is shutting down")
@@ -205,6 +221,7 @@ func (s *callStream) receive() {
 			s.answered.Wait()
 			return
 		}
+
 		if m == nil { // the message is incomplete
 			continue
 		}
@@ -212,10 +229,12 @@ func (s *callStream) receive() {
 			s.answered.Go(func() { s.answerCall(m) })
 			continue
 		}
+
 		s.mu.Lock()
 		answer := s.waiting[m.Call]
 		delete(s.waiting, m.Call)
 		s.mu.Unlock()
+
 		if answer != nil { // nil if the caller gave up
 			answer <- m.Frames
 		}
@@ -233,6 +252,7 @@ func (s *callStream) answerCall(m *graphv1.SchedulerMessage) {
 			value = s.answer(s.ctx, call)
 		}
 	}
+
 	frames, err := wire.EncodeAnswer(value)
 	if err != nil {
 		frames, err = wire.EncodeAnswer(&wire.Failure{Status: "uncaught-error", ExceptionText: err.Error()})

@@ -31,6 +31,7 @@ func (f *fakeScheduler) Connect(s graphv1.Scheduler_ConnectServer) error {
 		if err != nil {
 			return nil // the client closed the stream
 		}
+
 		m, err = begun.add(m)
 		if m == nil {
 			if err != nil {
@@ -38,20 +39,24 @@ func (f *fakeScheduler) Connect(s graphv1.Scheduler_ConnectServer) error {
 			}
 			continue
 		}
+
 		call, err := wire.DecodeFrames(m.Frames)
 		if err != nil {
 			return err
 		}
+
 		answer := f.answer(s, call)
 		select {
 		case <-f.blocked:
 			continue
 		default:
 		}
+
 		frames, err := wire.EncodeAnswer(answer)
 		if err != nil {
 			return err
 		}
+
 		for part, rest := range cut(frames) {
 			if err := s.Send(&graphv1.SchedulerMessage{Call: m.Call, Answer: true, Frames: part, Rest: rest}); err != nil {
 				return err
@@ -84,10 +89,12 @@ func (f *fakeScheduler) answer(s graphv1.Scheduler_ConnectServer, call wire.Opaq
 		if err != nil {
 			return err.Error()
 		}
+
 		m, err := s.Recv()
 		if err != nil || !m.Answer || m.Call != 1 {
 			return "no answer"
 		}
+
 		o, err := wire.DecodeFrames(m.Frames)
 		if err != nil {
 			return err.Error()
@@ -98,8 +105,10 @@ func (f *fakeScheduler) answer(s graphv1.Scheduler_ConnectServer, call wire.Opaq
 		if strings.HasPrefix(name.Text(), "deadly") && os.Getenv("TEST_DEADLY") != "" {
 			os.Exit(7)
 		}
+
 		f.mu.Lock()
 		defer f.mu.Unlock()
+
 		known := slices.Contains(f.plugins, name.Text())
 		f.plugins = append(f.plugins, name.Text())
 		return known // behave like an idempotent plugin
@@ -108,6 +117,7 @@ func (f *fakeScheduler) answer(s graphv1.Scheduler_ConnectServer, call wire.Opaq
 		defer f.mu.Unlock()
 		return strings.Join(f.plugins, " ")
 	}
+
 	return nil
 }
 
@@ -126,6 +136,7 @@ func TestCodeAndSchedulerCallEachOther(t *testing.T) {
 		op, _ := call.Field("op")
 		return "the answer to the " + op.Text()
 	})
+
 	sent := wire.Opaque{Raw: pickledPlaceholder(), Frames: [][]byte{[]byte("\x81\xaenum-sub-frames\x01"), []byte("large")}}
 	got, err := r.Call(t.Context(), message(t, "echo", "value", sent))
 	if err != nil || len(got.Frames) != 2 || string(got.Frames[1]) != "large" {
@@ -134,10 +145,12 @@ func TestCodeAndSchedulerCallEachOther(t *testing.T) {
 	if got, err := r.Call(t.Context(), message(t, "ask")); err != nil || got.Text() != "the answer to the question" {
 		t.Errorf("the scheduler answered %q, %v", got.Text(), err)
 	}
+
 	var raised *wire.RemoteError
 	if _, err := r.Call(t.Context(), message(t, "raise")); !errors.As(err, &raised) || raised.ExceptionText != "KeyError: 'x'" {
 		t.Errorf("an exception is %v", err)
 	}
+
 	large := strings.Repeat("0123456789", partBytes/4)
 	if got, err := r.Call(t.Context(), message(t, "echo", "value", large)); err != nil || got.Text() != large {
 		t.Errorf("a large message came back with %d of %d bytes, %v", len(got.Raw), len(large), err)
@@ -160,15 +173,18 @@ func TestBlockedCodeIsKilledWhenItsCallerHasLeft(t *testing.T) {
 	r, starts := newReader(t, Settings{BlockedTimeout: 50 * time.Millisecond})
 	ctx, leave := context.WithCancel(t.Context())
 	defer leave()
+
 	if _, err := r.Call(ctx, message(t, "echo")); err != nil {
 		t.Fatal(err)
 	}
+
 	p := r.current
 	failed := make(chan error)
 	go func() {
 		_, err := r.Call(ctx, message(t, "block"))
 		failed <- err
 	}()
+
 	leave()
 	if err := <-failed; !errors.Is(err, context.Canceled) {
 		t.Errorf("the caller got %v", err)
@@ -176,6 +192,7 @@ func TestBlockedCodeIsKilledWhenItsCallerHasLeft(t *testing.T) {
 	if _, err := r.Call(t.Context(), message(t, "block")); err == nil { // in case the first call never arrived
 		t.Error("blocked code has answered")
 	}
+
 	<-p.Done()
 	if _, err := r.Call(t.Context(), message(t, "echo")); err != nil || starts() != 2 {
 		t.Errorf("the next process: %v", err)
@@ -194,16 +211,19 @@ func TestNewProcessesStartTheSamePlugins(t *testing.T) {
 		started <- struct{}{}
 		return path, args, err
 	}
+
 	for _, name := range []string{"first", "removed", "deadly", "last", "first"} { // the second "first" is ignored
 		if err := r.StartPlugin(t.Context(), name, message(t, "register_scheduler_plugin", "name", name)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	r.ForgetPlugin("removed")
 	<-started
 	if _, err := r.Call(t.Context(), message(t, "die")); err == nil {
 		t.Error("the process has not died")
 	}
+
 	<-started // restarted to restore the plugins
 	got, err := r.Call(t.Context(), message(t, "plugins"))
 	if err != nil || got.Text() != "first last" {
@@ -229,6 +249,7 @@ func TestDeferredPluginsWaitForAProcess(t *testing.T) {
 func TestPluginsTakeLimitedMemory(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	r.plugins = []keptPlugin{{"other", [][]byte{make([]byte, maxPluginBytes-1000)}}, {"same", [][]byte{make([]byte, 900)}}}
+
 	for name, fits := range map[string]bool{"new": false, "same": true} {
 		err := r.checkPluginSize(&keptPlugin{name, [][]byte{make([]byte, 500)}})
 		if (err == nil) != fits || (!fits && !strings.Contains(err.Error(), "install the files")) {

@@ -53,17 +53,21 @@ func (c *converter) task(def *wire.TaskDef, t *graphv1.Task) (err error) {
 		AllowOther: t.AllowOtherWorkers,
 		Actor:      t.Actor,
 	}
+
 	if def.Key, err = c.key(t.Key); err != nil {
 		return err
 	}
+
 	if len(t.Dependencies) > 0 {
 		def.Dependencies = make([]wire.Key, len(t.Dependencies))
 	}
+
 	for i, d := range t.Dependencies {
 		if def.Dependencies[i], err = c.key(d); err != nil {
 			return err
 		}
 	}
+
 	if len(t.Resources) > 0 {
 		def.Resources = t.Resources
 	}
@@ -73,6 +77,7 @@ func (c *converter) task(def *wire.TaskDef, t *graphv1.Task) (err error) {
 	if len(t.Annotations) > 0 {
 		def.Annotations = wire.Opaque{Raw: t.Annotations[0], Frames: t.Annotations[1:]}
 	}
+
 	return nil
 }
 
@@ -81,6 +86,7 @@ func (c *converter) key(raw []byte) (wire.Key, error) {
 	if k, ok := c.known[string(raw)]; ok {
 		return k, nil
 	}
+
 	k, rest, err := wire.ParseKey(raw)
 	if err != nil {
 		return "", fmt.Errorf("key %x: %w", raw, err)
@@ -88,6 +94,7 @@ func (c *converter) key(raw []byte) (wire.Key, error) {
 	if len(rest) > 0 {
 		return "", fmt.Errorf("key %x: %d trailing bytes", raw, len(rest))
 	}
+
 	c.known[string(raw)] = k
 	return k, nil
 }

@@ -12,9 +12,11 @@ const (
 	// several copies of each part in memory and accepts at most 4 MiB by default. Smaller
 	// parts are slower.
 	partBytes = 2 << 20
+
 	// maxPart is the largest accepted part, in bytes. Parts can exceed partBytes because
 	// only frames are split, not annotations or keys.
 	maxPart = 256 << 20
+
 	// maxRest is an upper bound on frame size, larger than any machine's memory.
 	maxRest = 1 << 46
 )
@@ -34,9 +36,11 @@ func cut(frames [][]byte) iter.Seq2[[][]byte, uint64] {
 				f = f[room:]
 				room = partBytes
 			}
+
 			part = append(part, f)
 			room -= min(room, len(f)+8) // 8 bytes is an upper bound on the frame header
 		}
+
 		yield(part, 0)
 	}
 }
@@ -58,19 +62,23 @@ func (j *joiner) add(part [][]byte, rest uint64) error {
 			return fmt.Errorf("invalid message part: got a %d-byte continuation frame, but only %d bytes remain",
 				len(f), j.rest)
 		}
+
 		last := &j.frames[len(j.frames)-1]
 		*last = append(*last, f...)
 		j.rest -= uint64(len(f))
 	}
+
 	if j.rest == 0 && 0 < rest && rest <= maxRest && len(j.frames) > 0 {
 		j.rest = rest
 		last := &j.frames[len(j.frames)-1] // allocate once, since the frame may take up most of the memory
 		*last = append(make([]byte, 0, uint64(len(*last))+rest), *last...)
 	}
+
 	if j.rest != rest {
 		return fmt.Errorf("invalid message part: announces %d remaining bytes of its last frame, expected %d",
 			rest, j.rest)
 	}
+
 	return nil
 }
 
@@ -86,6 +94,7 @@ func (j *taskJoiner) add(part *graphv1.ReadResponse) error {
 		if i == len(part.Tasks)-1 {
 			rest = part.Rest
 		}
+
 		if j.spec.rest == 0 {
 			j.tasks = append(j.tasks, t)
 			if rest == 0 {
@@ -93,11 +102,13 @@ func (j *taskJoiner) add(part *graphv1.ReadResponse) error {
 			}
 			j.spec = joiner{}
 		}
+
 		if err := j.spec.add(t.RunSpec, rest); err != nil {
 			return err
 		}
 		j.tasks[len(j.tasks)-1].RunSpec = j.spec.frames
 	}
+
 	return nil
 }
 
@@ -118,15 +129,19 @@ func (p *partsByCall) add(m *graphv1.SchedulerMessage) (*graphv1.SchedulerMessag
 		if m.Rest == 0 {
 			return m, nil
 		}
+
 		if *p == nil {
 			*p = partsByCall{}
 		}
+
 		begun = new(joiner)
 		(*p)[id] = begun
 	}
+
 	if err := begun.add(m.Frames, m.Rest); err != nil || m.Rest > 0 {
 		return nil, err
 	}
+
 	delete(*p, id)
 	m.Frames = begun.frames
 	return m, nil

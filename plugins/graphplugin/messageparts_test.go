@@ -15,6 +15,7 @@ func TestPartsMakeTheSameFrames(t *testing.T) {
 		for i, n := range sizes {
 			frames[i] = bytes.Repeat([]byte{byte(i + 1)}, n)
 		}
+
 		var got joiner
 		for part, rest := range cut(frames) {
 			sum := 0
@@ -28,9 +29,11 @@ func TestPartsMakeTheSameFrames(t *testing.T) {
 				t.Fatalf("%v: %v", sizes, err)
 			}
 		}
+
 		if len(got.frames) != len(frames) || !bytes.Equal(bytes.Join(got.frames, nil), bytes.Join(frames, nil)) {
 			t.Errorf("%v: got %d frames", sizes, len(got.frames))
 		}
+
 		for i := range got.frames {
 			if len(got.frames[i]) != sizes[i] {
 				t.Errorf("%v: frame %d has %d bytes", sizes, i, len(got.frames[i]))
@@ -54,6 +57,7 @@ func TestPartsThatDoNotFitAreErrors(t *testing.T) {
 				err = j.add(p.Frames, p.Rest)
 			}
 		}
+
 		if err == nil {
 			t.Errorf("%s: accepted", name)
 		}
@@ -72,6 +76,7 @@ func TestPartsOfSeveralMessagesMayMix(t *testing.T) {
 		}
 		return string(m.Frames[0])
 	}
+
 	got := []string{
 		add(1, false, 2, "a"), add(1, true, 1, "x"), add(2, false, 0, "whole"), add(1, false, 1, "b"), add(1, true, 0, "y"), add(1, false, 0, "c"),
 	}

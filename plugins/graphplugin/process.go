@@ -42,6 +42,7 @@ func startProcess(ctx context.Context, s Settings) (*readerProcess, error) {
 		}
 		return path, args, err
 	}
+
 	p, err := launch.Start(ctx, launch.Spec{
 		Kind:         pluginhandshake.KindGraph,
 		Name:         name,

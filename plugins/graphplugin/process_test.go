@@ -19,6 +19,7 @@ func TestAPythonThatOthersCanChangeIsReported(t *testing.T) {
 		if err := errors.Join(os.WriteFile(path, nil, 0o700), os.Chmod(path, mode)); err != nil {
 			t.Fatal(err)
 		}
+
 		var log bytes.Buffer
 		warnOfAccess(path, hclog.New(&hclog.LoggerOptions{Output: &log}))
 		if got := log.String(); (got == "") != (want == "") || !strings.Contains(got, want) {

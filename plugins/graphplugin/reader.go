@@ -39,27 +39,35 @@ import (
 type Settings struct {
 	// Script returns the command to execute. For the built-in reader, use python.Program.Script.
 	Script launch.Script
+
 	// Env is the process's environment.
 	Env []string
+
 	// PackageVersions returns the versions of the named packages in the reader's Python
 	// environment. For the built-in reader, use python.Program.PackageVersions. If nil,
 	// the versions are unknown.
 	PackageVersions func(ctx context.Context, names []string) (map[string]string, error)
+
 	// RunDirs lists candidate parents for the reader's private directory. The first
 	// usable one is chosen. The default is process.RunDirBases.
 	RunDirs []string
+
 	// CallTimeout limits the time to read one graph, which may require a lot of
 	// unpickling. The default is 30 minutes.
 	CallTimeout time.Duration
+
 	// StartTimeout is how long the process may be idle during startup. The default is 30
 	// seconds.
 	StartTimeout time.Duration
+
 	// FrozenAfter is how long the process may stay suspended before it is restarted. The
 	// default is [supervise.FrozenAfter].
 	FrozenAfter time.Duration
+
 	// BlockedTimeout is how long code whose caller has gone may block all other Python
 	// code before the process is restarted. The default is 5 minutes.
 	BlockedTimeout time.Duration
+
 	// Logger receives the process's logs. If nil, they are discarded.
 	Logger hclog.Logger
 }
@@ -143,12 +151,14 @@ func (r *Reader) Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef,
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := callReader(ctx, r, r.explainReadError, func(ctx context.Context, c *grpc.ClientConn) (*graphv1.ReadResponse, error) {
 		return readParts(ctx, graphv1.NewLargeGraphClient(c), frames)
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	if e := answer.Error; e != nil {
 		return nil, &sdkgraph.Error{
 			Text:          e.Text,
@@ -157,6 +167,7 @@ func (r *Reader) Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef,
 			TracebackText: e.TracebackText,
 		}
 	}
+
 	return taskDefs(answer.Tasks)
 }
 
@@ -166,12 +177,15 @@ func readParts(ctx context.Context, c graphv1.LargeGraphClient, frames [][]byte)
 	if err != nil {
 		return nil, err
 	}
+
 	for part, rest := range cut(frames) {
 		if err := stream.Send(&graphv1.ReadRequest{Frames: part, Rest: rest}); err != nil {
 			break // Recv reports the cause
 		}
 	}
+
 	_ = stream.CloseSend() // Recv reports this error too
+
 	var tasks taskJoiner
 	for {
 		part, err := stream.Recv()
@@ -181,6 +195,7 @@ func readParts(ctx context.Context, c graphv1.LargeGraphClient, frames [][]byte)
 		if err != nil || part.Error != nil {
 			return part, err
 		}
+
 		if err := tasks.add(part); err != nil {
 			return nil, err
 		}
@@ -198,10 +213,12 @@ func callReader[T any](
 		if err != nil {
 			return answer, err
 		}
+
 		err = r.guardCall(ctx, p, func(ctx context.Context) (err error) {
 			answer, err = call(ctx, p.Conn())
 			return err
 		})
+
 		switch {
 		case err == nil:
 			return answer, nil
@@ -219,6 +236,7 @@ func (r *Reader) guardCall(ctx context.Context, p *readerProcess, f func(ctx con
 	guard.Go(func() { p.killWhenFrozen(ctx, r.settings.FrozenAfter) })
 	defer guard.Wait()
 	defer cancel()
+
 	err := f(ctx)
 	switch status.Code(err) {
 	case codes.Unavailable:
@@ -258,8 +276,10 @@ func (r *Reader) process(ctx context.Context) (*readerProcess, error) {
 			r.mu.Unlock()
 			return r.start(ctx)
 		}
+
 		wait := r.starting
 		r.mu.Unlock()
+
 		select {
 		case <-wait:
 		case <-ctx.Done():
@@ -273,15 +293,20 @@ func (r *Reader) start(ctx context.Context) (*readerProcess, error) {
 	r.mu.Lock()
 	dead := r.current
 	r.mu.Unlock()
+
 	if dead != nil {
 		dead.Close()
 	}
+
 	p, err := r.startWithPlugins(ctx)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	close(r.starting)
 	r.starting = nil
 	r.current = p
+
 	if err == nil && r.closed {
 		r.current = nil
 		p.Close()
@@ -298,19 +323,24 @@ func (r *Reader) startWithPlugins(ctx context.Context) (*readerProcess, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		r.mu.Lock()
 		before := len(r.plugins)
 		r.mu.Unlock()
+
 		if before == 0 {
 			return p, nil
 		}
+
 		r.startPlugins(p) //nolint:contextcheck // restore them even if the caller of Read gives up
+
 		r.mu.Lock()
 		again := p.HasEnded() && len(r.plugins) < before
 		if !again {
 			r.restartAfterExit(p)
 		}
 		r.mu.Unlock()
+
 		if !again {
 			return p, nil
 		}
@@ -323,6 +353,7 @@ func (r *Reader) startWithPlugins(ctx context.Context) (*readerProcess, error) {
 func (r *Reader) runInBackground(f func()) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.closed {
 		return errClosed
 	}
@@ -340,6 +371,7 @@ func (r *Reader) Close(ctx context.Context) error {
 	starting := r.starting
 	r.current = nil
 	r.mu.Unlock()
+
 	if starting != nil { // start sees r.closed and stops the new process
 		select {
 		case <-starting:
@@ -347,9 +379,11 @@ func (r *Reader) Close(ctx context.Context) error {
 			return fmt.Errorf("graph reader: waiting for startup before closing: %w", context.Cause(ctx))
 		}
 	}
+
 	if p != nil {
 		p.stop(ctx)
 	}
+
 	r.background.Wait()
 	return nil
 }

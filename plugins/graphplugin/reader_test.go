@@ -74,6 +74,7 @@ func (fakeReader) Read(s grpc.BidiStreamingServer[graphv1.ReadRequest, graphv1.R
 			return err
 		}
 	}
+
 	answer, err := answerGraph(request.frames)
 	if err == nil {
 		err = s.Send(answer)
@@ -81,6 +82,7 @@ func (fakeReader) Read(s grpc.BidiStreamingServer[graphv1.ReadRequest, graphv1.R
 	if err != nil || expression(request.frames[0]) != "large" {
 		return err
 	}
+
 	// Echo the large frame as a second task.
 	t := &graphv1.Task{Key: key("large")}
 	for part, rest := range cut(request.frames[1:]) {
@@ -90,6 +92,7 @@ func (fakeReader) Read(s grpc.BidiStreamingServer[graphv1.ReadRequest, graphv1.R
 		}
 		t = &graphv1.Task{}
 	}
+
 	return nil
 }
 
@@ -111,6 +114,7 @@ func answerGraph(frames [][]byte) (*graphv1.ReadResponse, error) {
 	case order == "bad key":
 		return &graphv1.ReadResponse{Tasks: []*graphv1.Task{{Key: []byte{0xc1}}}}, nil
 	}
+
 	return &graphv1.ReadResponse{Tasks: []*graphv1.Task{
 		{
 			Key:               key("a"),
@@ -148,6 +152,7 @@ func expression(first []byte) string {
 // shortDir returns a directory with a path short enough for sockets.
 func shortDir(t *testing.T) string {
 	t.Helper()
+
 	dir, err := os.MkdirTemp("/tmp", "gg")
 	if err != nil {
 		t.Fatal(err)
@@ -160,20 +165,24 @@ func shortDir(t *testing.T) string {
 // the processes started so far.
 func newReader(t *testing.T, s Settings) (r *Reader, starts func() int) {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n := 0
 	mu := sync.Mutex{}
 	s.RunDirs = []string{shortDir(t)}
 	s.Env = os.Environ()
+
 	s.Script = func(context.Context, string, []string) (string, []string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		n++
 		return self, nil, nil
 	}
+
 	r = New(s)
 	t.Cleanup(func() {
 		if err := r.Close(context.Background()); err != nil {
@@ -183,6 +192,7 @@ func newReader(t *testing.T, s Settings) (r *Reader, starts func() int) {
 			t.Errorf("left behind: %v", left)
 		}
 	})
+
 	return r, func() int {
 		mu.Lock()
 		defer mu.Unlock()
@@ -199,10 +209,12 @@ func TestReadConvertsEveryField(t *testing.T) {
 	if starts() != 0 {
 		t.Error("a process runs before the first graph came")
 	}
+
 	got, err := r.Read(t.Context(), order("read"))
 	if err != nil || len(got) != 2 {
 		t.Fatalf("got %d tasks, %v", len(got), err)
 	}
+
 	a, b := got[0], got[1]
 	if a.Key != wire.StrKey("a") || a.Runtime != "python" || a.Order != 1 || a.Priority != 2.5 || a.Retries != 3 ||
 		len(a.Workers) != 1 || !a.AllowOther || a.Resources["GPU"] != 1 || !a.Actor || len(a.Annotations.Raw) != 1 {
@@ -227,6 +239,7 @@ func TestOneProcessServesAllCalls(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	if starts() != 1 {
 		t.Errorf("%d processes were started for 8 calls", starts())
@@ -236,10 +249,12 @@ func TestOneProcessServesAllCalls(t *testing.T) {
 func TestPrepareStartsTheProcessOnce(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	r.Prepare()
+
 	r.background.Wait()
 	if starts() != 1 {
 		t.Fatalf("%d processes after Prepare", starts())
 	}
+
 	r.Prepare()
 	if _, err := r.Read(t.Context(), order("read")); err != nil || starts() != 1 {
 		t.Errorf("the first graph: %v, %d processes", err, starts())
@@ -257,10 +272,12 @@ func TestCloseInterruptsPrepare(t *testing.T) {
 		},
 	})
 	r.Prepare()
+
 	<-started
 	if err := r.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	r.Prepare() // a second start would panic
 	r.background.Wait()
 }
@@ -306,8 +323,10 @@ func TestGraphsAndTasksTravelInParts(t *testing.T) {
 	for i := range large {
 		large[i] = byte(i / 1000)
 	}
+
 	g := order("large")
 	g.ExprSer.Frames = [][]byte{large, []byte("small")}
+
 	got, err := r.Read(t.Context(), g)
 	if err != nil || len(got) != 3 {
 		t.Fatalf("%d tasks, %v", len(got), err)
@@ -328,10 +347,12 @@ func TestBadAnswersAreErrors(t *testing.T) {
 func TestReadAfterCloseAndCancelledRead(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	ctx, cancel := context.WithCancel(t.Context())
+
 	cancel()
 	if _, err := r.Read(ctx, order("read")); err == nil {
 		t.Error("a cancelled read succeeded")
 	}
+
 	before := starts()
 	if err := r.Close(t.Context()); err != nil {
 		t.Error(err)
@@ -351,6 +372,7 @@ func TestAFailedCommandIsReported(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
+
 	if err := r.Close(t.Context()); err != nil {
 		t.Error(err)
 	}

@@ -17,9 +17,11 @@ const (
 	// maxPluginBytes limits the total size of all scheduler plugins, including their
 	// uploaded files.
 	maxPluginBytes = 1 << 30
+
 	// pluginStartTimeout is how long graphs wait for a new process to restore one plugin.
 	// After that, the plugin continues starting while graphs are read.
 	pluginStartTimeout = 5 * time.Minute
+
 	// Bounds on the delay before restarting a process that has plugins. The delay grows
 	// if the process keeps dying.
 	minRestartDelay, maxRestartDelay = time.Second, time.Minute
@@ -46,10 +48,12 @@ func (r *Reader) StartPlugin(ctx context.Context, name string, m wire.Msg) error
 	if err != nil {
 		return err
 	}
+
 	p, err := r.process(ctx)
 	if err != nil {
 		return err
 	}
+
 	answer, err := r.callProcess(ctx, p, m.Op(), plugin.frames)
 	if err != nil {
 		return err
@@ -57,8 +61,10 @@ func (r *Reader) StartPlugin(ctx context.Context, name string, m wire.Msg) error
 	if exists, _, err := msgp.ReadBoolBytes(answer.Raw); err == nil && exists { // already registered, and the new plugin is idempotent
 		return nil
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.removePlugin(name)
 	r.plugins = append(r.plugins, plugin)
 	r.restartAfterExit(p)
@@ -72,6 +78,7 @@ func (r *Reader) DeferPlugin(ctx context.Context, name string, m wire.Msg) error
 	if err != nil {
 		return err
 	}
+
 	r.mu.Lock()
 	deferred := r.current == nil && r.starting == nil
 	if deferred {
@@ -79,6 +86,7 @@ func (r *Reader) DeferPlugin(ctx context.Context, name string, m wire.Msg) error
 		r.plugins = append(r.plugins, plugin)
 	}
 	r.mu.Unlock()
+
 	if deferred {
 		return nil
 	}
@@ -98,12 +106,14 @@ func (r *Reader) newPlugin(name string, m wire.Msg) (keptPlugin, error) {
 func (r *Reader) checkPluginSize(added *keptPlugin) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	total := added.size()
 	for i := range r.plugins {
 		if r.plugins[i].name != added.name {
 			total += r.plugins[i].size()
 		}
 	}
+
 	if total > maxPluginBytes {
 		return fmt.Errorf("scheduler plugin %s: plugins and uploaded files would total %d bytes, exceeding the limit of %d; "+
 			"install the files on the scheduler's host instead", added.name, total, maxPluginBytes)
@@ -129,10 +139,12 @@ func (r *Reader) startPlugins(p *readerProcess) {
 	r.mu.Lock()
 	plugins := slices.Clone(r.plugins)
 	r.mu.Unlock()
+
 	for _, k := range plugins {
 		ctx, cancel := context.WithTimeout(r.ctx, pluginStartTimeout)
 		_, err := r.callProcess(ctx, p, "register_scheduler_plugin", k.frames)
 		cancel()
+
 		switch {
 		case err == nil:
 			continue
@@ -143,9 +155,11 @@ func (r *Reader) startPlugins(p *readerProcess) {
 				"plugin", k.name, "after", pluginStartTimeout)
 			continue
 		}
+
 		r.settings.Logger.Error("scheduler plugin failed to start in the new Python process and was removed; register it again",
 			"plugin", k.name, "error", err)
 		r.ForgetPlugin(k.name)
+
 		if p.HasEnded() {
 			return
 		}
@@ -158,25 +172,31 @@ func (r *Reader) restartAfterExit(p *readerProcess) {
 	if p.restarted || r.closed {
 		return
 	}
+
 	p.restarted = true
+
 	r.background.Go(func() {
 		select {
 		case <-p.Done():
 		case <-r.ctx.Done():
 			return
 		}
+
 		r.mu.Lock()
 		r.restartDelay = min(max(2*r.restartDelay, minRestartDelay), maxRestartDelay)
 		if time.Since(p.started) > maxRestartDelay {
 			r.restartDelay = minRestartDelay
 		}
+
 		delay := r.restartDelay
 		r.mu.Unlock()
+
 		r.settings.Logger.Warn("scheduler's Python process exited, restarting it with its plugins",
 			"exit", p.Exit().String(), "delay", delay)
 		if wait.Sleep(r.ctx, delay) != nil {
 			return
 		}
+
 		if _, err := r.process(r.ctx); err != nil && r.ctx.Err() == nil {
 			r.settings.Logger.Error("failed to restart the scheduler's Python process; its plugins will resume with the next graph",
 				"error", err)

@@ -21,6 +21,7 @@ func (r *Reader) NewShuffleRun(ctx context.Context, q *sdkgraph.ShuffleRequest) 
 		Workers:          q.Workers,
 		PartitionWorkers: q.PartitionWorkers,
 	}
+
 	explain := func(err error) error { return fmt.Errorf("graph reader: preparing shuffle: %w", err) }
 	answer, err := callReader(ctx, r, explain, func(ctx context.Context, c *grpc.ClientConn) (*graphv1.NewRunResponse, error) {
 		return graphv1.NewShuffleClient(c).NewRun(ctx, req, grpc.MaxCallRecvMsgSize(maxPart),
@@ -32,6 +33,7 @@ func (r *Reader) NewShuffleRun(ctx context.Context, q *sdkgraph.ShuffleRequest) 
 	if answer.Error != nil {
 		return nil, fmt.Errorf("graph reader: preparing shuffle: %s", answer.Error.Text)
 	}
+
 	return &sdkgraph.ShuffleRun{
 		RunSpec:          wire.Opaque{Raw: pickledPlaceholder(), Frames: answer.RunSpec},
 		PartitionWorkers: answer.PartitionWorkers,

@@ -19,10 +19,12 @@ func (p *Process) encodeConfig(ctx context.Context) ([]byte, error) {
 	if len(p.spec.Config) == 0 {
 		return nil, nil
 	}
+
 	d, err := p.describe(ctx)
 	if err != nil {
 		return nil, p.StartFailed(ctx, process.ReasonHandshake, err)
 	}
+
 	config, err := configjson.Encode(p.spec.Config, []byte(d.ConfigSchema))
 	if err != nil {
 		return nil, p.StartFailed(ctx, process.ReasonConfig, ConfigError(p.spec.ConfigName, p.spec.Config, err))
@@ -36,10 +38,12 @@ func (p *Process) Validate(ctx context.Context, config []byte) error {
 	if _, err := p.identify(ctx); err != nil {
 		return err
 	}
+
 	answer, err := pluginv1.NewPluginClient(p.conn).Validate(ctx, &pluginv1.ValidateRequest{ConfigJson: config})
 	if err != nil {
 		return p.StartFailed(ctx, process.ReasonConfig, fmt.Errorf("validating configuration: %w", err))
 	}
+
 	var errs []error
 	for _, e := range answer.Errors {
 		errs = append(errs, &field.Error{Field: e.Field, Err: errors.New(e.Message)})
@@ -54,6 +58,7 @@ func ConfigError(option field.Name, config map[string]any, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	var errs []error
 	redactor := configjson.NewRedactor(config)
 	for _, e := range field.Errors(err) {
@@ -76,9 +81,11 @@ func written(config map[string]any, path string) string {
 			}
 		}
 	}
+
 	if !more {
 		return name
 	}
+
 	inner, _ := config[name].(map[string]any)
 	return name + "." + written(inner, below)
 }

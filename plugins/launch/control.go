@@ -23,8 +23,10 @@ func StartConfigured(ctx context.Context, spec Spec) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := supervise.WithIdleTimeout(ctx, configureTimeout, p.Pid)
 	defer cancel()
+
 	config, err := p.encodeConfig(ctx)
 	if err == nil {
 		err = p.Configure(ctx, config, spec.Logger.GetLevel().String())
@@ -44,12 +46,14 @@ func (p *Process) Configure(ctx context.Context, config []byte, logLevel string)
 	if err != nil {
 		return err
 	}
+
 	_, err = pluginv1.NewPluginClient(p.conn).Configure(ctx, &pluginv1.ConfigureRequest{
 		ConfigJson: config,
 		LogLevel:   logLevel,
 		RunDir:     p.dir.path,
 		Services:   services,
 	})
+
 	switch {
 	case status.Code(err) == codes.InvalidArgument && p.spec.ConfigName != "":
 		if wrong := p.Validate(ctx, config); wrong != nil { // Validate names the invalid fields
@@ -59,6 +63,7 @@ func (p *Process) Configure(ctx context.Context, config []byte, logLevel string)
 	case err != nil:
 		return p.StartFailed(ctx, process.ReasonConfig, fmt.Errorf("configure: %w", err))
 	}
+
 	return nil
 }
 
@@ -70,8 +75,10 @@ func Validate(ctx context.Context, spec Spec) error {
 		return err
 	}
 	defer p.Close()
+
 	ctx, cancel := supervise.WithIdleTimeout(ctx, configureTimeout, p.Pid)
 	defer cancel()
+
 	config, err := p.encodeConfig(ctx)
 	if err != nil {
 		return err
@@ -85,13 +92,16 @@ func Describe(ctx context.Context, spec Spec) (*pluginv1.DescribeResponse, error
 	if spec.StartTimeout <= 0 {
 		spec.StartTimeout = DefaultStartTimeout
 	}
+
 	p, err := Start(ctx, spec)
 	if err != nil {
 		return nil, err
 	}
 	defer p.Close()
+
 	ctx, cancel := supervise.WithIdleTimeout(ctx, spec.StartTimeout, p.Pid)
 	defer cancel()
+
 	if _, err := p.identify(ctx); err != nil {
 		return nil, err
 	}
@@ -124,20 +134,25 @@ func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err e
 	if deadline, ok := ctx.Deadline(); ok && interrupted && time.Until(deadline) < exitDelay {
 		<-ctx.Done()
 	}
+
 	if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) { // the cause describes what was observed
 		err = cause
 	}
+
 	text := strings.Replace(err.Error(), fmt.Sprintf("rpc error: code = %s desc = ", status.Code(err)), "", 1)
 	text = p.Redactor().Text(p.withoutStack(text))
 	if errors.Is(err, context.DeadlineExceeded) || text == context.DeadlineExceeded.Error() {
 		text = lateText(refused, text)
 	}
+
 	out := &process.StartError{Name: p.spec.title(), Reason: refused, Err: &callError{err, text}, Pid: p.Pid()}
 	if status.Code(err) != codes.Unavailable {
 		return out
 	}
+
 	timeout := time.NewTimer(exitDelay)
 	defer timeout.Stop()
+
 	select {
 	case <-p.Done():
 		exit := p.Exit()
@@ -147,6 +162,7 @@ func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err e
 		out.Err = &callError{err, fmt.Sprintf("exited during startup (%s)", exit)}
 	case <-timeout.C:
 	}
+
 	return out
 }
 
@@ -163,6 +179,7 @@ func lateText(refused process.Reason, seen string) string {
 		unfinished = "did not identify itself in time"
 		perhaps = "it may not be responding to calls while it initializes"
 	}
+
 	if seen == context.DeadlineExceeded.Error() {
 		return unfinished + "; " + perhaps
 	}
@@ -180,6 +197,7 @@ func (p *Process) withoutStack(text string) string {
 		return text
 	}
 	p.spec.Logger.Debug("plugin panicked", "stack", "goroutine "+stack)
+
 	if _, after, ok := strings.Cut(stack, "\npanic("); ok {
 		// Each frame is two lines: function, then location. Runtime frames are identified
 		// by function name, because file paths depend on GOROOT and -trimpath.
@@ -193,6 +211,7 @@ func (p *Process) withoutStack(text string) string {
 			}
 		}
 	}
+
 	return message
 }
 

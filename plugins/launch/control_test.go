@@ -33,13 +33,16 @@ func TestAConfigurationThatIsNotTakenInTimeHasASentence(t *testing.T) {
 	s.Path, _ = os.Executable()
 	gate := testgate.New(t)
 	s.Env = append(s.Env, gateEnv+"="+gate.Address())
+
 	p := start(t, s)
 	ctx, expire := context.WithCancelCause(t.Context())
 	defer expire(nil)
+
 	configured := make(chan error, 1)
 	go func() { configured <- p.Configure(ctx, nil, "info") }()
 	gate.Await(t)
 	expire(context.DeadlineExceeded)
+
 	err := <-configured
 	if failed, ok := errors.AsType[*process.StartError](err); !ok || failed.Reason != process.ReasonConfig ||
 		!strings.Contains(err.Error(), "did not accept its configuration in time; the function") {
@@ -52,6 +55,7 @@ func TestAConfigurationThatIsNotTakenInTimeHasASentence(t *testing.T) {
 func TestACallThatThePluginEndsAtItsDeadlineIsLate(t *testing.T) {
 	s, _ := spec(t, "configure-hang")
 	s.Path, _ = os.Executable()
+
 	p := start(t, s)
 	for _, code := range []codes.Code{codes.Canceled, codes.DeadlineExceeded} {
 		ctx, cancel := context.WithTimeout(t.Context(), exitDelay/10)

@@ -24,6 +24,7 @@ func (c handshakeCredentials) chosen() credentials.TransportCredentials {
 	if c.p.identity == nil || len(line.Certificate) == 0 {
 		return peercred.Credentials{}
 	}
+
 	theirs, err := line.PeerCertificate()
 	if err != nil {
 		return invalidCertificate{err: err}

@@ -62,6 +62,7 @@ func (o *firstOutput) forward(in io.Reader, out *io.PipeWriter) {
 			break
 		}
 	}
+
 	_ = out.Close()
 	_, _ = io.Copy(io.Discard, r)
 }
@@ -89,8 +90,10 @@ func (o *firstOutput) read(handshake string) string {
 	if err != nil { // go-plugin reports the error
 		return handshake
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	o.handshake = handshakeLine(line)
 	line.Certificate = nil
 	return line.String() + "\n"
@@ -105,6 +108,7 @@ func readLine(r *bufio.Reader) ([]byte, error) {
 		if len(line) > 2*maxHandshake {
 			line = append(line[:0], line[len(line)-maxHandshake:]...)
 		}
+
 		line = append(line, part...)
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return line, err
@@ -117,8 +121,10 @@ func (o *firstOutput) keep(line []byte) {
 	if o.print != nil {
 		o.print([]string{text})
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if len(o.lines) == maxEarlyLines {
 		o.lines = slices.Delete(o.lines, 0, 1)
 	}
@@ -145,13 +151,16 @@ func (l handshakeLine) checkVersion() error {
 		if v.has == "" || v.has == strconv.Itoa(v.known) {
 			continue
 		}
+
 		update := "the plugin"
 		if isNewer(v.has, strconv.Itoa(v.known)) {
 			update = "gdask or use an older version of the plugin"
 		}
+
 		return &versionError{fmt.Sprintf("plugin supports only version %s of %s, but this gdask (%s) requires version %d; update %s",
 			v.has, v.what, sdk.Version, v.known, update)}
 	}
+
 	return nil
 }
 

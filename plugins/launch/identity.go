@@ -24,9 +24,11 @@ type description struct {
 func (p *Process) describe(ctx context.Context) (*pluginv1.DescribeResponse, error) {
 	p.about.mu.Lock()
 	defer p.about.mu.Unlock()
+
 	if p.about.answer != nil {
 		return p.about.answer, nil
 	}
+
 	answer, err := pluginv1.NewPluginClient(p.conn).Describe(ctx, &pluginv1.DescribeRequest{})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
@@ -35,6 +37,7 @@ func (p *Process) describe(ctx context.Context) (*pluginv1.DescribeResponse, err
 	case err != nil:
 		return nil, fmt.Errorf("describe: %w", err)
 	}
+
 	p.about.answer = answer
 	return answer, nil
 }
@@ -53,6 +56,7 @@ func (p *Process) identify(ctx context.Context) (services []string, err error) {
 	if p.spec.Path == "" {
 		return nil, nil
 	}
+
 	d, err := p.describe(ctx)
 	if err == nil {
 		err = p.spec.checkIdentity(d.Kind, d.Name, d.Version)
@@ -63,6 +67,7 @@ func (p *Process) identify(ctx context.Context) (services []string, err error) {
 	if err == nil {
 		return services, nil
 	}
+
 	reason := process.ReasonHandshake
 	if isVersionError(err) {
 		reason = process.ReasonVersion
@@ -83,6 +88,7 @@ func (s Spec) checkIdentity(kind, name, version string) error {
 	if s.AnyName {
 		name = s.Name
 	}
+
 	if err := CheckIdentity(s.Path, s.Kind, s.Name, kind, name); err != nil {
 		return err
 	}

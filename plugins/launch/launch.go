@@ -78,20 +78,24 @@ func Start(ctx context.Context, spec Spec) (*Process, error) {
 	if spec.StartTimeout <= 0 {
 		spec.StartTimeout = DefaultStartTimeout
 	}
+
 	if spec.Locate != nil && spec.Script == nil {
 		if err := spec.Locate(ctx, &spec); err != nil {
 			return nil, &process.StartError{Name: spec.title(), Reason: process.ReasonSpawn, Err: err}
 		}
 	}
+
 	dir, err := spec.makeDir()
 	if err != nil {
 		return nil, &process.StartError{Name: spec.title(), Reason: process.ReasonSpawn, Err: err}
 	}
+
 	if spec.Script != nil {
 		if spec.Path, spec.Args, err = spec.Script(ctx, dir.path, spec.Env); err != nil {
 			return nil, errors.Join(err, dir.remove())
 		}
 	}
+
 	env := append(slices.Clone(spec.Env), pluginhandshake.RunDirEnv+"="+dir.path)
 	var identity *pluginhandshake.Identity
 	if spec.MTLS {
@@ -104,6 +108,7 @@ func Start(ctx context.Context, spec Spec) (*Process, error) {
 		}
 		env = append(env, pluginhandshake.ClientCertEnv+"="+identity.PEM())
 	}
+
 	p := &Process{spec: spec, dir: dir, identity: identity, runner: newRunner(process.Command{
 		Name:        spec.title(),
 		Path:        spec.Path,
@@ -116,12 +121,14 @@ func Start(ctx context.Context, spec Spec) (*Process, error) {
 		EndDaemons:  spec.Kind != "cluster" && spec.Kind != "scheduler", // jobs outlive their manager's process
 		LogsText:    spec.Kind != pluginhandshake.KindWorker,
 	})}
+
 	p.client = plugin.NewClient(p.config())
 	if err := p.connect(ctx); err != nil {
 		err = p.handshakeError(err)
 		p.Close()
 		return nil, err
 	}
+
 	p.Process = p.runner.started()
 	return p, nil
 }
@@ -138,11 +145,13 @@ func (s Spec) makeDir() (d processDir, err error) {
 		d.remove = func() error { return os.RemoveAll(d.path) }
 		return d, err
 	}
+
 	own, err := process.NewRunDir(s.Dirs...)
 	if err != nil {
 		return d, err
 	}
 	d.remove = own.Close
+
 	if d.path, err = own.MakeProcessDir(); err != nil {
 		return d, errors.Join(err, own.Close())
 	}
@@ -177,15 +186,18 @@ func (p *Process) config() *plugin.ClientConfig {
 func (p *Process) connect(ctx context.Context) error {
 	ctx, cancel := supervise.WithIdleTimeout(ctx, p.spec.StartTimeout, p.runner.pid)
 	defer cancel()
+
 	type answer struct {
 		client plugin.ClientProtocol
 		err    error
 	}
+
 	got := make(chan answer, 1)
 	go func() {
 		c, err := p.client.Client()
 		got <- answer{c, err}
 	}()
+
 	var a answer
 	select {
 	case a = <-got:
@@ -194,22 +206,27 @@ func (p *Process) connect(ctx context.Context) error {
 		<-got
 		return context.Cause(ctx)
 	}
+
 	line := p.runner.output.line()
 	if err := line.checkVersion(); err != nil {
 		return err
 	}
+
 	if a.err != nil {
 		return a.err
 	}
+
 	if p.identity != nil && !p.spec.TLSOptional && len(line.Certificate) == 0 {
 		return fmt.Errorf("plugin does not use TLS: its handshake has no certificate even though %s was set; set "+
 			"plugins.%s.%s.mtls: auto, or make the plugin use that environment variable",
 			pluginhandshake.ClientCertEnv, p.spec.Kind, p.spec.Name)
 	}
+
 	g, ok := a.client.(*plugin.GRPCClient)
 	if !ok {
 		return fmt.Errorf("plugin uses %T, not gRPC", a.client)
 	}
+
 	p.conn = g.Conn
 	return nil
 }
@@ -223,15 +240,18 @@ func (p *Process) handshakeError(err error) error {
 		}
 		return failed
 	}
+
 	out := &process.StartError{Name: p.spec.title(), Reason: process.ReasonHandshake, Err: err}
 	started := p.runner.started()
 	p.runner.kill()
+
 	var exit process.Exit
 	if started != nil {
 		<-started.Done()
 		exit = started.Exit()
 		out.Stderr = append(p.runner.output.early(), exit.Stderr...)
 	}
+
 	msg := err.Error()
 	ended := strings.Contains(msg, "exited before") || strings.Contains(msg, "Failed to read any lines")
 	switch {
@@ -257,6 +277,7 @@ func (p *Process) handshakeError(err error) error {
 		out.Err = fmt.Errorf("first line of stdout is not a handshake; check that it is a gdask %s plugin whose main calls "+
 			"sdk.Serve or cluster.Main before writing to stdout", p.spec.Kind)
 	}
+
 	return out
 }
 

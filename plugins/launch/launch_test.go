@@ -29,11 +29,13 @@ var testTimeout = testprofile.Scale(30 * time.Second)
 // and the buffer that it logs to.
 func spec(t *testing.T, mode string) (Spec, *testoutput.Buffer) {
 	t.Helper()
+
 	dir, err := process.NewRunDir(shortDir(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = dir.Close() })
+
 	log := &testoutput.Buffer{}
 	return Spec{
 		Kind:   "worker",
@@ -47,6 +49,7 @@ func spec(t *testing.T, mode string) (Spec, *testoutput.Buffer) {
 // shortDir returns a private directory with a short path.
 func shortDir(t *testing.T) string {
 	t.Helper()
+
 	dir, err := os.MkdirTemp("/tmp", "gl")
 	if err != nil {
 		t.Fatal(err)
@@ -57,8 +60,10 @@ func shortDir(t *testing.T) string {
 
 func start(t *testing.T, s Spec) *Process {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	p, err := Start(ctx, s)
 	if err != nil {
 		t.Fatal(err)
@@ -104,6 +109,7 @@ func TestStartAndShutdownWithAndWithoutTLS(t *testing.T) {
 	for _, mtls := range []bool{false, true} {
 		s, _ := spec(t, "plain")
 		s.MTLS = mtls
+
 		p := start(t, s)
 		c := pluginv1.NewPluginClient(p.Conn())
 		d, err := c.Describe(t.Context(), &pluginv1.DescribeRequest{})
@@ -116,11 +122,13 @@ func TestStartAndShutdownWithAndWithoutTLS(t *testing.T) {
 		if _, err := c.Shutdown(t.Context(), &pluginv1.ShutdownRequest{GraceMs: 1000}); err != nil {
 			t.Fatal(err)
 		}
+
 		p.CloseLifeline()
 		waitClosed(t, "the end after Shutdown", p.Done())
 		if e := p.Exit(); e.Code != 0 || e.Signal != "" || e.MaxRSS == 0 {
 			t.Fatalf("mtls %v: ended with %+v", mtls, e)
 		}
+
 		p.Close()
 		if entries, _ := os.ReadDir(s.Dir.Path()); len(entries) != 0 {
 			t.Fatalf("left %v behind", entries)
@@ -148,15 +156,18 @@ func TestStartErrorsHaveTheirReason(t *testing.T) {
 			s.Checksum = "sha256:" + strings.Repeat("0", 64)
 		}, process.ReasonChecksum, "gdask plugin verify"},
 	}
+
 	for _, tt := range tests {
 		s, _ := spec(t, tt.mode)
 		if tt.change != nil {
 			tt.change(&s)
 		}
+
 		p, err := Start(t.Context(), s)
 		if err == nil {
 			p.Close()
 		}
+
 		var se *process.StartError
 		if !errors.As(err, &se) || se.Reason != tt.reason || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got %v, want %s with %q", tt.mode, err, tt.reason, tt.want)
@@ -185,11 +196,13 @@ func TestAFileWithItsChecksumRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, _ := spec(t, "plain")
 	s.Path = exe
 	if s.Checksum, err = process.Checksum(exe); err != nil {
 		t.Fatal(err)
 	}
+
 	p := start(t, s)
 	if err := healthy(t.Context(), p, testTimeout); err != nil {
 		t.Fatal(err)
@@ -214,6 +227,7 @@ func TestExitIsReported(t *testing.T) {
 	if _, err := startWorker(t.Context(), p); err == nil {
 		t.Fatal("no error from a plugin that exits")
 	}
+
 	waitClosed(t, "the exit", p.Done())
 	if e := p.Exit(); e.Code != 7 || e.Reason() != process.ReasonExit {
 		t.Fatalf("ended with %+v", e)

@@ -81,6 +81,7 @@ func helper(mode string) {
 		fmt.Println(os.Getenv(saidEnv))
 		select {}
 	}
+
 	if os.Getenv("LAUNCH_TEST_WITHOUT_TLS") != "" {
 		_ = os.Unsetenv(pluginhandshake.ClientCertEnv)
 	}
@@ -106,6 +107,7 @@ func parent() {
 			fmt.Println(p.Pid(), r.GetName(), dir.Path())
 		}
 	}
+
 	if err != nil {
 		fmt.Println(err)
 	}
@@ -159,6 +161,7 @@ func (c *class) StartWorker(_ context.Context, o worker.StartOptions) (sdk.Runni
 	case "exit":
 		os.Exit(7)
 	}
+
 	return &fake{name: name, done: make(chan struct{})}, nil
 }
 
@@ -168,9 +171,11 @@ func grandchild(escape bool) string {
 	cmd := exec.Command("sleep", "1000")
 	cmd.Stderr = os.NewFile(2, "raw")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: escape}
+
 	if escape { // processes are also tracked by their environment
 		cmd.Env = []string{}
 	}
+
 	if err := cmd.Start(); err != nil {
 		return err.Error()
 	}

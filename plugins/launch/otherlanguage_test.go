@@ -33,26 +33,32 @@ func (o otherLanguage) run() error {
 	if err != nil {
 		return err
 	}
+
 	go func() {
 		awaitLifeline(fd, -1)
 		os.Exit(lifelineExitCode) // as if killed
 	}()
+
 	cleanedUp := make(chan os.Signal, 1)
 	signal.Notify(cleanedUp, unix.SIGUSR1)
+
 	path := filepath.Join(os.Getenv("PLUGIN_UNIX_SOCKET_DIR"), "socket")
 	listener, err := new(net.ListenConfig).Listen(context.Background(), "unix", path)
 	if err != nil {
 		return err
 	}
+
 	server := grpc.NewServer()
 	pluginv1.RegisterPluginServer(server, o)
 	go func() { _ = server.Serve(listener) }()
 	fmt.Printf("1|1|unix|%s|grpc\n", path)
 	<-o.stopped
 	<-cleanedUp // the test decides how long cleanup takes
+
 	if awaitLifeline(fd, 0) {
 		return errors.New("lifeline was closed during cleanup")
 	}
+
 	return nil
 }
 
@@ -90,10 +96,12 @@ func (o otherLanguage) Shutdown(context.Context, *pluginv1.ShutdownRequest) (*pl
 func TestShutdownClosesTheLifeline(t *testing.T) {
 	s, _ := spec(t, "other-language")
 	s.Kind = "other"
+
 	p := start(t, s)
 	if err := p.Shutdown(t.Context(), testTimeout, "bye"); err != nil {
 		t.Fatal(err)
 	}
+
 	waitClosed(t, "the exit after Shutdown", p.Done())
 	if e := p.Exit(); e.Code != lifelineExitCode {
 		t.Errorf("got %v, want exit code %d", e, lifelineExitCode)
@@ -103,17 +111,21 @@ func TestShutdownClosesTheLifeline(t *testing.T) {
 func TestPluginsInOtherLanguagesHaveTimeToEndByThemselves(t *testing.T) {
 	s, _ := spec(t, "other-language")
 	s.Kind = "other"
+
 	var err error
 	if s.Path, err = os.Executable(); err != nil {
 		t.Fatal(err)
 	}
+
 	p := start(t, s)
 	if err := p.Configure(t.Context(), nil, "info"); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := p.Shutdown(t.Context(), testTimeout, "the test ends"); err != nil {
 		t.Fatal(err)
 	}
+
 	p.Signal(unix.SIGUSR1)
 	waitClosed(t, "the end after Shutdown", p.Done())
 	if e := p.Exit(); e.Code != 0 {

@@ -30,8 +30,10 @@ import (
 // waitGone polls until the process has exited. It is not our child, so we cannot wait for it.
 func waitGone(t *testing.T, pid int) {
 	t.Helper()
+
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
+
 	end := time.After(testTimeout)
 	for alive(pid) {
 		select {
@@ -73,9 +75,11 @@ func atoi(t *testing.T, s string) int {
 // process. dir is the plugin's run directory.
 func startParent(t *testing.T, base string) (parent *exec.Cmd, pid, grandchild int, dir string) {
 	t.Helper()
+
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), helperEnv+"=parent", "LAUNCH_TEST_BASE="+base)
 	cmd.Stderr = os.Stderr
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -83,10 +87,12 @@ func startParent(t *testing.T, base string) (parent *exec.Cmd, pid, grandchild i
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
+
 	line, err := bufio.NewReader(out).ReadString('\n')
 	f := strings.Fields(line)
 	if err != nil || len(f) != 3 {
@@ -101,9 +107,11 @@ func TestPluginEndsWhenItsParentIsKilled(t *testing.T) {
 	if err := parent.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = parent.Wait()
 	waitGone(t, pid)
 	waitGone(t, grandchild)
+
 	for _, left := range []string{dir, dir + pluginhandshake.LockSuffix} {
 		if _, err := os.Stat(left); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("the plugin left what its dead parent cannot remove: %s, %v", left, err)
@@ -117,6 +125,7 @@ func TestTheRunDirectoryOfAKilledParentIsRemoved(t *testing.T) {
 	if err := errors.Join(unix.Kill(-pid, unix.SIGKILL), parent.Process.Kill()); err != nil {
 		t.Fatal(err)
 	}
+
 	waitGone(t, pid)
 	_ = parent.Wait()
 	if err := lockeddir.RemoveAbandoned(base, "", pluginhandshake.LockSuffix); err != nil {
@@ -140,11 +149,13 @@ func TestCloseDoesNotWaitForAPipeThatAnotherProcessHolds(t *testing.T) {
 	p := start(t, s)
 	pid := atoi(t, startWorkerOrFail(t, p).Name)
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
+
 	begin := time.Now()
 	p.Close()
 	if d := time.Since(begin); d > testTimeout {
 		t.Fatalf("closing took %v", d)
 	}
+
 	if !alive(pid) {
 		t.Fatal("the test needs a grandchild that survives")
 	}
@@ -156,6 +167,7 @@ func TestCloseKillsAFrozenPlugin(t *testing.T) {
 	p.Signal(unix.SIGSTOP)
 	waitStopped(t, p.Pid())
 	begin := time.Now()
+
 	p.Close()
 	if d := time.Since(begin); d > testTimeout {
 		t.Fatalf("closing took %v", d)
@@ -171,10 +183,12 @@ func TestTextBeforeTheHandshakeIsAnErrorOfPluginsOnly(t *testing.T) {
 	var printed []string
 	s.Print = func(lines []string) { printed = append(printed, lines...) }
 	p := start(t, s) // re-executes this program, whose main may print first
+
 	p.Close()
 	if len(printed) != 2 || printed[0] != "hello from an init function" || !strings.HasSuffix(printed[1], "xxx") {
 		t.Errorf("printed %.100q", printed)
 	}
+
 	s.Path, _ = os.Executable()
 	_, err := Start(t.Context(), s)
 	if err == nil || !strings.Contains(err.Error(), "first line of stdout") ||
@@ -189,6 +203,7 @@ func TestALongLineOnStandardOutputDoesNotBlock(t *testing.T) {
 	for range 20 { // more than a pipe holds
 		startWorkerOrFail(t, p)
 	}
+
 	if err := healthy(t.Context(), p, testTimeout); err != nil {
 		t.Fatal(err)
 	}
@@ -199,6 +214,7 @@ func TestMalformedLogEntriesAreLoggedAsText(t *testing.T) {
 	p := start(t, s)
 	startWorkerOrFail(t, p)
 	p.Close()
+
 	got := log.String()
 	if !strings.Contains(got, `[DEBUG] {"@message": 5`) || !strings.Contains(got, "[WARN]  good: n=1") {
 		t.Fatalf("logged %s", got)
@@ -213,6 +229,7 @@ func TestPrintedTextIsKept(t *testing.T) {
 	p := start(t, s)
 	startWorkerOrFail(t, p)
 	p.Close()
+
 	for _, want := range []string{"on standard output", "on standard error"} {
 		if !slices.Contains(p.Exit().Stderr, want) || !strings.Contains(log.String(), want) {
 			t.Errorf("%q is missing in %q or the log", want, p.Exit().Stderr)
@@ -224,17 +241,20 @@ func TestOnlySomeVariablesOfTheParentReachThePlugin(t *testing.T) {
 	parent := []string{"PATH=/bin", "AWS_SECRET=x", "LC_ALL=C", "GDASK_TOKEN=x", "GDASK_A__B=1", "GDASK_PLUGIN=comm", "CUDA=0", "FOO=parent", helperEnv + "=env"}
 	s, _ := spec(t, "env")
 	s.Env = process.Environment(parent, []string{"CUDA", "FOO", helperEnv}, map[string]string{"FOO": "bar"})
+
 	p := start(t, s)
 	var env []string
 	if err := json.Unmarshal([]byte(startWorkerOrFail(t, p).Name), &env); err != nil {
 		t.Fatal(err)
 	}
+
 	got := strings.Join(env, " ")
 	for _, want := range []string{"PATH=/bin", "LC_ALL=C", "GDASK_A__B=1", "CUDA=0", "FOO=bar"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%s is missing from %s", want, got)
 		}
 	}
+
 	for _, bad := range []string{"AWS_SECRET", "GDASK_TOKEN", "GDASK_PLUGIN=comm", "FOO=parent"} {
 		if strings.Contains(got, bad) {
 			t.Errorf("%s reached the plugin: %s", bad, got)
@@ -246,13 +266,16 @@ func TestThePluginInheritsNoFiles(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		return // needs /proc
 	}
+
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, path := range []string{"", exe} {
 		s, _ := spec(t, "fds")
 		s.Path = path
+
 		p := start(t, s)
 		got := startWorkerOrFail(t, p).Name
 		if !strings.Contains(got, "0=/dev/null") {
@@ -261,6 +284,7 @@ func TestThePluginInheritsNoFiles(t *testing.T) {
 		if strings.Contains(got, exe) || strings.Contains(got, "/exe") {
 			t.Errorf("its own file is still open: %s", got)
 		}
+
 		comm, err := os.ReadFile("/proc/" + strconv.Itoa(p.Pid()) + "/comm")
 		if err != nil || !strings.HasPrefix(filepath.Base(exe), strings.TrimSpace(string(comm))) {
 			t.Errorf("the process is called %q: %v", comm, err)
@@ -271,6 +295,7 @@ func TestThePluginInheritsNoFiles(t *testing.T) {
 func TestSocketIsInTheRunDir(t *testing.T) {
 	s, _ := spec(t, "plain")
 	start(t, s)
+
 	socks, err := filepath.Glob(filepath.Join(s.Dir.Path(), "p*", "plugin-dir*", "plugin*"))
 	if err != nil || len(socks) != 1 {
 		t.Fatalf("sockets: %v, %v", socks, err)
@@ -319,10 +344,12 @@ func TestShutdownReportsTheEndOfWorkersFirst(t *testing.T) {
 	s, _ := spec(t, "plain")
 	p := start(t, s)
 	startWorkerOrFail(t, p)
+
 	stream, err := workerv1.NewWorkerClient(p.Conn()).Watch(t.Context(), &workerv1.WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var states []string
 	for len(states) < 2 {
 		ev, err := stream.Recv()
@@ -331,9 +358,11 @@ func TestShutdownReportsTheEndOfWorkersFirst(t *testing.T) {
 		}
 		states = append(states, ev.GetWorker().GetState().String())
 	}
+
 	if _, err := pluginv1.NewPluginClient(p.Conn()).Shutdown(t.Context(), &pluginv1.ShutdownRequest{GraceMs: 1000}); err != nil {
 		t.Fatal(err)
 	}
+
 	ev, err := stream.Recv()
 	if err != nil || ev.Worker.State != workerv1.WorkerState_WORKER_STATE_EXITED {
 		t.Fatalf("after %v: %v, %v", states, ev, err)
@@ -344,6 +373,7 @@ func TestShutdownReportsTheEndOfWorkersFirst(t *testing.T) {
 func TestCrashesLeaveNothingBehind(t *testing.T) {
 	s, _ := spec(t, "plain")
 	before := openFiles(t)
+
 	for range 12 { // goleak in TestMain counts the goroutines
 		p := start(t, s)
 		_ = unix.Kill(p.Pid(), unix.SIGKILL)
@@ -372,6 +402,7 @@ func TestPluginsStartAtTheSameTime(t *testing.T) {
 	got := make(chan error, 4)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	for range cap(got) {
 		go func() {
 			p, err := Start(ctx, s)
@@ -381,6 +412,7 @@ func TestPluginsStartAtTheSameTime(t *testing.T) {
 			got <- err
 		}()
 	}
+
 	for range cap(got) {
 		if err := <-got; err != nil {
 			t.Error(err)

@@ -47,13 +47,16 @@ var errKilled = errors.New("startup was cancelled")
 func (r *processRunner) Start(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.killed {
 		return errKilled
 	}
+
 	p, err := process.Start(r.command)
 	if err != nil {
 		return err
 	}
+
 	r.process = p
 	return nil
 }
@@ -77,6 +80,7 @@ func (r *processRunner) pid() int {
 func (r *processRunner) kill() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.process != nil {
 		r.process.Kill()
 	} else if !r.killed {
@@ -91,6 +95,7 @@ func (r *processRunner) Wait(ctx context.Context) error {
 	if p == nil {
 		return errors.New("plugin was not started")
 	}
+
 	select {
 	case <-p.Done():
 		return nil
@@ -108,10 +113,12 @@ func (r *processRunner) Kill(ctx context.Context) error {
 		r.kill()
 		return nil
 	}
+
 	select {
 	case <-p.Done():
 	case <-time.After(exitTimeout):
 	}
+
 	r.kill()
 	return r.Wait(ctx)
 }

@@ -18,6 +18,7 @@ func (s Spec) redacted() Spec {
 		return s
 	}
 	s.Logger = redactingLogger{s.Logger, r}
+
 	if printLines := s.Print; printLines != nil {
 		s.Print = func(lines []string) { printLines(r.Lines(lines)) }
 	}

@@ -91,6 +91,7 @@ func (s service) missing(d *pluginv1.DescribeResponse) error {
 			newer = newer || isNewer(has[2], known[2])
 		}
 	}
+
 	knows := fmt.Sprintf("this gdask (%s) supports %s", sdk.Version, strings.Join(s.versions, " and "))
 	switch {
 	case len(others) == 0:
@@ -104,6 +105,7 @@ func (s service) missing(d *pluginv1.DescribeResponse) error {
 		return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; %s, or use an older version of the plugin",
 			d.Version, strings.Join(others, " and "), knows, update)}
 	}
+
 	return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; update the plugin",
 		d.Version, strings.Join(others, " and "), knows)}
 }

@@ -34,6 +34,7 @@ func serveServices() {
 	started := func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
 		return nil, errors.New("started")
 	}
+
 	err := pluginprocess.Serve(pluginprocess.Service{
 		Description: &pluginv1.DescribeResponse{
 			Kind:       "worker",
@@ -75,10 +76,12 @@ func TestTheBestVersionThatBothKnowIsUsed(t *testing.T) {
 		s, _ := spec(t, "services")
 		s.Env = append(s.Env, servedEnv+"="+c.served, saidEnv+"="+c.said)
 		s.Path, _ = os.Executable()
+
 		p, err := StartConfigured(t.Context(), s)
 		if err == nil {
 			p.Close()
 		}
+
 		_, described := Describe(t.Context(), s)
 		if c.refused == "" {
 			if err != nil || described != nil {
@@ -86,6 +89,7 @@ func TestTheBestVersionThatBothKnowIsUsed(t *testing.T) {
 			}
 			continue
 		}
+
 		for _, err := range []error{err, described, Validate(t.Context(), s)} {
 			if failed, ok := errors.AsType[*process.StartError](err); !ok ||
 				failed.Reason != process.ReasonVersion || !strings.Contains(err.Error(), c.refused) {
@@ -117,17 +121,20 @@ func TestAPluginMayServeWithoutTLS(t *testing.T) {
 	s.Path, _ = os.Executable()
 	s.MTLS = true
 	s.Env = append(s.Env, "LAUNCH_TEST_WITHOUT_TLS=1")
+
 	_, err := Start(t.Context(), s)
 	if err == nil || !strings.Contains(err.Error(), "does not use TLS") ||
 		!strings.Contains(err.Error(), "plugins.worker.helper.mtls: auto") {
 		t.Errorf("with mtls: on: got %v", err)
 	}
+
 	s.TLSOptional = true
 	p, err := Start(t.Context(), s)
 	if err != nil {
 		t.Fatalf("with mtls: auto: %v", err)
 	}
 	defer p.Close()
+
 	if err := p.Configure(t.Context(), nil, "info"); err != nil {
 		t.Error(err)
 	}

@@ -68,6 +68,7 @@ func Read(path string) (*File, error) {
 	if path == "" {
 		return f, nil
 	}
+
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return f, nil
@@ -76,10 +77,12 @@ func Read(path string) (*File, error) {
 		return nil, fmt.Errorf("reading plugin lock file: %w", err)
 	}
 	defer func() { _ = file.Close() }()
+
 	text, err := io.ReadAll(io.LimitReader(file, maxSize+1))
 	if err != nil {
 		return nil, fmt.Errorf("reading plugin lock file: %w", err)
 	}
+
 	f, err = parse(text)
 	if _, newer := errors.AsType[newerFormat](err); newer {
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -105,9 +108,11 @@ func (f *File) Set(key, version string, b Binary) {
 	if p := f.Plugins[key]; p.Version == version && p.Files != nil {
 		files = maps.Clone(p.Files)
 	}
+
 	maps.DeleteFunc(files, func(_ string, other Binary) bool { // a different module may report the same version
 		return other.ModuleChecksum != "" && b.ModuleChecksum != "" && other.ModuleChecksum != b.ModuleChecksum
 	})
+
 	files[Platform()] = b
 	f.Plugins[key] = Plugin{Version: version, Files: files}
 }
@@ -123,21 +128,26 @@ func (f *File) Write(path string, place func() error) error {
 	if resolved, err := filepath.EvalSymlinks(path); err == nil { // preserve a symlink
 		path = resolved
 	}
+
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("writing plugin lock file: %w", err)
 	}
+
 	text := bytes.NewBufferString(comment)
 	encoder := yaml.NewEncoder(text)
 	encoder.SetIndent(2)
+
 	if err := errors.Join(encoder.Encode(f), encoder.Close()); err != nil {
 		return err
 	}
+
 	next, err := os.CreateTemp(dir, "."+Name+"-*")
 	if err != nil {
 		return fmt.Errorf("writing plugin lock file: %w", err)
 	}
 	defer func() { _ = os.Remove(next.Name()) }() // fails harmlessly after the rename
+
 	_, err = next.Write(text.Bytes())
 	if err = errors.Join(err, next.Chmod(0o644), next.Close()); err != nil {
 		return err
@@ -145,11 +155,13 @@ func (f *File) Write(path string, place func() error) error {
 	if err := place(); err != nil {
 		return err
 	}
+
 	if len(f.Plugins) > 0 {
 		return os.Rename(next.Name(), path)
 	}
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	return nil
 }

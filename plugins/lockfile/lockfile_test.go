@@ -36,6 +36,7 @@ func nothing() error { return nil }
 func TestFilesOfTheFirstFormatAreReadAndWritten(t *testing.T) {
 	const stored = "testdata/format-1.lock"
 	f := read(t, stored)
+
 	mine := Plugin{Version: "0.1.0", Files: map[string]Binary{"linux/amd64": {
 		Checksum:       "sha256:" + strings.Repeat("3", 64),
 		Source:         "example.com/gdask-plugin-worker-mine@v0.1.0",
@@ -45,10 +46,12 @@ func TestFilesOfTheFirstFormatAreReadAndWritten(t *testing.T) {
 	if !reflect.DeepEqual(f.Plugins["worker/mine"], mine) || len(f.Plugins["comm/quic"].Files) != 2 {
 		t.Errorf("%+v", f)
 	}
+
 	path := filepath.Join(t.TempDir(), "new", Name)
 	if err := f.Write(path, nothing); err != nil {
 		t.Fatal(err)
 	}
+
 	want, err := os.ReadFile(stored)
 	got, writeErr := os.ReadFile(path)
 	comments := regexp.MustCompile(`(?m)^#.*\n`) // the header is not part of the format
@@ -98,11 +101,13 @@ func TestFilesForOtherSystemsStayWithTheSameVersion(t *testing.T) {
 		"plan9/386": {Source: "https://example.org/a"},
 		"plan9/arm": {Source: "example.com/a@v1", ModuleChecksum: "h1:old"},
 	}}
+
 	f.Set("worker/a", "1", Binary{Checksum: "x", ModuleChecksum: "h1:new"})
 	if files := f.Plugins["worker/a"].Files; len(files) != 2 || files["plan9/386"].Source == "" ||
 		f.Checksum("worker", "a") != "x" {
 		t.Errorf("the same version from another source: %v", files)
 	}
+
 	f.Set("worker/a", "2", Binary{Checksum: "y"})
 	if files := f.Plugins["worker/a"].Files; len(files) != 1 || f.Checksum("worker", "a") != "y" {
 		t.Errorf("another version: %v", files)
@@ -113,10 +118,12 @@ func TestAFailedInstallationLeavesTheOldLockFile(t *testing.T) {
 	path := write(t, "format: 1\n")
 	f := read(t, path)
 	f.Set("worker/a", "1", Binary{})
+
 	failed := errors.New("the disk is full")
 	if err := f.Write(path, func() error { return failed }); !errors.Is(err, failed) {
 		t.Errorf("got %v", err)
 	}
+
 	text, err := os.ReadFile(path)
 	entries, dirErr := os.ReadDir(filepath.Dir(path))
 	if err != nil || dirErr != nil || string(text) != "format: 1\n" || len(entries) != 1 {
@@ -130,6 +137,7 @@ func TestALockFileCanBeALinkAndEndsWithItsLastPlugin(t *testing.T) {
 	if err := os.Symlink(path, link); err != nil {
 		t.Fatal(err)
 	}
+
 	f := read(t, link)
 	f.Set("worker/a", "1", Binary{Checksum: "sha256:" + strings.Repeat("0", 64)})
 	if err := f.Write(link, nothing); err != nil {
@@ -139,6 +147,7 @@ func TestALockFileCanBeALinkAndEndsWithItsLastPlugin(t *testing.T) {
 		t.Errorf("%v, %v", st, err)
 	}
 	delete(f.Plugins, "worker/a")
+
 	if err := f.Write(path, nothing); err != nil {
 		t.Fatal(err)
 	}

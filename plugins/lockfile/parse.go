@@ -28,6 +28,7 @@ func parse(text []byte) (*File, error) {
 	if len(text) > maxSize {
 		return nil, fmt.Errorf("file exceeds the size limit of %s", units.FormatBytes(maxSize))
 	}
+
 	var root yaml.Node
 	if err := yaml.Unmarshal(text, &root); err != nil {
 		if strings.Contains(err.Error(), "exceeded max depth") {
@@ -35,9 +36,11 @@ func parse(text []byte) (*File, error) {
 		}
 		return nil, errors.New(shorten(strings.TrimPrefix(err.Error(), "yaml: ")))
 	}
+
 	if len(root.Content) == 0 || root.Content[0].Kind != yaml.MappingNode {
 		return nil, errNoFormat
 	}
+
 	top := root.Content[0]
 	budget := maxValues
 	if err := checkLimits(top, 1, &budget); err != nil {
@@ -46,9 +49,11 @@ func parse(text []byte) (*File, error) {
 	if err := checkFormat(top); err != nil { // first, since a later format may have another structure
 		return nil, err
 	}
+
 	if err := eachEntry(top, "the file", only("plugins", checkPlugin)); err != nil {
 		return nil, err
 	}
+
 	f := &File{}
 	if top.Decode(f) != nil { // the decoder's errors quote values
 		return nil, errors.New("unsupported use of YAML tags, aliases or merge keys")
@@ -56,12 +61,14 @@ func parse(text []byte) (*File, error) {
 	if f.Plugins == nil {
 		f.Plugins = map[string]Plugin{}
 	}
+
 	for _, p := range f.Plugins {
 		for platform, b := range p.Files {
 			b.Source = b.Source.unambiguous()
 			p.Files[platform] = b
 		}
 	}
+
 	return f, nil
 }
 
@@ -78,6 +85,7 @@ func (n newerFormat) Error() string {
 // checkLimits bounds the cost of decoding n, and replaces its aliases with their values.
 func checkLimits(n *yaml.Node, depth int, budget *int) error {
 	*budget--
+
 	switch {
 	case *budget < 0:
 		return fmt.Errorf("line %d: file has more than %d values", n.Line, maxValues)
@@ -86,6 +94,7 @@ func checkLimits(n *yaml.Node, depth int, budget *int) error {
 	case n.Kind == yaml.MappingNode && len(n.Content) > 2*maxKeys:
 		return fmt.Errorf("line %d: mapping has more than %d keys", n.Line, maxKeys)
 	}
+
 	for i, child := range n.Content {
 		if child.Kind == yaml.AliasNode {
 			n.Content[i] = child.Alias
@@ -94,6 +103,7 @@ func checkLimits(n *yaml.Node, depth int, budget *int) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -120,6 +130,7 @@ func checkPlugin(key, plugin *yaml.Node) error {
 		return fmt.Errorf("line %d: invalid plugin key %q: expected KIND/NAME, such as worker/mine",
 			key.Line, shorten(key.Value))
 	}
+
 	return eachEntry(plugin, key.Value, func(field, value *yaml.Node) error {
 		if field.Value == "version" {
 			return checkString(field, value)
@@ -174,6 +185,7 @@ func eachEntry(n *yaml.Node, name string, check entryCheck) error {
 	if n.Kind != yaml.MappingNode && (n.Kind != yaml.ScalarNode || n.ShortTag() != "!!null") {
 		return wrongType(n, name, "a mapping")
 	}
+
 	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
@@ -189,11 +201,13 @@ func eachEntry(n *yaml.Node, name string, check entryCheck) error {
 		default:
 			err = check(key, value)
 		}
+
 		seen[key.Value] = key.Line
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -44,6 +44,7 @@ func (s Source) URL() (u *url.URL, ok bool) {
 	if err != nil || u.Hostname() == "" || part == nil || nestedLogin().MatchString(u.Path) {
 		return nil, false
 	}
+
 	// An unescaped /, ? or # in a login ends the host early: https://me:12/34@example.org/x is a valid URL for the host "me".
 	host := u.Hostname()
 	isHost := host == "localhost" || net.ParseIP(host) != nil ||
@@ -60,6 +61,7 @@ func (s Source) unambiguous() Source {
 	if _, ok := s.URL(); ok {
 		return s
 	}
+
 	part := urlParts().FindStringSubmatch(string(s))
 	escaped := Source(strings.ReplaceAll(string(s), "@", "%40"))
 	if _, ok := escaped.URL(); ok && part != nil && part[2] == "" {
@@ -87,10 +89,12 @@ func (s Source) replaceCredentials(mark string) (text, omitted string) {
 	location := part[3] + part[4]
 	query := part[5]
 	fragment := part[6]
+
 	if login != "" {
 		login = strings.TrimPrefix(mark+"@", "@")
 		omitted = OmittedLogin
 	}
+
 	var kept []string
 	for parameter := range strings.SplitSeq(query, "&") {
 		if publicParameter().MatchString(parameter) {
@@ -99,9 +103,11 @@ func (s Source) replaceCredentials(mark string) (text, omitted string) {
 			omitted = OmittedQuery
 		}
 	}
+
 	if omitted == OmittedQuery && mark != "" {
 		kept = append(kept, mark)
 	}
+
 	text = scheme + login + location
 	if len(kept) > 0 {
 		text += "?" + strings.Join(kept, "&")
@@ -122,6 +128,7 @@ func (s Source) String() string {
 		text, _ := s.replaceCredentials(secrets.Redacted)
 		return text
 	}
+
 	text := string(s)
 	if strings.Contains(text, "://") { // there is no telling which part is which
 		if part := urlParts().FindStringSubmatch(text); part != nil {
@@ -129,18 +136,22 @@ func (s Source) String() string {
 		}
 		return secrets.Redacted
 	}
+
 	if pathOrPackage().MatchString(text) {
 		return text
 	}
+
 	at := strings.LastIndexByte(text, '@')
 	if end := strings.IndexAny(text, "?#"); end >= 0 && end < at {
 		return secrets.Redacted
 	} else if end >= 0 {
 		text = text[:end+1] + secrets.Redacted
 	}
+
 	if at >= 0 {
 		text = secrets.Redacted + text[at:]
 	}
+
 	return text
 }
 

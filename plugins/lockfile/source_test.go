@@ -74,15 +74,18 @@ func FuzzParse(f *testing.F) {
 	} {
 		f.Add(text)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		if strings.Contains(text, secret) {
 			return
 		}
+
 		lock, err := parse([]byte(strings.ReplaceAll(text, "$", "https://me:"+secret+"@a.org/x?t="+secret)))
 		if err != nil {
 			wantNoSecret(t, err.Error())
 			return
 		}
+
 		for _, p := range lock.Plugins {
 			for _, b := range p.Files {
 				wantNoSecret(t, b.Source)
@@ -91,6 +94,7 @@ func FuzzParse(f *testing.F) {
 				}
 			}
 		}
+
 		lock.Set("worker/new", "1", Binary{})
 	})
 }

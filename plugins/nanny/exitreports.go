@@ -11,6 +11,7 @@ import (
 const (
 	// reportTimeout limits the time to send one report to the scheduler.
 	reportTimeout = 5 * time.Second
+
 	// lastReportTimeout is how long Close waits for pending reports, since the scheduler
 	// may be gone.
 	lastReportTimeout = 500 * time.Millisecond
@@ -21,6 +22,7 @@ const (
 func (n *Nanny) ReportExit(e worker.ExitReport) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	n.exits = append(n.exits, e)
 	if n.reported == nil {
 		n.reported = make(chan struct{})
@@ -31,6 +33,7 @@ func (n *Nanny) ReportExit(e worker.ExitReport) {
 // sendReports sends the pending reports in order, and closes reported when none are left.
 func (n *Nanny) sendReports(reported chan struct{}) {
 	defer close(reported)
+
 	for {
 		n.mu.Lock()
 		if len(n.exits) == 0 {
@@ -38,9 +41,11 @@ func (n *Nanny) sendReports(reported chan struct{}) {
 			n.mu.Unlock()
 			return
 		}
+
 		e := n.exits[0]
 		n.exits = n.exits[1:]
 		n.mu.Unlock()
+
 		ctx, cancel := context.WithTimeout(n.ctx, reportTimeout)
 		if err := n.sendReport(ctx, e); err != nil {
 			n.log.Debug("failed to report process exit to scheduler",
@@ -57,15 +62,18 @@ func (n *Nanny) sendReport(ctx context.Context, e worker.ExitReport) error {
 	}
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+
 	if c.Peer().GDask == 0 {
 		return nil // Dask's scheduler does not support this operation
 	}
+
 	m, err := wire.NewRequest("worker_exited", "address", e.Address, "pid", e.Pid, "code", e.Code,
 		"signal", e.Signal, "out_of_memory", e.OOM,
 		"last_log", e.LastLog, "expected", e.Expected, "cause", e.Cause, "reason", e.Reason)
 	if err != nil {
 		return err
 	}
+
 	_, err = c.CallRaw(m)
 	return err
 }
@@ -75,11 +83,14 @@ func (n *Nanny) awaitReports() {
 	n.mu.Lock()
 	reported := n.reported
 	n.mu.Unlock()
+
 	if reported == nil {
 		return
 	}
+
 	timeout := time.NewTimer(lastReportTimeout)
 	defer timeout.Stop()
+
 	select {
 	case <-reported:
 	case <-timeout.C:

@@ -12,6 +12,7 @@ import (
 // Reasons for Control.Kill when a worker asks for a new process because tasks have leaked memory.
 const (
 	MemoryReason = "worker-memory"
+
 	// MemoryWithDataReason means that the worker holds scattered data, which cannot be
 	// recomputed. It prefers continuing in its current process to losing it.
 	MemoryWithDataReason = "worker-memory-with-data"
@@ -52,9 +53,11 @@ func (n *Nanny) requestHandOver(ctx context.Context, worker string, step HandOve
 	}
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+
 	if c.Peer().GDask == 0 {
 		return wire.Opaque{}, fmt.Errorf("a Dask scheduler cannot hand results to a successor: %w", errors.ErrUnsupported)
 	}
+
 	// An older scheduler rejects the unknown fields, and the empty list keeps it from choosing workers itself.
 	m, err := wire.NewRequest("retire_workers", "workers", []string{}, "address", worker, "replacement", string(step))
 	if err != nil {

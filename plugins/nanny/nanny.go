@@ -26,16 +26,22 @@ import (
 type Control interface {
 	// Kill stops the process, waiting until ctx is done. A new process is then started.
 	Kill(ctx context.Context, reason string) error
+
 	// Restart is like Kill but waits until the new worker has joined.
 	Restart(ctx context.Context, reason string) error
+
 	// AwaitReady waits until the worker has joined.
 	AwaitReady(ctx context.Context) error
+
 	// ExpectExit records that the process is about to exit on its own and must not be restarted.
 	ExpectExit()
+
 	// Stop stops the process without restarting it, waiting until ctx is done.
 	Stop(ctx context.Context, reason string) error
+
 	// Worker returns the current worker's contact address.
 	Worker() string
+
 	// Pid returns the current process ID.
 	Pid() int
 }
@@ -86,26 +92,32 @@ func Start(ctx context.Context, s Settings) (*Nanny, error) {
 	if n.settings.Registry == nil {
 		n.settings.Registry = task.NewRegistry()
 	}
+
 	var err error
 	if n.settings.Transports, err = s.Transports.WithSecurity(s.Security, security.Worker); err != nil {
 		return nil, fmt.Errorf("nanny: %w", err)
 	}
+
 	n.log = logs.New(s.Logger, "gdask.nanny", maxLogLines, nil)
 	n.server = &wire.Server{Settings: n.wireSettings(), Logger: n.log, Handle: n.serveRequest}
 	n.plugins = hook.NewSet[hook.Nanny](n, n.settings.Registry)
+
 	address := s.Address
 	if address == "" {
 		if address, err = n.settings.Transports.ListenAddressFor(s.Scheduler); err != nil {
 			return nil, fmt.Errorf("nanny: %w", err)
 		}
 	}
+
 	if n.listener, err = n.settings.Transports.Listen(ctx, address); err != nil {
 		return nil, fmt.Errorf("nanny: listen on %s: %w", address, err)
 	}
+
 	if s.Python != nil {
 		n.python = &python{nanny: n, settings: *s.Python}
 		n.python.settings.Worker.Nanny = n.Address()
 	}
+
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.wg.Go(func() { n.server.Serve(n.ctx, n.listener) })
 	s.Preload.Setup(ctx, "nanny", n, n.settings.Registry)
@@ -127,6 +139,7 @@ func (n *Nanny) Supervise(c Control) {
 func (n *Nanny) currentControl() (Control, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.control == nil {
 		return nil, fmt.Errorf("nanny for worker %s: worker process is still starting; try again later", n.settings.Name)
 	}
@@ -185,6 +198,7 @@ func (n *Nanny) Environ(ctx context.Context, env []string) []string {
 		})
 		env = process.WithOverrides(env, changes.GetSet())
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return process.WithOverrides(env, n.environ)
@@ -205,16 +219,19 @@ func (n *Nanny) Close() error {
 func (n *Nanny) shutDown() error {
 	ctx, cancel := context.WithTimeout(context.Background(), teardownTimeout)
 	defer cancel()
+
 	var python sync.WaitGroup
 	if n.python != nil {
 		python.Go(func() { n.python.close(ctx) })
 	}
+
 	err := n.plugins.Close(ctx)
 	python.Wait()
 	n.settings.Preload.Teardown("nanny", n, n.settings.Registry)
 	n.awaitReports()
 	n.cancel()
 	err = errors.Join(err, n.listener.Close())
+
 	n.server.Close()
 	n.wg.Wait()
 	return err

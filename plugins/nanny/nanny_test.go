@@ -70,12 +70,15 @@ func transports(t *testing.T) *comm.Set {
 // startNanny starts a nanny that is closed when the test finishes.
 func startNanny(t *testing.T, s Settings) *Nanny {
 	t.Helper()
+
 	s.Transports = transports(t)
 	s.Logger = hclog.NewNullLogger()
 	s.Name = "w"
+
 	if s.Scheduler == "" {
 		s.Scheduler = "tcp://127.0.0.1:1"
 	}
+
 	n, err := Start(t.Context(), s)
 	if err != nil {
 		t.Fatal(err)
@@ -90,21 +93,27 @@ func startNanny(t *testing.T, s Settings) *Nanny {
 
 func call(t *testing.T, n *Nanny, op string, fields map[string]any) (any, error) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	if fields == nil {
 		fields = map[string]any{}
 	}
+
 	o, err := wire.OpaqueOf(fields)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pool := wire.NewPool(n.settings.Transports.Dial, wire.Settings{}, 0)
 	defer pool.Close()
+
 	o, err = pool.CallRaw(ctx, n.Address(), &wire.UnknownMsg{Name: op, Map: o})
 	if err != nil {
 		return nil, err
 	}
+
 	v, _, err := msgp.ReadIntfBytes(o.Raw)
 	return v, err
 }
@@ -116,6 +125,7 @@ func TestOperationsReachTheSupervisor(t *testing.T) {
 		t.Errorf("before there is a process: %v", err)
 	}
 	n.Supervise(r)
+
 	for op, want := range map[string]any{
 		"kill":             nil,
 		"restart":          "OK",
@@ -127,6 +137,7 @@ func TestOperationsReachTheSupervisor(t *testing.T) {
 			t.Errorf("%s: %v, %v, want %v", op, got, err, want)
 		}
 	}
+
 	id, err := call(t, n, "identity", nil)
 	if m, ok := id.(map[string]any); err != nil || !ok || m["type"] != "Nanny" || m["worker"] != r.Worker() {
 		t.Errorf("identity %v, %v", id, err)
@@ -135,6 +146,7 @@ func TestOperationsReachTheSupervisor(t *testing.T) {
 		!strings.Contains(err.Error(), "plugin_add") {
 		t.Errorf("unknown: %v", err)
 	}
+
 	lines, err := call(t, n, "get_logs", map[string]any{"n": 2})
 	if l, ok := lines.([]any); err != nil || !ok || len(l) != 2 {
 		t.Errorf("logs %v, %v", lines, err)
@@ -142,6 +154,7 @@ func TestOperationsReachTheSupervisor(t *testing.T) {
 	if err := n.Close(); err != nil { // waits for terminate
 		t.Error(err)
 	}
+
 	got := r.all()
 	slices.Sort(got)
 	if want := []string{"await", "gracefully", "kill test", "restart test", "stop test"}; !slices.Equal(got, want) {
@@ -158,6 +171,7 @@ func TestARestartThatTakesTooLongIsNoError(t *testing.T) {
 	if got, err := call(t, n, "restart", map[string]any{"timeout": "20 ms"}); err != nil || got != "timed out" {
 		t.Errorf("got %v, %v", got, err)
 	}
+
 	n.Supervise(&recorder{restart: func(context.Context) error { return errors.New("no program") }})
 	if _, err := call(t, n, "restart", nil); err == nil || !strings.Contains(err.Error(), "no program") {
 		t.Errorf("got %v", err)
@@ -171,6 +185,7 @@ func TestBlockedOperationsAreRefusedAsInDask(t *testing.T) {
 	if !ok || !strings.Contains(err.Error(), "'run' handler has been explicitly disallowed in Nanny") {
 		t.Fatalf("got %v", err)
 	}
+
 	pickle, _, _ := msgp.ReadBytesZC(remote.Exception.Raw)
 	if !strings.HasPrefix(string(pickle), "cbuiltins\nValueError\n(VThe 'run' handler") {
 		t.Errorf("for Python: %q", pickle)
@@ -199,16 +214,19 @@ func (c *colour) Restart() bool { return true }
 
 func colours(t *testing.T) (*task.Registry, func(string) []byte) {
 	t.Helper()
+
 	reg := task.NewRegistry()
 	f, err := reg.Add("colour", func(v string) hook.NannyPlugin { return &colour{v} })
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return reg, func(v string) []byte {
 		c, err := f.NewCall(v)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		b, err := c.Pack()
 		if err != nil {
 			t.Fatal(err)
@@ -219,6 +237,7 @@ func colours(t *testing.T) (*task.Registry, func(string) []byte) {
 
 func colourOf(t *testing.T, n *Nanny) string {
 	t.Helper()
+
 	for _, kv := range n.Environ(t.Context(), []string{"COLOUR=none"}) {
 		if colour, ok := strings.CutPrefix(kv, "COLOUR="); ok {
 			return colour
@@ -232,6 +251,7 @@ func TestPluginsChangeTheEnvironmentAndRestart(t *testing.T) {
 	n := startNanny(t, Settings{Registry: reg})
 	r := &recorder{}
 	n.Supervise(r)
+
 	add := func(v string) string {
 		got, err := call(t, n, "plugin_add", map[string]any{"name": "p", hook.PluginField: pack(v)})
 		m, _ := got.(map[string]any)
@@ -247,6 +267,7 @@ func TestPluginsChangeTheEnvironmentAndRestart(t *testing.T) {
 	if s := add("none"); s != "error" {
 		t.Errorf("a setup that fails: %s", s)
 	}
+
 	if got := r.all(); !slices.Equal(got, []string{"kill nanny-plugin-restart", "await"}) {
 		t.Errorf("asked for %q", got)
 	}
@@ -271,23 +292,29 @@ func TestASetupEndsWithTheClientThatWaitsForIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := f.NewCall()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	constructor, err := c.Pack()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n := startNanny(t, Settings{Registry: reg})
 	m, err := wire.NewRequest("plugin_add", "name", "endless", hook.PluginField, constructor)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pool := wire.NewPool(n.settings.Transports.Dial, wire.Settings{}, 0)
 	defer pool.Close()
+
 	ctx, leave := context.WithCancel(t.Context())
 	defer leave()
+
 	go func() {
 		<-begun
 		leave()
@@ -305,34 +332,41 @@ func TestASetupEndsWithTheClientThatWaitsForIt(t *testing.T) {
 // and the acknowledgment's status.
 func fakeScheduler(t *testing.T, address string, set *comm.Set, plugins wire.Opaque) chan string {
 	t.Helper()
+
 	l, err := set.Listen(t.Context(), address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
+
 	heard := make(chan string, 4)
 	go func() {
 		nc, err := l.Accept()
 		if err != nil {
 			return
 		}
+
 		c, err := wire.NewConn(context.Background(), nc, wire.Settings{})
 		if err != nil {
 			return
 		}
 		defer func() { _ = c.Close() }()
+
 		if in, err := c.Recv(); err == nil {
 			heard <- in.Msgs[0].Op()
 		}
+
 		o, err := wire.OpaqueOf(map[string]any{"status": "OK", "nanny-plugins": plugins})
 		if err != nil || c.SendValue(o) != nil {
 			return
 		}
+
 		if in, err := c.Recv(); err == nil {
 			s, _ := in.Raw.Field("status")
 			heard <- s.Text()
 		}
 	}()
+
 	return heard
 }
 
@@ -343,11 +377,13 @@ func TestRegisterInstallsTheSchedulersPlugins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address := free.ContactAddress()
 	_ = free.Close()
 	n := startNanny(t, Settings{Registry: reg, Scheduler: address})
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	joined := make(chan error, 1)
 	go func() { // the scheduler is not listening yet
 		plugins, err := n.Register(ctx)
@@ -356,9 +392,11 @@ func TestRegisterInstallsTheSchedulersPlugins(t *testing.T) {
 		}
 		joined <- err
 	}()
+
 	b := msgp.AppendMapHeader(nil, 1)
 	b = msgp.AppendBytes(msgp.AppendString(b, "p"), pack("green"))
 	heard := fakeScheduler(t, address, set, wire.Opaque{Raw: b})
+
 	if err := <-joined; err != nil {
 		t.Fatal(err)
 	}

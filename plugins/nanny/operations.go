@@ -25,6 +25,7 @@ func (n *Nanny) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	if op := request.Op(); op == "close" || op == "close-stream" {
 		return true
 	}
+
 	var answer any
 	if err := hook.Blocked(request.Op(), "Nanny", n.settings.Blocked); err != nil {
 		answer = wire.FailureOf(err)
@@ -35,10 +36,12 @@ func (n *Nanny) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			ctx, stop = c.EndWithPeer(ctx)
 		}
 		defer stop()
+
 		answer = wire.AnswerOperation(request, func(op string, m wire.Opaque) (any, error) {
 			return n.execute(ctx, op, m)
 		})
 	}
+
 	return in.Reply && c.SendValue(answer) != nil
 }
 
@@ -64,6 +67,7 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 	case "kill", "replace", "restart", "instantiate", "close_gracefully", "terminate":
 		return n.controlWorker(op, m) //nolint:contextcheck // stop the worker even if the caller disconnects
 	}
+
 	return nil, fmt.Errorf("nanny: unknown operation %q; supported operations are kill, restart, instantiate, "+
 		"close_gracefully, terminate, run, get_logs, plugin_add, plugin_remove and identity", op)
 }
@@ -86,17 +90,22 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	reason := "nanny-" + op
 	if o, ok := m.Field("reason"); ok && o.Text() != "" {
 		reason = o.Text()
 	}
+
 	limit := killTimeout
 	if op == "restart" || op == "instantiate" {
 		limit = restartTimeout
 	}
+
 	ctx, cancel := context.WithTimeout(n.ctx, timeoutField(m, limit))
 	defer cancel()
+
 	n.log.Info("received request to "+op, "reason", reason, "worker", c.Worker(), "pid", c.Pid())
+
 	switch op {
 	case "kill":
 		return nil, c.Kill(ctx, reason)
@@ -110,6 +119,7 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 		c.ExpectExit()
 		return nil, nil
 	}
+
 	n.wg.Go(func() { // respond first: the nanny closes once its worker exits
 		ctx, cancel := context.WithTimeout(context.Background(), timeoutField(m, killTimeout))
 		defer cancel()
@@ -117,6 +127,7 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 			n.log.Warn("failed to stop worker", "error", err)
 		}
 	})
+
 	return "OK", nil
 }
 
@@ -137,6 +148,7 @@ func timeoutField(m wire.Opaque, otherwise time.Duration) time.Duration {
 	if !ok || o.IsNil() {
 		return otherwise
 	}
+
 	var d wire.Duration
 	if _, err := d.UnmarshalMsg(o.Raw); err != nil || d <= 0 || d > 1e6 {
 		return otherwise
@@ -159,23 +171,29 @@ func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 		plugin, _ := m.Field("plugin")
 		return n.python.addPlugin(ctx, newPythonPlugin(name.Text(), plugin.Raw), false)
 	}
+
 	p, reply := hook.AddPlugin(ctx, n.plugins, m)
 	r, ok := p.(hook.NannyRestart)
 	if !ok || !r.Restart() {
 		return reply, nil
 	}
+
 	c, err := n.currentControl()
 	if err != nil {
 		return reply, nil // the first process is still starting and will see the plugin's changes
 	}
+
 	killing, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
+
 	if err = c.Kill(killing, "nanny-plugin-restart"); err == nil {
 		err = c.AwaitReady(ctx) // the worker's own plugins may be slow
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("nanny: plugin was installed, but the worker failed to restart: %w", err)
 	}
+
 	return reply, nil
 }
 

@@ -25,6 +25,7 @@ const (
 	// changesTimeout is how long the Python process may take to report the changes made
 	// by plugins. No plugin code runs during that call.
 	changesTimeout = 30 * time.Second
+
 	// exitDelay is how long to wait for the process to exit after losing the connection.
 	exitDelay = time.Second
 )
@@ -34,8 +35,10 @@ const (
 type PythonSettings struct {
 	// Launch starts the process that runs the code. It is not called until there is code to run.
 	Launch func(ctx context.Context) (*launch.Process, error)
+
 	// Worker holds the worker's options. Its LocalDirectory is inside the nanny's directory.
 	Worker worker.StartOptions
+
 	// Start is a value of wire.WorkerPythonStart. The scheduler decides whether to allow Python on demand.
 	Start string
 }
@@ -115,24 +118,30 @@ func (p *python) start(s *pythonStart) {
 	p.mu.Lock()
 	last := p.process
 	p.mu.Unlock()
+
 	if last != nil {
 		last.Close()
 	}
+
 	for {
 		s.process, s.err = p.launch(p.nanny.ctx)
 		if s.err != nil || p.installAgain(s.process) {
 			break
 		}
 	}
+
 	if err := p.nanny.ctx.Err(); s.err == nil && err != nil {
 		s.process.Close()
 		s.err = fmt.Errorf("nanny: shutting down: %w", err)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if s.err == nil {
 		p.process = s.process
 	}
+
 	p.starting = nil
 	close(s.done)
 }
@@ -143,6 +152,7 @@ func (p *python) launch(ctx context.Context) (*pythonProcess, error) {
 	if err != nil {
 		return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
 	}
+
 	request, err := workerv1.NewStartRequest(p.settings.Worker)
 	if err == nil {
 		client := workerv1.NewNannyClient(process.Conn())
@@ -151,6 +161,7 @@ func (p *python) launch(ctx context.Context) (*pythonProcess, error) {
 			return &pythonProcess{process, client}, nil
 		}
 	}
+
 	process.Close()
 	return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
 }
@@ -170,18 +181,21 @@ func (p *python) installAgain(process *pythonProcess) (alive bool) {
 	p.mu.Lock()
 	plugins := slices.Clone(p.plugins)
 	p.mu.Unlock()
+
 	for _, plugin := range plugins {
 		_, err := p.install(p.nanny.ctx, process, plugin, true)
 		if err == nil {
 			continue
 		}
 		p.nanny.log.Error("plugin failed in nanny's new Python process", "plugin", plugin.name, "error", err)
+
 		if process.HasEnded() {
 			p.forget(plugin.name)
 			process.Close()
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -205,18 +219,22 @@ func (p *python) addPlugin(ctx context.Context, plugin pythonPlugin, starting bo
 	if err != nil {
 		p.skipped.Store(plugin.name, true)
 	}
+
 	if _, missing := errors.AsType[*interpreter.MissingError](err); missing {
 		// The worker cannot run Python tasks either, and must not keep the plugin from those that can.
 		p.nanny.log.Warn("skipping Python plugin", "plugin", plugin.name, "error", err)
 		return wire.OpaqueOf(map[string]any{"status": "OK"})
 	}
+
 	if err != nil {
 		return wire.Opaque{}, err
 	}
+
 	p.mu.Lock() // record it first: the plugin may restart the worker, which installs missing plugins
 	p.plugins = slices.DeleteFunc(p.plugins, func(other pythonPlugin) bool { return other.name == plugin.name })
 	p.plugins = append(p.plugins, plugin)
 	p.mu.Unlock()
+
 	answer, err := p.install(ctx, process, plugin, starting)
 	if err != nil && process.HasEnded() { // keep it from crashing the next process
 		p.forget(plugin.name)
@@ -251,6 +269,7 @@ func (p *python) callProcess(ctx context.Context, process *pythonProcess, m wire
 	if err != nil {
 		return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, err)
 	}
+
 	answer, err := process.client.Call(ctx, &workerv1.CallRequest{
 		Frames:   frames,
 		Worker:   p.nanny.Worker(),
@@ -263,10 +282,12 @@ func (p *python) callProcess(ctx context.Context, process *pythonProcess, m wire
 	if ctx.Err() != nil {
 		return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, context.Cause(ctx))
 	}
+
 	supervise.AwaitExit(ctx, process, exitDelay)
 	if process.HasEnded() {
 		err = fmt.Errorf("the nanny's Python process exited (%s)", process.Exit())
 	}
+
 	return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, err)
 }
 
@@ -275,9 +296,11 @@ func (p *python) prepare(ctx context.Context) *workerv1.ChangesResponse {
 	p.mu.Lock()
 	needed := p.process != nil || len(p.plugins) > 0
 	p.mu.Unlock()
+
 	if !needed {
 		return nil
 	}
+
 	var changes *workerv1.ChangesResponse
 	process, err := p.running(ctx)
 	if err == nil {
@@ -285,13 +308,16 @@ func (p *python) prepare(ctx context.Context) *workerv1.ChangesResponse {
 		defer cancel()
 		changes, err = process.client.Changes(asking, &workerv1.ChangesRequest{}, anySize...)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err != nil {
 		p.nanny.log.Error("failed to get changes from nanny plugins, starting worker with the previous ones",
 			"error", err)
 		return p.changes
 	}
+
 	p.changes = changes
 	return changes
 }
@@ -301,9 +327,11 @@ func (p *python) close(ctx context.Context) {
 	p.mu.Lock()
 	process := p.process
 	p.mu.Unlock()
+
 	if process == nil {
 		return
 	}
+
 	supervise.EndProcess(ctx, process, "nanny is closing")
 	process.Close()
 }

@@ -38,6 +38,7 @@ func (n *Nanny) Register(ctx context.Context) (*Plugins, error) {
 		case errors.As(err, &remote), errors.As(err, &malformed), wire.IsFinal(err):
 			return nil, fmt.Errorf("nanny: register with %s: %w", n.settings.Scheduler, err)
 		}
+
 		n.log.Debug("failed to reach scheduler, retrying", "scheduler", n.settings.Scheduler, "error", err)
 		if ended := wait.Sleep(ctx, retryPause); ended != nil {
 			return nil, fmt.Errorf("nanny: register with %s: %w (%w)", n.settings.Scheduler, err, ended)
@@ -125,11 +126,14 @@ func (n *Nanny) keepRegistered(ctx context.Context) {
 func (n *Nanny) Install(ctx context.Context, plugins *Plugins) {
 	var registering sync.WaitGroup
 	defer registering.Wait()
+
 	installing, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	registering.Go(func() { n.keepRegistered(installing) })
 	here := map[string]bool{}
 	_ = n.plugins.Each(ctx, func(name string, _ hook.Plugin[hook.Nanny]) { here[name] = true })
+
 	for i, name := range plugins.names {
 		if here[name] {
 			continue
@@ -138,9 +142,11 @@ func (n *Nanny) Install(ctx context.Context, plugins *Plugins) {
 			n.log.Error("failed to install plugin", "plugin", name, "error", err)
 		}
 	}
+
 	if n.python == nil {
 		return
 	}
+
 	for _, plugin := range plugins.python {
 		if n.python.has(plugin.name) {
 			continue
@@ -158,20 +164,24 @@ const identityTimeout = 10 * time.Second
 func (n *Nanny) WorkerIsRegistered(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, identityTimeout)
 	defer cancel()
+
 	c, err := n.connect(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+
 	m, err := wire.NewRequest("identity")
 	if err != nil {
 		return false, err
 	}
+
 	identity, err := c.CallRaw(m)
 	if err != nil {
 		return false, err
 	}
+
 	registered := false
 	workers, _ := identity.Field("workers")
 	err = workers.Each(func(_ string, w wire.Opaque) {

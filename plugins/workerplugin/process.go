@@ -29,16 +29,19 @@ func StartWorker(ctx context.Context, p *launch.Process, o worker.StartOptions) 
 	if err != nil {
 		return nil, p.StartFailed(ctx, process.ReasonStart, err)
 	}
+
 	client := workerv1.NewWorkerClient(p.Conn())
 	started, err := client.Start(ctx, request)
 	if err != nil {
 		return nil, p.StartFailed(ctx, process.ReasonStart, err)
 	}
+
 	w := &Process{Process: p, id: started.Id, address: started.Address, workerDone: make(chan struct{})}
 	watching, cancel := context.WithCancel(context.Background())
 	w.stopWatch = cancel
 	watched := make(chan struct{})
 	w.watcher.Go(func() { w.watch(watching, client, watched) })
+
 	select { // the plugin delays its exit only for watches already established
 	case <-watched:
 	case <-ctx.Done():
@@ -52,19 +55,23 @@ func StartWorker(ctx context.Context, p *launch.Process, o worker.StartOptions) 
 func (w *Process) watch(ctx context.Context, client workerv1.WorkerClient, watched chan struct{}) {
 	first := sync.OnceFunc(func() { close(watched) })
 	defer first()
+
 	stream, err := client.Watch(ctx, &workerv1.WatchRequest{})
 	if err != nil {
 		return
 	}
+
 	for present := false; ; {
 		event, err := stream.Recv()
 		first()
 		if err != nil {
 			return
 		}
+
 		info := event.GetWorker()
 		ofOurs := info.GetId() == w.id
 		present = present || ofOurs
+
 		// A worker that is missing from the snapshot exited before the watch started.
 		if (ofOurs && info.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED) ||
 			(event.GetSnapshotEnd() && !present) {

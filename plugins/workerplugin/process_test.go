@@ -43,10 +43,12 @@ var limit = testprofile.Scale(30 * time.Second)
 // spec returns a Spec that runs this test binary as a plugin.
 func spec(t *testing.T) launch.Spec {
 	t.Helper()
+
 	base, err := os.MkdirTemp("/tmp", "gw") // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir, err := process.NewRunDir(base)
 	if err != nil {
 		t.Fatal(err)
@@ -59,6 +61,7 @@ func spec(t *testing.T) launch.Spec {
 		_ = dir.Close()
 		_ = os.RemoveAll(base)
 	})
+
 	return launch.Spec{
 		Kind:   pluginhandshake.KindWorker,
 		Name:   "mycustom",
@@ -74,6 +77,7 @@ func startWorker(ctx context.Context, s launch.Spec, config map[string]any, logL
 	if err != nil {
 		return nil, err
 	}
+
 	b, err := json.Marshal(config)
 	if err == nil {
 		err = p.Configure(ctx, b, logLevel)
@@ -82,6 +86,7 @@ func startWorker(ctx context.Context, s launch.Spec, config map[string]any, logL
 		p.Close()
 		return nil, err
 	}
+
 	w, err := StartWorker(ctx, p, o)
 	if err != nil {
 		p.Close()
@@ -91,8 +96,10 @@ func startWorker(ctx context.Context, s launch.Spec, config map[string]any, logL
 
 func try(t *testing.T, name string, config map[string]any) (*Process, error) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
+
 	s := spec(t)
 	v, err := startWorker(ctx, s, config, "debug", worker.StartOptions{Scheduler: "tcp://127.0.0.1:1", Name: name})
 	if err == nil {
@@ -124,6 +131,7 @@ func TestStartAndShutdown(t *testing.T) {
 	if want := "tcp://127.0.0.1:"; !strings.HasPrefix(v.Address(), want) || v.Pid() == 0 || v.Pid() == os.Getpid() {
 		t.Errorf("worker %q in process %d", v.Address(), v.Pid())
 	}
+
 	select {
 	case <-v.WorkDone():
 		t.Error("ended already")
@@ -132,14 +140,17 @@ func TestStartAndShutdown(t *testing.T) {
 	if err := v.Shutdown(t.Context(), limit, "bye"); err != nil {
 		t.Error(err)
 	}
+
 	await(t, "the end of the process", v.Done())
 	if e := v.Exit(); e.Code != 0 || e.Signal != "" {
 		t.Errorf("ended with %+v", e)
 	}
+
 	await(t, "the end of the worker", v.WorkDone())
 	if v.WorkErr() != nil {
 		t.Error(v.WorkErr())
 	}
+
 	v.Close()
 	v.Close()
 }
@@ -148,6 +159,7 @@ func TestTheEndOfAWorkerIsNoticed(t *testing.T) {
 	for name, want := range map[string]error{fakeclass.Ends: nil, fakeclass.Fails: fakeclass.ErrFailed} {
 		v := launched(t, name)
 		await(t, "the end of worker "+name, v.WorkDone())
+
 		switch err := v.WorkErr(); {
 		case want == nil && err != nil:
 			t.Errorf("%s: %v", name, err)
@@ -184,6 +196,7 @@ func TestStartErrorsTellARefusalFromAnExit(t *testing.T) {
 		if (se.Exit == nil) != (tt.exit == nil) || (tt.exit != nil && se.Exit.Code != tt.exit.Code) {
 			t.Errorf("%s: the process ended with %v, want %v", tt.name, se.Exit, tt.exit)
 		}
+
 		for _, w := range tt.want {
 			if !strings.Contains(err.Error(), w) {
 				t.Errorf("%s: %q is missing in %v", tt.name, w, err)
@@ -201,12 +214,14 @@ func TestStartErrorsTellARefusalFromAnExit(t *testing.T) {
 func TestStartEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
+
 	s := spec(t)
 	s.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: writerFunc(func(line string) {
 		if strings.Contains(line, "worker hang of mycustom starts") {
 			cancel()
 		}
 	})})
+
 	_, err := startWorker(ctx, s, nil, "debug", worker.StartOptions{Scheduler: "tcp://127.0.0.1:1", Name: fakeclass.Hang})
 	var se *process.StartError
 	if !errors.As(err, &se) || se.Reason != process.ReasonStart || status.Code(errors.Unwrap(se)) != codes.Canceled {
@@ -233,16 +248,21 @@ func TestThePluginHasTheConfiguredLogLevel(t *testing.T) {
 			defer mu.Unlock()
 			log.WriteString(line)
 		})})
+
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
+
 		v, err := startWorker(ctx, s, nil, level, worker.StartOptions{Scheduler: "tcp://127.0.0.1:1", Name: fakeclass.Plain})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		v.Close() // Close drains the process's output
+
 		mu.Lock()
 		got := log.String()
 		mu.Unlock()
+
 		if !strings.Contains(got, "[WARN]  worker starts with a warning: name=plain") {
 			t.Errorf("%s: the warning is missing in %s", level, got)
 		}
@@ -255,20 +275,25 @@ func TestThePluginHasTheConfiguredLogLevel(t *testing.T) {
 func TestCallsToAFrozenProcessEndWithTheirContext(t *testing.T) {
 	v := launched(t, fakeclass.Plain)
 	v.Signal(unix.SIGSTOP)
+
 	var stopped unix.WaitStatus
 	if _, err := unix.Wait4(v.Pid(), &stopped, unix.WUNTRACED, nil); err != nil || !stopped.Stopped() {
 		t.Fatalf("process %d is not stopped: %v", v.Pid(), err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
+
 	if err := v.Shutdown(ctx, time.Minute, "bye"); status.Code(err) != codes.DeadlineExceeded {
 		t.Errorf("shutdown: %v", err)
 	}
+
 	v.Close()
 	await(t, "the end", v.Done())
 	if e := v.Exit(); e.Signal != "killed" {
 		t.Errorf("ended with %+v", e)
 	}
+
 	select {
 	case <-v.WorkDone():
 		t.Error("a killed process is said to have finished its work")

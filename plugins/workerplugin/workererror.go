@@ -19,6 +19,7 @@ func errorOf(info *workerv1.WorkerInfo) error {
 	if info.GetError() == "" {
 		return nil
 	}
+
 	// Plugins built with older SDKs do not set scheduler_lost.
 	lost := info.GetSchedulerLost() || strings.Contains(info.GetError(), options.GaveUp)
 	return &workerError{info.GetError(), lost}

@@ -22,6 +22,7 @@ func TestLostSchedulerIsRecognized(t *testing.T) {
 			t.Errorf("%s: got %q, scheduler lost = %v, want %v", name, err, got, c.want)
 		}
 	}
+
 	if err := errorOf(&workerv1.WorkerInfo{}); err != nil {
 		t.Errorf("a requested stop is reported as %v", err)
 	}

@@ -30,9 +30,11 @@ const reachTimeout = 3 * time.Second
 type Caller struct {
 	// Pool holds the connections to the workers and the scheduler.
 	Pool *wire.Pool
+
 	// Scheduler is the scheduler's contact address. The scheduler reports lost workers
 	// and proxies calls to workers that this process cannot reach.
 	Scheduler string
+
 	// WatchInterval is how often a pending call checks with the scheduler that its worker
 	// is still alive. If zero, DefaultWatchInterval is used.
 	WatchInterval time.Duration
@@ -46,9 +48,11 @@ type Call struct {
 	Method    string
 	Attribute bool
 	Args      []wire.Opaque
+
 	// Sig is the method's signature as seen by the caller. If zero, the worker does not
 	// check it.
 	Sig uint64
+
 	// Chain lists the actors whose methods are blocked on this call, outermost first.
 	Chain []wire.Key
 }
@@ -62,24 +66,29 @@ func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
 	m := call.message()
 	watched, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	stop := c.watch(watched, cancel, &call.Ref)
 	defer stop()
+
 	address := call.Ref.Address
 	if !c.canReach(watched, address) {
 		address = c.Scheduler
 		m = call.proxyMessage(m)
 	}
+
 	err := context.Cause(watched) // the actor may already have been reported lost
 	var o wire.Opaque
 	if err == nil {
 		o, err = c.Pool.CallOnce(watched, address, m)
 	}
+
 	if err != nil {
 		if lost, ok := errors.AsType[*LostError](context.Cause(watched)); ok {
 			return o, lost
 		}
 		return o, c.explainFailure(ctx, call, err)
 	}
+
 	o, err = call.result(o)
 	// A worker that the scheduler has given up on drops its actors, which cancels their methods.
 	if errors.Is(err, context.Canceled) && !c.isAlive(ctx, &call.Ref) {
@@ -94,8 +103,10 @@ func (c *Caller) canReach(ctx context.Context, address string) bool {
 	if known, ok := c.reachable.Load(address); ok {
 		return known == true
 	}
+
 	first, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
+
 	_, err := c.Pool.CallRaw(first, address, &wire.UnknownMsg{Name: "identity"})
 	_, refused := errors.AsType[*wire.RemoteError](err)
 	reached := err == nil || refused
@@ -119,9 +130,11 @@ func (c *Caller) watch(ctx context.Context, cancel context.CancelCauseFunc, r *R
 	if interval <= 0 {
 		interval = DefaultWatchInterval
 	}
+
 	done := make(chan struct{})
 	t := time.AfterFunc(interval, func() {
 		defer close(done)
+
 		for ctx.Err() == nil {
 			if !c.isAlive(ctx, r) && ctx.Err() == nil {
 				cancel(&LostError{Key: r.Key, Address: r.Address})
@@ -130,6 +143,7 @@ func (c *Caller) watch(ctx context.Context, cancel context.CancelCauseFunc, r *R
 			_ = wait.Sleep(ctx, interval)
 		}
 	})
+
 	return func() bool {
 		if t.Stop() {
 			return true
@@ -173,14 +187,17 @@ func (c *Caller) explainFailure(ctx context.Context, call *Call, err error) erro
 	case answered && !strings.Contains(remote.ExceptionText, StoppingText):
 		return c.explainRefusal(ctx, call, remote)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, lossReportTimeout)
 	defer cancel()
+
 	for ctx.Err() == nil {
 		if !c.isAlive(ctx, &call.Ref) && ctx.Err() == nil {
 			return &LostError{Key: call.Ref.Key, Address: call.Ref.Address, Err: err}
 		}
 		_ = wait.Sleep(ctx, 50*time.Millisecond)
 	}
+
 	return fmt.Errorf("actor: connection to %s closed during call to %s on %s, which may or may not have run: %w",
 		call.Ref.Address, call.Method, call.Ref.Key, err)
 }

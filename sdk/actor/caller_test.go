@@ -50,19 +50,23 @@ func (n *fakeNetwork) serve(address string, nc net.Conn) {
 		return
 	}
 	defer func() { _ = c.Close() }()
+
 	for {
 		in, err := c.Recv()
 		if err != nil {
 			return
 		}
+
 		m, ok := in.Msgs[0].(*wire.UnknownMsg)
 		if !ok {
 			n.t.Errorf("a %T for %s", in.Msgs[0], address)
 			return
 		}
+
 		n.mu.Lock()
 		n.asked = append(n.asked, address+" "+m.Name)
 		n.mu.Unlock()
+
 		var reply any = map[string]any{}
 		if f := n.answer[address+" "+m.Name]; f != nil {
 			reply = f(m.Map)
@@ -108,18 +112,21 @@ func TestCallHasTheFieldsOfDask(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n.answer = map[string]func(wire.Opaque) any{worker + " actor_execute": func(o wire.Opaque) any {
 		for name, want := range map[string]string{"actor": "\xa1a", "function": "\xa3Add", "kwargs": "\x80"} {
 			if f, ok := o.Field(name); !ok || string(f.Raw) != want {
 				t.Errorf("field %s is %q", name, f.Raw)
 			}
 		}
+
 		args, _ := o.Field("args")
 		if len(args.Frames) != 2 || len(args.Frames[1]) != task.FrameSize {
 			t.Errorf("arguments: %q, %d frames", args.Raw, len(args.Frames))
 		}
 		return okay(7)
 	}}
+
 	o, err := n.call(wire.StringOpaque("x"), big)
 	if i, _, rerr := msgp.ReadIntBytes(o.Raw); err != nil || rerr != nil || i != 7 {
 		t.Errorf("%q, %v", o.Raw, err)
@@ -141,6 +148,7 @@ func TestCallsToUnreachableWorkersGoThroughTheScheduler(t *testing.T) {
 				return okay(8)
 			},
 		}
+
 		o, err := n.call()
 		if i, _, rerr := msgp.ReadIntBytes(o.Raw); err != nil || rerr != nil || i != 8 {
 			t.Errorf("%q, %v", o.Raw, err)
@@ -168,6 +176,7 @@ func TestCallsToLostWorkersFailWithALostError(t *testing.T) {
 				if n.answer == nil {
 					n.answer = map[string]func(wire.Opaque) any{}
 				}
+
 				n.answer[scheduler+" who_has"] = holders("tcp://elsewhere")
 				_, err := n.call()
 				if lost, ok := errors.AsType[*LostError](err); !ok || lost.Key != k || lost.Address != worker {
@@ -196,10 +205,12 @@ func TestCallIsNotRepeatedAfterABrokenConnection(t *testing.T) {
 			worker + " actor_execute": func(wire.Opaque) any { return nil },
 			scheduler + " who_has":    holders(worker),
 		}}
+
 		_, err := n.call()
 		if err == nil || !strings.Contains(err.Error(), "may or may not have run") {
 			t.Errorf("%v", err)
 		}
+
 		calls := 0
 		for _, a := range n.asked {
 			if a == worker+" actor_execute" {

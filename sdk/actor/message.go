@@ -42,21 +42,25 @@ func (e *executeMessage) MarshalMsg(b []byte) ([]byte, error) {
 	if e.Sig != 0 {
 		fields += 2
 	}
+
 	b = msgp.AppendMapHeader(b, fields)
 	b = msgp.AppendString(msgp.AppendString(b, "op"), "actor_execute")
 	b = append(msgp.AppendString(b, "actor"), e.Ref.Key...)
 	b = msgp.AppendString(msgp.AppendString(b, "function"), e.Method)
 	b = msgp.AppendMapHeader(msgp.AppendString(b, "kwargs"), 0)
 	b = msgp.AppendArrayHeader(msgp.AppendString(b, "args"), uint32(len(e.Args)))
+
 	for i := range e.Args {
 		var err error
 		if b, err = e.Args[i].MarshalMsg(b); err != nil {
 			return b, err
 		}
 	}
+
 	if e.Sig == 0 {
 		return b, nil
 	}
+
 	b = msgp.AppendUint64(msgp.AppendString(b, "gdask_sig"), e.Sig)
 	b = msgp.AppendArrayHeader(msgp.AppendString(b, "gdask_chain"), uint32(len(e.Chain)))
 	for _, k := range e.Chain {
@@ -71,11 +75,13 @@ func (c *Call) result(o wire.Opaque) (wire.Opaque, error) {
 	if err != nil {
 		return o, fmt.Errorf("actor: invalid response from %s to %s: %w", c.Ref.Address, c.Method, err)
 	}
+
 	status, _ := o.Field("status")
 	if status.Text() == "OK" {
 		value, _ := o.Field("result")
 		return value, nil
 	}
+
 	e := &CallError{Key: c.Ref.Key, Method: c.Method}
 	e.Exception, _ = o.Field("exception")
 	if text, ok := o.Field("exception_text"); ok {
@@ -85,12 +91,14 @@ func (c *Call) result(o wire.Opaque) (wire.Opaque, error) {
 		e.Stack = text.Text()
 	}
 	e.known = wire.KnownErrors(o)
+
 	if e.Message == "" {
 		e.Message, _ = e.Exception.AsString()
 		if e.Message == "" {
 			e.Message = fmt.Sprintf("undecodable error from another language (%d bytes)", len(e.Exception.Raw))
 		}
 	}
+
 	return o, e
 }
 
@@ -99,6 +107,7 @@ func encodeReply(o wire.Opaque) (wire.Opaque, error) {
 	if o.Ref == nil || o.Raw != nil {
 		return o, nil
 	}
+
 	switch v := o.Ref.(type) {
 	case wire.Opaque:
 		return v, nil

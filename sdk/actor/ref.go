@@ -37,6 +37,7 @@ func (r *Ref) UnmarshalBinary(b []byte) error {
 	if err != nil || n != 4 || marker != refMarker {
 		return fmt.Errorf("actor: value of %d bytes is not an actor handle; check that the argument is an actor's future", len(b))
 	}
+
 	key, rest, err := msgp.ReadBytesZC(rest)
 	if err == nil {
 		r.Key = wire.Key(key)

@@ -90,6 +90,7 @@ func (c *Class) Describe() Description {
 			d.Capabilities = append(d.Capabilities, o.name)
 		}
 	}
+
 	return d
 }
 

@@ -26,15 +26,18 @@ func (q *queue) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clu
 			"--name="+pool.ID+"/"+job.ID, "--")
 		submit.Args = append(submit.Args, pool.Command...)
 		submit.Env = os.Environ()
+
 		for _, variables := range []map[string]string{pool.Env, job.Env} { // the batch system passes these to the job
 			for name, value := range variables {
 				submit.Env = append(submit.Env, name+"="+value)
 			}
 		}
+
 		if err := submit.Run(); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

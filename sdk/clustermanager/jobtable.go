@@ -11,6 +11,7 @@ import (
 const (
 	// remembered is how long a JobTable keeps a finished job.
 	remembered = 10 * time.Minute
+
 	// closeGrace is the delay between SIGTERM and SIGKILL for jobs still running when
 	// their manager closes.
 	closeGrace = 30 * time.Second
@@ -34,13 +35,17 @@ type JobTable[J TableJob] struct {
 type TableJob interface {
 	// Status returns the job's current status. The table fills in the ID.
 	Status() JobStatus
+
 	// End asks the job to stop, and kills it after the grace period. It may be called
 	// more than once, including after the job has finished.
 	End(why Cause, grace time.Duration)
+
 	// Kill terminates the job immediately.
 	Kill()
+
 	// LastLines returns the last lines of the job's output.
 	LastLines() []string
+
 	// Done returns a channel that is closed when the job has finished and its status is final.
 	Done() <-chan struct{}
 }
@@ -56,26 +61,32 @@ type tableEntry[J TableJob] struct {
 // stops at the first error.
 func (t *JobTable[J]) Start(pool string, jobs []Job, start func(Job) (J, error)) error {
 	defer t.Notify()
+
 	t.Lock()
 	defer t.Unlock()
+
 	t.forgetOld()
 	if t.closed {
 		return errors.New("cannot start jobs: manager is closed")
 	}
+
 	for _, j := range jobs {
 		key := jobKey{pool, j.ID}
 		if t.jobs[key] != nil { // retried after a lost response
 			continue
 		}
+
 		started, err := start(j)
 		if err != nil {
 			return err
 		}
+
 		if t.jobs == nil {
 			t.jobs = map[jobKey]*tableEntry[J]{}
 		}
 		t.jobs[key] = &tableEntry[J]{job: started}
 	}
+
 	return nil
 }
 
@@ -108,7 +119,9 @@ func (t *JobTable[J]) forgetOld() {
 func (t *JobTable[J]) List(_ context.Context, pool string) ([]JobStatus, error) {
 	t.Lock()
 	defer t.Unlock()
+
 	t.forgetOld()
+
 	var list []JobStatus
 	for key, e := range t.jobs {
 		if key.pool == pool {
@@ -120,6 +133,7 @@ func (t *JobTable[J]) List(_ context.Context, pool string) ([]JobStatus, error) 
 			list = append(list, status)
 		}
 	}
+
 	return list, nil
 }
 
@@ -127,6 +141,7 @@ func (t *JobTable[J]) List(_ context.Context, pool string) ([]JobStatus, error) 
 func (t *JobTable[J]) Cancel(_ context.Context, pool string, ids []string, grace time.Duration) error {
 	t.Lock()
 	defer t.Unlock()
+
 	for _, id := range ids {
 		if j, ok := t.Find(pool, id); ok {
 			j.End(Cancelled, grace)
@@ -139,10 +154,12 @@ func (t *JobTable[J]) Cancel(_ context.Context, pool string, ids []string, grace
 func (t *JobTable[J]) Logs(_ context.Context, pool, id string, lines int) ([]string, error) {
 	t.Lock()
 	defer t.Unlock()
+
 	j, ok := t.Find(pool, id)
 	if !ok {
 		return nil, fmt.Errorf("job %s not found: it does not exist or finished more than %v ago", id, remembered)
 	}
+
 	last := j.LastLines()
 	return last[max(0, len(last)-max(0, lines)):], nil
 }
@@ -158,12 +175,14 @@ func (t *JobTable[J]) Close(ctx context.Context) error {
 		e.job.End(Cancelled, closeGrace)
 	}
 	t.Unlock()
+
 	for _, j := range jobs {
 		select {
 		case <-j.Done():
 			continue
 		case <-ctx.Done():
 		}
+
 		t.Lock()
 		select {
 		case <-j.Done(): // already finished
@@ -171,7 +190,9 @@ func (t *JobTable[J]) Close(ctx context.Context) error {
 			j.Kill()
 		}
 		t.Unlock()
+
 		<-j.Done()
 	}
+
 	return nil
 }

@@ -62,33 +62,41 @@ func TestATableKeepsTheJobsOfEachPool(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if err := table.Start("other", []Job{{ID: "3"}}, start); err != nil {
 			t.Fatal(err)
 		}
+
 		check := func(want ...string) {
 			t.Helper()
+
 			list, err := table.List(t.Context(), "p")
 			var got []string
 			for _, j := range list {
 				got = append(got, fmt.Sprint(j.ID, " ", j.State))
 			}
+
 			slices.Sort(got)
 			if err != nil || !slices.Equal(got, want) {
 				t.Errorf("got %q, %v, want %q", got, err, want)
 			}
 		}
+
 		check("1 running", "2 running")
 		if err := table.Cancel(t.Context(), "p", []string{"1", "3"}, time.Second); err != nil || len(started["3"].calls) > 0 {
 			t.Errorf("cancel: %v; the job of another pool got %v", err, started["3"].calls)
 		}
+
 		if err := table.Start("p", nil, start); err != nil {
 			t.Fatal(err)
 		}
+
 		<-time.After(2 * remembered) // the retention period starts only once List reports the job
 		check("1 ended", "2 running")
 		if lines, err := table.Logs(t.Context(), "p", "1", 2); err != nil || !slices.Equal(lines, []string{"two", "three"}) {
 			t.Errorf("logs: %q, %v", lines, err)
 		}
+
 		<-time.After(remembered + time.Second)
 		check("2 running")
 		if _, err := table.Logs(t.Context(), "p", "1", 2); err == nil ||
@@ -107,14 +115,17 @@ func TestATableEndsItsJobsWhenItCloses(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		if err := table.Close(ctx); err != nil {
 			t.Error(err)
 		}
 		if got := fmt.Sprint(obeys.calls, ignores.calls); got != "[cancelled within 30s] [cancelled within 30s killed]" {
 			t.Errorf("got %s", got)
 		}
+
 		err := table.Start("p", []Job{{ID: "3"}}, func(Job) (*fakeJob, error) { return nil, errors.New("started") })
 		if err == nil || !strings.Contains(err.Error(), "closed") {
 			t.Errorf("after the end: %v", err)

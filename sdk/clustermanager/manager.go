@@ -39,11 +39,13 @@ type Manager interface {
 	// finished. The earlier call may still be in progress, or may have gone to a previous
 	// plugin process, so store the IDs in the backend itself, for example in job names.
 	Submit(ctx context.Context, pool Pool, jobs []Job) error
+
 	// List returns a pool's queued and running jobs. If possible, it also returns the
 	// jobs that finished in the last few minutes, with their cause. A job missing from
 	// the list is considered finished. A cluster that restarts from its journal adopts
 	// the jobs that List finds from the earlier process.
 	List(ctx context.Context, pool string) ([]JobStatus, error)
+
 	// Cancel stops jobs with SIGTERM or the backend's equivalent, and kills them after
 	// the grace period. It need not wait for them to exit. Finished or unknown jobs are
 	// not an error. gdask calls Cancel again for jobs that keep running well past the
@@ -55,22 +57,27 @@ type Manager interface {
 type Pool struct {
 	// ID is unique across all pools and clusters. It contains only letters, digits and hyphens.
 	ID string
+
 	// Name is the user's name for the pool, or "" if the cluster has only one.
 	Name string
+
 	// Command is the command line for each job. The first element is the absolute path of
 	// an executable on this machine. Other machines need the same file, for example on a
 	// shared file system.
 	Command []string
+
 	// Env holds the environment variables that the command needs. Some are secret and
 	// must not appear on a command line or in a file that other users can read. A value
 	// can be up to 128 KiB and contain any character except NUL, including quotes and
 	// spaces, so pass it through the environment instead of embedding it in a script.
 	Env map[string]string
+
 	// Threads and Memory (in bytes) are the resources that each worker uses. Memory is 0
 	// if unknown. If the backend kills jobs that exceed a memory limit, request
 	// [Pool.JobMemory] instead.
 	Threads int
 	Memory  int64
+
 	// TimeLimit is how long a job may run; zero means no limit. Workers transfer their
 	// results to other workers before it expires.
 	TimeLimit time.Duration
@@ -92,8 +99,10 @@ func (p Pool) JobMemory() int64 {
 type Job struct {
 	// ID is unique within a pool. It contains only letters, digits and hyphens.
 	ID string
+
 	// Worker is the worker's name.
 	Worker string
+
 	// Env holds environment variables for this job, in addition to the pool's. None of
 	// them are secret.
 	Env map[string]string
@@ -114,15 +123,20 @@ const (
 type JobStatus struct {
 	ID    string
 	State JobState
+
 	// Reason is the backend's explanation of why the job is waiting or how it finished.
 	Reason string
+
 	// Cause is why the job finished, or "" if unknown.
 	Cause Cause
+
 	// ExitCode is the process's exit code if Cause is Failed.
 	ExitCode int
+
 	// Host is the host that runs the job, and Pid is its process ID there.
 	Host string
 	Pid  int
+
 	// Deadline is when the backend will terminate the job. It is zero if there is no
 	// known limit.
 	Deadline time.Time

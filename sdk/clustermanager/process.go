@@ -42,9 +42,11 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 	if len(pool.Command) == 0 {
 		return nil, errors.New("pool " + pool.ID + " has no command")
 	}
+
 	own := map[string]string{}
 	maps.Copy(own, pool.Env)
 	maps.Copy(own, job.Env)
+
 	worker := cmp.Or(job.Worker, job.ID)
 	started, err := process.Start(process.Command{
 		Name:   "job for worker " + worker,
@@ -57,12 +59,15 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Process{process: started}
 	p.host, _ = os.Hostname()
+
 	if pool.TimeLimit > 0 {
 		p.deadline = time.Now().Add(pool.TimeLimit)
 		go p.endInTime() // returns when the process exits
 	}
+
 	return p, nil
 }
 
@@ -70,6 +75,7 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 func (p *Process) endInTime() {
 	timer := time.NewTimer(time.Until(p.deadline))
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 		p.End(TimeLimit, limitGrace)
@@ -83,6 +89,7 @@ func (p *Process) endInTime() {
 func (p *Process) End(why Cause, grace time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	at := time.Now().Add(grace)
 	switch {
 	case p.process.HasEnded():
@@ -112,14 +119,17 @@ func (p *Process) LastLines() []string { return p.process.LastLines() }
 func (p *Process) Status() JobStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	s := JobStatus{State: Running, Host: p.host, Pid: p.process.Pid(), Deadline: p.deadline}
 	if !p.process.HasEnded() {
 		return s
 	}
+
 	exit := p.process.Exit()
 	s.State = Ended
 	s.Reason = exit.String()
 	s.Cause = p.cause
+
 	switch {
 	case s.Cause != "":
 	case exit.Code == 0:
@@ -130,5 +140,6 @@ func (p *Process) Status() JobStatus {
 		s.Cause = Failed
 		s.ExitCode = exit.Code
 	}
+
 	return s
 }

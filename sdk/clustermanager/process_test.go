@@ -22,6 +22,7 @@ func (p printed) Write(text []byte) (int, error) {
 
 func awaitProcess(t *testing.T, p *Process) JobStatus {
 	t.Helper()
+
 	select {
 	case <-p.Done():
 	case <-time.After(testTimeout):
@@ -55,20 +56,24 @@ func TestHowProcessesEnd(t *testing.T) {
 			if strings.Contains(c.script, "ready") {
 				<-out
 			}
+
 			if c.end {
 				p.End(Cancelled, testTimeout)
 				if strings.Contains(c.script, "trap") {
 					p.End(Preempted, time.Millisecond) // shorten the grace period
 				}
 			}
+
 			got := awaitProcess(t, p)
 			p.End(Preempted, 0) // too late
 			if got.Pid == 0 || got.Deadline.IsZero() != (c.limit == 0) || got != p.Status() {
 				t.Errorf("got %+v", got)
 			}
+
 			c.want.State = Ended
 			c.want.Host = host
 			c.want.Pid = got.Pid
+
 			c.want.Deadline = got.Deadline
 			if got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
@@ -84,6 +89,7 @@ func TestProcessesGetTheVariablesOfPoolAndJob(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	awaitProcess(t, p)
 	if want := "worker one: pool job " + os.Getenv("PATH") + "\n"; len(out) != 1 || <-out != want {
 		t.Errorf("printed something else than %q", want)

@@ -51,6 +51,7 @@ func SplitHostPort(address string, defaultPort int) (host string, port int, err 
 	if err != nil {
 		return "", 0, err
 	}
+
 	if text == "" {
 		if defaultPort == NoPort {
 			return "", 0, &AddressError{
@@ -61,6 +62,7 @@ func SplitHostPort(address string, defaultPort int) (host string, port int, err 
 		}
 		return host, defaultPort, nil
 	}
+
 	port, err = parsePort(address, text)
 	return host, port, err
 }
@@ -86,6 +88,7 @@ func splitHost(address, rest string) (host, port string, err error) {
 		}
 		return rest[:i], rest[i+1:], nil
 	}
+
 	host, tail, ok := strings.Cut(rest[1:], "]")
 	switch {
 	case !ok:
@@ -97,6 +100,7 @@ func splitHost(address, rest string) (host, port string, err error) {
 	case tail[0] != ':':
 		return "", "", badBrackets(address, "unexpected characters after closing bracket")
 	}
+
 	return host, tail[1:], nil
 }
 
@@ -139,6 +143,7 @@ func IsLoopback(address string) bool {
 	if isLocal(scheme) {
 		return true
 	}
+
 	rest, _, _ = strings.Cut(rest, "/") // ws addresses may have a path
 	host, _, err := SplitHostPort(rest, 0)
 	if err != nil {
@@ -147,6 +152,7 @@ func IsLoopback(address string) bool {
 	if host == "localhost" {
 		return true
 	}
+
 	ip, err := netip.ParseAddr(host)
 	return err == nil && ip.IsLoopback()
 }
@@ -168,6 +174,7 @@ func RoutableIP() string {
 			return a.IP.String()
 		}
 	}
+
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		return "127.0.0.1"

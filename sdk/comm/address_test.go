@@ -53,6 +53,7 @@ func TestSplitHostPort(t *testing.T) {
 			}
 			continue
 		}
+
 		if host != c.host || port != c.port || err != nil {
 			t.Errorf("%s: SplitHostPort(%q) = %q, %d, %v; want %q, %d", c.why, c.in, host, port, err, c.host, c.port)
 		}
@@ -114,6 +115,7 @@ func TestInterfaceIPOfTheLoopback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, ifi := range all {
 		if ifi.Flags&net.FlagLoopback == 0 {
 			continue
@@ -152,6 +154,7 @@ func FuzzSplitHostPort(f *testing.F) {
 	for _, s := range []string{"h:1", "[::1]:80", "[::1]", ":0", "tcp://h:1", "[", "]:1", "a:b:c", "h:00", "[[]:1"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		host, port, err := SplitHostPort(s, 8786)
 		if err != nil {
@@ -160,6 +163,7 @@ func FuzzSplitHostPort(f *testing.F) {
 			}
 			return
 		}
+
 		joined := JoinHostPort(host, port)
 		if h, p, err := SplitHostPort(joined, NoPort); h != host || p != port || err != nil {
 			t.Fatalf("%q -> (%q, %d) -> %q -> (%q, %d, %v)", s, host, port, joined, h, p, err)
@@ -172,6 +176,7 @@ func FuzzSplitListen(f *testing.F) {
 	for _, s := range []string{"", "h", "h:8000:8200", "[::1]:1:2", ":1:2", "::", "1:2:3", "[::1:2:3"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		_, first, last, err := splitListen(s)
 		if err == nil && (first < 0 || last < first || last > 65535) {

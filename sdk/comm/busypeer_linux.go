@@ -17,6 +17,7 @@ func AwaitReader(c net.Conn) (undo func()) {
 	if raw == nil {
 		return nil
 	}
+
 	timeout := 0
 	changed := false
 	err := raw.Control(func(fd uintptr) {
@@ -33,6 +34,7 @@ func AwaitReader(c net.Conn) (undo func()) {
 	if err != nil || !changed {
 		return nil
 	}
+
 	return func() {
 		_ = raw.Control(func(fd uintptr) {
 			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, timeout)

@@ -43,12 +43,14 @@ func New[C any](name string, build func(cfg *C) (Protocol, error), options ...Cl
 		if build == nil {
 			return nil, errors.New("comm.New called with a nil build function")
 		}
+
 		p, err := build(cfg)
 		if err == nil && p == nil {
 			err = errors.New("build function returned a nil protocol and no error")
 		}
 		return p, err
 	})}
+
 	for _, o := range options {
 		o(c)
 	}

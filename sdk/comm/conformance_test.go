@@ -21,6 +21,7 @@ func TestTLSConformance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	certificates, err := o.TLS(security.Worker)
 	if err != nil {
 		t.Fatal(err)

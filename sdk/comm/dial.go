@@ -18,13 +18,17 @@ const (
 	// firstAttemptShare limits the first attempt to this fraction of the timeout, so that
 	// a lost packet or slow DNS server leaves time to retry.
 	firstAttemptShare = 5
+
 	// backoffBase is the upper bound of the first retry delay. The bound doubles with
 	// each attempt.
 	backoffBase = 10 * time.Millisecond
+
 	// minPause prevents a busy loop when little time is left.
 	minPause = time.Millisecond
+
 	// filesTime is how long to retry when out of file descriptors, in case some are closed.
 	filesTime = 3 * time.Second
+
 	// maxPause caps the retry delay, so that a peer is reached soon after it starts.
 	maxPause = time.Second
 )
@@ -44,11 +48,13 @@ func (s *Set) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err := s.checkEncryption(t); err != nil {
 		return nil, err
 	}
+
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, DefaultConnectTimeout)
 		defer cancel()
 	}
+
 	d := dialer{start: time.Now(), address: Join(t.Scheme(), rest)}
 	deadline, _ := ctx.Deadline()
 	limit := time.Until(deadline) / firstAttemptShare
@@ -63,6 +69,7 @@ func (s *Set) Dial(ctx context.Context, address string) (net.Conn, error) {
 		if isOutOfFiles(err) && time.Since(d.start) >= filesTime {
 			return nil, &DialError{Address: d.address, Attempts: d.attempts, Elapsed: time.Since(d.start), Err: err}
 		}
+
 		d.recordError(err)
 		limit = time.Until(deadline)
 		if !d.pause(ctx, limit) {
@@ -91,6 +98,7 @@ func (d *dialer) attempt(ctx context.Context, t Transport, rest string, limit ti
 	d.attempts++
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	if _, isTCP := t.(*tcp); isTCP {
 		if c := dialLocal(ctx, rest); c != nil {
 			return c, nil

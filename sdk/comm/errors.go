@@ -64,10 +64,12 @@ func (e *DialError) Error() string {
 	if isOutOfFiles(e.Err) {
 		advice = "close some files or raise the open file limit (ulimit -n)"
 	}
+
 	problem := "comm: failed to connect to"
 	if e.Timeout() {
 		problem = "Timed out trying to connect to" // same wording as Dask
 	}
+
 	return fmt.Sprintf("%s %s after %v (attempts: %d): %v; %s",
 		problem, e.Address, e.Elapsed.Round(time.Millisecond), e.Attempts, e.Err, advice)
 }

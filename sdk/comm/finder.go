@@ -10,6 +10,7 @@ type Finder interface {
 	// Find returns the transport for scheme, or nil if there is none. It does not start
 	// the plugin.
 	Find(scheme string) (Transport, error)
+
 	// Schemes returns the known schemes, for use in error messages.
 	Schemes() []string
 }
@@ -31,13 +32,16 @@ func (s *Set) find(scheme string) (Transport, error) {
 	if t, ok := s.found.Load(scheme); ok {
 		return t.(Transport), nil
 	}
+
 	t, err := s.finder.Find(scheme)
 	if t == nil || err != nil {
 		return nil, err
 	}
+
 	if s.secure != nil {
 		t = s.secure(t)
 	}
+
 	s.found.Store(scheme, t)
 	return t, nil
 }

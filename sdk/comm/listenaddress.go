@@ -14,8 +14,10 @@ type ListenArgs struct {
 	Port      string // port number, a range such as "8000:8200", or empty
 	Interface string // network interface whose IPv4 address is used; conflicts with Host
 	Protocol  string // "tcp" or "tcp://"
+
 	// DefaultPort is used if neither Host nor Port specifies a port. 0 means any free port.
 	DefaultPort int
+
 	// Encryption indicates that encryption is required, which makes Protocol default to "tls".
 	Encryption bool
 }
@@ -27,6 +29,7 @@ func (a ListenArgs) Address() (string, error) {
 	if protocol == "" && a.Encryption {
 		protocol = "tls"
 	}
+
 	if protocol == "inproc" && (a.Host != "" || a.Interface != "") {
 		return "", &AddressError{
 			Address: a.Host + a.Interface,
@@ -34,10 +37,12 @@ func (a ListenArgs) Address() (string, error) {
 			Fix:     "omit them or use a different protocol",
 		}
 	}
+
 	host, err := a.host()
 	if err != nil {
 		return "", err
 	}
+
 	scheme, rest := Split(host, protocol)
 	if a.Protocol != "" && scheme != protocol {
 		return "", &AddressError{
@@ -46,9 +51,11 @@ func (a ListenArgs) Address() (string, error) {
 			Fix:     "specify only one",
 		}
 	}
+
 	if isLocal(scheme) || (host == "" && a.Port == "") {
 		return Join(scheme, rest), nil
 	}
+
 	loc, err := a.withPort(host, strings.TrimSuffix(rest, "/"))
 	return Join(scheme, loc), err
 }
@@ -65,6 +72,7 @@ func (a ListenArgs) host() (string, error) {
 		}
 		return host, err
 	}
+
 	if a.Host != "" {
 		return "", &AddressError{
 			Address: a.Host,
@@ -88,17 +96,21 @@ func (a ListenArgs) withPort(given, rest string) (string, error) {
 		}
 		return JoinHostPort(host, port), nil
 	}
+
 	host, _, err = SplitHostPort(rest, 0)
 	if err != nil {
 		return "", err
 	}
+
 	text := a.Port
 	if text == "" {
 		text = strconv.Itoa(a.DefaultPort)
 	}
+
 	if _, _, err := portRange(given, text); err != nil {
 		return "", err
 	}
+
 	return JoinHostPort(host, NoPort) + ":" + text, nil
 }
 
@@ -113,6 +125,7 @@ func ListenAddresses(a ListenArgs) ([]string, error) {
 		lists[i] = strings.Split(*f, ",")
 		n = max(n, len(lists[i]))
 	}
+
 	out := make([]string, 0, n)
 	for k := range n {
 		for i, f := range fields {
@@ -129,12 +142,14 @@ func ListenAddresses(a ListenArgs) ([]string, error) {
 				}
 			}
 		}
+
 		address, err := a.Address()
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, address)
 	}
+
 	return out, nil
 }
 
@@ -148,12 +163,14 @@ func InterfaceIP(name string) (string, error) {
 		for i := range all {
 			names[i] = all[i].Name
 		}
+
 		return "", &AddressError{
 			Address: name,
 			Problem: "no such network interface",
 			Fix:     "available interfaces: " + strings.Join(names, ", "),
 		}
 	}
+
 	addrs, err := ifi.Addrs()
 	if err != nil {
 		return "", &AddressError{Address: name, Problem: "failed to list interface addresses", Err: err}
@@ -176,10 +193,12 @@ func preferIPv4(addrs []net.Addr, ok func(net.IP) bool) net.IP {
 		if n.IP.To4() != nil {
 			return n.IP
 		}
+
 		if second == nil {
 			second = n.IP
 		}
 	}
+
 	return second
 }
 
@@ -192,9 +211,11 @@ func portRange(address, text string) (first, last int, err error) {
 	if !isRange {
 		return first, first, nil
 	}
+
 	if last, err = parsePort(address, to); err != nil {
 		return 0, 0, err
 	}
+
 	if last < first || first == 0 {
 		return 0, 0, &AddressError{
 			Address: address,
@@ -212,6 +233,7 @@ func (s *Set) ListenAddressFor(address string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("derive listen address from %q: %w", address, err)
 	}
+
 	switch {
 	case hasOwnAddresses(t):
 		return Join(t.Scheme(), ""), nil

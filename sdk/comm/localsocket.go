@@ -28,6 +28,7 @@ func localName(address string) string {
 	if host == "localhost" {
 		host = "127.0.0.1"
 	}
+
 	if ip, err := netip.ParseAddr(host); err != nil || ip.IsUnspecified() {
 		return ""
 	}
@@ -67,12 +68,15 @@ func dialLocal(ctx context.Context, address string) net.Conn {
 	if name == "" || !hasLocalSockets {
 		return nil
 	}
+
 	timeout := greetingTimeout
 	if deadline, ok := ctx.Deadline(); ok { // leave half the time for TCP
 		timeout = min(timeout, time.Until(deadline)/2)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", name)
 	if err != nil {
@@ -114,10 +118,12 @@ func listenLocal(ctx context.Context, tcp net.Listener, contact string) net.List
 	if !ok || !hasLocalSockets {
 		return tcp
 	}
+
 	names := []string{localName(contact)}
 	if bound.IP.IsUnspecified() {
 		names = append(names, localName(JoinHostPort("127.0.0.1", bound.Port)))
 	}
+
 	l := &localListener{Listener: tcp, accepted: make(chan accepted), closing: make(chan struct{})}
 	var config net.ListenConfig
 	for _, name := range names {
@@ -128,12 +134,15 @@ func listenLocal(ctx context.Context, tcp net.Listener, contact string) net.List
 			l.sockets = append(l.sockets, socket)
 		}
 	}
+
 	if len(l.sockets) == 0 {
 		return tcp
 	}
+
 	for _, from := range append(l.sockets, tcp) {
 		l.accepting.Go(func() { l.acceptFrom(from) })
 	}
+
 	return l
 }
 
@@ -143,6 +152,7 @@ func (l *localListener) acceptFrom(from net.Listener) {
 		if err == nil && from != l.Listener {
 			_, _ = c.Write([]byte{greeting}) // any error resurfaces on the first read
 		}
+
 		select {
 		case l.accepted <- accepted{c, err}:
 		case <-l.closing:
@@ -151,6 +161,7 @@ func (l *localListener) acceptFrom(from net.Listener) {
 			}
 			return
 		}
+
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}

@@ -10,11 +10,13 @@ func TestPeersOnOneMachineConnectByUnixSockets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, address := range []string{"tcp://127.0.0.1:0", "tcp://:0"} {
 		l, err := set.Listen(t.Context(), address)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, dial := range []func() (net.Conn, error){
 			func() (net.Conn, error) { return set.Dial(t.Context(), l.ContactAddress()) },
 			func() (net.Conn, error) { return TCP().Dial(t.Context(), l.Addr().String()) }, // a peer without Unix socket support
@@ -23,6 +25,7 @@ func TestPeersOnOneMachineConnectByUnixSockets(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			accepted, err := l.Accept()
 			if err != nil {
 				t.Fatal(err)
@@ -33,6 +36,7 @@ func TestPeersOnOneMachineConnectByUnixSockets(t *testing.T) {
 			}
 			_, _ = c.Close(), accepted.Close()
 		}
+
 		c, err := set.Dial(t.Context(), l.ContactAddress())
 		if err != nil {
 			t.Fatal(err)
@@ -41,6 +45,7 @@ func TestPeersOnOneMachineConnectByUnixSockets(t *testing.T) {
 			t.Errorf("%s: the connection is a %T", address, c)
 		}
 		_ = c.Close()
+
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -58,11 +63,13 @@ func TestPeersUseTCPWhenNobodyAnswersAtTheUnixSocket(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer tcp.Close()
+
 		other, err := new(net.ListenConfig).Listen(t.Context(), "unix", localName(tcp.Addr().String()))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer other.Close()
+
 		if answer != "" {
 			go func() {
 				if c, err := other.Accept(); err == nil {
@@ -70,15 +77,18 @@ func TestPeersUseTCPWhenNobodyAnswersAtTheUnixSocket(t *testing.T) {
 				}
 			}()
 		}
+
 		set, err := NewSet(TCP())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c, err := set.Dial(t.Context(), "tcp://"+tcp.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
+
 		if _, isTCP := c.(*net.TCPConn); !isTCP {
 			t.Errorf("%s: the connection is a %T", name, c)
 		}

@@ -28,6 +28,7 @@ type Protocol interface {
 	// PeerAuthenticated() bool to report whether the peer has a cluster certificate; see
 	// security.AuthenticatedConn.
 	Listen(ctx context.Context, address string) (net.Listener, error)
+
 	// Dial connects to address. ctx applies only to the dial, not to the returned
 	// connection. Errors other than *AddressError and *FatalError are considered
 	// temporary and are retried.
@@ -130,6 +131,7 @@ func (t *protocolTransport) Dial(ctx context.Context, address string) (net.Conn,
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	conn, err := t.protocol.Dial(t.withCertificates(ctx), address)
 	if err == nil && conn == nil {
 		err = fmt.Errorf("comm: protocol %s: Dial(%q) returned a nil connection and no error", t.name, address)
@@ -150,11 +152,13 @@ func (t *protocolTransport) Contact(bound net.Addr) (string, error) {
 	if p, ok := t.protocol.(Contact); ok {
 		return p.Contact(bound)
 	}
+
 	host, port, err := SplitHostPort(bound.String(), NoPort)
 	if err != nil {
 		return "", fmt.Errorf("comm: protocol %s: listener address is not host:port, so the protocol must implement Contact: %w",
 			t.name, err)
 	}
+
 	if ip, err := netip.ParseAddr(host); host == "" || (err == nil && ip.IsUnspecified()) {
 		host = RoutableIP()
 	}

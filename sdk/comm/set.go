@@ -32,6 +32,7 @@ type Set struct {
 // SecureTransport is a transport that uses certificates.
 type SecureTransport interface {
 	Transport
+
 	// WithTLS returns a copy of the transport that uses the given certificates. If t is
 	// nil, addresses can still be resolved, but Listen and Dial return an error
 	// explaining what to configure.
@@ -41,6 +42,7 @@ type SecureTransport interface {
 // HeaderTransport is a transport whose connections start with an HTTP request.
 type HeaderTransport interface {
 	Transport
+
 	// WithHeaders returns a copy of the transport that sends the given headers with each
 	// request.
 	WithHeaders(headers map[string]string) Transport
@@ -63,12 +65,15 @@ func NewSet(ts ...Transport) (*Set, error) {
 		if have, twice := s.byScheme[scheme]; twice {
 			return nil, fmt.Errorf("comm: duplicate transports for scheme %q: %T and %T; remove one", scheme, have, t)
 		}
+
 		if s.defaultScheme == "" {
 			s.defaultScheme = scheme
 		}
+
 		s.byScheme[scheme] = t
 		s.schemes = append(s.schemes, scheme)
 	}
+
 	sort.Strings(s.schemes)
 	return s, nil
 }
@@ -88,18 +93,22 @@ func (s *Set) WithSecurity(o security.Options, role security.Role) (*Set, error)
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
+
 	access := o.Access()
 	if role != security.Client && access.ReadOnly() { // its servers would give readers full access
 		return nil, &security.ReadOnlyError{Operation: "starting a " + string(role)}
 	}
+
 	certificates, err := o.TLS(role)
 	if err != nil {
 		return nil, err
 	}
+
 	withReaders, err := access.TLSForReaders(certificates, role)
 	if err != nil {
 		return nil, err
 	}
+
 	secure := func(t Transport) Transport {
 		switch t := t.(type) {
 		case *tlsTransport:
@@ -111,18 +120,22 @@ func (s *Set) WithSecurity(o security.Options, role security.Role) (*Set, error)
 		}
 		return withHeaders(t, o.Headers)
 	}
+
 	secured := *s
 	secured.access = access
 	secured.secure = secure
 	secured.found = new(sync.Map)
 	secured.byScheme = make(map[string]Transport, len(s.byScheme))
+
 	for scheme, t := range s.byScheme {
 		secured.byScheme[scheme] = secure(t)
 	}
+
 	secured.encryption = o.RequireEncryption
 	if _, ok := secured.byScheme["tls"]; ok && o.RequireEncryption {
 		secured.defaultScheme = "tls"
 	}
+
 	return &secured, nil
 }
 
@@ -132,18 +145,22 @@ func (s *Set) With(ts ...Transport) (*Set, error) {
 	if len(ts) == 0 {
 		return s, nil
 	}
+
 	more, err := NewSet(ts...)
 	if err != nil {
 		return nil, err
 	}
+
 	with := *s
 	with.byScheme = maps.Clone(s.byScheme)
+
 	for scheme, t := range more.byScheme {
 		if s.secure != nil {
 			t = s.secure(t)
 		}
 		with.byScheme[scheme] = t
 	}
+
 	with.schemes = slices.Sorted(maps.Keys(with.byScheme))
 	return &with, nil
 }
@@ -168,6 +185,7 @@ func (s *Set) Lookup(address string) (Transport, string, error) {
 	if ok {
 		return t, rest, nil
 	}
+
 	t, err := s.find(scheme)
 	if (err != nil || t == nil) && (scheme == "http" || scheme == "https") {
 		err = &AddressError{
@@ -178,6 +196,7 @@ func (s *Set) Lookup(address string) (Transport, string, error) {
 	} else if err == nil && t == nil {
 		err = unknownScheme(address, scheme, s.knownSchemes())
 	}
+
 	if err != nil {
 		return nil, "", err
 	}
@@ -252,6 +271,7 @@ func (s *Set) Listen(ctx context.Context, address string) (*Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t, rest, err := s.Lookup(address)
 	if err != nil {
 		return nil, err
@@ -259,21 +279,26 @@ func (s *Set) Listen(ctx context.Context, address string) (*Listener, error) {
 	if err := s.checkEncryption(t); err != nil {
 		return nil, err
 	}
+
 	if strings.HasPrefix(rest, "127.0.0.1:") && hasOwnAddresses(t) {
 		rest = ""
 	}
+
 	ln, err := t.Listen(ctx, rest)
 	if err != nil {
 		return nil, err
 	}
+
 	contact, err := t.Contact(ln.Addr())
 	if err != nil {
 		_ = ln.Close()
 		return nil, fmt.Errorf("comm: no contact address for %s: %w", Join(t.Scheme(), ln.Addr().String()), err)
 	}
+
 	if _, isTCP := t.(*tcp); isTCP {
 		ln = listenLocal(ctx, ln, contact)
 	}
+
 	return &Listener{
 		Listener: ln,
 		listen:   Join(t.Scheme(), ln.Addr().String()),

@@ -50,6 +50,7 @@ func TestUnknownSchemeNamesTheNearest(t *testing.T) {
 	if !isAddressError(err) {
 		t.Fatalf("got %v, want an *AddressError", err)
 	}
+
 	for _, part := range []string{`"tpc"`, `did you mean "tcp"`, "tcp, unix"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%q lacks %q", err, part)
@@ -81,10 +82,12 @@ func TestListenAndDial(t *testing.T) {
 		if host := s.Host(ln.ContactAddress()); host != "127.0.0.1" {
 			t.Errorf("Host(%q) = %q", ln.ContactAddress(), host)
 		}
+
 		conn, err := s.Dial(t.Context(), ln.ContactAddress())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_ = conn.Close()
 		_ = ln.Close()
 	}
@@ -99,8 +102,10 @@ func TestFirstDialAttemptGetsAFifthOfTheTime(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}})
+
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
+
 		start := time.Now()
 		_, err := s.Dial(ctx, "x://")
 		var failure *DialError
@@ -129,10 +134,12 @@ func TestDialRetriesUntilTheListenerIsThere(t *testing.T) {
 			_ = far.Close()
 			return c, nil
 		}})
+
 		c, err := s.Dial(t.Context(), "x://")
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_ = c.Close()
 		if d := time.Since(start); d > 6*time.Second || attempts > 200 {
 			t.Errorf("connected after %v and %d attempts", d, attempts)
@@ -148,6 +155,7 @@ func TestDialTimesOutWithTheLastError(t *testing.T) {
 		if d := time.Since(start); d < DefaultConnectTimeout-maxPause || d > DefaultConnectTimeout {
 			t.Errorf("took %v", d)
 		}
+
 		var timeout net.Error
 		if !errors.Is(err, syscall.ECONNREFUSED) || !errors.Is(err, context.DeadlineExceeded) ||
 			!strings.Contains(err.Error(), "x://a") {
@@ -167,6 +175,7 @@ func TestDialWithoutFreeFilesEndsSoon(t *testing.T) {
 			scheme: "x",
 			dial:   func(context.Context) (net.Conn, error) { return nil, os.NewSyscallError("socket", syscall.EMFILE) },
 		})
+
 		start := time.Now()
 		_, err := s.Dial(t.Context(), "x://a")
 		if d := time.Since(start); d < filesTime || d > filesTime+maxPause {
@@ -206,6 +215,7 @@ func TestDialStopsAtFatalErrorsAndCancellation(t *testing.T) {
 	if _, err := s.Dial(t.Context(), "x://"); !errors.Is(err, cause) || calls != 1 {
 		t.Errorf("fatal: %v after %d calls", err, calls)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	s = newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) {
 		cancel()

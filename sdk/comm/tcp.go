@@ -72,6 +72,7 @@ func (t *tcp) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if port == 0 {
 		return nil, &AddressError{
 			Address: address,
@@ -79,6 +80,7 @@ func (t *tcp) Dial(ctx context.Context, address string) (net.Conn, error) {
 			Fix:     "use the port printed by the listener",
 		}
 	}
+
 	d := net.Dialer{KeepAliveConfig: t.keepAlive(), Control: t.control}
 	return d.DialContext(ctx, "tcp", JoinHostPort(host, port))
 }
@@ -89,16 +91,19 @@ func (t *tcp) Listen(ctx context.Context, address string) (net.Listener, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	lc := net.ListenConfig{KeepAliveConfig: t.keepAlive(), Control: t.control}
 	tries := last - first + 1
 	if first == 0 {
 		tries = bindAttempts
 	}
+
 	for i := range tries {
 		port := first
 		if first != 0 {
 			port += i
 		}
+
 		var ln net.Listener
 		ln, err = lc.Listen(ctx, "tcp", JoinHostPort(host, port))
 		if err == nil {
@@ -108,6 +113,7 @@ func (t *tcp) Listen(ctx context.Context, address string) (net.Listener, error) 
 			break
 		}
 	}
+
 	return nil, bindError(address, first, last, err)
 }
 
@@ -124,6 +130,7 @@ func splitListen(address string) (host string, first, last int, err error) {
 			return host, first, last, err
 		}
 	}
+
 	host, first, err = SplitHostPort(address, 0)
 	return host, first, first, err
 }
@@ -166,9 +173,11 @@ func (*tcp) Resolve(ctx context.Context, address string) (string, error) {
 	if host == "" {
 		host = "localhost"
 	}
+
 	if _, err := netip.ParseAddr(host); err == nil {
 		return JoinHostPort(host, port), nil
 	}
+
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil || len(ips) == 0 {
 		return "", &AddressError{
@@ -178,6 +187,7 @@ func (*tcp) Resolve(ctx context.Context, address string) (string, error) {
 			Fix:     "check the spelling or use an IP address",
 		}
 	}
+
 	best := ips[0]
 	for _, ip := range ips {
 		if ip.Unmap().Is4() {

@@ -40,18 +40,22 @@ func (t *tlsTransport) Dial(ctx context.Context, address string) (net.Conn, erro
 			"cluster, or set %s and %s",
 			Join("tls", address), field.Name("Security.CAFile"), field.Name("Security.Client.Cert"))}
 	}
+
 	if err := t.certificates.Check(); err != nil {
 		return nil, &FatalError{fmt.Errorf("comm: cannot connect to %s: %w", Join("tls", address), err)}
 	}
+
 	nc, err := t.tcp.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
+
 	c := newTLSConn(nc, t.certificates.Client, tls.Client)
 	if err := c.Conn.HandshakeContext(ctx); err != nil {
 		_ = nc.Close()
 		return nil, explainTLS(nc, err)
 	}
+
 	close(c.handshake)
 	return c, nil
 }
@@ -61,6 +65,7 @@ func (t *tlsTransport) Listen(ctx context.Context, address string) (net.Listener
 	if err := t.certificates.Check(); err != nil {
 		return nil, &FatalError{fmt.Errorf("comm: cannot listen on %s: %w", Join("tls", address), err)}
 	}
+
 	l, err := t.tcp.Listen(ctx, address)
 	if err != nil {
 		return nil, err

@@ -16,10 +16,13 @@ import (
 const (
 	// tlsHandshakeTimeout is the handshake timeout for accepted connections.
 	tlsHandshakeTimeout = 10 * time.Second
+
 	// refusalTimeout is how long a rejected peer has to read the reason.
 	refusalTimeout = time.Second
+
 	// tlsCloseTimeout is how long Close may block on a peer that is not reading.
 	tlsCloseTimeout = 200 * time.Millisecond
+
 	// tlsWriteStep is the number of bytes encrypted before they are sent and the write
 	// deadline is rechecked.
 	tlsWriteStep = 256 << 10
@@ -48,12 +51,15 @@ func newTLSConn(nc net.Conn, config *tls.Config, side func(net.Conn, *tls.Config
 // fails.
 func (c *tlsConn) acceptHandshake() {
 	defer close(c.handshake)
+
 	ctx, cancel := context.WithTimeout(context.Background(), tlsHandshakeTimeout)
 	defer cancel()
+
 	err := c.Conn.HandshakeContext(ctx)
 	if err == nil || isTimeout(err) { // a silent peer needs no explanation
 		return
 	}
+
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok { // crypto/tls sends nothing to non-TLS peers
 		answer := "\x15\x03\x03\x00\x02\x02\x0a" // fatal unexpected_message alert, which gdask peers recognize
 		if string(plain.RecordHeader[:]) == "GET /" {
@@ -65,6 +71,7 @@ func (c *tlsConn) acceptHandshake() {
 		}
 		_, _ = io.WriteString(c.below.Conn, answer)
 	}
+
 	// Drain the connection, since closing it with unread data would reset it and discard
 	// our reply.
 	if half, ok := c.below.Conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
@@ -80,6 +87,7 @@ func (c *tlsConn) HandshakeContext(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	if err := c.Conn.HandshakeContext(ctx); err != nil {
 		return explainTLS(c.below, err)
 	}
@@ -96,6 +104,7 @@ func (c *tlsConn) PeerAuthenticated() bool {
 // Read implements net.Conn.
 func (c *tlsConn) Read(p []byte) (int, error) {
 	<-c.handshake
+
 	n, err := c.Conn.Read(p)
 	switch {
 	case err == nil || errors.Is(err, io.EOF):
@@ -110,8 +119,10 @@ func (c *tlsConn) Read(p []byte) (int, error) {
 // Write implements net.Conn.
 func (c *tlsConn) Write(p []byte) (n int, err error) {
 	<-c.handshake
+
 	c.writing.Lock()
 	defer c.writing.Unlock()
+
 	for {
 		if deadline := c.writeDeadline.Load(); deadline != 0 && time.Now().UnixNano() >= deadline {
 			return n, os.ErrDeadlineExceeded
@@ -119,11 +130,13 @@ func (c *tlsConn) Write(p []byte) (n int, err error) {
 		if err := c.below.flush(); err != nil || n == len(p) {
 			return n, err
 		}
+
 		step := p[n:min(len(p), n+tlsWriteStep)]
 		c.below.collect(len(step) > maxTLSRecord)
 		k, err := c.Conn.Write(step)
 		c.below.collect(false)
 		n += k
+
 		if err != nil {
 			return n, explainTLS(c.below, err)
 		}
@@ -165,7 +178,9 @@ func (c *tlsConn) Close() error {
 		<-c.handshake
 		return err
 	}
+
 	defer time.AfterFunc(tlsCloseTimeout, func() { _ = c.below.Conn.Close() }).Stop()
+
 	_ = c.Conn.Close()
 	return nil
 }
@@ -189,6 +204,7 @@ type recordConn struct {
 func (c *recordConn) collect(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.collecting = on
 	if on && c.unsent == nil {
 		c.unsent = writeBuffers.Get().(*writeBuffer)[:0]
@@ -212,6 +228,7 @@ const maxUnsent = 2 * tlsWriteStep
 func (c *recordConn) Write(record []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if len(c.unsent)+len(record) > maxUnsent {
 		return 0, fmt.Errorf("comm: peer %s is not reading; %d bytes are pending", c.RemoteAddr(), len(c.unsent))
 	}
@@ -219,6 +236,7 @@ func (c *recordConn) Write(record []byte) (int, error) {
 		c.unsent = append(c.unsent, record...)
 		return len(record), nil
 	}
+
 	n, err := c.Conn.Write(record)
 	if isTimeout(err) {
 		c.unsent = append(c.unsent, record[n:]...)
@@ -231,9 +249,11 @@ func (c *recordConn) Write(record []byte) (int, error) {
 func (c *recordConn) flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if len(c.unsent) == 0 {
 		return nil
 	}
+
 	n, err := c.Conn.Write(c.unsent)
 	c.unsent = c.unsent[:copy(c.unsent, c.unsent[n:])]
 	if len(c.unsent) == 0 && cap(c.unsent) == len(writeBuffer{}) {

@@ -18,10 +18,12 @@ func TestAnInterruptedHandshakeDoesNotWaitForThePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
+
 		c := newTLSConn(pipe{near}, new(tls.Config), tls.Server)
 		go c.acceptHandshake()
 		synctest.Wait()
 		start := time.Now()
+
 		if err := c.SetReadDeadline(time.Unix(1, 0)); err != nil {
 			t.Fatal(err)
 		}
@@ -37,9 +39,11 @@ func TestAConnectionKeepsLittleForAPeerThatDoesNotRead(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
 	defer near.Close()
+
 	if err := near.SetWriteDeadline(time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}
+
 	c := &recordConn{Conn: near}
 	const most, record = 1 << 20, 100
 	for kept := 0; kept <= most; kept += record {
@@ -50,5 +54,6 @@ func TestAConnectionKeepsLittleForAPeerThatDoesNotRead(t *testing.T) {
 			return
 		}
 	}
+
 	t.Errorf("more than %d bytes are kept", most)
 }

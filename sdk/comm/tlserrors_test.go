@@ -47,11 +47,13 @@ func (w withoutCertificate) WithTLS(c *security.TLS) comm.Transport {
 // connect starts a server, connects a client to it, and returns the client's error.
 func connect(t *testing.T, listen string, server security.Options, scheme string, client security.Options, transport comm.Transport) error {
 	t.Helper()
+
 	serverSet := secured(t, server, security.Scheduler, comm.TLS())
 	l, err := serverSet.Listen(t.Context(), listen+"://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	s := &wire.Server{Logger: hclog.NewNullLogger(), Handle: func(*wire.Conn, wire.Incoming) bool { return true }}
 	done := make(chan struct{})
@@ -65,11 +67,13 @@ func connect(t *testing.T, listen string, server security.Options, scheme string
 		s.Close()
 		<-done
 	}()
+
 	_, rest := comm.Split(l.ContactAddress(), "")
 	nc, err := secured(t, client, security.Client, transport).Dial(ctx, comm.Join(scheme, rest))
 	if err != nil {
 		return err
 	}
+
 	c, err := wire.NewConn(ctx, nc, wire.Settings{})
 	if err == nil {
 		_ = c.Close()
@@ -79,6 +83,7 @@ func connect(t *testing.T, listen string, server security.Options, scheme string
 
 func secured(t *testing.T, o security.Options, role security.Role, transport comm.Transport) *comm.Set {
 	t.Helper()
+
 	o.RequireEncryption = false
 	set, err := comm.NewSet(comm.TCP(), transport)
 	if err == nil {
@@ -94,10 +99,12 @@ func TestRefusedConnectionsSayWhatToDo(t *testing.T) {
 	ours := temporary(t)
 	others := temporary(t)
 	old := expired(t)
+
 	with := func(o security.Options, change func(*security.Options)) security.Options {
 		change(&o)
 		return o
 	}
+
 	for _, c := range []struct {
 		name           string
 		listen, dial   string // schemes; default tls
@@ -170,6 +177,7 @@ func TestRefusedConnectionsSayWhatToDo(t *testing.T) {
 			if c.transport == nil {
 				c.transport = comm.TLS()
 			}
+
 			err := connect(t, orTLS(c.listen), c.server, orTLS(c.dial), c.client, c.transport)
 			if c.want == "" {
 				if err != nil {
@@ -177,6 +185,7 @@ func TestRefusedConnectionsSayWhatToDo(t *testing.T) {
 				}
 				return
 			}
+
 			if _, fatal := errors.AsType[*comm.FatalError](err); !fatal || strings.Count(err.Error(), c.want) != 1 {
 				t.Errorf("got %v, want a *FatalError with %q", err, c.want)
 			}
@@ -197,22 +206,26 @@ func TestABrowserWithoutTLSIsToldSo(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
+
 	go func() {
 		if c, err := l.Accept(); err == nil {
 			_, _ = c.Read(make([]byte, 1)) // wait for the handshake to finish
 			_ = c.Close()
 		}
 	}()
+
 	_, address := comm.Split(l.ContactAddress(), "")
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+"/status", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	answer, err := new(http.Transport).RoundTrip(request)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = answer.Body.Close() }()
+
 	if text, err := io.ReadAll(answer.Body); err != nil || !strings.Contains(string(text), "use https://") {
 		t.Errorf("the answer is %q, %v", text, err)
 	}
@@ -226,6 +239,7 @@ func TestWhatOthersOnTheNetworkCanRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for address, want := range map[string]bool{
 		"tcp://10.0.0.7:1":  true,
 		"mine://10.0.0.7:1": true,
@@ -248,6 +262,7 @@ func TestRequiredEncryptionRefusesReadableProtocols(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, listenError := set.Listen(t.Context(), "tcp://127.0.0.1:0")
 	_, dialError := set.Dial(t.Context(), "tcp://127.0.0.1:1")
 	for _, err := range []error{listenError, dialError} {
@@ -256,6 +271,7 @@ func TestRequiredEncryptionRefusesReadableProtocols(t *testing.T) {
 			t.Errorf("tcp: %v", err)
 		}
 	}
+
 	for _, address := range []string{"127.0.0.1:0", "unix://"} { // the scheme defaults to tls
 		l, err := set.Listen(t.Context(), address)
 		if err != nil {

@@ -20,18 +20,23 @@ import (
 type Transport interface {
 	// Scheme returns the name that precedes "://" in addresses.
 	Scheme() string
+
 	// Listen binds to an address, such as "host:port" or a path. If the address is empty
 	// or has port 0, the transport chooses one.
 	Listen(ctx context.Context, address string) (net.Listener, error)
+
 	// Dial connects to an address. It fails if ctx is done first.
 	Dial(ctx context.Context, address string) (net.Conn, error)
+
 	// Resolve returns the canonical form of an address, with any host name replaced by an
 	// IP address, preferably IPv4. It returns an *AddressError if the address is
 	// malformed.
 	Resolve(ctx context.Context, address string) (string, error)
+
 	// Contact returns the address that peers dial to reach a listener. For a listener on
 	// all interfaces (0.0.0.0), this is an address that is reachable from other machines.
 	Contact(bound net.Addr) (string, error)
+
 	// Host returns the host part of an address. Peers with the same host are on the same
 	// machine.
 	Host(address string) string

@@ -17,16 +17,19 @@ func TestTCPPortRange(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
+
 	port := taken.Addr().(*net.TCPAddr).Port
 	one := "127.0.0.1:" + strconv.Itoa(port)
 	if _, err := TCP().Listen(t.Context(), one); !errors.Is(err, syscall.EADDRINUSE) || !strings.Contains(err.Error(), one) {
 		t.Errorf("taken port: %v", err)
 	}
+
 	ln, err := TCP().Listen(t.Context(), one+":"+strconv.Itoa(min(port+100, 65535)))
 	if err != nil {
 		t.Fatalf("range whose first port is taken: %v", err)
 	}
 	defer ln.Close()
+
 	if got := ln.Addr().(*net.TCPAddr).Port; got <= port || got > port+100 {
 		t.Errorf("port %d is not in the range after %d", got, port)
 	}
@@ -43,6 +46,7 @@ func TestTCPWildcardContact(t *testing.T) {
 			t.Errorf("Contact(%v) = %q, %v", wild, got, err)
 		}
 	}
+
 	if _, err := TCP().Contact(&net.UnixAddr{}); err == nil {
 		t.Error("the address of another network is accepted")
 	}
@@ -59,6 +63,7 @@ func TestTCPResolve(t *testing.T) {
 			t.Errorf("Resolve(%q) = %q, %v; want %q", in, got, err, want)
 		}
 	}
+
 	for _, bad := range []string{"localhost", "name.invalid:1", "::1"} {
 		if _, err := TCP().Resolve(t.Context(), bad); !isAddressError(err) {
 			t.Errorf("Resolve(%q): %v, want an *AddressError", bad, err)
@@ -102,6 +107,7 @@ func TestUnixSocketFilesAreRemoved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := ln.Addr().String()
 	dir, err := os.Stat(filepath.Dir(path))
 	if err != nil || dir.Mode().Perm() != 0o700 {
@@ -127,8 +133,10 @@ func TestUnixReplacesAStaleSocketButNotALiveOne(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("socket: %v, %v; want mode 0600", info.Mode(), err)
 	}
+
 	ln.(*unixListener).Listener.(*net.UnixListener).SetUnlinkOnClose(false)
 	_ = ln.Close()
+
 	again, err := Unix().Listen(t.Context(), path)
 	if err != nil {
 		t.Fatalf("stale socket: %v", err)

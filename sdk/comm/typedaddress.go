@@ -26,6 +26,7 @@ func ReadAddress(text string) (string, error) {
 			Fix:     "use host:port, for example 127.0.0.1:8786, or omit the address",
 		}
 	}
+
 	scheme := ""
 	rest := s
 	if i := strings.LastIndex(s, "://"); i >= 0 {
@@ -35,6 +36,7 @@ func ReadAddress(text string) (string, error) {
 	if scheme != "" && !slices.Contains(schemesWithHosts(), scheme) {
 		return Join(scheme, rest), nil
 	}
+
 	host, path, hasPath := strings.Cut(rest, "/")
 	address, err := readHostPort(text, host)
 	if err != nil {
@@ -43,9 +45,11 @@ func ReadAddress(text string) (string, error) {
 	if hasPath && (path != "" || strings.HasPrefix(scheme, "ws")) { // proxies may route WebSockets by path
 		address += "/" + path
 	}
+
 	if scheme == "" {
 		return address, nil
 	}
+
 	return Join(scheme, address), nil
 }
 
@@ -77,7 +81,9 @@ func readHostPort(text, s string) (string, error) {
 	if cleaned := strings.TrimRight(typed.Clean(s), ">),;. "); cleaned != "" {
 		s = cleaned
 	}
+
 	s = blankBeforePort().ReplaceAllString(blanksAtColon().ReplaceAllString(s, ":"), "$1:$2")
+
 	s = strings.ReplaceAll(s, "%25", "%")     // URLs escape the % before an IPv6 zone
 	if hasHost && strings.HasPrefix(s, ":") { // would otherwise mean all interfaces
 		return "", &AddressError{
@@ -86,6 +92,7 @@ func readHostPort(text, s string) (string, error) {
 			Fix:     "use host:port, for example 127.0.0.1" + s,
 		}
 	}
+
 	if strings.Contains(s, " ") {
 		return "", &AddressError{
 			Address: text,
@@ -93,6 +100,7 @@ func readHostPort(text, s string) (string, error) {
 			Fix:     "use host:port, for example 127.0.0.1:8786",
 		}
 	}
+
 	last := strings.LastIndexByte(s, ':')
 	withPort := last > 0 && isIPv6(s[:last]) && isNumber(s[last+1:])
 	switch {
@@ -109,6 +117,7 @@ func readHostPort(text, s string) (string, error) {
 	case strings.HasPrefix(s, "["):
 		return s, nil
 	}
+
 	host, port, hasPort := strings.Cut(s, ":")
 	host, err := readHost(text, host)
 	if hasPort {
@@ -127,12 +136,15 @@ func readHost(text, host string) (string, error) {
 	if host == "*" {
 		return "0.0.0.0", nil
 	}
+
 	if name := strings.TrimSuffix(host, "."); name != "" {
 		host = strings.ToLower(name)
 	}
+
 	if !strings.ContainsFunc(host, func(r rune) bool { return r > unicode.MaxASCII }) {
 		return host, nil
 	}
+
 	ascii, err := idna.Lookup.ToASCII(host)
 	if err != nil {
 		return "", &AddressError{
@@ -142,6 +154,7 @@ func readHost(text, host string) (string, error) {
 			Fix:     "check the spelling or use an IP address",
 		}
 	}
+
 	return ascii, nil
 }
 
@@ -153,6 +166,7 @@ func ReadWebAddress(text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	scheme, rest := Split(address, "http")
 	hostPort, path, _ := strings.Cut(rest, "/")
 	switch {
@@ -171,5 +185,6 @@ func ReadWebAddress(text string) (string, error) {
 			Fix:     "use the server's own host:port",
 		}
 	}
+
 	return hostPort, err
 }

@@ -33,6 +33,7 @@ func TestAddressesAreReadAsPeopleWriteThem(t *testing.T) {
 			t.Errorf("%q, which is an address already, is read as %q, %v", got, again, err)
 		}
 	}
+
 	for in, want := range map[string]string{
 		"::1:8786":                     "[::1:8786] or [::1]:8786",
 		"tcp://2001:db8::ff00:42:8329": "[2001:db8::ff00:42]:8329",
@@ -63,6 +64,7 @@ func TestLinksAreAddressesOfWebServers(t *testing.T) {
 			t.Errorf("%q is read as %q, %v; want %q", in, got, err, want)
 		}
 	}
+
 	for in, want := range map[string]string{
 		"https://host:8787/status":                    "HTTPS cannot be enabled",
 		"tcp://host:8786":                             "browsers",
@@ -82,6 +84,7 @@ func FuzzReadAddress(f *testing.F) {
 	for _, s := range []string{"host:1", "::1:1", "*:1", ".:1", "TCP://[::1]:1/", "'':1", "\u00ad:1", " :1", "a b:1"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		got, err := ReadAddress(s)
 		if err != nil {
@@ -90,6 +93,7 @@ func FuzzReadAddress(f *testing.F) {
 			}
 			return
 		}
+
 		host, _, err := SplitHostPort(got, 0)
 		if before, _, beforeErr := SplitHostPort(s, 0); err == nil && beforeErr == nil && host == "" &&
 			strings.ContainsFunc(before, unicode.IsLetter) {

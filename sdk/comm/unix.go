@@ -53,6 +53,7 @@ func checkSocketPath(path string) error {
 			Fix:     "use a shorter directory, for example by setting TMPDIR=/tmp",
 		}
 	}
+
 	return nil
 }
 
@@ -77,6 +78,7 @@ func (unixTransport) Listen(ctx context.Context, address string) (net.Listener, 
 		}
 		address = filepath.Join(dir, "s")
 	}
+
 	ln, err := listenUnix(ctx, address)
 	if err != nil {
 		if dir != "" {
@@ -95,9 +97,11 @@ func listenUnix(ctx context.Context, address string) (net.Listener, error) {
 	if err := checkSocketPath(path); err != nil {
 		return nil, err
 	}
+
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return nil, fmt.Errorf("comm: unix socket %q: %w", path, err)
 	}
+
 	var lc net.ListenConfig
 	ln, err := lc.Listen(ctx, "unix", path)
 	if errors.Is(err, syscall.EADDRINUSE) && removeStale(ctx, path) {
@@ -106,10 +110,12 @@ func listenUnix(ctx context.Context, address string) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("comm: cannot listen on unix socket %q: %w", path, err)
 	}
+
 	if err := os.Chmod(path, 0o600); err != nil {
 		_ = ln.Close()
 		return nil, fmt.Errorf("comm: unix socket %q: %w", path, err)
 	}
+
 	return ln, nil
 }
 
@@ -119,6 +125,7 @@ func removeStale(ctx context.Context, path string) bool {
 	if err != nil || info.Mode().Type() != fs.ModeSocket {
 		return false
 	}
+
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "unix", path)
 	if err == nil {
@@ -133,6 +140,7 @@ func (unixTransport) Resolve(_ context.Context, address string) (string, error) 
 	if address == "" {
 		return "", checkSocketPath(address)
 	}
+
 	path, err := filepath.Abs(address)
 	if err != nil {
 		return "", &AddressError{Address: address, Problem: "failed to make path absolute", Err: err}

@@ -25,6 +25,7 @@ type Program = suite.Program
 // case that lacks its tasks passes, and logs a line that starts with "not checked".
 func Worker(t *testing.T, p Program) {
 	t.Helper()
+
 	if p.TaskProgram == "" && p.Specs == nil {
 		path := filepath.Join(t.TempDir(), "program.exe")
 		if err := goBuild(t.Context(), "", taskProgram, path); err != nil { // for example, dependencies are vendored
@@ -116,9 +117,11 @@ func build(t *testing.T, dir, kind, name string) string {
 func goBuild(ctx context.Context, dir, pkg, out string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, buildTimeout, fmt.Errorf("timed out after %v", buildTimeout))
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, "go", "build", "-o", out, pkg)
 	cmd.Dir = dir
 	cmd.WaitDelay = time.Second
+
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build %s: %w\n%s", pkg, errors.Join(err, context.Cause(ctx)), text)
 	}

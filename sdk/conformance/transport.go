@@ -15,6 +15,7 @@ import (
 // its cleanup with t.
 func Transport(t *testing.T, newTransport func(t *testing.T) (comm.Transport, string)) {
 	t.Helper()
+
 	for _, rule := range suite.TransportRules() {
 		t.Run(rule.Name, func(t *testing.T) {
 			transport, address := newTransport(t)
@@ -24,6 +25,7 @@ func Transport(t *testing.T, newTransport func(t *testing.T) (comm.Transport, st
 			}
 		})
 	}
+
 	t.Run("nettest", func(t *testing.T) {
 		nettest.TestConn(t, func() (net.Conn, net.Conn, func(), error) {
 			transport, address := newTransport(t)

@@ -108,10 +108,12 @@ func (a Actor[T]) encode(method string, args []any) (*actor.Call, *task.Function
 	if err != nil {
 		return nil, nil, err
 	}
+
 	made, err := f.NewCall(args...)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	call := &actor.Call{Ref: a.ref, Method: method, Sig: f.Sig(), Args: make([]wire.Opaque, len(args))}
 	for i := range made.Args {
 		v := made.Args[i].Value
@@ -122,10 +124,12 @@ func (a Actor[T]) encode(method string, args []any) (*actor.Call, *task.Function
 			}
 			v = args[i]
 		}
+
 		if call.Args[i], err = task.EncodeLarge(v); err != nil {
 			return nil, nil, fmt.Errorf("gdask: argument %d of %s: %w", i+1, method, err)
 		}
 	}
+
 	return call, f, nil
 }
 
@@ -144,6 +148,7 @@ type callOrder struct {
 func (o *callOrder) add() (previous, done chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	previous = o.last
 	done = make(chan struct{})
 	o.last = done
@@ -203,6 +208,7 @@ func Call[R, T any](ctx context.Context, a Actor[T], method string, args ...any)
 			err = fmt.Errorf("gdask: method %s returns %s, not %s", method, have, want)
 		}
 	}
+
 	if err != nil {
 		f := &ActorFuture[R]{done: make(chan struct{}), err: err}
 		close(f.done)
@@ -228,10 +234,12 @@ func startCall[R, T any](ctx context.Context, a Actor[T], call *actor.Call) *Act
 		return f
 	}
 	call.Chain = chain
+
 	order := a.order
 	if order == nil {
 		order = new(callOrder)
 	}
+
 	previous, done := order.add()
 	run := func() {
 		defer order.finish(previous, done)
@@ -243,6 +251,7 @@ func startCall[R, T any](ctx context.Context, a Actor[T], call *actor.Call) *Act
 		close(done)
 		close(f.done)
 	}
+
 	return f
 }
 
@@ -255,6 +264,7 @@ func doCall[R any](ctx context.Context, c *Client, caller *actor.Caller, call *a
 			return zero, context.Cause(ctx)
 		}
 	}
+
 	o, err := caller.Do(ctx, call)
 	if err != nil {
 		return zero, err

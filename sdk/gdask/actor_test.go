@@ -49,9 +49,11 @@ func (t *tally) Alone(ctx context.Context) error {
 	if t.busy > 1 {
 		return errors.New("two calls at once")
 	}
+
 	for range 100 {
 		runtime.Gosched()
 	}
+
 	t.busy--
 	return ctx.Err()
 }
@@ -88,6 +90,7 @@ func makeTally(ctx context.Context, n int) (int, error) {
 		return 0, err
 	}
 	defer func() { _ = c.Close() }()
+
 	a, err := newTally.Submit(c, n).Result(ctx)
 	if err != nil {
 		return 0, err
@@ -121,10 +124,12 @@ func testActorCalls(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if got := a.String(); got != "<Actor: *gdask_test.tally, key: "+f.Key()+">" {
 		t.Error(got)
 	}
+
 	var calls []*gdask.ActorFuture[int]
 	for range 20 {
 		calls = append(calls, gdask.Call[int](ctx, a, "Add", 1))
 	}
+
 	for i, call := range calls { // calls run in submission order
 		if n, err := call.Result(ctx); err != nil || n != 11+i || !call.Done() {
 			t.Errorf("call %d: %d, %v", i, n, err)
@@ -133,24 +138,29 @@ func testActorCalls(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if n, err := gdask.Attribute[int](ctx, a, "N"); err != nil || n != 30 {
 		t.Errorf("attribute: %d, %v", n, err)
 	}
+
 	for _, s := range []string{"x", "y"} {
 		if _, err := gdask.Call[any](ctx, a, "Name", s).Result(ctx); err != nil {
 			t.Error(err)
 		}
 	}
+
 	names, err := gdask.Call[[]string](ctx, a, "Slice").Result(ctx)
 	if err != nil || !slices.Equal(names, []string{"x", "y"}) {
 		t.Error(names, err)
 	}
+
 	names[0] = "mine" // must not affect the actor's copy
 	names, _ = gdask.Attribute[[]string](ctx, a, "Names")
 	if names[0] != "x" {
 		t.Error("the caller changed the actor's state")
 	}
+
 	b := newTally.Submit(c, 10)
 	if b.Key() == f.Key() {
 		t.Error("two actors have one key")
 	}
+
 	again, err := f.Result(ctx)
 	if n, err2 := gdask.Call[int](ctx, again, "Add", 0).Result(ctx); err != nil || err2 != nil || n != 30 {
 		t.Errorf("a second Actor of the same object: %d, %v, %v", n, err, err2)
@@ -162,10 +172,12 @@ func testActorErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := newTally.Submit(c, -1).Result(ctx); !errors.As(err, &te) || te.Message != "no tally below 0" {
 		t.Errorf("constructor: %v", err)
 	}
+
 	a, err := newTally.Submit(c, 0).Result(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var ce *gdask.ActorCallError
 	if _, err := gdask.Call[int](ctx, a, "Fail").Result(ctx); !errors.As(err, &ce) || ce.Message != "cannot count" ||
 		ce.Method != "Fail" {
@@ -175,7 +187,9 @@ func testActorErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 		!strings.Contains(ce.Stack, "actor_test.go") {
 		t.Errorf("panic: %v", err)
 	}
+
 	pending := inc.Submit(c, 5)
+
 	//lint:ignore gdask the mistakes are what is tested
 	for want, err := range map[string]error{
 		"no method Ad;":                 errorOf(gdask.Call[int](ctx, a, "Ad", 1).Result(ctx)),
@@ -191,8 +205,10 @@ func testActorErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 			t.Errorf("%v; want an error with %q", err, want)
 		}
 	}
+
 	short, cancel := context.WithCancel(ctx)
 	hung := gdask.Call[any](short, a, "Hang")
+
 	cancel()
 	if _, err := hung.Result(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled call: %v", err)
@@ -211,6 +227,7 @@ func testActorCallsRunOneByOne(t *testing.T, ctx context.Context, c *gdask.Clien
 			calls = append(calls, gdask.Call[any](ctx, a, "Alone"))
 		}
 	}
+
 	for _, call := range calls {
 		if _, err := call.Result(ctx); err != nil {
 			t.Error(err)
@@ -224,6 +241,7 @@ func testActorsInTasks(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// Pass the actor as a future, as an Actor, and as the future of a task that returns
 	// an Actor.
 	fs := []*gdask.Future[int]{addTo.Submit(c, f, 1), addTo.Submit(c, a, 10), addTo.Submit(c, handOn.Submit(c, f), 100)}
@@ -234,6 +252,7 @@ func testActorsInTasks(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if n, err := gdask.Attribute[int](ctx, a, "N"); err != nil || n != 20111 {
 		t.Errorf("%d, %v", n, err)
 	}
+
 	moved, err := handOn.Submit(c, a).Result(ctx)
 	if n, err2 := gdask.Call[int](ctx, moved, "Add", 1).Result(ctx); err != nil || err2 != nil || n != 20112 {
 		t.Errorf("an Actor that a task has returned: %d, %v, %v", n, err, err2)
@@ -248,6 +267,7 @@ func testActorsCallActors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, a := range made {
 		if _, err := gdask.Call[any](ctx, a, "SetPeer", made[1-i]).Result(ctx); err != nil {
 			t.Fatal(err)
@@ -268,28 +288,34 @@ func testActorsAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 		To gdask.Actor[*tally]
 		By *gdask.Future[int]
 	}
+
 	other, err := gdask.NewClient(ctx, c.SchedulerAddress(), gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = other.Close() }()
+
 	a, err := newTally.Submit(c, 5).Result(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	by := inc.Submit(c, 6)
 	if err := by.Exception(ctx); err != nil { // ensures the scheduler knows the task
 		t.Fatal(err)
 	}
+
 	in := gdask.NewQueue[letter](c, "letters", 0)
 	out := gdask.NewQueue[letter](other, "letters", 0)
 	if err := in.Put(ctx, letter{a, by}); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := out.Get(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n, err := got.By.Result(ctx)
 	total, err2 := gdask.Call[int](ctx, got.To, "Add", n).Result(ctx)
 	if err != nil || err2 != nil || total != 12 || gdask.ActorClient(got.To) != other || got.By.Client() != other {
@@ -305,6 +331,7 @@ func testActorsSpread(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	on := map[string]int{}
 	for _, a := range made {
 		on[a.Worker()]++
@@ -320,10 +347,12 @@ func testEndOfAnActor(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f.Release()
 	if n, err := gdask.Call[int](ctx, a, "Add", 1).Result(ctx); err != nil || n != 8 {
 		t.Fatalf("the Actor does not keep the object alive: %d, %v", n, err)
 	}
+
 	gdask.ReleaseActor(a)
 	for err == nil {
 		_, err = gdask.Call[int](ctx, a, "Add", 1).Result(ctx)

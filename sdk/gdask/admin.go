@@ -44,10 +44,12 @@ func (a Admin) Versions(ctx context.Context) (Versions, error) {
 		"host":     map[string]any{"OS": runtime.GOOS, "machine": runtime.GOARCH},
 		"packages": map[string]any{"gdask": Version(), "go": runtime.Version()},
 	}}
+
 	answer, err := a.c.client.Call(ctx, "versions")
 	if err != nil {
 		return v, err
 	}
+
 	v.Scheduler = mapOf(answer.Raw)
 	err = a.c.callWorkers(ctx, "versions", nil, func(worker string, answer []byte) { v.Workers[worker] = mapOf(answer) })
 	return v, err
@@ -70,6 +72,7 @@ func Version() string {
 	if !ok {
 		return "devel"
 	}
+
 	for _, m := range append(info.Deps, &info.Main) {
 		if m.Path == modulePath && m.Version != "" && m.Version != "(devel)" {
 			return m.Version

@@ -41,17 +41,21 @@ var (
 // logged returns a client and a function that safely reads the warnings it has logged.
 func logged(t *testing.T, ctx context.Context) (*gdask.Client, func() string) {
 	t.Helper()
+
 	var text bytes.Buffer
 	var mu sync.Mutex
+
 	options := cluster.LocalOptions{
 		WorkerClass: worker.Threadpool,
 		Workers:     1,
 		Scheduler:   scheduler.Options{DashboardAddress: "none"},
 	}
+
 	c, err := gdask.NewClient(ctx, withProfile(options),
 		gdask.ClientOptions{Logger: hclog.New(&hclog.LoggerOptions{Output: &text, Mutex: &mu})})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
+
 	return c, func() string {
 		mu.Lock()
 		defer mu.Unlock()
@@ -88,11 +92,13 @@ func TestFuturesOfOtherTypesAreRefusedWhenTheCallIsMade(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	gdask.Cancel(never)
 }
 
 func TestFuturesThatMayNotFitAreWarnedOfOnce(t *testing.T) {
 	gdask.ForgetWarnings()
+
 	ctx := testContext(t, time.Minute)
 	c, log := logged(t, ctx)
 	for x, want := range map[float64]string{18: "", 5: "is 2.5, which does not fit in int"} {
@@ -108,6 +114,7 @@ func TestFuturesThatMayNotFitAreWarnedOfOnce(t *testing.T) {
 			}
 		}
 	}
+
 	for _, line := range []string{
 		"function=args.twice parameter=1 type=int future=float64",
 		"function=args.countall parameter=1 type=int future=float64",
@@ -117,6 +124,7 @@ func TestFuturesThatMayNotFitAreWarnedOfOnce(t *testing.T) {
 			t.Errorf("%d warnings with %q in\n%s", n, line, log())
 		}
 	}
+
 	if _, err := twice.Submit(c, add.Submit(c, 1, 2)).Result(ctx); err != nil || strings.Count(log(), "\n") != 3 {
 		t.Errorf("%v; logged\n%s", err, log())
 	}
@@ -129,10 +137,12 @@ func TestRefusedCallsAreSaidAloudWhenNobodyAsks(t *testing.T) {
 	if _, err := twice.Submit(c, "nine").Result(ctx); err == nil {
 		t.Error("a text became a number")
 	}
+
 	gdask.FireAndForget(add.Submit(c, 1))
 	gate.Map(c, []int{1, 2, 3})
 	sum.Delay(inc.Delay("one"), 2).Persist(c)
 	must(t, c.Close()) // close before the grace period for retrieving the error expires
+
 	text := log()
 	for _, want := range []string{
 		"function=add calls=1", "takes 2 arguments, got 1", "function=args.gate calls=3", "function=sum calls=1", "function \\\"inc\\\"",
@@ -141,6 +151,7 @@ func TestRefusedCallsAreSaidAloudWhenNobodyAsks(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
+
 	if strings.Contains(text, "args.twice") || strings.Count(text, "rejected calls") != 3 {
 		t.Errorf("logged\n%s", text)
 	}
@@ -154,9 +165,11 @@ func TestActorsAreArgumentsOfDelayedCalls(t *testing.T) {
 			future := newTally.Submit(c, 10)
 			actor, err := future.Result(ctx)
 			must(t, err)
+
 			g := gdask.NewGraph()
 			g.Set("sum", add.Delay(gdask.KeyOf[int]("one"), 100))
 			g.Set("one", addTo.Delay(actor, 1))
+
 			for _, step := range []struct {
 				name string
 				got  func() (any, error)
@@ -191,6 +204,7 @@ func TestDelayedCallsKeepTheirFutures(t *testing.T) {
 		runtime.AddCleanup(other, func(done chan struct{}) { close(done) }, collected)
 		return inc.Delay(add.Submit(c, 1, 2))
 	}()
+
 	for waiting := true; waiting; { // wait for the dropped future to be garbage collected
 		runtime.GC()
 		select {
@@ -201,6 +215,7 @@ func TestDelayedCallsKeepTheirFutures(t *testing.T) {
 		default:
 		}
 	}
+
 	if got, err := delayed.Compute(ctx, c); got != 4 || err != nil {
 		t.Errorf("%d, %v", got, err)
 	}
@@ -218,6 +233,7 @@ func TestCallChecksWhatAClusterWouldRefuse(t *testing.T) {
 	if got, err := wordsOf.Call(ctx, "one three"); got["three"] != 5 || err != nil {
 		t.Errorf("%v, %v", got, err)
 	}
+
 	large := make([]byte, 1<<20)
 	for want, err := range map[string]error{
 		"has type string, expected int":         errorOf(twice.Call(ctx, "nine")),
@@ -237,6 +253,7 @@ func TestCallChecksWhatAClusterWouldRefuse(t *testing.T) {
 			t.Errorf("%v; want an error with %q", err, want)
 		}
 	}
+
 	if large[0] != 0 {
 		t.Error("the function has changed the caller's value")
 	}

@@ -13,6 +13,7 @@ import (
 func TestAProgramCanBeNamedAsAPlugin(t *testing.T) {
 	self, err := os.Executable()
 	must(t, err)
+
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, cluster.LocalOptions{
 		Workers:     1,

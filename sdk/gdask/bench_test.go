@@ -11,6 +11,7 @@ import (
 // benchClient starts a cluster for a benchmark and returns its client.
 func benchClient(b *testing.B, o cluster.LocalOptions) (context.Context, *gdask.Client) {
 	b.Helper()
+
 	o.Scheduler.DashboardAddress = "none"
 	ctx := b.Context()
 	c, err := gdask.NewClient(ctx, o)
@@ -30,12 +31,15 @@ func BenchmarkNoop(b *testing.B) {
 			for i := range xs {
 				xs[i] = i
 			}
+
 			b.ReportAllocs()
 			b.ResetTimer()
+
 			fs := inc.Map(c, xs)
 			if err := gdask.Wait(ctx, fs...); err != nil {
 				b.Fatal(err)
 			}
+
 			b.StopTimer()
 			gdask.Release(fs...)
 		})
@@ -48,6 +52,7 @@ func BenchmarkLatency(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			ctx, c := benchClient(b, o)
 			b.ReportAllocs()
+
 			for i := range b.N {
 				f := inc.Submit(c, i)
 				if _, err := f.Result(ctx); err != nil {

@@ -25,12 +25,14 @@ func bindValue(c *Client, v reflect.Value, depth int) {
 	if depth == 0 || !holdsBindable(v.Type()) {
 		return
 	}
+
 	if v.CanAddr() {
 		if h, ok := reflect.TypeAssert[bindable](v.Addr()); ok {
 			h.bind(c)
 			return
 		}
 	}
+
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
@@ -66,9 +68,11 @@ func holdsBindable(t reflect.Type) bool {
 	default:
 		return false
 	}
+
 	if known, ok := bindableTypes.Load(t); ok {
 		return known == true
 	}
+
 	holds := searchBindable(t, map[reflect.Type]bool{})
 	bindableTypes.Store(t, holds)
 	return holds
@@ -81,7 +85,9 @@ func searchBindable(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return false
 	}
+
 	seen[t] = true
+
 	switch t.Kind() {
 	case reflect.Slice, reflect.Array, reflect.Pointer, reflect.Map:
 		return searchBindable(t.Elem(), seen)
@@ -92,6 +98,7 @@ func searchBindable(t reflect.Type, seen map[reflect.Type]bool) bool {
 			}
 		}
 	}
+
 	return false
 }
 

@@ -29,6 +29,7 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 	if f.err != nil {
 		return none, f.err
 	}
+
 	if f.actor {
 		return none, fmt.Errorf("gdask: function %q creates an actor, which requires a worker; call the constructor directly "+
 			"to test the object", f.name)
@@ -36,14 +37,17 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 	if f.program != thisProgram {
 		return none, fmt.Errorf("gdask: function %q belongs to another program and cannot run in this process", f.name)
 	}
+
 	sent, err := f.encodedCall(args)
 	if err != nil {
 		return none, err
 	}
+
 	v, err := f.invokeReceived(ctx, sent)
 	if err != nil || v == nil {
 		return none, err
 	}
+
 	if staysInProcess(reflect.TypeFor[R]()) {
 		r, _ := v.(R)
 		return r, nil
@@ -51,6 +55,7 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 	if err := f.fn.CheckResult(v); err != nil {
 		return none, err
 	}
+
 	result, err := task.EncodeLarge(v)
 	if err != nil {
 		return none, fmt.Errorf("gdask: result of %q: %w", f.name, err)
@@ -68,6 +73,7 @@ func (f *Function[R]) encodedCall(args []any) (wire.Opaque, error) {
 		return wire.Opaque{}, fmt.Errorf("gdask: Call of %q received future %s, but Call runs without a cluster; pass the value instead",
 			f.name, deps[0])
 	}
+
 	if f.options.Key == "" && !f.options.Impure { // Submit derives the key from the arguments
 		if _, err := call.Hash(""); err != nil {
 			return wire.Opaque{}, fmt.Errorf("gdask: %w; or set Impure", err)
@@ -83,14 +89,17 @@ func (f *Function[R]) invokeReceived(ctx context.Context, sent wire.Opaque) (any
 	for i := range frames {
 		frames[i] = wire.CopyFrame(frames[i])
 	}
+
 	call, err := task.DecodeCall(wire.Opaque{Raw: sent.Raw, Frames: frames})
 	if err != nil {
 		return nil, err
 	}
+
 	args, err := f.fn.Bind(call, nil) // encodedCall already rejected futures
 	if err != nil {
 		return nil, err
 	}
+
 	v, err := f.fn.Invoke(ctx, args)
 	if err == nil && !slices.EqualFunc(frames, sent.Frames, bytes.Equal) {
 		err = &task.PanicError{SharedMemory: true}

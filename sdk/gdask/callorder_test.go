@@ -13,11 +13,13 @@ func TestCallAfterACancelledOneWaitsForEarlierCalls(t *testing.T) {
 		third, _ := order.add()
 		go order.finish(previous, second) // the second call is cancelled
 		synctest.Wait()
+
 		select {
 		case <-third:
 			t.Error("the third call does not wait for the first")
 		default:
 		}
+
 		order.finish(nil, first)
 		<-third
 	})

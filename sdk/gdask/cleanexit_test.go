@@ -22,10 +22,12 @@ func TestClosingAClusterLogsNoWarnings(t *testing.T) {
 			o.Logger = log
 			o.Scheduler.DashboardAddress = "none"
 			o.Workers = 3
+
 			lc, err := cluster.Local(ctx, withProfile(o))
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var clients []*gdask.Client
 			for range 2 {
 				c, err := gdask.NewClient(ctx, lc, gdask.ClientOptions{Logger: log, NotDefault: true})
@@ -34,20 +36,24 @@ func TestClosingAClusterLogsNoWarnings(t *testing.T) {
 				}
 				clients = append(clients, c)
 			}
+
 			held := inc.Map(clients[0], sequence(50))
 			if _, err := gdask.Gather(ctx, held); err != nil {
 				t.Fatal(err)
 			}
+
 			if err := lc.Scale(2); err != nil {
 				t.Fatal(err)
 			}
 			if err := lc.Settled(ctx); err != nil {
 				t.Fatal(err)
 			}
+
 			sleep.With(gdask.Options{Impure: true}).Map(clients[0], repeat(60_000, 5), repeat(1, 5))
 			if err := clients[0].Close(); err != nil {
 				t.Error(err)
 			}
+
 			more := inc.Map(clients[1], sequence(50)) // this client stays open while the cluster closes
 			if _, err := gdask.Gather(ctx, more); err != nil {
 				t.Fatal(err)
@@ -55,10 +61,12 @@ func TestClosingAClusterLogsNoWarnings(t *testing.T) {
 			if err := lc.Close(); err != nil {
 				t.Error(err)
 			}
+
 			logged := warnings.String()
 			if err := clients[1].Close(); err != nil {
 				t.Error(err)
 			}
+
 			for line := range strings.Lines(logged) {
 				if !strings.Contains(line, "waiting for workers to exit") { // logged if shutdown takes a second
 					t.Errorf("the log has %s", line)

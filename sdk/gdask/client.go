@@ -34,30 +34,38 @@ const closeTimeout = 30 * time.Second
 type ClientOptions struct {
 	// Name is included in the client's ID. It defaults to the name of the executable.
 	Name string
+
 	// NotDefault prevents [DefaultClient] from returning this client.
 	NotDefault bool
+
 	// Weight is the program's share of the threads relative to other programs whose tasks
 	// have the same priority. The default is 1; a program with weight 2 gets twice as much.
 	Weight float64
+
 	// Timeout limits how long NewClient waits to connect. The default is 30 seconds.
 	Timeout time.Duration
+
 	// ReconnectTimeout is how long the client tries to reconnect to a lost scheduler
 	// before failing its futures. The default is 5 minutes if the scheduler has a journal,
 	// as `gdask scheduler` does, and otherwise 30 seconds. If negative, futures fail immediately.
 	ReconnectTimeout time.Duration
+
 	// SchedulerFile is the path of a file that contains the scheduler's address, along
 	// with the cluster's token and certificates. It is written by a scheduler started
 	// with --scheduler-file, or by [Admin.WriteSchedulerFile]. NewClient waits up to
 	// Timeout for the file to appear.
 	SchedulerFile string
+
 	// LargeGraphBytes is the size at which the client warns that large arguments should
 	// be scattered instead. The default is 10,000,000 bytes; a negative value disables
 	// the warning. The number of tasks does not count toward the size. No warning is
 	// issued if the client and workers share a process, because nothing is encoded.
 	LargeGraphBytes int64
+
 	// Executables lists builds of this program for other operating systems or
 	// architectures. Workers on those platforms need them to run the program's functions.
 	Executables []string
+
 	// Security holds the certificates and token for the cluster. Unset fields are filled
 	// in from the cluster that NewClient was given or started, or from the scheduler
 	// file. It can be left empty for clusters run by the same user on the same machine,
@@ -72,13 +80,16 @@ type ClientOptions struct {
 	// methods that report status, history, errors and logs. Everything else fails with an
 	// error that matches fs.ErrPermission.
 	Security security.Options
+
 	// Transports lists additional comm protocols that the client can use, such as those
 	// created by comm.NewTransport. Each replaces any existing transport of the same
 	// name. Protocols installed as plugins on this machine need not be listed.
 	Transports []comm.Transport
+
 	// Logger receives warnings, for example about a lost connection or a large graph. If
 	// nil, warnings are written to stderr.
 	Logger hclog.Logger
+
 	// Stdout and Stderr receive the output of [Print] and [Warn] calls in tasks. If nil,
 	// os.Stdout and os.Stderr are used; use io.Discard to drop the output.
 	//
@@ -142,12 +153,15 @@ func NewClient(ctx context.Context, args ...any) (*Client, error) {
 	if err := CheckFunctions(); err != nil {
 		return nil, err
 	}
+
 	t, err := parseTarget(args)
 	if err != nil {
 		return nil, err
 	}
+
 	c := newClient(t.options)
 	c.cluster = t.cluster
+
 	address := t.address
 	if address == "" && t.cluster == nil && t.options.SchedulerFile == "" {
 		if t.starter == nil {
@@ -155,26 +169,31 @@ func NewClient(ctx context.Context, args ...any) (*Client, error) {
 				return nil, err
 			}
 		}
+
 		if c.ownCluster, err = t.starter.StartCluster(ctx); err != nil {
 			return nil, err
 		}
 		c.cluster = c.ownCluster
 	}
+
 	if c.cluster != nil {
 		address = c.cluster.SchedulerAddress()
 		if address == "" {
 			return nil, fmt.Errorf("gdask: cluster %v is not running; start it first", c.cluster)
 		}
 	}
+
 	if err := c.dial(ctx, address, t.options); err != nil {
 		if c.ownCluster != nil {
 			err = errors.Join(err, c.ownCluster.Close())
 		}
 		return nil, err
 	}
+
 	if !t.options.NotDefault {
 		openClients.add(c)
 	}
+
 	return c, nil
 }
 
@@ -183,27 +202,34 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 	if err != nil {
 		return err
 	}
+
 	if with, ok := c.cluster.(ClusterWithTransports); ok && with.Transports() != nil {
 		set = with.Transports()
 	}
+
 	if set, err = set.With(o.Transports...); err != nil {
 		return fmt.Errorf("gdask: ClientOptions.Transports: %w", err)
 	}
+
 	if o.Timeout == 0 {
 		o.Timeout = 30 * time.Second
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
+
 	target := cmp.Or(o.SchedulerFile, address)
 	defer logs.WhenSlow(min(3*time.Second, o.Timeout/10), func() {
 		c.logger.Warn("still waiting for the scheduler; check that it is running and the address is correct",
 			"address", target, "trying-for", o.Timeout)
 	})()
+
 	for _, path := range o.Executables {
 		if err := program.ProvideOtherBuild(path); err != nil {
 			return fmt.Errorf("gdask: ClientOptions.Executables: %w", err)
 		}
 	}
+
 	for {
 		err := c.connect(ctx, set, address, o)
 		if err == nil {
@@ -213,6 +239,7 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 			return err
 		}
 	}
+
 	if c.isReadOnly() { // it has no tasks whose output it could print
 		c.client.WatchCluster(ctx)
 		return nil
@@ -220,6 +247,7 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 	if err := c.startPrinting(ctx, cmp.Or(o.Stdout, io.Writer(os.Stdout)), cmp.Or(o.Stderr, io.Writer(os.Stderr))); err != nil {
 		return errors.Join(err, c.client.Close(ctx))
 	}
+
 	c.client.WatchCluster(ctx)
 	return nil
 }
@@ -234,14 +262,17 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 	if set, err = set.WithSecurity(scheduler.Security, security.Client); err != nil {
 		return fmt.Errorf("gdask: ClientOptions.Security: %w", err)
 	}
+
 	inProcess := ""
 	if with, ok := c.cluster.(ClusterInProcess); ok {
 		inProcess = with.InProcessAddress()
 	}
+
 	dial := client.Dial
 	if set.Access().ReadOnly() {
 		dial = client.DialReadOnly
 	}
+
 	connecting, stop := scheduler.UntilReplaced(ctx)
 	c.client, err = dial(connecting, scheduler.Address, client.Settings{
 		Transports:       set,
@@ -254,7 +285,9 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 		Report:           func(text string) { c.logger.Warn(text) },
 		CallsRefused:     c.logRefusedCalls,
 	})
+
 	stop()
+
 	switch {
 	case err == nil:
 		return nil
@@ -263,6 +296,7 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 	case errors.Is(err, context.DeadlineExceeded):
 		return schedulerfile.Unreachable(scheduler.Path, err)
 	}
+
 	return err
 }
 
@@ -308,15 +342,19 @@ func parseTarget(args []any) (connectionTarget, error) {
 				"cluster.LocalOptions or ClientOptions", a)
 		}
 	}
+
 	if t.options.SchedulerFile != "" {
 		given++
 	}
+
 	if given > 1 {
 		return t, errors.New("gdask: NewClient accepts only one of an address, a cluster, cluster options or a scheduler file")
 	}
+
 	if given == 0 {
 		t.address, t.options.SchedulerFile = schedulerfile.FromEnvironment(os.Getenv)
 	}
+
 	return t, nil
 }
 
@@ -331,15 +369,18 @@ func (c *Client) Close() error {
 		openClients.remove(c)
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
+
 		err = c.client.Close(ctx)
 		c.printing.wait()
 		if c.ownCluster != nil {
 			err = errors.Join(err, c.ownCluster.Close())
 		}
+
 		if c.afterClose != nil {
 			c.afterClose()
 		}
 	})
+
 	return err
 }
 
@@ -411,6 +452,7 @@ func (cs *clientList) reportRefusedCalls() {
 	cs.mu.Lock()
 	clients := slices.Clone(cs.open)
 	cs.mu.Unlock()
+
 	for _, c := range clients {
 		c.client.ReportRefusedCalls()
 	}
@@ -421,6 +463,7 @@ func (cs *clientList) reportRefusedCalls() {
 func DefaultClient() (*Client, error) {
 	openClients.mu.Lock()
 	defer openClients.mu.Unlock()
+
 	if n := len(openClients.open); n > 0 {
 		return openClients.open[n-1], nil
 	}

@@ -24,6 +24,7 @@ type Cluster interface {
 // A SecureCluster is a Cluster that supplies credentials to its clients.
 type SecureCluster interface {
 	Cluster
+
 	// Security returns the certificates and token that clients should use.
 	Security() security.Options
 }
@@ -39,6 +40,7 @@ type ClusterWithTransports interface {
 // can reach it without a socket.
 type ClusterInProcess interface {
 	Cluster
+
 	// InProcessAddress returns the address for clients in this process, or "" if they
 	// should use the regular address.
 	InProcessAddress() string
@@ -81,8 +83,10 @@ func (l *localClusterSupport) getStarter() (ClusterStarter, error) {
 		return nil, errors.New("gdask: NewClient called without an address, but a function running on a worker cannot start a " +
 			"cluster; use TaskClient with the function's context, or pass a scheduler address")
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.starter == nil {
 		return nil, errors.New("gdask: NewClient called without an address; pass a scheduler address, set " +
 			"GDASK_SCHEDULER_ADDRESS, or call cluster.Main (package core/cluster) first in main to enable local clusters; " +
@@ -94,6 +98,7 @@ func (l *localClusterSupport) getStarter() (ClusterStarter, error) {
 func (l *localClusterSupport) getTransports() (*comm.Set, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.transports == nil {
 		var err error
 		if l.transports, err = transports.Default(); err != nil {
@@ -121,10 +126,12 @@ func (c *Client) findScheduler(ctx context.Context, address string, o ClientOpti
 	if secure, ok := c.cluster.(SecureCluster); ok {
 		return &schedulerfile.File{Address: address, Security: o.Security.WithDefaults(secure.Security())}, nil
 	}
+
 	f, err := schedulerfile.Locate(ctx, address, o.SchedulerFile, os.Getenv)
 	if err != nil {
 		return nil, err
 	}
+
 	environment := security.Options{}.WithEnvironment(os.Getenv).WithClientCertificate(os.Getenv)
 	f.Security = o.Security.WithDefaults(f.ForClient(environment))
 	return f, nil

@@ -18,11 +18,13 @@ func TestMetadataDescribeTheCluster(t *testing.T) {
 		ctx := testContext(t, time.Minute)
 		c := newClient(t, ctx, cluster.LocalOptions{Name: "mine", Workers: 2, Threads: 3, WorkerClass: worker.Threadpool})
 		must(t, c.SetMetadata(ctx, "blue", "cluster-manager-info", "colour"))
+
 		lc := c.Cluster().(*cluster.LocalCluster)
 		must(t, lc.Scale(1))
 		must(t, lc.Settled(ctx))
 		info, err := gdask.Metadata[map[string]any](ctx, c, "cluster-manager-info")
 		must(t, err)
+
 		pools, _ := info["pools"].([]any)
 		if info["name"] != "mine" || info["colour"] != "blue" || len(pools) != 1 {
 			t.Fatalf("%v", info)
@@ -46,11 +48,13 @@ func TestClientsOfASchedulerInTheirProcessNeedNoSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { must(t, local.Close()) }()
+
 	c, err := gdask.NewClient(ctx, wrongAddress{local})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { must(t, c.Close()) }()
+
 	if got, err := inc.Submit(c, 1).Result(ctx); got != 2 || err != nil {
 		t.Errorf("got %d, %v", got, err)
 	}

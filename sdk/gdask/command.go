@@ -19,8 +19,10 @@ type Command struct {
 	Args []any             `json:"args" raw:"true"`
 	Dir  string            `json:"dir,omitempty" raw:"true"` // working directory; the default is the worker's
 	Env  map[string]string `json:"env,omitempty" raw:"true"` // environment variables to add
+
 	// Stdin names a file to read as standard input, which is otherwise empty.
 	Stdin string `json:"stdin,omitempty" raw:"true"`
+
 	// Stdout and Stderr name files that receive a stream instead of the result. They may be
 	// the same. Each attempt truncates them, and creates their directories if necessary.
 	Stdout string `json:"stdout,omitempty" raw:"true"`

@@ -24,20 +24,24 @@ func TestCommands(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	names, err := gdask.Scatter(ctx, c, []string{"a $(b)"}, gdask.ScatterOptions{})
 	must(t, err)
+
 	f := gdask.Command{Args: []any{"/bin/sh", "-c", `printf '%s,' "$@"; echo e >&2`, "sh", names[0], "\xff", []byte("b"), 7}}.Submit(c)
 	if out, err := f.Result(ctx); err != nil || string(out.Stdout) != "a $(b),\xff,b,7," ||
 		string(out.Stderr) != "e\n" || f.TaskKey().Prefix() != "sh" {
 		t.Errorf("task %s returned %q, %v", f.TaskKey(), out, err)
 	}
+
 	out, err := shellCommand("", "env | grep -E '^(GDASK|PLUGIN)_'").Submit(c).Result(ctx)
 	if err != nil || string(out.Stdout) != "GDASK_THREADS=1\n" {
 		t.Errorf("the environment has %q, %v", out.Stdout, err)
 	}
+
 	_, err = shellCommand("", "echo first >&2; echo last >&2; exit 3").Submit(c).Result(ctx)
 	if e, ok := errors.AsType[*gdask.CommandError](err); !ok || e.ExitCode != 3 ||
 		!strings.HasSuffix(err.Error(), "exit code 3: last") {
 		t.Errorf("got %v", err)
 	}
+
 	_, err = shellCommand("", "sleep 1000").Submit(c, gdask.Options{Timeout: 50 * time.Millisecond}).Result(ctx)
 	if !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
@@ -48,6 +52,7 @@ func TestCommandsRunAgainIfTheirWorkerIsTerminatedOrKilled(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		ctx, c := twoWorkerProcesses(t)
 		dir := t.TempDir()
+
 		// The worker reads output only after it has recorded the group for its guard, so
 		// overfilling the pipe makes the command wait for that.
 		f := shellCommand(dir, `test -e pids && exec echo again; head -c 2000000 /dev/zero
@@ -56,13 +61,16 @@ func TestCommandsRunAgainIfTheirWorkerIsTerminatedOrKilled(t *testing.T) {
 		var worker, group, child int
 		pids, _ := os.ReadFile(dir + "/pids")
 		must(t, errorOf(fmt.Sscan(string(pids), &worker, &group, &child)))
+
 		if signal == syscall.SIGTERM { // as Slurm does
 			must(t, syscall.Kill(-group, signal))
 		}
+
 		must(t, syscall.Kill(worker, signal))
 		if out, err := f.Result(ctx); err != nil || string(out.Stdout) != "again\n" {
 			t.Errorf("%v: got %q, %v", signal, out.Stdout, err)
 		}
+
 		testprofile.Eventually(t, "the command's child has exited", func() bool {
 			stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", child)) // a container may have no init that reaps it
 			return syscall.Kill(child, 0) != nil || strings.Contains(string(stat), ") Z ")

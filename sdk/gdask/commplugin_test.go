@@ -95,8 +95,10 @@ func TestAClusterOverAProtocolOfOthers(t *testing.T) {
 			}}},
 		},
 	}))
+
 	must(t, err)
 	defer func() { _ = c.Close() }()
+
 	const size = 8 << 20
 	total := 0
 	for _, w := range c.Cluster().(*cluster.LocalCluster).Workers() {
@@ -107,10 +109,12 @@ func TestAClusterOverAProtocolOfOthers(t *testing.T) {
 		must(t, err)
 		total += len(data)
 	}
+
 	must(t, c.Close())
 	if text := output.String(); !strings.Contains(text, "protocol counting: ") || !strings.Contains(text, "counts bytes") {
 		t.Errorf("the output of the plugin is missing in %q", text)
 	}
+
 	b, err := os.ReadFile(file)
 	must(t, err)
 	if n, err := strconv.Atoi(string(b)); err != nil || total != 2*size || n < total {

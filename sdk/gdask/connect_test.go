@@ -25,6 +25,7 @@ func TestWhatNewClientConnectsTo(t *testing.T) {
 	if got, err := parseTarget(nil); err != nil || got.address != "tcp://env:1" {
 		t.Errorf("nothing: %+v, %v", got, err)
 	}
+
 	t.Setenv("GDASK_SCHEDULER_ADDRESS", "tcp://env:2")
 	if got, err := parseTarget([]any{ClientOptions{Name: "x"}}); err != nil || got.address != "tcp://env:2" ||
 		got.options.Name != "x" {
@@ -36,6 +37,7 @@ func TestWhatNewClientConnectsTo(t *testing.T) {
 	if got, err := parseTarget([]any{fakeStarter{}}); err != nil || got.address != "" || got.starter != (fakeStarter{}) {
 		t.Errorf("options of a cluster: %+v, %v", got, err)
 	}
+
 	for want, args := range map[string][]any{
 		"argument of type int": {1},
 		"accepts only one of":  {"tcp://a:3", fakeStarter{}},
@@ -45,6 +47,7 @@ func TestWhatNewClientConnectsTo(t *testing.T) {
 			t.Errorf("%v: %v; want an error with %q", args, err, want)
 		}
 	}
+
 	if _, err := NewClient(t.Context(), fakeCluster("")); err == nil || !strings.Contains(err.Error(), "not running") {
 		t.Errorf("closed cluster: %v", err)
 	}
@@ -54,11 +57,13 @@ func TestWhatNewClientConnectsTo(t *testing.T) {
 func TestNewClientSaysThatNoSchedulerAnswersYet(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	var said strings.Builder
 	logger := hclog.New(&hclog.LoggerOptions{Output: writeFunc(func(line []byte) {
 		said.Write(line)
 		cancel()
 	})})
+
 	_, err := NewClient(ctx, "tcp://127.0.0.1:1", ClientOptions{Timeout: 10 * time.Second, Logger: logger})
 	if !errors.Is(err, context.Canceled) || !strings.Contains(said.String(), "still waiting for the scheduler") ||
 		!strings.Contains(said.String(), "tcp://127.0.0.1:1") {

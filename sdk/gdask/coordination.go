@@ -151,6 +151,7 @@ func (q *Queue[T]) GetBatch(ctx context.Context, n int) ([]T, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gdask: get %d items from queue %s: %w", n, q.Name(), err)
 	}
+
 	vs := make([]T, len(es))
 	for i := range es {
 		if vs[i], err = decodeEntry[T](ctx, q.c, es[i], "item of queue "+q.Name()); err != nil {
@@ -262,9 +263,11 @@ func encodeEntry[T any](v T) (client.Entry, error) {
 		}
 		return client.Entry{Future: f.untyped()}, nil
 	}
+
 	if err := task.CheckValueAs(v, reflect.TypeFor[T]()); err != nil {
 		return client.Entry{}, err
 	}
+
 	o, err := task.EncodeLarge(v)
 	return client.Entry{Value: o}, err
 }
@@ -283,7 +286,9 @@ func decodeEntry[T any](ctx context.Context, c *Client, e client.Entry, what str
 		f, _ := b.newFuture(c, e.Future).(T)
 		return f, nil
 	}
+
 	defer e.Future.Release()
+
 	o, err := e.Future.Result(ctx)
 	if err != nil {
 		return zero, fmt.Errorf("gdask: %s: %w", what, err)

@@ -43,8 +43,10 @@ func TaskClient(ctx context.Context) (*Client, error) {
 	if scope == nil {
 		return nil, errors.New("gdask: TaskClient requires the context passed to a task; use NewClient outside tasks")
 	}
+
 	dial, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
+
 	c := newClient(ClientOptions{})
 	connection, err := client.Dial(dial, scope.Scheduler(), client.Settings{
 		Transports:       scope.Transports(),
@@ -56,6 +58,7 @@ func TaskClient(ctx context.Context) (*Client, error) {
 	if err != nil { // the worker reruns the task if the cause is an outage
 		return nil, fmt.Errorf("gdask: create client for task %s: %w: %w", scope.Key(), knownerrors.ErrSchedulerLost, err)
 	}
+
 	scope.Secede()
 	c.client = connection
 	c.parentTask = scope.Key()
@@ -108,11 +111,14 @@ var ErrReschedule = task.ErrReschedule
 // TaskInfo describes a running task.
 type TaskInfo struct {
 	Key string
+
 	// Priority is the task's scheduling priority. Priorities are compared
 	// lexicographically, and lower values run first.
 	Priority []float64
+
 	// Annotations holds the decoded annotations from [Options].
 	Annotations map[string]any
+
 	// Assigned holds what the worker class reserved for this run of the task, such as the
 	// index of the GPU to use. The class defines the keys. Most classes assign nothing.
 	Assigned map[string]string
@@ -134,11 +140,13 @@ func CurrentTask(ctx context.Context) (TaskInfo, error) {
 	if err != nil {
 		return TaskInfo{}, err
 	}
+
 	info := TaskInfo{Key: s.Key().String(), Priority: s.Priority(), Assigned: s.Assigned()}
 	v, err := task.DecodeValue(s.Annotations(), reflect.TypeFor[map[string]any]())
 	if err != nil {
 		return info, fmt.Errorf("gdask: annotations of %s: %w", info.Key, err)
 	}
+
 	info.Annotations, _ = v.(map[string]any)
 	return info, nil
 }
@@ -188,10 +196,12 @@ func MakeSlice[T Number](ctx context.Context, n int) []T {
 	if n < minSharedSlice/size || n > math.MaxInt/size || worker.FromContext(ctx) == nil { // let make report an n that is too large
 		return make([]T, n)
 	}
+
 	memory, err := sharedmemory.Allocate(n * size)
 	if err != nil {
 		return make([]T, n)
 	}
+
 	numbers := unsafe.Slice((*T)(unsafe.Pointer(unsafe.SliceData(memory))), n)
 	for part := range slices.Chunk(numbers, 1<<13) { // clear is not preemptible, and touching new memory is slow
 		clear(part)

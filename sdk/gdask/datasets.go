@@ -30,6 +30,7 @@ func Publish[F AnyFuture](ctx context.Context, c *Client, name string, fs []F, o
 		d.Keys[i] = f.TaskKey()
 		texts[i] = f.Key()
 	}
+
 	var err error
 	if d.Data, err = task.EncodeValue(texts); err != nil { // Python clients read the keys as strings
 		return err

@@ -20,6 +20,7 @@ func (f *Future[R]) decode(o wire.Opaque) (R, error) {
 	if !f.untypedFuture.IsRuntimeTask() {
 		return decode[R](f.c, f.untypedFuture.Key(), o)
 	}
+
 	r, err := runtimespec.DecodeResult[R](o)
 	if err != nil {
 		err = fmt.Errorf("gdask: result of %s: %w", f.Key(), err)
@@ -39,6 +40,7 @@ func decodeBound[T any](c *Client, o wire.Opaque, what func() string) (T, error)
 	if c == nil || !holdsBindable(reflect.TypeFor[T]()) {
 		return decodeAs[T](o, what)
 	}
+
 	var err error
 	if o.Ref != nil {
 		if o, err = task.EncodeLarge(o.Ref); err != nil {
@@ -46,6 +48,7 @@ func decodeBound[T any](c *Client, o wire.Opaque, what func() string) (T, error)
 			return zero, err
 		}
 	}
+
 	v, err := decodeAs[T](o, what)
 	if err == nil {
 		Bind(c, &v)
@@ -59,10 +62,12 @@ func decodeAs[T any](o wire.Opaque, what func() string) (T, error) {
 	if v, ok := o.Ref.(T); ok {
 		return v, nil
 	}
+
 	v, err := task.DecodeValue(o, reflect.TypeFor[T]())
 	if err != nil {
 		return zero, fmt.Errorf("gdask: %s: %w", what(), err)
 	}
+
 	t, ok := v.(T)
 	if !ok && v != nil {
 		return zero, fmt.Errorf("gdask: %s is a %T, want %s", what(), v, reflect.TypeFor[T]())
@@ -131,19 +136,23 @@ func eachEntry(raw []byte, f func(key wire.Key, value []byte)) error {
 	if msgp.IsNil(raw) {
 		return nil
 	}
+
 	n, b, err := msgp.ReadMapHeaderBytes(raw)
 	for i := uint32(0); i < n && err == nil; i++ {
 		var k wire.Key
 		if k, b, err = wire.ParseKey(b); err != nil {
 			return err
 		}
+
 		rest, err := msgp.Skip(b)
 		if err != nil {
 			return err
 		}
+
 		f(k, b[:len(b)-len(rest)])
 		b = rest
 	}
+
 	return err
 }
 
@@ -152,6 +161,7 @@ func items(raw []byte) (list [][]byte) {
 	if msgp.NextType(raw) != msgp.ArrayType {
 		return nil
 	}
+
 	n, b, err := msgp.ReadArrayHeaderBytes(raw)
 	for i := uint32(0); i < n && err == nil; i++ {
 		var rest []byte

@@ -32,12 +32,14 @@ func TestEncryptedClusters(t *testing.T) {
 			ctx := testContext(t, 90*time.Second)
 			o := clusterKinds[kind]
 			o.Security = temporarySecurity(t)
+
 			c := newClient(t, ctx, o)
 			for _, w := range c.Cluster().(*cluster.LocalCluster).Workers() {
 				if scheme, _ := comm.Split(w.Address, ""); scheme != "tls" || w.Pid == os.Getpid() {
 					t.Errorf("worker %s in process %d", w.Address, w.Pid)
 				}
 			}
+
 			testOneTask(t, ctx, c)
 			testTreeOfFutures(t, ctx, c)
 			testTasksSubmitTasks(t, ctx, c)
@@ -60,10 +62,12 @@ func (r *recorder) Write(b []byte) (int, error) {
 // listen starts a proxy in front of target and returns the proxy's address.
 func (r *recorder) listen(t *testing.T, target string) (string, error) {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
 	}
+
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {
@@ -83,11 +87,13 @@ func (r *recorder) listen(t *testing.T, target string) (string, error) {
 
 func (r *recorder) forward(near net.Conn, target string) {
 	defer near.Close()
+
 	far, err := net.Dial("tcp", target)
 	if err != nil {
 		return
 	}
 	defer far.Close()
+
 	var wg sync.WaitGroup
 	for _, c := range [][2]net.Conn{{near, far}, {far, near}} {
 		wg.Go(func() {
@@ -137,20 +143,26 @@ func TestEncryptedClustersSendNothingReadable(t *testing.T) {
 			r := new(recorder)
 			set, err := comm.NewSet(recorded{c.transport, t, r})
 			must(t, err)
+
 			o := cluster.LocalOptions{WorkerClass: worker.Threadpool, Workers: 2, Threads: 1, Security: c.security}
 			o.Scheduler.Transports = set
 			o.Plugins.Transports = set
 			o.Scheduler.Listen = []string{c.name + "://127.0.0.1:0"}
+
 			client := newClient(t, ctx, o)
 			first := joinWords.With(gdask.Options{Key: "key-of-a-task"}).Submit(client, "an-argument-", "of-a-task")
 			got, err := joinWords.Submit(client, first, "-with-a-result").Result(ctx)
+
 			must(t, err)
 			if got != "an-argument-of-a-task-with-a-result" {
 				t.Errorf("result %q", got)
 			}
+
 			must(t, client.Close())
+
 			r.mu.Lock()
 			defer r.mu.Unlock()
+
 			for _, text := range []string{"joinWords", "key-of-a-task", "an-argument-", "-with-a-result", "update-graph", "compute-task"} {
 				if bytes.Contains(r.bytes.Bytes(), []byte(text)) != c.readable {
 					t.Errorf("%q can be read: %v, of %d bytes", text, !c.readable, r.bytes.Len())

@@ -42,6 +42,7 @@ func testOneTask(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if f.Status() != gdask.Finished || !strings.HasPrefix(f.Key(), "add-") || f.Exception(ctx) != nil {
 		t.Error(f)
 	}
+
 	again := add.Submit(c, 1, 2)
 	if again.Key() != f.Key() {
 		t.Errorf("keys of equal calls: %s, %s", f.Key(), again.Key())
@@ -59,11 +60,13 @@ func testMap(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for i := range xs {
 		xs[i] = i
 	}
+
 	fs := add.Map(c, xs, 1)
 	got, err := gdask.Gather(ctx, fs)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, x := range got {
 		if x != i+1 {
 			t.Fatalf("result %d is %d", i, x)
@@ -81,9 +84,11 @@ func testTreeOfFutures(t *testing.T, ctx context.Context, c *gdask.Client) {
 		}
 		level = next
 	}
+
 	if got, err := level[0].Result(ctx); err != nil || got != 36 {
 		t.Errorf("tree: %d, %v", got, err)
 	}
+
 	chain := inc.Submit(c, 1000)
 	for range 50 {
 		chain = inc.Submit(c, chain)
@@ -91,6 +96,7 @@ func testTreeOfFutures(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if got, err := chain.Result(ctx); err != nil || got != 1051 {
 		t.Errorf("chain: %d, %v", got, err)
 	}
+
 	args := make([]any, 0, 101)
 	for _, f := range inc.Map(c, slices.Repeat([]any{chain}, 100)) {
 		args = append(args, f)
@@ -109,6 +115,7 @@ func testErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if bad.Status() != gdask.Erred {
 		t.Error(bad)
 	}
+
 	_, err := explode.Submit(c).Result(ctx)
 	if !errors.As(err, &te) || !strings.Contains(te.Message, "too deep") || !strings.Contains(te.Stack, "functions_test.go") {
 		t.Errorf("panic: %v\n%s", err, te.Stack)
@@ -116,6 +123,7 @@ func testErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := inc.Submit(c, bad).Result(ctx); !errors.As(err, &te) || te.Message != "it broke" {
 		t.Errorf("dependent of an error: %v", err)
 	}
+
 	ok := inc.Submit(c, 1)
 	if _, err := gdask.Gather(ctx, []*gdask.Future[int]{ok, bad}); err == nil {
 		t.Error("Gather returns no error")
@@ -158,6 +166,7 @@ func testTypesOfValues(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if x, err := tenfold.Submit(c, pair{1, 2}).Result(ctx); err != nil || x != 30 {
 		t.Errorf("struct: %v, %v", x, err)
 	}
+
 	if p, err := point.Submit(c).Result(ctx); err != nil || p == nil {
 		t.Errorf("pointer: %v, %v", p, err)
 	}
@@ -167,6 +176,7 @@ func testCancel(t *testing.T, ctx context.Context, c *gdask.Client) {
 	var ce *gdask.CancelledError
 	running := sleep.With(gdask.Options{Impure: true}).Submit(c, 60000, 1)
 	after := inc.Submit(c, running)
+
 	running.Cancel()
 	if _, err := running.Result(ctx); !errors.As(err, &ce) {
 		t.Errorf("cancelled: %v", err)
@@ -187,11 +197,13 @@ func testWaiting(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if first, err := gdask.AsCompleted(all...).Next(ctx); err != nil || first == slow {
 		t.Errorf("the first future that is done is %v, %v", first, err)
 	}
+
 	var order []*gdask.Future[int]
 	for f, err := range gdask.AsCompleted(all...).All(ctx) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		order = append(order, f)
 		if len(order) == len(quick) {
 			if err := quickAreDone.Set(ctx); err != nil {
@@ -199,12 +211,14 @@ func testWaiting(t *testing.T, ctx context.Context, c *gdask.Client) {
 			}
 		}
 	}
+
 	if len(order) != 4 || order[3] != slow {
 		t.Errorf("completed in order %v", order)
 	}
 	if err := gdask.Wait(ctx, all...); err != nil {
 		t.Error(err)
 	}
+
 	called := make(chan int, 1)
 	slow.AddDoneCallback(func(f *gdask.Future[int]) {
 		x, _ := f.Result(ctx)
@@ -213,10 +227,13 @@ func testWaiting(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if x := <-called; x != 1 {
 		t.Errorf("callback: %d", x)
 	}
+
 	short, stop := context.WithTimeout(ctx, time.Millisecond)
 	defer stop()
+
 	endless := waitForEvent.With(gdask.Options{Impure: true}).Submit(c, gdask.NewEvent(c, "").Name(), 1)
 	defer endless.Release()
+
 	if err := gdask.Wait(short, endless); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("bounded wait: %v", err)
 	}
@@ -227,10 +244,12 @@ func testRelease(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err := gdask.Wait(ctx, f); err != nil {
 		t.Fatal(err)
 	}
+
 	f.Release()
 	if _, err := f.Result(ctx); !errors.Is(err, gdask.ErrReleased) {
 		t.Errorf("result of a released future: %v", err)
 	}
+
 	again := inc.Submit(c, 123456)
 	if got, err := again.Result(ctx); err != nil || got != 123457 {
 		t.Errorf("submitted again: %d, %v", got, err)
@@ -248,10 +267,12 @@ func testScatter(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if got, err := gdask.Gather(ctx, fs); err != nil || !slices.Equal(got, []int{10, 20, 30}) {
 		t.Errorf("scattered values: %v, %v", got, err)
 	}
+
 	everywhere, err := gdask.Scatter(ctx, c, [][]byte{make([]byte, 1<<20)}, gdask.ScatterOptions{Broadcast: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	holders, err := c.Admin().WhoHas(ctx, everywhere[0])
 	if err != nil || len(holders[everywhere[0].Key()]) != 2 {
 		t.Errorf("broadcast: %v, %v", holders, err)
@@ -263,14 +284,17 @@ func testOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if got, err := named.Result(ctx); err != nil || got != 2 || named.Key() != "my-key" {
 		t.Errorf("%s: %d, %v", named.Key(), got, err)
 	}
+
 	fs := inc.With(gdask.Options{Key: "part"}).Map(c, []int{1, 2})
 	if _, err := gdask.Gather(ctx, fs); err != nil || fs[1].Key() != "part-1" {
 		t.Errorf("%s: %v", fs[1].Key(), err)
 	}
+
 	impure := inc.With(gdask.Options{Impure: true})
 	if a, b := impure.Submit(c, 1), impure.Submit(c, 1); a.Key() == b.Key() {
 		t.Errorf("impure calls share the key %s", a.Key())
 	}
+
 	_, err := sleep.With(gdask.Options{Timeout: 50 * time.Millisecond, Impure: true}).Submit(c, 60000, 1).Result(ctx)
 	if err == nil {
 		t.Error("a task ran for longer than its timeout")
@@ -291,6 +315,7 @@ func TestTasksRunInTheRightProcesses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		own := slices.Contains(pids, os.Getpid())
 		if own != (name == "threads") {
 			t.Errorf("%s: own process %d, workers' %v", name, os.Getpid(), slices.Compact(pids))
@@ -312,11 +337,13 @@ func TestDefaultClient(t *testing.T) {
 	if _, err := gdask.DefaultClient(); err == nil {
 		t.Error("there is a default client although none is open")
 	}
+
 	a := newClient(t, ctx, clusterKinds["threads"])
 	b, err := gdask.NewClient(ctx, a.Cluster())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	quiet, err := gdask.NewClient(ctx, a.Cluster(), gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		t.Fatal(err)
@@ -324,6 +351,7 @@ func TestDefaultClient(t *testing.T) {
 	if d, _ := gdask.DefaultClient(); d != b {
 		t.Error("the newest client is not the default")
 	}
+
 	for _, c := range []*gdask.Client{quiet, b} {
 		if err := c.Close(); err != nil {
 			t.Error(err)

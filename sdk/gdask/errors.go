@@ -99,6 +99,7 @@ var (
 var (
 	ErrClosed   = client.ErrClosed   // the client was closed
 	ErrReleased = client.ErrReleased // the future was released
+
 	// ErrNoneLeft is returned by [Completed.Next] once every future has been returned.
 	ErrNoneLeft = errors.New("gdask: no futures left")
 )

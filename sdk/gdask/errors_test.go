@@ -18,6 +18,7 @@ func TestCommentsListTheFieldsOfAliases(t *testing.T) {
 		}
 		source += string(text)
 	}
+
 	for name, alias := range map[string]reflect.Type{
 		"TaskError":             reflect.TypeFor[TaskError](),
 		"KilledWorkerError":     reflect.TypeFor[KilledWorkerError](),

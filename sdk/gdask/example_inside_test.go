@@ -13,10 +13,12 @@ var sumOfSquares = gdask.Func[int]("example.sum-of-squares", func(ctx context.Co
 		return 0, err
 	}
 	defer func() { _ = c.Close() }()
+
 	numbers := make([]int, n)
 	for i := range numbers {
 		numbers[i] = i
 	}
+
 	squares, err := gdask.Gather(ctx, square.Map(c, numbers))
 	sum := 0
 	for _, s := range squares {

@@ -31,18 +31,22 @@ func (inspector) Execute(ctx context.Context, t worker.Task) (worker.Result, err
 	if err != nil || t.Function() != "inspected" {
 		return r, err
 	}
+
 	args, err := t.Args()
 	if err != nil {
 		return r, err
 	}
+
 	v, ok := r.Value.(*worker.HostedValue)
 	if !ok {
 		return r, fmt.Errorf("the result is a %T", r.Value)
 	}
+
 	var total float64
 	if err := v.Decode(&total); err != nil {
 		return r, err
 	}
+
 	inputs, err := t.Inputs()
 	return worker.Result{Value: fmt.Sprint(args, " ", len(inputs), " input, ", v.Type(), " ", v.Nbytes(), " bytes ", total)}, err
 }
@@ -72,15 +76,18 @@ func TestExecutorSeesTasksOfAnotherProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	client, err := gdask.NewClient(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	got, err := inspected.Submit(client, purchase{"tea", 3}, prices.Submit(client)).Result(t.Context())
 	if want := "[map[Count:3 Item:tea] map[tea:2.5]] 1 input, float64 8 bytes 7.5"; err != nil || got != want {
 		t.Errorf("got %v, %v; want %s", got, err, want)
 	}
+
 	n, err := forgotten.Submit(client).Result(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "worker class inspecting: Execute returned an empty Result") {
 		t.Errorf("got %d, %v, want an error about the empty result", n, err)

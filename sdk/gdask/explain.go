@@ -16,6 +16,7 @@ type StoryRow struct {
 	// Where is "scheduler" or a worker's address. Each records times with its own clock.
 	Where string
 	Key   string
+
 	// From and To are task states, using Dask's names. Python workers also report events
 	// that are not state transitions; those set Event instead.
 	From, To, Event string
@@ -45,15 +46,18 @@ func (a Admin) Story(ctx context.Context, tasks ...any) ([]StoryRow, error) {
 	if len(keys) == 0 {
 		return nil, errors.New("gdask: Story requires at least one task or stimulus ID")
 	}
+
 	request := []any{"keys_or_stimuli", keys}
 	answer, err := a.c.client.Call(ctx, "get_story", request...)
 	if err != nil {
 		return nil, err
 	}
+
 	rows := storyRows("scheduler", answer.Raw)
 	err = a.c.callWorkers(ctx, "get_story", request, func(worker string, answer []byte) {
 		rows = append(rows, storyRows(worker, answer)...)
 	})
+
 	slices.SortStableFunc(rows, func(a, b StoryRow) int { return a.Time.Compare(b.Time) })
 	return rows, err
 }
@@ -66,10 +70,12 @@ func storyRows(where string, raw []byte) (rows []StoryRow) {
 		if len(columns) < 3 {
 			continue
 		}
+
 		r := StoryRow{Where: where, Time: timeOf(columns[len(columns)-1]), Stimulus: textOf(columns[len(columns)-2])}
 		if k, _, err := wire.ParseKey(columns[0]); err == nil { // some rows have no key
 			r.Key = k.String()
 		}
+
 		switch len(columns) {
 		case 6:
 			r.From = textOf(columns[1])
@@ -80,8 +86,10 @@ func storyRows(where string, raw []byte) (rows []StoryRow) {
 		default:
 			r.Event = textOf(columns[1])
 		}
+
 		rows = append(rows, r)
 	}
+
 	return rows
 }
 
@@ -89,6 +97,7 @@ func storyRows(where string, raw []byte) (rows []StoryRow) {
 type CallStack struct {
 	Key    string
 	Worker string // worker address
+
 	// Stack holds the stack traces of the task's goroutines, starting with its main
 	// goroutine. For a Python worker, it holds the frames of the task's thread, innermost
 	// last.
@@ -103,6 +112,7 @@ func (a Admin) CallStack(ctx context.Context, tasks ...any) ([]CallStack, error)
 	if err != nil {
 		return nil, err
 	}
+
 	var stacks []CallStack
 	var broken error
 	err = a.c.callForMap(ctx, "call_stack", optionalField("keys", keys), func(worker wire.Key, raw []byte) {
@@ -124,6 +134,7 @@ type ProfileOptions struct {
 // A Profile summarizes which functions tasks spent their time in.
 type Profile struct {
 	Samples int64 // number of samples taken
+
 	// Functions lists the sampled functions, in decreasing order of self time.
 	Functions []ProfiledFunction
 }
@@ -143,19 +154,23 @@ func (a Admin) Profile(ctx context.Context, o ProfileOptions) (*Profile, error) 
 	if o.Task != "" {
 		fields = append(fields, "key", o.Task)
 	}
+
 	for name, t := range map[string]time.Time{"start": o.Start, "stop": o.Stop} {
 		if !t.IsZero() {
 			fields = append(fields, name, float64(t.UnixMicro())/1e6)
 		}
 	}
+
 	answer, err := a.c.client.Call(ctx, "profile", fields...)
 	if err != nil {
 		return nil, err
 	}
+
 	tree, err := profile.Decode(answer)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: invalid scheduler response to profile: %w", err)
 	}
+
 	p := &Profile{Samples: tree.Count()}
 	for _, f := range tree.Functions() {
 		p.Functions = append(p.Functions, ProfiledFunction(f))
@@ -170,6 +185,7 @@ func (a Admin) Explain(ctx context.Context, tasks ...any) (map[string][]string, 
 	if err != nil {
 		return nil, err
 	}
+
 	sentences := make(map[string][]string, len(keys))
 	err = a.c.callForMap(ctx, "explain", []any{"keys", keys}, func(k wire.Key, lines []byte) {
 		sentences[k.String()] = textsOf(lines)

@@ -53,10 +53,12 @@ func testStory(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := f.Result(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	rows, err := c.Admin().Story(ctx, f)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var text strings.Builder
 	where := map[string]bool{}
 	for i, r := range rows {
@@ -66,6 +68,7 @@ func testStory(t *testing.T, ctx context.Context, c *gdask.Client) {
 			t.Errorf("row %d: %v", i, r)
 		}
 	}
+
 	for _, want := range []string{
 		"scheduler " + f.Key() + ": released > waiting (update-graph)", "processing > memory (task-finished)",
 		"ready > executing", "executing > memory (run-ended)",
@@ -74,6 +77,7 @@ func testStory(t *testing.T, ctx context.Context, c *gdask.Client) {
 			t.Errorf("no %q in\n%s", want, &text)
 		}
 	}
+
 	if len(where) != 2 {
 		t.Errorf("rows of %v, want the scheduler and one worker", where)
 	}
@@ -92,6 +96,7 @@ func testCallStack(t *testing.T, ctx context.Context, c *gdask.Client) {
 	mark := filepath.Join(t.TempDir(), "mark")
 	f := stands.Submit(c, mark)
 	defer f.Cancel()
+
 	waitForFile(t, ctx, mark)
 	for name, tasks := range map[string][]any{"by future": {f}, "by key": {f.Key()}, "all": nil} {
 		stacks, err := c.Admin().CallStack(ctx, tasks...)
@@ -99,6 +104,7 @@ func testCallStack(t *testing.T, ctx context.Context, c *gdask.Client) {
 			t.Errorf("%s: %v, %v", name, stacks, err)
 		}
 	}
+
 	if _, err := c.Admin().CallStack(ctx, "no-such-key"); err == nil || !strings.Contains(err.Error(), "no-such-key") {
 		t.Error(err)
 	}
@@ -108,6 +114,7 @@ func testExplain(t *testing.T, ctx context.Context, c *gdask.Client) {
 	mark := filepath.Join(t.TempDir(), "mark")
 	f := stands.Submit(c, mark)
 	defer f.Cancel()
+
 	waitForFile(t, ctx, mark)
 	why, err := c.Admin().Explain(ctx, f, "standsHere-ot")
 	if err != nil || len(why) != 2 || !strings.Contains(why[f.Key()][0], "is processing on") ||
@@ -121,10 +128,12 @@ func testLogs(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil || len(lines) != 2 || lines[0].Level == "" {
 		t.Errorf("%v, %v", lines, err)
 	}
+
 	logs, err := c.Admin().WorkerLogs(ctx, gdask.LogQuery{N: 1})
 	if err != nil || len(logs) != 2 {
 		t.Fatalf("%v, %v", logs, err)
 	}
+
 	all := c.Cluster().(*cluster.LocalCluster).Logs()
 	for address, l := range logs {
 		if len(l) != 1 || !strings.Contains(l[0].Text, " - ") {
@@ -133,6 +142,7 @@ func testLogs(t *testing.T, ctx context.Context, c *gdask.Client) {
 		if len(all[address]) == 0 || all["Scheduler"] == nil || all["Cluster"] == nil {
 			t.Errorf("logs of the cluster: %v", all)
 		}
+
 		some, err := c.Admin().WorkerLogs(ctx, gdask.LogQuery{Workers: []string{address}})
 		if err != nil || len(some) != 1 {
 			t.Errorf("%v, %v", some, err)
@@ -145,10 +155,12 @@ func testVersions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil || len(v.Workers) != 2 {
 		t.Fatalf("%v, %v", v, err)
 	}
+
 	roles := []map[string]any{v.Client, v.Scheduler}
 	for _, w := range v.Workers {
 		roles = append(roles, w)
 	}
+
 	for _, r := range roles {
 		if packages, _ := r["packages"].(map[string]any); packages["go"] == nil || r["host"] == nil {
 			t.Errorf("%v", r)
@@ -161,11 +173,13 @@ func testDump(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := f.Result(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	name, err := c.Admin().DumpClusterState(ctx, filepath.Join(dir, "d.json"), gdask.DumpOptions{})
 	if err != nil || name != filepath.Join(dir, "d.json") {
 		t.Fatal(name, err)
 	}
+
 	b, err := os.ReadFile(name)
 	if err != nil || strings.Count(string(b), `"`+f.Key()+`": {`) != 2 || !strings.Contains(string(b), `"transition_log"`) {
 		t.Errorf("%v in\n%s", err, b)
@@ -182,6 +196,7 @@ func TestDumpOnScheduler(t *testing.T) {
 		dir := t.TempDir()
 		o := clusterKinds["threads"]
 		o.Scheduler.DumpDirectory = dir
+
 		c := newClient(t, ctx, o)
 		name, err := c.Admin().DumpClusterState(ctx, "d", gdask.DumpOptions{OnScheduler: true, Format: "json"})
 		if err != nil {
@@ -198,6 +213,7 @@ func testPerformanceReport(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(t.TempDir(), "report.html")
 	err = c.Admin().PerformanceReport(ctx, file, func(ctx context.Context) error {
 		a := inc.With(gdask.Options{Impure: true, Workers: []string{"0"}}).Submit(c, 1)
@@ -208,10 +224,12 @@ func testPerformanceReport(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	html, err := os.ReadFile(file)
 	if err != nil || !strings.Contains(string(html), "<rect ") || !strings.Contains(string(html), "explain_test.go:") {
 		t.Errorf("%v in\n%s", err, html)
 	}
+
 	runs, err := stream.Runs(ctx)
 	if err != nil || len(runs) != 3 {
 		t.Fatalf("%v, %v", runs, err)
@@ -219,6 +237,7 @@ func testPerformanceReport(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if p := runs[2].Phases; len(p) != 2 || p[0].Action != "transfer" || p[0].Source == "" || p[0].Source == runs[2].Worker {
 		t.Errorf("the phases have no transfer: %+v", p)
 	}
+
 	for _, r := range runs {
 		p := r.Phases[len(r.Phases)-1]
 		if r.Erred || r.Worker == "" || r.Type != "int" || p.Action != "compute" || p.Stop.Before(p.Start) || p.Start.IsZero() {
@@ -245,6 +264,7 @@ func testSchedulerFile(t *testing.T, ctx context.Context, c *gdask.Client) {
 			found <- err
 		}()
 	}
+
 	if err := c.Admin().WriteSchedulerFile(ctx, path); err != nil {
 		t.Fatal(err)
 	}
@@ -254,6 +274,7 @@ func testSchedulerFile(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err := c.Admin().WriteSchedulerFile(ctx, path); err == nil || !strings.Contains(err.Error(), "already") {
 		t.Errorf("the second file: %v", err)
 	}
+
 	info, err := c.Admin().SchedulerInfo(ctx)
 	if err != nil || info["type"] != "Scheduler" || info["address"] != c.SchedulerAddress() {
 		t.Errorf("%v, %v", info, err)
@@ -281,15 +302,19 @@ func TestClientsConnectToTheNextSchedulerThatWritesTheFile(t *testing.T) {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer func() { must(t, frozen.Close()) }()
+
 	path := filepath.Join(t.TempDir(), "scheduler.json")
 	must(t, os.WriteFile(path, []byte(`{"address": "tcp://`+frozen.Addr().String()+`"}`), 0o600))
+
 	written := make(chan error, 1)
 	go func() {
 		_, err := frozen.Accept()
 		written <- errors.Join(err, os.WriteFile(path, []byte(`{"address": "`+s.Address()+`"}`), 0o600))
 	}()
+
 	c, err := gdask.NewClient(t.Context(), gdask.ClientOptions{SchedulerFile: path, Timeout: time.Minute})
 	must(t, err)
+
 	must(t, <-written)
 	if c.SchedulerAddress() != s.Address() {
 		t.Errorf("connected to %s, not %s", c.SchedulerAddress(), s.Address())

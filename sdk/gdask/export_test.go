@@ -39,6 +39,7 @@ func RegistrationError(register func()) error {
 		registrationErrors.errs = before
 		mainBegan.Store(true)
 	}()
+
 	registrationErrors.errs = nil
 	mainBegan.Store(false)
 	register()

@@ -25,12 +25,15 @@ func TestKilledWorkerIsReplaced(t *testing.T) {
 	if _, err := gdask.AsCompleted(fs...).Next(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	victim := c.Cluster().(*cluster.LocalCluster).Workers()[0].Pid
 	if err := syscall.Kill(victim, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := gdask.Gather(ctx, fs)
 	checkSequence(t, got, err)
+
 	total := sum.Submit(c, toAny(fs)...)
 	if got, err := total.Result(ctx); err != nil || got != 199*100 {
 		t.Errorf("sum: %d, %v", got, err)
@@ -45,22 +48,27 @@ func TestKilledWorkerIsReplaced(t *testing.T) {
 
 func TestFrozenWorkerIsReplaced(t *testing.T) {
 	t.Parallel() // it mostly waits
+
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	ctx := testContext(t, 90*time.Second)
 	o := clusterKinds["processes"]
 	o.Scheduler.GDaskWorkerTTL = testprofile.Scale(10 * time.Second)
+
 	c := newClient(t, ctx, o)
 	fs := submitSleepingTasks(c, 200)
 	if _, err := gdask.AsCompleted(fs...).Next(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	victim := c.Cluster().(*cluster.LocalCluster).Workers()[0].Pid
 	if err := syscall.Kill(victim, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = syscall.Kill(victim, syscall.SIGKILL) }()
+
 	got, err := gdask.Gather(ctx, fs)
 	checkSequence(t, got, err)
 }
@@ -72,6 +80,7 @@ func TestClusterWithFrozenWorkerCloses(t *testing.T) {
 	if err := syscall.Kill(victim, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := c.Close(); errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Close waited for its timeout: %v", err)
 	} else if err != nil {
@@ -85,20 +94,24 @@ func TestClusterWithFrozenWorkerCloses(t *testing.T) {
 // A frozen worker cannot announce a deliberate shutdown and has to be killed.
 func TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask(t *testing.T) {
 	t.Parallel() // it mostly waits
+
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	ctx := testContext(t, 90*time.Second)
 	o := clusterKinds["processes"]
 	o.Workers = 1
 	machine := state.DefaultConfig()
 	machine.AllowedFailures = 0
 	o.Scheduler.State = &machine
+
 	c := newClient(t, ctx, o)
 	f := sleep.Submit(c, 30_000, 7)
 	lc := c.Cluster().(*cluster.LocalCluster)
 	runs := func() {
 		t.Helper()
+
 		for on := lc.Workers()[0].Address; f.Status() == gdask.Pending; {
 			keys, err := c.Admin().Processing(ctx)
 			if err != nil {
@@ -108,13 +121,16 @@ func TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask(t *testing.T) {
 				return
 			}
 		}
+
 		_, err := f.Result(ctx)
 		t.Fatalf("the task does not run: %v", err)
 	}
+
 	runs()
 	if err := syscall.Kill(lc.Workers()[0].Pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, n := range []int{0, 1} {
 		if err := lc.Scale(n); err != nil {
 			t.Fatal(err)
@@ -123,14 +139,17 @@ func TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	runs()
 }
 
 func TestTaskThatKillsWorkersIsBlamed(t *testing.T) {
 	t.Parallel() // it mostly waits
+
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["processes"]
 	o.Workers = 1
+
 	c := newClient(t, ctx, o)
 	_, err := die.Submit(c).Result(ctx)
 	var ke *gdask.KilledWorkerError
@@ -143,6 +162,7 @@ func TestTaskThatKillsWorkersIsBlamed(t *testing.T) {
 	if len(ke.Attempts) != 4 {
 		t.Fatalf("%d attempts, want 4: %+v", len(ke.Attempts), ke.Attempts)
 	}
+
 	for i, a := range ke.Attempts {
 		if a.Name != "0" || a.Host != "127.0.0.1" || !strings.HasPrefix(a.Address, "tcp://") || !a.Reported || a.ExitCode != 7 {
 			t.Errorf("attempt %d is %+v", i, a)
@@ -159,6 +179,7 @@ func TestScalingKeepsResults(t *testing.T) {
 	o.Workers = 3
 	c := newClient(t, ctx, o)
 	lc := c.Cluster().(*cluster.LocalCluster)
+
 	pids := pid.With(gdask.Options{Impure: true}).Map(c, repeat(0, 30))
 	first, err := gdask.Gather(ctx, pids)
 	if err != nil {
@@ -170,15 +191,18 @@ func TestScalingKeepsResults(t *testing.T) {
 	if err := lc.Settled(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	second, err := gdask.Gather(ctx, pids)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range first {
 		if first[i] != second[i] {
 			t.Errorf("result %d was computed again: %d, then %d", i, first[i], second[i])
 		}
 	}
+
 	if err := lc.Scale(2); err != nil {
 		t.Fatal(err)
 	}
@@ -239,6 +263,7 @@ func TestBusyPortIsAClearError(t *testing.T) {
 	ctx := testContext(t, 30*time.Second)
 	o := clusterKinds["threads"]
 	o.Scheduler.Listen = []string{"tcp://127.0.0.1:0"}
+
 	c := newClient(t, ctx, o)
 	port := c.SchedulerAddress()[strings.LastIndexByte(c.SchedulerAddress(), ':')+1:]
 	_, err := gdask.NewClient(ctx, cluster.LocalOptions{
@@ -255,13 +280,16 @@ func TestLockOfAKilledWorkerIsReleased(t *testing.T) {
 	c := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 1})
 	f := holdLock.Submit(c, "held")
 	must(t, gdask.NewEvent(c, "held is held").Wait(ctx))
+
 	l := gdask.NewLock(c, "held")
 	mustTimeOut(t, ctx, l.Lock)
 	f.Cancel() // otherwise it would rerun on the next worker
+
 	p, err := os.FindProcess(c.Cluster().(*cluster.LocalCluster).Workers()[0].Pid)
 	must(t, err)
 	must(t, p.Kill())
 	must(t, l.Lock(ctx))
+
 	must(t, l.Unlock(ctx))
 	if err := f.Exception(ctx); !errors.As(err, new(*gdask.CancelledError)) {
 		t.Errorf("the task ended with %v", err)

@@ -54,9 +54,11 @@ func checkTypes(f *task.Function, declared reflect.Type) error {
 			return fmt.Errorf("gdask: parameter %d of function %q: %w", i+1, f.Name(), err)
 		}
 	}
+
 	if staysInProcess(declared) {
 		return nil
 	}
+
 	if r := f.Result(); r != nil {
 		if err := task.CheckType(r); err != nil {
 			return fmt.Errorf("gdask: result of function %q: %w", f.Name(), err)
@@ -87,6 +89,7 @@ func newFunction[R any](name string, fn any) *Function[R] {
 				name, have, want)
 		}
 	}
+
 	if f.err != nil {
 		registrationErrors.add(f.err)
 	}

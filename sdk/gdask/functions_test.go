@@ -90,10 +90,12 @@ func submitMore(ctx context.Context, n int) (int, error) {
 		return 0, err
 	}
 	defer func() { _ = c.Close() }()
+
 	xs := make([]int, n)
 	for i := range xs {
 		xs[i] = i
 	}
+
 	rs, err := gdask.Gather(ctx, inc.Map(c, xs))
 	return addUp(rs...), err
 }
@@ -105,9 +107,11 @@ func useMemory(ctx context.Context, n int, polite bool) (int, error) {
 	for len(blocks)*step < n && (!polite || ctx.Err() == nil) {
 		blocks = append(blocks, bytes.Repeat([]byte{1}, step))
 	}
+
 	if !polite {
 		ctx = context.Background()
 	}
+
 	<-ctx.Done()
 	return len(blocks), ctx.Err()
 }

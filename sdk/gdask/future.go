@@ -29,14 +29,19 @@ type Future[R any] struct {
 // AnyFuture is implemented by every [Future], regardless of its result type.
 type AnyFuture interface {
 	task.Reference
+
 	// Key returns the key of the task.
 	Key() string
+
 	// Status returns the state of the task.
 	Status() Status
+
 	// Done reports whether the task has finished, failed or been cancelled.
 	Done() bool
+
 	// Exception waits for the task to complete and returns its error, if any.
 	Exception(ctx context.Context) error
+
 	// Release signals that the result is no longer needed.
 	Release()
 	untyped() *client.Future
@@ -83,6 +88,7 @@ func newFutures[R any](c *Client, untyped []client.Future) []*Future[R] {
 		slab[i] = Future[R]{c: c, untypedFuture: &untyped[i]}
 		out[i] = &slab[i]
 	}
+
 	if len(untyped) > 0 {
 		runtime.AddCleanup(&slab[0], client.ReleaseAll, untyped)
 	}
@@ -144,6 +150,7 @@ func (f *Future[R]) Traceback(ctx context.Context) (string, error) {
 	if te, ok := errors.AsType[*TaskError](err); ok {
 		return te.Stack, nil
 	}
+
 	if ctx.Err() != nil {
 		return "", err
 	}

@@ -29,28 +29,34 @@ func Gather[R any](ctx context.Context, fs []*Future[R], options ...GatherOption
 	if len(all) == 0 {
 		return []R{}, nil
 	}
+
 	defer runtime.KeepAlive(fs)
+
 	outcomes, err := c.Gather(ctx, all, !slices.Contains(options, SkipErrors))
 	if err != nil {
 		return nil, err
 	}
+
 	rs := make([]R, 0, len(outcomes))
 	for i, o := range outcomes {
 		if o.Err != nil {
 			continue
 		}
+
 		r, err := fs[i].decode(o.Value)
 		if err != nil {
 			return nil, err
 		}
 		rs = append(rs, r)
 	}
+
 	return rs, nil
 }
 
 // gatherAndRelease returns the futures' results or the first error, and releases the futures.
 func (c *Client) gatherAndRelease(ctx context.Context, futures []client.Future) ([]client.Outcome, error) {
 	defer client.ReleaseAll(futures)
+
 	all := make([]*client.Future, len(futures))
 	for i := range futures {
 		all[i] = &futures[i]
@@ -63,11 +69,14 @@ type ScatterOptions struct {
 	// Workers lists the addresses of the workers that may receive values. If nil, all
 	// workers are eligible.
 	Workers []string
+
 	// Copies is the number of workers that receive each value. Zero means one. The
 	// replicas are kept for the lifetime of the future.
 	Copies int
+
 	// Broadcast sends each value to every worker.
 	Broadcast bool
+
 	// NoHash gives each value a unique key. By default the key is derived from a hash of
 	// the value, so equal values share a key.
 	NoHash bool
@@ -84,13 +93,16 @@ func Scatter[T any](ctx context.Context, c *Client, values []T, o ScatterOptions
 			return nil, fmt.Errorf("gdask: scatter value %d: %w", i, err)
 		}
 	}
+
 	if o.Copies < 0 {
 		return nil, fmt.Errorf("gdask: scatter: invalid Copies %d: must not be negative; use Broadcast to copy to all workers",
 			o.Copies)
 	}
+
 	if o.Broadcast {
 		o.Copies = client.AllWorkers
 	}
+
 	futures, err := c.client.Scatter(ctx, items, o.Workers, o.Copies)
 	if err != nil {
 		return nil, err
@@ -102,6 +114,7 @@ func scatterItem[T any](c *Client, v T, noHash bool) (client.Item, error) {
 	if err := task.CheckValueAs(v, reflect.TypeFor[T]()); err != nil {
 		return client.Item{}, err
 	}
+
 	item := client.Item{Nbytes: task.Sizeof(v), Typename: reflect.TypeFor[T]().String()}
 	suffix := randomText()
 	if !noHash {
@@ -111,10 +124,12 @@ func scatterItem[T any](c *Client, v T, noHash bool) (client.Item, error) {
 		}
 	}
 	item.Key = wire.StrKey(item.Typename + "-" + suffix)
+
 	if c.client.ByReference() {
 		item.Value = wire.Opaque{Ref: v}
 		return item, nil
 	}
+
 	var err error
 	item.Value, err = task.EncodeLarge(v)
 	return item, err

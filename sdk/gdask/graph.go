@@ -47,6 +47,7 @@ type graphTask struct {
 	options  Options
 	actor    bool
 	inputs   []*graphTask
+
 	// Futures and actors among the arguments. Referencing them here keeps their results
 	// alive in the cluster.
 	futures    []AnyFuture
@@ -76,6 +77,7 @@ func (f *Function[R]) Delay(args ...any) *Delayed[R] {
 	for _, a := range args {
 		task.EachReference(a, t.addReference)
 	}
+
 	if t.err == nil {
 		t.call, t.err = f.fn.NewCall(args...)
 	}
@@ -152,6 +154,7 @@ func Persist[R any](c *Client, ds ...*Delayed[R]) []*Future[R] {
 		tasks[i] = d.task
 		keys[i] = d.task.key
 	}
+
 	futures, err := c.persist(tasks, keys)
 	if err == nil || len(ds) == 0 {
 		return newFutures[R](c, futures)
@@ -164,10 +167,12 @@ func Persist[R any](c *Client, ds ...*Delayed[R]) []*Future[R] {
 // inputs.
 func (c *Client) persist(tasks []*graphTask, wanted []wire.Key) ([]client.Future, error) {
 	defer runtime.KeepAlive(tasks) // keeps the futures in their arguments alive
+
 	defs, known, err := c.taskDefs(tasks)
 	if err != nil {
 		return nil, err
 	}
+
 	defs, err = client.Plan(defs, wanted, func(k wire.Key) bool { return known[k] })
 	if err != nil {
 		return nil, err
@@ -182,6 +187,7 @@ func (c *Client) taskDefs(roots []*graphTask) (defs []wire.TaskDef, known map[wi
 	if err != nil {
 		return nil, nil, err
 	}
+
 	defs = make([]wire.TaskDef, len(all))
 	for i, t := range all {
 		if defs[i], err = t.taskDef(c); err != nil {
@@ -197,6 +203,7 @@ func (c *Client) taskDefs(roots []*graphTask) (defs []wire.TaskDef, known map[wi
 func (c *Client) graphTasks(roots []*graphTask) (all []*graphTask, known map[wire.Key]bool, err error) {
 	seen := map[wire.Key]bool{}
 	known = map[wire.Key]bool{}
+
 	for todo := slices.Clone(roots); len(todo) > 0; {
 		t := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
@@ -204,21 +211,26 @@ func (c *Client) graphTasks(roots []*graphTask) (all []*graphTask, known map[wir
 			continue
 		}
 		seen[t.key] = true
+
 		if t.err != nil {
 			return nil, nil, t.err
 		}
+
 		for _, f := range t.futures {
 			if err := c.checkFuture(f.untyped()); err != nil {
 				return nil, nil, err
 			}
 			known[f.TaskKey()] = true
 		}
+
 		for _, a := range t.actors {
 			known[a.TaskKey()] = true
 		}
+
 		all = append(all, t)
 		todo = append(todo, t.inputs...)
 	}
+
 	return all, known, nil
 }
 
@@ -228,10 +240,12 @@ func (t *graphTask) taskDef(c *Client) (wire.TaskDef, error) {
 	if c.options != nil {
 		opt = c.options.merge(opt)
 	}
+
 	def := opt.taskDef(t.key, t.actor)
 	if err := opt.check(); err != nil {
 		return def, err
 	}
+
 	var err error
 	if def.Program, err = t.program.ID(); err != nil {
 		return def, err
@@ -297,10 +311,12 @@ func (g *Graph) persist(c *Client, keys []string) ([]client.Future, []wire.Key, 
 	if g.err != nil {
 		return nil, nil, g.err
 	}
+
 	wanted := make([]wire.Key, len(keys))
 	for i, k := range keys {
 		wanted[i] = wire.StrKey(k)
 	}
+
 	futures, err := c.persist(slices.Collect(maps.Values(g.tasks)), wanted)
 	return futures, wanted, err
 }
@@ -309,14 +325,17 @@ func (g *Graph) persist(c *Client, keys []string) ([]client.Future, []wire.Key, 
 // their results. Each result has the return type of its task's function.
 func (g *Graph) Get(ctx context.Context, c *Client, keys ...string) ([]any, error) {
 	defer releaseSlot(ctx, c)()
+
 	futures, wanted, err := g.persist(c, keys)
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := c.gatherAndRelease(ctx, futures)
 	if err != nil {
 		return nil, err
 	}
+
 	rs := make([]any, len(wanted))
 	for i, k := range wanted {
 		if rs[i], err = task.DecodeValue(out[i].Value, g.tasks[k].function.Result()); err != nil {
@@ -330,6 +349,7 @@ const (
 	// defaultLargeGraph is the default for ClientOptions.LargeGraphBytes. It matches
 	// Dask's distributed.admin.large-graph-warning-threshold.
 	defaultLargeGraph = 10_000_000
+
 	// smallTaskBytes is an upper bound on the size of a task with small arguments.
 	smallTaskBytes = 1000
 )
@@ -343,6 +363,7 @@ type graphSize struct {
 
 func (s *graphSize) add(defs []wire.TaskDef) {
 	s.tasks += int64(len(defs))
+
 	for i := range defs {
 		n := defs[i].RunSpec.Nbytes()
 		s.bytes += n
@@ -364,11 +385,13 @@ func (c *Client) warnIfLarge(s *graphSize) {
 	if c.largeGraphBytes < 0 || !s.hasLargeArguments(c.largeGraphBytes) {
 		return
 	}
+
 	what := "several arguments"
 	if call, err := task.DecodeCall(s.largestTask.RunSpec); err == nil {
 		i, typ, n := call.LargestArgument()
 		what = units.FormatBytes(n) + " in argument " + strconv.Itoa(i+1) + " of " + call.Name + typ
 	}
+
 	c.logger.Warn("sending a large graph; scatter large values first and pass their futures",
 		"size", units.FormatBytes(s.bytes), "threshold", units.FormatBytes(c.largeGraphBytes),
 		"largest task", s.largestTask.Key.Short(), "largest argument", what)

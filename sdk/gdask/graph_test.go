@@ -24,10 +24,12 @@ func computeInside(ctx context.Context, depth int) (int, error) {
 	if depth == 0 {
 		return 1, nil
 	}
+
 	w, err := gdask.CurrentWorker(ctx)
 	if err != nil {
 		return 0, err
 	}
+
 	c, err := gdask.NewClient(ctx, w.Scheduler(), gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		return 0, err
@@ -42,6 +44,7 @@ func TestGraphs(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)
 			o.Workers = 1
 			o.Threads = 1
+
 			c := newClient(t, ctx, o)
 			t.Run("delayed", func(t *testing.T) { testDelayed(t, ctx, c) })
 			t.Run("keys", func(t *testing.T) { testGraphWithKeys(t, ctx, c) })
@@ -58,6 +61,7 @@ func testDelayed(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for i := range 8 {
 		level = append(level, add.Delay(f, inc.Delay(i)))
 	}
+
 	for len(level) > 1 {
 		var next []*gdask.Delayed[int]
 		for p := range slices.Chunk(level, 2) {
@@ -65,18 +69,22 @@ func testDelayed(t *testing.T, ctx context.Context, c *gdask.Client) {
 		}
 		level = next
 	}
+
 	if got, err := level[0].Compute(ctx, c); err != nil || got != 8*101+36 {
 		t.Errorf("%d, %v", got, err)
 	}
 	if a, b := inc.Delay(1), inc.Delay(1); a.Key() != b.Key() || !strings.HasPrefix(a.Key(), "inc-") {
 		t.Errorf("keys of equal calls: %s, %s", a.Key(), b.Key())
 	}
+
 	//lint:ignore gdask the mistakes are what is tested
 	parts := map[string]any{"X": tenfold.Delay(map[string]any{}), "Y": 1.0}
+
 	//lint:ignore gdask the mistakes are what is tested
 	if _, err := tenfold.Delay(parts).Compute(ctx, c); err == nil {
 		t.Error("a map became a struct")
 	}
+
 	held := gdask.Persist(c, inc.Delay(1), inc.Delay(2))
 	if got, err := gdask.Gather(ctx, held); err != nil || !slices.Equal(got, []int{2, 3}) {
 		t.Errorf("%v, %v", got, err)
@@ -84,6 +92,7 @@ func testDelayed(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if holders, err := c.Admin().WhoHas(ctx, held[0]); err != nil || len(holders[held[0].Key()]) != 1 {
 		t.Errorf("persisted at %v, %v", holders, err)
 	}
+
 	a, err := newTally.Delay(5).Persist(c).Result(ctx)
 	if n, err2 := gdask.Call[int](ctx, a, "Add", 1).Result(ctx); err != nil || err2 != nil || n != 6 {
 		t.Errorf("a delayed actor: %d, %v, %v", n, err, err2)
@@ -97,10 +106,12 @@ func testGraphWithKeys(t *testing.T, ctx context.Context, c *gdask.Client) {
 	g.Set("x", inc.With(gdask.Options{Impure: true}).Delay(1))
 	g.Set("text", wordsOf.Delay("one three"))
 	g.Set("unused", fail.Delay("nobody wants this"))
+
 	got, err := g.Get(ctx, c, "total", "x", "text")
 	if err != nil || got[0] != 6 || got[1] != 2 || got[2].(map[string]int)["three"] != 5 {
 		t.Errorf("%v, %v", got, err)
 	}
+
 	fs, err := g.Persist(c, "y")
 	if err != nil {
 		t.Fatal(err)
@@ -118,6 +129,7 @@ func testWrongGraphs(t *testing.T, ctx context.Context, c *gdask.Client) {
 	circle.Set("q", inc.Delay(gdask.KeyOf[int]("p")))
 	twice.Set("p", inc.Delay(1))
 	twice.Set("p", inc.Delay(2))
+
 	for want, err := range map[string]error{
 		"dependency cycle: p -> q -> p":                    errorOf(circle.Get(ctx, c, "p")),
 		"has no key r":                                     errorOf(circle.Get(ctx, c, "r")),
@@ -132,6 +144,7 @@ func testWrongGraphs(t *testing.T, ctx context.Context, c *gdask.Client) {
 			t.Errorf("%v; want an error with %q", err, want)
 		}
 	}
+
 	if f := inc.Delay(gdask.KeyOf[int]("nowhere")).Persist(c); f.Status() != gdask.Erred {
 		t.Error(f)
 	}

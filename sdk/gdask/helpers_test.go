@@ -53,6 +53,7 @@ func withProfile(o cluster.LocalOptions) cluster.LocalOptions {
 // releases them from outside the bubble, which is a fatal error.
 func newClient(t *testing.T, ctx context.Context, o cluster.LocalOptions) *gdask.Client {
 	t.Helper()
+
 	o.Scheduler.DashboardAddress = "none"
 	c, err := gdask.NewClient(ctx, withProfile(o))
 	if err != nil {
@@ -81,6 +82,7 @@ func oneWorkerProcess() cluster.LocalOptions {
 // startWorker starts a standalone worker process that is stopped when the test finishes.
 func startWorker(t *testing.T, ctx context.Context, s plugins.Settings, o worker.StartOptions) {
 	t.Helper()
+
 	host, err := cluster.NewHost(s)
 	must(t, err)
 	o.NThreads = 1
@@ -106,11 +108,14 @@ func errorOf[V any](_ V, err error) error { return err }
 // mustTimeOut checks that wait blocks until its context expires and returns the context's error.
 func mustTimeOut(t *testing.T, ctx context.Context, wait func(ctx context.Context) error) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
 	defer cancel()
+
 	if err := wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("error %v, want %v", err, context.DeadlineExceeded)
 	}
+
 	gone, leave := context.WithCancel(context.WithoutCancel(ctx))
 	leave()
 	if err := wait(gone); !errors.Is(err, context.Canceled) {
@@ -132,6 +137,7 @@ func fileAppears(ctx context.Context, path string) error {
 		if _, err := os.Stat(path); err == nil {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -161,9 +167,11 @@ func repeat(x, n int) []int {
 // checkSequence checks that got holds consecutive integers starting at 0.
 func checkSequence(t *testing.T, got []int, err error) {
 	t.Helper()
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, x := range got {
 		if x != i {
 			t.Fatalf("result %d is %d", i, x)
@@ -183,10 +191,12 @@ func toAny(fs []*gdask.Future[int]) []any {
 // countCopies returns the number of workers that hold f's result.
 func countCopies(t *testing.T, ctx context.Context, c *gdask.Client, f gdask.AnyFuture) int {
 	t.Helper()
+
 	held, err := c.Admin().WhoHas(ctx, f)
 	if err != nil || len(held) != 1 {
 		t.Fatalf("who has: %v, %v", held, err)
 	}
+
 	for _, addresses := range held {
 		return len(addresses)
 	}
@@ -227,11 +237,13 @@ func (l *lineBuffer) String() string {
 
 func (l *lineBuffer) wait(t *testing.T, ctx context.Context, want string) {
 	t.Helper()
+
 	for {
 		text := l.String()
 		if strings.Contains(text, want) {
 			return
 		}
+
 		select {
 		case <-l.grew:
 		case <-ctx.Done():

@@ -60,6 +60,7 @@ func TestErrorsOfTasksAreFoundByErrorsIs(t *testing.T) {
 			c := newClient(t, ctx, o)
 			critic, err := openPicky.Submit(c).Result(ctx)
 			must(t, err)
+
 			ways := map[string]func(which string) error{
 				"task":      func(which string) error { return errorOf(failWith.Submit(c, which).Result(ctx)) },
 				"dependent": func(which string) error { return errorOf(inc.Submit(c, failWith.Submit(c, which)).Result(ctx)) },
@@ -67,6 +68,7 @@ func TestErrorsOfTasksAreFoundByErrorsIs(t *testing.T) {
 				"Run":       func(which string) error { return errorOf(gdask.Run(ctx, c, failWith, gdask.RunOptions{}, which)) },
 				"scheduler": func(which string) error { return errorOf(gdask.RunOnScheduler(ctx, c, failWith, which)) },
 			}
+
 			for way, fail := range ways {
 				if err := fail("empty"); !errors.Is(err, errEmpty) || errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("%s: %v", way, err)
@@ -78,6 +80,7 @@ func TestErrorsOfTasksAreFoundByErrorsIs(t *testing.T) {
 					t.Errorf("%s: %v", way, e)
 				}
 			}
+
 			err = errorOf(waitForEnd.With(gdask.Options{Timeout: time.Millisecond}).Submit(c).Result(ctx))
 			if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 				t.Errorf("timeout: %v", err)
@@ -153,9 +156,11 @@ func TestWrongRegistrationsOfErrors(t *testing.T) {
 			t.Errorf("got %v, want %s", err, text)
 		}
 	}
+
 	if _, ok := errors.AsType[*task.LostDataError](gdask.RegistrationError(func() { gdask.RegisterErrorType[secretError]("test.secret") })); !ok {
 		t.Error("the error has another type")
 	}
+
 	err := gdask.RegisterNow(func() { gdask.RegisterError("test.late"+time.Now().String(), errors.New("x")) })
 	if err == nil || !strings.Contains(err.Error(), "after the program started") {
 		t.Errorf("an error that workers do not know: %v", err)

@@ -37,12 +37,14 @@ var (
 // checkPassedOn sends a value from the client to one worker, on to the other, and back.
 func checkPassedOn[T any](ctx context.Context, t *testing.T, c *gdask.Client, f *gdask.Function[T], v T) {
 	t.Helper()
+
 	workers := []string{"0", "1"}
 	first := f.With(gdask.Options{Workers: workers[:1]}).Submit(c, v)
 	got, err := f.With(gdask.Options{Workers: workers[1:]}).Submit(c, first).Result(ctx)
 	if err != nil || !reflect.DeepEqual(got, v) {
 		t.Errorf("a %T comes back as another one, %v", v, err)
 	}
+
 	scattered, err := gdask.Scatter(ctx, c, []T{v}, gdask.ScatterOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -58,8 +60,10 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(5*time.Minute))
 	defer cancel()
+
 	limits := wire.Limits{MaxHeaderBytes: 1 << 20}
 	local, err := cluster.Local(ctx, withProfile(cluster.LocalOptions{
 		Workers:   2,
@@ -70,11 +74,13 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = local.Close() }()
+
 	c, err := gdask.NewClient(ctx, local.SchedulerAddress())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	text := strings.Repeat("text", 1<<19)
 	page := document{
 		Title:   "page",
@@ -82,6 +88,7 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 		Scan:    bytes.Repeat([]byte{1, 2}, 1<<20),
 		Numbers: slices.Repeat([]float64{0.5}, 1<<18),
 	}
+
 	book := document{
 		Title: "book",
 		Pages: []document{page, {Title: "empty"}},
@@ -90,6 +97,7 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 	checkPassedOn(ctx, t, c, sameDocument, book)
 	checkPassedOn(ctx, t, c, sameText, text)
 	checkPassedOn(ctx, t, c, sameTexts, slices.Repeat([]string{"many small texts"}, 1<<17))
+
 	pairs := map[int]string{}
 	for i := range 1 << 17 {
 		pairs[i] = "sixteen characters"
@@ -101,12 +109,14 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 func TestLongErrorCostsNoWorker(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(5*time.Minute))
 	defer cancel()
+
 	c, err := gdask.NewClient(ctx,
 		withProfile(cluster.LocalOptions{Workers: 1, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	_, err = longError.Submit(c, 20<<20).Result(ctx)
 	if err == nil || !strings.Contains(err.Error(), "eee ... (4.00 MiB more)") {
 		t.Errorf("got an error of %d bytes", len(err.Error()))

@@ -50,6 +50,7 @@ func whereIRun(ctx context.Context) string {
 	if n, err := gdask.CurrentNanny(ctx); err == nil {
 		return "nanny of " + n.Worker()
 	}
+
 	s, err := gdask.CurrentScheduler(ctx)
 	if err != nil {
 		return err.Error()
@@ -137,6 +138,7 @@ func TestRunReachesWorkersNanniesAndScheduler(t *testing.T) {
 	if err != nil || len(got) != 2 {
 		t.Fatalf("workers: %v, %v", got, err)
 	}
+
 	for address, answer := range got {
 		if answer != "worker "+address {
 			t.Errorf("worker %s answers %q", address, answer)
@@ -145,11 +147,13 @@ func TestRunReachesWorkersNanniesAndScheduler(t *testing.T) {
 	if got, err = gdask.Run(ctx, c, whoami, gdask.RunOptions{Nanny: true, Workers: []string{"0"}}); err != nil || len(got) != 1 {
 		t.Fatalf("nannies: %v, %v", got, err)
 	}
+
 	for address, answer := range got {
 		if answer != "nanny of "+address {
 			t.Errorf("nanny of %s answers %q", address, answer)
 		}
 	}
+
 	answer, err := gdask.RunOnScheduler(ctx, c, whoami)
 	if err != nil || answer != "scheduler "+c.SchedulerAddress() {
 		t.Errorf("the scheduler answers %q, %v", answer, err)
@@ -173,6 +177,7 @@ func TestRunReturnsResultsAndErrors(t *testing.T) {
 		!strings.Contains(err.Error(), `"nobody"`) {
 		t.Errorf("unknown worker: %v", err)
 	}
+
 	//lint:ignore gdask the mistakes are what is tested
 	if _, err := gdask.Run(ctx, c, inc, gdask.RunOptions{}, inc.Submit(c, 1)); err == nil ||
 		!strings.Contains(err.Error(), "cannot take futures") {
@@ -186,20 +191,24 @@ func TestRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f := inc.Submit(c, 1)
 	if _, err := f.Result(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := c.Admin().Restart(ctx, gdask.RestartOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := f.Result(ctx); err == nil {
 		t.Error("a future has a result after the restart")
 	}
+
 	after, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 	if err != nil || len(after) != 2 {
 		t.Fatalf("after: %v, %v", after, err)
 	}
+
 	for _, p := range before {
 		if syscall.Kill(p, 0) == nil {
 			t.Errorf("process %d is still there", p)
@@ -216,23 +225,28 @@ func TestRestartWorkersKillsAFrozenOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	frozen, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{Workers: []string{"0"}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range frozen {
 		if err := syscall.Kill(p, syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	got, err := c.Admin().RestartWorkers(ctx, []string{"0"}, 0)
 	if err != nil || got["0"] != gdask.RestartOK {
 		t.Fatalf("restart: %v, %v", got, err)
 	}
+
 	after, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 	if err != nil || len(after) != 2 {
 		t.Fatalf("after: %v, %v", after, err)
 	}
+
 	same := 0
 	for address, p := range pids {
 		if after[address] == p {
@@ -262,24 +276,29 @@ func TestWorkerPlugins(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	check := func(want string, n int) {
 		t.Helper()
+
 		got, err := gdask.Run(ctx, c, noted, gdask.RunOptions{})
 		if err != nil || len(got) != n {
 			t.Fatalf("%v, %v", got, err)
 		}
+
 		for address, answer := range got {
 			if answer != want {
 				t.Errorf("worker %s has %q, want %q", address, answer, want)
 			}
 		}
 	}
+
 	if err := c.Admin().RegisterWorkerPlugin(ctx, notePlug, gdask.PluginOptions{}, "one"); err != nil {
 		t.Fatal(err)
 	}
 	check("one", 2)
+
 	if err := c.Admin().RegisterWorkerPlugin(ctx, notePlug, gdask.PluginOptions{Idempotent: true}, "two"); err != nil {
 		t.Fatal(err)
 	}
 	check("one", 2)
+
 	if err := c.Admin().RegisterWorkerPlugin(ctx, notePlug, gdask.PluginOptions{}, "three"); err != nil {
 		t.Fatal(err)
 	}
@@ -289,11 +308,13 @@ func TestWorkerPlugins(t *testing.T) {
 	if err := c.WaitForWorkers(ctx, 3); err != nil {
 		t.Fatal(err)
 	}
+
 	check("three", 3) // includes the worker that joined later
 	if err := c.Admin().UnregisterWorkerPlugin(ctx, "note-plugin"); err != nil {
 		t.Fatal(err)
 	}
 	check("torn down three", 3)
+
 	err := c.Admin().RegisterWorkerPlugin(ctx, notePlug, gdask.PluginOptions{Name: "bad"}, "bad")
 	if err == nil || !strings.Contains(err.Error(), "no notes here") || !strings.Contains(err.Error(), "tcp://") {
 		t.Errorf("a setup that fails: %v", err)
@@ -308,6 +329,7 @@ func TestNannyPluginRestartsItsWorker(t *testing.T) {
 	if err := c.Admin().RegisterNannyPlugin(ctx, envPlug, gdask.PluginOptions{}, "GDASK_TEST_COLOUR", "blue"); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := c.WaitForWorkers(ctx, 2); err != nil {
 		t.Fatal(err)
 	}
@@ -317,10 +339,12 @@ func TestNannyPluginRestartsItsWorker(t *testing.T) {
 	if err := c.WaitForWorkers(ctx, 3); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := gdask.Run(ctx, c, getenv, gdask.RunOptions{}, "GDASK_TEST_COLOUR")
 	if err != nil || len(got) != 3 {
 		t.Fatalf("%v, %v", got, err)
 	}
+
 	for address, v := range got {
 		if v != "blue" {
 			t.Errorf("worker %s has %q", address, v)
@@ -333,6 +357,7 @@ func TestSchedulerPlugins(t *testing.T) {
 	pluginCalls.transitions.Store(0)
 	pluginCalls.restarts.Store(0)
 	pluginCalls.closed.Store(0)
+
 	if err := c.Admin().RegisterSchedulerPlugin(ctx, countPlug, gdask.PluginOptions{}, "good"); err != nil {
 		t.Fatal(err)
 	}
@@ -348,12 +373,14 @@ func TestSchedulerPlugins(t *testing.T) {
 	if err := c.Admin().UnregisterSchedulerPlugin(ctx, "count-plugin"); err != nil { // waits for pending plugin calls
 		t.Fatal(err)
 	}
+
 	if n := pluginCalls.transitions.Load(); n != 3 {
 		t.Errorf("%d transitions to memory", n)
 	}
 	if pluginCalls.restarts.Load() != 1 || pluginCalls.closed.Load() != 1 {
 		t.Errorf("%d restarts, closed %d times", pluginCalls.restarts.Load(), pluginCalls.closed.Load())
 	}
+
 	err := c.Admin().RegisterSchedulerPlugin(ctx, countPlug, gdask.PluginOptions{}, "bad")
 	if err == nil || !strings.Contains(err.Error(), "no counting today") {
 		t.Errorf("a start that fails: %v", err)
@@ -370,6 +397,7 @@ func TestMetricsOfTheProgramAreInTheSchedulersInfo(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			workers, _ := info["workers"].(map[string]any)
 			for address, w := range workers {
 				m, _ := w.(map[string]any)
@@ -391,14 +419,17 @@ func TestShutdownEndsTheClusterForEverybody(t *testing.T) {
 			if !ok {
 				t.Fatalf("the client's cluster is a %T", owner.Cluster())
 			}
+
 			guest, err := gdask.NewClient(ctx, lc)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			f := untilCancelled.With(gdask.Options{Impure: true}).Submit(owner, 1)
 			if err := guest.Admin().Shutdown(ctx); err != nil {
 				t.Fatal(err)
 			}
+
 			select {
 			case <-lc.Done():
 			case <-ctx.Done():

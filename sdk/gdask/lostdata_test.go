@@ -39,6 +39,7 @@ func TestValuesThatWouldLoseDataAreRefusedEverywhere(t *testing.T) {
 			c := newClient(t, ctx, o)
 			vault, err := openSafe.Submit(c).Result(ctx)
 			must(t, err)
+
 			for way, err := range map[string]error{
 				"argument":         errorOf(takeSecret.Submit(c, secretive{1}).Result(ctx)),
 				"argument of Map":  errorOf(gdask.Gather(ctx, takeSecret.Map(c, []any{secretive{1}}))),
@@ -56,6 +57,7 @@ func TestValuesThatWouldLoseDataAreRefusedEverywhere(t *testing.T) {
 					t.Errorf("%s: %v", way, err)
 				}
 			}
+
 			if n, err := gdask.Call[int](ctx, vault, "Put", 1).Result(ctx); err != nil || n != 1 {
 				t.Errorf("the actor: %d, %v", n, err)
 			}

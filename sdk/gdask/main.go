@@ -44,6 +44,7 @@ func Main(run func(ctx context.Context) error) {
 	process.LeaveFirstProcess()
 	MainCalled()
 	err := CheckFunctions()
+
 	// See core/cluster/roles.go for the other roles of a program that uses cluster.Main.
 	_, isPlugin := pluginhandshake.Requested()
 	switch {
@@ -64,6 +65,7 @@ func Main(run func(ctx context.Context) error) {
 		openClients.reportRefusedCalls()
 		stop()
 	}
+
 	if err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, safetext.Error(err))
 		os.Exit(1) //nolint:forbidigo // Main acts as the program's main function
@@ -77,6 +79,7 @@ func serveFunctions() error {
 	if err != nil {
 		return err
 	}
+
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	process.LeaveHangUpsToParent()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -89,11 +92,14 @@ const (
 	// interrupt. Tools such as timeout signal a process and then its process group, which
 	// should count only once.
 	secondInterrupt = time.Second
+
 	// hangUpTimeout is how long a program has to exit after SIGHUP. With the terminal
 	// gone, the user cannot send a second interrupt.
 	hangUpTimeout = time.Minute
+
 	// exitInterrupted is the exit code that shells use for a program killed by SIGINT.
 	exitInterrupted = 130
+
 	// exitHungUp is the exit code that shells use for a program killed by SIGHUP.
 	exitHungUp = 129
 )
@@ -105,6 +111,7 @@ func interruptible() (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, process.EndSignals()...)
+
 	go func() { // exits when signals is closed
 		message, status := awaitSecondInterrupt(signals, func() {
 			cancel()
@@ -115,6 +122,7 @@ func interruptible() (ctx context.Context, stop func()) {
 			os.Exit(status) //nolint:forbidigo // Main acts as the program's main function
 		}
 	}()
+
 	return ctx, func() {
 		signal.Stop(signals)
 		close(signals)
@@ -157,10 +165,12 @@ func awaitSecondInterrupt(signals <-chan os.Signal, cancel func()) (message stri
 			case s != syscall.SIGHUP && !first.IsZero() && time.Since(first) >= secondInterrupt:
 				return "killed by a second interrupt", exitInterrupted
 			}
+
 			if first.IsZero() {
 				first = time.Now()
 				cancel()
 			}
+
 		case <-hungUp:
 			return fmt.Sprintf("killed: did not exit within %v of SIGHUP", hangUpTimeout), exitHungUp
 		}

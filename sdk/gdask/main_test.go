@@ -32,17 +32,21 @@ func TestMain(m *testing.M) {
 		}
 		sdk.Serve(worker.New[struct{}]("other", nil, worker.Functions(own)))
 	}
+
 	serveStrictClass()
 	serveCountingProtocol()
 	if filepath.Base(os.Args[0]) == inspectingProgram {
 		sdk.Serve(worker.New("inspecting", func(*struct{}) (worker.Executor, error) { return inspector{}, nil }))
 	}
+
 	cluster.Main(func(context.Context) error {
 		removeOther, err := addOtherProgram()
 		if err != nil {
 			return err
 		}
+
 		testprofile.Use()
+
 		waiting := goleak.IgnoreCurrent() // Main waits for signals
 		code := m.Run()
 		if code == 0 {
@@ -51,6 +55,7 @@ func TestMain(m *testing.M) {
 				code = 1
 			}
 		}
+
 		removeOther()
 		removeDirs()
 		os.Exit(code)
@@ -65,24 +70,29 @@ func addOtherProgram() (remove func(), err error) {
 		return nil, err
 	}
 	remove = func() { _ = os.RemoveAll(dir) }
+
 	self, err := os.Executable()
 	if err != nil {
 		return remove, err
 	}
+
 	content, err := os.ReadFile(self)
 	if err != nil {
 		return remove, err
 	}
 	content = append(content, "\nanother program"...)
+
 	clusterKinds["other program"] = cluster.LocalOptions{
 		WorkerClass: "other",
 		Workers:     2,
 		Threads:     1,
 		Plugins:     plugins.Settings{Dirs: []string{dir}},
 	}
+
 	pluginDirectory = dir
 	if err := os.WriteFile(filepath.Join(dir, otherProgram), content, 0o700); err != nil {
 		return remove, err
 	}
+
 	return remove, os.Link(filepath.Join(dir, otherProgram), filepath.Join(dir, inspectingProgram))
 }

@@ -22,6 +22,7 @@ func smallMemoryLimit() cluster.LocalOptions {
 	o.Workers = 1
 	o.Threads = 1
 	o.MemoryLimit = "512MiB"
+
 	machine := state.DefaultConfig()
 	machine.AllowedFailures = 1
 	o.Scheduler.State = &machine
@@ -32,12 +33,14 @@ func TestWorkerOverItsMemoryLimitIsReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	for name, polite := range map[string]bool{"polite": true, "deaf": false} {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 120*time.Second)
 			c := newClient(t, ctx, smallMemoryLimit())
 			lc := c.Cluster().(*cluster.LocalCluster)
 			before := lc.Workers()[0].Pid
+
 			_, err := hog.Submit(c, 1<<30, polite).Result(ctx)
 			var ke *gdask.KilledWorkerError
 			if !errors.As(err, &ke) || strings.Count(err.Error(), "out of memory") != 2 {
@@ -61,6 +64,7 @@ func TestMemoryPolicy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	ctx := testContext(t, 120*time.Second)
 	o := smallMemoryLimit()
 	memory := worker.DefaultMemory()
@@ -68,6 +72,7 @@ func TestMemoryPolicy(t *testing.T) {
 	memory.Interval = 10 * time.Millisecond
 	o.MemoryLimit = "2GiB"
 	o.Worker.Memory = &memory
+
 	c := newClient(t, ctx, o)
 	var ke *gdask.KilledWorkerError
 	if _, err := hog.Submit(c, 1<<30, false).Result(ctx); !errors.As(err, &ke) ||

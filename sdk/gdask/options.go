@@ -20,34 +20,45 @@ type Options struct {
 	// of the arguments. For Map, Key is a prefix: the keys are "key-0", "key-1", and so
 	// on.
 	Key string
+
 	// Keys specifies one key for each call in a Map.
 	Keys []string
+
 	// BatchSize is the number of calls that Map sends at a time. The scheduler starts
 	// running each batch while the next is being prepared. By default, batches start at
 	// 64 calls and grow to 1024.
 	BatchSize int
+
 	// Impure gives each call a unique key, so that it always runs. By default, calls with
 	// equal arguments share one task, which runs only once while any future for it
 	// exists.
 	Impure bool
+
 	// Priority orders tasks: those with a higher priority run first. The default is 0.
 	Priority float64
+
 	// Retries is the number of times a failed task is retried.
 	Retries int
+
 	// Workers restricts the task to workers with the given addresses, names or hosts. If
 	// nil, any worker may run it.
 	Workers []string
+
 	// AllowOtherWorkers lets the task run elsewhere if none of Workers is running.
 	AllowOtherWorkers bool
+
 	// Resources lists the amount of each named resource that the task holds on its worker
 	// while running.
 	Resources map[string]float64
+
 	// Threads is the number of its worker's threads that the task occupies while running,
 	// for a function that is itself parallel. The default is 1.
 	Threads int
+
 	// Memory is the number of bytes of its worker's memory limit that the task reserves while
 	// running. It limits how many tasks run concurrently, and is not enforced.
 	Memory int64
+
 	// Timeout limits how long each attempt of the task may run; every retry gets the full
 	// duration. Zero means no limit. Time spent waiting for a worker or for inputs is not
 	// counted, but time after [Secede] is.
@@ -62,6 +73,7 @@ type Options struct {
 	// They are then given to other tasks, even if the function is still running. "gdask
 	// status" lists such functions.
 	Timeout time.Duration
+
 	// Annotations holds named values that the task can read with [CurrentTask] and that
 	// the scheduler displays. A value of type func(key string) any is called once per
 	// task to compute the annotation.
@@ -80,10 +92,12 @@ func (c *Client) Annotate(o Options) *Client {
 	o.Key = ""
 	o.Keys = nil
 	o.BatchSize = 0
+
 	merged := o
 	if c.options != nil {
 		merged = c.options.merge(o)
 	}
+
 	view.options = &merged
 	return &view
 }
@@ -100,6 +114,7 @@ func (o Options) merge(inner Options) Options {
 	o.Threads = cmp.Or(inner.Threads, o.Threads)
 	o.Memory = cmp.Or(inner.Memory, o.Memory)
 	o.AllowOtherWorkers = o.AllowOtherWorkers || inner.AllowOtherWorkers
+
 	if inner.Workers != nil {
 		o.Workers = inner.Workers
 		o.AllowOtherWorkers = inner.AllowOtherWorkers
@@ -107,12 +122,14 @@ func (o Options) merge(inner Options) Options {
 	if inner.Resources != nil {
 		o.Resources = inner.Resources
 	}
+
 	if len(o.Annotations) > 0 && len(inner.Annotations) > 0 {
 		o.Annotations = maps.Clone(o.Annotations)
 		maps.Copy(o.Annotations, inner.Annotations)
 	} else if len(inner.Annotations) > 0 {
 		o.Annotations = inner.Annotations
 	}
+
 	return o
 }
 
@@ -131,6 +148,7 @@ func (o *Options) check() error {
 	case o.AllowOtherWorkers && len(o.Workers) == 0:
 		return errors.New("gdask: AllowOtherWorkers requires Workers; list the preferred workers")
 	}
+
 	for name, n := range o.Resources {
 		if !(n >= 0) || math.IsInf(n, 0) {
 			return fmt.Errorf("gdask: invalid amount %v for resource %s: must be finite and not negative", n, name)
@@ -144,6 +162,7 @@ func (o *Options) resources() wire.Resources {
 	if o.Threads <= 1 && o.Memory <= 0 {
 		return o.Resources
 	}
+
 	all := wire.Resources{}
 	maps.Copy(all, o.Resources)
 	if o.Threads > 1 {
@@ -160,6 +179,7 @@ func (o *Options) annotations(key string) (wire.Opaque, error) {
 	if len(o.Annotations) == 0 {
 		return wire.Opaque{}, nil
 	}
+
 	values := make(map[string]any, len(o.Annotations))
 	for name, v := range o.Annotations {
 		if of, ok := v.(func(key string) any); ok {
@@ -167,6 +187,7 @@ func (o *Options) annotations(key string) (wire.Opaque, error) {
 		}
 		values[name] = v
 	}
+
 	a, err := task.EncodeValue(values)
 	if err != nil {
 		return a, fmt.Errorf("gdask: annotations of %s: %w", key, err)

@@ -64,23 +64,29 @@ func TestFunctionsRunUnderAClassOfOthers(t *testing.T) {
 		WorkerClass: "strict",
 		Plugins:     plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
 	})
+
 	squares := make([]*gdask.Future[int], 100)
 	for i := range squares {
 		squares[i] = inc.Submit(c, inc.Submit(c, i)) // depends on another task's result
 	}
+
 	got, err := gdask.Gather(ctx, squares)
 	must(t, err)
+
 	for i, n := range got {
 		if n != i+2 {
 			t.Fatalf("result %d is %d, want %d", i, n, i+2)
 		}
 	}
+
 	err = inc.With(gdask.Options{Key: "forbidden"}).Submit(c, 1).Exception(ctx)
 	if err == nil || !strings.Contains(err.Error(), "the class forbids this task") {
 		t.Errorf("error %v, want that of the class", err)
 	}
+
 	pids, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 	must(t, err)
+
 	for _, w := range c.Cluster().(*cluster.LocalCluster).Workers() {
 		if pid, ok := pids[w.Address]; !ok || pid == w.Pid || pid == os.Getpid() {
 			t.Errorf("Run's function ran in process %d, not in a program host of worker %d", pid, w.Pid)
@@ -96,6 +102,7 @@ func TestFunctionsGetWhatTheirWorkerClassHasForThem(t *testing.T) {
 		WorkerClass: "strict",
 		Plugins:     plugins.Settings{Classes: map[string]plugins.ClassSettings{"strict": {Command: copyOfThisProgram(t, strictPlugin)}}},
 	})
+
 	futures := make([]*gdask.Future[[]string], 100) // chains of two tasks
 	var keys []string
 	for i := range futures {
@@ -106,8 +113,10 @@ func TestFunctionsGetWhatTheirWorkerClassHasForThem(t *testing.T) {
 		futures[i] = assigned.Submit(c, before)
 		keys = append(keys, futures[i].Key())
 	}
+
 	got, err := gdask.Gather(ctx, futures)
 	must(t, err)
+
 	for i, names := range got {
 		if want := keys[i-i%2 : i+1]; !slices.Equal(names, want) {
 			t.Errorf("task %d got %v, want %v", i, names, want)
@@ -122,6 +131,7 @@ func TestFunctionsOfARebuiltProgram(t *testing.T) {
 	old, changed := ownPid.Submit(c), rebuilt.Submit(c)
 	pids, err := gdask.Gather(ctx, []*gdask.Future[int]{old, changed})
 	must(t, err)
+
 	var workers []int
 	for _, w := range c.Cluster().(*cluster.LocalCluster).Workers() {
 		workers = append(workers, w.Pid)
@@ -132,6 +142,7 @@ func TestFunctionsOfARebuiltProgram(t *testing.T) {
 	if old.Key() == changed.Key() {
 		t.Errorf("both are task %s", old.Key())
 	}
+
 	// A subprocess that inherited this environment variable would close one of its own files.
 	variable, err := gdask.FuncOf[string](gdask.ProgramFile(copyOfThisProgram(t, "rebuilt")), "getenv").Submit(c, process.ExecFDEnv).Result(ctx)
 	if err != nil || variable != "" {

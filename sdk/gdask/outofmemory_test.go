@@ -21,10 +21,12 @@ var holdMemory = gdask.Func[int]("holdmemory", func(ctx context.Context, id, meb
 	if err := pause.Sleep(ctx, 500*time.Millisecond); err != nil {
 		return 0, err
 	}
+
 	memory, err := syscall.Mmap(-1, 0, mebibytes<<20, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 	if err != nil {
 		return 0, err
 	}
+
 	for i := 0; i < len(memory); i += os.Getpagesize() {
 		memory[i] = 1
 	}

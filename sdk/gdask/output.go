@@ -58,6 +58,7 @@ func Warn(ctx context.Context, args ...any) error {
 type printing struct {
 	client *client.Client
 	ctx    context.Context // never cancelled
+
 	// stderr receives output that functions print directly, as with package fmt. It is
 	// nil if the cluster already shows that output in this process.
 	stderr   io.Writer
@@ -71,6 +72,7 @@ type printing struct {
 // startPrinting prints the output of Print and Warn calls in tasks until the client is closed.
 func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) error {
 	c.printing = &printing{client: c.client, ctx: context.WithoutCancel(ctx)}
+
 	// In a worker process, printing other tasks' output would turn it into this task's
 	// output and create a feedback loop.
 	inWorker := worker.IsProgramHost() || os.Getenv(pluginhandshake.CookieEnv) != ""
@@ -81,10 +83,12 @@ func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) er
 	default:
 		c.printing.stderr = stderr
 	}
+
 	for topic, w := range map[string]io.Writer{topicPrint: stdout, topicWarn: stderr} {
 		err := c.printing.show(topic, func(e client.TopicEvent) (io.Writer, string) {
 			forStderr, text := formatPrinted(e)
 			text = string(safetext.AppendPrinted(nil, "", text))
+
 			switch {
 			case c.printing.isShown(e):
 				return io.Discard, ""
@@ -97,6 +101,7 @@ func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) er
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -104,22 +109,27 @@ func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) er
 func (p *printing) show(topic string, format func(client.TopicEvent) (to io.Writer, text string)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	s, err := p.client.Subscribe(topic)
 	if err != nil {
 		return err
 	}
+
 	p.wg.Go(func() {
 		for {
 			e, err := s.Next(p.ctx)
 			if err != nil {
 				return
 			}
+
 			to, text := format(e)
+
 			p.writing.Lock()
 			_, _ = io.WriteString(stdstreams.Original(to), text) // like fmt.Print, there is nowhere to report an error
 			p.writing.Unlock()
 		}
 	})
+
 	return nil
 }
 
@@ -129,6 +139,7 @@ func (p *printing) showOutput(program string) {
 	if p == nil || p.stderr == nil || program == "" {
 		return
 	}
+
 	if _, known := p.programs.LoadOrStore(program, true); !known {
 		_ = p.show(wire.OutputTopic(program), func(e client.TopicEvent) (io.Writer, string) { // fails if the client is closed
 			return p.stderr, formatOutput(e)
@@ -149,6 +160,7 @@ func (p *printing) wait() {
 	if p == nil {
 		return
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.wg.Wait()
@@ -160,6 +172,7 @@ func formatOutput(e client.TopicEvent) string {
 	if err != nil {
 		return fmt.Sprintf("(invalid worker output: %v)\n", err)
 	}
+
 	m, _ := v.(map[string]any)
 	lines, _ := m["lines"].([]any)
 	prefix := fmt.Sprintf("worker %v: ", m["worker"])
@@ -176,10 +189,12 @@ func formatPrinted(e client.TopicEvent) (forStderr bool, text string) {
 	if err != nil {
 		return false, fmt.Sprintf("(%s: %v)\n", e.Topic, err)
 	}
+
 	m, ok := v.(map[string]any)
 	if !ok {
 		return false, fmt.Sprintln(v)
 	}
+
 	if message, ok := m["message"].([]byte); ok {
 		warning := pickle.Inspect(message)
 		if warning.Class != "" || warning.Text == "" {
@@ -187,6 +202,7 @@ func formatPrinted(e client.TopicEvent) (forStderr bool, text string) {
 		}
 		return false, "warning: " + warning.Text + "\n"
 	}
+
 	args, _ := m["args"].([]any)
 	words := make([]string, len(args))
 	for i := range args {
@@ -286,6 +302,7 @@ func (a Admin) ForwardLogging(ctx context.Context, to hclog.Logger) (stop func(c
 	if err != nil {
 		return nil, err
 	}
+
 	plugin := pickle.Call("distributed.diagnostics.plugin", "ForwardLoggingPlugin",
 		pickle.None, pickle.Int(pythonLevels[to.GetLevel()]), pickle.Text(logTopic))
 	_, err = a.c.client.Call(ctx, "register_worker_plugin", "plugin", wire.BytesOpaque(plugin.Bytes()),
@@ -294,6 +311,7 @@ func (a Admin) ForwardLogging(ctx context.Context, to hclog.Logger) (stop func(c
 		s.Close()
 		return nil, fmt.Errorf("gdask: forward logs: %w", err)
 	}
+
 	var reader sync.WaitGroup
 	untilClosed := context.WithoutCancel(ctx)
 	reader.Go(func() {
@@ -305,6 +323,7 @@ func (a Admin) ForwardLogging(ctx context.Context, to hclog.Logger) (stop func(c
 			forwardRecord(to, e)
 		}
 	})
+
 	return func(ctx context.Context) (err error) {
 		s.Close()
 		reader.Wait()
@@ -323,6 +342,7 @@ func forwardRecord(to hclog.Logger, e client.TopicEvent) {
 		to.Warn("failed to decode worker log record", "topic", e.Topic, "error", err)
 		return
 	}
+
 	number, _ := record["levelno"].(int)
 	level := hclog.Trace
 	for l, n := range pythonLevels {
@@ -330,6 +350,7 @@ func forwardRecord(to hclog.Logger, e client.TopicEvent) {
 			level = l
 		}
 	}
+
 	args := []any{"logger", stringOr(record["name"], "")}
 	if w := stringOr(record["worker"], ""); w != "" {
 		args = append(args, "worker", w)

@@ -26,6 +26,7 @@ func TestWhatClientsPrintIsNotForwarded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stream := in
 	w := fakeWorker{events: make(chan any, 10)}
 	f, err := forwardStream(w, &stream, 1)
@@ -38,6 +39,7 @@ func TestWhatClientsPrintIsNotForwarded(t *testing.T) {
 	if _, err := stream.WriteString("of a task\n"); err != nil {
 		t.Fatal(err)
 	}
+
 	if got := (<-w.events).(map[string]any)["args"].([]any)[0]; got != "of a task\n" {
 		t.Errorf("forwarded %q", got)
 	}

@@ -43,6 +43,7 @@ type PluginOptions struct {
 	// Name is the plugin's name. It defaults to the name of the function that creates the
 	// plugin. A plugin replaces any existing plugin with the same name.
 	Name string
+
 	// Idempotent makes registration a no-op if a plugin with the same name exists.
 	Idempotent bool
 }
@@ -70,9 +71,11 @@ func register[P any](ctx context.Context, c *Client, kind string, f *Function[P]
 	if err != nil {
 		return err
 	}
+
 	if o.Name == "" {
 		o.Name = f.name
 	}
+
 	answer, err := c.client.Call(ctx, "register_"+kind+"_plugin",
 		append(fields, "name", o.Name, "idempotent", o.Idempotent)...)
 	if err == nil {
@@ -219,10 +222,12 @@ func (a Admin) UploadFile(ctx context.Context, path string) error {
 	if err != nil {
 		return fmt.Errorf("gdask: upload file: %w", err)
 	}
+
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("gdask: upload file: %w", err)
 	}
+
 	name := filepath.Base(path)
 	return a.RegisterWorkerPlugin(ctx, uploadPlugin, PluginOptions{Name: "upload-file-" + name}, name, data)
 }
@@ -238,6 +243,7 @@ func (f *uploadedFile) Setup(_ context.Context, w hook.Worker) error {
 	if f.name != filepath.Base(f.name) || !filepath.IsLocal(f.name) || f.name == "." {
 		return fmt.Errorf("invalid file name %q: must name a file directly in the worker's directory", f.name)
 	}
+
 	path := filepath.Join(w.LocalDirectory(), f.name)
 	if err := os.WriteFile(path+".new", f.data, 0o600); err != nil {
 		return errors.Join(err, os.RemoveAll(path+".new"))
@@ -245,6 +251,7 @@ func (f *uploadedFile) Setup(_ context.Context, w hook.Worker) error {
 	if err := os.Rename(path+".new", path); err != nil {
 		return errors.Join(err, os.Remove(path+".new"))
 	}
+
 	f.data = nil // free the memory
 	return nil
 }
@@ -264,6 +271,7 @@ func (f *outputForwarder) Setup(ctx context.Context, w hook.Worker) error {
 	if os.Getenv(pluginhandshake.CookieEnv) == "" && !worker.IsProgramHost() {
 		return errors.New("cannot forward output: the worker shares its process with other parts of the program; use worker processes")
 	}
+
 	for i, stream := range []**os.File{&os.Stdout, &os.Stderr} {
 		s, err := forwardStream(w, stream, i+1)
 		if err != nil {
@@ -285,6 +293,7 @@ func forwardStream(w hook.Worker, stream **os.File, number int) (*stdstreams.Red
 	if worker.IsProgramHost() {
 		id, _ = program.Self() // on error, clients may show lines twice
 	}
+
 	return stdstreams.Redirect(stream, func(line string) {
 		_ = w.LogEvent(topicPrint, map[string]any{ // without a scheduler, the line is only printed locally
 			"args":           []any{line},

@@ -26,17 +26,21 @@ func TestUnregisteringANannyPluginUndoesIt(t *testing.T) {
 	c := newClient(t, ctx, oneWorkerProcess())
 	colour := func() (text string) {
 		t.Helper()
+
 		if err := c.WaitForWorkers(ctx, 1); err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := gdask.Run(ctx, c, getenv, gdask.RunOptions{}, name)
 		if err != nil || len(got) != 1 {
 			t.Fatalf("%v, %v", got, err)
 		}
+
 		for _, text = range got {
 		}
 		return text
 	}
+
 	if err := c.Admin().RegisterNannyPlugin(ctx, envPlug, gdask.PluginOptions{Name: "shade"}, name, "grey"); err != nil {
 		t.Fatal(err)
 	}
@@ -52,6 +56,7 @@ func TestUnregisteringANannyPluginUndoesIt(t *testing.T) {
 	if got := colour(); got != "" {
 		t.Errorf("without the plugin it is %q", got)
 	}
+
 	if err := c.Admin().UnregisterNannyPlugin(ctx, "shade"); err == nil || !strings.Contains(err.Error(), `"shade"`) {
 		t.Errorf("unregister twice: %v", err)
 	}
@@ -182,14 +187,17 @@ func TestMapSendsMoreAndMoreCallsTogether(t *testing.T) {
 	if err := c.Admin().RegisterSchedulerPlugin(ctx, recorderPlugin, gdask.PluginOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	numbers := make([]int, 200)
 	for i := range numbers {
 		numbers[i] = i
 	}
+
 	var keys []string
 	for _, f := range inc.Map(c, numbers) {
 		keys = append(keys, f.Key())
 	}
+
 	for _, part := range [][]string{keys[:64], keys[64:192], keys[192:]} {
 		note := fmt.Sprintf("graph of %s: %v", c.ID(), part)
 		testprofile.Eventually(t, fmt.Sprintf("a graph of %d calls", len(part)), func() bool { return w.has(note) })
@@ -211,10 +219,12 @@ func TestSetEnviron(t *testing.T) {
 		if err := c.WaitForWorkers(ctx, 2); err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := gdask.Run(ctx, c, getenv, gdask.RunOptions{}, "GDASK_TEST_STOCK")
 		if err != nil || len(got) != 2 {
 			t.Fatalf("%v, %v", got, err)
 		}
+
 		for address, v := range got {
 			if v != colour {
 				t.Errorf("worker %s has %q, want %q", address, v, colour)
@@ -230,11 +240,13 @@ func TestWhatTasksPrintIsShownWhereTheClusterRuns(t *testing.T) {
 		o := oneWorkerProcess()
 		o.Plugins.Output = &out
 		o.Plugins.HideOutput = hidden
+
 		c, err := gdask.NewClient(ctx, withProfile(o))
 		must(t, err)
 		_, err = printOut.Submit(c, "spoken").Result(ctx)
 		must(t, err)
 		must(t, c.Close())
+
 		want := "worker 0: out spoken\nworker 0: err spoken\n"
 		if hidden {
 			want = ""
@@ -251,9 +263,11 @@ func TestClientsOfAClusterElsewhereShowTheOutputOfTheirTasks(t *testing.T) {
 	var atCluster, atClient, atOther testoutput.Buffer
 	o := clusterKinds["other program"]
 	o.Plugins.Output = &atCluster
+
 	owner := newClient(t, ctx, o)
 	other, err := gdask.NewClient(ctx, owner.SchedulerAddress(), gdask.ClientOptions{Stderr: &atOther, NotDefault: true})
 	must(t, err)
+
 	for _, text := range []string{"spoken", "forwarded"} {
 		c, err := gdask.NewClient(ctx, owner.SchedulerAddress(),
 			gdask.ClientOptions{Stdout: &atClient, Stderr: &atClient, NotDefault: true})
@@ -263,6 +277,7 @@ func TestClientsOfAClusterElsewhereShowTheOutputOfTheirTasks(t *testing.T) {
 		must(t, c.Close())
 		must(t, owner.Admin().ForwardOutput(ctx)) // later lines arrive twice but are shown once
 	}
+
 	must(t, other.Close())
 	t.Setenv(wire.OutputShownEnv, owner.SchedulerAddress()) // as gdask run does
 	c, err := gdask.NewClient(ctx, owner.SchedulerAddress(), gdask.ClientOptions{Stderr: &atOther, NotDefault: true})
@@ -271,6 +286,7 @@ func TestClientsOfAClusterElsewhereShowTheOutputOfTheirTasks(t *testing.T) {
 	must(t, err)
 	must(t, c.Close())
 	must(t, owner.Close())
+
 	for what, got := range map[string]string{"the client": atClient.String(), "the cluster": atCluster.String()} {
 		for _, want := range []string{"out spoken", "err spoken", "out forwarded", "err forwarded"} {
 			if n := strings.Count(got, ": "+want+"\n"); n != 1 || strings.Count(got, want) != 1 {
@@ -278,6 +294,7 @@ func TestClientsOfAClusterElsewhereShowTheOutputOfTheirTasks(t *testing.T) {
 			}
 		}
 	}
+
 	if text := atOther.String(); strings.Contains(text, "spoken") || strings.Contains(text, "said") {
 		t.Errorf("clients show what others or the cluster show:\n%s", text)
 	}
@@ -290,20 +307,24 @@ func TestForwardOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	for range 2 { // the second call is a no-op
 		if err := c.Admin().ForwardOutput(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := printOut.Submit(c, "spoken").Result(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	want := map[string]bool{"out spoken": false, "err spoken": false}
 	for heard := 0; heard < 2; {
 		e, err := s.Next(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text := string(e.Msg.Raw)
 		for line := range want {
 			if strings.Contains(text, line) {
@@ -312,6 +333,7 @@ func TestForwardOutput(t *testing.T) {
 			}
 		}
 	}
+
 	if err := c.Admin().UnregisterWorkerPlugin(ctx, gdask.ForwardOutputPlugin); err != nil {
 		t.Fatal(err)
 	}
@@ -339,6 +361,7 @@ func TestUploadFileReachesPresentAndFutureWorkers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)
@@ -353,12 +376,14 @@ func TestUploadFileReachesPresentAndFutureWorkers(t *testing.T) {
 				}
 				everywhere(t, ctx, c, text, "0", "1")
 			}
+
 			if err := c.Cluster().(*cluster.LocalCluster).Scale(3); err != nil {
 				t.Fatal(err)
 			}
 			if err := c.WaitForWorkers(ctx, 3); err != nil {
 				t.Fatal(err)
 			}
+
 			everywhere(t, ctx, c, "two", "2")
 			if err := c.Admin().UploadFile(ctx, path+"-not"); err == nil || !strings.Contains(err.Error(), "words.txt-not") {
 				t.Error(err)
@@ -369,6 +394,7 @@ func TestUploadFileReachesPresentAndFutureWorkers(t *testing.T) {
 
 func everywhere(t *testing.T, ctx context.Context, c *gdask.Client, text string, workers ...string) {
 	t.Helper()
+
 	for _, w := range workers {
 		got, err := readUpload.With(gdask.Options{Workers: []string{w}, Impure: true}).Submit(c, "words.txt").Result(ctx)
 		if err != nil || got != w+" "+text {

@@ -47,11 +47,13 @@ func testFewerWorkers(t *testing.T, manager string, shrink func(*cluster.LocalCl
 	results := draw.With(gdask.Options{Impure: true}).Map(c, repeat(0, 30))
 	scattered, err := gdask.Scatter(ctx, c, repeat(7<<8, 9), gdask.ScatterOptions{NoHash: true})
 	must(t, err)
+
 	want, err := total.Submit(c, slices.Concat(results, scattered)).Result(ctx)
 	must(t, err)
 	must(t, shrink(lc))
 	testprofile.Eventually(t, "the end of two workers", func() bool { return len(lc.Pools()[0].Workers) == 1 })
 	must(t, lc.Settled(ctx))
+
 	got, err := total.With(gdask.Options{Impure: true}).Submit(c, slices.Concat(results, scattered)).Result(ctx)
 	if err != nil || got != want {
 		t.Errorf("the sum was %d and is %d, %v: something was computed again", want, got, err)
@@ -64,10 +66,12 @@ func TestAKilledJobIsReplaced(t *testing.T) {
 	lc := c.Cluster().(*cluster.LocalCluster)
 	victim := lc.Workers()[0]
 	must(t, syscall.Kill(victim.Pid, syscall.SIGKILL))
+
 	testprofile.Eventually(t, "another worker", func() bool {
 		now := lc.Workers()
 		return len(now) == 2 && now[0].Job != victim.Job && now[0].State == scaling.Running
 	})
+
 	must(t, lc.Settled(ctx))
 	if name := lc.Workers()[0].Name; name != victim.Name {
 		t.Errorf("worker %s has replaced %s", name, victim.Name)
@@ -80,6 +84,7 @@ func TestPoolsDiffer(t *testing.T) {
 		{Name: "cpu", Workers: 2, WorkerClass: worker.Threadpool},
 		{Name: "gpu", Workers: 1, Manager: "subprocess", Resources: map[string]float64{"GPU": 1}},
 	}})
+
 	lc := c.Cluster().(*cluster.LocalCluster)
 	var names []string
 	for _, w := range lc.Workers() {
@@ -88,6 +93,7 @@ func TestPoolsDiffer(t *testing.T) {
 	if got := strings.Join(names, " "); got != "cpu-0 cpu-1 gpu-0" {
 		t.Errorf("workers %s", got)
 	}
+
 	gpu := lc.Workers()[2].Pid
 	onGPU := pid.With(gdask.Options{Resources: map[string]float64{"GPU": 1}, Impure: true})
 	for _, f := range onGPU.Map(c, repeat(0, 4)) {
@@ -95,9 +101,11 @@ func TestPoolsDiffer(t *testing.T) {
 			t.Errorf("a task for a GPU ran in process %d, %v", got, err)
 		}
 	}
+
 	must(t, lc.ScaleTo("gpu", scaling.Target{Workers: 2}))
 	must(t, lc.ScaleTo("cpu", scaling.Target{Cores: 1}))
 	must(t, lc.Settled(ctx))
+
 	pools := lc.Pools()
 	if len(pools[0].Workers) != 1 || len(pools[1].Workers) != 2 || pools[0].MemoryLimit != pools[1].MemoryLimit {
 		t.Errorf("%+v", pools)
@@ -123,6 +131,7 @@ func TestClustersAndSchedulersAgreeAboutRetiredWorkers(t *testing.T) {
 				t.Fatalf("%+v, %v", report, err)
 			}
 			must(t, lc.Settled(ctx))
+
 			threads, err := c.Admin().NThreads(ctx)
 			if p := lc.Pools()[0]; err != nil || len(threads) != 1 || p.Target != 1 || len(p.Workers) != 1 ||
 				p.Workers[0].Name != "1" {
@@ -139,6 +148,7 @@ func TestLogsOfWorkers(t *testing.T) {
 		c := newClient(t, ctx, o)
 		_, err := printOut.Submit(c, "a line").Result(ctx)
 		must(t, err)
+
 		testprofile.Eventually(t, "the line in the log of "+manager, func() bool {
 			lines, err := c.Admin().JobLogs(ctx, "0", 10)
 			return err == nil && slices.ContainsFunc(lines, func(l string) bool { return strings.Contains(l, "out a line") })

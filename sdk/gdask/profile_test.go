@@ -27,6 +27,7 @@ func TestProfileNamesTheFunctionsOfTasks(t *testing.T) {
 	c := newClient(t, ctx, oneWorkerProcess())
 	f := works.Submit(c)
 	defer f.Cancel()
+
 	isWorksHere := func(f gdask.ProfiledFunction) bool { return f.Name == "worksHere" && f.Total > 0 }
 	testprofile.Eventually(t, "a sample of the task", func() bool {
 		p, err := c.Admin().Profile(ctx, gdask.ProfileOptions{Task: "works", Start: time.Now().Add(-time.Minute)})
@@ -37,6 +38,7 @@ func TestProfileNamesTheFunctionsOfTasks(t *testing.T) {
 		}
 		return slices.ContainsFunc(p.Functions, isWorksHere)
 	})
+
 	for name, o := range map[string]gdask.ProfileOptions{
 		"another task": {Task: "inc"},
 		"a later time": {Start: time.Now().Add(time.Hour)},
@@ -62,11 +64,13 @@ func TestProfileHasMethodsOfActors(t *testing.T) {
 	must(t, err)
 	calling, cancel := context.WithCancel(ctx)
 	call := gdask.Call[int](calling, a, "Work")
+
 	testprofile.Eventually(t, "a sample of the method", func() bool {
 		p, err := c.Admin().Profile(ctx, gdask.ProfileOptions{Task: "busy"})
 		must(t, err)
 		return slices.ContainsFunc(p.Functions, func(f gdask.ProfiledFunction) bool { return f.Name == "worksHere" })
 	})
+
 	cancel()
 	if _, err := call.Result(ctx); err == nil {
 		t.Error("the call was not cancelled")

@@ -72,12 +72,14 @@ func commonProgram(tasks []wire.TaskDef) string {
 	if len(tasks) == 0 {
 		return ""
 	}
+
 	common := tasks[0].Program
 	for i := range tasks {
 		if tasks[i].Program != common {
 			return ""
 		}
 	}
+
 	for i := range tasks {
 		tasks[i].Program = ""
 	}
@@ -89,11 +91,13 @@ type PythonOptions struct {
 	// Files is the file system to read the program from, such as an embed.FS. It defaults
 	// to the current directory.
 	Files fs.FS
+
 	// Include lists other paths in Files that the program needs: imported modules, data
 	// files, and directories, which are included recursively. Workers receive the program
 	// as a single file, so it must read data with a call such as
 	// pkgutil.get_data(__name__, "rates.csv").
 	Include []string
+
 	// Interpreter is the path of the Python interpreter on the workers. It defaults to
 	// the worker's GDASK_PYTHON environment variable, or to python3 on the worker's PATH.
 	Interpreter string
@@ -148,14 +152,17 @@ func (o *PythonOptions) executable(file string) ([]byte, error) {
 	if from == nil {
 		from = os.DirFS(".")
 	}
+
 	name, isPython := strings.CutSuffix(path.Base(file), ".py")
 	if !isPython {
 		return nil, fmt.Errorf("file name must end in .py")
 	}
+
 	text, err := fs.ReadFile(from, file)
 	if err != nil {
 		return nil, err
 	}
+
 	files := map[string][]byte{name + ".py": text}
 	for _, root := range o.Include {
 		err := fs.WalkDir(from, root, func(at string, d fs.DirEntry, err error) error {
@@ -169,6 +176,7 @@ func (o *PythonOptions) executable(file string) ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	return gdaskprogram.Executable(o.Interpreter, name, files)
 }
 
@@ -191,6 +199,7 @@ func (a Admin) Programs(ctx context.Context) ([]ProgramInfo, error) {
 	if err := a.c.callForBody(ctx, &answer, "programs"); err != nil {
 		return nil, err
 	}
+
 	list := make([]ProgramInfo, len(answer.Programs))
 	for i := range list {
 		list[i] = newProgramInfo(&answer.Programs[i])

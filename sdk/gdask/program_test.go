@@ -17,16 +17,19 @@ import (
 // programsOf returns the program of every task known to the scheduler, by task key.
 func programsOf(t *testing.T, ctx context.Context, c *gdask.Client) map[string]string {
 	t.Helper()
+
 	file, err := c.Admin().DumpClusterState(ctx, filepath.Join(t.TempDir(), "dump.json"), gdask.DumpOptions{})
 	must(t, err)
 	text, err := os.ReadFile(file)
 	must(t, err)
+
 	var dump struct {
 		Scheduler struct {
 			Tasks map[string]struct{ Program string }
 		}
 	}
 	must(t, json.Unmarshal(text, &dump))
+
 	programs := map[string]string{}
 	for k, task := range dump.Scheduler.Tasks {
 		programs[k] = task.Program
@@ -42,12 +45,14 @@ func TestTasksNameTheirProgram(t *testing.T) {
 	c := newClient(t, ctx, clusterKinds["threads"])
 	futures := append(inc.Map(c, []int{1, 2}), inc.Submit(c, 3))
 	futures = append(futures, gdask.Persist(c, inc.Delay(inc.Delay(4)))...)
+
 	g := gdask.NewGraph()
 	g.Set("in a graph", inc.Delay(5))
 	inGraph, err := g.Persist(c, "in a graph")
 	must(t, err)
 	must(t, gdask.Wait(ctx, futures...))
 	must(t, gdask.Wait(ctx, inGraph...))
+
 	programs := programsOf(t, ctx, c)
 	for k, p := range programs {
 		if p != id {
@@ -57,6 +62,7 @@ func TestTasksNameTheirProgram(t *testing.T) {
 	if len(programs) < 5 {
 		t.Errorf("the scheduler knows %v, want at least 5 tasks", programs)
 	}
+
 	gdask.Release(futures...)
 	gdask.Release(inGraph...)
 }
@@ -81,6 +87,7 @@ func TestFunctionsOfTheWorkersOwnClass(t *testing.T) {
 			if p := programsOf(t, ctx, c)[one.Key()]; p != "" {
 				t.Errorf("the task names program %s", p)
 			}
+
 			all, err := gdask.Gather(ctx, incByName.Map(c, []float64{1, 2}))
 			if err != nil || !slices.Equal(all, []int{2, 3}) {
 				t.Errorf("got %v, %v, want [2 3]", all, err)
@@ -88,6 +95,7 @@ func TestFunctionsOfTheWorkersOwnClass(t *testing.T) {
 			if _, err := one.Recreate(ctx); err == nil || !strings.Contains(err.Error(), "another program") {
 				t.Errorf("recreated here: %v", err)
 			}
+
 			for _, c := range []struct {
 				f    interface{ Exception(context.Context) error }
 				want string
@@ -100,6 +108,7 @@ func TestFunctionsOfTheWorkersOwnClass(t *testing.T) {
 					t.Errorf("error %v, want %q in it", err, c.want)
 				}
 			}
+
 			if text, err := textByName.Submit(c, 1).Result(ctx); err == nil {
 				t.Errorf("an int is decoded as the string %q", text)
 			}

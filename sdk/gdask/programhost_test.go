@@ -17,6 +17,7 @@ var (
 		if address != "" {
 			target = append(target, address)
 		}
+
 		c, err := gdask.NewClient(ctx, target...)
 		if err != nil {
 			return false, err
@@ -36,8 +37,10 @@ func TestFunctionsInAProgramHostStartNoClusters(t *testing.T) {
 	if ok, err := makeClient.Submit(c, c.SchedulerAddress()).Result(ctx); !ok || err != nil {
 		t.Errorf("with an address: %v, %v", ok, err)
 	}
+
 	vars, err := environment.Submit(c).Result(ctx)
 	must(t, err)
+
 	for _, v := range vars {
 		if strings.HasPrefix(v, programhost.SocketEnv) || strings.HasPrefix(v, programhost.TokenEnv) {
 			t.Errorf("a function sees %s", v)

@@ -19,18 +19,23 @@ func TestPythonProgramsHaveTheFilesThatTheyNeed(t *testing.T) {
 		"data.csv":            {Data: []byte("mark 3")},
 		"secret":              {Data: []byte("mark 4")},
 	}
+
 	id, err := gdask.PythonProgram("py/stats.py", gdask.PythonOptions{Files: files, Include: []string{"helpers", "data.csv"}}).ID()
 	must(t, err)
 	sources, err := program.Sources(id)
+
 	must(t, err)
 	if len(sources) != 1 || sources[0].OS != "" || sources[0].Name != "stats.py" {
 		t.Fatalf("clients can send %+v", sources)
 	}
+
 	content, err := sources[0].Open()
 	must(t, err)
 	defer content.Close()
+
 	data, err := io.ReadAll(content)
 	must(t, err)
+
 	for text, want := range map[string]bool{
 		"import helpers": true,
 		"mark 1":         true,

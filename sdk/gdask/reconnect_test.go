@@ -33,33 +33,40 @@ func TestClientResumesAfterALostConnection(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["threads"]
 	o.Scheduler.Listen = []string{"tcp://127.0.0.1:0"}
+
 	lc, err := cluster.Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = lc.Close() }()
+
 	p := newLossProxy(t, lc.SchedulerAddress())
 	c, err := gdask.NewClient(ctx, p.address(), gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	runs.Clear()
+
 	const n, rounds = 300, 6
 	var fs []*gdask.Future[int]
 	for round := range rounds {
 		if round == rounds/2 {
 			p.dropRequests() // nothing reaches the scheduler from now on
 		}
+
 		xs := make([]int, n)
 		for i := range xs {
 			xs[i] = round*n + i
 		}
 		fs = append(fs, countRun.Map(c, xs)...)
 	}
+
 	p.cut()
 	got, err := gdask.Gather(ctx, fs)
 	checkSequence(t, got, err)
+
 	for x := range n * rounds {
 		if k, ok := runs.Load(x); !ok || k.(*atomic.Int32).Load() != 1 {
 			t.Fatalf("task %d did not run exactly once", x)
@@ -73,29 +80,35 @@ func TestFuturesFailWhenTheClientCannotReconnect(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stderr := os.Stderr
 	os.Stderr = said
 	defer func() {
 		os.Stderr = stderr
 		_ = said.Close()
 	}()
+
 	o := clusterKinds["threads"]
 	o.Scheduler.Listen = []string{"tcp://127.0.0.1:0"}
+
 	lc, err := cluster.Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = lc.Close() }()
+
 	p := newLossProxy(t, lc.SchedulerAddress())
 	c, err := gdask.NewClient(ctx, p.address(), gdask.ClientOptions{NotDefault: true, ReconnectTimeout: 100 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	p.dropRequests()
 	f := inc.Submit(c, 1)
 	_ = p.l.Close()
 	p.cut()
+
 	var ce *gdask.ConnectionError
 	if _, err := f.Result(ctx); !errors.As(err, &ce) {
 		t.Errorf("it ends with %v", err)
@@ -116,17 +129,20 @@ func TestWorkerRejoinsWithItsResults(t *testing.T) {
 	c := newClient(t, ctx, o)
 	p := newLossProxy(t, c.SchedulerAddress())
 	startWorker(t, ctx, plugins.Settings{}, worker.StartOptions{Scheduler: p.address(), Name: "far"})
+
 	fs := nonce.With(gdask.Options{Impure: true}).Map(c, repeat(0, 20))
 	first, err := gdask.Gather(ctx, fs)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for range 3 {
 		p.cut()
 		if _, err := inc.With(gdask.Options{Impure: true}).Submit(c, 1).Result(ctx); err != nil { // wait for the worker to rejoin
 			t.Fatal(err)
 		}
 	}
+
 	second, err := gdask.Gather(ctx, fs)
 	if err != nil || !slices.Equal(first, second) {
 		t.Errorf("results were computed again: %v", err)
@@ -146,10 +162,12 @@ type lossProxy struct {
 
 func newLossProxy(t *testing.T, scheduler string) *lossProxy {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := &lossProxy{l: l, target: strings.TrimPrefix(scheduler, "tcp://")}
 	p.wg.Go(p.accept)
 	t.Cleanup(func() {
@@ -168,14 +186,17 @@ func (p *lossProxy) accept() {
 		if err != nil {
 			return
 		}
+
 		out, err := net.Dial("tcp", p.target)
 		if err != nil {
 			_ = in.Close()
 			continue
 		}
+
 		p.mu.Lock()
 		p.conns = append(p.conns, in, out)
 		p.mu.Unlock()
+
 		p.wg.Go(func() { p.forward(out, in, true) })
 		p.wg.Go(func() { p.forward(in, out, false) })
 	}
@@ -186,18 +207,22 @@ func (p *lossProxy) forward(to, from net.Conn, toScheduler bool) {
 	buf := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(buf)
+
 		p.mu.Lock()
 		lost := toScheduler && p.drop
 		p.mu.Unlock()
+
 		if n > 0 && !lost {
 			if _, err := to.Write(buf[:n]); err != nil {
 				break
 			}
 		}
+
 		if err != nil {
 			break
 		}
 	}
+
 	_, _ = to.Close(), from.Close()
 }
 
@@ -212,6 +237,7 @@ func (p *lossProxy) dropRequests() {
 func (p *lossProxy) cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, c := range p.conns { // close first, so that data still in flight is dropped
 		_ = c.Close()
 	}

@@ -17,6 +17,7 @@ func (f *Future[R]) Recreate(ctx context.Context) (R, error) {
 	if err != nil || v == nil {
 		return zero, err
 	}
+
 	r, ok := v.(R)
 	if !ok {
 		return zero, fmt.Errorf("gdask: task %s returned a %T when run locally, want %s",
@@ -35,6 +36,7 @@ func (f *Future[R]) RecreateError(ctx context.Context) (key string, err error) {
 	if err := f.untyped().SubmitError(); err != nil {
 		return "", fmt.Errorf("gdask: %s failed before it was submitted: %w", f.Key(), err)
 	}
+
 	answer, err := f.c.client.Call(ctx, "get_error_cause", "keys", []wire.Key{f.TaskKey()})
 	if err != nil {
 		return "", err
@@ -42,10 +44,12 @@ func (f *Future[R]) RecreateError(ctx context.Context) (key string, err error) {
 	if answer.IsNil() {
 		return "", fmt.Errorf("gdask: the scheduler has no record of %s failing; it may have been released", f.Key())
 	}
+
 	k, _, err := wire.ParseKey(answer.Raw)
 	if err != nil {
 		return "", fmt.Errorf("gdask: find the task that caused %s to fail: %w", f.Key(), err)
 	}
+
 	_, err = f.c.recreate(ctx, k)
 	return k.String(), err
 }
@@ -56,10 +60,12 @@ func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	spec, err := c.client.Pool().CallRaw(ctx, c.client.Address(), m)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: fetch definition of task %s: %w", k, err)
 	}
+
 	call, err := task.DecodeCall(spec)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: task %s is not a Go function call: %w", k, err)
@@ -68,14 +74,17 @@ func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
 		return nil, fmt.Errorf("gdask: task %s calls %q, which belongs to another program and cannot run in this process",
 			k, call.Name)
 	}
+
 	f, err := functions.Resolve(call)
 	if err != nil {
 		return nil, err
 	}
+
 	inputs, err := c.inputs(ctx, call)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: fetch inputs of %s: %w", k, err)
 	}
+
 	args, err := f.Bind(call, func(k wire.Key, t reflect.Type) (any, error) { return task.DecodeValue(inputs[k], t) })
 	if err != nil {
 		return nil, err
@@ -90,6 +99,7 @@ func (c *Client) inputs(ctx context.Context, call *task.Call) (map[wire.Key]wire
 	if err != nil {
 		return nil, err
 	}
+
 	values := make(map[wire.Key]wire.Opaque, len(out))
 	for i := range out {
 		values[keys[i]] = out[i].Value

@@ -14,9 +14,11 @@ import (
 type ReplicateOptions struct {
 	// N is the number of replicas. Zero means one on every worker.
 	N int
+
 	// Workers lists the addresses, names or hosts of the eligible workers. If nil, all
 	// workers are eligible.
 	Workers []string
+
 	// BranchingFactor is the number of replicas that are copied concurrently from each
 	// existing one. Zero means 2.
 	BranchingFactor int
@@ -30,6 +32,7 @@ func (a Admin) Replicate(ctx context.Context, o ReplicateOptions, fs ...AnyFutur
 	if err != nil {
 		return err
 	}
+
 	return a.c.client.Replicate(ctx, keys, client.Replication{
 		N:               o.N,
 		Workers:         o.Workers,
@@ -53,6 +56,7 @@ func (a Admin) Rebalance(ctx context.Context, o RebalanceOptions, fs ...AnyFutur
 	if len(fs) == 0 {
 		return a.c.client.Rebalance(ctx, nil, o.Workers)
 	}
+
 	keys, err := a.c.waitForKeys(ctx, fs)
 	if err != nil {
 		return err
@@ -68,6 +72,7 @@ func (c *Client) waitForKeys(ctx context.Context, fs []AnyFuture) ([]wire.Key, e
 	if err := Wait(ctx, fs...); err != nil {
 		return nil, err
 	}
+
 	for _, f := range fs {
 		if err := c.checkFuture(f.untyped()); err != nil {
 			return nil, err
@@ -116,6 +121,7 @@ func (a Admin) WhoHas(ctx context.Context, fs ...AnyFuture) (map[string][]string
 	if err != nil {
 		return nil, err
 	}
+
 	m := make(map[string][]string, len(holders))
 	for _, h := range holders {
 		m[h.Key.String()] = h.Addresses

@@ -17,6 +17,7 @@ import (
 
 func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
 	testprofile.EnablePolicies(t)
+
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)
@@ -25,15 +26,18 @@ func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			one := inc.Submit(c, 40)
 			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{N: 2}, one); err != nil {
 				t.Fatal(err)
 			}
+
 			for range 2 {
 				if err := c.Admin().MemoryManager().RunOnce(ctx); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			for _, f := range []gdask.AnyFuture{everywhere[0], everywhere[1], one} {
 				if n := countCopies(t, ctx, c, f); n != 2 {
 					t.Errorf("%s has %d copies, want 2", f.Key(), n)
@@ -50,6 +54,7 @@ func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
 				!strings.Contains(err.Error(), "invalid n -1") {
 				t.Errorf("less than no copies: %v", err)
 			}
+
 			if err := c.Admin().Replicate(ctx, gdask.ReplicateOptions{Workers: []string{"nobody"}}, one); err == nil || !strings.Contains(err.Error(), "nobody") {
 				t.Errorf("replicate to an unknown worker: %v", err)
 			}
@@ -60,6 +65,7 @@ func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
 func TestMemoryManagerIsControlled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		testprofile.EnablePolicies(t)
+
 		ctx := testContext(t, 30*time.Second)
 		c := newClient(t, ctx, clusterKinds["threads"])
 		m := c.Admin().MemoryManager()
@@ -84,18 +90,22 @@ func TestInspection(t *testing.T) {
 	if _, err := f.Result(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	threads, err := c.Admin().NThreads(ctx)
 	if err != nil || len(threads) != 2 {
 		t.Fatalf("threads %v, %v", threads, err)
 	}
+
 	held, err := c.Admin().HasWhat(ctx)
 	if err != nil || len(held) != 2 {
 		t.Fatalf("held %v, %v", held, err)
 	}
+
 	for address, keys := range held {
 		if threads[address] != 1 {
 			t.Errorf("threads %v", threads)
 		}
+
 		one, err := c.Admin().HasWhat(ctx, address)
 		if err != nil || len(one) != 1 || len(one[address]) != len(keys) {
 			t.Errorf("held by %s: %v, %v", address, one, err)
@@ -104,10 +114,12 @@ func TestInspection(t *testing.T) {
 			t.Errorf("held %v, want %s", keys, f.Key())
 		}
 	}
+
 	sizes, err := c.Admin().NBytes(ctx, f)
 	if err != nil || sizes[f.Key()] <= 0 {
 		t.Errorf("sizes %v, %v", sizes, err)
 	}
+
 	sums, err := c.Admin().NBytesByPrefix(ctx)
 	if err != nil || sums["inc"] != sizes[f.Key()] {
 		t.Errorf("sums %v, %v; sizes %v", sums, err, sizes)
@@ -126,29 +138,35 @@ func TestRebalance(t *testing.T) {
 	machine := state.DefaultConfig()
 	machine.Rebalance = state.RebalanceConfig{Measure: "managed", RecipientMax: 1}
 	o.Scheduler.State = &machine
+
 	c := newClient(t, ctx, o)
 	threads, err := c.Admin().NThreads(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all []gdask.AnyFuture
 	for address := range threads {
 		fs, err := gdask.Scatter(ctx, c, make([][]byte, 10), gdask.ScatterOptions{Workers: []string{address}, NoHash: true})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, f := range fs {
 			all = append(all, f)
 		}
 		break
 	}
+
 	if err := c.Admin().Rebalance(ctx, gdask.RebalanceOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	held, err := c.Admin().HasWhat(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for address, keys := range held {
 		if len(keys) != 5 {
 			t.Errorf("%s holds %d, want 5", address, len(keys))
@@ -157,6 +175,7 @@ func TestRebalance(t *testing.T) {
 	if err := c.Admin().Rebalance(ctx, gdask.RebalanceOptions{}, all...); err != nil {
 		t.Error(err)
 	}
+
 	var missing *gdask.CopiesError
 	if err := gdask.RebalanceKeys(ctx, c, wire.StrKey("nothing"), all[0].TaskKey()); !errors.As(err, &missing) ||
 		len(missing.Keys) != 1 {
@@ -172,6 +191,7 @@ func TestRetiringWorkersKeepsResults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)
@@ -181,18 +201,22 @@ func TestRetiringWorkersKeepsResults(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			sent, err := gdask.Scatter(ctx, c, []int{1, 2, 3, 4}, gdask.ScatterOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			report, err := c.Admin().RetireWorkers(ctx, gdask.RetireOptions{N: 1, Close: true})
 			if err != nil || len(report.Retired) != 1 || len(report.Kept) != 0 {
 				t.Fatalf("report %+v, %v", report, err)
 			}
+
 			after, err := gdask.Gather(ctx, made)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for i := range before {
 				if before[i] != after[i] {
 					t.Errorf("result %d was made again", i)
@@ -201,10 +225,12 @@ func TestRetiringWorkersKeepsResults(t *testing.T) {
 			if got, err := gdask.Gather(ctx, sent); err != nil || len(got) != 4 {
 				t.Errorf("scattered %v, %v", got, err)
 			}
+
 			threads, err := c.Admin().NThreads(ctx)
 			if err != nil || len(threads) != 1 {
 				t.Fatalf("threads %v, %v", threads, err)
 			}
+
 			report, err = c.Admin().RetireWorkers(ctx, gdask.RetireOptions{N: 1})
 			if err != nil || len(report.Retired) != 0 || len(report.Kept) != 1 {
 				t.Errorf("the last worker holds everything: %+v, %v", report, err)
@@ -225,10 +251,12 @@ func TestScalingDownKeepsScatteredData(t *testing.T) {
 	o.Workers = 3
 	c := newClient(t, ctx, o)
 	lc := c.Cluster().(*cluster.LocalCluster)
+
 	sent, err := gdask.Scatter(ctx, c, repeat(7, 12), gdask.ScatterOptions{NoHash: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, n := range []int{10, 3, 1} {
 		if err := lc.Scale(n); err != nil {
 			t.Fatal(err)
@@ -240,6 +268,7 @@ func TestScalingDownKeepsScatteredData(t *testing.T) {
 			t.Errorf("%d workers, want %d", got, n)
 		}
 	}
+
 	got, err := gdask.Gather(ctx, sent)
 	if err != nil || len(got) != 12 || got[11] != 7 {
 		t.Errorf("scattered data: %v, %v", got, err)

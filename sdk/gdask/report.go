@@ -51,6 +51,7 @@ func (s *TaskStream) Runs(ctx context.Context) ([]TaskRun, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	rows := items(answer.Raw)
 	runs := make([]TaskRun, len(rows))
 	for i, row := range rows {
@@ -66,6 +67,7 @@ func decodeRun(raw []byte) (TaskRun, error) {
 		o, _ := wire.Opaque{Raw: raw}.Field(name)
 		return o.Raw
 	}
+
 	k, _, err := wire.ParseKey(field(raw, "key"))
 	r := TaskRun{
 		Key:    k.String(),
@@ -90,9 +92,11 @@ func (a Admin) PerformanceReport(ctx context.Context, file string, do func(ctx c
 	if _, path, line, ok := runtime.Caller(1); ok {
 		code = callingCode(path, line)
 	}
+
 	if _, err := a.StartTaskStream(ctx); err != nil {
 		return err
 	}
+
 	start := time.Now()
 	failed := do(ctx)
 	page, err := a.PerformancePage(context.WithoutCancel(ctx), start, code)
@@ -126,6 +130,7 @@ func callingCode(path string, line int) string {
 	if err != nil {
 		return code
 	}
+
 	lines := strings.Split(string(source), "\n")
 	if line < 1 || line > len(lines) {
 		return code
@@ -138,8 +143,10 @@ type DumpOptions struct {
 	// Format is "msgpack", "yaml" or "json". If empty, it is inferred from the file
 	// extension and defaults to msgpack.
 	Format string
+
 	// Exclude lists the fields to omit. If nil, "run_spec" is omitted.
 	Exclude []string
+
 	// OnScheduler makes the scheduler write the file, in the directory given by its
 	// dump-directory option.
 	OnScheduler bool
@@ -153,18 +160,22 @@ func (a Admin) DumpClusterState(ctx context.Context, path string, o DumpOptions)
 	if err != nil {
 		return "", fmt.Errorf("gdask: %w", err)
 	}
+
 	exclude := o.Exclude
 	if exclude == nil {
 		exclude = []string{"run_spec"}
 	}
+
 	if o.OnScheduler {
 		_, err := a.c.client.Call(ctx, "dump_cluster_state_to_url", "url", path, "exclude", exclude, "format", format)
 		return name, err
 	}
+
 	state, err := a.c.client.Call(ctx, "get_cluster_state", "exclude", exclude)
 	if err != nil {
 		return "", err
 	}
+
 	dir, err := os.OpenRoot(filepath.Dir(name))
 	if err == nil {
 		err = errors.Join(dump.Create(dir, filepath.Base(name), format, state.Raw), dir.Close())
@@ -172,5 +183,6 @@ func (a Admin) DumpClusterState(ctx context.Context, path string, o DumpOptions)
 	if err != nil {
 		return "", fmt.Errorf("gdask: dump cluster state: %w", err)
 	}
+
 	return name, nil
 }

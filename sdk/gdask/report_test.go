@@ -11,6 +11,7 @@ func TestReportsShowTheProgramThatAskedForThem(t *testing.T) {
 	if got := callingCode(path, 2); got != path+":2" {
 		t.Errorf("without the source the code is %q", got)
 	}
+
 	if err := os.WriteFile(path, []byte("one\ntwo\nthree"), 0o600); err != nil {
 		t.Fatal(err)
 	}

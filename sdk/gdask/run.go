@@ -17,8 +17,10 @@ import (
 type RunOptions struct {
 	// Workers lists worker addresses or names. If nil, the function runs on all workers.
 	Workers []string
+
 	// Nanny runs the function in the workers' nannies instead.
 	Nanny bool
+
 	// NoWait makes Run return as soon as the function has started, without its results.
 	NoWait bool
 }
@@ -66,7 +68,9 @@ func Run[R any](ctx context.Context, c *Client, f *Function[R], o RunOptions, ar
 	if err != nil {
 		return nil, err
 	}
+
 	c.printing.showOutput(f.programID())
+
 	if o.Workers != nil {
 		addresses, err := c.addressesOf(ctx, o.Workers)
 		if err != nil {
@@ -74,10 +78,12 @@ func Run[R any](ctx context.Context, c *Client, f *Function[R], o RunOptions, ar
 		}
 		fields = append(fields, "workers", addresses)
 	}
+
 	answers, err := c.client.CallOnce(ctx, "broadcast", fields...)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: run %q: %w", f.name, err)
 	}
+
 	results := map[string]R{}
 	failed := &RunErrors{map[string]error{}}
 	err = answers.Each(func(address string, answer wire.Opaque) {
@@ -115,6 +121,7 @@ func RunOnScheduler[R any](ctx context.Context, c *Client, f *Function[R], args 
 	if err != nil {
 		return none, err
 	}
+
 	answer, err := c.client.Call(ctx, "run_function", append(fields, "wait", true)...)
 	if err != nil {
 		return none, fmt.Errorf("gdask: run %q on the scheduler: %w", f.name, err)
@@ -136,6 +143,7 @@ func runError(address string, answer wire.Opaque) error {
 	if status, _ := answer.Field("status"); status.Text() == "OK" {
 		return nil
 	}
+
 	text, _ := answer.Field("exception_text")
 	stack, _ := answer.Field("traceback_text")
 	return &RunError{
@@ -152,6 +160,7 @@ func (f *Function[R]) encodeCall(field string, args []any) ([]any, error) {
 	if f.err != nil {
 		return nil, f.err
 	}
+
 	call, err := f.fn.NewCall(args...)
 	if err != nil {
 		return nil, err
@@ -160,10 +169,12 @@ func (f *Function[R]) encodeCall(field string, args []any) ([]any, error) {
 		return nil, fmt.Errorf("gdask: function %q cannot take futures here because it does not run as a task; gather them "+
 			"and pass their values", f.name)
 	}
+
 	packed, err := call.Pack()
 	if err != nil {
 		return nil, err
 	}
+
 	fields := []any{field, packed}
 	program, err := f.program.ID()
 	if program != "" {

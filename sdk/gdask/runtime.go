@@ -67,14 +67,17 @@ func (r *TaskRuntime[R]) Submit(c *Client, spec any, options ...Options) *Future
 		return s.refused(fmt.Errorf("gdask: single call to %q has %d Keys, but Keys is only for Map; use Key instead",
 			r.name, len(s.options.Keys)))
 	}
+
 	var key wire.Key
 	if s.options.Key != "" {
 		key = wire.StrKey(s.options.Key)
 	}
+
 	def, err := s.taskDef(spec, key)
 	if err != nil {
 		return s.refused(err)
 	}
+
 	defer runtime.KeepAlive(spec)
 	return newRuntimeFutures[R](c, c.submitGraph(client.Graph{Tasks: []wire.TaskDef{def}}))[0]
 }
@@ -86,11 +89,13 @@ func (r *TaskRuntime[R]) Map(c *Client, specs any, options ...Options) []*Future
 	if list.Kind() != reflect.Slice {
 		return []*Future[R]{s.refused(fmt.Errorf("gdask: Map of %q requires a slice of specs, got %T", r.name, specs))}
 	}
+
 	keyOptions := Options{Key: s.options.Key, Keys: s.options.Keys, BatchSize: s.options.BatchSize}
 	nextKey, err := (&Function[R]{name: r.name, options: keyOptions}).mapKeys(list.Len())
 	if err != nil {
 		return []*Future[R]{s.refused(err)}
 	}
+
 	futures := make([]*Future[R], 0, list.Len())
 	var batch []wire.TaskDef
 	var size graphSize
@@ -99,23 +104,27 @@ func (r *TaskRuntime[R]) Map(c *Client, specs any, options ...Options) []*Future
 		futures = append(futures, newRuntimeFutures[R](c, c.submitPart(client.Graph{Tasks: batch}))...)
 		batch = nil
 	}
+
 	for i := range list.Len() {
 		var key wire.Key
 		if nextKey != nil {
 			key = nextKey()
 		}
+
 		def, err := s.taskDef(list.Index(i).Interface(), key)
 		if err != nil {
 			flush()
 			futures = append(futures, s.refused(err))
 			continue
 		}
+
 		def.Order = int64(i)
 		batch = append(batch, def)
 		if len(batch) == cmp.Or(s.options.BatchSize, defaultBatchSize) {
 			flush()
 		}
 	}
+
 	flush()
 	runtime.KeepAlive(specs)
 	c.warnIfLarge(&size)
@@ -139,6 +148,7 @@ func (r *TaskRuntime[R]) submission(c *Client, options []Options) *runtimeSubmis
 		o.BatchSize = cmp.Or(o.BatchSize, s.options.BatchSize)
 		s.options = s.options.merge(o)
 	}
+
 	if c.options != nil {
 		s.options = c.options.merge(s.options)
 	}
@@ -157,6 +167,7 @@ func (s *runtimeSubmission[R]) taskDef(value any, key wire.Key) (def wire.TaskDe
 	if err := s.options.check(); err != nil {
 		return def, err
 	}
+
 	spec, err := runtimespec.New(value, func(r task.Reference) error {
 		if f, ok := r.(AnyFuture); ok {
 			return s.c.checkFuture(f.untyped())
@@ -166,18 +177,23 @@ func (s *runtimeSubmission[R]) taskDef(value any, key wire.Key) (def wire.TaskDe
 	if err == nil {
 		err = s.check(spec)
 	}
+
 	if err != nil {
 		return def, fmt.Errorf("gdask: runtime %s: %w", s.name, err)
 	}
+
 	if key == "" {
 		key = s.key(spec)
 	}
+
 	def = s.options.taskDef(key, false)
 	def.Runtime = s.name
 	def.RunSpec = spec.Encoded
+
 	for _, d := range spec.Dependencies {
 		def.Dependencies = append(def.Dependencies, d.TaskKey())
 	}
+
 	def.Annotations, err = s.options.annotations(key.String())
 	return def, err
 }
@@ -189,6 +205,7 @@ func (s *runtimeSubmission[R]) key(spec *runtimespec.Spec) wire.Key {
 	for _, frame := range spec.Encoded.Frames {
 		h.Write(frame)
 	}
+
 	if !s.pure || s.options.Impure {
 		h.Write([]byte(rand.Text()))
 	}

@@ -58,10 +58,12 @@ func (r *recordedPools) WorkersRetired(names []string) {
 // startScheduler starts a standalone scheduler and a client that connects by address.
 func startScheduler(t *testing.T, ctx context.Context) (*scheduler.Scheduler, *gdask.Client) {
 	t.Helper()
+
 	s, err := cluster.NewScheduler(scheduler.Options{DashboardAddress: "127.0.0.1:0"})
 	must(t, err)
 	must(t, s.Start(ctx))
 	t.Cleanup(func() { must(t, s.Close(context.WithoutCancel(ctx))) })
+
 	c, err := gdask.NewClient(ctx, s.Address())
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
@@ -72,18 +74,22 @@ func TestClientsScaleThePoolsOfACluster(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	s, c := startScheduler(t, ctx)
 	admin := c.Admin()
+
 	r := &recordedPools{pools: []scaling.Pool{
 		{Name: "cpu", Target: 2, Workers: []scaling.Worker{{Name: "cpu-0", State: scaling.Running}}},
 		{Name: "gpu"},
 	}}
 	s.SetPools(r)
+
 	pools, err := admin.Pools(ctx)
 	if err != nil || !reflect.DeepEqual(pools, r.pools) {
 		t.Errorf("pools %+v, error %v", pools, err)
 	}
+
 	must(t, admin.Scale(ctx, "gpu", scaling.Target{Workers: 3, Memory: 1 << 40}))
 	must(t, admin.Adapt(ctx, "cpu", &scaling.Adaptive{Minimum: 1, Maximum: 10, Interval: time.Second}))
 	must(t, admin.Adapt(ctx, "cpu", nil))
+
 	want := []string{"scale gpu {Workers:3 Cores:0 Memory:1099511627776}", "adapt cpu 1:10 1s", "adapt cpu off"}
 	if !reflect.DeepEqual(r.calls, want) {
 		t.Errorf("calls %q, want %q", r.calls, want)
@@ -94,6 +100,7 @@ func TestClientsScaleThePoolsOfACluster(t *testing.T) {
 	if lines, err := admin.ClusterLogs(ctx, 0); err != nil || strings.Join(lines, "|") != "first|second" {
 		t.Errorf("log of the cluster %q, error %v", lines, err)
 	}
+
 	startWorker(t, ctx, plugins.Settings{}, worker.StartOptions{Scheduler: s.Address(), Name: "cpu-0"})
 	if _, err := admin.RetireWorkers(ctx, gdask.RetireOptions{Workers: []string{"cpu-0"}}); err != nil {
 		t.Fatal(err)
@@ -101,6 +108,7 @@ func TestClientsScaleThePoolsOfACluster(t *testing.T) {
 	if last := r.calls[len(r.calls)-1]; last != `retired ["cpu-0"]` {
 		t.Errorf("the cluster was told: %s", last)
 	}
+
 	for want, err := range map[string]error{
 		"multiple pools; specify one of cpu, gpu":            admin.Scale(ctx, "", scaling.Target{Workers: 1}),
 		`no pool "gpus"; available pools: cpu, gpu; did you`: admin.Adapt(ctx, "gpus", nil),
@@ -120,6 +128,7 @@ func TestASchedulerAloneSaysWhoStartsWorkers(t *testing.T) {
 	if pools, err := admin.Pools(ctx); err != nil || len(pools) > 0 {
 		t.Errorf("pools %v, error %v", pools, err)
 	}
+
 	err := admin.Scale(ctx, "", scaling.Target{Workers: 2})
 	if err == nil || !strings.Contains(err.Error(), "`gdask worker "+s.Address()+"`") {
 		t.Error(err)
@@ -130,6 +139,7 @@ func TestASchedulerAloneSaysWhoStartsWorkers(t *testing.T) {
 // and keeps up with changes.
 func TestClientsDescribeTheirCluster(t *testing.T) {
 	t.Parallel() // it mostly waits
+
 	ctx := testContext(t, 90*time.Second)
 	s, c := startScheduler(t, ctx)
 	if link := c.DashboardLink(); link == "" || link != s.DashboardLink() {
@@ -139,6 +149,7 @@ func TestClientsDescribeTheirCluster(t *testing.T) {
 		t.Error(c)
 	}
 	startWorker(t, ctx, plugins.Settings{}, worker.StartOptions{Scheduler: s.Address(), MemoryLimit: 1 << 30})
+
 	testprofile.Eventually(t, "news of the worker", func() bool {
 		return strings.Contains(c.String(), "processes=1 threads=1, memory=1.00 GiB")
 	})

@@ -25,6 +25,7 @@ var (
 		}
 		return xs
 	})
+
 	// pagesOf returns the shared memory file that backs xs, and the sum of xs.
 	pagesOf = gdask.Func[string]("pagesof", func(xs []float64) (string, error) {
 		sum := 0.0
@@ -60,6 +61,7 @@ func TestWorkersOfOneMachineReadNumbersAtTheSamePages(t *testing.T) {
 	workers := c.Cluster().(*cluster.LocalCluster).Workers()
 	made := numbers.With(gdask.Options{Workers: []string{workers[0].Address}}).Submit(c, n)
 	must(t, gdask.Wait(ctx, made))
+
 	var all []string
 	for _, i := range []int{1, 2, 0} {
 		pages, err := pagesOf.With(gdask.Options{Workers: []string{workers[i].Address}, Key: fmt.Sprint("pages-", i)}).Submit(c, made).Result(ctx)
@@ -95,6 +97,7 @@ func TestAWriteIntoASharedArgumentIsAnErrorOfTheTask(t *testing.T) {
 			ctx := testContext(t, 90*time.Second)
 			c := newClient(t, ctx, clusterKinds[kind])
 			const n = 1 << 17
+
 			workers := c.Cluster().(*cluster.LocalCluster).Workers()
 			made := numbers.With(gdask.Options{Workers: []string{workers[0].Address}}).Submit(c, n)
 			there := gdask.Options{Workers: []string{workers[1].Address}, Key: "the-halves"}
@@ -104,6 +107,7 @@ func TestAWriteIntoASharedArgumentIsAnErrorOfTheTask(t *testing.T) {
 					t.Errorf("%q is missing in the error %v", want, err)
 				}
 			}
+
 			there.Key = "copied-halves"
 			if got, err := halveCopy.With(there).Submit(c, made).Result(ctx); err != nil || got != float64(n-1)/2 {
 				t.Errorf("the copy has %v, %v", got, err)
@@ -123,9 +127,11 @@ var (
 		if i := slices.IndexFunc(xs, func(x uint64) bool { return x != 0 }); i >= 0 {
 			return nil, fmt.Errorf("number %d is %d", i, xs[i])
 		}
+
 		for i := range xs {
 			xs[i] = 1 // dirty the memory for later tasks
 		}
+
 		file, err := fileAt(uintptr(unsafe.Pointer(unsafe.SliceData(xs))))
 		if err == nil {
 			xs[0], err = strconv.ParseUint(file, 10, 64)
@@ -149,6 +155,7 @@ func TestResultsInMemoryOfMakeSliceAreNotCopied(t *testing.T) {
 				if same, err := isSamePages.With(gdask.Options{Workers: []string{workers[1].Address}}).Submit(c, made).Result(ctx); !same || err != nil {
 					t.Errorf("another worker reads a copy (%v)", err)
 				}
+
 				xs, err := made.Result(ctx)
 				must(t, err)
 				if file, err := fileAt(uintptr(unsafe.Pointer(unsafe.SliceData(xs)))); file != fmt.Sprint(xs[0]) {

@@ -17,16 +17,19 @@ func TestSignalsThatArriveTogetherAreOne(t *testing.T) {
 			_, status := awaitSecondInterrupt(signals, func() { close(cancelled) })
 			ended <- status
 		}()
+
 		signals <- syscall.SIGTERM
 		<-cancelled
 		signals <- syscall.SIGTERM
 		signals <- syscall.SIGINT
 		synctest.Wait()
+
 		select {
 		case <-ended:
 			t.Fatal("signals that came together count as two")
 		case <-time.After(secondInterrupt):
 		}
+
 		signals <- syscall.SIGINT
 		if got := <-ended; got != exitInterrupted {
 			t.Errorf("a signal after a second has the exit status %d", got)
@@ -42,13 +45,16 @@ func TestAHangUpGivesTheProgramTimeToEnd(t *testing.T) {
 		cancelled := make(chan struct{})
 		ended := make(chan int, 1)
 		start := time.Now()
+
 		go func() {
 			_, status := awaitSecondInterrupt(signals, func() { close(cancelled) })
 			ended <- status
 		}()
+
 		signals <- syscall.SIGHUP
 		<-cancelled
 		<-time.After(2 * secondInterrupt)
+
 		signals <- syscall.SIGHUP
 		if got := <-ended; got != exitHungUp || time.Since(start) != hangUpTimeout {
 			t.Errorf("exit status %d after %v", got, time.Since(start))

@@ -27,6 +27,7 @@ func TestMoreDataThanMemory(t *testing.T) {
 // smallMemoryTarget makes workers keep only 5 MiB of results in memory.
 func smallMemoryTarget(t *testing.T, o cluster.LocalOptions) cluster.LocalOptions {
 	t.Helper()
+
 	memory := worker.DefaultMemory()
 	memory.Target = 0.01
 	memory.Compression = "none"
@@ -38,6 +39,7 @@ func smallMemoryTarget(t *testing.T, o cluster.LocalOptions) cluster.LocalOption
 
 func filesOnDisk(t *testing.T, o cluster.LocalOptions) []string {
 	t.Helper()
+
 	files, err := filepath.Glob(filepath.Join(o.Worker.LocalDirectory, "worker-*", "storage", "*"))
 	withNanny, nannyErr := filepath.Glob(filepath.Join(o.Worker.LocalDirectory,
 		"worker-*", "dask-scratch-space", "worker-*", "storage", "*"))
@@ -51,20 +53,24 @@ func moreDataThanMemory(t *testing.T, o cluster.LocalOptions) {
 	const blobs, size = 24, 1 << 20
 	ctx := testContext(t, 120*time.Second)
 	o = smallMemoryTarget(t, o)
+
 	c := newClient(t, ctx, o)
 	fs := make([]*gdask.Future[[]byte], blobs)
 	for i := range fs {
 		fs[i] = blob.Submit(c, size, byte(i))
 	}
+
 	lengths := make([]*gdask.Future[int], blobs)
 	for i, f := range fs {
 		lengths[i] = length.Submit(c, f)
 	}
+
 	for i, f := range lengths {
 		if n, err := f.Result(ctx); err != nil || n != size {
 			t.Fatalf("length of blob %d: %d, %v", i, n, err)
 		}
 	}
+
 	testprofile.Eventually(t, "the writing of what is too much", func() bool { return len(filesOnDisk(t, o)) >= blobs/2 })
 	for i, f := range fs {
 		if got, err := f.Result(ctx); err != nil || !bytes.Equal(got, bytes.Repeat([]byte{byte(i)}, size)) {
@@ -88,23 +94,28 @@ func TestDamagedValuesAreComputedAgain(t *testing.T) {
 	for i := range fs {
 		fs[i] = blob.Submit(c, size, byte(i))
 	}
+
 	if err := gdask.Wait(ctx, fs...); err != nil {
 		t.Fatal(err)
 	}
+
 	files := filesOnDisk(t, o)
 	if len(files) == 0 {
 		t.Fatal("nothing is on disk")
 	}
+
 	for _, path := range files {
 		if err := os.Truncate(path, size/2); err != nil && !errors.Is(err, os.ErrNotExist) {
 			t.Fatal(err)
 		}
 	}
+
 	for i, f := range fs[:blobs/2] {
 		if n, err := length.Submit(c, f).Result(ctx); err != nil || n != size {
 			t.Fatalf("length of blob %d: %d, %v", i, n, err)
 		}
 	}
+
 	for i, f := range fs {
 		if got, err := f.Result(ctx); err != nil || !bytes.Equal(got, bytes.Repeat([]byte{byte(i)}, size)) {
 			t.Fatalf("blob %d came back as %d bytes, %v", i, len(got), err)

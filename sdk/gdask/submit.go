@@ -51,10 +51,12 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 	if err != nil {
 		return []*Future[R]{f.refused(c, wire.StrKey(f.name), err)}
 	}
+
 	keys, err := f.withClientOptions(c).mapKeys(n)
 	if err != nil {
 		return []*Future[R]{f.refused(c, wire.StrKey(f.name), err)}
 	}
+
 	futures := make([]*Future[R], 0, n)
 	batch := cmp.Or(f.options.BatchSize, firstBatchSize)
 	args := make([]any, len(cols))
@@ -63,6 +65,7 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 		size.add(defs)
 		return c.submitPart(client.Graph{Tasks: defs})
 	}
+
 	for start := 0; start < n; {
 		end := min(start+batch, n)
 		defs := make([]wire.TaskDef, 0, end-start)
@@ -70,6 +73,7 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 			for j, col := range cols {
 				args[j] = col(i)
 			}
+
 			def, err := f.taskDef(c, args, keys)
 			if err != nil {
 				futures = append(futures, newFutures[R](c, submit(defs))...)
@@ -77,15 +81,18 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 				defs = defs[len(defs):]
 				continue
 			}
+
 			def.Order = int64(i)
 			defs = append(defs, def)
 		}
+
 		futures = append(futures, newFutures[R](c, submit(defs))...)
 		start = end
 		if f.options.BatchSize == 0 {
 			batch = min(2*batch, defaultBatchSize)
 		}
 	}
+
 	runtime.KeepAlive(slices)
 	c.warnIfLarge(&size)
 	return futures
@@ -116,6 +123,7 @@ func (f *Function[R]) mapKeys(n int) (func() wire.Key, error) {
 		return nil, fmt.Errorf("gdask: Map of %q has %d keys for %d calls; provide one key per call",
 			f.name, len(f.options.Keys), n)
 	}
+
 	seen := make(map[string]bool, n)
 	for _, k := range f.options.Keys {
 		if seen[k] {
@@ -123,6 +131,7 @@ func (f *Function[R]) mapKeys(n int) (func() wire.Key, error) {
 		}
 		seen[k] = true
 	}
+
 	i := -1
 	return func() wire.Key {
 		i++
@@ -139,6 +148,7 @@ func (f *Function[R]) countedKeys() func() wire.Key {
 		}
 		prefix = f.name + "-" + randomText()
 	}
+
 	buf := append([]byte(prefix), '-')
 	i := -1
 	return func() wire.Key {
@@ -157,6 +167,7 @@ func (f *Function[R]) taskDef(c *Client, args []any, nextKey func() wire.Key) (w
 	if nextKey != nil {
 		def.Key = nextKey()
 	}
+
 	call, err := f.call(c, args)
 	if err == nil {
 		def.Program, err = f.program.ID()
@@ -164,6 +175,7 @@ func (f *Function[R]) taskDef(c *Client, args []any, nextKey func() wire.Key) (w
 	if err == nil && nextKey == nil {
 		def.Key, err = f.key(call)
 	}
+
 	if err != nil {
 		if def.Key == "" {
 			def.Key = wire.StrKey(f.name)
@@ -195,11 +207,13 @@ func (c *Client) addCall(def wire.TaskDef, o *Options, call *task.Call) (_ wire.
 			return def, err
 		}
 	}
+
 	def.Dependencies = call.Dependencies()
 	if c.client.ByReference() {
 		def.RunSpec = wire.Opaque{Ref: call}
 		return def, nil
 	}
+
 	def.RunSpec, err = call.Encode()
 	return def, err
 }
@@ -223,6 +237,7 @@ func (f *Function[R]) call(c *Client, args []any) (*task.Call, error) {
 	if err := c.checkArgs(args); err != nil {
 		return nil, err
 	}
+
 	call, err := f.fn.NewCall(args...)
 	if err == nil {
 		c.warnOfMismatches(f.fn, f.fn.Mismatches(args))
@@ -257,10 +272,12 @@ func (f *Function[R]) key(call *task.Call) (wire.Key, error) {
 	if f.options.Impure || f.actor {
 		return wire.StrKey(f.name + "-" + randomText()), nil
 	}
+
 	program, err := f.program.ID()
 	if err != nil {
 		return wire.StrKey(f.name), err
 	}
+
 	var space [96]byte
 	text, err := call.AppendHash(append(append(space[:0], f.name...), '-'), program)
 	if err != nil {
@@ -275,6 +292,7 @@ func (f *Function[R]) columns(slices []any) ([]func(int) any, int, error) {
 	if f.err != nil {
 		return nil, 0, f.err
 	}
+
 	cols := make([]func(int) any, len(slices))
 	n := -1
 	for j, s := range slices {
@@ -284,10 +302,12 @@ func (f *Function[R]) columns(slices []any) ([]func(int) any, int, error) {
 			continue
 		}
 		cols[j] = column(s, rv)
+
 		if n < 0 || rv.Len() < n {
 			n = rv.Len()
 		}
 	}
+
 	if n < 0 {
 		return nil, 0, fmt.Errorf("gdask: Map of %q requires a slice; pass one slice per argument", f.name)
 	}
@@ -321,11 +341,13 @@ func (c *Client) submitPart(g client.Graph) []client.Future {
 	g.SubmittingTask = c.parentTask
 	g.Program = commonProgram(g.Tasks)
 	c.printing.showOutput(g.Program)
+
 	if g.Program == "" {
 		for i := range g.Tasks {
 			c.printing.showOutput(g.Tasks[i].Program)
 		}
 	}
+
 	copyLargeArguments(g.Tasks)
 	return c.client.Submit(g)
 }
@@ -341,6 +363,7 @@ func copyLargeArguments(tasks []wire.TaskDef) {
 			if len(f) < task.FrameSize { // header for the next frame
 				continue
 			}
+
 			same := copies[&f[0]]
 			if len(same) != len(f) {
 				if copies == nil {
@@ -366,10 +389,12 @@ func (c *Client) checkArgs(args []any) error {
 		default:
 			err = c.checkNested(a)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -46,6 +46,7 @@ func lookInside(ctx context.Context) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	info, err := gdask.CurrentTask(ctx)
 	return map[string]any{
 		"key":         info.Key,
@@ -66,11 +67,13 @@ func nestDeeply(ctx context.Context, depth int) (int, error) {
 	if err != nil || depth == 0 {
 		return 0, err
 	}
+
 	c, err := gdask.TaskClient(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = c.Close() }()
+
 	inner, err := describeTask.With(gdask.Options{Impure: true}).Submit(c).Result(ctx)
 	if err != nil {
 		return 0, err
@@ -78,6 +81,7 @@ func nestDeeply(ctx context.Context, depth int) (int, error) {
 	if g, ok := inner["generation"].(float64); !ok || g >= min(info.Priority[1], 0) {
 		return 0, fmt.Errorf("generation %v inside of %v", inner["generation"], info.Priority)
 	}
+
 	n, err := deepNest.Submit(c, depth-1).Result(ctx)
 	return n + 1, err
 }
@@ -91,6 +95,7 @@ func runAgain(ctx context.Context, path string) (string, error) {
 		}
 		return w.Name(), nil
 	}
+
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		return "", err
 	}
@@ -124,6 +129,7 @@ func TestTasks(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)
 			o.Workers = 1
 			o.Threads = 1
+
 			c := newClient(t, ctx, o)
 			t.Run("annotations", func(t *testing.T) { testAnnotations(t, ctx, c) })
 			t.Run("options", func(t *testing.T) { testWrongOptions(t, ctx, c) })
@@ -147,6 +153,7 @@ func testAnnotations(t *testing.T, ctx context.Context, c *gdask.Client) {
 		"size": 2,
 		"name": func(key string) any { return "of " + key },
 	}})
+
 	got, err := describeTask.With(gdask.Options{Key: "noted", Priority: 7}).Submit(view).Result(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -155,15 +162,18 @@ func testAnnotations(t *testing.T, ctx context.Context, c *gdask.Client) {
 		fmt.Sprint(got["priority"]) != "-7" || got["key"] != "noted" {
 		t.Errorf("%v", got)
 	}
+
 	for _, what := range []string{"name", "address", "scheduler", "directory"} {
 		if got[what] == "" {
 			t.Errorf("no %s: %v", what, got)
 		}
 	}
+
 	got, err = describeTask.Delay().Compute(ctx, outer)
 	if s := fmt.Sprint(got["annotations"], got["priority"]); err != nil || s != "map[colour:red size:1] -3" {
 		t.Errorf("delayed: %s, %v", s, err)
 	}
+
 	got, err = describeTask.With(gdask.Options{Impure: true}).Submit(c).Result(ctx)
 	if notes, _ := got["annotations"].(map[string]any); err != nil || len(notes) > 0 || got["priority"] != 0.0 {
 		t.Errorf("plain: %v, %v", got, err)
@@ -218,17 +228,21 @@ func testRetries(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if got, err := succeedThirdTime.Submit(c.Annotate(gdask.Options{Retries: 2}), path).Result(ctx); err != nil || got != 3 {
 		t.Errorf("%d, %v", got, err)
 	}
+
 	path = filepath.Join(t.TempDir(), "by hand")
 	if err := os.WriteFile(path, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	f := succeedThirdTime.Submit(c, path)
 	if err := f.Exception(ctx); err == nil {
 		t.Error("the task succeeds the second time")
 	}
+
 	if err := f.Retry(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	testprofile.Eventually(t, "another try", func() bool { return f.Status() != gdask.Erred })
 	if got, err := f.Result(ctx); err != nil || got != 3 {
 		t.Errorf("by hand: %d, %v", got, err)
@@ -256,6 +270,7 @@ func testMapOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if got, err := gdask.Gather(ctx, fs); err != nil || !slices.Equal(got, []int{2, 3, 4}) || fs[2].Key() != "k-c" {
 		t.Errorf("%v, %v", got, err)
 	}
+
 	for want, o := range map[string]gdask.Options{
 		"1 keys for 3 calls":   {Keys: []string{"a"}},
 		"duplicate key \"a\"":  {Keys: []string{"a", "b", "a"}},
@@ -275,10 +290,12 @@ func testAsCompleted(t *testing.T, ctx context.Context, c *gdask.Client) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		v, err := f.Result(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got = append(got, v)
 		if len(got) == 1 {
 			if err := done.Add(inc.Submit(c, 3)); err != nil {
@@ -286,6 +303,7 @@ func testAsCompleted(t *testing.T, ctx context.Context, c *gdask.Client) {
 			}
 		}
 	}
+
 	slices.Sort(got)
 	if !slices.Equal(got, []int{2, 3, 4, 9}) || done.Len() != 0 {
 		t.Errorf("%v, %d left", got, done.Len())
@@ -293,8 +311,10 @@ func testAsCompleted(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := done.Next(ctx); !errors.Is(err, gdask.ErrNoneLeft) {
 		t.Errorf("next future when none is left: %v", err)
 	}
+
 	endless := untilCancelled.With(gdask.Options{Impure: true}).Submit(c, 1)
 	defer endless.Cancel()
+
 	_ = done.Add(endless, inc.Submit(c, 1))
 	for fs, err := range done.Batches(ctx) {
 		if err != nil || len(fs) != 1 || done.Len() != 1 {
@@ -302,9 +322,11 @@ func testAsCompleted(t *testing.T, ctx context.Context, c *gdask.Client) {
 		}
 		break
 	}
+
 	if _, err := done.Next(shortContext(t, ctx)); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("time ran out: %v", err)
 	}
+
 	done.Clear()
 	for range done.Batches(ctx) {
 		t.Error("there is a future after Clear")
@@ -315,6 +337,7 @@ func testWaitForCancelledFutures(t *testing.T, ctx context.Context, c *gdask.Cli
 	a := untilCancelled.With(gdask.Options{Key: "pa"}).Submit(c, 1)
 	b := untilCancelled.With(gdask.Options{Key: "pb"}).Submit(c, 2)
 	gdask.Cancel(a, b)
+
 	err := gdask.Wait(ctx, a, inc.Submit(c, 1), b)
 	var all *gdask.FuturesCancelledError
 	var one *gdask.CancelledError
@@ -325,9 +348,11 @@ func testWaitForCancelledFutures(t *testing.T, ctx context.Context, c *gdask.Cli
 	if !a.Cancelled() {
 		t.Error(a)
 	}
+
 	lost := inc.With(gdask.Options{Impure: true}).Submit(c, 1)
 	endless := untilCancelled.With(gdask.Options{Key: "pc"}).Submit(c, 3)
 	defer endless.Cancel()
+
 	if err := gdask.Wait(shortContext(t, ctx), endless, lost); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("time ran out: %v", err)
 	}
@@ -345,6 +370,7 @@ func testFuturesAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 		t.Fatal(err)
 	}
 	defer func() { _ = other.Close() }()
+
 	f := inc.Submit(c, 41)
 	text := rescheduleOnce.With(gdask.Options{Impure: true}).Submit(c, os.DevNull)
 	box, err := gdask.Scatter(ctx, c,
@@ -352,6 +378,7 @@ func testFuturesAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := box[0].Result(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -362,6 +389,7 @@ func testFuturesAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := got.Others["x"].Result(ctx); err != nil {
 		t.Error(err)
 	}
+
 	var loose gdask.Future[int]
 	b, err := f.MarshalBinary()
 	if err == nil {
@@ -376,6 +404,7 @@ func testFuturesAsData(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := inc.Submit(other, &loose).Result(ctx); err == nil {
 		t.Error("a future without a client can be an argument")
 	}
+
 	gdask.Bind(other, &loose)
 	if n, err := loose.Result(ctx); err != nil || n != 42 {
 		t.Errorf("bound: %d, %v", n, err)
@@ -404,10 +433,12 @@ func testRecreate(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := f.Result(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	before := here.Load()
 	if v, err := f.Recreate(ctx); err != nil || v != 50 || here.Load() != before+1 {
 		t.Errorf("%d, %v, %d runs here", v, err, here.Load()-before)
 	}
+
 	bad := visit.Submit(c, inc.Submit(c, -9))
 	last := inc.Submit(c, bad)
 	key, err := last.RecreateError(ctx)
@@ -417,6 +448,7 @@ func testRecreate(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if _, err := f.RecreateError(ctx); err == nil || !strings.Contains(err.Error(), "has not failed") {
 		t.Errorf("recreate the error of a task that succeeded: %v", err)
 	}
+
 	data, err := gdask.Scatter(ctx, c, []int{1}, gdask.ScatterOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -432,16 +464,20 @@ func testProgress(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for i := range 10 {
 		fs = append(fs, inc.Submit(c, i))
 	}
+
 	fs = append(fs, fail.Submit(c, "one"), fail.Submit(c, "two"))
 	if err := gdask.Progress(ctx, &text, fs...); err != nil {
 		t.Fatal(err)
 	}
+
 	lines := strings.Split(strings.TrimSpace(text.String()), "\n")
 	if want := "inc 10/10; fail 2/2, 2 failed after "; !strings.HasPrefix(lines[len(lines)-1], want) {
 		t.Errorf("the last of %d lines is %q, want %q", len(lines), lines[len(lines)-1], want)
 	}
+
 	endless := untilCancelled.With(gdask.Options{Impure: true}).Submit(c, 1)
 	defer endless.Cancel()
+
 	if err := gdask.Progress(shortContext(t, ctx), &text, endless); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("time ran out: %v", err)
 	}
@@ -450,6 +486,7 @@ func testProgress(t *testing.T, ctx context.Context, c *gdask.Client) {
 func TestLargeGraphsCauseAWarning(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	var text strings.Builder
+
 	var mu sync.Mutex
 	log := hclog.New(&hclog.LoggerOptions{Output: &text, Level: hclog.Warn, Mutex: &mu})
 	cluster := newClient(t, ctx, clusterKinds["processes"]).Cluster()
@@ -458,33 +495,40 @@ func TestLargeGraphsCauseAWarning(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	count := func() int {
 		mu.Lock()
 		defer mu.Unlock()
 		return strings.Count(text.String(), "large graph")
 	}
+
 	length.Submit(c, make([]byte, 900_000)).Release()
 	if n := count(); n != 0 {
 		t.Errorf("%d warnings about a small graph", n)
 	}
+
 	f := weigh.Submit(c, 3, make([]byte, 1_200_000))
 	if _, err := f.Result(ctx); err != nil || count() != 1 {
 		t.Errorf("%v, %d warnings", err, count())
 	}
+
 	for _, want := range []string{"1.14 MiB", "argument 2 of weigh (bytes)", f.Key(), "scatter"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("%q does not say %q", text.String(), want)
 		}
 	}
+
 	parts := make([][]byte, 30)
 	for i := range parts {
 		parts[i] = make([]byte, 100_000+i)
 	}
+
 	gdask.Release(length.With(gdask.Options{BatchSize: 3}).Map(c, parts)...)
 	_, _ = gdask.Compute(ctx, c, add.Delay(length.Delay(parts[0]), weigh.Delay(1, make([]byte, 1_000_000))))
 	if n := count(); n != 3 {
 		t.Errorf("%d warnings, want 3", n)
 	}
+
 	gdask.Release(inc.Map(c, make([]int, 100_000))...) // a few bytes each
 	if n := count(); n != 3 {
 		t.Errorf("%d warnings, want 3: many small tasks need none", n)
@@ -504,6 +548,7 @@ func TestProgramsMayChangeTheirMemoryAfterSubmit(t *testing.T) {
 		memory[i][0] = 1
 	}
 	must(t, gdask.NewEvent(c, "changed").Set(ctx))
+
 	got, err := gdask.Gather(ctx, fs)
 	if err != nil || !bytes.Equal(got, make([]byte, len(fs))) {
 		t.Errorf("the tasks got %v, %v; want only zeros", got, err)

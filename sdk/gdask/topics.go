@@ -41,6 +41,7 @@ func LogEvent(ctx context.Context, msg any, topics ...string) error {
 	if scope == nil {
 		return fmt.Errorf("gdask: LogEvent to %q requires the context passed to a task; use Client.LogEvent outside tasks", topics)
 	}
+
 	o, err := task.EncodeValue(msg)
 	if err == nil {
 		err = scope.LogEvent(o, topics...)

@@ -68,6 +68,7 @@ func decodeAndEncode(seed uint64, data []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	o, err := task.EncodeLarge(v)
 	if err != nil {
 		return nil, err
@@ -90,6 +91,7 @@ func calendarOf(times []time.Time) []string {
 // It returns true in the parent and false in the subprocess.
 func inOtherZones(t *testing.T) bool {
 	t.Helper()
+
 	const zone = "America/New_York"
 	if os.Getenv("TZ") == zone {
 		if name := time.Now().Location().String(); name != zone { // forces TZ to be read
@@ -99,6 +101,7 @@ func inOtherZones(t *testing.T) bool {
 		t.Setenv("LC_ALL", "tr_TR.UTF-8")
 		return false
 	}
+
 	again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", fmt.Sprintf("-random=%d", *randomCount))
 	again.Env = append(os.Environ(), "TZ="+zone)
 	if out, err := again.CombinedOutput(); err != nil || !strings.Contains(string(out), "PASS") {
@@ -120,6 +123,7 @@ func TestTimesAreTheSameInWorkersOfAnotherTimeZone(t *testing.T) {
 	if inOtherZones(t) {
 		return
 	}
+
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, oneWorkerProcess())
 	times := timesOfAllZones()
@@ -127,6 +131,7 @@ func TestTimesAreTheSameInWorkersOfAnotherTimeZone(t *testing.T) {
 	if want := calendarOf(times); err != nil || !slices.Equal(got, want) {
 		t.Errorf("workers see\n%v, %v, want\n%v", got, err, want)
 	}
+
 	for _, at := range times {
 		v := meeting{At: at.Round(0), ByTime: map[time.Time]string{at.Round(0): "x"}, Any: at.Round(0)}
 		back, err := sameMeeting.Submit(c, v).Result(ctx)
@@ -142,6 +147,7 @@ func TestRandomValuesPassThroughAWorkerProcess(t *testing.T) {
 	if inOtherZones(t) {
 		return
 	}
+
 	ctx := testContext(t, 5*time.Minute)
 	c := newClient(t, ctx, oneWorkerProcess())
 	for seed := range *randomCount {
@@ -151,11 +157,13 @@ func TestRandomValuesPassThroughAWorkerProcess(t *testing.T) {
 		if _, lost := errors.AsType[*task.LostDataError](err); lost && g.Refused {
 			continue
 		}
+
 		data, err2 := o.Msgpack()
 		must(t, errors.Join(err, err2))
 		if data, err = recode.Submit(c, seed, data).Result(ctx); err != nil {
 			t.Fatalf("seed %d, a %T: %v", seed, v, err)
 		}
+
 		got, err := task.DecodeValue(wire.Opaque{Raw: data}, g.Type)
 		if err != nil || !randomvalues.Same(reflect.ValueOf(&v).Elem(), reflect.ValueOf(&got).Elem()) {
 			t.Fatalf("seed %d, a %T:\n%+v\ncame back as\n%+v, %v", seed, v, v, got, err)
@@ -169,9 +177,11 @@ func TestAllWaysKeepTypesAndZones(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	if inOtherZones(t) {
 		return
 	}
+
 	for _, kind := range []string{"processes", "other program"} {
 		t.Run(kind, func(t *testing.T) { testAllWays(t, clusterKinds[kind]) })
 	}
@@ -182,6 +192,7 @@ func testAllWays(t *testing.T, o cluster.LocalOptions) {
 	c := newClient(t, ctx, o)
 	actor, err := openMirror.Submit(c).Result(ctx)
 	must(t, err)
+
 	queue := gdask.NewQueue[any](c, "values", 0)
 	variable := gdask.NewVariable[any](c, "value")
 	here := time.Now().Round(0)
@@ -208,6 +219,7 @@ func testAllWays(t *testing.T, o cluster.LocalOptions) {
 			},
 			"dataset": func() (any, error) { return throughDataset(ctx, c, v) },
 		}
+
 		for name, send := range ways {
 			if got, err := send(); err != nil || !reflect.DeepEqual(got, v) {
 				t.Errorf("%s: %.200v, a %T, came back as %.200v, a %T, %v", name, v, v, got, got, err)
@@ -224,6 +236,7 @@ func throughDataset(ctx context.Context, c *gdask.Client, v any) (any, error) {
 	if err := gdask.Publish(ctx, c, "values", []*gdask.Future[any]{f}, gdask.Override); err != nil {
 		return nil, err
 	}
+
 	shared, err := gdask.Dataset[any](ctx, c, "values")
 	if err != nil {
 		return nil, err
@@ -236,6 +249,7 @@ func TestValuesOnDiskKeepTheirTimeZones(t *testing.T) {
 	if inOtherZones(t) {
 		return
 	}
+
 	ctx := testContext(t, 2*time.Minute)
 	o := smallMemoryTarget(t, oneWorkerProcess())
 	c := newClient(t, ctx, o)
@@ -244,10 +258,12 @@ func TestValuesOnDiskKeepTheirTimeZones(t *testing.T) {
 	for i := range 12 {
 		futures = append(futures, sameScan.Submit(c, scan{At: here.AddDate(0, i, 0), Data: make([]byte, 1<<20)}))
 	}
+
 	must(t, gdask.Wait(ctx, futures...))
 	testprofile.Eventually(t, "the writing of what is too much", func() bool { return len(filesOnDisk(t, o)) > 0 })
 	got, err := gdask.Gather(ctx, futures)
 	must(t, err)
+
 	for i, v := range got {
 		if v.At != here.AddDate(0, i, 0) {
 			t.Errorf("time %d came back as %v", i, v.At)

@@ -40,7 +40,9 @@ func Wait[F AnyFuture](ctx context.Context, fs ...F) error {
 	if err != nil || len(all) == 0 {
 		return err
 	}
+
 	defer runtime.KeepAlive(fs)
+
 	if err := c.Wait(ctx, all, false); err != nil {
 		return fmt.Errorf("gdask: wait for %d futures: %w", len(fs), err)
 	}
@@ -77,15 +79,19 @@ func (d *Completed[F]) Add(fs ...F) error {
 	if err != nil || len(all) == 0 {
 		return err
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.untyped == nil {
 		d.untyped = c.NewCompleted()
 		d.client = c
 	}
+
 	if d.client != c {
 		return errDifferentClients
 	}
+
 	d.untyped.Add(all, slices.Clone(fs))
 	return nil
 }
@@ -94,6 +100,7 @@ func (d *Completed[F]) Add(fs ...F) error {
 func (d *Completed[F]) Len() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.untyped == nil {
 		return 0
 	}
@@ -157,9 +164,11 @@ func (d *Completed[F]) next(ctx context.Context, limit int) ([]F, error) {
 	completed := d.untyped
 	err := d.err
 	d.mu.Unlock()
+
 	if err != nil || completed == nil {
 		return nil, err
 	}
+
 	for {
 		more, err := completed.Wait(ctx)
 		if err != nil {
@@ -168,10 +177,12 @@ func (d *Completed[F]) next(ctx context.Context, limit int) ([]F, error) {
 		if !more {
 			return nil, nil
 		}
+
 		taken := completed.Take(limit)
 		if len(taken) == 0 { // another goroutine took them first
 			continue
 		}
+
 		fs := make([]F, len(taken))
 		for i, t := range taken {
 			added, _ := t.Owner.([]F)
@@ -221,16 +232,19 @@ func Progress[F AnyFuture](ctx context.Context, w io.Writer, fs ...F) error {
 	display := progress.New(w, time.Now())
 	kinds := newFutureKinds(fs)
 	defer func() { display.End(time.Now()) }()
+
 	for done.Len() > 0 {
 		display.Show(kinds.counts(), time.Now())
 		batch, err := progressBatch(ctx, done)
 		if err != nil {
 			return err
 		}
+
 		for _, f := range batch {
 			kinds.add(f)
 		}
 	}
+
 	display.Show(kinds.counts(), time.Now())
 	return done.err
 }
@@ -239,6 +253,7 @@ func Progress[F AnyFuture](ctx context.Context, w io.Writer, fs ...F) error {
 func progressBatch[F AnyFuture](ctx context.Context, done *Completed[F]) ([]F, error) {
 	tick, cancel := context.WithTimeout(ctx, progressInterval)
 	defer cancel()
+
 	batch, err := done.next(tick, 0)
 	if err != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
 		return nil, nil

@@ -69,26 +69,32 @@ func TestLifetimeRestartsAWorker(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	o := oneWorkerProcess()
 	o.Plugins.Lifetime = plugins.Lifetime{Duration: 500 * time.Millisecond, Stagger: 100 * time.Millisecond, Restart: true}
+
 	gate := newLifetimeGate(t)
 	o.Plugins.Logger = gate
 	c := newClient(t, ctx, o)
 	first, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 	must(t, err)
+
 	seen := map[int]bool{}
 	for _, p := range first {
 		seen[p] = true
 	}
+
 	gate.release(t, ctx)
+
 	testprofile.Eventually(t, "a second process", func() bool {
 		pids, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 		if err != nil && !errors.As(err, new(*gdask.RunErrors)) { // a worker may be stopping
 			t.Fatal(err)
 		}
+
 		for _, p := range pids {
 			seen[p] = true
 		}
 		return len(seen) > 1
 	})
+
 	if got, err := inc.Submit(c, 1).Result(ctx); err != nil || got != 2 {
 		t.Errorf("got %d, %v", got, err)
 	}
@@ -101,16 +107,19 @@ func TestWorkerKeepsResultsAtTheEndOfItsLifetime(t *testing.T) {
 	machine := state.DefaultConfig()
 	machine.FailFastGrace = time.Hour // the task waits for its worker to start or restart
 	o.Scheduler.State = &machine
+
 	c := newClient(t, ctx, o) // this worker has no lifetime limit and takes over the result
 	must(t, c.WaitForWorkers(ctx, 1))
 	f := pid.With(gdask.Options{Workers: []string{"aging"}, Impure: true}).Submit(c, 1)
 	gate := newLifetimeGate(t)
 	aging := plugins.Settings{Lifetime: plugins.Lifetime{Duration: 500 * time.Millisecond, Restart: true}, Logger: gate}
 	startWorker(t, ctx, aging, worker.StartOptions{Scheduler: c.SchedulerAddress(), Name: "aging"})
+
 	maker, err := f.Result(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	gate.release(t, ctx)
 	testprofile.Eventually(t, "the end of the process that made the result", func() bool {
 		return errors.Is(syscall.Kill(maker, 0), syscall.ESRCH)
@@ -128,9 +137,11 @@ func TestLifetimeEndsWorkersInThisProcess(t *testing.T) {
 		gate := newLifetimeGate(t)
 		o.Plugins.Logger = gate
 		c := newClient(t, ctx, o)
+
 		for range o.Workers {
 			gate.release(t, ctx)
 		}
+
 		local := c.Cluster().(*cluster.LocalCluster)
 		testprofile.Eventually(t, "the end of all workers", func() bool { return len(local.Workers()) == 0 })
 	})
@@ -161,9 +172,11 @@ func TestNannyEnvironment(t *testing.T) {
 	for _, n := range []string{"GDASK_TEST_A", "GDASK_TEST_B"} {
 		t.Setenv(n, "real")
 	}
+
 	o := oneWorkerProcess()
 	o.Plugins.Nanny.Env = map[string]string{"GDASK_TEST_A": "given"}
 	o.Plugins.Nanny.Environ = map[string]string{"GDASK_TEST_A": "config", "GDASK_TEST_B": "config", "GDASK_TEST_C": "config"}
+
 	c := newClient(t, ctx, o)
 	for name, want := range map[string]string{
 		"GDASK_TEST_A":           "given",
@@ -174,6 +187,7 @@ func TestNannyEnvironment(t *testing.T) {
 		if set, ok := os.LookupEnv(name); ok && want != "given" {
 			want = set
 		}
+
 		got, err := gdask.Run(ctx, c, getenv, gdask.RunOptions{}, name)
 		for _, v := range got {
 			if err != nil || v != want {
@@ -191,10 +205,12 @@ func TestPreloads(t *testing.T) {
 	if err := os.WriteFile(program, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	o := oneWorkerProcess()
 	o.Worker.Preload = hook.Preload{Names: []string{"warm-up", program, "false"}, Args: []string{dir + "/function", "x"}}
 	o.Scheduler.Preload = hook.Preload{Names: []string{program}}
 	o.Plugins.Nanny.Preload = hook.Preload{Names: []string{program}}
+
 	c, err := cluster.Local(ctx, withProfile(o))
 	if err != nil {
 		t.Fatal(err)
@@ -202,15 +218,18 @@ func TestPreloads(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, phase := range []string{"setup", "teardown"} {
 		if b, err := os.ReadFile(dir + "/function." + phase); err != nil || string(b) != dir+"/function x" {
 			t.Errorf("function, %s: %q, %v", phase, b, err)
 		}
 	}
+
 	log, err := os.ReadFile(dir + "/log")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, line := range []string{
 		"scheduler setup", "nanny setup", "worker setup " + dir + "/function x",
 		"worker teardown " + dir + "/function x", "nanny teardown", "scheduler teardown",
@@ -227,6 +246,7 @@ func TestBlockedHandlers(t *testing.T) {
 	o.Scheduler.BlockedHandlers = []string{"run_function"}
 	o.Worker.BlockedHandlers = []string{"run"}
 	o.Plugins.Nanny.BlockedHandlers = []string{"run"}
+
 	c := newClient(t, ctx, o)
 	_, onScheduler := gdask.RunOnScheduler(ctx, c, whoami)
 	_, onWorkers := gdask.Run(ctx, c, whoami, gdask.RunOptions{})
@@ -236,6 +256,7 @@ func TestBlockedHandlers(t *testing.T) {
 			t.Errorf("%s: %v", who, err)
 		}
 	}
+
 	if got, err := inc.Submit(c, 1).Result(ctx); err != nil || got != 2 {
 		t.Errorf("others are blocked as well: %d, %v", got, err)
 	}
@@ -249,11 +270,13 @@ func TestWorkerRestartsAfterExitCodeZero(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _ = gdask.Run(ctx, c, exitZero, gdask.RunOptions{}) // the process exits before it can reply
+
 	testprofile.Eventually(t, "another process", func() bool {
 		after, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 		if err != nil && !errors.As(err, new(*gdask.RunErrors)) { // a worker may be stopping
 			t.Fatal(err)
 		}
+
 		for address, p := range after {
 			return before[address] != p
 		}
@@ -271,24 +294,29 @@ func TestTuningReachesWorkers(t *testing.T) {
 			o.Worker.Tuning = worker.Tuning{StoryLength: 4, LogLength: 1}
 			c := newClient(t, ctx, o)
 			first := inc.Submit(c, 1)
+
 			for i := range 5 {
 				if _, err := inc.Submit(c, i).Result(ctx); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			rows, err := c.Admin().Story(ctx, first)
 			if err != nil || len(rows) == 0 {
 				t.Fatalf("story: %v, %v", rows, err)
 			}
+
 			for _, r := range rows {
 				if r.Where != "scheduler" {
 					t.Errorf("the worker remembers %v", r)
 				}
 			}
+
 			logs, err := c.Admin().WorkerLogs(ctx, gdask.LogQuery{})
 			if err != nil || len(logs) != 1 {
 				t.Fatalf("logs: %v, %v", logs, err)
 			}
+
 			for _, lines := range logs {
 				if len(lines) > 1 {
 					t.Errorf("the worker shows %q", lines)

@@ -61,6 +61,7 @@ const defaultRestartTimeout = 2 * time.Minute
 type RestartOptions struct {
 	// Timeout limits how long workers may take to stop and rejoin. Zero means two minutes.
 	Timeout time.Duration
+
 	// NoWait makes Restart return once the old workers have stopped, without waiting for
 	// their replacements.
 	NoWait bool
@@ -96,16 +97,19 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 	if timeout <= 0 {
 		timeout = defaultRestartTimeout
 	}
+
 	addresses, err := a.c.addressesOf(ctx, workers)
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := a.c.client.Call(ctx, "restart_workers", "workers", addresses,
 		"timeout", timeout.Seconds(), "on_error", "return",
 		"client", a.c.ID(), "stimulus_id", "client-restart-workers")
 	if err != nil {
 		return nil, err
 	}
+
 	out := make(map[string]RestartOutcome, len(workers))
 	var timedOut []string
 	for i, name := range workers {
@@ -115,11 +119,13 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 			timedOut = append(timedOut, name)
 		}
 	}
+
 	if len(timedOut) > 0 {
 		slices.Sort(timedOut)
 		err = fmt.Errorf("gdask: %d of %d workers did not restart within %v: %q; check their nannies' logs",
 			len(timedOut), len(out), timeout, timedOut)
 	}
+
 	return out, err
 }
 
@@ -129,6 +135,7 @@ func (c *Client) addressesOf(ctx context.Context, workers []string) ([]string, e
 	if err != nil {
 		return nil, err
 	}
+
 	known, _ := info["workers"].(map[string]any)
 	byName := make(map[string]string, 2*len(known))
 	for address, w := range known {
@@ -136,6 +143,7 @@ func (c *Client) addressesOf(ctx context.Context, workers []string) ([]string, e
 		byName[fmt.Sprint(m["name"])] = address
 		byName[address] = address
 	}
+
 	addresses := make([]string, len(workers))
 	for i, w := range workers {
 		addresses[i] = byName[w]
@@ -150,11 +158,14 @@ func (c *Client) addressesOf(ctx context.Context, workers []string) ([]string, e
 type RetireOptions struct {
 	// Workers lists the addresses or names of the workers to retire.
 	Workers []string
+
 	// N is the number of workers to retire. The scheduler prefers idle workers that hold
 	// little data.
 	N int
+
 	// Close also stops the worker processes. Otherwise they only leave the scheduler.
 	Close bool
+
 	// Timeout limits the time spent copying data and finishing tasks. Zero means one minute.
 	Timeout time.Duration
 }
@@ -163,6 +174,7 @@ type RetireOptions struct {
 type RetireReport struct {
 	// Retired lists the addresses of the workers that were retired.
 	Retired []string
+
 	// Kept maps the address of each worker that could not be retired to the reason.
 	Kept map[string]string
 }
@@ -176,6 +188,7 @@ func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport
 		return RetireReport{}, fmt.Errorf("gdask: RetireWorkers called with %d workers and N=%d; set either Workers or N",
 			len(o.Workers), o.N)
 	}
+
 	fields := append([]any{"close_workers", o.Close, "report", true, "stimulus_id", a.c.ID()},
 		optionalField("workers", o.Workers)...)
 	if o.Workers == nil {
@@ -184,10 +197,12 @@ func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport
 	if o.Timeout > 0 {
 		fields = append(fields, "timeout", fmt.Sprintf("%.3f s", o.Timeout.Seconds()))
 	}
+
 	answer, err := a.c.client.Call(ctx, "retire_workers", fields...)
 	if err != nil {
 		return RetireReport{}, err
 	}
+
 	r := RetireReport{Kept: map[string]string{}}
 	retired, _ := answer.Field("retired")
 	kept, _ := answer.Field("kept")
@@ -195,6 +210,7 @@ func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport
 		eachEntry(retired.Raw, func(address wire.Key, _ []byte) { r.Retired = append(r.Retired, address.String()) }),
 		eachEntry(kept.Raw, func(address wire.Key, reason []byte) { r.Kept[address.String()] = textOf(reason) }),
 	)
+
 	slices.Sort(r.Retired)
 	return r, err
 }

@@ -27,8 +27,10 @@ type Reader interface {
 type Error struct {
 	// Text is the exception's class and message.
 	Text string
+
 	// Exception and Traceback are pickled. Traceback may be empty.
 	Exception, Traceback []byte
+
 	// TracebackText is the formatted traceback.
 	TracebackText string
 }
@@ -48,8 +50,10 @@ type ShufflePlanner interface {
 type ShuffleRequest struct {
 	RunID          int64
 	BarrierRunSpec wire.Opaque
+
 	// Workers lists the addresses of the workers that can receive output partitions.
 	Workers []string
+
 	// PartitionWorkers holds the assignments of other runs that have the same output
 	// tasks, so that each partition is assigned to the same worker.
 	PartitionWorkers [][]byte

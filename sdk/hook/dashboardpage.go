@@ -27,8 +27,10 @@ func CallPage(ctx context.Context, page func(context.Context) (string, error)) (
 	if page == nil {
 		return "", errors.New("the plugin has no Page method")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
+
 	made := make(chan string, 1)
 	err := Guard(ctx, "Page", func(ctx context.Context) error {
 		html, err := page(ctx)
@@ -38,6 +40,7 @@ func CallPage(ctx context.Context, page func(context.Context) (string, error)) (
 	if err != nil {
 		return "", err
 	}
+
 	html := <-made
 	if len(html) > maxPageSize {
 		return "", fmt.Errorf("page is %d bytes, over the limit of %d; reduce its content", len(html), maxPageSize)

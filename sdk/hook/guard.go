@@ -25,11 +25,13 @@ func Guard(ctx context.Context, what string, f func(ctx context.Context) error) 
 		}()
 		err = f(ctx)
 	}()
+
 	select {
 	case err := <-ended:
 		return withName(what, err)
 	case <-ctx.Done():
 	}
+
 	select { // f may have returned at the same time
 	case err := <-ended:
 		return withName(what, err)

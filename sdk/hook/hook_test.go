@@ -38,12 +38,15 @@ func TestGuardReturnsErrorsPanicsAndTimeouts(t *testing.T) {
 			err.Error() != "it: on purpose" {
 			t.Errorf("an error: %v", err)
 		}
+
 		err := Guard(t.Context(), "it", func(context.Context) error { panic("boom") })
 		if p, ok := errors.AsType[*task.PanicError](err); !ok || p.Value != "boom" {
 			t.Errorf("a panic: %v", err)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		release := make(chan struct{})
 		err = Guard(ctx, "it", func(context.Context) error {
 			<-release
@@ -74,9 +77,11 @@ func TestPreloadsThatFailAreLogged(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		p := Preload{Names: []string{"hangs", "bad", "odd", "no-such-thing", "good"}, Limit: time.Minute}
 		p.Setup(t.Context(), "worker", s, reg)
 		close(hang)
+
 		for _, want := range []string{
 			"preload hangs: setup did not return in time", "no luck", "invalid preload signature", "neither a registered function nor an executable", "phase=setup",
 		} {
@@ -94,6 +99,7 @@ func TestThePreloadOfPythonsWorkersIsNothingForOthers(t *testing.T) {
 	if err := p.Check(nil); err != nil {
 		t.Error(err)
 	}
+
 	p.Setup(t.Context(), "worker", s, nil)
 	p.Teardown("worker", s, nil)
 	if log.String() != "" {
@@ -105,6 +111,7 @@ func TestBlockedIsAValueErrorForPython(t *testing.T) {
 	if err := Blocked("run", "Worker", nil); err != nil {
 		t.Error(err)
 	}
+
 	err := Blocked("run", "Worker", []string{"x", "run"})
 	p, ok := err.(wire.Pickler)
 	if !ok || !strings.HasPrefix(string(p.Pickle()), "cbuiltins\nValueError\n(VThe 'run' handler has been explicitly disallowed in Worker") {
@@ -119,6 +126,7 @@ func TestDecodePluginsRefusesOtherValues(t *testing.T) {
 	if _, _, err := DecodePlugins(wire.StringOpaque("x")); err == nil {
 		t.Error("a text is no map")
 	}
+
 	o, err := wire.OpaqueOf(map[string]any{"p": 3})
 	if err != nil {
 		t.Fatal(err)
@@ -146,12 +154,14 @@ func TestOnlyTheEndOfAPreloadsOutputIsKept(t *testing.T) {
 	if got := few.text(); got != "no end" {
 		t.Errorf("got %q", got)
 	}
+
 	var many tail
 	for i := range 100_000 {
 		if n, err := fmt.Fprintln(&many, "line", i); n == 0 || err != nil {
 			t.Fatal(n, err)
 		}
 	}
+
 	got := many.text()
 	if cap(many.last) > 4*maxOutput || len(got) < maxOutput/2 || !strings.HasPrefix(got, "line ") ||
 		!strings.HasSuffix(got, "line 99999\n") {
@@ -165,6 +175,7 @@ func TestUnknownFunctionsOfSchedulersAndNannies(t *testing.T) {
 		nanny     struct{ Nanny }
 		worker    struct{ Worker }
 	)
+
 	reg := task.NewRegistry()
 	call := &task.Call{Name: "f"}
 	for want, h := range map[string]Host{
@@ -176,9 +187,11 @@ func TestUnknownFunctionsOfSchedulersAndNannies(t *testing.T) {
 			t.Errorf("%T: error %v, want %q in it", h, err, want)
 		}
 	}
+
 	if err := reg.Register("f", func() error { return errors.New("its own error") }); err != nil {
 		t.Fatal(err)
 	}
+
 	call.Sig = reg.Lookup("f").Sig()
 	if _, err := callFunction(WithHost(t.Context(), scheduler{}), reg, call); err == nil || err.Error() != "its own error" {
 		t.Errorf("a known function: %v", err)

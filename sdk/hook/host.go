@@ -12,6 +12,7 @@ import (
 type Host interface {
 	// Address returns the host's contact address.
 	Address() string
+
 	// Logger returns the host's logger. Clients can read its output with get_logs.
 	Logger() hclog.Logger
 }
@@ -20,16 +21,21 @@ type Host interface {
 type Worker interface {
 	Host
 	Name() string
+
 	// Scheduler returns the scheduler's contact address.
 	Scheduler() string
+
 	// LocalDirectory returns the worker's private directory, which is removed when the
 	// worker exits.
 	LocalDirectory() string
 	NThreads() int
+
 	// Status returns the worker's status using Dask's names, such as "running" or "paused".
 	Status() string
+
 	// Keys returns the keys of the results that the worker holds.
 	Keys() []wire.Key
+
 	// LogEvent sends an event to the scheduler, which stores it and forwards it to the
 	// topic's subscribers. The message may consist of strings, numbers, slices and maps.
 	LogEvent(topic string, msg any) error
@@ -40,12 +46,16 @@ type Nanny interface {
 	Host
 	Name() string
 	Scheduler() string
+
 	// Worker returns the current worker's contact address, or "" if none has started yet.
 	Worker() string
+
 	// Pid returns the worker's process ID, or 0 if none has started yet.
 	Pid() int
+
 	// Setenv sets an environment variable for worker processes started afterward.
 	Setenv(name, value string)
+
 	// Unsetenv undoes Setenv.
 	Unsetenv(name string)
 }
@@ -54,11 +64,14 @@ type Nanny interface {
 type Scheduler interface {
 	Host
 	ID() string
+
 	// Workers returns the sorted contact addresses of all workers.
 	Workers(ctx context.Context) ([]string, error)
+
 	// Identity returns a JSON description of the scheduler and its workers, like Dask's
 	// identity operation.
 	Identity(ctx context.Context) ([]byte, error)
+
 	// LogEvent stores an event and sends it to the topic's subscribers.
 	LogEvent(topic string, msg any) error
 }

@@ -17,9 +17,11 @@ const (
 	PluginField = "gdask_plugin" // plugin_add: encoded call that creates the plugin
 	GoField     = "gdask"        // plugin_remove: marks the plugin as a Go plugin
 	WorkerField = "gdask_worker" // register_nanny: worker name
+
 	// PythonField, in register_nanny, indicates that a gdask nanny also accepts Python
 	// plugins. The response lists them in the same field.
 	PythonField = "gdask_python"
+
 	// ProgramField holds the ID of the program that defines the function. It is omitted
 	// if the function is in the receiving process.
 	ProgramField = "gdask_program"
@@ -33,11 +35,14 @@ func Run(ctx context.Context, h Host, reg *task.Registry, m wire.Opaque, spawn f
 	if !ok {
 		return wire.FailureOf(errors.New("run: a Go process can only run registered functions, not Python functions"))
 	}
+
 	call, err := readCall(o)
 	if err != nil {
 		return wire.FailureOf(fmt.Errorf("run: %w", err))
 	}
+
 	ctx = WithHost(ctx, h)
+
 	if wait, ok := m.Field("wait"); ok && isFalse(wait) {
 		spawn(func() {
 			if _, err := callFunction(ctx, reg, call); err != nil {
@@ -46,6 +51,7 @@ func Run(ctx context.Context, h Host, reg *task.Registry, m wire.Opaque, spawn f
 		})
 		return answer("OK", wire.Opaque{Raw: msgp.AppendNil(nil)})
 	}
+
 	value, err := callFunction(ctx, reg, call)
 	var result wire.Opaque
 	if err == nil {
@@ -65,6 +71,7 @@ func callFunction(ctx context.Context, reg *task.Registry, call *task.Call) (any
 	if _, unknown := errors.AsType[*task.UnknownFunctionError](err); !unknown {
 		return v, err
 	}
+
 	var process string
 	switch HostFrom[Host](ctx).(type) {
 	case Scheduler:
@@ -74,6 +81,7 @@ func callFunction(ctx context.Context, reg *task.Registry, call *task.Call) (any
 	default:
 		return v, err
 	}
+
 	return nil, fmt.Errorf("this %s's program has no function %q, and only workers can run functions from other programs; "+
 		"start the cluster from the program that defines it, for example by calling gdask.NewClient without an address", process, call.Name)
 }
@@ -82,6 +90,7 @@ func readCall(o wire.Opaque) (*task.Call, error) {
 	if msgp.NextType(o.Raw) != msgp.BinType {
 		return task.DecodeCall(o)
 	}
+
 	b, _, err := msgp.ReadBytesZC(o.Raw)
 	if err != nil {
 		return nil, err
@@ -107,6 +116,7 @@ func errorAnswer(err error) any {
 	if p, ok := errors.AsType[*task.PanicError](err); ok {
 		f.TracebackText = p.Stack
 	}
+
 	o, err := wire.BodyOpaque(f)
 	if err != nil {
 		return wire.FailureOf(err)
@@ -121,11 +131,13 @@ func AddPlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) (Plugin[H]
 	if err != nil {
 		return nil, wire.FailureOf(err)
 	}
+
 	p, err := s.Add(ctx, name, constructor)
 	if err != nil {
 		s.server.Logger().Warn("failed to install plugin", "plugin", name, "error", err)
 		return nil, errorAnswer(err)
 	}
+
 	s.server.Logger().Info("plugin installed", "plugin", name)
 	return p, statusOK()
 }
@@ -149,10 +161,12 @@ func pluginFields(m wire.Opaque) (name string, constructor []byte, err error) {
 	if name == "" {
 		return "", nil, errors.New("plugin_add: missing plugin name (field \"name\")")
 	}
+
 	o, ok := m.Field(PluginField)
 	if !ok {
 		return "", nil, fmt.Errorf("plugin_add: cannot install Python plugin %s in a Go process", name)
 	}
+
 	constructor, _, err = msgp.ReadBytesZC(o.Raw)
 	return name, constructor, err
 }
@@ -168,16 +182,19 @@ func DecodePlugins(o wire.Opaque) (names []string, constructors [][]byte, err er
 		}
 		return nil, nil, fmt.Errorf("decode plugins from the scheduler: %w", err)
 	}
+
 	for range n {
 		var name string
 		var call []byte
 		if name, b, err = msgp.ReadStringBytes(b); err == nil {
 			call, b, err = msgp.ReadBytesBytes(b, nil)
 		}
+
 		if err != nil {
 			return nil, nil, fmt.Errorf("decode plugins from the scheduler: %w", err)
 		}
 		names, constructors = append(names, name), append(constructors, call)
 	}
+
 	return names, constructors, nil
 }

@@ -28,6 +28,7 @@ import (
 type Preload struct {
 	Names []string `json:"names,omitempty"`
 	Args  []string `json:"args,omitempty"`
+
 	// Limit is the timeout for each preload during setup. Zero means 30 seconds.
 	Limit time.Duration `json:"limit,omitempty"`
 }
@@ -77,12 +78,15 @@ func (p Preload) runOne(ctx context.Context, r preloadRun, limit time.Duration) 
 	if r.name == pythonToken {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	run := r.program
 	if r.reg != nil && r.reg.Lookup(r.name) != nil {
 		run = r.function
 	}
+
 	err := Guard(WithHost(ctx, r.server), "preload "+r.name+": "+r.phase,
 		func(ctx context.Context) error { return run(ctx, p.Args) })
 	if err != nil {
@@ -98,10 +102,12 @@ func (r preloadRun) function(ctx context.Context, argv []string) error {
 	for i := 0; fits && i < f.NumIn(); i++ {
 		fits = f.In(i) == reflect.TypeOf(given[i])
 	}
+
 	if !fits {
 		return fmt.Errorf("invalid preload signature %s: must be func([context.Context][, phase string][, args []string]) [error]",
 			f.Signature())
 	}
+
 	_, err := f.Invoke(ctx, given[:f.NumIn()])
 	return err
 }
@@ -133,17 +139,21 @@ func (r preloadRun) program(ctx context.Context, argv []string) error {
 	if err != nil {
 		return err
 	}
+
 	cmd := exec.CommandContext(ctx, path, append([]string{r.phase}, argv...)...)
 	cmd.WaitDelay = time.Second
 	cmd.Env = append(process.FullEnvironment(os.Environ(), nil),
 		"GDASK_PRELOAD_PHASE="+r.phase, "GDASK_PRELOAD_ROLE="+r.role, "GDASK_PRELOAD_ADDRESS="+r.server.Address())
+
 	if s, ok := r.server.(interface{ Scheduler() string }); ok {
 		cmd.Env = append(cmd.Env, "GDASK_PRELOAD_SCHEDULER="+s.Scheduler())
 	}
+
 	var out tail
 	cmd.Stdout = &out
 	cmd.Stderr = &out
 	err = cmd.Run()
+
 	for line := range strings.Lines(out.text()) {
 		r.server.Logger().Info("preload output", "preload", r.name, "line", strings.TrimRight(line, "\r\n"))
 	}

@@ -32,6 +32,7 @@ func NewSet[H Host](server H, reg *task.Registry) *Set[H] {
 	if reg == nil {
 		reg = task.NewRegistry()
 	}
+
 	return &Set[H]{
 		server:   server,
 		reg:      reg,
@@ -48,13 +49,16 @@ func (s *Set[H]) Add(ctx context.Context, name string, constructor []byte) (Plug
 		return nil, fmt.Errorf("plugin %s: %w", name, err)
 	}
 	defer s.changing.release()
+
 	p, err := NewPlugin[Plugin[H]](WithHost(ctx, s.server), s.reg, name, constructor)
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := s.remove(ctx, name); err != nil {
 		s.server.Logger().Warn("failed to tear down replaced plugin", "plugin", name, "error", err)
 	}
+
 	err = Guard(WithHost(ctx, s.server), "plugin "+name+": setup",
 		func(ctx context.Context) error { return p.Setup(ctx, s.server) })
 	if err != nil {
@@ -64,6 +68,7 @@ func (s *Set[H]) Add(ctx context.Context, name string, constructor []byte) (Plug
 		return nil, fmt.Errorf("plugin %s: %w", name, err)
 	}
 	defer s.lock.release()
+
 	s.plugins[name] = p
 	s.names = append(s.names, name)
 	return p, nil
@@ -76,6 +81,7 @@ func NewPlugin[P any](ctx context.Context, reg *task.Registry, name string, cons
 	if err != nil {
 		return none, fmt.Errorf("plugin %s: %w", name, err)
 	}
+
 	var made any
 	err = Guard(ctx, "plugin "+name, func(ctx context.Context) (err error) {
 		made, err = callFunction(ctx, reg, call)
@@ -84,6 +90,7 @@ func NewPlugin[P any](ctx context.Context, reg *task.Registry, name string, cons
 	if err != nil {
 		return none, err
 	}
+
 	p, ok := made.(P)
 	if !ok {
 		return none, fmt.Errorf("plugin %s: function %s returned a %T, which is not a %T; see package hook",
@@ -98,6 +105,7 @@ func (s *Set[H]) Remove(ctx context.Context, name string) error {
 		return fmt.Errorf("plugin %s: %w", name, err)
 	}
 	defer s.changing.release()
+
 	found, err := s.remove(ctx, name)
 	if err == nil && !found {
 		return fmt.Errorf("plugin %s is not installed", name)
@@ -110,13 +118,16 @@ func (s *Set[H]) remove(ctx context.Context, name string) (found bool, err error
 	if err := s.lock.acquire(ctx); err != nil {
 		return false, fmt.Errorf("plugin %s: %w", name, err)
 	}
+
 	p := s.plugins[name]
 	delete(s.plugins, name)
 	s.names = slices.DeleteFunc(s.names, func(n string) bool { return n == name })
 	s.lock.release()
+
 	if p == nil {
 		return false, nil
 	}
+
 	return true, Guard(WithHost(ctx, s.server), "plugin "+name+": teardown",
 		func(ctx context.Context) error { return p.Teardown(ctx, s.server) })
 }
@@ -127,10 +138,12 @@ func (s *Set[H]) Close(ctx context.Context) error {
 		return err
 	}
 	defer s.changing.release()
+
 	var names []string
 	if err := s.Each(ctx, func(name string, _ Plugin[H]) { names = append(names, name) }); err != nil {
 		return err
 	}
+
 	var errs []error
 	for _, name := range slices.Backward(names) {
 		_, err := s.remove(ctx, name)
@@ -146,6 +159,7 @@ func (s *Set[H]) Each(ctx context.Context, f func(name string, p Plugin[H])) err
 		return err
 	}
 	defer s.lock.release()
+
 	for _, n := range s.names {
 		f(n, s.plugins[n])
 	}

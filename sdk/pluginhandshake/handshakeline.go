@@ -34,6 +34,7 @@ func ParseLine(text string) (Line, error) {
 		return Line{}, fmt.Errorf("invalid handshake line %q on stdout: expected "+
 			"core|app|network|address|protocol[|certificate[|multiplex]], such as 1|1|unix|/run/x/plugin1|grpc", shorten(text))
 	}
+
 	l := Line{Core: f[0], Version: f[1], Network: f[2], Address: f[3], Protocol: f[4]}
 	if len(f) > 5 {
 		var err error
@@ -41,6 +42,7 @@ func ParseLine(text string) (Line, error) {
 			return l, fmt.Errorf("field 6 of the handshake line is not valid base64: %w", err)
 		}
 	}
+
 	if len(f) > 6 {
 		l.Multiplex = f[6]
 	}
@@ -61,6 +63,7 @@ func (l Line) PeerCertificate() (*x509.Certificate, error) {
 	if len(l.Certificate) == 0 {
 		return nil, fmt.Errorf("%s was set, but the handshake line has no certificate in field 6", ClientCertEnv)
 	}
+
 	c, err := x509.ParseCertificate(l.Certificate)
 	if err != nil {
 		return nil, fmt.Errorf("field 6 of the handshake line is not a valid certificate: %w", err)

@@ -44,10 +44,12 @@ func NewIdentity() (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, err
 	}
+
 	now := time.Now()
 	template := &x509.Certificate{
 		SerialNumber:          serial,
@@ -60,6 +62,7 @@ func NewIdentity() (*Identity, error) {
 		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("generate certificate: %w", err)
@@ -92,6 +95,7 @@ func (i *Identity) ServerTLS(parent string) (*tls.Config, error) {
 	if !clients.AppendCertsFromPEM([]byte(parent)) {
 		return nil, errors.New(ClientCertEnv + " does not contain a valid certificate")
 	}
+
 	return &tls.Config{
 		Certificates: []tls.Certificate{i.certificate},
 		ClientAuth:   tls.RequireAndVerifyClientCert,

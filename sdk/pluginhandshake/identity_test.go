@@ -40,17 +40,20 @@ func connect(parent, plugin *tls.Config) error {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
+
 	served := make(chan error, 1)
 	go func() {
 		err := tls.Server(b, plugin).Handshake()
 		_ = b.Close()
 		served <- err
 	}()
+
 	c := tls.Client(a, parent)
 	err := c.Handshake()
 	if err == nil {
 		_, _ = c.Read(make([]byte, 1)) // in TLS 1.3, the client only sees a rejection on its first read
 	}
+
 	_ = a.Close()
 	if refused := <-served; refused != nil {
 		return refused
@@ -81,10 +84,12 @@ func TestOnlyTheTwoEndsOfAConnectionAreAccepted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		expected, err := line.PeerCertificate()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		server, err := c.server.ServerTLS(parent.PEM())
 		if err != nil {
 			t.Fatal(err)
@@ -93,6 +98,7 @@ func TestOnlyTheTwoEndsOfAConnectionAreAccepted(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	if _, err := parent.ServerTLS("no certificate"); err == nil || !strings.Contains(err.Error(), ClientCertEnv) {
 		t.Errorf("a parent without a certificate: %v", err)
 	}
@@ -110,9 +116,11 @@ func TestHandshakeLines(t *testing.T) {
 			t.Errorf("%q: %q, %v, want %q", text, l, err, want)
 		}
 	}
+
 	if l, err := ParseLine("2|7|what|ever"); err != nil || l.Core != "2" || l.Version != "7" {
 		t.Errorf("a later version: %+v, %v", l, err)
 	}
+
 	for text, want := range map[string]string{
 		"hello":              `"hello" on stdout: expected core|app`,
 		"1|1|unix|/s|grpc|!": "field 6",
@@ -122,6 +130,7 @@ func TestHandshakeLines(t *testing.T) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}
 	}
+
 	if _, err := (Line{}).PeerCertificate(); err == nil || !strings.Contains(err.Error(), "no certificate") {
 		t.Errorf("got %v", err)
 	}

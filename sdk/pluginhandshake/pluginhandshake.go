@@ -20,14 +20,18 @@ const (
 	// CookieEnv holds the plugin kind that the parent expects. A plugin started without
 	// it prints a description of itself and exits with code 2.
 	CookieEnv = process.PluginEnv // GDASK_PLUGIN
+
 	// NameEnv holds the name of the class to serve, for a program that re-executes itself
 	// as a plugin.
 	NameEnv = process.PluginNameEnv // GDASK_PLUGIN_NAME
+
 	// LifelineEnv holds the number of a file descriptor that reaches EOF when the parent exits.
 	LifelineEnv = process.LifelineEnv // GDASK_LIFELINE
+
 	// ExecFDEnv holds the number of the file descriptor that the plugin was executed
 	// from. The plugin should close it.
 	ExecFDEnv = process.ExecFDEnv // GDASK_EXEC_FD
+
 	// RunDirEnv holds the path of the process's private directory.
 	RunDirEnv = process.RunDirEnv // GDASK_RUN_DIR
 )

@@ -24,6 +24,7 @@ func TestNamesOfPlugins(t *testing.T) {
 			t.Errorf("%q: %v", name, !ok)
 		}
 	}
+
 	if got := BinaryName(KindWorker, "x"); !strings.HasPrefix(got, BinaryPrefix(KindWorker)) ||
 		!strings.HasPrefix(got, "gdask-plugin-worker-x") {
 		t.Errorf("got %s", got)

@@ -14,6 +14,7 @@ import (
 type Executable struct {
 	ID   string
 	Name string // original file name, for display
+
 	// Path is the file's location when it was opened. Execute File instead, since the
 	// path may have been replaced.
 	Path string
@@ -37,6 +38,7 @@ func Platform(file io.ReaderAt) (system, arch string, err error) {
 	if _, err := file.ReadAt(start, 0); err != nil && !errors.Is(err, io.EOF) {
 		return "", "", err
 	}
+
 	switch {
 	case bytes.HasPrefix(start, []byte("#!")):
 		return "", "", nil
@@ -53,6 +55,7 @@ func Platform(file io.ReaderAt) (system, arch string, err error) {
 		}
 		return "windows", peArchs[f.Machine], nil
 	}
+
 	f, err := macho.NewFile(file)
 	if err != nil {
 		return "", "", errors.New("not an executable: expected a Linux, macOS or Windows binary, or a script with a #! line")
@@ -95,6 +98,7 @@ func elfArch(f *elf.File) string {
 		}
 		return "ppc64"
 	}
+
 	return f.Machine.String()
 }
 

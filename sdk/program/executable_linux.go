@@ -20,8 +20,10 @@ func awaitExecutable(ctx context.Context, path string) error {
 		return err
 	}
 	defer func() { _ = f.Close() }()
+
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
+
 	for {
 		// A read lease is only granted if there are no writers.
 		_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)

@@ -25,12 +25,14 @@ func cachedHash(f *os.File) (string, error) {
 	if lockeddir.MakePrivate(dir) != nil { // owned by another user, or cannot be created
 		return Hash(f)
 	}
+
 	lines := readHashCache(dir)
 	for _, line := range lines {
 		if id, ok := strings.CutSuffix(line, " "+version); ok && ValidID(id) {
 			return id, nil
 		}
 	}
+
 	id, err := Hash(f)
 	if err == nil {
 		lines = append(lines[max(0, len(lines)-maxCachedHashes+1):], id+" "+version)
@@ -46,6 +48,7 @@ func readHashCache(dir string) []string {
 		return nil
 	}
 	defer func() { _ = f.Close() }()
+
 	text, err := io.ReadAll(io.LimitReader(f, 1<<20))
 	if err != nil {
 		return nil
@@ -60,6 +63,7 @@ func writeHashCache(dir string, lines []string) {
 	if err != nil {
 		return
 	}
+
 	_, err = f.WriteString(strings.Join(lines, "\n") + "\n")
 	if closeErr := f.Close(); err == nil && closeErr == nil && os.Rename(f.Name(), filepath.Join(dir, "files")) == nil {
 		return

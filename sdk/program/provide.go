@@ -40,9 +40,11 @@ func Provide(name string, content []byte) (id string, err error) {
 	if s.ID, err = Hash(bytes.NewReader(content)); err == nil {
 		s.OS, s.Arch, err = Platform(bytes.NewReader(content))
 	}
+
 	if err != nil {
 		return "", fmt.Errorf("program %s: %w", name, err)
 	}
+
 	addSource(s.ID, s)
 	return s.ID, nil
 }
@@ -68,6 +70,7 @@ func ProvideOtherBuild(path string) error {
 	if err != nil {
 		return err
 	}
+
 	s, err := fileSource(path)
 	if err == nil && s.ID != id {
 		addSource(id, s)
@@ -80,19 +83,23 @@ func fileSource(path string) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("program: %w", err)
 	}
 	defer func() { _ = f.Close() }()
+
 	id, err := Hash(f)
 	if err != nil {
 		return nil, fmt.Errorf("program %s: %w", path, err)
 	}
+
 	s := &Source{ID: id, Name: filepath.Base(path), open: func() (io.ReadSeekCloser, error) { return os.Open(path) }}
 	if s.Size, err = f.Seek(0, io.SeekEnd); err == nil {
 		s.OS, s.Arch, err = Platform(f)
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("program %s: %w", path, err)
 	}
@@ -102,6 +109,7 @@ func fileSource(path string) (*Source, error) {
 func addSource(program string, s *Source) {
 	provided.mu.Lock()
 	defer provided.mu.Unlock()
+
 	if provided.byProgram == nil {
 		provided.byProgram = make(map[string][]*Source)
 	}
@@ -116,10 +124,12 @@ func Sources(program string) ([]*Source, error) {
 	provided.mu.Lock()
 	sources := slices.Clone(provided.byProgram[program])
 	provided.mu.Unlock()
+
 	id, err := Self()
 	if err != nil || id != program {
 		return sources, err
 	}
+
 	self, err := selfSource(id)
 	return append([]*Source{self}, sources...), err
 }
@@ -130,10 +140,12 @@ func selfSource(id string) (*Source, error) {
 		return nil, fmt.Errorf("open own executable: %w", err)
 	}
 	defer func() { _ = f.Close() }()
+
 	st, err := f.Stat()
 	if err != nil {
 		return nil, fmt.Errorf("open own executable: %w", err)
 	}
+
 	return &Source{
 		ID:   id,
 		Name: filepath.Base(os.Args[0]),

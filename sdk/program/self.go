@@ -27,12 +27,14 @@ func Self() (string, error) {
 			return
 		}
 		defer func() { _ = f.Close() }()
+
 		self.id, self.err = cachedHash(f)
 		if self.err != nil {
 			self.err = fmt.Errorf("hash own executable: %w", self.err)
 		}
 		self.known.Store(self.err == nil)
 	})
+
 	return self.id, self.err
 }
 
@@ -76,6 +78,7 @@ func ValidID(id string) bool {
 	if len(id) != 2*sha256.Size {
 		return false
 	}
+
 	for _, c := range []byte(id) {
 		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
 			return false

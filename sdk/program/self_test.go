@@ -16,16 +16,20 @@ func TestSelfIsTheHashOfThisExecutable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	sum := sha256.Sum256(content)
 	PrepareSelf()
+
 	id, err := Self()
 	if err != nil || id != hex.EncodeToString(sum[:]) || !ValidID(id) {
 		t.Errorf("got %q, %v, want %x", id, err, sum)
 	}
+
 	SetSelf(strings.Repeat("0", 64))
 	sources, err := Sources(id)
 	if err != nil || len(sources) != 1 {
@@ -55,6 +59,7 @@ func TestMain(m *testing.M) {
 	default:
 		os.Exit(m.Run())
 	}
+
 	id, err := Self()
 	if err != nil {
 		panic(err)
@@ -67,17 +72,21 @@ func TestSelfInOtherProcesses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if runtime.GOOS != "linux" {
 		return // only Linux can read a removed executable
 	}
+
 	content, err := os.ReadFile("/proc/self/exe")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(t.TempDir(), "copy")
 	if err := os.WriteFile(path, content, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct{ mode, want string }{{"set", strings.Repeat("ab", 32)}, {"removed", id}} {
 		cmd := exec.CommandContext(t.Context(), path)
 		cmd.Env = append(os.Environ(), printSelfEnv+"="+c.mode)

@@ -56,6 +56,7 @@ type StoreOptions struct {
 	// it does not exist. The default is gdask/programs in the user's cache directory, or
 	// a temporary directory if that is unusable.
 	Directory string `json:"directory,omitempty"`
+
 	// Size is the size limit in bytes. Zero means DefaultStoreSize.
 	Size int64 `json:"size,omitempty"`
 }
@@ -66,10 +67,12 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	if limit <= 0 {
 		limit = DefaultStoreSize
 	}
+
 	dirs := []string{o.Directory}
 	if o.Directory == "" {
 		dirs = defaultDirectories()
 	}
+
 	var errs []error
 	for _, dir := range dirs {
 		id, err := openDirectory(dir)
@@ -120,10 +123,12 @@ func (s *Store) Open(ctx context.Context, id string) (*Executable, error) {
 	if !ValidID(id) {
 		return nil, fmt.Errorf("invalid program ID %q: %w", id, ErrNotStored)
 	}
+
 	f, err := s.openLocked(ctx, id)
 	if err != nil {
 		return nil, err
 	}
+
 	e := &Executable{ID: id, Name: id[:12], Path: f.Name(), File: f}
 	found, err := Hash(f)
 	if err == nil && found != id {
@@ -139,6 +144,7 @@ func (s *Store) Open(ctx context.Context, id string) (*Executable, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
+
 	s.markUsed(id)
 	return e, nil
 }
@@ -153,10 +159,12 @@ func (s *Store) markUsed(id string) {
 func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
+
 	for {
 		if !s.Has(id) { // a symlink or directory counts as missing and is replaced
 			return nil, ErrNotStored
 		}
+
 		f, err := os.Open(s.path(id))
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, ErrNotStored
@@ -167,6 +175,7 @@ func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 		if lockShared(f) && isAt(f, f.Name()) {
 			return f, nil
 		}
+
 		_ = f.Close()
 		if err := wait.Sleep(ctx, lockPause); err != nil {
 			return nil, fmt.Errorf("%s is locked by another process; stop that process or remove the file: %w",
@@ -198,12 +207,14 @@ func (s *Store) files() ([]storedFile, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var files []storedFile
 	for _, d := range found {
 		info, err := d.Info()
 		if err != nil || !info.Mode().IsRegular() {
 			continue // removed concurrently, or not a store file
 		}
+
 		switch {
 		case ValidID(d.Name()):
 			files = append(files, storedFile{d.Name(), info.Size(), info.ModTime()})
@@ -211,6 +222,7 @@ func (s *Store) files() ([]storedFile, error) {
 			files = append(files, storedFile{name: d.Name(), size: info.Size()})
 		}
 	}
+
 	slices.SortFunc(files, func(a, b storedFile) int { return a.lastUsed.Compare(b.lastUsed) })
 	return files, nil
 }
@@ -235,6 +247,7 @@ func (s *Store) remove(name string) error {
 		return err
 	}
 	defer func() { _ = f.Close() }()
+
 	if !lockExclusive(f) || !isAt(f, f.Name()) {
 		return ErrInUse
 	}
@@ -252,10 +265,12 @@ func (s *Store) makeRoom(added int64) error {
 	if err != nil {
 		return err
 	}
+
 	total := int64(0)
 	for _, f := range files {
 		total += f.size
 	}
+
 	for _, f := range files {
 		if total <= s.limit && time.Since(f.lastUsed) < maxUnused {
 			continue
@@ -264,6 +279,7 @@ func (s *Store) makeRoom(added int64) error {
 			total -= f.size
 		}
 	}
+
 	if total > s.limit {
 		return s.fullError(added, total-added)
 	}
@@ -287,6 +303,7 @@ func (s *Store) ReadAt(id string, offset int64, size int) ([]byte, error) {
 	if !ValidID(id) || offset < 0 {
 		return nil, fmt.Errorf("byte %d of program %q: %w", offset, id, ErrNotStored)
 	}
+
 	f, err := os.Open(s.path(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNotStored
@@ -295,9 +312,11 @@ func (s *Store) ReadAt(id string, offset int64, size int) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
+
 	if offset == 0 {
 		s.markUsed(id)
 	}
+
 	b := make([]byte, size)
 	n, err := f.ReadAt(b, offset)
 	if errors.Is(err, io.EOF) {

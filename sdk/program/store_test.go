@@ -26,6 +26,7 @@ func openStore(t *testing.T, dir string, limit int64) *Store {
 // script returns a 100-byte program and its ID.
 func script(t *testing.T, n int) (content, id string) {
 	t.Helper()
+
 	content = fmt.Sprintf("%-100s", fmt.Sprintf("#!/bin/sh\necho %d\n#", n))
 	id, err := Hash(strings.NewReader(content))
 	if err != nil {
@@ -69,15 +70,18 @@ func TestStoredProgramRuns(t *testing.T) {
 	if other := openStore(t, dir, 0); other.ID() != s.ID() || len(s.ID()) < 20 {
 		t.Errorf("the same store has the IDs %q and %q", s.ID(), other.ID())
 	}
+
 	id := put(t, s, 7)
 	e, err := s.Open(t.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer e.Close()
+
 	if e.ID != id || e.OS != "" {
 		t.Errorf("got %+v", e)
 	}
+
 	out, err := exec.CommandContext(t.Context(), e.Path).Output()
 	if err != nil || string(out) != "7\n" {
 		t.Errorf("it printed %q, %v", out, err)
@@ -90,10 +94,12 @@ func TestAddCopiesTheRunningProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	sources, err := Sources(id)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	self := sources[0]
 	var both sync.WaitGroup
 	for range 2 { // simulate two clients
@@ -103,12 +109,14 @@ func TestAddCopiesTheRunningProgram(t *testing.T) {
 			}
 		})
 	}
+
 	both.Wait()
 	e, err := s.Open(t.Context(), self.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer e.Close()
+
 	if e.OS != self.OS {
 		t.Errorf("got %+v, want %+v", e, self)
 	}
@@ -142,6 +150,7 @@ func TestALinkInTheStoreIsReplaced(t *testing.T) {
 	if _, err := s.Open(t.Context(), id); !errors.Is(err, ErrNotStored) {
 		t.Errorf("got %v", err)
 	}
+
 	put(t, s, 1)
 	e, err := s.Open(t.Context(), id)
 	if err != nil {
@@ -154,11 +163,13 @@ func TestWrongContentIsNotStored(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	content, id := script(t, 1)
 	other, otherID := script(t, 2)
+
 	text := "this is text"
 	textID, err := Hash(strings.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		id, content string
 		size        int
@@ -176,6 +187,7 @@ func TestWrongContentIsNotStored(t *testing.T) {
 			t.Errorf("want an error with %q, got %v", c.problem, err)
 		}
 	}
+
 	if files, err := s.files(); err != nil || len(files) != 0 {
 		t.Errorf("left behind: %+v, %v", files, err)
 	}
@@ -190,18 +202,22 @@ func TestLeastRecentlyUsedIsRemovedUnlessInUse(t *testing.T) {
 	setLastUsed(t, s, a, 3)
 	setLastUsed(t, s, b, 1)
 	setLastUsed(t, s, c, 2)
+
 	put(t, s, 4)
 	if !s.Has(a) || s.Has(b) || !s.Has(c) {
 		t.Errorf("a %v, b %v, c %v remained; want a and c", s.Has(a), s.Has(b), s.Has(c))
 	}
+
 	inUse, err := s.Open(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	setLastUsed(t, s, c, 2)
 	if err := s.Remove(c); !errors.Is(err, ErrInUse) {
 		t.Errorf("removing a program in use: %v", err)
 	}
+
 	put(t, s, 5)
 	if s.Has(a) || !s.Has(c) {
 		t.Errorf("a %v, c %v remained; want c, which is in use", s.Has(a), s.Has(c))
@@ -223,9 +239,11 @@ func TestProgramsThatNobodyUsesAreRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := s.ReadAt(read, 0, 10); err != nil { // simulate a download by a remote worker
 		t.Fatal(err)
 	}
+
 	put(t, s, 4)
 	if s.Has(old) || !s.Has(recent) || !s.Has(read) {
 		t.Errorf("the old one remained: %v, the recent one %v, the one that was read %v", s.Has(old), s.Has(recent), s.Has(read))
@@ -239,6 +257,7 @@ func TestFullStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer e.Close()
+
 	content, id := script(t, 2)
 	if err := write(s, id, content, len(content)); err == nil ||
 		!strings.Contains(err.Error(), "size is 100 B, but the program store "+s.dir+
@@ -257,11 +276,13 @@ func TestOneWritesWhileOthersWait(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(errors.New("too late"))
 	if w, err := s.Create(ctx, id, 100); w != nil || err == nil || !strings.Contains(err.Error(), "too late") {
 		t.Errorf("while another writes: %v, %v", w, err)
 	}
+
 	second := make(chan error, 1)
 	go func() {
 		w, err := s.Create(t.Context(), id, 100)
@@ -270,6 +291,7 @@ func TestOneWritesWhileOthersWait(t *testing.T) {
 		}
 		second <- err
 	}()
+
 	_, err = first.Write([]byte(content))
 	if err = errors.Join(err, first.Commit(t.Context()), <-second, first.Close()); err != nil {
 		t.Error(err)
@@ -279,11 +301,13 @@ func TestOneWritesWhileOthersWait(t *testing.T) {
 func TestFilesOfEndedAndStalledWriters(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 250)
 	content, id := script(t, 1)
+
 	// Simulate a process that was killed while writing a program that is no longer needed.
 	_, abandoned := script(t, 2)
 	if err := os.WriteFile(s.path(abandoned)+".0"+partSuffix, make([]byte, 200), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	frozen, err := s.Create(t.Context(), id, 100)
 	if err != nil {
 		t.Fatal(err)
@@ -291,6 +315,7 @@ func TestFilesOfEndedAndStalledWriters(t *testing.T) {
 	if files, err := s.files(); err != nil || len(files) != 1 {
 		t.Errorf("no room was made: %+v, %v", files, err)
 	}
+
 	long := time.Now().Add(-2 * writerStalled)
 	if err := os.Chtimes(frozen.file.Name(), long, long); err != nil {
 		t.Fatal(err)
@@ -298,6 +323,7 @@ func TestFilesOfEndedAndStalledWriters(t *testing.T) {
 	if err := write(s, id, content, 100); err != nil {
 		t.Error(err)
 	}
+
 	_, err = frozen.Write([]byte(content)) // the stalled writer resumes
 	if err = errors.Join(err, frozen.Commit(t.Context())); err != nil {
 		t.Error(err)
@@ -319,6 +345,7 @@ func TestStoreOfOthersIsRefused(t *testing.T) {
 
 func TestProcessesWithoutAHomeHaveAStore(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
+
 	for _, home := range []string{"", "/proc/no-such-home"} {
 		t.Setenv("HOME", home)
 		t.Setenv("XDG_CACHE_HOME", "")
@@ -327,6 +354,7 @@ func TestProcessesWithoutAHomeHaveAStore(t *testing.T) {
 			t.Errorf("HOME=%s: %v", home, err)
 		}
 	}
+
 	if _, err := OpenStore(StoreOptions{Directory: "/proc/no-such-directory"}); err == nil ||
 		!strings.Contains(err.Error(), "programs.directory") {
 		t.Errorf("the error is %v", err)
@@ -340,6 +368,7 @@ func TestStoresNeedAFileSystemThatExecutes(t *testing.T) {
 	if err != nil {
 		return // not available on this platform
 	}
+
 	forbids := map[string]bool{"/proc": false, "/sys": false, "/dev/shm": false}
 	for line := range strings.Lines(string(mounts)) { // later mounts shadow earlier ones
 		fields := strings.Fields(line)
@@ -347,6 +376,7 @@ func TestStoresNeedAFileSystemThatExecutes(t *testing.T) {
 			forbids[fields[1]] = slices.Contains(strings.Split(fields[3], ","), "noexec")
 		}
 	}
+
 	for dir, want := range forbids {
 		if forbidsPrograms(dir) != want {
 			t.Errorf("%s forbids programs: %v, want %v", dir, !want, want)

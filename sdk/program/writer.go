@@ -18,6 +18,7 @@ import (
 const (
 	// partSuffix is the file name suffix of programs that are being written.
 	partSuffix = ".part"
+
 	// writerStalled is how long a writer may make no progress before other processes
 	// write the program themselves.
 	writerStalled = 10 * time.Second
@@ -44,10 +45,12 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 	if size <= 0 || size > s.limit {
 		return nil, s.fullError(size, 0)
 	}
+
 	f, err := s.createPart(ctx, id)
 	if f == nil || err != nil {
 		return nil, err
 	}
+
 	w := &Writer{store: s, file: f, id: id, size: size, hash: sha256.New()}
 	err = errors.Join(f.Truncate(0), f.Truncate(size)) // let other processes see the full size immediately
 	if err == nil {
@@ -68,14 +71,17 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 		if err != nil {
 			return nil, fmt.Errorf("write program: %w", err)
 		}
+
 		if lockExclusive(f) && isAt(f, path) {
 			if !s.Has(id) { // another writer may have finished before we got the lock
 				return f, nil
 			}
 			return nil, errors.Join(os.Remove(path), f.Close())
 		}
+
 		st, err := f.Stat()
 		_ = f.Close()
+
 		if err == nil && time.Since(st.ModTime()) > writerStalled {
 			n++ // that process is frozen or waiting for data
 			continue
@@ -84,6 +90,7 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 			return nil, fmt.Errorf("wait for another process to finish writing %s: %w", path, err)
 		}
 	}
+
 	return nil, nil
 }
 
@@ -116,6 +123,7 @@ func (w *Writer) commit(ctx context.Context) error {
 	if _, _, err := Platform(w.file); err != nil {
 		return errors.Join(fmt.Errorf("program %s: %w", w.id, err), w.Close())
 	}
+
 	err := w.file.Chmod(0o500)
 	if err == nil {
 		err = os.Rename(w.file.Name(), w.store.path(w.id))
@@ -123,6 +131,7 @@ func (w *Writer) commit(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("store program %s: %w", w.id, err), w.Close())
 	}
+
 	w.closed = true
 	if err := w.file.Close(); err != nil {
 		return err
@@ -144,15 +153,18 @@ func (s *Store) Add(ctx context.Context, from *Source) error {
 	if s.Has(from.ID) {
 		return nil
 	}
+
 	content, err := from.Open()
 	if err != nil {
 		return fmt.Errorf("copy program to %s: %w", s.dir, err)
 	}
 	defer func() { _ = content.Close() }()
+
 	w, err := s.Create(ctx, from.ID, from.Size)
 	if w == nil || err != nil {
 		return err
 	}
+
 	// The kernel copies file to file, which takes a few milliseconds at most. Open
 	// verifies the hash.
 	n, err := io.Copy(w.file, io.LimitReader(content, from.Size))
@@ -162,5 +174,6 @@ func (s *Store) Add(ctx context.Context, from *Source) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("copy program to %s: %w", s.dir, err), w.Close())
 	}
+
 	return w.commit(ctx)
 }

@@ -40,20 +40,24 @@ func TestExamplesOfTheContractAreMessages(t *testing.T) {
 	if len(examples) < 4 {
 		t.Fatalf("found %d examples", len(examples))
 	}
+
 	for _, e := range examples {
 		if e[1] == "SharedMemory" { // requires a file descriptor
 			continue
 		}
+
 		data := exampleBytes(t, e[2])
 		var m wire.Body = &ToHost{}
 		if e[1] == "ToWorker" {
 			m = &ToWorker{}
 		}
 		receive(t, data, m)
+
 		want := compactJSON(t, e[3])
 		if got := firstFrame(t, data); got != want {
 			t.Errorf("the bytes say\n%s\nand the page\n%s", got, want)
 		}
+
 		// This round trip drops any field that the Go type does not have.
 		if got := firstFrame(t, sent(t, m)); got != want {
 			t.Errorf("the worker understands\n%s\nand the page says\n%s", got, want)
@@ -67,6 +71,7 @@ func TestExamplesOfTheContractAreMessages(t *testing.T) {
 // exampleBytes parses an example's hex dump, ignoring the annotations at the ends of lines.
 func exampleBytes(t *testing.T, text string) (data []byte) {
 	t.Helper()
+
 	for line := range strings.Lines(text) {
 		numbers, _, _ := strings.Cut(line, "   ")
 		b, err := hex.DecodeString(strings.Join(strings.Fields(numbers), ""))
@@ -88,13 +93,16 @@ func checkExampleArray(t *testing.T, m *ToWorker) {
 // receive reads one message and fails the test if any bytes remain.
 func receive(t *testing.T, data []byte, m wire.Body) {
 	t.Helper()
+
 	a, b := net.Pipe()
 	go func() {
 		_, _ = a.Write(data)
 		_ = a.Close()
 	}()
+
 	c := wire.NewPlainConn(b, wire.Settings{})
 	defer c.Close()
+
 	if err := c.RecvValue(m); err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +113,7 @@ func receive(t *testing.T, data []byte, m wire.Body) {
 
 func sent(t *testing.T, m any) []byte {
 	t.Helper()
+
 	a, b := net.Pipe()
 	c := wire.NewPlainConn(a, wire.Settings{})
 	go func() {
@@ -113,6 +122,7 @@ func sent(t *testing.T, m any) []byte {
 		}
 		_ = c.Close()
 	}()
+
 	data, err := io.ReadAll(b)
 	if err != nil {
 		t.Fatal(err)
@@ -123,6 +133,7 @@ func sent(t *testing.T, m any) []byte {
 // firstFrame returns frame 0 of a message as JSON.
 func firstFrame(t *testing.T, data []byte) string {
 	t.Helper()
+
 	start := 16 + 8*binary.LittleEndian.Uint64(data[8:])
 	var text bytes.Buffer
 	if _, err := msgp.UnmarshalAsJSON(&text, data[start:start+binary.LittleEndian.Uint64(data[16:])]); err != nil {
@@ -154,6 +165,7 @@ func TestContractNamesAllFields(t *testing.T) {
 			words = append(words, name)
 		}
 	}
+
 	for _, w := range words {
 		if !strings.Contains(page, "`"+w+"`") {
 			t.Errorf("CONTRACT.md does not mention `%s`", w)
@@ -175,37 +187,45 @@ func TestContractDescribesAllOperations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var operations, described []string
 	for _, m := range operationConstant.FindAllSubmatch(source, -1) {
 		operations = append(operations, string(m[1]))
 	}
+
 	for _, section := range strings.Split(contractPage(t), "\n#### `")[1:] {
 		op, text, _ := strings.Cut(section, "`\n")
 		text, _, _ = strings.Cut(text, "\n## ")
 		described = append(described, op)
+
 		var request struct {
 			ID   *uint64
 			Op   string
 			Run  uint64
 			Body any
 		}
+
 		example := exampleOfRequest.FindStringSubmatch(text)
 		if example == nil {
 			t.Errorf("%s has no example", op)
 			continue
 		}
+
 		d := json.NewDecoder(strings.NewReader(example[1]))
 		d.DisallowUnknownFields()
+
 		if err := d.Decode(&request); err != nil || request.Op != op || request.ID == nil {
 			t.Errorf("the example of %s is %+v, %v", op, request, err)
 			continue
 		}
+
 		fields, _ := request.Body.(map[string]any)
 		for name := range fields {
 			if !strings.Contains(text, "\n| `"+name+"` | ") {
 				t.Errorf("%s: the field %s is not explained", op, name)
 			}
 		}
+
 		var answer struct {
 			ID   uint64
 			Body any
@@ -214,6 +234,7 @@ func TestContractDescribesAllOperations(t *testing.T) {
 			t.Errorf("%s: the answer is %+v, %v", op, answer, err)
 		}
 	}
+
 	slices.Sort(operations)
 	slices.Sort(described)
 	if len(operations) == 0 || !slices.Equal(operations, described) {

@@ -22,6 +22,7 @@ const (
 	// SocketEnv holds the path of the worker's Unix socket. Its presence marks a process
 	// as a program host.
 	SocketEnv = process.ProgramSocketEnv // GDASK_PROGRAM_SOCKET
+
 	// TokenEnv holds the value that the program host must send in Hello.Token.
 	TokenEnv = process.ProgramTokenEnv // GDASK_PROGRAM_TOKEN
 )

@@ -18,6 +18,7 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	call := wire.StringOpaque("call")
 	toHost := &ToHost{
 		Release: []uint64{3},
@@ -40,6 +41,7 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 		Request: &Request{ID: 9, Op: "call_stack", Body: large[2]},
 		Stop:    &Stop{Patience: 2},
 	}
+
 	toWorker := &ToWorker{
 		Results: []Result{
 			{Run: 7, Value: large[0], Start: 1, Stop: 2},
@@ -48,29 +50,35 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 		Values: []Value{{Value: large[2]}, {Error: "gone"}},
 		Hello:  &Hello{Connection: ControlConnection, Functions: []Function{{Name: "f"}}},
 	}
+
 	a, b := net.Pipe()
 	worker := wire.NewPlainConn(a, wire.Settings{})
 	programHost := wire.NewPlainConn(b, wire.Settings{})
 	defer worker.Close()
 	defer programHost.Close()
+
 	sent := make(chan error, 2)
 	go func() {
 		sent <- worker.SendValue(toHost)
 		sent <- programHost.SendValue(toWorker)
 	}()
+
 	var gotHost ToHost
 	if err := programHost.RecvValue(&gotHost); err != nil {
 		t.Fatal(err)
 	}
+
 	var gotWorker ToWorker
 	if err := worker.RecvValue(&gotWorker); err != nil {
 		t.Fatal(err)
 	}
+
 	for range 2 {
 		if err := <-sent; err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for i, o := range []wire.Opaque{
 		gotHost.Runs[0].Call, gotHost.Runs[0].Inputs[0].Value, gotHost.Request.Body,
 		gotWorker.Results[0].Value, gotWorker.Results[1].Failure.Exception, gotWorker.Values[0].Value,
@@ -80,6 +88,7 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 			t.Errorf("value %d has %T and %v, want %d bytes", i, v, err, want)
 		}
 	}
+
 	if r := gotHost.Runs[1]; r.ID != 8 || r.Timeout != 1.5 || len(r.Priority) != 2 ||
 		r.Annotations.Text() != "note" || r.Call.Text() != "call" {
 		t.Errorf("got %+v", r)
@@ -96,6 +105,7 @@ func TestAllValuesOfResultsAreVisited(t *testing.T) {
 	m := ToWorker{Results: []Result{{Failure: &Failure{}}}}
 	visited := map[*wire.Opaque]bool{}
 	m.EachOpaque(func(o *wire.Opaque) { visited[o] = true })
+
 	for _, part := range []any{&m.Results[0], m.Results[0].Failure} {
 		for field, value := range reflect.ValueOf(part).Elem().Fields() {
 			if o, ok := reflect.TypeAssert[*wire.Opaque](value.Addr()); ok && !visited[o] {

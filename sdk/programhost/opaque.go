@@ -17,6 +17,7 @@ func (m *ToHost) EachOpaque(f func(*wire.Opaque)) {
 		}
 		f(&r.Annotations)
 	}
+
 	if m.Request != nil {
 		f(&m.Request.Body)
 	}
@@ -34,14 +35,17 @@ func (m *ToWorker) EachOpaque(f func(*wire.Opaque)) {
 		f(&r.Pickled)
 		f(&r.Thread)
 		f(&r.Metadata)
+
 		if r.Failure != nil {
 			f(&r.Failure.Exception)
 			f(&r.Failure.PickledTraceback)
 		}
 	}
+
 	for i := range m.Values {
 		f(&m.Values[i].Value)
 	}
+
 	if m.Request != nil {
 		f(&m.Request.Body)
 	}

@@ -22,17 +22,21 @@ func TestTheExampleOfTheContractIsAPlugin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	found := example.FindSubmatch(page)
 	if found == nil {
 		t.Fatal("the page has no example")
 	}
+
 	python := os.Getenv("GDASK_PYTHON")
 	dir := t.TempDir()
 	t.Setenv("PATH", filepath.Dir(python)+string(os.PathListSeparator)+os.Getenv("PATH"))
+
 	plugin := filepath.Join(dir, string(found[1]))
 	if err := os.WriteFile(plugin, found[2], 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := exec.CommandContext(t.Context(), python, "-m", "grpc_tools.protoc", "-I", ".", "--python_out="+dir, "--grpc_python_out="+dir,
 		"gdask/plugin/v1/plugin.proto", "gdask/cluster/v1/cluster.proto").CombinedOutput()
 	if err != nil {

@@ -19,17 +19,21 @@ type Adaptive struct {
 	// Minimum and Maximum bound the number of workers. A Maximum of 0 means no limit.
 	Minimum int `json:"minimum,omitempty"`
 	Maximum int `json:"maximum,omitempty"`
+
 	// These bound the total threads and bytes of memory across all workers. The strictest
 	// limits apply.
 	MinimumCores  int   `json:"minimum_cores,omitempty"`
 	MaximumCores  int   `json:"maximum_cores,omitempty"`
 	MinimumMemory int64 `json:"minimum_memory,omitempty"`
 	MaximumMemory int64 `json:"maximum_memory,omitempty"`
+
 	// Interval is the time between scaling decisions. The default is 1 second.
 	Interval time.Duration `json:"interval,omitempty"`
+
 	// TargetDuration is the time within which the current work should finish. The default
 	// is 5 seconds.
 	TargetDuration time.Duration `json:"target_duration,omitempty"`
+
 	// WaitCount is the number of consecutive decisions that must find a worker unneeded
 	// before it is removed. The default is 3. If workers are needed again soon after a
 	// scale-down, the count is raised automatically, by up to 32 times.
@@ -60,6 +64,7 @@ type Worker struct {
 	Address string `json:"address,omitempty"` // set once it has joined the scheduler
 	Host    string `json:"host,omitempty"`    // set if the manager reports it
 	Pid     int    `json:"pid,omitempty"`     // process ID, if it runs on this machine
+
 	// MemoryLimit is the worker's own limit in bytes, set once it has joined the
 	// scheduler. Zero means no limit. Automatic limits shrink as workers are added.
 	MemoryLimit int64 `json:"memory_limit,omitempty"`

@@ -109,6 +109,7 @@ func WhyOwnUserIsUnknown() string {
 	if peeruid.IsOwn(os.Getuid()) {
 		return ""
 	}
+
 	return fmt.Sprintf("; the current user cannot be identified because UID %d is shared by all unmapped users in this user "+
 		"namespace: run the cluster as a mapped user, for example with docker run --user 1000", os.Getuid())
 }

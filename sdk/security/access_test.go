@@ -19,28 +19,34 @@ func TestTheKernelVouchesForServedSocketsOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
 	client, err := net.Dial("unix", ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	served, err := ln.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer served.Close()
+
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer unix.Close(fds[1])
+
 	f := os.NewFile(uintptr(fds[0]), "pair")
 	defer f.Close()
+
 	pair, err := net.FileConn(f)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer pair.Close()
+
 	if !security.IsSameUser(served) {
 		t.Error("the peer of a served socket is not this user")
 	}

@@ -18,10 +18,12 @@ func (o Options) CheckCertificate(role Role) error {
 	if err != nil || t.Check() != nil {
 		return err
 	}
+
 	own, err := t.Client.GetClientCertificate(nil)
 	if err != nil {
 		return err
 	}
+
 	leaf := own.Leaf
 	name := fieldOf(role) + ".Cert"
 	source := describe(o.certificateOf(role).Cert)
@@ -29,6 +31,7 @@ func (o Options) CheckCertificate(role Role) error {
 		return field.Errorf("%s (%s) is only valid from %s to %s; renew it, or check this machine's clock",
 			name, source, leaf.NotBefore.Format(time.DateOnly), leaf.NotAfter.Format(time.DateOnly))
 	}
+
 	switch {
 	case role != Client && !isFor(leaf, x509.ExtKeyUsageServerAuth):
 		return field.Errorf("%s (%s) is a client-only certificate; a %s also accepts connections, so it needs the serverAuth "+
@@ -37,6 +40,7 @@ func (o Options) CheckCertificate(role Role) error {
 		return field.Errorf("%s (%s) is a server-only certificate; a %s also opens connections, so it needs the clientAuth "+
 			"extended key usage or no usage restrictions", name, source, role)
 	}
+
 	return nil
 }
 
@@ -48,20 +52,24 @@ func (o Options) CheckAuthority(role Role) error {
 	if err != nil || t.Check() != nil {
 		return nil //nolint:nilerr // reported by CheckCertificate
 	}
+
 	own, err := t.Client.GetClientCertificate(nil)
 	if err != nil {
 		return err
 	}
+
 	chain := make([]*x509.Certificate, len(own.Certificate))
 	for i, der := range own.Certificate {
 		if chain[i], err = x509.ParseCertificate(der); err != nil {
 			return err
 		}
 	}
+
 	err = t.Client.VerifyConnection(tls.ConnectionState{PeerCertificates: chain})
 	if _, foreign := errors.AsType[x509.UnknownAuthorityError](err); !foreign {
 		return nil
 	}
+
 	return field.Errorf("%s (%s) is not signed by a CA in %s (%s); add the issuing CA's certificate to that file",
 		fieldOf(role)+".Cert", describe(o.certificateOf(role).Cert), authoritiesField, describe(o.CAFile))
 }

@@ -49,16 +49,19 @@ func (c *certificates) load() (err error) {
 func (c *certificates) latest() loadedCertificates {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	files := c.stat()
 	if slices.EqualFunc(files, c.files, isSameFile) {
 		return c.loaded
 	}
 	c.files = files
+
 	loaded, err := c.read()
 	if err != nil {
 		hclog.L().Error("failed to reload certificates, continuing to use the old ones", "role", c.role, "error", err)
 		return c.loaded
 	}
+
 	c.loaded = loaded
 	return loaded
 }
@@ -89,6 +92,7 @@ func (c *certificates) read() (loaded loadedCertificates, err error) {
 	if loaded.own, err = c.own.read(fieldOf(c.role)); err != nil {
 		return loaded, err
 	}
+
 	loaded.server = c.base.Clone()
 	loaded.server.Certificates = []tls.Certificate{loaded.own}
 	loaded.server.ClientAuth = tls.RequireAndVerifyClientCert
@@ -102,12 +106,14 @@ func (c Certificate) read(name field.Name) (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
+
 	key := cert
 	if c.Key != "" {
 		if key, err = readPEM(name+".Key", c.Key); err != nil {
 			return tls.Certificate{}, err
 		}
 	}
+
 	pair, err := tls.X509KeyPair(cert, key)
 	switch {
 	case err != nil && c.Key == "":
@@ -117,6 +123,7 @@ func (c Certificate) read(name field.Name) (tls.Certificate, error) {
 		return pair, field.Errorf("%s (%s) and %s (%s) are not a valid key pair: %w; use the private key that matches the certificate",
 			name+".Cert", describe(c.Cert), name+".Key", describe(c.Key), err)
 	}
+
 	return pair, nil
 }
 
@@ -126,6 +133,7 @@ func readAuthorities(name field.Name, source string) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
 		return nil, field.Errorf("%s (%s) contains no PEM certificates", name, describe(source))
@@ -145,6 +153,7 @@ func (o Options) WithText(role Role) (Options, error) {
 		MinVersion:        o.MinVersion,
 		MaxVersion:        o.MaxVersion,
 	}
+
 	own := o.certificateOf(role)
 	for name, source := range map[field.Name]*string{
 		authoritiesField:        &out.CAFile,
@@ -154,12 +163,14 @@ func (o Options) WithText(role Role) (Options, error) {
 		if *source == "" {
 			continue
 		}
+
 		text, err := readPEM(name, *source)
 		if err != nil {
 			return Options{}, err
 		}
 		*source = string(text)
 	}
+
 	switch role {
 	case Client:
 		out.Client = own
@@ -168,6 +179,7 @@ func (o Options) WithText(role Role) (Options, error) {
 	case Worker:
 		out.Worker = own
 	}
+
 	return out, nil
 }
 
@@ -194,6 +206,7 @@ func readPEM(name field.Name, source string) ([]byte, error) {
 	if isPEM(source) {
 		return []byte(source), nil
 	}
+
 	b, err := smallfile.Read(source, maxPEMMebibytes)
 	if errors.Is(err, fs.ErrNotExist) && !filepath.IsAbs(source) {
 		dir, _ := os.Getwd() // best effort, for the message only

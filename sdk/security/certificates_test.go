@@ -16,12 +16,14 @@ func TestTextOfCertificates(t *testing.T) {
 		}
 		return path
 	}
+
 	o := Options{
 		CAFile:    file("CA"),
 		Token:     "secret",
 		Scheduler: Certificate{Cert: file("SCHEDULER")},
 		Worker:    Certificate{Cert: "-----BEGIN WORKER", Key: file("KEY")},
 	}
+
 	got, err := o.WithText(Worker)
 	if err != nil {
 		t.Fatal(err)
@@ -29,6 +31,7 @@ func TestTextOfCertificates(t *testing.T) {
 	if want := (Options{CAFile: "-----BEGIN CA", Worker: Certificate{Cert: "-----BEGIN WORKER", Key: "-----BEGIN KEY"}}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got certificates other than those of the role")
 	}
+
 	o.Worker.Key = "/no/such/file"
 	if _, err := o.WithText(Worker); err == nil || !strings.Contains(err.Error(), "/no/such/file") {
 		t.Errorf("got %v", err)

@@ -36,6 +36,7 @@ func parseCiphers(text string) ([]uint16, error) {
 		if name == "" {
 			continue
 		}
+
 		id, ok := known[strings.ToUpper(name)]
 		if !ok {
 			names := slices.Sorted(maps.Keys(known))
@@ -44,5 +45,6 @@ func parseCiphers(text string) ([]uint16, error) {
 		}
 		ids = append(ids, id)
 	}
+
 	return ids, nil
 }

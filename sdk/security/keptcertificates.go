@@ -41,9 +41,11 @@ func KeptTemporary(path string) (o Options, renewed, err error) {
 	if o, err = Temporary(); err != nil {
 		return o, nil, err
 	}
+
 	if err = writeKept(path, o); err != nil {
 		return o, nil, fmt.Errorf("save certificates: %w", err)
 	}
+
 	if !errors.Is(unusable, fs.ErrNotExist) {
 		renewed = fmt.Errorf("regenerated the certificates in %s: %w", path, unusable)
 	}
@@ -56,6 +58,7 @@ func readKept(path string) (Options, error) {
 		return Options{}, err
 	}
 	defer func() { _ = f.Close() }()
+
 	var k kept
 	if err := json.NewDecoder(f).Decode(&k); err != nil {
 		return Options{}, fmt.Errorf("file is corrupt: %w", err)
@@ -74,6 +77,7 @@ func (o Options) checkKept(now time.Time) error {
 		if block == nil || c.Key == "" || o.CAFile == "" {
 			return fmt.Errorf("file is corrupt: missing %s certificate", role)
 		}
+
 		x, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
 			return fmt.Errorf("file is corrupt: %s certificate: %w", role, err)
@@ -82,6 +86,7 @@ func (o Options) checkKept(now time.Time) error {
 			return fmt.Errorf("the old ones expire at %s; restart workers and programs", x.NotAfter.Format(time.RFC3339))
 		}
 	}
+
 	return nil
 }
 

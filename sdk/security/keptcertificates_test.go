@@ -17,11 +17,13 @@ func TestTemporaryCertificatesSurviveARestart(t *testing.T) {
 	if st, err := os.Stat(path); err != nil || st.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", st, err)
 	}
+
 	again, renewed, err := KeptTemporary(path)
 	if err != nil || renewed != nil || again.Scheduler != first.Scheduler || again.CAFile != first.CAFile ||
 		!again.RequireEncryption {
 		t.Errorf("the next scheduler has other certificates: %v, %v", renewed, err)
 	}
+
 	for want, spoil := range map[string]func() error{
 		"accessible by other users": func() error { return os.Chmod(path, 0o644) },
 		"corrupt: unexpected EOF":   func() error { return os.WriteFile(path, []byte(`{"version": 1, "security": {`), 0o600) },
@@ -31,6 +33,7 @@ func TestTemporaryCertificatesSurviveARestart(t *testing.T) {
 		if err := spoil(); err != nil {
 			t.Fatal(err)
 		}
+
 		o, renewed, err := KeptTemporary(path)
 		if err != nil || o.Scheduler == first.Scheduler || renewed == nil || !strings.Contains(renewed.Error(), want) {
 			t.Errorf("%s: %v, %v", want, renewed, err)
@@ -39,6 +42,7 @@ func TestTemporaryCertificatesSurviveARestart(t *testing.T) {
 			t.Errorf("%s: the new file: %v, %v", want, st, err)
 		}
 	}
+
 	if err := first.checkKept(time.Now().Add(temporaryLifetime - renewBefore + time.Minute)); err == nil ||
 		!strings.Contains(err.Error(), "expire at") {
 		t.Errorf("certificates that are about to end: %v", err)

@@ -16,15 +16,19 @@ type Options struct {
 	// RequireEncryption rejects protocols that send plaintext over a network, both for
 	// listening and for connecting.
 	RequireEncryption bool `json:"require_encryption,omitempty"`
+
 	// CAFile holds the certificates of the CAs that signed the cluster's certificates.
 	CAFile string `json:"ca_file,omitempty"`
+
 	// Ciphers is a colon-separated list of OpenSSL cipher names. If empty, Go's defaults
 	// are used. It applies only to TLS 1.2.
 	Ciphers string `json:"ciphers,omitempty"`
+
 	// MinVersion and MaxVersion limit the TLS version to "1.2" or "1.3". By default the
 	// minimum is 1.2 and there is no maximum.
 	MinVersion string `json:"min_version,omitempty"`
 	MaxVersion string `json:"max_version,omitempty"`
+
 	// Client, Scheduler and Worker are the certificates for each role. A component needs
 	// only its own.
 	Client    Certificate `json:"client,omitzero"`
@@ -34,12 +38,15 @@ type Options struct {
 	// Token authenticates peers that run on another machine or as another user. If empty,
 	// it is read from TokenFile. A client may use the cluster's [ReadOnlyToken] instead.
 	Token string `json:"token,omitempty"`
+
 	// TokenFile is the path of the token file, which is created if it does not exist. The
 	// default is gdask/token in $XDG_CONFIG_HOME or ~/.config.
 	TokenFile string `json:"token_file,omitempty"`
+
 	// Headers are sent with every ws and wss connection request, for example to
 	// authenticate with a proxy.
 	Headers map[string]string `json:"headers,omitempty"`
+
 	// AllowUnauthenticated lets anyone who can connect run code on the cluster.
 	AllowUnauthenticated bool `json:"allow_unauthenticated,omitempty"`
 }
@@ -90,6 +97,7 @@ func (o Options) WithDefaults(others Options) Options {
 	if len(o.Headers) == 0 {
 		o.Headers = others.Headers
 	}
+
 	if !o.HasCertificates() {
 		o.CAFile = others.CAFile
 		o.Client = others.Client
@@ -99,6 +107,7 @@ func (o Options) WithDefaults(others Options) Options {
 		o.MinVersion = others.MinVersion
 		o.MaxVersion = others.MaxVersion
 	}
+
 	o.RequireEncryption = o.RequireEncryption || others.RequireEncryption
 	o.AllowUnauthenticated = o.AllowUnauthenticated || others.AllowUnauthenticated
 	return o

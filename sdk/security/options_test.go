@@ -14,10 +14,12 @@ func TestWhatOptionsLackComesFromOthers(t *testing.T) {
 		Headers:           map[string]string{"A": "found"},
 		RequireEncryption: true,
 	}
+
 	own := Options{TokenFile: "own", Client: Certificate{Cert: "own-cert"}, Headers: map[string]string{"A": "own"}}
 	if got := (Options{}).WithDefaults(found); !reflect.DeepEqual(got, found) {
 		t.Errorf("without options: %+v", got)
 	}
+
 	want := own
 	want.RequireEncryption = true
 	if got := own.WithDefaults(found); !reflect.DeepEqual(got, want) {

@@ -74,6 +74,7 @@ func (a *Access) Prove(server net.Conn, challenge []byte) (Proof, error) {
 		refused.Problem = "this program has no token"
 		return Proof{}, refused
 	}
+
 	token, err := a.options.ReadToken()
 	if err == nil {
 		err = checkOwnToken(server, token)
@@ -82,6 +83,7 @@ func (a *Access) Prove(server net.Conn, challenge []byte) (Proof, error) {
 		refused.Problem = err.Error()
 		return Proof{}, refused
 	}
+
 	if len(challenge) != randomSize {
 		refused.Problem = fmt.Sprintf("challenge is %d bytes, expected %d; the server does not speak the gdask protocol",
 			len(challenge), randomSize)

@@ -39,6 +39,7 @@ func (a *Access) ReadOnly() bool {
 	if a == nil {
 		return false
 	}
+
 	a.inspectToken.Do(func() {
 		token, err := a.options.ReadToken()
 		a.readOnly = err == nil && IsReadOnlyToken(token)
@@ -97,11 +98,13 @@ func (a *Access) TLSForReaders(t *TLS, role Role) (*TLS, error) {
 func (t *TLS) admittingReaders() *TLS {
 	changed := *t
 	changed.Server = t.Server.Clone()
+
 	changed.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		config, err := t.Server.GetConfigForClient(hello)
 		if err != nil || !slices.Contains(hello.SupportedProtos, readOnlyProtocol) {
 			return config, err
 		}
+
 		config = config.Clone()
 		config.NextProtos = []string{readOnlyProtocol}
 		config.ClientAuth = tls.NoClientCert
@@ -117,15 +120,18 @@ func (o Options) anonymousTLS() (*TLS, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := &certificates{role: Client, base: base}
 	if o.CAFile != "" {
 		if c.loaded.authorities, err = readAuthorities(authoritiesField, o.CAFile); err != nil {
 			return nil, err
 		}
 	}
+
 	client := c.clientConfig()
 	client.NextProtos = []string{readOnlyProtocol}
 	client.GetClientCertificate = nil
+
 	client.VerifyConnection = func(s tls.ConnectionState) error {
 		switch {
 		case s.NegotiatedProtocol != readOnlyProtocol:
@@ -135,6 +141,7 @@ func (o Options) anonymousTLS() (*TLS, error) {
 		}
 		return nil
 	}
+
 	return &TLS{Client: client, Server: base}, nil
 }
 
@@ -154,11 +161,13 @@ func BindChallenge(c net.Conn, challenge []byte) ([]byte, error) {
 	if !ok || !IsAnonymous(c) {
 		return challenge, nil
 	}
+
 	state := t.ConnectionState()
 	session, err := state.ExportKeyingMaterial("EXPORTER-"+readOnlyProtocol, nil, randomSize)
 	if err != nil {
 		return nil, fmt.Errorf("bind the token proof to the TLS session: %w", err)
 	}
+
 	bound := sha256.Sum256(slices.Concat(session, challenge))
 	return bound[:], nil
 }

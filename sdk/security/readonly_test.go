@@ -15,6 +15,7 @@ func TestTheReadOnlyTokenIsStable(t *testing.T) {
 	if got := security.ReadOnlyToken(token); got != want || security.ReadOnlyToken(got) != want {
 		t.Errorf("got %s", got)
 	}
+
 	access := security.Options{Token: token}.Access()
 	if access.ReadOnly() || access.CheckToken(want) || !access.CheckReadOnlyToken(want) || access.CheckReadOnlyToken(token) {
 		t.Error("the two tokens are confused")

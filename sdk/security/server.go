@@ -26,6 +26,7 @@ func (a *Access) CheckServer(c net.Conn) error {
 	if known, ok := c.(AuthenticatedConn); ok && known.PeerAuthenticated() {
 		return nil
 	}
+
 	uid, err := peerUser(c)
 	if (err == nil && peeruid.IsOwn(uid)) || (err != nil && !peeruid.IsLocal(c)) {
 		return nil
@@ -33,6 +34,7 @@ func (a *Access) CheckServer(c net.Conn) error {
 	if err != nil && isClosedByPeer(c) { // so its owner cannot be looked up; the next server may be ours
 		return fmt.Errorf("server %s closed the connection during the handshake: %w", c.RemoteAddr(), io.EOF)
 	}
+
 	e := &OtherUserError{Server: c.RemoteAddr().String(), UID: uid}
 	if err != nil {
 		e.UID = peeruid.Unknown

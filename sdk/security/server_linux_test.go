@@ -13,11 +13,13 @@ func TestAServerThatHasExitedIsNotTakenForAnotherUsers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client, err := new(net.Dialer).DialContext(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = client.Close() }()
+
 	server, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)

@@ -30,6 +30,7 @@ func Temporary() (Options, error) {
 		return o, err
 	}
 	o.CAFile = encodePEM("CERTIFICATE", authority.cert.Raw)
+
 	both := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}
 	if o.Scheduler, err = authority.sign(Scheduler, both); err != nil {
 		return o, err
@@ -37,6 +38,7 @@ func Temporary() (Options, error) {
 	if o.Worker, err = authority.sign(Worker, both); err != nil {
 		return o, err
 	}
+
 	o.Client, err = authority.sign(Client, both[:1])
 	return o, err
 }
@@ -52,14 +54,17 @@ func newAuthority() (*authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("security: generate key: %w", err)
 	}
+
 	t := newTemplate("gdask temporary authority")
 	t.IsCA = true
 	t.BasicConstraintsValid = true
 	t.KeyUsage = x509.KeyUsageCertSign
+
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("security: create CA certificate: %w", err)
 	}
+
 	cert, err := x509.ParseCertificate(der)
 	return &authority{cert, key}, err
 }
@@ -70,14 +75,17 @@ func (a *authority) sign(role Role, usages []x509.ExtKeyUsage) (Certificate, err
 	if err != nil {
 		return Certificate{}, fmt.Errorf("security: generate key: %w", err)
 	}
+
 	t := newTemplate("gdask " + string(role))
 	t.DNSNames = []string{"gdask-" + string(role)}
 	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.ExtKeyUsage = usages
+
 	der, err := x509.CreateCertificate(rand.Reader, t, a.cert, key.Public(), a.key)
 	if err != nil {
 		return Certificate{}, fmt.Errorf("security: create certificate: %w", err)
 	}
+
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	return Certificate{Cert: encodePEM("CERTIFICATE", der), Key: encodePEM("PRIVATE KEY", private)}, err
 }

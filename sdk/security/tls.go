@@ -16,6 +16,7 @@ import (
 type TLS struct {
 	// Client is used for outgoing connections.
 	Client *tls.Config
+
 	// Server is used for incoming connections and requires a client certificate. Each
 	// connection is configured by GetConfigForClient, so changing other fields has no
 	// effect.
@@ -41,6 +42,7 @@ func (t *TLS) WithProtocols(names ...string) *TLS {
 	changed.Server = t.Server.Clone()
 	changed.Client.NextProtos = names
 	changed.Server.NextProtos = names
+
 	if latest := t.Server.GetConfigForClient; latest != nil {
 		changed.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			config, err := latest(hello)
@@ -52,6 +54,7 @@ func (t *TLS) WithProtocols(names ...string) *TLS {
 			return config, nil
 		}
 	}
+
 	return &changed
 }
 
@@ -63,9 +66,11 @@ func (o Options) TLS(role Role) (*TLS, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if !o.HasCertificates() {
 		return nil, nil //nolint:nilnil // TLS is optional
 	}
+
 	own := o.certificateOf(role)
 	switch {
 	case o.CAFile == "":
@@ -74,6 +79,7 @@ func (o Options) TLS(role Role) (*TLS, error) {
 	case own.Cert == "":
 		return &TLS{missing: field.Errorf("%s is set, but TLS also requires a %s certificate; set %s", authoritiesField, role, fieldOf(role)+".Cert")}, nil
 	}
+
 	c := &certificates{role: role, authorities: o.CAFile, own: own, base: base}
 	if err := c.load(); err != nil {
 		return nil, err
@@ -90,15 +96,18 @@ func (o Options) baseConfig() (*tls.Config, error) {
 		DynamicRecordSizingDisabled: true,
 		SessionTicketsDisabled:      true,
 	}
+
 	var err error
 	if c.CipherSuites, err = parseCiphers(o.Ciphers); err != nil {
 		return nil, err
 	}
+
 	if o.MinVersion != "" {
 		if c.MinVersion, err = parseVersion("Security.MinVersion", o.MinVersion); err != nil {
 			return nil, err
 		}
 	}
+
 	if o.MaxVersion != "" {
 		if c.MaxVersion, err = parseVersion("Security.MaxVersion", o.MaxVersion); err != nil {
 			return nil, err
@@ -108,6 +117,7 @@ func (o Options) baseConfig() (*tls.Config, error) {
 				field.Name("Security.MaxVersion"), o.MaxVersion, field.Name("Security.MinVersion"), o.MinVersion)
 		}
 	}
+
 	return c, nil
 }
 
@@ -149,6 +159,7 @@ func (c *certificates) checkServer(s tls.ConnectionState) error {
 	for _, cert := range s.PeerCertificates[1:] {
 		options.Intermediates.AddCert(cert)
 	}
+
 	_, err := s.PeerCertificates[0].Verify(options)
 	return err
 }

@@ -20,6 +20,7 @@ func TestWrongOptionsAreExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		change func(*Options)
 		want   []string
@@ -51,17 +52,20 @@ func TestCertificatesThatOthersWouldRefuseAreFoundAtTheStart(t *testing.T) {
 		if old, err = Temporary(); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, role := range []Role{Client, Scheduler, Worker} {
 			if err := old.CheckCertificate(role); err != nil {
 				t.Errorf("%s: %v", role, err)
 			}
 		}
+
 		swapped := old
 		swapped.Scheduler = old.Client
 		if err := swapped.CheckCertificate(Scheduler); err == nil || !strings.Contains(err.Error(), "serverAuth") {
 			t.Errorf("the certificate of a client for a scheduler: %v", err)
 		}
 	})
+
 	if err := old.CheckCertificate(Worker); err == nil || !strings.Contains(err.Error(), "to 2000-01-31; renew it") {
 		t.Errorf("an expired certificate: %v", err)
 	}
@@ -75,6 +79,7 @@ func TestCertificatesOfOtherAuthoritiesAreFound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	other, err := Temporary()
 	if err != nil {
 		t.Fatal(err)
@@ -82,6 +87,7 @@ func TestCertificatesOfOtherAuthoritiesAreFound(t *testing.T) {
 	if err := o.CheckAuthority(Worker); err != nil {
 		t.Error(err)
 	}
+
 	o.CAFile = other.CAFile
 	if err := o.CheckAuthority(Worker); err == nil ||
 		!strings.Contains(err.Error(), "Security.Worker.Cert (PEM text) is not signed by a CA in Security.CAFile") {
@@ -95,6 +101,7 @@ func TestKeysAreNotPrinted(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.Token = "a-token"
+
 	inside := struct{ Security Options }{o}
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
 		for _, v := range []any{o, &o, o.Worker, inside} {
@@ -110,11 +117,13 @@ func TestEachPartGetsItsOwnKeysAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for role, part := range map[Role]Options{Worker: o.ForWorkers(), Client: o.ForClients()} {
 		b, err := json.Marshal(part)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, other := range []Role{Client, Scheduler, Worker} {
 			key, _ := json.Marshal(o.certificateOf(other).Key)
 			if has := bytes.Contains(b, key); has != (other == role) {
@@ -127,8 +136,10 @@ func TestEachPartGetsItsOwnKeysAlone(t *testing.T) {
 // files writes a role's certificates to a directory, with the key in the certificate file.
 func files(t *testing.T, dir string, o Options, role Role) Options {
 	t.Helper()
+
 	c := o.certificateOf(role)
 	var out Options
+
 	for name, text := range map[string]string{"ca.pem": o.CAFile, "own.pem": c.Cert + c.Key} {
 		// Renaming changes the file's identity regardless of the file system's timestamp
 		// resolution.
@@ -140,6 +151,7 @@ func files(t *testing.T, dir string, o Options, role Role) Options {
 			t.Fatal(err)
 		}
 	}
+
 	out.CAFile = filepath.Join(dir, "ca.pem")
 	out.Client.Cert = filepath.Join(dir, "own.pem")
 	out.Scheduler.Cert = filepath.Join(dir, "own.pem")
@@ -150,6 +162,7 @@ func files(t *testing.T, dir string, o Options, role Role) Options {
 func handshake(client, server *TLS) (clientError, serverError error) {
 	near, far := net.Pipe()
 	defer near.Close()
+
 	done := make(chan error)
 	go func() {
 		c := tls.Server(far, server.Server)
@@ -157,6 +170,7 @@ func handshake(client, server *TLS) (clientError, serverError error) {
 		_ = c.Close()
 		done <- err
 	}()
+
 	clientError = tls.Client(near, client.Client).Handshake()
 	_ = near.Close()
 	return clientError, <-done
@@ -165,15 +179,18 @@ func handshake(client, server *TLS) (clientError, serverError error) {
 func TestCertificatesFollowTheirFiles(t *testing.T) {
 	var log bytes.Buffer
 	defer hclog.SetDefault(hclog.Default())
+
 	hclog.SetDefault(hclog.New(&hclog.LoggerOptions{Output: &log}))
 	first, err := Temporary()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	second, err := Temporary()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	clientDir, serverDir := t.TempDir(), t.TempDir()
 	load := func(o Options, role Role) *TLS {
 		t.Helper()
@@ -183,6 +200,7 @@ func TestCertificatesFollowTheirFiles(t *testing.T) {
 		}
 		return c
 	}
+
 	client := load(files(t, clientDir, first, Client), Client)
 	server := load(files(t, serverDir, first, Scheduler), Scheduler)
 	expect := func(what string, works bool) {
@@ -192,14 +210,18 @@ func TestCertificatesFollowTheirFiles(t *testing.T) {
 		}
 	}
 	expect("certificates of the first authority", true)
+
 	files(t, serverDir, second, Scheduler)
 	expect("the server has new certificates, the client has not", false)
+
 	files(t, clientDir, second, Client)
 	expect("both have new certificates", true)
+
 	if err := os.WriteFile(filepath.Join(serverDir, "own.pem"), []byte("half a fi"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	expect("the new file is broken", true)
+
 	expect("the new file is still broken", true)
 	if strings.Count(log.String(), "Security.Scheduler.Cert") != 1 {
 		t.Errorf("want the broken file reported once, got %q", &log)
@@ -211,11 +233,13 @@ func TestBothSidesAgreeOnAProtocol(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := o.TLS(Worker)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c = c.WithProtocols("gdask")
+
 	agreed := ""
 	check := c.Client.VerifyConnection
 	c.Client.VerifyConnection = func(s tls.ConnectionState) error {

@@ -43,6 +43,7 @@ func ExplainTLS(err error) error {
 			return nil
 		}
 	}
+
 	return fmt.Errorf("%w: %w", problem, err)
 }
 
@@ -52,6 +53,7 @@ func explainAlert(err error) error {
 	if !ok || remote.Op != "remote error" { // package tls reports alerts this way
 		return nil
 	}
+
 	switch strings.TrimPrefix(remote.Err.Error(), "tls: ") {
 	case "certificate required":
 		return field.Errorf("peer requires a certificate, but none is configured; set %s and the certificate for this role",
@@ -69,5 +71,6 @@ func explainAlert(err error) error {
 	case "handshake failure", "insufficient security level":
 		return field.Errorf("no cipher in common with the peer; compare %s on both sides", field.Name("Security.Ciphers"))
 	}
+
 	return nil
 }

@@ -45,6 +45,7 @@ func (o Options) WithClientCertificate(getenv func(name string) string) Options 
 	if o.HasCertificates() {
 		return o
 	}
+
 	get := func(name string) string {
 		return cmp.Or(getenv("GDASK_"+certificateVariables+name), getenv("DASK_"+certificateVariables+name))
 	}
@@ -77,10 +78,12 @@ func (o Options) ReadToken() (string, error) {
 	if o.Token != "" {
 		return o.configuredToken()
 	}
+
 	path, err := o.TokenPath()
 	if err != nil {
 		return "", err
 	}
+
 	text, _, err := readTokenFile(path)
 	return text, err
 }
@@ -91,10 +94,12 @@ func (o Options) ReadOrCreateToken() (string, error) {
 	if o.Token != "" {
 		return o.configuredToken()
 	}
+
 	path, err := o.TokenPath()
 	if err != nil {
 		return "", err
 	}
+
 	err = os.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
 		_, err = secrets.ReadOrCreateFile(path)
@@ -102,6 +107,7 @@ func (o Options) ReadOrCreateToken() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("create token file: %w; set %s or the token configuration key", err, TokenEnv)
 	}
+
 	text, owner, err := readTokenFile(path)
 	if err == nil && owner > 0 && owner != os.Getuid() { // the owner chose the token and could run code as this user
 		return "", fmt.Errorf("token file %s is owned by UID %d, which would let that user run code as UID %d; chown the "+
@@ -116,6 +122,7 @@ func (o Options) TokenPath() (string, error) {
 	if o.TokenFile != "" {
 		return o.TokenFile, nil
 	}
+
 	path, err := userdirs.Config("token")
 	if err != nil {
 		return "", fmt.Errorf("locate token file: %w; set %s or the token configuration key", err, TokenEnv)
@@ -131,14 +138,17 @@ func readTokenFile(path string) (text string, owner int, err error) {
 		return "", -1, fmt.Errorf("read token file: %w", err)
 	}
 	defer func() { _ = f.Close() }()
+
 	st, err := f.Stat()
 	if err != nil {
 		return "", -1, fmt.Errorf("read token file: %w", err)
 	}
+
 	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
 	if err != nil {
 		return "", -1, fmt.Errorf("read token file: %w", err)
 	}
+
 	text = strings.TrimSpace(string(b))
 	if st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" && !IsReadOnlyToken(text) { // a read-only token is meant to be shared
 		return "", -1, fmt.Errorf("token file %s is accessible by other users (mode %04o); run chmod 600 on it",
@@ -148,6 +158,7 @@ func readTokenFile(path string) (text string, owner int, err error) {
 		return "", -1, fmt.Errorf("token in %s is too short: got %d characters, need at least %d; remove the file to generate a new token",
 			path, len(text), minToken)
 	}
+
 	secrets.Hide(text)
 	return text, process.OwnerUID(st), nil
 }

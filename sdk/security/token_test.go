@@ -15,6 +15,7 @@ func TestTheTokenFileIsMadeOnceAndIsPrivate(t *testing.T) {
 	if _, err := o.ReadToken(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("without a file: %v", err)
 	}
+
 	tokens := make([]string, 8)
 	var all sync.WaitGroup
 	for i := range tokens { // servers starting concurrently
@@ -25,6 +26,7 @@ func TestTheTokenFileIsMadeOnceAndIsPrivate(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	if got, err := o.ReadToken(); err != nil || strings.Join(tokens, "") != strings.Repeat(got, len(tokens)) {
 		t.Errorf("the tokens %q and %q differ, %v", tokens, got, err)
@@ -32,6 +34,7 @@ func TestTheTokenFileIsMadeOnceAndIsPrivate(t *testing.T) {
 	if entries, err := os.ReadDir(filepath.Dir(o.TokenFile)); err != nil || len(entries) != 1 {
 		t.Errorf("left behind: %v, %v", entries, err)
 	}
+
 	if os.Getuid() == 0 { // only root can change a file's owner
 		if err := os.Chown(o.TokenFile, 1234, 1234); err != nil {
 			t.Fatal(err)
@@ -40,6 +43,7 @@ func TestTheTokenFileIsMadeOnceAndIsPrivate(t *testing.T) {
 			t.Errorf("the file of another user: %v", err)
 		}
 	}
+
 	if err := os.Chmod(o.TokenFile, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -63,6 +67,7 @@ func TestThePeerOfAServerFindsItsToken(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
 	defer far.Close()
+
 	challenge := server.Challenge()
 	proof, err := peer.Prove(near, challenge)
 	if err == nil {
@@ -81,8 +86,10 @@ func TestAProofIsForOneChallengeAndOneToken(t *testing.T) {
 	if err := server.CheckProof(challenge, right); err != nil {
 		t.Error(err)
 	}
+
 	changed := right
 	changed.Random = NewChallenge()
+
 	for name, err := range map[string]error{
 		"other token":         other.CheckProof(challenge, right),
 		"other challenge":     server.CheckProof(NewChallenge(), right),

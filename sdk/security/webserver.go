@@ -11,6 +11,7 @@ import (
 type WebServer struct {
 	Cert string // server certificate; empty for plain HTTP
 	Key  string // private key; empty if included in Cert
+
 	// CAFile holds the certificates of the CAs that sign user certificates. A user who
 	// presents one is authenticated; other users can still view the pages.
 	CAFile string
@@ -29,10 +30,12 @@ func (w WebServer) TLS() (*tls.Config, error) {
 		}
 		return nil, nil //nolint:nilnil // TLS is optional
 	}
+
 	first, err := w.read()
 	if err != nil {
 		return nil, err
 	}
+
 	config := first.Clone()
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		if latest, err := w.read(); err == nil {
@@ -48,6 +51,7 @@ func (w WebServer) read() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	config := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{own}}
 	if w.CAFile != "" {
 		config.ClientAuth = tls.VerifyClientCertIfGiven

@@ -33,6 +33,7 @@ type Batch struct {
 
 	Submitted time.Time `json:"submitted"`
 	Finished  time.Time `json:"finished,omitzero"`
+
 	// SecondsLeft estimates the remaining time. It is 0 if there is no estimate.
 	SecondsLeft float64 `json:"seconds_left"`
 }

@@ -62,6 +62,7 @@ type Event struct {
 	Address string    `json:"address"` // worker address
 	By      string    `json:"by"`      // who made the change, if anyone
 	Text    string    `json:"text"`    // human-readable description, excluding By
+
 	// Cause classifies a death or a replacement like [Exit.Reason], and is "crashed" for a
 	// scheduler restart after a crash. It is empty for other events.
 	Cause string `json:"cause"`
@@ -108,6 +109,7 @@ type ErrorGroup struct {
 	Last      time.Time `json:"last"`
 	Error     string    `json:"error"`     // full message of the latest failure
 	Traceback string    `json:"traceback"` // traceback of the latest failure
+
 	// Dependents lists the first few tasks that failed as a result.
 	Dependents []string  `json:"dependents"`
 	Latest     []Attempt `json:"latest"` // up to 20, newest first

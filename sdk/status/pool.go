@@ -64,14 +64,17 @@ func NewPool(p scaling.Pool) Pool {
 		Desired:     p.Target,
 		Decisions:   []Decision{},
 	}
+
 	for _, w := range p.Workers {
 		if w.State == scaling.Running {
 			v.Running++
 		}
 	}
+
 	if v.Running != v.Desired {
 		v.Reason = cmp.Or(p.Problem, gap(p.Workers))
 	}
+
 	if a := p.Adaptive; a != nil {
 		v.Adaptive = &Adaptive{
 			Minimum:        a.Minimum,
@@ -85,9 +88,11 @@ func NewPool(p scaling.Pool) Pool {
 			WaitCount:      a.WaitCount,
 		}
 	}
+
 	for _, d := range p.Decisions {
 		v.Decisions = append(v.Decisions, Decision(d))
 	}
+
 	return v
 }
 
@@ -104,15 +109,18 @@ func gap(workers []scaling.Worker) string {
 				reason = cmp.Or(reason, w.Reason)
 			}
 		}
+
 		if n == 0 {
 			continue
 		}
+
 		part := fmt.Sprint(n, " ", state)
 		if reason != "" {
 			part += " (" + reason + ")"
 		}
 		parts = append(parts, part)
 	}
+
 	return strings.Join(parts, ", ")
 }
 

@@ -23,12 +23,15 @@ func (s *Cluster) Problems() (problems []Reason) {
 			units.Count(n, "task")).
 			WithAdvice("Start workers, for example with `gdask scale 2`."))
 	}
+
 	if s.Journal != nil {
 		problems = append(problems, s.Journal.problems()...)
 	}
+
 	for i := range s.Workers {
 		problems = append(problems, s.Workers[i].problems()...)
 	}
+
 	if s.Saturation > 0.9 {
 		problems = append(problems, NewReason("busy-scheduler", Problem, "%v is busy %v% of the time",
 			Part{"the scheduler itself", "profile?worker=scheduler"}, fmt.Sprintf("%.0f", 100*s.Saturation)).WithAdvice("Use fewer, longer tasks."))
@@ -41,16 +44,19 @@ func (j *Journal) problems() (problems []Reason) {
 		problems = append(problems, NewReason("journal-problem", Problem, "%v", j.Problem).
 			WithAdvice("Do not restart the scheduler until this is resolved, or the unsaved changes are lost."))
 	}
+
 	if n := len(j.AbsentWorkers); n > 0 {
 		const maxNamed = 5
 		names := strings.Join(j.AbsentWorkers[:min(n, maxNamed)], ", ")
 		if n > maxNamed {
 			names += ", ..."
 		}
+
 		problems = append(problems, NewReason("absent-workers", Problem,
 			"the scheduler restarted, and its tasks are waiting up to 30 seconds for %v to reconnect (%v)",
 			units.Count(n, "worker"), names).WithAdvice("Wait, or start the workers again if they have exited. Missing results are then recomputed."))
 	}
+
 	return problems
 }
 
@@ -59,6 +65,7 @@ func (w *Worker) problems() (problems []Reason) {
 		problems = append(problems,
 			NewReason(code, Problem, "worker %v "+format, WorkerPart(w.Name, w.Address), value).WithAdvice(advice))
 	}
+
 	const freeDisk = "Free up disk space, or set a different `--local-directory`."
 	switch paused := w.Status == "paused"; {
 	case w.Unresponsive:
@@ -79,6 +86,7 @@ func (w *Worker) problems() (problems []Reason) {
 		add("paused-worker", "Give workers more memory, or keep fewer results.",
 			"is paused because it is using %v of memory", memory)
 	}
+
 	if w.RuntimeProblem != "" {
 		add("runtime-problem", "Fix the problem on that machine and run `gdask restart`, or limit the worker's runtimes with `--runtimes`.",
 			"could not start the runtime %v", w.RuntimeProblem)
@@ -87,5 +95,6 @@ func (w *Worker) problems() (problems []Reason) {
 		add("overdue-functions", "Make the functions return when their context is cancelled.",
 			"is still running functions that timed out: %v", w.OverdueFunctions)
 	}
+
 	return problems
 }

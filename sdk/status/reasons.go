@@ -12,6 +12,7 @@ type Reason struct {
 	Code  string `json:"code"`
 	Level Level  `json:"level"`
 	Text  string `json:"text"` // human-readable sentence
+
 	// Parts is Text split into plain text and links to dashboard pages.
 	Parts  []Part `json:"parts"`
 	Advice string `json:"advice"` // suggested fix, if any
@@ -42,11 +43,13 @@ func NewReason(code string, level Level, format string, values ...any) Reason {
 // And returns a copy of r with the formatted text appended.
 func (r Reason) And(format string, values ...any) Reason {
 	r.Parts = append([]Part(nil), r.Parts...)
+
 	for i, text := range strings.Split(format, "%v") {
 		r.add(Part{Text: text})
 		if i >= len(values) {
 			continue
 		}
+
 		part, ok := values[i].(Part)
 		if !ok {
 			part.Text = fmt.Sprint(values[i])

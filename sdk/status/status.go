@@ -27,14 +27,17 @@ type Cluster struct {
 	Prefixes    []Prefix `json:"prefixes"`         // top 50, unfinished first; includes prefixes whose tasks were forgotten
 	Reasons     []Reason `json:"reasons"`          // bottlenecks and problems, most severe first
 	Events      []Event  `json:"events"`           // last 20 events and last 20 crashes, newest first
+
 	// TasksPerSecond is the rate of completed runs, averaged over the last three seconds.
 	TasksPerSecond float64  `json:"tasks_per_second"`
 	Journal        *Journal `json:"journal"` // null if the scheduler has none
+
 	// Batches holds up to 20 batches: the oldest unsettled ones, then the most recent others.
 	Batches []Batch `json:"batches"`
 
 	Work     Work      `json:"work"`
 	Programs []Program `json:"programs"`
+
 	// ShareSeconds is the length of the period of work that Reasons and each prefix's RecentShare describe.
 	ShareSeconds float64 `json:"share_seconds"`
 }
@@ -43,10 +46,12 @@ type Cluster struct {
 type Journal struct {
 	Directory string `json:"directory"`
 	Bytes     int64  `json:"bytes"` // total size of its files
+
 	// Problem is the reason that changes are not being saved, such as a full disk, with the
 	// next step. It is empty if they are being saved.
 	Problem        string  `json:"problem"`
 	ProblemSeconds float64 `json:"problem_seconds"` // how long the problem has lasted
+
 	// AbsentWorkers names the workers that recovered tasks are waiting for after a restart.
 	AbsentWorkers []string `json:"absent_workers"`
 }
@@ -71,6 +76,7 @@ type Worker struct {
 	Address string `json:"address"`
 	Name    string `json:"name"`
 	Status  string `json:"status"` // a Dask worker status, such as running, paused or closing_gracefully
+
 	// Class and ClassVersion identify the worker class. Built-in classes report the gdask
 	// version. Both are empty if the worker does not report them, as is the case for Dask
 	// workers.
@@ -83,30 +89,37 @@ type Worker struct {
 	Processing   int     `json:"processing"`         // number of assigned tasks
 	InMemory     int     `json:"in_memory"`          // number of results held
 	Silent       float64 `json:"silent_seconds"`     // time since the last message
+
 	// Unresponsive is true if Silent is longer than usual. The worker may be hung or
 	// unreachable.
 	Unresponsive bool  `json:"unresponsive"`
 	Restarts     int   `json:"restarts"`  // number of restarts after an unexpected exit
 	LastExit     *Exit `json:"last_exit"` // most recent unexpected exit; null if none
+
 	// DiskProblem is the reason the worker cannot spill results, such as a full disk. It
 	// is empty if spilling works.
 	DiskProblem string `json:"disk_problem"`
+
 	// SilentPython is how long the worker's Python process has been unresponsive, for
 	// example because a task is holding the GIL. It is empty while the process is
 	// responsive.
 	SilentPython string `json:"silent_python"`
+
 	// OverdueFunctions lists the tasks that timed out but whose functions are still
 	// running. It is empty if there are none.
 	OverdueFunctions string `json:"overdue_functions"`
+
 	// RuntimeProblem names the runtimes that the worker could not start, with the reasons.
 	// It is empty if there are none.
 	RuntimeProblem string `json:"runtime_problem"`
+
 	// Managed is the size of the results in memory, and Unmanaged is the rest of Memory.
 	// Spilled is the in-memory size of the results that were spilled to disk.
 	Managed   int64   `json:"managed_bytes"`
 	Unmanaged int64   `json:"unmanaged_bytes"`
 	Spilled   int64   `json:"spilled_bytes"`
 	Occupancy float64 `json:"occupancy_seconds"` // expected run time of the assigned tasks
+
 	// Slowdown is the worker's recent run time relative to other workers on the same task
 	// prefixes, or 0 if unknown. Slow is true if the slowdown is large and statistically
 	// significant.
@@ -122,9 +135,11 @@ type Prefix struct {
 	Finished int64    `json:"finished"` // successful runs in the history
 	Progress Progress `json:"progress"` // its part of the current work
 	Runs     Runs     `json:"runs"`     // totals of the whole history
+
 	// Share is the prefix's fraction of compute time in the last 15 minutes of work, from 0 to 1.
 	Share       float64 `json:"share"`
 	ResultBytes int64   `json:"result_bytes"` // size of the results currently held by workers
+
 	// SecondsLeft estimates when this prefix finishes. It is null if the prefix has no tasks
 	// left that can run, or if none has succeeded yet.
 	SecondsLeft *float64 `json:"seconds_left"`
@@ -133,6 +148,7 @@ type Prefix struct {
 
 	// RecentShare is like Share, for the shorter period of Cluster.ShareSeconds.
 	RecentShare float64 `json:"recent_share"`
+
 	// WorkSecondsLeft is Work.SecondsLeft, the estimate for all prefixes together. It is null
 	// if this prefix has finished, or if there is no estimate.
 	WorkSecondsLeft *float64 `json:"work_seconds_left"`

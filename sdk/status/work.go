@@ -16,6 +16,7 @@ type Work struct {
 	Running        int     `json:"running"`
 	ElapsedSeconds float64 `json:"elapsed_seconds"`
 	SecondsLeft    float64 `json:"seconds_left"` // estimate; 0 if unknown
+
 	// Guess is true if most of SecondsLeft is for task prefixes that have not run yet.
 	Guess bool `json:"guess"`
 }

@@ -17,6 +17,7 @@ func readShape(b []byte) ([]int, []byte, error) {
 	if err == nil && n > maxDimensions {
 		err = fmt.Errorf("array has %d dimensions, the maximum is %d", n, maxDimensions)
 	}
+
 	shape := []int{}
 	for i := uint32(0); i < n && err == nil; i++ {
 		var length int
@@ -38,6 +39,7 @@ func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
 		}
 		return asType(Table(slices.Clip(data)), t)
 	}
+
 	have := frameType(h.typ)
 	if h.typ == "[]bool" {
 		have = reflect.TypeFor[[]uint8]()
@@ -45,28 +47,35 @@ func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
 	if have == nil {
 		return nil, fmt.Errorf("task: unknown frame type %q; the peer runs a newer release than this process", h.typ)
 	}
+
 	want := t
 	for want.Kind() == reflect.Slice && want.Elem().Kind() == reflect.Slice {
 		want = want.Elem()
 	}
+
 	if want.Kind() == reflect.Slice && sameMemory(want.Elem().Kind(), have.Elem().Kind()) {
 		have = want
 	}
+
 	numbers, err := sliceFrom(data, have)
 	if err != nil {
 		return nil, err
 	}
+
 	if h.typ == "[]bool" {
 		numbers = reflect.ValueOf(asBools(data))
 	}
+
 	if want.Kind() == reflect.Slice && numbers.Type() != want && bothNumbers(numbers.Type().Elem(), want.Elem()) {
 		if numbers, err = convertNumbers(numbers, want); err != nil {
 			return nil, err
 		}
 	}
+
 	if (t == want && t.Kind() != reflect.Interface) || len(h.shape) < 2 {
 		return asType(numbers.Interface(), t)
 	}
+
 	rows, err := splitRows(numbers, h.shape)
 	if err != nil {
 		return nil, err
@@ -119,19 +128,23 @@ func splitRows(numbers reflect.Value, shape []int) (reflect.Value, error) {
 		}
 		left /= max(length, 1)
 	}
+
 	if numbers.Len() > 0 && left != 1 {
 		return numbers, fmt.Errorf("task: array shape %v does not match its %d elements", shape, numbers.Len())
 	}
+
 	for i := len(shape) - 1; i > 0; i-- {
 		rows := 0 // an empty array has no rows, regardless of its shape
 		if numbers.Len() > 0 {
 			rows = numbers.Len() / shape[i]
 		}
+
 		out := reflect.MakeSlice(reflect.SliceOf(numbers.Type()), rows, rows)
 		for j := range rows {
 			out.Index(j).Set(numbers.Slice3(j*shape[i], (j+1)*shape[i], (j+1)*shape[i]))
 		}
 		numbers = out
 	}
+
 	return numbers, nil
 }

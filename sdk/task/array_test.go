@@ -18,6 +18,7 @@ func numpyArray(typ string, shape []int, data []byte) [][]byte {
 	h = msgp.AppendString(msgp.AppendString(h, "type"), typ)
 	h = msgp.AppendInt(msgp.AppendString(h, "num-sub-frames"), 1)
 	h = msgp.AppendArrayHeader(msgp.AppendString(h, "shape"), uint32(len(shape)))
+
 	for _, n := range shape {
 		h = msgp.AppendInt(h, n)
 	}
@@ -48,11 +49,13 @@ func TestArraysOfNumPyAreSlices(t *testing.T) {
 		if c.any {
 			as = nil
 		}
+
 		v, err := DecodeValue(wire.Opaque{Raw: top, Frames: numpyArray(c.typ, c.shape, c.data)}, as)
 		if err != nil || !reflect.DeepEqual(v, c.want) {
 			t.Errorf("%s %v: got %#v, %v, want %#v", c.typ, c.shape, v, err, c.want)
 		}
 	}
+
 	for _, c := range []struct {
 		shape []int
 		as    any
@@ -78,10 +81,12 @@ func TestArraysInsideOfMapsAndLists(t *testing.T) {
 	b = msgp.AppendArrayHeader(msgp.AppendString(b, "Scores"), 1)
 	b = msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(b, 1), placeholder), 0)
 	o := wire.Opaque{Raw: b, Frames: numpyArray("[]float64", []int{2}, sliceBytes(reflect.ValueOf([]float64{0.5, 2})))}
+
 	type table struct {
 		Name   string
 		Scores [][]float64
 	}
+
 	v, err := DecodeValue(o, reflect.TypeFor[table]())
 	if got := fmt.Sprint(v); err != nil || got != "{x [[0.5 2]]}" {
 		t.Errorf("got %s, %v", got, err)
@@ -89,6 +94,7 @@ func TestArraysInsideOfMapsAndLists(t *testing.T) {
 	if v, err = DecodeValue(o, nil); err != nil || fmt.Sprint(v) != "map[Name:x Scores:[[0.5 2]]]" {
 		t.Errorf("got %v, %v", v, err)
 	}
+
 	o.Frames = o.Frames[:1]
 	if _, err = DecodeValue(o, nil); err == nil {
 		t.Error("a value without its frame was decoded")

@@ -19,6 +19,7 @@ func (f *Function) Bind(c *Call, fetch Fetch) ([]any, error) {
 	if len(c.Args) == 0 {
 		return nil, nil
 	}
+
 	args := make([]any, len(c.Args))
 	for i := range c.Args {
 		v, err := bindArg(&c.Args[i], f.Accepts(i), source{fetch, false})
@@ -37,6 +38,7 @@ func (c *Call) Values(fetch Fetch) ([]any, error) {
 	if len(c.Args) == 0 {
 		return nil, nil
 	}
+
 	args := make([]any, len(c.Args))
 	for i := range c.Args {
 		v, err := bindArg(&c.Args[i], anyType, source{fetch, true})
@@ -65,6 +67,7 @@ func bindArg(a *Arg, t reflect.Type, from source) (any, error) {
 	case a.Nest != nil:
 		return bindNest(a.Nest, t, from)
 	}
+
 	if lit, ok := a.Value.(literal); ok {
 		return decodeValue(lit.o, t, from.plain)
 	}
@@ -94,6 +97,7 @@ func bindNest(n *Nest, t reflect.Type, from source) (any, error) {
 	case n.Kind == NestStruct && t == anyType:
 		return bindFields(n, from)
 	}
+
 	return nil, fmt.Errorf("value is a container of %d items, expected %s", len(n.Items), t)
 }
 
@@ -102,6 +106,7 @@ func bindElems(items []Arg, into reflect.Value, from source) error {
 	if ints, ok := reflect.TypeAssert[[]int](into); ok {
 		return bindInts(items, ints, elem, from)
 	}
+
 	for i := range items {
 		v, err := bindArg(&items[i], elem, from)
 		if err != nil {
@@ -111,6 +116,7 @@ func bindElems(items []Arg, into reflect.Value, from source) error {
 			into.Index(i).Set(reflect.ValueOf(v))
 		}
 	}
+
 	return nil
 }
 
@@ -134,20 +140,24 @@ func bindMap(n *Nest, t reflect.Type, from source) (any, error) {
 		if err != nil {
 			return nil, fmt.Errorf("key: %w", err)
 		}
+
 		v, err := bindArg(&n.Items[i+1], t.Elem(), from)
 		if err != nil {
 			return nil, fmt.Errorf("value of %v: %w", k, nestedError{err})
 		}
+
 		kv := reflect.ValueOf(k)
 		if k == nil || !kv.Comparable() {
 			return nil, fmt.Errorf("%v of type %T is not a valid map key", k, k)
 		}
+
 		vv := reflect.Zero(t.Elem())
 		if v != nil {
 			vv = reflect.ValueOf(v)
 		}
 		m.SetMapIndex(kv, vv)
 	}
+
 	return m.Interface(), nil
 }
 
@@ -156,13 +166,16 @@ func bindStruct(n *Nest, t reflect.Type, from source) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := reflect.New(t).Elem()
 	s.Set(reflect.ValueOf(base))
+
 	for i := range n.Items {
 		field, ok := encodedField(t, n.Names[i])
 		if !ok {
 			return nil, fmt.Errorf("%s has no field %s", t, n.Names[i])
 		}
+
 		v, err := bindArg(&n.Items[i], field.Type, from)
 		if err != nil {
 			return nil, fmt.Errorf("field %s: %w", n.Names[i], err)
@@ -171,6 +184,7 @@ func bindStruct(n *Nest, t reflect.Type, from source) (any, error) {
 			s.FieldByIndex(field.Index).Set(reflect.ValueOf(v))
 		}
 	}
+
 	return s.Interface(), nil
 }
 
@@ -190,10 +204,12 @@ func bindFields(n *Nest, from source) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	fields, ok := base.(map[string]any)
 	if !ok {
 		return nil, fmt.Errorf("is a struct encoded as %T instead of a map of field names", base)
 	}
+
 	for i := range n.Items {
 		if fields[n.Names[i]], err = bindArg(&n.Items[i], anyType, from); err != nil {
 			return nil, fmt.Errorf("field %s: %w", n.Names[i], err)

@@ -17,6 +17,7 @@ import (
 type Reference interface {
 	// TaskKey returns the task's key.
 	TaskKey() wire.Key
+
 	// TaskType returns the type of the task's result, or nil if it is unknown.
 	TaskType() reflect.Type
 }
@@ -37,8 +38,10 @@ type Arg struct {
 	// Value is the literal. [DecodeCall] leaves it encoded, because only [Function.Bind]
 	// knows the target type.
 	Value any
+
 	// Key identifies the task whose result is the argument.
 	Key wire.Key
+
 	// Nest is a container that holds task keys at some depth.
 	Nest *Nest
 }
@@ -92,6 +95,7 @@ func appendKeys(keys []wire.Key, args []Arg) []wire.Key {
 // " ([]float64)", and the size in bytes.
 func (c *Call) LargestArgument() (index int, kind string, bytes int64) {
 	index = -1
+
 	for i := range c.Args {
 		n, k := c.Args[i].encodedSize()
 		if index < 0 || n > bytes {
@@ -100,6 +104,7 @@ func (c *Call) LargestArgument() (index int, kind string, bytes int64) {
 			bytes = n
 		}
 	}
+
 	if kind != "" {
 		kind = " (" + kind + ")"
 	}
@@ -113,12 +118,14 @@ func (a *Arg) encodedSize() (n int64, kind string) {
 			m, _ := a.Nest.Items[i].encodedSize()
 			n += m
 		}
+
 		if lit, ok := a.Nest.Base.(literal); ok {
 			m, _ := lit.encodedSize()
 			n += m
 		}
 		return n, "container"
 	}
+
 	if lit, ok := a.Value.(literal); ok {
 		return lit.encodedSize()
 	}
@@ -130,6 +137,7 @@ func (l literal) encodedSize() (n int64, kind string) {
 	if len(l.o.Frames) == 0 {
 		return n, ""
 	}
+
 	_, isFrame := readPlaceholder(l.o.Raw)
 	_ = checkDepth(l.o.Raw, func(_ []byte, frame int) { // errors are reported when the value is decoded
 		h, data, err := fieldInFrame(l.o.Frames, frame)
@@ -150,6 +158,7 @@ func (c *Call) Pack() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	b := msgp.AppendArrayHeader(nil, uint32(1+len(o.Frames)))
 	b = msgp.AppendBytes(b, o.Raw)
 	for _, f := range o.Frames {
@@ -164,18 +173,21 @@ func Unpack(b []byte) (*Call, error) {
 	if err != nil || n == 0 {
 		return nil, fmt.Errorf("task: packed call: expected an array of a run spec and its frames: %w", err)
 	}
+
 	var o wire.Opaque
 	for i := range n {
 		var part []byte
 		if part, b, err = msgp.ReadBytesZC(b); err != nil {
 			return nil, fmt.Errorf("task: packed call: part %d of %d: %w", i+1, n, err)
 		}
+
 		if i == 0 {
 			o.Raw = part
 		} else {
 			o.Frames = append(o.Frames, part)
 		}
 	}
+
 	return DecodeCall(o)
 }
 
@@ -185,6 +197,7 @@ func (r *Registry) Call(ctx context.Context, c *Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	args, err := f.Bind(c, func(k wire.Key, _ reflect.Type) (any, error) {
 		return nil, fmt.Errorf("call depends on %s, but calls made outside a task cannot take futures", k)
 	})

@@ -44,6 +44,7 @@ func (c *codec) read(d *decoder, v reflect.Value) error {
 	if len(d.b) == 0 {
 		return msgp.ErrShortBytes
 	}
+
 	switch d.b[0] {
 	case 0xc0:
 		d.b = d.b[1:]
@@ -57,6 +58,7 @@ func (c *codec) read(d *decoder, v reflect.Value) error {
 			return c.read(d, v)
 		}
 	}
+
 	return c.decode(d, v)
 }
 
@@ -66,7 +68,9 @@ func (c *codec) build() {
 	if c.encode != nil {
 		return
 	}
+
 	c.buildByKind()
+
 	if m := methodsOf(t); m != nil {
 		c.encode = m.encode
 		if reflect.PointerTo(t).Implements(m.decoder) {
@@ -100,6 +104,7 @@ func (c *codec) buildByKind() {
 			c.decode = decodeBytes
 			return
 		}
+
 		l := list{t, codecOf(t.Elem())}
 		c.encode = l.encode
 		c.decode = l.decode
@@ -153,6 +158,7 @@ func decodeInt(d *decoder, v reflect.Value) error {
 	if v.OverflowInt(n) {
 		return fmt.Errorf("%d is not a valid %s", n, v.Type())
 	}
+
 	d.b = rest
 	v.SetInt(n)
 	return nil
@@ -171,6 +177,7 @@ func decodeUint(d *decoder, v reflect.Value) error {
 	if v.OverflowUint(n) {
 		return fmt.Errorf("%d is not a valid %s", n, v.Type())
 	}
+
 	d.b = rest
 	v.SetUint(n)
 	return nil
@@ -194,6 +201,7 @@ func decodeFloat(d *decoder, v reflect.Value) error {
 	if v.Kind() == reflect.Float32 && float64(float32(f)) != f && !math.IsNaN(f) {
 		return fmt.Errorf("%v is not a valid %s", f, v.Type())
 	}
+
 	d.b = rest
 	v.SetFloat(f)
 	return nil
@@ -241,10 +249,12 @@ func (p *pointer) encode(e *encoder, v reflect.Value) error {
 		e.b = msgp.AppendNil(e.b)
 		return nil
 	}
+
 	start := len(e.b)
 	if err := p.elem.write(e, v.Elem()); err != nil {
 		return err
 	}
+
 	if _, again := isPointerNote(e.b[start:]); e.notes && (again || e.b[start] == 0xc0) {
 		inner := bytes.Clone(e.b[start:])
 		e.b = append(wire.AppendNote(e.b[:start], pointerNote), inner...)
@@ -256,10 +266,12 @@ func (p *pointer) decode(d *decoder, v reflect.Value) error {
 	if value, ok := isPointerNote(d.b); ok {
 		d.b = value
 	}
+
 	elem := reflect.New(p.elem.typ)
 	if err := p.elem.read(d, elem.Elem()); err != nil {
 		return err
 	}
+
 	v.Set(elem)
 	return nil
 }

@@ -94,10 +94,12 @@ func TestValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	floats := make(vector, FrameSize)
 	for i := range floats {
 		floats[i] = float32(i)
 	}
+
 	large := packed{bytes.Repeat([]byte("x"), FrameSize+1)}
 	when := time.Date(2020, 1, 2, 3, 4, 5, 6, time.UTC)
 	five := 5
@@ -125,6 +127,7 @@ func TestValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
+
 		got, err := DecodeValue(o, reflect.TypeOf(v))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -148,20 +151,25 @@ func equal(a, b any) bool {
 		y, ok := b.(time.Time)
 		return ok && x.Equal(y)
 	}
+
 	if n, ok := a.(nested); ok {
 		m, ok := b.(nested)
 		if !ok || !n.When.Equal(m.When) {
 			return false
 		}
+
 		n.When = time.Time{}
 		m.When = time.Time{}
+
 		if n.Next != nil && m.Next != nil {
 			n.Next.When = time.Time{}
 			m.Next.When = time.Time{}
 		}
+
 		return fmt.Sprintf("%+v", n.Point) == fmt.Sprintf("%+v", m.Point) && n.Addr == m.Addr && n.Next.Short == m.Next.Short &&
 			len(n.List) == len(m.List) && len(n.ByName) == len(m.ByName)
 	}
+
 	x, y := reflect.ValueOf(a), reflect.ValueOf(b)
 	return x.Type() == y.Type() && x.Kind() == reflect.Slice && fmt.Sprint(a) == fmt.Sprint(b)
 }
@@ -177,6 +185,7 @@ func TestNumbersAreNotCopied(t *testing.T) {
 		if reflect.ValueOf(v).Pointer() != reflect.ValueOf(o.Frames[1]).Pointer() {
 			t.Errorf("%T is copied by the encoder", v)
 		}
+
 		got, err := DecodeValue(o, reflect.TypeOf(v))
 		if err != nil || reflect.ValueOf(got).Pointer() != reflect.ValueOf(v).Pointer() {
 			t.Errorf("%T is copied by the decoder: %v", v, err)
@@ -189,12 +198,14 @@ func TestNumbersAreNotCopied(t *testing.T) {
 func TestAllBytesOfAValueAreRead(t *testing.T) {
 	const lengths = 5000
 	data := make([]byte, FrameSize+8*lengths)
+
 	heap := func() uint64 {
 		runtime.GC()
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
+
 	before := heap()
 	for i := range lengths {
 		if _, err := sliceFrom(data[:8*(i+1)], reflect.TypeFor[[]int64]()); err != nil {
@@ -241,8 +252,10 @@ func TestValuesThatCannotBeDecoded(t *testing.T) {
 		}
 		return o
 	}
+
 	cut := frameValue("bytes", []byte("x"))
 	cut.Frames = cut.Frames[:1]
+
 	for name, k := range map[string]struct {
 		o    wire.Opaque
 		t    reflect.Type
@@ -304,6 +317,7 @@ func TestNumbersInInterfacesKeepTheUsualTypes(t *testing.T) {
 		Next   *holder
 		Array  [2]any
 	}
+
 	mixed := map[string]any{"a": 1, "b": []any{-2, 300, map[any]any{7: 1 << 40, "x": 2.5}}, "c": nil, "d": uint64(math.MaxUint64)}
 	for _, v := range []any{
 		mixed, []any{1, -200, mixed}, map[any]any{1: 2, "a": "b"}, []map[string]any{mixed, nil}, map[string][]any{"x": {1, "y", true}},
@@ -313,6 +327,7 @@ func TestNumbersInInterfacesKeepTheUsualTypes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := DecodeValue(o, reflect.TypeOf(v))
 		if err != nil || !reflect.DeepEqual(got, v) {
 			t.Errorf("%#v\ncame back as\n%#v, %v", v, got, err)

@@ -17,9 +17,11 @@ func encodeBytes(e *encoder, v reflect.Value) error {
 	if v.Kind() == reflect.Slice {
 		return e.bytes("bytes", v.Bytes())
 	}
+
 	if !v.CanAddr() {
 		v = addressable(v)
 	}
+
 	e.b = msgp.AppendBytes(e.b, v.Bytes())
 	return checkLength(v.Len())
 }
@@ -29,10 +31,12 @@ func decodeBytes(d *decoder, v reflect.Value) error {
 		l := list{v.Type(), codecOf(v.Type().Elem())}
 		return l.decode(d, v)
 	}
+
 	b, err := d.content()
 	if err != nil {
 		return err
 	}
+
 	if v.Kind() == reflect.Slice {
 		v.SetBytes(append(make([]byte, 0, len(b)), b...))
 		return nil
@@ -40,6 +44,7 @@ func decodeBytes(d *decoder, v reflect.Value) error {
 	if len(b) > v.Len() {
 		return fmt.Errorf("%d bytes do not fit in %s", len(b), v.Type())
 	}
+
 	copy(v.Bytes(), b)
 	return nil
 }
@@ -61,9 +66,11 @@ func (l *list) encode(e *encoder, v reflect.Value) error {
 			return nil
 		}
 	}
+
 	if err := checkLength(v.Len()); err != nil {
 		return err
 	}
+
 	e.b = msgp.AppendArrayHeader(e.b, uint32(v.Len()))
 	for i := range v.Len() {
 		if err := l.elem.write(e, v.Index(i)); err != nil {
@@ -82,6 +89,7 @@ func (l *list) decode(d *decoder, v reflect.Value) error {
 	if err != nil {
 		return err
 	}
+
 	if v.Kind() == reflect.Array {
 		if n > v.Len() {
 			return fmt.Errorf("%d elements do not fit in %s", n, l.typ)
@@ -89,6 +97,7 @@ func (l *list) decode(d *decoder, v reflect.Value) error {
 	} else {
 		v.Set(reflect.MakeSlice(l.typ, 0, min(n, maxAllocated)))
 	}
+
 	for i := range n {
 		if v.Kind() == reflect.Slice {
 			if i == v.Cap() {
@@ -96,10 +105,12 @@ func (l *list) decode(d *decoder, v reflect.Value) error {
 			}
 			v.SetLen(i + 1)
 		}
+
 		if err := l.elem.read(d, v.Index(i)); err != nil {
 			return inPart(fmt.Sprintf("element %d", i), err)
 		}
 	}
+
 	return nil
 }
 
@@ -117,10 +128,12 @@ func (m *mapping) encode(e *encoder, v reflect.Value) error {
 	if err := checkLength(v.Len()); err != nil {
 		return err
 	}
+
 	e.b = msgp.AppendMapHeader(e.b, uint32(v.Len()))
 	if m.key.typ.Kind() == reflect.String {
 		return m.encodeSorted(e, v)
 	}
+
 	for it := v.MapRange(); it.Next(); {
 		if err := m.encodeEntry(e, it.Key(), it.Value()); err != nil {
 			return err
@@ -137,6 +150,7 @@ func (m *mapping) encodeSorted(e *encoder, v reflect.Value) error {
 			keys[0])}
 	}
 	slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
+
 	for _, k := range keys {
 		if err := m.encodeEntry(e, k, v.MapIndex(k)); err != nil {
 			return err
@@ -160,6 +174,7 @@ func (m *mapping) decode(d *decoder, v reflect.Value) error {
 	if err != nil {
 		return err
 	}
+
 	out := reflect.MakeMapWithSize(m.typ, min(n, maxAllocated))
 	for range n {
 		k := reflect.New(m.key.typ).Elem()
@@ -170,11 +185,13 @@ func (m *mapping) decode(d *decoder, v reflect.Value) error {
 		if !k.Comparable() {
 			return fmt.Errorf("%s is not a valid map key", withArticle(k.Elem().Type()))
 		}
+
 		if err := m.elem.read(d, elem); err != nil {
 			return inPart(fmt.Sprintf("value of key %v", k), err)
 		}
 		out.SetMapIndex(k, elem)
 	}
+
 	v.Set(out)
 	return nil
 }
@@ -222,6 +239,7 @@ func (d *decoder) content() ([]byte, error) {
 	if msgp.NextType(d.b) == msgp.BinType {
 		read = msgp.ReadBytesZC
 	}
+
 	b, rest, err := read(d.b)
 	if err == nil {
 		d.b = rest
@@ -235,6 +253,7 @@ func (d *decoder) next() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	raw := d.b[:len(d.b)-len(rest)]
 	d.b = rest
 	if len(d.frames) > 0 && bytes.Contains(raw, []byte(placeholder)) {

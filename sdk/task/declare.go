@@ -30,6 +30,7 @@ func likelyParameter(t reflect.Type) reflect.Type {
 	for inner.Kind() == reflect.Slice || inner.Kind() == reflect.Array || inner.Kind() == reflect.Map {
 		inner = inner.Elem()
 	}
+
 	if inner.Implements(refType) {
 		return anyType
 	}

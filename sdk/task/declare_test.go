@@ -27,6 +27,7 @@ func TestCallsByNameOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	two := refTo[int]("2")
 	results := map[wire.Key]any{two.TaskKey(): 2}
 	fetch := func(k wire.Key, t reflect.Type) (any, error) { return asType(results[k], t) }
@@ -50,31 +51,37 @@ func TestCallsByNameOnly(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		call, err := f.NewCall(c.args...)
 		if err != nil {
 			t.Errorf("%s%v: %v", c.name, c.args, err)
 			continue
 		}
+
 		encoded, err := call.Encode()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		decoded, err := DecodeCall(encoded)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for way, call := range map[string]*Call{"in one process": call, "encoded": decoded} {
 			got, err := func() (any, error) {
 				f, err := reg.Resolve(call)
 				if err != nil {
 					return nil, err
 				}
+
 				args, err := f.Bind(call, fetch)
 				if err != nil {
 					return nil, err
 				}
 				return f.Invoke(t.Context(), args)
 			}()
+
 			if text, _ := c.want.(string); err != nil && text != "" && strings.Contains(err.Error(), text) {
 				continue
 			}
@@ -93,10 +100,12 @@ func TestFieldsWithFuturesHaveTheirEncodedNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	call, err := named.NewCall(order{"a", refTo[int]("2")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	encoded, err := call.Encode()
 	if err != nil {
 		t.Fatal(err)
@@ -104,6 +113,7 @@ func TestFieldsWithFuturesHaveTheirEncodedNames(t *testing.T) {
 	if call, err = DecodeCall(encoded); err != nil {
 		t.Fatal(err)
 	}
+
 	args, err := f.Bind(call, func(wire.Key, reflect.Type) (any, error) { return 2, nil })
 	if want := []any{map[string]any{"Name": "a", "parts": 2}}; err != nil || !reflect.DeepEqual(args, want) {
 		t.Errorf("got %v, %v, want %v", args, err, want)

@@ -30,6 +30,7 @@ func decodeValue(o wire.Opaque, t reflect.Type, plain bool) (any, error) {
 	if t == nil {
 		t = anyType
 	}
+
 	if o.Ref != nil {
 		return asType(o.Ref, t)
 	}
@@ -45,6 +46,7 @@ func decodeValue(o wire.Opaque, t reflect.Type, plain bool) (any, error) {
 	if isNumber(t.Kind()) && !encodesItself(t) {
 		return decodeNumber(o, t)
 	}
+
 	v, err := decodeMsgpack(o, t, plain)
 	if err != nil && t.Kind() == reflect.Slice && t != tableType {
 		if converted, err := decodeConverted(o, t); err == nil {
@@ -80,6 +82,7 @@ func asType(v any, t reflect.Type) (any, error) {
 	if reflect.TypeOf(v) == t {
 		return v, nil
 	}
+
 	out, err := convert(reflect.ValueOf(v), t)
 	if err != nil {
 		return nil, withSubject(err)
@@ -92,6 +95,7 @@ func decodeScalar(b []byte, t reflect.Type) (any, bool) {
 	if t.PkgPath() != "" {
 		return nil, false
 	}
+
 	switch t.Kind() {
 	case reflect.Int:
 		v, rest, err := msgp.ReadIntBytes(b)
@@ -109,6 +113,7 @@ func decodeScalar(b []byte, t reflect.Type) (any, bool) {
 		v, rest, err := msgp.ReadBoolBytes(b)
 		return v, err == nil && len(rest) == 0
 	}
+
 	return nil, false
 }
 
@@ -120,9 +125,11 @@ func decodeMsgpack(o wire.Opaque, t reflect.Type, plain bool) (v any, err error)
 			err = fmt.Errorf("task: decoding %s: panic: %v", withArticle(t), r)
 		}
 	}()
+
 	if err := checkDepth(o.Raw, nil); err != nil {
 		return nil, err
 	}
+
 	d := decoder{b: o.Raw, frames: o.Frames, plain: plain}
 	into := reflect.New(t).Elem()
 	if err := codecOf(t).read(&d, into); err != nil {
@@ -143,12 +150,15 @@ const maxDepth = 512
 func checkDepth(b []byte, inFrame func(b []byte, frame int)) error {
 	open := make([]uint64, 1, 16) // values remaining in each open container
 	open[0] = 1
+
 	for len(open) > 0 {
 		if open[len(open)-1] == 0 {
 			open = open[:len(open)-1]
 			continue
 		}
+
 		open[len(open)-1]--
+
 		var n uint32
 		var err error
 		switch msgp.NextType(b) {
@@ -166,6 +176,7 @@ func checkDepth(b []byte, inFrame func(b []byte, frame int)) error {
 		default:
 			b, err = msgp.Skip(b)
 		}
+
 		if err != nil {
 			return fmt.Errorf("invalid value: %w", err)
 		}
@@ -173,6 +184,7 @@ func checkDepth(b []byte, inFrame func(b []byte, frame int)) error {
 			return fmt.Errorf("value is nested deeper than %d levels", maxDepth)
 		}
 	}
+
 	return nil
 }
 
@@ -183,6 +195,7 @@ func (c *codec) readFrame(d *decoder, i int, v reflect.Value) error {
 		return err
 	}
 	d.b = rest
+
 	if c.typ.Kind() == reflect.Interface && c.typ != errType {
 		x, err := d.anyInFrame(i)
 		if err == nil && x != nil {
@@ -191,12 +204,14 @@ func (c *codec) readFrame(d *decoder, i int, v reflect.Value) error {
 		}
 		return err
 	}
+
 	if o, is, err := fromPython(d.frames, i); is {
 		if err == nil {
 			err = c.read(&decoder{b: o.Raw, frames: o.Frames, plain: d.plain}, v)
 		}
 		return err
 	}
+
 	h, data, err := fieldInFrame(d.frames, i)
 	if err != nil {
 		return err
@@ -232,6 +247,7 @@ func (c *codec) setFrame(h header, data []byte, v reflect.Value) error {
 	case isContent || c.typ.Kind() != reflect.Slice:
 		return c.setCopy(h, data, v)
 	}
+
 	list, err := decodeArray(h, data, c.typ)
 	if err == nil {
 		v.Set(reflect.ValueOf(list))
@@ -256,12 +272,14 @@ func (c *codec) setCopy(h header, data []byte, v reflect.Value) error {
 			content = numbers.Index(0).Interface()
 		}
 	}
+
 	if err := e.valueAs(content, reflect.TypeOf(content)); err != nil {
 		return err
 	}
 	if err := c.decode(&decoder{b: e.b}, v); err != nil {
 		return fmt.Errorf("value has type %T, expected %s", content, c.typ)
 	}
+
 	return nil
 }
 
@@ -274,10 +292,12 @@ func decodeFrames(frames [][]byte, i int, t reflect.Type) (any, error) {
 		}
 		return decodeValue(o, t, false)
 	}
+
 	h, data, err := fieldInFrame(frames, i)
 	if err != nil {
 		return nil, err
 	}
+
 	switch h.typ {
 	case "binary":
 		return data, nil
@@ -319,6 +339,7 @@ func frameType(typ string) reflect.Type {
 	if typ == "bytes" {
 		return reflect.TypeFor[[]byte]()
 	}
+
 	for _, t := range []reflect.Type{
 		reflect.TypeFor[[]int](), reflect.TypeFor[[]int8](), reflect.TypeFor[[]int16](), reflect.TypeFor[[]int32](),
 		reflect.TypeFor[[]int64](), reflect.TypeFor[[]uint](), reflect.TypeFor[[]uint8](), reflect.TypeFor[[]uint16](),

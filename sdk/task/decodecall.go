@@ -18,6 +18,7 @@ func DecodeCall(o wire.Opaque) (*Call, error) {
 	if len(o.Raw) == 0 {
 		return nil, fmt.Errorf("task: empty run spec (%T), expected a Go call", o.Ref)
 	}
+
 	d := callDecoder{b: o.Raw, frames: o.Frames}
 	c, err := d.call()
 	if err != nil {
@@ -39,6 +40,7 @@ func (d *callDecoder) call() (*Call, error) {
 	if n < 2 {
 		return nil, fmt.Errorf("got an array of length %d, expected name, signature and arguments", n)
 	}
+
 	c := &Call{}
 	if c.Name, d.b, err = msgp.ReadStringBytes(d.b); err != nil {
 		return nil, fmt.Errorf("name: %w", err)
@@ -46,17 +48,21 @@ func (d *callDecoder) call() (*Call, error) {
 	if c.Sig, d.b, err = msgp.ReadUint64Bytes(d.b); err != nil {
 		return nil, fmt.Errorf("signature: %w", err)
 	}
+
 	if n > 2 {
 		c.Args = make([]Arg, n-2)
 	}
+
 	for i := range c.Args {
 		if c.Args[i], err = d.arg(0); err != nil {
 			return nil, fmt.Errorf("argument %d: %w", i+1, err)
 		}
 	}
+
 	if len(d.b) > 0 {
 		return nil, fmt.Errorf("%d trailing bytes", len(d.b))
 	}
+
 	return c, nil
 }
 
@@ -70,6 +76,7 @@ func (d *callDecoder) array() (int, error) {
 	if int(n) > len(b) {
 		return 0, fmt.Errorf("array length %d exceeds the remaining %d bytes", n, len(b))
 	}
+
 	d.b = b
 	return int(n), nil
 }
@@ -84,6 +91,7 @@ func (d *callDecoder) arg(depth int) (Arg, error) {
 	if isScalar(d.b[0]) {
 		return d.literal()
 	}
+
 	n, err := d.array()
 	if err != nil {
 		return Arg{}, err
@@ -91,11 +99,13 @@ func (d *callDecoder) arg(depth int) (Arg, error) {
 	if n == 0 {
 		return Arg{}, fmt.Errorf("got an empty array, expected a tag")
 	}
+
 	tag, b, err := msgp.ReadIntBytes(d.b)
 	if err != nil {
 		return Arg{}, fmt.Errorf("tag: %w", err)
 	}
 	d.b = b
+
 	switch {
 	case tag == tagLiteral && n == 2:
 		return d.literal()
@@ -109,6 +119,7 @@ func (d *callDecoder) arg(depth int) (Arg, error) {
 	case tag == int(NestStruct) && n >= 2 && n%2 == 0:
 		return d.nest(NestStruct, n-2, depth)
 	}
+
 	return Arg{}, fmt.Errorf("unknown tag %d with %d fields; the client runs a newer release than this worker", tag, n-1)
 }
 
@@ -122,7 +133,9 @@ func (d *callDecoder) nest(kind NestKind, items, depth int) (Arg, error) {
 		n.Base = base.Value
 		items /= 2
 	}
+
 	n.Items = make([]Arg, items)
+
 	for i := range n.Items {
 		if kind == NestStruct {
 			name, b, err := msgp.ReadStringBytes(d.b)
@@ -132,12 +145,14 @@ func (d *callDecoder) nest(kind NestKind, items, depth int) (Arg, error) {
 			n.Names = append(n.Names, name)
 			d.b = b
 		}
+
 		a, err := d.arg(depth + 1)
 		if err != nil {
 			return Arg{}, err
 		}
 		n.Items[i] = a
 	}
+
 	return Arg{Nest: n}, nil
 }
 

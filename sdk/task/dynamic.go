@@ -62,6 +62,7 @@ func (e *encoder) error(v error) (err error) {
 			err = fmt.Errorf("error value (%s): panic: %v", withArticle(reflect.TypeOf(v)), r)
 		}
 	}()
+
 	text := v.Error()
 	if known := knownerrors.Encode(v); known != nil && e.notes {
 		e.b = wire.AppendNote(e.b, errorNote+string(known))
@@ -83,6 +84,7 @@ func decodeInterface(d *decoder, v reflect.Value) error {
 	if v.Type() == errType {
 		return d.error(v)
 	}
+
 	x, err := d.any()
 	if err != nil || x == nil {
 		return err
@@ -90,6 +92,7 @@ func decodeInterface(d *decoder, v reflect.Value) error {
 	if !reflect.TypeOf(x).AssignableTo(v.Type()) {
 		return fmt.Errorf("value has type %T, expected %s", x, v.Type())
 	}
+
 	v.Set(reflect.ValueOf(x))
 	return nil
 }
@@ -104,10 +107,12 @@ func (d *decoder) error(v reflect.Value) error {
 		return err
 	}
 	d.b = value
+
 	text, err := d.content()
 	if err != nil {
 		return err
 	}
+
 	result := errors.New(string(text))
 	if found, ok := strings.CutPrefix(string(note), errorNote); ok {
 		known := knownerrors.Decode([]byte(found))
@@ -117,6 +122,7 @@ func (d *decoder) error(v reflect.Value) error {
 			result = &receivedError{string(text), known}
 		}
 	}
+
 	v.Set(reflect.ValueOf(result))
 	return nil
 }
@@ -131,9 +137,11 @@ func (d *decoder) skipTypeNote(t reflect.Type) bool {
 	for inner.Kind() == reflect.Pointer {
 		inner = inner.Elem()
 	}
+
 	if !ok || (inner.Kind() == reflect.Interface && (t == inner || name != nameOf(t))) {
 		return false
 	}
+
 	d.b = value
 	return true
 }
@@ -181,6 +189,7 @@ func (d *decoder) any() (v any, err error) {
 		if note, value, ok := wire.ReadNote(d.b); ok {
 			return d.noted(string(note), value)
 		}
+
 		if i, ok := readPlaceholder(d.b); ok && len(d.frames) > 0 {
 			if d.b, err = msgp.Skip(d.b); err != nil {
 				return nil, err
@@ -191,6 +200,7 @@ func (d *decoder) any() (v any, err error) {
 	default:
 		return d.time()
 	}
+
 	return v, err
 }
 
@@ -210,6 +220,7 @@ func (d *decoder) noted(note string, value []byte) (any, error) {
 			return v.Interface(), err
 		}
 	}
+
 	d.b = value
 	return d.any()
 }
@@ -222,6 +233,7 @@ func (d *decoder) anyInFrame(i int) (any, error) {
 	case nil, string, []byte, Table, []any, map[string]any, map[any]any:
 		return v, err
 	}
+
 	e := encoder{}
 	if err = codecOf(reflect.TypeOf(v)).write(&e, reflect.ValueOf(v)); err != nil {
 		return nil, err
@@ -234,6 +246,7 @@ func (d *decoder) anyList() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	list := make([]any, 0, n)
 	for range n {
 		v, err := d.any()
@@ -251,6 +264,7 @@ func (d *decoder) anyMap() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	texts := make(map[string]any, n)
 	var mixed map[any]any
 	for range n {
@@ -258,18 +272,22 @@ func (d *decoder) anyMap() (any, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		v, err := d.any()
 		if err != nil {
 			return nil, err
 		}
+
 		s, text := k.(string)
 		if text && mixed == nil {
 			texts[s] = v
 			continue
 		}
+
 		if k != nil && !reflect.ValueOf(k).Comparable() {
 			return nil, fmt.Errorf("%s is not a valid map key", withArticle(reflect.TypeOf(k)))
 		}
+
 		if mixed == nil {
 			mixed = make(map[any]any, len(texts)+1)
 			for s, v := range texts {
@@ -278,8 +296,10 @@ func (d *decoder) anyMap() (any, error) {
 		}
 		mixed[k] = v
 	}
+
 	if mixed != nil {
 		return mixed, nil
 	}
+
 	return texts, nil
 }

@@ -61,6 +61,7 @@ func (c *Call) Encode() (wire.Opaque, error) {
 	e.b = msgp.AppendArrayHeader(e.b, uint32(2+len(c.Args)))
 	e.b = msgp.AppendString(e.b, c.Name)
 	e.b = msgp.AppendUint64(e.b, c.Sig)
+
 	for i := range c.Args {
 		var t reflect.Type
 		if c.fn != nil && !c.fn.byName {
@@ -70,6 +71,7 @@ func (c *Call) Encode() (wire.Opaque, error) {
 			return wire.Opaque{}, fmt.Errorf("task: argument %d of %q: %w", i+1, c.Name, nestedError{err})
 		}
 	}
+
 	return wire.Opaque{Raw: e.b, Frames: e.frames}, nil
 }
 
@@ -107,6 +109,7 @@ func (e *encoder) literal(v any, t reflect.Type) error {
 	if isScalar(e.b[start]) {
 		return nil
 	}
+
 	e.b = append(e.b, 0, 0)
 	copy(e.b[start+2:], e.b[start:])
 	e.b[start] = 0x92
@@ -119,16 +122,19 @@ func (e *encoder) nest(n *Nest, t reflect.Type) error {
 	if n.Kind == NestStruct {
 		size++
 	}
+
 	e.b = msgp.AppendArrayHeader(e.b, uint32(size))
 	e.b = msgp.AppendInt(e.b, int(n.Kind))
 	if len(n.Items) > 0 {
 		e.b = slices.Grow(e.b, len(n.Items)*(2+len(n.Items[0].Key))) // enough for a list of futures
 	}
+
 	if n.Kind == NestStruct {
 		if err := e.literal(n.Base, t); err != nil {
 			return err
 		}
 	}
+
 	for i := range n.Items {
 		if n.Kind == NestStruct {
 			e.b = msgp.AppendString(e.b, n.Names[i])
@@ -137,6 +143,7 @@ func (e *encoder) nest(n *Nest, t reflect.Type) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -172,10 +179,12 @@ func (e *encoder) valueAs(v any, t reflect.Type) error {
 		default:
 			err = codecOf(rv.Type()).write(e, rv)
 		}
+
 		if err != nil {
 			return fmt.Errorf("task: encoding %s: %w", withArticle(rv.Type()), err)
 		}
 	}
+
 	return nil
 }
 

@@ -25,11 +25,14 @@ func (e nestedError) Unwrap() error { return e.err }
 type PanicError struct {
 	// Value is the value passed to panic, formatted as a string.
 	Value string
+
 	// Stack is the goroutine's stack trace at the time of the panic.
 	Stack string
+
 	// SharedMemory reports whether the function wrote to memory that is shared with other
 	// processes.
 	SharedMemory bool
+
 	// ReadError is set if the panic was caused by a failure to read a disk-backed argument.
 	ReadError error
 }
@@ -55,6 +58,7 @@ type UnknownFunctionError struct {
 	Name string    // name of the requested function
 	Want uint64    // the caller's signature hash
 	Have *Function // the function registered under that name, or nil
+
 	// Known lists all of this program's functions. It is only set if Have is nil.
 	Known []string
 }
@@ -68,6 +72,7 @@ func (e *UnknownFunctionError) Error() string {
 	if similar := suggest.DidYouMean(e.Name, e.Known); similar != "" {
 		return fmt.Sprintf("task: program %s has no function %q%s", executable(), e.Name, similar)
 	}
+
 	return fmt.Sprintf("task: program %s has no function %q; register it in a package-level variable declaration, and call "+
 		"cluster.Main or gdask.Main at the start of main so that any worker can run your program's functions", executable(), e.Name)
 }
@@ -78,12 +83,15 @@ func executable() string {
 	if err != nil {
 		path = os.Args[0]
 	}
+
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return path
 	}
+
 	var text strings.Builder
 	text.WriteString(path + " (" + info.Main.Path + " " + info.Main.Version)
+
 	for _, s := range info.Settings {
 		if s.Key == "vcs.revision" {
 			text.WriteString(" " + s.Value)

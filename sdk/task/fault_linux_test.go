@@ -19,11 +19,13 @@ import (
 // call invokes f with arg.
 func call(t *testing.T, f func([]byte) int, arg []byte) error {
 	t.Helper()
+
 	r := NewRegistry()
 	function, err := r.Add("f", f)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = function.Invoke(t.Context(), []any{arg})
 	return err
 }
@@ -33,6 +35,7 @@ func TestAWriteIntoSharedMemoryIsAnError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, write := range map[string]func([]byte) int{
 		"element": func(b []byte) int {
 			b[7]++
@@ -50,6 +53,7 @@ func TestAWriteIntoSharedMemoryIsAnError(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	var p *PanicError
 	var nowhere *int
 	if err := call(t, func([]byte) int { return *nowhere }, shared); !errors.As(err, &p) || p.SharedMemory ||
@@ -67,8 +71,10 @@ func TestOtherFaultsEndTheProcess(t *testing.T) {
 		}
 		t.Fatal("the process goes on: ", call(t, func(b []byte) int { return int(b[5]) }, gone))
 	}
+
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), "TASK_FAULT=1")
+
 	out, err := child.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "unexpected fault address") ||
 		!strings.Contains(string(out), "TestOtherFaultsEndTheProcess.func1") {
@@ -82,10 +88,12 @@ func TestAReadErrorIsAnError(t *testing.T) {
 	if err := os.WriteFile(path, make([]byte, 1<<20), 0o400); err != nil {
 		t.Fatal(err)
 	}
+
 	file, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	mapped, err := sharedmemory.Map(file)
 	if err == nil {
 		err = errors.Join(os.Chmod(path, 0o600), os.Truncate(path, 1<<19))
@@ -93,6 +101,7 @@ func TestAReadErrorIsAnError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var p *PanicError
 	err = call(t, func(b []byte) int { return bytes.Count(b, []byte{0}) }, mapped)
 	if !errors.As(err, &p) || p.ReadError == nil || p.SharedMemory ||

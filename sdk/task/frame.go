@@ -27,6 +27,7 @@ func (e *encoder) bytes(typ string, data []byte) error {
 		e.b = msgp.AppendNil(e.b)
 		return nil
 	}
+
 	e.b = msgp.AppendBytes(e.b, data)
 	return checkLength(len(data))
 }
@@ -64,6 +65,7 @@ func (e *encoder) splice(o wire.Opaque) error {
 		e.b = append(e.b, o.Raw...)
 		return nil
 	}
+
 	left := o.Raw
 	err := checkDepth(o.Raw, func(b []byte, frame int) {
 		if frame+1 >= len(o.Frames) {
@@ -74,6 +76,7 @@ func (e *encoder) splice(o wire.Opaque) error {
 		e.frames = append(e.frames, o.Frames[frame], o.Frames[frame+1])
 		left, _ = msgp.Skip(b) // already validated
 	})
+
 	e.b = append(e.b, left...)
 	return err
 }
@@ -102,6 +105,7 @@ func readHeader(b []byte) (h header, err error) {
 		if key, b, err = msgp.ReadMapKeyZC(b); err != nil {
 			break
 		}
+
 		switch string(key) {
 		case "serializer":
 			h.serializer, b, err = msgp.ReadStringBytes(b)
@@ -119,9 +123,11 @@ func readHeader(b []byte) (h header, err error) {
 			b, err = msgp.Skip(b)
 		}
 	}
+
 	if err != nil {
 		return h, fmt.Errorf("task: header frame: %w", err)
 	}
+
 	return h, nil
 }
 
@@ -149,14 +155,17 @@ func sliceFrom(data []byte, t reflect.Type) (reflect.Value, error) {
 	if len(data)%size != 0 {
 		return reflect.Value{}, fmt.Errorf("task: frame size %d is not a multiple of the size of %s", len(data), t.Elem())
 	}
+
 	n := len(data) / size
 	if n == 0 {
 		return reflect.MakeSlice(t, 0, 0), nil
 	}
+
 	p := unsafe.Pointer(unsafe.SliceData(data))
 	if uintptr(p)%uintptr(t.Elem().Align()) == 0 {
 		return reflect.SliceAt(t.Elem(), p, n).Convert(t), nil
 	}
+
 	out := reflect.MakeSlice(t, n, n)
 	copy(sliceBytes(out), data)
 	return out, nil

@@ -52,6 +52,7 @@ func (f *Function) Mismatches(args []any) (found []Mismatch) {
 	if f.byName {
 		return nil
 	}
+
 	for i, a := range args {
 		if have, want := mismatch(a, f.Accepts(i)); have != nil {
 			found = append(found, Mismatch{Argument: i, Have: have, Want: want})
@@ -65,6 +66,7 @@ func mismatch(v any, t reflect.Type) (have, want reflect.Type) {
 	if t.Kind() == reflect.Interface {
 		return nil, nil
 	}
+
 	switch v := v.(type) {
 	case nil, bool, int, float64, string, []byte, []int, []float64:
 		return nil, nil
@@ -74,6 +76,7 @@ func mismatch(v any, t reflect.Type) (have, want reflect.Type) {
 		}
 		return nil, nil
 	}
+
 	rv := reflect.ValueOf(v)
 	switch k := rv.Kind(); {
 	case k != reflect.Slice && k != reflect.Array &&
@@ -98,6 +101,7 @@ func mismatchInside(rv reflect.Value, t reflect.Type) (have, want reflect.Type) 
 		}
 		return nil, nil
 	}
+
 	for i := range rv.Len() {
 		have, want = mismatch(rv.Index(i).Interface(), t)
 		if have != nil || sameType {
@@ -124,6 +128,7 @@ func decodeConverted(o wire.Opaque, t reflect.Type) (any, error) {
 	if err := checkDepth(o.Raw, nil); err != nil {
 		return nil, err
 	}
+
 	v, err := decodeDynamic(o.Raw, o.Frames)
 	if err != nil {
 		return nil, err

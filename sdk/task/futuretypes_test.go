@@ -37,6 +37,7 @@ func samples() []any {
 		labels{"a": 1}, place{1, 2}, corner{1, 2}, &place{1, 2}, &nine, struct{ X, Y int }{1, 2}, []place{{1, 2}}, []*place{{1, 2}},
 		family{}, time.Unix(1, 0).UTC(), []time.Duration{1},
 	}
+
 	for _, typ := range []reflect.Type{
 		reflect.TypeFor[int](), reflect.TypeFor[int8](), reflect.TypeFor[int16](), reflect.TypeFor[int32](), reflect.TypeFor[int64](),
 		reflect.TypeFor[uint](), reflect.TypeFor[uint8](), reflect.TypeFor[uint16](), reflect.TypeFor[uint32](), reflect.TypeFor[uint64](),
@@ -48,6 +49,7 @@ func samples() []any {
 			}
 		}
 	}
+
 	return list
 }
 
@@ -55,6 +57,7 @@ func samples() []any {
 // and returns the error.
 func arrives(t *testing.T, v any, typ reflect.Type, encoded bool) error {
 	t.Helper()
+
 	o := wire.Opaque{Ref: v}
 	if encoded {
 		var err error
@@ -62,6 +65,7 @@ func arrives(t *testing.T, v any, typ reflect.Type, encoded bool) error {
 			t.Fatal(err)
 		}
 	}
+
 	got, err := DecodeValue(o, typ)
 	if err == nil && reflect.TypeOf(got) != typ {
 		return fmt.Errorf("is a %T", got)
@@ -84,6 +88,7 @@ func TestFuturesAreRefusedIfNoResultWouldArrive(t *testing.T) {
 			if here != nil && elsewhere == nil && strings.Contains(here.Error(), "does not fit in") {
 				t.Errorf("%s %v becomes another %s in another process: %v", p.have, v, p.want, here)
 			}
+
 			if here == nil {
 				arrived[p]++
 			} else {
@@ -91,9 +96,11 @@ func TestFuturesAreRefusedIfNoResultWouldArrive(t *testing.T) {
 			}
 		}
 	}
+
 	if len(arrived) < 200 {
 		t.Errorf("only %d pairs of types fit", len(arrived))
 	}
+
 	for _, v := range samples() {
 		for _, w := range samples() {
 			p := pair{reflect.TypeOf(v), reflect.TypeOf(w)}
@@ -105,6 +112,7 @@ func TestFuturesAreRefusedIfNoResultWouldArrive(t *testing.T) {
 			if p.have.Kind() == reflect.Slice && p.have.Elem().Kind() == reflect.Interface {
 				continue // the element types are unknown
 			}
+
 			if doubtful := arrived[p] > 0 && mayNotFit(p.have, p.want); doubtful != (arrived[p] > 0 && failed[p] > 0) {
 				t.Errorf("a future of %s may not fit %s: %v; but %d values arrive and %d do not",
 					p.have, p.want, doubtful, arrived[p], failed[p])
@@ -207,6 +215,7 @@ func TestMismatchesAreFuturesThatMayNotFit(t *testing.T) {
 		if _, err := f.NewCall(c.arg); err != nil {
 			t.Error(err)
 		}
+
 		found := f.Mismatches([]any{c.arg})
 		if (c.want == (Mismatch{}) && len(found) == 0) || (len(found) == 1 && found[0] == c.want) {
 			continue
@@ -235,6 +244,7 @@ func TestNumbersOfOtherProcessesAreNotCutOff(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := DecodeValue(o, c.typ)
 		if got != c.want || (err == nil) != (c.want != nil) || (err != nil && !strings.Contains(err.Error(), "does not fit in")) {
 			t.Errorf("%T %v as %s = %v, %v, want %v", c.v, c.v, c.typ, got, err, c.want)

@@ -16,19 +16,24 @@ func FuzzDecodeCall(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	o, err := c.Encode()
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(o.Raw, o.Frames[0], o.Frames[1])
 	f.Add([]byte{0x92, 0xa1, 'f', 1}, []byte{}, []byte{})
+
 	f.Fuzz(func(t *testing.T, raw, head, data []byte) {
 		c, err := DecodeCall(wire.Opaque{Raw: raw, Frames: [][]byte{head, data}})
 		if err != nil {
 			return
 		}
+
 		c.Dependencies()
 		_, _ = fn.Bind(c, func(_ wire.Key, typ reflect.Type) (any, error) { return reflect.Zero(typ).Interface(), nil })
+
 		again, err := c.Encode()
 		if err != nil {
 			return
@@ -48,13 +53,16 @@ func FuzzDecodeValue(f *testing.F) {
 		o.Frames = append(o.Frames, nil, nil)
 		f.Add(o.Raw, o.Frames[0], o.Frames[1])
 	}
+
 	array := numpyArray("[]float64", []int{2, 3}, make([]byte, 48))
 	f.Add([]byte("\x91\x81\xae__Serialized__\x00"), array[0], array[1])
 	f.Add([]byte("\x81\xae__Serialized__\x00"), array[0], array[1])
+
 	text := numpyArray("string", nil, []byte("text")) // string frames can have any size
 	for _, raw := range []string{"\x81\xae__Serialized__\x00", "\x81\xa4Text\x81\xae__Serialized__\x00", "\x91\x81\xae__Serialized__\x00"} {
 		f.Add([]byte(raw), text[0], text[1])
 	}
+
 	types := []reflect.Type{
 		reflect.TypeFor[photo](), reflect.TypeFor[[]string](), reflect.TypeFor[[]byte](), reflect.TypeFor[names](), reflect.TypeFor[blob](),
 		nil, reflect.TypeFor[[][]float64](), reflect.TypeFor[int](), reflect.TypeFor[string](), reflect.TypeFor[[]float64](), reflect.TypeFor[point](),
@@ -73,6 +81,7 @@ func BenchmarkInvokeNoop(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	for b.Loop() {
 		args, _ := f.Bind(c, nil)
 		_, _ = f.Invoke(b.Context(), args)

@@ -34,13 +34,16 @@ var hashers = sync.Pool{New: func() any { return &hasher{buf: make([]byte, 0, 51
 func (c *Call) AppendHash(dst []byte, program string) ([]byte, error) {
 	h, _ := hashers.Get().(*hasher)
 	defer hashers.Put(h)
+
 	h.buf = h.buf[:0]
 	h.h = nil
 	if program != "" {
 		h.text(program)
 	}
+
 	h.text(c.Name)
 	h.number(c.Sig)
+
 	for i := range c.Args {
 		if failure, ok := c.Args[i].Value.(error); ok && c.fn != nil && c.fn.param(i).typ == errType {
 			h.error(failure)
@@ -50,6 +53,7 @@ func (c *Call) AppendHash(dst []byte, program string) ([]byte, error) {
 			return dst, fmt.Errorf("task: argument %d of %q: %w", i+1, c.Name, nestedError{err})
 		}
 	}
+
 	sum := h.sum()
 	return hex.AppendEncode(dst, sum[:16]), nil
 }
@@ -64,9 +68,11 @@ func (h *hasher) flush() {
 	if len(h.buf) < 4096 {
 		return
 	}
+
 	if h.h == nil {
 		h.h = sha256.New()
 	}
+
 	_, _ = h.h.Write(h.buf)
 	h.buf = h.buf[:0]
 }
@@ -97,9 +103,11 @@ func (h *hasher) bytes(b []byte) {
 		h.flush()
 		return
 	}
+
 	if h.h == nil {
 		h.h = sha256.New()
 	}
+
 	_, _ = h.h.Write(h.buf)
 	_, _ = h.h.Write(b) // avoid copying what may be many megabytes
 	h.buf = h.buf[:0]
@@ -114,7 +122,9 @@ func (h *hasher) arg(a *Arg) error {
 	case a.Nest != nil:
 		return h.nest(a.Nest)
 	}
+
 	h.buf = append(h.buf, 'v')
+
 	if lit, ok := a.Value.(literal); ok {
 		v, err := DecodeValue(lit.o, nil)
 		if err != nil {
@@ -128,6 +138,7 @@ func (h *hasher) arg(a *Arg) error {
 func (h *hasher) nest(n *Nest) error {
 	h.buf = append(h.buf, 'n', byte(n.Kind))
 	h.number(uint64(len(n.Items)))
+
 	if n.Kind == NestMap {
 		return h.entries(len(n.Items)/2, func(h *hasher, i int) error {
 			if err := h.arg(&n.Items[2*i]); err != nil {
@@ -136,11 +147,13 @@ func (h *hasher) nest(n *Nest) error {
 			return h.arg(&n.Items[2*i+1])
 		})
 	}
+
 	if n.Kind == NestStruct {
 		if err := h.value(n.Base); err != nil {
 			return err
 		}
 	}
+
 	for i := range n.Items {
 		if n.Kind == NestStruct {
 			h.text(n.Names[i])
@@ -149,6 +162,7 @@ func (h *hasher) nest(n *Nest) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -163,6 +177,7 @@ func (h *hasher) entries(n int, entry func(h *hasher, i int) error) error {
 		sums[i] = one.sum()
 	}
 	slices.SortFunc(sums, func(a, b [sha256.Size]byte) int { return slices.Compare(a[:], b[:]) })
+
 	for i := range sums {
 		h.buf = append(h.buf, sums[i][:]...)
 		h.flush()
@@ -194,6 +209,7 @@ func (h *hasher) value(v any) error {
 		h.text(typeText(rv.Type()))
 		return h.reflectValue(rv, maxDepth)
 	}
+
 	return nil
 }
 
@@ -202,11 +218,13 @@ func (h *hasher) reflectValue(v reflect.Value, depth int) error {
 		return fmt.Errorf("task: cannot hash %s: it is cyclic or nested deeper than %d levels; give the task an explicit key",
 			v.Type(), maxDepth)
 	}
+
 	if v.CanInterface() {
 		if t, ok := reflect.TypeAssert[time.Time](v); ok {
 			h.time(t)
 			return nil
 		}
+
 		if m, ok := reflect.TypeAssert[encoding.BinaryMarshaler](v); ok && (v.Kind() != reflect.Pointer || !v.IsNil()) {
 			data, err := marshalBinary(m)
 			if err != nil {
@@ -216,6 +234,7 @@ func (h *hasher) reflectValue(v reflect.Value, depth int) error {
 			return nil
 		}
 	}
+
 	switch {
 	case v.CanInt():
 		h.number(uint64(v.Int()))
@@ -229,6 +248,7 @@ func (h *hasher) reflectValue(v reflect.Value, depth int) error {
 	default:
 		return h.composite(v, depth)
 	}
+
 	return nil
 }
 
@@ -281,11 +301,13 @@ func (h *hasher) composite(v reflect.Value, depth int) error {
 			h.buf = append(h.buf, '0')
 			return nil
 		}
+
 		if v.Type() == errType && v.CanInterface() {
 			err, _ := reflect.TypeAssert[error](v)
 			h.error(err)
 			return nil
 		}
+
 		h.buf = append(h.buf, '1')
 		h.text(typeText(v.Elem().Type()))
 		return h.reflectValue(v.Elem(), depth-1)
@@ -299,6 +321,7 @@ func (h *hasher) composite(v reflect.Value, depth int) error {
 			return h.reflectValue(v.MapIndex(keys[i]), depth-1)
 		})
 	}
+
 	return fmt.Errorf("task: cannot hash %s; give the task an explicit key", v.Type())
 }
 
@@ -316,6 +339,7 @@ func (h *hasher) list(v reflect.Value, depth int) error {
 		h.bytes(sliceBytes(v))
 		return nil
 	}
+
 	for i := range v.Len() {
 		if err := h.reflectValue(v.Index(i), depth-1); err != nil {
 			return err

@@ -31,10 +31,12 @@ type kinds struct {
 
 func hashOf(t *testing.T, f *Function, args ...any) string {
 	t.Helper()
+
 	c, err := f.newCall(args)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h, err := c.Hash("")
 	if err != nil {
 		t.Fatal(err)
@@ -106,6 +108,7 @@ func TestHashDependsOnEveryField(t *testing.T) {
 		}
 		seen[h] = name
 	}
+
 	if h := hashOf(t, f, kinds{x: 1}); seen[h] != "" {
 		t.Error("an unexported field does not change the hash")
 	}
@@ -114,6 +117,7 @@ func TestHashDependsOnEveryField(t *testing.T) {
 func TestArgumentsWithoutAHash(t *testing.T) {
 	cycle := &nested{}
 	cycle.Next = cycle
+
 	f := mustAdd(t, "f", func(any) {})
 	for text, v := range map[string]any{
 		"it is cyclic":                 cycle,

@@ -26,6 +26,7 @@ func (f *Function) Invoke(ctx context.Context, args []any) (v any, err error) {
 			err = NewPanicError(r)
 		}
 	}()
+
 	if err := f.checkCount(len(args)); err != nil {
 		return nil, err
 	}
@@ -57,11 +58,14 @@ func NewPanicError(r any) *PanicError {
 		e.ReadError = sharedmemory.ReadError(fault.Addr())
 		e.SharedMemory = e.ReadError == nil
 	}
+
 	stack := string(debug.Stack())
+
 	// Drop the frames of our own recovery code.
 	if i := strings.Index(stack, "\npanic("); i >= 0 {
 		stack = stack[i+1:]
 	}
+
 	e.Stack = stack
 	return e
 }
@@ -138,6 +142,7 @@ func (f *Function) invoker(fn any) invoker {
 	case func(int) []byte:
 		return call1(fn)
 	}
+
 	return f.callByReflection
 }
 
@@ -176,6 +181,7 @@ func (f *Function) callByReflection(ctx context.Context, args []any) (any, error
 	if f.hasCtx {
 		in = append(in, reflect.ValueOf(&ctx).Elem())
 	}
+
 	for i, a := range args {
 		if a == nil { // reflect.ValueOf(nil) is not a valid argument
 			in = append(in, reflect.Zero(f.Accepts(i)))
@@ -183,11 +189,13 @@ func (f *Function) callByReflection(ctx context.Context, args []any) (any, error
 		}
 		in = append(in, reflect.ValueOf(a))
 	}
+
 	out := f.fn.Call(in)
 	var err error
 	if f.hasErr {
 		err, _ = reflect.TypeAssert[error](out[len(out)-1])
 	}
+
 	if f.result == nil {
 		return nil, err
 	}

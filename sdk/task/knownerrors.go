@@ -23,6 +23,7 @@ func RegisterErrorFields[E error, F any](name string, fields func(E) F, build fu
 	if err := CheckType(t); err != nil {
 		return err
 	}
+
 	return knownerrors.RegisterType(name, func(e E) ([]byte, error) {
 		o, err := EncodeValue(fields(e))
 		if err == nil && len(o.Frames) > 0 {

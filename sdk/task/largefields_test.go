@@ -37,6 +37,7 @@ func (r *reusing) EncodeMsgpack(e *msgpack.Encoder) error {
 	if err := e.EncodeArrayLen(len(r.Parts)); err != nil {
 		return err
 	}
+
 	buffer := []byte{}
 	for _, p := range r.Parts {
 		buffer = append(buffer[:0], p...)
@@ -92,6 +93,7 @@ func TestLargeFieldsArriveAsTheyWere(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for name, encode := range map[string]func() (wire.Opaque, error){
 				"in frames": func() (wire.Opaque, error) { return EncodeLarge(v) },
 				"for older peers": func() (wire.Opaque, error) {
@@ -119,6 +121,7 @@ func TestLargeFieldsArriveAsTheyWere(t *testing.T) {
 				if got, err := DecodeValue(o, reflect.TypeOf(v)); err != nil || !reflect.DeepEqual(got, v) {
 					t.Errorf("%T of %d bytes, %s: got another value, %v", v, n, name, err)
 				}
+
 				asAny := v
 				if _, ok := nameForReceiver(reflect.TypeOf(v)); !ok { // anonymous struct
 					asAny, _ = DecodeValue(small, nil)
@@ -138,10 +141,12 @@ func TestLargeFieldsAreNotCopied(t *testing.T) {
 	if err != nil || len(o.Frames) != 6 || len(o.Raw) > 1000 {
 		t.Fatalf("%d bytes of msgpack and %d frames, %v", len(o.Raw), len(o.Frames), err)
 	}
+
 	got, err := DecodeValue(o, reflect.TypeFor[photo]())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := got.(photo)
 	if &p.Data[0] != &v.Data[0] || unsafe.StringData(p.Text) != unsafe.StringData(v.Text) || &p.Sizes[0] != &v.Sizes[0] {
 		t.Error("a field was copied")

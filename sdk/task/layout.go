@@ -74,6 +74,7 @@ func (l *layout) similar(key string) int {
 	}); i >= 0 {
 		return i
 	}
+
 	key = withoutSeparators.Replace(key)
 	return slices.IndexFunc(l.fields, func(f structField) bool {
 		return f.jsonName != "-" && strings.EqualFold(withoutSeparators.Replace(cmp.Or(f.jsonName, f.name)), key)
@@ -93,18 +94,22 @@ func (l *layout) add(types []reflect.Type) {
 			l.asArray = slices.Contains(options, "as_array") || slices.Contains(options, "asArray")
 			omitAll = slices.Contains(options, "omitempty")
 		}
+
 		if !f.Anonymous && f.IsExported() {
 			own[encodedName(f)] = true
 		}
 	}
+
 	for f := range t.Fields() {
 		if leftOutOnPurpose(&f) || (!f.IsExported() && !f.Anonymous) {
 			continue
 		}
+
 		_, options := tagOf(&f)
 		if f.Anonymous && !slices.Contains(options, "noinline") && l.inline(&f, own, types) {
 			continue
 		}
+
 		l.addField(structField{
 			name:     encodedName(f),
 			jsonName: jsonNameOf(&f),
@@ -112,6 +117,7 @@ func (l *layout) add(types []reflect.Type) {
 			codec:    codecOf(f.Type),
 			omitZero: omitAll || slices.Contains(options, "omitempty"),
 		})
+
 		for _, o := range options {
 			if alias, ok := strings.CutPrefix(o, "alias:"); ok {
 				l.byName[alias] = len(l.fields) - 1
@@ -142,6 +148,7 @@ func (l *layout) inline(f *reflect.StructField, own map[string]bool, outer []ref
 	if t.Kind() != reflect.Struct || encodesItself(t) || slices.Contains(outer, t) || (isPointer && l.asArray) {
 		return false
 	}
+
 	inner := newLayout(t, outer)
 	taken := slices.ContainsFunc(inner.fields, func(f structField) bool {
 		_, ok := l.byName[f.name]
@@ -150,12 +157,14 @@ func (l *layout) inline(f *reflect.StructField, own map[string]bool, outer []ref
 	if taken || len(inner.fields) == 0 || inner.asArray || inner.clash != "" {
 		return false
 	}
+
 	for _, g := range inner.fields {
 		g.index = append(slices.Clone(f.Index), g.index...)
 		g.embedded = g.embedded || isPointer
 		g.omitZero = g.omitZero && !isPointer
 		l.addField(g)
 	}
+
 	return true
 }
 
@@ -168,6 +177,7 @@ func (f *structField) value(strct reflect.Value) (reflect.Value, bool) {
 		v := strct.FieldByIndex(f.index)
 		return v, !f.omitZero || !v.IsZero()
 	}
+
 	v, err := strct.FieldByIndexErr(f.index)
 	return v, err == nil
 }
@@ -176,6 +186,7 @@ func (l *layout) encode(e *encoder, v reflect.Value) error {
 	if l.clash != "" {
 		return &LostDataError{Type: l.typ.String(), Why: l.clash}
 	}
+
 	switch {
 	case l.asArray:
 		e.b = msgp.AppendArrayHeader(e.b, uint32(len(l.fields)))
@@ -190,6 +201,7 @@ func (l *layout) encode(e *encoder, v reflect.Value) error {
 		}
 		e.b = msgp.AppendMapHeader(e.b, n)
 	}
+
 	for i := range l.fields {
 		f := &l.fields[i]
 		field, ok := f.value(v)
@@ -199,10 +211,12 @@ func (l *layout) encode(e *encoder, v reflect.Value) error {
 			}
 			e.b = append(e.b, f.head...)
 		}
+
 		if err := f.codec.write(e, field); err != nil {
 			return l.inField(f, err)
 		}
 	}
+
 	return nil
 }
 
@@ -214,10 +228,12 @@ func (l *layout) decode(d *decoder, v reflect.Value) error {
 	if msgp.NextType(d.b) == msgp.ArrayType {
 		return l.decodeArray(d, v)
 	}
+
 	n, err := d.length(msgp.ReadMapHeaderBytes, 2)
 	if err != nil {
 		return err
 	}
+
 	next := 0        // fields usually arrive in order
 	var exact uint64 // bit set of the fields that arrived under their own name, which takes precedence
 	for range n {
@@ -225,28 +241,33 @@ func (l *layout) decode(d *decoder, v reflect.Value) error {
 		if err != nil {
 			return inPart("field name", err)
 		}
+
 		i := next
 		ok := next < len(l.fields) && l.fields[next].name == string(name)
 		if !ok {
 			i, ok = l.byName[string(name)]
 		}
+
 		if ok {
 			exact |= 1 << i
 		} else {
 			i = l.similar(string(name))
 			ok = i >= 0 && exact&(1<<i) == 0
 		}
+
 		if !ok { // field from another version of the type
 			if d.b, err = msgp.Skip(d.b); err != nil {
 				return err
 			}
 			continue
 		}
+
 		next = i + 1
 		if err := l.decodeField(d, i, v); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -258,6 +279,7 @@ func (l *layout) decodeArray(d *decoder, v reflect.Value) error {
 	if n != len(l.fields) {
 		return fmt.Errorf("cannot decode %d elements into %s, which has %d fields", n, l.typ, len(l.fields))
 	}
+
 	for i := range n {
 		if err := l.decodeField(d, i, v); err != nil {
 			return err
@@ -277,6 +299,7 @@ func (l *layout) decodeField(d *decoder, i int, v reflect.Value) error {
 			v = v.Elem()
 		}
 	}
+
 	if err := f.codec.read(d, v.Field(f.index[len(f.index)-1])); err != nil {
 		return l.inField(f, err)
 	}

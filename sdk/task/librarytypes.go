@@ -27,6 +27,7 @@ func specialCodec(t reflect.Type) (encode func(*encoder, reflect.Value) error, d
 	if isArray(t) {
 		return encodeArray, decodeSmallArray
 	}
+
 	switch t {
 	case tableType:
 		return encodeTable, decodeTable
@@ -49,6 +50,7 @@ func specialCodec(t reflect.Type) (encode func(*encoder, reflect.Value) error, d
 	case reflect.TypeFor[url.URL]():
 		return withExact(encodeURL, decodeURL)
 	}
+
 	return nil, nil
 }
 
@@ -62,6 +64,7 @@ func withExact[T any](
 		if !v.CanAddr() {
 			v = addressable(v)
 		}
+
 		p, _ := reflect.TypeAssert[*T](v.Addr())
 		b, err := exact(p)
 		if err != nil {
@@ -72,16 +75,19 @@ func withExact[T any](
 		}
 		return m.encode(e, v)
 	}
+
 	decode = func(d *decoder, v reflect.Value) error {
 		note, value, ok := wire.ReadNote(d.b)
 		if !ok || !strings.HasPrefix(string(note), exactNote) {
 			return m.decode(d, v)
 		}
+
 		rest, err := msgp.Skip(value)
 		if err != nil {
 			return err
 		}
 		d.b = rest
+
 		p, _ := reflect.TypeAssert[*T](v.Addr())
 		return restore(p, note[len(exactNote):])
 	}
@@ -101,6 +107,7 @@ func encodeURL(u *url.URL) ([]byte, error) {
 	if again, err := url.Parse(u.String()); err == nil && reflect.DeepEqual(again, u) {
 		return nil, nil
 	}
+
 	f := urlFields{
 		Scheme:      u.Scheme,
 		Opaque:      u.Opaque,
@@ -118,6 +125,7 @@ func encodeURL(u *url.URL) ([]byte, error) {
 		f.User = u.User.Username()
 		f.Password, f.HasPassword = u.User.Password()
 	}
+
 	o, err := EncodeValue(f)
 	return o.Raw, err
 }
@@ -127,6 +135,7 @@ func decodeURL(u *url.URL, b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	f, _ := v.(urlFields)
 	*u = url.URL{
 		Scheme:      f.Scheme,
@@ -140,11 +149,13 @@ func decodeURL(u *url.URL, b []byte) error {
 		OmitHost:    f.OmitHost,
 		ForceQuery:  f.ForceQuery,
 	}
+
 	switch {
 	case f.HasPassword:
 		u.User = url.UserPassword(f.User, f.Password)
 	case f.HasUser:
 		u.User = url.User(f.User)
 	}
+
 	return nil
 }

@@ -79,9 +79,11 @@ func (c circle) Area() float64 { return c.R }
 func TestValuesThatArriveWhole(t *testing.T) {
 	link := url.URL{Scheme: "http", Host: "x"}
 	used := &guarded{}
+
 	used.mu.Lock()
 	used.N = 4
 	used.mu.Unlock()
+
 	for _, v := range []any{
 		base{1}, derived{base{1}, 2}, []derived{{base{1}, 2}}, map[string]*derived{"a": {B: 3}}, used, cached{N: 5, memo: nil},
 		time.Unix(5, 0), stampedOnly{time.Unix(6, 0).UTC()}, link, &link, *big.NewInt(1 << 60), netip.MustParseAddr("::1"),
@@ -93,6 +95,7 @@ func TestValuesThatArriveWhole(t *testing.T) {
 			t.Errorf("%T: %v", v, err)
 			continue
 		}
+
 		got, err := DecodeValue(o, reflect.TypeOf(v))
 		if err != nil || !reflect.DeepEqual(got, v) {
 			t.Errorf("%T: %#v became %#v, %v", v, v, got, err)
@@ -103,6 +106,7 @@ func TestValuesThatArriveWhole(t *testing.T) {
 func TestValuesThatWouldLoseDataAreRefused(t *testing.T) {
 	cycle := &ring{N: 1}
 	cycle.Next = cycle
+
 	hidden := "field age of task.secretive is not exported; export it, tag it `msgpack:\"-\"` to omit it, " +
 		"or implement MarshalBinary and UnmarshalBinary for task.secretive"
 	for _, k := range []struct {
@@ -128,6 +132,7 @@ func TestValuesThatWouldLoseDataAreRefused(t *testing.T) {
 			}
 			continue
 		}
+
 		if _, ok := errors.AsType[*LostDataError](err); !ok || !strings.Contains(err.Error(), k.text) {
 			t.Errorf("%T: got %v, want %s", k.v, err, k.text)
 		}
@@ -145,6 +150,7 @@ func TestArgumentsAndResultsThatWouldLoseDataAreRefused(t *testing.T) {
 			t.Errorf("%v: %v", args, err)
 		}
 	}
+
 	if _, err := f.NewCall(1, refTo[secretive]("a"), 2, []any{refTo[int]("b"), "x"}); err != nil {
 		t.Error(err)
 	}

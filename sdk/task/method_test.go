@@ -34,6 +34,7 @@ func TestMethods(t *testing.T) {
 	if v, err := f.Invoke(t.Context(), []any{1, 2}); err != nil || v != 3 || m.n != 3 {
 		t.Errorf("%v, %v", v, err)
 	}
+
 	for _, typ := range []reflect.Type{reflect.TypeFor[*meter](), reflect.TypeFor[adder]()} {
 		g, err := MethodOf(typ, "Add")
 		if err != nil || g.Sig() != f.Sig() || g.Result() != f.Result() {
@@ -47,6 +48,7 @@ func TestMethods(t *testing.T) {
 			t.Errorf("%s: takes a string", typ)
 		}
 	}
+
 	for want, err := range map[string]error{
 		`did you mean "Add"?`: errorOf(MethodOf(reflect.TypeFor[*meter](), "Ad")),
 		"has no method Gone":  errorOf(Method(m, "Gone")),
@@ -72,6 +74,7 @@ func TestEachReference(t *testing.T) {
 		B []any
 		c any
 	}
+
 	for want, v := range map[string]any{
 		"":    5,
 		"a":   named("a"),
@@ -92,6 +95,7 @@ func TestLargestArgument(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for want, args := range map[string][]any{
 		"1  (bytes)":     {1, make([]byte, FrameSize), []any{}},
 		"2  (container)": {1, []byte{1}, []any{named("k"), strings.Repeat("x", 1000)}},
@@ -100,6 +104,7 @@ func TestLargestArgument(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		o, err := c.Encode()
 		if err != nil {
 			t.Fatal(err)
@@ -107,11 +112,13 @@ func TestLargestArgument(t *testing.T) {
 		if c, err = DecodeCall(o); err != nil {
 			t.Fatal(err)
 		}
+
 		i, kind, n := c.LargestArgument()
 		if got := strings.Join([]string{string(rune('0' + i)), kind}, " "); got != want || n < 1000 {
 			t.Errorf("%q of %d bytes, want %q", got, n, want)
 		}
 	}
+
 	if i, _, _ := (&Call{}).LargestArgument(); i != -1 {
 		t.Errorf("argument %d of a call without any", i)
 	}

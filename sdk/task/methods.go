@@ -51,6 +51,7 @@ func findMethods(t reflect.Type) *methods {
 	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface || (t.Name() == "" && t.Kind() != reflect.Struct) {
 		return nil
 	}
+
 	p := reflect.PointerTo(t)
 	for i, m := range allMethods() {
 		if p.Implements(m.encoder) && (p.Implements(m.decoder) || i < 2 || hidesFields(t)) { // a type may be encode-only, for other programs
@@ -65,6 +66,7 @@ func hidesFields(t reflect.Type) bool {
 	if t.Kind() != reflect.Struct {
 		return hasNoEncoding(t.Kind())
 	}
+
 	for f := range t.Fields() {
 		if !leftOutOnPurpose(&f) && ((!f.IsExported() && !f.Anonymous) || hasNoEncoding(f.Type.Kind())) {
 			return true
@@ -87,6 +89,7 @@ func (m *methods) encode(e *encoder, v reflect.Value) (err error) {
 		e.b = msgp.AppendNil(e.b)
 		return nil
 	}
+
 	defer func() { // user code may panic
 		if r := recover(); r != nil {
 			err = fmt.Errorf("panic: %v", r)
@@ -95,9 +98,11 @@ func (m *methods) encode(e *encoder, v reflect.Value) (err error) {
 			err = fmt.Errorf("%s of %s: %w", m.encoderName, v.Type(), err)
 		}
 	}()
+
 	if !v.CanAddr() {
 		v = addressable(v)
 	}
+
 	start := len(e.b)
 	if err = m.write(e, v.Addr().Interface()); err == nil && bytes.Equal(e.b[start:], []byte{0xc4, 0}) && v.IsZero() {
 		e.b = msgp.AppendNil(e.b[:start]) // some types cannot decode empty input
@@ -110,6 +115,7 @@ func (m *methods) decode(d *decoder, v reflect.Value) error {
 	if m.takesContent() {
 		next = d.content
 	}
+
 	b, err := next()
 	if err != nil {
 		return err
@@ -159,13 +165,16 @@ func (e *encoder) msgpack(v any) error {
 	enc := msgpack.NewEncoder(&out)
 	enc.UseCompactInts(true)
 	enc.SetSortMapKeys(true)
+
 	if err := enc.Encode(v); err != nil {
 		return err
 	}
+
 	// Anything but exactly one value would corrupt the enclosing message.
 	if rest, err := msgp.Skip(out.Bytes()); err != nil || len(rest) > 0 {
 		return fmt.Errorf("encoder must write exactly one msgpack value")
 	}
+
 	e.b = append(e.b, out.Bytes()...)
 	return nil
 }

@@ -16,6 +16,7 @@ func (f *Function) NewCall(args ...any) (*Call, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range c.Args {
 		p := f.param(i)
 		if !p.mayLoseData {
@@ -25,6 +26,7 @@ func (f *Function) NewCall(args ...any) (*Call, error) {
 			return nil, fmt.Errorf("task: argument %d of %q: %w", i+1, f.name, err)
 		}
 	}
+
 	return c, nil
 }
 
@@ -34,6 +36,7 @@ func (a *Arg) checkLiterals(t reflect.Type, types bool) error {
 	if a.Nest == nil {
 		return checkValue(a.Value, t, types)
 	}
+
 	for i := range a.Nest.Items {
 		if err := a.Nest.Items[i].checkLiterals(a.Nest.partType(t, i), types); err != nil {
 			return err
@@ -61,26 +64,32 @@ func (f *Function) newCall(args []any) (*Call, error) {
 	if err := f.checkCount(len(args)); err != nil {
 		return nil, err
 	}
+
 	c := &Call{Name: f.name, Sig: f.sig, fn: f}
 	if len(args) == 0 {
 		return c, nil
 	}
+
 	c.Args = make([]Arg, len(args))
+
 	for i, v := range args {
 		p := f.param(i)
 		if reflect.TypeOf(v) == p.typ && !p.mayHoldReference {
 			c.Args[i].Value = v
 			continue
 		}
+
 		if _, isReference := v.(Reference); f.byName && v != nil && !isReference {
 			p.typ = likelyParameter(reflect.TypeOf(v))
 		}
+
 		a, err := buildArg(v, p.typ)
 		if err != nil {
 			return nil, fmt.Errorf("task: argument %d of %q, %s: %w", i+1, f.name, f.Signature(), withSubject(err))
 		}
 		c.Args[i] = a
 	}
+
 	return c, nil
 }
 
@@ -102,11 +111,13 @@ func buildArg(v any, t reflect.Type) (Arg, error) {
 	if v == nil {
 		return buildNil(t)
 	}
+
 	rv := reflect.ValueOf(v)
 	if !holdsReference(rv) && !holdsFutures(rv.Type()) {
 		lit, err := convert(rv, t)
 		return Arg{Value: lit}, err
 	}
+
 	switch rv.Kind() {
 	case reflect.Slice, reflect.Array:
 		return buildList(rv, t)
@@ -115,6 +126,7 @@ func buildArg(v any, t reflect.Type) (Arg, error) {
 	case reflect.Struct:
 		return buildStruct(rv, t)
 	}
+
 	return Arg{}, fmt.Errorf("%s has futures behind a pointer; pass the value itself", rv.Type())
 }
 
@@ -147,9 +159,11 @@ func buildList(rv reflect.Value, t reflect.Type) (Arg, error) {
 	default:
 		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)
 	}
+
 	if err := checkIfEmpty(rv, elem); err != nil {
 		return Arg{}, err
 	}
+
 	n := &Nest{Kind: NestList, Items: make([]Arg, rv.Len())}
 	for i := range n.Items {
 		a, err := buildArg(rv.Index(i).Interface(), elem)
@@ -172,21 +186,25 @@ func buildMap(rv reflect.Value, t reflect.Type) (Arg, error) {
 	default:
 		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)
 	}
+
 	if err := checkIfEmpty(rv, elem); err != nil {
 		return Arg{}, err
 	}
+
 	n := &Nest{Kind: NestMap, Items: make([]Arg, 0, 2*rv.Len())}
 	for it := rv.MapRange(); it.Next(); {
 		k, err := convert(it.Key(), key)
 		if err != nil {
 			return Arg{}, fmt.Errorf("key %v %w", it.Key(), err)
 		}
+
 		a, err := buildArg(it.Value().Interface(), elem)
 		if err != nil {
 			return Arg{}, fmt.Errorf("value of key %v %w", it.Key(), err)
 		}
 		n.Items = append(n.Items, Arg{Value: k}, a)
 	}
+
 	return Arg{Nest: n}, nil
 }
 
@@ -200,8 +218,10 @@ func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 		return Arg{}, fmt.Errorf("is a %s that contains futures; declare the parameter as %s instead of %s",
 			rv.Type(), rv.Type(), t)
 	}
+
 	base := reflect.New(t).Elem()
 	base.Set(rv)
+
 	n := &Nest{Kind: NestStruct}
 	for i := range t.NumField() {
 		f := t.Field(i)
@@ -211,14 +231,17 @@ func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 		if !f.IsExported() {
 			return Arg{}, fmt.Errorf("has a future in unexported field %s", f.Name)
 		}
+
 		a, err := buildArg(rv.Field(i).Interface(), f.Type)
 		if err != nil {
 			return Arg{}, fmt.Errorf("field %s %w", f.Name, err)
 		}
+
 		base.Field(i).SetZero()
 		n.Items = append(n.Items, a)
 		n.Names = append(n.Names, encodedName(f))
 	}
+
 	n.Base = base.Interface()
 	return Arg{Nest: n}, nil
 }

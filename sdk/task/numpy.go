@@ -35,13 +35,16 @@ var numPyTypes = map[string]string{
 // toNumPy encodes row-major numbers or bools as a NumPy array.
 func (e *encoder) toNumPy(shape []int, data reflect.Value) {
 	elem := data.Type().Elem()
+
 	// Go and NumPy names both start with b, i, u or f.
 	kind := elem.Kind().String()[:1]
 	order := "<"
 	size := int(elem.Size())
+
 	if !littleEndian() {
 		order = ">"
 	}
+
 	h := msgp.AppendArrayHeader(msgp.AppendString(msgp.AppendMapHeader(nil, 4), "dtype"), 2)
 	h = msgp.AppendString(msgp.AppendInt(h, 0), order+kind+strconv.Itoa(size))
 	h = appendInts(msgp.AppendString(h, "shape"), shape)
@@ -79,10 +82,12 @@ func (e *encoder) fromNumPy(header any, data []byte) error {
 	if len(dtype) != 2 {
 		return errors.New("it is or contains an array with NumPy's type |O (Python objects)")
 	}
+
 	name, isName := dtype[1].(string)
 	if !isName {
 		name = "|V" // structured dtypes are described by a pickle or a list
 	}
+
 	shape, ok := integers(h["shape"])
 	steps, ok2 := integers(h["strides"])
 	if whole, broadcast := integers(h["broadcast_to"]); broadcast && len(whole) > 0 {
@@ -116,19 +121,23 @@ func (e *encoder) numbers(name string, shape, steps []int, data []byte) error {
 	if size == 0 {
 		return fmt.Errorf("it is or contains an array with NumPy's type %s", pickle.TypeName(name))
 	}
+
 	if len(shape) != len(steps) || len(shape) > maxDimensions {
 		return errPythonHeader
 	}
+
 	rows, err := inRows(data, shape, steps, size)
 	if err != nil {
 		return err
 	}
+
 	if name[0] == '>' {
 		rows = slices.Clone(rows)
 		for number := range slices.Chunk(rows, size) {
 			slices.Reverse(number)
 		}
 	}
+
 	e.pythonFrame(typ, shape, rows)
 	return nil
 }
@@ -142,6 +151,7 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 	if slices.Contains(shape, 0) {
 		return nil, nil
 	}
+
 	total := size
 	last := 0
 	inOrder := true
@@ -154,20 +164,24 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 		case total > max(maxRepeated, len(data))/length:
 			return nil, fmt.Errorf("it is or contains a broadcast array of shape %v that expands to more than 4 GiB", shape)
 		}
+
 		inOrder = inOrder && steps[i] == total
 		total = total * length
 		last = last + (length-1)*steps[i]
 	}
+
 	if last+size > len(data) {
 		return nil, errPythonHeader
 	}
 	if inOrder {
 		return data[:total], nil
 	}
+
 	rows := make([]byte, 0, total)
 	at := make([]int, len(shape))
 	for from := 0; len(rows) < total; {
 		rows = append(rows, data[from:from+size]...)
+
 		for i := len(shape) - 1; i >= 0; i-- { // advance to the next element
 			at[i]++
 			if at[i] < shape[i] {
@@ -178,5 +192,6 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 			at[i] = 0
 		}
 	}
+
 	return rows, nil
 }

@@ -25,11 +25,13 @@ func fromPython(frames [][]byte, i int) (o wire.Opaque, ok bool, err error) {
 	if h, err := readHeader(frames[i]); err != nil || h.serializer == serializer {
 		return o, false, nil //nolint:nilerr // reported when the value is decoded
 	}
+
 	decoded, _, err := msgp.ReadIntfBytes(frames[i])
 	h, _ := decoded.(map[string]any)
 	if err != nil || h == nil {
 		return o, true, fmt.Errorf("task: header frame: %w", errors.Join(err, errPythonHeader))
 	}
+
 	parts, err := joinParts(h, frames[i+1:])
 	e := encoder{}
 	if err == nil {
@@ -66,20 +68,24 @@ func joinParts(h map[string]any, frames [][]byte) (parts [][]byte, err error) {
 		return nil, fmt.Errorf("it declares %v parts, but %d are present", h["num-sub-frames"], len(frames))
 	}
 	frames = frames[:n]
+
 	for _, c := range asList(h["compression"]) {
 		if c != nil {
 			return nil, fmt.Errorf("it is compressed with %v", c)
 		}
 	}
+
 	splits := asList(h["split-num-sub-frames"])
 	if len(splits) == 0 {
 		return frames, nil
 	}
+
 	for _, s := range splits {
 		n, ok := integer(s)
 		if !ok || n < 0 || n > len(frames) {
 			return nil, errPythonHeader
 		}
+
 		if n == 1 {
 			parts = append(parts, frames[0])
 		} else {
@@ -87,6 +93,7 @@ func joinParts(h map[string]any, frames [][]byte) (parts [][]byte, err error) {
 		}
 		frames = frames[n:]
 	}
+
 	return parts, nil
 }
 
@@ -101,6 +108,7 @@ func (e *encoder) fromPython(h map[string]any, parts [][]byte, depth int) (err e
 	if len(parts) == 0 {
 		return errPythonHeader
 	}
+
 	name, _ := h["type"].(string)
 	switch s, _ := h["serializer"].(string); {
 	case s == "pickle":
@@ -139,9 +147,11 @@ func (e *encoder) fromCollection(h map[string]any, parts [][]byte, depth int) er
 	headers := asList(h["sub-headers"])
 	lengths := asList(h["frame-lengths"])
 	kind := h["type-serialized"]
+
 	if len(headers) != len(lengths) {
 		return errPythonHeader
 	}
+
 	switch kind {
 	case "list", "tuple":
 		e.b = msgp.AppendArrayHeader(e.b, uint32(len(headers)))
@@ -150,23 +160,27 @@ func (e *encoder) fromCollection(h map[string]any, parts [][]byte, depth int) er
 	default:
 		return fmt.Errorf("it is or contains a %v", kind)
 	}
+
 	for i := range headers {
 		element, _ := headers[i].(map[string]any)
 		n, ok := integer(lengths[i])
 		if element == nil || !ok || n < 0 || n > len(parts) {
 			return errPythonHeader
 		}
+
 		if kind == "dict" {
 			var err error
 			if e.b, err = msgp.AppendIntf(e.b, element["key"]); err != nil {
 				return fmt.Errorf("key %v: %w", element["key"], err)
 			}
 		}
+
 		if err := e.fromPython(element, parts[:n], depth-1); err != nil {
 			return err
 		}
 		parts = parts[n:]
 	}
+
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 // to_serialize.
 func readPythonValues(t *testing.T) map[string]wire.Opaque {
 	t.Helper()
+
 	b, err := os.ReadFile("testdata/pythonvalues.json")
 	var frames map[string][][]byte
 	if err == nil {
@@ -23,6 +24,7 @@ func readPythonValues(t *testing.T) map[string]wire.Opaque {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	values := map[string]wire.Opaque{}
 	for name, f := range frames {
 		raw := append([]byte{}, f[0]...)
@@ -32,6 +34,7 @@ func readPythonValues(t *testing.T) map[string]wire.Opaque {
 		}
 		values[name] = wire.Opaque{Raw: raw, Frames: f[1:]}
 	}
+
 	return values
 }
 
@@ -41,6 +44,7 @@ func TestValuesThatPythonHasPickledAreRead(t *testing.T) {
 	for i := range numbers {
 		numbers[i] = i
 	}
+
 	for name, want := range map[string]any{
 		"bool": true, "int": 7, "negative": -300, "large int": int64(1 << 40), "largest": uint64(math.MaxUint64), "float": 1.5, "text": "größe",
 		"bytes": []byte("abc"), "list": []float64{1, 2.5}, "tuple": []any{1, "a", nil}, "dict": map[string]any{"a": 1, "b": []any{2, 3}},
@@ -52,6 +56,7 @@ func TestValuesThatPythonHasPickledAreRead(t *testing.T) {
 			t.Errorf("%s: %#v, %v", name, got, err)
 		}
 	}
+
 	for name, want := range map[string]any{
 		"None":  nil,
 		"int":   7,
@@ -63,6 +68,7 @@ func TestValuesThatPythonHasPickledAreRead(t *testing.T) {
 			t.Errorf("%s without a type: %#v, %v", name, got, err)
 		}
 	}
+
 	if got, err := DecodeValue(values["int"], reflect.TypeFor[float64]()); err != nil || got != 7.0 {
 		t.Errorf("an int as a float64: %v, %v", got, err)
 	}
@@ -94,6 +100,7 @@ func TestDamagedPythonValuesAreRefused(t *testing.T) {
 				frames[f] = append([]byte{}, v.Frames[f]...)
 				frames[f][i] ^= 0x55
 				_, _ = DecodeValue(wire.Opaque{Raw: v.Raw, Frames: frames}, nil) // must not panic
+
 				frames[f] = v.Frames[f][:i]
 				if _, err := DecodeValue(wire.Opaque{Raw: v.Raw, Frames: frames}, nil); err == nil &&
 					!strings.Contains(name, "bytes") {

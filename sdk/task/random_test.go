@@ -36,6 +36,7 @@ func checkRandom(t *testing.T, seed uint64) {
 				}
 				continue
 			}
+
 			got, err := DecodeValue(o, g.Type)
 			if err != nil || !randomvalues.Same(reflect.ValueOf(&v).Elem(), reflect.ValueOf(&got).Elem()) {
 				t.Errorf("%s of a %T:\n%+v\ncame back as\n%+v, %v", name, v, v, got, err)

@@ -19,6 +19,7 @@ func EachReference(v any, f func(Reference)) {
 	case nil, bool, int, float64, string, []byte, []int, []float64:
 		return
 	}
+
 	findReference(reflect.ValueOf(v), maxReferenceDepth, func(v reflect.Value) bool {
 		if v.CanInterface() { // skip unexported fields
 			if r, ok := reflect.TypeAssert[Reference](v); ok {
@@ -38,9 +39,11 @@ func findReference(v reflect.Value, depth int, f func(reflect.Value) bool) bool 
 	if v.Type().Implements(refType) {
 		return isNotNil(v) && f(v)
 	}
+
 	switch v.Kind() {
 	case reflect.Interface, reflect.Pointer:
 		return findReference(v.Elem(), depth-1, f)
+
 	case reflect.Slice, reflect.Array:
 		if v.Type().Elem().Implements(refType) { // Implements is too slow to call for each element
 			for i := range v.Len() {
@@ -50,17 +53,20 @@ func findReference(v reflect.Value, depth int, f func(reflect.Value) bool) bool 
 			}
 			return false
 		}
+
 		for i := range v.Len() {
 			if findReference(v.Index(i), depth-1, f) {
 				return true
 			}
 		}
+
 	case reflect.Map:
 		for it := v.MapRange(); it.Next(); {
 			if findReference(it.Value(), depth-1, f) {
 				return true
 			}
 		}
+
 	case reflect.Struct:
 		for _, field := range v.Fields() {
 			if findReference(field, depth-1, f) {
@@ -68,6 +74,7 @@ func findReference(v reflect.Value, depth int, f func(reflect.Value) bool) bool 
 			}
 		}
 	}
+
 	return false
 }
 
@@ -88,26 +95,32 @@ func mayHoldReference(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if t.Implements(refType) || t.Kind() == reflect.Interface {
 		return true
 	}
+
 	switch t.Kind() {
 	case reflect.Slice, reflect.Array, reflect.Pointer, reflect.Map, reflect.Struct:
 	default:
 		return false
 	}
+
 	if seen[t] {
 		return false
 	}
+
 	if seen == nil {
 		seen = make(map[reflect.Type]bool)
 	}
+
 	seen[t] = true
 	if t.Kind() != reflect.Struct {
 		return mayHoldReference(t.Elem(), seen)
 	}
+
 	for field := range t.Fields() {
 		if mayHoldReference(field.Type, seen) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -122,24 +135,29 @@ func convert(v reflect.Value, t reflect.Type) (any, error) {
 	if v.Type() == t {
 		return v.Interface(), nil
 	}
+
 	if v.Type().AssignableTo(t) {
 		if t.Kind() == reflect.Interface {
 			return v.Interface(), nil
 		}
 		return v.Convert(t).Interface(), nil
 	}
+
 	if v.Kind() == reflect.Interface && !v.IsNil() {
 		return convert(v.Elem(), t)
 	}
+
 	if bothNumbers(v.Type(), t) {
 		if out := v.Convert(t); sameNumber(v, out) {
 			return out.Interface(), nil
 		}
 		return nil, fmt.Errorf("is %v, which does not fit in %s", v, t)
 	}
+
 	if v.Kind() == reflect.Slice && t.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Interface {
 		return convertSlice(v, t)
 	}
+
 	return nil, fmt.Errorf("has type %s, expected %s", v.Type(), t)
 }
 
@@ -159,6 +177,7 @@ func convertSlice(v reflect.Value, t reflect.Type) (any, error) {
 		if e.IsNil() {
 			continue
 		}
+
 		c, err := convert(e, t.Elem())
 		if err != nil {
 			return nil, fmt.Errorf("element %d %w", i, err)

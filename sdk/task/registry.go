@@ -38,12 +38,15 @@ func (r *Registry) Add(name string, fn any) (*Function, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if old := r.funcs[name]; old != nil {
 		return nil, fmt.Errorf("task: function %q is registered twice (as %s and as %s); give each function a unique name",
 			name, old.Signature(), f.Signature())
 	}
+
 	r.funcs[name] = f
 	return f, nil
 }
@@ -59,10 +62,12 @@ func (r *Registry) Lookup(name string) *Function {
 func (r *Registry) Functions() []*Function {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
+
 	all := make([]*Function, 0, len(r.funcs))
 	for _, f := range r.funcs {
 		all = append(all, f)
 	}
+
 	slices.SortFunc(all, func(a, b *Function) int { return cmp.Compare(a.name, b.name) })
 	return all
 }
@@ -75,10 +80,12 @@ func (r *Registry) Resolve(c *Call) (*Function, error) {
 			return f, nil
 		}
 	}
+
 	f := r.Lookup(c.Name)
 	if f != nil && (f.sig == c.Sig || c.Sig == AnySignature) {
 		return f, nil
 	}
+
 	unknown := &UnknownFunctionError{Name: c.Name, Want: c.Sig, Have: f}
 	if f == nil {
 		for _, known := range r.Functions() {
@@ -151,6 +158,7 @@ func newFunction(name string, fn any) (*Function, error) {
 	if name == "" {
 		return nil, fmt.Errorf("task: function name is empty; use Register(\"name\", fn)")
 	}
+
 	v := reflect.ValueOf(fn)
 	if fn == nil || v.Kind() != reflect.Func {
 		return nil, fmt.Errorf("task: cannot register %q: got %T, expected a function", name, fn)
@@ -158,6 +166,7 @@ func newFunction(name string, fn any) (*Function, error) {
 	if v.IsNil() {
 		return nil, fmt.Errorf("task: cannot register %q: got a nil %T, expected a function", name, fn)
 	}
+
 	t := v.Type()
 	f := &Function{name: name, fn: v, sig: signature(t), variadic: t.IsVariadic()}
 	for i := range t.NumIn() {
@@ -170,19 +179,23 @@ func newFunction(name string, fn any) (*Function, error) {
 			f.hasCtx = true
 			continue
 		}
+
 		if why := unusableReason(in); why != "" {
 			return nil, fmt.Errorf("task: parameter %d of %q has type %s, but %s cannot be sent to a worker",
 				i+1, name, in, why)
 		}
+
 		f.params = append(f.params, param{
 			typ:              in,
 			mayHoldReference: mayHoldReference(in, nil),
 			mayLoseData:      mayLoseData(in),
 		})
 	}
+
 	if err := f.setResults(t); err != nil {
 		return nil, err
 	}
+
 	f.invoke = f.invoker(fn)
 	return f, nil
 }
@@ -197,6 +210,7 @@ func (f *Function) setResults(t reflect.Type) error {
 		return fmt.Errorf("task: %q returns %d values (%s); return at most one value, such as a struct, and an error",
 			f.name, n, signatureText(t))
 	}
+
 	if n == 1 {
 		if why := unusableReason(t.Out(0)); why != "" {
 			return fmt.Errorf("task: result of %q has type %s, but %s cannot be returned from a worker",
@@ -205,6 +219,7 @@ func (f *Function) setResults(t reflect.Type) error {
 		f.result = t.Out(0)
 		f.resultMayLoseData = mayLoseData(f.result)
 	}
+
 	return nil
 }
 
@@ -237,14 +252,17 @@ func MethodOf(t reflect.Type, name string) (*Function, error) {
 	if !ok {
 		return nil, noMethod(t, name)
 	}
+
 	first := 1 // skip the receiver
 	if t.Kind() == reflect.Interface {
 		first = 0
 	}
+
 	var in, out []reflect.Type
 	for i := first; i < m.Type.NumIn(); i++ {
 		in = append(in, m.Type.In(i))
 	}
+
 	for o := range m.Type.Outs() {
 		out = append(out, o)
 	}

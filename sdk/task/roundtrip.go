@@ -33,6 +33,7 @@ func CheckRoundTrip(v any) error {
 		}
 		return nil
 	}
+
 	t := reflect.TypeOf(v)
 	if why := roundTripProblem(t, nil); why != "" {
 		return &CodecError{t.String(), why}
@@ -54,6 +55,7 @@ func dynamicProblem(v any, depth int) string {
 	if depth >= maxDepth {
 		return "it is nested too deeply"
 	}
+
 	switch v := v.(type) {
 	case nil, bool, int, float64, string, []byte:
 		return ""
@@ -72,6 +74,7 @@ func dynamicProblem(v any, depth int) string {
 		}
 		return ""
 	}
+
 	return fmt.Sprintf("it holds %s in an any", withArticle(reflect.TypeOf(v)))
 }
 
@@ -84,7 +87,9 @@ func roundTripProblem(t reflect.Type, open []reflect.Type) string {
 	if slices.Contains(open, t) {
 		return fmt.Sprintf("%s is recursive, so its values may be cyclic", t)
 	}
+
 	open = append(open, t)
+
 	switch t.Kind() {
 	case reflect.Pointer:
 		return pointerProblem(t, open)
@@ -100,6 +105,7 @@ func roundTripProblem(t reflect.Type, open []reflect.Type) string {
 	case reflect.Interface, reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr, reflect.Complex64, reflect.Complex128:
 		return "it holds " + withArticle(t)
 	}
+
 	return ""
 }
 
@@ -121,6 +127,7 @@ func fieldProblem(t reflect.Type, open []reflect.Type) string {
 		case f.Tag.Get("msgpack") == "-":
 			return fmt.Sprintf("field %s of %s is omitted by its tag", f.Name, t)
 		}
+
 		if why := roundTripProblem(f.Type, open); why != "" {
 			return why
 		}

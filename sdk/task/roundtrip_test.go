@@ -46,11 +46,13 @@ func TestCheckedValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 			t.Errorf("%T: %v", v, err)
 			continue
 		}
+
 		o, err := EncodeValue(v)
 		if err != nil {
 			t.Errorf("%T: %v", v, err)
 			continue
 		}
+
 		got, err := DecodeValue(o, RoundTripType(v))
 		if at, ok := v.(time.Time); ok && err == nil && at.Equal(got.(time.Time)) {
 			continue

@@ -41,6 +41,7 @@ func shapeProblem(shape []int, data reflect.Value) string {
 		return fmt.Sprintf("array has %d dimensions, but NumPy allows at most %d; merge some of them",
 			len(shape), maxDimensions)
 	}
+
 	count := 1
 	for _, length := range shape {
 		if length < 0 || (length > 0 && count > math.MaxInt/length) {
@@ -49,9 +50,11 @@ func shapeProblem(shape []int, data reflect.Value) string {
 		}
 		count *= length
 	}
+
 	if count == data.Len() || (shape == nil && data.IsNil()) {
 		return ""
 	}
+
 	return fmt.Sprintf("array shape %v does not match its %d elements; the product of Shape must equal the length of Data",
 		shape, data.Len())
 }
@@ -61,6 +64,7 @@ func encodeArray(e *encoder, v reflect.Value) error {
 	if why := shapeProblem(shape, data); why != "" {
 		return errors.New(why)
 	}
+
 	switch {
 	case shape == nil && data.IsNil():
 		e.b = msgp.AppendNil(e.b)
@@ -79,6 +83,7 @@ func decodeSmallArray(d *decoder, v reflect.Value) error {
 		v.Field(0).Set(reflect.ValueOf([]int{v.Field(1).Len()}))
 		return err
 	}
+
 	if err := layoutOf(v.Type()).decode(d, v); err != nil {
 		return err
 	}
@@ -93,6 +98,7 @@ func setArray(h header, data []byte, v reflect.Value) error {
 	if !strings.HasPrefix(h.typ, "[]") && h.typ != "bytes" {
 		return fmt.Errorf("value has type %s, expected %s", h.typ, v.Type())
 	}
+
 	t := v.Field(1).Type()
 	if h.typ == "[]bool" && t.Elem().Kind() == reflect.Bool { // the element may be a named bool type
 		bools := reflect.MakeSlice(t, len(data), len(data))
@@ -107,6 +113,7 @@ func setArray(h header, data []byte, v reflect.Value) error {
 		}
 		v.Field(1).Set(reflect.ValueOf(numbers))
 	}
+
 	shape := slices.Clone(h.shape)
 	if shape == nil || h.typ == "bytes" {
 		shape = []int{v.Field(1).Len()}
@@ -114,8 +121,10 @@ func setArray(h header, data []byte, v reflect.Value) error {
 	if len(shape) > 0 {
 		v.Field(0).Set(reflect.ValueOf(shape))
 	}
+
 	if why := shapeProblem(shape, v.Field(1)); why != "" {
 		return errors.New(why)
 	}
+
 	return nil
 }

@@ -23,16 +23,19 @@ func signatureText(t reflect.Type) string {
 func funcText(t reflect.Type, name func(reflect.Type) string) string {
 	var b strings.Builder
 	b.WriteString("func(")
+
 	for i := range t.NumIn() {
 		if i > 0 {
 			b.WriteString(", ")
 		}
+
 		if t.IsVariadic() && i == t.NumIn()-1 {
 			b.WriteString("..." + name(t.In(i).Elem()))
 			continue
 		}
 		b.WriteString(name(t.In(i)))
 	}
+
 	b.WriteString(")")
 	for i := range t.NumOut() {
 		b.WriteString([]string{" ", ", "}[min(i, 1)] + name(t.Out(i)))
@@ -49,6 +52,7 @@ func typeText(t reflect.Type) string {
 		}
 		return t.PkgPath() + "." + t.Name()
 	}
+
 	switch t.Kind() {
 	case reflect.Pointer:
 		return "*" + typeText(t.Elem())
@@ -63,6 +67,7 @@ func typeText(t reflect.Type) string {
 	case reflect.Func:
 		return funcText(t, typeText)
 	}
+
 	return t.String()
 }
 

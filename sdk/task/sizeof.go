@@ -35,6 +35,7 @@ func Sizeof(v any) int64 {
 	case Sizer:
 		return v.SizeBytes()
 	}
+
 	rv := reflect.ValueOf(v)
 	return int64(rv.Type().Size()) + indirectSize(rv, sizeDepth)
 }
@@ -44,6 +45,7 @@ func indirectSize(v reflect.Value, depth int) int64 {
 	if depth == 0 || isSelfContained(v.Type()) {
 		return 0
 	}
+
 	switch v.Kind() {
 	case reflect.String:
 		return int64(v.Len())
@@ -66,6 +68,7 @@ func indirectSize(v reflect.Value, depth int) int64 {
 		}
 		return n
 	}
+
 	return 0
 }
 
@@ -74,6 +77,7 @@ func indirectElemsSize(v reflect.Value, depth int) int64 {
 	if n == 0 || (v.Kind() == reflect.Slice && isSelfContained(v.Type().Elem())) {
 		return 0
 	}
+
 	step := max(1, n/sizeSample)
 	var sum, seen int64
 	for i := 0; i < n; i += step {
@@ -90,6 +94,7 @@ func indirectMapSize(v reflect.Value, depth int) int64 {
 	if n == 0 || (isSelfContained(t.Key()) && isSelfContained(t.Elem())) {
 		return own
 	}
+
 	var sum, seen int64
 	for it := v.MapRange(); it.Next() && seen < sizeSample; seen++ {
 		sum += indirectSize(it.Key(), depth-1) + indirectSize(it.Value(), depth-1)

@@ -40,22 +40,27 @@ func (t Table) Messages() ([]TableMessage, error) {
 		if len(b) < 8 || binary.LittleEndian.Uint32(b) != continuation {
 			return nil, fmt.Errorf("the Arrow IPC stream has no message marker at byte %d of %d", len(t)-len(b), len(t))
 		}
+
 		size := uint64(binary.LittleEndian.Uint32(b[4:]))
 		rest := b[8:]
 		if size == 0 && len(rest) == 0 {
 			break
 		}
+
 		body, ok := bodyLength(rest[:min(size, uint64(len(rest)))])
 		if !ok || size > uint64(len(rest)) || body > uint64(len(rest))-size {
 			return nil, fmt.Errorf("the Arrow IPC message at byte %d of %d is corrupt or truncated",
 				len(t)-len(b), len(t))
 		}
+
 		messages = append(messages, TableMessage{rest[:size:size], rest[size:][:body:body]})
 		b = rest[size+body:]
 	}
+
 	if len(messages) == 0 {
 		return nil, errors.New("the Arrow IPC stream has no schema")
 	}
+
 	return messages, nil
 }
 
@@ -65,6 +70,7 @@ func (t Table) Messages() ([]TableMessage, error) {
 func bodyLength(metadata []byte) (n uint64, ok bool) {
 	const entry = 4 + 2*3 // vtable offset of the fourth field
 	ok = true
+
 	read := func(at int64, size int) uint64 {
 		var number [8]byte
 		if ok = ok && at >= 0 && at+int64(size) <= int64(len(metadata)); ok {
@@ -72,6 +78,7 @@ func bodyLength(metadata []byte) (n uint64, ok bool) {
 		}
 		return binary.LittleEndian.Uint64(number[:])
 	}
+
 	object := int64(read(0, 4))
 	fields := object - int64(int32(read(object, 4)))
 	if read(fields, 2) > entry {
@@ -101,6 +108,7 @@ func encodeTable(e *encoder, v reflect.Value) error {
 	if v.IsNil() || !e.usesFrames() {
 		return encodeBytes(e, v)
 	}
+
 	e.daskFrame(arrowTable, msgp.AppendMapHeader(nil, 0), v.Bytes())
 	return nil
 }
@@ -110,6 +118,7 @@ func decodeTable(d *decoder, v reflect.Value) error {
 	if found := msgp.NextType(d.b); found != msgp.BinType {
 		return errNoTable(found.String())
 	}
+
 	b, err := d.content()
 	if err != nil {
 		return err
@@ -126,9 +135,11 @@ func setTable(h header, data []byte, v reflect.Value) error {
 	case h.typ != tableFrame && h.typ != "bytes":
 		return errNoTable(h.typ)
 	}
+
 	if _, err := Table(data).Messages(); err != nil {
 		return err
 	}
+
 	v.SetBytes(slices.Clip(data))
 	return nil
 }

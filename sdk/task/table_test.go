@@ -12,6 +12,7 @@ import (
 // tableOfPython returns pyarrow.table({"n": [1, 2]}).
 func tableOfPython(t *testing.T) Table {
 	t.Helper()
+
 	v, err := DecodeValue(readPythonValues(t)["table"], nil)
 	table, ok := v.(Table)
 	if err != nil || !ok {
@@ -26,6 +27,7 @@ func TestMessagesOfATableShareItsMemory(t *testing.T) {
 	if err != nil || len(messages) != 2 || len(messages[0].Body) != 0 {
 		t.Fatalf("got %v, %v, want a schema and a batch", messages, err)
 	}
+
 	body := messages[1].Body
 	if want := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, 1), 2); !slices.Equal(body, want) {
 		t.Fatalf("the batch has %v, want %v", body, want)
@@ -44,6 +46,7 @@ func TestTablesAndArraysArriveAsTheyWere(t *testing.T) {
 		None    Table
 		Zero    Array[bool]
 	}
+
 	table := tableOfPython(t)
 	levels := Array[level]{[]int{2, 1}, []level{-1, 1}}
 	for _, want := range []any{
@@ -58,6 +61,7 @@ func TestTablesAndArraysArriveAsTheyWere(t *testing.T) {
 			t.Errorf("got %#v, %v, want %#v", got, err, want)
 		}
 	}
+
 	event := fields{Table: table, Pointer: &levels}
 	o, err := EncodeValue(event)
 	if err != nil || len(o.Frames) > 0 {
@@ -74,6 +78,7 @@ func TestNumbersOfAnArrayAreNotCopied(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	v, err := DecodeValue(o, reflect.TypeOf(sent))
 	if got, _ := v.(Array[float64]); err != nil || &got.Data[0] != &sent.Data[0] {
 		t.Errorf("the numbers are elsewhere: %v", err)
@@ -102,6 +107,7 @@ func TestTablesAndArraysThatPythonCouldNotOpenAreRefused(t *testing.T) {
 func TestArraysAndTablesAreFoundInPickles(t *testing.T) {
 	values := readPythonValues(t)
 	v, err := DecodeValue(values["arrays in a pickle"], nil)
+
 	want := []any{[]any{1, []any{
 		[]any{[]any{0, 12}, []any{1, 13}, []any{2, 14}, []any{3, 15}},
 		[]any{[]any{4, 16}, []any{5, 17}, []any{6, 18}, []any{7, 19}},
@@ -110,6 +116,7 @@ func TestArraysAndTablesAreFoundInPickles(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(v, want) {
 		t.Errorf("got %v, %v", v, err)
 	}
+
 	v, err = DecodeValue(values["tables in a pickle"], nil)
 	list, _ := v.([]any)
 	if err != nil || len(list) != 3 || !reflect.DeepEqual(list[1], tableOfPython(t)) {

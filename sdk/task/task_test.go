@@ -65,6 +65,7 @@ func TestRegisterRefusesWhatCannotRun(t *testing.T) {
 			t.Errorf("Register(%q, %T) = %v, wants %q", c.name, c.fn, err, c.want)
 		}
 	}
+
 	if err := r.Register("g", func() {}); err != nil {
 		t.Fatal(err)
 	}
@@ -76,10 +77,12 @@ func TestRegisterRefusesWhatCannotRun(t *testing.T) {
 // run creates and invokes a call. If encode is set, the call is first encoded and decoded.
 func run(t *testing.T, f *Function, encode bool, deps map[wire.Key]any, args ...any) (any, error) {
 	t.Helper()
+
 	c, err := f.NewCall(args...)
 	if err != nil {
 		return nil, err
 	}
+
 	if encode {
 		o, err := c.Encode()
 		if err != nil {
@@ -89,11 +92,13 @@ func run(t *testing.T, f *Function, encode bool, deps map[wire.Key]any, args ...
 			t.Fatal(err)
 		}
 	}
+
 	bound, err := f.Bind(c, func(k wire.Key, typ reflect.Type) (any, error) {
 		v, ok := deps[k]
 		if !ok {
 			return nil, errors.New("no such key")
 		}
+
 		o, err := EncodeValue(v)
 		if err != nil || !encode {
 			return v, err
@@ -180,6 +185,7 @@ func TestPanicsAndErrors(t *testing.T) {
 	if !errors.As(err, &p) || !strings.Contains(p.Value, "out of range") || !strings.Contains(p.Stack, "task_test.go") {
 		t.Errorf("error %#v", err)
 	}
+
 	want := errors.New("no")
 	g := mustAdd(t, "g", func(int8) (point, error) { return point{}, want })
 	if _, err := run(t, g, false, nil, 1); !errors.Is(err, want) {
@@ -193,6 +199,7 @@ func TestResolveNamesBothSides(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := f.NewCall(1)
 	if err != nil {
 		t.Fatal(err)
@@ -208,6 +215,7 @@ func TestResolveNamesBothSides(t *testing.T) {
 		!strings.Contains(err.Error(), `no function "countwords"; did you mean "count-words"?`) {
 		t.Errorf("misspelt: %v", err)
 	}
+
 	if err := worker.Register("f", func(string) int { return 0 }); err != nil {
 		t.Fatal(err)
 	}
@@ -227,6 +235,7 @@ func TestDependenciesAreInTheOrderOfTheirUse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if got, want := c.Dependencies(), []wire.Key{second.key, first.key, second.key}; !slices.Equal(got, want) {
 		t.Errorf("dependencies %q, not %q", got, want)
 	}
@@ -235,22 +244,26 @@ func TestDependenciesAreInTheOrderOfTheirUse(t *testing.T) {
 func TestHash(t *testing.T) {
 	hash := func(fn any, args ...any) string {
 		t.Helper()
+
 		c, err := mustAdd(t, "f", fn).NewCall(args...)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		h, err := c.Hash("")
 		if err != nil || len(h) != 32 {
 			t.Fatal(h, err)
 		}
 		return h
 	}
+
 	one := func(m map[string]int, v any) {}
 	m1 := map[string]int{"a": 1, "b": 2, "c": 3}
 	m2 := map[string]int{"c": 3, "b": 2, "a": 1}
 	if hash(one, m1, 1) != hash(one, m2, 1) {
 		t.Error("order of a map changes the hash")
 	}
+
 	seen := map[string]any{}
 	for _, v := range []any{nil, 0, 0.0, "", "0", []byte{}, []int{0}, []any{0}, point{}, &point{}, int8(0), true, refTo[int]("0"), make([]byte, 9000)} {
 		h := hash(one, m1, v)
@@ -259,6 +272,7 @@ func TestHash(t *testing.T) {
 		}
 		seen[h] = v
 	}
+
 	c, err := mustAdd(t, "f", one).newCall([]any{nil, struct{ F func() }{func() {}}})
 	if err != nil {
 		t.Fatal(err)
@@ -273,6 +287,7 @@ func TestHashDependsOnTheProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	seen := map[string]string{}
 	for _, program := range []string{"", "one", "other"} {
 		h, err := c.Hash(program)
@@ -292,6 +307,7 @@ func TestDynamicValues(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := DecodeValue(o, nil)
 		if err != nil || !reflect.DeepEqual(got, v) {
 			t.Errorf("%#v came back as %#v, %v", v, got, err)
@@ -305,10 +321,12 @@ func TestLargeValuesAreNotCopied(t *testing.T) {
 	if err != nil || len(o.Frames) != 2 {
 		t.Fatal(err, len(o.Frames))
 	}
+
 	got, err := DecodeValue(o, reflect.TypeFor[[]float64]())
 	if err != nil || &got.([]float64)[0] != &v[0] {
 		t.Errorf("copied, %v", err)
 	}
+
 	odd := append(make([]byte, 1, len(o.Frames[1])+1), o.Frames[1]...)[1:]
 	o.Frames[1] = odd
 	if got, err = DecodeValue(o, reflect.TypeFor[[]float64]()); err != nil || len(got.([]float64)) != FrameSize {
@@ -321,6 +339,7 @@ func TestPythonObjectsAreExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o.Frames[0] = []byte("\x82\xaaserializer\xa6pickle\xaenum-sub-frames\x01")
 	if _, err := DecodeValue(o, nil); err == nil || !strings.Contains(err.Error(), "Python object") {
 		t.Errorf("error %v", err)

@@ -24,6 +24,7 @@ func encodeTime(e *encoder, v reflect.Value) error {
 	if e.notes {
 		e.b = wire.AppendNote(e.b, timeNote+zoneOf(t))
 	}
+
 	seconds := t.Unix()
 	nanoseconds := uint64(t.Nanosecond())
 	if seconds>>34 == 0 {
@@ -54,11 +55,13 @@ func (d *decoder) time() (time.Time, error) {
 		d.b = rest
 		return time.Parse(time.RFC3339Nano, text)
 	}
+
 	t, rest, err := readTimestamp(b)
 	if err != nil {
 		return t, err
 	}
 	d.b = rest
+
 	if zone, ok := strings.CutPrefix(string(note), timeNote); ok {
 		return inZone(t, zone)
 	}
@@ -74,6 +77,7 @@ func readTimestamp(b []byte) (time.Time, []byte, error) {
 	if err != nil {
 		return time.Time{}, b, err
 	}
+
 	data := b[:len(b)-len(rest)]
 	switch {
 	case len(data) == 6 && data[0] == 0xd6 && data[1] == 0xff:
@@ -84,6 +88,7 @@ func readTimestamp(b []byte) (time.Time, []byte, error) {
 	case len(data) == 15 && data[0] == 0xc7 && data[2] == 0xff:
 		return time.Unix(int64(binary.BigEndian.Uint64(data[7:])), int64(binary.BigEndian.Uint32(data[3:]))), rest, nil
 	}
+
 	return time.Time{}, b, fmt.Errorf("%s is not a valid time", describe(b))
 }
 

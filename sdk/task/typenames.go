@@ -22,10 +22,12 @@ func nameForReceiver(t reflect.Type) (string, bool) {
 	if name, ok := typeNames.Load(t); ok {
 		return name.(string), name != ""
 	}
+
 	name := nameOf(t)
 	if found, ok := typeNamed(name); !ok || found != t {
 		name = ""
 	}
+
 	typeNames.Store(t, name)
 	return name, name != ""
 }
@@ -37,6 +39,7 @@ func nameOf(t reflect.Type) string {
 	case t.Name() != "":
 		return t.Name()
 	}
+
 	switch t.Kind() {
 	case reflect.Pointer:
 		return "*" + nameOf(t.Elem())
@@ -47,6 +50,7 @@ func nameOf(t reflect.Type) string {
 	case reflect.Map:
 		return "map[" + nameOf(t.Key()) + "]" + nameOf(t.Elem())
 	}
+
 	return t.String()
 }
 
@@ -59,6 +63,7 @@ func typeNamed(name string) (reflect.Type, bool) {
 	if t, ok := predeclared[name]; ok {
 		return t, true
 	}
+
 	if inner, ok := strings.CutPrefix(name, "*"); ok {
 		t, ok := typeNamed(inner)
 		if !ok {
@@ -66,12 +71,14 @@ func typeNamed(name string) (reflect.Type, bool) {
 		}
 		return reflect.PointerTo(t), true
 	}
+
 	if inner, ok := strings.CutPrefix(name, "map["); ok {
 		return mapNamed(inner)
 	}
 	if !strings.HasPrefix(name, "[") {
 		return declaredType(name)
 	}
+
 	length, inner, _ := strings.Cut(name[1:], "]")
 	t, ok := typeNamed(inner)
 	switch n, err := strconv.Atoi(length); {
@@ -82,6 +89,7 @@ func typeNamed(name string) (reflect.Type, bool) {
 	case err == nil && n >= 0 && n <= maxArraySize && t.Size()*uintptr(n) <= maxArraySize:
 		return reflect.ArrayOf(n, t), true
 	}
+
 	return nil, false
 }
 
@@ -95,9 +103,11 @@ func mapNamed(text string) (reflect.Type, bool) {
 		case ']':
 			open--
 		}
+
 		if open > 0 {
 			continue
 		}
+
 		key, ok1 := typeNamed(text[:i])
 		elem, ok2 := typeNamed(text[i+1:])
 		if !ok1 || !ok2 || !key.Comparable() {
@@ -105,6 +115,7 @@ func mapNamed(text string) (reflect.Type, bool) {
 		}
 		return reflect.MapOf(key, elem), true
 	}
+
 	return nil, false
 }
 
@@ -137,11 +148,13 @@ func declaredType(name string) (reflect.Type, bool) {
 	if t, ok := declaredTypes.Load(name); ok {
 		return t.(reflect.Type), true
 	}
+
 	text, path, _ := strings.Cut(name, "@")
 	var found []reflect.Type
 	sections, offsets := typelinks()
 	for i, section := range sections {
 		at := func(n int) reflect.Type { return typeAt(unsafe.Add(section, offsets[i][n])) }
+
 		// Named types are listed through their pointer types.
 		first := sort.Search(len(offsets[i]), func(n int) bool { return at(n).String() >= "*"+text })
 		for n := first; n < len(offsets[i]) && at(n).String() == "*"+text; n++ {
@@ -150,9 +163,11 @@ func declaredType(name string) (reflect.Type, bool) {
 			}
 		}
 	}
+
 	if len(found) != 1 {
 		return nil, false
 	}
+
 	declaredTypes.Store(name, found[0])
 	return found[0], true
 }

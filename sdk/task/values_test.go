@@ -15,14 +15,17 @@ func TestValuesOfACall(t *testing.T) {
 		Name string
 		In   any
 	}
+
 	f, err := NewRegistry().Add("f", func(int, []int, map[int]any, box) {})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := f.NewCall(1, []int{2, 3}, map[int]any{4: named("a")}, box{"b", named("c")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	encoded, err := c.Encode()
 	if err != nil {
 		t.Fatal(err)
@@ -30,6 +33,7 @@ func TestValuesOfACall(t *testing.T) {
 	if c, err = DecodeCall(encoded); err != nil {
 		t.Fatal(err)
 	}
+
 	args, err := c.Values(func(k wire.Key, _ reflect.Type) (any, error) { return "result of " + k.String(), nil })
 	want := "[1 [2 3] map[4:result of a] map[In:result of c Name:b]]"
 	if got := fmt.Sprint(args); err != nil || got != want {

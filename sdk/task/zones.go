@@ -64,11 +64,13 @@ func zoneOf(t time.Time) string {
 	if text, ok := zones.texts.Load(l); ok {
 		return text.(string)
 	}
+
 	if name, offset := t.Zone(); l != time.Local && name == l.String() && !changes(t) {
 		text := strconv.Itoa(offset) + " " + name
 		rememberZone(text, l)
 		return text
 	}
+
 	text := describeLocation(l)
 	rememberZone(text, l)
 	zones.texts.Store(l, text)
@@ -88,6 +90,7 @@ func describeLocation(l *time.Location) string {
 		name = localName()
 		prefix = localZone
 	}
+
 	hash := hashRules(l)
 	if known, err := time.LoadLocation(name); err == nil && name != "" && name != "Local" && hashRules(known) == hash {
 		return fmt.Sprintf("%s%s %08x", prefix, name, hash)
@@ -100,6 +103,7 @@ func localName() string {
 	if name := time.Local.String(); name != "Local" && !filepath.IsAbs(name) {
 		return name // from the TZ environment variable
 	}
+
 	path := strings.TrimPrefix(os.Getenv("TZ"), ":")
 	if path == "" {
 		path = "/etc/localtime"
@@ -107,9 +111,11 @@ func localName() string {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
+
 	if _, name, ok := strings.Cut(path, "/zoneinfo/"); ok {
 		return name
 	}
+
 	name, _ := os.ReadFile("/etc/timezone") // Debian, where /etc/localtime may be a copy
 	return strings.TrimSpace(string(name))
 }
@@ -140,11 +146,13 @@ func nextChange(t, end time.Time) time.Time {
 		if !next.After(t) { // in a leap year, the last zone's bounds are a day early
 			next = t.AddDate(0, 0, 1)
 		}
+
 		t = next
 		if nextName, nextOffset := t.Zone(); nextName != name || nextOffset != offset {
 			return t
 		}
 	}
+
 	return time.Time{}
 }
 
@@ -153,6 +161,7 @@ func inZone(t time.Time, text string) (time.Time, error) {
 	if text == "UTC" {
 		return t.UTC(), nil
 	}
+
 	known, ok := zones.byText.Load(text)
 	l, _ := known.(*time.Location)
 	if !ok {
@@ -160,11 +169,13 @@ func inZone(t time.Time, text string) (time.Time, error) {
 		if err != nil {
 			return t, err
 		}
+
 		l = rememberZone(text, made)
 		if changes(t.In(l)) || strings.HasPrefix(text, localZone) {
 			zones.texts.Store(l, text)
 		}
 	}
+
 	if l == time.Local {
 		return t, nil
 	}
@@ -178,6 +189,7 @@ func makeLocation(text string) (*time.Location, error) {
 		}
 		text = other
 	}
+
 	first, rest, _ := strings.Cut(text, " ")
 	if name, ok := strings.CutPrefix(first, ownRules); ok {
 		_, data, _ := strings.Cut(rest, " ")
@@ -185,9 +197,11 @@ func makeLocation(text string) (*time.Location, error) {
 			return time.LoadLocationFromTZData(name, []byte(data))
 		}
 	}
+
 	if offset, err := strconv.Atoi(first); err == nil {
 		return time.FixedZone(rest, offset), nil
 	}
+
 	l, err := time.LoadLocation(first)
 	if err != nil {
 		return nil, fmt.Errorf("unknown time zone: %w; install the system's zone data (tzdata)", err)
@@ -207,11 +221,13 @@ func zoneData(l *time.Location) []byte {
 	var times, indexes, kinds, names []byte
 	known := map[string]byte{}
 	count := uint32(0)
+
 	later := reflect.ValueOf(l).Elem().FieldByName("extend") // Location has no accessor for its rule for future times
 	end := rulesEnd
 	if later.Kind() != reflect.String || later.Len() == 0 {
 		end = end.AddDate(100, 0, 0)
 	}
+
 	first := true
 	for t := time.Unix(-1<<40, 0).In(l); !t.IsZero(); t = nextChange(t, end) {
 		name, offset := t.Zone()
@@ -224,6 +240,7 @@ func zoneData(l *time.Location) []byte {
 			kinds = append(kinds, map[bool]byte{true: 1}[t.IsDST()], byte(len(names)))
 			names = append(append(names, name...), 0)
 		}
+
 		if !first {
 			times = binary.BigEndian.AppendUint64(times, uint64(t.Unix()))
 			indexes = append(indexes, index)
@@ -231,16 +248,20 @@ func zoneData(l *time.Location) []byte {
 		}
 		first = false
 	}
+
 	header := func(n, kinds, names uint32) []byte {
 		b := append([]byte("TZif2"), make([]byte, 15+3*4)...)
 		return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, n), kinds), names)
 	}
+
 	data := append(header(0, 0, 0), header(count, uint32(len(known)), uint32(len(names)))...)
 	for _, part := range [][]byte{times, indexes, kinds, names} {
 		data = append(data, part...)
 	}
+
 	if later.Kind() == reflect.String {
 		data = append(data, "\n"+later.String()+"\n"...)
 	}
+
 	return data
 }

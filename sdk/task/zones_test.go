@@ -16,10 +16,12 @@ import (
 // afterTrip encodes and decodes a time with the zone cache cleared, simulating another process.
 func afterTrip(t *testing.T, at time.Time) (time.Time, error) {
 	t.Helper()
+
 	o, err := EncodeValue(at)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	zones.byText.Clear()
 	zones.texts.Clear()
 	v, err := DecodeValue(o, timeType)
@@ -32,10 +34,12 @@ func TestTimesHaveTheSameRulesAfterATrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	own, err := time.LoadLocationFromTZData("Own Zone", zoneData(berlin))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, l := range []*time.Location{own, berlin, time.UTC, time.Local, time.FixedZone("", 17), time.FixedZone("two words", -3600)} {
 		for _, year := range []int{1, 1900, 1945, 1980, 2026, 2040, 2300} {
 			at := time.Date(year, 3, 1, 12, 0, 0, 1, l)
@@ -44,6 +48,7 @@ func TestTimesHaveTheSameRulesAfterATrip(t *testing.T) {
 				t.Errorf("%v in %v came back as %v in %v, %v", at, l, got, got.Location(), err)
 				continue
 			}
+
 			for _, months := range []int{0, 1, 6} {
 				if want, got := at.AddDate(0, months, 0).String(), got.AddDate(0, months, 0).String(); got != want {
 					t.Errorf("%d months after %v in %v: got %s, want %s", months, at, l, got, want)
@@ -90,19 +95,24 @@ func TestTheLocalZoneIsFoundInEachSystem(t *testing.T) {
 		_, _ = os.Stdout.WriteString(zoneOf(time.Now()) + "\n")
 		return
 	}
+
 	tokyo, err := time.LoadLocation("Asia/Tokyo")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	copied := filepath.Join(t.TempDir(), "localtime")
 	named := filepath.Join(t.TempDir(), "zoneinfo", "Asia", "Tokyo")
 	err = os.MkdirAll(filepath.Dir(named), 0o700)
+
 	for _, path := range []string{copied, named} {
 		err = errors.Join(err, os.WriteFile(path, zoneData(tokyo), 0o600))
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for tz, want := range map[string]string{
 		"Asia/Tokyo": "local Asia/Tokyo ",
 		":" + named:  "local Asia/Tokyo ",
@@ -125,6 +135,7 @@ func TestHashesTellTimeZonesAndEmptyListsApart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	seen := map[string]any{}
 	for _, v := range []any{
 		at.UTC(), at.In(newYork), at.In(time.FixedZone("EDT", -4*3600)), at.In(time.FixedZone("", -4*3600)),

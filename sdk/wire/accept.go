@@ -26,19 +26,24 @@ func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	if _, byReference := nc.(ValueConn); byReference {
 		return NewConn(ctx, nc, s)
 	}
+
 	c := NewPlainConn(nc, s)
 	c.connections = s.Connections
 	c.readers.admits = s.AdmitsReaders && s.Access != nil
+
 	if c.connections == nil {
 		c.connections = connectionsOfProcess()
 	}
+
 	handshakes := &c.connections.handshakes
 	place := handshakes.enter(nc)
 	err := c.establish(ctx, s.HandshakeTimeout, func(ctx context.Context) error { return c.accept(ctx, s.Access) })
 	handshakes.leave(place)
+
 	if err != nil {
 		return nil, err
 	}
+
 	c.awaitsFirst = true
 	c.reader.begun = c.requestBegins
 	return c, nc.SetReadDeadline(time.Now().Add(firstRequestTimeout))
@@ -51,20 +56,26 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 			return err
 		}
 	}
+
 	anonymous := security.IsAnonymous(c.nc)
 	if anonymous && !c.readers.admits {
 		return &UnauthenticatedError{Reason: errReader}
 	}
+
 	c.asksForProof = !access.AdmitsAll()
 	c.serverProof.offers = c.asksForProof && c.readers.admits // only schedulers are reached through tunnels
+
 	var challenge []byte
 	if anonymous || !access.Authenticated(c.nc) {
 		challenge = access.Challenge()
 	}
+
 	if err := c.exchangeHandshakes(challenge); err != nil {
 		return err
 	}
+
 	c.readers.readOnly = anonymous || c.readers.peerAsks
+
 	switch {
 	case c.readers.readOnly && !c.readers.admits:
 		return &UnauthenticatedError{Reason: errReader}
@@ -76,6 +87,7 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 			return err
 		}
 	}
+
 	return c.awaitProof(access, challenge)
 }
 
@@ -85,11 +97,14 @@ func (c *Conn) awaitProof(access *security.Access, challenge []byte) error {
 	if err != nil {
 		return &UnauthenticatedError{Reason: err}
 	}
+
 	defer c.reader.release()
+
 	proof, isProof := parseProof(b)
 	if !isProof {
 		return c.refuseRequest(b)
 	}
+
 	confirmation, err := c.checkProof(access, challenge, proof)
 	verdict := ""
 	switch {
@@ -100,9 +115,11 @@ func (c *Conn) awaitProof(access *security.Access, challenge []byte) error {
 	case err != nil:
 		verdict = "the server cannot verify tokens; see its log for details"
 	}
+
 	if err != nil {
 		err = &UnauthenticatedError{Reason: err}
 	}
+
 	return errors.Join(err, c.SendValue(map[string]any{verdictField: verdict, macField: confirmation}))
 }
 
@@ -114,10 +131,12 @@ func (c *Conn) checkProof(access *security.Access, challenge []byte, proof secur
 			return access.Confirm(challenge, proof), nil
 		}
 	}
+
 	c.readers.readOnly = true
 	if access, err = access.ForReaders(); err != nil {
 		return nil, err
 	}
+
 	if challenge, err = security.BindChallenge(c.nc, challenge); err != nil {
 		return nil, err
 	}
@@ -149,6 +168,7 @@ func (c *Conn) proveReadOnly(access *security.Access) error {
 	if !c.readers.peerAdmits {
 		return &security.ReadOnlyError{Operation: "connecting to a worker, a nanny, a Dask scheduler or a scheduler of an older release"}
 	}
+
 	challenge := c.challenge
 	if challenge == nil {
 		var err error
@@ -156,10 +176,12 @@ func (c *Conn) proveReadOnly(access *security.Access) error {
 			return err
 		}
 	}
+
 	challenge, err := security.BindChallenge(c.nc, challenge)
 	if err != nil {
 		return err
 	}
+
 	confirmed, err := c.prove(access, challenge)
 	if err == nil && !confirmed {
 		err = &security.TokenError{
@@ -173,6 +195,7 @@ func (c *Conn) proveReadOnly(access *security.Access) error {
 // Message fields used for token authentication between a server and a gdask peer.
 const (
 	challengeField = "gdask-challenge" // server handshake
+
 	// asksForProofField, in the server's handshake, indicates that unknown peers must
 	// prove that they know the token. Python workers require the same if their scheduler
 	// does.
@@ -180,10 +203,12 @@ const (
 	randomField       = "gdask-random"  // proof
 	macField          = "gdask-proof"   // proof, and the reply, where it authenticates the server
 	verdictField      = "gdask-verdict" // reply; "" if the proof is valid
+
 	// readOnlyField, in the client's handshake, announces a read-only token. A server whose
 	// handshake has no challenge then sends one as its next message.
 	readOnlyField      = "gdask-read-only"
 	admitsReadersField = "gdask-admits-readers" // server handshake
+
 	// wantsProofField, in the client's handshake, has the same effect on a server whose
 	// handshake has offersProofField.
 	wantsProofField  = "gdask-wants-proof"
@@ -210,11 +235,13 @@ func (c *Conn) needsServerProof(access *security.Access) bool {
 func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err error) {
 	challenge := c.challenge
 	address := c.nc.RemoteAddr().String()
+
 	if challenge == nil && c.serverProof.asks && c.serverProof.peerOffers {
 		if challenge, err = c.readChallenge(); err != nil {
 			return err
 		}
 	}
+
 	if challenge != nil {
 		confirmed, err := c.prove(access, challenge)
 		if confirmed && c.serverProof.asks {
@@ -224,6 +251,7 @@ func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err erro
 			return err
 		}
 	}
+
 	err = access.CheckServer(c.nc)
 	if other, ok := errors.AsType[*security.OtherUserError](err); ok && mayBeWorker && c.serverProof.asks &&
 		other.UID == peeruid.Unknown {
@@ -240,6 +268,7 @@ func (c *Conn) readChallenge() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	defer c.reader.release()
 	challenge, _, _ := msgp.ReadBytesBytes(fieldOf(b, challengeField), nil) // prove rejects an invalid one
 	return challenge, nil
@@ -262,11 +291,14 @@ func (c *Conn) prove(access *security.Access, challenge []byte) (confirmed bool,
 	if err := c.SendValue(map[string]any{randomField: proof.Random, macField: proof.MAC}); err != nil {
 		return false, err
 	}
+
 	b, err := c.next()
 	if err != nil {
 		return false, err
 	}
+
 	defer c.reader.release()
+
 	verdict, _, err := msgp.ReadStringBytes(fieldOf(b, verdictField))
 	if err != nil {
 		return false, fmt.Errorf("wire: invalid response to token proof: %w", err)
@@ -274,6 +306,7 @@ func (c *Conn) prove(access *security.Access, challenge []byte) (confirmed bool,
 	if verdict != "" {
 		return false, &security.TokenError{Server: c.nc.RemoteAddr().String(), Problem: verdict}
 	}
+
 	confirmation, _, err := msgp.ReadBytesBytes(fieldOf(b, macField), nil)
 	return err == nil && access.IsConfirmed(challenge, proof, confirmation), nil
 }
@@ -311,6 +344,7 @@ func daskRefusal() string {
 			"set GDASK_TOKEN to the output of `gdask token`; to let anyone who can connect run code, as Dask does, configure " +
 			"the cluster with allow-unauthenticated: true"
 	}
+
 	return "this gdask cluster only accepts local processes of the same user and clients with a certificate or its token; set " +
 		"GDASK_TOKEN to the token that the cluster printed, and install the gdask Python package, which Dask needs to " +
 		"send it (in Python: import gdask_token; for nannies: --preload-nanny gdask_token)" +
@@ -333,12 +367,15 @@ func (c *Conn) refuseRequest(b []byte) error {
 	if err != nil || len(in.Msgs) == 0 {
 		return refused
 	}
+
 	m := in.Msgs[0]
+
 	// Dask's nanny does not display errors from this call, but it does display the error
 	// of the worker that it starts next.
 	if m.Op() == "register_nanny" {
 		return errors.Join(refused, c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}}))
 	}
+
 	switch m.(type) {
 	case *RegisterWorker:
 		err = c.SendValue(&RegisterWorkerReply{Status: "error", Message: daskRefusal()})
@@ -349,6 +386,7 @@ func (c *Conn) refuseRequest(b []byte) error {
 			err = c.SendValue(FailureOf(refusalError{}))
 		}
 	}
+
 	return errors.Join(refused, err)
 }
 

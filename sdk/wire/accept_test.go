@@ -48,6 +48,7 @@ func (c *recordingConn) Write(b []byte) (int, error) {
 // the connection.
 func accept(t *testing.T, wrap func(net.Conn) net.Conn, client net.Conn, server net.Conn, ofServer, ofClient security.Options) (serverErr, clientErr error) {
 	t.Helper()
+
 	var served sync.WaitGroup
 	served.Go(func() {
 		var c *Conn
@@ -55,26 +56,31 @@ func accept(t *testing.T, wrap func(net.Conn) net.Conn, client net.Conn, server 
 			return
 		}
 		defer func() { _ = c.Close() }()
+
 		if _, serverErr = c.WaitForRequest(c.Recv); serverErr == nil {
 			serverErr = c.SendValue("pong")
 		}
 	})
+
 	c, clientErr := NewConn(t.Context(), client, Settings{Access: ofClient.Access()})
 	if clientErr == nil {
 		_, clientErr = c.CallRaw(&UnknownMsg{Name: "ping"})
 		_ = c.Close()
 	}
+
 	served.Wait()
 	return serverErr, clientErr
 }
 
 func connectTCP(t *testing.T) (client, server net.Conn) {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	if client, err = net.Dial("tcp", l.Addr().String()); err != nil {
 		t.Fatal(err)
 	}
@@ -113,6 +119,7 @@ func TestWhoMayConnect(t *testing.T) {
 			if (k.refused == "") != (serverErr == nil) || (serverErr != nil && !errors.As(serverErr, &refused)) {
 				t.Errorf("the server's error is %v", serverErr)
 			}
+
 			if (k.refused == "" && clientErr != nil) ||
 				(k.refused != "" && (clientErr == nil || !IsFinal(clientErr) ||
 					!strings.Contains(clientErr.Error(), k.refused))) {
@@ -153,16 +160,19 @@ func TestServersOfOthersAreNotUsed(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("one that accepts every proof", func(t *testing.T) {
 		client, server := connectTCP(t)
 		var served sync.WaitGroup
 		defer served.Wait()
+
 		served.Go(func() {
 			s := NewPlainConn(server, Settings{})
 			_ = s.exchangeHandshakes(security.NewChallenge())
 			_, _ = s.next()
 			_ = s.SendValue(map[string]any{verdictField: "", macField: make([]byte, 32)})
 		})
+
 		_, err := NewConn(t.Context(), unknownServer{client}, Settings{Access: token.Access()})
 		if _, refused := errors.AsType[*security.OtherUserError](err); !refused {
 			t.Errorf("the client's error is %v", err)
@@ -200,10 +210,12 @@ func TestDaskPeersAreToldWhyTheyAreRefused(t *testing.T) {
 				_, _ = AcceptConn(t.Context(), farConn{server}, Settings{Access: security.Options{}.Access()})
 			})
 			defer served.Wait()
+
 			c := NewPlainConn(client, Settings{})
 			if err := errors.Join(c.exchangeHandshakes(nil), c.Send(k.request)); err != nil {
 				t.Fatal(err)
 			}
+
 			in, err := c.Recv()
 			if err != nil || k.reason(in) != daskRefusal() {
 				t.Errorf("%+v, %v", in, err)
@@ -223,6 +235,7 @@ func TestAServerTellsPeersThatItKnowsWhetherItAsksOthers(t *testing.T) {
 		if serverErr, clientErr := accept(t, known, client, recorded, o, o); serverErr != nil || clientErr != nil {
 			t.Fatal(serverErr, clientErr)
 		}
+
 		if told := bytes.Contains(recorded.written.Bytes(), []byte(asksForProofField)); told == everybody {
 			t.Errorf("everybody may connect: %v, and the handshake says that others are asked: %v", everybody, told)
 		}
@@ -241,6 +254,7 @@ func TestReplayedBytesAreRefused(t *testing.T) {
 	if bytes.Contains(recorded.written.Bytes(), []byte(token.Token)) {
 		t.Error("the token was sent")
 	}
+
 	client, server = connectTCP(t)
 	var answer []byte
 	var replayed sync.WaitGroup
@@ -248,6 +262,7 @@ func TestReplayedBytesAreRefused(t *testing.T) {
 		_, _ = client.Write(recorded.written.Bytes())
 		answer, _ = io.ReadAll(client)
 	})
+
 	_, err := AcceptConn(t.Context(), farConn{server}, Settings{Access: token.Access()})
 	replayed.Wait()
 	if !errors.Is(err, security.ErrOtherToken) || bytes.Contains(answer, []byte("pong")) {
@@ -260,26 +275,31 @@ func TestTheLongestIdleConnectionIsClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &Server{
 		Settings: Settings{Connections: NewConnections(4, 3)},
 		Logger:   hclog.NewNullLogger(),
 		Handle:   func(c *Conn, _ Incoming) bool { return c.SendValue("pong") != nil },
 	}
+
 	var served sync.WaitGroup
 	served.Go(func() { s.Serve(t.Context(), l) })
 	defer served.Wait()
 	defer s.Close()
 	defer l.Close()
+
 	dialled := 0
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		dialled++
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	}
+
 	pools := make([]*Pool, 10)
 	for i := range pools {
 		pools[i] = NewPool(dial, Settings{}, 0)
 		defer pools[i].Close()
 	}
+
 	for round := range 3 { // each pool reuses its connection or opens a new one
 		for i, p := range pools {
 			if _, err := p.CallRaw(t.Context(), l.Addr().String(), &UnknownMsg{Name: "ping"}); err != nil {
@@ -287,6 +307,7 @@ func TestTheLongestIdleConnectionIsClosed(t *testing.T) {
 			}
 		}
 	}
+
 	if dialled <= len(pools) {
 		t.Errorf("%d connections were enough for %d pools, though the server keeps 3", dialled, len(pools))
 	}
@@ -317,22 +338,27 @@ func TestTheFirstRequestMayTakeLong(t *testing.T) {
 		}
 		accepted <- c
 	}()
+
 	client, err := NewConn(t.Context(), near, Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	c := <-accepted
 	defer c.Close()
+
 	received := make(chan error, 1)
 	go func() {
 		_, err := c.WaitForRequest(c.Recv)
 		received <- err
 	}()
+
 	message := append(frameHeader(1), 0xc0)
 	if _, err := near.Write(message[:20]); err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case <-server.unbounded:
 	case <-time.After(30 * time.Second):
@@ -352,6 +378,7 @@ func TestTheFirstRequestMayTakeLong(t *testing.T) {
 // These cases run as on macOS and Windows, except that the server may see what one on Linux would.
 func TestLocalPeersThatTheSystemCannotIdentify(t *testing.T) {
 	defer peeruid.DisableTCP()()
+
 	token := security.Options{Token: strings.Repeat("a", 20)}
 	other := security.Options{Token: strings.Repeat("b", 20)}
 	none := security.Options{TokenFile: "/no/such/file"}
@@ -385,29 +412,36 @@ func TestLocalPeersThatTheSystemCannotIdentify(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer l.Close()
+
 			connect := func(server security.Options) error {
 				var served sync.WaitGroup
 				defer served.Wait()
+
 				client, err := net.Dial("tcp", l.Addr().String())
 				if err != nil {
 					return err
 				}
 				defer client.Close()
+
 				nc, err := l.Accept()
 				if err != nil {
 					return err
 				}
+
 				if k.tunnel {
 					nc = certifiedConn{nc, true}
 				}
+
 				served.Go(func() {
 					defer nc.Close()
 					_, _ = AcceptConn(t.Context(), nc, Settings{Access: server.Access(), AdmitsReaders: !k.worker})
 					_, _ = io.Copy(io.Discard, nc)
 				})
+
 				_, err = newConn(t.Context(), client, Settings{Access: k.client.Access()}, k.worker)
 				return err
 			}
+
 			if k.wasProven {
 				if err := connect(token); err != nil {
 					t.Fatal(err)

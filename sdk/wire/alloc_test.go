@@ -47,6 +47,7 @@ func frameHeader(lengths ...uint64) []byte {
 	for _, n := range lengths {
 		total += n
 	}
+
 	b := binary.LittleEndian.AppendUint64(nil, total)
 	b = binary.LittleEndian.AppendUint64(b, uint64(len(lengths)))
 	for _, n := range lengths {
@@ -65,10 +66,12 @@ func TestAnnouncedBytesAreNotAllocated(t *testing.T) {
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
+
 		c, _ := newMemoryConn(data)
 		if _, err := c.Recv(); err == nil {
 			t.Errorf("%s: no error", name)
 		}
+
 		runtime.ReadMemStats(&after)
 		if got := after.TotalAlloc - before.TotalAlloc; got > readStep+1<<20 {
 			t.Errorf("%s: %d bytes allocated for a few that came", name, got)

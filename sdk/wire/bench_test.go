@@ -70,8 +70,10 @@ func BenchmarkEncode(b *testing.B) {
 				for i := range ms {
 					ms[i] = k.make()
 				}
+
 				c := NewPlainConn(&discard{}, Settings{})
 				b.ReportAllocs()
+
 				for b.Loop() {
 					if err := c.SendBatch(ms); err != nil {
 						b.Fatal(err)
@@ -91,9 +93,11 @@ func BenchmarkDecode(b *testing.B) {
 				for i := range ms {
 					ms[i] = k.make()
 				}
+
 				data := encoded(b, ms...)
 				c, m := newMemoryConn(data)
 				b.ReportAllocs()
+
 				for b.Loop() {
 					m.in.Reset(data)
 					if _, err := c.Recv(); err != nil {
@@ -112,12 +116,14 @@ func BenchmarkForward(b *testing.B) {
 	const size = 64 << 20
 	source, relayIn := benchPair(b)
 	relayOut, sink := benchPair(b)
+
 	header := append([]byte("\x81\xae"), "num-sub-frames\x01"...)
 	v := Opaque{Raw: []byte(serializedFirst), Frames: [][]byte{header, make([]byte, size)}}
 	go func() {
 		for source.SendValue(&GetDataReply{Status: "OK", Data: DataMap{{StrKey("k"), v}}}) == nil {
 		}
 	}()
+
 	go func() {
 		for {
 			in, err := relayIn.Recv()
@@ -126,6 +132,7 @@ func BenchmarkForward(b *testing.B) {
 			}
 		}
 	}()
+
 	b.SetBytes(size)
 	for b.Loop() {
 		if _, err := sink.Recv(); err != nil {
@@ -147,6 +154,7 @@ func BenchmarkRawTCP(b *testing.B) {
 			}
 		}
 	}()
+
 	b.SetBytes(size)
 	for b.Loop() {
 		if _, err := io.ReadFull(sink.nc, make([]byte, size)); err != nil {
@@ -165,8 +173,10 @@ func BenchmarkPingPong(b *testing.B) {
 			}
 		}
 	}()
+
 	ms := []Msg{benchFinished()}
 	b.ReportAllocs()
+
 	for b.Loop() {
 		if err := near.SendBatch(ms); err != nil {
 			b.Fatal(err)
@@ -179,11 +189,13 @@ func BenchmarkPingPong(b *testing.B) {
 
 func benchPair(b *testing.B) (near, far *Conn) {
 	b.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer l.Close()
+
 	accepted := make(chan *Conn, 1)
 	go func() {
 		var c *Conn
@@ -192,6 +204,7 @@ func benchPair(b *testing.B) (near, far *Conn) {
 		}
 		accepted <- c
 	}()
+
 	nc, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		b.Fatal(err)
@@ -199,6 +212,7 @@ func benchPair(b *testing.B) (near, far *Conn) {
 	if near, err = NewConn(b.Context(), nc, Settings{}); err != nil {
 		b.Fatal(err)
 	}
+
 	far = <-accepted
 	if far == nil {
 		b.Fatal("not accepted")

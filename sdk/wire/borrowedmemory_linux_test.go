@@ -32,10 +32,12 @@ func readValues(t *testing.T, socket string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := NewConn(t.Context(), nc, Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var last Incoming
 	for {
 		in, err := c.Recv()
@@ -54,12 +56,14 @@ func TestBorrowedMemoryGoesBack(t *testing.T) {
 		readValues(t, socket)
 		return
 	}
+
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := new(net.ListenConfig).Listen(t.Context(), "unix", socket)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	const readers = 3
 	var processes []*exec.Cmd
 	var conns []*Conn
@@ -69,6 +73,7 @@ func TestBorrowedMemoryGoesBack(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		conn, err := AcceptConn(context.Background(), nc, Settings{})
 		if err != nil {
 			t.Fatal(err)
@@ -76,6 +81,7 @@ func TestBorrowedMemoryGoesBack(t *testing.T) {
 		defer conn.Close()
 		processes, conns = append(processes, c), append(conns, conn)
 	}
+
 	value := bytes.Repeat([]byte("0123456789abcdef"), 1<<19)
 	for i := range 10 {
 		for _, c := range conns {
@@ -86,6 +92,7 @@ func TestBorrowedMemoryGoesBack(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if i == 5 {
 			if !hasSegments(t, processes[0].Process.Pid) {
 				t.Fatal("a reader has no shared memory")
@@ -96,17 +103,21 @@ func TestBorrowedMemoryGoesBack(t *testing.T) {
 			conns = conns[1:]
 		}
 	}
+
 	for _, c := range conns {
 		if err := c.SendValue("end"); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	left := []int{os.Getpid()}
 	for _, p := range processes {
 		left = append(left, p.Process.Pid)
 	}
+
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
+
 	for deadline := time.Now().Add(time.Minute); len(left) > 0; <-tick.C {
 		if !hasSegments(t, left[0]) {
 			left = left[1:]

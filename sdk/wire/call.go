@@ -68,8 +68,10 @@ func DecodeBody(o Opaque, into Body) error {
 	if o.Ref != nil && len(o.Raw) == 0 {
 		return assign(into, o.Ref)
 	}
+
 	d := newDecoder()
 	d.startValue(o)
+
 	rest, err := d.decode(o.Raw, into)
 	if err == nil && len(rest) > 0 {
 		err = fmt.Errorf("wire: %d trailing bytes after value", len(rest))
@@ -84,10 +86,12 @@ func assign(into Body, got any) error {
 		dst.Elem().Set(src.Elem())
 		return nil
 	}
+
 	body, ok := got.(Body)
 	if !ok {
 		return fmt.Errorf("wire: got %T, expected %T", got, into)
 	}
+
 	o, err := BodyOpaque(body)
 	if err != nil {
 		return err
@@ -102,11 +106,13 @@ func callRaw(c *Conn, address string, req Msg) (Opaque, error) {
 		}
 		return Opaque{}, err
 	}
+
 	if c.values != nil {
 		v, err := c.values.RecvValue()
 		if err != nil {
 			return Opaque{}, asEOF(err)
 		}
+
 		r, ok := v.(reply)
 		if !ok {
 			return Opaque{}, fmt.Errorf("wire: got %T instead of a response to %q from %s", v, req.Op(), address)
@@ -116,14 +122,18 @@ func callRaw(c *Conn, address string, req Msg) (Opaque, error) {
 		}
 		return refOpaque(r.value), nil
 	}
+
 	b, err := c.next()
 	if err != nil {
 		return Opaque{}, fmt.Errorf("wire: response to %q from %s: %w", req.Op(), address, err)
 	}
+
 	defer c.reader.release()
+
 	if isFailure(b) {
 		return Opaque{}, c.decoder.failure(b, req.Op(), address)
 	}
+
 	in, err := c.decoder.raw(b)
 	return in.Raw, err
 }

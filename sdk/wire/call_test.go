@@ -16,15 +16,19 @@ func TestTheAnswerIsConfirmed(t *testing.T) {
 				if leaves {
 					cancel()
 				}
+
 				err := c.SendValue("an item")
 				if err == nil {
 					_, err = c.Recv()
 				}
+
 				heard <- err
 				return err == nil
 			})
+
 			p := NewPool(n.dial, Settings{}, 0)
 			defer func() { _ = p.Close() }()
+
 			o, err := p.CallConfirmed(ctx, "there", &UnknownMsg{Name: "take"})
 			if (err != nil) != leaves || (!leaves && o.Text() != "an item") {
 				t.Errorf("got %q, %v", o.Text(), err)

@@ -20,24 +20,31 @@ import (
 // Settings configures a connection. The zero value uses the defaults.
 type Settings struct {
 	Limits Limits
+
 	// HandshakeTimeout limits the duration of the handshake. The default is 10 seconds.
 	// (Dask has no such timeout.)
 	HandshakeTimeout time.Duration
+
 	// WriteTimeout limits how long a single write may block on a peer that is not
 	// reading. The default is 5 minutes.
 	WriteTimeout time.Duration
+
 	// Access controls who may connect to a server, and holds the token for connecting to
 	// other servers. If nil, a server accepts all peers.
 	Access *security.Access
+
 	// AdmitsReaders lets peers with the read-only token connect to a server, which must
 	// then check [Conn.ReadOnly] for every request. By default, they are rejected.
 	AdmitsReaders bool
+
 	// RefusesRuntimeUpdates makes a scheduler tell its workers and nannies not to start Python on
 	// demand; see [Conn.TakesRuntimeUpdates].
 	RefusesRuntimeUpdates bool
+
 	// OnlySchedulers declares that a [Pool] never connects to workers, so that it can require
 	// every local server that the system cannot identify to prove the token, as [NewConn] does.
 	OnlySchedulers bool
+
 	// Connections limits the idle connections to a server. If nil, a limit shared by all
 	// servers in the process applies.
 	Connections *Connections
@@ -96,9 +103,11 @@ func newConn(ctx context.Context, nc net.Conn, s Settings, mayBeWorker bool) (*C
 		}
 		return &Conn{nc: nc, values: v, peer: Peer{GDask: protocolVersion}}, nil
 	}
+
 	c := NewPlainConn(nc, s)
 	c.readers.readOnly = s.Access.ReadOnly()
 	c.serverProof.asks = c.needsServerProof(s.Access)
+
 	err := c.establish(ctx, s.HandshakeTimeout, func(context.Context) error {
 		if err := c.exchangeHandshakes(nil); err != nil {
 			return err
@@ -111,9 +120,11 @@ func newConn(ctx context.Context, nc net.Conn, s Settings, mayBeWorker bool) (*C
 	if err != nil {
 		return nil, err
 	}
+
 	if c.peer.GDask > 0 { // even releases that cannot read notes forward values unchanged
 		c.ReadNotes()
 	}
+
 	return c, nil
 }
 
@@ -131,6 +142,7 @@ func NewPlainConn(nc net.Conn, s Settings) *Conn {
 		refusesRuntimeUpdates: s.RefusesRuntimeUpdates,
 	}
 	c.writer.limits = c.reader.limits
+
 	if c.files != nil {
 		c.reader.src = c.files
 		c.writer.socket = c.files
@@ -179,8 +191,10 @@ func (c *Conn) Send(m Msg) error {
 	if c.values != nil {
 		return c.values.SendValue(m)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.writer.collect(m)
 	b, err := appendMsg(c.writer.begin(), m)
 	c.writer.sent(m)
@@ -194,11 +208,14 @@ func (c *Conn) SendBatch(ms []Msg) error {
 	if c.values != nil {
 		return c.values.SendValue(ms)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, m := range ms {
 		c.writer.collect(m)
 	}
+
 	b := msgp.AppendArrayHeader(c.writer.begin(), uint32(len(ms)))
 	var err error
 	for _, m := range ms {
@@ -206,6 +223,7 @@ func (c *Conn) SendBatch(ms []Msg) error {
 			break
 		}
 	}
+
 	for _, m := range ms {
 		c.writer.sent(m)
 	}
@@ -218,12 +236,16 @@ func (c *Conn) SendValue(v any) error {
 	if c.values != nil {
 		return c.values.SendValue(reply{v})
 	}
+
 	if o, ok := v.(Opaque); ok {
 		v = &opaqueReply{o}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.writer.collect(v)
+
 	b := c.writer.begin()
 	var err error
 	if r, ok := v.(*GetDataReply); ok {
@@ -231,6 +253,7 @@ func (c *Conn) SendValue(v any) error {
 	} else {
 		b, err = AppendValue(b, v)
 	}
+
 	c.writer.sent(v)
 	return c.finish(b, err)
 }
@@ -247,15 +270,18 @@ func (o *opaqueReply) MarshalMsg(b []byte) ([]byte, error) { return o.o.MarshalM
 // is sent and the connection remains usable.
 func (c *Conn) finish(b []byte, err error) error {
 	defer c.writer.reset()
+
 	if err == nil {
 		err = c.writer.check(b)
 	}
+
 	if err != nil {
 		return err
 	}
 	if c.broken != nil { // the peer would mistake this message for the rest of the partial one
 		return c.broken
 	}
+
 	c.writer.end(b)
 	if err := c.writer.flush(c.nc, c.writeTimeout); err != nil {
 		c.broken = &WriteError{Addr: c.nc.RemoteAddr(), Err: err}

@@ -13,15 +13,18 @@ import (
 // tcpPair returns both ends of a loopback connection after the handshake.
 func tcpPair(t *testing.T, s Settings) (a, b *Conn) {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	type result struct {
 		c   *Conn
 		err error
 	}
+
 	ch := make(chan result, 1)
 	go func() {
 		nc, err := l.Accept()
@@ -32,6 +35,7 @@ func tcpPair(t *testing.T, s Settings) (a, b *Conn) {
 		c, err := NewConn(t.Context(), nc, s)
 		ch <- result{c, err}
 	}()
+
 	nc, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -39,6 +43,7 @@ func tcpPair(t *testing.T, s Settings) (a, b *Conn) {
 	if a, err = NewConn(t.Context(), nc, s); err != nil {
 		t.Fatal(err)
 	}
+
 	r := <-ch
 	if r.err != nil {
 		t.Fatal(r.err)
@@ -65,6 +70,7 @@ func TestBatchTravelsWithPayloadFramesUntouched(t *testing.T) {
 	header := []byte{0x81, 0xae}
 	header = append(header, "num-sub-frames"...)
 	header = append(header, 2)
+
 	spec := Opaque{Raw: append(append([]byte{0x81, 0xae}, serializedMark...), 0), Frames: [][]byte{header, big, {}}}
 	want := &ComputeTask{
 		Key:      TupleKey(StrKey("x"), IntKey(3)),
@@ -75,10 +81,12 @@ func TestBatchTravelsWithPayloadFramesUntouched(t *testing.T) {
 		Nbytes:   KeySizes{{StrKey("d"), 9}},
 	}
 	go func() { _ = a.SendBatch([]Msg{&FreeKeys{Keys: []Key{StrKey("k")}}, want, &KeepAlive{}}) }()
+
 	in := recv(t, b)
 	if !in.Batch || len(in.Msgs) != 3 {
 		t.Fatalf("got %+v, want a batch of 3", in)
 	}
+
 	got := in.Msgs[1].(*ComputeTask)
 	if got.Key.String() != "('x', 3)" || got.RunID != 5 || got.Priority[2] != -0.5 || got.WhoHas[0].Addresses[1] != "tcp://2" {
 		t.Fatalf("got %+v", got)
@@ -108,6 +116,7 @@ func TestValuesAreSentWithoutBeingCopied(t *testing.T) {
 		{StrKey("by reference"), Opaque{Ref: large.Raw}},
 		{StrKey("small by reference"), Opaque{Ref: large.Raw[:10]}},
 	}}
+
 	sender, sent := newMemoryConn(nil)
 	other, want := newMemoryConn(nil)
 	for range 2 {
@@ -115,6 +124,7 @@ func TestValuesAreSentWithoutBeingCopied(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if !bytes.Equal(sent.out.Bytes(), want.out.Bytes()) {
 		t.Errorf("the message of %d bytes differs from that of the other encoder, which has %d", sent.out.Len(), want.out.Len())
 	}
@@ -135,14 +145,17 @@ func TestPlaceholdersOfSeveralMessagesAreRebased(t *testing.T) {
 		_ = a.Send(&GetData{Keys: KeySet{StrKey("a")}})
 		_ = a.SendValue(&GetDataReply{Status: "OK", Data: DataMap{{StrKey("a"), one(1)}, {IntKey(2), one(2)}}})
 	}()
+
 	if in := recv(t, b); in.Msgs[0].Op() != "get_data" || !in.Reply {
 		t.Fatalf("got %+v", in)
 	}
+
 	in := recv(t, b)
 	var r GetDataReply
 	if err := DecodeBody(in.Raw, &r); err != nil {
 		t.Fatal(err)
 	}
+
 	for i, d := range r.Data {
 		if len(d.Value.Frames) != 2 || d.Value.Frames[1][0] != byte(i+1) {
 			t.Fatalf("item %d has frames %v", i, d.Value.Frames)
@@ -174,6 +187,7 @@ func TestFrozenReaderIsAWriteError(t *testing.T) {
 func TestSilentPeerEndsTheHandshake(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
+
 	go func() { _, _ = io.Copy(io.Discard, far) }()
 	_, err := NewConn(context.Background(), near, Settings{HandshakeTimeout: 20 * time.Millisecond})
 	if !errors.Is(err, context.DeadlineExceeded) {
@@ -188,14 +202,17 @@ func TestStreamKeepsOrderAndEndsWithCloseStream(t *testing.T) {
 	for i := range n {
 		s.Send(&ReportKey{Key: IntKey(int64(i))})
 	}
+
 	closed := make(chan error, 1)
 	go func() { closed <- s.Close(t.Context(), true) }()
+
 	next := int64(0)
 	for {
 		in, err := b.Recv()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, m := range in.Msgs {
 			if _, ok := m.(*CloseStream); ok {
 				if next != n {
@@ -206,6 +223,7 @@ func TestStreamKeepsOrderAndEndsWithCloseStream(t *testing.T) {
 				}
 				return
 			}
+
 			if got := m.(*ReportKey).Key; got != IntKey(next) {
 				t.Fatalf("message %d is %s", next, got)
 			}

@@ -40,6 +40,7 @@ type waitingConns struct {
 func (w *waitingConns) enter(c net.Conn) *list.Element {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.queue.Len() >= w.limit {
 		first, _ := w.queue.Remove(w.queue.Front()).(net.Conn)
 		_ = first.SetReadDeadline(past) // may already be closed
@@ -51,6 +52,7 @@ func (w *waitingConns) enter(c net.Conn) *list.Element {
 func (w *waitingConns) leave(e *list.Element) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	before := w.queue.Len()
 	c, _ := w.queue.Remove(e).(net.Conn)
 	if w.queue.Len() == before { // already evicted, but the request arrived in time

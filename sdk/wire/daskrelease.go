@@ -37,6 +37,7 @@ func CheckDaskRelease(who, release string) error {
 // "2026.7.1+3.gabc".
 func releaseNumbers(release string) (numbers []int) {
 	release, _, _ = strings.Cut(release, "+")
+
 	for _, part := range strings.SplitN(release, ".", 4) {
 		n, err := strconv.Atoi(part)
 		if err != nil || len(numbers) == 3 {

@@ -30,6 +30,7 @@ func TestOldReleasesOfDaskAreRefused(t *testing.T) {
 		if err == nil {
 			continue
 		}
+
 		var e *DaskReleaseError
 		if !errors.As(err, &e) || !strings.Contains(err.Error(), release) || !strings.Contains(err.Error(), OldestDask) {
 			t.Errorf("%q: %v", release, err)
@@ -53,6 +54,7 @@ func TestVersionsOfPackagesAreRead(t *testing.T) {
 	if got := PackageVersions(Opaque{Raw: b}); !maps.Equal(got, map[string]string{"dask": "2026.1.0", "lz4": "", "odd": "1"}) {
 		t.Error(got)
 	}
+
 	for _, bad := range []Opaque{{}, StringOpaque("x"), {Raw: b[:len(b)-3]}} {
 		PackageVersions(bad) // must not panic
 	}

@@ -57,6 +57,7 @@ func (d *decoder) decode(b []byte, v Body) ([]byte, error) {
 	if err != nil {
 		return b, err
 	}
+
 	if c, ok := v.(Carrier); ok {
 		c.EachOpaque(d.detachFunc)
 		err = d.err
@@ -69,6 +70,7 @@ func (d *decoder) detach(o *Opaque) {
 	if d.err != nil || len(o.Raw) == 0 {
 		return
 	}
+
 	if d.mayHavePlaceholders {
 		var bound bool
 		bound, d.err = d.attachFrames(o)
@@ -76,6 +78,7 @@ func (d *decoder) detach(o *Opaque) {
 			return
 		}
 	}
+
 	if d.reused {
 		o.Raw = copyBytes(o.Raw)
 	}
@@ -93,6 +96,7 @@ func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 			return true, d.attachFramed(o, group)
 		}
 		o.Frames = append(make([][]byte, 0, len(group)), group...)
+
 		if mark == serializedFirst {
 			o.Raw = placeholders[:len(serializedFirst):len(serializedFirst)]
 		} else {
@@ -100,9 +104,11 @@ func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 		}
 		return true, nil
 	}
+
 	if !hasPlaceholder(o.Raw) {
 		return false, nil
 	}
+
 	var mine [][]byte
 	raw, _, err := rebase(make([]byte, 0, len(o.Raw)), o.Raw, func(i int) (int, error) {
 		group, err := d.framesOfPlaceholder(i)
@@ -113,6 +119,7 @@ func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 	if err != nil || len(mine) == 0 {
 		return false, err
 	}
+
 	o.Raw = raw
 	o.Frames = mine
 	return true, nil
@@ -125,6 +132,7 @@ func (d *decoder) framesOfPlaceholder(i int) ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// Each frame must belong to a single placeholder. Otherwise a small message could
 	// grow without bound when it is forwarded.
 	d.framesUsed += len(group)
@@ -157,6 +165,7 @@ func onlyPlaceholder(b []byte) (i int, mark string, ok bool) {
 	default:
 		return 0, "", false
 	}
+
 	i, rest, err := msgp.ReadIntBytes(b)
 	return i, mark, err == nil && len(rest) == 0
 }
@@ -166,6 +175,7 @@ func placeholderFrames(frames [][]byte, i int) ([][]byte, error) {
 	if i < 0 || i >= len(frames) {
 		return nil, fmt.Errorf("wire: placeholder points to out-of-band frame %d of %d", i, len(frames))
 	}
+
 	n := 0.0
 	if v := fieldOf(frames[i], "num-sub-frames"); v != nil {
 		var err error
@@ -173,6 +183,7 @@ func placeholderFrames(frames [][]byte, i int) ([][]byte, error) {
 			return nil, fmt.Errorf("wire: num-sub-frames of frame %d: %w", i, err)
 		}
 	}
+
 	if !(n >= 0 && n <= float64(len(frames)-i-1)) {
 		return nil, fmt.Errorf("wire: out-of-band frame %d declares %v sub-frames, but %d follow", i, n, len(frames)-i-1)
 	}

@@ -8,10 +8,12 @@ func TestTextsAmongTheFiguresOfAWorkerArrive(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var received Metrics
 	if _, err := received.UnmarshalMsg(b); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, m := range []*Metrics{&sent, &received} { // in-process, and over a connection
 		a := m.ExtraText(DiskProblem)
 		b := m.ExtraText("number")

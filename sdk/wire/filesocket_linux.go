@@ -18,6 +18,7 @@ import (
 const (
 	// maxFiles is the kernel's limit on the number of file descriptors in one message.
 	maxFiles = 253
+
 	// maxWaitingFiles limits the descriptors waiting to be claimed. It allows for two
 	// messages, since one read can return the end of a message and the start of the next.
 	maxWaitingFiles = 2 * maxFiles
@@ -47,10 +48,12 @@ func newFileSocket(nc net.Conn) *fileSocket {
 	if !ok || !sharedmemory.CanShare() || !security.IsSameUser(nc) {
 		return nil
 	}
+
 	raw, err := socket.SyscallConn()
 	if err != nil { // already closed
 		return nil
 	}
+
 	s := &fileSocket{socket: socket, control: make([]byte, unix.CmsgSpace(4*maxFiles))}
 	s.reading.raw = raw
 	s.reading.try = s.reading.receive
@@ -68,10 +71,12 @@ func (s *fileSocket) Read(b []byte) (int, error) {
 	} else {
 		n, controlBytes, flags, _, err = s.socket.ReadMsgUnix(b, s.control)
 	}
+
 	messagesWritten.Load()
 	if controlBytes > 0 || flags&unix.MSG_CTRUNC != 0 {
 		err = errors.Join(err, s.keep(s.control[:controlBytes], flags&unix.MSG_CTRUNC != 0))
 	}
+
 	if errors.Is(err, io.EOF) {
 		err = io.EOF // unwrapped, as other connections return it
 	}
@@ -92,8 +97,10 @@ func (s *fileSocket) keep(control []byte, incomplete bool) error {
 	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for i := range messages {
 		files, err := unix.ParseUnixRights(&messages[i])
 		if err != nil {
@@ -101,6 +108,7 @@ func (s *fileSocket) keep(control []byte, incomplete bool) error {
 		}
 		s.received = append(s.received, files...)
 	}
+
 	if incomplete {
 		s.received = append(s.received, lostFile)
 		lastLostFiles.Store(time.Now().UnixNano())
@@ -111,6 +119,7 @@ func (s *fileSocket) keep(control []byte, incomplete bool) error {
 	if s.failed != nil || s.closed {
 		s.closeFilesLocked()
 	}
+
 	return s.failed
 }
 
@@ -119,17 +128,21 @@ func (s *fileSocket) keep(control []byte, incomplete bool) error {
 func (s *fileSocket) take(n int) ([]int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.failed != nil {
 		return nil, s.failed
 	}
+
 	if lost := slices.Index(s.received[:min(n, len(s.received))], lostFile); lost >= 0 {
 		closeFiles(s.received[:lost])
 		s.received = append(s.received[:0], s.received[lost+1:]...)
 		return nil, ErrFilesLost
 	}
+
 	if len(s.received) < n {
 		return nil, errors.New("wire: message refers to shared memory, but its file descriptors are missing")
 	}
+
 	files := append([]int(nil), s.received[:n]...)
 	s.received = append(s.received[:0], s.received[n:]...)
 	return files, nil

@@ -14,26 +14,33 @@ func FuzzRecv(f *testing.F) {
 	for _, name := range goldenNames(f) {
 		f.Add(golden(f, name))
 	}
+
 	f.Add(encoded(f, benchCompute(), benchFinished(), benchInMemory()))
 	c, m := newMemoryConn(nil)
 	c.ReadLargeValues()
+
 	if err := c.SendBatch([]Msg{&ComputeTask{Key: StrKey("a"), RunSpec: listWithText(strings.Repeat("t", minFramed), "text")}}); err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(m.out.Bytes())
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c, _ := newMemoryConn(data)
 		c.reader.limits = Limits{MaxFrames: 64, MaxFrameBytes: 1 << 20, MaxBytes: 1 << 20, MaxHeaderBytes: 1 << 20, MaxDepth: 64}
+
 		for {
 			in, err := c.Recv()
 			if err != nil {
 				return
 			}
+
 			again, m := newMemoryConn(nil)
 			again.ReadLargeValues()
 			if err := resend(again, in); err != nil {
 				t.Fatalf("understood but not sendable: %v", err)
 			}
+
 			back, _ := newMemoryConn(m.out.Bytes())
 			second, err := back.Recv()
 			if err != nil {
@@ -51,6 +58,7 @@ func FuzzKey(f *testing.F) {
 	for _, k := range []Key{StrKey("x"), BytesKey([]byte{1}), IntKey(-200), FloatKey(2.5), TupleKey(StrKey("x"), TupleKey(IntKey(1<<40)))} {
 		f.Add([]byte(k))
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		k, rest, err := ParseKey(data)
 		if err != nil {
@@ -59,6 +67,7 @@ func FuzzKey(f *testing.F) {
 		if len(rest) > len(data) {
 			t.Fatal("more bytes left than there were")
 		}
+
 		again, rest, err := ParseKey([]byte(k))
 		if err != nil || len(rest) != 0 || again != k {
 			t.Fatalf("%x became %x with %d bytes left: %v", string(k), string(again), len(rest), err)
@@ -84,20 +93,24 @@ func FuzzPart(f *testing.F) {
 	header := append([]byte("\x81\xae"), "num-sub-frames\x01"...)
 	f.Add([]byte(serializedFirst), header, []byte("x"))
 	f.Add(append([]byte("\x92\xc0"), serializedFirst...), header, []byte("x"))
+
 	f.Fuzz(func(t *testing.T, raw, first, second []byte) {
 		if checkValue(raw, defaultMaxDepth) != nil {
 			return
 		}
+
 		d := newDecoder()
 		d.startValue(Opaque{Raw: raw, Frames: [][]byte{first, second}})
 		o := Opaque{Raw: raw}
 		d.detach(&o)
+
 		if d.err != nil {
 			return
 		}
 		if rest, err := skip(o.Raw); err != nil || len(rest) > 0 {
 			t.Fatalf("not one value any more: %x", o.Raw)
 		}
+
 		_, _, err := rebase(nil, o.Raw, func(i int) (int, error) {
 			if i < 0 || i >= len(o.Frames) {
 				t.Fatalf("points to frame %d of %d", i, len(o.Frames))
@@ -113,11 +126,13 @@ func FuzzPart(f *testing.F) {
 // FuzzSkip compares skip with msgp's implementation on untrusted input.
 func FuzzSkip(f *testing.F) {
 	f.Add([]byte{0x93, 1, 0xa1, 'x', 0xc0})
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		mine, err := skip(data)
 		if err != nil {
 			return
 		}
+
 		theirs, err := msgp.Skip(data)
 		if err != nil || !bytes.Equal(mine, theirs) {
 			t.Fatalf("left %x, msgp leaves %x (%v)", mine, theirs, err)
@@ -131,6 +146,7 @@ func FuzzKeyNames(f *testing.F) {
 		f.Add(name, uint16(1))
 		f.Add(name, uint16(40_000))
 	}
+
 	f.Fuzz(func(t *testing.T, part string, count uint16) {
 		name := strings.Repeat(part[:min(len(part), 20)], int(count))
 		a := TupleKey(StrKey(name), IntKey(0))

@@ -52,10 +52,12 @@ func golden(t testing.TB, name string) []byte {
 // goldenNames returns all golden vectors except the handshake, which is not a message.
 func goldenNames(t testing.TB) []string {
 	t.Helper()
+
 	files, err := filepath.Glob(filepath.Join("testdata", "golden", "*.bin"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no golden vectors (%v); run make golden", err)
 	}
+
 	var names []string
 	for _, f := range files {
 		if n := strings.TrimSuffix(filepath.Base(f), ".bin"); n != "handshake" {
@@ -67,6 +69,7 @@ func goldenNames(t testing.TB) []string {
 
 func goldenIncoming(t testing.TB, name string) Incoming {
 	t.Helper()
+
 	c, _ := newMemoryConn(golden(t, name))
 	in, err := c.Recv()
 	if err != nil {
@@ -99,11 +102,13 @@ func TestGoldenMessagesAreReencodedUnchanged(t *testing.T) {
 			if err := resend(c, first); err != nil {
 				t.Fatal(err)
 			}
+
 			again, _ := newMemoryConn(m.out.Bytes())
 			second, err := again.Recv()
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			want := goldenIncoming(t, name)
 			got := second
 			if len(want.Msgs) == 1 && !want.Batch {
@@ -111,11 +116,13 @@ func TestGoldenMessagesAreReencodedUnchanged(t *testing.T) {
 				got.Reply = want.Reply
 				got.Close = want.Close
 			}
+
 			clearBases(&want)
 			clearBases(&got)
 			if !reflect.DeepEqual(want, got) {
 				t.Errorf("came back changed:\nwant %+v\ngot  %+v", want, got)
 			}
+
 			if keep != "" {
 				saveGolden(t, keep, name, m.out.Bytes())
 			}
@@ -133,6 +140,7 @@ func clearBases(in *Incoming) {
 
 func saveGolden(t *testing.T, dir, name string, b []byte) {
 	t.Helper()
+
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -169,6 +177,7 @@ func TestGoldenKeysAreCanonical(t *testing.T) {
 	if len(keys) != len(want) {
 		t.Fatalf("got %d keys, want %d", len(keys), len(want))
 	}
+
 	for i := range want {
 		if keys[i] != want[i] {
 			t.Errorf("key %d: got %x, want %x", i, string(keys[i]), string(want[i]))
@@ -189,6 +198,7 @@ func TestGoldenComputeTask(t *testing.T) {
 	if big.Key != TupleKey(StrKey("big"), IntKey(0)) || big.RunID != 7 || !reflect.DeepEqual(big.Priority, Priority{0, 1, 2.5}) {
 		t.Errorf("got %+v", big)
 	}
+
 	d := TupleKey(StrKey("d"), IntKey(1))
 	if !reflect.DeepEqual(big.WhoHas, KeyAddresses{{d, []string{"tcp://127.0.0.1:1", "tcp://127.0.0.1:2"}}}) {
 		t.Errorf("who_has %+v", big.WhoHas)
@@ -218,10 +228,12 @@ func TestGoldenTaskMessages(t *testing.T) {
 		!reflect.DeepEqual(fin.StartStops, []StartStop{{"compute", 1.5, 2, "tcp://127.0.0.1:1"}}) {
 		t.Errorf("got %+v", fin)
 	}
+
 	erred := goldenIncoming(t, "task-erred").Msgs[0].(*TaskErred)
 	if len(erred.Exception.Frames) != 2 || !erred.Traceback.IsNil() || erred.ExceptionText != "ValueError('no')" {
 		t.Errorf("got %+v", erred)
 	}
+
 	free := goldenIncoming(t, "op-last").Msgs[0].(*FreeKeys)
 	if len(free.Keys) != 1 || free.Keys[0] != StrKey("k") || free.StimulusID != "s" {
 		t.Errorf("got %+v", free)
@@ -242,6 +254,7 @@ func TestGoldenClientBatch(t *testing.T) {
 	if c := in.Msgs[3].(*CancelKeys); !c.Force || c.Reason != "" || len(c.Keys) != 1 {
 		t.Errorf("got %+v", c)
 	}
+
 	open := goldenIncoming(t, "client-opening")
 	if open.Batch || open.Reply || open.Msgs[0].(*RegisterClient).Client != "c" {
 		t.Errorf("got %+v", open)
@@ -258,10 +271,12 @@ func TestGoldenWorkerMessages(t *testing.T) {
 		m.Bandwidth != 1e8 {
 		t.Errorf("metrics %+v", m)
 	}
+
 	get := goldenIncoming(t, "get-data")
 	if g := get.Msgs[0].(*GetData); !get.Reply || !reflect.DeepEqual(g.Keys, KeySet{StrKey("k")}) || g.Who != "" {
 		t.Errorf("got %+v", g)
 	}
+
 	id := goldenIncoming(t, "identity")
 	if id.Msgs[0].Op() != "identity" || !id.Reply || !id.Close {
 		t.Errorf("got %+v", id)
@@ -275,11 +290,13 @@ func TestGoldenValues(t *testing.T) {
 	if in := goldenIncoming(t, "nil"); !in.Raw.IsNil() || in.Msgs != nil {
 		t.Errorf("got %+v", in)
 	}
+
 	nested := goldenIncoming(t, "nested").Raw
 	list, ok := nested.Field("list")
 	if !ok || len(list.Frames) != 4 || len(list.Frames[3]) != 72_000 {
 		t.Errorf("list has frames %v", lengths(list.Frames))
 	}
+
 	pickled, ok := nested.Field("pickled")
 	if !ok || len(pickled.Frames) != 2 || !bytes.Contains(pickled.Raw, []byte(pickledMark)) {
 		t.Errorf("pickled is %x with frames %v", pickled.Raw, lengths(pickled.Frames))

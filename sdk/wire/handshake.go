@@ -16,8 +16,10 @@ import (
 const (
 	// protocolVersion is the version of gdask's protocol extensions.
 	protocolVersion = 1
+
 	// oldestVersion is the oldest version that this side still supports.
 	oldestVersion = 1
+
 	// pickleProtocol is the pickle protocol version that Python peers may use.
 	pickleProtocol = 5
 )
@@ -54,6 +56,7 @@ type Peer struct {
 func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, orDefault(timeout, 10*time.Second))
 	defer cancel()
+
 	limits := c.reader.limits
 	c.reader.limits = Limits{
 		MaxFrames:      16,
@@ -62,18 +65,22 @@ func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange fu
 		MaxHeaderBytes: maxBuffer,
 		MaxDepth:       16,
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = c.nc.SetDeadline(past) })
 	err := exchange(ctx)
 	c.reader.limits = limits
+
 	switch {
 	case !stop() && err != nil:
 		err = fmt.Errorf("%w (%w)", context.Cause(ctx), err)
 	case err == nil:
 		err = c.nc.SetDeadline(time.Time{})
 	}
+
 	if err != nil {
 		return errors.Join(&HandshakeError{c.nc.RemoteAddr().String(), err}, ignoreClosed(c.Close()))
 	}
+
 	return nil
 }
 
@@ -102,10 +109,12 @@ func IsFinal(err error) bool {
 	var user *security.OtherUserError
 	var readOnly *security.ReadOnlyError
 	var version *VersionError
+
 	var address *comm.AddressError
 	if errors.As(err, &address) && address.Err == nil { // a cause, such as an unresponsive plugin, may be temporary
 		return true
 	}
+
 	return errors.As(err, &fatal) || errors.As(err, &token) || errors.As(err, &user) || errors.As(err, &readOnly) ||
 		errors.As(err, &version)
 }
@@ -120,6 +129,7 @@ func (c *Conn) exchangeHandshakes(challenge []byte) error {
 	if readError != nil {
 		_ = c.nc.SetDeadline(past) // interrupt the write
 	}
+
 	writeError := <-written
 	return cmp.Or(readError, writeError)
 }
@@ -138,12 +148,15 @@ func (c *Conn) readHandshake() error {
 	if err != nil {
 		return err
 	}
+
 	defer c.reader.release()
+
 	if c.peer, err = parseHandshake(b); err == nil {
 		c.peer.SharesMemory = c.files != nil && fieldOf(b, sharesMemoryField) != nil
 		if c.peer.SharesMemory {
 			c.ShareMemory()
 		}
+
 		c.writer.peer = readerFor(&c.peer, b)
 		c.writer.notes = fieldOf(b, notesField) != nil
 		c.runtimeUpdates = fieldOf(b, runtimeUpdatesField) != nil
@@ -151,9 +164,11 @@ func (c *Conn) readHandshake() error {
 		c.readers.peerAdmits = fieldOf(b, admitsReadersField) != nil
 		c.serverProof.peerAsks = fieldOf(b, wantsProofField) != nil
 		c.serverProof.peerOffers = fieldOf(b, offersProofField) != nil
+
 		// A server only sends a challenge if it cannot otherwise authenticate this side.
 		c.challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil)
 	}
+
 	return err
 }
 
@@ -170,14 +185,17 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 		{readOnlyField, c.readers.readOnly}, {admitsReadersField, c.readers.admits},
 		{wantsProofField, c.serverProof.asks}, {offersProofField, c.serverProof.offers},
 	}
+
 	for _, f := range flags {
 		if f.set {
 			fields++
 		}
 	}
+
 	if challenge != nil {
 		fields++
 	}
+
 	b = msgp.AppendMapHeader(b, fields)
 	b = msgp.AppendNil(msgp.AppendString(b, "compression"))
 	b = msgp.AppendArrayHeader(msgp.AppendString(b, "python"), 3)
@@ -188,14 +206,17 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	b = msgp.AppendBool(msgp.AppendString(b, largeValuesField), true)
 	b = msgp.AppendBool(msgp.AppendString(b, notesField), true)
 	b = msgp.AppendBool(msgp.AppendString(b, takesTasksField), true)
+
 	for _, f := range flags {
 		if f.set {
 			b = msgp.AppendBool(msgp.AppendString(b, f.field), true)
 		}
 	}
+
 	if challenge != nil {
 		b = msgp.AppendBytes(msgp.AppendString(b, challengeField), challenge)
 	}
+
 	return b
 }
 
@@ -232,21 +253,25 @@ func parseHandshake(b []byte) (Peer, error) {
 	if _, err := skip(b); err != nil {
 		return Peer{}, fmt.Errorf("wire: handshake: %w", err)
 	}
+
 	num := func(name string) int {
 		v := fieldOf(b, name)
 		if v == nil {
 			return 0
 		}
+
 		f, _, err := readNumber(v)
 		if err != nil {
 			return 0 // ignore fields of an unexpected type
 		}
 		return int(f)
 	}
+
 	p := Peer{GDask: num("gdask"), SendsTasks: fieldOf(b, sendsTasksField) != nil}
 	if p.GDask == 0 {
 		return p, nil
 	}
+
 	var err error
 	p.GDask, err = negotiateVersion(p.GDask, max(num("gdask-oldest"), 1), protocolVersion, oldestVersion)
 	return p, err

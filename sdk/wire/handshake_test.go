@@ -30,11 +30,13 @@ func TestVersionsAgreeOrRefuse(t *testing.T) {
 // handshakeWith sends a gdask handshake with the given versions to a new connection.
 func handshakeWith(t *testing.T, version, oldest int) (*Conn, error) {
 	t.Helper()
+
 	near, far := net.Pipe()
 	w := newFrameWriter()
 	b := msgp.AppendMapHeader(w.begin(), 2)
 	b = msgp.AppendInt(msgp.AppendString(b, "gdask"), version)
 	w.end(msgp.AppendInt(msgp.AppendString(b, "gdask-oldest"), oldest))
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -61,6 +63,7 @@ func TestPeersOfOtherVersionsAreRefusedInASentence(t *testing.T) {
 			}
 			continue
 		}
+
 		var v *VersionError
 		if !errors.As(err, &v) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("version %d: %v", c.version, err)

@@ -63,6 +63,7 @@ func ParseKey(raw []byte) (Key, []byte, error) {
 	if n, ok := plainStr(raw); ok {
 		return Key(raw[:n]), raw[n:], nil
 	}
+
 	out, rest, err := appendKey(nil, raw, 0)
 	if err != nil {
 		return "", raw, err
@@ -87,6 +88,7 @@ func appendKey(out, raw []byte, depth int) ([]byte, []byte, error) {
 	if depth > maxKeyDepth {
 		return nil, nil, &KeyError{Problem: fmt.Sprintf("tuples nested deeper than %d", maxKeyDepth)}
 	}
+
 	switch t := msgp.NextType(raw); t {
 	case msgp.StrType:
 		s, rest, err := msgp.ReadStringZC(raw)
@@ -122,6 +124,7 @@ func appendTupleKey(out, raw []byte, depth int) ([]byte, []byte, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	out = msgp.AppendArrayHeader(out, n)
 	for range n {
 		if out, rest, err = appendKey(out, rest, depth+1); err != nil {
@@ -139,6 +142,7 @@ func (k Key) String() string {
 	if s, ok := k.Str(); ok {
 		return s
 	}
+
 	var b strings.Builder
 	if _, err := k.print(&b, []byte(k)); err != nil {
 		return strconv.Quote(string(k))
@@ -204,15 +208,18 @@ func (k Key) print(b *strings.Builder, raw []byte) ([]byte, error) {
 func (k Key) printTuple(b *strings.Builder, raw []byte) ([]byte, error) {
 	n, rest, err := msgp.ReadArrayHeaderBytes(raw)
 	b.WriteByte('(')
+
 	for i := uint32(0); i < n && err == nil; i++ {
 		if i > 0 {
 			b.WriteString(", ")
 		}
 		rest, err = k.print(b, rest)
 	}
+
 	if n == 1 {
 		b.WriteByte(',')
 	}
+
 	b.WriteByte(')')
 	return rest, err
 }
@@ -245,10 +252,12 @@ func (k *Key) UnmarshalMsg(b []byte) ([]byte, error) {
 		*k = ""
 		return msgp.ReadNilBytes(b)
 	}
+
 	v, rest, err := ParseKey(b)
 	if err != nil {
 		return b, err
 	}
+
 	*k = v
 	return rest, nil
 }

@@ -26,6 +26,7 @@ func PrefixOfGroup(s string) string {
 	if s == "" {
 		return "Other"
 	}
+
 	end := strings.IndexByte(s, '-')
 	if end < 0 {
 		end = len(s)
@@ -33,6 +34,7 @@ func PrefixOfGroup(s string) string {
 	if end == 0 {
 		return "Other"
 	}
+
 	if c := s[0]; c < 0x80 && !isAlpha(c) && c != '<' {
 		r := s[:end]
 		if i := strings.IndexByte(r, ','); i >= 0 {
@@ -40,6 +42,7 @@ func PrefixOfGroup(s string) string {
 		}
 		return cmp.Or(strings.Trim(r, "_'()\""), "Other")
 	}
+
 	for end < len(s) {
 		next := strings.IndexByte(s[end+1:], '-')
 		if next < 0 {
@@ -47,11 +50,13 @@ func PrefixOfGroup(s string) string {
 		} else {
 			next += end + 1
 		}
+
 		if w := s[end+1 : next]; !allAlpha(w) || (len(w) == 8 && allHex(w)) {
 			break
 		}
 		end = next
 	}
+
 	return finishName(s[:end])
 }
 
@@ -59,6 +64,7 @@ func finishName(r string) string {
 	if len(r) == 32 && allHex(r) {
 		return "data"
 	}
+
 	if r[0] == '<' {
 		r = strings.Trim(r, "<>")
 		if i := strings.IndexByte(r, ' '); i >= 0 {
@@ -95,6 +101,7 @@ func (k Key) firstText() string {
 		if s, ok := k.Str(); ok {
 			return s
 		}
+
 		switch c := k[0]; {
 		case c&0xf0 == 0x90: // small array
 			k = firstPart(k[1:])
@@ -106,6 +113,7 @@ func (k Key) firstText() string {
 			return ""
 		}
 	}
+
 	return ""
 }
 
@@ -115,6 +123,7 @@ func firstPart(k Key) Key {
 	if len(k) == 0 {
 		return k
 	}
+
 	var n int
 	switch c := k[0]; {
 	case c&0xe0 == 0xa0:
@@ -128,6 +137,7 @@ func firstPart(k Key) Key {
 	default:
 		return k
 	}
+
 	if n < 0 || n > len(k) {
 		return ""
 	}

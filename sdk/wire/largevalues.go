@@ -50,6 +50,7 @@ const (
 	// frame. This keeps frame 0, which has a size limit, small, and lets large values use
 	// shared memory.
 	minFramed = MinShared
+
 	// maxSmall limits the total bytes of the values that stay in frame 0. Beyond it,
 	// values of at least minSmallFramed bytes also move to frames.
 	maxSmall       = 64 << 20
@@ -70,6 +71,7 @@ func (w *frameWriter) addValue(o *Opaque) {
 	if !w.makeReadable(o) {
 		return
 	}
+
 	n := len(o.Raw)
 	if n >= minFramed || (w.small > maxSmall && n >= minSmallFramed) {
 		o.base = -(1 + len(w.frames))
@@ -78,6 +80,7 @@ func (w *frameWriter) addValue(o *Opaque) {
 		return
 	}
 	w.small += n
+
 	if len(o.Frames) > 0 {
 		o.base = 1 + len(w.frames)
 		w.frames = append(w.frames, o.Frames...)
@@ -98,14 +101,17 @@ func (w *frameWriter) makeReadable(o *Opaque) bool {
 	if o.base != 0 { // avoid a write: small values may be shared by messages to several peers
 		o.base = 0
 	}
+
 	inFrames := w.peer != readsAll && needsPlain(o.Frames, w.peer)
 	if !inFrames && (w.notes || !hasNotes(o.Raw)) {
 		return true
 	}
+
 	limit := int64(math.MaxInt64)
 	if inFrames {
 		limit = w.limits.MaxHeaderBytes
 	}
+
 	plain, err := o.plain(w.peer, w.notes, limit)
 	if _, tooLarge := errors.AsType[*TooLargeError](err); tooLarge {
 		w.err = err
@@ -138,6 +144,7 @@ func (d *decoder) attachFramed(o *Opaque, group [][]byte) error {
 	if err := checkValue(group[1], defaultMaxDepth); err != nil {
 		return err
 	}
+
 	o.Raw = group[1]
 	o.Frames = nil
 	inner := decoder{frames: group[2:], inFrame: true, mayHavePlaceholders: len(group) > 2 || hasPlaceholder(o.Raw)}
@@ -172,6 +179,7 @@ func frameKind(group [][]byte) string {
 	if fieldOf(group[0], "shape") != nil { // NumPy array
 		return ""
 	}
+
 	kind, _, _ := msgp.ReadStringZC(fieldOf(group[0], "type")) // gdask frames always have a type
 	return string(kind)
 }
@@ -209,10 +217,12 @@ func (o Opaque) plain(peer reader, notes bool, limit int64) (Opaque, error) {
 	if n := o.Nbytes(); n > limit {
 		return o, &TooLargeError{What: "a value", Size: n, Limit: limit, Old: true}
 	}
+
 	size := int64(len(o.Raw))
 	if needsPlain(o.Frames, peer) {
 		size = o.Nbytes()
 	}
+
 	p := plainWriter{peer: peer, notes: notes, out: make([]byte, 0, size+64)}
 	rest, err := p.value(o.Raw, o.Frames, 0)
 	if err == nil && len(rest) > 0 {
@@ -234,15 +244,18 @@ func (p *plainWriter) value(b []byte, frames [][]byte, depth int) (rest []byte, 
 	if depth > defaultMaxDepth {
 		return b, fmt.Errorf("wire: value nested deeper than %d", defaultMaxDepth)
 	}
+
 	size, items, err := valueHead(b)
 	if err != nil {
 		return b, err
 	}
+
 	if !p.notes {
 		if _, value, ok := ReadNote(b); ok {
 			return p.value(value, frames, depth+1)
 		}
 	}
+
 	if items == 2 && size == 1 && msgp.NextType(b[1:]) == msgp.StrType {
 		if mark, after, err := msgp.ReadStringZC(b[1:]); err == nil && isMark(mark) {
 			if i, rest, err := msgp.ReadIntBytes(after); err == nil {
@@ -250,13 +263,16 @@ func (p *plainWriter) value(b []byte, frames [][]byte, depth int) (rest []byte, 
 			}
 		}
 	}
+
 	p.out = append(p.out, b[:size]...)
 	b = b[size:]
+
 	for ; items > 0; items-- {
 		if b, err = p.value(b, frames, depth+1); err != nil {
 			return b, err
 		}
 	}
+
 	return b, nil
 }
 
@@ -267,16 +283,19 @@ func (p *plainWriter) placeholder(mark []byte, i int, frames [][]byte, depth int
 	if err != nil {
 		return err
 	}
+
 	kind := frameKind(group)
 	if !isPlainFor(kind, p.peer) {
 		p.out = msgp.AppendInt(append(p.out, mark...), len(p.frames))
 		p.frames = append(p.frames, group...)
 		return nil
 	}
+
 	data := group[1]
 	if len(data) > math.MaxUint32 {
 		return &TooLargeError{What: "a string or byte slice", Size: int64(len(data)), Limit: math.MaxUint32, Old: true}
 	}
+
 	switch kind {
 	case "msgpack":
 		_, err = p.value(data, group[2:], depth+1)
@@ -287,6 +306,7 @@ func (p *plainWriter) placeholder(mark []byte, i int, frames [][]byte, depth int
 	default:
 		p.out, err = appendNumbers(p.out, kind, data)
 	}
+
 	return err
 }
 
@@ -297,6 +317,7 @@ func appendNumbers(b []byte, kind string, data []byte) ([]byte, error) {
 	if size == 0 || len(data)%size != 0 {
 		return b, fmt.Errorf("wire: %d bytes are not a valid %s", len(data), kind)
 	}
+
 	b = msgp.AppendArrayHeader(b, uint32(len(data)/size))
 	for ; len(data) > 0; data = data[size:] {
 		b = number(b, data)
@@ -332,6 +353,7 @@ func numberOf(kind string) (size int, appendFirst func(b, data []byte) []byte) {
 	case "[]float64":
 		return 8, func(b, data []byte) []byte { return msgp.AppendFloat64(b, math.Float64frombits(le.Uint64(data))) }
 	}
+
 	return 0, nil
 }
 
@@ -349,10 +371,12 @@ func (e *TooLargeError) Error() string {
 		return fmt.Sprintf("cannot send a message with %d large parts: the limit is %d; split it into smaller pieces",
 			e.Size/2, e.Limit/2)
 	}
+
 	advice := "split it into smaller pieces"
 	if e.Old {
 		advice = "upgrade the peer, which runs an older release, or " + advice
 	}
+
 	return fmt.Sprintf("cannot send %s of %s: the limit is %s; %s",
 		e.What, units.FormatBytes(e.Size), units.FormatBytes(e.Limit), advice)
 }
@@ -365,16 +389,19 @@ func (w *frameWriter) check(b []byte) error {
 	if w.err != nil {
 		return w.err
 	}
+
 	first := int64(len(b) - w.headBytes())
 	for _, p := range w.large {
 		first += int64(len(p))
 	}
+
 	if first > w.limits.MaxHeaderBytes {
 		return &TooLargeError{What: "a message", Size: first, Limit: w.limits.MaxHeaderBytes, Old: w.peer != readsAll}
 	}
 	if n := 1 + len(w.frames); n > w.limits.MaxFrames {
 		return &TooLargeError{What: whatFrames, Size: int64(n), Limit: int64(w.limits.MaxFrames)}
 	}
+
 	sum := first
 	for _, f := range w.frames {
 		if int64(len(f)) > w.limits.MaxFrameBytes {
@@ -382,8 +409,10 @@ func (w *frameWriter) check(b []byte) error {
 		}
 		sum += int64(len(f))
 	}
+
 	if sum > w.limits.MaxBytes {
 		return &TooLargeError{What: "a message", Size: sum, Limit: w.limits.MaxBytes}
 	}
+
 	return nil
 }

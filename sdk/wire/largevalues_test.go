@@ -29,9 +29,11 @@ func listWithText(title, text string) Opaque {
 
 func roundTrip(t *testing.T, a, b *Conn, o Opaque) Opaque {
 	t.Helper()
+
 	go func() {
 		_ = a.SendBatch([]Msg{&ComputeTask{Key: StrKey("a"), RunSpec: o}, &ComputeTask{Key: StrKey("b"), RunSpec: o}})
 	}()
+
 	in := recv(t, b)
 	first := in.Msgs[0].(*ComputeTask)
 	second := in.Msgs[1].(*ComputeTask)
@@ -74,6 +76,7 @@ func TestMessageIsSentAgainToAnOlderPeer(t *testing.T) {
 		a, b := tcpPair(t, Settings{})
 		a.writer.peer = peer
 		sent := make(chan error)
+
 		go func() { sent <- a.Send(m) }()
 		if text, _ := recv(t, b).Msgs[0].(*ComputeTask).RunSpec.AsString(); len(text) != minFramed {
 			t.Errorf("peer %d: got a text of %d bytes", peer, len(text))
@@ -101,15 +104,18 @@ func TestTooLargeMessageIsNotSent(t *testing.T) {
 	} {
 		a, b := tcpPair(t, Settings{Limits: limits})
 		a.writer.peer = c.peer
+
 		reply := &GetDataReply{Status: "OK"}
 		for i, v := range c.values {
 			reply.Data = append(reply.Data, DataItem{Key: IntKey(int64(i)), Value: v})
 		}
+
 		var tooLarge *TooLargeError
 		if err := a.SendValue(reply); !errors.As(err, &tooLarge) || tooLarge.Size <= tooLarge.Limit ||
 			tooLarge.Old != (c.peer != readsAll) {
 			t.Errorf("%s: got %v", name, err)
 		}
+
 		go func() { _ = a.SendValue("next") }()
 		if next, _ := recv(t, b).Raw.AsString(); next != "next" {
 			t.Errorf("%s: the next message is %q", name, next)
@@ -139,10 +145,12 @@ func TestBadFrameWithMsgpackIsRefused(t *testing.T) {
 func TestFormOfMsgpackInFrames(t *testing.T) {
 	c, sent := newMemoryConn(nil)
 	c.ReadLargeValues()
+
 	text := strings.Repeat("x", minFramed)
 	if err := c.SendValue(&GetDataReply{Status: "OK", Data: DataMap{{StrKey("k"), StringOpaque(text)}}}); err != nil {
 		t.Fatal(err)
 	}
+
 	want := "\x73\x00\x00\x00\x00\x00\x00\x00" + "\x03\x00\x00\x00\x00\x00\x00\x00" + "\x24\x00\x00\x00\x00\x00\x00\x00" +
 		"\x2f\x00\x00\x00\x00\x00\x00\x00" + "\x05\x00\x04\x00\x00\x00\x00\x00" +
 		"\x82\xa6status\xa2OK\xa4data\x81\xa1k\x81\xae__Serialized__\x01" +

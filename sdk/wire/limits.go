@@ -14,6 +14,7 @@ type Limits struct {
 	MaxFrames     int   // frames per message; default 1<<26, since a graph has a frame per task
 	MaxFrameBytes int64 // bytes per frame; default 16 GiB
 	MaxBytes      int64 // bytes per message; default 64 GiB
+
 	// MaxHeaderBytes limits the size of frame 0, the frame that is decoded. The default
 	// is 1 GiB.
 	MaxHeaderBytes int64

@@ -16,6 +16,7 @@ type Msg interface {
 	msgp.Marshaler
 	msgp.Unmarshaler
 	msgp.Sizer
+
 	// Op returns the operation's name on the wire, such as "compute-task".
 	Op() string
 }
@@ -53,12 +54,14 @@ func appendMsg(b []byte, m Msg) ([]byte, error) {
 			return appendOp(append(b, 0x81), u.Name), nil
 		}
 	}
+
 	b = appendOp(b, m.Op())
 	fields := len(b)
 	b, err := m.MarshalMsg(b)
 	if err != nil {
 		return b[:start], fmt.Errorf("wire: encode %q: %w", m.Op(), err)
 	}
+
 	if b, err = spliceOp(b, start, fields); err != nil {
 		return b[:start], fmt.Errorf("wire: encode %q: %w", m.Op(), err)
 	}
@@ -77,6 +80,7 @@ func spliceOp(b []byte, start, fields int) ([]byte, error) {
 	if err != nil {
 		return b, err
 	}
+
 	old := len(b) - len(rest) - fields
 	var head [5]byte
 	header := msgp.AppendMapHeader(head[:0], n+1)
@@ -86,6 +90,7 @@ func spliceOp(b []byte, start, fields int) ([]byte, error) {
 	} else if grow < 0 {
 		return b, fmt.Errorf("map header of %d entries is not in its shortest form", n)
 	}
+
 	copy(b[start+len(header):], b[start:fields])
 	copy(b[start:], header)
 	return b, nil
@@ -117,12 +122,14 @@ func readHead(b []byte) (head, error) {
 			}
 			continue
 		}
+
 		var k []byte
 		if k, rest, err = msgp.ReadStringZC(rest); err != nil {
 			break
 		}
 		rest, err = h.field(k, rest)
 	}
+
 	return h, err
 }
 
@@ -151,6 +158,7 @@ func (d *decoder) decodeMsg(b, op []byte) (Msg, []byte, error) {
 	if m == nil {
 		m = &UnknownMsg{Name: string(op)}
 	}
+
 	rest, err := d.decode(b, m)
 	if err != nil {
 		return nil, b, fmt.Errorf("wire: decode %q: %w", m.Op(), err)
@@ -169,14 +177,17 @@ func NewRequest(op string, fields ...any) (*UnknownMsg, error) {
 		if !ok || len(pair) < 2 {
 			return nil, fmt.Errorf("wire: request %s: field %v is missing a name or value", op, pair[0])
 		}
+
 		if o, ok := pair[1].(Opaque); ok && len(o.Frames) > 0 {
 			m.Map.Frames = o.Frames
 		}
+
 		var err error
 		if b, err = AppendValue(msgp.AppendString(b, name), pair[1]); err != nil {
 			return nil, fmt.Errorf("wire: field %s of %s: %w", name, op, err)
 		}
 	}
+
 	m.Map.Raw = b
 	return m, nil
 }
@@ -186,6 +197,7 @@ func MapOf(m Msg) (Opaque, error) {
 	if u, ok := m.(*UnknownMsg); ok {
 		return u.Map, nil
 	}
+
 	raw, err := m.MarshalMsg(nil)
 	if err != nil {
 		return Opaque{}, fmt.Errorf("operation %s: %w", m.Op(), err)

@@ -14,6 +14,7 @@ func (z Metrics) MarshalMsg(b []byte) ([]byte, error) {
 	if len(z.Raw) > 0 {
 		return append(b, z.Raw...), nil
 	}
+
 	extra := z.extra()
 	b = msgp.AppendMapHeader(b, 13+uint32(len(extra)))
 	b = msgp.AppendFloat64(msgp.AppendString(b, "cpu"), z.CPU)
@@ -34,9 +35,11 @@ func (z Metrics) MarshalMsg(b []byte) ([]byte, error) {
 	b = msgp.AppendFloat64(msgp.AppendString(b, "time"), z.Time)
 	b = z.Net.append(msgp.AppendString(b, "host_net_io"))
 	b = z.Disk.append(msgp.AppendString(b, "host_disk_io"))
+
 	for _, e := range extra {
 		b = append(b, e...)
 	}
+
 	return b, nil
 }
 
@@ -116,6 +119,7 @@ func (z *Metrics) extra() [][]byte {
 		if slices.Contains(ownMetrics, name) {
 			continue
 		}
+
 		b, err := AppendValue(msgp.AppendString(nil, name), z.Extra[name])
 		if err != nil {
 			b = msgp.AppendString(msgp.AppendString(nil, name), fmt.Sprint(z.Extra[name]))
@@ -131,12 +135,14 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 	if err != nil {
 		return b, err
 	}
+
 	raw := b[:len(b)-len(rest)]
 	*z = Metrics{}
 	if msgp.NextType(raw) != msgp.MapType {
 		return rest, nil
 	}
 	z.Raw = append([]byte(nil), raw...)
+
 	num := func(m []byte, names ...string) float64 {
 		for _, n := range names {
 			m = fieldOf(m, n)
@@ -144,12 +150,14 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 				return 0
 			}
 		}
+
 		f, _, err := readNumber(m)
 		if err != nil {
 			return 0 // the metric is simply not displayed
 		}
 		return f
 	}
+
 	z.CPU = num(raw, "cpu")
 	z.Memory = int64(num(raw, "memory"))
 	z.Managed = int64(num(raw, "managed_bytes"))
@@ -167,6 +175,7 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 	z.Time = num(raw, "time")
 	z.Net = Rates{num(raw, "host_net_io", "read_bps"), num(raw, "host_net_io", "write_bps")}
 	z.Disk = Rates{num(raw, "host_disk_io", "read_bps"), num(raw, "host_disk_io", "write_bps")}
+
 	z.Transfer = Transfer{
 		InBytes:       int64(num(raw, "transfer", "incoming_bytes")),
 		OutBytes:      int64(num(raw, "transfer", "outgoing_bytes")),
@@ -175,6 +184,7 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 		InCountTotal:  int64(num(raw, "transfer", "incoming_count_total")),
 		OutCountTotal: int64(num(raw, "transfer", "outgoing_count_total")),
 	}
+
 	return rest, nil
 }
 

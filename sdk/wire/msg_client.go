@@ -7,11 +7,14 @@ type RegisterClient struct {
 	Client   string `msg:"client"`
 	Versions Opaque `msg:"versions"`
 	Reply    bool   `msg:"reply"`
+
 	// Worker is set if the client was created by a task on that worker. The client is
 	// removed along with the worker.
 	Worker string `msg:"gdask_worker,omitempty"`
+
 	// Process describes the client's program, user and host, for display.
 	Process string `msg:"gdask_process,omitempty"`
+
 	// Weight is the client's share of the threads relative to other clients. Zero means 1.
 	Weight float64 `msg:"gdask_weight,omitempty"`
 }
@@ -37,6 +40,7 @@ type StreamStart struct {
 	Warning string `msg:"warning"`
 	Error   string `msg:"error"`
 	Epoch   Epoch  `msg:"gdask_epoch,omitzero"`
+
 	// Lost explains why the scheduler may lack changes that its predecessor acknowledged.
 	Lost string `msg:"gdask_lost,omitempty"`
 }
@@ -53,8 +57,10 @@ type UpdateGraph struct {
 	Code             Opaque   `msg:"code"`
 	Annotations      Opaque   `msg:"annotations"`
 	SpanMetadata     Opaque   `msg:"span_metadata"`
+
 	// Tasks holds a gdask client's graph, in submission order.
 	Tasks TaskDefs `msg:"gdask_tasks,omitzero"`
+
 	// Program is the default for tasks that do not specify a program.
 	Program string `msg:"gdask_program,omitempty"`
 }
@@ -127,6 +133,7 @@ type KeyInMemory struct {
 	Workers  []string `msg:"workers,omitempty,allownil"`
 	Typename string   `msg:"typename,omitempty"` // gdask only
 	Nbytes   int64    `msg:"nbytes,omitempty"`   // gdask only
+
 	// Value is forwarded from TaskFinished.Value. gdask only.
 	Value *Opaque `msg:"gdask_value,omitempty"`
 }

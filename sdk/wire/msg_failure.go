@@ -13,6 +13,7 @@ type Failure struct {
 	Traceback     Opaque `msg:"traceback"`
 	ExceptionText string `msg:"exception_text"`
 	TracebackText string `msg:"traceback_text"`
+
 	// KnownErrors holds the wrapped errors that errors.Is and errors.As can match,
 	// encoded by package knownerrors. gdask only.
 	KnownErrors []byte `msg:"gdask_errors,omitempty"`

@@ -10,10 +10,12 @@ import (
 // fieldNames returns the names of m's encoded fields, excluding the op.
 func fieldNames(t *testing.T, m Msg) []string {
 	t.Helper()
+
 	frames, err := EncodeFrames(m)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n, b, err := msgp.ReadMapHeaderBytes(frames[0])
 	var names []string
 	for range n {
@@ -21,6 +23,7 @@ func fieldNames(t *testing.T, m Msg) []string {
 		if k, b, err = msgp.ReadStringBytes(b); err != nil {
 			t.Fatal(err)
 		}
+
 		if b, err = msgp.Skip(b); err != nil {
 			t.Fatal(err)
 		}
@@ -28,9 +31,11 @@ func fieldNames(t *testing.T, m Msg) []string {
 			names = append(names, k)
 		}
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return names
 }
 

@@ -15,21 +15,27 @@ type ComputeTask struct {
 	Actor                bool         `msg:"actor"`
 	Annotations          Opaque       `msg:"annotations"`
 	SpanID               Opaque       `msg:"span_id"`
+
 	// Runtime names the runtime that executes RunSpec, such as "go" or "python". Empty
 	// means "python". gdask only.
 	Runtime string `msg:"runtime,omitempty"`
+
 	// Program is the hex-encoded SHA-256 of the executable that contains the function.
 	// Empty means the worker's own process. gdask only.
 	Program string `msg:"program,omitempty"`
+
 	// Timeout limits each run of the task, in seconds. Zero means no timeout. gdask only.
 	Timeout float64 `msg:"timeout,omitempty"`
+
 	// InputSizes holds the size in bytes of each entry in WhoHas. If Runtime is set, it
 	// replaces Nbytes, which would repeat every key. gdask only.
 	InputSizes []int64 `msg:"input_sizes,omitempty,allownil"`
+
 	// Memory is the least memory in bytes that the task is expected to allocate while it
 	// runs. The worker makes room for that first, so a task that needs the worker's whole
 	// limit runs alone. Zero leaves the estimate to the worker. gdask only.
 	Memory int64 `msg:"gdask_memory,omitempty"`
+
 	// Item is set if the task belongs to a batch. RunSpec is then the batch's template,
 	// which the worker fills in. gdask only.
 	Item *BatchItem `msg:"gdask_item,omitempty"`
@@ -58,6 +64,7 @@ type BatchItem struct {
 	Task    BatchTask `msg:"task"`
 	Attempt int       `msg:"attempt"`                   // from 1
 	Fields  []string  `msg:"fields,omitempty,allownil"` // the number, line or CSV row; any bytes but NUL
+
 	// Environment holds the submitter's environment variables as NAME=VALUE, each
 	// terminated by NUL. It is never filled in.
 	Environment []byte `msg:"environment,omitempty,allownil"`
@@ -83,13 +90,16 @@ type Outcome struct {
 	Task   BatchTask `msg:"task"`
 	Start  float64   `msg:"start"` // Unix seconds
 	Stop   float64   `msg:"stop"`
+
 	// Status is empty if the run succeeded. Otherwise it is the kind of failure, such as
 	// "exit code 1", and Detail is the last line of stderr or the error message.
 	Status string `msg:"status,omitempty"`
 	Detail string `msg:"detail,omitempty"`
+
 	// ExitCode follows the shell: 128 plus the number of a signal, 126 or 127 if the command
 	// could not start, 124 after the time limit, and 1 for any other failure.
 	ExitCode int `msg:"exit_code,omitempty"`
+
 	// Interrupted reports that the run failed because it was cancelled.
 	Interrupted bool           `msg:"interrupted,omitempty"`
 	Stdout      CapturedOutput `msg:"stdout"`
@@ -139,8 +149,10 @@ type TaskFinished struct {
 	StartStops []StartStop `msg:"startstops,allownil"`
 	Status     string      `msg:"status"` // "OK"
 	StimulusID string      `msg:"stimulus_id"`
+
 	// Value holds the result if it is small, which saves clients a fetch. gdask only.
 	Value *Opaque `msg:"gdask_value,omitempty"`
+
 	// Outcome is set if the task belongs to a batch. gdask only.
 	Outcome *Outcome `msg:"gdask_outcome,omitempty"`
 }
@@ -158,14 +170,18 @@ type TaskErred struct {
 	StartStops    []StartStop `msg:"startstops,omitempty,allownil"`
 	Status        string      `msg:"status,omitempty"` // "error" from workers
 	StimulusID    string      `msg:"stimulus_id,omitempty"`
+
 	// Deaths lists the worker deaths attributed to the task. gdask only.
 	Deaths []WorkerDeath `msg:"gdask_deaths,omitempty,allownil"`
+
 	// FailedTask is the key of the task that originally failed, if that was a dependency
 	// of Key. In a worker's report, it is the input that could not be read. gdask only.
 	FailedTask Key `msg:"gdask_failed_task,omitzero"`
+
 	// KnownErrors holds the wrapped errors that errors.Is and errors.As can match,
 	// encoded by package knownerrors. gdask only.
 	KnownErrors []byte `msg:"gdask_errors,omitempty"`
+
 	// Outcome is set if the task belongs to a batch. Workers only; gdask only.
 	Outcome *Outcome `msg:"gdask_outcome,omitempty"`
 }
@@ -175,15 +191,18 @@ type WorkerDeath struct {
 	Name    string `msg:"name"`
 	Address string `msg:"address"`
 	Host    string `msg:"host"`
+
 	// Reported is true if the worker's supervisor reported how it exited. Otherwise, all
 	// that is known is that its connection closed, and the fields below are empty.
 	Reported bool   `msg:"reported"`
 	ExitCode int    `msg:"exit_code"`
 	Signal   string `msg:"signal"` // such as "killed"; "" if it exited on its own
+
 	// OutOfMemory is true if the OS or the supervisor killed the process for using too
 	// much memory.
 	OutOfMemory bool     `msg:"oom"`
 	LastLog     []string `msg:"last_log,allownil"` // last log lines, oldest first
+
 	// ProgramName names the program whose process died. It is "" if the worker itself died.
 	ProgramName string `msg:"program_name,omitempty"`
 	Cause       string `msg:"cause,omitempty"` // why the worker killed the program, if it did
@@ -220,6 +239,7 @@ type LongRunning struct {
 type Reschedule struct {
 	Key        Key    `msg:"key"`
 	StimulusID string `msg:"stimulus_id"`
+
 	// Death is set if the process running the task died but the worker survived. gdask only.
 	Death *WorkerDeath `msg:"gdask_death,omitempty"`
 }

@@ -21,22 +21,29 @@ type RegisterWorker struct {
 	ServerID       string    `msg:"server_id"`
 	StimulusID     string    `msg:"stimulus_id"`
 	Reply          bool      `msg:"reply"`
+
 	// Runtimes lists the run spec runtimes that the worker supports. If absent, it
 	// defaults to ["python"]. gdask only.
 	Runtimes []string `msg:"runtimes,omitempty,allownil"`
+
 	// Held lists the results that a reconnecting worker still holds. gdask only.
 	Held KeySizes `msg:"held,omitzero"`
+
 	// Program is the SHA-256 of the worker's executable, if known. gdask only.
 	Program string `msg:"program,omitempty"`
+
 	// Platform is the worker's operating system and architecture, such as "linux/amd64". gdask only.
 	Platform string `msg:"platform,omitempty"`
+
 	// Python reports whether the worker handles the requests that Dask clients and
 	// schedulers send to Dask workers, such as running a function, and accepts Python
 	// plugins in addition to Go plugins. gdask only; Dask workers do both implicitly.
 	Python bool `msg:"gdask_python,omitempty"`
+
 	// Running lists the tasks whose outcome a reconnecting worker has yet to report. The
 	// scheduler frees those that it no longer needs. gdask only.
 	Running []RunningTask `msg:"gdask_running,omitempty,allownil"`
+
 	// Outcomes lists the outcomes that no scheduler has confirmed. gdask only.
 	Outcomes []*Outcome `msg:"gdask_outcomes,omitempty,allownil"`
 }
@@ -57,9 +64,11 @@ type RegisterWorkerReply struct {
 	Message           string  `msg:"message,omitempty"`
 	Warning           string  `msg:"warning,omitempty"`
 	Error             string  `msg:"error,omitempty"`
+
 	// PluginPrograms maps plugin names to their programs. Plugins that are not listed run
 	// in the worker's own process. gdask only.
 	PluginPrograms map[string]string `msg:"gdask_plugin_programs,omitempty"`
+
 	// PythonPlugins maps names to pickled Python plugins, as WorkerPlugins does for Dask
 	// workers. It is only sent to workers that registered with Python set. gdask only.
 	PythonPlugins Opaque `msg:"gdask_python,omitzero"`
@@ -123,6 +132,7 @@ type HeartbeatReply struct {
 type GetData struct {
 	Keys KeySet `msg:"keys"`
 	Who  string `msg:"who"`
+
 	// Serializers lists the serializers that the requester supports, such as "dask" and
 	// "msgpack". Empty means all. Python workers honor it.
 	Serializers []string `msg:"serializers,omitempty"`

@@ -38,6 +38,7 @@ func readSharedText(b []byte) (string, []byte, error) {
 	if msgp.NextType(b) != msgp.StrType {
 		return readText(b)
 	}
+
 	v, rest, err := msgp.ReadStringZC(b)
 	if err != nil || len(v) > internBytes {
 		return string(v), rest, err
@@ -86,6 +87,7 @@ func readInt64(b []byte) (int64, []byte, error) {
 	if i, rest, err := msgp.ReadInt64Bytes(b); err == nil {
 		return i, rest, nil
 	}
+
 	f, rest, err := readNumber(b)
 	if err == nil && (math.Trunc(f) != f || math.Abs(f) > 1<<63-1025) {
 		err = fmt.Errorf("wire: got %v, expected a 64-bit integer", f)
@@ -121,6 +123,7 @@ func readListHeader(b []byte) (uint32, []byte, error) {
 		}
 		b = b[len(set):]
 	}
+
 	n, rest, err := msgp.ReadArrayHeaderBytes(b)
 	if err == nil && uint64(n) > uint64(len(rest)) {
 		err = errTruncated
@@ -134,6 +137,7 @@ func readStrings(b []byte) ([]string, []byte, error) {
 	if err != nil {
 		return nil, b, err
 	}
+
 	out := make([]string, 0, min(int(n), len(rest)))
 	for range n {
 		var s string
@@ -162,10 +166,12 @@ func eachEntry(b []byte, f func(Key, []byte) ([]byte, error)) ([]byte, error) {
 	if msgp.IsNil(b) {
 		return msgp.ReadNilBytes(b)
 	}
+
 	n, rest, err := msgp.ReadMapHeaderBytes(b)
 	if err != nil {
 		return b, err
 	}
+
 	for range n {
 		var k Key
 		if k, rest, err = ParseKey(rest); err != nil {
@@ -175,6 +181,7 @@ func eachEntry(b []byte, f func(Key, []byte) ([]byte, error)) ([]byte, error) {
 			return b, err
 		}
 	}
+
 	return rest, nil
 }
 
@@ -191,10 +198,12 @@ func fieldOf(b []byte, name string) []byte {
 		} else {
 			rest, err = skip(rest)
 		}
+
 		if err == nil {
 			rest, err = skip(rest)
 		}
 	}
+
 	return nil
 }
 
@@ -226,16 +235,19 @@ func skipDepth(b []byte, depth int) ([]byte, error) {
 	if err != nil {
 		return b, err
 	}
+
 	b = b[size:]
 	if items == 0 {
 		return b, nil
 	}
+
 	if depth <= 0 {
 		return b, &LimitError{What: "or more levels of nesting", Value: defaultMaxDepth + 1, Limit: defaultMaxDepth}
 	}
 	if items > uint64(len(b)) { // each item takes at least one byte
 		return b, errTruncated
 	}
+
 	for range items {
 		// Fast path: most items are short strings or small numbers.
 		if len(b) > 0 {
@@ -249,10 +261,12 @@ func skipDepth(b []byte, depth int) ([]byte, error) {
 				}
 			}
 		}
+
 		if b, err = skipDepth(b, depth-1); err != nil {
 			return b, err
 		}
 	}
+
 	return b, nil
 }
 
@@ -262,6 +276,7 @@ func valueHead(b []byte) (size int, items uint64, err error) {
 	if len(b) == 0 {
 		return 0, 0, errTruncated
 	}
+
 	c := b[0]
 	switch {
 	case c < 0x80 || c >= 0xe0:
@@ -275,6 +290,7 @@ func valueHead(b []byte) (size int, items uint64, err error) {
 	default:
 		return longHead(b, c)
 	}
+
 	if size > len(b) {
 		return 0, 0, errTruncated
 	}
@@ -293,6 +309,7 @@ func longHead(b []byte, c byte) (size int, items uint64, err error) {
 	if width == 0 {
 		return fixed, 0, nil
 	}
+
 	n := length(b[1 : 1+width])
 	switch {
 	case c >= 0xde:
@@ -302,6 +319,7 @@ func longHead(b []byte, c byte) (size int, items uint64, err error) {
 	case n > uint64(len(b)-fixed):
 		return 0, 0, errTruncated
 	}
+
 	return fixed + int(n), 0, nil
 }
 
@@ -333,6 +351,7 @@ func form(c byte) (fixed, width int) {
 	case 0xd4, 0xd5, 0xd6, 0xd7, 0xd8:
 		return 2 + 1<<(c-0xd4), 0
 	}
+
 	return 0, 0
 }
 

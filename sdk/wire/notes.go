@@ -21,6 +21,7 @@ const notesField = "gdask-notes"
 // AppendNote appends a note to b. The caller must append the annotated value next.
 func AppendNote(b []byte, note string) []byte {
 	b = msgp.AppendMapHeader(b, 1)
+
 	n := len(notePrefix) + len(note)
 	switch { // like msgp.AppendString, but without concatenating
 	case n < 32:
@@ -41,6 +42,7 @@ func ReadNote(b []byte) (note, value []byte, ok bool) {
 	if len(b) < 2+len(notePrefix) || b[0] != 0x81 || b[1] < 0xa0 || (b[1] > 0xbf && b[1] < 0xd9) || b[1] > 0xdb {
 		return nil, b, false
 	}
+
 	key, value, err := msgp.ReadStringZC(b[1:])
 	if err != nil || !bytes.HasPrefix(key, []byte(notePrefix)) {
 		return nil, b, false
@@ -63,6 +65,7 @@ func (o Opaque) WithoutNotes() Opaque {
 	if !hasNotes(o.Raw) {
 		return o
 	}
+
 	plain, err := o.plain(readsAll, false, math.MaxInt64)
 	if err != nil { // a malformed value is reported when it is decoded
 		return o

@@ -24,6 +24,7 @@ func TestPeersThatKnowNoNotesGetTheValuesAlone(t *testing.T) {
 				a, b := tcpPair(t, Settings{})
 				a.writer.peer = peer
 				a.writer.notes = reads
+
 				want := plain
 				if reads {
 					want = noted
@@ -33,9 +34,11 @@ func TestPeersThatKnowNoNotesGetTheValuesAlone(t *testing.T) {
 				}
 			}
 		}
+
 		if got := (Opaque{Raw: noted}).WithoutNotes(); !bytes.Equal(got.Raw, plain) {
 			t.Errorf("without a note of %d bytes: got %.60q", len(note), got.Raw)
 		}
+
 		read, value, ok := ReadNote(noted[1:])
 		if !ok || string(read) != note || value[0] != 5 {
 			t.Errorf("a note of %d bytes is read as one of %d, %v", len(note), len(read), ok)

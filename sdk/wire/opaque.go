@@ -17,9 +17,11 @@ type Opaque struct {
 	// Raw is a single msgpack value. Its placeholder indexes are relative to the start of
 	// Frames.
 	Raw []byte
+
 	// Frames holds the out-of-band frames: for each placeholder, a header frame followed
 	// by its sub-frames.
 	Frames [][]byte
+
 	// Ref is the Go value itself. Only connections whose ByReference is true can carry
 	// it; other connections encode a []byte and reject any other type.
 	Ref any
@@ -43,6 +45,7 @@ func (o Opaque) MarshalMsg(b []byte) ([]byte, error) {
 	if o.base < 0 {
 		return msgp.AppendInt(append(b, serializedFirst[:len(serializedFirst)-1]...), -o.base), nil
 	}
+
 	if len(o.Raw) == 0 {
 		if p, ok := o.Ref.([]byte); ok {
 			return msgp.AppendBytes(b, p), nil
@@ -52,12 +55,14 @@ func (o Opaque) MarshalMsg(b []byte) ([]byte, error) {
 		}
 		return msgp.AppendNil(b), nil
 	}
+
 	if len(o.Frames) == 0 || o.base == 0 {
 		return append(b, o.Raw...), nil
 	}
 	if i, mark, ok := onlyPlaceholder(o.Raw); ok {
 		return msgp.AppendInt(append(b, mark[:len(mark)-1]...), o.base+i), nil
 	}
+
 	b, rest, err := rebase(b, o.Raw, func(i int) (int, error) { return o.base + i, nil }, 0)
 	if err == nil && len(rest) > 0 {
 		err = fmt.Errorf("wire: %d trailing bytes after opaque value", len(rest))
@@ -72,10 +77,12 @@ func (o *Opaque) UnmarshalMsg(b []byte) ([]byte, error) {
 	if msgp.IsNil(b) {
 		return msgp.ReadNilBytes(b)
 	}
+
 	rest, err := skip(b)
 	if err != nil {
 		return b, err
 	}
+
 	n := len(b) - len(rest)
 	o.Raw = b[:n:n]
 	return rest, nil
@@ -107,6 +114,7 @@ func rebase(dst, src []byte, f func(int) (int, error), depth int) (out, rest []b
 	if depth > defaultMaxDepth {
 		return dst, src, fmt.Errorf("wire: value nested deeper than %d", defaultMaxDepth)
 	}
+
 	switch msgp.NextType(src) {
 	case msgp.MapType:
 		return rebaseMap(dst, src, f, depth)
@@ -115,6 +123,7 @@ func rebase(dst, src []byte, f func(int) (int, error), depth int) (out, rest []b
 		if err != nil {
 			return dst, src, err
 		}
+
 		dst = append(dst, src[:len(src)-len(rest)]...)
 		for range n {
 			if dst, rest, err = rebase(dst, rest, f, depth+1); err != nil {
@@ -136,7 +145,9 @@ func rebaseMap(dst, src []byte, f func(int) (int, error), depth int) (out, rest 
 	if err != nil {
 		return dst, src, err
 	}
+
 	dst = append(dst, src[:len(src)-len(rest)]...)
+
 	if n == 1 && msgp.NextType(rest) == msgp.StrType {
 		if k, after, err := msgp.ReadStringZC(rest); err == nil && isMark(k) {
 			if i, tail, err := msgp.ReadIntBytes(after); err == nil {
@@ -148,11 +159,13 @@ func rebaseMap(dst, src []byte, f func(int) (int, error), depth int) (out, rest 
 			}
 		}
 	}
+
 	for range 2 * uint64(n) {
 		if dst, rest, err = rebase(dst, rest, f, depth+1); err != nil {
 			return dst, src, err
 		}
 	}
+
 	return dst, rest, nil
 }
 
@@ -181,6 +194,7 @@ func BodyOpaque(m msgp.Marshaler) (Opaque, error) {
 			o.Frames = append(o.Frames, part.Frames...)
 		})
 	}
+
 	var err error
 	o.Raw, err = m.MarshalMsg(nil)
 	return o, err
@@ -191,6 +205,7 @@ func (o Opaque) AsString() (string, bool) {
 	if s, ok := o.Ref.(string); ok && len(o.Raw) == 0 {
 		return s, true
 	}
+
 	switch msgp.NextType(o.Raw) {
 	case msgp.StrType, msgp.BinType:
 		s, _, err := readText(o.Raw)
@@ -205,6 +220,7 @@ func (o Opaque) Text() string {
 	if len(o.Raw) == 0 {
 		return ""
 	}
+
 	s, _, err := readText(o.Raw)
 	if err != nil {
 		return ""
@@ -218,6 +234,7 @@ func (o Opaque) Field(name string) (Opaque, bool) {
 	if v == nil {
 		return Opaque{}, false
 	}
+
 	rest, err := skip(v)
 	if err != nil {
 		return Opaque{}, false
@@ -233,13 +250,16 @@ func (o Opaque) Each(f func(key string, v Opaque)) error {
 		if key, b, err = readText(b); err != nil {
 			break
 		}
+
 		rest, failed := skip(b)
 		if failed != nil {
 			return failed
 		}
+
 		f(key, Opaque{Raw: b[:len(b)-len(rest)], Frames: o.Frames}.narrow())
 		b = rest
 	}
+
 	return err
 }
 
@@ -248,6 +268,7 @@ func (o Opaque) narrow() Opaque {
 	if len(o.Frames) == 0 {
 		return o
 	}
+
 	d := newDecoder()
 	d.startValue(o)
 	n := Opaque{Raw: o.Raw}
@@ -275,6 +296,7 @@ func AppendValue(b []byte, v any) ([]byte, error) {
 		}
 		return b, nil
 	}
+
 	b, err := msgp.AppendIntf(b, v)
 	if err != nil {
 		return b, fmt.Errorf("wire: cannot encode %T in a message: %w", v, err)

@@ -152,6 +152,7 @@ func (z *UpdateGraph) EachOpaque(f func(*Opaque)) {
 	f(&z.Code)
 	f(&z.Annotations)
 	f(&z.SpanMetadata)
+
 	for i := range z.Tasks {
 		z.Tasks[i].EachOpaque(f)
 	}

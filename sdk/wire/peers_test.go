@@ -35,15 +35,19 @@ func TestStreamCoalescesWhatPilesUpWhileItWrites(t *testing.T) {
 	s := NewStream(NewPlainConn(g, Settings{}))
 	s.Send(&KeepAlive{})
 	<-g.writing
+
 	for i := range 50 {
 		s.Send(&ReportKey{Key: IntKey(int64(i))})
 	}
+
 	g.pass <- struct{}{}
 	<-g.writing
 	g.pass <- struct{}{}
+
 	if err := s.Close(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
+
 	c, _ := newMemoryConn(g.out.Bytes())
 	for _, want := range []int{1, 50} {
 		if in := recv(t, c); len(in.Msgs) != want {
@@ -55,15 +59,18 @@ func TestStreamCoalescesWhatPilesUpWhileItWrites(t *testing.T) {
 func TestStreamToFrozenReaderEndsWithTheWriteTimeout(t *testing.T) {
 	a, _ := tcpPair(t, Settings{WriteTimeout: 50 * time.Millisecond})
 	s := NewStream(a)
+
 	big := Opaque{
 		Raw:    []byte(serializedFirst),
 		Frames: [][]byte{append([]byte("\x81\xae"), "num-sub-frames\x01"...), make([]byte, 64<<20)},
 	}
 	s.Send(&ComputeTask{Key: StrKey("k"), RunSpec: big})
+
 	<-s.Done()
 	if err := s.Err(); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("got %v, want the write timeout", err)
 	}
+
 	s.Send(&KeepAlive{}) // dropped without blocking
 	if err := s.Close(t.Context(), true); err != nil {
 		t.Fatal(err)
@@ -79,10 +86,12 @@ type server struct {
 
 func newServer(t *testing.T, answer func(c *Conn, m Msg) bool) *server {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &server{address: l.Addr().String()}
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
@@ -108,9 +117,11 @@ func serveTest(ctx context.Context, nc net.Conn, answer func(c *Conn, m Msg) boo
 	if err != nil {
 		return
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()
 	defer func() { _ = c.Close() }()
+
 	for {
 		in, err := c.Recv()
 		if err != nil || (len(in.Msgs) > 0 && !answer(c, in.Msgs[0])) {
@@ -143,6 +154,7 @@ func TestPoolUsesAConnectionAgainAfterAnswersFailuresAndData(t *testing.T) {
 			return c.SendValue(FailureOf(errors.New("no such thing"))) == nil
 		}
 	})
+
 	p := s.pool(t)
 	r, err := p.GetData(t.Context(), s.address, &GetData{})
 	if err != nil || len(r.Data) != 1 || r.Data[0].Value.Text() != "v" {
@@ -151,11 +163,13 @@ func TestPoolUsesAConnectionAgainAfterAnswersFailuresAndData(t *testing.T) {
 	if r, err = p.GetData(t.Context(), s.address, &GetData{Who: "busy"}); err != nil || r.Status != "busy" {
 		t.Fatalf("got %+v, %v", r, err)
 	}
+
 	var remote *RemoteError
 	if _, err := p.CallRaw(t.Context(), s.address, &UnknownMsg{Name: "odd"}); !errors.As(err, &remote) ||
 		remote.ExceptionText != "no such thing" {
 		t.Fatalf("got %v", err)
 	}
+
 	if _, err := p.GetData(t.Context(), s.address, &GetData{}); err != nil {
 		t.Fatal(err)
 	}
@@ -170,6 +184,7 @@ func TestPoolCallEndsWithItsContextWhenThePeerIsSilent(t *testing.T) {
 		asked <- struct{}{}
 		return true
 	})
+
 	p := s.pool(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -177,13 +192,16 @@ func TestPoolCallEndsWithItsContextWhenThePeerIsSilent(t *testing.T) {
 		_, err := p.CallRaw(ctx, s.address, &UnknownMsg{Name: "wait"})
 		done <- err
 	}()
+
 	<-asked
 	cancel()
 	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Fatalf("got %v, want the context's error", err)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if len(p.idle[s.address]) != 0 || len(p.inUse) != 0 {
 		t.Error("a connection with an answer under way was kept")
 	}
@@ -209,10 +227,12 @@ func TestByReferencePassesTheMessagesThemselves(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b, err := NewConn(t.Context(), &valueEnd{out: back, in: there}, Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	value := &struct{ n int }{5}
 	m := &ComputeTask{Key: StrKey("k"), RunSpec: Opaque{Ref: value}}
 	if err := a.SendBatch([]Msg{m}); err != nil {
@@ -221,13 +241,16 @@ func TestByReferencePassesTheMessagesThemselves(t *testing.T) {
 	if in := recv(t, b); !in.Batch || in.Msgs[0] != Msg(m) {
 		t.Fatalf("got %+v, want the message itself", in)
 	}
+
 	if err := b.SendValue(&GetDataReply{Status: "OK", Data: DataMap{{StrKey("k"), Opaque{Ref: value}}}}); err != nil {
 		t.Fatal(err)
 	}
+
 	var r GetDataReply
 	if err := a.Call(&GetData{}, &r); err != nil || r.Data[0].Value.Ref != any(value) {
 		t.Fatalf("got %+v, %v", r, err)
 	}
+
 	c, mem := newMemoryConn(nil)
 	if err := c.SendBatch([]Msg{&KeepAlive{}, m}); !errors.Is(err, errByReference) || mem.out.Len() > 0 {
 		t.Fatalf("a reference left the process: %v, %d bytes", err, mem.out.Len())

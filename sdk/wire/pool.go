@@ -126,12 +126,14 @@ func (p *Pool) tryWithConn(ctx context.Context, address, op string, once bool, f
 		if err != nil {
 			return fmt.Errorf("wire: %s to %s: %w", op, address, err)
 		}
+
 		stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 		err = f(c)
 		ended := !stop()
 		var remote *RemoteError
 		healthy := !ended && (err == nil || errors.As(err, &remote))
 		p.release(address, c, healthy)
+
 		switch {
 		case err == nil:
 			return nil
@@ -140,6 +142,7 @@ func (p *Pool) tryWithConn(ctx context.Context, address, op string, once bool, f
 		case !healthy && p.isClosed():
 			return fmt.Errorf("wire: %s to %s: %w", op, address, ErrPoolClosed)
 		}
+
 		if !once && !healthy && ((kept && isConnectionLost(err)) || errors.Is(err, ErrFilesLost)) {
 			continue
 		}
@@ -155,13 +158,16 @@ func (p *Pool) acquire(ctx context.Context, address string) (c *Conn, kept bool,
 	case <-p.ctx.Done():
 		return nil, false, ErrPoolClosed
 	}
+
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
 		<-p.slots
 		return nil, false, ErrPoolClosed
 	}
+
 	p.calls.Add(1)
+
 	if cs := p.idle[address]; len(cs) > 0 {
 		c = cs[len(cs)-1]
 		p.setIdleLocked(address, cs[:len(cs)-1])
@@ -170,18 +176,22 @@ func (p *Pool) acquire(ctx context.Context, address string) (c *Conn, kept bool,
 		return c, true, nil
 	}
 	p.mu.Unlock()
+
 	if c, err = p.connect(ctx, address); err != nil {
 		p.calls.Done()
 		<-p.slots
 	}
+
 	return c, false, err
 }
 
 func (p *Pool) connect(ctx context.Context, address string) (*Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	connected := make(chan struct{})
 	defer close(connected)
+
 	go func() { // exits when connect returns
 		select {
 		case <-p.ctx.Done():
@@ -189,19 +199,24 @@ func (p *Pool) connect(ctx context.Context, address string) (*Conn, error) {
 		case <-connected:
 		}
 	}()
+
 	nc, err := p.dial(ctx, address)
 	if err != nil {
 		return nil, p.orClosed(err)
 	}
+
 	c, err := newConn(ctx, nc, p.settings, !p.settings.OnlySchedulers)
 	if err != nil {
 		return nil, p.orClosed(err)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed {
 		return nil, errors.Join(ErrPoolClosed, ignoreClosed(c.Close()))
 	}
+
 	p.inUse[c] = struct{}{}
 	return c, nil
 }
@@ -230,9 +245,11 @@ func (p *Pool) release(address string, c *Conn, healthy bool) {
 		p.setIdleLocked(address, append(p.idle[address], c))
 	}
 	p.mu.Unlock()
+
 	if drop != nil {
 		_ = drop.Close() // the call reports its own error
 	}
+
 	<-p.slots
 	p.calls.Done()
 }
@@ -243,6 +260,7 @@ func (p *Pool) makeRoomLocked() *Conn {
 	if p.idleCount < cap(p.slots) {
 		return nil
 	}
+
 	for address, cs := range p.idle {
 		p.setIdleLocked(address, cs[1:])
 		return cs[0]
@@ -266,6 +284,7 @@ func (p *Pool) Forget(address string) {
 	cs := p.idle[address]
 	p.setIdleLocked(address, nil)
 	p.mu.Unlock()
+
 	for _, c := range cs {
 		_ = c.Close()
 	}
@@ -282,16 +301,20 @@ func (p *Pool) Close() error {
 	for _, idle := range p.idle {
 		cs = append(cs, idle...)
 	}
+
 	for c := range p.inUse {
 		cs = append(cs, c)
 	}
+
 	p.idle = nil
 	p.idleCount = 0
 	p.mu.Unlock()
+
 	var errs []error
 	for _, c := range cs {
 		errs = append(errs, ignoreClosed(c.Close()))
 	}
+
 	p.calls.Wait()
 	return errors.Join(errs...)
 }

@@ -27,6 +27,7 @@ type network struct {
 
 func newNetwork(t *testing.T, answer func(string, *Conn, Msg) bool) *network {
 	t.Helper()
+
 	n := &network{answer: answer, open: make(map[*Conn]string)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	t.Cleanup(func() {
@@ -42,6 +43,7 @@ func (n *network) dial(ctx context.Context, address string) (net.Conn, error) {
 	n.mu.Lock()
 	n.dialed = append(n.dialed, address)
 	n.mu.Unlock()
+
 	near, far := net.Pipe()
 	switch address {
 	case "nowhere":
@@ -56,6 +58,7 @@ func (n *network) dial(ctx context.Context, address string) (net.Conn, error) {
 		})
 		return near, nil
 	}
+
 	n.wg.Go(func() { n.serve(address, far) })
 	return near, nil
 }
@@ -65,6 +68,7 @@ func (n *network) serve(address string, nc net.Conn) {
 	if err != nil {
 		return
 	}
+
 	n.mu.Lock()
 	n.open[c] = address
 	n.mu.Unlock()
@@ -75,6 +79,7 @@ func (n *network) serve(address string, nc net.Conn) {
 		n.mu.Unlock()
 		_ = c.Close()
 	}()
+
 	for {
 		in, err := c.Recv()
 		if err != nil || (len(in.Msgs) > 0 && !n.answer(address, c, in.Msgs[0])) {
@@ -87,6 +92,7 @@ func (n *network) serve(address string, nc net.Conn) {
 func (n *network) disconnect(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for c, a := range n.open {
 		if a == address {
 			_ = c.Close()
@@ -139,6 +145,7 @@ func TestPoolReplacesConnectionsThatDied(t *testing.T) {
 				}
 			})
 		}
+
 		wg.Wait()
 		n.disconnect("a")
 		if err := ping(t.Context(), p, "a"); err != nil {
@@ -172,21 +179,26 @@ func TestPoolLimitsConnectionsInUse(t *testing.T) {
 			<-release
 			return echo(a, c, m)
 		})
+
 		p := n.pool(t, 2)
 		done := make(chan error)
 		for i := range 3 {
 			go func() { done <- ping(t.Context(), p, fmt.Sprint(i)) }()
 		}
+
 		synctest.Wait()
 		if d := n.dials(); len(d) != 2 {
 			t.Errorf("%d connections in use, the limit is 2", len(d))
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		if err := ping(ctx, p, "late"); !errors.Is(err, context.DeadlineExceeded) ||
 			!strings.Contains(err.Error(), "ping to late") {
 			t.Errorf("got %v", err)
 		}
+
 		close(release)
 		for range 3 {
 			if err := <-done; err != nil {
@@ -206,9 +218,11 @@ func TestPoolBoundsKeptConnections(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if got := n.connections(); got != 4 || p.idleCount != 4 || len(p.idle) != 4 {
 			t.Errorf("%d connections are open, %d kept for %d addresses; the limit is 4", got, p.idleCount, len(p.idle))
 		}
+
 		p.Forget("peer19")
 		if got := n.connections(); got != 3 || p.idleCount != 3 {
 			t.Errorf("%d connections are open after one was forgotten", got)
@@ -228,6 +242,7 @@ func TestPoolGivesSlotsBackAfterFailures(t *testing.T) {
 			}
 			return echo("", c, m)
 		})
+
 		p := n.pool(t, 1)
 		for range 5 {
 			if err := ping(t.Context(), p, "refused"); err == nil ||
@@ -237,11 +252,13 @@ func TestPoolGivesSlotsBackAfterFailures(t *testing.T) {
 			if err := p.Call(t.Context(), "a", &UnknownMsg{Name: "garbage"}, nil); err == nil {
 				t.Error("garbage is no answer")
 			}
+
 			err := p.Call(t.Context(), "a", &UnknownMsg{Name: "fail"}, nil)
 			if remote, ok := errors.AsType[*RemoteError](err); !ok || err.Error() != "fail on a: on purpose" ||
 				remote.Op != "fail" {
 				t.Errorf("got %v", err)
 			}
+
 			var r HeartbeatReply
 			if err := p.Call(t.Context(), "a", &UnknownMsg{Name: "ping"}, &r); err == nil ||
 				!strings.Contains(err.Error(), `response to "ping" from a`) {
@@ -260,11 +277,13 @@ func TestPoolCloseEndsAllThatWaits(t *testing.T) {
 		for _, address := range []string{"a", "nowhere", "frozen", "waits"} {
 			go func() { done <- ping(t.Context(), p, address) }()
 		}
+
 		synctest.Wait()
 		start := time.Now()
 		if err := p.Close(); err != nil {
 			t.Error(err)
 		}
+
 		for range 4 {
 			if err := <-done; !errors.Is(err, ErrPoolClosed) {
 				t.Errorf("got %v", err)
@@ -276,6 +295,7 @@ func TestPoolCloseEndsAllThatWaits(t *testing.T) {
 		if err := ping(t.Context(), p, "a"); !errors.Is(err, ErrPoolClosed) {
 			t.Errorf("a call afterwards: %v", err)
 		}
+
 		p.Forget("a")
 		if err := p.Close(); err != nil {
 			t.Errorf("a second close: %v", err)
@@ -301,16 +321,19 @@ func TestConnectionIsUnusableAfterAPartialWrite(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		defer far.Close()
+
 		c := NewPlainConn(near, Settings{WriteTimeout: time.Second})
 		read := make(chan int)
 		go func() {
 			k, _ := far.Read(make([]byte, 10)) // the start of a message
 			read <- k
 		}()
+
 		first := c.SendValue("hello")
 		if <-read != 10 || first == nil {
 			t.Fatalf("got %v", first)
 		}
+
 		go func() {
 			k, _ := far.Read(make([]byte, 100))
 			read <- k
@@ -318,6 +341,7 @@ func TestConnectionIsUnusableAfterAPartialWrite(t *testing.T) {
 		if err := c.SendValue("world"); err == nil || err.Error() != first.Error() {
 			t.Errorf("the next message: %v", err)
 		}
+
 		_ = near.Close()
 		if k := <-read; k > 0 {
 			t.Errorf("%d bytes followed half a message", k)
@@ -329,14 +353,17 @@ func TestStreamCloseIsBounded(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
+
 		s := NewStream(NewPlainConn(near, Settings{}))
 		s.Send(&KeepAlive{}, &KeepAlive{})
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
+
 		start := time.Now()
 		if err := s.Close(ctx, true); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != 3*time.Second {
 			t.Errorf("after %v: %v", time.Since(start), err)
 		}
+
 		<-s.Done()
 		s.Send(&KeepAlive{})
 		if err := s.Close(t.Context(), true); err != nil {
@@ -350,13 +377,16 @@ func TestStreamAfterClose(t *testing.T) {
 		c, m := newMemoryConn(nil)
 		s := NewStream(c)
 		s.Send()
+
 		s.Send(&KeepAlive{})
 		if err := s.Err(); err != nil {
 			t.Errorf("while open: %v", err)
 		}
+
 		if err := s.Close(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
+
 		n := m.out.Len()
 		s.Send(&KeepAlive{})
 		if err := s.Err(); !errors.Is(err, ErrStreamClosed) || m.out.Len() != n {
@@ -369,8 +399,10 @@ func TestStreamOfAPeerThatDoesNotReadIsGivenUp(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
+
 		s := NewStream(NewPlainConn(near, Settings{}))
 		s.Send(make([]Msg, maxQueued+1)...)
+
 		<-s.Done()
 		if err := s.Err(); err == nil || !strings.Contains(err.Error(), "messages are queued, the limit is") {
 			t.Errorf("got %v", err)

@@ -19,9 +19,11 @@ func TestTheNamesOfAProgramShareTheirMemory(t *testing.T) {
 		}
 		clear(b) // a connection reuses this memory for the next message
 	}
+
 	if got[0].Program != id || unsafe.StringData(got[0].Program) != unsafe.StringData(got[1].Program) {
 		t.Errorf("got %q and %q, in different memory", got[0].Program, got[1].Program)
 	}
+
 	for _, text := range []string{"", "short", strings.Repeat("long", 100)} {
 		b, err := (&UpdateGraph{Program: text}).MarshalMsg(nil)
 		var g UpdateGraph

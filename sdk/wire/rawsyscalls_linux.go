@@ -35,6 +35,7 @@ func (r *rawRead) run(b, control []byte) (n, controlBytes, flags int, err error)
 	err = r.raw.Read(r.try)
 	r.b = nil
 	r.control = nil
+
 	switch {
 	case err != nil:
 		return 0, 0, 0, err
@@ -43,6 +44,7 @@ func (r *rawRead) run(b, control []byte) (n, controlBytes, flags int, err error)
 	case r.n == 0:
 		return 0, r.controlBytes, r.flags, io.EOF
 	}
+
 	return r.n, r.controlBytes, r.flags, nil
 }
 
@@ -52,8 +54,10 @@ func (r *rawRead) receive(fd uintptr) bool {
 	part.SetLen(len(r.b))
 	message := unix.Msghdr{Iov: &part, Control: &r.control[0]}
 	message.SetIovlen(1)
+
 	for {
 		message.SetControllen(len(r.control))
+
 		n, _, errno := unix.RawSyscall(unix.SYS_RECVMSG, fd, uintptr(unsafe.Pointer(&message)),
 			unix.MSG_DONTWAIT|unix.MSG_CMSG_CLOEXEC)
 		if errno != unix.EINTR {
@@ -82,6 +86,7 @@ func (w *rawWrite) run(b []byte) (int, error) {
 	w.errno = 0
 	err := w.raw.Write(w.try)
 	w.b = nil
+
 	if err == nil && w.errno != 0 {
 		err = os.NewSyscallError("write", w.errno)
 	}
@@ -105,5 +110,6 @@ func (w *rawWrite) send(fd uintptr) bool {
 			return true
 		}
 	}
+
 	return true
 }

@@ -17,6 +17,7 @@ import (
 // socketPair returns two connected sockets with small buffers.
 func socketPair(t *testing.T) (a, b *fileSocket) {
 	t.Helper()
+
 	client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
 	for _, c := range []*Conn{client, server} {
 		if err := errors.Join(c.files.socket.SetWriteBuffer(4<<10), c.files.socket.SetDeadline(time.Time{})); err != nil {
@@ -34,6 +35,7 @@ func TestSmallWritesWaitForRoom(t *testing.T) {
 		_, err := a.Write(sent)
 		written <- errors.Join(err, a.socket.Close())
 	}()
+
 	got, err := io.ReadAll(b)
 	if err != nil || !bytes.Equal(got, sent) {
 		t.Errorf("read %d bytes, %v; want the %d that were written", len(got), err, len(sent))
@@ -56,17 +58,20 @@ func TestSmallReadsAndWritesEndAtDeadlinesAndClose(t *testing.T) {
 	if n, err := a.Write(make([]byte, maxRawCall)); !errors.Is(err, os.ErrDeadlineExceeded) || n == 0 || n == maxRawCall {
 		t.Errorf("a write to a peer that does not read: %d bytes, %v", n, err)
 	}
+
 	if err := <-ended; err != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a read from a peer that does not write: %v", err)
 	}
+
 	read := make(chan error, 1)
 	go func() {
 		_, err := io.Copy(io.Discard, b)
 		read <- err
 	}()
+
 	_ = b.socket.Close()
 	if err := <-read; !errors.Is(err, net.ErrClosed) {
 		t.Errorf("a read while the socket is closed: %v", err)

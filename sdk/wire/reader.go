@@ -17,9 +17,11 @@ const (
 	// which grows whenever a read fills it.
 	firstBuffer = 4 << 10
 	maxBuffer   = 64 << 10
+
 	// Frames smaller than slabFrame bytes are packed into slabs of up to slabBytes.
 	slabFrame = 4 << 10
 	slabBytes = 32 << 10
+
 	// readStep limits how much memory is allocated for a frame before its bytes arrive.
 	// Growing the frame later requires a copy, which reduces throughput by a third for a
 	// 100 MB frame. A peer that declares more than it sends does little harm, since
@@ -56,6 +58,7 @@ func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 		fr.r = 0
 		fr.w = 0
 	}
+
 	if err := fr.fill(16); err != nil {
 		if fr.r == fr.w {
 			return nil, false, err // between messages, so this may be a clean close
@@ -65,9 +68,11 @@ func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 		}
 		return nil, false, asUnexpectedEOF(err)
 	}
+
 	if fr.begun != nil {
 		fr.begun()
 	}
+
 	total := binary.LittleEndian.Uint64(fr.buf[fr.r:])
 	n := binary.LittleEndian.Uint64(fr.buf[fr.r+8:])
 	if n > uint64(fr.limits.MaxFrames) && speaksHTTP(fr.buf[fr.r:]) {
@@ -76,13 +81,16 @@ func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 	if n > uint64(fr.limits.MaxFrames) && speaksTLS(fr.buf[fr.r:]) {
 		return nil, false, errSpeaksTLS
 	}
+
 	fr.r += 16
 	if err := fr.readLengths(n); err != nil {
 		return nil, false, asUnexpectedEOF(err)
 	}
+
 	if err := checkRegion(total, fr.lengths); err != nil {
 		return nil, false, err
 	}
+
 	fr.frames = fr.frames[:0]
 	if reused, err = fr.readFirst(); err == nil {
 		err = fr.readRest()
@@ -126,28 +134,35 @@ func (fr *frameReader) readLengths(n uint64) error {
 	if n > uint64(fr.limits.MaxFrames) {
 		return &LimitError{What: "frames", Value: n, Limit: uint64(fr.limits.MaxFrames)}
 	}
+
 	fr.lengths = fr.lengths[:0]
 	fr.shared.frames = fr.shared.frames[:0]
+
 	sum := uint64(0)
 	for n > 0 {
 		k := min(n, maxBuffer/8)
 		if err := fr.fill(int(8 * k)); err != nil {
 			return err
 		}
+
 		for range k {
 			v := binary.LittleEndian.Uint64(fr.buf[fr.r:])
 			fr.r += 8
+
 			if v == isPlace|placeBytes && fr.shared.socket != nil && len(fr.lengths) > 0 {
 				v = placeBytes
 				fr.shared.frames = append(fr.shared.frames, len(fr.lengths))
 			}
+
 			if err := fr.checkLength(v, &sum); err != nil {
 				return err
 			}
 			fr.lengths = append(fr.lengths, v)
 		}
+
 		n -= k
 	}
+
 	fr.bytes = int(sum)
 	return nil
 }
@@ -160,6 +175,7 @@ func (fr *frameReader) checkLength(v uint64, sum *uint64) error {
 	if v > limit {
 		return &LimitError{What: fmt.Sprintf("bytes in frame %d", len(fr.lengths)), Value: v, Limit: limit}
 	}
+
 	*sum += v
 	if *sum > uint64(fr.limits.MaxBytes) {
 		return &LimitError{What: "bytes", Value: *sum, Limit: uint64(fr.limits.MaxBytes)}
@@ -175,15 +191,19 @@ func (fr *frameReader) readFirst() (reused bool, err error) {
 		fr.frames = append(fr.frames, b)
 		return false, err
 	}
+
 	if err := fr.fill(int(n)); err != nil {
 		return false, err
 	}
+
 	b := fr.buf[fr.r : fr.r+int(n)]
 	fr.r += int(n)
+
 	if len(fr.lengths) > 1 { // reading the other frames overwrites the buffer
 		fr.first = append(fr.first[:0], b...)
 		b = fr.first
 	}
+
 	fr.frames = append(fr.frames, b)
 	return true, nil
 }
@@ -200,22 +220,26 @@ func (fr *frameReader) readRest() error {
 			i++
 			continue
 		}
+
 		end := i
 		sum := uint64(0)
 		for end < len(fr.lengths) && fr.lengths[end] < slabFrame && sum < slabBytes {
 			sum += fr.lengths[end]
 			end++
 		}
+
 		slab := make([]byte, sum)
 		if err := fr.readTo(slab); err != nil {
 			return err
 		}
+
 		for ; i < end; i++ {
 			n := fr.lengths[i]
 			fr.frames = append(fr.frames, slab[:n:n])
 			slab = slab[n:]
 		}
 	}
+
 	return nil
 }
 
@@ -228,6 +252,7 @@ func (fr *frameReader) readFrame(n uint64) ([]byte, error) {
 	if err != nil || uint64(len(buf)) == n {
 		return buf, err
 	}
+
 	whole, err := frameMemory(int(n), fr.bytes)
 	if err == nil {
 		err = sharedmemory.Fill(whole[:len(buf)], bytes.NewReader(buf))
@@ -242,6 +267,7 @@ func (fr *frameReader) readFrame(n uint64) ([]byte, error) {
 func (fr *frameReader) readTo(dst []byte) error {
 	n := copy(dst, fr.buf[fr.r:fr.w])
 	fr.r += n
+
 	dst = dst[n:]
 	if len(dst) >= maxBuffer/4 {
 		return sharedmemory.Fill(dst, fr.src)
@@ -249,6 +275,7 @@ func (fr *frameReader) readTo(dst []byte) error {
 	if err := fr.fill(len(dst)); err != nil {
 		return err
 	}
+
 	fr.r += copy(dst, fr.buf[fr.r:fr.w])
 	return nil
 }
@@ -258,6 +285,7 @@ func (fr *frameReader) fill(n int) error {
 	if fr.w-fr.r >= n {
 		return nil
 	}
+
 	if fr.r > 0 {
 		fr.w = copy(fr.buf, fr.buf[fr.r:fr.w])
 		fr.r = 0
@@ -265,6 +293,7 @@ func (fr *frameReader) fill(n int) error {
 	if len(fr.buf) < n {
 		fr.grow(max(n, firstBuffer))
 	}
+
 	for empty := 0; fr.w < n; {
 		k, err := fr.src.Read(fr.buf[fr.w:])
 		fr.w += k
@@ -274,15 +303,18 @@ func (fr *frameReader) fill(n int) error {
 		if err != nil {
 			return err
 		}
+
 		if k > 0 {
 			empty = 0
 		} else if empty++; empty == 100 {
 			return io.ErrNoProgress
 		}
 	}
+
 	if fr.w == len(fr.buf) && len(fr.buf) < maxBuffer {
 		fr.grow(min(4*len(fr.buf), maxBuffer))
 	}
+
 	return nil
 }
 
@@ -296,12 +328,14 @@ func checkRegion(total uint64, lengths []uint64) error {
 	if total == at {
 		return nil
 	}
+
 	for _, v := range lengths {
 		at += v
 		if at == total {
 			return nil
 		}
 	}
+
 	return fmt.Errorf("wire: leading region of %d bytes does not end on a frame boundary; the peer does not speak the Dask "+
 		"protocol on this port", total)
 }

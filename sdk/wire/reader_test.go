@@ -23,10 +23,12 @@ func TestMemoryOfFramesIsTheirOwn(t *testing.T) {
 		if len(a) != n || cap(a) != n {
 			t.Fatalf("asked for %d bytes: %d, room for %d", n, len(a), cap(a))
 		}
+
 		for i := range a {
 			a[i] = 1
 			b[i] = 2
 		}
+
 		_ = append(a, 3)
 		for i := range a {
 			if a[i] != 1 || b[i] != 2 {
@@ -55,6 +57,7 @@ func TestFramesLargerThanTheFirstMemoryArriveWhole(t *testing.T) {
 	if err != nil || len(f) != n {
 		t.Fatalf("%d bytes of %d: %v", len(f), n, err)
 	}
+
 	for i := 0; i < n; i += 4096 {
 		if f[i] != byte(i>>12) {
 			t.Fatalf("byte %d is %d", i, f[i])

@@ -23,6 +23,7 @@ var (
 // "rejected", and the error of connect.
 func admit(t *testing.T, accept func() net.Conn, s Settings, connect func(ctx context.Context) error) (access string, err error) {
 	t.Helper()
+
 	var served sync.WaitGroup
 	served.Go(func() {
 		c, err := AcceptConn(t.Context(), accept(), s)
@@ -37,6 +38,7 @@ func admit(t *testing.T, accept func() net.Conn, s Settings, connect func(ctx co
 		}
 		t.Cleanup(func() { _ = c.Close() })
 	})
+
 	err = connect(t.Context())
 	served.Wait()
 	return access, err
@@ -47,6 +49,7 @@ func TestTheReadOnlyTokenNeverGivesFullAccess(t *testing.T) {
 	if err := errors.Join(os.WriteFile(shared, []byte(readerToken.Token+"\n"), 0o600), os.Chmod(shared, 0o644)); err != nil {
 		t.Fatal(err)
 	}
+
 	rotated := security.Options{Token: security.ReadOnlyToken(strings.Repeat("b", 20))}
 	for place, wrap := range map[string]func(net.Conn) net.Conn{
 		"same user":   func(c net.Conn) net.Conn { return c },
@@ -101,6 +104,7 @@ func TestReadersNeedNoCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	transports := func(o security.Options, role security.Role) *comm.Set {
 		set, err := comm.NewSet(comm.TLS())
 		if err == nil {
@@ -111,8 +115,10 @@ func TestReadersNeedNoCertificate(t *testing.T) {
 		}
 		return set
 	}
+
 	open := fullToken
 	open.AllowUnauthenticated = true
+
 	for name, k := range map[string]struct {
 		role           security.Role
 		server, proves security.Options
@@ -128,10 +134,12 @@ func TestReadersNeedNoCertificate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		accept := func() net.Conn {
 			nc, _ := l.Accept()
 			return nc
 		}
+
 		got, err := admit(t, accept, Settings{Access: server.Access(), AdmitsReaders: true}, func(ctx context.Context) error {
 			nc, err := transports(readerToken, security.Client).Dial(ctx, "tls://"+l.Addr().String())
 			if err != nil {

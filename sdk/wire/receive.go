@@ -13,6 +13,7 @@ type Incoming struct {
 	Msgs  []Msg  // decoded messages; an unknown op is an *UnknownMsg
 	Batch bool   // whether Msgs arrived as a list
 	Raw   Opaque // a non-message value, such as a string or a map without an op
+
 	// Request fields of Msgs[0], if it is not part of a batch:
 	Reply bool // the peer expects a response (default true)
 	Close bool // close the connection after responding
@@ -27,10 +28,12 @@ func (c *Conn) Recv() (Incoming, error) {
 		}
 		return incomingValue(v), nil
 	}
+
 	b, err := c.next()
 	if err != nil {
 		return Incoming{}, asEOF(err)
 	}
+
 	defer c.reader.release()
 	return c.decoder.incoming(b)
 }
@@ -45,6 +48,7 @@ func (c *Conn) next() ([]byte, error) {
 	if err := checkValue(frames[0], c.reader.limits.MaxDepth); err != nil {
 		return nil, err
 	}
+
 	c.decoder.startMessage(frames, reused)
 	return frames[0], err
 }
@@ -71,6 +75,7 @@ func decodeKnown(m Msg) Msg {
 	if !ok {
 		return m
 	}
+
 	t := newMsg([]byte(u.Name))
 	if t == nil || DecodeBody(u.Map, t) != nil {
 		return m
@@ -121,6 +126,7 @@ func (d *decoder) single(b []byte) (Incoming, error) {
 	if h.op == nil {
 		return d.raw(b)
 	}
+
 	m, _, err := d.decodeMsg(b, h.op)
 	if err != nil {
 		return Incoming{}, err
@@ -135,6 +141,7 @@ func (d *decoder) batch(b []byte) (Incoming, error) {
 	if err != nil {
 		return Incoming{}, fmt.Errorf("wire: batch: %w", err)
 	}
+
 	in := Incoming{Batch: true, Msgs: make([]Msg, 0, min(int(n), len(rest)/3+1))}
 	for range n {
 		op := opOf(rest)
@@ -144,15 +151,18 @@ func (d *decoder) batch(b []byte) (Incoming, error) {
 			}
 			continue
 		}
+
 		var m Msg
 		if m, rest, err = d.decodeMsg(rest, op); err != nil {
 			return Incoming{}, err
 		}
 		in.Msgs = append(in.Msgs, m)
 	}
+
 	if len(in.Msgs) == 0 {
 		return d.raw(b)
 	}
+
 	return in, nil
 }
 
@@ -165,7 +175,9 @@ func (c *Conn) RecvValue(v Body) error {
 	if missing != nil && !errors.Is(missing, ErrFilesLost) {
 		return asEOF(missing)
 	}
+
 	defer c.reader.release()
+
 	if _, err := c.decoder.decode(b, v); err != nil {
 		return fmt.Errorf("wire: decode %T: %w", v, err)
 	}
@@ -191,9 +203,11 @@ func DecodeAnswer(frames [][]byte, op, address string) (Opaque, error) {
 	if err != nil {
 		return Opaque{}, err
 	}
+
 	if isFailure(frames[0]) {
 		return Opaque{}, d.failure(frames[0], op, address)
 	}
+
 	in, err := d.raw(frames[0])
 	return in.Raw, err
 }
@@ -205,6 +219,7 @@ func decoderOf(frames [][]byte) (*decoder, error) {
 	if err := checkValue(frames[0], defaultMaxDepth); err != nil {
 		return nil, err
 	}
+
 	d := newDecoder()
 	d.startMessage(frames, false)
 	return d, nil

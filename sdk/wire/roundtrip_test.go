@@ -20,6 +20,7 @@ func (f *filler) opaque() Opaque {
 	if f.n%3 == 0 {
 		return StringOpaque(fmt.Sprint("value ", f.n))
 	}
+
 	header := append([]byte("\x81\xae"), "num-sub-frames\x01"...)
 	raw := placeholders[:len(serializedFirst)]
 	if f.n%3 == 1 {
@@ -31,14 +32,17 @@ func (f *filler) opaque() Opaque {
 
 func (f *filler) fill(t *testing.T, v reflect.Value) {
 	t.Helper()
+
 	switch p := v.Addr().Interface().(type) {
 	case *Opaque:
 		*p = f.opaque()
 		return
+
 	case *Key:
 		f.n++
 		*p = TupleKey(StrKey("key"), IntKey(int64(f.n)))
 		return
+
 	case *Metrics: // Raw is only set by the decoder
 		*p = Metrics{
 			CPU:         1.5,
@@ -60,12 +64,16 @@ func (f *filler) fill(t *testing.T, v reflect.Value) {
 			Disk:        Rates{23, 24},
 			Transfer:    Transfer{InBytes: 14, OutBytes: 15, InCount: 16, OutCount: 17, InCountTotal: 18, OutCountTotal: 19},
 		}
+
 		return
+
 	case *Priority:
 		*p = Priority{float64(f.n), 1.5, -2}
 		return
 	}
+
 	f.n++
+
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString(fmt.Sprint("text ", f.n))
@@ -111,34 +119,41 @@ func sameValue(a, b reflect.Value) bool {
 		p, _ := reflect.TypeAssert[Opaque](b)
 		return bytes.Equal(o.Raw, p.Raw) && slices.EqualFunc(o.Frames, p.Frames, bytes.Equal)
 	}
+
 	if m, ok := reflect.TypeAssert[Metrics](a); ok {
 		p, _ := reflect.TypeAssert[Metrics](b)
 		p.Raw = nil
 		return reflect.DeepEqual(m, p)
 	}
+
 	switch a.Kind() {
 	case reflect.Pointer:
 		return a.IsNil() == b.IsNil() && (a.IsNil() || sameValue(a.Elem(), b.Elem()))
+
 	case reflect.Slice:
 		if a.Len() != b.Len() {
 			return false
 		}
+
 		for i := range a.Len() {
 			if !sameValue(a.Index(i), b.Index(i)) {
 				return false
 			}
 		}
 		return true
+
 	case reflect.Map:
 		if a.Len() != b.Len() {
 			return false
 		}
+
 		for _, k := range a.MapKeys() {
 			if e := b.MapIndex(k); !e.IsValid() || !sameValue(a.MapIndex(k), e) {
 				return false
 			}
 		}
 		return true
+
 	case reflect.Struct:
 		for i := range a.NumField() {
 			if !sameValue(a.Field(i), b.Field(i)) {
@@ -147,6 +162,7 @@ func sameValue(a, b reflect.Value) bool {
 		}
 		return true
 	}
+
 	return reflect.DeepEqual(a.Interface(), b.Interface())
 }
 
@@ -154,8 +170,10 @@ func sameValue(a, b reflect.Value) bool {
 // set alone.
 func variants(t *testing.T, empty func() any) map[string]any {
 	t.Helper()
+
 	full := empty()
 	(&filler{}).fill(t, reflect.ValueOf(full).Elem())
+
 	out := map[string]any{"empty": empty(), "full": full}
 	typ := reflect.TypeOf(full).Elem()
 	for i := range typ.NumField() {
@@ -175,6 +193,7 @@ func TestMessagesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 			if m.Op() != op {
 				t.Fatalf("%s makes a message with the op %s", op, m.Op())
 			}
+
 			a, out := newMemoryConn(nil)
 			if err := a.Send(m); err != nil {
 				t.Fatalf("%s, %s: %v", op, name, err)
@@ -182,9 +201,11 @@ func TestMessagesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 			if err := a.SendBatch([]Msg{&KeepAlive{}, m, m, &KeepAlive{}}); err != nil {
 				t.Fatalf("%s, %s: %v", op, name, err)
 			}
+
 			b, _ := newMemoryConn(out.out.Bytes())
 			got := recv(t, b).Msgs
 			got = append(got, recv(t, b).Msgs[1:3]...)
+
 			for _, g := range got {
 				if reflect.TypeOf(g) != reflect.TypeOf(m) || !sameValue(reflect.ValueOf(m).Elem(), reflect.ValueOf(g).Elem()) {
 					t.Errorf("%s, %s:\nsent %+v\ncame %+v", op, name, m, g)
@@ -204,6 +225,7 @@ func TestRepliesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 			if err := a.SendValue(v); err != nil {
 				t.Fatalf("%T, %s: %v", v, name, err)
 			}
+
 			b, _ := newMemoryConn(out.out.Bytes())
 			got := empty()
 			if err := DecodeBody(recv(t, b).Raw, got.(Body)); err != nil {
@@ -219,26 +241,32 @@ func TestRepliesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 // fields returns the keys and encoded values of a message's map.
 func fields(t *testing.T, m Msg) (names []string, values [][]byte) {
 	t.Helper()
+
 	frames, err := EncodeFrames(m)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n, b, err := msgp.ReadMapHeaderBytes(frames[0])
 	for range n {
 		var k string
 		if k, b, err = msgp.ReadStringBytes(b); err != nil {
 			t.Fatal(err)
 		}
+
 		rest, err := skip(b)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		names, values = append(names, k), append(values, b[:len(b)-len(rest)])
 		b = rest
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return names, values
 }
 
@@ -255,22 +283,27 @@ func TestFieldsThatPythonLeavesUnset(t *testing.T) {
 	for _, op := range slices.Sorted(maps.Keys(ops)) {
 		m := ops[op]()
 		(&filler{n: 3}).fill(t, reflect.ValueOf(m).Elem())
+
 		names, values := fields(t, m)
 		for i, name := range names {
 			if name == "op" || name == "gdask_epoch" || op == "gdask-outcome" { // only Go sends epochs and outcomes, and never None
 				continue
 			}
+
 			unset := slices.Clone(values)
 			unset[i] = []byte{0xc0}
+
 			got := ops[op]()
 			if _, err := got.UnmarshalMsg(mapOf(names, unset)); err != nil {
 				t.Errorf("%s: %s is None: %v", op, name, err)
 			}
 		}
+
 		slices.Reverse(names)
 		slices.Reverse(values)
 		names = append(names, "a new field")
 		values = append(values, []byte{0x92, 1, 2})
+
 		got := ops[op]()
 		if _, err := got.UnmarshalMsg(mapOf(names, values)); err != nil {
 			t.Errorf("%s: in another order: %v", op, err)
@@ -284,6 +317,7 @@ func TestFieldsOfTheWrongType(t *testing.T) {
 	for _, op := range slices.Sorted(maps.Keys(ops)) {
 		m := ops[op]()
 		(&filler{n: 3}).fill(t, reflect.ValueOf(m).Elem())
+
 		names, values := fields(t, m)
 		for i := range names {
 			for _, bad := range [][]byte{{0x91, 0xc3}, {0x81, 0xc3, 0xc3}, {0xc3}, {0xa1, 'x'}, {0xd6, 1, 2, 3, 4, 5}, {0xcb, 0x7f, 0xf8, 0, 0, 0, 0, 0, 0}} {
@@ -292,6 +326,7 @@ func TestFieldsOfTheWrongType(t *testing.T) {
 				_, _ = ops[op]().UnmarshalMsg(mapOf(names, wrong)) // must not panic
 			}
 		}
+
 		whole := mapOf(names, values)
 		for n := range whole {
 			if _, err := ops[op]().UnmarshalMsg(whole[:n]); err == nil {
@@ -322,6 +357,7 @@ func TestUnknownMessagesStayAsTheyAre(t *testing.T) {
 		if !ok || u.Name != "dance" {
 			t.Fatalf("%s: %+v", name, in)
 		}
+
 		a, out := newMemoryConn(nil)
 		if err := a.Send(u); err != nil {
 			t.Fatal(err)
@@ -341,6 +377,7 @@ func rawMessage(body []byte, frames ...[]byte) []byte {
 	for _, f := range frames {
 		lengths = append(lengths, uint64(len(f)))
 	}
+
 	b := append(frameHeader(lengths...), body...)
 	for _, f := range frames {
 		b = append(b, f...)
@@ -355,6 +392,7 @@ func TestSmallMessagesStaySmall(t *testing.T) {
 	list := func(item byte) []byte {
 		return append([]byte{0xdd, 0, n >> 16, 0, 0}, bytes.Repeat([]byte{item}, n)...)
 	}
+
 	for name, body := range map[string][]byte{
 		"graph of empty tasks": mapOf([]string{"op", "gdask_tasks"},
 			[][]byte{msgp.AppendString(nil, "update-graph"), list(0x80)}),
@@ -373,6 +411,7 @@ func TestSmallMessagesStaySmall(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		c, _ := newMemoryConn(data)
 		_, err := c.Recv()
+
 		runtime.ReadMemStats(&after)
 		if got, most := after.TotalAlloc-before.TotalAlloc, uint64(64*len(data)+1<<20); got > most {
 			t.Errorf("%s: %d bytes allocated for %d that came (%v)", name, got, len(data), err)

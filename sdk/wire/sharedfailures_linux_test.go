@@ -24,10 +24,12 @@ import (
 // startAgain reruns the test in a subprocess with the given environment variable set.
 func startAgain(t *testing.T, variable, value string) *exec.Cmd {
 	t.Helper()
+
 	c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	c.Env = append(os.Environ(), variable+"="+value)
 	c.Stdout = os.Stdout
 	c.Stderr = os.Stderr
+
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -44,46 +46,55 @@ func TestValuesOutliveTheirOwner(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c, err := NewConn(t.Context(), nc, Settings{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for err == nil {
 			err = c.SendValue(serialized(value))
 		}
 		return
 	}
+
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := new(net.ListenConfig).Listen(t.Context(), "unix", socket)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	owner := startAgain(t, "WIRE_OWNER", socket)
 	nc, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := AcceptConn(context.Background(), nc, Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	in, err := c.Recv()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// Killed while sending further values.
 	_ = owner.Process.Kill()
 	_ = owner.Wait()
 	if got := in.Raw.Frames[1]; !isMapped(got) || !bytes.Equal(got, value) {
 		t.Errorf("mapped: %v; the value has changed: %v", isMapped(got), !bytes.Equal(got, value))
 	}
+
 	for err == nil {
 		_, err = c.Recv()
 	}
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
+
 	for deadline := time.Now().Add(time.Minute); hasSegments(t, os.Getpid()); sharedmemory.FreeOSMemory() {
 		if time.Now().After(deadline) {
 			t.Fatal("the memory is still there after a minute")
@@ -98,10 +109,12 @@ func isMapped(b []byte) bool {
 // countFiles returns the number of shared memory descriptors open in this process.
 func countFiles(t *testing.T) (n int) {
 	t.Helper()
+
 	files, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range files {
 		if target, err := os.Readlink("/proc/self/fd/" + f.Name()); err == nil && strings.HasPrefix(target, "/memfd:gdask") {
 			n++
@@ -116,19 +129,23 @@ func TestFilesOfHalfAMessageAreClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, reads := range []bool{true, false} {
 		client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
 		before := countFiles(t)
 		w := client.writer
 		w.frames = append(w.frames, value, value)
 		w.end(append(w.begin(), 0xc0))
+
 		if _, err := client.files.write(w.out[:len(w.out)-1], w.shared.files); err != nil {
 			t.Fatal(err)
 		}
+
 		w.reset()
 		if err := client.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		if reads {
 			if _, err := server.Recv(); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("the receiver gets %v", err)
@@ -152,36 +169,43 @@ func TestValuesArriveBeyondTheLimitOfFiles(t *testing.T) {
 		}
 		return
 	}
+
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 64, Max: 64}); err != nil {
 		t.Fatal(err)
 	}
+
 	client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
 	var received [][]byte
 	send := func() (mapped bool) {
 		value := bytes.Repeat([]byte{byte(len(received))}, 1<<19)
 		written := make(chan error, 1)
 		go func() { written <- client.SendValue(serialized(value)) }()
+
 		in, err := server.Recv()
 		if err = errors.Join(err, <-written); err != nil {
 			t.Fatalf("value %d: %v", len(received), err)
 		}
+
 		received = append(received, in.Raw.Frames[1])
 		return isMapped(in.Raw.Frames[1])
 	}
 	if !send() {
 		t.Error("the first value was sent as bytes")
 	}
+
 	for range 30 {
 		send()
 	}
 	if send() {
 		t.Error("the limit was not reached")
 	}
+
 	for { // simulate user code that exhausts the descriptors
 		if _, err := unix.Open("/dev/null", unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
 			break
 		}
 	}
+
 	send()
 	for i, b := range received {
 		if !bytes.Equal(b, bytes.Repeat([]byte{byte(i)}, 1<<19)) {

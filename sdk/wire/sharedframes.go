@@ -16,13 +16,16 @@ import (
 const (
 	// isPlace is set in the length of a frame that was replaced by its location.
 	isPlace = 1 << 63
+
 	// placeBytes is the size of a location: the frame's offset in its file and its
 	// length, 8 bytes each. Each shared frame has its own descriptor, sent in frame
 	// order.
 	placeBytes = 16
+
 	// MinShared is the minimum size in bytes of a shared frame. Smaller frames are faster
 	// to send through the socket.
 	MinShared = 256 << 10
+
 	// sendingTime is how long sharing is suspended after descriptors were lost.
 	sendingTime = time.Minute
 )
@@ -59,15 +62,18 @@ func (w *sharedWriter) place(frame []byte) (place []byte, ok bool) {
 	if len(frame) < MinShared || len(w.files) >= maxFiles || !w.canShare() {
 		return nil, false
 	}
+
 	file, offset, err := sharedmemory.Open(frame)
 	if errors.Is(err, sharedmemory.ErrUnsupported) {
 		if frame, err = sharedmemory.Copy(frame); err == nil {
 			file, offset, err = sharedmemory.Open(frame)
 		}
 	}
+
 	if err != nil {
 		return nil, false // fall back to the slower socket
 	}
+
 	place = binary.LittleEndian.AppendUint64(make([]byte, 0, placeBytes), uint64(offset))
 	place = binary.LittleEndian.AppendUint64(place, uint64(len(frame)))
 	w.files = append(w.files, file)
@@ -95,6 +101,7 @@ func (r *sharedReader) replacePlaces(frames [][]byte, limits Limits) error {
 	if len(r.frames) == 0 {
 		return nil
 	}
+
 	files, err := r.socket.take(len(r.frames))
 	if err != nil {
 		for _, i := range r.frames {
@@ -102,6 +109,7 @@ func (r *sharedReader) replacePlaces(frames [][]byte, limits Limits) error {
 		}
 		return err
 	}
+
 	sum := uint64(0)
 	for n, i := range r.frames {
 		memory, failed := sharedmemory.Map(files[n])
@@ -109,9 +117,11 @@ func (r *sharedReader) replacePlaces(frames [][]byte, limits Limits) error {
 			closeFiles(files[n+1:])
 			return failed
 		}
+
 		offset := binary.LittleEndian.Uint64(frames[i])
 		length := binary.LittleEndian.Uint64(frames[i][8:])
 		sum += length
+
 		switch {
 		case offset > uint64(len(memory)) || length > uint64(len(memory))-offset:
 			err = errPlace
@@ -121,5 +131,6 @@ func (r *sharedReader) replacePlaces(frames [][]byte, limits Limits) error {
 			frames[i] = memory[offset:][:length:length]
 		}
 	}
+
 	return err
 }

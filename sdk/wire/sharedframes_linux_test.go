@@ -23,25 +23,30 @@ import (
 // connect returns both ends of a connection after the handshake.
 func connect(t *testing.T, network, address string) (client, server *Conn) {
 	t.Helper()
+
 	l, err := new(net.ListenConfig).Listen(t.Context(), network, address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	accepted := make(chan *Conn, 1)
 	go func() {
 		defer close(accepted)
+
 		nc, err := l.Accept()
 		if err != nil {
 			t.Error(err)
 			return
 		}
+
 		c, err := AcceptConn(context.Background(), nc, Settings{})
 		if err != nil {
 			t.Error(err)
 		}
 		accepted <- c
 	}()
+
 	nc, err := new(net.Dialer).DialContext(t.Context(), network, l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -49,6 +54,7 @@ func connect(t *testing.T, network, address string) (client, server *Conn) {
 	if client, err = NewConn(t.Context(), nc, Settings{}); err != nil {
 		t.Fatal(err)
 	}
+
 	server = <-accepted
 	t.Cleanup(func() { _, _ = client.Close(), server.Close() })
 	return client, server
@@ -66,12 +72,14 @@ func TestLargeFramesAreMappedOnOneMachine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for network, address := range map[string]string{"unix": filepath.Join(t.TempDir(), "s"), "tcp": "127.0.0.1:0"} {
 		client, server := connect(t, network, address)
 		for range 3 {
 			sent := serialized(large, []byte("small"), shared[16:])
 			written := make(chan error, 1)
 			go func() { written <- client.SendValue(sent) }()
+
 			in, err := server.Recv()
 			if err != nil || <-written != nil {
 				t.Fatal(network, err)
@@ -79,6 +87,7 @@ func TestLargeFramesAreMappedOnOneMachine(t *testing.T) {
 			if len(in.Raw.Frames) != len(sent.Frames) {
 				t.Fatalf("%s: %d frames came of %d", network, len(in.Raw.Frames), len(sent.Frames))
 			}
+
 			for i, f := range in.Raw.Frames {
 				if !bytes.Equal(f, sent.Frames[i]) {
 					t.Errorf("%s: frame %d has another content", network, i)
@@ -95,12 +104,15 @@ func TestLargeFramesAreMappedOnOneMachine(t *testing.T) {
 // sendAndCompare sends large frames from one end of a connection to the other.
 func sendAndCompare(t *testing.T, from, to *Conn, frames ...[]byte) {
 	t.Helper()
+
 	written := make(chan error, 1)
 	go func() { written <- from.SendValue(serialized(frames...)) }()
+
 	in, err := to.Recv()
 	if err = errors.Join(err, <-written); err != nil {
 		t.Fatal(err)
 	}
+
 	for i, f := range frames {
 		if !bytes.Equal(in.Raw.Frames[1+i], f) {
 			t.Errorf("frame %d has another content", i)
@@ -114,21 +126,26 @@ func TestFramesAreSentWhenTheirFilesCannotBe(t *testing.T) {
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
 	w := client.writer
 	w.frames = append(w.frames, large, []byte("small"), large[:MinShared])
+
 	answer := &GetDataReply{Status: "OK", Data: DataMap{{StrKey("k"), BytesOpaque(large[:joinBytes])}}}
 	b, err := w.appendData(w.begin(), answer)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w.end(b)
 	if len(w.shared.files) != 2 {
 		t.Fatalf("the message has %d files, want 2", len(w.shared.files))
 	}
+
 	if err := unix.Close(w.shared.files[1]); err != nil {
 		t.Fatal(err)
 	}
+
 	w.shared.files[1] = -1
 	written := make(chan error, 1)
 	go func() { written <- w.flush(client.nc, time.Minute) }()
+
 	first, err := server.next()
 	if err != nil {
 		t.Fatal(err)
@@ -139,11 +156,13 @@ func TestFramesAreSentWhenTheirFilesCannotBe(t *testing.T) {
 	if want, err := answer.MarshalMsg(nil); err != nil || !bytes.Equal(first, want) {
 		t.Errorf("frame 0 has %d bytes, want %d, %v", len(first), len(want), err)
 	}
+
 	for i, f := range w.frames {
 		if !bytes.Equal(server.reader.frames[1+i], f) {
 			t.Errorf("frame %d has another content", i)
 		}
 	}
+
 	server.reader.release()
 	w.reset()
 	sendAndCompare(t, client, server, large) // the next message is shared again
@@ -158,16 +177,19 @@ func TestFilesWithoutMessagesAreBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(null)
+
 	files := make([]int, maxFiles)
 	for i := range files {
 		files[i] = null
 	}
+
 	go func() {
 		header := frameHeader(1 << 20) // followed by the frame
 		for _, err := client.files.write(header, files); err == nil; {
 			_, err = client.files.write([]byte("x"), files)
 		}
 	}()
+
 	if _, err := server.Recv(); err == nil {
 		t.Fatal("no error")
 	}
@@ -188,6 +210,7 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 		}
 		return
 	}
+
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := new(net.ListenConfig).Listen(t.Context(), "unix", socket)
@@ -195,6 +218,7 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	var mu sync.Mutex
 	var held []int // all of the process's remaining descriptors
 	go func() {
@@ -203,6 +227,7 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 			if err != nil {
 				return
 			}
+
 			c, err := AcceptConn(context.Background(), nc, Settings{})
 			if err != nil {
 				t.Error(err)
@@ -212,8 +237,10 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 				continue
 			}
 			c.writer.frames = append(c.writer.frames, large)
+
 			b := append(c.writer.begin(), 0xc0)
 			c.writer.end(b)
+
 			if len(c.writer.shared.files) > 0 {
 				mu.Lock()
 				for {
@@ -225,14 +252,17 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 				}
 				mu.Unlock()
 			}
+
 			if err := c.writer.flush(c.nc, time.Minute); err != nil {
 				t.Error(err)
 			}
+
 			_, _ = c.Recv() // wait for the client to disconnect before closing any descriptor
 			c.writer.reset()
 			_ = c.Close()
 		}
 	}()
+
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
 		mu.Lock()
 		closeFiles(held)
@@ -240,14 +270,17 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 		mu.Unlock()
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
 	}
+
 	p := NewPool(dial, Settings{}, 0)
 	defer p.Close()
+
 	calls := 0
 	err = p.withConn(t.Context(), "unix://", "test", func(c *Conn) error {
 		calls++
 		if err := c.SendValue("OK"); err != nil {
 			return err
 		}
+
 		_, err := c.next()
 		if err == nil && !bytes.Equal(c.reader.frames[1], large) {
 			t.Error("the value has another content")
@@ -267,8 +300,10 @@ func TestMessagesToClosedPeersFailWithAWriteError(t *testing.T) {
 		if err := client.SendValue(func() {}); err == nil || isWriteError(err) {
 			t.Errorf("%s: a function was sent: %v", network, err)
 		}
+
 		_ = server.Close()
 		_, _ = client.Recv() // wait for EOF
+
 		err := client.SendValue("hello")
 		for err == nil { // TCP accepts the first write
 			err = client.SendValue("hello")

@@ -17,6 +17,7 @@ func TestPlacesOutsideOfSharedMemoryAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	limits := Limits{MaxFrameBytes: math.MaxInt64, MaxBytes: math.MaxInt64}
 	for name, c := range map[string]struct {
 		offset, length uint64 // offset is relative to the value's offset
@@ -34,6 +35,7 @@ func TestPlacesOutsideOfSharedMemoryAreRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		place := binary.LittleEndian.AppendUint64(nil, uint64(start)+c.offset)
 		frames := [][]byte{binary.LittleEndian.AppendUint64(place, c.length)}
 		r := sharedReader{socket: &fileSocket{received: []int{file}}, frames: []int{0}}

@@ -28,6 +28,7 @@ func (o Opaque) Share() (shared Opaque, ok bool) {
 		if len(f) < MinShared {
 			continue
 		}
+
 		if !isShared(f) {
 			var err error
 			if frames[i], err = sharedmemory.CopyPart(f, whole); err != nil {
@@ -36,6 +37,7 @@ func (o Opaque) Share() (shared Opaque, ok bool) {
 		}
 		ok = true
 	}
+
 	if ok {
 		o.Frames = frames
 	}
@@ -48,6 +50,7 @@ func CopyFrame(frame []byte) []byte {
 	if isShared(frame) {
 		return frame
 	}
+
 	if len(frame) >= MinShared {
 		if shared, err := sharedmemory.Copy(frame); err == nil {
 			return shared

@@ -58,16 +58,20 @@ func (s *Stream) Send(ms ...Msg) {
 	if len(ms) == 0 {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.err != nil || s.closing {
 		return
 	}
+
 	if len(s.queue)+len(ms) > maxQueued {
 		s.failLocked(fmt.Errorf("wire: peer is not reading: %d messages are queued, the limit is %d",
 			len(s.queue), maxQueued))
 		return
 	}
+
 	first := len(s.queue) == 0
 	s.queue = append(s.queue, ms...)
 	if first {
@@ -95,11 +99,13 @@ func (s *Stream) failLocked(err error) {
 
 func (s *Stream) run() {
 	defer close(s.done)
+
 	for {
 		ms, ok := s.next()
 		if !ok {
 			return
 		}
+
 		for len(ms) > 0 {
 			n := min(len(ms), maxBatch)
 			if err := s.write(ms[:n:n]); err != nil {
@@ -119,18 +125,22 @@ func (s *Stream) write(ms []Msg) error {
 	if _, ok := errors.AsType[*TooLargeError](err); !ok {
 		return err
 	}
+
 	if n := len(ms) / 2; n > 0 {
 		if err := s.write(ms[:n:n]); err != nil {
 			return err
 		}
 		return s.write(ms[n:])
 	}
+
 	s.mu.Lock()
 	report := s.tooLarge
 	s.mu.Unlock()
+
 	if report == nil {
 		return err
 	}
+
 	report(ms[0], err)
 	return nil
 }
@@ -139,14 +149,18 @@ func (s *Stream) write(ms []Msg) error {
 func (s *Stream) next() ([]Msg, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for len(s.queue) == 0 && !s.closing && s.err == nil {
 		s.wake.Wait()
 	}
+
 	if s.err != nil {
 		return nil, false
 	}
+
 	ms := s.queue
 	s.queue = nil
+
 	if len(ms) == 0 && s.notifyPeer {
 		s.notifyPeer = false
 		return []Msg{&CloseStream{}}, true
@@ -162,18 +176,22 @@ func (s *Stream) Close(ctx context.Context, notify bool) error {
 		s.closing = true
 		s.notifyPeer = notify
 	}
+
 	s.wake.Signal()
 	s.mu.Unlock()
+
 	var err error
 	select {
 	case <-s.done:
 	case <-ctx.Done():
 		err = fmt.Errorf("wire: close stream: %w", context.Cause(ctx))
 	}
+
 	cerr := s.c.Close()
 	if err == nil {
 		err = ignoreClosed(cerr)
 	}
+
 	<-s.done
 	return err
 }
@@ -192,6 +210,7 @@ func (s *Stream) Done() <-chan struct{} { return s.done }
 func (s *Stream) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.err == nil && s.closing {
 		return ErrStreamClosed
 	}

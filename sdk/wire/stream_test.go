@@ -38,6 +38,7 @@ func TestLastMessagesAreReadAfterAFailedWrite(t *testing.T) {
 	if err := said.SendBatch([]Msg{&CloseClient{}}); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		err  error
 		read bool
@@ -50,6 +51,7 @@ func TestLastMessagesAreReadAfterAFailedWrite(t *testing.T) {
 		s := NewStream(c)
 		s.Send(&KeepAlive{})
 		<-s.Done()
+
 		in, err := c.Recv()
 		if heard := err == nil && len(in.Msgs) == 1 &&
 			in.Msgs[0].Op() == "close-client"; heard != tt.read || !errors.Is(s.Err(), tt.err) {

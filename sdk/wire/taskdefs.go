@@ -31,7 +31,9 @@ func (z *TaskDefs) UnmarshalMsg(b []byte) ([]byte, error) {
 	if err != nil {
 		return b, err
 	}
+
 	*z = make(TaskDefs, 0, min(int(n), len(rest)/minTaskBytes+1))
+
 	for i := range int(n) {
 		*z = append(*z, TaskDef{})
 		t := &(*z)[i]
@@ -42,6 +44,7 @@ func (z *TaskDefs) UnmarshalMsg(b []byte) ([]byte, error) {
 			return b, fmt.Errorf("wire: task %d of %d in the graph has no key", i, n)
 		}
 	}
+
 	return rest, nil
 }
 

@@ -69,6 +69,7 @@ type Metrics struct {
 	Time        float64 // sample time, in Unix seconds
 	Net, Disk   Rates   // host-wide I/O rates
 	Raw         []byte  // the msgpack map as received
+
 	// Extra holds custom metrics by name. The values should be simple types.
 	Extra map[string]any
 }
@@ -98,14 +99,17 @@ func (d *Duration) UnmarshalMsg(b []byte) ([]byte, error) {
 		*d = Duration(f)
 		return rest, err
 	}
+
 	s, rest, err := msgp.ReadStringBytes(b)
 	if err != nil {
 		return b, err
 	}
+
 	v, err := units.ParseDuration(s)
 	if err != nil {
 		return b, fmt.Errorf("wire: %w", err)
 	}
+
 	*d = Duration(v.Seconds())
 	return rest, nil
 }

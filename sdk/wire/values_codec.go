@@ -27,14 +27,17 @@ func (z *KeyAddresses) UnmarshalMsg(b []byte) ([]byte, error) {
 			out = append(out, KeyAddress{Key: k})
 			return v[1:], nil
 		}
+
 		if len(encoded) > 0 && bytes.HasPrefix(v, encoded) {
 			rest = v[len(encoded):]
 		} else if addresses, rest, err = readStrings(v); err == nil {
 			encoded = v[:len(v)-len(rest)]
 		}
+
 		out = append(out, KeyAddress{Key: k, Addresses: addresses})
 		return rest, err
 	})
+
 	*z = out
 	return rest, err
 }
@@ -69,6 +72,7 @@ func (z *KeySizes) UnmarshalMsg(b []byte) ([]byte, error) {
 		out = append(out, KeySize{Key: k, Nbytes: int64(f)})
 		return v, err
 	})
+
 	*z = out
 	return rest, err
 }
@@ -97,6 +101,7 @@ func (z *KeySet) UnmarshalMsg(b []byte) ([]byte, error) {
 	if err != nil {
 		return b, err
 	}
+
 	out := make(KeySet, 0, min(int(n), len(rest)))
 	for range n {
 		var k Key
@@ -105,6 +110,7 @@ func (z *KeySet) UnmarshalMsg(b []byte) ([]byte, error) {
 		}
 		out = append(out, k)
 	}
+
 	*z = out
 	return rest, nil
 }
@@ -121,6 +127,7 @@ func (z KeySet) Msgsize() int {
 // MarshalMsg implements msgp.Marshaler.
 func (z DataMap) MarshalMsg(b []byte) ([]byte, error) {
 	b = msgp.AppendMapHeader(b, uint32(len(z)))
+
 	var err error
 	for i := range z {
 		b = append(b, z[i].Key...)
@@ -140,6 +147,7 @@ func (z *DataMap) UnmarshalMsg(b []byte) ([]byte, error) {
 		out = append(out, DataItem{Key: k, Value: o})
 		return v, err
 	})
+
 	*z = out
 	return rest, err
 }
@@ -165,6 +173,7 @@ func (z Resources) MarshalMsg(b []byte) ([]byte, error) {
 	if z == nil {
 		return msgp.AppendNil(b), nil
 	}
+
 	b = msgp.AppendMapHeader(b, uint32(len(z)))
 	for k, v := range z {
 		b = msgp.AppendString(b, k)
@@ -179,10 +188,12 @@ func (z *Resources) UnmarshalMsg(b []byte) ([]byte, error) {
 		*z = nil
 		return msgp.ReadNilBytes(b)
 	}
+
 	n, rest, err := msgp.ReadMapHeaderBytes(b)
 	if err != nil {
 		return b, err
 	}
+
 	out := make(Resources, min(int(n), len(rest)))
 	for range n {
 		var k string
@@ -195,6 +206,7 @@ func (z *Resources) UnmarshalMsg(b []byte) ([]byte, error) {
 		}
 		out[k] = v
 	}
+
 	*z = out
 	return rest, nil
 }
@@ -236,6 +248,7 @@ func (z *Priority) UnmarshalMsg(b []byte) ([]byte, error) {
 	if err != nil {
 		return b, err
 	}
+
 	out := make(Priority, 0, min(int(n), len(rest)))
 	for range n {
 		var f float64
@@ -244,6 +257,7 @@ func (z *Priority) UnmarshalMsg(b []byte) ([]byte, error) {
 		}
 		out = append(out, f)
 	}
+
 	*z = out
 	return rest, nil
 }

@@ -15,12 +15,15 @@ const (
 	// splitBytes is the size at which an out-of-band frame ends the leading region, so
 	// that Python reads the frame into a separate buffer.
 	splitBytes = 64 << 10
+
 	// joinBytes is the size below which an out-of-band frame is copied into the main
 	// buffer, which is cheaper than an extra entry in a vectored write.
 	joinBytes = 8 << 10
+
 	// writeStep is the number of bytes written per deadline, so that a slow peer is not
 	// mistaken for an unresponsive one.
 	writeStep = 16 << 20
+
 	// keepBuffer is the largest write buffer that is reused, so that one large message
 	// does not pin its memory.
 	keepBuffer = 1 << 20
@@ -96,9 +99,11 @@ func (w *frameWriter) appendData(b []byte, r *GetDataReply) ([]byte, error) {
 			size += n
 		}
 	}
+
 	b = slices.Grow(b, size)
 	b = msgp.AppendString(append(b, "\x82\xa6status"...), r.Status)
 	b = msgp.AppendMapHeader(append(b, "\xa4data"...), uint32(len(r.Data)))
+
 	for i := range r.Data {
 		b = append(b, r.Data[i].Key...)
 		v := &r.Data[i].Value
@@ -107,16 +112,19 @@ func (w *frameWriter) appendData(b []byte, r *GetDataReply) ([]byte, error) {
 			b = msgp.AppendBytesHeader(b, uint32(len(p)))
 			large = p
 		}
+
 		if len(large) >= joinBytes && len(v.Frames) == 0 && v.base == 0 {
 			w.addLarge(b, large)
 			w.inFirst++
 			continue
 		}
+
 		var err error
 		if b, err = v.MarshalMsg(b); err != nil {
 			return b, err
 		}
 	}
+
 	return b, nil
 }
 
@@ -130,12 +138,15 @@ func (w *frameWriter) addLarge(b, p []byte) {
 func (w *frameWriter) end(b []byte) {
 	head := w.headBytes()
 	w.firstEnd = len(b)
+
 	first := len(b) - head
 	for _, p := range w.large {
 		first += len(p)
 	}
+
 	binary.LittleEndian.PutUint64(b[8:], uint64(1+len(w.frames)))
 	binary.LittleEndian.PutUint64(b[16:], uint64(first))
+
 	region := head - 8 + first
 	open := true
 	for i, f := range w.frames {
@@ -143,21 +154,25 @@ func (w *frameWriter) end(b []byte) {
 		if isShared {
 			f = place
 		}
+
 		length := uint64(len(f))
 		if isShared {
 			length |= isPlace
 		}
+
 		binary.LittleEndian.PutUint64(b[24+8*i:], length)
 		open = open && len(f) < splitBytes
 		if open {
 			region += len(f)
 		}
+
 		if len(f) < joinBytes {
 			b = append(b, f...)
 			continue
 		}
 		w.addLarge(b, f)
 	}
+
 	binary.LittleEndian.PutUint64(b, uint64(region))
 	w.out = b
 }
@@ -177,9 +192,11 @@ func (w *frameWriter) reset() {
 	w.small = 0
 	w.framed = false
 	w.err = nil
+
 	if cap(w.out) > keepBuffer {
 		w.out = nil
 	}
+
 	if max(cap(w.frames), cap(w.large)) > maxBuffer {
 		w.frames = nil
 		w.large = nil
@@ -199,6 +216,7 @@ func (w *frameWriter) flush(nc net.Conn, timeout time.Duration) error {
 	if len(w.shared.files) > 0 {
 		return w.flushShared(nc, timeout)
 	}
+
 	if len(w.large) == 0 && len(w.out) <= writeStep {
 		if err := w.extendDeadline(nc, timeout); err != nil {
 			return err
@@ -207,9 +225,11 @@ func (w *frameWriter) flush(nc net.Conn, timeout time.Duration) error {
 			_, err := w.socket.Write(w.out)
 			return err
 		}
+
 		_, err := nc.Write(w.out)
 		return err
 	}
+
 	w.gather(0)
 	return w.flushPieces(nc, timeout)
 }
@@ -219,12 +239,14 @@ func (w *frameWriter) flushShared(nc net.Conn, timeout time.Duration) error {
 	if err := w.extendDeadline(nc, timeout); err != nil {
 		return err
 	}
+
 	const first = 16
 	n, err := w.shared.socket.write(w.out[:first], w.shared.files)
 	if n == 0 && err != nil { // perhaps too many descriptors in flight; a broken connection fails again
 		w.endWithoutFiles()
 		return w.flush(nc, timeout)
 	}
+
 	w.gather(n)
 	return w.flushPieces(nc, timeout)
 }
@@ -235,6 +257,7 @@ func (w *frameWriter) endWithoutFiles() {
 	clear(w.large[w.inFirst:])
 	w.large = w.large[:w.inFirst]
 	w.cuts = w.cuts[:w.inFirst]
+
 	socket := w.shared.socket
 	w.shared.socket = nil
 	w.end(w.out[:w.firstEnd])
@@ -249,15 +272,18 @@ func (w *frameWriter) flushPieces(nc net.Conn, timeout time.Duration) error {
 			sum += len(w.iov[end])
 			end++
 		}
+
 		if err := w.extendDeadline(nc, timeout); err != nil {
 			return err
 		}
+
 		w.bufs = w.iov[at:end]
 		if _, err := w.bufs.WriteTo(nc); err != nil {
 			return err
 		}
 		at = end
 	}
+
 	return nil
 }
 
@@ -325,11 +351,13 @@ func outOfBandFrames(v any) [][]byte {
 					*o = plain
 				}
 			}
+
 			if len(o.Frames) > 0 {
 				o.base = len(frames)
 				frames = append(frames, o.Frames...)
 			}
 		})
 	}
+
 	return frames
 }

@@ -114,21 +114,25 @@ func New[C any](name string, build func(cfg *C) (Executor, error), options ...Cl
 	if build == nil {
 		build = func(*C) (Executor, error) { return nil, nil }
 	}
+
 	c := &Class{process: engine.NewProcess()}
 	c.core = pluginclass.New("worker class", name, func(cfg *C) (Executor, error) {
 		if c.opts.err != nil {
 			return nil, c.opts.err
 		}
+
 		ex, err := build(cfg)
 		if err != nil {
 			return nil, err
 		}
 		return ex, c.opts.checkReceivers(ex)
 	})
+
 	c.configured, _ = any((*C)(nil)).(Executor)
 	for _, o := range options {
 		o(&c.opts)
 	}
+
 	c.core.SetVersion(c.opts.version)
 	return c
 }
@@ -147,6 +151,7 @@ type Description struct {
 	Capabilities []string        `json:"capabilities,omitempty"`
 	Runtimes     []string        `json:"runtimes,omitempty"`
 	ConfigSchema json.RawMessage `json:"config_schema,omitempty"` // JSON schema
+
 	// RuntimeSchemas holds the JSON schema of each runtime that the class defines, by name.
 	RuntimeSchemas map[string]json.RawMessage `json:"runtime_schemas,omitempty"`
 }
@@ -167,6 +172,7 @@ func (c *Class) Describe() Description {
 	if _, wraps := ex.(ProgramCommand); known && !wraps && slices.Contains(d.Runtimes, exec.RuntimePython) {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonNanny)
 	}
+
 	if c.RequiresPython() {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonTasks)
 	}
@@ -187,6 +193,7 @@ func (c *Class) executor(ctx context.Context) (Executor, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if s, ok := ex.(Setup); ok {
 		if err := s.Setup(ctx); err != nil {
 			return nil, fmt.Errorf("worker class %s: setup: %w", c.Name(), err)

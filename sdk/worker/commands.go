@@ -64,26 +64,32 @@ func (c *commands) runtime(listed bool) exec.Runtime {
 func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 	cmd := &command.Command{Started: run.AwaitAfterTimeout}
 	defer run.StopAwaiting()
+
 	if err := runtimespec.Decode(run.Spec(), reflect.ValueOf(&cmd.Spec).Elem(), inputLoader(run)); err != nil {
 		return nil, fmt.Errorf("runtime %s: %w", command.Runtime, err)
 	}
 	if err := c.prepare(ctx, run, cmd); err != nil {
 		return nil, command.CannotStart(err)
 	}
+
 	cmd.Out, cmd.Err = run.Output()
 	if cmd.Out != nil {
 		return nil, c.run(ctx, cmd)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	stdout := &resultStream{name: "stdout", stop: cancel}
 	stderr := &resultStream{name: "stderr", stop: cancel}
 	cmd.Out = stdout
 	cmd.Err = stderr
+
 	err := c.run(ctx, cmd)
 	if err = cmp.Or(stdout.err, stderr.err, err); err != nil {
 		return nil, err
 	}
+
 	return encodedResult(command.Runtime, run, command.Result{Stdout: stdout.data.Bytes(), Stderr: stderr.data.Bytes()})
 }
 
@@ -93,6 +99,7 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 	if err != nil {
 		return fmt.Errorf("the worker's directory: %w", err)
 	}
+
 	var submitted []byte
 	own := map[string]string{"PWD": dir, "GDASK_THREADS": strconv.Itoa(run.ThreadCount())}
 	if item := run.Item(); item != nil {
@@ -102,23 +109,28 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		own["GDASK_ITEM"] = strings.Join(item.Fields, ",")
 		own["GDASK_ATTEMPT"] = strconv.Itoa(item.Attempt)
 	}
+
 	cmd.Environment, err = c.environments.Build(submitted, run.ThreadCount(), cmd.Env, own, exec.AssignedFrom(ctx))
 	if err != nil || c.wrapper == nil || len(cmd.Args) == 0 {
 		return err
 	}
+
 	program := cmd.Args[0] // not looked up, since it may exist only in a container
 	wrapped := &osexec.Cmd{Path: program, Args: cmd.Args, Env: cmd.Environment, Dir: dir}
 	if err := parent.ApplyProgramCommand(wrapped, c.wrapper.ProgramCommand); err != nil {
 		return err
 	}
+
 	cmd.Args = wrapped.Args
 	cmd.Environment = wrapped.Env
+
 	if wrapped.Path != program || (len(cmd.Args) > 0 && cmd.Args[0] != program) {
 		// The submitter's PATH and directory must not decide which wrapper runs.
 		if cmd.Path, err = osexec.LookPath(wrapped.Path); err == nil {
 			cmd.Path, err = filepath.Abs(cmd.Path)
 		}
 	}
+
 	return err
 }
 
@@ -130,9 +142,11 @@ func (c *commands) run(ctx context.Context, cmd *command.Command) error {
 	if !ok {
 		return err
 	}
+
 	if c.stopping.Load() { // the command may have handled the signal, and exited with any code
 		return task.ErrReschedule
 	}
+
 	if failure.ExitCode == 128+int(syscall.SIGTERM) {
 		select {
 		case <-c.leaving:
@@ -142,6 +156,7 @@ func (c *commands) run(ctx context.Context, cmd *command.Command) error {
 		case <-time.After(stopSignalDelay):
 		}
 	}
+
 	return err
 }
 
@@ -159,6 +174,7 @@ func (s *resultStream) Write(p []byte) (int, error) {
 			units.FormatBytes(command.MaxOutput), s.name)
 		s.stop()
 	}
+
 	if s.err != nil {
 		return 0, s.err
 	}

@@ -41,10 +41,12 @@ func TestWhichClassesOfferPythonAndCommands(t *testing.T) {
 func TestAWorkerOffersOnlyTheRuntimesItIsLimitedTo(t *testing.T) {
 	s := newScheduler(t)
 	class := New[struct{}]("c", nil)
+
 	s.start(class, StartOptions{Options: Options{Runtimes: []string{"go"}}})
 	if m := s.NextSession().Registration; m.Python || !slices.Equal(m.Runtimes, []string{"go"}) {
 		t.Errorf("registered with runtimes %q and python %v", m.Runtimes, m.Python)
 	}
+
 	_, err := class.Start(t.Context(), StartOptions{Scheduler: s.Address, Options: Options{Runtimes: []string{"sql"}}})
 	if err == nil || !strings.Contains(err.Error(), `runtime "sql" is not supported`) {
 		t.Errorf("got %v", err)

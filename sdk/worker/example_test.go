@@ -85,6 +85,7 @@ func train(ctx context.Context, model string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	cmd := exec.CommandContext(ctx, "sh", "-c", `echo "$0 on GPU $CUDA_VISIBLE_DEVICES"`, model)
 	cmd.Env = append(os.Environ(), "CUDA_VISIBLE_DEVICES="+task.Assigned["gpu"])
 	out, err := cmd.Output()
@@ -119,11 +120,13 @@ func (c *cached) Execute(ctx context.Context, t worker.Task) (worker.Result, err
 	if err != nil {
 		return worker.Result{}, err
 	}
+
 	call := fmt.Sprint(t.Function(), args)
 	if result, ok := c.results.Load(call); ok {
 		c.hits.Add(1)
 		return worker.Result{Value: result}, nil
 	}
+
 	result, err := t.Run(ctx)
 	if hosted, ok := result.Value.(*worker.HostedValue); ok { // the value is still in the program host
 		var value any

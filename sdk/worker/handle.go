@@ -10,17 +10,22 @@ import (
 // if the worker's process dies and is replaced.
 type Handle interface {
 	Name() string
+
 	// Address returns the contact address of the current worker process.
 	Address() string
+
 	// Pid returns the worker's process ID. For an in-process worker, this is the ID of
 	// the calling process.
 	Pid() int
+
 	// Stop hands off the worker's data and shuts the worker down. If its process is still
 	// running when ctx is done, it is killed. Stop may be called more than once.
 	Stop(ctx context.Context, reason string) error
+
 	// Done returns a channel that is closed once the worker has exited and will not be
 	// restarted.
 	Done() <-chan struct{}
+
 	// Err returns the error that caused the worker to exit, or nil if it was asked to stop.
 	Err() error
 }

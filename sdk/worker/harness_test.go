@@ -30,10 +30,12 @@ func newScheduler(t *testing.T) scheduler {
 // start starts a worker of class c and stops it when the test finishes.
 func (s scheduler) start(c *Class, o StartOptions) *Running {
 	s.t.Helper()
+
 	o.Scheduler = s.Address
 	o.LocalDirectory = s.t.TempDir()
 	ctx, cancel := context.WithTimeout(s.t.Context(), fakescheduler.Timeout)
 	defer cancel()
+
 	r, err := c.Start(ctx, o)
 	if err != nil {
 		s.t.Fatal(err)
@@ -46,6 +48,7 @@ func stop(t *testing.T, r *Running) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), fakescheduler.Timeout)
 	defer cancel()
+
 	if err := r.Stop(ctx, "test"); err != nil {
 		t.Error(err)
 	}

@@ -12,16 +12,21 @@ type Info struct {
 	// Name is the worker's name. It is empty if the worker was started without one, in
 	// which case the cluster knows it by its address.
 	Name string
+
 	// Pool is the name of the worker's pool. It is empty unless the cluster has named pools.
 	Pool string
+
 	// Index is the worker's position among the workers of the same pool and class on its
 	// host, from 0. No two running workers have the same index, a restarted worker keeps
 	// it, and a new worker takes the lowest free one. Use it to divide a host's devices.
 	Index int
+
 	// Threads is the number of tasks that the worker runs concurrently.
 	Threads int
+
 	// Logger writes to the worker's log. It is never nil.
 	Logger hclog.Logger
+
 	// Environment holds the user's environment variables that tasks get but a plugin's own
 	// process does not. It must not be modified. Read it with [Info.LookupEnv].
 	Environment map[string]string

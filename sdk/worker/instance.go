@@ -15,6 +15,7 @@ func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	commands := newCommands(ex, InfoFrom(ctx).Environment)
 	table := c.runtimes(ex, commands)
 	i := &instance.Instance{
@@ -29,11 +30,13 @@ func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 	if ex != nil {
 		i.Execute = func(ctx context.Context, run *exec.Run) (any, error) { return c.execute(ctx, ex, run) }
 	}
+
 	if p, ok := ex.(Pause); ok {
 		i.Pause = p.Pause
 	}
 	if m, ok := ex.(Metrics); ok {
 		i.Metrics = func(ctx context.Context) []usermetrics.Metric { return metricsOf(ctx, m) }
 	}
+
 	return i, nil
 }

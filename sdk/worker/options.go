@@ -6,11 +6,14 @@ import "github.com/gdask/gdask/sdk/worker/options"
 type (
 	// StartOptions configures a single worker. It combines Options with the scheduler to join.
 	StartOptions = options.StartOptions
+
 	// Options holds the settings shared by all workers in a cluster. The zero value uses
 	// the defaults.
 	Options = options.Options
+
 	// Memory configures how a worker responds to memory pressure.
 	Memory = options.Memory
+
 	// Tuning holds a worker's size limits and timeouts.
 	Tuning = options.Tuning
 )

@@ -29,12 +29,14 @@ func IsProgramHost() bool { return isProgramHost.Load() }
 func ServeProgram(ctx context.Context, functions *task.Registry, transports *comm.Set) error {
 	isProgramHost.Store(true)
 	process.CloseExecutable() // keep subprocesses started by tasks from inheriting it
+
 	s := child.Settings{
 		Socket:     os.Getenv(programhost.SocketEnv),
 		Token:      os.Getenv(programhost.TokenEnv),
 		Registry:   functions,
 		Transports: transports,
 	}
+
 	for _, name := range []string{programhost.SocketEnv, programhost.TokenEnv} {
 		if err := os.Unsetenv(name); err != nil {
 			return err

@@ -39,6 +39,7 @@ func (r Result) MarshalBinary() ([]byte, error) {
 		value = hosted.result
 		typ = hosted.Type()
 	}
+
 	data, err := exec.SaveResult(value)
 	if err != nil {
 		return nil, fmt.Errorf("worker: cannot marshal result of type %s: %w", typ, err)
@@ -92,33 +93,40 @@ func (v *HostedValue) Decode(into any) error {
 	if target.Kind() != reflect.Pointer || target.IsNil() {
 		return fmt.Errorf("worker: Decode requires a non-nil pointer, got %T", into)
 	}
+
 	encoded, err := values.Encode(v.result.Data)
 	if err != nil {
 		return err
 	}
+
 	t := target.Type().Elem()
 	lossy := v.result.Python != nil && holdsInterface(t, nil) && !values.IsPlainPython(encoded)
 	if lossy && v.result.Run == nil {
 		return fmt.Errorf("worker: cannot decode Python result of type %s into %s without changing it; decode into a concrete "+
 			"type such as []float64, or use Result.MarshalBinary to keep the value", v.Type(), t)
 	}
+
 	if lossy || v.result.Run == nil { // decoded slices alias the frames, which here are read again
 		encoded.Frames = slices.Clone(encoded.Frames)
 		for i, f := range encoded.Frames {
 			encoded.Frames[i] = bytes.Clone(f)
 		}
 	}
+
 	value, err := task.DecodeValue(encoded, t)
 	if err != nil {
 		return fmt.Errorf("worker: cannot decode result of type %s into %s: %w", v.Type(), t, err)
 	}
+
 	if lossy {
 		v.result.Run.LossyCopyOf.Store(v.result)
 	}
+
 	if value == nil {
 		target.Elem().SetZero()
 		return nil
 	}
+
 	target.Elem().Set(reflect.ValueOf(value))
 	return nil
 }
@@ -129,7 +137,9 @@ func holdsInterface(t reflect.Type, open []reflect.Type) bool {
 	if slices.Contains(open, t) {
 		return false
 	}
+
 	open = append(open, t)
+
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array:
 		return holdsInterface(t.Elem(), open)
@@ -142,5 +152,6 @@ func holdsInterface(t reflect.Type, open []reflect.Type) bool {
 			}
 		}
 	}
+
 	return t.Kind() == reflect.Interface
 }

@@ -34,10 +34,12 @@ func marshal(t *testing.T, value any) []byte {
 // restore unmarshals data and then overwrites it.
 func restore(t *testing.T, data []byte) (hosted *HostedValue, value any) {
 	t.Helper()
+
 	var r Result
 	if err := r.UnmarshalBinary(data); err != nil {
 		t.Fatal(err)
 	}
+
 	clear(data)
 	hosted = r.Value.(*HostedValue)
 	if err := hosted.Decode(&value); err != nil {
@@ -62,6 +64,7 @@ func TestResultsAreRestoredUnchanged(t *testing.T) {
 			t.Errorf("a restored %T marshals differently", want)
 		}
 	}
+
 	want := time.Unix(1e9, 5).In(time.FixedZone("Mars", 1234))
 	if _, got := restore(t, marshal(t, want)); got.(time.Time).String() != want.String() {
 		t.Errorf("got %v, want %v", got, want)
@@ -87,6 +90,7 @@ func TestCorruptResultsAreRejected(t *testing.T) {
 			t.Fatalf("a change or truncation at byte %d was accepted", i)
 		}
 	}
+
 	newer := bytes.Replace(data, []byte("result 01"), []byte("result 02"), 1)
 	if err := new(Result).UnmarshalBinary(newer); err == nil || !strings.Contains(err.Error(), "upgrade") {
 		t.Errorf("a newer format: got %v", err)
@@ -106,6 +110,7 @@ func TestStoredResultsStayReadable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		hosted, got := restore(t, data)
 		if !reflect.DeepEqual(got, c.value) || hosted.Type() != c.typ || (hosted.result.Python != nil) != (name == "python") {
 			t.Errorf("%s: got %#v of type %s", name, got, hosted.Type())
@@ -121,44 +126,54 @@ func TestFunctionsOfTheClassHaveFingerprints(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	e.execute = func(_ context.Context, running Task) (Result, error) {
 		fingerprint, err := running.Fingerprint()
 		if running.Pure() != (err == nil) || len(running.Program()) != 64 || running.Prefix() != "item" {
 			t.Errorf("%s: pure %v, program %q, prefix %q, error %v",
 				running, running.Pure(), running.Program(), running.Prefix(), err)
 		}
+
 		var restored Result
 		if err == nil {
 			err = restored.UnmarshalBinary(marshal(t, fingerprint))
 		}
 		return restored, err
 	}
+
 	s.start(classOf(e, Functions(reg)), StartOptions{})
+
 	ss := s.NextSession()
 	send := func(argument any, hash string) {
 		t.Helper()
+
 		call, err := f.NewCall(savedOrder{"tea", int8(1)}, argument)
 		if err == nil && hash == "" {
 			hash, err = call.Hash("")
 		}
+
 		m := &wire.ComputeTask{Key: wire.StrKey("item-" + hash), Runtime: "go"}
 		if err == nil {
 			m.RunSpec, err = call.Encode()
 		}
+
 		if err != nil {
 			t.Fatal(err)
 		}
 		ss.Send(m)
 	}
+
 	send([]int{1}, "")
 	if m := fakescheduler.Receive[*wire.TaskFinished](ss); m.Typename != "string" ||
 		m.Nbytes != task.Sizeof(strings.Repeat("0", 64)) {
 		t.Errorf("the restored result is reported as %s of %d bytes", m.Typename, m.Nbytes)
 	}
+
 	send([]int{1}, strings.Repeat("0", 32))
 	if m := fakescheduler.Receive[*wire.TaskErred](ss); !strings.Contains(m.ExceptionText, "its key was not derived") {
 		t.Errorf("a key that only looks like a hash: got %q", m.ExceptionText)
 	}
+
 	send(actor.Ref{Key: wire.StrKey("counter"), Address: "tcp://127.0.0.1:1"}, "")
 	if m := fakescheduler.Receive[*wire.TaskErred](ss); !strings.Contains(m.ExceptionText, "it uses an actor") {
 		t.Errorf("a call that takes an actor: got %q", m.ExceptionText)

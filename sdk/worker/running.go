@@ -44,6 +44,7 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 			return nil, fmt.Errorf("worker class %s: %w", c.Name(), err)
 		}
 	}
+
 	logger := c.logger()
 	ex, err := c.executor(WithInfo(ctx, Info{
 		Name:        o.Name,
@@ -56,17 +57,21 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	settings := c.settings(o, ex)
 	commands := newCommands(ex, o.Environment)
 	if err := c.chooseRuntimes(&settings, ex, commands); err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
 	}
+
 	settings.Transports = set
 	settings.Logger = logger
+
 	r := &Running{executor: ex, commands: commands, done: make(chan struct{})}
 	if r.worker, err = engine.Start(ctx, settings); err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
 	}
+
 	go r.followStatus() // returns when the worker exits
 	return r, nil
 }
@@ -82,6 +87,7 @@ func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 	if ownProcess {
 		program.SetSelf(o.Program)
 	}
+
 	s := engine.Settings{
 		StartOptions: o,
 		Registry:     c.opts.registry,
@@ -92,6 +98,7 @@ func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 	}
 	s.Resources = resources(o, ex)
 	s.OneCallPerThread = c.opts.oneCall
+
 	if p, ok := ex.(ProgramCommand); ok {
 		s.ProgramCommand = p.ProgramCommand
 	}
@@ -104,6 +111,7 @@ func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
 	if ex != nil {
 		s.Execute = func(ctx context.Context, run *exec.Run) (any, error) { return c.execute(ctx, ex, run) }
 	}
+
 	return s
 }
 
@@ -114,9 +122,11 @@ func (c *Class) execute(ctx context.Context, ex Executor, run *exec.Run) (any, e
 	if err == nil && run.Runtime() == exec.RuntimePython {
 		r, err = c.lossy.check(run, r)
 	}
+
 	if hosted, ok := r.Value.(*HostedValue); ok && hosted != nil {
 		return hosted.result, err
 	}
+
 	if err == nil && r.Value == nil && !run.ReturnedNothing() && run.CallsFunction() {
 		kind := fmt.Sprintf("runtime %q", run.Runtime())
 		if run.Runtime() == exec.RuntimeGo {
@@ -125,6 +135,7 @@ func (c *Class) execute(ctx context.Context, ex Executor, run *exec.Run) (any, e
 		return nil, fmt.Errorf("worker class %s: Execute returned an empty Result for task %s (%s); return the result of "+
 			"Task.Run or Result.UnmarshalBinary, or set Result.Value", c.Name(), run.Key(), kind)
 	}
+
 	return r.Value, err
 }
 
@@ -141,10 +152,12 @@ func resources(o StartOptions, ex Executor) map[string]float64 {
 	if !ok {
 		return o.Resources
 	}
+
 	all := maps.Clone(r.Resources())
 	if all == nil {
 		all = make(map[string]float64)
 	}
+
 	maps.Copy(all, o.Resources)
 	return all
 }
@@ -153,6 +166,7 @@ func resources(o StartOptions, ex Executor) map[string]float64 {
 // Teardown when the worker exits.
 func (r *Running) followStatus() {
 	defer close(r.done)
+
 	p, _ := r.executor.(Pause)
 	paused := false
 	for {
@@ -161,6 +175,7 @@ func (r *Running) followStatus() {
 			paused = now
 			r.notifyPause(p, now)
 		}
+
 		select {
 		case <-changed:
 		case <-r.worker.Done():
@@ -187,6 +202,7 @@ func teardown(ex Executor) (err error) {
 	if !ok {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), teardownTimeout)
 	defer cancel()
 	defer func() {
@@ -194,6 +210,7 @@ func teardown(ex Executor) (err error) {
 			err = task.NewPanicError(p)
 		}
 	}()
+
 	if err := t.Teardown(ctx); err != nil {
 		return fmt.Errorf("worker: teardown: %w", err)
 	}
@@ -223,6 +240,7 @@ func (r *Running) Watch(ctx context.Context) iter.Seq[string] {
 			if !yield(status) || status == "closed" {
 				return
 			}
+
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -254,6 +272,7 @@ func (r *Running) wait(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
+
 	select { // if both are ready, prefer r.done
 	case <-r.done:
 		return nil

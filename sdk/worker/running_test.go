@@ -38,6 +38,7 @@ func (e *recordingExecutor) note(what string) error {
 	e.calls = append(e.calls, what)
 	react := e.reactions[what]
 	e.mu.Unlock()
+
 	e.changed <- struct{}{}
 	if react != nil {
 		return react()
@@ -72,6 +73,7 @@ func classOf(e *recordingExecutor, options ...ClassOption) *Class {
 
 func registry(t *testing.T, name string, fn any) (*task.Registry, *task.Function) {
 	t.Helper()
+
 	reg := task.NewRegistry()
 	f, err := reg.Add(name, fn)
 	if err != nil {
@@ -82,10 +84,12 @@ func registry(t *testing.T, name string, fn any) (*task.Registry, *task.Function
 
 func assignment(t *testing.T, key string, f *task.Function, args ...any) *wire.ComputeTask {
 	t.Helper()
+
 	c, err := f.NewCall(args...)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o, err := c.Encode()
 	if err != nil {
 		t.Fatal(err)
@@ -98,21 +102,26 @@ func TestExecutorIsCalledInTheDocumentedOrder(t *testing.T) {
 	e := newRecordingExecutor()
 	reg, f := registry(t, "f", func(a int) int { return a + 1 })
 	r := s.start(classOf(e, Functions(reg)), StartOptions{Name: "w", Options: Options{Resources: map[string]float64{"GPU": 4}}})
+
 	ss := s.NextSession()
 	if ss.Registration.Resources["GPU"] != 4 || ss.Registration.Resources["disk"] != 2 {
 		t.Errorf("resources %v, want the executor's with what the start options say", ss.Registration.Resources)
 	}
+
 	ss.Send(assignment(t, "x", f, 1))
 	if m := fakescheduler.Receive[*wire.TaskFinished](ss); m.Key.String() != "x" || m.Typename != "int" {
 		t.Errorf("got %+v", m)
 	}
+
 	for range 3 {
 		<-e.changed // build, setup, execute
 	}
+
 	for _, status := range []string{"paused", "running"} {
 		ss.Send(&wire.WorkerStatusChange{Status: status})
 		<-e.changed
 	}
+
 	stop(t, r)
 	const want = "build, setup, execute x, paused true, paused false, teardown"
 	if got := e.notes(); got != want {
@@ -121,8 +130,10 @@ func TestExecutorIsCalledInTheDocumentedOrder(t *testing.T) {
 	if r.Status() != "closed" || r.Err() != nil {
 		t.Errorf("%s, %v", r.Status(), r.Err())
 	}
+
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
+
 	for range 20 { // an exited worker never reports a timeout
 		if err := errors.Join(r.Stop(over, "again"), r.Drain(over)); err != nil {
 			t.Fatal(err)
@@ -137,6 +148,7 @@ func TestWatchYieldsEachStatus(t *testing.T) {
 	var seen []string
 	for status := range r.Watch(t.Context()) {
 		seen = append(seen, status)
+
 		switch len(seen) {
 		case 1:
 			ss.Send(&wire.WorkerStatusChange{Status: "paused"})
@@ -146,9 +158,11 @@ func TestWatchYieldsEachStatus(t *testing.T) {
 			ss.Send(&wire.CloseWorker{})
 		}
 	}
+
 	if !slices.Equal(seen[:3], []string{"running", "paused", "running"}) || seen[len(seen)-1] != "closed" {
 		t.Errorf("saw %v", seen)
 	}
+
 	for range r.Watch(t.Context()) {
 		seen = append(seen, "after")
 	}
@@ -161,6 +175,7 @@ func TestWatchEndsWithItsContext(t *testing.T) {
 	r := newScheduler(t).start(New[struct{}]("plain", nil), StartOptions{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	n := 0
 	for range r.Watch(ctx) {
 		n++
@@ -190,6 +205,7 @@ func TestFailedStartCleansUp(t *testing.T) {
 		if k.failing != "" {
 			e.reactions[k.failing] = bad
 		}
+
 		_, err := classOf(e).Start(t.Context(), StartOptions{Scheduler: s.Address, Options: Options{LocalDirectory: t.TempDir()}})
 		if err == nil || !strings.Contains(err.Error(), k.text) || e.notes() != k.calls {
 			t.Errorf("%s: %v after %s", name, err, e.notes())
@@ -203,12 +219,15 @@ func TestPanicsOfTheExecutorDoNotEndTheProcess(t *testing.T) {
 	boom := func() error { panic("hook") }
 	e.reactions["teardown"] = boom
 	e.reactions["paused true"] = boom
+
 	r := s.start(classOf(e), StartOptions{})
 	ss := s.NextSession()
 	ss.Send(&wire.WorkerStatusChange{Status: "paused"})
+
 	for range 3 {
 		<-e.changed // build, setup, paused
 	}
+
 	ss.Send(&wire.CloseWorker{})
 	<-r.Done()
 	if err := r.Err(); err == nil || !strings.Contains(err.Error(), "panic: hook") {
@@ -222,6 +241,7 @@ func TestExecutorSeesTheTaskAndItsWorker(t *testing.T) {
 	reg, f := registry(t, "f", func(ctx context.Context, a int, b string) string {
 		return fmt.Sprint(FromContext(ctx).Key(), a, b)
 	})
+
 	r := s.start(classOf(e, Functions(reg), Runtimes("go", "other")), StartOptions{Name: "w"})
 	e.execute = func(ctx context.Context, task Task) (Result, error) {
 		sc := FromContext(ctx)
@@ -229,34 +249,42 @@ func TestExecutorSeesTheTaskAndItsWorker(t *testing.T) {
 			sc.LocalDirectory() == "" || sc.Transports() == nil {
 			t.Errorf("scope %+v", sc)
 		}
+
 		note, _ := task.Annotations().Field("note")
 		if task.Runtime() == "other" {
 			return Result{task.Function() + task.Spec().Text()}, nil
 		}
+
 		args, err := task.Args()
 		if task.Function() != "f" || err != nil || !reflect.DeepEqual(args, []any{7, "x"}) || note.Text() != "hi" {
 			t.Errorf("%s, %v, %v, %q", task.Function(), args, err, note.Text())
 		}
+
 		in, err := task.Inputs()
 		if err != nil || len(in) != 0 {
 			t.Errorf("inputs %v, %v", in, err)
 		}
+
 		sc.Secede()
 		if err := sc.Rejoin(ctx); err != nil {
 			t.Error(err)
 		}
 		return task.Run(ctx)
 	}
+
 	ss := s.NextSession()
 	if !slices.Equal(ss.Registration.Runtimes, []string{"go", "other"}) {
 		t.Errorf("runtimes %v", ss.Registration.Runtimes)
 	}
+
 	m := assignment(t, "k", f, 7, "x")
 	m.Annotations, _ = wire.OpaqueOf(map[string]any{"note": "hi"})
+
 	ss.Send(m)
 	if got := fakescheduler.Receive[*wire.TaskFinished](ss); got.Key.String() != "k" {
 		t.Errorf("got %+v", got)
 	}
+
 	ss.Send(&wire.ComputeTask{Key: wire.StrKey("o"), Runtime: "other", RunSpec: wire.StringOpaque("spec")})
 	if got := fakescheduler.Receive[*wire.TaskFinished](ss); got.Key.String() != "o" || got.Typename != "string" {
 		t.Errorf("got %+v", got)
@@ -275,6 +303,7 @@ func TestAnEmptyResultIsAnError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	e.execute = func(ctx context.Context, task Task) (Result, error) {
 		if task.Runtime() == "go" && task.Key().String() != "not called" {
 			if _, err := task.Run(ctx); err != nil {
@@ -283,7 +312,9 @@ func TestAnEmptyResultIsAnError(t *testing.T) {
 		}
 		return Result{}, nil
 	}
+
 	s.start(classOf(e, Functions(reg), Runtimes("go", "other")), StartOptions{})
+
 	ss := s.NextSession()
 	for key, f := range map[string]*task.Function{"forgotten": number, "not called": nothing} {
 		ss.Send(assignment(t, key, f))
@@ -293,6 +324,7 @@ func TestAnEmptyResultIsAnError(t *testing.T) {
 			t.Errorf("got %q, want %q", m.ExceptionText, want)
 		}
 	}
+
 	ss.Send(assignment(t, "without result", nothing))
 	fakescheduler.Receive[*wire.TaskFinished](ss)
 	ss.Send(&wire.ComputeTask{Key: wire.StrKey("of the class's own runtime"), Runtime: "other"})
@@ -306,15 +338,18 @@ func TestLoggerCanBeSetWhileWorkersStart(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() { c.SetDefaultLogger(hclog.NewNullLogger()) })
 	wg.Go(func() { _ = c.Describe() })
+
 	wg.Go(func() {
 		if err := c.Configure([]byte(`{}`)); err != nil {
 			t.Error(err)
 		}
 	})
+
 	s.start(c, StartOptions{})
 	wg.Wait()
 	mine := hclog.NewNullLogger()
 	d := New[struct{}]("plain", nil, Logger(mine))
+
 	d.SetDefaultLogger(hclog.Default())
 	if d.opts.logger != mine {
 		t.Error("the class's own logger was replaced")
@@ -334,6 +369,7 @@ func TestExecutorsChangeTheCommandOfPrograms(t *testing.T) {
 	if s := c.settings(StartOptions{}, newRecordingExecutor()); s.ProgramCommand != nil {
 		t.Error("an executor changes the command without the method for it")
 	}
+
 	var cmd exec.Cmd
 	if err := c.settings(StartOptions{}, gpuExecutor{}).ProgramCommand(&cmd); err != nil ||
 		!slices.Equal(cmd.Env, []string{"CUDA_VISIBLE_DEVICES=1"}) {
@@ -361,6 +397,7 @@ func TestFunctionsOfTheClassGetWhatItHasForThem(t *testing.T) {
 	s := newScheduler(t)
 	e := newRecordingExecutor()
 	reg, f := registry(t, "f", func(ctx context.Context) string { return FromContext(ctx).Assigned()["gpu"] })
+
 	values := map[string]string{"gpu": "3"}
 	got := make(chan string, 2)
 	e.execute = func(ctx context.Context, t Task) (Result, error) {
@@ -368,6 +405,7 @@ func TestFunctionsOfTheClassGetWhatItHasForThem(t *testing.T) {
 		if err != nil {
 			return r, err
 		}
+
 		first, _ := r.Value.(string)
 		got <- first
 		r, err = t.Run(ctx)
@@ -375,6 +413,7 @@ func TestFunctionsOfTheClassGetWhatItHasForThem(t *testing.T) {
 		got <- second
 		return r, err
 	}
+
 	s.start(classOf(e, Functions(reg)), StartOptions{})
 	s.NextSession().Send(assignment(t, "x", f))
 	if first, second := <-got, <-got; first != "3" || second != "" {

@@ -74,14 +74,17 @@ func newRuntimeFunction(name string, fn any) (*runtimeFunction, error) {
 	case f.fn.Kind() != reflect.Func || f.fn.IsNil() || !isRuntimeSignature(f.fn.Type()):
 		return nil, fmt.Errorf("got %T, want a non-nil func(context.Context, worker.Task, SPEC) (RESULT, error), or such a method of the executor", fn)
 	}
+
 	t := f.fn.Type()
 	if t.NumIn() == 4 {
 		f.receiver = t.In(0)
 	}
+
 	f.spec = t.In(t.NumIn() - 1)
 	if f.spec.Kind() != reflect.Struct {
 		return nil, fmt.Errorf("spec type %s is not a struct; use a struct whose fields clients can set", f.spec)
 	}
+
 	var err error
 	f.schema, err = runtimespec.SchemaOf(f.spec)
 	return f, err
@@ -121,7 +124,9 @@ func (c *Class) Err() error {
 	if c.opts.err != nil || len(c.opts.functions) == 0 {
 		return c.opts.err
 	}
+
 	defer func() { _ = recover() }() // see sampleExecutor
+
 	if wrong, ok := errors.AsType[*receiverError](c.Validate(nil)); ok {
 		return wrong
 	}
@@ -144,10 +149,12 @@ func (f *runtimeFunction) call(ctx context.Context, ex Executor, run *exec.Run) 
 	if ctx.Value(runningKey{}) == run {
 		return nil, fmt.Errorf("runtime %s: its function called Task.Run, which would call the function again; only Execute may call it", f.name)
 	}
+
 	spec := reflect.New(f.spec).Elem()
 	if err := runtimespec.Decode(run.Spec(), spec, inputLoader(run)); err != nil {
 		return nil, fmt.Errorf("runtime %s: %w", f.name, err)
 	}
+
 	args := []reflect.Value{reflect.ValueOf(ex), reflect.ValueOf(context.WithValue(ctx, runningKey{}, run)), reflect.ValueOf(Task{run: run}), spec}
 	out := f.fn.Call(args[len(args)-f.fn.Type().NumIn():])
 	if err, _ := reflect.TypeAssert[error](out[1]); err != nil {
@@ -162,6 +169,7 @@ func encodedResult(runtime string, run *exec.Run, value any) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("runtime %s: %w", runtime, err)
 	}
+
 	return &exec.Result{
 		Data:   values.NewEncoded(encoded),
 		Type:   values.TypeName(value),

@@ -70,9 +70,11 @@ func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 			names = names[:1]
 		}
 	}
+
 	if !isolates && !c.opts.listsRuntimes {
 		names = append(slices.Clip(names), command.Runtime)
 	}
+
 	var table exec.Runtimes
 	for _, name := range names {
 		switch {
@@ -87,6 +89,7 @@ func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 			table = append(table, exec.Runtime{Name: name})
 		}
 	}
+
 	for _, f := range c.opts.functions {
 		if listed := table.Find(f.name); listed != nil {
 			*listed = f.runtime(ex)
@@ -94,6 +97,7 @@ func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 			table = append(table, f.runtime(ex))
 		}
 	}
+
 	return table
 }
 
@@ -101,6 +105,7 @@ func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 // must not be called. If the configuration is incomplete, their type may be unknown.
 func (c *Class) sampleExecutor() (ex Executor, known bool) {
 	defer func() { _ = recover() }() // Validate reports the panic if the user's configuration causes it
+
 	ex = c.configured
 	known = c.configured != nil
 	if built, err := c.core.Make(); err == nil {
@@ -119,6 +124,7 @@ func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *comman
 				name, strings.Join(all.Names(), ", "))
 		}
 	}
+
 	s.Runtimes = slices.DeleteFunc(all, func(r exec.Runtime) bool {
 		return len(wanted) > 0 && !slices.Contains(wanted, r.Name)
 	})
@@ -127,11 +133,13 @@ func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *comman
 			return fmt.Errorf("preload %w", err)
 		}
 	}
+
 	s.Python = c.opts.python
 	s.Python.Required = s.Python.Required || slices.Contains(wanted, exec.RuntimePython)
 	if s.Python.Command == nil {
 		s.Python.Command = pythonCommand
 	}
+
 	return nil
 }
 

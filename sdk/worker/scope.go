@@ -34,10 +34,12 @@ func FromContext(ctx context.Context) *Scope {
 	if run == nil {
 		return nil
 	}
+
 	w, ok := run.Worker().(scopeWorker)
 	if !ok {
 		return nil
 	}
+
 	s := &Scope{run: run, worker: w}
 	if values := exec.AssignedFrom(ctx); values != nil {
 		s.assigned = &values

@@ -18,12 +18,15 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	if err != nil {
 		return err
 	}
+
 	pool.ID = "gdask-check" // an unused name, since a name conflict would fail the dry run
 	pool.Env = nil
+
 	text, err := encode(secretManifest(pool), podManifest(settings, pool, clustermanager.Job{ID: "job"}))
 	if err != nil {
 		return err
 	}
+
 	answer, err := m.config.kubectl(ctx, text, "create", "--dry-run=server", "--output=json", "--filename=-")
 	if err != nil {
 		if _, unreachable := m.config.kubectl(ctx, "", "get", "--raw=/version"); unreachable != nil {
@@ -31,6 +34,7 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 		}
 		return err
 	}
+
 	limited, err := hasMemoryLimit(answer)
 	if err == nil && !limited {
 		err = errors.New("pods have no memory limit, so each worker will assume it can use all of its node's memory; set memory-limit")
@@ -38,6 +42,7 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	if err != nil {
 		return clustermanager.Warning{Err: err}
 	}
+
 	return nil
 }
 
@@ -47,6 +52,7 @@ func hasMemoryLimit(answer []byte) (bool, error) {
 	type resources struct {
 		Limits map[string]any `json:"limits"`
 	}
+
 	for d := json.NewDecoder(bytes.NewReader(answer)); ; {
 		var object struct {
 			Kind string `json:"kind"`
@@ -58,14 +64,17 @@ func hasMemoryLimit(answer []byte) (bool, error) {
 				} `json:"containers"`
 			} `json:"spec"`
 		}
+
 		if err := d.Decode(&object); errors.Is(err, io.EOF) {
 			return false, errors.New("kubectl create output contains no pod")
 		} else if err != nil {
 			return false, fmt.Errorf("parsing kubectl create output: %w", err)
 		}
+
 		if object.Kind != "Pod" {
 			continue
 		}
+
 		for _, c := range object.Spec.Containers {
 			if c.Name == container && c.Resources.Limits["memory"] != nil {
 				return true, nil

@@ -15,6 +15,7 @@ const (
 	// abandonedAfter is the age after which a pool's leftover objects are assumed to
 	// belong to a killed cluster. A live cluster removes them much sooner.
 	abandonedAfter = time.Hour
+
 	// maxWait is how long a pod may stay pending before another cluster deletes it. If
 	// its own cluster is still running, it recreates the pod.
 	maxWait = 24 * time.Hour
@@ -30,6 +31,7 @@ func (m *manager) tidy(ctx context.Context, pool string, asked time.Time) {
 	default:
 		return
 	}
+
 	m.mu.Lock()
 	s := m.pool(pool)
 	var old []string
@@ -43,6 +45,7 @@ func (m *manager) tidy(ctx context.Context, pool string, asked time.Time) {
 		}
 	}
 	m.mu.Unlock()
+
 	if removeSecret && m.deleteObjects(ctx, "secrets", []string{secretName(pool)}) == nil {
 		m.mu.Lock()
 		s.hasSecret = false
@@ -59,13 +62,16 @@ func (m *manager) cleanUp(ctx context.Context, now time.Time) {
 	if err != nil {
 		return
 	}
+
 	names, needed := abandoned(pods, now)
 	_ = m.deleteObjects(ctx, "pods", names)
+
 	const format = `--output=jsonpath={range .items[*]}{.metadata.name} {.metadata.creationTimestamp}{"\n"}{end}` // omit the Secrets' contents
 	out, err := m.config.kubectl(ctx, "", "get", "secrets", "--selector="+selector, format)
 	if err != nil {
 		return
 	}
+
 	var secrets []string
 	for line := range strings.Lines(string(out)) {
 		name, created, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -80,6 +86,7 @@ func (m *manager) cleanUp(ctx context.Context, now time.Time) {
 // abandoned returns the names of orphaned pods, and the Secrets that other pods still need.
 func abandoned(pods []pod, now time.Time) (names []string, needed map[string]bool) {
 	needed = map[string]bool{}
+
 	for _, p := range pods {
 		switch {
 		case p.endedBefore(now.Add(-abandonedAfter)), p.waits() && p.Metadata.CreationTimestamp.Before(now.Add(-maxWait)):
@@ -104,9 +111,11 @@ func (m *manager) Close(ctx context.Context) error {
 		}
 	}
 	m.mu.Unlock()
+
 	if len(pools) == 0 {
 		return nil
 	}
+
 	_, err := m.config.kubectl(ctx,
 		"", "delete", "pods", "--wait=false", "--selector="+poolLabel+" in ("+strings.Join(pools, ",")+")")
 	return errors.Join(err, m.deleteObjects(ctx, "secrets", secrets))

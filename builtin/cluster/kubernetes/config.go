@@ -49,6 +49,7 @@ func (c *config) check() error {
 			errs = append(errs, sdk.FieldErrorf("pools."+name, "%w", err))
 		}
 	}
+
 	if c.Image == "" && len(c.Pools) == 0 {
 		errs = append(errs, sdk.FieldErrorf("image", "required; specify a container image that contains gdask or this program"))
 	}
@@ -66,6 +67,7 @@ func (s *jobSettings) check() error {
 				"must be mappings, as in a manifest"))
 			continue
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(remedies)) {
 			if _, ok := fields[name]; ok {
 				errs = append(errs, sdk.FieldErrorf("pod."+part+"."+name, "reserved by gdask; remove it: %s",
@@ -73,6 +75,7 @@ func (s *jobSettings) check() error {
 			}
 		}
 	}
+
 	metadata, _ := s.Pod["metadata"].(map[string]any)
 	labels, _ := metadata["labels"].(map[string]any)
 	for _, name := range []string{ownLabel, poolLabel, jobLabel} {
@@ -80,6 +83,7 @@ func (s *jobSettings) check() error {
 			errs = append(errs, sdk.FieldErrorf("pod.metadata.labels", "label %s is reserved by gdask to identify its pods; remove it", name))
 		}
 	}
+
 	spec, _ := s.Pod["spec"].(map[string]any)
 	containers, _ := spec["containers"].([]any)
 	if areObjects(containers) &&
@@ -87,6 +91,7 @@ func (s *jobSettings) check() error {
 		errs = append(errs, sdk.FieldErrorf("pod.spec.containers", "every container must have a name; the gdask container is named %s",
 			container))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -106,6 +111,7 @@ func (c *config) settingsOf(pool string) (jobSettings, error) {
 	if s.Executable == "" {
 		s.Executable = defaultExecutable
 	}
+
 	if s.Image == "" {
 		return s, fmt.Errorf("pool %q has no image; set image or pools.%[1]s.image in plugins.cluster.kubernetes.config", pool)
 	}
@@ -120,6 +126,7 @@ func merge(below, over map[string]any) map[string]any {
 	if merged == nil {
 		merged = map[string]any{}
 	}
+
 	for name, value := range over {
 		switch value := value.(type) {
 		case nil:
@@ -136,8 +143,10 @@ func merge(below, over map[string]any) map[string]any {
 				continue
 			}
 		}
+
 		merged[name] = value
 	}
+
 	return merged
 }
 
@@ -149,6 +158,7 @@ func mergeLists(below, over []any) []any {
 		if object["mountPath"] != nil { // a volume can be mounted at several paths
 			key = "mountPath"
 		}
+
 		i := slices.IndexFunc(merged, func(old any) bool {
 			o, _ := old.(map[string]any)
 			return object[key] != nil && o[key] == object[key]
@@ -157,9 +167,11 @@ func mergeLists(below, over []any) []any {
 			merged = append(merged, item)
 			continue
 		}
+
 		old, _ := merged[i].(map[string]any)
 		merged[i] = merge(old, object)
 	}
+
 	return merged
 }
 

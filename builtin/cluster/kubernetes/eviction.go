@@ -35,6 +35,7 @@ func usedTooMuch(message string) bool {
 		return strings.Contains(message, "exceed") &&
 			(!strings.HasPrefix(message, "Container ") || strings.HasPrefix(message, "Container "+container+" "))
 	}
+
 	// A pod-level request takes precedence, as it does when the kubelet ranks pods. Unlike a
 	// container's request, it is reported even if it was not exceeded.
 	usage := podUsageMessage().FindStringSubmatch(message)
@@ -45,10 +46,12 @@ func usedTooMuch(message string) bool {
 	if usage == nil {
 		return false // usage was below the request
 	}
+
 	used, request := quantity(usage[1]), quantity(usage[2])
 	if request > 0 {
 		return used > request
 	}
+
 	// Without a request, the kubelet reports any usage. Blame the worker only if the node
 	// would otherwise have had enough.
 	shortage := shortageMessage().FindStringSubmatch(message)

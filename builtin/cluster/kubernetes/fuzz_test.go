@@ -14,10 +14,12 @@ func FuzzPodStatus(f *testing.F) {
 	f.Add(`{"status": {"phase": "Pending", "conditions": [{}], "containerStatuses": [{"name": "worker", "state": {"waiting": {"reason": "ErrImagePull"}}}]}}`)
 	f.Add(`{"kind": "Pod", "spec": {"containers": [{"name": "worker", "resources": {"limits": {"memory": "1Gi"}}}]}}`)
 	f.Add(`Error from server (Forbidden): pods is forbidden`)
+
 	f.Fuzz(func(t *testing.T, output string) {
 		if limited, err := hasMemoryLimit([]byte(output)); (limited && err != nil) || explain(plainText(output)) == nil {
 			t.Errorf("an error was lost: %v", err)
 		}
+
 		var p pod
 		if json.Unmarshal([]byte(output), &p) != nil {
 			return

@@ -34,6 +34,7 @@ func (c *config) kubectl(ctx context.Context, input string, args ...string) ([]b
 	cmd := exec.Command("kubectl", c.arguments(args...)...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
 	cmd.Stdin = strings.NewReader(input)
 	cmd.Env = process.FullEnvironment(os.Environ(), nil)
+
 	out, err := process.Output(ctx, cmd)
 	if errors.Is(err, exec.ErrNotFound) {
 		return nil, errNoProgram
@@ -55,18 +56,22 @@ func plainText(text string) string {
 		if _, rest, ok := strings.Cut(line, "exit status 1: "); ok {
 			line = rest
 		}
+
 		isLogEntry := strings.Contains(line, "memcache.go:") || strings.HasPrefix(line, "Warning: ")
 		for _, prefix := range []string{"error: ", "Error from server "} {
 			line = strings.TrimPrefix(line, prefix)
 		}
+
 		for _, noise := range []string{`error when creating "STDIN": `, `error validating "STDIN": error validating data: `,
 			"; if you choose to ignore these errors, turn validation off with --validate=false"} {
 			line = strings.Replace(line, noise, "", 1)
 		}
+
 		if line != "" && !isLogEntry && !slices.Contains(lines, line) {
 			lines = append(lines, line)
 		}
 	}
+
 	return strings.Join(lines, "; ")
 }
 
@@ -78,6 +83,7 @@ func explain(text string) error {
 	if strings.Contains(text, "localhost:8080") { // kubectl's fallback when nothing is configured
 		return errNoCluster
 	}
+
 	for _, r := range []struct{ said, remedy string }{
 		{"connection refused", "the API server is down or unreachable from this machine"},
 		{"Unable to connect to the server", "the API server is unreachable from this machine"},
@@ -94,5 +100,6 @@ func explain(text string) error {
 			return fmt.Errorf("kubectl: %s; %s", text, r.remedy)
 		}
 	}
+
 	return fmt.Errorf("kubectl: %s", text)
 }

@@ -126,10 +126,12 @@ func TestWhatIsSubmitted(t *testing.T) {
 	}`), &c); err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := newManager(&c)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pool := clustermanager.Pool{
 		ID:        "gdask-1",
 		Name:      "gpu",
@@ -139,6 +141,7 @@ func TestWhatIsSubmitted(t *testing.T) {
 		TimeLimit: time.Hour,
 		Env:       map[string]string{"OPTIONS": "secret"},
 	}
+
 	got, err := m.Render(t.Context(), pool, clustermanager.Job{ID: "job-7", Env: map[string]string{"WORKER": "gpu-$(0)"}})
 	if err != nil {
 		t.Fatal(err)
@@ -150,10 +153,12 @@ func TestWhatIsSubmitted(t *testing.T) {
 
 func parsePod(t *testing.T, text string) pod {
 	t.Helper()
+
 	var p pod
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
+
 	p.Metadata.Name = "p"
 	p.Metadata.Labels = map[string]string{jobLabel: "j"}
 	return p
@@ -275,6 +280,7 @@ func TestWhoIsBlamedForEvictions(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			p := parsePod(t, `{"status": {"phase": "Failed", "reason": "Evicted", "message": `+string(text)+`, "conditions": `+conditions+`}}`)
 			if got := p.jobStatus(time.Now()); got.Cause != want || !strings.Contains(got.Reason, strings.TrimSpace(message)) {
 				t.Errorf("%q with the conditions %s: got %+v, want %s", message, conditions, got, want)
@@ -329,6 +335,7 @@ func TestWhatKilledClustersLeaveIsRemoved(t *testing.T) {
 		p.Metadata.Labels = map[string]string{poolLabel: "pool that " + name}
 		pods = append(pods, p)
 	}
+
 	names, needed := abandoned(pods, now)
 	slices.Sort(names)
 	if !slices.Equal(names, []string{"ended long ago", "waits for long"}) || len(needed) != 1 ||
@@ -349,6 +356,7 @@ func TestMergingPods(t *testing.T) {
 		if err := errors.Join(json.Unmarshal([]byte(c[0]), &below), json.Unmarshal([]byte(c[1]), &over)); err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := json.Marshal(merge(below, over))
 		if err != nil || string(got) != c[2] {
 			t.Errorf("%s over %s is %s, %v; want %s", c[1], c[0], got, err, c[2])

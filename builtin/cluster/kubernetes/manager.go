@@ -58,6 +58,7 @@ type manager struct {
 // poolState holds the last known state of a pool.
 type poolState struct {
 	jobs map[string]*knownJob // by job ID
+
 	// hasSecret is false only if the pool's Secret is known to be deleted.
 	hasSecret bool
 	submitted time.Time // when pods were last created
@@ -112,26 +113,31 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	if err != nil {
 		return err
 	}
+
 	select {
 	case m.submitting <- struct{}{}:
 		defer func() { <-m.submitting }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	if err := m.applySecret(ctx, pool); err != nil {
 		return err
 	}
+
 	for try := 1; ; try++ {
 		known, err := m.listJobs(ctx, pool.ID)
 		if err != nil {
 			return err
 		}
+
 		missing := slices.DeleteFunc(slices.Clone(jobs), func(j clustermanager.Job) bool {
 			return slices.ContainsFunc(known, func(k clustermanager.JobStatus) bool { return k.ID == j.ID })
 		})
 		if len(missing) == 0 {
 			return nil
 		}
+
 		// An earlier call that appeared to fail may have created some pods since they
 		// were listed.
 		err = m.create(ctx, settings, pool, missing)
@@ -153,10 +159,12 @@ func (m *manager) applySecret(ctx context.Context, pool clustermanager.Pool) err
 	m.mu.Lock()
 	m.pool(pool.ID).hasSecret = true
 	m.mu.Unlock()
+
 	text, err := encode(secretManifest(pool))
 	if err != nil {
 		return err
 	}
+
 	_, err = m.config.kubectl(ctx, text,
 		"apply", "--server-side", "--force-conflicts", "--field-manager=gdask", "--filename=-")
 	return err
@@ -168,13 +176,17 @@ func (m *manager) create(ctx context.Context, settings jobSettings, pool cluster
 	for i, j := range jobs {
 		pods[i] = podManifest(settings, pool, j)
 	}
+
 	text, err := encode(pods...)
 	if err != nil {
 		return err
 	}
+
 	_, err = m.config.kubectl(ctx, text, "create", "--filename=-")
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.pool(pool.ID).submitted = time.Now()
 	return err
 }
@@ -208,6 +220,7 @@ func (m *manager) listJobs(ctx context.Context, pool string) ([]clustermanager.J
 	if err != nil {
 		return nil, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.pool(pool).update(pods, asked, time.Now()), nil
@@ -219,6 +232,7 @@ func (m *manager) getPods(ctx context.Context, selector string) ([]pod, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var list struct {
 		Items []pod `json:"items"`
 	}
@@ -232,6 +246,7 @@ func (m *manager) getPods(ctx context.Context, selector string) ([]pod, error) {
 // the status of all jobs.
 func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.JobStatus {
 	s.listed = asked
+
 	listed := map[string]bool{}
 	for _, p := range pods {
 		status := p.jobStatus(now)
@@ -239,6 +254,7 @@ func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.Jo
 		old := s.jobs[status.ID]
 		s.jobs[status.ID] = &knownJob{pod: p, status: status, seen: now, cancelled: old != nil && old.cancelled}
 	}
+
 	var jobs []clustermanager.JobStatus
 	for _, id := range slices.Sorted(maps.Keys(s.jobs)) {
 		j := s.jobs[id]
@@ -253,12 +269,14 @@ func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.Jo
 		}
 		jobs = append(jobs, j.status)
 	}
+
 	return jobs
 }
 
 // Cancel implements clustermanager.Manager.
 func (m *manager) Cancel(ctx context.Context, pool string, ids []string, grace time.Duration) error {
 	names := make([]string, len(ids))
+
 	m.mu.Lock()
 	for i, id := range ids {
 		names[i] = podName(pool, id)
@@ -267,6 +285,7 @@ func (m *manager) Cancel(ctx context.Context, pool string, ids []string, grace t
 		}
 	}
 	m.mu.Unlock()
+
 	return m.deleteObjects(ctx, "pods", names, "--grace-period="+strconv.Itoa(max(int(math.Ceil(grace.Seconds())), 1)))
 }
 
@@ -290,6 +309,7 @@ func (m *manager) Logs(ctx context.Context, pool, id string, lines int) ([]strin
 	if err != nil {
 		return nil, err
 	}
+
 	text := strings.TrimRight(string(out), "\n")
 	if text == "" {
 		return nil, nil

@@ -56,8 +56,10 @@ func newJobs(first, count int) []clustermanager.Job {
 // await waits until a pool's jobs satisfy done, checking whenever the manager reports a change.
 func await(t *testing.T, m *manager, pool, what string, done func(jobs []clustermanager.JobStatus) bool) []clustermanager.JobStatus {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	changed := make(chan struct{}, 1)
 	watched := make(chan error, 1)
 	go func() {
@@ -74,6 +76,7 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 			t.Error(err)
 		}
 	}()
+
 	var jobs []clustermanager.JobStatus
 	for {
 		select {
@@ -82,10 +85,12 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 			now, err := m.List(t.Context(), pool) // differs if a change was not reported
 			t.Fatalf("%s: the jobs were %+v at the last reported change, and are now %+v, %v", what, jobs, now, err)
 		}
+
 		var err error
 		if jobs, err = m.List(ctx, pool); err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
+
 		if done(jobs) {
 			return jobs
 		}
@@ -114,6 +119,7 @@ func TestWithKubernetes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newTestManager(t)
 			test(t, c, m)
+
 			for _, s := range m.pools { // Close only removes the pools that are not in use
 				s.jobs = nil
 				s.submitted = time.Time{}
@@ -192,6 +198,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 // awaitLine waits until a job prints the given line.
 func awaitLine(t *testing.T, m *manager, pool, id, want string) {
 	t.Helper()
+
 	var lines []string
 	for limit := time.Now().Add(time.Minute); !slices.Contains(lines, want); {
 		var err error
@@ -203,6 +210,7 @@ func awaitLine(t *testing.T, m *manager, pool, id, want string) {
 
 func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
+
 	type status = clustermanager.JobStatus
 	const ended = clustermanager.Ended
 	cases := []struct {
@@ -222,7 +230,9 @@ func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) 
 			status{State: clustermanager.Queued, Reason: "Unschedulable: 0/2 nodes are available: 2 Insufficient cpu"}},
 		{"is-deleted", nil, "delete pod POD --grace-period=1", status{State: ended, Cause: clustermanager.Cancelled, Reason: ": deleted"}},
 	}
+
 	m.config.Pools = map[string]jobSettings{"no-program": {Executable: "no-such-program"}, "no-image": {Image: "nowhere/gdask"}}
+
 	for _, test := range cases {
 		pool := newPool(test.name, "sleep 1000")
 		if test.change != nil {
@@ -232,12 +242,14 @@ func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) 
 			t.Fatal(err)
 		}
 	}
+
 	for _, test := range cases {
 		t.Run(test.name, func(t *testing.T) {
 			if test.end != "" {
 				j := await(t, m, test.name, "the start", areAll(clustermanager.Running))[0]
 				c.Kubectl(strings.Fields(strings.ReplaceAll(test.end, "POD", podName(test.name, j.ID)))...)
 			}
+
 			await(t, m, test.name, fmt.Sprintf("%+v", test.want), func(jobs []status) bool {
 				got := jobs[0]
 				return got.State == test.want.State && got.Cause == test.want.Cause && got.ExitCode == test.want.ExitCode &&
@@ -250,6 +262,7 @@ func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) 
 // Evict the pod as kubectl drain does. The worker gets time to transfer its results.
 func testEviction(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
+
 	release := filepath.Join(t.TempDir(), "release")
 	eviction := filepath.Join(t.TempDir(), "eviction.json")
 	pool := newPool("is-evicted", `trap "" TERM; echo ready; while [ ! -e `+release+` ]; do sleep 0.1; done`)
@@ -257,14 +270,17 @@ func testEviction(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 		t.Fatal(err)
 	}
 	awaitLine(t, m, pool.ID, "job-1", "ready")
+
 	name := podName(pool.ID, "job-1")
 	if err := os.WriteFile(eviction, []byte(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "`+name+`"}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.Kubectl("create", "--raw=/api/v1/namespaces/default/pods/"+name+"/eviction", "--filename="+eviction)
+
 	await(t, m, pool.ID, "the reason", func(jobs []clustermanager.JobStatus) bool {
 		return jobs[0].State == clustermanager.Running && strings.Contains(jobs[0].Reason, "EvictionByEvictionAPI")
 	})
+
 	if err := os.WriteFile(release, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -325,13 +341,16 @@ exec ` + kubectl + ` "$@"
 // An abandoned call may still have reached the server.
 func testHangingServer(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
+
 	pool := newPool("hangs", "exec sleep 1000")
 	jobs := newJobs(1, 2)
 	settings, err := m.config.settingsOf("")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.Freeze()
+
 	late := errors.New("no answer")
 	for range 2 {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, late)
@@ -341,10 +360,12 @@ func testHangingServer(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 			t.Fatalf("got %v, want %v", err, late)
 		}
 	}
+
 	c.Thaw()
 	if err := m.Submit(t.Context(), pool, jobs); err != nil {
 		t.Fatal(err)
 	}
+
 	await(t, m, pool.ID, "the start of two jobs alone", func(list []clustermanager.JobStatus) bool {
 		return areAll(clustermanager.Running)(list) && len(list) == 2
 	})
@@ -352,15 +373,19 @@ func testHangingServer(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 
 func testCleanUp(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
+
 	ended := newPool("left-ended", "exit 0")
 	waiting := newPool("left-waiting", "exit 0")
 	waiting.Threads = 5 // more than any node has
+
 	for _, pool := range []clustermanager.Pool{ended, waiting} {
 		if err := errors.Join(m.Submit(t.Context(), pool, newJobs(1, 1)), m.applySecret(t.Context(), pool)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	c.Kubectl("wait", "pod/left-ended-job-1", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=1m")
+
 	for _, step := range []struct {
 		after time.Duration
 		want  string
@@ -373,6 +398,7 @@ func testCleanUp(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 		if step.after > 0 {
 			c.Kubectl("wait", "pod/left-ended-job-1", "--for=delete", "--timeout=1m")
 		}
+
 		left := c.Kubectl("get", "pods,secrets", "--output=name", "--selector=gdask/pool in (left-ended, left-waiting)")
 		if got := strings.Join(strings.Fields(left), " "); got != step.want {
 			t.Errorf("after %v there are %q, want %q", step.after, got, step.want)
@@ -383,33 +409,41 @@ func testCleanUp(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 // testRights runs every operation as a user with only the required permissions.
 func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 	t.Helper()
+
 	config, err := os.ReadFile(os.Getenv("KUBECONFIG"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := os.WriteFile(path, bytes.Replace(config, []byte(`"token":`), []byte(`"as":"limited","token":`), 1), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	m := newTestManager(t)
 	pool := newPool("rights", "echo hello; exec sleep 1000")
+
 	t.Setenv("KUBECONFIG", path)
 	if err := m.Check(t.Context(), pool); err == nil ||
 		!strings.Contains(err.Error(), "; gdask needs permission to "+neededRights) {
 		t.Errorf("without rights: got %v", err)
 	}
+
 	admin := filepath.Join(t.TempDir(), "admin")
 	if err := os.WriteFile(admin, config, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, right := range [][2]string{{"create,get,list,watch,delete", "pods"}, {"get", "pods/log"}, {"create,patch,delete", "secrets"}} {
 		name := strings.ReplaceAll(right[1], "/", "-")
 		c.Kubectl("--kubeconfig="+admin, "create", "role", name, "--verb="+right[0], "--resource="+right[1])
 		c.Kubectl("--kubeconfig="+admin, "create", "rolebinding", name, "--role="+name, "--user=limited")
 	}
+
 	if err := errors.Join(m.Check(t.Context(), pool), m.Submit(t.Context(), pool, newJobs(1, 1))); err != nil {
 		t.Fatal(err)
 	}
+
 	await(t, m, pool.ID, "the start", areAll(clustermanager.Running))
 	awaitLine(t, m, pool.ID, "job-1", "hello")
 	if secrets := c.Kubectl("--kubeconfig="+admin, "get", "secrets", "--output=name", "--selector=gdask/pool="+pool.ID); secrets != "" {
@@ -422,6 +456,7 @@ func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 
 func testMistakes(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 	t.Helper()
+
 	c.Kubectl("create", "namespace", "limited")
 	limits := filepath.Join(t.TempDir(), "limits.json")
 	if err := os.WriteFile(limits, []byte(`{"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "default"},
@@ -429,6 +464,7 @@ func testMistakes(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 		t.Fatal(err)
 	}
 	c.Kubectl("create", "--namespace=limited", "--filename="+limits)
+
 	pool := newPool("gdask-1", "exec sleep 1000")
 	for name, test := range map[string]struct {
 		change func(*config, *clustermanager.Pool)
@@ -459,10 +495,12 @@ func testMistakes(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 			t.Errorf("%s: got %v, want %q", name, err, test.want)
 		}
 	}
+
 	t.Setenv("KUBECONFIG", "/dev/null") // for this test only
 	if err := newTestManager(t).Check(t.Context(), pool); !errors.Is(err, errNoCluster) {
 		t.Errorf("without a cluster: got %v", err)
 	}
+
 	t.Setenv("PATH", "/nowhere")
 	if err := newTestManager(t).Check(t.Context(), pool); !errors.Is(err, errNoProgram) {
 		t.Errorf("without kubectl: got %v", err)

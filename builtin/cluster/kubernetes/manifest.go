@@ -15,9 +15,11 @@ import (
 const (
 	// container is the name of the worker's container.
 	container = "worker"
+
 	// Labels used to find pods and Secrets.
 	poolLabel = "gdask/pool"
 	jobLabel  = "gdask/job"
+
 	// ownLabel is set on every object that gdask creates.
 	ownLabel = "app.kubernetes.io/managed-by"
 	ownValue = "gdask"
@@ -36,13 +38,16 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 	for _, arg := range pool.Command[min(1, len(pool.Command)):] {
 		command = append(command, literal(arg))
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(job.Env)) {
 		env = append(env, map[string]any{"name": name, "value": literal(job.Env[name])})
 	}
+
 	limits := map[string]any{"cpu": strconv.Itoa(max(pool.Threads, 1))}
 	if pool.Memory > 0 {
 		limits["memory"] = fmt.Sprintf("%dMi", pool.JobMemory()>>20)
 	}
+
 	spec := map[string]any{
 		"restartPolicy": "Never", // gdask replaces workers itself
 		// The pod runs user code, which needs neither cluster credentials nor service
@@ -58,9 +63,11 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 			"resources": map[string]any{"requests": limits, "limits": limits},
 		}},
 	}
+
 	if pool.TimeLimit > 0 {
 		spec["activeDeadlineSeconds"] = max(int64(pool.TimeLimit.Seconds()), 1)
 	}
+
 	return merge(map[string]any{
 		"apiVersion": "v1",
 		"kind":       "Pod",
@@ -84,6 +91,7 @@ func secretManifest(pool clustermanager.Pool) map[string]any {
 	for name, value := range pool.Env {
 		data[name] = []byte(value) // encoded as base64 in JSON
 	}
+
 	return map[string]any{
 		"apiVersion": "v1",
 		"kind":       "Secret",
@@ -103,6 +111,7 @@ func encode(objects ...map[string]any) (string, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
+
 	for _, o := range objects {
 		if err := e.Encode(o); err != nil {
 			return "", fmt.Errorf("encoding pod manifest: %w", err)

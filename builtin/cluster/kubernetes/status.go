@@ -99,6 +99,7 @@ func (p *pod) jobStatus(now time.Time) clustermanager.JobStatus {
 			s.Deadline = p.Status.StartTime.Add(time.Duration(p.Spec.ActiveDeadlineSeconds) * time.Second)
 		}
 	}
+
 	s.Reason = p.describe(s.Reason)
 	return s
 }
@@ -119,12 +120,14 @@ func (p *pod) waitReason() (clustermanager.JobState, string) {
 			return clustermanager.Queued, join(c.Reason, c.Message)
 		}
 	}
+
 	// The worker's container waits for the init containers, whose reasons are more specific.
 	for _, c := range slices.Concat(p.Status.InitContainers, p.Status.ContainerStatuses) {
 		if w := c.State.Waiting; w != nil && w.Reason != "PodInitializing" && w.Reason != creating {
 			return clustermanager.Queued, join(w.Reason, w.Message) + remedies[w.Reason]
 		}
 	}
+
 	if p.Spec.NodeName == "" {
 		return clustermanager.Queued, "not yet scheduled"
 	}
@@ -153,9 +156,11 @@ func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
 	ended := cmp.Or(p.worker().State.Terminated, &terminated{ExitCode: -1})
 	reason = join(p.Status.Reason, p.Status.Message)
 	disruption, why := p.disruption()
+
 	if cause := evictedFor(p.Status.Message); p.Status.Reason == "Evicted" && cause != "" {
 		return cause, 0, reason
 	}
+
 	switch {
 	case p.Status.Reason == "DeadlineExceeded":
 		return clustermanager.TimeLimit, 0, reason
@@ -174,6 +179,7 @@ func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
 	case ended.Reason == "StartError" || ended.Reason == "ContainerCannotRun":
 		return clustermanager.Failed, ended.ExitCode, join(ended.Reason, ended.Message) + "; set executable to the path of gdask or this program in the image"
 	}
+
 	return clustermanager.Failed, ended.ExitCode, cmp.Or(reason, join(ended.Reason, ended.Message))
 }
 
@@ -183,12 +189,14 @@ func (p *pod) disruption() (cause clustermanager.Cause, reason string) {
 		if c.Type != "DisruptionTarget" || c.Status != "True" {
 			continue
 		}
+
 		cause = clustermanager.Preempted
 		if c.Reason == "DeletionByTaintManager" || c.Reason == "DeletionByPodGC" {
 			cause = clustermanager.NodeLost
 		}
 		return cause, join(c.Reason, c.Message)
 	}
+
 	if !p.Metadata.DeletionTimestamp.IsZero() {
 		return clustermanager.Cancelled, ""
 	}

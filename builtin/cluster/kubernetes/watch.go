@@ -20,6 +20,7 @@ const (
 	// watchTime is how long each kubectl watch runs before it is restarted. It also
 	// bounds how long kubectl survives if gdask is killed.
 	watchTime = 5 * time.Minute
+
 	// watchPause is the delay before restarting a failed watch.
 	watchPause = 10 * time.Second
 )
@@ -32,10 +33,12 @@ func (m *manager) Watch(ctx context.Context, changed func()) error {
 		if err := m.watchPods(ctx, changed); err != nil {
 			return err
 		}
+
 		pause := watchPause
 		if time.Since(started) > watchPause {
 			pause = 0
 		}
+
 		if err := wait.Sleep(ctx, pause); err != nil {
 			return nil //nolint:nilerr // the caller cancelled the watch
 		}
@@ -48,6 +51,7 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 	if err != nil {
 		return errNoProgram
 	}
+
 	p, err := process.Start(process.Command{
 		Name:   "kubectl",
 		Path:   path,
@@ -74,12 +78,14 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 	if err != nil {
 		return err
 	}
+
 	select {
 	case <-ctx.Done():
 		p.Kill()
 		<-p.Done()
 	case <-p.Done():
 	}
+
 	return nil
 }
 
@@ -87,6 +93,7 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 func (m *manager) isMine(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for id := range m.pools {
 		if strings.HasPrefix(name, podName(id, "")) {
 			return true

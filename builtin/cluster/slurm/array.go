@@ -57,6 +57,7 @@ func indexOf(id, first string) int {
 	if id == first {
 		return 0
 	}
+
 	prefix, n, ok := splitNumber(id)
 	firstPrefix, firstN, firstOK := splitNumber(first)
 	if !ok || !firstOK || prefix != firstPrefix || n < firstN || n > firstN+maxIndex {

@@ -20,12 +20,14 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	if err != nil {
 		return err
 	}
+
 	if _, err := run(ctx, jobEnvironment(os.Environ(), nil), s.script(), "sbatch", append([]string{"--test-only"}, s.arguments()...)...); err != nil {
 		if _, unreachable := run(ctx, queryEnvironment(m.config.clusters()), "", "sinfo"); unreachable != nil {
 			return clustermanager.Warning{Err: err}
 		}
 		return err
 	}
+
 	args := []string{"--noheader", "--format=%P|%a|%l"}
 	given := s.settings.allOptions()
 	partition, isGiven := partitionOptions.last(given)
@@ -35,26 +37,31 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	if partition != "" {
 		args = append(args, "--partition="+partition)
 	}
+
 	out, err := run(ctx, queryEnvironment(m.config.clusters()), "", "sinfo", args...)
 	if err != nil {
 		return err
 	}
+
 	timeLimit := pool.TimeLimit
 	if text, ok := timeOptions.last(given); ok {
 		timeLimit, _ = units.ParseSlurmTime(text) // already validated by sbatch
 	}
+
 	var problems []error
 	for line := range strings.Lines(out) {
 		f := strings.Split(strings.TrimSpace(line), "|")
 		if len(f) != 3 || (partition == "" && !strings.HasSuffix(f[0], "*")) { // an asterisk marks the default partition
 			continue
 		}
+
 		problem := checkPartition(strings.TrimSuffix(f[0], "*"), f[1], f[2], timeLimit)
 		if problem == nil {
 			return nil // one usable partition is enough
 		}
 		problems = append(problems, problem)
 	}
+
 	return errors.Join(problems...)
 }
 

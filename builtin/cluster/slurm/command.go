@@ -18,6 +18,7 @@ func run(ctx context.Context, env []string, input, name string, args ...string) 
 	cmd := exec.Command(name, args...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
 	cmd.Env = env
 	cmd.Stdin = strings.NewReader(input)
+
 	out, err := process.Output(ctx, cmd)
 	if errors.Is(err, exec.ErrNotFound) {
 		return "", fmt.Errorf("%s not found; start the cluster on a host with the Slurm commands, such as a login node, or "+
@@ -65,6 +66,7 @@ func remedyFor(text string) string {
 			return "; " + r.remedy
 		}
 	}
+
 	return ""
 }
 
@@ -102,6 +104,7 @@ func isLocalVariable(name string) bool {
 	case "SBATCH_ARRAY_INX", "SBATCH_ERROR", "SBATCH_GET_USER_ENV", "SBATCH_INPUT", "SBATCH_SIGNAL", "SBATCH_WAIT":
 		return true
 	}
+
 	// If this program itself runs in a job, that job's variables would affect the new ones.
 	return process.IsLocalVariable(name)
 }

@@ -41,6 +41,7 @@ func (c *config) check() error {
 			errs = append(errs, sdk.FieldErrorf("pools."+name, "%w", err))
 		}
 	}
+
 	if c.LogDirectory != "" && !filepath.IsAbs(c.LogDirectory) {
 		errs = append(errs, sdk.FieldErrorf("log-directory", "%q is not an absolute path; it must start with /",
 			c.LogDirectory))
@@ -59,12 +60,14 @@ func (s *jobSettings) check() error {
 			errs = append(errs, sdk.FieldErrorf("options", "%q is not an sbatch option; %s", o, advice))
 			continue
 		}
+
 		for _, parsed := range parseOption(o) {
 			if remedy := remedyForOption(parsed); remedy != "" {
 				errs = append(errs, sdk.FieldErrorf("options", "%q is reserved by gdask; remove it: %s", o, remedy))
 			}
 		}
 	}
+
 	if s.Executable != "" && !filepath.IsAbs(s.Executable) {
 		errs = append(errs, sdk.FieldErrorf("executable", "%q is not an absolute path; it must start with /",
 			s.Executable))

@@ -24,6 +24,7 @@ func parseExit(text string) exit {
 		}
 		return exit{c, s}
 	}
+
 	status, err := strconv.Atoi(text)
 	if err != nil || status < 0 { // -2 if the script did not exit on its own
 		return exit{}
@@ -61,6 +62,7 @@ func (j slurmJob) cause() (cause clustermanager.Cause, exitCode int, reason stri
 		name, _, _ := strings.Cut(j.reason, ":") // as in RaisedSignal:9(Killed)
 		state = cmp.Or(stateByReason[name], state)
 	}
+
 	switch state {
 	case "CANCELLED", "COMPLETING", "REVOKED", "STAGE_OUT":
 		return clustermanager.Cancelled, 0, state
@@ -75,6 +77,7 @@ func (j slurmJob) cause() (cause clustermanager.Cause, exitCode int, reason stri
 	case "PREEMPTED":
 		return clustermanager.Preempted, 0, state
 	}
+
 	return j.failure()
 }
 
@@ -95,5 +98,6 @@ func (j slurmJob) failure() (cause clustermanager.Cause, exitCode int, reason st
 	case signal != 0 && j.reason != "BadConstraints":
 		return clustermanager.Failed, -1, fmt.Sprintf("signal: %v", syscall.Signal(signal))
 	}
+
 	return clustermanager.Failed, -1, cmp.Or(j.knownReason(), j.state)
 }

@@ -19,6 +19,7 @@ func FuzzParseJob(f *testing.F) {
 // Each job of an array must be recognized by the name and index that squeue prints.
 func FuzzJobNames(f *testing.F) {
 	f.Add("job-", uint32(9), uint16(2))
+
 	f.Fuzz(func(t *testing.T, prefix string, n uint32, offset uint16) {
 		first := prefix + strconv.Itoa(int(n))
 		id := prefix + strconv.Itoa(int(n)+int(offset))
@@ -34,6 +35,7 @@ func FuzzParseOption(f *testing.F) {
 	for _, s := range []string{"--mem=4G", "--part 'a b'", "-Hc4", "-", `--comment="`} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, o := range parseOption(text) {
 			if len(o.value) > 3*len(text) { // an invalid byte may become U+FFFD

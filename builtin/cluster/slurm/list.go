@@ -36,10 +36,12 @@ func (c *config) listJobs(ctx context.Context) ([]slurmJob, error) {
 	if clusters == "" {
 		args = append(args, "--noheader") // with clusters, the headers are needed for the cluster names
 	}
+
 	out, err := run(ctx, queryEnvironment(clusters), "", "squeue", args...)
 	if err != nil {
 		return nil, err
 	}
+
 	var jobs []slurmJob
 	cluster := clusters
 	for line := range strings.Lines(out) {
@@ -50,6 +52,7 @@ func (c *config) listJobs(ctx context.Context) ([]slurmJob, error) {
 			jobs = append(jobs, j)
 		}
 	}
+
 	slices.SortStableFunc(jobs, func(a, b slurmJob) int { return cmp.Compare(a.arrayNumber(), b.arrayNumber()) })
 	return jobs, nil
 }
@@ -59,6 +62,7 @@ func parseJob(line string) (slurmJob, bool) {
 	if len(f) < 7 || f[0] == "" || f[0][0] < '0' || f[0][0] > '9' {
 		return slurmJob{}, false // header line
 	}
+
 	j := slurmJob{number: f[0], state: f[1], exit: parseExit(f[2]), host: f[4], reason: f[5]}
 	if seconds, err := strconv.ParseInt(f[3], 10, 64); err == nil { // otherwise NONE or N/A
 		j.end = time.Unix(seconds, 0)
@@ -66,6 +70,7 @@ func parseJob(line string) (slurmJob, bool) {
 	if j.host == "n/a" {
 		j.host = ""
 	}
+
 	_, index, _ := strings.Cut(j.number, "_")
 	j.pool, j.id = parseName(strings.TrimSuffix(f[6], "|"), index)
 	return j, true
@@ -106,12 +111,15 @@ func (j slurmJob) jobStatus(now time.Time) clustermanager.JobStatus {
 		s.Reason = j.describe(s.Reason)
 		return s
 	}
+
 	s.State = clustermanager.Running // includes unknown states, so a worker is replaced only if it has definitely exited
 	s.Reason = j.describe(j.state)
+
 	if j.state == "RUNNING" {
 		s.Deadline = j.end
 		s.Reason = "Slurm job " + j.number
 	}
+
 	return s
 }
 

@@ -19,10 +19,13 @@ import (
 const (
 	// maxLogAge is how long job output is kept after a pool's last job started.
 	maxLogAge = 7 * 24 * time.Hour
+
 	// maxLogBytes limits how much of a job's output is read to find its last lines.
 	maxLogBytes = 1 << 20
+
 	// noLogs is the log directory value that discards job output.
 	noLogs = os.DevNull
+
 	// poolPrefix is the prefix of pool IDs, which are also the names of their log directories.
 	poolPrefix = "gdask-"
 )
@@ -32,6 +35,7 @@ func (c *config) logDirectory() (string, error) {
 	if c.LogDirectory != "" {
 		return c.LogDirectory, nil
 	}
+
 	dir, err := userdirs.Cache("slurm")
 	if err != nil {
 		return "", fmt.Errorf("no directory for job output: %w; set log-directory", err)
@@ -64,10 +68,12 @@ func (m *manager) Logs(_ context.Context, pool, id string, lines int) ([]string,
 	if dir == noLogs {
 		return nil, errors.New("job output is discarded because log-directory is " + noLogs)
 	}
+
 	files, err := os.ReadDir(filepath.Join(dir, pool))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	for _, f := range files {
 		if logID(f.Name()) == id {
 			return lastLines(filepath.Join(dir, pool, f.Name()), lines)
@@ -107,14 +113,17 @@ func lastLines(path string, n int) ([]string, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
+
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := io.ReadAll(io.NewSectionReader(f, max(0, size-maxLogBytes), maxLogBytes))
 	if err != nil {
 		return nil, err
 	}
+
 	var lines []string
 	for line := range strings.Lines(string(text)) {
 		lines = append(lines, strings.TrimRight(line, "\r\n"))
@@ -129,6 +138,7 @@ func (c *config) removeOldLogs(jobs []slurmJob, now time.Time) {
 	if err != nil || dir == noLogs {
 		return
 	}
+
 	pools, _ := os.ReadDir(dir) // the directory may not exist yet
 	for _, p := range pools {
 		info, err := p.Info()

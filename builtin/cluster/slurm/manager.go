@@ -74,6 +74,7 @@ func newManager(c *config) (*manager, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
+
 	return &manager{
 		config:     c,
 		submitting: make(chan struct{}, 1),
@@ -92,12 +93,15 @@ func (m *manager) Close(context.Context) error {
 	if m.output != nil {
 		m.output.close()
 	}
+
 	dir, err := m.config.logDirectory()
 	if err != nil || dir == noLogs {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for pool := range m.pools {
 		if !m.alive[pool] { // otherwise the cluster is restarting, and its jobs keep writing
 			removeLogs(filepath.Join(dir, pool), saysNothing)
@@ -115,11 +119,13 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	known, err := m.config.listJobs(ctx)
 	if err != nil {
 		return err
 	}
 	m.config.removeOldLogs(known, time.Now())
+
 	missing := slices.DeleteFunc(slices.Clone(jobs), func(j clustermanager.Job) bool {
 		return slices.ContainsFunc(known, func(k slurmJob) bool { return k.pool == pool.ID && k.id == j.ID })
 	})
@@ -129,11 +135,13 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	if pool, err = m.prepare(ctx, pool); err != nil {
 		return err
 	}
+
 	for _, a := range arrays(missing) {
 		if err := m.submitArray(ctx, pool, a); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -143,12 +151,14 @@ func (m *manager) prepare(ctx context.Context, pool clustermanager.Pool) (cluste
 	m.mu.Lock()
 	m.pools[pool.ID] = true
 	m.mu.Unlock()
+
 	if err := m.config.makeLogDirectory(pool.ID); err != nil {
 		return pool, err
 	}
 	if len(pool.Command) == 0 || m.config.settingsOf(pool.Name).Executable != "" {
 		return pool, nil
 	}
+
 	path, err := sharedProgram(ctx, pool.Command[0])
 	pool.Command = append([]string{path}, pool.Command[1:]...)
 	return pool, err
@@ -161,6 +171,7 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 	if err != nil {
 		return err
 	}
+
 	_, err = run(ctx, jobEnvironment(os.Environ(), pool.Env), s.script(), "sbatch", s.arguments()...)
 	if err == nil {
 		m.follow(pool.ID, jobs)
@@ -169,6 +180,7 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 	if len(jobs) == 1 || !isTooMany(err) {
 		return err
 	}
+
 	for _, part := range [][]clustermanager.Job{jobs[:len(jobs)/2], jobs[len(jobs)/2:]} {
 		if err := m.submitArray(ctx, pool, part); err != nil {
 			return err
@@ -187,19 +199,23 @@ func (m *manager) submission(pool clustermanager.Pool, jobs []clustermanager.Job
 	if len(pool.Command) == 0 {
 		return submission{}, fmt.Errorf("pool %s has no command", pool.ID)
 	}
+
 	settings := m.config.settingsOf(pool.Name)
 	if settings.Executable != "" {
 		pool.Command = append([]string{settings.Executable}, pool.Command[1:]...)
 	}
+
 	s := submission{pool: pool, jobs: jobs, settings: settings, output: noLogs}
 	dir, err := m.config.logDirectory()
 	if err != nil || dir == noLogs {
 		return s, err
 	}
+
 	index := "0"
 	if len(jobs) > 1 {
 		index = "%a"
 	}
+
 	s.output = filepath.Join(strings.ReplaceAll(dir, "%", "%%"), pool.ID, outputName(jobs[0].ID, index))
 	return s, nil
 }
@@ -230,6 +246,7 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 	if err != nil {
 		return nil, err
 	}
+
 	var list []clustermanager.JobStatus
 	var twice []slurmJob
 	now := m.now()
@@ -237,6 +254,7 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 		if j.pool != pool {
 			continue
 		}
+
 		s := j.jobStatus(now)
 		if s.Cause == clustermanager.Failed && j.exit.signal == int(syscall.SIGKILL) {
 			if line := m.lackedMemory(ctx, pool, j.id); line != "" {
@@ -245,9 +263,11 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 				s.Reason = j.describe(line + moreMemory)
 			}
 		}
+
 		if s.State == clustermanager.Ended && m.output != nil {
 			m.output.jobEnded(pool, j.id)
 		}
+
 		switch {
 		case !slices.ContainsFunc(list, func(l clustermanager.JobStatus) bool { return l.ID == j.id }):
 			list = append(list, s)
@@ -255,11 +275,13 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 			twice = append(twice, j)
 		}
 	}
+
 	m.mu.Lock()
 	m.alive[pool] = slices.ContainsFunc(list, func(s clustermanager.JobStatus) bool {
 		return s.State != clustermanager.Ended
 	})
 	m.mu.Unlock()
+
 	// A hung controller may accept a job after the submission was retried. Keep the first
 	// and cancel the duplicates.
 	return list, cancelJobs(ctx, twice)
@@ -273,6 +295,7 @@ func (m *manager) Cancel(ctx context.Context, pool string, ids []string, _ time.
 	if err != nil {
 		return err
 	}
+
 	var living []slurmJob
 	for _, j := range jobs {
 		if j.pool == pool && slices.Contains(ids, j.id) && j.state != "COMPLETING" &&
@@ -289,6 +312,7 @@ func cancelJobs(ctx context.Context, jobs []slurmJob) error {
 	for _, j := range jobs {
 		numbers[j.cluster] = append(numbers[j.cluster], j.number)
 	}
+
 	var errs []error
 	for cluster, those := range numbers {
 		_, err := run(ctx, queryEnvironment(cluster), "", "scancel", append([]string{"--quiet"}, those...)...)

@@ -25,9 +25,11 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func newTestManager(t *testing.T, c config) *manager {
 	t.Helper()
+
 	if c.LogDirectory == "" {
 		c.LogDirectory = t.TempDir()
 	}
+
 	m, err := newManager(&c)
 	if err != nil {
 		t.Fatal(err)
@@ -54,8 +56,10 @@ func newJobs(first, count int) []clustermanager.Job {
 // await waits until a pool's jobs satisfy done.
 func await(t *testing.T, m *manager, pool, what string, done func(jobs []clustermanager.JobStatus) bool) []clustermanager.JobStatus {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	var last []clustermanager.JobStatus
 	for {
 		jobs, err := m.List(ctx, pool)
@@ -63,6 +67,7 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 			t.Fatalf("%s of %s: %v; the jobs were %+v", what, pool, err, last)
 		}
 		last = jobs
+
 		if done(jobs) {
 			return jobs
 		}
@@ -170,14 +175,17 @@ func testManyJobsStartTogether(t *testing.T) {
 	m := newTestManager(t, config{})
 	var printed strings.Builder
 	m.PrintTo(&printed)
+
 	const count = 20
 	if err := m.Submit(t.Context(), newPool(`echo "I am $NAME, $SECRET"`), newJobs(995, count)); err != nil {
 		t.Fatal(err)
 	}
+
 	jobs := await(t, m, "gdask-test", "the end of the jobs", haveEnded)
 	if len(jobs) != count {
 		t.Errorf("there are %d jobs, want %d", len(jobs), count)
 	}
+
 	for i := range count {
 		id := fmt.Sprintf("job-%d", 995+i)
 		j := jobs[slices.IndexFunc(jobs, func(j clustermanager.JobStatus) bool { return j.ID == id })]
@@ -187,6 +195,7 @@ func testManyJobsStartTogether(t *testing.T) {
 			t.Errorf("%+v has printed %q, %v; want %q", j, lines, err, want)
 		}
 	}
+
 	if err := m.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -201,6 +210,7 @@ func TestHowJobsEnd(t *testing.T) { slurmtest.EachRelease(t, testHowJobsEnd) }
 func testHowJobsEnd(t *testing.T) {
 	c := slurmtest.Start(t, 4)
 	m := newTestManager(t, config{})
+
 	cases := map[string]struct {
 		script string
 		end    []string // Slurm command that terminates the job; HOST stands for its node
@@ -219,6 +229,7 @@ func testHowJobsEnd(t *testing.T) {
 		"loses-its-node": {"exec sleep 1000", []string{"scontrol", "update", "nodename=HOST", "state=down", "reason=test"},
 			clustermanager.JobStatus{Cause: clustermanager.NodeLost, Reason: "NODE_FAIL"}},
 	}
+
 	for name, test := range cases {
 		pool := newPool(test.script)
 		pool.ID = name
@@ -226,6 +237,7 @@ func testHowJobsEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	// Run the lost-node case last.
 	for _, name := range slices.SortedFunc(maps.Keys(cases), func(a, b string) int { return len(cases[a].end) - len(cases[b].end) }) {
 		t.Run(name, func(t *testing.T) {
@@ -234,6 +246,7 @@ func testHowJobsEnd(t *testing.T) {
 				j := await(t, m, name, "the start", func(jobs []clustermanager.JobStatus) bool { return jobs[0].State == clustermanager.Running })[0]
 				c.Run(test.end[0], strings.Split(strings.ReplaceAll(strings.Join(test.end[1:], " "), "HOST", j.Host), " ")...)
 			}
+
 			got := await(t, m, name, "the end", haveEnded)[0]
 			if got.Cause != test.want.Cause || got.ExitCode != test.want.ExitCode ||
 				!strings.Contains(got.Reason, test.want.Reason) || !strings.HasPrefix(got.Reason, "Slurm job ") {
@@ -250,9 +263,11 @@ func TestOutputThatCannotBeWrittenIsExplained(t *testing.T) {
 		if err := m.Submit(t.Context(), newPool("exit 0"), newJobs(1, 1)); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := os.RemoveAll(m.config.LogDirectory); err != nil {
 			t.Fatal(err)
 		}
+
 		c.Run("scontrol", "release", "jobname=gdask-test.job-1")
 		got := await(t, m, "gdask-test", "the end", haveEnded)[0]
 		if got.Cause != clustermanager.Failed || !strings.Contains(got.Reason, "set log-directory") {
@@ -269,12 +284,15 @@ func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 		busy := filepath.Join(dir, "busy")
 		epilog := filepath.Join(dir, "epilog")
 		started := filepath.Join(dir, "started")
+
 		script := "#!/bin/sh\nwhile [ -e " + busy + " ]; do sleep 0.05; done\n"
 		if err := errors.Join(os.WriteFile(busy, nil, 0o600), os.WriteFile(epilog, []byte(script), 0o700)); err != nil {
 			t.Fatal(err)
 		}
+
 		c := slurmtest.Start(t, 4, "Epilog="+epilog)
 		defer func() { _ = os.Remove(busy) }()
+
 		m := newTestManager(t, config{})
 		cases := map[string]struct {
 			script string
@@ -285,6 +303,7 @@ func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 			"is-too-large": {"x=$(head -c 700M /dev/zero | tr '\\0' x); sleep 1000", clustermanager.OutOfMemory},
 			"is-cancelled": {"touch " + started + "; exec sleep 1000", clustermanager.Cancelled},
 		}
+
 		for name, test := range cases {
 			pool := newPool(test.script)
 			pool.ID = name
@@ -292,8 +311,10 @@ func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for name, test := range cases {
 			m.now = time.Now
+
 			if test.want == clustermanager.Cancelled {
 				// Slurm reports a job as running before its node has launched it.
 				await(t, m, name, "the start", func([]clustermanager.JobStatus) bool {
@@ -302,9 +323,11 @@ func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 				})
 				c.Run("scancel", "--name="+name+".job-1")
 			}
+
 			await(t, m, name, "the epilog", func(jobs []clustermanager.JobStatus) bool {
 				return strings.Contains(jobs[0].Reason, "COMPLETING")
 			})
+
 			m.now = func() time.Time { return time.Now().Add(time.Hour) }
 			if got := await(t, m, name, "the end", haveEnded)[0]; got.Cause != test.want {
 				t.Errorf("%s: got %+v, want %s", name, got, test.want)
@@ -317,6 +340,7 @@ func TestSlurmAcceptsOptionsOfTheUserBesideThoseOfGdask(t *testing.T) {
 	c := slurmtest.Start(t, 1)
 	pool := newPool("exec sleep 1000")
 	pool.TimeLimit = time.Hour
+
 	for _, s := range []jobSettings{
 		{Options: []string{"--mem-per-cpu=60M"}}, {Options: []string{"--mem-per-c 60M"}}, {Options: []string{"--mem=0", "--exclusive"}}, {Options: []string{"-Qc2"}},
 		{Prologue: []string{"#SBATCH --mem-per-cpu=60M"}}, {Partition: "short", Options: []string{"-t1"}}, {Options: []string{"--part=short", "--time 1:00"}},
@@ -325,14 +349,17 @@ func TestSlurmAcceptsOptionsOfTheUserBesideThoseOfGdask(t *testing.T) {
 			t.Errorf("%+v: %v", s, err)
 		}
 	}
+
 	t.Setenv("SBATCH_MEM_PER_CPU", "60M")
 	if err := newTestManager(t, config{}).Check(t.Context(), pool); err != nil {
 		t.Errorf("sbatch has a variable for another kind of memory limit: %v", err)
 	}
+
 	m := newTestManager(t, config{jobSettings: jobSettings{Options: []string{"--mem-per-cpu=60M", "-t 10"}}})
 	if err := m.Submit(t.Context(), pool, newJobs(1, 1)); err != nil {
 		t.Fatal(err)
 	}
+
 	job := await(t, m, pool.ID,
 		"the start", func(jobs []clustermanager.JobStatus) bool { return jobs[0].State == clustermanager.Running })[0]
 	if left := time.Until(job.Deadline); left <= 0 || left > 10*time.Minute {
@@ -353,10 +380,13 @@ func testAControllerThatHangsStartsNoJobTwice(t *testing.T) {
 	m := newTestManager(t, config{})
 	pool := newPool("exec sleep 1000")
 	jobs := newJobs(1, 2)
+
 	if _, err := m.prepare(t.Context(), pool); err != nil {
 		t.Fatal(err)
 	}
+
 	c.Freeze()
+
 	late := errors.New("no answer")
 	for range 2 {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, late)
@@ -368,10 +398,12 @@ func testAControllerThatHangsStartsNoJobTwice(t *testing.T) {
 			t.Fatalf("got %v, want %v", err, late)
 		}
 	}
+
 	c.Thaw()
 	if err := m.Submit(t.Context(), pool, jobs); err != nil {
 		t.Fatal(err)
 	}
+
 	await(t, m, pool.ID, "the start of two jobs alone", func(list []clustermanager.JobStatus) bool {
 		out := c.Run("squeue", "--noheader", "--array", "--states=running,pending")
 		return len(list) == 2 && strings.Count(out, "\n") == 2
@@ -385,20 +417,25 @@ func TestSecretsAreInNoPlaceThatOthersSee(t *testing.T) {
 	secret := strings.Repeat("hush'\" \n", 10_000)
 	pool := newPool(`printf %s "$SECRET" | wc -c; exec sleep 1000`)
 	pool.Env = map[string]string{"SECRET": secret}
+
 	if err := m.Submit(t.Context(), pool, newJobs(1, 1)); err != nil {
 		t.Fatal(err)
 	}
+
 	await(t, m, pool.ID, "the start", func(jobs []clustermanager.JobStatus) bool {
 		return jobs[0].State == clustermanager.Running
 	})
+
 	await(t, m, pool.ID, "the output", func([]clustermanager.JobStatus) bool {
 		lines, err := m.Logs(t.Context(), pool.ID, "job-1", 1)
 		return err == nil && slices.Equal(lines, []string{fmt.Sprint(len(secret))})
 	})
+
 	rendered, err := m.Render(t.Context(), pool, newJobs(1, 1)[0])
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for what, text := range map[string]string{
 		"scontrol": c.Run("scontrol", "show", "job", "--details"),
 		"squeue":   c.Run("squeue", "--format=%all"),
@@ -408,6 +445,7 @@ func TestSecretsAreInNoPlaceThatOthersSee(t *testing.T) {
 			t.Errorf("%s shows %q", what, text)
 		}
 	}
+
 	info, err := os.Stat(filepath.Join(m.config.LogDirectory, pool.ID))
 	if err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("others can read the output: %v, %v", info, err)

@@ -82,6 +82,7 @@ func parseOption(text string) []option {
 		}
 		return []option{{fullName(name), value}}
 	}
+
 	var options []option
 	for letters := strings.TrimPrefix(words[0], "-"); letters != ""; letters = letters[1:] {
 		name := shortNames[letters[0]]
@@ -138,14 +139,17 @@ func (s *jobSettings) allOptions() []option {
 		if line != "" && line[0] != '#' {
 			break // sbatch stops reading directives here
 		}
+
 		directive, ok := strings.CutPrefix(line, "#SBATCH ")
 		if !ok {
 			continue
 		}
+
 		for _, o := range strings.Split(" "+directive, " -")[1:] {
 			options = append(options, parseOption("-"+o)...)
 		}
 	}
+
 	for _, o := range s.Options {
 		options = append(options, parseOption(o)...)
 	}

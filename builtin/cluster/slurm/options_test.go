@@ -67,7 +67,9 @@ func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
 			for name, value := range c.variables {
 				t.Setenv(name, value)
 			}
+
 			c.settings.Partition = "main"
+
 			pool := clustermanager.Pool{ID: "p", Threads: 4, Memory: 2<<30 + 1, TimeLimit: time.Hour}
 			args := submission{pool: pool, jobs: []clustermanager.Job{{ID: "job-1"}}, settings: c.settings}.arguments()
 			var left []string
@@ -76,6 +78,7 @@ func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
 					left = append(left, own)
 				}
 			}
+
 			if !slices.Equal(left, c.left) {
 				t.Errorf("left are %q, want %q, in %q", left, c.left, args)
 			}
@@ -91,6 +94,7 @@ func TestOptionsWithoutWhichJobsWouldBeLostAreRefusedInAllForms(t *testing.T) {
 			t.Errorf("%q: %v", o, err)
 		}
 	}
+
 	for text, want := range map[string]string{
 		`{"options": ["--mem", "4G"]}`: `"4G" is not an sbatch option; options start with -, as in --gres=gpu:1; ` +
 			`if it is the value of the previous option, write "--mem 4G"`,
@@ -143,23 +147,28 @@ func TestJobsAreFoundOnTheClusterThatTheUserHasChosen(t *testing.T) {
 			site := t.TempDir()
 			t.Setenv("SITE", site)
 			t.Setenv("PATH", site+":"+os.Getenv("PATH"))
+
 			for name, script := range siteWithTwoClusters {
 				if err := os.WriteFile(filepath.Join(site, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			for name, value := range c.variables {
 				t.Setenv(name, value)
 			}
+
 			m, err := newManager(&config{jobSettings: jobSettings{Options: c.options}, LogDirectory: noLogs})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			pool := clustermanager.Pool{ID: "gdask-1", Command: []string{"/bin/true"}}
 			jobs := []clustermanager.Job{{ID: "job-1"}}
 			if err := errors.Join(m.Submit(t.Context(), pool, jobs), m.Submit(t.Context(), pool, jobs)); err != nil { // the second call finds the job
 				t.Fatal(err)
 			}
+
 			// Another cluster may have a job with the same ID.
 			other := filepath.Join(site, map[string]string{"far": "here", "here": "far"}[c.want])
 			if err := os.WriteFile(other, []byte("7|RUNNING|0:0|NONE|n1|None|another|\n"), 0o600); err != nil {

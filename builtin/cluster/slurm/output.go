@@ -17,9 +17,11 @@ const (
 	// it, to limit the load on the file system.
 	followInterval = time.Second
 	followShare    = 2 * time.Millisecond
+
 	// lateOutput is how long to keep reading a finished job's output, since writes to
 	// shared file systems are delayed.
 	lateOutput = time.Minute
+
 	// maxRead is the read buffer size for job output.
 	maxRead = 1 << 20
 )
@@ -55,6 +57,7 @@ func newFollower(out io.Writer) *follower {
 func (f *follower) add(pool string, j clustermanager.Job, file string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.closed == nil {
 		f.closed = make(chan struct{})
 		go f.run(f.closed)
@@ -73,6 +76,7 @@ func (f *follower) jobEnded(pool, id string) {
 
 func (f *follower) run(closed chan<- struct{}) {
 	defer close(closed)
+
 	for isClosing := false; !isClosing; {
 		timer := time.NewTimer(followInterval + time.Duration(len(f.current()))*followShare)
 		select {
@@ -81,6 +85,7 @@ func (f *follower) run(closed chan<- struct{}) {
 			isClosing = true
 		}
 		timer.Stop()
+
 		for _, j := range f.current() {
 			j.printNews()
 		}
@@ -91,6 +96,7 @@ func (f *follower) run(closed chan<- struct{}) {
 func (f *follower) current() []*followedJob {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	jobs := make([]*followedJob, 0, len(f.jobs))
 	for key, j := range f.jobs {
 		if !j.ended.IsZero() && f.now().Sub(j.ended) > lateOutput {
@@ -107,6 +113,7 @@ func (f *follower) close() {
 	f.mu.Lock()
 	closed := f.closed
 	f.mu.Unlock()
+
 	if closed != nil {
 		close(f.closing)
 		<-closed
@@ -118,11 +125,13 @@ func (j *followedJob) printNews() {
 	if info, err := os.Stat(j.file); err != nil || info.Size() <= j.offset {
 		return // not started, or no new output
 	}
+
 	file, err := os.Open(j.file)
 	if err != nil {
 		return
 	}
 	defer func() { _ = file.Close() }()
+
 	for buffer := make([]byte, maxRead); ; {
 		n, err := file.ReadAt(buffer, j.offset)
 		text := buffer[:n]
@@ -132,15 +141,18 @@ func (j *followedJob) printNews() {
 			return
 		}
 		j.offset += int64(len(text))
+
 		var lines []string
 		for line := range strings.Lines(string(text)) {
 			if !isAboutCancelling(line) {
 				lines = append(lines, strings.TrimRight(line, "\r\n"))
 			}
 		}
+
 		if len(lines) > 0 {
 			j.print(lines)
 		}
+
 		if errors.Is(err, io.EOF) {
 			return
 		}

@@ -19,6 +19,7 @@ func sharedProgram(ctx context.Context, path string) (string, error) {
 	if !isTemporary(path) {
 		return path, nil
 	}
+
 	shared, err := storeProgram(ctx, path)
 	if err != nil {
 		return "", fmt.Errorf("%s is not available on the nodes and could not be copied to the home directory: %w; build the "+
@@ -41,10 +42,12 @@ func storeProgram(ctx context.Context, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	store, err := program.OpenStore(program.StoreOptions{Directory: dir})
 	if err != nil {
 		return "", err
 	}
+
 	id, err := program.Self() // works even if the file was deleted
 	if self, selfErr := os.Executable(); selfErr != nil || self != path {
 		id, err = program.ProvideFile(path)
@@ -52,6 +55,7 @@ func storeProgram(ctx context.Context, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	sources, err := program.Sources(id)
 	if err != nil {
 		return "", err
@@ -59,6 +63,7 @@ func storeProgram(ctx context.Context, path string) (string, error) {
 	if err := store.Add(ctx, sources[0]); err != nil {
 		return "", err
 	}
+
 	e, err := store.Open(ctx, id)
 	if err != nil {
 		return "", err

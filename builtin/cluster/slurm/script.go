@@ -33,6 +33,7 @@ func (s submission) arguments() []string {
 		}
 		args = append(args, "--array="+strings.Join(indexes, ","))
 	}
+
 	memory, timeLimit := "", ""
 	if s.pool.Memory > 0 {
 		memory = fmt.Sprintf("%dM", s.pool.JobMemory()>>20)
@@ -40,6 +41,7 @@ func (s submission) arguments() []string {
 	if s.pool.TimeLimit > 0 {
 		timeLimit = strconv.Itoa(int(math.Ceil(s.pool.TimeLimit.Minutes())))
 	}
+
 	given := s.settings.allOptions()
 	for _, o := range []struct {
 		kind  optionKind
@@ -52,9 +54,11 @@ func (s submission) arguments() []string {
 			args = append(args, "--"+o.kind.names[0]+"="+o.value)
 		}
 	}
+
 	for _, o := range s.settings.Options {
 		args = append(args, optionWords(o)...)
 	}
+
 	return args
 }
 
@@ -66,6 +70,7 @@ func (s submission) script() string {
 		b.WriteString(strings.TrimRight(line, "\n") + "\n")
 	}
 	b.WriteString("case ${SLURM_ARRAY_TASK_ID:-0} in\n")
+
 	for _, j := range s.jobs {
 		fmt.Fprintf(&b, "%d)", indexOf(j.ID, s.jobs[0].ID))
 		for _, name := range slices.Sorted(maps.Keys(j.Env)) {
@@ -73,6 +78,7 @@ func (s submission) script() string {
 		}
 		b.WriteString(";\n")
 	}
+
 	b.WriteString("esac\n")
 	b.WriteString("exec " + quoteAll(s.pool.Command) + "\n") // exec so that the worker receives signals and sets the job's exit code
 	return b.String()

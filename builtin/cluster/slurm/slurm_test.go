@@ -46,10 +46,12 @@ func TestWhatIsSubmitted(t *testing.T) {
 		}},
 		LogDirectory: t.TempDir() + "/100%",
 	}
+
 	m, err := newManager(&c)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pool := clustermanager.Pool{
 		ID:        "gdask-1",
 		Name:      "gpu",
@@ -59,10 +61,12 @@ func TestWhatIsSubmitted(t *testing.T) {
 		TimeLimit: time.Hour + time.Second,
 		Env:       map[string]string{"OPTIONS": "secret"},
 	}
+
 	got, err := m.Render(t.Context(), pool, clustermanager.Job{ID: "job-7", Env: map[string]string{"WORKER": "gpu-0"}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := `# environment variables (values may contain secrets): OPTIONS
 sbatch --parsable --job-name=gdask-1.job-7 --output=` + c.LogDirectory + `%/gdask-1/job-7.0.log --export=ALL --no-requeue --ntasks=1 --cpus-per-task=4 ` +
 		`--mem=2253M --time=61 --partition=gpu --account=physics --exclusive -G 1 <<'SCRIPT'
@@ -94,6 +98,7 @@ func TestArraysKeepTheIDsOfJobs(t *testing.T) {
 	for _, id := range []string{"job-9", "job-10", "job-12", "job-1010", "gpu-1", "x", "007", "008"} {
 		jobs = append(jobs, clustermanager.Job{ID: id})
 	}
+
 	var got []string
 	for _, a := range arrays(jobs) {
 		text := ""
@@ -105,6 +110,7 @@ func TestArraysKeepTheIDsOfJobs(t *testing.T) {
 		}
 		got = append(got, strings.TrimSpace(text))
 	}
+
 	if text := strings.Join(got, ", "); text != "job-9 job-10 job-12, job-1010, gpu-1, x, 007, 008" {
 		t.Errorf("the arrays are %s", text)
 	}
@@ -191,6 +197,7 @@ func TestStatesOfJobs(t *testing.T) {
 			t.Errorf("%s\ngot  %+v\nwant %+v", line, got, want)
 		}
 	}
+
 	for _, line := range []string{"CLUSTER: one", "", "12|RUNNING|0|NONE|n1|None|somebody's|job|", "12|CANCELLED|0|900|n/a|None|p.job-2+|"} {
 		if j, _ := parseJob(line); j.pool != "" {
 			t.Errorf("%q is the job %+v", line, j)
@@ -285,7 +292,9 @@ func TestProgramsInTemporaryDirectoriesAreCopied(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+
 	for path, want := range map[string]string{
 		self:             os.Getenv("XDG_CACHE_HOME") + "/gdask/programs/",
 		"/usr/bin/gdask": "/usr/bin/gdask",
@@ -310,12 +319,14 @@ func TestOldOutputIsRemoved(t *testing.T) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
+
 		if !strings.HasPrefix(file, "gdask-new") {
 			if err := os.Chtimes(filepath.Dir(path), old, old); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
+
 	(&config{LogDirectory: dir}).removeOldLogs([]slurmJob{{pool: "gdask-running"}}, now)
 	left, err := filepath.Glob(dir + "/*/*")
 	for i := range left {
@@ -332,6 +343,7 @@ func TestOutputThatSaysNothingIsRemovedAtTheEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cancelled := "slurmstepd-n1: error: *** JOB 8 ON n1 CANCELLED AT 2026-01-01T00:00:00 ***\n"
 	for file, text := range map[string]string{
 		"quiet/job-1.0.log": "",
@@ -345,9 +357,11 @@ func TestOutputThatSaysNothingIsRemovedAtTheEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := m.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	left, err := filepath.Glob(m.config.LogDirectory + "/*/*")
 	if err != nil || len(left) != 1 || !strings.HasSuffix(left[0], "/loud/job-1.1.log") {
 		t.Errorf("left are %s, %v", left, err)

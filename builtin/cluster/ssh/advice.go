@@ -15,12 +15,14 @@ func (c client) explain(host string, err error) error {
 	if !ok {
 		return fmt.Errorf("host %s: %w", host, err)
 	}
+
 	server := "the host"
 	if first := slices.DeleteFunc(slices.Clone(said), isAboutClosing); len(first) > 0 && len(first) < len(said) {
 		// The jump host's error caused the disconnect.
 		said = first
 		server = "a jump host"
 	}
+
 	text := strings.TrimPrefix(strings.TrimPrefix(said.Error(), "ssh: "), host+": ")
 	advice := ""
 	for _, a := range []struct{ said, advice string }{
@@ -40,12 +42,14 @@ func (c client) explain(host string, err error) error {
 			break
 		}
 	}
+
 	if strings.Contains(text, "IDENTIFICATION HAS CHANGED") {
 		text = "host key has changed"
 	}
 	if advice != "" {
 		text += "; " + advice
 	}
+
 	return fmt.Errorf("host %s: %s%s", host, text, otherPort(host))
 }
 
@@ -64,6 +68,7 @@ func otherPort(host string) string {
 	if end < 0 {
 		return ""
 	}
+
 	_, portErr := strconv.ParseUint(address[end+1:], 10, 16)
 	if _, err := netip.ParseAddr(address[:end]); err != nil || portErr != nil {
 		return ""

@@ -57,11 +57,13 @@ func (c *config) options() (options []string, err error) {
 			errs = append(errs, sdk.FieldErrorf("connect-options."+name,
 				"value is empty; specify a string or number, as in ~/.ssh/config"))
 		}
+
 		if strings.EqualFold(name, "IgnoreUnknown") {
 			value = "*" // as in ownOptions, which the user's value would override
 		}
 		options = append(options, "-o", fmt.Sprintf("%s=%s", name, value))
 	}
+
 	return options, errors.Join(errs...)
 }
 
@@ -70,7 +72,9 @@ func (c *config) check() error {
 	if len(c.Hosts) == 0 && len(c.Pools) == 0 {
 		return sdk.FieldErrorf("hosts", "required; list the hosts to run workers on, such as [node1, me@node2], or run \"gdask ssh node1 me@node2\"")
 	}
+
 	c.readHosts()
+
 	errs := []error{c.jobSettings.check()}
 	for name, s := range c.Pools {
 		s.readHosts()

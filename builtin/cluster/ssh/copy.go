@@ -30,34 +30,42 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 		}
 		return path, err
 	}
+
 	platform, err := s.ask(ctx, askPlatform)
 	if err != nil {
 		return "", err
 	}
+
 	source, err := sourceFor(j.pool.Command[0], platform, m.config.Builds)
 	if err != nil {
 		return "", err
 	}
+
 	select { // one job copies the program while the others wait
 	case h.copying <- struct{}{}:
 		defer func() { <-h.copying }()
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
+
 	path, err := s.ask(ctx, askProgram(source.ID, source.Size))
 	if err != nil || path != "" {
 		return path, err
 	}
+
 	m.Change(func() { j.status.Reason = "copying this program to " + h.name })
 	copyErr := m.copyProgram(ctx, h, source)
+
 	path, err = s.ask(ctx, askProgram(source.ID, source.Size))
 	if path != "" {
 		return path, err
 	}
+
 	if err = errors.Join(copyErr, err); err == nil {
 		err = errors.New("host cannot execute files in ~/.cache/gdask/programs; copy this program to another directory on the " +
 			"host and set the executable option")
 	}
+
 	return "", fmt.Errorf("copying this program: %w", err)
 }
 
@@ -71,6 +79,7 @@ func sourceFor(command, platform string, builds []string) (*program.Source, erro
 	if err != nil {
 		return nil, err
 	}
+
 	system, machine, _ := strings.Cut(strings.ToLower(platform), " ")
 	arch, ok := map[string]string{
 		"x86_64":  "amd64",
@@ -85,21 +94,25 @@ func sourceFor(command, platform string, builds []string) (*program.Source, erro
 	if !ok {
 		arch = machine // other architectures have the same name in Go
 	}
+
 	for {
 		sources, err := program.Sources(id)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, s := range sources {
 			if s.OS == "" || (s.OS == system && s.Arch == arch) {
 				return s, nil
 			}
 		}
+
 		if len(builds) == 0 {
 			return nil, fmt.Errorf("host is %s/%s, but this program was built for %s/%s; build it with GOOS=%[1]s "+
 				"GOARCH=%[2]s and add the file to the builds option",
 				system, arch, sources[0].OS, sources[0].Arch)
 		}
+
 		if err := program.ProvideOtherBuild(builds[0]); err != nil {
 			return nil, fmt.Errorf("builds option: %w", err)
 		}
@@ -114,18 +127,22 @@ func (m *manager) copyProgram(ctx context.Context, h *host, source *program.Sour
 		return err
 	}
 	defer func() { _ = content.Close() }()
+
 	s, err := m.client.open(h.name, hclog.NewNullLogger(), nil)
 	if err != nil {
 		return err
 	}
 	defer s.close()
 	defer context.AfterFunc(ctx, s.process.Kill)()
+
 	if err = s.send(receiveProgram(source.ID, source.Size)); err == nil {
 		_, err = io.CopyBuffer(patientWriter{s.input}, content, make([]byte, 256<<10))
 	}
+
 	_ = s.input.Close() // signal EOF
 	ctx, cancel := context.WithTimeoutCause(ctx, arrivalTimeout, fmt.Errorf("timed out after %v", arrivalTimeout))
 	defer cancel()
+
 	if reply, replyErr := s.reply(ctx); reply == "" {
 		err = errors.Join(replyErr, err)
 	}

@@ -9,6 +9,7 @@ const (
 	// avoidTime is how long a host is skipped after failing to start a job, unless all
 	// other hosts have failed too.
 	avoidTime = time.Minute
+
 	// maxLogins limits concurrent logins per host. Many SSH servers start dropping
 	// connections at ten.
 	maxLogins = 4
@@ -36,6 +37,7 @@ func chooseHost(listed, tried []*host, now time.Time) (best *host) {
 	for _, h := range listed {
 		share[h]++
 	}
+
 	isBetter := func(a, b *host) bool {
 		avoidA, avoidB := now.Before(a.avoidUntil), now.Before(b.avoidUntil)
 		if avoidA != avoidB {

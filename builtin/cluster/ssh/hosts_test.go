@@ -32,9 +32,11 @@ func TestJobsAreSpreadOverHosts(t *testing.T) {
 		h.jobs++
 		order.WriteString(h.name)
 	}
+
 	if got := order.String(); strings.Count(got, "a") != 4 || strings.Count(got, "b") != 2 || strings.Count(got[:4], "c") != 1 {
 		t.Errorf("the order is %s", got)
 	}
+
 	b.jobs = 0
 	b.avoidUntil = now.Add(time.Second)
 	if h := chooseHost(hosts, nil, now); h.name == "b" {
@@ -56,6 +58,7 @@ func TestPoolsCanHaveHostsOfTheirOwn(t *testing.T) {
 		jobSettings: jobSettings{Hosts: []string{"a"}, Executable: "gdask"},
 		Pools:       map[string]jobSettings{"gpu": {Hosts: []string{"b"}}, "arm": {Executable: "gdask-arm"}},
 	}
+
 	for pool, want := range map[string]jobSettings{
 		"":    c.jobSettings,
 		"gpu": {Hosts: []string{"b"}, Executable: "gdask"},
@@ -65,6 +68,7 @@ func TestPoolsCanHaveHostsOfTheirOwn(t *testing.T) {
 			t.Errorf("pool %q: %+v, %v", pool, got, err)
 		}
 	}
+
 	c.Hosts = nil
 	if _, err := c.settingsOf("arm"); err == nil || !strings.Contains(err.Error(), "config.pools.arm.hosts") {
 		t.Errorf("got %v", err)
@@ -90,6 +94,7 @@ func TestHostsAreReadAsPeopleWriteThem(t *testing.T) {
 			t.Errorf("%q is read as %q and %q, %v; want %q", in, c.Hosts, c.Pools["gpu"].Hosts, err, want)
 		}
 	}
+
 	for _, in := range []string{"-oProxyCommand=x:22", "–x", "a b"} {
 		if err := (&config{jobSettings: jobSettings{Hosts: []string{in}}}).check(); err == nil {
 			t.Errorf("%q was accepted", in)
@@ -112,6 +117,7 @@ func TestSSHAcceptsAllHostsThatUsersCanGive(t *testing.T) {
 		if err := c.check(); err != nil {
 			t.Fatal(err)
 		}
+
 		port, name := destination(c.Hosts[0])
 		out, err := exec.CommandContext(t.Context(), "ssh", slices.Concat([]string{"-F", "/dev/null", "-G"}, port, []string{"--", name})...).CombinedOutput()
 		values := map[string]string{}
@@ -119,6 +125,7 @@ func TestSSHAcceptsAllHostsThatUsersCanGive(t *testing.T) {
 			key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 			values[key] = value
 		}
+
 		if got := values["hostname"] + " " + values["port"]; err != nil || got != want {
 			t.Errorf("%s: ssh connects to %s, %v; want %s", host, got, err, want)
 		}
@@ -158,6 +165,7 @@ func TestProgramsForOtherPlatformsAreNamed(t *testing.T) {
 		!strings.Contains(err.Error(), "GOOS=openbsd GOARCH=riscv64") {
 		t.Errorf("got %v", err)
 	}
+
 	machine := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
 	for _, command := range []string{self, "/bin/sh"} {
 		s, err := sourceFor(command, "Linux "+machine, nil)
@@ -172,13 +180,16 @@ func TestHostsGetTheBuildForTheirPlatform(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	content, err := os.ReadFile("/bin/sh")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// ELF machine type.
 	content[18] = byte(elf.EM_S390)
 	content[19] = 0
+
 	build := filepath.Join(t.TempDir(), "for-s390x")
 	if err := os.WriteFile(build, content, 0o700); err != nil {
 		t.Fatal(err)
@@ -201,6 +212,7 @@ func TestIncompleteProgramsAreNeverUsed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	open := func() *session {
 		s, err := m.client.open(hosts.Names[0], hclog.NewNullLogger(), nil)
 		if err != nil {
@@ -209,14 +221,18 @@ func TestIncompleteProgramsAreNeverUsed(t *testing.T) {
 		t.Cleanup(s.close)
 		return s
 	}
+
 	broken := open()
 	if err := broken.send(receiveProgram(source.ID, source.Size)); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := io.WriteString(broken.input, "half of it"); err != nil {
 		t.Fatal(err)
 	}
+
 	broken.close()
+
 	s := open()
 	find := func() string {
 		path, err := s.ask(t.Context(), askProgram(source.ID, source.Size))
@@ -228,10 +244,12 @@ func TestIncompleteProgramsAreNeverUsed(t *testing.T) {
 	if path := find(); path != "" {
 		t.Errorf("the half of a program is used: %s", path)
 	}
+
 	h := newHost(hosts.Names[0])
 	if err := m.copyProgram(context.Background(), h, source); err != nil {
 		t.Fatal(err)
 	}
+
 	path := find()
 	files, err := filepath.Glob(filepath.Join(filepath.Dir(path), "*"))
 	if err != nil || len(files) != 1 || files[0] != path {
@@ -243,6 +261,7 @@ func TestIncompleteProgramsAreNeverUsed(t *testing.T) {
 	if err := os.Truncate(path, source.Size-1); err != nil {
 		t.Fatal(err)
 	}
+
 	if path := find(); path != "" {
 		t.Error("a program is used that has lost its end")
 	}

@@ -17,8 +17,10 @@ import (
 const (
 	// maxHosts is the maximum number of hosts tried for one job.
 	maxHosts = 3
+
 	// limitGrace is the delay between SIGTERM and SIGKILL when a job reaches its time limit.
 	limitGrace = 30 * time.Second
+
 	// killTimeout is how long to wait for a host to kill a job before closing the connection.
 	killTimeout = 5 * time.Second
 )
@@ -70,9 +72,11 @@ func (j *job) End(why clustermanager.Cause, grace time.Duration) {
 	if j.cause != "" && !at.Before(j.killAt) {
 		return // already requested
 	}
+
 	j.cause = cmp.Or(j.cause, why)
 	j.killAt = at
 	j.cancel()
+
 	select {
 	case j.asked <- struct{}{}:
 	default:
@@ -83,6 +87,7 @@ func (j *job) End(why clustermanager.Cause, grace time.Duration) {
 func (m *manager) run(j *job) {
 	defer close(j.done)
 	defer j.cancel()
+
 	h, s, err := m.startAnywhere(j)
 	end := clustermanager.JobStatus{Cause: clustermanager.Failed}
 	if err != nil {
@@ -91,18 +96,22 @@ func (m *manager) run(j *job) {
 		end = m.await(j, s)
 		s.close()
 	}
+
 	m.Lock()
 	defer m.Unlock()
+
 	if h != nil {
 		h.jobs--
 		if end.Cause == clustermanager.NodeLost && j.cause == "" {
 			h.avoidUntil = time.Now().Add(avoidTime)
 		}
 	}
+
 	j.status.State = clustermanager.Ended
 	j.status.Reason = end.Reason
 	j.status.Cause = cmp.Or(j.cause, end.Cause)
 	j.status.ExitCode = end.ExitCode
+
 	if j.cause != "" {
 		j.status.ExitCode = 0
 	}
@@ -119,14 +128,17 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 		if h == nil {
 			break
 		}
+
 		s, err := m.startOn(j, h)
 		if err == nil {
 			return h, s, nil
 		}
+
 		isNew := m.giveBackHost(h, j.start.Err() == nil)
 		if j.start.Err() != nil {
 			return nil, nil, errors.New("cancelled before the process started")
 		}
+
 		err = m.client.explain(h.name, err)
 		if isNew && len(j.hosts) > 1 {
 			m.log.Warn("failed to start worker on host, temporarily preferring other hosts",
@@ -134,6 +146,7 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 		}
 		tried, reasons = append(tried, h), append(reasons, err.Error())
 	}
+
 	return nil, nil, errors.New(strings.Join(reasons, "; "))
 }
 
@@ -141,6 +154,7 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 func (m *manager) takeHost(j *job, tried []*host) *host {
 	m.Lock()
 	defer m.Unlock()
+
 	h := chooseHost(j.hosts, tried, time.Now())
 	if h != nil {
 		h.jobs++
@@ -156,6 +170,7 @@ func (m *manager) takeHost(j *job, tried []*host) *host {
 func (m *manager) giveBackHost(h *host, hasFailed bool) (isNew bool) {
 	m.Lock()
 	defer m.Unlock()
+
 	h.jobs--
 	if hasFailed {
 		isNew = time.Now().After(h.avoidUntil)
@@ -171,16 +186,19 @@ func (m *manager) startOn(j *job, h *host) (*session, error) {
 	case <-j.start.Done():
 		return nil, j.start.Err()
 	}
+
 	s, err := m.client.open(h.name, clustermanager.JobLogger(m.output, j.job.Worker),
 		clustermanager.JobPrinter(m.output, j.job.Worker))
 	if err == nil {
 		m.Change(func() { j.session = s })
 		_, err = s.ask(j.start, askReady)
 	}
+
 	<-h.logins
 	if err == nil {
 		err = m.execute(j, h, s)
 	}
+
 	if err != nil && s != nil {
 		s.close()
 	}
@@ -193,19 +211,23 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 	if err != nil {
 		return err
 	}
+
 	line, err := startJob(path, j.pool, j.job)
 	if err != nil {
 		return err
 	}
+
 	s.working.Store(true)
 	reply, err := s.ask(context.WithoutCancel(j.start), line) // from here on, the job is stopped by signaling its process
 	if err != nil {
 		return err
 	}
+
 	pid, err := strconv.Atoi(reply)
 	if err != nil {
 		return fmt.Errorf("expected a process ID from the host, got %q", reply)
 	}
+
 	m.Change(func() {
 		j.status.State = clustermanager.Running
 		j.status.Pid = pid
@@ -214,6 +236,7 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 			j.status.Deadline = time.Now().Add(j.pool.TimeLimit)
 		}
 	})
+
 	return nil
 }
 
@@ -227,9 +250,11 @@ func (m *manager) await(j *job, s *session) clustermanager.JobStatus {
 		t.Stop()
 		defer t.Stop()
 	}
+
 	if j.pool.TimeLimit > 0 {
 		limit.Reset(j.pool.TimeLimit)
 	}
+
 	pid := j.status.Pid // written only by this goroutine
 	terminated := false
 	for {
@@ -274,6 +299,7 @@ func exitStatus(reply string, lastLines []string) clustermanager.JobStatus {
 		exit.Code = -1
 		exit.Signal = syscall.Signal(code - 128).String()
 	}
+
 	s := clustermanager.JobStatus{Cause: clustermanager.Failed, Reason: exit.String(), ExitCode: exit.Code}
 	if exit.OutOfMemory(0) {
 		s.Cause = clustermanager.OutOfMemory

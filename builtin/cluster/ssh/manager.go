@@ -57,6 +57,7 @@ func newManager(c *config) (*manager, error) {
 	if err = errors.Join(c.check(), err); err != nil {
 		return nil, err
 	}
+
 	return &manager{
 		config: *c,
 		client: client{options},
@@ -80,10 +81,12 @@ func (m *manager) Submit(_ context.Context, pool clustermanager.Pool, jobs []clu
 	if _, err := exec.LookPath("ssh"); err != nil {
 		return errNoProgram
 	}
+
 	settings, err := m.config.settingsOf(pool.Name)
 	if err != nil {
 		return err
 	}
+
 	return m.Start(pool.ID, jobs, func(j clustermanager.Job) (*job, error) { //nolint:contextcheck // a job outlives the call
 		started := &job{
 			pool:       pool,

@@ -32,10 +32,12 @@ func TestMain(m *testing.M) {
 
 func start(t *testing.T, c config) (*manager, *testoutput.Buffer) {
 	t.Helper()
+
 	m, err := newManager(&c)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	printed := new(testoutput.Buffer)
 	m.PrintTo(printed)
 	t.Cleanup(func() {
@@ -60,39 +62,49 @@ func startOnHosts(t *testing.T, n int) (*manager, *testoutput.Buffer, *sshtest.H
 // await waits until a job reaches the given state and returns its status.
 func await(t *testing.T, m *manager, id string, state clustermanager.JobState) (job clustermanager.JobStatus) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
+
 	_ = m.Watch(watching, func() {
 		jobs, err := m.List(ctx, "p")
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, j := range jobs {
 			if j.ID == id {
 				job = j
 			}
 		}
+
 		if job.State == state || job.State == clustermanager.Ended {
 			stop()
 		}
 	})
+
 	if job.State != state {
 		t.Fatalf("the job is not %s: %+v", state, job)
 	}
+
 	return job
 }
 
 // submit submits jobs that run a script, using the worker names as job IDs.
 func submit(t *testing.T, m *manager, pool clustermanager.Pool, script string, workers ...string) {
 	t.Helper()
+
 	pool.ID = "p"
 	pool.Command = []string{"/bin/sh", "-c", script}
+
 	var jobs []clustermanager.Job
 	for _, w := range workers {
 		jobs = append(jobs, clustermanager.Job{ID: w, Worker: w, Env: map[string]string{"WORKER": w}})
 	}
+
 	if err := m.Submit(t.Context(), pool, jobs); err != nil {
 		t.Fatal(err)
 	}
@@ -100,6 +112,7 @@ func submit(t *testing.T, m *manager, pool clustermanager.Pool, script string, w
 
 func TestHowJobsEnd(t *testing.T) {
 	t.Parallel()
+
 	m, _, hosts := startOnHosts(t, 1)
 	for name, c := range map[string]struct {
 		script string
@@ -121,10 +134,12 @@ func TestHowJobsEnd(t *testing.T) {
 			if got.Pid == 0 || got.Deadline.IsZero() != (c.limit == 0) {
 				t.Errorf("got %+v", got)
 			}
+
 			c.want.ID = name
 			c.want.State = clustermanager.Ended
 			c.want.Host = hosts.Names[0]
 			c.want.Pid = got.Pid
+
 			c.want.Deadline = got.Deadline
 			if got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
@@ -135,9 +150,11 @@ func TestHowJobsEnd(t *testing.T) {
 
 func TestJobsThatDoNotEndAreKilled(t *testing.T) {
 	t.Parallel()
+
 	m, printed, hosts := startOnHosts(t, 1)
 	submit(t, m, clustermanager.Pool{}, `trap "" TERM; echo ready; sleep 1000 & while :; do sleep 1; done`, "one")
 	testprofile.Eventually(t, "the job runs", func() bool { return strings.Contains(printed.String(), "ready") })
+
 	if err := m.Cancel(t.Context(), "p", []string{"one"}, time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
@@ -150,16 +167,19 @@ func TestJobsThatDoNotEndAreKilled(t *testing.T) {
 // Environment values may contain any character and must not be visible to other users.
 func TestVariablesReachJobsUnchangedAndUnseen(t *testing.T) {
 	t.Parallel()
+
 	m, printed, _ := startOnHosts(t, 1)
 	var all strings.Builder
 	for c := 1; c < 256; c++ {
 		all.WriteByte(byte(c))
 	}
+
 	value := all.String() + "secret-of-the-test\n\n'$(echo no)' `echo no` \\n" + strings.Repeat("long ", 20_000) + "\n"
 	file := filepath.Join(t.TempDir(), "value")
 	submit(t, m, clustermanager.Pool{Env: map[string]string{"VALUE": value, "FILE": file}},
 		`echo "worker $WORKER: from a function"; echo "from $WORKER" >&2; printf %s "$VALUE" >"$FILE.new"; mv "$FILE.new" "$FILE"; exec sleep 1000`, "one")
 	await(t, m, "one", clustermanager.Running)
+
 	testprofile.Eventually(t, "the job writes its variable", func() bool {
 		_, err := os.Stat(file)
 		return err == nil
@@ -167,15 +187,18 @@ func TestVariablesReachJobsUnchangedAndUnseen(t *testing.T) {
 	if got, err := os.ReadFile(file); err != nil || string(got) != value {
 		t.Errorf("%d bytes have arrived of %d: %.300q, %v", len(got), len(value), got, err)
 	}
+
 	commands, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil || len(commands) == 0 {
 		t.Fatal(err)
 	}
+
 	for _, path := range commands {
 		if text, _ := os.ReadFile(path); strings.Contains(string(text), "secret-of-the-test") {
 			t.Errorf("everybody can read a secret in a command line: %.300q", text)
 		}
 	}
+
 	testprofile.Eventually(t, "the output arrives", func() bool {
 		return strings.Contains(printed.String(), "worker one: from a function\nworker one: from one\n")
 	})
@@ -192,25 +215,30 @@ func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
 		t.Skip("takes long")
 	}
 	t.Parallel()
+
 	m, printed, hosts := startOnHosts(t, 2)
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "one", "two")
+
 	one := await(t, m, "one", clustermanager.Running)
 	two := await(t, m, "two", clustermanager.Running)
 	if one.Host == two.Host {
 		t.Errorf("both jobs are on %s", one.Host)
 	}
+
 	lost := slices.Index(hosts.Names, one.Host)
 	hosts.SwitchOff(lost)
 	if got := await(t, m, "one", clustermanager.Ended); got.Cause != clustermanager.NodeLost ||
 		!strings.Contains(got.Reason, "lost connection to "+one.Host) {
 		t.Errorf("got %+v", got)
 	}
+
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "three", "four")
 	for _, id := range []string{"three", "four"} {
 		if got := await(t, m, id, clustermanager.Running); got.Host != two.Host {
 			t.Errorf("got %+v", got)
 		}
 	}
+
 	m.Change(func() { m.hosts[one.Host].avoidUntil = time.Time{} }) // as if a minute had passed
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "five")
 	if got := await(t, m, "five", clustermanager.Running); got.Host != two.Host ||
@@ -222,17 +250,21 @@ func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
 // A host may accept connections and never respond.
 func TestAFrozenHostDelaysNoOther(t *testing.T) {
 	t.Parallel()
+
 	hosts := sshtest.Start(t, 2)
 	hosts.Options["ConnectTimeout"] = 600
 	m, _ := start(t, config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(hosts.Options)})
 	hosts.Freeze(0)
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "one")
+
 	testprofile.Eventually(t, "a login", func() bool {
 		return await(t, m, "one", clustermanager.Starting).Reason == "logging in to "+hosts.Names[0]
 	})
+
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "two")
 	await(t, m, "two", clustermanager.Running)
 	await(t, m, "one", clustermanager.Starting)
+
 	if err := m.Cancel(t.Context(), "p", []string{"one"}, time.Hour); err != nil {
 		t.Fatal(err)
 	}
@@ -247,24 +279,30 @@ func TestJobsEndWithTheirConnection(t *testing.T) {
 		t.Skip("takes long")
 	}
 	t.Parallel()
+
 	m, _, hosts := startOnHosts(t, 1)
 	submit(t, m, clustermanager.Pool{}, `cat <&$GDASK_LIFELINE`, "obeys")
 	submit(t, m, clustermanager.Pool{}, `trap "" TERM HUP; while :; do sleep 1; done`, "ignores")
+
 	for _, id := range []string{"obeys", "ignores"} {
 		await(t, m, id, clustermanager.Running)
+
 		m.Lock()
 		j, _ := m.Find("p", id)
 		j.Kill() // only closes the connection
 		m.Unlock()
+
 		if got := await(t, m, id, clustermanager.Ended); got.Cause != clustermanager.NodeLost {
 			t.Errorf("%s: got %+v", id, got)
 		}
 	}
+
 	testprofile.Eventually(t, "the host has no processes", func() bool { return len(hosts.Processes(0)) == 0 })
 }
 
 func TestMistakesOfUsersAreExplained(t *testing.T) {
 	t.Parallel()
+
 	hosts := sshtest.Start(t, 1)
 	options := func(name string, value any) map[string]any {
 		changed := map[string]any{name: value}
@@ -275,11 +313,13 @@ func TestMistakesOfUsersAreExplained(t *testing.T) {
 		}
 		return changed
 	}
+
 	otherKeys := filepath.Join(t.TempDir(), "known_hosts")
 	known, err := os.ReadFile(hosts.Options["UserKnownHostsFile"].(string))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address, _, _ := strings.Cut(string(known), " ")
 	key, err := os.ReadFile(hosts.Options["IdentityFile"].(string) + ".pub")
 	if err == nil {
@@ -288,6 +328,7 @@ func TestMistakesOfUsersAreExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, c := range map[string]struct {
 		config config
 		want   []string
@@ -351,10 +392,12 @@ func TestHostsMayPrintWhateverTheyLike(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(directory, "ssh"), []byte(script), 0o700); err != nil {
 				t.Fatal(err)
 			}
+
 			t.Setenv("PATH", directory+":"+os.Getenv("PATH"))
 			t.Setenv("XDG_CACHE_HOME", directory)
 			m, printed := start(t, config{jobSettings: jobSettings{Hosts: []string{"a"}}})
 			submit(t, m, clustermanager.Pool{}, "echo works", "1")
+
 			got := await(t, m, "1", clustermanager.Ended)
 			if got.Cause != c.want.Cause || got.Reason != c.want.Reason {
 				t.Errorf("got %+v", got)
@@ -380,6 +423,7 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 			t.Errorf("%s: %v, want %q", config, err, want)
 		}
 	}
+
 	c := config{ConnectOptions: optionsOf(map[string]any{"Port": 2222, "Compression": true, "User": "007"})}
 	if got, err := c.options(); err != nil ||
 		!slices.Equal(got, []string{"-o", "Compression=yes", "-o", "Port=2222", "-o", "User=007"}) {
@@ -401,11 +445,13 @@ func TestTheManagerConforms(t *testing.T) {
 		t.Skip("takes long")
 	}
 	t.Parallel()
+
 	hosts := sshtest.Start(t, 2)
 	text, err := json.Marshal(config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(hosts.Options)})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

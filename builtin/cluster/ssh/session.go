@@ -22,13 +22,17 @@ import (
 const (
 	// answerTimeout limits how long a host may take to log in and reply.
 	answerTimeout = 30 * time.Second
+
 	// writeTimeout limits how long a write to the connection may block.
 	writeTimeout = time.Minute
+
 	// outputTimeout is how long to keep reading output after a job exits. Leftover
 	// processes may hold the connection open.
 	outputTimeout = 2 * time.Second
+
 	// maxReplies exceeds the number of unread replies that a session can have.
 	maxReplies = 8
+
 	// maxStrayLines is the number of non-reply lines kept.
 	maxStrayLines = 8
 )
@@ -109,11 +113,13 @@ func (c client) open(host string, logger hclog.Logger, printLines func([]string)
 	if err != nil {
 		return nil, errNoProgram
 	}
+
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("creating pipe to ssh: %w", err)
 	}
 	defer func() { _ = r.Close() }()
+
 	port, name := destination(host)
 	s := &session{input: w, replies: make(chan string, maxReplies)}
 	s.process, err = process.Start(process.Command{
@@ -142,6 +148,7 @@ var errNoProgram = errors.New("ssh not found; install the OpenSSH client")
 // readReplies reads ssh's stdout.
 func (s *session) readReplies(out io.Reader) {
 	defer close(s.replies)
+
 	process.ReadOutput(out, hclog.NewNullLogger(), func(lines []string) {
 		for _, line := range lines {
 			if reply, ok := strings.CutPrefix(line, replyPrefix); ok {
@@ -151,9 +158,11 @@ func (s *session) readReplies(out io.Reader) {
 				}
 				continue
 			}
+
 			if line == "" {
 				continue
 			}
+
 			s.mu.Lock()
 			s.stray = append(s.stray[max(0, len(s.stray)-maxStrayLines+1):], line)
 			s.mu.Unlock()
@@ -191,12 +200,15 @@ func (s *session) reply(ctx context.Context) (string, error) {
 // failure returns an error explaining why the session terminated.
 func (s *session) failure() error {
 	s.close()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	lines := append(s.process.LastLines(), s.stray...)
 	if len(lines) == 0 {
 		return fmt.Errorf("ssh exited with %v", s.process.Exit())
 	}
+
 	for i, line := range lines {
 		lines[i] = strings.TrimSuffix(line, ".")
 	}

@@ -65,10 +65,12 @@ func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (stri
 	if variables == nil {
 		variables = map[string]string{}
 	}
+
 	maps.Copy(variables, j.Env)
 	variables[process.LifelineEnv] = "3"
 	var b strings.Builder
 	b.WriteString(`newline=$(printf '\n.'); newline=${newline%.}; `)
+
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		if !variableName().MatchString(name) {
 			return "", fmt.Errorf("invalid environment variable name %q in job %s; use only letters, digits and underscores",
@@ -76,11 +78,13 @@ func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (stri
 		}
 		b.WriteString("export " + name + "=" + quote(variables[name]) + "; ")
 	}
+
 	fmt.Fprintf(&b, `{ while IFS= read -r line; do eval "$line"; done; exec >&-; sleep %d; kill -9 -$$ 2>/dev/null; } | `+
 		`{ /bin/sh -c 'echo "gdask: $$"; exec "$0" "$@" 3<&0 </dev/null >&2' %s`, endGrace, quote(path))
 	for _, a := range pool.Command[1:] {
 		b.WriteString(" " + quote(a))
 	}
+
 	b.WriteString(`; echo "gdask: $?"; kill -9 -$$ 2>/dev/null; }`)
 	return b.String(), nil
 }

@@ -23,23 +23,28 @@ import (
 // aliased as host0, host1, and so on.
 func useConfig(t *testing.T, hosts *sshtest.Hosts, lines string) {
 	t.Helper()
+
 	ssh, err := exec.LookPath("ssh")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var b strings.Builder
 	for i, name := range hosts.Names { // ssh://USER@HOST:PORT
 		fmt.Fprintf(&b, "Host host%d\nHostName 127.0.0.1\nPort %s\n", i, name[strings.LastIndex(name, ":")+1:])
 	}
 	b.WriteString(lines + "\nHost *\n")
+
 	for name, value := range hosts.Options {
 		fmt.Fprintf(&b, "%s %v\n", name, value)
 	}
+
 	dir := t.TempDir()
 	config := filepath.Join(dir, "config")
 	if err := os.WriteFile(config, []byte(b.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := os.WriteFile(filepath.Join(dir, "ssh"), []byte("#!/bin/sh\nexec "+ssh+" -F "+config+` "$@"`), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -51,6 +56,7 @@ func TestLinesForOtherUsesOfAHostDoNoHarm(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	hosts := sshtest.Start(t, 1)
 	port := hosts.Names[0][strings.LastIndex(hosts.Names[0], ":")+1:]
 	for name, lines := range map[string]string{
@@ -83,6 +89,7 @@ func TestOlderClientsIgnoreOptionsThatTheyDoNotKnow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	args := append(append([]string{"-F", "/dev/null", "-G"}, options...), ownOptions()...)
 	if out, err := exec.CommandContext(t.Context(), "ssh", append(args, "-o", "OptionOfTheFuture=yes", "host")...).CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
@@ -98,17 +105,20 @@ func TestJumpHostsDoNotAskAtTheTerminal(t *testing.T) {
 		runInTerminal(t, inTerminal+"=yes")
 		return
 	}
+
 	asked := filepath.Join(t.TempDir(), "asked")
 	askpass := filepath.Join(t.TempDir(), "askpass")
 	if err := os.WriteFile(askpass, []byte("#!/bin/sh\n>"+asked+"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("SSH_ASKPASS", askpass)
 	t.Setenv("DISPLAY", ":0")
 	hosts := sshtest.Start(t, 2)
 	useConfig(t, hosts, "Host host0\nUserKnownHostsFile /dev/null\nHost host1\nProxyJump host0")
 	m, _ := start(t, config{jobSettings: jobSettings{Hosts: []string{"host1"}}})
 	submit(t, m, clustermanager.Pool{}, "exit 0", "1")
+
 	got := await(t, m, "1", clustermanager.Ended)
 	for _, want := range []string{"Host key verification failed", "jump host", "ssh host1"} {
 		if !strings.Contains(got.Reason, want) {
@@ -126,11 +136,13 @@ func TestTheConnectionToAJumpHostEndsWithItsJob(t *testing.T) {
 	m, _ := start(t, config{jobSettings: jobSettings{Hosts: []string{"host1"}}})
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "1")
 	await(t, m, "1", clustermanager.Running)
+
 	j, _ := m.Find("p", "1")
 	group := j.session.process.Pid()
 	if n := membersOf(group); n < 2 {
 		t.Errorf("ssh has %d processes, and none for the jump host", n)
 	}
+
 	j.Kill()
 	await(t, m, "1", clustermanager.Ended)
 	testprofile.Eventually(t, "the ssh for the jump host exits", func() bool { return membersOf(group) == 0 })
@@ -152,11 +164,13 @@ func membersOf(group int) (count int) {
 // runInTerminal reruns the test in a process with a controlling terminal.
 func runInTerminal(t *testing.T, variable string) {
 	t.Helper()
+
 	terminal, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = terminal.Close() }()
+
 	number, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPTN)
 	if err == nil {
 		err = unix.IoctlSetPointerInt(int(terminal.Fd()), unix.TIOCSPTLCK, 0)
@@ -164,14 +178,17 @@ func runInTerminal(t *testing.T, variable string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	theirs, err := os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = theirs.Close() }()
+
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), variable)
 	cmd.Stdin = theirs
+
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)

@@ -52,6 +52,7 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	if err := m.Check(ctx, pool); err != nil {
 		return err
 	}
+
 	return m.Start(pool.ID, jobs, func(j clustermanager.Job) (*clustermanager.Process, error) {
 		p, err := clustermanager.StartProcess(pool, j, m.output)
 		if err == nil {

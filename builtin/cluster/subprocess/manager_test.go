@@ -21,6 +21,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func start(t *testing.T) (*manager, *testoutput.Buffer) {
 	t.Helper()
+
 	m := newManager()
 	printed := new(testoutput.Buffer)
 	m.PrintTo(printed)
@@ -35,21 +36,26 @@ func start(t *testing.T) (*manager, *testoutput.Buffer) {
 // awaitEnd waits for a pool's only job to finish.
 func awaitEnd(t *testing.T, m *manager, pool string) clustermanager.JobStatus {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
+
 	var job clustermanager.JobStatus
 	_ = m.Watch(watching, func() { // also fires if the job finished before this call
 		jobs, err := m.List(ctx, pool)
 		if err != nil || len(jobs) != 1 {
 			t.Fatalf("the jobs are %+v, %v", jobs, err)
 		}
+
 		job = jobs[0]
 		if job.State == clustermanager.Ended {
 			stop()
 		}
 	})
+
 	if job.State != clustermanager.Ended {
 		t.Fatalf("the job has not ended: %+v", job)
 	}
@@ -74,14 +80,17 @@ func TestHowJobsEnd(t *testing.T) {
 			if err := m.Submit(t.Context(), pool, []clustermanager.Job{{ID: "1", Worker: "one"}}); err != nil {
 				t.Fatal(err)
 			}
+
 			got := awaitEnd(t, m, "p")
 			if got.Pid == 0 || got.Deadline.IsZero() != (c.limit == 0) {
 				t.Errorf("got %+v", got)
 			}
+
 			c.want.ID = "1"
 			c.want.State = clustermanager.Ended
 			c.want.Host = host
 			c.want.Pid = got.Pid
+
 			c.want.Deadline = got.Deadline
 			if got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
@@ -102,12 +111,14 @@ func TestTheOutputOfJobsHasTheNamesOfWorkers(t *testing.T) {
 	if err := m.Submit(t.Context(), pool, []clustermanager.Job{{ID: "1", Worker: "one", Env: map[string]string{"NAME": "one"}}}); err != nil {
 		t.Fatal(err)
 	}
+
 	awaitEnd(t, m, "p")
 	text := printed.String()
 	if !strings.HasPrefix(text, "worker one: from a function\nworker one: from the pool\n{") ||
 		!strings.Contains(text, `"@level":"warn"`) || !strings.Contains(text, `"worker":"one"`) {
 		t.Errorf("printed %s", text)
 	}
+
 	lines, err := m.Logs(t.Context(), "p", "1", 2)
 	if want := []string{"from the pool", "[WARN] careful"}; err != nil || !slices.Equal(lines, want) {
 		t.Errorf("the log is %q, %v; want %q", lines, err, want)

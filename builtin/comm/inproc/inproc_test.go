@@ -32,12 +32,14 @@ func TestValuesArriveByReferenceAndInOrder(t *testing.T) {
 	a, b := newConnPair("a", "b")
 	defer a.Close()
 	defer b.Close()
+
 	const n = 3 * maxValues // more than the queue holds
 	type item struct{ i int }
 	sent := make([]*item, n)
 	for i := range sent {
 		sent[i] = &item{i}
 	}
+
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for _, v := range sent {
@@ -47,6 +49,7 @@ func TestValuesArriveByReferenceAndInOrder(t *testing.T) {
 			}
 		}
 	})
+
 	for i := range n {
 		v, err := b.RecvValue()
 		if err != nil || v != any(sent[i]) {
@@ -61,6 +64,7 @@ func TestValuesAfterClose(t *testing.T) {
 	if err := a.SendValue(1); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -76,6 +80,7 @@ func TestValuesAfterClose(t *testing.T) {
 	if err := a.SendValue(2); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("SendValue after Close: %v, want net.ErrClosed", err)
 	}
+
 	if _, err := a.RecvValue(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("RecvValue after Close: %v, want net.ErrClosed", err)
 	}
@@ -92,14 +97,18 @@ func TestCloseUnblocksValues(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		blocked := make(chan error, 2)
 		go func() { blocked <- a.SendValue(0) }()
+
 		go func() {
 			_, err := a.RecvValue()
 			blocked <- err
 		}()
+
 		synctest.Wait()
 		_ = b.Close()
+
 		for range 2 {
 			if err := <-blocked; !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 				t.Errorf("blocked call ended with %v", err)
@@ -114,14 +123,17 @@ func TestValueDeadlines(t *testing.T) {
 		a, b := newConnPair("a", "b")
 		defer a.Close()
 		defer b.Close()
+
 		start := time.Now()
 		_ = a.SetReadDeadline(start.Add(time.Minute))
 		if _, err := a.RecvValue(); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("RecvValue: %v", err)
 		}
+
 		for range maxValues {
 			_ = a.SendValue(0)
 		}
+
 		_ = a.SetWriteDeadline(start.Add(2 * time.Minute))
 		if err := a.SendValue(0); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("SendValue: %v", err)
@@ -148,10 +160,12 @@ func TestCloseOfAListenerClosesWhatNobodyAccepted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := tr.Dial(t.Context(), ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_ = ln.Close()
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("Read: %v, want io.EOF", err)
@@ -168,9 +182,11 @@ func BenchmarkSendValue(b *testing.B) {
 			}
 		}
 	})
+
 	for b.Loop() {
 		_ = x.SendValue(x)
 	}
+
 	_ = x.Close()
 	wg.Wait()
 }
@@ -187,10 +203,12 @@ func BenchmarkPingPong(b *testing.B) {
 			_ = y.SendValue(v)
 		}
 	})
+
 	for b.Loop() {
 		_ = x.SendValue(x)
 		_, _ = x.RecvValue()
 	}
+
 	_ = x.Close()
 	wg.Wait()
 }

@@ -21,6 +21,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		return nil, l.errClosed()
 	default:
 	}
+
 	select {
 	case c := <-l.queue:
 		return c, nil

@@ -24,12 +24,14 @@ func (d *deadline) set(at time.Time) {
 	if at.IsZero() {
 		return
 	}
+
 	left := time.Until(at)
 	if left <= 0 {
 		d.expired = true
 		d.cond.Broadcast()
 		return
 	}
+
 	setting := d.generation
 	d.timer = time.AfterFunc(left, func() {
 		d.cond.L.Lock()
@@ -53,6 +55,7 @@ func (d *deadline) stop() {
 const (
 	// maxBytes is the number of bytes buffered per direction before a writer blocks.
 	maxBytes = 256 << 10
+
 	// maxValues is the number of values queued per direction before a writer blocks. Each
 	// value is one batch of messages.
 	maxValues = 1 << 14
@@ -89,6 +92,7 @@ func newStream() *stream {
 func (s *stream) read(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for {
 		if err := s.readError(); err != nil {
 			return 0, err
@@ -96,6 +100,7 @@ func (s *stream) read(p []byte) (int, error) {
 		if len(p) == 0 {
 			return 0, nil
 		}
+
 		if s.off < len(s.bytes) {
 			n := copy(p, s.bytes[s.off:])
 			s.off += n
@@ -103,9 +108,11 @@ func (s *stream) read(p []byte) (int, error) {
 				s.bytes = s.bytes[:0]
 				s.off = 0
 			}
+
 			s.writable.Broadcast()
 			return n, nil
 		}
+
 		if s.writerClosed {
 			return 0, io.EOF
 		}
@@ -117,6 +124,7 @@ func (s *stream) read(p []byte) (int, error) {
 func (s *stream) write(p []byte) (n int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for {
 		if err := s.writeError(); err != nil {
 			return n, err
@@ -124,6 +132,7 @@ func (s *stream) write(p []byte) (n int, err error) {
 		if n == len(p) {
 			return n, nil
 		}
+
 		if room := maxBytes - (len(s.bytes) - s.off); room > 0 {
 			s.compact()
 			k := min(room, len(p)-n)
@@ -132,6 +141,7 @@ func (s *stream) write(p []byte) (n int, err error) {
 			s.readable.Broadcast()
 			continue
 		}
+
 		s.writable.Wait()
 	}
 }
@@ -152,6 +162,7 @@ func (s *stream) send(v any) error {
 			s.mu.Unlock()
 			return err
 		}
+
 		if s.values.n < maxValues {
 			s.values.push(v)
 			s.mu.Unlock()
@@ -166,16 +177,19 @@ func (s *stream) send(v any) error {
 func (s *stream) recv() (any, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for {
 		if err := s.readError(); err != nil {
 			return nil, err
 		}
+
 		if s.values.n > 0 {
 			if s.values.n == maxValues {
 				s.writable.Broadcast()
 			}
 			return s.values.pop(), nil
 		}
+
 		if s.writerClosed {
 			return nil, io.EOF
 		}
@@ -216,6 +230,7 @@ func (s *stream) closeWrite() {
 func (s *stream) closeRead() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.readerClosed = true
 	s.bytes = nil
 	s.off = 0

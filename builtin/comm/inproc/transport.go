@@ -49,6 +49,7 @@ func (t *Transport) check(address string) error {
 			Fix:     "use the address printed by the listener",
 		}
 	}
+
 	if parts[0] != t.host || parts[1] != t.pid {
 		return &comm.AddressError{
 			Address: address,
@@ -71,12 +72,15 @@ func (t *Transport) Listen(_ context.Context, address string) (net.Listener, err
 	} else if err := t.check(address); err != nil {
 		return nil, err
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.listeners[address] != nil {
 		return nil, fmt.Errorf("inproc: cannot listen on %q: %w; close the existing listener or use an empty address",
 			address, syscall.EADDRINUSE)
 	}
+
 	l := &listener{transport: t, addr: addr(address), queue: make(chan *conn, backlog), closed: make(chan struct{})}
 	t.listeners[address] = l
 	return l, nil
@@ -87,15 +91,18 @@ func (t *Transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 	if err := t.check(address); err != nil {
 		return nil, err
 	}
+
 	t.mu.Lock()
 	l := t.listeners[address]
 	t.mu.Unlock()
+
 	if l == nil {
 		return nil, refused(address)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	near, far := newConnPair(addr(t.newAddress()), l.addr)
 	select {
 	case <-l.closed:
@@ -104,12 +111,14 @@ func (t *Transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 		return nil, ctx.Err()
 	case l.queue <- far:
 	}
+
 	// If the listener was closed and drained in the meantime, nothing else would close far.
 	select {
 	case <-l.closed:
 		l.drain()
 	default:
 	}
+
 	return near, nil
 }
 

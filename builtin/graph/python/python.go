@@ -55,10 +55,12 @@ func (p Program) PackageVersions(ctx context.Context, names []string) (map[strin
 	if told := p.toldVersions(names); told != nil {
 		return told, nil
 	}
+
 	out, err := interpreter.Ask(ctx, p.Python, interpreterKey, Environment(os.Environ()), versionsScript, names...)
 	if err != nil {
 		return nil, fmt.Errorf("graph reader: getting package versions: %w", err)
 	}
+
 	versions := map[string]string{}
 	if err := json.Unmarshal([]byte(out), &versions); err != nil {
 		return nil, fmt.Errorf("graph reader: parsing package versions: %w", err)
@@ -80,6 +82,7 @@ func (p Program) toldVersions(names []string) map[string]string {
 	if p.Python != "" || json.Unmarshal([]byte(os.Getenv(packagesEnv)), &versions) != nil {
 		return nil
 	}
+
 	for _, name := range names {
 		if _, known := versions[name]; !known {
 			return nil

@@ -27,6 +27,7 @@ func TestCommandInstallsTheSource(t *testing.T) {
 	if err != nil || path != "/true/python" || len(args) != 1 {
 		t.Fatalf("got %q, %q, %v", path, args, err)
 	}
+
 	for _, f := range []string{args[0], filepath.Join(dir, "src", "gdask_graph", "server.py"), filepath.Join(dir, "src", "gdask_graph", "reader.py")} {
 		if info, err := os.Stat(f); err != nil || info.Size() == 0 || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: %v, %v", f, info, err)
@@ -53,6 +54,7 @@ func TestVersionsOfPackagesAreThoseOfTheInterpreter(t *testing.T) {
 func TestProgramsTellTheVersionsOfTheirPackages(t *testing.T) {
 	t.Setenv("GDASK_PYTHON", fakePython(t, `if [ "$3" ]; then echo '{"asked": "1"}'; else echo "$0"; fi`))
 	t.Setenv("GDASK_PYTHON_PACKAGES", `{"python": "3.12.1.final.0", "dask": "2026.1.0", "lz4": null}`)
+
 	for name, tt := range map[string]struct {
 		program Program
 		names   []string

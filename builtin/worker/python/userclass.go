@@ -72,6 +72,7 @@ func (c *userClass) StartWorker(ctx context.Context, o worker.StartOptions) (sdk
 	c.mu.Lock()
 	options := append(slices.Clip(c.options), worker.PythonClass(c.Class.Name, c.config), worker.Logger(c.logger))
 	c.mu.Unlock()
+
 	w, err := worker.New[struct{}](c.Class.Name, nil, options...).Start(ctx, o)
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface

@@ -20,6 +20,7 @@ func retryCommand(p *operate.Program) *cobra.Command {
 			"The flags change the batch's settings; those that you omit keep their values.",
 		Example: "  gdask retry scans\n  gdask retry scans --memory 8GiB --wait",
 	}
+
 	c := newCommand(p, cmd, false)
 	wait := cmd.Flags().Bool("wait", false, "wait for the batch, as gdask wait does")
 	apply := define.AddOptionFlags(cmd.Flags())
@@ -31,15 +32,18 @@ func retryCommand(p *operate.Program) *cobra.Command {
 		if err := apply(&b.Options); err != nil {
 			return usagef("%w", err)
 		}
+
 		r, err := c.session.Batches.Retry(ctx, batch.RetryRequest{Batch: number(b), Options: &b.Options})
 		if err != nil {
 			return err
 		}
 		c.warn(&r)
+
 		message := title(b) + " has no failed or cancelled tasks"
 		if r.Changed > 0 {
 			message = title(b) + ": " + tasks(r.Changed) + " queued again"
 		}
+
 		switch {
 		case *wait:
 			c.notef("%s", message)
@@ -47,10 +51,12 @@ func retryCommand(p *operate.Program) *cobra.Command {
 		case c.json:
 			return operate.WriteJSON(c.Out, changeOf(&r))
 		}
+
 		_, err = safetext.Fprintf(c.Out, "%s\n", message)
 		c.noteObstacle(&r.Batch)
 		return err
 	})
+
 	return cmd
 }
 
@@ -62,12 +68,14 @@ func cancelCommand(p *operate.Program) *cobra.Command {
 			"and SIGKILL 10 seconds later. Finished tasks keep their output, and `gdask retry` runs the rest.",
 		Example: "  gdask cancel scans\n  gdask cancel 4 5 6",
 	}
+
 	c := newCommand(p, cmd, false)
 	c.onBatches(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) error {
 		all, err := c.session.Batches.Cancel(ctx, args)
 		if err != nil {
 			return err
 		}
+
 		var changes []changeJSON
 		var lines []byte
 		for _, r := range all {
@@ -79,12 +87,15 @@ func cancelCommand(p *operate.Program) *cobra.Command {
 				lines = append(lines, safetext.Sprintf("%s has no unfinished tasks\n", title(&r.Batch))...)
 			}
 		}
+
 		if c.json {
 			return operate.WriteJSON(c.Out, changes)
 		}
+
 		_, err = c.Out.Write(lines)
 		return err
 	})
+
 	return cmd
 }
 

@@ -66,6 +66,7 @@ func (c *command) onBatches(cmd *cobra.Command, least, most, n int, names string
 		case len(args) > most:
 			return usagef("%s takes only %s, got %q", cmd.CommandPath(), names, args)
 		}
+
 		return c.run(cmd.Context(), func(ctx context.Context) error {
 			if err := c.open(ctx, need()); err != nil {
 				return err
@@ -73,6 +74,7 @@ func (c *command) onBatches(cmd *cobra.Command, least, most, n int, names string
 			return f(ctx, args)
 		})
 	}
+
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) (found []string, _ cobra.ShellCompDirective) {
 		c.address, args = c.cluster.Split(args)
 		if len(args) < n {
@@ -90,10 +92,12 @@ func resume() connect.Need { return connect.Resume }
 // batchNames returns the names for shell completion, or none if the cluster does not respond.
 func (c *command) batchNames(ctx context.Context) (names []string) {
 	c.timeout = 2 * time.Second
+
 	_ = c.run(ctx, func(ctx context.Context) error {
 		if err := c.open(ctx, connect.Read); err != nil {
 			return err
 		}
+
 		all, err := c.session.Batches.List(ctx, batch.ListRequest{})
 		for _, b := range all {
 			names = append(names, reference(&b))
@@ -116,18 +120,22 @@ func (c *command) run(ctx context.Context, f func(context.Context) error) error 
 		ctx, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()
 	}
+
 	err := f(ctx)
 	if c.session != nil {
 		defer func() { _ = c.session.Close() }() // every response has been received
 	}
+
 	if _, reported := errors.AsType[ExitCode](err); err == nil || reported || ctx.Err() == nil {
 		return err
 	}
+
 	for _, b := range c.watched {
 		if !b.Settled() {
 			c.notef("%s continues; use `%s` or `%s`", title(&b), c.suggest("wait", &b), c.suggest("cancel", &b))
 		}
 	}
+
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return &operate.Error{Code: operate.ExitTimeout, Err: fmt.Errorf("timed out after %v (--timeout)", c.timeout)}
 	}
@@ -161,11 +169,13 @@ func (c *command) eachTask(ctx context.Context, r batch.TasksRequest, f func(*ba
 		if err != nil {
 			return r.From, err
 		}
+
 		for i := range page.Tasks {
 			if err := f(&page.Tasks[i]); err != nil {
 				return r.From, err
 			}
 		}
+
 		r.From = page.Next
 		if !page.More {
 			return r.From, nil

@@ -43,11 +43,13 @@ func (all causes) add(t *batch.Task) {
 		key = fmt.Sprint(t.ExitCode)
 		detail = "various messages"
 	}
+
 	c := all[key]
 	if c == nil {
 		c = &cause{ExitCode: t.ExitCode, Status: text(t.Status), Detail: detail}
 		all[key] = c
 	}
+
 	c.varies = c.varies || c.Status != text(t.Status) || c.Detail != detail
 	c.Count++
 	if len(c.Examples) < maxExamples {
@@ -66,8 +68,10 @@ func (all causes) sorted() []*cause {
 
 var (
 	numbers = lazyregexp.New(`-?(0x[[:xdigit:]]+|\d+(\.\d+)?(e[-+]?\d+)?)`)
+
 	// unprintable matches control characters and invalid UTF-8, also as quoted by coreutils.
 	unprintable = lazyregexp.New(`\$'(\\(\d{3}|[a-z]))+'|[\x00-\x1f\x{fffd}]+`)
+
 	// Programs quote a file name only if it needs it, so quotes say nothing about the cause.
 	quotes = strings.NewReplacer(`'`, "", `"`, "", "`", "", "‘", "", "’", "", `\`, "")
 )
@@ -77,13 +81,16 @@ func pattern(message string, fields []string) string {
 	plain := func(s string) string {
 		return numbers().ReplaceAllLiteralString(quotes.Replace(unprintable().ReplaceAllLiteralString(s, "?")), "#")
 	}
+
 	var forms []string
 	for _, f := range fields {
 		stem := strings.TrimSuffix(f, path.Ext(f))
 		forms = append(forms, plain(f), plain(stem), plain(path.Base(f)), plain(path.Base(stem)))
 	}
+
 	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) })
 	message = plain(message)
+
 	for _, form := range forms {
 		if strings.Trim(form, "#.") != "" {
 			message = replaceWord(message, form)
@@ -101,6 +108,7 @@ func replaceWord(s, word string) string {
 		if !found {
 			return b.String()
 		}
+
 		left, _ := utf8.DecodeLastRuneInString(b.String())
 		if right, _ := utf8.DecodeRuneInString(after); unicode.IsLetter(left) || unicode.IsLetter(right) {
 			b.WriteString(word)
@@ -128,6 +136,7 @@ func formatCauses(list []*cause) string {
 		}
 		b.WriteString(safetext.Sprintf("  %s × %s%s\n", thousands(c.Count),
 			failure(string(c.Status), string(c.Detail)), similar))
+
 		var examples []string
 		for _, e := range c.Examples {
 			var fields []string
@@ -138,6 +147,7 @@ func formatCauses(list []*cause) string {
 				examples = append(examples, taskName(e.Index, fields))
 			}
 		}
+
 		if c.Count > len(c.Examples) {
 			examples = append(examples, "and "+thousands(c.Count-len(c.Examples))+" more")
 		}
@@ -145,6 +155,7 @@ func formatCauses(list []*cause) string {
 			b.WriteString(safetext.Sprintf("      %s\n", strings.Join(examples, ", ")))
 		}
 	}
+
 	if len(list) > shownCauses {
 		rest := 0
 		for _, c := range list[shownCauses:] {
@@ -152,6 +163,7 @@ func formatCauses(list []*cause) string {
 		}
 		b.WriteString("  " + thousands(rest) + " × other causes\n")
 	}
+
 	return b.String()
 }
 

@@ -32,6 +32,7 @@ func TestFailuresAreGroupedByCause(t *testing.T) {
 			Detail:   f.detail,
 		})
 	}
+
 	const want = `  5 × exit code 1: cat: 'scans/a 17.tif': No such file (or similar)
       task 2 (scans/a 17.tif), task 3 (scans/o.tif), task 5 (scans/17.tif), and 2 more
   2 × exit code 1: cannot write png/b.png after 0.5 s (or similar)
@@ -52,6 +53,7 @@ func TestNumberOfCausesIsBounded(t *testing.T) {
 		word := strings.Map(func(r rune) rune { return r - '0' + 'a' }, fmt.Sprint(i))
 		found.add(&batch.Task{Index: i + 1, ExitCode: 1, Status: "exit code 1", Detail: word})
 	}
+
 	got := formatCauses(found.sorted())
 	if len(found) != maxCauses+1 || !strings.HasPrefix(got, "  2,000 × exit code 1: various messages\n") ||
 		!strings.HasSuffix(got, "  991 × other causes\n") {

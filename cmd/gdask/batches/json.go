@@ -105,11 +105,13 @@ func (a *array) add(v any) error {
 	if err != nil {
 		return err
 	}
+
 	separator := ","
 	if !a.started {
 		separator = "["
 		a.started = true
 	}
+
 	_, err = fmt.Fprintf(a.w, "%s%s\n", separator, encoded)
 	return err
 }

@@ -27,6 +27,7 @@ func listCommand(p *operate.Program) *cobra.Command {
 			"or null while that would still wait. The tasks of one batch are in its `task_list`.",
 		Example: "  gdask batches\n  gdask batches scans --failed\n  gdask batches --json --no-tasks 4 5 6",
 	}
+
 	c := newCommand(p, cmd, false)
 	failed := cmd.Flags().Bool("failed", false, "list only the failed tasks of the batch")
 	noTasks := cmd.Flags().Bool("no-tasks", false, "do not list tasks, even for one batch")
@@ -35,19 +36,23 @@ func listCommand(p *operate.Program) *cobra.Command {
 		if *failed && !withTasks {
 			return usagef("--failed requires exactly one batch, and cannot be used with --no-tasks")
 		}
+
 		all, err := c.session.Batches.List(ctx, batch.ListRequest{Batches: args})
 		if err != nil {
 			return err
 		}
+
 		var r *batch.TasksRequest
 		if withTasks {
 			r = &batch.TasksRequest{Batch: number(&all[0]), Failed: *failed}
 		}
+
 		if c.json {
 			return c.listJSON(ctx, all, r)
 		}
 		return c.listTables(ctx, all, r)
 	})
+
 	return cmd
 }
 
@@ -61,9 +66,11 @@ func (c *command) listJSON(ctx context.Context, all []batch.Summary, r *batch.Ta
 		}
 		results[i].Failures = nil // only needed for the exit code
 	}
+
 	if r == nil {
 		return operate.WriteJSON(c.Out, results)
 	}
+
 	object, err := json.Marshal(results[0])
 	if err != nil {
 		return err
@@ -71,6 +78,7 @@ func (c *command) listJSON(ctx context.Context, all []batch.Summary, r *batch.Ta
 	if _, err := fmt.Fprintf(c.Out, "[%s,\"task_list\":\n", object[:len(object)-1]); err != nil {
 		return err
 	}
+
 	list := array{w: c.Out}
 	if _, err := c.eachTask(ctx, *r, func(t *batch.Task) error { return list.add(taskOf(t)) }); err != nil {
 		return err
@@ -78,6 +86,7 @@ func (c *command) listJSON(ctx context.Context, all []batch.Summary, r *batch.Ta
 	if err := list.end(); err != nil {
 		return err
 	}
+
 	_, err = io.WriteString(c.Out, "}]\n")
 	return err
 }
@@ -90,6 +99,7 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 		c.notef("no batches; `gdask submit` creates one")
 		return nil
 	}
+
 	rows := [][]string{{"BATCH", "NAME", "STATE", "DONE", "FAILED", "RUNNING", "LEFT"}}
 	for _, b := range all {
 		state := b.State
@@ -101,18 +111,23 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 		}
 		rows = append(rows, []string{number(&b), b.Name, state, fmt.Sprintf("%d/%d", b.Done, b.Tasks), strconv.Itoa(b.Failed), strconv.Itoa(b.Running), timeLeft(&b)})
 	}
+
 	if _, err := io.WriteString(c.Out, operate.Table(rows)); err != nil {
 		return err
 	}
+
 	for _, b := range all {
 		if b.Reason != "" && (r != nil || !b.Settled()) {
 			c.notef("%s: %s", title(&b), b.Reason)
 		}
 	}
+
 	if r == nil {
 		return nil
 	}
+
 	rows = [][]string{{"TASK", "STATE", "ATTEMPTS", "TIME", "WORKER", "ITEM", "FAILURE"}}
+
 	flush := func() (err error) {
 		if len(rows) > 1 {
 			_, err = io.WriteString(c.Out, "\n"+operate.Table(rows))
@@ -120,11 +135,13 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 		rows = rows[:1]
 		return err
 	}
+
 	_, err := c.eachTask(ctx, *r, func(t *batch.Task) error {
 		took := ""
 		if t.Duration > 0 {
 			took = units.FormatSeconds(t.Duration.Seconds())
 		}
+
 		item := strings.Join(t.Fields, ", ")
 		rows = append(rows, []string{strconv.Itoa(t.Index), t.State, strconv.Itoa(t.Attempts), took, t.Worker, item, failure(t.Status, t.Detail)})
 		if len(rows) > tableRows {
@@ -135,6 +152,7 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 	if err != nil {
 		return err
 	}
+
 	return flush()
 }
 

@@ -30,6 +30,7 @@ func outputCommand(p *operate.Program) *cobra.Command {
 			"output of running tasks. A string that is not valid UTF-8 becomes an object with a `base64` field.",
 		Example: "  gdask output scans 17\n  gdask output scans --failed\n  gdask output grid --follow",
 	}
+
 	c := newCommand(p, cmd, false)
 	failed := cmd.Flags().Bool("failed", false, "print only the output of failed tasks")
 	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing output until the tasks have finished")
@@ -39,11 +40,13 @@ func outputCommand(p *operate.Program) *cobra.Command {
 		}
 		return connect.Read
 	}
+
 	c.onBatches(cmd, 1, 2, 1, "a batch and optionally a task's index", need, func(ctx context.Context, args []string) error {
 		b, err := c.get(ctx, args[0])
 		if err != nil {
 			return err
 		}
+
 		p := c.newPrinter(b)
 		if len(args) == 2 {
 			index, err := strconv.Atoi(args[1])
@@ -54,6 +57,7 @@ func outputCommand(p *operate.Program) *cobra.Command {
 			p.request.From = index
 			p.request.To = index
 		}
+
 		p.request.Failed = *failed
 		p.live = !*failed && !c.json
 		if err := p.printAll(ctx, b, *follow); err != nil || !p.incomplete {
@@ -61,6 +65,7 @@ func outputCommand(p *operate.Program) *cobra.Command {
 		}
 		return ExitCode(operate.ExitFailed)
 	})
+
 	return cmd
 }
 
@@ -101,6 +106,7 @@ func (c *command) newPrinter(b *batch.Summary) *printer {
 // printAll implements `gdask output`.
 func (p *printer) printAll(ctx context.Context, b *batch.Summary, follow bool) (err error) {
 	p.screen.hasBar = false
+
 	if follow {
 		p.watched = []batch.Summary{*b}
 		err = p.watch(ctx, p.screen, p)
@@ -110,23 +116,29 @@ func (p *printer) printAll(ctx context.Context, b *batch.Summary, follow bool) (
 		p.noteMissing()
 		p.screen.finish()
 	}
+
 	if err == nil && p.json {
 		err = p.array.end()
 	}
+
 	if err != nil {
 		return err
 	}
+
 	if p.request.Failed && p.request.From <= 1 && p.request.To == b.Tasks {
 		p.unfinished = b.Tasks - b.Done - b.Failed - b.Cancelled
 	}
+
 	if b.State == status.BatchBlocked {
 		p.screen.notef("%s", obstacle(b))
 	} else if p.unfinished > 0 {
 		p.screen.notef("%s: %s not finished yet; use --follow to wait for the output", title(b), tasks(p.unfinished))
 	}
+
 	if p.cancelled > 0 {
 		p.screen.notef("%s: %s cancelled before finishing", title(b), tasks(p.cancelled))
 	}
+
 	return nil
 }
 
@@ -138,14 +150,17 @@ func (p *printer) printFinished(ctx context.Context, b *batch.Summary) (err erro
 	if p.done() {
 		return nil
 	}
+
 	r := p.request
 	r.Finished = true
 	if p.request.From, err = p.eachTask(ctx, r, func(t *batch.Task) error { return p.printTask(ctx, t) }); err != nil {
 		return err
 	}
+
 	if p.index < p.request.From {
 		p.begin(p.request.From)
 	}
+
 	if p.live && b.Running > 0 && !p.done() {
 		return p.printLive(ctx)
 	}
@@ -157,11 +172,13 @@ func (p *printer) begin(index int) {
 	if p.index == index {
 		return
 	}
+
 	for i := range p.streams {
 		if p.run != 0 && p.streams[i].printed > 0 { // the scheduler omitted it, so its last attempt printed nothing
 			p.startOver(i)
 		}
 	}
+
 	p.index = index
 	p.run = 0
 	p.streams = [2]stream{}
@@ -170,12 +187,14 @@ func (p *printer) begin(index int) {
 func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 	p.begin(t.Index)
 	p.run = 0
+
 	switch t.State {
 	case batch.Queued, batch.Running:
 		p.unfinished++
 	case batch.Cancelled:
 		p.cancelled++
 	}
+
 	if t.State == batch.Running {
 		// From the previous attempt.
 		t.Stdout = wire.CapturedOutput{}
@@ -186,19 +205,23 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 			return p.printLive(ctx)
 		}
 	}
+
 	if p.request.Failed && !p.json {
 		p.screen.notef("%s: %s", taskName(t.Index, t.Fields), t.Status)
 	}
 	if t.OutputLost != "" {
 		p.reportMissing("its output is missing: " + t.OutputLost)
 	}
+
 	for i, o := range []wire.CapturedOutput{t.Stdout, t.Stderr} {
 		if (t.OutputLost != "" && len(o.Data) == 0) || (t.State == batch.Cancelled && o.Size == 0) {
 			continue
 		}
+
 		if o.Size < p.streams[i].printed {
 			p.startOver(i)
 		}
+
 		n := min(len(o.Data), wire.KeptOutput)
 		if err := p.add(i, 0, o.Data[:n]); err != nil {
 			return err
@@ -207,9 +230,11 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 			return err
 		}
 	}
+
 	if p.json {
 		return p.array.add(outputJSON{taskOf(t), text(t.Stdout.Data), text(t.Stderr.Data), t.Stdout.Size, t.Stderr.Size, t.OutputLost})
 	}
+
 	return nil
 }
 
@@ -225,11 +250,14 @@ func (p *printer) printLive(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil && p.watched == nil {
 			p.reportMissing(fmt.Sprint("cannot read its output so far: ", err))
 		}
+
 		if err != nil || o.Run == 0 { // a command that waits gets the output when the task finishes
 			return ctx.Err()
 		}
+
 		restarted := p.run != 0 && p.run != o.Run
 		p.run = o.Run
+
 		if restarted {
 			p.screen.notef("task %d was restarted; output that it repeats is not printed again", p.index)
 			for i := range p.streams {
@@ -240,9 +268,11 @@ func (p *printer) printLive(ctx context.Context) error {
 			}
 			continue
 		}
+
 		if err := cmp.Or(p.add(0, o.Stdout.Offset, o.Stdout.Data), p.add(1, o.Stderr.Offset, o.Stderr.Data)); err != nil {
 			return err
 		}
+
 		// Keep up with a task that writes fast, because its worker keeps only the latest bytes.
 		if len(o.Stdout.Data)+len(o.Stderr.Data) < 16<<10 ||
 			(p.watched == nil && max(o.Stdout.Offset, o.Stderr.Offset) > 0) {
@@ -259,26 +289,32 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 	if len(data) == 0 {
 		return nil
 	}
+
 	s.next = offset + int64(len(data))
 	if end := min(s.next, int64(len(s.head))); offset < end && !bytes.Equal(s.head[offset:end], data[:end-offset]) {
 		offset, data = 0, slices.Concat(s.head[:offset], data)
 		p.startOver(i)
 	}
+
 	if offset > s.printed {
 		p.reportMissing(fmt.Sprintf("%s of its %s were cut after byte %d",
 			units.FormatBytes(offset-s.printed), streamNames[i], s.printed))
 	}
+
 	if s.next <= s.printed {
 		return nil
 	}
+
 	data = data[max(s.printed-offset, 0):]
 	if p.run != 0 && max(offset, s.printed) == int64(len(s.head)) {
 		s.head = append(s.head, data[:min(len(data), wire.KeptOutput-len(s.head))]...)
 	}
+
 	s.printed = s.next
 	if p.json {
 		return nil
 	}
+
 	return p.screen.write([]*sink{&p.screen.stdout, &p.screen.stderr}[i], data)
 }
 

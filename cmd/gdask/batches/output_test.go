@@ -43,12 +43,14 @@ func (f *oneTask) serve(_ context.Context, op string, request []byte) ([]byte, e
 	case batch.ListOp:
 		f.moments = f.moments[1:]
 		return batch.Serve(request, func(batch.ListRequest) ([]batch.Summary, error) { return []batch.Summary{f.summary()}, nil })
+
 	case batch.LiveOp:
 		return batch.Serve(request, func(r batch.LiveRequest) (wire.LiveOutput, error) {
 			m := f.moments[0]
 			if m.run == 0 {
 				return wire.LiveOutput{}, errors.New("the worker is gone")
 			}
+
 			from := min(int(r.Stdout), len(m.stdout))
 			to := len(m.stdout)
 			if tail := to - wire.KeptOutput; tail > wire.KeptOutput && from < wire.KeptOutput {
@@ -56,12 +58,14 @@ func (f *oneTask) serve(_ context.Context, op string, request []byte) ([]byte, e
 			} else if tail > wire.KeptOutput {
 				from = max(from, tail)
 			}
+
 			return wire.LiveOutput{
 				Run:    m.run,
 				Stdout: wire.OutputChunk{Offset: int64(from), Data: []byte(m.stdout[from:to])},
 			}, nil
 		})
 	}
+
 	return batch.Serve(request, func(batch.TasksRequest) (batch.TasksPage, error) {
 		switch {
 		case len(f.moments) > 0:
@@ -69,6 +73,7 @@ func (f *oneTask) serve(_ context.Context, op string, request []byte) ([]byte, e
 		case f.final == "":
 			return batch.TasksPage{Next: 2}, nil
 		}
+
 		kept := wire.CapturedOutput{Data: []byte(cutMiddle(f.final)), Size: int64(len(f.final))}
 		return batch.TasksPage{Next: 2, Tasks: []batch.Task{{Index: 1, State: batch.Done, Stdout: kept}}}, nil
 	})
@@ -86,6 +91,7 @@ func TestLiveOutputContinuesWithTheFinalOutput(t *testing.T) {
 	for i := 0; b.Len() < 3*wire.KeptOutput; i++ {
 		b.WriteString(thousands(i) + "\n")
 	}
+
 	long := b.String()
 	for name, c := range map[string]struct {
 		task        oneTask
@@ -110,10 +116,12 @@ func TestLiveOutputContinuesWithTheFinalOutput(t *testing.T) {
 				Program: &operate.Program{Out: safetext.NewWriter(&out), Err: safetext.NewWriter(&notes)},
 				session: &connect.Session{Batches: c.task.serve},
 			}
+
 			b := c.task.summary()
 			p := cmd.newPrinter(&b)
 			p.live = true
 			p.exact = true
+
 			err := cmd.awaitOne(t.Context(), &b, p)
 			if code, ok := errors.AsType[ExitCode](err); code != c.code || (err != nil && !ok) {
 				t.Errorf("got %v, want exit code %d", err, c.code)
@@ -133,6 +141,7 @@ func TestTerminalKeepsColorsAndEscapesTheRest(t *testing.T) {
 		input = "\x1b[1;31m数\x1b[0m\x1b[K\r\tb\x1b]0;title\a\x1b[2J\xff\u202e\n\xe6"
 		want  = "\x1b[1;31m数\x1b[0m\x1b[K\r\tb" + `\x1b]0;title\a\x1b[2J\xff\u202e` + "\n" + `\xe6`
 	)
+
 	for split := range len(input) {
 		var out bytes.Buffer
 		s := screen{stdout: sink{w: &out, terminal: true}}
@@ -155,8 +164,10 @@ func TestProgressBarStaysOutOfTheOutput(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	s.showProgress(all)
 	s.finish()
+
 	var visible string
 	for line := range strings.Lines(out.String()) {
 		visible += line[strings.LastIndex("\r\x1b[K"+line, "\r\x1b[K"):]

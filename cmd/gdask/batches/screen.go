@@ -62,9 +62,11 @@ func (s *screen) write(to *sink, data []byte) error {
 	if to.terminal {
 		data, to.held = forTerminal(append(to.held, data...))
 	}
+
 	if len(data) == 0 {
 		return nil
 	}
+
 	if to.terminal || to.isPipe {
 		s.eraseBar()
 	}
@@ -74,6 +76,7 @@ func (s *screen) write(to *sink, data []byte) error {
 	if to.terminal || to == &s.stderr {
 		s.midLine = data[len(data)-1] != '\n'
 	}
+
 	_, err := to.w.Write(data)
 	return err
 }
@@ -93,6 +96,7 @@ func forTerminal(data []byte) (safe, rest []byte) {
 			end = i
 		}
 	}
+
 	from := 0
 	for _, match := range harmless().FindAllIndex(data[:end], -1) {
 		safe = append(append(safe, safetext.Text(string(data[from:match[0]]))...), data[match[0]:match[1]]...)
@@ -121,6 +125,7 @@ func (s *screen) eraseBar() {
 // finish removes the bar, and leaves a terminal at the start of a line.
 func (s *screen) finish() {
 	s.eraseBar()
+
 	for _, to := range []*sink{&s.stdout, &s.stderr} {
 		if len(to.held) > 0 {
 			_, _ = io.WriteString(to.w, safetext.Text(string(to.held)))
@@ -128,6 +133,7 @@ func (s *screen) finish() {
 			s.midLine = true
 		}
 	}
+
 	if s.midLine && s.stderr.terminal {
 		_, _ = io.WriteString(s.stderr.w, "\n")
 		s.midLine = false
@@ -139,11 +145,13 @@ func (s *screen) showProgress(all []batch.Summary) {
 	if !s.hasBar || s.midLine {
 		return
 	}
+
 	total := batch.Summary{}
 	kind := progress.Kind{Name: all[0].Name}
 	if len(all) > 1 {
 		kind.Name = fmt.Sprint(len(all), " batches")
 	}
+
 	for _, b := range all {
 		kind.Total = kind.Total + b.Tasks
 		kind.Done = kind.Done + b.Done + b.Failed + b.Cancelled
@@ -151,14 +159,17 @@ func (s *screen) showProgress(all []batch.Summary) {
 		total.Running = total.Running + b.Running
 		total.SecondsLeft = max(total.SecondsLeft, b.SecondsLeft)
 	}
+
 	suffix := fmt.Sprintf(", %d running", total.Running)
 	if left := timeLeft(&total); left != "" {
 		suffix += ", " + left + " left"
 	}
+
 	width := s.stderr.width()
 	if width < 2*len(suffix) {
 		suffix = ""
 	}
+
 	// A full line could wrap, also when the terminal echoes ^C.
 	line := progress.Bars([]progress.Kind{kind}, time.Since(s.started), width-len(suffix)-3, 1)[0]
 	_, _ = io.WriteString(s.stderr.w, "\r"+line+suffix+"\x1b[K")

@@ -43,16 +43,19 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 			"  gdask submit --name grid --csv grid.csv --threads 4 -- ./train --rate {rate}\n" +
 			"  gdask submit --after grid --shell -- 'sort -g scores/* | head -1 > best.txt'",
 	}
+
 	s := &submission{command: newCommand(p, cmd, true), environ: environ}
 	cmd.Flags().BoolVar(&s.wait, "wait", false, "wait for the batch, and print its output and progress")
 	s.flags.AddTo(cmd.Flags())
 	cmd.Flags().VarPF(helpFlag{}, "help", "h", "help for submit, or for the runtime of --runtime").NoOptDefVal = "true"
 	cmd.Flags().SetInterspersed(false) // flags after the command's name are the command's
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		args, err := s.split(cmd, args)
 		if err != nil {
 			return err
 		}
+
 		return s.run(cmd.Context(), func(ctx context.Context) error {
 			if cmd.Flags().Changed("help") {
 				return s.help(ctx, cmd)
@@ -60,6 +63,7 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 			return s.submit(ctx, args)
 		})
 	}
+
 	return cmd
 }
 
@@ -77,6 +81,7 @@ func (s *submission) split(cmd *cobra.Command, args []string) ([]string, error) 
 	if f.ArgsLenAtDash() == 0 {
 		return args, nil
 	}
+
 	s.address, args = s.cluster.Split(args)
 	if s.address != "" {
 		if err := f.Parse(args); err != nil {
@@ -87,6 +92,7 @@ func (s *submission) split(cmd *cobra.Command, args []string) ([]string, error) 
 		}
 		args = f.Args()
 	}
+
 	// Otherwise the name of a stopped cluster would run as a command.
 	if f.ArgsLenAtDash() != 0 && slices.Contains(args, "--") {
 		return nil, usagef("%q is not a flag, an address or a running cluster; if it is the command, put -- before it", args[0])
@@ -99,6 +105,7 @@ func (s *submission) help(ctx context.Context, cmd *cobra.Command) error {
 	if s.flags.Runtime == commandruntime.Runtime {
 		return cmd.Help()
 	}
+
 	schema, err := s.schema(ctx)
 	if err == nil {
 		_, err = io.WriteString(s.Out, define.RuntimeHelp(s.flags.Runtime, schema))
@@ -113,11 +120,13 @@ func (s *submission) schema(ctx context.Context) (schema []byte, err error) {
 	if s.flags.DryRun {
 		need = connect.Read
 	}
+
 	session, err := s.cluster.Open(ctx, s.address, need)
 	if err == nil {
 		schema, err = session.Schema(ctx, s.flags.Runtime)
 		_ = session.Close() // the response has been received
 	}
+
 	if e, ok := errors.AsType[*operate.Error](err); ok && e.Code == operate.ExitNoCluster && s.flags.DryRun {
 		return nil, nil
 	}
@@ -129,11 +138,13 @@ func (s *submission) define(ctx context.Context, args []string) (d *define.Defin
 	if in.Dir, err = os.Getwd(); err != nil {
 		return nil, fmt.Errorf("cannot determine the working directory: %w", err)
 	}
+
 	if s.flags.Runtime != commandruntime.Runtime && s.flags.Runtime != "" {
 		if in.Schema, err = s.schema(ctx); err != nil {
 			return nil, err
 		}
 	}
+
 	d, err = s.flags.Define(args, in)
 	if _, ok := errors.AsType[*define.UsageError](err); ok {
 		err = usagef("%w", err)
@@ -149,20 +160,24 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 	if name := d.Request.Name; name != "" && connect.IsCluster(name) {
 		return usagef("--name %s is also the name of a cluster, so other commands could not refer to the batch; choose another name", name)
 	}
+
 	for _, w := range d.Warnings {
 		s.notef("warning: %s", w)
 	}
+
 	if s.flags.DryRun {
 		return d.DryRun(s.Out, s.json)
 	}
 	if err := s.open(ctx, connect.Start); err != nil {
 		return err
 	}
+
 	r, err := s.session.Batches.Submit(ctx, &d.Request)
 	if err != nil {
 		return err
 	}
 	s.announce(&r)
+
 	switch b := &r.Batch; {
 	case s.wait && s.json:
 		return s.awaitOne(ctx, b, nil)
@@ -174,6 +189,7 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 	case s.json:
 		return operate.WriteJSON(s.Out, changeOf(&r))
 	}
+
 	s.noteObstacle(&r.Batch)
 	_, err = fmt.Fprintln(s.Out, r.Batch.Number)
 	return err
@@ -212,6 +228,7 @@ func (i interruptible) Read(p []byte) (int, error) {
 		n, err = i.r.Read(buffer)
 		done <- err
 	}()
+
 	select {
 	case err := <-done:
 		return copy(p, buffer[:n]), err

@@ -35,17 +35,20 @@ func waitCommand(p *operate.Program) *cobra.Command {
 			"task's exit code.",
 		Example: "  gdask wait scans\n  gdask wait 4 5 6 --timeout 1h",
 	}
+
 	c := newCommand(p, cmd, false)
 	c.onBatches(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) (err error) {
 		if c.watched, err = c.session.Batches.List(ctx, batch.ListRequest{Batches: args}); err != nil {
 			return err
 		}
+
 		results, err := c.await(ctx, nil)
 		if err == nil && c.json {
 			err = operate.WriteJSON(c.Out, results)
 		}
 		return cmp.Or(err, exitCodeOf(results))
 	})
+
 	return cmd
 }
 
@@ -56,6 +59,7 @@ func (c *command) awaitOne(ctx context.Context, b *batch.Summary, p *printer) er
 	if err == nil && c.json {
 		err = operate.WriteJSON(c.Out, results[0])
 	}
+
 	if err = cmp.Or(err, exitCodeOf(results)); err == nil && p != nil && p.incomplete {
 		return ExitCode(operate.ExitFailed)
 	}
@@ -81,15 +85,18 @@ func (c *command) await(ctx context.Context, p *printer) (results []resultJSON, 
 	} else {
 		err = c.watch(ctx, newScreen(c.Program), nil)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	for _, b := range c.watched {
 		r, err := c.result(ctx, &b, true)
 		if err != nil {
 			return nil, err
 		}
 		results = append(results, r)
+
 		if c.json || (p != nil && b.Tasks <= 1 && b.State == status.BatchDone) {
 			continue
 		}
@@ -97,6 +104,7 @@ func (c *command) await(ctx context.Context, p *printer) (results []resultJSON, 
 			return nil, err
 		}
 	}
+
 	return results, nil
 }
 
@@ -104,16 +112,19 @@ func (c *command) await(ctx context.Context, p *printer) (results []resultJSON, 
 // lets p print output unless it is nil.
 func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 	defer s.finish()
+
 	request := batch.ListRequest{}
 	noted := make([]string, len(c.watched))
 	for _, b := range c.watched {
 		request.Batches = append(request.Batches, number(&b))
 	}
+
 	for {
 		request.Wait = min(max(2*request.Wait, shortPoll), longPoll)
 		if s.hasBar {
 			request.Wait = shortPoll
 		}
+
 		if p != nil {
 			before := s.written
 			if err := p.printFinished(ctx, &c.watched[0]); err != nil {
@@ -123,16 +134,19 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 				request.Wait = shortPoll
 			}
 		}
+
 		if (p != nil && !p.exact && p.done()) ||
 			!slices.ContainsFunc(c.watched, func(b batch.Summary) bool { return !b.Settled() }) {
 			break
 		}
+
 		for i, b := range c.watched {
 			if o := obstacle(&b); o != "" && o != noted[i] && !b.Settled() {
 				s.notef("%s", o)
 				noted[i] = o
 			}
 		}
+
 		s.showProgress(c.watched)
 		current, err := c.session.Batches.List(ctx, request)
 		if err != nil {
@@ -140,9 +154,11 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 		}
 		c.watched = current
 	}
+
 	if p != nil {
 		p.noteMissing()
 	}
+
 	return nil
 }
 
@@ -174,6 +190,7 @@ func (c *command) result(ctx context.Context, b *batch.Summary, withFailures boo
 	if !b.Settled() {
 		return r, nil
 	}
+
 	if withFailures && b.Failed > 0 {
 		_, err := c.eachTask(ctx, batch.TasksRequest{Batch: number(b), Failed: true}, func(t *batch.Task) error {
 			found.add(t)
@@ -183,13 +200,16 @@ func (c *command) result(ctx context.Context, b *batch.Summary, withFailures boo
 			return r, err
 		}
 	}
+
 	r.Failures = found.sorted()
 	r.ExitCode = new(operate.ExitTasksFailed)
+
 	if b.State == status.BatchDone {
 		*r.ExitCode = operate.ExitOK
 	} else if b.Tasks == 1 && len(r.Failures) == 1 {
 		*r.ExitCode = cmp.Or(r.Failures[0].ExitCode, operate.ExitFailed)
 	}
+
 	return r, nil
 }
 

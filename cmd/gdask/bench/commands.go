@@ -25,15 +25,18 @@ func (r *benchmark) withBatchCluster(f func(*processCluster) error) (seconds flo
 	if c.directory, err = os.MkdirTemp("", "gdask-bench-"); err != nil {
 		return 0, err
 	}
+
 	command := childprocess.Command{Executable: r.Executable, Log: r.Log}
 	var w *childprocess.Process
 	if c.scheduler, err = command.Scheduler(r.ctx, c.directory); err == nil {
 		w, err = command.Worker(r.ctx, c.scheduler.Address, 2)
 		c.workers = append(c.workers, w)
 	}
+
 	if err == nil {
 		err = f(c)
 	}
+
 	if err = errors.Join(err, c.close()); err != nil {
 		return 0, err
 	}
@@ -62,21 +65,25 @@ func (r *benchmark) commands() error {
 	if err != nil {
 		return err
 	}
+
 	figures := []samples{
 		{figure: "CPU", unit: "us/task", n: n},
 		{figure: "xargs CPU", unit: "us/task", n: n},
 		{figure: "CPU/xargs", unit: "%", n: n, target: "<= 115"},
 	}
+
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		xargs, err := r.runCommand(strings.Repeat("1\n", n), "xargs", "-P2", "-I{}", program)
 		if err != nil {
 			return nil, err
 		}
+
 		var client float64
 		cluster, err := r.withBatchCluster(func(c *processCluster) (err error) {
 			client, err = r.submit(c, n, "--wait", "--", program)
 			return err
 		})
+
 		total := client + cluster
 		return []float64{total * 1e6 / float64(n), xargs * 1e6 / float64(n), 100 * total / xargs}, err
 	})
@@ -89,6 +96,7 @@ func (r *benchmark) array() error {
 		{figure: "CPU", unit: "s", n: n, target: "<= 0.2"},
 		{figure: "scheduler memory", unit: "MB", n: n, target: "<= 50"},
 	}
+
 	return r.repeat(r.Repeats, figures, func() (values []float64, err error) {
 		_, err = r.withBatchCluster(func(c *processCluster) error {
 			before, err1 := c.schedulerCPU()
@@ -113,13 +121,16 @@ func (r *benchmark) commandCrashes() error {
 			if _, err := r.submit(c, n, "--", "sh", "-c", `echo $GDASK_INDEX >>"$0"; echo output; sleep 0.01`, log); err != nil {
 				return err
 			}
+
 			points := rand.Perm(n - 1)[:kills]
 			slices.Sort(points)
+
 			for _, started := range points {
 				if err := errors.Join(r.awaitLines(log, started+1), c.scheduler.Restart(r.ctx, syscall.SIGKILL, 0)); err != nil {
 					return err
 				}
 			}
+
 			if _, err := r.runCommand("", r.Executable, "wait", c.scheduler.Address, "1"); err != nil {
 				return err
 			}
@@ -147,6 +158,7 @@ func checkRuns(path string, n int) error {
 	for index := range strings.FieldsSeq(string(data)) {
 		runs[index]++
 	}
+
 	for index := 1; index <= n && err == nil; index++ {
 		if count := runs[fmt.Sprint(index)]; count != 1 {
 			err = fmt.Errorf("wrong result: command %d ran %d times", index, count)

@@ -16,6 +16,7 @@ type measurement struct {
 func (r *benchmark) compareTransfers(all []measurement) error {
 	var peer *peer
 	theirs := map[string][]float64{}
+
 	if r.Peer != "" {
 		var err error
 		if peer, err = startPeer(r.ctx, r.Peer, r.Python); err != nil {
@@ -23,44 +24,54 @@ func (r *benchmark) compareTransfers(all []measurement) error {
 		}
 		defer peer.close()
 	}
+
 	r.data = block(bigBlock, 0)
 	defer func() { r.data = nil }()
+
 	for range r.Repeats {
 		for i := range all {
 			if _, err := all[i].measure(); err != nil {
 				return err
 			}
+
 			v, err := all[i].measure()
 			if err != nil {
 				return err
 			}
 			all[i].values = append(all[i].values, v/1e6)
 		}
+
 		if peer == nil {
 			continue
 		}
+
 		figures, err := peer.measure()
 		if err != nil {
 			return err
 		}
+
 		for name, v := range figures {
 			theirs[name] = append(theirs[name], v/1e6)
 		}
 	}
+
 	raw := median(all[0].values)
 	for _, m := range all {
 		record := samples{figure: m.figure, unit: "MB/s", values: m.values}.record(r.name, r.mode())
 		if m.figure != rawTCP {
 			record.OfRawTCP = round(record.Median / raw)
 		}
+
 		if v := theirs[m.figure]; len(v) > 0 {
 			record.Peer = r.Peer
 			record.PeerMedian = median(v)
 			record.OfPeer = round(record.Median / record.PeerMedian)
 		}
+
 		if err := r.emit(record); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

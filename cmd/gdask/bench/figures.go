@@ -17,18 +17,22 @@ type Record struct {
 	Min      float64 `json:"min"`
 	Max      float64 `json:"max"`
 	Repeats  int     `json:"repeats"`
+
 	// Reference is Dask's result, and Ratio is the improvement factor over it. Both are 0
 	// if Dask was not measured.
 	Reference float64 `json:"reference,omitempty"`
 	Ratio     float64 `json:"ratio,omitempty"`
+
 	// OfRawTCP is Median divided by a plain TCP connection's median, measured in
 	// alternating runs.
 	OfRawTCP float64 `json:"of_raw_tcp,omitempty"`
+
 	// Peer is the system measured in alternating runs, PeerMedian is its median, and
 	// OfPeer is the ratio of Median to PeerMedian.
 	Peer       string  `json:"peer,omitempty"`
 	PeerMedian float64 `json:"peer_median,omitempty"`
 	OfPeer     float64 `json:"of_peer,omitempty"`
+
 	// Target is the range that Median should be in at full scale, such as "< 1".
 	Target string `json:"target,omitempty"`
 }
@@ -54,6 +58,7 @@ func (s samples) record(workload, mode string) Record {
 		Min:      round(slices.Min(s.values)),
 		Max:      round(slices.Max(s.values)),
 	}
+
 	if ref, ok := daskFigures[figureKey{workload, s.figure, s.n}]; ok {
 		r.Reference = ref.value
 		r.Ratio = round(r.Median / ref.value)
@@ -88,6 +93,7 @@ func (r Record) String() string {
 	if r.N > 0 {
 		name = fmt.Sprintf("%s %d", r.Workload, r.N)
 	}
+
 	s := fmt.Sprintf("%-22s %-22s %12.6g %-12s", name, r.Figure, r.Median, r.Unit)
 	if r.Reference > 0 && r.Peer == "" {
 		s += fmt.Sprintf(" %8.4g x Dask's %g", r.Ratio, r.Reference)

@@ -25,9 +25,11 @@ var (
 		return total
 	})
 	produce = gdask.Func[[]byte]("gdask.bench.produce", block)
+
 	// consume ignores its last argument, which callers vary so that each call is a
 	// distinct task.
 	consume = gdask.Func[int]("gdask.bench.consume", count)
+
 	// Small values use separate names because the scheduler assumes that tasks with the
 	// same name take equally long.
 	produceSmall = gdask.Func[[]byte]("gdask.bench.produce-small", block)
@@ -51,6 +53,7 @@ func sendBack(ctx context.Context, address string) (int, error) {
 		return 0, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+
 	n, err := io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) // avoid splice, which real messaging does not use
 	e := c.Close()
 	if err == nil {

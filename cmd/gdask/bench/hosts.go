@@ -39,20 +39,24 @@ func (r *benchmark) hosts() error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	path := filepath.Join(dir, "gdask-copy")
 	if err := otherbuild.Copy(r.Executable, path, "bench"); err != nil {
 		return err
 	}
+
 	f := functionsOf(path)
 	if _, err := r.timeNoops(f.noop, 1000); err != nil { // starts the program hosts
 		return err
 	}
+
 	noops := func(f *gdask.Function[int]) func() (float64, error) {
 		return func() (float64, error) {
 			d, err := r.timeNoops(f, hostedTasks)
 			return rate(hostedTasks, d), err
 		}
 	}
+
 	latency := func(f *gdask.Function[int]) func() (float64, error) {
 		return func() (float64, error) {
 			took, err := r.timeResults(f, latencyTasks)
@@ -62,12 +66,14 @@ func (r *benchmark) hosts() error {
 			return took[latencyTasks/2], nil
 		}
 	}
+
 	large := func(produce *gdask.Function[[]byte], consume *gdask.Function[int]) func() (float64, error) {
 		return func() (float64, error) {
 			d, err := r.move(produce, consume, bigBlock, 1)
 			return rate(bigBlock, d) / 1e6, err
 		}
 	}
+
 	if err := r.compare("noop", "tasks/s", hostedTasks, noops(noop), noops(f.noop)); err != nil {
 		return err
 	}
@@ -80,6 +86,7 @@ func (r *benchmark) hosts() error {
 	if r.WorkerClass == "" {
 		return nil
 	}
+
 	return r.hostsUnderClass(noops(noop), f)
 }
 
@@ -96,11 +103,13 @@ func (r *benchmark) hostsUnderClass(own func() (float64, error), f hostedFunctio
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	client, err := gdask.NewClient(r.ctx, c)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, client.Close()) }()
+
 	hosted := func() (float64, error) {
 		r.client = client
 		defer func() { r.client = ownClient }()
@@ -120,6 +129,7 @@ func (r *benchmark) compare(name, unit string, n int, own, hosted func() (float6
 		{figure: name + " in host", unit: unit, n: n},
 		{figure: name + " host/worker", unit: "%", n: n},
 	}
+
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		a, err := own()
 		if err != nil {

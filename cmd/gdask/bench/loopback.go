@@ -27,16 +27,20 @@ func (r *benchmark) measureRoundTrip() (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer l.Close()                                                         //nolint:errcheck // the measurement is complete by then
+	defer l.Close() //nolint:errcheck // the measurement is complete by then
+
 	if err := l.SetDeadline(time.Now().Add(10 * time.Second)); err != nil { // in case the worker cannot connect
 		return 0, err
 	}
+
 	echoed := echo.Submit(r.client, l.Addr().String())
 	defer echoed.Release()
+
 	c, err := l.Accept()
 	if err != nil {
 		return 0, err
 	}
+
 	took := make([]float64, 0, roundTrips)
 	b := make([]byte, 1)
 	for len(took) < roundTrips && err == nil {
@@ -46,12 +50,14 @@ func (r *benchmark) measureRoundTrip() (float64, error) {
 		}
 		took = append(took, microseconds(time.Since(start)))
 	}
+
 	_ = c.Close()
 	if n, e := echoed.Result(r.ctx); err == nil && e == nil && n != roundTrips {
 		err = fmt.Errorf("worker echoed %d bytes, expected %d", n, roundTrips)
 	} else if err == nil {
 		err = e
 	}
+
 	slices.Sort(took)
 	return took[len(took)/2], err
 }

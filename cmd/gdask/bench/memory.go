@@ -21,6 +21,7 @@ func (r *benchmark) memory() error {
 	if !r.Processes {
 		return r.measureHeap()
 	}
+
 	idle := []samples{
 		{figure: "scheduler idle", unit: "MiB"},
 		{figure: "worker idle", unit: "MiB"},
@@ -35,8 +36,10 @@ func (r *benchmark) measureProcesses() (values []float64, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
+
 	before := footprint(c.scheduler)
 	values = []float64{float64(before) / (1 << 20), float64(footprint(c.workers[0])) / (1 << 20)}
+
 	fs := noop.Map(c.client, r.newArguments(heldTasks))
 	if err := gdask.Wait(r.ctx, fs...); err != nil {
 		return nil, err
@@ -44,10 +47,12 @@ func (r *benchmark) measureProcesses() (values []float64, err error) {
 	if err := fs[len(fs)-1].Exception(r.ctx); err != nil {
 		return nil, err
 	}
+
 	after, err := stableFootprint(r.ctx, c.scheduler)
 	if err != nil {
 		return nil, err
 	}
+
 	held := float64(int64(after)-int64(before)) / heldTasks
 	gdask.Release(fs...)
 	return append(values, held), nil
@@ -57,21 +62,26 @@ func (r *benchmark) measureHeap() error {
 	if err := r.startCluster(2); err != nil {
 		return err
 	}
+
 	before := liveHeap()
 	fs := noop.Map(r.client, r.newArguments(heldTasks))
 	err := gdask.Wait(r.ctx, fs...)
 	if err == nil {
 		err = fs[len(fs)-1].Exception(r.ctx)
 	}
+
 	held := float64(liveHeap()-before) / heldTasks
 	gdask.Release(fs...)
+
 	e := r.closeCluster()
 	if err == nil {
 		err = e
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return r.emit(samples{
 		figure: "all per task",
 		unit:   "B",
@@ -92,6 +102,7 @@ func liveHeap() int64 {
 func stableFootprint(ctx context.Context, p *childprocess.Process) (uint64, error) {
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
+
 	last := footprint(p)
 	for unchanged := 0; unchanged < 4; {
 		select {
@@ -99,13 +110,16 @@ func stableFootprint(ctx context.Context, p *childprocess.Process) (uint64, erro
 			return 0, context.Cause(ctx)
 		case <-tick.C:
 		}
+
 		now := footprint(p)
 		unchanged++
+
 		if max(now, last)-min(now, last) > last/100 {
 			unchanged = 0
 			last = now
 		}
 	}
+
 	return last, nil
 }
 

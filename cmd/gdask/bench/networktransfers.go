@@ -20,40 +20,48 @@ func (r *benchmark) networkMeasurements() (ms []measurement, closeAll func(), er
 	if err != nil {
 		return nil, nil, err
 	}
+
 	certificates, err := security.Temporary()
 	if err != nil {
 		return nil, nil, err
 	}
 	certificates.RequireEncryption = false
+
 	if transports, err = transports.WithSecurity(certificates, security.Scheduler); err != nil {
 		return nil, nil, err
 	}
+
 	var conns []*wire.Conn
 	closeAll = func() {
 		for _, c := range conns {
 			_ = c.Close() // no data is in flight
 		}
 	}
+
 	value, err := task.EncodeValue(block(bigBlock, 0))
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, scheme := range []string{"tcp", "tls"} {
 		t, _, err := transports.Lookup(scheme + "://")
 		if err != nil {
 			return nil, nil, err
 		}
+
 		from, to, err := r.connect(t)
 		if err != nil {
 			closeAll()
 			return nil, nil, fmt.Errorf("%s: %w", scheme, err)
 		}
 		conns = append(conns, from, to)
+
 		ms = append(ms, measurement{
 			figure:  "network " + scheme,
 			measure: func() (float64, error) { return sendValues(from, to, value) },
 		})
 	}
+
 	return ms, closeAll, nil
 }
 
@@ -64,10 +72,12 @@ func (r *benchmark) connect(t comm.Transport) (from, to *wire.Conn, err error) {
 		return nil, nil, err
 	}
 	defer func() { _ = l.Close() }()
+
 	type accepted struct {
 		conn *wire.Conn
 		err  error
 	}
+
 	accepting := make(chan accepted, 1)
 	go func() {
 		nc, err := l.Accept()
@@ -78,11 +88,13 @@ func (r *benchmark) connect(t comm.Transport) (from, to *wire.Conn, err error) {
 		c, err := wire.AcceptConn(r.ctx, nc, wire.Settings{})
 		accepting <- accepted{c, err}
 	}()
+
 	nc, err := t.Dial(r.ctx, l.Addr().String())
 	if err != nil {
 		return nil, nil, errors.Join(err, l.Close(), (<-accepting).err)
 	}
 	from, err = wire.NewConn(r.ctx, nc, wire.Settings{})
+
 	other := <-accepting
 	return from, other.conn, errors.Join(err, other.err)
 }
@@ -105,17 +117,21 @@ func sendValues(from, to *wire.Conn, value wire.Opaque) (float64, error) {
 func sendValue(from, to *wire.Conn, value wire.Opaque) error {
 	sent := make(chan error, 1)
 	go func() { sent <- from.SendValue(value) }()
+
 	in, err := to.Recv()
 	if err != nil {
 		_ = from.Close() // unblock the sender
 	}
+
 	if err = errors.Join(err, <-sent); err != nil {
 		return err
 	}
+
 	size := 0
 	for _, f := range in.Raw.Frames {
 		size += len(f)
 	}
+
 	if size < bigBlock {
 		return fmt.Errorf("received %d of %d bytes", size, bigBlock)
 	}

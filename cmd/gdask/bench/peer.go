@@ -43,6 +43,7 @@ func checkPeer(ctx context.Context, name, python string) error {
 	if !known {
 		return fmt.Errorf("invalid --peer %q: must be dask or ray", name)
 	}
+
 	err := exec.CommandContext(ctx, python, "-c", packages.try).Run()
 	if _, hasRun := errors.AsType[*exec.ExitError](err); hasRun && ctx.Err() == nil {
 		return fmt.Errorf("--peer %s: %s is missing required packages; install them with\n"+
@@ -50,6 +51,7 @@ func checkPeer(ctx context.Context, name, python string) error {
 			"or select another Python with --python",
 			name, python, python, packages.install)
 	}
+
 	if err != nil {
 		return fmt.Errorf("--peer %s: cannot start Python: %w; select another Python with --python", name, err)
 	}
@@ -65,11 +67,13 @@ func startPeer(ctx context.Context, name, python string) (*peer, error) {
 	p.command.Stderr = os.Stderr
 	p.command.Env = append(os.Environ(), "RAY_USAGE_STATS_ENABLED=0")
 	p.command.WaitDelay = stopTimeout
+
 	in, err1 := p.command.StdinPipe()
 	out, err2 := p.command.StdoutPipe()
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, err
 	}
+
 	p.in = in
 	p.out = bufio.NewReader(out)
 	return p, p.command.Start()
@@ -80,11 +84,13 @@ func (p *peer) measure() (map[string]float64, error) {
 	if _, err := io.WriteString(p.in, "measure\n"); err != nil {
 		return nil, fmt.Errorf("%s exited: %w", p.name, err)
 	}
+
 	for {
 		line, err := p.out.ReadBytes('\n')
 		if err != nil {
 			return nil, fmt.Errorf("%s exited without reporting results: %w", p.name, err)
 		}
+
 		var figures map[string]float64
 		if json.Unmarshal(line, &figures) == nil { // skip unrelated output
 			return figures, nil

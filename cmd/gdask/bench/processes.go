@@ -29,15 +29,18 @@ func (r *benchmark) startProcesses(journal bool, threads int) (_ *processCluster
 			err = errors.Join(err, c.close())
 		}
 	}()
+
 	if journal {
 		if c.directory, err = os.MkdirTemp("", "gdask-bench-"); err != nil {
 			return nil, err
 		}
 	}
+
 	command := childprocess.Command{Executable: r.Executable, Log: r.Log}
 	if c.scheduler, err = command.Scheduler(r.ctx, c.directory); err != nil {
 		return nil, err
 	}
+
 	for range 2 {
 		w, err := command.Worker(r.ctx, c.scheduler.Address, threads)
 		if err != nil {
@@ -45,9 +48,11 @@ func (r *benchmark) startProcesses(journal bool, threads int) (_ *processCluster
 		}
 		c.workers = append(c.workers, w)
 	}
+
 	if c.client, err = gdask.NewClient(r.ctx, c.scheduler.Address); err != nil {
 		return nil, err
 	}
+
 	return c, c.client.WaitForWorkers(r.ctx, 2)
 }
 
@@ -65,9 +70,11 @@ func (c *processCluster) close() (err error) {
 	if c.client != nil {
 		err = c.client.Close()
 	}
+
 	for _, w := range c.workers {
 		err = errors.Join(err, w.Stop())
 	}
+
 	if c.scheduler != nil {
 		err = errors.Join(err, c.scheduler.Stop())
 	}
@@ -78,6 +85,7 @@ func (c *processCluster) close() (err error) {
 func (c *processCluster) settle(ctx context.Context) error {
 	f := noop.With(gdask.Options{Impure: true}).Submit(c.client, 0)
 	defer f.Release()
+
 	if _, err := f.Result(ctx); err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ func (r *benchmark) protocols() (err error) {
 	if err != nil {
 		return err
 	}
+
 	inProcess := map[string]plugins.ProtocolSettings{"tcp": {Run: plugins.RunProcess}, "tls": {Run: plugins.RunProcess}}
 	c, err := plugins.NewCommPlugins(plugins.Settings{
 		Transports: base,
@@ -51,16 +52,19 @@ func (r *benchmark) protocols() (err error) {
 		defer cancel()
 		err = errors.Join(err, c.Close(ctx))
 	}()
+
 	certificates, err := security.Temporary()
 	if err != nil {
 		return err
 	}
 	certificates.RequireEncryption = false
+
 	own, err1 := base.WithSecurity(certificates, security.Scheduler)
 	others, err2 := c.Transports().WithSecurity(certificates, security.Scheduler)
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
+
 	const tcp, tls = "tcp://127.0.0.1:0", "tls://127.0.0.1:0"
 	all := []protocol{
 		{"raw TCP", nil, ""}, {"tcp", own, tcp}, {"tcp handed over", others, tcp}, {"tls", own, tls}, {"tls relayed", others, tls},
@@ -78,6 +82,7 @@ func (r *benchmark) compareProtocols(all []protocol) error {
 	for i, p := range all {
 		figures[i] = samples{figure: p.name, unit: "MB/s"}
 	}
+
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		values := make([]float64, len(all))
 		for i, p := range all {
@@ -95,6 +100,7 @@ func (r *benchmark) measureProtocol(p protocol) (float64, error) {
 	if p.set == nil {
 		return r.measureLoopback(protocolSize)
 	}
+
 	l, err := p.set.Listen(r.ctx, p.address)
 	if err != nil {
 		return 0, err
@@ -109,23 +115,28 @@ func measureBytes(l net.Listener, dial func() (net.Conn, error), size int) (floa
 		conn net.Conn
 		err  error
 	}
+
 	accepting := make(chan accepted, 1)
 	go func() {
 		conn, err := l.Accept()
 		accepting <- accepted{conn, err}
 	}()
+
 	out, err := dial()
 	if err != nil {
 		return 0, errors.Join(err, l.Close(), (<-accepting).err)
 	}
+
 	in := <-accepting
 	if err = errors.Join(in.err, l.Close()); err != nil {
 		return 0, errors.Join(err, out.Close())
 	}
 	defer func() { _ = in.conn.Close() }()
+
 	data := block(min(size, bigBlock), 0)
 	sent := make(chan error, 1)
 	start := time.Now()
+
 	go func() {
 		var err error
 		for left := size; left > 0 && err == nil; left -= len(data) {
@@ -133,6 +144,7 @@ func measureBytes(l net.Listener, dial func() (net.Conn, error), size int) (floa
 		}
 		sent <- errors.Join(err, out.Close())
 	}()
+
 	n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{in.conn}, make([]byte, 1<<20))
 	took := time.Since(start)
 	if err = errors.Join(err, <-sent); err == nil && n != int64(size) {

@@ -20,24 +20,33 @@ import (
 type Options struct {
 	// Processes runs each of the two workers in a separate process.
 	Processes bool
+
 	// Workloads lists the workloads to run. If empty, all of them run except [Targets].
 	Workloads []string
+
 	// Sizes lists the task counts for the noop workload. The default is 1k, 10k, 100k and 1M.
 	Sizes []int
+
 	// Repeats is the number of runs per workload, of which the median is reported. The
 	// default is 3. The noop workload runs only once for a million tasks or more.
 	Repeats int
+
 	// Scale multiplies the task and kill counts of [Targets]. The default is 1.
 	Scale float64
+
 	// Log receives the errors that scheduler and worker processes log.
 	Log io.Writer
+
 	// Executable is the path of the gdask command.
 	Executable string
+
 	// WorkerClass is an optional additional class on which the hosts workload runs tasks.
 	WorkerClass string
+
 	// Peer optionally selects a system, "dask" or "ray", to compare the transfer workload
 	// with. If set, transfer is the only workload that runs by default.
 	Peer string
+
 	// Python is the Python command that has the peer's packages installed.
 	Python string
 }
@@ -104,31 +113,38 @@ func Run(ctx context.Context, o Options, emit func(Record) error) error {
 	if o.Repeats <= 0 {
 		o.Repeats = 3
 	}
+
 	o.Scale = cmp.Or(o.Scale, 1)
 	if len(o.Sizes) == 0 {
 		o.Sizes = []int{1000, 10_000, 100_000, 1_000_000}
 	}
+
 	if o.Peer != "" {
 		if err := checkPeer(ctx, o.Peer, o.Python); err != nil {
 			return err
 		}
+
 		if len(o.Workloads) == 0 {
 			o.Workloads = []string{"transfer"}
 		}
+
 		if !slices.Contains(o.Workloads, "transfer") {
 			return fmt.Errorf("--peer %s only applies to the transfer workload; add transfer to %s",
 				o.Peer, strings.Join(o.Workloads, ", "))
 		}
 	}
+
 	for _, name := range o.Workloads {
 		if !slices.Contains(Names(), name) {
 			return fmt.Errorf("unknown workload %q; available workloads: %s%s",
 				name, strings.Join(Names(), ", "), suggest.DidYouMean(name, Names()))
 		}
 	}
+
 	if len(o.Workloads) == 0 {
 		o.Workloads = slices.DeleteFunc(Names(), func(name string) bool { return slices.Contains(Targets(), name) })
 	}
+
 	r := &benchmark{Options: o, ctx: ctx, emit: emit}
 	for _, w := range workloads() {
 		if !slices.Contains(o.Workloads, w.name) {
@@ -139,6 +155,7 @@ func Run(ctx context.Context, o Options, emit func(Record) error) error {
 			return fmt.Errorf("workload %s: %w", w.name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -150,10 +167,12 @@ func (r *benchmark) runWorkload(w workload) error {
 	if err := r.startCluster(w.workers); err != nil {
 		return err
 	}
+
 	err := r.warmUp()
 	if err == nil {
 		err = w.run(r)
 	}
+
 	e := r.closeCluster()
 	if err == nil {
 		err = e
@@ -173,6 +192,7 @@ func (r *benchmark) startCluster(workers int) error {
 	if !r.Processes {
 		o.WorkerClass = worker.Threadpool
 	}
+
 	var err error
 	r.cluster, err = cluster.Local(r.ctx, o)
 	if err != nil {
@@ -212,6 +232,7 @@ func (r *benchmark) repeat(times int, figures []samples, f func() ([]float64, er
 			figures[i].values = append(figures[i].values, values[i])
 		}
 	}
+
 	for _, s := range figures {
 		if err := r.emit(s.record(r.name, r.mode())); err != nil {
 			return err

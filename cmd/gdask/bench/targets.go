@@ -28,6 +28,7 @@ func (r *benchmark) crashes() error {
 		{figure: "time", unit: "s", n: n},
 		{figure: "run twice", unit: "%", n: n, target: "< 1"},
 	}
+
 	return r.withProcesses(true, 8, func(c *processCluster) error {
 		return r.repeat(1, figures, func() ([]float64, error) {
 			start := time.Now()
@@ -40,9 +41,11 @@ func (r *benchmark) crashes() error {
 				want[i] = (xs[0] + xs[groupSize-1]) * groupSize / 2
 				gdask.Release(leaves...) // so that recovery must tell finished tasks from lost ones
 			}
+
 			if err := r.killDuring(c, sums, kills); err != nil {
 				return nil, err
 			}
+
 			got, err := gdask.Gather(r.ctx, sums)
 			if err != nil {
 				return nil, err
@@ -50,15 +53,18 @@ func (r *benchmark) crashes() error {
 			if !slices.Equal(got, want) {
 				return nil, fmt.Errorf("wrong result: got the sums %v, expected %v", got, want)
 			}
+
 			took := time.Since(start)
 			repeated := -n
 			if err := c.client.WaitForWorkers(r.ctx, len(c.workers)); err != nil { // one may still be reconnecting
 				return nil, err
 			}
+
 			runs, err := gdask.Run(r.ctx, c.client, countSleeps, gdask.RunOptions{})
 			for _, count := range runs {
 				repeated += count
 			}
+
 			if err == nil && (len(runs) != len(c.workers) || repeated < 0) {
 				err = fmt.Errorf("the run counts %v do not cover %d tasks on %d workers", runs, n, len(c.workers))
 			}
@@ -71,6 +77,7 @@ func (r *benchmark) crashes() error {
 func (r *benchmark) killDuring(c *processCluster, fs []*gdask.Future[int], kills int) error {
 	points := rand.Perm(len(fs))[:kills]
 	slices.Sort(points)
+
 	for _, finished := range points {
 		if err := gdask.Wait(r.ctx, fs[:finished]...); err != nil {
 			return err
@@ -94,8 +101,10 @@ func (r *benchmark) journal() error {
 			samples{figure: s.figure + " without", unit: s.unit, n: s.n},
 			samples{figure: s.figure + " with/without", unit: "%", n: s.n, target: s.target})
 	}
+
 	figures = append(figures, samples{figure: "scheduler CPU with", unit: "us/task", n: n},
 		samples{figure: "scheduler CPU without", unit: "us/task", n: n})
+
 	return r.withProcesses(true, 1, func(with *processCluster) error {
 		return r.withProcesses(false, 1, func(without *processCluster) error {
 			return r.repeat(r.Repeats, figures, func() ([]float64, error) {
@@ -120,18 +129,22 @@ func (r *benchmark) measureNoops(c *processCluster, n int) (noopCosts, error) {
 	if err := errors.Join(r.warmUp(), c.settle(r.ctx)); err != nil {
 		return noopCosts{}, err
 	}
+
 	latencies, err := r.timeResults(inc, r.scaled(latencyTasks))
 	if err != nil {
 		return noopCosts{}, err
 	}
+
 	before, err := c.schedulerCPU()
 	if err != nil {
 		return noopCosts{}, err
 	}
+
 	took, err := r.timeNoops(noop, n)
 	if err := errors.Join(err, c.settle(r.ctx)); err != nil {
 		return noopCosts{}, err
 	}
+
 	after, err := c.schedulerCPU()
 	return noopCosts{rate(n, took), median(latencies), (after - before) * 1e6 / float64(n)}, err
 }
@@ -144,21 +157,25 @@ func (r *benchmark) recovery() error {
 		{figure: "recovery", unit: "s", n: n},
 		{figure: "recovery/submission", unit: "%", n: n, target: "<= 200"},
 	}
+
 	return r.withProcesses(true, 1, func(c *processCluster) error {
 		return r.repeat(1, figures, func() ([]float64, error) {
 			xs := r.newArguments(n)
 			start := time.Now()
 			fs := sleep.Map(c.client, xs, int(time.Hour.Milliseconds()))
 			defer gdask.Release(fs...)
+
 			err := r.awaitPending(n)
 			submission := time.Since(start).Seconds()
 			if err := errors.Join(err, c.sync(r.ctx)); err != nil {
 				return nil, err
 			}
+
 			start = time.Now()
 			if err := c.scheduler.Restart(r.ctx, syscall.SIGKILL, 0); err != nil {
 				return nil, err
 			}
+
 			err = r.awaitPending(n)
 			recovery := time.Since(start).Seconds()
 			return []float64{submission, recovery, 100 * recovery / submission}, err
@@ -171,6 +188,7 @@ func (r *benchmark) recovery() error {
 func (r *benchmark) awaitPending(n int) error {
 	ctx, cancel := context.WithTimeout(r.ctx, 10*time.Minute)
 	defer cancel()
+
 	for {
 		s, err := r.client.Admin().Status(ctx) // may fail until the client has reconnected
 		if err == nil && s.Tasks.Unfinished() >= n {
@@ -190,6 +208,7 @@ func (r *benchmark) journalSize() error {
 		{figure: "final", unit: "MB", n: batches * batch, target: "< 150"},
 		{figure: "peak", unit: "MB", n: batches * batch},
 	}
+
 	return r.withProcesses(true, 1, func(c *processCluster) error {
 		return r.repeat(1, figures, func() (_ []float64, err error) {
 			sampling, stop := context.WithCancel(r.ctx)
@@ -201,9 +220,11 @@ func (r *benchmark) journalSize() error {
 				}
 				peak <- largest
 			}()
+
 			for i := 0; i < batches && err == nil; i++ {
 				_, err = r.timeNoops(noop, batch)
 			}
+
 			err = errors.Join(err, c.settle(r.ctx))
 			stop()
 			final := c.journalMB()
@@ -220,15 +241,19 @@ func (r *benchmark) sharing() error {
 		if err != nil {
 			return err
 		}
+
 		err = r.repeat(r.Repeats, []samples{{figure: "two tasks", unit: "s", n: n, target: "< 0.5"}}, func() ([]float64, error) {
 			large := sleep.Map(c.client, r.newArguments(n), 100)
 			defer gdask.Release(large...)
+
 			if err := errors.Join(gdask.Wait(r.ctx, large[0]), wait.Sleep(r.ctx, rand.N(100*time.Millisecond))); err != nil {
 				return nil, err
 			}
+
 			start := time.Now()
 			fs := sleep.Map(small, r.newArguments(2), 10)
 			defer gdask.Release(fs...)
+
 			_, err := gdask.Gather(r.ctx, fs)
 			return []float64{time.Since(start).Seconds()}, err
 		})

@@ -24,9 +24,11 @@ func (r *benchmark) startup() error {
 		if err := r.startCluster(2); err != nil {
 			return nil, err
 		}
+
 		if err := r.client.WaitForWorkers(r.ctx, 2); err != nil {
 			return nil, err
 		}
+
 		started := time.Since(start)
 		start = time.Now()
 		err := r.closeCluster()
@@ -41,6 +43,7 @@ func (r *benchmark) noop() error {
 		if n >= largeSize {
 			times = 1
 		}
+
 		err := r.repeat(times, []samples{{figure: "rate", unit: "tasks/s", n: n}}, func() ([]float64, error) {
 			d, err := r.timeNoops(noop, n)
 			return []float64{rate(n, d)}, err
@@ -49,6 +52,7 @@ func (r *benchmark) noop() error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -59,9 +63,11 @@ func (r *benchmark) timeNoops(f *gdask.Function[int], n int) (time.Duration, err
 	fs := f.Map(r.client, xs)
 	err := gdask.Wait(r.ctx, fs...)
 	took := time.Since(start)
+
 	if err == nil {
 		err = fs[n-1].Exception(r.ctx)
 	}
+
 	gdask.Release(fs...)
 	return took, err
 }
@@ -75,6 +81,7 @@ func (r *benchmark) latency() error {
 		{figure: "raw round trip", unit: "us", n: roundTrips},
 		{figure: "p50 in round trips", unit: "x", n: latencyTasks},
 	}
+
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		took, err := r.timeResults(inc, latencyTasks)
 		if err != nil {
@@ -99,6 +106,7 @@ func (r *benchmark) timeResults(f *gdask.Function[int], n int) ([]float64, error
 		took = append(took, microseconds(time.Since(start)))
 		result.Release()
 	}
+
 	slices.Sort(took)
 	return took, nil
 }
@@ -111,6 +119,7 @@ func (r *benchmark) chain() error {
 		for len(fs) < chainTasks {
 			fs = append(fs, inc.Submit(r.client, fs[len(fs)-1]))
 		}
+
 		r.lastArgument += chainTasks
 		_, err := fs[len(fs)-1].Result(r.ctx)
 		took := time.Since(start)
@@ -127,6 +136,7 @@ func (r *benchmark) compareWithNoops(tasks int, graph func() (float64, error)) e
 		{figure: "rate of noop", unit: "tasks/s", n: tasks},
 		{figure: "of noop", unit: "%", n: tasks},
 	}
+
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
 		got, err := graph()
 		if err != nil {
@@ -153,6 +163,7 @@ func (r *benchmark) tree() error {
 			level = add.Map(r.client, left, right)
 			all = append(all, level...)
 		}
+
 		_, err := all[len(all)-1].Result(r.ctx)
 		took := time.Since(start)
 		gdask.Release(all...)

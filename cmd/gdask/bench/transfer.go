@@ -11,6 +11,7 @@ const (
 	bigBlock   = 100_000_000
 	smallBlock = 10_000
 	transfers  = 1000
+
 	// transferWorkers is the number of workers in the transfer workload. A broadcast
 	// reaches all of them.
 	transferWorkers = 4
@@ -22,8 +23,10 @@ func (r *benchmark) move(produce *gdask.Function[[]byte], consume *gdask.Functio
 	if len(ws) < 2 {
 		return 0, fmt.Errorf("cluster has %d workers, need 2", len(ws))
 	}
+
 	made := produce.With(gdask.Options{Workers: []string{ws[0].Address}}).Map(r.client, size, r.newArguments(n))
 	defer gdask.Release(made...)
+
 	if err := gdask.Wait(r.ctx, made...); err != nil {
 		return 0, err
 	}
@@ -36,9 +39,11 @@ func (r *benchmark) use(made []*gdask.Future[[]byte], consume *gdask.Function[in
 	start := time.Now()
 	used := consume.With(gdask.Options{Workers: []string{worker}}).Map(r.client, made, numbers)
 	defer gdask.Release(used...)
+
 	if err := gdask.Wait(r.ctx, used...); err != nil {
 		return 0, err
 	}
+
 	took := time.Since(start)
 	got, err := used[len(used)-1].Result(r.ctx)
 	if err == nil && got != size {
@@ -82,14 +87,17 @@ func (r *benchmark) transfer() error {
 			return r.measureGather([]*gdask.Future[[]byte]{produce.Submit(r.client, bigBlock, r.newArguments(1)[0])})
 		}},
 	}
+
 	network, closeNetwork, err := r.networkMeasurements()
 	if err != nil {
 		return err
 	}
 	defer closeNetwork()
+
 	if err := r.compareTransfers(append(all, network...)); err != nil {
 		return err
 	}
+
 	return r.repeat(r.Repeats, []samples{{figure: "small", unit: "transfers/s", n: transfers}}, func() ([]float64, error) {
 		d, err := r.move(produceSmall, consumeSmall, smallBlock, transfers)
 		return []float64{rate(transfers, d)}, err
@@ -123,6 +131,7 @@ func (r *benchmark) measureShared() (float64, error) {
 		return 0, err
 	}
 	defer gdask.Release(fs...)
+
 	d, err := r.use(fs, consume, bigBlock, ws[1].Address)
 	return rate(bigBlock, d), err
 }
@@ -144,12 +153,15 @@ func (r *benchmark) measureScatter(o gdask.ScatterOptions) (float64, error) {
 // measureGather fetches a value from the cluster and releases it.
 func (r *benchmark) measureGather(fs []*gdask.Future[[]byte]) (float64, error) {
 	defer gdask.Release(fs...)
+
 	if err := gdask.Wait(r.ctx, fs...); err != nil {
 		return 0, err
 	}
+
 	start := time.Now()
 	back, err := gdask.Gather(r.ctx, fs)
 	took := time.Since(start)
+
 	if err == nil && (len(back) != 1 || len(back[0]) != bigBlock) {
 		err = fmt.Errorf("gathered value has an unexpected size")
 	}

@@ -25,8 +25,10 @@ const stepTimeout = 2 * time.Minute
 type backgroundWork struct {
 	options *Options
 	client  *gdask.Client
+
 	// direct bypass the proxy. Only scheduler restarts affect them, so their calls must succeed.
 	direct [2]*gdask.Client
+
 	// keepsData is set if no enabled fault destroys a worker's data.
 	keepsData bool
 	queue     *checkedQueue
@@ -43,11 +45,13 @@ func (c *chaosRun) startBackgroundWork(ctx context.Context) (_ *backgroundWork, 
 	b.keepsData = !slices.ContainsFunc(c.chosen, func(f fault) bool {
 		return f.name != killScheduler && f.name != stopScheduler
 	})
+
 	for i := range b.direct {
 		if b.direct[i], err = gdask.NewClient(ctx, c.scheduler.Address, gdask.ClientOptions{NotDefault: true}); err != nil {
 			return nil, errors.Join(err, b.closeClients())
 		}
 	}
+
 	for name, step := range map[string]func(context.Context) error{
 		"actor calls":           b.callActor(),
 		"queue items":           b.queue.step,
@@ -60,6 +64,7 @@ func (c *chaosRun) startBackgroundWork(ctx context.Context) (_ *backgroundWork, 
 	} {
 		b.wg.Go(func() { b.repeat(ctx, name, step) })
 	}
+
 	return b, nil
 }
 
@@ -91,6 +96,7 @@ func (b *backgroundWork) repeat(ctx context.Context, name string, step func(cont
 			err = errors.Join(late, err)
 		}
 		cancel()
+
 		if ctx.Err() == nil || !errors.Is(err, context.Canceled) {
 			b.record(name, err)
 		}
@@ -101,6 +107,7 @@ func (b *backgroundWork) repeat(ctx context.Context, name string, step func(cont
 func (b *backgroundWork) record(name string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	switch {
 	case errors.As(err, new(*violationError)):
 		b.violations = append(b.violations, fmt.Errorf("%s: %w", name, err))
@@ -159,10 +166,12 @@ func (b *backgroundWork) callActor() func(context.Context) error {
 				f.Release()
 				return err
 			}
+
 			future = f
 			last = 0
 			failed = 0
 		}
+
 		n, err := gdask.Call[int](ctx, actor, "Inc").Result(ctx)
 		switch {
 		case errors.As(err, new(*gdask.ActorLostError)):
@@ -176,6 +185,7 @@ func (b *backgroundWork) callActor() func(context.Context) error {
 			last = n
 			failed = 0
 		}
+
 		return err
 	}
 }
@@ -187,10 +197,12 @@ var locked = gdask.Func[bool]("gdask.chaos.locked", func(ctx context.Context, se
 		return false, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	l := gdask.NewLock(c, "chaos")
 	if err := l.Lock(ctx); err != nil {
 		return false, err
 	}
+
 	_ = wait.Sleep(ctx, time.Duration(serial%20)*time.Millisecond)
 	return true, l.Unlock(ctx)
 })
@@ -207,6 +219,7 @@ func (b *backgroundWork) contendForLock() func(context.Context) error {
 			_, failed := f.Result(ctx)
 			err = errors.Join(err, failed)
 		}
+
 		gdask.Release(fs...)
 		return err
 	}
@@ -223,22 +236,26 @@ func (b *backgroundWork) broadcast(ctx context.Context) (err error) {
 			err = violation("scattered data did not survive a scheduler restart: %w", err)
 		}
 	}()
+
 	value := make([]byte, broadcastBytes)
 	want := uint64(0)
 	for i := range value {
 		value[i] = byte(i*i + i>>8)
 		want += uint64(value[i])
 	}
+
 	shared, err := gdask.Scatter(ctx, b.client, [][]byte{value}, gdask.ScatterOptions{Broadcast: true})
 	if err != nil {
 		return err
 	}
 	defer gdask.Release(shared...)
+
 	sums := make([]*gdask.Future[uint64], 8)
 	for i := range sums {
 		sums[i] = addUp.With(gdask.Options{Impure: true}).Submit(b.client, shared[0])
 	}
 	defer func() { gdask.Release(sums...) }()
+
 	for _, f := range sums {
 		got, failed := f.Result(ctx)
 		if failed == nil && got != want {
@@ -246,6 +263,7 @@ func (b *backgroundWork) broadcast(ctx context.Context) (err error) {
 		}
 		err = errors.Join(err, failed)
 	}
+
 	return err
 }
 
@@ -260,20 +278,25 @@ func (b *backgroundWork) publishEvents() func(context.Context) error {
 				return err
 			}
 		}
+
 		sent++
 		if err := b.client.LogEvent(sent, "chaos"); err != nil {
 			return err
 		}
+
 		nextCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
+
 		e, err := s.Next(nextCtx)
 		if err != nil {
 			return err
 		}
+
 		n, err := gdask.TopicMsg[int](e)
 		if err == nil && n > sent {
 			err = violation("received event %d after sending only %d; the previous event was %d", n, sent, received)
 		}
+
 		received = n
 		return err
 	}

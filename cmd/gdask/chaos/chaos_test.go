@@ -44,6 +44,7 @@ func TestValuesDependOnAllInputs(t *testing.T) {
 			t.Errorf("%s: the value is the same", name)
 		}
 	}
+
 	if compareValues(5, Value{Sum: right.Sum, Pad: right.Pad[:9]}, right) == nil {
 		t.Error("a shorter result is no difference")
 	}
@@ -52,13 +53,16 @@ func TestValuesDependOnAllInputs(t *testing.T) {
 // echo starts an echo server and returns its address.
 func echo(t *testing.T) string {
 	t.Helper()
+
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+
 		for {
 			c, err := ln.Accept()
 			if err != nil {
@@ -81,11 +85,13 @@ func TestProxyCutsAndStalls(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = p.close() }()
+
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.address(), "tcp://"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
+
 	roundTrip := func() error {
 		_ = c.SetDeadline(time.Now().Add(10 * time.Second))
 		if _, err := c.Write([]byte("hello")); err != nil {
@@ -98,10 +104,12 @@ func TestProxyCutsAndStalls(t *testing.T) {
 	if err := roundTrip(); err != nil {
 		t.Fatal(err)
 	}
+
 	pairs := p.sample(rand.New(rand.NewPCG(1, 1)), 1)
 	if len(pairs) != 1 {
 		t.Fatalf("%d connections", len(pairs))
 	}
+
 	pairs[0].stalled.Lock()
 	_, _ = c.Write([]byte("hello"))
 	_ = c.SetDeadline(time.Now().Add(50 * time.Millisecond))
@@ -109,10 +117,12 @@ func TestProxyCutsAndStalls(t *testing.T) {
 		t.Errorf("%d bytes came over a stalled connection", n)
 	}
 	pairs[0].stalled.Unlock()
+
 	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
 	if _, err := io.ReadFull(c, make([]byte, 5)); err != nil {
 		t.Errorf("nothing came after the stall: %v", err)
 	}
+
 	pairs[0].cut()
 	if err := roundTrip(); err == nil {
 		t.Error("an answer over a connection that was cut")
@@ -127,16 +137,19 @@ func TestLeftoversAreFound(t *testing.T) {
 	if err := leftoverFiles(dir); err != nil {
 		t.Error(err)
 	}
+
 	if err := os.WriteFile(filepath.Join(dir, "empty", "socket"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if leftoverFiles(dir) == nil {
 		t.Error("a file is not found")
 	}
+
 	files, err := openFiles()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	v := &resources{files: files}
 	f, err := os.Open(os.DevNull)
 	if err != nil {
@@ -146,18 +159,21 @@ func TestLeftoversAreFound(t *testing.T) {
 		t.Error("an open file is not found")
 	}
 	_ = f.Close()
+
 	cmd := exec.Command("cat")
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd.Stdout = new(bytes.Buffer)
+
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	if err := v.processes(); err == nil || !strings.Contains(err.Error(), "cat") {
 		t.Errorf("a child is not found: %v", err)
 	}
+
 	_ = in.Close()
 	if err := cmd.Wait(); err != nil {
 		t.Fatal(err)

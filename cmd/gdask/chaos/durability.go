@@ -39,6 +39,7 @@ func (q *checkedQueue) step(ctx context.Context) error {
 		return err
 	}
 	q.owed[q.last] = true
+
 	if len(q.owed) <= queueBacklog {
 		return nil
 	}
@@ -53,6 +54,7 @@ func (q *checkedQueue) get(ctx context.Context) error {
 	if n < 1 || n > q.last || q.delivered[n] {
 		return violation("queue returned %d (duplicate: %v) after %d puts", n, q.delivered[n], q.last)
 	}
+
 	q.delivered[n] = true
 	delete(q.owed, n)
 	return nil
@@ -62,6 +64,7 @@ func (q *checkedQueue) get(ctx context.Context) error {
 func (q *checkedQueue) drain(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
+
 	for len(q.owed) > 0 {
 		// A Get may still fail on a connection that the last fault cut.
 		if err := q.get(ctx); errors.As(err, new(*violationError)) ||
@@ -83,6 +86,7 @@ func (b *backgroundWork) holdLock() func(context.Context) error {
 		if err := holder.Lock(ctx); err != nil {
 			return violation("lock: %w", err)
 		}
+
 		for range 10 {
 			_ = wait.Sleep(ctx, 20*time.Millisecond)
 			if taken, err := rival.TryLock(ctx); err != nil {
@@ -91,6 +95,7 @@ func (b *backgroundWork) holdLock() func(context.Context) error {
 				return errors.Join(violation("the lock has two holders"), holder.Unlock(ctx), rival.Unlock(ctx))
 			}
 		}
+
 		if err := holder.Unlock(ctx); err != nil {
 			return violation("unlock: %w", err)
 		}
@@ -115,12 +120,15 @@ func fireAndForget(scheduler, dir string) func(context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		serial++
 		file := filepath.Join(dir, fmt.Sprint("forgotten-", serial))
 		gdask.FireAndForget(touch.Submit(c, file))
+
 		if err := c.Close(); err != nil {
 			return err
 		}
+
 		for {
 			if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
 				return err

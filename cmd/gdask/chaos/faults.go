@@ -80,10 +80,12 @@ func chooseFaults(names []string) (chosen []fault, err error) {
 	if len(names) == 0 {
 		return faults, nil
 	}
+
 	var known []string
 	for _, f := range faults {
 		known = append(known, f.name)
 	}
+
 	for _, name := range names {
 		n := slices.Index(known, name)
 		if n < 0 {
@@ -97,14 +99,17 @@ func chooseFaults(names []string) (chosen []fault, err error) {
 // run injects faults until ctx is done, then waits for those in progress.
 func (i *faultInjector) run(ctx context.Context) {
 	defer i.wg.Wait()
+
 	total := 0
 	for _, f := range i.faults {
 		total += f.weight
 	}
+
 	for {
 		if wait.Sleep(ctx, i.options.Pause/2+time.Duration(i.random.Int64N(int64(i.options.Pause)))) != nil {
 			return
 		}
+
 		n := i.random.IntN(total)
 		for _, f := range i.faults {
 			n -= f.weight
@@ -148,6 +153,7 @@ func restartScheduler(s syscall.Signal) injectFunc {
 		if time.Now().After(i.lastRestart) {
 			return false
 		}
+
 		err := i.scheduler.Restart(context.WithoutCancel(ctx), s, pause) // the final checks need a scheduler
 		if err != nil {
 			i.mu.Lock()
@@ -166,10 +172,12 @@ func freeze(l level) injectFunc {
 		if !signal(pid, syscall.SIGSTOP) {
 			return false
 		}
+
 		d := time.Duration(100+i.random.IntN(2000)) * time.Millisecond
 		if i.random.IntN(4) == 0 {
 			d = 15 * time.Second
 		}
+
 		i.wg.Go(func() {
 			_ = wait.Sleep(ctx, d)
 			signal(pid, syscall.SIGCONT)
@@ -213,9 +221,11 @@ func (i *faultInjector) exhaustMemory(ctx context.Context) bool {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		return false
 	}
+
 	f := exhaustMemory.With(gdask.Options{Impure: true}).Submit(i.client, file, int(2*i.memoryLimit))
 	i.wg.Go(func() {
 		defer f.Release()
+
 		killed, err := f.Result(ctx)
 		switch {
 		case ctx.Err() != nil:
@@ -228,6 +238,7 @@ func (i *faultInjector) exhaustMemory(ctx context.Context) bool {
 			i.options.logf("a worker used twice its memory limit and was not killed")
 		}
 	})
+
 	return true
 }
 
@@ -243,6 +254,7 @@ func (i *faultInjector) request(ctx context.Context, what string, send func(cont
 		late := fmt.Errorf("%s did not finish within %v", what, requestTimeout+requestSlack)
 		requestCtx, cancel := context.WithTimeoutCause(ctx, requestTimeout+requestSlack, late)
 		defer cancel()
+
 		if err := send(requestCtx); err != nil && ctx.Err() == nil && requestCtx.Err() != nil {
 			i.mu.Lock()
 			defer i.mu.Unlock()

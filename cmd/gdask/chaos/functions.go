@@ -54,11 +54,13 @@ func compute(n Node, inputs []Value) Value {
 		_, _ = h.Write(b[:]) // never fails
 	}
 	put(uint64(n.ID))
+
 	for _, v := range inputs {
 		put(v.Sum)
 		put(uint64(len(v.Pad)))
 		_, _ = h.Write(v.Pad[:min(len(v.Pad), 64)])
 	}
+
 	v := Value{Sum: h.Sum64(), Pad: make([]byte, n.Size)}
 	for i, x := 0, v.Sum; i < len(v.Pad); i++ {
 		x = x*6364136223846793005 + 1442695040888963407
@@ -83,6 +85,7 @@ func allocate(ctx context.Context, file string, bytes int) (killed bool, err err
 	} else if err != nil {
 		return false, err
 	}
+
 	const step = 4 << 20
 	var held [][]byte
 	for n := 0; n < bytes && ctx.Err() == nil; n += step {
@@ -92,6 +95,7 @@ func allocate(ctx context.Context, file string, bytes int) (killed bool, err err
 		}
 		held = append(held, b)
 	}
+
 	_ = wait.Sleep(ctx, 10*time.Second)
 	runtime.KeepAlive(held)
 	return false, context.Cause(ctx)

@@ -36,13 +36,16 @@ func newGraph(r *rand.Rand, n int) graph {
 		case r.IntN(50) == 0:
 			g.nodes[i].Millis = 50 + r.IntN(400)
 		}
+
 		if i < 10 {
 			continue
 		}
+
 		for range r.IntN(5) {
 			g.inputs[i] = append(g.inputs[i], max(0, i-1-r.IntN(min(i, maxDistance))))
 		}
 	}
+
 	return g
 }
 
@@ -75,9 +78,11 @@ func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error
 	ctx, cancel := context.WithTimeoutCause(ctx, c.options.GraphTimeout,
 		fmt.Errorf("graph %d did not finish within %v", serial, c.options.GraphTimeout))
 	defer cancel()
+
 	g := newGraph(r, c.options.Tasks)
 	futures := make([]*gdask.Future[Value], 0, len(g.nodes))
 	defer func() { gdask.Release(futures...) }()
+
 	want := g.sequential()
 	for i := range g.nodes {
 		// Submit tasks while faults are being injected, but far enough ahead that all
@@ -85,14 +90,17 @@ func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error
 		for len(futures) < min(len(g.nodes), i+submitAhead) {
 			futures = append(futures, c.submit(g, futures, fmt.Sprintf("work-%d-%d", serial, len(futures)), r))
 		}
+
 		f := futures[i]
 		if r.IntN(3) == 0 && i < len(g.nodes)-1 {
 			f.Release()
 			continue
 		}
+
 		stop := c.explainLater(ctx, f)
 		got, err := f.Result(ctx)
 		stop()
+
 		if err != nil {
 			return errors.Join(fmt.Errorf("task %s: %w", f.Key(), err), c.describeUnfinished(futures[i:]))
 		}
@@ -100,6 +108,7 @@ func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -112,14 +121,17 @@ func (c *chaosRun) explainLater(ctx context.Context, f *gdask.Future[Value]) (st
 	if c.options.WorkerLog == nil {
 		return func() {}
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+
 		for start := time.Now(); ; {
 			if wait.Sleep(ctx, patience) != nil {
 				return
 			}
+
 			why, err := c.client.Admin().Explain(ctx, f)
 			if err != nil {
 				why = map[string][]string{f.Key(): {err.Error()}}
@@ -129,6 +141,7 @@ func (c *chaosRun) explainLater(ctx context.Context, f *gdask.Future[Value]) (st
 			}
 		}
 	}()
+
 	return func() {
 		cancel()
 		<-done

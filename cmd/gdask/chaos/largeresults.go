@@ -37,24 +37,28 @@ func (b *backgroundWork) readLargeResults(memoryLimit int64) func(context.Contex
 		want := fillLarge(make([]byte, size), serial)
 		result := largeResult.Submit(b.client, serial, size)
 		defer result.Release()
+
 		var readers sync.WaitGroup
 		errs := make([]error, 5)
 		for i := range errs {
 			readers.Go(func() {
 				sum := addUp.With(gdask.Options{Impure: true}).Submit(b.client, result)
 				defer sum.Release()
+
 				got, err := sum.Result(ctx)
 				if i == 0 {
 					var read []byte
 					read, err = result.Result(ctx)
 					got = sumOf(read)
 				}
+
 				if err == nil && got != want {
 					err = violation("large result has byte sum %d, expected %d", got, want)
 				}
 				errs[i] = err
 			})
 		}
+
 		readers.Wait()
 		return errors.Join(errs...)
 	}

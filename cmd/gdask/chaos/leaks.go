@@ -76,6 +76,7 @@ func (r *resources) openFiles() error {
 func openFiles() (int, error) {
 	runtime.GC() // let finalizers close unreferenced files
 	entries, err := os.ReadDir("/proc/self/fd")
+
 	// Shared memory's ledger is opened on first use and stays open for the life of the process.
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
 		target, _ := os.Readlink("/proc/self/fd/" + e.Name()) // fails for the descriptor that read the directory

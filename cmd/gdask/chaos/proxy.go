@@ -37,6 +37,7 @@ func newProxy(ctx context.Context, target string) (*proxy, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &proxy{ln: ln, target: target, connections: map[*connection]struct{}{}}
 	p.wg.Go(p.accept)
 	return p, nil
@@ -51,6 +52,7 @@ func (p *proxy) accept() {
 		if err != nil {
 			return
 		}
+
 		client, ok := c.(*net.TCPConn)
 		if !ok {
 			_ = c.Close() // unreachable with a TCP listener
@@ -68,12 +70,14 @@ func (p *proxy) serve(client *net.TCPConn) {
 		_ = client.Close() // mimic a refused connection
 		return
 	}
+
 	x := &connection{client: client, server: server}
 	if !p.add(x) {
 		x.cut()
 		return
 	}
 	defer p.remove(x)
+
 	var both sync.WaitGroup
 	both.Go(func() { x.copyBytes(client, server) })
 	both.Go(func() { x.copyBytes(server, client) })
@@ -86,11 +90,13 @@ func (x *connection) copyBytes(to, from *net.TCPConn) {
 	for {
 		n, err := from.Read(buf)
 		x.waitWhileStalled()
+
 		if n > 0 {
 			if _, werr := to.Write(buf[:n]); werr != nil {
 				break
 			}
 		}
+
 		if err != nil {
 			if errors.Is(err, io.EOF) {
 				_ = to.CloseWrite() // the other direction may still have data
@@ -99,6 +105,7 @@ func (x *connection) copyBytes(to, from *net.TCPConn) {
 			break
 		}
 	}
+
 	x.cut()
 }
 
@@ -119,6 +126,7 @@ func (x *connection) cut() {
 func (p *proxy) add(x *connection) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed {
 		return false
 	}
@@ -138,6 +146,7 @@ func (p *proxy) remove(x *connection) {
 func (p *proxy) sample(r *rand.Rand, part float64) []*connection {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	var out []*connection
 	var last *connection
 	for x := range p.connections {
@@ -146,6 +155,7 @@ func (p *proxy) sample(r *rand.Rand, part float64) []*connection {
 			out = append(out, x)
 		}
 	}
+
 	if len(out) == 0 && last != nil {
 		out = append(out, last)
 	}
@@ -165,6 +175,7 @@ func stall(ctx context.Context, connections []*connection, d time.Duration) {
 // close cuts all connections and waits for the proxy's goroutines.
 func (p *proxy) close() error {
 	err := p.ln.Close()
+
 	p.mu.Lock()
 	p.closed = true
 	all := make([]*connection, 0, len(p.connections))
@@ -172,9 +183,11 @@ func (p *proxy) close() error {
 		all = append(all, x)
 	}
 	p.mu.Unlock()
+
 	for _, x := range all {
 		x.cut()
 	}
+
 	p.wg.Wait()
 	return err
 }

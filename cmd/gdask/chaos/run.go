@@ -92,21 +92,25 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+
 	started := time.Now()
 	before, err := currentResources()
 	if err != nil {
 		return Report{}, err
 	}
+
 	dir, err := os.MkdirTemp("", "gdask-chaos-")
 	if err != nil {
 		return Report{}, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // runs after checkLeaks
+
 	c := &chaosRun{options: &o, dir: dir, chosen: chosen}
 	var r Report
 	if err = c.setUp(ctx); err == nil {
 		r, err = c.runGraphs(ctx)
 	}
+
 	err = errors.Join(err, c.tearDown(ctx))
 	r.Seed = o.Seed
 	r.Elapsed = time.Since(started)
@@ -119,15 +123,18 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 	if err := os.Mkdir(tmp, 0o700); err != nil {
 		return err
 	}
+
 	for _, name := range []string{"TMPDIR", "XDG_RUNTIME_DIR"} {
 		if err := os.Setenv(name, tmp); err != nil { // for this process and the workers
 			return err
 		}
 	}
+
 	limit, err := units.ParseBytes(c.options.MemoryLimit)
 	if err != nil {
 		return fmt.Errorf("memory limit %q: %w", c.options.MemoryLimit, err)
 	}
+
 	c.scheduler, err = childprocess.Command{
 		Executable: c.options.Executable,
 		Log:        c.options.Out,
@@ -143,14 +150,17 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 	if c.proxy, err = newProxy(ctx, strings.TrimPrefix(c.scheduler.Address, "tcp://")); err != nil {
 		return err
 	}
+
 	other := filepath.Join(c.dir, "gdask-other")
 	if err := otherbuild.Copy(c.options.Executable, other, "chaos"); err != nil {
 		return err
 	}
 	c.workers = startWorkerCommands(ctx, c.options, other, c.proxy.address())
+
 	if c.client, err = gdask.NewClient(ctx, c.proxy.address()); err != nil {
 		return err
 	}
+
 	c.faults = &faultInjector{
 		options:     c.options,
 		faults:      c.chosen,
@@ -163,6 +173,7 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 		memoryLimit: limit,
 		count:       map[string]int{},
 	}
+
 	return c.client.WaitForWorkers(ctx, c.options.Workers)
 }
 
@@ -172,19 +183,24 @@ func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 		c.options.Seed, c.options.Tasks, c.options.Workers, c.options.Duration)
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	disturbing, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	background, err := c.startBackgroundWork(disturbing)
 	if err != nil {
 		return Report{}, err
 	}
+
 	c.faults.fail = fail
 	c.faults.lastRestart = time.Now().Add(c.options.Duration)
+
 	done := make(chan struct{})
 	go func() {
 		c.faults.run(disturbing)
 		close(done)
 	}()
+
 	var r Report
 	random := rand.New(rand.NewPCG(c.options.Seed, 1))
 	for first := time.Now(); err == nil && (r.Graphs == 0 || time.Since(first) < c.options.Duration); {
@@ -195,6 +211,7 @@ func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 			c.options.logf("graph %d verified in %v", r.Graphs, time.Since(start).Round(10*time.Millisecond))
 		}
 	}
+
 	cancel()
 	<-done
 	steps, violations := background.finish(ctx)
@@ -208,6 +225,7 @@ func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 func (c *chaosRun) tearDown(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
+
 	var steps []func() error
 	if c.client != nil {
 		steps = append(steps, c.client.Close)
@@ -221,6 +239,7 @@ func (c *chaosRun) tearDown(ctx context.Context) error {
 	if c.proxy != nil {
 		steps = append(steps, c.proxy.close)
 	}
+
 	var errs []error
 	for _, step := range steps {
 		errs = append(errs, step())

@@ -71,6 +71,7 @@ func (w *workerCommands) runOnce(ctx context.Context, s *slot) (err error) {
 	if err != nil {
 		return err
 	}
+
 	var p *proxy
 	contact := "tcp://" + listen
 	if !s.direct {
@@ -80,13 +81,16 @@ func (w *workerCommands) runOnce(ctx context.Context, s *slot) (err error) {
 		defer func() { err = errors.Join(err, p.close()) }()
 		contact = p.address()
 	}
+
 	cmd := w.command(s, listen, contact)
+
 	s.mu.Lock()
 	if err = cmd.Start(); err == nil {
 		s.cmd = cmd
 		s.proxy = p
 	}
 	s.mu.Unlock()
+
 	if err == nil {
 		w.started.Add(1)
 		err = cmd.Wait()
@@ -95,6 +99,7 @@ func (w *workerCommands) runOnce(ctx context.Context, s *slot) (err error) {
 		s.proxy = nil
 		s.mu.Unlock()
 	}
+
 	return err
 }
 
@@ -104,6 +109,7 @@ func (w *workerCommands) command(s *slot, listen, contact string) *exec.Cmd {
 	if w.options.WorkerLog != nil {
 		level = "warn"
 	}
+
 	cmd := exec.Command(s.executable, "worker", w.scheduler, //nolint:noctx // stop shuts it down gracefully
 		"--name", s.name, "--nthreads", "2", "--memory-limit", w.options.MemoryLimit,
 		"--listen-address", "tcp://"+listen, "--contact-address", contact, "--log-level", level)
@@ -139,9 +145,11 @@ func (w *workerCommands) proxies() []*proxy {
 // and returns an error.
 func (w *workerCommands) stop(ctx context.Context) error {
 	w.stopping.Store(true)
+
 	ended := wait.Done(&w.wg)
 	for {
 		w.forEach(func(p *os.Process) { _ = p.Signal(syscall.SIGINT) })
+
 		t := time.NewTimer(time.Second) // resend in case a command was just starting
 		select {
 		case <-ended:
@@ -180,6 +188,7 @@ const (
 func (w *workerCommands) randomPid(r *rand.Rand, l level) int {
 	var pids []int
 	w.forEach(func(p *os.Process) { pids = append(pids, p.Pid) })
+
 	for range l {
 		var below []int
 		for _, pid := range pids {
@@ -190,6 +199,7 @@ func (w *workerCommands) randomPid(r *rand.Rand, l level) int {
 		}
 		pids = below
 	}
+
 	if len(pids) == 0 {
 		return 0
 	}

@@ -25,6 +25,7 @@ const timeout = 2 * time.Minute
 type Process struct {
 	// Address is the address that the process printed at startup.
 	Address string
+
 	// CPUTime is the time used by the processes that have exited, and by their children.
 	CPUTime time.Duration
 
@@ -52,6 +53,7 @@ func (c Command) Scheduler(ctx context.Context, stateDirectory string) (*Process
 	if stateDirectory != "" {
 		c.Env = append(c.Env, "GDASK_SCHEDULER__STATE_DIRECTORY="+stateDirectory)
 	}
+
 	p := &Process{template: c}
 	return p, p.start(ctx, "--port=0")
 }
@@ -72,6 +74,7 @@ func (p *Process) start(ctx context.Context, more ...string) error {
 	cmd.Stderr = c.Log
 	cmd.SysProcAttr = c.Attributes
 	cmd.WaitDelay = time.Second
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -79,9 +82,11 @@ func (p *Process) start(ctx context.Context, more ...string) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })()
+
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if rest, ok := strings.CutPrefix(lines.Text(), c.prefix); ok {
 			p.Address = strings.TrimSpace(rest)
@@ -89,6 +94,7 @@ func (p *Process) start(ctx context.Context, more ...string) error {
 			return nil
 		}
 	}
+
 	return fmt.Errorf("%s did not print %q: %w", cmd, c.prefix, errors.Join(cmd.Wait(), context.Cause(ctx)))
 }
 
@@ -107,9 +113,11 @@ func (p *Process) signal(s syscall.Signal) (exited func() error) {
 		return func() error { return nil }
 	}
 	_ = cmd.Process.Signal(s) // if it has exited already, Wait reports how
+
 	return func() error {
 		late := time.AfterFunc(timeout, func() { _ = cmd.Process.Kill() })
 		defer late.Stop()
+
 		err := cmd.Wait()
 		if state := cmd.ProcessState; state != nil {
 			p.CPUTime += state.UserTime() + state.SystemTime()

@@ -55,6 +55,7 @@ func parseBool(text string) (bool, error) {
 
 func add[T any](f *pflag.FlagSet, p *T, kind string, parse func(string) (T, error), format func(T) string, name, short string, value T, usage string) {
 	*p = value
+
 	f.VarP(&flag[T]{
 		p:       p,
 		initial: value,
@@ -84,10 +85,12 @@ func (v *flag[T]) Set(text string) error {
 		*v.p, v.text = v.initial, text
 		return nil
 	}
+
 	value, err := v.parse(text)
 	if err != nil {
 		return err
 	}
+
 	*v.p, v.text = value, text
 	if v.kind == "bool" { // flags accept more spellings than keys, such as 1
 		v.text = v.format(value)

@@ -33,10 +33,12 @@ func (g *Getter) unpack(ctx context.Context, source Source, from, to string) err
 		return err
 	}
 	defer func() { _ = f.Close() }()
+
 	what := "the file"
 	if source.IsURL() {
 		what = "the server's response"
 	}
+
 	outer, err := detect(bufio.NewReader(f))
 	if err != nil {
 		return err
@@ -47,18 +49,21 @@ func (g *Getter) unpack(ctx context.Context, source Source, from, to string) err
 	if !slices.Contains([]format{formatProgram, formatZip, formatTar, formatGzip, formatBzip2}, outer) {
 		return outer.refuse(what) // says more than a checksum mismatch would
 	}
+
 	if err := g.checkChecksum(source, from); err != nil {
 		return err
 	}
 	if outer == formatZip {
 		return g.extract(ctx, zipArchive(f), to)
 	}
+
 	open := func() (*bufio.Reader, error) { return g.decompress(ctx, f, outer) }
 	content, err := open()
 	inner := outer
 	if err == nil && outer != formatProgram {
 		inner, err = detect(content)
 	}
+
 	switch {
 	case err != nil:
 		return fmt.Errorf("reading archive: %w", err)
@@ -67,9 +72,11 @@ func (g *Getter) unpack(ctx context.Context, source Source, from, to string) err
 	case inner != formatProgram:
 		return inner.refuse(fmt.Sprintf("%s is %s whose content", what, outer))
 	}
+
 	if err = g.copyTo(to, content); err != nil && outer != formatProgram {
 		return fmt.Errorf("reading archive: %w", err)
 	}
+
 	return err
 }
 
@@ -83,6 +90,7 @@ func (g *Getter) decompress(ctx context.Context, f io.ReaderAt, compression form
 		r = bzip2.NewReader(r)
 	default:
 	}
+
 	left := g.limit() + maxIndex
 	return bufio.NewReader(g.bounded(ctx, r, &left)), err
 }
@@ -94,6 +102,7 @@ func (g *Getter) bounded(ctx context.Context, r io.Reader, left *int64) io.Reade
 		if ctx.Err() != nil {
 			return 0, context.Cause(ctx)
 		}
+
 		n, err := r.Read(p)
 		*left -= int64(n)
 		if *left < 0 {
@@ -131,6 +140,7 @@ func rank(name string, mode fs.FileMode, content format) (n int) {
 func (g *Getter) extract(ctx context.Context, a archive, to string) error {
 	var best []string // names of the files with the highest rank
 	var bestName string
+
 	var bestFormat format
 	bestRank := 0
 	left := g.limit()
@@ -141,6 +151,7 @@ func (g *Getter) extract(ctx context.Context, a archive, to string) error {
 		if err != nil {
 			return false, err
 		}
+
 		n := rank(name, mode, found)
 		if n > bestRank {
 			best = nil
@@ -148,15 +159,19 @@ func (g *Getter) extract(ctx context.Context, a archive, to string) error {
 			bestFormat = found
 			bestRank = n
 		}
+
 		if n == bestRank && len(best) < maxListed {
 			best = append(best, fmt.Sprintf("%.200s", name))
 		} else if n == bestRank {
 			best = append(best[:maxListed], "…")
 		}
+
 		_, err = io.Copy(io.Discard, buffer)
 		return true, err
 	})
+
 	slices.Sort(best)
+
 	switch names := strings.Join(best, ", "); {
 	case err != nil:
 		return fmt.Errorf("reading archive: %w", err)
@@ -169,6 +184,7 @@ func (g *Getter) extract(ctx context.Context, a archive, to string) error {
 	case bestFormat != formatProgram && bestFormat != formatText:
 		return bestFormat.refuse(names + " in the archive")
 	}
+
 	return a(func(name string, mode fs.FileMode, content io.Reader) (bool, error) {
 		buffer.Reset(content)
 		if found, err := detect(buffer); err != nil || name != bestName || rank(name, mode, found) != bestRank { // names can repeat
@@ -184,6 +200,7 @@ func tarArchive(open func() (*bufio.Reader, error)) archive {
 		if err != nil {
 			return err
 		}
+
 		for files := tar.NewReader(content); ; {
 			h, err := files.Next()
 			if errors.Is(err, io.EOF) {
@@ -195,6 +212,7 @@ func tarArchive(open func() (*bufio.Reader, error)) archive {
 			if h.Typeflag != tar.TypeReg {
 				continue
 			}
+
 			if more, err := visit(h.Name, h.FileInfo().Mode(), files); err != nil || !more {
 				return err
 			}
@@ -222,16 +240,19 @@ func zipArchive(f *os.File) archive {
 		if err != nil {
 			return err
 		}
+
 		index := &zipIndex{f, maxIndex}
 		files, err := zip.NewReader(index, info.Size())
 		if err != nil {
 			return err
 		}
 		index.left = math.MaxInt64
+
 		for _, file := range files.File {
 			if !file.Mode().IsRegular() {
 				continue
 			}
+
 			content, err := file.Open()
 			if file.Flags&1 != 0 {
 				return errors.New("the zip archive is encrypted; unpack it and install the executable")
@@ -241,12 +262,14 @@ func zipArchive(f *os.File) archive {
 			} else if err != nil {
 				return err
 			}
+
 			more, err := visit(file.Name, file.Mode(), content)
 			_ = content.Close() // repeats the read error
 			if err != nil || !more {
 				return err
 			}
 		}
+
 		return nil
 	}
 }

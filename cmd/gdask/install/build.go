@@ -31,30 +31,37 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 	if err != nil {
 		return errors.New("go not found in PATH; install it from https://go.dev/dl, or install the plugin from an executable")
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, buildTimeout,
 		fmt.Errorf("build timed out after %s", units.FormatDuration(buildTimeout)))
 	defer cancel()
+
 	bin := filepath.Join(filepath.Dir(e.Path), "bin")
 	if err := os.Mkdir(bin, 0o700); err != nil {
 		return err
 	}
+
 	cmd := exec.CommandContext(ctx, program, "install", "-trimpath", string(from.text))
 	if from.kind == folder {
 		cmd = exec.CommandContext(ctx, program,
 			"build", "-trimpath", "-buildvcs=false", "-o", bin+string(filepath.Separator), ".")
 		cmd.Dir = string(from.text)
 	}
+
 	platform := cmp.Or(g.Platform, lockfile.Platform())
 	system, arch, _ := strings.Cut(platform, "/")
 	cmd.Env = process.WithOverrides(process.WithDefaults(g.Environ, map[string]string{"CGO_ENABLED": "0"}),
 		map[string]string{"GOBIN": bin, "GOOS": system, "GOARCH": arch})
+
 	if from.kind == module && platform != lockfile.Platform() { // go install puts such builds only under GOPATH
 		ask := exec.CommandContext(ctx, program, "env", "GOMODCACHE")
 		ask.Env = g.Environ
+
 		cache, err := process.Output(ctx, ask)
 		if err != nil {
 			return buildError(from, err)
 		}
+
 		cmd.Env = process.WithOverrides(cmd.Env, map[string]string{
 			"GOBIN":      "",
 			"GOPATH":     filepath.Dir(bin),
@@ -62,16 +69,19 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 		})
 		bin = filepath.Join(bin, system+"_"+arch)
 	}
+
 	cmd.Env = process.WithOverrides(cmd.Env, g.toolchain(ctx, program, built))
 	began := time.Now()
 	end := g.report("building "+from.String(), func() string {
 		return units.FormatDuration(time.Since(began).Round(time.Second)) + " elapsed"
 	})
+
 	_, err = process.Output(ctx, cmd)
 	end()
 	if err != nil {
 		return buildError(from, err)
 	}
+
 	return e.takeFrom(bin, from)
 }
 
@@ -93,9 +103,11 @@ func (g *Getter) toolchain(ctx context.Context, program string, built lockfile.B
 	if experiment == "" {
 		return map[string]string{"GOTOOLCHAIN": release}
 	}
+
 	// Some Linux distributions build Go itself with an experiment. Naming its release would download the official one instead.
 	ask := exec.CommandContext(ctx, program, "env", "GOVERSION")
 	ask.Env = process.WithOverrides(g.Environ, map[string]string{"GOTOOLCHAIN": "local"})
+
 	out, _ := process.Output(ctx, ask) // the build reports a broken go command
 	if r, x := splitGoVersion(string(out)); r == release && x == experiment {
 		release = "local"
@@ -112,14 +124,17 @@ func (e *Executable) takeFrom(bin string, from Source) error {
 	if len(programs) != 1 {
 		return fmt.Errorf("%s contains %d programs, expected one; specify a single package", from, len(programs))
 	}
+
 	if err := os.Rename(filepath.Join(bin, programs[0].Name()), e.Path); err != nil {
 		return err
 	}
+
 	info, err := buildinfo.ReadFile(e.Path)
 	if err != nil {
 		return err
 	}
 	e.Go, e.GoExperiment = splitGoVersion(info.GoVersion)
+
 	if from.kind == module {
 		e.Source = lockfile.Source(info.Path + "@" + info.Main.Version)
 		e.ModuleChecksum = info.Main.Sum
@@ -148,6 +163,7 @@ func buildError(from Source, err error) error {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
+
 	text := err.Error()
 	if _, said, ok := strings.Cut(text, ": "); ok && strings.HasPrefix(text, "exit status") {
 		text = said
@@ -155,10 +171,12 @@ func buildError(from Source, err error) error {
 	if len(text) >= 2000 { // process.Output keeps only this much of the end, which may start inside a URL
 		text = text[strings.IndexAny(text, " \n")+1:]
 	}
+
 	lines := slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool {
 		return strings.HasPrefix(line, "go: downloading ")
 	})
 	text = redactURLs(strings.Join(lines, "\n"))
+
 	switch {
 	case from.kind == module &&
 		(strings.Contains(text, "replace directives") || strings.Contains(text, "exclude directives")):
@@ -169,5 +187,6 @@ func buildError(from Source, err error) error {
 		strings.Contains(text, "go get ")):
 		return fmt.Errorf("module has missing dependencies; run `go -C %s mod tidy` and try again:\n%s", from.text, text)
 	}
+
 	return fmt.Errorf("build failed:\n%s", text)
 }

@@ -21,6 +21,7 @@ func TestServersCannotEchoCredentials(t *testing.T) {
 		_, _ = fmt.Fprint(w, "#!", r.Header)
 	}))
 	defer other.Close()
+
 	responses := map[string]struct{ text, want string }{ // $ is the request's URL
 		"/status":    {"HTTP/1.1 500 cannot serve $\r\n\r\n", "500 Internal Server Error"},
 		"/garbage":   {"GET $ HTTP/1.1\r\n\r\n", "malformed HTTP"},
@@ -31,6 +32,7 @@ func TestServersCannotEchoCredentials(t *testing.T) {
 		"/body":      {"HTTP/1.1 200 OK\r\n\r\n{\"error\": \"$\"}", "a JSON document"},
 		"/elsewhere": {"HTTP/1.1 302 Found\r\nLocation: " + other.URL + "\r\n\r\n", "User-Agent"},
 	}
+
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
 			_, _ = io.WriteString(conn, strings.ReplaceAll(responses[r.URL.Path].text, "$", r.URL.String()))
@@ -38,6 +40,7 @@ func TestServersCannotEchoCredentials(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	for path, response := range responses {
 		var messages strings.Builder
 		content, err := get(t, Getter{Messages: &messages},
@@ -61,6 +64,7 @@ machine macro login a password b
 machine a.org login second password second
 machine c.org:8443 login token
 default login any password any`)
+
 	if want := `map[a.org:me:two%20%22words%22 b.org:default:%23machine c.org:8443:token:]`; fmt.Sprint(got) != want {
 		t.Errorf("got %v, want %s", got, want)
 	}
@@ -84,11 +88,13 @@ func FuzzParseSource(f *testing.F) {
 		f.Add(text, "")
 		f.Add("", text)
 	}
+
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, before, after string) {
 		if strings.Contains(before+after, secret) {
 			return
 		}
+
 		sources := []string{"https://a.org/x#" + before + secret + after, "a.org/x?t=" + before + secret + after}
 		if !strings.Contains(before, "&") { // which could start a public parameter
 			sources = append(sources, "https://a.org/x?t="+before+secret+after)
@@ -96,10 +102,12 @@ func FuzzParseSource(f *testing.F) {
 		if !strings.Contains(before, "@") { // which could start a host
 			sources = append(sources, "https://me:"+before+secret+after+"@a.org/x", "me:"+before+secret+after+"@a.org/x")
 		}
+
 		for _, text := range sources {
 			if strings.Contains(after, "@") && strings.HasPrefix(text, "https://me:") && strings.ContainsAny(after, "/?#") {
 				continue // indistinguishable from another URL
 			}
+
 			source, err := ParseSource(lockfile.Source(text), dir)
 			locked, _ := source.locked(dir)
 			if all := fmt.Sprint(lockfile.Source(text), source, err, string(locked)); strings.Contains(all, secret) {
@@ -114,6 +122,7 @@ func TestLockedGoVersionsSelectAToolchain(t *testing.T) {
 	if err := os.WriteFile(program, []byte("#!/bin/sh\necho go1.26.1-X:nodwarf5\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	for built, want := range map[string]string{
 		"go1.26.1":                 "map[GOTOOLCHAIN:go1.26.1]",
 		"go1.26.1-X:nodwarf5":      "map[GOEXPERIMENT:nodwarf5 GOTOOLCHAIN:local]",

@@ -31,10 +31,12 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 	if err := g.checkScheme(start, start); err != nil {
 		return err
 	}
+
 	transport := &http.Transport{
 		Proxy: g.proxy(), ForceAttemptHTTP2: true, DisableCompression: true, // do not decompress archives
 		TLSHandshakeTimeout: defaultStalled, DisableKeepAlives: true,
 	}
+
 	client := &http.Client{Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
 		if len(via) > maxRedirects {
 			return fmt.Errorf("stopped after %d redirects", maxRedirects)
@@ -43,16 +45,20 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 		g.addLogin(next.URL)
 		return g.checkScheme(next.URL, start)
 	}}
+
 	stalled := g.stalled
 	if stalled <= 0 {
 		stalled = defaultStalled
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	watch := time.AfterFunc(stalled, func() {
 		cancel(fmt.Errorf("no data received for %s", units.FormatDuration(stalled)))
 	})
 	defer watch.Stop()
+
 	g.addLogin(start)
 	response, err := client.Do((&http.Request{
 		Method: http.MethodGet,
@@ -63,14 +69,18 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 		return downloadError(ctx, err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	if err := g.checkResponse(response); err != nil {
 		return err
 	}
+
 	body := &countingReader{r: response.Body, read: func() { watch.Reset(stalled) }}
 	defer g.report("downloading "+from.String(), func() string { return amount(body.n.Load(), response.ContentLength) })()
+
 	if err := g.copyTo(path, body); err != nil {
 		return downloadError(ctx, err)
 	}
+
 	return nil
 }
 
@@ -95,12 +105,15 @@ func downloadError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	if failed, ok := errors.AsType[*url.Error](err); ok { // url.Error repeats the URL
 		err = failed.Err
 	}
+
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return err
 	}
+
 	// net/http quotes what it cannot parse, such as a Location header, and servers often repeat the query there.
 	return errors.New(quoted().ReplaceAllString(err.Error(), secrets.Redacted))
 }
@@ -119,6 +132,7 @@ func (g *Getter) checkScheme(u, start *url.URL) error {
 	case u == start:
 		return errors.New("URL is not encrypted, so the plugin could be modified in transit; use https or pass --allow-http")
 	}
+
 	return fmt.Errorf("redirected to http://%s, which is not encrypted, so the plugin could be modified in transit; pass "+
 		"--allow-http to allow this", u.Host)
 }

@@ -71,11 +71,13 @@ func detect(r *bufio.Reader) (format, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", err
 	}
+
 	if _, err := tar.NewReader(bytes.NewReader(head)).Next(); err == nil ||
 		(len(head) == 512 && string(head[257:263]) == "ustar\x00") ||
 		(len(head) == 512 && string(head[257:265]) == "ustar  \x00") {
 		return formatTar, nil
 	}
+
 	for _, s := range signatures {
 		for _, prefix := range s.prefixes {
 			if bytes.HasPrefix(head, []byte(prefix)) {
@@ -83,6 +85,7 @@ func detect(r *bufio.Reader) (format, error) {
 			}
 		}
 	}
+
 	switch text := strings.TrimLeft(string(head), "\ufeff \t\r\n"); {
 	case len(head) == 0:
 		return formatEmpty, nil
@@ -95,6 +98,7 @@ func detect(r *bufio.Reader) (format, error) {
 	case jsonStart().MatchString(text):
 		return formatJSON, nil
 	}
+
 	return formatText, nil
 }
 
@@ -118,6 +122,7 @@ func (f format) refuse(what string) error {
 	default:
 		maybeDenied = false
 	}
+
 	err := fmt.Errorf("%s is %s, not a plugin; %s\n%s", what, f, advice, supportedFormats)
 	if maybeDenied {
 		return DeniedError{err}

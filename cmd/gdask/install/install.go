@@ -50,6 +50,7 @@ type Executable struct {
 func (g *Getter) Get(ctx context.Context, from Source, dir string, built lockfile.Binary) (e Executable, err error) {
 	e = Executable{Path: filepath.Join(dir, "plugin")}
 	e.Source, e.Omitted = from.locked(g.LockDir)
+
 	switch from.kind {
 	case module, folder:
 		if g.Checksum != "" {
@@ -64,12 +65,14 @@ func (g *Getter) Get(ctx context.Context, from Source, dir string, built lockfil
 	default:
 		err = g.unpack(ctx, from, string(from.text), e.Path)
 	}
+
 	if err == nil {
 		err = os.Chmod(e.Path, 0o755)
 	}
 	if err == nil {
 		e.Checksum, err = process.Checksum(e.Path)
 	}
+
 	return e, err
 }
 
@@ -78,6 +81,7 @@ func (g *Getter) checkChecksum(from Source, path string) error {
 	if g.Checksum == "" {
 		return nil
 	}
+
 	got, err := process.Checksum(path)
 	if err == nil && got != g.Checksum {
 		err = fmt.Errorf("checksum mismatch for %s: got %s, expected %s", from, got, g.Checksum)
@@ -91,6 +95,7 @@ func (g *Getter) copyTo(path string, r io.Reader) error {
 	if err != nil {
 		return err
 	}
+
 	n, err := io.Copy(w, io.LimitReader(r, g.limit()+1))
 	if n > g.limit() {
 		err = g.tooLarge()
@@ -127,8 +132,10 @@ func Describe(ctx context.Context, path string, environ []string) (d sdk.Descrip
 	ctx, cancel := context.WithTimeoutCause(ctx, describeTimeout,
 		fmt.Errorf("no response within %s", units.FormatDuration(describeTimeout)))
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, path, "describe")
 	cmd.Env = process.Environment(environ, nil, nil)
+
 	out, err := process.Output(ctx, cmd)
 	if problem := process.ExecutableProblem(path, cmd.Env); err != nil && problem != "" {
 		return d, errors.New(problem)
@@ -136,6 +143,7 @@ func Describe(ctx context.Context, path string, environ []string) (d sdk.Descrip
 	if err == nil {
 		err = json.Unmarshal(out, &d)
 	}
+
 	if err != nil || d.Kind == "" || d.Name == "" {
 		text := ""
 		if err != nil {

@@ -30,6 +30,7 @@ type entry struct {
 
 func tarOf(t testing.TB, entries ...entry) string {
 	t.Helper()
+
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for _, e := range entries {
@@ -40,6 +41,7 @@ func tarOf(t testing.TB, entries ...entry) string {
 			t.Fatal(err)
 		}
 	}
+
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -48,6 +50,7 @@ func tarOf(t testing.TB, entries ...entry) string {
 
 func gzipOf(t testing.TB, text string) string {
 	t.Helper()
+
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
 	_, err := io.WriteString(w, text)
@@ -59,11 +62,13 @@ func gzipOf(t testing.TB, text string) string {
 
 func zipOf(t testing.TB, entries ...entry) string {
 	t.Helper()
+
 	var b bytes.Buffer
 	w := zip.NewWriter(&b)
 	for _, e := range entries {
 		h := &zip.FileHeader{Name: e.name, Method: zip.Deflate}
 		h.SetMode(e.mode)
+
 		f, err := w.CreateHeader(h)
 		if err != nil {
 			t.Fatal(err)
@@ -72,6 +77,7 @@ func zipOf(t testing.TB, entries ...entry) string {
 			t.Fatal(err)
 		}
 	}
+
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -81,17 +87,21 @@ func zipOf(t testing.TB, entries ...entry) string {
 // get fetches a source and returns its contents.
 func get(t *testing.T, g Getter, text string) (string, error) {
 	t.Helper()
+
 	from, err := ParseSource(lockfile.Source(text), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if g.Messages == nil {
 		g.Messages = t.Output()
 	}
+
 	e, err := g.Get(t.Context(), from, t.TempDir(), lockfile.Binary{})
 	if err != nil {
 		return "", err
 	}
+
 	content, err := os.ReadFile(e.Path)
 	if err != nil {
 		t.Fatal(err)
@@ -104,13 +114,16 @@ type sample struct{ content, want, problem string }
 
 func samples(t testing.TB) map[string]sample {
 	t.Helper()
+
 	tarBzip2, err := base64.StdEncoding.DecodeString(
 		"QlpoOTFBWSZTWbGRLZAAAG77gMmAAAFoAHeAAADgIF4ACAggAFRGoBMAjaE9BJJPUNND1A0Glq0JIQeuhCI83mXUnggQwMRaHE7CKyBLz9n2pvgMGe0/RPAARdF3JFOFCQsZEtkA")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const pointer = "version https://git-lfs.github.com/spec/v1\noid sha256:1\n"
 	plugin := entry{"mine-1.0/gdask-plugin-worker-mine", "#!it", 0o755}
+
 	readme := entry{"mine-1.0/README.md", "read", 0o644}
 	sums := entry{"gdask-plugin-worker-mine.sha256", "0", 0o644}
 	other := entry{"helper", "#!it", 0o755}
@@ -152,16 +165,19 @@ func samples(t testing.TB) map[string]sample {
 func TestFilesAreUnpackedOrNamed(t *testing.T) {
 	all := samples(t)
 	all["endless headers"] = sample{gzipOf(t, strings.Repeat(tarOf(t, entry{"a", "", 0})[:512], maxIndex/512+10)), "", "exceeds the size limit"}
+
 	var many []entry
 	for range maxIndex/60000 + 1 {
 		many = append(many, entry{name: strings.Repeat("a", 60000)})
 	}
 	all["large index"] = sample{zipOf(t, many...), "", "list of files exceeds the size limit"}
+
 	for name, c := range all {
 		path := filepath.Join(t.TempDir(), "file")
 		if err := os.WriteFile(path, []byte(c.content), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := get(t, Getter{largest: 1000}, path)
 		if got != c.want || (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 			t.Errorf("%s: %q, %v; want %q, %s", name, got, err, c.want, c.problem)
@@ -173,17 +189,21 @@ func FuzzUnpack(f *testing.F) {
 	for _, s := range samples(f) {
 		f.Add([]byte(s.content))
 	}
+
 	f.Fuzz(func(t *testing.T, content []byte) {
 		dir := t.TempDir()
 		from := filepath.Join(dir, "download")
 		to := filepath.Join(dir, "plugin")
+
 		if err := os.WriteFile(from, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		err := (&Getter{largest: 1000}).unpack(t.Context(), Source{address, "https://a.org/x?t=" + secret}, from, to)
 		if text := fmt.Sprint(err); strings.Contains(text, secret) || len(text) > 10000 {
 			t.Error(err)
 		}
+
 		files, _ := os.ReadDir(dir)
 		if info, statErr := os.Stat(to); len(files) > 2 || (err == nil && (statErr != nil || info.Size() > 1000)) {
 			t.Errorf("wrote %v: %v, %v", files, info, statErr)
@@ -194,6 +214,7 @@ func FuzzUnpack(f *testing.F) {
 func TestDownloadsSayWhatIsWrong(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/octet-stream")
+
 		switch r.URL.Path {
 		case "/plugin":
 			_, _ = io.WriteString(w, "#!it")
@@ -222,6 +243,7 @@ func TestDownloadsSayWhatIsWrong(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	for path, want := range map[string]string{
 		"/away":    "redirected to http://plugins.example, which is not encrypted",
 		"/round":   "stopped after 10 redirects",
@@ -235,10 +257,12 @@ func TestDownloadsSayWhatIsWrong(t *testing.T) {
 			t.Errorf("%s: %q, %v; want %s", path, got, err, want)
 		}
 	}
+
 	if _, err := get(t, Getter{stalled: 10 * time.Millisecond}, server.URL+"/stalled"); err == nil ||
 		!strings.Contains(err.Error(), "no data received for") {
 		t.Errorf("a server that sends nothing: %v", err)
 	}
+
 	for _, path := range []string{"/plugin", "/moved"} {
 		if got, err := get(t, Getter{}, server.URL+path); got != "#!it" || err != nil {
 			t.Errorf("%s: %q, %v", path, got, err)
@@ -251,6 +275,7 @@ func TestDownloadsUseTheProxyOfTheEnvironment(t *testing.T) {
 		_, _ = io.WriteString(w, "#!by proxy: "+r.URL.String())
 	}))
 	defer proxy.Close()
+
 	g := Getter{Environ: []string{"http_proxy=" + proxy.URL}, AllowHTTP: true}
 	if got, err := get(t, g, "http://plugins.example/mine"); got != "#!by proxy: http://plugins.example/mine" || err != nil {
 		t.Errorf("%q, %v", got, err)
@@ -274,6 +299,7 @@ func TestOnlyEncryptedAddressesAndThisMachineAreTrusted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		next, err := url.Parse(c.next)
 		if err != nil {
 			t.Fatal(err)
@@ -285,6 +311,7 @@ func TestOnlyEncryptedAddressesAndThisMachineAreTrusted(t *testing.T) {
 			t.Errorf("from %s to %s with --allow-http: %v", c.start, c.next, err)
 		}
 	}
+
 	if _, err := get(t, Getter{}, "http://plugins.example/mine"); err == nil || !strings.Contains(err.Error(), "--allow-http") {
 		t.Errorf("got %v", err)
 	}
@@ -300,6 +327,7 @@ func TestSourcesAreToldApart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for text, want := range map[string]Source{
 		"gdask-plugin-worker-mine":     {file, lockfile.Source(dir + "/gdask-plugin-worker-mine")},
 		"./module":                     {folder, lockfile.Source(dir + "/module")},
@@ -312,6 +340,7 @@ func TestSourcesAreToldApart(t *testing.T) {
 			t.Errorf("%s: %v, %v; want %v", text, got, err, want)
 		}
 	}
+
 	for text, want := range map[string]string{
 		"":                    "is empty",
 		"./example.com/other": "file ./example.com/other does not exist",

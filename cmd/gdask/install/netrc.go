@@ -23,10 +23,12 @@ func (g *Getter) addLogin(u *url.URL) {
 	if u.User != nil {
 		return
 	}
+
 	text, err := os.ReadFile(g.NetrcPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // public downloads work without it
 		_, _ = fmt.Fprintf(g.Messages, "gdask: ignoring the .netrc file: %v\n", err)
 	}
+
 	logins := parseNetrc(string(text))
 	u.User = cmp.Or(logins[strings.ToLower(u.Host)], logins[strings.ToLower(u.Hostname())])
 }
@@ -47,6 +49,7 @@ func parseNetrc(text string) map[string]*url.Userinfo {
 			inMacro = strings.TrimSpace(line) != ""
 			continue
 		}
+
 		for _, match := range netrcWord().FindAllStringSubmatch(line, -1) {
 			word := match[0]
 			if (keyword == "" && word[0] == '#') || inMacro {
@@ -55,6 +58,7 @@ func parseNetrc(text string) map[string]*url.Userinfo {
 			if word == `"`+match[1]+`"` {
 				word = netrcEscape().ReplaceAllString(match[1], "$1")
 			}
+
 			switch {
 			case keyword != "":
 				if len(entries) > 0 {
@@ -73,6 +77,7 @@ func parseNetrc(text string) map[string]*url.Userinfo {
 			}
 		}
 	}
+
 	logins := map[string]*url.Userinfo{}
 	for _, e := range entries {
 		if host := strings.ToLower(e["machine"]); host != "" && logins[host] == nil && e["login"]+e["password"] != "" {

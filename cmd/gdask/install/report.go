@@ -19,16 +19,20 @@ const (
 func (g *Getter) report(what string, howFar func() string) (end func()) {
 	terminal := progress.New(g.Messages, time.Now()).IsTerminal()
 	_, _ = fmt.Fprintln(g.Messages, what)
+
 	interval := lineInterval
 	if terminal {
 		interval = terminalInterval
 	}
+
 	stop := make(chan struct{})
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
+
 		ticker := time.NewTicker(interval)
 		defer ticker.Stop()
+
 		for {
 			select {
 			case <-stop:
@@ -38,6 +42,7 @@ func (g *Getter) report(what string, howFar func() string) (end func()) {
 				return
 			case <-ticker.C:
 			}
+
 			if terminal {
 				_, _ = safetext.Fprintf(safetext.Raw(g.Messages), "\r\x1b[K  %s", howFar())
 			} else {
@@ -45,6 +50,7 @@ func (g *Getter) report(what string, howFar func() string) (end func()) {
 			}
 		}
 	}()
+
 	return func() {
 		close(stop)
 		<-stopped

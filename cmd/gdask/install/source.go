@@ -51,6 +51,7 @@ func ParseSource(source lockfile.Source, dir string) (Source, error) {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
 	}
+
 	u, isURL := source.URL()
 	info, err := os.Stat(path)
 	switch {
@@ -77,6 +78,7 @@ func ParseSource(source lockfile.Source, dir string) (Source, error) {
 	case !strings.Contains(text, "@"):
 		source += "@latest"
 	}
+
 	return Source{module, source}, nil
 }
 

@@ -22,14 +22,17 @@ func (q *Query) complete(names func(context.Context, gdask.Admin) ([]string, err
 		q.others = true
 		q.timeout = completeTimeout
 		q.endless = false
+
 		ctx := cmd.Context()
 		if ctx == nil {
 			ctx = context.Background()
 		}
+
 		_ = q.Ask(ctx, args, func(ctx context.Context, a gdask.Admin, _ []string) (err error) { // no cluster means no completions
 			found, err = names(ctx, a)
 			return err
 		})
+
 		if len(args) == 0 {
 			found = append(found, clusterNames()...)
 		}

@@ -36,6 +36,7 @@ func (p *Program) errorsCommand() *cobra.Command {
 		}
 		return q.print(e, errorsText(e.Groups, all, q.flags.Args()...))
 	})
+
 	q.addJSON(cmd)
 	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0,
 		"show only errors that occurred within this `duration` (default all)")
@@ -54,6 +55,7 @@ func errorsText(groups []status.ErrorGroup, long bool, cluster ...string) string
 			text += fmt.Sprintf(" (%d retried)", g.Retried)
 		}
 		text += fmt.Sprintf(", first %s, last %s\n", localTime(g.First), localTime(g.Last))
+
 		attempts := g.Latest[:min(len(g.Latest), 3)]
 		lines := g.Latest[0].Message
 		if long {
@@ -61,6 +63,7 @@ func errorsText(groups []status.ErrorGroup, long bool, cluster ...string) string
 			lines = strings.TrimSpace(g.Error + "\n" + g.Traceback)
 		}
 		text += "  " + safetext.Lines(lines, logs.Continued) + "\n"
+
 		rows := [][]string{{"  TIME", "TASK", "ATTEMPT", "WORKER", "PROGRAM"}}
 		for j := range attempts {
 			a := &attempts[j]
@@ -68,11 +71,13 @@ func errorsText(groups []status.ErrorGroup, long bool, cluster ...string) string
 				"  " + a.Time.Local().Format(time.TimeOnly), a.Key, fmt.Sprint(a.Number), cmp.Or(a.Worker, "-"), cmp.Or(a.Program, a.Client, "-"),
 			})
 		}
+
 		text += Table(rows)
 		if task := batch.OutputArguments(g.Latest[0]); task != "" {
 			text += "  to see its output: gdask output " + safetext.Line(strings.Join(append(slices.Clip(cluster), task), " ")) + "\n"
 		}
 		parts = append(parts, text)
 	}
+
 	return cmp.Or(strings.Join(parts, "\n"), "No tasks have failed.\n")
 }

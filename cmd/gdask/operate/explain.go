@@ -32,6 +32,7 @@ func (p *Program) explainCommand() *cobra.Command {
 		}
 		return q.print(e, e.text(widthOf(p.Out)))
 	})
+
 	q.addJSON(cmd)
 	cmd.ValidArgsFunction = q.complete(poolNames)
 	return cmd
@@ -59,15 +60,18 @@ func explain(ctx context.Context, a gdask.Admin, names []string) (*explanation, 
 		}
 		e.Reasons = append(e.Reasons, s.Reasons...)
 	}
+
 	pools, err := a.Pools(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, pool := range pools {
 		if len(names) == 0 || slices.Contains(names, pool.Name) {
 			e.Pools = append(e.Pools, status.NewPool(pool))
 		}
 	}
+
 	var tasks []any
 	for i, name := range names {
 		isPool := slices.ContainsFunc(pools, func(p scaling.Pool) bool { return p.Name == name })
@@ -75,9 +79,11 @@ func explain(ctx context.Context, a gdask.Admin, names []string) (*explanation, 
 			tasks = append(tasks, name)
 		}
 	}
+
 	if len(tasks) == 0 {
 		return e, nil
 	}
+
 	sentences, err := a.Explain(ctx, tasks...)
 	for _, key := range tasks {
 		e.Tasks = append(e.Tasks, taskExplanation{key.(string), sentences[key.(string)]})
@@ -90,6 +96,7 @@ func (e *explanation) text(width int) string {
 	for i := range e.Pools {
 		b.WriteString(decisionText(&e.Pools[i]))
 	}
+
 	for _, t := range e.Tasks {
 		indent := ""
 		for _, sentence := range t.Sentences {
@@ -97,9 +104,11 @@ func (e *explanation) text(width int) string {
 			indent = "  "
 		}
 	}
+
 	if b.Len() == 0 {
 		b.WriteString("no scaling decisions: this is a standalone scheduler\n")
 	}
+
 	var reasons []string
 	for _, r := range e.Reasons {
 		reasons = append(reasons, strings.TrimSpace(r.Text+". "+r.Advice))

@@ -29,6 +29,7 @@ func (p *Program) dumpCommand() *cobra.Command {
 		}
 		return q.print(writtenFile{name}, name+"\n")
 	})
+
 	f := cmd.Flags()
 	f.StringVarP(&out, "output", "o", "dask-cluster-dump", "output `file`")
 	f.StringVar(&o.Format, "format", "", "output `format`: msgpack, yaml or json (default from the file extension, otherwise msgpack)")
@@ -56,14 +57,17 @@ func (p *Program) reportCommand() *cobra.Command {
 		if err := CheckOutput("--output", out); err != nil { // fail now, not after hours of recording
 			return err
 		}
+
 		since := time.Now().Add(-last)
 		if last == 0 {
 			if err := p.record(ctx, a, duration); err != nil {
 				return err
 			}
 		}
+
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), q.timeout)
 		defer cancel()
+
 		page, err := a.PerformancePage(ctx, since, "gdask report")
 		if err == nil {
 			err = os.WriteFile(out, []byte(page), 0o644)
@@ -73,18 +77,21 @@ func (p *Program) reportCommand() *cobra.Command {
 		}
 		return q.print(writtenFile{out}, out+"\n")
 	})
+
 	q.endless = true
 	f := cmd.Flags()
 	f.StringVarP(&out, "output", "o", "dask-report.html", "output `file`")
 	flagvalue.DurationVar(f, &duration, "duration", 0, "record for this `duration` (default until Ctrl-C)")
 	flagvalue.DurationVar(f, &last, "last", 0,
 		"report on the last `duration` of activity, using the scheduler's retained history")
+
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if last != 0 && duration != 0 {
 			return usagef("--last and --duration are mutually exclusive")
 		}
 		return nil
 	}
+
 	q.addJSON(cmd)
 	return cmd
 }
@@ -94,9 +101,11 @@ func (p *Program) record(ctx context.Context, a gdask.Admin, d time.Duration) er
 	if _, err := a.StartTaskStream(ctx); err != nil {
 		return err
 	}
+
 	if d == 0 {
 		_, _ = fmt.Fprintln(p.Err, "gdask: recording; interrupt (Ctrl-C) to write the report")
 	}
+
 	if err := waitWhileRunning(ctx, a, d); err != nil {
 		return fmt.Errorf("cluster shut down before the report was written; use `gdask run --report=FILE` to report on a single program: %w", err)
 	}
@@ -120,14 +129,17 @@ func waitWhileRunning(ctx context.Context, a gdask.Admin, d time.Duration) error
 		ctx, cancel = context.WithTimeout(ctx, d)
 		defer cancel()
 	}
+
 	tick := time.NewTicker(followInterval)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
 		}
+
 		if _, err := a.Status(ctx); err != nil && ctx.Err() == nil {
 			return err
 		}

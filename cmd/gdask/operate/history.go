@@ -44,6 +44,7 @@ func (p *Program) historyCommand() *cobra.Command {
 		}
 		return q.print(h, historyText(h))
 	})
+
 	q.addJSON(cmd)
 	flagvalue.DurationVar(cmd.Flags(), &last, "last", 0,
 		"show only the last `duration` of activity; runs are counted in whole minutes (default all)")
@@ -55,10 +56,12 @@ func keepKinds(h *status.History, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
+
 	var known []string
 	for i := range h.Kinds {
 		known = append(known, h.Kinds[i].Name)
 	}
+
 	kept := map[string]bool{}
 	for _, name := range names {
 		found := false
@@ -68,15 +71,18 @@ func keepKinds(h *status.History, names []string) error {
 				found = true
 			}
 		}
+
 		if !found {
 			return fmt.Errorf("no %q tasks ran in that period%s; run `gdask history` to list the task prefixes",
 				name, suggest.DidYouMean(name, known))
 		}
 	}
+
 	h.Kinds = slices.DeleteFunc(h.Kinds, func(k status.KindHistory) bool { return !kept[k.Name] })
 	for i := range h.Minutes {
 		h.Minutes[i].Kinds = slices.DeleteFunc(h.Minutes[i].Kinds, func(k status.NamedRuns) bool { return !kept[k.Name] })
 	}
+
 	h.Minutes = slices.DeleteFunc(h.Minutes, func(m status.Minute) bool { return len(m.Kinds) == 0 })
 	return nil
 }
@@ -86,11 +92,13 @@ func historyText(h *status.History) string {
 	if len(h.Kinds) == 0 {
 		return text + "No tasks have run.\n" + eventText(h.Events)
 	}
+
 	var kinds, workers, minutes []status.NamedRuns
 	places := map[string]int{}
 	for i := range h.Kinds {
 		k := &h.Kinds[i]
 		kinds = append(kinds, status.NamedRuns{Name: k.Name, Runs: k.Runs})
+
 		for _, w := range k.Workers {
 			if _, known := places[w.Name]; !known {
 				places[w.Name] = len(workers)
@@ -99,7 +107,9 @@ func historyText(h *status.History) string {
 			workers[places[w.Name]].Runs.Add(&w.Runs)
 		}
 	}
+
 	slices.SortFunc(workers, func(a, b status.NamedRuns) int { return compareNames(a.Name, b.Name) })
+
 	for _, m := range h.Minutes[max(len(h.Minutes)-maxListed, 0):] {
 		sum := status.NamedRuns{Name: m.Start.Local().Format("2006-01-02 15:04")}
 		for i := range m.Kinds {
@@ -107,6 +117,7 @@ func historyText(h *status.History) string {
 		}
 		minutes = append(minutes, sum)
 	}
+
 	return text + runTable("PREFIX", kinds) + "\n" + runTable("WORKER", workers) + "\n" + runTable("MINUTE", minutes) +
 		earlier(len(h.Minutes), "minute") + eventText(h.Events)
 }
@@ -138,6 +149,7 @@ func eventText(events []status.Event) string {
 	if len(events) == 0 {
 		return ""
 	}
+
 	var b strings.Builder
 	left := 0
 	for i, e := range events {

@@ -36,11 +36,13 @@ func (p *Program) logsCommand() *cobra.Command {
 		Example: "  gdask logs scheduler --follow\n  gdask logs gpu-0 --output",
 	}, 0, 100, "log sources", l.run)
 	q.addJSON(cmd)
+
 	f := cmd.Flags()
 	f.BoolVarP(&l.follow, "follow", "f", false, "stream new lines until Ctrl-C; with --json, print one object per line")
 	flagvalue.IntVar(f, &l.lines, "lines", "n", 100, "maximum `number` of lines to print per log; 0 for all")
 	f.BoolVar(&l.output, "output", false, "print the output of worker processes instead of their logs")
 	cmd.PreRun = func(*cobra.Command, []string) { q.endless = l.follow }
+
 	cmd.ValidArgsFunction = q.complete(func(ctx context.Context, a gdask.Admin) ([]string, error) {
 		names, err := workerNames(ctx, a)
 		return append(names, schedulerLog, workerLogs, clusterLog), err
@@ -71,8 +73,10 @@ func (l *logReader) run(ctx context.Context, a gdask.Admin, sources []string) er
 	if l.lines < 0 {
 		return usagef("invalid --lines %d: must not be negative", l.lines)
 	}
+
 	tick := time.NewTicker(followInterval)
 	defer tick.Stop()
+
 	for {
 		logs, err := l.read(ctx, a, sources)
 		if l.follow && ctx.Err() != nil {
@@ -81,9 +85,11 @@ func (l *logReader) run(ctx context.Context, a gdask.Admin, sources []string) er
 		if err != nil {
 			return err
 		}
+
 		if err := l.print(logs); err != nil || !l.follow {
 			return err
 		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -102,10 +108,12 @@ func (l *logReader) read(ctx context.Context, a gdask.Admin, sources []string) (
 	if len(sources) == 0 {
 		sources = []string{clusterLog, schedulerLog, workerLogs}
 	}
+
 	workers, err := listWorkers(ctx, a)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, source := range sources {
 		var more []namedLog
 		switch source {
@@ -129,11 +137,13 @@ func (l *logReader) read(ctx context.Context, a gdask.Admin, sources []string) (
 			}
 			more, err = l.readWorkers(ctx, a, workers[i:i+1])
 		}
+
 		if err != nil {
 			return nil, err
 		}
 		logs = append(logs, more...)
 	}
+
 	return logs, nil
 }
 
@@ -145,12 +155,14 @@ func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []wo
 			joined = append(joined, w.Address)
 		}
 	}
+
 	var read map[string][]gdask.LogLine
 	if len(joined) > 0 && !l.output {
 		if read, err = a.WorkerLogs(ctx, gdask.LogQuery{N: l.lines, Workers: joined}); err != nil {
 			return nil, err
 		}
 	}
+
 	for _, w := range workers {
 		lines, answered := read[w.Address]
 		if answered {
@@ -164,6 +176,7 @@ func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []wo
 		}
 		logs = append(logs, namedLog{w.Name, lines})
 	}
+
 	return logs, nil
 }
 
@@ -190,10 +203,12 @@ func (l *logReader) print(read []namedLog) error {
 	for _, log := range read {
 		lines := newLines(l.shown[log.source], log.lines)
 		l.shown[log.source] = log.lines
+
 		if len(lines) > 0 && len(read) > 1 && l.heading != log.source {
 			l.heading = log.source
 			_, _ = safetext.Fprintf(&text, "==> %s <==\n", log.source)
 		}
+
 		for _, line := range lines {
 			all = append(all, logLine{log.source, line.Level, line.Text})
 			if strings.HasPrefix(line.Text, "==> ") { // a task's output must not pass for a heading
@@ -202,15 +217,18 @@ func (l *logReader) print(read []namedLog) error {
 			text.WriteString(safetext.Lines(line.Text, logs.Continued) + "\n")
 		}
 	}
+
 	if !l.query.json || !l.follow {
 		return l.query.print(all, text.String())
 	}
+
 	e := json.NewEncoder(l.program.Out)
 	for _, line := range all {
 		if err := e.Encode(line); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -21,10 +21,13 @@ type Program struct {
 	Out    io.Writer // command output
 	Err    io.Writer // diagnostics
 	Getenv func(name string) string
+
 	// Security returns the configured certificates and token for a command with the given flags.
 	Security func(flags *pflag.FlagSet) (security.Options, error)
+
 	// Sources returns the environment and the configuration files.
 	Sources func() config.Sources
+
 	// Settings returns the configuration that Security has loaded.
 	Settings func() *settings.Settings
 }

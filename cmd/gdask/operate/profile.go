@@ -30,12 +30,14 @@ func (p *Program) profileCommand() *cobra.Command {
 		if last > 0 {
 			o.Start = time.Now().Add(-last)
 		}
+
 		profile, err := a.Profile(ctx, o)
 		if err != nil {
 			return err
 		}
 		return q.print(newProfileView(profile), profileText(profile, lines))
 	})
+
 	q.addJSON(cmd)
 	f := cmd.Flags()
 	flagvalue.DurationVar(f, &last, "last", 0, "include only the last `duration` of activity, such as 10s")
@@ -69,6 +71,7 @@ func profileText(p *gdask.Profile, most int) string {
 	if p.Samples == 0 {
 		return "no samples: no matching tasks ran for more than a few milliseconds in the last few minutes\n"
 	}
+
 	share := func(n int64) string { return fmt.Sprintf("%.1f%%", 100*float64(n)/float64(p.Samples)) }
 	rows := [][]string{{"SELF", "TOTAL", "FUNCTION", "FILE"}}
 	for i, f := range p.Functions {

@@ -91,6 +91,7 @@ func isName(arg string) bool { return strings.Trim(arg, "-0123456789") != "" }
 func (q *Query) Arguments(least, most int, names string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		q.others = most > 0
+
 		_, others := q.split(args)
 		switch {
 		case len(others) < least:
@@ -111,14 +112,17 @@ func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, 
 	given, others := q.split(args)
 	limited, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
+
 	o, err := q.program.Security(q.flags)
 	if err != nil {
 		return err
 	}
+
 	address, o, err := q.findScheduler(limited, given, o.ForClients())
 	if err != nil {
 		return err
 	}
+
 	c, err := gdask.NewClient(limited, address, gdask.ClientOptions{
 		Name:       status.CommandClient,
 		NotDefault: true,
@@ -131,6 +135,7 @@ func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, 
 		return q.explainTimeout(limited, err)
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	use := limited
 	if q.endless {
 		use = ctx
@@ -185,6 +190,7 @@ func (q *Query) findScheduler(ctx context.Context, given string, o security.Opti
 func Reach(ctx context.Context, f *schedulerfile.File, o security.Options) (*comm.Set, error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
+
 	set, err := cluster.Transports()
 	if err == nil {
 		set, err = set.WithSecurity(f.ForClient(o), security.Client)
@@ -192,10 +198,12 @@ func Reach(ctx context.Context, f *schedulerfile.File, o security.Options) (*com
 	if err != nil {
 		return nil, err
 	}
+
 	transport, rest, err := set.Lookup(f.Address)
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := transport.Dial(ctx, rest)
 	if wire.IsFinal(err) { // the error already includes advice
 		return nil, err
@@ -216,6 +224,7 @@ func Reach(ctx context.Context, f *schedulerfile.File, o security.Options) (*com
 func (p *Program) Locate(ctx context.Context, given, file string) (*schedulerfile.File, error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
+
 	malformed := strings.Contains(given, ":") && !slices.Contains(clusterNames(), given) // parse it as an address for a better error
 	if file != "" || given == "" || isAddress(given) || malformed {
 		f, err := schedulerfile.Locate(ctx, given, file, p.Getenv)
@@ -239,6 +248,7 @@ func choose(running []*schedulerfile.File, name string) (*schedulerfile.File, er
 		}
 		list.WriteString("\n  " + strings.TrimSpace(f.Cluster+" "+f.Address))
 	}
+
 	switch {
 	case len(found) == 1:
 		return found[0], nil
@@ -249,5 +259,6 @@ func choose(running []*schedulerfile.File, name string) (*schedulerfile.File, er
 		return nil, &Error{ExitNoCluster, fmt.Errorf("cluster %q is not running on this machine; running clusters:%s",
 			name, &list)}
 	}
+
 	return nil, usagef("multiple clusters are running on this machine; specify one by name or address:%s", &list)
 }

@@ -25,6 +25,7 @@ func section(heading string, sentences []string, width int) string {
 	if len(sentences) == 0 {
 		return ""
 	}
+
 	var b strings.Builder
 	for _, s := range sentences {
 		b.WriteString(wrap(safetext.Line(s), width))

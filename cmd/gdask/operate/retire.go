@@ -31,23 +31,28 @@ func (p *Program) retireCommand() *cobra.Command {
 		if err := checkWorkers(ctx, a, names); err != nil {
 			return err
 		}
+
 		r, err := a.RetireWorkers(ctx, gdask.RetireOptions{Workers: names, Close: true, Timeout: q.workerTimeout()})
 		if err != nil {
 			return err
 		}
+
 		var text strings.Builder
 		for _, address := range r.Retired {
 			_, _ = safetext.Fprintf(&text, "retired %s\n", address)
 		}
+
 		err = q.print(struct {
 			Retired []string          `json:"retired"`
 			Kept    map[string]string `json:"kept"`
 		}{append([]string{}, r.Retired...), r.Kept}, text.String())
+
 		for _, address := range slices.Sorted(maps.Keys(r.Kept)) {
 			err = errors.Join(err, fmt.Errorf("worker %s was not retired: %s", address, r.Kept[address]))
 		}
 		return err
 	})
+
 	q.addJSON(cmd)
 	cmd.ValidArgsFunction = q.complete(workerNames)
 	return cmd
@@ -62,6 +67,7 @@ func checkWorkers(ctx context.Context, a gdask.Admin, names []string) error {
 	if err != nil {
 		return err
 	}
+
 	known := map[string]bool{}
 	var list []string
 	for _, w := range s.Workers {
@@ -69,6 +75,7 @@ func checkWorkers(ctx context.Context, a gdask.Admin, names []string) error {
 		known[w.Address] = true
 		list = append(list, w.Name)
 	}
+
 	for _, name := range names {
 		if !known[name] && len(list) == 0 {
 			return fmt.Errorf("unknown worker %q: the cluster has no workers", name)
@@ -77,6 +84,7 @@ func checkWorkers(ctx context.Context, a gdask.Admin, names []string) error {
 				name, strings.Join(list[:min(len(list), 20)], ", "))
 		}
 	}
+
 	return nil
 }
 
@@ -92,9 +100,11 @@ func (p *Program) restartCommand() *cobra.Command {
 	}, 0, 1000, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		checking, cancel := context.WithTimeout(ctx, q.timeout) // ctx has no deadline with --rolling
 		defer cancel()
+
 		if err := checkWorkers(checking, a, names); err != nil {
 			return err
 		}
+
 		outcomes := map[string]gdask.RestartOutcome{}
 		var err error
 		switch {
@@ -105,11 +115,13 @@ func (p *Program) restartCommand() *cobra.Command {
 		default:
 			outcomes, err = a.RestartWorkers(ctx, names, q.workerTimeout())
 		}
+
 		if outcomes != nil {
 			err = errors.Join(err, q.print(struct {
 				Outcomes map[string]gdask.RestartOutcome `json:"outcomes"` // keyed by the given names
 			}{outcomes}, ""))
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(outcomes)) {
 			if outcomes[name] == gdask.RestartRemoved {
 				err = errors.Join(err, fmt.Errorf("worker %s was closed but not restarted: it has no supervisor", name))
@@ -117,11 +129,13 @@ func (p *Program) restartCommand() *cobra.Command {
 		}
 		return err
 	})
+
 	q.addJSON(cmd)
 	cmd.Flags().BoolVar(&noWait, "no-wait", false,
 		"return once the old workers have exited, without waiting for the new ones")
 	cmd.Flags().BoolVar(&rolling, "rolling", false,
 		"restart one worker at a time, keeping tasks and results; --timeout applies to each")
+
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if rolling && noWait {
 			return usagef("--rolling conflicts with --no-wait, because it waits for each worker")
@@ -129,6 +143,7 @@ func (p *Program) restartCommand() *cobra.Command {
 		q.endless = rolling
 		return nil
 	}
+
 	cmd.ValidArgsFunction = q.complete(workerNames)
 	return cmd
 }
@@ -139,28 +154,34 @@ func restartInTurn(ctx context.Context, a gdask.Admin, names []string, timeout t
 	if len(names) == 0 {
 		asking, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
+
 		s, err := a.Status(asking)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, w := range s.Workers {
 			names = append(names, w.Name)
 		}
 	}
+
 	outcomes := map[string]gdask.RestartOutcome{}
 	for i, name := range names {
 		restarting, cancel := context.WithTimeout(ctx, timeout+closeReserve)
 		outcome, err := a.RestartWorkers(restarting, []string{name}, timeout)
 		cancel()
 		maps.Copy(outcomes, outcome)
+
 		if err == nil && outcome[name] == gdask.RestartOK {
 			continue
 		}
+
 		if left := names[i+1:]; len(left) > 0 {
 			err = errors.Join(err, fmt.Errorf("stopped before restarting the remaining workers: %s",
 				strings.Join(left, ", ")))
 		}
 		return outcomes, err
 	}
+
 	return outcomes, nil
 }

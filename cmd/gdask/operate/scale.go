@@ -36,20 +36,24 @@ func (p *Program) scaleCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		before, err := a.Pools(ctx)
 		if err != nil {
 			return err
 		}
+
 		for _, t := range targets {
 			if err := checkPoolNamed(before, t.pool, "=10"); err != nil {
 				return err
 			}
 		}
+
 		for _, t := range targets {
 			if err := a.Scale(ctx, t.pool, t.target); err != nil {
 				return err
 			}
 		}
+
 		if wait {
 			if err := p.awaitScale(ctx, a, targets, before); err != nil {
 				return err
@@ -57,6 +61,7 @@ func (p *Program) scaleCommand() *cobra.Command {
 		}
 		return q.printPools(ctx, a)
 	})
+
 	q.addJSON(cmd)
 	f := cmd.Flags()
 	flagvalue.IntVar(f, &cores, "cores", "", 0, "total `number` of threads across all workers")
@@ -72,10 +77,12 @@ func checkPoolNamed(pools []scaling.Pool, name, example string) error {
 	if name != "" || len(pools) < 2 {
 		return nil
 	}
+
 	names := make([]string, len(pools))
 	for i, p := range pools {
 		names[i] = p.Name
 	}
+
 	return usagef("the cluster has multiple pools (%s); specify one, such as %s%s",
 		strings.Join(names, ", "), names[0], example)
 }
@@ -85,10 +92,12 @@ func (q *Query) printPools(ctx context.Context, a gdask.Admin) error {
 	if !q.json {
 		return nil
 	}
+
 	pools, err := a.Pools(ctx)
 	if err != nil {
 		return err
 	}
+
 	views := []status.Pool{}
 	for _, p := range pools {
 		views = append(views, status.NewPool(p))
@@ -111,12 +120,15 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 			return nil, usagef("--memory: %w", err)
 		}
 	}
+
 	if cores < 0 {
 		return nil, usagef("invalid --cores %d: must not be negative", cores)
 	}
+
 	if len(args) == 0 {
 		args = []string{""}
 	}
+
 	for _, arg := range args {
 		pool, number, hasNumber := strings.Cut(arg, "=")
 		if !hasNumber && !isName(arg) {
@@ -124,6 +136,7 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 			number = arg
 			hasNumber = arg != ""
 		}
+
 		t := poolTarget{pool, all}
 		if hasNumber {
 			if t.target.Workers, err = strconv.Atoi(number); err != nil || t.target.Workers < 0 {
@@ -133,8 +146,10 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 			return nil, usagef("missing number of workers; specify a value such as %s, or use --cores or --memory",
 				strings.TrimPrefix(pool+"=10", "="))
 		}
+
 		targets = append(targets, t)
 	}
+
 	return targets, nil
 }
 
@@ -145,10 +160,12 @@ const scaleInterval = 300 * time.Millisecond // polling interval for pools
 func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolTarget, before []scaling.Pool) error {
 	d := progress.New(p.Err, time.Now())
 	defer func() { d.End(time.Now()) }()
+
 	started := map[string]int{}
 	scaleProgress(before, targets, started)
 	tick := time.NewTicker(scaleInterval)
 	defer tick.Stop()
+
 	var reason string
 	for {
 		pools, err := a.Pools(ctx)
@@ -158,12 +175,14 @@ func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolT
 		if err != nil {
 			return err
 		}
+
 		kinds, why, done := scaleProgress(pools, targets, started)
 		d.Show(kinds, time.Now())
 		if done {
 			return nil
 		}
 		reason = why
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -175,20 +194,24 @@ func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolT
 // which records the initial worker counts in started.
 func scaleProgress(pools []scaling.Pool, targets []poolTarget, started map[string]int) (kinds []progress.Kind, reason string, done bool) {
 	done = true
+
 	for _, pool := range pools {
 		wanted := false
 		for _, t := range targets {
 			wanted = wanted || t.pool == pool.Name || t.pool == ""
 		}
+
 		if !wanted {
 			continue
 		}
+
 		v := status.NewPool(pool)
 		first, known := started[pool.Name]
 		if !known {
 			first = v.Running
 			started[pool.Name] = first
 		}
+
 		kind := progress.Kind{
 			Name:  strings.TrimSpace(pool.Name + " workers started"),
 			Total: v.Desired - first,
@@ -201,13 +224,16 @@ func scaleProgress(pools []scaling.Pool, targets []poolTarget, started map[strin
 				Done:  first - v.Running,
 			}
 		}
+
 		kind.Done = min(max(kind.Done, 0), kind.Total)
 		kinds = append(kinds, kind)
+
 		if len(pool.Workers) != v.Desired || v.Running != v.Desired {
 			done = false
 			reason = cmp.Or(reason, v.Reason)
 		}
 	}
+
 	return kinds, reason, done
 }
 
@@ -227,10 +253,12 @@ func (p *Program) adaptCommand() *cobra.Command {
 		} else if len(args) == 0 {
 			return usagef("missing worker range; specify a range such as 1:10, or use --off")
 		}
+
 		pools, err := a.Pools(ctx)
 		if err != nil {
 			return err
 		}
+
 		for _, arg := range args {
 			if off {
 				if err := checkPoolNamed(pools, arg, ""); err != nil {
@@ -241,6 +269,7 @@ func (p *Program) adaptCommand() *cobra.Command {
 				}
 				continue
 			}
+
 			pool, limits, err := parseRange(arg, o)
 			if err != nil {
 				return err
@@ -248,12 +277,15 @@ func (p *Program) adaptCommand() *cobra.Command {
 			if err := checkPoolNamed(pools, pool, "="+arg); err != nil {
 				return err
 			}
+
 			if err := a.Adapt(ctx, pool, &limits); err != nil {
 				return err
 			}
 		}
+
 		return q.printPools(ctx, a)
 	})
+
 	q.addJSON(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&off, "off", false,
@@ -274,6 +306,7 @@ func parseRange(arg string, o scaling.Adaptive) (pool string, _ scaling.Adaptive
 		pool = ""
 		limits = arg
 	}
+
 	least, most, ok := strings.Cut(limits, ":")
 	if ok && least != "" {
 		o.Minimum, err = strconv.Atoi(least)

@@ -26,34 +26,41 @@ func (p *Program) statusCommand() *cobra.Command {
 		if watch {
 			return p.watchTasks(ctx, a)
 		}
+
 		s, err := a.Status(ctx)
 		if err != nil {
 			return err
 		}
 		s.Clients-- // exclude this command
+
 		pools, err := a.Pools(ctx)
 		if err != nil {
 			return err
 		}
+
 		v := newClusterView(s, pools)
 		if err := q.print(v, v.text(widthOf(p.Out))); err != nil || !check || len(v.Problems) == 0 {
 			return err
 		}
 		return &Error{ExitProblems, fmt.Errorf("the cluster has %s", units.Count(len(v.Problems), "problem"))}
 	})
+
 	q.addJSON(cmd)
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "show task progress until Ctrl-C")
 	cmd.Flags().BoolVar(&check, "check", false, "exit with code 5 if there are problems, for use in monitoring")
+
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		q.endless = watch
 		if watch && q.json {
 			return usagef("--watch and --json are mutually exclusive")
 		}
+
 		if watch && check {
 			return usagef("--watch and --check are mutually exclusive")
 		}
 		return nil
 	}
+
 	return cmd
 }
 
@@ -81,8 +88,10 @@ func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool
 			d.Show(k.update(k.withBatches(s)), time.Now())
 		}
 	}()
+
 	tick := time.NewTicker(tasksInterval)
 	defer tick.Stop()
+
 	for {
 		s, err := a.Status(ctx)
 		if ctx.Err() != nil {
@@ -92,6 +101,7 @@ func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool
 			return err
 		}
 		d.Show(k.update(k.withBatches(s)), time.Now())
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -115,12 +125,14 @@ func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
 		shown := (k.all && i >= 0) || slices.ContainsFunc(k.kinds, func(kind progress.Kind) bool {
 			return kind.Name == b.Prefix
 		})
+
 		p := status.Prefix{
 			Name:     b.Prefix,
 			Finished: int64(b.Done),
 			Tasks:    status.Tasks{"erred": b.Failed, "queued": b.Tasks - b.Done - b.Failed},
 		}
 		p.Progress = status.Progress{Tasks: b.Tasks, Done: b.Done, Erred: b.Failed}
+
 		switch {
 		case b.Settled() && !shown:
 		case i < 0:
@@ -129,6 +141,7 @@ func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
 			prefixes[i] = p
 		}
 	}
+
 	return prefixes
 }
 
@@ -139,6 +152,7 @@ func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
 	for _, p := range prefixes {
 		now[p.Name] = p
 	}
+
 	var next []progress.Kind
 	for _, old := range k.kinds {
 		if p, there := now[old.Name]; there && k.shows(&p) {
@@ -149,11 +163,13 @@ func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
 		}
 		next = append(next, old)
 	}
+
 	for _, p := range prefixes {
 		if _, isNew := now[p.Name]; isNew && k.shows(&p) {
 			next = append(next, k.count(&p))
 		}
 	}
+
 	k.kinds = next
 	return next
 }

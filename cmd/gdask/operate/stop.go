@@ -28,6 +28,7 @@ func (p *Program) stopCommand() *cobra.Command {
 		if err := a.Shutdown(ctx); err != nil {
 			return err
 		}
+
 		return q.print(struct {
 			Name    string `json:"name"` // empty for a standalone scheduler
 			Address string `json:"address"`
@@ -36,6 +37,7 @@ func (p *Program) stopCommand() *cobra.Command {
 			safetext.Sprintf("stopped %s with %s\n",
 				strings.TrimSpace(s.Name+" "+s.Address), units.Count(len(s.Workers), "worker")))
 	})
+
 	q.addJSON(cmd)
 	return cmd
 }

@@ -26,6 +26,7 @@ func Table(rows [][]string) string {
 		}
 		_, _ = fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
+
 	_ = w.Flush() // writes to a strings.Builder cannot fail
 	return b.String()
 }
@@ -35,6 +36,7 @@ func cut(text string, width int) string {
 	if width == 0 {
 		return text
 	}
+
 	var b strings.Builder
 	for line := range strings.Lines(text) {
 		body := strings.TrimSuffix(line, "\n")
@@ -52,6 +54,7 @@ func widthOf(w io.Writer) int {
 	if !ok {
 		return 0
 	}
+
 	width, _, err := term.GetSize(int(f.Fd()))
 	if err != nil {
 		return 0

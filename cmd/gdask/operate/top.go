@@ -42,6 +42,7 @@ func (p *Program) topCommand() *cobra.Command {
 		if screen, ok := safetext.Raw(p.Out).(*os.File); ok && term.IsTerminal(int(screen.Fd())) {
 			return follow(ctx, screen, ask)
 		}
+
 		s, err := ask(ctx)
 		if err == nil {
 			_, err = io.WriteString(p.Out, topText(s, 0, 0))
@@ -54,14 +55,18 @@ func (p *Program) topCommand() *cobra.Command {
 func follow(ctx context.Context, screen *os.File, ask func(context.Context) (*status.Cluster, error)) error {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()
+
 	if before, err := term.MakeRaw(int(os.Stdin.Fd())); err == nil {
 		defer func() { _ = term.Restore(int(os.Stdin.Fd()), before) }()
 		go awaitQuit(os.Stdin, quit) // runs until the process exits; terminal reads cannot be interrupted
 	}
+
 	_, _ = screen.WriteString(enterScreen)
 	defer func() { _, _ = screen.WriteString(leaveScreen) }()
+
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
+
 	for {
 		s, err := ask(ctx)
 		if ctx.Err() != nil {
@@ -70,11 +75,13 @@ func follow(ctx context.Context, screen *os.File, ask func(context.Context) (*st
 		if err != nil {
 			return err
 		}
+
 		width, height, _ := term.GetSize(int(screen.Fd())) // 0 if unknown
 		text := strings.TrimSuffix(topText(s, max(width-1, 0), height), "\n")
 		if _, err := screen.WriteString(toTop + strings.ReplaceAll(text, "\n", clearLine+"\r\n") + clearBelow); err != nil {
 			return err
 		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -85,6 +92,7 @@ func follow(ctx context.Context, screen *os.File, ask func(context.Context) (*st
 
 func awaitQuit(keys io.Reader, quit func()) {
 	defer quit()
+
 	const controlC, controlD = "\x03", "\x04"
 	typed := make([]byte, 64)
 	for {

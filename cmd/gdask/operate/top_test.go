@@ -20,6 +20,7 @@ func largeCluster() *status.Cluster {
 		s.Workers = append(s.Workers, status.Worker{Name: fmt.Sprint("node-", i), Status: "running", Slowdown: 1})
 		s.Events = append(s.Events, status.Event{Text: strings.Repeat("long ", 40)})
 	}
+
 	s.Workers[77] = status.Worker{
 		Name:        "node-77",
 		Status:      "running",
@@ -29,10 +30,12 @@ func largeCluster() *status.Cluster {
 		MemoryLimit: 1 << 30,
 		Spilled:     2 << 30,
 	}
+
 	s.Prefixes = []status.Prefix{
 		{Name: "earlier", RecentShare: 0.9, Finished: 80},
 		{Name: "train", RecentShare: 0.1, Finished: 50, Progress: status.Progress{Tasks: 7, Done: 3, Running: 2}},
 	}
+
 	s.Work = status.Work{Tasks: 7, Done: 3, ElapsedSeconds: 60, SecondsLeft: 90}
 	s.Programs = []status.Program{{Name: "fit.py by ops", Threads: 2, Queued: 2}, {Name: "etl"}}
 	return s
@@ -54,6 +57,7 @@ func TestTopShowsTheEssentialsOnASmallScreen(t *testing.T) {
 func TestTopAccountsForEveryRowAtAnySize(t *testing.T) {
 	s := largeCluster()
 	s.Workers[77].Name = "node-" + strings.Repeat("x", 90) + "-77"
+
 	for _, width := range []int{59, 79, 200} {
 		for height := 8; height < 60; height++ {
 			text := topText(s, width, height)
@@ -63,6 +67,7 @@ func TestTopAccountsForEveryRowAtAnySize(t *testing.T) {
 					t.Fatalf("width %d: line %q", width, line)
 				}
 			}
+
 			hidden := fmt.Sprintf("… %d of 200 workers hidden\n", 200-strings.Count(text, "\nnode-"))
 			lines := strings.Count(text, "\n")
 			if lines > height || lines < height-1 || !strings.Contains(text, hidden) ||
@@ -71,6 +76,7 @@ func TestTopAccountsForEveryRowAtAnySize(t *testing.T) {
 			}
 		}
 	}
+
 	if text := topText(s, 0, 0); strings.Contains(text, "hidden") || !strings.Contains(text, s.Workers[77].Name) {
 		t.Errorf("a snapshot is incomplete:\n%s", text)
 	}
@@ -82,6 +88,7 @@ func TestStatusAndExplainHaveTheSentencesOfTheScheduler(t *testing.T) {
 	if len(v.Problems) != 1 || v.Problems[0] != s.Reasons[0].Text {
 		t.Errorf("problems %q", v.Problems)
 	}
+
 	for _, text := range []string{v.text(0), (&explanation{Reasons: s.Reasons}).text(0)} {
 		if strings.Count(text, s.Reasons[0].Text) != 1 || !strings.Contains(text, s.Reasons[2].Text) ||
 			strings.Contains(text, "\x1b") {

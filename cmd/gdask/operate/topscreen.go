@@ -28,6 +28,7 @@ func (b *block) text() string {
 	if len(b.items) == 0 {
 		return ""
 	}
+
 	hidden := fmt.Sprintf("… %d of %d %s hidden", len(b.items)-b.shown, len(b.items), b.noun)
 	switch b.shown {
 	case 0:
@@ -48,23 +49,29 @@ func fit(blocks []*block, lines int) {
 		if b.shown == len(b.items) {
 			return false
 		}
+
 		before := b.lines()
 		b.shown++
+
 		if b.lines()-before > lines {
 			b.shown--
 			return false
 		}
+
 		lines -= b.lines() - before
 		return true
 	}
+
 	for _, b := range blocks {
 		lines -= b.lines()
 	}
+
 	for _, b := range blocks {
 		if grow(b) {
 			growing = append(growing, b)
 		}
 	}
+
 	for len(growing) > 0 {
 		b := slices.MinFunc(growing, func(a, b *block) int { return cmp.Compare(a.lines()*b.weight, b.lines()*a.weight) })
 		if !grow(b) {
@@ -81,20 +88,24 @@ func topText(s *status.Cluster, width, height int) string {
 			findings.items = append(findings.items, wrap(string(level)+": "+safetext.Line(text), width)[2:])
 		}
 	}
+
 	blocks := []*block{
 		findings, tableBlock(kindRows(s.Prefixes), "prefixes", 4, width), tableBlock(workerRows(s.Workers), "workers", 4, width),
 		tableBlock(programRows(s.Programs), "programs", 2, width), tableBlock(eventRows(s.Events), "events", 1, 0),
 	}
+
 	text := topHeader(s)
 	if height > 0 {
 		fit(blocks, height-strings.Count(text, "\n"))
 	}
+
 	for _, b := range blocks {
 		if height == 0 {
 			b.shown = len(b.items)
 		}
 		text += b.text()
 	}
+
 	lines := strings.SplitAfter(cut(text, width), "\n")
 	return strings.Join(lines[:min(len(lines), cmp.Or(height, len(lines)))], "")
 }
@@ -122,12 +133,14 @@ func tableBlock(rows [][]string, noun string, weight, width int) *block {
 			row[0] = string(name[:limit/2]) + "…" + string(name[len(name)-(limit-1)/2:]) // numbered names differ at the end
 		}
 	}
+
 	for {
 		lines := slices.Collect(strings.Lines(Table(rows)))
 		tooWide := func(line string) bool { return utf8.RuneCountInString(line) > width+1 }
 		if width == 0 || len(rows[0]) <= 3 || !slices.ContainsFunc(lines, tooWide) {
 			return &block{header: lines[0], items: lines[1:], noun: noun, weight: weight}
 		}
+
 		for i, row := range rows {
 			rows[i] = row[:len(row)-1]
 		}
@@ -141,23 +154,27 @@ func kindRows(kinds []status.Prefix) [][]string {
 		return cmp.Or(cmp.Compare(min(b.Progress.Tasks, 1), min(a.Progress.Tasks, 1)),
 			cmp.Compare(b.RecentShare, a.RecentShare))
 	}
+
 	for _, k := range slices.SortedStableFunc(slices.Values(kinds), order) {
 		p := k.Progress
 		done := "-"
 		if p.Tasks > 0 {
 			done = fmt.Sprintf("%d of %d", p.Done, p.Tasks)
 		}
+
 		rows = append(rows, []string{
 			k.Name, done, fmt.Sprint(p.Running), fmt.Sprint(p.Erred), fmt.Sprintf("%.0f%%", 100*k.RecentShare),
 			units.FormatSeconds(k.Runs.MeanSeconds()), digits.Bytes(k.ResultBytes), units.FormatSeconds(k.Runs.LongestSeconds),
 		})
 	}
+
 	return rows
 }
 
 // workerRows lists the workers that need attention first.
 func workerRows(workers []status.Worker) [][]string {
 	rows := [][]string{{"WORKER", "STATE", "MEMORY", "SPILLED", "CPU", "TASKS", "SLOWDOWN", "MANAGED", "UNMANAGED"}}
+
 	// Small differences are ignored, because they would reorder the rows every second.
 	urgency := func(w status.Worker) int {
 		switch {
@@ -170,6 +187,7 @@ func workerRows(workers []status.Worker) [][]string {
 		}
 		return 0
 	}
+
 	for _, w := range slices.SortedStableFunc(slices.Values(workers), func(a, b status.Worker) int { return cmp.Compare(urgency(b), urgency(a)) }) {
 		state := w.Status
 		slowdown := "-"
@@ -179,11 +197,13 @@ func workerRows(workers []status.Worker) [][]string {
 		if w.Slowdown > 0 {
 			slowdown = fmt.Sprintf("%.1fx", w.Slowdown)
 		}
+
 		rows = append(rows, []string{
 			w.Name, state, memoryOf(w.Memory, w.MemoryLimit), digits.Bytes(w.Spilled), fmt.Sprintf("%.0f%%", w.CPU), fmt.Sprint(w.Processing),
 			slowdown, digits.Bytes(w.Managed), digits.Bytes(w.Unmanaged),
 		})
 	}
+
 	return rows
 }
 

@@ -23,17 +23,20 @@ func versionsOf(s *status.Cluster, pools []scaling.Pool) workerVersions {
 			poolOf[w.Address] = p.Name
 		}
 	}
+
 	all := workerVersions{}
 	for _, w := range s.Workers {
 		if w.ClassVersion == "" {
 			continue
 		}
+
 		c := poolClass{poolOf[w.Address], w.Class}
 		if all[c] == nil {
 			all[c] = map[string][]string{}
 		}
 		all[c][w.ClassVersion] = append(all[c][w.ClassVersion], w.Name)
 	}
+
 	return all
 }
 
@@ -46,9 +49,11 @@ func (v workerVersions) ofPool(pool string) string {
 			all = append(all, slices.Collect(maps.Keys(versions))...)
 		}
 	}
+
 	if len(all) == 0 {
 		return ""
 	}
+
 	slices.Sort(all)
 	return " " + strings.Join(slices.Compact(all), ", ")
 }
@@ -63,6 +68,7 @@ func (v workerVersions) mixed() (problems []string) {
 		if len(versions) < 2 {
 			continue
 		}
+
 		var parts []string
 		for _, version := range slices.Sorted(maps.Keys(versions)) {
 			names := versions[version]
@@ -72,13 +78,16 @@ func (v workerVersions) mixed() (problems []string) {
 			}
 			parts = append(parts, fmt.Sprintf("%s (%s)", version, text))
 		}
+
 		where := "workers"
 		if c.pool != "" {
 			where = "workers in pool " + c.pool
 		}
+
 		problems = append(problems, fmt.Sprintf("%s run different versions of %s: %s; run `gdask restart ADDRESS WORKER...` "+
 			"to restart them with the installed version", where, c.class, strings.Join(parts, " and ")))
 	}
+
 	slices.Sort(problems)
 	return problems
 }

@@ -31,6 +31,7 @@ func newClusterView(s *status.Cluster, pools []scaling.Pool) *clusterView {
 			v.Problems = append(v.Problems, strings.TrimSpace("pool "+p.Name)+": "+p.Problem)
 		}
 	}
+
 	v.Problems = append(v.Problems, v.versions.mixed()...)
 	v.Problems = append(v.Problems, problemsOf(s)...)
 	return v
@@ -41,6 +42,7 @@ func problemsOf(s *status.Cluster) []string {
 	if s.Reasons != nil {
 		return sentences(s.Reasons, status.Problem)
 	}
+
 	var problems []string // older schedulers do not report reasons
 	if n := s.Tasks["no-worker"]; n > 0 && len(s.Workers) > 0 {
 		problems = append(problems,
@@ -108,6 +110,7 @@ func (v *clusterView) progress() string {
 	if w.Erred > 0 {
 		text += fmt.Sprintf(", %d erred", w.Erred)
 	}
+
 	switch {
 	case w.Done+w.Erred >= w.Tasks:
 		return text
@@ -116,6 +119,7 @@ func (v *clusterView) progress() string {
 	case w.SecondsLeft > 0:
 		return text + ", about " + since(math.Ceil(w.SecondsLeft)) + " left"
 	}
+
 	return text + ", time left unknown"
 }
 
@@ -127,6 +131,7 @@ func (v *clusterView) tasks() string {
 			parts = append(parts, fmt.Sprint(n, " ", state))
 		}
 	}
+
 	if n := v.Tasks["memory"]; n > 0 {
 		parts = append(parts, fmt.Sprintf("%d in memory (%s)", n, digits.Bytes(v.ResultBytes)))
 	}
@@ -144,14 +149,17 @@ func (v *clusterView) batchTable() string {
 		if b.SecondsLeft > 0 {
 			left = since(math.Ceil(b.SecondsLeft))
 		}
+
 		reason := b.Reason
 		if reason == "" && len(b.After) > 0 {
 			reason = "after " + strings.Join(b.After, ", ")
 		}
+
 		rows = append(rows, []string{
 			fmt.Sprint(b.Number), b.Name, b.State, fmt.Sprint(b.Done, "/", b.Tasks), fmt.Sprint(b.Failed), fmt.Sprint(b.Running), left, cmp.Or(reason, "-"),
 		})
 	}
+
 	if len(v.Batches) > maxBatches {
 		return Table(rows) + "(`gdask batches` lists more)\n"
 	}
@@ -182,6 +190,7 @@ func newWorkerViews(s *status.Cluster, pools []scaling.Pool) []workerView {
 	for i, w := range s.Workers {
 		views[i].Worker = w
 	}
+
 	for _, p := range pools {
 		for _, w := range p.Workers {
 			i := slices.IndexFunc(views, func(v workerView) bool { return v.Address != "" && v.Address == w.Address })
@@ -193,13 +202,16 @@ func newWorkerViews(s *status.Cluster, pools []scaling.Pool) []workerView {
 					Threads:     p.Threads,
 					MemoryLimit: p.MemoryLimit,
 				}})
+
 				i = len(views) - 1
 				views[i].Restarts, views[i].LastExit = exitsOf(s, w.Name)
 			}
+
 			views[i].Pool = p.Name
 			views[i].Reason = w.Reason
 		}
 	}
+
 	return views
 }
 
@@ -223,20 +235,24 @@ func workerTable(workers []workerView) string {
 		if w.Unresponsive {
 			state += ", unresponsive for " + since(w.Silent)
 		}
+
 		if len(w.Reason) > maxReason {
 			long = append(long, w)
 		} else if w.Reason != "" {
 			state += " (" + w.Reason + ")"
 		}
+
 		restarts := fmt.Sprint(w.Restarts)
 		if e := w.LastExit; e != nil {
 			restarts += fmt.Sprintf(", last %s ago: %s", since(e.SecondsAgo), e.Cause)
 		}
+
 		rows = append(rows, []string{
 			w.Name, cmp.Or(w.Pool, "-"), state, fmt.Sprint(w.Threads), fmt.Sprintf("%.0f%%", w.CPU), memoryOf(w.Memory, w.MemoryLimit),
 			fmt.Sprint(w.Processing), fmt.Sprint(w.InMemory), cmp.Or(w.Address, "-"), cmp.Or(w.ClassVersion, "-"), restarts,
 		})
 	}
+
 	return Table(rows) + reasonText(long)
 }
 
@@ -253,6 +269,7 @@ func reasonText(workers []workerView) string {
 		}
 		names[w.Reason] = append(names[w.Reason], w.Name)
 	}
+
 	var b strings.Builder
 	for _, r := range reasons {
 		_, _ = safetext.Fprintf(&b, "\n%s:\n  %s\n", strings.Join(names[r], ", "), r)
@@ -265,9 +282,11 @@ func decisionText(p *status.Pool) string {
 	var b strings.Builder
 	_, _ = safetext.Fprintf(&b, "%s: %d of %d workers running; scaling is %s\n",
 		strings.TrimSpace("pool "+p.Name), p.Running, p.Desired, p.Scaling())
+
 	if p.Reason != "" {
 		_, _ = safetext.Fprintf(&b, "  now: %s\n", p.Reason)
 	}
+
 	for _, d := range p.Decisions {
 		change := fmt.Sprintf("%d to %d", d.From, d.To)
 		if d.From == d.To {

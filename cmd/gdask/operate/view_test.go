@@ -57,6 +57,7 @@ func example() (*status.Cluster, []scaling.Pool) {
 			{Name: "gpu-1", Address: "tcp://10.0.0.3:2", Status: "paused", Memory: 4 << 30, MemoryLimit: 4 << 30},
 		},
 	}
+
 	return s, []scaling.Pool{
 		{
 			Name:        "cpu",
@@ -107,6 +108,7 @@ Problems:
   worker gpu-1 is paused because it is using 4.00 GiB of 4.00 GiB of memory
   the scheduler itself is busy 95% of the time
 `
+
 	if got := newClusterView(example()).text(0); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -131,10 +133,12 @@ func TestFieldsOfJSONStay(t *testing.T) {
 		if err = errors.Join(err, json.Unmarshal(b, &fields)); err != nil {
 			t.Fatal(err)
 		}
+
 		var names []string
 		for name := range fields {
 			names = append(names, name)
 		}
+
 		slices.Sort(names)
 		if got := strings.Join(names, " "); got != want {
 			t.Errorf("%T has the fields\n%s\nwant\n%s", v, got, want)
@@ -146,6 +150,7 @@ func TestWorkersThatHaveNotJoinedAreListed(t *testing.T) {
 	s, pools := example()
 	const longReason = "the image registry.example/team/gdask:latest cannot be pulled: no such tag"
 	pools[1].Workers[3].Reason = longReason
+
 	want := `NAME   POOL  STATE                           THREADS  CPU   MEMORY                TASKS  RESULTS  ADDRESS           VERSION  RESTARTS
 cpu-0  cpu   running                         2        130%  1.00 GiB of 4.00 GiB  3      40       tcp://10.0.0.2:1  -        2, last 1m15s ago: signal: killed
 gpu-0  gpu   paused, unresponsive for 1m15s  1        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:1  -        0
@@ -155,10 +160,12 @@ gpu-3  gpu   starting                        1        0%    0 B of 4.00 GiB     
 
 gpu-3:
   ` + longReason + "\n"
+
 	text := workerTable(newWorkerViews(s, pools))
 	if text != want {
 		t.Errorf("got\n%s\nwant\n%s", text, want)
 	}
+
 	for line := range strings.Lines(cut(text, 60)) {
 		if n := len([]rune(strings.TrimSuffix(line, "\n"))); n > 60 {
 			t.Errorf("%d columns on a terminal of 60: %s", n, line)
@@ -193,6 +200,7 @@ func TestTargets(t *testing.T) {
 			t.Errorf("%q: %+v, %v", c.args, got, err)
 		}
 	}
+
 	for args, want := range map[string]string{
 		"":       "specify a value such as 10",
 		"gpu":    "such as gpu=10",
@@ -220,6 +228,7 @@ func TestRanges(t *testing.T) {
 			t.Errorf("%s: %q %+v, %v", arg, pool, o, err)
 		}
 	}
+
 	for _, arg := range []string{"10", "5:2", "a:b", "1:0", "-1:4"} {
 		if _, _, err := parseRange(arg, scaling.Adaptive{}); err == nil {
 			t.Errorf("%s was accepted", arg)
@@ -281,6 +290,7 @@ func TestOnlyNewLinesFollow(t *testing.T) {
 		}
 		return out
 	}
+
 	for _, c := range [][3]string{
 		{"", "a b", "a b"}, {"a b", "a b", ""}, {"a b", "a b c", "c"}, {"a b c", "b c d", "d"}, {"a a", "a a a", "a"}, {"a b", "x y", "x y"},
 	} {
@@ -298,6 +308,7 @@ func TestProgressOfScaling(t *testing.T) {
 		}
 		return []scaling.Pool{p, {Name: "cpu", Target: 7}}
 	}
+
 	targets := []poolTarget{{pool: "gpu"}}
 	started := map[string]int{}
 	for _, c := range []struct {
@@ -345,6 +356,7 @@ func TestAProfileAsText(t *testing.T) {
 		{Name: "load", File: "load.go", Own: 1, Total: 8},
 		{Name: "Sum", File: "crc.go", Own: 1, Total: 1},
 	}}
+
 	want := `SELF   TOTAL   FUNCTION  FILE
 62.5%  75.0%   parse     load.go
 12.5%  100.0%  load      load.go
@@ -367,6 +379,7 @@ func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
 		strings.Contains(v.text(0), "different versions") {
 		t.Errorf("got\n%s", v.text(0))
 	}
+
 	s.Workers[2].ClassVersion = "1.10.0"
 	want := "workers in pool gpu run different versions of mycustom: 1.10.0 (gpu-1) and 1.2.0 (gpu-0); run `gdask restart"
 	if v := newClusterView(s, pools); !strings.Contains(v.text(0), want) ||
@@ -376,6 +389,7 @@ func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
 	if got := workerTable(newWorkerViews(s, pools)); !strings.Contains(got, "tcp://10.0.0.3:2  1.10.0   0") {
 		t.Errorf("got\n%s", got)
 	}
+
 	s.Workers[2].Class = "another" // different classes are not a version mismatch
 	if v := newClusterView(s, pools); strings.Contains(v.text(0), "different versions") {
 		t.Errorf("got\n%s", v.text(0))
@@ -391,9 +405,11 @@ func TestWatchFollowsBatches(t *testing.T) {
 	if got := k.update(k.withBatches(s)); len(got) != 1 || got[0].Total != 1000 || got[0].Done != 0 {
 		t.Errorf("before the batch starts: %+v", got)
 	}
+
 	s.Prefixes = []status.Prefix{{Name: "scans#2", Finished: 997}}
 	s.Batches[0].State = status.BatchFailed
 	s.Batches[0].Done = 997
+
 	s.Batches[0].Failed = 3
 	if got := k.update(k.withBatches(s)); len(got) != 1 || got[0].Total != 1000 || got[0].Done != 1000 || got[0].Erred != 3 {
 		t.Errorf("after it has failed: %+v", got)

@@ -32,20 +32,24 @@ func Commands(root *cobra.Command, exitCodes string) string {
 		completion.Short = "Print a shell completion script"
 		completion.Long = aboutCompletion
 	}
+
 	c := commandsPage{page: newPage("Command reference"), root: root, shared: sharedFlags(root)}
 	c.paragraph(aboutCommands)
 	commands := slices.DeleteFunc(root.Commands(), func(c *cobra.Command) bool {
 		return !c.IsAvailableCommand() || c.Name() == "help"
 	})
 	slices.SortStableFunc(commands, func(a, b *cobra.Command) int { return cmp.Compare(place(a), place(b)) })
+
 	groups := root.Groups()
 	c.table(commands, groups)
 	c.command(root, false)
+
 	for _, g := range append(groups, &cobra.Group{Title: "Other commands:"}) {
 		c.heading(2, strings.TrimSuffix(g.Title, ":"))
 		if g.ID == "operate" {
 			c.sharedFlags()
 		}
+
 		for _, command := range commands {
 			if command.GroupID == g.ID {
 				for _, s := range withSubcommands(command) {
@@ -54,6 +58,7 @@ func Commands(root *cobra.Command, exitCodes string) string {
 			}
 		}
 	}
+
 	c.heading(2, "Exit codes")
 	c.text(exitCodes)
 	return c.String()
@@ -79,6 +84,7 @@ func (c commandsPage) table(commands []*cobra.Command, groups []*cobra.Group) {
 		c.WriteString("| [" + code(command.CommandPath()) + "](#" + anchor(command.CommandPath()) + ") | " + text + " |\n")
 	}
 	row(c.root, "Start a cluster on this machine")
+
 	for _, g := range append(groups, &cobra.Group{}) {
 		for _, command := range commands {
 			if command.GroupID != g.ID {
@@ -97,11 +103,13 @@ func withSubcommands(command *cobra.Command) (all []*cobra.Command) {
 	if command.Name() == "completion" { // skip the per-shell subcommands
 		return []*cobra.Command{command}
 	}
+
 	for _, c := range command.Commands() {
 		if c.IsAvailableCommand() {
 			all = append(all, c)
 		}
 	}
+
 	if len(all) == 0 || command.Long != "" {
 		all = append([]*cobra.Command{command}, all...)
 	}
@@ -114,12 +122,15 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 	c.heading(3, command.CommandPath())
 	c.block("text", command.UseLine())
 	c.text(cmp.Or(command.Long, sentence(command.Short)))
+
 	if command.Example != "" {
 		c.block("text", unindent(command.Example))
 	}
+
 	var own, ofRoot []*pflag.Flag
 	flags := command.LocalFlags()
 	flags.SortFlags = false
+
 	flags.VisitAll(func(f *pflag.Flag) {
 		switch {
 		case f.Hidden || f.Deprecated != "" || f.Name == "help" || f.Name == "version" || f.Name == "config":
@@ -130,12 +141,14 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 			own = append(own, f)
 		}
 	})
+
 	c.flags(own)
 	if command.Name() == "run" {
 		c.paragraph("This command also accepts all [`gdask`](#gdask) flags.")
 	} else if len(ofRoot) > 0 {
 		c.paragraph("Flags shared with [`gdask`](#gdask): " + names(ofRoot) + ".")
 	}
+
 	missing := slices.DeleteFunc(slices.Clone(c.shared), func(f *pflag.Flag) bool { return flags.Lookup(f.Name) != nil })
 	if operates && len(missing) > 0 {
 		c.paragraph("This command does not accept " + names(missing) + ".")
@@ -161,6 +174,7 @@ func (c commandsPage) flags(all []*pflag.Flag) {
 		if group != title || i == 0 {
 			c.WriteString("\n")
 		}
+
 		title = group
 		c.item(flagText(f))
 	}
@@ -172,10 +186,12 @@ func flagText(f *pflag.Flag) string {
 	if f.Value.Type() != "bool" && value != "" {
 		name += " " + value
 	}
+
 	text := code(name)
 	if f.Shorthand != "" {
 		text = code("-"+f.Shorthand) + ", " + text
 	}
+
 	if !strings.Contains(usage, "(default") && !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
 		usage += " (default " + strings.Trim(f.DefValue, "[]") + ")"
 	}
@@ -194,6 +210,7 @@ func sharedFlags(root *cobra.Command) (shared []*pflag.Flag) {
 	if err != nil {
 		return nil
 	}
+
 	stop.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Name != "help" {
 			shared = append(shared, f)

@@ -77,9 +77,11 @@ func FeaturesPage(f Features) string {
 	p.paragraph(aboutFeatures)
 	p.heading(2, "Main differences")
 	p.WriteString("\n")
+
 	for _, d := range f.Differences {
 		p.item(d)
 	}
+
 	for _, s := range f.Sections {
 		p.heading(2, s.Section)
 		p.features(s.Features)
@@ -94,6 +96,7 @@ func (p *page) features(all []Feature) {
 	all = slices.SortedStableFunc(slices.Values(all), func(a, b Feature) int {
 		return cmp.Compare(slices.Index(statusOrder, a.Status), slices.Index(statusOrder, b.Status))
 	})
+
 	var shared []string
 	for _, f := range all {
 		if f.Status == Same && f.Note == "" && apiNames().MatchString(f.Name) {
@@ -102,6 +105,7 @@ func (p *page) features(all []Feature) {
 		}
 		p.featureRow(f)
 	}
+
 	if len(shared) > 0 {
 		p.featureRow(Feature{Name: strings.Join(shared, ", "), Status: Same})
 	}

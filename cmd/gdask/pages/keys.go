@@ -14,6 +14,7 @@ import (
 // keyGroup is a section of the key reference.
 type keyGroup struct {
 	title, text string
+
 	// keys lists the section's keys in page order. A mapping stands for all keys under
 	// it. Each key appears in the first group that matches.
 	keys string
@@ -91,22 +92,27 @@ func Keys(all []config.Description, flags map[string]string) (string, error) {
 	p := newPage("Configuration reference")
 	flagOf := flagsByKey(flags)
 	p.paragraph(aboutKeys)
+
 	var sections []string
 	for _, g := range keyGroups {
 		sections = append(sections, "["+g.title+"](#"+anchor(g.title)+")")
 	}
 	p.paragraph("Sections: " + strings.Join(sections, " · "))
+
 	keys := withoutRepetitions(all)
 	known := map[string]bool{}
 	for _, k := range all {
 		known[k.Name] = true
 	}
+
 	for _, g := range keyGroups {
 		p.heading(2, g.title)
 		if g.text != "" {
 			p.paragraph(g.text)
 		}
+
 		p.WriteString("\n")
+
 		for prefix := range strings.FieldsSeq(g.keys) {
 			found := 0
 			for _, k := range keys {
@@ -115,17 +121,21 @@ func Keys(all []config.Description, flags map[string]string) (string, error) {
 					found++
 				}
 			}
+
 			if found == 0 {
 				return "", fmt.Errorf("unknown key %s in section %q; remove it from keyGroups", prefix, g.title)
 			}
+
 			keys = slices.DeleteFunc(keys, func(k config.Description) bool {
 				return k.Name == prefix || strings.HasPrefix(k.Name, prefix+".")
 			})
 		}
 	}
+
 	if len(keys) > 0 {
 		return "", fmt.Errorf("key %s has no section; add it to keyGroups", keys[0].Name)
 	}
+
 	return p.String(), nil
 }
 
@@ -141,6 +151,7 @@ func (p *page) key(k config.Description, flag string, known map[string]bool) {
 	if flag != "" {
 		facts = append(facts, code("--"+flag))
 	}
+
 	variable := "GDASK_" + strings.ToUpper(strings.NewReplacer(".", "__", "-", "_").Replace(k.Name))
 	p.item("**"+code(k.Name)+"**: "+withCode(k.Meaning, known), strings.Join(append(facts, code(variable)), " · "))
 }
@@ -182,11 +193,13 @@ func withoutRepetitions(all []config.Description) (keys []config.Description) {
 		if isWorker {
 			k.Name = ofKind + below
 		}
+
 		if strings.HasPrefix(k.Name, "pools.NAME.adapt.") {
 			continue
 		}
 		keys = append(keys, k)
 	}
+
 	return slices.DeleteFunc(keys, func(k config.Description) bool {
 		for _, kind := range []string{"plugins.comm.NAME.", "plugins.cluster.NAME."} {
 			below, ok := strings.CutPrefix(k.Name, kind)

@@ -66,6 +66,7 @@ func wrap(text, margin string) string {
 		}
 		line += word
 	}
+
 	return b.String() + line + "\n"
 }
 

@@ -10,11 +10,13 @@ import (
 func TestLinesOfPagesAreShort(t *testing.T) {
 	p := new(page)
 	p.item(strings.Repeat("word ", 40)+"`one two`", "facts")
+
 	lines := strings.Split(strings.TrimSpace(p.String()), "\n")
 	if len(lines) != 3 || !strings.HasPrefix(lines[0], "- word") || !strings.HasPrefix(lines[1], "  word") ||
 		lines[2] != "  facts" {
 		t.Errorf("%q", lines)
 	}
+
 	for _, line := range lines {
 		if len(line) > lineLength {
 			t.Errorf("%d characters: %s", len(line), line)
@@ -44,6 +46,7 @@ func TestEveryKeyHasItsPlace(t *testing.T) {
 		!strings.Contains(err.Error(), "unknown key cluster.n-workers") {
 		t.Errorf("error %v", err)
 	}
+
 	var all []config.Description
 	for _, g := range keyGroups {
 		for name := range strings.FieldsSeq(g.keys) {
@@ -75,6 +78,7 @@ sections:
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := strings.ReplaceAll(`## Main differences
 
 - one
@@ -91,6 +95,7 @@ sections:
 | ~g~ | supported | also |
 | ~a~, ~d~, ~e~ | supported |  |
 `, "~", "`")
+
 	if got := FeaturesPage(f); !strings.HasSuffix(got, want) {
 		t.Errorf("the page is\n%s", got)
 	}

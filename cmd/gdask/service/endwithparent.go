@@ -15,6 +15,7 @@ func EndWithParent(ctx context.Context) (_ context.Context, stop func(), err err
 	if err != nil || line == nil {
 		return ctx, func() {}, err
 	}
+
 	// Child processes must not watch the same pipe. Unsetenv cannot fail for a valid name.
 	_ = os.Unsetenv(process.LifelineEnv)
 	forgetPipes := lifeline.IgnoreBrokenPipes()

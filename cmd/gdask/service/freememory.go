@@ -11,8 +11,10 @@ import (
 const (
 	// allocationInterval is how often allocations are sampled.
 	allocationInterval = time.Second
+
 	// quietBytes is the most that an idle process allocates per interval.
 	quietBytes = 4 << 20
+
 	// worthFreeing is how many bytes must be allocated before another garbage collection
 	// is worthwhile.
 	worthFreeing = 32 << 20
@@ -46,6 +48,7 @@ func FreeMemoryWhenQuiet(ctx context.Context) (stop func()) {
 		var a allocations
 		tick := time.NewTicker(allocationInterval)
 		defer tick.Stop()
+
 		sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 		for {
 			select {
@@ -53,12 +56,14 @@ func FreeMemoryWhenQuiet(ctx context.Context) (stop func()) {
 				return
 			case <-tick.C:
 			}
+
 			metrics.Read(sample)
 			if a.shouldFree(sample[0].Value.Uint64()) {
 				debug.FreeOSMemory()
 			}
 		}
 	})
+
 	return func() {
 		cancel()
 		running.Wait()

@@ -24,11 +24,13 @@ func LimitHeapGrowth(ctx context.Context) (stop func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
 		tick := time.NewTicker(allocationInterval)
 		defer tick.Stop()
+
 		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 		for current := defaultPercent; ; {
 			select {
@@ -36,6 +38,7 @@ func LimitHeapGrowth(ctx context.Context) (stop func()) {
 				return
 			case <-tick.C:
 			}
+
 			metrics.Read(sample)
 			if wanted := growthPercent(sample[0].Value.Uint64()); wanted != current {
 				current = wanted
@@ -43,6 +46,7 @@ func LimitHeapGrowth(ctx context.Context) (stop func()) {
 			}
 		}
 	})
+
 	return func() {
 		cancel()
 		running.Wait()

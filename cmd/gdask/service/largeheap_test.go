@@ -12,10 +12,13 @@ import (
 func TestALargeHeapGrowsLessBetweenCollections(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
+
 	synctest.Test(t, func(t *testing.T) {
 		defer LimitHeapGrowth(t.Context())()
+
 		want := func(percent uint64) {
 			t.Helper()
+
 			runtime.GC()
 			<-time.After(2 * allocationInterval)
 			sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}
@@ -24,8 +27,10 @@ func TestALargeHeapGrowsLessBetweenCollections(t *testing.T) {
 				t.Errorf("GOGC is %d, want %d", sample[0].Value.Uint64(), percent)
 			}
 		}
+
 		untouched := make([]byte, largeHeap)
 		want(largeHeapPercent)
+
 		runtime.KeepAlive(untouched)
 		want(defaultPercent)
 	})

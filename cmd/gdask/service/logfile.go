@@ -25,6 +25,7 @@ type LogFile struct {
 func (l *LogFile) Write(message []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	err := l.open()
 	if err == nil {
 		_, err = l.file.Write(message)
@@ -32,6 +33,7 @@ func (l *LogFile) Write(message []byte) (int, error) {
 	if err != nil && !l.failing {
 		_, _ = fmt.Fprintf(l.Other, "gdask: cannot write to the log file, logging here instead: %v\n", err)
 	}
+
 	l.failing = err != nil
 	if l.failing {
 		_, _ = l.Other.Write(message)
@@ -50,6 +52,7 @@ func (l *LogFile) open() error {
 		_ = l.file.Close() // it was renamed or removed
 		l.file = nil
 	}
+
 	f, err := os.OpenFile(l.Path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o640)
 	if err == nil {
 		l.file = f
@@ -61,6 +64,7 @@ func (l *LogFile) open() error {
 func (l *LogFile) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.file == nil {
 		return nil
 	}

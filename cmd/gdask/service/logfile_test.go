@@ -17,23 +17,28 @@ func TestTheLogFileMayBeMoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	has := func(path, want string) {
 		t.Helper()
 		if b, err := os.ReadFile(path); err != nil || string(b) != want {
 			t.Errorf("%s has %q, %v; want %q", path, b, err, want)
 		}
 	}
+
 	write("a")
 	write("b")
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
+
 	write("c")
 	has(path+".1", "ab")
 	has(path, "c")
+
 	if err := os.Truncate(path, 0); err != nil {
 		t.Fatal(err)
 	}
+
 	write("d")
 	has(path, "d")
 	if err := l.Close(); err != nil {
@@ -52,6 +57,7 @@ func TestMessagesWithoutALogFileAreNotLost(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	got := other.String()
 	if !bytes.HasSuffix(other.Bytes(), []byte("\na\nb\n")) {
 		t.Errorf("standard error has %q", got)

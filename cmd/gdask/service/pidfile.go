@@ -21,9 +21,11 @@ func AddPidFlag(f *pflag.FlagSet, file *string) {
 // output goes away.
 func WithPidFile(file string, run func() error) (err error) {
 	defer process.HangUpWithoutReader()()
+
 	if file == "" {
 		return run()
 	}
+
 	pid := strconv.Itoa(os.Getpid()) + "\n"
 	if err := os.WriteFile(file, []byte(pid), 0o644); err != nil {
 		return fmt.Errorf("pid file: %w", err)

@@ -27,23 +27,28 @@ import (
 func (s *Settings) Check(ctx context.Context, found error) (notes []error, err error) {
 	o, optionsErr := s.ClusterOptions()
 	err = errors.Join(found, optionsErr)
+
 	if incomplete := s.loaded.IsWrong("distributed.comm.tls"); !incomplete {
 		err = errors.Join(err, s.CheckCertificates(security.Client, security.Scheduler, security.Worker))
 	} else if optionsErr == nil {
 		optionsErr = err // the remaining checks need the certificates
 	}
+
 	if optionsErr == nil {
 		python := graphplugin.New(graphplugin.Settings{}) // starts no process; needed for Python preloads
 		o.Scheduler.GraphReader = python
 		err = errors.Join(err, s.withoutFollowing(err, cluster.Check(ctx, o)), python.Close(ctx))
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	jobs, err := cluster.CheckJobs(ctx, o)
 	if err != nil {
 		return nil, s.Explain(err)
 	}
+
 	memory, memoryErr := s.memoryNotes(o)
 	ports, portsErr := s.portNotes(o)
 	for _, note := range slices.Concat(jobs, memory, ports) {
@@ -59,6 +64,7 @@ func (s *Settings) withoutFollowing(earlier, err error) error {
 	if earlier == nil || err == nil {
 		return err
 	}
+
 	var errs []error
 	for _, e := range config.Split(s.Explain(err)) {
 		if m, ok := errors.AsType[*config.Mistake](e); !ok || m.File != "" {
@@ -75,6 +81,7 @@ func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error
 	if cluster.StartsHere(o.Manager) {
 		limits[keys[0]] = o.MemoryLimit
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.pools)) {
 		p := s.pools[name]
 		key := "pools." + name + ".memory-limit"
@@ -83,6 +90,7 @@ func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error
 			limits[key] = p.MemoryLimit
 		}
 	}
+
 	here := machine.LocalCapacity()
 	for _, key := range keys {
 		if limit, lowered, err := machine.MemoryLimit(limits[key], 1, here); err == nil && lowered {
@@ -90,6 +98,7 @@ func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error
 				field.Name(key), limits[key], units.FormatBytes(limit)))
 		}
 	}
+
 	workers, available, err := o.MemoryLimits()
 	if err == nil && workers > available && available > 0 {
 		notes = append(notes, field.Errorf("%s: worker memory limits total %s, but this machine has %s; lower them or start "+
@@ -105,6 +114,7 @@ func (s *Settings) portNotes(o cluster.LocalOptions) (notes []error, err error) 
 	if err != nil {
 		return nil, err
 	}
+
 	if address := scheduler.Listen[0]; inUse(address) {
 		notes = append(notes, field.Errorf("%s: %s is already in use; stop the other process before starting the cluster, or choose another port",
 			field.Name(s.firstGiven("cluster.scheduler-port", "cluster.host")), address))
@@ -122,6 +132,7 @@ func inUse(address string) bool {
 	if err != nil || port == 0 {
 		return false
 	}
+
 	l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 	if err != nil {
 		return errors.Is(err, syscall.EADDRINUSE)

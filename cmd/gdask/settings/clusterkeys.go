@@ -49,6 +49,7 @@ func (s *Settings) dashboardKeys(k *config.Keys) {
 		}
 		return dashboard.CompletePrefix(text)
 	}, &o.DashboardPrefix)
+
 	k.Text("distributed.dashboard.link", `dashboard URL shown to users; {scheme}, {host}, {port}, `+
 		`{prefix} and environment variable names in braces are expanded; "" means {scheme}://{host}:{port}{prefix}/status`,
 		&o.DashboardLink).Check(func(v any) string {

@@ -11,6 +11,7 @@ func TestKeysOfTheDashboardAndTheNetwork(t *testing.T) {
 		s.DashboardLink != "http://hub{prefix}/{port}" {
 		t.Errorf("%+v", s)
 	}
+
 	for yaml, want := range map[string]string{
 		"cluster: {interface: no-such-card}":        "available interfaces: ",
 		"cluster: {interface: lo, host: 127.0.0.1}": "host conflicts with interface",

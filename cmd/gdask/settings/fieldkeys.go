@@ -19,12 +19,14 @@ func (s *Settings) Explain(err error) error {
 	if err == nil {
 		return nil
 	}
+
 	errs := config.Split(refusedConfig(err))
 	for i, e := range errs {
 		if missing, ok := errors.AsType[*missingSecret](e); ok {
 			errs[i] = missing.error
 		}
 	}
+
 	errs = config.Split(s.loaded.Explain(errors.Join(errs...), s.keyOf))
 	for _, m := range s.Options.Plugins.Managers { // a batch system may quote the job that it rejects
 		redactor := configjson.NewRedactor(m.Config)
@@ -32,6 +34,7 @@ func (s *Settings) Explain(err error) error {
 			errs[i] = redactor.Error(errs[i])
 		}
 	}
+
 	for i := range errs {
 		errs[i] = config.Shorten(errs[i])
 	}
@@ -45,6 +48,7 @@ func refusedConfig(err error) error {
 	if !ok || start.Reason != process.ReasonConfig {
 		return err
 	}
+
 	for e := start.Err; e != nil; e = errors.Unwrap(e) {
 		if _, joined := e.(interface{ Unwrap() []error }); joined {
 			return e
@@ -60,11 +64,13 @@ func (s *Settings) keyOf(n field.Name) string {
 	if name == "" || strings.ToLower(name[:1]) == name[:1] {
 		return name
 	}
+
 	for _, part := range []string{"Scheduler.Security.", "Worker.Security."} {
 		if rest, ok := strings.CutPrefix(name, part); ok {
 			name = "Security." + rest
 		}
 	}
+
 	switch name { // options derived from several keys
 	case "Scheduler.Listen":
 		return s.firstGiven("protocol", "cluster.host", "cluster.scheduler-port", "distributed.comm.default-scheme", "distributed.comm.require-encryption")
@@ -83,9 +89,11 @@ func (s *Settings) keyOf(n field.Name) string {
 	case "Security.RequireEncryption":
 		return s.firstGiven("distributed.comm.require-encryption", "security", "distributed.comm.tls")
 	}
+
 	if member, ok := strings.CutSuffix(name, "].Run"); ok && strings.HasPrefix(member, "Plugins.") {
 		return s.keyOf(field.Name(member+"]")) + ".run"
 	}
+
 	for group, key := range map[string]string{
 		"Pools[":             "pools.",
 		"Plugins.Classes[":   "plugins.worker.",
@@ -103,6 +111,7 @@ func (s *Settings) keyOf(n field.Name) string {
 			return key + strings.TrimSuffix(member, "]")
 		}
 	}
+
 	options, path := s.optionsOf(name)
 	if path == "" {
 		return ""
@@ -130,6 +139,7 @@ func (s *Settings) configKey(owner, below string) string {
 		configs = append([]string{"worker-config"}, configs...)
 		secrets = append(secrets, "worker-secrets")
 	}
+
 	for path := below; path != ""; path = path[:max(0, strings.LastIndexAny(path, ".["))] {
 		for _, key := range slices.Concat(configs[:1], secrets, configs[1:]) {
 			if s.loaded.Given(key + path) {
@@ -163,6 +173,7 @@ func (s *Settings) optionsOf(name string) (options any, path string) {
 		}
 		return &s.Options, name
 	}
+
 	member, path, _ := strings.Cut(rest, "].")
 	switch group {
 	case "Pools":
@@ -185,6 +196,7 @@ func (s *Settings) optionsOf(name string) (options any, path string) {
 			return &c.ClassSettings, path
 		}
 	}
+
 	return nil, ""
 }
 
@@ -194,9 +206,11 @@ func fieldPointer(v reflect.Value, path []string) any {
 		if v.Kind() == reflect.Pointer {
 			v = v.Elem()
 		}
+
 		if v.Kind() != reflect.Struct {
 			return nil
 		}
+
 		v = v.FieldByName(name)
 		if !v.IsValid() {
 			return nil

@@ -147,6 +147,7 @@ func AddDeprecatedFlags(f *pflag.FlagSet) {
 	flagvalue.Int(f, "diagnostics-port", 0, "")
 	flagvalue.Bool(f, "start", true, "")
 	flagvalue.Bool(f, "dashboard", true, "")
+
 	for flag, advice := range map[string]string{
 		"ip":               "use --host",
 		"diagnostics-port": "use --dashboard-address",

@@ -51,6 +51,7 @@ distributed:
   scheduler: {allowed-failures: 8}
   worker: {lifetime: {duration: 1h, stagger: 2h}}
 `)
+
 	s, err := Load(config.Sources{
 		DaskDirs: []string{file},
 		Env:      []string{"SCRATCH=/scratch/me", "DASK_DISTRIBUTED__SCHEDULER__DEFAULT_DATA_SIZE=2 XB"},
@@ -83,11 +84,13 @@ func TestServicesOfOthersAreNotConfiguration(t *testing.T) {
 		if service != "GDASK_CLUSTER__SCHEDULER" { // this is also a gdask key, so it needs more evidence
 			environ = append(environ, service+"X_PORT=tcp://"+address+":1")
 		}
+
 		s, err := Load(config.Sources{Env: environ, FlagKeys: ClusterFlagKeys()})
 		if err != nil || s.Options.SchedulerPort != 0 || len(s.Options.Pools) != 0 || s.Options.Name != "" {
 			t.Errorf("beside a service %s: %v, %+v", service, err, s.Options)
 		}
 	}
+
 	if _, err := Load(config.Sources{Env: []string{"GDASK_CLUSTER__SCHEDULER_PORT=tcp://10.96.0.12:8786"}}); err == nil {
 		t.Error("an address is accepted as the port")
 	}

@@ -290,6 +290,7 @@ func reducesReplicas(v any) (bool, error) {
 	} else if !ok {
 		return false, config.Advicef("must be a list, such as [{class: %s}]", reduceReplicas)
 	}
+
 	for _, item := range list {
 		if m, ok := item.(map[string]any); ok {
 			if len(m) != 1 {
@@ -297,9 +298,11 @@ func reducesReplicas(v any) (bool, error) {
 			}
 			item = m["class"]
 		}
+
 		if item != reduceReplicas {
 			return false, config.Advicef("the only supported policy is {class: %s}", reduceReplicas)
 		}
 	}
+
 	return len(list) > 0, nil
 }

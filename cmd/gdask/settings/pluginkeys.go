@@ -26,17 +26,21 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 	k.Bool("plugins.hide-output", "log the output of task and plugin processes at debug level instead of showing it",
 		&p.HideOutput)
 	k.Bool("plugins.strict", "reject plugins that have no checksum in the configuration or the lock file", &p.Strict)
+
 	k.Text("plugins.graph.python.cmd",
 		`absolute path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`,
 		&s.Python).AbsolutePath()
+
 	config.Map(k, "worker-config", "configuration of the class that worker-class selects, merged over its config under plugins.worker; "+
 		"use it for names such as mypackage.MyClass", config.Any, &s.selected.Config)
 	config.Map(k, "worker-secrets", secretsMeaning("worker-config"), config.Any, &s.selected.secrets)
+
 	k.Named("plugins.worker", "worker plugins, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
 		s.classes[name] = c
 		c.keys(k)
 	})
+
 	k.Named("plugins.comm", "comm plugins, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
 		s.protocols[name] = c
@@ -44,6 +48,7 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		k.Text("run", `where a built-in protocol runs: "" for inside the processes that use it, `+
 			`or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
+
 	k.Named("plugins.cluster", "cluster managers, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
 		s.managers[name] = c
@@ -51,6 +56,7 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		k.Text("run", `where a built-in manager runs: "" for inside the cluster process, `+
 			`or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
 	})
+
 	n := &p.Nanny
 	l := &p.Lifetime
 	k.List("distributed.nanny.blocked-handlers", "names of the requests that nannies reject", &n.BlockedHandlers).
@@ -58,9 +64,11 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 	k.List("distributed.nanny.preload", "registered functions and executables to run at nanny startup and shutdown",
 		&n.Preload.Names)
 	k.List("distributed.nanny.preload-argv", "arguments to pass to preloads", &n.Preload.Args)
+
 	config.Map(k, "distributed.nanny.environ",
 		"environment variables for worker processes, unless already set in gdask's environment", config.Text, &n.Environ).
 		CaseSensitive().NullRemoves()
+
 	config.Map(k, "distributed.nanny.pre-spawn-environ", "environment variables for worker processes that libraries read at "+
 		"process startup", config.Text, &n.PreSpawn).CaseSensitive().NullRemoves()
 	k.Duration("distributed.worker.lifetime.duration",
@@ -74,9 +82,11 @@ func (c *classSettings) keys(k *config.Keys) {
 	k.Text("cmd", `absolute path of the executable; "" looks it up by plugin name. For the python worker class, `+
 		`this is the Python interpreter for both python and dask workers`, &c.Command).AbsolutePath()
 	k.List("args", "arguments to pass to the executable", &c.Args)
+
 	k.Text("checksum", "checksum of the executable as printed by gdask plugin verify: sha256: followed by 64 hexadecimal digits",
 		&c.Checksum).
 		Matches(`^sha256:[0-9a-fA-F]{64}$`, "must be sha256: followed by 64 hexadecimal digits, as printed by `gdask plugin verify`")
+
 	k.Text("version", "required plugin version, such as 1.2.0, or a prefix such as 1.2; also selects among multiple installed files",
 		&c.Version)
 	config.Map(k, "env", "environment variables to set for the plugin", config.Text, &c.Env).CaseSensitive()
@@ -101,16 +111,19 @@ func (s *Settings) setClasses() error {
 	p.Classes = make(map[string]plugins.ClassSettings, len(s.classes))
 	p.Protocols = make(map[string]plugins.ProtocolSettings, len(s.protocols))
 	p.Managers = make(map[string]plugins.ManagerSettings, len(s.managers))
+
 	var errs []error
 	for name, c := range s.classes {
 		errs = append(errs, s.completeClass(c, "plugins.worker."+name, name))
 		p.Classes[name] = c.ClassSettings
 	}
+
 	errs = append(errs, s.configureSelectedClass())
 	for name, c := range s.protocols {
 		errs = append(errs, s.completeClass(c, "plugins.comm."+name, name))
 		p.Protocols[name] = plugins.ProtocolSettings{ClassSettings: c.ClassSettings, Run: c.run}
 	}
+
 	for name, c := range s.managers {
 		errs = append(errs, s.completeClass(c, "plugins.cluster."+name, name))
 		p.Managers[name] = plugins.ManagerSettings{ClassSettings: c.ClassSettings, Run: c.run}
@@ -124,6 +137,7 @@ func (s *Settings) configureSelectedClass() error {
 	if len(values) == 0 {
 		return err
 	}
+
 	name := cluster.WorkerClass(s.Options.WorkerClass)
 	key := field.Name(s.firstGiven("worker-config", "worker-secrets"))
 	if name == "" && !s.loaded.IsWrong("worker-class") {
@@ -132,6 +146,7 @@ func (s *Settings) configureSelectedClass() error {
 	} else if name == "" {
 		return err
 	}
+
 	class := s.Options.Plugins.Classes[name]
 	class.Config = configjson.Merge(class.Config, values)
 	s.Options.Plugins.Classes[name] = class
@@ -146,6 +161,7 @@ func (s *Settings) completeClass(c *classSettings, key, name string) error {
 		errs = append(errs, field.Errorf("%s is not a valid plugin name; it must start with a letter and contain only "+
 			"lowercase letters, digits and dashes", field.Name(key)))
 	}
+
 	if c.configFile != "" && c.Config != nil {
 		errs = append(errs, field.Errorf("%s and %s are mutually exclusive; remove one of them",
 			field.Name(key+".config-file"), field.Name(key+".config")))
@@ -158,6 +174,7 @@ func (s *Settings) completeClass(c *classSettings, key, name string) error {
 			errs = append(errs, err)
 		}
 	}
+
 	var err error
 	c.Config, err = s.withSecrets(c.Config, key+".config", c.secrets, key+".secrets")
 	return errors.Join(append(errs, err)...)

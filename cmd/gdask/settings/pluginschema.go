@@ -36,14 +36,17 @@ func Schema(installed ...PluginSchema) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	whole, err := decodeSchema(text)
 	if err != nil {
 		return nil, err
 	}
+
 	var managers []PluginSchema
 	for _, m := range all.Managers() {
 		managers = append(managers, PluginSchema{m.Kind(), m.Name(), m.Describe().ConfigSchema})
 	}
+
 	kinds := whole["properties"].(map[string]any)["plugins"].(map[string]any)["properties"].(map[string]any)
 	for _, p := range append(managers, installed...) {
 		if kind, ok := kinds[p.Kind].(map[string]any); ok && len(p.Config) > 0 {
@@ -52,6 +55,7 @@ func Schema(installed ...PluginSchema) ([]byte, error) {
 			}
 		}
 	}
+
 	text, err = json.MarshalIndent(whole, "", " ")
 	return append(text, '\n'), err
 }
@@ -62,17 +66,20 @@ func (p PluginSchema) addTo(kind map[string]any) error {
 	if err != nil {
 		return fmt.Errorf("schema of %s plugin %s is not a JSON object: %w", p.Kind, p.Name, err)
 	}
+
 	pointer := "#/properties/plugins/properties/" + p.Kind
 	relaxed := relaxer{
 		root:    config,
 		pointer: pointer + "/properties/" + p.Name + "/allOf/1/properties/config",
 	}.relax(config, "").(map[string]any)
 	relaxed["type"] = []string{"object", "string", "null"} // a NAME=VALUE string is also a mapping
+
 	names, _ := kind["properties"].(map[string]any)
 	if names == nil {
 		names = map[string]any{}
 		kind["properties"] = names
 	}
+
 	names[p.Name] = map[string]any{"allOf": []any{
 		map[string]any{"$ref": pointer + "/additionalProperties"}, // keys common to all plugins
 		map[string]any{"properties": map[string]any{"config": relaxed}},

@@ -16,6 +16,7 @@ func TestTheSchemaHasTheConfigurationsOfPlugins(t *testing.T) {
 		},
 		"definitions": {"li mits": {"type": "object", "properties": {"open_files": {"type": "integer"}}, "additionalProperties": false}}
 	}`)}, PluginSchema{"comm", "without", nil})
+
 	for _, config := range []string{
 		"model: 3.10", "model: 7", "idle-wait: 5", "idle_wait: 1m30s", "buffer: 64KiB", "buffer: 100", "files: 4k", "files: '4'", "ratio: .5", "ratio: '0.5'",
 		"cpus: 0", "cpus: '0,1'", "cpus: [0, '1']", "on: 'yes'", "mode: 1.0", "mode: no", "mode: '3'", "mode: 3",
@@ -29,6 +30,7 @@ func TestTheSchemaHasTheConfigurationsOfPlugins(t *testing.T) {
 			t.Errorf("%s: %v", config, err)
 		}
 	}
+
 	for _, config := range []string{
 		"modell: x", "model: a b", "idle-wait: 5 moons", "buffer: 64 XB", "files: many", "files: 0", "ratio: much",
 		"cpus: {a: 1}", "on: maybe", "mode: fast", "labels: [a]", "mixed: [a]",
@@ -38,6 +40,7 @@ func TestTheSchemaHasTheConfigurationsOfPlugins(t *testing.T) {
 			t.Errorf("%s is accepted", config)
 		}
 	}
+
 	for text, want := range map[string]bool{
 		"plugins: {worker: {nice: {cmd: /x, config: {model: a}}, other: {config: {any: [thing]}}}}": true,
 		"plugins: {worker: {nice: }}":                                                true,

@@ -59,6 +59,7 @@ func (p *probe) Setup(ctx context.Context) error {
 	if p.Label == "failing" {
 		return fmt.Errorf("cannot log in with %s", p.Password)
 	}
+
 	return os.WriteFile(filepath.Join(p.Directory, info.Pool),
 		[]byte(os.Getenv(probeVersionEnv)+" "+p.Label+" "+p.Password), 0o600)
 }
@@ -69,10 +70,12 @@ func (*probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error)
 // installed. lock is the content of its lock file, if any.
 func withProbes(t *testing.T, yaml, lock string, env ...string) (*Settings, error) {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var dirs []string
 	for _, version := range []string{"1.0.0", "2.0.0"} {
 		path := write(t, "gdask-plugin-worker-probe", fmt.Sprintf("#!/bin/sh\n%s=%s exec '%s'\n", probeVersionEnv, version, self))
@@ -81,12 +84,14 @@ func withProbes(t *testing.T, yaml, lock string, env ...string) (*Settings, erro
 		}
 		dirs = append(dirs, filepath.Dir(path))
 	}
+
 	file := write(t, "c.yaml", yaml)
 	if lock != "" {
 		if err := os.WriteFile(filepath.Join(filepath.Dir(file), "plugins.lock"), []byte(lock), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	return Load(config.Sources{Files: []string{file}, Env: append(env,
 		"GDASK_PLUGINS__DIRS="+strings.Join(dirs, ","),
 		"GDASK_CLUSTER__DASHBOARD_ADDRESS=none", "GDASK_CLUSTER__N_WORKERS=1", "PASSWORD="+password)})
@@ -106,13 +111,16 @@ func (l *lockedBuffer) Write(p []byte) (int, error) {
 // startAndClose runs a cluster until its workers have joined, and returns all its output.
 func startAndClose(t *testing.T, s *Settings) (string, error) {
 	t.Helper()
+
 	o, err := s.ClusterOptions()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out lockedBuffer
 	o.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: &out})
 	o.Plugins.Output = &out
+
 	c, err := cluster.Local(t.Context(), o)
 	if err == nil {
 		err = c.Settled(t.Context())
@@ -120,6 +128,7 @@ func startAndClose(t *testing.T, s *Settings) (string, error) {
 			t.Error(c.Close())
 		}
 	}
+
 	out.mu.Lock()
 	defer out.mu.Unlock()
 	return out.b.String(), s.Explain(err)
@@ -138,18 +147,22 @@ pools:
   here: {version: 1.0, config: {label: 3.10}}
   job: {version: 2.0.0, manager: subprocess, config: {label: 4.10}, secrets: {password: {file: `+write(t, "key", "hunter3\r\n")+`}}}
 `, "")
+
 	if _, err = s.Check(t.Context(), err); err != nil {
 		t.Fatal(s.Explain(err))
 	}
+
 	output, err := startAndClose(t, s)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for pool, want := range map[string]string{"here": "1.0.0 3.10 " + password, "job": "2.0.0 4.10 hunter3"} {
 		if got, err := os.ReadFile(filepath.Join(dir, pool)); string(got) != want {
 			t.Errorf("pool %s got %q, %v; want %q", pool, got, err, want)
 		}
 	}
+
 	var printed strings.Builder
 	if err := s.Print(&printed); err != nil || !strings.Contains(printed.String(), "env: PASSWORD") {
 		t.Errorf("config print: %v\n%s", err, &printed)
@@ -199,6 +212,7 @@ func TestSetupErrorsAreRedacted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	output, err := startAndClose(t, s)
 	if err == nil || !strings.Contains(err.Error(), "cannot log in with <redacted>") ||
 		strings.Contains(err.Error()+output, "hunter") {

@@ -79,6 +79,7 @@ func (p *poolSettings) keys(k *config.Keys) {
 		"cluster manager that starts the pool's workers: local, subprocess, ssh, slurm, kubernetes or a plugin name",
 		managerName, &p.Manager).OrElse("cluster.manager").
 		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
+
 	config.Var(k, "worker-class", "built-in worker class, plugin, or Python class such as mypackage.MyClass", className, &p.WorkerClass).OrElse("worker-class").
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
 	config.Var(k, "runtimes", "the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
@@ -94,6 +95,7 @@ func (p *poolSettings) keys(k *config.Keys) {
 		&p.MemoryLimit).OrElse("cluster.memory-limit")
 	config.Map(k, "resources", "resource amounts per worker, by name, such as GPU: 2", resourceAmount, &p.Resources).
 		CaseSensitive().OrElse("distributed.worker.resources")
+
 	config.Var(k, "time-limit",
 		"how long each worker may run before it is replaced, such as 4h, or 04:00:00 as in Slurm; 0 for no limit",
 		p.readTimeLimit, &p.TimeLimit).
@@ -112,12 +114,14 @@ func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 		k.Duration(key+"target-duration", "target time for finishing the current work", &o.TargetDuration).Positive(""),
 		k.Int(key+"wait-count", "number of consecutive decisions that must find a worker unneeded before it is retired", &o.WaitCount).AtLeast(1),
 	}
+
 	amounts := []*config.Key{
 		k.Int(key+"minimum-cores", "minimum total number of threads across all workers", &o.MinimumCores).AtLeast(0),
 		k.Int(key+"maximum-cores", "maximum total number of threads across all workers", &o.MaximumCores).AtLeast(1),
 		k.Bytes(key+"minimum-memory", "minimum total memory across all workers", &o.MinimumMemory),
 		k.Bytes(key+"maximum-memory", "maximum total memory across all workers", &o.MaximumMemory).AtLeast(1),
 	}
+
 	if other == daskAdaptive { // Dask has no such keys
 		for _, a := range amounts {
 			a.Default(nil)
@@ -125,9 +129,11 @@ func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 	} else {
 		inherited = append(inherited, amounts...)
 	}
+
 	for _, i := range inherited {
 		i.OrElseIn(other)
 	}
+
 	config.Var(k, key+"enabled", "enable adaptive scaling; if not set, true when any other adapt key is set", optionalBool, &a.enabled).Default(nil)
 	k.Short(name, "adaptive scaling; 1:10 is short for minimum: 1 and maximum: 10, and false turns it off", adaptRange)
 }
@@ -137,6 +143,7 @@ func workerLimit(v any) (int, error) {
 	if f, err := config.Number(v); err == nil && math.IsInf(f, 1) {
 		return 0, nil
 	}
+
 	n, err := config.Int(v)
 	if err == nil && n < 1 {
 		err = config.Advice("must be at least 1, or inf for no limit")
@@ -153,11 +160,13 @@ func adaptRange(v any) (map[string]any, error) {
 	if on, err := config.Bool(v); err == nil {
 		return map[string]any{"enabled": on}, nil
 	}
+
 	text, err := config.Text(v)
 	first, last, isRange := strings.Cut(text, ":")
 	if err != nil || !isRange {
 		return nil, config.Advice("must be MINIMUM:MAXIMUM, such as 1:10, or 1: for no upper limit")
 	}
+
 	m := map[string]any{"enabled": true}
 	for name, number := range map[string]string{"minimum": first, "maximum": last} {
 		number = strings.TrimSpace(number)
@@ -167,6 +176,7 @@ func adaptRange(v any) (map[string]any, error) {
 			m[name] = map[string]any{"minimum": 0, "maximum": math.Inf(1)}[name]
 		}
 	}
+
 	return m, nil
 }
 
@@ -175,9 +185,11 @@ func (s *Settings) setPools() error {
 	o := &s.Options
 	adapt, err := s.adapt.choose("cluster.adapt", s.loaded, nil, o.Workers)
 	errs := []error{err, s.checkPoolFlags()}
+
 	if len(s.pools) == 0 {
 		o.Adapt = adapt
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.pools)) {
 		p := s.pools[name]
 		key := "pools." + name
@@ -187,6 +199,7 @@ func (s *Settings) setPools() error {
 		errs = append(errs, err)
 		o.Pools = append(o.Pools, p.PoolOptions)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -205,6 +218,7 @@ func (s *Settings) checkPoolFlags() error {
 				field.Name(k.ofCluster), field.Name("pools."+pools[0]+"."+k.ofPool)))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -219,6 +233,7 @@ func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.
 	if !on {
 		return nil, nil
 	}
+
 	o := a.options
 	for _, limit := range []struct {
 		name      string
@@ -230,17 +245,20 @@ func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.
 				return nil, field.Errorf("%s is %d:%d, but the minimum must come first; use %d:%d", field.Name(minimum),
 					limit.low, limit.high, limit.high, limit.low)
 			}
+
 			return nil, field.Errorf("%s (%d) must not exceed %s (%d)",
 				givenLimit(l, key, ".minimum"+limit.name), limit.low,
 				givenLimit(l, key, ".maximum"+limit.name), limit.high)
 		}
 	}
+
 	// A pool may inherit the cluster's worker count, which does not have to fit the
 	// pool's limits.
 	if n := strings.TrimSuffix(key, "adapt") + "n-workers"; l.Given(n) && o.Maximum > 0 && workers > o.Maximum {
 		return nil, field.Errorf("%s (%d) must not exceed %s (%d)",
 			field.Name(n), workers, givenLimit(l, key, ".maximum"), o.Maximum)
 	}
+
 	return &o, nil
 }
 

@@ -36,10 +36,12 @@ pools:
     adapt: 2:4
   fixed: {adapt: false}
 `)
+
 	adapt := scaling.Adaptive{Minimum: 1, Maximum: 8, Interval: 2 * time.Second, TargetDuration: 7 * time.Second, WaitCount: 3}
 	ofGPU := adapt
 	ofGPU.Minimum = 2
 	ofGPU.Maximum = 4
+
 	cpu := cluster.PoolOptions{
 		Name:        "cpu",
 		Manager:     "subprocess",
@@ -50,9 +52,11 @@ pools:
 		Resources:   map[string]float64{"DISK": 1},
 		Adapt:       &adapt,
 	}
+
 	fixed := cpu
 	fixed.Name = "fixed"
 	fixed.Adapt = nil
+
 	want := []cluster.PoolOptions{cpu, fixed, {
 		Name:        "gpu",
 		Manager:     "slurm",
@@ -95,6 +99,7 @@ func TestTimeLimitsAreReadAsSlurmWritesThem(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
+
 		notes := errors.Join(s.TimeLimitNotes()...)
 		if got := s.Options.Pools[0].TimeLimit; got != c.want || (notes == nil) != (c.note == "") {
 			t.Errorf("%s: %v, want %v; notes: %v", text, got, c.want, notes)
@@ -104,6 +109,7 @@ func TestTimeLimitsAreReadAsSlurmWritesThem(t *testing.T) {
 			t.Errorf("%s: the note is %q, want %q", text, notes, c.note)
 		}
 	}
+
 	for _, text := range []string{"-5", "soon", "1:2:3:4", "true"} {
 		if s, err := configured(t, "pools: {gpu: {time-limit: "+text+"}}"); err == nil {
 			t.Errorf("%s is read as %v", text, s.Options.Pools[0].TimeLimit)
@@ -119,6 +125,7 @@ func TestWaysToWriteAutomaticScaling(t *testing.T) {
 		a.Maximum = maximum
 		return &a
 	}
+
 	for yaml, want := range map[string]*scaling.Adaptive{
 		"":                                      nil,
 		"distributed: {adaptive: {minimum: 2}}": nil, // these are only defaults

@@ -33,39 +33,47 @@ func (r relaxer) relax(v any, path string) any {
 	if ref, ok := s["$ref"].(string); ok {
 		return r.relaxReference(ref)
 	}
+
 	out := map[string]any{}
 	copyKeywords(out, s, "title", "description", "default", "examples")
+
 	types, _ := s["type"].([]any)
 	if single, ok := s["type"].(string); ok {
 		types = []any{single}
 	}
 	relaxTypes(out, s, types)
+
 	if values, ok := s["enum"].([]any); ok {
 		out["enum"] = relaxValues(values)
 	}
 	if value, ok := s["const"]; ok {
 		out["enum"] = relaxValues([]any{value})
 	}
+
 	r.relaxObject(out, s, path)
 	if items, ok := s["items"].([]any); ok {
 		out["items"] = r.relaxAll(items, path+"/items")
 	} else if items, ok := s["items"]; ok {
 		out["items"] = r.relax(items, path+"/items")
 	}
+
 	if all, ok := s["allOf"].([]any); ok {
 		types, _ := out["allOf"].([]any)
 		out["allOf"] = append(r.relaxAll(all, path+"/allOf"), types...)
 	}
+
 	for _, keyword := range []string{"anyOf", "oneOf"} { // a relaxed value may match several alternatives
 		if alternatives, ok := s[keyword].([]any); ok && out["anyOf"] == nil {
 			out["anyOf"] = r.relaxAll(alternatives, path+"/anyOf")
 		}
 	}
+
 	for _, keyword := range definitions {
 		if _, ok := s[keyword].(map[string]any); ok {
 			out[keyword] = r.relaxEach(s, keyword, path)
 		}
 	}
+
 	return out
 }
 
@@ -119,12 +127,14 @@ func (r relaxer) relaxObject(out, s map[string]any, path string) {
 		}
 		out["properties"] = properties
 	}
+
 	if len(patterns) > 0 {
 		out["patternProperties"] = patterns
 	}
 	if others, ok := s["additionalProperties"]; ok {
 		out["additionalProperties"] = r.relax(others, path+"/additionalProperties")
 	}
+
 	required, _ := s["required"].([]any)
 	required = slices.DeleteFunc(slices.Clone(required), func(name any) bool {
 		return strings.ContainsAny(fmt.Sprint(name), "-_")
@@ -150,6 +160,7 @@ func relaxTypes(out, s map[string]any, types []any) {
 			case "gdask-bytes":
 				form = config.AcceptsBytes()
 			}
+
 			copyKeywords(form, s, "pattern", "minLength", "maxLength")
 			forms = append(forms, form)
 		case "integer", "number":
@@ -167,6 +178,7 @@ func relaxTypes(out, s map[string]any, types []any) {
 			forms = append(forms, map[string]any{"type": []string{"object", "null"}})
 		}
 	}
+
 	if len(forms) == 1 {
 		for keyword := range forms[0] {
 			out[keyword] = forms[0][keyword]
@@ -190,12 +202,14 @@ func relaxValues(values []any) []any {
 		} else if text, err := json.Marshal(v); err == nil {
 			forms = append(forms, string(text))
 		}
+
 		for _, form := range forms {
 			if !slices.ContainsFunc(out, func(known any) bool { return fmt.Sprintf("%T%v", known, known) == fmt.Sprintf("%T%v", form, form) }) {
 				out = append(out, form)
 			}
 		}
 	}
+
 	return out
 }
 

@@ -15,9 +15,11 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 	w := &s.Options.Worker.Tuning
 	k.Duration("scheduler.client-grace", "how long to keep a disconnected client's results; 0 releases them immediately",
 		&o.ClientGrace)
+
 	k.Text("scheduler.dump-directory",
 		`directory where the scheduler writes cluster dumps requested by clients; "" rejects such requests`,
 		&o.DumpDirectory).AbsolutePath()
+
 	k.Text("scheduler.state-directory", `directory for the journal, from which a scheduler or cluster continues after a restart or a crash; `+
 		`"" means gdask in the user's cache directory for gdask scheduler, and no journal for a whole cluster`, &o.StateDirectory).AbsolutePath()
 	config.Var(k, "scheduler.journal", "keep a journal in scheduler.state-directory; if not set, gdask scheduler does, and so does a cluster with "+
@@ -26,6 +28,7 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		"the background cluster of gdask submit always continues", &o.StartEmpty)
 	k.Text("scheduler.batch-directory", `directory for the batches of gdask submit and their output; `+
 		`"" means next to the journal, or a temporary directory if there is no journal`, &o.BatchDirectory).AbsolutePath()
+
 	k.Text("scheduler.otlp-endpoint", `OpenTelemetry collector that receives graph and task traces over HTTP, `+
 		`such as http://localhost:4318, or none; "" means OTEL_EXPORTER_OTLP_ENDPOINT, if set`, &o.OTLPEndpoint).
 		Check(func(v any) string {
@@ -36,6 +39,7 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 			}
 			return ""
 		})
+
 	k.Duration("distributed.scheduler.idle-timeout", "shut down the scheduler after it has been idle for this long; 0 for never",
 		&o.IdleTimeout)
 	k.Duration("distributed.scheduler.events-cleanup-delay", "how long to keep the events of a worker or client after it leaves",
@@ -55,9 +59,11 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		"reports, once a client has requested them", &s.taskStreamLengths[0]).AtLeast(1)
 	k.Int("distributed.scheduler.dashboard.tasks.task-stream-length", "same as "+
 		"distributed.scheduler.dashboard.status.task-stream-length; the larger value applies", &s.taskStreamLengths[1]).AtLeast(1)
+
 	k.List("distributed.scheduler.blocked-handlers", "names of the requests that the scheduler rejects",
 		&o.BlockedHandlers).
 		Check(knownOperations("Scheduler")).SeparateItems()
+
 	k.List("distributed.scheduler.preload", "registered functions, executables and Python modules to run at scheduler startup "+
 		"and shutdown", &o.Preload.Names)
 	k.List("distributed.scheduler.preload-argv", "arguments to pass to preloads", &o.Preload.Args)
@@ -66,10 +72,12 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		&o.EventLength, &o.State.TransitionLogLength, &w.StoryLength).AtLeast(1)
 	k.Int("distributed.diagnostics.erred-tasks.max-history", "number of failed tasks that the scheduler remembers after their "+
 		"programs have exited; 0 disables the error history", &o.State.FailedTasksLength).AtLeast(0)
+
 	config.Var(k, "distributed.comm.default-scheme",
 		`connection protocol to use when the protocol key is "": tcp, tls, ws, wss, unix, inproc or a comm plugin name`,
 		scheme, &s.defaultProtocol).
 		Matches(protocolPattern, protocolHint)
+
 	k.Duration("distributed.comm.timeouts.connect", "timeout for connecting to a worker, from another worker or from the "+
 		"scheduler; if not set, the scheduler uses 5s", &w.ConnectTimeout, &o.ConnectTimeout).Positive("")
 	k.Duration("distributed.comm.timeouts.tcp", "how long a peer may leave data unread before the connection is closed",
@@ -97,6 +105,7 @@ func (s *Settings) CheckJournal(isCluster bool) error {
 		return field.Errorf("%s is true, but a cluster needs a directory for its journal; set %s or pass --state-directory",
 			journal, directory)
 	}
+
 	return nil
 }
 
@@ -149,12 +158,15 @@ func (s *Settings) programKeys(k *config.Keys) {
 	k.Text("programs.senders", "which clients may send programs to workers: authenticated (every client that can connect) or nobody",
 		&p.Senders).
 		OneOf(scheduler.SendersOfPrograms()...)
+
 	k.Bytes("programs.max-size", "maximum size of an executable that the scheduler accepts from a client", &p.MaxSize).AtLeast(1)
 	k.Text("programs.directory", `private directory where schedulers and workers store client programs; `+
 		`"" means gdask/programs in the user's cache directory`, &p.Store.Directory, &w.Directory).AbsolutePath()
+
 	k.Bytes("programs.store-size",
 		"maximum total size of programs.directory; the least recently used programs are removed first", &p.Store.Size,
 		&w.Size).AtLeast(1)
+
 	k.Duration("programs.idle-timeout", "how long a worker keeps a program host running after it has no tasks, results, "+
 		"actors or plugins", &s.Options.Worker.Tuning.ProgramIdleTimeout).Positive("")
 }

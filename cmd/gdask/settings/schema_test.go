@@ -20,18 +20,22 @@ const exampleSchema = "../../../examples/gdask.schema.json"
 // readSchema returns the schema that the command prints.
 func readSchema(t *testing.T, installed ...PluginSchema) (*jsonschema.Schema, map[string]any) {
 	t.Helper()
+
 	text, err := Schema(installed...)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := jsonschema.NewCompiler()
 	if err := c.AddResource("gdask.json", document); err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := c.Compile("gdask.json")
 	if err != nil {
 		t.Fatal(err)
@@ -69,6 +73,7 @@ func TestTheSchemaOfTheExamplesIsTheLatest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	have, err := os.ReadFile(exampleSchema)
 	if err != nil || !bytes.Equal(have, text) {
 		t.Errorf("%s is not what the keys say (%v); run `go run ./cmd/gdask config schema > examples/gdask.schema.json`",
@@ -82,6 +87,7 @@ func TestTheSchemaAcceptsDefaultsAndExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out bytes.Buffer
 	if err := defaults.Print(&out); err != nil {
 		t.Fatal(err)
@@ -89,10 +95,12 @@ func TestTheSchemaAcceptsDefaultsAndExamples(t *testing.T) {
 	if err := valid(t, s, out.String()); err != nil {
 		t.Errorf("defaults: %v", err)
 	}
+
 	files, err := filepath.Glob("../../../examples/*.yaml")
 	if err != nil || len(files) < 2 {
 		t.Fatalf("examples: %v, %v", files, err)
 	}
+
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
@@ -122,6 +130,7 @@ func TestTheSchemaRefusesMistakes(t *testing.T) {
 			t.Errorf("%s is accepted", text)
 		}
 	}
+
 	for _, text := range []string{"cluster: {n_workers: 1, threads_per-worker: 2}", "cluster: {adapt: '1:10'}",
 		"cluster:", "pools: {gpu: }", "plugins: {worker: {a: {config: {x: [1]}}}}"} {
 		if err := valid(t, s, text); err != nil {
@@ -138,6 +147,7 @@ func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 		"null", "true", "'no'", "0", "7", "0.5", "'3'", "2GiB", "1h 30m", "1h30m", "90 Seconds", "5 MB", "inf", "auto",
 		"tcp", "/x", "[a, b]", "{A: 1}", "{A: 2s}", "1:3", "''", "1.2", "debug",
 	}
+
 	for _, value := range values {
 		var lines []string
 		var add func(indent string, schema map[string]any)
@@ -146,6 +156,7 @@ func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 				lines = append(lines, indent+"some:")
 				add(indent+"  ", below)
 			}
+
 			properties, _ := schema["properties"].(map[string]any)
 			for name, p := range properties {
 				if below := p.(map[string]any); below["properties"] != nil || below["description"] == nil ||
@@ -157,21 +168,25 @@ func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 				}
 			}
 		}
+
 		add("", document)
 		if len(lines) < 150 {
 			t.Fatalf("only %d lines", len(lines))
 		}
+
 		for more := true; more; { // only the first errors are reported
 			file := write(t, "c.yaml", strings.Join(lines, "\n"))
 			_, err := config.Load(newSettings().keys(), config.Sources{Files: []string{file}})
 			if err == nil {
 				break
 			}
+
 			for mistake := range strings.Lines(err.Error()) {
 				more = strings.Contains(mistake, "not shown; fix these first")
 				if more {
 					break
 				}
+
 				var line int
 				if _, err := fmt.Sscanf(strings.TrimPrefix(mistake, file), ":%d:", &line); err != nil {
 					t.Fatalf("%s has no line: %v", mistake, err)
@@ -179,6 +194,7 @@ func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
 				lines[line-1] = ""
 			}
 		}
+
 		if err := valid(t, s, strings.Join(lines, "\n")); err != nil {
 			t.Errorf("what is read with the value %s is not accepted: %v", value, err)
 		}

@@ -35,18 +35,22 @@ func (s *Settings) withSecrets(values map[string]any, configKey string, listed m
 				out[name] = convert(path, entry)
 				continue
 			}
+
 			if configjson.Has(values, path) {
 				errs = append(errs, field.Errorf("%s and %s set the same field; remove one of them",
 					key, field.Name(configKey+below)))
 			}
+
 			secret, err := s.secret(key, entry)
 			errs = append(errs, err)
 			if err == nil {
 				out[name] = secret
 			}
 		}
+
 		return out
 	}
+
 	secrets := convert(nil, listed)
 	return configjson.Merge(values, secrets), errors.Join(errs...)
 }
@@ -75,12 +79,14 @@ func (s *Settings) secret(key field.Name, source map[string]any) (configjson.Sec
 	if strings.HasPrefix(variable, "$") {
 		return configjson.Secret{}, field.Errorf("%s: write the name of the environment variable without $", key)
 	}
+
 	secret := configjson.NewSecret(func() (value string, err error) {
 		if variable != "" {
 			value, err = configjson.ReadEnv(variable, s.sources.Env)
 		} else {
 			value, err = configjson.ReadFile(file)
 		}
+
 		if err != nil {
 			return "", &missingSecret{field.Errorf("%s: %w", key, err)}
 		}

@@ -25,6 +25,7 @@ plugins:
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := configjson.Encode(s.Options.Plugins.Classes["mine"].Config, nil)
 	if want := `{"a.b":2,"db":{"host":"a","password":"1","user_name":"😀"},"map":{"env":"X"},"text":"${X}"}`; string(got) != want {
 		t.Errorf("got %s, %v; want %s", got, err, want)

@@ -13,6 +13,7 @@ func (s *Settings) securityKeys(k *config.Keys) {
 	config.Map(k, "websocket-headers",
 		"HTTP headers to send when connecting over ws or wss, such as Authorization for a proxy", config.Text,
 		&o.Headers).CaseSensitive()
+
 	config.Var(k, "security", "encrypt a local cluster's connections with certificates that are generated at startup and "+
 		"valid for 30 days; a standalone scheduler's certificates are reused by the next scheduler at the same address", func(v any) (bool, error) {
 		if _, isMapping := v.(map[string]any); isMapping {
@@ -20,16 +21,19 @@ func (s *Settings) securityKeys(k *config.Keys) {
 		}
 		return config.Bool(v)
 	}, &s.temporaryCertificates)
+
 	const prefix = "distributed.comm."
 	config.Var(k, prefix+"require-encryption", "reject protocols that send unencrypted data over the network; if not set, "+
 		"true when distributed.comm.tls has certificates",
 		optionalBool, &s.requireEncryption).Default(nil)
+
 	k.Text(prefix+"tls.ca-file", "CA certificates that signed the cluster's certificates, as a PEM file path or PEM text",
 		&o.CAFile)
 	k.Text(prefix+"tls.ciphers", `TLS 1.2 ciphers, as colon-separated OpenSSL names; "" allows all secure ciphers`,
 		&o.Ciphers)
 	k.Text(prefix+"tls.min-version", `minimum TLS version: 1.2 or 1.3; "" means 1.2`, &o.MinVersion).OneOf("1.2", "1.3")
 	k.Text(prefix+"tls.max-version", `maximum TLS version: 1.2 or 1.3; "" for no limit`, &o.MaxVersion).OneOf("1.2", "1.3")
+
 	for _, role := range []struct {
 		name        string
 		certificate *security.Certificate
@@ -51,10 +55,12 @@ func (s *Settings) setSecurity() error {
 		return field.Errorf("%s generates certificates, but %s already provides them; remove one of the two",
 			field.Name("security"), field.Name("distributed.comm.tls"))
 	}
+
 	o.RequireEncryption = s.temporaryCertificates || given
 	if s.requireEncryption != nil {
 		o.RequireEncryption = *s.requireEncryption
 	}
+
 	s.Options.Security = *o
 	if !given { // client-only certificates are for other clusters
 		s.Options.Security.CAFile = ""

@@ -23,6 +23,7 @@ distributed:
       scheduler: { cert: /scheduler.pem, key: /scheduler.key }
       worker: { cert: /worker.pem, key: /worker.key }
 `)
+
 	want := security.Options{
 		RequireEncryption: true,
 		CAFile:            "/ca.pem",
@@ -62,6 +63,7 @@ func TestPrintedConfigurationHasNoPrivateKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// The certificate and its key may be in a single string.
 	text, err := json.Marshal(map[string]any{"distributed": map[string]any{"comm": map[string]any{"tls": map[string]any{
 		"worker": map[string]any{"key": o.Worker.Key},
@@ -70,10 +72,12 @@ func TestPrintedConfigurationHasNoPrivateKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := configured(t, string(text))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out bytes.Buffer
 	if err := s.Print(&out); err != nil || strings.Contains(out.String(), "PRIVATE KEY") ||
 		strings.Count(out.String(), "redacted") != 2 {

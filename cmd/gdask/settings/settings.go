@@ -35,19 +35,25 @@ type Settings struct {
 	// Options holds the cluster options as the user specified them. `gdask scheduler` and
 	// `gdask worker` each use the part that applies to them.
 	Options cluster.LocalOptions
+
 	// Security is used to connect to any cluster. Options.Security is for a cluster
 	// started by this command.
 	Security security.Options
+
 	// LogLevel is the minimum log level. LogFile is the log destination, or "" for stderr.
 	LogLevel, LogFile string
 	LogFormat         string // text or json
+
 	// LockFile is the path of the plugin lock file, whether or not it exists.
 	// Options.Plugins.LockFile is set only if it exists.
 	LockFile string
+
 	// Python is the executable that reads graphs. If empty, it is looked up.
 	Python string
+
 	// Deprecated holds a warning for each deprecated key in use, naming its replacement.
 	Deprecated []string
+
 	// Unused holds the errors in Dask's own files and environment variables, whose values
 	// were ignored.
 	Unused error
@@ -88,6 +94,7 @@ func newSettings() *Settings {
 		adaptiveDefaults: scaling.Adaptive{Interval: time.Second, TargetDuration: 5 * time.Second, WaitCount: 3},
 		pools:            map[string]*poolSettings{},
 	}
+
 	s.taskStreamLengths = [2]int{1000, s.Options.Scheduler.TaskStreamLength}
 	s.Options.Scheduler.Wire.WriteTimeout = peerTimeout
 	s.Options.Worker.Tuning.PeerTimeout = peerTimeout
@@ -100,16 +107,19 @@ func Load(sources config.Sources) (*Settings, error) {
 	if err := errors.Join(makeAbsolute(sources.Flags, "plugin-dir"), makeAbsolute(sources.Flags, "state-directory")); err != nil {
 		return nil, err
 	}
+
 	var unused []error
 	for { // retry without the Dask values that conflict with others
 		s, err := load(sources)
 		keys := len(sources.WithoutOfDask)
+
 		for _, e := range config.Split(err) {
 			if found := notIn(sources.WithoutOfDask, s.loaded.DaskKeysIn(e, s.keyOf)); len(found) > 0 {
 				unused = append(unused, e)
 				sources.WithoutOfDask = append(sources.WithoutOfDask, found...)
 			}
 		}
+
 		if len(sources.WithoutOfDask) == keys {
 			s.Unused = errors.Join(append(unused, s.loaded.Unused())...)
 			s.sources = sources
@@ -134,13 +144,16 @@ func (s *Settings) setLockFile(sources config.Sources) error {
 	} else if sources.UserDir != "" {
 		path = filepath.Join(sources.UserDir, lockfile.Name)
 	}
+
 	if path == "" {
 		return nil
 	}
+
 	var err error
 	if s.LockFile, err = filepath.Abs(path); err != nil {
 		return err
 	}
+
 	if _, err := os.Stat(s.LockFile); err == nil {
 		s.Options.Plugins.LockFile = s.LockFile
 	}
@@ -152,10 +165,12 @@ func (s *Settings) complete() error {
 	if err := s.replaceDeprecated(); err != nil {
 		return err
 	}
+
 	o := &s.Options
 	if o.Scheduler.ClientGrace == 0 {
 		o.Scheduler.ClientGrace = -1 // zero would select the option's default
 	}
+
 	o.Scheduler.TaskStreamLength = max(s.taskStreamLengths[0], s.taskStreamLengths[1])
 	o.Worker.LocalDirectory = cmp.Or(o.Worker.LocalDirectory, s.temporaryDirectory)
 	return errors.Join(s.setSecurity(), s.checkAddresses(), s.setClasses(), s.setPools(),
@@ -168,6 +183,7 @@ func (s *Settings) replaceDeprecated() error {
 	if o.DiagnosticsPort != 0 && !s.loaded.Given("cluster.dashboard-address") { //nolint:staticcheck // backs a deprecated key
 		o.Scheduler.DashboardAddress = "" // the default is not a conflict
 	}
+
 	err := o.ReplaceDeprecated(func(option field.Name, advice error) {
 		if !s.loaded.GivenByFlag(s.keyOf(option)) { // pflag already warns about flags
 			s.Deprecated = append(s.Deprecated, field.Text(advice, s.keyOf))
@@ -209,11 +225,13 @@ func (s *Settings) checkAddresses() error {
 	if err != nil {
 		return err
 	}
+
 	scheme, listen := comm.Split(o.Listen[0], "")
 	port, dashboard := portOf(listen), portOf(o.DashboardAddress)
 	if port != dashboard || port == "" || port == "0" || (scheme != "tcp" && scheme != "tls") {
 		return nil
 	}
+
 	return field.Errorf("%s uses port %s, the same as the scheduler; choose another port, or set %s to ws, which can share a port",
 		field.Name("cluster.dashboard-address"), port, field.Name("protocol"))
 }
@@ -230,6 +248,7 @@ func (s *Settings) withProtocol() cluster.LocalOptions {
 	if o.Protocol != "" || strings.Contains(o.Host, "://") {
 		return o
 	}
+
 	o.Protocol = cmp.Or(s.defaultProtocol, comm.DefaultScheme)
 	if o.Protocol == comm.DefaultScheme && (o.Security.RequireEncryption || s.temporaryCertificates) {
 		o.Protocol = "tls"
@@ -246,9 +265,11 @@ func (s *Settings) ClusterOptions() (cluster.LocalOptions, error) {
 			"another protocol, such as tcp or unix",
 			field.Name("Scheduler.Listen"))
 	}
+
 	if !s.temporaryCertificates {
 		return o, nil
 	}
+
 	t, err := security.Temporary()
 	o.Security.CAFile = t.CAFile
 	o.Security.Client = t.Client
@@ -262,15 +283,18 @@ func makeAbsolute(flags *pflag.FlagSet, name string) error {
 	if flags == nil {
 		return nil
 	}
+
 	f := flags.Lookup(name)
 	if f == nil || !f.Changed || f.Value.String() == "" {
 		return nil
 	}
+
 	list, ok := f.Value.(pflag.SliceValue)
 	if !ok {
 		path, err := filepath.Abs(f.Value.String())
 		return errors.Join(err, f.Value.Set(path))
 	}
+
 	paths := list.GetSlice()
 	for i, p := range paths {
 		var err error

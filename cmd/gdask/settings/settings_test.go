@@ -96,8 +96,10 @@ func TestEveryOptionHasAKey(t *testing.T) {
 		"Preload.Limit":                  "Dask has no key for it",
 		"Security":                       "the keys set Settings.Security, which may also have certificates for other clusters",
 	}
+
 	ofProgram := []string{"Transports", "Functions", "GraphReader", "Version", "Logger", "Builtins", "BuiltinManagers",
 		"Scripts", "CommPlugins", "Environ", "OnExit", "Memory", "Output"}
+
 	s := newSettings()
 	keys := s.keys()
 	used := map[string]bool{}
@@ -106,19 +108,23 @@ func TestEveryOptionHasAKey(t *testing.T) {
 		if keys.NameOf(v.Addr().Interface()) != "" {
 			return
 		}
+
 		for prefix := range reasons {
 			if strings.HasPrefix(path, prefix) || strings.HasSuffix(path, prefix) {
 				used[prefix] = true
 				return
 			}
 		}
+
 		if v.Kind() == reflect.Pointer && !v.IsNil() && v.Elem().Kind() == reflect.Struct && path != "Logger" {
 			v = v.Elem()
 		}
+
 		if v.Kind() != reflect.Struct {
 			t.Errorf("the option %s has no key; add it to keys.go, or say here why it has none", path)
 			return
 		}
+
 		for field, value := range v.Fields() {
 			below := strings.TrimPrefix(path+"."+field.Name, ".")
 			part := strings.Count(below, ".") == 1 &&
@@ -129,6 +135,7 @@ func TestEveryOptionHasAKey(t *testing.T) {
 			walk(below, value)
 		}
 	}
+
 	walk("", reflect.ValueOf(&s.Options).Elem())
 	for prefix := range reasons {
 		if !used[prefix] {
@@ -145,6 +152,7 @@ func TestTheDefaultConfigurationHasTheDefaultsOfEachPart(t *testing.T) {
 	if !reflect.DeepEqual(*o.Scheduler.State, state.DefaultConfig()) {
 		t.Errorf("state of the scheduler:\n%+v, want\n%+v", *o.Scheduler.State, state.DefaultConfig())
 	}
+
 	tuning := worker.Tuning{
 		LogLength:          10_000,
 		StoryLength:        1000,
@@ -159,6 +167,7 @@ func TestTheDefaultConfigurationHasTheDefaultsOfEachPart(t *testing.T) {
 	if o.Worker.Tuning != tuning {
 		t.Errorf("sizes and timeouts of workers: %+v", o.Worker.Tuning)
 	}
+
 	if o.Workers != 0 || o.Threads != 0 || o.WorkerClass != "" || o.MemoryLimit != "auto" ||
 		listen(t, o) != "tcp://127.0.0.1:0" ||
 		o.Scheduler.TaskStreamLength != 100_000 || o.Scheduler.HTTPAPI || o.Plugins.Nanny.PreSpawn["OMP_NUM_THREADS"] != "1" {
@@ -184,6 +193,7 @@ distributed:
   diagnostics: { erred-tasks: { max-history: 7 } }
   worker: { memory: { recent-to-old-time: 1 minute, rebalance: { measure: process, sender-min: 0.2, recipient-max: 0.5, sender-recipient-gap: 0.2 } } }
 `)
+
 	s := o.Scheduler
 	m := *o.Scheduler.State
 	if s.DumpDirectory != "/var/dumps" || s.ClientGrace != -1 || s.IdleTimeout != 5*time.Minute ||
@@ -191,6 +201,7 @@ distributed:
 		s.TaskStreamLength != 9 || !s.HTTPAPI || len(s.BlockedHandlers) != 1 {
 		t.Errorf("scheduler: %+v", s)
 	}
+
 	if m.Watchdog != 0 || m.FailFast || m.WorkerTTL != 0 || m.Bandwidth != 1e9 || m.TransitionLogLength != 5 ||
 		m.FailedTasksLength != 7 || m.DefaultTaskDurations["my-load"] != 2*time.Second ||
 		m.MemoryManager != (state.MemoryManagerConfig{Interval: 500 * time.Millisecond, Measure: "managed"}) ||
@@ -232,12 +243,14 @@ distributed:
     environ: {COLOUR: blue, N: 3}
     pre-spawn-environ: {OMP_NUM_THREADS: 4}
 `)
+
 	w := o.Worker
 	n := o.Plugins.Nanny
 	if w.Resources["GPU"] != 2 || strings.Join(w.Preload.Names, " ") != "warm-up /opt/x" ||
 		w.Preload.Args[0] != "--fast" || w.BlockedHandlers[0] != "run" {
 		t.Errorf("worker: %+v", w)
 	}
+
 	memory := worker.Memory{
 		Spill:       0.65,
 		Pause:       0.9,
@@ -253,6 +266,7 @@ distributed:
 	if o.Plugins.Lifetime != (plugins.Lifetime{Duration: time.Hour, Stagger: 5 * time.Minute, Restart: true}) {
 		t.Errorf("lifetime: %+v", o.Plugins.Lifetime)
 	}
+
 	if n.Environ["COLOUR"] != "blue" || n.Environ["N"] != "3" || n.PreSpawn["OMP_NUM_THREADS"] != "4" ||
 		n.PreSpawn["MALLOC_TRIM_THRESHOLD_"] != "65536" {
 		t.Errorf("nanny: %+v", n)
@@ -278,6 +292,7 @@ plugins:
       config: { model_size: small, n: 3 }
     other: { config-file: `+file+` }
 `)
+
 	want := map[string]plugins.ClassSettings{
 		"mycustom": {
 			Command:        "/opt/x/gdask-plugin-worker-mycustom",
@@ -342,6 +357,7 @@ func TestWrongValuesAreExplained(t *testing.T) {
 			t.Errorf("%s is accepted as %+v", yaml, s.Options)
 			continue
 		}
+
 		for _, w := range want {
 			if !strings.Contains(err.Error(), w) {
 				t.Errorf("%s: no %q in\n%v", yaml, w, err)
@@ -355,6 +371,7 @@ func TestThePrintedDefaultsAreAConfiguration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out bytes.Buffer
 	if err := s.Print(&out); err != nil {
 		t.Fatal(err)
@@ -362,6 +379,7 @@ func TestThePrintedDefaultsAreAConfiguration(t *testing.T) {
 	if again := options(t, out.String()); !reflect.DeepEqual(again, s.Options) {
 		t.Errorf("got\n%+v, want\n%+v, from\n%s", again, s.Options, &out)
 	}
+
 	for _, line := range []string{"\n  # n-workers:  ", "# not set\n", "    allowed-failures: 3 ", "  unsatisfiable: fail "} {
 		if !strings.Contains(out.String(), line) {
 			t.Errorf("no %q in\n%s", line, &out)

@@ -16,6 +16,7 @@ import (
 
 var (
 	bareNumber = lazyregexp.New(`^[0-9][0-9 '_.,]*$`)
+
 	// minutesSeconds matches Slurm's 90:00 format. Other keys reject it because it could
 	// also mean hours and minutes.
 	minutesSeconds = lazyregexp.New(`^([0-9]+):([0-5][0-9])$`)
@@ -29,6 +30,7 @@ func (p *poolSettings) readTimeLimit(v any) (time.Duration, error) {
 	if err != nil {
 		return config.Duration(v)
 	}
+
 	p.typedLimit = typed.Clean(text)
 	isSlurms := minutesSeconds().MatchString(p.typedLimit) || strings.EqualFold(p.typedLimit, "unlimited") ||
 		strings.EqualFold(p.typedLimit, "infinite")
@@ -67,9 +69,11 @@ func (p *poolSettings) otherReading() string {
 		return fmt.Sprintf("%s is read as minutes and seconds, as in Slurm; write %s if you mean hours, or %s to "+
 			"keep this value", p.typedLimit, hours, withUnit(p.TimeLimit))
 	}
+
 	if p.TimeLimit == 0 || !bareNumber().MatchString(p.typedLimit) {
 		return ""
 	}
+
 	return fmt.Sprintf("%s has no unit and is read as %[1]s seconds, while Slurm would read %[1]s minutes; write %s "+
 		"or %[1]sm", p.typedLimit, withUnit(p.TimeLimit))
 }

@@ -19,6 +19,7 @@ func TestVariablesWithAnotherPurposeAreNoMistakes(t *testing.T) {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}
+
 		text, err := os.ReadFile("../../../" + path)
 		for _, m := range name.FindAllStringSubmatch(string(text), -1) {
 			found++

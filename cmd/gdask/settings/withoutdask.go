@@ -18,6 +18,7 @@ func (s *Settings) WithoutDask(err error) *Settings {
 	if s == nil || err == nil {
 		return nil
 	}
+
 	sources := s.sources
 	var unused []error
 	for _, e := range config.Split(err) {
@@ -26,13 +27,16 @@ func (s *Settings) WithoutDask(err error) *Settings {
 			sources.WithoutOfDask = slices.Concat(sources.WithoutOfDask, keys)
 		}
 	}
+
 	if len(unused) == 0 {
 		return nil
 	}
+
 	next, err := Load(sources)
 	if err != nil {
 		return nil
 	}
+
 	next.Unused = s.Explain(errors.Join(unused...)) // report each error once
 	return next
 }
@@ -52,9 +56,11 @@ func (s *Settings) droppable(err error) []string {
 			keys = append(keys, s.loaded.DaskKeysIn(field.Errorf("%s", field.Name(key)), s.keyOf)...)
 		}
 	}
+
 	if slices.ContainsFunc(keys, isCertificate) { // the TLS keys are only useful together
 		keys = append(keys, s.loaded.DaskKeysIn(field.Errorf("%s", field.Name("distributed.comm.tls")), s.keyOf)...)
 	}
+
 	isSecurity := func(key string) bool {
 		return isCertificate(key) || key == "distributed.comm.require-encryption"
 	}

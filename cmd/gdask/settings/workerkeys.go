@@ -11,9 +11,11 @@ func (s *Settings) workerKeys(k *config.Keys) {
 	k.Duration("cluster.death-timeout", "how long workers keep their results and wait for a lost scheduler to return, for "+
 		"example during an upgrade, before exiting with an error; if not set, 5m, or 1m for workers started by a "+
 		"cluster manager", &o.DeathTimeout).Default(nil).Positive("")
+
 	config.Var(k, "cluster.shared-memory", "share large values between processes on the same machine through shared memory; "+
 		"if that causes problems, false copies them instead, which is slower", notBool,
 		&o.Tuning.NoSharedMemory).Default(true)
+
 	config.Var(k, "cluster.runtimes", "the only runtimes that workers offer, such as [go] or [go, python]; listing python starts it "+
 		"with the worker; if not set, all runtimes of the worker class", runtimeNames, &o.Runtimes)
 	const prefix = "distributed.worker."
@@ -25,9 +27,11 @@ func (s *Settings) workerKeys(k *config.Keys) {
 	k.Int(prefix+"connections.incoming", "maximum number of workers that may fetch data from a worker concurrently", &o.Tuning.Incoming).AtLeast(1)
 	k.Int(prefix+"connections.outgoing", "maximum number of workers that a worker fetches data from concurrently", &o.Tuning.Outgoing).AtLeast(1)
 	config.Var(k, prefix+"profile.enabled", "profile the functions in which tasks spend their time", notBool, &o.Tuning.NoProfiles).Default(true)
+
 	k.Duration(prefix+"profile.interval",
 		"minimum time between profiler samples; increased if sampling would use more than 1% of a CPU",
 		&o.Tuning.ProfileInterval).Positive("")
+
 	k.Bytes(prefix+"transfer.message-bytes-limit",
 		"maximum number of bytes that a worker fetches from another worker in one request", &o.Tuning.MessageBytes).AtLeast(1)
 }
@@ -67,12 +71,15 @@ func (s *Settings) memoryKeys(k *config.Keys) {
 	k.Duration(prefix+"recent-to-old-time", "time after which unmanaged memory is considered old", &state.RecentToOldTime).Positive("")
 	b := &state.Rebalance
 	config.Var(k, prefix+"rebalance.measure", "memory measure that rebalancing evens out", memoryMeasure, &b.Measure).OneOf(memoryMeasures()...)
+
 	k.Fraction(prefix+"rebalance.sender-min",
 		"fraction of the memory limit below which a worker sends no data during rebalancing",
 		&b.SenderMin)
+
 	k.Fraction(prefix+"rebalance.recipient-max",
 		"fraction of the memory limit above which a worker receives no data during rebalancing",
 		&b.RecipientMax)
+
 	k.Fraction(prefix+"rebalance.sender-recipient-gap", "fraction of the memory limit around the cluster mean within which "+
 		"rebalancing moves no data", &b.SenderRecipientGap)
 }

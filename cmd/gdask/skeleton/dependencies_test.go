@@ -17,7 +17,9 @@ func TestModulesResolveAFixedM1CPU(t *testing.T) {
 	if err != nil || len(modules) == 0 {
 		t.Fatalf("example modules: %v, %v", modules, err)
 	}
+
 	modules = append(modules, root+"/go.mod")
+
 	for _, kind := range []string{"worker", "comm", "cluster"} {
 		m := Module{Kind: kind, Name: "mine", Path: "example.com/mine", Dir: filepath.Join(t.TempDir(), kind), Replace: root}
 		if err := m.Write(); err != nil {
@@ -25,14 +27,17 @@ func TestModulesResolveAFixedM1CPU(t *testing.T) {
 		}
 		modules = append(modules, filepath.Join(m.Dir, "go.mod"))
 	}
+
 	for _, module := range modules {
 		list := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{(or .Replace .).Version}}",
 			"github.com/shoenig/go-m1cpu")
 		list.Dir = filepath.Dir(module)
+
 		out, err := list.Output()
 		if err != nil {
 			t.Fatalf("go list in %s: %v", list.Dir, err)
 		}
+
 		var v [3]int
 		if _, err := fmt.Sscanf(string(out), "v%d.%d.%d", &v[0], &v[1], &v[2]); err != nil ||
 			slices.Compare(v[:], []int{0, 2, 1}) < 0 {

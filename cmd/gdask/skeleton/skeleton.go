@@ -51,26 +51,31 @@ func (m *Module) Write() error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		path := filepath.Join(m.Dir, name)
 		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 			return errors.Join(fmt.Errorf("%s already exists; remove it or choose another --dir", path), err)
 		}
 	}
+
 	for name, text := range files {
 		path := filepath.Join(m.Dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			return err
 		}
+
 		w, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 		if err != nil {
 			return err
 		}
+
 		_, err = w.WriteString(text)
 		if err := errors.Join(err, w.Close()); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -82,6 +87,7 @@ func (m *Module) files() (map[string]string, error) {
 		dir = "templates/" + m.Kind
 		files["go.mod"] = "module " + m.Path + "\n\ngo " + goVersion + "\n"
 	}
+
 	pythonPackage := strings.ReplaceAll(pluginhandshake.BinaryPrefix(m.Kind)+m.Name, "-", "_")
 	fill := strings.NewReplacer("NAME", m.Name, "COMMANDS", Indent(m.Commands()),
 		"PACKAGE", pythonPackage, "CLASS", m.pythonClass())
@@ -96,6 +102,7 @@ func (m *Module) files() (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if m.Replace != "" {
 		module, err := m.moduleFiles()
 		if err != nil {
@@ -103,6 +110,7 @@ func (m *Module) files() (map[string]string, error) {
 		}
 		maps.Copy(files, module)
 	}
+
 	return files, nil
 }
 
@@ -120,14 +128,17 @@ func (m *Module) pythonClass() string {
 func (m *Module) Commands() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "cd %s\n", Quoted(m.Dir))
+
 	if m.Python {
 		b.WriteString("pip install -e '.[test]'                 # once, in the environment that has gdask\n")
 		b.WriteString("pytest\ngdask plugin test " + m.Name + "\n")
 		return b.String() + "gdask " + Flag(m.Kind, m.Name)
 	}
+
 	if m.Replace == "" {
 		b.WriteString("go mod tidy                              # once, to add gdask to go.mod and go.sum\n")
 	}
+
 	b.WriteString("gdask plugin install .                   # build and install; repeat after each change\n")
 	b.WriteString("gdask " + Flag(m.Kind, m.Name))
 	return b.String()
@@ -144,12 +155,14 @@ func (m *Module) moduleFiles() (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	example := filepath.Join(root, "examples", "worker-minimal")
 	mod, err := os.ReadFile(filepath.Join(example, "go.mod"))
 	sum, sumErr := os.ReadFile(filepath.Join(example, "go.sum"))
 	if err = cmp.Or(err, sumErr); err != nil {
 		return nil, fmt.Errorf("--replace %s is not a gdask checkout: %w", m.Replace, err)
 	}
+
 	lines := strings.Split(string(mod), "\n")
 	for i, line := range lines {
 		switch {
@@ -159,6 +172,7 @@ func (m *Module) moduleFiles() (map[string]string, error) {
 			lines[i] = "replace github.com/gdask/gdask => " + Quoted(root)
 		}
 	}
+
 	return map[string]string{"go.mod": strings.Join(lines, "\n"), "go.sum": string(sum)}, nil
 }
 

@@ -28,8 +28,10 @@ type Controller struct {
 // Observation is the input to a decision. Its lists exclude retiring and closing workers.
 type Observation struct {
 	Load state.PoolLoad
+
 	// Target is the worker count set by the previous decision.
 	Target int
+
 	// Queued, Starting and Running list the names of the pool's workers in each state,
 	// oldest first.
 	Queued, Starting, Running []string
@@ -39,8 +41,10 @@ type Observation struct {
 type Step struct {
 	// Target is the new worker count, excluding the workers in Close.
 	Target int
+
 	// Close lists the workers to stop. Running workers are retired first.
 	Close []string
+
 	// Reason is a human-readable explanation. It is "" if neither the worker count nor
 	// the cause has changed.
 	Reason string
@@ -57,6 +61,7 @@ func (c *Controller) Start(o scaling.Adaptive) error {
 	if err != nil {
 		return err
 	}
+
 	o = withDefaults(o)
 	c.options = &o
 	c.minimum = minimum
@@ -84,9 +89,11 @@ func (c *Controller) Decide(o Observation) Step {
 	if c.options == nil {
 		return Step{Target: o.Target}
 	}
+
 	want := c.want(&o.Load)
 	c.waitCount.countDecision()
 	have := len(o.Queued) + len(o.Starting) + len(o.Running)
+
 	expiring := slices.DeleteFunc(slices.Clone(o.Load.Expiring), func(name string) bool {
 		return !slices.Contains(o.Running, name)
 	})
@@ -94,6 +101,7 @@ func (c *Controller) Decide(o Observation) Step {
 		text := "replacing " + units.Count(len(expiring), "idle worker") + " with too little time left or too few resources for the waiting tasks"
 		return c.step(o.Target, o.Target-len(expiring), expiring, reason{tooLittleTime, text})
 	}
+
 	if want >= o.Target {
 		clear(c.unneeded)
 		if want > o.Target {
@@ -101,6 +109,7 @@ func (c *Controller) Decide(o Observation) Step {
 		}
 		return c.step(o.Target, want, nil, c.explainEnough(&o.Load, o.Target, want))
 	}
+
 	surplus := o.Target - want
 	missing := min(surplus, max(o.Target-have, 0)) // workers that have not been started yet
 	candidates := unnecessary(&o, surplus-missing)
@@ -115,6 +124,7 @@ func (c *Controller) Decide(o Observation) Step {
 	if len(closing) > 0 {
 		c.waitCount.workersEnd()
 	}
+
 	return c.step(o.Target, o.Target-missing-len(closing), closing,
 		c.explainSurplus(&o, missing, len(candidates), closing))
 }
@@ -129,6 +139,7 @@ func (c *Controller) mayEnd(unnecessary []string) (workers []string) {
 			workers = append(workers, name)
 		}
 	}
+
 	c.unneeded = counts
 	return workers
 }
@@ -168,6 +179,7 @@ func unnecessary(o *Observation, n int) (workers []string) {
 			workers = append(workers, name)
 		}
 	}
+
 	for _, name := range o.Load.Closable {
 		if slices.Contains(o.Running, name) {
 			workers = append(workers, name)

@@ -57,7 +57,9 @@ func observe(queued, starting, running int, load state.PoolLoad) Observation {
 		}
 		return r
 	}
+
 	load.Joined = running
+
 	return Observation{
 		Load:     load,
 		Target:   queued + starting + running,
@@ -71,6 +73,7 @@ func TestDecisions(t *testing.T) {
 	idle := func(workers float64, names ...string) state.PoolLoad {
 		return state.PoolLoad{Workers: workers, Running: int(workers), Closable: names, Idle: len(names)}
 	}
+
 	work := state.PoolLoad{Workers: 7.2, Waiting: 12, Seconds: 40}
 	for name, c := range map[string]struct {
 		options scaling.Adaptive
@@ -134,6 +137,7 @@ func TestDecisions(t *testing.T) {
 			if err := controller.Start(c.options); err != nil {
 				t.Fatal(err)
 			}
+
 			var s Step
 			reason := "" // last non-empty reason
 			for _, o := range c.seen {
@@ -152,6 +156,7 @@ func TestWorkersWithTooLittleTimeAreReplaced(t *testing.T) {
 	if err := c.Start(scaling.Adaptive{Minimum: 1, Maximum: 1}); err != nil {
 		t.Fatal(err)
 	}
+
 	o := observe(0, 0, 1, state.PoolLoad{Workers: 1, Waiting: 1})
 	o.Load.Expiring = o.Running
 	if s := c.Decide(o); s.Target != 0 || len(s.Close) != 1 || !strings.Contains(s.Reason, "too little time") {
@@ -167,6 +172,7 @@ func TestReasonsAreNews(t *testing.T) {
 	if err := c.Start(scaling.Adaptive{Maximum: 2}); err != nil {
 		t.Fatal(err)
 	}
+
 	var news []int
 	for i := range 10 {
 		load := state.PoolLoad{Workers: float64(20 - i), Waiting: 100 - i, Seconds: 60}
@@ -177,6 +183,7 @@ func TestReasonsAreNews(t *testing.T) {
 			news = append(news, i)
 		}
 	}
+
 	if !slices.Equal(news, []int{0, 7}) {
 		t.Errorf("news at %d", news)
 	}
@@ -193,12 +200,14 @@ func TestWrongOptionsChangeNothing(t *testing.T) {
 	if o := c.Options(); o.Minimum != 2 || o.WaitCount != 7 {
 		t.Errorf("%+v", o)
 	}
+
 	if err := c.Start(scaling.Adaptive{Maximum: 4}); err != nil {
 		t.Fatal(err)
 	}
 	if o := *c.Options(); o != (scaling.Adaptive{Maximum: 4, Interval: time.Second, TargetDuration: 5 * time.Second, WaitCount: 3}) {
 		t.Errorf("options of before are still there: %+v", o)
 	}
+
 	c.Stop()
 	if s := c.Decide(observe(0, 0, 3, state.PoolLoad{})); s.Target != 3 || s.Reason != "" {
 		t.Errorf("%+v, though scaling is by hand", s)

@@ -14,6 +14,7 @@ import (
 const (
 	defaultInterval  = time.Second
 	defaultWaitCount = 3
+
 	// noMaximum is the worker limit used when the options set none.
 	noMaximum = math.MaxInt32
 )
@@ -46,25 +47,30 @@ func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 	if err := errors.Join(checkNumbers(o), checkMemory(o, w)); err != nil {
 		return 0, 0, fmt.Errorf("adaptive scaling: %w", err)
 	}
+
 	threads := max(w.Threads, 1)
 	minimum = o.Minimum
 	maximum = noMaximum
 	minimum = max(minimum, divideUp(int64(o.MinimumCores), int64(threads)))
+
 	if o.Maximum > 0 {
 		maximum = o.Maximum
 	}
 	if o.MaximumCores > 0 {
 		maximum = min(maximum, o.MaximumCores/threads)
 	}
+
 	if w.Memory > 0 {
 		minimum = max(minimum, divideUp(o.MinimumMemory, w.Memory))
 		if o.MaximumMemory > 0 {
 			maximum = min(maximum, int(min(o.MaximumMemory/w.Memory, noMaximum)))
 		}
 	}
+
 	if w.Maximum > 0 {
 		maximum = min(maximum, w.Maximum)
 	}
+
 	switch {
 	case maximum == 0:
 		err = fmt.Errorf("maximum is less than one worker (%s); raise it or use smaller workers", w)
@@ -74,6 +80,7 @@ func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 	default:
 		return minimum, maximum, nil
 	}
+
 	return 0, 0, fmt.Errorf("adaptive scaling: %w", err)
 }
 

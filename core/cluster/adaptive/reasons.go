@@ -51,6 +51,7 @@ func (c *Controller) explainEnough(l *state.PoolLoad, have, want int) reason {
 	case want == have:
 		return reason{forWork, fmt.Sprintf("%s; no more workers needed", describeWork(l, have))}
 	}
+
 	return reason{forWork, fmt.Sprintf("%s; %s can finish it in %s",
 		describeWork(l, have), units.Count(want, "worker"), timeOn(l, want))}
 }
@@ -61,6 +62,7 @@ func describeWork(l *state.PoolLoad, workers int) string {
 	if l.Waiting > 0 {
 		text = units.Count(l.Waiting, "task") + " waiting"
 	}
+
 	if workers == 0 {
 		return text + ", no workers"
 	}
@@ -94,6 +96,7 @@ func (c *Controller) explainSurplus(o *Observation, missing, unnecessary int, cl
 	case o.Load.Idle > len(o.Load.Closable):
 		return reason{holdData, need + ", but the idle workers hold results that do not fit on other workers"}
 	}
+
 	return reason{stillBusy, need + ", but the extra workers are busy"}
 }
 

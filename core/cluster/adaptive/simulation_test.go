@@ -49,6 +49,7 @@ type simulatedWorker struct {
 
 func simulate(t *testing.T, o scaling.Adaptive, duration func() time.Duration) *simulation {
 	t.Helper()
+
 	s := &simulation{
 		t:          t,
 		machine:    state.New(state.DefaultConfig()),
@@ -61,6 +62,7 @@ func simulate(t *testing.T, o scaling.Adaptive, duration func() time.Duration) *
 	if err := s.controller.Start(o); err != nil {
 		t.Fatal(err)
 	}
+
 	s.apply(state.AddClient{ID: "c"})
 	s.every(100*time.Millisecond, func() { s.apply(state.Tick{}) })
 	s.every(time.Second, s.decide)
@@ -96,6 +98,7 @@ func (s *simulation) apply(e state.Event) {
 	for _, m := range out.WorkerMessages {
 		s.deliver(s.workers[m.Address], m.Msg)
 	}
+
 	for _, d := range out.Errors {
 		s.t.Error(d)
 	}
@@ -120,21 +123,26 @@ func (s *simulation) work(w *simulatedWorker) {
 	if w.running != nil || len(w.waiting) == 0 {
 		return
 	}
+
 	task := w.waiting[0]
 	w.running = task
 	w.waiting = w.waiting[1:]
+
 	d := s.duration()
 	s.after(d, func() {
 		if w.ended {
 			return
 		}
+
 		w.running = nil
 		s.finished++
+
 		s.apply(state.TaskFinished{Worker: w.name, TaskFinished: &wire.TaskFinished{
 			Key:        task.Key,
 			RunID:      task.RunID,
 			StartStops: []wire.StartStop{{Action: "compute", Start: 1, Stop: 1 + d.Seconds()}},
 		}})
+
 		s.apply(state.ClientReleasesKeys{Client: "c", Keys: []wire.Key{task.Key}})
 		s.work(w)
 	})
@@ -162,23 +170,28 @@ func (s *simulation) decide() {
 		}
 	}
 	o.Target = len(s.names)
+
 	s.apply(state.SetWorkerPools{Pools: []state.WorkerPool{{
 		Workers: s.names,
 		Next:    state.AddWorker{NThreads: 1},
 		Maximum: s.controller.Maximum(),
 	}}})
+
 	o.Load = s.machine.PoolLoads(nil)[0]
 	step := s.controller.Decide(o)
 	if step.Target != o.Target {
 		s.changes = append(s.changes, scaling.Decision{Time: s.time(), From: o.Target, To: step.Target, Reason: step.Reason})
 	}
+
 	for _, name := range step.Close {
 		s.end(name)
 	}
+
 	for len(s.names) < step.Target {
 		s.started++
 		name := fmt.Sprint("w", s.started)
 		s.names = append(s.names, name)
+
 		s.after(s.startTime, func() {
 			if slices.Contains(s.names, name) {
 				s.workers[name] = &simulatedWorker{name: name}
@@ -215,11 +228,13 @@ func TestWorkersFollowTheWork(t *testing.T) {
 	if s.started != 0 {
 		t.Errorf("%d workers without work", s.started)
 	}
+
 	s.submit(200) // 60 s of work
 	s.run(4 * time.Second)
 	if n := len(s.names); n != 10 {
 		t.Errorf("%d workers", n)
 	}
+
 	s.run(20 * time.Second)
 	if s.finished != 200 || len(s.names) != 0 || s.started != 10 {
 		t.Errorf("%d tasks have finished, %d workers of %d are left\n%s", s.finished, len(s.names), s.started, s.log())
@@ -236,15 +251,18 @@ func TestASteadyLoadDoesNotFlap(t *testing.T) {
 		busy := 0.5 + 12*r.Float64()                                                      // workers that the load keeps busy
 		s := simulate(t, scaling.Adaptive{}, func() time.Duration { return time.Duration((0.5 + r.Float64()) * float64(mean)) })
 		s.startTime = time.Duration(r.IntN(30)) * time.Second
+
 		var arrive func()
 		arrive = func() {
 			s.submit(1)
 			s.after(time.Duration(r.ExpFloat64()*float64(mean)/busy), arrive)
 		}
+
 		s.after(0, arrive)
 		s.run(10 * time.Minute)
 		before := len(s.changes)
 		s.run(10 * time.Minute)
+
 		changes := len(s.changes) - before
 		waiting := float64(s.submitted-s.finished) * mean.Seconds()
 		if changes > 30 || waiting > 20*busy || s.closedBusy > 0 {

@@ -28,6 +28,7 @@ func (p *Pool) deadline(w *worker) (end time.Time, lead time.Duration) {
 		return time.Time{}, 0
 	}
 	lead = min(end.Sub(w.started)/10, maxLead)
+
 	// Stagger the retirement of workers that started together. Multiples of the golden
 	// ratio are evenly distributed.
 	_, part := math.Modf(float64(w.number) * math.Phi)
@@ -54,13 +55,16 @@ func (p *Pool) retireBeforeDeadlines() {
 			connected++
 		}
 	}
+
 	var names []string
 	for _, w := range p.workers {
 		if w.stage != needed || !p.isExpiring(w) {
 			continue
 		}
+
 		end, lead := p.deadline(w)
 		p.warnOfShortTime(end.Sub(w.started))
+
 		switch {
 		case !w.connected() && connected >= p.target:
 			p.end(w, "approaching its time limit")
@@ -68,6 +72,7 @@ func (p *Pool) retireBeforeDeadlines() {
 			names = append(names, w.name)
 		}
 	}
+
 	if len(names) > 0 && !p.retire.busy {
 		p.retireWorkers(names)
 	}

@@ -13,14 +13,18 @@ type Event interface{ apply(p *Pool) }
 // Scale sets the target number of workers. It also makes the pool retry after failures.
 type Scale struct {
 	Target scaling.Target
+
 	// EndFirst names the workers to remove first when scaling down.
 	EndFirst []string
+
 	// DropResults stops workers without transferring their results, for when the whole
 	// cluster scales to zero.
 	DropResults bool
+
 	// Automatic is set by adaptive scaling. Only manual scaling resumes a pool that
 	// paused after failures.
 	Automatic bool
+
 	// Reason records the requester or cause in the list of decisions.
 	Reason string
 }
@@ -54,22 +58,27 @@ type Close struct{ Grace time.Duration }
 type (
 	// Submitted is the result of [Submit]. After an error, the jobs may or may not exist.
 	Submitted struct{ Err error }
+
 	// Listed is the result of [List].
 	Listed struct {
 		Jobs []clustermanager.JobStatus
 		Err  error
 	}
+
 	// Cancelled is the result of [Cancel].
 	Cancelled struct{ Err error }
+
 	// Chosen is the result of [Choose]. Names is ordered with the cheapest worker to
 	// close first.
 	Chosen struct{ Names []string }
+
 	// Retired is the result of [Retire]. Kept maps the name of each worker that could not
 	// retire to the reason.
 	Retired struct {
 		Kept map[string]string
 		Err  error
 	}
+
 	// LogRead is the result of [ReadLog].
 	LogRead struct{ Lines []string }
 )
@@ -82,39 +91,49 @@ type Action interface{ action() }
 type (
 	// Submit asks the manager to start jobs.
 	Submit struct{ Jobs []clustermanager.Job }
+
 	// List asks the manager for the state of all jobs.
 	List struct{}
+
 	// Cancel asks the manager to stop jobs.
 	Cancel struct {
 		IDs   []string
 		Grace time.Duration
 	}
+
 	// Choose asks the scheduler which workers are cheapest to close. Ties are broken by
 	// the order of Names.
 	Choose struct {
 		Names []string
 		Count int
 	}
+
 	// Retire asks the scheduler to stop assigning tasks to workers and to move their
 	// results elsewhere. It continues past Timeout as long as transfers make progress.
 	Retire struct {
 		Names   []string
 		Timeout time.Duration
 	}
+
 	// StopRetiring interrupts the Retire in flight, which still produces a result.
 	StopRetiring struct{}
+
 	// ReadLog requests the last lines of a job's output.
 	ReadLog struct{ Job string }
+
 	// Report notifies the scheduler of a worker's exit so that it can decide whether to
 	// blame the worker's tasks.
 	Report struct {
 		Worker Member
 		Job    clustermanager.JobStatus
+
 		// Expected is true if the exit was not caused by tasks.
 		Expected bool
 	}
+
 	// Gone tells the scheduler that a worker from before the restart will not reconnect.
 	Gone struct{ Worker string }
+
 	// Log is a message for the user.
 	Log struct {
 		Level   Level

@@ -24,27 +24,33 @@ func (p *Pool) countFailure(w *worker, reason string) {
 	if f.paused || (w != nil && f.count > 0 && w.attempt <= f.attempt) {
 		return
 	}
+
 	if p.hasStableWorker(w) {
 		f.count = 0
 	}
+
 	f.count++
 	f.attempt = p.attempt
 	f.text = reason
+
 	delay := firstDelay << (f.count - 1)
 	if f.count == 1 && w != nil && !w.joined.IsZero() {
 		delay = 0 // the worker had joined, so its replacement should too
 	}
 	f.retry = p.now.Add(delay)
+
 	if f.count < maxFailures {
 		p.log(Warn, "%s", reason)
 		return
 	}
+
 	f.paused = true
 	for _, w := range p.workers {
 		if !w.submitted && w.stage == needed {
 			p.end(w, "pool is paused")
 		}
 	}
+
 	if w == nil {
 		p.reportPause()
 		return
@@ -52,6 +58,7 @@ func (p *Pool) countFailure(w *worker, reason string) {
 	if p.readLog.busy {
 		return // the pause is reported when the log arrives
 	}
+
 	p.readLog.busy = true
 	p.do(ReadLog{Job: w.job.ID})
 }
@@ -75,6 +82,7 @@ func (e LogRead) apply(p *Pool) {
 	if !p.failure.paused {
 		return // the pool was scaled in the meantime
 	}
+
 	if len(e.Lines) > 0 {
 		p.failure.text += "; last output:\n  " + strings.Join(e.Lines, "\n  ")
 	}
@@ -92,12 +100,14 @@ func (p *Pool) clearFailure() {
 	if p.failure.text == "" || p.failure.paused {
 		return
 	}
+
 	connected := 0
 	for _, w := range p.staying() {
 		if w.connected() {
 			connected++
 		}
 	}
+
 	if connected >= p.target {
 		p.failure.text = ""
 	}
@@ -114,6 +124,7 @@ func describeEnd(j clustermanager.JobStatus) string {
 		clustermanager.NodeLost:    "node was lost",
 		clustermanager.Preempted:   "job was preempted",
 	}[j.Cause]
+
 	switch {
 	case j.Reason == "" && text == "":
 		return "unknown reason"
@@ -122,5 +133,6 @@ func describeEnd(j clustermanager.JobStatus) string {
 	case text == "" || (j.Cause == clustermanager.Failed && j.ExitCode <= 0) || strings.HasPrefix(j.Reason, text):
 		return j.Reason
 	}
+
 	return text + ": " + j.Reason
 }

@@ -17,6 +17,7 @@ func (p *Pool) listJobs() {
 	if !p.list.ready(p) {
 		return
 	}
+
 	p.list.busy = true
 	p.list.wanted = false
 	for _, w := range p.workers {
@@ -29,6 +30,7 @@ const (
 	// endingInterval is the faster polling interval used while jobs are stopping, since
 	// the cluster is waiting for them.
 	endingInterval = 500 * time.Millisecond
+
 	// endingTime is how long a job is assumed to be stopping after its worker disconnects.
 	endingTime = 10 * time.Second
 )
@@ -55,18 +57,22 @@ func (e Listed) apply(p *Pool) {
 		p.list.wanted = true
 		return
 	}
+
 	p.problems.list = ""
 	p.answered = true
 	p.unlisted = false
 	p.list.next = p.now.Add(p.listInterval())
+
 	jobs := make(map[string]clustermanager.JobStatus, len(e.Jobs))
 	for _, j := range e.Jobs {
 		jobs[j.ID] = j
 		p.skipJobID(j.ID)
 	}
+
 	for _, w := range p.workers {
 		j, ok := jobs[w.job.ID]
 		delete(jobs, w.job.ID)
+
 		switch {
 		case w.stage == ended:
 		case ok && j.State == clustermanager.Ended:
@@ -84,6 +90,7 @@ func (e Listed) apply(p *Pool) {
 			})
 		}
 	}
+
 	p.unknownJobs = p.unknownJobs[:0]
 	for id, j := range jobs {
 		if j.State != clustermanager.Ended {
@@ -98,6 +105,7 @@ func (p *Pool) jobLives(w *worker, j clustermanager.JobStatus) {
 	if j.State != clustermanager.Running && w.started.IsZero() {
 		w.restored = time.Time{} // it has no results, and starts like any other job
 	}
+
 	if j.State == clustermanager.Running && w.started.IsZero() {
 		w.started = p.now
 		p.updateMember(w)
@@ -111,6 +119,7 @@ func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
 	staying := w.stage == needed && !p.isExpiring(w)
 	w.stage = ended
 	w.endedAt = p.now
+
 	if !w.connected() || p.closing {
 		p.remove(w)
 	}
@@ -123,6 +132,7 @@ func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
 	if w.isAway() {
 		p.do(Gone{Worker: w.name})
 	}
+
 	switch {
 	case wanted:
 		p.log(Info, "worker %s exited: %s", w.name, w.reason)
@@ -167,6 +177,7 @@ func (p *Pool) replaceUnconnected() {
 	if p.settings.JoinTimeout == 0 {
 		return
 	}
+
 	for _, w := range p.workers {
 		since := w.lost
 		if w.joined.IsZero() {
@@ -178,6 +189,7 @@ func (p *Pool) replaceUnconnected() {
 		if w.stage != needed || since.IsZero() || p.preparing[w.name] || !p.reached(since.Add(p.settings.JoinTimeout)) {
 			continue
 		}
+
 		reason := fmt.Sprintf("process is running but has not been connected to the scheduler for %v",
 			p.settings.JoinTimeout)
 		p.end(w, reason)
@@ -211,6 +223,7 @@ func (p *Pool) cancelJobs() {
 	if !p.cancel.ready(p) {
 		return
 	}
+
 	var ids []string
 	for _, w := range p.workers {
 		unknown := !w.submitted && p.submit.busy // the submission could arrive after the cancellation
@@ -219,10 +232,12 @@ func (p *Pool) cancelJobs() {
 			ids = append(ids, w.job.ID)
 		}
 	}
+
 	if len(p.unknownJobs) > 0 && !p.submit.busy {
 		ids = append(ids, p.unknownJobs...)
 		p.unknownJobs = nil
 	}
+
 	if len(ids) > 0 {
 		p.cancel.busy = true
 		p.cancelling = ids
@@ -233,12 +248,14 @@ func (p *Pool) cancelJobs() {
 func (e Cancelled) apply(p *Pool) {
 	p.cancel.end(p, e.Err)
 	p.problems.cancel = ""
+
 	if e.Err != nil {
 		p.problems.cancel = "cluster manager failed to cancel jobs: " + e.Err.Error()
 		p.giveUp()
 	} else {
 		p.answered = true
 	}
+
 	for _, w := range p.workers {
 		for _, id := range p.cancelling {
 			if id != w.job.ID {
@@ -250,6 +267,7 @@ func (e Cancelled) apply(p *Pool) {
 			}
 		}
 	}
+
 	p.list.next = p.now
 }
 
@@ -260,6 +278,7 @@ func (p *Pool) giveUp() {
 	if !p.closing || p.answered || slices.ContainsFunc(p.workers, func(w *worker) bool { return !w.joined.IsZero() }) {
 		return
 	}
+
 	if len(p.workers) > 0 {
 		p.log(Warn, "%s; any jobs that started despite the errors will exit when they cannot reach the scheduler",
 			p.problems.cancel)

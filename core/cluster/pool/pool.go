@@ -24,23 +24,31 @@ import (
 const (
 	// maxFailures is the number of consecutive worker failures after which the pool pauses.
 	maxFailures = 3
+
 	// firstDelay is the delay before replacing a worker that never joined. It doubles
 	// with each failure.
 	firstDelay = time.Second
+
 	// stableTime is how long a worker must run for its exit to be considered unrelated to
 	// earlier failures.
 	stableTime = time.Minute
+
 	// repeatDelay is the delay before retrying a failed call.
 	repeatDelay = 5 * time.Second
+
 	// retireDelay is the delay before retrying a failed retirement.
 	retireDelay = 30 * time.Second
+
 	// retireTimeout is how long workers have to transfer their results and finish their tasks.
 	retireTimeout = time.Minute
+
 	// endGrace is how long a worker has to exit before its manager kills it.
 	endGrace = 30 * time.Second
+
 	// noticeTime is how long to wait for the scheduler to notice that a worker is gone.
 	// The worker's name is not reused until then.
 	noticeTime = 5 * time.Second
+
 	// maxDecisions is the number of scaling decisions kept.
 	maxDecisions = 100
 )
@@ -49,22 +57,28 @@ const (
 type Settings struct {
 	// Name is the pool's name, or "" for a cluster's only pool.
 	Name string
+
 	// Threads and Memory (in bytes) are the size of each worker, used to convert targets
 	// to worker counts.
 	Threads int
 	Memory  int64
+
 	// TimeLimit is how long a job may run. If it is zero, only the deadline reported by
 	// the manager applies.
 	TimeLimit time.Duration
+
 	// JoinTimeout is how long a job may run without being connected to the scheduler
 	// before it is replaced. Zero leaves this to the manager.
 	JoinTimeout time.Duration
+
 	// Supervised means that a job is reported as running only once its worker has joined
 	// and can be stopped and restarted. This is true of the local manager.
 	Supervised bool
+
 	// ListInterval is how often the manager's jobs are polled. If it is zero, they are
 	// listed only after a [JobsChanged] event.
 	ListInterval time.Duration
+
 	// Maximum is the number of workers that fit in this machine's memory, or 0 for remote
 	// workers.
 	Maximum int
@@ -80,16 +94,19 @@ func (s Settings) Workers(t scaling.Target) (int, error) {
 		return 0, fmt.Errorf("cannot scale to %d workers, %d cores and %s of memory: values must not be negative",
 			t.Workers, t.Cores, units.FormatBytes(t.Memory))
 	}
+
 	n := int64(t.Workers)
 	if t.Cores > 0 {
 		n = max(n, divideUp(int64(t.Cores), int64(max(s.Threads, 1))))
 	}
+
 	if t.Memory > 0 {
 		if s.Memory <= 0 {
 			return 0, errors.New("cannot scale by memory because the workers have no memory limit; set a limit, or scale by workers or cores")
 		}
 		n = max(n, divideUp(t.Memory, s.Memory))
 	}
+
 	if s.Maximum > 0 && n > int64(s.Maximum) {
 		return 0, fmt.Errorf("cannot scale to %d workers: this machine has enough memory for at most %d", n, s.Maximum)
 	}
@@ -174,6 +191,7 @@ func (p *Pool) Apply(now time.Time, e Event) []Action {
 	p.actions = nil
 	e.apply(p)
 	p.awaiting = p.awaitsWorkers()
+
 	p.forgetEnded()
 	p.replaceUnconnected()
 	p.replaceMissing()
@@ -213,13 +231,16 @@ func (e Scale) apply(p *Pool) {
 	if err != nil || p.closing {
 		return // the caller already checked both
 	}
+
 	if !e.Automatic {
 		p.failure = failures{}
 		p.scaleDownProblem = ""
 		p.retire.next = time.Time{}
 	}
+
 	p.dropResults = e.DropResults
 	p.endFirst = e.EndFirst
+
 	for _, w := range p.workers {
 		if w.byEndAll && w.stage == ending && w.cancelled.IsZero() && !e.DropResults {
 			// The cancellation has not been sent yet.
@@ -228,6 +249,7 @@ func (e Scale) apply(p *Pool) {
 			w.byEndAll = false
 		}
 	}
+
 	if n == p.target && e.Automatic && e.Reason != "" {
 		p.decided(n, e.Reason) // also record why the target did not change
 	}

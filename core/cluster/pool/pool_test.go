@@ -23,10 +23,12 @@ func TestAPoolReachesItsTarget(t *testing.T) {
 		if seed%2 == 0 {
 			s.TimeLimit = 10 * time.Minute
 		}
+
 		w := newWorld(t, s, seed)
 		w.faults = w.random.IntN(20)
 		w.listFaults = w.random.IntN(50)
 		w.forgotten = 50
+
 		for range 40 {
 			switch w.random.IntN(6) {
 			case 0, 1:
@@ -42,12 +44,14 @@ func TestAPoolReachesItsTarget(t *testing.T) {
 			}
 			w.run(time.Duration(w.random.IntN(int(10 * time.Second))))
 		}
+
 		w.faults = 0
 		w.listFaults = 0
 		w.run(20 * time.Second) // let the pool observe every exit
 		want := w.random.IntN(8)
 		w.apply(scaleTo(want))
 		w.run(90 * time.Second)
+
 		running := 0
 		for _, j := range w.allJobs() {
 			if j.State != clustermanager.Ended {
@@ -57,6 +61,7 @@ func TestAPoolReachesItsTarget(t *testing.T) {
 		if got := len(w.p.staying()); got != want || w.p.State().Paused || (s.TimeLimit == 0 && running != want) {
 			t.Fatalf("seed %d: %d workers and %d jobs, want %d\n%s", seed, got, running, want, w)
 		}
+
 		w.apply(Close{Grace: time.Second})
 		w.run(time.Minute)
 		if len(w.p.workers) > 0 {
@@ -100,10 +105,12 @@ func TestNamesAreTheLowestFreeNumbers(t *testing.T) {
 	w := newWorld(t, Settings{Name: "gpu", ListInterval: time.Second}, 1)
 	w.apply(Connected{Workers: []Member{{Name: "gpu-1", Ready: true}}}) // a worker from outside the pool
 	w.apply(scaleTo(3))
+
 	w.run(10 * time.Second)
 	if got := w.working(); got != "gpu-0 gpu-2 gpu-3" {
 		t.Errorf("workers %s", got)
 	}
+
 	w.end(w.jobs["job-1"], clustermanager.Failed)
 	w.run(20 * time.Second)
 	if got := w.working(); (got != "gpu-0 gpu-2 gpu-3" && got != "gpu-0 gpu-1 gpu-2") || len(w.jobs) != 4 {
@@ -116,10 +123,12 @@ func TestAPoolPausesAfterFailuresInARow(t *testing.T) {
 	w.startFails = true
 	w.apply(scaleTo(10))
 	w.run(time.Hour)
+
 	s := w.p.State()
 	if len(w.jobs) != 30 || !s.Paused || len(s.Workers) > 0 {
 		t.Errorf("%d jobs, state %+v", len(w.jobs), s)
 	}
+
 	last := w.warned[len(w.warned)-1]
 	for _, want := range []string{"after 3 consecutive failures", "failed to start: exit code 3", "the last line of job-"} {
 		if !strings.Contains(last, want) || !strings.Contains(s.StartProblem, want) {
@@ -129,13 +138,16 @@ func TestAPoolPausesAfterFailuresInARow(t *testing.T) {
 	if len(w.warned) != 3 {
 		t.Errorf("%d messages: %q", len(w.warned), w.warned)
 	}
+
 	w.apply(Scale{Target: scaling.Target{Workers: 2}, Automatic: true})
 	w.run(time.Hour)
 	if len(w.jobs) != 30 {
 		t.Error("automatic scaling has ended the pause")
 	}
+
 	w.startFails = false
 	w.apply(scaleTo(2))
+
 	w.run(time.Minute)
 	if got := w.working(); got != "0 1" || w.p.State().StartProblem != "" {
 		t.Errorf("workers %q after a new Scale, problem %q", got, w.p.State().StartProblem)
@@ -161,6 +173,7 @@ func TestWhatHappensAfterTheEndOfAWorker(t *testing.T) {
 		w.apply(scaleTo(2))
 		w.run(time.Minute)
 		w.end(w.jobs["job-2"], c.cause)
+
 		w.run(time.Minute)
 		if got := len(strings.Fields(w.working())); got != c.target || w.p.target != c.target {
 			t.Errorf("%q: %d workers, target %d, want %d", c.cause, got, w.p.target, c.target)
@@ -176,6 +189,7 @@ func TestWorkersRetiredByAClientLowerTheTarget(t *testing.T) {
 	w.apply(scaleTo(3))
 	w.run(time.Minute)
 	w.retireByClient()
+
 	w.run(time.Minute)
 	if got := w.working(); got != "1 2" || w.p.target != 2 || len(w.jobs) != 3 {
 		t.Errorf("workers %s, target %d, %d jobs", got, w.p.target, len(w.jobs))
@@ -189,9 +203,11 @@ func TestWorkersWhoseResultsNobodyCanTakeStay(t *testing.T) {
 	w := newWorld(t, Settings{ListInterval: time.Second}, 1)
 	w.apply(scaleTo(3))
 	w.run(time.Minute)
+
 	for _, name := range []string{"0", "1", "2"} {
 		w.keep[name] = "it holds x"
 	}
+
 	w.apply(scaleTo(1))
 	w.run(5 * time.Minute) // several attempts
 	if s := w.p.State(); !strings.Contains(s.ScaleDownProblem, "2 workers cannot be retired, including worker") ||
@@ -201,6 +217,7 @@ func TestWorkersWhoseResultsNobodyCanTakeStay(t *testing.T) {
 	if len(w.warned) != 1 {
 		t.Errorf("warnings %q", w.warned)
 	}
+
 	clear(w.keep)
 	w.run(time.Minute) // retirement is retried
 	if s := w.p.State(); s.ScaleDownProblem != "" || len(s.Workers) != 1 {
@@ -215,16 +232,20 @@ func TestAPoolKnowsMoreThanTheLastList(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	p.Apply(now, scaleTo(1))
 	p.Apply(now, Submitted{})
+
 	p.Apply(now, Listed{Jobs: []clustermanager.JobStatus{{ID: "job-1", State: clustermanager.Queued, Reason: "Priority"}}})
 	if s := p.State(); s.InQueue != 1 || s.Workers[0].Reason != "Priority" {
 		t.Errorf("while the job waits: %+v", s)
 	}
+
 	p.Apply(now, Connected{Workers: []Member{{Name: "0", Ready: true}}})
 	if s := p.State(); s.InQueue != 0 || s.Workers[0].Reason != "" || s.Workers[0].State != scaling.Running {
 		t.Errorf("after the worker has joined: %+v", s)
 	}
+
 	p.Apply(now, Close{})
 	p.Apply(now, Cancelled{})
+
 	p.Apply(now, Listed{Jobs: []clustermanager.JobStatus{{ID: "job-1", State: clustermanager.Running}}})
 	if wait := p.Wake().Sub(now); wait > time.Second {
 		t.Errorf("the cluster waits for the end of a job, and the manager is asked again after %v", wait)
@@ -239,10 +260,12 @@ func TestALostWorkerIsReplacedSoon(t *testing.T) {
 	p.Apply(now, scaleTo(1))
 	p.Apply(now, Submitted{})
 	p.Apply(now, Listed{Jobs: []clustermanager.JobStatus{job}})
+
 	p.Apply(now, Connected{Workers: []Member{{Name: "0", Ready: true}}})
 	if actions := p.Apply(now, Connected{}); !slices.Contains(actions, Action(List{})) {
 		t.Errorf("after the loss of the worker, the pool does not ask for its job, but wants %+v", actions)
 	}
+
 	p.Apply(now, Listed{Jobs: []clustermanager.JobStatus{job}})
 	if wait := p.Wake().Sub(now); wait > time.Second {
 		t.Errorf("the job is ending, and the manager is asked again after %v", wait)
@@ -256,6 +279,7 @@ func TestPreparingAJobIsNeitherWaitingNorRunning(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	p.Apply(now, scaleTo(1))
 	p.Apply(now, Submitted{})
+
 	for range 2 {
 		p.Apply(now, Listed{Jobs: []clustermanager.JobStatus{{ID: "job-1", State: clustermanager.Starting, Reason: "copying"}}})
 		if s := p.State(); s.InQueue != 0 || len(s.Workers) != 1 || s.Workers[0].State != scaling.Starting ||
@@ -276,6 +300,7 @@ func TestQueuedJobsEndFirst(t *testing.T) {
 	w.apply(scaleTo(5))
 	w.run(time.Minute)
 	w.apply(scaleTo(2))
+
 	w.run(time.Minute)
 	if got := w.working(); got != "0 1" || len(w.retirements()) > 0 {
 		t.Errorf("workers %s\n%s", got, w)
@@ -287,17 +312,20 @@ func TestWorkersLeaveBeforeTheirTimeIsOver(t *testing.T) {
 	w := newWorld(t, Settings{TimeLimit: time.Hour, ListInterval: time.Second}, 1)
 	w.apply(scaleTo(4))
 	w.run(time.Minute)
+
 	for range 70 {
 		w.run(time.Minute)
 		if n := len(strings.Fields(w.working())); n < 4 {
 			t.Fatalf("only %d workers after %v\n%s", n, w.now.Sub(w.start), w)
 		}
 	}
+
 	for _, j := range []string{"job-1", "job-2", "job-3", "job-4"} {
 		if !w.jobs[j].retired {
 			t.Errorf("%s did not retire", j)
 		}
 	}
+
 	left := w.retirements()
 	if len(left) != 4 || len(w.warned) > 0 || w.p.target != 4 {
 		t.Errorf("workers left at %d times, target %d, warnings %q", len(left), w.p.target, w.warned)
@@ -320,6 +348,7 @@ func TestAWorkerThatNeverJoinsIsReplaced(t *testing.T) {
 	w.apply(scaleTo(1))
 	w.run(50 * time.Second)
 	w.starts = time.Second
+
 	w.run(time.Minute)
 	if got := w.working(); (got != "0" && got != "1") || len(w.jobs) != 2 ||
 		!strings.Contains(strings.Join(w.warned, ""), "has not been connected") {
@@ -335,6 +364,7 @@ func TestAWorkerThatSetsUpPluginsIsNotReplaced(t *testing.T) {
 	p.Apply(now, scaleTo(1))
 	p.Apply(now, Submitted{})
 	p.Apply(now, Listed{Jobs: []clustermanager.JobStatus{{ID: "job-1", State: clustermanager.Running}}})
+
 	name := p.State().Workers[0].Name
 	for _, m := range []Member{{Name: name, Preparing: true}, {Name: name, Address: "tcp://h:1"}} {
 		p.Apply(now, Connected{Workers: []Member{m}})
@@ -343,6 +373,7 @@ func TestAWorkerThatSetsUpPluginsIsNotReplaced(t *testing.T) {
 			t.Errorf("%+v: %v", m, actions)
 		}
 	}
+
 	if actions := fmt.Sprint(p.Apply(now, Connected{})); !strings.Contains(actions, "replacing worker") {
 		t.Errorf("a worker that does not come: %v", actions)
 	}
@@ -354,12 +385,15 @@ func TestAPoolClosesWhenItsManagerHasNeverWorked(t *testing.T) {
 		p := New(Settings{ListInterval: time.Second})
 		now := time.Now()
 		p.Apply(now, scaleTo(2))
+
 		if works {
 			p.Apply(now, Listed{})
 		}
+
 		lost := errors.New("sbatch is not installed")
 		p.Apply(now, Submitted{Err: lost})
 		p.Apply(now, Close{Grace: time.Second})
+
 		actions := p.Apply(now, Cancelled{Err: lost})
 		if left := len(p.State().Workers); (left == 0) == works {
 			t.Errorf("works %v: %d workers are left", works, left)
@@ -379,6 +413,7 @@ func TestAPoolThatHasScaledOftenClosesAtOnce(t *testing.T) {
 	} {
 		w := newWorld(t, s, 1)
 		w.forgotten = 100
+
 		for range 100 {
 			w.apply(scaleTo(9))
 			w.run(15 * time.Second)
@@ -388,8 +423,10 @@ func TestAPoolThatHasScaledOftenClosesAtOnce(t *testing.T) {
 		if got := w.working(); len(w.jobs) < 600 || len(strings.Fields(got)) != 2 {
 			t.Fatalf("%s: the workers %s are left of %d\n%s", name, got, len(w.jobs), w)
 		}
+
 		w.unwatched = true
 		w.apply(Close{Grace: time.Second})
+
 		w.run(5 * time.Second)
 		if left := w.p.State().Workers; len(left) > 0 {
 			t.Errorf("%s: after 5 s the pool still waits for %+v\n%s", name, left, w)
@@ -410,6 +447,7 @@ func TestTargetsInCoresAndMemory(t *testing.T) {
 			t.Errorf("%+v: %d workers, %v, want %d", target, got, err, want)
 		}
 	}
+
 	if _, err := (Settings{}).Workers(scaling.Target{Memory: 1}); err == nil {
 		t.Error("workers without a limit are scaled by memory")
 	}

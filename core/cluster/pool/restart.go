@@ -15,6 +15,7 @@ const (
 	// returnTime is how long the worker of an adopted job has to reconnect before the pool
 	// may stop it without moving its results. The scheduler waits equally long.
 	returnTime = 30 * time.Second
+
 	// ReconnectTime is how long a healthy worker needs to find a restarted scheduler.
 	ReconnectTime = 5 * time.Second
 )
@@ -27,6 +28,7 @@ func (p *Pool) Jobs() (last int, jobs []record.Job) {
 		if w.stage == ended {
 			continue
 		}
+
 		j := record.Job{ID: w.job.ID, Worker: w.number, Submitted: w.submitted, Ending: w.stage == ending}
 		if !w.started.IsZero() {
 			j.Started = w.started.Unix()
@@ -45,9 +47,11 @@ type Restore struct {
 	Target  int
 	LastJob int
 	Jobs    []record.Job
+
 	// Exited means that the jobs are known to have exited with the earlier process. Their
 	// workers start again immediately, under the same names.
 	Exited bool
+
 	// Taken lists names that workers outside the pool are about to reconnect with.
 	Taken []string
 }
@@ -56,24 +60,29 @@ func (e Restore) apply(p *Pool) {
 	p.jobs = e.LastJob
 	p.taken = e.Taken
 	p.setTarget(e.Target, "cluster restarted")
+
 	if !e.Exited {
 		p.attempt = 1
 		p.unlisted = true
 		p.list.wanted = true
 	}
+
 	for _, j := range e.Jobs {
 		w := &worker{
 			name:   WorkerName(p.settings.Name, j.Worker),
 			number: j.Worker,
 			job:    clustermanager.JobStatus{ID: j.ID},
 		}
+
 		if e.Exited && j.Ending {
 			continue
 		}
+
 		if !e.Exited {
 			w.attempt = p.attempt
 			w.submitted = j.Submitted
 			w.restored = p.now
+
 			if j.Started != 0 {
 				w.started = time.Unix(j.Started, 0)
 			}
@@ -82,9 +91,11 @@ func (e Restore) apply(p *Pool) {
 				w.reason = "cancelled before the cluster restarted"
 			}
 		}
+
 		p.workers = append(p.workers, w)
 		p.latest[w.name] = j.ID
 	}
+
 	slices.SortFunc(p.workers, func(a, b *worker) int { return cmp.Compare(a.number, b.number) })
 }
 

@@ -31,11 +31,13 @@ func (w *world) restart(e Restore) {
 	w.busy = map[string]bool{}
 	w.lives++
 	life := w.lives
+
 	for _, j := range e.Jobs {
 		if job := w.jobs[j.ID]; job != nil && j.Ending {
 			job.retired = true // it had no results when it was cancelled
 		}
 	}
+
 	for _, j := range w.allJobs() {
 		j.away = j.joined
 		if j.away {
@@ -47,6 +49,7 @@ func (w *world) restart(e Restore) {
 			})
 		}
 	}
+
 	w.apply(e)
 }
 
@@ -71,6 +74,7 @@ func TestACrashAfterAnyEventStartsNoJobTwiceAndLeaksNone(t *testing.T) {
 		w.crashes = 1 + w.random.IntN(20)
 		w.listFaults = w.random.IntN(30)
 		w.forgotten = 50
+
 		for range 12 {
 			if w.fails(70) {
 				w.apply(scaleTo(w.random.IntN(6)))
@@ -79,11 +83,13 @@ func TestACrashAfterAnyEventStartsNoJobTwiceAndLeaksNone(t *testing.T) {
 			}
 			w.run(time.Duration(w.random.IntN(int(10 * time.Second))))
 		}
+
 		w.crashes = 0
 		w.listFaults = 0
 		w.run(time.Minute)
 		want := w.random.IntN(6)
 		w.apply(scaleTo(want))
+
 		w.run(2 * time.Minute)
 		if s := w.p.State(); len(w.living()) != want || len(s.Workers) != want {
 			t.Fatalf("seed %d: want %d workers, got the jobs %v and %+v\n%s", seed, want, w.living(), s, w)
@@ -128,6 +134,7 @@ func TestARestoredPoolContinuesWithItsJobs(t *testing.T) {
 			w.sync()
 			c.meanwhile(w, &w.synced)
 			w.restart(w.synced)
+
 			w.run(time.Hour)
 			if !slices.Equal(w.living(), c.jobs) || (c.gone != nil && !slices.Equal(w.gone, c.gone)) || w.p.failure.count > 0 {
 				t.Errorf("jobs %v, want %v; gone %v, want %v; %d failures\n%s",
@@ -141,6 +148,7 @@ func TestWorkersThatTheManagerCannotListAreKeptIfTheyReconnect(t *testing.T) {
 	p := New(remoteSettings())
 	now := time.Unix(1000, 0)
 	p.Apply(now, Restore{Target: 1, LastJob: 1, Jobs: []record.Job{{ID: "job-1", Submitted: true, Started: 1}}})
+
 	for _, e := range []Event{Listed{}, Connected{Workers: []Member{{Name: "0", Ready: true}}}, Tick{}, Tick{}, Listed{}} {
 		now = now.Add(2 * time.Second)
 		for _, a := range p.Apply(now, e) {
@@ -149,6 +157,7 @@ func TestWorkersThatTheManagerCannotListAreKeptIfTheyReconnect(t *testing.T) {
 			}
 		}
 	}
+
 	if s := p.State(); len(s.Workers) != 1 || s.Workers[0].Job != "job-1" || s.Recovering {
 		t.Errorf("%+v", s)
 	}

@@ -13,6 +13,7 @@ func (p *Pool) replaceMissing() {
 	if missing <= 0 || p.closing || p.unlisted {
 		return
 	}
+
 	for _, w := range p.workers {
 		switch {
 		case w.stage == ended:
@@ -22,9 +23,11 @@ func (p *Pool) replaceMissing() {
 			p.stopRetiring()
 		}
 	}
+
 	if missing <= 0 || p.failure.paused || !p.reached(p.failure.retry) {
 		return
 	}
+
 	for range missing {
 		p.addWorker()
 	}
@@ -47,19 +50,23 @@ func (p *Pool) submitJobs() {
 	if p.failure.paused || p.unlisted || !p.submit.ready(p) {
 		return
 	}
+
 	var jobs []clustermanager.Job
 	attempt := p.attempt
 	for _, w := range p.workers {
 		if w.submitted || w.stage != needed {
 			continue
 		}
+
 		if w.attempt == 0 {
 			attempt = p.attempt + 1
 			w.attempt = attempt
 		}
+
 		w.restored = time.Time{} // it starts now, if at all
 		jobs = append(jobs, clustermanager.Job{ID: w.job.ID, Worker: w.name})
 	}
+
 	p.attempt = attempt
 	if len(jobs) > 0 {
 		p.submit.busy = true
@@ -74,11 +81,13 @@ func (e Submitted) apply(p *Pool) {
 		p.countFailure(nil, "cluster manager failed to submit jobs: "+e.Err.Error())
 		return
 	}
+
 	p.answered = true
 	accepted := make(map[string]bool, len(p.submitting))
 	for _, j := range p.submitting {
 		accepted[j.ID] = true
 	}
+
 	for _, w := range p.workers {
 		w.submitted = w.submitted || accepted[w.job.ID]
 	}

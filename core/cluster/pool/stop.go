@@ -16,6 +16,7 @@ func (p *Pool) endSurplus() {
 	if p.awaiting { // workers that are not connected would be stopped with their results
 		return
 	}
+
 	staying := p.staying()
 	surplus := len(staying) - p.target
 	if surplus <= 0 {
@@ -25,6 +26,7 @@ func (p *Pool) endSurplus() {
 		return
 	}
 	slices.SortStableFunc(staying, compareProgress)
+
 	for _, w := range staying {
 		if surplus == 0 || w.connected() {
 			break
@@ -32,14 +34,17 @@ func (p *Pool) endSurplus() {
 		p.end(w, "pool was scaled down")
 		surplus--
 	}
+
 	if surplus == 0 || p.choose.busy || !p.retire.ready(p) {
 		return
 	}
+
 	names, named := p.candidates()
 	if named >= surplus { // chosen by the caller of Scale
 		p.retireWorkers(names[:surplus])
 		return
 	}
+
 	p.choose.busy = true
 	p.do(Choose{Names: names, Count: surplus})
 }
@@ -50,6 +55,7 @@ func (p *Pool) endAll() {
 	if p.closing {
 		reason = "cluster is closing"
 	}
+
 	for _, w := range p.workers {
 		if w.stage == needed || w.stage == retiring {
 			w.byEndAll = w.stage == needed
@@ -72,6 +78,7 @@ func compareProgress(a, b *worker) int {
 		}
 		return 0
 	}
+
 	if d := progress(a) - progress(b); d != 0 {
 		return d
 	}
@@ -86,6 +93,7 @@ func (p *Pool) candidates() (names []string, named int) {
 		if !w.connected() {
 			continue
 		}
+
 		if slices.Contains(p.endFirst, w.name) {
 			first = append(first, w.name)
 		} else {
@@ -103,6 +111,7 @@ func (e Chosen) apply(p *Pool) {
 	if surplus <= 0 || p.retire.busy || p.closing {
 		return
 	}
+
 	candidates, _ := p.candidates()
 	var names []string
 	for _, name := range append(slices.Clone(e.Names), candidates...) {
@@ -123,6 +132,7 @@ func (p *Pool) retireWorkers(names []string) {
 			found = append(found, w.name)
 		}
 	}
+
 	if len(found) > 0 {
 		p.retire.busy = true
 		p.do(Retire{Names: found, Timeout: retireTimeout})
@@ -142,24 +152,29 @@ func (e Retired) apply(p *Pool) {
 	p.retire.end(p, nil)
 	p.interrupted = false
 	p.scaleDownProblem = ""
+
 	var names, kept []string
 	for _, w := range p.workers {
 		if w.stage != retiring {
 			continue
 		}
+
 		names = append(names, w.name)
 		reason, stays := e.Kept[w.name]
 		if e.Err == nil && !stays {
 			p.end(w, "retired")
 			continue
 		}
+
 		w.stage = needed
 		w.reason = reason
 		w.retryRetiring = p.now.Add(repeatDelay)
+
 		if stays {
 			kept = append(kept, w.name)
 		}
 	}
+
 	switch {
 	case interrupted || len(names) == 0:
 		return
@@ -171,6 +186,7 @@ func (e Retired) apply(p *Pool) {
 	default:
 		return
 	}
+
 	p.retire.next = p.now.Add(retireDelay)
 	if !reported { // retries would log the same reason
 		p.log(Warn, "cannot scale down: %s", p.scaleDownProblem)

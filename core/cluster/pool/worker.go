@@ -58,6 +58,7 @@ func (p *Pool) addWorker() {
 		}
 		n = w.number + 1
 	}
+
 	for !p.isFree(n) {
 		n++
 	}
@@ -112,6 +113,7 @@ func (p *Pool) find(name string) *worker {
 func (e Connected) apply(p *Pool) {
 	p.connected = make(map[string]Member, len(e.Workers))
 	p.preparing = map[string]bool{}
+
 	for _, m := range e.Workers {
 		if !m.Preparing {
 			p.connected[m.Name] = m
@@ -120,6 +122,7 @@ func (e Connected) apply(p *Pool) {
 			p.preparing[m.Name] = true
 		}
 	}
+
 	for _, w := range p.workers {
 		p.updateMember(w)
 	}
@@ -139,13 +142,16 @@ func (p *Pool) updateMember(w *worker) {
 			}
 			p.log(Info, "worker %s joined at %s", w.name, m.Address)
 		}
+
 		w.member = m
 		w.lost = time.Time{}
 		w.submitted = true
+
 	case w.connected():
 		w.lost = p.now
 		JobsChanged{}.apply(p) // the job has probably finished
 	}
+
 	if w.stage == ended && !ok {
 		p.remove(w)
 	}
@@ -154,18 +160,23 @@ func (p *Pool) updateMember(w *worker) {
 // State is a snapshot of a pool.
 type State struct {
 	Target int
+
 	// InQueue is the number of workers queued in the manager's backend.
 	InQueue   int
 	Workers   []scaling.Worker // ordered by number
 	Decisions []scaling.Decision
+
 	// StartProblem explains why workers fail to start. The pool keeps retrying unless
 	// Paused is set.
 	StartProblem string
 	Paused       bool
+
 	// ScaleDownProblem explains why surplus workers cannot be removed.
 	ScaleDownProblem string
+
 	// ManagerProblem describes a failing call to the manager.
 	ManagerProblem string
+
 	// Recovering means that the workers of adopted jobs are still reconnecting.
 	Recovering bool
 }
@@ -181,6 +192,7 @@ func (p *Pool) State() State {
 		ManagerProblem:   cmp.Or(p.problems.list, p.problems.cancel),
 		Recovering:       p.awaiting,
 	}
+
 	for _, w := range p.workers {
 		v := w.view()
 		if p.settings.Supervised && v.State == scaling.Queued {
@@ -190,6 +202,7 @@ func (p *Pool) State() State {
 		}
 		s.Workers = append(s.Workers, v)
 	}
+
 	return s
 }
 
@@ -204,6 +217,7 @@ func (w *worker) view() scaling.Worker {
 		Pid:         w.member.Pid,
 		MemoryLimit: w.member.MemoryLimit,
 	}
+
 	switch {
 	case w.stage == retiring:
 		v.State = scaling.Retiring
@@ -220,9 +234,11 @@ func (w *worker) view() scaling.Worker {
 	case w.job.State == clustermanager.Running, w.job.State == clustermanager.Starting:
 		v.State = scaling.Starting
 	}
+
 	if v.Reason == "" && (w.isQueued() || w.job.State != clustermanager.Queued) {
 		v.Reason = w.job.Reason
 	}
+
 	return v
 }
 

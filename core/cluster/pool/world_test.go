@@ -111,12 +111,14 @@ func (w *world) run(d time.Duration) {
 		if steps > 100_000 {
 			w.t.Fatalf("the pool does not come to rest\n%s", w)
 		}
+
 		next := -1
 		for i, x := range w.todo {
 			if next < 0 || x.at.Before(w.todo[next].at) {
 				next = i
 			}
 		}
+
 		wake := w.p.Wake()
 		switch {
 		case !wake.IsZero() && !wake.After(end) && (next < 0 || wake.Before(w.todo[next].at)):
@@ -139,17 +141,20 @@ func (w *world) run(d time.Duration) {
 
 func (w *world) apply(e Event) {
 	w.note(e)
+
 	for _, a := range w.p.Apply(w.now, e) {
 		w.note(a)
 		kind := fmt.Sprintf("%T", a)
 		if w.busy[kind] {
 			w.t.Fatalf("two actions %s at the same time\n%s", kind, w)
 		}
+
 		if _, failed := e.(Listed); failed && e.(Listed).Err != nil {
 			if s, ok := a.(Submit); ok {
 				w.t.Fatalf("jobs %v are submitted although it is not known which ones exist\n%s", s, w)
 			}
 		}
+
 		w.act(a, func(d time.Duration, result Event) {
 			w.busy[kind] = true
 			life := w.lives
@@ -161,6 +166,7 @@ func (w *world) apply(e Event) {
 			})
 		})
 	}
+
 	w.check()
 	if w.crashes > 0 {
 		w.maybeCrash()
@@ -213,14 +219,17 @@ func (w *world) submit(jobs []clustermanager.Job) error {
 		if name, ok := w.asked[j.ID]; ok && name != j.Worker {
 			w.t.Fatalf("job %s was for worker %s and is for %s\n%s", j.ID, name, j.Worker, w)
 		}
+
 		w.asked[j.ID] = j.Worker
 		if w.jobs[j.ID] != nil || (lost && w.fails(50)) {
 			continue
 		}
+
 		job := &fakeJob{JobStatus: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued}, worker: j.Worker}
 		w.jobs[j.ID] = job
 		w.after(w.soon(), func() { w.startJob(job) })
 	}
+
 	if lost {
 		return errors.New("the answer is lost")
 	}
@@ -231,10 +240,12 @@ func (w *world) startJob(j *fakeJob) {
 	if j.State == clustermanager.Ended {
 		return
 	}
+
 	j.State = clustermanager.Running
 	if w.p.settings.Supervised {
 		w.apply(JobsChanged{})
 	}
+
 	w.after(w.starts, func() {
 		switch {
 		case j.State == clustermanager.Ended:
@@ -264,11 +275,13 @@ func (w *world) end(j *fakeJob, why clustermanager.Cause) {
 	if j.State == clustermanager.Ended {
 		return
 	}
+
 	j.State = clustermanager.Ended
 	j.Cause = why
 	if why == clustermanager.Failed {
 		j.ExitCode = 3
 	}
+
 	w.after(w.soon(), func() {
 		j.joined = false
 		if !w.unwatched {
@@ -310,11 +323,14 @@ func (w *world) retire(a Retire, answer func(time.Duration, Event)) {
 	var answered bool
 	life := w.lives
 	w.busy["pool.Retire"] = true
+
 	end := func(e Retired) {
 		if answered || life != w.lives {
 			return
 		}
+
 		answered = true
+
 		if e.Err == nil {
 			for _, j := range w.allJobs() {
 				if _, kept := e.Kept[j.worker]; !kept && j.joined && slices.Contains(a.Names, j.worker) {
@@ -324,6 +340,7 @@ func (w *world) retire(a Retire, answer func(time.Duration, Event)) {
 		}
 		answer(0, e)
 	}
+
 	w.stop = func() { end(Retired{Err: errors.New("interrupted")}) }
 	e := Retired{Kept: map[string]string{}}
 	for _, name := range a.Names {
@@ -343,6 +360,7 @@ func (w *world) check() {
 		}
 		names[x.name] = true
 	}
+
 	if n := len(w.p.staying()); n > w.p.target && w.p.target == 0 && w.p.dropResults {
 		w.t.Fatalf("%d workers stay although all are to end\n%s", n, w)
 	}

@@ -53,10 +53,12 @@ func Serve() bool {
 	if os.Getenv(pluginhandshake.CookieEnv) != pluginhandshake.KindWorker {
 		return false
 	}
+
 	name := "mycustom"
 	if _, builtin, ok := sdk.ChildRequested(); ok {
 		name = builtin
 	}
+
 	sdk.Serve(&class{name: name})
 	return true
 }
@@ -86,6 +88,7 @@ func (c *class) StartWorker(ctx context.Context, o worker.StartOptions) (sdk.Run
 	_, _ = fmt.Fprintf(os.Stderr, "worker %s of %s starts\n", o.Name, c.name)
 	c.log.Debug("worker starts in detail", "name", o.Name)
 	c.log.Warn("worker starts with a warning", "name", o.Name, "program", o.Program)
+
 	w := &fakeWorker{name: o.Name, done: make(chan struct{})}
 	switch o.Name {
 	case Refuse:
@@ -107,6 +110,7 @@ func (c *class) StartWorker(ctx context.Context, o worker.StartOptions) (sdk.Run
 	case Deaf:
 		signal.Ignore(syscall.SIGTERM)
 	}
+
 	return w, nil
 }
 

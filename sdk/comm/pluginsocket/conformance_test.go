@@ -20,10 +20,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // serve serves protocol for the duration of the test and returns a transport that uses it.
 func serve(t testing.TB, protocol comm.Protocol) (*pluginsocket.Transport, *pluginsocket.Server) {
 	t.Helper()
+
 	dir, err := os.MkdirTemp("/tmp", "gs") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(dir, "s")
 	s, err := pluginsocket.Serve(path, "mine", protocol, hclog.NewNullLogger())
 	if err != nil {

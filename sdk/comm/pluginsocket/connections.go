@@ -16,6 +16,7 @@ import (
 // dial handles a dial request.
 func (s *Server) dial(ctx context.Context, r *Request) (conn net.Conn, err error) {
 	defer recoverPanic(&err)
+
 	t, err := s.transportFor(r)
 	if err != nil {
 		return nil, err
@@ -38,10 +39,12 @@ func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <
 	if err != nil {
 		return send(c, &Answer{Error: newError(err)}, -1)
 	}
+
 	listening, stop := context.WithCancel(s.ctx)
 	out := &answers{conn: c, ctx: listening}
 	defer out.handshakes.Wait()
 	defer stop()
+
 	out.handshakes.Go(func() {
 		select {
 		case <-gone:
@@ -50,10 +53,12 @@ func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <
 		}
 		_ = ln.Close()
 	})
+
 	if err := out.send(&Answer{Address: ln.Addr().String(), Contact: contact}); err != nil {
 		_ = c.Close() // also closes gone
 		return err
 	}
+
 	for pause := time.Millisecond; ; {
 		conn, err := ln.Accept()
 		switch {
@@ -73,6 +78,7 @@ func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <
 
 func (s *Server) openListener(ctx context.Context, r *Request) (ln net.Listener, contact string, err error) {
 	defer recoverPanic(&err)
+
 	t, err := s.transportFor(r)
 	if err != nil {
 		return nil, "", err
@@ -80,6 +86,7 @@ func (s *Server) openListener(ctx context.Context, r *Request) (ln net.Listener,
 	if ln, err = t.Listen(ctx, r.Address); err != nil {
 		return nil, "", err
 	}
+
 	if contact, err = t.Contact(ln.Addr()); err != nil {
 		return nil, "", errors.Join(err, ln.Close())
 	}
@@ -111,6 +118,7 @@ func (s *Server) prepare(conn net.Conn, out *answers) {
 			s.logger.Debug("failed to hand off accepted connection", "peer", conn.RemoteAddr(), "error", err)
 		}
 	}
+
 	h, ok := conn.(interface {
 		HandshakeContext(ctx context.Context) error
 	})
@@ -118,11 +126,15 @@ func (s *Server) prepare(conn net.Conn, out *answers) {
 		hand()
 		return
 	}
+
 	s.handshakes.Add(conn)
+
 	out.handshakes.Go(func() {
 		defer s.handshakes.Remove(conn) // after hand, which blocks while the client is frozen
+
 		ctx, cancel := context.WithTimeout(out.ctx, handshakeTimeout)
 		defer cancel()
+
 		if err := h.HandshakeContext(ctx); err != nil {
 			s.logger.Debug("handshake failed on accepted connection", "peer", conn.RemoteAddr(), "error", err)
 			_ = conn.Close()
@@ -142,27 +154,33 @@ func (s *Server) hand(to *net.UnixConn, conn net.Conn) error {
 	case *net.UnixConn:
 		return handOver(to, plain)
 	}
+
 	ours, theirs, err := socketPair()
 	if err != nil {
 		return errors.Join(err, conn.Close(), send(to, &Answer{Error: newError(err)}, -1))
 	}
 	defer closeDescriptor(theirs)
+
 	r := &relay{peer: conn, user: ours}
 	if !s.add(r) {
 		return errors.Join(errors.New("plugin is shutting down"), r.Close())
 	}
+
 	answer := &Answer{Connection: describe(conn)}
 	answer.Connection.Relayed = true
 	_, answer.Connection.HalfClose = conn.(halfCloser)
 	answer.Connection.PeerAuthenticated = security.IsAuthenticated(conn) // the client sees only the relay socket
+
 	if err := send(to, answer, theirs); err != nil {
 		s.remove(r)
 		return err
 	}
+
 	s.wg.Go(func() {
 		defer s.remove(r)
 		r.run()
 	})
+
 	return nil
 }
 
@@ -174,6 +192,7 @@ type socket interface {
 
 func handOver(to *net.UnixConn, conn socket) error {
 	defer func() { _ = conn.Close() }()
+
 	fd, err := duplicate(conn)
 	if err != nil {
 		return errors.Join(err, send(to, &Answer{Error: newError(err)}, -1))

@@ -28,6 +28,7 @@ func parseRights(control []byte, flags int) (descriptors []int, err error) {
 		descriptors = append(descriptors, got...)
 		err = errors.Join(err, rightsErr)
 	}
+
 	if flags&unix.MSG_CTRUNC != 0 {
 		err = errors.Join(err, errors.New("failed to receive file descriptor: this process may have too many open files (ulimit -n)"))
 	}
@@ -42,6 +43,7 @@ func duplicate(c syscall.Conn) (int, error) {
 	if err != nil {
 		return -1, err
 	}
+
 	fd := -1
 	var dupErr error
 	err = raw.Control(func(own uintptr) { fd, dupErr = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) })
@@ -53,6 +55,7 @@ func connectionOf(fd int) (net.Conn, error) {
 	restore := keepAliveOf(fd)
 	f := os.NewFile(uintptr(fd), "connection")
 	defer func() { _ = f.Close() }()
+
 	c, err := net.FileConn(f)
 	if err == nil {
 		restore(fd)
@@ -71,9 +74,11 @@ func socketPair() (ours *net.UnixConn, theirs int, err error) {
 		unix.CloseOnExec(fds[1])
 	}
 	syscall.ForkLock.RUnlock()
+
 	if err != nil {
 		return nil, -1, fmt.Errorf("create socket pair for relayed connection: %w", err)
 	}
+
 	c, err := connectionOf(fds[0])
 	if err != nil {
 		closeDescriptor(fds[1])

@@ -55,10 +55,12 @@ func TestErrorsKeepTheirMeaning(t *testing.T) {
 			if err := call("refused"); !errors.Is(err, syscall.ECONNREFUSED) || !errors.As(err, &timeout) || timeout.Timeout() {
 				t.Errorf("refused: %v", err)
 			}
+
 			var fatal *comm.FatalError
 			if err := call("fatal"); !errors.As(err, &fatal) || err.Error() != errCertificate.Error() {
 				t.Errorf("fatal: %v", err)
 			}
+
 			var address *comm.AddressError
 			if err := call("x"); !errors.As(err, &address) || address.Address != "x" || address.Fix != "write refused" {
 				t.Errorf("address: %v", err)
@@ -71,6 +73,7 @@ func TestErrorsKeepTheirMeaning(t *testing.T) {
 			}
 		})
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	go cancel()
 	if _, err := transport.Dial(ctx, "slow"); !errors.Is(err, context.Canceled) {
@@ -85,6 +88,7 @@ func TestAnAddressInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
 	if _, err := transport.Listen(t.Context(), ln.Addr().String()); !errors.Is(err, syscall.EADDRINUSE) {
 		t.Errorf("got %v", err)
 	}

@@ -24,6 +24,7 @@ func TestUnfinishedHandshakesMakeRoomForOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
 	var silent []net.Conn
 	for range 501 {
 		c, err := net.Dial("tcp", ln.Addr().String())
@@ -33,6 +34,7 @@ func TestUnfinishedHandshakesMakeRoomForOthers(t *testing.T) {
 		defer c.Close()
 		silent = append(silent, c)
 	}
+
 	_ = silent[0].SetReadDeadline(time.Now().Add(20 * time.Second))
 	if _, err := silent[0].Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("the first of many silent connections: %v, want io.EOF", err)

@@ -8,6 +8,7 @@ func keepAliveOf(fd int) (restore func(fd int)) {
 	options := [][2]int{
 		{unix.SOL_SOCKET, unix.SO_KEEPALIVE}, {unix.IPPROTO_TCP, unix.TCP_KEEPIDLE}, {unix.IPPROTO_TCP, unix.TCP_KEEPINTVL}, {unix.IPPROTO_TCP, unix.TCP_KEEPCNT},
 	}
+
 	values := make([]int, len(options))
 	for i, o := range options {
 		value, err := unix.GetsockoptInt(fd, o[0], o[1])
@@ -16,6 +17,7 @@ func keepAliveOf(fd int) (restore func(fd int)) {
 		}
 		values[i] = value
 	}
+
 	return func(fd int) {
 		for i, o := range options {
 			_ = unix.SetsockoptInt(fd, o[0], o[1], values[i])

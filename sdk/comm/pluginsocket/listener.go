@@ -40,18 +40,22 @@ func (l *listener) listen(ctx context.Context, address string) error {
 	if err := l.transport.addSecurity(r); err != nil {
 		return err
 	}
+
 	answer, in, _, err := l.transport.ask(ctx, r)
 	if err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.address == nil {
 		l.address = &listenerAddress{
 			address: connectionAddress{l.transport.name, answer.Address},
 			contact: answer.Contact,
 		}
 	}
+
 	l.in = in
 	if l.ctx.Err() != nil { // closed concurrently
 		return in.close()
@@ -66,6 +70,7 @@ func (l *listener) Addr() net.Addr { return l.address }
 func (l *listener) Accept() (net.Conn, error) {
 	l.accepting.Lock()
 	defer l.accepting.Unlock()
+
 	for l.ctx.Err() == nil {
 		var a Answer
 		fd, err := l.in.receive(&a)
@@ -87,6 +92,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			return a.connection(fd)
 		}
 	}
+
 	return nil, net.ErrClosed
 }
 
@@ -102,14 +108,18 @@ func (l *listener) Close() error {
 	if l.ctx.Err() != nil {
 		return net.ErrClosed
 	}
+
 	l.mu.Lock()
 	l.cancel()
 	c := l.in.conn
 	l.mu.Unlock()
+
 	_ = c.SetReadDeadline(time.Now().Add(closeTimeout))
 	_ = c.CloseWrite()
+
 	l.accepting.Lock() // Accept returns once the plugin closes the connection
 	defer l.accepting.Unlock()
+
 	for {
 		var a Answer
 		fd, err := l.in.receive(&a)
@@ -120,9 +130,11 @@ func (l *listener) Close() error {
 			break
 		}
 	}
+
 	if err := l.in.close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		return err
 	}
+
 	return nil
 }
 

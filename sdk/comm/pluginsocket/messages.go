@@ -29,10 +29,13 @@ const (
 type Request struct {
 	// Operation is info, resolve, host, dial, listen or use.
 	Operation string `json:"operation"`
+
 	// Address is the address to dial, listen on or convert, without the scheme.
 	Address string `json:"address,omitempty"`
+
 	// TimeoutMs is the request timeout in milliseconds. 0 means no timeout.
 	TimeoutMs int64 `json:"timeout_ms,omitempty"`
+
 	// Role identifies the requesting cluster component. Security holds its certificates,
 	// or is nil if it has none.
 	Role     security.Role     `json:"role,omitempty"`
@@ -43,12 +46,16 @@ type Request struct {
 type Answer struct {
 	// Error describes why the request failed. It is nil on success.
 	Error *Error `json:"error,omitempty"`
+
 	// Address is the converted address, or the address that the plugin is listening on.
 	Address string `json:"address,omitempty"`
+
 	// Contact is the address that peers dial to reach a listener.
 	Contact string `json:"contact,omitempty"`
+
 	// Info is the response to an info request.
 	Info *Info `json:"info,omitempty"`
+
 	// Connection describes the connection whose file descriptor accompanies the response.
 	Connection *Connection `json:"connection,omitempty"`
 }
@@ -57,8 +64,10 @@ type Answer struct {
 type Info struct {
 	Name string `json:"name"` // scheme
 	Pid  int    `json:"pid"`  // PID of the plugin process
+
 	// Encrypted is true if connections are protected from eavesdropping.
 	Encrypted bool `json:"encrypted,omitempty"`
+
 	// OwnAddresses is true if addresses are not host:port, so that the plugin must convert them.
 	OwnAddresses bool `json:"own_addresses,omitempty"`
 }
@@ -68,11 +77,14 @@ type Connection struct {
 	Network string `json:"network"` // such as "tcp"
 	Local   string `json:"local"`   // address of this end
 	Remote  string `json:"remote"`  // address of the other end
+
 	// Relayed is true if the plugin copies the connection's bytes.
 	Relayed bool `json:"relayed,omitempty"`
+
 	// HalfClose is true if a relayed connection can still be read after this end shuts
 	// down writing.
 	HalfClose bool `json:"half_close,omitempty"`
+
 	// PeerAuthenticated is true if the peer of a relayed connection has a cluster
 	// certificate or is a local process of the same user.
 	PeerAuthenticated bool `json:"peer_authenticated,omitempty"`
@@ -81,12 +93,16 @@ type Connection struct {
 // Error is the wire form of an error.
 type Error struct {
 	Text string `json:"text"`
+
 	// Errno is the system error number, such as ECONNREFUSED, or 0 if there is none.
 	Errno int `json:"errno,omitempty"`
+
 	// Timeout is true if the operation timed out.
 	Timeout bool `json:"timeout,omitempty"`
+
 	// Permanent is true if retrying would not help.
 	Permanent bool `json:"permanent,omitempty"`
+
 	// Address is set if the error is about an invalid address.
 	Address *AddressError `json:"address,omitempty"`
 }
@@ -110,6 +126,7 @@ func newError(err error) *Error {
 			e.Address.Problem += ": " + address.Err.Error()
 		}
 	}
+
 	if _, ok := errors.AsType[*comm.FatalError](err); ok {
 		e.Permanent = true
 	}
@@ -165,17 +182,20 @@ func send(c *net.UnixConn, message any, descriptor int) error {
 	if len(text) > maxMessage {
 		return fmt.Errorf("message too large: %d bytes, the limit is %d", len(text), maxMessage)
 	}
+
 	data := append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...)
 	if descriptor >= 0 {
 		n, _, err := c.WriteMsgUnix(data, rights(descriptor), nil)
 		if err != nil {
 			return err
 		}
+
 		data = data[n:]
 		if len(data) == 0 { // skip the empty write, since the peer may have closed already
 			return nil
 		}
 	}
+
 	_, err = c.Write(data)
 	return err
 }
@@ -213,10 +233,12 @@ func (r *reader) receive(message any) (descriptor int, err error) {
 	if _, err := io.ReadFull(r, length[:]); err != nil {
 		return -1, err
 	}
+
 	n := binary.BigEndian.Uint32(length[:])
 	if n > maxMessage {
 		return -1, fmt.Errorf("message too large: %d bytes, the limit is %d", n, maxMessage)
 	}
+
 	text := make([]byte, n)
 	if _, err := io.ReadFull(r, text); err != nil {
 		return -1, err
@@ -224,16 +246,19 @@ func (r *reader) receive(message any) (descriptor int, err error) {
 	if err := json.Unmarshal(text, message); err != nil {
 		return -1, fmt.Errorf("invalid JSON message: %w", err)
 	}
+
 	if lost := r.lost; lost != nil {
 		r.lost = nil
 		r.dropDescriptors()
 		return -1, &lostError{lost}
 	}
+
 	descriptor = -1
 	if len(r.descriptors) > 0 {
 		descriptor = r.descriptors[0]
 		r.descriptors = r.descriptors[1:]
 	}
+
 	r.dropDescriptors() // a message carries at most one
 	return descriptor, nil
 }

@@ -11,9 +11,11 @@ const (
 	// hangUpInterval is how often a relay checks whether its client has gone while writes
 	// to the peer are blocked.
 	hangUpInterval = 10 * time.Second
+
 	// lastBytesTimeout is how long the peer has to read the remaining data after the
 	// client closes its end.
 	lastBytesTimeout = 30 * time.Second
+
 	// copyBuffer is the size of the copy buffer in bytes.
 	copyBuffer = 64 << 10
 )
@@ -36,24 +38,29 @@ type halfCloser interface{ CloseWrite() error }
 func (r *relay) run() {
 	defer func() { _ = r.Close() }()
 	defer r.limitLastBytes()()
+
 	received := make(chan struct{})
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() {
 		defer close(received)
 		copyBytes(r.user, r.peer)
 		_ = r.user.CloseWrite()
 	})
+
 	copyBytes(r.peer, r.user)
 	half, ok := r.peer.(halfCloser)
 	if !ok || half.CloseWrite() != nil {
 		_ = r.peer.Close()
 		return
 	}
+
 	wg.Go(func() { // the client may keep reading
 		awaitHangUp(r.user)
 		_ = r.peer.Close()
 	})
+
 	<-received
 	_ = r.user.Close()
 }
@@ -75,6 +82,7 @@ func (r *relay) limitLastBytes() (stop func()) {
 	check := func() {
 		mu.Lock()
 		defer mu.Unlock()
+
 		switch {
 		case ended:
 		case isHungUp(r.user):
@@ -83,8 +91,10 @@ func (r *relay) limitLastBytes() (stop func()) {
 			timer.Reset(hangUpInterval)
 		}
 	}
+
 	mu.Lock()
 	defer mu.Unlock()
+
 	timer = time.AfterFunc(hangUpInterval, check)
 	return func() {
 		mu.Lock()

@@ -11,14 +11,17 @@ func (a *Answer) connection(fd int) (net.Conn, error) {
 	if fd < 0 {
 		return nil, errors.New("comm: plugin did not send a connection")
 	}
+
 	c, err := connectionOf(fd)
 	if err != nil || a.Connection == nil || !a.Connection.Relayed {
 		return c, err
 	}
+
 	pair, ok := c.(*net.UnixConn)
 	if !ok {
 		return nil, errors.Join(errors.New("comm: plugin sent a relayed connection that is not a unix socket"), c.Close())
 	}
+
 	description := relayed{
 		local:             parseAddress(a.Connection.Network, a.Connection.Local),
 		remote:            parseAddress(a.Connection.Network, a.Connection.Remote),

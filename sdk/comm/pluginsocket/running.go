@@ -68,6 +68,7 @@ func FindRunning(getenv func(name string) string) *Running {
 			r.told[name] = path
 		}
 	}
+
 	for _, base := range process.RunDirBases(getenv("XDG_RUNTIME_DIR")) {
 		r.dirs = append(r.dirs, filepath.Join(base, socketDir))
 	}
@@ -81,6 +82,7 @@ func (r *Running) AddTo(set *comm.Set) (*comm.Set, error) {
 	for name := range r.told {
 		ts = append(ts, r.transport(name))
 	}
+
 	set, err := set.With(ts...)
 	if err != nil {
 		return nil, err
@@ -93,9 +95,11 @@ func (r *Running) Find(scheme string) (comm.Transport, error) {
 	r.mu.Lock()
 	t := r.found[scheme]
 	r.mu.Unlock()
+
 	if t != nil {
 		return t, nil
 	}
+
 	if r.told[scheme] == "" {
 		c, err := r.dial(context.Background(), scheme)
 		if err != nil {
@@ -109,6 +113,7 @@ func (r *Running) Find(scheme string) (comm.Transport, error) {
 func (r *Running) transport(scheme string) *Transport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.found[scheme] == nil {
 		r.found[scheme] = NewTransport(scheme, func(ctx context.Context) (*net.UnixConn, error) {
 			return r.connect(ctx, scheme)
@@ -135,6 +140,7 @@ func (r *Running) connect(ctx context.Context, scheme string) (*net.UnixConn, er
 		if err == nil {
 			return c, nil
 		}
+
 		if wait.Sleep(ctx, retryPause) != nil {
 			return nil, fmt.Errorf("comm: plugin %s is not running on this machine: %w (%w); it is started by gdask, gdask "+
 				"scheduler, gdask worker, and programs that call cluster.Main", scheme, ctx.Err(), err)
@@ -158,8 +164,10 @@ func (r *Running) dial(ctx context.Context, scheme string) (c *net.UnixConn, err
 	if told := r.told[scheme]; told != "" {
 		paths = append([]string{told}, paths...)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	err = os.ErrNotExist
 	for _, path := range paths {
 		if c, err = DialSocket(ctx, path); err == nil {
@@ -179,6 +187,7 @@ func (r *Running) sockets(name string) []string {
 		if lockeddir.CheckPrivate(filepath.Dir(dir)) != nil || lockeddir.CheckPrivate(dir) != nil {
 			continue
 		}
+
 		found, _ := filepath.Glob(filepath.Join(dir, name+"-*"+socketSuffix))
 		for _, path := range found {
 			if info, err := os.Lstat(path); err == nil && (name == "*" || schemeOf(path) == name) {
@@ -187,6 +196,7 @@ func (r *Running) sockets(name string) []string {
 			}
 		}
 	}
+
 	slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(modified[b], modified[a]) })
 	return paths
 }

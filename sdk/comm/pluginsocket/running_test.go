@@ -23,6 +23,7 @@ func TestRunningPluginsAreFound(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(runtime)
+
 	told := filepath.Join(runtime, "told")
 	paths := map[string]string{
 		told: "tcp",
@@ -35,10 +36,12 @@ func TestRunningPluginsAreFound(t *testing.T) {
 		}
 		defer func() { _ = s.Close(t.Context()) }()
 	}
+
 	variables := map[string]string{
 		"XDG_RUNTIME_DIR":       runtime,
 		pluginsocket.SocketsEnv: pluginsocket.FormatSockets(map[string]string{"tcp": told}),
 	}
+
 	running := pluginsocket.FindRunning(func(name string) string { return variables[name] })
 	set, err := comm.NewSet(comm.TCP())
 	if err != nil {
@@ -47,6 +50,7 @@ func TestRunningPluginsAreFound(t *testing.T) {
 	if set, err = running.AddTo(set); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, scheme := range []string{"tcp", "my-own"} {
 		transport, _, err := set.Lookup(scheme + "://127.0.0.1:1")
 		if err != nil {
@@ -56,6 +60,7 @@ func TestRunningPluginsAreFound(t *testing.T) {
 			t.Errorf("%s: %+v, %v", scheme, info, err)
 		}
 	}
+
 	if _, _, err := set.Lookup("my-wn://x"); err == nil || !strings.Contains(err.Error(), `did you mean "my-own"?`) {
 		t.Errorf("got %v", err)
 	}

@@ -39,6 +39,7 @@ type Server struct {
 	transport comm.Transport
 	logger    hclog.Logger
 	listener  net.Listener
+
 	// handshakes holds the accepted connections whose handshake is in progress.
 	handshakes waitingconns.Conns
 
@@ -59,6 +60,7 @@ func Serve(path, name string, protocol comm.Protocol, logger hclog.Logger) (*Ser
 	if !supported {
 		return nil, errUnsupported
 	}
+
 	s := &Server{
 		protocol:     protocol,
 		transport:    comm.NewTransport(name, protocol),
@@ -67,17 +69,20 @@ func Serve(path, name string, protocol comm.Protocol, logger hclog.Logger) (*Ser
 		certificates: map[string]*security.TLS{},
 		handshakes:   waitingconns.Conns{Max: maxHandshakes},
 	}
+
 	s.info = Info{
 		Name:         name,
 		Pid:          os.Getpid(),
 		Encrypted:    s.transport.(comm.Encrypted).Encrypted(),
 		OwnAddresses: s.transport.(comm.OwnAddresses).OwnAddresses(),
 	}
+
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	var err error
 	if s.listener, err = comm.Unix().Listen(s.ctx, path); err != nil { // replaces a stale socket left by a killed process
 		return nil, fmt.Errorf("comm protocol %s: %w", name, err)
 	}
+
 	s.wg.Go(s.accept)
 	return s, nil
 }
@@ -89,17 +94,20 @@ func (s *Server) accept() {
 		if errors.Is(err, net.ErrClosed) || s.ctx.Err() != nil {
 			return
 		}
+
 		if err != nil { // probably out of file descriptors, so retry
 			s.logger.Warn("failed to accept connection on plugin socket", "error", err)
 			pause = s.pause(pause)
 			continue
 		}
+
 		pause = time.Millisecond
 		unix, ok := c.(*net.UnixConn)
 		if !ok || !s.add(unix) {
 			_ = c.Close()
 			continue
 		}
+
 		s.wg.Go(func() {
 			defer s.remove(unix)
 			if err := s.handle(unix); err != nil && s.ctx.Err() == nil {
@@ -119,6 +127,7 @@ func (s *Server) pause(d time.Duration) time.Duration {
 func (s *Server) add(c io.Closer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.closed {
 		s.open[c] = struct{}{}
 	}
@@ -143,8 +152,10 @@ func (s *Server) AwaitUnused(ctx context.Context) {
 			s.mu.Unlock()
 			return
 		}
+
 		ended := s.ended.Next()
 		s.mu.Unlock()
+
 		select {
 		case <-ended:
 		case <-ctx.Done():
@@ -163,14 +174,17 @@ func (s *Server) Close(ctx context.Context) error {
 		_ = c.Close()
 	}
 	s.mu.Unlock()
+
 	s.cancel()
 	_ = s.listener.Close()
+
 	select {
 	case <-wait.Done(&s.wg):
 	case <-ctx.Done():
 		return fmt.Errorf("comm protocol %s: listeners and connections did not close in time: %w",
 			s.info.Name, context.Cause(ctx))
 	}
+
 	if p, ok := s.protocol.(io.Closer); ok {
 		return p.Close()
 	}
@@ -185,29 +199,36 @@ func (s *Server) handle(c *net.UnixConn) error {
 	if err := c.SetReadDeadline(time.Now().Add(requestTimeout)); err != nil {
 		return err
 	}
+
 	var r Request
 	in := newReader(c)
 	defer in.dropDescriptors()
+
 	if _, err := in.receive(&r); err != nil {
 		if errors.Is(err, io.EOF) { // the client was only probing for the plugin
 			return nil
 		}
 		return fmt.Errorf("read request: %w", err)
 	}
+
 	if err := c.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
+
 	timeout := longestRequest
 	if r.TimeoutMs > 0 {
 		timeout = time.Duration(r.TimeoutMs) * time.Millisecond
 	}
+
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
+
 	gone := make(chan struct{}) // closed when the client disconnects or stops writing
 	s.wg.Go(func() {
 		_, _ = io.Copy(io.Discard, c)
 		close(gone)
 	})
+
 	switch r.Operation {
 	case opUse:
 		<-gone
@@ -215,6 +236,7 @@ func (s *Server) handle(c *net.UnixConn) error {
 	case opListen:
 		return s.listen(ctx, c, &r, gone)
 	}
+
 	s.wg.Go(func() {
 		select {
 		case <-gone:
@@ -222,6 +244,7 @@ func (s *Server) handle(c *net.UnixConn) error {
 		case <-ctx.Done():
 		}
 	})
+
 	return s.answer(ctx, c, &r)
 }
 
@@ -244,6 +267,7 @@ func (s *Server) answer(ctx context.Context, c *net.UnixConn, r *Request) (err e
 		err = &comm.FatalError{Err: fmt.Errorf("plugin %s does not support operation %q; rebuild it with a newer SDK",
 			s.info.Name, r.Operation)}
 	}
+
 	if err != nil {
 		a = Answer{Error: newError(err)}
 	}
@@ -256,12 +280,15 @@ func (s *Server) transportFor(r *Request) (comm.Transport, error) {
 	if r.Security == nil {
 		return secure.WithTLS(nil), nil
 	}
+
 	key, err := json.Marshal([]any{r.Role, r.Security})
 	if err != nil {
 		return nil, err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	certificates, ok := s.certificates[string(key)]
 	if !ok {
 		if certificates, err = r.Security.TLS(r.Role); err != nil {
@@ -272,6 +299,7 @@ func (s *Server) transportFor(r *Request) (comm.Transport, error) {
 		}
 		s.certificates[string(key)] = certificates
 	}
+
 	return secure.WithTLS(certificates).(comm.HeaderTransport).WithHeaders(r.Security.Headers), nil
 }
 

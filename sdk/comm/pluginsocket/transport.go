@@ -71,6 +71,7 @@ func (t *Transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 	if err := t.addSecurity(r); err != nil {
 		return nil, err
 	}
+
 	answer, in, fd, err := t.ask(ctx, r)
 	if err != nil {
 		return nil, err
@@ -85,10 +86,12 @@ func (t *Transport) addSecurity(r *Request) error {
 	if !t.security.HasCertificates() && len(t.security.Headers) == 0 {
 		return nil
 	}
+
 	o, err := t.security.WithText(t.role)
 	if err != nil {
 		return &comm.FatalError{Err: err}
 	}
+
 	r.Security = &o
 	r.Role = t.role
 	return nil
@@ -122,24 +125,32 @@ func (t *Transport) Host(address string) string {
 	if info, err := t.Info(context.Background()); err != nil || !info.OwnAddresses {
 		return comm.TCP().Host(address)
 	}
+
 	k.mu.Lock()
 	host, ok := k.hosts[address]
 	k.mu.Unlock()
+
 	if ok {
 		return host
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), hostTimeout)
 	defer cancel()
+
 	answer, in, _, err := t.ask(ctx, &Request{Operation: opHost, Address: address})
 	if err != nil {
 		return address
 	}
+
 	_ = in.close()
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if len(k.hosts) >= maxHostNames {
 		clear(k.hosts)
 	}
+
 	k.hosts[address] = answer.Address
 	return answer.Address
 }
@@ -161,24 +172,31 @@ func (t *Transport) OwnAddresses() bool {
 // Info returns the plugin's description of itself.
 func (t *Transport) Info(ctx context.Context) (Info, error) {
 	k := t.shared
+
 	k.mu.Lock()
 	info := k.info
 	k.mu.Unlock()
+
 	if info != nil {
 		return *info, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
+
 	answer, in, _, err := t.ask(ctx, &Request{Operation: opInfo})
 	if err != nil {
 		return Info{}, err
 	}
 	_ = in.close()
+
 	if answer.Info == nil {
 		return Info{}, fmt.Errorf("comm: plugin %s sent an empty info response", t.name)
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	k.info = answer.Info
 	return *answer.Info, nil
 }
@@ -190,12 +208,15 @@ func (t *Transport) ask(ctx context.Context, r *Request) (answer *Answer, in *re
 	if !supported {
 		return nil, nil, -1, &comm.FatalError{Err: errUnsupported}
 	}
+
 	for deaths := 1; ; deaths++ {
 		c, err := t.connect(ctx)
 		if err != nil {
 			return nil, nil, -1, err
 		}
+
 		answer, in, fd, err = exchange(ctx, c, r)
+
 		switch {
 		case err == nil && answer.Error == nil:
 			return answer, in, fd, nil
@@ -208,6 +229,7 @@ func (t *Transport) ask(ctx context.Context, r *Request) (answer *Answer, in *re
 			return nil, nil, -1, fmt.Errorf("comm: plugin %s exited while handling %s %q: %w",
 				t.name, r.Operation, r.Address, err)
 		}
+
 		if wait.Sleep(ctx, retryPause) != nil {
 			return nil, nil, -1, ctx.Err()
 		}
@@ -230,26 +252,32 @@ func exchange(ctx context.Context, c *net.UnixConn, r *Request) (_ *Answer, _ *r
 			_ = in.close()
 		}
 	}()
+
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
+
 	if deadline, ok := ctx.Deadline(); ok {
 		timed := *r
 		timed.TimeoutMs = max(1, time.Until(deadline).Milliseconds())
 		r = &timed
 	}
+
 	if err := send(c, r, -1); err != nil {
 		return nil, nil, -1, err
 	}
+
 	var a Answer
 	if fd, err = in.receive(&a); err != nil {
 		return nil, nil, -1, err
 	}
+
 	if !stop() { // ctx is done, so the connection's deadline has expired
 		if fd >= 0 {
 			closeDescriptor(fd)
 		}
 		return nil, nil, -1, ctx.Err()
 	}
+
 	return &a, in, fd, nil
 }
 

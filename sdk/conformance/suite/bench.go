@@ -23,6 +23,7 @@ func benchStart(ctx context.Context, e *env) error {
 	if err := p.health(ctx); err != nil {
 		return err
 	}
+
 	e.logf("time from start to first response: %v", time.Since(began).Round(100*time.Microsecond))
 	return nil
 }
@@ -30,11 +31,13 @@ func benchStart(ctx context.Context, e *env) error {
 func benchControl(ctx context.Context, e *env, p *plugin) error {
 	const calls = 200
 	began := time.Now()
+
 	for range calls {
 		if err := p.health(ctx); err != nil {
 			return err
 		}
 	}
+
 	e.logf("round trip on the control connection: %v", (time.Since(began) / calls).Round(time.Microsecond))
 	return nil
 }
@@ -44,22 +47,27 @@ func benchTasks(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+
 	const tasks = 1000
 	began := time.Now()
+
 	for i := range tasks {
 		if err := p.session.compute(fmt.Sprint("bench-", i), s.Runtime, s.Quick); err != nil {
 			return err
 		}
 	}
+
 	for i := range tasks {
 		if _, err := p.session.waitForResult(ctx, fmt.Sprint("bench-", i)); err != nil {
 			return err
 		}
 	}
+
 	verb := "done"
 	if !s.canRun {
 		verb = "refused"
 	}
+
 	e.logf("tasks %s with one slot: %.0f per second", verb, tasks/time.Since(began).Seconds())
 	return nil
 }
@@ -72,14 +80,17 @@ func benchData(ctx context.Context, e *env) error {
 	if !s.canRun || len(s.Large.Raw) == 0 {
 		return fmt.Errorf("the worker class has no task that produces a large result")
 	}
+
 	if err := p.produce(ctx, "large", s.Runtime, s.Large); err != nil {
 		return err
 	}
+
 	began := time.Now()
 	v, err := p.session.value(ctx, "large")
 	if err != nil {
 		return err
 	}
+
 	e.logf("transfer rate from worker to peer: %.0f MiB/s", float64(v.Nbytes())/(1<<20)/time.Since(began).Seconds())
 	return nil
 }

@@ -59,10 +59,12 @@ func checkDefaults(ctx context.Context, e *env, p *plugin) error {
 		if len(wrong) > 0 {
 			return fmt.Errorf("Validate(%q) reported an error: %s", config, wrong[0].Message)
 		}
+
 		if err := p.configure(ctx, []byte(config)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -78,9 +80,11 @@ func checkUnknownKey(ctx context.Context, _ *env, p *plugin) error {
 	if len(wrong) == 0 {
 		return fmt.Errorf("Validate accepted the unknown key %q", unknownKey)
 	}
+
 	if text := fmt.Sprint(wrong); !strings.Contains(text, unknownKey) {
 		return fmt.Errorf("Validate rejected the key %q without naming it: %s", unknownKey, shorten(text))
 	}
+
 	err = p.configure(ctx, config)
 	if err == nil {
 		return fmt.Errorf("Configure accepted the unknown key %q", unknownKey)
@@ -109,11 +113,13 @@ func checkValidateChangesNothing(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
+
 	for _, config := range []string{`{"` + unknownKey + `": 1}`, "{", "{}"} {
 		if _, err := p.validate(ctx, []byte(config)); err != nil {
 			return err
 		}
 	}
+
 	after, err := p.description(ctx)
 	if err != nil {
 		return err
@@ -121,11 +127,13 @@ func checkValidateChangesNothing(ctx context.Context, e *env, p *plugin) error {
 	if !reflect.DeepEqual(before, after) {
 		return fmt.Errorf("Validate changed the description from %+v to %+v", before, after)
 	}
+
 	if e.program.Kind == pluginhandshake.KindWorker {
 		if err := p.noWorkers(ctx, "Validate"); err != nil {
 			return err
 		}
 	}
+
 	return p.work(ctx, e)
 }
 
@@ -133,12 +141,14 @@ func checkConfigureTwice(ctx context.Context, e *env, p *plugin) error {
 	if err := p.configure(ctx, e.program.Config); err != nil {
 		return fmt.Errorf("second call: %w", err)
 	}
+
 	errs := make([]error, 8)
 	var wg sync.WaitGroup
 	for i := range errs {
 		wg.Go(func() { errs[i] = p.configure(ctx, e.program.Config) })
 	}
 	wg.Wait()
+
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%d concurrent calls: %w", len(errs), err)
 	}

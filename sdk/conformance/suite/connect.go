@@ -28,6 +28,7 @@ func checkLine(l pluginhandshake.Line, sockets string) error {
 	case !strings.HasPrefix(filepath.Clean(l.Address), sockets+"/"):
 		return fmt.Errorf("socket is %s, but PLUGIN_UNIX_SOCKET_DIR requested one under %s", l.Address, sockets)
 	}
+
 	return nil
 }
 
@@ -51,6 +52,7 @@ func dial(l pluginhandshake.Line, identity *pluginhandshake.Identity) (*grpc.Cli
 func awaitReady(ctx context.Context, c *grpc.ClientConn) error {
 	ctx, cancel := withTimeout(ctx, "a connection to the plugin's socket")
 	defer cancel()
+
 	c.Connect()
 	for s := c.GetState(); s.String() != "READY"; s = c.GetState() {
 		if !c.WaitForStateChange(ctx, s) {

@@ -34,6 +34,7 @@ func connectionRules() []rule {
 			remedy: "count the socket's connections and the relayed connections; exit once there are none and the lifeline is closed",
 		},
 	}
+
 	for _, r := range transportRules {
 		all = append(all, rule{
 			name:   "connections/" + r.Name,
@@ -47,6 +48,7 @@ func connectionRules() []rule {
 			}),
 		})
 	}
+
 	return all
 }
 
@@ -64,16 +66,20 @@ func (p *plugin) serve(ctx context.Context, e *env) error {
 	if p.transport != nil {
 		return nil
 	}
+
 	d, err := p.description(ctx)
 	if err != nil {
 		return err
 	}
+
 	call, cancel := withTimeout(ctx, "Serve")
 	defer cancel()
+
 	socket := filepath.Join(e.sockets(), "comm")
 	if _, err := commv1.NewCommClient(p.conn).Serve(call, &commv1.ServeRequest{Socket: socket}); err != nil {
 		return fmt.Errorf("calling Serve: %w", err)
 	}
+
 	p.transport = pluginsocket.NewTransport(d.Name, func(ctx context.Context) (*net.UnixConn, error) {
 		return pluginsocket.DialSocket(ctx, socket)
 	})
@@ -85,13 +91,16 @@ func (p *plugin) connect(ctx context.Context, e *env) error {
 	if err := p.serve(ctx, e); err != nil {
 		return err
 	}
+
 	return checkWith(ctx, func(t TransportT) {
 		near, far, stop := ConnectTransport(t, p.transport, p.listenAddress())
 		defer stop()
+
 		_ = far.SetReadDeadline(time.Now().Add(transportTimeout))
 		if _, err := near.Write([]byte("x")); err != nil {
 			t.Fatalf("Write: %v", err)
 		}
+
 		if _, err := far.Read(make([]byte, 1)); err != nil {
 			t.Fatalf("Read: %v", err)
 		}
@@ -102,6 +111,7 @@ func checkPrivateSocket(ctx context.Context, e *env, p *plugin) error {
 	if err := p.serve(ctx, e); err != nil {
 		return err
 	}
+
 	st, err := os.Stat(filepath.Join(e.sockets(), "comm"))
 	if err == nil && st.Mode().Perm()&0o077 != 0 {
 		err = fmt.Errorf("socket has mode %04o", st.Mode().Perm())
@@ -113,15 +123,18 @@ func checkUsedByOthers(ctx context.Context, e *env, p *plugin) error {
 	if err := p.serve(ctx, e); err != nil {
 		return err
 	}
+
 	return checkWith(ctx, func(t TransportT) {
 		ln, err := p.transport.Listen(ctx, p.listenAddress())
 		if err != nil {
 			t.Fatalf("Listen: %v", err)
 		}
+
 		p.hangUp()
 		s := newTransportTest(t, p.transport, "")
 		near, far := s.connect(ln) // the process must still serve its listener
 		closeAll(near, far, ln)
+
 		if err := p.waitForExit(ctx, "the process to exit once it is unused"); err != nil {
 			t.Errorf("%v", err)
 		}
@@ -137,6 +150,7 @@ func checkWith(ctx context.Context, check func(t TransportT)) error {
 		defer t.cleanUp()
 		check(t)
 	}()
+
 	<-done
 	return errors.Join(t.errors...)
 }
@@ -182,6 +196,7 @@ func benchConnect(ctx context.Context, e *env, p *plugin) error {
 	if err := p.serve(ctx, e); err != nil {
 		return err
 	}
+
 	const connections = 100
 	return checkWith(ctx, func(t TransportT) {
 		s := newTransportTest(t, p.transport, p.listenAddress())
@@ -198,10 +213,12 @@ func benchBytes(ctx context.Context, e *env, p *plugin) error {
 	if err := p.serve(ctx, e); err != nil {
 		return err
 	}
+
 	const size = 1 << 28
 	return checkWith(ctx, func(t TransportT) {
 		near, far, stop := ConnectTransport(t, p.transport, p.listenAddress())
 		defer stop()
+
 		began := time.Now()
 		go func() {
 			block := make([]byte, 1<<20)
@@ -212,6 +229,7 @@ func benchBytes(ctx context.Context, e *env, p *plugin) error {
 			}
 			_ = near.Close()
 		}()
+
 		n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{far}, make([]byte, 1<<20))
 		if err != nil || n != size {
 			t.Fatalf("received %d of %d bytes: %v", n, size, err)

@@ -31,6 +31,7 @@ func (p *protocol) Listen(ctx context.Context, address string) (net.Listener, er
 	if p.mode == "comm-leaves-files" {
 		_, _ = os.CreateTemp("", "cache")
 	}
+
 	ln, err := comm.TCP().Listen(ctx, address)
 	if p.mode == "comm-loses-bytes" {
 		return forgetfulListener{ln}, err

@@ -27,6 +27,7 @@ func openTaskProgram(path string) (*taskProgram, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
+
 	p := &taskProgram{path: path, Executable: delivery.Executable{Name: "gdask-conformance"}}
 	var errs [3]error
 	p.ID, errs[0] = programs.Hash(f)
@@ -44,6 +45,7 @@ func (e *env) offerProgram(s *scheduler) (id string, err error) {
 		}
 		e.progress.program = p
 	}
+
 	s.program.Store(e.progress.program)
 	return e.progress.program.ID, nil
 }
@@ -59,6 +61,7 @@ func (e *env) workerOptions() ([]byte, error) {
 		}
 		e.progress.store = dir
 	}
+
 	store := programs.StoreOptions{Directory: e.progress.store}
 	if _, err := programs.OpenStore(store); err != nil { // for example, it is mounted with noexec
 		store = programs.StoreOptions{}
@@ -72,10 +75,12 @@ func (s *scheduler) deliver(m wire.Msg) (any, error) {
 	if p == nil {
 		return nil, errors.New("the conformance suite has not sent a task that needs a program")
 	}
+
 	s.programWanted.Store(true)
 	if m.Op() == "program_find" {
 		return &delivery.FindReply{Executable: p.Executable}, nil
 	}
+
 	var read delivery.Read
 	fields, err := wire.MapOf(m)
 	if err == nil {
@@ -84,11 +89,13 @@ func (s *scheduler) deliver(m wire.Msg) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f, err := os.Open(p.path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
+
 	piece, err := io.ReadAll(io.NewSectionReader(f, read.Offset, delivery.PieceSize))
 	return &delivery.ReadReply{Data: delivery.Compress(piece)}, err
 }

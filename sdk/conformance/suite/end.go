@@ -33,17 +33,21 @@ func checkShutdown(ctx context.Context, e *env) error {
 	if err := idle.shutdown(ctx); err != nil {
 		return fmt.Errorf("while idle: %w", err)
 	}
+
 	p, err := e.startWorking(ctx)
 	if err != nil {
 		return err
 	}
+
 	second := make(chan error, 1)
 	call, cancel := withTimeout(ctx, "the second Shutdown")
 	defer cancel()
+
 	go func() { // may fail if the server is already gone, but must not hang
 		_, err := p.pluginClient.Shutdown(call, &pluginv1.ShutdownRequest{GraceMs: 1000, Reason: "twice"})
 		second <- err
 	}()
+
 	err = p.shutdown(ctx)
 	serr := <-second
 	if err == nil && call.Err() != nil {
@@ -65,6 +69,7 @@ func checkCycles(ctx context.Context, e *env) error {
 			return fmt.Errorf("cycle %d of %d: %w", i+1, cycles, err)
 		}
 	}
+
 	return eventually(ctx, func() error {
 		left, err := e.files()
 		if err != nil || len(left) > 0 {

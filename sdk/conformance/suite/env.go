@@ -30,10 +30,12 @@ func newEnv(p Program, logf func(string, ...any)) (*env, error) {
 	if !filepath.IsAbs(p.Path) {
 		return e, fmt.Errorf("plugin path %q is not absolute", p.Path)
 	}
+
 	var err error
 	if e.directory, err = os.MkdirTemp(shortTemp(), "gdask-c"); err != nil {
 		return e, err
 	}
+
 	for _, d := range []string{e.sockets(), e.temp(), e.local()} {
 		if err := os.Mkdir(d, 0o700); err != nil {
 			return e, errors.Join(err, os.RemoveAll(e.directory))
@@ -65,8 +67,10 @@ func (e *env) environment(more ...string) []string {
 			vars = append(vars, kv)
 		}
 	}
+
 	vars = append(vars, "TMPDIR="+e.temp())
 	vars = append(vars, e.program.Env...)
+
 	if python := cmp.Or(lookup(vars, interpreter.PythonEnv), os.Getenv(interpreter.PythonEnv)); python != "" {
 		if path, err := filepath.Abs(python); err == nil && filepath.Base(python) != python {
 			python = path // the plugin runs in another directory
@@ -101,10 +105,12 @@ func (e *env) close() error {
 	for _, f := range slices.Backward(e.cleanup) {
 		errs = append(errs, f())
 	}
+
 	for _, p := range e.started {
 		p.kill()
 		<-p.done
 	}
+
 	if e.directory != "" {
 		errs = append(errs, os.RemoveAll(e.directory))
 	}
@@ -117,6 +123,7 @@ func (e *env) stderrText() string {
 	for _, p := range e.started {
 		lines = append(lines, p.stderr.last(8)...)
 	}
+
 	if len(lines) == 0 {
 		return ""
 	}
@@ -135,6 +142,7 @@ func (e *env) files() ([]string, error) {
 			if shared := d.IsDir() && filepath.Dir(path) == e.temp(); shared {
 				return nil
 			}
+
 			left = append(left, strings.TrimPrefix(path, e.directory+"/"))
 			return nil
 		})
@@ -142,6 +150,7 @@ func (e *env) files() ([]string, error) {
 			return nil, err
 		}
 	}
+
 	return left, nil
 }
 

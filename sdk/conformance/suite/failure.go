@@ -42,12 +42,14 @@ func checkHostGone(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if err := p.waitForExit(ctx, "the process to exit after its host died"); err != nil {
 		return err
 	}
+
 	if s := p.signalled(); s == "broken pipe" {
 		return errors.New("writing to the host's pipes killed the process (SIGPIPE) before it could stop its workers")
 	}
 	if err := p.session.waitForEnd(ctx); err != nil {
 		return err
 	}
+
 	return eventually(ctx, func() error {
 		if p.groupAlive() {
 			return fmt.Errorf("processes in the plugin's process group outlived its host")
@@ -64,6 +66,7 @@ func checkHostGoneEarly(ctx context.Context, e *env) error {
 	if _, err := p.readHandshake(ctx); err != nil {
 		return err
 	}
+
 	p.hangUp()
 	return p.waitForExit(ctx, "the process to exit after its host died")
 }
@@ -73,6 +76,7 @@ func checkSIGTERM(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if err := p.waitForExit(ctx, "the process to exit after SIGTERM"); err != nil {
 		return err
 	}
+
 	if s := p.signalled(); s != "" {
 		return fmt.Errorf("the process was killed by signal %q instead of handling SIGTERM", s)
 	}
@@ -89,10 +93,12 @@ func checkLongLine(ctx context.Context, e *env, p *pluginWithWorker) error {
 		if err := p.session.compute("prints", specs.Runtime, spec); err != nil {
 			return err
 		}
+
 		if err := p.session.waitFinished(ctx, "prints"); err != nil {
 			return err
 		}
 	}
+
 	if err := p.stopWorker(ctx, p.workerID, strings.Repeat("x", longLine)); err != nil {
 		return err
 	}

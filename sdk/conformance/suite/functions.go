@@ -77,6 +77,7 @@ func encodeCall(name string, args ...any) (wire.Opaque, error) {
 	if err := RegisterFunctions(r); err != nil {
 		return wire.Opaque{}, err
 	}
+
 	c := &task.Call{Name: name, Sig: r.Lookup(name).Sig()}
 	for _, a := range args {
 		if k, ok := a.(reference); ok {
@@ -97,11 +98,13 @@ func goSpecs() (*Specs, error) {
 	s.Wait, errs[2] = encodeCall(waitName)
 	s.Large, errs[3] = encodeCall(largeName, largeSize)
 	s.Value, errs[4] = task.EncodeLarge(peerValue) // encoded like a result
+
 	s.Use = func(k wire.Key) wire.Opaque {
 		o, err := encodeCall(echoName, reference(k))
 		errs[5] = err
 		return o
 	}
+
 	_ = s.Use(wire.StrKey("probe"))
 	return s, errors.Join(errs[:]...)
 }

@@ -25,13 +25,16 @@ func handmade() {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+
 	s := grpc.NewServer()
 	pluginv1.RegisterPluginServer(s, handmadePlugin{})
+
 	certificate := ""
 	if os.Getenv(pluginhandshake.ClientCertEnv) != "" {
 		certificate = "AAAA"
 	}
 	fmt.Printf("1|%s|unix|%s|grpc|%s\n", os.Getenv("PLUGIN_PROTOCOL_VERSIONS"), path, certificate)
+
 	if err := s.Serve(ln); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}

@@ -105,10 +105,12 @@ func checkVersionOffer(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+
 	line, err := p.readHandshake(ctx)
 	if err != nil {
 		return err
 	}
+
 	h, err := pluginhandshake.ParseLine(line)
 	if err == nil && h.Version == "99" {
 		err = errors.New("the host offered version 99, and the plugin claimed to support it")
@@ -121,14 +123,17 @@ func checkMTLS(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+
 	p, err := e.startPluginProcess(pluginhandshake.ClientCertEnv + "=" + identity.PEM())
 	if err != nil {
 		return err
 	}
+
 	line, err := p.readHandshake(ctx)
 	if err != nil {
 		return err
 	}
+
 	h, err := pluginhandshake.ParseLine(line)
 	if err != nil {
 		return err
@@ -137,17 +142,20 @@ func checkMTLS(ctx context.Context, e *env) error {
 		e.logf("the plugin serves without TLS, which hosts accept unless mtls is on")
 		return nil
 	}
+
 	conn, err := dial(h, identity)
 	if err != nil {
 		return err
 	}
 	e.atEnd(conn.Close)
+
 	if err := awaitReady(ctx, conn); err != nil {
 		return err
 	}
 	if err := (&plugin{process: p, conn: conn}).health(ctx); err != nil {
 		return err
 	}
+
 	return e.checkRefusesOthers(ctx, h)
 }
 
@@ -157,11 +165,13 @@ func (e *env) checkRefusesOthers(ctx context.Context, h pluginhandshake.Line) er
 	if err != nil {
 		return err
 	}
+
 	conn, err := dial(h, other)
 	if err != nil {
 		return err
 	}
 	e.atEnd(conn.Close)
+
 	if (&plugin{conn: conn}).health(ctx) == nil {
 		return errors.New("the plugin accepted a client whose certificate does not match PLUGIN_CLIENT_CERT")
 	}
@@ -180,12 +190,14 @@ func checkDescribeCall(ctx context.Context, e *env, p *plugin) error {
 	if err := checkComplete(got, e.program.Kind); err != nil {
 		return err
 	}
+
 	if e.program.Class != "" {
 		if got.Name != e.program.Class {
 			return fmt.Errorf("name is %q, want %q", got.Name, e.program.Class)
 		}
 		return nil
 	}
+
 	want, err := e.describe(ctx)
 	if err != nil {
 		return err
@@ -199,16 +211,19 @@ func sameDescription(call, command sdk.Description) error {
 	if (len(call.ConfigSchema) > 0) != (len(command.ConfigSchema) > 0) {
 		return errors.New("only one of the Describe call and the describe command includes a configuration schema")
 	}
+
 	// The same schema can be formatted differently.
 	call.ConfigSchema = nil
 	command.ConfigSchema = nil
 	call.RuntimeSchemas = nil
 	command.RuntimeSchemas = nil
+
 	for _, d := range []*sdk.Description{&call, &command} { // nil and empty are the same on the wire
 		d.Capabilities = append([]string{}, d.Capabilities...)
 		d.Runtimes = append([]string{}, d.Runtimes...)
 		d.Services = append([]string{}, d.Services...)
 	}
+
 	if !reflect.DeepEqual(call, command) {
 		return fmt.Errorf("the Describe call returned %+v, but the describe command printed %+v", call, command)
 	}
@@ -220,6 +235,7 @@ func checkServices(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
+
 	for _, s := range d.Services {
 		switch s {
 		case pluginhandshake.PluginV1:
@@ -231,16 +247,19 @@ func checkServices(ctx context.Context, e *env, p *plugin) error {
 		default:
 			e.logf("skipped service %s, which the suite does not know", s)
 		}
+
 		if err != nil {
 			return fmt.Errorf("service %s is listed but does not work: %w", s, err)
 		}
 	}
+
 	return nil
 }
 
 func checkUnknownCall(ctx context.Context, _ *env, p *plugin) error {
 	call, cancel := withTimeout(ctx, "the response to an unknown call")
 	defer cancel()
+
 	err := p.conn.Invoke(call, "/gdask.plugin.v1.Plugin/NoSuchCall", &emptypb.Empty{}, &emptypb.Empty{},
 		grpc.WaitForReady(true))
 	if status.Code(err) != codes.Unimplemented {

@@ -45,6 +45,7 @@ func helper(mode string) {
 			return
 		}
 	}
+
 	reg := task.NewRegistry()
 	if mode == "good" || mode == "printing-tasks" || mode == "deaf-tasks" { // the others run the suite's program
 		if err := RegisterFunctions(reg); err != nil {
@@ -52,15 +53,18 @@ func helper(mode string) {
 			os.Exit(1)
 		}
 	}
+
 	stdout, _ := unix.Dup(1) // bypass the SDK's protection of stdout
 	version := "1.2.3"
 	if mode == "bad-version" {
 		version = "one"
 	}
+
 	var x worker.Executor = &executor{mode: mode, stdout: stdout}
 	if mode == "isolates" || mode == "cannot-isolate" {
 		x = isolator{x, mode}
 	}
+
 	c := worker.New("helper", func(*helperConfig) (worker.Executor, error) { return x, nil },
 		worker.Functions(reg), worker.Version(version))
 	if mode == "good" || mode == "bare" {
@@ -107,6 +111,7 @@ func (x *executor) Execute(ctx context.Context, t worker.Task) (worker.Result, e
 	case "printing-tasks":
 		_, _ = unix.Write(x.stdout, []byte("task says hello\n"))
 	}
+
 	r, err := t.Run(ctx)
 	switch x.mode {
 	case "swallows-errors":
@@ -132,6 +137,7 @@ func (x *executor) Execute(ctx context.Context, t worker.Task) (worker.Result, e
 			r.Value = append(slices.Clone(b[1:]), 0)
 		}
 	}
+
 	return r, err
 }
 
@@ -180,6 +186,7 @@ func (b *broken) Configure(config []byte) error {
 	if b.mode == "no-defaults" {
 		return b.Validate(config)
 	}
+
 	if b.mode == "configured-once" {
 		if b.spoilt {
 			return fmt.Errorf("configured already")
@@ -214,13 +221,16 @@ func (b *broken) StartWorker(ctx context.Context, o worker.StartOptions) (sdk.Ru
 	case "two-slots":
 		o.NThreads = 2
 	}
+
 	r, err := b.Start(ctx, o)
 	if err != nil {
 		return nil, err
 	}
+
 	if b.mode == "stops-never" {
 		return stubborn{r}, nil
 	}
+
 	return r, nil
 }
 

@@ -89,6 +89,7 @@ func checkSubmit(ctx context.Context, e *env, p *plugin) error {
 	if err := j.submit(ctx, "1", "2"); err != nil {
 		return err
 	}
+
 	for _, id := range []string{"1", "2"} {
 		// The jobs run until the case finishes.
 		if s, err := j.status(ctx, id); err != nil || s == nil || s.State == string(clustermanager.Ended) {
@@ -98,6 +99,7 @@ func checkSubmit(ctx context.Context, e *env, p *plugin) error {
 			return err
 		}
 	}
+
 	return eventually(ctx, func() error {
 		s, err := j.status(ctx, "1")
 		if err == nil && (s == nil || s.State != string(clustermanager.Running)) {
@@ -112,13 +114,16 @@ func checkSubmitTwice(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
+
 	errs := make(chan error, 4)
 	for range cap(errs) {
 		go func() { errs <- j.submit(ctx, "1") }()
 	}
+
 	for range cap(errs) {
 		err = errors.Join(err, <-errs)
 	}
+
 	if err == nil {
 		err = j.start(ctx, "1")
 	}
@@ -134,9 +139,11 @@ func checkSubmitTwice(ctx context.Context, e *env, p *plugin) error {
 	if err == nil {
 		err = j.start(ctx, "last") // by now a duplicate would have started
 	}
+
 	if err != nil {
 		return err
 	}
+
 	lines, err := j.happened()
 	if n := len(slices.DeleteFunc(lines, func(line string) bool { return line != "1 started pool" })); n != 1 {
 		return fmt.Errorf("a job that was submitted repeatedly was started %d times", n)
@@ -149,6 +156,7 @@ func checkPools(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
+
 	two, err := p.newJobs(e, "two", nil)
 	if err != nil {
 		return err
@@ -156,6 +164,7 @@ func checkPools(ctx context.Context, e *env, p *plugin) error {
 	if err := errors.Join(one.start(ctx, "1"), two.start(ctx, "1"), two.start(ctx, "2")); err != nil {
 		return err
 	}
+
 	if s, err := one.status(ctx, "2"); err != nil || s != nil {
 		return errors.Join(err, fmt.Errorf("List returned a job from another pool: %v", s))
 	}
@@ -165,11 +174,13 @@ func checkPools(ctx context.Context, e *env, p *plugin) error {
 	if _, err := one.awaitEnd(ctx); err != nil {
 		return err
 	}
+
 	for _, id := range []string{"1", "2"} {
 		if s, err := two.status(ctx, id); err != nil || s == nil || s.State != string(clustermanager.Running) {
 			return errors.Join(err, fmt.Errorf("Cancel affected a job in another pool: %v", s))
 		}
 	}
+
 	return nil
 }
 
@@ -181,13 +192,16 @@ func checkCancelJob(ctx context.Context, e *env, p *plugin) error {
 	if err := j.start(ctx, "1"); err != nil {
 		return err
 	}
+
 	if err := j.cancel(ctx, waitTimeout(ctx), "1"); err != nil {
 		return err
 	}
+
 	s, err := j.awaitEnd(ctx)
 	if err != nil {
 		return err
 	}
+
 	// A system that only relays the signal sees the job exit normally, with code 0.
 	if !slices.Contains([]string{"", string(clustermanager.Cancelled), string(clustermanager.Succeeded)}, s.GetCause()) {
 		return fmt.Errorf("List reports cause %q for a cancelled job that exited with code 0, want cancelled, succeeded or none", s.Cause)
@@ -195,6 +209,7 @@ func checkCancelJob(ctx context.Context, e *env, p *plugin) error {
 	if err := j.await(ctx, "1 terminated"); err != nil {
 		return fmt.Errorf("the job did not receive SIGTERM: %w", err)
 	}
+
 	return nil
 }
 
@@ -206,12 +221,14 @@ func checkCancelByForce(ctx context.Context, e *env, p *plugin) error {
 	if err := j.start(ctx, "1"); err != nil {
 		return err
 	}
+
 	if err := j.cancel(ctx, time.Second, "1"); err != nil {
 		return err
 	}
 	if err := j.await(ctx, "1 terminated"); err != nil {
 		return fmt.Errorf("the job did not receive SIGTERM: %w", err)
 	}
+
 	_, err = j.awaitEnd(ctx)
 	return err
 }
@@ -224,6 +241,7 @@ func checkCancelUnknown(ctx context.Context, e *env, p *plugin) error {
 	if err := j.cancel(ctx, time.Second, "nobody"); err != nil {
 		return err
 	}
+
 	if s, err := j.status(ctx, "nobody"); err != nil || s != nil {
 		return errors.Join(err, fmt.Errorf("List returned a job that was never submitted: %v", s))
 	}
@@ -245,6 +263,7 @@ func checkExit(ctx context.Context, e *env, p *plugin) error {
 		if err := j.start(ctx, "1"); err != nil {
 			return err
 		}
+
 		s, err := j.awaitEnd(ctx)
 		if err != nil {
 			return err
@@ -254,6 +273,7 @@ func checkExit(ctx context.Context, e *env, p *plugin) error {
 				code, s.Cause, s.ExitCode, want)
 		}
 	}
+
 	return nil
 }
 
@@ -262,10 +282,12 @@ func checkCapabilities(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
+
 	j, err := p.newJobs(e, "pool", map[string]string{"SUITE_SECRET": "hush-hush"})
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	for name, check := range map[string]func(context.Context, *jobs) error{
 		"check":  checkAccepts,
@@ -276,6 +298,7 @@ func checkCapabilities(ctx context.Context, e *env, p *plugin) error {
 		call, cancel := withTimeout(ctx, name)
 		err := check(call, j)
 		cancel()
+
 		has := status.Code(errors.Unwrap(err)) != codes.Unimplemented
 		switch listed := slices.Contains(d.Capabilities, name); {
 		case listed != has:
@@ -288,6 +311,7 @@ func checkCapabilities(ctx context.Context, e *env, p *plugin) error {
 			errs = append(errs, err)
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -315,15 +339,18 @@ func checkNews(ctx context.Context, j *jobs) error {
 	if err != nil {
 		return fmt.Errorf("calling Watch: %w", err)
 	}
+
 	news := make(chan error, 1)
 	go func() {
 		_, err := stream.Recv()
 		news <- err
 	}()
+
 	for i := 0; ; i++ { // the watch may not be active yet when the first job starts
 		if err := j.submit(ctx, fmt.Sprintf("watch-%d", i)); err != nil {
 			return err
 		}
+
 		select {
 		case err := <-news:
 			if err != nil {
@@ -339,6 +366,7 @@ func checkJobLogs(ctx context.Context, j *jobs) error {
 	if err := j.start(ctx, "logs"); err != nil {
 		return err
 	}
+
 	var last error
 	err := eventually(ctx, func() error {
 		r, err := j.client.Logs(ctx, &clusterv1.LogsRequest{Pool: j.pool.Id, Job: "logs", Lines: 1})
@@ -361,10 +389,12 @@ func checkManagerSIGTERM(ctx context.Context, e *env, p *plugin) error {
 	if err := p.runJob(ctx, e); err != nil {
 		return err
 	}
+
 	p.terminate()
 	if err := p.waitForExit(ctx, "the process to exit after SIGTERM"); err != nil {
 		return err
 	}
+
 	if s := p.signalled(); s != "" {
 		return fmt.Errorf("the process was killed by signal %q instead of handling SIGTERM", s)
 	}
@@ -375,10 +405,12 @@ func checkManagerHostGone(ctx context.Context, e *env, p *plugin) error {
 	if err := p.runJob(ctx, e); err != nil {
 		return err
 	}
+
 	p.hangUp()
 	if err := p.waitForExit(ctx, "the process to exit after its host died"); err != nil {
 		return err
 	}
+
 	return eventually(ctx, func() error {
 		if p.groupAlive() {
 			return errors.New("processes in the plugin's process group outlived its host")

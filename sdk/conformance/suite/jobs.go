@@ -41,6 +41,7 @@ func (p *plugin) newJobs(e *env, pool string, variables map[string]string) (*job
 	if err := os.WriteFile(j.file, nil, 0o600); err != nil {
 		return nil, err
 	}
+
 	vars := map[string]string{"SUITE_FILE": j.file, "SUITE_POOL": pool, "SUITE_STUBBORN": "", "SUITE_EXIT": ""}
 	maps.Copy(vars, variables)
 	id := "suite-" + strings.ToLower(rand.Text()[:8]) + "-" + pool // random, since managers may still see jobs from earlier runs
@@ -55,10 +56,12 @@ func newSuiteJob(id string) *clusterv1.Job {
 func (j *jobs) submit(ctx context.Context, ids ...string) error {
 	ctx, cancel := withTimeout(ctx, "Submit")
 	defer cancel()
+
 	r := &clusterv1.SubmitRequest{Pool: j.pool}
 	for _, id := range ids {
 		r.Jobs = append(r.Jobs, newSuiteJob(id))
 	}
+
 	if _, err := j.client.Submit(ctx, r); err != nil {
 		return fmt.Errorf("Submit(%q): %w", ids, err)
 	}
@@ -68,6 +71,7 @@ func (j *jobs) submit(ctx context.Context, ids ...string) error {
 func (j *jobs) cancel(ctx context.Context, grace time.Duration, ids ...string) error {
 	ctx, cancel := withTimeout(ctx, "Cancel")
 	defer cancel()
+
 	if _, err := j.client.Cancel(ctx, &clusterv1.CancelRequest{Pool: j.pool.Id, Jobs: ids, GraceMs: grace.Milliseconds()}); err != nil {
 		return fmt.Errorf("Cancel(%q): %w", ids, err)
 	}
@@ -78,10 +82,12 @@ func (j *jobs) cancel(ctx context.Context, grace time.Duration, ids ...string) e
 func (j *jobs) status(ctx context.Context, id string) (*clusterv1.JobStatus, error) {
 	ctx, cancel := withTimeout(ctx, "List")
 	defer cancel()
+
 	r, err := j.client.List(ctx, &clusterv1.ListRequest{Pool: j.pool.Id})
 	if err != nil {
 		return nil, fmt.Errorf("List: %w", err)
 	}
+
 	var found *clusterv1.JobStatus
 	for _, s := range r.Jobs {
 		if !slices.Contains([]string{
@@ -90,13 +96,16 @@ func (j *jobs) status(ctx context.Context, id string) (*clusterv1.JobStatus, err
 		}, s.State) {
 			return nil, fmt.Errorf("List reports job %q as %q, want queued, starting, running or ended", s.Id, s.State)
 		}
+
 		if s.Id == id && found != nil {
 			return nil, fmt.Errorf("List returned job %q twice", id)
 		}
+
 		if s.Id == id {
 			found = s
 		}
 	}
+
 	return found, nil
 }
 
@@ -147,9 +156,11 @@ func (p *plugin) runJob(ctx context.Context, e *env) error {
 	if err := j.start(ctx, "1"); err != nil {
 		return err
 	}
+
 	if err := j.cancel(ctx, waitTimeout(ctx), "1"); err != nil {
 		return err
 	}
+
 	_, err = j.awaitEnd(ctx)
 	return errors.Join(err, os.Remove(j.file))
 }

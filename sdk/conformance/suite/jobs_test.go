@@ -44,16 +44,19 @@ func (s *jobStarter) key(pool, id string) string {
 func (s *jobStarter) Submit(_ context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, j := range jobs {
 		key := s.key(pool.ID, j.ID)
 		if s.jobs[key] != nil && s.mode != "cluster-starts-twice" {
 			continue
 		}
+
 		env := maps.Clone(pool.Env)
 		maps.Copy(env, j.Env)
 		if s.mode == "cluster-no-env" {
 			env = j.Env
 		}
+
 		p, err := children.Start(children.Command{
 			Path:   pool.Command[0],
 			Args:   pool.Command[1:],
@@ -65,12 +68,14 @@ func (s *jobStarter) Submit(_ context.Context, pool clustermanager.Pool, jobs []
 		}
 		s.jobs[key] = p
 	}
+
 	return nil
 }
 
 func (s *jobStarter) List(_ context.Context, pool string) (list []clustermanager.JobStatus, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for key, p := range s.jobs {
 		for _, id := range []string{"1", "2", "last", "nobody"} {
 			status := clustermanager.JobStatus{ID: id, State: clustermanager.Running}
@@ -82,17 +87,20 @@ func (s *jobStarter) List(_ context.Context, pool string) (list []clustermanager
 				}
 			default:
 			}
+
 			if key == s.key(pool, id) {
 				list = append(list, status)
 			}
 		}
 	}
+
 	return list, nil
 }
 
 func (s *jobStarter) Cancel(_ context.Context, pool string, ids []string, grace time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, id := range ids {
 		p := s.jobs[s.key(pool, id)]
 		switch {
@@ -108,6 +116,7 @@ func (s *jobStarter) Cancel(_ context.Context, pool string, ids []string, grace 
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -119,6 +128,7 @@ func TestBrokenClusterManagersFail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
+
 	for _, f := range []fault{
 		{mode: "cluster-no-env", rule: "jobs/submit", says: "merge Pool.Env"},
 		{mode: "cluster-starts-twice", rule: "jobs/submit-twice", says: "was started"},

@@ -64,14 +64,17 @@ func (e *env) startWithWorker(ctx context.Context) (*pluginWithWorker, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s, err := e.newScheduler(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := p.startWorker(ctx, e, s, "suite-worker")
 	if err != nil {
 		return nil, err
 	}
+
 	w, err := s.waitForWorker(ctx, "suite-worker", nil)
 	if err != nil {
 		return nil, err
@@ -84,14 +87,17 @@ func checkStart(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
+
 	r, err := p.startWorker(ctx, e, s, "suite-worker")
 	if err != nil {
 		return err
 	}
+
 	w := s.registered("suite-worker")
 	if w == nil {
 		return errors.New("the Start call returned before the worker had registered with the scheduler")
 	}
+
 	var errs []error
 	if r.Id == "" {
 		errs = append(errs, errors.New("the Start response has no id"))
@@ -100,6 +106,7 @@ func checkStart(ctx context.Context, e *env, p *plugin) error {
 		errs = append(errs, fmt.Errorf("the Start response has address %q, but the worker registered as %q",
 			r.Address, w.reg.Address))
 	}
+
 	infos, err := p.listWorkers(ctx)
 	if err != nil {
 		return err
@@ -107,6 +114,7 @@ func checkStart(ctx context.Context, e *env, p *plugin) error {
 	if len(infos) != 1 || infos[0].Id != r.Id || infos[0].State != workerv1.WorkerState_WORKER_STATE_RUNNING {
 		errs = append(errs, fmt.Errorf("the List call returned %v, want only worker %q, running", infos, r.Id))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -114,10 +122,12 @@ func checkStart(ctx context.Context, e *env, p *plugin) error {
 func (p *plugin) watchUntil(ctx context.Context, what string, match func(*workerv1.WatchResponse) bool) error {
 	ctx, cancel := withTimeout(ctx, what)
 	defer cancel()
+
 	stream, err := p.workerClient.Watch(ctx, &workerv1.WatchRequest{})
 	if err != nil {
 		return fmt.Errorf("calling Watch: %w", err)
 	}
+
 	for {
 		r, err := stream.Recv()
 		if err != nil {
@@ -149,6 +159,7 @@ func checkWatch(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if err != nil {
 		return err
 	}
+
 	if err := <-stopErr; err != nil {
 		return err
 	}
@@ -158,6 +169,7 @@ func checkWatch(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if ended[0].Id != p.workerID || ended[0].Error != "" {
 		return fmt.Errorf("exit event is %v, want id %q and no error", ended[0], p.workerID)
 	}
+
 	return nil
 }
 
@@ -165,30 +177,37 @@ func checkOrder(ctx context.Context, e *env, p *plugin) error {
 	if err := p.stopWorker(ctx, "nobody", "before any Start"); err != nil {
 		return fmt.Errorf("before any Start: %w", err)
 	}
+
 	call, cancel := withTimeout(ctx, "Drain and Start")
 	defer cancel()
+
 	if _, err := p.workerClient.Drain(call, &workerv1.DrainRequest{Id: "nobody"}); status.Code(err) != codes.NotFound {
 		return fmt.Errorf("Drain of an unknown worker returned %s, want NotFound", status.Code(err))
 	}
 	if _, err := p.workerClient.Start(call, &workerv1.StartRequest{Nthreads: 1}); err == nil {
 		return errors.New("a Start call without a scheduler address succeeded")
 	}
+
 	s, err := e.newScheduler(ctx)
 	if err != nil {
 		return err
 	}
+
 	r, err := p.startWorker(ctx, e, s, "w")
 	if err != nil {
 		return err
 	}
+
 	for _, turn := range []string{"first", "second"} {
 		if err := p.stopWorker(ctx, r.Id, turn); err != nil {
 			return fmt.Errorf("%s call: %w", turn, err)
 		}
 	}
+
 	if err := p.noWorkers(ctx, "Stop"); err != nil {
 		return err
 	}
+
 	_, err = p.startWorker(ctx, e, s, "again")
 	return err
 }
@@ -205,6 +224,7 @@ func (p *plugin) noWorkers(ctx context.Context, after string) error {
 func checkDrain(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	call, cancel := withTimeout(ctx, "Drain")
 	defer cancel()
+
 	if _, err := p.workerClient.Drain(call, &workerv1.DrainRequest{Id: p.workerID, TimeoutMs: (waitTimeout(ctx) / 2).Milliseconds()}); err != nil {
 		return fmt.Errorf("calling Drain: %w", err)
 	}
@@ -228,13 +248,16 @@ func checkUnreachable(ctx context.Context, e *env, p *plugin) error {
 	if err != nil {
 		return err
 	}
+
 	request, err := e.startRequest(nowhere, time.Second)
 	if err != nil {
 		return err
 	}
+
 	call, cancel := context.WithCancel(ctx) // no deadline, since gRPC would pass it to the plugin
 	defer cancel()
 	defer time.AfterFunc(waitTimeout(ctx), cancel).Stop()
+
 	if _, err = p.workerClient.Start(call, request); err == nil {
 		return fmt.Errorf("the Start call succeeded, but nothing is listening on %s", nowhere)
 	}
@@ -244,10 +267,12 @@ func checkUnreachable(ctx context.Context, e *env, p *plugin) error {
 	if err := p.noWorkers(ctx, "the failed Start"); err != nil {
 		return err
 	}
+
 	s, err := e.newScheduler(ctx)
 	if err != nil {
 		return err
 	}
+
 	_, err = p.startWorker(ctx, e, s, "w")
 	return err
 }

@@ -31,6 +31,7 @@ func TestMain(m *testing.M) {
 		helper(mode)
 		return
 	}
+
 	if mode := os.Getenv(programHelperEnv); mode != "" {
 		programHelper(mode)
 		return
@@ -41,22 +42,27 @@ func TestMain(m *testing.M) {
 // program returns this test binary as a plugin, under a valid plugin file name.
 func program(t *testing.T, mode string) Program {
 	t.Helper()
+
 	p := programOfKind(t, pluginhandshake.KindWorker, mode)
 	p.TaskProgram = filepath.Join(t.TempDir(), "program")
+
 	script := fmt.Sprintf("#!/bin/sh\n%s= %s=good exec '%s'\n", helperEnv, programHelperEnv, p.Path)
 	if err := os.WriteFile(p.TaskProgram, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	p.Env = append(p.Env, "GDASK_PYTHON="+filepath.Join(t.TempDir(), "no-python"))
 	return p
 }
 
 func programOfKind(t *testing.T, kind, mode string) Program {
 	t.Helper()
+
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(t.TempDir(), pluginhandshake.BinaryName(kind, "helper"))
 	if err := os.Symlink(self, path); err != nil {
 		t.Fatal(err)

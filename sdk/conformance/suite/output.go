@@ -27,12 +27,15 @@ func newOutput() *output { return &output{line: make(chan struct{})} }
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	before := bytes.IndexByte(o.data, '\n') >= 0
 	o.data = append(o.data, p[:min(len(p), maxOutput-len(o.data))]...)
 	o.total += len(p)
+
 	if !before && bytes.IndexByte(o.data, '\n') >= 0 {
 		close(o.line)
 	}
+
 	o.lines(p)
 	return len(p), nil
 }
@@ -40,12 +43,14 @@ func (o *output) Write(p []byte) (int, error) {
 // lines appends p to the ring of recent lines.
 func (o *output) lines(p []byte) {
 	o.part = append(o.part, p...)
+
 	for {
 		i := bytes.IndexByte(o.part, '\n')
 		if i < 0 {
 			o.part = o.part[:min(len(o.part), 4096)]
 			return
 		}
+
 		o.ring = append(o.ring, string(o.part[:min(i, 400)]))
 		o.part = o.part[i+1:]
 		if len(o.ring) > 32 {

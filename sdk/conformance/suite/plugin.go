@@ -43,10 +43,12 @@ func (e *env) connectPlugin(ctx context.Context) (*plugin, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	line, err := p.readHandshake(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	h, err := pluginhandshake.ParseLine(line)
 	if err != nil {
 		return nil, err
@@ -54,14 +56,17 @@ func (e *env) connectPlugin(ctx context.Context) (*plugin, error) {
 	if err := checkLine(h, e.sockets()); err != nil {
 		return nil, err
 	}
+
 	conn, err := dial(h, nil)
 	if err != nil {
 		return nil, err
 	}
 	e.atEnd(conn.Close)
+
 	if err := awaitReady(ctx, conn); err != nil {
 		return nil, err
 	}
+
 	out := &plugin{
 		process:      p,
 		line:         h,
@@ -82,6 +87,7 @@ func (e *env) drainOutput(ctx context.Context, conn *grpc.ClientConn) error {
 		cancel()
 		return err
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -91,6 +97,7 @@ func (e *env) drainOutput(ctx context.Context, conn *grpc.ClientConn) error {
 		for stream.RecvMsg(&emptypb.Empty{}) == nil { // unknown fields are discarded
 		}
 	}()
+
 	e.atEnd(func() error {
 		cancel()
 		<-done
@@ -105,6 +112,7 @@ func (e *env) startConfigured(ctx context.Context) (*plugin, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	err = p.configure(ctx, e.program.Config)
 	if err != nil && len(e.program.Config) == 0 && !e.progress.configured {
 		err = fmt.Errorf("%w\nif the plugin requires a configuration, provide one: %s", err, howToConfigure)
@@ -118,6 +126,7 @@ const howToConfigure = "use `gdask --config FILE plugin test NAME`, or set Progr
 func (p *plugin) configure(ctx context.Context, config []byte) error {
 	ctx, cancel := withTimeout(ctx, "Configure")
 	defer cancel()
+
 	if _, err := p.pluginClient.Configure(ctx, &pluginv1.ConfigureRequest{ConfigJson: config, LogLevel: "info"}); err != nil {
 		return fmt.Errorf("calling Configure: %w", err) // the configuration may hold secrets
 	}
@@ -128,6 +137,7 @@ func (p *plugin) configure(ctx context.Context, config []byte) error {
 func (p *plugin) validate(ctx context.Context, config []byte) ([]*pluginv1.FieldError, error) {
 	ctx, cancel := withTimeout(ctx, "Validate")
 	defer cancel()
+
 	r, err := p.pluginClient.Validate(ctx, &pluginv1.ValidateRequest{ConfigJson: config})
 	if err != nil {
 		return nil, fmt.Errorf("Validate(%q): %w", config, err)
@@ -138,6 +148,7 @@ func (p *plugin) validate(ctx context.Context, config []byte) ([]*pluginv1.Field
 func (p *plugin) health(ctx context.Context) error {
 	ctx, cancel := withTimeout(ctx, "the health check")
 	defer cancel()
+
 	r, err := healthv1.NewHealthClient(p.conn).Check(ctx, &healthv1.HealthCheckRequest{Service: "plugin"})
 	if err != nil {
 		return fmt.Errorf("grpc.health.v1.Health/Check for service %q: %w", "plugin", err)
@@ -152,10 +163,12 @@ func (p *plugin) health(ctx context.Context) error {
 func (p *plugin) description(ctx context.Context) (sdk.Description, error) {
 	ctx, cancel := withTimeout(ctx, "Describe")
 	defer cancel()
+
 	r, err := p.pluginClient.Describe(ctx, &pluginv1.DescribeRequest{})
 	if err != nil {
 		return sdk.Description{}, fmt.Errorf("calling Describe: %w", err)
 	}
+
 	d := sdk.Description{
 		Kind:         r.Kind,
 		Name:         r.Name,
@@ -175,15 +188,18 @@ func (p *plugin) description(ctx context.Context) (sdk.Description, error) {
 func (p *plugin) startWorker(ctx context.Context, e *env, s *scheduler, name string) (*workerv1.StartResponse, error) {
 	ctx, cancel := withTimeout(forStartup(ctx), "Start")
 	defer cancel()
+
 	request, err := e.startRequest(s.address(), waitTimeout(ctx))
 	if err != nil {
 		return nil, err
 	}
 	request.Name = name
+
 	r, err := p.workerClient.Start(ctx, request)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errStart, err)
 	}
+
 	e.progress.started = true
 	return r, nil
 }
@@ -200,12 +216,14 @@ func (e *env) startRequest(scheduler string, deathTimeout time.Duration) (*worke
 		DeathTimeoutMs: deathTimeout.Milliseconds(),
 		Environment:    map[string]string{},
 	}
+
 	for _, variable := range e.taskEnvironment() {
 		name, value, _ := strings.Cut(variable, "=")
 		if utf8.ValidString(variable) { // as protobuf requires
 			r.Environment[name] = value
 		}
 	}
+
 	var err error
 	r.OptionsJson, err = e.workerOptions()
 	return r, err
@@ -214,6 +232,7 @@ func (e *env) startRequest(scheduler string, deathTimeout time.Duration) (*worke
 func (p *plugin) stopWorker(ctx context.Context, id, reason string) error {
 	ctx, cancel := withTimeout(ctx, "Stop")
 	defer cancel()
+
 	_, err := p.workerClient.Stop(ctx, &workerv1.StopRequest{
 		Id:        id,
 		TimeoutMs: (waitTimeout(ctx) / 2).Milliseconds(),
@@ -228,6 +247,7 @@ func (p *plugin) stopWorker(ctx context.Context, id, reason string) error {
 func (p *plugin) listWorkers(ctx context.Context) ([]*workerv1.WorkerInfo, error) {
 	ctx, cancel := withTimeout(ctx, "List")
 	defer cancel()
+
 	r, err := p.workerClient.List(ctx, &workerv1.ListRequest{})
 	if err != nil {
 		return nil, fmt.Errorf("calling List: %w", err)
@@ -244,10 +264,12 @@ func (p *plugin) work(ctx context.Context, e *env) error {
 	case pluginhandshake.KindCluster:
 		return p.runJob(ctx, e)
 	}
+
 	s, err := e.newScheduler(ctx)
 	if err != nil {
 		return err
 	}
+
 	_, err = p.startWorker(ctx, e, s, "w")
 	return err
 }
@@ -266,6 +288,7 @@ func (e *env) startWorking(ctx context.Context) (*plugin, error) {
 func (p *plugin) shutdown(ctx context.Context) error {
 	call, cancel := withTimeout(ctx, "the response to Shutdown")
 	defer cancel()
+
 	_, err := p.pluginClient.Shutdown(call, &pluginv1.ShutdownRequest{
 		GraceMs: (waitTimeout(ctx) / 3).Milliseconds(),
 		Reason:  "conformance test finished",
@@ -304,13 +327,16 @@ func (p *plugin) checkNothingLeft(ctx context.Context) error {
 func eventually(ctx context.Context, check func() error) error {
 	ctx, cancel := withTimeout(ctx, "wait")
 	defer cancel()
+
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+
 	for {
 		err := check()
 		if err == nil {
 			return nil
 		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -38,18 +38,22 @@ func (e *env) start(args, environ []string, lifeline bool) (*process, error) {
 		Env:  environ,
 		Dir:  e.directory,
 	}
+
 	theirs, err := p.openPipes()
 	if err == nil {
 		err = p.spawn(lifeline)
 	}
+
 	for _, f := range theirs {
 		_ = f.Close()
 	}
+
 	if err != nil {
 		p.breakPipes()
 		p.copies.Wait()
 		return nil, needed(&e.progress.executed, children.RefusedError(e.program.Path, environ, err))
 	}
+
 	e.progress.executed = true
 	e.started = append(e.started, p)
 	go p.reap() // exits with the process, which close kills
@@ -67,6 +71,7 @@ func (p *process) openPipes() (theirs []*os.File, err error) {
 		p.pipes = append(p.pipes, r)
 		p.copies.Go(func() { _, _ = io.Copy(o, r) }) // until EOF or Close
 	}
+
 	p.cmd.Stdout = theirs[0]
 	p.cmd.Stderr = theirs[1]
 	return theirs, nil
@@ -115,6 +120,7 @@ func (e *env) run(ctx context.Context, args []string, more ...string) (*process,
 func (p *process) waitForExit(ctx context.Context, what string) error {
 	ctx, cancel := withTimeout(ctx, what)
 	defer cancel()
+
 	select {
 	case <-p.done:
 		return nil
@@ -148,12 +154,14 @@ func (p *process) exited() bool {
 func (p *process) readHandshake(ctx context.Context) (string, error) {
 	ctx, cancel := withTimeout(forStartup(ctx), "the plugin's handshake line on stdout")
 	defer cancel()
+
 	select {
 	case <-p.stdout.line:
 	case <-p.done:
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
+
 	line, ok := p.stdout.firstLine()
 	if !ok {
 		return "", errors.New("the process exited (" + p.cmd.ProcessState.String() + ") before printing its handshake line on stdout")

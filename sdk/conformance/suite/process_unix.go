@@ -21,14 +21,17 @@ func (p *process) spawn(withLifeline bool) error {
 	if !withLifeline {
 		return p.cmd.Start()
 	}
+
 	ours, theirs, err := lifeline.New()
 	if err != nil {
 		return err
 	}
+
 	p.lifeline = ours
 	p.cmd.ExtraFiles = []*os.File{theirs}
 	err = p.cmd.Start()
 	_ = theirs.Close()
+
 	if err != nil {
 		_ = ours.Close()
 	}
@@ -60,10 +63,12 @@ func (p *process) groupAlive() bool {
 	if unix.Kill(-group, 0) != nil {
 		return false
 	}
+
 	stats, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil || len(stats) == 0 {
 		return true
 	}
+
 	for _, name := range stats {
 		text, _ := os.ReadFile(name) // fails if the process just exited
 		_, rest, ok := strings.Cut(string(text), ") ")

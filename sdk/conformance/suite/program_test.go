@@ -68,6 +68,7 @@ func TestBrokenProgramHostsFail(t *testing.T) {
 	places := make(chan struct{}, 8) // more than the core count, since most cases just wait
 	for _, f := range programFaults {
 		places <- struct{}{}
+
 		wg.Go(func() {
 			defer func() { <-places }()
 			t.Run(f.mode+" "+f.rule, func(t *testing.T) {
@@ -77,6 +78,7 @@ func TestBrokenProgramHostsFail(t *testing.T) {
 			})
 		})
 	}
+
 	wg.Wait()
 }
 

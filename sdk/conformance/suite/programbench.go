@@ -12,6 +12,7 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 	const groups, size = 100, 64
 	done := 0
 	began := time.Now()
+
 	for range groups {
 		runs := make([]programhost.Run, size)
 		for i := range runs {
@@ -20,18 +21,22 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 				return err
 			}
 		}
+
 		seen := len(p.work.received.list())
 		if err := p.send(runs...); err != nil {
 			return err
 		}
+
 		n, err := p.countResults(ctx, seen, size)
 		if err != nil {
 			return err
 		}
 		done += n
 	}
+
 	e.logf("calls in batches of %d: %.0f per second", size, float64(done)/time.Since(began).Seconds())
 	began = time.Now()
+
 	const single = 200
 	for range single {
 		if _, err := p.call(ctx, echoName, int64(1)); err != nil {
@@ -39,14 +44,17 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 		}
 	}
 	e.logf("round trip of a single call: %v", (time.Since(began) / single).Round(time.Microsecond))
+
 	r, err := p.call(ctx, largeName, largeSize)
 	if err != nil {
 		return err
 	}
+
 	began = time.Now()
 	if _, err := p.valueOf(ctx, r); err != nil {
 		return err
 	}
+
 	e.logf("transfer rate of a large value to the worker: %.0f MiB/s",
 		float64(largeSize)/(1<<20)/time.Since(began).Seconds())
 	return nil
@@ -61,6 +69,7 @@ func (p *startedProgram) countResults(ctx context.Context, seen, runs int) (done
 		if position <= seen {
 			return false
 		}
+
 		for _, r := range m.Results {
 			runs--
 			if r.Outcome == "" {

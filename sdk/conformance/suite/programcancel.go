@@ -15,10 +15,12 @@ func checkLongRun(ctx context.Context, _ *env, p *startedProgram) error {
 	if err := errors.Join(err1, err2, err3, p.send(before, long, behind)); err != nil {
 		return err
 	}
+
 	first, err := p.result(ctx, before)
 	if err != nil {
 		return err
 	}
+
 	last, err := p.result(ctx, behind)
 	switch {
 	case err != nil:
@@ -28,6 +30,7 @@ func checkLongRun(ctx context.Context, _ *env, p *startedProgram) error {
 	case last.Outcome != programhost.NotBegun:
 		return fmt.Errorf("the run queued behind a long run has outcome %q, want %q", last.Outcome, programhost.NotBegun)
 	}
+
 	_, err = p.cancel(ctx, long)
 	return err
 }
@@ -37,6 +40,7 @@ func (p *startedProgram) cancel(ctx context.Context, run programhost.Run) (progr
 	if err := p.control.send(&programhost.ToHost{Cancel: []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}}}); err != nil {
 		return programhost.Result{}, err
 	}
+
 	r, err := p.result(ctx, run)
 	if err == nil && r.Outcome == "" {
 		err = errors.New("the cancelled run returned a value")
@@ -53,15 +57,18 @@ func checkCancelledRun(ctx context.Context, _ *env, p *startedProgram) error {
 		if err != nil {
 			return err
 		}
+
 		r, err := p.cancel(ctx, run)
 		if err != nil {
 			return err
 		}
 		begun = r.Outcome != programhost.NotBegun
 	}
+
 	if err := checkEarlyCancellation(ctx, p); err != nil {
 		return err
 	}
+
 	_, err := callFor[int64](ctx, p, echoName, int64(1))
 	return err
 }
@@ -72,6 +79,7 @@ func checkEarlyCancellation(ctx context.Context, p *startedProgram) error {
 	if err != nil {
 		return err
 	}
+
 	err = p.control.send(&programhost.ToHost{
 		Cancel:  []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}},
 		Request: &programhost.Request{ID: 1, Op: "gdask_conformance_unknown"}, // its response confirms that the cancellation arrived
@@ -85,6 +93,7 @@ func checkEarlyCancellation(ctx context.Context, p *startedProgram) error {
 	if err := p.send(run); err != nil {
 		return err
 	}
+
 	_, err = p.result(ctx, run)
 	return err
 }
@@ -98,6 +107,7 @@ func checkTimeout(ctx context.Context, _ *env, p *startedProgram) error {
 	if err != nil {
 		return err
 	}
+
 	r, err := p.result(ctx, run)
 	if err != nil {
 		return err

@@ -29,6 +29,7 @@ func programHelper(mode string) {
 		}
 		select {}
 	}
+
 	functions := Functions()
 	switch mode {
 	case "without-functions":
@@ -45,6 +46,7 @@ func programHelper(mode string) {
 		functions[echoName] = func(n int64) int64 { return n + 1 }
 		functions[largeName] = func(int) []byte { return make([]byte, 1<<20) }
 	}
+
 	registry := task.NewRegistry()
 	for name, f := range functions {
 		if err := registry.Register(name, f); err != nil {
@@ -52,6 +54,7 @@ func programHelper(mode string) {
 			os.Exit(1)
 		}
 	}
+
 	transports, err := comm.NewSet(comm.TCP())
 	if err == nil {
 		err = worker.ServeProgram(context.Background(), registry, transports)
@@ -76,26 +79,32 @@ func handmadeProgram() error {
 		hello.Token = os.Getenv(programhost.TokenEnv)
 		return c, c.SendValue(&programhost.ToWorker{Hello: hello})
 	}
+
 	hello := &programhost.Hello{Connection: programhost.ControlConnection, Version: 7, OldestVersion: 7}
 	for name := range Functions() {
 		hello.Functions = append(hello.Functions, programhost.Function{Name: name})
 	}
+
 	if _, err := connect(hello); err != nil {
 		return err
 	}
+
 	work, err := connect(&programhost.Hello{Connection: programhost.WorkConnection})
 	if err != nil {
 		return err
 	}
+
 	for {
 		var m programhost.ToHost
 		if err := work.RecvValue(&m); err != nil {
 			return err
 		}
+
 		answer := &programhost.ToWorker{Values: make([]programhost.Value, len(m.Get))}
 		for _, r := range m.Runs {
 			answer.Results = append(answer.Results, programhost.Result{Run: r.ID})
 		}
+
 		if err := work.SendValue(answer); err != nil {
 			return err
 		}

@@ -51,11 +51,13 @@ func (e *env) startProgramOf(ctx context.Context, shares bool) (*startedProgram,
 		return nil, err
 	}
 	p.hello = p.control.received.all[0].Hello
+
 	welcome := e.welcome()
 	welcome.SharedMemory = shares && p.control.conn.CanShareMemory()
 	if err := p.control.send(&programhost.ToHost{Welcome: welcome}); err != nil {
 		return nil, err
 	}
+
 	p.work, err = p.nextConnection(ctx, programhost.WorkConnection)
 	return p, err
 }
@@ -79,6 +81,7 @@ func (e *env) executeProgram(ctx context.Context, shares bool) (*startedProgram,
 	if err != nil {
 		return nil, err
 	}
+
 	p := &startedProgram{accept: make(chan *hostConnection), shares: shares}
 	ended := make(chan struct{})
 	done := make(chan struct{})
@@ -86,12 +89,14 @@ func (e *env) executeProgram(ctx context.Context, shares bool) (*startedProgram,
 		defer close(done)
 		p.acceptAll(listener, ended)
 	}()
+
 	e.atEnd(func() error {
 		close(ended)
 		err := listener.Close()
 		<-done
 		return err
 	})
+
 	p.process, err = e.start(e.program.Args,
 		e.environment(programhost.SocketEnv+"="+path, programhost.TokenEnv+"="+programToken), false)
 	return p, err
@@ -106,20 +111,25 @@ func (p *startedProgram) acceptAll(listener net.Listener, ended <-chan struct{})
 		if err != nil {
 			break
 		}
+
 		c := &hostConnection{conn: wire.NewPlainConn(nc, wire.Settings{}), received: &record[*programhost.ToWorker]{}}
 		readers = append(readers, c)
+
 		go func() { // exits when the connection is closed
 			c.read(p.shares)
 			finished <- struct{}{}
 		}()
+
 		select {
 		case p.accept <- c:
 		case <-ended:
 		}
 	}
+
 	for _, c := range readers {
 		_ = c.conn.Close()
 	}
+
 	for range readers {
 		<-finished
 	}
@@ -127,6 +137,7 @@ func (p *startedProgram) acceptAll(listener net.Listener, ended <-chan struct{})
 
 func (c *hostConnection) read(shares bool) {
 	defer c.received.end()
+
 	for {
 		m := new(programhost.ToWorker)
 		if c.conn.RecvValue(m) != nil {
@@ -155,8 +166,10 @@ func (p *startedProgram) nextConnection(ctx context.Context, kind string) (*host
 	if kind == programhost.ControlConnection {
 		ctx = forStartup(ctx)
 	}
+
 	limited, cancel := withTimeout(ctx, what)
 	defer cancel()
+
 	var c *hostConnection
 	select {
 	case c = <-p.accept:
@@ -166,6 +179,7 @@ func (p *startedProgram) nextConnection(ctx context.Context, kind string) (*host
 	case <-limited.Done():
 		return nil, context.Cause(limited)
 	}
+
 	m, err := c.received.find(ctx, "the first message on a connection", func(*programhost.ToWorker) bool { return true })
 	switch {
 	case err != nil:
@@ -177,6 +191,7 @@ func (p *startedProgram) nextConnection(ctx context.Context, kind string) (*host
 	case m.Hello.Connection != kind:
 		return nil, fmt.Errorf("hello has connection type %q, want %q", m.Hello.Connection, kind)
 	}
+
 	return c, nil
 }
 
@@ -237,9 +252,11 @@ func (p *startedProgram) get(ctx context.Context, handles ...uint64) ([]programh
 			answers++
 		}
 	}
+
 	if err := p.work.send(&programhost.ToHost{Get: handles}); err != nil {
 		return nil, err
 	}
+
 	m, err := p.work.received.find(ctx, "the response to get", func(m *programhost.ToWorker) bool {
 		if len(m.Values) > 0 {
 			answers--
@@ -263,6 +280,7 @@ func (p *startedProgram) valueOf(ctx context.Context, r programhost.Result) (wir
 	if !r.Kept {
 		return r.Value, nil
 	}
+
 	values, err := p.get(ctx, r.Run)
 	if err != nil {
 		return wire.Opaque{}, err

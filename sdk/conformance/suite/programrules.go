@@ -199,6 +199,7 @@ func checkHello(_ context.Context, _ *env, p *startedProgram) error {
 	if h.Pid <= 0 {
 		errs = append(errs, errors.New("hello has no pid"))
 	}
+
 	for i, f := range h.Functions {
 		if f.Name == "" {
 			errs = append(errs, fmt.Errorf("function %d has no name", i+1))
@@ -211,16 +212,19 @@ func checkMoreConnections(ctx context.Context, _ *env, p *startedProgram) error 
 	if err := p.control.send(&programhost.ToHost{Connect: 2}); err != nil {
 		return err
 	}
+
 	for range 2 {
 		c, err := p.nextConnection(ctx, programhost.WorkConnection)
 		if err != nil {
 			return err
 		}
 		p.work = c
+
 		if err := checkUnknownFunction(ctx, nil, p); err != nil {
 			return fmt.Errorf("on an additional connection: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -231,12 +235,14 @@ func checkUnknownFunction(ctx context.Context, _ *env, p *startedProgram) error 
 	if err != nil {
 		return err
 	}
+
 	for range 2 {
 		p.lastID++
 		run := programhost.Run{ID: p.lastID, Key: wire.StrKey("unknown"), Call: call}
 		if err := p.send(run); err != nil {
 			return err
 		}
+
 		r, err := p.result(ctx, run)
 		if err != nil {
 			return err
@@ -245,6 +251,7 @@ func checkUnknownFunction(ctx context.Context, _ *env, p *startedProgram) error 
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -266,13 +273,16 @@ func checkUnknownFields(ctx context.Context, _ *env, p *startedProgram) error {
 	if err != nil {
 		return err
 	}
+
 	raw := msgp.AppendMapHeader(nil, 3)
 	raw = msgp.AppendInt(msgp.AppendString(raw, "new_number"), 1)
 	raw = append(msgp.AppendString(raw, "request"), request.Raw...)
 	raw = msgp.AppendMapHeader(msgp.AppendString(raw, "new_map"), 0)
+
 	if err := p.control.conn.SendValue(wire.Opaque{Raw: raw}); err != nil {
 		return err
 	}
+
 	_, err = p.answer(ctx, 7)
 	return err
 }
@@ -281,6 +291,7 @@ func checkUnknownRequest(ctx context.Context, _ *env, p *startedProgram) error {
 	if err := p.control.send(&programhost.ToHost{Request: &programhost.Request{ID: 8, Op: "gdask_conformance_unknown"}}); err != nil {
 		return err
 	}
+
 	a, err := p.answer(ctx, 8)
 	if err == nil && a.Error == "" {
 		err = errors.New("response has no error")
@@ -346,6 +357,7 @@ func decodeResult[V any](ctx context.Context, p *startedProgram, r programhost.R
 	if err != nil {
 		return none, err
 	}
+
 	v, err := task.DecodeValue(o, reflect.TypeFor[V]())
 	if err != nil {
 		return none, err
@@ -363,32 +375,38 @@ func checkRuns(ctx context.Context, _ *env, p *startedProgram) error {
 		}
 		runs = append(runs, run)
 	}
+
 	began := time.Now()
 	for left := runs; len(left) > 0; { // a slow program may return some runs unstarted
 		if err := p.send(left...); err != nil {
 			return err
 		}
+
 		var again []programhost.Run
 		for _, run := range left {
 			r, err := p.result(ctx, run)
 			if err != nil {
 				return err
 			}
+
 			if r.Outcome == programhost.NotBegun {
 				p.lastID++
 				run.ID = p.lastID
 				again = append(again, run)
 				continue
 			}
+
 			if err := checkEcho(ctx, p, r, run, began); err != nil {
 				return err
 			}
 		}
+
 		if len(again) == len(left) {
 			return fmt.Errorf("the program returned all %d runs unstarted, including the first", len(left))
 		}
 		left = again
 	}
+
 	return nil
 }
 
@@ -417,6 +435,7 @@ func checkErrors(ctx context.Context, _ *env, p *startedProgram) error {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
+
 	_, err := callFor[int64](ctx, p, echoName, int64(1))
 	return err
 }

@@ -16,6 +16,7 @@ func checkInputs(ctx context.Context, _ *env, p *startedProgram) error {
 	if err != nil {
 		return err
 	}
+
 	key := wire.StrKey("input")
 	const handle = 1 << 40
 	for i, in := range []programhost.Input{
@@ -31,12 +32,14 @@ func checkInputs(ctx context.Context, _ *env, p *startedProgram) error {
 			return fmt.Errorf("input %d arrived as %d, want 42", i+1, got)
 		}
 	}
+
 	if err := p.work.send(&programhost.ToHost{Release: []uint64{handle}}); err != nil {
 		return err
 	}
 	if got, err := p.echoInput(ctx, programhost.Input{Key: key, Handle: handle}); err == nil {
 		return fmt.Errorf("a run received the input %d after its handle was released", got)
 	}
+
 	return nil
 }
 
@@ -47,9 +50,11 @@ func (p *startedProgram) echoInput(ctx context.Context, in programhost.Input) (i
 		return 0, err
 	}
 	run.Inputs = []programhost.Input{in}
+
 	if err := p.send(run); err != nil {
 		return 0, err
 	}
+
 	r, err := p.result(ctx, run)
 	if err != nil {
 		return 0, err
@@ -66,6 +71,7 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 		return fmt.Errorf("result has kept=%v, %d bytes and outcome %q%s, want a kept result of %d bytes",
 			r.Kept, r.Nbytes, r.Outcome, textOfFailure(r), largeSize)
 	}
+
 	for range 2 {
 		v, err := decodeResult[[]byte](ctx, p, r)
 		if err != nil {
@@ -75,9 +81,11 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 			return fmt.Errorf("get returned %d bytes, want %d", len(v), largeSize)
 		}
 	}
+
 	if err := p.work.send(&programhost.ToHost{Release: []uint64{r.Run}}); err != nil {
 		return err
 	}
+
 	values, err := p.get(ctx, r.Run)
 	if err == nil && values[0].Error == "" {
 		err = errors.New("get returned a value that was already released")
@@ -95,6 +103,7 @@ func checkSharedMemory(ctx context.Context, e *env, p *startedProgram) error {
 	if err := checkLargeValue(ctx, e, p); err != nil || !p.has(copyName) {
 		return err
 	}
+
 	for i := range 3 {
 		if err := p.checkCopy(ctx, bytes.Repeat([]byte{byte(i), 'x', 'y'}, largeSize/3)); err != nil {
 			return err
@@ -109,19 +118,23 @@ func (p *startedProgram) checkCopy(ctx context.Context, want []byte) error {
 	if err != nil {
 		return err
 	}
+
 	key := wire.StrKey("input")
 	run, err := p.newRun(copyName, reference(key))
 	if err != nil {
 		return err
 	}
 	run.Inputs = []programhost.Input{{Key: key, Value: value}}
+
 	if err := p.send(run); err != nil {
 		return err
 	}
+
 	r, err := p.result(ctx, run)
 	if err != nil {
 		return err
 	}
+
 	got, err := decodeResult[[]byte](ctx, p, r)
 	if err != nil {
 		return err
@@ -130,5 +143,6 @@ func (p *startedProgram) checkCopy(ctx context.Context, want []byte) error {
 		return fmt.Errorf("%s returned %d bytes that differ from the %d bytes it was given",
 			copyName, len(got), len(want))
 	}
+
 	return p.work.send(&programhost.ToHost{Release: []uint64{r.Run}})
 }

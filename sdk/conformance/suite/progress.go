@@ -40,11 +40,13 @@ func (e *neededError) Unwrap() error { return e.err }
 func runRules[S T[S]](t S, p Program, rules []rule) {
 	far := &progress{}
 	defer func() { _ = os.RemoveAll(far.store) }()
+
 	for i, r := range rules {
 		stop := false
 		t.Run(r.name, func(t S) {
 			_, stop = errors.AsType[*neededError](r.run(t, p, far))
 		})
+
 		if stop {
 			if left := len(rules) - i - 1; left > 0 {
 				t.Logf("%s", notRun(left))

@@ -45,12 +45,15 @@ func TestTheSuiteEndsWhenAllOtherCasesWouldFailForTheSameReason(t *testing.T) {
 	if err := os.WriteFile(web, []byte("#!/bin/sh\necho listening on port 80\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	empty := filepath.Join(dir, "gdask-plugin-worker-empty")
 	if err := os.WriteFile(empty, nil, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	demanding := program(t, "no-defaults")
 	demanding.Class = "helper"
+
 	for name, c := range map[string]struct {
 		p          Program
 		last, says string

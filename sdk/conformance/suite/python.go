@@ -20,6 +20,7 @@ func checkPython(ctx context.Context, e *env, p *pluginWithWorker) error {
 		return fmt.Errorf("%w: no Python tasks were sent, because the worker supports only %s",
 			errNotChecked, strings.Join(have, ", "))
 	}
+
 	for _, check := range []func(context.Context, *session) error{checkPythonResults, checkPythonDependencies, checkPythonException} {
 		if err := check(forStartup(ctx), p.session); err != nil {
 			return e.explainPython(ctx, p.scheduler, err)
@@ -35,6 +36,7 @@ func (e *env) explainPython(ctx context.Context, s *scheduler, err error) error 
 	if reason == nil {
 		return err
 	}
+
 	environ := e.taskEnvironment()
 	if _, err := interpreter.Find(ctx, lookup(environ, interpreter.PythonEnv), interpreter.WorkerKey, environ); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%w: no Python tasks were run: %w", errNotChecked, err)
@@ -49,6 +51,7 @@ func checkPythonResults(ctx context.Context, w *session) error {
 			return err
 		}
 	}
+
 	for i := range tasks {
 		if err := wantResult(ctx, w, fmt.Sprint("square-", i), int64(i*i)); err != nil {
 			return err
@@ -67,6 +70,7 @@ func checkPythonDependencies(ctx context.Context, w *session) error {
 		if err := w.waitFinished(ctx, c.function); err != nil {
 			return err
 		}
+
 		key := "repr-of-" + c.function
 		if err := w.computePython(key, pickle.Class("builtins", "repr"), c.function); err != nil {
 			return err
@@ -75,6 +79,7 @@ func checkPythonDependencies(ctx context.Context, w *session) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -82,6 +87,7 @@ func checkPythonException(ctx context.Context, w *session) error {
 	if err := w.computePython("raises", pickle.Class("builtins", "int"), "", pickle.Text(failText)); err != nil {
 		return err
 	}
+
 	text, err := w.waitFailed(ctx, "raises")
 	if err == nil && (!strings.Contains(text, "ValueError") || !strings.Contains(text, failText)) {
 		err = fmt.Errorf("the task raised a ValueError with %q, but the worker reported %q", failText, shorten(text))
@@ -94,11 +100,13 @@ func checkPythonException(ctx context.Context, w *session) error {
 func (w *session) computePython(key string, function pickle.Value, dependency string, args ...pickle.Value) error {
 	const module = "dask._task_spec"
 	args = append([]pickle.Value{pickle.Text(key), function}, args...)
+
 	var inputs []wire.KeyAddress
 	if dependency != "" {
 		args = append(args, pickle.Call(module, "TaskRef", pickle.Text(dependency)))
 		inputs = append(inputs, wire.KeyAddress{Key: wire.StrKey(dependency), Addresses: []string{w.reg.Address}})
 	}
+
 	header := msgp.AppendMapHeader(nil, 2)
 	header = msgp.AppendBytes(msgp.AppendString(header, "pickled-obj"), pickle.Call(module, "Task", args...).Bytes())
 	header = msgp.AppendInt(msgp.AppendString(header, "num-sub-frames"), 0)

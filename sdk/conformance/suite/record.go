@@ -37,6 +37,7 @@ func (r *record[E]) end() {
 func (r *record[E]) find(ctx context.Context, what string, match func(E) bool) (E, error) {
 	ctx, cancel := withTimeout(ctx, what)
 	defer cancel()
+
 	for seen := 0; ; {
 		r.mu.Lock()
 		fresh := r.all[seen:]
@@ -44,15 +45,18 @@ func (r *record[E]) find(ctx context.Context, what string, match func(E) bool) (
 		over := r.over
 		seen = len(r.all)
 		r.mu.Unlock()
+
 		for _, e := range fresh {
 			if match(e) {
 				return e, nil
 			}
 		}
+
 		var none E
 		if over {
 			return none, fmt.Errorf("connection closed while waiting for %s", what)
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

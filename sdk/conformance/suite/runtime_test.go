@@ -38,10 +38,12 @@ func (textExecutor) Execute(ctx context.Context, t worker.Task) (worker.Result, 
 
 func textSpecs(t *testing.T) *Specs {
 	t.Helper()
+
 	value, err := task.EncodeValue("a value")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return &Specs{
 		Runtime: "text",
 		Quick:   wire.StringOpaque("quick"),
@@ -70,6 +72,7 @@ func TestCasesSayWhatTheyCouldNotCheck(t *testing.T) {
 		p.Specs.Large = wire.Opaque{}
 		p.Specs.Use = nil
 		r := &report{ctx: t.Context(), only: rule}
+
 		Worker(r, p)
 		if len(r.failed) > 0 || !strings.Contains(r.notes, "not checked") {
 			t.Errorf("%s: failed are %q, notes %q\n%s", rule, r.failed, r.notes, r.text)
@@ -104,6 +107,7 @@ func TestCasesSayWhyTheyRanNoTasks(t *testing.T) {
 		if c.noProgram {
 			p.TaskProgram = ""
 		}
+
 		r := &report{ctx: t.Context(), only: c.rule}
 		Worker(r, p)
 		if len(r.failed) > 0 || !strings.Contains(r.notes, c.says) || strings.HasPrefix(r.notes, NotChecked) != (c.says != "") {

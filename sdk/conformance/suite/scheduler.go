@@ -55,10 +55,12 @@ func (e *env) newScheduler(ctx context.Context) (*scheduler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ln, err := set.Listen(ctx, "tcp://127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
+
 	s := &scheduler{
 		set:      set,
 		ln:       ln,
@@ -67,10 +69,12 @@ func (e *env) newScheduler(ctx context.Context) (*scheduler, error) {
 		data:     map[wire.Key]wire.Opaque{},
 		requests: map[wire.Key]int{},
 	}
+
 	var settings wire.Settings
 	if o := clusterSecurity(); o.Token != "" {
 		settings.Access = o.Access()
 	}
+
 	s.pool = wire.NewPool(func(ctx context.Context, address string) (net.Conn, error) { return set.Dial(ctx, address) }, settings, 0)
 	s.server = &wire.Server{Settings: settings, Logger: hclog.NewNullLogger(), Handle: s.serveRequest}
 	s.wg.Go(func() { s.server.Serve(context.WithoutCancel(ctx), ln) }) // until the listener is closed
@@ -98,6 +102,7 @@ func (s *scheduler) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool
 		s.register(c, m)
 		return true
 	}
+
 	answer := s.answer(in.Msgs[0])
 	return in.Reply && c.SendValue(answer) != nil
 }
@@ -109,14 +114,17 @@ func (s *scheduler) answer(m wire.Msg) any {
 		s.mu.Lock()
 		w := s.byAddr[m.Address]
 		s.mu.Unlock()
+
 		if w == nil {
 			return encodeMap(map[string]any{"status": "missing"})
 		}
+
 		w.heartbeats.add(m)
 		return encodeMap(map[string]any{"status": "OK", "time": now(), "heartbeat-interval": heartbeat})
 	case *wire.GetData:
 		return s.getData(m)
 	}
+
 	switch m.Op() {
 	case "retire_workers": // no other worker can take the data
 		return encodeMap(map[string]any{})
@@ -133,6 +141,7 @@ func (s *scheduler) answer(m wire.Msg) any {
 		}
 		return reply
 	}
+
 	return wire.FailureOf(fmt.Errorf("the conformance suite's scheduler does not support operation %q", m.Op()))
 }
 
@@ -153,6 +162,7 @@ func (s *scheduler) requestCount(k wire.Key) int {
 func (s *scheduler) getData(m *wire.GetData) *wire.GetDataReply {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	r := &wire.GetDataReply{Status: "OK", Data: wire.DataMap{}}
 	for _, k := range m.Keys {
 		s.requests[k]++

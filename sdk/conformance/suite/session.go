@@ -31,6 +31,7 @@ func (s *scheduler) register(c *wire.Conn, m *wire.RegisterWorker) {
 		messages:   &record[wire.Msg]{},
 		heartbeats: &record[*wire.HeartbeatWorker]{},
 	}
+
 	s.mu.Lock()
 	s.byAddr[m.Address] = w
 	s.mu.Unlock()
@@ -40,14 +41,18 @@ func (s *scheduler) register(c *wire.Conn, m *wire.RegisterWorker) {
 			delete(s.byAddr, m.Address)
 		}
 		s.mu.Unlock()
+
 		w.messages.end()
 		w.heartbeats.end()
 		close(w.ended)
 	}()
+
 	if c.SendValue(encodeMap(map[string]any{"status": "OK", "time": now(), "heartbeat-interval": heartbeat, "worker-plugins": map[string]any{}})) != nil {
 		return
 	}
+
 	s.sessions.add(w)
+
 	for {
 		in, err := c.Recv()
 		if err != nil {
@@ -91,6 +96,7 @@ func (w *session) send(ms ...wire.Msg) error {
 // compute sends a task to the worker.
 func (w *session) compute(key, runtime string, spec wire.Opaque, dependencies ...wire.KeyAddress) error {
 	w.runs++
+
 	m := &wire.ComputeTask{
 		Key:        wire.StrKey(key),
 		RunID:      w.runs,
@@ -100,12 +106,14 @@ func (w *session) compute(key, runtime string, spec wire.Opaque, dependencies ..
 		Runtime:    runtime,
 		WhoHas:     dependencies,
 	}
+
 	switch runtime {
 	case goRuntime:
 		m.Program = w.program
 	case "": // Dask workers require a map
 		m.Annotations = wire.Opaque{Raw: msgp.AppendMapHeader(nil, 0)}
 	}
+
 	for _, d := range dependencies {
 		m.Nbytes = append(m.Nbytes, wire.KeySize{Key: d.Key, Nbytes: 64})
 	}
@@ -127,6 +135,7 @@ func (w *session) waitForResult(ctx context.Context, key string) (wire.Msg, erro
 		}
 		return false
 	})
+
 	if _, ok := m.(*wire.Reschedule); ok {
 		return nil, fmt.Errorf("the worker returned task %s to the scheduler instead of running it", key)
 	}
@@ -151,6 +160,7 @@ func (w *session) waitFailed(ctx context.Context, key string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	erred, ok := m.(*wire.TaskErred)
 	if !ok {
 		return "", fmt.Errorf("task %s succeeded, want a failure", key)
@@ -169,6 +179,7 @@ func failureText(m *wire.TaskErred) string {
 func (w *session) value(ctx context.Context, key string) (wire.Opaque, error) {
 	ctx, cancel := withTimeout(ctx, "the response to get_data for "+key)
 	defer cancel()
+
 	r, err := w.s.pool.GetData(ctx, w.reg.Address, &wire.GetData{Keys: wire.KeySet{wire.StrKey(key)}, Who: w.s.address()})
 	if err != nil {
 		return wire.Opaque{}, err
@@ -193,6 +204,7 @@ func (w *session) waitRunning(ctx context.Context, key string) error {
 func (s *scheduler) registered(name string) *session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, w := range s.byAddr {
 		if w.reg.Name.Text() == name {
 			return w
@@ -205,6 +217,7 @@ func (s *scheduler) registered(name string) *session {
 func (w *session) waitForEnd(ctx context.Context) error {
 	ctx, cancel := withTimeout(ctx, "the worker to close its scheduler stream")
 	defer cancel()
+
 	select {
 	case <-w.ended:
 		return nil

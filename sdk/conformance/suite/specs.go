@@ -42,10 +42,12 @@ func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, e
 		return knownSpecs{}, fmt.Errorf("%w: this case sends Go tasks, but the worker supports only %s; a Go test can "+
 			"provide other tasks in Program.Specs", errNotChecked, strings.Join(have, ", "))
 	}
+
 	s, err := goSpecs()
 	if err != nil {
 		return knownSpecs{}, err
 	}
+
 	known := knownSpecs{Specs: s, own: true, whyNot: "the suite has no program with its functions (Program.TaskProgram)"}
 	erred, err := p.session.probe(ctx, "probe", s) // built-in classes have the functions themselves
 	if erred != nil && e.program.TaskProgram != "" {
@@ -55,16 +57,19 @@ func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, e
 		known.whyNot = "the worker does not run the suite's program"
 		erred, err = p.session.probe(forStartup(ctx), "probe-program", s)
 	}
+
 	known.canRun = erred == nil
 	if known.canRun {
 		return known, err
 	}
+
 	// A class may accept only its own functions. It then rejects a task by name, without
 	// asking for the program. The SDK's error for a dropped result also has the name.
 	text := failureText(erred)
 	if p.scheduler.programWanted.Load() || !strings.Contains(text, echoName) || strings.Contains(text, "empty Result") {
 		return knownSpecs{}, fmt.Errorf("a call to %s, which returns its argument, failed: %s", echoName, text)
 	}
+
 	return known, nil
 }
 
@@ -84,10 +89,12 @@ func (e *env) startWithSpecs(ctx context.Context) (*pluginWithWorker, knownSpecs
 		return nil, knownSpecs{}, fmt.Errorf("%w: the worker could not run the simplest task in an earlier case",
 			errNotChecked)
 	}
+
 	p, err := e.startWithWorker(ctx)
 	if err != nil {
 		return nil, knownSpecs{}, err
 	}
+
 	s, err := e.findSpecs(ctx, p)
 	e.progress.tasksFail = err != nil && !errors.Is(err, errNotChecked)
 	if err == nil && !s.canRun {

@@ -64,6 +64,7 @@ func checkFile(_ context.Context, e *env) error {
 	if !ok || !pluginhandshake.ValidName(own) {
 		return fmt.Errorf("file name is %q, want %s<name>", name, prefix)
 	}
+
 	st, err := os.Stat(e.program.Path)
 	switch {
 	case err != nil:
@@ -75,6 +76,7 @@ func checkFile(_ context.Context, e *env) error {
 	case runtime.GOOS != "windows" && st.Mode().Perm()&0o002 != 0:
 		return fmt.Errorf("%s is world-writable", e.program.Path)
 	}
+
 	return nil
 }
 
@@ -88,6 +90,7 @@ func (e *env) describe(ctx context.Context) (sdk.Description, error) {
 	if code := p.cmd.ProcessState.ExitCode(); code != 0 {
 		return d, fmt.Errorf("describe: %s, want exit status 0", p.cmd.ProcessState)
 	}
+
 	if err := json.Unmarshal([]byte(p.stdout.text()), &d); err != nil {
 		return d, fmt.Errorf("describe printed %q, which is not a JSON object: %w", shorten(p.stdout.text()), err)
 	}
@@ -99,6 +102,7 @@ func checkDescribe(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+
 	name := strings.TrimSuffix(filepath.Base(e.program.Path), ".exe")
 	if want := strings.TrimPrefix(name, pluginhandshake.BinaryPrefix(e.program.Kind)); d.Name != want {
 		err = fmt.Errorf("name is %q, but the file name implies %q", d.Name, want)
@@ -118,6 +122,7 @@ func checkComplete(d sdk.Description, kind string) error {
 	if d.Version == "" {
 		errs = append(errs, errors.New("version is missing"))
 	}
+
 	service := map[string]string{
 		pluginhandshake.KindWorker:  pluginhandshake.WorkerV1,
 		pluginhandshake.KindComm:    pluginhandshake.CommV1,
@@ -128,12 +133,14 @@ func checkComplete(d sdk.Description, kind string) error {
 			errs = append(errs, fmt.Errorf("services %q do not include %s", d.Services, s))
 		}
 	}
+
 	if len(d.Runtimes) == 0 && kind == pluginhandshake.KindWorker {
 		errs = append(errs, errors.New("runtimes is missing; list the runtimes that the plugin's workers support, such as \"go\""))
 	}
 	if len(d.ConfigSchema) > 0 && !json.Valid(d.ConfigSchema) {
 		errs = append(errs, errors.New("config_schema is not valid JSON"))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -164,6 +171,7 @@ func checkWrongKind(ctx context.Context, e *env) error {
 	if e.program.Class != "" {
 		vars = append(vars, pluginhandshake.NameEnv+"="+e.program.Class)
 	}
+
 	p, err := e.run(ctx, e.program.Args, vars...)
 	if err != nil {
 		return err

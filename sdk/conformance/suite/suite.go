@@ -43,10 +43,13 @@ const caseTimeout = 5 * time.Minute
 type T[Self any] interface {
 	// Context returns a context that is cancelled to abort the suite.
 	Context() context.Context
+
 	// Run runs f as the named case and reports whether it passed.
 	Run(name string, f func(Self)) bool
+
 	// Errorf marks the case as failed and logs the reason.
 	Errorf(format string, args ...any)
+
 	// Logf adds a line to the case's output.
 	Logf(format string, args ...any)
 }
@@ -56,28 +59,37 @@ type Program struct {
 	// Kind is the plugin kind: "worker", "comm" or "cluster". [Worker], [Comm] and
 	// [Cluster] set it.
 	Kind string
+
 	// Path is the absolute path of the executable.
 	Path string
+
 	// Args holds the command-line arguments.
 	Args []string
+
 	// Env holds environment variables in the form NAME=value. A few others, such as PATH
 	// and GDASK_PYTHON, are inherited. Tasks inherit the whole environment.
 	Env []string
+
 	// Config is the plugin's configuration as a JSON object. If empty, the defaults are used.
 	Config []byte
+
 	// Class selects a class in a program that is not just a plugin, such as one of
 	// gdask's built-in classes. The name is passed in the environment. If Class is set,
 	// the rules for the file name and the describe command are skipped.
 	Class string
+
 	// Timeout limits each wait in a case. Zero means 30 seconds.
 	Timeout time.Duration
+
 	// RequireTLS requires the plugin to serve TLS, as hosts do with the setting mtls: on.
 	RequireTLS bool
+
 	// TaskProgram is the path of a program host that defines [Functions]. Workers download
 	// it to run the suite's Go tasks, unless they have these functions themselves. Without
 	// either, the suite only checks that they reject the tasks. conformance.Worker builds
 	// such a program if TaskProgram is empty.
 	TaskProgram string
+
 	// Specs replaces the suite's Go tasks, for classes with a runtime of their own.
 	Specs *Specs
 
@@ -89,16 +101,22 @@ type Program struct {
 type Specs struct {
 	// Runtime is the name of the runtime.
 	Runtime string
+
 	// Quick is a task that immediately returns a small result.
 	Quick wire.Opaque
+
 	// Fail is a task that fails.
 	Fail wire.Opaque
+
 	// Wait is a task that runs until it is cancelled.
 	Wait wire.Opaque
+
 	// Large is a task that returns at least 16 MiB.
 	Large wire.Opaque
+
 	// Use returns a task that depends on another task, whose result will be Value.
 	Use func(dependency wire.Key) wire.Opaque
+
 	// Value is an encoded result.
 	Value wire.Opaque
 }
@@ -108,10 +126,13 @@ type rule struct {
 	name   string
 	why    string // the requirement and its rationale
 	remedy string // how the plugin's author can fix a failure
+
 	// file marks a rule about the executable file, which does not apply to a Class.
 	file bool
+
 	// functions marks a rule that requires the program to define the suite's functions.
 	functions bool
+
 	// measures marks a benchmark, which logs results and cannot fail.
 	measures bool
 	check    func(ctx context.Context, e *env) error
@@ -198,6 +219,7 @@ func (r *rule) run(t reporter, p Program, far *progress) error {
 			err = &neededError{fmt.Errorf("the class cannot start any worker: %w", plainErr)}
 		}
 	}
+
 	switch {
 	case err == nil:
 	case errors.Is(err, errNotChecked):
@@ -208,6 +230,7 @@ func (r *rule) run(t reporter, p Program, far *progress) error {
 		t.Errorf("%v\nrule: %s\nto fix: %s%s", err, r.why, r.remedy, stderr)
 		return err
 	}
+
 	return nil
 }
 
@@ -226,14 +249,18 @@ var canStart = rule{
 func (r *rule) attempt(t reporter, p Program, far *progress) (stderr string, err error) {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), caseTimeout, fmt.Errorf("case timed out after %v", caseTimeout))
 	defer cancel()
+
 	ctx = context.WithValue(ctx, timeoutKey{}, p.Timeout)
 	ctx = context.WithValue(ctx, startupTimeoutKey{}, p.startupTimeout)
+
 	e, err := newEnv(p, t.Logf)
 	if err != nil {
 		return "", err
 	}
+
 	e.progress = far
 	err = r.check(ctx, e)
+
 	cerr := e.close()
 	if err == nil {
 		err = cerr

@@ -113,11 +113,13 @@ func (f fault) setTimeouts(p *Program) {
 // checkReport runs the rule and checks that it fails as expected.
 func (f fault) checkReport(t *testing.T, run func(*report)) {
 	t.Helper()
+
 	r := &report{ctx: t.Context(), only: f.rule}
 	run(r)
 	if !slices.Contains(r.failed, f.rule) || !strings.Contains(r.text, f.says) {
 		t.Fatalf("failed are %q, want %s with %q in:\n%s", r.failed, f.rule, f.says, r.text)
 	}
+
 	for _, part := range []string{"\nrule: ", "\nto fix: "} {
 		if !strings.Contains(r.text, part) {
 			t.Errorf("the report lacks %q:\n%s", part, r.text)

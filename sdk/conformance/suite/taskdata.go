@@ -18,18 +18,22 @@ func checkResult(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+
 	if s.canRun {
 		err = p.produce(ctx, "result", s.Runtime, s.Quick)
 	} else {
 		err = p.scatter(ctx, "result", s.Value)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	first, err := p.session.value(ctx, "result")
 	if err != nil {
 		return err
 	}
+
 	second, err := p.session.value(ctx, "result")
 	if err != nil {
 		return err
@@ -37,12 +41,14 @@ func checkResult(ctx context.Context, e *env) error {
 	if !equalValues(first, second) {
 		return errors.New("two requests for the same result returned different bytes")
 	}
+
 	if !s.canRun && !equalValues(first, s.Value) {
 		return errors.New("a value sent to the worker with update_data came back modified")
 	}
 	if s.canRun && s.own {
 		return wantResult(ctx, p.session, "result", quickResult)
 	}
+
 	return nil
 }
 
@@ -51,10 +57,12 @@ func wantResult[V comparable](ctx context.Context, w *session, key string, want 
 	if err := w.waitFinished(ctx, key); err != nil {
 		return err
 	}
+
 	encoded, err := w.value(ctx, key)
 	if err != nil {
 		return err
 	}
+
 	got, err := task.DecodeValue(encoded, reflect.TypeFor[V]())
 	if err != nil {
 		return fmt.Errorf("the result of task %s is not %v: %w", key, want, err)
@@ -77,6 +85,7 @@ func (p *pluginWithWorker) produce(ctx context.Context, key, runtime string, spe
 func (p *pluginWithWorker) scatter(ctx context.Context, key string, value wire.Opaque) error {
 	ctx, cancel := withTimeout(ctx, "update_data")
 	defer cancel()
+
 	var r wire.UpdateDataReply
 	m := &wire.UpdateData{Data: wire.DataMap{{Key: wire.StrKey(key), Value: value}}}
 	if err := p.scheduler.pool.Call(ctx, p.session.reg.Address, m, &r); err != nil {
@@ -92,6 +101,7 @@ func equalValues(a, b wire.Opaque) bool {
 	if !bytes.Equal(a.Raw, b.Raw) || len(a.Frames) != len(b.Frames) {
 		return false
 	}
+
 	for i := range a.Frames {
 		if !bytes.Equal(a.Frames[i], b.Frames[i]) {
 			return false
@@ -108,16 +118,19 @@ func checkDependency(ctx context.Context, e *env) error {
 	if s.Use == nil {
 		return fmt.Errorf("%w: no run spec with a dependency was provided", errNotChecked)
 	}
+
 	dep := wire.StrKey("elsewhere")
 	p.scheduler.addData(dep, s.Value)
 	if err := p.session.compute("uses", s.Runtime, s.Use(dep), wire.KeyAddress{Key: dep, Addresses: []string{p.scheduler.address()}}); err != nil {
 		return err
 	}
+
 	if s.canRun {
 		err = p.session.waitFinished(ctx, "uses")
 	} else {
 		err = p.session.waitForRefusal(ctx, "uses", echoName)
 	}
+
 	if err != nil {
 		return err
 	}
@@ -128,12 +141,14 @@ func checkDependency(ctx context.Context, e *env) error {
 	if !s.canRun || s.Runtime != "go" {
 		return nil
 	}
+
 	if s.own { // a program host may encode the same value differently
 		if err := wantResult(ctx, p.session, "uses", peerValue); err != nil {
 			return fmt.Errorf("the task returned its dependency, but the value differs from the peer's: %w", err)
 		}
 		return nil
 	}
+
 	got, err := p.session.value(ctx, "uses")
 	if err == nil && !equalValues(got, s.Value) {
 		err = errors.New("the task returned its dependency, but the value differs from the peer's")
@@ -146,6 +161,7 @@ func checkLarge(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case s.canRun && len(s.Large.Raw) > 0:
 		err = p.produce(ctx, "large", s.Runtime, s.Large)
@@ -157,9 +173,11 @@ func checkLarge(ctx context.Context, e *env) error {
 	default:
 		return fmt.Errorf("%w: no run spec with a large result was provided", errNotChecked)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	got, err := p.session.value(ctx, "large")
 	if err == nil && got.Nbytes() < largeSize {
 		err = fmt.Errorf("result has %d bytes, want at least %d", got.Nbytes(), largeSize)
@@ -167,6 +185,7 @@ func checkLarge(ctx context.Context, e *env) error {
 	if err != nil || !s.own {
 		return err
 	}
+
 	value, err := task.DecodeValue(got, reflect.TypeFor[[]byte]())
 	if b, _ := value.([]byte); err == nil && !bytes.Equal(b, large(largeSize)) {
 		err = errors.New("the result differs from the bytes that the function returned")
@@ -207,10 +226,13 @@ func checkComesBack(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if err := p.session.conn.Close(); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var back, ended error
 	var wg sync.WaitGroup
+
 	first := func(err error) error {
 		if err == nil {
 			cancel() // either outcome is acceptable
@@ -221,10 +243,12 @@ func checkComesBack(ctx context.Context, _ *env, p *pluginWithWorker) error {
 		_, err := p.scheduler.waitForWorker(ctx, "suite-worker", p.session)
 		back = first(err)
 	})
+
 	wg.Go(func() { ended = first(p.waitForWorkerExit(ctx)) })
 	wg.Wait()
 	if back != nil && ended != nil {
 		return errors.Join(back, ended)
 	}
+
 	return nil
 }

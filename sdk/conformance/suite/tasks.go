@@ -89,7 +89,9 @@ func checkRegisters(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if err != nil {
 		return err
 	}
+
 	var errs []error
+
 	// A class cannot always know in advance whether its workers will offer Python.
 	got := p.session.runtimes()
 	if slices.ContainsFunc(got, func(name string) bool { return !slices.Contains(d.Runtimes, name) }) ||
@@ -100,15 +102,19 @@ func checkRegisters(ctx context.Context, _ *env, p *pluginWithWorker) error {
 		errs = append(errs, fmt.Errorf("the worker registered with runtimes %q, but the description lists %q",
 			got, d.Runtimes))
 	}
+
 	if p.session.reg.NThreads != 1 {
 		errs = append(errs, fmt.Errorf("the worker registered with %d slots, want 1", p.session.reg.NThreads))
 	}
+
 	call, cancel := withTimeout(ctx, "the worker to respond at its address")
 	defer cancel()
+
 	if err := p.scheduler.pool.Call(call, p.session.reg.Address, &wire.UnknownMsg{Name: "identity"}, nil); err != nil {
 		errs = append(errs, fmt.Errorf("the worker registered with address %q but does not respond there: %w",
 			p.session.reg.Address, err))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -129,11 +135,13 @@ func checkTasks(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range p.session.runtimes() {
 		if name != s.Runtime && name != pythonRuntime && name != command.Runtime {
 			e.logf("no tasks were sent for the runtime %s; a Go test can select the tasks with Program.Specs", name)
 		}
 	}
+
 	for i := range manyTasks {
 		spec := s.Quick
 		if s.own { // distinct results reveal a class that mixes them up
@@ -141,10 +149,12 @@ func checkTasks(ctx context.Context, e *env) error {
 				return err
 			}
 		}
+
 		if err := p.session.compute(fmt.Sprint("many-", i), s.Runtime, spec); err != nil {
 			return err
 		}
 	}
+
 	for i := range manyTasks {
 		key := fmt.Sprint("many-", i)
 		switch {
@@ -155,10 +165,12 @@ func checkTasks(ctx context.Context, e *env) error {
 		default:
 			err = p.session.waitFinished(ctx, key)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -179,10 +191,12 @@ func checkError(ctx context.Context, e *env) error {
 	if err := p.session.compute("fails", s.Runtime, s.Fail); err != nil {
 		return err
 	}
+
 	text, err := p.session.waitFailed(ctx, "fails")
 	if err != nil {
 		return err
 	}
+
 	want := failText
 	if !s.canRun {
 		want = failName // the error must name the missing function
@@ -190,9 +204,11 @@ func checkError(ctx context.Context, e *env) error {
 	if s.Runtime == "go" && !strings.Contains(text, want) {
 		return fmt.Errorf("error is %q, want it to contain %q", shorten(text), want)
 	}
+
 	if text == "" {
 		return errors.New("task-erred has neither exception nor exception_text")
 	}
+
 	if s.Runtime == "go" && s.canRun {
 		spec, err := encodeCall(panicName, "deliberate panic")
 		if err != nil {
@@ -201,6 +217,7 @@ func checkError(ctx context.Context, e *env) error {
 		if err := p.session.compute("panics", s.Runtime, spec); err != nil {
 			return err
 		}
+
 		if text, err = p.session.waitFailed(ctx, "panics"); err != nil {
 			return err
 		}
@@ -209,6 +226,7 @@ func checkError(ctx context.Context, e *env) error {
 				shorten(text))
 		}
 	}
+
 	return p.health(ctx)
 }
 
@@ -223,6 +241,7 @@ func checkCancel(ctx context.Context, e *env) error {
 	if len(s.Wait.Raw) == 0 {
 		return fmt.Errorf("%w: no blocking run spec was provided", errNotChecked)
 	}
+
 	if err := p.session.compute("waits", s.Runtime, s.Wait); err != nil {
 		return err
 	}
@@ -235,5 +254,6 @@ func checkCancel(ctx context.Context, e *env) error {
 	if err := p.session.send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("waits")}, StimulusID: "suite"}); err != nil {
 		return err
 	}
+
 	return p.session.waitFinished(ctx, "next")
 }

@@ -74,6 +74,7 @@ func newTransportTest(t TransportT, transport comm.Transport, address string) *t
 // listen opens a listener on the test's address and closes it when the test finishes.
 func (s *transportTest) listen() net.Listener {
 	s.Helper()
+
 	ln, err := s.transport.Listen(s.ctx, s.addr)
 	if err != nil {
 		s.Fatalf("Listen(%q): %v", s.addr, err)
@@ -95,11 +96,13 @@ func (s *transportTest) contact(ln net.Listener) string {
 // connect returns both ends of a new connection.
 func (s *transportTest) connect(ln net.Listener) (near, far net.Conn) {
 	s.Helper()
+
 	accepted := acceptOne(ln)
 	near, err := s.transport.Dial(s.ctx, s.contact(ln))
 	if err != nil {
 		s.Fatalf("Dial(%q): %v", s.contact(ln), err)
 	}
+
 	select {
 	case got := <-accepted:
 		if got.err != nil {
@@ -109,7 +112,9 @@ func (s *transportTest) connect(ln net.Listener) (near, far net.Conn) {
 	case <-time.After(s.timeout):
 		s.Fatalf("Accept did not return within %v of a successful Dial", s.timeout)
 	}
+
 	s.Cleanup(func() { closeAll(near, far) })
+
 	for _, c := range []net.Conn{near, far} { // so that a transport that drops bytes cannot hang the test
 		_ = c.SetDeadline(time.Now().Add(s.timeout))
 	}

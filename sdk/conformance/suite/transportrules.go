@@ -58,6 +58,7 @@ func checkContact(s *transportTest) {
 			s.Errorf("Contact(%v) = %q starts with the wildcard %s", ln.Addr(), address, bad)
 		}
 	}
+
 	if strings.Contains(address, "://") {
 		s.Errorf("Contact(%v) = %q includes a scheme, which comm.Set adds itself", ln.Addr(), address)
 	}
@@ -70,16 +71,19 @@ func checkResolve(s *transportTest) {
 	if err != nil {
 		s.Fatalf("Resolve(%q): %v", s.contact(ln), err)
 	}
+
 	twice, err := s.transport.Resolve(s.ctx, once)
 	if err != nil || twice != once {
 		s.Errorf("Resolve(%q) = %q, %v; want the same address", once, twice, err)
 	}
+
 	got := acceptOne(ln)
 	conn, err := s.transport.Dial(s.ctx, once)
 	if err != nil {
 		s.Fatalf("Dial(%q): %v", once, err)
 	}
 	closeAll(conn)
+
 	if a := <-got; a.err == nil {
 		closeAll(a.conn)
 	}
@@ -104,6 +108,7 @@ func checkBytes(s *transportTest) {
 					s.Errorf("Write of %d bytes: %d, %v", n, k, err)
 				}
 			})
+
 			wg.Go(func() {
 				got := make([]byte, n)
 				if _, err := io.ReadFull(c.to, got); err != nil || !bytes.Equal(got, data) {
@@ -111,6 +116,7 @@ func checkBytes(s *transportTest) {
 				}
 			})
 		}
+
 		wg.Wait()
 	}
 }
@@ -121,6 +127,7 @@ func checkCloseUnblocks(s *transportTest) {
 	if err := ln.Close(); err != nil {
 		s.Errorf("Close: %v", err)
 	}
+
 	select {
 	case a := <-got:
 		if !errors.Is(a.err, net.ErrClosed) {
@@ -147,11 +154,13 @@ func checkDialCancelled(s *transportTest) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	cancel()
 	start := time.Now()
+
 	conn, err := s.transport.Dial(ctx, s.contact(ln))
 	if err == nil {
 		closeAll(conn)
 		s.Errorf("Dial succeeded with a cancelled context")
 	}
+
 	if d := time.Since(start); d > s.timeout/2 {
 		s.Errorf("Dial with a cancelled context took %v", d)
 	}
@@ -163,6 +172,7 @@ func checkCloseIsEOF(s *transportTest) {
 		s.Fatalf("Write: %v", err)
 	}
 	closeAll(near)
+
 	if got, err := io.ReadAll(far); err != nil || string(got) != "last words" {
 		s.Errorf("ReadAll after the peer's Close: %q, %v", got, err)
 	}
@@ -175,6 +185,7 @@ func checkHalfClose(s *transportTest) {
 		s.Logf("%T does not implement CloseWrite, which is optional", near)
 		return
 	}
+
 	if err := half.CloseWrite(); err != nil {
 		s.Fatalf("CloseWrite: %v", err)
 	}
@@ -184,6 +195,7 @@ func checkHalfClose(s *transportTest) {
 	if _, err := far.Write([]byte("answer")); err != nil {
 		s.Errorf("Write after the peer's CloseWrite: %v", err)
 	}
+
 	closeAll(far)
 	if got, err := io.ReadAll(near); err != nil || string(got) != "answer" {
 		s.Errorf("ReadAll after CloseWrite: %q, %v", got, err)
@@ -195,6 +207,7 @@ func checkDeadlines(s *transportTest) {
 	if err := near.SetReadDeadline(time.Now().Add(time.Millisecond)); err != nil {
 		s.Fatalf("SetReadDeadline: %v", err)
 	}
+
 	_, err := near.Read(make([]byte, 1))
 	var timeout net.Error
 	if !errors.Is(err, os.ErrDeadlineExceeded) || !errors.As(err, &timeout) || !timeout.Timeout() {
@@ -215,10 +228,12 @@ func checkMany(s *transportTest) {
 	const n = 200
 	ln := s.listen()
 	var servers sync.WaitGroup
+
 	serve := func(c net.Conn) {
 		defer closeAll(c)
 		_, _ = io.Copy(c, c)
 	}
+
 	servers.Go(func() {
 		for {
 			c, err := ln.Accept()
@@ -228,6 +243,7 @@ func checkMany(s *transportTest) {
 			servers.Go(func() { serve(c) })
 		}
 	})
+
 	conns := make([]net.Conn, 0, n)
 	address := s.contact(ln)
 	for i := range n {
@@ -240,10 +256,12 @@ func checkMany(s *transportTest) {
 		}
 		conns = append(conns, c)
 	}
+
 	for i, c := range conns {
 		_ = c.SetDeadline(time.Now().Add(s.timeout))
 		want := []byte{byte(i), byte(i >> 8)}
 		got := make([]byte, 2)
+
 		if _, err := c.Write(want); err != nil {
 			s.Errorf("connection %d: Write: %v", i, err)
 		}
@@ -251,9 +269,11 @@ func checkMany(s *transportTest) {
 			s.Errorf("connection %d: sent %v, received %v (error: %v)", i, want, got, err)
 		}
 	}
+
 	for _, c := range conns {
 		closeAll(c)
 	}
+
 	closeAll(ln)
 	servers.Wait()
 }

@@ -38,24 +38,29 @@ func (e *Environments) Build(submitted []byte, threads int, overlays ...map[stri
 		base = e.inherit(now, submitted)
 		e.last.Store(base)
 	}
+
 	own := map[string]string{}
 	for _, name := range base.threadLimits {
 		own[name] = strconv.Itoa(threads)
 	}
+
 	for _, overlay := range overlays {
 		maps.Copy(own, overlay)
 	}
+
 	variables := append(make([]string, 0, len(base.variables)+len(own)), base.variables...)
 	for name, value := range own {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(value, "\x00") {
 			return nil, fmt.Errorf("invalid environment variable %q: its name must not be empty or contain =, and it must not contain NUL", name)
 		}
+
 		if i, ok := base.index[name]; ok {
 			variables[i] = name + "=" + value
 		} else {
 			variables = append(variables, name+"="+value)
 		}
 	}
+
 	return variables, nil
 }
 
@@ -66,6 +71,7 @@ func (e *Environments) inherit(environ []string, submitted []byte) *inherited {
 			all[name] = value
 		}
 	}
+
 	// Workers set these to 1 by default, which is right only for tasks with one thread.
 	limits := slices.DeleteFunc([]string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS"}, func(name string) bool {
 		return all[name] != "1"
@@ -76,6 +82,7 @@ func (e *Environments) inherit(environ []string, submitted []byte) *inherited {
 			limits = slices.DeleteFunc(limits, func(limit string) bool { return limit == name })
 		}
 	}
+
 	in := &inherited{
 		process:      environ,
 		submitted:    bytes.Clone(submitted),

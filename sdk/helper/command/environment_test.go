@@ -22,9 +22,11 @@ func TestEnvironmentPrecedence(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
+
 	e := &Environments{Defaults: map[string]string{"T_DEFAULT": "default", "T_WORKER": "default", "GDASK_PASSWORD": "x"}}
 	check := func(submitted, want string, overlays ...map[string]string) {
 		t.Helper()
+
 		all, err := e.Build([]byte(submitted), 4, overlays...)
 		all = slices.DeleteFunc(all, func(v string) bool {
 			return !strings.HasPrefix(v, "T_") && !strings.Contains(v, "_NUM_THREADS=") && !strings.HasSuffix(v, "=x")
@@ -33,11 +35,14 @@ func TestEnvironmentPrecedence(t *testing.T) {
 			t.Errorf("got %q, %v\nwant %q", got, err, want)
 		}
 	}
+
 	check("T_SUBMITTER=a=\xff\x00T_OVERLAY=submitter\x00MKL_NUM_THREADS=1\x00",
 		"MKL_NUM_THREADS=1 OMP_NUM_THREADS=4 OPENBLAS_NUM_THREADS=3 T_DEFAULT=default T_OVERLAY=last T_SUBMITTER=a=\xff T_WORKER=worker",
 		map[string]string{"T_OVERLAY": "first"}, map[string]string{"T_OVERLAY": "last"})
+
 	const rest = " OPENBLAS_NUM_THREADS=3 T_DEFAULT=default T_OVERLAY=worker T_SUBMITTER=worker T_WORKER="
 	check("", "MKL_NUM_THREADS=4 OMP_NUM_THREADS=2"+rest+"worker", map[string]string{"OMP_NUM_THREADS": "2"})
+
 	t.Setenv("T_WORKER", "changed")
 	check("", "MKL_NUM_THREADS=4 OMP_NUM_THREADS=4"+rest+"changed")
 }

@@ -39,16 +39,20 @@ func (g *guard) start() {
 	if err != nil {
 		return
 	}
+
 	shell := exec.Command("/bin/sh", "-c", guardScript, "gdask-command-guard") //nolint:noctx // must outlive this process
+
 	// A separate process group and a bare environment keep it from being killed along with the worker's descendants.
 	shell.Env = []string{"PATH=/usr/bin:/bin"}
 	shell.Dir = "/"
 	shell.ExtraFiles = []*os.File{table}
 	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
 	if g.pipe, err = shell.StdinPipe(); err != nil || shell.Start() != nil {
 		_ = table.Close()
 		return
 	}
+
 	g.table = table
 	g.shell = shell
 }
@@ -56,13 +60,16 @@ func (g *guard) start() {
 // reserve returns an unused line of the table.
 func (g *guard) reserve() (line int) {
 	g.once.Do(g.start)
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if n := len(g.free); n > 0 {
 		line = g.free[n-1]
 		g.free = g.free[:n-1]
 		return line
 	}
+
 	g.write(g.lines, []byte(blankLine)) // a hole would join two lines
 	g.lines++
 	return g.lines - 1

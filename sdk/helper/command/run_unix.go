@@ -32,23 +32,30 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	runtime.Gosched()      // a series of short commands never blocks; see awaitBriefly
 	runtime.LockOSThread() // Linux sends the parent-death signal when the forking thread exits
 	defer runtime.UnlockOSThread()
+
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	p := &running{polled: [3]unix.PollFd{{Fd: -1}, {Fd: -1}, {Fd: -1}}, writers: [2]io.Writer{c.Out, c.Err}}
 	defer p.closeFiles()
+
 	slot := r.guard.reserve()
 	oomKills := r.recentOOMKills()
 	started := time.Now()
 	defer r.guard.release(slot)
+
 	if err := p.start(c); err != nil {
 		return CannotStart(err)
 	}
+
 	r.guard.set(slot, p.pid)
 	if c.Started != nil {
 		c.Started()
 	}
+
 	defer context.AfterFunc(ctx, func() { p.terminate(cmp.Or(r.grace, gracePeriod)) })()
+
 	status, terminated, err := p.wait()
 	switch {
 	case terminated:
@@ -58,15 +65,18 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	case status.Exited() && status.ExitStatus() == 0:
 		return nil
 	}
+
 	e := &Error{
 		ExitCode: status.ExitStatus(),
 		Status:   fmt.Sprint("exit code ", status.ExitStatus()),
 		Detail:   p.lastErrorLine(),
 	}
+
 	signal := status.Signal()
 	if status.Signaled() {
 		e.ExitCode = 128 + int(signal)
 		e.Status = "signal " + cmp.Or(strings.TrimPrefix(unix.SignalName(signal), "SIG"), fmt.Sprint(int(signal)))
+
 		if signal == unix.SIGKILL && childexit.CountOOMKills() > oomKills {
 			e.Status += ", "
 			if time.Since(started) > childexit.OOMWindow { // the kill may have hit another process long ago
@@ -75,6 +85,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 			e.Status += "out of memory"
 		}
 	}
+
 	return e
 }
 
@@ -108,11 +119,14 @@ func (p *running) closeFiles() {
 func (p *running) terminate(grace time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.reaped {
 		return
 	}
+
 	p.signal(unix.SIGTERM)
 	p.signal(unix.SIGCONT) // a stopped process would not handle it
+
 	p.killer = time.AfterFunc(grace, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -137,7 +151,9 @@ func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
 	for p.polled[exited].Revents == 0 {
 		p.copyOutput(-1)
 	}
+
 	p.polled[exited].Fd = -1
+
 	p.mu.Lock()
 	terminated = p.killer != nil
 	if terminated {
@@ -146,19 +162,24 @@ func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
 		p.mu.Lock()
 		p.killer.Stop()
 	}
+
 	_ = unix.Kill(-p.pid, unix.SIGKILL)
 	p.reaped = true
 	p.mu.Unlock()
+
 	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
 		_, err = unix.Wait4(p.pid, &status, 0, nil)
 	}
+
 	p.awaitGroup()
+
 	// A daemon that left the group may write forever, so read no more than a pipe can hold.
 	for range (1 << 20) / bufferSize {
 		if !p.copyOutput(0) {
 			break
 		}
 	}
+
 	return status, terminated, err
 }
 
@@ -178,10 +199,12 @@ func (p *running) copyOutput(timeout int) (copied bool) {
 	if _, err := unix.Poll(p.polled[:], timeout); err != nil {
 		return true // interrupted, so there may be more
 	}
+
 	for i, w := range p.writers {
 		if p.polled[i].Revents == 0 {
 			continue
 		}
+
 		buffer := buffers.Get().(*[bufferSize]byte)
 		if n, _ := unix.Read(int(p.polled[i].Fd), buffer[:]); n > 0 {
 			_, _ = w.Write(buffer[:n])
@@ -192,5 +215,6 @@ func (p *running) copyOutput(timeout int) (copied bool) {
 		}
 		buffers.Put(buffer)
 	}
+
 	return copied
 }

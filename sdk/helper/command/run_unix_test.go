@@ -51,6 +51,7 @@ func TestOutcomes(t *testing.T) {
 	if err := os.Mkdir(dir+"/bin", 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, text := range map[string]string{
 		"bare":    "echo bare $1",
 		"crlf":    "#!/bin/sh\r\n",
@@ -62,10 +63,12 @@ func TestOutcomes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	args := func(args ...string) Spec { return Spec{Args: args} }
 	redirect := func(script, stdin, stdout, stderr string) Spec {
 		return Spec{Args: shell(script).Args, Stdin: stdin, Stdout: stdout, Stderr: stderr}
 	}
+
 	for _, c := range []struct {
 		spec Spec
 		want string
@@ -106,6 +109,7 @@ func TestOutcomes(t *testing.T) {
 
 func TestLargeOutputIsCompleteWithAndWithoutPidfd(t *testing.T) {
 	defer func(open func(int) (int, error)) { openPidfd = open }(openPidfd)
+
 	for range 2 {
 		if got := outcome(t, newRunner(t), shell("head -c 300000 /dev/zero >&2; head -c 700001 /dev/zero")); len(got) != 1000002 || got[700001] != '|' {
 			t.Errorf("got %d bytes", len(got))
@@ -166,6 +170,7 @@ func TestCancellation(t *testing.T) {
 		group := 0
 		last := ""
 		r.grace = c.grace
+
 		ctx, cancel := context.WithCancel(t.Context())
 		err := r.Run(ctx, newCommand(shell(c.script), onWrite(func(text string) {
 			last = text
@@ -175,6 +180,7 @@ func TestCancellation(t *testing.T) {
 				cancel()
 			}
 		}), io.Discard))
+
 		cancel()
 		if !errors.Is(err, context.Canceled) || last != c.want || isRunning(group) {
 			t.Errorf("%s: got %v after %q; the group is running: %v", name, err, last, isRunning(group))
@@ -189,18 +195,22 @@ func TestCommandsDoNotSurviveAKilledProcess(t *testing.T) {
 		_ = r.Run(t.Context(), newCommand(shell("sleep 1000 & echo $$; wait"), os.Stdout, os.Stderr))
 		return
 	}
+
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), "COMMAND_TEST_CHILD=1")
 	stdout, _ := child.StdoutPipe()
 	group := 0
+
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := fmt.Fscan(stdout, &group); err != nil || !isRunning(group) {
 		t.Fatalf("group %d is not running: %v", group, err)
 	}
+
 	_ = child.Process.Kill()
 	_ = child.Wait()
+
 	for end := time.Now().Add(time.Minute); isRunning(group); <-time.After(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			_ = unix.Kill(-group, unix.SIGKILL)
@@ -223,18 +233,22 @@ func BenchmarkTrue(b *testing.B) {
 	r := newRunner(b)
 	environments := &Environments{}
 	start := cpuTime()
+
 	for b.Loop() {
 		env, _ := environments.Build(nil, 1)
 		if err := r.Run(context.Background(), &Command{Spec: Spec{Args: []string{"true", "x"}}, Environment: env, Out: io.Discard, Err: io.Discard}); err != nil {
 			b.Fatal(err)
 		}
 	}
+
 	own := cpuTime() - start
 	xargs := exec.CommandContext(b.Context(), "xargs", "-n1", "true")
 	xargs.Stdin = strings.NewReader(strings.Repeat("x\n", b.N))
+
 	if err := xargs.Run(); err != nil {
 		b.Fatal(err)
 	}
+
 	b.ReportMetric(float64(own)/float64(b.N), "cpu-ns/op")
 	b.ReportMetric(float64(own)/float64(cpuTime()-start-own), "cpu/xargs")
 }

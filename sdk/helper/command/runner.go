@@ -45,6 +45,7 @@ type Runner struct {
 func (r *Runner) recentOOMKills() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if now := time.Now(); now.Sub(r.oomCounted) > time.Second {
 		r.oomKills = childexit.CountOOMKills()
 		r.oomCounted = now
@@ -70,6 +71,7 @@ func (t *tail) add(p []byte) {
 	if text := bytes.TrimRight(p, " \t\r\n"); len(text) < len(p) {
 		p = p[:min(len(p), len(text)+maxDetail)] // blank lines must not push out the last text
 	}
+
 	*t = append(*t, p[max(0, len(p)-tailSize):]...)
 	if len(*t) > 2*tailSize {
 		end := min(len(*t), len(bytes.TrimRight(*t, " \t\r\n"))+maxDetail)

@@ -32,34 +32,42 @@ func (p *running) start(c *Command) error {
 	if len(c.Args) == 0 || c.Args[0] == "" {
 		return errors.New("the command is empty; the first argument must name a program")
 	}
+
 	if c.Dir != "" { // first, so that it is not created as the parent of an output file
 		if err := unix.Access(c.Dir+"/.", unix.X_OK); err != nil {
 			return fmt.Errorf("directory %s: %w", c.Dir, err)
 		}
 	}
+
 	files, err := p.openFiles(c)
 	if err != nil {
 		return err
 	}
+
 	path := c.Path
 	args := c.Args
+
 	if path == "" {
 		if path, err = c.lookPath(); err != nil {
 			return fmt.Errorf("%s: %w", c.Args[0], err)
 		}
 	}
+
 	attributes := &syscall.ProcAttr{Dir: c.Dir, Env: c.Environment, Files: files, Sys: processAttributes()}
 	attributes.Sys.Setsid = hasTerminal()
 	attributes.Sys.Setpgid = !hasTerminal()
 	p.pid, err = syscall.ForkExec(path, args, attributes)
+
 	// A file that was just written is busy until every process forked meanwhile has called exec.
 	for try := 0; errors.Is(err, unix.ETXTBSY) && try < 100; try++ {
 		<-time.After(5 * time.Millisecond)
 		p.pid, err = syscall.ForkExec(path, args, attributes)
 	}
+
 	if errors.Is(err, unix.ENOEXEC) && isText(c.resolve(path)) {
 		p.pid, err = syscall.ForkExec("/bin/sh", append([]string{"sh", "--", path}, args[1:]...), attributes)
 	}
+
 	switch {
 	case errors.Is(err, unix.ENOENT) && unix.Access(c.resolve(path), unix.F_OK) == nil:
 		return fmt.Errorf("%s: its interpreter: %w; check its #! line, which must not end in CRLF", path, err)
@@ -68,6 +76,7 @@ func (p *running) start(c *Command) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w", path, err)
 	}
+
 	return p.watchExit()
 }
 
@@ -79,11 +88,13 @@ func (p *running) watchExit() error {
 		p.polled[exited] = unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
 		return nil
 	}
+
 	if fd, err = p.pipe(exited); err != nil {
 		_ = unix.Kill(-p.pid, unix.SIGKILL)
 		_, _ = unix.Wait4(p.pid, nil, 0, nil)
 		return err
 	}
+
 	go func() { // wait receives the byte before the pipe is closed
 		childexit.WaitWithoutReaping(p.pid)
 		_, _ = unix.Write(fd, []byte{0})
@@ -113,6 +124,7 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 	if err != nil {
 		return nil, fmt.Errorf("stdin %s: %w", c.Stdin, err)
 	}
+
 	files := []uintptr{uintptr(in), 0, 0}
 	for i, name := range []string{c.Stdout, c.Stderr} {
 		var fd int
@@ -131,11 +143,13 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 				p.stderrFile = path
 			}
 		}
+
 		if err != nil {
 			return nil, fmt.Errorf("%s %s: %w", []string{"stdout", "stderr"}[i], name, err)
 		}
 		files[i+1] = uintptr(fd)
 	}
+
 	return files, nil
 }
 
@@ -186,25 +200,30 @@ func (c *Command) lookPath() (string, error) {
 	name := c.Args[0]
 	list := "/usr/local/bin:/usr/bin:/bin"
 	problem := errNotInPath
+
 	if strings.Contains(name, "/") {
 		return name, nil
 	}
+
 	for _, variable := range c.Environment {
 		if value, ok := strings.CutPrefix(variable, "PATH="); ok {
 			list = value
 		}
 	}
+
 	for dir := range strings.SplitSeq(list, ":") {
 		path := cmp.Or(dir, ".") + "/" + name
 		var st unix.Stat_t
 		if unix.Stat(c.resolve(path), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
 			continue
 		}
+
 		problem = unix.Access(c.resolve(path), unix.X_OK)
 		if problem == nil {
 			return path, nil
 		}
 	}
+
 	return "", problem
 }
 
@@ -220,16 +239,19 @@ func readPart(path string, end bool) []byte {
 	if err != nil || !st.Mode().IsRegular() {
 		return nil
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return nil
 	}
 	defer func() { _ = f.Close() }()
+
 	part := make([]byte, tailSize)
 	offset := int64(0)
 	if end {
 		offset = max(0, st.Size()-tailSize)
 	}
+
 	n, _ := f.ReadAt(part, offset)
 	return part[:n]
 }

@@ -19,6 +19,7 @@ func awaitBriefly(unix.PollFd) {}
 func newPipe(ends []int) error {
 	syscall.ForkLock.RLock() // another command must not inherit the pipe
 	defer syscall.ForkLock.RUnlock()
+
 	err := syscall.Pipe(ends)
 	if err == nil {
 		syscall.CloseOnExec(ends[0])

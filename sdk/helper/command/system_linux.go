@@ -48,6 +48,7 @@ func hasLiveMember(group int) bool {
 		if id, err := unix.Getpgid(pid); err != nil || id != group || unix.Kill(pid, 0) != nil {
 			continue
 		}
+
 		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
 		const state, threads = 0, 17 // fields 3 and 20 in proc(5), counted from the end of the name
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
@@ -55,5 +56,6 @@ func hasLiveMember(group int) bool {
 			return true
 		}
 	}
+
 	return false
 }

@@ -31,6 +31,7 @@ func decode(b []byte, depth int) (v any, rest []byte, err error) {
 	if depth > maxDepth {
 		return nil, b, errTooDeep
 	}
+
 	switch t := msgp.NextType(b); t {
 	case msgp.BinType:
 		bytes, rest, err := msgp.ReadBytesZC(b)
@@ -58,6 +59,7 @@ func list(b []byte, depth int) (any, []byte, error) {
 	if err != nil {
 		return nil, b, err
 	}
+
 	out := make([]any, 0, min(int(n), len(b)))
 	for range n {
 		var v any
@@ -74,18 +76,21 @@ func mapping(b []byte, depth int) (any, []byte, error) {
 	if err != nil {
 		return nil, b, err
 	}
+
 	out := make(map[string]any, min(int(n), len(b)))
 	for range n {
 		var k string
 		if k, b, err = keyText(b, depth); err != nil {
 			return nil, b, err
 		}
+
 		var v any
 		if v, b, err = decode(b, depth+1); err != nil {
 			return nil, b, err
 		}
 		out[k] = v
 	}
+
 	return out, b, nil
 }
 

@@ -28,9 +28,11 @@ func FileName(path, format string) (name, found string, err error) {
 			}
 		}
 	}
+
 	if format == "" {
 		format = "msgpack"
 	}
+
 	suffix, ok := suffixes[format]
 	if !ok {
 		return "", "", fmt.Errorf("unsupported dump format %q: must be msgpack, yaml or json", format)
@@ -48,10 +50,12 @@ func Write(w io.Writer, format string, raw []byte) error {
 		_, err := z.Write(raw)
 		return errors.Join(err, z.Close())
 	}
+
 	v, err := Decode(raw)
 	if err != nil {
 		return err
 	}
+
 	b := bufio.NewWriter(w)
 	if format == "yaml" {
 		e := yaml.NewEncoder(b)
@@ -62,6 +66,7 @@ func Write(w io.Writer, format string, raw []byte) error {
 		e.SetIndent("", "  ")
 		err = e.Encode(v)
 	}
+
 	return errors.Join(err, b.Flush())
 }
 
@@ -71,6 +76,7 @@ func Create(dir *os.Root, name, format string, raw []byte) (err error) {
 	if err != nil {
 		return err
 	}
+
 	err = errors.Join(Write(f, format, raw), f.Close())
 	if err == nil {
 		err = dir.Rename(name+".new", name)

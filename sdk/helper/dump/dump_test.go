@@ -34,6 +34,7 @@ func TestFormats(t *testing.T) {
 	if err := Write(&b, "msgpack", sample()); err != nil {
 		t.Fatal(err)
 	}
+
 	z, err := gzip.NewReader(&b)
 	if err != nil {
 		t.Fatal(err)
@@ -41,11 +42,13 @@ func TestFormats(t *testing.T) {
 	if raw, err := io.ReadAll(z); err != nil || !bytes.Equal(raw, sample()) {
 		t.Errorf("msgpack: %q, %v", raw, err)
 	}
+
 	for format, read := range map[string]func([]byte, any) error{"yaml": yaml.Unmarshal, "json": json.Unmarshal} {
 		b.Reset()
 		if err := Write(&b, format, sample()); err != nil {
 			t.Fatal(err)
 		}
+
 		var v map[string]any
 		if err := read(b.Bytes(), &v); err != nil || fmt.Sprint(v) != sampleText {
 			t.Errorf("%s: %v, %v", format, v, err)
@@ -62,6 +65,7 @@ func TestFileNames(t *testing.T) {
 			t.Errorf("%s as %q: %s, %s, %v", c[0], c[1], name, format, err)
 		}
 	}
+
 	if _, _, err := FileName("d", "xml"); err == nil || !strings.Contains(err.Error(), `"xml"`) {
 		t.Error(err)
 	}
@@ -74,6 +78,7 @@ func TestCreateLeavesNothingHalf(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = root.Close() }()
+
 	if err := Create(root, "d.json", "json", []byte{0x91}); err == nil { // truncated list
 		t.Error("a broken value was written")
 	}

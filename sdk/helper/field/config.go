@@ -22,6 +22,7 @@ func Errors(err error) []*Error {
 	if err == nil {
 		return nil
 	}
+
 	switch e := err.(type) { //nolint:errorlint // this code does the unwrapping
 	case *Error:
 		errs := Errors(e.Err)
@@ -42,5 +43,6 @@ func Errors(err error) []*Error {
 			return errs
 		}
 	}
+
 	return []*Error{{Err: err}}
 }

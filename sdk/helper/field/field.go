@@ -96,6 +96,7 @@ func Text(err error, nameOf func(Name) string) string {
 	}); ok {
 		return e.text(nameOf)
 	}
+
 	var inner []error
 	switch e := err.(type) { //nolint:errorlint // this code does the unwrapping
 	case interface{ Unwrap() error }:
@@ -103,6 +104,7 @@ func Text(err error, nameOf func(Name) string) string {
 	case interface{ Unwrap() []error }:
 		inner = e.Unwrap()
 	}
+
 	text := err.Error()
 	for _, e := range inner {
 		if e != nil {

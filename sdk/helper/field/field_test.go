@@ -16,6 +16,7 @@ func TestNamesOfFieldsAreExchangedWhereverTheErrorIsWrapped(t *testing.T) {
 		"Cert: file does not exist\nCert"; all.Error() != want {
 		t.Errorf("in Go: %s", all)
 	}
+
 	nameOf := func(n Name) string { return "--" + strings.ToLower(strings.ReplaceAll(string(n), ".", "-")) }
 	if got, want := Text(all, nameOf), "cluster x: scheduler: --scheduler-loglength is -1; give 1 or more, "+
 		"or leave --scheduler-length out\n--cert: file does not exist\nCert"; got != want {

@@ -26,6 +26,7 @@ func CountedErrors(err error) (n int) {
 	if err == nil {
 		return 0
 	}
+
 	text := err.Error()
 	if m := moreErrors().FindStringSubmatch(text[max(len(text)-maxCountText, 0):]); m != nil {
 		n, _ = strconv.Atoi(m[1]) // at most 9 digits

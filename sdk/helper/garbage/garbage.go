@@ -12,6 +12,7 @@ const Minimum = 16 << 20
 
 var (
 	once sync.Once
+
 	// reserved is a heap ballast. It is never touched, so it uses no physical memory, but
 	// the runtime counts it as live heap and allows the same amount of garbage between
 	// collections.

@@ -18,6 +18,7 @@ func collections(bytes int) uint32 {
 	for range bytes >> 10 {
 		block = make([]byte, 1<<10)
 	}
+
 	runtime.ReadMemStats(&after)
 	return after.NumGC - before.NumGC
 }
@@ -25,13 +26,16 @@ func collections(bytes int) uint32 {
 func TestSmallProcessCollectsLessOften(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	defer func() { once, reserved = sync.Once{}, nil }()
+
 	t.Setenv("GOMEMLIMIT", "")
 	const some = Minimum / 2
 	t.Setenv("GOGC", "100")
+
 	AllowMinimum()
 	if collections(some) == 0 {
 		t.Errorf("no collection while %d bytes of garbage arose, although the user has set GOGC", some)
 	}
+
 	t.Setenv("GOGC", "")
 	AllowMinimum()
 	if n := collections(some); n > 0 {

@@ -37,6 +37,7 @@ func (h *Heap[T]) Fill(items []T) {
 			h.setIndex(x, i)
 		}
 	}
+
 	for i := len(items)/2 - 1; i >= 0; i-- {
 		h.down(i, items[i])
 	}
@@ -62,6 +63,7 @@ func (h *Heap[T]) Remove(index int) {
 	last := h.items[end]
 	h.items[end] = zero
 	h.items = h.items[:end]
+
 	switch {
 	case index == end:
 	case index > 0 && h.less(last, h.items[(index-1)/2]):

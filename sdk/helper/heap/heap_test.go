@@ -16,6 +16,7 @@ func newItems() Heap[*item] {
 // popAll drains the heap and checks that the values are sorted.
 func popAll(t *testing.T, h *Heap[*item], want int) {
 	t.Helper()
+
 	values := []int{}
 	for h.Len() > 0 {
 		first := h.First()
@@ -24,6 +25,7 @@ func popAll(t *testing.T, h *Heap[*item], want int) {
 		}
 		values = append(values, first.value)
 	}
+
 	if len(values) != want || !slices.IsSorted(values) {
 		t.Errorf("popped %d values, want %d in order: %v", len(values), want, values)
 	}
@@ -39,11 +41,13 @@ func TestItemsArePoppedInOrderAfterAnyChanges(t *testing.T) {
 			items = append(items, x)
 			h.Push(x)
 		}
+
 		for range size / 3 { // remove random items by index
 			i := rng.IntN(len(items))
 			h.Remove(items[i].index)
 			items = slices.Delete(items, i, i+1)
 		}
+
 		for _, x := range items {
 			if h.Items()[x.index] != x {
 				t.Fatalf("the item %d does not know its index", x.value)
@@ -57,11 +61,13 @@ func TestFillReplacesAllItems(t *testing.T) {
 	for size := range 20 {
 		h := newItems()
 		h.Push(&item{value: -1})
+
 		items := []*item{}
 		for i := range size {
 			items = append(items, &item{value: (i * 7) % 11})
 		}
 		h.Fill(items)
+
 		for i, x := range h.Items() {
 			if x.index != i {
 				t.Fatalf("the item at index %d believes that it is at %d", i, x.index)

@@ -28,6 +28,7 @@ type internalNames struct {
 func newInternalNames(hostname, resolvConf string, configured []string) *internalNames {
 	n := &internalNames{services: configured, fullName: sync.OnceValue(func() string { return canonicalName(hostname) })}
 	n.machine, _, _ = strings.Cut(normal(hostname), ".")
+
 	text, _ := os.ReadFile(resolvConf) // without the file there are no search domains
 	for line := range strings.Lines(string(text)) {
 		if fields := strings.Fields(line); len(fields) > 0 && (fields[0] == "search" || fields[0] == "domain") {
@@ -44,11 +45,13 @@ func (n *internalNames) contains(name string) bool {
 	if !isPublic(name) {
 		return true // NAME, NAME.NAMESPACE.svc, anything in cluster.local, and most NAME.NAMESPACE
 	}
+
 	// Namespaces such as dev and prod are also top-level domains.
 	first, rest, _ := strings.Cut(name, ".")
 	if slices.Contains(n.services, first) && !strings.Contains(rest, ".") {
 		return true
 	}
+
 	for _, domain := range n.search {
 		// A pod's first search domain is NAMESPACE.svc.CLUSTER-DOMAIN.
 		namespace, cluster, inPod := strings.Cut(domain, ".svc.")
@@ -58,6 +61,7 @@ func (n *internalNames) contains(name string) bool {
 			return true
 		}
 	}
+
 	return name == n.fullName()
 }
 

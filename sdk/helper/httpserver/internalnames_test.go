@@ -15,6 +15,7 @@ func TestInternalNames(t *testing.T) {
 			scheduler.prod.svc.cluster.local.evil.com node1.evil.com configured.evil.com node2.corp.example.com scheduler.dev evil.k8s.example.org `
 		inPod = "scheduler.prod scheduler-0.scheduler.prod scheduler.dev.svc.k8s.example.org 10-1-2-3.prod.pod.k8s.example.org node1.corp.example.com "
 	)
+
 	for _, c := range []struct{ resolvConf, internal, public string }{
 		{"", everywhere, nowhere + inPod},
 		{"nameserver 10.96.0.10\nsearch prod.svc.k8s.example.org svc.k8s.example.org k8s.example.org Corp.example.com.\n", everywhere + inPod, nowhere},
@@ -23,8 +24,10 @@ func TestInternalNames(t *testing.T) {
 		if err := os.WriteFile(file, []byte(c.resolvConf), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		n := newInternalNames("Node1", file, []string{"configured"})
 		n.fullName = func() string { return "node1.example.net" }
+
 		for want, names := range map[bool]string{true: c.internal, false: c.public} {
 			for name := range strings.FieldsSeq(names) {
 				if n.contains(name) != want {

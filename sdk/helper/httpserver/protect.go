@@ -17,12 +17,15 @@ import (
 type Policy struct {
 	// Hosts lists additional host names or URLs under which the server is reached.
 	Hosts []string
+
 	// Health is the path of the liveness probe, which reveals nothing. Clients other than
 	// browsers may request it under any host name, as load balancers do.
 	Health string
+
 	// Monitoring lists the paths that clients other than browsers may also request under
 	// internal names, such as Kubernetes service names.
 	Monitoring []string
+
 	// Frames lists the paths that other origins may load in a frame. Their responses must
 	// name those origins in frame-ancestors, because the request does not identify its origin.
 	Frames []string
@@ -43,13 +46,16 @@ func Protect(next http.Handler, p Policy) http.Handler {
 		}
 		known = append(known, normal(withoutPort(h)))
 	}
+
 	hostname, _ := os.Hostname() // "" matches only requests without a Host header
 	internal := newInternalNames(hostname, "/etc/resolv.conf", known)
 	known = slices.Concat(known, []string{"", "localhost", normal(hostname), internal.machine}) // HTTP/1.0 has no Host header
+
 	isMonitor := func(r *http.Request, name string) bool {
 		return !isFromBrowser(r) &&
 			(r.URL.Path == p.Health || (slices.Contains(p.Monitoring, r.URL.Path) && internal.contains(name)))
 	}
+
 	crossOrigin := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := normal(withoutPort(r.Host))
@@ -59,6 +65,7 @@ func Protect(next http.Handler, p Policy) http.Handler {
 				"by this name through a proxy or DNS alias, add it to cluster.dashboard-hosts in the gdask configuration.", name), http.StatusForbidden)
 			return
 		}
+
 		switch refused := crossOrigin.Check(r) != nil; {
 		case !refused && (!isForeignRead(r) || (isFrame(r) && slices.Contains(p.Frames, r.URL.Path))):
 			next.ServeHTTP(w, r)

@@ -19,11 +19,13 @@ func TestForeignPagesAreRefused(t *testing.T) {
 		Monitoring: []string{"/metrics"},
 		Frames:     []string{"/panel"},
 	})
+
 	const frame = "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: iframe"
 	machine, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		why, method, host, path string
 		headers                 string // semicolon-separated "Name: value" pairs
@@ -175,11 +177,13 @@ func TestForeignPagesAreRefused(t *testing.T) {
 	} {
 		r := httptest.NewRequestWithContext(t.Context(), c.method, cmp.Or(c.path, "/json/counts.json"), nil)
 		r.Host = c.host
+
 		for header := range strings.SplitSeq(c.headers, "; ") {
 			if name, value, ok := strings.Cut(header, ": "); ok {
 				r.Header.Set(name, value)
 			}
 		}
+
 		w := httptest.NewRecorder()
 		protected.ServeHTTP(w, r)
 		if refused := w.Code == http.StatusForbidden; refused != (c.refusal != "") ||

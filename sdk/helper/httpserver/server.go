@@ -17,8 +17,10 @@ import (
 // It can serve regular HTTP on the same port.
 type PageListener interface {
 	net.Listener
+
 	// ServePages sets the handler for requests that do not open a protocol connection.
 	ServePages(pages http.Handler)
+
 	// Encrypted reports whether connections use TLS, in which case browsers must use https.
 	Encrypted() bool
 }

@@ -22,20 +22,24 @@ func TestOldConnectionsMakeRoomForOthers(t *testing.T) {
 
 func testManyConnections(t *testing.T, request string) {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	began := make(chan bool, 501)
 	s := httpserver.New(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		began <- true
 		_, _ = io.ReadAll(r.Body) // fails when the connection is closed
 	}))
+
 	// So that timeouts do not close the connections.
 	s.ReadHeaderTimeout = 0
 	s.ReadTimeout = 0
 	ended := make(chan error)
 	go func() { ended <- s.Serve(l) }()
+
 	var conns []net.Conn
 	for range 501 {
 		c, err := net.Dial("tcp", l.Addr().String())
@@ -43,18 +47,22 @@ func testManyConnections(t *testing.T, request string) {
 			t.Fatal(err)
 		}
 		defer c.Close()
+
 		if _, err := io.WriteString(c, request); err != nil {
 			t.Fatal(err)
 		}
+
 		conns = append(conns, c)
 		if request != "" {
 			<-began // ensure that the first connection is the oldest
 		}
 	}
+
 	_ = conns[0].SetReadDeadline(time.Now().Add(20 * time.Second))
 	if _, err := conns[0].Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("the first of many connections: %v, want io.EOF", err)
 	}
+
 	_ = s.Close()
 	if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
 		t.Error(err)

@@ -12,11 +12,13 @@ func TestPartsMakeUpTheWhole(t *testing.T) {
 	if _, next := table.Part(0, 1000); next != 0 {
 		t.Errorf("an empty table has another part at %d", next)
 	}
+
 	const n = 1000
 	for i := range n {
 		k := wire.StrKey(fmt.Sprint("k", i))
 		*table.Add(k) = k
 	}
+
 	seen := map[wire.Key]int{}
 	for from, parts := 0, 0; ; parts++ {
 		part, next := table.Part(from, 64)
@@ -24,13 +26,16 @@ func TestPartsMakeUpTheWhole(t *testing.T) {
 			seen[*v]++
 		}
 		from = next
+
 		if next == 0 {
 			break
 		}
+
 		if parts > n {
 			t.Fatal("the parts have no end")
 		}
 	}
+
 	for k, times := range seen {
 		if times != 1 {
 			t.Errorf("%v came %d times", k, times)
@@ -39,6 +44,7 @@ func TestPartsMakeUpTheWhole(t *testing.T) {
 	if len(seen) != n {
 		t.Errorf("%d of %d values came", len(seen), n)
 	}
+
 	if part, next := table.Part(1<<40, 5); next != 0 {
 		t.Errorf("behind the end comes a part at %d", next)
 	} else {

@@ -64,6 +64,7 @@ func (t *Table[V]) Add(k wire.Key) *V {
 	if 4*(t.n+1) > 3*len(t.entries) {
 		t.resize(2 * len(t.entries))
 	}
+
 	h := t.hash(k)
 	e := &t.entries[t.find(h, k)]
 	if e.at == 0 {
@@ -71,6 +72,7 @@ func (t *Table[V]) Add(k wire.Key) *V {
 	} else {
 		t.freeValue(e.at)
 	}
+
 	*e = entry{h, t.allocate()}
 	return t.value(e.at)
 }
@@ -83,8 +85,10 @@ func (t *Table[V]) Remove(v *V) bool {
 	if at == 0 || t.value(at) != v {
 		return false
 	}
+
 	t.freeValue(at)
 	t.removeEntry(i)
+
 	t.n--
 	if len(t.entries) > minEntries && 8*t.n < len(t.entries) {
 		t.resize(len(t.entries) / 2)
@@ -113,6 +117,7 @@ func (t *Table[V]) Part(from, n int) (part iter.Seq[*V], next int) {
 	if end < len(t.entries) {
 		next = end
 	}
+
 	entries := t.entries[from:end]
 	return func(yield func(*V) bool) {
 		for _, e := range entries {
@@ -157,13 +162,16 @@ func (t *Table[V]) resize(size int) {
 	old := t.entries
 	t.entries = make([]entry, size)
 	t.shift = 32
+
 	for n := size; n > 1; n /= 2 {
 		t.shift--
 	}
+
 	for _, e := range old {
 		if e.at == 0 {
 			continue
 		}
+
 		i := int(e.hash >> t.shift)
 		for t.entries[i].at != 0 {
 			i = (i + 1) & (size - 1)
@@ -184,6 +192,7 @@ func (t *Table[V]) allocate() uint32 {
 
 func (t *Table[V]) nextSlab() {
 	t.release(t.current)
+
 	if end := len(t.free) - 1; end >= 0 {
 		t.current = t.free[end]
 		t.free = t.free[:end]
@@ -191,6 +200,7 @@ func (t *Table[V]) nextSlab() {
 		t.current = uint32(len(t.slabs))
 		t.slabs = append(t.slabs, nil)
 	}
+
 	t.slabs[t.current] = new(slab[V])
 	t.used = 0
 	if t.current == 0 {

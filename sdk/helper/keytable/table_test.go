@@ -44,10 +44,12 @@ func TestTableDoesWhatAMapDoes(t *testing.T) {
 			}
 			delete(model, k)
 		}
+
 		if table.Len() != len(model) {
 			t.Fatalf("step %d: %d keys, want %d", step, table.Len(), len(model))
 		}
 	}
+
 	seen := 0
 	for v := range table.All() {
 		seen++
@@ -55,6 +57,7 @@ func TestTableDoesWhatAMapDoes(t *testing.T) {
 			t.Errorf("%v is %p, want %p", v.key, v, model[v.key])
 		}
 	}
+
 	if seen != len(model) {
 		t.Errorf("%d values were seen, want %d", seen, len(model))
 	}
@@ -75,16 +78,19 @@ func TestValueThatWasReplacedIsNotRemovedAgain(t *testing.T) {
 func TestEmptyTableKeepsNoMemory(t *testing.T) {
 	table := newItems()
 	held := heap()
+
 	for round := range 5 {
 		vs := make([]*item, 20_000)
 		for i := range vs {
 			vs[i] = add(table, wire.StrKey(fmt.Sprint(round, "-", i)), i)
 			vs[i].ref = new([1 << 10]byte)
 		}
+
 		for _, v := range vs {
 			table.Remove(v)
 		}
 	}
+
 	if now := heap(); now > held+1<<20 {
 		t.Errorf("%d bytes are held by an empty table", now-held)
 	}
@@ -108,6 +114,7 @@ func TestAllStopsWhenAsked(t *testing.T) {
 	for i := range 10 {
 		add(table, wire.IntKey(int64(i)), i)
 	}
+
 	seen := 0
 	for range table.All() {
 		seen++
@@ -115,6 +122,7 @@ func TestAllStopsWhenAsked(t *testing.T) {
 			break
 		}
 	}
+
 	if seen != 3 {
 		t.Errorf("%d values were seen, want 3", seen)
 	}
@@ -128,10 +136,12 @@ func BenchmarkGet(b *testing.B) {
 		keys[i] = wire.StrKey(fmt.Sprintf("name-%032x", i))
 		add(table, keys[i], i)
 	}
+
 	m := map[wire.Key]*item{}
 	for _, k := range keys {
 		m[k] = table.Get(k)
 	}
+
 	b.Run("table", func(b *testing.B) {
 		for i := range b.N {
 			if table.Get(keys[i%n]).n < 0 {
@@ -139,6 +149,7 @@ func BenchmarkGet(b *testing.B) {
 			}
 		}
 	})
+
 	b.Run("map", func(b *testing.B) {
 		for i := range b.N {
 			if m[keys[i%n]].n < 0 {

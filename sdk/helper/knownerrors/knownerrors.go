@@ -37,6 +37,7 @@ type kind struct {
 
 var (
 	mu sync.RWMutex // guards kinds
+
 	// kinds is append-only. It is seeded with errors from the standard library and gdask.
 	kinds = []kind{
 		value("context.Canceled", context.Canceled), value("context.DeadlineExceeded", context.DeadlineExceeded),
@@ -85,11 +86,14 @@ func add(k kind) error {
 	if k.name == "" {
 		return errors.New("error name must not be empty")
 	}
+
 	mu.Lock()
 	defer mu.Unlock()
+
 	if slices.ContainsFunc(kinds, func(other kind) bool { return other.name == k.name }) {
 		return fmt.Errorf("error %q is already registered; use a unique name", k.name)
 	}
+
 	kinds = append(kinds, k)
 	return nil
 }
@@ -98,6 +102,7 @@ func add(k kind) error {
 func find(name string) (kind, bool) {
 	mu.RLock()
 	defer mu.RUnlock()
+
 	i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })
 	if i < 0 {
 		return kind{}, false
@@ -111,6 +116,7 @@ func Encode(err error) []byte {
 	mu.RLock()
 	all := kinds
 	mu.RUnlock()
+
 	var found []byte
 	n := uint32(0)
 	for _, k := range all {
@@ -119,6 +125,7 @@ func Encode(err error) []byte {
 			n++
 		}
 	}
+
 	if n == 0 {
 		return nil
 	}
@@ -139,6 +146,7 @@ func Join(a, b []byte) []byte {
 			}
 		})
 	}
+
 	if n == 0 {
 		return nil
 	}
@@ -150,6 +158,7 @@ func each(found []byte, f func(name string, data []byte)) {
 	if len(found) == 0 {
 		return
 	}
+
 	n, b, err := msgp.ReadMapHeaderBytes(found)
 	for i := uint32(0); i < n && err == nil; i++ {
 		var name string

@@ -27,6 +27,7 @@ func TestKnownErrorsAreFoundAgain(t *testing.T) {
 		})); err != nil {
 		t.Fatal(err)
 	}
+
 	_, missing := os.Open("/does/not/exist")
 	sent := errors.Join(fmt.Errorf("reading: %w", missing), context.DeadlineExceeded, mine,
 		&lineError{"line 3"}, errors.New("unknown"))
@@ -36,6 +37,7 @@ func TestKnownErrorsAreFoundAgain(t *testing.T) {
 			t.Errorf("%v is lost", want)
 		}
 	}
+
 	if e, ok := errors.AsType[*lineError](got); !ok || e.text != "line 3" {
 		t.Errorf("got %v", e)
 	}
@@ -48,6 +50,7 @@ func TestKnownErrorsAreFoundAgain(t *testing.T) {
 	if found := Encode(&lineError{strings.Repeat("x", maxData+1)}); found != nil {
 		t.Errorf("%d errors have more than their limit", len(found))
 	}
+
 	for _, odd := range []string{"\x82\xa5newer\xc4\x00\xa9test.line\xc4\x00", "\x81\xa6io.EOF\xc4\x09", "\xdf\xff\xff\xff\xff", "x"} {
 		if errs := Decode([]byte(odd)); errs != nil {
 			t.Errorf("%q: got %v", odd, errs)

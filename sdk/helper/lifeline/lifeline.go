@@ -19,6 +19,7 @@ func Open(value string) (*os.File, error) {
 	if value == "" {
 		return nil, nil
 	}
+
 	fd, err := strconv.Atoi(value)
 	if err != nil || fd < 3 {
 		return nil, errors.New("lifeline: invalid file descriptor " + strconv.Quote(value) + ": must be an integer greater than 2")

@@ -15,10 +15,12 @@ import (
 func New() (parent, child *os.File, err error) {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
+
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("lifeline: %w", err)
 	}
+
 	unix.CloseOnExec(fds[0])
 	unix.CloseOnExec(fds[1])
 	return os.NewFile(uintptr(fds[0]), "lifeline"), os.NewFile(uintptr(fds[1]), "lifeline"), nil
@@ -30,6 +32,7 @@ func open(fd int) (*os.File, error) {
 	if err := syscall.Fstat(fd, &st); err != nil {
 		return nil, fmt.Errorf("lifeline: file descriptor %d: %w", fd, err)
 	}
+
 	syscall.CloseOnExec(fd)
 	if err := syscall.SetNonblock(fd, true); err != nil {
 		return nil, fmt.Errorf("lifeline: file descriptor %d: %w", fd, err)

@@ -10,6 +10,7 @@ func lockFile(path string, flag int) (*os.File, error) {
 	if flag != os.O_CREATE {
 		return nil, errLocked
 	}
+
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if os.IsExist(err) {
 		return nil, errLocked

@@ -36,10 +36,12 @@ func lock(f *os.File) error {
 	if err != nil {
 		return fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
+
 	locked, err := f.Stat()
 	if err != nil {
 		return err
 	}
+
 	// Another process may have removed or replaced the file before we locked it.
 	named, err := os.Lstat(f.Name())
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(locked, named)) {
@@ -48,6 +50,7 @@ func lock(f *os.File) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	return err
 }
@@ -91,6 +94,7 @@ func CheckPrivate(path string) error {
 	if err != nil {
 		return err
 	}
+
 	owner, ok := st.Sys().(*syscall.Stat_t)
 	switch {
 	case !st.IsDir():
@@ -100,6 +104,7 @@ func CheckPrivate(path string) error {
 	case !ok || int(owner.Uid) != os.Getuid():
 		return fmt.Errorf("%s is owned by another user; remove it", path)
 	}
+
 	if err := unix.Access(path, unix.W_OK|unix.X_OK); err != nil {
 		return &fs.PathError{Op: "write to", Path: path, Err: err}
 	}

@@ -43,13 +43,16 @@ func Make(parent, prefix, lockSuffix string) (*Dir, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		d := &Dir{path: path, lock: lock}
 		if err := os.Mkdir(path, 0o700); err != nil {
 			return nil, errors.Join(err, d.Close())
 		}
+
 		d.held = holdDir(path)
 		return d, nil
 	}
+
 	return nil, fmt.Errorf("failed to find an unused directory name in %s", parent)
 }
 
@@ -62,14 +65,17 @@ func (d *Dir) Close() error {
 	if d.lock == nil {
 		return nil
 	}
+
 	err := os.RemoveAll(d.path)
 	if err == nil {
 		err = os.RemoveAll(d.lock.Name()) // a cleaner of old files may have removed it
 	}
+
 	err = errors.Join(err, d.lock.Close())
 	if d.held != nil {
 		err = errors.Join(err, d.held.Close())
 	}
+
 	d.lock = nil
 	d.held = nil
 	return err
@@ -85,6 +91,7 @@ func Lock(ctx context.Context, path string) (unlock func(), err error) {
 		if err := MakePrivate(filepath.Dir(path)); err != nil {
 			return nil, err
 		}
+
 		f, err := lockFile(path, os.O_CREATE)
 		if err == nil {
 			return func() {
@@ -92,6 +99,7 @@ func Lock(ctx context.Context, path string) (unlock func(), err error) {
 				_ = f.Close()
 			}, nil
 		}
+
 		if !errors.Is(err, errLocked) && !errors.Is(err, fs.ErrNotExist) { // the directory may have just been removed
 			return nil, err
 		}
@@ -116,18 +124,21 @@ func RemoveAbandoned(parent, prefix, lockSuffix string) error {
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	for _, e := range entries {
 		name, isLock := strings.CutSuffix(e.Name(), lockSuffix)
 		if !isLock || !strings.HasPrefix(name, prefix) || len(name) != len(prefix)+nameLetters {
 			continue
 		}
+
 		lock, err := lockFile(filepath.Join(parent, e.Name()), 0)
 		if err != nil {
 			continue // still in use, or owned by another user
 		}
 		errs = append(errs, (&Dir{path: filepath.Join(parent, name), lock: lock}).Close())
 	}
+
 	return errors.Join(errs...)
 }
 

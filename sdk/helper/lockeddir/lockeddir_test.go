@@ -17,10 +17,12 @@ import (
 
 func entries(t *testing.T, dir string) (names []string) {
 	t.Helper()
+
 	found, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, e := range found {
 		names = append(names, e.Name())
 	}
@@ -41,28 +43,33 @@ func TestOnlyDirectoriesOfEndedProcessesAreRemoved(t *testing.T) {
 	alive := makeDir(t, parent)
 	dead := makeDir(t, parent)
 	killedEarly := makeDir(t, parent)
+
 	if err := os.MkdirAll(filepath.Join(dead.Path(), "storage", "1"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Remove(killedEarly.Path()); err != nil { // simulate a crash during Make or Close
 		t.Fatal(err)
 	}
+
 	for _, d := range []*Dir{dead, killedEarly} {
 		if err := d.lock.Close(); err != nil { // simulate process exit
 			t.Fatal(err)
 		}
 	}
+
 	for _, other := range []string{"x-scheduler.lock", "y-abcdef.lock", "x-abcdef.pid"} {
 		if err := os.WriteFile(filepath.Join(parent, other), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := RemoveAbandoned(parent, "x-", ".lock"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(alive.Path()); err != nil {
 		t.Error(err)
 	}
+
 	for range 2 {
 		if err := alive.Close(); err != nil {
 			t.Error(err)
@@ -82,6 +89,7 @@ func TestDirectoriesCanBeMadeWhileAbandonedOnesAreRemoved(t *testing.T) {
 				if err := RemoveAbandoned(parent, "x-", ".lock"); err != nil {
 					t.Error(err)
 				}
+
 				d, err := Make(parent, "x-", ".lock")
 				if err != nil {
 					t.Error(err)
@@ -96,6 +104,7 @@ func TestDirectoriesCanBeMadeWhileAbandonedOnesAreRemoved(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	if left := entries(t, parent); len(left) > 0 {
 		t.Errorf("left %q", left)
@@ -110,6 +119,7 @@ func TestRemovedFilesCannotBeLocked(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	for _, replace := range []func() error{
 		func() error { return os.Remove(path) },
 		func() error { return os.WriteFile(path, nil, 0o600) },
@@ -138,24 +148,29 @@ func TestParentsMayBeRemovedMeanwhile(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 }
 
 func TestParentsThatOthersCanEnterAreRefused(t *testing.T) {
 	private := filepath.Join(t.TempDir(), "new")
 	open := t.TempDir()
+
 	for range 2 {
 		if err := MakePrivate(private); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := os.Chmod(open, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(private, link); err != nil {
 		t.Fatal(err)
 	}
+
 	for path, want := range map[string]string{open: "chmod 700", link: "not a directory"} {
 		if err := MakePrivate(path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", path, err, want)
@@ -183,11 +198,13 @@ func TestALockIsForOneAtATime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := Lock(ended, path); !errors.Is(err, errLocked) || !errors.Is(err, context.Canceled) {
 		t.Errorf("a second lock: %v", err)
 	}
+
 	unlock()
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the file of the lock is left: %v", err)
@@ -209,18 +226,22 @@ func TestADirectoryOfAnotherUserWithTheSameIDIsNotPrivate(t *testing.T) {
 		}
 		return
 	}
+
 	dir := filepath.Join(t.TempDir(), "d")
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, 12345, -1)); err != nil {
 		t.Log("nothing is checked, since only root can make it: ", err)
 		return
 	}
+
 	for parent := filepath.Dir(dir); parent != os.TempDir(); parent = filepath.Dir(parent) {
 		if err := os.Chmod(parent, 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	nobody := exec.Command("unshare", "--user", "--map-user=65534", os.Args[0], "-test.run=^"+t.Name()+"$")
 	nobody.Env = append(os.Environ(), otherDirectoryEnv+"="+dir)
+
 	if out, err := nobody.CombinedOutput(); err != nil {
 		if errors.Is(err, exec.ErrNotFound) || strings.HasPrefix(string(out), "unshare: ") {
 			t.Logf("nothing is checked, since this machine allows no user namespaces: %v %s", err, out)
@@ -238,12 +259,14 @@ func TestADirectoryIsLockedUntilItIsClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cleaner.Close()
+
 	if err := syscall.Flock(int(cleaner.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
 		t.Errorf("locking a directory in use: got %v, want EWOULDBLOCK", err)
 	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	// This blocks, because a child that another test is starting may briefly share the lock.
 	if err := syscall.Flock(int(cleaner.Fd()), syscall.LOCK_EX); err != nil {
 		t.Errorf("locking a closed directory: %v", err)

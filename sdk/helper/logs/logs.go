@@ -89,6 +89,7 @@ func (l *Logger) Reply(request wire.Opaque) any {
 	if o, ok := request.Field("n"); ok {
 		n, _, _ = msgp.ReadIntBytes(o.Raw) // nil means all lines
 	}
+
 	rows := []any{}
 	for _, line := range l.Newest(n) {
 		rows = append(rows, []any{line.Level, line.String()})
@@ -142,6 +143,7 @@ func (r *recent) add(level hclog.Level, msg string, args []any, relayed bool) {
 	if r.onLine != nil {
 		r.onLine(line)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lines.Add(line)

@@ -17,8 +17,10 @@ func TestLoggerKeepsTheNewestLines(t *testing.T) {
 	for _, text := range []string{"one", "two", "three", "four"} {
 		l.Info(text)
 	}
+
 	l.Debug("not kept")
 	l.Warn("five", "port", 1)
+
 	lines := l.Lines()
 	if len(lines) != 3 || !strings.HasSuffix(lines[0], " - gdask.test - WARNING - five port=1") ||
 		!strings.HasSuffix(lines[2], " - INFO - three") {
@@ -37,6 +39,7 @@ func TestDerivedLoggersKeepTheirLinesTogether(t *testing.T) {
 	l := logs.New(hclog.NewNullLogger(), "x", 9, func(line logs.Line) { seen = append(seen, line) })
 	l.Named("part").Error("broken")
 	l.With("worker", "w1").Info("joined", "threads", 2)
+
 	l.ResetNamed("other").Warn("slow")
 	if lines := l.Newest(2); len(lines) != 2 || lines[0].Text != "slow" || !strings.HasPrefix(lines[1].Text, "joined") {
 		t.Errorf("%v", lines)
@@ -50,11 +53,13 @@ func TestReplyHasAsManyLinesAsAskedFor(t *testing.T) {
 	l := logs.New(hclog.NewNullLogger(), "x", 9, nil)
 	l.Info("one")
 	l.Info("two")
+
 	for want, n := range map[int]any{1: 1, 2: nil} {
 		request, err := wire.OpaqueOf(map[string]any{"n": n})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		rows, _ := l.Reply(request).([]any)
 		if len(rows) != want || rows[0].([]any)[0] != "INFO" || !strings.HasSuffix(rows[0].([]any)[1].(string), "two") {
 			t.Errorf("n is %v: %v", n, rows)
@@ -74,6 +79,7 @@ func TestLinesAreKeptBeforeTheyAreWritten(t *testing.T) {
 		kept = len(l.Lines())
 		return len(b), nil
 	})}), "test", 10, nil)
+
 	l.Warn("a line")
 	if kept != 1 {
 		t.Errorf("%d lines are kept when the line is written", kept)

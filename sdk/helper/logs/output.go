@@ -36,6 +36,7 @@ func (e entryWriter) Write(entry []byte) (int, error) {
 		}
 		b.WriteString(line)
 	}
+
 	if _, err := io.WriteString(e.w, b.String()); err != nil {
 		return 0, err
 	}

@@ -13,6 +13,7 @@ func TestTextOutputCannotForgeAnEntry(t *testing.T) {
 	var out bytes.Buffer
 	l := NewOutput(hclog.LoggerOptions{Output: &out, DisableTime: true}).Named("p\x1b[2J")
 	l.Warn("failed\n[ERROR] forged\n  File \u202ex", "k\r", "\xff", "error", "one\ntwo", "n", 1)
+
 	want := `[WARN]  p\x1b[2J: failed
   | [ERROR] forged
   |   File \u202ex: k\r="\xff"

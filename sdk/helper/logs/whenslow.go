@@ -19,6 +19,7 @@ func WhenSlow(after time.Duration, say func()) (done func()) {
 		case <-ended:
 		}
 	})
+
 	return func() {
 		close(ended)
 		running.Wait()

@@ -15,6 +15,7 @@ func Copy(executable, path, change string) error {
 	if err != nil {
 		return fmt.Errorf("create executable variant: %w", err)
 	}
+
 	content = append(content, change...) // the loader ignores trailing bytes
 	if err := os.WriteFile(path, content, 0o700); err != nil {
 		return fmt.Errorf("create executable variant: %w", err)

@@ -10,6 +10,7 @@ import (
 func FuzzReadOwner(f *testing.F) {
 	f.Add("0: 0100007F:0001 0100007F:0002 01 0:0 0:0 0 1000 0 5")
 	f.Add("0: 00:1 :2 01 0:0 0:0 0 1000 0 5")
+
 	f.Fuzz(func(t *testing.T, table string) {
 		own := netip.MustParseAddrPort("127.0.0.1:1")
 		peer := netip.MustParseAddrPort("127.0.0.1:2")

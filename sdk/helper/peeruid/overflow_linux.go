@@ -22,9 +22,11 @@ func standsForMany(uid int) bool {
 			overflow = n
 		}
 	}
+
 	if uid != overflow {
 		return false
 	}
+
 	users, err := os.ReadFile("/proc/self/uid_map")
 	return !errors.Is(err, fs.ErrNotExist) && !mapsAllUsers(string(users)) // the file is absent on kernels without user namespaces
 }

@@ -40,6 +40,7 @@ func TestAnIDForManyUsersProvesNobody(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		command string // wrapper command
 		own     bool
@@ -52,6 +53,7 @@ func TestAnIDForManyUsersProvesNobody(t *testing.T) {
 		words := append(strings.Fields(c.command), exe)
 		child := exec.Command(words[0], words[1:]...)
 		child.Env = append(os.Environ(), namespaceEnv+"=1")
+
 		out, err := child.CombinedOutput()
 		if err != nil { // switching users or namespaces may need privileges
 			t.Logf("%s: %v %s", c.command, err, out)

@@ -28,6 +28,7 @@ func IsRelative(c net.Conn) bool {
 	if int(peer.Pid) == os.Getppid() {
 		return true
 	}
+
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(int(peer.Pid)) + "/stat")
 	afterName := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // state, then parent PID
 	return err == nil && len(afterName) > 1 && afterName[1] == strconv.Itoa(os.Getpid())

@@ -23,12 +23,14 @@ func ownerInTable(own, peer netip.AddrPort) (int, error) {
 		if err != nil {
 			return 0, err
 		}
+
 		uid, err := readOwner(f, own, peer)
 		_ = f.Close()
 		if !errors.Is(err, errElsewhere) {
 			return uid, err
 		}
 	}
+
 	return 0, errElsewhere
 }
 
@@ -44,6 +46,7 @@ func readOwner(table io.Reader, own, peer netip.AddrPort) (int, error) {
 			return strconv.Atoi(f[user])
 		}
 	}
+
 	if err := lines.Err(); err != nil {
 		return 0, err
 	}
@@ -59,9 +62,11 @@ func parseAddress(text string) netip.AddrPort {
 	if err1 != nil || err2 != nil || len(b)%4 != 0 {
 		return netip.AddrPort{}
 	}
+
 	for i := 0; i < len(b); i += 4 {
 		binary.NativeEndian.PutUint32(b[i:], binary.BigEndian.Uint32(b[i:]))
 	}
+
 	addr, _ := netip.AddrFromSlice(b)
 	return plain(netip.AddrPortFrom(addr, uint16(n)))
 }

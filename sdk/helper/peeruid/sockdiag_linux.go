@@ -21,17 +21,21 @@ func askOwner(own, peer netip.AddrPort) (int, error) {
 		return 0, errNoAnswer
 	}
 	defer func() { _ = unix.Close(fd) }()
+
 	timeout := unix.Timeval{Sec: 1} // the kernel replies immediately or not at all
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
 		return 0, errNoAnswer
 	}
+
 	uid, err := askSocket(fd, own, peer)
 	if !errors.Is(err, syscall.ENOENT) {
 		return uid, err
 	}
+
 	if !knowsTCP.Load() { // probe with our own end, which is known to exist
 		_, _ = askSocket(fd, peer, own)
 	}
+
 	if !knowsTCP.Load() {
 		return 0, errNoAnswer
 	}
@@ -56,11 +60,13 @@ func askSocket(fd int, own, peer netip.AddrPort) (int, error) {
 	if err := unix.Sendto(fd, appendQuestion(nil, own, peer), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return 0, errNoAnswer
 	}
+
 	var b [1024]byte
 	n, _, err := unix.Recvfrom(fd, b[:], 0)
 	if err != nil || n < headerSize+4 {
 		return 0, errNoAnswer
 	}
+
 	number := binary.NativeEndian
 	switch kind := number.Uint16(b[4:]); {
 	case kind == unix.NLMSG_ERROR && -int32(number.Uint32(b[headerSize:])) == int32(syscall.ENOENT):
@@ -68,13 +74,16 @@ func askSocket(fd int, own, peer netip.AddrPort) (int, error) {
 	case kind != unix.SOCK_DIAG_BY_FAMILY || n < answerSize:
 		return 0, errNoAnswer
 	}
+
 	knowsTCP.Store(true)
 	answer := b[headerSize:answerSize]
+
 	// If there is no such connection, the kernel may return a listening socket. A closed
 	// socket has no inode.
 	if answer[1] != established || number.Uint32(answer[68:]) == 0 {
 		return 0, syscall.ENOENT
 	}
+
 	return int(number.Uint32(answer[64:])), nil
 }
 
@@ -85,17 +94,21 @@ func appendQuestion(b []byte, own, peer netip.AddrPort) []byte {
 	b = number.AppendUint16(b, unix.SOCK_DIAG_BY_FAMILY)
 	b = number.AppendUint16(b, unix.NLM_F_REQUEST)
 	b = append(b, make([]byte, 8)...) // sequence number and sender's port ID
+
 	family := byte(unix.AF_INET6)
 	if own.Addr().Is4() {
 		family = unix.AF_INET
 	}
+
 	b = append(b, family, unix.IPPROTO_TCP, 0, 0)
 	b = number.AppendUint32(b, ^uint32(0)) // all states
 	b = binary.BigEndian.AppendUint16(b, own.Port())
 	b = binary.BigEndian.AppendUint16(b, peer.Port())
+
 	for _, a := range []netip.Addr{own.Addr(), peer.Addr()} {
 		b = append(b, append(a.AsSlice(), make([]byte, 12)...)[:16]...)
 	}
+
 	b = number.AppendUint32(b, 0)             // any network interface
 	return number.AppendUint64(b, ^uint64(0)) // no cookie
 }

@@ -15,22 +15,26 @@ func tcpOwner(c net.Conn) (int, error) {
 	if !ok1 || !ok2 {
 		return 0, errors.New("not a TCP connection")
 	}
+
 	own, peer := plain(remote.AddrPort()), plain(local.AddrPort())
 	uid, err := findOwner(own, peer)
 	if err != nil {
 		return 0, err
 	}
+
 	// A closing socket is reported as owned by root. If the socket is still open now, it
 	// was not closing when uid was read.
 	if _, err := findOwner(own, peer); err != nil {
 		return 0, err
 	}
+
 	// If the peer reset the connection, the socket we found may belong to a new
 	// connection from the same port, while the old peer's data is still readable. An
 	// empty write fails in that case.
 	if _, err := c.Write(nil); err != nil {
 		return 0, errElsewhere
 	}
+
 	return uid, nil
 }
 

@@ -16,6 +16,7 @@ import (
 type Array struct {
 	Type  string // element type, such as <f8
 	Shape []int
+
 	// Order lists the dimensions in the order they are laid out in Data, with the last
 	// varying fastest.
 	Order []int
@@ -83,6 +84,7 @@ func call(f, args any) (any, error) {
 	if !ok || len(tuple.items) == 0 {
 		return nil, unreadableObject(f)
 	}
+
 	a := tuple.items
 	text, isText := a[0].(string)
 	data, isData := a[0].([]byte)
@@ -107,6 +109,7 @@ func call(f, args any) (any, error) {
 			return t, nil
 		}
 	}
+
 	return nil, unreadableObject(f)
 }
 
@@ -116,6 +119,7 @@ func build(v, with any) (any, error) {
 	if tuple, ok := with.(*list); ok {
 		more = tuple.items
 	}
+
 	if t, ok := v.(*dtype); ok && len(more) > 1 {
 		t.order, _ = more[1].(string)
 		return t, nil
@@ -135,27 +139,34 @@ func (a *Array) describe(typ, shape any, fortran bool, axes []any) error {
 	if !isType || !isShape {
 		return errDamaged
 	}
+
 	a.Type = t.order + t.kind
 	a.Shape = lengths
 	a.Order = make([]int, len(lengths))
+
 	for i := range a.Order {
 		a.Order[i] = i
 	}
+
 	if fortran {
 		slices.Reverse(a.Order)
 	}
+
 	if len(axes) == 0 || axes[0] == nil {
 		return nil
 	}
+
 	from, ok := integers(axes[0])
 	if !ok || fortran || !slices.Equal(slices.Sorted(slices.Values(from)), a.Order) {
 		return errDamaged
 	}
+
 	a.Shape = make([]int, len(lengths))
 	for i, axis := range from {
 		a.Shape[i] = lengths[axis]
 		a.Order[axis] = i
 	}
+
 	return nil
 }
 
@@ -164,6 +175,7 @@ func integers(v any) ([]int, bool) {
 	if !ok {
 		return nil, false
 	}
+
 	out := make([]int, len(tuple.items))
 	for i, item := range tuple.items {
 		n, ok := item.(int64)
@@ -194,6 +206,7 @@ func (t *dtype) number(content any) (any, error) {
 			return float64(math.Float32frombits(uint32(n))), nil
 		}
 	}
+
 	return nil, fmt.Errorf("unsupported scalar with NumPy's type %s", TypeName(t.order+t.kind))
 }
 
@@ -208,6 +221,7 @@ func TypeName(typ string) string {
 		'S': "bytes",
 		'V': "records",
 	}
+
 	kind := strings.TrimLeft(typ, "<>|")
 	if kind == "f2" {
 		return typ + " (float16)"

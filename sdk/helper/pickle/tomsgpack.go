@@ -57,6 +57,7 @@ func load(pickled []byte, buffers [][]byte) (any, error) {
 		if op == '.' {
 			return l.pop()
 		}
+
 		if err := l.do(op, arg); err != nil {
 			return nil, err
 		}
@@ -70,6 +71,7 @@ func (l *loader) do(op byte, arg []byte) error {
 		l.stack = append(l.stack, v)
 		return nil
 	}
+
 	switch op {
 	case 0x80, 0x95, 0x98: // PROTO, FRAME, READONLY_BUFFER
 		return nil
@@ -84,10 +86,12 @@ func (l *loader) do(op byte, arg []byte) error {
 		if len(l.stack) == 0 {
 			return errDamaged
 		}
+
 		i := uint32(len(l.memo))
 		if op != 0x94 {
 			i = uint32(littleEndian(arg))
 		}
+
 		l.memo[i] = l.stack[len(l.stack)-1]
 		return nil
 	case 'h', 'j': // BINGET, LONG_BINGET
@@ -100,6 +104,7 @@ func (l *loader) do(op byte, arg []byte) error {
 	case 'a', 's', 'e', 'u': // APPEND, SETITEM, APPENDS, SETITEMS
 		return l.extend(op)
 	}
+
 	return l.make(op)
 }
 
@@ -133,6 +138,7 @@ func constant(op byte, arg []byte) (v any, ok bool) {
 	case 'c':
 		return class(strings.Replace(string(arg), "\n", ".", 1)), true
 	}
+
 	return nil, false
 }
 
@@ -147,6 +153,7 @@ func long(arg []byte) (v any, ok bool) {
 	case len(arg) > 8:
 		return nil, false
 	}
+
 	unused := 64 - 8*len(arg)
 	return int64(n<<unused) >> unused, true
 }
@@ -177,9 +184,11 @@ func (l *loader) take(n int) ([]any, error) {
 		}
 		keep = from - 1
 	}
+
 	if keep < 0 {
 		return nil, errDamaged
 	}
+
 	taken := append([]any(nil), l.stack[from:]...)
 	l.stack = l.stack[:keep]
 	return taken, nil
@@ -191,10 +200,12 @@ func (l *loader) extend(op byte) error {
 	if n == 0 {
 		n = -1
 	}
+
 	items, err := l.take(n)
 	if err != nil || len(l.stack) == 0 {
 		return errDamaged
 	}
+
 	switch to := l.stack[len(l.stack)-1].(type) {
 	case *list:
 		to.items = append(to.items, items...)
@@ -203,6 +214,7 @@ func (l *loader) extend(op byte) error {
 	default:
 		return errDamaged
 	}
+
 	return nil
 }
 
@@ -212,10 +224,12 @@ func (l *loader) make(op byte) error {
 	if !known {
 		return l.unreadable(op)
 	}
+
 	from, err := l.take(n)
 	if err != nil {
 		return err
 	}
+
 	var made any = &list{from}
 	switch op {
 	case 0x93: // STACK_GLOBAL
@@ -225,6 +239,7 @@ func (l *loader) make(op byte) error {
 	case 'b':
 		made, err = build(from[0], from[1])
 	}
+
 	l.stack = append(l.stack, made)
 	return err
 }
@@ -237,6 +252,7 @@ func (l *loader) unreadable(op byte) error {
 			return unreadableObject(c)
 		}
 	}
+
 	if op == 0x8f || op == 0x90 || op == 0x91 {
 		return errors.New("unsupported Python type set")
 	}
@@ -247,6 +263,7 @@ func (other AppendFunc) appendValue(b []byte, v any, depth int) ([]byte, error) 
 	if depth == 0 || len(b) > maxMsgpack {
 		return b, errors.New("value is too large or contains a cycle")
 	}
+
 	var items []any
 	switch v := v.(type) {
 	case nil:
@@ -277,11 +294,13 @@ func (other AppendFunc) appendValue(b []byte, v any, depth int) ([]byte, error) 
 	default:
 		return b, unreadableObject(v)
 	}
+
 	for _, item := range items {
 		var err error
 		if b, err = other.appendValue(b, item, depth-1); err != nil {
 			return b, err
 		}
 	}
+
 	return b, nil
 }

@@ -70,6 +70,7 @@ type Template struct {
 func (t Template) MarshalMsg(b []byte) ([]byte, error) {
 	b = msgp.AppendArrayHeader(append(b, marker...), uint32(1+len(t.Parts)))
 	b = msgp.AppendString(b, t.Type)
+
 	for _, p := range t.Parts {
 		if p.Text != "" {
 			b = msgp.AppendString(b, p.Text)
@@ -86,7 +87,9 @@ func readTemplate(b []byte, parts []Part) (t Template, rest []byte, err error) {
 	if err != nil || n == 0 {
 		return t, nil, errors.New("a template has no type")
 	}
+
 	t.Type, b, err = msgp.ReadStringBytes(b)
+
 	for ; n > 1 && err == nil; n-- {
 		var p Part
 		if !bytes.HasPrefix(b, []byte{0x92}) { // an array of two
@@ -99,6 +102,7 @@ func readTemplate(b []byte, parts []Part) (t Template, rest []byte, err error) {
 		}
 		parts = append(parts, p)
 	}
+
 	t.Parts = parts
 	return t, b, err
 }
@@ -109,8 +113,10 @@ func Fill(spec []byte, index int, fields []string) ([]byte, error) {
 	if !bytes.Contains(spec, []byte(marker)) {
 		return spec, nil
 	}
+
 	out := make([]byte, 0, len(spec)+128)
 	pending := spec
+
 	// One value replaces another, so containers keep their lengths and nesting can be ignored.
 	for b := spec; len(b) > 0; {
 		var err error
@@ -129,10 +135,12 @@ func Fill(spec []byte, index int, fields []string) ([]byte, error) {
 		default:
 			b, err = msgp.Skip(b)
 		}
+
 		if err != nil {
 			return nil, fmt.Errorf("cannot fill in the placeholders: %w", err)
 		}
 	}
+
 	return append(out, pending...), nil
 }
 
@@ -141,6 +149,7 @@ func (t Template) appendValue(b []byte, index int, fields []string) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
+
 	value, err := Convert(t.Type, text)
 	if err != nil {
 		return nil, err
@@ -158,6 +167,7 @@ func (t Template) Expand(index int, fields []string) (string, error) {
 		}
 		texts = append(texts, text)
 	}
+
 	if t.Type == Path && len(texts) > 0 && filepath.IsAbs(strings.Join(texts[1:], "")) {
 		texts = texts[1:]
 	}
@@ -173,12 +183,14 @@ func (p Part) expand(index int, fields []string) (string, error) {
 	case p.Field == 0:
 		return strconv.Itoa(index), nil
 	}
+
 	s := fields[p.Field-1]
 	_, base := path.Split(s)
 	extension := 0
 	if n := len(path.Ext(base)); n > 1 {
 		extension = n
 	}
+
 	switch p.Modifier {
 	case "":
 		return s, nil
@@ -198,6 +210,7 @@ func (p Part) expand(index int, fields []string) (string, error) {
 		}
 		return ".", nil
 	}
+
 	return "", fmt.Errorf("unknown modifier %q; upgrade the worker", p.Modifier)
 }
 
@@ -227,6 +240,7 @@ func Convert(kind, text string) (any, error) {
 		} else if n, err := strconv.ParseUint(word, 10, 64); err == nil {
 			return n, nil
 		}
+
 		f, err := strconv.ParseFloat(word, 64)
 		isFloat := err == nil && strings.ContainsAny(word, ".eE") // not a rounded integer, Inf or NaN
 		switch {
@@ -237,8 +251,10 @@ func Convert(kind, text string) (any, error) {
 		case kind == Number:
 			return nil, errors.New("expected a number such as 2 or 0.5")
 		}
+
 		return nil, errors.New("expected a 64-bit integer")
 	}
+
 	return nil, fmt.Errorf("unknown type %q; upgrade the worker", kind)
 }
 
@@ -248,6 +264,7 @@ func Check(filled []byte, schema map[string]any) error {
 	if err != nil {
 		return err
 	}
+
 	spec, err := runtimespec.New(value, nil)
 	if err != nil {
 		return err

@@ -84,12 +84,14 @@ func FuzzFill(f *testing.F) {
 	f.Add(exampleSpec(f), "a/b.c")
 	f.Add(encode(f, Template{Number, []Part{{}, {Field: 2, Modifier: "//"}}}), "1\x002")
 	f.Add([]byte(marker+"\xdd\xff\xff\xff\xff\xa4path"), "")
+
 	f.Fuzz(func(t *testing.T, spec []byte, item string) {
 		before := bytes.Clone(spec)
 		filled, err := Fill(spec, 1, strings.Split(item, "\x00"))
 		if !bytes.Equal(spec, before) {
 			t.Fatal("the spec was modified")
 		}
+
 		if rest, invalid := msgp.Skip(spec); err != nil || invalid != nil || len(rest) > 0 {
 			return
 		}

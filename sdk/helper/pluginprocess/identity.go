@@ -18,26 +18,32 @@ func tlsProvider() (provider func() (*tls.Config, error), restore func(), err er
 	if parent == "" {
 		return nil, func() {}, nil
 	}
+
 	identity, err := pluginhandshake.NewIdentity()
 	if err != nil {
 		return nil, nil, err
 	}
+
 	config, err := identity.ServerTLS(parent)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, nil, fmt.Errorf("create handshake pipe: %w", err)
 	}
+
 	stdout := os.Stdout
 	os.Stdout = w // go-plugin replaces it after printing the handshake
+
 	printed := make(chan struct{})
 	go func() {
 		defer close(printed)
 		defer func() { _ = r.Close() }()
 		printWithCertificate(bufio.NewReader(r), stdout, identity.DER())
 	}()
+
 	return func() (*tls.Config, error) { return config, nil }, func() {
 		_ = w.Close()
 		<-printed
@@ -51,6 +57,7 @@ func printWithCertificate(in *bufio.Reader, stdout *os.File, certificate []byte)
 	if err != nil {
 		return // go-plugin failed and logs the reason
 	}
+
 	if line, err := pluginhandshake.ParseLine(text); err == nil {
 		line.Certificate = certificate
 		text = line.String() + "\n"

@@ -29,13 +29,16 @@ func (l leftovers) remove() {
 	if !filepath.IsAbs(l.dir) || !l.orphaned(orphanTimeout) {
 		return
 	}
+
 	schedulerfile.RemoveAbandoned()
 	if nanny := os.Getenv(process.NannyDirectoryEnv); filepath.IsAbs(nanny) {
 		_ = lockeddir.RemoveAbandoned(filepath.Dir(nanny), "worker-", ".lock") // as in worker.PurgeLeftovers, which only worker plugins link
 	}
+
 	if os.RemoveAll(l.dir) != nil {
 		return
 	}
+
 	run := filepath.Dir(l.dir)
 	if os.Remove(run) == nil { // fails while other plugins still have directories there
 		_ = os.Remove(run + process.LockSuffix)
@@ -48,6 +51,7 @@ func (l leftovers) orphaned(timeout time.Duration) bool {
 	const interval = 5 * time.Millisecond
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
+
 	for range timeout / interval {
 		if os.Getppid() != l.parent {
 			return true

@@ -70,11 +70,13 @@ func (l *lifecycle) newServer(opts []grpc.ServerOption) *grpc.Server {
 	if os.Getenv(pluginhandshake.ClientCertEnv) == "" {
 		opts = append(opts, grpc.Creds(peercred.Credentials{}))
 	}
+
 	l.server = grpc.NewServer(append(opts,
 		grpc.MaxRecvMsgSize(pluginhandshake.MaxMessage),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(l.restoreOutput, service.RecoverUnary),
 		grpc.StreamInterceptor(service.RecoverStream))...)
+
 	close(l.ready)
 	return l.server
 }
@@ -109,10 +111,12 @@ func (l *lifecycle) stopWorkers(ctx context.Context, reason string) error {
 	first := !l.stopping
 	l.stopping = true
 	l.mu.Unlock()
+
 	if first {
 		l.err = l.service.Stop(ctx, reason)
 		close(l.stopped)
 	}
+
 	select {
 	case <-l.stopped:
 		return l.err
@@ -140,24 +144,29 @@ func (l *lifecycle) watchLifeline(line *os.File) {
 		if !lifeline.Wait(line) {
 			return
 		}
+
 		<-l.ready
 		if l.service.AwaitUnused != nil {
 			l.endWhenUnused(directories)
 			return
 		}
+
 		l.mu.Lock()
 		answered := l.answered
 		l.mu.Unlock()
+
 		if !answered {
 			l.logger.Warn("parent process exited, shutting down")
 			time.AfterFunc(orphanKillTimeout, func() {
 				process.KillOwnGroup()
 				killSelf()
 			})
+
 			l.stopWithin(orphanStopTimeout, "parent process exited")
 			directories.remove()
 			process.KillOwnGroup()
 		}
+
 		l.server.Stop()
 	}()
 }
@@ -185,6 +194,7 @@ func killSelf() {
 func (l *lifecycle) stopOnTerm() (stop func()) {
 	ch := make(chan os.Signal, 2)
 	signal.Notify(ch, syscall.SIGTERM)
+
 	go func() {
 		<-ch
 		<-l.ready
@@ -192,6 +202,7 @@ func (l *lifecycle) stopOnTerm() (stop func()) {
 			<-ch
 			l.server.Stop()
 		}()
+
 		l.stopWithin(termStopTimeout, "SIGTERM")
 		l.server.Stop()
 	}()
@@ -211,6 +222,7 @@ func (l *lifecycle) stopWithin(timeout time.Duration, reason string) {
 func (l *lifecycle) finish() error {
 	ctx, cancel := context.WithTimeout(context.Background(), orphanStopTimeout)
 	defer cancel()
+
 	if errors.Is(l.stopWorkers(ctx, "plugin is shutting down"), context.DeadlineExceeded) {
 		return errors.New("timed out waiting for plugin to shut down")
 	}

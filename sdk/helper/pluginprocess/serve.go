@@ -24,14 +24,18 @@ type Service struct {
 	// Description describes the plugin. Its kind is the plugin kind that the process was
 	// started as.
 	Description *pluginv1.DescribeResponse
+
 	// Config receives the configuration before anything runs.
 	Config service.Configurable
+
 	// Register registers the service for the plugin kind. The logger's output goes to the
 	// parent.
 	Register func(*grpc.Server, hclog.Logger)
+
 	// Stop stops everything the plugin is running, such as workers, listeners and relayed
 	// connections.
 	Stop func(ctx context.Context, reason string) error
+
 	// AwaitUnused blocks until no other process needs this one. It is nil if the process
 	// should exit with its parent.
 	AwaitUnused func()
@@ -47,6 +51,7 @@ func Serve(s Service) error {
 		return err
 	}
 	defer restore()
+
 	kind := s.Description.Kind
 	logger := hclog.New(&hclog.LoggerOptions{
 		Name:       s.Description.Name,
@@ -54,23 +59,28 @@ func Serve(s Service) error {
 		Output:     os.Stderr,
 		JSONFormat: true,
 	})
+
 	line, err := lifeline.Open(os.Getenv(process.LifelineEnv))
 	forgetStart()
 	if err != nil {
 		return err
 	}
+
 	l := newLifecycle(s, logger)
 	if line != nil {
 		l.watchLifeline(line)
 	}
+
 	defer lifeline.IgnoreBrokenPipes()()
 	defer l.stopOnTerm()()
+
 	process.LeaveHangUpsToParent()
 	provider, restoreStdout, err := tlsProvider()
 	if err != nil {
 		return err
 	}
 	defer restoreStdout()
+
 	plugin.Serve(&plugin.ServeConfig{
 		HandshakeConfig:  pluginhandshake.Config(kind),
 		VersionedPlugins: map[int]plugin.PluginSet{pluginhandshake.Bootstrap: {kind: &grpcPlugin{lifecycle: l}}},
@@ -78,6 +88,7 @@ func Serve(s Service) error {
 		TLSProvider:      provider,
 		Logger:           logger,
 	})
+
 	return l.finish()
 }
 

@@ -21,9 +21,11 @@ func claimStdout() (restore func(), err error) {
 	if err := dup2(2, 1); err != nil {
 		return nil, errors.Join(fmt.Errorf("redirect stdout to stderr: %w", err), unix.Close(saved))
 	}
+
 	before := os.Stdout
 	f := os.NewFile(uintptr(saved), "stdout")
 	os.Stdout = f
+
 	return func() {
 		os.Stdout = before
 		_ = f.Close()

@@ -40,16 +40,20 @@ func New(out io.Writer) *Printer { return &Printer{out: safetext.Raw(out)} }
 func (p *Printer) Print(name string, lines []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if !p.awaitRoom() {
 		p.omitted += len(lines)
 		return
 	}
+
 	if name != "" {
 		name += ": "
 	}
+
 	for _, line := range lines {
 		p.lines = safetext.AppendPrinted(p.lines, name, line+"\n")
 	}
+
 	if p.idle == nil {
 		p.idle = make(chan struct{})
 		go p.write(p.idle) // Flush waits for it
@@ -63,27 +67,34 @@ func (p *Printer) awaitRoom() bool {
 	if len(p.lines) < maxPrinted {
 		return true
 	}
+
 	timeout := time.NewTimer(printTimeout)
 	defer timeout.Stop()
+
 	for late := false; len(p.lines) >= maxPrinted; {
 		if late || p.omitted > 0 {
 			return false
 		}
+
 		taken := p.taken.Next()
 		p.mu.Unlock()
+
 		select {
 		case <-taken:
 		case <-timeout.C:
 			late = true
 		}
+
 		p.mu.Lock()
 	}
+
 	return true
 }
 
 // write drains the buffer and then closes idle.
 func (p *Printer) write(idle chan struct{}) {
 	defer close(idle)
+
 	var lines []byte
 	for {
 		p.mu.Lock()
@@ -92,12 +103,14 @@ func (p *Printer) write(idle chan struct{}) {
 			p.mu.Unlock()
 			return
 		}
+
 		lines, p.lines = p.lines, lines[:0]
 		if p.omitted > 0 {
 			lines = fmt.Appendf(lines, "gdask: dropped %d lines of worker output because writing was blocked for %v\n",
 				p.omitted, printTimeout)
 			p.omitted = 0
 		}
+
 		p.taken.Notify()
 		p.mu.Unlock()
 		_, _ = p.out.Write(lines) // there is nowhere to report the error
@@ -109,11 +122,14 @@ func (p *Printer) Flush(ctx context.Context) {
 	p.mu.Lock()
 	idle := p.idle
 	p.mu.Unlock()
+
 	if idle == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
+
 	select {
 	case <-idle:
 	case <-ctx.Done():

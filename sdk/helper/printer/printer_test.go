@@ -21,6 +21,7 @@ func (w *terminal) Write(b []byte) (int, error) {
 	if w.stopped != nil {
 		<-w.stopped
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.writes = append(w.writes, string(b))
@@ -45,13 +46,16 @@ func TestLinesOfWorkersAreWholeAndInOrder(t *testing.T) {
 			}
 		})
 	}
+
 	printing.Wait()
 	p.Flush(t.Context())
+
 	for _, part := range w.writes {
 		if !strings.HasSuffix(part, "\n") {
 			t.Fatalf("a write ends within a line: %q", part[max(0, len(part)-50):])
 		}
 	}
+
 	var next [workers]int
 	for line := range strings.Lines(w.text()) {
 		var worker, n int
@@ -60,6 +64,7 @@ func TestLinesOfWorkersAreWholeAndInOrder(t *testing.T) {
 		}
 		next[worker]++
 	}
+
 	if next != [workers]int{lines, lines, lines, lines, lines} {
 		t.Errorf("the workers have printed %v lines", next)
 	}
@@ -74,22 +79,27 @@ func TestATerminalThatTakesNothingHoldsWorkersUpOnlyOnce(t *testing.T) {
 		for range lines {
 			p.Print("worker 0", []string{strings.Repeat("x", size)})
 		}
+
 		if d := time.Since(begin); d != printTimeout {
 			t.Errorf("the worker was held up for %v, want %v", d, printTimeout)
 		}
 		if n := len(p.lines); n > maxPrinted+2*size {
 			t.Errorf("%d bytes wait", n)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		p.Flush(ctx)
 		if d := time.Since(begin); d != printTimeout+time.Second {
 			t.Errorf("flush returned after %v", d)
 		}
+
 		close(w.stopped)
 		synctest.Wait()
 		p.Print("worker 0", []string{"later"})
 		p.Flush(t.Context())
+
 		var omitted int
 		rest := w.text()
 		rest = rest[strings.LastIndex(rest, "x\n")+2:]

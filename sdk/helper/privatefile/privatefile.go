@@ -20,16 +20,20 @@ func Write(path string, write func(io.Writer) error) error {
 	if err := lockeddir.MakePrivate(directory); err != nil {
 		return err
 	}
+
 	f, err := os.CreateTemp(directory, "new-*"+filepath.Ext(path)) // mode 0600
 	if err != nil {
 		return err
 	}
+
 	if err = errors.Join(write(f), f.Sync(), f.Close()); err == nil {
 		err = os.Rename(f.Name(), path)
 	}
+
 	if err != nil {
 		return errors.Join(fmt.Errorf("%s: %w", path, err), os.Remove(f.Name()))
 	}
+
 	if d, err := os.Open(directory); err == nil {
 		_ = d.Sync() // not every file system can sync a directory
 		_ = d.Close()
@@ -56,10 +60,12 @@ func Open(path string) (f *os.File, size int64, err error) {
 	if err := lockeddir.CheckPrivate(filepath.Dir(path)); err != nil {
 		return nil, 0, err
 	}
+
 	revokeGroup(path)
 	if f, err = os.Open(path); err != nil {
 		return nil, 0, err
 	}
+
 	st, err := f.Stat()
 	if err == nil {
 		err = check(st)

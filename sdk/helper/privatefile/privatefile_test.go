@@ -25,15 +25,18 @@ func TestAFileIsReplacedAsAWhole(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	errFull := errors.New("the disk is full")
 	if err := Write(path, func(w io.Writer) error { return errors.Join(text("half")(w), errFull) }); !errors.Is(err, errFull) {
 		t.Errorf("got %v", err)
 	}
+
 	f, size, err := Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = f.Close() }()
+
 	if b, err := io.ReadAll(f); string(b) != "new" || size != 3 || err != nil {
 		t.Errorf("%q of %d bytes, %v", b, size, err)
 	}
@@ -54,6 +57,7 @@ func TestAFileThatOthersMayHaveChangedIsRefused(t *testing.T) {
 		if err := Write(path, text("x")); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := spoil(path); err != nil {
 			t.Fatal(err)
 		}
@@ -75,6 +79,7 @@ func TestTheGroupsAccessIsRevoked(t *testing.T) {
 		if err := errors.Join(Write(path, text("x")), os.Chmod(path, 0o660), os.Chmod(filepath.Dir(path), 0o770|os.ModeSetgid), use()); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, p := range []string{path, filepath.Dir(path)} {
 			if st, err := os.Stat(p); err != nil || st.Mode().Perm()&0o077 != 0 {
 				t.Errorf("%s: %v, %v", p, st, err)

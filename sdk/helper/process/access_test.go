@@ -14,10 +14,12 @@ import (
 // tree creates an executable at below/bin/x and returns the paths of below and the executable.
 func tree(t *testing.T) (below, path string) {
 	t.Helper()
+
 	below = filepath.Join(t.TempDir(), "below")
 	path = filepath.Join(below, "bin", "x")
 	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
 	must(t, os.WriteFile(path, []byte("#!/bin/sh\n"), 0o700))
+
 	for _, p := range []string{below, filepath.Dir(path), path} {
 		must(t, os.Chmod(p, 0o755)) // override the umask
 	}
@@ -73,12 +75,14 @@ func TestExecutablesThatOthersCanExchangeAreRefused(t *testing.T) {
 		if tt.root && os.Getuid() != 0 {
 			continue
 		}
+
 		t.Run(name, func(t *testing.T) {
 			below, path := tree(t)
 			must(t, tt.change(below, path))
 			if !executesOpenFiles {
 				tt.withChecksum = tt.want
 			}
+
 			for hasChecksum, want := range map[bool]string{false: tt.want, true: tt.withChecksum} {
 				f, err := OpenExecutable(path, hasChecksum)
 				if err == nil {

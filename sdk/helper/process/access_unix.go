@@ -37,6 +37,7 @@ func checkAccess(f *os.File, fileOnly bool) error {
 	if err != nil {
 		return err
 	}
+
 	st, err := f.Stat()
 	switch {
 	case err != nil:
@@ -46,6 +47,7 @@ func checkAccess(f *os.File, fileOnly bool) error {
 	case st.Mode().Perm()&0o111 == 0:
 		return fmt.Errorf("%s is not executable; run chmod +x on it", name)
 	}
+
 	trusted := trustOwnProgram()
 	if err := trusted.check(name, st); err != nil || fileOnly {
 		return err
@@ -71,9 +73,11 @@ func trustOwnProgram() trust {
 	if err != nil {
 		return t
 	}
+
 	if resolved, err := filepath.EvalSymlinks(path); err == nil {
 		path = resolved
 	}
+
 	for path != filepath.Dir(path) {
 		path = filepath.Dir(path)
 		if st, err := os.Lstat(path); err == nil {
@@ -101,6 +105,7 @@ func (t trust) check(path string, st fs.FileInfo) error {
 		return fmt.Errorf("%s is writable by group %d (mode %04o), which includes other users; run chmod g-w %s",
 			path, owner.Gid, mode.Perm(), path)
 	}
+
 	return nil
 }
 
@@ -113,29 +118,35 @@ func (t trust) checkPath(path string) error {
 	if err != nil {
 		return err
 	}
+
 	directory := "/"
 	left := strings.Split(path, "/")
 	links := 0
 	for len(left) > 0 {
 		next := filepath.Join(directory, left[0]) // "" and "." resolve to the directory itself
 		left = left[1:]
+
 		st, err := os.Lstat(next)
 		if err != nil {
 			return err
 		}
+
 		if !st.Mode().IsRegular() && !slices.Contains(t.directories, next) {
 			if err := t.check(next, st); err != nil {
 				return err
 			}
 		}
+
 		if st.Mode()&fs.ModeSymlink == 0 {
 			directory = next
 			continue
 		}
+
 		links++
 		if links > maxLinks {
 			return fmt.Errorf("%s: %w", next, syscall.ELOOP)
 		}
+
 		target, err := os.Readlink(next)
 		if err != nil {
 			return err
@@ -145,5 +156,6 @@ func (t trust) checkPath(path string) error {
 		}
 		left = append(strings.Split(target, "/"), left...)
 	}
+
 	return nil
 }

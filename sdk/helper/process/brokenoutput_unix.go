@@ -17,6 +17,7 @@ import (
 func HangUpWithoutReader() (stop func()) {
 	broken := make(chan os.Signal, 1)
 	signal.Notify(broken, unix.SIGPIPE)
+
 	go func() { // exits when the channel is closed
 		for range broken {
 			if !hasReader(1) || !hasReader(2) { // otherwise the SIGPIPE came from a connection
@@ -24,9 +25,11 @@ func HangUpWithoutReader() (stop func()) {
 				break
 			}
 		}
+
 		for range broken { // send only one SIGHUP, but keep catching SIGPIPE
 		}
 	}()
+
 	return func() {
 		signal.Stop(broken)
 		close(broken)

@@ -41,22 +41,27 @@ func TestACommandIsKilledWithItsChildren(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
+
 			ours, theirs, err := os.Pipe()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _, _ = ours.Close(), theirs.Close() }()
+
 			cmd := exec.Command("sh", "-c", c.script)
 			cmd.ExtraFiles = append(cmd.ExtraFiles, theirs)
+
 			result := make(chan error, 1)
 			go func() {
 				_, err := Output(ctx, cmd)
 				result <- err
 			}()
+
 			var child int
 			if _, err := fmt.Fscan(ours, &child); err != nil {
 				t.Fatal(err)
 			}
+
 			if c.want != nil {
 				cancel(c.want)
 			}

@@ -29,12 +29,14 @@ func Output(ctx context.Context, cmd *exec.Cmd) ([]byte, error) {
 	cmd.Stderr = &stderr
 	cmd.WaitDelay = outputTimeout
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
 	}
 	if err := cmd.Start(); err != nil {
 		return nil, withLimit(err)
 	}
+
 	ended := make(chan struct{})
 	watched := make(chan struct{})
 	go func() {
@@ -45,21 +47,26 @@ func Output(ctx context.Context, cmd *exec.Cmd) ([]byte, error) {
 		case <-ended:
 		}
 	}()
+
 	childexit.WaitWithoutReaping(cmd.Process.Pid) // the PID cannot be reused until the process is reaped
 	close(ended)
 	<-watched
 	signalGroup(cmd.Process.Pid, os.Kill)
+
 	err := cmd.Wait()
 	text := strings.TrimSpace(stderr.String())
 	text = text[max(0, len(text)-maxErrorText):]
+
 	switch {
 	case err == nil:
 		return stdout.Bytes(), nil
 	case ctx.Err() != nil:
 		err = context.Cause(ctx)
 	}
+
 	if text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
 	}
+
 	return nil, err
 }

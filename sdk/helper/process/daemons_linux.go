@@ -39,6 +39,7 @@ func killGroupMembers() {
 	if syscall.Getpgrp() != self || os.Getenv(DescendantEnv) == "" { // a shell may have put unrelated processes in the group
 		return
 	}
+
 	entries, _ := os.ReadDir("/proc") // use partial results on error
 	for _, e := range entries {
 		if pid, err := strconv.Atoi(e.Name()); err == nil && pid != self {
@@ -69,10 +70,12 @@ type descendantSearch struct {
 func (d *descendantSearches) kill(id string) <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.next == nil {
 		d.next = &descendantSearch{ids: map[string]bool{}, done: make(chan struct{})}
 		go d.run() // exits when the search completes
 	}
+
 	d.next.ids[id] = true
 	return d.next.done
 }
@@ -80,11 +83,13 @@ func (d *descendantSearches) kill(id string) <-chan struct{} {
 func (d *descendantSearches) run() {
 	d.running.Lock()
 	defer d.running.Unlock()
+
 	d.mu.Lock()
 	s := d.next
 	d.next = nil
 	d.mu.Unlock()
 	defer close(s.done)
+
 	const rounds = 10 // a process may have forked during the previous round
 	for n, end := 0, time.Now().Add(searchTimeout); n < rounds && time.Now().Before(end); {
 		switch found, starting := s.killAll(); {
@@ -109,6 +114,7 @@ func (s *descendantSearch) killAll() (found, starting bool) {
 		return false, false
 	}
 	defer func() { _ = proc.Close() }()
+
 	names, _ := proc.Readdirnames(-1) // use partial results on error
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
@@ -119,10 +125,12 @@ func (s *descendantSearch) killAll() (found, starting bool) {
 			starting = starting || (empty && isStarting(pid))
 			continue
 		}
+
 		p, err := os.FindProcess(pid) // the handle is immune to PID reuse
 		if err != nil {
 			continue
 		}
+
 		if id, _ := descendantID(pid); !s.ids[id] {
 			starting = true // it exited or is in the middle of an exec
 		} else if p.Kill() == nil {
@@ -130,6 +138,7 @@ func (s *descendantSearch) killAll() (found, starting bool) {
 		}
 		_ = p.Release()
 	}
+
 	return found, starting
 }
 
@@ -142,6 +151,7 @@ func isStarting(pid int) bool {
 	if err != nil {
 		return false
 	}
+
 	const memory, endOfEnvironment = 23 - 3, 51 - 3 // proc(5) field numbers; field 3 is the first after the name
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) <= endOfEnvironment || string(fields[memory]) == "0" {
@@ -150,6 +160,7 @@ func isStarting(pid int) bool {
 	if string(fields[endOfEnvironment]) == "0" {
 		return true
 	}
+
 	_, empty := descendantID(pid)
 	return !empty // the environment has appeared since the first read
 }
@@ -162,6 +173,7 @@ func descendantID(pid int) (id string, empty bool) {
 	if err != nil {
 		return "", false
 	}
+
 	for variable := range bytes.SplitSeq(environ, []byte{0}) {
 		if id, ok := bytes.CutPrefix(variable, []byte(DescendantEnv+"=")); ok {
 			return string(id), false

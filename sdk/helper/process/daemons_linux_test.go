@@ -23,6 +23,7 @@ func startWithDaemon(t *testing.T, endDaemons bool) (p *Process, daemon int) {
 // startAndReadPid starts a process and returns the PID that it prints.
 func startAndReadPid(t *testing.T, c Command) (p *Process, daemon int) {
 	t.Helper()
+
 	first := make(chan string, 1)
 	c.Stdout = func(in io.Reader) {
 		r := bufio.NewReader(in)
@@ -30,6 +31,7 @@ func startAndReadPid(t *testing.T, c Command) (p *Process, daemon int) {
 		first <- strings.TrimSpace(line)
 		_, _ = io.Copy(io.Discard, r)
 	}
+
 	p = start(t, c)
 	daemon, err := strconv.Atoi(<-first)
 	if err != nil {
@@ -42,6 +44,7 @@ func startAndReadPid(t *testing.T, c Command) (p *Process, daemon int) {
 func TestDaemonsEndWithTheProcessThatHasStartedThem(t *testing.T) {
 	other, othersDaemon := startWithDaemon(t, true)
 	_, survivor := startWithDaemon(t, false)
+
 	for name, end := range map[string]func(*Process){
 		"in order":             (*Process).CloseLifeline,
 		"killed":               (*Process).Kill,
@@ -59,9 +62,11 @@ func TestDaemonsEndWithTheProcessThatHasStartedThem(t *testing.T) {
 		exit(t, p)
 		awaitGrandchild(t, daemon) // a killed process takes a moment to exit
 	}
+
 	if !alive(othersDaemon) || !alive(survivor) {
 		t.Error("the daemon of another process has ended")
 	}
+
 	other.Kill()
 	exit(t, other)
 }
@@ -88,6 +93,7 @@ func TestProcessesWithoutAnEnvironmentDoNotDelayTheSearch(t *testing.T) {
 	}
 	defer func() { _ = cmd.Wait() }()
 	defer func() { _ = cmd.Process.Kill() }()
+
 	for isStarting(cmd.Process.Pid) { // only briefly true
 		<-time.After(time.Millisecond)
 	}

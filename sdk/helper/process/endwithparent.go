@@ -29,6 +29,7 @@ func EndWithParent(ctx context.Context, line *os.File) (_ context.Context, stop 
 			cancel(ErrParentEnded)
 		}
 	}()
+
 	return ctx, func() {
 		_ = line.Close()
 		<-watched

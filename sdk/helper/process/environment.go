@@ -47,6 +47,7 @@ func IsLocalVariable(name string) bool {
 		"TMUX", "TMUX_PANE", "STY", "NOTIFY_SOCKET", "JOURNAL_STREAM", "INVOCATION_ID":
 		return true
 	}
+
 	return slices.ContainsFunc([]string{"SLURM_", "SLURMD_", "XDG_SESSION_", "SSH_"}, func(prefix string) bool {
 		return strings.HasPrefix(name, prefix)
 	})
@@ -60,6 +61,7 @@ func WithDefaults(environ []string, sets ...map[string]string) []string {
 		name, _, _ := strings.Cut(kv, "=")
 		have[name] = true
 	}
+
 	out := slices.Clip(environ)
 	for _, set := range sets {
 		for _, name := range slices.Sorted(maps.Keys(set)) {
@@ -69,6 +71,7 @@ func WithDefaults(environ []string, sets ...map[string]string) []string {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -81,6 +84,7 @@ func build(parent []string, own map[string]string, keep func(name string) bool) 
 		}
 	}
 	maps.Copy(vars, own)
+
 	env := make([]string, 0, len(vars))
 	for _, name := range slices.Sorted(maps.Keys(vars)) {
 		env = append(env, name+"="+vars[name])
@@ -108,6 +112,7 @@ func WithOverrides(environ []string, set map[string]string) []string {
 			out = append(out, kv)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		out = append(out, name+"="+set[name])
 	}

@@ -32,22 +32,27 @@ func openExecutable(c Command) (executable, error) {
 	case c.Path == "":
 		return ownExecutable()
 	}
+
 	open := os.Open
 	if c.CheckAccess {
 		open = func(path string) (*os.File, error) { return OpenExecutable(path, c.Checksum != "") }
 	}
+
 	f, err := open(c.Path)
 	if err != nil {
 		return executable{}, fmt.Errorf("open executable: %w", err)
 	}
+
 	if c.Checksum != "" {
 		if err := verify(f, c.Path, c.Checksum); err != nil {
 			return executable{}, errors.Join(err, f.Close())
 		}
 	}
+
 	if c.Checksum == "" && isScript(f) {
 		return executable{path: c.Path, name: c.Path, close: func() { _ = f.Close() }}, nil
 	}
+
 	return executableFromFile(f, c.Path, func() { _ = f.Close() }), nil
 }
 

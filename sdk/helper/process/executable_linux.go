@@ -24,6 +24,7 @@ func ownExecutable() (executable, error) {
 	if err != nil {
 		return executable{}, fmt.Errorf("locate current executable: %w", err)
 	}
+
 	run, err1 := os.Stat(self)
 	now, err2 := os.Stat(path)
 	if err1 == nil && err2 == nil && os.SameFile(run, now) {

@@ -32,9 +32,11 @@ func ExecutableProblem(path string, environ []string) string {
 		return "" // the exec error already reports this
 	}
 	defer func() { _ = f.Close() }()
+
 	head := make([]byte, headLength)
 	n, err := io.ReadFull(f, head)
 	head = head[:n]
+
 	utf8Mark := []byte("\ufeff")
 	switch {
 	case err != nil && n == 0 && !errors.Is(err, io.EOF):
@@ -46,12 +48,14 @@ func ExecutableProblem(path string, environ []string) string {
 	case bytes.HasPrefix(head, append(utf8Mark, "#!"...)):
 		return "file has a byte order mark before the #! line; save it as UTF-8 without a BOM"
 	}
+
 	if system, machine, ok := builtFor(head); ok {
 		return binaryProblem(f, system, machine)
 	}
 	if isText(head) {
 		return "script has no #! line; start it with a line such as #!/usr/bin/env python3"
 	}
+
 	return fmt.Sprintf("not a valid executable for %s/%s or any other platform; rebuild it or copy it again",
 		runtime.GOOS, runtime.GOARCH)
 }
@@ -73,23 +77,28 @@ func scriptProblem(head string, environ []string) string {
 			"endings (sed -i 's/\\r$//' FILE)",
 			words[len(words)-1]+"\r")
 	}
+
 	if len(words) == 0 {
 		return "#! line does not specify an interpreter; use a line such as #!/usr/bin/env python3"
 	}
+
 	if st, err := os.Stat(words[0]); err != nil {
 		return fmt.Sprintf("interpreter %s not found; install it or fix the #! line", words[0])
 	} else if !st.Mode().IsRegular() || st.Mode().Perm()&0o111 == 0 {
 		return fmt.Sprintf("interpreter %s is not executable; fix the #! line", words[0])
 	}
+
 	if filepath.Base(words[0]) != "env" {
 		return ""
 	}
+
 	program := slices.IndexFunc(words[1:], func(w string) bool {
 		return !strings.HasPrefix(w, "-") && !strings.Contains(w, "=")
 	})
 	if program < 0 || onPath(words[1+program], environ) {
 		return ""
 	}
+
 	return fmt.Sprintf("interpreter %s not found in PATH; install it or use its full path in the #! line",
 		words[1+program])
 }
@@ -102,9 +111,11 @@ func onPath(name string, environ []string) bool {
 			path = v
 		}
 	}
+
 	if path == "" || strings.Contains(name, "/") { // env uses a default PATH, or does not search at all
 		return true
 	}
+
 	return slices.ContainsFunc(filepath.SplitList(path), func(dir string) bool {
 		st, err := os.Stat(filepath.Join(dir, name))
 		return err == nil && st.Mode().IsRegular() && st.Mode().Perm()&0o111 != 0
@@ -118,14 +129,17 @@ func binaryProblem(f io.ReaderAt, system, machine string) string {
 			"GOOS=%[3]s GOARCH=%[4]s go build)",
 			system, machine, runtime.GOOS, runtime.GOARCH)
 	}
+
 	program, err := elf.NewFile(f)
 	if err != nil {
 		return ""
 	}
+
 	for _, p := range program.Progs {
 		if p.Type != elf.PT_INTERP {
 			continue
 		}
+
 		loader, _ := io.ReadAll(io.LimitReader(p.Open(), headLength))
 		name := string(bytes.TrimRight(loader, "\x00"))
 		if _, err := os.Stat(name); err != nil {
@@ -133,6 +147,7 @@ func binaryProblem(f io.ReaderAt, system, machine string) string {
 				"Go: CGO_ENABLED=0 go build)", name)
 		}
 	}
+
 	return ""
 }
 
@@ -147,6 +162,7 @@ func builtFor(head []byte) (system, machine string, ok bool) {
 	if len(head) < 8 {
 		return "", "", false
 	}
+
 	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
 		switch magic := order.Uint32(head); magic {
 		case macho.Magic32, macho.Magic64:
@@ -157,6 +173,7 @@ func builtFor(head []byte) (system, machine string, ok bool) {
 			}
 		}
 	}
+
 	return "", "", false
 }
 
@@ -208,18 +225,22 @@ func elfTarget(head []byte) (system, machine string, ok bool) {
 	if !bytes.HasPrefix(head, []byte(elf.ELFMAG)) || len(head) < machineAt+2 {
 		return "", "", false
 	}
+
 	var order binary.ByteOrder = binary.LittleEndian
 	if head[elf.EI_DATA] == byte(elf.ELFDATA2MSB) {
 		order = binary.BigEndian
 	}
+
 	number := order.Uint16(head[machineAt:])
 	machine = nameOf(number, elfMachines)
+
 	if elf.Machine(number) == elf.EM_PPC64 {
 		machine = "ppc64"
 		if order == binary.LittleEndian {
 			machine = "ppc64le"
 		}
 	}
+
 	system, other := elfSystems[head[elf.EI_OSABI]]
 	if !other { // Linux shares the generic OS ABI value with other systems
 		system = "linux"
@@ -236,6 +257,7 @@ func peMachine(head []byte) string {
 	if len(head) < headerAt+4 {
 		return "unknown"
 	}
+
 	at := int64(binary.LittleEndian.Uint32(head[headerAt:])) + machineAt
 	if at+2 > int64(len(head)) {
 		return "unknown"

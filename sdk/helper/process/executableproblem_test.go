@@ -54,6 +54,7 @@ func TestAFileThatTheSystemRefusesHasItsTrueCause(t *testing.T) {
 		if err := os.WriteFile(path, []byte(c.text), 0o700); err != nil {
 			t.Fatal(err)
 		}
+
 		p, err := Start(Command{Name: "it", Path: path, Logger: hclog.NewNullLogger()})
 		if err == nil {
 			p.Kill()
@@ -79,6 +80,7 @@ func TestProgramsOfOtherSystemsAreRecognised(t *testing.T) {
 			t.Errorf("%q: %s/%s, want %s", head[:8], system, machine, want)
 		}
 	}
+
 	if _, _, ok := builtFor([]byte("\xca\xfe\xba\xbe\x00\x00\x00\x34")); ok {
 		t.Error("a class of Java is taken for a program")
 	}
@@ -93,6 +95,7 @@ func TestTheInterpreterMustBeOnThePathOfTheProcess(t *testing.T) {
 	if got := ExecutableProblem(script, []string{"PATH=/bin:" + dir}); !strings.Contains(got, "interpreter myinterpreter not found in PATH") {
 		t.Errorf("got %q", got)
 	}
+
 	if err := os.WriteFile(filepath.Join(dir, "myinterpreter"), nil, 0o700); err != nil {
 		t.Fatal(err)
 	}

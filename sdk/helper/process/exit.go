@@ -34,6 +34,7 @@ type Exit struct {
 	Signal   string // name of the terminating signal, such as "killed", if any
 	MaxRSS   int64  // peak resident memory in bytes; 0 if unknown
 	Panicked bool   // whether the process printed a Go panic
+
 	// OOMKilled is true if the process was killed by something other than its parent, and
 	// the OOM killer ran shortly before it exited.
 	OOMKilled bool
@@ -70,6 +71,7 @@ func (e Exit) OutOfMemory(int64) bool {
 	if e.OOMKilled || e.Signal == syscall.SIGKILL.String() {
 		return e.OOMKilled
 	}
+
 	for _, line := range e.Stderr {
 		if strings.HasPrefix(line, "fatal error: ") && strings.Contains(line, "out of memory") {
 			return true
@@ -106,6 +108,7 @@ func QuoteLines(lines []string) string {
 	if len(lines) == 0 {
 		return ""
 	}
+
 	first := max(0, len(lines)-maxQuotedLines)
 	if panics := slices.IndexFunc(lines, startsPanic); panics >= 0 {
 		first = min(first, max(0, panics-linesBeforePanic))

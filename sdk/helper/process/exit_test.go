@@ -13,6 +13,7 @@ func TestTheBeginningOfAPanicIsKept(t *testing.T) {
 		strings.Repeat("goroutine 7 [running]:\n", 1000) + "the end\n"
 	o := &output{logger: hclog.NewNullLogger()}
 	o.read(strings.NewReader(text))
+
 	lines := o.tail()
 	if len(lines) != maxLastLines || lines[len(lines)-1] != "the end" {
 		t.Errorf("%d lines are kept: %q", len(lines), lines)

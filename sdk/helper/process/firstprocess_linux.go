@@ -33,10 +33,12 @@ func LeaveFirstProcess() {
 	if os.Getpid() != 1 {
 		return
 	}
+
 	files, unique := inheritedFiles()
 	if unique {
 		return
 	}
+
 	signals := catchAllSignals()
 	child, err := startAgain(files)
 	if err != nil {
@@ -45,16 +47,19 @@ func LeaveFirstProcess() {
 			"run the container with an init process, such as docker run --init\n", withLimit(err))
 		return
 	}
+
 	for _, fd := range files[3:] { // so that peers see EOF when the child closes them
 		if fd != noFile {
 			_ = unix.Close(int(fd))
 		}
 	}
+
 	go func() {
 		for s := range signals {
 			_ = unix.Kill(child, s.(syscall.Signal)) // the child may have exited
 		}
 	}()
+
 	debug.FreeOSMemory()
 	os.Exit(collectUntilEnd(child)) //nolint:forbidigo // the real program runs in the child
 }
@@ -70,11 +75,13 @@ func inheritedFiles() (files []uintptr, unique bool) {
 	if err != nil {
 		return files, false
 	}
+
 	for _, e := range entries {
 		fd, err := strconv.Atoi(e.Name())
 		if err != nil || fd <= 2 {
 			continue
 		}
+
 		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
 		switch {
 		case err != nil: // the descriptor used to read the directory
@@ -87,6 +94,7 @@ func inheritedFiles() (files []uintptr, unique bool) {
 			files[fd] = uintptr(fd)
 		}
 	}
+
 	return files, unique
 }
 
@@ -104,6 +112,7 @@ func catchAllSignals() <-chan os.Signal {
 		unix.SIGCHLD, unix.SIGURG, unix.SIGPIPE, unix.SIGPROF, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU,
 		unix.SIGSEGV, unix.SIGBUS, unix.SIGFPE, unix.SIGILL, unix.SIGTRAP, unix.SIGSYS,
 	}
+
 	const last = 64
 	signals := make(chan os.Signal, last)
 	for s := syscall.Signal(1); s <= last; s++ {

@@ -31,15 +31,18 @@ func TestProcess1OfAContainer(t *testing.T) {
 	if os.Getuid() == 0 {
 		inContainer = inContainer[:4]
 	}
+
 	if out, err := exec.Command(inContainer[0], append(inContainer[1:], "true")...).CombinedOutput(); err != nil {
 		t.Logf("nothing is checked, since this machine allows no containers: %v %s", err, out)
 		return
 	}
+
 	self, err1 := os.Executable()
 	unshare, err2 := exec.LookPath(inContainer[0])
 	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)
 	}
+
 	for mode, program := range firstProcesses {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
@@ -58,6 +61,7 @@ func leaveOrphans() (code int, err error) {
 	if os.Getpid() == 1 {
 		return 0, errors.New("the program is process 1")
 	}
+
 	for i := range 50 {
 		child := exec.Command("sh", "-c", fmt.Sprintf("(true & sleep 0.01 & exit) & exit %d", i))
 		_ = child.Run() // ProcessState is checked below
@@ -65,6 +69,7 @@ func leaveOrphans() (code int, err error) {
 			return 0, fmt.Errorf("a child ended with %v, want exit code %d", child.ProcessState, i)
 		}
 	}
+
 	for deadline := time.Now().Add(testTimeout); ; <-time.After(10 * time.Millisecond) {
 		orphans, err := childrenOfProcess1()
 		if err != nil || len(orphans) == 1 { // only this process
@@ -95,6 +100,7 @@ func awaitSignal() (code int, err error) {
 	if err := syscall.Kill(1, syscall.SIGTERM); err != nil {
 		return 0, err
 	}
+
 	<-signals
 	return 6, nil
 }
@@ -113,6 +119,7 @@ func listenBefore() (code int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	LeaveFirstProcess()
 	if pid := os.Getpid(); pid != 1 {
 		return 0, fmt.Errorf("it runs a second time, as process %d, with the port in use", pid)

@@ -13,6 +13,7 @@ func FuzzExecutableHeader(f *testing.F) {
 	f.Add([]byte("\xca\xfe\xba\xbe\x00\x00\x00\x02"))
 	f.Add([]byte("MZ" + strings.Repeat("\x00", 58) + "\xff\xff\xff\xff"))
 	f.Add([]byte("text\xe2\x82"))
+
 	f.Fuzz(func(t *testing.T, head []byte) {
 		system, machine, ok := builtFor(head)
 		if ok && (system == "" || machine == "" || len(binaryProblem(bytes.NewReader(head), system, machine)) > 2*headLength) {
@@ -29,11 +30,13 @@ func FuzzOutput(f *testing.F) {
 	f.Add("Traceback (most recent call last):\r\n  File \"é.py\"\n", uint16(100))
 	f.Add(`{"@level":"warn","@message":"m","a":[1]}`+"\npanic: x\n", uint16(100))
 	f.Add("€", uint16(50_000))
+
 	f.Fuzz(func(t *testing.T, part string, count uint16) {
 		part = part[:min(len(part), 100)]
 		text := strings.Repeat(part, min(int(count), 3*maxLine/(len(part)+1)))
 		var printed []string
 		o := &output{logger: hclog.NewNullLogger(), print: func(lines []string) { printed = append(printed, lines...) }}
+
 		o.read(strings.NewReader(text))
 		if tail := o.tail(); len(strings.Join(tail, "")) > maxLastLines*maxLastLineLength {
 			t.Errorf("%d lines are retained", len(tail))

@@ -30,14 +30,17 @@ func hasOnlyMembers(gid, uid int, users []int, passwd, group string) bool {
 	if gid == 0 { // root's group, even if it includes system accounts
 		return true
 	}
+
 	var names []string
 	userListed := false
 	groupListed := false
+
 	for line := range strings.Lines(passwd) {
 		fields := strings.Split(strings.TrimSpace(line), ":")
 		if len(fields) < 4 {
 			continue
 		}
+
 		id, err := strconv.Atoi(fields[2])
 		trusted := err == nil && slices.Contains(users, id)
 		if !trusted && fields[3] == strconv.Itoa(gid) {
@@ -48,11 +51,13 @@ func hasOnlyMembers(gid, uid int, users []int, passwd, group string) bool {
 		}
 		userListed = userListed || (err == nil && id == uid)
 	}
+
 	for line := range strings.Lines(group) {
 		fields := strings.Split(strings.TrimSpace(line), ":")
 		if len(fields) < 4 || fields[2] != strconv.Itoa(gid) {
 			continue
 		}
+
 		groupListed = true
 		for member := range strings.SplitSeq(fields[3], ",") {
 			if member != "" && !slices.Contains(names, member) {
@@ -60,5 +65,6 @@ func hasOnlyMembers(gid, uid int, users []int, passwd, group string) bool {
 			}
 		}
 	}
+
 	return slices.Contains(users, gid) || (userListed && groupListed)
 }

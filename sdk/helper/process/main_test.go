@@ -48,6 +48,7 @@ func runFirst(p firstProcess) int {
 // child is the main function of the processes that the tests start.
 func child(mode string) int {
 	CloseExecutable()
+
 	switch mode {
 	case "prints":
 		for i := range 3 {
@@ -56,6 +57,7 @@ func child(mode string) int {
 		}
 		fmt.Fprintln(os.Stderr, `{"@level":"warn","@message":"an entry","n":1}`)
 		return 3
+
 	case "orphan": // starts a process with a daemon, and kills its group when the lifeline closes
 		c := Command{
 			Env:          []string{modeEnv + "=daemon", "PATH=" + os.Getenv("PATH")},
@@ -69,8 +71,10 @@ func child(mode string) int {
 			return 1
 		}
 		defer KillOwnGroup()
+
 	case "panics":
 		panic("boom")
+
 	case "grandchild", "daemon":
 		cmd := exec.Command("sleep", "1000")
 		if mode == "daemon" { // the intermediate shell exits immediately, as in a double fork
@@ -82,17 +86,20 @@ func child(mode string) int {
 			}
 			break
 		}
+
 		if err := cmd.Start(); err != nil {
 			fmt.Println(err)
 			return 1
 		}
 		fmt.Println(cmd.Process.Pid)
 	}
+
 	line, err := lifeline.Open(os.Getenv(LifelineEnv))
 	if err != nil {
 		fmt.Println(err)
 		return 1
 	}
+
 	lifeline.Wait(line)
 	return 0
 }

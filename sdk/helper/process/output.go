@@ -19,6 +19,7 @@ const (
 	maxLine           = 64 << 10 // bytes logged per line
 	maxLastLines      = 64       // lines retained for the exit report
 	maxLastLineLength = 2 << 10  // bytes retained per line
+
 	// The lines just before a panic are retained because the Go runtime sometimes prints
 	// the cause there. The first lines of a panic are never evicted.
 	linesBeforePanic = 3
@@ -56,18 +57,21 @@ func (o *output) read(in io.Reader) {
 		if len(line) > 0 {
 			printed = o.handleLine(trimEnd(line))
 		}
+
 		for errors.Is(err, bufio.ErrBufferFull) {
 			line, err = r.ReadSlice('\n')
 			if printed {
 				o.printRest(trimEnd(line))
 			}
 		}
+
 		if long && !printed {
 			o.logger.Debug("truncated long output line", "limit", maxLine)
 		}
 		if next, _ := r.Peek(r.Buffered()); bytes.IndexByte(next, '\n') < 0 {
 			o.printLines() // flush, since the next read may block
 		}
+
 		if err != nil {
 			return
 		}
@@ -83,6 +87,7 @@ func (o *output) printRest(part string) {
 			part = part[1:]
 		}
 	}
+
 	o.printLines()
 	if part != "" {
 		o.lines = append(o.lines, part)
@@ -107,12 +112,15 @@ func (o *output) handleLine(text string) (printed bool) {
 		o.logger.Log(e.level, e.message, e.pairs...)
 		return false
 	}
+
 	if text != "" {
 		o.keep(text, startsPanic(text))
 	}
+
 	if (o.print == nil || o.logsText) && o.logText(text) {
 		return false
 	}
+
 	o.lines = append(o.lines, text)
 	return true
 }
@@ -127,6 +135,7 @@ func (o *output) logText(text string) (logged bool) {
 			return true
 		}
 	}
+
 	switch {
 	case o.sawPanic():
 		o.logger.Error(text)
@@ -135,6 +144,7 @@ func (o *output) logText(text string) (logged bool) {
 	case text != "":
 		o.logger.Debug(text)
 	}
+
 	return true
 }
 
@@ -142,10 +152,12 @@ func (o *output) logText(text string) (logged bool) {
 func (o *output) keep(text string, panics bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if panics && !o.panicked {
 		o.panicked = true
 		o.lastLines = slices.Delete(o.lastLines, 0, max(0, len(o.lastLines)-linesBeforePanic))
 	}
+
 	if len(o.lastLines) == maxLastLines {
 		oldest := 0
 		if o.panicked {
@@ -197,16 +209,19 @@ func parseEntry(line []byte) (entry, bool) {
 	if len(line) == 0 || line[0] != '{' {
 		return entry{}, false
 	}
+
 	var fields map[string]any
 	if json.Unmarshal(line, &fields) != nil {
 		return entry{}, false
 	}
+
 	level, ok1 := fields["@level"].(string)
 	message, ok2 := fields["@message"].(string)
 	e := entry{level: hclog.LevelFromString(level), message: message}
 	if !ok1 || !ok2 || e.level == hclog.NoLevel {
 		return entry{}, false
 	}
+
 	names := make([]string, 0, len(fields))
 	for name := range fields {
 		if !strings.HasPrefix(name, "@") {
@@ -214,8 +229,10 @@ func parseEntry(line []byte) (entry, bool) {
 		}
 	}
 	slices.Sort(names)
+
 	for _, name := range names {
 		e.pairs = append(e.pairs, name, fields[name])
 	}
+
 	return e, true
 }

@@ -36,6 +36,7 @@ func (p *OutputPipe) Read(b []byte) (n int, err error) {
 	p.handled = p.read
 	p.changed.Broadcast()
 	p.mu.Unlock()
+
 	n, err = p.readCounted(b)
 	if err != nil {
 		p.mu.Lock()
@@ -54,6 +55,7 @@ const maxPipe = 64 << 10
 func (p *OutputPipe) AwaitRead(limit time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	enough := p.read + maxPipe // anything beyond this was written after the call
 	unhandled := func() bool {
 		return !p.ended && p.handled < enough && (p.handled < p.read || p.isReadable())
@@ -61,6 +63,7 @@ func (p *OutputPipe) AwaitRead(limit time.Duration) {
 	if !unhandled() {
 		return // avoid the timer, since this runs for every program host result
 	}
+
 	timedOut := false
 	defer time.AfterFunc(limit, func() {
 		p.mu.Lock()
@@ -68,6 +71,7 @@ func (p *OutputPipe) AwaitRead(limit time.Duration) {
 		timedOut = true
 		p.changed.Broadcast()
 	}).Stop()
+
 	for !timedOut && unhandled() {
 		p.changed.Wait()
 	}

@@ -20,19 +20,23 @@ func (p *OutputPipe) readCounted(b []byte) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	var readErr error
 	read := func(fd uintptr) bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
+
 		for {
 			n, readErr = unix.Read(int(fd), b)
 			if readErr != unix.EINTR {
 				break
 			}
 		}
+
 		p.read += int64(max(n, 0))
 		return readErr != unix.EAGAIN
 	}
+
 	if err = raw.Read(read); errors.Is(err, os.ErrDeadlineExceeded) && p.late < maxPipe {
 		timeout := err
 		if err = raw.Control(func(fd uintptr) { read(fd) }); err == nil && n <= 0 {
@@ -40,6 +44,7 @@ func (p *OutputPipe) readCounted(b []byte) (n int, err error) {
 		}
 		p.late += n
 	}
+
 	switch {
 	case err != nil:
 		return 0, err
@@ -48,6 +53,7 @@ func (p *OutputPipe) readCounted(b []byte) (n int, err error) {
 	case n == 0 && len(b) > 0:
 		return 0, io.EOF
 	}
+
 	return n, nil
 }
 
@@ -69,12 +75,14 @@ func (p *OutputPipe) isReadable() bool {
 			return false
 		}
 		r.conn = conn
+
 		r.poll = func(fd uintptr) {
 			r.files[0] = unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
 			n, _ := unix.Poll(r.files[:], 0)
 			r.yes = n > 0 && r.files[0].Revents&unix.POLLIN != 0
 		}
 	}
+
 	r.yes = false
 	_ = r.conn.Control(r.poll) // fails if the pipe is closed
 	return r.yes

@@ -17,44 +17,59 @@ import (
 type Command struct {
 	// Name describes the process in messages, such as `plugin "mycustom"`.
 	Name string
+
 	// Path is the path of the executable. If empty, the current executable is used.
 	Path string
+
 	// File is the open executable, for callers that have verified its contents
 	// themselves. On Linux it is executed instead of whatever is currently at Path; other
 	// platforms execute by path. The file is left open so that it can be started again.
 	File *os.File
+
 	// Checksum is "sha256:" followed by 64 hexadecimal digits. If empty, the file at Path
 	// is not verified.
 	Checksum string
+
 	// CheckAccess rejects the file at Path if other users can modify or replace it. See
 	// [OpenExecutable].
 	CheckAccess bool
+
 	// Argv0 is the process's argv[0], as shown by ps. It defaults to Path.
 	Argv0 string
+
 	// Args holds the arguments, not including the program name.
 	Args []string
+
 	// Env is the complete environment. See [Environment].
 	Env []string
+
 	// EndDaemons kills descendants in separate sessions when the process exits. It works
 	// only on Linux, and misses descendants that were started with an empty environment.
 	EndDaemons bool
+
 	// EndWithGroup makes [KillOwnGroup] kill the process and its descendants too, although
 	// they are in another process group.
 	EndWithGroup bool
+
 	// WithoutTerminal starts the process in a new session, so that neither it nor its
 	// descendants can prompt on this process's terminal.
 	WithoutTerminal bool
+
 	// Stdin is the process's stdin, or nil for none. The caller is responsible for closing it.
 	Stdin *os.File
+
 	// Stdout consumes the process's stdout until EOF. If nil, stdout is handled like stderr.
 	Stdout func(io.Reader)
+
 	// Logger receives the process's log entries (lines in hclog's JSON format) at their
 	// original level.
 	Logger hclog.Logger
+
 	// Print receives all other lines, without line endings and batched as they arrive.
 	// Calls are never concurrent. Print may block, which eventually blocks the process if
 	// it keeps writing. If nil, the lines are logged at debug level.
 	Print func(lines []string)
+
 	// LogsText is for processes that run no tasks. It sends text that looks like a log to
 	// Logger instead of Print: lines that start with a level such as "[WARN]", malformed
 	// log entries, and a panic with everything after it.
@@ -73,9 +88,11 @@ type Process struct {
 	stderr *OutputPipe
 	done   chan struct{}
 	exit   Exit // set before done is closed
+
 	// descendantID is set in the environment of every descendant. It is empty if
 	// descendants may outlive the process.
 	descendantID string
+
 	// oomKills is the result of CountOOMKills just before the process started.
 	oomKills int
 
@@ -102,7 +119,9 @@ func (p *Process) waitForExit(pipes []pipe) {
 	for _, out := range pipes {
 		outputs.Go(func() { out.read(out) })
 	}
+
 	oomKilled := childexit.OOMKillerRan(p.oomKills, func() { childexit.WaitWithoutReaping(p.Pid()) })
+
 	p.mu.Lock()
 	isOOM := !p.killed && oomKilled
 	signalGroup(p.Pid(), os.Kill)
@@ -110,16 +129,20 @@ func (p *Process) waitForExit(pipes []pipe) {
 	p.reaped = true
 	p.closeLifelineLocked()
 	p.mu.Unlock()
+
 	killDescendants(p.descendantID)
 	dependents.Delete(p)
+
 	limit := time.Now().Add(outputTimeout)
 	for _, out := range pipes {
 		_ = out.file.SetReadDeadline(limit)
 	}
+
 	outputs.Wait()
 	for _, out := range pipes {
 		_ = out.file.Close()
 	}
+
 	p.exit = exitFrom(p.cmd.ProcessState)
 	p.exit.OOMKilled = isOOM && p.exit.Signal == syscall.SIGKILL.String()
 	p.exit.Panicked = p.output.sawPanic() && (p.output.logsText || p.exit.fitsPanic())
@@ -158,6 +181,7 @@ func (p *Process) AwaitOutput(limit time.Duration) { p.stderr.AwaitRead(limit) }
 func (p *Process) Signal(sig os.Signal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if !p.reaped {
 		p.killed = p.killed || sig == os.Kill
 		signalGroup(p.Pid(), sig)

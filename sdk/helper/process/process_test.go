@@ -33,6 +33,7 @@ func command(mode string) Command {
 
 func start(t *testing.T, c Command) *Process {
 	t.Helper()
+
 	p, err := Start(c)
 	if err != nil {
 		t.Fatal(err)
@@ -47,6 +48,7 @@ func start(t *testing.T, c Command) *Process {
 // exit waits for the process to exit.
 func exit(t *testing.T, p *Process) Exit {
 	t.Helper()
+
 	select {
 	case <-p.Done():
 		return p.Exit()
@@ -59,6 +61,7 @@ func exit(t *testing.T, p *Process) Exit {
 // shortDir returns a private directory with a short path.
 func shortDir(t *testing.T) string {
 	t.Helper()
+
 	dir, err := os.MkdirTemp("/tmp", "gp") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
@@ -71,6 +74,7 @@ func TestOutputIsLoggedAndItsLastLinesAreKept(t *testing.T) {
 	var log bytes.Buffer
 	c := command("prints")
 	c.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: &log, DisableTime: true})
+
 	e := exit(t, start(t, c))
 	want := []string{"out 0", "err 0", "out 1", "err 1", "out 2", "err 2", "[WARN] an entry n=1"}
 	if !slices.Equal(e.Stderr, want) {
@@ -93,6 +97,7 @@ func TestAProcessReadsWhatItsParentWrites(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := start(t, Command{Name: "cat", Path: "/bin/cat", Stdin: r, Logger: hclog.NewNullLogger()})
 	_, err = w.WriteString("hello\n")
 	if err = errors.Join(err, r.Close(), w.Close()); err != nil {
@@ -108,9 +113,11 @@ func TestStartsBeyondTheLimitOfFilesSayHowToRaiseIt(t *testing.T) {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 3, Max: limit.Max}); err != nil {
 		t.Fatal(err)
 	}
+
 	_, err := Start(command("waits"))
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		t.Fatal(err)
@@ -122,14 +129,17 @@ func TestStartsBeyondTheLimitOfFilesSayHowToRaiseIt(t *testing.T) {
 
 func TestTheSystemKillsAProcessForLackOfMemory(t *testing.T) {
 	defer func(before func() []string) { childexit.OOMCounters = before }(childexit.OOMCounters)
+
 	path := filepath.Join(t.TempDir(), "vmstat")
 	paths := []string{filepath.Join(t.TempDir(), "memory.events"), path}
 	childexit.OOMCounters = func() []string { return paths }
+
 	count := func(kills string) {
 		if err := os.WriteFile(path, []byte("pgfault 7\noom_kill "+kills+"\nnuma_hit 8\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for name, tt := range map[string]struct {
 		kills string // final OOM kill count; starts at 9
 		kill  func(*Process)
@@ -164,6 +174,7 @@ func TestAFrozenProcessIsKilledWithItsChildren(t *testing.T) {
 	for _, withoutTerminal := range []bool{false, true} {
 		c := command("grandchild")
 		c.WithoutTerminal = withoutTerminal
+
 		first := make(chan string, 1)
 		c.Stdout = func(in io.Reader) {
 			r := bufio.NewReader(in)
@@ -171,6 +182,7 @@ func TestAFrozenProcessIsKilledWithItsChildren(t *testing.T) {
 			first <- strings.TrimSpace(line)
 			_, _ = io.Copy(io.Discard, r)
 		}
+
 		p := start(t, c)
 		grandchild, err := strconv.Atoi(<-first)
 		if err != nil {
@@ -179,6 +191,7 @@ func TestAFrozenProcessIsKilledWithItsChildren(t *testing.T) {
 		if session, err := unix.Getsid(grandchild); err != nil || (session == p.Pid()) != withoutTerminal {
 			t.Errorf("without a terminal: %v; its child is in the session %d, %v", withoutTerminal, session, err)
 		}
+
 		p.Signal(unix.SIGSTOP)
 		p.Kill()
 		if e := exit(t, p); e.Signal != "killed" || e.Code != -1 {
@@ -191,8 +204,10 @@ func TestAFrozenProcessIsKilledWithItsChildren(t *testing.T) {
 // awaitGrandchild waits for a process to exit. It polls, since the process is not our child.
 func awaitGrandchild(t *testing.T, pid int) {
 	t.Helper()
+
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
+
 	end := time.After(testTimeout)
 	for alive(pid) {
 		select {
@@ -226,28 +241,35 @@ func TestExecutesTheFileWhoseChecksumWasTaken(t *testing.T) {
 	good, bad := filepath.Join(dir, "good"), filepath.Join(dir, "bad")
 	script(t, good, "the checked file")
 	script(t, bad, "the other file")
+
 	sum, err := Checksum(good)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := command("")
 	c.Path = good
 	c.Checksum = sum
+
 	exe, err := openExecutable(c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer exe.close()
+
 	c.Path = bad
 	if _, err := Start(c); !errors.Is(err, ErrChecksum) || !strings.Contains(err.Error(), "start the child: ") {
 		t.Errorf("the other file: %v", err)
 	}
+
 	if runtime.GOOS != "linux" {
 		return // other platforms execute by path
 	}
+
 	if err := os.Rename(bad, good); err != nil {
 		t.Fatal(err)
 	}
+
 	p, err := c.execute(exe)
 	if err != nil {
 		t.Fatal(err)
@@ -260,18 +282,22 @@ func TestExecutesTheFileWhoseChecksumWasTaken(t *testing.T) {
 func TestAnOpenFileCanBeStartedAgain(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "program")
 	script(t, path, "the open file")
+
 	f, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	if runtime.GOOS == "linux" { // other platforms execute by path
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	c := command("")
 	c.File = f
+
 	for range 2 {
 		if got := exit(t, start(t, c)).Stderr; !slices.Equal(got, []string{"the open file"}) {
 			t.Errorf("what ran says %q", got)
@@ -283,17 +309,22 @@ func TestAnOpenFileCanBeStartedAgain(t *testing.T) {
 func TestAFileThatIsBeingWrittenIsExecutedALittleLater(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "program")
 	script(t, path, "ready")
+
 	w, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var closing sync.WaitGroup
 	closing.Add(1)
+
 	time.AfterFunc(30*time.Millisecond, func() {
 		defer closing.Done()
 		_ = w.Close()
 	})
+
 	defer closing.Wait()
+
 	c := command("")
 	c.Path = path
 	if got := exit(t, start(t, c)).Stderr; !slices.Equal(got, []string{"ready"}) {
@@ -307,6 +338,7 @@ func TestPrintedLinesAreSeparatedFromLogEntries(t *testing.T) {
 	c := command("prints")
 	c.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: &log, DisableTime: true})
 	c.Print = func(lines []string) { printed = append(printed, lines...) }
+
 	exit(t, start(t, c))
 	if want := []string{"out 0", "err 0", "out 1", "err 1", "out 2", "err 2"}; !slices.Equal(printed, want) {
 		t.Errorf("printed %q, want %q", printed, want)
@@ -350,37 +382,46 @@ func TestAwaitOutputReturnsWhenWhatWasPrintedIsHandled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := NewOutputPipe(r)
 	p.AwaitRead(testTimeout) // no output yet
+
 	lines := make(chan string, 10)
 	proceed := make(chan struct{})
 	o := &output{logger: hclog.NewNullLogger(), print: func(all []string) {
 		lines <- all[0]
 		<-proceed
 	}}
+
 	var reading sync.WaitGroup
 	reading.Go(func() { o.read(p) })
+
 	for i := range 1000 {
 		if _, err := w.WriteString("a line\n"); err != nil {
 			t.Fatal(err)
 		}
+
 		awaited := make(chan struct{})
 		go func() {
 			p.AwaitRead(testTimeout)
 			close(awaited)
 		}()
+
 		<-lines
 		select {
 		case <-awaited:
 			t.Fatalf("line %d: it does not wait until the line is handled", i)
 		default:
 		}
+
 		proceed <- struct{}{}
 		<-awaited
 	}
+
 	if _, err := w.WriteString("a line\n"); err != nil {
 		t.Fatal(err)
 	}
+
 	p.AwaitRead(time.Millisecond) // times out
 	<-lines
 	close(proceed)
@@ -399,10 +440,12 @@ func TestWhatWasPrintedIsReadAfterTheDeadline(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _, _ = r.Close(), w.Close() }()
+
 	_, _ = w.WriteString("panic: the cause\nlast line\n") // the pipe stays open
 	if err := r.SetReadDeadline(time.Now().Add(-time.Second)); err != nil {
 		t.Fatal(err)
 	}
+
 	o := &output{logger: hclog.NewNullLogger()}
 	o.read(NewOutputPipe(r))
 	if got := o.tail(); !slices.Equal(got, []string{"panic: the cause", "last line"}) {
@@ -417,6 +460,7 @@ func BenchmarkAwaitOutput(b *testing.B) {
 	}
 	defer r.Close()
 	defer w.Close()
+
 	p := NewOutputPipe(r)
 	for b.Loop() {
 		p.AwaitRead(time.Second)
@@ -429,6 +473,7 @@ func TestScriptsKnowTheirPath(t *testing.T) {
 	if err := os.WriteFile(path, []byte("#!/bin/sh\necho \"$0\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	said := make(chan string, 1)
 	start(t, Command{Name: "a wrapper", Path: path, CheckAccess: true, Logger: hclog.NewNullLogger(), Stdout: func(r io.Reader) {
 		text, _ := io.ReadAll(r)

@@ -37,7 +37,9 @@ func RunDirBases(runtimeDir string) (bases []string) {
 	if filepath.IsAbs(runtimeDir) && !belongsToOther(runtimeDir) {
 		bases = append(bases, filepath.Join(runtimeDir, "gdask"))
 	}
+
 	bases = append(bases, lockeddir.UserPaths("/tmp", "gdask")...)
+
 	if os.TempDir() != "/tmp" && !CanMake("/tmp") {
 		for _, path := range lockeddir.UserPaths(os.TempDir(), "gdask") {
 			if checkBase(path) == nil {
@@ -45,6 +47,7 @@ func RunDirBases(runtimeDir string) (bases []string) {
 			}
 		}
 	}
+
 	if own, err := userdirs.Cache("run-" + machineID()); err == nil && checkBase(own) == nil {
 		bases = append(bases, own)
 	}
@@ -140,6 +143,7 @@ func newRunDir(base string) (*RunDir, error) {
 	if err := lockeddir.RemoveAbandoned(base, "", LockSuffix); err != nil {
 		return nil, fmt.Errorf("remove abandoned run directories: %w", err)
 	}
+
 	dir, err := lockeddir.Make(base, "", LockSuffix)
 	if err != nil {
 		return nil, err

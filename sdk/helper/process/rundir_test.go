@@ -16,6 +16,7 @@ func TestARunDirectoryInUseIsNotRemoved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b, err := NewRunDir(base)
 	if err != nil {
 		t.Fatal(err)
@@ -23,6 +24,7 @@ func TestARunDirectoryInUseIsNotRemoved(t *testing.T) {
 	if _, err := os.Stat(a.Path()); err != nil {
 		t.Fatalf("a second host swept the first one's directory: %v", err)
 	}
+
 	for _, d := range []*RunDir{a, b, a} {
 		if err := d.Close(); err != nil {
 			t.Fatal(err)
@@ -39,6 +41,7 @@ func TestARunDirectoryWithALongPathIsRefused(t *testing.T) {
 		!regexp.MustCompile(`the limit is 10[37]`).MatchString(err.Error()) {
 		t.Fatalf("got %v", err)
 	}
+
 	base := shortDir(t)
 	d, err := NewRunDir("/tmp/"+strings.Repeat("x", 60), base)
 	if err != nil {
@@ -58,10 +61,12 @@ func TestRunDirectoriesAreInTheUsersRuntimeDirectoryOrInTmp(t *testing.T) {
 	if got := RunDirBases("/run/user/5"); got[0] != "/run/user/5/gdask" || !strings.HasPrefix(got[1], "/tmp/gdask-") {
 		t.Error(got)
 	}
+
 	got := RunDirBases("relative")
 	if !strings.HasPrefix(got[0], "/tmp/gdask-") || !strings.HasPrefix(got[len(got)-1], "/home/u/") {
 		t.Error(got)
 	}
+
 	t.Setenv("HOME", "/home/"+strings.Repeat("u", 50))
 	if long := RunDirBases("relative"); len(long) != len(got)-1 {
 		t.Errorf("%q, whose last one is too long for sockets", long)
@@ -86,17 +91,21 @@ func TestAllProcessesFindTheSameDirectoryWhateverOthersDo(t *testing.T) {
 	bases := []string{temp + "/a", temp + "/b", temp + "/c"}
 	must(t, os.Mkdir(bases[0], 0o700))
 	must(t, os.Chmod(bases[0], 0o755)) // rejected just like another user's directory
+
 	if os.Getuid() == 0 {
 		must(t, os.Chown(bases[0], 12345, -1))
 	}
+
 	for range 2 {
 		if dir, err := UserDir(bases...); err != nil || dir != bases[1] {
 			t.Fatalf("%s, %v; want %s", dir, err, bases[1])
 		}
+
 		d, err := NewRunDir(bases...)
 		if err != nil || filepath.Dir(d.Path()) != bases[1] {
 			t.Fatalf("%v, %v", d, err)
 		}
+
 		must(t, d.Close())
 		must(t, os.RemoveAll(bases[0])) // frees the first name
 	}

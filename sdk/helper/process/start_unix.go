@@ -39,6 +39,7 @@ func Start(c Command) (*Process, error) {
 			return p, nil
 		}
 	}
+
 	reason := ReasonSpawn
 	if errors.Is(err, ErrChecksum) {
 		reason = ReasonChecksum
@@ -51,16 +52,20 @@ func Start(c Command) (*Process, error) {
 func (c Command) execute(exe executable) (_ *Process, err error) {
 	files := &pipeEnds{}
 	defer func() { files.close(err) }()
+
 	ours, theirs, err := lifeline.New()
 	if err != nil {
 		return nil, err
 	}
+
 	files.keep(ours)
 	files.give(theirs)
+
 	stderr, stderrW, err := files.pipe()
 	if err != nil {
 		return nil, err
 	}
+
 	out := &output{logger: c.Logger, print: c.Print, logsText: c.LogsText}
 	errPipe := NewOutputPipe(stderr)
 	pipes := []pipe{{errPipe, out.read}}
@@ -73,11 +78,13 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 		pipes = append(pipes, pipe{NewOutputPipe(stdout), c.Stdout})
 		stdoutW = w
 	}
+
 	descendantID := ""
 	if c.EndDaemons {
 		descendantID = newDescendantID()
 		c.Env = append(slices.Clip(c.Env), DescendantEnv+"="+descendantID)
 	}
+
 	oomKills := childexit.CountOOMKills()
 	cmd, err := startCommand(func() *exec.Cmd {
 		cmd := &exec.Cmd{
@@ -90,6 +97,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 			// A new session also creates a new process group.
 			SysProcAttr: &syscall.SysProcAttr{Setpgid: !c.WithoutTerminal, Setsid: c.WithoutTerminal},
 		}
+
 		if c.Stdin != nil {
 			cmd.Stdin = c.Stdin
 		}
@@ -102,6 +110,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 	if err != nil {
 		return nil, RefusedError(exe.name, c.Env, err)
 	}
+
 	p := &Process{
 		cmd:          cmd,
 		output:       out,
@@ -114,6 +123,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 	if c.EndWithGroup {
 		dependents.Store(p, nil)
 	}
+
 	go p.waitForExit(pipes)
 	return p, nil
 }
@@ -172,9 +182,11 @@ func (p *pipeEnds) close(err error) {
 	for _, f := range p.child {
 		_ = f.Close()
 	}
+
 	if err == nil {
 		return
 	}
+
 	for _, f := range p.parent {
 		_ = f.Close()
 	}
@@ -197,10 +209,12 @@ func exitFrom(st *os.ProcessState) Exit {
 	if st == nil {
 		return Exit{Code: -1}
 	}
+
 	e := Exit{Code: st.ExitCode()}
 	if ws, ok := st.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
 		e.Signal = ws.Signal().String()
 	}
+
 	if ru, ok := st.SysUsage().(*syscall.Rusage); ok {
 		e.MaxRSS = int64(ru.Maxrss)
 		if runtime.GOOS != "darwin" {

@@ -13,26 +13,35 @@ const (
 	// PluginEnv holds the plugin kind that the process should run as, such as "worker".
 	// It stays set after startup.
 	PluginEnv = "GDASK_PLUGIN"
+
 	// PluginNameEnv holds the name of the class to serve when a program is re-executed as
 	// a plugin.
 	PluginNameEnv = "GDASK_PLUGIN_NAME"
+
 	// RunDirEnv holds the private directory of a plugin process.
 	RunDirEnv = "GDASK_RUN_DIR"
+
 	// ProgramSocketEnv holds the socket path of the worker that a program host runs
 	// functions for.
 	ProgramSocketEnv = "GDASK_PROGRAM_SOCKET"
+
 	// ProgramTokenEnv holds the token that the program host presents to that worker.
 	ProgramTokenEnv = "GDASK_PROGRAM_TOKEN"
+
 	// JobOptionsEnv holds a job's options as JSON. They may contain secrets.
 	JobOptionsEnv = "GDASK_JOB_OPTIONS"
+
 	// JobWorkerEnv holds the name of the job's worker.
 	JobWorkerEnv = "GDASK_JOB_WORKER"
+
 	// LifelineEnv holds the number of a file descriptor that reaches EOF when the parent
 	// exits. See package lifeline.
 	LifelineEnv = "GDASK_LIFELINE"
+
 	// DescendantEnv holds an ID shared by a process and all of its descendants, in any
 	// session. It is used to find them after the process exits.
 	DescendantEnv = "GDASK_DESCENDANT_OF"
+
 	// ExecFDEnv holds the number of the file descriptor that the process was executed
 	// from. It is empty if the process was executed by path. See [CloseExecutable].
 	ExecFDEnv = "GDASK_EXEC_FD"

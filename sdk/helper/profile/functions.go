@@ -17,10 +17,12 @@ type Function struct {
 func (t *Tree) Functions() []Function {
 	rows := map[string]*Function{}
 	t.addFunctions(rows, map[string]bool{})
+
 	all := make([]Function, 0, len(rows))
 	for _, f := range rows {
 		all = append(all, *f)
 	}
+
 	slices.SortFunc(all, func(a, b Function) int {
 		return cmp.Or(cmp.Compare(b.Own, a.Own), cmp.Compare(b.Total, a.Total),
 			strings.Compare(a.File+a.Name, b.File+b.Name))
@@ -37,15 +39,18 @@ func (t *Tree) addFunctions(rows map[string]*Function, callers map[string]bool) 
 		if rows[id] == nil {
 			rows[id] = &Function{Name: name, File: file}
 		}
+
 		own := c.count
 		for _, called := range c.children {
 			own -= called.count
 		}
 		rows[id].Own += own
+
 		if callers[id] {
 			c.addFunctions(rows, callers)
 			continue
 		}
+
 		rows[id].Total += c.count
 		callers[id] = true
 		c.addFunctions(rows, callers)

@@ -9,11 +9,13 @@ import (
 
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte("\x83\xa5count\x02\xabdescription\x80\xa8children\x81\xa1f\x81\xa5count\x01"))
+
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		tree, err := Decode(wire.Opaque{Raw: raw})
 		if err != nil {
 			return
 		}
+
 		first, _ := tree.MarshalMsg(nil)
 		if tree, err = Decode(wire.Opaque{Raw: first}); err != nil {
 			t.Fatal(err)

@@ -32,8 +32,10 @@ func (r *Reader) Read() ([]Goroutines, error) {
 	if err := pprof.Lookup("goroutine").WriteTo(&r.text, 1); err != nil {
 		return nil, err
 	}
+
 	r.all = r.all[:0]
 	r.stacks = r.stacks[:0]
+
 	for line := range bytes.Lines(r.text.Bytes()) {
 		switch {
 		case line[0] >= '0' && line[0] <= '9':
@@ -42,6 +44,7 @@ func (r *Reader) Read() ([]Goroutines, error) {
 			r.all[len(r.all)-1].Label = r.readLabel(line)
 		}
 	}
+
 	return r.all, nil
 }
 
@@ -52,6 +55,7 @@ func (r *Reader) readStack(line []byte) {
 	if err != nil {
 		return
 	}
+
 	start := len(r.stacks)
 	for word := range bytes.FieldsSeq(counters) {
 		if pc, err := strconv.ParseUint(string(word), 0, 64); err == nil {

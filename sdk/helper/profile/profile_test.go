@@ -21,15 +21,18 @@ func waitHere(c chan struct{}) { <-c }
 func TestGoroutinesAreFoundWithTheirLabels(t *testing.T) {
 	end := make(chan struct{})
 	defer close(end)
+
 	for _, labels := range []pprof.LabelSet{pprof.Labels("slot", "7", "a", `"slot":"8"`), pprof.Labels("other", "7"), pprof.Labels()} {
 		pprof.Do(t.Context(), labels, func(context.Context) { go waitHere(end) }) // goroutines inherit labels
 	}
+
 	r := profile.NewReader("slot")
 	for {
 		all, err := r.Read()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		found := map[string]int{}
 		for _, g := range all {
 			for _, pc := range g.Stack {
@@ -38,6 +41,7 @@ func TestGoroutinesAreFoundWithTheirLabels(t *testing.T) {
 				}
 			}
 		}
+
 		if found["7"] == 1 && found[""] == 2 {
 			return
 		}
@@ -55,6 +59,7 @@ func TestSamplesAreChosenByTimeAndGroup(t *testing.T) {
 		4: {{Function: "x/main.init.func1", File: "task.go", Line: 1}},
 		3: nil,
 	}
+
 	s := profile.NewSamples(5, func(stack []uintptr) []profile.Call { return calls[stack[0]] })
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
 	s.Add(at(0), 100, "old", []uintptr{1}) // evicted by the last sample
@@ -64,6 +69,7 @@ func TestSamplesAreChosenByTimeAndGroup(t *testing.T) {
 	s.Add(at(4), 4, "len", []uintptr{1})
 	s.Add(at(5), 8, "sum", []uintptr{1})
 	s.Add(at(6), 16, "max", []uintptr{4})
+
 	for _, c := range []struct {
 		start, stop time.Time
 		group       string
@@ -73,17 +79,21 @@ func TestSamplesAreChosenByTimeAndGroup(t *testing.T) {
 			t.Errorf("%+v: %d samples, want %d", c, got, c.want)
 		}
 	}
+
 	encoded, err := wire.BodyOpaque(s.Tree(at(0), at(9), ""))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	decoded, err := profile.Decode(encoded)
 	if err != nil {
 		t.Fatal(err)
 	}
 	decoded.Add(s.Tree(at(5), at(9), ""))
+
 	var text strings.Builder
 	write(&text, decoded, "")
+
 	const want = `55
  max task.go:1 32
  (*T).outer main.go:9 23

@@ -27,6 +27,7 @@ func Calls(stack []uintptr) (calls []Call, waits bool) {
 		if f.Function == "runtime.gopark" {
 			waits = true
 		}
+
 		ofRuntime := strings.HasPrefix(f.Function, "runtime.") && len(calls) == 0
 		if f.Function != "" && f.Function != "runtime.goexit" && !ofRuntime {
 			calls = append(calls, Call{Function: f.Function, File: f.File, Line: f.Line})
@@ -80,6 +81,7 @@ func (s *Samples) Add(now time.Time, count int, group string, stack []uintptr) {
 		found = &foundStack{s.calls(stack)}
 		s.stacks[id] = found
 	}
+
 	if len(found.calls) > 0 {
 		s.samples.Add(sample{now.UnixNano(), int64(count), group, found})
 	}
@@ -106,22 +108,26 @@ func (s *Samples) Tree(start, stop time.Time, group string) *Tree {
 	if !stop.IsZero() {
 		last = stop.UnixNano()
 	}
+
 	type task struct {
 		group string
 		stack *foundStack
 	}
+
 	counts := map[task]int64{}
 	var order []task
 	for x := range s.samples.All() {
 		if x.time < first || x.time > last || (group != "" && x.group != group) {
 			continue
 		}
+
 		t := task{x.group, x.stack}
 		if counts[t] == 0 {
 			order = append(order, t)
 		}
 		counts[t] += x.count
 	}
+
 	tree := New()
 	for _, x := range order {
 		tree.add(x.group, x.stack.calls, counts[x])

@@ -45,6 +45,7 @@ func describe(file, function string, line int) []byte {
 // is anonymous, it is named after the group.
 func (t *Tree) add(group string, calls []Call, count int64) {
 	t.count += count
+
 	for i := range slices.Backward(calls) {
 		c := &calls[i]
 		next := t.children[c.Function]
@@ -55,6 +56,7 @@ func (t *Tree) add(group string, calls []Call, count int64) {
 			}
 			next = t.child(c.Function, describe(c.File, name, c.Line))
 		}
+
 		next.count += count
 		t = next
 	}
@@ -71,6 +73,7 @@ func (t *Tree) Describe() (name, file string, line int) {
 		value, _ := description.Field(field)
 		return value.Text()
 	}
+
 	number, _ := description.Field("line_number")
 	line, _, _ = msgp.ReadIntBytes(number.Raw) // 0 if a worker sends a non-integer
 	return text("name"), text("filename"), line
@@ -121,6 +124,7 @@ func (t *Tree) subtractCallees(other *Tree) (left int64) {
 			c.count = max(c.count-o.count, c.subtractCallees(o))
 		}
 		left += c.count
+
 		if c.count == 0 {
 			delete(t.children, name)
 		}
@@ -138,7 +142,9 @@ func (t *Tree) Below(name string, hidden func(file string) bool) *Tree {
 	for _, c := range t.children {
 		root.count += c.count
 	}
+
 	top.count = root.count
+
 	if len(top.names) == 1 {
 		if only := top.children[top.names[0]]; only.count == top.count {
 			if first, _, _ := only.Describe(); first == name {
@@ -146,6 +152,7 @@ func (t *Tree) Below(name string, hidden func(file string) bool) *Tree {
 			}
 		}
 	}
+
 	if root.count > 0 {
 		root.child("tasks of "+name, describe("", name, 0)).Add(top)
 	}
@@ -177,12 +184,14 @@ func (t *Tree) decode(b []byte, depth int) ([]byte, error) {
 	if depth > maxDepth {
 		return b, errTooDeep
 	}
+
 	n, b, err := msgp.ReadMapHeaderBytes(b)
 	for ; n > 0 && err == nil; n-- {
 		var field []byte
 		if field, b, err = msgp.ReadMapKeyZC(b); err != nil {
 			break
 		}
+
 		switch string(field) {
 		case "count":
 			t.count, b, err = msgp.ReadInt64Bytes(b)
@@ -197,6 +206,7 @@ func (t *Tree) decode(b []byte, depth int) ([]byte, error) {
 			b, err = msgp.Skip(b)
 		}
 	}
+
 	return b, err
 }
 
@@ -218,14 +228,17 @@ func (t *Tree) MarshalMsg(b []byte) ([]byte, error) {
 	if len(t.description) == 0 {
 		b = msgp.AppendNil(b)
 	}
+
 	b = append(b, t.description...)
 	b = msgp.AppendMapHeader(msgp.AppendString(b, "children"), uint32(len(t.names)))
+
 	for _, name := range t.names {
 		var err error
 		if b, err = t.children[name].MarshalMsg(msgp.AppendString(b, name)); err != nil {
 			return b, err
 		}
 	}
+
 	b = msgp.AppendInt64(msgp.AppendString(b, "count"), t.count)
 	return msgp.AppendString(msgp.AppendString(b, "identifier"), t.identifier), nil
 }

@@ -13,14 +13,17 @@ func TestAPartOfAProfileGetsTheNameOfItsKind(t *testing.T) {
 		}
 		return calls
 	}
+
 	all, part := New(), New()
 	all.add("", stack("inc", "call"), 5)
 	all.add("", stack("dec", "call"), 3)
 	part.add("", stack("inc", "call"), 6) // sampled slightly later
 	all.Subtract(part)
+
 	hidden := func(file string) bool { return file == "call" }
 	named := part.Below("load", hidden)
 	all.Add(named)
+
 	var got []string
 	for _, f := range all.Functions() {
 		got = append(got, fmt.Sprint(f.Name, " ", f.Own, "/", f.Total))

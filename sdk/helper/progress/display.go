@@ -38,6 +38,7 @@ type Display struct {
 // New returns a display that draws bars if w is a terminal, and otherwise writes a line every few seconds.
 func New(w io.Writer, now time.Time) *Display {
 	w = safetext.Raw(w) // Bars and Line escape the names
+
 	d := &Display{w: w, started: now}
 	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb" {
 		d.size = func() (int, int) {
@@ -59,11 +60,13 @@ func (d *Display) IsTerminal() bool { return d.size != nil }
 func (d *Display) Show(kinds []Kind, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.kinds = kinds
 	interval := lineInterval
 	if d.size != nil {
 		interval = barInterval
 	}
+
 	from := d.shownAt
 	if from.IsZero() && d.size == nil { // short runs print only the final line
 		from = d.started
@@ -77,6 +80,7 @@ func (d *Display) Show(kinds []Kind, now time.Time) {
 func (d *Display) End(now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if len(d.partial) > 0 {
 		d.writeAbove(append(d.partial, '\n'))
 		d.partial = nil
@@ -89,6 +93,7 @@ func (d *Display) End(now time.Time) {
 // draw writes a frame or a line. The caller must hold d.mu.
 func (d *Display) draw(now time.Time) {
 	d.shownAt = now
+
 	if d.size == nil {
 		state, _, _ := strings.Cut(Line(d.kinds, 0), " after ")
 		if state != d.line {
@@ -118,14 +123,17 @@ func (d *Display) frame(above []byte, now time.Time) {
 		b.WriteString(eraseBelow)
 		b.Write(above)
 	}
+
 	width, height := d.size()
 	var lines []string
 	if len(d.kinds) > 0 {
 		lines = Bars(d.kinds, now.Sub(d.started), width-1, height-1) // a full-width line could wrap
 	}
+
 	for _, line := range lines {
 		b.WriteString(line + eraseLine + "\n")
 	}
+
 	b.WriteString(eraseBelow)
 	d.bars = len(lines)
 	_, _ = d.w.Write(b.Bytes()) // there is nowhere to report an error
@@ -136,11 +144,13 @@ func (d *Display) frame(above []byte, now time.Time) {
 func (d *Display) Write(p []byte) (int, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	end := bytes.LastIndexByte(p, '\n') + 1
 	if end == 0 {
 		d.partial = append(d.partial, p...)
 		return len(p), nil
 	}
+
 	d.writeAbove(append(d.partial, p[:end]...))
 	d.partial = bytes.Clone(p[end:])
 	return len(p), nil

@@ -40,6 +40,7 @@ add      [############               ]  450/1000
 		if text := "\n" + strings.Join(got, "\n"); text != c.want {
 			t.Errorf("%d columns, %d lines:%s\nwant%s", c.width, c.height, text, c.want)
 		}
+
 		for _, line := range got {
 			if n := len([]rune(line)); n > c.width {
 				t.Errorf("%d columns in a terminal of %d: %q", n, c.width, line)
@@ -51,6 +52,7 @@ add      [############               ]  450/1000
 // screen emulates a terminal for the escape sequences that Display uses.
 func screen(t *testing.T, output string) string {
 	t.Helper()
+
 	lines := []string{""}
 	row := 0
 	column := 0
@@ -84,6 +86,7 @@ func screen(t *testing.T, output string) string {
 			output = output[1:]
 		}
 	}
+
 	return strings.Join(lines, "\n")
 }
 
@@ -93,15 +96,18 @@ func TestBarsChangeInPlace(t *testing.T) {
 	d := New(&out, start)
 	d.size = func() (int, int) { return 41, 24 }
 	d.Show([]Kind{{"add", 10, 1, 0}, {"mul", 2, 0, 0}}, start.Add(time.Second))
+
 	d.Show([]Kind{{"add", 10, 2, 0}, {"mul", 2, 0, 0}}, start.Add(time.Second+barInterval/2)) // too early
 	if n := strings.Count(out.String(), "add"); n != 1 {
 		t.Errorf("%d frames", n)
 	}
+
 	_, _ = d.Write([]byte("the program writes a line that is longer\nand hal"))
 	_, _ = d.Write([]byte("f a line\n"))
 	d.Show([]Kind{{"add", 10, 10, 0}}, start.Add(2*time.Second))
 	_, _ = d.Write([]byte("no end"))
 	d.End(start.Add(3 * time.Second))
+
 	want := `the program writes a line that is longer
 and half a line
 no end
@@ -120,6 +126,7 @@ func TestLinesAreRare(t *testing.T) {
 		d.Show([]Kind{{"add", 100, min(i, 100), min(i, 3)}}, start.Add(time.Duration(i)*100*time.Millisecond))
 	}
 	d.End(start.Add(20 * time.Second))
+
 	want := "add 50/100, 3 failed after 5s\nadd 100/100, 3 failed after 10s\n"
 	if out.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", &out, want)

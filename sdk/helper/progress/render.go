@@ -30,6 +30,7 @@ const (
 // are too many prefixes, the last line aggregates the rest.
 func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
 	kinds = limit(kinds, max(1, height))
+
 	names := make([]string, len(kinds))
 	numbers := make([]string, len(kinds))
 	nameWidth := 0
@@ -43,6 +44,7 @@ func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
 		nameWidth = max(nameWidth, utf8.RuneCountInString(names[i]))
 		numberWidth = max(numberWidth, len(numbers[i]))
 	}
+
 	bar := min(maxBar, width-nameWidth-numberWidth-len(" []  "))
 	lines := make([]string, len(kinds))
 	for i, k := range kinds {
@@ -60,10 +62,12 @@ func limit(kinds []Kind, n int) []Kind {
 	if len(kinds) <= n {
 		return kinds
 	}
+
 	kinds = slices.Clone(kinds)
 	slices.SortStableFunc(kinds, func(a, b Kind) int {
 		return cmp.Compare(min(b.Total-b.Done, 1), min(a.Total-a.Done, 1))
 	})
+
 	others := Kind{Name: fmt.Sprint(len(kinds)-n+1, " others")}
 	for _, k := range kinds[n-1:] {
 		others.Total = others.Total + k.Total

@@ -27,6 +27,7 @@ func TestRingHoldsTheNewestValues(t *testing.T) {
 		if got := slices.Collect(r.All()); !slices.Equal(got, c.want) || r.Len() != len(c.want) || r.Total() != uint64(c.added) {
 			t.Errorf("size %d after %d values: %v of %d, want %v", c.size, c.added, got, r.Total(), c.want)
 		}
+
 		slices.Reverse(c.want)
 		if got := r.Newest(0); !slices.Equal(got, c.want) {
 			t.Errorf("size %d after %d values: newest %v, want %v", c.size, c.added, got, c.want)
@@ -42,6 +43,7 @@ func TestLargeRingKeepsItsOrderWhileItGrows(t *testing.T) {
 			t.Fatalf("value %d is %d", i, v)
 		}
 	}
+
 	if r.Len() != size {
 		t.Error("holds", r.Len())
 	}

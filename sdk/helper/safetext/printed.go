@@ -12,9 +12,11 @@ const (
 // would overwrite the prefix, starts a new line. Everything else is escaped as by [Line].
 func AppendPrinted(dst []byte, prefix, text string) []byte {
 	prefix = Line(prefix)
+
 	for line := range strings.Lines(text) {
 		line, complete := strings.CutSuffix(line, "\n")
 		line = strings.Trim(line, "\r")
+
 		for more := true; more; {
 			var part string
 			part, line, more = strings.Cut(line, "\r")
@@ -24,6 +26,7 @@ func AppendPrinted(dst []byte, prefix, text string) []byte {
 			}
 		}
 	}
+
 	return dst
 }
 
@@ -36,19 +39,23 @@ func appendColored(dst []byte, line string) []byte {
 		if !found {
 			break
 		}
+
 		rest, isColor := strings.CutPrefix(strings.TrimLeft(after, "0123456789;:"), "m")
 		if !isColor {
 			dst = append(dst, Line(csi)...)
 			line = after
 			continue
 		}
+
 		color := line[len(before) : len(line)-len(rest)]
 		dst = append(dst, color...)
 		line = rest
 		colored = color != resetColors
 	}
+
 	if colored {
 		dst = append(dst, resetColors...)
 	}
+
 	return dst
 }

@@ -37,6 +37,7 @@ func Error(err error) string {
 	if inner := errors.Unwrap(err); inner != nil && inner.Error() == text {
 		return Error(inner)
 	}
+
 	if joined, ok := err.(interface{ Unwrap() []error }); ok { // only the outermost error decides the layout
 		var raw, escaped []string
 		for _, e := range joined.Unwrap() {
@@ -44,10 +45,12 @@ func Error(err error) string {
 				raw, escaped = append(raw, e.Error()), append(escaped, Error(e))
 			}
 		}
+
 		if strings.Join(raw, "\n") == text {
 			return strings.Join(escaped, "\n")
 		}
 	}
+
 	if strings.Count(text, "\n") == strings.Count(text, "\n  ") { // already indented
 		return Lines(text, "")
 	}
@@ -93,6 +96,7 @@ func needsQuotes(s string) bool {
 	if !strings.HasPrefix(s, `"`) {
 		return false
 	}
+
 	inner, err := strconv.Unquote(s)
 	return err == nil && strconv.Quote(inner) == s && needsQuotes(inner)
 }
@@ -107,6 +111,7 @@ func escape(s, keep string) string {
 			i++
 			continue
 		}
+
 		r, size := utf8.DecodeRuneInString(s[i:])
 		invalid := r == utf8.RuneError && size == 1
 		if invalid || (isUnsafe(r) && !strings.ContainsRune(keep, r)) {
@@ -118,11 +123,14 @@ func escape(s, keep string) string {
 			}
 			copied = i + size
 		}
+
 		i += size
 	}
+
 	if copied == 0 {
 		return s
 	}
+
 	return b.String() + s[copied:]
 }
 

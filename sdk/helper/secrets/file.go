@@ -17,11 +17,13 @@ func ReadOrCreateFile(path string) (string, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return strings.TrimSpace(string(b)), err
 	}
+
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-") // 0600
 	if err != nil {
 		return "", err
 	}
 	defer func() { _ = os.Remove(f.Name()) }()
+
 	_, err = f.WriteString(rand.Text() + "\n")
 	if err = errors.Join(err, f.Close()); err != nil {
 		return "", err
@@ -29,6 +31,7 @@ func ReadOrCreateFile(path string) (string, error) {
 	if err := os.Link(f.Name(), path); err != nil && !errors.Is(err, fs.ErrExist) { // publish the file atomically
 		return "", err
 	}
+
 	b, err = os.ReadFile(path)
 	return strings.TrimSpace(string(b)), err
 }

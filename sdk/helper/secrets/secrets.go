@@ -103,6 +103,7 @@ func redact(path string, v any) any {
 		}
 		return out
 	}
+
 	return v
 }
 

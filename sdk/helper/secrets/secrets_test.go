@@ -12,6 +12,7 @@ func TestHideRedactsByName(t *testing.T) {
 		"list":    []any{map[string]any{"Password": "p", "x": 1}, "s"},
 		"inner":   map[string]any{"auth-token": []any{"t"}, "monkey": "m"},
 	}
+
 	want := map[string]any{
 		"user":    "u",
 		"API_KEY": Redacted,
@@ -63,6 +64,7 @@ func TestKeysBelowTLSAreSecret(t *testing.T) {
 		"tls_client_key": "k",
 		"token-file":     "/t",
 	}
+
 	want := map[string]any{
 		"tls":            map[string]any{"ca-file": "ca.pem", "scheduler": map[string]any{"key": Redacted, "cert": "c"}},
 		"args":           []any{"--password", Redacted, "--key", "v"},

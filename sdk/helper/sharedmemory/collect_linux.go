@@ -18,9 +18,11 @@ import (
 const (
 	// checkInterval is the interval between checks for memory to release.
 	checkInterval = time.Second
+
 	// minTaken is the minimum number of bytes handed out between collections while
 	// callers are active.
 	minTaken = 64 << 20
+
 	// scanFactor limits the cost of collections: one must cover at least 1 byte of shared
 	// memory for every scanFactor bytes that it scans.
 	scanFactor = 4
@@ -42,9 +44,11 @@ func (p *pool) countTaken(size int) {
 	p.inUseBytes += size
 	p.taken += size
 	p.quiet = 0
+
 	if p.check == nil {
 		p.check = time.AfterFunc(checkInterval, p.checkUnused)
 	}
+
 	if !p.collecting && p.taken >= max(minTaken, p.inUseBytes-p.taken) && isWorthCollecting(p.taken) {
 		p.taken = 0
 		p.collecting = true
@@ -66,6 +70,7 @@ func FreeOSMemory() {
 	FreeUnused()
 	debug.FreeOSMemory()
 	waitForFinalizers()
+
 	process.mu.Lock()
 	defer process.mu.Unlock()
 	process.forgetPages()
@@ -97,8 +102,10 @@ func waitForFinalizers() {
 	queued := m[0].Value.Uint64()
 	timeout := time.NewTimer(maxFinalizerWait)
 	defer timeout.Stop()
+
 	look := time.NewTicker(100 * time.Microsecond)
 	defer look.Stop()
+
 	for m[1].Value.Uint64() < queued {
 		select {
 		case <-look.C:
@@ -121,16 +128,19 @@ func (p *pool) collect() {
 func (p *pool) checkUnused() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.trimFree()
 	if time.Since(p.freeAt) >= keepTime {
 		p.forgetPages()
 	}
+
 	p.quiet++
 	if !p.collecting && p.inUseBytes > 0 && bits.OnesCount(p.quiet) == 1 && isWorthCollecting(p.inUseBytes) {
 		p.taken = 0
 		p.collecting = true
 		go p.collect()
 	}
+
 	p.check = nil
 	if p.count > 0 || len(p.pages) > 0 {
 		p.check = time.AfterFunc(checkInterval, p.checkUnused)

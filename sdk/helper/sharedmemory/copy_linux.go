@@ -14,6 +14,7 @@ const (
 	// garbage collection starts. Smaller copies are slower, because the runtime then also
 	// reads the old contents of the destination.
 	copyStep = 1 << 20
+
 	// maxCopiers limits the goroutines that copy one value. More do not help on most machines.
 	maxCopiers = 4
 )
@@ -30,7 +31,9 @@ func CopyPart(b []byte, whole int) ([]byte, error) {
 	if !CanShare() {
 		return nil, ErrUnsupported
 	}
+
 	p := &process
+
 	p.mu.Lock()
 	s := p.takeAgain(roundUp(len(b)))
 	moves := s == nil && !HasRoom(whole)
@@ -44,21 +47,26 @@ func CopyPart(b []byte, whole int) ([]byte, error) {
 		}
 		skipped = bytesBefore(b)
 	}
+
 	if s == nil {
 		s, err = p.takeNew(roundUp(skipped+len(b)), moves)
 	}
 	if err == nil {
 		err = s.allow(false, s.pages)
 	}
+
 	if err != nil {
 		p.mu.Unlock()
 		return nil, err
 	}
+
 	c := p.use(s)[skipped:][:len(b):len(b)]
 	p.mu.Unlock()
+
 	if moves {
 		return c, s.takeOver(b, c)
 	}
+
 	return c, inParallel(len(b), func(from, to int) error {
 		copy(s.window[from:], b[from:to])
 		return nil
@@ -77,19 +85,23 @@ func inParallel(n int, f func(from, to int) error) error {
 			if from >= n {
 				return
 			}
+
 			if err := f(from, min(end, n)); err != nil {
 				failed.Store(&err)
 			}
 		}
 	}
+
 	var others sync.WaitGroup
 	for range min(maxCopiers, runtime.GOMAXPROCS(0), n/copyStep) - 1 {
 		others.Go(work)
 	}
+
 	work()
 	others.Wait()
 	if err := failed.Load(); err != nil {
 		return *err
 	}
+
 	return nil
 }

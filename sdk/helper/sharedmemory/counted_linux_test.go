@@ -18,6 +18,7 @@ func TestAMovingValueCountsOnce(t *testing.T) {
 	const size = 64 << 20
 	others := ofAnotherProcess(t, size)
 	value := pattern(size)
+
 	charged := func() int64 {
 		elsewhere := CountedElsewhere(os.Getpid()) // read first, so it is never overestimated
 		status, err := os.ReadFile("/proc/self/status")
@@ -26,14 +27,17 @@ func TestAMovingValueCountsOnce(t *testing.T) {
 		}
 		return bytesOf(status, "VmRSS:") - elsewhere
 	}
+
 	allowNoMore(t)
 	debug.FreeOSMemory() // otherwise garbage is freed during the move
 	before := charged()
+
 	most := int64(0)
 	moved := make(chan struct{})
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
+
 		for done := false; !done; {
 			select {
 			case <-moved:
@@ -43,8 +47,10 @@ func TestAMovingValueCountsOnce(t *testing.T) {
 			most = max(most, charged())
 		}
 	}()
+
 	c, err := Copy(value)
 	close(moved)
+
 	<-watched
 	if err != nil || most-before > size/2 {
 		t.Errorf("%d bytes counted, and %d while a value of %d moved, %v", before, most, size, err)

@@ -43,8 +43,10 @@ func AllocatePart(n, whole int) ([]byte, error) {
 	if d == nil || isOff() || HasRoom(2*min(whole, math.MaxInt/4)) {
 		return allocate(n)
 	}
+
 	for deadline := time.Now().Add(maxRoomWait); ; <-time.After(100 * time.Millisecond) {
 		FreeUnused()
+
 		b, err := process.allocateOnDisk(d, n)
 		switch {
 		case err == nil:
@@ -63,10 +65,12 @@ func Grow(b []byte, n int) ([]byte, error) {
 	if n <= cap(b)-len(b) {
 		return b, nil
 	}
+
 	size := len(b) + max(n, len(b))
 	if size < minAnywhere {
 		return slices.Grow(b, size-len(b)), nil
 	}
+
 	grown, err := AllocateAnywhere(size)
 	return grown[:copy(grown, b)], err
 }
@@ -88,19 +92,23 @@ func (p *pool) allocateOnDisk(d *Disk, n int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	free := func() { d.Free(int64(n)) }
 	file, err := newFile(dir, int64(n))
 	if err != nil {
 		free()
 		return nil, err
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	s := &segment{file: file, size: size, pages: p.takePages(size), elsewhere: true, freeDisk: free}
 	if err := s.mapAll(); err != nil || p.count >= maxSegments() {
 		giveBack(s.pages)
 		return nil, errors.Join(ErrUnsupported, err, s.close())
 	}
+
 	p.count++
 	return p.use(s)[:n:n], nil
 }
@@ -115,7 +123,9 @@ func newFile(dir string, size int64) (file int, err error) {
 	if system.Type == unix.TMPFS_MAGIC || system.Type == unix.RAMFS_MAGIC {
 		return -1, fmt.Errorf("%s is on an in-memory file system; choose a local directory on disk", dir)
 	}
+
 	path := filepath.Join(dir, fmt.Sprintf("received-%d-%d", os.Getpid(), files.Add(1)))
+
 	// Mode 0400 ensures that only this descriptor can write to the file while it is mapped.
 	if file, err = unix.Open(path, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o400); err != nil {
 		return -1, &os.PathError{Op: "create", Path: path, Err: err}

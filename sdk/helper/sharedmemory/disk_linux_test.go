@@ -19,12 +19,15 @@ import (
 // used counts the bytes on disk.
 func useDisk(t *testing.T) (used *atomic.Int64) {
 	t.Helper()
+
 	dir, err := os.MkdirTemp(".", "disk-") //nolint:usetesting // the temp directory may be a tmpfs
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+
 	used = new(atomic.Int64)
+
 	UseDisk(&Disk{
 		Reserve: func(bytes int64) (string, error) {
 			used.Add(bytes)
@@ -32,6 +35,7 @@ func useDisk(t *testing.T) (used *atomic.Int64) {
 		},
 		Free: func(bytes int64) { used.Add(-bytes) },
 	})
+
 	t.Cleanup(func() { UseDisk(nil) })
 	return used
 }
@@ -39,6 +43,7 @@ func useDisk(t *testing.T) (used *atomic.Int64) {
 func TestWithoutRoomAReceivedValueIsOnDisk(t *testing.T) {
 	used := useDisk(t)
 	allowNoMore(t)
+
 	want := pattern(64<<20 + 17)
 	func() {
 		var received []byte
@@ -48,14 +53,17 @@ func TestWithoutRoomAReceivedValueIsOnDisk(t *testing.T) {
 				err = Fill(received, bytes.NewReader(want))
 			}
 		})
+
 		if err != nil || !bytes.Equal(received, want) || used.Load() != int64(len(want)) {
 			t.Fatalf("%d bytes on disk, %v", used.Load(), err)
 		}
+
 		t.Log("the process has grown by", more, "bytes, with the pages of the file")
 		if b := share(t, received); !bytes.Equal(b, want) || !writeFails(received) {
 			t.Error("another process reads something else, or the memory can be changed")
 		}
 	}()
+
 	collect(t, "the disk is free again", func() bool { return used.Load() == 0 })
 }
 
@@ -72,13 +80,16 @@ func TestAReceivedValueLeavesRoomForAnotherOne(t *testing.T) {
 	giveAllBack(t)
 	FreeOSMemory()
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(size * 5 / 4)) // HasRoom allows 25% more
+
 	if !HasRoom(size) {
 		t.Fatal("there is no room for one")
 	}
+
 	UseDisk(&Disk{Reserve: func(int64) (string, error) { return "", errors.New("the disk is full") }})
 	if b, err := AllocateAnywhere(size); err != nil || len(b) != size {
 		t.Errorf("there is room in memory, but: %v", err)
 	}
+
 	giveAllBack(t)
 	used := useDisk(t)
 	if _, err := AllocateAnywhere(size); err != nil || used.Load() != size {
@@ -92,8 +103,10 @@ func TestAValueWithoutAnyRoomIsRefused(t *testing.T) {
 	UseDisk(&Disk{Reserve: func(int64) (string, error) { return "", full }})
 	defer UseDisk(nil)
 	defer func(before time.Duration) { maxRoomWait = before }(maxRoomWait)
+
 	maxRoomWait = time.Millisecond
 	allowNoMore(t)
+
 	_, err := AllocateAnywhere(8 << 20)
 	if _, ok := errors.AsType[*NoRoomError](err); !ok || !errors.Is(err, full) || !strings.Contains(err.Error(), "8.00 MiB") {
 		t.Errorf("got %v", err)
@@ -104,6 +117,7 @@ func TestAValueWithoutAnyRoomIsRefused(t *testing.T) {
 func TestWithoutRoomABufferGrowsOnDisk(t *testing.T) {
 	used := useDisk(t)
 	allowNoMore(t)
+
 	want := pattern(20 << 20)
 	var b []byte
 	for part := range slices.Chunk(want, 100_000) {
@@ -113,6 +127,7 @@ func TestWithoutRoomABufferGrowsOnDisk(t *testing.T) {
 		}
 		b = append(b, part...)
 	}
+
 	if !bytes.Equal(b, want) || used.Load() < int64(len(want)) {
 		t.Errorf("the buffer has other content, or only %d bytes are on disk", used.Load())
 	}
@@ -123,10 +138,12 @@ func TestMemoryOfOthersLeavesRoom(t *testing.T) {
 	FreeOSMemory()
 	runtime.GC()
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20))
+
 	others := ofAnotherProcess(t, 300<<20)
 	if !HasRoom(32 << 20) {
 		t.Error("there is no room")
 	}
+
 	runtime.KeepAlive(others)
 	giveAllBack(t)
 }

@@ -52,6 +52,7 @@ func TestFilesOnDiskAreShared(t *testing.T) {
 	if !writeFails(mapped) {
 		t.Error("the file can be changed")
 	}
+
 	if grown := CountedElsewhere(os.Getpid()) - before; grown < int64(len(want)) {
 		t.Errorf("%d bytes of %d are not counted", grown, len(want))
 	}
@@ -78,6 +79,7 @@ func TestReadErrorsDoNotEndTheProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	read := func() error { return errors.New(string(bytes.ToUpper(mapped))) }
 	if err := CatchReadError(read); !errors.Is(err, io.ErrUnexpectedEOF) || !strings.Contains(err.Error(), "offset 524288:") {
 		t.Errorf("got %.100q", err)
@@ -85,10 +87,12 @@ func TestReadErrorsDoNotEndTheProcess(t *testing.T) {
 	if err := ReadError(addressOf(mapped)); err != nil {
 		t.Errorf("the first byte: %v", err)
 	}
+
 	mapped = mapped[:1<<19]
 	if got := CatchReadError(read); len(got.Error()) < 1<<19 {
 		t.Errorf("the rest cannot be read: %.100q", got)
 	}
+
 	defer func() {
 		if r := recover(); r != "other" {
 			t.Errorf("another panic became %v", r)

@@ -31,9 +31,12 @@ func Fill(b []byte, r io.Reader) error {
 		_, err := io.ReadFull(r, b)
 		return err
 	}
+
 	defer runtime.KeepAlive(b) // prevent the file from being reused while we write
+
 	buffer := fillBuffers.Get().(*[fillStep]byte)
 	defer fillBuffers.Put(buffer)
+
 	for len(b) > 0 {
 		part := buffer[:min(len(b), fillStep)]
 		if _, err := io.ReadFull(r, part); err != nil {
@@ -42,10 +45,12 @@ func Fill(b []byte, r io.Reader) error {
 		if err := writeAt(file, part, at); err != nil {
 			return err
 		}
+
 		countPages(b[:len(part)])
 		b = b[len(part):]
 		at = at + len(part)
 	}
+
 	return nil
 }
 
@@ -54,10 +59,12 @@ func Fill(b []byte, r io.Reader) error {
 func (p *pool) fileOfNew(b []byte) (file, at int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	i, found := p.find(addressOf(b))
 	if !found {
 		return -1, 0
 	}
+
 	s := p.inUse[i]
 	if !s.own() || s.sealed || !s.freeSince.IsZero() {
 		return -1, 0

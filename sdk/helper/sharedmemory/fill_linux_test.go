@@ -17,11 +17,13 @@ import (
 // newMemory returns shared memory that has never been used.
 func newMemory(tb testing.TB, size int) []byte {
 	tb.Helper()
+
 	for {
 		b, err := Allocate(size)
 		if err != nil {
 			tb.Fatal(err)
 		}
+
 		if file, _ := process.fileOfNew(b); file >= 0 {
 			return b
 		}
@@ -40,10 +42,12 @@ func (zeros) Read(p []byte) (int, error) {
 func TestFillReadsIntoAnyMemory(t *testing.T) {
 	want := pattern(5<<20 + 17)
 	used := newMemory(t, len(want))
+
 	process.mu.Lock()
 	i, _ := process.find(addressOf(used))
 	process.inUse[i].freeSince = time.Now()
 	process.mu.Unlock()
+
 	for name, b := range map[string][]byte{
 		"new":           newMemory(t, len(want)),
 		"a part of new": newMemory(t, len(want)+100)[100:],
@@ -64,23 +68,28 @@ func TestFillReadsIntoAnyMemory(t *testing.T) {
 func TestFillTakesFewPageFaultsAndItsMemoryCounts(t *testing.T) {
 	runtime.LockOSThread() // count only this thread's faults, not the GC's
 	defer runtime.UnlockOSThread()
+
 	usage := func() (faults, resident int64) {
 		var u unix.Rusage
 		if err := unix.Getrusage(unix.RUSAGE_THREAD, &u); err != nil {
 			t.Fatal(err)
 		}
+
 		status, err := os.ReadFile("/proc/self/status")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return u.Minflt, bytesOf(status, "RssShmem:")
 	}
+
 	const size = 64 << 20
 	b := newMemory(t, size)
 	faults, resident := usage()
+
 	if err := Fill(b, zeros{}); err != nil {
 		t.Fatal(err)
 	}
+
 	faultsAfter, residentAfter := usage()
 	if n, pages := faultsAfter-faults, int64(size/unix.Getpagesize()); n > pages/2 {
 		t.Errorf("%d page faults for %d pages", n, pages)
@@ -97,10 +106,12 @@ func BenchmarkFill(b *testing.B) {
 		_, err := io.ReadFull(r, p)
 		return err
 	}
+
 	for name, fill := range map[string]func([]byte, io.Reader) error{"Fill": Fill, "ReadFull": readFull} {
 		b.Run(name, func(b *testing.B) {
 			const size = 64 << 20
 			b.SetBytes(size)
+
 			for range b.N {
 				b.StopTimer()
 				FreeOSMemory()

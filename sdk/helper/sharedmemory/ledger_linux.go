@@ -38,14 +38,17 @@ var ownLedger = sync.OnceValue(func() *[ledgerFields]atomic.Int64 {
 	if err != nil {
 		return ledger
 	}
+
 	var page []byte
 	if _, err = unix.Write(file, make([]byte, 8*ledgerFields)); err == nil {
 		page, err = unix.Mmap(file, 0, 8*ledgerFields, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	}
+
 	if err != nil {
 		_ = unix.Close(file) // nothing can be lost
 		return ledger
 	}
+
 	ledger = (*[ledgerFields]atomic.Int64)(unsafe.Pointer(&page[0]))
 	ledger[ledgerPid].Store(int64(os.Getpid()))
 	return ledger
@@ -67,11 +70,13 @@ func readLedger(pid int, path string) (u usage, ok bool) {
 	if target, _ := os.Readlink(path); !strings.HasPrefix(target, "/memfd:"+ledgerName+" ") {
 		return u, false
 	}
+
 	file, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return u, false
 	}
 	defer func() { _ = unix.Close(file) }()
+
 	var content [8 * ledgerFields]byte
 	n, _ := unix.Pread(file, content[:], 0)
 	field := func(i int) int64 { return int64(binary.NativeEndian.Uint64(content[8*i:])) }

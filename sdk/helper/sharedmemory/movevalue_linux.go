@@ -33,6 +33,7 @@ func HasRoom(n int) bool {
 	m := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(m)
 	used := m[0].Value.Uint64() - m[1].Value.Uint64()
+
 	limit := m[2].Value.Uint64()
 	room := (int64(min(limit, math.MaxInt64/2)) - allowance.Load()) / 4 * 5
 	if d := disk.Load(); d != nil && d.Room > 0 {
@@ -54,6 +55,7 @@ func isAllocated(b []byte) (yes bool) {
 			yes = false
 		}
 	}()
+
 	c := runtime.AddCleanup(unsafe.SliceData(b), func(struct{}) {}, struct{}{})
 	c.Stop()
 	return c != runtime.Cleanup{}
@@ -73,6 +75,7 @@ func (s *segment) takeOver(b, c []byte) error {
 		return err
 	}
 	defer func() { _ = unix.Close(reader) }()
+
 	page := os.Getpagesize()
 	before := bytesBefore(b)
 	first := -before & (page - 1)
@@ -80,8 +83,10 @@ func (s *segment) takeOver(b, c []byte) error {
 	if err := errors.Join(writeAt(s.file, b[:first], before), writeAt(s.file, b[last:], before+last)); err != nil {
 		return err
 	}
+
 	replaced.add(b[first:last])
 	defer runtime.KeepAlive(b)
+
 	err = inParallel(last-first, func(from, to int) error {
 		from = first + from
 		to = first + to
@@ -94,9 +99,11 @@ func (s *segment) takeOver(b, c []byte) error {
 	if err == nil {
 		err = s.openWindow()
 	}
+
 	if err != nil {
 		return fmt.Errorf("shared memory: %w", err)
 	}
+
 	return nil
 }
 
@@ -114,12 +121,15 @@ func (r *replacedMemory) add(pages []byte) {
 	if len(pages) == 0 {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	size, known := r.sizes[addressOf(pages)] // the program may have reused the pages for several values
 	r.sizes[addressOf(pages)] = max(size, len(pages))
 	elsewhere.Add(int64(max(size, len(pages)) - size))
 	ownLedger()[ledgerMapped].Add(int64(max(size, len(pages)) - size))
+
 	if !known {
 		runtime.SetFinalizer(unsafe.SliceData(pages), r.giveBack)
 	}
@@ -133,6 +143,7 @@ func (r *replacedMemory) giveBack(first *byte) {
 	elsewhere.Add(-int64(size))
 	ownLedger()[ledgerMapped].Add(-int64(size))
 	r.mu.Unlock()
+
 	process.mu.Lock()
 	defer process.mu.Unlock()
 	giveBack(unsafe.Slice(first, size))

@@ -19,6 +19,7 @@ import (
 // allowNoMore leaves no room for copies for the duration of the test.
 func allowNoMore(t *testing.T) {
 	t.Helper()
+
 	FreeOSMemory()
 	before := debug.SetMemoryLimit(1)
 	t.Cleanup(func() {
@@ -31,12 +32,14 @@ func allowNoMore(t *testing.T) {
 // process.
 func giveAllBack(t *testing.T) {
 	t.Helper()
+
 	collect(t, "nothing is left", func() bool {
 		FreeOSMemory()
 		replaced.mu.Lock()
 		defer replaced.mu.Unlock()
 		return len(replaced.sizes) == 0 && segmentsInUse() == 0
 	})
+
 	process.mu.Lock()
 	defer process.mu.Unlock()
 	process.scarceUntil = time.Time{} // later tests also need caching enabled
@@ -45,6 +48,7 @@ func giveAllBack(t *testing.T) {
 // peak returns the process's peak memory growth while f runs.
 func peak(t *testing.T, f func()) int64 {
 	t.Helper()
+
 	read := func(field string) int64 {
 		status, err := os.ReadFile("/proc/self/status")
 		if err != nil {
@@ -52,9 +56,11 @@ func peak(t *testing.T, f func()) int64 {
 		}
 		return bytesOf(status, field)
 	}
+
 	if err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0); err != nil { // reset the peak RSS
 		t.Fatal(err)
 	}
+
 	before := read("VmRSS:")
 	f()
 	return read("VmHWM:") - before
@@ -66,6 +72,7 @@ func TestWithoutRoomForACopyTheValueMoves(t *testing.T) {
 	old := whole[5:]
 	want := checksum(whole[5:])
 	allowNoMore(t)
+
 	var copied []byte
 	var err error
 	if more := peak(t, func() { copied, err = Copy(old) }); err != nil || more > size/4 {
@@ -74,10 +81,12 @@ func TestWithoutRoomForACopyTheValueMoves(t *testing.T) {
 	if checksum(copied) != want || checksum(old) != want || !bytes.Equal(whole[:5], pattern(5)) {
 		t.Error("the copy, the value or what is before it has another content")
 	}
+
 	old[size/2]++ // the program may reuse its buffer
 	if copied[size/2] == old[size/2] {
 		t.Error("a write into the old memory has changed the copy")
 	}
+
 	again, err := Copy(old)
 	if err != nil || !bytes.Equal(again, old) || bytes.Equal(again, copied) {
 		t.Errorf("the same memory with another value: another content, or %v", err)
@@ -91,6 +100,7 @@ func TestWithoutRoomForACopyTheValueMoves(t *testing.T) {
 // ofAnotherProcess returns memory that this process has mapped but does not own.
 func ofAnotherProcess(t *testing.T, size int) []byte {
 	t.Helper()
+
 	file, err := unix.MemfdCreate(fileName, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
 		t.Fatal(err)
@@ -101,10 +111,12 @@ func ofAnotherProcess(t *testing.T, size int) []byte {
 	if _, err := unix.FcntlInt(uintptr(file), unix.F_ADD_SEALS, seals); err != nil {
 		t.Fatal(err)
 	}
+
 	b, err := Map(file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	countPages(b)
 	return b
 }
@@ -117,6 +129,7 @@ func TestAMovingValueCanBeRead(t *testing.T) {
 	b := pattern(size)
 	want := checksum(b)
 	allowNoMore(t)
+
 	var readers sync.WaitGroup
 	moved := make(chan struct{})
 	for range 3 {
@@ -127,6 +140,7 @@ func TestAMovingValueCanBeRead(t *testing.T) {
 					done = true
 				default:
 				}
+
 				if checksum(b) != want {
 					t.Error("a reader has seen another content")
 					return
@@ -134,11 +148,13 @@ func TestAMovingValueCanBeRead(t *testing.T) {
 			}
 		})
 	}
+
 	for range 3 {
 		if c, err := Copy(b); err != nil || checksum(c) != want {
 			t.Error("another content, or", err)
 		}
 	}
+
 	close(moved)
 	readers.Wait()
 }
@@ -147,17 +163,20 @@ func TestAMovingValueCanBeRead(t *testing.T) {
 func TestTheMemoryOfAMovedValueIsGivenBack(t *testing.T) {
 	allowNoMore(t)
 	before := segments()
+
 	for range 5 {
 		if _, err := Copy(pattern(8 << 20)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	collect(t, "nothing is left", func() bool {
 		FreeOSMemory()
 		replaced.mu.Lock()
 		defer replaced.mu.Unlock()
 		return len(replaced.sizes) == 0 && segments() <= before
 	})
+
 	for range 10 { // let the runtime reuse the pages
 		if b := make([]byte, 8<<20); bytes.Count(b, []byte{0}) != len(b) {
 			t.Fatal("new memory is not clear")

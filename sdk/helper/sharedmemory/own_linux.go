@@ -16,12 +16,14 @@ func Own(frames ...[]byte) (free func()) {
 		segment *segment
 		pages   []byte // keeps the finalizer from running
 	}
+
 	var all []owned
 	p := &process
 	for _, f := range frames {
 		if len(f) < smallest {
 			continue
 		}
+
 		p.mu.Lock()
 		if i, found := p.find(addressOf(f)); found {
 			s := p.inUse[i]
@@ -30,6 +32,7 @@ func Own(frames ...[]byte) (free func()) {
 		}
 		p.mu.Unlock()
 	}
+
 	return func() {
 		for _, o := range all {
 			if o.segment.owners.Add(-1) == 0 {

@@ -16,6 +16,7 @@ const (
 	// transfer every few seconds would always need new memory, which can cost ten times
 	// as much as the transfer itself.
 	keepTime = 15 * time.Second
+
 	// mostSegments keeps the process below Linux's limit of 65,530 mappings. Each segment
 	// needs up to four.
 	mostSegments = 4096
@@ -40,6 +41,7 @@ type pool struct {
 	pages  map[int][][]byte   // pages of unmapped foreign segments, by size
 	count  int                // number of segments in inUse and free
 	freeAt time.Time          // when pages were last added
+
 	// scarceUntil is when caching resumes. See FreeOSMemory.
 	scarceUntil time.Time
 	limit       int64 // see SetMemoryLimit; 0 if it was never called
@@ -54,8 +56,10 @@ func Allocate(n int) ([]byte, error) {
 	if !CanShare() {
 		return nil, ErrUnsupported
 	}
+
 	process.mu.Lock()
 	defer process.mu.Unlock()
+
 	s, err := process.takeFree(roundUp(n))
 	if err != nil {
 		return nil, err
@@ -72,18 +76,22 @@ func Allocate(n int) ([]byte, error) {
 func Open(b []byte) (file, offset int, err error) {
 	process.mu.Lock()
 	defer process.mu.Unlock()
+
 	at := addressOf(b)
 	i, found := process.find(at)
 	if !found {
 		return -1, 0, ErrUnsupported
 	}
+
 	s := process.inUse[i]
 	offset = int(at - s.start)
+
 	if s.own() {
 		if err := s.allow(false, s.pagesAround(b)); err != nil {
 			return -1, 0, err
 		}
 	}
+
 	file, err = s.openForReader()
 	return file, offset, err
 }
@@ -100,6 +108,7 @@ func Map(file int) ([]byte, error) {
 	if b := process.mapFile(file, size); b != nil {
 		return b, nil
 	}
+
 	b, err := readFile(file, size)
 	return b, errors.Join(err, unix.Close(file))
 }
@@ -110,20 +119,25 @@ func (p *pool) mapFile(file, size int) []byte {
 	if isOff() {
 		return nil
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.count >= maxSegments() {
 		return nil
 	}
+
 	s := &segment{file: file, size: roundUp(size), elsewhere: true}
 	s.pages = p.takePages(s.size)
 	if mapOver(s.pages[:size], file, unix.PROT_READ) != nil {
 		giveBack(s.pages)
 		return nil
 	}
+
 	if _, err := unix.FcntlInt(uintptr(file), unix.F_GET_SEALS, 0); err == nil { // only files in memory have seals
 		s.report(usage{mapped: int64(s.size)})
 	}
+
 	p.count++
 	return p.use(s)[:size:size]
 }
@@ -161,12 +175,14 @@ func (p *pool) takeNew(size int, replaces bool) (*segment, error) {
 	if p.count >= maxSegments() {
 		return nil, ErrUnsupported
 	}
+
 	pages := p.takePages(size)
 	s, err := newSegment(size, pages, replaces)
 	if err != nil {
 		giveBack(pages)
 		return nil, err
 	}
+
 	p.count++
 	return s, nil
 }
@@ -176,6 +192,7 @@ func (p *pool) takePages(size int) []byte {
 	if len(free) == 0 {
 		return newPages(size)
 	}
+
 	pages := free[len(free)-1]
 	p.pages[size] = slices.Delete(free, len(free)-1, len(free))
 	elsewhere.Add(-int64(size)) // the caller usually adds them again, so the limit stays
@@ -189,9 +206,11 @@ func (p *pool) use(s *segment) []byte {
 	s.start = addressOf(pages)
 	i, _ := p.find(s.start)
 	p.inUse = slices.Insert(p.inUse, i, s)
+
 	if s.elsewhere {
 		p.countElsewhere(s.size)
 	}
+
 	whenUnused(pages, func(pages []byte) { p.takeBack(s, pages, false) })
 	p.countTaken(s.size)
 	return pages
@@ -218,14 +237,18 @@ func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
 	if !own { // foreign or on disk; close after unlocking, since freeing an unlinked file's blocks is slow
 		defer func() { _ = s.close() }()
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	i, _ := p.find(s.start)
 	p.inUse = slices.Delete(p.inUse, i, i+1)
 	p.inUseBytes -= s.size
+
 	if freed {
 		p.taken = max(0, p.taken-s.size)
 	}
+
 	now := time.Now()
 	if own {
 		s.pages = pages
@@ -237,6 +260,7 @@ func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
 		p.pages[s.size] = append(p.pages[s.size], pages)
 		p.freeAt = now
 	}
+
 	if now.Before(p.scarceUntil) {
 		p.trimFree()
 	}
@@ -249,6 +273,7 @@ func (p *pool) trimFree() {
 	if now.Before(p.scarceUntil) {
 		keepTime = 0
 	}
+
 	for size, free := range p.free {
 		free = slices.DeleteFunc(free, func(s *segment) bool {
 			if now.Sub(s.freeSince) < keepTime {
@@ -259,6 +284,7 @@ func (p *pool) trimFree() {
 			p.count--
 			return true
 		})
+
 		p.free[size] = free
 		if len(free) == 0 {
 			delete(p.free, size)

@@ -18,6 +18,7 @@ func CatchReadError(f func() error) (err error) {
 		if r == nil {
 			return
 		}
+
 		if fault, ok := r.(interface{ Addr() uintptr }); ok {
 			if err = ReadError(fault.Addr()); err != nil {
 				return

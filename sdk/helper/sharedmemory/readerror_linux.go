@@ -19,14 +19,18 @@ func ReadError(address uintptr) error {
 		process.mu.Unlock()
 		return nil
 	}
+
 	s := process.inUse[i]
 	offset := int64(address - s.start)
 	file, err := unix.FcntlInt(uintptr(s.file), unix.F_DUPFD_CLOEXEC, 0) // the segment may be freed during a slow read
 	process.mu.Unlock()
+
 	if err != nil {
 		return nil // out of descriptors; treat the fault as a write
 	}
+
 	defer func() { _ = unix.Close(file) }()
+
 	n, err := unix.Pread(file, make([]byte, 1), offset)
 	if n == 0 && err == nil {
 		err = io.ErrUnexpectedEOF
@@ -34,5 +38,6 @@ func ReadError(address uintptr) error {
 	if err != nil {
 		return fmt.Errorf("%w at offset %d: %w", ErrUnreadable, offset, err)
 	}
+
 	return nil
 }

@@ -21,11 +21,13 @@ func CountedElsewhere(pid int) int64 {
 	if err != nil {
 		return 0
 	}
+
 	ofFiles := bytesOf(status, "RssFile:")
 	shared := bytesOf(status, "RssShmem:")
 	if shared == 0 { // a ledger would count
 		return ofFiles
 	}
+
 	u := measured.usageOf(pid, shared)
 	return ofFiles + max(0, min(shared, u.mapped)-u.own) - u.allocated // Linux counts shared memory once per mapping
 }
@@ -34,6 +36,7 @@ const (
 	// mappedAge is how long a process's mappings are cached while its resident shared
 	// memory is unchanged.
 	mappedAge = time.Second
+
 	// ledgerAge is how long the path of a ledger is remembered after its last use.
 	ledgerAge = time.Minute
 )
@@ -59,10 +62,13 @@ func (c *measurements) usageOf(pid int, resident int64) usage {
 		ledger := ownLedger()
 		return usage{mapped: ledger[ledgerMapped].Load(), own: ledger[ledgerOwn].Load()}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := time.Now()
 	maps.DeleteFunc(c.byPid, func(_ int, m measurement) bool { return now.After(m.expires) })
+
 	m := c.byPid[pid]
 	if m.ledger == "" && m.resident != resident {
 		m = measurement{expires: now.Add(mappedAge), resident: resident}
@@ -72,6 +78,7 @@ func (c *measurements) usageOf(pid int, resident int64) usage {
 			m.ledger = findLedger(pid)
 		}
 	}
+
 	if m.ledger != "" {
 		var ok bool
 		if m.usage, ok = readLedger(pid, m.ledger); !ok { // the process has closed it, or its ID has been reused
@@ -81,6 +88,7 @@ func (c *measurements) usageOf(pid int, resident int64) usage {
 		}
 		m.expires = now.Add(ledgerAge)
 	}
+
 	c.byPid[pid] = m
 	return m.usage
 }
@@ -101,22 +109,26 @@ func listMappings(pid int) (u usage, hasLedger bool) {
 		return u, false
 	}
 	defer func() { _ = list.Close() }()
+
 	counted := map[string]bool{} // keyed by inode
 	for lines := bufio.NewScanner(list); lines.Scan(); {
 		hasLedger = hasLedger || strings.Contains(lines.Text(), "/memfd:"+ledgerName+" ")
 		if !strings.Contains(lines.Text(), "/memfd:"+fileName+" ") {
 			continue
 		}
+
 		var start, end int64
 		var access, offset, device, inode string
 		if _, err := fmt.Sscanf(lines.Text(), "%x-%x %s %s %s %s", &start, &end, &access, &offset, &device, &inode); err != nil {
 			continue
 		}
 		u.mapped += end - start
+
 		if strings.HasPrefix(access, "rw-s") && !counted[inode] {
 			counted[inode] = true
 			u.own += end - start
 		}
 	}
+
 	return u, hasLedger
 }

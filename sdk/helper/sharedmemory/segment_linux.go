@@ -66,9 +66,11 @@ func newSegment(size int, pages []byte, replaces bool) (_ *segment, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("shared memory: %w", err)
 	}
+
 	s := &segment{file: file, size: size, pages: pages}
 	s.report(usage{mapped: 2 * int64(size)})
 	err = unix.Ftruncate(file, int64(size))
+
 	switch {
 	case err != nil:
 	case replaces:
@@ -76,6 +78,7 @@ func newSegment(size int, pages []byte, replaces bool) (_ *segment, err error) {
 	default:
 		err = s.mapAll()
 	}
+
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("allocate %d bytes of shared memory: %w", size, err), s.close())
 	}
@@ -120,6 +123,7 @@ func (s *segment) close() error {
 		err = unix.Munmap(s.window)
 		s.window = nil
 	}
+
 	s.report(usage{})
 	err = errors.Join(err, unix.Close(s.file))
 	if s.freeDisk != nil {
@@ -144,13 +148,16 @@ func (s *segment) allow(writing bool, pages []byte) error {
 	if s.writable == writing {
 		return nil
 	}
+
 	protection := unix.PROT_READ
 	if writing {
 		protection |= unix.PROT_WRITE
 	}
+
 	if err := unix.Mprotect(pages, protection); err != nil {
 		return fmt.Errorf("shared memory: %w", err)
 	}
+
 	s.writable = writing
 	return nil
 }
@@ -160,6 +167,7 @@ func (s *segment) openForReader() (int, error) {
 	if !s.own() { // a duplicate shares the open file description and its lock
 		return unix.FcntlInt(uintptr(s.file), unix.F_DUPFD_CLOEXEC, 0)
 	}
+
 	if !s.sealed && s.freeDisk == nil {
 		if _, err := unix.FcntlInt(uintptr(s.file), unix.F_ADD_SEALS, seals); err != nil {
 			return -1, fmt.Errorf("shared memory: %w", err)
@@ -188,10 +196,12 @@ func checkFile(file int) (size int, err error) {
 	if err := unix.Fstat(file, &status); err != nil {
 		return 0, fmt.Errorf("shared memory: %w", err)
 	}
+
 	has, err := unix.FcntlInt(uintptr(file), unix.F_GET_SEALS, 0)
 	if (err != nil || has&unix.F_SEAL_SHRINK == 0) && !isReadOnly(&status) {
 		return 0, errors.New("shared memory: file is not protected against truncation")
 	}
+
 	if status.Size < smallest || status.Size > maxSize() {
 		return 0, fmt.Errorf("shared memory: invalid file size %d: must be between %d and %d bytes",
 			status.Size, smallest, maxSize())

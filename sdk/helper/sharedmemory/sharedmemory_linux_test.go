@@ -21,6 +21,7 @@ import (
 // collect runs the garbage collector until done returns true.
 func collect(t *testing.T, what string, done func() bool) {
 	t.Helper()
+
 	testprofile.Eventually(t, what, func() bool {
 		if done() {
 			return true
@@ -47,10 +48,12 @@ func pattern(n int) []byte {
 // share returns b as another process would map it.
 func share(t *testing.T, b []byte) []byte {
 	t.Helper()
+
 	file, offset, err := Open(b)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := Map(file)
 	if err != nil {
 		t.Fatal(err)
@@ -61,12 +64,14 @@ func share(t *testing.T, b []byte) []byte {
 // Reused memory must trigger garbage collections even though the runtime did not allocate it.
 func TestMemoryThatIsUsedAgainLeadsToCollections(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // disable automatic collections
+
 	const size, times = 16 << 20, 200
 	inUse := func() (bytes int, collecting bool) {
 		process.mu.Lock()
 		defer process.mu.Unlock()
 		return process.inUseBytes, process.collecting
 	}
+
 	most := 0
 	for range times {
 		if _, err := Allocate(size); err != nil {
@@ -77,6 +82,7 @@ func TestMemoryThatIsUsedAgainLeadsToCollections(t *testing.T) {
 			runtime.Gosched()
 		}
 	}
+
 	if most > times/2*size {
 		t.Errorf("%d MB were in use at the same time, all of them unused", most>>20)
 	}
@@ -90,6 +96,7 @@ func writeFails(b []byte) (failed bool) {
 			failed = Contains(e.Addr())
 		}
 	}()
+
 	b[len(b)/2]++
 	return false
 }
@@ -101,11 +108,13 @@ func TestReadersHaveTheSamePagesAndCannotWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	copy(made, want)
+
 	part := share(t, made[5:len(made)-5])
 	copied, err := Copy(want)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	again := share(t, share(t, copied)) // forwarded by a reader
 	for name, b := range map[string][]byte{"made": made, "copied": copied, "again": again} {
 		if !bytes.Equal(b, want) {
@@ -115,6 +124,7 @@ func TestReadersHaveTheSamePagesAndCannotWrite(t *testing.T) {
 			t.Error(name, "can be changed")
 		}
 	}
+
 	if !bytes.Equal(part, want[5:len(want)-5]) || !writeFails(part) {
 		t.Error("a part has another content, or can be changed")
 	}
@@ -126,12 +136,14 @@ func TestReadersHaveTheSamePagesAndCannotWrite(t *testing.T) {
 func TestMemoryIsUsedAgainWhenNobodyReadsIt(t *testing.T) {
 	collect(t, "memory of other tests is free", func() bool { return segmentsInUse() == 0 })
 	const size = 5 << 20
+
 	segmentOf := func(b []byte) *segment {
 		process.mu.Lock()
 		defer process.mu.Unlock()
 		i, _ := process.find(addressOf(b))
 		return process.inUse[i]
 	}
+
 	isFree := func(s *segment) func() bool {
 		return func() bool {
 			process.mu.Lock()
@@ -139,27 +151,33 @@ func TestMemoryIsUsedAgainWhenNobodyReadsIt(t *testing.T) {
 			return s.pages != nil
 		}
 	}
+
 	b, err := Copy(pattern(size))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	first := segmentOf(b)
 	reader, _, err := Open(b) // simulate a descriptor in flight
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	collect(t, "the owner has no use for the memory", isFree(first))
 	b, err = Copy(pattern(size))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	second := segmentOf(b)
 	if second == first {
 		t.Fatal("memory was used again while somebody could read it")
 	}
+
 	if err := unix.Close(reader); err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := Allocate(size)
 	if err != nil {
 		t.Fatal(err)
@@ -167,6 +185,7 @@ func TestMemoryIsUsedAgainWhenNobodyReadsIt(t *testing.T) {
 	if segmentOf(c) != first {
 		t.Error("memory that nobody reads was not used again")
 	}
+
 	c[0] = 1 // memory from Allocate is writable
 	runtime.KeepAlive(b)
 }
@@ -179,12 +198,14 @@ func TestUnusedMemoryIsGivenBack(t *testing.T) {
 		}
 		share(t, b)
 	}
+
 	collect(t, "no segment is left", func() bool {
 		FreeOSMemory()
 		process.mu.Lock()
 		defer process.mu.Unlock()
 		return process.count == 0 && len(process.pages) == 0
 	})
+
 	for range 20 { // let the runtime reuse the pages
 		b := make([]byte, 2<<20)
 		b[len(b)/2] = 1
@@ -194,6 +215,7 @@ func TestUnusedMemoryIsGivenBack(t *testing.T) {
 // Unused memory counts as used until it is released.
 func TestFreedMemoryIsGivenBackAtOnce(t *testing.T) {
 	FreeOSMemory() // clean up after other tests
+
 	for range 20 {
 		before := segments()
 		func() {
@@ -205,6 +227,7 @@ func TestFreedMemoryIsGivenBackAtOnce(t *testing.T) {
 				clear(b)
 			}
 		}()
+
 		FreeOSMemory()
 		if left := segments() - before; left > 0 {
 			t.Fatalf("%d segments are left", left)
@@ -220,14 +243,17 @@ func TestUnusedMemoryIsGivenBackWithoutACollection(t *testing.T) {
 		}
 		clear(b)
 	}()
+
 	unused := func() int {
 		process.mu.Lock()
 		defer process.mu.Unlock()
 		return len(process.free[1<<20])
 	}
+
 	process.mu.Lock()
 	process.scarceUntil = time.Time{} // set by other tests
 	process.mu.Unlock()
+
 	collect(t, "nobody uses it", func() bool { return unused() > 0 })
 	FreeUnused()
 	if unused() > 0 {
@@ -249,7 +275,9 @@ func TestMemoryIsNotKeptWhileItIsScarce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	clear(b)
+
 	process.mu.Lock()
 	process.check.Stop() // the timer would release the memory a second later
 	process.scarceUntil = time.Now().Add(time.Hour)
@@ -261,6 +289,7 @@ func TestMemoryIsNotKeptWhileItIsScarce(t *testing.T) {
 		process.scarceUntil = time.Time{}
 		process.check.Reset(checkInterval)
 	}()
+
 	runtime.KeepAlive(b)
 	collect(t, "the memory is given back", func() bool {
 		process.mu.Lock()
@@ -282,6 +311,7 @@ func TestHostileFilesAreRefused(t *testing.T) {
 			return file, err
 		}
 	}
+
 	for name, open := range map[string]func() (int, error){
 		"can become shorter": func() (int, error) { return unix.MemfdCreate("x", unix.MFD_ALLOW_SEALING) },
 		"no memory":          func() (int, error) { return unix.Open("/dev/null", unix.O_RDONLY, 0) },
@@ -310,18 +340,22 @@ func TestAKilledReaderReleasesTheMemory(t *testing.T) {
 		_, _ = os.Stdout.WriteString("mapped\n")
 		select {}
 	}
+
 	b, err := Copy(pattern(100_000))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file, _, err := Open(b)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	reader := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	reader.Env = append(os.Environ(), "SHAREDMEMORY_READER=1")
 	f := os.NewFile(uintptr(file), "shared "+strconv.Itoa(file))
 	reader.ExtraFiles = []*os.File{f}
+
 	out, err := reader.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -332,14 +366,18 @@ func TestAKilledReaderReleasesTheMemory(t *testing.T) {
 	if _, err := out.Read(make([]byte, 7)); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = f.Close()
+
 	process.mu.Lock()
 	i, _ := process.find(addressOf(b))
 	s := process.inUse[i]
 	process.mu.Unlock()
+
 	if !s.hasReaders() {
 		t.Error("the reader does not count")
 	}
+
 	_ = reader.Process.Kill()
 	_ = reader.Wait()
 	if s.hasReaders() {

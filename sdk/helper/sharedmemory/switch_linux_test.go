@@ -24,6 +24,7 @@ func TestSharedMemoryCanBeSwitchedOff(t *testing.T) {
 		useWithoutSharing(t)
 		return
 	}
+
 	for by, variable := range map[string]string{"variable": Env + "=false", "function": Env + "=true"} {
 		child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 		child.Env = append(os.Environ(), offEnv+"="+by, variable)
@@ -36,6 +37,7 @@ func TestSharedMemoryCanBeSwitchedOff(t *testing.T) {
 // useWithoutSharing checks that no function maps a file.
 func useWithoutSharing(t *testing.T) {
 	t.Helper()
+
 	const size = 1 << 20
 	UseDisk(&Disk{Room: 1, Reserve: func(int64) (string, error) { return t.TempDir(), nil }, Free: func(int64) {}})
 	if _, err := Allocate(size); !errors.Is(err, ErrUnsupported) {
@@ -44,22 +46,27 @@ func useWithoutSharing(t *testing.T) {
 	if _, err := Copy(make([]byte, size)); !errors.Is(err, ErrUnsupported) {
 		t.Error("Copy: ", err)
 	}
+
 	b, err := AllocateAnywhere(size)
 	if err != nil || len(b) != size {
 		t.Errorf("AllocateAnywhere returned %d bytes, %v", len(b), err)
 	}
+
 	file, err := unix.MemfdCreate(fileName, unix.MFD_ALLOW_SEALING)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, sealed := unix.FcntlInt(uintptr(file), unix.F_ADD_SEALS, unix.F_SEAL_SHRINK)
 	if err := errors.Join(unix.Ftruncate(file, size), sealed); err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := Map(file)
 	if err != nil || len(c) != size {
 		t.Errorf("Map returned %d bytes, %v", len(c), err)
 	}
+
 	maps, err := os.ReadFile("/proc/self/maps")
 	if err != nil || strings.Contains(string(maps), fileName) || strings.Contains(string(maps), "received-") {
 		t.Errorf("files are mapped: %v\n%s", err, maps)
@@ -101,6 +108,7 @@ func TestMemoryWithLargePagesIsFreed(t *testing.T) {
 		}
 		whenUnused(b, func(b []byte) { freed <- len(b) })
 	}
+
 	for range 20 {
 		runtime.GC()
 		if n := <-freed; n != smallest {

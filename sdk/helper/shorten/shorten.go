@@ -44,11 +44,13 @@ func Text(text string, limit int) string {
 	if len(text) <= limit {
 		return text
 	}
+
 	from := runeStart(text, limit/2)
 	to := len(text) - limit/2
 	for i := 1; i < utf8.UTFMax && to < len(text) && !utf8.RuneStart(text[to]); i++ {
 		to++
 	}
+
 	earlier := 0
 	near := max(from-utf8.UTFMax, 0)
 	if at := omission().FindStringSubmatchIndex(text[near:min(near+maxMark, len(text))]); at != nil {

@@ -11,6 +11,7 @@ func FuzzShorten(f *testing.F) {
 	f.Add("a", uint16(100), uint8(0))
 	f.Add("é€😀", uint16(1000), uint8(7))
 	f.Add("😀", uint16(17), uint8(2))
+
 	f.Fuzz(func(t *testing.T, part string, count uint16, more uint8) {
 		text := strings.Repeat(part[:min(len(part), 50)], int(count))
 		limit := 64 + int(more)
@@ -19,13 +20,16 @@ func FuzzShorten(f *testing.F) {
 			name == Name(text+"x", limit) {
 			t.Errorf("Name(%q, %d) = %q", text, limit, name)
 		}
+
 		once := Text(text, limit)
 		if utf8.ValidString(text) && !utf8.ValidString(name+once) {
 			t.Errorf("a rune was split: %q, %q", name, once)
 		}
+
 		if len(text) <= limit || strings.Contains(text, "omitted") {
 			return
 		}
+
 		for short, size := range map[string]int{
 			once:                          len(text),
 			Text(once, limit):             len(text),

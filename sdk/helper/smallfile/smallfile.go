@@ -28,6 +28,7 @@ func readWithin(path string, mebibytes int, timeout time.Duration) ([]byte, erro
 	if info, err := os.Stat(path); err != nil || info.Mode().IsRegular() {
 		return read(path, mebibytes)
 	}
+
 	var data []byte
 	done := make(chan error, 1)
 	go func() { // opening a FIFO cannot be interrupted, so after a timeout this lasts until a writer appears or the process exits
@@ -35,6 +36,7 @@ func readWithin(path string, mebibytes int, timeout time.Duration) ([]byte, erro
 		data, err = read(path, mebibytes)
 		done <- err
 	}()
+
 	select {
 	case err := <-done:
 		return data, err
@@ -53,6 +55,7 @@ func read(path string, mebibytes int) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
+
 	data, err := io.ReadAll(io.LimitReader(f, int64(mebibytes)<<20+1))
 	if len(data) > mebibytes<<20 {
 		err = fmt.Errorf("%w of %d MiB; check the path, or make the file smaller", ErrTooLarge, mebibytes)

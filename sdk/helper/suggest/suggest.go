@@ -14,11 +14,13 @@ func Closest(word string, candidates []string) string {
 	if len(word) > MaxWord {
 		return ""
 	}
+
 	plain := fold(word)
 	allowed := max(2, len(plain)/3)
 	if len(plain) < 5 {
 		allowed = 1
 	}
+
 	best := allowed + 1
 	found := ""
 	for _, c := range candidates {
@@ -27,6 +29,7 @@ func Closest(word string, candidates []string) string {
 			found = c
 		}
 	}
+
 	if best >= max(len(plain), 1) { // every letter would change
 		return ""
 	}
@@ -51,26 +54,31 @@ func distance(a, b string, limit int) int {
 	if d := len(a) - len(b); d >= limit || -d >= limit {
 		return limit
 	}
+
 	before := make([]int, len(b)+1)
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
 	}
+
 	for i := 1; i <= len(a); i++ {
 		older := before
 		before = row
 		row = make([]int, len(b)+1)
 		row[0] = i
+
 		for j := 1; j <= len(b); j++ {
 			cost := 1
 			if a[i-1] == b[j-1] {
 				cost = 0
 			}
+
 			row[j] = min(before[j]+1, row[j-1]+1, before[j-1]+cost)
 			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
 				row[j] = min(row[j], older[j-2]+1)
 			}
 		}
 	}
+
 	return min(row[len(b)], limit)
 }

@@ -19,6 +19,7 @@ func TestOf(t *testing.T) {
 			t.Errorf("Of(%q) = %q, want %q", word, got, want)
 		}
 	}
+
 	if got := DidYouMean("threadpol", names); got != `; did you mean "threadpool"?` {
 		t.Errorf("Hint: %q", got)
 	}

@@ -31,6 +31,7 @@ func (e *ExitError) Error() string {
 		fmt.Fprintf(&b, " (pid %d)", e.Pid)
 	}
 	b.WriteString(" exited unexpectedly: " + e.cause())
+
 	if e.OOM && e.Reason != process.ReasonOOM {
 		b.WriteString(", probably out of memory")
 	}
@@ -58,6 +59,7 @@ func (e *ExitError) cause() string {
 	case e.Pid == 0:
 		return "failed to start"
 	}
+
 	return fmt.Sprintf("exit code %d", e.Code)
 }
 
@@ -90,9 +92,11 @@ func (s *Supervisor) describeExit(p Instance, why exitReason) *ExitError {
 		e.Code = -1
 		e.Signal = ""
 	}
+
 	if e.Reason == "" {
 		e.Reason = exit.Reason()
 	}
+
 	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(0)
 	return e
 }
@@ -104,9 +108,11 @@ func failedStart(name string, err error) *ExitError {
 	if !ok {
 		return e
 	}
+
 	e.Reason = failure.Reason
 	e.Pid = failure.Pid
 	e.Stderr = failure.Stderr
+
 	if failure.Exit != nil {
 		e.Code = failure.Exit.Code
 		e.Signal = failure.Exit.Signal

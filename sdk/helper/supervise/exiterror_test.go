@@ -17,6 +17,7 @@ func TestExitErrorText(t *testing.T) {
 	for i := range lines {
 		lines[i] = fmt.Sprint("line ", i)
 	}
+
 	const head = `plugin "p" (pid 5) exited unexpectedly: `
 	for _, tt := range []struct {
 		e    ExitError
@@ -62,16 +63,19 @@ func TestTheReportOfFailedWorkHasItsError(t *testing.T) {
 				if number > 1 {
 					return
 				}
+
 				if dies {
 					time.AfterFunc(400*time.Millisecond, func() { f.exitWith(2, "") })
 				}
 				f.endWork(errTest)
 			}
+
 			set := n.settings()
 			set.MemoryLimit = 1000
 			s := n.start(t, set)
 			advance(2 * time.Second)
 			e := n.unexpectedExits()[0]
+
 			want := ExitError{Reason: process.ReasonGaveUp, Code: -1}
 			notes := []string{"500ms close"}
 			if dies {
@@ -97,6 +101,7 @@ func TestAnExitReportHasAllDetails(t *testing.T) {
 		s := n.start(t, n.settings())
 		(<-n.launched).exitWith(-1, "killed")
 		advance(time.Second)
+
 		e := n.unexpectedExits()[0]
 		if e.Name != `plugin "mycustom"` || e.Address != "tcp://127.0.0.1:1" || e.Pid != 1 || e.Code != -1 ||
 			e.Signal != "killed" ||

@@ -38,8 +38,10 @@ func TestExpectedExitsAreReportedFirst(t *testing.T) {
 						hang(f)
 					}
 				}
+
 				set := n.settings()
 				set.Policy = Policy{Mode: Never}
+
 				var first *fakeProcess
 				note := set.OnExpectedExit
 				dead := false
@@ -47,13 +49,16 @@ func TestExpectedExitsAreReportedFirst(t *testing.T) {
 					dead = dead || (e.Pid == 1 && isClosed(first.Done()))
 					note(e)
 				}
+
 				s := n.start(t, set)
 				first = <-n.launched
 				c.end(t, s, first)
 				advance(time.Second)
+
 				n.mu.Lock()
 				asked := slices.Clone(n.expected)
 				n.mu.Unlock()
+
 				if (len(asked) > 0) != c.want || dead {
 					t.Errorf("reported %+v, want a report: %v, before its end: %v", asked, c.want, !dead)
 				}
@@ -96,6 +101,7 @@ func TestAProcessThatIsEndedWithItsSupervisorIsNotStartedAgain(t *testing.T) {
 			n := newFakeLauncher()
 			s := n.start(t, n.settings())
 			(<-n.launched).exitWith(0, signal)
+
 			advance(signalledTime / 2)
 			if err := s.Stop(timeout(t, time.Minute), "SIGTERM"); err != nil {
 				t.Error(err)

@@ -56,9 +56,11 @@ func (f *fakeProcess) calls() []string {
 func (f *fakeProcess) exitWith(code int, sig string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.dead {
 		return
 	}
+
 	f.dead = true
 	f.exit = process.Exit{Code: code, Signal: sig, MaxRSS: f.maxRSS, Stderr: f.stderr, Panicked: code == 2}
 	close(f.done)
@@ -91,6 +93,7 @@ func (f *fakeProcess) Signal(sig os.Signal) {
 		f.wake()
 		return
 	}
+
 	f.record("%v", sig)
 	switch {
 	case f.signal != nil:
@@ -150,6 +153,7 @@ func newFakeLauncher() *fakeLauncher {
 func (n *fakeLauncher) stopOf(pid int) (number uint64, stopped bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if f := n.processes[pid]; f != nil {
 		number = f.stops.Load()
 	}
@@ -162,18 +166,22 @@ func (n *fakeLauncher) launch(context.Context) (Instance, error) {
 	n.times = append(n.times, time.Now())
 	number := n.starts
 	n.mu.Unlock()
+
 	if n.failStart != nil {
 		if err := n.failStart(number); err != nil {
 			return nil, err
 		}
 	}
+
 	f := newFakeProcess(number)
 	if n.setup != nil {
 		n.setup(number, f)
 	}
+
 	n.mu.Lock()
 	n.processes[number] = f
 	n.mu.Unlock()
+
 	n.launched <- f
 	return f, nil
 }
@@ -186,6 +194,7 @@ func (n *fakeLauncher) settings() Settings {
 			*to = append(*to, e)
 		}
 	}
+
 	return Settings{
 		Name:             `plugin "mycustom"`,
 		Launch:           n.launch,
@@ -238,6 +247,7 @@ func stop(t *testing.T, s *Supervisor) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	if err := s.Stop(ctx, "the test is over"); err != nil {
 		t.Errorf("stop: %v", err)
 	}

@@ -39,6 +39,7 @@ func (e *silentError) Is(target error) bool { return target == context.DeadlineE
 type system struct {
 	// stopOf reports whether a process is suspended. number is different for each suspension.
 	stopOf func(pid int) (number uint64, stopped bool)
+
 	// workOf returns a process's resource usage, or the zero value if it is unknown.
 	workOf func(pid int) work
 }
@@ -49,6 +50,7 @@ func (s system) waitFrozen(ctx context.Context, pid func() int, ended <-chan str
 	after = cmp.Or(after, FrozenAfter)
 	next := time.NewTimer(after / checksUntilFrozen)
 	defer next.Stop()
+
 	checks := 0
 	last := uint64(0)
 	for {
@@ -59,6 +61,7 @@ func (s system) waitFrozen(ctx context.Context, pid func() int, ended <-chan str
 		case <-ctx.Done():
 			return nil
 		}
+
 		number, stopped := s.stopOf(pid())
 		switch {
 		case !stopped:
@@ -68,6 +71,7 @@ func (s system) waitFrozen(ctx context.Context, pid func() int, ended <-chan str
 		default:
 			checks++
 		}
+
 		last = number
 		if checks > checksUntilFrozen { // timing starts at the first check
 			return stoppedError(pid(), after)

@@ -20,12 +20,15 @@ func TestAFrozenProcessIsReplaced(t *testing.T) {
 		f.stop()
 		advance(FrozenAfter - time.Second)
 		checkState(t, s, Ready, 1, 0)
+
 		advance(2 * time.Second)
 		if want := []string{"1h0m31s close"}; !slices.Equal(f.calls(), want) {
 			t.Errorf("got %q, want %q: it must be killed without being asked to end", f.calls(), want)
 		}
+
 		advance(time.Second)
 		checkState(t, s, Ready, 2, 1)
+
 		reports := n.unexpectedExits()
 		if len(reports) != 1 || reports[0].Reason != process.ReasonFrozen || !reports[0].Restart {
 			t.Fatalf("reported %+v", reports)
@@ -51,6 +54,7 @@ func TestAProcessThatGoesOnIsNotFrozen(t *testing.T) {
 				f.wake()
 				advance(pause)
 			}
+
 			checkState(t, s, Ready, 1, 0)
 			stop(t, s)
 		})
@@ -63,6 +67,7 @@ func TestTimeWithoutLooksDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeProcess(1)
 		f.stop()
+
 		checks := 0
 		slow := func(int) (uint64, bool) {
 			checks++
@@ -71,6 +76,7 @@ func TestTimeWithoutLooksDoesNotCount(t *testing.T) {
 			}
 			return 1, true
 		}
+
 		start := time.Now()
 		err := system{stopOf: slow}.waitFrozen(t.Context(), f.Pid, f.Done(), 0)
 		if want := time.Hour + FrozenAfter + time.Second; err == nil || time.Since(start) != want {
@@ -84,10 +90,12 @@ func TestWaitFrozenEndsWithTheProcessAndTheContext(t *testing.T) {
 		sys := system{stopOf: func(int) (uint64, bool) { return 1, true }}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		f := newFakeProcess(1)
 		if err := sys.waitFrozen(ctx, f.Pid, f.Done(), 0); err != nil {
 			t.Error(err)
 		}
+
 		time.AfterFunc(time.Second, func() { f.exitWith(0, "") })
 		if err := sys.waitFrozen(t.Context(), f.Pid, f.Done(), 0); err != nil {
 			t.Error(err)

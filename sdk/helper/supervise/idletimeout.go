@@ -69,6 +69,7 @@ func (s system) withIdleTimeout(
 			}
 		}
 	})
+
 	return limited, func() {
 		end(context.Canceled)
 		watcher.Wait()

@@ -32,12 +32,15 @@ func TestOnlyAProcessThatDoesNothingIsIdle(t *testing.T) {
 					stopOf: func(int) (uint64, bool) { return 0, false },
 					workOf: func(int) work { return c.work(int(time.Since(start).Seconds())) },
 				}
+
 				ctx, cancel := s.withIdleTimeout(t.Context(), timeout, func() int { return 7 }, nil)
 				defer cancel()
+
 				select {
 				case <-ctx.Done():
 				case <-time.After(time.Hour):
 				}
+
 				err := context.Cause(ctx)
 				if c.ends == 0 {
 					if err != nil {
@@ -45,6 +48,7 @@ func TestOnlyAProcessThatDoesNothingIsIdle(t *testing.T) {
 					}
 					return
 				}
+
 				if took := time.Since(start); took != c.ends || !errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("ended after %v, want %v: %v", took, c.ends, err)
 				}
@@ -86,6 +90,7 @@ func TestAProcessMayWaitForOthers(t *testing.T) {
 			return asked < 3
 		})
 		defer cancel()
+
 		begin := time.Now()
 		<-ctx.Done()
 		if waited := time.Since(begin); asked != 3 || waited != 3*time.Minute {

@@ -46,6 +46,7 @@ func TestAProcessOverItsMemoryLimitIsEndedAndThenKilled(t *testing.T) {
 		{"goes on growing", true, ignores, []string{"1s terminated", "1.1s close"}, "killed"},
 		{"stays", false, ignores, []string{"1s terminated", "3s close"}, "killed"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -54,16 +55,19 @@ func TestAProcessOverItsMemoryLimitIsEndedAndThenKilled(t *testing.T) {
 				set := n.settings()
 				set.Memory = exceedMemory(tt.insist)
 				s := n.start(t, set)
+
 				advance(5 * time.Second)
 				if got := (<-n.launched).calls(); !slices.Equal(got, tt.want) {
 					t.Errorf("got %q, want %q", got, tt.want)
 				}
 				checkState(t, s, Ready, 2, 1)
+
 				reports := n.unexpectedExits()
 				if len(reports) != 1 || reports[0].Reason != process.ReasonOOM || !reports[0].OOM ||
 					!reports[0].Restart || reports[0].Signal != tt.signal {
 					t.Errorf("reported %+v", reports)
 				}
+
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
 				_ = s.Stop(ctx, "bye") // an unresponsive process has to be killed
@@ -85,9 +89,11 @@ func TestExceededMemoryIsReportedBeforeTheExit(t *testing.T) {
 				f.exitWith(0, "")
 			}
 		}
+
 		set := n.settings()
 		set.Memory = exceedMemory(true)
 		s := n.start(t, set)
+
 		advance(5 * time.Second)
 		if len(before) != 1 || !before[0].OOM || before[0].Pid != 1 || before[0].Address != "tcp://127.0.0.1:1" {
 			t.Errorf("reported %+v", before)
@@ -106,6 +112,7 @@ func TestTheMemoryWatcherCanKillAtOnce(t *testing.T) {
 			}
 			<-ctx.Done()
 		}
+
 		s := n.start(t, set)
 		advance(time.Second)
 		if want, got := []string{"0s close"}, (<-n.launched).calls(); !slices.Equal(got, want) {
@@ -127,8 +134,10 @@ func TestMemoryReportsAboutTheLastProcessAreDropped(t *testing.T) {
 			}
 			<-ctx.Done()
 		}
+
 		s := n.start(t, set)
 		advance(time.Minute)
+
 		checkState(t, s, Ready, 2, 1)
 		if got := (<-n.launched).calls(); len(got) != 2 {
 			t.Errorf("the first process got the calls %q", got)
@@ -144,6 +153,7 @@ func TestStopIgnoresMemoryReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(_ int, f *fakeProcess) { f.shutdown, f.signal = waitForever, ignoreSignals }
+
 		set := n.settings()
 		set.Memory = func(ctx context.Context, _ int, terminate func(kill bool)) {
 			<-time.After(2 * time.Second)
@@ -151,8 +161,10 @@ func TestStopIgnoresMemoryReports(t *testing.T) {
 				terminate(true)
 			}
 		}
+
 		s := n.start(t, set)
 		advance(time.Second)
+
 		stop(t, s)
 		if len(n.unexpectedExits()) != 0 {
 			t.Errorf("reported %v", n.unexpectedExits())
@@ -209,6 +221,7 @@ func TestOutOfMemoryIsRecognized(t *testing.T) {
 				set.MemoryLimit = tt.limit
 				set.Policy.Mode = Never
 				s := n.start(t, set)
+
 				<-s.Done()
 				if e := n.unexpectedExits()[0]; e.OOM != tt.want {
 					t.Errorf("reported %+v", e)

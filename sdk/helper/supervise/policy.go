@@ -53,23 +53,29 @@ func (h *history) decide(p Policy, e pastExit) (restart bool, delay time.Duratio
 	if p.Mode == Never || (p.Mode == OnFailure && e.clean) {
 		return false, 0
 	}
+
 	if e.uptime >= p.HealthyAfter {
 		h.failures = 0
 	}
+
 	h.failures++
 	h.exits = append(h.exits, e.now)
+
 	if e.beforeReady {
 		h.failedStarts++
 		h.exits = append(h.exits, e.now)
 	} else {
 		h.failedStarts = 0
 	}
+
 	for len(h.exits) > 0 && e.now.Sub(h.exits[0]) > p.Window {
 		h.exits = h.exits[1:]
 	}
+
 	if len(h.exits) > p.MaxRestarts || 2*h.failedStarts > p.MaxRestarts {
 		return false, 0
 	}
+
 	delay = p.FirstDelay
 	for i := 1; i < h.failures && delay < p.MaxDelay; i++ {
 		delay *= 2

@@ -60,6 +60,7 @@ func TestPolicyDecidesOnRestartsAndDelays(t *testing.T) {
 		{"a clean end is an end always", Policy{Mode: Always}, []step{{0, clean, true, 200 * ms}, {0, clean, true, 400 * ms}}},
 		{"never", Policy{Mode: Never}, []step{{0, crash, false, 0}, {0, clean, false, 0}, {0, early, false, 0}}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var h history
@@ -81,6 +82,7 @@ func TestPolicyDefaults(t *testing.T) {
 	if got := (Policy{}).withDefaults(); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
+
 	own := Policy{Always, 1, 2, 3, 4, 5}
 	if got := own.withDefaults(); got != own {
 		t.Errorf("changed to %+v", got)

@@ -14,6 +14,7 @@ func workOf(pid int) work {
 	if pid == 0 { // not started yet; process 0 is the kernel
 		return w
 	}
+
 	for _, p := range append(sysusage.Descendants(pid), pid) {
 		if a, err := sysusage.ActivityOf(p); err == nil { // fails if it has exited
 			w.threads[strconv.Itoa(p)] = a.Runnable

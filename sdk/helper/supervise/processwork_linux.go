@@ -18,6 +18,7 @@ func workOf(pid int) work {
 	if err != nil { // not started yet, or already exited
 		return w
 	}
+
 	afterName := string(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if fields := strings.Fields(afterName); len(fields) > 14 { // fields[0] is the state, field 3 in proc(5)
 		w.faults = number(fields[9]) + number(fields[10])
@@ -25,6 +26,7 @@ func workOf(pid int) work {
 			w.total += time.Duration(number(ticks)) * clockTick
 		}
 	}
+
 	w.addThreads(strconv.Itoa(pid))
 	return w
 }
@@ -41,10 +43,12 @@ func (w *work) addThreads(pid string) {
 		if _, known := w.threads[t.Name()]; known {
 			continue
 		}
+
 		dir := "/proc/" + pid + "/task/" + t.Name()
 		times, _ := os.ReadFile(dir + "/schedstat") // run time and run queue wait, in ns
 		fields := append(strings.Fields(string(times)), "0", "0")
 		w.threads[t.Name()] = time.Duration(number(fields[0]) + number(fields[1]))
+
 		children, _ := os.ReadFile(dir + "/children")
 		for child := range strings.FieldsSeq(string(children)) {
 			w.addThreads(child)

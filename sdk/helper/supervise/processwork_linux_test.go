@@ -16,6 +16,7 @@ func TestWorkOfARealProcess(t *testing.T) {
 	} {
 		child := exec.Command("sh", "-c", script)
 		child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
 		in, err := child.StdinPipe()
 		if err != nil {
 			t.Fatal(err)
@@ -23,6 +24,7 @@ func TestWorkOfARealProcess(t *testing.T) {
 		if err := child.Start(); err != nil {
 			t.Fatal(err)
 		}
+
 		pid := child.Process.Pid
 		const pause = 50 * time.Millisecond
 		seen := busy
@@ -36,9 +38,11 @@ func TestWorkOfARealProcess(t *testing.T) {
 			}
 			last = now
 		}
+
 		if seen != busy {
 			t.Errorf("%q is busy: %v", script, seen)
 		}
+
 		_ = syscall.Kill(-pid, syscall.SIGKILL)
 		_ = in.Close()
 		_ = child.Wait()

@@ -33,6 +33,7 @@ func (s *Supervisor) Kill(ctx context.Context, reason string) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%s: kill: process is in state %s: %w", s.settings.Name, s.Snapshot().State, context.Cause(ctx))
 	}
+
 	if !waitClosed(ctx, request.ended) {
 		return s.reapError(ctx)
 	}
@@ -55,6 +56,7 @@ func (s *Supervisor) AwaitReady(ctx context.Context) error {
 		if now.State == Ready {
 			return nil
 		}
+
 		select {
 		case <-changed:
 		case <-s.done:
@@ -78,6 +80,7 @@ func (s *Supervisor) ExpectExit() {
 func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, old Instance) Instance {
 	s.setState(Starting, old) // before Kill returns, so that AwaitReady waits for the new process
 	close(request.ended)
+
 	p, err := s.relaunch(old)
 	switch {
 	case err == nil:
@@ -86,6 +89,7 @@ func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, ol
 		s.setState(Stopped, old)
 		return nil
 	}
+
 	return s.restartAfterExit(past, pastExit{now: time.Now(), beforeReady: !diedWhileStarting(err)},
 		failedStart(s.settings.Name, err), old)
 }
@@ -100,18 +104,22 @@ func (s *Supervisor) restartAfterExit(past *history, last pastExit, exit *ExitEr
 			restart = false
 		}
 		exit.Restart = restart
+
 		if !last.clean || restart {
 			s.reportExit(exit)
 		}
+
 		if !restart {
 			s.giveUp(past, last, exit, old)
 			return nil
 		}
+
 		s.setState(Backoff, old)
 		if !s.backOff(delay) {
 			s.setState(Stopped, old)
 			return nil
 		}
+
 		p, err := s.relaunch(old)
 		switch {
 		case err == nil:
@@ -120,6 +128,7 @@ func (s *Supervisor) restartAfterExit(past *history, last pastExit, exit *ExitEr
 			s.setState(Stopped, old)
 			return nil
 		}
+
 		exit = failedStart(s.settings.Name, err)
 		last = pastExit{now: time.Now(), beforeReady: !diedWhileStarting(err)}
 	}
@@ -140,8 +149,10 @@ func (s *Supervisor) giveUp(past *history, last pastExit, exit *ExitError, old I
 		s.setState(Stopped, old)
 		return
 	}
+
 	policy := s.settings.Policy
 	s.err = exit
+
 	permanent, ok := errors.AsType[*PermanentError](exit.Err)
 	switch {
 	case ok:
@@ -152,6 +163,7 @@ func (s *Supervisor) giveUp(past *history, last pastExit, exit *ExitError, old I
 	default:
 		s.err = fmt.Errorf("giving up after more than %d exits within %v: %w", policy.MaxRestarts, policy.Window, exit)
 	}
+
 	s.setState(Failed, old)
 }
 
@@ -160,6 +172,7 @@ func (s *Supervisor) giveUp(past *history, last pastExit, exit *ExitError, old I
 func (s *Supervisor) backOff(delay time.Duration) bool {
 	t := time.NewTimer(jitter(delay, rand.Float64()))
 	defer t.Stop()
+
 	select {
 	case <-t.C:
 		return true
@@ -181,15 +194,18 @@ func (s *Supervisor) relaunch(old Instance) (Instance, error) {
 	s.forgetMemoryReports()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	type result struct {
 		p   Instance
 		err error
 	}
+
 	launched := make(chan result, 1)
 	go func() {
 		p, err := s.settings.Launch(ctx)
 		launched <- result{p, err}
 	}()
+
 	select {
 	case r := <-launched:
 		if r.err == nil {

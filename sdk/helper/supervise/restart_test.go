@@ -18,6 +18,7 @@ func TestFirstStartIsNotRetried(t *testing.T) {
 		if s, err := Start(t.Context(), n.settings()); !errors.Is(err, errTest) || s != nil {
 			t.Errorf("got %v, %v", s, err)
 		}
+
 		advance(time.Hour)
 		if len(n.startTimes()) != 1 || len(n.unexpectedExits()) != 0 {
 			t.Errorf("%d starts, reports %v", len(n.startTimes()), n.unexpectedExits())
@@ -30,6 +31,7 @@ func TestRestartsWithBackOff(t *testing.T) {
 		n := newFakeLauncher()
 		s := n.start(t, n.settings())
 		checkState(t, s, Ready, 1, 0)
+
 		for i := range 5 {
 			f := <-n.launched
 			synctest.Wait()
@@ -40,20 +42,24 @@ func TestRestartsWithBackOff(t *testing.T) {
 				t.Errorf("a dead process got the calls %q", got)
 			}
 		}
+
 		<-n.launched
 		synctest.Wait()
 		checkState(t, s, Ready, 6, 5)
+
 		at := n.startTimes()
 		want := 200 * time.Millisecond
 		for i := range 5 {
 			checkNear(t, "pause", at[i+1].Sub(at[i]), want)
 			want *= 2
 		}
+
 		for _, e := range n.unexpectedExits() {
 			if !e.Restart || e.Code != 7 || e.Reason != process.ReasonExit || e.OOM {
 				t.Errorf("reported %+v", e)
 			}
 		}
+
 		stop(t, s)
 		checkState(t, s, Stopped, 6, 5)
 		if s.Err() != nil || len(n.unexpectedExits()) != 5 {
@@ -68,19 +74,23 @@ func TestGivesUpAfterTooManyExits(t *testing.T) {
 		n.setup = func(_ int, f *fakeProcess) { f.exitWith(3, "") }
 		set := n.settings()
 		set.Policy = Policy{MaxRestarts: 2, Window: time.Hour}
+
 		s := n.start(t, set)
 		<-s.Done()
 		checkState(t, s, Failed, 3, 2)
+
 		var exit *ExitError
 		err := s.Err()
 		if !errors.As(err, &exit) || exit.Code != 3 || exit.Pid != 3 || exit.Restart {
 			t.Errorf("the error holds %+v", exit)
 		}
+
 		for _, want := range []string{"giving up after more than 2 exits within 1h0m0s", `plugin "mycustom" (pid 3)`, "exit code 3"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("%q is missing in %q", want, err)
 			}
 		}
+
 		reports := n.unexpectedExits()
 		if len(reports) != 3 || !reports[1].Restart || reports[2].Restart {
 			t.Errorf("reported %v", reports)
@@ -100,6 +110,7 @@ func TestFailedStartsCountTwice(t *testing.T) {
 		Pid:    9,
 		Stderr: []string{"bad"},
 	}
+
 	died := &process.StartError{
 		Name:   `plugin "mycustom"`,
 		Reason: process.ReasonExit,
@@ -107,6 +118,7 @@ func TestFailedStartsCountTwice(t *testing.T) {
 		Pid:    9,
 		Exit:   &process.Exit{Code: 4, Stderr: []string{"fatal error: runtime: out of memory"}},
 	}
+
 	for _, tt := range []struct {
 		name   string
 		err    error
@@ -121,20 +133,24 @@ func TestFailedStartsCountTwice(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newFakeLauncher()
 				n.setup = func(_ int, f *fakeProcess) { f.exitWith(1, "") }
+
 				n.failStart = func(number int) error {
 					if number == 1 {
 						return nil
 					}
 					return tt.err
 				}
+
 				set := n.settings()
 				set.Policy = Policy{MaxRestarts: 4, Window: time.Hour}
 				s := n.start(t, set)
+
 				<-s.Done()
 				if got := len(n.startTimes()); got != tt.starts {
 					t.Errorf("%d starts, want %d", got, tt.starts)
 				}
 				checkState(t, s, Failed, 1, 0)
+
 				reports := n.unexpectedExits()
 				last := reports[len(reports)-1]
 				if last.Pid != tt.report.Pid || last.Reason != tt.report.Reason || last.Code != tt.report.Code ||
@@ -156,6 +172,7 @@ func TestHealthyUptimeResetsTheDelay(t *testing.T) {
 		for range 3 {
 			(<-n.launched).exitWith(1, "")
 		}
+
 		f := <-n.launched
 		advance(61 * time.Second)
 		before := time.Now()
@@ -179,10 +196,12 @@ func TestWorkThatEndedCleanlyIsOnlyRestartedWithAlways(t *testing.T) {
 				n := newFakeLauncher()
 				set := n.settings()
 				set.Policy.Mode = tt.mode
+
 				s := n.start(t, set)
 				f := <-n.launched
 				f.endWork(nil)
 				advance(time.Second)
+
 				checkState(t, s, tt.state, 1+tt.restarts, tt.restarts)
 				if got := f.calls(); len(got) != 2 || !strings.Contains(got[0], "work finished") {
 					t.Errorf("the process got the calls %q", got)
@@ -190,6 +209,7 @@ func TestWorkThatEndedCleanlyIsOnlyRestartedWithAlways(t *testing.T) {
 				if got := len(n.unexpectedExits()); got != tt.restarts {
 					t.Errorf("%d reports, want %d", got, tt.restarts)
 				}
+
 				stop(t, s)
 				if s.Err() != nil {
 					t.Error(s.Err())
@@ -209,9 +229,11 @@ func TestExitCodeZeroBeforeTheWorkEndedIsAFailure(t *testing.T) {
 				}
 				f.exitWith(0, "")
 			}
+
 			set := n.settings()
 			set.Policy = Policy{MaxRestarts: 1}
 			s := n.start(t, set)
+
 			<-s.Done()
 			if (s.Err() == nil) != work {
 				t.Errorf("work ended: %v, error: %v", work, s.Err())
@@ -226,9 +248,11 @@ func TestPolicyNeverReportsTheExitAndEnds(t *testing.T) {
 		n.setup = func(_ int, f *fakeProcess) { f.exitWith(-1, "killed") }
 		set := n.settings()
 		set.Policy.Mode = Never
+
 		s := n.start(t, set)
 		<-s.Done()
 		checkState(t, s, Failed, 1, 0)
+
 		var exit *ExitError
 		if !errors.As(s.Err(), &exit) || exit.Restart || strings.Contains(s.Err().Error(), "giving up") {
 			t.Errorf("ended with %v", s.Err())
@@ -247,9 +271,11 @@ func TestContextBoundsTheStartOnly(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		cancel()
 		advance(time.Hour)
 		checkState(t, s, Ready, 1, 0)
+
 		(<-n.launched).exitWith(1, "")
 		advance(time.Second)
 		checkState(t, s, Ready, 2, 1)
@@ -261,16 +287,19 @@ func TestAPermanentErrorEndsTheRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(_ int, f *fakeProcess) { f.exitWith(1, "") }
+
 		n.failStart = func(number int) error {
 			if number == 1 {
 				return nil
 			}
 			return &PermanentError{errTest}
 		}
+
 		set := n.settings()
 		set.Policy = Policy{Mode: Always, MaxRestarts: 100}
 		s := n.start(t, set)
 		<-s.Done()
+
 		checkState(t, s, Failed, 1, 0)
 		if err := s.Err(); !errors.Is(err, errTest) || err.Error() != errTest.Error() {
 			t.Errorf("ended with %v, want %v alone", err, errTest)

@@ -22,24 +22,29 @@ func TestRequestedRestartsDoNotCountAgainstTheLimit(t *testing.T) {
 		n := newFakeLauncher()
 		set := n.settings()
 		set.Policy = Policy{MaxRestarts: 1}
+
 		s := n.start(t, set)
 		for i := range 5 {
 			began := time.Now()
 			if err := s.Restart(timeout(t, time.Minute), "as asked"); err != nil {
 				t.Fatal(err)
 			}
+
 			checkState(t, s, Ready, i+2, i+1)
 			if d := time.Since(began); d != 0 {
 				t.Errorf("took %v: there is nothing to back off from, and nothing to poll", d)
 			}
+
 			f := <-n.launched
 			if got := f.calls(); len(got) != 2 || !strings.Contains(got[0], "shutdown") || !strings.Contains(got[0], "as asked") {
 				t.Errorf("the old process got the calls %q", got)
 			}
 		}
+
 		if len(n.unexpectedExits()) > 0 {
 			t.Errorf("reports of expected exits: %v", n.unexpectedExits())
 		}
+
 		stop(t, s)
 		if err := s.Kill(t.Context(), "too late"); !errors.Is(err, ErrEnded) {
 			t.Errorf("a stopped one was killed: %v", err)
@@ -55,6 +60,7 @@ func TestKillEndsAFrozenProcessInTime(t *testing.T) {
 				hang(f)
 			}
 		}
+
 		s := n.start(t, n.settings())
 		began := time.Now()
 		if err := s.Kill(timeout(t, 5*time.Second), "restart"); err != nil {
@@ -63,6 +69,7 @@ func TestKillEndsAFrozenProcessInTime(t *testing.T) {
 		if d := time.Since(began); d > 5*time.Second {
 			t.Errorf("took %v of 5 s", d)
 		}
+
 		if err := s.AwaitReady(timeout(t, time.Minute)); err != nil {
 			t.Fatal(err)
 		}
@@ -76,10 +83,12 @@ func TestKillEndsTheDelayBeforeARestart(t *testing.T) {
 		n := newFakeLauncher()
 		set := n.settings()
 		set.Policy = Policy{FirstDelay: time.Hour, MaxDelay: time.Hour}
+
 		s := n.start(t, set)
 		(<-n.launched).exitWith(3, "")
 		synctest.Wait()
 		checkState(t, s, Backoff, 1, 0)
+
 		if err := s.Restart(timeout(t, time.Second), "now"); err != nil {
 			t.Fatal(err)
 		}
@@ -97,6 +106,7 @@ func TestRestartThatFailsFollowsThePolicy(t *testing.T) {
 			}
 			return nil
 		}
+
 		s := n.start(t, n.settings())
 		err := s.Restart(timeout(t, time.Hour), "as asked")
 		if !errors.Is(err, ErrEnded) || !errors.Is(err, errTest) {
@@ -113,6 +123,7 @@ func TestAnExpectedExitIsNotRestarted(t *testing.T) {
 		s.ExpectExit()
 		(<-n.launched).exitWith(1, "")
 		<-s.Done()
+
 		checkState(t, s, Stopped, 1, 0)
 		if s.Err() != nil || len(n.unexpectedExits()) > 0 {
 			t.Errorf("ended with %v, reports %v", s.Err(), n.unexpectedExits())

@@ -21,11 +21,14 @@ const (
 type Process interface {
 	// Pid returns the process ID, which is also the process group ID.
 	Pid() int
+
 	// Done returns a channel that is closed once the process has exited and been reaped.
 	Done() <-chan struct{}
+
 	// Shutdown asks the process to stop its work and exit within the grace period. It
 	// returns when the process responds or ctx is done.
 	Shutdown(ctx context.Context, grace time.Duration, reason string) error
+
 	// Signal sends a signal to the whole process group.
 	Signal(sig os.Signal)
 }
@@ -45,13 +48,16 @@ func (s system) endProcess(ctx context.Context, p Process, reason string) {
 	grace, all := divideTime(ctx)
 	ending, cancel := context.WithTimeout(ctx, all)
 	defer cancel()
+
 	asking, cancel := context.WithTimeout(ending, grace)
 	defer cancel()
+
 	wake(p)
 	err := p.Shutdown(asking, grace, reason)
 	if (err == nil && s.awaitExit(asking, p, exitTimeout)) || ctx.Err() != nil {
 		return
 	}
+
 	p.Signal(syscall.SIGTERM)
 	wake(p) // it may have been suspended again
 	s.awaitExit(ending, p, termTimeout)
@@ -72,6 +78,7 @@ func divideTime(ctx context.Context) (grace, all time.Duration) {
 func (s system) awaitExit(ctx context.Context, p Process, idle time.Duration) bool {
 	ctx, cancel := s.withIdleTimeout(ctx, idle, p.Pid, nil)
 	defer cancel()
+
 	select {
 	case <-p.Done():
 		return true
@@ -84,6 +91,7 @@ func (s system) awaitExit(ctx context.Context, p Process, idle time.Duration) bo
 func AwaitExit(ctx context.Context, p Process, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	select {
 	case <-p.Done():
 		return true
@@ -96,6 +104,7 @@ func AwaitExit(ctx context.Context, p Process, timeout time.Duration) bool {
 // still running. It reports whether the process had to be killed.
 func (s *Supervisor) endProcess(p Instance, why exitReason) (killed bool) {
 	defer p.Close()
+
 	switch {
 	case why.killNow:
 	case why.stopped, why.restart != nil:
@@ -109,6 +118,7 @@ func (s *Supervisor) endProcess(p Instance, why exitReason) (killed bool) {
 	default:
 		AwaitExit(context.Background(), p, failedExitTimeout) // its exit status may reveal the cause
 	}
+
 	select {
 	case <-p.Done():
 		return false
@@ -147,9 +157,11 @@ func (s *Supervisor) endForMemory(p Instance) {
 			OOM:     true,
 		})
 	}
+
 	p.Signal(syscall.SIGTERM)
 	timeout := time.NewTimer(termTimeout)
 	defer timeout.Stop()
+
 	for {
 		select {
 		case <-p.Done():

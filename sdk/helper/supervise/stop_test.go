@@ -40,6 +40,7 @@ func TestEachStepToEndAProcessFollowsOnlyWhenNecessary(t *testing.T) {
 		},
 			[]string{"0s " + reason, "0s terminated", "0s close"}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -48,12 +49,14 @@ func TestEachStepToEndAProcessFollowsOnlyWhenNecessary(t *testing.T) {
 				s := n.start(t, n.settings())
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
+
 				if err := s.Stop(ctx, "scaled down"); err != nil {
 					t.Error(err)
 				}
 				if got := (<-n.launched).calls(); !slices.Equal(got, tt.want) {
 					t.Errorf("got %q, want %q", got, tt.want)
 				}
+
 				checkState(t, s, Stopped, 1, 0)
 				if len(n.unexpectedExits()) != 0 {
 					t.Errorf("an expected exit was reported: %v", n.unexpectedExits())
@@ -67,10 +70,12 @@ func TestStopWithoutDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(_ int, f *fakeProcess) { hang(f) }
+
 		s := n.start(t, n.settings())
 		if err := s.Stop(t.Context(), "bye"); err != nil {
 			t.Error(err)
 		}
+
 		want := []string{"0s shutdown within 10s: bye", "10s terminated", "12s close"}
 		if got := (<-n.launched).calls(); !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
@@ -87,11 +92,13 @@ func TestStopKillsAProcessThatHangsInTime(t *testing.T) {
 			s := n.start(t, n.settings())
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			defer cancel()
+
 			limit := 2 * time.Second
 			if cut {
 				limit = 100 * time.Millisecond
 				time.AfterFunc(limit, cancel)
 			}
+
 			start := time.Now()
 			if err := s.Stop(ctx, "bye"); err != nil {
 				t.Error(err)
@@ -118,12 +125,15 @@ func TestStopReturnsWhenAKilledProcessDoesNotEnd(t *testing.T) {
 		hang(u.fakeProcess)
 		set := newFakeLauncher().settings()
 		set.Launch = func(context.Context) (Instance, error) { return u, nil }
+
 		s, err := Start(t.Context(), set)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		start := time.Now()
 		err = s.Stop(ctx, "bye")
 		if took := time.Since(start); took != time.Second+reapTimeout {
@@ -133,6 +143,7 @@ func TestStopReturnsWhenAKilledProcessDoesNotEnd(t *testing.T) {
 			!strings.Contains(err.Error(), "process 1 did not exit after being killed") {
 			t.Errorf("got %v", err)
 		}
+
 		close(u.release)
 		<-s.Done()
 	})
@@ -148,10 +159,12 @@ func TestConcurrentStopsEndTheProcessOnce(t *testing.T) {
 			f.exitWith(0, "")
 			return nil
 		}
+
 		got := make(chan error, 3)
 		for range cap(got) {
 			go func() { got <- s.Stop(t.Context(), "bye") }()
 		}
+
 		for range cap(got) {
 			if err := <-got; err != nil {
 				t.Error(err)
@@ -172,15 +185,18 @@ func TestStopEndsTheDelayBeforeARestart(t *testing.T) {
 		set := n.settings()
 		set.Policy.FirstDelay = time.Minute
 		set.Policy.MaxDelay = time.Minute
+
 		s := n.start(t, set)
 		(<-n.launched).exitWith(1, "")
 		synctest.Wait()
 		checkState(t, s, Backoff, 1, 0)
+
 		start := time.Now()
 		stop(t, s)
 		if took := time.Since(start); took != 0 {
 			t.Errorf("took %v", took)
 		}
+
 		checkState(t, s, Stopped, 1, 0)
 		if len(n.startTimes()) != 1 || s.Err() != nil {
 			t.Errorf("%d starts, %v", len(n.startTimes()), s.Err())
@@ -199,18 +215,22 @@ func TestStopCancelsARestart(t *testing.T) {
 				if len(n.startTimes()) == 0 {
 					return n.launch(ctx)
 				}
+
 				<-ctx.Done()
 				if late {
 					return second, nil
 				}
 				return nil, ctx.Err()
 			}
+
 			s := n.start(t, set)
 			(<-n.launched).exitWith(1, "")
 			advance(time.Second)
 			checkState(t, s, Starting, 1, 0)
+
 			stop(t, s)
 			checkState(t, s, Stopped, 1, 0)
+
 			polite := []string{"1.5s shutdown within 44.625s: the test is over", "1.5s close"}
 			if got := second.calls(); (late && !slices.Equal(got, polite)) || (!late && got != nil) {
 				t.Errorf("late %v: the second process got the calls %q", late, got)

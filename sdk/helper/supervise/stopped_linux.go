@@ -14,9 +14,11 @@ func stopOf(pid int) (number uint64, stopped bool) {
 	if err != nil { // the process has exited
 		return 0, false
 	}
+
 	for line := range strings.Lines(string(status)) {
 		name, value, _ := strings.Cut(line, ":")
 		value = strings.TrimSpace(value)
+
 		switch name {
 		case "State":
 			if !strings.HasPrefix(value, "T") {
@@ -28,5 +30,6 @@ func stopOf(pid int) (number uint64, stopped bool) {
 			number += n
 		}
 	}
+
 	return number, stopped
 }

@@ -28,17 +28,22 @@ const (
 // Instance is a process together with the work it was started for, such as running a worker.
 type Instance interface {
 	Process
+
 	// Exit returns how the process exited. It is valid only after Done is closed.
 	Exit() process.Exit
+
 	// Address returns the address that the process serves on, such as a worker's contact
 	// address, or "" if there is none. The supervisor uses it only for reporting.
 	Address() string
+
 	// WorkDone returns a channel that is closed if the work stops while the process is
 	// still running. It may return nil if the work stops only when the process exits.
 	WorkDone() <-chan struct{}
+
 	// WorkErr returns why the work stopped, or nil if it was asked to stop. It is valid
 	// only after WorkDone is closed.
 	WorkErr() error
+
 	// Close kills the process group if it is still running and releases all resources.
 	Close()
 }
@@ -47,26 +52,35 @@ type Instance interface {
 type Settings struct {
 	// Name describes the process in messages, such as `plugin "mycustom"`.
 	Name string
+
 	// Launch starts a process and returns once it is ready.
 	Launch func(ctx context.Context) (Instance, error)
+
 	// Policy controls when the process is restarted.
 	Policy Policy
+
 	// FrozenAfter is how long the process may stay suspended before it is replaced. It
 	// defaults to the FrozenAfter constant. See [WaitFrozen].
 	FrozenAfter time.Duration
+
 	// MemoryLimit is unused, and remains for compatibility. Memory enforces a limit.
 	MemoryLimit int64
+
 	// Memory monitors a process's memory until ctx is done. It calls terminate with false
 	// to stop the process gracefully, or with true to kill it.
 	Memory func(ctx context.Context, pid int, terminate func(kill bool))
+
 	// OnExit is called after every unexpected exit. OnExit, OnMemoryExceeded and
 	// OnExpectedExit must not block.
 	OnExit func(*ExitError)
+
 	// OnMemoryExceeded is called before a process is terminated for exceeding its memory limit.
 	OnMemoryExceeded func(*ExitError)
+
 	// OnExpectedExit is called before a process exits because it was asked to or has
 	// finished its work.
 	OnExpectedExit func(*ExitError)
+
 	// Logger receives a message for each unexpected exit.
 	Logger hclog.Logger
 
@@ -107,6 +121,7 @@ func Start(ctx context.Context, settings Settings) (*Supervisor, error) {
 	if settings.system.stopOf == nil {
 		settings.system = thisSystem
 	}
+
 	s := &Supervisor{
 		settings:       settings,
 		stops:          make(chan stopRequest, 1),
@@ -115,10 +130,12 @@ func Start(ctx context.Context, settings Settings) (*Supervisor, error) {
 		done:           make(chan struct{}),
 	}
 	s.snapshot.Store(&Snapshot{State: Starting})
+
 	p, err := settings.Launch(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	s.setState(Ready, p)
 	go s.run(p) //nolint:contextcheck // ctx applies only to the start
 	return s, nil
@@ -127,6 +144,7 @@ func Start(ctx context.Context, settings Settings) (*Supervisor, error) {
 // run supervises successive processes until the last one exits.
 func (s *Supervisor) run(p Instance) {
 	defer close(s.done)
+
 	var past history
 	for p != nil {
 		started := time.Now()
@@ -135,6 +153,7 @@ func (s *Supervisor) run(p Instance) {
 		s.setState(Draining, p)
 		why.killed = s.endProcess(p, why)
 		stopWatching()
+
 		switch {
 		case why.stopped, why.restart == nil && s.exitExpected.Load():
 			s.setState(Stopped, p)
@@ -158,6 +177,7 @@ func (s *Supervisor) Stop(ctx context.Context, reason string) error {
 		return s.err
 	default: // another Stop is in progress
 	}
+
 	if !waitClosed(ctx, s.done) {
 		return s.reapError(ctx)
 	}
@@ -175,8 +195,10 @@ func waitClosed(ctx context.Context, closed <-chan struct{}) bool {
 		return true
 	case <-ctx.Done():
 	}
+
 	timeout := time.NewTimer(reapTimeout)
 	defer timeout.Stop()
+
 	select {
 	case <-closed:
 		return true

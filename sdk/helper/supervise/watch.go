@@ -28,11 +28,13 @@ func (s *Supervisor) watch(p Instance) exitReason {
 	var check sync.WaitGroup
 	defer check.Wait()
 	defer cancel()
+
 	check.Go(func() {
 		if err := s.settings.system.waitFrozen(ctx, p.Pid, p.Done(), s.settings.FrozenAfter); err != nil {
 			frozen <- err
 		}
 	})
+
 	select {
 	case request := <-s.stops:
 		return exitReason{stopped: true, request: request}
@@ -61,8 +63,10 @@ func (s *Supervisor) exited(p Instance) exitReason {
 	if clean := exitedCleanly(p); clean || (exit.Code != 0 && exit.Signal != syscall.SIGTERM.String()) {
 		return exitReason{clean: clean}
 	}
+
 	timer := time.NewTimer(signalledTime)
 	defer timer.Stop()
+
 	select {
 	case request := <-s.stops:
 		return exitReason{stopped: true, request: request}
@@ -97,6 +101,7 @@ func (s *Supervisor) watchMemory(p Instance) (stop func()) {
 	if s.settings.Memory == nil {
 		return func() {}
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	terminate := func(kill bool) {
 		select {
@@ -104,8 +109,10 @@ func (s *Supervisor) watchMemory(p Instance) (stop func()) {
 		case <-ctx.Done():
 		}
 	}
+
 	var watcher sync.WaitGroup
 	watcher.Go(func() { s.settings.Memory(ctx, p.Pid(), terminate) })
+
 	return func() {
 		cancel()
 		watcher.Wait()

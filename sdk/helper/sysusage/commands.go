@@ -21,11 +21,13 @@ func DescendantsWithoutCommands(worker int) []int {
 			bytes.Contains(environmentOf(pid), []byte(process.DescendantEnv+"=")) {
 			continue
 		}
+
 		if parentOf(pid) == worker {
 			for _, member := range append(Descendants(pid), pid) {
 				omitted[member] = true
 			}
 		}
 	}
+
 	return slices.DeleteFunc(all, func(pid int) bool { return omitted[pid] })
 }

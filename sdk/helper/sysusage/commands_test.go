@@ -27,15 +27,18 @@ func TestCommandsAreNotPartOfTheirWorker(t *testing.T) {
 		shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: c.ownGroup}
 		stdin, _ := shell.StdinPipe()
 		stdout, _ := shell.StdoutPipe()
+
 		if err := shell.Start(); err != nil {
 			t.Fatal(err)
 		}
+
 		var child int
 		_, err := fmt.Fscan(stdout, &child)
 		got := DescendantsWithoutCommands(os.Getpid())
 		if err != nil || slices.Contains(got, shell.Process.Pid) != c.counted || slices.Contains(got, child) != c.counted {
 			t.Errorf("%s: got %v, %v for process %d and its child %d", name, got, err, shell.Process.Pid, child)
 		}
+
 		_ = stdin.Close()
 		_ = shell.Wait()
 	}

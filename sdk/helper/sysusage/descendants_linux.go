@@ -17,12 +17,14 @@ func Descendants(pid int) (all []int) {
 		if err != nil {
 			continue // the thread has exited
 		}
+
 		for field := range strings.FieldsSeq(string(text)) {
 			if child, err := strconv.Atoi(field); err == nil {
 				all = append(append(all, child), Descendants(child)...)
 			}
 		}
 	}
+
 	return all
 }
 

@@ -21,6 +21,7 @@ func TestDescendantsAreFound(t *testing.T) {
 	if all := Descendants(os.Getpid()); !slices.Contains(all, child.Process.Pid) {
 		t.Errorf("found %v, want %d", all, child.Process.Pid)
 	}
+
 	_ = in.Close()
 	if err := child.Wait(); err != nil {
 		t.Error(err)

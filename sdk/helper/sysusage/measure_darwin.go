@@ -44,6 +44,7 @@ func ActivityOf(pid int) (Activity, error) {
 	if err != nil {
 		return Activity{}, os.NewSyscallError("sysctl hw.tbfrequency", err)
 	}
+
 	r, err := readRusage(pid)
 	if err != nil {
 		return Activity{}, err

@@ -14,10 +14,12 @@ func TestFreedMemoryIsNotCounted(t *testing.T) {
 	for i := 0; i < size; i += 4096 {
 		block[i] = 1
 	}
+
 	held, err := Memory(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	runtime.KeepAlive(block)
 	debug.FreeOSMemory()
 	if freed, err := Memory(os.Getpid()); err != nil || freed > held-size/2 {

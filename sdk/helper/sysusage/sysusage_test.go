@@ -17,15 +17,18 @@ func TestMemoryIsWhatTheProcessHasTouched(t *testing.T) {
 	if err != nil || before <= 0 {
 		t.Fatalf("%d bytes, %v", before, err)
 	}
+
 	const more = 64 << 20
 	block, err := unix.Mmap(-1, 0, more, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = unix.Munmap(block) }()
+
 	for i := 0; i < more; i += 4096 {
 		block[i] = 1
 	}
+
 	after, err := Memory(os.Getpid())
 	if err != nil || after < before+more/2 { // the GC may release some in the meantime
 		t.Errorf("%d bytes, then %d with %d more: %v", before, after, more, err)
@@ -44,10 +47,12 @@ func TestCPUTimeAgreesWithGetrusage(t *testing.T) {
 		}
 		return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 	}
+
 	before := used()
 	for before < 200*time.Millisecond { // well above the resolution of /proc
 		before = used()
 	}
+
 	got, err := CPUTime(os.Getpid())
 	if after := used(); err != nil || got < before/2 || got > 2*after {
 		t.Errorf("got %v, %v, want between %v and %v", got, err, before, after)
@@ -68,6 +73,7 @@ func TestMeasurementsNeedNoOtherPrograms(t *testing.T) {
 	if n := OpenFiles(); n < 3 {
 		t.Errorf("%d files are open", n)
 	}
+
 	own, err := unix.Getpgid(0)
 	if members := ProcessGroups()[own]; err != nil || !slices.Contains(members, os.Getpid()) {
 		t.Errorf("process group %d has the members %v: %v", own, members, err)

@@ -62,6 +62,7 @@ func sumInterfaces(table []byte) (received, sent uint64, err error) {
 	if len(table)%ifmibdataSize != 0 {
 		return 0, 0, fmt.Errorf("the interface table has %d bytes, expected a multiple of %d", len(table), ifmibdataSize)
 	}
+
 	for row := range slices.Chunk(table, ifmibdataSize) {
 		received += binary.LittleEndian.Uint64(row[ifiIbytes:])
 		sent += binary.LittleEndian.Uint64(row[ifiObytes:])

@@ -30,6 +30,7 @@ func TestRusageIsDecoded(t *testing.T) {
 		Billed, Serviced, LogicalWrites, MaxFootprint, Instructions, Cycles         uint64
 		BilledEnergy, ServicedEnergy, IntervalMaxFootprint, Runnable                uint64
 	}
+
 	const year = 365 * 24 * 3600
 	for _, hz := range []uint64{24e6, 1e9} {
 		b := encode(t, v4{
@@ -46,6 +47,7 @@ func TestRusageIsDecoded(t *testing.T) {
 		if len(b) != len(rusageInfo{}) {
 			t.Fatalf("the kernel writes %d bytes into a buffer of %d", len(b), len(rusageInfo{}))
 		}
+
 		r := (*rusageInfo)(b)
 		want := Activity{
 			CPU:      (year + 2) * time.Second,
@@ -71,6 +73,7 @@ func TestInterfacesAreSummed(t *testing.T) {
 		ReceiveTiming, TransmitTiming                              uint32
 		LastChange                                                 [2]int32
 	}
+
 	table := encode(t, []ifmibdata{{Ibytes: 1 << 40, Obytes: 2}, {}, {Ibytes: 3, Obytes: 1 << 33}})
 	if received, sent, err := sumInterfaces(table); received != 1<<40+3 || sent != 1<<33+2 || err != nil {
 		t.Errorf("received %d, sent %d, %v", received, sent, err)

@@ -25,6 +25,7 @@ func Clean(text string) string {
 		case unicode.Is(unicode.Cf, r): // such as a byte order mark
 			return -1
 		}
+
 		return r
 	}, text)
 	return strings.Trim(text, " \"'`“”„«»")

@@ -23,6 +23,7 @@ func ParseBytes(text string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	factor, ok := byteUnit(unit)
 	switch {
 	case ok:
@@ -33,9 +34,11 @@ func ParseBytes(text string) (int64, error) {
 		return 0, fmt.Errorf("invalid size %q: unknown unit %q; use B, kB, MB, GB, TB, PB, EB, KiB, MiB, GiB, TiB, PiB or EiB",
 			text, unit)
 	}
+
 	if unit == "m" && n.Cmp(petabyte) >= 0 { // too large for megabytes, so these are Kubernetes millibytes
 		n.Quo(n, big.NewRat(1e9, 1))
 	}
+
 	whole := new(big.Int).Quo(n.Num(), n.Denom())
 	if n.Sign() < 0 || !whole.IsInt64() {
 		return 0, fmt.Errorf("size %q is out of range: must be between 0 and 8 EiB", text)
@@ -50,6 +53,7 @@ func split(s string) (number, unit string) {
 	if otherBase().MatchString(s) {
 		return s, ""
 	}
+
 	number = strings.TrimRightFunc(s, func(r rune) bool { return (r < '0' || r > '9') && r != '.' })
 	if number == "" && s != "" {
 		return "1", s
@@ -66,10 +70,12 @@ func byteUnit(name string) (*big.Rat, bool) {
 	if name == "" || name == "b" {
 		return big.NewRat(1, 1), true
 	}
+
 	power := strings.IndexByte("kmgtpe", name[0]) + 1
 	if power == 0 {
 		return nil, false
 	}
+
 	switch name[1:] {
 	case "", "b":
 		return big.NewRat(int64(math.Pow(1000, float64(power))), 1), true

@@ -38,19 +38,23 @@ func ParseDuration(text string) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	total := big.NewRat(1, 2) // so that the final truncation rounds to nearest
 	for rest := s; rest != "" || s == ""; rest = strings.TrimPrefix(rest, ",") {
 		m := numberWithUnit().FindStringSubmatch(rest)
 		if m[0] == "" || (m[0] != s && (m[1] == "" || m[2] == "")) {
 			return 0, fmt.Errorf("invalid duration %q: must be one or more numbers with units, such as 30s, 500ms or 1h30m", text)
 		}
+
 		d, err := multiple(text, m[1], m[2])
 		if err != nil {
 			return 0, err
 		}
+
 		total.Add(total, d)
 		rest = rest[len(m[0]):]
 	}
+
 	whole := new(big.Int).Quo(total.Num(), total.Denom())
 	if !whole.IsInt64() {
 		return 0, outOfRange(text)
@@ -69,6 +73,7 @@ func multiple(text, number, name string) (*big.Rat, error) {
 	case number == "":
 		number = "1"
 	}
+
 	n, err := exact(text, number)
 	if errors.Is(err, errNoNumber) {
 		return nil, fmt.Errorf("invalid duration %q: must be a number with a unit, such as 30s or 500ms", text)
@@ -100,15 +105,18 @@ func withUnits(text, s string) (string, error) {
 	if otherBase().MatchString(s) {
 		return plain(text, s)
 	}
+
 	if m := clock().FindStringSubmatch(s); m != nil {
 		if m[1] == "" && m[4] == "" {
 			return "", fmt.Errorf("ambiguous duration %q: use either %sh%sm or %sm%ss", text, m[2], m[3], m[2], m[3])
 		}
 		return fmt.Sprintf("0%sd%sh%sm0%ss", m[1], m[2], m[3], m[4]), nil
 	}
+
 	if m := daysHours().FindStringSubmatch(s); m != nil {
 		return m[1] + "d" + m[2] + "h", nil
 	}
+
 	if m := iso8601().FindStringSubmatch(s); m != nil {
 		if strings.ContainsAny(m[1], "YMym") {
 			return "", noFixedLength(text)
@@ -169,6 +177,7 @@ func FormatSeconds(seconds float64) string {
 	if seconds >= 10 {
 		return FormatDuration(time.Duration(seconds+0.5) * time.Second)
 	}
+
 	d := time.Duration(seconds * float64(time.Second))
 	unit := time.Nanosecond
 	for d >= 100*unit {

@@ -23,6 +23,7 @@ func ParseInt(text string) (int64, error) {
 	if m := threeDigits().FindStringSubmatch(s); m != nil {
 		return 0, ambiguous(text, m)
 	}
+
 	n, err := exact(text, s)
 	switch {
 	case errors.Is(err, errNoNumber) || (err == nil && !n.IsInt()):
@@ -32,6 +33,7 @@ func ParseInt(text string) (int64, error) {
 	case !n.Num().IsInt64():
 		return 0, fmt.Errorf("integer %q is out of range: must be between %d and %d", text, math.MinInt64, math.MaxInt64)
 	}
+
 	return n.Num().Int64(), nil
 }
 
@@ -45,6 +47,7 @@ func ParseNumber(text string) (float64, error) {
 	if infinite().MatchString(s) {
 		return math.Inf(1 - 2*strings.Count(s, "-")), nil
 	}
+
 	digits, err := plain(text, s)
 	if errors.Is(err, errNoNumber) {
 		return 0, fmt.Errorf("invalid number %q: use digits, such as 1.5", text)
@@ -52,6 +55,7 @@ func ParseNumber(text string) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	f, err := strconv.ParseFloat(digits, 64)
 	if err != nil {
 		return 0, fmt.Errorf("number %q is out of range: must be between -1.7e308 and 1.7e308, or inf", text)
@@ -66,6 +70,7 @@ func ParseFraction(text string) (float64, error) {
 	if !percent {
 		return ParseNumber(text)
 	}
+
 	f, err := ParseNumber(number)
 	if err != nil {
 		return 0, fmt.Errorf("invalid percentage %q: use digits, such as 50%%", text)
@@ -77,9 +82,11 @@ var (
 	infinite    = lazyregexp.New(`(?i)^[-+]?(\.?inf|infinity|∞)$`)
 	otherBase   = lazyregexp.New(`(?i)^[-+]?0(x[0-9a-f_]+|o[0-7_]+|b[01_]+)$`)
 	zeroInFront = lazyregexp.New(`^[-+]?0+([1-7][0-7]+)$`)
+
 	// threeDigits matches a number whose period or comma could be either a thousands
 	// separator or a decimal separator.
 	threeDigits = lazyregexp.New(`^[-+]?([1-9][0-9]{0,2})([.,])([0-9]{3})$`)
+
 	// decimal matches a sign, digits with separators, and an exponent.
 	decimal = lazyregexp.New(`(?i)^([-+]?)(` + strings.Join([]string{
 		`[0-9]+[.,]?[0-9]*|[.,][0-9]+`,
@@ -103,23 +110,28 @@ func plain(text, s string) (string, error) {
 	if len(s) > maxNumber {
 		return "", fmt.Errorf("invalid number: it has %d bytes, but the limit is %d", len(s), maxNumber)
 	}
+
 	if otherBase().MatchString(s) {
 		if n, ok := new(big.Int).SetString(strings.TrimPrefix(s, "+"), 0); ok {
 			return n.String(), nil
 		}
 	}
+
 	if m := threeDigits().FindStringSubmatch(s); m != nil && m[2] == "," {
 		return "", ambiguous(text, m)
 	}
+
 	m := decimal().FindStringSubmatch(s)
 	if m == nil {
 		return "", errNoNumber
 	}
+
 	whole := m[2]
 	fraction := ""
 	if i := strings.LastIndexAny(whole, ".,"); i >= 0 && strings.Count(whole, whole[i:i+1]) == 1 {
 		whole, fraction = whole[:i], whole[i+1:]
 	}
+
 	whole = strings.NewReplacer(" ", "", "'", "", "_", "", ",", "", ".", "").Replace(whole)
 	return m[1] + "0" + whole + "." + fraction + "0" + m[3], nil
 }
@@ -130,6 +142,7 @@ func exact(text, s string) (*big.Rat, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n, ok := new(big.Rat).SetString(digits)
 	if !ok {
 		return nil, errNoNumber

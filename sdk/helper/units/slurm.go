@@ -19,10 +19,12 @@ func ParseSlurmTime(text string) (limit time.Duration, ok bool) {
 	if strings.EqualFold(text, "unlimited") || strings.EqualFold(text, "infinite") {
 		return 0, true
 	}
+
 	m := slurmTime().FindStringSubmatch(text)
 	if m == nil {
 		return 0, false
 	}
+
 	var numbers []int
 	for _, digits := range m[2:] {
 		if digits != "" {
@@ -30,10 +32,12 @@ func ParseSlurmTime(text string) (limit time.Duration, ok bool) {
 			numbers = append(numbers, n)
 		}
 	}
+
 	unit := int64(60)
 	if m[1] != "" || len(numbers) == 3 {
 		unit = 60 * 60
 	}
+
 	days, _ := strconv.Atoi(m[1]) // 0 if empty
 	seconds := int64(days) * 24 * 60 * 60
 	for _, n := range numbers {

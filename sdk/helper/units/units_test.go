@@ -23,6 +23,7 @@ func TestParseBytes(t *testing.T) {
 			t.Errorf("%q: %d, %v; want %d", text, got, err, want)
 		}
 	}
+
 	for text, why := range map[string]string{
 		"": "must be a number with a unit", "abc": `unknown unit "abc"`, "1XiB": `unknown unit "XiB"`, "-1": "out of range", "1e300": "out of range",
 		"1..2": "must be a number with a unit", "0x": "unknown unit", "9PB9": "must be a number with a unit", "nan": "unknown unit",
@@ -68,6 +69,7 @@ func TestParseDuration(t *testing.T) {
 			t.Errorf("%q: %v, %v; want %v", text, got, err, want)
 		}
 	}
+
 	for text, why := range map[string]string{
 		"": "such as 30s", "fast": `unknown unit "fast"`, "1 fortnight": "unknown unit", "-3s": "out of range", "1e300w": "out of range",
 		"1..2s": "such as 30s", "ss": "unknown unit", "5 mss": "unknown unit", "5 hs": "unknown unit",
@@ -100,6 +102,7 @@ func TestTimesOfSlurmAreReadAsSlurmDoes(t *testing.T) {
 			t.Errorf("%q: %v, %v; want %v", text, got, ok, want)
 		}
 	}
+
 	for _, text := range []string{"", "4h", "1:2:3:4", "-1", "1-", "1-2-3", "n/a", "1:", "99999999999999999999"} {
 		if got, ok := ParseSlurmTime(text); ok {
 			t.Errorf("%q: %v", text, got)
@@ -119,6 +122,7 @@ func TestParseInt(t *testing.T) {
 			t.Errorf("%q: %d, %v; want %d", text, got, err, want)
 		}
 	}
+
 	for text, why := range map[string]string{
 		"1,000": "either 1000 or 1\n", "1.000": "either 1000 or 1\n", "-2.500": "either 2500 or 2.5\n",
 		"010": "10, or 8 if read as octal", "0017": "17, or 15 if read as octal",
@@ -142,6 +146,7 @@ func TestParseNumber(t *testing.T) {
 			t.Errorf("%q: %v, %v; want %v", text, got, err, want)
 		}
 	}
+
 	for text, why := range map[string]string{
 		"":      "invalid number",
 		"nan":   "invalid number",
@@ -173,6 +178,7 @@ func TestParseFraction(t *testing.T) {
 			t.Errorf("%q: %v, %v; want %v", text, got, err, want)
 		}
 	}
+
 	for text, why := range map[string]string{"%": "invalid percentage", "x%": "invalid percentage", "x": "invalid number"} {
 		if got, err := ParseFraction(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
 			t.Errorf("%q: %v, %v; want %q", text, got, err, why)
@@ -184,6 +190,7 @@ func FuzzParseBytes(f *testing.F) {
 	for _, s := range []string{"1GiB", "MiB", "1e9", "", "abc", "-1", ". B", "1,000,000 kB", "0x10", "128974848000m"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		if n, err := ParseBytes(s); err == nil && n < 0 {
 			t.Errorf("ParseBytes(%q) = %d", s, n)
@@ -195,6 +202,7 @@ func FuzzParseDuration(f *testing.F) {
 	for _, s := range []string{"5 minutes", "1h30m", "1e3us", "", "w", "-1s", "9223372036854775807ns", "1 day, 2:03:04", "1-12", "PT1H30M", "1h, 5m"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		if d, err := ParseDuration(s); err == nil && d < 0 {
 			t.Errorf("ParseDuration(%q) = %v", s, d)
@@ -207,6 +215,7 @@ func FuzzParseInt(f *testing.F) {
 	for _, s := range []string{"4", "1,000", "010", "1_000", "1e3", "0x10", "1.000.000", "-0", "−4"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		n, err := ParseInt(s)
 		if want, goErr := strconv.ParseInt(s, 10, 64); err == nil && goErr == nil && n != want {
@@ -224,6 +233,7 @@ func FuzzParseNumber(f *testing.F) {
 	for _, s := range []string{"1.5", "1,5", ".5", "5.", "inf", "nan", "1e-3", "1.234,5", "0x1p-2"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		x, err := ParseNumber(s)
 		if want, goErr := strconv.ParseFloat(s, 64); (err == nil && goErr == nil && x != want) || math.IsNaN(x) {
@@ -236,6 +246,7 @@ func FuzzParseSlurmTime(f *testing.F) {
 	for _, s := range []string{"30", "1-12:00:00", "9999999:00:00", "99999-9999999"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		limit, ok := ParseSlurmTime(text)
 		if ok && (limit < 0 || limit%time.Second != 0) { // signs of an overflow

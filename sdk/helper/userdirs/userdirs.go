@@ -38,6 +38,7 @@ func State(getenv func(name string) string, name string) (string, error) {
 // base describes a base directory.
 type base struct {
 	variable, inHome string
+
 	// Earlier releases used os.UserConfigDir and os.UserCacheDir.
 	macOSInHome, windowsVariable string
 }
@@ -52,6 +53,7 @@ func (b base) find(goos, name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	path := filepath.Join(dir, "gdask", name)
 	dir = b.earlier(goos)
 	if filepath.IsAbs(dir) && !exists(path) {
@@ -69,6 +71,7 @@ func (b base) current() (string, error) {
 		}
 		return dir, nil
 	}
+
 	home, err := os.UserHomeDir()
 	if err != nil {
 		return "", fmt.Errorf("$%s is not set, and %w", b.variable, err)

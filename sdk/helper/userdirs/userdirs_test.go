@@ -24,11 +24,14 @@ func TestFilesOfEarlierReleasesAreFoundUntilReplaced(t *testing.T) {
 		t.Setenv("AppData", filepath.Join(home, "Roaming"))
 		t.Setenv("LocalAppData", filepath.Join(home, "Local"))
 		t.Setenv(k.base.variable, "")
+
 		if k.xdg != "" {
 			t.Setenv(k.base.variable, filepath.Join(home, k.xdg))
 		}
+
 		earlier := filepath.Join(home, k.earlier, "gdask", "file")
 		current := filepath.Join(home, k.current, "gdask", "file")
+
 		check := func(goos, want string) {
 			t.Helper()
 			if got, err := k.base.find(goos, "file"); got != want || err != nil {
@@ -36,6 +39,7 @@ func TestFilesOfEarlierReleasesAreFoundUntilReplaced(t *testing.T) {
 			}
 		}
 		check(k.goos, current)
+
 		for _, path := range []string{earlier, current} {
 			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
 				t.Fatal(err)

@@ -56,11 +56,13 @@ func (m *Metric) Check() error {
 	if !validName().MatchString(m.Name) {
 		return fmt.Errorf("invalid metric name %q: use only letters, digits and _, such as cache_hits_total", m.Name)
 	}
+
 	for _, r := range reserved {
 		if strings.HasPrefix(m.Name, r) {
 			return fmt.Errorf("invalid metric name %q: the prefix %s is reserved by gdask", m.Name, r)
 		}
 	}
+
 	for name := range m.Labels {
 		if !validLabel().MatchString(name) || strings.HasPrefix(name, "__") {
 			return fmt.Errorf("metric %s: invalid label name %q: use only letters, digits and _", m.Name, name)
@@ -69,6 +71,7 @@ func (m *Metric) Check() error {
 			return fmt.Errorf("metric %s: label %q is reserved for the worker name; use a different label", m.Name, name)
 		}
 	}
+
 	return nil
 }
 
@@ -80,6 +83,7 @@ func (m *Metric) id() string {
 			labels = append(labels, fmt.Sprintf("%s=%q", name, value))
 		}
 	}
+
 	slices.Sort(labels)
 	return m.Name + "{" + strings.Join(labels, ",") + "}"
 }
@@ -94,17 +98,20 @@ func Select(all []Metric) (good []Metric, wrong []error) {
 		} else {
 			seen[id] = true
 		}
+
 		if err != nil {
 			wrong = append(wrong, err)
 			continue
 		}
 		good = append(good, m)
 	}
+
 	if len(good) > maxMetrics {
 		wrong = append(wrong, fmt.Errorf("more than %d metrics; dropping %s and all later ones",
 			maxMetrics, good[maxMetrics].id()))
 		good = good[:maxMetrics]
 	}
+
 	slices.SortStableFunc(good, func(a, b Metric) int { return cmp.Compare(a.Name, b.Name) })
 	return good, wrong
 }
@@ -130,6 +137,7 @@ func Of(heartbeat *wire.Metrics) []Metric {
 		v, _, _ := msgp.ReadIntfBytes(field.Raw)
 		list, _ = v.([]any)
 	}
+
 	metrics := make([]Metric, 0, len(list))
 	for _, v := range list {
 		fields, _ := v.(map[string]any)
@@ -137,12 +145,14 @@ func Of(heartbeat *wire.Metrics) []Metric {
 		m.Name, _ = fields["name"].(string)
 		m.Help, _ = fields["help"].(string)
 		m.Value, _ = fields["value"].(float64)
+
 		labels, _ := fields["labels"].(map[string]any)
 		for name, value := range labels {
 			m.Labels[name], _ = value.(string)
 		}
 		metrics = append(metrics, m)
 	}
+
 	good, _ := Select(metrics)
 	return good
 }
@@ -161,15 +171,18 @@ func OnPage(byWorker map[string][]Metric) []Metric {
 			if _, ok := help[m.Name]; !ok {
 				help[m.Name] = safetext.Text(m.Help)
 			}
+
 			labels := map[string]string{}
 			if worker != "" {
 				labels[workerLabel] = safetext.Label(worker)
 			}
+
 			for name, value := range m.Labels {
 				labels[name] = safetext.Label(value)
 			}
 			all = append(all, Metric{Name: m.Name, Help: help[m.Name], Value: m.Value, Labels: labels})
 		}
 	}
+
 	return all
 }

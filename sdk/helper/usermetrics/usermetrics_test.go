@@ -27,10 +27,12 @@ func TestHostileLabelsGiveDistinctSeries(t *testing.T) {
 	for _, value := range []string{"", "\xfe", "\xff", `"\xff"`, "\x1b", `\x1b`} {
 		all = append(all, Metric{Name: "m", Help: "\x1b\xff", Labels: map[string]string{"l": value}})
 	}
+
 	good, _ := Select(all[1:])
 	if both, _ := Select(all); len(both) != len(good) {
 		t.Error("an empty label and no label are different series")
 	}
+
 	seen := map[string]bool{}
 	for _, m := range OnPage(map[string][]Metric{"\r": good, `"\r"`: good}) {
 		text := fmt.Sprint(m.Help, m.Labels)
@@ -39,6 +41,7 @@ func TestHostileLabelsGiveDistinctSeries(t *testing.T) {
 		}
 		seen[text] = true
 	}
+
 	if len(seen) != 12 {
 		t.Errorf("%d series, want 12", len(seen))
 	}

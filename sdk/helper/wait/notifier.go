@@ -13,6 +13,7 @@ type Notifier struct {
 func (n *Notifier) Next() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.next == nil {
 		n.next = make(chan struct{})
 	}
@@ -23,6 +24,7 @@ func (n *Notifier) Next() <-chan struct{} {
 func (n *Notifier) Notify() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.next != nil {
 		close(n.next)
 		n.next = nil

@@ -14,6 +14,7 @@ func TestSleepEndsWithItsContext(t *testing.T) {
 	if err := wait.Sleep(t.Context(), time.Millisecond); err != nil {
 		t.Error(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(time.Millisecond, cancel)
 	if err := wait.Sleep(ctx, time.Hour); !errors.Is(err, context.Canceled) {
@@ -25,12 +26,14 @@ func TestDoneIsClosedWhenAllHaveEnded(t *testing.T) {
 	var group sync.WaitGroup
 	end := make(chan struct{})
 	group.Go(func() { <-end })
+
 	done := wait.Done(&group)
 	select {
 	case <-done:
 		t.Fatal("closed while a goroutine runs")
 	default:
 	}
+
 	close(end)
 	<-done
 }
@@ -38,15 +41,18 @@ func TestDoneIsClosedWhenAllHaveEnded(t *testing.T) {
 func TestNotifyWakesAllWhoWait(t *testing.T) {
 	var n wait.Notifier
 	n.Notify()
+
 	first, second := n.Next(), n.Next()
 	select {
 	case <-first:
 		t.Fatal("woken by what was before")
 	default:
 	}
+
 	n.Notify()
 	<-first
 	<-second
+
 	select {
 	case <-n.Next():
 		t.Fatal("woken twice by one change")

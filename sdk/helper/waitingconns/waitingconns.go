@@ -28,6 +28,7 @@ func (w *Conns) Add(c net.Conn) {
 func (w *Conns) add(c net.Conn) (surplus net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.remove(c)
 	w.conns = append(w.conns, c)
 	if len(w.conns) > w.Max {

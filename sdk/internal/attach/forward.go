@@ -39,8 +39,10 @@ func Forward(socket string, s *pluginprocess.Service) error {
 	if err := forwardTo(socket, s, func() { lost <- errEnded }); err != nil {
 		return err
 	}
+
 	served := make(chan error, 1)
 	go func() { served <- pluginprocess.Serve(*s) }()
+
 	select {
 	case err := <-served:
 		return err
@@ -57,11 +59,13 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 	if err := os.Unsetenv(SocketEnv); err != nil { // must not be inherited by plugins that this one starts
 		return err
 	}
+
 	c, err := connect(socket)
 	if err != nil {
 		return fmt.Errorf("plugin %s is no longer running in the debugger: %w; restart it there and use the command it prints",
 			s.Description.Name, err)
 	}
+
 	var stopping atomic.Bool
 	first := make(chan net.Conn, 1)
 	first <- &endingConn{Conn: c, end: sync.OnceFunc(func() {
@@ -69,6 +73,7 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 			ended()
 		}
 	})}
+
 	dial := func(context.Context, string) (net.Conn, error) {
 		select {
 		case c := <-first:
@@ -77,17 +82,20 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 			return nil, errEnded
 		}
 	}
+
 	conn, err := grpc.NewClient("passthrough:debugger", grpc.WithContextDialer(dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithIdleTimeout(0), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pluginhandshake.MaxMessage)))
 	if err != nil {
 		return errors.Join(err, c.Close())
 	}
+
 	client := pluginv1.NewPluginClient(conn)
 	s.Config = &configuration{s.Config, client}
 	if s.AwaitUnused != nil { // other processes cannot keep a debugged plugin alive
 		s.AwaitUnused = func() {}
 	}
+
 	s.Stop = func(ctx context.Context, reason string) error {
 		stopping.Store(true)
 		grace := time.Minute
@@ -97,6 +105,7 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 		_, err := client.Shutdown(ctx, &pluginv1.ShutdownRequest{Reason: reason, GraceMs: grace.Milliseconds()})
 		return errors.Join(err, conn.Close())
 	}
+
 	s.Register = func(server *grpc.Server, _ hclog.Logger) {
 		for _, name := range s.Description.Services {
 			for _, d := range services {
@@ -106,6 +115,7 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -118,6 +128,7 @@ func connect(socket string) (net.Conn, error) {
 	if _, _, err := (peercred.Credentials{}).ClientHandshake(context.Background(), "", c); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
+
 	line, err := json.Marshal(process.FullEnvironment(os.Environ(), nil))
 	if err == nil {
 		_, err = c.Write(append(line, '\n'))
@@ -155,9 +166,11 @@ func forwarding(d *grpc.ServiceDesc, to *grpc.ClientConn) *grpc.ServiceDesc {
 	for _, m := range d.Methods {
 		names = append(names, m.MethodName)
 	}
+
 	for _, s := range d.Streams {
 		names = append(names, s.StreamName)
 	}
+
 	forwarded := &grpc.ServiceDesc{ServiceName: d.ServiceName, Metadata: d.Metadata}
 	for _, name := range names {
 		stream := grpc.StreamDesc{StreamName: name, ServerStreams: true}
@@ -175,6 +188,7 @@ func forward(in grpc.ServerStream, to *grpc.ClientConn, d *grpc.StreamDesc, meth
 	if err := in.RecvMsg(&request); err != nil {
 		return err
 	}
+
 	out, err := to.NewStream(in.Context(), d, method)
 	if err != nil {
 		return err
@@ -182,9 +196,11 @@ func forward(in grpc.ServerStream, to *grpc.ClientConn, d *grpc.StreamDesc, meth
 	if err := out.SendMsg(&request); err != nil && !errors.Is(err, io.EOF) { // on EOF, RecvMsg returns the real error
 		return err
 	}
+
 	if err := out.CloseSend(); err != nil {
 		return err
 	}
+
 	for {
 		var answer emptypb.Empty
 		if err := out.RecvMsg(&answer); errors.Is(err, io.EOF) {
@@ -192,6 +208,7 @@ func forward(in grpc.ServerStream, to *grpc.ClientConn, d *grpc.StreamDesc, meth
 		} else if err != nil {
 			return err
 		}
+
 		if err := in.SendMsg(&answer); err != nil {
 			return err
 		}

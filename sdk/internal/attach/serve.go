@@ -54,29 +54,36 @@ func Serve(out io.Writer, newService func() (*pluginprocess.Service, error)) err
 	if runtime.GOOS == "windows" {
 		return errors.New("debugging a plugin requires a shell script and is not supported on Windows; use WSL instead")
 	}
+
 	first, err := newService()
 	if err != nil {
 		return err
 	}
+
 	about := first.Description
 	dir, err := process.NewRunDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
 	if err != nil {
 		return err
 	}
+
 	listener, err := listen(dir.Path(), about)
 	if err != nil {
 		return errors.Join(err, dir.Close())
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
+
 	_, err = fmt.Fprintf(out, "%s=0 gdask --config=%s --plugin-dir=%s --%s=%s\n",
 		workerTTL, filepath.Join(dir.Path(), configFile), dir.Path(), flags[about.Kind], about.Name)
+
 	own := map[string]bool{}
 	for _, variable := range os.Environ() {
 		name, _, _ := strings.Cut(variable, "=")
 		own[name] = true
 	}
+
 	var sessions sync.WaitGroup
 	for err == nil {
 		var c net.Conn
@@ -84,11 +91,13 @@ func Serve(out io.Writer, newService func() (*pluginprocess.Service, error)) err
 			sessions.Go(func() { serveSession(ctx, c, own, newService) })
 		}
 	}
+
 	stop()
 	sessions.Wait()
 	if errors.Is(err, net.ErrClosed) {
 		err = nil
 	}
+
 	return errors.Join(err, dir.Close())
 }
 
@@ -106,6 +115,7 @@ func listen(dir string, about *pluginv1.DescribeResponse) (net.Listener, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	socket := filepath.Join(dir, "attach")
 	script := fmt.Sprintf("#!/bin/sh\n%s=%s exec %s \"$@\"\n", SocketEnv, quote(socket), quote(executable))
 	config := fmt.Sprintf("plugins: {%s: {%s: {checksum: \"sha256:%x\"}}}\n",
@@ -129,6 +139,7 @@ func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + 
 func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newService func() (*pluginprocess.Service, error)) {
 	logger := logs.NewOutput(hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr})
 	defer func() { _ = c.Close() }()
+
 	s, err := newService()
 	if err == nil {
 		err = greet(c, own)
@@ -137,6 +148,7 @@ func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newServi
 		logger.Warn("process failed to attach to the plugin", "error", err)
 		return
 	}
+
 	server := grpc.NewServer(
 		grpc.MaxRecvMsgSize(pluginhandshake.MaxMessage),
 		grpc.ChainUnaryInterceptor(service.RecoverUnary), grpc.StreamInterceptor(service.RecoverStream),
@@ -148,13 +160,16 @@ func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newServi
 		SetLevel:    func(level string) { logger.SetLevel(hclog.LevelFromString(level)) },
 		StopServer:  func() {}, // the session stops when its connection closes
 	})
+
 	s.Register(server, logger)
 	defer context.AfterFunc(ctx, server.Stop)()
+
 	logger.Info("gdask attached")
 	_ = server.Serve(newSingleListener(c)) // returns when the connection closes
 	server.Stop()
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
+
 	if err := s.Stop(stopping, "gdask exited"); err != nil {
 		logger.Warn("failed to stop everything in time", "error", err)
 	}
@@ -170,14 +185,17 @@ func greet(c net.Conn, own map[string]bool) error {
 	if err := c.SetDeadline(time.Now().Add(greetingTimeout)); err != nil {
 		return err
 	}
+
 	line, err := bufio.NewReader(io.LimitReader(c, maxGreeting)).ReadBytes('\n')
 	if err != nil {
 		return err
 	}
+
 	var environ []string
 	if err := json.Unmarshal(line, &environ); err != nil {
 		return err
 	}
+
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
 		if own[name] {
@@ -187,9 +205,11 @@ func greet(c net.Conn, own map[string]bool) error {
 			return err
 		}
 	}
+
 	if _, err := c.Write([]byte{accepted}); err != nil { // gRPC starts only after this byte
 		return err
 	}
+
 	return c.SetDeadline(time.Time{})
 }
 

@@ -74,6 +74,7 @@ func OOMKillerRan(before int, wait func()) bool {
 			}
 		}
 	})
+
 	wait()
 	close(exited)
 	sampler.Wait()

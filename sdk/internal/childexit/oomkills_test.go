@@ -25,11 +25,13 @@ func TestKillsAreCountedInTheProcesssOwnContainer(t *testing.T) {
 
 func TestOnlyARecentOOMKillExplainsAnExit(t *testing.T) {
 	defer func(before func() []string) { OOMCounters = before }(OOMCounters)
+
 	path := filepath.Join(t.TempDir(), "memory.events")
 	OOMCounters = func() []string { return []string{path} }
 	if err := os.WriteFile(path, []byte("oom 1\noom_kill 1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for ago, want := range map[time.Duration]bool{0: true, OOMWindow + time.Second: true, 2*OOMWindow + time.Second: false} {
 		synctest.Test(t, func(t *testing.T) {
 			if got := OOMKillerRan(0, func() { <-time.After(ago) }); got != want {

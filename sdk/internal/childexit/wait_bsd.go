@@ -16,9 +16,11 @@ func WaitWithoutReaping(pid int) {
 		return
 	}
 	defer func() { _ = unix.Close(kq) }()
+
 	var ev [1]unix.Kevent_t
 	unix.SetKevent(&ev[0], pid, unix.EVFILT_PROC, unix.EV_ADD|unix.EV_ONESHOT)
 	ev[0].Fflags = unix.NOTE_EXIT
+
 	for {
 		_, err := unix.Kevent(kq, ev[:], ev[:], nil)
 		if !errors.Is(err, unix.EINTR) {

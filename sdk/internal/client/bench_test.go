@@ -19,18 +19,22 @@ func BenchmarkTask(b *testing.B) {
 		defs = append(defs, wire.TaskDef{Key: k})
 		news = append(news, &wire.KeyInMemory{Key: k, Workers: []string{"inproc://1/2/3"}})
 	}
+
 	var slabs [][]Future
 	b.ReportAllocs()
 	b.ResetTimer()
+
 	for i := 0; i < b.N; i += batch {
 		slabs = append(slabs, c.Submit(Graph{Tasks: defs[i:min(i+batch, b.N)]}))
 		c.link.outbox.messages = c.link.outbox.messages[:0]
 	}
+
 	for _, m := range news {
 		if err := c.handle(nil, m); err != nil {
 			b.Fatal(err)
 		}
 	}
+
 	for _, fs := range slabs {
 		if fs[0].Status() != Finished {
 			b.Fatal("not finished")

@@ -30,43 +30,57 @@ type Settings struct {
 	// Transports holds the comm protocols that the client may dial, along with its
 	// certificates and token.
 	Transports *comm.Set
+
 	// InProcessAddress, if not empty, reaches the same scheduler without a socket because
 	// it runs in this process. Values are still encoded, since its workers may run
 	// elsewhere.
 	InProcessAddress string
+
 	// Name, if not empty, is included in the client's ID.
 	Name string
+
 	// Worker is the address of the worker whose task created the client, or "" outside
 	// tasks. The scheduler closes the client's session if that worker is lost.
 	Worker string
+
 	// Weight is the client's share of the threads relative to other clients. Zero means 1.
 	Weight float64
+
 	// Logger receives warnings about the connection. If nil, they are discarded.
 	Logger hclog.Logger
+
 	// Wire holds the connection limits.
 	Wire wire.Settings
+
 	// Heartbeat is the heartbeat interval until the scheduler requests a different one.
 	// The default is 5 seconds.
 	Heartbeat time.Duration
+
 	// MissedHeartbeats is the number of unanswered heartbeats that the client tolerates
 	// before closing the connection. The default is 4.
 	MissedHeartbeats int
+
 	// ReconnectTimeout is how long the client tries to reconnect to a lost scheduler
 	// before failing its futures. The default is 5 minutes if the scheduler has a journal
 	// or announced a restart, and otherwise 30 seconds. A negative value disables reconnecting.
 	ReconnectTimeout time.Duration
+
 	// FetchCheckInterval is how often a client that is waiting for data from a worker
 	// checks with the scheduler that the worker still has it. The default is 2 seconds.
 	FetchCheckInterval time.Duration
+
 	// SchedulerFile is the scheduler file that the address came from, if any. The client
 	// reads it again when it reconnects.
 	SchedulerFile string
+
 	// Report receives user-facing messages about program uploads. If nil, they are discarded.
 	Report func(text string)
+
 	// CallsRefused, if not nil, is called for calls to a function that the client
 	// rejected without sending, unless the program retrieves their errors promptly. The
 	// reason is the first call's error.
 	CallsRefused func(function string, calls int, reason error)
+
 	// ConnectionLimit is the maximum number of open connections to workers. The default is 512.
 	ConnectionLimit int
 }
@@ -84,6 +98,7 @@ func (s Settings) withDefaults() Settings {
 	if s.FetchCheckInterval <= 0 {
 		s.FetchCheckInterval = 2 * time.Second
 	}
+
 	s.Wire.Access = s.Transports.Access()
 	if s.Report == nil {
 		s.Report = func(string) {}
@@ -100,8 +115,10 @@ type Client struct {
 	pool     *wire.Pool
 	actors   *actor.Caller
 	programs *delivery.Sender
+
 	// relocated is the address that the scheduler file had at the last reconnect, if any.
 	relocated atomic.Pointer[string]
+
 	// byReference is set if values are passed without encoding.
 	byReference bool
 
@@ -130,6 +147,7 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	if s.Transports == nil {
 		return nil, errors.New("client: Settings.Transports is required")
 	}
+
 	c := &Client{
 		address:  address,
 		dialled:  cmp.Or(s.InProcessAddress, address),
@@ -140,18 +158,22 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 		cluster:  clusterInfo{file: s.SchedulerFile},
 		refused:  refusedCalls{report: s.CallsRefused},
 	}
+
 	first, err := c.connect(ctx)
+
 	// If the scheduler exits during the handshake, dialing again waits for its successor.
 	for retries := 0; retries < 2 && isLost(err) && !isNotSent(err) &&
 		wait.Sleep(ctx, 50*time.Millisecond) == nil; retries++ {
 		first, err = c.connect(ctx)
 	}
+
 	if err != nil {
 		if h, ok := errors.AsType[*wire.HandshakeError](err); ok { // its message would repeat the address
 			err = h.Err
 		}
 		return nil, fmt.Errorf("client: cannot connect to the scheduler at %s: %w", address, err)
 	}
+
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	c.pool = wire.NewPool(c.dial, c.settings.Wire, c.settings.ConnectionLimit)
 	c.actors = &actor.Caller{Pool: c.pool, Scheduler: c.dialled, WatchInterval: c.settings.FetchCheckInterval}
@@ -160,10 +182,12 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	c.link.peer = first.conn.Peer()
 	c.link.epoch = first.epoch
 	c.byReference = first.conn.ByReference() && c.settings.InProcessAddress == ""
+
 	if first.confirms() {
 		c.link.outbox.mode = undecided
 		first.stream.Send(&wire.ResumeClient{})
 	}
+
 	c.background.Go(func() { c.run(first) }) //nolint:contextcheck // the client outlives ctx
 	c.background.Go(c.heartbeats)
 	c.background.Go(c.sendReleases)
@@ -199,6 +223,7 @@ func (c *Client) Actors() *actor.Caller { return c.actors }
 func (c *Client) Go(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if errors.Is(c.err, ErrClosed) {
 		return false
 	}
@@ -223,26 +248,32 @@ func (c *Client) Close(ctx context.Context) error {
 	if leaveErr == nil {
 		leaveErr = c.leavePrograms(ctx)
 	}
+
 	c.mu.Lock()
 	if errors.Is(c.err, ErrClosed) {
 		c.mu.Unlock()
 		return nil
 	}
+
 	last := c.link.current
 	c.failLocked(ErrClosed)
 	c.mu.Unlock()
+
 	err := leaveErr
 	if last != nil {
 		last.stream.Send(&wire.CloseClient{})
 		err = errors.Join(err, last.stream.Close(ctx, true))
 	}
+
 	c.cancel()
 	err = errors.Join(err, c.pool.Close())
 	c.background.Wait()
 	c.callbacks.close(ctx)
+
 	if err != nil {
 		return fmt.Errorf("client: close session with scheduler %s: %w", c.Address(), err)
 	}
+
 	return nil
 }
 
@@ -254,11 +285,13 @@ func (c *Client) failLocked(err error) {
 	c.link.outbox = outbox{}
 	c.link.confirmed.Notify()
 	c.link.changed.Notify()
+
 	for s := range c.keys.table.All() {
 		if !s.status.done() {
 			c.complete(s, Erred, err)
 		}
 	}
+
 	for _, subs := range c.topics {
 		for _, s := range subs {
 			signal(s.wake)

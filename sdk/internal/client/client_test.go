@@ -19,6 +19,7 @@ func TestSubmitAndResult(t *testing.T) {
 		if !strings.HasPrefix(s.id, "Client-me-") || s.id != c.ID() {
 			t.Errorf("registered as %q, is %q", s.id, c.ID())
 		}
+
 		fs := c.Submit(Graph{Tasks: tasks("a", "b")})
 		g := receive[*wire.UpdateGraph](t, s)
 		if len(g.Tasks) != 2 || len(g.Keys) != 2 || g.Keys[1] != wire.StrKey("b") || g.Tasks[0].Runtime != "go" {
@@ -27,8 +28,10 @@ func TestSubmitAndResult(t *testing.T) {
 		if st := fs[0].Status(); st != Pending || fs[0].Done() {
 			t.Errorf("status %s", st)
 		}
+
 		s.send(t, f.inMemory("a"))
 		go func() { f.request("get_data").answer <- dataReply("a", 7) }()
+
 		o, err := fs[0].Result(t.Context())
 		if n, _, _ := msgp.ReadInt64Bytes(o.Raw); err != nil || n != 7 {
 			t.Errorf("result %v, %v", o, err)
@@ -56,25 +59,30 @@ func TestErrorsHaveTypes(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
 		fs := c.Submit(Graph{Tasks: tasks("a", "b", "c", "d")})
+
 		text := wire.Opaque{Raw: msgp.AppendString(nil, "boom")}
 		killed := wire.Opaque{Raw: msgp.AppendBytes(nil, []byte("cdistributed.scheduler\nKilledWorker\n(tR."))}
 		s.send(t, &wire.TaskErred{Key: wire.StrKey("a"), Exception: text, TracebackText: "main.go:1"},
 			&wire.TaskErred{Key: wire.StrKey("b"), Exception: killed, ExceptionText: "b killed 4 workers"},
 			&wire.CancelledKeys{Keys: []wire.Key{wire.StrKey("c")}, Reason: "lost dependencies"})
+
 		var te *TaskError
 		if err := fs[0].Exception(t.Context()); !errors.As(err, &te) || te.Message != "boom" ||
 			te.Stack != "main.go:1" || err.Error() != "task a: boom" {
 			t.Errorf("a: %v", err)
 		}
+
 		var ke *KilledWorkerError
 		if err := fs[1].Exception(t.Context()); !errors.As(err, &ke) || !errors.As(err, &te) ||
 			!strings.Contains(err.Error(), "killed 4 workers") {
 			t.Errorf("b: %v", err)
 		}
+
 		var ce *CancelledError
 		if _, err := fs[2].Result(t.Context()); !errors.As(err, &ce) || ce.Reason != "lost dependencies" {
 			t.Errorf("c: %v", err)
 		}
+
 		s.send(t, &wire.Restart{})
 		if err := fs[3].Exception(t.Context()); !errors.As(err, &ce) || ce.Reason != "restart" {
 			t.Errorf("d: %v", err)
@@ -88,13 +96,16 @@ func TestFuturesOfOneKeyAreReleasedTogether(t *testing.T) {
 		c, s := f.dial(Settings{})
 		one := c.Submit(Graph{Tasks: tasks("a")})
 		receive[*wire.UpdateGraph](t, s)
+
 		two := c.Submit(Graph{Tasks: tasks("a")}) // sends nothing
 		one[0].Release()
 		one[0].Release()
+
 		three := c.Submit(Graph{Tasks: tasks("b")})
 		receive[*wire.UpdateGraph](t, s)
 		ReleaseAll(two)
 		ReleaseAll(three)
+
 		var keys []wire.Key
 		for len(keys) < 2 {
 			keys = append(keys, receive[*wire.ClientReleasesKeys](t, s).Keys...)
@@ -105,6 +116,7 @@ func TestFuturesOfOneKeyAreReleasedTogether(t *testing.T) {
 		if _, err := two[0].Result(t.Context()); !errors.Is(err, ErrReleased) {
 			t.Errorf("result of a released future: %v", err)
 		}
+
 		again := c.Submit(Graph{Tasks: tasks("a")})
 		receive[*wire.UpdateGraph](t, s)
 		if again[0].Status() != Pending {
@@ -119,6 +131,7 @@ func TestCancelAndSubmitAgain(t *testing.T) {
 		c, s := f.dial(Settings{})
 		fs := c.Submit(Graph{Tasks: tasks("a")})
 		receive[*wire.UpdateGraph](t, s)
+
 		c.Cancel(pointers(fs), true)
 		if m := receive[*wire.CancelKeys](t, s); !m.Force || m.Reason != "user" || len(m.Keys) != 1 {
 			t.Errorf("sent %+v", m)
@@ -126,9 +139,11 @@ func TestCancelAndSubmitAgain(t *testing.T) {
 		if err := fs[0].Exception(t.Context()); err == nil || err.Error() != "a cancelled for reason: user" {
 			t.Errorf("cancelled: %v", err)
 		}
+
 		again := c.Submit(Graph{Tasks: tasks("a")})
 		receive[*wire.UpdateGraph](t, s)
 		fs[0].Release() // from the cancelled submission, so it sends nothing
+
 		s.send(t, f.inMemory("a"))
 		if err := again[0].Exception(t.Context()); err != nil {
 			t.Error(err)
@@ -143,6 +158,7 @@ func TestWaiting(t *testing.T) {
 		slab := c.Submit(Graph{Tasks: tasks("a", "b", "c")})
 		fs := pointers(slab)
 		ctx, cancel := context.WithCancel(t.Context())
+
 		cancel()
 		if err := c.Wait(ctx, fs, false); !errors.Is(err, context.Canceled) {
 			t.Errorf("ended wait: %v", err)
@@ -150,12 +166,14 @@ func TestWaiting(t *testing.T) {
 		if slab[0].state.waiters != nil {
 			t.Error("the future still has the waiter of a wait that ended")
 		}
+
 		called := make(chan struct{})
 		fs[2].AddDoneCallback(func() { close(called) })
 		s.send(t, f.inMemory("c"), f.inMemory("a"))
 		<-called
 		done := c.NewCompleted()
 		done.Add(fs, "all")
+
 		var order []int
 		for more, err := done.Wait(t.Context()); more; more, err = done.Wait(t.Context()) {
 			if err != nil {
@@ -166,14 +184,17 @@ func TestWaiting(t *testing.T) {
 				s.send(t, &wire.TaskErred{Key: wire.StrKey("b"), ExceptionText: "boom"})
 			}
 		}
+
 		if len(order) != 3 || order[2] != 1 {
 			t.Errorf("completed in order %v", order)
 		}
+
 		more := pointers(c.Submit(Graph{Tasks: tasks("x")}))
 		done.Add(more, "more")
 		if _, err := done.Wait(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("ended wait for the next future: %v", err)
 		}
+
 		done.Clear()
 		if more[0].state.waiters != nil || done.Count() != 0 {
 			t.Errorf("%d futures are left after Clear", done.Count())
@@ -191,6 +212,7 @@ func TestCloseFailsFutures(t *testing.T) {
 		fs := c.Submit(Graph{Tasks: tasks("a")})
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
+
 		if err := c.Close(ctx); err != nil {
 			t.Error(err)
 		}
@@ -215,6 +237,7 @@ func TestASmallResultComesWithTheMessageThatItIsThere(t *testing.T) {
 		value := encodedInt(7)
 		m.Value = &value
 		s.send(t, m)
+
 		o, err := fs[0].Result(t.Context()) // would hang if it sent a request
 		if n, _, _ := msgp.ReadInt64Bytes(o.Raw); err != nil || n != 7 {
 			t.Errorf("result %v, %v", o, err)

@@ -19,8 +19,10 @@ import (
 var (
 	// ErrNotFound means that the named queue, dataset or metadata does not exist.
 	ErrNotFound = errors.New("not found")
+
 	// ErrExists means that a dataset with the same name already exists.
 	ErrExists = errors.New("already exists")
+
 	// ErrNotHeld means that the client tried to release a lock or lease that it does not
 	// hold. Either it was already released, or the scheduler revoked it because it
 	// considered the client lost.
@@ -95,11 +97,14 @@ func (c *Client) sendOp(op string, fields ...any) error {
 	if err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.err != nil {
 		return c.err
 	}
+
 	c.send(m)
 	return nil
 }
@@ -135,6 +140,7 @@ func (c *Client) release(ctx context.Context, op string, fields ...any) error {
 	if isAnswer(err) {
 		return fmt.Errorf("%w: %w", ErrNotHeld, err)
 	}
+
 	c.releaseInBackground(ctx, op, fields...)
 	return fmt.Errorf("client: no response to %s; retrying in the background: %w", op, err)
 }
@@ -146,12 +152,14 @@ func (c *Client) releaseInBackground(ctx context.Context, op string, fields ...a
 	if c.Err() != nil {
 		return // the scheduler releases everything a closed client holds
 	}
+
 	c.inBackground(ctx, func(ctx context.Context) {
 		if !c.hasJournal() {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, releaseTimeout)
 			defer cancel()
 		}
+
 		for pause := 50 * time.Millisecond; pause <= time.Second; pause *= 4 {
 			if _, err := c.callNow(ctx, op, fields...); err == nil || wait.Sleep(ctx, pause) != nil {
 				return

@@ -27,12 +27,14 @@ func TestReleaseAfterTheContextHasEnded(t *testing.T) {
 		go func() { acquired <- s.Acquire(t.Context()) }()
 		f.request("semaphore_register").answer <- wire.Opaque{Raw: []byte{0xc0}}
 		f.request("semaphore_acquire").answer <- wire.Opaque{Raw: []byte{0xc3}}
+
 		if err := <-acquired; err != nil {
 			t.Fatal(err)
 		}
 		if err := s.Release(endedContext(t)); !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
+
 		f.request("semaphore_release").answer <- wire.Opaque{Raw: []byte{0xc0}}
 		if err := s.Release(t.Context()); !errors.Is(err, ErrNotHeld) {
 			t.Errorf("released twice: %v", err)
@@ -50,10 +52,12 @@ func TestLeaseGrantedAfterTheCallerGaveUpIsReleased(t *testing.T) {
 		f.request("semaphore_register").answer <- nil
 		call := f.request("semaphore_acquire")
 		lease, _ := call.msg.(*wire.UnknownMsg).Map.Field("lease_id")
+
 		cancel()
 		if err := <-done; !errors.Is(err, context.Canceled) {
 			t.Errorf("error %v", err)
 		}
+
 		call.answer <- true
 		back := f.request("semaphore_release")
 		if got, _ := back.msg.(*wire.UnknownMsg).Map.Field("lease_id"); got.Text() != lease.Text() || lease.Text() == "" {
@@ -75,6 +79,7 @@ func TestWaitingForTheFirstRequestEndsWithTheContext(t *testing.T) {
 		go func() { failed <- s.Acquire(t.Context()) }()
 		register := f.request("semaphore_register")
 		go func() { failed <- q.Put(t.Context(), Entry{Value: encodedInt(1)}) }()
+
 		create := f.request("queue_create")
 		if _, err := s.TryAcquire(endedContext(t)); !errors.Is(err, context.Canceled) {
 			t.Errorf("acquire: %v", err)
@@ -85,8 +90,10 @@ func TestWaitingForTheFirstRequestEndsWithTheContext(t *testing.T) {
 		if _, err := q.Get(endedContext(t)); !errors.Is(err, context.Canceled) {
 			t.Errorf("get: %v", err)
 		}
+
 		register.answer <- wire.FailureOf(errors.New("no"))
 		create.answer <- wire.FailureOf(errors.New("no"))
+
 		for range 2 {
 			if err := <-failed; err == nil {
 				t.Error("nothing failed")
@@ -103,9 +110,11 @@ func TestClosingAQueueWhileItIsCreatedReleasesIt(t *testing.T) {
 		put := make(chan error, 1)
 		go func() { put <- q.Put(t.Context(), Entry{Value: encodedInt(1)}) }()
 		create := f.request("queue_create")
+
 		if err := q.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		create.answer <- wire.Opaque{Raw: []byte{0xc0}}
 		if err := <-put; !errors.Is(err, errQueueClosed) {
 			t.Errorf("got %v", err)
@@ -129,8 +138,10 @@ func TestClosingASubscriptionEndsAllWaits(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 				defer cancel()
+
 				got := make(chan error, 3)
 				for range cap(got) {
 					go func() {
@@ -138,6 +149,7 @@ func TestClosingASubscriptionEndsAllWaits(t *testing.T) {
 						got <- err
 					}()
 				}
+
 				end(c, s)
 				for range cap(got) {
 					if err := <-got; !errors.Is(err, ErrUnsubscribed) && !errors.Is(err, ErrClosed) {
@@ -159,6 +171,7 @@ func TestAllWaitsEndWhenNoFutureIsLeft(t *testing.T) {
 		w.Add(pointers(fs), nil)
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
+
 		got := make(chan int, 3)
 		for range cap(got) {
 			go func() {
@@ -176,7 +189,9 @@ func TestAllWaitsEndWhenNoFutureIsLeft(t *testing.T) {
 				}
 			}()
 		}
+
 		stream.send(t, f.inMemory("a"))
+
 		sum := 0
 		for range cap(got) {
 			n := <-got
@@ -185,6 +200,7 @@ func TestAllWaitsEndWhenNoFutureIsLeft(t *testing.T) {
 			}
 			sum += n
 		}
+
 		if sum != 1 {
 			t.Errorf("%d futures were taken, want 1", sum)
 		}
@@ -201,11 +217,13 @@ func TestPutIsNotRepeated(t *testing.T) {
 		go func() { put <- q.Put(t.Context(), Entry{Value: encodedInt(1)}) }()
 		f.request("queue_create").answer <- wire.Opaque{Raw: []byte{0xc0}} // leaves a pooled connection
 		cut := f.request("queue_put")
+
 		f.mu.Lock()
 		for _, nc := range f.conns {
 			_ = nc.Close()
 		}
 		f.mu.Unlock()
+
 		if err := <-put; err == nil {
 			t.Error("the put did not fail")
 		}

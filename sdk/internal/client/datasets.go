@@ -23,16 +23,21 @@ type Dataset struct {
 func (c *Client) flushStream() (uid string, done func(), err error) {
 	uid = randomName("flush")
 	m, err := wire.NewRequest("publish_flush_batched_send", "uid", uid)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if err = cmp.Or(err, c.err); err != nil {
 		return "", nil, err
 	}
+
 	if c.link.markers == nil {
 		c.link.markers = map[string]wire.Msg{}
 	}
+
 	c.link.markers[uid] = m
 	c.send(m)
+
 	return uid, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -49,6 +54,7 @@ func (c *Client) Publish(ctx context.Context, name string, d Dataset, override b
 		return err
 	}
 	defer done()
+
 	_, err = c.Call(ctx, "publish_put", "name", name, "keys", d.Keys, "data", d.Data,
 		"override", override, "client", c.id, "uid", uid)
 	if err = withKnownError(err); errors.Is(err, ErrNotFound) { // like Dask, the scheduler reports this as a KeyError
@@ -74,6 +80,7 @@ func (c *Client) Datasets(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	parts, err := listElements(o)
 	names := make([]string, len(parts))
 	for i, p := range parts {
@@ -91,6 +98,7 @@ func (c *Client) Dataset(ctx context.Context, name string) (Dataset, error) {
 	if o.IsNil() {
 		return Dataset{}, fmt.Errorf("client: dataset %s: %w", name, ErrNotFound)
 	}
+
 	keys, _ := o.Field("keys")
 	data, _ := o.Field("data")
 	parts, err := listElements(keys)

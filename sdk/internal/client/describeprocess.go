@@ -20,6 +20,7 @@ var describeProcess = sync.OnceValue(func() string {
 	if host, err := os.Hostname(); err == nil {
 		who += "@" + host
 	}
+
 	name := "program"
 	if len(os.Args) > 0 {
 		name = filepath.Base(os.Args[0])

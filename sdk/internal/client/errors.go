@@ -22,10 +22,13 @@ var ErrReleased = errors.New("client: future already released; read its result b
 type TaskError struct {
 	// Key identifies the task that failed, which may be a dependency of the future's own task.
 	Key wire.Key
+
 	// Message is the error message.
 	Message string
+
 	// Stack is the panic stack trace or Python traceback, if any.
 	Stack string
+
 	// Exception is the encoded error. Python workers send a pickle.
 	Exception wire.Opaque
 
@@ -41,6 +44,7 @@ func (e *TaskError) Error() string {
 			return e.Message
 		}
 	}
+
 	message := strings.TrimPrefix(e.Message, "task: ") // the package prefix is redundant here
 	if place := panicPlace(e.Stack); place != "" {
 		return fmt.Sprintf("task %s: %s (%s)", e.Key, message, place)
@@ -53,6 +57,7 @@ func (e *TaskError) Error() string {
 func panicPlace(stack string) string {
 	_, frames, _ := strings.Cut("\n"+stack, "\npanic(") // workers strip the frames above this one
 	_, frames, _ = strings.Cut(frames, "\n\t")          // skip the location of panic itself
+
 	for {
 		_, next, _ := strings.Cut(frames, "\n") // each frame is two lines: function, then location
 		function, rest, ok := strings.Cut(next, "\n\t")
@@ -60,6 +65,7 @@ func panicPlace(stack string) string {
 			return ""
 		}
 		frames = rest
+
 		if !strings.HasPrefix(function, "runtime.") { // skip runtime frames, such as bounds checks
 			place, _, _ := strings.Cut(rest, "\n")
 			place, _, _ = strings.Cut(place, " +0x")
@@ -76,6 +82,7 @@ func (e *TaskError) Unwrap() []error { return e.known }
 // scheduler's allowed-failures option permits.
 type KilledWorkerError struct {
 	Task *TaskError
+
 	// Attempts lists the workers that died while running the task, in order. Only gdask
 	// schedulers report it.
 	Attempts []WorkerDeath
@@ -123,9 +130,11 @@ type FuturesCancelledError struct {
 func (e *FuturesCancelledError) Error() string {
 	var text strings.Builder
 	text.WriteString("futures were cancelled")
+
 	for _, reason := range slices.Sorted(maps.Keys(e.ByReason)) {
 		keys := e.ByReason[reason]
 		fmt.Fprintf(&text, "; reason %s (%d):", reason, len(keys))
+
 		for i, k := range keys {
 			if i == 10 {
 				fmt.Fprintf(&text, " and %d more", len(keys)-i)
@@ -134,6 +143,7 @@ func (e *FuturesCancelledError) Error() string {
 			text.WriteString(" " + k.Short())
 		}
 	}
+
 	return text.String()
 }
 
@@ -160,6 +170,7 @@ func exceptionText(o wire.Opaque) string {
 	if err, ok := o.Ref.(error); ok {
 		return err.Error()
 	}
+
 	if msgp.NextType(o.Raw) == msgp.StrType {
 		if s, _, err := msgp.ReadStringBytes(o.Raw); err == nil {
 			return s

@@ -16,6 +16,7 @@ func TestTheErrorOfAPanicNamesThePlace(t *testing.T) {
 		f()
 		return ""
 	}
+
 	var none []int
 	index := len(t.Name())
 	want := regexp.MustCompile(`^task x: panic: odd \(.*errors_test\.go:\d+\)$`)
@@ -28,6 +29,7 @@ func TestTheErrorOfAPanicNamesThePlace(t *testing.T) {
 			t.Errorf("%s: %s\n%s", name, got, e.Stack)
 		}
 	}
+
 	for _, stack := range []string{"", "Traceback (most recent call last):\n  File \"x.py\", line 1", "goroutine 1 [running]:\npanic(", "\npanic(\n\t\n"} {
 		if got := (&TaskError{Key: wire.StrKey("x"), Message: "odd", Stack: stack}).Error(); got != "task x: odd" {
 			t.Errorf("stack %q: %s", stack, got)

@@ -24,6 +24,7 @@ type request struct {
 	fields []any
 	waits  bool      // it may block on the scheduler, which then enforces the deadline
 	id     requestID // zero unless the scheduler has a journal
+
 	// session is the one in which it was last sent to a scheduler with a journal, or 0.
 	session int
 }
@@ -59,10 +60,12 @@ type lanes struct {
 func (l *lanes) take() requestID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	n := len(l.free)
 	if n == 0 {
 		return requestID{rand.Text(), 1}
 	}
+
 	last := l.free[n-1]
 	l.free = l.free[:n-1]
 	return requestID{last.lane, last.number + 1}
@@ -87,15 +90,18 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 	if ctx.Err() != nil {
 		return wire.Opaque{}, context.Cause(ctx)
 	}
+
 	c.noteSharedTasks(r.op)
 	if !c.hasJournal() {
 		o, err := c.sendWithoutJournal(ctx, r)
 		return r.result(ctx, o, err)
 	}
+
 	for {
 		if needsID[r.op] {
 			r.id = c.lanes.take()
 		}
+
 		o, err := c.sendUntilAnswered(ctx, r)
 		switch {
 		case !needsID[r.op]:
@@ -112,6 +118,7 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 		default:
 			c.lanes.put(r.id)
 		}
+
 		return r.result(ctx, o, err)
 	}
 }
@@ -135,6 +142,7 @@ func (c *Client) sendWithoutJournal(ctx context.Context, r *request) (wire.Opaqu
 	c.mu.Lock()
 	confirms := r.op == "queue_get" && c.link.peer.GDask > 0
 	c.mu.Unlock()
+
 	call := c.pool.CallRaw
 	if onlyOnce[r.op] {
 		call = c.pool.CallOnce
@@ -160,11 +168,13 @@ func (c *Client) sendUntilAnswered(ctx context.Context, r *request) (wire.Opaque
 			r.session = session
 			drops = 0
 		}
+
 		o, err := c.sendOnce(ctx, r, c.pool.CallOnce)
 		if err == nil || ctx.Err() != nil || drops == maxDrops ||
 			(!isLost(err) && !errors.Is(err, knownerrors.ErrNotHandled)) {
 			return o, err
 		}
+
 		c.pool.Forget(c.dialled)
 		if wait.Sleep(ctx, 50*time.Millisecond<<drops) != nil {
 			return o, err
@@ -183,8 +193,10 @@ func (c *Client) awaitSession(ctx context.Context, after int) (session int, err 
 			c.mu.Unlock()
 			return session, err
 		}
+
 		changed := c.link.changed.Next()
 		c.mu.Unlock()
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -200,12 +212,14 @@ func (c *Client) sendOnce(ctx context.Context, r *request, call func(context.Con
 	if r.id.lane != "" {
 		fields = append(fields, "gdask_lane", r.id.lane, "gdask_number", r.id.number)
 	}
+
 	inner := ctx
 	if deadline, ok := ctx.Deadline(); ok && r.waits {
 		fields = append(fields, "timeout", max(time.Until(deadline), time.Millisecond).Seconds())
 		var cancel context.CancelFunc
 		inner, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(lateAnswerTimeout))
 		defer cancel()
+
 		stop := context.AfterFunc(ctx, func() {
 			if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				cancel()
@@ -213,6 +227,7 @@ func (c *Client) sendOnce(ctx context.Context, r *request, call func(context.Con
 		})
 		defer stop()
 	}
+
 	m, err := wire.NewRequest(r.op, fields...)
 	if err != nil {
 		return wire.Opaque{}, err
@@ -234,13 +249,16 @@ func (c *Client) confirm(ctx context.Context, id requestID) (kept bool, err erro
 	}); !started {
 		return false, ErrClosed
 	}
+
 	select {
 	case kept = <-result:
 		return kept, nil
 	case <-ctx.Done():
 	}
+
 	late := time.NewTimer(lateAnswerTimeout)
 	defer late.Stop()
+
 	select {
 	case kept = <-result:
 		return kept, nil

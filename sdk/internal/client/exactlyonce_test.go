@@ -22,12 +22,15 @@ func TestALockIsClaimedFromTheNextScheduler(t *testing.T) {
 		c, stream := f.dialCounting(Settings{})
 		locked := make(chan error, 1)
 		go func() { locked <- c.MultiLock("a", "b").Lock(t.Context(), 1) }()
+
 		acquire := f.request("multi_lock_acquire")
 		got := wire.Opaque{Raw: []byte("\x91\xa1b")}
 		acquire.answer <- got
+
 		if err := <-locked; err != nil {
 			t.Fatal(err)
 		}
+
 		f.restart(stream, epoch("x", 3), &wire.ClientResumed{Known: true})
 		claim := f.request("multi_lock_claim")
 		if locks, _ := claim.msg.(*wire.UnknownMsg).Map.Field("locks"); claim.id() != acquire.id() ||
@@ -49,12 +52,14 @@ func TestACancelledGetIsAbandoned(t *testing.T) {
 			done <- err
 		}()
 		f.request("queue_create").answer <- true
+
 		get := f.request("queue_get")
 		cancel()
 		if err := <-done; !errors.Is(err, context.Canceled) {
 			t.Errorf("error %v", err)
 		}
 		get.answer <- true
+
 		abandon := f.request("coordination_abandon")
 		if abandon.id() != get.id() || get.id() == "" {
 			t.Errorf("request %q was abandoned, want %q", abandon.id(), get.id())

@@ -58,14 +58,17 @@ func newFakeScheduler(t *testing.T) *fakeScheduler {
 
 func newFakeSchedulerOn(t *testing.T, tcp comm.Transport) *fakeScheduler {
 	t.Helper()
+
 	set, err := comm.NewSet(tcp)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := set.Listen(t.Context(), "tcp://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f := &fakeScheduler{t: t, set: set, l: l, streams: make(chan *fakeStream, 8), calls: make(chan fakeCall, 64)}
 	f.wg.Go(f.accept)
 	t.Cleanup(f.close)
@@ -79,6 +82,7 @@ func (f *fakeScheduler) close() {
 		_ = c.Close()
 	}
 	f.mu.Unlock()
+
 	f.wg.Wait()
 }
 
@@ -88,6 +92,7 @@ func (f *fakeScheduler) accept() {
 		if err != nil {
 			return
 		}
+
 		f.mu.Lock()
 		f.conns = append(f.conns, nc)
 		f.mu.Unlock()
@@ -101,6 +106,7 @@ func (f *fakeScheduler) serve(nc net.Conn) {
 		return
 	}
 	defer func() { _ = c.Close() }()
+
 	for {
 		in, err := c.Recv()
 		if err != nil {
@@ -109,10 +115,12 @@ func (f *fakeScheduler) serve(nc net.Conn) {
 		if len(in.Msgs) == 0 {
 			continue // the "OK" that acknowledges a get_data response
 		}
+
 		if r, ok := in.Msgs[0].(*wire.RegisterClient); ok {
 			f.stream(c, r.Client)
 			return
 		}
+
 		call := fakeCall{msg: in.Msgs[0], answer: make(chan any, 1)}
 		f.calls <- call
 		if c.SendValue(<-call.answer) != nil {
@@ -125,11 +133,14 @@ func (f *fakeScheduler) stream(c *wire.Conn, id string) {
 	f.mu.Lock()
 	start := f.start
 	f.mu.Unlock()
+
 	if c.SendBatch([]wire.Msg{&start}) != nil {
 		return
 	}
+
 	s := &fakeStream{id: id, conn: c, epoch: start.Epoch, received: make(chan wire.Msg, 1024), silent: make(chan struct{})}
 	f.streams <- s
+
 	for {
 		in, err := c.Recv()
 		if err != nil {
@@ -149,6 +160,7 @@ func (s *fakeStream) handle(m wire.Msg) {
 		s.received <- m
 		return
 	}
+
 	select {
 	case <-s.silent:
 	default:
@@ -166,6 +178,7 @@ func (s *fakeStream) send(t *testing.T, ms ...wire.Msg) {
 // receive waits for the next message, which must be of type M.
 func receive[M wire.Msg](t *testing.T, s *fakeStream) M {
 	t.Helper()
+
 	for {
 		select {
 		case m := <-s.received:
@@ -182,6 +195,7 @@ func receive[M wire.Msg](t *testing.T, s *fakeStream) M {
 // request waits for the next request, which must be for op.
 func (f *fakeScheduler) request(op string) fakeCall {
 	f.t.Helper()
+
 	select {
 	case c := <-f.calls:
 		if c.msg.Op() != op {
@@ -196,8 +210,10 @@ func (f *fakeScheduler) request(op string) fakeCall {
 
 func (f *fakeScheduler) dial(s Settings) (*Client, *fakeStream) {
 	f.t.Helper()
+
 	s.Transports = f.set
 	s.FetchCheckInterval = cmp.Or(s.FetchCheckInterval, time.Hour) // avoid unexpected requests on a slow machine
+
 	c, err := Dial(f.t.Context(), f.l.ContactAddress(), s)
 	if err != nil {
 		f.t.Fatal(err)

@@ -59,21 +59,26 @@ func (f *Future) IsRuntimeTask() bool {
 func (f *Future) Wait(ctx context.Context) error {
 	c := f.c
 	s := f.state
+
 	c.mu.Lock()
 	for !s.status.done() {
 		if s.doneSignal == nil {
 			s.doneSignal = make(chan struct{})
 		}
+
 		done := s.doneSignal
 		c.mu.Unlock()
+
 		select {
 		case <-done:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
+
 		c.mu.Lock()
 	}
 	c.mu.Unlock()
+
 	return nil
 }
 
@@ -84,6 +89,7 @@ func (f *Future) Exception(ctx context.Context) error {
 	if err := f.Wait(ctx); err != nil {
 		return err
 	}
+
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
 	return knownToCaller(f.state.err)
@@ -94,6 +100,7 @@ func (f *Future) Release() {
 	if f.released.Swap(true) {
 		return
 	}
+
 	f.c.mu.Lock()
 	f.c.releaseLocked(f.state)
 	f.c.mu.Unlock()
@@ -107,6 +114,7 @@ func ReleaseAll(fs []Future) {
 		if f.c == nil || f.released.Swap(true) {
 			continue
 		}
+
 		if c != f.c {
 			if c != nil {
 				c.mu.Unlock()
@@ -116,6 +124,7 @@ func ReleaseAll(fs []Future) {
 		}
 		c.releaseLocked(f.state)
 	}
+
 	if c != nil {
 		c.mu.Unlock()
 	}
@@ -126,8 +135,10 @@ func ReleaseAll(fs []Future) {
 func (f *Future) AddDoneCallback(call func()) {
 	c := f.c
 	s := f.state
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if s.status.done() {
 		c.callbacks.add(call)
 		return
@@ -141,13 +152,16 @@ func (c *Client) releaseLocked(s *keyState) {
 	if s.futures > 0 {
 		return
 	}
+
 	if s.status != Erred && s.status != Cancelled { // the scheduler may now drop the result
 		s.value = nil
 		c.complete(s, Cancelled, ErrReleased)
 	}
+
 	if !s.inTable {
 		return
 	}
+
 	s.inTable = false
 	c.keys.table.Remove(s)
 	s.workers = nil // the table allocates states in blocks, which may outlive s
@@ -186,6 +200,7 @@ func (c *Client) flushReleases() {
 func (f *Future) SubmitError() error {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
+
 	if f.state.neverSent {
 		return knownToCaller(f.state.err)
 	}
@@ -204,9 +219,11 @@ type callbacks struct {
 func (cb *callbacks) add(f func()) {
 	cb.mu.Lock()
 	defer cb.mu.Unlock()
+
 	if cb.closed {
 		return
 	}
+
 	cb.queue = append(cb.queue, f)
 	if cb.idle == nil {
 		cb.idle = make(chan struct{})
@@ -216,6 +233,7 @@ func (cb *callbacks) add(f func()) {
 
 func (cb *callbacks) run(idle chan struct{}) {
 	defer close(idle)
+
 	for {
 		cb.mu.Lock()
 		todo := cb.queue
@@ -224,9 +242,11 @@ func (cb *callbacks) run(idle chan struct{}) {
 			cb.idle = nil
 		}
 		cb.mu.Unlock()
+
 		if len(todo) == 0 {
 			return
 		}
+
 		for _, f := range todo {
 			f()
 		}
@@ -240,9 +260,11 @@ func (cb *callbacks) close(ctx context.Context) {
 	cb.closed = true
 	idle := cb.idle
 	cb.mu.Unlock()
+
 	if idle == nil {
 		return
 	}
+
 	select {
 	case <-idle:
 	case <-ctx.Done():

@@ -25,6 +25,7 @@ func (f *Future) Result(ctx context.Context) (wire.Opaque, error) {
 	if o, ok, err := f.cached(); ok {
 		return o, err
 	}
+
 	out, err := f.c.Gather(ctx, []*Future{f}, false)
 	if err != nil {
 		return wire.Opaque{}, err
@@ -36,6 +37,7 @@ func (f *Future) Result(ctx context.Context) (wire.Opaque, error) {
 func (f *Future) cached() (_ wire.Opaque, known bool, _ error) {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
+
 	switch s := f.state; {
 	case s.status == Finished && s.value != nil:
 		return *s.value, true, nil
@@ -66,15 +68,18 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 	for i := range fs {
 		g.remaining[i] = i
 	}
+
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		if err := c.Wait(ctx, g.remainingFutures(), failFast); err != nil {
 			return nil, err
 		}
+
 		batches, err := g.planFetches(failFast)
 		if err != nil {
 			return nil, err
 		}
 		g.fetchAll(ctx, batches)
+
 		if len(g.remaining) == 0 {
 			return g.outcomes, nil
 		}
@@ -90,6 +95,7 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 		if len(g.remaining) == 0 {
 			return g.outcomes, nil
 		}
+
 		if err := wait.Sleep(ctx, pause); err != nil {
 			return nil, context.Cause(ctx)
 		}
@@ -113,6 +119,7 @@ func (g *gathering) remainingFutures() []*Future {
 	if len(g.remaining) == len(g.futures) {
 		return g.futures
 	}
+
 	fs := make([]*Future, len(g.remaining))
 	for i, j := range g.remaining {
 		fs[i] = g.futures[j]
@@ -132,6 +139,7 @@ type fetchBatch struct {
 func (g *gathering) planFetches(failFast bool) ([]*fetchBatch, error) {
 	g.c.mu.Lock()
 	defer g.c.mu.Unlock()
+
 	var batches []*fetchBatch
 	open := map[string]*fetchBatch{} // latest batch for each worker, which may have room
 	remaining := g.remaining[:0]
@@ -150,8 +158,10 @@ func (g *gathering) planFetches(failFast bool) ([]*fetchBatch, error) {
 		case s.status == Finished:
 			batches = addToBatch(batches, open, s, i)
 		}
+
 		remaining = append(remaining, i)
 	}
+
 	g.remaining = remaining
 	return batches, nil
 }
@@ -161,12 +171,14 @@ func addToBatch(batches []*fetchBatch, open map[string]*fetchBatch, s *keyState,
 	if len(s.workers) > 0 {
 		address = s.workers[i%len(s.workers)]
 	}
+
 	b := open[address]
 	if b == nil || len(b.indexes) >= maxFetchKeys || (b.bytes+s.nbytes > maxFetchBytes && b.bytes > 0) {
 		b = &fetchBatch{address: address}
 		open[address] = b
 		batches = append(batches, b)
 	}
+
 	b.indexes = append(b.indexes, i)
 	b.bytes += s.nbytes
 	return batches
@@ -175,6 +187,7 @@ func addToBatch(batches []*fetchBatch, open map[string]*fetchBatch, s *keyState,
 // fetchAll sends the requests, up to 16 concurrently.
 func (g *gathering) fetchAll(ctx context.Context, batches []*fetchBatch) {
 	g.missing = nil
+
 	if len(batches) == 1 {
 		g.fetch(ctx, batches[0])
 	} else {
@@ -189,6 +202,7 @@ func (g *gathering) fetchAll(ctx context.Context, batches []*fetchBatch) {
 		}
 		wg.Wait()
 	}
+
 	g.remaining = slices.DeleteFunc(g.remaining, func(i int) bool { return g.fetched[i] })
 }
 
@@ -197,10 +211,12 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 	for i, j := range b.indexes {
 		keys[i] = g.futures[j].state.key
 	}
+
 	data, err := g.c.fetch(ctx, b.address, keys)
 	if err != nil && ctx.Err() == nil {
 		g.c.settings.Logger.Debug("failed to fetch results", "worker", b.address, "keys", len(keys), "error", err)
 	}
+
 	if refusal, ok := errors.AsType[*wire.RemoteError](err); ok {
 		if len(b.indexes) > 1 { // retry individually to find the result that cannot be sent
 			for i := range b.indexes {
@@ -210,9 +226,11 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 		}
 		g.refuse(b.indexes[0], refusal)
 	}
+
 	if errors.Is(err, errWorkerGone) {
 		g.c.forgetWorker(b.address)
 	}
+
 	var missing []int
 	byKey := map[wire.Key]wire.Opaque(nil)
 	for i, j := range b.indexes {
@@ -221,9 +239,11 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 			g.fetched[j] = true
 			continue
 		}
+
 		if byKey == nil {
 			byKey = valuesByKey(data)
 		}
+
 		if v, ok := byKey[keys[i]]; ok {
 			g.outcomes[j] = Outcome{Value: v}
 			g.fetched[j] = true
@@ -231,6 +251,7 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 			missing = append(missing, j)
 		}
 	}
+
 	g.mu.Lock()
 	g.missing = append(g.missing, missing...)
 	g.mu.Unlock()
@@ -239,6 +260,7 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 func (g *gathering) refuse(index int, why error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.refused == nil {
 		g.refused = map[int]error{}
 	}
@@ -259,12 +281,14 @@ func valuesByKey(data wire.DataMap) map[wire.Key]wire.Opaque {
 func (g *gathering) fetchByScheduler(ctx context.Context) error {
 	keys := make([]wire.Key, len(g.missing))
 	versions := make([]uint32, len(g.missing))
+
 	g.c.mu.Lock()
 	for i, j := range g.missing {
 		keys[i] = g.futures[j].state.key
 		versions[i] = g.futures[j].state.version
 	}
 	g.c.mu.Unlock()
+
 	data, err := g.c.gatherByScheduler(ctx, keys)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -272,9 +296,12 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 	if errors.Is(err, syscall.EMFILE) { // out of file descriptors, so no fetch can succeed
 		return err
 	}
+
 	values := valuesByKey(data)
+
 	g.c.mu.Lock()
 	defer g.c.mu.Unlock()
+
 	var questions []wire.Msg
 	for i, j := range g.missing {
 		s := g.futures[j].state
@@ -290,6 +317,7 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 			questions = append(questions, &wire.ReportKey{Key: s.key})
 		}
 	}
+
 	g.c.send(questions...)
 	g.remaining = slices.DeleteFunc(g.remaining, func(i int) bool { return g.fetched[i] })
 	return nil
@@ -304,10 +332,13 @@ func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet) (w
 	if address == "" {
 		return c.gatherByScheduler(ctx, keys)
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	watch := time.AfterFunc(c.settings.FetchCheckInterval, func() { c.watchFetch(ctx, cancel, address, keys[0]) })
 	defer watch.Stop()
+
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		reply, err := c.pool.GetData(ctx, address, &wire.GetData{Keys: keys, Who: c.id})
 		if err != nil {
@@ -316,6 +347,7 @@ func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet) (w
 		if reply.Status != "busy" {
 			return reply.Data, nil
 		}
+
 		if err := wait.Sleep(ctx, pause/2+rand.N(pause)); err != nil {
 			return nil, context.Cause(ctx)
 		}
@@ -331,6 +363,7 @@ func (c *Client) watchFetch(ctx context.Context, cancel context.CancelCauseFunc,
 			cancel(errWorkerGone)
 			return
 		}
+
 		if wait.Sleep(ctx, c.settings.FetchCheckInterval) != nil {
 			return
 		}
@@ -342,6 +375,7 @@ func (c *Client) watchFetch(ctx context.Context, cancel context.CancelCauseFunc,
 func (c *Client) forgetWorker(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for s := range c.keys.table.All() {
 		if slices.Contains(s.workers, address) {
 			s.workers = slices.DeleteFunc(slices.Clone(s.workers), func(a string) bool { return a == address })
@@ -364,6 +398,7 @@ func (c *Client) gatherByScheduler(ctx context.Context, keys []wire.Key) (wire.D
 	if err != nil {
 		return nil, err
 	}
+
 	var reply wire.GetDataReply
 	if err := c.pool.Call(ctx, c.dialled, m, &reply); err != nil {
 		return nil, err

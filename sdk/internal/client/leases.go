@@ -32,6 +32,7 @@ func (l *leases) acquire(ctx context.Context, wait bool, id string, fields ...an
 	if !wait {
 		r.fields = append(slices.Clip(fields), "timeout", 0)
 	}
+
 	o, err := l.c.perform(ctx, r)
 	if err != nil {
 		if r.id.lane == "" { // otherwise the request has been abandoned
@@ -39,18 +40,22 @@ func (l *leases) acquire(ctx context.Context, wait bool, id string, fields ...an
 		}
 		return false, err
 	}
+
 	if msgp.NextType(o.Raw) == msgp.ArrayType { // the locks that a multi-lock got
 		fields = append(l.release(id), "locks", o)
 	} else if ok, err := readBool(o, nil); !ok {
 		return false, err
 	}
+
 	lease := heldLease{id, func() {}}
 	if r.id.lane != "" {
 		claim := &request{op: l.kind + "_claim", fields: fields, id: r.id, session: r.session}
 		lease.stopClaiming, _ = l.c.inBackground(ctx, func(ctx context.Context) { l.keepClaiming(ctx, claim) })
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.held = append(l.held, lease)
 	return true, nil
 }
@@ -61,6 +66,7 @@ func (l *leases) keepClaiming(ctx context.Context, claim *request) {
 		if _, err := l.c.awaitSession(ctx, claim.session); err != nil {
 			return
 		}
+
 		o, err := l.c.sendUntilAnswered(ctx, claim)
 		if held, err := readBool(claim.result(ctx, o, err)); err == nil && !held && ctx.Err() == nil {
 			l.c.settings.Logger.Warn("a lock is no longer held after reconnecting to the scheduler; others can acquire it",
@@ -78,9 +84,11 @@ func (l *leases) releaseOldest(ctx context.Context, notHeld string) error {
 		l.mu.Unlock()
 		return fmt.Errorf("%w: %s", ErrNotHeld, notHeld)
 	}
+
 	oldest := l.held[0]
 	l.held = l.held[1:]
 	l.mu.Unlock()
+
 	oldest.stopClaiming()
 	return l.c.release(ctx, l.kind+"_release", l.release(oldest.id)...)
 }
@@ -90,6 +98,7 @@ func (l *leases) release(id string) []any { return append(slices.Clip(l.fields),
 func (l *leases) forgetAll() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, lease := range l.held {
 		lease.stopClaiming()
 	}

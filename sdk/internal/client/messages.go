@@ -30,9 +30,12 @@ func (c *Client) readBatch(n *connection) (current bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	signal(n.received)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, m := range in.Msgs {
 		if err = c.handle(n, m); err != nil {
 			break
@@ -77,6 +80,7 @@ func (c *Client) handle(n *connection, m wire.Msg) error {
 		} else {
 			c.resume(n, byHeartbeat, nil)
 		}
+
 		select {
 		case c.link.newInterval <- m.Interval:
 		default:
@@ -97,6 +101,7 @@ func (c *Client) handle(n *connection, m wire.Msg) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -105,13 +110,16 @@ func (c *Client) keyInMemory(m *wire.KeyInMemory) {
 	if s == nil || s.status == Cancelled {
 		return
 	}
+
 	s.workers = m.Workers
 	s.nbytes = m.Nbytes
 	s.resumed = false
 	s.resultType = cmp.Or(m.Typename, s.resultType) // a recovered result has no type
+
 	if m.Value != nil {
 		s.value = m.Value
 	}
+
 	if s.status == Finished { // only the set of workers changed
 		s.version++
 		return
@@ -124,6 +132,7 @@ func (c *Client) cancelKey(k wire.Key, reason, msg string) {
 	if s == nil || s.status == Cancelled {
 		return
 	}
+
 	if s.resumed && c.link.loss != "" && (reason == "unknown" || reason == "lost dependencies") {
 		if reason == "unknown" {
 			reason = "lost-data"
@@ -152,6 +161,7 @@ func taskError(m *wire.TaskErred) error {
 	if e.Message == "" {
 		e.Message = exceptionText(m.Exception)
 	}
+
 	exception := pickle.Inspect([]byte(m.Exception.Text()))
 	switch {
 	case exception.Class == "distributed.scheduler.KilledWorker":

@@ -26,6 +26,7 @@ func Plan(tasks []wire.TaskDef, wanted []wire.Key, isKnown func(wire.Key) bool) 
 			p.index[tasks[i].Key] = i
 		}
 	}
+
 	roots, err := p.indexesOf(wanted, "")
 	if err != nil {
 		return nil, err
@@ -33,6 +34,7 @@ func Plan(tasks []wire.TaskDef, wanted []wire.Key, isKnown func(wire.Key) bool) 
 	if err := p.walk(roots, p.estimateMemory); err != nil {
 		return nil, err
 	}
+
 	clear(p.state)
 	out := make([]wire.TaskDef, 0, len(tasks))
 	err = p.walk(roots, func(i int, _ []int) {
@@ -79,22 +81,27 @@ func (p *planner) walk(roots []int, visit func(task int, inputs []int)) error {
 			stack = stack[:len(stack)-1]
 			continue
 		}
+
 		i := f.inputs[f.next]
 		f.next++
+
 		switch p.state[i] {
 		case open:
 			return p.cycleError(stack, i)
 		case closed:
 			continue
 		}
+
 		p.state[i] = open
 		inputs, err := p.indexesOf(p.tasks[i].Dependencies, p.tasks[i].Key)
 		if err != nil {
 			return err
 		}
+
 		slices.SortStableFunc(inputs, func(a, b int) int { return cmp.Compare(p.heldResults[b], p.heldResults[a]) })
 		stack = append(stack, frame{task: i, inputs: inputs})
 	}
+
 	return nil
 }
 
@@ -113,9 +120,11 @@ func (p *planner) indexesOf(keys []wire.Key, dependent wire.Key) ([]int, error) 
 		if dependent == "" {
 			return nil, fmt.Errorf("client: graph of %d tasks has no key %s; add a task for it", len(p.tasks), k)
 		}
+
 		return nil, fmt.Errorf("client: task %s depends on %s, which is neither in the graph nor a future; add a task for it",
 			dependent, k)
 	}
+
 	return out, nil
 }
 
@@ -127,6 +136,7 @@ func (p *planner) estimateMemory(task int, inputs []int) {
 		needs[i] = p.heldResults[d]
 	}
 	slices.SortFunc(needs, func(a, b int) int { return b - a })
+
 	most := 1
 	for i, n := range needs {
 		most = max(most, n+i)
@@ -142,6 +152,7 @@ func (p *planner) cycleError(stack []frame, i int) error {
 			names = append(names, p.tasks[f.task].Key.Short())
 		}
 	}
+
 	names = append(names, p.tasks[i].Key.Short())
 	return fmt.Errorf("client: dependency cycle: %s; a task cannot depend on its own result", strings.Join(names, " -> "))
 }

@@ -27,14 +27,17 @@ func defsOf(texts ...string) []wire.TaskDef {
 
 func planOf(t *testing.T, defs []wire.TaskDef, wanted ...string) string {
 	t.Helper()
+
 	keys := make([]wire.Key, len(wanted))
 	for i, w := range wanted {
 		keys[i] = wire.StrKey(w)
 	}
+
 	out, err := Plan(defs, keys, func(k wire.Key) bool { return k == wire.StrKey("future") })
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	names := make([]string, len(out))
 	for i, d := range out {
 		if d.Order != int64(i) {
@@ -69,16 +72,19 @@ func TestPlanKeepsFewResultsInMemory(t *testing.T) {
 	for i := range level {
 		texts = append(texts, fmt.Sprintf("l0-%d", i))
 	}
+
 	for depth := 1; level > 1; depth++ {
 		level /= 2
 		for i := range level {
 			texts = append(texts, fmt.Sprintf("l%d-%d<-l%d-%d,l%d-%d", depth, i, depth-1, 2*i, depth-1, 2*i+1))
 		}
 	}
+
 	out, err := Plan(defsOf(texts...), []wire.Key{wire.StrKey("l6-0")}, nil)
 	if err != nil || len(out) != 127 {
 		t.Fatal(len(out), err)
 	}
+
 	held := map[wire.Key]bool{}
 	most := 0
 	for _, d := range out {
@@ -91,6 +97,7 @@ func TestPlanKeepsFewResultsInMemory(t *testing.T) {
 			delete(held, k)
 		}
 	}
+
 	if most > 8 {
 		t.Errorf("%d results are held at once, 8 would do", most)
 	}
@@ -105,6 +112,7 @@ func TestPlanOfADeepGraph(t *testing.T) {
 		}
 	}
 	slices.Reverse(defs)
+
 	out, err := Plan(defs, []wire.Key{defs[0].Key}, nil)
 	if err != nil || len(out) != len(defs) || out[0].Key.String() != "0" {
 		t.Errorf("%d tasks, %v", len(out), err)

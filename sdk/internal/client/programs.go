@@ -36,6 +36,7 @@ func (c *Client) sendProgram(m wire.Msg) error {
 	if err != nil {
 		return fmt.Errorf("invalid program request from the scheduler: %w", err)
 	}
+
 	if c.err == nil {
 		c.background.Go(func() { c.programs.Answer(c.ctx, wanted.Program) })
 	}
@@ -67,6 +68,7 @@ func (c *Client) leavePrograms(ctx context.Context) error {
 		programs = nil
 	}
 	c.mu.Unlock()
+
 	for _, id := range programs {
 		if _, err := c.repeat(ctx, false, func() (wire.Opaque, error) { return wire.Opaque{}, c.programs.Leave(ctx, id) }); err != nil {
 			return fmt.Errorf("tasks that outlive this client may fail: %w", err)

@@ -12,6 +12,7 @@ import (
 // offered waits for a program offer and accepts it.
 func (f *fakeScheduler) offered() *delivery.Offer {
 	f.t.Helper()
+
 	r := f.request("program_offer")
 	whole, err := wire.MapOf(r.msg)
 	offer := new(delivery.Offer)
@@ -21,6 +22,7 @@ func (f *fakeScheduler) offered() *delivery.Offer {
 	if err != nil {
 		f.t.Fatal(err)
 	}
+
 	r.answer <- &delivery.OfferReply{}
 	return offer
 }
@@ -31,6 +33,7 @@ func TestClientOffersItsProgramWhenAsked(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
 		if err := s.conn.SendBatch([]wire.Msg{&delivery.Wanted{Program: id}}); err != nil {
@@ -40,6 +43,7 @@ func TestClientOffersItsProgramWhenAsked(t *testing.T) {
 			o.Executables[0].Name != "script" || o.Leaving {
 			t.Errorf("the client offers %+v", o)
 		}
+
 		if err := s.conn.SendBatch([]wire.Msg{&delivery.Wanted{Program: "another"}}); err != nil {
 			t.Fatal(err)
 		}
@@ -56,12 +60,15 @@ func TestProgramsOfTasksThatOutliveTheirClient(t *testing.T) {
 			c, _ := f.dial(Settings{})
 			graph := Graph{Tasks: tasks("a", "b"), Program: "one"}
 			graph.Tasks[1].Program = "two"
+
 			fs := c.Submit(graph)
 			if outlives {
 				c.FireAndForget(&fs[0])
 			}
+
 			closed := make(chan error, 1)
 			go func() { closed <- c.Close(t.Context()) }()
+
 			for _, want := range []string{"one", "two"} {
 				if !outlives {
 					break // an extra request would fail the test's next expectation
@@ -70,6 +77,7 @@ func TestProgramsOfTasksThatOutliveTheirClient(t *testing.T) {
 					t.Errorf("the client offers %+v, want %s", o, want)
 				}
 			}
+
 			if err := <-closed; err != nil {
 				t.Error(err)
 			}

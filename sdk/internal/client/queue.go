@@ -56,14 +56,17 @@ func (q *Queue) create(ctx context.Context) error {
 		return err
 	}
 	defer q.creating.Unlock()
+
 	if created, err := q.isCreated(); created || err != nil {
 		return err
 	}
 	if _, err := q.c.callNow(ctx, "queue_create", "name", q.name, "maxsize", q.limit); err != nil {
 		return err
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	q.created = true
 	if q.closed { // Close was called while the queue was being created
 		return errors.Join(errQueueClosed, q.c.sendOp("queue_release", "name", q.name))
@@ -76,6 +79,7 @@ func (q *Queue) create(ctx context.Context) error {
 func (q *Queue) isCreated() (created bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if q.closed {
 		return false, errQueueClosed
 	}
@@ -87,10 +91,12 @@ func (q *Queue) Put(ctx context.Context, e Entry) error {
 	if err := q.create(ctx); err != nil {
 		return err
 	}
+
 	name, value, err := e.field()
 	if err != nil {
 		return err
 	}
+
 	_, err = q.c.callAndWait(ctx, "queue_put", "name", q.name, name, value)
 	return err
 }
@@ -101,6 +107,7 @@ func (q *Queue) Get(ctx context.Context) (Entry, error) {
 	if err := q.create(ctx); err != nil {
 		return Entry{}, err
 	}
+
 	o, err := q.c.callAndWait(ctx, "queue_get", "name", q.name)
 	if err != nil {
 		return Entry{}, err
@@ -114,18 +121,22 @@ func (q *Queue) GetBatch(ctx context.Context, n int) ([]Entry, error) {
 	if err := q.create(ctx); err != nil {
 		return nil, err
 	}
+
 	batch := any(n)
 	if n == 0 {
 		batch = true
 	}
+
 	o, err := q.c.callAndWait(ctx, "queue_get", "name", q.name, "batch", batch)
 	if err != nil {
 		return nil, err
 	}
+
 	parts, err := listElements(o)
 	if err != nil {
 		return nil, fmt.Errorf("client: items of queue %s: %w", q.name, err)
 	}
+
 	es := make([]Entry, len(parts))
 	for i := range parts {
 		if es[i], err = q.receive(parts[i]); err != nil {
@@ -161,10 +172,12 @@ func (q *Queue) Len(ctx context.Context) (int, error) {
 func (q *Queue) Close() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if q.closed || !q.created {
 		q.closed = true
 		return nil
 	}
+
 	q.closed = true
 	return q.c.sendOp("queue_release", "name", q.name)
 }
@@ -177,10 +190,12 @@ func (c *Client) decodeEntry(o wire.Opaque) (e Entry, token string, err error) {
 		e.Value = value
 		return e, "", nil
 	}
+
 	k, _, err := wire.ParseKey(value.Raw)
 	if err != nil {
 		return e, "", err
 	}
+
 	t, _ := o.Field("token")
 	e.Future = &c.FuturesOf([]wire.Key{k})[0]
 	return e, t.Text(), nil
@@ -192,6 +207,7 @@ func listElements(o wire.Opaque) ([]wire.Opaque, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	parts := make([]wire.Opaque, 0, min(int(n), len(b)))
 	for range n {
 		rest, err := msgp.Skip(b)
@@ -202,5 +218,6 @@ func listElements(o wire.Opaque) ([]wire.Opaque, error) {
 		parts = append(parts, wire.Opaque{Raw: b[:cut:cut], Frames: o.Frames})
 		b = rest
 	}
+
 	return parts, nil
 }

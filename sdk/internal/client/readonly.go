@@ -25,17 +25,20 @@ func DialReadOnly(ctx context.Context, address string, s Settings) (*Client, err
 		refused:  refusedCalls{report: s.CallsRefused},
 		err:      &security.ReadOnlyError{Operation: "submitting tasks or sending messages to the scheduler"},
 	}
+
 	nc, err := s.Transports.Dial(ctx, address)
 	var conn *wire.Conn
 	if err == nil {
 		conn, err = wire.NewConn(ctx, nc, c.settings.Wire)
 	}
+
 	if err != nil {
 		if h, ok := errors.AsType[*wire.HandshakeError](err); ok { // its message would repeat the address
 			err = h.Err
 		}
 		return nil, fmt.Errorf("client: cannot connect to the scheduler at %s: %w", address, err)
 	}
+
 	c.link.peer = conn.Peer()
 	_ = conn.Close() // it only verified the token; requests use the pool
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))

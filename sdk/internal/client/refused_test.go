@@ -21,6 +21,7 @@ func TestResultsThatCannotBeSentAreErrors(t *testing.T) {
 		s.send(t, f.inMemory("a"), f.inMemory("b"))
 		over := make(chan struct{})
 		defer close(over)
+
 		f.wg.Go(func() {
 			for {
 				select {
@@ -43,6 +44,7 @@ func TestResultsThatCannotBeSentAreErrors(t *testing.T) {
 				}
 			}
 		})
+
 		out, err := c.Gather(t.Context(), fs, false)
 		if err != nil || out[0].Err == nil || !strings.Contains(out[0].Err.Error(), "cannot be encoded") || out[1].Err != nil {
 			t.Errorf("got %+v, %v", out, err)

@@ -12,6 +12,7 @@ const (
 	// firstReport is how long a program has to retrieve a rejected call's error before it
 	// is reported.
 	firstReport = time.Second
+
 	// maxReportInterval caps the interval between reports for the same function.
 	maxReportInterval = 10 * time.Minute
 )
@@ -60,8 +61,10 @@ func (r *refusedCalls) add(function string, reason error) error {
 	if r.report == nil {
 		return reason
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	f := r.byFunction[function]
 	if f == nil {
 		f = &refusals{after: firstReport}
@@ -70,11 +73,13 @@ func (r *refusedCalls) add(function string, reason error) error {
 		}
 		r.byFunction[function] = f
 	}
+
 	if f.calls == 0 {
 		f.reason = reason
 		f.known = new(atomic.Bool)
 		f.timer = time.AfterFunc(f.after, func() { r.reportFunction(function) })
 	}
+
 	f.calls++
 	return &refusedError{reason: reason, known: f.known}
 }
@@ -92,11 +97,13 @@ func (r *refusedCalls) reportFunction(function string) {
 	if f.timer != nil {
 		f.timer.Stop()
 	}
+
 	say := calls > 0 && !known.Load()
 	if say {
 		f.after = min(2*f.after, maxReportInterval)
 	}
 	r.mu.Unlock()
+
 	if say {
 		r.report(function, calls, reason)
 	}
@@ -110,6 +117,7 @@ func (r *refusedCalls) reportAll() {
 		functions = append(functions, name)
 	}
 	r.mu.Unlock()
+
 	for _, name := range functions {
 		r.reportFunction(name)
 	}

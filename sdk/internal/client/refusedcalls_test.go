@@ -43,8 +43,10 @@ func TestRefusedCallsAreReportedUnlessTheProgramAsks(t *testing.T) {
 			if err := fetch(&fs[1]); err != broken && name != "nobody" { //nolint:errorlint // callers must get the unwrapped error
 				t.Errorf("%s returned %v", name, err)
 			}
+
 			<-time.After(2 * firstReport)
 			synctest.Wait()
+
 			var want []string
 			if name == "nobody" {
 				want = []string{"1 of add: takes 1 argument"}
@@ -64,9 +66,11 @@ func TestManyRefusedCallsAreReportedTogether(t *testing.T) {
 			<-time.After(time.Second)
 			synctest.Wait()
 		}
+
 		c.RefuseCalls("open", errors.New("no such type"), "\xa1o")
 		c.ReportRefusedCalls()
 		c.ReportRefusedCalls()
+
 		synctest.Wait()
 		if n := len(*reports); n > 20 || n < 5 || !strings.HasSuffix((*reports)[0], " of add: wrong 0") ||
 			!slices.Contains(*reports, "1 of open: no such type") {

@@ -25,10 +25,12 @@ func (c *Client) repeat(ctx context.Context, once bool, ask func() (wire.Opaque,
 		c.mu.Lock()
 		session := c.link.sessions
 		c.mu.Unlock()
+
 		o, err := ask()
 		if err == nil || ctx.Err() != nil {
 			return o, err
 		}
+
 		notHandled := errors.Is(err, knownerrors.ErrNotHandled)
 		if (!notHandled && !isLost(err)) || !c.awaitNextSession(ctx, session) {
 			return o, err
@@ -48,6 +50,7 @@ func isLost(err error) bool {
 	if _, failed := errors.AsType[*net.OpError](err); failed {
 		return true
 	}
+
 	return slices.ContainsFunc([]error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, net.ErrClosed, syscall.ECONNRESET, syscall.EPIPE}, func(lost error) bool {
 		return errors.Is(err, lost)
 	})
@@ -73,6 +76,7 @@ func (c *Client) endedOnPurpose(session int) bool {
 func (c *Client) awaitNextSession(ctx context.Context, session int) bool {
 	noticed := time.NewTimer(noticeTimeout)
 	defer noticed.Stop()
+
 	for {
 		c.mu.Lock()
 		changed := c.link.changed.Next()
@@ -81,13 +85,16 @@ func (c *Client) awaitNextSession(ctx context.Context, session int) bool {
 		ended := link.current == nil || link.sessions != session
 		next := link.current != nil && link.sessions != session
 		c.mu.Unlock()
+
 		if failed || next {
 			return next && !failed
 		}
+
 		over := noticed.C
 		if ended {
 			over = nil
 		}
+
 		select {
 		case <-changed:
 		case <-over:

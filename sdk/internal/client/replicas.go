@@ -46,6 +46,7 @@ func (c *Client) Replicate(ctx context.Context, keys []wire.Key, r Replication) 
 	if r.BranchingFactor != 0 {
 		fields = append(fields, "branching_factor", r.BranchingFactor)
 	}
+
 	o, err := c.Call(ctx, "replicate", fields...)
 	if err != nil {
 		return err
@@ -63,6 +64,7 @@ func (c *Client) Rebalance(ctx context.Context, keys []wire.Key, workers []strin
 	if workers != nil {
 		fields = append(fields, "workers", workers)
 	}
+
 	o, err := c.Call(ctx, "rebalance", fields...)
 	if err != nil {
 		return err
@@ -75,6 +77,7 @@ func checkCopied(op string, o wire.Opaque) error {
 	if status, ok := o.Field("status"); !ok || status.Text() == "OK" {
 		return nil
 	}
+
 	var keys wire.KeySet
 	if f, ok := o.Field("keys"); ok {
 		if _, err := keys.UnmarshalMsg(f.Raw); err != nil {
@@ -90,6 +93,7 @@ func (c *Client) WhoHas(ctx context.Context, keys []wire.Key) (wire.KeyAddresses
 	if err != nil {
 		return nil, err
 	}
+
 	var holders wire.KeyAddresses
 	if _, err := holders.UnmarshalMsg(o.Raw); err != nil {
 		return nil, fmt.Errorf("client: invalid scheduler response to who_has: %w", err)

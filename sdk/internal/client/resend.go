@@ -15,11 +15,14 @@ const (
 	// never applies to Dask's scheduler, which confirms nothing, and to an in-process one,
 	// which loses nothing. Messages are kept only while the client is disconnected.
 	never confirmation = iota
+
 	// undecided applies until the scheduler replies to resume-client, or ignores it.
 	undecided
+
 	// byCount applies to a scheduler that counts the client's messages. It reports a count
 	// only after syncing the changes that the messages made.
 	byCount
+
 	// byHeartbeat applies to older schedulers, which do not count. The reply to a
 	// heartbeat confirms the messages sent before it.
 	byHeartbeat
@@ -58,6 +61,7 @@ func (o *outbox) confirm(count int64) bool {
 	if count < o.confirmed || count > o.total() {
 		return false
 	}
+
 	o.messages = slices.Delete(o.messages, 0, int(count-o.confirmed))
 	o.confirmed = count
 	if len(o.messages) == 0 && cap(o.messages) > 1<<14 {
@@ -73,6 +77,7 @@ func (o *outbox) remove(m wire.Msg) {
 		return
 	}
 	o.messages = slices.Delete(o.messages, i, i+1)
+
 	for j, count := range o.heartbeats {
 		if count > o.confirmed+int64(i) {
 			o.heartbeats[j]--
@@ -91,6 +96,7 @@ func (o *outbox) restart(mode confirmation, count int64, exact bool) []wire.Msg 
 			return m.Op() == "log-event" || m.Op() == "queue_release"
 		}), missing[sent:]...)
 	}
+
 	*o = outbox{mode: mode, confirmed: count}
 	return missing
 }
@@ -105,6 +111,7 @@ func (o *outbox) lasting() (n int) {
 		case *wire.CancelKeys:
 			lasts = m.Force
 		}
+
 		if lasts {
 			n++
 		}
@@ -174,6 +181,7 @@ func (c *Client) messagesConfirmed(count int64) {
 	o.asked = false
 	o.confirm(count)
 	c.link.confirmed.Notify()
+
 	if o.backlog >= confirmEvery {
 		c.requestConfirmation()
 	}
@@ -189,12 +197,15 @@ func (c *Client) awaitLasting(ctx context.Context) error {
 		if left > 0 && c.link.current != nil {
 			c.requestConfirmation()
 		}
+
 		err := c.link.abandoned
 		c.link.abandoned = nil
 		c.mu.Unlock()
+
 		if left == 0 {
 			return err
 		}
+
 		select {
 		case <-confirmed:
 		case <-ctx.Done():

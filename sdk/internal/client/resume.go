@@ -27,8 +27,10 @@ func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 	if timeout < 0 {
 		return nil, errors.New("reconnecting is disabled")
 	}
+
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
+
 	var refusal error
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		n, err := c.tryReconnect(ctx)
@@ -42,6 +44,7 @@ func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 			c.settings.Logger.Warn("refusing an outdated scheduler; still trying to reconnect",
 				"address", c.Address(), "error", err)
 		}
+
 		if wait.Sleep(ctx, pause) != nil {
 			if refusal != nil {
 				err = refusal
@@ -55,14 +58,18 @@ func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 func (c *Client) tryReconnect(ctx context.Context) (*connection, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
+
 	connecting, stop := c.locate().UntilReplaced(ctx)
 	n, err := c.connect(connecting)
 	stop()
+
 	if err != nil {
 		return nil, err
 	}
+
 	keepOpen := context.AfterFunc(ctx, func() { _ = n.conn.Close() })
 	defer keepOpen()
+
 	for resumed := c.requestResume(n); !resumed; {
 		if resumed, err = c.readBatch(n); err != nil && !resumed {
 			n.close() //nolint:contextcheck // it does not wait
@@ -79,10 +86,12 @@ func (c *Client) locate() *schedulerfile.File {
 	if path == "" {
 		return &schedulerfile.File{}
 	}
+
 	f, err := schedulerfile.Read(path)
 	if err != nil { // there is no file between two schedulers
 		f = &schedulerfile.File{Address: c.Address()}
 	}
+
 	f.Path = path
 	c.relocated.Store(&f.Address)
 	return f
@@ -94,10 +103,12 @@ func (c *Client) locate() *schedulerfile.File {
 func (c *Client) requestResume(n *connection) (resumed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if !n.confirms() {
 		c.resume(n, never, nil)
 		return true
 	}
+
 	m := &wire.ResumeClient{}
 	for s := range c.keys.table.All() {
 		if s.status == Finished {
@@ -105,6 +116,7 @@ func (c *Client) requestResume(n *connection) (resumed bool) {
 		}
 	}
 	n.stream.Send(m)
+
 	if n.epoch.IsZero() { // an older scheduler replies only to this
 		n.stream.Send(&wire.HeartbeatClient{})
 	}
@@ -118,6 +130,7 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	if c.err != nil {
 		return
 	}
+
 	link := &c.link
 	count := int64(0)
 	exact := false
@@ -126,6 +139,7 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 		exact = reply.Known && link.outbox.confirm(reply.Received)
 		c.noteLoss(n, reply, exact)
 	}
+
 	missing := link.outbox.restart(mode, count, exact)
 	link.current = n
 	link.peer = n.conn.Peer()
@@ -135,18 +149,22 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	link.confirmed.Notify()
 	c.resubscribe()
 	c.send(missing...)
+
 	for _, m := range link.markers { // the previous scheduler may have counted them
 		c.send(m)
 	}
+
 	keys := c.unfinishedKeys(reply)
 	if len(keys) > 0 {
 		c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})
 	}
+
 	if mode != byCount {
 		for _, k := range keys {
 			c.send(&wire.ReportKey{Key: k})
 		}
 	}
+
 	c.settings.Logger.Info("reconnected to the scheduler",
 		"address", c.Address(), "keys", c.keys.table.Len(), "resent", len(missing))
 }
@@ -161,6 +179,7 @@ func (c *Client) unfinishedKeys(reply *wire.ClientResumed) (keys []wire.Key) {
 			}
 		}
 	}
+
 	for s := range c.keys.table.All() {
 		if reply == nil && s.status == Finished {
 			s.reset(Lost)
@@ -170,6 +189,7 @@ func (c *Client) unfinishedKeys(reply *wire.ClientResumed) (keys []wire.Key) {
 			keys = append(keys, s.key)
 		}
 	}
+
 	return keys
 }
 
@@ -208,6 +228,7 @@ func explainLoss(before, now wire.Epoch, lost string, known, exact, confirmed bo
 	case confirmed:
 		return "the scheduler restarted, and removed this client because it did not reconnect in time"
 	}
+
 	return "" // it crashed before it recorded the client, and all messages are resent
 }
 
@@ -217,20 +238,24 @@ func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
 	if address != c.dialled {
 		return c.settings.Transports.Dial(ctx, address)
 	}
+
 	for {
 		c.mu.Lock()
 		n := c.link.current
 		changed := c.link.changed.Next()
 		err := c.err
 		c.mu.Unlock()
+
 		if err != nil {
 			return nil, err
 		}
+
 		if n != nil {
 			if nc, err := c.dialWhileOpen(ctx, n); err == nil || n.ctx.Err() == nil {
 				return nc, err
 			}
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

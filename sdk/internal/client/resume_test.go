@@ -57,6 +57,7 @@ func (f *fakeScheduler) restart(s *fakeStream, start wire.StreamStart, reply *wi
 // expect checks the operations and keys of the next messages.
 func (s *fakeStream) expect(t *testing.T, want ...string) {
 	t.Helper()
+
 	for _, w := range want {
 		m := receive[wire.Msg](t, s)
 		var ks []wire.Key
@@ -68,6 +69,7 @@ func (s *fakeStream) expect(t *testing.T, want ...string) {
 		case *wire.ClientReleasesKeys:
 			ks = m.Keys
 		}
+
 		got := m.Op()
 		for _, k := range slices.Sorted(slices.Values(ks)) {
 			got += " " + k.String()
@@ -90,22 +92,27 @@ func TestLostMessagesAreResentInOrderExactlyOnce(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dialCounting(Settings{})
 		logEvent(t, c)
+
 		a := c.Submit(Graph{Tasks: tasks("a")})
 		b := c.Submit(Graph{Tasks: tasks("b")})
 		a[0].Release()
 		s.expect(t, "log-event", "update-graph a", "update-graph b", "client-releases-keys a")
+
 		logEvent(t, c)
 		s.send(t, f.inMemory("b")) // for a graph that the journal then loses
 		if err := b[0].Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		s = f.restart(s, epoch("x", 3), &wire.ClientResumed{Known: true, Received: 1, Unknown: keys("b")})
 		s.expect(t, "update-graph a", "update-graph b", "client-releases-keys a", "log-event", "client-desires-keys b")
 		if b[0].Done() {
 			t.Error("the future is done while its task runs again")
 		}
+
 		s = f.restart(s, epoch("x", 4), &wire.ClientResumed{Known: true, Received: 4})
 		s.expect(t, "log-event", "client-desires-keys b")
+
 		s.send(t, &wire.KeyInMemory{Key: wire.StrKey("b")})
 		if err := b[0].Exception(t.Context()); err != nil || b[0].Typename() != "int" {
 			t.Errorf("the recovered result has type %q, error %v", b[0].Typename(), err)
@@ -118,6 +125,7 @@ func TestABacklogIsConfirmedWithoutWaitingForAHeartbeat(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dialCounting(Settings{})
 		s = f.restart(s, epoch("x", 2), &wire.ClientResumed{Known: true})
+
 		for round := range int64(3) {
 			for range confirmEvery {
 				logEvent(t, c)
@@ -135,15 +143,19 @@ func TestOlderSchedulersConfirmByHeartbeat(t *testing.T) {
 		c, s := f.dial(Settings{Heartbeat: time.Hour})
 		close(s.silent)
 		c.Submit(Graph{Tasks: tasks("a")})
+
 		c.mu.Lock()
 		c.sendHeartbeat()
 		c.mu.Unlock()
+
 		logEvent(t, c) // may have arrived, so it is not resent
 		b := c.Submit(Graph{Tasks: tasks("b")})
 		s.send(t, &wire.AdjustHeartbeatInterval{Interval: 3600}, f.inMemory("b"))
+
 		if err := b[0].Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		_ = s.conn.Close()
 		(<-f.streams).expect(t, "update-graph b", "client-desires-keys a b", "report-key", "report-key")
 	})
@@ -155,6 +167,7 @@ func TestADroppedMessageHasNoNumber(t *testing.T) {
 	b := &wire.ReportKey{Key: "b"}
 	var o outbox
 	o.add([]wire.Msg{a, dropped, b})
+
 	o.remove(dropped)
 	if !o.confirm(2) || len(o.messages) > 0 {
 		t.Errorf("unconfirmed: %v", o.messages)
@@ -165,6 +178,7 @@ func TestLostFuturesSayWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		incomplete := epoch("x", 3)
 		incomplete.Lost = "the disk was full"
+
 		for want, next := range map[string]struct {
 			start wire.StreamStart
 			reply wire.ClientResumed
@@ -180,12 +194,15 @@ func TestLostFuturesSayWhy(t *testing.T) {
 			c, s := f.dialCounting(Settings{})
 			a := c.Submit(Graph{Tasks: tasks("a")})
 			s.send(t, &wire.MessagesConfirmed{Received: 1}, f.inMemory("a"))
+
 			if err := a[0].Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			next.reply.Unknown = keys("a")
 			s = f.restart(s, next.start, &next.reply)
 			s.expect(t, "client-desires-keys a")
+
 			s.send(t, &wire.CancelledKeys{Keys: keys("a"), Reason: "unknown"})
 			if err, ok := errors.AsType[*CancelledError](a[0].Exception(t.Context())); !ok ||
 				err.Reason != "lost-data" || !strings.Contains(err.Msg, want) {
@@ -204,9 +221,11 @@ func TestAnOutdatedSchedulerIsRefused(t *testing.T) {
 		_ = s.conn.Close()
 		outdated := <-f.streams
 		f.becomes(epoch("x", 3))
+
 		for s = <-f.streams; s.epoch.Number != 3; {
 			s = <-f.streams
 		}
+
 		receive[*wire.ResumeClient](t, s)
 		if len(outdated.received) > 0 {
 			t.Errorf("the outdated scheduler received %v", <-outdated.received)
@@ -221,19 +240,24 @@ func TestStreamAndRequestsFollowTheSchedulerFile(t *testing.T) {
 		c, s := f.dialCounting(Settings{SchedulerFile: file})
 		_ = f.l.Close()
 		_ = s.conn.Close()
+
 		published := make(chan error)
 		go func() { published <- c.Publish(t.Context(), "name", Dataset{}, false) }()
 		next.becomes(epoch("x", 3))
+
 		if err := os.WriteFile(file, fmt.Appendf(nil, `{"address": %q}`, next.l.ContactAddress()), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		s = <-next.streams
 		receive[*wire.ResumeClient](t, s)
 		s.send(t, &wire.ClientResumed{Known: true})
 		s.expect(t, "publish_flush_batched_send")
+
 		call := next.request("publish_put")
 		s = next.restart(s, epoch("x", 4), &wire.ClientResumed{Known: true, Received: 1})
 		s.expect(t, "publish_flush_batched_send") // although it was counted
+
 		call.answer <- nil
 		if err := <-published; err != nil || c.Address() != next.l.ContactAddress() {
 			t.Errorf("address %s, error %v", c.Address(), err)

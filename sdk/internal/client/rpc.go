@@ -15,6 +15,7 @@ func (c *Client) callForValue(ctx context.Context, op string, fields ...any) (an
 	if err != nil {
 		return nil, err
 	}
+
 	v, _, err := msgp.ReadIntfBytes(o.Raw)
 	if err != nil {
 		return nil, fmt.Errorf("client: invalid scheduler response to %s: %w", op, err)
@@ -61,6 +62,7 @@ func (c *Client) callUsing(
 	if err != nil {
 		return wire.Opaque{}, err
 	}
+
 	c.noteSharedTasks(op)
 	o, err := c.repeat(ctx, once, func() (wire.Opaque, error) { return ask(ctx, c.dialled, m) })
 	if err != nil {
@@ -74,6 +76,7 @@ func encodeReference(o wire.Opaque) (wire.Opaque, error) {
 	if o.Ref == nil || o.Raw != nil {
 		return o, nil
 	}
+
 	var err error
 	switch v := o.Ref.(type) {
 	case wire.Opaque:

@@ -18,6 +18,7 @@ import (
 
 const (
 	runtimesTimeout = 10 * time.Second // for the scheduler to list its runtimes
+
 	// A client asks again for a schema that it lacks after runtimesInterval, or after
 	// runtimesBackoff if the request failed.
 	runtimesInterval = 2 * time.Second
@@ -52,6 +53,7 @@ func (c *Client) RuntimeChecker(name string) func(*runtimespec.Spec) error {
 func (c *Client) fetchRuntimes() *runtimeTable {
 	ctx, cancel := context.WithTimeout(c.ctx, runtimesTimeout)
 	defer cancel()
+
 	t := &runtimeTable{schemas: map[string]runtimespec.Schema{}}
 	reply, err := c.Call(ctx, "runtimes")
 	if err == nil {
@@ -63,9 +65,11 @@ func (c *Client) fetchRuntimes() *runtimeTable {
 			t.schemas[name] = schema
 		})
 	}
+
 	if err != nil { // older schedulers do not have the request
 		return &runtimeTable{expires: time.Now().Add(runtimesBackoff)}
 	}
+
 	complete, _ := reply.Field("complete")
 	t.complete, _, _ = msgp.ReadBoolBytes(complete.Raw)
 	t.expires = time.Now().Add(runtimesInterval)
@@ -76,6 +80,7 @@ func (t *runtimeTable) check(name string, spec *runtimespec.Spec) error {
 	if schema, listed := t.schemas[name]; listed || !t.complete {
 		return spec.Check(schema)
 	}
+
 	names := slices.Sorted(maps.Keys(t.schemas))
 	hint := suggest.DidYouMean(name, names)
 	if hint == "" {

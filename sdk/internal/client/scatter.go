@@ -35,18 +35,22 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 	if err := c.Err(); err != nil {
 		return nil, err
 	}
+
 	keys := make([]wire.Key, len(items))
 	for i := range items {
 		keys[i] = items[i].Key
 	}
+
 	var targets []string
 	for placed := false; !placed; {
 		var err error
 		targets, err = c.waitForTargets(ctx, workers)
 		epoch := c.epoch()
+
 		if err == nil {
 			err = c.placeItems(ctx, items, c.assignWorkers(items, targets, min(max(copies, 1), len(targets))))
 		}
+
 		if isWorkerReconnecting(err) && wait.Sleep(ctx, 100*time.Millisecond) == nil {
 			continue
 		}
@@ -56,17 +60,20 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 		}
 		placed = c.epoch() == epoch // a new scheduler makes workers drop the values that it does not know
 	}
+
 	copies = min(max(copies, 1), len(targets))
 	futures := c.FuturesOf(keys)
 	if copies == 1 {
 		return futures, nil
 	}
+
 	if err := c.Replicate(ctx, keys, Replication{N: copies, Workers: targets}); err != nil {
 		for i := range futures {
 			futures[i].Release()
 		}
 		return nil, err
 	}
+
 	return futures, nil
 }
 
@@ -96,6 +103,7 @@ func (c *Client) placeItems(ctx context.Context, items []Item, holders map[strin
 func (c *Client) releaseUnconfirmed(keys []wire.Key) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, k := range keys {
 		if c.keys.table.Get(k) == nil {
 			c.keys.released = append(c.keys.released, k)
@@ -112,6 +120,7 @@ func (c *Client) waitForTargets(ctx context.Context, wanted []string) ([]string,
 		if err != nil {
 			return nil, err
 		}
+
 		running, _ := v.(map[string]any)
 		targets := slices.Sorted(maps.Keys(running))
 		if wanted != nil {
@@ -120,6 +129,7 @@ func (c *Client) waitForTargets(ctx context.Context, wanted []string) ([]string,
 		if len(targets) > 0 {
 			return targets, nil
 		}
+
 		if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("client: no worker to scatter to: %w", context.Cause(ctx))
 		}
@@ -133,6 +143,7 @@ func (c *Client) assignWorkers(items []Item, targets []string, copies int) map[s
 	next := c.keys.scattered
 	c.keys.scattered += len(items)
 	c.mu.Unlock()
+
 	holders := map[string][]int{}
 	for i := range items {
 		for n := range copies {
@@ -152,6 +163,7 @@ func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string
 			for i, j := range index {
 				m.Data[i] = wire.DataItem{Key: items[j].Key, Value: items[j].Value}
 			}
+
 			err := c.pool.Call(ctx, address, m, nil)
 			if err != nil {
 				err = fmt.Errorf("client: scatter to %s: %w", address, err)
@@ -159,6 +171,7 @@ func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string
 			errs <- err
 		}()
 	}
+
 	var all []error
 	for range holders {
 		all = append(all, <-errs)
@@ -174,11 +187,13 @@ func (c *Client) reportHolders(ctx context.Context, items []Item, holders map[st
 		who[i].Key = it.Key
 		sizes[i] = wire.KeySize{Key: it.Key, Nbytes: it.Nbytes}
 	}
+
 	for address, index := range holders {
 		for _, i := range index {
 			who[i].Addresses = append(who[i].Addresses, address)
 		}
 	}
+
 	_, err := c.Call(ctx, "update_data", "who_has", who, "nbytes", sizes, "client", c.id)
 	return err
 }

@@ -21,6 +21,7 @@ func TestScatterOverConnectionsThatBreak(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f := newFakeSchedulerOn(t, comm.TCP()) // only a real socket can pass shared memory
 	c, _ := f.dial(Settings{})
 	done := make(chan error, 1)
@@ -29,20 +30,24 @@ func TestScatterOverConnectionsThatBreak(t *testing.T) {
 		done <- err
 	}()
 	f.request("ncores_running").answer <- map[string]any{f.l.ContactAddress(): 1}
+
 	for _, breaks := range []bool{true, false} {
 		toWorker := f.request("update_data")
 		frame := toWorker.msg.(*wire.UpdateData).Data[0].Value.Frames[1]
 		if !bytes.Equal(frame, text) || !sharedmemory.Contains(uintptr(unsafe.Pointer(unsafe.SliceData(frame)))) {
 			t.Error("the value has another content, or was sent as bytes")
 		}
+
 		if breaks {
 			f.breakConnections()
 		}
 		toWorker.answer <- &wire.UpdateDataReply{Status: "OK"}
 	}
+
 	toScheduler := f.request("update_data")
 	f.breakConnections()
 	toScheduler.answer <- nil // never delivered
+
 	f.request("update_data").answer <- map[string]any{"status": "OK"}
 	if err := <-done; err != nil {
 		t.Error(err)
@@ -52,6 +57,7 @@ func TestScatterOverConnectionsThatBreak(t *testing.T) {
 func (f *fakeScheduler) breakConnections() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	for _, c := range f.conns {
 		_ = c.Close()
 	}

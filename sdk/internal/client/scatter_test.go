@@ -17,8 +17,10 @@ func TestFailedScatterReleasesItsKeys(t *testing.T) {
 			_, err := c.Scatter(t.Context(), []Item{{Key: wire.StrKey("x"), Value: encodedInt(1), Nbytes: 8}}, nil, 1)
 			done <- err
 		}()
+
 		f.request("ncores_running").answer <- map[string]any{f.l.ContactAddress(): 1}
 		f.request("update_data").answer <- &wire.UpdateDataReply{Status: "OK"}
+
 		f.request("update_data").answer <- map[string]any{"status": "uncaught-error", "text": "no"}
 		if err := <-done; err == nil {
 			t.Error("the scatter succeeded")

@@ -14,13 +14,16 @@ func (c *Client) WriteSchedulerFile(ctx context.Context, path string) error {
 	c.mu.Lock()
 	was := c.cluster.file
 	c.mu.Unlock()
+
 	if was != "" {
 		return fmt.Errorf("client: already using scheduler file %s; cannot also write %s", was, path)
 	}
+
 	identity, err := c.SchedulerInfo(ctx)
 	if err != nil {
 		return err
 	}
+
 	b, err := json.Marshal(identity)
 	if err == nil {
 		err = schedulerfile.Write(path, b, c.settings.Transports.Access().Options())
@@ -28,8 +31,10 @@ func (c *Client) WriteSchedulerFile(ctx context.Context, path string) error {
 	if err != nil {
 		return fmt.Errorf("client: %w", err)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.cluster.file = path
 	return nil
 }

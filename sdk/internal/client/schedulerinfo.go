@@ -41,6 +41,7 @@ func (c *Client) SchedulerInfo(ctx context.Context) (map[string]any, error) {
 // request.
 func (c *Client) WatchCluster(ctx context.Context) {
 	_, _ = c.identity(ctx, 0) // the next refresh may succeed
+
 	//nolint:contextcheck // runs until the client closes
 	c.Go(func() {
 		for wait.Sleep(c.ctx, c.settings.Heartbeat) == nil {
@@ -57,11 +58,14 @@ func (c *Client) identity(ctx context.Context, n int) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m, ok := v.(map[string]any)
 	if !ok {
 		return nil, fmt.Errorf("client: scheduler identity is a %T, want a map", v)
 	}
+
 	info := summarize(m)
+
 	c.mu.Lock()
 	c.cluster.info = info
 	c.mu.Unlock()
@@ -74,27 +78,32 @@ func summarize(identity map[string]any) Info {
 	workers, _ := identity["workers"].(map[string]any)
 	var info Info
 	info.DashboardLink, _ = identity["gdask_dashboard"].(string)
+
 	if len(workers) == 0 {
 		info.Workers = int(toInt(identity["n_workers"]))
 		info.Threads = int(toInt(identity["total_threads"]))
 		info.Memory = toInt(identity["total_memory"])
 		return info
 	}
+
 	limited := true
 	for _, w := range workers {
 		m, _ := w.(map[string]any)
 		if status, ok := m["status"].(string); ok && status != "running" {
 			continue
 		}
+
 		info.Workers++
 		info.Threads += int(toInt(m["nthreads"]))
 		limit := toInt(m["memory_limit"])
 		limited = limited && limit > 0
 		info.Memory += limit
 	}
+
 	if !limited {
 		info.Memory = 0
 	}
+
 	return info
 }
 
@@ -116,6 +125,7 @@ func (c *Client) WaitForWorkers(ctx context.Context, n int) error {
 	if n < 1 {
 		return fmt.Errorf("client: cannot wait for %d workers: must be at least 1", n)
 	}
+
 	start := time.Now()
 	for {
 		_, err := c.SchedulerInfo(ctx)
@@ -126,6 +136,7 @@ func (c *Client) WaitForWorkers(ctx context.Context, n int) error {
 		if err != nil && ctx.Err() == nil {
 			return err
 		}
+
 		if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return fmt.Errorf("only %d of %d workers are running after %v: %w",
 				running, n, time.Since(start).Round(time.Millisecond), context.Cause(ctx))

@@ -37,9 +37,11 @@ func (s *Semaphore) register(ctx context.Context) error {
 		return err
 	}
 	defer s.registering.Unlock()
+
 	if s.registered {
 		return nil
 	}
+
 	// Omit lease_timeout so that the scheduler uses its default.
 	_, err := s.c.callNow(ctx, "semaphore_register", "name", s.name, "max_leases", s.limit)
 	s.registered = err == nil
@@ -62,6 +64,7 @@ func (s *Semaphore) acquire(ctx context.Context, wait bool) (bool, error) {
 	if err := s.register(ctx); err != nil {
 		return false, err
 	}
+
 	lease := randomName("lease")
 	fields := []any{"name", s.name, "lease_id", lease}
 	if s.c.hasJournal() { // it may lack the registration
@@ -86,6 +89,7 @@ func (s *Semaphore) Close(ctx context.Context) error {
 		return err
 	}
 	defer s.registering.Unlock()
+
 	_, err := s.c.callNow(ctx, "semaphore_close", "name", s.name)
 	s.registered = false
 	s.held.forgetAll()

@@ -59,17 +59,21 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := wire.NewConn(ctx, nc, c.settings.Wire)
 	if err != nil {
 		return nil, err
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
+
 	n := &connection{conn: conn, address: address, received: make(chan struct{}, 1)}
 	if err := c.register(n); err != nil {
 		_ = conn.Close()
 		return nil, errors.Join(err, ctx.Err())
 	}
+
 	n.stream = c.newStream(conn)
 	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	return n, nil
@@ -82,9 +86,11 @@ func (c *Client) register(n *connection) error {
 		m.Process = describeProcess()
 		m.Weight = c.settings.Weight
 	}
+
 	if err := conn.Send(m); err != nil {
 		return err
 	}
+
 	in, err := conn.Recv()
 	if err != nil {
 		return err
@@ -93,6 +99,7 @@ func (c *Client) register(n *connection) error {
 		return fmt.Errorf("handshake returned %d messages, want a single stream-start; check that the address is a scheduler's",
 			len(in.Msgs))
 	}
+
 	start, ok := in.Msgs[0].(*wire.StreamStart)
 	if !ok {
 		return fmt.Errorf("handshake returned %q, want stream-start; check that the address is a scheduler's",
@@ -105,12 +112,15 @@ func (c *Client) register(n *connection) error {
 		return fmt.Errorf("its epoch is %d, but this client has seen %d: %w",
 			start.Epoch.Number, c.link.newest.Number, errOutdated)
 	}
+
 	n.epoch = start.Epoch
 	n.lost = start.Lost
 	c.link.newest = cmp.Or(start.Epoch, c.link.newest)
+
 	if start.Warning != "" {
 		c.settings.Logger.Warn("warning from scheduler", "warning", start.Warning)
 	}
+
 	return nil
 }
 
@@ -122,6 +132,7 @@ func (c *Client) run(n *connection) {
 		cause := c.read(n)
 		stop()
 		n.close()
+
 		if c.ctx.Err() != nil || c.Err() != nil {
 			return
 		}
@@ -129,6 +140,7 @@ func (c *Client) run(n *connection) {
 			c.fail(cause)
 			return
 		}
+
 		c.mu.Lock()
 		timeout := c.settings.ReconnectTimeout
 		if timeout == 0 {
@@ -137,12 +149,15 @@ func (c *Client) run(n *connection) {
 				timeout = restartTimeout
 			}
 		}
+
 		c.link.current = nil
 		c.link.changed.Notify()
 		c.mu.Unlock()
+
 		c.pool.Forget(c.dialled) // pooled connections are dead too
 		c.settings.Logger.Warn("lost connection to the scheduler; reconnecting",
 			"address", c.Address(), "timeout", timeout, "error", cause)
+
 		next, err := c.reconnect(timeout)
 		if err != nil {
 			c.fail(errors.Join(cause, err))
@@ -156,9 +171,11 @@ func (c *Client) run(n *connection) {
 func (c *Client) fail(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.err != nil {
 		return
 	}
+
 	err := &ConnectionError{Address: c.Address(), Err: cause}
 	if n := c.link.outbox.lasting(); n > 0 && !errors.Is(cause, errSessionEnded) {
 		c.link.abandoned = unconfirmedError(n, err)
@@ -172,6 +189,7 @@ func (c *Client) fail(cause error) {
 func (c *Client) heartbeats() {
 	t := time.NewTicker(c.settings.Heartbeat)
 	defer t.Stop()
+
 	missed := 0
 	interval := 0.0
 	for {
@@ -201,14 +219,17 @@ func (c *Client) heartbeat(missed int) int {
 		}
 	}
 	c.mu.Unlock()
+
 	if n == nil {
 		return 0
 	}
+
 	select {
 	case <-n.received:
 		return 0
 	default:
 	}
+
 	missed++
 	if missed > c.settings.MissedHeartbeats {
 		c.settings.Logger.Warn("scheduler is unresponsive; closing the connection",

@@ -24,6 +24,7 @@ func TestLostResultIsWaitedForAgain(t *testing.T) {
 		fs := pointers(c.Submit(Graph{Tasks: tasks("a", "b")}))
 		receive[*wire.UpdateGraph](t, s)
 		s.send(t, f.inMemory("a"), f.inMemory("b"))
+
 		done := make(chan error, 1)
 		var out []Outcome
 		go func() {
@@ -31,14 +32,18 @@ func TestLostResultIsWaitedForAgain(t *testing.T) {
 			out, err = c.Gather(t.Context(), fs, true)
 			done <- err
 		}()
+
 		f.request("get_data").answer <- dataReply("a", 1) // b is missing
 		gather := f.request("gather")
+
 		gather.answer <- map[string]any{"status": "error", "keys": []any{"b"}}
 		if m := receive[*wire.ReportKey](t, s); m.Key != wire.StrKey("b") {
 			t.Errorf("asked for %q", m.Key)
 		}
+
 		s.send(t, f.inMemory("b"))
 		f.request("get_data").answer <- &wire.GetDataReply{Status: "busy", Data: wire.DataMap{}}
+
 		f.request("get_data").answer <- dataReply("b", 2)
 		if err := <-done; err != nil || len(out) != 2 || out[0].Err != nil || out[1].Err != nil {
 			t.Errorf("%v, %v", out, err)
@@ -52,12 +57,14 @@ func TestLostResultsAreNotDone(t *testing.T) {
 		c, s := f.dial(Settings{})
 		fs := c.Submit(Graph{Tasks: tasks("a", "b")})
 		s.send(t, f.inMemory("a"), &wire.LostData{Key: wire.StrKey("a")}, f.inMemory("b"))
+
 		if err := fs[1].Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if st := fs[0].Status(); st != Lost {
 			t.Errorf("status %s", st)
 		}
+
 		s.send(t, f.inMemory("a"))
 		if err := fs[0].Exception(t.Context()); err != nil {
 			t.Error(err)
@@ -71,17 +78,20 @@ func TestResultOfAFrozenWorkerComesFromTheScheduler(t *testing.T) {
 		c, s := f.dial(Settings{FetchCheckInterval: 5 * time.Millisecond})
 		fs := c.Submit(Graph{Tasks: tasks("a", "b")})
 		s.send(t, f.inMemory("a"), f.inMemory("b"))
+
 		go func() {
 			calls := map[string]fakeCall{}
 			for range 2 { // in either order: the client may ask the scheduler before it connects to the worker
 				call := <-f.calls
 				calls[call.msg.Op()] = call
 			}
+
 			calls["who_has"].answer <- map[string]any{}
 			f.request("gather").answer <- dataReply("a", 3)
 			calls["get_data"].answer <- nil                 // the worker was frozen until now
 			f.request("gather").answer <- dataReply("b", 4) // the worker is not asked again
 		}()
+
 		for i := range fs {
 			if _, err := fs[i].Result(t.Context()); err != nil {
 				t.Error(err)
@@ -112,12 +122,14 @@ func TestResultFailsWhenTheClientHasNoFreeFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.set = set
+
 		c, s := f.dial(Settings{})
 		fs := c.Submit(Graph{Tasks: tasks("a")})
 		protocol.now.Store(true)
 		s.send(t, f.inMemory("a"))
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
+
 		if _, err := fs[0].Result(ctx); !errors.Is(err, syscall.EMFILE) {
 			t.Errorf("got %v", err)
 		}
@@ -131,20 +143,25 @@ func TestClientReconnects(t *testing.T) {
 		fs := c.Submit(Graph{Tasks: tasks("a", "b")})
 		receive[*wire.UpdateGraph](t, s)
 		_ = s.conn.Close()
+
 		s = <-f.streams
 		if s.id != c.ID() {
 			t.Errorf("reconnected as %q, was %q", s.id, c.ID())
 		}
+
 		receive[*wire.UpdateGraph](t, s)
 		if m := receive[*wire.ClientDesiresKeys](t, s); len(m.Keys) != 2 {
 			t.Errorf("wants %q", m.Keys)
 		}
+
 		receive[*wire.ReportKey](t, s)
 		receive[*wire.ReportKey](t, s)
+
 		s.send(t, f.inMemory("a"), &wire.CancelledKeys{Keys: []wire.Key{wire.StrKey("b")}, Reason: "unknown"})
 		if err := fs[0].Exception(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		var ce *CancelledError
 		if err := fs[1].Exception(t.Context()); !errors.As(err, &ce) {
 			t.Error(err)
@@ -160,6 +177,7 @@ func TestFuturesFailWhenTheClientCannotReconnect(t *testing.T) {
 		receive[*wire.UpdateGraph](t, s)
 		_ = f.l.Close()
 		_ = s.conn.Close()
+
 		var ce *ConnectionError
 		if _, err := fs[0].Result(t.Context()); !errors.As(err, &ce) {
 			t.Errorf("result: %v", err)
@@ -188,8 +206,10 @@ func TestCloseWhileReconnecting(t *testing.T) {
 		f := newFakeScheduler(t)
 		var drain sync.WaitGroup
 		defer drain.Wait()
+
 		stop := make(chan struct{})
 		defer close(stop)
+
 		drain.Go(func() {
 			for {
 				select {
@@ -199,18 +219,22 @@ func TestCloseWhileReconnecting(t *testing.T) {
 				}
 			}
 		})
+
 		for i := range 200 {
 			c, err := Dial(t.Context(), f.l.ContactAddress(), Settings{Transports: f.set})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			c.mu.Lock()
 			l := c.link.current
 			c.mu.Unlock()
+
 			_ = l.conn.Close()
 			for range i * 20 {
 				runtime.Gosched()
 			}
+
 			if err := c.Close(t.Context()); err != nil {
 				t.Log(err) // there may be no connection to notify the scheduler on
 			}
@@ -225,6 +249,7 @@ func TestFuturesFailWhenTheSchedulerStops(t *testing.T) {
 		fs := c.Submit(Graph{Tasks: tasks("a")})
 		receive[*wire.UpdateGraph](t, s)
 		s.send(t, &wire.CloseStream{})
+
 		var ce *ConnectionError
 		if _, err := fs[0].Result(t.Context()); !errors.As(err, &ce) || !errors.Is(err, errSessionEnded) {
 			t.Errorf("result: %v", err)

@@ -84,10 +84,12 @@ func (c *Client) complete(s *keyState, to Status, err error) {
 	s.status = to
 	s.err = err
 	s.version++
+
 	if s.doneSignal != nil {
 		close(s.doneSignal)
 		s.doneSignal = nil
 	}
+
 	e := s.waiters
 	s.waiters = nil
 	for ; e != nil; e = e.next {
@@ -98,6 +100,7 @@ func (c *Client) complete(s *keyState, to Status, err error) {
 func (c *Client) notify(e *waiterEntry, to Status) {
 	w := e.waiter
 	w.pending--
+
 	switch {
 	case w.call != nil:
 		c.callbacks.add(w.call)

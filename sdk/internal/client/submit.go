@@ -12,12 +12,16 @@ import (
 type Graph struct {
 	// Tasks must not be modified after Submit.
 	Tasks []wire.TaskDef
+
 	// Program is the default for tasks that do not specify a program.
 	Program string
+
 	// Wanted lists the keys for which Submit returns futures. If nil, all tasks are wanted.
 	Wanted []wire.Key
+
 	// SubmittingTask is the key of the task that submits the graph, or "".
 	SubmittingTask wire.Key
+
 	// FifoTimeout is the interval, in seconds, within which successive graphs get the
 	// same priority. Zero means 0.1.
 	FifoTimeout float64
@@ -31,12 +35,16 @@ func (c *Client) Submit(g Graph) []Future {
 	if g.Wanted == nil {
 		n = len(g.Tasks)
 	}
+
 	futures := make([]Future, n)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.link.peer.GDask == 0 {
 		return c.refuseGraph(&g, n)
 	}
+
 	known := 0
 	for i := range futures {
 		k := g.key(i)
@@ -47,12 +55,15 @@ func (c *Client) Submit(g Graph) []Future {
 			known++
 			s.futures++
 		}
+
 		futures[i].c = c
 		futures[i].state = s
 	}
+
 	if known < n || (n == 0 && len(g.Tasks) > 0) {
 		c.sendGraph(g)
 	}
+
 	return futures
 }
 
@@ -62,9 +73,11 @@ func (c *Client) refuseGraph(g *Graph, n int) []Future {
 	for i := range keys {
 		keys[i] = g.key(i)
 	}
+
 	if n == 0 {
 		return nil
 	}
+
 	reason := errPythonScheduler
 	if len(g.Tasks) > 0 && g.Tasks[0].Runtime != "go" {
 		reason = fmt.Errorf("client: connected to a Dask scheduler, which has no runtime %q; run `gdask scheduler` instead",
@@ -91,9 +104,11 @@ func (c *Client) newState(k wire.Key) *keyState {
 	if c.err != nil {
 		return failedState(k, c.err)
 	}
+
 	if old := c.keys.table.Get(k); old != nil {
 		old.inTable = false
 	}
+
 	s := c.keys.table.Add(k)
 	s.key = k
 	s.futures = 1
@@ -104,6 +119,7 @@ func (c *Client) newState(k wire.Key) *keyState {
 func (c *Client) sendGraph(g Graph) {
 	c.flushReleases()
 	c.notePrograms(&g)
+
 	m := &wire.UpdateGraph{
 		Tasks:          g.Tasks,
 		Program:        g.Program,
@@ -113,6 +129,7 @@ func (c *Client) sendGraph(g Graph) {
 	if g.FifoTimeout == 0 {
 		m.FifoTimeout = 0.1
 	}
+
 	m.Keys = g.Wanted
 	if g.Wanted == nil {
 		m.Keys = make(wire.KeySet, len(g.Tasks))
@@ -127,9 +144,12 @@ func (c *Client) sendGraph(g Graph) {
 // or scattered ones.
 func (c *Client) FuturesOf(keys []wire.Key) []Future {
 	futures := make([]Future, len(keys))
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.flushReleases()
+
 	var questions []wire.Msg
 	for i, k := range keys {
 		s := c.keys.table.Get(k)
@@ -139,9 +159,11 @@ func (c *Client) FuturesOf(keys []wire.Key) []Future {
 		} else {
 			s.futures++
 		}
+
 		futures[i].c = c
 		futures[i].state = s
 	}
+
 	if len(questions) > 0 {
 		c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})
 		c.send(questions...)
@@ -158,6 +180,7 @@ const fireAndForget = "fire-and-forget"
 func (c *Client) FireAndForget(f *Future) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if !f.state.neverSent {
 		c.tasksOutlive = true
 		c.send(&wire.ClientDesiresKeys{Keys: []wire.Key{f.state.key}, Client: fireAndForget})
@@ -185,8 +208,10 @@ func (f *Future) HasClient() bool { return f.c.pool != nil }
 func (c *Client) Cancel(futures []*Future, force bool) {
 	const reason = "user"
 	keys := make([]wire.Key, 0, len(futures))
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, f := range futures {
 		if f.state.status == Cancelled {
 			continue
@@ -194,6 +219,7 @@ func (c *Client) Cancel(futures []*Future, force bool) {
 		keys = append(keys, f.state.key)
 		c.complete(f.state, Cancelled, &CancelledError{Key: f.state.key, Reason: reason})
 	}
+
 	if len(keys) > 0 {
 		c.send(&wire.CancelKeys{Keys: keys, Force: force, Reason: reason})
 	}

@@ -22,17 +22,21 @@ func (c *Client) tooLarge(m wire.Msg, err error) {
 	c.link.outbox.remove(m)
 	c.link.confirmed.Notify()
 	c.mu.Unlock()
+
 	g, ok := m.(*wire.UpdateGraph)
 	if !ok {
 		c.settings.Logger.Error("dropped message that is too large for the scheduler", "op", m.Op(), "error", err)
 		return
 	}
+
 	err = fmt.Errorf("client: cannot submit %s: %w", describeLargest(g.Tasks), err)
 	if len(g.Keys) > 0 {
 		err = c.refused.add(g.Keys[0].Prefix(), err)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, k := range g.Keys {
 		if s := c.keys.table.Get(k); s != nil && !s.status.done() {
 			s.neverSent = true
@@ -46,6 +50,7 @@ func describeLargest(tasks []wire.TaskDef) string {
 	if len(tasks) == 0 {
 		return "an empty graph"
 	}
+
 	largest := &tasks[0]
 	bytes := int64(0)
 	for i := range tasks {
@@ -54,10 +59,12 @@ func describeLargest(tasks []wire.TaskDef) string {
 			bytes = n
 		}
 	}
+
 	text := fmt.Sprintf("task %s of size %s", largest.Key, units.FormatBytes(bytes))
 	if len(tasks) > 1 {
 		text = fmt.Sprintf("a graph of %d tasks, the largest being %s", len(tasks), text)
 	}
+
 	if call, err := task.DecodeCall(largest.RunSpec); err == nil {
 		if i, kind, n := call.LargestArgument(); i >= 0 {
 			text += fmt.Sprintf(" (%s in argument %d of %s%s)", units.FormatBytes(n), i+1, call.Name, kind)

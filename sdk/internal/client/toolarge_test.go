@@ -19,14 +19,17 @@ func TestTooLargeTaskFailsAtOnce(t *testing.T) {
 		c, s := f.dial(Settings{Wire: wire.Settings{Limits: wire.Limits{MaxHeaderBytes: 10_000}}})
 		large := tasks("large")
 		large[0].RunSpec = wire.StringOpaque(strings.Repeat("x", 20_000))
+
 		first := c.Submit(Graph{Tasks: tasks("a")})
 		second := c.Submit(Graph{Tasks: large})
 		third := c.Submit(Graph{Tasks: tasks("b")})
+
 		var tooLarge *wire.TooLargeError
 		err := second[0].Exception(t.Context())
 		if !errors.As(err, &tooLarge) || !strings.Contains(err.Error(), "task large of size 19.53 kiB") {
 			t.Errorf("got %v", err)
 		}
+
 		for _, want := range []*Future{&first[0], &third[0]} {
 			if g := receive[*wire.UpdateGraph](t, s); g.Tasks[0].Key != want.Key() {
 				t.Errorf("the scheduler got %s, want %s", g.Tasks[0].Key, want.Key())
@@ -45,6 +48,7 @@ func TestResultThatCannotBeSentIsAnError(t *testing.T) {
 		c, s := f.dial(Settings{})
 		fs := c.Submit(Graph{Tasks: tasks("a", "large")})
 		s.send(t, f.inMemory("a"), f.inMemory("large"))
+
 		go func() {
 			refusal := wire.FailureOf(errors.New("the value is too large"))
 			f.request("get_data").answer <- refusal // request for both keys
@@ -52,6 +56,7 @@ func TestResultThatCannotBeSentIsAnError(t *testing.T) {
 			f.request("get_data").answer <- refusal
 			f.request("gather").answer <- &wire.GetDataReply{Status: "error"}
 		}()
+
 		out, err := c.Gather(t.Context(), pointers(fs), false)
 		if err != nil {
 			t.Fatal(err)

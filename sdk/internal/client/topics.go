@@ -41,16 +41,20 @@ type Subscription struct {
 func (c *Client) Subscribe(topic string) (*Subscription, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.err != nil {
 		return nil, c.err
 	}
+
 	s := &Subscription{c: c, topic: topic, wake: make(chan struct{}, 1)}
 	if c.topics == nil {
 		c.topics = map[string][]*Subscription{}
 	}
+
 	if len(c.topics[topic]) == 0 {
 		c.send(&wire.SubscribeTopic{Topic: topic, Client: c.id})
 	}
+
 	c.topics[topic] = append(c.topics[topic], s)
 	return s, nil
 }
@@ -58,19 +62,24 @@ func (c *Client) Subscribe(topic string) (*Subscription, error) {
 // Close cancels the subscription. Subsequent calls do nothing.
 func (s *Subscription) Close() {
 	c := s.c
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if s.closed {
 		return
 	}
+
 	s.closed = true
 	s.queue = nil
 	signal(s.wake)
+
 	left := slices.DeleteFunc(c.topics[s.topic], func(x *Subscription) bool { return x == s })
 	if len(left) > 0 {
 		c.topics[s.topic] = left
 		return
 	}
+
 	delete(c.topics, s.topic)
 	c.send(&wire.UnsubscribeTopic{Topic: s.topic, Client: c.id})
 }
@@ -82,6 +91,7 @@ func (s *Subscription) Next(ctx context.Context) (TopicEvent, error) {
 		if e, ok, err := s.pop(); ok || err != nil {
 			return e, err
 		}
+
 		select {
 		case <-s.wake:
 		case <-ctx.Done():
@@ -95,6 +105,7 @@ func (s *Subscription) Next(ctx context.Context) (TopicEvent, error) {
 func (s *Subscription) pop() (e TopicEvent, ok bool, err error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
+
 	ended := s.closed || s.c.err != nil
 	switch {
 	case len(s.queue) > 0:
@@ -107,6 +118,7 @@ func (s *Subscription) pop() (e TopicEvent, ok bool, err error) {
 	case ended:
 		err = ErrUnsubscribed
 	}
+
 	if ended || len(s.queue) > 0 {
 		signal(s.wake)
 	}
@@ -126,11 +138,13 @@ func (c *Client) queueEvent(m *wire.Event) {
 	if len(subs) == 0 {
 		return
 	}
+
 	e, err := decodeEvent(m.Topic, m.Event)
 	if err != nil {
 		c.settings.Logger.Warn("failed to decode event", "topic", m.Topic, "error", err)
 		return
 	}
+
 	for _, s := range subs {
 		if len(s.queue) >= maxQueuedEvents {
 			s.queue = s.queue[1:]
@@ -147,10 +161,12 @@ func decodeEvent(topic string, o wire.Opaque) (TopicEvent, error) {
 	if err != nil {
 		return TopicEvent{}, err
 	}
+
 	parts, err := listElements(o)
 	if err != nil || len(parts) != 2 {
 		return TopicEvent{}, fmt.Errorf("invalid event on topic %s: want a (time, message) pair: %w", topic, err)
 	}
+
 	seconds, _, err := msgp.ReadFloat64Bytes(parts[0].Raw)
 	whole, part := math.Modf(seconds)
 	return TopicEvent{Topic: topic, Time: time.Unix(int64(whole), int64(part*1e9)), Msg: parts[1]}, err
@@ -163,11 +179,14 @@ func (c *Client) LogEvent(msg wire.Opaque, topics ...string) error {
 	if err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.err != nil {
 		return c.err
 	}
+
 	c.send(&wire.LogEvent{Topic: names, Msg: msg})
 	return nil
 }
@@ -178,10 +197,12 @@ func (c *Client) Events(ctx context.Context, topic string) ([]TopicEvent, error)
 	if err != nil {
 		return nil, err
 	}
+
 	parts, err := listElements(o)
 	if err != nil {
 		return nil, fmt.Errorf("client: events of topic %s: %w", topic, err)
 	}
+
 	out := make([]TopicEvent, len(parts))
 	for i := range parts {
 		if out[i], err = decodeEvent(topic, parts[i]); err != nil {

@@ -20,6 +20,7 @@ func eventOf(t *testing.T, topic string, msg any) *wire.Event {
 
 func nextText(t *testing.T, s *Subscription) string {
 	t.Helper()
+
 	e, err := s.Next(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -40,32 +41,39 @@ func TestSubscriptionsGoOnAfterAReconnect(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		b, err := c.Subscribe("x")
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		receive[*wire.SubscribeTopic](t, s)
 		s.send(t, eventOf(t, "x", "one"), eventOf(t, "y", "not mine"),
 			&wire.Event{Topic: "x", Event: wire.StringOpaque("no pair")})
+
 		for _, sub := range []*Subscription{a, b} {
 			if got := nextText(t, sub); got != "one" {
 				t.Errorf("got %q", got)
 			}
 		}
+
 		b.Close()
 		b.Close()
 		if _, err := b.Next(t.Context()); !errors.Is(err, ErrUnsubscribed) {
 			t.Errorf("error %v", err)
 		}
+
 		_ = s.conn.Close()
 		s = <-f.streams
 		if m := receive[*wire.SubscribeTopic](t, s); m.Topic != "x" {
 			t.Errorf("subscribed to %q", m.Topic)
 		}
+
 		s.send(t, eventOf(t, "x", "two"))
 		if got := nextText(t, a); got != "two" {
 			t.Errorf("got %q", got)
 		}
+
 		a.Close()
 		for m := range s.received { // skip messages resent from the first connection
 			if m, ok := m.(*wire.UnsubscribeTopic); ok && m.Topic == "x" {
@@ -83,18 +91,21 @@ func TestSlowSubscribersLoseTheOldestEvents(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c.mu.Lock()
 		c.queueEvent(eventOf(t, "x", "first"))
 		for range maxQueuedEvents {
 			c.queueEvent(eventOf(t, "x", "later"))
 		}
 		c.mu.Unlock()
+
 		if got, n := nextText(t, s), s.Dropped(); got != "later" || n != 1 {
 			t.Errorf("got %q, %d dropped", got, n)
 		}
 		if err := c.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		for range maxQueuedEvents - 1 {
 			nextText(t, s)
 		}

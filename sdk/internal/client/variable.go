@@ -36,6 +36,7 @@ func (v *Variable) Get(ctx context.Context) (Entry, error) {
 	if err != nil {
 		return Entry{}, err
 	}
+
 	e, token, err := v.c.decodeEntry(o)
 	if err != nil {
 		return e, fmt.Errorf("client: value of variable %s: %w", v.name, err)

@@ -15,6 +15,7 @@ func (c *Client) addWaiter(fs []*Future, w *waiter) {
 			w.pending++
 		}
 	}
+
 	entries := make([]waiterEntry, w.pending)
 	for i, f := range fs {
 		s := f.state
@@ -25,6 +26,7 @@ func (c *Client) addWaiter(fs []*Future, w *waiter) {
 			}
 			continue
 		}
+
 		entries[0] = waiterEntry{waiter: w, index: i, next: s.waiters}
 		s.waiters = &entries[0]
 		entries = entries[1:]
@@ -36,6 +38,7 @@ func (c *Client) removeWaiter(fs []*Future, w *waiter) {
 	if w.pending == 0 {
 		return
 	}
+
 	for _, f := range fs {
 		for p := &f.state.waiters; *p != nil; {
 			if (*p).waiter == w {
@@ -53,22 +56,27 @@ func (c *Client) removeWaiter(fs []*Future, w *waiter) {
 // ctx is done.
 func (c *Client) Wait(ctx context.Context, fs []*Future, failFast bool) error {
 	w := &waiter{failFast: failFast, wake: make(chan struct{}, 1)}
+
 	c.mu.Lock()
 	c.addWaiter(fs, w)
 	defer func() {
 		c.removeWaiter(fs, w)
 		c.mu.Unlock()
 	}()
+
 	for w.pending > 0 && !(failFast && w.failed) {
 		c.mu.Unlock()
+
 		select {
 		case <-w.wake:
 		case <-ctx.Done():
 			c.mu.Lock()
 			return context.Cause(ctx)
 		}
+
 		c.mu.Lock()
 	}
+
 	return nil
 }
 
@@ -77,6 +85,7 @@ func (c *Client) Wait(ctx context.Context, fs []*Future, failFast bool) error {
 func (c *Client) CancelledOrLost(fs []*Future) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	all := &FuturesCancelledError{ByReason: map[string][]wire.Key{}}
 	for _, f := range fs {
 		if f.state.status == Erred && errors.Is(f.state.err, c.err) {
@@ -85,13 +94,16 @@ func (c *Client) CancelledOrLost(fs []*Future) error {
 		if f.state.status != Cancelled {
 			continue
 		}
+
 		reason := "released"
 		if e, ok := errors.AsType[*CancelledError](f.state.err); ok {
 			reason = e.Reason
 		}
+
 		all.ByReason[reason] = append(all.ByReason[reason], f.state.key)
 		all.errs = append(all.errs, f.state.err)
 	}
+
 	if len(all.errs) > 0 {
 		return all
 	}
@@ -148,9 +160,12 @@ func (d *Completed) Add(fs []*Future, owner any) {
 	if len(fs) == 0 {
 		return
 	}
+
 	w := &waiter{completed: d.queue}
+
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
+
 	d.added[w] = &addedFutures{futures: fs, owner: owner, left: len(fs)}
 	d.count += len(fs)
 	d.c.addWaiter(fs, w)
@@ -168,10 +183,12 @@ func (d *Completed) Count() int {
 func (d *Completed) Take(limit int) []CompletedFuture {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
+
 	n := len(d.queue.futures)
 	if limit > 0 {
 		n = min(n, limit)
 	}
+
 	taken := make([]CompletedFuture, n)
 	for i, f := range d.queue.futures[:n] {
 		a := d.added[f.waiter]
@@ -181,6 +198,7 @@ func (d *Completed) Take(limit int) []CompletedFuture {
 			delete(d.added, f.waiter)
 		}
 	}
+
 	d.queue.futures = d.queue.futures[n:]
 	d.count -= n
 	if len(d.queue.futures) > 0 || d.count == 0 { // wake any other waiting goroutine
@@ -199,9 +217,11 @@ func (d *Completed) Wait(ctx context.Context) (bool, error) {
 			signal(d.queue.wake) // wake any other waiting goroutine
 		}
 		d.c.mu.Unlock()
+
 		if done > 0 || count == 0 {
 			return done > 0, nil
 		}
+
 		select {
 		case <-d.queue.wake:
 		case <-ctx.Done():
@@ -214,9 +234,11 @@ func (d *Completed) Wait(ctx context.Context) (bool, error) {
 func (d *Completed) Clear() {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
+
 	for w, a := range d.added {
 		d.c.removeWaiter(a.futures, w)
 	}
+
 	clear(d.added)
 	d.count = 0
 	d.queue.futures = nil

@@ -28,6 +28,7 @@ func TestDurationsAreTextsOrSeconds(t *testing.T) {
 	if err := Decode([]byte(text), &got); err != nil {
 		t.Fatal(err)
 	}
+
 	want := config{
 		timeouts: timeouts{time.Second},
 		Delay:    90 * time.Second,
@@ -43,6 +44,7 @@ func TestDurationsAreTextsOrSeconds(t *testing.T) {
 	if err := Decode([]byte(`{"delay": -2}`), &got); err == nil {
 		t.Errorf("a negative duration is %v", got.Delay)
 	}
+
 	if err := Decode([]byte(`{"delay": "soon"}`), &got); err == nil ||
 		!strings.Contains(err.Error(), `delay: invalid duration "soon": unknown unit`) {
 		t.Errorf("got %v", err)

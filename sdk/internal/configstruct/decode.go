@@ -35,9 +35,11 @@ func DecodeInto(data []byte, cfg any) error {
 	if v.Kind() != reflect.Pointer || v.IsNil() {
 		return &json.InvalidUnmarshalError{Type: reflect.TypeOf(cfg)}
 	}
+
 	if len(bytes.TrimSpace(data)) == 0 {
 		return nil
 	}
+
 	var object json.RawMessage
 	d := json.NewDecoder(bytes.NewReader(data))
 	if err := d.Decode(&object); err != nil {
@@ -49,6 +51,7 @@ func DecodeInto(data []byte, cfg any) error {
 	if kindOf(object) != mapping && kindOf(object) != null {
 		return errors.New("configuration must be a mapping, such as {NAME: VALUE}")
 	}
+
 	var r reader
 	r.read("", object, v.Elem())
 	if r.more > 0 {
@@ -73,6 +76,7 @@ func (r *reader) fail(path string, err error) {
 		r.more++
 		return
 	}
+
 	if secrets.IsSecret(path) {
 		err = errors.New("invalid value") // the original error may reveal the secret
 	}
@@ -90,6 +94,7 @@ func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
 		}
 		return
 	}
+
 	if v.Kind() == reflect.Pointer {
 		if v.IsNil() {
 			v.Set(reflect.New(v.Type().Elem()))
@@ -97,6 +102,7 @@ func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
 		r.read(path, data, v.Elem())
 		return
 	}
+
 	switch own := v.Addr().Interface().(type) {
 	case *time.Duration:
 		r.readText(path, data, "a duration such as 1m30s", func(text string) (err error) {
@@ -116,12 +122,15 @@ func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
 		r.readText(path, data, "a string", func(text string) error { return own.UnmarshalText([]byte(text)) })
 		return
 	}
+
 	if r.depth > maxNesting {
 		r.fail(path, fmt.Errorf("values are nested more than %d levels deep; flatten them", maxNesting))
 		return
 	}
+
 	r.depth++
 	defer func() { r.depth-- }()
+
 	switch v.Kind() {
 	case reflect.Struct:
 		r.readStruct(path, data, v)
@@ -146,6 +155,7 @@ func (r *reader) readText(path string, data json.RawMessage, what string, parse 
 		r.fail(path, fmt.Errorf("%s is not %s", shown(data), what))
 		return
 	}
+
 	err := parse(text)
 	if err != nil && strings.HasPrefix(strings.TrimSpace(text), "-") && what != "a string" {
 		err = fmt.Errorf("%s is negative; must be %s", shown(data), what)
@@ -160,6 +170,7 @@ func (r *reader) readStruct(path string, data json.RawMessage, v reflect.Value) 
 		r.fail(path, fmt.Errorf("%s is not a mapping; use the form {NAME: VALUE}", shown(data)))
 		return
 	}
+
 	object := objectOf(data)
 	known := fieldsOf(v.Type())
 	given := map[string]string{} // field name to the name as written
@@ -173,6 +184,7 @@ func (r *reader) readStruct(path string, data json.RawMessage, v reflect.Value) 
 			r.fail(join(path, written), fmt.Errorf("duplicate of %s; remove one of them", first))
 			continue
 		}
+
 		given[f.name] = written
 		r.read(join(path, written), object[written], f.in(v))
 	}
@@ -184,6 +196,7 @@ func (known fields) unknown(name string) error {
 	for _, f := range known {
 		names = append(names, f.name)
 	}
+
 	switch similar := suggest.DidYouMean(name, names); {
 	case len(names) == 0:
 		return errors.New("unknown key; no keys are accepted here, so remove it")
@@ -198,14 +211,17 @@ func (r *reader) readMap(path string, data json.RawMessage, v reflect.Value) {
 		r.fail(path, fmt.Errorf("%s is not a mapping; use the form {NAME: VALUE}", shown(data)))
 		return
 	}
+
 	names := reflect.New(reflect.MapOf(v.Type().Key(), reflect.TypeFor[json.RawMessage]())) // let encoding/json parse the keys
 	if err := json.Unmarshal(data, names.Interface()); err != nil {
 		r.fail(path, errors.New("keys must be integers"))
 		return
 	}
+
 	if v.IsNil() {
 		v.Set(reflect.MakeMap(v.Type()))
 	}
+
 	for name, item := range names.Elem().Seq2() {
 		value := reflect.New(v.Type().Elem()).Elem()
 		r.read(join(path, fmt.Sprint(name.Interface())), item.Bytes(), value)
@@ -221,6 +237,7 @@ func (r *reader) readList(path string, data json.RawMessage, v reflect.Value) {
 		}
 		return
 	}
+
 	items := elements(data)
 	if v.Kind() == reflect.Slice {
 		v.Set(reflect.MakeSlice(v.Type(), len(items), len(items)))
@@ -228,10 +245,12 @@ func (r *reader) readList(path string, data json.RawMessage, v reflect.Value) {
 		r.fail(path, fmt.Errorf("too many elements: got %d, limit is %d", len(items), v.Len()))
 		return
 	}
+
 	for i, item := range items {
 		below := reader{depth: r.depth}
 		below.read("", item, v.Index(i))
 		r.more += below.more
+
 		for _, err := range below.mistakes {
 			if _, isField := errors.AsType[*field.Error](err); isField {
 				err = fmt.Errorf("element %d: %s", i+1, err) //nolint:errorlint // the path must end at the list, which has a line number
@@ -249,6 +268,7 @@ func elements(data json.RawMessage) (items []json.RawMessage) {
 	if json.Unmarshal(data, &text) != nil {
 		return []json.RawMessage{data}
 	}
+
 	for part := range strings.SplitSeq(text, ",") {
 		if item, err := json.Marshal(strings.TrimSpace(part)); err == nil && text != "" {
 			items = append(items, item)

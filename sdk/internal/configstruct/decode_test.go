@@ -95,6 +95,7 @@ func TestValuesAreReadAsPeopleWriteThem(t *testing.T) {
 		} else if err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
+
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s\ngot  %+v\nwant %+v", text, got, want)
 		}
@@ -113,11 +114,13 @@ func TestAllMistakesAreReportedWithTheirFields(t *testing.T) {
 		"bufer": 1, "buffer": "64 XB", "wait": "-5s", "cpus": ["a", 1, "b"], "limits": {"x": {"files": 40000, "fils": 1}}, "list": [{"wait": []}],
 		"by_port": 3, "by-port": 4, "on": "maybe", "Name": 3.10, "small": -1, "token": "secret", "address": "here", "pair": "a,b,c", "huge": {}
 	}`
+
 	err := Decode([]byte(text), new(everything))
 	got := map[string]string{}
 	for _, e := range field.Errors(err) {
 		got[e.Field] += e.Err.Error() + "|"
 	}
+
 	want := map[string]string{
 		"bufer":          `unknown key; did you mean "buffer"?|`,
 		"buffer":         `invalid size "64 XB": unknown unit "XB"`,
@@ -136,6 +139,7 @@ func TestAllMistakesAreReportedWithTheirFields(t *testing.T) {
 		"pair":           `too many elements: got 3, limit is 2|`,
 		"huge":           `a mapping is not a number|`,
 	}
+
 	for name, text := range want {
 		if !strings.Contains(got[name], text) {
 			t.Errorf("%s: %s, want %s", name, got[name], text)
@@ -159,6 +163,7 @@ func TestWhatIsNotAConfigurationIsRefused(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
+
 	if err := Decode([]byte(`{"a": 1}`), new(struct{})); err == nil ||
 		err.Error() != "a: unknown key; no keys are accepted here, so remove it" {
 		t.Error(err)
@@ -169,6 +174,7 @@ func TestErrorsAndDepthAreLimited(t *testing.T) {
 	type tree struct {
 		Below []tree
 	}
+
 	for data, want := range map[string]string{
 		`{"below": [` + strings.Repeat(`{"a": 1, "b": 1},`, 1000) + `{}]}`:    "1980 more errors are not shown",
 		strings.Repeat(`{"below": `, 1000) + "{}" + strings.Repeat("}", 1000): "nested more than 100 levels deep",

@@ -33,6 +33,7 @@ func setFields(v reflect.Value) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -43,6 +44,7 @@ func setDefault(v reflect.Value, text string) error {
 			return nil
 		}
 	}
+
 	var r reader
 	r.read("", defaultJSON(v.Type(), text), v)
 	return errors.Join(r.mistakes...)
@@ -54,6 +56,7 @@ func defaultJSON(t reflect.Type, text string) json.RawMessage {
 	if t.Kind() != reflect.String && json.Valid([]byte(text)) {
 		return json.RawMessage(text)
 	}
+
 	quoted, err := json.Marshal(text)
 	if err != nil {
 		return nil

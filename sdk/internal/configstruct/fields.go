@@ -38,6 +38,7 @@ func appendFields(known fields, t reflect.Type, path []int) fields {
 			known = known.with(structField{f, name, index})
 		}
 	}
+
 	return known
 }
 

@@ -18,9 +18,11 @@ func withNanoseconds(data []byte, t reflect.Type) []byte {
 	var v any
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
+
 	if d.Decode(&v) != nil || d.More() || !convertDurations(&v, t) {
 		return data
 	}
+
 	converted, err := json.Marshal(v)
 	if err != nil {
 		return data
@@ -33,6 +35,7 @@ func convertDurations(v *any, t reflect.Type) (changed bool) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
+
 	switch value := (*v).(type) {
 	case string, json.Number: // a bare number means seconds
 		if t != reflect.TypeFor[time.Duration]() {
@@ -42,14 +45,17 @@ func convertDurations(v *any, t reflect.Type) (changed bool) {
 			*v = int64(d)
 			return true
 		}
+
 		*v = fmt.Sprint(value) // make encoding/json reject it
 		return true
+
 	case []any:
 		if t.Kind() == reflect.Slice || t.Kind() == reflect.Array {
 			for i := range value {
 				changed = convertDurations(&value[i], t.Elem()) || changed
 			}
 		}
+
 	case map[string]any:
 		for name, item := range value {
 			if field := typeOfField(t, name); field != nil && convertDurations(&item, field) {
@@ -58,6 +64,7 @@ func convertDurations(v *any, t reflect.Type) (changed bool) {
 			}
 		}
 	}
+
 	return changed
 }
 
@@ -67,6 +74,7 @@ func typeOfField(t reflect.Type, name string) reflect.Type {
 	if t.Kind() == reflect.Map {
 		return t.Elem()
 	}
+
 	if t.Kind() == reflect.Struct {
 		if f := fieldsOf(t).find(name); f != nil {
 			return f.Type

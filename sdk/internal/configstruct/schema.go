@@ -20,6 +20,7 @@ func Schema[C any]() json.RawMessage {
 	if t.Kind() != reflect.Struct || t.NumField() == 0 {
 		return nil
 	}
+
 	data, err := json.Marshal(typeSchema(t, maxDepth))
 	if err != nil { // only for types that JSON cannot represent
 		return nil
@@ -48,6 +49,7 @@ func typeSchema(t reflect.Type, depth int) *property {
 	if depth == 0 {
 		return &property{}
 	}
+
 	switch reflect.New(t).Interface().(type) {
 	case *time.Duration:
 		return &property{Type: "string", Format: Duration}
@@ -58,6 +60,7 @@ func typeSchema(t reflect.Type, depth int) *property {
 	case encoding.TextUnmarshaler:
 		return &property{Type: "string"}
 	}
+
 	switch t.Kind() {
 	case reflect.Pointer:
 		return typeSchema(t.Elem(), depth)
@@ -77,9 +80,11 @@ func typeSchema(t reflect.Type, depth int) *property {
 	case reflect.Struct:
 		return structSchema(t, depth)
 	}
+
 	if t.Kind() >= reflect.Int && t.Kind() <= reflect.Uint64 {
 		return &property{Type: "integer"}
 	}
+
 	return &property{}
 }
 
@@ -88,6 +93,7 @@ func structSchema(t reflect.Type, depth int) *property {
 	for _, f := range fieldsOf(t) {
 		q := typeSchema(f.Type, depth-1)
 		q.Description = f.Tag.Get("doc")
+
 		if text, ok := f.Tag.Lookup("default"); ok {
 			q.Default = defaultJSON(f.Type, text)
 			if f.Type == reflect.TypeFor[time.Duration]() {

@@ -68,6 +68,7 @@ func readSingle(data json.RawMessage, v reflect.Value) error {
 		}
 		return readNumber(data, v)
 	}
+
 	return json.Unmarshal(data, v.Addr().Interface())
 }
 
@@ -77,10 +78,12 @@ func readNumber(data json.RawMessage, v reflect.Value) error {
 	if json.Unmarshal(data, v.Addr().Interface()) == nil {
 		return nil
 	}
+
 	text := string(data)
 	if kindOf(data) == quoted {
 		_ = json.Unmarshal(data, &text) // already validated
 	}
+
 	if v.CanFloat() {
 		f, err := units.ParseNumber(text)
 		if err == nil && v.OverflowFloat(f) && !math.IsInf(f, 0) {
@@ -91,6 +94,7 @@ func readNumber(data json.RawMessage, v reflect.Value) error {
 		}
 		return err
 	}
+
 	n, err := units.ParseAmount(text)
 	switch {
 	case err != nil:
@@ -107,5 +111,6 @@ func readNumber(data json.RawMessage, v reflect.Value) error {
 	default:
 		v.SetInt(n)
 	}
+
 	return nil
 }

@@ -39,9 +39,11 @@ func New[C, T any](what, name string, build func(cfg *C) (T, error)) *Core[T] {
 		none := made
 		wrong := configstruct.Decode(config, cfg)
 		made, err = build(cfg)
+
 		if wrong != nil {
 			err = errors.Join(wrong, configstruct.OtherMistakes(config, wrong, err))
 		}
+
 		if err != nil {
 			return none, err
 		}
@@ -75,6 +77,7 @@ func (c *Core[T]) Configure(config []byte) error {
 	if err := c.Validate(config); err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.config = append([]byte(nil), config...)
@@ -86,6 +89,7 @@ func (c *Core[T]) Make() (T, error) {
 	c.mu.Lock()
 	config := c.config
 	c.mu.Unlock()
+
 	made, err := c.makeWith(config)
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w", c.what, c.name, err)

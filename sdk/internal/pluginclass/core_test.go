@@ -43,10 +43,12 @@ func newCore() *Core[*config] {
 
 func configured(t *testing.T, data string) *config {
 	t.Helper()
+
 	c := newCore()
 	if err := c.Configure([]byte(data)); err != nil {
 		t.Fatal(err)
 	}
+
 	cfg, err := c.Make()
 	if err != nil {
 		t.Fatal(err)
@@ -67,6 +69,7 @@ func TestConfigurationHasDefaults(t *testing.T) {
 	if got := configured(t, ""); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
+
 	got := configured(t, `{"path": "", "on": false, "names": ["c"], "limits": {"files": 3}, "level": 9, "Plain": 7}`)
 	want = &config{
 		common: common{9},
@@ -94,6 +97,7 @@ func TestSchemaMatchesTheConfiguration(t *testing.T) {
 			Properties        map[string]struct{ Default any }
 		}
 	}
+
 	text := newCore().Schema()
 	if err := json.Unmarshal(text, &schema); err != nil {
 		t.Fatal(err)
@@ -101,6 +105,7 @@ func TestSchemaMatchesTheConfiguration(t *testing.T) {
 	if schema.Type != "object" || schema.Additional {
 		t.Errorf("got %s", text)
 	}
+
 	for name, typ := range map[string]string{
 		"path":   "string",
 		"ratio":  "number",
@@ -117,12 +122,14 @@ func TestSchemaMatchesTheConfiguration(t *testing.T) {
 		if !ok || p.Type != typ {
 			t.Errorf("%s: %+v, want a %s", name, p, typ)
 		}
+
 		delete(schema.Properties, name)
 		if (name == "path" && (p.Default != "/tmp/x" || p.Description != "where it is")) ||
 			(name == "level" && p.Default != 3.0) || (name == "limits" && p.Properties["files"].Default != 16.0) {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}
+
 	if len(schema.Properties) > 0 {
 		t.Errorf("more properties: %v", schema.Properties)
 	}
@@ -147,6 +154,7 @@ func TestWrongConfigurationsAreRefused(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", data, err, text)
 		}
 	}
+
 	if c.config != nil {
 		t.Errorf("a refused configuration was kept: %s", c.config)
 	}
@@ -160,16 +168,19 @@ func TestEachCallGetsAConfigurationOfItsOwn(t *testing.T) {
 		cfg.Names[0] = "changed"
 		return nil, nil
 	})
+
 	text := []byte(`{"names": ["given"]}`)
 	if err := c.Configure(text); err != nil {
 		t.Fatal(err)
 	}
 	copy(text, "XXXXXXXXXXXXXXXX") // the caller may reuse its buffer
+
 	for range 2 {
 		if made, err := c.Make(); made != nil || err != nil {
 			t.Fatal(made, err)
 		}
 	}
+
 	if err := c.Configure(nil); err != nil {
 		t.Fatal(err)
 	}
@@ -179,6 +190,7 @@ func TestEachCallGetsAConfigurationOfItsOwn(t *testing.T) {
 	if len(seen) != 5 { // two of these are validations
 		t.Fatalf("got %+v", seen)
 	}
+
 	first, second, third := seen[1], seen[2], seen[4]
 	if first == second || len(second.Names) != 1 || len(third.Names) != 2 || third.Names[1] != "b" {
 		t.Errorf("got %+v", seen)
@@ -219,6 +231,7 @@ func TestMistakesThatOnlyTheClassFindsAreReportedWithTheOthers(t *testing.T) {
 		}
 		return nil, fmt.Errorf("cannot work: %w", errors.Join(append(errs, errors.New("all is wrong"))...))
 	})
+
 	err := c.Validate([]byte(`{"path": "relative", "limits": {"mode": 1}, "Plian": 3, "ratio": []}`))
 	want := "Plian: unknown key; did you mean \"Plain\"?\nlimits.mode: 1 is not a string; put it in quotes\nratio: a list is not a number\npath: wrong"
 	if err == nil || err.Error() != want {

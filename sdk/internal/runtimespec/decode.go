@@ -40,6 +40,7 @@ func (d decoder) decode(value any, v reflect.Value) error {
 	if d.raw && t.Kind() == reflect.String {
 		value = rawString(value)
 	}
+
 	switch {
 	case value == nil && isNullable(t):
 		v.SetZero()
@@ -52,9 +53,11 @@ func (d decoder) decode(value any, v reflect.Value) error {
 		v.Set(reflect.ValueOf(value))
 		return nil
 	}
+
 	if ok, err := decodeSpecial(value, v); ok {
 		return err
 	}
+
 	switch k := t.Kind(); {
 	case k == reflect.Bool || k == reflect.String:
 		if reflect.ValueOf(value).Kind() != k {
@@ -73,6 +76,7 @@ func (d decoder) decode(value any, v reflect.Value) error {
 	case k == reflect.Struct:
 		return d.object(value, v)
 	}
+
 	return wrongType(value, "a "+t.String())
 }
 
@@ -136,12 +140,14 @@ func decodeSpecial(value any, v reflect.Value) (ok bool, err error) {
 	default:
 		return false, nil
 	}
+
 	if !isText {
 		return true, wrongType(value, want)
 	}
 	if err := parse([]byte(text)); err != nil {
 		return true, fmt.Errorf("is not a valid %s: %w", v.Type(), err)
 	}
+
 	return true, nil
 }
 
@@ -152,6 +158,7 @@ func decodeInteger(value any, v reflect.Value) error {
 	if f, ok := value.(float64); ok && isWhole(f) {
 		value = int(f)
 	}
+
 	switch n := value.(type) {
 	case int:
 		if v.CanInt() && !v.OverflowInt(int64(n)) {
@@ -170,6 +177,7 @@ func decodeInteger(value any, v reflect.Value) error {
 	default:
 		return wrongType(value, "an integer")
 	}
+
 	return fmt.Errorf("is %v, which does not fit in %s", value, v.Kind())
 }
 
@@ -188,6 +196,7 @@ func decodeFloat(value any, v reflect.Value) error {
 	default:
 		return wrongType(value, "a number")
 	}
+
 	if !fits {
 		return fmt.Errorf("is %v, which %s cannot represent", value, v.Kind())
 	}
@@ -202,6 +211,7 @@ func (d decoder) list(value any, v reflect.Value) error {
 		}
 		return decodeBytes(value, v)
 	}
+
 	switch {
 	case !ok:
 		return wrongType(value, "a list")
@@ -210,6 +220,7 @@ func (d decoder) list(value any, v reflect.Value) error {
 	case len(items) != v.Len():
 		return fmt.Errorf("has %d elements, expected %d", len(items), v.Len())
 	}
+
 	for i, item := range items {
 		if err := d.decodeNew(item, v.Index(i)); err != nil {
 			return inElement(i, err)
@@ -239,6 +250,7 @@ func (d decoder) mapping(value any, v reflect.Value) error {
 		return wrongType(value, "a mapping")
 	}
 	v.Set(reflect.MakeMapWithSize(v.Type(), entries.Len()))
+
 	for k, item := range entries.Seq2() {
 		key := reflect.New(v.Type().Key()).Elem()
 		elem := reflect.New(v.Type().Elem()).Elem()
@@ -250,6 +262,7 @@ func (d decoder) mapping(value any, v reflect.Value) error {
 		}
 		v.SetMapIndex(key, elem)
 	}
+
 	return nil
 }
 
@@ -258,6 +271,7 @@ func (d decoder) object(value any, v reflect.Value) error {
 	if !ok {
 		return wrongType(value, "a mapping with string keys")
 	}
+
 	l := layoutOf(v.Type())
 	keys := make([]*string, len(l.fields))
 	var unknown []string
@@ -273,6 +287,7 @@ func (d decoder) object(value any, v reflect.Value) error {
 			keys[i] = &key
 		}
 	}
+
 	for i, key := range keys {
 		switch f := &l.fields[i]; {
 		case key != nil:
@@ -287,5 +302,6 @@ func (d decoder) object(value any, v reflect.Value) error {
 				f.name, f.Name, v.Type(), unknown)
 		}
 	}
+
 	return nil
 }

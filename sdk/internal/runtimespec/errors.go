@@ -78,5 +78,6 @@ func kindOf(v any) string {
 	case map[string]any, map[any]any:
 		return "a mapping"
 	}
+
 	return fmt.Sprintf("a %T", v)
 }

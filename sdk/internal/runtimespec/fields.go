@@ -39,6 +39,7 @@ func (l *layout) add(t reflect.Type, path []int, outer []reflect.Type) {
 	if slices.Contains(outer, t) {
 		return
 	}
+
 	for f := range t.Fields() {
 		f.Index = slices.Concat(path, f.Index)
 		tag := strings.Split(f.Tag.Get("json"), ",")
@@ -46,6 +47,7 @@ func (l *layout) add(t reflect.Type, path []int, outer []reflect.Type) {
 		if inner.Kind() == reflect.Pointer && f.IsExported() {
 			inner = inner.Elem()
 		}
+
 		switch {
 		case f.Tag.Get("json") == "-" || f.Name == "_":
 		case f.Anonymous && tag[0] == "" && inner.Kind() == reflect.Struct && inner != timeType:

@@ -19,6 +19,7 @@ func ResultJSON(v any) ([]byte, error) {
 	if err != nil {
 		return nil, describe("result", err)
 	}
+
 	var line bytes.Buffer
 	e := json.NewEncoder(&line)
 	e.SetEscapeHTML(false)
@@ -63,5 +64,6 @@ func jsonValue(v any) (_ any, err error) {
 		}
 		return jsonValue(named)
 	}
+
 	return v, nil
 }

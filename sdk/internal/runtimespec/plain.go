@@ -37,15 +37,18 @@ func (c converter) plain(v reflect.Value, depth int) (any, error) {
 	if v.Kind() == reflect.Interface {
 		v = v.Elem()
 	}
+
 	switch {
 	case !v.IsValid():
 		return nil, nil
 	case depth > maxDepth:
 		return nil, fmt.Errorf("is cyclic or nested more than %d levels deep", maxDepth)
 	}
+
 	if value, ok, err := c.special(v); ok {
 		return value, err
 	}
+
 	switch k := v.Kind(); {
 	case k == reflect.Bool:
 		return v.Bool(), nil
@@ -70,6 +73,7 @@ func (c converter) plain(v reflect.Value, depth int) (any, error) {
 	case k == reflect.Struct:
 		return c.object(v, depth)
 	}
+
 	return nil, fmt.Errorf("is a %s, which cannot be sent", v.Type())
 }
 
@@ -82,6 +86,7 @@ func (c converter) special(v reflect.Value) (value any, ok bool, err error) {
 	if t.Kind() != reflect.Pointer && t.PkgPath() == "" { // the common case, which has no methods
 		return nil, false, nil
 	}
+
 	if r, ok := reflect.TypeAssert[task.Reference](v); ok {
 		if c.future == nil {
 			return nil, true, errors.New("is a future, which only a spec can contain")
@@ -91,11 +96,14 @@ func (c converter) special(v reflect.Value) (value any, ok bool, err error) {
 		}
 		return value, true, err
 	}
+
 	if t.Kind() == reflect.Pointer {
 		return nil, false, nil
 	}
+
 	p := reflect.New(t) // has all methods
 	p.Elem().Set(v)
+
 	var text []byte
 	switch own := p.Interface().(type) {
 	case *time.Time:
@@ -115,9 +123,11 @@ func (c converter) special(v reflect.Value) (value any, ok bool, err error) {
 	default:
 		return nil, false, nil
 	}
+
 	if err != nil {
 		err = fmt.Errorf("is a %s that cannot be sent: %w", t, err)
 	}
+
 	return value, true, err
 }
 
@@ -132,8 +142,10 @@ func (c converter) fromJSON(m json.Marshaler) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
+
 	var value any
 	if err := d.Decode(&value); err != nil {
 		return nil, err
@@ -174,6 +186,7 @@ func (c converter) list(v reflect.Value, depth int) (any, error) {
 	case c.keepArrays && v.Kind() == reflect.Slice && v.Len() > 0 && elem.PkgPath() == "" && isNumber(elem):
 		return v.Convert(reflect.SliceOf(elem)).Interface(), nil
 	}
+
 	list := make([]any, v.Len())
 	for i := range list {
 		var err error
@@ -196,10 +209,12 @@ func (c converter) mapping(v reflect.Value, depth int) (any, error) {
 		if err != nil {
 			return nil, fmt.Errorf("has a key that %w", err)
 		}
+
 		value, err := c.plain(item, depth+1)
 		if err != nil {
 			return nil, inField(key, err)
 		}
+
 		switch key := key.(type) {
 		case string:
 			named[key] = value
@@ -209,15 +224,18 @@ func (c converter) mapping(v reflect.Value, depth int) (any, error) {
 			return nil, fmt.Errorf("has a key that %w", wrongType(key, "a string or an integer"))
 		}
 	}
+
 	if len(named)+len(numbered) < v.Len() {
 		return nil, errors.New("has keys that are equal once they are converted to strings or integers")
 	}
 	if err := checkKeys(named); err != nil || len(numbered) == 0 {
 		return named, err
 	}
+
 	for key, value := range named {
 		numbered[key] = value
 	}
+
 	return numbered, nil
 }
 
@@ -239,6 +257,7 @@ func (c converter) object(v reflect.Value, depth int) (any, error) {
 				v.Type(), f.Name)
 		}
 	}
+
 	object := make(map[string]any, len(l.fields))
 	for i := range l.fields {
 		f := &l.fields[i]
@@ -247,9 +266,11 @@ func (c converter) object(v reflect.Value, depth int) (any, error) {
 			continue
 		}
 		c.raw = f.isRaw()
+
 		if object[f.name], err = c.plain(value, depth+1); err != nil {
 			return nil, inField(f.name, err)
 		}
 	}
+
 	return object, checkKeys(object)
 }

@@ -64,6 +64,7 @@ func schemaOf(t reflect.Type, outer []reflect.Type) (s Schema, err error) {
 	if s, err = typeSchema(t, append(outer, t)); err != nil {
 		return nil, err
 	}
+
 	if name, ok := s["type"].(string); ok && isNullable(t) {
 		s["type"] = []string{name, "null"}
 	}
@@ -83,6 +84,7 @@ func typeSchema(t reflect.Type, outer []reflect.Type) (Schema, error) {
 	case encoding.TextUnmarshaler:
 		return Schema{"type": "string"}, nil
 	}
+
 	switch k := t.Kind(); {
 	case k == reflect.Interface && t.NumMethod() == 0:
 		return Schema{}, nil
@@ -107,6 +109,7 @@ func typeSchema(t reflect.Type, outer []reflect.Type) (Schema, error) {
 	case k == reflect.Struct:
 		return structSchema(t, outer)
 	}
+
 	return nil, fmt.Errorf("has type %s, which clients cannot send; change it, or tag it `json:\"-\"`", t)
 }
 
@@ -116,11 +119,13 @@ func structSchema(t reflect.Type, outer []reflect.Type) (Schema, error) {
 	if err := configstruct.Decode(nil, defaults.Interface()); err != nil {
 		return nil, fmt.Errorf("has an invalid %w", err)
 	}
+
 	for _, f := range l.unexported {
 		if f.Tag.Get("json") != "" {
 			return nil, inField(f.Name, errors.New("has a json tag but is unexported; capitalize its name"))
 		}
 	}
+
 	properties := map[string]Schema{}
 	s := Schema{"type": "object", "properties": properties, "additionalProperties": false}
 	var required []string
@@ -129,6 +134,7 @@ func structSchema(t reflect.Type, outer []reflect.Type) (Schema, error) {
 		if err != nil {
 			return nil, inField(f.name, err)
 		}
+
 		if f.isRaw() {
 			markRaw(p)
 		}
@@ -144,6 +150,7 @@ func structSchema(t reflect.Type, outer []reflect.Type) (Schema, error) {
 		}
 		properties[f.name] = p
 	}
+
 	return s, nil
 }
 
@@ -154,6 +161,7 @@ func markRaw(s Schema) {
 			markRaw(inner)
 		}
 	}
+
 	if s["type"] == "string" {
 		s["format"] = formatRaw
 	}
@@ -177,12 +185,14 @@ func check(value, schema any) error {
 	if !ok {
 		s, _ = schema.(map[string]any)
 	}
+
 	if _, isFuture := futureKey(value); isFuture || len(s) == 0 {
 		return nil
 	}
 	if err := checkType(value, s); err != nil {
 		return err
 	}
+
 	switch value := value.(type) {
 	case []any:
 		for i := 0; i < len(value) && s["prefixItems"] == nil; i++ {
@@ -199,6 +209,7 @@ func check(value, schema any) error {
 		}
 		return checkObject(named, s)
 	}
+
 	return nil
 }
 
@@ -209,6 +220,7 @@ func checkObject(object map[string]any, s Schema) error {
 		if !known && s["patternProperties"] == nil {
 			schema = s["additionalProperties"]
 		}
+
 		if allowed, ok := schema.(bool); ok && !allowed {
 			return unknownField(name, slices.Sorted(maps.Keys(properties)))
 		}
@@ -216,6 +228,7 @@ func checkObject(object map[string]any, s Schema) error {
 			return inField(name, err)
 		}
 	}
+
 	for _, name := range stringsOf(s["required"]) {
 		if _, ok := object[name]; !ok {
 			return missingField(name)
@@ -231,6 +244,7 @@ func checkType(value any, s Schema) error {
 		if types[name] == "" || hasType(value, name, format) {
 			return nil
 		}
+
 		switch {
 		case name == "string" && formats[format] != "":
 			expected = append(expected, formats[format])
@@ -238,6 +252,7 @@ func checkType(value any, s Schema) error {
 			expected = append(expected, types[name])
 		}
 	}
+
 	if expected == nil {
 		return nil
 	}
@@ -248,6 +263,7 @@ func hasType(value any, name, format string) bool {
 	if name == "string" && format == formatRaw {
 		value = rawString(value)
 	}
+
 	switch value := value.(type) {
 	case int, uint64:
 		return name == "integer" || name == "number" || (name == "string" && format == configstruct.Bytes)
@@ -260,6 +276,7 @@ func hasType(value any, name, format string) bool {
 	case nil, bool, []any, map[string]any, map[any]any:
 		return types[name] == kindOf(value)
 	}
+
 	return name == "string" && format == formatBinary
 }
 
@@ -269,6 +286,7 @@ func stringsOf(keyword any) (all []string) {
 	if !ok {
 		list = []any{keyword}
 	}
+
 	for _, item := range list {
 		if text, ok := item.(string); ok {
 			all = append(all, text)

@@ -34,21 +34,26 @@ func New(v any, accept func(task.Reference) error) (*Spec, error) {
 				return nil, err
 			}
 		}
+
 		if !seen[r.TaskKey()] {
 			seen[r.TaskKey()] = true
 			s.Dependencies = append(s.Dependencies, r)
 		}
+
 		key, err := task.DecodeValue(wire.Opaque{Raw: []byte(r.TaskKey())}, nil)
 		return map[string]any{futureMark: key}, err
 	}}
+
 	var err error
 	if s.value, err = c.plain(reflect.ValueOf(v), 0); err != nil {
 		return nil, describe("spec", err)
 	}
+
 	if b, ok := s.value.([]byte); ok { // EncodeValue would not copy it
 		s.Encoded = wire.BytesOpaque(b)
 		return s, nil
 	}
+
 	s.Encoded, err = task.EncodeValue(s.value)
 	return s, err
 }
@@ -78,6 +83,7 @@ func resolve(v any, load func(wire.Key) (any, error)) (_ any, err error) {
 	if key, ok := futureKey(v); ok {
 		return loadPlain(key, load)
 	}
+
 	switch v := v.(type) {
 	case []any:
 		for i := range v {
@@ -90,6 +96,7 @@ func resolve(v any, load func(wire.Key) (any, error)) (_ any, err error) {
 	case map[any]any:
 		err = resolveEntries(v, load)
 	}
+
 	return v, err
 }
 
@@ -107,10 +114,12 @@ func loadPlain(decodedKey any, load func(wire.Key) (any, error)) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	key, _, err := wire.ParseKey(encoded.Raw)
 	if err != nil {
 		return nil, fmt.Errorf("is a future with an invalid key: %w", err)
 	}
+
 	v, err := load(key)
 	if err != nil {
 		return nil, fmt.Errorf("is the result of %s, which cannot be used: %w", key, err)
@@ -133,6 +142,7 @@ func DecodeResult[R any](o wire.Opaque) (result R, err error) {
 	if t := reflect.TypeFor[R](); isArrayOrTable(t) {
 		as = t
 	}
+
 	value, err := task.DecodeValue(o, as)
 	if err != nil {
 		return result, err
@@ -140,9 +150,11 @@ func DecodeResult[R any](o wire.Opaque) (result R, err error) {
 	if same, ok := value.(R); ok && reflect.TypeFor[R]().Kind() != reflect.Interface {
 		return same, nil
 	}
+
 	if value, err = (converter{}).plain(reflect.ValueOf(value), 0); err == nil {
 		err = decoder{}.decode(value, reflect.ValueOf(&result).Elem())
 	}
+
 	if err != nil {
 		var zero R
 		return zero, describe("value", err)

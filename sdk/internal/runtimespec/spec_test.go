@@ -47,15 +47,18 @@ func (future) TaskType() reflect.Type { return nil }
 // send returns the error from the client's check, and the outcome on the worker.
 func send(t *testing.T, value any, results object) (checked error, got sample, err error) {
 	t.Helper()
+
 	text, err := SchemaOf(reflect.TypeFor[sample]())
 	var schema Schema
 	if err := errors.Join(err, json.Unmarshal(text, &schema)); err != nil {
 		t.Fatal(err)
 	}
+
 	spec, err := New(value, nil)
 	if err != nil {
 		return err, got, err
 	}
+
 	err = Decode(spec.Encoded, reflect.ValueOf(&got).Elem(), func(k wire.Key) (any, error) { return results[k.String()], nil })
 	return spec.Check(schema), got, err
 }
@@ -73,12 +76,14 @@ func TestValuesArriveUnchanged(t *testing.T) {
 		Names:   map[int]string{1: "one"},
 		Any:     []any{uint64(math.MaxUint64), 1.0, nil, []byte{}, time.Unix(2, 0).UTC()},
 	}
+
 	for _, value := range []any{want, &want, future("whole")} {
 		if checked, got, err := send(t, value, object{"whole": want}); checked != nil || err != nil ||
 			!reflect.DeepEqual(got, want) {
 			t.Errorf("%T: got %+v, %v, %v; want %+v", value, got, checked, err, want)
 		}
 	}
+
 	encoded, err := EncodeResult(want)
 	if err != nil {
 		t.Fatal(err)
@@ -95,10 +100,12 @@ func TestFuturesAndDefaults(t *testing.T) {
 		"next":    object{"ratio": future("nan")},
 		"any":     future("floats"),
 	}
+
 	checked, got, err := send(t, spec, object{"a": "a", "b": lookalike, "nan": math.NaN(), "floats": []float32{0.5}})
 	if checked != nil || err != nil {
 		t.Fatal(checked, err)
 	}
+
 	text := fmt.Sprintf("%s %v %s %v %#v", got.Text, got.Filters, got.Next.Text, got.Next.Ratio, got.Any)
 	if text != "none [{a 10} {b 3}] none NaN []interface {}{0.5}" {
 		t.Errorf("got %s", text)
@@ -108,6 +115,7 @@ func TestFuturesAndDefaults(t *testing.T) {
 func TestInvalidSpecs(t *testing.T) {
 	cycle := object{}
 	cycle["any"] = cycle
+
 	for _, c := range []struct {
 		spec       any
 		want       string

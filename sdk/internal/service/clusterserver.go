@@ -34,19 +34,23 @@ func NewClusterServer(class *clustermanager.Class) *ClusterServer {
 func (c *ClusterServer) get() (clustermanager.Manager, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.stopped {
 		return nil, failure(codes.Unavailable, ReasonClosing, errClosing)
 	}
+
 	if c.manager == nil {
 		m, err := c.class.Manager()
 		if err != nil {
 			return nil, failure(codes.InvalidArgument, ReasonConfig, err)
 		}
+
 		if p, ok := m.(clustermanager.OutputPrinter); ok {
 			p.PrintTo(os.Stderr)
 		}
 		c.manager = m
 	}
+
 	return c.manager, nil
 }
 
@@ -83,6 +87,7 @@ func (c *ClusterServer) Submit(ctx context.Context, r *clusterv1.SubmitRequest) 
 	if err != nil {
 		return nil, err
 	}
+
 	jobs := make([]clustermanager.Job, len(r.Jobs))
 	for i, j := range r.Jobs {
 		jobs[i] = j.Value()
@@ -96,6 +101,7 @@ func (c *ClusterServer) List(ctx context.Context, r *clusterv1.ListRequest) (*cl
 	if err != nil {
 		return nil, err
 	}
+
 	jobs, err := m.List(ctx, r.Pool)
 	out := &clusterv1.ListResponse{}
 	for _, j := range jobs {
@@ -148,8 +154,10 @@ func (c *ClusterServer) Watch(_ *clusterv1.WatchRequest, out grpc.ServerStreamin
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(out.Context())
 	defer cancel()
+
 	news := make(chan struct{}, 1)
 	ended := make(chan error, 1)
 	go func() {
@@ -158,6 +166,7 @@ func (c *ClusterServer) Watch(_ *clusterv1.WatchRequest, out grpc.ServerStreamin
 				ended <- panicError(p)
 			}
 		}()
+
 		ended <- m.Watch(ctx, func() {
 			select {
 			case news <- struct{}{}:
@@ -165,6 +174,7 @@ func (c *ClusterServer) Watch(_ *clusterv1.WatchRequest, out grpc.ServerStreamin
 			}
 		})
 	}()
+
 	for {
 		select {
 		case <-news:
@@ -188,6 +198,7 @@ func (c *ClusterServer) StopAll(ctx context.Context, _ string) error {
 	m := c.manager
 	c.stopped = true
 	c.mu.Unlock()
+
 	if closer, ok := m.(clustermanager.Closer); ok {
 		return closer.Close(ctx)
 	}

@@ -36,12 +36,14 @@ func (c *CommServer) SetLogger(l hclog.Logger) { c.logger = l }
 func (c *CommServer) Serve(_ context.Context, r *commv1.ServeRequest) (*commv1.ServeResponse, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.stopped {
 		return nil, failure(codes.Unavailable, ReasonClosing, errClosing)
 	}
 	if c.socket != nil {
 		return nil, failure(codes.FailedPrecondition, ReasonStart, errors.New("the plugin is already serving a socket"))
 	}
+
 	protocol, err := c.class.Protocol()
 	if err != nil {
 		return nil, failure(codes.InvalidArgument, ReasonConfig, err)
@@ -58,6 +60,7 @@ func (c *CommServer) AwaitUnused() {
 	socket := c.socket
 	c.stopped = c.stopped || socket == nil
 	c.mu.Unlock()
+
 	if socket != nil {
 		socket.AwaitUnused(context.Background())
 	}
@@ -70,6 +73,7 @@ func (c *CommServer) StopAll(ctx context.Context, _ string) error {
 	c.stopped = true
 	socket := c.socket
 	c.mu.Unlock()
+
 	if socket == nil {
 		return nil
 	}

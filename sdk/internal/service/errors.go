@@ -36,6 +36,7 @@ func failure(code codes.Code, reason string, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		code = codes.DeadlineExceeded
 	}
+
 	st, detailErr := status.New(code, err.Error()).WithDetails(&errdetails.ErrorInfo{Domain: Domain, Reason: reason})
 	if detailErr != nil {
 		return status.Error(code, err.Error())

@@ -15,6 +15,7 @@ import (
 type Configurable interface {
 	// Validate checks a configuration without storing it.
 	Validate(json []byte) error
+
 	// Configure stores a configuration for anything started afterward.
 	Configure(json []byte) error
 }
@@ -22,14 +23,19 @@ type Configurable interface {
 // PluginServer implements the gdask.plugin.v1.Plugin service, which is common to all plugins.
 type PluginServer struct {
 	pluginv1.UnimplementedPluginServer
+
 	// Description is the response to Describe.
 	Description *pluginv1.DescribeResponse
+
 	// Class receives the configuration.
 	Class Configurable
+
 	// SetLevel sets the minimum log level.
 	SetLevel func(level string)
+
 	// StopAll stops everything that the plugin is running, within ctx's deadline.
 	StopAll func(ctx context.Context, reason string) error
+
 	// StopServer stops the gRPC server, and thus the process, once the response to
 	// Shutdown has been sent. It does not block.
 	StopServer func()
@@ -56,9 +62,11 @@ func (p *PluginServer) Validate(_ context.Context, r *pluginv1.ValidateRequest) 
 func (p *PluginServer) Configure(_ context.Context, r *pluginv1.ConfigureRequest) (*pluginv1.ConfigureResponse, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err := p.Class.Configure(r.ConfigJson); err != nil {
 		return nil, failure(codes.InvalidArgument, ReasonConfig, err)
 	}
+
 	if r.LogLevel != "" {
 		p.SetLevel(r.LogLevel)
 	}
@@ -69,8 +77,10 @@ func (p *PluginServer) Configure(_ context.Context, r *pluginv1.ConfigureRequest
 // the grace period is reported as an error and dies with the process.
 func (p *PluginServer) Shutdown(ctx context.Context, r *pluginv1.ShutdownRequest) (*pluginv1.ShutdownResponse, error) {
 	defer p.StopServer()
+
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(r.GraceMs)*time.Millisecond)
 	defer cancel()
+
 	if err := p.StopAll(ctx, r.Reason); err != nil {
 		return nil, failure(codes.Aborted, ReasonStop, err)
 	}

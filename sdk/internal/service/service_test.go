@@ -61,11 +61,13 @@ func (f *fakeWorker) Stop(ctx context.Context, _ string) error {
 	f.mu.Lock()
 	f.stops++
 	f.mu.Unlock()
+
 	if f.stop != nil {
 		if err := f.stop(ctx); err != nil {
 			return err
 		}
 	}
+
 	f.end(nil)
 	return nil
 }
@@ -105,6 +107,7 @@ func startRequest() *workerv1.StartRequest {
 // checkError checks an error's code, reason and message.
 func checkError(t *testing.T, err error, code codes.Code, reason, text string) {
 	t.Helper()
+
 	st := status.Convert(err)
 	got := ""
 	for _, d := range st.Details() {
@@ -112,6 +115,7 @@ func checkError(t *testing.T, err error, code codes.Code, reason, text string) {
 			got = info.Reason
 		}
 	}
+
 	if err == nil || st.Code() != code || got != reason || !strings.Contains(st.Message(), text) {
 		t.Errorf("got %v, reason %q; want %v, %q, %q", err, got, code, reason, text)
 	}
@@ -130,10 +134,12 @@ func (w *watcher) Context() context.Context { return w.ctx }
 func (w *watcher) Send(r *workerv1.WatchResponse) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if r.SnapshotEnd {
 		w.got = append(w.got, "end")
 		return nil
 	}
+
 	i := r.Worker
 	state := strings.ToLower(strings.TrimPrefix(i.State.String(), "WORKER_STATE_"))
 	w.got = append(w.got, strings.TrimSuffix(fmt.Sprintf("%s %s %s %s", i.Id, i.Name, state, i.Error), " "))
@@ -154,18 +160,22 @@ func TestWatchReportsEachStateOfAWorker(t *testing.T) {
 		w := NewWorkerServer(starterOf(f))
 		early := &watcher{ctx: t.Context()}
 		done := make(chan error)
+
 		go func() { done <- w.Watch(nil, early) }()
 		if got := early.seen(); got != "end" {
 			t.Errorf("an empty snapshot: %s", got)
 		}
+
 		r, err := w.Start(t.Context(), startRequest())
 		if err != nil || r.Id != "1" || r.Name != "w" || r.Address != "mem://w" {
 			t.Fatalf("got %v, %v", r, err)
 		}
+
 		for _, s := range []string{"running", "paused", "running", "closing_gracefully", "closing"} {
 			f.changes <- s
 			synctest.Wait()
 		}
+
 		late := &watcher{ctx: t.Context()}
 		go func() { done <- w.Watch(nil, late) }()
 		if got := late.seen(); got != "1 w draining; end" {
@@ -174,6 +184,7 @@ func TestWatchReportsEachStateOfAWorker(t *testing.T) {
 		if l, err := w.List(t.Context(), nil); err != nil || len(l.Workers) != 1 {
 			t.Errorf("list: %v, %v", l, err)
 		}
+
 		f.end(errors.New("killed"))
 		if got := early.seen(); !strings.HasSuffix(got, "1 w running; 1 w paused; 1 w running; 1 w draining; 1 w exited killed") {
 			t.Errorf("an early watcher saw %s", got)
@@ -184,6 +195,7 @@ func TestWatchReportsEachStateOfAWorker(t *testing.T) {
 		if err := w.StopAll(t.Context(), "test"); err != nil {
 			t.Error(err)
 		}
+
 		for range 2 {
 			if err := <-done; err != nil { // Watch returns when the plugin shuts down
 				t.Error(err)
@@ -199,33 +211,42 @@ func TestCallsBeforeTheStartAndAfterTheEndOfAWorker(t *testing.T) {
 		ctx := t.Context()
 		_, err := w.Start(ctx, &workerv1.StartRequest{})
 		checkError(t, err, codes.InvalidArgument, ReasonStart, "missing scheduler address")
+
 		_, err = w.Drain(ctx, &workerv1.DrainRequest{Id: "1"})
 		checkError(t, err, codes.NotFound, ReasonNotFound, `no worker "1"`)
 		if _, err := w.Stop(ctx, &workerv1.StopRequest{Id: "1"}); err != nil {
 			t.Errorf("stop of what is not there: %v", err)
 		}
+
 		r, err := w.Start(ctx, startRequest())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		f.stop = waitForever
 		_, err = w.Stop(ctx, &workerv1.StopRequest{Id: r.Id, TimeoutMs: 500})
 		checkError(t, err, codes.DeadlineExceeded, ReasonStop, "deadline")
+
 		_, err = w.Drain(ctx, &workerv1.DrainRequest{Id: r.Id, TimeoutMs: 500})
 		checkError(t, err, codes.DeadlineExceeded, ReasonStop, "deadline")
+
 		f.stop = func(context.Context) error { return errors.New("nobody takes the data") }
 		_, err = w.Drain(ctx, &workerv1.DrainRequest{Id: r.Id})
 		checkError(t, err, codes.Aborted, ReasonStop, "nobody takes the data")
+
 		f.stop = nil
 		if _, err := w.Drain(ctx, &workerv1.DrainRequest{Id: r.Id}); err != nil {
 			t.Error(err)
 		}
+
 		synctest.Wait()
 		_, err = w.Drain(ctx, &workerv1.DrainRequest{Id: r.Id})
+
 		checkError(t, err, codes.NotFound, ReasonNotFound, r.Id)
 		if err := errors.Join(w.StopAll(ctx, "test"), w.StopAll(ctx, "again")); err != nil {
 			t.Error(err)
 		}
+
 		_, err = w.Start(ctx, startRequest())
 		checkError(t, err, codes.Unavailable, ReasonClosing, "shutting down")
 	})
@@ -253,12 +274,15 @@ func TestFailedStartsAreReportedWithTheirReason(t *testing.T) {
 				w := NewWorkerServer(k.start)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
+
 				_, err := RecoverUnary(ctx, startRequest(), nil, func(ctx context.Context, req any) (any, error) {
 					return w.Start(ctx, req.(*workerv1.StartRequest))
 				})
 				checkError(t, err, k.code, k.reason, k.text)
+
 				seen := &watcher{ctx: t.Context()}
 				done := make(chan error)
+
 				go func() { done <- w.Watch(nil, seen) }()
 				if got := seen.seen(); got != k.exit+"; end" {
 					t.Errorf("watchers see %q", got)
@@ -289,16 +313,19 @@ func TestShutdownCancelsStarts(t *testing.T) {
 					<-proceed
 					return f, nil
 				})
+
 				started := make(chan error)
 				go func() {
 					_, err := w.Start(t.Context(), startRequest())
 					started <- err
 				}()
+
 				synctest.Wait()
 				stopped := make(chan error)
 				go func() { stopped <- w.StopAll(t.Context(), "test") }()
 				synctest.Wait()
 				close(proceed)
+
 				checkError(t, <-started, codes.Unavailable, ReasonClosing, "shutting down")
 				if err := <-stopped; err != nil {
 					t.Error(err)
@@ -316,13 +343,16 @@ func TestShutdownIsAnsweredWithinItsGrace(t *testing.T) {
 		f := newFake("w")
 		quit := 0
 		f.stop = waitForever
+
 		w := NewWorkerServer(starterOf(f))
 		if _, err := w.Start(t.Context(), startRequest()); err != nil {
 			t.Fatal(err)
 		}
+
 		b := &PluginServer{StopAll: w.StopAll, StopServer: func() { quit++ }}
 		start := time.Now()
 		_, err := b.Shutdown(t.Context(), &pluginv1.ShutdownRequest{GraceMs: 3000})
+
 		checkError(t, err, codes.DeadlineExceeded, ReasonStop, "deadline")
 		if took := time.Since(start); took != 3*time.Second || quit != 1 {
 			t.Errorf("answered after %v, %d quits", took, quit)
@@ -354,6 +384,7 @@ func TestTheEndOfWorkersIsSentBeforeTheAnswerToShutdown(t *testing.T) {
 				if _, err := w.Start(t.Context(), startRequest()); err != nil {
 					t.Fatal(err)
 				}
+
 				out := &slowWatcher{watcher{ctx: t.Context()}, make(chan struct{})}
 				answered := make(chan error, 1)
 				done := make(chan error)
@@ -361,11 +392,13 @@ func TestTheEndOfWorkersIsSentBeforeTheAnswerToShutdown(t *testing.T) {
 				synctest.Wait()
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 				defer cancel()
+
 				go func() { answered <- w.StopAll(ctx, "test") }()
 				synctest.Wait()
 				if len(answered) > 0 {
 					t.Error("answered before the watcher has been told")
 				}
+
 				if frozen {
 					<-ctx.Done()
 				} else {
@@ -393,6 +426,7 @@ func TestAWorkerIsStoppedWhenItsStartWasCancelled(t *testing.T) {
 			cancel()
 			return f, nil
 		})
+
 		_, err := w.Start(ctx, startRequest())
 		checkError(t, err, codes.Canceled, ReasonStart, "canceled")
 		<-f.done
@@ -406,6 +440,7 @@ func TestOnlyTheNewestEndedWorkersAreRemembered(t *testing.T) {
 			_, err := w.Start(t.Context(), startRequest())
 			checkError(t, err, codes.FailedPrecondition, ReasonStart, "no")
 		}
+
 		infos, _, _ := w.table.snapshot()
 		if len(infos) != maxExited || infos[0].Id != "11" {
 			t.Errorf("%d ended workers are remembered, from %s", len(infos), infos[0].Id)
@@ -451,12 +486,14 @@ func TestAWrongConfigurationIsExplainedAndNotKept(t *testing.T) {
 		if err != nil || len(r.Errors) != len(want) {
 			t.Fatalf("%q: %v, %v", config, r, err)
 		}
+
 		for i, e := range r.Errors {
 			if e.Message != want[i] {
 				t.Errorf("%q: error %d is %q, want %q", config, i, e.Message, want[i])
 			}
 		}
 	}
+
 	_, err := b.Configure(t.Context(), &pluginv1.ConfigureRequest{ConfigJson: []byte("odd"), LogLevel: "debug"})
 	checkError(t, err, codes.InvalidArgument, ReasonConfig, "no such field")
 	if c.kept != "" || level != "" {
@@ -504,6 +541,7 @@ func TestAWorkerThatWasStoppedIsInNoList(t *testing.T) {
 	} {
 		w := lateWatch{newFake("w"), make(chan struct{})}
 		defer close(w.last)
+
 		s := NewWorkerServer(func(context.Context, worker.StartOptions) (Running, error) { return w, nil })
 		started, err := s.Start(t.Context(), startRequest())
 		if err != nil {

@@ -23,6 +23,7 @@ type Starter func(ctx context.Context, o worker.StartOptions) (Running, error)
 // Running is a worker that has joined the scheduler.
 type Running interface {
 	worker.Handle
+
 	// Drain retires the worker and waits for it to exit.
 	Drain(ctx context.Context) error
 }
@@ -45,17 +46,21 @@ func (w *WorkerServer) Start(ctx context.Context, r *workerv1.StartRequest) (*wo
 	if r.Scheduler == "" {
 		return nil, failure(codes.InvalidArgument, ReasonStart, errors.New("start: missing scheduler address"))
 	}
+
 	options, err := r.StartOptions()
 	if err != nil {
 		return nil, failure(codes.InvalidArgument, ReasonStart, err)
 	}
+
 	joining, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	e, err := w.table.add(r.Name, cancel)
 	if err != nil {
 		return nil, failure(codes.Unavailable, ReasonClosing, err)
 	}
 	defer w.table.failUnfinished(e) // in case the class panics
+
 	run, err := w.start(joining, options)
 	if err != nil {
 		w.table.setExited(e, err)
@@ -64,12 +69,14 @@ func (w *WorkerServer) Start(ctx context.Context, r *workerv1.StartRequest) (*wo
 		}
 		return nil, failure(codes.FailedPrecondition, ReasonStart, err)
 	}
+
 	if err := w.table.setJoined(e, run); err != nil {
 		return nil, failure(codes.Unavailable, ReasonClosing, errors.Join(err, w.stopLate(ctx, run)))
 	}
 	if err := ctx.Err(); err != nil { // gdask will not get the response, so the worker would be orphaned
 		return nil, failure(codes.Canceled, ReasonStart, errors.Join(err, w.stopLate(ctx, run)))
 	}
+
 	return &workerv1.StartResponse{Id: e.id, Address: run.Address(), Name: run.Name()}, nil
 }
 
@@ -86,6 +93,7 @@ func (w *WorkerServer) stopLate(ctx context.Context, run Running) error {
 // the final one.
 func (w *WorkerServer) Watch(_ *workerv1.WatchRequest, out grpc.ServerStreamingServer[workerv1.WatchResponse]) error {
 	defer w.table.addWatcher()()
+
 	seen := make(map[string]workerv1.WorkerState)
 	for first := true; ; first = false {
 		infos, changed, closed := w.table.snapshot()
@@ -98,14 +106,17 @@ func (w *WorkerServer) Watch(_ *workerv1.WatchRequest, out grpc.ServerStreamingS
 				return err
 			}
 		}
+
 		if first {
 			if err := out.Send(&workerv1.WatchResponse{SnapshotEnd: true}); err != nil {
 				return err
 			}
 		}
+
 		if closed {
 			return nil
 		}
+
 		select {
 		case <-changed:
 		case <-out.Context().Done():
@@ -120,12 +131,15 @@ func (w *WorkerServer) Drain(ctx context.Context, r *workerv1.DrainRequest) (*wo
 	if e == nil {
 		return nil, failure(codes.NotFound, ReasonNotFound, fmt.Errorf("drain: no worker %q in this process", r.Id))
 	}
+
 	ctx, cancel := withTimeoutMs(ctx, r.TimeoutMs)
 	defer cancel()
+
 	w.table.setState(e, workerv1.WorkerState_WORKER_STATE_DRAINING)
 	if err := e.worker.Drain(ctx); err != nil {
 		return nil, failure(codes.Aborted, ReasonStop, err)
 	}
+
 	w.table.noteEnd(e)
 	return &workerv1.DrainResponse{}, nil
 }
@@ -136,11 +150,14 @@ func (w *WorkerServer) Stop(ctx context.Context, r *workerv1.StopRequest) (*work
 	if e == nil {
 		return &workerv1.StopResponse{}, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(r.TimeoutMs)*time.Millisecond)
 	defer cancel()
+
 	if err := e.worker.Stop(ctx, r.Reason); err != nil {
 		return nil, failure(codes.Aborted, ReasonStop, err)
 	}
+
 	w.table.noteEnd(e)
 	return &workerv1.StopResponse{}, nil
 }

@@ -47,9 +47,11 @@ var errClosing = errors.New("start: the plugin is shutting down")
 func (t *workerTable) add(name string, cancelStart context.CancelCauseFunc) (*workerEntry, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.closed {
 		return nil, errClosing
 	}
+
 	t.lastID++
 	e := &workerEntry{
 		id:          strconv.Itoa(t.lastID),
@@ -68,6 +70,7 @@ func (t *workerTable) failUnfinished(e *workerEntry) {
 	t.mu.Lock()
 	starting := e.state == workerv1.WorkerState_WORKER_STATE_STARTING
 	t.mu.Unlock()
+
 	if starting {
 		t.setExited(e, errors.New("start: the worker class panicked"))
 	}
@@ -79,14 +82,17 @@ func (t *workerTable) setJoined(e *workerEntry, run Running) error {
 	// Calls into the class, so do not hold the lock.
 	name := run.Name()
 	address := run.Address()
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	e.worker = run
 	e.name = name
 	e.addr = address
 	e.state = workerv1.WorkerState_WORKER_STATE_RUNNING
 	go t.follow(e, run) // returns when the worker exits
 	t.changed.Notify()
+
 	if t.closed {
 		e.joinedTooLate = true
 		return errClosing
@@ -134,6 +140,7 @@ func stateOf(status string) workerv1.WorkerState {
 func (t *workerTable) setState(e *workerEntry, s workerv1.WorkerState) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if e.state != workerv1.WorkerState_WORKER_STATE_EXITED && e.state != s {
 		e.state = s
 		t.changed.Notify()
@@ -144,18 +151,22 @@ func (t *workerTable) setState(e *workerEntry, s workerv1.WorkerState) {
 func (t *workerTable) setExited(e *workerEntry, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	e.state = workerv1.WorkerState_WORKER_STATE_EXITED
 	e.joinedTooLate = false
+
 	if err != nil {
 		e.err = err.Error()
 		e.schedulerLost = errors.Is(err, knownerrors.ErrSchedulerLost)
 	}
+
 	over := -maxExited
 	for _, x := range t.entries {
 		if x.state == workerv1.WorkerState_WORKER_STATE_EXITED {
 			over++
 		}
 	}
+
 	kept := t.entries[:0]
 	for _, x := range t.entries {
 		if over > 0 && x.state == workerv1.WorkerState_WORKER_STATE_EXITED {
@@ -164,6 +175,7 @@ func (t *workerTable) setExited(e *workerEntry, err error) {
 		}
 		kept = append(kept, x)
 	}
+
 	clear(t.entries[len(kept):])
 	t.entries = kept
 	t.changed.Notify()
@@ -173,6 +185,7 @@ func (t *workerTable) setExited(e *workerEntry, err error) {
 func (t *workerTable) find(id string) *workerEntry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for _, e := range t.entries {
 		if e.id == id && e.worker != nil && e.state != workerv1.WorkerState_WORKER_STATE_EXITED {
 			return e
@@ -185,6 +198,7 @@ func (t *workerTable) find(id string) *workerEntry {
 func (t *workerTable) snapshot() (infos []*workerv1.WorkerInfo, changed <-chan struct{}, closed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for _, e := range t.entries {
 		infos = append(infos, &workerv1.WorkerInfo{
 			Id:            e.id,
@@ -212,6 +226,7 @@ func (t *workerTable) runningLocked() (n int) {
 func (t *workerTable) addWatcher() (remove func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.watchers++
 	return func() {
 		t.mu.Lock()
@@ -233,21 +248,26 @@ func (t *workerTable) stopAll(ctx context.Context, reason string) error {
 			e.cancelStart(errClosing)
 		}
 	}
+
 	runs := t.joinedLocked()
 	t.mu.Unlock()
+
 	errs := make([]error, len(runs)+1)
 	var wg sync.WaitGroup
 	for i, run := range runs {
 		wg.Go(func() { errs[i] = run.Stop(ctx, reason) })
 	}
+
 	errs[len(runs)] = t.waitForNone(ctx, t.joiningLocked, "still joining")
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
+
 	if err := t.waitForNone(ctx, t.runningLocked, "still running after being stopped"); err != nil {
 		return err
 	}
+
 	_ = t.waitForNone(ctx, func() int { return t.watchers }, "watched") // not an error: the workers have exited
 	return nil
 }
@@ -281,9 +301,11 @@ func (t *workerTable) waitForNone(ctx context.Context, countLocked func() int, w
 		n := countLocked()
 		changed := t.changed.Next()
 		t.mu.Unlock()
+
 		if n == 0 {
 			return nil
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

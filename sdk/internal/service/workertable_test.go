@@ -20,6 +20,7 @@ func TestALostSchedulerIsReportedInItsOwnField(t *testing.T) {
 			if _, err := w.Start(t.Context(), startRequest()); err != nil {
 				t.Fatal(err)
 			}
+
 			f.end(err)
 			synctest.Wait()
 			if infos, _, _ := w.table.snapshot(); len(infos) != 1 || infos[0].SchedulerLost != want {

@@ -37,9 +37,11 @@ func Redirect(stream **os.File, handle func(line string)) (*Redirection, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	r := &Redirection{stream: stream, original: *stream, in: in, out: process.NewOutputPipe(out)}
 	redirections.Store(in, r)
 	*stream = in
+
 	r.reading.Go(func() {
 		lines := bufio.NewReaderSize(io.TeeReader(r.out, r.original), maxLineBytes)
 		for {
@@ -53,6 +55,7 @@ func Redirect(stream **os.File, handle func(line string)) (*Redirection, error) 
 			}
 		}
 	})
+
 	return r, nil
 }
 

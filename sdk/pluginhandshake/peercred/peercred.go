@@ -65,6 +65,7 @@ func check(c net.Conn, peer func(net.Conn) (int, error), isOwn func(uid int) boo
 	if err != nil {
 		return nil, nil, fmt.Errorf("identify plugin socket peer: %w", err)
 	}
+
 	switch {
 	case isOwn(uid):
 	case uid == os.Getuid():
@@ -73,6 +74,7 @@ func check(c net.Conn, peer func(net.Conn) (int, error), isOwn func(uid int) boo
 	default:
 		return nil, nil, fmt.Errorf("plugin socket peer has user id %d, expected %d", uid, os.Getuid())
 	}
+
 	level := credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}
 	return c, Info{CommonAuthInfo: level, UID: uid}, nil
 }

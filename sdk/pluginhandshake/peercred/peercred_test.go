@@ -15,16 +15,19 @@ func TestBothEndsSeeTheirUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
 	client, err := net.Dial("unix", ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	server, err := ln.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	_, info, err := Credentials{}.ServerHandshake(server)
 	if err != nil {
 		t.Fatal(err)
@@ -32,6 +35,7 @@ func TestBothEndsSeeTheirUser(t *testing.T) {
 	if _, _, err := (Credentials{}).ClientHandshake(context.Background(), "", client); err != nil {
 		t.Fatal(err)
 	}
+
 	if uid := info.(Info).UID; runtime.GOOS == "linux" && uid != os.Getuid() {
 		t.Fatalf("peer has uid %d, want %d", uid, os.Getuid())
 	}
@@ -41,6 +45,7 @@ func TestOnlyOurUserAndRootAreAccepted(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
+
 	for _, tt := range []struct {
 		peer, own int
 		accepted  bool
@@ -65,6 +70,7 @@ func TestRefusesOtherSockets(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
+
 	if _, _, err := (Credentials{}).ServerHandshake(a); err == nil {
 		t.Fatal("a server accepted a pipe")
 	}

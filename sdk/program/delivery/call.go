@@ -17,8 +17,10 @@ const (
 	// callTimeout limits a single request. The scheduler responds to program requests
 	// well within it.
 	callTimeout = time.Minute
+
 	// lostTimeout is how long a request is retried while the scheduler is unreachable.
 	lostTimeout = 30 * time.Second
+
 	// lostPause is the interval between retries.
 	lostPause = 200 * time.Millisecond
 )

@@ -34,11 +34,13 @@ func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, err
 		if err != nil {
 			return nil, err
 		}
+
 		e, err := f.OpenFound(ctx, found)
 		if err == nil {
 			e.Name = found.Name
 			return e, nil
 		}
+
 		if try == maxTries || ctx.Err() != nil {
 			return nil, fmt.Errorf("fetch program %s: %w", found.Name, err)
 		}
@@ -76,6 +78,7 @@ func (f *Fetcher) OpenFound(ctx context.Context, x Executable) (*program.Executa
 	if err != nil {
 		return nil, err
 	}
+
 	e, err := store.Open(ctx, x.ID)
 	if !errors.Is(err, program.ErrNotStored) {
 		return e, err
@@ -110,12 +113,14 @@ func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executab
 		return err
 	}
 	defer func() { _ = w.Close() }()
+
 	start := time.Now()
 	for w.Written() < e.Size {
 		reply := new(ReadReply)
 		if err := f.Call.untilAnswered(ctx, &Read{ID: e.ID, Offset: w.Written()}, reply); err != nil {
 			return fmt.Errorf("download from scheduler: %w", err)
 		}
+
 		piece, err := Decompress(reply.Data)
 		if err == nil && len(piece) == 0 {
 			err = fmt.Errorf("the scheduler has only %d of %d bytes", w.Written(), e.Size)
@@ -127,9 +132,11 @@ func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executab
 			return fmt.Errorf("download from scheduler: %w", err)
 		}
 	}
+
 	if err := w.Commit(ctx); err != nil {
 		return err
 	}
+
 	f.Logger.Info("downloaded program from scheduler",
 		"program", e.Name, "id", e.ID, "bytes", e.Size, "took", time.Since(start))
 	return nil

@@ -23,9 +23,11 @@ type Wanted struct {
 type Offer struct {
 	Client  string `msg:"client"`
 	Program string `msg:"program"` // the ID that tasks refer to
+
 	// Executables lists the program's builds. It is empty if this client does not have
 	// the program.
 	Executables []Executable `msg:"executables,allownil"`
+
 	// Leaving asks the scheduler to keep the program for tasks that outlive the client.
 	Leaving bool `msg:"leaving,omitempty"`
 }
@@ -71,10 +73,12 @@ type FindReply struct {
 	// Pending indicates that the scheduler is still fetching the program. The worker
 	// should retry.
 	Pending bool `msg:"pending,omitempty"`
+
 	// Elsewhere indicates that the program was built for other workers' platforms but not
 	// this one's. The scheduler runs the task on one of those workers.
 	Elsewhere  bool       `msg:"elsewhere,omitempty"`
 	Executable Executable `msg:"executable"`
+
 	// Plugin is the response to a request with a Class. It is nil if the scheduler does
 	// not start jobs of that class.
 	Plugin *Plugin `msg:"plugin,omitempty"`
@@ -86,9 +90,11 @@ type Plugin struct {
 	// Executable has an ID if the job must run a particular file, and also a Size if the
 	// scheduler can send that file.
 	Executable Executable `msg:"executable"`
+
 	// Pinned indicates that the lock file or the configuration restricts which files may
 	// run. Otherwise, a job that cannot run the cluster's file may use its machine's.
 	Pinned bool `msg:"pinned,omitempty"`
+
 	// Problem explains why the scheduler cannot send a file, and how to fix that.
 	Problem string `msg:"problem,omitempty"`
 }

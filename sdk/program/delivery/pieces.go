@@ -18,6 +18,7 @@ func Decompress(data []byte) ([]byte, error) {
 	if n, err := s2.DecodedLen(data); err == nil && n > PieceSize {
 		return nil, fmt.Errorf("program chunk of %d bytes exceeds the limit of %d", n, PieceSize)
 	}
+
 	piece, err := s2.Decode(nil, data)
 	if err != nil {
 		return nil, fmt.Errorf("decompress program chunk: %w", err)

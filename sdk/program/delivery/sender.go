@@ -18,6 +18,7 @@ type Sender struct {
 	Call   Call
 	Client string // client ID
 	Store  program.StoreOptions
+
 	// Report receives messages for the user, about slow uploads and rejected programs.
 	Report func(text string)
 
@@ -33,7 +34,9 @@ func (s *Sender) Answer(ctx context.Context, id string) {
 	if !s.begin(id) {
 		return
 	}
+
 	defer s.end(id)
+
 	if err := s.offer(ctx, id, false); err != nil && ctx.Err() == nil {
 		s.reportOnce(err.Error())
 	}
@@ -46,6 +49,7 @@ func (s *Sender) reportOnce(text string) {
 	known := s.reported == text
 	s.reported = text
 	s.mu.Unlock()
+
 	if !known {
 		s.Report(text)
 	}
@@ -57,12 +61,15 @@ func (s *Sender) Leave(ctx context.Context, id string) error { return s.offer(ct
 func (s *Sender) begin(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.sending[id] {
 		return false
 	}
+
 	if s.sending == nil {
 		s.sending = make(map[string]bool)
 	}
+
 	s.sending[id] = true
 	return true
 }
@@ -80,19 +87,23 @@ func (s *Sender) offer(ctx context.Context, id string, leaving bool) error {
 	if err != nil {
 		return err
 	}
+
 	o := &Offer{Client: s.Client, Program: id, Leaving: leaving}
 	for _, x := range sources {
 		o.Executables = append(o.Executables, Executable{ID: x.ID, Name: x.Name, OS: x.OS, Arch: x.Arch, Size: x.Size})
 	}
+
 	reply, err := s.sendOffer(ctx, o)
 	if err != nil || len(reply.Missing) == 0 {
 		return err
 	}
+
 	if s.copyToStore(ctx, reply, sources) {
 		if reply, err = s.sendOffer(ctx, o); err != nil { // report that they have been copied
 			return err
 		}
 	}
+
 	for _, missing := range reply.Missing {
 		if x := find(sources, missing); x != nil {
 			if err := s.upload(ctx, x, reply.Ticket); err != nil {
@@ -100,6 +111,7 @@ func (s *Sender) offer(ctx context.Context, id string, leaving bool) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -125,6 +137,7 @@ func (s *Sender) copyToStore(ctx context.Context, reply *OfferReply, sources []*
 	if err != nil || store.ID() != reply.Store { // fall back to uploading
 		return false
 	}
+
 	for _, missing := range reply.Missing {
 		if x := find(sources, missing); x != nil && store.Add(ctx, x) != nil {
 			return false
@@ -145,6 +158,7 @@ func (s *Sender) upload(ctx context.Context, x *program.Source, ticket string) e
 		return err
 	}
 	defer func() { _ = content.Close() }()
+
 	var data []byte
 	piece := make([]byte, PieceSize)
 	reported := time.Now()
@@ -156,18 +170,22 @@ func (s *Sender) upload(ctx context.Context, x *program.Source, ticket string) e
 		if reply.Done {
 			return nil
 		}
+
 		offset = reply.Next
 		if offset < 0 || offset >= x.Size {
 			return fmt.Errorf("scheduler requested invalid offset %d of %d bytes", offset, x.Size)
 		}
+
 		if time.Since(reported) > reportAfter {
 			reported = time.Now()
 			s.Report(fmt.Sprintf("uploading program %s to the scheduler: %s of %s",
 				x.Name, units.FormatBytes(offset), units.FormatBytes(x.Size)))
 		}
+
 		if _, err = content.Seek(offset, io.SeekStart); err != nil {
 			return err
 		}
+
 		n, err := io.ReadFull(content, piece)
 		if n == 0 || (err != nil && !errors.Is(err, io.ErrUnexpectedEOF)) {
 			return fmt.Errorf("read executable: %w", err)

@@ -16,6 +16,7 @@ var Source embed.FS
 var (
 	//go:embed table.py
 	Table string
+
 	//go:embed __init__.py
 	Checks string
 )

@@ -17,6 +17,7 @@ func TestAnIdleProgramReturnsFreedMemory(t *testing.T) {
 	peak := uint64(report[1])
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
+
 	for deadline := time.Now().Add(testTimeout); ; <-ticker.C {
 		m, err := host.MemoryInfo()
 		switch {

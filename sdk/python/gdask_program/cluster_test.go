@@ -69,8 +69,10 @@ func init() { gdask.RegisterErrorType[*noPrices]("cluster.NoPrices") }
 
 func newCluster(t *testing.T, workers, threads int) (context.Context, *gdask.Client) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	t.Cleanup(cancel)
+
 	c, err := gdask.NewClient(ctx, cluster.LocalOptions{
 		Workers:   workers,
 		Threads:   threads,
@@ -100,6 +102,7 @@ func TestEachThreadOfAWorkerHasAProcess(t *testing.T) {
 			seen[pid] = true
 		}
 	}
+
 	if len(seen) != 3 {
 		t.Errorf("the tasks ran in %d processes", len(seen))
 	}
@@ -113,11 +116,13 @@ func TestValuesGoFromPythonToGoAndBack(t *testing.T) {
 	if want := 100_000.0*99_999/2 + 45 + 49_995.0*49_994/2; err != nil || sum != want {
 		t.Errorf("got %v, %v, want %v", sum, err, want)
 	}
+
 	type order struct {
 		Country string
 		Price   float64
 		Pieces  int
 	}
+
 	got, err := revenue.Submit(c, []order{{"fr", 1.5, 2}, {"de", 10, 1}, {"fr", 1, 1}}).Result(ctx)
 	if want := map[string]float64{"fr": 4, "de": 10}; err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v, want %v", got, err, want)
@@ -130,14 +135,17 @@ func TestTablesAndArraysGoFromPythonToGoAndBack(t *testing.T) {
 		Orders gdask.Table          `msgpack:"orders"`
 		Grid   gdask.Array[float64] `msgpack:"grid"`
 	}
+
 	got, err := gdask.FuncOf[sales](onCluster, "sales").Submit(c).Result(ctx)
 	if err != nil || !slices.Equal(got.Grid.Shape, []int{3, 2}) || !slices.Equal(got.Grid.Data, []float64{0, 3, 1, 4, 2, 5}) {
 		t.Fatalf("got %v, %v", got.Grid, err)
 	}
+
 	byCountry, err := revenue.Submit(c, got.Orders).Result(ctx)
 	if want := map[string]float64{"fr": 4, "de": 10}; err != nil || !maps.Equal(byCountry, want) {
 		t.Errorf("got %v, %v, want %v", byCountry, err, want)
 	}
+
 	text, err := gdask.FuncOf[string](onCluster, "describe").Submit(c, got.Orders, got.Grid).Result(ctx)
 	if want := "Table 3 ndarray [[0.0, 3.0], [1.0, 4.0], [2.0, 5.0]]"; err != nil || text != want {
 		t.Errorf("got %q, %v, want %q", text, err, want)
@@ -148,14 +156,17 @@ func TestTablesAndArraysGoFromPythonToGoAndBack(t *testing.T) {
 // directory.
 func newSpillingCluster(t *testing.T) (context.Context, *gdask.Client, string) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	t.Cleanup(cancel)
+
 	memory := worker.DefaultMemory()
 	memory.Target = 0.01
 	memory.Compression = "none"
 	o := cluster.LocalOptions{Workers: 1, Threads: 1, MemoryLimit: "1GiB", Scheduler: scheduler.Options{DashboardAddress: "none"}}
 	o.Worker.Memory = &memory
 	o.Worker.LocalDirectory = t.TempDir()
+
 	c, err := gdask.NewClient(ctx, o)
 	if err != nil {
 		t.Fatal(err)
@@ -168,8 +179,10 @@ func newSpillingCluster(t *testing.T) (context.Context, *gdask.Client, string) {
 // wait for.
 func waitForFiles(t *testing.T, ctx context.Context, directory string, n int) {
 	t.Helper()
+
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+
 	for {
 		files, err := filepath.Glob(filepath.Join(directory, "worker-*", "dask-scratch-space", "worker-*", "storage", "*"))
 		if len(files) >= n {
@@ -192,15 +205,18 @@ func TestValuesWhoseDiskFailsUnderPythonAreComputedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitForFiles(t, ctx, directory, 1)
+
 	pid := process.With(gdask.Options{Impure: true}).Submit(c, 1)
 	cut := filepath.Join(t.TempDir(), "cut")
 	if sum, err := totalOfCutFile.Submit(c, numbers, cut).Result(ctx); sum != n*(n-1)/2 || err != nil {
 		t.Errorf("the sum is %v, %v", sum, err)
 	}
+
 	before, err := pid.Result(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	after, err := process.With(gdask.Options{Impure: true}).Submit(c, 1).Result(ctx)
 	if after == before || err != nil {
 		t.Errorf("the process %d goes on, %v; was the file read?", after, err)
@@ -217,6 +233,7 @@ func TestMoreObjectsThanMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitForFiles(t, ctx, directory, tables/2)
+
 	again, err := gdask.Gather(ctx, sumOf.With(gdask.Options{Impure: true}).Map(c, all))
 	if err != nil || !slices.Equal(sums, again) || sums[3] != 3*rows {
 		t.Errorf("got %v and then %v, %v", sums, again, err)
@@ -240,6 +257,7 @@ func TestAProgramWithoutFreeFilesGoesOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	busy := processAfter.Submit(c, 0.3) // occupies the only connection, so sending the result needs a new one
 	if x, err := kept.Result(ctx); len(x) != n || err != nil {
 		t.Errorf("got %d numbers, %v", len(x), err)
@@ -278,15 +296,18 @@ func TestFailuresInPythonReachTheClient(t *testing.T) {
 	if _, err = read.Submit(c, "/does/not/exist").Result(ctx); !errors.Is(err, fs.ErrNotExist) || errors.Is(err, errValue) {
 		t.Errorf("got %v", err)
 	}
+
 	_, err = sleep.With(gdask.Options{Timeout: 50 * time.Millisecond}).Submit(c).Result(ctx)
 	if err == nil || !strings.Contains(err.Error(), "timeout of 0.05 s exceeded") || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
+
 	_, err = die.Submit(c).Result(ctx)
 	if killed, ok := errors.AsType[*gdask.KilledWorkerError](err); !ok ||
 		!strings.Contains(killed.Error(), "exit code 3") || !strings.Contains(killed.Error(), "about to leave") {
 		t.Errorf("got %v", err)
 	}
+
 	waits := sleep.Submit(c)
 	waits.Cancel()
 	if pids, err := gdask.Gather(ctx, process.Map(c, []int{1, 2})); err != nil || slices.Contains(pids, 0) {

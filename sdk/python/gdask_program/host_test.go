@@ -40,8 +40,10 @@ func TestValuesArriveAndComeBack(t *testing.T) {
 	if v := of[int](p, "add", 2, 40); v != 42 {
 		t.Errorf("got %v", v)
 	}
+
 	large := make([]float64, 100_000)
 	large[7] = 7
+
 	for _, v := range []any{nil, true, 1 << 40, -5, 1.5, "grüße", "\xff\x00", strings.Repeat("x", 70_000), []byte("abc"), make([]byte, 300_000),
 		[]any{1, "a", []any{}}, map[string]any{"a": []any{1.5}, "b": nil}, large, []string{"a", "b"},
 		map[string]any{
@@ -58,6 +60,7 @@ func TestValuesArriveAndComeBack(t *testing.T) {
 			t.Errorf("%T: got a %T, which is not equal", v, got)
 		}
 	}
+
 	for _, n := range []int{2, 100_000} { // regardless of size
 		if k := of[string](p, "kind", make([]float64, n)); k != "list" {
 			t.Errorf("%d numbers arrive as %s", n, k)
@@ -74,6 +77,7 @@ func TestTimesKeepTheirZone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	noon := time.Date(2026, 7, 1, 12, 0, 0, 5000, time.UTC)
 	for want, at := range map[string]time.Time{
 		"12:00 UTC":  noon,
@@ -95,6 +99,7 @@ func TestArraysStayInTheProgramAndAreRead(t *testing.T) {
 	if !r.Kept || r.Nbytes < 8_000_000 || r.Type != "numpy.ndarray" || r.Start == 0 || r.Stop < r.Start {
 		t.Errorf("got %+v", r)
 	}
+
 	sum := p.call("total", wire.StrKey("x"))
 	sum.Inputs = []programhost.Input{{Key: wire.StrKey("x"), Handle: r.Run}}
 	if v := p.value(p.run(sum)[0], reflect.TypeFor[float64]()); v != 499999500000.0 {
@@ -103,9 +108,11 @@ func TestArraysStayInTheProgramAndAreRead(t *testing.T) {
 	if v, _ := p.value(r, reflect.TypeFor[[]float64]()).([]float64); len(v) != 1_000_000 || v[999_999] != 999_999 {
 		t.Errorf("got %d numbers", len(v))
 	}
+
 	p.send(p.control, &programhost.ToHost{Release: []uint64{r.Run}})
 	p.send(p.control, &programhost.ToHost{Request: &programhost.Request{ID: 1, Op: programhost.OpCallStack}})
 	p.receive(p.control) // the reply confirms that the release was handled
+
 	p.send(p.work, &programhost.ToHost{Get: []uint64{r.Run}})
 	if v := p.receive(p.work).Values[0]; !strings.Contains(v.Error, "no value") {
 		t.Errorf("the value is there after its release: %v", v.Error)
@@ -124,20 +131,24 @@ func TestValuesAreTheSameInAnotherProcess(t *testing.T) {
 		if r.Kept {
 			moved = a.encoded(r.Run)
 		}
+
 		for _, p := range []*program{a, b} {
 			use := p.call(c.then, wire.StrKey("x"))
 			use.Inputs = []programhost.Input{{Key: wire.StrKey("x"), Handle: r.Run}}
 			if p == b || !r.Kept {
 				use.Inputs[0] = programhost.Input{Key: wire.StrKey("x"), Handle: 1 << 40, Value: moved}
 			}
+
 			v := p.value(p.run(use)[0], nil)
 			if s := fmt.Sprint(v); s != c.want {
 				t.Errorf("%s of %s: got %s, want %s", c.then, c.function, s, c.want)
 			}
 		}
 	}
+
 	model := a.run(a.call("train", 3))[0]
 	use := b.call("predict", wire.StrKey("m"), 5)
+
 	use.Inputs = []programhost.Input{{Key: wire.StrKey("m"), Value: a.encoded(model.Run)}}
 	if v := b.value(b.run(use)[0], reflect.TypeFor[int]()); v != 15 {
 		t.Errorf("an object of the program's own class gives %v", v)
@@ -152,6 +163,7 @@ func TestGoReadsArrays(t *testing.T) {
 	if v := of[[][]int](p, "matrix"); !reflect.DeepEqual(v, [][]int{{0, 1, 2}, {3, 4, 5}}) {
 		t.Errorf("got %v", v)
 	}
+
 	type parts struct {
 		Scores []float64 `msgpack:"scores"`
 		Pair   []any     `msgpack:"pair"`
@@ -180,11 +192,13 @@ func TestErrorsSayWhatHappened(t *testing.T) {
 			t.Errorf("got %q %+v, want %s", r.Outcome, r.Failure, c.want)
 		}
 	}
+
 	actor := p.call("train", 1)
 	actor.Actor = true
 	if r := p.run(actor)[0]; r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, "do not support actors") {
 		t.Errorf("got %+v", r)
 	}
+
 	r := p.run(p.call("fail", "x"))[0]
 	if tb := r.Failure.Traceback; !strings.Contains(tb, `File "functions.py", line`) ||
 		!strings.Contains(tb, "raise ValueError(text)") || strings.Contains(tb, "host.py") {
@@ -203,6 +217,7 @@ func TestMissingLibrariesAreNamed(t *testing.T) {
 	if r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, "is missing a_missing_library and another; run") {
 		t.Errorf("got %+v", r.Failure)
 	}
+
 	if err := os.MkdirAll(filepath.Join(p.directory, "another/missing/one"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -228,10 +243,12 @@ func TestAnOldPythonIsNamed(t *testing.T) {
 // The program must connect before importing, or the worker would time out waiting for it.
 func TestProgramsThatTakeLongToImport(t *testing.T) {
 	t.Parallel()
+
 	p := start(t, "testdata/slow.py") // connected, but still importing
 	if len(p.hello.Functions) > 0 {
 		t.Errorf("it says that it has %v", p.hello.Functions)
 	}
+
 	if err := os.WriteFile(filepath.Join(p.directory, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -246,16 +263,19 @@ func TestCancelAndTimeoutEndFunctions(t *testing.T) {
 		run := p.call(name)
 		p.send(p.work, &programhost.ToHost{Runs: []programhost.Run{run}})
 		p.printed(says)
+
 		p.send(p.control, &programhost.ToHost{Cancel: []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}}})
 		if r := p.results(1)[0]; r.Outcome != programhost.Failed || r.Failure.Text != "cancelled" {
 			t.Errorf("%s: got %+v", name, r)
 		}
+
 		run = p.call(name)
 		run.Timeout = 0.01
 		if r := p.run(run)[0]; r.Outcome != programhost.Failed || r.Failure.Text != "timeout of 0.01 s exceeded" {
 			t.Errorf("%s: got %+v", name, r)
 		}
 	}
+
 	early := p.call("sleep")
 	p.send(p.work, &programhost.ToHost{
 		Cancel: []programhost.Cancel{{Run: early.ID, Cause: "cancelled"}},
@@ -269,18 +289,22 @@ func TestCancelAndTimeoutEndFunctions(t *testing.T) {
 func TestLongFunctionsGiveOthersBack(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	long, waiting := p.call("sleep"), p.call("add", 2, 2)
+
 	p.send(p.work, &programhost.ToHost{Runs: []programhost.Run{long, waiting}})
 	if got := p.results(1); got[0].Run != waiting.ID || got[0].Outcome != programhost.NotBegun {
 		t.Errorf("got %+v", got)
 	}
+
 	p.printed("asleep")
 	p.send(p.control, &programhost.ToHost{Request: &programhost.Request{ID: 5, Op: programhost.OpCallStack}})
+
 	a := p.receive(p.control).Answer
 	stack, err := task.DecodeValue(a.Body, reflect.TypeFor[map[string][]string]())
 	if lines := strings.Join(stack.(map[string][]string)["sleep"], ""); err != nil ||
 		!strings.Contains(lines, "time.sleep(600)") {
 		t.Errorf("the call stack is %v, %v", stack, err)
 	}
+
 	p.send(p.control, &programhost.ToHost{Cancel: []programhost.Cancel{{Run: long.ID, Cause: "cancelled"}}})
 	p.results(1)
 }
@@ -289,18 +313,21 @@ func TestProfileShowsWhereFunctionsAre(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	long := p.call("sleep")
 	p.send(p.work, &programhost.ToHost{Runs: []programhost.Run{long}})
+
 	profileOf := func(key string) *profile.Tree {
 		body, err := wire.OpaqueOf(map[string]any{"key": key, "start": 1, "stop": nil})
 		if err != nil {
 			t.Fatal(err)
 		}
 		p.send(p.control, &programhost.ToHost{Request: &programhost.Request{ID: 1, Op: programhost.OpProfile, Body: body}})
+
 		tree, err := profile.Decode(p.receive(p.control).Answer.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return tree
 	}
+
 	found := profileOf("sleep")
 	for limit := time.Now().Add(time.Minute); found.Count() == 0; found = profileOf("sleep") {
 		if time.Now().After(limit) {
@@ -313,6 +340,7 @@ func TestProfileShowsWhereFunctionsAre(t *testing.T) {
 	if n := profileOf("another").Count(); n != 0 {
 		t.Errorf("%d samples of a task that does not run", n)
 	}
+
 	p.send(p.control, &programhost.ToHost{Cancel: []programhost.Cancel{{Run: long.ID, Cause: "cancelled"}}})
 	p.results(1)
 }
@@ -320,16 +348,20 @@ func TestProfileShowsWhereFunctionsAre(t *testing.T) {
 func TestProgramEndsWithItsWorker(t *testing.T) {
 	idle := start(t, "testdata/functions.py")
 	idle.send(idle.control, &programhost.ToHost{Stop: &programhost.Stop{Patience: 60}})
+
 	idle.printed("exit functions run")
 	if err := <-idle.ended; err != nil {
 		t.Errorf("after a stop: %v", err)
 	}
+
 	busy := start(t, "testdata/functions.py")
 	busy.send(busy.work, &programhost.ToHost{Runs: []programhost.Run{busy.call("spin")}})
 	busy.printed("spinning")
+
 	if err := busy.control.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	busy.printed("exit functions run")
 	<-busy.ended
 }

@@ -20,15 +20,18 @@ func TestProgramsAreOneFileThatIsAlwaysTheSame(t *testing.T) {
 	if !bytes.HasPrefix(first, []byte("#!/opt/python\n")) {
 		t.Errorf("it begins with %q", first[:40])
 	}
+
 	for range 10 {
 		if again, _ := gdaskprogram.Executable("/opt/python", "stats", files); !bytes.Equal(first, again) {
 			t.Fatal("the same files make other bytes")
 		}
 	}
+
 	archive, err := zip.NewReader(bytes.NewReader(first), int64(len(first)))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, want := range map[string]string{
 		"data/table.csv": "1,2\n",
 		"__main__.py":    "from gdask_program import main\n\nmain(\"stats\")\n",
@@ -41,6 +44,7 @@ func TestProgramsAreOneFileThatIsAlwaysTheSame(t *testing.T) {
 			t.Errorf("%s is %q", name, text)
 		}
 	}
+
 	if _, err := archive.Open("gdask_program/host.py"); err != nil {
 		t.Error(err)
 	}

@@ -30,6 +30,7 @@ func TestConformance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	suite.Worker(withoutTasks{t}, suite.Program{
 		Path:  path,
 		Args:  args,

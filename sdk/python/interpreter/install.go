@@ -28,10 +28,12 @@ func Plugin(ctx context.Context, named, key string, env []string, dir, module st
 	if err != nil {
 		return "", nil, err
 	}
+
 	script, err := Install(filepath.Join(dir, "src"), module, packages)
 	if err != nil || len(i.set) == 0 || runtime.GOOS == "windows" {
 		return i.path, append(flagsOf(i.path, env), script), err
 	}
+
 	launcher := filepath.Join(dir, "src", "python.sh")
 	if err := os.WriteFile(launcher, []byte(launcherText(i)), 0o600); err != nil {
 		return "", nil, fmt.Errorf("write Python launcher script: %w", err)
@@ -75,6 +77,7 @@ func changedVariables(before []string, after string) map[string]string {
 	if json.Unmarshal([]byte(after), &now) != nil { // the script printed something else
 		return nil
 	}
+
 	own := []string{"_", "SHLVL", "PWD", "OLDPWD", "LC_CTYPE"} // set by the shell or by Python itself
 	maps.DeleteFunc(now, func(name, value string) bool {
 		return slices.Contains(own, name) || slices.Contains(before, name+"="+value) ||
@@ -123,19 +126,23 @@ func Install(dir, module string, packages map[string]fs.FS) (script string, err 
 		packages = maps.Clone(packages)
 		packages[gdaskpickle.Name] = gdaskpickle.Source
 	}
+
 	for name, source := range packages {
 		if err := installPackage(filepath.Join(dir, name), source); err != nil {
 			return "", fmt.Errorf("install Python package %s: %w", name, err)
 		}
 	}
+
 	script = filepath.Join(dir, "start_"+strings.ReplaceAll(module, ".", "_")+".py")
 	text := "from " + module + " import main\n\n" + callMain
 	if packages[gdaskplugin.Name] != nil {
 		text = importInProgram + text
 	}
+
 	if err := os.WriteFile(script, []byte(raiseFileLimit+text), 0o600); err != nil {
 		return "", fmt.Errorf("write startup script for %s: %w", module, err)
 	}
+
 	return script, nil
 }
 
@@ -143,10 +150,12 @@ func installPackage(dir string, source fs.FS) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
+
 	names, err := fs.Glob(source, "*.py")
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		text, err := fs.ReadFile(source, name)
 		if err != nil {
@@ -156,5 +165,6 @@ func installPackage(dir string, source fs.FS) error {
 			return err
 		}
 	}
+
 	return nil
 }

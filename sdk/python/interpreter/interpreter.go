@@ -93,6 +93,7 @@ func find(ctx context.Context, named, key string, env []string) (found, error) {
 		}
 		candidates = []string{named}
 	}
+
 	missing := &MissingError{Key: key}
 	for _, c := range candidates {
 		i, err := check(ctx, c, env)
@@ -100,10 +101,12 @@ func find(ctx context.Context, named, key string, env []string) (found, error) {
 			return i, nil
 		}
 		missing.Reasons = append(missing.Reasons, c+": "+err.Error())
+
 		if lacking, ok := errors.AsType[*lackingError](err); ok && missing.Install == "" {
 			missing.Install = lacking.python + " -m pip install " + strings.Join(lacking.packages, " ")
 		}
 	}
+
 	return found{}, missing
 }
 
@@ -136,18 +139,22 @@ func (e *lackingError) Error() string {
 func check(ctx context.Context, name string, env []string) (found, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
 	out, err := Output(ctx, name, env, checkScript)
 	if err != nil {
 		return found{}, err
 	}
+
 	lines := append(strings.Split(out, "\n"), "", "", "", "")
 	for i := range lines {
 		lines[i] = strings.TrimSpace(lines[i])
 	}
+
 	executable := lines[0]
 	version := lines[1]
 	lacks := lines[2]
 	release := lines[3]
+
 	if isOlder(version) {
 		return found{}, fmt.Errorf("%s is Python %s, but Dask requires %s or newer", executable, version, OldestPython)
 	}
@@ -185,6 +192,7 @@ func Output(ctx context.Context, python string, env []string, script string, arg
 	cmd.WaitDelay = time.Second
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
+
 	out, err := cmd.Output()
 	before, answer, found := strings.Cut(string(out), Marker+"\n")
 	answer, _, complete := strings.Cut(answer, "\n"+Marker)
@@ -197,6 +205,7 @@ func Output(ctx context.Context, python string, env []string, script string, arg
 	case !found:
 		return "", fmt.Errorf("not a Python interpreter: it printed %q instead of the script's output", lastLine(before))
 	}
+
 	return answer, nil
 }
 
@@ -206,12 +215,15 @@ func Ask(ctx context.Context, named, key string, env []string, script string, ar
 	if err != nil {
 		return "", err
 	}
+
 	env = slices.Clip(env)
 	for name, value := range i.set {
 		env = append(env, name+"="+value)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
 	out, err := Output(ctx, i.path, env, script, args...)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", i.path, err)
@@ -241,10 +253,12 @@ func explainStart(python string, err error) error {
 	if e, ok := errors.AsType[*exec.Error](err); ok {
 		err = e.Err
 	}
+
 	path, lookup := exec.LookPath(python)
 	if lookup != nil {
 		path = python
 	}
+
 	if _, exists := os.Lstat(path); exists != nil || !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

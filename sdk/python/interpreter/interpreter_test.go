@@ -27,11 +27,13 @@ func TestMissingInterpretersAndPackagesAreNamed(t *testing.T) {
 	broken := fakePython(t, "echo noise >&2; echo 'bad install' >&2; exit 1")
 	ancient := fakePython(t, "echo /usr/bin/python3; echo 3.6.8")
 	shim := fakePython(t, `printf "pyenv: python3: command not found\n\nThe python3 command exists in these versions:\n  3.11.7\n" >&2; exit 127`)
+
 	goneLink := filepath.Join(t.TempDir(), "python")
 	goneWrapper := filepath.Join(t.TempDir(), "python")
 	if err := errors.Join(os.Symlink("/gone/python3.9", goneLink), os.WriteFile(goneWrapper, []byte("#!/gone/bash\n"), 0o700)); err != nil {
 		t.Fatal(err)
 	}
+
 	for python, parts := range map[string][]string{
 		old: {old, "distributed 2022.12.1", "2025.4.0 or newer"},
 		lacking: {lacking, "/true/python is missing dask, grpcio)",
@@ -49,6 +51,7 @@ func TestMissingInterpretersAndPackagesAreNamed(t *testing.T) {
 			t.Errorf("%s: %v", python, err)
 			continue
 		}
+
 		for _, part := range parts {
 			if !strings.Contains(err.Error(), part) {
 				t.Errorf("%q lacks %q", err, part)
@@ -72,6 +75,7 @@ func TestTheEnvironmentVariableNamesTheInterpreter(t *testing.T) {
 	if path, err := Find(t.Context(), "", "key", os.Environ()); err != nil || path != "/from/env" {
 		t.Errorf("got %q, %v", path, err)
 	}
+
 	named := fakePython(t, "echo /from/config; echo")
 	if path, err := Find(t.Context(), named, "key", os.Environ()); err != nil || path != "/from/config" {
 		t.Errorf("got %q, %v", path, err)
@@ -103,6 +107,7 @@ func TestThePluginHasWhatAWrapperScriptSets(t *testing.T) {
 	if err := os.WriteFile(args[len(args)-1], []byte(`echo "$MODULES, $A"`), 0o600); err != nil { // stands in for the Python plugin
 		t.Fatal(err)
 	}
+
 	plugin := exec.Command(path, args...)
 	plugin.Env = []string{"A=now"}
 	if out, err := plugin.CombinedOutput(); err != nil || string(out) != "it's loaded, now\n" {
@@ -117,11 +122,13 @@ func TestInstallWritesOnlyPython(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text, err := os.ReadFile(script)
 	if want := "from plugin.server import main\n\nif __name__ == \"__main__\":\n    main()\n"; err != nil ||
 		string(text) != raiseFileLimit+want {
 		t.Errorf("the script is %q, %v", text, err)
 	}
+
 	files, err := filepath.Glob(filepath.Join(dir, "plugin", "*"))
 	if err != nil || len(files) != 2 {
 		t.Errorf("installed %q, %v", files, err)

@@ -18,10 +18,12 @@ func TestFilesOfTheWorkingDirectoryAreNotImported(t *testing.T) {
 		}
 	}
 	t.Chdir(dir)
+
 	path, err := Find(t.Context(), "", "key", os.Environ())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := Output(t.Context(), path, os.Environ(), "import json; print(json.dumps(sys.argv[1:]))", "a")
 	if err != nil || got != "[\"a\"]\n" {
 		t.Errorf("got %q, %v", got, err)

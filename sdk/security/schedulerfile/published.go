@@ -36,14 +36,17 @@ func Publish(addresses []string, identity []byte, s security.Options) (remove fu
 	if err != nil {
 		return nil, err
 	}
+
 	parent := filepath.Join(user, directory)
 	if err := lockeddir.MakePrivate(parent); err != nil {
 		return nil, fmt.Errorf("publish scheduler address: %w", err)
 	}
+
 	dir, err := lockeddir.Make(parent, "", lockSuffix)
 	if err != nil {
 		return nil, fmt.Errorf("publish scheduler address: %w", err)
 	}
+
 	for _, a := range addresses {
 		if err := Write(filepath.Join(dir.Path(), url.PathEscape(a)+fileSuffix), identity, s); err != nil {
 			return nil, errors.Join(err, dir.Close())
@@ -59,6 +62,7 @@ func Find(address string) *File {
 	if !strings.Contains(address, "://") {
 		address = "tcp://" + address
 	}
+
 	name := url.PathEscape(strings.Replace(address, "://localhost:", "://127.0.0.1:", 1)) + fileSuffix
 	if found := readPublished(name); len(found) > 0 {
 		return found[0]
@@ -95,6 +99,7 @@ func parents() (all []string) {
 // readPublished reads the published files whose names match pattern.
 func readPublished(pattern string) (files []*File) {
 	RemoveAbandoned()
+
 	for _, parent := range parents() {
 		paths, _ := filepath.Glob(filepath.Join(parent, "*", pattern))
 		for _, path := range paths {
@@ -126,6 +131,7 @@ func Locate(ctx context.Context, address, path string, getenv func(name string) 
 	if address == "" && path == "" {
 		address, path = FromEnvironment(getenv)
 	}
+
 	if path != "" {
 		f, err := Wait(ctx, path)
 		if err == nil {
@@ -133,16 +139,19 @@ func Locate(ctx context.Context, address, path string, getenv func(name string) 
 		}
 		return f, err
 	}
+
 	f := new(File)
 	address, err := comm.ReadAddress(address)
 	if err != nil {
 		return nil, err
 	}
+
 	if address != "" {
 		if found := Find(address); found != nil {
 			f = found
 		}
 	}
+
 	f.Address = address
 	return f, nil
 }

@@ -28,6 +28,7 @@ type File struct {
 	ID      string `json:"id"`
 	Cluster string `json:"gdask_cluster"` // cluster name; empty for a standalone scheduler
 	Path    string `json:"-"`             // file path, if given by the user or the environment
+
 	// Security holds the credentials that clients and workers need to connect.
 	Security security.Options `json:"security,omitzero"`
 }
@@ -41,6 +42,7 @@ func (f *File) ForClient(others security.Options) security.Options {
 	if written.Client == (security.Certificate{}) {
 		return others.WithDefaults(written)
 	}
+
 	if (others.Token != "" || others.TokenFile != "") && others.Access().ReadOnly() {
 		written.Token = ""
 		written.TokenFile = ""
@@ -70,10 +72,12 @@ func Read(path string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f := new(File)
 	if json.Unmarshal(b, f) != nil || f.Address == "" {
 		return nil, errIncomplete
 	}
+
 	f.Address, err = comm.ReadAddress(f.Address)
 	return f, err
 }
@@ -86,6 +90,7 @@ func Wait(ctx context.Context, path string) (*File, error) {
 	start := time.Now()
 	again := time.NewTicker(pollInterval)
 	defer again.Stop()
+
 	for {
 		f, err := Read(path)
 		if err == nil {
@@ -94,6 +99,7 @@ func Wait(ctx context.Context, path string) (*File, error) {
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errIncomplete) {
 			return nil, fmt.Errorf("scheduler file: %w", err)
 		}
+
 		select {
 		case <-again.C:
 		case <-ctx.Done():
@@ -114,24 +120,29 @@ func (f *File) UntilReplaced(ctx context.Context) (_ context.Context, stop func(
 	if f.Path == "" {
 		return ctx, func() {}
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
+
 		again := time.NewTicker(pollInterval)
 		defer again.Stop()
+
 		for {
 			select {
 			case <-again.C:
 			case <-ctx.Done():
 				return
 			}
+
 			if now, err := Read(f.Path); err == nil && (now.Address != f.Address || now.ID != f.ID) {
 				cancel(ErrReplaced)
 				return
 			}
 		}
 	}()
+
 	return ctx, func() {
 		cancel(nil)
 		<-watched
@@ -145,6 +156,7 @@ func Write(path string, identity []byte, s security.Options) (err error) {
 	if err = json.Unmarshal(identity, &content); err == nil {
 		content["security"], err = json.Marshal(forPeers(s))
 	}
+
 	var b []byte
 	if err == nil {
 		b, err = json.MarshalIndent(content, "", "  ")
@@ -152,6 +164,7 @@ func Write(path string, identity []byte, s security.Options) (err error) {
 	if err == nil {
 		err = replace(path, b)
 	}
+
 	if err != nil {
 		return fmt.Errorf("scheduler file %s: %w", path, err)
 	}
@@ -177,10 +190,12 @@ func replace(path string, b []byte) error {
 	if err := os.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) { // a leftover file may be readable by others
 		return err
 	}
+
 	f, err := os.OpenFile(next, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
+
 	_, err = f.Write(b)
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = os.Rename(next, path)

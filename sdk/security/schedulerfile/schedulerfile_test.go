@@ -18,17 +18,20 @@ func TestSchedulersOfAUserAreFoundByTheirAddresses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := security.Options{
 		Token:     strings.Repeat("a", 20),
 		Scheduler: security.Certificate{Key: "secret"},
 		Client:    security.Certificate{Cert: "c"},
 	}
+
 	addresses := []string{"tcp://127.0.0.1:1", "unix:///tmp/a b"}
 	remove, err := Publish(addresses,
 		[]byte(`{"address": "tcp://127.0.0.1:1", "id": "x", "gdask_cluster": "mine", "workers": {}}`), s)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, a := range addresses {
 		f := Find(a)
 		if f == nil || f.ID != "x" || f.Security.Token != s.Token || f.Security.Client.Cert != certificate ||
@@ -36,6 +39,7 @@ func TestSchedulersOfAUserAreFoundByTheirAddresses(t *testing.T) {
 			t.Errorf("%s: found %+v", a, f)
 		}
 	}
+
 	for _, typed := range []string{" TCP://127.0.0.1:1/ ", "localhost:1", `"unix:///tmp/a b"`} {
 		if f, err := Locate(t.Context(), typed, "", os.Getenv); err != nil || f.ID != "x" {
 			t.Errorf("%q: found %+v, %v", typed, f, err)
@@ -44,16 +48,19 @@ func TestSchedulersOfAUserAreFoundByTheirAddresses(t *testing.T) {
 	if f, err := Locate(t.Context(), "::1:8786", "", os.Getenv); err == nil {
 		t.Errorf("an address that can mean two is %+v", f)
 	}
+
 	if published := Published(); !slices.ContainsFunc(published, func(f *File) bool {
 		return f.ID == "x" &&
 			f.Cluster == "mine"
 	}) {
 		t.Errorf("published are %+v", published)
 	}
+
 	user, err := process.UserDir(bases()...)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	killed := filepath.Join(user, directory, "killed")
 	if err := errors.Join(os.Mkdir(killed, 0o700), os.WriteFile(killed+lockSuffix, nil, 0o600),
 		os.WriteFile(killed+"/tcp:%2F%2F127.0.0.1:2.json", []byte(`{"address": "a"}`), 0o600)); err != nil {
@@ -75,11 +82,13 @@ func TestAFileIsPrivateAndComplete(t *testing.T) {
 	if err := os.WriteFile(path, []byte(`{"addr`), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := Wait(ctx, path); !errors.Is(err, errIncomplete) || !errors.Is(err, context.Canceled) {
 		t.Errorf("half a file: %v", err)
 	}
+
 	if err := Write(path, []byte(`{"address": "tcp://a:1"}`), security.Options{}); err != nil {
 		t.Fatal(err)
 	}

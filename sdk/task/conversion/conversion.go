@@ -80,6 +80,7 @@ func betweenNumbers(from, to reflect.Kind) Values {
 	case toFloat:
 		return Some
 	}
+
 	signed := func(k reflect.Kind) bool { return k <= reflect.Int64 }
 	switch {
 	case signed(from) == signed(to) && bits(from) <= bits(to), !signed(from) && bits(from) < bits(to):

@@ -24,6 +24,7 @@ func (o StartOptions) WithReadAddresses() (StartOptions, error) {
 			return o, field.Errorf("worker: %s: %w", a.option, err)
 		}
 	}
+
 	return o, nil
 }
 
@@ -34,10 +35,12 @@ func ReadDashboardAddress(text string) (string, error) {
 	if text == "" {
 		return "", nil
 	}
+
 	address, err := comm.ReadWebAddress(text)
 	if err != nil {
 		return "", err
 	}
+
 	host, port, err := comm.SplitHostPort(address, comm.NoPort)
 	if err != nil {
 		return "", err

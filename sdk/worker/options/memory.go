@@ -17,21 +17,28 @@ type Memory struct {
 	// Target is the size of in-memory values above which the least needed ones are
 	// spilled to disk.
 	Target float64
+
 	// Spill is the process memory above which values are spilled to disk.
 	Spill float64
+
 	// Pause is the process memory above which no new tasks or transfers start.
 	Pause float64
+
 	// Terminate is the process memory above which gdask kills and restarts the worker
 	// process, which is not possible for in-process workers. Program hosts count toward
 	// this threshold too, and if there are any, the largest is killed.
 	Terminate float64
+
 	// Transfer is the total size of incoming transfers above which no new transfer starts.
 	Transfer float64
+
 	// MaxSpill is the maximum number of bytes spilled to disk. Zero means no limit.
 	MaxSpill int64
+
 	// Compression is the compression mode for spilled values: "auto" compresses them only
 	// if the disk is slow or short of space, "always" whenever they shrink, and "none" never.
 	Compression string
+
 	// Interval is how often process memory is sampled. Zero means 100 ms.
 	Interval time.Duration
 }
@@ -65,15 +72,18 @@ func (m Memory) Check() error {
 				field.Name("Memory."+name), f))
 		}
 	}
+
 	if m.MaxSpill < 0 {
 		errs = append(errs, field.Errorf("%s is %d; must be a positive number of bytes, or 0 for no limit",
 			field.Name("Memory.MaxSpill"), m.MaxSpill))
 	}
+
 	switch strings.ToLower(m.Compression) {
 	case "", "auto", "always", "none":
 	default:
 		errs = append(errs, field.Errorf("%s is %q; must be auto, always or none",
 			field.Name("Memory.Compression"), m.Compression))
 	}
+
 	return errors.Join(errs...)
 }

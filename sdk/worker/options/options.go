@@ -18,6 +18,7 @@ type StartOptions struct {
 	Name        string // defaults to the worker's address
 	NThreads    int    // number of concurrent tasks; at least 1
 	MemoryLimit int64  // in bytes; 0 means no limit
+
 	// ListenAddress is an address such as "tcp://127.0.0.1:0". By default the worker uses
 	// the scheduler's protocol, and listens on loopback if the scheduler does.
 	ListenAddress  string
@@ -37,6 +38,7 @@ type StartOptions struct {
 
 	Pool  string `json:",omitempty"` // name of the worker's pool; empty if it was not started by a cluster
 	Index int    `json:",omitempty"` // position among the workers of the same pool and class on this host, from 0
+
 	// Environment holds the environment variables that tasks get in addition to those of
 	// the worker's process. A plugin's own environment is minimal.
 	Environment map[string]string `json:",omitempty"`
@@ -51,19 +53,24 @@ type StartOptions struct {
 type Options struct {
 	// Resources maps resource names to the amount available on each worker.
 	Resources map[string]float64 `json:"resources,omitempty"`
+
 	// Runtimes limits workers to the named runtimes, such as "go" or "python". A worker
 	// fails to start unless all of them are available, so listing "python" starts its
 	// Python process immediately. By default, workers offer every runtime of their class.
 	Runtimes []string `json:"runtimes,omitempty"`
+
 	// LocalDirectory is the directory in which workers store files. The default is a
 	// private directory under the system temporary directory.
 	LocalDirectory string `json:"local_directory,omitempty"`
+
 	// DashboardAddress is the address at which each worker serves /health and /metrics,
 	// such as "127.0.0.1:0". If empty, these endpoints are disabled.
 	DashboardAddress string `json:"dashboard_address,omitempty"`
+
 	// DashboardHosts lists DNS names of the workers' hosts. The server at
 	// DashboardAddress rejects requests for host names that it does not recognize.
 	DashboardHosts []string `json:"dashboard_hosts,omitempty"`
+
 	// DeathTimeout is how long a worker waits for a scheduler before exiting with an
 	// error. It applies at startup and after losing the scheduler, for example during an
 	// upgrade; the worker keeps its results in the meantime. If the scheduler has a
@@ -71,17 +78,23 @@ type Options struct {
 	// seceded. If zero, the worker waits indefinitely at startup and for
 	// DefaultDeathTimeout after that.
 	DeathTimeout time.Duration `json:"death_timeout,omitempty"`
+
 	// Memory configures the response to memory pressure. If nil, [DefaultMemory] is used.
 	Memory *Memory `json:"memory,omitempty"`
+
 	// Preload lists functions and executables to run at worker startup and shutdown.
 	Preload hook.Preload `json:"preload,omitzero"`
+
 	// BlockedHandlers lists the operations that workers reject.
 	BlockedHandlers []string `json:"blocked_handlers,omitempty"`
+
 	// Programs configures where workers store client programs. Workers on the same host
 	// share the store.
 	Programs program.StoreOptions `json:"programs,omitzero"`
+
 	// Tuning holds size limits and timeouts.
 	Tuning Tuning `json:"tuning,omitzero"`
+
 	// Security holds the workers' certificates and controls who may connect to them.
 	Security security.Options `json:"security,omitzero"`
 }
@@ -105,31 +118,40 @@ func DefaultOptions() Options {
 type Tuning struct {
 	// LogLength is the number of log lines a worker retains for clients. The default is 10,000.
 	LogLength int `json:"log_length,omitempty"`
+
 	// StoryLength is the number of task transitions a worker retains. The default is
 	// 1,000, and a negative value disables the history.
 	StoryLength int `json:"story_length,omitempty"`
+
 	// Incoming is the number of peers that may fetch from a worker concurrently. The
 	// default is 10. The limit is doubled for peers on the same host.
 	Incoming int `json:"incoming,omitempty"`
+
 	// Outgoing is the number of peers that a worker fetches from concurrently. The
 	// default is 50.
 	Outgoing int `json:"outgoing,omitempty"`
+
 	// MessageBytes limits the total size of the values fetched from a peer in one
 	// request. The default is 50 MB.
 	MessageBytes int64 `json:"message_bytes,omitempty"`
+
 	// PeerTimeout is how long a peer may stop reading before its connection is closed.
 	// The default is 1 minute.
 	PeerTimeout time.Duration `json:"peer_timeout,omitempty"`
+
 	// ConnectTimeout is the timeout for connecting to a peer. The default is 30 seconds.
 	ConnectTimeout time.Duration `json:"connect_timeout,omitempty"`
+
 	// ProgramIdleTimeout is how long a program host keeps running with no tasks, results,
 	// actors or plugins. The default is 1 minute.
 	ProgramIdleTimeout time.Duration `json:"program_idle_timeout,omitempty"`
+
 	// ProfileInterval is the minimum interval between profile samples. The default is 100
 	// ms. The interval is extended if sampling would use more than 1% of a CPU.
 	// NoProfiles disables profiling.
 	ProfileInterval time.Duration `json:"profile_interval,omitempty"`
 	NoProfiles      bool          `json:"no_profiles,omitempty"`
+
 	// NoSharedMemory makes processes on the same host send large values to each other
 	// instead of sharing memory. It affects the entire process that runs or starts such
 	// workers, and any processes that it starts later.
@@ -158,6 +180,7 @@ func (t Tuning) WithDefaults() Tuning {
 	if t.StoryLength == 0 {
 		t.StoryLength = d.StoryLength
 	}
+
 	setDefault(&t.LogLength, d.LogLength)
 	setDefault(&t.Incoming, d.Incoming)
 	setDefault(&t.Outgoing, d.Outgoing)

@@ -14,6 +14,7 @@ import (
 func (m *Machine) Check() error {
 	var errs []error
 	report := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+
 	users := make(map[*Task]int)
 	var slots, extra, long, fetching, missing, memory int
 	var managed int64
@@ -22,13 +23,16 @@ func (m *Machine) Check() error {
 		if m.tasks.Get(t.Key) != t {
 			report("task %q is stored under the wrong key", t.Key)
 		}
+
 		for _, d := range t.Deps {
 			users[d]++
 		}
+
 		if t.hasSlot {
 			slots = slots + 1
 			extra = extra + int(t.extraSlots)
 		}
+
 		switch t.State {
 		case Fetch:
 			fetching++
@@ -45,30 +49,36 @@ func (m *Machine) Check() error {
 				long++
 			}
 		}
+
 		if err := m.checkTask(t); err != nil {
 			errs = append(errs, err)
 		}
 	}
+
 	for _, o := range m.slots.overdue {
 		if o.hasSlot {
 			slots = slots + 1
 			extra = extra + int(o.extraSlots)
 		}
 	}
+
 	if extra != m.slots.extra || (extra > 0 && m.freeSlots() < 0) {
 		report("extra slots %d/%d, %d slots free", extra, m.slots.extra, m.freeSlots())
 	}
+
 	for t := range m.tasks.All() {
 		if users[t] != int(t.dependents) {
 			report("task %q has %d dependents, but its counter is %d", t.Key, users[t], t.dependents)
 		}
 	}
+
 	if slots != m.slots.executing || long != m.slots.longRunning || fetching != m.copies.fetching ||
 		missing != m.copies.missing {
 		report("slots %d/%d, long-running %d/%d, fetch %d/%d, missing %d/%d",
 			slots, m.slots.executing, long, m.slots.longRunning,
 			fetching, m.copies.fetching, missing, m.copies.missing)
 	}
+
 	if memory != m.stats.InMemory || managed != m.stats.Managed {
 		report("in memory %d/%d, bytes %d/%d", memory, m.stats.InMemory, managed, m.stats.Managed)
 	}
@@ -78,6 +88,7 @@ func (m *Machine) Check() error {
 	if err := m.checkMemory(held); err != nil {
 		errs = append(errs, err)
 	}
+
 	m.checkResources(report)
 	m.checkRuns(report)
 	return errors.Join(errs...)
@@ -88,6 +99,7 @@ func (m *Machine) checkResources(report func(format string, args ...any)) {
 	total := make(map[string]float64)
 	maps.Copy(total, m.config.Resources)
 	total[wire.MemoryResource] = float64(m.config.ReservableMemory)
+
 	free := maps.Clone(total)
 	use := func(used wire.Resources) {
 		for name, n := range used {
@@ -97,9 +109,11 @@ func (m *Machine) checkResources(report func(format string, args ...any)) {
 	for t := range m.tasks.All() {
 		use(t.usedResources)
 	}
+
 	for _, o := range m.slots.overdue {
 		use(o.usedResources)
 	}
+
 	for name, n := range m.slots.freeResources {
 		if d := free[name] - n; d > 1e-9 || d < -1e-9 {
 			report("resource %s: %v recorded as free, but %v unused", name, n, free[name])
@@ -122,6 +136,7 @@ func (m *Machine) checkRuns(report func(format string, args ...any)) {
 		if int(r.task.run) != i+1 || !r.task.hasSlot || r.need < 0 || (r.probe && probing[r.estimate]) {
 			report("task %q, %s: invalid reservation of %d bytes", r.task.Key, r.task.State, r.need)
 		}
+
 		want.reserved += r.need
 		running[r.estimate]++
 		if r.alone {
@@ -129,14 +144,17 @@ func (m *Machine) checkRuns(report func(format string, args ...any)) {
 		}
 		probing[r.estimate] = probing[r.estimate] || r.probe
 	}
+
 	if want.reserved != mem.reserved || want.alone != mem.alone {
 		report("reserved bytes %d/%d, tasks that run alone %d/%d", want.reserved, mem.reserved, want.alone, mem.alone)
 	}
+
 	for prefix, e := range mem.estimates {
 		if e.running != running[e] || e.probing != probing[e] || e.need < 0 || e.inputs < 0 {
 			report("prefix %s: %d runs, but its estimate is %+v", prefix, running[e], *e)
 		}
 	}
+
 	if mem.holding && m.slots.executing == 0 && m.copies.inFlight == 0 && mem.writingBytes == 0 && !mem.collecting {
 		report("work is held back, but nothing is in progress that could free memory")
 	}
@@ -147,21 +165,25 @@ func (m *Machine) checkPeers() error {
 	values := make(map[*peer]int)
 	asked := 0
 	inFlightBytes := int64(0)
+
 	for t := range m.tasks.All() {
 		for _, p := range t.whoHas {
 			values[p]++
 		}
 	}
+
 	for _, p := range m.copies.peerList {
 		if m.copies.peers[p.address] != p || values[p] != p.values {
 			return fmt.Errorf("peer %s holds %d values, but its counter is %d", p.address, values[p], p.values)
 		}
+
 		if p.inFlight {
 			asked++
 			inFlightBytes += p.inFlightBytes
 		}
 		delete(values, p)
 	}
+
 	if len(values) > 0 || len(m.copies.peers) != len(m.copies.peerList) {
 		return fmt.Errorf("%d forgotten peers still hold values; %d/%d peers are listed",
 			len(values), len(m.copies.peerList), len(m.copies.peers))
@@ -170,6 +192,7 @@ func (m *Machine) checkPeers() error {
 		return fmt.Errorf("in-flight peers %d/%d, bytes %d/%d",
 			asked, m.copies.inFlight, inFlightBytes, m.copies.inFlightBytes)
 	}
+
 	return nil
 }
 
@@ -220,6 +243,7 @@ func (m *Machine) checkTask(t *Task) error {
 	case Rescheduled, Forgotten:
 		problem = "left in a transient state"
 	}
+
 	if problem == "" && t.Hosted && (t.State != Memory || t.location == onDisk) {
 		problem = "marked as hosted but has no value in a program host"
 	}
@@ -232,9 +256,11 @@ func (m *Machine) checkTask(t *Task) error {
 	if problem == "" && t.hasSlot && !t.Running() {
 		problem = "occupies a slot but is not running"
 	}
+
 	if problem == "" {
 		return nil
 	}
+
 	return fmt.Errorf("task %q, %s: %s", t.Key, t.State, problem)
 }
 
@@ -292,15 +318,18 @@ func (m *Machine) checkMemory(h valueCounts) error {
 			return fmt.Errorf("task %q, %s: invalid spill list entry", t.Key, t.State)
 		}
 	}
+
 	for i, t := range m.memory.needed.Items() {
 		n++
 		if t.location != spillable || t.index != i || t.State != Memory || !t.needed || !t.isNeeded() {
 			return fmt.Errorf("task %q, %s: invalid entry among the needed values", t.Key, t.State)
 		}
 	}
+
 	if m.memory.tail != newer || n != h.spillable {
 		return fmt.Errorf("spill list has %d values, expected %d", n, h.spillable)
 	}
+
 	s := &m.stats
 	if h.writingBytes != m.memory.writingBytes || h.onDisk != s.OnDisk || h.spilledMemory != s.SpilledMemory ||
 		h.files != s.SpilledDisk {
@@ -308,5 +337,6 @@ func (m *Machine) checkMemory(h valueCounts) error {
 			h.writingBytes, m.memory.writingBytes, h.onDisk, s.OnDisk,
 			h.spilledMemory, s.SpilledMemory, h.files, s.SpilledDisk)
 	}
+
 	return nil
 }

@@ -13,6 +13,7 @@ func (m *Machine) compute(msg *wire.ComputeTask) {
 	if msg.Item != nil && m.repeatOutcome(t, msg.Item) {
 		return
 	}
+
 	switch t.State {
 	case Released, Fetch, Missing, Error:
 		m.stopFetch(t)
@@ -42,12 +43,14 @@ func (m *Machine) toWaiting(t *Task, msg *wire.ComputeTask) {
 	t.replicaWanted = false
 	t.Actor = msg.Actor
 	t.transfers = nil
+
 	m.setState(t, Waiting)
 	m.sequence++
 	t.priority = Priority{3: m.sequence}
 	copy(t.priority[:3], msg.Priority)
 	t.epoch++
 	t.missingInputs = 0
+
 	if len(msg.WhoHas) > 0 {
 		m.addInputs(t, msg)
 	}
@@ -58,23 +61,28 @@ func (m *Machine) toWaiting(t *Task, msg *wire.ComputeTask) {
 
 func (m *Machine) addInputs(t *Task, msg *wire.ComputeTask) {
 	t.Deps = make([]*Task, 0, len(msg.WhoHas))
+
 	for i := range msg.WhoHas {
 		entry := &msg.WhoHas[i]
 		d := m.getOrCreateTask(entry.Key)
 		if d == t {
 			continue
 		}
+
 		t.Deps = append(t.Deps, d)
 		d.dependents++
+
 		if d.State == Memory {
 			m.markNeeded(d, &t.priority)
 			continue
 		}
+
 		if i < len(msg.InputSizes) {
 			d.Nbytes = msg.InputSizes[i]
 		} else if n := sizeOf(msg.Nbytes, i, entry.Key); n > 0 {
 			d.Nbytes = n
 		}
+
 		t.missingInputs++
 		d.waiters = append(d.waiters, waiter{t, t.epoch})
 		m.ensureFetch(d, entry.Addresses, &t.priority)
@@ -87,6 +95,7 @@ func sizeOf(sizes wire.KeySizes, i int, k wire.Key) int64 {
 	if i < len(sizes) && sizes[i].Key == k {
 		return sizes[i].Nbytes
 	}
+
 	for j := range sizes {
 		if sizes[j].Key == k {
 			return sizes[j].Nbytes
@@ -117,6 +126,7 @@ func (m *Machine) startTasks() {
 		m.takeSlot(t)
 		m.out.Rejoined = append(m.out.Rejoined, t.Key)
 	}
+
 	// The executor counts one slot per task, so it would start a prefetched task on a thread
 	// that belongs to a task with several.
 	for !m.paused && !m.blocked && (m.freeSlots() > 0 || (m.slots.extra == 0 && m.freeSlots()+m.slots.prefetch > 0)) {
@@ -134,11 +144,13 @@ func (m *Machine) startTasks() {
 		if !m.admit(t) {
 			return
 		}
+
 		t.queue.remove(t)
 		m.acquireResources(t, from)
 		for _, d := range t.Deps {
 			m.MarkUsed(d)
 		}
+
 		m.takeSlot(t)
 		m.setState(t, Executing)
 		m.out.Execute = append(m.out.Execute, t)
@@ -149,18 +161,22 @@ func (m *Machine) startTasks() {
 // been freed, and reports whether it did.
 func (m *Machine) waitForLostInputs(t *Task) bool {
 	t.missingInputs = 0
+
 	for _, d := range t.Deps {
 		if d.State == Memory {
 			continue
 		}
+
 		if t.missingInputs == 0 {
 			t.queue.remove(t)
 			m.setState(t, Waiting)
 		}
+
 		t.missingInputs++
 		d.waiters = append(d.waiters, waiter{t, t.epoch})
 		m.ensureFetch(d, nil, &t.priority)
 	}
+
 	return t.missingInputs > 0
 }
 
@@ -209,28 +225,35 @@ func (m *Machine) handleDone(e *Done) {
 		m.discardResult(e)
 		return
 	}
+
 	previous := t.State
 	if previous == LongRunning || (previous != Executing && t.previous == LongRunning) {
 		m.slots.longRunning--
 		m.stopRejoining(t)
 	}
+
 	if e.Overdue != nil {
 		m.keepSlot(t, e.Overdue)
 	}
+
 	m.learn(t, e)
 	freed := t.freed
 	m.endRun(t)
 	m.handleLost(e.Lost)
+
 	if e.Outcome != nil && !e.Reschedule && len(e.Lost) == 0 && m.endBatchRun(t, e, freed) {
 		return
 	}
+
 	if t.foreign {
 		m.discardResult(e)
 		t.foreign = false
 		e = &Done{Key: e.Key, Reschedule: true}
 	}
+
 	replacement := t.replacement
 	t.replacement = nil
+
 	switch {
 	case replacement != nil && (previous == Cancelled || !e.succeeded()):
 		m.discardResult(e)
@@ -307,15 +330,18 @@ func (m *Machine) toMemory(t *Task, data any, nbytes, diskBytes int64, typ strin
 	if len(t.whoHas) > 0 {
 		m.setWhoHas(t, nil)
 	}
+
 	t.Data = data
 	t.Nbytes = nbytes
 	t.Type = typ
 	t.Msg = nil
 	t.hasOutcome = false
+
 	m.setState(t, Memory)
 	m.addValue(t, diskBytes)
 	waiting := t.waiters
 	t.waiters = nil
+
 	for _, w := range waiting {
 		if w.outdated() {
 			continue
@@ -335,6 +361,7 @@ func (m *Machine) secede(e *Secede) {
 		return
 	}
 	m.untrackSeceded(t)
+
 	switch t.State {
 	case Executing:
 		m.freeSlot(t) // it keeps its resources

@@ -29,25 +29,35 @@ type Done struct {
 	Stop       float64
 	Failure    *Failure
 	Reschedule bool
+
 	// Death describes the exit of the program host that was running the function. It is
 	// set only with Reschedule.
 	Death *wire.WorkerDeath
+
 	// DiskRead is the time spent reading spilled inputs, or nil if there were none.
 	DiskRead *wire.StartStop
+
 	// DiskBytes is the file size if the value has already been spilled, and 0 otherwise.
 	DiskBytes int64
+
 	// Hosted indicates that Data is a value in a program host. See Task.Hosted.
 	Hosted bool
+
 	// Encoded, if non-nil, is a small value encoded for clients, to be sent with the report.
 	Encoded *wire.Opaque
+
 	// Python is nil except for Dask tasks.
 	Python *PythonReport
+
 	// Lost lists the unreadable inputs that prevented the task from running.
 	Lost []Lost
+
 	// Overdue is non-nil if the function is still running. It is set only with Failure.
 	Overdue *Overdue
+
 	// Outcome is set for a batch's task, which then has no value. The machine numbers it.
 	Outcome *wire.Outcome
+
 	// Memory is a sample taken when the run ended, or nil if the run was too short to
 	// allocate much. Its Status and Collected fields are not set.
 	Memory *MemorySample
@@ -85,14 +95,18 @@ type Item struct {
 	Data   any
 	Nbytes int64
 	Type   string
+
 	// Hosted indicates that Data is a value in a program host. See Task.Hosted.
 	Hosted bool
+
 	// Mapped indicates that a Hosted value is mapped into the worker's own process, so
 	// peers can fetch it even while the program host is blocked.
 	Mapped bool
+
 	// Err is the reason the peer could not send the value. If no other peer can send it
 	// either, the tasks waiting for it fail.
 	Err error
+
 	// Permanent indicates that asking the same peer again would give the same Err.
 	Permanent bool
 }
@@ -171,6 +185,7 @@ type Gather struct {
 	Peer   string
 	Keys   []wire.Key
 	Nbytes int64
+
 	// Program is set if there is a single key and all tasks waiting for it belong to the
 	// same program.
 	Program string

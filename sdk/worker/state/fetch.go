@@ -16,23 +16,28 @@ func (m *Machine) ensureFetch(d *Task, addresses []string, priority *Priority) {
 		d.Failure = nil
 		m.setWhoHas(d, addresses)
 		m.toFetch(d)
+
 	case Missing:
 		m.addWhoHas(d, addresses)
 		if len(d.whoHas) > 0 {
 			m.stopMissing(d)
 			m.toFetch(d)
 		}
+
 	case Fetch:
 		known := len(d.whoHas)
 		m.addWhoHas(d, addresses)
 		if !priority.less(&d.priority) && len(d.whoHas) == known {
 			return
 		}
+
 		if priority.less(&d.priority) {
 			d.priority = *priority
 		}
+
 		m.copies.fetching--
 		m.toFetch(d) // requeue with the new holders and priority
+
 	case Cancelled:
 		if d.previous == Flight {
 			m.setState(d, Flight)
@@ -51,9 +56,11 @@ func (m *Machine) toFetch(t *Task) {
 		m.toMissing(t)
 		return
 	}
+
 	m.setState(t, Fetch)
 	t.epoch++
 	m.copies.fetching++
+
 	for _, p := range t.whoHas {
 		p.addRequest(t)
 	}
@@ -95,11 +102,13 @@ func (m *Machine) addWhoHas(t *Task, addresses []string) {
 		if a == m.config.Address {
 			continue
 		}
+
 		p := m.getOrCreatePeer(a)
 		if slices.Contains(t.whoHas, p) {
 			continue
 		}
 		p.values++
+
 		if t.whoHas == nil {
 			t.whoHas = p.alone
 			continue
@@ -128,15 +137,18 @@ func (m *Machine) handleGathered(e *Gathered) {
 		m.copies.inFlight--
 		m.copies.inFlightBytes -= p.inFlightBytes
 	}
+
 	m.recordTransfer(e)
 	for i := range e.Items {
 		m.storeCopy(&e.Items[i], p)
 	}
+
 	for _, k := range e.Keys {
 		if t := m.tasks.Get(k); t != nil && t.source == p {
 			m.copyFailed(t, p, e)
 		}
 	}
+
 	switch {
 	case e.Busy && !p.busy:
 		p.busy = true
@@ -155,6 +167,7 @@ func (m *Machine) storeCopy(item *Item, p *peer) {
 		return
 	}
 	t.source = nil
+
 	switch {
 	case t.State == Cancelled && t.previous == Flight:
 		m.discardCopy(item)
@@ -202,8 +215,10 @@ func (m *Machine) failWaiters(t *Task, item *Item) {
 	if p, ok := item.Err.(wire.Pickler); ok {
 		why.Exception = wire.BytesOpaque(p.Pickle())
 	}
+
 	if t.replicaWanted {
 		m.sequence++
+
 		m.out.Send = append(m.out.Send, &wire.TaskErred{
 			Key:           t.Key,
 			RunID:         -1,
@@ -213,16 +228,19 @@ func (m *Machine) failWaiters(t *Task, item *Item) {
 			Exception:     why.Exception,
 		})
 	}
+
 	t.replicaWanted = false
 	t.sendFailures = 0
 	waiting := t.waiters
 	t.waiters = nil
 	t.dependents++ // keep t alive until all waiters have failed
+
 	for _, w := range waiting {
 		if !w.outdated() {
 			m.fail(w.task, why, nil)
 		}
 	}
+
 	t.dependents--
 	m.forget(t)
 }
@@ -240,9 +258,11 @@ func (m *Machine) copyFailed(t *Task, p *peer, e *Gathered) {
 	foreign := t.foreign
 	t.source = nil
 	t.foreign = false
+
 	if !e.Busy && !foreign {
 		m.removeHolder(t, p)
 	}
+
 	switch {
 	case t.State == Cancelled && t.previous == Flight:
 		m.release(t)
@@ -265,11 +285,13 @@ func (m *Machine) acquireReplicas(e *wire.AcquireReplicas) {
 		if t.State == Memory || t.queued() || t.State == Executing || t.State == LongRunning {
 			continue
 		}
+
 		t.replicaWanted = true
 		m.copies.replicas = true
 		if n := sizeOf(e.Nbytes, i, t.Key); n > 0 {
 			t.Nbytes = n
 		}
+
 		m.sequence++
 		priority := Priority{1, 0, 0, m.sequence} // after all task inputs
 		m.ensureFetch(t, e.WhoHas[i].Addresses, &priority)
@@ -283,6 +305,7 @@ func (m *Machine) refreshWhoHas(e *wire.RefreshWhoHas) {
 		if t == nil {
 			continue
 		}
+
 		switch t.State {
 		case Flight:
 			m.addWhoHas(t, e.WhoHas[i].Addresses)
@@ -293,6 +316,7 @@ func (m *Machine) refreshWhoHas(e *wire.RefreshWhoHas) {
 				m.toFetch(t)
 				continue
 			}
+
 			m.setState(t, Missing) // until the next FindMissing
 			m.copies.missing++
 		}
@@ -303,6 +327,7 @@ func (m *Machine) findMissing() {
 	if m.copies.missing == 0 {
 		return
 	}
+
 	m.copies.keysToLocate = m.copies.keysToLocate[:0]
 	for t := range m.tasks.All() {
 		if t.State == Missing {

@@ -18,21 +18,27 @@ type Config struct {
 	NThreads  int                // number of slots; default 1
 	Resources map[string]float64 // resources available to tasks
 	Memory    MemoryLimits
+
 	// ReservableMemory is the number of bytes that running tasks can reserve together; see
 	// wire.MemoryResource.
 	ReservableMemory int64
+
 	// Host returns the host part of an address. Peers on the worker's own host are
 	// preferred. If nil, all peers are treated equally.
 	Host func(address string) string
+
 	// MaxPeers is the number of peers to fetch from concurrently (default 50). It is
 	// enforced only while at least ThrottleFrom bytes (default 10 MB) are in flight.
 	MaxPeers     int
 	ThrottleFrom int64
+
 	// BatchBytes limits the total size of the values in one request. The default is 50 MB.
 	BatchBytes int64
+
 	// TransferLimit is the number of bytes in flight at which no new transfer starts.
 	// Zero means no limit.
 	TransferLimit int64
+
 	// BusyRetry is the delay before retrying a busy peer. The default is 150 ms.
 	BusyRetry time.Duration
 	LogLength int    // transitions to retain; default 1000, negative for none
@@ -44,6 +50,7 @@ func (c Config) withDefaults() Config {
 	if c.Host == nil {
 		c.Host = func(string) string { return "" }
 	}
+
 	if c.MaxPeers <= 0 {
 		c.MaxPeers = 50
 	}
@@ -116,12 +123,15 @@ type copies struct {
 // Stats holds the current counts of tasks and values.
 type Stats struct {
 	Executing, Ready, InFlight, Fetching, LongRunning, Missing, Tasks int
+
 	// InMemory is the number of tasks that have a value, and OnDisk is how many of those
 	// values are spilled.
 	InMemory, OnDisk int
+
 	// Managed is the total size of all values. SpilledMemory is the in-memory size of the
 	// spilled values, and SpilledDisk is the size of their files. All are in bytes.
 	Managed, SpilledMemory, SpilledDisk int64
+
 	// Reads and ReadBytes count accesses to in-memory values.
 	Reads, ReadBytes int64
 	InFlightBytes    int64 // size of the values being fetched from peers
@@ -130,6 +140,7 @@ type Stats struct {
 // New returns an empty machine.
 func New(c Config) *Machine {
 	c = c.withDefaults()
+
 	m := &Machine{
 		config: c,
 		host:   c.Host(c.Address),
@@ -144,6 +155,7 @@ func New(c Config) *Machine {
 	m.memory.spillOrder = newSpillOrder()
 	m.memory.estimates = make(map[string]*estimate)
 	m.outcomes = newOutcomes(c.Seed)
+
 	maps.Copy(m.slots.freeResources, c.Resources)
 	m.slots.freeResources[wire.MemoryResource] = float64(c.ReservableMemory)
 	return m
@@ -174,6 +186,7 @@ func (m *Machine) Stats() Stats {
 	s.Missing = m.copies.missing
 	s.Tasks = m.tasks.Len()
 	s.InFlightBytes = m.copies.inFlightBytes
+
 	for _, c := range m.slots.constrained {
 		s.Ready += c.queue.len()
 	}
@@ -198,6 +211,7 @@ func (o *Output) reset() {
 	clear(o.DropFiles)
 	clear(o.EndedActors)
 	clear(o.FreedValues)
+
 	*o = Output{
 		Execute:     o.Execute[:0],
 		Cancel:      o.Cancel[:0],
@@ -260,6 +274,7 @@ func (m *Machine) Handle(e Event) error {
 	default:
 		return m.handleOther(e)
 	}
+
 	return nil
 }
 
@@ -319,6 +334,7 @@ func (m *Machine) handleOther(e Event) error {
 	default:
 		return fmt.Errorf("worker state: unknown event %T", e)
 	}
+
 	return nil
 }
 
@@ -327,11 +343,14 @@ func (m *Machine) Schedule() {
 	m.stimulus = "schedule"
 	m.memory.holding = false
 	m.memory.makingRoom = false
+
 	if m.blocked {
 		m.returnReadyTasks()
 	}
+
 	m.startTasks()
 	m.startCopies()
+
 	if len(m.copies.keysToLocate) > 0 {
 		m.out.Send = append(m.out.Send, &wire.RequestRefreshWhoHas{Keys: m.copies.keysToLocate})
 		m.copies.keysToLocate = nil

@@ -16,6 +16,7 @@ const (
 // apply applies events and returns the output of the last one.
 func apply(t *testing.T, m *Machine, es ...Event) Output {
 	t.Helper()
+
 	var o Output
 	for _, e := range es {
 		if err := m.Apply(e); err != nil {
@@ -39,11 +40,13 @@ func at(k int, addresses ...string) wire.KeyAddress {
 
 func sent[T wire.Msg](t *testing.T, o Output) T {
 	t.Helper()
+
 	for _, msg := range o.Send {
 		if found, ok := msg.(T); ok {
 			return found
 		}
 	}
+
 	var none T
 	t.Fatalf("no %T in %v", none, o.Send)
 	return none
@@ -62,8 +65,10 @@ func TestTasksRunByPriority(t *testing.T) {
 	if len(o.Execute) != 1 || o.Execute[0].Key != key(1) {
 		t.Fatalf("execute %v", o.Execute)
 	}
+
 	apply(t, m, task(2, 9), task(3, 1))
 	o = apply(t, m, &Done{Key: key(1), Data: 7, Nbytes: 8, Type: "int", Start: 1, Stop: 2})
+
 	f := sent[*wire.TaskFinished](t, o)
 	if f.RunID != 101 || f.Nbytes != 8 || f.Typename != "int" || f.StartStops[0].Stop != 2 || f.Status != "OK" {
 		t.Errorf("report %+v", f)
@@ -94,9 +99,11 @@ func TestSmallInputsOfSeveralTasksAreCopiedInSeveralBatches(t *testing.T) {
 		first.WhoHas = append(first.WhoHas, at(1+i, peerA))
 		several = append(several, task(2000+i, 1, at(1000+i, peerB)))
 	}
+
 	if o := apply(t, m, first); len(o.Gather) != 2 || len(o.Gather[0].Keys)+len(o.Gather[1].Keys) != len(first.WhoHas) {
 		t.Errorf("one task: asks %+v", o.Gather)
 	}
+
 	apply(t, m, several...)
 	o := apply(t, m, &Gathered{Peer: peerB, Keys: []wire.Key{key(0)}, Items: []Item{{Key: key(0), Data: 1}}})
 	if len(o.Gather) != 1 || len(o.Gather[0].Keys) != maxGatheredTogether {
@@ -108,6 +115,7 @@ func TestInputsAreCopiedInBatches(t *testing.T) {
 	m := New(Config{NThreads: 1, BatchBytes: 100})
 	c := task(9, 0, at(1, peerA), at(2, peerA), at(3, peerA, peerB))
 	c.Nbytes = wire.KeySizes{{Key: key(1), Nbytes: 60}, {Key: key(2), Nbytes: 30}, {Key: key(3), Nbytes: 50}}
+
 	o := apply(t, m, c)
 	asked := slices.Clone(o.Gather)
 	for len(asked) > 0 {
@@ -115,16 +123,19 @@ func TestInputsAreCopiedInBatches(t *testing.T) {
 		if len(g.Keys) > 1 && g.Nbytes > 100 {
 			t.Errorf("gather %+v", g)
 		}
+
 		e := &Gathered{Peer: g.Peer, Keys: g.Keys}
 		for _, k := range g.Keys {
 			e.Items = append(e.Items, Item{Key: k, Data: 1, Nbytes: 5})
 		}
+
 		o = apply(t, m, e)
 		if got := sent[*wire.AddKeys](t, o); len(got.Keys) != len(g.Keys) {
 			t.Errorf("add-keys %v", got.Keys)
 		}
 		asked = append(asked[1:], o.Gather...)
 	}
+
 	if len(o.Execute) != 1 || o.Execute[0].Key != key(9) {
 		t.Errorf("execute %v", o.Execute)
 	}
@@ -137,6 +148,7 @@ func TestLostPeerMakesItsKeysMissing(t *testing.T) {
 	if g.Peer != peerA {
 		t.Fatalf("gather %+v", o.Gather)
 	}
+
 	o = apply(t, m, &Gathered{Peer: peerA, Keys: g.Keys, Err: errors.New("reset")})
 	if req := sent[*wire.RequestRefreshWhoHas](t, o); len(req.Keys) != 1 || req.Keys[0] != key(1) {
 		t.Errorf("asks for %q", req.Keys)
@@ -144,8 +156,10 @@ func TestLostPeerMakesItsKeysMissing(t *testing.T) {
 	if len(o.Gather) != 1 || o.Gather[0].Peer != peerB || state(m, 1) != Missing {
 		t.Errorf("gather %+v, state %s", o.Gather, state(m, 1))
 	}
+
 	o = apply(t, m, FindMissing{})
 	sent[*wire.RequestRefreshWhoHas](t, o)
+
 	o = apply(t, m, &wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{at(1, peerA)}})
 	if len(o.Gather) != 1 || o.Gather[0].Peer != peerA {
 		t.Errorf("gather %+v", o.Gather)
@@ -159,6 +173,7 @@ func TestBusyPeerIsAskedAgainLater(t *testing.T) {
 	if len(o.Gather) != 0 || len(o.Timers) != 1 {
 		t.Fatalf("%+v", o)
 	}
+
 	o = apply(t, m, o.Timers[0].Event)
 	if len(o.Gather) != 1 {
 		t.Errorf("%+v", o)
@@ -185,12 +200,15 @@ func TestCancelledRunsCanBeNeededAgain(t *testing.T) {
 		if len(o.Cancel) != 1 || state(m, 1) != Cancelled {
 			t.Fatalf("%s: cancel %q, %s", c.name, o.Cancel, state(m, 1))
 		}
+
 		apply(t, m, c.wish)
 		c.done.Key = key(1)
+
 		o = apply(t, m, c.done)
 		if state(m, 1) != c.state {
 			t.Errorf("%s: is %s, wants %s", c.name, state(m, 1), c.state)
 		}
+
 		switch c.send {
 		case "*wire.TaskFinished":
 			sent[*wire.TaskFinished](t, o)
@@ -210,6 +228,7 @@ func TestTasksWaitForTheirOwnResourcesOnly(t *testing.T) {
 		c.ResourceRestrictions = wire.Resources{name: 1}
 		return c
 	}
+
 	apply(t, m, needs(1, "gpu"))
 	if o := apply(t, m, needs(2, "gpu")); len(o.Execute) != 0 || state(m, 2) != Constrained {
 		t.Fatalf("second gpu task: %v %s", o.Execute, state(m, 2))
@@ -230,6 +249,7 @@ func TestTasksStartWhenTheirResourcesAreAdded(t *testing.T) {
 		c.ResourceRestrictions = wire.Resources{"gpu": 1}
 		apply(t, m, c)
 	}
+
 	if o := apply(t, m, SetResources{"gpu": 2, "disk": 1}); len(o.Execute) != 1 || state(m, 3) != Constrained {
 		t.Errorf("execute %v, the third task is %s", o.Execute, state(m, 3))
 	}
@@ -241,6 +261,7 @@ func TestTasksStartWhenTheirResourcesAreAdded(t *testing.T) {
 func TestOnlyTasksThatHaveNotStartedAreStolen(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), task(2, 0))
+
 	for k, want := range map[int]string{1: "executing", 2: "ready", 3: ""} {
 		o := apply(t, m, &wire.StealRequest{Key: key(k), StimulusID: "s"})
 		if r := sent[*wire.StealResponse](t, o); r.State != want || r.StimulusID != "s" {
@@ -258,6 +279,7 @@ func TestASecededTaskKeepsItsResources(t *testing.T) {
 		c.ResourceRestrictions = wire.Resources{"gpu": 1}
 		return c
 	}
+
 	for name, end := range map[string]Event{
 		"result":     &Done{Key: key(1), Data: 1},
 		"failure":    &Done{Key: key(1), Failure: &Failure{Text: "no"}},
@@ -268,6 +290,7 @@ func TestASecededTaskKeepsItsResources(t *testing.T) {
 		if len(o.Execute) != 1 || o.Execute[0].Key != key(4) || state(m, 2) != Constrained {
 			t.Fatalf("%s: execute %v, the second gpu task is %s", name, o.Execute, state(m, 2))
 		}
+
 		apply(t, m, &Done{Key: key(4), Data: 1})
 		o = apply(t, m, end)
 		if len(o.Execute) != 1 || o.Execute[0].Key != key(2) {
@@ -282,6 +305,7 @@ func TestPausedWorkerStartsNothing(t *testing.T) {
 	if !o.Empty() {
 		t.Errorf("paused: %+v", o)
 	}
+
 	o = apply(t, m, Unpause{})
 	if len(o.Execute) != 1 || len(o.Gather) != 1 {
 		t.Errorf("unpaused: %+v", o)
@@ -291,14 +315,17 @@ func TestPausedWorkerStartsNothing(t *testing.T) {
 func TestSecedeFreesTheSlotAndRejoinWaits(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), task(2, 0))
+
 	o := apply(t, m, &Secede{Key: key(1), Seconds: 2})
 	if msg := sent[*wire.LongRunning](t, o); msg.ComputeDuration != 2 || len(o.Execute) != 1 {
 		t.Errorf("secede: %+v", o)
 	}
+
 	o = apply(t, m, &Rejoin{key(1)})
 	if len(o.Rejoined) != 0 {
 		t.Errorf("rejoined a full worker")
 	}
+
 	o = apply(t, m, &Done{Key: key(2), Data: 1})
 	if len(o.Rejoined) != 1 {
 		t.Errorf("not rejoined: %+v", o)
@@ -314,6 +341,7 @@ func TestReplicasInUseAreNotRemoved(t *testing.T) {
 	sent[*wire.AddKeys](t, o)
 	apply(t, m, &wire.FreeKeys{Keys: []wire.Key{key(6)}})
 	o = apply(t, m, &wire.RemoveReplicas{Keys: []wire.Key{key(1)}})
+
 	sent[*wire.ReleaseWorkerData](t, o)
 	if state(m, 1) != Forgotten {
 		t.Errorf("is %s", state(m, 1))
@@ -348,15 +376,18 @@ func TestUnknownEventIsAnError(t *testing.T) {
 func BenchmarkTask(b *testing.B) {
 	m := New(Config{NThreads: 2})
 	b.ReportAllocs()
+
 	msgs := make([]wire.ComputeTask, b.N)
 	keys := make([]wire.Key, b.N)
 	for i := range msgs {
 		keys[i] = wire.Key(appendKey(i))
 		msgs[i] = wire.ComputeTask{Key: keys[i], RunID: int64(i), Priority: wire.Priority{0, 0, float64(i)}}
 	}
+
 	done := &Done{Data: 1, Nbytes: 8, Type: "int"}
 	free := &wire.FreeKeys{Keys: make([]wire.Key, 1)}
 	b.ResetTimer()
+
 	for i := range msgs {
 		_ = m.Apply(&msgs[i])
 		done.Key = keys[i]
@@ -376,6 +407,7 @@ func appendKey(i int) []byte {
 func TestEachSecedeFreesOneSlot(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), &Secede{Key: key(1)})
+
 	for range 3 {
 		if o := apply(t, m, &Rejoin{Key: key(1)}); !slices.Equal(o.Rejoined, []wire.Key{key(1)}) {
 			t.Fatalf("no slot: %+v", o)
@@ -386,15 +418,18 @@ func TestEachSecedeFreesOneSlot(t *testing.T) {
 		if n := m.Stats().Executing; n != 1 {
 			t.Fatalf("%d slots taken by one task", n)
 		}
+
 		apply(t, m, &Secede{Key: key(1)})
 		if n := m.Stats().Executing; n != 0 {
 			t.Fatalf("%d slots taken after a secede", n)
 		}
 	}
+
 	apply(t, m, task(2, 0), &Rejoin{Key: key(1)}, &Rejoin{Key: key(1)})
 	if len(m.slots.rejoining) != 1 {
 		t.Fatalf("%d wait for a slot, there is one", len(m.slots.rejoining))
 	}
+
 	apply(t, m, &Secede{Key: key(1)}) // abandons the rejoin
 	if o := apply(t, m, &Done{Key: key(2), Data: 2}); len(o.Rejoined) > 0 || m.Stats().Executing != 0 {
 		t.Fatalf("a slot for a task that does not wait: %+v", o)
@@ -406,18 +441,22 @@ func TestActorStaysUntilItIsFreed(t *testing.T) {
 	c := task(1, 0)
 	c.Actor = true
 	apply(t, m, c, &Done{Key: key(1), Data: "object", Nbytes: 8})
+
 	o := apply(t, m, &wire.RemoveReplicas{Keys: []wire.Key{key(1)}})
 	if kept := sent[*wire.AddKeys](t, o); len(kept.Keys) != 1 || state(m, 1) != Memory {
 		t.Errorf("a request to drop copies took the actor: %v, %s", kept, state(m, 1))
 	}
+
 	apply(t, m, &UpdateData{Items: []Item{{Key: key(1), Data: "handle"}}})
 	if a := m.Task(key(1)); a.Data != "object" || !a.Actor {
 		t.Errorf("a handle took its place: %+v", a)
 	}
+
 	o = apply(t, m, &wire.FreeKeys{Keys: []wire.Key{key(1)}})
 	if len(o.EndedActors) != 1 || o.EndedActors[0] != "object" || state(m, 1) != Forgotten {
 		t.Errorf("freed: ended %v, %s", o.EndedActors, state(m, 1))
 	}
+
 	o = *m.Drain()
 	if len(o.EndedActors) != 0 {
 		t.Errorf("ended twice: %v", o.EndedActors)
@@ -451,6 +490,7 @@ func BenchmarkManyInputs(b *testing.B) {
 		c.Nbytes = append(c.Nbytes, wire.KeySize{Key: key(i), Nbytes: 8})
 		free.Keys = append(free.Keys, key(i))
 	}
+
 	free.Keys = append(free.Keys, c.Key)
 	handle := func(e Event) *Output {
 		if err := m.Apply(e); err != nil {
@@ -458,12 +498,15 @@ func BenchmarkManyInputs(b *testing.B) {
 		}
 		return m.Drain()
 	}
+
 	for b.Loop() {
 		b.StopTimer()
 		for i := 0; i < inputs; i += 2 {
 			handle(&UpdateData{Items: []Item{{Key: key(i), Data: 1, Nbytes: 8}}})
 		}
+
 		b.StartTimer()
+
 		o := handle(c)
 		for len(o.Gather) > 0 {
 			g := o.Gather[0]
@@ -473,9 +516,11 @@ func BenchmarkManyInputs(b *testing.B) {
 			}
 			o = handle(e)
 		}
+
 		if len(o.Execute) != 1 {
 			b.Fatalf("execute %v", o.Execute)
 		}
+
 		handle(&Done{Key: c.Key, Data: 1, Nbytes: 8})
 		b.StopTimer()
 		handle(&free)

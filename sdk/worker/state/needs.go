@@ -12,17 +12,21 @@ const (
 	// maxPrefixes limits the number of estimates, since clients may use a different prefix
 	// for every task.
 	maxPrefixes = 1000
+
 	// An estimate that is unused for estimateLifetime is forgotten. If all runs were short,
 	// as in a trial on little data, probing again costs little, so that happens sooner.
 	estimateLifetime      = 5 * time.Minute
 	shortEstimateLifetime = 200 * time.Millisecond
+
 	// inputFactor is the assumed need per byte of input until a prefix has been measured
 	// with large inputs: enough for a result and one temporary copy.
 	inputFactor    = 2
 	maxInputFactor = 4
+
 	// An estimate falls by at most 1/slowestDecay of its error per run, since partitions
 	// differ in size and an overestimate only costs time.
 	slowestDecay = 8
+
 	// probeTime is how long a probe's memory must stop growing before its siblings start.
 	probeTime = 100 * time.Millisecond
 )
@@ -106,13 +110,16 @@ func (m *Machine) estimateFor(t *Task) *estimate {
 				clear(n.estimates)
 			}
 		}
+
 		e = &estimate{}
 		n.estimates[prefix] = e
 	}
+
 	unused := time.Duration(m.now - e.lastUse)
 	if e.running == 0 && (unused > estimateLifetime || (!e.long && e.need < large && unused > shortEstimateLifetime)) {
 		*e = estimate{}
 	}
+
 	e.lastUse = m.now
 	return e
 }
@@ -121,16 +128,19 @@ func (m *Machine) estimateFor(t *Task) *estimate {
 func (m *Machine) planRun(t *Task) run {
 	r := run{task: t, estimate: m.estimateFor(t), alone: t.Msg.Memory >= m.config.Memory.Limit}
 	r.probe = !r.estimate.known
+
 	for _, d := range t.Deps {
 		r.inputs += d.Nbytes
 		if d.location == onDisk {
 			r.spilled += d.Nbytes
 		}
 	}
+
 	r.need = r.estimate.needFor(r.inputs)
 	if !r.estimate.inPlace {
 		r.need += r.spilled
 	}
+
 	r.need = min(max(r.need, t.Msg.Memory), m.config.Memory.Limit)
 	r.proven = min(max(r.estimate.need, t.Msg.Memory), r.need)
 	return r
@@ -151,6 +161,7 @@ func (m *Machine) trackRun(r *run) {
 	r.task.run = int32(len(mem.runs))
 	r.estimate.running++
 	mem.reserved += r.need
+
 	if r.alone {
 		mem.alone++
 	}
@@ -162,6 +173,7 @@ func (m *Machine) untrackRun(t *Task) {
 	if t.run == 0 {
 		return
 	}
+
 	n := &m.memory.needs
 	r := &n.runs[t.run-1]
 	last := len(n.runs) - 1
@@ -169,9 +181,11 @@ func (m *Machine) untrackRun(t *Task) {
 	r.estimate.running--
 	r.estimate.lastUse = m.now
 	n.reserved -= r.need
+
 	if r.alone {
 		n.alone--
 	}
+
 	*r = n.runs[last]
 	r.task.run = t.run
 	t.run = 0
@@ -207,6 +221,7 @@ func (m *Machine) observeRuns(peak int64) {
 		r.peak = max(r.peak, peak)
 		r.othersNeed = max(r.othersNeed, reserved-r.need)
 		r.concurrency = max(r.concurrency, concurrency)
+
 		if r.measured { // otherwise the growth may predate a run that has only just started
 			m.raiseEstimate(r, r.peak-r.start-(mem.arrived-r.arrived))
 		}
@@ -248,6 +263,7 @@ func (m *Machine) raiseEstimate(r *run, growth int64) {
 			need = int64(float64(growth) * float64(r.need) / float64(max(r.need+r.othersNeed, 1)))
 		}
 	}
+
 	if need > e.need && need >= large {
 		e.need = need
 		e.inputs = max(e.inputs, r.inputs)
@@ -271,6 +287,7 @@ func (m *Machine) learn(t *Task, done *Done) {
 	mem.dirty = true
 	mem.stall = stall{}
 	mem.finished++
+
 	if done.Memory != nil {
 		pending := result
 		if done.DiskBytes > 0 {
@@ -278,17 +295,21 @@ func (m *Machine) learn(t *Task, done *Done) {
 		}
 		m.measure(done.Memory, pending)
 	}
+
 	if t.run == 0 || done.Reschedule || len(done.Lost) > 0 {
 		return
 	}
+
 	r := &mem.runs[t.run-1]
 	e := r.estimate
 	e.finished++
 	e.known = true
 	e.result = result
+
 	if r.spilled >= large {
 		e.inPlace = mem.readBack-r.readBack < r.spilled/2
 	}
+
 	if done.Memory == nil { // too short to allocate much besides its result
 		e.lower(result, r.inputs, 2)
 		if result >= large {
@@ -297,6 +318,7 @@ func (m *Machine) learn(t *Task, done *Done) {
 	} else {
 		m.learnFromPeak(r, done)
 	}
+
 	e.inputs = max(e.inputs, r.inputs)
 }
 
@@ -310,11 +332,13 @@ func (m *Machine) learnFromPeak(r *run, done *Done) {
 	rise := r.peak - r.start
 	fall := r.peak - done.Memory.Process + done.Nbytes
 	reused := r.garbage + mem.freed - r.freed // the result may also be a view, which takes no memory
+
 	least := done.Nbytes
 	if rise >= large { // otherwise the peak is just the level at the start
 		least = max(least, fall-(mem.written-r.written))
 	}
 	m.raiseEstimate(r, max(rise-(mem.arrived-r.arrived), min(least, rise+reused)))
+
 	if done.Failure == nil { // the first runs also pay for imports, so the estimate falls faster then
 		e.lower(min(max(rise, fall)+r.garbage, rise+reused), r.inputs, min(e.finished, slowestDecay))
 	}

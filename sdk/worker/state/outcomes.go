@@ -86,6 +86,7 @@ func (m *Machine) listOutcomes() {
 		}
 	}
 	sortTasks(finished)
+
 	for _, t := range finished {
 		m.release(t)
 	}
@@ -100,12 +101,14 @@ func (m *Machine) endBatchRun(t *Task, e *Done, freed bool) bool {
 		return false
 	}
 	m.outcomes.add(o)
+
 	if resumed || t.State == Executing || t.State == LongRunning {
 		t.foreign = false
 		t.replacement = nil
 		m.reportOutcome(t, o, e)
 		return true
 	}
+
 	t.foreign = true // its key may have been assigned again, for another batch
 	m.out.Send = append(m.out.Send, o)
 	return false
@@ -118,9 +121,11 @@ func (m *Machine) repeatOutcome(t *Task, item *wire.BatchItem) bool {
 	if o == nil || (t.State != Released && t.State != Memory && t.State != Error) {
 		return false
 	}
+
 	if t.State == Memory {
 		m.removeValue(t)
 	}
+
 	m.reportOutcome(t, o, nil)
 	return true
 }

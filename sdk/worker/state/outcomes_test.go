@@ -32,6 +32,7 @@ func outcomeIn(m wire.Msg) *wire.Outcome {
 	case *wire.TaskErred:
 		return m.Outcome
 	}
+
 	o, _ := m.(*wire.Outcome)
 	return o
 }
@@ -41,6 +42,7 @@ func TestHowAnOutcomeIsReported(t *testing.T) {
 	again, other := batchTask(1, "a"), batchTask(1, "b")
 	rescheduled := ended(1, "a", "")
 	rescheduled.Reschedule = true
+
 	for name, c := range map[string]struct {
 		events []Event
 		op     string // of the message with the outcome
@@ -64,6 +66,7 @@ func TestHowAnOutcomeIsReported(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := New(Config{})
 			apply(t, m, batchTask(1, "a"))
+
 			op := ""
 			for _, msg := range apply(t, m, c.events...).Send {
 				if outcomeIn(msg) != nil {
@@ -74,6 +77,7 @@ func TestHowAnOutcomeIsReported(t *testing.T) {
 					t.Errorf("the task's error is %+v, want only the status", erred)
 				}
 			}
+
 			if unsaved := len(m.UnsavedOutcomes()); op != c.op || state(m, 1) != c.state || unsaved != min(len(op), 1) {
 				t.Errorf("outcome in %q, state %s, %d unsaved", op, state(m, 1), unsaved)
 			}
@@ -85,6 +89,7 @@ func TestUnsavedOutputHoldsBackBatchTasks(t *testing.T) {
 	m := New(Config{})
 	done := ended(1, "a", "")
 	done.Outcome.Stdout.Data = make([]byte, maxUnsavedBytes)
+
 	if o := apply(t, m, batchTask(1, "a"), batchTask(2, "a"), done); len(o.Execute) > 0 {
 		t.Fatal("a task started")
 	}
@@ -110,6 +115,7 @@ func (s *crashingScheduler) apply(e Event) {
 	for _, t := range o.Execute {
 		s.running = append(s.running, t.Msg.Item.Task.Index)
 	}
+
 	for _, msg := range o.Send {
 		if outcome := outcomeIn(msg); outcome != nil && s.online {
 			s.received = append(s.received, outcome)
@@ -146,6 +152,7 @@ func (s *crashingScheduler) step(rng *rand.Rand) {
 		if len(held) > 0 {
 			s.t.Fatalf("finished tasks are held: %v", held)
 		}
+
 		s.online = n > 17
 		if s.online { // otherwise the registration failed
 			s.received = s.m.UnsavedOutcomes() // tasks may be assigned again before these are saved
@@ -167,12 +174,14 @@ func TestBatchTasksRunOnceAcrossSchedulerCrashes(t *testing.T) {
 			runs:     map[int]int{},
 		}
 		s.apply(SetPrefetch{Tasks: int(seed % 3)})
+
 		for step := 0; len(s.saved) < worldKeys; step++ {
 			s.step(rng)
 			if step > 100_000 {
 				t.Fatalf("seed %d: only %v were saved", seed, s.saved)
 			}
 		}
+
 		for k := range worldKeys {
 			if s.runs[k] != 1 || len(s.running) > 0 {
 				t.Fatalf("seed %d: runs %v, still running %v", seed, s.runs, s.running)

@@ -38,6 +38,7 @@ func (m *Machine) endOverdue(o *Overdue) {
 		return // the worker had already stopped waiting for it
 	}
 	m.slots.overdue = slices.Delete(m.slots.overdue, i, i+1)
+
 	if o.hasSlot {
 		m.slots.executing--
 		m.slots.extra -= int(o.extraSlots)

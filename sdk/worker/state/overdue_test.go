@@ -20,6 +20,7 @@ func TestOverdueFunctionsKeepTheirSlotsAndResources(t *testing.T) {
 		return c
 	}
 	apply(t, m, onGPU(1))
+
 	failed, function := timeout(1)
 	if e := sent[*wire.TaskErred](t, apply(t, m, failed)); e.Key != key(1) || e.RunID != 101 || e.ExceptionText != "timeout" {
 		t.Errorf("report %+v", e)
@@ -43,13 +44,16 @@ func TestATaskRunsAgainWhileItsOverdueFunctionGoesOn(t *testing.T) {
 	apply(t, m, task(1, 0))
 	failed, function := timeout(1)
 	apply(t, m, failed, &wire.FreeKeys{Keys: []wire.Key{key(1)}})
+
 	if o := apply(t, m, task(1, 0)); len(o.Execute) != 1 {
 		t.Fatal("the retry waits for the old function")
 	}
+
 	apply(t, m, &EndOverdue{function})
 	if state(m, 1) != Executing {
 		t.Errorf("the end of the old function made the retry %s", state(m, 1))
 	}
+
 	f := sent[*wire.TaskFinished](t, apply(t, m, &Done{Key: key(1), Data: 7, Nbytes: 8}))
 	if f.Key != key(1) || m.Task(key(1)).Data != 7 || m.Stats().Executing != 0 {
 		t.Errorf("report %+v, %d slots in use", f, m.Stats().Executing)
@@ -70,10 +74,12 @@ func TestOverdueFunctionsThatHaveSecededKeepNoSlot(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), &Secede{Key: key(1)}, &Rejoin{Key: key(1)}, task(2, 0))
 	failed, function := timeout(1)
+
 	apply(t, m, failed)
 	if s := m.Stats(); s.Executing != 1 || s.LongRunning != 0 {
 		t.Errorf("%+v", s)
 	}
+
 	apply(t, m, &EndOverdue{function})
 	if m.Stats().Executing != 1 {
 		t.Error("it freed the slot of another task")

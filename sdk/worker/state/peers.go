@@ -53,6 +53,7 @@ func (p *peer) nextRequested() *Task {
 				return v.task
 			}
 		}
+
 		p.queue.Pop()
 		if r == p.newest {
 			p.newest = nil
@@ -69,6 +70,7 @@ func (m *Machine) getOrCreatePeer(address string) *peer {
 			host:    m.config.Host(address),
 			queue:   heap.New(func(a, b *fetchRequest) bool { return a.priority.less(&b.priority) }),
 		}
+
 		p.alone = []*peer{p}
 		m.copies.peers[address] = p
 		m.copies.peerList = append(m.copies.peerList, p)
@@ -115,10 +117,12 @@ func (m *Machine) bestPeer() *peer {
 		if p.inFlight || p.busy || p.nextRequested() == nil {
 			continue
 		}
+
 		c := 1
 		if best != nil {
 			c = m.comparePeers(p, best)
 		}
+
 		switch {
 		case c > 0:
 			best = p
@@ -130,6 +134,7 @@ func (m *Machine) bestPeer() *peer {
 			}
 		}
 	}
+
 	return best
 }
 
@@ -143,6 +148,7 @@ func (m *Machine) comparePeers(p, q *peer) int {
 	case b.less(&a):
 		return -1
 	}
+
 	x := p.host == m.host
 	y := q.host == m.host
 	if x != y {
@@ -166,6 +172,7 @@ func (m *Machine) startGather(p *peer) {
 	if l := m.config.TransferLimit; l > 0 {
 		limit = min(limit, l-m.copies.inFlightBytes)
 	}
+
 	var last Priority // values needed by the same task share a priority
 	for t := p.nextRequested(); t != nil; t = p.nextRequested() {
 		size := max(t.Nbytes, 1)
@@ -175,6 +182,7 @@ func (m *Machine) startGather(p *peer) {
 		if len(g.Keys) > 0 && t.priority != last && size >= orderedSize && m.memoryIsTight(g.Nbytes+size) {
 			break
 		}
+
 		last = t.priority
 		m.copies.fetching--
 		t.source = p
@@ -182,9 +190,11 @@ func (m *Machine) startGather(p *peer) {
 		g.Keys = append(g.Keys, t.Key)
 		g.Nbytes += size
 	}
+
 	if len(g.Keys) == 1 {
 		g.Program = programOfWaiters(m.tasks.Get(g.Keys[0]))
 	}
+
 	p.inFlight = true
 	p.inFlightBytes = g.Nbytes
 	m.copies.inFlight++
@@ -220,6 +230,7 @@ func (m *Machine) removePeer(address string) {
 	if p == nil {
 		return
 	}
+
 	lost := make([]*Task, 0, p.values)
 	for t := range m.tasks.All() {
 		if slices.Contains(t.whoHas, p) {
@@ -227,6 +238,7 @@ func (m *Machine) removePeer(address string) {
 		}
 	}
 	sortTasks(lost)
+
 	for _, t := range lost {
 		m.removeHolder(t, p)
 		if t.State == Fetch && len(t.whoHas) == 0 {
@@ -234,6 +246,7 @@ func (m *Machine) removePeer(address string) {
 			m.toMissing(t)
 		}
 	}
+
 	p.queue.Fill(nil)
 	p.newest = nil
 	m.forgetIdlePeer(p)

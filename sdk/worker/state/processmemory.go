@@ -7,13 +7,17 @@ type MemoryLimits struct {
 	// Limit is the worker's memory limit. If it is set, the machine learns how much memory
 	// tasks need, and makes room before it starts them.
 	Limit int64
+
 	// Target is the size of in-memory values above which some are spilled.
 	Target int64
+
 	// When process memory exceeds Spill, values are spilled until it drops below Floor.
 	Spill, Floor int64
+
 	// When process memory exceeds Pause, no tasks or transfers start until it drops below
 	// Floor or has been below Resume for a while.
 	Pause, Resume int64
+
 	// FreesAtOnce indicates that spilling a value frees its memory immediately, as in
 	// Python. If so, spilling does not wait for garbage collection, and the worker
 	// resumes as soon as process memory is below Resume.
@@ -29,6 +33,7 @@ const (
 	maxWriteBackoff       = 4 * time.Second
 	stuckPauseTimeout     = 5 * time.Second  // before endStuckPause first acts
 	stuckPauseRepeat      = 30 * time.Second // before it acts again
+
 	// minPause is the minimum length of a pause while memory is above Floor. Without it,
 	// tasks that produce large values would pause and resume the worker several times per
 	// second, and the scheduler would move tasks each time.
@@ -76,14 +81,19 @@ type MemorySample struct {
 	Now     time.Duration // time since an arbitrary fixed point
 	Process int64         // bytes used by the process, or this worker's share
 	Status  string        // worker status
+
 	// Peak is the highest value of Process since the previous sample, or 0 if unknown.
 	Peak int64
+
 	// CPU is the total CPU time of the processes that run tasks.
 	CPU time.Duration
+
 	// Starting indicates that tasks are waiting for their process to start.
 	Starting bool
+
 	// Collected is the duration of the garbage collection that just finished, or 0.
 	Collected time.Duration
+
 	// FreesAtOnce has the effect of MemoryLimits.FreesAtOnce, for a worker whose Python
 	// process started later.
 	FreesAtOnce bool
@@ -94,14 +104,18 @@ type MemoryOrders struct {
 	Collect bool   // collect garbage, return memory to the OS, and sample again
 	Status  string // new worker status, "paused" or "running"; "" if unchanged
 	Warn    bool   // log that memory is high and nothing is left to spill
+
 	// Slowdown tells the worker to log that tasks are waiting for values to be spilled.
 	Slowdown bool
+
 	// Sample requests a MemorySample soon, even if none is due, because work is held back.
 	Sample bool
+
 	// Restart requests a new process, as the last resort for a paused worker. If a
 	// restart is not possible, the worker must respond with ForceResume.
 	Restart     bool
 	MemoryShort bool // Status is "running" even though memory is low
+
 	// HeapLimit changes the Go runtime's memory limit. It is HeapRaised when tasks need
 	// more memory than Spill, so that constant garbage collection would not help, and
 	// HeapNormal when they no longer do.
@@ -111,18 +125,22 @@ type MemoryOrders struct {
 func (m *Machine) sampleMemory(e *MemorySample) {
 	mem := &m.memory
 	m.measure(e, 0)
+
 	if e.Collected > 0 {
 		mem.collecting = false
 		mem.collectedSinceWrite = true
 		mem.nextCollection = e.Now + max(collectionShare*e.Collected, minCollectionInterval)
 		mem.nextRelease = e.Now + (releaseShare-1)*e.Collected
 	}
+
 	if !m.diskIsFull() {
 		mem.awaited = 0
 	}
+
 	m.pauseOrResume(e)
 	m.spillForProcess(e)
 	m.spillToTarget()
+
 	if mem.awaited > 0 {
 		m.spillBytes(1, nil) // only a write can show that the disk has room again
 	}
@@ -155,11 +173,13 @@ func (m *Machine) endStuckPause(e *MemorySample) {
 	if e.Now-mem.stuckSince < stuckPauseTimeout {
 		return
 	}
+
 	if e.Collected == 0 {
 		mem.nextCollection = e.Now // no task is running, so a last collection slows nothing down
 		m.orderCollection()
 		return
 	}
+
 	mem.stuckSince = e.Now + stuckPauseRepeat - stuckPauseTimeout
 	if m.slots.longRunning > 0 || m.stats.InMemory > m.stats.OnDisk {
 		m.forceResume()
@@ -174,6 +194,7 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 	if e.Process < l.Resume {
 		m.memory.pauseDisabled = false
 	}
+
 	needed := e.Process + m.memory.awaited
 	switch {
 	case l.Pause <= 0:
@@ -189,6 +210,7 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 	case e.Status == "paused":
 		m.orderCollection() // so that garbage does not prolong the pause
 	}
+
 	if e.Status == "running" && needed <= l.Pause {
 		m.memory.awaited = 0 // set again if a task still waits
 	}
@@ -218,10 +240,12 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 	mem := &m.memory
 	l := &m.config.Memory
 	mem.spilling = l.Spill > 0 && (e.Process > l.Spill || (mem.spilling && e.Process > l.Floor))
+
 	if mem.heapRaised && e.Process <= l.Floor {
 		mem.heapRaised = false
 		m.out.Memory.HeapLimit = HeapNormal
 	}
+
 	if mem.spilling && mem.freesAtOnce && mem.hasSpillable() {
 		// Allocators keep freed memory, and releasing that is cheaper than spilling.
 		garbage := m.garbage()
@@ -233,6 +257,7 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 		}
 		return
 	}
+
 	if !mem.spilling || mem.collecting || mem.writingBytes > 0 {
 		return
 	}
@@ -242,6 +267,7 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 	if !mem.collectedSinceWrite || !m.canWrite() {
 		return // wait for the next collection or for disk space
 	}
+
 	mem.collectedSinceWrite = false
 	if !mem.hasSpillable() {
 		m.warnNothingToSpill()
@@ -259,6 +285,7 @@ func (m *Machine) warnNothingToSpill() {
 	if mem.warned && mem.now < mem.nextWarning {
 		return
 	}
+
 	mem.warned = true
 	mem.nextWarning = mem.now + warningInterval
 	m.out.Memory.Warn = true

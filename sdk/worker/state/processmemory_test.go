@@ -42,6 +42,7 @@ func TestPausesWhenACollectionDoesNotHelp(t *testing.T) {
 		{sampleAt(3.2, 77, "paused"), MemoryOrders{}}, // too soon to resume
 		{sampleAt(4.2, 77, "paused"), MemoryOrders{Status: "running"}},
 	}
+
 	m.config.Memory.Spill = 0
 	for i, s := range steps {
 		if got := apply(t, m, s.sample).Memory; got != s.want {
@@ -54,6 +55,7 @@ func TestPausesWhenACollectionDoesNotHelp(t *testing.T) {
 func TestPauseEndsAtOnceOnlyWhenMuchMemoryIsFree(t *testing.T) {
 	m := limitedMachine()
 	apply(t, m, sampleAfterCollection(1, 81, "running"), sampleAfterCollection(1.1, 82, "running"))
+
 	for _, s := range []struct {
 		seconds float64
 		process int64
@@ -76,6 +78,7 @@ func TestMemoryIsIgnoredWithoutThresholds(t *testing.T) {
 func TestValuesGoToDiskUntilTheProcessIsSmallEnough(t *testing.T) {
 	m := limitedMachine()
 	m.config.Memory.Pause = 0
+
 	storeValues(t, m, 6, 6, 6, 6, 6)
 	if o := apply(t, m, sampleAt(0, 70, "running")); !o.Empty() {
 		t.Errorf("at the threshold: %+v", o)
@@ -83,26 +86,33 @@ func TestValuesGoToDiskUntilTheProcessIsSmallEnough(t *testing.T) {
 	if o := apply(t, m, sampleAt(1, 72, "running")); !o.Memory.Collect || len(o.Spill) > 0 {
 		t.Fatalf("first a collection: %+v", o)
 	}
+
 	o := apply(t, m, sampleAfterCollection(1.1, 71, "running"))
 	wantSpills(t, o, 0, 1)
+
 	first, second := o.Spill[0], o.Spill[1]
 	wantSpills(t, apply(t, m, sampleAt(1.2, 71, "running")))
+
 	apply(t, m, &Spilled{Spill: first, Data: "a", DiskBytes: 1}, &Spilled{Spill: second, Data: "b", DiskBytes: 1})
 	o = apply(t, m, sampleAt(1.3, 71, "running"))
 	if !o.Empty() {
 		t.Errorf("before the next collection: %+v", o)
 	}
+
 	o = apply(t, m, sampleAt(2, 71, "running"))
 	if !o.Memory.Collect {
 		t.Errorf("wants to see what that helped: %+v", o)
 	}
 	wantSpills(t, apply(t, m, sampleAfterCollection(2.1, 65, "running")), 2) // between Floor and Spill, so spilling continues
+
 	m.memory.writingBytes = 0
 	m.Task(key(2)).location = unspillable
+
 	apply(t, m, sampleAt(3, 60, "running"))
 	if m.memory.spilling {
 		t.Error("goes on below the floor")
 	}
+
 	o = apply(t, m, sampleAt(4, 69, "running"))
 	if !o.Empty() {
 		t.Errorf("starts again before the threshold: %+v", o)
@@ -115,6 +125,7 @@ func TestValuesThatLeaveNoGarbageWaitForNoCollection(t *testing.T) {
 	storeValues(t, m, 6, 6, 6, 6, 6)
 	wantSpills(t, apply(t, m, sampleAt(1, 72, "running")), 0, 1)
 	wantSpills(t, apply(t, m, sampleAt(1.1, 78, "running")), 2) // the first two are still being written
+
 	apply(t, m, sampleAfterCollection(2, 81, "running"), sampleAfterCollection(2.1, 82, "running"))
 	if got := apply(t, m, sampleAt(2.2, 77, "paused")).Memory.Status; got != "running" {
 		t.Errorf("below Resume the status becomes %q", got)
@@ -124,6 +135,7 @@ func TestValuesThatLeaveNoGarbageWaitForNoCollection(t *testing.T) {
 func TestUnmanagedMemoryIsReportedSometimes(t *testing.T) {
 	m := limitedMachine()
 	m.config.Memory.Pause = 0
+
 	warned, widened := 0, 0
 	for i := range 900 {
 		o := apply(t, m, sampleAfterCollection(float64(i), 75, "running")).Memory
@@ -134,6 +146,7 @@ func TestUnmanagedMemoryIsReportedSometimes(t *testing.T) {
 			widened++
 		}
 	}
+
 	if warned != 3 || widened != 1 {
 		t.Errorf("%d warnings in 15 minutes, %d times more room for the collector", warned, widened)
 	}
@@ -155,11 +168,13 @@ func pausedFor(t *testing.T, m *Machine, seconds float64) MemoryOrders {
 func TestPausedWorkerThatCanFreeNothingIsRestarted(t *testing.T) {
 	m := limitedMachine()
 	apply(t, m, sampleAt(0, 85, "running"), Pause{})
+
 	for seconds := range 5 {
 		if o := pausedFor(t, m, float64(seconds)); o.Restart || o.Status != "" {
 			t.Fatalf("after %d s: %+v", seconds, o)
 		}
 	}
+
 	m.memory.nextCollection = time.Minute // as after a slow collection
 	if o := apply(t, m, sampleAt(5, 85, "paused")).Memory; o.Restart || !o.Collect {
 		t.Errorf("want a last collection first: %+v", o)
@@ -225,10 +240,12 @@ func TestResumedWorkerPausesAgainOnlyAfterMemoryWasThere(t *testing.T) {
 	if o := apply(t, m, ForceResume{}).Memory; o.Status != "running" || !o.MemoryShort {
 		t.Fatalf("%+v", o)
 	}
+
 	apply(t, m, Unpause{})
 	if o := apply(t, m, sampleAfterCollection(1, 85, "running")).Memory; o.Status != "" {
 		t.Errorf("pauses at once: %+v", o)
 	}
+
 	apply(t, m, sampleAt(2, 77, "running"))
 	if o := apply(t, m, sampleAfterCollection(3, 85, "running")).Memory; o.Status != "paused" {
 		t.Errorf("never pauses again: %+v", o)
@@ -250,6 +267,7 @@ func TestAPausedWorkerTakesSmallResultsThatWouldBeLost(t *testing.T) {
 	} {
 		m := limitedMachine()
 		apply(t, m, sampleAfterCollection(1, tt.process, "running"), Pause{})
+
 		o := apply(t, m, &wire.AcquireReplicas{
 			WhoHas: wire.KeyAddresses{at(1, peerA)},
 			Nbytes: wire.KeySizes{{Key: key(1), Nbytes: tt.nbytes}},
@@ -267,16 +285,19 @@ func TestFullDiskPausesBeforeALargeResult(t *testing.T) {
 	apply(t, m, &Done{Key: wire.StrKey("load-1"), Data: 1, Nbytes: 35 * mib})
 	m.writeFailed()
 	apply(t, m, sampleAfterCollection(0.1, 55*mib, "running"))
+
 	if o := apply(t, m, named("load-2")); len(o.Execute) > 0 {
 		t.Fatal("the task started")
 	}
 	if o := apply(t, m, sampleAfterCollection(0.2, 55*mib, "running")); o.Memory.Status != "paused" {
 		t.Fatalf("not paused: %+v", o.Memory)
 	}
+
 	o := apply(t, m, Pause{}, sampleAfterCollection(60, 55*mib, "paused"))
 	if o.Memory.Status != "" || o.Memory.Restart || len(o.Spill) != 1 {
 		t.Fatalf("want only another attempt to write: %+v", o)
 	}
+
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
 	if o := apply(t, m, sampleAfterCollection(61, 20*mib, "paused")); o.Memory.Status != "running" {
 		t.Errorf("not resumed: %+v", o.Memory)

@@ -30,16 +30,20 @@ type world struct {
 
 func (w *world) apply(e Event) {
 	w.t.Helper()
+
 	if err := w.m.Apply(e); err != nil {
 		w.t.Fatal(err)
 	}
+
 	o := *w.m.Drain()
 	w.checkOrderedCopies(e, o)
 	w.checkGathers(e, o)
+
 	for _, t := range o.Execute {
 		if slices.Contains(w.running, t.Key) {
 			w.t.Fatalf("step %d: %q runs twice", w.step, t.Key)
 		}
+
 		for _, d := range t.Deps {
 			if d.State != Memory || d.Data == nil {
 				w.t.Fatalf("step %d: %q runs without %q, %s", w.step, t.Key, d.Key, d.State)
@@ -47,6 +51,7 @@ func (w *world) apply(e Event) {
 		}
 		w.running = append(w.running, t.Key)
 	}
+
 	w.flights = append(w.flights, o.Gather...)
 	w.orders(o)
 	for _, timer := range o.Timers {
@@ -64,6 +69,7 @@ func (w *world) apply(e Event) {
 // request.
 func (w *world) checkOrderedCopies(e Event, o Output) {
 	w.t.Helper()
+
 	switch e := e.(type) {
 	case *wire.AcquireReplicas:
 		for _, h := range e.WhoHas {
@@ -78,11 +84,13 @@ func (w *world) checkOrderedCopies(e Event, o Output) {
 	case Reset:
 		clear(w.copies)
 	}
+
 	for _, m := range o.Send {
 		if failed, ok := m.(*wire.TaskErred); ok && failed.RunID < 0 { // no holder can send it
 			w.withdraw(failed.Key)
 		}
 	}
+
 	w.m.Each(func(t *Task) {
 		if t.replicaWanted && t.State != Memory && !w.copies[t.Key] {
 			w.t.Fatalf("step %d, after %T: %q, %s, is still to be copied for the scheduler", w.step, e, t.Key, t.State)
@@ -100,12 +108,14 @@ func (w *world) withdraw(ks ...wire.Key) {
 // limit is exceeded only by a single value, which has to be fetched regardless.
 func (w *world) checkGathers(e Event, o Output) {
 	w.t.Helper()
+
 	switch e := e.(type) {
 	case *Gathered:
 		w.busy[e.Peer] = w.busy[e.Peer] || e.Busy
 	case *PeerRetry:
 		delete(w.busy, e.Peer)
 	}
+
 	limit := w.m.config.TransferLimit
 	sum := w.m.Stats().InFlightBytes
 	for _, g := range slices.Backward(o.Gather) {
@@ -164,13 +174,16 @@ func (w *world) computeTask() *wire.ComputeTask {
 			}
 		}
 	}
+
 	e.WhoHas = w.whoHas(deps)
 	for _, k := range deps {
 		e.Nbytes = append(e.Nbytes, wire.KeySize{Key: k, Nbytes: int64(w.rng.IntN(12)) * w.unit})
 	}
+
 	if w.rng.IntN(6) == 0 {
 		e.Memory = int64(w.rng.IntN(80)) * w.unit
 	}
+
 	if w.rng.IntN(4) == 0 {
 		names := []string{"gpu", "mem", wire.ThreadsResource, wire.MemoryResource}
 		e.ResourceRestrictions = wire.Resources{
@@ -178,6 +191,7 @@ func (w *world) computeTask() *wire.ComputeTask {
 			names[w.rng.IntN(4)]: float64(1 + w.rng.IntN(2)),
 		}
 	}
+
 	return e
 }
 
@@ -196,10 +210,12 @@ func (w *world) finish() {
 	if !ok {
 		return
 	}
+
 	d := &Done{Key: k, Data: w.value(), Nbytes: 8 * w.unit, Type: "int"}
 	if w.rng.IntN(2) == 0 {
 		d.Memory = w.sample()
 	}
+
 	switch w.rng.IntN(8) {
 	case 0:
 		d.Failure = &Failure{Text: "no"}
@@ -219,6 +235,7 @@ func (w *world) finish() {
 		d.Hosted = true
 		d.Data = w.hostedValue()
 	}
+
 	w.apply(d)
 }
 
@@ -233,6 +250,7 @@ func (w *world) arrive() {
 	if !ok {
 		return
 	}
+
 	e := &Gathered{Peer: g.Peer, Keys: g.Keys}
 	switch w.rng.IntN(5) {
 	case 0:
@@ -252,6 +270,7 @@ func (w *world) arrive() {
 			}
 		}
 	}
+
 	w.apply(e)
 }
 
@@ -317,28 +336,34 @@ func (w *world) randomUnstarted() {
 func (w *world) settle() {
 	w.apply(Unpause{})
 	w.apply(Blocked(false))
+
 	var all []wire.Key
 	for i := range worldKeys {
 		all = append(all, key(i))
 	}
+
 	for range 100 {
 		w.apply(&wire.FreeKeys{Keys: all})
 		for len(w.spills) > 0 {
 			w.write()
 		}
+
 		if w.left() == (Stats{}) {
 			break
 		}
+
 		w.finish()
 		w.returnLate()
 		w.arrive()
 	}
+
 	if len(w.files)+len(w.hosted) > 0 {
 		w.t.Fatalf("%d files and %d values in program hosts are left over", len(w.files), len(w.hosted))
 	}
 	if n := len(w.m.memory.runs); n > 0 {
 		w.t.Fatalf("%d reservations are left over", n)
 	}
+
 	if s := w.left(); s != (Stats{}) {
 		w.m.Each(func(t *Task) {
 			w.t.Logf("%q %s prev %s next %s users %d", t.Key, t.State, t.previous, t.next, t.dependents)
@@ -355,6 +380,7 @@ func TestRandomEventsKeepTheInvariants(t *testing.T) {
 			w.unit = mib
 			limits = limitsOf(60 * mib)
 		}
+
 		w.m = New(Config{
 			NThreads:         2,
 			Resources:        map[string]float64{"gpu": 2, "mem": 3},
@@ -365,17 +391,20 @@ func TestRandomEventsKeepTheInvariants(t *testing.T) {
 			TransferLimit:    25 * int64(seed%2) * w.unit,
 			Memory:           limits,
 		})
+
 		w.m.SetReportFreedKeys(seed%2 == 0)
 		w.copies = make(map[wire.Key]bool)
 		w.busy = make(map[string]bool)
 		w.files = make(map[*fakeFile]bool)
 		w.hosted = make(map[*fakeHosted]bool)
+
 		for w.step = range 400 {
 			w.random()
 			if w.step == 200 && seed%3 == 0 {
 				w.apply(Reset{})
 			}
 		}
+
 		w.settle()
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)

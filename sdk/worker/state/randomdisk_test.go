@@ -41,6 +41,7 @@ func (w *world) hostedValue() *fakeHosted {
 // orders carries out the machine's file instructions.
 func (w *world) orders(o Output) {
 	w.spills = append(w.spills, o.Spill...)
+
 	for _, d := range o.DropFiles {
 		f, ok := d.(*fakeFile)
 		if !ok || !w.files[f] {
@@ -48,6 +49,7 @@ func (w *world) orders(o Output) {
 		}
 		delete(w.files, f)
 	}
+
 	for _, d := range o.FreedValues {
 		v, ok := d.(*fakeHosted)
 		if !ok || !w.hosted[v] {
@@ -61,10 +63,12 @@ func (w *world) orders(o Output) {
 // the task's value.
 func (w *world) applyRead(e Event, k wire.Key, was, is any) {
 	w.t.Helper()
+
 	var before any
 	if t := w.m.Task(k); t != nil {
 		before = t.Data
 	}
+
 	w.apply(e)
 	if t := w.m.Task(k); t != nil && t.Data == is && before != was {
 		w.t.Fatalf("step %d: %q has the value of %v after %T, and had %v", w.step, k, was, e, before)
@@ -114,6 +118,7 @@ func (w *world) sample() *MemorySample {
 
 func (w *world) randomMemory() {
 	w.clock += time.Duration(w.rng.IntN(2000)) * time.Millisecond
+
 	switch all := w.onDisk(); w.rng.IntN(5) {
 	case 0, 1:
 		w.write()

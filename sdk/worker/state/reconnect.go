@@ -24,6 +24,7 @@ type Clear struct{}
 func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 	m.listOutcomes()
 	m.out.Send = nil
+
 	var unfinished []*Task
 	for t := range m.tasks.All() {
 		if t.State == Memory {
@@ -33,6 +34,7 @@ func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 		}
 	}
 	sortTasks(unfinished)
+
 	for _, t := range unfinished {
 		running = append(running, wire.RunningTask{Key: t.Key, RunID: t.RunID, Seceded: t.State == LongRunning})
 		t.offered = t.Running()
@@ -58,12 +60,14 @@ func (m *Machine) reset(keepStarted bool) {
 			all = append(all, t)
 		}
 	}
-	sortTasks(all)          // for a deterministic message order
+	sortTasks(all) // for a deterministic message order
+
 	for _, t := range all { // tasks first, then their inputs
 		if t.queued() || t.Running() || t.State == Error {
 			m.cancel(t)
 		}
 	}
+
 	for _, t := range all {
 		if t.State != Forgotten {
 			m.cancel(t)
@@ -76,11 +80,13 @@ func (m *Machine) reset(keepStarted bool) {
 func (m *Machine) clearAll() {
 	m.reset(false)
 	m.out.Send = m.UnlistedOutcomes()
+
 	var all []*Task
 	for t := range m.tasks.All() {
 		all = append(all, t)
 	}
 	sortTasks(all)
+
 	for _, t := range all {
 		if t.State == Memory { // an older scheduler may have adopted it
 			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: t.Key, StimulusID: m.stimulus})

@@ -44,6 +44,7 @@ func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := New(Config{})
 			apply(t, m, c.events...)
+
 			for range 2 { // a failed registration takes another snapshot
 				sizes, running := m.Snapshot()
 				var held []wire.Key
@@ -54,6 +55,7 @@ func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
 					t.Errorf("held %q, running %+v", held, running)
 				}
 			}
+
 			if o := m.Drain(); (c.erred && (len(o.Send) != 1 || sent[*wire.TaskErred](t, *o).RunID != 109)) ||
 				(!c.erred && len(o.Send) > 0) {
 				t.Errorf("sent %v", o.Send)

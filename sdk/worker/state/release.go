@@ -21,6 +21,7 @@ func (m *Machine) freeKey(k wire.Key, stimulus string) {
 	if t.State == Memory && m.reportFreedKeys {
 		m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: stimulus})
 	}
+
 	t.replicaWanted = false
 	t.freed = t.Running()
 	m.cancel(t)
@@ -30,6 +31,7 @@ func (m *Machine) freeKey(k wire.Key, stimulus string) {
 // until that completes.
 func (m *Machine) cancel(t *Task) {
 	t.replacement = nil
+
 	switch t.State {
 	case Executing, LongRunning:
 		m.dropInputs(t)
@@ -64,14 +66,17 @@ func (m *Machine) release(t *Task) {
 	if t.queue != nil {
 		t.queue.remove(t)
 	}
+
 	m.stopFetch(t)
 	m.dropInputs(t)
+
 	if t.State == Memory {
 		m.removeValue(t)
 		if t.Actor {
 			m.out.EndedActors = append(m.out.EndedActors, t.Data)
 		}
 	}
+
 	t.Data = nil
 	t.Msg = nil
 	t.Failure = nil
@@ -80,6 +85,7 @@ func (m *Machine) release(t *Task) {
 	t.sendFailures = 0
 	m.setState(t, Released)
 	m.forget(t)
+
 	if t.State == Released && t.hasWaiters() {
 		m.ensureFetch(t, nil, &t.priority)
 	}
@@ -108,6 +114,7 @@ func (m *Machine) forget(t *Task) {
 func (m *Machine) dropInputs(t *Task) {
 	deps := t.Deps
 	t.Deps = nil
+
 	for _, d := range deps {
 		d.dependents--
 		if d.dependents == 0 {
@@ -116,6 +123,7 @@ func (m *Machine) dropInputs(t *Task) {
 		if d.dependents > 0 || d.replicaWanted {
 			continue
 		}
+
 		switch d.State {
 		case Fetch, Missing:
 			m.release(d)
@@ -150,6 +158,7 @@ func (m *Machine) removeReplicas(e *wire.RemoveReplicas) {
 			m.cancel(t)
 		}
 	}
+
 	if len(kept) > 0 {
 		m.out.Send = append(m.out.Send, &wire.AddKeys{Keys: kept, StimulusID: e.StimulusID})
 	}
@@ -179,16 +188,19 @@ func (m *Machine) updateData(e *UpdateData) {
 			t.replacement = item
 			continue
 		}
+
 		if t.State == Memory {
 			m.removeValue(t)
 		}
 		if t.queue != nil {
 			t.queue.remove(t)
 		}
+
 		assigned := t.queued() || t.State == Resumed
 		m.stopFetch(t)
 		m.storeItem(t, item)
 		t.Scattered = true
+
 		if assigned {
 			m.sendFinished(t, nil)
 		}

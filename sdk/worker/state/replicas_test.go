@@ -25,10 +25,12 @@ func TestWantedCopiesOutliveTheTasksThatNeedThem(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := New(Config{})
 			apply(t, m, c.before...)
+
 			apply(t, m, free)
 			if s := state(m, 1); s != c.during {
 				t.Fatalf("the copy is %s, want %s", s, c.during)
 			}
+
 			apply(t, m, c.after...)
 			apply(t, m, arrives)
 			if s := state(m, 1); s != Memory {
@@ -41,13 +43,16 @@ func TestWantedCopiesOutliveTheTasksThatNeedThem(t *testing.T) {
 func TestTheSchedulerLearnsThatACopyCannotCome(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, &wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(1, peerA)}})
+
 	refused := &Gathered{
 		Peer:  peerA,
 		Keys:  []wire.Key{key(1)},
 		Items: []Item{{Key: key(1), Err: errors.New("cannot be encoded")}},
 	}
+
 	again := &wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{at(1, peerA)}}
 	apply(t, m, refused, again, refused, again)
+
 	e := sent[*wire.TaskErred](t, apply(t, m, refused))
 	if e.Key != key(1) || e.RunID >= 0 || e.ExceptionText != "cannot be encoded" || state(m, 1) != Forgotten {
 		t.Errorf("sends %+v, the copy is %s", e, state(m, 1))
@@ -60,10 +65,12 @@ func TestFreedInputsComeOnlyForTheirTasks(t *testing.T) {
 	freeInput := &wire.FreeKeys{Keys: []wire.Key{key(1)}}
 	freeTask := &wire.FreeKeys{Keys: []wire.Key{key(9)}}
 	m := New(Config{})
+
 	apply(t, m, task(9, 0, at(1, peerA)), &wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(1, peerA)}}, freeInput)
 	if s := state(m, 1); s != Flight {
 		t.Fatalf("the input is %s, though a task needs it", s)
 	}
+
 	apply(t, m, freeTask)
 	if s := state(m, 1); s != Cancelled {
 		t.Errorf("the input is %s, though nobody needs it", s)
@@ -75,6 +82,7 @@ func TestFreedInputsComeOnlyForTheirTasks(t *testing.T) {
 func TestFreedTasksEndAlthoughTheyAreInputs(t *testing.T) {
 	free := &wire.FreeKeys{Keys: []wire.Key{key(1)}}
 	m := New(Config{})
+
 	apply(t, m, task(1, 0), free, task(1, 0), task(9, 0, at(1, peerA)), free)
 	if s := state(m, 1); s != Cancelled {
 		t.Fatalf("the freed task is %s", s)
@@ -91,6 +99,7 @@ func TestATaskThatIsToRunAgainHasNoHolders(t *testing.T) {
 	if s := m.Task(key(1)).State; s != Resumed {
 		t.Fatalf("the task is %s", s)
 	}
+
 	apply(t, m, &Done{Key: key(1), Failure: &Failure{Text: "cancelled"}}) // apply checks the holders
 	if s := m.Task(key(1)).State; s != Executing {
 		t.Errorf("the task is %s", s)
@@ -105,6 +114,7 @@ func TestAValueThatNobodyCanSendIsForgottenWithItsUser(t *testing.T) {
 	if s := m.Task(key(9)); s == nil || s.State != Released {
 		t.Fatalf("the value is %+v", s)
 	}
+
 	apply(t, m, &Done{Key: key(8), Data: 1, Nbytes: 1})
 	if s := m.Task(key(9)); s != nil {
 		t.Errorf("the value is still known: %s", s.State)

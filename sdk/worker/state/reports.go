@@ -29,9 +29,11 @@ func (s *slabs) startStop(e *Done) []wire.StartStop {
 	if e.DiskRead != nil {
 		return []wire.StartStop{*e.DiskRead, {Action: "compute", Start: e.Start, Stop: e.Stop}}
 	}
+
 	if len(s.times) == 0 {
 		s.times = make([]wire.StartStop, slabSize)
 	}
+
 	one := s.times[:1:1]
 	s.times = s.times[1:]
 	one[0] = wire.StartStop{Action: "compute", Start: e.Start, Stop: e.Stop}
@@ -47,6 +49,7 @@ func (m *Machine) sendFinished(t *Task, e *Done) *wire.TaskFinished {
 	f.Nbytes = t.Nbytes
 	f.Typename = t.Type
 	f.Status = "OK"
+
 	if e != nil {
 		f.StartStops = t.withTransfers(m.slabs.startStop(e))
 		f.Value = e.Encoded
@@ -56,6 +59,7 @@ func (m *Machine) sendFinished(t *Task, e *Done) *wire.TaskFinished {
 			f.Metadata = p.Metadata
 		}
 	}
+
 	m.out.Send = append(m.out.Send, f)
 	return f
 }
@@ -72,9 +76,11 @@ func (m *Machine) sendErred(t *Task, e *Done) *wire.TaskErred {
 		KnownErrors:   t.Failure.KnownErrors,
 		FailedTask:    t.Failure.Input,
 	}
+
 	if e != nil {
 		msg.StartStops = t.withTransfers(m.slabs.startStop(e))
 	}
+
 	m.out.Send = append(m.out.Send, msg)
 	return msg
 }
@@ -95,11 +101,13 @@ func (m *Machine) recordTransfer(e *Gathered) {
 	if e.Stop <= e.Start {
 		return
 	}
+
 	for i := range e.Items {
 		t := m.tasks.Get(e.Items[i].Key)
 		if t == nil || e.Items[i].Err != nil {
 			continue
 		}
+
 		for _, w := range t.waiters {
 			if !w.outdated() {
 				phase := wire.StartStop{Action: "transfer", Start: e.Start, Stop: e.Stop, Source: e.Peer}
@@ -115,10 +123,12 @@ func (t *Task) withTransfers(run []wire.StartStop) []wire.StartStop {
 	if t.transfers == nil {
 		return run
 	}
+
 	var all []wire.StartStop
 	for n := t.transfers; n != nil; n = n.previous {
 		all = append([]wire.StartStop{n.StartStop}, all...)
 	}
+
 	t.transfers = nil
 	return append(all, run...)
 }

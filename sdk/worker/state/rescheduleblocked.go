@@ -32,6 +32,7 @@ func (m *Machine) returnTasksOf(q *taskQueue) {
 		m.out.Send = append(m.out.Send, &wire.Reschedule{Key: t.Key})
 		m.release(t)
 	}
+
 	for _, t := range staying {
 		q.push(t)
 	}

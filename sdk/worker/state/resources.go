@@ -26,12 +26,14 @@ func (m *Machine) resourceQueueFor(needs wire.Resources) *resourceQueue {
 		parts = append(parts, name+"="+strconv.FormatFloat(n, 'g', -1, 64))
 	}
 	slices.Sort(parts)
+
 	name := strings.Join(parts, ",")
 	for _, c := range m.slots.constrained {
 		if c.name == name {
 			return c
 		}
 	}
+
 	// Threads and memory are capped so that a task that asks for too much runs alone instead of never.
 	c := &resourceQueue{name: name, needs: maps.Clone(needs), threads: 1, queue: newTaskQueue()}
 	if n := needs[wire.ThreadsResource]; n > 1 {
@@ -39,13 +41,16 @@ func (m *Machine) resourceQueueFor(needs wire.Resources) *resourceQueue {
 		c.weighted = true
 	}
 	delete(c.needs, wire.ThreadsResource)
+
 	if n := needs[wire.MemoryResource]; n > 0 {
 		c.needs[wire.MemoryResource] = min(math.Ceil(n), float64(m.config.ReservableMemory))
 		c.weighted = true
 	}
+
 	m.slots.constrained = slices.DeleteFunc(m.slots.constrained, func(c *resourceQueue) bool {
 		return c.queue.len() == 0
 	})
+
 	m.slots.constrained = append(m.slots.constrained, c)
 	return c
 }
@@ -62,11 +67,13 @@ func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
 			(!c.weighted && m.freeSlots() <= 0) {
 			continue
 		}
+
 		// Without executing tasks, the memory is held by seceded ones, which may be waiting for other tasks.
 		if lacksMemory, lacksOthers := m.lacks(c); !lacksOthers && (!lacksMemory || m.slots.executing > 0) {
 			best = c
 		}
 	}
+
 	if best == nil || (ready != nil && ready.priority.less(&best.queue.first().priority)) {
 		return ready, nil
 	}
@@ -76,12 +83,14 @@ func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
 	if best.threads > m.freeSlots() {
 		return nil, nil
 	}
+
 	return best.queue.first(), best
 }
 
 func (m *Machine) setResources(amounts SetResources) {
 	all := make(map[string]float64, len(m.config.Resources)+len(amounts)) // the original map belongs to the caller of New
 	maps.Copy(all, m.config.Resources)
+
 	for name, n := range amounts {
 		if name == wire.MemoryResource {
 			continue
@@ -112,9 +121,11 @@ func (m *Machine) acquireResources(t *Task, c *resourceQueue) {
 	if c == nil {
 		return
 	}
+
 	for name, n := range c.needs {
 		m.slots.freeResources[name] -= n
 	}
+
 	t.usedResources = c.needs
 	t.extraSlots = int32(c.threads - 1)
 }

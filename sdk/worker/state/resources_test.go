@@ -41,6 +41,7 @@ func TestAWideTaskHoldsBackLessUrgentTasksAndPrefetching(t *testing.T) {
 func TestAWideTaskGivesUpAndRegainsAllItsSlots(t *testing.T) {
 	m := New(Config{NThreads: 2})
 	apply(t, m, wide(1, 2), requiring(2, nil), requiring(3, nil), requiring(4, nil), &Secede{Key: key(1)})
+
 	expectExecuting(t, m, 2, 3)
 	if o := apply(t, m, &Rejoin{Key: key(1)}, &Done{Key: key(2)}); len(o.Rejoined)+len(o.Execute) > 0 {
 		t.Fatalf("with one free slot, %v rejoined and %v started", o.Rejoined, o.Execute)
@@ -48,9 +49,11 @@ func TestAWideTaskGivesUpAndRegainsAllItsSlots(t *testing.T) {
 	if o := apply(t, m, &Done{Key: key(3)}); len(o.Rejoined) != 1 || len(o.Execute) > 0 {
 		t.Fatalf("with two free slots, %v rejoined and %v started", o.Rejoined, o.Execute)
 	}
+
 	failed, function := timeout(1)
 	apply(t, m, failed)
 	expectExecuting(t, m)
+
 	apply(t, m, &EndOverdue{function})
 	expectExecuting(t, m, 4)
 }
@@ -69,8 +72,10 @@ func TestReservedMemory(t *testing.T) {
 	}
 	apply(t, m, reserving(1, 4), reserving(2, 8), reserving(3, 1), requiring(4, nil))
 	expectExecuting(t, m, 1, 4)
+
 	apply(t, m, &Done{Key: key(4)}, &Secede{Key: key(1)}) // it may be waiting for task 3
 	expectExecuting(t, m, 3)
+
 	apply(t, m, &Done{Key: key(3)}, &Done{Key: key(1)})
 	expectExecuting(t, m, 2)
 	if len(m.Resources()) > 0 {

@@ -7,17 +7,22 @@ const (
 	// Dask counts those pages toward its thresholds and MemorySample.Process does not, so
 	// room is made that much earlier.
 	libraryAllowance = 96 << 20
+
 	// Unmanaged memory is worth a collection once it has grown by 1/garbageShare of the limit.
 	garbageShare = 20
+
 	// releaseShare limits such collections to 1/releaseShare of the time, unless the process
 	// would otherwise grow well beyond its thresholds.
 	releaseShare = 8
+
 	// Running tasks are worth waiting for once they hold 1/runningShare of the limit.
 	runningShare = 32
+
 	// A task that has waited for stallTimeout starts anyway if the running tasks used less
 	// than 1/idleShare of a CPU in that time, since they may be waiting for it.
 	stallTimeout = time.Minute
 	idleShare    = 10
+
 	// guessTimeout is how long a need that was only guessed makes work wait for running
 	// tasks that are not growing.
 	guessTimeout = time.Second
@@ -39,9 +44,11 @@ func (l *MemoryLimits) thresholds() (ceiling, floor, hard int64) {
 	if l.Pause > 0 {
 		hard = l.Pause
 	}
+
 	if l.Spill <= 0 {
 		return hard, hard, hard
 	}
+
 	ceiling = min(max(l.Floor, l.Spill-libraryAllowance), hard)
 	return ceiling, min(l.Floor, ceiling-l.Limit/garbageShare), hard
 }
@@ -60,13 +67,16 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 		mem.starting = e.Starting
 		mem.unmanaged = e.Process - m.resident() - pending
 		mem.freesAtOnce = e.FreesAtOnce || m.config.Memory.FreesAtOnce
+
 		if !mem.sampled || e.Collected > 0 || mem.unmanaged < mem.baseline {
 			mem.sampled = true
 			mem.baseline = max(mem.unmanaged, 0) // views make values look larger than the process
 		}
 	}
+
 	m.observeRuns(max(e.Peak, e.Process))
 	mem.sampleOrdered = false
+
 	switch s := &mem.stall; {
 	case !mem.holding:
 		*s = stall{}
@@ -78,6 +88,7 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 	case e.Now-s.since >= guessTimeout:
 		s.doubted = true
 	}
+
 	for i := 0; mem.stall.doubted && i < len(mem.runs); i++ {
 		mem.reserve(&mem.runs[i], mem.runs[i].proven)
 	}
@@ -126,6 +137,7 @@ func (m *Machine) admit(t *Task) bool {
 	if m.config.Memory.Limit <= 0 {
 		return true
 	}
+
 	r := m.planRun(t)
 	if (r.probe && r.estimate.probing) || (mem.alone > 0 && !mem.stall.over) {
 		m.hold()
@@ -134,6 +146,7 @@ func (m *Machine) admit(t *Task) bool {
 	if (r.need >= large || r.alone || (r.probe && mem.reserved >= large)) && m.taskWaits(&r) {
 		return false
 	}
+
 	mem.stall.over = false
 	m.trackRun(&r)
 	return true
@@ -146,11 +159,13 @@ func (m *Machine) taskWaits(r *run) bool {
 	if m.slots.executing >= m.config.NThreads { // memory is not freed for a task that would only be prefetched
 		return r.alone || m.expected()+r.need > ceiling
 	}
+
 	if m.diskIsFull() && r.estimate.result >= large && m.config.Memory.Pause > 0 &&
 		mem.process+mem.added+r.estimate.result > hard {
 		mem.awaited = r.estimate.result // the worker pauses instead of filling up with results
 		return true
 	}
+
 	if (r.alone && !mem.stall.over && (m.slots.executing > 0 || m.copies.inFlightBytes >= large)) ||
 		m.waitsForRoom(r.need, r.proven, r.task) {
 		mem.makingRoom = true
@@ -177,6 +192,7 @@ func (m *Machine) hold() {
 func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	mem := &m.memory
 	l := &m.config.Memory
+
 	ceiling, floor, hard := l.thresholds()
 	expected := m.expected() + need
 	freed := max(mem.process+mem.added-mem.unmanaged-m.resident(), 0) // since the last sample, so perhaps still resident
@@ -184,11 +200,13 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	if expected <= ceiling && !urgent {
 		return false
 	}
+
 	othersHold := (mem.reserved >= l.Limit/runningShare ||
 		(t != nil && m.copies.inFlightBytes >= l.Limit/runningShare)) && !mem.stall.over
 	if mem.stall.doubted && (proven < large || expected-need+proven <= hard) {
 		othersHold = false
 	}
+
 	garbage := m.garbage()
 	if othersHold && expected-m.resident()-garbage > hard {
 		return true // spilling would not be enough
@@ -196,24 +214,29 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	if garbage < l.Limit/garbageShare {
 		garbage = 0
 	}
+
 	live := expected - garbage // garbage is reused or released, so it is no reason to spill
 	if urgent {
 		garbage += freed
 	}
+
 	if proven >= l.Limit { // the estimates have proved wrong, so release everything
 		garbage = l.Limit
 	}
+
 	// Go's runtime keeps its heap below the spill threshold, but Python's allocators have no limit.
 	overshoots := urgent || (mem.freesAtOnce && expected > ceiling+l.Limit/garbageShare)
 	if mem.writingBytes == 0 && (overshoots || live > ceiling) && m.releases(garbage, overshoots) {
 		return true
 	}
+
 	if l.Spill > 0 && (live > ceiling || proven >= l.Limit) {
 		m.spillFor(live-floor, t)
 		if t != nil && live-mem.writingBytes > l.Limit {
 			m.spillInputs(t)
 		}
 	}
+
 	if mem.writingBytes > 0 && (live > ceiling || overshoots) {
 		if mem.now >= mem.nextSlowdown {
 			mem.nextSlowdown = mem.now + warningInterval
@@ -221,6 +244,7 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 		}
 		return true
 	}
+
 	return othersHold && expected > hard
 }
 
@@ -262,6 +286,7 @@ func (m *Machine) holdsBackFetch(d *Task) bool {
 	if d.Nbytes < orderedSize || (!mem.makingRoom && !m.memoryIsTight(d.Nbytes)) {
 		return false
 	}
+
 	if next := m.slots.ready.first(); mem.makingRoom || (next != nil && !d.priority.less(&next.priority)) {
 		return true
 	}

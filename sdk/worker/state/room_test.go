@@ -71,18 +71,22 @@ func roomyMachine(t *testing.T, threads int) *Machine {
 // wantOrders checks the instructions in o, written as "run NAME", "spill NAME", "fetch NAME" and "collect".
 func wantOrders(t *testing.T, o Output, want ...string) Output {
 	t.Helper()
+
 	var got []string
 	for _, task := range o.Execute {
 		got = append(got, "run "+task.Key.String())
 	}
+
 	for _, s := range o.Spill {
 		got = append(got, "spill "+s.Key.String())
 	}
+
 	for _, g := range o.Gather {
 		for _, k := range g.Keys {
 			got = append(got, "fetch "+k.String())
 		}
 	}
+
 	if o.Memory.Collect {
 		got = append(got, "collect")
 	}
@@ -98,9 +102,11 @@ func TestTaskThatNeedsTheWholeLimitRunsAlone(t *testing.T) {
 	wantOrders(t, apply(t, m, needing("suspect", 1000)))
 	wantOrders(t, apply(t, m, named("later")))
 	wantOrders(t, apply(t, m, &Done{Key: wire.StrKey("earlier"), Failure: &Failure{}}), "collect")
+
 	o := wantOrders(t, apply(t, m, collected(101)), "spill value")
 	wantOrders(t, apply(t, m, written(o)...), "collect")
 	wantOrders(t, apply(t, m, collected(100)), "run suspect")
+
 	fetching := &wire.ComputeTask{
 		Key:    wire.StrKey("fetching"),
 		WhoHas: wire.KeyAddresses{{Key: wire.StrKey("remote"), Addresses: []string{peerA}}},
@@ -114,6 +120,7 @@ func TestRoomIsMadeForAPeakBetweenSamples(t *testing.T) {
 	apply(t, m, named("hog-1"), finished("hog-1", 400, 100), &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("hog-1")}})
 	apply(t, m, stored("a", 100), stored("b", 100), stored("c", 100), collected(400))
 	wantOrders(t, apply(t, m, named("small-1")), "run small-1")
+
 	o := wantOrders(t, apply(t, m, named("hog-2"), &Done{Key: wire.StrKey("small-1")}), "spill a", "spill b")
 	if !o.Memory.Slowdown || !o.Memory.Sample {
 		t.Errorf("%+v", o.Memory)
@@ -127,6 +134,7 @@ func TestInputsPredictTheNeed(t *testing.T) {
 	o := wantOrders(t, apply(t, m, named("unknown-1", "input")), "spill other")
 	apply(t, m, written(o)...)
 	apply(t, m, finished("unknown-1", 280, 250))
+
 	for input, want := range map[string]int64{"input": 30, "other": 40 + 200} { // the latter must be read back
 		if got := m.planRun(&Task{Key: wire.StrKey("unknown-2"), Msg: named(""), Deps: []*Task{m.Task(wire.StrKey(input))}}).need; got != want*mib {
 			t.Errorf("with %s: %d MiB, want %d", input, got/mib, want)
@@ -155,9 +163,11 @@ func TestInputsThatAreUsedInTheirFilesNeedNoRoom(t *testing.T) {
 		input := wire.StrKey("input")
 		apply(t, m, written(apply(t, m, stored("input", 700)))...)
 		apply(t, m, named("sum-1", "input"), collected(100))
+
 		if readBack {
 			apply(t, m, &Unspilled{Key: input, From: "file", Data: "value"})
 		}
+
 		apply(t, m, finished("sum-1", 100, 100), named("sum-2", "input"), collected(100))
 		if got := m.memory.reserved; got != want {
 			t.Errorf("read back: %v; reserves %d MiB", readBack, got/mib)
@@ -208,9 +218,11 @@ func TestSiblingsWaitUntilTheFirstTaskStopsGrowing(t *testing.T) {
 	for process, started := range map[int64]int{110: 3, 400: 1, 600: 0} {
 		m := roomyMachine(t, 4)
 		wantOrders(t, apply(t, m, named("new-1"), named("new-2"), named("new-3"), named("new-4")))
+
 		starting := sampleAt(1, 100*mib, "running")
 		starting.Starting = true
 		wantOrders(t, apply(t, m, using(100), starting))
+
 		wantOrders(t, apply(t, m, sampleAt(2, process*mib, "running")))
 		if o := apply(t, m, sampleAt(2.2, process*mib, "running")); len(o.Execute) != started {
 			t.Errorf("at %d MiB, %d tasks start, want %d", process, len(o.Execute), started)
@@ -286,6 +298,7 @@ func TestValueThatWasReadBackOnceKeepsItsFile(t *testing.T) {
 	apply(t, m, written(wantOrders(t, apply(t, m, stored("other", 595)), "spill input"))...)
 	m.config.Memory.Spill = 0
 	m.config.Memory.Pause = 600 * mib
+
 	apply(t, m, named("reader", "input"), collected(695))
 	if o := apply(t, m, &Unspilled{Key: wire.StrKey("input"), From: "file", Data: "value"}); len(o.DropFiles)+len(o.Spill) > 0 {
 		t.Errorf("%+v", o)
@@ -295,6 +308,7 @@ func TestValueThatWasReadBackOnceKeepsItsFile(t *testing.T) {
 func TestOnlyTheNextTasksInputsAreFetchedWhileMemoryIsTight(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, stored("cold", 440), named("running"), Pause{})
+
 	for _, name := range []string{"a", "b"} {
 		c := named("uses-"+name, name)
 		c.WhoHas[0].Addresses = []string{peerA}
@@ -302,8 +316,10 @@ func TestOnlyTheNextTasksInputsAreFetchedWhileMemoryIsTight(t *testing.T) {
 		apply(t, m, c)
 	}
 	wantOrders(t, apply(t, m, Unpause{}), "fetch a")
+
 	a := wire.StrKey("a")
 	wantOrders(t, apply(t, m, &Gathered{Peer: peerA, Keys: []wire.Key{a}, Items: []Item{{Key: a, Data: 1, Nbytes: 20 * mib}}}))
+
 	apply(t, m, &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("cold")}}, using(120))
 	if s := m.Task(wire.StrKey("b")).State; s != Flight {
 		t.Errorf("with room: %s", s)
@@ -314,6 +330,7 @@ func TestEstimatesFallAndAreForgotten(t *testing.T) {
 	m := roomyMachine(t, 1)
 	need := func() int64 { return m.estimateFor(&Task{Key: wire.StrKey("hog-0")}).need }
 	apply(t, m, named("hog-0"), finished("hog-0", 500, 100))
+
 	for i := range 40 {
 		name := fmt.Sprint("hog-", i+1)
 		apply(t, m, named(name), finished(name, 110, 100))
@@ -321,10 +338,12 @@ func TestEstimatesFallAndAreForgotten(t *testing.T) {
 	if n := need(); n < 10*mib || n > 12*mib {
 		t.Errorf("%d MiB", n/mib)
 	}
+
 	m.SetNow(int64(2 * estimateLifetime))
 	if need() != 0 {
 		t.Error("not forgotten")
 	}
+
 	for i := range 3 * maxPrefixes {
 		m.estimateFor(&Task{Key: wire.StrKey(fmt.Sprint("name", i))}).need = large
 	}

@@ -74,6 +74,7 @@ func TestScatteredValuesAreStoredInEveryState(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := New(Config{})
 			apply(t, m, c.before...)
+
 			reported := false
 			for _, e := range append([]Event{bring}, c.after...) {
 				o := apply(t, m, e)
@@ -82,6 +83,7 @@ func TestScatteredValuesAreStoredInEveryState(t *testing.T) {
 					return ok && f.Key == key(9)
 				})
 			}
+
 			got := m.Task(key(9))
 			switch {
 			case c.data == nil:
@@ -91,6 +93,7 @@ func TestScatteredValuesAreStoredInEveryState(t *testing.T) {
 			case got == nil || got.State != Memory || got.Data != c.data:
 				t.Errorf("the task is %+v, want %v in memory", got, c.data)
 			}
+
 			if reported != c.finished {
 				t.Errorf("reported as finished: %v", reported)
 			}
@@ -110,14 +113,17 @@ func TestCancelledFunctionThatSecedesFreesItsSlot(t *testing.T) {
 			apply(t, m, task(1, 0), &wire.FreeKeys{Keys: []wire.Key{key(1)}})
 			apply(t, m, again...)
 			apply(t, m, task(2, 0))
+
 			o := apply(t, m, &Secede{Key: key(1), Seconds: 1})
 			if len(o.Execute) != 1 || o.Execute[0].Key != key(2) {
 				t.Errorf("execute %v", o.Execute)
 			}
+
 			apply(t, m, &Secede{Key: key(1), Seconds: 2}) // no-op
 			if s := m.Stats(); s.LongRunning != 1 || s.Executing != 1 {
 				t.Errorf("stats %+v", s)
 			}
+
 			apply(t, m, &Done{Key: key(1), Failure: &Failure{Text: "cancelled"}}, &Done{Key: key(2), Data: 1})
 			if s := m.Stats(); s.LongRunning != 0 {
 				t.Errorf("in the end %+v", s)
@@ -133,6 +139,7 @@ func TestResetCancelsInAFixedOrder(t *testing.T) {
 		for k := range 12 {
 			apply(t, m, task(k, 0))
 		}
+
 		got := apply(t, m, Reset{}).Cancel
 		if len(got) != 12 || (first != nil && !slices.Equal(got, first)) {
 			t.Fatalf("cancelled %q, before %q", got, first)
@@ -146,17 +153,20 @@ func TestTaskFailsWhenNobodyCanSendItsInput(t *testing.T) {
 	events := []Event{
 		&wire.ComputeTask{Key: key(8), RunID: 5, WhoHas: wire.KeyAddresses{at(9, peerA)}}, refusal, located, refusal, located, refusal,
 	}
+
 	var erred *wire.TaskErred
 	for _, e := range events {
 		if err := m.Apply(e); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, msg := range m.Drain().Send {
 			if x, ok := msg.(*wire.TaskErred); ok {
 				erred = x
 			}
 		}
 	}
+
 	if erred == nil || erred.Key != key(8) || erred.RunID != 5 || erred.ExceptionText != "no" {
 		t.Errorf("said %+v", erred)
 	}

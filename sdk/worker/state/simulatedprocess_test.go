@@ -61,9 +61,11 @@ func (p *process) apply(e Event) {
 	for _, t := range o.Execute {
 		p.running = append(p.running, p.tasks[t.Key])
 	}
+
 	p.most = max(p.most, len(p.running))
 	p.spills = append(p.spills, o.Spill...)
 	p.collect = p.collect || o.Memory.Collect
+
 	if status := o.Memory.Status; status != "" {
 		p.status = status
 		p.apply(map[string]Event{"paused": Pause{}, "running": Unpause{}}[status])
@@ -72,6 +74,7 @@ func (p *process) apply(e Event) {
 
 func (p *process) step() {
 	p.now += 10 * time.Millisecond
+
 	if p.collect {
 		p.collect = false
 		p.free = 0
@@ -79,9 +82,11 @@ func (p *process) step() {
 		s.Collected = 10 * time.Millisecond
 		p.apply(s)
 	}
+
 	for _, t := range slices.Clone(p.running) {
 		p.advance(t)
 	}
+
 	if len(p.spills) > 0 {
 		p.written += 5 * mib
 		if p.written >= p.spills[0].Nbytes {
@@ -93,6 +98,7 @@ func (p *process) step() {
 			p.apply(&Spilled{Spill: s, Data: "file", DiskBytes: 1})
 		}
 	}
+
 	if p.now%(100*time.Millisecond) == 0 {
 		p.apply(p.sample())
 	}
@@ -102,17 +108,21 @@ func (p *process) advance(t *simulatedTask) {
 	more := min(t.need-t.allocated, 40*mib)
 	t.allocated = t.allocated + more
 	p.free = max(p.free-more, 0)
+
 	p.peak = max(p.peak, p.size())
 	if p.peak > 950*mib {
 		p.t.Fatalf("killed after %v, with %d MiB of values and %d tasks", p.now, p.values/mib, len(p.running))
 	}
+
 	if more > 0 {
 		return
 	}
+
 	t.steps--
 	if t.steps > 0 {
 		return
 	}
+
 	p.running = slices.DeleteFunc(p.running, func(other *simulatedTask) bool { return other == t })
 	p.values += t.result
 	p.release(t.need - t.result)
@@ -123,10 +133,12 @@ func (p *process) advance(t *simulatedTask) {
 // runJob runs 40 tasks whose needs vary by a tenth.
 func runJob(t *testing.T, seed uint64, threads int, need int64) *process {
 	t.Helper()
+
 	rng := rand.New(rand.NewPCG(seed, 3))
 	p := &process{t: t, m: New(Config{NThreads: threads, Memory: limitsOf(1000 * mib)}), keeps: seed%2 == 0, status: "running"}
 	p.tasks = make(map[wire.Key]*simulatedTask)
 	p.apply(p.sample())
+
 	for i := range 40 {
 		c := named(fmt.Sprint("job-", i))
 		p.tasks[c.Key] = &simulatedTask{
@@ -137,12 +149,14 @@ func runJob(t *testing.T, seed uint64, threads int, need int64) *process {
 		}
 		p.apply(c)
 	}
+
 	for len(p.tasks) > 0 {
 		p.step()
 		if p.now > 5*time.Minute {
 			t.Fatalf("%d tasks never finished", len(p.tasks))
 		}
 	}
+
 	return p
 }
 

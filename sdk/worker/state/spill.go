@@ -67,15 +67,18 @@ type Lost struct {
 func (m *Machine) addValue(t *Task, diskBytes int64) {
 	m.stats.InMemory++
 	m.stats.Managed += t.Nbytes
+
 	if diskBytes > 0 {
 		m.markOnDisk(t, diskBytes)
 		return
 	}
+
 	m.memory.added += t.Nbytes
 	if t.Actor { // actors are never spilled
 		m.spillToTarget()
 		return
 	}
+
 	m.addToSpillList(t)
 	if target := m.config.Memory.Target; target > 0 && t.Nbytes > target && m.canWrite() {
 		m.spill(t) // otherwise it would evict everything else
@@ -90,6 +93,7 @@ func (m *Machine) removeValue(t *Task) {
 	if t.location != onDisk {
 		m.memory.freed += t.Nbytes
 	}
+
 	switch t.location {
 	case spillable:
 		m.removeFromSpillList(t)
@@ -98,6 +102,7 @@ func (m *Machine) removeValue(t *Task) {
 	case onDisk:
 		m.dropFile(t)
 	}
+
 	m.freeHosted(t)
 	t.location = noValue
 	t.Scattered = false
@@ -152,6 +157,7 @@ func (m *Machine) MarkUsed(t *Task) {
 	case noValue, onDisk:
 		return
 	}
+
 	m.stats.Reads++
 	m.stats.ReadBytes += t.Nbytes
 }
@@ -174,6 +180,7 @@ func (m *Machine) spill(t *Task) {
 	t.location = beingWritten
 	t.epoch++
 	m.memory.writingBytes += t.Nbytes
+
 	m.out.Spill = append(m.out.Spill, Spill{
 		Key:    t.Key,
 		Data:   t.Data,
@@ -196,11 +203,13 @@ func (m *Machine) handleSpilled(e *Spilled) {
 		m.out.DropFiles = append(m.out.DropFiles, e.Data)
 		return
 	}
+
 	t := e.Spill.task
 	m.memory.writingBytes -= t.Nbytes
 	m.memory.written += t.Nbytes
 	m.memory.freed += t.Nbytes
 	m.memory.dirty = true
+
 	m.freeHosted(t)
 	t.Data = e.Data
 	m.markOnDisk(t, e.DiskBytes)
@@ -210,11 +219,14 @@ func (m *Machine) handleSpillFailed(e *SpillFailed) {
 	if !e.Permanent {
 		m.writeFailed()
 	}
+
 	if !e.Spill.isBeingWritten() {
 		return
 	}
+
 	t := e.Spill.task
 	m.memory.writingBytes -= t.Nbytes
+
 	if e.Permanent {
 		t.location = unspillable
 		m.spillToTarget() // spill other values instead
@@ -228,14 +240,17 @@ func (m *Machine) handleUnspilled(e *Unspilled) {
 	if t == nil || t.location != onDisk || t.Data != e.From {
 		return
 	}
+
 	m.memory.arrived += t.Nbytes
 	m.memory.readBack += t.Nbytes
 	if target := m.config.Memory.Target; target > 0 && t.Nbytes > target {
 		return // it would evict everything else and then be spilled again
 	}
+
 	if t.dependents <= 1 && t.Nbytes >= orderedSize && m.memoryIsTight(0) {
 		return // no other task is waiting for it, and keeping its file saves writing a value
 	}
+
 	m.memory.added += t.Nbytes
 	m.dropFile(t)
 	t.Data = e.Data

@@ -26,6 +26,7 @@ func spillKeys(o Output) (ks []wire.Key) {
 
 func wantSpills(t *testing.T, o Output, want ...int) {
 	t.Helper()
+
 	var ks []wire.Key
 	for _, i := range want {
 		ks = append(ks, key(i))
@@ -40,12 +41,15 @@ func targetOf(n int64) *Machine { return New(Config{Memory: MemoryLimits{Target:
 func TestOldestValuesGoToDiskBeyondTheTarget(t *testing.T) {
 	m := targetOf(100)
 	wantSpills(t, storeValues(t, m, 40, 40, 20))
+
 	o := apply(t, m, &UpdateData{Items: []Item{{Key: key(3), Data: 3, Nbytes: 50}}})
 	wantSpills(t, o, 0, 1)
+
 	s := o.Spill[0]
 	if s.Data != 0 || s.Nbytes != 40 {
 		t.Errorf("%+v", s)
 	}
+
 	apply(t, m, &Spilled{Spill: s, Data: "file", DiskBytes: 7})
 	if st := m.Stats(); st.OnDisk != 1 || st.SpilledMemory != 40 || st.SpilledDisk != 7 || st.InMemory != 4 || st.Managed != 150 {
 		t.Errorf("%+v", st)
@@ -89,9 +93,11 @@ func TestFullDiskIsTriedAgainLater(t *testing.T) {
 	o := storeValues(t, m, 60, 60, 60)
 	wantSpills(t, o, 1) // the first was spilled when the second arrived
 	wantSpills(t, apply(t, m, &SpillFailed{Spill: o.Spill[0]}))
+
 	stored := &UpdateData{Items: []Item{{Key: key(4), Data: 4, Nbytes: 60}}}
 	wantSpills(t, apply(t, m, stored))
 	wantSpills(t, apply(t, m, &MemorySample{Now: minWriteBackoff - 1}))
+
 	o = apply(t, m, &MemorySample{Now: minWriteBackoff})
 	if len(o.Spill) != 0 {
 		t.Fatal("tried while another write is under way")
@@ -102,14 +108,18 @@ func TestFailedWritesAreTriedLessAndLessOften(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 60)
 	apply(t, m, &SpillFailed{Spill: o.Spill[0]})
+
 	stored := []Item{{Key: key(2), Data: 2, Nbytes: 60}, {Key: key(3), Data: 3, Nbytes: 60}}
 	apply(t, m, &UpdateData{Items: stored})
 	o = apply(t, m, &MemorySample{Now: minWriteBackoff})
 	wantSpills(t, o, 1)
+
 	apply(t, m, &SpillFailed{Spill: o.Spill[0]})
 	wantSpills(t, apply(t, m, &MemorySample{Now: 2 * minWriteBackoff}))
+
 	o = apply(t, m, &MemorySample{Now: 3 * minWriteBackoff})
 	wantSpills(t, o, 0)
+
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
 	wantSpills(t, apply(t, m, &MemorySample{Now: 3 * minWriteBackoff}), 2, 3)
 }
@@ -128,11 +138,13 @@ func TestValueReadBackIsRecentlyUsed(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 50)
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
+
 	o = apply(t, m, &Unspilled{Key: key(0), From: "file", Data: "value"})
 	if !slices.Equal(o.DropFiles, []any{"file"}) || m.Task(key(0)).Data != "value" {
 		t.Errorf("drops %v, has %v", o.DropFiles, m.Task(key(0)).Data)
 	}
 	wantSpills(t, o, 1)
+
 	o = apply(t, m, &Unspilled{Key: key(0), From: "file", Data: "again"})
 	if m.Task(key(0)).Data != "value" || len(o.DropFiles) > 0 {
 		t.Error("read back twice")
@@ -143,6 +155,7 @@ func TestValueLargerThanTheTargetStaysOnDisk(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 40, 101)
 	wantSpills(t, o, 1)
+
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
 	o = apply(t, m, &Unspilled{Key: key(1), From: "file", Data: "value"})
 	if !o.Empty() || m.Task(key(1)).Data != "file" {
@@ -161,11 +174,13 @@ func TestValueAsLargeAsTheTargetComesBackFromDisk(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 100, 1)
 	wantSpills(t, o, 0)
+
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
 	apply(t, m, task(9, 0, at(0)))
 	if s := m.Stats(); s.Reads != 0 {
 		t.Errorf("%d uses in memory are counted of a value on disk", s.Reads)
 	}
+
 	wantSpills(t, apply(t, m, &Unspilled{Key: key(0), From: "file", Data: "value"}), 1)
 	if v := m.Task(key(0)).Data; v != "value" {
 		t.Errorf("has %v", v)
@@ -177,6 +192,7 @@ func TestTaskWaitsForAnInputThatCannotBeRead(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 50)
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1}, task(9, 0, at(0)))
+
 	o = apply(t, m, &Done{Key: key(9), Lost: []Lost{{Key: key(0), From: "file"}}})
 	if r := sent[*wire.ReleaseWorkerData](t, o); r.Key != key(0) {
 		t.Errorf("%+v", r)
@@ -187,6 +203,7 @@ func TestTaskWaitsForAnInputThatCannotBeRead(t *testing.T) {
 	if state(m, 9) != Waiting || state(m, 0) != Missing || !slices.Equal(o.DropFiles, []any{"file"}) {
 		t.Errorf("%s, %s, drops %v", state(m, 9), state(m, 0), o.DropFiles)
 	}
+
 	o = apply(t, m, &wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{at(0, peerA)}})
 	if len(o.Gather) != 1 {
 		t.Errorf("not fetched from who has it: %+v", o)
@@ -197,10 +214,12 @@ func TestValueThatCannotBeReadIsReleased(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 50)
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
+
 	o = apply(t, m, []Lost{{Key: key(0), From: "another"}})
 	if len(o.Send) > 0 {
 		t.Error("lost by a stale file")
 	}
+
 	sent[*wire.ReleaseWorkerData](t, apply(t, m, []Lost{{Key: key(0), From: "file"}}))
 	if state(m, 0) != Forgotten {
 		t.Error(state(m, 0))
@@ -210,10 +229,12 @@ func TestValueThatCannotBeReadIsReleased(t *testing.T) {
 func TestLargeResultsArriveOnDisk(t *testing.T) {
 	m := targetOf(100)
 	apply(t, m, task(1, 0))
+
 	o := apply(t, m, &Done{Key: key(1), Data: "file", Nbytes: 500, DiskBytes: 9})
 	if f := sent[*wire.TaskFinished](t, o); f.Nbytes != 500 || len(o.Spill) > 0 || m.Stats().SpilledDisk != 9 {
 		t.Errorf("%+v, %+v", f, m.Stats())
 	}
+
 	apply(t, m, task(2, 0), &wire.FreeKeys{Keys: []wire.Key{key(2)}})
 	o = apply(t, m, &Done{Key: key(2), Data: "file2", Nbytes: 500, DiskBytes: 9})
 	if !slices.Equal(o.DropFiles, []any{"file2"}) {
@@ -231,10 +252,12 @@ func TestValueInAProgramHostIsFreed(t *testing.T) {
 	if o := apply(t, m, &wire.RemoveReplicas{Keys: []wire.Key{key(1)}}); len(o.FreedValues) > 0 {
 		t.Error("freed while a task needs it")
 	}
+
 	apply(t, m, &Done{Key: key(2)})
 	if o := apply(t, m, &wire.FreeKeys{Keys: []wire.Key{key(1)}}); !slices.Equal(o.FreedValues, []any{"hosted"}) {
 		t.Errorf("frees %v", o.FreedValues)
 	}
+
 	apply(t, m, task(3, 0), &wire.FreeKeys{Keys: []wire.Key{key(3)}})
 	if o := apply(t, m, hostedResult(3, "cancelled")); !slices.Equal(o.FreedValues, []any{"cancelled"}) {
 		t.Errorf("frees %v of a cancelled task", o.FreedValues)
@@ -250,15 +273,18 @@ func TestCopyInAProgramHostIsFreed(t *testing.T) {
 			Items: []Item{{Key: key(1), Data: value, Nbytes: 8, Hosted: true}},
 		}
 	}
+
 	free := func(k int) *wire.FreeKeys { return &wire.FreeKeys{Keys: []wire.Key{key(k)}} }
 	o := apply(t, m, task(2, 0, at(1, peerA)), copied("needed"))
 	if len(o.FreedValues) > 0 || !m.Task(key(1)).Hosted {
 		t.Errorf("frees %v while a task needs it", o.FreedValues)
 	}
+
 	o = apply(t, m, &Done{Key: key(2)}, free(2), free(1))
 	if !slices.Equal(o.FreedValues, []any{"needed"}) {
 		t.Errorf("frees %v", o.FreedValues)
 	}
+
 	o = apply(t, m, task(3, 0, at(1, peerA)), free(3), copied("not needed"))
 	if !slices.Equal(o.FreedValues, []any{"not needed"}) {
 		t.Errorf("frees %v when no task needs the copy any more", o.FreedValues)
@@ -269,6 +295,7 @@ func TestCopyForTasksOfOneProgramNamesIt(t *testing.T) {
 	for want, programs := range map[string][]string{"a": {"a", "a"}, "": {"a", "b"}, "none": {"", "a"}} {
 		m := New(Config{Address: "tcp://10.0.0.9:1"})
 		apply(t, m, Pause{})
+
 		for i, p := range programs {
 			c := task(2+i, 0, at(1, peerA))
 			c.Program = p
@@ -309,6 +336,7 @@ func TestRunThatIsGivenBackAfterItsTaskWasCancelled(t *testing.T) {
 	if state(m, 1) != Forgotten {
 		t.Error(state(m, 1))
 	}
+
 	apply(t, m, task(1, 0), &wire.FreeKeys{Keys: []wire.Key{key(1)}}, task(1, 0))
 	if o := apply(t, m, &Revoked{key(1)}); len(o.Execute) != 1 {
 		t.Errorf("%s, executes %v", state(m, 1), o.Execute)

@@ -39,8 +39,10 @@ func (m *Machine) addToSpillList(t *Task) {
 		m.memory.needed.Push(t)
 		return
 	}
+
 	t.older = m.memory.head
 	t.newer = nil
+
 	if t.older != nil {
 		t.older.newer = t
 	} else {
@@ -55,16 +57,19 @@ func (m *Machine) removeFromSpillList(t *Task) {
 		m.memory.needed.Remove(t.index)
 		return
 	}
+
 	if t.newer != nil {
 		t.newer.older = t.older
 	} else {
 		m.memory.head = t.older
 	}
+
 	if t.older != nil {
 		t.older.newer = t.newer
 	} else {
 		m.memory.tail = t.newer
 	}
+
 	t.older = nil
 	t.newer = nil
 }
@@ -78,6 +83,7 @@ func (m *Machine) markNeeded(d *Task, priority *Priority) {
 		d.priority = *priority
 		return
 	}
+
 	m.removeFromSpillList(d)
 	d.priority = *priority
 	m.addToSpillList(d)
@@ -108,6 +114,7 @@ func (m *Machine) spillBytes(need int64, next *Task) {
 	for need > 0 && mem.tail != nil && m.canWrite() && !m.isFresh(mem.tail) {
 		spill(mem.tail)
 	}
+
 	if need > 0 && mem.needed.Len() > 0 && m.canWrite() {
 		inUse := m.inputsInUse(next)
 		var spared []*Task
@@ -118,10 +125,12 @@ func (m *Machine) spillBytes(need int64, next *Task) {
 				spill(t)
 			}
 		}
+
 		for _, t := range spared {
 			mem.needed.Push(t)
 		}
 	}
+
 	for need > 0 && mem.tail != nil && m.canWrite() {
 		spill(mem.tail)
 	}
@@ -140,6 +149,7 @@ func (m *Machine) inputsInUse(next *Task) map[*Task]bool {
 	for i := range m.memory.runs {
 		add(m.memory.runs[i].task)
 	}
+
 	if next != nil {
 		add(next)
 	}

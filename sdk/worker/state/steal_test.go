@@ -13,6 +13,7 @@ func TestAnswersToStealRequests(t *testing.T) {
 		c.ResourceRestrictions = wire.Resources{"gpu": 1}
 		return c
 	}
+
 	for name, c := range map[string]struct {
 		before []Event
 		answer string
@@ -35,6 +36,7 @@ func TestAnswersToStealRequests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := New(Config{Resources: map[string]float64{"gpu": 1}})
 			apply(t, m, c.before...)
+
 			r := sent[*wire.StealResponse](t, apply(t, m, &wire.StealRequest{Key: key(9), StimulusID: "steal-7"}))
 			if r.Key != key(9) || r.State != c.answer || r.StimulusID != "steal-7" {
 				t.Errorf("answer %+v, want %q", r, c.answer)
@@ -53,14 +55,17 @@ func TestAnswersToStealRequests(t *testing.T) {
 func TestAStolenTaskLeavesNothingBehind(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(8, 0, at(1, peerA)), task(9, 0, at(1, peerA), at(2, peerB)))
+
 	apply(t, m, &wire.StealRequest{Key: key(9)})
 	if state(m, 1) != Flight || state(m, 2) != Cancelled {
 		t.Errorf("the inputs are %s and %s", state(m, 1), state(m, 2))
 	}
+
 	apply(t, m, &Gathered{Peer: peerB, Keys: []wire.Key{key(2)}, Items: []Item{{Key: key(2), Data: 1}}})
 	if state(m, 2) != Forgotten {
 		t.Errorf("a needless input is %s", state(m, 2))
 	}
+
 	apply(t, m, task(9, 0))
 	o := apply(t, m, &Done{Key: key(9), Data: 1})
 	if f := sent[*wire.TaskFinished](t, o); f.RunID != 109 {

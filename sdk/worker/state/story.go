@@ -47,6 +47,7 @@ func (m *Machine) Story(keysOrStimuli ...wire.Key) (story []Transition) {
 			stimuli[s] = true
 		}
 	}
+
 	for t := range m.log.All() {
 		if len(keysOrStimuli) == 0 || keys[t.Key] || stimuli[t.Stimulus] {
 			story = append(story, t)

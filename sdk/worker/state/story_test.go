@@ -51,6 +51,7 @@ func TestStoryHasAMaximumLength(t *testing.T) {
 	for k := range 5 {
 		apply(t, m, task(k, 0), &Done{Key: key(k), Data: 1}) // four transitions each
 	}
+
 	all := m.Story()
 	if len(all) != 4 || slices.ContainsFunc(all, func(x Transition) bool { return x.Key != key(4) }) {
 		t.Fatalf("%+v", all)
@@ -72,6 +73,7 @@ func BenchmarkTaskWithStory(b *testing.B) {
 			done := &Done{Key: key(1), Data: 1}
 			free := &wire.FreeKeys{Keys: []wire.Key{key(1)}}
 			b.ReportAllocs()
+
 			for b.Loop() {
 				for _, e := range []Event{c, done, free} {
 					if err := m.Apply(e); err != nil {

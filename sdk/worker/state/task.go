@@ -50,13 +50,16 @@ func (p *Priority) less(q *Priority) bool {
 type Task struct {
 	Key   wire.Key
 	State State
+
 	// Actor indicates that Data is an actor. Actors are never transferred or spilled, and
 	// appear in Output.EndedActors when no longer needed.
 	Actor bool
+
 	// Hosted indicates that Data is a value in a program host, which keeps it until it
 	// appears in Output.FreedValues.
 	Hosted bool
 	mapped bool // see Item.Mapped
+
 	// Scattered indicates that a client sent the value, so it cannot be recomputed.
 	Scattered bool
 	RunID     int64
@@ -66,8 +69,10 @@ type Task struct {
 	Data      any               // the value; opaque to the machine
 	Nbytes    int64
 	Run       any // for the worker's use while the task is executing
+
 	// Type is the name of the value's type, or "" if unknown.
 	Type string
+
 	// Failure describes the error of a task in state Error.
 	Failure *Failure
 

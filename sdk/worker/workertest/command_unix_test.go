@@ -50,6 +50,7 @@ func runCommand(t *testing.T, class *worker.Class, task workertest.Task) string 
 		t.Fatal(err)
 	}
 	defer func() { _ = w.Close() }()
+
 	task.Runtime = command.Runtime
 	o := w.Run(t.Context(), task)[0]
 	if result, _ := o.Value.(map[string]any); result["stdout"] != nil {
@@ -62,11 +63,13 @@ func TestCommandsPassThroughTheClass(t *testing.T) {
 	t.Setenv("GDASK_SECURITY__TOKEN", "secret")
 	listed := worker.Runtimes(command.Runtime)
 	defined := worker.Runtime(command.Runtime, echoSpec)
+
 	printEnvironment := command.Spec{
 		Args: []string{"sh", "-c", "echo $DEVICE $OWN $PWD $GDASK_THREADS $GDASK_SECURITY__TOKEN"},
 		Dir:  "/",
 		Env:  map[string]string{"DEVICE": "own", "OWN": "caf\xe9"},
 	}
+
 	for _, c := range []struct {
 		class *worker.Class
 		spec  any
@@ -87,6 +90,7 @@ func TestCommandsPassThroughTheClass(t *testing.T) {
 			t.Errorf("%v: got %.200q, want %q", c.spec, got, c.want)
 		}
 	}
+
 	if schemas := classWith(ownCommands{}, listed).Describe().RuntimeSchemas; len(schemas) > 0 {
 		t.Errorf("clients would check the class's own specs against %s", schemas)
 	}
@@ -100,6 +104,7 @@ func TestACommandTimesOutOnlyOnceItHasExited(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = w.Close() }()
+
 	o := w.Run(t.Context(), workertest.Task{Runtime: command.Runtime, Spec: spec, Timeout: 500 * time.Millisecond})[0]
 	left, _ := filepath.Glob(dir + "/*")
 	if o.Err == nil || !strings.HasSuffix(o.Err.Error(), "timeout of 0.5 s exceeded") || len(left) > 0 {

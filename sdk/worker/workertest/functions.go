@@ -58,6 +58,7 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 			Failure: &programhost.Failure{Text: context.DeadlineExceeded.Error()},
 		}
 	}
+
 	done := make(chan *state.Done, 1)
 	var run *exec.Run
 	executor := exec.New(exec.Settings{
@@ -76,6 +77,7 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 			}
 		},
 	})
+
 	run = executor.NewRunOfMessage(&wire.ComputeTask{
 		Key:         sent.Key,
 		RunSpec:     sent.Call,
@@ -84,21 +86,27 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 		Priority:    sent.Priority,
 		Annotations: sent.Annotations,
 	}, len(sent.Inputs))
+
 	for _, in := range sent.Inputs {
 		run.AddInput(in.Key, values.NewEncoded(in.Value))
 	}
+
 	run.SetAssigned(sent.Assigned)
+
 	h.mu.Lock()
 	h.running[sent.ID] = run
 	h.mu.Unlock()
+
 	runs := []*exec.Run{run}
 	executor.RunFrom(func() (next []*exec.Run, ok bool) {
 		next = runs
 		runs = nil
 		return next, len(next) > 0
 	})
+
 	d := <-done
 	<-executor.Close(errClosed)
+
 	h.mu.Lock()
 	delete(h.running, sent.ID)
 	h.mu.Unlock()
@@ -125,6 +133,7 @@ func resultOf(id uint64, d *state.Done) programhost.Result {
 		r.Kept = true
 		r.Value = wire.Opaque{Ref: d.Data}
 	}
+
 	return r
 }
 
@@ -133,6 +142,7 @@ func (h *programHost) Cancel(id uint64, cause string) {
 	h.mu.Lock()
 	run := h.running[id]
 	h.mu.Unlock()
+
 	if run == nil {
 		return
 	}

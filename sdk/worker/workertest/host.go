@@ -41,10 +41,12 @@ func newHost(threads int, to io.Writer) (*host, error) {
 	h.logger = logs.NewOutput(hclog.LoggerOptions{Output: h.output, Level: hclog.Debug, DisableTime: true})
 	h.pool = wire.NewPool(func(context.Context, string) (net.Conn, error) { return nil, errNoCluster },
 		wire.Settings{}, 0)
+
 	var err error
 	if h.transports, err = comm.NewSet(); err != nil {
 		return nil, err
 	}
+
 	h.directory, err = os.MkdirTemp("", "gdask-workertest-")
 	return h, err
 }
@@ -87,6 +89,7 @@ func (h *host) PublishEvent(msg wire.Opaque, topics ...string) error {
 	if err != nil {
 		return err
 	}
+
 	text := fmt.Sprintf("event on %s: %v", strings.Join(topics, ", "), v)
 	if m, ok := v.(map[string]any); ok && topics[0] == "print" {
 		args, _ := m["args"].([]any)
@@ -94,6 +97,7 @@ func (h *host) PublishEvent(msg wire.Opaque, topics ...string) error {
 	} else if topics[0] == "warn" {
 		text = fmt.Sprint(v)
 	}
+
 	_, err = fmt.Fprintln(h.output, text)
 	return err
 }

@@ -21,17 +21,21 @@ func Pure(t Task) Task {
 		}
 		return t
 	}
+
 	if reflect.ValueOf(t.Function).Kind() != reflect.Func {
 		return t
 	}
+
 	f, err := task.NewRegistry().Add(cmp.Or(t.Name, nameOf(t.Function)), t.Function)
 	if err != nil {
 		return t
 	}
+
 	call, err := f.NewCall(t.Args...)
 	if err != nil {
 		return t
 	}
+
 	if hash, err := call.Hash(otherProgram); err == nil {
 		t.Key = call.Name + "-" + hash
 	}
@@ -46,6 +50,7 @@ func (h *programHost) HashCall(_ context.Context, msg *wire.ComputeTask) (string
 	if t == nil { // the task has already timed out
 		return "", context.DeadlineExceeded
 	}
+
 	call, err := task.DecodeCall(msg.RunSpec)
 	if err != nil {
 		return "", err

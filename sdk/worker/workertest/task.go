@@ -47,24 +47,30 @@ func (w *Worker) add(ctx context.Context, o Task) (*startedTask, error) {
 	if err := t.setWork(o, w.instance.Runtimes); err != nil {
 		return nil, err
 	}
+
 	if len(o.Annotations) > 0 {
 		var err error
 		if t.msg.Annotations, err = task.EncodeValue(o.Annotations); err != nil {
 			return nil, fmt.Errorf("invalid annotations: %w", err)
 		}
 	}
+
 	if o.CalledLater && t.msg.Program != "" && !w.instance.OneCallPerThread {
 		t.msg.Program = busyProgram
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if o.Key == "" {
 		w.keys++
 		o.Key = fmt.Sprint("task-", w.keys)
 	}
+
 	if w.tasks[o.Key] != nil {
 		return nil, fmt.Errorf("a task with key %q is already running; use a unique key for each task", o.Key)
 	}
+
 	w.tasks[o.Key] = t
 	t.msg.Key = wire.StrKey(o.Key)
 	t.run = w.newRun(t)
@@ -103,25 +109,31 @@ func (t *startedTask) setWork(o Task, runtimes []string) (err error) {
 		t.msg.Runtime = o.Runtime
 		return t.setSpec(o.Spec)
 	}
+
 	if reflect.ValueOf(o.Function).Kind() != reflect.Func {
 		return fmt.Errorf("task requires a function, got %T", o.Function)
 	}
+
 	if o.Name == "" {
 		o.Name = nameOf(o.Function)
 	}
+
 	f, err := t.functions.Add(o.Name, o.Function)
 	if err != nil {
 		return err
 	}
+
 	call, err := f.NewCall(o.Args...)
 	if err != nil {
 		return err
 	}
+
 	for _, a := range o.Args {
 		if r, ok := a.(*result); ok {
 			t.inputs = append(t.inputs, &state.Task{Key: r.TaskKey(), Data: &hostedValue{value: r.value}})
 		}
 	}
+
 	t.msg.Runtime = exec.RuntimeGo
 	t.msg.Program = otherProgram
 	t.msg.RunSpec, err = call.Encode()
@@ -134,11 +146,13 @@ func (t *startedTask) setSpec(value any) (err error) {
 		t.msg.RunSpec, err = wire.OpaqueOf(value)
 		return err
 	}
+
 	spec, err := runtimespec.New(value, nil)
 	if err != nil {
 		return err
 	}
 	t.msg.RunSpec = spec.Encoded
+
 	for _, d := range spec.Dependencies {
 		if r, ok := d.(*result); ok {
 			t.inputs = append(t.inputs, &state.Task{Key: r.TaskKey(), Data: &hostedValue{value: r.value}})
@@ -162,15 +176,18 @@ func (w *Worker) cancel(tasks []*startedTask) {
 		if t == nil {
 			continue
 		}
+
 		w.mu.Lock()
 		run := t.run
 		w.mu.Unlock()
+
 		if run.Revoke() {
 			w.end(t, Outcome{Err: context.Cause(t.ctx)})
 		} else {
 			running = append(running, run)
 		}
 	}
+
 	for _, r := range running { // last, because finishing one run lets the next start
 		r.Cancel(context.Canceled)
 	}
@@ -197,6 +214,7 @@ func (w *Worker) execute(ctx context.Context, r *exec.Run) (any, error) {
 	if execute == nil {
 		execute = func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) }
 	}
+
 	v, err := execute(ctx, r)
 	if t := w.find(r.Key()); t != nil {
 		w.mu.Lock()
@@ -231,6 +249,7 @@ func (w *Worker) runAgain(t *startedTask) {
 	run := w.newRun(t)
 	t.run = run
 	w.mu.Unlock()
+
 	if t.ctx.Err() != nil { // cancel may have seen only the previous run
 		w.cancel([]*startedTask{t})
 		return
@@ -242,6 +261,7 @@ func (w *Worker) outcomeOf(t *startedTask, d *state.Done) (o Outcome) {
 	w.mu.Lock()
 	returned := t.err
 	w.mu.Unlock()
+
 	switch {
 	case d.Failure != nil && returned != nil && returned.Error() == d.Failure.Text:
 		o.Err = returned
@@ -254,6 +274,7 @@ func (w *Worker) outcomeOf(t *startedTask, d *state.Done) (o Outcome) {
 	default:
 		o.Value, o.Err = valueOf(d.Data)
 	}
+
 	return o
 }
 

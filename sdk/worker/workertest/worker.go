@@ -24,8 +24,10 @@ type Options struct {
 	// Config is the class's configuration as a JSON object. If empty, the class's current
 	// configuration is used.
 	Config string
+
 	// Threads is the number of functions that can run concurrently. The default is 1.
 	Threads int
+
 	// Output receives log output from the class and from task functions (gdask.Logger),
 	// and messages printed for clients (gdask.Print). The default is os.Stderr. Anything
 	// printed with package fmt goes to the test's own output.
@@ -52,15 +54,18 @@ func Start(ctx context.Context, class *worker.Class, o Options) (*Worker, error)
 			return nil, err
 		}
 	}
+
 	host, err := newHost(cmp.Or(o.Threads, 1), cmp.Or[io.Writer](o.Output, os.Stderr))
 	if err != nil {
 		return nil, err
 	}
+
 	w := &Worker{host: host, tasks: make(map[string]*startedTask)}
 	if w.instance, err = class.Instance(ctx); err != nil {
 		return nil, errors.Join(err, host.close())
 	}
 	w.functions = &programHost{worker: w, running: make(map[uint64]*exec.Run)}
+
 	w.executor = exec.New(exec.Settings{
 		Slots:    host.threads,
 		Runtimes: w.instance.Table,
@@ -69,6 +74,7 @@ func Start(ctx context.Context, class *worker.Class, o Options) (*Worker, error)
 		Spiller:  spill.New(spill.Settings{}),
 		Worker:   host,
 	})
+
 	sender := calls.New(w.executor, calls.Settings{
 		Program:        func() string { return "" },
 		OneCallPerSlot: w.instance.OneCallPerThread,
@@ -94,6 +100,7 @@ func (w *Worker) Metrics(ctx context.Context) ([]worker.Metric, error) {
 	if w.instance.Metrics == nil {
 		return nil, nil
 	}
+
 	good, wrong := usermetrics.Select(w.instance.Metrics(ctx))
 	metrics := make([]worker.Metric, len(good))
 	for i, m := range good {
@@ -117,19 +124,24 @@ type Task struct {
 	// a program host.
 	Function any
 	Args     []any // may include dependencies; see [ResultOf]
+
 	// Name is the name reported by [worker.Task.Function]. The default is the function's
 	// declared name.
 	Name string
+
 	// Key is the task's key. If empty, a unique key is generated.
 	Key string
+
 	// Timeout is the time after which the contexts of Execute and the function expire.
 	// Zero means no timeout.
 	Timeout     time.Duration
 	Annotations map[string]any
+
 	// CalledLater simulates a call that is queued behind slow functions: the first
 	// [worker.Task.Run] returns [worker.ErrCalledLater], and Execute is called again for
 	// the task. It has no effect on classes that use [worker.OneCallPerThread].
 	CalledLater bool
+
 	// Runtime and Spec replace Function for classes that support runtimes other than Go.
 	// Spec is what a client would submit, usually a struct or a map. It may include
 	// dependencies at any depth; see [ResultOf].
@@ -140,10 +152,12 @@ type Task struct {
 // An Outcome is the result of running a task.
 type Outcome struct {
 	Key string
+
 	// Value is the result that clients would receive. If it is a function's result, it is
 	// the original value. The result of a [worker.Runtime] consists of plain values, such
 	// as int, []any and map[string]any.
 	Value any
+
 	// Err is the task's error, and wraps the error returned by Execute. As with a real
 	// program host, errors.Is and errors.As match a function's error only if it can cross
 	// process boundaries; see gdask.RegisterError. If the task asked to be rescheduled,
@@ -174,8 +188,10 @@ func (w *Worker) Run(ctx context.Context, tasks ...Task) []Outcome {
 		started[i] = t
 		runs = append(runs, t.run)
 	}
+
 	stop := context.AfterFunc(ctx, func() { w.cancel(started) })
 	defer stop()
+
 	w.executor.Submit(runs)
 	for i, t := range started {
 		if t != nil {

@@ -48,6 +48,7 @@ func classOf(c *custom, options ...worker.ClassOption) *worker.Class {
 
 func start(t *testing.T, class *worker.Class, o workertest.Options) *workertest.Worker {
 	t.Helper()
+
 	w, err := workertest.Start(t.Context(), class, o)
 	if err != nil {
 		t.Fatal(err)
@@ -70,17 +71,20 @@ func TestFunctionsRunAsIfInAnotherProgram(t *testing.T) {
 		if s := fmt.Sprint(task.Function(), args, err); s != "double[map[X:1 Y:2]] <nil>" {
 			t.Errorf("Execute sees %s", s)
 		}
+
 		result, err := task.Run(ctx)
 		hosted, ok := result.Value.(*worker.HostedValue)
 		if !ok {
 			t.Fatalf("got a %T", result.Value)
 		}
+
 		var p point
 		if err := hosted.Decode(&p); err != nil || p != (point{2, 4}) || hosted.Type() != "*workertest_test.point" {
 			t.Errorf("got a %s, %v, %v", hosted.Type(), p, err)
 		}
 		return result, err
 	}}), workertest.Options{})
+
 	got, err := w.Call(t.Context(), double, point{1, 2})
 	if p, ok := got.(*point); !ok || *p != (point{2, 4}) || err != nil {
 		t.Errorf("got %v, %v", got, err)
@@ -91,6 +95,7 @@ func TestResultsOfAllKindsReachTheTest(t *testing.T) {
 	w := start(t, classOf(&custom{}), workertest.Options{})
 	large := make([]float64, 1<<20)
 	large[7] = 7
+
 	for name, f := range map[string]any{
 		"[]float64": func() []float64 { return large },
 		"string":    func() string { return "" },
@@ -108,11 +113,13 @@ func TestResultsOfAllKindsReachTheTest(t *testing.T) {
 func TestExecuteIsCalledForSeveralShortTasksAtATime(t *testing.T) {
 	var together sync.WaitGroup
 	together.Add(5)
+
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
 		together.Done()
 		together.Wait() // would deadlock if the calls were sequential
 		return task.Run(ctx)
 	}}), workertest.Options{})
+
 	var function sync.Mutex
 	for _, o := range w.Run(t.Context(), fiveTasks(t, &function)...) {
 		if o.Err != nil {
@@ -152,6 +159,7 @@ func TestThreadsRunAtTheSameTime(t *testing.T) {
 	w := start(t, classOf(&custom{}, worker.OneCallPerThread()), workertest.Options{Threads: 2})
 	var both sync.WaitGroup
 	both.Add(2)
+
 	meet := func() {
 		both.Done()
 		both.Wait()
@@ -177,6 +185,7 @@ func TestErrorsAreThoseOfACluster(t *testing.T) {
 		}
 		return task.Run(ctx)
 	}}), workertest.Options{})
+
 	nothing := func() {}
 	own := errors.New("only this program knows it")
 	for _, c := range []struct {
@@ -207,12 +216,14 @@ func TestErrorsAreThoseOfACluster(t *testing.T) {
 func TestACancelledTaskEndsInExecuteAndInTheFunction(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	ended := make(chan error, 1)
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
 		result, err := task.Run(ctx)
 		ended <- ctx.Err()
 		return result, err
 	}}, worker.OneCallPerThread()), workertest.Options{})
+
 	waits := func(ctx context.Context) error {
 		cancel()
 		<-ctx.Done()
@@ -223,6 +234,7 @@ func TestACancelledTaskEndsInExecuteAndInTheFunction(t *testing.T) {
 			t.Errorf("task %d: got %v", i, o.Err)
 		}
 	}
+
 	if err := <-ended; !errors.Is(err, context.Canceled) || len(ended) > 0 {
 		t.Errorf("the context of Execute ended with %v; %d further calls", err, len(ended))
 	}
@@ -275,10 +287,12 @@ func TestFunctionsSeeTheirTaskAndWorker(t *testing.T) {
 			if err != nil || task.Key != "k" || task.Annotations["colour"] != "red" || task.Assigned != nil {
 				t.Errorf("got %+v, %v", task, err)
 			}
+
 			self, err := gdask.CurrentWorker(ctx)
 			if err != nil || self.NThreads() != 3 {
 				t.Errorf("got %+v, %v", self, err)
 			}
+
 			directory = self.LocalDirectory()
 			gdask.Logger(ctx).Warn("nearly full", "disk", "/data")
 			if err := gdask.Warn(ctx, "careful"); err != nil {
@@ -299,6 +313,7 @@ func TestFunctionsSeeTheirTaskAndWorker(t *testing.T) {
 	if o.Err != nil {
 		t.Error(o.Err)
 	}
+
 	if want := "[WARN]  nearly full: disk=/data\ncareful\ndone 3\n"; output.String() != want {
 		t.Errorf("got %q, want %q", output.String(), want)
 	}
@@ -315,11 +330,13 @@ func TestTheExecutorIsPreparedAndCleansUp(t *testing.T) {
 	if _, err := workertest.Start(t.Context(), classOf(&custom{}), workertest.Options{Config: `{"wrong": 1}`}); err == nil {
 		t.Error("an unknown field is accepted")
 	}
+
 	c := &custom{teardown: failed}
 	w, err := workertest.Start(t.Context(), classOf(c), workertest.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w.Pause(true)
 	if err := w.Close(); !errors.Is(err, failed) || len(c.paused) != 1 {
 		t.Errorf("got %v, %v", err, c.paused)
@@ -347,6 +364,7 @@ func TestMetricsAreCheckedAsInACluster(t *testing.T) {
 	class := worker.New("counting", func(*struct{}) (worker.Executor, error) {
 		return &counting{metrics: []worker.Metric{good, {Name: "bad name"}}}, nil
 	})
+
 	got, err := start(t, class, workertest.Options{}).Metrics(t.Context())
 	if len(got) != 1 || !reflect.DeepEqual(got[0], good) || err == nil ||
 		!strings.Contains(err.Error(), `invalid metric name "bad name"`) {
@@ -366,6 +384,7 @@ func TestResultsOfOtherTasksAreArguments(t *testing.T) {
 		}
 		return task.Run(ctx)
 	}}), workertest.Options{})
+
 	for _, later := range []bool{false, true} {
 		o := w.Run(t.Context(), workertest.Task{
 			Function:    double,

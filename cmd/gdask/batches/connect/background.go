@@ -80,6 +80,7 @@ func (s *Session) readStarted() *started {
 func (s *Session) isAlive(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel() // makes Lock try once
+
 	unlock, err := lockeddir.Lock(ctx, s.path(clusterLock))
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return true, nil
@@ -95,10 +96,12 @@ func (s *Session) findRunning(ctx context.Context) (*link, error) {
 	if alive, err := s.isAlive(ctx); !alive {
 		return nil, err
 	}
+
 	c := s.readStarted()
 	if c == nil {
 		return nil, lostError{fmt.Errorf("the background cluster is starting or stopping; see %s", s.path(logFile))}
 	}
+
 	l, err := s.dial(ctx, &c.File)
 	return l, asLost(err)
 }
@@ -112,6 +115,7 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 			return l, asLost(err)
 		}
 	}
+
 	if r.op == runtimesOp {
 		return nil, &operate.Error{
 			Code: operate.ExitNoCluster,
@@ -119,6 +123,7 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 				"specify a scheduler address or start a cluster with `gdask`"),
 		}
 	}
+
 	if _, err := os.Stat(s.path(launchFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil, &operate.Error{
 			Code: operate.ExitNoCluster,
@@ -126,22 +131,27 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 				"batches; submit one with `gdask submit`, or specify a scheduler address%s", s.dir, s.otherHosts()),
 		}
 	}
+
 	unlock, err := s.lock(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
+
 	if l, err := s.findRunning(ctx); l != nil || err != nil {
 		return l, err
 	}
+
 	saved, err := readLaunch(s.dir)
 	if err != nil {
 		return nil, err
 	}
+
 	stored, err := openStored(ctx, saved)
 	if err != nil {
 		return nil, err
 	}
+
 	busy, err := unfinished(ctx, stored.send, r.batches)
 	switch {
 	case err != nil:
@@ -155,6 +165,7 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 		}
 		return stored, nil
 	}
+
 	stored.close()
 	return s.launch(ctx, saved, "restarted the background cluster")
 }
@@ -193,6 +204,7 @@ func (s *Session) otherHosts() string {
 			hosts = append(hosts, e.Name())
 		}
 	}
+
 	if len(hosts) == 0 {
 		return ""
 	}
@@ -206,30 +218,38 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 		return nil, fmt.Errorf("the background cluster exited %d times within a minute; see %s",
 			maxLaunches, s.path(logFile))
 	}
+
 	if err := errors.Join(l.readFiles(s.dir), l.save(s.dir), os.RemoveAll(s.path(startedFile))); err != nil {
 		return nil, err
 	}
+
 	rotateLog(s.path(logFile))
 	log, err := os.OpenFile(s.path(logFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = log.Close() }()
+
 	heading := "--- " + time.Now().Format(time.RFC3339Nano) + "\n"
 	_, _ = log.WriteString(heading) // the cluster can run without a log
+
 	cmd, err := s.command(l)
 	if err == nil {
 		cmd.Stdout = log
 		cmd.Stderr = log
 		err = cmd.Start()
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("cannot start the background cluster: %w", err)
 	}
+
 	waiting, exited := context.WithTimeoutCause(ctx, launchTimeout, fmt.Errorf("not ready after %v", launchTimeout))
 	defer exited()
+
 	exit := make(chan error, 1)
 	go func() { exit <- cmd.Wait(); exited() }() // the cluster may outlive this process
+
 	for wait.Sleep(waiting, 2*time.Millisecond) == nil {
 		if c := s.readStarted(); c != nil {
 			_, _ = fmt.Fprintln(s.flags.program.Err, announcement, c.Description)
@@ -237,11 +257,13 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 			return l, asLost(err)
 		}
 	}
+
 	text, _ := os.ReadFile(s.path(logFile))
 	_, output, _ := strings.Cut(string(text), heading)
 	if _, message, ok := strings.Cut("\n"+output, "\nError: "); ok {
 		return nil, fmt.Errorf("cannot start the background cluster: %s", strings.TrimSpace(message))
 	}
+
 	select {
 	case err = <-exit:
 		return nil, lostError{fmt.Errorf("the background cluster exited during startup (%w); see %s",
@@ -260,28 +282,34 @@ func (s *Session) command(l *launch) (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cmd := exec.Command(path, "--"+BackgroundFlag, s.dir) //nolint:noctx // the cluster outlives this process
 	if l.Manager != "" {
 		cmd.Args = append(cmd.Args, "--cluster", l.Manager)
 	}
+
 	for _, f := range l.Files {
 		cmd.Args = append(cmd.Args, "--config", f.Path)
 	}
+
 	cmd.Dir = s.dir
 	if info, err := os.Stat(l.Directory); err == nil && info.IsDir() {
 		cmd.Dir = l.Directory
 	}
+
 	current := map[string]string{"PWD": cmd.Dir}
 	for _, name := range sessionVariables {
 		if value := s.flags.program.Getenv(name); value != "" {
 			current[name] = value
 		}
 	}
+
 	cmd.Env = process.FullEnvironment(slices.DeleteFunc(slices.Clone(l.Environ), func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
 		// Logout removes the runtime directory, and --config includes $GDASK_CONFIG.
 		return slices.Contains(sessionVariables, name) || name == "XDG_RUNTIME_DIR" || name == "GDASK_CONFIG"
 	}), current)
+
 	detach(cmd)
 	return cmd, nil
 }

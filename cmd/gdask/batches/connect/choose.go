@@ -27,25 +27,30 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 	if len(others) == 0 {
 		return nil
 	}
+
 	if r.op == batch.SubmitOp || r.op == runtimesOp {
 		if l, err := s.wanted(nil, false, false); err == nil && l.namesManager() {
 			s.hint = backgroundName
 			return nil
 		}
 	}
+
 	candidates := others // nil stands for the background cluster
 	if _, err := os.Stat(s.path(launchFile)); err == nil {
 		candidates = append([]*schedulerfile.File{nil}, others...)
 	}
+
 	var names []string
 	for _, f := range candidates {
 		names = append(names, nameOf(f))
 	}
 	s.looked = "cluster " + strings.Join(names, " and in cluster ")
+
 	chosen, found := s.withBatches(ctx, candidates, r.batches)
 	if !found && candidates[0] == nil {
 		found = slices.ContainsFunc(s.probe(ctx, nil, nil), func(b batch.Summary) bool { return !b.Settled() })
 	}
+
 	switch {
 	case found:
 	case len(others) == 1:
@@ -59,16 +64,19 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 				"or address: %s", strings.Join(names, ", ")),
 		}
 	}
+
 	if len(candidates) > 1 {
 		s.hint = nameOf(chosen)
 		s.notef("using cluster %s; to choose another (%s), pass it as the first argument", s.hint,
 			firstFew(slices.DeleteFunc(names, func(name string) bool { return name == s.hint })))
 	}
+
 	if chosen != nil {
 		s.locate = func(ctx context.Context) (*schedulerfile.File, error) {
 			return s.flags.program.Locate(ctx, chosen.Address, "")
 		}
 	}
+
 	return nil
 }
 
@@ -77,6 +85,7 @@ func (s *Session) withBatches(ctx context.Context, candidates []*schedulerfile.F
 	if len(batches) == 0 || len(candidates) == 1 {
 		return nil, false
 	}
+
 	var latest time.Time
 	for _, f := range candidates {
 		if list := s.probe(ctx, f, batches); len(list) > 0 && (!found || list[0].Submitted.After(latest)) {
@@ -92,6 +101,7 @@ func (s *Session) withBatches(ctx context.Context, candidates []*schedulerfile.F
 func (s *Session) probe(ctx context.Context, f *schedulerfile.File, batches []string) []batch.Summary {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	var l *link
 	var err error
 	if f == nil {
@@ -99,10 +109,13 @@ func (s *Session) probe(ctx context.Context, f *schedulerfile.File, batches []st
 	} else {
 		l, err = s.dial(ctx, f)
 	}
+
 	if err != nil {
 		return nil
 	}
+
 	defer l.close()
+
 	list, _ := l.send.List(ctx, batch.ListRequest{Batches: batches})
 	return list
 }

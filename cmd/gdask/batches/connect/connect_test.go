@@ -43,12 +43,14 @@ func TestDefaultsYieldToTheConfiguration(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		defaults := l.defaults(s, dir)
 		for part := range strings.FieldsSeq(k.want + " " + k.absent) {
 			if got := strings.Contains(strings.ReplaceAll(strings.Join(defaults, " "), "-", "_"), part); got != slices.Contains(strings.Fields(k.want), part) {
 				t.Errorf("%s: %s is in %q: %v", k.yaml, part, defaults, got)
 			}
 		}
+
 		loaded, err := l.load(defaults)
 		if err != nil || loaded.Options.Scheduler.BatchDirectory != filepath.Join(dir, "batches") ||
 			len(loaded.Options.Pools) != len(s.Options.Pools) {
@@ -86,6 +88,7 @@ func TestLogIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	rotateLog(path)
+
 	now, _ := os.ReadFile(path)
 	old, _ := os.ReadFile(path + ".1")
 	if len(now) != 0 || len(old) != maxLogSize || !strings.HasSuffix(string(old), "last") {
@@ -96,19 +99,23 @@ func TestLogIsBounded(t *testing.T) {
 // sessionWith returns a session with a scheduler that handles one connection with each function.
 func sessionWith(t *testing.T, handlers ...func(*wire.Conn)) *Session {
 	t.Helper()
+
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		defer func() { _ = listener.Close() }()
+
 		for len(handlers) > 0 {
 			nc, err := listener.Accept()
 			if err != nil {
 				return
 			}
+
 			if c, err := wire.AcceptConn(t.Context(), nc, wire.Settings{}); err == nil { // otherwise it was a probe
 				if _, err := c.Recv(); err == nil {
 					handlers[0](c)
@@ -118,6 +125,7 @@ func sessionWith(t *testing.T, handlers ...func(*wire.Conn)) *Session {
 			}
 		}
 	}()
+
 	s := &Session{flags: &Flags{program: &operate.Program{Err: io.Discard}}, patience: time.Minute, chosen: true}
 	s.Batches = s.call
 	s.locate = func(context.Context) (*schedulerfile.File, error) {

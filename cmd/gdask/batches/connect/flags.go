@@ -20,8 +20,10 @@ type Need int
 const (
 	// Read only reads batches, which needs no cluster.
 	Read Need = iota
+
 	// Resume restarts the background cluster, if there was one.
 	Resume
+
 	// Start is for submit, which starts the background cluster.
 	Start
 )
@@ -66,8 +68,10 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Session{flags: f, security: o.ForClients(), patience: reconnectTimeout, need: need, hint: address}
 	s.Batches = s.call
+
 	named := f.file != "" || (address != "" && address != backgroundName)
 	if named && f.manager != "" {
 		return nil, &operate.Error{
@@ -76,6 +80,7 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 				"remove it, or remove the address or --scheduler-file"),
 		}
 	}
+
 	s.chosen = address != "" || f.manager != ""
 	if variable, file := schedulerfile.FromEnvironment(f.program.Getenv); !named && (s.chosen || variable+file == "") {
 		s.dir, err = backgroundDirectory(f.program.Getenv)
@@ -86,13 +91,16 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 			return s, err
 		}
 	}
+
 	if f.file != "" {
 		s.hint = "--scheduler-file '" + strings.ReplaceAll(f.file, "'", `'\''`) + "'"
 	}
+
 	s.chosen = true
 	s.locate = func(ctx context.Context) (*schedulerfile.File, error) { return f.program.Locate(ctx, address, f.file) }
 	if s.link, err = s.reach(ctx); err != nil {
 		return nil, err
 	}
+
 	return s, nil
 }

@@ -59,6 +59,7 @@ func readLaunch(dir string) (*launch, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
+
 	if err := msgpack.NewDecoder(f).Decode(l); err != nil {
 		return nil, fmt.Errorf("%s is damaged (%w); remove it and submit again", path, err)
 	}
@@ -79,6 +80,7 @@ func (l *launch) save(dir string) error {
 // that no longer exist with copies in dir.
 func (l *launch) readFiles(dir string) error {
 	l.Files = slices.Clone(l.Files)
+
 	for i, f := range l.Files {
 		info, err := os.Stat(f.Path)
 		switch {
@@ -93,10 +95,12 @@ func (l *launch) readFiles(dir string) error {
 		case err == nil:
 			l.Files[i].Content, err = os.ReadFile(f.Path)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -107,6 +111,7 @@ func (l *launch) load(defaults []string) (*settings.Settings, error) {
 	for _, f := range l.Files {
 		sources.Files = append(sources.Files, f.Path)
 	}
+
 	if l.Manager != "" {
 		sources.Flags = pflag.NewFlagSet("", pflag.ContinueOnError)
 		sources.FlagKeys = settings.ClusterFlagKeys()
@@ -124,6 +129,7 @@ func (l *launch) resolve(dir string) (s *settings.Settings, err error) {
 			return nil, err
 		}
 	}
+
 	l.Values = s.GivenValues()
 	l.BatchDirectory = cmp.Or(s.Options.Scheduler.BatchDirectory, filepath.Join(dir, "batches"))
 	l.Values["cluster.manager"] = cmp.Or(s.Options.Manager, "local")
@@ -165,36 +171,44 @@ func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 	set("scheduler.batch-directory", strconv.Quote(l.BatchDirectory))
 	pools := s.Options.Pools
 	remote := false
+
 	if len(pools) == 0 {
 		pools = []cluster.PoolOptions{{}}
 	}
+
 	for _, p := range pools {
 		key := "cluster."
 		manager := cmp.Or(p.Manager, s.Options.Manager)
 		if p.Name != "" {
 			key = "pools." + p.Name + "."
 		}
+
 		counts := []string{key + "n-workers", key + "adapt", "cluster.n-workers", "cluster.adapt"}
 		if cluster.StartsHere(manager) {
 			set(key+"n-workers", 1, append(counts, key+"threads-per-worker", "cluster.threads-per-worker")...)
 			continue
 		}
+
 		remote = true
 		if manager == ssh.Name { // each worker uses a whole host
 			set(key+"adapt", fmt.Sprint("0:", countHosts(s)), counts...)
 			continue
 		}
+
 		set(key+"adapt", fmt.Sprint("0:", defaultJobs), counts...)
 		if l.Threads > 1 {
 			set(key+"threads-per-worker", l.Threads, "cluster.threads-per-worker")
 		}
+
 		if l.Memory > 0 {
 			set(key+"memory-limit", l.Memory, "cluster.memory-limit")
 		}
 	}
+
 	if remote { // gdask requires a token or certificates at this address
 		set("cluster.host", "0.0.0.0", "cluster.interface", "cluster.ip")
 	}
+
 	return environ
 }
 

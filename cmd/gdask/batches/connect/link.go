@@ -51,6 +51,7 @@ func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error
 	if err != nil {
 		return nil, err
 	}
+
 	var dials atomic.Int64
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		if dials.Add(1) > 1 { // Dial would keep trying a scheduler that is gone
@@ -58,20 +59,24 @@ func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error
 				return nil, err
 			}
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
 		return set.Dial(ctx, address)
 	}
+
 	pool := wire.NewPool(dial, wire.Settings{Access: set.Access(), OnlySchedulers: true}, 0)
 	send := func(ctx context.Context, op string, payload []byte) ([]byte, error) {
 		fields := []any{"reply", true}
 		if payload != nil {
 			fields = []any{batch.RequestField, payload}
 		}
+
 		request, err := wire.NewRequest(op, fields...)
 		if err != nil {
 			return nil, err
 		}
+
 		reply, err := pool.CallRaw(ctx, f.Address, request)
 		if remote, ok := errors.AsType[*wire.RemoteError](err); ok && !errors.Is(err, knownerrors.ErrNotHandled) {
 			if strings.HasPrefix(remote.ExceptionText, "no operation ") {
@@ -80,9 +85,11 @@ func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error
 			}
 			return nil, operate.WithoutRoute(err)
 		}
+
 		if err != nil || payload == nil {
 			return reply.Raw, asLost(err)
 		}
+
 		response, _, err := msgp.ReadBytesZC(reply.Raw)
 		return response, err
 	}
@@ -105,16 +112,19 @@ func parseRequest(op string, payload []byte) (*request, error) {
 	} else if op == batch.CancelOp {
 		return r, msgpack.Unmarshal(payload, &r.batches)
 	}
+
 	var fields struct {
 		Name, Batch    string
 		Batches, After []string
 		Options        *batch.Options
 		Wait           time.Duration
 	}
+
 	err := msgpack.Unmarshal(payload, &fields)
 	r.batches = slices.Concat(fields.Batches, fields.After)
 	r.options = fields.Options
 	r.wait = fields.Wait
+
 	if name := fields.Name + fields.Batch; name != "" && len(r.batches) == 0 {
 		r.batches = []string{name}
 	}

@@ -27,10 +27,12 @@ func (s *Session) prepareBackground(ctx context.Context, r *request) (_ *link, e
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	running, err := s.findRunning(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	current := running
 	if saved == nil {
 		saved = new(launch)
@@ -39,6 +41,7 @@ func (s *Session) prepareBackground(ctx context.Context, r *request) (_ *link, e
 			return nil, err
 		}
 	}
+
 	next, stop, err := s.plan(ctx, r, saved, current)
 	if err == nil && next == nil {
 		return running, nil
@@ -46,15 +49,18 @@ func (s *Session) prepareBackground(ctx context.Context, r *request) (_ *link, e
 	if err == nil && running != nil {
 		err = s.stop(ctx, running, stop)
 	}
+
 	if current != nil {
 		current.close()
 	}
+
 	if err != nil {
 		return nil, err
 	}
 	if running != nil {
 		return s.launch(ctx, next, "restarted the background cluster")
 	}
+
 	return s.launch(ctx, next, "started a cluster")
 }
 
@@ -68,6 +74,7 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 			return nil, false, err
 		}
 	}
+
 	if r.op == batch.RetryOp && current != nil {
 		found, err := current.send.List(ctx, batch.ListRequest{Batches: r.batches})
 		if err != nil {
@@ -76,20 +83,24 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 			r.options = &found[0].Options
 		}
 	}
+
 	inUse := running || len(busy) > 0 || r.op == batch.RetryOp
 	if next, err = s.wanted(saved, inUse, r.op == batch.RetryOp); err != nil {
 		return nil, false, err
 	}
+
 	loaded, err := next.resolve(s.dir)
 	if err != nil {
 		return nil, false, err
 	}
+
 	changed := next.differences(saved)
 	if len(changed) > 0 && running {
 		if busy, err = unfinished(ctx, current.send, nil); err != nil {
 			return nil, false, err
 		}
 	}
+
 	switch {
 	case len(changed) > 0 && len(busy) > 0:
 		return nil, false, fmt.Errorf("the background cluster (%s) has unfinished batches, so it cannot restart with a different %s; "+
@@ -98,21 +109,26 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 		next.Threads = saved.Threads
 		next.Memory = saved.Memory
 	}
+
 	if !next.usesDirectory() {
 		next.Directory = ""
 	}
+
 	before := next.defaults(loaded, s.dir)
 	if r.options != nil {
 		next.Threads = max(next.Threads, r.options.Threads)
 		next.Memory = max(next.Memory, r.options.Memory)
 	}
+
 	defaults := next.defaults(loaded, s.dir)
 	if !running || len(changed) > 0 || !slices.Equal(before, defaults) {
 		return next, len(changed) > 0, s.checkJobs(ctx, next, defaults)
 	}
+
 	if manager := saved.Values["cluster.manager"]; r.addsTasks() && manager != "local" && !s.flags.choosesCluster() {
 		s.notef("using the background cluster on %s", manager)
 	}
+
 	return nil, false, nil
 }
 
@@ -123,6 +139,7 @@ func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 	sources := s.flags.program.Sources()
 	l := &launch{Manager: s.flags.manager, Environ: sources.Env}
 	l.Directory, _ = os.Getwd() // may have been removed
+
 	for _, path := range sources.Files {
 		path, err := filepath.Abs(path)
 		if err != nil {
@@ -130,21 +147,26 @@ func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 		}
 		l.Files = append(l.Files, configFile{Path: path})
 	}
+
 	if inUse && !s.flags.choosesCluster() {
 		l.Manager = saved.Manager
 		l.Files = saved.Files
 		l.Directory = saved.Directory
 	}
+
 	if l.Manager == "" && len(l.Files) == len(sources.Files) && !isRetry { // loading again would take a third of a submit's time
 		l.loaded = s.flags.program.Settings()
 	}
+
 	if err := l.readFiles(s.dir); err != nil || !isRetry {
 		return l, err
 	}
+
 	l.Environ = process.FullEnvironment(slices.Concat(saved.Environ, l.Environ), nil)
 	if l.Manager == "" && !l.namesManager() {
 		l.Manager = saved.Manager // retry has no --cluster
 	}
+
 	return l, nil
 }
 
@@ -155,14 +177,17 @@ func (s *Session) checkJobs(ctx context.Context, l *launch, defaults []string) e
 	if err != nil || (cluster.StartsHere(loaded.Options.Manager) && len(loaded.Options.Pools) == 0) {
 		return err
 	}
+
 	o, err := loaded.ClusterOptions()
 	if err != nil {
 		return loaded.Explain(err)
 	}
+
 	notes, err := cluster.CheckJobs(ctx, o)
 	if err == nil && len(notes) > 0 && o.Manager == slurm.Name { // its only warning is that Slurm cannot be reached
 		return loaded.Explain(notes[0])
 	}
+
 	for _, note := range append(notes, loaded.TimeLimitNotes()...) {
 		s.notef("%v", loaded.Explain(note))
 	}
@@ -185,8 +210,10 @@ func (s *Session) stop(ctx context.Context, running *link, cancelJobs bool) erro
 			return lostError{fmt.Errorf("suspend the background cluster: %w", err)}
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
 	defer cancel()
+
 	for wait.Sleep(ctx, 5*time.Millisecond) == nil {
 		if alive, err := s.isAlive(ctx); !alive {
 			return err

@@ -39,19 +39,23 @@ type started struct {
 func ServeInBackground(ctx context.Context, dir string, run func(defaults []string, ready func(*cluster.LocalCluster) error) error) error {
 	locking, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	unlock, err := lockeddir.Lock(locking, filepath.Join(dir, clusterLock))
 	if err != nil {
 		return err
 	}
 	defer unlock()
+
 	l, err := readLaunch(dir)
 	if err != nil {
 		return err
 	}
+
 	s, err := l.resolve(dir)
 	if err != nil {
 		return err
 	}
+
 	watching, stop := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
@@ -61,8 +65,10 @@ func ServeInBackground(ctx context.Context, dir string, run func(defaults []stri
 	})
 	defer watcher.Wait()
 	defer stop()
+
 	path := filepath.Join(dir, startedFile)
 	defer func() { _ = os.Remove(path) }() // the next launch removes it too
+
 	return run(l.defaults(s, dir), func(c *cluster.LocalCluster) error {
 		f := cmp.Or(schedulerfile.Find(c.SchedulerAddress()),
 			&schedulerfile.File{Address: c.SchedulerAddress(), Security: c.Security()})
@@ -70,6 +76,7 @@ func ServeInBackground(ctx context.Context, dir string, run func(defaults []stri
 		if s.Given("distributed.scheduler.idle-timeout") {
 			idle = s.Options.Scheduler.IdleTimeout
 		}
+
 		content := started{*f, os.Getpid(), describe(c.Pools(), idle)}
 		err := l.save(dir) // a file may have changed since the last launch
 		return errors.Join(err, privatefile.Write(path, func(w io.Writer) error {
@@ -104,6 +111,7 @@ func describe(pools []scaling.Pool, idle time.Duration) string {
 		case a != nil:
 			size = fmt.Sprintf("%d or more jobs", a.Minimum)
 		}
+
 		if p.Threads > 0 {
 			size += " of " + units.Count(p.Threads, "thread")
 		}
@@ -112,6 +120,7 @@ func describe(pools []scaling.Pool, idle time.Duration) string {
 		}
 		parts = append(parts, "on "+p.Manager+" with "+size)
 	}
+
 	text := strings.Join(parts, ", and ")
 	switch {
 	case idle == 0:

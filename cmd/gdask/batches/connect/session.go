@@ -45,6 +45,7 @@ type Session struct {
 	hint   string
 	looked string // the clusters that were searched, if the user named none
 	link   *link  // nil until the next request
+
 	// launches holds the times at which this session recently started the background cluster.
 	launches []time.Time
 }
@@ -83,6 +84,7 @@ func (s *Session) Schema(ctx context.Context, runtime string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	reply := wire.Opaque{Raw: raw}
 	runtimes, _ := reply.Field("runtimes")
 	if entry, ok := runtimes.Field(runtime); ok {
@@ -91,15 +93,18 @@ func (s *Session) Schema(ctx context.Context, runtime string) ([]byte, error) {
 		}
 		return nil, nil
 	}
+
 	complete, _ := reply.Field("complete")
 	if is, _, _ := msgp.ReadBoolBytes(complete.Raw); !is {
 		return nil, nil
 	}
+
 	var names []string
 	if err := runtimes.Each(func(name string, _ wire.Opaque) { names = append(names, name) }); err != nil {
 		return nil, err
 	}
 	slices.Sort(names)
+
 	hint := suggest.DidYouMean(runtime, names)
 	if hint == "" {
 		hint = "; start workers of a class that defines it"
@@ -115,6 +120,7 @@ func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
+
 	var lostAt time.Time
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
 		response, err := s.attempt(ctx, r, payload)
@@ -133,6 +139,7 @@ func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, 
 				s.notef("lost the connection to the scheduler; trying to reconnect for up to %v", s.patience)
 			})
 		}
+
 		if err := wait.Sleep(ctx, pause); err != nil {
 			return nil, err
 		}
@@ -150,6 +157,7 @@ func (s *Session) giveUp(err error) error {
 func (s *Session) explain(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if err == nil || s.looked == "" || !strings.HasPrefix(err.Error(), "no batch ") {
 		return err
 	}
@@ -159,6 +167,7 @@ func (s *Session) explain(err error) error {
 func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, r.wait+s.patience, errFrozen)
 	defer cancel()
+
 	l, release, err := s.route(ctx, r)
 	var response []byte
 	if err == nil {
@@ -169,8 +178,10 @@ func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]by
 		done()
 		release()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	_, isLost := errors.AsType[lostError](err)
 	switch {
 	case err != nil && errors.Is(context.Cause(ctx), errFrozen):
@@ -178,6 +189,7 @@ func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]by
 	case isLost && s.link == l:
 		s.setLink(nil)
 	}
+
 	return response, err
 }
 
@@ -187,13 +199,16 @@ var errFrozen = errors.New("it is frozen or overloaded")
 func (s *Session) route(ctx context.Context, r *request) (l *link, release func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.chosen {
 		if err := s.choose(ctx, r); err != nil {
 			return nil, nil, err
 		}
 		s.chosen = true
 	}
+
 	release = func() {}
+
 	switch {
 	case s.locate == nil && (r.addsTasks() || (r.op == runtimesOp && s.need != Read)):
 		if release, err = s.lock(ctx); err != nil {
@@ -211,9 +226,11 @@ func (s *Session) route(ctx context.Context, r *request) (l *link, release func(
 		l, err = s.reach(ctx)
 		err = asLost(err)
 	}
+
 	if err == nil {
 		s.setLink(l)
 	}
+
 	return l, release, err
 }
 

@@ -21,6 +21,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	d.identify("command", args...)
 	d.identify("--shell", fmt.Sprint(f.shell))
 	d.Request.Environment = inherited(in.Environ)
+
 	env := f.variables(d, p, in.Environ)
 	var argv []any
 	if f.shell {
@@ -32,6 +33,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 		if strings.ContainsAny(args[0], " \t\n=") {
 			d.Request.Label = "command" // it may be a whole command line, and read-only users see the label
 		}
+
 		for i, arg := range args {
 			t := p.parse(arg)
 			argv = append(argv, specValue(t))
@@ -40,6 +42,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 			}
 		}
 	}
+
 	dir := p.parse(f.dir)
 	if f.dir == "" && in.Dir != "" {
 		dir.Parts = []placeholder.Part{{Text: in.Dir}}
@@ -49,7 +52,9 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 			Parts: slices.Insert(dir.Parts, 0, placeholder.Part{Text: in.Dir + "/"}),
 		}
 	}
+
 	d.identify("directory", filepath.Clean(in.path(f.dir)))
+
 	spec := map[string]any{"args": argv, "dir": specValue(dir), "env": env}
 	files := map[string]placeholder.Template{}
 	for stream, name := range map[string]string{"stdin": f.stdin, "stdout": f.stdout, "stderr": f.stderr} {
@@ -61,9 +66,11 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 			spec[stream] = specValue(files[stream])
 		}
 	}
+
 	if err := checkFiles(p.items, dir, files); err != nil {
 		return &UsageError{err}
 	}
+
 	d.Request.Spec, err = msgp.AppendIntf(nil, spec)
 	return err
 }
@@ -88,6 +95,7 @@ func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string
 		}
 		given[name] = entry
 	}
+
 	d.identify("--env", slices.Sorted(maps.Values(given))...)
 	return env
 }
@@ -114,10 +122,12 @@ func checkFiles(it *items, dir placeholder.Template, files map[string]placeholde
 	if len(files) == 0 {
 		return nil
 	}
+
 	type use struct {
 		index int32
 		reads bool
 	}
+
 	seed := maphash.MakeSeed()
 	users := map[uint64]use{} // the names themselves would double the memory
 	streams := slices.Sorted(maps.Keys(files))
@@ -127,6 +137,7 @@ func checkFiles(it *items, dir placeholder.Template, files map[string]placeholde
 			if name == "" {
 				return fmt.Errorf("the file name for --%s is empty", stream)
 			}
+
 			full := filepath.Clean(Input{Dir: expand(dir, index, fields)}.path(name))
 			key := maphash.String(seed, full)
 			now := use{int32(index), stream == "stdin"}
@@ -141,6 +152,7 @@ func checkFiles(it *items, dir placeholder.Template, files map[string]placeholde
 					stream, name, before.index)
 			}
 		}
+
 		return nil
 	})
 }
@@ -152,6 +164,7 @@ func commandLine(spec map[string]any, showDir bool) string {
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		words = append(words, name+"="+quote(fmt.Sprint(env[name])))
 	}
+
 	args, _ := spec["args"].([]any)
 	for i, arg := range args {
 		word := quote(fmt.Sprint(arg))
@@ -160,6 +173,7 @@ func commandLine(spec map[string]any, showDir bool) string {
 		}
 		words = append(words, word)
 	}
+
 	for _, r := range [][2]string{{"stdin", "<"}, {"stdout", ">"}, {"stderr", "2>"}} {
 		if name, ok := spec[r[0]].(string); ok && r[0] == "stderr" && name == spec["stdout"] {
 			words = append(words, "2>&1")
@@ -167,9 +181,11 @@ func commandLine(spec map[string]any, showDir bool) string {
 			words = append(words, r[1]+quote(name))
 		}
 	}
+
 	if showDir {
 		return fmt.Sprintf("(cd %s && %s)", quote(fmt.Sprint(spec["dir"])), strings.Join(words, " "))
 	}
+
 	return strings.Join(words, " ")
 }
 
@@ -181,6 +197,7 @@ func quote(text string) string {
 	if plainWord().MatchString(text) {
 		return text
 	}
+
 	var b strings.Builder
 	for char := range strings.SplitSeq(text, "") {
 		switch {
@@ -194,6 +211,7 @@ func quote(text string) string {
 			}
 		}
 	}
+
 	return "'" + b.String() + "'"
 }
 

@@ -27,6 +27,7 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 	if doubled := []byte("\r\r\n"); bytes.Contains(data, doubled) { // a common mistake with Python's csv module on Windows
 		data = bytes.ReplaceAll(data, doubled, doubled[1:])
 	}
+
 	quoted := false
 	for i, c := range data { // encoding/csv does not accept CR as a line ending
 		if c == '"' {
@@ -35,11 +36,13 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 			data[i] = '\n'
 		}
 	}
+
 	var delimiters []rune
 	if m := separatorLine().FindSubmatch(data); m != nil {
 		delimiters = bytes.Runes(m[1])
 		data = data[len(bytes.TrimRight(m[0], "\n")):] // the line still counts
 	}
+
 	at := headerLine().FindSubmatchIndex(data)
 	header := quotedText().ReplaceAllString(string(data[at[2]:at[3]]), "x")
 	if delimiters == nil {
@@ -48,14 +51,17 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 			return strings.Count(header, string(b)) - strings.Count(header, string(a))
 		})
 	}
+
 	if len(delimiters) == 0 {
 		delimiters = []rune{','}
 	}
+
 	var found *table
 	var first error
 	for _, delimiter := range delimiters {
 		t := &table{delimiter: delimiter}
 		s := string(delimiter)
+
 		// A file that has "a, b" as its header also puts spaces before its values.
 		padded := delimiter != '\t' && strings.Contains(header, s) &&
 			strings.Count(header, s) == strings.Count(header, s+" ")
@@ -68,9 +74,11 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 			found = t
 		}
 	}
+
 	if found == nil {
 		return batch.Items{}, first
 	}
+
 	it.names = found.names
 	it.lines = found.lines
 	if found.warning != "" {
@@ -97,6 +105,7 @@ func (t *table) read(data []byte, padded bool) error {
 	r.TrimLeadingSpace = padded
 	t.rows = make([]byte, 0, len(data)+1)
 	t.lines = make([]int32, 0, lineAt(data, len(data)))
+
 	for blank := " \t\r\n" + string(t.delimiter); ; {
 		start := r.InputOffset()
 		record, err := r.Read()
@@ -108,6 +117,7 @@ func (t *table) read(data []byte, padded bool) error {
 		} else if err != nil {
 			return fmt.Errorf("line 1: %w", err)
 		}
+
 		line, _ := r.FieldPos(0)
 		switch {
 		case len(bytes.TrimLeft(data[start:r.InputOffset()], blank)) == 0: // spreadsheets write an empty row as ;;
@@ -116,6 +126,7 @@ func (t *table) read(data []byte, padded bool) error {
 		default:
 			err = t.addRow(record, line)
 		}
+
 		if err != nil {
 			return fmt.Errorf("line %d: %w", line, err)
 		}
@@ -132,6 +143,7 @@ func (t *table) setHeader(record []string) error {
 			t.names = append(t.names, name)
 		}
 	}
+
 	if strings.Trim(strings.Join(t.names, ""), "0123456789.,-") == "" {
 		return errors.New("the first row must name the columns, but it has no names; add a header")
 	}
@@ -143,6 +155,7 @@ func (t *table) addRow(record []string, line int) error {
 		return fmt.Errorf("the row has %s, but the header has %d; fields that contain %q must be quoted",
 			units.Count(len(record), "field"), len(t.header), t.delimiter)
 	}
+
 	for i, field := range record {
 		switch {
 		case strings.HasPrefix(field, bom) && i == 0:
@@ -152,10 +165,12 @@ func (t *table) addRow(record []string, line int) error {
 		case i > 0 && strings.TrimSpace(field) != "": // pandas and R write row labels in an unnamed first column
 			return fmt.Errorf("column %d has a value but no name; name it in the header", i+1)
 		}
+
 		if t.warning == "" && t.delimiter != ',' && strings.Contains(field, ",") && decimalComma().MatchString(field) {
 			t.warning = fmt.Sprintf("line %d: numbers such as %s are passed on unchanged, with their comma", line, field)
 		}
 	}
+
 	t.lines = append(t.lines, int32(line))
 	return nil
 }

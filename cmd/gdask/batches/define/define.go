@@ -52,6 +52,7 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	if err := f.check(); err != nil {
 		return nil, err
 	}
+
 	d := &Definition{showDir: f.dir != "", Request: batch.SubmitRequest{
 		ID:       rand.Text(),
 		Name:     f.name,
@@ -63,6 +64,7 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	if err := f.options(&d.Request.Options); err != nil {
 		return nil, err
 	}
+
 	defineSpec := f.runtimeSpec
 	if f.Runtime == command.Runtime {
 		defineSpec = f.commandSpec
@@ -70,22 +72,27 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 			return nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}")
 		}
 	}
+
 	var err error
 	if d.items, err = f.readItems(in); err != nil {
 		return nil, err
 	}
+
 	d.Request.Items = d.items.Items
 	d.Tasks = d.items.Count
+
 	p := &parser{items: d.items, used: map[int]bool{}}
 	err = defineSpec(d, p, args, in)
 	if err = cmp.Or(p.finish(), err); err != nil { // a misspelled placeholder causes other errors
 		return nil, err
 	}
+
 	d.Warnings = p.warnings
 	if d.ignoresRows() {
 		d.Warnings = append(d.Warnings,
 			"the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM")
 	}
+
 	d.identify("runtime", f.Runtime)
 	d.identify("column names", d.items.names...)
 	d.identify("--after", slices.Compact(slices.Sorted(slices.Values(f.after)))...)
@@ -116,6 +123,7 @@ func (f *Flags) check() error {
 			return usagef("--%s applies only to commands, not to runtime %s", name, f.Runtime)
 		}
 	}
+
 	switch {
 	case len(sources) > 1:
 		return usagef("--%s and --%s cannot be combined; for several values per task, use --csv alone",
@@ -126,9 +134,11 @@ func (f *Flags) check() error {
 		return usagef("runtime %s runs functions, which only programs can submit; to run a program, omit --runtime",
 			f.Runtime)
 	}
+
 	if err := batch.CheckName(f.name); f.name != "" && err != nil {
 		return &UsageError{err}
 	}
+
 	return nil
 }
 
@@ -147,19 +157,23 @@ func (d *Definition) DryRun(w io.Writer, asJSON bool) error {
 	out := bufio.NewWriter(w)
 	encoder := json.NewEncoder(safetext.NewWriter(out))
 	encoder.SetEscapeHTML(false)
+
 	for index := 1; index <= d.Tasks; index++ {
 		filled, err := placeholder.Fill(d.Request.Spec, index, d.items.Row(index))
 		if err != nil {
 			return err
 		}
+
 		spec, _, err := msgp.ReadMapStrIntfBytes(filled, nil)
 		if err != nil {
 			return err
 		}
+
 		task := map[string]any{"index": index, "spec": spec}
 		if d.Request.Runtime == command.Runtime {
 			task["command"] = commandLine(spec, d.showDir)
 		}
+
 		switch {
 		case asJSON:
 			err = encoder.Encode(task)
@@ -168,9 +182,11 @@ func (d *Definition) DryRun(w io.Writer, asJSON bool) error {
 		default:
 			err = encoder.Encode(spec)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return out.Flush()
 }

@@ -41,6 +41,7 @@ func outcome(d *Definition, err error) string {
 		}
 		err = d.DryRun(&b, false)
 	}
+
 	if _, ok := errors.AsType[*UsageError](err); ok {
 		return "usage: " + err.Error()
 	} else if err != nil {
@@ -85,6 +86,7 @@ func TestEquivalentInputs(t *testing.T) {
 		if err != nil || clean.Tasks != 2 {
 			t.Fatal(clean, err)
 		}
+
 		for _, input := range inputs[1:] {
 			d, err := define(input, flags, "true")
 			if err != nil {
@@ -182,6 +184,7 @@ func TestRuntime(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, c := range [][3]string{ // items, arguments, outcome
 		{`a"\`, `sql=@q.sql args=["<{}>"]`, `{"args":["<a\"\\>"],"sql":"select {}"}`},
 		{"1", `sql={} n={} on={} sizes=["{}.5",2] opts={} args=@a.json`, `{"args":["{}"],"n":1,"on":true,"opts":{},"sizes":[1.5,2],"sql":"1"}`},
@@ -205,6 +208,7 @@ func TestRuntime(t *testing.T) {
 			t.Errorf("environment %q, label %q", d.Request.Environment, d.Request.Label)
 		}
 	}
+
 	help := strings.Join(strings.Fields(RuntimeHelp("sql", []byte(sqlSchema))), " ")
 	for _, want := range []string{"args list of string", "n integer (default 3)", "sql string one statement (required)"} {
 		expect(t, "help", help, "…"+want)
@@ -219,11 +223,13 @@ func TestIdentityAndEnvironment(t *testing.T) {
 		}
 		return d.Request
 	}
+
 	base := request("/d", "a", "", "bin/e", "PATH=/bin", "AWS_SECRET_ACCESS_KEY=mine", "GDASK_TOKEN=x", "SLURM_JWT=x", "SLURM_JOB_ID=1",
 		"CUDA_VISIBLE_DEVICES=0", "TMPDIR=/t", "SSH_AUTH_SOCK=s", "GDASK_INDEX=1", "_GDASK_1=x", "DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY=x")
 	if got := string(base.Environment); got != "AWS_SECRET_ACCESS_KEY=mine\x00PATH=/bin\x00" || base.Label != "e" {
 		t.Errorf("environment %q, label %q", got, base.Label)
 	}
+
 	changed := map[string]batch.SubmitRequest{
 		"":             request("/d", "a", "--retries 2 --dir .", "bin/e"),
 		"directory":    request("/e", "a", "", "bin/e"),
@@ -234,6 +240,7 @@ func TestIdentityAndEnvironment(t *testing.T) {
 	for _, flag := range []string{"--env", "--stdin", "--stdout", "--stderr", "--after"} {
 		changed[flag] = request("/d", "a", flag+" a=b", "bin/e")
 	}
+
 	for want, r := range changed {
 		for part, digest := range r.Identity {
 			if (digest != base.Identity[part]) != (part == want) || (r.Identity[want] == "" && want != "") || r.ID == base.ID {
@@ -251,6 +258,7 @@ func TestOptionFlags(t *testing.T) {
 		err := errors.Join(set.Parse(strings.Fields(flags)), apply(&o))
 		return o, err
 	}
+
 	got, err := apply("--memory 1GiB --resources GPU=1,a=0.5 --time-limit 30m --priority -1 --limit 0 --retries 2 --max-failures 3")
 	want := batch.Options{
 		Threads:     4,
@@ -264,6 +272,7 @@ func TestOptionFlags(t *testing.T) {
 	if !reflect.DeepEqual(got, want) || err != nil {
 		t.Errorf("got %+v, %v", got, err)
 	}
+
 	for _, flags := range []string{"--threads 0", "--retries -1", "--memory 4096", "--priority inf", "--resources GPU", "--resources gdask-threads=2"} {
 		_, err := apply(flags)
 		expect(t, flags, outcome(&Definition{}, err), "usage: invalid "+strings.Fields(flags)[0]+"…")
@@ -273,6 +282,7 @@ func TestOptionFlags(t *testing.T) {
 func FuzzDefine(f *testing.F) {
 	f.Add("sep=;\r\na;\"b\"\r1;2", `cat "$(echo {a})" <<-E`+"\n{b}\nE\n`e '{#}'` $((1+{a})) ${x:-y}")
 	f.Add(toUTF16("a\n1", true), "[[ {} -eq 1 ]] >&{}; a[{}]=$'x'")
+
 	f.Fuzz(func(t *testing.T, input, script string) {
 		for _, flags := range []string{"--csv - --shell", "--each-line - --stdout {}", "--csv - --runtime r"} {
 			if d, err := define(input, flags, script); err == nil {
@@ -289,6 +299,7 @@ func BenchmarkMillionItems(b *testing.B) {
 	for i := range 1_000_000 {
 		fmt.Fprintf(&input, "scans/2026/volume/page-%07d.tif\n", i)
 	}
+
 	for _, flags := range []string{"--array 1-1000000", "--each-line -", "--csv -", "--each-line - --stdout {/.}.out"} {
 		b.Run(flags, func(b *testing.B) {
 			for b.Loop() {

@@ -66,16 +66,19 @@ func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
 	resources := set.StringArray("resources", nil,
 		"resource `amounts` that each task needs, such as \"GPU=1 licenses=2\"")
 	flagvalue.DurationVar(set, &given.TimeLimit, "time-limit", 0, "kill a task that runs longer than this, such as 30m")
+
 	priority := set.String("priority", "", "tasks with a higher `number` run first (default 0)")
 	flagvalue.IntVar(set, &given.Limit, "limit", "", 0, "run at most this many tasks at a time")
 	flagvalue.IntVar(set, &given.Retries, "retries", "", 0, "run a failed task again up to this many times")
 	flagvalue.IntVar(set, &given.MaxFailures, "max-failures", "", 0,
 		"cancel the rest of the batch once this many tasks have failed")
+
 	return func(o *batch.Options) (first error) {
 		set.VisitAll(func(flag *pflag.Flag) {
 			if !flag.Changed || first != nil {
 				return
 			}
+
 			var err error
 			switch flag.Name {
 			case "threads":
@@ -98,10 +101,12 @@ func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
 					err = fmt.Errorf("%s is less than 1 MB; use a unit, as in 512MiB", units.Count(int(o.Memory), "byte"))
 				}
 			}
+
 			if err != nil {
 				first = usagef("invalid --%s: %w", flag.Name, err)
 			}
 		})
+
 		return first
 	}
 }
@@ -135,5 +140,6 @@ func parseResources(text string) (map[string]float64, error) {
 			all[name] = n
 		}
 	}
+
 	return all, nil
 }

@@ -40,12 +40,14 @@ func (f *Flags) readItems(in Input) (*items, error) {
 	} else if name != "" {
 		var data []byte
 		it.source = name
+
 		if name == "-" {
 			it.source = "standard input"
 			data, err = readAll(in.Stdin, it.source, batch.MaxItemBytes)
 		} else {
 			data, err = readFile(in.path(name), batch.MaxItemBytes)
 		}
+
 		if err != nil {
 			return nil, err
 		}
@@ -53,6 +55,7 @@ func (f *Flags) readItems(in Input) (*items, error) {
 			return nil, fmt.Errorf("%s, %w", it.source, err)
 		}
 	}
+
 	it.ItemList, err = batch.ListItems(all)
 	return it, err
 }
@@ -63,6 +66,7 @@ func readFile(name string, limit int) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = file.Close() }()
+
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() && info.Size() <= int64(limit) {
 		return os.ReadFile(name) // allocates only once
 	}
@@ -86,6 +90,7 @@ func (it *items) each(check func(index int, fields []string) error) error {
 	} else if len(it.Ranges) > 1 {
 		count = min(count, 1_000_000)
 	}
+
 	for index := 1; index <= count; index++ {
 		if err := check(index, it.Row(index)); err != nil {
 			return fmt.Errorf("%s: %w", it.locate(index), err)
@@ -117,18 +122,21 @@ func parseArray(text string) (ranges []batch.Range, _ error) {
 		case zeroPadded().MatchString(part):
 			return nil, fmt.Errorf("%q has leading zeros, which would be lost; for padded numbers, pipe seq -w to --each-line -", part)
 		}
+
 		first, _ := strconv.ParseInt(m[1], 10, 64) // 18 digits cannot overflow
 		last, _ := strconv.ParseInt(cmp.Or(m[2], m[1]), 10, 64)
 		step, _ := strconv.ParseInt(cmp.Or(m[3], "1"), 10, 64)
 		if last < first || step == 0 {
 			return nil, fmt.Errorf("%q must count upward, in steps of at least 1", part)
 		}
+
 		ranges = append(ranges, batch.Range{
 			First: first,
 			Step:  step,
 			Count: int(min((last-first)/step, batch.MaxTasks)) + 1,
 		})
 	}
+
 	return ranges, nil
 }
 
@@ -147,6 +155,7 @@ func (it *items) parse(data []byte, f *Flags) (_ batch.Items, err error) {
 	if f.csv != "" {
 		return it.parseCSV(data)
 	}
+
 	if text := bytes.TrimRight(data, "\r\n"); !bytes.Contains(text, []byte("\n")) {
 		return it.split(text, '\r')
 	}
@@ -160,8 +169,10 @@ func (it *items) split(data []byte, separator byte) (batch.Items, error) {
 	rows := data[:0]
 	number := int32(0)
 	it.lines = make([]int32, 0, bytes.Count(data, []byte{separator})+1)
+
 	for line := range bytes.SplitSeq(data, []byte{separator}) {
 		number++
+
 		if separator != 0 {
 			line = bytes.TrimPrefix(bytes.TrimRight(line, "\r"), []byte(bom)) // concatenated files have several
 			if bytes.IndexByte(line, '\r') >= 0 {
@@ -171,11 +182,13 @@ func (it *items) split(data []byte, separator byte) (batch.Items, error) {
 				continue
 			}
 		}
+
 		if len(line) > 0 {
 			rows = append(append(rows, line...), 0)
 			it.lines = append(it.lines, number)
 		}
 	}
+
 	return batch.Items{Columns: 1, Rows: rows}, nil
 }
 
@@ -187,6 +200,7 @@ func decodeText(data []byte) ([]byte, error) {
 	} else if !bytes.HasPrefix(data, []byte("\xff\xfe")) {
 		return bytes.TrimPrefix(data, []byte(bom)), nil
 	}
+
 	// A name in another encoding can start with the same bytes. In UTF-16, a newline has a NUL.
 	if len(data) > 2 && bytes.IndexByte(data, 0) < 0 {
 		if len(data)%2 == 0 && data[len(data)-1] != '\n' {
@@ -194,6 +208,7 @@ func decodeText(data []byte) ([]byte, error) {
 		}
 		return data, nil
 	}
+
 	out := make([]byte, 0, len(data)/2)
 	for data = data[2:]; len(data) > 1; data = data[2:] {
 		r := rune(order.Uint16(data))
@@ -207,8 +222,10 @@ func decodeText(data []byte) ([]byte, error) {
 		}
 		out = utf8.AppendRune(out, r)
 	}
+
 	if len(data) > 0 {
 		return nil, fmt.Errorf("line %d: invalid UTF-16; save the file as UTF-8", lineAt(out, len(out)))
 	}
+
 	return out, nil
 }

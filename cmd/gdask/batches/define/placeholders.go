@@ -38,6 +38,7 @@ func (p *parser) match(text string) (placeholder.Part, int) {
 	if m == nil {
 		return placeholder.Part{}, 0
 	}
+
 	column := slices.Index(p.names, m[1])
 	switch generic := slices.Contains(placeholder.Modifiers, m[1]); {
 	case column >= 0 && (generic || m[1] == "#"):
@@ -53,6 +54,7 @@ func (p *parser) match(text string) (placeholder.Part, int) {
 	case generic && p.Columns+len(p.Ranges) > 0: // without items, find -exec needs its braces
 		return placeholder.Part{Field: 1, Modifier: m[1]}, len(m[0])
 	}
+
 	for _, modifier := range placeholder.Modifiers {
 		name, ok := strings.CutSuffix(m[1], modifier)
 		if column := slices.Index(p.names, name); ok && column >= 0 {
@@ -60,9 +62,11 @@ func (p *parser) match(text string) (placeholder.Part, int) {
 			return placeholder.Part{Field: column + 1, Modifier: modifier}, len(m[0])
 		}
 	}
+
 	if name := columnLike().FindStringSubmatch(m[1]); name != nil && p.names != nil {
 		p.unknown = append(p.unknown, name[1])
 	}
+
 	return placeholder.Part{}, 0
 }
 
@@ -99,6 +103,7 @@ func (p *parser) parse(text string) placeholder.Template {
 			t.Parts = append(t.Parts, placeholder.Part{Text: text[start:end]})
 		}
 	}
+
 	for i := range len(text) {
 		if text[i] != '{' {
 			continue
@@ -110,6 +115,7 @@ func (p *parser) parse(text string) placeholder.Template {
 			start = i + n
 		}
 	}
+
 	literal(len(text))
 	return t
 }

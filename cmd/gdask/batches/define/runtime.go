@@ -47,6 +47,7 @@ func (s schema) kind() string {
 			name = list[0]
 		}
 	}
+
 	switch name, _ := name.(string); name {
 	case "array", "object":
 		return structured
@@ -56,6 +57,7 @@ func (s schema) kind() string {
 		}
 		return name
 	}
+
 	return placeholder.Auto
 }
 
@@ -73,6 +75,7 @@ func (f *Flags) runtimeSpec(d *Definition, p *parser, args []string, in Input) e
 	if err == nil {
 		return nil
 	}
+
 	text := strings.TrimPrefix(strings.TrimPrefix(strings.TrimPrefix(err.Error(), "spec has an "), "spec is "), "spec ")
 	if !strings.HasSuffix(text, "?") {
 		text += "."
@@ -86,6 +89,7 @@ func buildSpec(d *Definition, p *parser, args []string, in Input) (err error) {
 		p.warnf("no schema is known for runtime %s, so values that are valid JSON are sent as JSON, and only workers check them",
 			d.Request.Runtime)
 	}
+
 	spec := map[string]any{}
 	identity := []string{}
 	for _, arg := range args {
@@ -95,22 +99,27 @@ func buildSpec(d *Definition, p *parser, args []string, in Input) (err error) {
 		} else if !ok || name == "" || name == placeholder.Mark {
 			return fmt.Errorf("argument %q is not FIELD=VALUE or FIELD=@FILE", arg)
 		}
+
 		fp := fieldParser{parser: p, name: name, fromFile: strings.HasPrefix(text, "@") && !strings.HasPrefix(text, "@@")}
 		text = strings.TrimPrefix(text, "@")
+
 		if fp.fromFile {
 			if text, err = fp.read(in, text, s.field(name)); err != nil {
 				return fmt.Errorf("field %q: %w", name, err)
 			}
 		}
+
 		identity = append(identity, fmt.Sprintf("%s=%t %s", name, fp.fromFile, text))
 		if spec[name], err = fp.value(text, s.field(name)); err != nil {
 			return err
 		}
 	}
+
 	d.identify("command", slices.Sorted(slices.Values(identity))...)
 	if d.Request.Spec, err = msgp.AppendIntf(nil, spec); err != nil || d.Tasks == 0 {
 		return err
 	}
+
 	// Items cannot change the spec's structure, and their types are already checked.
 	first, err := placeholder.Fill(d.Request.Spec, 1, p.Row(1))
 	if err != nil {
@@ -123,6 +132,7 @@ func (p fieldParser) read(in Input, name string, s schema) (string, error) {
 	if !isConstant(p.parse(name)) {
 		return "", fmt.Errorf("the file name %s cannot have placeholders, because it is read once for all tasks", name)
 	}
+
 	data, err := readFile(in.path(name), maxFieldFile)
 	if err == nil && s.kind() != placeholder.Bytes {
 		data, err = decodeText(data)
@@ -150,6 +160,7 @@ func (p fieldParser) value(text string, s schema) (any, error) {
 	case kind == structured || jsonStart().MatchString(text):
 		return nil, fmt.Errorf(`field %q is not valid JSON; placeholders must be inside quotes, as in '%[1]s=["{}"]'`, p.name)
 	}
+
 	return p.scalar(text, kind)
 }
 
@@ -176,6 +187,7 @@ func (p fieldParser) convert(value any, s schema) (_ any, err error) {
 			}
 		}
 	}
+
 	return value, err
 }
 
@@ -193,11 +205,13 @@ func (p fieldParser) scalar(text, kind string) (any, error) {
 	if p.fromFile {
 		return convert(text)
 	}
+
 	t := p.parse(text)
 	t.Type = kind
 	if isConstant(t) {
 		return convert(text)
 	}
+
 	return t, p.each(func(index int, fields []string) error {
 		_, err := convert(expand(t, index, fields))
 		return err
@@ -208,15 +222,19 @@ func (p fieldParser) scalar(text, kind string) (any, error) {
 func RuntimeHelp(name string, schemaJSON []byte) string {
 	var s schema
 	_ = json.Unmarshal(schemaJSON, &s) // the text below covers a missing schema
+
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "Usage:\n  gdask submit --runtime %s [flags] -- FIELD=VALUE...\n\n"+
 		"Write lists and mappings as JSON, with placeholders inside quotes. FIELD=@FILE reads\n"+
 		"a value from a file, without placeholders. Write @@ for a value that starts with @.\n\n", name)
+
 	properties := s.sub("properties")
 	if len(properties) == 0 {
 		return safetext.Text(b.String() + "The runtime does not describe any fields.\n")
 	}
+
 	b.WriteString("Fields:\n")
+
 	w := tabwriter.NewWriter(&b, 0, 0, 3, ' ', 0)
 	required, _ := s["required"].([]any)
 	for _, field := range slices.Sorted(maps.Keys(properties)) {
@@ -229,6 +247,7 @@ func RuntimeHelp(name string, schemaJSON []byte) string {
 		}
 		_, _ = fmt.Fprintf(w, "  %s\t%s\t%s\n", field, p.describe(), strings.Join(strings.Fields(doc), " "))
 	}
+
 	_ = w.Flush() // writing to a buffer cannot fail
 	return safetext.Text(b.String())
 }

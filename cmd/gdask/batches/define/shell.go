@@ -76,12 +76,14 @@ func (s *script) substitute(format string) {
 		s.copy(1)
 		return
 	}
+
 	if where := cmp.Or(s.refusal, s.lost); where != "" {
 		s.failf(`--shell cannot substitute %s %s; use --env 'NAME=%[1]s' and "$NAME" instead`, s.rest[:n], where)
 	}
 	if !slices.Contains(s.values, part) {
 		s.values = append(s.values, part)
 	}
+
 	fmt.Fprintf(&s.out, format, "${"+variableName(slices.Index(s.values, part))+"}")
 	s.word = append(s.word, part)
 	s.rest = s.rest[n:]
@@ -93,6 +95,7 @@ var heredocStart = lazyregexp.New(`^<<(-?)[ \t]*((?:'[^']*'|"[^"]*"|[^\s;&|<>()]
 func (s *script) commands(nested bool) {
 	outer := s.word
 	defer func() { s.word = outer }()
+
 	var words []string
 	var values [][]placeholder.Part
 	for s.rest != "" {
@@ -116,7 +119,9 @@ func (s *script) commands(nested bool) {
 				words = nil
 				values = nil
 			}
+
 			s.copy(1)
+
 			if c == '(' {
 				s.commands(true)
 			} else if c == '\n' {
@@ -130,6 +135,7 @@ func (s *script) commands(nested bool) {
 			words = append(words, before[:len(before)-len(s.rest)])
 		}
 	}
+
 	s.checkCommand(words, values, nested)
 }
 
@@ -150,10 +156,12 @@ func (s *script) unquoted() {
 	case s.at("'") || s.at("$'"):
 		dollar := s.accept("$")
 		s.copy(1)
+
 		end := strings.IndexByte(s.rest+"'", '\'')
 		if dollar && strings.HasSuffix(s.rest[:end], `\`) {
 			s.lost = `after \' in $'...'`
 		}
+
 		if dollar {
 			s.refusing("inside $'...'", func() { s.within(end, s.literal) })
 		} else {
@@ -210,6 +218,7 @@ func (s *script) expansion() bool {
 	case s.at("${"):
 		s.variable(s.rest[1:])
 		s.copy(2)
+
 		s.refusing("inside ${...}", func() {
 			for s.rest != "" && !s.accept("}") {
 				if s.at("'") && strings.Count(s.rest[:strings.IndexByte(s.rest+"}", '}')], "'")%2 == 1 {
@@ -228,6 +237,7 @@ func (s *script) expansion() bool {
 	default:
 		return false
 	}
+
 	return true
 }
 
@@ -248,6 +258,7 @@ func (s *script) arithmetic(open, end string, depth int) {
 func (s *script) heredocTexts() {
 	pending := s.heredocs
 	s.heredocs = nil
+
 	for _, m := range pending {
 		delimiter := strings.NewReplacer(`'`, "", `"`, "", `\`, "").Replace(m[2])
 		size, last := 0, 0
@@ -259,6 +270,7 @@ func (s *script) heredocTexts() {
 			}
 			size += len(line)
 		}
+
 		if delimiter == m[2] {
 			s.within(size, func() { s.quoted("") })
 		} else {
@@ -321,6 +333,7 @@ func (p *parser) requireIntegers(parts []placeholder.Part) error {
 	if len(parts) == 0 {
 		return nil
 	}
+
 	return p.each(func(index int, fields []string) error {
 		for i := range parts {
 			if text := expand(placeholder.Template{Parts: parts[i : i+1]}, index, fields); !plainInteger().MatchString(text) {

@@ -11,10 +11,12 @@ import (
 // runDry runs the commands that --dry-run prints, with shell in place of /bin/sh.
 func runDry(t *testing.T, d *Definition, shell string) string {
 	t.Helper()
+
 	var commands strings.Builder
 	if err := d.DryRun(&commands, false); err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(commands.String(), "/bin/sh -c", shell+" -c"))
 	out, _ := cmd.CombinedOutput() // the caller compares the output, which includes any error
 	return string(out)
@@ -47,10 +49,12 @@ func TestShellPassesItemsUnchanged(t *testing.T) {
 			t.Errorf("%s: %v", script, err)
 			continue
 		}
+
 		var all string
 		for _, item := range items {
 			all += strings.ReplaceAll(want, "@", item)
 		}
+
 		for _, shell := range shells() {
 			expect(t, shell+": "+script, runDry(t, d, shell), all)
 		}
@@ -75,6 +79,7 @@ func TestShellRefusals(t *testing.T) {
 		expect(t, script, outcome(define("1\n010\n", "--each-line - --shell", script)),
 			`usage: standard input, line 2: "010" is not a plain integer…`)
 	}
+
 	for _, script := range []string{
 		"echo ${x:-{}}", "echo $'{}'", `echo $'\'' {}`, "cat <<'E'\n{}\nE", "cat <<{}", "echo `echo \\`echo {}\\``", `echo "$(case a in a) echo {};; esac)"`,
 	} {

@@ -48,8 +48,10 @@ func match(wanted, printed, end string) bool {
 	if !strings.Contains(wanted, "go: ") {
 		printed = notes.ReplaceAllString(printed, "")
 	}
+
 	var pattern strings.Builder
 	pattern.WriteString(`^\s*`)
+
 	lines := strings.Split(strings.TrimSpace(wanted), "\n")
 	for i, line := range lines {
 		last := i == len(lines)-1
@@ -66,6 +68,7 @@ func match(wanted, printed, end string) bool {
 			}
 		}
 	}
+
 	matched, err := regexp.MatchString(pattern.String()+end, printed)
 	return err == nil && matched
 }

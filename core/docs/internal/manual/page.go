@@ -14,6 +14,7 @@ type Page struct {
 	Blocks   []Block
 	Links    []Link
 	Headings []Heading
+
 	// Python is true if the page requires Python with Dask, as marked by <!-- python -->.
 	Python bool
 }
@@ -24,15 +25,19 @@ type Block struct {
 	Language string
 	File     string // file that the reader saves the text to, if any
 	Text     string
+
 	// NotRun is the reason the block is not tested, taken from a preceding <!-- not run:
 	// REASON --> comment.
 	NotRun string
+
 	// Background is true if the block runs in a separate terminal, as marked by a
 	// preceding <!-- in another terminal --> comment.
 	Background bool
+
 	// Fails is true if the command is expected to fail with the error shown on the page,
 	// as marked by a preceding <!-- fails --> comment.
 	Fails bool
+
 	// Prints is the expected output of an sh block, taken from the text block that
 	// follows it. It is nil if there is no such block.
 	Prints *string
@@ -73,23 +78,29 @@ func Read(text string) (*Page, error) {
 			for end < len(lines) && strings.TrimSpace(lines[end]) != f[2] {
 				end++
 			}
+
 			if end == len(lines) {
 				return nil, fmt.Errorf("line %d: unterminated code block", number)
 			}
+
 			b, err := newBlock(f[3], remark, unindent(lines[i+1:end], f[1]))
 			if err != nil {
 				return nil, fmt.Errorf("line %d: %w", number, err)
 			}
+
 			b.Line = number
 			p.add(b)
 			i = end
 			remark = ""
 			continue
 		}
+
 		if strings.TrimSpace(line) == "" {
 			continue
 		}
+
 		remark = "" // a comment that precedes prose is only a note to authors
+
 		if c := comment.FindStringSubmatch(line); c != nil {
 			if c[1] == "python" {
 				p.Python = true
@@ -98,13 +109,16 @@ func Read(text string) (*Page, error) {
 			}
 			continue
 		}
+
 		if h := heading.FindStringSubmatch(line); h != nil {
 			p.Headings = append(p.Headings, Heading{Line: number, Level: len(h[1]), Anchor: anchor(h[2], anchors)})
 		}
+
 		for _, l := range link.FindAllStringSubmatch(inlineCode.ReplaceAllString(line, "`"), -1) {
 			p.Links = append(p.Links, Link{Line: number, Target: l[1]})
 		}
 	}
+
 	return p, nil
 }
 
@@ -112,6 +126,7 @@ func Read(text string) (*Page, error) {
 func newBlock(info, remark, text string) (b Block, err error) {
 	words := strings.Fields(info)
 	b.Text = text
+
 	switch len(words) {
 	case 2:
 		b.File = words[1]
@@ -125,6 +140,7 @@ func newBlock(info, remark, text string) (b Block, err error) {
 	default:
 		return b, fmt.Errorf("invalid info string %q: must be a language and an optional file name", info)
 	}
+
 	reason, notRun := strings.CutPrefix(remark, "not run:")
 	switch {
 	case remark == "":
@@ -139,6 +155,7 @@ func newBlock(info, remark, text string) (b Block, err error) {
 	default:
 		return b, fmt.Errorf("invalid comment %q before a block; use \"in another terminal\", \"fails\" or \"not run: REASON\"", remark)
 	}
+
 	return b, nil
 }
 

@@ -40,9 +40,11 @@ gdask
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if !p.Python || len(p.Blocks) != 5 || len(p.Links) != 1 || p.Links[0] != (Link{1, "clusters.md"}) {
 		t.Fatalf("%+v", p)
 	}
+
 	file, ls, gdask := p.Blocks[0], p.Blocks[1], p.Blocks[3]
 	if file.File != "cluster.yaml" || file.Language != "yaml" || file.Text != "a: 1\n" || file.Line != 3 {
 		t.Errorf("the file is %+v", file)
@@ -53,6 +55,7 @@ gdask
 	if !gdask.Background || gdask.Prints != nil || p.Blocks[4].NotRun != "it is an example" {
 		t.Errorf("the second command is %+v", gdask)
 	}
+
 	for i, anchor := range []string{"start-a-cluster", "two-words-code", "two-words-code-1"} {
 		if p.Headings[i].Anchor != anchor {
 			t.Errorf("the anchor is %q, want %q", p.Headings[i].Anchor, anchor)

@@ -37,13 +37,16 @@ func start(cmd *exec.Cmd, signal string) (*group, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	g := &group{ended: make(chan struct{}), signal: signal}
 	go func() {
 		defer close(g.ended)
 		g.err = cmd.Wait()
 	}()
+
 	g.guard = exec.Command("bash", "-c", endGroup, "guard", strconv.Itoa(cmd.Process.Pid), signal) //nolint:noctx // exits when its stdin is closed
 	g.guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
 	hold, err := g.guard.StdinPipe()
 	if err == nil {
 		err = g.guard.Start()
@@ -52,6 +55,7 @@ func start(cmd *exec.Cmd, signal string) (*group, error) {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 		return nil, err
 	}
+
 	g.hold = hold
 	return g, nil
 }
@@ -73,6 +77,7 @@ func (g *group) end() error {
 	if err := g.guard.Wait(); err != nil {
 		return fmt.Errorf("process group did not exit after SIG%s and was killed", g.signal)
 	}
+
 	<-g.ended
 	if failed {
 		return g.err

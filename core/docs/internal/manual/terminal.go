@@ -51,21 +51,26 @@ func Open(dir, files string, env []string, silence time.Duration) (*Terminal, er
 	if err != nil {
 		return nil, err
 	}
+
 	output, answers, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
+
 	cmd.Stdout = answers
 	t.input = input
 	t.shell, err = start(cmd, "TERM")
 	_ = answers.Close()
+
 	if err != nil {
 		_ = output.Close()
 		return nil, err
 	}
+
 	go func() {
 		defer func() { _ = output.Close() }()
 		defer close(t.answers)
+
 		for r := bufio.NewReader(output); ; {
 			var parts [3]string
 			for i := range parts {
@@ -78,6 +83,7 @@ func Open(dir, files string, env []string, silence time.Duration) (*Terminal, er
 			t.answers <- answer{parts[0], parts[1], parts[2]}
 		}
 	}()
+
 	_, err = io.WriteString(input, prologue)
 	return t, err
 }
@@ -104,13 +110,16 @@ func (t *Terminal) Type(b Block) error {
 	if err != nil {
 		return err
 	}
+
 	line := fmt.Sprintf(". %s </dev/null >%s 2>&1; typed_answer 0\n", block, output)
 	if b.Fails {
 		line = fmt.Sprintf("set +e; . %s </dev/null >%s 2>&1; typed_answer $?; set -e\n", block, output)
 	}
+
 	if _, err := io.WriteString(t.input, line); err != nil {
 		return fmt.Errorf("shell exited: %w", err)
 	}
+
 	a, err := t.await(output)
 	switch {
 	case err != nil:
@@ -119,10 +128,12 @@ func (t *Terminal) Type(b Block) error {
 	case !b.Fails && a.code != "0":
 		err = fmt.Errorf("exit code %s from %s", a.code, a.failed)
 	}
+
 	printed, readErr := read(output)
 	if err = errors.Join(err, readErr); err == nil && b.Prints != nil {
 		err = Printed(*b.Prints, printed)
 	}
+
 	t.Dir = a.dir
 	return explain(err, b, printed)
 }
@@ -171,24 +182,30 @@ func (t *Terminal) TypeElsewhere(b Block) error {
 	if err != nil {
 		return err
 	}
+
 	file, err := os.OpenFile(output, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = file.Close() }()
+
 	cmd := t.command("bash", "-e", block)
 	cmd.Stdout = file
 	cmd.Stderr = file
+
 	g, err := start(cmd, "INT")
 	if err != nil {
 		return err
 	}
 	t.others = append(t.others, other{g, b, output})
+
 	if b.Prints == nil {
 		return nil
 	}
+
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
+
 	for deadline, before := time.Now().Add(t.silence), ""; ; <-ticker.C {
 		last := g.hasEnded() || time.Now().After(deadline) // check first, so that the final read sees all output
 		printed, err := read(output)
@@ -221,6 +238,7 @@ func (t *Terminal) Close() error {
 		printed, readErr := read(o.output)
 		errs = append(errs, explain(errors.Join(err, readErr), o.block, printed))
 	}
+
 	if err := t.shell.end(); !isExit(err) { // Type already reported the command that made the shell exit
 		errs = append(errs, err)
 	}

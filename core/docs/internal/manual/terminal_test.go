@@ -35,6 +35,7 @@ func TestFoldersAndVariablesLastFromBlockToBlock(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	if err := terminal.Close(); err != nil {
 		t.Error(err)
 	}
@@ -54,6 +55,7 @@ func TestErrorsShowWhatWasTypedAndPrinted(t *testing.T) {
 		if closeErr := terminal.Close(); closeErr != nil {
 			t.Error(closeErr)
 		}
+
 		for _, part := range c.says {
 			if err == nil || !strings.Contains(err.Error(), part) {
 				t.Errorf("error %v, want %q", err, part)
@@ -64,11 +66,13 @@ func TestErrorsShowWhatWasTypedAndPrinted(t *testing.T) {
 
 func TestSilentCommandsTimeOutWithTheirOutput(t *testing.T) {
 	terminal := open(t, time.Millisecond)
+
 	// Make the shell write the first block's output and hang before Type starts the timeout.
 	output := filepath.Join(terminal.files, "1.out")
 	if _, err := fmt.Fprintf(terminal.input, "(echo a >%s; typed_answer 0; exec sleep 100)\n", output); err != nil {
 		t.Fatal(err)
 	}
+
 	<-terminal.answers
 	err := terminal.Type(Block{Text: "true\n"})
 	for _, part := range []string{"command timed out", "output:\na\n"} {
@@ -76,6 +80,7 @@ func TestSilentCommandsTimeOutWithTheirOutput(t *testing.T) {
 			t.Errorf("error %v, want %q", err, part)
 		}
 	}
+
 	if err := terminal.Close(); err != nil {
 		t.Error(err)
 	}
@@ -90,6 +95,7 @@ func TestWhatRunsInAnotherTerminalIsInterruptedAtTheEnd(t *testing.T) {
 	if err := terminal.TypeElsewhere(server); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := terminal.Close(); err != nil {
 		t.Error(err)
 	}
@@ -104,6 +110,7 @@ func TestFailuresInAnotherTerminalAreReported(t *testing.T) {
 	if err := terminal.TypeElsewhere(failing); err != nil {
 		t.Fatal(err)
 	}
+
 	<-terminal.others[0].group.ended
 	failing.Prints = new("ready\n")
 	if err := terminal.TypeElsewhere(failing); err == nil || !strings.Contains(err.Error(), "no port") {

@@ -25,6 +25,7 @@ func serve() error {
 	if err := suite.RegisterFunctions(functions); err != nil {
 		return err
 	}
+
 	transports, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		return err

@@ -47,15 +47,18 @@ func (a *api) open(ctx context.Context, method, path string, body any) (io.ReadC
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, a.url+path, bytes.NewReader(text))
 	if err != nil {
 		return nil, err
 	}
+
 	r.Header.Set("Authorization", "Bearer "+token)
 	r.Header.Set("Content-Type", "application/json")
 	if method == http.MethodPatch {
 		r.Header.Set("Content-Type", "application/merge-patch+json")
 	}
+
 	answer, err := a.client.Do(r)
 	if err != nil {
 		return nil, err
@@ -73,6 +76,7 @@ func (a *api) call(ctx context.Context, method, path string, body, result any) e
 	if err != nil {
 		return err
 	}
+
 	text, err := io.ReadAll(answer)
 	if err = errors.Join(err, answer.Close()); err == nil && result != nil {
 		err = json.Unmarshal(text, result)

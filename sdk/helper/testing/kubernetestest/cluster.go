@@ -25,11 +25,14 @@ import (
 
 const (
 	startTimeout = time.Minute
+
 	// startTries is the number of attempts to start a cluster, since another program may
 	// take one of the chosen ports.
 	startTries = 3
+
 	// commandTimeout is the timeout for kubectl commands.
 	commandTimeout = time.Minute
+
 	// token authenticates the only user, who is a cluster admin.
 	token = "test"
 )
@@ -60,16 +63,19 @@ type Cluster struct {
 // is always skipped in short mode.
 func Start(t testing.TB, nodes int) *Cluster {
 	t.Helper()
+
 	if testing.Short() {
 		t.Skip("skipping in short mode")
 	}
 	if bin := os.Getenv("KUBERNETES_BIN"); bin != "" {
 		t.Setenv("PATH", bin+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	}
+
 	for _, name := range programs {
 		if _, err := exec.LookPath(name); err == nil {
 			continue
 		}
+
 		message := fmt.Sprintf("test requires %s; install %s, and set KUBERNETES_BIN to their directory",
 			name, strings.Join(programs, ", "))
 		if os.Getenv("CI") != "" && os.Getenv("KUBERNETES_BIN") != "" {
@@ -77,6 +83,7 @@ func Start(t testing.TB, nodes int) *Cluster {
 		}
 		t.Skip(message)
 	}
+
 	var errs []error
 	for range startTries {
 		c := &Cluster{t: t, dir: t.TempDir()}
@@ -89,6 +96,7 @@ func Start(t testing.TB, nodes int) *Cluster {
 		}
 		errs = append(errs, err)
 	}
+
 	t.Fatalf("failed to start Kubernetes: %v", errors.Join(errs...))
 	return nil
 }
@@ -100,12 +108,14 @@ func (c *Cluster) start() error {
 	if err := errors.Join(c.choosePorts(), c.writeFiles()); err != nil {
 		return err
 	}
+
 	etcd := fmt.Sprintf("http://127.0.0.1:%d", c.etcdPort)
 	peer := fmt.Sprintf("http://127.0.0.1:%d", c.peerPort)
 	if _, err := c.startProgram("etcd", "--data-dir="+c.path("etcd"), "--unsafe-no-fsync", "--listen-client-urls="+etcd, "--advertise-client-urls="+etcd,
 		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer); err != nil {
 		return err
 	}
+
 	server, err := c.startProgram("kube-apiserver", "--etcd-servers="+etcd, "--bind-address=127.0.0.1", fmt.Sprintf("--secure-port=%d", c.port),
 		"--cert-dir="+c.dir, "--token-auth-file="+c.path("tokens"), "--authorization-mode=RBAC", "--service-cluster-ip-range=10.0.0.0/24",
 		"--service-account-issuer=test", "--service-account-key-file="+c.path("key"), "--service-account-signing-key-file="+c.path("key"),
@@ -115,9 +125,11 @@ func (c *Cluster) start() error {
 		return err
 	}
 	c.server = server
+
 	if err := c.awaitServer(); err != nil {
 		return err
 	}
+
 	_, err = c.startProgram("kube-scheduler", "--kubeconfig="+c.path("kubeconfig"),
 		"--leader-elect=false", "--secure-port=0")
 	return err
@@ -140,9 +152,11 @@ func (c *Cluster) writeFiles() error {
 	if err != nil {
 		return err
 	}
+
 	named := func(name, kind string, fields map[string]any) []any {
 		return []any{map[string]any{"name": name, kind: fields}}
 	}
+
 	config, err := json.Marshal(map[string]any{
 		"apiVersion":      "v1",
 		"kind":            "Config",
@@ -154,6 +168,7 @@ func (c *Cluster) writeFiles() error {
 		"users":    named("test", "user", map[string]any{"token": token}),
 		"contexts": named("test", "context", map[string]any{"cluster": "test", "user": "test"}),
 	})
+
 	return errors.Join(err,
 		os.WriteFile(c.path("kubeconfig"), config, 0o600),
 		os.WriteFile(c.path("tokens"), []byte(token+`,admin,admin,"system:masters"`+"\n"), 0o600),
@@ -172,6 +187,7 @@ func (c *Cluster) awaitServer() error {
 		if err == nil {
 			return nil
 		}
+
 		if time.Now().After(limit) || c.server.Signal(syscall.Signal(0)) != nil {
 			return fmt.Errorf("API server is not ready: %w: %s", err, c.log("kube-apiserver"))
 		}
@@ -189,6 +205,7 @@ func (c *Cluster) connect() (err error) {
 			return err
 		}
 	}
+
 	if err := c.api.call(c.t.Context(), http.MethodGet, "/readyz", nil, nil); err != nil { // the default roles are created during startup
 		return err
 	}
@@ -206,6 +223,7 @@ func (c *Cluster) startProgram(name string, args ...string) (*os.Process, error)
 		return nil, err
 	}
 	defer func() { _ = output.Close() }()
+
 	cmd, ended, err := startProcess(name, args, os.Environ(), c.dir, output)
 	if err != nil {
 		return nil, err
@@ -227,6 +245,7 @@ func startProcess(name string, args, env []string, dir string, output *os.File) 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	cmd := exec.Command("/bin/sh", append([]string{"-c", script, name}, args...)...) //nolint:noctx // killed when the test finishes
 	cmd.Env = env
 	cmd.Dir = dir
@@ -234,9 +253,11 @@ func startProcess(name string, args, env []string, dir string, output *os.File) 
 	cmd.Stderr = output
 	cmd.ExtraFiles = []*os.File{theirs}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
 	if err := errors.Join(cmd.Start(), theirs.Close()); err != nil {
 		return nil, nil, errors.Join(err, ours.Close())
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -257,8 +278,10 @@ func (c *Cluster) log(name string) string {
 // Kubectl runs kubectl and returns its output.
 func (c *Cluster) Kubectl(args ...string) string {
 	c.t.Helper()
+
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
+
 	out, err := exec.CommandContext(ctx, "kubectl", args...).CombinedOutput()
 	if err != nil {
 		c.t.Errorf("kubectl %s: %v: %s", strings.Join(args, " "), err, out)
@@ -270,9 +293,11 @@ func (c *Cluster) Kubectl(args ...string) string {
 // StatefulSets and bind their volumes.
 func (c *Cluster) StartControllers() {
 	c.t.Helper()
+
 	if _, err := exec.LookPath(controllers); err != nil {
 		c.t.Fatalf("test requires %s; install it in the same directory as %s", controllers, programs[0])
 	}
+
 	_, err := c.startProgram(controllers, "--kubeconfig="+c.path("kubeconfig"), "--leader-elect=false", "--secure-port=0",
 		"--controllers=deployment-controller,replicaset-controller,statefulset-controller,persistentvolume-binder-controller")
 	if err != nil {

@@ -42,6 +42,7 @@ type event struct {
 // finishes.
 func (c *Cluster) startNodes(count int) {
 	c.t.Helper()
+
 	n := &nodes{
 		api:  c.api,
 		dir:  c.path("pods"),
@@ -49,14 +50,17 @@ func (c *Cluster) startNodes(count int) {
 		fail: func(err error) { c.t.Errorf("nodes: %v", err) },
 	}
 	n.logs = httptest.NewTLSServer(http.HandlerFunc(n.serveLogs))
+
 	if err := os.Mkdir(n.dir, 0o700); err != nil {
 		c.t.Fatal(err)
 	}
+
 	for i := range count {
 		if err := n.register(c.t.Context(), fmt.Sprintf("node%d", i+1)); err != nil {
 			c.t.Fatal(err)
 		}
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	n.wg.Go(func() { n.watch(ctx) })
 	c.t.Cleanup(func() {
@@ -73,10 +77,12 @@ func (n *nodes) register(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+
 	number, err := strconv.Atoi(port)
 	if err != nil {
 		return err
 	}
+
 	resources := map[string]any{"cpu": "2", "memory": "4Gi", "pods": "100"}
 	return n.api.call(ctx, http.MethodPost, "/api/v1/nodes", map[string]any{
 		"metadata": map[string]any{"name": name, "labels": map[string]any{"kubernetes.io/hostname": name}},
@@ -99,14 +105,17 @@ func (n *nodes) watch(ctx context.Context) {
 			if err = d.Decode(&e); err != nil || e.Type == "ERROR" { // the watch must be restarted
 				break
 			}
+
 			var p pod
 			if err = json.Unmarshal(e.Object, &p); err == nil {
 				n.apply(ctx, e.Type == "DELETED", p)
 			}
 		}
+
 		if events != nil {
 			_ = events.Close()
 		}
+
 		if err != nil && ctx.Err() == nil && !errors.Is(err, io.EOF) {
 			n.fail(err)
 			return
@@ -124,6 +133,7 @@ func (n *nodes) apply(ctx context.Context, deleted bool, p pod) {
 		n.pods[p.Metadata.UID] = r
 		n.wg.Go(func() { r.run(ctx) })
 	}
+
 	switch {
 	case deleted:
 		r.stop(0)
@@ -142,12 +152,14 @@ func (n *nodes) serveLogs(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
+
 	text, err := os.ReadFile(n.logPath(parts[3]))
 	if err != nil {
 		http.Error(w, fmt.Sprintf("container %q in pod %q is waiting to start", parts[4], parts[3]),
 			http.StatusBadRequest)
 		return
 	}
+
 	lines := slices.Collect(strings.Lines(string(text)))
 	if count, err := strconv.Atoi(r.URL.Query().Get("tailLines")); err == nil {
 		lines = lines[max(0, len(lines)-count):]

@@ -82,12 +82,14 @@ func (r *runningPod) report(ctx context.Context, phase, reason string, state map
 			"state":        state,
 		}},
 	}
+
 	if phase == "Running" {
 		status["startTime"] = time.Now().UTC().Format(time.RFC3339)
 	}
 	if reason != "" {
 		status["reason"] = reason
 	}
+
 	err := r.nodes.api.call(ctx, http.MethodPatch, r.path()+"/status", map[string]any{"status": status}, nil)
 	if err != nil && ctx.Err() == nil && !isStatus(err, http.StatusNotFound) {
 		r.nodes.fail(err)
@@ -104,6 +106,7 @@ func (r *runningPod) run(ctx context.Context) {
 			return
 		}
 	}
+
 	options := map[string]any{"gracePeriodSeconds": 0, "preconditions": map[string]any{"uid": r.pod.Metadata.UID}}
 	err := r.nodes.api.call(ctx, http.MethodDelete, r.path(), options, nil)
 	if err != nil && ctx.Err() == nil && !isStatus(err, http.StatusNotFound) && !isStatus(err, http.StatusConflict) {
@@ -125,6 +128,7 @@ func (r *runningPod) runContainer(ctx context.Context) (deleted bool) {
 		}
 		return true
 	}
+
 	env, problem := r.environment(ctx)
 	for ; problem != ""; env, problem = r.environment(ctx) {
 		waiting("CreateContainerConfigError", problem)
@@ -136,26 +140,31 @@ func (r *runningPod) runContainer(ctx context.Context) (deleted bool) {
 			return true
 		}
 	}
+
 	command := make([]string, len(c.Command))
 	for i, arg := range c.Command {
 		command[i] = expand(arg, env)
 	}
+
 	path, err := exec.LookPath(command[0])
 	if err != nil {
 		r.reportEnd(ctx, 128, "StartError", err.Error(), "")
 		return false
 	}
+
 	output, err := os.Create(r.nodes.logPath(r.pod.Metadata.Name))
 	if err != nil {
 		r.nodes.fail(err)
 		return false
 	}
 	defer func() { _ = output.Close() }()
+
 	cmd, ended, err := startProcess(path, command[1:], env, r.nodes.dir, output)
 	if err != nil {
 		r.nodes.fail(err)
 		return false
 	}
+
 	r.report(ctx, "Running", "", map[string]any{"running": map[string]any{}})
 	return r.await(ctx, cmd, ended)
 }
@@ -167,6 +176,7 @@ func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, ended <-chan stru
 	if s := r.pod.Spec.ActiveDeadlineSeconds; s > 0 {
 		deadline = time.After(time.Duration(s) * time.Second)
 	}
+
 	reason := ""
 	for {
 		select {
@@ -175,10 +185,12 @@ func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, ended <-chan stru
 			if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 				code = 128 + int(status.Signal())
 			}
+
 			container := "Error"
 			if code == 0 {
 				container = "Completed"
 			}
+
 			r.reportEnd(ctx, code, container, "", reason)
 			return deleted
 		case grace := <-r.end:
@@ -204,6 +216,7 @@ func (r *runningPod) reportEnd(ctx context.Context, code int, containerReason, m
 	if code != 0 || reason != "" {
 		phase = "Failed"
 	}
+
 	r.report(ctx, phase, reason, map[string]any{"terminated": map[string]any{
 		"exitCode":   code,
 		"reason":     containerReason,
@@ -217,18 +230,22 @@ func (r *runningPod) reportEnd(ctx context.Context, code int, containerReason, m
 func (r *runningPod) environment(ctx context.Context) (env []string, problem string) {
 	c := r.pod.Spec.Containers[0]
 	env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + r.nodes.dir, "TMPDIR=" + os.TempDir()}
+
 	for _, from := range c.EnvFrom {
 		var secret struct {
 			Data map[string][]byte `json:"data"`
 		}
+
 		path := "/api/v1/namespaces/" + r.pod.Metadata.Namespace + "/secrets/" + from.SecretRef.Name
 		if err := r.nodes.api.call(ctx, http.MethodGet, path, nil, &secret); err != nil {
 			return nil, fmt.Sprintf("secret %q not found", from.SecretRef.Name)
 		}
+
 		for name, value := range secret.Data {
 			env = append(env, name+"="+string(value))
 		}
 	}
+
 	for _, v := range c.Env {
 		env = append(env, v.Name+"="+expand(v.Value, env))
 	}
@@ -243,6 +260,7 @@ func expand(text string, env []string) string {
 		if found == "$$" {
 			return "$"
 		}
+
 		for _, variable := range env {
 			if value, ok := strings.CutPrefix(variable, found[2:len(found)-1]+"="); ok {
 				return value

@@ -22,6 +22,7 @@ import (
 // Generator generates values of one random type.
 type Generator struct {
 	Type reflect.Type
+
 	// Refused is true if the type contains something that cannot be serialized.
 	Refused bool
 
@@ -147,6 +148,7 @@ func (g *Generator) newType(depth int) reflect.Type {
 	if depth == 0 {
 		return pick(g.types, basic)
 	}
+
 	switch g.types.IntN(12) {
 	case 0, 1:
 		return reflect.SliceOf(g.newType(depth - 1))
@@ -172,6 +174,7 @@ func (g *Generator) newType(depth int) reflect.Type {
 			return pick(g.types, refused)
 		}
 	}
+
 	return pick(g.types, basic)
 }
 
@@ -199,6 +202,7 @@ func (g *Generator) fill(v reflect.Value, depth int) {
 	if r.IntN(8) == 0 || depth == 0 {
 		return // leave the zero value
 	}
+
 	switch v.Kind() {
 	case reflect.Bool:
 		v.SetBool(r.IntN(2) == 0)
@@ -246,9 +250,11 @@ func (g *Generator) length(elem reflect.Type) int {
 
 func (g *Generator) fillMap(v reflect.Value, depth int) {
 	v.Set(reflect.MakeMap(v.Type()))
+
 	for range g.values.IntN(4) {
 		k := reflect.New(v.Type().Key()).Elem()
 		elem := reflect.New(v.Type().Elem()).Elem()
+
 		if k.Kind() == reflect.Interface { // other types may contain pointers, which do not work as keys across processes
 			key := reflect.New(pick(g.values, basic[:len(basic)-1])).Elem()
 			g.fill(key, 1)
@@ -256,6 +262,7 @@ func (g *Generator) fillMap(v reflect.Value, depth int) {
 		} else {
 			g.fill(k, min(depth-1, 1))
 		}
+
 		g.fill(elem, depth-1)
 		text := fmt.Sprint(k) // skip reserved keys, which are rejected, and NaN, which cannot be looked up
 		if k.Comparable() && text != "NaN" && !strings.Contains(text, "__Go__") {
@@ -269,9 +276,11 @@ func (g *Generator) fillInterface(v reflect.Value, depth int) {
 	if v.NumMethod() > 0 || t == reflect.TypeFor[error]() {
 		return
 	}
+
 	if g.values.IntN(3) == 0 {
 		t = pick(g.values, []reflect.Type{reflect.SliceOf(t), reflect.PointerTo(t), reflect.MapOf(reflect.TypeFor[string](), t), reflect.ArrayOf(2, t)})
 	}
+
 	elem := reflect.New(t).Elem()
 	g.fill(elem, depth-1)
 	v.Set(elem)
@@ -311,6 +320,7 @@ func (g *Generator) special(t reflect.Type) any {
 	case reflect.TypeFor[Packed]():
 		return Packed{pick(r, []string{"", "packed"})}
 	}
+
 	return nil
 }
 
@@ -345,10 +355,12 @@ func Same(a, b reflect.Value) bool {
 	if !a.CanInterface() {
 		return true // unexported fields are not serialized
 	}
+
 	switch a.Type() {
 	case reflect.TypeFor[time.Time](), reflect.TypeFor[url.URL](), reflect.TypeFor[netip.Addr](), reflect.TypeFor[netip.Prefix](), reflect.TypeFor[Packed]():
 		return reflect.DeepEqual(a.Interface(), b.Interface())
 	}
+
 	switch x := a.Interface().(type) {
 	case big.Int:
 		y := b.Interface().(big.Int)
@@ -360,6 +372,7 @@ func Same(a, b reflect.Value) bool {
 		y := b.Interface().(big.Float)
 		return x.Cmp(&y) == 0 && x.Prec() == y.Prec() && x.Mode() == y.Mode() && x.Acc() == y.Acc()
 	}
+
 	switch a.Kind() {
 	case reflect.Float32, reflect.Float64:
 		return math.Float64bits(a.Float()) == math.Float64bits(b.Float()) ||
@@ -391,5 +404,6 @@ func Same(a, b reflect.Value) bool {
 		}
 		return true
 	}
+
 	return a.Equal(b)
 }

@@ -23,9 +23,11 @@ import (
 
 const (
 	startTimeout = time.Minute
+
 	// startTries is the number of attempts to start a cluster, since another program may
 	// take one of the chosen ports.
 	startTries = 3
+
 	// commandTimeout is the timeout for Slurm commands.
 	commandTimeout = time.Minute
 )
@@ -33,6 +35,7 @@ const (
 var (
 	//go:embed cluster.sh
 	script string
+
 	//go:embed slurm.conf
 	configText string
 	config     = template.Must(template.New("slurm.conf").Parse(configText))
@@ -55,19 +58,23 @@ type Cluster struct {
 // always skipped in short mode.
 func Start(t testing.TB, nodes int, lines ...string) *Cluster {
 	t.Helper()
+
 	if testing.Short() {
 		t.Skip("skipping in short mode")
 	}
+
 	for _, name := range []string{"munged", "slurmctld", "slurmd", "sbatch"} {
 		if _, err := exec.LookPath(name); err == nil {
 			continue
 		}
+
 		message := fmt.Sprintf("test requires %s; install Slurm and MUNGE (Debian packages slurm-wlm and munge)", name)
 		if os.Getenv("CI") != "" {
 			t.Fatal(message)
 		}
 		t.Skip(message)
 	}
+
 	var errs []error
 	for range startTries {
 		c, err := start(t, nodes, lines)
@@ -77,30 +84,37 @@ func Start(t testing.TB, nodes int, lines ...string) *Cluster {
 		}
 		errs = append(errs, err)
 	}
+
 	t.Fatalf("failed to start Slurm: %v", errors.Join(errs...))
 	return nil
 }
 
 func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 	t.Helper()
+
 	dir, err := os.MkdirTemp("/tmp", "slurm") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		return nil, err
 	}
+
 	names := make([]string, nodes)
 	for i := range names {
 		names[i] = fmt.Sprintf("node%d", i+1)
 	}
+
 	if err := writeConfig(dir, names, lines); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
+
 	cmd := exec.Command("sh", append([]string{"-c", script, "cluster.sh"}, names...)...) //nolint:noctx // exits when its stdin is closed
 	cmd.Dir = dir
 	cmd.Stderr = os.Stderr
+
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	stdout, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -108,21 +122,25 @@ func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	end := func() error { return errors.Join(stdin.Close(), cmd.Wait()) }
 	ready := make(chan error, 1)
 	go func() {
 		_, err := bufio.NewReader(stdout).ReadString('\n')
 		ready <- err
 	}()
+
 	select {
 	case err = <-ready:
 	case <-time.After(startTimeout):
 		err = fmt.Errorf("not ready after %v", startTimeout)
 	}
+
 	if err != nil {
 		logs := readLogs(dir)
 		return nil, errors.Join(err, end(), errors.New(logs))
 	}
+
 	c := &Cluster{t: t, dir: dir}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -141,31 +159,38 @@ func writeConfig(dir string, nodes, lines []string) error {
 		Name string
 		Port int
 	}
+
 	values := struct {
 		Dir, User, Host, Address string
 		Port                     int
 		Nodes                    []node
 		Lines                    string
 	}{Dir: dir, Lines: strings.Join(lines, "\n")}
+
 	me, err := user.Current()
 	if err != nil {
 		return err
 	}
 	values.User = me.Username
+
 	if values.Host, err = os.Hostname(); err != nil {
 		return err
 	}
+
 	addresses, err := new(net.Resolver).LookupNetIP(context.Background(), "ip4", values.Host) // resolve it the way the daemons do
 	if err != nil {
 		return fmt.Errorf("the Slurm daemons need the hostname to resolve; add it to /etc/hosts: %w", err)
 	}
+
 	values.Address = addresses[0].String()
+
 	for i := range len(nodes) + 1 {
 		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", net.JoinHostPort(values.Address, "0"))
 		if err != nil {
 			return err
 		}
 		defer func() { _ = l.Close() }() // hold all ports until we return, so they are distinct
+
 		port := l.Addr().(*net.TCPAddr).Port
 		if i == 0 {
 			values.Port = port
@@ -173,6 +198,7 @@ func writeConfig(dir string, nodes, lines []string) error {
 			values.Nodes = append(values.Nodes, node{nodes[i-1], port})
 		}
 	}
+
 	f, err := os.Create(filepath.Join(dir, "slurm.conf"))
 	if err != nil {
 		return err
@@ -195,8 +221,10 @@ func readLogs(dir string) string {
 // Run runs a Slurm command, such as scontrol, and returns its output.
 func (c *Cluster) Run(name string, args ...string) string {
 	c.t.Helper()
+
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
+
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	if err != nil {
 		c.t.Errorf("%s %s: %v: %s", name, strings.Join(args, " "), err, out)
@@ -213,10 +241,12 @@ func (c *Cluster) Thaw() { c.signal(syscall.SIGCONT) }
 
 func (c *Cluster) signal(s syscall.Signal) {
 	c.t.Helper()
+
 	text, err := os.ReadFile(filepath.Join(c.dir, "controller.pid"))
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err == nil {
 		err = syscall.Kill(pid, s)

@@ -17,6 +17,7 @@ func TestAClusterRunsJobsAndEnds(t *testing.T) {
 			t.Errorf("a job has printed %q", out)
 		}
 	})
+
 	if _, err := os.Stat(dir); err == nil {
 		t.Errorf("%s is still there", dir)
 	}

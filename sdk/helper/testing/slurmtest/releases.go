@@ -18,7 +18,9 @@ var newSqueue string
 // regardless of the installed version.
 func EachRelease(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
+
 	t.Run("installed", test)
+
 	t.Run("since 23.02", func(t *testing.T) {
 		if squeue, err := exec.LookPath("squeue"); err == nil { // otherwise Start skips the test
 			dir := t.TempDir()

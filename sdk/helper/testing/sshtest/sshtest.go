@@ -38,6 +38,7 @@ const mark = "GDASK_SSHTEST_HOST"
 type Hosts struct {
 	// Names are the ssh destinations. They must be used with Options.
 	Names []string
+
 	// Options are the ssh_config options needed to log in.
 	Options map[string]any
 
@@ -51,24 +52,29 @@ type Hosts struct {
 // not installed, the test is skipped, or fails if CI is set.
 func Start(t testing.TB, n int) *Hosts {
 	t.Helper()
+
 	missing := ""
 	if _, err := os.Stat(server); err != nil {
 		missing = "test requires " + server + "; install openssh-server"
 	} else if _, err := os.Stat("/proc/self/environ"); err != nil {
 		missing = "test requires Linux"
 	}
+
 	if missing != "" && os.Getenv("CI") != "" {
 		t.Fatal(missing)
 	} else if missing != "" {
 		t.Skip(missing)
 	}
+
 	if os.Getuid() == 0 { // normally created when the sshd service starts
 		if err := os.MkdirAll("/run/sshd", 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	h := &Hosts{t: t, directory: t.TempDir()}
 	h.makeKey("key")
+
 	h.Options = map[string]any{
 		"IdentityFile":         h.path("key"),
 		"IdentitiesOnly":       "yes",
@@ -76,26 +82,32 @@ func Start(t testing.TB, n int) *Hosts {
 		"UserKnownHostsFile":   h.path("known_hosts"),
 		"GlobalKnownHostsFile": "/dev/null",
 	}
+
 	me, err := user.Current()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h.ports = make([]string, n)
 	h.servers = make([]*exec.Cmd, n)
+
 	for i := range n {
 		h.makeKey("host" + strconv.Itoa(i))
+
 		for try := 1; ; try++ { // another process may take the port before the server binds it
 			h.writeConfig(i)
 			err := h.startServer(i)
 			if err == nil {
 				break
 			}
+
 			if try == maxTries {
 				t.Fatal(err)
 			}
 		}
 		h.Names = append(h.Names, "ssh://"+me.Username+"@127.0.0.1:"+h.ports[i])
 	}
+
 	return h
 }
 
@@ -114,23 +126,28 @@ func (h *Hosts) makeKey(name string) {
 // writeConfig writes a host's configuration, using a free port.
 func (h *Hosts) writeConfig(i int) {
 	h.t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		h.t.Fatal(err)
 	}
+
 	port := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 	name := "host" + strconv.Itoa(i)
 	_ = l.Close()
 	h.ports[i] = port
+
 	key, err := os.ReadFile(h.path(name + ".pub"))
 	if err != nil {
 		h.t.Fatal(err)
 	}
+
 	known, err := os.OpenFile(h.path("known_hosts"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	_, err = fmt.Fprintf(known, "[127.0.0.1]:%s %s", port, key)
+
 	config := fmt.Sprintf(`ListenAddress 127.0.0.1:%s
 HostKey %s
 PidFile none
@@ -143,6 +160,7 @@ MaxStartups 100
 KexAlgorithms curve25519-sha256
 SetEnv %s=%s XDG_CACHE_HOME=%s
 `, port, h.path(name), h.path("key.pub"), mark, h.path(name), h.path("cache"+strconv.Itoa(i)))
+
 	if err = errors.Join(err, known.Close(), os.WriteFile(h.path(name+".conf"), []byte(config), 0o600)); err != nil {
 		h.t.Fatal(err)
 	}
@@ -166,26 +184,31 @@ func (h *Hosts) startServer(i int) error {
 	if err != nil {
 		return err
 	}
+
 	var log bytes.Buffer
 	cmd := exec.Command("/bin/sh", "-c", serverScript, server, "-D", "-e", "-f", h.path("host"+strconv.Itoa(i)+".conf"))
 	cmd.Stderr = &log
 	cmd.Env = []string{}
 	cmd.WaitDelay = time.Second
 	cmd.ExtraFiles = []*os.File{theirs}
+
 	if err := errors.Join(cmd.Start(), theirs.Close()); err != nil {
 		return errors.Join(err, ours.Close())
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		_ = cmd.Wait() // always killed
 		_ = ours.Close()
 	}()
+
 	h.servers[i] = cmd
 	h.t.Cleanup(func() {
 		h.SwitchOff(i)
 		<-ended
 	})
+
 	for limit := time.Now().Add(startTimeout); ; {
 		c, err := net.Dial("tcp", "127.0.0.1:"+h.ports[i])
 		select {
@@ -194,6 +217,7 @@ func (h *Hosts) startServer(i int) error {
 			return fmt.Errorf("server for host %d exited: %s", i, &log)
 		case <-time.After(10 * time.Millisecond):
 		}
+
 		if err == nil {
 			return c.Close()
 		}
@@ -206,6 +230,7 @@ func (h *Hosts) startServer(i int) error {
 // SwitchOff kills everything running on a host, simulating a power failure.
 func (h *Hosts) SwitchOff(i int) {
 	h.t.Helper()
+
 	if cmd := h.servers[i]; cmd != nil {
 		_ = cmd.Process.Signal(syscall.SIGSTOP) // block new logins
 		for _, pid := range childrenOf(cmd.Process.Pid) {
@@ -214,14 +239,17 @@ func (h *Hosts) SwitchOff(i int) {
 		_ = cmd.Process.Kill()
 		h.servers[i] = nil
 	}
+
 	for limit := time.Now().Add(startTimeout); ; {
 		pids := h.pids(i)
 		if len(pids) == 0 {
 			return
 		}
+
 		for _, pid := range pids {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
+
 		<-time.After(10 * time.Millisecond)
 		if time.Now().After(limit) {
 			h.t.Fatalf("processes on host %d did not exit: %v", i, pids)

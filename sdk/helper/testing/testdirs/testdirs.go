@@ -23,7 +23,9 @@ func Use() (remove func()) {
 	if !isTest || strings.HasPrefix(filepath.Base(filepath.Dir(os.Getenv("XDG_CACHE_HOME"))), prefix) {
 		return func() {}
 	}
+
 	dir, err := os.MkdirTemp("", prefix)
+
 	// Keep the build cache for tests that compile programs.
 	if cache, cacheErr := os.UserCacheDir(); cacheErr == nil && os.Getenv("GOCACHE") == "" {
 		err = errors.Join(err, os.Setenv("GOCACHE", filepath.Join(cache, "go-build")))

@@ -28,10 +28,12 @@ type Gate struct {
 // New returns a closed gate. It is opened when the test finishes.
 func New(t *testing.T) *Gate {
 	t.Helper()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g := &Gate{listener: l, reached: make(chan struct{}, 10_000)}
 	var accepting sync.WaitGroup
 	accepting.Go(func() {
@@ -58,6 +60,7 @@ func (g *Gate) Address() string { return g.listener.Addr().String() }
 func (g *Gate) add(c net.Conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.isOpen {
 		_ = c.Close()
 		return
@@ -69,6 +72,7 @@ func (g *Gate) add(c net.Conn) {
 func (g *Gate) Open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.isOpen = true
 	for _, c := range g.waiting {
 		_ = c.Close()
@@ -94,6 +98,7 @@ func Wait(ctx context.Context, address string) error {
 	}
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+
 	if _, err = c.Read(make([]byte, 1)); errors.Is(err, io.EOF) {
 		return nil
 	}

@@ -120,6 +120,7 @@ func EnablePolicies(t testing.TB) {
 // changes that send no event.
 func Eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
+
 	deadline := time.Now().Add(Patience())
 	for !condition() {
 		if time.Now().After(deadline) {

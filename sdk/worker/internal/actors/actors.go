@@ -86,8 +86,10 @@ func (as *Actors) Add(a *Actor, needed bool) {
 	if !needed && a.end() {
 		return
 	}
+
 	as.mu.Lock()
 	defer as.mu.Unlock()
+
 	if as.byKey == nil {
 		as.byKey = make(map[wire.Key]*Actor)
 	}
@@ -100,8 +102,10 @@ func (as *Actors) Remove(a *Actor) {
 	if !a.end() {
 		return
 	}
+
 	as.mu.Lock()
 	defer as.mu.Unlock()
+
 	if as.byKey[a.key] == a {
 		delete(as.byKey, a.key)
 	}
@@ -113,6 +117,7 @@ func (as *Actors) Close() {
 	all := as.byKey
 	as.byKey = nil
 	as.mu.Unlock()
+
 	for _, a := range all {
 		a.end()
 		a.closeObject()
@@ -141,6 +146,7 @@ func (a *Actor) As(t reflect.Type) (any, error) {
 	if t.Kind() == reflect.Interface {
 		return a.ref(), nil
 	}
+
 	v, err := task.DecodeValue(a.ref().Opaque(), t)
 	if err != nil {
 		return nil, fmt.Errorf("worker: %s is an actor of type %T; tasks receive a handle to it, which cannot be converted to %s: %w",
@@ -155,6 +161,7 @@ func (a *Actor) call(c *call) any {
 	if err := a.submit(c); err != nil {
 		return wire.FailureOf(err)
 	}
+
 	select {
 	case <-c.done:
 		return c.reply
@@ -166,9 +173,11 @@ func (a *Actor) call(c *call) any {
 func (a *Actor) submit(c *call) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.ended {
 		return errActorEnded
 	}
+
 	a.queue = append(a.queue, c)
 	if !a.running {
 		if !a.actors.settings.Executor.Go(a.runCalls) {
@@ -183,12 +192,14 @@ func (a *Actor) submit(c *call) error {
 // call fails, and a new goroutine takes over the queue.
 func (a *Actor) runCalls() {
 	defer a.actors.settings.Executor.ProfileActor(a.key)()
+
 	var c *call
 	returned := false
 	defer func() {
 		if returned {
 			return
 		}
+
 		c.answer(wire.FailureOf(exec.ErrGoexit))
 		if !a.actors.settings.Executor.Go(a.runCalls) {
 			a.mu.Lock()
@@ -196,6 +207,7 @@ func (a *Actor) runCalls() {
 			a.failQueued()
 		}
 	}()
+
 	for {
 		c = a.next()
 		if c == nil {
@@ -217,11 +229,13 @@ func (c *call) answer(reply any) {
 func (a *Actor) next() *call {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.current = nil
 	if len(a.queue) == 0 {
 		a.running = false
 		return nil
 	}
+
 	c := a.queue[0]
 	a.queue[0] = nil
 	a.queue = a.queue[1:]
@@ -235,6 +249,7 @@ func (a *Actor) run(c *call) any {
 	a.mu.Lock()
 	r := a.current
 	a.mu.Unlock()
+
 	stop := context.AfterFunc(a.actors.ctx, func() { r.Cancel(ErrStopping) })
 	defer stop()
 	defer r.Cancel(context.Canceled) // keep leaked goroutines from calling other actors
@@ -250,6 +265,7 @@ func (a *Actor) end() bool {
 	if a.current != nil {
 		a.current.Cancel(context.Canceled)
 	}
+
 	idle := !a.running
 	a.mu.Unlock()
 	return !idle || a.actors.settings.Executor.Go(a.closeObject)
@@ -268,16 +284,19 @@ func (a *Actor) closeObject() {
 	a.mu.Lock()
 	ended := a.ended
 	a.mu.Unlock()
+
 	closer, ok := a.object.(io.Closer)
 	if !ok || !ended {
 		return
 	}
+
 	a.closeOnce.Do(func() {
 		defer func() {
 			if p := recover(); p != nil {
 				a.actors.settings.Logger.Warn("failed to close actor", "actor", a.key, "panic", p)
 			}
 		}()
+
 		if err := closer.Close(); err != nil {
 			a.actors.settings.Logger.Warn("failed to close actor", "actor", a.key, "error", err)
 		}

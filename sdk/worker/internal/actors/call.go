@@ -35,17 +35,20 @@ func (as *Actors) parse(op string, request wire.Opaque) (*Actor, *call, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("worker: %s: invalid actor field: %w", op, err)
 	}
+
 	a := as.find(key)
 	if a == nil {
 		return nil, nil, fmt.Errorf("worker: %s: actor %s not found on %s; it may have been released or be on another worker",
 			op, key, as.settings.Address)
 	}
+
 	if op == OpAttribute {
 		name, _ := request.Field("attribute")
 		c := &call{name: name.Text()}
 		c.do = func(context.Context) any { return encodeReply(a.readField(c.name)) }
 		return a, c, nil
 	}
+
 	name, _ := request.Field("function")
 	c := &call{name: name.Text()}
 	if c.chain, err = parseChain(request); err != nil {
@@ -55,6 +58,7 @@ func (as *Actors) parse(op string, request wire.Opaque) (*Actor, *call, error) {
 		return nil, nil, fmt.Errorf("worker: actor %s would deadlock: it is waiting on its own callers %v; call the object's "+
 			"method directly or avoid the callback", key, c.chain)
 	}
+
 	c.do = func(ctx context.Context) any { return encodeReply(a.callMethod(ctx, c.name, request)) }
 	return a, c, nil
 }
@@ -65,6 +69,7 @@ func parseChain(request wire.Opaque) ([]wire.Key, error) {
 	if !ok {
 		return nil, nil
 	}
+
 	var keys wire.KeySet
 	if _, err := keys.UnmarshalMsg(field.Raw); err != nil {
 		return nil, fmt.Errorf("worker: actor_execute: invalid gdask_chain field: %w", err)
@@ -77,12 +82,14 @@ func (a *Actor) callMethod(ctx context.Context, name string, request wire.Opaque
 	if err != nil {
 		return nil, err
 	}
+
 	if field, ok := request.Field("gdask_sig"); ok {
 		if sig, _, err := msgp.ReadUint64Bytes(field.Raw); err != nil || sig != method.Sig() {
 			return nil, fmt.Errorf("worker: signature mismatch for method %s of %T: the worker has %s; build the client and "+
 				"workers from the same source", name, a.object, method.Signature())
 		}
 	}
+
 	args, err := decodeArgs(method, request)
 	if err != nil {
 		return nil, fmt.Errorf("worker: method %s of %T: %w", name, a.object, err)
@@ -97,31 +104,38 @@ func decodeArgs(method *task.Function, request wire.Opaque) ([]any, error) {
 			return nil, errors.New("keyword arguments are supported only by Python actors; use positional arguments")
 		}
 	}
+
 	field, ok := request.Field("args")
 	if !ok {
 		return nil, nil
 	}
+
 	n, b, err := msgp.ReadArrayHeaderBytes(field.Raw)
 	if err != nil {
 		return nil, fmt.Errorf("arguments: %w", err)
 	}
+
 	var args []any
 	for i := range int(n) {
 		t := method.Accepts(i)
 		if t == nil {
 			return nil, fmt.Errorf("takes %d arguments, got %d", method.NumIn(), n)
 		}
+
 		rest, err := msgp.Skip(b)
 		if err != nil {
 			return nil, fmt.Errorf("argument %d: %w", i+1, err)
 		}
+
 		v, err := task.DecodeValue(wire.Opaque{Raw: b[:len(b)-len(rest)], Frames: field.Frames}, t)
 		if err != nil {
 			return nil, fmt.Errorf("argument %d: %w", i+1, err)
 		}
+
 		args = append(args, v)
 		b = rest
 	}
+
 	return args, nil
 }
 
@@ -131,6 +145,7 @@ func (a *Actor) readField(name string) (any, error) {
 	for v.Kind() == reflect.Pointer && !v.IsNil() {
 		v = v.Elem()
 	}
+
 	if v.Kind() == reflect.Struct {
 		if f, ok := v.Type().FieldByName(name); ok && f.IsExported() {
 			field, err := v.FieldByIndexErr(f.Index)
@@ -140,6 +155,7 @@ func (a *Actor) readField(name string) (any, error) {
 			return field.Interface(), nil
 		}
 	}
+
 	return nil, fmt.Errorf("worker: %T has no exported field %s", a.object, name)
 }
 
@@ -151,13 +167,16 @@ func encodeReply(v any, err error) (reply any) {
 			reply = encodeFailure(task.NewPanicError(p))
 		}
 	}()
+
 	var result wire.Opaque
 	if err == nil {
 		result, err = task.EncodeLarge(v)
 	}
+
 	if err != nil {
 		return encodeFailure(err)
 	}
+
 	raw := msgp.AppendMapHeader(nil, 2)
 	raw = msgp.AppendString(msgp.AppendString(raw, "status"), "OK")
 	raw = append(msgp.AppendString(raw, "result"), result.Raw...)
@@ -170,11 +189,13 @@ func encodeFailure(err error) wire.Opaque {
 	if f.KnownErrors != nil {
 		size++
 	}
+
 	raw := msgp.AppendMapHeader(nil, size)
 	raw = msgp.AppendString(msgp.AppendString(raw, "status"), "error")
 	raw = append(msgp.AppendString(raw, "exception"), f.Exception.Raw...)
 	raw = msgp.AppendString(msgp.AppendString(raw, "exception_text"), f.Text)
 	raw = msgp.AppendString(msgp.AppendString(raw, "traceback_text"), f.TracebackText)
+
 	if f.KnownErrors != nil {
 		raw = msgp.AppendBytes(msgp.AppendString(raw, wire.KnownErrorsField), f.KnownErrors)
 	}

@@ -52,6 +52,7 @@ func actorTask(key string) *wire.ComputeTask {
 // callActor calls an actor method the way a peer would.
 func callActor(t *testing.T, w *Worker, method string, args ...any) (any, error) {
 	t.Helper()
+
 	call := &ref.Call{Ref: ref.Ref{Key: wire.StrKey("a"), Address: w.Address()}, Method: method}
 	for _, v := range args {
 		o, err := task.EncodeValue(v)
@@ -60,8 +61,10 @@ func callActor(t *testing.T, w *Worker, method string, args ...any) (any, error)
 		}
 		call.Args = append(call.Args, o)
 	}
+
 	pool := wire.NewPool(w.settings.Transports.Dial, wire.Settings{}, 0)
 	defer func() { _ = pool.Close() }()
+
 	c := &ref.Caller{Pool: pool, Scheduler: w.settings.Scheduler}
 	o, err := c.Do(t.Context(), call)
 	if err != nil {
@@ -75,10 +78,12 @@ func TestActorsAnswerCalls(t *testing.T) {
 		d := newDiary()
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns(d)}.run})
 		ss.Send(actorTask("a"))
+
 		waitFinished(t, ss, "a")
 		if n, err := callActor(t, w, "Write", "x"); err != nil || n != 1 {
 			t.Errorf("%v, %v", n, err)
 		}
+
 		for method, want := range map[string]string{
 			"Quit":   "runtime.Goexit",
 			"Rite":   "did you mean \"Write\"",
@@ -88,6 +93,7 @@ func TestActorsAnswerCalls(t *testing.T) {
 				t.Errorf("%s: %v; want %q", method, err, want)
 			}
 		}
+
 		for want, args := range map[string][]any{"takes 1 argument": {"x", "y"}, "argument 1": {5}} {
 			if _, err := callActor(t, w, "Write", args...); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v: %v", args, err)
@@ -104,6 +110,7 @@ func TestPeersGetAHandleOfAnActor(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns(newDiary())}.run})
 		ss.Send(actorTask("a"))
 		waitFinished(t, ss, "a")
+
 		data := getData(t, w, "a").Data
 		v, err := task.DecodeValue(data[0].Value, reflect.TypeFor[ref.Ref]())
 		want := ref.Ref{Key: wire.StrKey("a"), Address: w.Address(), Type: "*engine.diary"}
@@ -121,17 +128,21 @@ func TestFreedActorFailsItsCallsAndIsClosed(t *testing.T) {
 		waitFinished(t, ss, "a")
 		running := make(chan error, 1)
 		queued := make(chan error, 1)
+
 		go func() {
 			_, err := callActor(t, w, "Wait")
 			running <- err
 		}()
+
 		<-d.begun
 		go func() {
 			_, err := callActor(t, w, "Write", "x")
 			queued <- err
 		}()
+
 		synctest.Wait()
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("a")}})
+
 		<-d.closed
 		if err := <-running; err == nil || !strings.Contains(err.Error(), context.Canceled.Error()) {
 			t.Errorf("the running call: %v", err)
@@ -151,11 +162,13 @@ func TestActorsAreClosedWithTheirWorker(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns(d)}.run})
 		ss.Send(actorTask("a"))
 		waitFinished(t, ss, "a")
+
 		running := make(chan error, 1)
 		go func() {
 			_, err := callActor(t, w, "Wait")
 			running <- err
 		}()
+
 		<-d.begun
 		if err := w.Stop(t.Context(), "test"); err != nil {
 			t.Fatal(err)
@@ -163,6 +176,7 @@ func TestActorsAreClosedWithTheirWorker(t *testing.T) {
 		if err := <-running; err == nil {
 			t.Error("a call outlived its worker")
 		}
+
 		select {
 		case <-d.closed:
 		default:

@@ -35,6 +35,7 @@ func (w *Worker) send(s *taskState, stream *wire.Stream, messages []wire.Msg) {
 	if waiting > 0 {
 		h.messages = append(h.messages, messages...)
 	}
+
 	// Half of the queue is left for the time until the scheduler has refilled it.
 	hold := !h.due && !slices.ContainsFunc(messages, isUrgent) && !w.leaving.Load() &&
 		s.machine.Stats().Ready >= max(waiting+len(messages), 2*w.settings.NThreads)
@@ -74,6 +75,7 @@ func (w *Worker) liveOutput(request wire.Opaque) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("worker: %s: invalid key: %w", wire.LiveOutputOp, err)
 	}
+
 	var offsets [2]int64
 	for i, name := range []string{"stdout", "stderr"} {
 		if field, ok := request.Field(name); ok {
@@ -82,8 +84,10 @@ func (w *Worker) liveOutput(request wire.Opaque) (any, error) {
 			}
 		}
 	}
+
 	var r *exec.Run
 	w.inbox.Do(func(s *taskState) { r = runOf(s, key) })
+
 	var live wire.LiveOutput
 	if r != nil {
 		live = r.LiveOutput(offsets[0], offsets[1])
@@ -96,6 +100,7 @@ func (w *Worker) liveOutput(request wire.Opaque) (any, error) {
 func (w *Worker) awaitSavedOutcomes(tasksEnded <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(context.Background(), saveOutcomesTimeout)
 	defer cancel()
+
 	for w.session.stream.Load() != nil {
 		pending := false
 		ended := false
@@ -104,6 +109,7 @@ func (w *Worker) awaitSavedOutcomes(tasksEnded <-chan struct{}) {
 			ended = true
 		default:
 		}
+
 		w.inbox.Do(func(s *taskState) {
 			pending = len(s.machine.UnsavedOutcomes()) > 0
 			s.machine.Each(func(t *state.Task) {
@@ -112,6 +118,7 @@ func (w *Worker) awaitSavedOutcomes(tasksEnded <-chan struct{}) {
 				}
 			})
 		})
+
 		if !pending || wait.Sleep(ctx, 5*time.Millisecond) != nil {
 			return
 		}

@@ -88,6 +88,7 @@ func TestOutcomesOfBatchTasks(t *testing.T) {
 		"n": uint64(math.MaxUint64),
 		"t": time.Date(2020, 1, 2, 3, 4, 5, 0, time.FixedZone("", 3600)),
 	}
+
 	const oddJSON = `{"b":"/w==","f":["NaN","-Infinity",0.5],"m":{"1":"<\n>"},"n":18446744073709551615,"t":"2020-01-02T02:04:05Z"}` + "\n"
 	for name, c := range map[string]struct {
 		run                            runFunc
@@ -161,6 +162,7 @@ func TestOutcomesOfBatchTasks(t *testing.T) {
 					c.change(m)
 				}
 				ss.Send(m)
+
 				o := nextOutcome(ss)
 				if o.Task != m.Item.Task || o.ExitCode != c.code || o.Status != c.status || o.Detail != c.detail ||
 					o.Interrupted ||
@@ -177,10 +179,12 @@ func TestLiveOutputAndRetriesByTheClass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		next := make(chan struct{})
 		calls := 0
+
 		twice := func(ctx context.Context, r *exec.Run) (any, error) {
 			_, _ = r.Invoke(ctx)
 			return r.Invoke(ctx)
 		}
+
 		_, w, ss := startBatchWorker(t, Settings{Execute: twice}, func(_ context.Context, r *exec.Run) (any, error) {
 			calls++
 			_, stderr := r.Output()
@@ -188,6 +192,7 @@ func TestLiveOutputAndRetriesByTheClass(t *testing.T) {
 			<-next
 			return 1, nil
 		})
+
 		read := func() (live wire.LiveOutput) {
 			synctest.Wait()
 			if err := wire.DecodeBody(mustRequest(t, w, wire.LiveOutputOp, map[string]any{"key": "b#1-1", "stderr": 2}), &live); err != nil {
@@ -195,10 +200,12 @@ func TestLiveOutputAndRetriesByTheClass(t *testing.T) {
 			}
 			return live
 		}
+
 		ss.Send(batchTask(1))
 		first := read()
 		next <- struct{}{}
 		second := read()
+
 		next <- struct{}{}
 		if first.Run != 1 || first.Stderr.Offset != 2 || string(first.Stderr.Data) != "ll 1" || second.Run <= 1 ||
 			string(second.Stderr.Data) != "ll 2" {
@@ -215,11 +222,13 @@ func TestOnlyTheSchedulersCancellationYieldsAnOutcome(t *testing.T) {
 		_, w, ss := startBatchWorker(t, Settings{}, untilCancelled)
 		ss.Send(batchTask(1), batchTask(2))
 		synctest.Wait()
+
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{batchTask(1).Key}})
 		if o := fakescheduler.Receive[*wire.Outcome](ss); !o.Interrupted || o.Task.Index != 1 ||
 			o.Status != "cancelled" || o.Stderr.Size > 0 {
 			t.Errorf("got %+v", o)
 		}
+
 		synctest.Wait()
 		w.startLeaving(nil)
 		if left := ss.WaitClosed(); hasOp(left, "gdask-outcome") || hasOp(left, "task-erred") {
@@ -238,12 +247,14 @@ func TestOutcomesAreListedUntilTheyAreSaved(t *testing.T) {
 		if _, ok := ss.Registration.Extra.Field(wire.WorkerRunsBatches); !ok {
 			t.Error("the worker does not announce batches")
 		}
+
 		ss.Send(batchTask(1), batchTask(2), batchTask(3))
 		finish <- struct{}{}
 		ss.Send(&wire.OutcomesSaved{Numbers: []uint64{nextOutcome(ss).Number}})
 		finish <- struct{}{}
 		nextOutcome(ss)
 		synctest.Wait()
+
 		s.Configure(func() {
 			s.OnRegister = func(*wire.RegisterWorker) any {
 				finish <- struct{}{} // between the snapshot and the session
@@ -251,6 +262,7 @@ func TestOutcomesAreListedUntilTheyAreSaved(t *testing.T) {
 				return accept("another cluster", 1)
 			}
 		})
+
 		s.CloseConns()
 		ss = s.NextSession()
 		if r := ss.Registration; len(r.Outcomes) != 1 || r.Outcomes[0].Task.Index != 2 || len(r.Running) != 1 || len(r.Held) > 0 {
@@ -271,11 +283,13 @@ func TestAStoppingWorkerWaitsForItsOutcomesToBeSaved(t *testing.T) {
 		})
 		ss.Send(batchTask(1))
 		synctest.Wait()
+
 		start := time.Now()
 		w.startLeaving(nil)
 		o := nextOutcome(ss)
 		<-time.After(saveOutcomesTimeout / 4)
 		ss.Send(&wire.OutcomesSaved{Numbers: []uint64{o.Number}})
+
 		waitEnded(t, w)
 		if took := time.Since(start); took < saveOutcomesTimeout/2 || took >= saveOutcomesTimeout {
 			t.Errorf("stopped after %v", took)
@@ -308,6 +322,7 @@ func TestReportsWaitOnlyWhileTheQueueIsLong(t *testing.T) {
 						return nil, ctx.Err()
 					}
 				})
+
 				for i := range c.tasks {
 					m := batchTask(i + 1)
 					if c.plain {
@@ -315,11 +330,13 @@ func TestReportsWaitOnlyWhileTheQueueIsLong(t *testing.T) {
 					}
 					ss.Send(m)
 				}
+
 				synctest.Wait()
 				start := time.Now()
 				for range c.finish {
 					finish <- struct{}{}
 				}
+
 				for range c.finish {
 					ss.WaitFor("a report", func(m wire.Msg) bool { return strings.HasPrefix(m.Op(), "task-") })
 				}
@@ -335,14 +352,17 @@ func TestTheSpecIsFilledInBeforeExecute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		echo := func(_ context.Context, r *exec.Run) (any, error) { return r.Spec().Text(), nil }
 		_, w, ss := startBatchWorker(t, Settings{Execute: echo}, nil)
+
 		template, _ := placeholder.Template{
 			Type:  placeholder.String,
 			Parts: []placeholder.Part{{Field: 1}, {Text: "-"}, {}},
 		}.MarshalMsg(nil)
+
 		good, bad := batchTask(4), batchTask(5)
 		good.RunSpec.Raw = template
 		good.Item.Fields = []string{"item"}
 		bad.RunSpec.Raw = template
+
 		w.post([]wire.Msg{good, bad}) // by reference, as from an in-process scheduler
 		if o := nextOutcome(ss); string(o.Stdout.Data) != "\"item-4\"\n" || !bytes.Equal(good.RunSpec.Raw, template) {
 			t.Errorf("stdout %q, shared spec %q", o.Stdout.Data, good.RunSpec.Raw)

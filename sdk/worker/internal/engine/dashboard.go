@@ -24,12 +24,15 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	if w.settings.DashboardAddress == "" {
 		return nil, nil
 	}
+
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", w.settings.DashboardAddress)
 	if err != nil {
 		return nil, fmt.Errorf("worker: failed to start dashboard on %s: %w", w.settings.DashboardAddress, err)
 	}
+
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(rw http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(rw, "ok") })
+
 	mux.HandleFunc("GET /ready", func(rw http.ResponseWriter, _ *http.Request) {
 		if status := w.Status(); status != "running" {
 			http.Error(rw, "not ready: the worker's status is "+status, http.StatusServiceUnavailable)
@@ -37,28 +40,33 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 		}
 		_, _ = io.WriteString(rw, "ok")
 	})
+
 	mux.HandleFunc("GET /metrics", func(rw http.ResponseWriter, r *http.Request) {
 		page := newMetricsPage()
 		(&collector{w}).collect(page)
 		page.ServeHTTP(rw, r)
 	})
+
 	host, _, _ := net.SplitHostPort(w.settings.DashboardAddress) // already validated by Listen
 	policy := httpserver.Policy{
 		Hosts:      append([]string{host}, w.settings.DashboardHosts...),
 		Health:     "/health",
 		Monitoring: []string{"/ready", "/metrics"},
 	}
+
 	handler := httpserver.Protect(mux, policy) //nolint:contextcheck // all requests share the host name lookup
 	d := &dashboard{server: httpserver.New(handler), done: make(chan struct{})}
 	if a, ok := listener.Addr().(*net.TCPAddr); ok {
 		d.port = a.Port
 	}
+
 	go func() {
 		defer close(d.done)
 		if err := d.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			w.logs.Error("dashboard server failed", "error", err)
 		}
 	}()
+
 	return d, nil
 }
 

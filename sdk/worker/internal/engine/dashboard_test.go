@@ -26,18 +26,22 @@ var families = []string{
 // get requests url under the name of a Kubernetes service.
 func get(t *testing.T, url string, want int) string {
 	t.Helper()
+
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	req.Host = "workers.team.svc.cluster.local:8790"
+
 	tr := &http.Transport{}
 	defer tr.CloseIdleConnections()
+
 	resp, err := (&http.Client{Transport: tr, Timeout: fakescheduler.Timeout}).Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+
 	b, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != want {
 		t.Fatalf("%s: %s, %v", url, resp.Status, err)
@@ -56,11 +60,14 @@ func TestDashboardServesHealthAndMetrics(t *testing.T) {
 		Process: fakeProcess(new(atomic.Int64)),
 	})
 	ss.Send(compute("big"))
+
 	waitFinished(t, ss, "big")
 	if r := getData(t, w, "big"); len(r.Data) != 1 {
 		t.Fatalf("%+v", r)
 	}
+
 	ss.Send(compute("a"), compute("bad"))
+
 	outcomes := 0
 	ss.WaitFor("two outcomes", func(m wire.Msg) bool {
 		switch m.(type) {
@@ -69,16 +76,20 @@ func TestDashboardServesHealthAndMetrics(t *testing.T) {
 		}
 		return outcomes == 2
 	})
+
 	for range 2 { // stats are updated at the end of a batch, after messages are sent
 		w.inbox.Do(func(ts *taskState) {})
 	}
+
 	base := fmt.Sprint("http://127.0.0.1:", w.dashboard.port)
 	get(t, base+"/ready", http.StatusOK)
 	w.setStatus("closing_gracefully")
+
 	get(t, base+"/ready", http.StatusServiceUnavailable)
 	if got := get(t, base+"/health", http.StatusOK); got != "ok" {
 		t.Errorf("health %q", got)
 	}
+
 	text := get(t, base+"/metrics", http.StatusOK)
 	for _, line := range []string{
 		"dask_worker_threads 3", "dask_worker_tasks_executed_total 3", "dask_worker_tasks_failed_total 1",
@@ -92,6 +103,7 @@ func TestDashboardServesHealthAndMetrics(t *testing.T) {
 			t.Errorf("%q is missing in\n%s", line, text)
 		}
 	}
+
 	for _, f := range families {
 		if !strings.Contains(text, "\n# TYPE "+f+" ") {
 			t.Errorf("no metric %s in\n%s", f, text)

@@ -28,6 +28,7 @@ func (w *Worker) checkScheduler(ctx context.Context, peer wire.Peer) error {
 	if !w.python.isEnabled() {
 		return &comm.FatalError{Err: errDaskScheduler}
 	}
+
 	err := w.python.start(ctx)
 	if w.python.hasFailed() {
 		return &comm.FatalError{Err: fmt.Errorf("the scheduler is a Dask scheduler, which supports only Python tasks: %w", err)}
@@ -85,10 +86,12 @@ func taskErredForDask(m *wire.TaskErred) wire.Msg {
 	if exception.IsNil() {
 		exception = wire.BytesOpaque(pickle.Error("RuntimeError", m.ExceptionText))
 	}
+
 	phases := make([]any, len(m.StartStops))
 	for i := range m.StartStops {
 		phases[i] = &m.StartStops[i]
 	}
+
 	return replaceBy(m, "task-erred", "key", m.Key, "run_id", m.RunID, "exception", exception, "traceback", m.Traceback,
 		"exception_text", m.ExceptionText, "traceback_text", m.TracebackText, "thread", m.Thread, "startstops", phases,
 		"status", "error", "stimulus_id", cmp.Or(m.StimulusID, "task-erred"))

@@ -24,6 +24,7 @@ func versions() map[string]any {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		packages["program"] = info.Main.Path + " " + info.Main.Version
 	}
+
 	return map[string]any{
 		"host":     map[string]any{"OS": runtime.GOOS, "machine": runtime.GOARCH, "host": host},
 		"packages": packages,
@@ -36,6 +37,7 @@ func keysField(request wire.Opaque, name string) ([]wire.Key, error) {
 	if !ok || field.IsNil() {
 		return nil, nil
 	}
+
 	var set wire.KeySet
 	if _, err := set.UnmarshalMsg(field.Raw); err != nil {
 		return nil, fmt.Errorf("invalid %s field: %w", name, err)
@@ -52,6 +54,7 @@ func (w *Worker) story(request wire.Opaque) (any, error) {
 	if len(keys) == 0 {
 		return []any{}, nil
 	}
+
 	var transitions []state.Transition
 	w.inbox.Do(func(s *taskState) { transitions = s.machine.Story(keys...) })
 	return storyRows(transitions), nil
@@ -74,13 +77,17 @@ func (w *Worker) callStacks(request wire.Opaque) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(w.ctx, callStackTimeout)
 	defer cancel()
+
 	total, entries, err := msgp.ReadMapHeaderBytes(own.Raw)
 	if err != nil {
 		return nil, err
 	}
+
 	entries = slices.Clip(entries)
+
 	for _, a := range w.programs.RequestAll(ctx, programhost.OpCallStack, request) {
 		n, stacks, err := msgp.ReadMapHeaderBytes(a.Body.Raw)
 		if a.Err != nil || err != nil {
@@ -90,6 +97,7 @@ func (w *Worker) callStacks(request wire.Opaque) (any, error) {
 		total += n
 		entries = append(entries, stacks...)
 	}
+
 	return wire.Opaque{Raw: append(msgp.AppendMapHeader(nil, total), entries...)}, nil
 }
 
@@ -100,11 +108,13 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("worker: dump_state: %w", err)
 	}
+
 	dump := w.identity()
 	dump["versions"] = versions()
 	dump["runtimes"] = w.settings.Runtimes.Names()
 	dump["logs"] = w.logs.Reply(wire.Opaque{})
 	w.python.addToDump(dump)
+
 	var tasks []taskDump
 	var log []state.Transition
 	w.inbox.Do(func(s *taskState) { // only copy here; encoding is slow and would block tasks
@@ -113,12 +123,15 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 		dump["stats"] = statsMap(s.machine.Stats())
 	})
 	dump["log"] = storyRows(log)
+
 	if dump["tasks"], err = encodeTasks(tasks, exclude); err != nil {
 		return nil, fmt.Errorf("worker: dump_state: %w", err)
 	}
+
 	for _, name := range exclude {
 		delete(dump, name)
 	}
+
 	return dump, nil
 }
 
@@ -135,6 +148,7 @@ func (w *Worker) taskStates(request wire.Opaque) (wire.Opaque, error) {
 		}
 		rows = append(rows, row)
 	}
+
 	field, one := request.Field("key")
 	key, _, err := wire.ParseKey(field.Raw)
 	w.inbox.Do(func(s *taskState) {
@@ -207,6 +221,7 @@ func (t *taskDump) fields(exclude []string) map[string]any {
 	if len(t.deps) > 0 {
 		fields["dependencies"] = t.deps
 	}
+
 	for _, name := range exclude {
 		delete(fields, name)
 	}

@@ -17,10 +17,12 @@ func TestStoryHasTheTransitionsOfATask(t *testing.T) {
 	c.StimulusID = "graph-7"
 	ss.Send(c)
 	waitFinished(t, ss, "a")
+
 	rows, _ := decodeAny(t, mustRequest(t, w, "get_story", map[string]any{"keys_or_stimuli": []any{"a"}})).([]any)
 	if len(rows) != 4 {
 		t.Fatalf("%v", rows)
 	}
+
 	first := rows[0].([]any)
 	last := rows[3].([]any)
 	if fmt.Sprint(first[:6]) != "[a released waiting waiting map[] graph-7]" ||
@@ -51,27 +53,33 @@ func TestCallStackShowsTheTaskAndItsGoroutines(t *testing.T) {
 			up <- struct{}{}
 			waitsInside(ctx)
 		}()
+
 		up <- struct{}{}
 		<-done
 		return nil, ctx.Err()
 	}
+
 	other := func(ctx context.Context, _ *exec.Run) (any, error) {
 		up <- struct{}{}
 		<-ctx.Done()
 		return nil, nil
 	}
+
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
 		StartOptions: options.StartOptions{NThreads: 2},
 		Execute:      taskFuncs{"a": blocks, "b": other}.run,
 	})
 	ss.Send(compute("a"), compute("b"))
+
 	for range 3 {
 		<-up
 	}
+
 	all, _ := decodeAny(t, mustRequest(t, w, "call_stack", nil)).(map[string]any)
 	if len(all) != 2 {
 		t.Fatalf("stacks of %v", all)
 	}
+
 	some, _ := decodeAny(t, mustRequest(t, w, "call_stack", map[string]any{"keys": []any{"a", "nowhere"}})).(map[string]any)
 	stacks, _ := some["a"].([]any)
 	if len(some) != 1 || len(stacks) != 2 {
@@ -95,6 +103,7 @@ func TestDumpHasAllButExcludedFields(t *testing.T) {
 	ss.Send(compute("a"), compute("bad"))
 	waitFinished(t, ss, "a")
 	waitFailed(t, ss, "bad")
+
 	d, _ := decodeAny(t, mustRequest(t, w, "dump_state", map[string]any{"exclude": []any{"nbytes", "logs"}})).(map[string]any)
 	tasks, _ := d["tasks"].(map[string]any)
 	a, _ := tasks["a"].(map[string]any)

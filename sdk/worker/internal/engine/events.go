@@ -59,6 +59,7 @@ func (w *Worker) handle(s *taskState, event any) {
 			e.Failure = nil
 			e.Reschedule = true
 		}
+
 		w.apply(s, e)
 		if a, ok := e.Data.(*actors.Actor); ok {
 			t := s.machine.Task(a.Key())
@@ -94,6 +95,7 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 		w.handleOrder(msg)
 		return
 	}
+
 	w.apply(s, msg)
 }
 
@@ -105,6 +107,7 @@ func (w *Worker) revoke(s *taskState, keys ...wire.Key) {
 		if t == nil || t.State != state.Executing {
 			continue
 		}
+
 		if r, ok := t.Run.(*exec.Run); ok && r.Revoke() {
 			t.Run = nil
 			w.apply(s, &state.Revoked{Key: k})
@@ -118,13 +121,16 @@ func (w *Worker) afterBatch(s *taskState) {
 	if tasks, changed := s.prefetch.Update(w.settings.NThreads); changed {
 		w.apply(s, state.SetPrefetch{Tasks: tasks})
 	}
+
 	s.machine.Schedule()
 	o := s.machine.Drain()
 	if s.sendTransitions {
 		w.queueTransitions(s)
 	}
+
 	w.updateRuns(s, o)
 	o.Send = w.reportAlone(o.Send, o.Execute)
+
 	if stream := w.session.stream.Load(); stream == nil {
 		s.held.drop() // the next registration lists their outcomes
 		if s.registering {
@@ -136,25 +142,31 @@ func (w *Worker) afterBatch(s *taskState) {
 		}
 		w.send(s, stream, o.Send)
 	}
+
 	for _, g := range o.Gather {
 		w.startGather(s, g)
 	}
+
 	for _, t := range o.Timers {
 		w.startTimer(t)
 	}
+
 	if len(o.Spill) > 0 || len(o.DropFiles) > 0 {
 		w.spiller.Add(o.Spill, o.DropFiles)
 	}
+
 	for _, v := range o.EndedActors {
 		if a, ok := v.(*actors.Actor); ok {
 			w.actors.Remove(a)
 		}
 	}
+
 	for _, v := range o.FreedValues { // late, because the steps above may retain them
 		if hosted, ok := v.(values.Hosted); ok {
 			hosted.Release()
 		}
 	}
+
 	w.applyMemoryOrders(&o.Memory) // after the releases, so that a collection finds their memory
 	if stats := s.machine.Stats(); *w.stats.Load() != stats {
 		changed := stats // copy so that the allocation happens only on a change
@@ -170,19 +182,23 @@ func (w *Worker) updateRuns(s *taskState, o *state.Output) {
 			r.Cancel(context.Canceled)
 		}
 	}
+
 	for _, k := range o.Rejoined {
 		if r := runOf(s, k); r != nil {
 			r.GrantSlot()
 		}
 	}
+
 	if len(o.Execute) == 0 {
 		return
 	}
+
 	for _, t := range o.Execute {
 		r := w.executor.NewRun(t)
 		t.Run = r
 		s.runs = append(s.runs, r)
 	}
+
 	w.executor.Submit(s.runs)
 	clear(s.runs)
 	s.runs = s.runs[:0]

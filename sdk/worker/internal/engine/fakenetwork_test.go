@@ -45,13 +45,16 @@ func (*memoryNetwork) Scheme() string { return "mem" }
 func (m *memoryNetwork) Listen(_ context.Context, address string) (net.Listener, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if address == "" || strings.HasSuffix(address, ":0") {
 		m.next++
 		address = "host:" + strconv.Itoa(m.next)
 	}
+
 	if m.listeners[address] != nil {
 		return nil, errors.New("mem: address is in use: " + address)
 	}
+
 	l := &memListener{net: m, addr: memAddr(address), arrived: make(chan net.Conn), closed: make(chan struct{})}
 	m.listeners[address] = l
 	return l, nil
@@ -62,9 +65,11 @@ func (m *memoryNetwork) Dial(ctx context.Context, address string) (net.Conn, err
 	m.mu.Lock()
 	l := m.listeners[address]
 	m.mu.Unlock()
+
 	if l == nil {
 		return nil, errors.New("mem: connection refused by " + address)
 	}
+
 	near, far := net.Pipe()
 	select {
 	case l.arrived <- ownConn{far}:

@@ -27,6 +27,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+
 	_ = os.Setenv("GORACE", "atexit_sleep_ms=0") // otherwise each program host takes a second to exit
 	goleak.VerifyTestMain(m)
 }
@@ -56,13 +57,16 @@ func startOptions(scheduler, directory string) options.StartOptions {
 // start starts a worker and stops it when the test finishes.
 func (s scheduler) start(set Settings) (*Worker, *fakescheduler.Session) {
 	s.t.Helper()
+
 	set.Scheduler = s.Address
 	set.Transports = s.set
 	if set.LocalDirectory == "" {
 		set.LocalDirectory = s.t.TempDir()
 	}
+
 	ctx, cancel := context.WithTimeout(s.t.Context(), fakescheduler.Timeout)
 	defer cancel()
+
 	w, err := Start(ctx, set)
 	if err != nil {
 		s.t.Fatal(err)

@@ -18,6 +18,7 @@ func (w *Worker) setHeartbeatInterval(seconds float64) {
 	case <-w.session.heartbeatInterval: // discard a pending value
 	default:
 	}
+
 	select {
 	case w.session.heartbeatInterval <- d:
 	default:
@@ -30,6 +31,7 @@ func (w *Worker) sendHeartbeats() {
 	interval := defaultHeartbeat
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
+
 	var files fileWatch
 	var stats *state.Stats
 	lastAnswer := time.Now()
@@ -44,6 +46,7 @@ func (w *Worker) sendHeartbeats() {
 			continue
 		case <-timer.C:
 		}
+
 		stats = w.restWhileIdle(stats)
 		now := time.Now()
 		if err := files.check(now); err != nil && w.settings.OwnProcess {
@@ -51,6 +54,7 @@ func (w *Worker) sendHeartbeats() {
 			w.startLeaving(err)
 			return
 		}
+
 		if w.sendHeartbeat(interval) || w.session.stream.Load() == nil {
 			lastAnswer = time.Now()
 		} else if time.Since(lastAnswer) > heartbeatTimeout {
@@ -59,6 +63,7 @@ func (w *Worker) sendHeartbeats() {
 			w.closeSession()
 			lastAnswer = time.Now()
 		}
+
 		if stream := w.session.stream.Load(); stream != nil && now.Sub(lastKeepAlive) >= keepAliveInterval {
 			stream.Send(&wire.KeepAlive{})
 			lastKeepAlive = now
@@ -76,9 +81,11 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 	if w.session.stream.Load() == nil {
 		return false
 	}
+
 	now := time.Now()
 	ctx, cancel := context.WithTimeout(w.ctx, max(5*time.Second, 3*interval))
 	defer cancel()
+
 	var reply wire.HeartbeatReply
 	err := w.pool.Call(ctx, w.settings.Scheduler, &wire.HeartbeatWorker{
 		Address:    w.address,
@@ -91,7 +98,9 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 		w.logs.Debug("heartbeat failed", "error", err)
 		return false
 	}
+
 	w.session.latency.add(time.Since(now))
+
 	switch {
 	case reply.Status == "missing":
 		if !isLeaving(w.Status()) {
@@ -103,6 +112,7 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 			w.setHeartbeatInterval(reply.HeartbeatInterval)
 		}
 	}
+
 	return true
 }
 
@@ -138,6 +148,7 @@ func (w *Worker) heartbeatMetrics() wire.Metrics {
 		},
 		Extra: w.plugins.userMetrics.latest(w.ctx, w.wg.Go),
 	}
+
 	w.python.addMetrics(&m)
 	m.Net, m.Disk = w.hostIO.rates()
 	addText(&m, wire.DiskProblem, w.spiller.Problem())
@@ -163,6 +174,7 @@ type latency struct {
 func (l *latency) add(took time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.mean == 0 {
 		l.mean = took
 	}

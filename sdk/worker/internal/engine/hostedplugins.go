@@ -22,6 +22,7 @@ func (w *Worker) changeHostedPlugin(ctx context.Context, op, name string, reques
 		answer, err = w.programs.AddPlugin(ctx, program, name, request)
 		other = true
 	}
+
 	if err != nil {
 		return wire.FailureOf(err), other
 	}
@@ -38,9 +39,11 @@ func (w *Worker) installPlugin(ctx context.Context, name string, constructor []b
 		_, err = w.plugins.installed.Add(ctx, name, constructor)
 		return err
 	}
+
 	if w.programs.HasPlugin(program, name) { // installed in an earlier session
 		return nil
 	}
+
 	answer, err := w.programs.AddPlugin(ctx, program, name, request)
 	if err != nil {
 		return err

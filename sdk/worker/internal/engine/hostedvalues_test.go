@@ -101,27 +101,33 @@ func TestResultsStayInTheirProgramHost(t *testing.T) {
 	if !isHosted(w, "a") {
 		t.Error("the worker has the value")
 	}
+
 	ss.Send(computeWith(t, w, "used there", "sum", "a"))
 	waitFinished(t, ss, "used there")
 	if n := getResult[int](t, w, "used there"); n != 1000 {
 		t.Errorf("a task of the program gets %d bytes", n)
 	}
+
 	own := computeWith(t, w, "used here", "sum", "a")
 	own.Program = ""
 	ss.Send(own)
+
 	waitFinished(t, ss, "used here")
 	if n := getResult[int](t, w, "used here"); n != 1000 {
 		t.Errorf("a function of the worker gets %d bytes", n)
 	}
+
 	ss.Send(computeOther(t, "b", "fill", "y", 1000))
 	waitFinished(t, ss, "b")
 	if d := getData(t, w, "a", "b", "used here").Data; len(d) != 3 {
 		t.Errorf("a peer gets %d values", len(d))
 	}
+
 	peer, peerSession := s.start(Settings{Registry: programFunctions()})
 	c := computeWith(t, w, "used elsewhere", "sum", "a")
 	c.Program = ""
 	peerSession.Send(c)
+
 	waitFinished(t, peerSession, "used elsewhere")
 	if n := getResult[int](t, peer, "used elsewhere"); n != 1000 {
 		t.Errorf("a function of another worker gets %d bytes", n)
@@ -135,6 +141,7 @@ func TestProgramHostCopiesALargeValueThatItsTasksNeed(t *testing.T) {
 	peerSession.Send(computeOther(t, "starts the program host", "pid"))
 	waitFinished(t, peerSession, "starts the program host")
 	ss.Send(computeOther(t, "a", "fill", "x", minGatheredByProgramHost))
+
 	nbytes := waitFinished(t, ss, "a").Nbytes
 	useCopy := func(key, program string) {
 		c := computeWith(t, w, key, "sum", "a")
@@ -146,6 +153,7 @@ func TestProgramHostCopiesALargeValueThatItsTasksNeed(t *testing.T) {
 			t.Errorf("%s: %d bytes", key, n)
 		}
 	}
+
 	useCopy("used in the program host", otherProgram)
 	if !isHosted(peer, "a") || peer.transfers.received.Load() != 1 {
 		t.Errorf("the worker has the copy itself; it counts %d transfers", peer.transfers.received.Load())
@@ -153,6 +161,7 @@ func TestProgramHostCopiesALargeValueThatItsTasksNeed(t *testing.T) {
 	if b := getResult[[]byte](t, peer, "a"); len(b) != minGatheredByProgramHost {
 		t.Errorf("a peer gets %d bytes of the copy", len(b))
 	}
+
 	peerSession.Send(computeOther(t, "exits", "exit", 7))
 	if m := fakescheduler.Receive[*wire.ReleaseWorkerData](peerSession); m.Key != wire.StrKey("a") {
 		t.Errorf("lost %s with the program host", m.Key)
@@ -167,17 +176,20 @@ func TestHostedValuesGoToDiskAndComeBack(t *testing.T) {
 	waitFinished(t, ss, "a")
 	ss.Send(computeOther(t, "b", "fill", "y", 400))
 	waitFinished(t, ss, "b")
+
 	for !isOnDisk(w, "a") {
 		s.NextHeartbeat()
 	}
 	if !isHosted(w, "b") {
 		t.Error("the newer value is not in the program host")
 	}
+
 	ss.Send(computeWith(t, w, "uses a", "sum", "a"))
 	waitFinished(t, ss, "uses a")
 	if n := getResult[int](t, w, "uses a"); n != 400 {
 		t.Errorf("a task gets %d bytes from disk", n)
 	}
+
 	ss.Send(computeOther(t, "large", "fill", "x", 700))
 	waitFinished(t, ss, "large")
 	if !isOnDisk(w, "large") {
@@ -197,6 +209,7 @@ func TestHostedValuesThatWouldChangeDoNotGoToDisk(t *testing.T) {
 	ss.Send(computeOther(t, "a", "hide", 700))
 	waitFinished(t, ss, "a")
 	ss.Send(computeWith(t, w, "uses a", "hidden", "a"))
+
 	waitFinished(t, ss, "uses a")
 	if n := getResult[int](t, w, "uses a"); n != 700 {
 		t.Errorf("a task gets %d bytes", n)
@@ -233,10 +246,12 @@ func TestTimeoutAndCancelOfAFunctionInAProgramHost(t *testing.T) {
 		_, _, ss := startWithPrograms(t, Settings{Execute: execute})
 		c := computeOther(t, "slow", "wait")
 		c.Timeout = 0.01
+
 		ss.Send(c)
 		if m := waitFailed(t, ss, "slow"); !strings.Contains(m.ExceptionText, "timeout of 0.01 s exceeded") {
 			t.Errorf("%s: %s", name, m.ExceptionText)
 		}
+
 		ss.Send(computeOther(t, "cancelled", "wait"), &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("cancelled")}})
 		ss.Send(computeOther(t, "next", "pid")) // would block forever if the first task kept running
 		fakescheduler.Receive[*wire.TaskFinished](ss)
@@ -252,6 +267,7 @@ func addFileFunctions(reg *task.Registry) {
 		}
 		return bytes.Count(b, []byte("x"))
 	}
+
 	for name, f := range map[string]any{
 		"read cut file": read,
 		"read cut file in Python": func(path string, b []byte) (n int) {

@@ -15,10 +15,12 @@ func TestAnIdleProgramEndsAfterTheConfiguredTime(t *testing.T) {
 	_, w, _ := startWithPrograms(t, Settings{StartOptions: options.StartOptions{
 		Options: options.Options{Tuning: options.Tuning{ProgramIdleTimeout: time.Nanosecond}},
 	}})
+
 	pid, err := task.DecodeValue(callOther(t, w, "pid"), reflect.TypeFor[int]())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	process, err := unix.PidfdOpen(pid.(int), 0)
 	if err == unix.ESRCH { //nolint:errorlint // already exited
 		return
@@ -27,6 +29,7 @@ func TestAnIdleProgramEndsAfterTheConfiguredTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = unix.Close(process) }()
+
 	ended := []unix.PollFd{{Fd: int32(process), Events: unix.POLLIN}}
 	for err = unix.EINTR; err == unix.EINTR; { //nolint:errorlint // system calls return unwrapped errors
 		_, err = unix.Poll(ended, 20_000)

@@ -47,9 +47,11 @@ func (w *Worker) isIdle(last *state.Stats) bool {
 func (w *Worker) restWhileIdle(last *state.Stats) *state.Stats {
 	if w.isIdle(last) {
 		wake := w.rest.woken()
+
 		// Align the timers so that all goroutines wake up together.
 		timer := time.NewTimer(time.Until(time.Now().Truncate(restInterval).Add(restInterval)))
 		defer timer.Stop()
+
 		if w.isIdle(last) { // work may have arrived before the channel existed
 			select {
 			case <-wake:
@@ -58,5 +60,6 @@ func (w *Worker) restWhileIdle(last *state.Stats) *state.Stats {
 			}
 		}
 	}
+
 	return w.stats.Load()
 }

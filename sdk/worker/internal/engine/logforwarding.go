@@ -25,6 +25,7 @@ func (p *plugins) forwardLogs(plugin string, on bool) bool {
 	if !strings.HasPrefix(plugin, forwardPlugin) {
 		return false
 	}
+
 	if on {
 		p.logForwarders.Store(plugin, nil)
 	} else {
@@ -61,15 +62,18 @@ func (w *Worker) forwardLine(line logs.Line) {
 	if line.Relayed || w.settings.Python.Required {
 		return
 	}
+
 	var topics []string
 	for plugin := range w.plugins.logForwarders.Range {
 		if name, _ := plugin.(string); forwardsLogger(name, line.Logger) {
 			topics = append(topics, forwardTopic+name)
 		}
 	}
+
 	if len(topics) == 0 {
 		return
 	}
+
 	record, err := wire.OpaqueOf(map[string]any{
 		"name":      line.Logger,
 		"levelno":   pythonLevels[line.Level],

@@ -33,6 +33,7 @@ func TestLargeValueStaysOnDiskWhenATaskHasReadIt(t *testing.T) {
 		a, b := noise(4<<20), noise(4<<20)
 		memory := options.DefaultMemory()
 		memory.Spill = 0 // otherwise b is spilled for what the task itself may allocate
+
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
 			StartOptions: options.StartOptions{MemoryLimit: 10 << 20, Options: options.Options{Memory: &memory}},
 			Process:      fakeProcess(new(atomic.Int64)),
@@ -42,15 +43,18 @@ func TestLargeValueStaysOnDiskWhenATaskHasReadIt(t *testing.T) {
 			}}.run,
 		})
 		runTasks(t, ss, "a", "b")
+
 		if !isOnDisk(w, "a") {
 			t.Fatal("not on disk")
 		}
+
 		for range 2 {
 			ss.Send(compute("uses a", heldBy("a", w.Address())))
 			waitFinished(t, ss, "uses a")
 			if !getResult[bool](t, w, "uses a") {
 				t.Error("the task got another value")
 			}
+
 			synctest.Wait()
 			if !isOnDisk(w, "a") || isOnDisk(w, "b") {
 				t.Errorf("a on disk: %v, b: %v", isOnDisk(w, "a"), isOnDisk(w, "b"))
@@ -79,13 +83,16 @@ func TestValuesThatBecomeUnreadableAreComputedAgain(t *testing.T) {
 			}
 			return bytes.Equal(v.([]byte), a), nil
 		}}, new(atomic.Int64))
+
 		runTasks(t, ss, "a")
 		ss.Send(compute("uses a", heldBy("a", w.Address())))
 		if m := fakescheduler.Receive[*wire.ReleaseWorkerData](ss); m.Key != wire.StrKey("a") {
 			t.Errorf("%+v", m)
 		}
+
 		ss.Send(compute("a")) // the scheduler recomputes it
 		waitFinished(t, ss, "a")
+
 		waitFinished(t, ss, "uses a")
 		if !getResult[bool](t, w, "uses a") || runs != 2 {
 			t.Errorf("the task got another value; it ran %d times", runs)
@@ -104,12 +111,15 @@ func TestValuesThatProgramsCannotReadAreComputedAgain(t *testing.T) {
 			waitFinished(t, ss, "a")
 			uses := computeOther(t, "uses a", function, spilledFiles(t, w)[0], resultOf("a"))
 			uses.WhoHas = wire.KeyAddresses{heldBy("a", w.Address())}
+
 			ss.Send(uses)
 			if m := fakescheduler.Receive[*wire.ReleaseWorkerData](ss); m.Key != wire.StrKey("a") {
 				t.Errorf("%+v", m)
 			}
+
 			ss.Send(computeOther(t, "a", "fill", "x", 2<<20)) // the scheduler recomputes it
 			waitFinished(t, ss, "a")
+
 			waitFinished(t, ss, "uses a")
 			if n := getResult[int](t, w, "uses a"); n != 2<<20 {
 				t.Errorf("the task got %d bytes", n)

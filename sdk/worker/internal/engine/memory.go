@@ -30,6 +30,7 @@ func (w *Worker) memoryLimits() state.MemoryLimits {
 	if w.settings.MemoryLimit <= 0 {
 		return state.MemoryLimits{}
 	}
+
 	m := w.settings.Memory
 	bytes := func(fraction float64) int64 { return int64(math.Ceil(fraction * float64(w.settings.MemoryLimit))) }
 	l := state.MemoryLimits{
@@ -112,6 +113,7 @@ const (
 func (w *Worker) sampleMemory() *state.MemorySample {
 	above, starting := w.programs.TakePeak()
 	w.settings.Process.usage.forgetMemory()
+
 	hosts := w.programs.Usage()
 	process := w.settings.Process.memoryOf(w) + hosts.Memory
 	return &state.MemorySample{
@@ -152,13 +154,16 @@ func (w *Worker) addSamples(event state.Event) {
 func (w *Worker) watchMemory() {
 	ticker := time.NewTicker(w.settings.Memory.Interval)
 	defer ticker.Stop()
+
 	var stats *state.Stats
 	var requested <-chan time.Time
 	for {
 		if w.isIdle(stats) {
 			w.memory.ticks.interrupt()
 		}
+
 		stats = w.restWhileIdle(stats)
+
 		var collected time.Duration
 		select {
 		case <-w.ctx.Done():
@@ -176,18 +181,22 @@ func (w *Worker) watchMemory() {
 			w.collectGarbage()
 			collected = max(time.Since(collectionStart), 1)
 		}
+
 		if w.settings.MemoryLimit <= 0 {
 			continue
 		}
+
 		if spill := w.memoryLimits().Spill; spill > 0 && w.memory.used.Load() > spill {
 			sharedmemory.FreeUnused() // unused memory plus new values could exceed the limit
 		}
+
 		sample := w.sampleMemory()
 		sample.Status = w.Status()
 		sample.Collected = collected
 		requested = nil
 		w.memory.used.Store(sample.Process)
 		w.post(sample)
+
 		if sample.Status == "running" && sample.Process < w.memoryLimits().Floor &&
 			w.bytesInMemory() < w.memoryLimits().Floor {
 			w.spiller.ForgetProblem()
@@ -221,6 +230,7 @@ func (w *Worker) memoryInUse() int64 {
 func (w *Worker) watchPrograms() {
 	ticker := time.NewTicker(w.settings.Memory.Interval)
 	defer ticker.Stop()
+
 	var stats *state.Stats
 	for w.settings.MemoryLimit > 0 {
 		stats = w.restWhileIdle(stats)
@@ -229,6 +239,7 @@ func (w *Worker) watchPrograms() {
 			return
 		case <-ticker.C:
 		}
+
 		own := w.settings.Process.memoryOf(w)
 		heap := w.programs.LimitMemory(own, w.heapLimit())
 		if change := heap - w.memory.lastHeapLimit; w.settings.OwnProcess && (change > heap/20 || change < -heap/20) {
@@ -256,6 +267,7 @@ func (w *Worker) endLargestProgramHost(own int64, now time.Time) {
 		m.excessSince = time.Time{}
 		return
 	}
+
 	if m.excessSince.IsZero() {
 		m.excessSince = now
 		w.orderCollection()
@@ -277,6 +289,7 @@ func (w *Worker) orderCollection() {
 func (w *Worker) collectGarbage() {
 	ctx, cancel := context.WithTimeout(w.ctx, collectionTimeout)
 	defer cancel()
+
 	w.programs.ReleaseUnusedInputs()
 	var others sync.WaitGroup
 	others.Go(func() { w.programs.CollectGarbage(ctx) })
@@ -295,21 +308,25 @@ func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
 	if *o == (state.MemoryOrders{}) { // common case
 		return
 	}
+
 	if o.Collect {
 		w.orderCollection()
 	}
+
 	if o.Sample {
 		select {
 		case w.memory.sample <- struct{}{}:
 		default: // already requested
 		}
 	}
+
 	if o.Collect || o.Sample {
 		w.rest.end()
 	}
 	if o.HeapLimit != "" {
 		w.memory.heapRaised.Store(o.HeapLimit == state.HeapRaised)
 	}
+
 	used := units.FormatBytes(w.memory.used.Load())
 	limit := units.FormatBytes(w.settings.MemoryLimit)
 	if o.Warn {
@@ -320,9 +337,11 @@ func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
 		w.logs.Info("tasks are producing large values faster than they can be spilled; throttling tasks to avoid running out of memory",
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
 	}
+
 	if o.Restart && !w.memory.restarting.Swap(true) {
 		w.wg.Go(w.restartProcess)
 	}
+
 	switch {
 	case o.Status == "":
 		return
@@ -335,6 +354,7 @@ func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
 	default:
 		w.logs.Warn("resuming worker: enough memory is available", "process", used, "limit", limit)
 	}
+
 	w.setStatus(o.Status)
 }
 
@@ -348,12 +368,14 @@ var (
 // possible, the worker resumes in the current process.
 func (w *Worker) restartProcess() {
 	defer w.memory.restarting.Store(false)
+
 	err := errNoNanny
 	if w.settings.Nanny != "" {
 		w.logs.Warn("asking nanny to restart the process: memory is low and there are no tasks, values or garbage left to free",
 			"process", units.FormatBytes(w.memory.used.Load()), "limit", units.FormatBytes(w.settings.MemoryLimit))
 		err = w.requestRestart()
 	}
+
 	if err != nil && !w.leaving.Load() {
 		w.logs.Warn("failed to restart; continuing in the current process", "error", err)
 		w.post(state.ForceResume{})
@@ -372,6 +394,7 @@ func (w *Worker) requestRestart() error {
 			risk = errors.Join(errNoOtherWorker, err)
 		}
 	}
+
 	m, err := wire.NewRequest(op, "reason", "worker-memory", "timeout", restartTimeout.Seconds())
 	if err != nil {
 		return err
@@ -392,10 +415,12 @@ func (w *Worker) hasScatteredValues() (found bool) {
 func (w *Worker) otherWorkersRun() (bool, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, heartbeatTimeout)
 	defer cancel()
+
 	o, err := w.pool.CallRaw(ctx, w.settings.Scheduler, &wire.UnknownMsg{Name: "ncores_running"})
 	if err != nil {
 		return false, err
 	}
+
 	n, _, err := msgp.ReadMapHeaderBytes(o.Raw)
 	return n > 0, err
 }

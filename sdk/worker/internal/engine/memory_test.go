@@ -26,10 +26,12 @@ func TestFractionsOfMemoryInBytes(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	m.Target = 0
+
 	w := workerWithMemory(m)
 	if got := w.memoryLimits(); got.Target != 0 || got.Floor != 700 {
 		t.Errorf("without a target: %+v", got)
 	}
+
 	w.settings.MemoryLimit = 0
 	if got := w.memoryLimits(); got != (state.MemoryLimits{}) {
 		t.Errorf("without a limit: %+v", got)
@@ -48,6 +50,7 @@ func TestHeapLimitIsBelowTheSpillThreshold(t *testing.T) {
 		if got := w.heapLimit(); math.Abs(float64(got-want)) > 1 {
 			t.Errorf("%+v: %d, want %d", m, got, want)
 		}
+
 		w.memory.heapRaised.Store(true)
 		if got := w.heapLimit(); got != 900 {
 			t.Errorf("raised: %d", got)
@@ -61,6 +64,7 @@ func TestTicksHaveTheLongestInterval(t *testing.T) {
 	if ticks.takeLongest(start) != 0 {
 		t.Error("late before the first")
 	}
+
 	for _, at := range []string{"0s", "100ms", "450ms", "550ms"} {
 		after, err := time.ParseDuration(at)
 		if err != nil {
@@ -68,9 +72,11 @@ func TestTicksHaveTheLongestInterval(t *testing.T) {
 		}
 		ticks.add(start.Add(after))
 	}
+
 	if n, last := ticks.last(); n != 4 || last != 100*time.Millisecond {
 		t.Errorf("%d, %v", n, last)
 	}
+
 	end := start.Add(600 * time.Millisecond)
 	if a, b := ticks.takeLongest(end), ticks.takeLongest(end); a != 350*time.Millisecond || b != 50*time.Millisecond {
 		t.Errorf("%v, then %v", a, b)
@@ -80,6 +86,7 @@ func TestTicksHaveTheLongestInterval(t *testing.T) {
 // startPausedWorker starts a worker and fills its process with unmanaged memory.
 func startPausedWorker(t *testing.T, s scheduler, nanny string) (*Worker, *fakescheduler.Session, *atomic.Int64) {
 	t.Helper()
+
 	var process atomic.Int64
 	w, ss := s.start(Settings{
 		StartOptions: options.StartOptions{Nanny: nanny, MemoryLimit: 1000},
@@ -102,15 +109,18 @@ func TestPausedWorkerAsksItsNannyForANewProcess(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newScheduler(t, memoryTransport(t))
 				s.OtherWorkers = map[string]any{"mem://another": 1}
+
 				asked := make(chan wire.Msg)
 				nanny := fakescheduler.Serve(t, s.set, "mem://127.0.0.1:0", func(_ *wire.Conn, in wire.Incoming) any {
 					asked <- in.Msgs[0]
 					return fakescheduler.NeverAnswer{}
 				})
+
 				w, ss, _ := startPausedWorker(t, s, nanny.Address)
 				if scattered {
 					scatter(t, w, "s", "data")
 				}
+
 				began := time.Now()
 				var m *wire.UnknownMsg
 				select {
@@ -118,6 +128,7 @@ func TestPausedWorkerAsksItsNannyForANewProcess(t *testing.T) {
 					m, _ = got.(*wire.UnknownMsg)
 				case <-time.After(fakescheduler.Timeout):
 				}
+
 				if m == nil || m.Name != "kill" || field(t, m.Map, "reason") != "worker-memory" {
 					t.Fatalf("the nanny is asked for %+v", m)
 				}
@@ -145,6 +156,7 @@ func TestPausedWorkerThatCannotBeReplacedGoesOn(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newScheduler(t, memoryTransport(t))
 				s.OtherWorkers = map[string]any{}
+
 				nanny := ""
 				if tt.nanny {
 					nanny = fakescheduler.Serve(t, s.set, "mem://127.0.0.1:0", func(_ *wire.Conn, in wire.Incoming) any {
@@ -154,10 +166,12 @@ func TestPausedWorkerThatCannotBeReplacedGoesOn(t *testing.T) {
 						return wire.FailureOf(errors.New("it starts nothing"))
 					}).Address
 				}
+
 				w, ss, process := startPausedWorker(t, s, nanny)
 				if tt.scattered {
 					scatter(t, w, "s", "data")
 				}
+
 				waitFinished(t, ss, "waiting")
 				ss.Send(compute("next"))
 				waitFinished(t, ss, "next")
@@ -180,20 +194,24 @@ func TestWorkerPausesWhileMemoryIsShort(t *testing.T) {
 			Execute:      taskFuncs{}.run,
 			Process:      fakeProcess(&process),
 		})
+
 		occupies := process.Store
 		ss.WaitStatus("running")
 		occupies(limit * 81 / 100)
 		ss.WaitStatus("paused")
 		ss.Send(compute("a"))
+
 		synctest.Wait()
 		if st := w.stats.Load(); st.Ready != 1 || st.Executing != 0 {
 			t.Errorf("a paused worker: %+v", st)
 		}
+
 		occupies(limit * 79 / 100)    // not low enough to resume
 		<-time.After(3 * time.Second) // long enough for many samples
 		if w.Status() != "paused" {
 			t.Errorf("%s a little below the threshold", w.Status())
 		}
+
 		occupies(limit * 77 / 100)
 		ss.WaitStatus("running")
 		waitFinished(t, ss, "a")

@@ -15,11 +15,13 @@ func (c *collector) collect(out *metricsPage) {
 	for _, m := range usermetrics.OnPage(map[string][]usermetrics.Metric{"": c.worker.plugins.userMetrics.metrics()}) {
 		out.add(m)
 	}
+
 	c.collectTasks(out)
 	c.collectMemory(out)
 	c.collectTransfers(out)
 	c.collectSpilling(out)
 	c.collectTicks(out)
+
 	w := c.worker
 	finished, failed := w.executor.Counts()
 	out.gauge("dask_worker_threads", "Number of worker threads", float64(w.settings.NThreads))
@@ -36,10 +38,12 @@ func (c *collector) collect(out *metricsPage) {
 func (c *collector) collectTasks(out *metricsPage) {
 	counts := make(map[string]int)
 	c.worker.inbox.Do(func(s *taskState) { s.machine.Each(func(t *state.Task) { counts[t.State.String()]++ }) })
+
 	if disk := c.worker.stats.Load().OnDisk; disk > 0 {
 		counts["disk"] = disk
 		counts["memory"] = max(counts["memory"]-disk, 0)
 	}
+
 	for name, n := range counts {
 		out.gauge("dask_worker_tasks", "Number of tasks at worker.", float64(n), "state", name)
 	}
@@ -79,13 +83,16 @@ func (c *collector) collectSpilling(out *metricsPage) {
 	if l.Target <= 0 && l.Spill <= 0 {
 		return
 	}
+
 	const cause = " memory and disk accesses caused by managed data since the latest worker restart"
 	s := c.worker.stats.Load()
+
 	report := func(activity string, bytes, count int64) {
 		out.counter("dask_worker_spill_bytes_total", "Total size of"+cause, float64(bytes), "activity", activity)
 		out.counter("dask_worker_spill_count_total", "Total number of"+cause, float64(count), "activity", activity)
 	}
 	report("memory-read", s.ReadBytes, s.Reads)
+
 	for _, a := range c.worker.spiller.Stats() {
 		report(a.Activity, a.Bytes, a.Count)
 		out.counter("dask_worker_spill_time_seconds_total", "Total time spent spilling/unspilling since the latest worker restart",

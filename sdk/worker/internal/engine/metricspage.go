@@ -34,6 +34,7 @@ func (p *metricsPage) add(m usermetrics.Metric) {
 	for _, name := range slices.Sorted(maps.Keys(m.Labels)) {
 		labels = append(labels, name, m.Labels[name])
 	}
+
 	if m.IsCounter() {
 		p.counter(m.Name, m.Help, m.Value, labels...)
 	} else {

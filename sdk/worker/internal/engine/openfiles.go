@@ -24,6 +24,7 @@ func (f *fileWatch) check(now time.Time) error {
 	if err == nil {
 		_ = file.Close()
 	}
+
 	switch {
 	case !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE):
 		f.since = time.Time{}
@@ -33,5 +34,6 @@ func (f *fileWatch) check(now time.Time) error {
 		return fmt.Errorf("worker: unable to accept connections for %v: %w; close the files that tasks open, or raise the limit (ulimit -n)",
 			now.Sub(f.since).Round(time.Second), err)
 	}
+
 	return nil
 }

@@ -41,10 +41,12 @@ type outputLimit struct {
 func (l *outputLimit) add(n int, now time.Time) (ok, first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if now.Sub(l.second) >= time.Second {
 		l.second = now
 		l.sent = 0
 	}
+
 	before := l.sent
 	l.sent += n
 	return l.sent <= maxOutput, before <= maxOutput
@@ -57,6 +59,7 @@ func (w *Worker) printHosted(program string, lines []string) {
 	for _, l := range lines {
 		size += len(l) + 1
 	}
+
 	ok, first := w.output.toClients.add(size, time.Now())
 	switch {
 	case ok:
@@ -66,6 +69,7 @@ func (w *Worker) printHosted(program string, lines []string) {
 	default:
 		return
 	}
+
 	// While disconnected from the scheduler, the lines appear only on stderr.
 	_ = w.LogEvent(wire.OutputTopic(program), map[string]any{"worker": w.name, "lines": lines})
 }

@@ -19,28 +19,34 @@ func TestTheOutputOfTasksIsSentBeforeTheirResults(t *testing.T) {
 	for i := range tasks {
 		key := fmt.Sprint("t", i)
 		ss.Send(computeOther(t, key, "print", lines))
+
 		var got []string
 		for finished := false; !finished; {
 			switch e := fakescheduler.Receive[wire.Msg](ss).(type) {
 			case *wire.TaskFinished:
 				finished = e.Key.String() == key
+
 			case *wire.LogEvent:
 				if e.Topic.Text() != wire.OutputTopic(otherProgram) {
 					continue
 				}
+
 				v, err := task.DecodeValue(e.Msg, reflect.TypeFor[map[string]any]())
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				event := v.(map[string]any)
 				if event["worker"] != "w1" {
 					t.Errorf("the worker is called %v", event["worker"])
 				}
+
 				for _, line := range event["lines"].([]any) {
 					got = append(got, line.(string))
 				}
 			}
 		}
+
 		if len(got) != lines || got[lines-1] != fmt.Sprint("line ", lines-1) {
 			t.Fatalf("%s: %d lines came before the result, want %d: %q", key, len(got), lines, got)
 		}
@@ -69,6 +75,7 @@ func TestAFloodOfOutputDoesNotHoldUpResults(t *testing.T) {
 	_, _, ss := startWithPrograms(t, Settings{StartOptions: options.StartOptions{NThreads: 2}})
 	ss.Send(computeOther(t, "flood", "print", 30_000))
 	ss.Send(computeOther(t, "small", "pid"))
+
 	sent := 0
 	for finished := 0; finished < 2; {
 		switch m := fakescheduler.Receive[wire.Msg](ss).(type) {
@@ -78,6 +85,7 @@ func TestAFloodOfOutputDoesNotHoldUpResults(t *testing.T) {
 			finished++
 		}
 	}
+
 	if sent == 0 {
 		t.Error("nothing was sent")
 	}

@@ -14,10 +14,12 @@ func (w *Worker) setBlocked(blocked bool) {
 	} else {
 		w.logs.Info("Python GIL released")
 	}
+
 	w.inbox.Do(func(s *taskState) {
 		w.status.mu.Lock()
 		w.status.blocked = blocked
 		w.status.mu.Unlock()
+
 		w.sendStatus()
 		w.apply(s, state.Blocked(blocked))
 		if blocked {

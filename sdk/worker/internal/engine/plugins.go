@@ -17,6 +17,7 @@ import (
 const (
 	transitionsTimeout  = 30 * time.Second // limit for plugins to handle a batch of transitions
 	closePluginsTimeout = 5 * time.Second  // limit for tearing down all plugins
+
 	// maxQueuedTransitions is the number of transition batches buffered for slow plugins.
 	// Further batches are dropped.
 	maxQueuedTransitions = 1000
@@ -51,12 +52,16 @@ func (w *Worker) assignPlugins(scheduler wire.Peer, assigned wire.Opaque, progra
 	if scheduler.GDask == 0 {
 		return
 	}
+
 	if m, ok := assigned.Ref.(msgp.Marshaler); ok && len(assigned.Raw) == 0 {
 		assigned.Raw, _ = m.MarshalMsg(nil) // encoding a map of byte slices cannot fail
 	}
+
 	w.plugins.forwardAssignedLogs(assigned)
+
 	w.plugins.mu.Lock()
 	defer w.plugins.mu.Unlock()
+
 	w.plugins.assigned = assigned
 	w.plugins.programs = programs
 }
@@ -65,19 +70,24 @@ func (w *Worker) assignPlugins(scheduler wire.Peer, assigned wire.Opaque, progra
 // session. Failures are logged and do not stop the worker.
 func (w *Worker) installPlugins() {
 	p := &w.plugins
+
 	p.installing.Lock()
 	defer p.installing.Unlock()
+
 	p.mu.Lock()
 	assigned := p.assigned
 	programs := p.programs
 	p.mu.Unlock()
+
 	names, packed, err := hook.DecodePlugins(assigned)
 	if err != nil {
 		w.logs.Warn("failed to install scheduler-assigned plugins", "error", err)
 		return
 	}
+
 	installed := map[string]bool{}
 	_ = p.installed.Each(w.ctx, func(name string, _ hook.Plugin[hook.Worker]) { installed[name] = true })
+
 	for i, name := range names {
 		if installed[name] || strings.HasPrefix(name, forwardPlugin) {
 			continue
@@ -86,6 +96,7 @@ func (w *Worker) installPlugins() {
 			w.logs.Error("plugin failed", "plugin", name, "error", err)
 		}
 	}
+
 	w.python.installPlugins()
 	w.updateTransitionPlugins()
 }
@@ -97,13 +108,16 @@ func (w *Worker) changePlugin(ctx context.Context, op string, request wire.Opaqu
 	if w.plugins.forwardLogs(name.Text(), op == "plugin-add") {
 		return map[string]any{"status": "OK"}
 	}
+
 	defer w.updateTransitionPlugins()
+
 	if answer, there := w.changeHostedPlugin(ctx, op, name.Text(), request); there {
 		return answer
 	}
 	if op == "plugin-remove" {
 		return hook.RemovePlugin(ctx, w.plugins.installed, request)
 	}
+
 	_, reply := hook.AddPlugin(ctx, w.plugins.installed, request)
 	return reply
 }
@@ -112,6 +126,7 @@ func (w *Worker) changePlugin(ctx context.Context, op string, request wire.Opaqu
 func (w *Worker) closePlugins() {
 	ctx, cancel := context.WithTimeout(context.Background(), closePluginsTimeout)
 	defer cancel()
+
 	if err := w.plugins.installed.Close(ctx); err != nil {
 		w.logs.Warn("failed to close plugins", "error", err)
 	}
@@ -126,6 +141,7 @@ func (w *Worker) updateTransitionPlugins() {
 		_, follows := p.(hook.WorkerTransition)
 		found = found || follows
 	})
+
 	w.inbox.Do(func(s *taskState) {
 		if found && !s.sendTransitions { // start from the next transition
 			_, s.transitionsSent = s.machine.TransitionsSince(^uint64(0))
@@ -141,6 +157,7 @@ func (w *Worker) queueTransitions(s *taskState) {
 	if len(transitions) == 0 {
 		return
 	}
+
 	select {
 	case w.plugins.transitions <- transitions:
 		s.transitionsLost = false
@@ -164,12 +181,14 @@ func (w *Worker) notifyTransitions() {
 				}
 			})
 			cancel()
+
 			if w.programs.FollowsTasks() {
 				w.programs.SendTransitions(transitionsBody(transitions))
 			}
 			if w.python.follows.Load() {
 				w.programs.Notify(PythonHost, programhost.OpTransitions, transitionsBody(transitions))
 			}
+
 		case <-w.ctx.Done():
 			return
 		}

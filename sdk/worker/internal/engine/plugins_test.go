@@ -63,17 +63,20 @@ func (p *journalPlugin) Teardown(context.Context, hook.Worker) error {
 // a function that encodes calls to the constructor.
 func pluginRegistry(t *testing.T) (*task.Registry, *journal, func(text string) []byte) {
 	t.Helper()
+
 	reg := task.NewRegistry()
 	d := &journal{}
 	f, err := reg.Add("noted", func(text string) hook.WorkerPlugin { return &journalPlugin{d, text} })
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return reg, d, func(text string) []byte {
 		c, err := f.NewCall(text)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		b, err := c.Pack()
 		if err != nil {
 			t.Fatal(err)
@@ -84,6 +87,7 @@ func pluginRegistry(t *testing.T) (*task.Registry, *journal, func(text string) [
 
 func addPlugin(t *testing.T, w *Worker, name string, packed []byte) (status, text string) {
 	t.Helper()
+
 	o := mustRequest(t, w, "plugin-add", map[string]any{"name": name, hook.PluginField: packed})
 	status, _ = field(t, o, "status").(string)
 	if status != "OK" {
@@ -102,6 +106,7 @@ func TestPluginsAreSetUpReplacedAndTornDown(t *testing.T) {
 			b = msgp.AppendBytes(msgp.AppendString(b, "broken"), pack("bad"))
 			return &wire.RegisterWorkerReply{Status: "OK", WorkerPlugins: wire.Opaque{Raw: b}}
 		}
+
 		w, _ := s.start(Settings{StartOptions: options.StartOptions{Name: "w"}, Registry: reg})
 		if w.Status() != "running" {
 			t.Errorf("a plugin that fails keeps the worker from running: %s", w.Status())
@@ -109,6 +114,7 @@ func TestPluginsAreSetUpReplacedAndTornDown(t *testing.T) {
 		if status, text := addPlugin(t, w, "p", pack("one")); status != "OK" {
 			t.Errorf("setup: %s %s", status, text)
 		}
+
 		addPlugin(t, w, "p", pack("two"))
 		if status, text := addPlugin(t, w, "p", pack("bad")); status != "error" ||
 			!strings.Contains(text, "plugin p: setup: no setup today") {
@@ -124,6 +130,7 @@ func TestPluginsAreSetUpReplacedAndTornDown(t *testing.T) {
 		if err := w.Stop(t.Context(), "end"); err != nil {
 			t.Error(err)
 		}
+
 		want := []string{
 			"setup early on w", "setup bad on w", "setup one on w", "teardown one", "setup two on w",
 			"teardown two", "setup bad on w", "setup panics on w", "teardown early",
@@ -152,23 +159,28 @@ func TestPluginsFollowTransitions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c, err := f.NewCall()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		packed, err := c.Pack()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
 			Execute:  func(context.Context, *exec.Run) (any, error) { return 1, nil },
 			Registry: reg,
 		})
 		ss.Send(compute("before"))
 		fakescheduler.Receive[*wire.TaskFinished](ss)
+
 		if status, text := addPlugin(t, w, "p", packed); status != "OK" {
 			t.Fatal(status, text)
 		}
+
 		ss.Send(compute("after"))
 		var got []string
 		for len(got) == 0 || !strings.HasSuffix(got[len(got)-1], " memory") {
@@ -177,6 +189,7 @@ func TestPluginsFollowTransitions(t *testing.T) {
 		if !strings.Contains(got[0], "after") || !strings.Contains(got[len(got)-1], "executing memory") {
 			t.Errorf("heard %q", got)
 		}
+
 		for _, line := range got {
 			if strings.Contains(line, "before") {
 				t.Errorf("heard of the past: %q", line)
@@ -215,11 +228,13 @@ func TestRunGivesTheFunctionAccessToTheWorker(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{StartOptions: options.StartOptions{Name: "w"}, Registry: reg})
 		c, err := who.NewCall()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		o, err := runCall(t, w, c)
 		if want := "w " + w.Address() + " " + w.Scheduler(); err != nil || field(t, o, "result") != want {
 			t.Errorf("got %q, %v, want %q", o.Raw, err, want)
@@ -230,10 +245,12 @@ func TestRunGivesTheFunctionAccessToTheWorker(t *testing.T) {
 		if e := fakescheduler.Receive[*wire.LogEvent](ss); e.Topic.Text() != "topic" {
 			t.Errorf("event %+v", e)
 		}
+
 		packed, err := c.Pack()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		o = mustRequest(t, w, "run", map[string]any{hook.CallField: packed, "wait": false})
 		if field(t, o, "status") != "OK" || field(t, o, "result") != nil {
 			t.Errorf("without waiting: %q", o.Raw)

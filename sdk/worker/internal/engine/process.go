@@ -53,11 +53,14 @@ func (p *Process) remove(w *Worker) {
 // memoryOf returns the number of bytes charged to w.
 func (p *Process) memoryOf(w *Worker) int64 {
 	total := p.usage.memory()
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if _, ok := p.workers[w]; len(p.workers) < 2 || !ok {
 		return total
 	}
+
 	var values, limits int64
 	allLimited := true
 	for other := range p.workers {
@@ -65,10 +68,12 @@ func (p *Process) memoryOf(w *Worker) int64 {
 		limits += other.settings.MemoryLimit
 		allLimited = allLimited && other.settings.MemoryLimit > 0
 	}
+
 	part := 1 / float64(len(p.workers))
 	if allLimited {
 		part = float64(w.settings.MemoryLimit) / float64(limits)
 	}
+
 	if values > total { // value sizes are estimates
 		return int64(float64(total) * float64(w.bytesInMemory()) / float64(values))
 	}
@@ -83,8 +88,10 @@ func (p *Process) collectGarbage() {
 		p.mu.Unlock()
 		return
 	}
+
 	p.lastCollection = time.Now()
 	p.mu.Unlock()
+
 	p.freeMemory()
 	p.usage.forgetMemory()
 }
@@ -133,6 +140,7 @@ func (u *usage) readMemory() int64 {
 func (u *usage) memory() int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if now := time.Now(); now.Sub(u.memoryTime) >= maxMemoryAge {
 		u.bytes = u.measureMemory()
 		u.memoryTime = now
@@ -151,13 +159,16 @@ func (u *usage) forgetMemory() {
 func (u *usage) cpu() float64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	now := time.Now()
 	if now.Sub(u.cpuTime) < maxCPUAge {
 		return u.cpuPercent
 	}
+
 	if t, err := sysusage.CPUTime(os.Getpid()); err == nil {
 		u.cpuPercent = u.cpuRate.percent(t.Seconds(), now)
 	}
+
 	u.cpuTime = now
 	return u.cpuPercent
 }
@@ -181,11 +192,13 @@ type cpuRate struct {
 func (r *cpuRate) percent(seconds float64, now time.Time) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	passed := now.Sub(r.time).Seconds()
 	rate := 100 * (seconds - r.seconds) / passed
 	if r.time.IsZero() || passed <= 0 {
 		rate = 0
 	}
+
 	r.time = now
 	r.seconds = seconds
 	return max(rate, 0)
@@ -207,11 +220,13 @@ type ioCounters struct {
 func (h *hostIO) rates() (network, disks wire.Rates) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	now := time.Now()
 	passed := now.Sub(h.measured)
 	if passed < maxHostIOAge {
 		return h.net.rates, h.disk.rates
 	}
+
 	first := h.measured.IsZero()
 	h.measured = now
 	if received, sent, err := sysusage.HostNetwork(); err == nil {
@@ -232,6 +247,7 @@ func (c *ioCounters) update(read, written uint64, passed time.Duration, first bo
 			Write: float64(written-c.written) / passed.Seconds(),
 		}
 	}
+
 	c.read = read
 	c.written = written
 }

@@ -42,6 +42,7 @@ func (p *Process) sampleTasks(interval time.Duration) time.Duration {
 		}
 	}
 	p.mu.Unlock()
+
 	return p.sampler.Sample(interval, recorders)
 }
 
@@ -50,16 +51,19 @@ func (w *Worker) answerProfile(request wire.Opaque) *profile.Tree {
 	sum := w.profile.Answer(request)
 	ctx, cancel := context.WithTimeout(w.ctx, callStackTimeout)
 	defer cancel()
+
 	for _, a := range w.programs.RequestAll(ctx, programhost.OpProfile, request) {
 		var t *profile.Tree
 		if a.Err == nil {
 			t, a.Err = profile.Decode(a.Body)
 		}
+
 		if a.Err != nil {
 			w.logs.Debug("failed to get profile from program host", "program", a.Program, "error", a.Err)
 			continue
 		}
 		sum.Add(t)
 	}
+
 	return sum
 }

@@ -22,6 +22,7 @@ func worksInside(ctx context.Context) {
 // functionsOf returns the function names in the worker's profile.
 func functionsOf(t *testing.T, w *Worker, fields map[string]any) string {
 	t.Helper()
+
 	var names []string
 	var add func(tree map[string]any)
 	add = func(tree map[string]any) {
@@ -30,6 +31,7 @@ func functionsOf(t *testing.T, w *Worker, fields map[string]any) string {
 			add(c.(map[string]any))
 		}
 	}
+
 	add(decodeAny(t, mustRequest(t, w, "profile", fields)).(map[string]any))
 	return strings.Join(names, " ")
 }
@@ -37,6 +39,7 @@ func functionsOf(t *testing.T, w *Worker, fields map[string]any) string {
 // awaitFunction waits until the named function appears in the profile.
 func awaitFunction(t *testing.T, w *Worker, fields map[string]any, name string) {
 	t.Helper()
+
 	for limit := time.Now().Add(time.Minute); ; {
 		got := functionsOf(t, w, fields)
 		if strings.Contains(got, name) {
@@ -54,6 +57,7 @@ func TestProfileShowsWhatTasksDo(t *testing.T) {
 		waitsInside(ctx)
 		return nil, nil
 	}
+
 	works := func(ctx context.Context, _ *exec.Run) (any, error) {
 		done := make(chan struct{})
 		go func() {
@@ -63,14 +67,17 @@ func TestProfileShowsWhatTasksDo(t *testing.T) {
 		<-done
 		return nil, nil
 	}
+
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
 		StartOptions: options.StartOptions{NThreads: 2},
 		Execute:      taskFuncs{"wait-1": waits, "work-1": works}.run,
 	})
+
 	began := time.Now()
 	ss.Send(compute("wait-1"), compute("work-1"))
 	awaitFunction(t, w, nil, "waitsInside")
 	awaitFunction(t, w, nil, "worksInside")
+
 	for _, c := range []struct {
 		fields       map[string]any
 		waits, works bool
@@ -88,6 +95,7 @@ func TestProfileShowsWhatTasksDo(t *testing.T) {
 			t.Errorf("%v: the profile has the functions that call a task: %s", c.fields, got)
 		}
 	}
+
 	ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("wait-1"), wire.StrKey("work-1")}})
 }
 
@@ -105,12 +113,14 @@ func TestProfilesCanBeSwitchedOff(t *testing.T) {
 		waitsInside(ctx)
 		return nil, nil
 	}
+
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
 		StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{NoProfiles: true}}},
 		Execute:      taskFuncs{"a": waits}.run,
 	})
 	ss.Send(compute("a"))
 	<-up
+
 	w.settings.Process.sampleTasks(time.Nanosecond) // as another worker in the process would
 	if got := functionsOf(t, w, nil); strings.TrimSpace(got) != "" {
 		t.Errorf("got %s", got)

@@ -25,6 +25,7 @@ import (
 // newPrograms creates the manager for the worker's program hosts.
 func (w *Worker) newPrograms() *parent.Programs {
 	w.output = newHostedOutput(w)
+
 	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // always representable as JSON
 	return parent.New(parent.Settings{
 		Open:        w.openAnyProgram,
@@ -80,6 +81,7 @@ func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executabl
 			return w.pool.Call(ctx, w.settings.Scheduler, request, reply)
 		},
 	}
+
 	start := time.Now()
 	e, err := f.Open(ctx, id)
 	if errors.Is(err, delivery.ErrElsewhere) || (err != nil && w.hadOutageSince(state.UnixSeconds(start))) {
@@ -137,6 +139,7 @@ func (w *Worker) borrowProgramHost(ctx context.Context, program string, near *pa
 			return nil, err
 		}
 	}
+
 	s, err := w.programs.Borrow(ctx, program, near)
 	if err != nil {
 		return nil, err // avoid a non-nil interface holding a nil *Connection
@@ -173,6 +176,7 @@ func (w *Worker) answerProgram(ctx context.Context, program string, r *programho
 			return wire.Opaque{}, w.python.changeWorker(r.Body)
 		}
 	}
+
 	return wire.Opaque{}, fmt.Errorf("worker: unknown request %q from program host", r.Op)
 }
 
@@ -193,6 +197,7 @@ func (w *Worker) hostedActor(request wire.Opaque) *parent.Value {
 	if err != nil {
 		return nil // package actors reports the error
 	}
+
 	var found *parent.Value
 	w.inbox.Do(func(s *taskState) {
 		if t := s.machine.Task(key); t != nil {
@@ -202,6 +207,7 @@ func (w *Worker) hostedActor(request wire.Opaque) *parent.Value {
 			}
 		}
 	})
+
 	return found
 }
 
@@ -212,6 +218,7 @@ func (w *Worker) callActor(op string, request wire.Opaque) any {
 		return w.actors.Call(op, request)
 	}
 	defer v.Release()
+
 	answer, err := v.Request(w.ctx, op, request)
 	if err != nil {
 		return wire.FailureOf(err)

@@ -62,6 +62,7 @@ func programFunctions() *task.Registry {
 			panic(err)
 		}
 	}
+
 	addValueFunctions(reg)
 	addFileFunctions(reg)
 	return reg
@@ -96,6 +97,7 @@ func runProgram() {
 			Transports: set,
 		})
 	}
+
 	if err != nil {
 		panic(err)
 	}
@@ -110,10 +112,12 @@ func startWithPrograms(t *testing.T, set Settings) (scheduler, *Worker, *fakesch
 // startWithPlugins is like startWithPrograms but uses the given registration reply.
 func startWithPlugins(t *testing.T, set Settings, reply *wire.RegisterWorkerReply) (scheduler, *Worker, *fakescheduler.Session) {
 	t.Helper()
+
 	transports, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	set.OpenProgram = func(_ context.Context, id string) (*program.Executable, error) {
 		path, err := os.Executable()
 		if err != nil {
@@ -122,6 +126,7 @@ func startWithPlugins(t *testing.T, set Settings, reply *wire.RegisterWorkerRepl
 		f, err := os.Open(path)
 		return &program.Executable{ID: id, Name: "other", Path: path, File: f}, err
 	}
+
 	s := newScheduler(t, transports)
 	s.OnRegister = func(*wire.RegisterWorker) any { return reply }
 	w, ss := s.start(set)
@@ -140,14 +145,17 @@ func programCall(t *testing.T, function string, args ...any) *task.Call {
 // callOther asks the worker to call a program host function outside of a task.
 func callOther(t *testing.T, w *Worker, function string, args ...any) wire.Opaque {
 	t.Helper()
+
 	o, err := programCall(t, function, args...).Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	answer := mustRequest(t, w, "run", map[string]any{"gdask_call": o, hook.ProgramField: otherProgram})
 	if status := field(t, answer, "status"); status != "OK" {
 		t.Fatalf("%s failed: %v", function, field(t, answer, "exception_text"))
 	}
+
 	result, _ := answer.Field("result")
 	return result
 }
@@ -155,6 +163,7 @@ func callOther(t *testing.T, w *Worker, function string, args ...any) wire.Opaqu
 // awaitLog waits until the worker has logged text.
 func awaitLog(t *testing.T, w *Worker, lines <-chan struct{}, text string) {
 	t.Helper()
+
 	for !slices.ContainsFunc(w.logs.Lines(), func(l string) bool { return strings.Contains(l, text) }) {
 		select {
 		case <-lines:
@@ -167,10 +176,12 @@ func awaitLog(t *testing.T, w *Worker, lines <-chan struct{}, text string) {
 func TestFunctionsOfAnotherProgramAreCalledThere(t *testing.T) {
 	_, w, _ := startWithPrograms(t, Settings{StartOptions: options.StartOptions{Name: "w1"}})
 	scatter(t, w, "x", "value")
+
 	pid, err := task.DecodeValue(callOther(t, w, "pid"), nil)
 	if err != nil || pid == os.Getpid() {
 		t.Errorf("called in process %v, %v", pid, err)
 	}
+
 	keys, err := task.DecodeValue(callOther(t, w, "log", "hello"), reflect.TypeFor[[]string]())
 	if err != nil || !reflect.DeepEqual(keys, []string{"x"}) {
 		t.Errorf("the function sees the keys %v, %v", keys, err)
@@ -187,6 +198,7 @@ func TestFunctionsOfAnotherProgramAreCalledThere(t *testing.T) {
 func TestGarbageIsCollectedBeforeAProgramIsEndedForMemory(t *testing.T) {
 	memory := options.DefaultMemory()
 	memory.Interval = time.Hour // the test triggers the checks itself
+
 	for _, tt := range []struct {
 		name  string
 		limit int64
@@ -202,10 +214,12 @@ func TestGarbageIsCollectedBeforeAProgramIsEndedForMemory(t *testing.T) {
 				Process:      fakeProcess(&own),
 			})
 			callOther(t, w, "bytes", 1)
+
 			now := time.Now()
 			allowed := int64(memory.Terminate * float64(tt.limit))
 			w.endLargestProgramHost(allowed-1, now.Add(-time.Hour))
 			w.endLargestProgramHost(0, now) // usage briefly dropped below the threshold
+
 			for i, ended := range tt.ended {
 				w.endLargestProgramHost(allowed-1, now.Add(time.Duration(i)*maxExcess/2))
 				if (w.programs.Usage().Memory == 0) != ended {
@@ -224,12 +238,15 @@ func TestPluginsOfAnotherProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o := mustRequest(t, w, "plugin-add", map[string]any{"name": "p", hook.PluginField: packed, hook.ProgramField: otherProgram})
 	if status := field(t, o, "status"); status != "OK" {
 		t.Fatalf("%v: %v", status, field(t, o, "exception_text"))
 	}
+
 	w.post([]wire.Msg{compute("a task")})
 	awaitLog(t, w, lines, "plugin follows a task from")
+
 	o = mustRequest(t, w, "plugin-remove", map[string]any{"name": "p"})
 	if status := field(t, o, "status"); status != "OK" {
 		t.Errorf("%v: %v", status, field(t, o, "exception_text"))
@@ -243,6 +260,7 @@ func TestAssignedPluginsOfAnotherProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	lines := make(chan struct{}, 1)
 	_, w, _ := startWithPlugins(t, Settings{Logger: hclog.New(&hclog.LoggerOptions{Output: notifier(lines)})}, &wire.RegisterWorkerReply{
 		Status:         "OK",
@@ -250,6 +268,7 @@ func TestAssignedPluginsOfAnotherProgram(t *testing.T) {
 		PluginPrograms: map[string]string{"p": otherProgram},
 	})
 	awaitLog(t, w, lines, "plugin set up")
+
 	w.installPlugins() // simulate a reconnect
 	if n := strings.Count(strings.Join(w.logs.Lines(), "\n"), "plugin set up"); n != 1 {
 		t.Errorf("the plugin was set up %d times, want once", n)
@@ -270,6 +289,7 @@ func (n notifier) Write(b []byte) (int, error) {
 // computeOther returns a compute-task message for a function of otherProgram.
 func computeOther(t *testing.T, key, function string, args ...any) *wire.ComputeTask {
 	t.Helper()
+
 	c := compute(key)
 	c.Program = otherProgram
 	var err error
@@ -282,13 +302,16 @@ func computeOther(t *testing.T, key, function string, args ...any) *wire.Compute
 func TestTasksOfAnotherProgram(t *testing.T) {
 	_, w, ss := startWithPrograms(t, Settings{})
 	ss.Send(computeOther(t, "pid", "pid"))
+
 	waitFinished(t, ss, "pid")
 	if pid := getResult[int](t, w, "pid"); pid == os.Getpid() {
 		t.Error("the task ran in the worker's process")
 	}
+
 	ss.Send(computeOther(t, "kept", "bytes", 1000))
 	waitFinished(t, ss, "kept")
 	ss.Send(computeOther(t, "exits", "exit", 7))
+
 	var again *wire.Reschedule
 	var lost *wire.ReleaseWorkerData
 	ss.WaitFor("the task and the lost result", func(m wire.Msg) bool {
@@ -300,12 +323,14 @@ func TestTasksOfAnotherProgram(t *testing.T) {
 		}
 		return again != nil && lost != nil
 	})
+
 	if d := again.Death; again.Key.String() != "exits" || d == nil || d.ExitCode != 7 || d.ProgramName != "other" {
 		t.Errorf("a task that ends its process is sent back with %+v", again.Death)
 	}
 	if lost.Key.String() != "kept" {
 		t.Errorf("the worker gives up %s, want the result that was in the process", lost.Key)
 	}
+
 	ss.Send(computeOther(t, "next", "pid"))
 	waitFinished(t, ss, "next")
 }
@@ -322,7 +347,9 @@ func TestTasksSurviveTheDeathsOfTheirProgram(t *testing.T) {
 		messages[key] = computeOther(t, key, "bytes", i)
 		batch = append(batch, messages[key])
 	}
+
 	ss.Send(batch...)
+
 	inMemory := make(map[string]bool, n)
 	blamed, killed := 0, 0
 	for len(inMemory) < n {
@@ -341,6 +368,7 @@ func TestTasksSurviveTheDeathsOfTheirProgram(t *testing.T) {
 			delete(inMemory, m.Key.String())
 			ss.Send(messages[m.Key.String()])
 		}
+
 		if killed < deaths && len(inMemory) > (killed+1)*n/10 {
 			killed++
 			if pid, err := task.DecodeValue(callOther(t, w, "pid"), nil); err == nil {
@@ -348,9 +376,11 @@ func TestTasksSurviveTheDeathsOfTheirProgram(t *testing.T) {
 			}
 		}
 	}
+
 	if blamed > 2*deaths {
 		t.Errorf("%d tasks are blamed for %d deaths, while two run at a time", blamed, deaths)
 	}
+
 	for _, i := range []int{0, 1, n / 2, n - 1} {
 		if got := getResult[[]byte](t, w, fmt.Sprint("t", i)); len(got) != i {
 			t.Errorf("result %d has %d bytes", i, len(got))
@@ -361,6 +391,7 @@ func TestTasksSurviveTheDeathsOfTheirProgram(t *testing.T) {
 func TestCallStacksOfAnotherProgram(t *testing.T) {
 	_, w, ss := startWithPrograms(t, Settings{})
 	ss.Send(computeOther(t, "waits", "wait for end"))
+
 	var stacks string
 	for !strings.Contains(stacks, "waitForEnd") { // wait for the task to start
 		stacks = string(mustRequest(t, w, "call_stack", nil).Raw)
@@ -381,6 +412,7 @@ func TestAProgramThatTakesTooMuchMemoryIsEnded(t *testing.T) {
 		Process:      fakeProcess(&own),
 	})
 	ss.Send(computeOther(t, "hog", "fill", "x", 600<<20))
+
 	m := fakescheduler.Receive[*wire.Reschedule](ss)
 	if d := m.Death; m.Key.String() != "hog" || d == nil || !d.OutOfMemory ||
 		!strings.Contains(d.Cause, "(memory limit 285.00 MiB)") {
@@ -394,19 +426,24 @@ func TestAProgramThatTakesTooMuchMemoryIsEnded(t *testing.T) {
 func TestSchedulerSaysWhichProgramsRun(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	s.Answers = map[string]any{"program_find": &delivery.FindReply{Elsewhere: true}}
+
 	_, ss := s.start(Settings{})
 	if ss.Registration.Platform != runtime.GOOS+"/"+runtime.GOARCH {
 		t.Errorf("the worker registers as %q", ss.Registration.Platform)
 	}
+
 	ss.Send(computeOther(t, "a", "pid"))
 	if m := fakescheduler.Receive[*wire.Reschedule](ss); m.Key.String() != "a" {
 		t.Errorf("%s is rescheduled, want the task whose program was built for others", m.Key)
 	}
+
 	s.Configure(func() {
 		s.Answers["program_find"] = wire.FailureOf(errors.New("this program is refused"))
 	})
+
 	b := computeOther(t, "b", "pid")
 	b.Program = strings.Repeat("cd", 32)
+
 	ss.Send(b)
 	if m := waitFailed(t, ss, "b"); !strings.Contains(m.ExceptionText, "this program is refused") {
 		t.Errorf("the error is %q", m.ExceptionText)

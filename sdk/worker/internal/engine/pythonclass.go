@@ -42,9 +42,11 @@ func (p *pythonProcess) loadClass(ctx context.Context, class *PythonClass, start
 	if err != nil {
 		return err
 	}
+
 	if started.extra == nil {
 		started.extra = map[string]any{}
 	}
+
 	version, _ := answer.Field("version")
 	started.extra[wire.WorkerClassVersion] = version.Text()
 	w.calls.ExecuteExcept(PythonHost, p.execute)
@@ -59,8 +61,10 @@ func (p *pythonProcess) tearDownClass() {
 	if p.w.settings.Python.Class == nil || !p.isRunning() || p.exit.Load() != nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), classTeardownTimeout)
 	defer cancel()
+
 	if _, err := p.ask(ctx, "gdask-teardown"); err != nil {
 		p.w.logs.Warn("teardown of the worker class did not finish", "timeout", classTeardownTimeout, "error", err)
 	}
@@ -109,6 +113,7 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 			}
 		}
 	}()
+
 	var calls []callOutcome
 	step, err := p.ask(p.w.ctx, "gdask-execute", "id", id, "key", wire.Opaque{Raw: []byte(r.Key())},
 		"runtime", r.Runtime(), "annotations", r.Annotations())
@@ -117,8 +122,10 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 			returned = true
 			return outcomeOf(kind.Text(), step, calls)
 		}
+
 		call := callFor(ctx, r, step)
 		calls = append(calls, call)
+
 		failure, text := "", ""
 		switch {
 		case call.err == nil:
@@ -132,9 +139,11 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 			failure = "error"
 			text = call.err.Error()
 		}
+
 		step, err = p.ask(p.w.ctx, "gdask-resume", "id", id, "call", len(calls)-1, "failure", failure,
 			"text", strings.ToValidUTF8(text, "?"))
 	}
+
 	return nil, err
 }
 
@@ -146,10 +155,12 @@ func callFor(ctx context.Context, r *exec.Run, step wire.Opaque) (call callOutco
 			call = callOutcome{err: task.NewPanicError(p)}
 		}
 	}()
+
 	values, err := mapField(step, "assigned")
 	if err = cmp.Or(ctx.Err(), err); err != nil {
 		return callOutcome{err: err}
 	}
+
 	if len(values) > 0 {
 		assigned := make(map[string]string, len(values))
 		for name, value := range values {
@@ -157,6 +168,7 @@ func callFor(ctx context.Context, r *exec.Run, step wire.Opaque) (call callOutco
 		}
 		ctx = exec.WithAssigned(ctx, assigned)
 	}
+
 	call.value, call.err = r.Invoke(ctx)
 	return call
 }

@@ -11,6 +11,7 @@ import (
 
 const (
 	hugePageSizeFile = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size"
+
 	// hugePageSize is the only size that is used. Some ARM systems have huge pages of
 	// 512 MiB, which would waste too much memory.
 	hugePageSize = "2097152"
@@ -26,6 +27,7 @@ func withMallocSettings(threads int, next func(*osexec.Cmd) error) func(*osexec.
 				cmd.Env = append(cmd.Env, "GLIBC_TUNABLES="+tunables)
 			}
 		}
+
 		if next == nil {
 			return nil
 		}
@@ -44,7 +46,9 @@ func mallocTunables(env []string, threads int, hasHugePages bool) string {
 	if isSet("GLIBC_TUNABLES") {
 		return ""
 	}
+
 	var tunables []string
+
 	// A freed block is reused only within its arena, and only the first arena has huge pages.
 	// Each has one lock, so few threads share it. Their number is unknown if libraries start more.
 	if !isSet("MALLOC_ARENA_MAX") && slices.Contains(env, "OMP_NUM_THREADS=1") {

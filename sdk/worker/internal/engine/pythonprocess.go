@@ -53,6 +53,7 @@ func mapField(body wire.Opaque, name string) (map[string]any, error) {
 	if !ok || field.IsNil() {
 		return nil, nil
 	}
+
 	m, _, err := msgp.ReadMapStrIntfBytes(field.Raw, nil)
 	if err != nil {
 		return nil, fmt.Errorf("invalid %s field: %w", name, err)
@@ -65,15 +66,18 @@ func (p *pythonProcess) changeWorker(body wire.Opaque) error {
 	if status, _ := body.Field("status"); status.Text() == "running" || status.Text() == "paused" {
 		p.w.setStatus(status.Text())
 	}
+
 	if field, ok := body.Field("transitions"); ok {
 		follows, _, _ := msgp.ReadBoolBytes(field.Raw)
 		p.follows.Store(follows)
 		p.w.updateTransitionPlugins()
 	}
+
 	metrics, err := mapField(body, "metrics")
 	if err != nil {
 		return err
 	}
+
 	if metrics != nil {
 		p.mu.Lock()
 		p.metrics = metrics
@@ -88,10 +92,12 @@ func (w *Worker) setResources(body wire.Opaque) error {
 	if !ok {
 		return nil
 	}
+
 	var amounts wire.Resources
 	if _, err := amounts.UnmarshalMsg(field.Raw); err != nil {
 		return fmt.Errorf("worker resources must be a dict mapping names to numbers: %w", err)
 	}
+
 	w.inbox.Do(func(s *taskState) { w.apply(s, state.SetResources(amounts)) })
 	return nil
 }
@@ -102,8 +108,10 @@ func (p *pythonProcess) addMetrics(m *wire.Metrics) {
 	if !p.isRunning() {
 		return
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if len(p.metrics) > 0 {
 		extra := maps.Clone(p.metrics)
 		maps.Copy(extra, m.Extra)
@@ -152,12 +160,14 @@ func (p *pythonProcess) endIfExited() {
 	if !w.leaving.Load() {
 		w.logs.Warn("Python process exited; shutting down worker", "error", exit)
 	}
+
 	stream := w.session.stream.Swap(nil) // make it look like a crash and suppress per-task errors
 	if stream != nil && w.schedulerIsGDask() && !w.leaving.Load() {
 		if err := p.reportExit(exit); err != nil {
 			w.logs.Debug("failed to report Python process exit to scheduler", "error", err)
 		}
 	}
+
 	w.startLeaving(exit)
 	if stream != nil {
 		stream.Abort()
@@ -176,6 +186,7 @@ func (p *pythonProcess) reportExit(exit *parent.ExitError) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(w.ctx, reportTimeout)
 	defer cancel()
 	return w.pool.Call(ctx, w.settings.Scheduler, m, nil)

@@ -71,6 +71,7 @@ func byActor(w *Worker, m wire.Msg) bool {
 	if err != nil {
 		return false
 	}
+
 	v := w.hostedActor(request)
 	if v == nil {
 		return false
@@ -93,10 +94,12 @@ func (p *pythonProcess) answer(ctx context.Context, m wire.Msg) any {
 	if err := p.startOrWithdraw(ctx); err != nil {
 		return wire.FailureOf(errors.New(err.Error())) // only tasks can be rescheduled
 	}
+
 	send := p.send
 	if op := m.Op(); op == "plugin-add" || op == "plugin-remove" {
 		send = p.changePlugin
 	}
+
 	answer, err := send(ctx, m)
 	if err != nil {
 		return wire.FailureOf(err)
@@ -113,6 +116,7 @@ func (p *pythonProcess) send(ctx context.Context, m wire.Msg) (answer wire.Opaqu
 	if err != nil {
 		return answer, err
 	}
+
 	if len(answer.Frames) < 2 {
 		return answer, fmt.Errorf("worker: invalid response to %s from Python process: missing frames", m.Op())
 	}
@@ -127,6 +131,7 @@ func (p *pythonProcess) notify(m wire.Msg) {
 	if !p.isRunning() {
 		return
 	}
+
 	body, err := framesOf(m)
 	if err != nil {
 		p.w.logs.Error("failed to forward scheduler message to Python process", "op", m.Op(), "error", err)
@@ -151,14 +156,17 @@ func (p *pythonProcess) changePlugin(ctx context.Context, m wire.Msg) (answer wi
 	if err != nil {
 		return answer, err
 	}
+
 	body, err := framesOf(m)
 	if err != nil {
 		return answer, err
 	}
+
 	name, _ := request.Field("name")
 	if m.Op() == "plugin-add" {
 		return p.w.programs.AddPlugin(ctx, PythonHost, name.Text(), body)
 	}
+
 	answer, found, err := p.w.programs.RemovePlugin(ctx, name.Text(), body)
 	if err == nil && !found { // Dask also keeps plugins whose setup failed
 		return p.send(ctx, m)
@@ -176,6 +184,7 @@ func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 	if err != nil {
 		return err
 	}
+
 	key, _, err := wire.ParseKey(keyField.Raw)
 	if err == nil && !w.storeItems([]state.Item{{Key: key, Data: v, Nbytes: nbytes, Type: v.Type, Hosted: true}}) {
 		err = errNoScheduler
@@ -190,6 +199,7 @@ func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 func (p *pythonProcess) assignPlugins(scheduler wire.Peer, answer *wire.RegisterWorkerReply) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.plugins = answer.PythonPlugins
 	if scheduler.GDask == 0 { // Dask has only Python plugins
 		p.plugins = answer.WorkerPlugins
@@ -207,10 +217,12 @@ func (p *pythonProcess) installPlugins() {
 	w := p.w
 	assigned := p.plugins
 	p.mu.Unlock()
+
 	names, pickled, err := hook.DecodePlugins(assigned)
 	if err != nil {
 		w.logs.Warn("failed to install scheduler-assigned Python plugins", "error", err)
 	}
+
 	for i, name := range names {
 		if !p.isEnabled() || name == shufflePlugin || w.programs.HasPlugin(PythonHost, name) {
 			continue
@@ -225,10 +237,12 @@ func (p *pythonProcess) installPlugin(name string, pickled []byte) error {
 	if err := p.startOrWithdraw(p.w.ctx); err != nil {
 		return err
 	}
+
 	m, err := wire.NewRequest("plugin-add", "plugin", pickled, "name", name)
 	if err != nil {
 		return err
 	}
+
 	answer, err := p.changePlugin(p.w.ctx, m)
 	if err != nil {
 		return err

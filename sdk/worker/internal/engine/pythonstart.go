@@ -40,11 +40,14 @@ type PythonSettings struct {
 	// Command writes the source of the process under dir and returns the command that
 	// starts it in the environment env.
 	Command func(ctx context.Context, dir string, env []string) (path string, args []string, err error)
+
 	// Required makes the process start before the worker registers, so that a broken
 	// interpreter fails startup. Otherwise it starts when a task or request needs it.
 	Required bool
+
 	// Dedicated is set if the worker class requires the process, whatever the options are.
 	Dedicated bool
+
 	// Class, if non-nil, wraps the tasks of every runtime. It requires the process even if
 	// the worker does not offer the "python" runtime.
 	Class *PythonClass
@@ -162,6 +165,7 @@ func (p *pythonProcess) startIfRequired(ctx context.Context) error {
 	if s.Class == nil && (!p.isEnabled() || (!s.Required && len(s.preloads) == 0)) {
 		return nil
 	}
+
 	err := p.start(ctx)
 	if err != nil && !s.Required {
 		return fmt.Errorf("preloads %q are neither registered functions nor executables, and Python could not load them: %w",
@@ -176,6 +180,7 @@ func (p *pythonProcess) start(ctx context.Context) error {
 	if p.isRunning() {
 		return nil
 	}
+
 	p.once.Do(func() {
 		p.launched.Store(true)
 		p.w.wg.Go(func() {
@@ -183,6 +188,7 @@ func (p *pythonProcess) start(ctx context.Context) error {
 			p.err = p.launch(p.w.ctx)
 		})
 	})
+
 	select {
 	case <-p.attempted:
 		return p.err
@@ -199,23 +205,29 @@ func (p *pythonProcess) launch(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("worker: failed to prepare Python process: %w", err)
 	}
+
 	p.executable = program.Executable{ID: PythonHost, Name: "python", Path: path}
 	p.args = args
+
 	started, err := p.prepare(ctx)
 	if err != nil {
 		return fmt.Errorf("worker: failed to start Python process: %w", err)
 	}
+
 	if class := w.settings.Python.Class; class != nil {
 		if err := p.loadClass(ctx, class, started); err != nil {
 			return err
 		}
 	}
+
 	w.inbox.Do(func(s *taskState) { s.prefetch.Seconds = pythonPrefetch })
 	p.started.Store(started)
 	p.notifyStatus()
+
 	if w.schedulerTakesRuntimeUpdates() {
 		_ = p.report(ctx, "versions", started.versions, "extra", mapOpaque(started.extra)) // informational, and logged
 	}
+
 	p.endIfExited() //nolint:contextcheck // shutdown uses its own timeouts
 	return nil
 }
@@ -230,10 +242,12 @@ func (p *pythonProcess) prepare(ctx context.Context) (*pythonStart, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	started := &pythonStart{}
 	started.versions, _ = answer.Field("versions")
 	started.config, _ = answer.Field("config")
 	started.name, _ = answer.Field("name")
+
 	if started.extra, err = mapField(answer, "extra"); err != nil {
 		return nil, err
 	}
@@ -280,6 +294,7 @@ func (p *pythonProcess) report(ctx context.Context, fields ...any) error {
 		defer cancel()
 		err = w.pool.Call(ctx, w.settings.Scheduler, m, nil)
 	}
+
 	if err != nil && !errors.Is(err, context.Canceled) {
 		w.logs.Debug("failed to report the state of the Python runtime to the scheduler", "error", err)
 	}

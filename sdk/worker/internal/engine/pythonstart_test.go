@@ -20,6 +20,7 @@ func onDemand(broken error) (Settings, *atomic.Int32) {
 	command := s.Python.Command
 	s.NThreads = 2
 	s.Python.Required = false
+
 	s.Python.Command = func(ctx context.Context, dir string, env []string) (string, []string, error) {
 		starts.Add(1)
 		if broken != nil {
@@ -54,14 +55,17 @@ func TestPythonStartsOnceWhenItIsFirstNeeded(t *testing.T) {
 	if m := session.Registration; !m.Python || !slices.Equal(m.Runtimes, []string{"go", "python"}) {
 		t.Errorf("registered with runtimes %q and python %v", m.Runtimes, m.Python)
 	}
+
 	for _, op := range []string{"identity", "versions", "ping", "keys", "dump_state"} {
 		mustRequest(t, w, op, nil)
 	}
+
 	session.Send(&wire.RemoveWorker{Worker: "tcp://127.0.0.1:1"}, &wire.UnknownMsg{Name: "shuffle-fail"}, compute("go"))
 	waitFailed(t, session, "go")
 	if n := starts.Load(); n != 0 {
 		t.Fatalf("Python was started %d times before anything needed it", n)
 	}
+
 	session.Send(pythonTask("a"), pythonTask("b"))
 	for range 2 {
 		fakescheduler.Receive[*wire.TaskFinished](session)
@@ -75,6 +79,7 @@ func TestAWorkerWithdrawsPythonIfItCannotStart(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	settings, starts := onDemand(errors.New("no interpreter"))
 	w, session := s.start(settings)
+
 	session.Send(pythonTask("a"))
 	if m := fakescheduler.Receive[*wire.Reschedule](session); m.Key != wire.StrKey("a") || m.Death != nil {
 		t.Errorf("got %+v, want the task to be rescheduled without blame", m)
@@ -86,6 +91,7 @@ func TestAWorkerWithdrawsPythonIfItCannotStart(t *testing.T) {
 		!strings.Contains(err.Error(), "no interpreter") {
 		t.Errorf("a Python request returned %v", err)
 	}
+
 	s.CloseConns()
 	if m := s.NextSession().Registration; m.Python || !slices.Equal(m.Runtimes, []string{"go"}) || starts.Load() != 1 {
 		t.Errorf("registered again with runtimes %q and python %v, after %d starts", m.Runtimes, m.Python, starts.Load())
@@ -111,11 +117,13 @@ func TestGoLogsAreStillForwardedOncePythonRuns(t *testing.T) {
 	mustRequest(t, w, "plugin-add", map[string]any{"name": forwardPlugin + rootLogger, "plugin": []byte("pickled")})
 	w.logs.Relay().Warn("from Python")
 	w.logs.Warn("from Go")
+
 	session.WaitFor("the Go entry", func(m wire.Msg) bool {
 		event, ok := m.(*wire.LogEvent)
 		if !ok {
 			return false
 		}
+
 		text, _ := event.Msg.Field("msg")
 		if text.Text() == "from Python" {
 			t.Error("an entry of the Python process was forwarded twice")

@@ -31,6 +31,7 @@ func runPython() {
 		Functions:     []programhost.Function{{Name: "dask"}},
 		Operations:    []string{programhost.OpForward},
 	})
+
 	for {
 		var m programhost.ToHost
 		if control.RecvValue(&m) != nil || m.Stop != nil {
@@ -39,6 +40,7 @@ func runPython() {
 		if m.Welcome != nil {
 			go runPythonTasks(connectPython(programhost.Hello{Connection: programhost.WorkConnection}))
 		}
+
 		if r := m.Request; r != nil {
 			answer := &programhost.Answer{ID: r.ID, Body: r.Body}
 			if r.Op == programhost.OpPluginAdd {
@@ -82,6 +84,7 @@ func runPythonTasks(c *wire.Conn) {
 		if c.RecvValue(&m) != nil {
 			return
 		}
+
 		var results []programhost.Result
 		for _, r := range m.Runs {
 			results = append(results, programhost.Result{
@@ -95,6 +98,7 @@ func runPythonTasks(c *wire.Conn) {
 				Pickled: wire.BytesOpaque([]byte("value")),
 			})
 		}
+
 		if len(results) > 0 {
 			_ = c.SendValue(&programhost.ToWorker{Results: results})
 		}
@@ -106,6 +110,7 @@ func connectPython(hello programhost.Hello) *wire.Conn {
 	if err != nil {
 		panic(err)
 	}
+
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	hello.Token = os.Getenv(programhost.TokenEnv)
 	if err := c.SendValue(&programhost.ToWorker{Hello: &hello}); err != nil {
@@ -119,16 +124,19 @@ func TestTasksAndRequestsOfPythonGoToThePythonProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	plugins, err := wire.OpaqueOf(map[string]any{"assigned": []byte("pickled")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := newScheduler(t, set)
 	registered := make(chan *wire.RegisterWorker, 1)
 	s.OnRegister = func(m *wire.RegisterWorker) any {
 		registered <- m
 		return &wire.RegisterWorkerReply{Status: "OK", HeartbeatInterval: 0.5, PythonPlugins: plugins}
 	}
+
 	settings := withPython()
 	settings.Preload.Names = []string{"module"}
 	w, session := s.start(settings)
@@ -142,10 +150,12 @@ func TestTasksAndRequestsOfPythonGoToThePythonProcess(t *testing.T) {
 	if !w.programs.HasPlugin(PythonHost, "assigned") {
 		t.Error("the scheduler's plugin is not there")
 	}
+
 	task := compute("x")
 	task.Runtime = ""
 	task.RunSpec = wire.StringOpaque("a task")
 	w.post([]wire.Msg{task})
+
 	finished := waitFinished(t, session, "x")
 	if got := decodeAny(t, finished.Type); string(got.([]byte)) != "class" || finished.Value == nil ||
 		string(decodeAny(t, *finished.Value).([]byte)) != "value" {
@@ -167,10 +177,12 @@ func TestAWorkerDiesWithItsPythonProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w, session := newScheduler(t, set).start(withPython())
 	if _, err := w.python.send(t.Context(), &wire.UnknownMsg{Name: "die"}); err == nil {
 		t.Error("a process that has ended has answered")
 	}
+
 	waitEnded(t, w)
 	if exit, ok := errors.AsType[*parent.ExitError](w.Err()); !ok || exit.Code != 3 {
 		t.Errorf("the worker has ended with %v", w.Err())

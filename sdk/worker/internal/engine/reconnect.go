@@ -32,10 +32,12 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	// Process the messages already received, since one may be a shutdown request.
 	w.inbox.Do(func(*taskState) {})
 	w.session.stream.Store(nil)
+
 	if isLeaving(w.Status()) {
 		w.startLeaving(nil)
 		return
 	}
+
 	timeout := w.settings.Rejoin
 	if timeout < 0 || c.Peer().GDask == 0 {
 		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler %s: %w", w.Scheduler(), cause))
@@ -43,6 +45,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	}
 	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting",
 		"scheduler", w.Scheduler(), "error", cause, "timeout", timeout.String())
+
 	running := w.disconnect()
 	ctx, cancel := context.WithCancelCause(w.ctx)
 	w.wg.Go(func() {
@@ -50,8 +53,10 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 		_ = wait.Sleep(ctx, timeout)
 		cancel(context.DeadlineExceeded)
 	})
+
 	err := w.join(ctx)
 	cancel(nil)
+
 	if err != nil {
 		w.startLeaving(fmt.Errorf("worker: %w (%w); the connection %s %v: %w",
 			knownerrors.ErrSchedulerLost, cause, options.GaveUp, timeout, err))
@@ -68,8 +73,10 @@ func (w *Worker) disconnect() (running []wire.Key) {
 		w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
 		return nil
 	}
+
 	w.session.outageEnd.Store(math.MaxInt64)
 	w.python.notify(&wire.UnknownMsg{Name: "gdask-outage-began"})
+
 	w.inbox.Do(func(s *taskState) {
 		w.apply(s, state.Disconnect{})
 		s.machine.Each(func(t *state.Task) {
@@ -78,6 +85,7 @@ func (w *Worker) disconnect() (running []wire.Key) {
 			}
 		})
 	})
+
 	return running
 }
 
@@ -104,7 +112,9 @@ func (w *Worker) enterEpoch(s *taskState, epoch wire.Epoch) {
 	if last.IsZero() {
 		return
 	}
+
 	w.session.outageEnd.Store(time.Now().UnixNano())
+
 	switch {
 	case epoch.Cluster != last.Cluster:
 		w.logs.Warn("the scheduler does not continue the previous one's journal; discarding results and running tasks")
@@ -127,10 +137,12 @@ func (w *Worker) dialScheduler(ctx context.Context) (net.Conn, error) {
 			w.moveTo(f.Address)
 		}
 		f.Path = path
+
 		var stop func()
 		ctx, stop = f.UntilReplaced(ctx)
 		defer stop()
 	}
+
 	return w.settings.Transports.Dial(ctx, w.Scheduler())
 }
 
@@ -140,6 +152,7 @@ func (w *Worker) moveTo(address string) {
 	w.logs.Info("scheduler file has a new address", "scheduler", address)
 	w.session.address.Store(&address)
 	w.pool.Forget(w.settings.Scheduler)
+
 	w.inbox.Do(func(s *taskState) {
 		seceded := &wire.FreeKeys{}
 		s.machine.Each(func(t *state.Task) {

@@ -28,8 +28,10 @@ type outage struct {
 
 func startOutage(t *testing.T, settings Settings) *outage {
 	t.Helper()
+
 	o := &outage{scheduler: newScheduler(t, memoryTransport(t)), outcome: make(chan error)}
 	o.OnRegister = func(*wire.RegisterWorker) any { return accept("c", 2) }
+
 	settings.Execute = func(ctx context.Context, _ *exec.Run) (any, error) {
 		o.runs.Add(1)
 		select {
@@ -39,6 +41,7 @@ func startOutage(t *testing.T, settings Settings) *outage {
 			return nil, ctx.Err()
 		}
 	}
+
 	var ss *fakescheduler.Session
 	o.worker, ss = o.start(settings)
 	ss.Send(compute("a"))
@@ -69,10 +72,12 @@ func TestAnOutcomeDuringTheRegistrationReachesTheNextScheduler(t *testing.T) {
 				synctest.Wait()
 				return accept("c", 3)
 			})
+
 			ss := o.NextSession()
 			if r := ss.Registration.Running; len(r) != 1 || r[0] != (wire.RunningTask{Key: wire.StrKey("a"), RunID: 1}) {
 				t.Errorf("running %+v", r)
 			}
+
 			ss.WaitFor(want, func(m wire.Msg) bool { return m.Op() == want })
 			if n := o.runs.Load(); n != 1 {
 				t.Errorf("%d runs", n)
@@ -92,6 +97,7 @@ func TestAnOlderSchedulerIsRefusedAndTheSnapshotIsTakenAgain(t *testing.T) {
 			synctest.Wait()
 			return accept("c", 1)
 		})
+
 		if sent := o.NextSession().WaitClosed(); len(sent) > 0 {
 			t.Errorf("the older scheduler got %v", fakescheduler.OpsOf(sent))
 		}
@@ -108,9 +114,11 @@ func TestAnotherClusterGetsNothingFromThePreviousOne(t *testing.T) {
 			o.outcome <- nil
 			synctest.Wait()
 			o.restart(func(*wire.RegisterWorker) any { return next })
+
 			ss := o.NextSession()
 			ss.Send(compute("a"))
 			o.outcome <- nil
+
 			waitFinished(t, ss, "a")
 			if o.runs.Load() != 2 {
 				t.Errorf("%d runs", o.runs.Load())
@@ -126,6 +134,7 @@ func TestTheDeathTimeoutStartsAfterTheLastRunningTask(t *testing.T) {
 		<-time.After(10 * time.Minute)
 		o.outcome <- nil
 		finished := time.Now()
+
 		waitEnded(t, o.worker)
 		if waited := time.Since(finished); waited < time.Minute || !errors.Is(o.worker.Err(), knownerrors.ErrSchedulerLost) {
 			t.Errorf("exited after %v with %v", waited, o.worker.Err())
@@ -141,9 +150,11 @@ func TestTheSchedulerFileIsReadAgain(t *testing.T) {
 		next := newScheduler(t, o.set)
 		next.OnRegister = func(*wire.RegisterWorker) any { return accept("c", 3) }
 		o.restart(func(*wire.RegisterWorker) any { return fakescheduler.NeverAnswer{} })
+
 		if err := os.WriteFile(settings.SchedulerFile, fmt.Appendf(nil, `{"address": %q}`, next.Address), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		ss := next.NextSession()
 		next.NextHeartbeat()
 		o.outcome <- nil
@@ -158,6 +169,7 @@ func TestAWithdrawnRuntimeIsNamedToTheNextScheduler(t *testing.T) {
 	session.Send(pythonTask("a"))
 	fakescheduler.Receive[*wire.Reschedule](session)
 	s.CloseConns()
+
 	withdrawn, _ := s.NextSession().Registration.Extra.Field("gdask_withdrawn")
 	if reason, _ := withdrawn.Field("python"); !strings.Contains(reason.Text(), "no interpreter") {
 		t.Errorf("reason %q", reason.Text())

@@ -17,6 +17,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	if err := hook.Blocked(in.Msgs[0].Op(), "Worker", w.settings.BlockedHandlers); err != nil {
 		return in.Reply && c.SendValue(wire.FailureOf(err)) != nil
 	}
+
 	switch m := in.Msgs[0].(type) {
 	case *wire.GetData:
 		if w.transfers.sending.Add(1) > w.maxSending(isSameHost(c)) {
@@ -24,21 +25,28 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			reply = &wire.GetDataReply{Status: "busy"}
 			break
 		}
+
 		defer w.transfers.sending.Add(-1) // after the values are sent
+
 		w.transfers.sent.Add(1)
 		var nbytes int64
 		var lent loans
 		defer lent.giveBack()
+
 		reply, nbytes = w.getData(c, m, &lent)
 		w.transfers.sentBytes.Add(nbytes)
 		w.transfers.sendingBytes.Add(nbytes)
 		defer w.transfers.sendingBytes.Add(-nbytes)
+
 	case *wire.UpdateData:
 		reply = w.updateData(m.Data)
+
 	case *wire.CloseStream:
 		return true
+
 	case *wire.CloseWorker: // Dask clients close a connection with {"op": "close", "reply": false}
 		return true
+
 	default:
 		if w.python.handles(m) {
 			reply = w.python.answer(w.ctx, m)
@@ -48,16 +56,19 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			reply = wire.AnswerOperation(m, w.runOperation)
 			break
 		}
+
 		ctx := w.ctx
 		stop := func() {}
 		if in.Reply {
 			ctx, stop = c.EndWithPeer(ctx)
 		}
 		defer stop()
+
 		reply = wire.AnswerOperation(m, func(op string, request wire.Opaque) (any, error) {
 			return w.changePlugin(ctx, op, request), nil
 		})
 	}
+
 	if !in.Reply {
 		return false
 	}
@@ -65,6 +76,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		w.logs.Debug("failed to send response", "op", in.Msgs[0].Op(), "error", err)
 		return true
 	}
+
 	return false
 }
 
@@ -135,6 +147,7 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 	case "run_coroutine":
 		return nil, fmt.Errorf("worker: operation %q requires a Python worker, but this is a Go worker", op)
 	}
+
 	return nil, fmt.Errorf("worker: unknown operation %q", op)
 }
 

@@ -23,17 +23,21 @@ func TestLimitOfPeersServedAtOnce(t *testing.T) {
 	if far, near := w.maxSending(false), w.maxSending(true); far != 10 || near != 20 {
 		t.Errorf("%d to other hosts, %d to this", far, near)
 	}
+
 	w.settings.Tuning.Incoming = 3
 	if far, near := w.maxSending(false), w.maxSending(true); far != 3 || near != 6 {
 		t.Errorf("%d to other hosts, %d to this, of 3", far, near)
 	}
+
 	w.status.current = "closing_gracefully"
 	w.settings.MemoryLimit = 1000
 	w.settings.Memory = &options.Memory{Pause: 0.8}
+
 	w.memory.used.Store(801)
 	if w.maxSending(true) != 1 {
 		t.Error("a worker that retires sends values from disk until its memory is full")
 	}
+
 	w.memory.used.Store(0)
 	w.status.current = "paused"
 	if w.maxSending(true) != 1 {
@@ -48,6 +52,7 @@ func TestLoopbackIsTheSameHost(t *testing.T) {
 		near <- isSameHost(c)
 		return fakescheduler.NeverAnswer{}
 	})
+
 	w := &Worker{settings: Settings{Transports: set}, address: s.Address}
 	if err := dialWorker(t, w).Send(&wire.UnknownMsg{Name: "ping"}); err != nil {
 		t.Fatal(err)
@@ -75,6 +80,7 @@ func TestGetDataReturnsTheStoredValues(t *testing.T) {
 		ss.Send(compute("a"), compute("none"))
 		waitFinished(t, ss, "a")
 		waitFinished(t, ss, "none")
+
 		r := getData(t, w, "a", "nowhere", "none")
 		if r.Status != "OK" || len(r.Data) != 2 || r.Data[0].Key.String() != "a" || r.Data[1].Key.String() != "none" {
 			t.Fatalf("got %+v", r)
@@ -93,6 +99,7 @@ func TestConnectionAnswersManyRequests(t *testing.T) {
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{Execute: taskFuncs{"a": returns("x")}.run})
 	ss.Send(compute("a"))
 	waitFinished(t, ss, "a")
+
 	c := dialWorker(t, w)
 	get := &wire.GetData{Keys: wire.KeySet{wire.StrKey("a")}}
 	for i := range 3 {
@@ -100,12 +107,14 @@ func TestConnectionAnswersManyRequests(t *testing.T) {
 		if err := c.Call(get, &r); err != nil || len(r.Data) != 1 {
 			t.Fatalf("request %d: %+v, %v", i, r, err)
 		}
+
 		if i == 1 { // Dask clients acknowledge a response; others need not
 			if err := c.SendValue("OK"); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
+
 	quiet, err := wire.OpaqueOf(map[string]any{"op": "ping", "reply": false})
 	if err != nil {
 		t.Fatal(err)
@@ -113,10 +122,12 @@ func TestConnectionAnswersManyRequests(t *testing.T) {
 	if err := c.Send(&wire.UnknownMsg{Name: "ping", Map: quiet}); err != nil {
 		t.Fatal(err)
 	}
+
 	var r wire.GetDataReply
 	if err := c.Call(get, &r); err != nil || r.Status != "OK" {
 		t.Fatalf("after a request without answer: %+v, %v", r, err)
 	}
+
 	if err := c.Send(&wire.CloseWorker{}); err != nil {
 		t.Fatal(err)
 	}
@@ -136,6 +147,7 @@ func TestPeersBeyondTheLimitAreAnsweredBusy(t *testing.T) {
 		ss.Send(compute("slow"), compute("a"))
 		waitFinished(t, ss, "slow")
 		waitFinished(t, ss, "a")
+
 		served := make(chan *wire.GetDataReply)
 		for range 2 * 10 {
 			go func() { served <- getData(t, w, "slow") }()
@@ -144,23 +156,28 @@ func TestPeersBeyondTheLimitAreAnsweredBusy(t *testing.T) {
 		if r := getData(t, w, "a"); r.Status != "busy" || len(r.Data) > 0 {
 			t.Errorf("one more than the limit: %+v", r)
 		}
+
 		close(g.open)
 		for range 2 * 10 {
 			if r := <-served; r.Status != "OK" || len(r.Data) != 1 {
 				t.Errorf("got %+v", r)
 			}
 		}
+
 		synctest.Wait()
 		if got := getResult[string](t, w, "a"); got != "x" {
 			t.Errorf("got %q", got)
 		}
+
 		w.setStatus("paused")
 		g.open = make(chan struct{})
 		go func() { served <- getData(t, w, "slow") }()
+
 		<-g.entered
 		if r := getData(t, w, "a"); r.Status != "busy" {
 			t.Errorf("second at a paused worker: %+v", r)
 		}
+
 		close(g.open)
 		<-served
 	})
@@ -174,9 +191,11 @@ func TestPeersAreToldWhyAValueCannotBeSent(t *testing.T) {
 			"good":   returns("x"),
 		}.run})
 		ss.Send(compute("panics"), compute("chan"), compute("good"))
+
 		for _, k := range []string{"panics", "chan", "good"} {
 			waitFinished(t, ss, k)
 		}
+
 		for key, text := range map[string]string{"panics": "no bytes", "chan": "chan int"} {
 			pool := wire.NewPool(w.settings.Transports.Dial, wire.Settings{}, 0)
 			_, err := pool.GetData(t.Context(), w.Address(), &wire.GetData{Keys: wire.KeySet{wire.StrKey(key)}})
@@ -186,6 +205,7 @@ func TestPeersAreToldWhyAValueCannotBeSent(t *testing.T) {
 			}
 			_ = pool.Close()
 		}
+
 		if got := getResult[string](t, w, "good"); got != "x" {
 			t.Errorf("got %q", got)
 		}
@@ -199,6 +219,7 @@ func TestScatteredValuesCanBeInputs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var r wire.UpdateDataReply
 		up := &wire.UpdateData{Data: wire.DataMap{{Key: wire.StrKey("in"), Value: o}}}
 		if err := dialWorker(t, w).Call(up, &r); err != nil {
@@ -207,6 +228,7 @@ func TestScatteredValuesCanBeInputs(t *testing.T) {
 		if r.Status != "OK" || len(r.Nbytes) != 1 || r.Nbytes[0].Nbytes != int64(len(o.Raw)) {
 			t.Errorf("got %+v", r)
 		}
+
 		ss.Send(compute("sum", heldBy("in", w.Address())))
 		waitFinished(t, ss, "sum")
 		if got := getResult[string](t, w, "sum"); got != "[in=hello]" {
@@ -220,10 +242,12 @@ func TestOtherRequestsAreAnswered(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{StartOptions: options.StartOptions{Name: "bob"}, Execute: taskFuncs{}.run})
 		ss.Send(compute("a"), compute("b"))
 		waitFinished(t, ss, "a")
+
 		waitFinished(t, ss, "b")
 		if name := field(t, mustRequest(t, w, "identity", nil), "name"); name != "bob" {
 			t.Errorf("identity has the name %v", name)
 		}
+
 		keys, err := task.DecodeValue(mustRequest(t, w, "keys", nil), nil)
 		if list, ok := keys.([]any); err != nil || !ok || len(list) != 2 || !slices.Contains(list, any("a")) {
 			t.Errorf("keys: %v, %v", keys, err)
@@ -234,6 +258,7 @@ func TestOtherRequestsAreAnswered(t *testing.T) {
 		if r := getData(t, w, "a", "b"); len(r.Data) != 1 {
 			t.Errorf("after free_keys: %+v", r)
 		}
+
 		logs, err := task.DecodeValue(mustRequest(t, w, "get_logs", map[string]any{"n": 1}), nil)
 		if lines, ok := logs.([]any); err != nil || !ok || len(lines) != 1 || !strings.Contains(fmt.Sprint(lines), "to=running") {
 			t.Errorf("the newest line is %v, %v", logs, err)
@@ -241,6 +266,7 @@ func TestOtherRequestsAreAnswered(t *testing.T) {
 		if o := mustRequest(t, w, "versions", nil); !strings.Contains(string(o.Raw), "go1") {
 			t.Errorf("versions: %q", o.Raw)
 		}
+
 		for op, text := range map[string]string{
 			"actor_execute": "invalid actor field",
 			"plugin-add":    "missing plugin name",
@@ -268,15 +294,18 @@ func TestRunCallsARegisteredFunction(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		boom, err := reg.Add("boom", func() { panic("run") })
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		w, _ := newScheduler(t, memoryTransport(t)).start(Settings{Registry: reg})
 		c, err := add.NewCall(2, 3)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		o, err := runCall(t, w, c)
 		if err != nil || field(t, o, "result") != 5 {
 			t.Errorf("got %q, %v", o.Raw, err)
@@ -287,6 +316,7 @@ func TestRunCallsARegisteredFunction(t *testing.T) {
 		if _, err := runCall(t, w, c); err == nil || !strings.Contains(err.Error(), "panic: run") {
 			t.Errorf("got %v", err)
 		}
+
 		needs := &task.Call{Name: "add", Sig: add.Sig(), Args: []task.Arg{{Key: wire.StrKey("k")}, {Value: 1}}}
 		if _, err := runCall(t, w, needs); err == nil || !strings.Contains(err.Error(), "cannot take futures") {
 			t.Errorf("got %v", err)
@@ -301,8 +331,10 @@ func TestRequestsDuringTheStartAreAnswered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address := "tcp://" + ln.Addr().String()
 	_ = ln.Close()
+
 	answered := make(chan error, 1)
 	go func() {
 		pool := wire.NewPool(s.set.Dial, wire.Settings{}, 0)
@@ -310,6 +342,7 @@ func TestRequestsDuringTheStartAreAnswered(t *testing.T) {
 		_, err := pool.GetData(t.Context(), address, &wire.GetData{Keys: wire.KeySet{wire.StrKey("k")}})
 		answered <- err
 	}()
+
 	s.start(Settings{StartOptions: options.StartOptions{
 		ListenAddress: address,
 		Options:       options.Options{DashboardAddress: "127.0.0.1:0"},

@@ -51,14 +51,17 @@ func (w *Worker) join(ctx context.Context) error {
 			w.beginSession(c, epoch) //nolint:contextcheck // the session outlives ctx
 			return nil
 		}
+
 		w.inbox.Do(func(s *taskState) {
 			s.registering = false
 			s.unsent = nil
 		})
+
 		_, refused := errors.AsType[*refusedError](err)
 		if refused || wire.IsFinal(err) || ctx.Err() != nil {
 			return fmt.Errorf("worker: failed to join %s: %w", w.Scheduler(), errors.Join(err, context.Cause(ctx)))
 		}
+
 		if time.Since(logged) >= joinWarningInterval {
 			logged = time.Now()
 			w.logs.Warn("failed to join scheduler; retrying", "scheduler", w.Scheduler(), "error", err)
@@ -71,12 +74,15 @@ func (w *Worker) join(ctx context.Context) error {
 func (w *Worker) register(ctx context.Context) (_ *wire.Conn, epoch wire.Epoch, _ error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, registerTimeout, errSlowRegistration)
 	defer cancel()
+
 	nc, err := w.dialScheduler(ctx)
 	if err != nil {
 		return nil, epoch, err
 	}
+
 	settings := w.settings.Wire
 	settings.WriteTimeout = schedulerWriteTimeout
+
 	c, err := wire.NewConn(ctx, nc, settings)
 	if err != nil {
 		return nil, epoch, err
@@ -84,6 +90,7 @@ func (w *Worker) register(ctx context.Context) (_ *wire.Conn, epoch wire.Epoch, 
 	if err := w.checkScheduler(ctx, c.Peer()); err != nil {
 		return nil, epoch, errors.Join(err, c.Close())
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	reply, err := w.sendRegistration(c)
 	if !stop() && err == nil {
@@ -96,9 +103,11 @@ func (w *Worker) register(ctx context.Context) (_ *wire.Conn, epoch wire.Epoch, 
 	if err != nil {
 		return nil, epoch, errors.Join(err, c.Close())
 	}
+
 	if reply.HeartbeatInterval > 0 {
 		w.setHeartbeatInterval(reply.HeartbeatInterval)
 	}
+
 	w.assignPlugins(c.Peer(), reply.WorkerPlugins, reply.PluginPrograms)
 	w.python.assignPlugins(c.Peer(), reply)
 	return c, reply.Epoch, nil
@@ -113,17 +122,21 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 			m.Outcomes = s.machine.UnsavedOutcomes()
 			s.registering = true
 		})
+
 		m.Program = program.KnownSelf()
 		m.Platform = runtime.GOOS + "/" + runtime.GOARCH
 	}
+
 	w.python.completeRegistration(m, c)
 	if err := c.Send(m); err != nil {
 		return nil, err
 	}
+
 	in, err := c.Recv()
 	if err != nil {
 		return nil, err
 	}
+
 	reply, err := parseRegistrationReply(in.Raw)
 	if err != nil {
 		return nil, err
@@ -146,6 +159,7 @@ func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 	if reply.Status == "OK" {
 		return reply, nil
 	}
+
 	reason := reply.Message + reply.Error
 	if reason == "" && wire.DecodeBody(o, failure) == nil {
 		reason = failure.ExceptionText
@@ -193,9 +207,11 @@ func (w *Worker) startupInformation() map[string]any {
 		all[wire.WorkerClass] = w.settings.Class
 		all[wire.WorkerClassVersion] = w.settings.ClassVersion
 	}
+
 	if w.settings.Page != nil {
 		all[wire.WorkerPage] = true
 	}
+
 	if schemas := w.settings.Runtimes.Schemas(); schemas != nil {
 		texts := make(map[string]any, len(schemas))
 		for name, schema := range schemas {
@@ -203,6 +219,7 @@ func (w *Worker) startupInformation() map[string]any {
 		}
 		all["gdask_runtime_schemas"] = texts
 	}
+
 	if last := w.lastEpoch(); !last.IsZero() {
 		all["gdask_last_epoch"] = map[string]any{"cluster": last.Cluster, "number": last.Number}
 	}
@@ -212,6 +229,7 @@ func (w *Worker) startupInformation() map[string]any {
 	if w.python.isEnabled() && w.python.hasFailed() {
 		all["gdask_withdrawn"] = map[string]any{exec.RuntimePython: w.python.err.Error()}
 	}
+
 	maps.Copy(all, w.plugins.userMetrics.startup)
 	maps.Copy(all, w.python.startupInformation())
 	return all
@@ -222,6 +240,7 @@ func mapOpaque(m map[string]any) wire.Opaque {
 	if m == nil {
 		m = map[string]any{}
 	}
+
 	o, err := wire.OpaqueOf(m)
 	if err != nil { // cannot happen for strings and numbers
 		return wire.Opaque{Raw: []byte{0x80}}
@@ -257,12 +276,14 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 		if w.leaving.Load() { // failures caused by the shutdown are not the tasks' fault
 			s.unsent = s.machine.UnlistedOutcomes()
 		}
+
 		stream.Send(s.unsent...)
 		s.registering = false
 		s.unsent = nil
 		w.session.conn.Store(c)
 		w.session.stream.Store(stream)
 	})
+
 	w.sendStatus()
 	w.wg.Go(func() { w.readStream(c, stream) })
 }
@@ -278,6 +299,7 @@ func (w *Worker) closeSession() {
 func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 	// Shutdown closes the connection in w.session, but that may still be the previous one.
 	defer context.AfterFunc(w.ctx, func() { _ = c.Close() })()
+
 	var err error
 	for {
 		var in wire.Incoming
@@ -288,9 +310,11 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 			w.post(in.Msgs)
 		}
 	}
+
 	if cause := stream.Err(); cause != nil {
 		err = cause
 	}
+
 	stream.Abort()
 	if w.ctx.Err() == nil {
 		w.handleLostSession(c, err)

@@ -33,8 +33,10 @@ func TestNoValuesAreStoredBetweenSessions(t *testing.T) {
 				return &wire.RegisterWorkerReply{Status: "OK", HeartbeatInterval: 0.5}
 			}
 		})
+
 		s.CloseConns()
 		s.NextSession()
+
 		synctest.Wait()
 		if _, refused := between.(*wire.Failure); !refused {
 			t.Errorf("between the sessions it says %+v", between)
@@ -65,6 +67,7 @@ func TestRegistrationDescribesTheWorker(t *testing.T) {
 		},
 		Runtimes: exec.Runtimes{exec.GoRuntime(), {Name: "command"}},
 	})
+
 	r := ss.Registration
 	if r.Address != w.Address() || r.NThreads != 3 || r.MemoryLimit != 1<<40 || r.Resources["GPU"] != 2 || r.Status != "init" {
 		t.Errorf("registration: %+v", r)
@@ -82,6 +85,7 @@ func TestRegistrationDescribesTheWorker(t *testing.T) {
 		r.LocalDirectory != w.LocalDirectory() {
 		t.Errorf("registration: %+v", r)
 	}
+
 	if port, ok := r.Services.Field("dashboard"); !ok || port.IsNil() {
 		t.Errorf("services %v have no dashboard", r.Services)
 	}
@@ -112,9 +116,11 @@ func TestRefusedRegistrationIsNotRepeated(t *testing.T) {
 					asked++
 					return k.reply
 				}
+
 				dir := t.TempDir()
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
+
 				_, err := Start(ctx, Settings{StartOptions: startOptions(s.Address, dir), Transports: s.set})
 				if err == nil || !strings.Contains(err.Error(), k.want) || !strings.Contains(err.Error(), s.Address) {
 					t.Errorf("got %v", err)
@@ -134,14 +140,17 @@ func TestRefusedRegistrationIsNotRepeated(t *testing.T) {
 // version.
 func futureHandshake(t *testing.T) []byte {
 	t.Helper()
+
 	near, far := net.Pipe()
 	go func() { _, _ = wire.NewConn(t.Context(), near, wire.Settings{}) }()
 	b := make([]byte, 4096)
 	n, err := far.Read(b)
 	_ = far.Close()
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b = bytes.ReplaceAll(b[:n], []byte("gdask\x01"), []byte("gdask\x09"))
 	return bytes.ReplaceAll(b, []byte("gdask-oldest\x01"), []byte("gdask-oldest\x09"))
 }
@@ -152,15 +161,18 @@ func TestSchedulerOfAnotherVersionIsNotTriedAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var calls atomic.Int32
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+
 		for {
 			nc, err := ln.Accept()
 			if err != nil {
 				return
 			}
+
 			calls.Add(1)
 			_, _ = nc.Write(says)
 			_, _ = io.Copy(io.Discard, nc)
@@ -171,6 +183,7 @@ func TestSchedulerOfAnotherVersionIsNotTriedAgain(t *testing.T) {
 		_ = ln.Close()
 		<-done
 	}()
+
 	_, err = Start(t.Context(), Settings{
 		StartOptions: startOptions("tcp://"+ln.Addr().String(), t.TempDir()),
 		Transports:   tcpTransport(t),
@@ -188,6 +201,7 @@ func TestJoinWaitsForALateScheduler(t *testing.T) {
 			<-time.After(3 * time.Minute)
 			schedulerAt(t, set, "mem://late")
 		}()
+
 		w, err := Start(t.Context(), Settings{StartOptions: startOptions("mem://late", t.TempDir()), Transports: set})
 		if err != nil {
 			t.Fatal(err)
@@ -210,6 +224,7 @@ func TestDeathTimeoutLimitsJoining(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newScheduler(t, memoryTransport(t))
 				start := time.Now()
+
 				_, err := Start(context.Background(), Settings{
 					StartOptions: options.StartOptions{
 						Scheduler: k(s),
@@ -239,8 +254,10 @@ func TestUnansweredRegistrationIsRepeated(t *testing.T) {
 			}
 			return &wire.RegisterWorkerReply{Status: "OK"}
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
+
 		w, err := Start(ctx, Settings{StartOptions: startOptions(s.Address, t.TempDir()), Transports: s.set})
 		if err != nil {
 			t.Fatal(err)
@@ -296,10 +313,12 @@ func TestWorkerRejoinsWithItsData(t *testing.T) {
 				ss.Send(compute("a"), compute("long"))
 				waitFinished(t, ss, "a")
 				end(s, ss)
+
 				back := s.NextSession()
 				if err := <-ended; err == nil {
 					t.Error("a task of the lost session was not cancelled")
 				}
+
 				held := back.Registration.Held
 				if len(held) != 1 || held[0].Key.String() != "a" || held[0].Nbytes <= 0 {
 					t.Errorf("came back with %v", held)
@@ -311,6 +330,7 @@ func TestWorkerRejoinsWithItsData(t *testing.T) {
 				if got := getResult[string](t, w, "a"); got != "kept" {
 					t.Errorf("got %q", got)
 				}
+
 				back.Send(compute("next"))
 				waitFinished(t, back, "next")
 			})
@@ -341,10 +361,12 @@ func TestWorkerEndsWhenItsSchedulerStaysAway(t *testing.T) {
 				waitFinished(t, ss, "a")
 				start := time.Now()
 				k.end(s)
+
 				waitEnded(t, w)
 				if took := time.Since(start); took > k.within {
 					t.Errorf("gave up after %v, want %v at most", took, k.within)
 				}
+
 				err := w.Err()
 				if err == nil || !strings.Contains(err.Error(), "lost connection to scheduler") {
 					t.Errorf("got %v", err)
@@ -366,8 +388,10 @@ func TestDeathTimeoutLimitsRejoining(t *testing.T) {
 				StartOptions: options.StartOptions{Nanny: nanny, Options: options.Options{DeathTimeout: time.Minute}},
 				Execute:      taskFuncs{}.run,
 			})
+
 			start := time.Now()
 			s.Kill()
+
 			waitEnded(t, w)
 			if took := time.Since(start); took < want || took > want+time.Second {
 				t.Errorf("nanny %q: gave up after %v, want %v", nanny, took, want)
@@ -406,6 +430,7 @@ func TestStopDoesNotWaitForARejoin(t *testing.T) {
 				waitFinished(t, ss, "a")
 				end(s)
 				synctest.Wait()
+
 				start := time.Now()
 				if err := w.Stop(t.Context(), "test"); err != nil || w.Err() != nil {
 					t.Errorf("%v, %v", err, w.Err())
@@ -425,12 +450,14 @@ func TestRetiringWorkerEndsWithItsScheduler(t *testing.T) {
 		s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverAnswer{} } })
 		ss.Send(compute("a"))
 		waitFinished(t, ss, "a")
+
 		drained := make(chan error)
 		go func() { drained <- w.Drain(t.Context()) }()
 		synctest.Wait()
 		start := time.Now()
 		s.CloseConns()
 		waitEnded(t, w)
+
 		<-drained
 		if took := time.Since(start); took > closeStreamTimeout {
 			t.Errorf("took %v", took)
@@ -451,8 +478,10 @@ func TestSchedulerThatDoesNotReadIsLost(t *testing.T) {
 				return &wire.RegisterWorkerReply{Status: "OK"}
 			}
 		})
+
 		w, ss := s.start(Settings{Execute: taskFuncs{}.run})
 		ss.Send(compute("a"))
+
 		waitFinished(t, ss, "a")
 		if w.Status() != "running" {
 			t.Errorf("status %s", w.Status())

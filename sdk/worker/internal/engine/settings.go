@@ -26,32 +26,44 @@ type Settings struct {
 
 	Transports *comm.Set      // required
 	Registry   *task.Registry // functions for the "go" runtime; default none
+
 	// Runtimes is the table of supported runtimes, after applying Options.Runtimes. The
 	// default has only Go.
 	Runtimes exec.Runtimes
+
 	// Class and ClassVersion identify the worker class to operators.
 	Class, ClassVersion string
+
 	// OpenProgram returns the executable of a program whose functions tasks call. By
 	// default it uses the executable that the scheduler accepted.
 	OpenProgram func(ctx context.Context, id string) (*program.Executable, error)
+
 	// Python configures the host of the "python" runtime, if Runtimes has it.
 	Python PythonSettings
+
 	// Execute runs a task. The default is [exec.Run.Invoke].
 	Execute func(ctx context.Context, r *exec.Run) (any, error)
+
 	// Page, if non-nil, renders the worker class's page on the scheduler's dashboard.
 	Page func(ctx context.Context) (string, error)
+
 	// Metrics, if non-nil, returns the worker class's metrics.
 	Metrics func(ctx context.Context) []usermetrics.Metric
+
 	// ProgramCommand, if non-nil, may modify the command that starts a program host.
 	ProgramCommand func(*osexec.Cmd) error
+
 	// OneCallPerThread limits concurrent Execute calls to the number of threads.
 	OneCallPerThread bool
+
 	// Rejoin is how long the worker tries to reconnect after losing its scheduler. If
 	// negative, the worker exits immediately. The default is the death timeout.
 	Rejoin time.Duration
+
 	// OwnProcess indicates that this is the only worker in the process. If so, the memory
 	// limit also applies to the Go runtime.
 	OwnProcess bool
+
 	// Process is the state shared with other workers in this process. If nil, nothing is shared.
 	Process *Process
 	Logger  hclog.Logger // logs are discarded if nil
@@ -86,6 +98,7 @@ func (s Settings) withDefaults() (Settings, error) {
 	if s.Transports == nil {
 		return s, errors.New("worker: missing transports; provide a comm.Set that supports the scheduler's scheme")
 	}
+
 	var err error
 	if s.StartOptions, err = s.WithReadAddresses(); err != nil {
 		return s, err
@@ -93,11 +106,13 @@ func (s Settings) withDefaults() (Settings, error) {
 	if s.Transports, err = s.Transports.WithSecurity(s.Security, security.Worker); err != nil {
 		return s, fmt.Errorf("worker: %w", err)
 	}
+
 	s.Wire.Access = s.Transports.Access()
 	s.NThreads = max(s.NThreads, 1)
 	if s.Registry == nil {
 		s.Registry = task.NewRegistry()
 	}
+
 	if len(s.Runtimes) == 0 {
 		s.Runtimes = exec.Runtimes{exec.GoRuntime()}
 	}
@@ -107,14 +122,17 @@ func (s Settings) withDefaults() (Settings, error) {
 	if s.Process == nil {
 		s.Process = NewProcess()
 	}
+
 	memory := options.DefaultMemory()
 	if s.Memory != nil {
 		memory = *s.Memory
 	}
 	s.Memory = &memory
+
 	if err := memory.Check(); err != nil {
 		return s, err
 	}
+
 	if memory.Interval <= 0 {
 		memory.Interval = options.DefaultMemory().Interval
 	}
@@ -124,9 +142,11 @@ func (s Settings) withDefaults() (Settings, error) {
 	if s.Logger == nil {
 		s.Logger = hclog.NewNullLogger()
 	}
+
 	s.Tuning = s.Tuning.WithDefaults()
 	if s.Wire.WriteTimeout == 0 {
 		s.Wire.WriteTimeout = s.Tuning.PeerTimeout
 	}
+
 	return s, nil
 }

@@ -39,6 +39,7 @@ func TestStartReportsWrongSettings(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		k.set.LocalDirectory = dir
+
 		_, err := Start(t.Context(), k.set)
 		if err == nil || !strings.Contains(err.Error(), k.want) {
 			t.Errorf("%s: got %v, want %q", name, err, k.want)
@@ -76,6 +77,7 @@ func TestTuningHasItsEffects(t *testing.T) {
 			<-time.After(time.Second)
 			return sendAll(n, m)
 		}
+
 		one, two := newPeer(t, s.set, slow), newPeer(t, s.set, slow)
 		w, ss := s.start(Settings{StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{
 			LogLength:      2,
@@ -85,10 +87,12 @@ func TestTuningHasItsEffects(t *testing.T) {
 			PeerTimeout:    time.Hour,
 			ConnectTimeout: time.Second,
 		}}}, Execute: returnInputs})
+
 		deps := []wire.KeyAddress{heldBy("a", one.Address), heldBy("b", one.Address), heldBy("c", two.Address)}
 		m := compute("sum", deps...)
 		m.Nbytes = sizes(20e6, deps...)
 		ss.Send(m)
+
 		waitFinished(t, ss, "sum")
 		if n := len(one.requests()); n != 2 {
 			t.Errorf("2 keys of 20 MB were asked for in %d requests", n)
@@ -96,12 +100,14 @@ func TestTuningHasItsEffects(t *testing.T) {
 		if n := most.Load(); n != 1 {
 			t.Errorf("%d peers were asked at once", n)
 		}
+
 		for range 10 {
 			w.logs.Info("a line")
 		}
 		if n := len(w.logs.Newest(0)); n != 2 {
 			t.Errorf("%d lines of the log are kept", n)
 		}
+
 		w.inbox.Do(func(ts *taskState) {
 			if n := len(ts.machine.Story()); n != 5 {
 				t.Errorf("%d transitions are kept", n)
@@ -110,6 +116,7 @@ func TestTuningHasItsEffects(t *testing.T) {
 		if w.settings.Wire.WriteTimeout != time.Hour {
 			t.Errorf("a peer may read nothing for %v", w.settings.Wire.WriteTimeout)
 		}
+
 		began := time.Now()
 		if _, err := w.dial(t.Context(), "mem://nobody"); err == nil || time.Since(began) > time.Second {
 			t.Errorf("%v after %v", err, time.Since(began))

@@ -16,6 +16,7 @@ func TestSmallResultsAreSentWithTheReportOfTheirTask(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		s := newScheduler(t, memoryTransport(t))
 		_, ss := s.start(Settings{Registry: reg})
 		for key, size := range map[string]int{"small": 5, "large": 5000} {
@@ -24,6 +25,7 @@ func TestSmallResultsAreSentWithTheReportOfTheirTask(t *testing.T) {
 				t.Fatal(err)
 			}
 			ss.Send(goTask(t, key, call))
+
 			m := waitFinished(t, ss, key)
 			if (m.Value != nil) != (size == 5) || (m.Value != nil && m.Value.Text() != "xxxxx") {
 				t.Errorf("%s: the report has %+v", key, m.Value)

@@ -47,6 +47,7 @@ func returnInput(of string, t reflect.Type) func(context.Context, *exec.Run) (an
 // startWithSmallMemory starts a worker that spills once its values exceed 600 bytes.
 func startWithSmallMemory(t *testing.T, run taskFuncs, process *atomic.Int64) (*Worker, *fakescheduler.Session) {
 	t.Helper()
+
 	s := newScheduler(t, memoryTransport(t))
 	return s.start(Settings{
 		StartOptions: options.StartOptions{MemoryLimit: 1000},
@@ -62,10 +63,12 @@ func spilledFiles(t *testing.T, w *Worker) []string {
 
 func listFiles(t *testing.T, dir string) (names []string) {
 	t.Helper()
+
 	es, err := os.ReadDir(dir)
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
+
 	for _, e := range es {
 		names = append(names, filepath.Join(dir, e.Name()))
 	}
@@ -95,10 +98,12 @@ func TestValuesGoToDiskAndComeBack(t *testing.T) {
 		}, new(atomic.Int64))
 		runTasks(t, ss, "a")
 		scatter(t, w, "r", strings.Repeat("r", 100))
+
 		runTasks(t, ss, "b", "c")
 		if !isOnDisk(w, "a") || !isOnDisk(w, "r") || isOnDisk(w, "c") || len(spilledFiles(t, w)) != 2 {
 			t.Fatalf("on disk: a %v, r %v, c %v; %v", isOnDisk(w, "a"), isOnDisk(w, "r"), isOnDisk(w, "c"), spilledFiles(t, w))
 		}
+
 		m := w.heartbeatMetrics()
 		if m.SpilledMem <= 300 || m.SpilledDisk <= 100 || m.InMemory != 4 || m.Managed < 800 {
 			t.Errorf("%+v", m)
@@ -109,6 +114,7 @@ func TestValuesGoToDiskAndComeBack(t *testing.T) {
 		if !isOnDisk(w, "a") {
 			t.Error("a peer's question brought it to memory")
 		}
+
 		ss.Send(compute("uses a", heldBy("a", w.Address())))
 		if phases := waitFinished(t, ss, "uses a").StartStops; len(phases) != 2 || phases[0].Action != "disk-read" ||
 			phases[1].Start < phases[0].Stop {
@@ -117,14 +123,17 @@ func TestValuesGoToDiskAndComeBack(t *testing.T) {
 		if got := getResult[*point](t, w, "uses a"); !reflect.DeepEqual(got, a) {
 			t.Errorf("a task gets %v", got)
 		}
+
 		ss.Send(compute("uses r", heldBy("r", w.Address())))
 		waitFinished(t, ss, "uses r")
 		if got := getResult[string](t, w, "uses r"); got != strings.Repeat("r", 100) {
 			t.Errorf("a task gets %q", got)
 		}
+
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{
 			wire.StrKey("a"), wire.StrKey("b"), wire.StrKey("c"), wire.StrKey("r"), wire.StrKey("uses a"), wire.StrKey("uses r"),
 		}})
+
 		synctest.Wait()
 		if left := spilledFiles(t, w); len(left) > 0 {
 			t.Errorf("files of freed keys: %v", left)
@@ -147,11 +156,14 @@ func TestValueReadForATaskIsInMemoryAgain(t *testing.T) {
 			},
 		}, new(atomic.Int64))
 		runTasks(t, ss, "a", "b")
+
 		if !isOnDisk(w, "a") {
 			t.Fatal("not on disk")
 		}
+
 		ss.Send(compute("uses a", heldBy("a", w.Address())))
 		waitFinished(t, ss, "uses a")
+
 		synctest.Wait()
 		if isOnDisk(w, "a") || !isOnDisk(w, "b") || len(spilledFiles(t, w)) != 1 {
 			t.Errorf("a on disk: %v, b: %v, files %v", isOnDisk(w, "a"), isOnDisk(w, "b"), spilledFiles(t, w))
@@ -166,12 +178,15 @@ func TestValuesGoToDiskWhenTheProcessIsTooLarge(t *testing.T) {
 		runTasks(t, ss, "a", "b")
 		process.Store(750)
 		<-time.After(400 * time.Millisecond) // before a second collection can trigger more spilling
+
 		synctest.Wait()
 		if !isOnDisk(w, "a") || w.Status() != "running" {
 			t.Fatalf("a on disk: %v; %s", isOnDisk(w, "a"), w.Status())
 		}
+
 		process.Store(600)
 		<-time.After(2 * time.Second)
+
 		synctest.Wait()
 		if isOnDisk(w, "b") {
 			t.Error("goes on spilling below the target")
@@ -185,6 +200,7 @@ func TestUnmanagedMemoryIsLoggedSometimes(t *testing.T) {
 		w, _ := startWithSmallMemory(t, taskFuncs{}, &process)
 		process.Store(750)
 		<-time.After(10 * time.Minute)
+
 		n := 0
 		for _, l := range w.logs.Newest(0) {
 			if strings.Contains(l.Text, "unmanaged memory use is high") {
@@ -210,16 +226,19 @@ func TestValuesThatCannotBeEncodedStayInMemory(t *testing.T) {
 			"chan":    returns(none),
 		}, new(atomic.Int64))
 		ss.Send(compute("big"))
+
 		e := waitFailed(t, ss, "big")
 		for _, part := range []string{"601 bytes", "limit of 600 bytes", "distributed.worker.memory.target", "no codec today"} {
 			if !strings.Contains(e.ExceptionText, part) {
 				t.Errorf("%q does not say %q", e.ExceptionText, part)
 			}
 		}
+
 		runTasks(t, ss, "small", "x", "chan", "fine", "untyped")
 		if isOnDisk(w, "small") || isOnDisk(w, "untyped") || !isOnDisk(w, "fine") {
 			t.Errorf("on disk: small %v, untyped %v, fine %v", isOnDisk(w, "small"), isOnDisk(w, "untyped"), isOnDisk(w, "fine"))
 		}
+
 		<-time.After(10 * time.Second)
 		said := 0
 		for _, l := range w.logs.Newest(0) {
@@ -227,6 +246,7 @@ func TestValuesThatCannotBeEncodedStayInMemory(t *testing.T) {
 				said++
 			}
 		}
+
 		if said != 1 {
 			t.Errorf("said %d times", said)
 		}
@@ -252,11 +272,13 @@ func TestValuesWithUnreadableFilesAreComputedAgain(t *testing.T) {
 			"uses a": returnInput("a", reflect.TypeFor[[]byte]()),
 		}, new(atomic.Int64))
 		runTasks(t, ss, "a", "b", "c")
+
 		for _, path := range spilledFiles(t, w) {
 			if err := errors.Join(os.Remove(path), os.WriteFile(path, []byte("rubbish"), 0o600)); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		ss.Send(compute("uses a", heldBy("a", w.Address())))
 		if m := fakescheduler.Receive[*wire.ReleaseWorkerData](ss); m.Key != wire.StrKey("a") {
 			t.Errorf("%+v", m)
@@ -270,6 +292,7 @@ func TestValuesWithUnreadableFilesAreComputedAgain(t *testing.T) {
 		if m := fakescheduler.Receive[*wire.ReleaseWorkerData](ss); m.Key != wire.StrKey("b") {
 			t.Errorf("%+v", m)
 		}
+
 		ss.Send(compute("a")) // the scheduler recomputes it
 		waitFinished(t, ss, "a")
 		waitFinished(t, ss, "uses a")
@@ -281,22 +304,27 @@ func TestFilesStayWithinMaxSpill(t *testing.T) {
 		memory := options.DefaultMemory()
 		memory.MaxSpill = 500
 		memory.Compression = "none"
+
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
 			StartOptions: options.StartOptions{MemoryLimit: 1000, Options: options.Options{Memory: &memory}},
 			Process:      fakeProcess(new(atomic.Int64)),
 			Execute:      func(context.Context, *exec.Run) (any, error) { return make([]byte, 250), nil },
 		})
+
 		runTasks(t, ss, "a", "b", "c", "d", "e")
 		if n := len(spilledFiles(t, w)); n != 1 {
 			t.Errorf("%d files", n)
 		}
+
 		before := len(w.logs.Newest(0))
 		<-time.After(time.Minute)
 		if lines := len(w.logs.Newest(0)) - before; lines > 0 || w.spiller.Problem() == "" {
 			t.Errorf("retries logged %d lines in a minute, and the problem is %q", lines, w.spiller.Problem())
 		}
+
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("a"), wire.StrKey("b")}})
 		<-time.After(2 * time.Minute)
+
 		synctest.Wait()
 		if s := w.stats.Load(); s.OnDisk != 1 || s.Managed-s.SpilledMemory > 600 {
 			t.Errorf("after room was made: %+v", s)
@@ -308,12 +336,14 @@ func TestZeroSwitchesThresholdsOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var process atomic.Int64
 		process.Store(990)
+
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{
 			StartOptions: options.StartOptions{MemoryLimit: 1000, Options: options.Options{Memory: &options.Memory{}}},
 			Process:      fakeProcess(&process),
 			Execute:      func(context.Context, *exec.Run) (any, error) { return make([]byte, 900), nil },
 		})
 		runTasks(t, ss, "a", "b")
+
 		<-time.After(time.Minute)
 		if w.Status() != "running" || len(spilledFiles(t, w)) > 0 {
 			t.Errorf("%s, %v", w.Status(), spilledFiles(t, w))
@@ -333,10 +363,12 @@ func TestLargeValueStaysOnDiskWhileTasksReadIt(t *testing.T) {
 		}, new(atomic.Int64))
 		runTasks(t, ss, "big")
 		ss.Send(compute("length", heldBy("big", w.Address())))
+
 		waitFinished(t, ss, "length")
 		if n := getResult[int](t, w, "length"); n != 700 {
 			t.Errorf("length %d", n)
 		}
+
 		synctest.Wait()
 		if !isOnDisk(w, "big") {
 			t.Error("the value is in memory again")
@@ -366,10 +398,12 @@ func TestFileStaysWhileATaskMayReadIt(t *testing.T) {
 		<-began
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("uses a"), wire.StrKey("a")}})
 		synctest.Wait()
+
 		close(freed)
 		if err := <-read; err != nil {
 			t.Error(err)
 		}
+
 		synctest.Wait()
 		if left := spilledFiles(t, w); len(left) > 0 {
 			t.Errorf("files that nobody reads any more: %v", left)
@@ -385,10 +419,12 @@ func TestFileStaysWhileItsValueIsSent(t *testing.T) {
 		var found []storedValue
 		w.inbox.Do(func(ts *taskState) { found, _ = retainValues(ts.machine, []wire.Key{wire.StrKey("a")}) })
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("a")}})
+
 		synctest.Wait()
 		if _, ok, err := w.encodeForPeer(found[0], &wire.Conn{}, new(loans)); !ok || err != nil {
 			t.Errorf("the value was read: %v, %v", ok, err)
 		}
+
 		releaseValues(found)
 		if left := spilledFiles(t, w); len(left) > 0 {
 			t.Errorf("files that nobody reads any more: %v", left)

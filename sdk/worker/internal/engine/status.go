@@ -17,6 +17,7 @@ type status struct {
 	blocked bool // see setBlocked
 	changes wait.Notifier
 	ordered []string // pending changes requested by the scheduler, oldest first
+
 	// cancelRetirement permits one transition from closing_gracefully back to an earlier
 	// status. Shutdown is otherwise irreversible.
 	cancelRetirement bool
@@ -57,12 +58,14 @@ func (w *Worker) setStatus(status string) {
 		return
 	}
 	w.logs.Info("status changed", "from", previous, "to", status)
+
 	switch status {
 	case "running", "closing_gracefully": // a retiring worker still runs its assigned tasks
 		w.post(state.Unpause{})
 	default:
 		w.post(state.Pause{})
 	}
+
 	w.python.notifyStatus()
 	w.sendStatus()
 }
@@ -71,6 +74,7 @@ func (w *Worker) setStatus(status string) {
 func (w *Worker) sendStatus() {
 	w.status.mu.Lock() // held while sending to keep updates in order
 	defer w.status.mu.Unlock()
+
 	status := w.status.current
 	if status == "running" && w.status.blocked {
 		status = "paused"
@@ -83,11 +87,13 @@ func (w *Worker) sendStatus() {
 func (s *status) set(status string) (previous string, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	previous = s.current
 	back := leavingStage(status) < leavingStage(previous)
 	if status == previous || (back && !(s.cancelRetirement && previous == "closing_gracefully")) {
 		return previous, false
 	}
+
 	s.current = status
 	s.cancelRetirement = false
 	s.changes.Notify()
@@ -98,10 +104,12 @@ func (s *status) set(status string) (previous string, changed bool) {
 // order on a separate goroutine, because the caller must not block.
 func (w *Worker) orderStatus(status string) {
 	s := &w.status
+
 	s.mu.Lock()
 	s.ordered = append(s.ordered, status)
 	first := len(s.ordered) == 1
 	s.mu.Unlock()
+
 	if first {
 		w.wg.Go(w.applyOrderedStatuses)
 	}
@@ -112,15 +120,19 @@ func (w *Worker) applyOrderedStatuses() {
 	for {
 		s.mu.Lock()
 		next := s.ordered[0]
+
 		// The scheduler can cancel only a retirement that it initiated.
 		s.cancelRetirement = s.current == "closing_gracefully" && s.retiring == nil
 		s.mu.Unlock()
+
 		w.setStatus(next)
+
 		s.mu.Lock()
 		s.cancelRetirement = false
 		s.ordered = s.ordered[1:]
 		left := len(s.ordered)
 		s.mu.Unlock()
+
 		if left == 0 {
 			return
 		}

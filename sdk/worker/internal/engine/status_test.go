@@ -14,10 +14,12 @@ func TestSchedulerChangesTheStatus(t *testing.T) {
 		ss.Send(&wire.WorkerStatusChange{Status: "paused"})
 		ss.WaitStatus("paused")
 		ss.Send(compute("a"))
+
 		synctest.Wait()
 		if w.stats.Load().Ready != 1 {
 			t.Errorf("a paused worker: %+v", w.stats.Load())
 		}
+
 		ss.Send(&wire.WorkerStatusChange{Status: "running"})
 		waitFinished(t, ss, "a")
 		ss.Send(&wire.WorkerStatusChange{Status: "nonsense"}, &wire.WorkerStatusChange{Status: "closing_gracefully"})
@@ -28,11 +30,14 @@ func TestSchedulerChangesTheStatus(t *testing.T) {
 		waitFinished(t, ss, "b")
 		ss.Send(&wire.WorkerStatusChange{Status: "closing_gracefully"},
 			&wire.WorkerStatusChange{Status: "running"}, &wire.WorkerStatusChange{Status: "paused"})
+
 		for _, want := range []string{"closing_gracefully", "running", "paused"} {
 			ss.WaitStatus(want)
 		}
+
 		w.setStatus("closing")
 		ss.Send(&wire.WorkerStatusChange{Status: "running"})
+
 		synctest.Wait()
 		if w.Status() != "closing" {
 			t.Errorf("status %s", w.Status())

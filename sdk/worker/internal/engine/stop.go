@@ -22,6 +22,7 @@ func (w *Worker) Drain(ctx context.Context) error {
 // time handing off data that no other worker holds. Stop may be called more than once.
 func (w *Worker) Stop(ctx context.Context, reason string) error {
 	w.logs.Info("stopping", "reason", reason)
+
 	// The results of a replaced worker have been moved, and retiring would start its queued tasks without memory for them.
 	if reason != "worker-replaced" && w.stats.Load().Tasks > 0 && w.session.stream.Load() != nil {
 		half, cancel := withHalfTheTime(ctx)
@@ -47,16 +48,19 @@ func withHalfTheTime(ctx context.Context) (context.Context, context.CancelFunc) 
 // call sends a request. Later calls wait for its result until their own ctx is done.
 func (w *Worker) retire(ctx context.Context) error {
 	s := &w.status
+
 	s.mu.Lock()
 	first := s.retiring == nil
 	if first {
 		s.retiring = make(chan struct{})
 	}
 	s.mu.Unlock()
+
 	if first {
 		s.retireErr = w.requestRetirement(ctx)
 		close(s.retiring)
 	}
+
 	if !waitFor(ctx, s.retiring) {
 		return fmt.Errorf("worker %s: failed to retire: %w", w.address, context.Cause(ctx))
 	}
@@ -71,6 +75,7 @@ func waitFor(ctx context.Context, done <-chan struct{}) bool {
 		return true
 	case <-ctx.Done():
 	}
+
 	select {
 	case <-done:
 		return true
@@ -83,6 +88,7 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 	if w.session.stream.Load() == nil || w.hasLeft() {
 		return nil
 	}
+
 	w.setStatus("closing_gracefully")
 	m, err := retireRequest(ctx, w.address, w.schedulerIsGDask())
 	if err == nil {
@@ -104,6 +110,7 @@ func retireRequest(ctx context.Context, address string, gdask bool) (wire.Msg, e
 	if !gdask {
 		return wire.NewRequest("retire_workers", fields...)
 	}
+
 	seconds := retireTimeout.Seconds()
 	if deadline, ok := ctx.Deadline(); ok {
 		seconds = 0.9 * time.Until(deadline).Seconds()
@@ -140,16 +147,19 @@ func (w *Worker) close(reason error) {
 	tasksEnded := w.executor.Close(context.Canceled)
 	w.awaitSavedOutcomes(tasksEnded)
 	w.closePlugins()
+
 	if stream := w.session.stream.Load(); stream != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), closeStreamTimeout)
 		_ = stream.Close(ctx, true) // the scheduler may be gone
 		cancel()
 	}
+
 	w.cancel(actors.ErrStopping)
 	_ = w.listener.Close() // existing connections stay open
 	w.closeSession()
 	w.server.Close()
 	_ = w.pool.Close()
+
 	w.dashboard.close()
 	w.closePrograms()
 	<-tasksEnded
@@ -167,12 +177,15 @@ func (w *Worker) undoStart(reason error) {
 	if w.listener != nil {
 		_ = w.listener.Close() // the address has not been advertised yet
 	}
+
 	w.server.Close()
 	_ = w.pool.Close()
 	w.dashboard.close()
+
 	if w.programs != nil {
 		w.closePrograms()
 	}
+
 	w.wg.Wait()
 	if w.directory != nil {
 		_ = w.directory.Close() // the caller returns the original error

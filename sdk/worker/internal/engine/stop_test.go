@@ -28,6 +28,7 @@ func TestDrainHandsDataOnBeforeTheWorkerLeaves(t *testing.T) {
 		})
 		ss.Send(compute("a"))
 		waitFinished(t, ss, "a")
+
 		handed := ""
 		s.Configure(func() {
 			s.OnRetire = func(m wire.Opaque) any {
@@ -43,8 +44,10 @@ func TestDrainHandsDataOnBeforeTheWorkerLeaves(t *testing.T) {
 				return map[string]any{}
 			}
 		})
+
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
 		defer cancel()
+
 		if err := w.Drain(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -57,11 +60,14 @@ func TestDrainHandsDataOnBeforeTheWorkerLeaves(t *testing.T) {
 		if !isEmpty(t, dir) {
 			t.Error("the local directory was left behind")
 		}
+
 		dctx, dcancel := context.WithTimeout(t.Context(), time.Second)
 		defer dcancel()
+
 		if _, err := s.set.Dial(dctx, w.Address()); err == nil {
 			t.Error("still listening")
 		}
+
 		cancel() // an exited worker does not need a live context
 		if err := errors.Join(w.Drain(ctx), w.Stop(ctx, "again")); err != nil {
 			t.Errorf("ending twice: %v", err)
@@ -78,13 +84,16 @@ func TestRetiringWorkerFinishesItsTasks(t *testing.T) {
 		w, ss := s.start(Settings{Execute: taskFuncs{}.run})
 		over := make(chan struct{})
 		drained := make(chan error)
+
 		s.Configure(func() {
 			s.OnRetire = func(wire.Opaque) any { return fakescheduler.Delayed{Until: over, Reply: map[string]any{}} }
 		})
+
 		go func() { drained <- w.Drain(t.Context()) }()
 		ss.WaitStatus("closing_gracefully")
 		ss.Send(compute("last"))
 		waitFinished(t, ss, "last")
+
 		close(over)
 		if err := <-drained; err != nil {
 			t.Error(err)
@@ -117,12 +126,15 @@ func TestStopEndsInTime(t *testing.T) {
 					waitFinished(t, ss, "a")
 				}
 				s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverAnswer{} } })
+
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 				defer cancel()
+
 				start := time.Now()
 				if err := w.Stop(ctx, "test"); err != nil {
 					t.Error(err)
 				}
+
 				took := time.Since(start)
 				if (holds && took != 10*time.Second) || (!holds && took > closeStreamTimeout) {
 					t.Errorf("took %v of 20 s", took)
@@ -139,15 +151,18 @@ func TestStopDoesNotWaitForADrain(t *testing.T) {
 		ss.Send(compute("a"))
 		waitFinished(t, ss, "a")
 		s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverAnswer{} } })
+
 		drained := make(chan error)
 		go func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
 			drained <- w.Drain(ctx)
 		}()
+
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 		defer cancel()
+
 		start := time.Now()
 		if err := w.Stop(ctx, "impatient"); err != nil {
 			t.Error(err)
@@ -155,6 +170,7 @@ func TestStopDoesNotWaitForADrain(t *testing.T) {
 		if took := time.Since(start); took > 8*time.Second {
 			t.Errorf("stop took %v, its context 8 s", took)
 		}
+
 		<-drained
 		if took := time.Since(start); took > 10*time.Second {
 			t.Errorf("the drain went on for %v behind a worker that ended", took)
@@ -180,13 +196,16 @@ func TestStopReportsTasksThatIgnoreTheirContext(t *testing.T) {
 		<-began
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
+
 		start := time.Now()
 		err := w.Stop(ctx, "test")
 		if err == nil || !strings.Contains(err.Error(), "tasks that ignore cancellation") || time.Since(start) != 5*time.Second {
 			t.Errorf("after %v: %v", time.Since(start), err)
 		}
+
 		ss.WaitClosed() // even though the task is still running
 		close(release)
+
 		waitEnded(t, w)
 		if !isEmpty(t, dir) {
 			t.Error("the local directory was left behind")
@@ -204,6 +223,7 @@ func TestSchedulerCanCloseAWorker(t *testing.T) {
 			},
 		}.run})
 		ss.Send(compute("long"), &wire.CloseWorker{Reason: "scaled down"})
+
 		waitEnded(t, w)
 		if w.Err() != nil {
 			t.Errorf("asked to end, yet %v", w.Err())
@@ -223,6 +243,7 @@ func TestWorkerClosedByAnEndingSchedulerDoesNotRejoin(t *testing.T) {
 			})
 			ss.Send(&wire.CloseWorker{Reason: "the scheduler ends"})
 			s.CloseConns()
+
 			waitEnded(t, w)
 			if w.Err() != nil || warnings.Len() > 0 {
 				t.Errorf("asked to end, yet %v, %s", w.Err(), &warnings)
@@ -260,6 +281,7 @@ func TestTasksCancelledByStopAreNotReportedAsFailed(t *testing.T) {
 		},
 	})
 	defer w.cancel(nil)
+
 	w.openTasks(t.TempDir())
 	compute := func(k string) wire.Msg {
 		return &wire.ComputeTask{Key: wire.StrKey(k), RunID: 1, Priority: wire.Priority{0, 0, 0}}
@@ -267,6 +289,7 @@ func TestTasksCancelledByStopAreNotReportedAsFailed(t *testing.T) {
 	w.post([]wire.Msg{compute("bad"), compute("running")})
 	<-began // the only slot has finished the first task
 	<-w.executor.Close(context.Canceled)
+
 	w.inbox.Do(func(ts *taskState) {
 		if s := ts.machine.Task(wire.StrKey("running")).State; s != state.Executing {
 			t.Errorf("the cancelled task is %v", s)
@@ -302,6 +325,7 @@ func TestAnOrderToCloseMayArriveWhileTheWorkerBeginsToClose(t *testing.T) {
 			ordered = true
 			w.post([]wire.Msg{&wire.CloseWorker{}})
 		}
+
 		if err := w.Stop(t.Context(), "test"); err != nil || !ordered || w.Status() != "closed" {
 			t.Errorf("ordered to close: %t; ended with %v as %s", ordered, err, w.Status())
 		}

@@ -29,19 +29,23 @@ func TestRepeatedAndUnknownMessagesDoNoHarm(t *testing.T) {
 				return 1, nil
 			},
 		}.run})
+
 		again := compute("a")
 		again.RunID = 2
 		ss.Send(compute("a"), again, &wire.UnknownMsg{Name: "dance"}, &wire.KeyInMemory{Key: wire.StrKey("x")},
 			&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("unknown")}}, &wire.RemoveWorker{Worker: "mem://nobody"},
 			&wire.RemoveReplicas{Keys: []wire.Key{wire.StrKey("unknown")}}, &wire.CloseStream{})
+
 		if err := ss.Conn.SendValue([]any{"OK", 3, nil}); err != nil {
 			t.Fatal(err)
 		}
+
 		synctest.Wait()
 		close(release)
 		if m := waitFinished(t, ss, "a"); runs != 1 || m.RunID != 2 {
 			t.Errorf("%d runs, run id %d", runs, m.RunID)
 		}
+
 		ss.Send(again) // the worker already has the result
 		waitFinished(t, ss, "a")
 		if runs != 1 || w.Status() != "running" {
@@ -70,6 +74,7 @@ func TestBusySlotsDoNotDelayHeartbeats(t *testing.T) {
 	const slots = 4
 	s := newScheduler(t, tcpTransport(t))
 	s.OnHeartbeat = func(*wire.HeartbeatWorker) any { return &wire.HeartbeatReply{Status: "OK", HeartbeatInterval: 0.01} }
+
 	var stop atomic.Bool
 	var spun atomic.Int64
 	_, ss := s.start(Settings{
@@ -84,12 +89,14 @@ func TestBusySlotsDoNotDelayHeartbeats(t *testing.T) {
 	for i := range slots {
 		ss.Send(compute(fmt.Sprintf("spin-%d", i)))
 	}
+
 	for busy := 0; busy < 5; {
 		m := s.NextHeartbeat()
 		if m.Metrics.Executing == slots && mapSize(t, m.Executing) == slots { // a slot's task may not have started yet
 			busy++
 		}
 	}
+
 	stop.Store(true)
 	for range slots {
 		fakescheduler.Receive[*wire.TaskFinished](ss)
@@ -101,10 +108,12 @@ func TestBusySlotsDoNotDelayHeartbeats(t *testing.T) {
 
 func mapSize(t *testing.T, o wire.Opaque) int {
 	t.Helper()
+
 	v, err := task.DecodeValue(o, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m, ok := v.(map[string]any)
 	if !ok {
 		t.Fatalf("%v is no map", v)
@@ -127,12 +136,14 @@ func TestNoMoreTasksRunThanThereAreSlots(t *testing.T) {
 				return 1, nil
 			},
 		})
+
 		start := time.Now()
 		var ms []wire.Msg
 		for i := range 30 {
 			ms = append(ms, compute(fmt.Sprintf("k%d", i)))
 		}
 		ss.Send(ms...)
+
 		for range ms {
 			fakescheduler.Receive[*wire.TaskFinished](ss)
 		}
@@ -166,6 +177,7 @@ func TestFaultyCodeFailsOnlyItsTask(t *testing.T) {
 	panicking := func(v any) func(context.Context, *exec.Run) (any, error) {
 		return func(context.Context, *exec.Run) (any, error) { panic(v) }
 	}
+
 	for name, k := range map[string]struct {
 		f     func(context.Context, *exec.Run) (any, error)
 		text  string
@@ -186,6 +198,7 @@ func TestFaultyCodeFailsOnlyItsTask(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"bad": k.f}.run})
 				ss.Send(compute("bad"))
+
 				m := waitFailed(t, ss, "bad")
 				if !strings.Contains(m.ExceptionText, k.text) || !strings.Contains(m.TracebackText, k.trace) {
 					t.Errorf("text %q, trace %q", m.ExceptionText, m.TracebackText)
@@ -193,6 +206,7 @@ func TestFaultyCodeFailsOnlyItsTask(t *testing.T) {
 				if text, ok := m.Exception.AsString(); !ok || text != m.ExceptionText {
 					t.Errorf("exception %v for Python", m.Exception)
 				}
+
 				ss.Send(compute("good"))
 				waitFinished(t, ss, "good")
 			})
@@ -220,20 +234,25 @@ func TestPanicOfADecoderFailsTheTask(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		g, err := reg.Add("g", func(n int) int { return n })
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Registry: reg})
 		bad := &task.Call{Name: "f", Sig: f.Sig(), Args: []task.Arg{{Value: []byte("xy")}}}
+
 		ss.Send(goTask(t, "bad", bad))
 		if m := waitFailed(t, ss, "bad"); !strings.Contains(m.ExceptionText, "bytes refused") {
 			t.Errorf("text %q", m.ExceptionText)
 		}
+
 		good, err := g.NewCall(1)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		ss.Send(goTask(t, "good", good))
 		waitFinished(t, ss, "good")
 	})
@@ -242,6 +261,7 @@ func TestPanicOfADecoderFailsTheTask(t *testing.T) {
 // goTask returns a compute-task message that calls a Go function.
 func goTask(t *testing.T, key string, c *task.Call, deps ...wire.KeyAddress) *wire.ComputeTask {
 	t.Helper()
+
 	m := compute(key, deps...)
 	var err error
 	if m.RunSpec, err = c.Encode(); err != nil {
@@ -279,11 +299,14 @@ func TestCancelEndsTheTasksContext(t *testing.T) {
 		}}.run})
 		ss.Send(compute("long"))
 		<-began
+
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("long")}}, &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("long")}})
 		if err := <-ended; !errors.Is(err, context.Canceled) {
 			t.Errorf("the task saw %v", err)
 		}
+
 		ss.Send(compute("next"))
+
 		ss.WaitFor("the next task's result, and nothing of the cancelled one", func(m wire.Msg) bool {
 			switch m := m.(type) {
 			case *wire.TaskErred:
@@ -313,10 +336,12 @@ func TestCancelledTasksDoNotStart(t *testing.T) {
 			},
 		}.run})
 		ss.Send(compute("first"), compute("second"), compute("third"))
+
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("second")}}, &wire.StealRequest{Key: wire.StrKey("third")})
 		if m := fakescheduler.Receive[*wire.StealResponse](ss); m.State != "ready" {
 			t.Errorf("stolen from state %q", m.State)
 		}
+
 		close(release)
 		waitFinished(t, ss, "first")
 		ss.Send(compute("fourth"))
@@ -334,8 +359,10 @@ func TestTimeoutEndsTheTasksContext(t *testing.T) {
 			<-ctx.Done()
 			return nil, fmt.Errorf("gave up: %w", ctx.Err())
 		}}.run})
+
 		m := compute("slow")
 		m.Timeout = 2
+
 		ss.Send(m)
 		if got := waitFailed(t, ss, "slow"); !strings.Contains(got.ExceptionText, "timeout of 2 s exceeded: gave up") {
 			t.Errorf("got %q", got.ExceptionText)
@@ -368,6 +395,7 @@ func TestTaskCanSecedeRepeatedly(t *testing.T) {
 				r.Secede()
 				ask <- i
 				<-answered
+
 				if err := r.Rejoin(ctx); err != nil {
 					return nil, err
 				}
@@ -377,7 +405,9 @@ func TestTaskCanSecedeRepeatedly(t *testing.T) {
 			}
 			return "done", nil
 		}}.run})
+
 		ss.Send(compute("parent"))
+
 		for i := range rounds {
 			<-ask
 			child := fmt.Sprintf("child-%d", i)
@@ -407,10 +437,12 @@ func TestInterruptedRejoinTakesNoSlot(t *testing.T) {
 				return 1, nil
 			},
 		}.run})
+
 		ss.Send(compute("parent"))
 		fakescheduler.Receive[*wire.LongRunning](ss)
 		ss.Send(compute("child"))
 		synctest.Wait() // the child now holds the slot
+
 		for range 3 {
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
@@ -419,21 +451,26 @@ func TestInterruptedRejoinTakesNoSlot(t *testing.T) {
 				t.Errorf("a given up rejoin: %v", err)
 			}
 		}
+
 		go func() { rejoin <- t.Context() }()
 		synctest.Wait()
+
 		close(free)
 		if err := <-result; err != nil {
 			t.Errorf("rejoin when the slot is free: %v", err)
 		}
+
 		synctest.Wait()
 		if n := w.stats.Load().Executing; n != 1 {
 			t.Errorf("%d slots are taken by one task", n)
 		}
+
 		close(rejoin)
 		waitFinished(t, ss, "child")
 		waitFinished(t, ss, "parent")
 		ss.Send(compute("last"))
 		waitFinished(t, ss, "last")
+
 		synctest.Wait()
 		if st := w.stats.Load(); st.Executing != 0 || st.LongRunning != 0 {
 			t.Errorf("nothing runs, yet %+v", st)

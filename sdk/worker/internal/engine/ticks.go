@@ -18,6 +18,7 @@ type ticks struct {
 func (t *ticks) add(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.count++
 	if !t.previous.IsZero() {
 		t.interval = now.Sub(t.previous)
@@ -45,6 +46,7 @@ func (t *ticks) last() (count int64, interval time.Duration) {
 func (t *ticks) takeLongest(now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	longest := t.longest
 	t.longest = 0
 	if !t.previous.IsZero() {

@@ -27,6 +27,7 @@ func withTimeout(key string, seconds float64) *wire.ComputeTask {
 // waitTimedOut waits for a task failure that errors.Is identifies as a timeout.
 func waitTimedOut(t *testing.T, ss *fakescheduler.Session, key string) *wire.TaskErred {
 	t.Helper()
+
 	m := waitFailed(t, ss, key)
 	if err := errors.Join(knownerrors.Decode(m.KnownErrors)...); !errors.Is(err, context.DeadlineExceeded) ||
 		!strings.HasPrefix(m.ExceptionText, "timeout of ") {
@@ -45,8 +46,10 @@ func TestATaskFailsAtItsTimeoutAlthoughItsFunctionGoesOn(t *testing.T) {
 				return "late", nil
 			},
 		}.run})
+
 		start := time.Now()
 		ss.Send(withTimeout("deaf", 0.2), compute("next"))
+
 		waitTimedOut(t, ss, "deaf")
 		if took := time.Since(start); took > time.Second {
 			t.Errorf("the failure comes after %v", took)
@@ -54,10 +57,12 @@ func TestATaskFailsAtItsTimeoutAlthoughItsFunctionGoesOn(t *testing.T) {
 		if list := w.heartbeatMetrics().Extra[wire.OverdueFunctions]; list != "deaf (for 0s)" {
 			t.Errorf("the heartbeat names %v", list)
 		}
+
 		waitFinished(t, ss, "next")
 		if took := time.Since(start); took < time.Second || took > 2*time.Second {
 			t.Errorf("the next task has waited for %v", took)
 		}
+
 		close(release)
 		synctest.Wait()
 		if s := w.stats.Load(); s.Executing != 0 || s.InMemory != 1 || w.heartbeatMetrics().Extra != nil {
@@ -90,10 +95,12 @@ func TestWhatAFunctionReturnsAfterItsTimeoutDoesNotCount(t *testing.T) {
 						return end()
 					},
 				}.run})
+
 				for _, k := range []string{"soon", "late"} {
 					ss.Send(withTimeout(k, 2))
 					waitTimedOut(t, ss, k)
 				}
+
 				<-time.After(10 * time.Second)
 				runTasks(t, ss, "next") // nothing else was reported
 			})
@@ -114,6 +121,7 @@ func TestARetryRunsBesideTheFunctionThatIgnoredItsTimeout(t *testing.T) {
 				(<-first)(r)
 				return "first", nil
 			}
+
 			<-second
 			return "second", nil
 		}}.run})
@@ -121,18 +129,22 @@ func TestARetryRunsBesideTheFunctionThatIgnoredItsTimeout(t *testing.T) {
 		waitTimedOut(t, ss, "x")
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("x")}}, withTimeout("x", 3600))
 		synctest.Wait()
+
 		first <- func(r *exec.Run) {
 			r.Secede()
 			if err := r.Rejoin(context.Background()); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("it rejoins with %v", err)
 			}
 		}
+
 		synctest.Wait()
 		if s := w.stats.Load(); s.Executing != 1 || s.LongRunning != 0 {
 			t.Errorf("the end of the first run has changed the second: %+v", s)
 		}
+
 		close(second)
 		waitFinished(t, ss, "x")
+
 		w.inbox.Do(func(s *taskState) {
 			if x := s.machine.Task(wire.StrKey("x")); x.State != state.Memory || x.Data != "second" {
 				t.Errorf("the result is %v", x.Data)
@@ -145,6 +157,7 @@ func TestAWorkerDoesNotWaitForFunctionsThatIgnoreTheirTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
+
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
 			"deaf": func(context.Context, *exec.Run) (any, error) {
 				<-release
@@ -156,6 +169,7 @@ func TestAWorkerDoesNotWaitForFunctionsThatIgnoreTheirTimeout(t *testing.T) {
 		start := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		if err := w.Stop(ctx, "test"); err != nil || time.Since(start) > 10*time.Second {
 			t.Errorf("it has ended after %v: %v", time.Since(start), err)
 		}

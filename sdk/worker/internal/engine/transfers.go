@@ -36,11 +36,13 @@ func (w *Worker) startGather(s *taskState, g state.Gather) {
 	timeout := transferTimeout + time.Duration(float64(g.Nbytes)/slowestTransfer*float64(time.Second))
 	ctx, cancel := context.WithTimeout(w.ctx, timeout)
 	s.gathers[g.Peer] = cancel
+
 	w.wg.Go(func() {
 		result := w.gatherToProgramHost(ctx, &g)
 		if result == nil {
 			result = w.gather(ctx, g.Peer, g.Keys)
 		}
+
 		w.inbox.Post(func(s *taskState) {
 			cancel()
 			delete(s.gathers, g.Peer)
@@ -61,15 +63,18 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	if g.Program == "" || g.Nbytes < minGatheredByProgramHost || g.Program == w.ownProgram() {
 		return nil
 	}
+
 	start := time.Now()
 	v, err := w.programs.Gather(ctx, g.Program, g.Peer, g.Keys[0])
 	if err != nil {
 		w.logs.Debug("program host failed to fetch value", "peer", g.Peer, "key", g.Keys[0].Short(), "error", err)
 		return nil
 	}
+
 	took := time.Since(start)
 	w.transfers.bandwidth.add(v.Nbytes, took)
 	w.transfers.received.Add(1)
+
 	return &state.Gathered{
 		Peer:  g.Peer,
 		Keys:  g.Keys,
@@ -83,6 +88,7 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *state.Gathered {
 	result := &state.Gathered{Peer: peer, Keys: keys}
 	start := time.Now()
+
 	reply, err := w.pool.GetData(ctx, peer, &wire.GetData{Keys: keys, Who: w.address})
 	_, refused := errors.AsType[*wire.RemoteError](err)
 	_, noRoom := errors.AsType[*sharedmemory.NoRoomError](err)
@@ -103,11 +109,13 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 		result.Busy = true
 		return result
 	}
+
 	took := time.Since(start)
 	nbytes := int64(0)
 	result.Start = state.UnixSeconds(start)
 	result.Stop = state.UnixSeconds(start.Add(took))
 	result.Items = make([]state.Item, len(reply.Data))
+
 	// Values for Python tasks only pass through this process. A peer in this process would
 	// still use the memory that it sent.
 	relays := w.settings.OwnProcess && w.python.isRunning() && !strings.HasPrefix(peer, "inproc://")
@@ -116,6 +124,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 			result.Items[i] = state.Item{Key: reply.Data[i].Key, Err: err, Permanent: true}
 			continue
 		}
+
 		result.Items[i] = values.NewItem(reply.Data[i].Key, reply.Data[i].Value)
 		if relays && values.HasSharedFrames(reply.Data[i].Value) {
 			result.Items[i].Data = values.NewMapped(reply.Data[i].Value)
@@ -124,6 +133,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 		}
 		nbytes += result.Items[i].Nbytes
 	}
+
 	w.transfers.bandwidth.add(nbytes, took)
 	w.transfers.received.Add(1)
 	return result
@@ -153,8 +163,10 @@ func (w *Worker) gatherOnRequest(request wire.Opaque) (any, error) {
 			return nil, fmt.Errorf("worker: gather: %w", err)
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(w.ctx, transferTimeout)
 	defer cancel()
+
 	missing := w.gatherFromHolders(ctx, whoHas)
 	if len(missing) == 0 {
 		return map[string]any{"status": "OK"}, nil
@@ -175,6 +187,7 @@ func (w *Worker) gatherFromHolders(ctx context.Context, whoHas wire.KeyAddresses
 		byPeer[k.Addresses[0]] = append(byPeer[k.Addresses[0]], k.Key)
 		otherHolders[k.Key] = k.Addresses[1:]
 	}
+
 	for len(byPeer) > 0 {
 		next := make(map[string][]wire.Key)
 		for peer, keys := range byPeer {
@@ -190,6 +203,7 @@ func (w *Worker) gatherFromHolders(ctx context.Context, whoHas wire.KeyAddresses
 		}
 		byPeer = next
 	}
+
 	return missing
 }
 
@@ -200,14 +214,17 @@ func (w *Worker) gatherWhenFree(ctx context.Context, peer string, keys []wire.Ke
 	for result.Busy && wait.Sleep(ctx, 50*time.Millisecond) == nil {
 		result = w.gather(ctx, peer, keys)
 	}
+
 	result.Items = slices.DeleteFunc(result.Items, func(i state.Item) bool { return i.Err != nil })
 	if !w.storeItems(result.Items) {
 		return keys
 	}
+
 	received := make(map[wire.Key]bool, len(result.Items))
 	for i := range result.Items {
 		received[result.Items[i].Key] = true
 	}
+
 	for _, k := range keys {
 		if !received[k] {
 			missing = append(missing, k)
@@ -224,6 +241,7 @@ func (w *Worker) updateData(data wire.DataMap) any {
 		items[i] = values.NewItem(data[i].Key, data[i].Value)
 		reply.Nbytes[i] = wire.KeySize{Key: data[i].Key, Nbytes: items[i].Nbytes}
 	}
+
 	if !w.storeItems(items) {
 		return wire.FailureOf(fmt.Errorf("worker %s cannot accept values while disconnected from its scheduler; try again",
 			w.address))
@@ -264,12 +282,14 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any,
 	var found []storedValue
 	w.inbox.Do(func(s *taskState) { found, nbytes = retainValues(s.machine, m.Keys) })
 	defer releaseValues(found)
+
 	hosted := fetchHosted(found, m)
 	for i := range hosted {
 		if frames := hosted[i].Value.Frames; len(frames) > 0 && !c.ByReference() {
 			*lent = append(*lent, sharedmemory.Own(frames...))
 		}
 	}
+
 	out := &wire.GetDataReply{Status: "OK", Data: make(wire.DataMap, 0, len(found))}
 	for _, v := range found {
 		var o wire.Opaque
@@ -281,13 +301,16 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any,
 		} else {
 			o, ok, err = w.encodeForPeer(v, c, lent)
 		}
+
 		if err != nil {
 			return wire.FailureOf(fmt.Errorf("worker %s: result of %s: %w", w.address, v.key, err)), 0
 		}
+
 		if ok {
 			out.Data = append(out.Data, wire.DataItem{Key: v.key, Value: o})
 		}
 	}
+
 	return out, nbytes
 }
 
@@ -295,18 +318,22 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any,
 // retained until releaseValues is called.
 func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbytes int64) {
 	found = make([]storedValue, 0, len(keys))
+
 	for _, k := range keys {
 		t := m.Task(k)
 		if t == nil || t.State != state.Memory {
 			continue
 		}
 		m.MarkUsed(t)
+
 		if v, ok := t.Data.(values.Retained); ok {
 			v.Retain()
 		}
+
 		found = append(found, storedValue{k, t.Data})
 		nbytes = nbytes + t.Nbytes
 	}
+
 	return found, nbytes
 }
 
@@ -326,6 +353,7 @@ func fetchHosted(found []storedValue, request *wire.GetData) []parent.Fetched {
 			hosted = append(hosted, v)
 		}
 	}
+
 	if len(hosted) == 0 {
 		return nil
 	}
@@ -370,10 +398,12 @@ func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, lent *loans) (o wire
 			o, err = values.EncodeByReference(loaded)
 		}
 	}
+
 	if _, noRoom := errors.AsType[*sharedmemory.NoRoomError](err); err != nil && onDisk && !noRoom {
 		w.post([]state.Lost{spilled.Lost(v.key, err)})
 		return o, false, nil
 	}
+
 	return o, true, err
 }
 
@@ -388,6 +418,7 @@ const (
 	// assumedBandwidth is the bandwidth, in bytes per second, reported to Dask schedulers
 	// before the first measurement.
 	assumedBandwidth = 100e6
+
 	// minMeasuredBytes is the size above which transfer time is dominated by bandwidth
 	// rather than latency.
 	minMeasuredBytes = 1_000_000
@@ -403,9 +434,12 @@ func (b *bandwidth) add(nbytes int64, took time.Duration) {
 	if nbytes <= minMeasuredBytes {
 		return
 	}
+
 	measured := float64(nbytes) / max(took, time.Millisecond).Seconds()
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.mean == 0 {
 		b.mean = assumedBandwidth
 	}

@@ -32,21 +32,25 @@ type peer struct {
 // counts the requests.
 func newPeer(t *testing.T, set *comm.Set, reply func(n int, m *wire.GetData) any) *peer {
 	t.Helper()
+
 	p := &peer{}
 	p.Server = fakescheduler.Serve(t, set, set.Default()+"://127.0.0.1:0", func(_ *wire.Conn, in wire.Incoming) any {
 		if len(in.Msgs) == 0 {
 			return nil // the "OK" that acknowledges the data
 		}
+
 		m, ok := in.Msgs[0].(*wire.GetData)
 		if !ok {
 			return context.Canceled
 		}
+
 		p.mu.Lock()
 		p.asked = append(p.asked, m)
 		n := len(p.asked)
 		p.mu.Unlock()
 		return reply(n, m)
 	})
+
 	return p
 }
 
@@ -93,14 +97,17 @@ func TestInputsOfOnePeerComeInOneRequest(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		p := newPeer(t, s.set, sendAll)
 		w, ss := s.start(Settings{Execute: returnInputs})
+
 		ss.Send(compute("sum", heldBy("a", p.Address), heldBy("b", p.Address), heldBy("c", p.Address)))
 		if added := fakescheduler.Receive[*wire.AddKeys](ss); len(added.Keys) != 3 {
 			t.Errorf("copies reported: %v", added.Keys)
 		}
+
 		waitFinished(t, ss, "sum")
 		if got := getResult[string](t, w, "sum"); got != "[a=a b=b c=c]" {
 			t.Errorf("got %s", got)
 		}
+
 		asked := p.requests()
 		if len(asked) != 1 || len(asked[0].Keys) != 3 || asked[0].Who != w.Address() {
 			t.Errorf("asked %d times, first %+v", len(asked), asked[0])
@@ -118,6 +125,7 @@ func TestLargeInputsComeInSeveralRequests(t *testing.T) {
 		m := compute("sum", deps...)
 		m.Nbytes = sizes(20e6, deps...)
 		ss.Send(m)
+
 		waitFinished(t, ss, "sum")
 		if asked := p.requests(); len(asked) != 2 || len(asked[0].Keys) != 2 || len(asked[1].Keys) != 1 {
 			t.Errorf("3 keys of 20 MB were asked for in %d requests", len(asked))
@@ -137,7 +145,9 @@ func TestCopiesTakeATenthOfTheMemory(t *testing.T) {
 				now++
 				most = max(most, now)
 				mu.Unlock()
+
 				<-time.After(time.Second)
+
 				mu.Lock()
 				now--
 				mu.Unlock()
@@ -145,10 +155,12 @@ func TestCopiesTakeATenthOfTheMemory(t *testing.T) {
 			})
 			deps = append(deps, heldBy(fmt.Sprint("k", i), p.Address))
 		}
+
 		_, ss := s.start(Settings{StartOptions: options.StartOptions{MemoryLimit: 1 << 40}, Execute: returnInputs})
 		m := compute("sum", deps...)
 		m.Nbytes = sizes(1<<40/19, deps...)
 		ss.Send(m)
+
 		waitFinished(t, ss, "sum")
 		if most != 2 {
 			t.Errorf("%d copies of a nineteenth of the memory at once, want 2", most)
@@ -179,6 +191,7 @@ func TestInputComesFromElsewhereWhenAPeerFails(t *testing.T) {
 				w, ss := s.start(Settings{Execute: returnInputs})
 				start := time.Now()
 				ss.Send(compute("sum", heldBy("a", bad.Address)))
+
 				lost := fakescheduler.Receive[*wire.RequestRefreshWhoHas](ss)
 				if len(lost.Keys) != 1 || lost.Keys[0].String() != "a" {
 					t.Fatalf("got %+v", lost)
@@ -186,11 +199,13 @@ func TestInputComesFromElsewhereWhenAPeerFails(t *testing.T) {
 				if took := time.Since(start); took > k.within {
 					t.Errorf("a bad peer held the worker up for %v", took)
 				}
+
 				ss.Send(&wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{heldBy("a")}}) // no worker holds it
 				again := fakescheduler.Receive[*wire.RequestRefreshWhoHas](ss)
 				if len(again.Keys) != 1 || time.Since(start) > k.within+3*time.Second {
 					t.Errorf("asked again for %v after %v", again.Keys, time.Since(start))
 				}
+
 				ss.Send(&wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{heldBy("a", good.Address)}})
 				waitFinished(t, ss, "sum")
 				if got := getResult[string](t, w, "sum"); got != "[a=a]" {
@@ -209,6 +224,7 @@ func TestUnreachablePeerIsGivenUpInTime(t *testing.T) {
 		m := compute("sum", heldBy("a", "mem://gone"))
 		m.Nbytes = sizes(1e9, heldBy("a")) // the connect timeout does not depend on the size
 		ss.Send(m)
+
 		fakescheduler.Receive[*wire.RequestRefreshWhoHas](ss)
 		if took := time.Since(start); took > 40*time.Second {
 			t.Errorf("dialled for %v", took)
@@ -226,10 +242,12 @@ func TestCopiesFromARemovedWorkerEndAtOnce(t *testing.T) {
 		synctest.Wait()
 		start := time.Now()
 		ss.Send(&wire.RemoveWorker{Worker: frozen.Address})
+
 		fakescheduler.Receive[*wire.RequestRefreshWhoHas](ss)
 		if took := time.Since(start); took > 0 {
 			t.Errorf("waited %v for a peer that is known to be dead", took)
 		}
+
 		ss.Send(&wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{heldBy("a", good.Address)}})
 		waitFinished(t, ss, "sum")
 	})
@@ -245,11 +263,13 @@ func TestConnectionsToRemovedWorkersAreClosed(t *testing.T) {
 		waitFinished(t, ss, "sum")
 		ss.Send(&wire.RemoveWorker{Worker: p.Address}, compute("next"))
 		waitFinished(t, ss, "next")
+
 		done := make(chan struct{})
 		go func() { // runs until the worker closes the connections
 			defer close(done)
 			p.Conversations.Wait()
 		}()
+
 		select {
 		case <-done:
 		case <-time.After(fakescheduler.Timeout):
@@ -267,9 +287,11 @@ func TestBusyPeerIsAskedAgain(t *testing.T) {
 			}
 			return sendAll(n, m)
 		})
+
 		_, ss := s.start(Settings{Execute: returnInputs})
 		start := time.Now()
 		ss.Send(compute("sum", heldBy("a", p.Address)))
+
 		waitFinished(t, ss, "sum")
 		if took := time.Since(start); took != 4*150*time.Millisecond {
 			t.Errorf("came after %v, want four pauses of 150 ms", took)
@@ -283,11 +305,13 @@ func TestInputThatCannotBeDecodedFailsItsTask(t *testing.T) {
 		p := newPeer(t, s.set, func(_ int, m *wire.GetData) any {
 			return &wire.GetDataReply{Status: "OK", Data: wire.DataMap{{Key: m.Keys[0], Value: wire.Opaque{Raw: []byte{0xc3}}}}}
 		})
+
 		_, ss := s.start(Settings{Execute: returnInputs})
 		ss.Send(compute("sum", heldBy("a", p.Address)))
 		if m := waitFailed(t, ss, "sum"); m.ExceptionText == "" {
 			t.Error("no text")
 		}
+
 		ss.Send(compute("next"))
 		waitFinished(t, ss, "next")
 	})
@@ -298,12 +322,14 @@ func TestGatherTriesAllHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		bad := newPeer(t, s.set, func(int, *wire.GetData) any { return context.Canceled })
+
 		busy := newPeer(t, s.set, func(n int, m *wire.GetData) any {
 			if n == 1 {
 				return &wire.GetDataReply{Status: "busy"}
 			}
 			return sendAll(n, m)
 		})
+
 		refusing := newPeer(t, s.set, func(int, *wire.GetData) any { return wire.FailureOf(errors.New("cannot be serialized")) })
 		w, _ := s.start(Settings{})
 		reply := mustRequest(t, w, "gather", map[string]any{"who_has": map[string]any{
@@ -315,6 +341,7 @@ func TestGatherTriesAllHolders(t *testing.T) {
 		if status := field(t, reply, "status"); status != "partial-fail" {
 			t.Errorf("status %v", status)
 		}
+
 		keys, ok := field(t, reply, "keys").([]any)
 		if !ok || len(keys) != 2 || !slices.Contains(keys, any("c")) || !slices.Contains(keys, any("d")) {
 			t.Errorf("missing %v, want c and d", keys)
@@ -356,12 +383,15 @@ func TestHeartbeatsHaveTheMeasuredBandwidth(t *testing.T) {
 			}
 			return &wire.GetDataReply{Status: "OK", Data: wire.DataMap{{Key: m.Keys[0], Value: o}}}
 		})
+
 		_, ss := s.start(Settings{Execute: returnInputs})
 		if b := s.NextHeartbeat().Metrics.Bandwidth; b != 0 {
 			t.Errorf("before any transfer: %v bytes/s", b)
 		}
+
 		ss.Send(compute("sum", heldBy("a", p.Address)))
 		waitFinished(t, ss, "sum")
+
 		for { // skip heartbeats from before the transfer
 			if b := s.NextHeartbeat().Metrics.Bandwidth; b != 0 {
 				if math.Abs(b-105e6) > 1e5 {
@@ -385,15 +415,19 @@ func TestInputThatNoPeerCanSendFailsItsTask(t *testing.T) {
 			}
 			return sendAll(n, m)
 		})
+
 		_, ss := s.start(Settings{Execute: returnInputs})
 		ss.Send(compute("sum", heldBy("bad", p.Address)), compute("other", heldBy("a", p.Address)))
+
 		fakescheduler.Receive[*wire.RequestRefreshWhoHas](ss)
 		if f := fakescheduler.Receive[*wire.TaskFinished](ss); f.Key != wire.StrKey("other") {
 			t.Errorf("%v has ended", f.Key)
 		}
+
 		ss.Send(&wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{heldBy("bad", p.Address)}})
 		fakescheduler.Receive[*wire.RequestRefreshWhoHas](ss)
 		ss.Send(&wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{heldBy("bad", p.Address)}})
+
 		e := fakescheduler.Receive[*wire.TaskErred](ss)
 		if e.Key != wire.StrKey("sum") || e.FailedTask != wire.StrKey("bad") ||
 			!strings.Contains(e.ExceptionText, "cannot be serialised") {

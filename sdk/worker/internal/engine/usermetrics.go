@@ -49,6 +49,7 @@ func newUserMetrics(worker hook.Worker, s Settings) *userMetrics {
 			return s.Metrics(ctx), nil
 		}})
 	}
+
 	for _, f := range functionsWithPrefix(s.Registry, hook.MetricPrefix) {
 		m.sources = append(m.sources, &metricSource{
 			name: strings.TrimPrefix(f.Name(), hook.MetricPrefix),
@@ -62,6 +63,7 @@ func functionsWithPrefix(registry *task.Registry, prefix string) (found []*task.
 	if registry == nil {
 		return nil
 	}
+
 	for _, f := range registry.Functions() {
 		if strings.HasPrefix(f.Name(), prefix) {
 			found = append(found, f)
@@ -85,8 +87,10 @@ func (m *userMetrics) startupInformation(ctx context.Context) map[string]any {
 	if len(functions) == 0 {
 		return nil
 	}
+
 	limited, cancel := context.WithTimeout(hook.WithHost(ctx, m.worker), startupTimeout)
 	defer cancel()
+
 	results := make(map[string]any, len(functions))
 	for _, f := range functions {
 		var v any
@@ -100,6 +104,7 @@ func (m *userMetrics) startupInformation(ctx context.Context) map[string]any {
 			m.worker.Logger().Warn("startup information function failed", "error", err)
 		}
 	}
+
 	return results
 }
 
@@ -108,13 +113,16 @@ func (m *userMetrics) latest(ctx context.Context, startGoroutine func(func())) m
 	if len(m.sources) == 0 {
 		return nil
 	}
+
 	m.collect(ctx, startGoroutine)
 	results := make(map[string]any, len(m.sources))
 	if metrics := m.metrics(); len(metrics) > 0 {
 		results[usermetrics.Field] = usermetrics.Encode(metrics)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, s := range m.sources {
 		if ofClass, ok := s.latest.([]usermetrics.Metric); ok {
 			for _, metric := range ofClass {
@@ -126,6 +134,7 @@ func (m *userMetrics) latest(ctx context.Context, startGoroutine func(func())) m
 			results[s.name] = s.latest
 		}
 	}
+
 	return results
 }
 
@@ -133,6 +142,7 @@ func (m *userMetrics) latest(ctx context.Context, startGoroutine func(func())) m
 func (m *userMetrics) collect(ctx context.Context, startGoroutine func(func())) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, s := range m.sources {
 		if !s.running {
 			s.running = true
@@ -148,9 +158,12 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 	if s.name != "" {
 		what = hook.MetricPrefix + s.name
 	}
+
 	limited, cancel := context.WithTimeout(hook.WithHost(ctx, m.worker), metricsTimeout)
 	defer cancel()
+
 	var v any
+
 	// Guarded by m.mu.
 	abandoned := false
 	returned := false
@@ -163,19 +176,23 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 				s.running = false
 			}
 		}()
+
 		v, err = s.call(ctx)
 		return err
 	})
+
 	m.mu.Lock()
 	abandoned = !returned
 	if returned {
 		s.running = false
 	}
+
 	s.latest = nil
 	if err == nil {
 		s.latest = v
 	}
 	m.mu.Unlock()
+
 	if err != nil && ctx.Err() == nil { // otherwise it was interrupted by shutdown
 		m.warn("metric function failed", err)
 	}
@@ -185,12 +202,14 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 func (m *userMetrics) warn(msg string, err error) {
 	const most = 100 // error messages may vary without bound
 	text := err.Error()
+
 	m.mu.Lock()
 	known := m.warned[text] || len(m.warned) >= most
 	if !known {
 		m.warned[text] = true
 	}
 	m.mu.Unlock()
+
 	if !known {
 		m.worker.Logger().Warn(msg, "error", err)
 	}
@@ -200,6 +219,7 @@ func (m *userMetrics) warn(msg string, err error) {
 // appear only in the scheduler's worker info.
 func (m *userMetrics) metrics() []usermetrics.Metric {
 	var all []usermetrics.Metric
+
 	m.mu.Lock()
 	for _, s := range m.sources {
 		if list, ok := s.latest.([]usermetrics.Metric); ok {
@@ -213,6 +233,7 @@ func (m *userMetrics) metrics() []usermetrics.Metric {
 		}
 	}
 	m.mu.Unlock()
+
 	good, wrong := usermetrics.Select(all)
 	for _, err := range wrong {
 		m.warn("skipping invalid metric", err)
@@ -226,6 +247,7 @@ func numberOf(v any) (float64, bool) {
 	if d, ok := v.(time.Duration); ok {
 		return d.Seconds(), true
 	}
+
 	switch r := reflect.ValueOf(v); {
 	case r.CanInt():
 		return float64(r.Int()), true

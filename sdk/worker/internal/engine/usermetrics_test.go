@@ -34,11 +34,13 @@ func TestUserMetricsAreInHeartbeats(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		s := newScheduler(t, memoryTransport(t))
 		_, ss := s.start(Settings{StartOptions: options.StartOptions{Name: "w"}, Registry: reg})
 		if o, ok := ss.Registration.Extra.Field("gpu"); !ok || o.Text() != "none" {
 			t.Errorf("startup information %q", ss.Registration.Extra.Raw)
 		}
+
 		m := s.NextHeartbeat()
 		if o := (wire.Opaque{Raw: m.Metrics.Raw}); field(t, o, "load") != "w" || field(t, o, "cpu") == nil {
 			t.Errorf("metrics %q", o.Raw)
@@ -54,6 +56,7 @@ func TestHangingMetricDoesNotDelayHeartbeats(t *testing.T) {
 		reg := task.NewRegistry()
 		hang := make(chan struct{})
 		t.Cleanup(func() { close(hang) })
+
 		calls := 0
 		if err := reg.Register("metric:slow", func() int {
 			calls++
@@ -64,8 +67,10 @@ func TestHangingMetricDoesNotDelayHeartbeats(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
+
 		s := newScheduler(t, memoryTransport(t))
 		s.start(Settings{Registry: reg})
+
 		for range 5 {
 			if m := s.NextHeartbeat(); field(t, wire.Opaque{Raw: m.Metrics.Raw}, "slow") == nil {
 				t.Errorf("metrics %q", m.Metrics.Raw)
@@ -90,13 +95,16 @@ func TestMetricInterruptedByStopIsNotLoggedAsFailed(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
+
 		log := new(bytes.Buffer)
 		s := newScheduler(t, memoryTransport(t))
 		w, _ := s.start(Settings{Registry: reg, Logger: hclog.New(&hclog.LoggerOptions{Output: log, Level: hclog.Warn})})
+
 		<-asked
 		if err := w.Stop(t.Context(), "test"); err != nil {
 			t.Error(err)
 		}
+
 		synctest.Wait()
 		if log.Len() > 0 {
 			t.Error(log.String())
@@ -116,6 +124,7 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	log := new(testoutput.Buffer)
 	s := newScheduler(t, tcpTransport(t))
 	w, _ := s.start(Settings{
@@ -134,6 +143,7 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 		},
 		Logger: hclog.New(&hclog.LoggerOptions{Output: log, Level: hclog.Warn}),
 	})
+
 	text := get(t, fmt.Sprint("http://127.0.0.1:", w.dashboard.port, "/metrics"), http.StatusOK)
 	for _, want := range []string{
 		"\n# HELP queries_total Queries.\\nOf all threads.\n# TYPE queries_total counter\nqueries_total 7\n",
@@ -144,6 +154,7 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 			t.Errorf("%q is missing in\n%s", want, text)
 		}
 	}
+
 	m := s.NextHeartbeat()
 	if got := usermetrics.Of(&m.Metrics); len(got) != 5 {
 		t.Errorf("the heartbeat has %+v", got)
@@ -151,6 +162,7 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 	if o := (wire.Opaque{Raw: m.Metrics.Raw}); field(t, o, "queries_total") != 7.0 || m.Metrics.Memory == 1 {
 		t.Errorf("metrics %+v", m.Metrics)
 	}
+
 	for _, want := range []string{"not valid", "prefix dask_ is reserved", "reserved for the worker name", "duplicate metric", "ouch"} {
 		if n := strings.Count(log.String(), want); n != 1 {
 			t.Errorf("%q is logged %d times in\n%s", want, n, log)
@@ -168,11 +180,13 @@ func TestAHangingMetricIsNotCalledAgain(t *testing.T) {
 		if err := reg.Register("metric:good", func() int { return 1 }); err != nil {
 			t.Fatal(err)
 		}
+
 		s.start(Settings{Registry: reg, Metrics: func(context.Context) []usermetrics.Metric {
 			calls.Add(1)
 			<-hang
 			return []usermetrics.Metric{{Name: "late", Value: 2}}
 		}})
+
 		for range 30 {
 			if m := s.NextHeartbeat(); field(t, wire.Opaque{Raw: m.Metrics.Raw}, "good") == nil {
 				t.Fatalf("metrics %q", m.Metrics.Raw)
@@ -181,6 +195,7 @@ func TestAHangingMetricIsNotCalledAgain(t *testing.T) {
 		if n := calls.Load(); n != 1 {
 			t.Errorf("%d calls", n)
 		}
+
 		close(hang)
 		for range 3 {
 			s.NextHeartbeat()

@@ -52,6 +52,7 @@ type Worker struct {
 	calls       *calls.Sender
 	python      pythonProcess
 	programsCPU cpuRate
+
 	// programUnknown is set once the failure to identify this process's program has been logged.
 	programUnknown atomic.Bool
 	output         *hostedOutput
@@ -87,12 +88,14 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if s.DeathTimeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.DeathTimeout,
 			fmt.Errorf("worker: failed to join within the death timeout of %v", s.DeathTimeout))
 		defer cancel()
 	}
+
 	w := newWorker(s)
 	if err := w.open(ctx); err != nil {
 		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
@@ -102,12 +105,15 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
+
 	w.settings.Preload.Setup(ctx, "worker", w, w.settings.Registry)
 	w.plugins.userMetrics.start(w.ctx) //nolint:contextcheck // these functions may run for the worker's lifetime
+
 	if err := w.join(ctx); err != nil {
 		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
+
 	w.settings.Process.add(w)
 	w.wg.Go(w.sendHeartbeats)
 	w.wg.Go(w.watchMemory)
@@ -133,11 +139,13 @@ func newWorker(s Settings) *Worker {
 	if s.OpenProgram == nil {
 		w.settings.OpenProgram = w.openProgram
 	}
+
 	w.ctx, w.cancel = context.WithCancelCause(context.Background())
 	w.logs = logs.New(s.Logger, cmp.Or(s.Logger.Name(), "gdask.worker"), s.Tuning.LogLength, w.forwardLine)
 	w.plugins = newPlugins(w)
 	w.python.w = w
 	w.python.attempted = make(chan struct{})
+
 	w.stats.Store(&state.Stats{})
 	w.pool = wire.NewPool(w.dial, s.Wire, 0)
 	w.server = &wire.Server{Settings: s.Wire, Logger: w.logs, Handle: w.serveRequest}
@@ -157,6 +165,7 @@ func newID(kind string) string {
 func (w *Worker) dial(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, w.settings.Tuning.ConnectTimeout)
 	defer cancel()
+
 	if address == w.settings.Scheduler { // its successor may have another address
 		address = w.Scheduler()
 	}
@@ -171,32 +180,40 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	if w.settings.Tuning.NoSharedMemory {
 		sharedmemory.SwitchOff()
 	}
+
 	start := time.Now()
 	if w.directory, err = localdir.Open(w.settings.LocalDirectory); err != nil {
 		return err
 	}
+
 	if took := time.Since(start); took > slowDirectory {
 		slowDirectoryWarning.Do(func() {
 			w.logs.Warn("creating the local directory was slow, so spilling will be too; use a local disk",
 				"path", w.directory.Path(), "took", took)
 		})
 	}
+
 	if err := w.listen(ctx); err != nil {
 		return err
 	}
+
 	w.openTasks(w.directory.Path())
 	if w.dashboard, err = w.serveDashboard(ctx); err != nil {
 		return err
 	}
+
 	if w.settings.OwnProcess {
 		garbage.AllowMinimum()
 	}
+
 	if w.settings.OwnProcess && w.settings.MemoryLimit > 0 {
 		limitHeap(w.heapLimit())
 		sharedmemory.UseDisk(w.spiller.Disk(w.room()))
 		context.AfterFunc(w.ctx, func() { sharedmemory.UseDisk(nil) }) //nolint:contextcheck // ctx covers only startup
 	}
+
 	w.wg.Go(func() { w.spiller.Run(w.ctx) })
+
 	// Serve last, because peers may already know the address from a previous worker.
 	w.wg.Go(func() { w.server.Serve(w.ctx, w.listener) })
 	return nil
@@ -215,8 +232,10 @@ func (w *Worker) openTasks(directory string) {
 		Post:        w.post,
 		Logger:      w.logs,
 	})
+
 	s.ProgramCommand = withMallocSettings(s.NThreads, s.ProgramCommand)
 	w.programs = w.newPrograms()
+
 	w.executor = exec.New(exec.Settings{
 		Slots:        s.NThreads,
 		Registry:     s.Registry,
@@ -228,11 +247,13 @@ func (w *Worker) openTasks(directory string) {
 		SendsResults: w.sendsResults,
 		NewActor:     func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },
 	})
+
 	w.calls = calls.New(w.executor, calls.Settings{
 		Program:        w.ownProgram,
 		Borrow:         w.borrowProgramHost,
 		OneCallPerSlot: s.OneCallPerThread,
 	})
+
 	tasks := newTaskState(state.Config{
 		Address:          w.address,
 		Host:             s.Transports.Host,
@@ -246,8 +267,10 @@ func (w *Worker) openTasks(directory string) {
 		BatchBytes:       s.Tuning.MessageBytes,
 		LogLength:        s.Tuning.StoryLength,
 	})
+
 	w.profile = taskprofile.NewRecorder(s.NThreads, w.executor.RunningTasks)
 	w.actors = actors.New(w.ctx, actors.Settings{Address: w.address, Executor: w.executor, Logger: w.logs})
+
 	w.inbox = inbox.New(tasks, inbox.Handler[taskState]{
 		BeforeBatch: w.beforeBatch,
 		Handle:      w.handle,
@@ -267,11 +290,13 @@ func (w *Worker) listen(ctx context.Context) error {
 	if w.listener, err = w.settings.Transports.Listen(ctx, address); err != nil {
 		return fmt.Errorf("worker: listen on %s: %w", address, err)
 	}
+
 	w.address = w.listener.ContactAddress()
 	if contact := w.settings.ContactAddress; contact != "" {
 		scheme, _ := comm.Split(w.address, "")
 		w.address = comm.Join(comm.Split(contact, scheme))
 	}
+
 	w.name = w.settings.Name
 	if w.name == "" {
 		w.name = w.address
@@ -283,6 +308,7 @@ func (w *Worker) listenAddress() (string, error) {
 	if w.settings.ListenAddress != "" {
 		return w.settings.ListenAddress, nil
 	}
+
 	address, err := w.settings.Transports.ListenAddressFor(w.settings.Scheduler)
 	if err != nil {
 		return "", fmt.Errorf("worker: invalid scheduler address: %w", err)

@@ -37,6 +37,7 @@ func (e *Executor) newBatchRun(msg *wire.ComputeTask) *Run {
 	if b.fillErr != nil {
 		b.msg.Program = "" // fail in the slot, not in a program host
 	}
+
 	r := e.newRun(&b.msg)
 	r.batch = b
 	return r
@@ -81,6 +82,7 @@ func (r *Run) LiveOutput(stdout, stderr int64) wire.LiveOutput {
 	if b == nil || r.phase.Load() != phaseStarted {
 		return wire.LiveOutput{}
 	}
+
 	// A retry by the worker class restarts the streams, so followers must see another run.
 	retries := max(b.calls.Load()-1, 0)
 	return wire.LiveOutput{Run: r.msg.RunID ^ retries<<48, Stdout: b.stdout.since(stdout), Stderr: b.stderr.since(stderr)}
@@ -89,17 +91,21 @@ func (r *Run) LiveOutput(stdout, stderr int64) wire.LiveOutput {
 // printResult appends the result of a batch's task to its output, instead of storing it.
 func (r *Run) printResult(value any) {
 	defer r.dropResult(value, nil)
+
 	if r.msg.Runtime == command.Runtime {
 		return
 	}
+
 	var err error
 	if v, ok := value.(*Result); ok {
 		value, err = values.As(v.Data, nil)
 	}
+
 	var line []byte
 	if err == nil {
 		line, err = runtimespec.ResultJSON(value)
 	}
+
 	switch {
 	case err != nil:
 		r.result.Failure = failureOf(fmt.Errorf("cannot print the task's result as JSON: %w", err))
@@ -114,9 +120,11 @@ func (r *Run) addOutcome(d *state.Done, err error) {
 	if b == nil || b.skipped {
 		return
 	}
+
 	o := &wire.Outcome{Task: r.msg.Item.Task, Start: d.Start, Stop: d.Stop}
 	if f := d.Failure; f != nil {
 		o.Interrupted = errors.Is(r.ctx.Err(), context.Canceled)
+
 		known := r.commandError(err)
 		switch {
 		case known.Status != "":
@@ -126,10 +134,12 @@ func (r *Run) addOutcome(d *state.Done, err error) {
 			known = command.Error{ExitCode: 1, Status: "error", Detail: f.Text}
 			b.stderr.writeLine([]byte(f.Text + "\n" + f.TracebackText))
 		}
+
 		o.ExitCode = known.ExitCode
 		o.Status = known.Status
 		o.Detail = firstLine(known.Detail)
 	}
+
 	o.Stdout = b.stdout.close()
 	o.Stderr = b.stderr.close()
 	d.Outcome = o
@@ -138,6 +148,7 @@ func (r *Run) addOutcome(d *state.Done, err error) {
 // commandError returns the description of a time limit or a failed command, and otherwise zero.
 func (r *Run) commandError(err error) (known command.Error) {
 	defer func() { _ = recover() }() // in a user-defined method of err; setResult has reported it
+
 	if _, timedOut := errors.AsType[*timeoutError](err); timedOut {
 		limit := strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(seconds(r.msg.Timeout).String())
 		return command.Error{ExitCode: timeLimitExitCode, Status: "time limit of " + limit + " exceeded"}
@@ -154,6 +165,7 @@ func firstLine(text string) string {
 	if end := strings.IndexAny(text, "\r\n"); end >= 0 {
 		text = text[:end]
 	}
+
 	text = strings.ToValidUTF8(text, "?")
 	if len(text) > maxDetail {
 		return strings.ToValidUTF8(text[:maxDetail-len("...")], "") + "..."

@@ -25,11 +25,13 @@ func AnswerCallStack(request wire.Opaque, executors ...*Executor) (wire.Opaque, 
 		if _, err := keys.UnmarshalMsg(field.Raw); err != nil {
 			return wire.Opaque{}, fmt.Errorf("worker: call_stack: invalid keys field: %w", err)
 		}
+
 		selected = make(map[wire.Key]bool, len(keys))
 		for _, k := range keys {
 			selected[k] = true
 		}
 	}
+
 	var entries []byte
 	n := uint32(0)
 	for _, e := range executors {
@@ -42,6 +44,7 @@ func AnswerCallStack(request wire.Opaque, executors ...*Executor) (wire.Opaque, 
 			n++
 		}
 	}
+
 	return wire.Opaque{Raw: append(msgp.AppendMapHeader(nil, n), entries...)}, nil
 }
 
@@ -55,10 +58,12 @@ func (e *Executor) CallStacks(keys map[wire.Key]bool) map[wire.Key][]string {
 	if len(before) == 0 {
 		return nil
 	}
+
 	ids := map[uint64]bool{}
 	for _, id := range before {
 		ids[id] = true
 	}
+
 	stacks := stacksOf(dumpGoroutines(), ids)
 	after := e.goroutines()
 	found := map[wire.Key][]string{}
@@ -96,6 +101,7 @@ func parseParentID(stack string) (uint64, bool) {
 	if i < 0 {
 		return 0, false
 	}
+
 	line, _, _ := strings.Cut(stack[i+1:], "\n")
 	_, rest, ok := strings.Cut(line, " in ")
 	if !ok {
@@ -133,18 +139,21 @@ func stacksOf(dump []string, ids map[uint64]bool) map[uint64][]string {
 		if !ok {
 			continue
 		}
+
 		stacks[id] = s
 		order = append(order, id)
 		if p, ok := parseParentID(s); ok {
 			parents[id] = p
 		}
 	}
+
 	found := map[uint64][]string{}
 	for id := range ids {
 		if s := stacks[id]; s != "" {
 			found[id] = append(found[id], s)
 		}
 	}
+
 	for _, id := range order {
 		for p, ok := parents[id]; ok && !ids[id]; p, ok = parents[p] {
 			if ids[p] {
@@ -153,5 +162,6 @@ func stacksOf(dump []string, ids map[uint64]bool) map[uint64][]string {
 			}
 		}
 	}
+
 	return found
 }

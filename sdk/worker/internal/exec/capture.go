@@ -22,9 +22,11 @@ type capture struct {
 func (c *capture) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return len(p), nil
 	}
+
 	c.size += int64(len(p))
 	for part := range slices.Chunk(p, kept) {
 		if len(c.data)+len(part) > 3*kept { // the slack amortizes the copy
@@ -46,9 +48,11 @@ func (c *capture) writeLine(text []byte) {
 	c.mu.Lock()
 	midLine := len(c.data) > 0 && c.data[len(c.data)-1] != '\n'
 	c.mu.Unlock()
+
 	if midLine {
 		_, _ = c.Write([]byte{'\n'})
 	}
+
 	_, _ = c.Write(bytes.TrimRight(text, "\n"))
 	_, _ = c.Write([]byte{'\n'})
 }
@@ -70,7 +74,9 @@ func (c *capture) reset() {
 func (c *capture) since(offset int64) wire.OutputChunk {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	offset = max(offset, 0)
+
 	switch dropped := c.size - int64(len(c.data)); {
 	case offset >= c.size:
 		return wire.OutputChunk{Offset: offset}

@@ -9,6 +9,7 @@ import (
 func TestCaptureKeepsBothEndsAndServesFollowers(t *testing.T) {
 	stream := make([]byte, 9*kept)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(stream)
+
 	for _, size := range []int{0, 1, kept, 2 * kept, 2*kept + 1, 3 * kept, 3*kept + 1, len(stream)} {
 		for _, step := range []int{30_011, kept, len(stream)} {
 			var c capture
@@ -18,9 +19,11 @@ func TestCaptureKeepsBothEndsAndServesFollowers(t *testing.T) {
 				_, _ = c.Write(all[at:min(at+step, size)])
 				followed = append(followed, c.since(int64(len(followed))).Data...)
 			}
+
 			if step <= kept && !bytes.Equal(followed, all) {
 				t.Errorf("size %d, step %d: the follower got %d bytes", size, step, len(followed))
 			}
+
 			for at := int64(0); at < int64(size); { // a follower that comes late
 				chunk := c.since(at)
 				if len(chunk.Data) == 0 || chunk.Offset < at || !bytes.HasPrefix(all[chunk.Offset:], chunk.Data) {
@@ -28,10 +31,12 @@ func TestCaptureKeepsBothEndsAndServesFollowers(t *testing.T) {
 				}
 				at = chunk.Offset + int64(len(chunk.Data))
 			}
+
 			want := all
 			if size > 2*kept {
 				want = append(bytes.Clone(all[:kept]), all[size-kept:]...)
 			}
+
 			got := c.close()
 			_, _ = c.Write(stream) // must not change the outcome
 			if got.Size != int64(size) || !bytes.Equal(got.Data, want) {

@@ -35,6 +35,7 @@ func (c *taskContext) Deadline() (time.Time, bool) {
 func (c *taskContext) Done() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.done == nil {
 		c.done = make(chan struct{})
 		if c.err != nil {
@@ -64,6 +65,7 @@ func (c *taskContext) Value(key any) any {
 	case hook.HostKey():
 		return c.run.executor.settings.Worker
 	}
+
 	if labels := c.run.labels; labels != nil { // lets pprof.Do restore the goroutine's labels
 		return labels.Value(key)
 	}
@@ -75,15 +77,19 @@ func (c *taskContext) Value(key any) any {
 func (c *taskContext) AfterFunc(f func()) (stop func() bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.err != nil {
 		go f() // context.AfterFunc runs f in its own goroutine
 		return func() bool { return false }
 	}
+
 	a := &afterFunc{f}
 	if c.afterFuncs == nil {
 		c.afterFuncs = make(map[*afterFunc]struct{})
 	}
+
 	c.afterFuncs[a] = struct{}{}
+
 	return func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -99,13 +105,16 @@ func (c *taskContext) cancel(err error) {
 		c.mu.Unlock()
 		return
 	}
+
 	c.err = err
 	if c.done != nil {
 		close(c.done)
 	}
+
 	funcs := c.afterFuncs
 	c.afterFuncs = nil
 	c.mu.Unlock()
+
 	for a := range funcs {
 		go a.f()
 	}

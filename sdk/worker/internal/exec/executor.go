@@ -26,16 +26,21 @@ type Settings struct {
 	Slots    int
 	Registry *task.Registry // functions for the "go" runtime
 	Runtimes Runtimes       // the default has only Go
+
 	// Execute runs a task. If nil, [Run.Invoke] is used.
 	Execute func(ctx context.Context, r *Run) (any, error)
+
 	// NewActor wraps the object returned by an actor's task in the value that the worker stores.
 	NewActor func(key wire.Key, object any) (any, error)
+
 	// Post delivers an event or a slice of events to the worker's state machine, or a
 	// func() to run with exclusive access to it. Post does not wait.
 	Post func(event state.Event)
+
 	// SendsResults reports whether the scheduler relays small results to clients, saving
 	// them a fetch. If nil, it never does.
 	SendsResults func() bool
+
 	// AwaitFunctions makes a task complete only when its function returns, even after a
 	// timeout. Program hosts set it because their worker enforces the timeout.
 	AwaitFunctions bool
@@ -79,20 +84,24 @@ func New(s Settings) *Executor {
 func (e *Executor) Submit(runs []*Run) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.closed {
 		return
 	}
+
 	if e.head > 0 && len(e.queue)+len(runs) > cap(e.queue) {
 		n := copy(e.queue, e.queue[e.head:])
 		clear(e.queue[n:])
 		e.queue = e.queue[:n]
 		e.head = 0
 	}
+
 	e.queue = append(e.queue, runs...)
 	waiting := len(e.queue) - e.head
 	for range min(e.idle, waiting) {
 		e.wake.Signal()
 	}
+
 	for n := waiting - e.idle; n > 0 && e.slots < e.limit; n-- {
 		e.slots++
 		e.goLocked(e.runSlot)
@@ -109,16 +118,20 @@ func (e *Executor) runSlot() {
 			e.replaceSlot(last)
 		}
 	}()
+
 	for {
 		ended := last
 		last = nil // an idle slot must not keep values reachable
+
 		r := e.next(ended, id)
 		if r == nil {
 			returned = true
 			return
 		}
+
 		last = r
 		r.labels = labels
+
 		if r.remote == nil {
 			r.Execute()
 		} else {
@@ -132,25 +145,31 @@ func (e *Executor) runSlot() {
 func (e *Executor) next(last *Run, id uint64) *Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if last != nil {
 		delete(e.running, last)
 	}
+
 	for {
 		if e.closed || e.slots > e.limit {
 			e.slots--
 			return nil
 		}
+
 		if e.head < len(e.queue) {
 			r := e.queue[e.head]
 			e.queue[e.head] = nil
+
 			e.head++
 			if e.head == len(e.queue) {
 				e.queue = e.queue[:0]
 				e.head = 0
 			}
+
 			e.running[r] = id
 			return r
 		}
+
 		e.idle++
 		e.wake.Wait()
 		e.idle--
@@ -177,6 +196,7 @@ func (e *Executor) replaceSlot(r *Run) {
 		e.slots--
 	}
 	e.mu.Unlock()
+
 	r.FinishGoexit()
 }
 
@@ -185,6 +205,7 @@ func (e *Executor) replaceSlot(r *Run) {
 func (e *Executor) Go(f func()) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.closed {
 		return false
 	}
@@ -214,6 +235,7 @@ func (e *Executor) endLocked() {
 	if !e.closed || e.awaited > 0 {
 		return
 	}
+
 	select {
 	case <-e.ended: // already closed before an overdue function returned
 	default:
@@ -225,6 +247,7 @@ func (e *Executor) endLocked() {
 func (e *Executor) addSlot() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	e.limit++
 	if e.head < len(e.queue) && e.slots < e.limit && !e.closed {
 		e.slots++
@@ -245,19 +268,23 @@ func (e *Executor) removeSlot() {
 func (e *Executor) Durations(now time.Time) wire.Opaque {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	var entries []byte
 	n := uint32(0)
 	for r := range e.running {
 		if r.overdueSince.Load() > 0 {
 			continue
 		}
+
 		seconds := 0.0
 		if started := r.startedAt.Load(); started > 0 {
 			seconds = float64(now.UnixNano()-started) / 1e9
 		}
+
 		entries = msgp.AppendFloat64(append(entries, r.key...), seconds)
 		n++
 	}
+
 	return wire.Opaque{Raw: append(msgp.AppendMapHeader(nil, n), entries...)}
 }
 
@@ -289,12 +316,15 @@ func (e *Executor) Close(err error) <-chan struct{} {
 	for r := range e.running {
 		running = append(running, r)
 	}
+
 	e.wake.Broadcast()
 	e.endLocked()
 	e.mu.Unlock()
+
 	if e.remote != nil {
 		e.remote.Close()
 	}
+
 	for _, r := range running {
 		r.Cancel(err)
 	}

@@ -20,16 +20,19 @@ func NewFailure(text string, err error) *state.Failure {
 	if p, ok := errors.AsType[*task.PanicError](err); ok {
 		f.TracebackText = p.Stack
 	}
+
 	if e, ok := errors.AsType[interface {
 		error
 		Describe(f *state.Failure)
 	}](err); ok { // error from a program host
 		e.Describe(f)
 	}
+
 	var pickler wire.Pickler
 	if errors.As(err, &pickler) {
 		f.Exception = wire.BytesOpaque(pickler.Pickle())
 	}
+
 	shortenFailure(f)
 	return f
 }
@@ -45,6 +48,7 @@ func shortenFailure(f *state.Failure) {
 	if f.Exception.Nbytes() > 2*maxErrorText { // a pickled exception cannot be truncated
 		f.Exception = wire.StringOpaque(f.Text)
 	}
+
 	if f.Traceback.Nbytes() > 2*maxErrorText {
 		f.Traceback = wire.Opaque{}
 	}
@@ -65,10 +69,12 @@ func shorten(text string) string {
 	if len(text) <= maxErrorText {
 		return text
 	}
+
 	end := maxErrorText
 	for end > 0 && !utf8.RuneStart(text[end]) {
 		end--
 	}
+
 	missing := int64(len(text) - end)
 	from := maxErrorText - utf8.UTFMax
 	if missing <= maxWrapping {

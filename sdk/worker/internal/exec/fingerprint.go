@@ -24,6 +24,7 @@ func (r *Run) Program() string {
 	case r.msg.Runtime == RuntimeGo && r.msg.Program != "":
 		return r.msg.Program
 	}
+
 	id, _ := program.Self()
 	return id
 }
@@ -34,24 +35,29 @@ func (r *Run) Fingerprint() (string, error) {
 	if err := r.CheckPure(); err != nil {
 		return "", err
 	}
+
 	h := sha256.New()
 	hashParts(h, []byte(r.msg.Runtime), []byte(r.Program()), []byte(r.key))
+
 	if r.msg.Runtime == RuntimePython { // the keys of other runtimes are verified hashes of the run spec
 		hashParts(h, partsOf(r.msg.RunSpec)...)
 	} else if r.Program() == "" {
 		_, err := program.Self()
 		return "", err
 	}
+
 	order := make([]int, len(r.inputs))
 	for i := range order {
 		order[i] = i
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(r.inputs[a].key, r.inputs[b].key) })
+
 	for _, i := range order {
 		if err := r.EncodeInput(i, func(key wire.Key, value any) error { return hashInput(h, key, value) }); err != nil {
 			return "", fmt.Errorf("input %s: %w", r.inputs[i].key, err)
 		}
 	}
+
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 

@@ -40,6 +40,7 @@ func (l *lostInputs) get() []state.Lost {
 	if l == nil {
 		return nil
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lost
@@ -61,6 +62,7 @@ func (d *diskRead) report(done *state.Done) {
 	if began == 0 {
 		return
 	}
+
 	start := float64(began) / 1e9
 	done.DiskRead = &wire.StartStop{Action: "disk-read", Start: start, Stop: start + float64(took)/1e9}
 	if done.DiskRead.Stop > done.Start { // in a program host, the function starts after the read anyway
@@ -91,6 +93,7 @@ func (f *inputFinder) load(key wire.Key, t reflect.Type) (any, error) {
 		}
 		f.next = i
 	}
+
 	in := &inputs[f.next]
 	f.next++
 	return f.run.loadInput(in, t)
@@ -102,12 +105,14 @@ func (f *inputFinder) search(key wire.Key) int {
 	if len(inputs) <= maxScannedInputs {
 		return slices.IndexFunc(inputs, func(in input) bool { return in.key == key })
 	}
+
 	if f.positions == nil {
 		f.positions = make(map[wire.Key]int, len(inputs))
 		for i := range inputs {
 			f.positions[inputs[i].key] = i
 		}
 	}
+
 	if i, ok := f.positions[key]; ok {
 		return i
 	}
@@ -130,15 +135,18 @@ func (r *Run) readInput(in *input) (any, error) {
 	if !ok {
 		return in.value, nil
 	}
+
 	began := time.Now()
 	v, err := spilled.Load()
 	r.diskRead.add(began)
+
 	if err != nil {
 		if _, noRoom := errors.AsType[*sharedmemory.NoRoomError](err); !noRoom {
 			r.lostInputs.add(spilled.Lost(in.key, err))
 		}
 		return nil, fmt.Errorf("worker: input %s of task %s: %w", in.key, r.key, err)
 	}
+
 	if !spilled.StaysOnDisk() {
 		r.executor.settings.Post(&state.Unspilled{Key: in.key, From: spilled, Data: v})
 	}
@@ -151,12 +159,14 @@ func (r *Run) addUnreadableInputs(err error) {
 	if err == nil {
 		return
 	}
+
 	// Programs in other languages cannot recover from a fault in mapped memory and are
 	// killed by a signal.
 	death := DeathOf(err)
 	if !errors.Is(err, sharedmemory.ErrUnreadable) && (death == nil || death.Signal != syscall.SIGBUS.String()) {
 		return
 	}
+
 	for i := range r.inputs {
 		if v, ok := r.inputs[i].value.(*spill.Value); ok {
 			if err := v.Check(); err != nil {
@@ -201,6 +211,7 @@ func (r *Run) ReleaseInputs() {
 	if r.lostInputs == nil {
 		return
 	}
+
 	for i := range r.inputs {
 		if v, ok := r.inputs[i].value.(values.Retained); ok {
 			v.Release()

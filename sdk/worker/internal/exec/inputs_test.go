@@ -23,6 +23,7 @@ func TestInputsInOrderAreFoundWithoutASearch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	call := &task.Call{Name: sum.Name(), Sig: sum.Sig(), Args: make([]task.Arg, n)}
 	inputs := make([]input, n)
 	want := make([]any, n)
@@ -31,15 +32,18 @@ func TestInputsInOrderAreFoundWithoutASearch(t *testing.T) {
 		inputs[i] = input{wire.StrKey("x"), i}
 		want[i] = i
 	}
+
 	spec, err := call.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &Run{
 		executor: New(Settings{Registry: registry}),
 		msg:      &wire.ComputeTask{Runtime: RuntimeGo, RunSpec: spec},
 		inputs:   inputs,
 	}
+
 	first := &inputFinder{run: r}
 	second := &inputFinder{run: r}
 	for i := range n {
@@ -48,6 +52,7 @@ func TestInputsInOrderAreFoundWithoutASearch(t *testing.T) {
 			t.Fatalf("two finders return %v and %v, want %d", a, b, i)
 		}
 	}
+
 	var asking sync.WaitGroup
 	for range 8 {
 		asking.Go(func() {
@@ -66,6 +71,7 @@ func TestInputsAreFoundInAnyOrder(t *testing.T) {
 			k := fmt.Sprint("k", i)
 			r.inputs = append(r.inputs, input{wire.StrKey(k), k})
 		}
+
 		finder := &inputFinder{run: r}
 		for _, i := range []int{2, 1, 1, 0, 2, n - 1, 0} {
 			k := fmt.Sprint("k", i)
@@ -73,6 +79,7 @@ func TestInputsAreFoundInAnyOrder(t *testing.T) {
 				t.Errorf("%s of %d: got %v, %v", k, n, v, err)
 			}
 		}
+
 		if _, err := finder.load(wire.StrKey("another"), nil); err == nil {
 			t.Error("found an input that the task does not have")
 		}
@@ -87,6 +94,7 @@ func BenchmarkInputsInReverse(b *testing.B) {
 			for i := range n {
 				r.inputs = append(r.inputs, input{wire.StrKey(fmt.Sprint("k", i)), i})
 			}
+
 			for b.Loop() {
 				finder := &inputFinder{run: r}
 				for i := n - 1; i >= 0; i-- {

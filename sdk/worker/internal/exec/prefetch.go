@@ -45,6 +45,7 @@ func (p *PrefetchTuner) Update(slots int) (prefetch int, changed bool) {
 	if p.measured < tasksPerUpdate {
 		return 0, false
 	}
+
 	p.measured = 1 // 0 would reset the average
 	prefetch = slots * int(min(p.seconds()/p.mean, maxPrefetch))
 	changed = prefetch != p.prefetch

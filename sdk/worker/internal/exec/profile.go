@@ -24,11 +24,14 @@ func labelGoroutine() (uint64, context.Context) {
 // function is called.
 func (e *Executor) ProfileActor(actor wire.Key) (end func()) {
 	id, _ := labelGoroutine()
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.actors == nil {
 		e.actors = map[uint64]wire.Key{}
 	}
+
 	e.actors[id] = actor
 	return func() {
 		e.mu.Lock()
@@ -42,8 +45,10 @@ func (e *Executor) ProfileActor(actor wire.Key) (end func()) {
 func (e *Executor) RunningTasks() map[uint64]wire.Key {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	running := make(map[uint64]wire.Key, len(e.running)+len(e.actors))
 	maps.Copy(running, e.actors)
+
 	for r, id := range e.running {
 		if r.remote == nil {
 			running[id] = r.key

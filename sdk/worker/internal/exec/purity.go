@@ -42,6 +42,7 @@ func (r *Run) CheckPure() error {
 	case r.msg.Runtime == RuntimePython:
 		return r.checkPurePython()
 	}
+
 	if r.key != PureSpecKey(r.msg.Runtime, r.msg.RunSpec) {
 		return errKeyNotDerived
 	}
@@ -62,11 +63,13 @@ func (r *Run) checkPureGo() error {
 	if err != nil {
 		return err
 	}
+
 	key, _ := r.key.Str()
 	hash, ok := strings.CutPrefix(key, c.Name+"-")
 	if !ok || !isToken(hash) || !r.hasHash(c, hash) {
 		return errKeyNotDerived
 	}
+
 	spec := r.msg.RunSpec
 	if spec.Ref != nil {
 		if spec, err = c.Encode(); err != nil {
@@ -83,6 +86,7 @@ func (r *Run) hasHash(c *task.Call, hash string) bool {
 	if err == nil && got == hash {
 		return true
 	}
+
 	switch remote := r.remote.(type) {
 	case nil:
 		got, err = HashCall(r.executor.settings.Registry, c, r.msg.Program)
@@ -99,16 +103,19 @@ func HashCall(registry *task.Registry, c *task.Call, program string) (string, er
 	if err != nil {
 		return "", err
 	}
+
 	typed := task.Call{Name: c.Name, Sig: c.Sig, Args: slices.Clone(c.Args)}
 	for i, a := range c.Args {
 		if a.Nest != nil && a.Nest.Kind == task.NestStruct { // decode only the base
 			typed.Args[i].Nest = &task.Nest{Kind: task.NestStruct, Base: a.Nest.Base}
 		}
 	}
+
 	bound, err := f.Bind(&typed, func(wire.Key, reflect.Type) (any, error) { return nil, nil }) //nolint:nilnil // only the keys are hashed
 	if err != nil {
 		return "", err
 	}
+
 	for i, a := range c.Args {
 		typed.Args[i] = withLiterals(a, bound[i])
 	}
@@ -123,6 +130,7 @@ func withLiterals(a task.Arg, bound any) task.Arg {
 	if a.Nest == nil {
 		return task.Arg{Value: bound}
 	}
+
 	nest := *a.Nest
 	switch nest.Kind {
 	case task.NestStruct:
@@ -136,6 +144,7 @@ func withLiterals(a task.Arg, bound any) task.Arg {
 		}
 	case task.NestMap:
 	}
+
 	return task.Arg{Nest: &nest}
 }
 
@@ -158,15 +167,18 @@ func (r *Run) checkPurePython() error {
 		impureName().MatchString(name) {
 		return errKeyNotDerived
 	}
+
 	spec := r.msg.RunSpec
 	if slices.ContainsFunc(shuffleMarks, func(mark string) bool { return contains(spec, mark) }) {
 		return errors.New("it is part of a P2P or disk shuffle")
 	}
+
 	for _, writer := range daskWriters {
 		if contains(spec, writer) {
 			return fmt.Errorf("it writes data with Dask's %s", writer)
 		}
 	}
+
 	for _, part := range partsOf(spec) {
 		for _, found := range impureName().FindAll(part, -1) {
 			if !slices.ContainsFunc(r.inputs, func(in input) bool { return strings.Contains(string(in.key), string(found)) }) {
@@ -174,6 +186,7 @@ func (r *Run) checkPurePython() error {
 			}
 		}
 	}
+
 	return checkStateless(spec)
 }
 

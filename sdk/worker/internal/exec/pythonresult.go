@@ -17,6 +17,7 @@ func (r *Run) convertForPython() {
 	if r.msg.Runtime != RuntimePython || d.Python != nil {
 		return
 	}
+
 	o, err := values.Encode(d.Data)
 	if err != nil { // Python does not need the Go types, which may have no names
 		var value any
@@ -24,20 +25,24 @@ func (r *Run) convertForPython() {
 			o, err = task.EncodeValue(value)
 		}
 	}
+
 	if err != nil { // Dask's client would retry the fetch forever
 		d.Data = nil
 		d.Failure = failureOf(fmt.Errorf("worker: Execute returned a %s for Python task %s: %w", d.Type, r.key, err))
 		d.Nbytes = 0
 		return
 	}
+
 	pickled, class, err := values.Pickle(o)
 	if err != nil || class == "" {
 		d.Data = values.NewEncoded(o)
 		return
 	}
+
 	d.Data = values.NewPickled(pickled)
 	d.Type = class
 	d.Python = pythonReport(wire.BytesOpaque(pickle.Class("builtins", class).Bytes()))
+
 	if len(pickled) <= maxSentResult && r.executor.sendsResults() {
 		small := wire.BytesOpaque(pickled)
 		d.Encoded = &small

@@ -21,9 +21,11 @@ type Remote interface {
 	// NewRun returns an empty run for a task and the RemoteCall that invokes its
 	// function. Both are nil if the function is in this process.
 	NewRun(msg *wire.ComputeTask) (*Run, RemoteCall)
+
 	// RunInSlot runs a task in the caller's slot, along with any others that it claims
 	// through [Executor.TakeWaiting].
 	RunInSlot(r *Run)
+
 	// Close is called when the executor closes. It must not block.
 	Close()
 }
@@ -32,11 +34,14 @@ type Remote interface {
 type RemoteCall interface {
 	// Invoke calls the function and waits for it to return.
 	Invoke(ctx context.Context) (*Result, error)
+
 	// Cancel cancels the function's context without waiting.
 	Cancel(err error)
+
 	// Kill kills the function's process if that process runs only one function at a time,
 	// and reports whether it did.
 	Kill() bool
+
 	// Finish reports the result of the worker class's Execute to the state machine.
 	Finish(start, stop float64, value any, err error)
 }
@@ -66,6 +71,7 @@ func (e *Executor) SetRemote(remote Remote) { e.remote = remote }
 func (e *Executor) TakeWaiting(r *Run) []*Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	share := (len(e.queue) - e.head + e.slots - 1) / e.slots
 	taken := append(make([]*Run, 0, share+1), r)
 	goroutine := e.running[r]
@@ -74,11 +80,13 @@ func (e *Executor) TakeWaiting(r *Run) []*Run {
 		if next.remote == nil || next.msg.Program != r.msg.Program {
 			break
 		}
+
 		e.queue[e.head] = nil
 		e.head++
 		e.running[next] = goroutine
 		taken = append(taken, next)
 	}
+
 	if e.head == len(e.queue) {
 		e.queue = e.queue[:0]
 		e.head = 0
@@ -123,29 +131,35 @@ func (r *Run) setRemoteResult(v *Result) {
 		d.Failure = failureOf(fmt.Errorf("worker: Execute returned a restored result for task %s, which creates an actor; call Task.Run instead", r.key))
 		return
 	}
+
 	if v.Run != nil && v.Run != r {
 		d.Failure = failureOf(fmt.Errorf("worker: Execute returned the result of task %s for task %s; return the result of "+
 			"the task's own Run call, or copy it with Result.MarshalBinary", v.Run.key, r.key))
 		return
 	}
+
 	d.Data = v.Data
 	d.Type = v.Type
 	d.Nbytes = v.Nbytes
 	d.Python = v.Python
+
 	if !v.Pickled.IsZero() && r.executor.sendsResults() {
 		pickled := v.Pickled // copy, because v is reused
 		d.Encoded = &pickled
 	}
+
 	if v.Run == nil {
 		r.convertForPython()
 		r.spillLarge()
 		return
 	}
+
 	hosted, ok := v.Data.(values.Hosted)
 	d.Hosted = ok
 	if !ok || r.msg.Actor {
 		return
 	}
+
 	r.spillLarge()
 	if !d.Hosted { // spilled, or too large even for the disk
 		hosted.Release()

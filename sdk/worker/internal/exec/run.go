@@ -33,6 +33,7 @@ type Run struct {
 	limit     *timeLimit      // nil until the run starts, or if there is no timeout
 	labels    context.Context // goroutine's pprof labels; nil until the run starts
 	startedAt atomic.Int64    // Unix nanoseconds; 0 until the run starts
+
 	// overdueSince is the time, in Unix nanoseconds, at which the task was failed with
 	// its function still running. It is 0 otherwise.
 	overdueSince atomic.Int64
@@ -40,8 +41,10 @@ type Run struct {
 	call         atomic.Pointer[task.Call] // decoded run spec; accessed concurrently
 	result       state.Done
 	seceded      atomic.Bool
+
 	// returnedNothing is set if the function was called and returned nil or no value.
 	returnedNothing atomic.Bool
+
 	// slotGranted is closed when a task waiting in Rejoin gets a slot. It may be accessed
 	// only with exclusive access to the state machine.
 	slotGranted chan struct{}
@@ -70,10 +73,13 @@ func (e *Executor) NewRun(t *state.Task) *Run {
 		r = e.newBatchRun(t.Msg)
 	}
 	r.executor, r.key, r.ctx.run = e, t.Key, r
+
 	if len(t.Deps) == 0 {
 		return r
 	}
+
 	r.inputs = make([]input, len(t.Deps))
+
 	for i, d := range t.Deps {
 		r.inputs[i] = input{d.Key, d.Data}
 		if v, ok := d.Data.(values.Retained); ok {
@@ -83,6 +89,7 @@ func (e *Executor) NewRun(t *state.Task) *Run {
 			}
 		}
 	}
+
 	return r
 }
 
@@ -157,6 +164,7 @@ func (r *Run) Call() (*task.Call, error) {
 		return nil, fmt.Errorf("worker: task %s has runtime %q, so it is not a call to a Go function",
 			r.key, r.msg.Runtime)
 	}
+
 	c, err := task.DecodeCall(r.msg.RunSpec)
 	r.call.Store(c)
 	return c, err
@@ -172,6 +180,7 @@ func (r *Run) Args() ([]any, error) {
 		}
 		return c.Values((&inputFinder{run: r}).load)
 	}
+
 	_, args, err := r.bind()
 	return args, err
 }
@@ -181,10 +190,12 @@ func (r *Run) bind() (*task.Function, []any, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	f, err := r.executor.settings.Registry.Resolve(c)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	args, err := f.Bind(c, (&inputFinder{run: r}).load)
 	return f, args, err
 }
@@ -195,6 +206,7 @@ func (r *Run) Invoke(ctx context.Context) (any, error) {
 	if r.batch != nil {
 		r.batch.beginCall()
 	}
+
 	if r.remote != nil {
 		result, err := r.remote.Invoke(ctx)
 		if err != nil {
@@ -205,6 +217,7 @@ func (r *Run) Invoke(ctx context.Context) (any, error) {
 		}
 		return result, nil
 	}
+
 	value, err := r.executor.settings.Runtimes.call(ctx, r)
 	if err == nil && value == nil {
 		r.returnedNothing.Store(true)
@@ -224,11 +237,13 @@ func (r *Run) Execute() {
 	if !r.Begin() {
 		return
 	}
+
 	start := time.Now()
 	r.startedAt.Store(start.UnixNano())
 	if r.msg.Timeout > 0 {
 		r.startTimeLimit(start)
 	}
+
 	value, err := r.callExecute()
 	r.finish(start, value, err)
 }
@@ -242,11 +257,13 @@ func (r *Run) callExecute() (value any, err error) {
 			err = task.NewPanicError(p)
 		}
 	}()
+
 	if r.batch != nil {
 		if err := r.batch.checkStart(&r.ctx); err != nil {
 			return nil, err
 		}
 	}
+
 	if execute := r.executor.settings.Execute; execute != nil {
 		return execute(&r.ctx, r)
 	}
@@ -261,6 +278,7 @@ func (r *Run) finish(start time.Time, value any, err error) {
 		r.remote.Finish(began, ended, value, err)
 		return
 	}
+
 	if d := r.Complete(began, ended, value, err); d != nil {
 		r.executor.settings.Post(d)
 	}
@@ -277,12 +295,14 @@ func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 			r.endOverdue(value, err)
 			return nil
 		}
+
 		if r.limit.passed() {
 			r.dropResult(value, err)
 			value = nil
 			err = r.TimeoutError(err)
 		}
 	}
+
 	r.result = state.Done{Key: r.key, Start: start, Stop: stop}
 	r.diskRead.report(&r.result)
 	r.setResult(value, err)
@@ -290,18 +310,22 @@ func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 	r.encodeSmallResult()
 	r.call.Store(nil)
 	r.ReleaseInputs()
+
 	e := r.executor
 	if r.seceded.Load() {
 		e.removeSlot()
 	}
+
 	failed := r.result.Failure != nil || r.result.Death != nil
 	if failed && e.isClosed() {
 		return nil // cancelled by shutdown; the scheduler reruns it elsewhere
 	}
+
 	e.finished.Add(1)
 	if failed {
 		e.failed.Add(1)
 	}
+
 	return &r.result
 }
 
@@ -318,7 +342,9 @@ func (r *Run) setResult(value any, err error) {
 			r.result.Failure = NewFailure(fmt.Sprintf("%s (in a method of %s)", panicked.Error(), owner), panicked)
 		}
 	}()
+
 	r.addUnreadableInputs(err)
+
 	lost := r.lostInputs.get()
 	_, timedOut := errors.AsType[*timeoutError](err)
 	switch {
@@ -348,17 +374,20 @@ func (r *Run) setValue(value any) {
 		r.setRemoteResult(remote)
 		return
 	}
+
 	if r.msg.Actor {
 		actor, err := r.executor.settings.NewActor(r.key, value)
 		if err != nil {
 			d.Failure = failureOf(err)
 			return
 		}
+
 		d.Nbytes = task.Sizeof(value)
 		d.Data = actor
 		d.Type = values.TypeName(value)
 		return
 	}
+
 	d.Nbytes = task.Sizeof(value) // first, because it may panic
 	d.Data = values.Store(value, d.Nbytes)
 	d.Type = values.TypeName(value)

@@ -38,27 +38,33 @@ func (e *Executor) runFrom(runs []*Run, next func() ([]*Run, bool)) {
 			})
 		}
 	}()
+
 	id, labels := labelGoroutine()
 	for ok := true; ok; {
 		for len(runs) > 0 {
 			current, runs = runs[0], runs[1:]
 			current.labels = labels
+
 			e.mu.Lock()
 			closed := e.closed
 			if !closed {
 				e.running[current] = id
 			}
 			e.mu.Unlock()
+
 			if closed {
 				break
 			}
+
 			current.Execute()
 			e.Forget(current)
 		}
+
 		// Do not keep values reachable while waiting.
 		current = nil
 		runs = nil
 		runs, ok = next()
 	}
+
 	returned = true
 }

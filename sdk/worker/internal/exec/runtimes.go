@@ -19,13 +19,17 @@ const (
 // A Runtime interprets the run specs of one kind of task.
 type Runtime struct {
 	Name string
+
 	// Schema is the JSON schema of the run specs, if the worker class provides one.
 	Schema json.RawMessage
+
 	// Host is the ID of the program host that runs all of the runtime's tasks, if any.
 	Host string
+
 	// Call runs a task in the current goroutine. It is nil if the runtime has a Host, or
 	// if the worker class's Execute interprets the run specs itself.
 	Call func(ctx context.Context, r *Run) (any, error)
+
 	// CallIsOptional is set if Execute may interpret the run specs itself, although there is a Call.
 	CallIsOptional bool
 }
@@ -109,6 +113,7 @@ func callFunction(ctx context.Context, r *Run) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	value, err := f.Invoke(ctx, args)
 	if err == nil && !r.msg.Actor { // actors never leave this process
 		// Reject values that cannot leave this process even if their dependents end up

@@ -39,15 +39,18 @@ func SaveResult(value any) (saved []byte, err error) {
 	if v.Run != nil && v.Run.msg.Actor {
 		return nil, errors.New("it is an actor, which exists only in the process that created it")
 	}
+
 	report := savedReport{Type: v.Type, Nbytes: v.Nbytes}
 	if v.Python != nil {
 		report.Class = v.Python.Class.Raw
 		report.Pickled = v.Pickled.Raw
 	}
+
 	text, err := json.Marshal(report)
 	if err != nil {
 		return nil, err
 	}
+
 	err = sharedmemory.CatchReadError(func() error {
 		o, err := values.Export(v.Data)
 		if err == nil {
@@ -69,18 +72,22 @@ func RestoreResult(saved []byte) (*Result, error) {
 	case !ok:
 		return nil, errors.New("the data is not the output of Result.MarshalBinary")
 	}
+
 	parts, err := spill.Unpack(bytes.Clone(content))
 	if err != nil || len(parts.Frames) == 0 {
 		return nil, errors.New("the data is truncated or corrupt")
 	}
+
 	var report savedReport
 	if err := json.Unmarshal(parts.Raw, &report); err != nil {
 		return nil, err
 	}
+
 	o := wire.Opaque{Raw: parts.Frames[0]}
 	if len(parts.Frames) > 1 {
 		o.Frames = parts.Frames[1:]
 	}
+
 	v := &Result{
 		Data:    values.NewEncoded(o),
 		Type:    report.Type,

@@ -26,9 +26,11 @@ func (r *Run) Rejoin(ctx context.Context) error {
 	if !r.seceded.Load() {
 		return nil
 	}
+
 	granted := make(chan struct{})
 	r.post(func() { r.slotGranted = granted })
 	r.post(&state.Rejoin{Key: r.key})
+
 	select {
 	case <-granted:
 		r.seceded.Store(false)
@@ -37,6 +39,7 @@ func (r *Run) Rejoin(ctx context.Context) error {
 	case <-ctx.Done():
 	case <-r.ctx.Done():
 	}
+
 	r.post(&state.Secede{Key: r.key}) // release the slot if it is granted too late
 	return errors.Join(ctx.Err(), r.ctx.Err())
 }

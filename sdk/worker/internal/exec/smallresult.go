@@ -18,6 +18,7 @@ func (r *Run) encodeSmallResult() {
 	if d.Nbytes > maxSentResult || r.msg.Actor || !needsNoUserCode(d.Data) || !e.sendsResults() || e.hasWaiting() {
 		return
 	}
+
 	if o, err := values.Encode(d.Data); err == nil && len(o.Frames) == 0 && len(o.Raw) <= maxSentResult {
 		d.Encoded = &o
 	}

@@ -17,8 +17,10 @@ const (
 	// returnTime is the grace period for a function to return after its timeout. The
 	// function's own error is more informative than the worker's.
 	returnTime = 200 * time.Millisecond
+
 	// stoppedReturnTime is the grace period for Execute to return after StopAwaiting.
 	stoppedReturnTime = 2 * time.Second
+
 	// A function that overruns its timeout keeps its slot for another timeout period,
 	// clamped to these bounds. The minimum keeps such functions from piling up on a
 	// worker, and the maximum keeps one that never returns from tying up a slot.
@@ -40,6 +42,7 @@ type timeLimit struct {
 	ended     bool           // the function has returned
 	abandoned bool           // the executor no longer waits for the function
 	overdue   *state.Overdue // set if the task was failed with the function still running
+
 	// awaited is set while the task must not fail early, and awaitedUntil is when that ended.
 	awaited      bool
 	awaitedUntil time.Time
@@ -85,8 +88,10 @@ func (l *timeLimit) endContext() {
 func (l *timeLimit) failTask() {
 	r := l.run
 	r.Cancel(context.DeadlineExceeded)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.ended {
 		return
 	}
@@ -94,16 +99,19 @@ func (l *timeLimit) failTask() {
 		l.timer = time.AfterFunc(returnTime, l.failTask)
 		return
 	}
+
 	l.abandoned = true
 	r.executor.addAwaited(-1)
 	if r.executor.isClosed() {
 		return
 	}
+
 	now := time.Now()
 	l.overdue = &state.Overdue{}
 	r.overdueSince.Store(now.UnixNano())
 	r.executor.finished.Add(1)
 	r.executor.failed.Add(1)
+
 	err := r.TimeoutError(errStillRuns)
 	done := &state.Done{
 		Key:     r.key,
@@ -138,11 +146,14 @@ func (l *timeLimit) giveSlotAway() {
 	if remote := l.run.remote; remote != nil && remote.Kill() {
 		return // the run completes when the process exits
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.ended {
 		return
 	}
+
 	e := l.run.executor
 	e.settings.Post(&state.EndOverdue{Function: l.overdue})
 	if !l.run.seceded.Swap(true) {
@@ -154,6 +165,7 @@ func (l *timeLimit) giveSlotAway() {
 func (l *timeLimit) end() (overdue bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.ended = true
 	l.timer.Stop()
 	if l.abandoned {
@@ -180,8 +192,10 @@ func (r *Run) PauseTimeLimit() {
 	if l == nil {
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if left := time.Until(l.deadline); left > 0 && !l.ended && l.timer.Stop() {
 		l.remaining = left
 	}
@@ -193,8 +207,10 @@ func (r *Run) ResumeTimeLimit() {
 	if l == nil {
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.remaining > 0 && !l.ended {
 		l.deadline = time.Now().Add(l.remaining)
 		l.timer = time.AfterFunc(l.remaining, l.endContext)
@@ -233,9 +249,11 @@ func (r *Run) endOverdue(value any, err error) {
 	if lost := r.lostInputs.get(); len(lost) > 0 {
 		post(lost)
 	}
+
 	r.call.Store(nil)
 	r.ReleaseInputs()
 	post(&state.EndOverdue{Function: r.limit.overdue})
+
 	if r.seceded.Load() {
 		r.executor.removeSlot()
 	}
@@ -252,7 +270,9 @@ func (e *Executor) OverdueFunctions(now time.Time) string {
 		key   wire.Key
 		since int64
 	}
+
 	var overdue []function
+
 	e.mu.Lock()
 	for r := range e.running {
 		if since := r.overdueSince.Load(); since > 0 {
@@ -260,7 +280,9 @@ func (e *Executor) OverdueFunctions(now time.Time) string {
 		}
 	}
 	e.mu.Unlock()
+
 	slices.SortFunc(overdue, func(a, b function) int { return cmp.Compare(a.since, b.since) })
+
 	var texts []string
 	for i, f := range overdue {
 		if i == maxListedOverdue {

@@ -33,10 +33,12 @@ func (e *timeoutError) Error() string {
 	if _, nested := errors.AsType[*timeoutError](e.cause); nested {
 		return e.cause.Error()
 	}
+
 	message := fmt.Sprintf("timeout of %v s exceeded", e.timeout)
 	if e.cause == nil {
 		return message
 	}
+
 	if detail := reportedTimeout().ReplaceAllString(e.cause.Error(), ""); detail != "" {
 		return message + ": " + detail
 	}

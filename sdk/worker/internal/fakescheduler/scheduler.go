@@ -68,6 +68,7 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 	if in.Batch {
 		return nil
 	}
+
 	switch m := in.Msgs[0].(type) {
 	case *wire.RegisterWorker:
 		var reply any = &wire.RegisterWorkerReply{Status: "OK", HeartbeatInterval: 0.5}
@@ -76,6 +77,7 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 				reply = s.OnRegister(m)
 			}
 		})
+
 		if _, stuck := reply.(*AcceptThenFreeze); stuck {
 			_ = c.SendValue(&wire.RegisterWorkerReply{Status: "OK"})
 			return NeverAnswer{}
@@ -86,13 +88,16 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 		if c.SendValue(reply) != nil {
 			return context.Canceled
 		}
+
 		s.readStream(c, m)
 		return context.Canceled
+
 	case *wire.HeartbeatWorker:
 		select {
 		case s.heartbeats <- m:
 		default:
 		}
+
 		var reply any = &wire.HeartbeatReply{Status: "OK", HeartbeatInterval: 0.5}
 		s.Configure(func() {
 			if s.OnHeartbeat != nil {
@@ -100,16 +105,19 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 			}
 		})
 		return reply
+
 	case *wire.UnknownMsg:
 		if m.Name == "ncores_running" {
 			var running map[string]any
 			s.Configure(func() { running = s.OtherWorkers })
 			return running
 		}
+
 		if m.Name == "worker_runtime" {
 			s.Configure(func() { s.RuntimeUpdates = append(s.RuntimeUpdates, m.Map) })
 			return "OK"
 		}
+
 		if m.Name == "retire_workers" {
 			var reply any = map[string]any{}
 			s.Configure(func() {
@@ -121,11 +129,13 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 			return reply
 		}
 	}
+
 	var answer any
 	s.Configure(func() { answer = s.Answers[in.Msgs[0].Op()] })
 	if answer != nil {
 		return answer
 	}
+
 	return wire.FailureOf(fmt.Errorf("fake scheduler: unexpected %s", in.Msgs[0].Op()))
 }
 
@@ -133,13 +143,16 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 func (s *Scheduler) readStream(c *wire.Conn, reg *wire.RegisterWorker) {
 	ss := &Session{s: s, Conn: c, Registration: reg}
 	s.sessions <- ss
+
 	for {
 		in, err := c.Recv()
+
 		ss.mu.Lock()
 		ss.queue = append(ss.queue, in.Msgs...)
 		ss.closed = err != nil
 		ss.changes.Notify()
 		ss.mu.Unlock()
+
 		if err != nil {
 			return
 		}
@@ -149,6 +162,7 @@ func (s *Scheduler) readStream(c *wire.Conn, reg *wire.RegisterWorker) {
 // NextSession waits for a worker to register.
 func (s *Scheduler) NextSession() *Session {
 	s.t.Helper()
+
 	select {
 	case ss := <-s.sessions:
 		return ss
@@ -161,6 +175,7 @@ func (s *Scheduler) NextSession() *Session {
 // NextHeartbeat waits for a heartbeat.
 func (s *Scheduler) NextHeartbeat() *wire.HeartbeatWorker {
 	s.t.Helper()
+
 	select {
 	case m := <-s.heartbeats:
 		return m
@@ -181,6 +196,7 @@ func (ss *Session) Send(ms ...wire.Msg) {
 // WaitFor waits for a message that satisfies ok, discarding earlier ones.
 func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 	ss.s.t.Helper()
+
 	late := time.After(Timeout)
 	for {
 		ss.mu.Lock()
@@ -191,13 +207,16 @@ func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 				return
 			}
 		}
+
 		seen := OpsOf(ss.queue)
 		ended := ss.closed
 		change := ss.changes.Next()
 		ss.mu.Unlock()
+
 		if ended {
 			ss.s.t.Fatalf("worker stream closed before %s; received %v", what, seen)
 		}
+
 		select {
 		case <-change:
 		case <-late:
@@ -209,6 +228,7 @@ func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 // WaitClosed waits for the stream to close and returns the unconsumed messages.
 func (ss *Session) WaitClosed() []wire.Msg {
 	ss.s.t.Helper()
+
 	late := time.After(Timeout)
 	for {
 		ss.mu.Lock()
@@ -216,9 +236,11 @@ func (ss *Session) WaitClosed() []wire.Msg {
 		ended := ss.closed
 		change := ss.changes.Next()
 		ss.mu.Unlock()
+
 		if ended {
 			return queue
 		}
+
 		select {
 		case <-change:
 		case <-late:

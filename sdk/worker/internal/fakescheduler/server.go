@@ -38,12 +38,15 @@ type Server struct {
 // the connection is closed; if it returns nil, no reply is sent.
 func Serve(t *testing.T, set *comm.Set, address string, handle func(*wire.Conn, wire.Incoming) any) *Server {
 	t.Helper()
+
 	ln, err := set.Listen(t.Context(), address)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &Server{Address: ln.ContactAddress(), ln: ln, handle: handle, conns: make(map[*wire.Conn]struct{})}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+
 	s.accepting.Go(func() {
 		for {
 			nc, err := ln.Accept()
@@ -53,6 +56,7 @@ func Serve(t *testing.T, set *comm.Set, address string, handle func(*wire.Conn, 
 			s.Conversations.Go(func() { s.serveConn(nc) })
 		}
 	})
+
 	t.Cleanup(s.Kill)
 	return s
 }
@@ -63,17 +67,20 @@ func (s *Server) serveConn(nc net.Conn) {
 		return
 	}
 	defer func() { _ = c.Close() }()
+
 	s.mu.Lock()
 	dead := s.conns == nil
 	if !dead {
 		s.conns[c] = struct{}{}
 	}
 	s.mu.Unlock()
+
 	for !dead {
 		in, err := c.Recv()
 		if err != nil {
 			return
 		}
+
 		switch reply := s.handle(c, in).(type) {
 		case nil:
 		case NeverAnswer:
@@ -97,6 +104,7 @@ func (s *Server) serveConn(nc net.Conn) {
 func (s *Server) CloseConns() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for c := range s.conns {
 		_ = c.Close()
 		delete(s.conns, c)
@@ -107,12 +115,15 @@ func (s *Server) CloseConns() {
 func (s *Server) Kill() {
 	s.cancel()
 	_ = s.ln.Close()
+
 	s.mu.Lock()
 	for c := range s.conns {
 		_ = c.Close()
 	}
+
 	s.conns = nil
 	s.mu.Unlock()
+
 	s.accepting.Wait()
 	s.Conversations.Wait()
 }

@@ -43,25 +43,31 @@ func (b *Inbox[S]) Post(event any) {
 		b.mu.Unlock()
 		return
 	}
+
 	b.inUse = true
+
 	for len(b.queue) > 0 {
 		batch := b.queue
 		b.queue = b.spare[:0]
 		b.mu.Unlock()
+
 		b.handleBatch(batch)
 		clear(batch)
 		if cap(batch) > maxSpareEvents {
 			batch = nil
 		}
+
 		b.mu.Lock()
 		b.spare = batch
 	}
+
 	b.inUse = false
 	b.mu.Unlock()
 }
 
 func (b *Inbox[S]) handleBatch(batch []any) {
 	b.handler.BeforeBatch(&b.state)
+
 	for _, e := range batch {
 		if f, ok := e.(func(*S)); ok {
 			f(&b.state)

@@ -32,6 +32,7 @@ func TestEveryEventIsHandledByOneGoroutineAtATime(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	b.Do(func(c *counter) {
 		if c.events != 8000 {
@@ -53,18 +54,22 @@ func TestEventPostedAtTheEndOfABatchIsHandled(t *testing.T) {
 			close(ending)
 			<-locked
 		})))
+
 		var posting sync.WaitGroup
 		posting.Go(func() { b.Post("first") })
 		<-ending
+
 		b.mu.Lock()
 		close(locked)
 		<-time.After(longWait)
 		posting.Go(func() { b.Post("second") })
 		<-time.After(longWait)
 		b.mu.Unlock()
+
 		b.mu.Lock() // barge ahead of the first goroutine to force starvation mode
 		<-time.After(longWait)
 		b.mu.Unlock()
+
 		posting.Wait()
 		if n := b.state.events; n != 2 {
 			t.Fatalf("round %d: %d of 2 events were handled when both were posted", round, n)

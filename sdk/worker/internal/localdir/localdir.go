@@ -74,6 +74,7 @@ func openFirstAllowed(parents []string, open func(parent string) (*lockeddir.Dir
 			return d, nil
 		}
 		errs = errors.Join(errs, err)
+
 		if !errors.Is(err, fs.ErrPermission) {
 			break
 		}
@@ -85,6 +86,7 @@ func open(parent string) (*lockeddir.Dir, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return nil, fmt.Errorf("worker: failed to create local directory: %w", err)
 	}
+
 	_ = lockeddir.RemoveAbandoned(parent, prefix, lockSuffix) // the next worker retries
 	d, err := lockeddir.Make(parent, prefix, lockSuffix)
 	if err != nil {

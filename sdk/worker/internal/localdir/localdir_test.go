@@ -26,6 +26,7 @@ func TestAnotherUsersDirectoryIsAvoided(t *testing.T) {
 			return &lockeddir.Dir{}, nil
 		}
 	}
+
 	own := "/scratch-" + strconv.Itoa(os.Getuid())
 	if _, err := openFirstAllowed(parentsFor("/scratch/"), open(fs.ErrPermission)); err != nil ||
 		!slices.Equal(tried, []string{"/scratch/", own}) {
@@ -46,6 +47,7 @@ func TestDirectoriesOfDeadWorkersAreRemoved(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(filepath.Join(dead, "storage"), 0o700), os.WriteFile(dead+".lock", nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	alive, err := Open(parent)
 	if err != nil {
 		t.Fatal(err)
@@ -53,6 +55,7 @@ func TestDirectoriesOfDeadWorkersAreRemoved(t *testing.T) {
 	if _, err := os.Stat(dead); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the directory of a dead worker is still there: %v", err)
 	}
+
 	PurgeLeftovers(parent)
 	if _, err := os.Stat(alive.Path()); err != nil {
 		t.Errorf("the directory of a living worker was removed: %v", err)
@@ -68,14 +71,17 @@ func TestDirectoriesOfDeadWorkersAreRemoved(t *testing.T) {
 func TestWorkersStartWhenAnotherUserHasTakenTheirDirectory(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
+
 	taken := filepath.Join(temp, "gdask-"+strconv.Itoa(os.Getuid()))
 	if err := errors.Join(os.Mkdir(taken, 0o700), os.Chmod(taken, 0o755)); err != nil { // treated like another user's directory
 		t.Fatal(err)
 	}
+
 	dead := filepath.Join(temp, tempPrefix+"abc123")
 	if err := errors.Join(os.Mkdir(dead, 0o700), os.WriteFile(dead+".lock", nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	d, err := Open("")
 	if err != nil {
 		t.Fatal(err)

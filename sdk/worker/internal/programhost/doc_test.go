@@ -22,6 +22,7 @@ func TestPageNamesWhatExists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := strings.ReplaceAll(string(page), "\n//", "")
 	methods := map[string]bool{"Task.Run": true} // declared in package worker
 	files := fileName.FindAllString(text, -1)
@@ -31,10 +32,12 @@ func TestPageNamesWhatExists(t *testing.T) {
 		}
 		addMethods(t, methods, f)
 	}
+
 	named := methodName.FindAllString(fileName.ReplaceAllString(text, ""), -1)
 	if len(files) < 10 || len(named) < 20 {
 		t.Errorf("found only %d files and %d methods", len(files), len(named))
 	}
+
 	for _, name := range named {
 		if !methods[name] {
 			t.Errorf("no file that the page names has %s", name)
@@ -49,6 +52,7 @@ func addMethods(t *testing.T, methods map[string]bool, path string) {
 		t.Error(err)
 		return
 	}
+
 	for _, d := range f.Decls {
 		if method, ok := d.(*ast.FuncDecl); ok && method.Recv != nil {
 			receiver := method.Recv.List[0].Type

@@ -30,6 +30,7 @@ func TestWritingTakesLittleMemory(t *testing.T) {
 	for at := 0; at+500 <= size; at += 1000 {
 		clear(half[at : at+500])
 	}
+
 	for name, tt := range map[string]struct {
 		value []byte
 		most  uint64

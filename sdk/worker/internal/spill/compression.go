@@ -42,9 +42,11 @@ const (
 	// time. A compressed value cannot be used in its file, and decompressing it into new
 	// memory is not much faster than this.
 	slowDisk = 200e6
+
 	// compressionPasses is the cost of compressing and decompressing data, as a multiple of
 	// the time that compressing takes.
 	compressionPasses = 3
+
 	// Space is short if the disk has room for less than spareBytes plus spareFactor times
 	// what has been spilled.
 	spareBytes  = 1 << 30
@@ -61,9 +63,11 @@ func (s *store) savesSpace() bool {
 	if s.compression == Always || s.maxBytes > 0 || s.failed.Load() {
 		return true
 	}
+
 	s.mu.Lock()
 	spilled := s.bytes
 	s.mu.Unlock()
+
 	dir := s.dir
 	if spilled == 0 { // it may not exist yet
 		dir = filepath.Dir(dir)
@@ -77,12 +81,14 @@ func (s *store) shouldCompress(data []byte) bool {
 	if len(data) < minCompressedSize {
 		return false
 	}
+
 	size := sampleSize
 	count := samples
 	if len(data) <= size*count {
 		size = len(data)
 		count = 1
 	}
+
 	buffer := make([]byte, s2.MaxEncodedLen(size))
 	saved := 0
 	fastest := time.Duration(math.MaxInt64) // the others may have been preempted
@@ -92,9 +98,11 @@ func (s *store) shouldCompress(data []byte) bool {
 		saved += size - len(s2.Encode(buffer, data[at:at+size]))
 		fastest = min(fastest, time.Since(start))
 	}
+
 	if saved < size*count/10 {
 		return false
 	}
+
 	return float64(saved/count)*s.speed.secondsPerByte() > compressionPasses*fastest.Seconds() || s.savesSpace()
 }
 
@@ -116,10 +124,13 @@ func (s *speed) add(bytes int64, took time.Duration) {
 	if bytes < minMeasured {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.bytes = s.bytes + bytes
 	s.took = s.took + took
+
 	if s.bytes >= speedWindow {
 		s.last = s.took.Seconds() / float64(s.bytes)
 		s.bytes = 0
@@ -156,19 +167,23 @@ func decompressPart(packed []byte, size uint64) ([]byte, error) {
 	if size > uint64(len(packed))*blockSize { // each block takes at least one byte
 		return nil, fmt.Errorf("%d compressed bytes cannot expand to %d", len(packed), size)
 	}
+
 	part, err := memoryFor(int(size))
 	if err != nil {
 		return nil, err
 	}
+
 	for rest := part; len(packed) > 0; {
 		if len(packed) < lengthSize {
 			return nil, errors.New("compressed block is missing its length prefix")
 		}
+
 		n := uint64(binary.LittleEndian.Uint32(packed))
 		packed = packed[lengthSize:]
 		if n > uint64(len(packed)) {
 			return nil, fmt.Errorf("truncated compressed block: need %d bytes, have %d", n, len(packed))
 		}
+
 		length, err := s2.DecodedLen(packed[:n])
 		if err == nil && length > len(rest) {
 			err = fmt.Errorf("decompressed block exceeds the remaining %d bytes", size)
@@ -179,12 +194,15 @@ func decompressPart(packed []byte, size uint64) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		size = size - uint64(length)
 		rest = rest[length:]
 		packed = packed[n:]
 	}
+
 	if size > 0 {
 		return nil, fmt.Errorf("decompressed data is %d bytes short", size)
 	}
+
 	return part, nil
 }

@@ -12,6 +12,7 @@ func TestDamagedBlocksAreErrors(t *testing.T) {
 	if got, err := decompressPart(packed, size); err != nil || !bytes.Equal(got, part) {
 		t.Fatalf("another value was read, %v", err)
 	}
+
 	for name, tt := range map[string]struct {
 		packed []byte
 		size   uint64

@@ -65,6 +65,7 @@ func (p part) eachBlock(f func(block []byte) error) error {
 			}
 			continue
 		}
+
 		block, err := p.stream.Peek(n)
 		if err == nil {
 			err = f(block)
@@ -74,9 +75,11 @@ func (p part) eachBlock(f func(block []byte) error) error {
 		}
 		_, _ = p.stream.Discard(n) // cannot fail after Peek
 	}
+
 	if p.stream == nil {
 		return nil
 	}
+
 	_, err := p.stream.Discard(paddedSize(p.size) - p.size)
 	return err
 }
@@ -100,27 +103,32 @@ func (w *fileWriter) write(parts []part, mayCompress bool) (err error) {
 		before := waitedForCPU() // a busy machine must not look like a slow disk
 		defer func() { w.writing = max(0, w.writing-(waitedForCPU()-before)) }()
 	}
+
 	header := make([]byte, fixedSize+len(parts)*entrySize)
 	if err := w.reserve(len(header)); err != nil {
 		return err
 	}
+
 	if w.file, err = os.OpenFile(w.path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, readOnly); err != nil {
 		return err
 	}
 	if _, err := w.file.Seek(int64(len(header)), io.SeekStart); err != nil {
 		return err
 	}
+
 	for i, p := range parts {
 		head, err := p.head()
 		if err != nil {
 			return err
 		}
+
 		compressed := mayCompress && w.store.shouldCompress(head)
 		w.mappable = w.mappable || (i > 0 && p.size >= wire.MinShared && !compressed)
 		if err := w.writePart(header[fixedSize+i*entrySize:], p, compressed); err != nil {
 			return err
 		}
 	}
+
 	return w.writeHeader(header)
 }
 
@@ -151,9 +159,11 @@ func (w *fileWriter) writePart(entry []byte, p part, compressed bool) (err error
 	} else if err = w.reserve(paddedSize(size)); err == nil {
 		err = p.eachBlock(w.append)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	binary.LittleEndian.PutUint64(entry, codec)
 	binary.LittleEndian.PutUint64(entry[8:], uint64(size))
 	binary.LittleEndian.PutUint64(entry[16:], uint64(p.size))
@@ -174,6 +184,7 @@ func (w *fileWriter) writeCompressed(p part) (size int, err error) {
 		}
 		return w.append(buffer)
 	})
+
 	w.compressing += took
 	w.store.meter.add(compress, int64(p.size), took)
 	if err != nil {
@@ -186,6 +197,7 @@ func (w *fileWriter) append(b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
+
 	w.sum = crc32.Update(w.sum, checksumTable(), b)
 	start := time.Now()
 	_, err := w.file.Write(b)
@@ -199,6 +211,7 @@ func readFile(path string, size int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	content := make([]byte, size)
 	_, err = io.ReadFull(f, content)
 	if err = errors.Join(err, f.Close()); err == nil {
@@ -218,10 +231,12 @@ func checkFile(r io.Reader, size int64) error {
 	if _, err := io.ReadFull(r, start[:]); err != nil || string(start[:8]) != magic {
 		return errors.Join(errors.New("not a spill file"), err)
 	}
+
 	n := int64(binary.LittleEndian.Uint32(start[8:]))
 	if n*entrySize > size-fixedSize {
 		return fmt.Errorf("invalid header: %d parts in %d bytes", n, size)
 	}
+
 	entries := make([]byte, n*entrySize)
 	sum := crc32.New(checksumTable())
 	_, err := io.ReadFull(r, entries)
@@ -243,6 +258,7 @@ func (s *store) unpack(content []byte) (data wire.Opaque, err error) {
 	if n < 1 || n > maxParts || int64(n)*entrySize > int64(len(content)-fixedSize) {
 		return data, fmt.Errorf("invalid header: %d parts in %d bytes", n, len(content))
 	}
+
 	entries := content[fixedSize:]
 	rest := content[fixedSize+int(n)*entrySize:]
 	parts := make([][]byte, n)
@@ -252,6 +268,7 @@ func (s *store) unpack(content []byte) (data wire.Opaque, err error) {
 		}
 	}
 	data.Raw = parts[0]
+
 	if n > 1 {
 		data.Frames = parts[1:]
 	}
@@ -263,14 +280,17 @@ func (s *store) unpackPart(entry, content []byte) (part, rest []byte, err error)
 	codec := binary.LittleEndian.Uint64(entry)
 	packedSize := binary.LittleEndian.Uint64(entry[8:])
 	size := binary.LittleEndian.Uint64(entry[16:])
+
 	if packedSize > math.MaxInt32*1024 || paddedSize(int(packedSize)) > len(content) {
 		return nil, nil, fmt.Errorf("truncated: need %d bytes, have %d", packedSize, len(content))
 	}
+
 	rest = content[paddedSize(int(packedSize)):]
 	part = content[:packedSize:packedSize]
 	if codec == codecNone {
 		return part, rest, nil
 	}
+
 	start := time.Now()
 	part, err = decompressPart(part, size)
 	s.meter.add(decompress, int64(len(part)), time.Since(start))

@@ -28,6 +28,7 @@ func (s *store) writeHosted(v values.FileWriter) (*file, error) {
 	if s.maxBytes == 0 && (!mayCompress || (s.unsampled.Add(-1) >= 0 && !s.savesSpace())) {
 		return s.create(func(w *fileWriter) error { return w.writeDirectly(v) })
 	}
+
 	return s.create(func(w *fileWriter) error {
 		err := w.writeThroughPipe(v, mayCompress)
 		s.unsampled.Store(0)
@@ -50,23 +51,28 @@ func (w *fileWriter) writeDirectly(v values.FileWriter) error {
 	if err != nil {
 		return err
 	}
+
 	if w.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600); err != nil {
 		return err
 	}
 	if w.writing, err = v.WriteFile(path); err != nil {
 		return err
 	}
+
 	header, parts, err := readHeader(w.file)
 	if err != nil {
 		return err
 	}
+
 	size := 0
 	for i, p := range parts {
 		size += paddedSize(p.size)
 		w.mappable = w.mappable || (i > 0 && p.size >= wire.MinShared)
 	}
+
 	buffer := checksumBuffers.Get().(*[checksumStep]byte)
 	defer checksumBuffers.Put(buffer)
+
 	sum := crc32.New(checksumTable())
 	n, err := io.CopyBuffer(sum, struct{ io.Reader }{w.file}, buffer[:]) // File.WriteTo would ignore the buffer
 	if err == nil && n != int64(size) {
@@ -76,12 +82,14 @@ func (w *fileWriter) writeDirectly(v values.FileWriter) error {
 		return err
 	}
 	w.sum = sum.Sum32()
+
 	if err := errors.Join(w.writeHeader(header), w.reserve(len(header)+size)); err != nil {
 		return err
 	}
 	if err := w.file.Chmod(readOnly); err != nil { // some file systems allow a mode only on creation
 		return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
+
 	return nil
 }
 
@@ -99,10 +107,12 @@ func (w *fileWriter) writeThroughPipe(v values.FileWriter, mayCompress bool) err
 		return err
 	}
 	defer func() { _, _ = from.Close(), to.Close() }() // no data can be lost
+
 	path, err := pathOfPipe(to)
 	if err != nil {
 		return err
 	}
+
 	var hostErr error
 	var host sync.WaitGroup
 	host.Go(func() {
@@ -112,10 +122,13 @@ func (w *fileWriter) writeThroughPipe(v values.FileWriter, mayCompress bool) err
 		}
 		_ = to.Close()
 	})
+
 	stream := pipeReaders.Get().(*bufio.Reader)
 	defer pipeReaders.Put(stream)
+
 	counted := &io.LimitedReader{R: from, N: math.MaxInt64} // N tells how much has been read
 	stream.Reset(counted)
+
 	header, parts, err := readHeader(stream)
 	if err == nil {
 		size := len(header)
@@ -123,10 +136,13 @@ func (w *fileWriter) writeThroughPipe(v values.FileWriter, mayCompress bool) err
 			parts[i].stream = stream
 			size = size + paddedSize(parts[i].size)
 		}
+
 		err = w.write(parts, mayCompress)
+
 		// After a failure, read the rest so that the program host neither blocks nor gets SIGPIPE.
 		_, _ = io.CopyN(io.Discard, from, int64(size)-(math.MaxInt64-counted.N))
 	}
+
 	_ = from.Close()
 	host.Wait()
 	return cmp.Or(hostErr, err)
@@ -139,14 +155,17 @@ func readHeader(r io.Reader) (header []byte, parts []part, err error) {
 	if _, err := io.ReadFull(r, header); err != nil {
 		return nil, nil, fmt.Errorf("read the header that the program wrote: %w", err)
 	}
+
 	n := int(binary.LittleEndian.Uint32(header[8:]))
 	if n < 1 || n > maxParts {
 		return nil, nil, fmt.Errorf("program wrote %d parts, expected 1 to %d", n, maxParts)
 	}
+
 	header = append(header, make([]byte, n*entrySize)...)
 	if _, err := io.ReadFull(r, header[fixedSize:]); err != nil {
 		return nil, nil, fmt.Errorf("read the header that the program wrote: %w", err)
 	}
+
 	parts = make([]part, n)
 	for i := range parts {
 		parts[i].size = int(binary.LittleEndian.Uint64(header[fixedSize+i*entrySize+8:]) & math.MaxInt)

@@ -35,6 +35,7 @@ func TestProgramHostsWriteTheirValues(t *testing.T) {
 		Raw:    []byte{0x90},
 		Frames: [][]byte{[]byte("head"), noise(blockSize + 1001), {}, make([]byte, 2*blockSize+3)},
 	}
+
 	for name, tt := range map[string]struct {
 		host        fakeHost
 		maxBytes    int64
@@ -66,10 +67,12 @@ func TestProgramHostsWriteTheirValues(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newStore(t.TempDir(), tt.maxBytes, tt.compression)
 			tt.host.value = value
+
 			f, err := s.writeHosted(&tt.host)
 			if tt.host.wrote != nil || (err != nil) != tt.fails || (tt.cause != nil && !errors.Is(err, tt.cause)) {
 				t.Fatalf("host: %v; store: %v", tt.host.wrote, err)
 			}
+
 			if tt.fails {
 				if left, _ := os.ReadDir(s.dir); len(left) > 0 || s.bytes != 0 {
 					t.Errorf("left behind: %v, %d bytes", left, s.bytes)
@@ -95,10 +98,12 @@ func TestCompressionOnlyIfItPays(t *testing.T) {
 		}
 		return
 	}
+
 	s.speed.add(speedWindow, time.Millisecond)
 	if s.mayCompress() {
 		t.Error("compressed for a fast disk")
 	}
+
 	s.speed.add(speedWindow, 1000*time.Hour)
 	if !s.mayCompress() || !s.shouldCompress(zeros) || s.shouldCompress(noise(blockSize)) {
 		t.Error("a slow disk must get exactly the compressible data compressed")
@@ -112,20 +117,24 @@ func TestSpilledValuesAreUnmappedAfterTheirLastReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	v.Retain()
+
 	loaded, err := v.Load()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	forTask, taskDone, taskErr := loaded.(values.Lender).Lend()
 	forPeer, peerDone, peerErr := v.Lend()
 	if err := errors.Join(taskErr, peerErr); err != nil {
 		t.Fatal(err)
 	}
+
 	taskDone()
 	v.Release()
 	if values.HasSharedFrames(forTask) || !bytes.Equal(forPeer.Frames[1], largeValue().Frames[1]) {
 		t.Error("the task's mapping must be gone, and the peer's intact")
 	}
+
 	peerDone()
 	if values.HasSharedFrames(forPeer) {
 		t.Error("the peer's mapping is still there")

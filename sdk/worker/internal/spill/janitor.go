@@ -38,10 +38,13 @@ func (j *janitor) startLocked() {
 	if !j.enabled || j.dir == "" {
 		return
 	}
+
 	shell := exec.Command("/bin/sh", "-c", `read -r _; exec rm -rf -- "$1"`, "gdask-spill-janitor", j.dir) //nolint:noctx // must outlive this process
+
 	// A separate process group and a bare environment keep it from being killed along with the worker's descendants.
 	shell.Env = []string{"PATH=/usr/bin:/bin:" + os.Getenv("PATH")}
 	shell.SysProcAttr = ownProcessGroup()
+
 	if pipe, err := shell.StdinPipe(); err == nil && shell.Start() == nil {
 		j.shell = shell
 		j.pipe = pipe
@@ -56,6 +59,7 @@ func (j *janitor) close() {
 	j.enabled = false
 	j.shell = nil
 	j.mu.Unlock()
+
 	if shell != nil {
 		_ = pipe.Close()
 		_ = shell.Wait() // anything left is removed with the worker's directory

@@ -21,6 +21,7 @@ func (f *file) mapped() ([]byte, error) {
 		return nil, err
 	}
 	_ = unix.Flock(number, unix.LOCK_SH|unix.LOCK_NB) // see hasReaders; not all file systems support locks
+
 	unchanged := isCached(number, f.size)
 	content, err := sharedmemory.Map(number)
 	if err == nil && int64(len(content)) != f.size {
@@ -69,10 +70,12 @@ func pathOfPipe(pipe *os.File) (path string, err error) {
 	if err != nil {
 		return "", errors.ErrUnsupported
 	}
+
 	raw, err := pipe.SyscallConn()
 	if err != nil {
 		return "", err
 	}
+
 	err = raw.Control(func(number uintptr) {
 		_, _ = unix.FcntlInt(number, unix.F_SETPIPE_SZ, pipeSize) // a small pipe works too
 		path = fmt.Sprintf("/proc/%s/fd/%d", self, number)

@@ -24,10 +24,12 @@ import (
 // disk again.
 func dropFromCache(tb testing.TB, path string, size int64) {
 	tb.Helper()
+
 	file, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err == nil {
 		err = unix.Fsync(file)
 	}
+
 	for deadline := time.Now().Add(10 * time.Second); err == nil && isCached(file, size); {
 		runtime.GC()
 		err = unix.Fadvise(file, 0, 0, unix.FADV_DONTNEED)
@@ -35,6 +37,7 @@ func dropFromCache(tb testing.TB, path string, size int64) {
 			err = errors.New("the file is still in the cache; is it on a disk?")
 		}
 	}
+
 	if err = errors.Join(err, unix.Close(file)); err != nil {
 		tb.Fatal(err)
 	}
@@ -47,37 +50,46 @@ func BenchmarkLoad(b *testing.B) {
 	for i := range numbers {
 		numbers[i] = int64(i)
 	}
+
 	data, err := task.EncodeValue(numbers)
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	s := newStore(b.TempDir(), 0, Never)
 	f, err := s.write(data)
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	for _, from := range []string{"cache", "disk"} {
 		b.Run("from="+from, func(b *testing.B) {
 			b.SetBytes(size)
+
 			for b.Loop() {
 				b.StopTimer()
 				if from == "disk" {
 					dropFromCache(b, f.path, f.size)
 				}
+
 				f.mapping = weak.Pointer[byte]{} // simulate the mapping being garbage collected
 				b.StartTimer()
+
 				o, err := f.read()
 				if err != nil {
 					b.Fatal(err)
 				}
+
 				v, err := task.DecodeValue(o, nil)
 				if err != nil {
 					b.Fatal(err)
 				}
+
 				sum := int64(0)
 				for _, x := range v.([]int64) {
 					sum += x
 				}
+
 				if n := int64(len(numbers)); sum != n*(n-1)/2 {
 					b.Fatal("the value has another content")
 				}
@@ -93,10 +105,12 @@ func largeValue() wire.Opaque {
 
 func isInFile(t *testing.T, frame []byte, path string) bool {
 	t.Helper()
+
 	file, _, err := sharedmemory.Open(frame)
 	if errors.Is(err, sharedmemory.ErrUnsupported) {
 		return false
 	}
+
 	var opened, named unix.Stat_t
 	if err = errors.Join(err, unix.Fstat(file, &opened), unix.Stat(path, &named), unix.Close(file)); err != nil {
 		t.Fatal(err)
@@ -113,22 +127,27 @@ func TestLargeFramesAreUsedInTheirFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := f.read()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	again, err := f.read()
 	if err != nil || unsafe.SliceData(again.Frames[1]) != unsafe.SliceData(got.Frames[1]) {
 		t.Error("the file was mapped twice: ", err)
 	}
+
 	for i, frame := range got.Frames {
 		if isInFile(t, frame, f.path) != (i == 1) {
 			t.Errorf("frame %d of %d bytes is in the file: %v", i, len(frame), i != 1)
 		}
 	}
+
 	if err := f.remove(); err != nil {
 		t.Fatal(err)
 	}
+
 	for i, frame := range got.Frames {
 		if !bytes.Equal(frame, want.Frames[i]) {
 			t.Errorf("frame %d has another content", i)
@@ -144,6 +163,7 @@ func TestRemovedFilesCountWhileTheyAreRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	read, err := f.read()
 	if err == nil {
 		err = f.remove()
@@ -154,23 +174,28 @@ func TestRemovedFilesCountWhileTheyAreRead(t *testing.T) {
 	if _, err := s.write(value); !errors.Is(err, errFull) {
 		t.Errorf("while this process reads it: %v", err)
 	}
+
 	other, _, err := sharedmemory.Open(read.Frames[1])
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pages := weak.Make(unsafe.SliceData(read.Frames[1]))
 	for deadline := time.Now().Add(10 * time.Second); pages.Value() != nil; runtime.GC() {
 		if time.Now().After(deadline) {
 			t.Fatal("this process does not unmap it")
 		}
 	}
+
 	sharedmemory.FreeOSMemory() // waits for the pages to be unmapped
 	if _, err := s.write(value); !errors.Is(err, errFull) {
 		t.Errorf("while another process reads it: %v", err)
 	}
+
 	if err := unix.Close(other); err != nil {
 		t.Fatal(err)
 	}
+
 	if f, err = s.write(value); err != nil {
 		t.Errorf("when nobody reads it any more: %v", err)
 	} else if err := f.remove(); err != nil || s.bytes != 0 || len(s.removed) > 0 {
@@ -181,9 +206,11 @@ func TestRemovedFilesCountWhileTheyAreRead(t *testing.T) {
 // changeFile applies change to a read-only file.
 func changeFile(t *testing.T, path string, change func(file int) error) {
 	t.Helper()
+
 	if err := os.Chmod(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	file, err := unix.Open(path, unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -208,6 +235,7 @@ func TestDamagedLargeValuesAreErrors(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		changeFile(t, f.path, change)
 		if _, err := f.read(); err == nil {
 			t.Error(name, "was not noticed")
@@ -222,10 +250,12 @@ func TestReadErrorsOfMappedFilesAreErrors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := f.read()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	changeFile(t, f.path, func(file int) error { return unix.Ftruncate(file, 1<<17) })
 	if _, err := s.write(got); err == nil || !strings.Contains(err.Error(), "failed to read value from disk at offset 131") {
 		t.Errorf("writing it to another file: %v", err)

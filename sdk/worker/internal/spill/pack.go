@@ -22,10 +22,12 @@ func Pack(b []byte, data wire.Opaque) []byte {
 		sum = crc32.Update(crc32.Update(sum, checksumTable(), p), checksumTable(), paddingOf(p))
 		size += entrySize + paddedSize(len(p))
 	}
+
 	b = append(slices.Grow(b, size), magic...)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(parts)))
 	b = binary.LittleEndian.AppendUint32(b, crc32.Update(sum, checksumTable(), entries))
 	b = append(b, entries...)
+
 	for _, p := range parts {
 		b = append(append(b, p...), paddingOf(p)...)
 	}

@@ -19,6 +19,7 @@ func TestAFullDiskIsAProblemUntilAValueFits(t *testing.T) {
 		Logger:   hclog.NewNullLogger(),
 		Post:     func(e state.Event) { events = append(events, e) },
 	})
+
 	for _, c := range []struct {
 		bytes   int
 		problem string
@@ -28,6 +29,7 @@ func TestAFullDiskIsAProblemUntilAValueFits(t *testing.T) {
 			t.Errorf("after %d bytes the problem is %q", c.bytes, got)
 		}
 	}
+
 	if len(events) != 3 {
 		t.Errorf("%d events", len(events))
 	}

@@ -99,14 +99,17 @@ func (s *Spiller) Add(orders []state.Spill, unneeded []any) {
 			v.Retain()
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.pending = append(s.pending, orders...)
 	for _, u := range unneeded {
 		if v, ok := u.(*Value); ok {
 			s.unneeded = append(s.unneeded, v)
 		}
 	}
+
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -118,6 +121,7 @@ func (s *Spiller) Add(orders []state.Spill, unneeded []any) {
 func (s *Spiller) Run(ctx context.Context) {
 	s.store.janitor.enable()
 	defer s.store.janitor.close()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -146,9 +150,11 @@ func (s *Spiller) runNext() bool {
 		}
 	}
 	s.mu.Unlock()
+
 	for _, v := range unneeded {
 		v.Drop()
 	}
+
 	if next != nil {
 		s.spill(next)
 	}
@@ -161,6 +167,7 @@ func (s *Spiller) spill(order *state.Spill) {
 	if hosted != nil {
 		defer hosted.Release()
 	}
+
 	v, err := s.write(order.Data, order.Type, order.Nbytes)
 	_, impossible := errors.AsType[*task.CodecError](err)
 	switch {
@@ -189,6 +196,7 @@ func (s *Spiller) logOnce(order *state.Spill, err error) {
 	logged := s.logged[order.Type]
 	s.logged[order.Type] = true
 	s.mu.Unlock()
+
 	if !logged {
 		s.settings.Logger.Warn("cannot spill values of this type; keeping them in memory",
 			"type", order.Type, "key", order.Key.Short(), "error", err)
@@ -206,6 +214,7 @@ func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
 			return spilled, err
 		}
 	}
+
 	switch v := v.(type) {
 	case *values.Encoded:
 		data, err = v.Encode()
@@ -226,9 +235,11 @@ func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
 		spilled.typ = task.RoundTripType(v)
 		data, err = s.encode(v, spilled.typ, typ)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	spilled.file, err = s.store.write(data)
 	return spilled, err
 }
@@ -250,11 +261,13 @@ func (s *Spiller) encode(v any, t reflect.Type, typ string) (wire.Opaque, error)
 	if s.isUndecodable(t) {
 		return wire.Opaque{}, &task.CodecError{Type: typ, Why: "an earlier value of this type failed to decode"}
 	}
+
 	start := time.Now()
 	data, err := values.Encode(v)
 	if err != nil {
 		return data, &task.CodecError{Type: typ, Why: err.Error()}
 	}
+
 	s.store.meter.add(serialize, int64(len(data.Raw)), time.Since(start))
 	return data, nil
 }
@@ -267,6 +280,7 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 	if limit <= 0 || d.Nbytes <= limit {
 		return nil
 	}
+
 	v, err := s.write(d.Data, d.Type, d.Nbytes)
 	if err == nil {
 		d.Data = v
@@ -274,11 +288,13 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 		d.Hosted = false
 		return nil
 	}
+
 	if _, impossible := errors.AsType[*task.CodecError](err); !impossible {
 		s.settings.Logger.Error("failed to spill large result; keeping it in memory",
 			"key", d.Key.Short(), "bytes", d.Nbytes, "error", err)
 		return nil
 	}
+
 	if _, err := values.Encode(d.Data); err != nil {
 		return fmt.Errorf("worker: result of %d bytes exceeds the in-memory limit of %d bytes "+
 			"(distributed.worker.memory.target) and cannot be spilled: %w; raise the memory limit or split the result", d.Nbytes, limit, err)

@@ -77,6 +77,7 @@ func (s *store) create(fill func(w *fileWriter) error) (*file, error) {
 	if w.file != nil {
 		err = errors.Join(err, w.file.Close())
 	}
+
 	if err != nil {
 		s.free(w.size)
 		_ = os.Remove(w.path) // may not exist
@@ -85,6 +86,7 @@ func (s *store) create(fill func(w *fileWriter) error) (*file, error) {
 		}
 		return nil, fmt.Errorf("spill: %w", err)
 	}
+
 	s.speed.add(w.size, w.writing)
 	s.meter.add(diskWrite, w.size, time.Since(start)-w.compressing)
 	return &file{store: s, path: w.path, size: w.size, mappable: w.mappable}, nil
@@ -95,11 +97,13 @@ func (s *store) create(fill func(w *fileWriter) error) (*file, error) {
 func (s *store) reserve(before, size int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.freeUnmapped()
 	if limit := s.maxBytes; limit > 0 && s.bytes+size > limit {
 		return fmt.Errorf("cannot write %d bytes with %d of %d bytes in use: %w",
 			before+size, s.bytes-before, limit, errFull)
 	}
+
 	if !s.dirMade {
 		if err := os.MkdirAll(s.dir, 0o700); err != nil {
 			return err
@@ -107,6 +111,7 @@ func (s *store) reserve(before, size int64) error {
 		s.dirMade = true
 		s.janitor.watch(s.dir)
 	}
+
 	s.bytes += size
 	return nil
 }
@@ -147,12 +152,14 @@ func (f *file) readAlone() (wire.Opaque, error) { return f.readWith(f.mapped) }
 func (f *file) readWith(mapping func() ([]byte, error)) (data wire.Opaque, err error) {
 	f.reading.Lock()
 	defer f.reading.Unlock()
+
 	start := time.Now()
 	err = sharedmemory.CatchReadError(func() error {
 		content, err := f.content(mapping)
 		if err != nil {
 			return err
 		}
+
 		f.store.meter.add(diskRead, f.size, time.Since(start))
 		data, err = f.store.unpack(content)
 		if f.isMapped() {
@@ -183,6 +190,7 @@ func (f *file) sharedMapping() ([]byte, error) {
 	if first := f.mapping.Value(); first != nil {
 		return unsafe.Slice(first, f.size), nil
 	}
+
 	content, err := f.mapped()
 	if err == nil {
 		f.mapping = weak.Make(unsafe.SliceData(content))
@@ -197,6 +205,7 @@ func copySmallParts(data *wire.Opaque, content []byte) {
 	if len(data.Raw) < wire.MinShared || sharedmemory.HasRoom(len(data.Raw)) {
 		data.Raw = copyFrom(content, data.Raw)
 	}
+
 	for i, f := range data.Frames {
 		if len(f) < wire.MinShared {
 			data.Frames[i] = copyFrom(content, f)
@@ -220,11 +229,13 @@ func (f *file) remove() error {
 	if f.mappable && f.store.maxBytes > 0 {
 		opened, _ = os.Open(f.path) // os.Remove reports any problem with the file
 	}
+
 	if opened == nil {
 		f.store.free(f.size)
 	} else {
 		f.store.freeWhenUnmapped(opened, f.size)
 	}
+
 	if err := os.Remove(f.path); err != nil {
 		return fmt.Errorf("spill: %w", err)
 	}

@@ -29,6 +29,7 @@ func TestValuesAreReadAsTheyWereWritten(t *testing.T) {
 		"small":  {Raw: []byte{0xa1, 'x'}},
 		"frames": {Raw: []byte{0x90}, Frames: [][]byte{[]byte("head"), bytes.Repeat([]byte("ab"), 50_000), {}, noise(50_000)}},
 	}
+
 	for _, compress := range []Compression{Never, Always} {
 		s := newStore(filepath.Join(t.TempDir(), "storage"), 0, compress)
 		for name, v := range values {
@@ -36,10 +37,12 @@ func TestValuesAreReadAsTheyWereWritten(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got, err := f.read()
 			if err != nil || !bytes.Equal(got.Raw, v.Raw) || len(got.Frames) != len(v.Frames) {
 				t.Fatalf("%s: %v, %v", name, got, err)
 			}
+
 			for i := range v.Frames {
 				if !bytes.Equal(got.Frames[i], v.Frames[i]) {
 					t.Errorf("%s: frame %d differs", name, i)
@@ -55,6 +58,7 @@ func TestValuesAreReadAsTheyWereWritten(t *testing.T) {
 				t.Error(err)
 			}
 		}
+
 		if left, err := os.ReadDir(s.dir); err != nil || len(left) > 0 || s.bytes != 0 {
 			t.Errorf("left behind: %v, %v, %d bytes", left, err, s.bytes)
 		}
@@ -67,6 +71,7 @@ func TestFramesAreAligned(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o, err := f.read()
 	if err != nil || reflect.ValueOf(o.Frames[1]).Pointer()%8 != 0 {
 		t.Errorf("%v, %v", o.Frames, err)
@@ -97,10 +102,12 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 	if err := os.WriteFile(blocked, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	s := newStore(filepath.Join(blocked, "storage"), 0, Never)
 	if _, err := s.write(wire.Opaque{Raw: noise(10)}); err == nil || s.bytes != 0 {
 		t.Errorf("%v, %d bytes", err, s.bytes)
 	}
+
 	s = newStore(dir, 0, Never)
 	s.dirMade = true
 	if err := os.Mkdir(filepath.Join(dir, "1"), 0o700); err != nil { // collides with the first spill file
@@ -118,13 +125,16 @@ func TestDamagedFilesAreErrors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	whole, err := os.ReadFile(f.path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range whole {
 		damaged := bytes.Clone(whole)
 		damaged[i] ^= 1
+
 		err := checkContent(damaged)
 		if err == nil {
 			_, err = s.unpack(damaged)
@@ -133,6 +143,7 @@ func TestDamagedFilesAreErrors(t *testing.T) {
 			t.Fatalf("byte %d of %d was changed unnoticed", i, len(whole))
 		}
 	}
+
 	if err := os.Truncate(f.path, f.size-1); err != nil {
 		t.Fatal(err)
 	}
@@ -153,11 +164,13 @@ func TestActivitiesAreCounted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for range 2 {
 		if _, err := f.read(); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want := map[string][2]int64{
 		"disk-write": {1, f.size},
 		"disk-read":  {2, 2 * f.size},

@@ -54,8 +54,10 @@ func (v *Value) Release() {
 		mapped, _ = v.loaded.(*values.Mapped)
 		v.loaded = nil
 	}
+
 	remove := unused && v.dropped
 	v.mu.Unlock()
+
 	if mapped != nil {
 		mapped.Release()
 	}
@@ -70,6 +72,7 @@ func (v *Value) Drop() {
 	v.dropped = true
 	remove := v.readers == 0
 	v.mu.Unlock()
+
 	if remove {
 		v.removeFile()
 	}
@@ -101,17 +104,21 @@ func (v *Value) Lend() (data wire.Opaque, giveBack func(), err error) {
 func (v *Value) Load() (any, error) {
 	v.loading.Lock()
 	defer v.loading.Unlock()
+
 	if v.loaded != nil {
 		return v.loaded, nil
 	}
+
 	read := v.file.read
 	if v.typ == nil {
 		read = v.file.readAlone
 	}
+
 	data, err := read()
 	if err != nil {
 		return nil, err
 	}
+
 	loaded, err := v.decode(data)
 	if err == nil {
 		v.loaded = loaded
@@ -132,6 +139,7 @@ func (v *Value) decode(data wire.Opaque) (any, error) {
 		v.mapped.Store(isMapped(data))
 		return data, nil
 	}
+
 	start := time.Now()
 	var decoded any
 	var err error
@@ -141,11 +149,13 @@ func (v *Value) decode(data wire.Opaque) (any, error) {
 	}); unreadable != nil {
 		return nil, unreadable
 	}
+
 	v.spiller.store.meter.add(deserialize, v.file.size, time.Since(start))
 	if err != nil {
 		v.spiller.keepInMemory(v.typ)
 		return nil, fmt.Errorf("worker: failed to decode spilled value: %w", err)
 	}
+
 	slice := reflect.ValueOf(decoded)
 	v.mapped.Store(slice.Kind() == reflect.Slice && sharedmemory.Contains(slice.Pointer()))
 	return values.Store(decoded, task.Sizeof(decoded)), nil

@@ -20,12 +20,15 @@ func TestLoadedValueIsForgottenWithItsLastReader(t *testing.T) {
 	if err := s.SpillLarge(d); err != nil {
 		t.Fatal(err)
 	}
+
 	v, ok := d.Data.(*Value)
 	if !ok {
 		t.Fatalf("the result is a %T", d.Data)
 	}
+
 	v.Retain()
 	v.Retain()
+
 	for range 2 {
 		if got, err := v.Load(); err != nil || len(got.([]byte)) != 100 || v.loaded == nil {
 			t.Errorf("%v, %v", got, err)
@@ -35,6 +38,7 @@ func TestLoadedValueIsForgottenWithItsLastReader(t *testing.T) {
 	if v.loaded != nil {
 		t.Error("the value stays in memory")
 	}
+
 	v.Drop()
 	if _, err := v.Load(); err == nil {
 		t.Error("a dropped value can still be read")

@@ -23,8 +23,10 @@ const Label = "gdask-task-goroutine"
 const (
 	// maxShare limits sampling overhead to 1/maxShare of the elapsed time.
 	maxShare = 100
+
 	// idleInterval is how often to check for running tasks while idle.
 	idleInterval = 100 * time.Millisecond
+
 	// keptSamples is the number of stacks kept per worker thread, which covers the last
 	// few minutes of task activity.
 	keptSamples = 10_000
@@ -57,12 +59,15 @@ func (r *Recorder) Answer(request wire.Opaque) *profile.Tree {
 		v, _, _ := msgp.ReadIntfBytes(f.Raw)
 		return v
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	start, stop := timeOf(field("start")), timeOf(field("stop"))
 	if beside, _ := field("server").(bool); beside {
 		return r.beside.Tree(start, stop, "")
 	}
+
 	prefix, _ := field("key").(string)
 	return r.tasks.Tree(start, stop, prefix)
 }
@@ -84,14 +89,17 @@ func timeOf(seconds any) time.Time {
 // running just before the sample was taken.
 func (r *Recorder) add(now time.Time, all []profile.Goroutines, before map[uint64]wire.Key) {
 	after := r.running()
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for i := range all {
 		g := &all[i]
 		if g.Label == "" {
 			r.beside.Add(now, g.Count, "", g.Stack)
 			continue
 		}
+
 		id, _ := strconv.ParseUint(g.Label, 10, 64) // goroutine IDs are never 0
 		if name, ok := nameOfTask(before[id], after[id]); ok {
 			r.tasks.Add(now, g.Count, name, g.Stack)
@@ -125,10 +133,12 @@ func NewSampler() *Sampler { return &Sampler{reader: profile.NewReader(Label), c
 func (s *Sampler) Sample(interval time.Duration, recorders []*Recorder) (wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	start := time.Now()
 	if start.Before(s.next) {
 		return s.next.Sub(start)
 	}
+
 	wait = max(interval, idleInterval)
 	running := make([]map[uint64]wire.Key, len(recorders))
 	idle := true
@@ -136,6 +146,7 @@ func (s *Sampler) Sample(interval time.Duration, recorders []*Recorder) (wait ti
 		running[i] = r.running()
 		idle = idle && len(running[i]) == 0
 	}
+
 	if !idle {
 		all, err := s.reader.Read()
 		for i, r := range recorders {
@@ -143,9 +154,11 @@ func (s *Sampler) Sample(interval time.Duration, recorders []*Recorder) (wait ti
 				r.add(start, all, running[i])
 			}
 		}
+
 		s.cost = min(time.Since(start), s.cost+s.cost/4+time.Microsecond)
 		wait = max(interval, maxShare*s.cost)
 	}
+
 	s.next = start.Add(wait)
 	return wait
 }
@@ -155,6 +168,7 @@ func (s *Sampler) Sample(interval time.Duration, recorders []*Recorder) (wait ti
 func Repeat(ctx context.Context, sample func() time.Duration) {
 	timer := time.NewTimer(idleInterval)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -190,6 +204,7 @@ func callsOfTask(stack []uintptr) []profile.Call {
 			return calls
 		}
 	}
+
 	isSlot := func(c profile.Call) bool {
 		return c.Function == slotFunction || c.Function == programFunction
 	}

@@ -25,6 +25,7 @@ func Store(v any, nbytes int64) any {
 	if nbytes < wire.MinShared || v == nil {
 		return v
 	}
+
 	switch v.(type) {
 	case Convertible, Retained, wire.Opaque:
 		return v
@@ -39,9 +40,11 @@ func (l *Large) Type() reflect.Type { return l.typ }
 func (l *Large) As(reflect.Type) (any, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.value != nil {
 		return l.value, nil
 	}
+
 	v, err := task.DecodeValue(l.shared, l.typ)
 	if err == nil {
 		l.value = v
@@ -68,25 +71,32 @@ func (l *Large) get() (value any, shared wire.Opaque) {
 func (l *Large) EncodeShared() (wire.Opaque, error) {
 	l.sharing.Lock()
 	defer l.sharing.Unlock()
+
 	value, shared := l.get()
 	if !shared.IsZero() {
 		return shared, nil
 	}
+
 	o, err := task.EncodeLarge(value)
 	if err != nil {
 		return o, err
 	}
+
 	o, ok := o.Share()
 	if !ok {
 		return o, nil
 	}
+
 	exact := task.CheckRoundTrip(value) == nil
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.shared = o
 	if exact {
 		l.value = nil
 	}
+
 	return o, nil
 }
 

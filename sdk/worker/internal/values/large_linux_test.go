@@ -36,6 +36,7 @@ func TestLargeValuesAreCopiedToSharedMemoryOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, v := range map[string]any{
 		"bytes":       Store(text, int64(len(text))),
 		"own codec":   Store(&document{text: text}, int64(len(text))),
@@ -45,10 +46,12 @@ func TestLargeValuesAreCopiedToSharedMemoryOnce(t *testing.T) {
 		if name == "own codec" {
 			typ = reflect.TypeFor[*document]()
 		}
+
 		before, err := As(v, typ)
 		if err != nil {
 			t.Fatal(name, err)
 		}
+
 		var peers sync.WaitGroup
 		places := make([]*byte, 4)
 		for i := range places {
@@ -61,10 +64,12 @@ func TestLargeValuesAreCopiedToSharedMemoryOnce(t *testing.T) {
 				places[i] = unsafe.SliceData(o.Frames[1])
 			})
 		}
+
 		peers.Wait()
 		if len(slices.Compact(places)) != 1 {
 			t.Errorf("%s: there are several copies", name)
 		}
+
 		after, err := As(v, typ)
 		if err != nil || !reflect.DeepEqual(after, before) {
 			t.Errorf("%s: a task gets another value afterwards, %v", name, err)

@@ -62,15 +62,18 @@ func (m *Mapped) Release() {
 		m.mu.Unlock()
 		return
 	}
+
 	unmap := m.unmap
 	caches := m.caches
 	m.value = nil
 	m.unmap = nil
 	m.caches = nil
 	m.mu.Unlock()
+
 	if unmap != nil {
 		unmap()
 	}
+
 	for _, c := range caches {
 		c.Forget(m)
 	}
@@ -89,9 +92,11 @@ func (m *Mapped) CachedIn(c Cache) {
 func (m *Mapped) Lend() (data wire.Opaque, giveBack func(), err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.value == nil {
 		return data, nil, errReleased
 	}
+
 	m.users++
 	data, err = m.value.Encode()
 	return data, m.Release, err
@@ -101,6 +106,7 @@ func (m *Mapped) Lend() (data wire.Opaque, giveBack func(), err error) {
 func (m *Mapped) expose() (*Encoded, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.value == nil {
 		return nil, errReleased
 	}

@@ -21,18 +21,22 @@ func TestMappedIsUnmappedUnlessItIsExposed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		m := NewMapped(wire.Opaque{Raw: []byte{0xc0}, Frames: [][]byte{frame}})
 		cache := &countingCache{}
 		m.CachedIn(cache)
 		m.CachedIn(cache)
+
 		data, giveBack, err := m.Lend()
 		if exposed && err == nil {
 			_, err = m.Encode()
 		}
+
 		m.Release()
 		if err != nil || !HasSharedFrames(data) || !bytes.Equal(data.Frames[0], want) || cache.forgotten > 0 {
 			t.Fatalf("freed while it is lent, %v", err)
 		}
+
 		giveBack()
 		if HasSharedFrames(data) != exposed || cache.forgotten != 1 {
 			t.Errorf("exposed: %v, mapped: %v, forgotten %d times", exposed, HasSharedFrames(data), cache.forgotten)

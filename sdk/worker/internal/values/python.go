@@ -28,12 +28,14 @@ func isPlainPart(header any, frames [][]byte) bool {
 	if _, compositeKey := h["key"].([]any); compositeKey {
 		return false
 	}
+
 	switch {
 	case h["is-collection"] == true:
 		return (h["type-serialized"] == "list" || h["type-serialized"] == "dict") && arePlainElements(h, frames)
 	case h["serializer"] == "pickle":
 		return len(frames) == 1 && isPlainPickle(frames[0])
 	}
+
 	return h["serializer"] == "gdask" ||
 		(h["serializer"] == "dask" && (h["type"] == "bytes" || h["type"] == "pyarrow.lib.Table"))
 }
@@ -44,6 +46,7 @@ func arePlainElements(h map[string]any, frames [][]byte) bool {
 	if len(lengths) != len(elements) {
 		return false
 	}
+
 	for i, element := range elements {
 		n, ok := lengths[i].(int64)
 		if !ok || n < 0 || n > int64(len(frames)) || !isPlainPart(element, frames[:n]) {
@@ -61,6 +64,7 @@ func isPlainPickle(b []byte) bool {
 		skip := uint64(0)
 		lengthSize := 0
 		b = b[1:]
+
 		switch op {
 		case '.':
 			return true
@@ -82,6 +86,7 @@ func isPlainPickle(b []byte) bool {
 		default:
 			return false
 		}
+
 		if lengthSize > 0 {
 			var length [8]byte
 			b = b[copy(length[:lengthSize], b):]
@@ -89,6 +94,7 @@ func isPlainPickle(b []byte) bool {
 		}
 		b = b[min(skip, uint64(len(b))):]
 	}
+
 	return false
 }
 
@@ -159,6 +165,7 @@ func appendCollection(b, raw []byte, depth int) (out, rest []byte, err error) {
 	if depth == 0 {
 		return b, raw, errors.New("value is nested too deeply")
 	}
+
 	read := msgp.ReadArrayHeaderBytes
 	empty := byte(']')
 	fill := byte('e')
@@ -169,14 +176,17 @@ func appendCollection(b, raw []byte, depth int) (out, rest []byte, err error) {
 		fill = 'u'
 		perItem = 2
 	}
+
 	n, raw, err := read(raw)
 	b = append(b, empty, '(')
+
 	for i := 0; i < perItem*int(n) && err == nil; i++ {
 		if t := msgp.NextType(raw); perItem == 2 && i%2 == 0 && (t == msgp.ArrayType || t == msgp.MapType) {
 			return b, raw, errors.New("a list or dict cannot be a dict key")
 		}
 		b, raw, err = appendPickle(b, raw, depth-1)
 	}
+
 	return append(b, fill), raw, err
 }
 

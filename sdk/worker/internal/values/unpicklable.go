@@ -34,6 +34,7 @@ func CheckReceived(o wire.Opaque) error {
 	if len(o.Frames) == 0 || !bytes.Contains(o.Frames[0], substituteMark) {
 		return nil
 	}
+
 	header, _, err := msgp.ReadIntfBytes(o.Frames[0])
 	if err == nil && !hasSubstitute(header) { // an unreadable header still contains the mark
 		return nil
@@ -60,6 +61,7 @@ func describeSubstitute(frames [][]byte) string {
 		if i+1 == len(frames) || !bytes.HasPrefix(frames[i+1], []byte("Traceback")) || !utf8.Valid(frames[i+1]) {
 			return string(f)
 		}
+
 		traceback := strings.TrimSpace(string(frames[i+1]))
 		return string(f) + " (" + traceback[strings.LastIndexByte(traceback, '\n')+1:] + ")"
 	}

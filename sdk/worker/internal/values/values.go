@@ -20,6 +20,7 @@ import (
 type Convertible interface {
 	// As converts the value to the parameter type t.
 	As(t reflect.Type) (any, error)
+
 	// Encode encodes the value for a peer.
 	Encode() (wire.Opaque, error)
 }
@@ -35,8 +36,10 @@ type Retained interface {
 type Hosted interface {
 	Convertible
 	Retained
+
 	// EncodeExact is like Encode but fails if the value would not survive a round trip.
 	EncodeExact() (wire.Opaque, error)
+
 	// Lost returns the reason the value was lost, or nil if its program host still holds it.
 	Lost() error
 }
@@ -82,6 +85,7 @@ func (e *Encoded) Encode() (wire.Opaque, error) {
 func (e *Encoded) EncodeShared() (wire.Opaque, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if !e.shared {
 		e.shared = true
 		var ok bool
@@ -98,19 +102,23 @@ func (e *Encoded) EncodeShared() (wire.Opaque, error) {
 func (e *Encoded) As(t reflect.Type) (any, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if t == nil {
 		t = reflect.TypeFor[any]()
 	}
+
 	if e.typ == t {
 		return e.decoded, nil
 	}
 	if v, ok := viewBytes(e.data, t); ok {
 		return v, nil
 	}
+
 	v, err := task.DecodeValue(e.data, t)
 	if err != nil {
 		return nil, err
 	}
+
 	if e.typ == nil {
 		e.decoded = v
 		e.typ = t
@@ -153,9 +161,11 @@ func Export(v any) (o wire.Opaque, err error) {
 	if e, ok := v.(interface{ Export() (wire.Opaque, error) }); ok {
 		return e.Export()
 	}
+
 	if o, err = Encode(v); err == nil && o.Ref != nil {
 		o, err = Encode(o.Ref)
 	}
+
 	if err != nil {
 		return o, err
 	}

@@ -16,10 +16,12 @@ func TestEncodedValueIsDecodedToTheTypeThatATaskTakes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	item := NewItem(wire.StrKey("x"), data)
 	if item.Nbytes != int64(len(data.Raw)) {
 		t.Errorf("%d bytes, want %d", item.Nbytes, len(data.Raw))
 	}
+
 	first, err := As(item.Data, reflect.TypeFor[*pair]())
 	if err != nil || !reflect.DeepEqual(first, &pair{1, 2}) {
 		t.Errorf("got %v, %v", first, err)
@@ -51,6 +53,7 @@ func TestReceivedBytesAreNotCopiedForATask(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := As(NewItem(wire.StrKey("x"), data).Data, reflect.TypeFor[[]byte]())
 	if b, ok := got.([]byte); !ok || err != nil || !bytes.Equal(b, text) ||
 		&b[len(b)-1] != &data.Raw[len(data.Raw)-1] || cap(b) != len(b) {

@@ -14,6 +14,7 @@ import (
 // otherOptions is the content of options_json: the options that have no dedicated field.
 type otherOptions struct {
 	worker.Options
+
 	// BinaryEnvironment holds the NAME=VALUE entries that are not valid UTF-8, which a
 	// protobuf string must be.
 	BinaryEnvironment [][]byte      `json:"binary_environment,omitempty"`
@@ -33,15 +34,18 @@ func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
 			others.BinaryEnvironment = append(others.BinaryEnvironment, []byte(entry))
 		}
 	}
+
 	others.Resources = nil
 	others.LocalDirectory = ""
 	others.DashboardAddress = ""
 	others.DeathTimeout = 0
 	others.Memory = nil
+
 	options, err := json.Marshal(others)
 	if err != nil {
 		return nil, fmt.Errorf("encode options for worker %s: %w", o.Name, err)
 	}
+
 	return &StartRequest{
 		Scheduler:        o.Scheduler,
 		Name:             o.Name,
@@ -85,17 +89,21 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 			Memory:           x.Memory.options(),
 		},
 	}
+
 	if len(x.OptionsJson) == 0 {
 		return o, nil
 	}
+
 	others := otherOptions{Options: o.Options}
 	if err := json.Unmarshal(x.OptionsJson, &others); err != nil {
 		return o, fmt.Errorf("decode options_json for worker %s: %w", o.Name, err)
 	}
+
 	o.Options = others.Options
 	o.SchedulerFile = others.SchedulerFile
 	o.Lifetime = others.Lifetime
 	o.StopsAt = others.StopsAt
+
 	for _, entry := range others.BinaryEnvironment {
 		if o.Environment == nil {
 			o.Environment = map[string]string{}
@@ -103,6 +111,7 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 		name, value, _ := strings.Cut(string(entry), "=")
 		o.Environment[name] = value
 	}
+
 	return o, nil
 }
 
@@ -110,6 +119,7 @@ func newMemory(m *worker.Memory) *Memory {
 	if m == nil {
 		return nil
 	}
+
 	x := &Memory{
 		Target:            m.Target,
 		Spill:             m.Spill,
@@ -120,6 +130,7 @@ func newMemory(m *worker.Memory) *Memory {
 		SpillCompression:  m.Compression,
 		MonitorIntervalMs: m.Interval.Milliseconds(),
 	}
+
 	if strings.EqualFold(m.Compression, "always") { // older workers would reject it
 		x.SpillCompression = "auto"
 		x.AlwaysCompress = true
@@ -131,6 +142,7 @@ func (x *Memory) options() *worker.Memory {
 	if x == nil {
 		return nil
 	}
+
 	m := &worker.Memory{
 		Target:      x.Target,
 		Spill:       x.Spill,
@@ -141,6 +153,7 @@ func (x *Memory) options() *worker.Memory {
 		Compression: x.SpillCompression,
 		Interval:    time.Duration(x.MonitorIntervalMs) * time.Millisecond,
 	}
+
 	if x.AlwaysCompress {
 		m.Compression = "always"
 	}

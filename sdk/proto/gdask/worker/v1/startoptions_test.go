@@ -13,6 +13,7 @@ import (
 // fill recursively sets every field of v to a non-zero value.
 func fill(t *testing.T, v reflect.Value) {
 	t.Helper()
+
 	if v.Type() == reflect.TypeFor[time.Duration]() {
 		v.SetInt(int64(time.Second))
 		return
@@ -21,6 +22,7 @@ func fill(t *testing.T, v reflect.Value) {
 		v.Set(reflect.ValueOf(time.Unix(1e9, 0).UTC()))
 		return
 	}
+
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString("text")
@@ -53,22 +55,27 @@ func fill(t *testing.T, v reflect.Value) {
 func TestEveryOptionOfAWorkerReachesItsProcess(t *testing.T) {
 	var sent worker.StartOptions
 	fill(t, reflect.ValueOf(&sent).Elem())
+
 	request, err := NewStartRequest(sent)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	wire, err := proto.Marshal(request)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var arrived StartRequest
 	if err := proto.Unmarshal(wire, &arrived); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := arrived.StartOptions()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	sent.NannyListen = "" // only used by the host
 	if !reflect.DeepEqual(got, sent) {
 		t.Errorf("arrived as\n%+v, sent\n%+v", got, sent)

@@ -20,12 +20,14 @@ func BenchmarkCalls(b *testing.B) {
 			tasks := make([]state.Task, 64)
 			runs := make([]*exec.Run, len(tasks))
 			b.ReportAllocs()
+
 			for n := 0; n < b.N; n += len(tasks) {
 				for i := range tasks {
 					msg := &wire.ComputeTask{Runtime: exec.RuntimeGo, Program: "other"}
 					tasks[i] = state.Task{Key: wire.StrKey("k"), Msg: msg}
 					runs[i] = f.NewRun(&tasks[i])
 				}
+
 				f.Submit(runs)
 				for left := len(tasks); left > 0; left -= len(<-f.events) {
 				}

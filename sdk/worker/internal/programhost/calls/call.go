@@ -36,11 +36,14 @@ func (c *call) Cancel(err error) {
 	if errors.Is(err, context.DeadlineExceeded) {
 		cause = programhost.CauseTimeout
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.cancelled != "" {
 		return
 	}
+
 	c.cancelled = cause
 	if c.connection != nil {
 		c.connection.Cancel(c.id, cause)
@@ -67,9 +70,11 @@ func (c *call) returned() {
 func (c *call) begin(on Connection) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.cancelled != "" {
 		return false
 	}
+
 	c.connection = on
 	c.id = on.NewID()
 	return true
@@ -109,9 +114,11 @@ func (s *Sender) call(runs []*exec.Run) {
 			calls = append(calls, callOf(r))
 		}
 	}
+
 	if len(calls) == 0 {
 		return
 	}
+
 	calls[0].run.SetStart(time.Now().UnixNano())
 	s.send(calls[0].run.Context(), calls, s.finish)
 }
@@ -124,6 +131,7 @@ func (s *Sender) finish(outcomes []outcome) {
 		ended[i] = &outcomes[i].call.run
 	}
 	s.executor.Forget(ended...)
+
 	events := make([]state.Event, 0, len(outcomes))
 	for i := range outcomes {
 		if event := outcomes[i].event(); event != nil {
@@ -137,14 +145,17 @@ func (s *Sender) finish(outcomes []outcome) {
 func (o *outcome) event() state.Event {
 	r := &o.call.run
 	o.call.forgetSeceded()
+
 	if o.notBegun {
 		r.ReleaseInputs()
 		return r.GivenBack()
 	}
+
 	var value any
 	if o.err == nil {
 		value = &o.result
 	}
+
 	if done := r.Complete(seconds(o.start), seconds(o.stop), value, o.err); done != nil {
 		return done
 	}

@@ -55,13 +55,16 @@ func (h *fakeProgramHost) Run(runs []programhost.Run, report func([]programhost.
 	h.mu.Lock()
 	h.messages = append(h.messages, slices.Clone(runs))
 	h.mu.Unlock()
+
 	if h.do != nil {
 		return h.do(runs, report)
 	}
+
 	results := make([]programhost.Result, len(runs))
 	for i := range runs {
 		results[i] = success(&runs[i])
 	}
+
 	report(results)
 	return nil
 }
@@ -81,6 +84,7 @@ func success(r *programhost.Run) programhost.Result {
 func (h *fakeProgramHost) Cancel(run uint64, cause string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.canceled = append(h.canceled, programhost.Cancel{Run: run, Cause: cause})
 	if h.onCancel != nil {
 		close(h.onCancel)
@@ -148,11 +152,13 @@ type fixture struct {
 
 func newFixture(t testing.TB, s Settings, execute func(context.Context, *exec.Run) (any, error)) *fixture {
 	t.Helper()
+
 	f := &fixture{programHost: &fakeProgramHost{}, events: make(chan []state.Event, 1000)}
 	s.Program = func() string { return "own" }
 	if s.Borrow == nil {
 		s.Borrow = func(context.Context, string, *parent.Value) (Connection, error) { return f.programHost, nil }
 	}
+
 	post := func(e state.Event) {
 		if list, ok := e.([]state.Event); ok {
 			f.events <- list
@@ -160,6 +166,7 @@ func newFixture(t testing.TB, s Settings, execute func(context.Context, *exec.Ru
 		}
 		f.events <- []state.Event{e}
 	}
+
 	f.Executor = exec.New(exec.Settings{
 		Slots:    1,
 		Registry: task.NewRegistry(),
@@ -167,6 +174,7 @@ func newFixture(t testing.TB, s Settings, execute func(context.Context, *exec.Ru
 		Post:     post,
 		Spiller:  spill.New(spill.Settings{}),
 	})
+
 	f.sender = New(f.Executor, s)
 	t.Cleanup(func() { <-f.Close(context.Canceled) })
 	return f
@@ -192,6 +200,7 @@ func keys(n int) (ks []string) {
 // next returns the next batch of posted events.
 func (f *fixture) next(t *testing.T) []state.Event {
 	t.Helper()
+
 	select {
 	case e := <-f.events:
 		return e
@@ -213,6 +222,7 @@ func (f *fixture) collect(t *testing.T, n int) (all []state.Event) {
 func TestWaitingTasksOfAProgramGoToItsProgramHostTogether(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	f.submit(keys(50)...)
+
 	for i, e := range f.next(t) {
 		d, ok := e.(*state.Done)
 		if !ok || d.Key != wire.StrKey(fmt.Sprint("k", i)) || !d.Hosted || d.Type != "string" || d.Nbytes != 5 ||
@@ -220,6 +230,7 @@ func TestWaitingTasksOfAProgramGoToItsProgramHostTogether(t *testing.T) {
 			t.Fatalf("%d: %+v", i, e)
 		}
 	}
+
 	if n := len(f.programHost.messages); n != 1 || len(f.programHost.messages[0]) != 50 {
 		t.Errorf("%d messages", n)
 	}
@@ -239,15 +250,18 @@ func TestRunsThatAProgramHostGivesBackAreRevoked(t *testing.T) {
 		return nil
 	}
 	f.submit("done", "long", "given back")
+
 	first := f.next(t)
 	if r, ok := first[1].(*state.Revoked); len(first) != 2 || !ok || r.Key != wire.StrKey("given back") {
 		t.Errorf("%+v", first)
 	}
+
 	durations, err := task.DecodeValue(f.Durations(time.Unix(5, 0)), reflect.TypeFor[map[string]float64]())
 	// The duration is measured from when the previous run finished.
 	if want := map[string]float64{"long": 3}; err != nil || !reflect.DeepEqual(durations, want) {
 		t.Errorf("heartbeats say %v, %v; want %v", durations, err, want)
 	}
+
 	close(release)
 	if d, ok := f.next(t)[0].(*state.Done); !ok || d.Key != wire.StrKey("long") {
 		t.Errorf("%+v", d)
@@ -261,10 +275,12 @@ func TestEndOfAProgramHostBlamesTheRunUnderWay(t *testing.T) {
 		return errors.New("signal: killed")
 	}
 	f.submit("done", "culprit", "behind", "last")
+
 	all := f.collect(t, 4)
 	if d, ok := all[1].(*state.Done); !ok || d.Failure == nil || !strings.Contains(d.Failure.Text, "signal: killed") {
 		t.Errorf("%+v", all[1])
 	}
+
 	for _, e := range all[2:] {
 		if _, ok := e.(*state.Revoked); !ok {
 			t.Errorf("%+v", e)
@@ -290,16 +306,20 @@ func TestOnlyTheRunThatEndsItsProgramHostIsBlamed(t *testing.T) {
 			}
 			results[i] = success(&runs[i])
 		}
+
 		report(results)
 		return nil
 	}
+
 	tasks := []string{"a", "b", "culprit", "c"}
 	f.submit(tasks...)
+
 	for i, e := range f.collect(t, 4) {
 		if r, ok := e.(*state.Revoked); !ok || r.Key != wire.StrKey(tasks[i]) {
 			t.Errorf("%+v, want that %s is run again", e, tasks[i])
 		}
 	}
+
 	f.submit(tasks...)
 	for i, e := range f.collect(t, 4) {
 		d, ok := e.(*state.Done)
@@ -319,11 +339,13 @@ func TestCancelledRunIsNotSent(t *testing.T) {
 		report([]programhost.Result{success(&runs[0])})
 		return nil
 	}
+
 	f.submit("first")
 	<-started
 	second := f.submit("second")
 	second[0].Cancel(context.Canceled)
 	close(release)
+
 	f.next(t)
 	if d, ok := f.next(t)[0].(*state.Done); !ok || d.Failure == nil || len(f.programHost.messages) != 1 {
 		t.Errorf("%+v, %d messages", d, len(f.programHost.messages))
@@ -335,6 +357,7 @@ func TestCancelReachesTheProgramHost(t *testing.T) {
 	cancelled := make(chan struct{})
 	started := make(chan struct{})
 	f.programHost.onCancel = cancelled
+
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 		close(started)
 		<-cancelled
@@ -345,9 +368,11 @@ func TestCancelReachesTheProgramHost(t *testing.T) {
 		}})
 		return nil
 	}
+
 	r := f.submit("k")
 	<-started
 	r[0].Cancel(context.Canceled)
+
 	d, ok := f.next(t)[0].(*state.Done)
 	if !ok || d.Failure.Text != "no" || d.Failure.TracebackText != "here" || string(d.Failure.KnownErrors) != "known" {
 		t.Errorf("%+v", d)
@@ -366,6 +391,7 @@ func TestTaskWithALostInputRunsAgain(t *testing.T) {
 		Deps: []*state.Task{{Key: wire.StrKey("in"), Data: input}},
 	})
 	f.Submit([]*exec.Run{r})
+
 	d, ok := f.next(t)[0].(*state.Done)
 	if !ok || len(d.Lost) != 1 || d.Lost[0] != (state.Lost{Key: wire.StrKey("in"), From: input}) || d.Failure != nil {
 		t.Errorf("%+v", d)
@@ -386,22 +412,27 @@ func TestFunctionInAProgramHostSecedesAndRejoins(t *testing.T) {
 		report([]programhost.Result{success(&runs[0])})
 		return nil
 	}
+
 	first := f.submit("first")[0]
 	if s, ok := f.next(t)[0].(*state.Secede); !ok || s.Key != first.Key() {
 		t.Fatalf("%+v", s)
 	}
+
 	f.submit("second") // takes over the first task's slot
 	f.next(t)
 	rejoined := make(chan error, 1)
 	go func() { rejoined <- f.sender.Rejoin(t.Context(), 1) }()
+
 	f.next(t)[0].(func())() // the worker would run this through its inbox
 	if _, ok := f.next(t)[0].(*state.Rejoin); !ok {
 		t.Error("does not ask for a slot")
 	}
+
 	first.GrantSlot()
 	if err := <-rejoined; err != nil {
 		t.Error(err)
 	}
+
 	close(release)
 	f.next(t)
 	if len(f.sender.seceded) != 0 {

@@ -29,6 +29,7 @@ type execution struct {
 	asked    bool           // Task.Run was reached; further calls are sent individually
 	answered chan struct{}
 	outcome  outcome // outcome of the latest function call
+
 	// givenBack is set if the program host did not call the function and left it to a
 	// later run of the task. The result of this Execute call is then ignored.
 	givenBack bool
@@ -53,9 +54,11 @@ func (s *Sender) execute(runs []*exec.Run) {
 		runs[0].Execute()
 		return
 	}
+
 	g := &executions{wake: make(chan struct{}, 1), preparing: len(runs), open: len(runs)}
 	g.waiting = make([]*call, 0, len(runs))
 	g.events = make([]state.Event, 0, len(runs))
+
 	for _, r := range runs {
 		c := callOf(r)
 		c.execution = &execution{group: g}
@@ -65,6 +68,7 @@ func (s *Sender) execute(runs []*exec.Run) {
 			s.executor.GoFromSlot(func() { s.callExecute(c) })
 		}
 	}
+
 	s.sendFor(g)
 	s.executor.Forget(runs...)
 }
@@ -88,9 +92,11 @@ func (s *Sender) callExecute(c *call) {
 func (s *Sender) sendFor(g *executions) {
 	timer := time.NewTimer(maxCallDelay)
 	defer timer.Stop()
+
 	for {
 		functions, events, ended := g.next()
 		s.executor.Post(events)
+
 		switch {
 		case len(functions) > 0:
 			s.send(functions[0].run.Context(), functions, g.answer)
@@ -98,7 +104,9 @@ func (s *Sender) sendFor(g *executions) {
 		case ended:
 			return
 		}
+
 		timer.Reset(maxCallDelay)
+
 		select {
 		case <-g.wake:
 		case <-timer.C:
@@ -113,6 +121,7 @@ func (s *Sender) sendFor(g *executions) {
 func (g *executions) next() (functions []*call, events []state.Event, ended bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.preparing == 0 || g.hurry {
 		functions = g.waiting
 		g.waiting = nil
@@ -142,14 +151,17 @@ func (g *executions) execute(c *call) {
 		if !returned { // Execute called runtime.Goexit
 			c.run.FinishGoexit()
 		}
+
 		g.mu.Lock()
 		defer g.mu.Unlock()
+
 		g.open--
 		if !c.execution.asked {
 			g.preparing--
 		}
 		g.changedLocked()
 	}()
+
 	c.run.Execute()
 	returned = true
 }
@@ -158,16 +170,19 @@ func (g *executions) execute(c *call) {
 // Execute has already called the function once.
 func (g *executions) call(c *call) bool {
 	x := c.execution
+
 	g.mu.Lock()
 	if x.asked {
 		g.mu.Unlock()
 		return false
 	}
+
 	x.asked = true
 	g.preparing--
 	g.waiting = append(g.waiting, c)
 	g.changedLocked()
 	g.mu.Unlock()
+
 	<-x.answered
 	return true
 }
@@ -182,6 +197,7 @@ func (g *executions) answer(outcomes []outcome) {
 			x.givenBack = true
 			g.add(o.call.run.GivenBack())
 		}
+
 		x.outcome = *o
 		x.answered <- struct{}{}
 	}
@@ -198,28 +214,35 @@ func (g *executions) add(event state.Event) {
 // is done.
 func (c *call) Invoke(ctx context.Context) (*exec.Result, error) {
 	x := c.execution
+
 	x.calling.Lock() // Execute may call the function repeatedly, but not concurrently
 	defer x.calling.Unlock()
+
 	if x.givenBack { // the task's next run will call the function
 		return nil, exec.ErrCalledLater
 	}
+
 	c.reset()
 	c.assigned = exec.AssignedFrom(ctx)
+
 	if ctx != c.run.Context() {
 		stop := context.AfterFunc(ctx, func() { c.Cancel(ctx.Err()) })
 		defer stop()
 	}
+
 	if x.group == nil || !x.group.call(c) {
 		for again := true; again; again = x.outcome.notBegun {
 			c.sender.send(ctx, []*call{c}, func(outcomes []outcome) { x.outcome = outcomes[0] })
 		}
 	}
+
 	if err := x.outcome.err; err != nil {
 		if f, ok := errors.AsType[*functionError](err); ok && f.ended == nil {
 			f.ended = ctx.Err()
 		}
 		return nil, err
 	}
+
 	result := x.outcome.result
 	x.results = append(x.results, &result)
 	return &result, nil
@@ -229,19 +252,23 @@ func (c *call) Invoke(ctx context.Context) (*exec.Result, error) {
 func (c *call) Finish(start, stop float64, value any, err error) {
 	x := c.execution
 	c.forgetSeceded()
+
 	if x.givenBack {
 		c.run.ReleaseInputs()
 		return
 	}
+
 	if o := &x.outcome; o.stop > 0 { // exclude the time spent waiting for the rest of the group
 		start, stop = seconds(o.start), seconds(o.stop)
 	}
+
 	done := c.run.Complete(start, stop, value, err)
 	for _, result := range x.results {
 		if v, ok := result.Data.(values.Hosted); ok && (err != nil || value != any(result)) {
 			v.Release()
 		}
 	}
+
 	switch {
 	case done == nil:
 	case x.group != nil:

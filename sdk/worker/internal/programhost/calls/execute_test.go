@@ -20,9 +20,11 @@ func TestExecuteIsCalledForAGroup(t *testing.T) {
 	const n = 20
 	var calls sync.WaitGroup
 	calls.Add(n)
+
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
 		calls.Done()
 		calls.Wait() // would deadlock if the calls were sequential
+
 		switch r.Key() {
 		case wire.StrKey("k1"):
 			return "own result", nil
@@ -32,6 +34,7 @@ func TestExecuteIsCalledForAGroup(t *testing.T) {
 		return r.Invoke(ctx)
 	})
 	f.submit(keys(n)...)
+
 	hosted, own, failed := 0, 0, 0
 	for _, e := range f.collect(t, n) {
 		switch d, _ := e.(*state.Done); {
@@ -45,6 +48,7 @@ func TestExecuteIsCalledForAGroup(t *testing.T) {
 			hosted++
 		}
 	}
+
 	if hosted != n-2 || own != 1 || failed != 1 {
 		t.Errorf("%d in the program host, %d own, %d failed", hosted, own, failed)
 	}
@@ -74,6 +78,7 @@ func TestUnusedResultsOfFunctionsAreFreed(t *testing.T) {
 		return b, err
 	})
 	f.submit("k")
+
 	d, ok := f.next(t)[0].(*state.Done)
 	if !ok || d.Data != second.Data || !first.Data.(*fakeValue).freed() || second.Data.(*fakeValue).freed() {
 		t.Errorf("%+v", d)
@@ -93,6 +98,7 @@ func TestExecuteOfARunThatIsGivenBackIsIgnored(t *testing.T) {
 		}
 		return v, err
 	})
+
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 		for i := range runs {
 			result := success(&runs[i])
@@ -103,7 +109,9 @@ func TestExecuteOfARunThatIsGivenBackIsIgnored(t *testing.T) {
 		}
 		return nil
 	}
+
 	f.submit("k0", "k1")
+
 	all := f.collect(t, 2)
 	if i := slices.IndexFunc(all, func(e state.Event) bool {
 		_, ok := e.(*state.Revoked)
@@ -111,6 +119,7 @@ func TestExecuteOfARunThatIsGivenBackIsIgnored(t *testing.T) {
 	}); i < 0 || len(all) != 2 {
 		t.Errorf("%+v", all)
 	}
+
 	for range 2 {
 		if err := <-given; !errors.Is(err, exec.ErrCalledLater) {
 			t.Errorf("Invoke returned %v", err)
@@ -121,20 +130,25 @@ func TestExecuteOfARunThatIsGivenBackIsIgnored(t *testing.T) {
 func TestContextOfExecuteEndsTheFunction(t *testing.T) {
 	begun := make(chan struct{})
 	cancelled := make(chan struct{})
+
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
+
 		go func() {
 			<-begun
 			cancel()
 		}()
+
 		_, err := r.Invoke(ctx)
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
 		return r.Invoke(r.Context()) // a retry may succeed
 	})
+
 	f.programHost.onCancel = cancelled
+
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 		result := success(&runs[0])
 		if len(f.programHost.messages) == 1 {
@@ -146,9 +160,11 @@ func TestContextOfExecuteEndsTheFunction(t *testing.T) {
 				Failure: &programhost.Failure{Text: "stopped"},
 			}
 		}
+
 		report([]programhost.Result{result})
 		return nil
 	}
+
 	f.submit("k")
 	if d, ok := f.next(t)[0].(*state.Done); !ok || d.Failure != nil {
 		t.Errorf("%+v", d)
@@ -162,6 +178,7 @@ func TestContextOfExecuteEndsTheWaitForAProgramHost(t *testing.T) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
+
 	f := newFixture(t, Settings{Borrow: borrow}, func(ctx context.Context, r *exec.Run) (any, error) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -171,6 +188,7 @@ func TestContextOfExecuteEndsTheWaitForAProgramHost(t *testing.T) {
 		}()
 		return r.Invoke(ctx)
 	})
+
 	f.submit("k")
 	if d, ok := f.next(t)[0].(*state.Done); !ok || d.Failure == nil {
 		t.Errorf("%+v", d)
@@ -188,6 +206,7 @@ func TestFunctionsGetWhatTheirExecuteHasAssigned(t *testing.T) {
 	})
 	f.submit(keys(5)...)
 	f.collect(t, 5)
+
 	calls, assigned := 0, 0
 	for _, message := range f.programHost.messages {
 		for _, r := range message {
@@ -195,12 +214,14 @@ func TestFunctionsGetWhatTheirExecuteHasAssigned(t *testing.T) {
 			if len(r.Assigned) == 0 {
 				continue
 			}
+
 			assigned++
 			if r.Assigned["gpu"] != r.Key.String() {
 				t.Errorf("%s got %v", r.Key, r.Assigned)
 			}
 		}
 	}
+
 	if calls != 10 || assigned != 5 {
 		t.Errorf("%d calls, of which %d got something", calls, assigned)
 	}

@@ -38,11 +38,13 @@ func (e *functionError) Describe(f *state.Failure) {
 	if e.failure == nil {
 		return
 	}
+
 	f.TracebackText = e.failure.Traceback
 	f.Input = e.failure.Input
 	if e.failure.Errors != nil { // includes errors known only to the client's program
 		f.KnownErrors = e.failure.Errors
 	}
+
 	if !e.failure.Exception.IsZero() {
 		f.Exception = e.failure.Exception
 	}

@@ -17,14 +17,18 @@ func (c *call) secede() {
 	if c.secession == nil {
 		c.secession = &secession{}
 	}
+
 	stop := c.secession.stopRejoin
 	c.secession.gaveUp = stop != nil
 	c.mu.Unlock()
+
 	if stop != nil {
 		stop()
 		return
 	}
+
 	s := c.sender
+
 	s.mu.Lock()
 	s.seceded[c.id] = c
 	s.mu.Unlock()
@@ -36,6 +40,7 @@ func (c *call) forgetSeceded() {
 	if c.secession == nil {
 		return
 	}
+
 	c.sender.mu.Lock()
 	defer c.sender.mu.Unlock()
 	delete(c.sender.seceded, c.id)
@@ -47,27 +52,35 @@ func (s *Sender) Rejoin(ctx context.Context, id uint64) error {
 	s.mu.Lock()
 	c := s.seceded[id]
 	s.mu.Unlock()
+
 	if c == nil {
 		return fmt.Errorf("worker: run %d cannot rejoin: it has not seceded or has already finished", id)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	c.mu.Lock()
 	own := c.secession
 	if own.stopRejoin != nil {
 		c.mu.Unlock()
 		return fmt.Errorf("worker: task %s is already waiting for a slot", c.run.Key())
 	}
+
 	own.stopRejoin = cancel
 	own.gaveUp = false
 	c.mu.Unlock()
+
 	err := c.run.Rejoin(ctx)
+
 	c.mu.Lock()
 	own.stopRejoin = nil
 	gaveUp := own.gaveUp
 	c.mu.Unlock()
+
 	if gaveUp && err == nil { // the slot was granted too late
 		c.run.Secede()
 	}
+
 	return err
 }

@@ -17,9 +17,11 @@ type Settings struct {
 	// Program returns the program ID of this process, or "". It is called only for tasks
 	// that name a program.
 	Program func() string
+
 	// Borrow returns an idle connection to one of the program's hosts. If near is
 	// non-nil, it prefers the program host that holds that value.
 	Borrow func(ctx context.Context, program string, near *parent.Value) (Connection, error)
+
 	// OneCallPerSlot makes each slot call the worker class's Execute sequentially. By
 	// default, Execute is called concurrently for short tasks to save messages.
 	OneCallPerSlot bool
@@ -28,17 +30,22 @@ type Settings struct {
 // Connection is implemented by [parent.Connection] and by test fakes.
 type Connection interface {
 	NewID() uint64
+
 	// Input prepares a stored value for use by runs on this connection.
 	Input(key wire.Key, value any) (programhost.Input, error)
+
 	// Run executes runs sequentially in the program host and waits until each has a final
 	// result. An error means that the program host exited.
 	Run(runs []programhost.Run, report func(results []programhost.Result)) error
 	Cancel(run uint64, cause string)
+
 	// Kill kills the program host if it runs only one function at a time, and reports
 	// whether it did.
 	Kill(why error) bool
+
 	// IsStarting reports whether the program host may still be loading its functions.
 	IsStarting() bool
+
 	// Stored returns the value that the worker stores for a successful result.
 	Stored(r *programhost.Result) any
 	Return()
@@ -89,6 +96,7 @@ func (s *Sender) RunInSlot(r *exec.Run) {
 	if !s.settings.OneCallPerSlot && !s.nextIsAlone(r.Message().Program) {
 		runs = s.executor.TakeWaiting(r)
 	}
+
 	if s.executor.HasExecute() {
 		s.execute(runs)
 	} else {
@@ -115,6 +123,7 @@ func (s *Sender) sendAlone(program string) {
 func (s *Sender) nextIsAlone(program string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	left := s.alone[program]
 	if left > 1 {
 		s.alone[program] = left - 1

@@ -56,29 +56,36 @@ func (g *sentGroup) recycle() {
 func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)) {
 	g := sentGroups.Get().(*sentGroup)
 	defer g.recycle()
+
 	g.sender = s
 	g.report = report
 	for _, c := range calls {
 		c.run.PauseTimeLimit()
 	}
+
 	var err error
 	g.connection, err = s.settings.Borrow(ctx, calls[0].run.Message().Program, calls[0].nearest())
 	for _, c := range calls {
 		c.run.ResumeTimeLimit()
 	}
+
 	if err != nil {
 		g.fail(calls, err)
 		return
 	}
+
 	defer g.connection.Return()
+
 	for _, c := range calls {
 		g.add(c)
 	}
+
 	g.flush()
 	g.calls = g.sent
 	if len(g.calls) == 0 {
 		return
 	}
+
 	g.sentAt = time.Now()
 	g.awaitFirst()
 	if err := g.connection.Run(g.messages, g.handle); err != nil {
@@ -95,6 +102,7 @@ func (g *sentGroup) fail(calls []*call, err error) {
 	if unclear {
 		g.sender.sendAlone(calls[0].run.Message().Program)
 	}
+
 	now := time.Now().UnixNano()
 	for i, c := range calls {
 		notBegun := i > 0 || unclear || errors.Is(err, parent.ErrNotBegun)
@@ -116,6 +124,7 @@ func (g *sentGroup) add(c *call) {
 	if err == nil && !c.begin(g.connection) {
 		err = context.Canceled
 	}
+
 	if err == nil {
 		var m programhost.Run
 		if m, err = c.message(); err == nil {
@@ -124,6 +133,7 @@ func (g *sentGroup) add(c *call) {
 			return
 		}
 	}
+
 	now := time.Now().UnixNano()
 	g.outcomes = append(g.outcomes, outcome{call: c, err: err, start: now, stop: now})
 }
@@ -141,15 +151,19 @@ func (c *call) message() (m programhost.Run, err error) {
 		Actor:       msg.Actor,
 		Assigned:    c.assigned,
 	}
+
 	if call, ok := m.Call.Ref.(*task.Call); ok {
 		if m.Call, err = call.Encode(); err != nil {
 			return m, err
 		}
 	}
+
 	if c.run.NumInputs() == 0 {
 		return m, nil
 	}
+
 	m.Inputs = make([]programhost.Input, c.run.NumInputs())
+
 	for i := range m.Inputs {
 		err := c.run.EncodeInput(i, func(key wire.Key, value any) (err error) {
 			m.Inputs[i], err = c.connection.Input(key, value)
@@ -159,6 +173,7 @@ func (c *call) message() (m programhost.Run, err error) {
 			return m, err
 		}
 	}
+
 	return m, nil
 }
 
@@ -171,16 +186,19 @@ func (g *sentGroup) handle(results []programhost.Result) {
 		if at < 0 {
 			continue // ignore results for unknown runs
 		}
+
 		c := g.calls[at]
 		if result.Outcome == programhost.Seceded {
 			c.secede()
 			continue
 		}
+
 		if at == 0 {
 			g.calls = g.calls[1:]
 		} else {
 			g.calls = slices.Delete(g.calls, at, at+1)
 		}
+
 		g.outcomes = append(g.outcomes, g.outcomeOf(c, result))
 		if c.run.Message().Timeout > 0 {
 			c.returned()
@@ -188,6 +206,7 @@ func (g *sentGroup) handle(results []programhost.Result) {
 		}
 		last = max(last, result.Stop)
 	}
+
 	if len(g.calls) > 0 && last > 0 {
 		g.calls[0].run.SetStart(last) // the next call has started
 		g.awaitFirst()
@@ -213,6 +232,7 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 			Run:     &c.run,
 			Pickled: result.Pickled,
 		}
+
 		if !result.Class.IsZero() {
 			o.result.Python = &state.PythonReport{Class: result.Class, Thread: result.Thread, Metadata: result.Metadata}
 		}
@@ -226,6 +246,7 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 	default:
 		o.err = &functionError{failure: result.Failure, ended: c.run.Context().Err()}
 	}
+
 	return o
 }
 
@@ -237,9 +258,11 @@ func (g *sentGroup) checkTime(o *outcome) {
 	if o.notBegun || time.Duration(o.stop-o.start) < limit || time.Since(g.sentAt) < limit {
 		return
 	}
+
 	if v, ok := o.result.Data.(values.Hosted); ok {
 		v.Release()
 	}
+
 	o.result = exec.Result{}
 	o.err = o.call.run.TimeoutError(o.err)
 }

@@ -25,6 +25,7 @@ func (f *fixture) submitWithTimeout(key string) {
 
 func (f *fixture) nextTimeout(t *testing.T) *state.Done {
 	t.Helper()
+
 	e := f.next(t)
 	d, ok := e[0].(*state.Done)
 	if !ok || len(e) != 1 || d.Failure == nil {
@@ -56,11 +57,13 @@ func TestATaskFailsAtItsTimeoutAlthoughItsProgramHostIsSilent(t *testing.T) {
 					report([]programhost.Result{success(&runs[0])})
 					return nil
 				}
+
 				start := time.Now()
 				f.submitWithTimeout("deaf")
 				if d := f.nextTimeout(t); d.Overdue == nil || time.Since(start) > 2*time.Second {
 					t.Errorf("after %v: %+v", time.Since(start), d)
 				}
+
 				f.submit("next")
 				if e, ok := f.next(t)[0].(*state.EndOverdue); !ok {
 					t.Errorf("the slot is not given away, but %+v", e)
@@ -68,8 +71,10 @@ func TestATaskFailsAtItsTimeoutAlthoughItsProgramHostIsSilent(t *testing.T) {
 				if d, ok := f.next(t)[0].(*state.Done); !ok || d.Key != wire.StrKey("next") {
 					t.Errorf("%+v", d)
 				}
+
 				close(release)
 				synctest.Wait()
+
 				for len(f.events) > 0 {
 					if e, ok := f.next(t)[0].(*state.EndOverdue); !ok {
 						t.Errorf("the late result counts: %+v", e)
@@ -90,10 +95,12 @@ func TestAProcessWithASingleFunctionIsKilledAfterItsTimeout(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t, Settings{}, execute)
 				f.programHost.killed = make(chan struct{})
+
 				f.programHost.do = func([]programhost.Run, func([]programhost.Result)) error {
 					<-f.programHost.killed
 					return errors.New("signal: killed")
 				}
+
 				f.submitWithTimeout("deaf")
 				f.nextTimeout(t)
 				if e, ok := f.next(t)[0].(*state.EndOverdue); !ok {
@@ -117,6 +124,7 @@ func TestAResultThatComesAfterTheTimeoutIsAFailure(t *testing.T) {
 					report([]programhost.Result{r})
 					return nil
 				}
+
 				f.submitWithTimeout("late")
 				if d := f.nextTimeout(t); d.Overdue != nil {
 					t.Error("the function has returned")
@@ -134,6 +142,7 @@ func TestTheTimeOfAProgramThatIsStartingDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, Settings{}, nil)
 		f.programHost.starting = true
+
 		f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 			<-time.After(10 * time.Second)
 			r := success(&runs[0])
@@ -141,6 +150,7 @@ func TestTheTimeOfAProgramThatIsStartingDoesNotCount(t *testing.T) {
 			report([]programhost.Result{r})
 			return nil
 		}
+
 		f.submitWithTimeout("first")
 		if d, ok := f.next(t)[0].(*state.Done); !ok || d.Failure != nil {
 			t.Errorf("%+v", d)
@@ -158,9 +168,11 @@ func TestTheStartOfAProgramDoesNotCountTowardsTheTimeout(t *testing.T) {
 					report([]programhost.Result{r})
 					return nil
 				}}
+
 				f := newFixture(t, Settings{Borrow: func(ctx context.Context, _ string, _ *parent.Value) (Connection, error) {
 					return h, wait.Sleep(ctx, 10*time.Second)
 				}}, execute)
+
 				f.submitWithTimeout("first")
 				if d, ok := f.next(t)[0].(*state.Done); !ok || d.Failure != nil {
 					t.Errorf("%+v", d)

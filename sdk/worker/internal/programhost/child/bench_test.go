@@ -15,16 +15,20 @@ func BenchmarkRuns(b *testing.B) {
 	for i := range runs {
 		runs[i] = w.run("add", i, 1)
 	}
+
 	var in programhost.ToWorker
 	b.ReportAllocs()
+
 	for n := 0; n < b.N; n += size {
 		for i := range runs {
 			w.lastID++
 			runs[i].ID = w.lastID
 		}
+
 		if err := w.work.SendValue(&programhost.ToHost{Runs: runs}); err != nil {
 			b.Fatal(err)
 		}
+
 		for left := size; left > 0; left -= len(in.Results) {
 			in = programhost.ToWorker{Results: in.Results[:0]}
 			if err := w.work.RecvValue(&in); err != nil {
@@ -40,6 +44,7 @@ func BenchmarkGet(b *testing.B) {
 	made := w.run("make", 64<<20)
 	w.result(made)
 	b.SetBytes(64 << 20)
+
 	for b.Loop() {
 		if v := fetch[[]byte](w, made.ID); len(v) != 64<<20 {
 			b.Fatalf("got %d bytes", len(v))

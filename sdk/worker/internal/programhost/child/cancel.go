@@ -14,6 +14,7 @@ func (h *programHost) cancelRuns(cancels []programhost.Cancel) {
 	for _, c := range cancels {
 		h.cancelled.add(c.Run)
 	}
+
 	for _, c := range cancels {
 		cause := context.Canceled
 		if c.Cause == programhost.CauseTimeout {
@@ -38,8 +39,10 @@ func (w *workConnection) cancelRun(id uint64, cause error) {
 		}
 		break
 	}
+
 	ready := w.unfinished == 0
 	w.mu.Unlock()
+
 	if ready {
 		w.send()
 	}
@@ -59,6 +62,7 @@ type cancelledRuns struct {
 func (c *cancelledRuns) add(id uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.ids == nil {
 		c.ids = make(map[uint64]bool)
 	}
@@ -66,6 +70,7 @@ func (c *cancelledRuns) add(id uint64) {
 		delete(c.ids, c.oldest[0])
 		c.oldest = c.oldest[1:]
 	}
+
 	c.ids[id] = true
 	c.oldest = append(c.oldest, id)
 }

@@ -21,14 +21,17 @@ import (
 // contractExample returns the example request and response bodies for op from CONTRACT.md.
 func contractExample(t *testing.T, op string) (request, answer any) {
 	t.Helper()
+
 	page, err := os.ReadFile("../../../../programhost/CONTRACT.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, section, _ := strings.Cut(string(page), "\n#### `"+op+"`\n")
 	_, example, _ := strings.Cut(section, "\n```json\n")
 	d := json.NewDecoder(strings.NewReader(example))
 	d.UseNumber()
+
 	var messages [2]struct {
 		ID   int
 		Body any
@@ -36,11 +39,13 @@ func contractExample(t *testing.T, op string) (request, answer any) {
 	if err := d.Decode(&messages[0]); err != nil {
 		t.Fatalf("%s: %v", op, err)
 	}
+
 	if messages[0].ID != 0 {
 		if err := d.Decode(&messages[1]); err != nil {
 			t.Fatalf("%s: %v", op, err)
 		}
 	}
+
 	return messages[0].Body, messages[1].Body
 }
 
@@ -56,6 +61,7 @@ func encodeExample(t *testing.T, v any) wire.Opaque {
 
 func withoutJSON(t *testing.T, v any) any {
 	t.Helper()
+
 	var err error
 	switch v := v.(type) {
 	case json.Number:
@@ -75,9 +81,11 @@ func withoutJSON(t *testing.T, v any) any {
 			}
 		}
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return v
 }
 
@@ -85,15 +93,19 @@ func withoutJSON(t *testing.T, v any) any {
 // by JSON decoding.
 func decodeExample(t *testing.T, o wire.Opaque) any {
 	t.Helper()
+
 	if o.IsNil() {
 		return nil
 	}
+
 	var text bytes.Buffer
 	if _, err := msgp.UnmarshalAsJSON(&text, o.Raw); err != nil {
 		t.Fatal(err)
 	}
+
 	d := json.NewDecoder(&text)
 	d.UseNumber()
+
 	var v any
 	if err := d.Decode(&v); err != nil {
 		t.Fatal(err)
@@ -115,8 +127,10 @@ func TestRequestsOfTheContract(t *testing.T) {
 			<-goOn
 		},
 	})
+
 	create := w.run("counter", 5)
 	create.Key = wire.StrKey("counter-1")
+
 	create.Actor = true
 	if r := w.result(create); !r.Kept {
 		t.Fatalf("got %+v", r)
@@ -124,10 +138,12 @@ func TestRequestsOfTheContract(t *testing.T) {
 	if ref := fetch[actor.Ref](w, create.ID); ref != (actor.Ref{Key: create.Key, Address: "tcp://127.0.0.1:1", Type: "*child.counter"}) {
 		t.Errorf("the reference to the actor is %+v", ref)
 	}
+
 	sum := w.run("sum")
 	sum.Key = wire.StrKey("sum")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{sum}})
 	<-started
+
 	for _, op := range []string{
 		programhost.OpRun, programhost.OpActorExecute, programhost.OpActorAttribute, programhost.OpPluginAdd, programhost.OpTransitions,
 		programhost.OpPluginRemove, programhost.OpCallStack, programhost.OpCollectGarbage,
@@ -143,6 +159,7 @@ func TestRequestsOfTheContract(t *testing.T) {
 			}
 			continue
 		}
+
 		answer, err := w.request(op, body)
 		got := decodeExample(t, answer)
 		if op == programhost.OpCallStack { // the example's frames are from another language
@@ -154,10 +171,12 @@ func TestRequestsOfTheContract(t *testing.T) {
 			}
 			continue
 		}
+
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("the answer to %s is %v, %v, and the contract says %v", op, got, err, want)
 		}
 	}
+
 	close(goOn)
 	w.finalResults(1)
 }
@@ -171,8 +190,10 @@ func TestRequestsToTheWorkerAreThoseOfTheContract(t *testing.T) {
 		err := worker.LogEvent("news", map[string]int{"done": 3})
 		return worker.Keys()[1].String() + " " + worker.Status(), err
 	}})
+
 	run := w.run("ask")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{run}})
+
 	for _, op := range []string{programhost.OpLog, programhost.OpLogEvent, programhost.OpKeys, programhost.OpIdentity} {
 		want, answer := contractExample(t, op)
 		r := w.nextRequest(op)
@@ -183,6 +204,7 @@ func TestRequestsToTheWorkerAreThoseOfTheContract(t *testing.T) {
 			w.send(w.control, &programhost.ToHost{Answer: &programhost.Answer{ID: r.ID, Body: encodeExample(t, answer)}})
 		}
 	}
+
 	if r := w.finalResults(1)[run.ID]; r.Outcome != "" || decode[string](t, r.Value) != "x running" {
 		t.Errorf("got %+v", r)
 	}

@@ -48,6 +48,7 @@ func startProgramHost(t testing.TB, functions map[string]any) *fakeWorker {
 // shared memory.
 func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fakeWorker {
 	t.Helper()
+
 	w := &fakeWorker{
 		shares:   shares,
 		t:        t,
@@ -56,19 +57,23 @@ func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fa
 		requests: make(chan *programhost.Request, 100),
 		answers:  make(chan *programhost.Answer, 100),
 	}
+
 	for name, f := range functions {
 		if err := w.registry.Register(name, f); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	transports, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	socket := filepath.Join(t.TempDir(), "s")
 	if w.listener, err = net.Listen("unix", socket); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		w.ended <- Serve(ctx, Settings{Socket: socket, Token: "secret", Registry: w.registry, Transports: transports})
@@ -78,7 +83,9 @@ func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fa
 		_ = w.listener.Close()
 		<-w.ended
 	})
+
 	w.control, w.hello = w.accept()
+
 	w.send(w.control, &programhost.ToHost{Welcome: &programhost.Welcome{
 		Version:        programhost.Version,
 		Worker:         "tcp://127.0.0.1:1",
@@ -90,6 +97,7 @@ func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fa
 		LogLevel:       "debug",
 		SharedMemory:   shares,
 	}})
+
 	w.work, _ = w.accept()
 	go w.readControl()
 	return w
@@ -98,12 +106,15 @@ func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fa
 // accept accepts the next connection from the program host.
 func (w *fakeWorker) accept() (*wire.Conn, *programhost.Hello) {
 	w.t.Helper()
+
 	nc, err := w.listener.Accept()
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	w.t.Cleanup(func() { _ = c.Close() })
+
 	m := w.receive(c)
 	if m.Hello == nil || m.Hello.Token != "secret" {
 		w.t.Fatalf("the first message is %+v, want a hello with the token", m)
@@ -123,8 +134,10 @@ func (w *fakeWorker) send(c *wire.Conn, m *programhost.ToHost) {
 
 func (w *fakeWorker) receive(c *wire.Conn) *programhost.ToWorker {
 	w.t.Helper()
+
 	timeout := time.AfterFunc(testTimeout, func() { _ = c.Close() })
 	defer timeout.Stop()
+
 	m := new(programhost.ToWorker)
 	if err := c.RecvValue(m); err != nil {
 		w.t.Fatal(err)
@@ -151,14 +164,17 @@ func (w *fakeWorker) readControl() {
 // run builds a run of the named function. The arguments may contain references.
 func (w *fakeWorker) run(name string, args ...any) programhost.Run {
 	w.t.Helper()
+
 	call, err := w.registry.Lookup(name).NewCall(args...)
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	spec, err := call.Encode()
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	w.lastID++
 	return programhost.Run{ID: w.lastID, Key: wire.StrKey(name + string(rune('0'+w.lastID))), Call: spec}
 }
@@ -173,6 +189,7 @@ func (w *fakeWorker) results(runs ...programhost.Run) map[uint64]programhost.Res
 // finalResults receives the final results of n runs.
 func (w *fakeWorker) finalResults(n int) map[uint64]programhost.Result {
 	w.t.Helper()
+
 	all := map[uint64]programhost.Result{}
 	for len(all) < n {
 		for _, r := range w.receive(w.work).Results {
@@ -193,6 +210,7 @@ func (w *fakeWorker) result(run programhost.Run) programhost.Result {
 // fetch returns the value for handle.
 func fetch[V any](w *fakeWorker, handle uint64) V {
 	w.t.Helper()
+
 	w.send(w.work, &programhost.ToHost{Get: []uint64{handle}})
 	m := w.receive(w.work)
 	if len(m.Values) != 1 || m.Values[0].Error != "" {
@@ -213,8 +231,10 @@ func decode[V any](t testing.TB, o wire.Opaque) V {
 // request sends a request to the program host and waits for the response.
 func (w *fakeWorker) request(op string, body wire.Opaque) (wire.Opaque, error) {
 	w.t.Helper()
+
 	w.lastID++
 	w.send(w.control, &programhost.ToHost{Request: &programhost.Request{ID: w.lastID, Op: op, Body: body}})
+
 	select {
 	case a := <-w.answers:
 		if a.ID != w.lastID {
@@ -233,6 +253,7 @@ func (w *fakeWorker) request(op string, body wire.Opaque) (wire.Opaque, error) {
 // nextRequest waits for a request from the program host.
 func (w *fakeWorker) nextRequest(op string) *programhost.Request {
 	w.t.Helper()
+
 	select {
 	case r := <-w.requests:
 		if r.Op != op {

@@ -21,14 +21,17 @@ func TestReleasedValuesAreGarbage(t *testing.T) {
 		},
 		"use": func(b *blob) int { return len(b.Data) },
 	})
+
 	for _, last := range []string{"make", "use"} {
 		made := w.run("make")
 		w.result(made)
+
 		if last == "use" {
 			use := w.run("use", result{made.Key})
 			use.Inputs = []programhost.Input{{Key: made.Key, Handle: made.ID}}
 			w.result(use)
 		}
+
 		w.send(w.control, &programhost.ToHost{Release: []uint64{made.ID}})
 		awaitCollection(t, collected, last)
 	}
@@ -36,6 +39,7 @@ func TestReleasedValuesAreGarbage(t *testing.T) {
 
 func awaitCollection(t *testing.T, collected <-chan struct{}, last string) {
 	t.Helper()
+
 	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); {
 		runtime.GC() // the program host may not have read the message yet
 		select {

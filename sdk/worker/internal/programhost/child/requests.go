@@ -31,9 +31,11 @@ type requests struct {
 func (h *programHost) request(ctx context.Context, op string, run uint64, body wire.Opaque) (wire.Opaque, error) {
 	id, answered := h.requests.begin()
 	defer h.requests.end(id)
+
 	if err := h.control.SendValue(&programhost.ToWorker{Request: &programhost.Request{ID: id, Op: op, Run: run, Body: body}}); err != nil {
 		return wire.Opaque{}, fmt.Errorf("worker: %s: %w", op, err)
 	}
+
 	select {
 	case a := <-answered:
 		if a.Error != "" {
@@ -50,9 +52,11 @@ func (h *programHost) request(ctx context.Context, op string, run uint64, body w
 func (r *requests) begin() (uint64, chan *programhost.Answer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.waiting == nil {
 		r.waiting = make(map[uint64]chan *programhost.Answer)
 	}
+
 	r.last++
 	answered := make(chan *programhost.Answer, 1)
 	r.waiting[r.last] = answered
@@ -69,6 +73,7 @@ func (r *requests) end(id uint64) {
 func (r *requests) answered(a *programhost.Answer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if c := r.waiting[a.ID]; c != nil {
 		delete(r.waiting, a.ID)
 		c <- a
@@ -174,6 +179,7 @@ func (h *programHost) hashCall(request wire.Opaque) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	call, err := task.Unpack(packed)
 	if err != nil {
 		return nil, err
@@ -199,13 +205,16 @@ func (h *programHost) notifyPlugins(changes wire.Opaque) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("program host: invalid transitions: %w", err)
 	}
+
 	ctx, cancel := context.WithTimeout(h.ctx, transitionsTimeout)
 	defer cancel()
+
 	return nil, h.plugins.Each(ctx, func(name string, p hook.Plugin[hook.Worker]) {
 		follower, ok := p.(hook.WorkerTransition)
 		if !ok {
 			return
 		}
+
 		err := hook.Guard(ctx, "transition", func(context.Context) error {
 			for _, t := range transitions {
 				follower.Transition(t.key, t.from, t.to)
@@ -231,6 +240,7 @@ func decodeTransitions(b []byte) (all []transition, err error) {
 		if fields, b, err = msgp.ReadArrayHeaderBytes(b); err == nil && fields != 3 {
 			return nil, fmt.Errorf("entry has %d fields, expected a key and two states", fields)
 		}
+
 		if err == nil {
 			t.key, b, err = wire.ParseKey(b)
 		}
@@ -242,6 +252,7 @@ func decodeTransitions(b []byte) (all []transition, err error) {
 		}
 		all = append(all, t)
 	}
+
 	return all, err
 }
 
@@ -260,8 +271,10 @@ func (h *programHost) gather(request wire.Opaque) (any, error) {
 	if err := wire.DecodeBody(request, &r); err != nil {
 		return nil, fmt.Errorf("program host: gather: %w", err)
 	}
+
 	ctx, cancel := context.WithTimeout(h.ctx, time.Duration(r.Timeout*float64(time.Second)))
 	defer cancel()
+
 	reply, err := h.worker.pool.GetData(ctx, r.Peer, &wire.GetData{Keys: []wire.Key{r.Key}, Who: h.worker.Address()})
 	if err != nil {
 		return nil, err
@@ -269,6 +282,7 @@ func (h *programHost) gather(request wire.Opaque) (any, error) {
 	if len(reply.Data) != 1 || reply.Data[0].Key != r.Key {
 		return nil, fmt.Errorf("program host: worker %s did not send %s (status %q)", r.Peer, r.Key, reply.Status)
 	}
+
 	item := values.NewItem(r.Key, reply.Data[0].Value)
 	h.values.add(r.Handle, item.Data)
 	return item.Nbytes, nil

@@ -38,11 +38,13 @@ func TestActorsLiveInTheProgramHost(t *testing.T) {
 		"counter": func(n int) *counter { return &counter{n, closed} },
 		"use":     func(r actor.Ref) string { return r.Address },
 	})
+
 	create := w.run("counter", 5)
 	create.Actor = true
 	if r := w.result(create); !r.Kept || r.Type != "*child.counter" {
 		t.Fatalf("got %+v", r)
 	}
+
 	add, err := wire.OpaqueOf(map[string]any{
 		"actor":    create.Key,
 		"function": "Add",
@@ -52,23 +54,28 @@ func TestActorsLiveInTheProgramHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	answer, err := w.request(programhost.OpActorExecute, add)
 	if n, _ := answer.Field("result"); err != nil || decode[int](t, n) != 7 {
 		t.Errorf("got %s and %v", answer.Raw, err)
 	}
+
 	read, err := wire.OpaqueOf(map[string]any{"actor": create.Key, "attribute": "N"})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	answer, err = w.request(programhost.OpActorAttribute, read)
 	if n, _ := answer.Field("result"); err != nil || decode[int](t, n) != 7 {
 		t.Errorf("got %s and %v", answer.Raw, err)
 	}
+
 	use := w.run("use", result{create.Key})
 	use.Inputs = []programhost.Input{{Key: create.Key, Handle: create.ID}}
 	if r := w.result(use); r.Outcome != "" || decode[string](t, r.Value) != "tcp://127.0.0.1:1" {
 		t.Errorf("got %+v, want the address of the worker", r)
 	}
+
 	w.send(w.work, &programhost.ToHost{Release: []uint64{create.ID}})
 	<-closed
 	if answer, err = w.request(programhost.OpActorAttribute, read); err != nil ||
@@ -80,10 +87,12 @@ func TestActorsLiveInTheProgramHost(t *testing.T) {
 // packedCall encodes a call the way clients do outside of tasks.
 func (w *fakeWorker) packedCall(name string, args ...any) []byte {
 	w.t.Helper()
+
 	call, err := w.registry.Lookup(name).NewCall(args...)
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	packed, err := call.Pack()
 	if err != nil {
 		w.t.Fatal(err)
@@ -97,25 +106,30 @@ func TestRunSeesTheWorker(t *testing.T) {
 		if worker == nil {
 			return "", errors.New("no worker")
 		}
+
 		worker.Logger().With("a", 1).Warn("hello", "b", 2)
 		worker.Logger().Trace("more than the worker wants")
 		worker.Logger().Debug("detail")
 		return worker.Name() + " " + worker.Address() + " " + worker.Scheduler() + " " + worker.LocalDirectory(), nil
 	}})
+
 	body, err := wire.OpaqueOf(map[string]any{hook.CallField: w.packedCall("where")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	answer, err := w.request(programhost.OpRun, body)
 	text, _ := answer.Field("result")
 	if err != nil || text.Text() != "w1 tcp://127.0.0.1:1 tcp://127.0.0.1:2 /tmp/w1" {
 		t.Errorf("got %s and %v", answer.Raw, err)
 	}
+
 	line := w.nextRequest(programhost.OpLog)
 	level, _ := line.Body.Field("level")
 	if message, _ := line.Body.Field("text"); line.ID != 0 || level.Text() != "warn" || message.Text() != "hello a=1 b=2" {
 		t.Errorf("the log line is %s", line.Body.Raw)
 	}
+
 	line = w.nextRequest(programhost.OpLog)
 	if message, _ := line.Body.Field("text"); message.Text() != "detail" {
 		t.Errorf("the next log line is %s", line.Body.Raw)
@@ -132,8 +146,10 @@ func TestFunctionsAskTheWorker(t *testing.T) {
 		}
 		return worker.Status() + " " + keys[0].String(), worker.LogEvent("news", "text")
 	}})
+
 	run := w.run("ask")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{run}})
+
 	answer := func(op string, body any, problem string) *programhost.Request {
 		r := w.nextRequest(op)
 		o, err := wire.OpaqueOf(body)
@@ -145,6 +161,7 @@ func TestFunctionsAskTheWorker(t *testing.T) {
 	}
 	answer(programhost.OpKeys, []wire.Key{wire.StrKey("x")}, "")
 	answer(programhost.OpIdentity, map[string]any{"status": "paused"}, "")
+
 	event := answer(programhost.OpLogEvent, nil, "no scheduler")
 	if topic, _ := event.Body.Field("topic"); topic.Text() != "news" {
 		t.Errorf("the event is %s", event.Body.Raw)
@@ -178,10 +195,12 @@ func TestPluginsRunInTheProgramHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	answer, err := w.request(programhost.OpPluginAdd, add)
 	if follows, _ := answer.Field("transitions"); err != nil || !decode[bool](t, follows) {
 		t.Errorf("got %s and %v, want transitions", answer.Raw, err)
 	}
+
 	want := []string{"setup"}
 	for i := range 20 { // requests without an ID get no response and are handled in order
 		key := wire.StrKey(fmt.Sprint("x", i))
@@ -192,11 +211,13 @@ func TestPluginsRunInTheProgramHost(t *testing.T) {
 		w.send(w.control, &programhost.ToHost{Request: &programhost.Request{Op: programhost.OpTransitions, Body: changes}})
 		want = append(want, key.String()+" ready executing", key.String()+" executing memory")
 	}
+
 	for _, want := range want {
 		if got := <-calls; got != want {
 			t.Fatalf("got the call %q, want %q", got, want)
 		}
 	}
+
 	remove, err := wire.OpaqueOf(map[string]any{"name": "f"})
 	if err != nil {
 		t.Fatal(err)
@@ -216,14 +237,17 @@ func TestCallStacks(t *testing.T) {
 		close(started)
 		<-goOn
 	}})
+
 	run := w.run("block")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{run}})
 	<-started
+
 	answer, err := w.request(programhost.OpCallStack, wire.Opaque{})
 	if err != nil || !strings.Contains(string(answer.Raw), "TestCallStacks") ||
 		!strings.HasPrefix(string(answer.Raw[1:]), string(run.Key)) {
 		t.Errorf("got %q and %v", answer.Raw, err)
 	}
+
 	other, err := wire.OpaqueOf(map[string]any{"keys": []wire.Key{wire.StrKey("other")}})
 	if err != nil {
 		t.Fatal(err)
@@ -231,6 +255,7 @@ func TestCallStacks(t *testing.T) {
 	if answer, err = w.request(programhost.OpCallStack, other); err != nil || len(answer.Raw) != 1 {
 		t.Errorf("got %q and %v for another task", answer.Raw, err)
 	}
+
 	close(goOn)
 	w.finalResults(1)
 }
@@ -245,6 +270,7 @@ func TestTasksSeeThemselves(t *testing.T) {
 		}
 		return run.Key().String() + " " + notes.(map[string]any)["note"].(string), nil
 	}})
+
 	run := w.run("self")
 	var err error
 	if run.Annotations, err = task.EncodeValue(map[string]any{"note": "fine"}); err != nil {
@@ -268,6 +294,7 @@ func TestGoroutinesOfFunctionsEndWithTheProgramHost(t *testing.T) {
 	if r := w.result(w.run("leave")); !decode[bool](t, r.Value) {
 		t.Errorf("got %+v", r)
 	}
+
 	w.send(w.control, &programhost.ToHost{Stop: &programhost.Stop{Patience: 30}})
 	if err := w.wait(); err != nil || !ended.Load() {
 		t.Errorf("the program host ended with %v, and the goroutine had ended: %v", err, ended.Load())

@@ -43,8 +43,10 @@ func (w *workConnection) finish(d *state.Done) {
 	if i := w.findLocked(d.Key); i >= 0 {
 		w.endLocked(i, w.programHost.resultOf(w.runs[i].id, d))
 	}
+
 	ready := w.unfinished == 0 || w.early
 	w.mu.Unlock()
+
 	if ready {
 		w.send()
 	}
@@ -68,18 +70,23 @@ func (h *programHost) resultOf(id uint64, d *state.Done) programhost.Result {
 		}
 		return r
 	}
+
 	r.Type = d.Type
 	r.Nbytes = d.Nbytes
+
 	if v, ok := encodePlain(d.Data); ok {
 		r.Value = v
 		return r
 	}
+
 	r.Kept = true
 	r.Value = copySmall(d.Data, d.Nbytes)
 	h.values.add(id, d.Data)
+
 	if a, ok := d.Data.(*actors.Actor); ok {
 		h.actors.Add(a, true)
 	}
+
 	return r
 }
 
@@ -90,9 +97,11 @@ func (w *workConnection) endLocked(i int, r programhost.Result) {
 	r.Run = w.runs[i].id
 	w.runs[i].run = nil
 	w.results = append(w.results, r)
+
 	for w.first < len(w.runs) && w.runs[w.first].run == nil {
 		w.first++
 	}
+
 	w.unfinished--
 	if w.unfinished == 0 {
 		w.timer.Stop()
@@ -111,14 +120,18 @@ func (w *workConnection) send() {
 	w.spare = nil
 	c := w.conn
 	w.mu.Unlock()
+
 	if len(results) == 0 {
 		return
 	}
+
 	stdstreams.AwaitHandled(printTimeout)
 	if err := c.SendValue(&programhost.ToWorker{Results: results}); err != nil {
 		_ = c.Close() // otherwise the worker would wait for the response forever
 	}
+
 	clear(results)
+
 	w.mu.Lock()
 	w.spare = results[:0]
 	w.mu.Unlock()
@@ -131,6 +144,7 @@ func (w *workConnection) answerEarly() {
 		w.giveBackLocked()
 	}
 	w.mu.Unlock()
+
 	w.send()
 }
 
@@ -138,6 +152,7 @@ func (w *workConnection) answerEarly() {
 // progress.
 func (w *workConnection) giveBackLocked() {
 	w.early = true
+
 	busy := false
 	for i := w.first; i < len(w.runs); i++ {
 		switch r := &w.runs[i]; {

@@ -16,6 +16,7 @@ func (w *workConnection) secede(key wire.Key) {
 		w.results = append(w.results, programhost.Result{Run: w.runs[i].id, Outcome: programhost.Seceded})
 	}
 	w.mu.Unlock()
+
 	w.send()
 }
 
@@ -23,10 +24,12 @@ func (w *workConnection) secede(key wire.Key) {
 func (w *workConnection) rejoin(key wire.Key) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	i := w.findLocked(key)
 	if i < 0 {
 		return
 	}
+
 	id := w.runs[i].id
 	run := w.runs[i].run
 	secessions := w.runs[i].secessions
@@ -35,8 +38,10 @@ func (w *workConnection) rejoin(key wire.Key) {
 			w.programHost.worker.logger.Warn("failed to reacquire slot; task is continuing without one",
 				"key", key.Short(), "error", err)
 		}
+
 		w.mu.Lock()
 		defer w.mu.Unlock()
+
 		if i := w.findLocked(key); i >= 0 && w.runs[i].run == run && w.runs[i].secessions == secessions {
 			w.runs[i].seceded = false
 			run.GrantSlot()

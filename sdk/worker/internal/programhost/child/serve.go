@@ -43,6 +43,7 @@ type Settings struct {
 
 const (
 	connectTimeout = 30 * time.Second // per connection, including the response to Hello
+
 	// lostPatience is how long functions get to return after the worker disconnects.
 	// Their results can no longer be delivered.
 	lostPatience    = 2 * time.Second
@@ -62,6 +63,7 @@ type programHost struct {
 	cancelled    cancelledRuns
 	actors       *actors.Actors
 	plugins      *hook.Set[hook.Worker]
+
 	// executor runs the goroutines of actors and non-task functions. Tasks use the
 	// executors of the work connections.
 	executor *exec.Executor
@@ -87,6 +89,7 @@ func Serve(ctx context.Context, s Settings) error {
 	}
 	defer func() { _ = control.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = control.Close() })()
+
 	welcome, err := receiveWelcome(control)
 	if err != nil {
 		return err
@@ -97,14 +100,18 @@ func Serve(ctx context.Context, s Settings) error {
 	if welcome.LargeValues {
 		control.ReadLargeValues()
 	}
+
 	if s.Transports, err = withSecurityOf(welcome, s.Transports); err != nil {
 		return err
 	}
+
 	if welcome.LocalDirectory != "" {
 		sharedmemory.UseDisk(sharedmemory.DiskAt(welcome.LocalDirectory))
 	}
+
 	h := newProgramHost(s, control, welcome)
 	h.wg.Go(h.handleMessages)
+
 	if interval := time.Duration(welcome.ProfileInterval * float64(time.Second)); interval > 0 {
 		sampler := taskprofile.NewSampler()
 		h.wg.Go(func() {
@@ -113,9 +120,11 @@ func Serve(ctx context.Context, s Settings) error {
 			})
 		})
 	}
+
 	for range welcome.Connections {
 		h.openWork()
 	}
+
 	patience := h.serveControl()
 	return h.close(patience)
 }
@@ -124,17 +133,20 @@ func Serve(ctx context.Context, s Settings) error {
 func connect(ctx context.Context, s Settings, hello *programhost.Hello) (*wire.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
+
 	nc, err := new(net.Dialer).DialContext(ctx, "unix", s.Socket)
 	if err != nil {
 		return nil, fmt.Errorf("program host: failed to connect to parent worker: %w", err)
 	}
 	socketbuffer.Enlarge(nc)
+
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	c.ReadNotes() // the worker relays values
 	hello.Token = s.Token
 	hello.SharedMemory = c.CanShareMemory()
 	hello.LargeValues = true
 	hello.Notes = true
+
 	if err := c.SendValue(&programhost.ToWorker{Hello: hello}); err != nil {
 		return nil, errors.Join(fmt.Errorf("program host: %w", err), c.Close())
 	}
@@ -160,14 +172,17 @@ func helloOf(registry *task.Registry) *programhost.Hello {
 func receiveWelcome(c *wire.Conn) (*programhost.Welcome, error) {
 	timeout := time.AfterFunc(connectTimeout, func() { _ = c.Close() })
 	defer timeout.Stop()
+
 	var m programhost.ToHost
 	if err := c.RecvValue(&m); err != nil {
 		return nil, fmt.Errorf("program host: no response from worker: %w", err)
 	}
+
 	w := m.Welcome
 	if w == nil {
 		return nil, errors.New("program host: expected a welcome message from the worker")
 	}
+
 	if w.Version < programhost.OldestVersion || w.Version > programhost.Version {
 		return nil, fmt.Errorf("program host: worker uses contract version %d, but this program supports %d to %d; rebuild "+
 			"the program with the worker's version of gdask",
@@ -214,20 +229,24 @@ func (h *programHost) serveControl() time.Duration {
 		if err != nil && !incomplete {
 			return lostPatience
 		}
+
 		h.values.release(m.Release, h.actors)
 		h.cancelRuns(m.Cancel)
 		for range m.Connect {
 			h.openWork()
 		}
+
 		if m.HeapLimit > 0 && os.Getenv("GOMEMLIMIT") == "" {
 			debug.SetMemoryLimit(m.HeapLimit)
 		}
+
 		if m.Answer != nil {
 			if incomplete {
 				m.Answer.Error = err.Error()
 			}
 			h.requests.answered(m.Answer)
 		}
+
 		switch r := m.Request; {
 		case r == nil:
 		case incomplete:
@@ -237,6 +256,7 @@ func (h *programHost) serveControl() time.Duration {
 		default:
 			h.wg.Go(func() { h.answer(r) })
 		}
+
 		if m.Stop != nil {
 			return time.Duration(m.Stop.Patience * float64(time.Second))
 		}
@@ -247,9 +267,11 @@ func (h *programHost) serveControl() time.Duration {
 func (h *programHost) openWork() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.stopped {
 		return
 	}
+
 	w := newWorkConnection(h)
 	h.work[w] = struct{}{}
 	h.wg.Go(w.open)
@@ -259,6 +281,7 @@ func (h *programHost) openWork() {
 func (h *programHost) workConnections() []*workConnection {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	all := make([]*workConnection, 0, len(h.work))
 	for w := range h.work {
 		all = append(all, w)
@@ -282,6 +305,7 @@ func (h *programHost) close(patience time.Duration) error {
 	h.mu.Lock()
 	h.stopped = true
 	h.mu.Unlock()
+
 	h.cancel(errStopping)
 	connections := h.workConnections()
 	ended := make([]<-chan struct{}, 0, len(connections)+1)
@@ -289,8 +313,10 @@ func (h *programHost) close(patience time.Duration) error {
 		ended = append(ended, w.close())
 	}
 	ended = append(ended, h.executor.Close(errStopping))
+
 	timeout := time.NewTimer(patience)
 	defer timeout.Stop()
+
 	for _, done := range ended {
 		select {
 		case <-done:
@@ -298,8 +324,10 @@ func (h *programHost) close(patience time.Duration) error {
 			return fmt.Errorf("program host: some functions did not return within %v of being cancelled", patience)
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), teardownTimeout)
 	defer cancel()
+
 	return hook.Guard(ctx, "program host: shutdown", func(ctx context.Context) error {
 		h.actors.Close()
 		err := h.plugins.Close(ctx)

@@ -36,6 +36,7 @@ func TestProgramHostEndsWithTheWorker(t *testing.T) {
 	}})
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{w.run("wait")}})
 	<-started
+
 	_ = w.control.Close()
 	if err := w.wait(); err != nil {
 		t.Error(err)
@@ -54,8 +55,10 @@ func TestStopHasPatience(t *testing.T) {
 		<-goOn
 	}})
 	defer close(goOn)
+
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{w.run("ignore")}})
 	<-started
+
 	w.send(w.control, &programhost.ToHost{Stop: &programhost.Stop{Patience: 0.001}})
 	if err := w.wait(); err == nil {
 		t.Error("want an error, since a function still runs")
@@ -65,6 +68,7 @@ func TestStopHasPatience(t *testing.T) {
 func TestTheWorkerLimitsTheHeap(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
+
 	w := startProgramHost(t, nil)
 	w.send(w.control, &programhost.ToHost{HeapLimit: 1 << 33, Request: &programhost.Request{ID: 1, Op: "unknown"}})
 	<-w.answers // the request is handled after the limit is set
@@ -88,6 +92,7 @@ func TestALimitOfTheUserStays(t *testing.T) {
 // wait waits for the program host to exit.
 func (w *fakeWorker) wait() error {
 	w.t.Helper()
+
 	select {
 	case err := <-w.ended:
 		w.ended <- err // put it back for the test's cleanup

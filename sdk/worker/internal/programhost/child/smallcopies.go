@@ -19,6 +19,7 @@ func copySmall(v any, nbytes int64) wire.Opaque {
 	if nbytes > maxCopy || !isPlain(reflect.TypeOf(v)) {
 		return wire.Opaque{}
 	}
+
 	o, err := task.EncodeLarge(v)
 	if err != nil || len(o.Frames) > 0 || len(o.Raw) > 2*maxCopy {
 		return wire.Opaque{}
@@ -46,6 +47,7 @@ func hasNoMethods(t reflect.Type, depth int) bool {
 	if depth > maxTypeDepth || t.NumMethod() > 0 || (t.Name() != "" && reflect.PointerTo(t).NumMethod() > 0) {
 		return false
 	}
+
 	switch t.Kind() {
 	case reflect.Slice, reflect.Array:
 		return hasNoMethods(t.Elem(), depth+1)
@@ -61,5 +63,6 @@ func hasNoMethods(t reflect.Type, depth int) bool {
 	case reflect.Interface, reflect.Pointer, reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr, reflect.Invalid:
 		return false
 	}
+
 	return true
 }

@@ -25,6 +25,7 @@ func TestCopiesOfSmallResultsTravel(t *testing.T) {
 		"pointer": func() *point { return &point{} },
 		"tree":    func() tree { return tree{} },
 	})
+
 	r := w.result(w.run("point"))
 	if p := decode[point](t, r.Value); !r.Kept || p.Y != 2 || !slices.Equal(p.Tags, []string{"a"}) {
 		t.Errorf("got %+v, %+v", r, p)
@@ -32,14 +33,17 @@ func TestCopiesOfSmallResultsTravel(t *testing.T) {
 	if p := fetch[point](w, r.Run); p.X != 1 {
 		t.Errorf("the program host has %+v", p)
 	}
+
 	r = w.result(w.run("bytes", 100))
 	if !r.Kept || len(decode[[]byte](t, r.Value)) != 100 {
 		t.Errorf("got %+v", r)
 	}
+
 	r = w.result(w.run("bytes", 2*maxCopy))
 	if !r.Kept || !r.Value.IsZero() {
 		t.Errorf("a larger value travels: %+v", r)
 	}
+
 	for _, f := range []string{"itself", "pointer", "tree"} {
 		r = w.result(w.run(f))
 		if !r.Kept || !r.Value.IsZero() {

@@ -46,15 +46,18 @@ func TestManySlotsAtOnce(t *testing.T) {
 			return r.Rejoin(ctx)
 		},
 	})
+
 	w.send(w.control, &programhost.ToHost{Connect: slots - 1})
 	conns := []*wire.Conn{w.work}
 	for range slots - 1 {
 		c, _ := w.accept()
 		conns = append(conns, c)
 	}
+
 	stop := make(chan struct{})
 	var control, work sync.WaitGroup
 	control.Go(func() { w.answerRejoins(stop) })
+
 	errs := make([]error, slots)
 	for i, c := range conns {
 		s := &slot{worker: w, conn: c, random: rand.New(rand.NewPCG(1, uint64(i))), firstID: uint64(i+1) << 32}
@@ -64,8 +67,10 @@ func TestManySlotsAtOnce(t *testing.T) {
 			}
 		})
 	}
+
 	work.Wait()
 	close(stop)
+
 	control.Wait()
 	if err := errors.Join(errs...); err != nil {
 		t.Error(err)
@@ -103,6 +108,7 @@ func (s *slot) message() error {
 			return err
 		}
 		m.Runs = append(m.Runs, run)
+
 		if wants[run.ID] == nil { // it blocks until cancelled
 			wants[run.ID] = wantsNoValue
 			if err := s.worker.control.SendValue(&programhost.ToHost{Cancel: []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}}}); err != nil {
@@ -110,14 +116,17 @@ func (s *slot) message() error {
 			}
 		}
 	}
+
 	if err := s.conn.SendValue(m); err != nil {
 		return err
 	}
+
 	for len(wants) > 0 {
 		var in programhost.ToWorker
 		if err := s.conn.RecvValue(&in); err != nil {
 			return err
 		}
+
 		for i := range in.Results {
 			r := &in.Results[i]
 			check := wants[r.Run]
@@ -134,6 +143,7 @@ func (s *slot) message() error {
 			delete(wants, r.Run)
 		}
 	}
+
 	return s.releaseSome()
 }
 
@@ -154,9 +164,11 @@ func (s *slot) call(id uint64) (call wire.Opaque, in []programhost.Input, check 
 		}
 		return c.Encode()
 	}
+
 	switch n := s.random.IntN(10); {
 	case n == 0:
 		call, err = encode("wait")
+
 	case n == 1:
 		call, err = encode("secede")
 		check = func(r *programhost.Result) error {
@@ -165,9 +177,11 @@ func (s *slot) call(id uint64) (call wire.Opaque, in []programhost.Input, check 
 			}
 			return nil
 		}
+
 	case n < 6 || len(s.held) == 0:
 		length := s.random.IntN(1000)
 		call, err = encode("bytes", length)
+
 		check = func(r *programhost.Result) error {
 			if r.Outcome != "" || !r.Kept {
 				return fmt.Errorf("got %+v, want a value that is kept", r)
@@ -175,11 +189,13 @@ func (s *slot) call(id uint64) (call wire.Opaque, in []programhost.Input, check 
 			s.held = append(s.held, heldValue{id, length})
 			return nil
 		}
+
 	default:
 		v := s.held[s.random.IntN(len(s.held))]
 		key := wire.StrKey("input")
 		call, err = encode("length", result{key})
 		in = []programhost.Input{{Key: key, Handle: v.handle}}
+
 		check = func(r *programhost.Result) error {
 			n, err := task.DecodeValue(r.Value, nil)
 			if err == nil && n != v.length {
@@ -188,6 +204,7 @@ func (s *slot) call(id uint64) (call wire.Opaque, in []programhost.Input, check 
 			return err
 		}
 	}
+
 	return call, in, check, err
 }
 
@@ -196,19 +213,24 @@ func (s *slot) releaseSome() error {
 	if len(s.held) < 10 {
 		return nil
 	}
+
 	some := s.held[:5]
 	s.held = s.held[5:]
+
 	m := &programhost.ToHost{}
 	for _, v := range some {
 		m.Get = append(m.Get, v.handle)
 	}
+
 	if err := s.conn.SendValue(m); err != nil {
 		return err
 	}
+
 	var in programhost.ToWorker
 	if err := s.conn.RecvValue(&in); err != nil {
 		return err
 	}
+
 	for i, v := range some {
 		b, err := task.DecodeValue(in.Values[i].Value, nil)
 		if err != nil {
@@ -218,5 +240,6 @@ func (s *slot) releaseSome() error {
 			return fmt.Errorf("value %d has %d bytes (%s), want %d", v.handle, len(got), in.Values[i].Error, v.length)
 		}
 	}
+
 	return s.conn.SendValue(&programhost.ToHost{Release: m.Get})
 }

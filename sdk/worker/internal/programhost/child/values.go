@@ -20,6 +20,7 @@ type storedValues struct {
 func (s *storedValues) add(handle uint64, v any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.byHandle == nil {
 		s.byHandle = make(map[uint64]any)
 	}
@@ -29,6 +30,7 @@ func (s *storedValues) add(handle uint64, v any) {
 func (s *storedValues) get(handle uint64) (any, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	v, ok := s.byHandle[handle]
 	if !ok {
 		return nil, fmt.Errorf("program host: unknown value handle %d; the worker may have released it", handle)
@@ -41,7 +43,9 @@ func (s *storedValues) release(handles []uint64, as *actors.Actors) {
 	if len(handles) == 0 {
 		return
 	}
+
 	var ended []*actors.Actor
+
 	s.mu.Lock()
 	for _, h := range handles {
 		if a, ok := s.byHandle[h].(*actors.Actor); ok {
@@ -50,6 +54,7 @@ func (s *storedValues) release(handles []uint64, as *actors.Actors) {
 		delete(s.byHandle, h)
 	}
 	s.mu.Unlock()
+
 	for _, a := range ended {
 		as.Remove(a)
 	}
@@ -63,6 +68,7 @@ func (s *storedValues) input(in *programhost.Input) (any, error) {
 	case in.Handle == 0:
 		return values.NewEncoded(in.Value), nil
 	}
+
 	v := values.NewEncoded(in.Value)
 	s.add(in.Handle, v)
 	return v, nil
@@ -78,6 +84,7 @@ func (s *storedValues) encode(handles []uint64, exact, shared bool) []programhos
 		if err == nil && exact {
 			err = values.CheckExact(v)
 		}
+
 		switch {
 		case err != nil:
 		case shared:
@@ -85,10 +92,12 @@ func (s *storedValues) encode(handles []uint64, exact, shared bool) []programhos
 		default:
 			encoded[i].Value, err = values.Encode(v)
 		}
+
 		if err != nil {
 			encoded[i] = programhost.Value{Error: err.Error()}
 		}
 	}
+
 	return encoded
 }
 
@@ -107,6 +116,7 @@ func encodePlain(v any) (wire.Opaque, bool) {
 	default:
 		return wire.Opaque{}, false
 	}
+
 	o, err := task.EncodeValue(v)
 	return o, err == nil
 }

@@ -40,6 +40,7 @@ type sentRun struct {
 	id      uint64
 	run     *exec.Run // nil once finished
 	seceded bool
+
 	// secessions counts how often the function has seceded, in order to detect stale
 	// responses to OpRejoin.
 	secessions int
@@ -55,6 +56,7 @@ func newWorkConnection(h *programHost) *workConnection {
 		NewActor:       func(key wire.Key, object any) (any, error) { return h.actors.Create(key, object) },
 		AwaitFunctions: true,
 	})
+
 	w.timer = time.AfterFunc(time.Hour, w.answerEarly)
 	w.timer.Stop()
 	return w
@@ -67,15 +69,18 @@ func (w *workConnection) open() {
 		w.end(err)
 		return
 	}
+
 	if w.programHost.worker.welcome.SharedMemory {
 		c.ShareMemory()
 	}
 	if w.programHost.worker.welcome.LargeValues {
 		c.ReadLargeValues()
 	}
+
 	w.mu.Lock()
 	w.conn = c
 	w.mu.Unlock()
+
 	if !w.executor.RunFrom(w.next) { // closed in the meantime
 		w.end(c.Close())
 	}
@@ -90,6 +95,7 @@ func (w *workConnection) connect() (*wire.Conn, error) {
 		if err == nil || w.programHost.ctx.Err() != nil {
 			return c, err
 		}
+
 		if pause == 10*time.Millisecond {
 			w.programHost.worker.logger.Warn("program failed to open another connection to its worker; retrying",
 				"error", err)
@@ -108,9 +114,11 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 			m.Runs = nil
 			err = nil
 		}
+
 		if m.NoFiles {
 			w.conn.PauseSharing()
 		}
+
 		if err == nil {
 			w.programHost.values.release(m.Release, w.programHost.actors)
 			if len(m.Get) > 0 {
@@ -118,14 +126,17 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 					m.Exact, w.conn.SharesMemory())})
 			}
 		}
+
 		if err != nil {
 			w.end(err)
 			return nil, false
 		}
+
 		w.programHost.cancelRuns(m.Cancel)
 		runs := w.prepare(m.Runs)
 		clear(m.Runs)
 		w.received = m.Runs
+
 		if len(runs) > 0 {
 			return runs, true
 		}
@@ -136,6 +147,7 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 func (w *workConnection) refuse(runs []programhost.Run, why error) {
 	w.programHost.worker.logger.Warn("program has too many open files, so large task inputs must be resent, which is slower; " +
 		"close files or raise the limit (ulimit -n)")
+
 	w.mu.Lock()
 	for i := range runs {
 		w.results = append(w.results, programhost.Result{
@@ -145,6 +157,7 @@ func (w *workConnection) refuse(runs []programhost.Run, why error) {
 		})
 	}
 	w.mu.Unlock()
+
 	w.send()
 }
 
@@ -154,6 +167,7 @@ func (w *workConnection) end(err error) {
 		w.programHost.worker.logger.Warn("lost connection to worker", "error", err)
 	}
 	w.close()
+
 	w.programHost.mu.Lock()
 	defer w.programHost.mu.Unlock()
 	delete(w.programHost.work, w)
@@ -165,6 +179,7 @@ func (w *workConnection) close() <-chan struct{} {
 	w.mu.Lock()
 	c := w.conn
 	w.mu.Unlock()
+
 	w.timer.Stop()
 	ended := w.executor.Close(errStopping)
 	if c != nil {
@@ -178,15 +193,19 @@ func (w *workConnection) prepare(sent []programhost.Run) []*exec.Run {
 	if len(sent) == 0 {
 		return nil
 	}
+
 	messages := make([]wire.ComputeTask, len(sent))
 	runs := make([]*exec.Run, 0, len(sent))
+
 	w.mu.Lock()
 	if w.unfinished == 0 {
 		w.runs = w.runs[:0]
 		w.first = 0
 		w.early = false
 	}
+
 	w.unfinished += len(sent)
+
 	for i := range sent {
 		s := &sent[i]
 		messages[i] = wire.ComputeTask{
@@ -198,9 +217,11 @@ func (w *workConnection) prepare(sent []programhost.Run) []*exec.Run {
 			Annotations: s.Annotations,
 			Actor:       s.Actor,
 		}
+
 		r := w.executor.NewRunOfMessage(&messages[i], len(s.Inputs))
 		r.SetAssigned(s.Assigned)
 		w.runs = append(w.runs, sentRun{id: s.ID, run: r})
+
 		if err := w.addInputs(r, s.Inputs); err != nil {
 			w.endLocked(len(w.runs)-1, programhost.Result{
 				Outcome: programhost.Failed,
@@ -208,20 +229,24 @@ func (w *workConnection) prepare(sent []programhost.Run) []*exec.Run {
 			})
 			continue
 		}
+
 		if w.programHost.cancelled.has(s.ID) {
 			w.endLocked(len(w.runs)-1, programhost.Result{Outcome: programhost.NotBegun})
 			continue
 		}
 		runs = append(runs, r)
 	}
+
 	if len(runs) > 1 {
 		w.answerAt = time.Now().Add(answerAfter)
 		w.timer.Reset(answerAfter)
 	}
 	w.mu.Unlock()
+
 	if len(runs) == 0 {
 		w.send()
 	}
+
 	return runs
 }
 

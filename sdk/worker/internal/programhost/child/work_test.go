@@ -31,10 +31,12 @@ func TestResultsTravelOrStay(t *testing.T) {
 		r.Start == 0 || r.Stop < r.Start {
 		t.Errorf("got %+v, want 3 with the answer", r)
 	}
+
 	large := w.run("large", 100_000)
 	if r := w.result(large); !r.Kept || r.Nbytes < 800_000 || r.Type != "[]int" || !r.Value.IsZero() {
 		t.Errorf("got %+v, want a value that stays", r)
 	}
+
 	count := w.run("count", result{large.Key})
 	count.Inputs = []programhost.Input{{Key: large.Key, Handle: large.ID}}
 	if r := w.result(count); decode[int](t, r.Value) != 100_000 {
@@ -43,10 +45,12 @@ func TestResultsTravelOrStay(t *testing.T) {
 	if s := fetch[[]int](w, large.ID); len(s) != 100_000 {
 		t.Errorf("got %d numbers", len(s))
 	}
+
 	w.send(w.work, &programhost.ToHost{Release: []uint64{large.ID}, Get: []uint64{large.ID}})
 	if m := w.receive(w.work); len(m.Values) != 1 || !strings.Contains(m.Values[0].Error, "released") {
 		t.Errorf("got %+v for a released value", m)
 	}
+
 	missing := w.run("count", result{large.Key})
 	missing.Inputs = []programhost.Input{{Key: large.Key, Handle: large.ID}}
 	if r := w.result(missing); r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, "released") {
@@ -64,10 +68,12 @@ func TestInputsAreKeptUnderTheirHandle(t *testing.T) {
 		},
 		"none": func() {},
 	})
+
 	value, err := task.EncodeValue([]int{1, 2, 3})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	key := wire.StrKey("x")
 	for i := range 3 {
 		run := w.run("see", result{key})
@@ -79,9 +85,11 @@ func TestInputsAreKeptUnderTheirHandle(t *testing.T) {
 			t.Fatalf("got %+v", r)
 		}
 	}
+
 	if a, b := <-seen, <-seen; &a[0] != &b[0] {
 		t.Error("the value was decoded more than once")
 	}
+
 	once := w.run("see", result{key})
 	once.Inputs = []programhost.Input{{Key: key, Value: value}}
 	if r := w.result(once); r.Outcome != "" {
@@ -101,13 +109,16 @@ func TestFailuresAreThoseOfTheirRun(t *testing.T) {
 		},
 		"fine": func() int { return 1 },
 	})
+
 	slow := w.run("slow")
 	slow.Timeout = 0.001
+
 	unknown := w.run("fine")
 	var err error
 	if unknown.Call, err = (&task.Call{Name: "unknown"}).Encode(); err != nil {
 		t.Fatal(err)
 	}
+
 	runs := []programhost.Run{w.run("fail"), w.run("panic"), w.run("goexit"), w.run("reschedule"), slow, unknown, w.run("fine")}
 	for i, want := range []string{"no luck", "panic: oh", "runtime.Goexit", "", "timeout of 0.001 s", `"unknown"`} {
 		r := w.result(runs[i])
@@ -117,6 +128,7 @@ func TestFailuresAreThoseOfTheirRun(t *testing.T) {
 			}
 			continue
 		}
+
 		if r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, want) {
 			t.Errorf("got %+v, want a failure with %q", r, want)
 		}
@@ -127,6 +139,7 @@ func TestFailuresAreThoseOfTheirRun(t *testing.T) {
 			t.Errorf("the traceback of a panic is %q", r.Failure.Traceback)
 		}
 	}
+
 	if r := w.result(runs[6]); r.Outcome != "" {
 		t.Errorf("got %+v after failures", r)
 	}
@@ -140,6 +153,7 @@ func TestShortRunsAreAnsweredTogether(t *testing.T) {
 	for i := range runs {
 		runs[i] = w.run("next", i)
 	}
+
 	ended := 0
 	for _, r := range w.results(runs...) {
 		if r.Outcome == "" {
@@ -149,6 +163,7 @@ func TestShortRunsAreAnsweredTogether(t *testing.T) {
 	if ended != len(called) {
 		t.Errorf("%d runs have ended, %d functions were called", ended, len(called))
 	}
+
 	for i := range ended {
 		if n := <-called; n != i {
 			t.Fatalf("run %d was called as number %d", n, i)
@@ -166,12 +181,15 @@ func TestRunsBehindALongOneAreGivenBack(t *testing.T) {
 			return 2
 		},
 	})
+
 	short, long, behind := w.run("short"), w.run("long"), w.run("short")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{short, long, behind}})
+
 	early := w.finalResults(2)
 	if early[short.ID].Outcome != "" || early[behind.ID].Outcome != programhost.NotBegun {
 		t.Errorf("got %+v", early)
 	}
+
 	close(goOn)
 	if r := w.finalResults(1)[long.ID]; decode[int](t, r.Value) != 2 {
 		t.Errorf("got %+v", r)
@@ -185,9 +203,11 @@ func TestCancel(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}})
+
 	running, never := w.run("wait"), w.run("wait")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{running}})
 	<-started
+
 	w.send(w.control, &programhost.ToHost{Cancel: []programhost.Cancel{{Run: running.ID, Cause: "cancelled"}, {Run: never.ID, Cause: "cancelled"}}})
 	if r := w.finalResults(1)[running.ID]; r.Outcome != programhost.Failed ||
 		!strings.Contains(r.Failure.Text, "context canceled") {
@@ -207,8 +227,10 @@ func TestSecedeAndRejoin(t *testing.T) {
 		},
 		"behind": func() {},
 	})
+
 	run, behind := w.run("secede"), w.run("behind")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{run, behind}})
+
 	outcomes := map[uint64]string{}
 	for len(outcomes) < 2 {
 		for _, r := range w.receive(w.work).Results {
@@ -218,10 +240,12 @@ func TestSecedeAndRejoin(t *testing.T) {
 	if outcomes[run.ID] != programhost.Seceded || outcomes[behind.ID] != programhost.NotBegun {
 		t.Errorf("got %v", outcomes)
 	}
+
 	ask := w.nextRequest(programhost.OpRejoin)
 	if ask.Run != run.ID {
 		t.Errorf("run %d rejoins, want %d", ask.Run, run.ID)
 	}
+
 	w.send(w.control, &programhost.ToHost{Answer: &programhost.Answer{ID: ask.ID}})
 	if r := w.finalResults(1)[run.ID]; r.Outcome != "" {
 		t.Errorf("got %+v", r)

@@ -42,6 +42,7 @@ func newWorker(h *programHost, welcome *programhost.Welcome) *Worker {
 	if level == hclog.NoLevel || level > hclog.Info { // workers retain info and above regardless of their log level
 		level = hclog.Info
 	}
+
 	logger.RegisterSink(&workerLog{h, level})
 	w.logger = logger
 	w.pool = wire.NewPool(w.dial, wire.Settings{Access: h.settings.Transports.Access()}, 0)

@@ -14,6 +14,7 @@ const (
 type backoff struct {
 	failures int       // failures since the last healthy program host
 	next     time.Time // earliest time of the next start
+
 	// startErr is the error from the last failed start. Unless it may be transient,
 	// callers receive it immediately until the next start is allowed.
 	startErr error
@@ -24,7 +25,9 @@ func (b *backoff) exited(now time.Time, uptime time.Duration, startErr error) {
 	if uptime >= healthyAfter {
 		b.failures = 0
 	}
+
 	b.startErr = startErr
+
 	delay := firstDelay << min(b.failures, 10)
 	switch {
 	case startErr != nil:
@@ -34,6 +37,7 @@ func (b *backoff) exited(now time.Time, uptime time.Duration, startErr error) {
 	default:
 		delay = min(delay, maxDelay)
 	}
+
 	b.next = now.Add(delay)
 	b.failures++
 }

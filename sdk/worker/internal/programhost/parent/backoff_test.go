@@ -26,6 +26,7 @@ func TestDelaysBeforeTheNextStart(t *testing.T) {
 				t.Errorf("%s: the delay %d is %v with %v, want %v", name, i, got, b.startErr, want)
 			}
 		}
+
 		for range 20 {
 			b.exited(start, tt.uptime, tt.startErr)
 		}

@@ -43,7 +43,9 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 	if err := h.awaitReady(ctx); err != nil {
 		return nil, err
 	}
+
 	p := h.programs
+
 	p.mu.Lock()
 	if n := len(h.idle); n > 0 {
 		c := h.idle[n-1]
@@ -51,6 +53,7 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 		p.mu.Unlock()
 		return c, nil
 	}
+
 	found := make(chan *Connection, 1)
 	h.waiting = append(h.waiting, found)
 	if len(h.waiting) > h.asked {
@@ -58,18 +61,22 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 		h.control.order(func(m *programhost.ToHost) { m.Connect++ })
 	}
 	p.mu.Unlock()
+
 	c, err := h.awaitConnection(ctx, found)
 	if err == nil {
 		return c, nil
 	}
+
 	p.mu.Lock()
 	h.waiting = slices.DeleteFunc(h.waiting, func(other chan *Connection) bool { return other == found })
 	p.mu.Unlock()
+
 	select {
 	case c := <-found: // one arrived concurrently
 		c.Return()
 	default:
 	}
+
 	return nil, err
 }
 
@@ -87,11 +94,13 @@ func (h *programHost) awaitConnection(ctx context.Context, found <-chan *Connect
 			return nil, context.Cause(ctx)
 		case <-time.After(limit):
 		}
+
 		if !mayBeBlocked {
 			return nil, fmt.Errorf("program %q did not open another connection to its worker within %v; if it has too many "+
 				"open files, close some or raise the limit (ulimit -n)",
 				h.name, limit)
 		}
+
 		// A task can hold the GIL indefinitely. A response to the ping means that it has
 		// been released.
 		asked := time.Now()
@@ -103,14 +112,17 @@ func (h *programHost) awaitConnection(ctx context.Context, found <-chan *Connect
 // addConnection registers a work connection opened by the process.
 func (h *programHost) addConnection(conn *wire.Conn, progressFile string) error {
 	p := h.programs
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if h.asked == 0 {
 		return errors.New("program host opened more connections than requested")
 	}
 	if h.ctx.Err() != nil {
 		return h.ctx.Err()
 	}
+
 	h.asked--
 	c := &Connection{programHost: h, conn: conn, progressFile: progressFile}
 	h.conns[c] = struct{}{}
@@ -132,12 +144,15 @@ func (h *programHost) giveLocked(c *Connection) {
 func (c *Connection) Return() {
 	c.dropInputs() // for runs that were prepared but not sent
 	p := c.programHost.programs
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if c.reserved {
 		c.reserved = false
 		c.programHost.reserved[forRun]--
 	}
+
 	c.programHost.lastUse = time.Now()
 	c.programHost.giveLocked(c)
 }
@@ -157,9 +172,11 @@ func (c *Connection) Cancel(run uint64, cause string) {
 // hosts do, and reports whether it did. Any results it held are recomputed on demand.
 func (c *Connection) Kill(why error) bool {
 	h := c.programHost
+
 	h.programs.mu.Lock()
 	alone := h.program.maxRuns == 1
 	h.programs.mu.Unlock()
+
 	if alone {
 		h.logger.Warn("killing program; the next task will restart it",
 			"program", h.name, "pid", h.process.Pid(), "cause", why)
@@ -183,16 +200,20 @@ func (c *Connection) IsStarting() bool { return c.programHost.loading.Load() }
 // host.
 func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Result)) error {
 	defer c.dropInputs()
+
 	c.pending = c.pending[:0]
 	for i := range runs {
 		c.pending = append(c.pending, runs[i].ID)
 	}
+
 	if err := c.send(runs); err != nil {
 		return err
 	}
+
 	if c.progressFile != "" {
 		defer c.watchProgress(report)()
 	}
+
 	for len(c.pending) > 0 {
 		if err := c.receiveResults(report); err != nil {
 			return c.programHost.connectionLost(err)
@@ -204,18 +225,22 @@ func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Resul
 // receiveResults reads the next results, removes their runs from pending, and reports them.
 func (c *Connection) receiveResults(report func([]programhost.Result)) error {
 	err := c.receive()
+
 	c.reporting.Lock()
 	defer c.reporting.Unlock()
+
 	if errors.Is(err, wire.ErrFilesLost) {
 		failIncomplete(c.in.Results, err)
 	} else if err != nil {
 		c.pending = c.pending[:0] // nothing to withdraw from an exited process
 		return err
 	}
+
 	c.setBlocked(false)
 	if c.programHost.loading.Load() {
 		c.programHost.loading.Store(false)
 	}
+
 	refused := false
 	for i := range c.in.Results {
 		refused = refused || c.in.Results[i].Outcome == programhost.NotReceived
@@ -223,17 +248,20 @@ func (c *Connection) receiveResults(report func([]programhost.Result)) error {
 			return err
 		}
 	}
+
 	if refused { // the runs will be resent with their inputs
 		c.conn.PauseSharing()
 		c.dropInputs()
 	} else {
 		c.inputsReceived()
 	}
+
 	if len(c.reported) > 0 {
 		c.in.Results = slices.DeleteFunc(c.in.Results, func(r programhost.Result) bool {
 			return slices.Contains(c.reported, r.Run)
 		})
 	}
+
 	c.programHost.awaitOutput()
 	report(c.in.Results)
 	return nil
@@ -261,12 +289,14 @@ func (c *Connection) send(runs []programhost.Run) error {
 	c.out.Release = c.programHost.handles.takeReleased(c.out.Release)
 	err := c.conn.SendValue(&c.out)
 	c.out.Runs = nil
+
 	if err == nil {
 		return nil
 	}
 	if _, lost := errors.AsType[*wire.WriteError](err); lost {
 		return fmt.Errorf("%w: %v", ErrNotBegun, c.programHost.connectionLost(err)) //nolint:errorlint // no run is to blame for the exit
 	}
+
 	for _, handle := range c.out.Release { // encoding failed, so nothing was sent
 		c.programHost.handles.release(handle)
 	}
@@ -287,6 +317,7 @@ func (c *Connection) finish(r *programhost.Result) error {
 	if i < 0 {
 		return fmt.Errorf("received result for unknown run %d", r.Run)
 	}
+
 	if r.Outcome != programhost.Seceded {
 		c.pending = slices.Delete(c.pending, i, i+1)
 	}

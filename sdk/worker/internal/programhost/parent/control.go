@@ -70,6 +70,7 @@ func (c *control) send(m *programhost.ToHost) {
 	c.queue = append(c.queue, m)
 	unread := len(c.queue)
 	c.mu.Unlock()
+
 	c.wakeWriter()
 	if unread > maxUnread && c.programHost.pid() != 0 {
 		c.programHost.kill(process.ReasonFrozen,
@@ -91,6 +92,7 @@ func (c *control) write() {
 		case <-c.programHost.ctx.Done():
 			return
 		}
+
 		for _, m := range c.takeMessages() {
 			if err := c.conn.SendValue(m); err != nil {
 				c.sendFailed(m, err)
@@ -103,8 +105,10 @@ func (c *control) write() {
 func (c *control) takeMessages() []*programhost.ToHost {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	messages := c.queue
 	c.queue = nil
+
 	if o := c.orders; len(o.Release) > 0 || len(o.Cancel) > 0 || o.Connect > 0 || o.HeapLimit > 0 {
 		messages = append([]*programhost.ToHost{&o}, messages...)
 		c.orders = programhost.ToHost{}
@@ -133,12 +137,14 @@ func (c *control) read() {
 			_ = c.programHost.connectionLost(err)
 			return
 		}
+
 		if m.Answer != nil {
 			if incomplete {
 				m.Answer.Error = err.Error()
 			}
 			c.deliver(m.Answer)
 		}
+
 		switch {
 		case m.Request == nil:
 		case incomplete:
@@ -152,6 +158,7 @@ func (c *control) read() {
 func (c *control) deliver(a *programhost.Answer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if answer := c.answers[a.ID]; answer != nil {
 		delete(c.answers, a.ID)
 		answer <- a
@@ -168,12 +175,14 @@ func (c *control) serve(r *programhost.Request) {
 		}
 		return
 	}
+
 	c.mu.Lock()
 	tooMany := c.serving >= maxRequests
 	if !tooMany {
 		c.serving++
 	}
 	c.mu.Unlock()
+
 	answer := &programhost.Answer{ID: r.ID}
 	if tooMany {
 		answer.Error = fmt.Sprintf("too many concurrent requests from this program (limit %d); wait for some to complete",
@@ -181,12 +190,15 @@ func (c *control) serve(r *programhost.Request) {
 		c.send(&programhost.ToHost{Answer: answer})
 		return
 	}
+
 	h.programs.wg.Go(func() {
 		body, err := h.programs.settings.Answer(h.ctx, h.program.id, r)
 		if err != nil {
 			answer.Error = err.Error()
 		}
+
 		answer.Body = body
+
 		c.mu.Lock()
 		c.serving--
 		c.mu.Unlock()
@@ -197,12 +209,15 @@ func (c *control) serve(r *programhost.Request) {
 // request sends a request to the program host and waits for the response.
 func (c *control) request(ctx context.Context, op string, run uint64, body wire.Opaque) (wire.Opaque, error) {
 	answer := make(chan *programhost.Answer, 1)
+
 	c.mu.Lock()
 	c.lastRequest++
 	id := c.lastRequest
 	c.answers[id] = answer
 	c.mu.Unlock()
+
 	c.send(&programhost.ToHost{Request: &programhost.Request{ID: id, Op: op, Run: run, Body: body}})
+
 	select {
 	case a := <-answer:
 		if a.Error != "" {

@@ -14,12 +14,14 @@ import (
 func (p *Programs) countBlocked(blocked bool) {
 	p.blocked.Lock()
 	defer p.blocked.Unlock()
+
 	before := p.blocked.waiters
 	if blocked {
 		p.blocked.waiters++
 	} else {
 		p.blocked.waiters--
 	}
+
 	if (before == 0 || p.blocked.waiters == 0) && p.settings.Blocked != nil {
 		p.settings.Blocked(blocked)
 	}
@@ -36,8 +38,10 @@ func (h *programHost) connectionForRuns(ctx context.Context) (*Connection, error
 	if !h.isWorkers {
 		return h.connection(ctx)
 	}
+
 	soon, cancel := context.WithTimeoutCause(ctx, h.programs.settings.BlockedAfter/2, errBlocked)
 	defer cancel()
+
 	c, err := h.connection(soon)
 	if errors.Is(err, errBlocked) && !h.findBlocked() {
 		return h.connection(ctx)
@@ -58,6 +62,7 @@ func (h *programHost) findBlocked() bool {
 			p.countBlocked(false)
 		}
 	})
+
 	select {
 	case <-answered:
 		blocked <- false

@@ -71,6 +71,7 @@ type StartError struct {
 	Name    string // display name of the program
 	Err     error
 	Output  []string // last lines of output, oldest first
+
 	// notProgram is set if the failure was caused by the worker or an external signal
 	// rather than by the program.
 	notProgram bool
@@ -93,6 +94,7 @@ func (e *StartError) Death() *wire.WorkerDeath {
 	if !passing && !e.notProgram {
 		return nil
 	}
+
 	return &wire.WorkerDeath{
 		ProgramName: e.Name,
 		Reported:    true,
@@ -121,10 +123,12 @@ func (h *programHost) describeExit() *ExitError {
 		Signal:  exit.Signal,
 		Output:  exit.Stderr,
 	}
+
 	if by := h.killedBy.Load(); by != nil {
 		e.Reason = by.reason
 		e.Err = by.err
 	}
+
 	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(0)
 	return e
 }

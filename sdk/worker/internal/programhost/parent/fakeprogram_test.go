@@ -65,16 +65,19 @@ func runFakeProgramHost() {
 		_ = os.RemoveAll(filepath.Dir(os.Getenv(programhost.SocketEnv)))
 		os.Exit(1)
 	}
+
 	version := programhost.Version
 	if os.Getenv(startEnv) == "old" { // use a version that the worker does not support
 		version = 0
 	}
+
 	h := &fakeProgramHost{
 		values:    map[uint64]any{},
 		cancelled: map[uint64]chan string{},
 		answers:   make(chan *programhost.Answer, 1),
 	}
 	h.maxRuns, _ = strconv.Atoi(os.Getenv(maxRunsEnv))
+
 	h.control = h.connect(&programhost.Hello{
 		Connection:    programhost.ControlConnection,
 		Version:       version,
@@ -84,8 +87,10 @@ func runFakeProgramHost() {
 		MaxRuns:       h.maxRuns,
 		Operations:    []string{programhost.OpGather},
 	})
+
 	opened, maxWork := 0, 0
 	_, _ = fmt.Sscan(os.Getenv(maxWorkEnv), &maxWork)
+
 	for {
 		var m programhost.ToHost
 		if h.control.RecvValue(&m) != nil {
@@ -95,16 +100,19 @@ func runFakeProgramHost() {
 			h.shares = m.Welcome.SharedMemory && os.Getenv(noSharingEnv) == ""
 			m.Connect += m.Welcome.Connections
 		}
+
 		for range m.Connect {
 			opened++
 			if maxWork == 0 || opened <= maxWork {
 				go h.work()
 			}
 		}
+
 		h.release(m.Release)
 		for _, c := range m.Cancel {
 			h.cancel(c.Run) <- c.Cause
 		}
+
 		if r := m.Request; r != nil {
 			if r.ID != 0 {
 				h.send(h.control, &programhost.ToWorker{Answer: h.answer(r)})
@@ -112,6 +120,7 @@ func runFakeProgramHost() {
 				fmt.Println("told", r.Op)
 			}
 		}
+
 		if m.Answer != nil {
 			h.answers <- m.Answer
 		}
@@ -145,6 +154,7 @@ func (h *fakeProgramHost) answer(r *programhost.Request) *programhost.Answer {
 	default:
 		a.Error = "unknown operation " + r.Op
 	}
+
 	return a
 }
 
@@ -153,6 +163,7 @@ func (h *fakeProgramHost) connect(hello *programhost.Hello) *wire.Conn {
 	if err != nil {
 		panic(err)
 	}
+
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	hello.Token = os.Getenv(programhost.TokenEnv)
 	hello.SharedMemory = os.Getenv(noSharingEnv) == ""
@@ -169,6 +180,7 @@ func (h *fakeProgramHost) send(c *wire.Conn, m *programhost.ToWorker) {
 func (h *fakeProgramHost) cancel(run uint64) chan string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.cancelled[run] == nil {
 		h.cancelled[run] = make(chan string, 1)
 	}
@@ -190,6 +202,7 @@ func (h *fakeProgramHost) value(handle uint64) any {
 func (h *fakeProgramHost) release(handles []uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, id := range handles {
 		if _, ok := h.values[id]; !ok {
 			panic(fmt.Sprint("released the unknown handle ", id))
@@ -203,6 +216,7 @@ func (h *fakeProgramHost) work() {
 	if h.shares {
 		c.ShareMemory()
 	}
+
 	for {
 		var m programhost.ToHost
 		if c.RecvValue(&m) != nil {
@@ -212,11 +226,13 @@ func (h *fakeProgramHost) work() {
 			c.PauseSharing()
 		}
 		h.release(m.Release)
+
 		answer := &programhost.ToWorker{}
 		for _, id := range m.Get {
 			o, _ := task.EncodeValue(h.value(id))
 			answer.Values = append(answer.Values, programhost.Value{Value: o})
 		}
+
 		for i := range m.Runs {
 			for _, in := range m.Runs[i].Inputs {
 				if in.Handle != 0 && !in.Value.IsZero() {
@@ -225,6 +241,7 @@ func (h *fakeProgramHost) work() {
 				}
 			}
 		}
+
 		for i := range m.Runs {
 			answer.Results = append(answer.Results, h.call(c, &m.Runs[i]))
 		}
@@ -252,6 +269,7 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 		return r
 	case "lengths": // total length of the inputs
 		n = 0
+
 		for _, in := range run.Inputs {
 			v := h.value(in.Handle)
 			if in.Handle == 0 {
@@ -302,6 +320,7 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 		h.send(c, &programhost.ToWorker{Results: []programhost.Result{{Run: run.ID, Outcome: programhost.Seceded}}})
 		<-h.cancel(run.ID)
 	}
+
 	r.Value, _ = task.EncodeValue(n)
 	return r
 }

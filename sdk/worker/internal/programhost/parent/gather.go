@@ -23,6 +23,7 @@ func (p *Programs) Gather(ctx context.Context, program, peer string, key wire.Ke
 		value *Value
 		err   error
 	}
+
 	answer := make(chan gathered)
 	started := p.useGatherer(program, func(h *programHost) {
 		v, err := h.gather(ctx, peer, key)
@@ -37,6 +38,7 @@ func (p *Programs) Gather(ctx context.Context, program, peer string, key wire.Ke
 	if !started {
 		return nil, ErrNoGather
 	}
+
 	select {
 	case a := <-answer:
 		return a.value, a.err
@@ -50,10 +52,12 @@ func (p *Programs) Gather(ctx context.Context, program, peer string, key wire.Ke
 func (p *Programs) useGatherer(program string, f func(*programHost)) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	prog := p.started[program]
 	if prog == nil || p.closed {
 		return false
 	}
+
 	for _, h := range prog.programHosts {
 		if h.gathers.Load() && h.pid() != 0 {
 			h.reserved[forRequest]++
@@ -64,6 +68,7 @@ func (p *Programs) useGatherer(program string, f func(*programHost)) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -81,10 +86,12 @@ func (h *programHost) gather(ctx context.Context, peer string, key wire.Key) (*V
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := h.control.request(h.ctx, programhost.OpGather, 0, body) //nolint:contextcheck // the response is needed even if ctx is done
 	if err != nil {
 		return nil, err
 	}
+
 	nbytes, _, err := msgp.ReadInt64Bytes(answer.Raw)
 	if err != nil {
 		h.handles.release(handle)

@@ -24,6 +24,7 @@ func TestProgramHostCopiesAValue(t *testing.T) {
 		t.Errorf("without a program host: %v", err)
 	}
 	call(t, p, "a", "return 1")
+
 	v, err := gatherIn(t, p, time.Minute, "sends")
 	if err != nil || v.Nbytes != 1000 {
 		t.Fatalf("got %+v, %v", v, err)
@@ -31,6 +32,7 @@ func TestProgramHostCopiesAValue(t *testing.T) {
 	if b, err := v.As(reflect.TypeFor[[]byte]()); err != nil || len(b.([]byte)) != 1000 {
 		t.Errorf("the value is %v, %v", b, err)
 	}
+
 	v.Release()
 	if _, err := gatherIn(t, p, time.Minute, "is gone"); err == nil || !strings.Contains(err.Error(), "the peer is gone") {
 		t.Errorf("from a peer that is gone: %v", err)

@@ -15,11 +15,14 @@ const (
 	// releaseDelay is how long an unused handle may wait to be released along with the
 	// next batch of runs.
 	releaseDelay = 5 * time.Millisecond
+
 	// minKeptInput is the minimum size in bytes of inputs that a program host caches for
 	// later runs.
 	minKeptInput = 4 << 10
+
 	// unusedInputTime is how long a program host caches an unused input.
 	unusedInputTime = 10 * time.Second
+
 	// unusedSharedTime is the equivalent for inputs in shared memory. It is short because
 	// such inputs can be resent without copying, and their owner cannot reuse the memory
 	// while they are cached.
@@ -69,17 +72,20 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 		o, err := v.Encode()
 		in.Value = o
 		return in, err
+
 	case *values.Encoded:
 		o, _ := v.Encode() // never fails
 		in.Handle = c.keepInput(v, o)
 		if in.Handle != 0 {
 			return in, nil
 		}
+
 	case *values.Mapped:
 		o, err := c.encode(v)
 		if err != nil {
 			return in, err
 		}
+
 		v.CachedIn(&c.programHost.handles)
 		in.Handle = c.keepInput(v, o)
 		if in.Handle == 0 {
@@ -87,6 +93,7 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 		}
 		return in, nil
 	}
+
 	var err error
 	in.Value, err = c.encode(value)
 	return in, err
@@ -102,6 +109,7 @@ func (c *Connection) encode(value any) (wire.Opaque, error) {
 		}
 		return o, err
 	}
+
 	if c.conn.SharesMemory() {
 		return values.EncodeShared(value)
 	}
@@ -112,23 +120,28 @@ func (c *Connection) encode(value any) (wire.Opaque, error) {
 // sent inline with the run.
 func (c *Connection) keepInput(v values.Convertible, o wire.Opaque) uint64 {
 	hs := &c.programHost.handles
+
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
+
 	in := hs.inputs[v]
 	switch {
 	case in == nil:
 		if o.Nbytes() < minKeptInput {
 			return 0
 		}
+
 		in = &keptInput{value: v, handle: c.NewID(), sender: c, keepTime: unusedInputTime}
 		if c.conn.SharesMemory() && o.Nbytes() >= wire.MinShared && len(o.Raw) < minKeptInput {
 			in.keepTime = unusedSharedTime
 		}
+
 		hs.inputs[v] = in
 		c.unsent = append(c.unsent, in)
 	case !in.received && in.sender != c:
 		return 0
 	}
+
 	in.users++
 	c.inputs = append(c.inputs, in)
 	return in.handle
@@ -141,6 +154,7 @@ func (c *Connection) attachInputs(runs []programhost.Run) {
 			if len(c.unsent) == 0 {
 				return
 			}
+
 			in := &runs[i].Inputs[j]
 			at := slices.IndexFunc(c.unsent, func(k *keptInput) bool { return k.handle == in.Handle })
 			if at >= 0 {
@@ -156,9 +170,12 @@ func (c *Connection) inputsReceived() {
 	if len(c.inputs) == 0 {
 		return
 	}
+
 	hs := &c.programHost.handles
+
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
+
 	for _, in := range c.inputs {
 		if !slices.Contains(c.unsent, in) {
 			in.received = true
@@ -181,9 +198,12 @@ func (c *Connection) dropKeptInputs() {
 	if len(c.inputs) == 0 {
 		return
 	}
+
 	hs := &c.programHost.handles
+
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
+
 	now := time.Now()
 	for _, in := range c.inputs {
 		in.users--
@@ -192,6 +212,7 @@ func (c *Connection) dropKeptInputs() {
 			delete(hs.inputs, in.value)
 		}
 	}
+
 	clear(c.inputs)
 	clear(c.unsent)
 	c.inputs = c.inputs[:0]
@@ -202,6 +223,7 @@ func (c *Connection) dropKeptInputs() {
 func (hs *handles) Forget(v *values.Mapped) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
+
 	if in := hs.inputs[v]; in != nil {
 		delete(hs.inputs, v)
 		hs.releaseLocked(in.handle)
@@ -212,6 +234,7 @@ func (hs *handles) Forget(v *values.Mapped) {
 func (hs *handles) expireInputs(now time.Time) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
+
 	for v, in := range hs.inputs {
 		if in.users == 0 && now.Sub(in.lastUse) >= in.keepTime {
 			delete(hs.inputs, v)
@@ -247,9 +270,11 @@ func (hs *handles) releaseLocked(handle uint64) {
 func (hs *handles) takeReleased(free []uint64) []uint64 {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
+
 	if len(hs.released) == 0 {
 		return free[:0]
 	}
+
 	released := hs.released
 	hs.released = free[:0]
 	return released

@@ -38,18 +38,23 @@ func (h *programHost) watchIdle() {
 // no longer be reserved after that.
 func (h *programHost) endIfIdle(now time.Time) bool {
 	p := h.programs
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	busy := h.reserved != [2]int{} || len(h.idle) < len(h.conns) || h.handles.results.Load() > 0 ||
 		len(h.program.plugins) > 0
 	if busy || h.isWorkers || now.Sub(h.lastUse) < p.settings.IdleTimeout || p.closed {
 		return false
 	}
+
 	if !slices.Contains(h.program.programHosts, h) {
 		return false // already shutting down
 	}
+
 	h.program.programHosts = slices.DeleteFunc(h.program.programHosts,
 		func(other *programHost) bool { return other == h })
+
 	p.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		defer cancel()

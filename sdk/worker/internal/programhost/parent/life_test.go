@@ -34,6 +34,7 @@ func (l *lines) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	l.text += string(b)
 	l.mu.Unlock()
+
 	select {
 	case l.added <- struct{}{}:
 	default:
@@ -44,14 +45,17 @@ func (l *lines) Write(b []byte) (int, error) {
 // await waits until text has been logged n times.
 func (l *lines) await(t *testing.T, text string, n int) {
 	t.Helper()
+
 	timeout := time.After(30 * time.Second)
 	for {
 		l.mu.Lock()
 		found := strings.Count(l.text, text)
 		l.mu.Unlock()
+
 		if found >= n {
 			return
 		}
+
 		select {
 		case <-l.added:
 		case <-timeout:
@@ -64,8 +68,10 @@ func TestAFrozenProgramHostIsKilled(t *testing.T) {
 	p := newPrograms(t, Settings{FrozenAfter: 300 * time.Millisecond})
 	s := borrow(t, p, "a")
 	defer s.Return()
+
 	waiting := prepare(t, s, "wait")
 	_ = syscall.Kill(s.programHost.process.Pid(), syscall.SIGSTOP)
+
 	err := run(s, []programhost.Run{waiting}, func(*programhost.Result) {})
 	exit, ok := errors.AsType[*ExitError](err)
 	if !ok || exit.Reason != process.ReasonFrozen || !strings.Contains(err.Error(), "has been suspended for") {
@@ -81,21 +87,25 @@ func TestAnIdleProgramHostEnds(t *testing.T) {
 	if h.endIfIdle(later) {
 		t.Error("it ends while somebody has borrowed it")
 	}
+
 	v := do(t, s, prepare(t, s, "keep 10"))[0].(*Value)
 	s.Return()
 	if h.endIfIdle(later) {
 		t.Error("it ends while it has a value")
 	}
+
 	v.Release()
 	if h.endIfIdle(time.Now()) {
 		t.Error("it ends at once")
 	}
+
 	if !h.endIfIdle(later) {
 		t.Fatal("it does not end")
 	}
 	if got := call(t, p, "a", "return 1"); got[0] != 1 {
 		t.Errorf("the next program host returned %v", got)
 	}
+
 	<-h.gone
 	if exit, ok := errors.AsType[*ExitError](h.exit); !ok || exit.Reason != process.ReasonShutdown || exit.Code != 0 {
 		t.Errorf("it ended with %v", h.exit)
@@ -107,8 +117,10 @@ func TestTheLargestProgramHostIsEndedForMemory(t *testing.T) {
 	small := call(t, p, "small", "hold 1")
 	s := borrow(t, p, "large")
 	defer s.Return()
+
 	do(t, s, prepare(t, s, "hold 200"))
 	p.meter.measured = time.Time{}
+
 	total := p.Usage().Memory
 	if total < 200<<20 {
 		t.Errorf("the program hosts use %d bytes, want more than 200 MiB", total)
@@ -122,6 +134,7 @@ func TestTheLargestProgramHostIsEndedForMemory(t *testing.T) {
 	if !p.EndLargest(1000, total-100<<20) {
 		t.Fatal("none is ended")
 	}
+
 	<-s.programHost.gone
 	exit, ok := errors.AsType[*ExitError](s.programHost.exit)
 	if !ok || !exit.OOM || exit.Program != "large" || !strings.Contains(exit.Error(), "give workers more memory") {
@@ -136,6 +149,7 @@ func TestHeapLimitsLeaveRoomForTheOthers(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	s := borrow(t, p, "a")
 	defer s.Return()
+
 	used := p.Usage().Memory
 	const limit = 10 << 30
 	if own := p.LimitMemory(1<<30, limit); own != limit-used {
@@ -159,8 +173,10 @@ func TestRequestsBothWays(t *testing.T) {
 	if got := call(t, p, "abc", "ask keys"); got[0] != 7 {
 		t.Errorf("the program host got the answer %v", got)
 	}
+
 	s := borrow(t, p, "abc")
 	defer s.Return()
+
 	asking := prepare(t, s, "ask fail")
 	err := run(s, []programhost.Run{asking}, func(r *programhost.Result) {
 		if r.Failure == nil || r.Failure.Text != "it cannot be done" {
@@ -177,6 +193,7 @@ func TestRequestsBothWays(t *testing.T) {
 		!strings.Contains(err.Error(), "nonsense") {
 		t.Errorf("an unknown request: %v", err)
 	}
+
 	if all := p.RequestAll(t.Context(), "echo", wire.StringOpaque("hi")); len(all) != 1 ||
 		all[0].Body.Text() != "hi" || all[0].Program != "abc" {
 		t.Errorf("all answered %+v", all)
@@ -194,17 +211,21 @@ func TestPlugins(t *testing.T) {
 	if !p.FollowsTasks() {
 		t.Error("the plugin's wish for transitions is unknown")
 	}
+
 	p.SendTransitions(wire.Opaque{})
 	log.await(t, "told transitions", 1)
+
 	h := p.programHosts("a")[0]
 	if h.endIfIdle(time.Now().Add(time.Hour)) {
 		t.Error("a program host with a plugin is idle")
 	}
+
 	h.kill(process.ReasonSignal, errors.New("the test wants it"))
 	log.await(t, "plugin-add my plugin", 2) // once in each of the two program hosts
 	if _, found, err := p.RemovePlugin(t.Context(), "mine", body); !found || err != nil {
 		t.Errorf("removed: %v, %v", found, err)
 	}
+
 	log.await(t, "plugin-remove my plugin", 1)
 	if _, found, _ := p.RemovePlugin(t.Context(), "mine", body); found || p.FollowsTasks() {
 		t.Error("the plugin is still there")
@@ -215,6 +236,7 @@ func TestPlugins(t *testing.T) {
 func TestRunsAfterTheEndOfTheirProgramHostHaveNotBegun(t *testing.T) {
 	s := borrow(t, newPrograms(t, Settings{}), "a")
 	defer s.Return()
+
 	waiting := prepare(t, s, "wait")
 	s.programHost.kill(process.ReasonSignal, errors.New("the test wants it"))
 	<-s.programHost.gone
@@ -238,10 +260,12 @@ func TestManyRunsWhileProgramHostsAreKilled(t *testing.T) {
 					t.Error(err)
 					return
 				}
+
 				group := make([]programhost.Run, 20)
 				for j := range group {
 					group[j] = prepare(t, s, fmt.Sprint("return ", i+j))
 				}
+
 				done := 0
 				err = run(s, group, func(r *programhost.Result) {
 					if got := s.Stored(r); got != i+done {
@@ -249,6 +273,7 @@ func TestManyRunsWhileProgramHostsAreKilled(t *testing.T) {
 					}
 					done++
 				})
+
 				i += done
 				if _, ended := errors.AsType[*ExitError](err); err != nil && !ended && !errors.Is(err, ErrNotBegun) {
 					t.Error(err)
@@ -260,6 +285,7 @@ func TestManyRunsWhileProgramHostsAreKilled(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 }
 
@@ -285,6 +311,7 @@ func TestResultsWaitForWhatIsPrintedSlowly(t *testing.T) {
 		}
 	}})
 	call(t, p, "a", "print hello")
+
 	close(result)
 	if !printed.Load() {
 		t.Error("the result came first")
@@ -298,13 +325,16 @@ func TestAPluginThatEndsItsProgramHostWhileItIsSetUp(t *testing.T) {
 	if _, err := p.AddPlugin(t.Context(), "a", "mine", wire.StringOpaque("once "+t.TempDir()+"/x")); err != nil {
 		t.Fatal(err)
 	}
+
 	p.programHosts("a")[0].kill(process.ReasonSignal, errors.New("the test wants it"))
 	log.await(t, "exit code 5", maxPluginRestarts)
 	for _, h := range p.programHosts("a") { // the last one may still be shutting down
 		<-h.gone
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if n := p.started["a"].backoff.failures; n != maxPluginRestarts+1 {
 		t.Errorf("it was started until it had died %d times", n)
 	}
@@ -315,6 +345,7 @@ func TestAProgramHostThatAsksAndDoesNotListenIsKilled(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	s := borrow(t, p, "a")
 	defer s.Return()
+
 	err := run(s, []programhost.Run{prepare(t, s, "flood")}, func(*programhost.Result) {})
 	if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Reason != process.ReasonFrozen ||
 		!strings.Contains(err.Error(), "stopped reading") {

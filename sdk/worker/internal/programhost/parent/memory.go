@@ -18,6 +18,7 @@ import (
 const (
 	maxUsageAge = 20 * time.Millisecond
 	maxGroupAge = 2 * time.Second // for the list of processes started by program hosts
+
 	// maxIdleGroupAge replaces maxGroupAge while no tasks are running. Building the list
 	// takes one system call per process on the host.
 	maxIdleGroupAge = 10 * time.Second
@@ -49,8 +50,10 @@ func (p *Programs) Usage() Usage {
 	for _, u := range p.measure() {
 		total = total.plus(u)
 	}
+
 	p.meter.mu.Lock()
 	defer p.meter.mu.Unlock()
+
 	total.CPU += p.meter.ended
 	return total
 }
@@ -60,10 +63,13 @@ func (p *Programs) measure() map[*programHost]Usage {
 	programHosts := slices.DeleteFunc(p.programHosts(""), func(h *programHost) bool {
 		return h.pid() == 0 || h.killedBy.Load() != nil
 	})
+
 	idleID := p.idleID(programHosts)
 	m := &p.meter
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	now := time.Now()
 	isNew := func(h *programHost) bool {
 		_, measured := m.programHosts[h]
@@ -72,15 +78,18 @@ func (p *Programs) measure() map[*programHost]Usage {
 	if now.Sub(m.measured) < maxUsageAge && !slices.ContainsFunc(programHosts, isNew) {
 		return m.programHosts
 	}
+
 	hasWorked := idleID == 0 || idleID != m.groupedID
 	if age := now.Sub(m.grouped); len(programHosts) > 0 && ((hasWorked && age >= maxGroupAge) || age >= maxIdleGroupAge) {
 		m.groups = sysusage.ProcessGroups()
 		m.grouped = now
 		m.groupedID = idleID
 	}
+
 	last := m.programHosts
 	m.programHosts = make(map[*programHost]Usage, len(programHosts))
 	m.measured = now
+
 	for _, h := range programHosts {
 		pid := h.process.Pid()
 		u := usageOf(pid)
@@ -89,14 +98,17 @@ func (p *Programs) measure() map[*programHost]Usage {
 				u = u.plus(usageOf(member))
 			}
 		}
+
 		u.CPU = max(u.CPU, last[h].CPU) // group members may have exited
 		m.programHosts[h] = u
 	}
+
 	for h, u := range last {
 		if _, running := m.programHosts[h]; !running {
 			m.ended += u.CPU
 		}
 	}
+
 	return m.programHosts
 }
 
@@ -104,6 +116,7 @@ func (p *Programs) measure() map[*programHost]Usage {
 func (p *Programs) idleID(programHosts []*programHost) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if slices.ContainsFunc(programHosts, func(h *programHost) bool { return h.reserved[forRun] > 0 }) {
 		return 0
 	}
@@ -139,6 +152,7 @@ func (p *Programs) LimitMemory(own, limit int64) int64 {
 	for _, u := range programHosts {
 		total += u.Memory
 	}
+
 	least := limit / int64(len(programHosts)+1) // if all are too large, all collect garbage
 	for h, u := range programHosts {
 		h.limitHeap(max(limit-(total-u.Memory), least))
@@ -169,14 +183,18 @@ func (p *Programs) EndLargest(own, limit int64) bool {
 			largest = h
 		}
 	}
+
 	if largest == nil || total <= limit || own > limit {
 		return false
 	}
+
 	largest.kill(process.ReasonOOM, fmt.Errorf("the program used %s, and the worker and its programs used %s in total "+
 		"(memory limit %s); give workers more memory, or split the data into smaller chunks",
 		units.FormatBytes(programHosts[largest].Memory), units.FormatBytes(total), units.FormatBytes(limit)))
+
 	p.meter.mu.Lock()
 	defer p.meter.mu.Unlock()
+
 	p.meter.measured = time.Time{} // exclude it from the next measurement
 	return true
 }

@@ -26,13 +26,17 @@ func (m *peakMeter) take(pid int) int64 {
 	if err != nil {
 		return 0
 	}
+
 	above := statusBytes(status, "VmHWM:") - statusBytes(status, "VmRSS:")
 	mapped := statusBytes(status, "RssFile:") + statusBytes(status, "RssShmem:")
 	stuck := above >= minPeak && os.WriteFile(dir+"/clear_refs", []byte("5"), 0) != nil
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	unmapped := max(m.mapped-mapped, 0) // inputs that were used in place, and never counted
 	m.mapped = mapped
+
 	m.stuck = m.stuck || stuck
 	if m.stuck || above < minPeak {
 		return 0
@@ -59,8 +63,10 @@ func (p *Programs) TakePeak() (above int64, starting bool) {
 			starting = true
 		}
 	}
+
 	p.meter.mu.Lock()
 	defer p.meter.mu.Unlock()
+
 	p.meter.measured = time.Time{}
 	return above, starting
 }

@@ -17,6 +17,7 @@ const maxPluginRestarts = 5
 type plugin struct {
 	name string
 	add  wire.Opaque // body of the plugin-add request
+
 	// follows is set if the plugin observes task transitions.
 	follows bool
 }
@@ -30,14 +31,17 @@ func (p *Programs) AddPlugin(ctx context.Context, program, name string, body wir
 		return answer, err
 	}
 	defer p.unreserve(h, forRequest)
+
 	if err := h.awaitReady(ctx); err != nil { // a starting program host installs everything in prog.plugins
 		return answer, err
 	}
+
 	p.mu.Lock()
 	prog := h.program
 	prog.removePlugin(name)
 	prog.plugins = append(prog.plugins, plugin{name: name, add: body})
 	p.mu.Unlock()
+
 	for _, h := range p.programHosts(program) { // a starting host may get it twice, which just replaces it
 		answer, err = h.addPlugin(ctx, name, body)
 		if status, _ := answer.Field("status"); err != nil || status.Text() != "OK" {
@@ -47,6 +51,7 @@ func (p *Programs) AddPlugin(ctx context.Context, program, name string, body wir
 			break
 		}
 	}
+
 	return answer, err
 }
 
@@ -68,11 +73,14 @@ func (h *programHost) addPlugin(ctx context.Context, name string, body wire.Opaq
 	if err != nil {
 		return answer, err
 	}
+
 	transitions, _ := answer.Field("transitions")
 	follows := string(transitions.Raw) == "\xc3" // msgpack true
 	p := h.programs
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for i := range h.program.plugins {
 		if h.program.plugins[i].name == name {
 			h.program.plugins[i].follows = follows
@@ -85,14 +93,18 @@ func (h *programHost) addPlugin(ctx context.Context, name string, body wire.Opaq
 // logged and skipped.
 func (h *programHost) addPlugins() {
 	p := h.programs
+
 	p.mu.Lock()
 	plugins := slices.Clone(h.program.plugins)
 	p.mu.Unlock()
+
 	if len(plugins) == 0 {
 		return
 	}
+
 	running, stop := context.WithCancel(h.ctx) // cancelled when the process exits
 	defer stop()
+
 	p.wg.Go(func() {
 		select {
 		case <-h.process.Done():
@@ -100,6 +112,7 @@ func (h *programHost) addPlugins() {
 		case <-running.Done():
 		}
 	})
+
 	for _, prog := range plugins {
 		if _, err := h.control.request(running, programhost.OpPluginAdd, 0, prog.add); err != nil {
 			h.logger.Error("plugin failed", "plugin", prog.name, "program", h.name, "error", err)
@@ -120,6 +133,7 @@ func (p *Programs) RemovePlugin(ctx context.Context, name string, body wire.Opaq
 		}
 	}
 	p.mu.Unlock()
+
 	for _, h := range programHosts {
 		if answer, err = h.request(ctx, programhost.OpPluginRemove, 0, body); err != nil {
 			return answer, true, err
@@ -132,6 +146,7 @@ func (p *Programs) RemovePlugin(ctx context.Context, name string, body wire.Opaq
 func (p *Programs) FollowsTasks() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, prog := range p.started {
 		if prog.followsTasks() {
 			return true
@@ -149,6 +164,7 @@ func (prog *startedProgram) followsTasks() bool {
 func (p *Programs) SendTransitions(body wire.Opaque) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, prog := range p.started {
 		if !prog.followsTasks() {
 			continue

@@ -103,24 +103,29 @@ func (h *programHost) run() {
 		h.process.Kill()
 		<-h.process.Done()
 	}
+
 	p.socket.forbid(token)
 	select {
 	case unused := <-h.hellos: // arrived after the start failed
 		_ = unused.conn.Close()
 	default:
 	}
+
 	h.exit = err
 	if err == nil {
 		exit := h.describeExit()
 		h.exit = exit
 		h.reportExit(exit)
 	}
+
 	h.cancel(h.exit)
 	p.removeProgramHost(h, err)
 	close(h.gone)
+
 	if err != nil {
 		close(h.ready)
 	}
+
 	h.control.close()
 	if h.handles.results.Load() > 0 {
 		p.settings.Ended()
@@ -135,11 +140,14 @@ func (h *programHost) start(token string) (err error) {
 		return fmt.Errorf("worker: failed to get program %s: %w", h.name, err)
 	}
 	defer func() { err = errors.Join(err, exe.Close()) }()
+
 	if exe.Name != "" {
 		h.name = exe.Name
 	}
+
 	h.isWorkers = exe.File == nil
 	h.started = time.Now()
+
 	command, err := h.command(exe, token)
 	if err == nil {
 		h.process, err = process.Start(command)
@@ -155,6 +163,7 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 	p := h.programs
 	starting, cancel := supervise.WithIdleTimeout(h.ctx, p.settings.StartTimeout, h.process.Pid)
 	defer cancel()
+
 	var err error
 	notProgram := false
 	select {
@@ -164,6 +173,7 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 		}
 	case <-h.process.Done():
 		err = fmt.Errorf("process exited before connecting: %v", h.process.Exit())
+
 		switch {
 		case p.socket.isGone():
 			notProgram = true
@@ -179,6 +189,7 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 			err = fmt.Errorf("process did not connect: %w%s", err, mainHint(exe))
 		}
 	}
+
 	return &StartError{
 		Program:    h.program.id,
 		Name:       h.name,
@@ -220,17 +231,20 @@ func (h *programHost) welcome(first hello) error {
 			"%d; build both with the same version of gdask",
 			m.OldestVersion, m.Version, programhost.OldestVersion, programhost.Version)
 	}
+
 	h.gathers.Store(m.MaxRuns == 0 && slices.Contains(m.Operations, programhost.OpGather))
 	h.hashes.Store(slices.Contains(m.Operations, exec.OpHashCall))
 	h.writes.Store(slices.Contains(m.Operations, opWriteValue))
 	h.loading.Store(len(m.Functions) == 0)
 	p := h.programs
+
 	p.mu.Lock()
 	h.program.maxRuns = max(m.MaxRuns, 0)
 	h.asked = p.settings.Slots
 	if m.MaxRuns > 0 {
 		h.asked = min(h.asked, m.MaxRuns)
 	}
+
 	welcome := p.settings.Welcome()
 	welcome.Version = version
 	welcome.Threads = p.settings.Slots
@@ -239,10 +253,12 @@ func (h *programHost) welcome(first hello) error {
 	welcome.LargeValues = true
 	h.program.backoff.started()
 	p.mu.Unlock()
+
 	if err := first.conn.SendValue(&programhost.ToHost{Welcome: &welcome}); err != nil {
 		_ = first.conn.Close()
 		return err
 	}
+
 	h.control.open(first.conn)
 	return nil
 }
@@ -286,6 +302,7 @@ const exitDelay = time.Second
 func (h *programHost) connectionLost(cause error) error {
 	t := time.NewTimer(exitDelay)
 	defer t.Stop()
+
 	select {
 	case <-h.gone:
 	case <-t.C:
@@ -303,6 +320,7 @@ func (h *programHost) end(ctx context.Context, reason string) {
 		h.cancel(errors.New(reason)) // abort the start
 		<-h.ready
 	}
+
 	if h.process != nil {
 		h.killedBy.CompareAndSwap(nil, &killCause{process.ReasonShutdown, errors.New(reason)})
 		supervise.EndProcess(ctx, h, reason)

@@ -24,44 +24,59 @@ import (
 type Settings struct {
 	// Open returns the verified executable with the given ID. This package closes it.
 	Open func(ctx context.Context, id string) (*program.Executable, error)
+
 	// Args returns the arguments for a program that has no File. By default there are none.
 	Args func(id string) []string
+
 	// Environ returns the environment of program hosts. The default is os.Environ.
 	Environ func() []string
+
 	// Command, if non-nil, may modify the path, arguments and environment used to start a
 	// program.
 	Command func(*exec.Cmd) error
+
 	// Slots is the maximum number of concurrent runs, excluding seceded ones.
 	Slots int
+
 	// Welcome returns the worker information sent to program hosts.
 	Welcome func() programhost.Welcome
+
 	// Answer handles a request from a program host in a separate goroutine. The context
 	// is cancelled when the program host exits. Requests with ID 0 expect no response;
 	// they are delivered sequentially, and Answer must not block on them.
 	Answer func(ctx context.Context, program string, r *programhost.Request) (wire.Opaque, error)
+
 	// Ended is called when a program host has exited and the values it held are lost.
 	Ended func()
+
 	// Died is called when a program that has no File exits unexpectedly. Its runs fail
 	// after Died returns.
 	Died func(*ExitError)
+
 	// Blocked is called with true before runs are withdrawn because a process that is
 	// part of the worker did not start them within BlockedAfter (default 2s). It is
 	// called with false when the process responds again.
 	Blocked      func(bool)
 	BlockedAfter time.Duration
+
 	// Print receives the output of a program's functions, usually before the run's result
 	// is reported. It must not block for long. By default, output is logged.
 	Print func(program string, lines []string)
+
 	// Logger receives log entries from program hosts.
 	Logger hclog.Logger
+
 	// OwnLogger, if non-nil, receives the entries of a program that has no File instead.
 	OwnLogger hclog.Logger
+
 	// FrozenAfter is how long a program host may be stopped by the OS before it is
 	// killed. The default is [supervise.FrozenAfter].
 	FrozenAfter time.Duration
+
 	// IdleTimeout is how long a program host keeps running with no runs, values, actors
 	// or plugins. The default is 1 minute.
 	IdleTimeout time.Duration
+
 	// StartTimeout is how long a program host may be inactive before sending its first
 	// message. The default is 30 seconds.
 	StartTimeout time.Duration
@@ -117,6 +132,7 @@ func New(s Settings) *Programs {
 	if s.BlockedAfter <= 0 {
 		s.BlockedAfter = 2 * time.Second // moving tasks costs more than waiting out a typical pandas call
 	}
+
 	p := &Programs{settings: s, started: make(map[string]*startedProgram)}
 	p.ctx, p.cancel = context.WithCancelCause(context.Background())
 	return p
@@ -134,11 +150,13 @@ func (p *Programs) Borrow(ctx context.Context, program string, near *Value) (*Co
 		if err != nil {
 			return nil, err
 		}
+
 		c, err := h.connectionForRuns(ctx)
 		if err == nil {
 			c.reserved = true
 			return c, nil
 		}
+
 		p.unreserve(h, forRun)
 		if _, ended := errors.AsType[*ExitError](err); !ended || try == maxBorrowTries {
 			return nil, err
@@ -181,9 +199,11 @@ func (p *Programs) unreserve(h *programHost, why purpose) {
 func (p *Programs) tryReserve(program string, why purpose, near *Value) (h *programHost, ready func(context.Context) error, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed {
 		return nil, nil, ErrClosed
 	}
+
 	prog := p.programLocked(program)
 	if h := prog.free(why, near); h != nil {
 		h.reserved[why]++
@@ -192,16 +212,19 @@ func (p *Programs) tryReserve(program string, why purpose, near *Value) (h *prog
 	if prog.maxRuns == unknownMaxRuns && len(prog.programHosts) > 0 {
 		return nil, prog.programHosts[0].awaitReady, nil
 	}
+
 	if delay := time.Until(prog.backoff.next); delay > 0 {
 		if err := prog.backoff.startErr; err != nil && !mayPass(err) {
 			return nil, nil, err
 		}
 		return nil, func(ctx context.Context) error { return wait.Sleep(ctx, delay) }, nil
 	}
+
 	h, err = p.newProgramHostLocked(prog)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	h.reserved[why]++
 	return h, nil, nil
 }
@@ -243,6 +266,7 @@ func (p *Programs) newProgramHostLocked(prog *startedProgram) (*programHost, err
 		}
 		p.socket = s
 	}
+
 	h := newProgramHost(p, prog)
 	prog.programHosts = append(prog.programHosts, h)
 	p.wg.Go(h.run)
@@ -254,14 +278,17 @@ func (p *Programs) newProgramHostLocked(prog *startedProgram) (*programHost, err
 func (p *Programs) removeProgramHost(h *programHost, startErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	h.program.programHosts = slices.DeleteFunc(h.program.programHosts,
 		func(other *programHost) bool { return other == h })
 	for s := range h.conns {
 		_ = s.conn.Close()
 	}
+
 	if by := h.killedBy.Load(); by != nil && by.reason == process.ReasonShutdown {
 		return
 	}
+
 	h.program.backoff.exited(time.Now(), time.Since(h.started), startErr)
 	if len(h.program.programHosts) == 0 && len(h.program.plugins) > 0 &&
 		h.program.backoff.failures <= maxPluginRestarts && !p.closed {
@@ -273,6 +300,7 @@ func (p *Programs) removeProgramHost(h *programHost, startErr error) {
 func (p *Programs) programHosts(program string) (programHosts []*programHost) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for id, prog := range p.started {
 		if program == "" || program == id {
 			programHosts = append(programHosts, prog.programHosts...)
@@ -287,15 +315,19 @@ func (p *Programs) Close(ctx context.Context) {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
+
 	var ends sync.WaitGroup
 	for _, h := range p.programHosts("") {
 		ends.Go(func() { h.end(ctx, "worker is shutting down") })
 	}
+
 	ends.Wait()
 	p.cancel(ErrClosed)
+
 	p.mu.Lock()
 	s := p.socket
 	p.mu.Unlock()
+
 	if s != nil {
 		s.close()
 	}

@@ -46,6 +46,7 @@ func readProgress(path string) (p progress, err error) {
 	if len(data) < resultsAt || binary.NativeEndian.Uint64(data[resultsSizeAt:]) > uint64(len(data)-resultsAt) {
 		return p, fmt.Errorf("progress file %s is truncated", path)
 	}
+
 	results := data[resultsAt:][:binary.NativeEndian.Uint64(data[resultsSizeAt:])]
 	return progress{begun: binary.NativeEndian.Uint64(data[begunAt:]), key: data[keyAt:resultsAt], results: results}, nil
 }
@@ -57,6 +58,7 @@ func withdraw(path string, last uint64) (progress, error) {
 		return progress{}, err
 	}
 	defer func() { _ = f.Close() }()
+
 	if _, err := f.WriteAt(binary.NativeEndian.AppendUint64(nil, last), withdrawnAt); err != nil {
 		return progress{}, err
 	}
@@ -76,6 +78,7 @@ func (p progress) resultsOf(runs []uint64) (results []programhost.Result) {
 			results = append(results, r)
 		}
 	}
+
 	for _, id := range runs {
 		if id > p.begun && !slices.ContainsFunc(results, func(r programhost.Result) bool { return r.Run == id }) {
 			results = append(results, programhost.Result{Run: id, Outcome: programhost.NotBegun})
@@ -93,6 +96,7 @@ func RunningKeys(directory string) (keys wire.KeySet) {
 		if err == nil && msgp.IsNil(p.key) {
 			continue
 		}
+
 		key, _, err := wire.ParseKey(p.key)
 		if err != nil {
 			return nil
@@ -113,6 +117,7 @@ func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func
 			c.takeBack(report)
 		}
 	})
+
 	return func() {
 		timer.Stop()
 		c.reporting.Lock()
@@ -132,13 +137,16 @@ func (c *Connection) takeBack(report func([]programhost.Result)) {
 			"program", c.programHost.name, "error", err)
 		return
 	}
+
 	results := p.resultsOf(c.pending)
 	if len(results) == 0 { // just a single slow task
 		return
 	}
+
 	for i := range results {
 		c.reported = append(c.reported, results[i].Run)
 	}
+
 	c.setBlocked(true) // first, so that the worker does not resend the runs here
 	report(results)
 }

@@ -20,14 +20,17 @@ import (
 
 func writeProgress(t *testing.T, path string, begun uint64, key string, finished ...uint64) {
 	t.Helper()
+
 	data := make([]byte, resultsAt)
 	copy(data[keyAt:], key)
+
 	for _, id := range finished {
 		var err error
 		if data, err = (&programhost.Result{Run: id}).MarshalMsg(data); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	binary.NativeEndian.PutUint64(data[begunAt:], begun)
 	binary.NativeEndian.PutUint64(data[resultsSizeAt:], uint64(len(data)-resultsAt))
 	if err := os.WriteFile(path, append(data, "rest of earlier results"...), 0o600); err != nil {
@@ -38,10 +41,12 @@ func writeProgress(t *testing.T, path string, begun uint64, key string, finished
 func TestRunningTasksAreThoseInTheFilesOfThreads(t *testing.T) {
 	directory := t.TempDir()
 	writeProgress(t, filepath.Join(directory, "idle"), 1, "\xc0rest of an earlier key")
+
 	writeProgress(t, filepath.Join(directory, "busy"), 2, string(wire.StrKey("x"))+"\xc0\xc0")
 	if keys := RunningKeys(directory); !slices.Equal(keys, wire.KeySet{wire.StrKey("x")}) {
 		t.Errorf("running: %v", keys)
 	}
+
 	writeProgress(t, filepath.Join(directory, "with a key that is too long"), 3, "\xc1")
 	if keys := RunningKeys(directory); keys != nil {
 		t.Errorf("%v are blamed, though another task ran as well", keys)
@@ -63,14 +68,18 @@ func TestRunsOfABlockedThreadAreReportedOnce(t *testing.T) {
 			p := newPrograms(t, Settings{BlockedAfter: time.Millisecond, Blocked: func(blocked bool) {
 				events <- map[bool]string{true: "blocked", false: "free"}[blocked]
 			}})
+
 			h := borrow(t, p, "a").programHost
 			near, far := net.Pipe()
 			defer func() { _ = far.Close() }()
+
 			thread := wire.NewPlainConn(far, wire.Settings{})
 			path := filepath.Join(t.TempDir(), "progress")
 			writeProgress(t, path, c.begun, "", c.finished...)
+
 			go func() {
 				defer close(events)
+
 				connection := &Connection{programHost: h, conn: wire.NewPlainConn(near, wire.Settings{}), progressFile: path}
 				x := wire.StrKey("x")
 				err := run(connection, []programhost.Run{{ID: 5, Key: x}, {ID: 6, Key: x}, {ID: 7, Key: x}}, func(r *programhost.Result) {
@@ -80,9 +89,11 @@ func TestRunsOfABlockedThreadAreReportedOnce(t *testing.T) {
 					t.Error(err)
 				}
 			}()
+
 			if err := thread.RecvValue(&programhost.ToHost{}); err != nil {
 				t.Fatal(err)
 			}
+
 			for _, want := range c.before {
 				if got := <-events; got != want {
 					t.Errorf("got %q, want %q", got, want)
@@ -91,10 +102,12 @@ func TestRunsOfABlockedThreadAreReportedOnce(t *testing.T) {
 			if data, _ := os.ReadFile(path); binary.NativeEndian.Uint64(data[withdrawnAt:]) != 7 {
 				t.Errorf("the thread may still begin runs: % x", data[:keyAt])
 			}
+
 			late := []programhost.Result{{Run: 5, Outcome: "late"}, {Run: 6, Outcome: "late"}, {Run: 7, Outcome: "late"}}
 			if err := thread.SendValue(&programhost.ToWorker{Results: late}); err != nil {
 				t.Fatal(err)
 			}
+
 			var after []string
 			for event := range events {
 				after = append(after, event)
@@ -110,8 +123,10 @@ func TestValuesOfTheWorkersOwnProcessAreAwaitedWhileItIsBlocked(t *testing.T) {
 	p := newPrograms(t, Settings{Open: openAsOwn, BlockedAfter: time.Hour})
 	v := call(t, p, "python", "keep 100000")[0].(*Value)
 	defer v.Release()
+
 	c := borrow(t, p, "python")
 	p.settings.StartTimeout = 300 * time.Millisecond // now applies only to new connections
+
 	resume := stop(t, c.programHost.pid())
 	time.AfterFunc(4*p.settings.StartTimeout, func() {
 		c.Return() // the resumed process might not open another connection within the timeout
@@ -127,9 +142,11 @@ func TestRunsDoNotWaitForABlockedProcessToOpenAConnection(t *testing.T) {
 	p := newPrograms(t, Settings{Open: openAsOwn, BlockedAfter: time.Hour, Blocked: func(b bool) { blocked <- b }})
 	c := borrow(t, p, "python")
 	defer c.Return()
+
 	p.settings.BlockedAfter = 10 * time.Millisecond
 	resume := stop(t, c.programHost.pid())
 	_, err := p.Borrow(t.Context(), "python", nil)
+
 	resume()
 	if !errors.Is(err, ErrNotBegun) || !<-blocked || <-blocked {
 		t.Errorf("got %v, and the worker is told that it is blocked and then free in another order", err)
@@ -145,6 +162,7 @@ func openAsOwn(_ context.Context, id string) (*program.Executable, error) {
 // stop suspends a process and waits until it has stopped, simulating a task that holds the GIL.
 func stop(t *testing.T, pid int) (resume func()) {
 	t.Helper()
+
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}

@@ -32,18 +32,22 @@ func (c *Connection) HashCall(ctx context.Context, msg *wire.ComputeTask) (strin
 	if !c.programHost.hashes.Load() {
 		return "", errors.ErrUnsupported
 	}
+
 	call, err := task.DecodeCall(msg.RunSpec)
 	if err != nil {
 		return "", err
 	}
+
 	packed, err := call.Pack()
 	if err != nil {
 		return "", err
 	}
+
 	body, err := wire.OpaqueOf(map[string]any{"program": msg.Program, "call": packed})
 	if err != nil {
 		return "", err
 	}
+
 	answer, err := c.programHost.request(ctx, exec.OpHashCall, 0, body)
 	return answer.Text(), err
 }
@@ -75,6 +79,7 @@ func (p *Programs) RequestAll(ctx context.Context, op string, body wire.Opaque) 
 			answers[i].Body, answers[i].Err = h.request(ctx, op, 0, body)
 		})
 	}
+
 	wg.Wait()
 	return answers
 }

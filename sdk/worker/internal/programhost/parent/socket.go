@@ -45,6 +45,7 @@ func makeDir() (path string, remove func() error, err error) {
 		path, err = os.MkdirTemp(parent, "h")
 		return path, func() error { return os.RemoveAll(path) }, err
 	}
+
 	dir, err := process.NewRunDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
 	if err != nil {
 		return "", nil, err
@@ -58,6 +59,7 @@ func listen(p *Programs) (*socket, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &socket{
 		programs:     p,
 		dir:          dir,
@@ -66,10 +68,12 @@ func listen(p *Programs) (*socket, error) {
 		programHosts: make(map[string]*programHost),
 		fresh:        make(map[net.Conn]struct{}),
 	}
+
 	var config net.ListenConfig
 	if s.listener, err = config.Listen(p.ctx, "unix", s.path); err != nil {
 		return nil, errors.Join(err, remove())
 	}
+
 	p.wg.Go(s.accept)
 	return s, nil
 }
@@ -96,6 +100,7 @@ func (s *socket) accept() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
+
 		if err != nil { // probably out of file descriptors, which may be temporary
 			s.programs.settings.Logger.Error("failed to accept program host connection", "error", err)
 			if wait.Sleep(s.programs.ctx, 100*time.Millisecond) != nil {
@@ -103,6 +108,7 @@ func (s *socket) accept() {
 			}
 			continue
 		}
+
 		s.mu.Lock()
 		s.fresh[c] = struct{}{}
 		s.mu.Unlock()
@@ -113,9 +119,11 @@ func (s *socket) accept() {
 // handle passes a new connection to the program host that opened it, or closes it.
 func (s *socket) handle(nc net.Conn) {
 	err := s.receiveHello(nc)
+
 	s.mu.Lock()
 	delete(s.fresh, nc)
 	s.mu.Unlock()
+
 	if err != nil {
 		_ = nc.Close()
 		if s.programs.ctx.Err() == nil {
@@ -132,6 +140,7 @@ func (s *socket) receiveHello(nc net.Conn) error {
 	if err := nc.SetReadDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
 	}
+
 	socketbuffer.Enlarge(nc)
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	var m programhost.ToWorker
@@ -141,13 +150,16 @@ func (s *socket) receiveHello(nc net.Conn) error {
 	if m.Hello == nil {
 		return errors.New("first message is not a hello")
 	}
+
 	h := s.find(m.Hello.Token)
 	if h == nil {
 		return errors.New("invalid token in hello")
 	}
+
 	if err := nc.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
+
 	if m.Hello.SharedMemory {
 		c.ShareMemory()
 	}
@@ -157,6 +169,7 @@ func (s *socket) receiveHello(nc net.Conn) error {
 	if m.Hello.Notes {
 		c.ReadNotes()
 	}
+
 	return h.accept(c, m.Hello)
 }
 
@@ -165,6 +178,7 @@ func (s *socket) receiveHello(nc net.Conn) error {
 func (s *socket) find(token string) (found *programHost) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for t, h := range s.programHosts {
 		if subtle.ConstantTimeCompare([]byte(t), []byte(token)) == 1 {
 			found = h
@@ -183,11 +197,13 @@ func (s *socket) isGone() bool {
 // close closes the connections that have not sent a hello and removes the directory.
 func (s *socket) close() {
 	_ = s.listener.Close()
+
 	s.mu.Lock()
 	for c := range s.fresh {
 		_ = c.Close()
 	}
 	s.mu.Unlock()
+
 	if err := s.remove(); err != nil {
 		s.programs.settings.Logger.Warn("failed to remove program host socket directory", "path", s.dir, "error", err)
 	}

@@ -17,6 +17,7 @@ func TestOnlyProcessesOfThisWorkerCanConnect(t *testing.T) {
 	var token string
 	for token = range p.socket.programHosts {
 	}
+
 	for name, first := range map[string]*programhost.ToWorker{
 		"no hello":                    {Results: []programhost.Result{{Run: 1}}},
 		"another token":               {Hello: &programhost.Hello{Connection: programhost.WorkConnection, Token: token[1:]}},
@@ -29,6 +30,7 @@ func TestOnlyProcessesOfThisWorkerCanConnect(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c := wire.NewPlainConn(nc, wire.Settings{})
 		if err := c.SendValue(first); err != nil {
 			t.Error(err)
@@ -38,6 +40,7 @@ func TestOnlyProcessesOfThisWorkerCanConnect(t *testing.T) {
 		}
 		_ = c.Close()
 	}
+
 	if got := call(t, p, "a", "return 1"); got[0] != 1 {
 		t.Errorf("afterwards the program returns %v", got)
 	}

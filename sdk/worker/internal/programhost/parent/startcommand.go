@@ -25,20 +25,24 @@ func (h *programHost) command(exe *program.Executable, token string) (process.Co
 		EndDaemons:   true,
 		EndWithGroup: true,
 	}
+
 	if exe.File != nil {
 		c.Argv0 = exe.Name
 	} else if args := h.programs.settings.Args; args != nil {
 		c.Args = args(h.program.id)
 	}
+
 	if own := h.programs.settings.OwnLogger; exe.File == nil && own != nil {
 		c.Logger = own
 	}
 	if show := h.programs.settings.Print; show != nil {
 		c.Print = func(lines []string) { show(h.program.id, lines) }
 	}
+
 	if h.programs.settings.Command == nil {
 		return c, nil
 	}
+
 	return c, change(&c, h.programs.settings.Command)
 }
 
@@ -49,9 +53,11 @@ func change(c *process.Command, by func(*exec.Cmd) error) error {
 		return err
 	}
 	c.Env = cmd.Env
+
 	if len(cmd.Args) > 1 {
 		c.Args = cmd.Args[1:]
 	}
+
 	if cmd.Path != c.Path { // a wrapper starts the program by path
 		c.Path = cmd.Path
 		c.File = nil
@@ -67,6 +73,7 @@ func ApplyProgramCommand(cmd *exec.Cmd, by func(*exec.Cmd) error) (err error) {
 			err = task.NewPanicError(p)
 		}
 	}()
+
 	dir := cmd.Dir
 	if err = by(cmd); err == nil {
 		if cmd.Dir == dir {
@@ -74,6 +81,7 @@ func ApplyProgramCommand(cmd *exec.Cmd, by func(*exec.Cmd) error) (err error) {
 		}
 		err = checkCommand(cmd)
 	}
+
 	if err != nil {
 		return fmt.Errorf("worker class rejected the command: %w", err)
 	}
@@ -85,6 +93,7 @@ func checkCommand(cmd *exec.Cmd) error {
 	if cmd.Err != nil { // exec.Command did not find the file
 		return cmd.Err
 	}
+
 	for field, value := range reflect.ValueOf(cmd).Elem().Fields() {
 		if known := field.Name == "Path" || field.Name == "Args" ||
 			field.Name == "Env"; !known && field.IsExported() && !value.IsZero() {

@@ -19,6 +19,7 @@ func TestAWorkerClassChangesHowProgramsAreStarted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, change := range map[string]func(*exec.Cmd) error{
 		"variable": func(c *exec.Cmd) error {
 			c.Env = append(c.Env, "TEST_DEVICE=gpu 1")
@@ -35,6 +36,7 @@ func TestAWorkerClassChangesHowProgramsAreStarted(t *testing.T) {
 			t.Errorf("%s: the program has %q", name, got)
 		}
 	}
+
 	for want, change := range map[string]func(*exec.Cmd) error{
 		"no device is free": func(*exec.Cmd) error { return errors.New("no device is free") },
 		"panic: oh":         func(*exec.Cmd) error { panic("oh") },

@@ -10,6 +10,7 @@ import (
 func (p *Programs) Notify(program, op string, body wire.Opaque) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if prog := p.started[program]; prog != nil {
 		for _, h := range prog.programHosts {
 			h.control.send(&programhost.ToHost{Request: &programhost.Request{Op: op, Body: body}})

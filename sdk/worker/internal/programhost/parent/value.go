@@ -34,6 +34,7 @@ func (c *Connection) Stored(r *programhost.Result) any {
 	if !r.Kept {
 		return plainValue(r)
 	}
+
 	v := c.programHost.newValue(r.Run, r.Type, r.Nbytes)
 	if len(r.Value.Frames) == 0 {
 		v.copy = r.Value.Raw
@@ -77,10 +78,12 @@ func plainValue(r *programhost.Result) any {
 		case "string":
 			v, _, err = msgp.ReadStringBytes(raw)
 		}
+
 		if err == nil {
 			return v
 		}
 	}
+
 	return values.NewEncoded(r.Value)
 }
 
@@ -158,12 +161,14 @@ func Fetch(vs []*Value, request *wire.GetData) []Fetched {
 		}
 		byProgramHost[v.programHost] = append(byProgramHost[v.programHost], i)
 	}
+
 	for h, positions := range byProgramHost {
 		var how programhost.ToHost
 		if request != nil && h.isWorkers {
 			how.Recipient = request.Who
 			how.Serializers = request.Serializers
 		}
+
 		for len(positions) > 0 {
 			var next []*Value
 			size := int64(0)
@@ -174,12 +179,14 @@ func Fetch(vs []*Value, request *wire.GetData) []Fetched {
 				}
 				next = append(next, vs[at])
 			}
+
 			for i, f := range h.fetch(next, how) {
 				fetched[positions[i]] = f
 			}
 			positions = positions[len(next):]
 		}
 	}
+
 	return fetched
 }
 
@@ -198,6 +205,7 @@ func (h *programHost) fetch(vs []*Value, how programhost.ToHost) []Fetched {
 			fetched[i].Value = answers[i].Value
 		}
 	}
+
 	return fetched
 }
 
@@ -215,9 +223,11 @@ func (h *programHost) get(vs []*Value, m *programhost.ToHost) ([]programhost.Val
 		return nil, err
 	}
 	defer c.Return()
+
 	for _, v := range vs {
 		m.Get = append(m.Get, v.handle)
 	}
+
 	err = c.ask(m)
 	if errors.Is(err, wire.ErrFilesLost) {
 		m.NoFiles = true
@@ -226,12 +236,15 @@ func (h *programHost) get(vs []*Value, m *programhost.ToHost) ([]programhost.Val
 	if errors.Is(err, wire.ErrFilesLost) { // the program predates NoFiles
 		return nil, err
 	}
+
 	if err == nil && len(c.in.Values) != len(vs) {
 		err = fmt.Errorf("requested %d values, received %d", len(vs), len(c.in.Values))
 	}
+
 	if err != nil {
 		return nil, h.connectionLost(err)
 	}
+
 	answers := c.in.Values
 	c.in.Values = nil // ownership passes to the caller
 	return answers, nil

@@ -22,14 +22,17 @@ func (v *Value) WriteFile(path string) (time.Duration, error) {
 	if !h.writes.Load() {
 		return 0, errors.ErrUnsupported
 	}
+
 	body, err := wire.OpaqueOf(map[string]any{"handle": v.handle, "path": []byte(path)})
 	if err != nil {
 		return 0, err
 	}
+
 	answer, err := h.control.request(h.programs.ctx, opWriteValue, 0, body)
 	if err != nil { // fetching the value tells whether it is lost or cannot be serialized
 		return 0, fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
+
 	number := func(name string) int64 {
 		field, _ := answer.Field(name)
 		n, _, _ := msgp.ReadInt64Bytes(field.Raw) // a missing field is 0
