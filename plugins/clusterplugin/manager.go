@@ -18,7 +18,6 @@ import (
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/supervise"
-	"github.com/gdask/gdask/sdk/helper/wait"
 	clusterv1 "github.com/gdask/gdask/sdk/proto/gdask/cluster/v1"
 )
 
@@ -26,8 +25,9 @@ const (
 	// callTimeout is the timeout for calls whose context has no deadline.
 	callTimeout = 30 * time.Second
 
-	// retryPause is the delay before retrying a call that did not reach the process.
-	retryPause = 50 * time.Millisecond
+	// exitTimeout is how long a process has to exit after a call failed to reach it. If it is still running then,
+	// the call is sent to it again.
+	exitTimeout = time.Second
 )
 
 // Settings specifies which manager to run and how.
@@ -131,7 +131,7 @@ func call[T any](ctx context.Context, m *Manager, what string, f func(ctx contex
 			return answer, m.failure(what, err)
 		}
 
-		if wait.Sleep(ctx, retryPause) != nil { // give the supervisor time to notice the exit
+		if m.supervisor.AwaitUnready(ctx, p.Pid(), exitTimeout) != nil {
 			return answer, m.failure(what, errors.Join(err, ctx.Err()))
 		}
 	}
@@ -285,7 +285,7 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 		}
 
 		changed()
-		if wait.Sleep(ctx, retryPause) != nil {
+		if m.supervisor.AwaitUnready(ctx, p.Pid(), exitTimeout) != nil {
 			return ctx.Err()
 		}
 	}

@@ -25,7 +25,6 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
-	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
 // startTimeout is how long a process may be idle before it starts serving, not counting
@@ -36,7 +35,11 @@ const startTimeout = 30 * time.Second
 // Frozen processes are detected sooner.
 const joinTimeout = time.Minute
 
-// retryPause is the delay before retrying a socket whose process just exited.
+// exitTimeout is how long a process has to exit after its socket refused a connection. If it is still running then,
+// the socket is tried again, since macOS also refuses connections while the backlog is full.
+const exitTimeout = 250 * time.Millisecond
+
+// retryPause is the delay before retrying a socket that is busy, or whose process belongs to another program.
 const retryPause = 20 * time.Millisecond
 
 // otherTimeout is how long to wait for another program to restart its process before
@@ -85,16 +88,22 @@ var errClosed = errors.New("plugin is closed")
 // to pluginsocket.NewTransport.
 func (p *Plugin) Connect(ctx context.Context) (*net.UnixConn, error) {
 	for {
-		if err := p.awaitReady(ctx); err != nil {
+		supervisor, err := p.awaitReady(ctx)
+		if err != nil {
 			return nil, err
 		}
 
-		c, err := pluginsocket.DialSocket(ctx, p.Socket())
+		current := supervisor.Snapshot()
+		c, err := pluginsocket.DialSocket(ctx, current.Address)
 		if err == nil {
 			return c, nil
 		}
 
-		if wait.Sleep(ctx, retryPause) != nil { // the process just exited; give the supervisor time to notice
+		timeout := exitTimeout
+		if !isNotServed(err) { // no exit to wait for: the backlog is full, or file descriptors ran out
+			timeout = retryPause
+		}
+		if waitErr := supervisor.AwaitUnready(ctx, current.Pid, timeout); waitErr != nil {
 			return nil, fmt.Errorf("comm: cannot connect to the process for plugin %s: %w",
 				p.settings.Name, errors.Join(err, ctx.Err()))
 		}
@@ -115,27 +124,27 @@ func (p *Plugin) Socket() string {
 }
 
 // awaitReady waits until a process is running, starting the first one if necessary.
-func (p *Plugin) awaitReady(ctx context.Context) error {
+func (p *Plugin) awaitReady(ctx context.Context) (*supervise.Supervisor, error) {
 	s, err := p.begin() //nolint:contextcheck // the startup is shared by all callers
 	if err != nil {
-		return &comm.FatalError{Err: fmt.Errorf("comm: plugin %s: %w", p.settings.Name, err)}
+		return nil, &comm.FatalError{Err: fmt.Errorf("comm: plugin %s: %w", p.settings.Name, err)}
 	}
 
 	select {
 	case <-s.done:
 	case <-ctx.Done():
-		return fmt.Errorf("comm: plugin %s has not started yet: %w", p.settings.Name, ctx.Err())
+		return nil, fmt.Errorf("comm: plugin %s has not started yet: %w", p.settings.Name, ctx.Err())
 	}
 
 	if s.err != nil {
-		return &comm.FatalError{Err: s.err}
+		return nil, &comm.FatalError{Err: s.err}
 	}
 
 	err = s.supervisor.AwaitReady(ctx)
 	if errors.Is(err, supervise.ErrEnded) {
-		return &comm.FatalError{Err: err}
+		return nil, &comm.FatalError{Err: err}
 	}
-	return err
+	return s.supervisor, err
 }
 
 // begin returns the supervisor's startup, launching a new one if there is none or the

@@ -67,6 +67,32 @@ func (s *Supervisor) AwaitReady(ctx context.Context) error {
 	}
 }
 
+// AwaitUnready blocks until the supervisor no longer reports the process with this PID as ready, so that AwaitReady
+// waits for its successor. A caller that lost its connection to the process may have noticed the exit first.
+//
+// A connection can also fail while the process keeps running, so AwaitUnready returns nil after the timeout too. It
+// returns an error only if ctx is done.
+func (s *Supervisor) AwaitUnready(ctx context.Context, pid int, timeout time.Duration) error {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+
+	for {
+		changed := s.changes.Next()
+		now := s.Snapshot()
+		if now.State != Ready || now.Pid != pid {
+			return nil
+		}
+
+		select {
+		case <-changed:
+		case <-timer.C:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
 // ExpectExit tells the supervisor that the process is about to exit on its own, with or
 // without an error, and should not be restarted.
 func (s *Supervisor) ExpectExit() {
