@@ -104,10 +104,10 @@ type Reader struct {
 	answer   AnswerFunc
 	plugins  []keptPlugin // in registration order
 
-	restartDelay time.Duration   // delay before the latest restart made to restore plugins
-	ctx          context.Context // cancelled by Close
-	cancel       context.CancelFunc
-	background   sync.WaitGroup // goroutines that Close waits for
+	restarts   int             // consecutive restarts made to restore plugins
+	ctx        context.Context // cancelled by Close
+	cancel     context.CancelFunc
+	background sync.WaitGroup // goroutines that Close waits for
 }
 
 // New returns a Reader without starting its process.

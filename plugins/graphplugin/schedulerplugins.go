@@ -9,6 +9,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -166,6 +167,9 @@ func (r *Reader) startPlugins(p *readerProcess) {
 	}
 }
 
+// restartBackoff is the delay before restarting a process that had plugins.
+var restartBackoff = retry.Policy{Initial: minRestartDelay, Max: maxRestartDelay}
+
 // restartAfterExit starts a new process as soon as p exits, to keep its plugins running.
 // The caller must hold r.mu.
 func (r *Reader) restartAfterExit(p *readerProcess) {
@@ -183,12 +187,12 @@ func (r *Reader) restartAfterExit(p *readerProcess) {
 		}
 
 		r.mu.Lock()
-		r.restartDelay = min(max(2*r.restartDelay, minRestartDelay), maxRestartDelay)
 		if time.Since(p.started) > maxRestartDelay {
-			r.restartDelay = minRestartDelay
+			r.restarts = 0
 		}
 
-		delay := r.restartDelay
+		delay := restartBackoff.Delay(r.restarts)
+		r.restarts++
 		r.mu.Unlock()
 
 		r.settings.Logger.Warn("scheduler's Python process exited, restarting it with its plugins",

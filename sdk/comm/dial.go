@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -19,10 +20,6 @@ const (
 	// a lost packet or slow DNS server leaves time to retry.
 	firstAttemptShare = 5
 
-	// backoffBase is the upper bound of the first retry delay. The bound doubles with
-	// each attempt.
-	backoffBase = 10 * time.Millisecond
-
 	// minPause prevents a busy loop when little time is left.
 	minPause = time.Millisecond
 
@@ -32,6 +29,9 @@ const (
 	// maxPause caps the retry delay, so that a peer is reached soon after it starts.
 	maxPause = time.Second
 )
+
+// dialBackoff is the upper bound of the random delay between attempts.
+var dialBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: maxPause}
 
 // Dial connects to "scheme://address", using the default scheme if there is none. It
 // retries like Dask: the first attempt gets a fifth of the available time, followed by
@@ -109,7 +109,7 @@ func (d *dialer) attempt(ctx context.Context, t Transport, rest string, limit ti
 
 // pause waits before the next attempt. It returns false if ctx is done.
 func (d *dialer) pause(ctx context.Context, left time.Duration) bool {
-	bound := min(backoffBase<<min(d.attempts-1, 16), maxPause, left)
+	bound := min(dialBackoff.Delay(d.attempts-1), left)
 	if ctx.Err() != nil || bound <= 0 {
 		return false
 	}

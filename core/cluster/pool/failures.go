@@ -6,7 +6,11 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/clustermanager"
+	"github.com/gdask/gdask/sdk/helper/retry"
 )
+
+// replaceBackoff is the delay before replacing a worker. It needs no limit, since the pool pauses after maxFailures.
+var replaceBackoff = retry.Policy{Initial: firstDelay}
 
 // failures tracks consecutive unexpected worker exits. After maxFailures, the pool pauses
 // until it is scaled manually.
@@ -33,7 +37,7 @@ func (p *Pool) countFailure(w *worker, reason string) {
 	f.attempt = p.attempt
 	f.text = reason
 
-	delay := firstDelay << (f.count - 1)
+	delay := replaceBackoff.Delay(f.count - 1)
 	if f.count == 1 && w != nil && !w.joined.IsZero() {
 		delay = 0 // the worker had joined, so its replacement should too
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
+	"github.com/gdask/gdask/sdk/helper/retry"
 )
 
 const (
@@ -16,6 +17,9 @@ const (
 	minRetryPause = 100 * time.Millisecond
 	maxRetryPause = 5 * time.Second
 )
+
+// outageBackoff is the minimum delay between attempts to write the journal again.
+var outageBackoff = retry.Policy{Initial: minRetryPause, Max: maxRetryPause}
 
 // outage is a period in which records are kept in memory. It ends when a snapshot of them
 // has been written. Its jobs run in this order, and start over after a pause if one fails:
@@ -34,11 +38,11 @@ type outage struct {
 	collecting  bool
 	hopeless    bool // records were dropped, so nothing can be saved anymore
 
-	job   *job
-	then  func() error // called on the writer's goroutine if job succeeds
-	began time.Time    // of the current attempt
-	retry *time.Timer
-	pause time.Duration
+	job      *job
+	then     func() error // called on the writer's goroutine if job succeeds
+	began    time.Time    // of the current attempt
+	retry    *time.Timer
+	failures int
 }
 
 func (o *outage) finished() <-chan struct{} {
@@ -195,9 +199,12 @@ func (w *writer) continueOutage() {
 	if o.state != nil {
 		o.takeBacklog()
 	}
-	o.pause = min(max(2*o.pause, minRetryPause), maxRetryPause)
+
+	delay := outageBackoff.Delay(o.failures)
+	o.failures++
+
 	// A large state takes long to write, so leave most of the time to other work.
-	o.retry.Reset(max(o.pause, min(4*time.Since(o.began), time.Minute)))
+	o.retry.Reset(max(delay, min(4*time.Since(o.began), time.Minute)))
 }
 
 // lastTry finishes the running attempt, and makes one more if that fails.

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -19,6 +20,9 @@ const (
 	closeTimeout = 2 * time.Second
 	warnInterval = time.Minute
 )
+
+// exportBackoff is the delay after a request that failed transiently.
+var exportBackoff = retry.Policy{Initial: firstBackoff, Max: maxBackoff, Jitter: 0.25}
 
 // Exporter sends spans in the background.
 type Exporter struct {
@@ -30,7 +34,7 @@ type Exporter struct {
 	// Only Run uses the remaining fields.
 	encoder    *encoder
 	client     *client
-	backoff    time.Duration // delay after the last request, before jitter; 0 unless it failed transiently
+	failures   int // consecutive requests that failed transiently
 	backoffEnd time.Time
 	throttled  time.Time // end of the collector's Retry-After delay
 	warnings   map[string]*warning
@@ -141,15 +145,15 @@ func (e *Exporter) deliver(ctx context.Context, closing <-chan struct{}, body []
 		last = e.client.post(attempt, body)
 		cancel()
 		if !last.retry {
-			e.backoff = 0
+			e.failures = 0
 			e.report(last, n)
 			return nil
 		}
 		// The delays outlast this request, so dropping it does not speed up the next one.
-		e.backoff = min(max(2*e.backoff, firstBackoff), maxBackoff)
-		jitter := 0.75 + rand.Float64()/2
+		delay := exportBackoff.Jittered(exportBackoff.Delay(e.failures), rand.Float64())
+		e.failures++
 		e.throttled = time.Now().Add(last.retryAfter)
-		e.backoffEnd = time.Now().Add(max(time.Duration(jitter*float64(e.backoff)), last.retryAfter))
+		e.backoffEnd = time.Now().Add(max(delay, last.retryAfter))
 		if ctx.Err() != nil || lastAttempt && last.retryAfter == 0 {
 			break
 		}
@@ -167,7 +171,7 @@ func (e *Exporter) deliver(ctx context.Context, closing <-chan struct{}, body []
 // pause waits until the next request may be sent, and returns false if there is no time
 // left for it. Shutdown cuts the backoff short, but not the collector's Retry-After.
 func (e *Exporter) pause(ctx context.Context, closing <-chan struct{}) bool {
-	if d := time.Until(e.backoffEnd); e.backoff > 0 && d > 0 {
+	if d := time.Until(e.backoffEnd); e.failures > 0 && d > 0 {
 		select {
 		case <-time.After(d):
 		case <-closing:

@@ -8,7 +8,6 @@ import (
 	"runtime/debug"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/gdask/gdask/sdk/security"
 )
@@ -59,11 +58,12 @@ func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <
 		return err
 	}
 
-	for pause := time.Millisecond; ; {
+	failures := 0
+	for {
 		conn, err := ln.Accept()
 		switch {
 		case err == nil:
-			pause = time.Millisecond
+			failures = 0
 			s.prepare(conn, out) //nolint:contextcheck // see above
 		case errors.Is(err, net.ErrClosed), listening.Err() != nil:
 			return nil
@@ -71,7 +71,8 @@ func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <
 			if out.send(&Answer{Error: newError(err)}) != nil {
 				_ = c.Close()
 			}
-			pause = s.pause(pause)
+			_ = acceptBackoff.Wait(listening, failures) // the next attempt detects cancellation
+			failures++
 		}
 	}
 }

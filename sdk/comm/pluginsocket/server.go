@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/helper/waitingconns"
 	"github.com/gdask/gdask/sdk/pluginhandshake/peercred"
@@ -87,9 +88,13 @@ func Serve(path, name string, protocol comm.Protocol, logger hclog.Logger) (*Ser
 	return s, nil
 }
 
+// acceptBackoff is the delay after a listener fails to accept a connection.
+var acceptBackoff = retry.Policy{Initial: time.Millisecond, Max: time.Second}
+
 // accept accepts client connections and handles each in its own goroutine.
 func (s *Server) accept() {
-	for pause := time.Millisecond; ; {
+	failures := 0
+	for {
 		c, err := s.listener.Accept()
 		if errors.Is(err, net.ErrClosed) || s.ctx.Err() != nil {
 			return
@@ -97,11 +102,12 @@ func (s *Server) accept() {
 
 		if err != nil { // probably out of file descriptors, so retry
 			s.logger.Warn("failed to accept connection on plugin socket", "error", err)
-			pause = s.pause(pause)
+			_ = acceptBackoff.Wait(s.ctx, failures) // the next attempt detects cancellation
+			failures++
 			continue
 		}
 
-		pause = time.Millisecond
+		failures = 0
 		unix, ok := c.(*net.UnixConn)
 		if !ok || !s.add(unix) {
 			_ = c.Close()
@@ -115,12 +121,6 @@ func (s *Server) accept() {
 			}
 		})
 	}
-}
-
-// pause sleeps for d and returns the next backoff delay.
-func (s *Server) pause(d time.Duration) time.Duration {
-	_ = wait.Sleep(s.ctx, d)
-	return min(2*d, time.Second)
 }
 
 // add tracks c. It returns false if the server is closed.

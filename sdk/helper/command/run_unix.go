@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
@@ -183,11 +184,14 @@ func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
 	return status, terminated, err
 }
 
+// groupBackoff is the delay between checks for live processes in the group.
+var groupBackoff = retry.Policy{Initial: time.Millisecond, Max: 200 * time.Millisecond}
+
 // awaitGroup copies output until the group has no live process.
 func (p *running) awaitGroup() {
-	for pause := time.Millisecond; unix.Kill(-p.pid, 0) == nil &&
-		hasLiveMember(p.pid); pause = min(2*pause, 200*time.Millisecond) {
-		for end := time.Now().Add(pause); time.Now().Before(end); {
+	for attempt := 0; unix.Kill(-p.pid, 0) == nil && hasLiveMember(p.pid); attempt++ {
+		end := time.Now().Add(groupBackoff.Delay(attempt))
+		for time.Now().Before(end) {
 			p.copyOutput(max(1, int(time.Until(end).Milliseconds())))
 		}
 	}

@@ -3,6 +3,8 @@ package supervise
 import (
 	"cmp"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/retry"
 )
 
 // Restart policy modes.
@@ -76,15 +78,10 @@ func (h *history) decide(p Policy, e pastExit) (restart bool, delay time.Duratio
 		return false, 0
 	}
 
-	delay = p.FirstDelay
-	for i := 1; i < h.failures && delay < p.MaxDelay; i++ {
-		delay *= 2
-	}
-	return true, min(delay, p.MaxDelay)
+	return true, p.backoff().Delay(h.failures - 1)
 }
 
-// jitter varies a delay by up to 20%, so that processes that exited together do not
-// restart together. r is a random number in [0, 1).
-func jitter(d time.Duration, r float64) time.Duration {
-	return time.Duration(float64(d) * (0.8 + 0.4*r))
+// backoff returns the delays before restarts. Jitter keeps processes that exited together from restarting together.
+func (p Policy) backoff() retry.Policy {
+	return retry.Policy{Initial: p.FirstDelay, Max: p.MaxDelay, Jitter: 0.2}
 }

@@ -91,7 +91,7 @@ func TestPolicyDefaults(t *testing.T) {
 
 func TestJitter(t *testing.T) {
 	for r, want := range map[float64]time.Duration{0: 800 * time.Millisecond, 0.5: time.Second, 1: 1200 * time.Millisecond} {
-		if got := jitter(time.Second, r).Round(time.Microsecond); got != want {
+		if got := (Policy{}).backoff().Jittered(time.Second, r).Round(time.Microsecond); got != want {
 			t.Errorf("jitter(1s, %v) is %v, want %v", r, got, want)
 		}
 	}

@@ -196,7 +196,8 @@ func (s *Supervisor) giveUp(past *history, last pastExit, exit *ExitError, old I
 // backOff waits before a restart. It returns false if Stop was called. Kill and Restart
 // cut the delay short, since they request a restart anyway.
 func (s *Supervisor) backOff(delay time.Duration) bool {
-	t := time.NewTimer(jitter(delay, rand.Float64()))
+	delay = s.settings.Policy.backoff().Jittered(delay, rand.Float64())
+	t := time.NewTimer(delay)
 	defer t.Stop()
 
 	select {

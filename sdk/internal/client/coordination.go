@@ -11,7 +11,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/sdk/helper/pickle"
-	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -160,8 +160,12 @@ func (c *Client) releaseInBackground(ctx context.Context, op string, fields ...a
 			defer cancel()
 		}
 
-		for pause := 50 * time.Millisecond; pause <= time.Second; pause *= 4 {
-			if _, err := c.callNow(ctx, op, fields...); err == nil || wait.Sleep(ctx, pause) != nil {
+		backoff := retry.Policy{Initial: 50 * time.Millisecond, Factor: 4}
+		for attempt := range 3 {
+			if _, err := c.callNow(ctx, op, fields...); err == nil {
+				return
+			}
+			if err := backoff.Wait(ctx, attempt); err != nil {
 				return
 			}
 		}

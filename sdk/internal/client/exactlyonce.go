@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
-	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -157,6 +157,9 @@ func (c *Client) sendWithoutJournal(ctx context.Context, r *request) (wire.Opaqu
 // in between give the client time to notice if the session has ended too.
 const maxDrops = 8
 
+// dropBackoff is the delay before repeating a request whose connection broke.
+var dropBackoff = retry.Policy{Initial: 50 * time.Millisecond}
+
 // sendUntilAnswered sends r, and repeats it whenever its connection breaks.
 func (c *Client) sendUntilAnswered(ctx context.Context, r *request) (wire.Opaque, error) {
 	for drops := 0; ; drops++ {
@@ -176,7 +179,7 @@ func (c *Client) sendUntilAnswered(ctx context.Context, r *request) (wire.Opaque
 		}
 
 		c.pool.Forget(c.dialled)
-		if wait.Sleep(ctx, 50*time.Millisecond<<drops) != nil {
+		if dropBackoff.Wait(ctx, drops) != nil {
 			return o, err
 		}
 	}

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -53,6 +53,12 @@ type Outcome struct {
 	Err   error
 }
 
+// gatherBackoff is the delay before looking for missing results again.
+var gatherBackoff = retry.Policy{Initial: 5 * time.Millisecond, Max: time.Second}
+
+// busyBackoff is the delay before fetching from a busy worker again.
+var busyBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: time.Second, Jitter: 0.5}
+
 // Gather waits for fs, which must belong to c, and fetches their results in order. If
 // failFast is set, it returns the first future's error that it sees. Otherwise those
 // errors are reported in the outcomes, and Gather fails only if ctx is done. If a worker
@@ -69,7 +75,7 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 		g.remaining[i] = i
 	}
 
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	for attempt := 0; ; attempt++ {
 		if err := c.Wait(ctx, g.remainingFutures(), failFast); err != nil {
 			return nil, err
 		}
@@ -96,7 +102,7 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 			return g.outcomes, nil
 		}
 
-		if err := wait.Sleep(ctx, pause); err != nil {
+		if err := gatherBackoff.Wait(ctx, attempt); err != nil {
 			return nil, context.Cause(ctx)
 		}
 	}
@@ -339,7 +345,7 @@ func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet) (w
 	watch := time.AfterFunc(c.settings.FetchCheckInterval, func() { c.watchFetch(ctx, cancel, address, keys[0]) })
 	defer watch.Stop()
 
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	for attempt := 0; ; attempt++ {
 		reply, err := c.pool.GetData(ctx, address, &wire.GetData{Keys: keys, Who: c.id})
 		if err != nil {
 			return nil, errors.Join(err, context.Cause(ctx))
@@ -348,7 +354,7 @@ func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet) (w
 			return reply.Data, nil
 		}
 
-		if err := wait.Sleep(ctx, pause/2+rand.N(pause)); err != nil {
+		if err := busyBackoff.Wait(ctx, attempt); err != nil {
 			return nil, context.Cause(ctx)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -16,6 +17,9 @@ const (
 	// maxReportInterval caps the interval between reports for the same function.
 	maxReportInterval = 10 * time.Minute
 )
+
+// reportBackoff is the delay before each report about a function.
+var reportBackoff = retry.Policy{Initial: firstReport, Max: maxReportInterval}
 
 // refusedCalls reports calls that the client rejected without sending, because their
 // futures might never be checked. Errors that the program retrieves promptly are not
@@ -29,11 +33,11 @@ type refusedCalls struct {
 
 // refusals tracks the calls to one function that were rejected since the last report.
 type refusals struct {
-	calls  int
-	reason error // error of the first call
-	known  *atomic.Bool
-	timer  *time.Timer
-	after  time.Duration // delay before the next report; grows with each report
+	calls   int
+	reason  error // error of the first call
+	known   *atomic.Bool
+	timer   *time.Timer
+	reports int // reports made so far
 }
 
 // refusedError is stored in the key state of a rejected call. Callers see only the
@@ -67,7 +71,7 @@ func (r *refusedCalls) add(function string, reason error) error {
 
 	f := r.byFunction[function]
 	if f == nil {
-		f = &refusals{after: firstReport}
+		f = &refusals{}
 		if r.byFunction == nil {
 			r.byFunction = map[string]*refusals{}
 		}
@@ -77,7 +81,7 @@ func (r *refusedCalls) add(function string, reason error) error {
 	if f.calls == 0 {
 		f.reason = reason
 		f.known = new(atomic.Bool)
-		f.timer = time.AfterFunc(f.after, func() { r.reportFunction(function) })
+		f.timer = time.AfterFunc(reportBackoff.Delay(f.reports), func() { r.reportFunction(function) })
 	}
 
 	f.calls++
@@ -100,7 +104,7 @@ func (r *refusedCalls) reportFunction(function string) {
 
 	say := calls > 0 && !known.Load()
 	if say {
-		f.after = min(2*f.after, maxReportInterval)
+		f.reports++
 	}
 	r.mu.Unlock()
 

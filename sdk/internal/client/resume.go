@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -21,6 +21,9 @@ const (
 // attemptTimeout limits one attempt to reconnect, since no heartbeats watch it.
 const attemptTimeout = time.Minute
 
+// reconnectBackoff is the delay between attempts to reconnect.
+var reconnectBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: time.Second}
+
 // reconnect retries connecting until the timeout expires. The connection that it returns
 // is the current one.
 func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
@@ -32,7 +35,7 @@ func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 	defer cancel()
 
 	var refusal error
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	for attempt := 0; ; attempt++ {
 		n, err := c.tryReconnect(ctx)
 		switch {
 		case err == nil:
@@ -45,7 +48,7 @@ func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 				"address", c.Address(), "error", err)
 		}
 
-		if wait.Sleep(ctx, pause) != nil {
+		if reconnectBackoff.Wait(ctx, attempt) != nil {
 			if refusal != nil {
 				err = refusal
 			}

@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/retry"
+)
 
 // MemoryLimits holds memory thresholds in bytes. Zero disables a threshold.
 type MemoryLimits struct {
@@ -296,13 +300,16 @@ func (m *Machine) writeSucceeded() {
 	m.memory.collectedSinceWrite = false
 }
 
+// writeBackoff is how long spilling is suspended after a failed write.
+var writeBackoff = retry.Policy{Initial: minWriteBackoff, Max: maxWriteBackoff}
+
 // writeFailed suspends spilling for a while, since the disk is probably full.
 func (m *Machine) writeFailed() {
 	mem := &m.memory
 	if mem.failedWrites > 0 && mem.now < mem.nextWrite {
 		return // concurrent with a write that already failed
 	}
-	mem.nextWrite = mem.now + min(minWriteBackoff<<min(mem.failedWrites, 10), maxWriteBackoff)
+	mem.nextWrite = mem.now + writeBackoff.Delay(mem.failedWrites)
 	mem.failedWrites++
 	mem.pauseDisabled = false // values are piling up, so a pause is useful again
 }

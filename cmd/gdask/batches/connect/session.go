@@ -14,8 +14,8 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/suggest"
-	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
@@ -26,6 +26,9 @@ const (
 	slowResponse     = 10 * time.Second // until the user is told about a delay
 	briefOutage      = time.Second      // not worth mentioning
 )
+
+// reconnectBackoff is the delay before repeating a request whose connection was lost.
+var reconnectBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 
 // Session is a connection to a cluster's batches. It is safe for concurrent use.
 type Session struct {
@@ -122,7 +125,7 @@ func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, 
 	}
 
 	var lostAt time.Time
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+	for attempt := 0; ; attempt++ {
 		response, err := s.attempt(ctx, r, payload)
 		lost, isLost := errors.AsType[lostError](err)
 		switch {
@@ -140,7 +143,7 @@ func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, 
 			})
 		}
 
-		if err := wait.Sleep(ctx, pause); err != nil {
+		if err := reconnectBackoff.Wait(ctx, attempt); err != nil {
 			return nil, err
 		}
 	}

@@ -3,6 +3,8 @@ package failure
 import (
 	"strings"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/retry"
 )
 
 const (
@@ -39,6 +41,9 @@ type Kind struct {
 // Kind returns the class of failures that t belongs to.
 func (t *Task) Kind() Kind { return Kind{t.Key.Prefix(), t.Client, withoutNumbers(t.Summary())} }
 
+// logBackoff is the interval between messages about failures of the same kind.
+var logBackoff = retry.Policy{Initial: firstPause, Max: longestPause}
+
 // kind counts the failures of one Kind. Failures over the limits are counted under a Kind
 // with no cause, or under the zero Kind.
 type kind struct {
@@ -46,7 +51,7 @@ type kind struct {
 	latest *Task
 	count  int // failures since the last message
 	told   time.Time
-	pause  time.Duration
+	logged int // messages so far
 }
 
 // Add records a failure. It returns the message to log now, or nil if the failure will be
@@ -55,7 +60,7 @@ func (l *Logger) Add(t *Task) *Message {
 	k := l.kindOf(t)
 	k.latest = t
 	k.count++
-	if k.pause > 0 {
+	if k.logged > 0 {
 		return nil
 	}
 	return k.message(t.At)
@@ -66,7 +71,7 @@ func (l *Logger) Due(now time.Time) (due []*Message) {
 	kept := l.kinds[:0]
 	for _, k := range l.kinds {
 		switch {
-		case now.Sub(k.told) < k.pause:
+		case now.Sub(k.told) < logBackoff.Delay(k.logged-1):
 		case k.count == 0:
 			continue // the next failure is logged immediately
 		default:
@@ -121,11 +126,11 @@ func (l *Logger) kindOf(t *Task) *kind {
 
 func (k *kind) message(now time.Time) *Message {
 	m := &Message{Task: k.latest, Count: k.count, Others: k.Kind == Kind{}}
-	if k.pause > 0 {
+	if k.logged > 0 {
 		m.Since = now.Sub(k.told)
 	}
 	k.latest, k.count, k.told = nil, 0, now
-	k.pause = min(max(2*k.pause, firstPause), longestPause)
+	k.logged++
 	return m
 }
 

@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"runtime"
 	"strconv"
 	"sync/atomic"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -41,11 +40,14 @@ type refusedError struct{ reason string }
 
 func (e *refusedError) Error() string { return "registration rejected: " + e.reason }
 
+// joinBackoff is the delay between attempts to register.
+var joinBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: maxJoinPause, Jitter: 0.5}
+
 // join registers with the scheduler and starts a session. It retries until it succeeds,
 // the scheduler rejects the worker, or ctx is done.
 func (w *Worker) join(ctx context.Context) error {
 	var logged time.Time
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, maxJoinPause) {
+	for attempt := 0; ; attempt++ {
 		c, epoch, err := w.register(ctx)
 		if err == nil {
 			w.beginSession(c, epoch) //nolint:contextcheck // the session outlives ctx
@@ -66,7 +68,7 @@ func (w *Worker) join(ctx context.Context) error {
 			logged = time.Now()
 			w.logs.Warn("failed to join scheduler; retrying", "scheduler", w.Scheduler(), "error", err)
 		}
-		_ = wait.Sleep(ctx, pause/2+rand.N(pause))
+		_ = joinBackoff.Wait(ctx, attempt)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -86,21 +86,24 @@ func (w *workConnection) open() {
 	}
 }
 
+// connectBackoff is the delay between attempts to connect to the worker.
+var connectBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: time.Second}
+
 // connect dials the worker, retrying until the program host stops. The process may be
 // temporarily out of file descriptors, and the worker is waiting for the connection.
 func (w *workConnection) connect() (*wire.Conn, error) {
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	for attempt := 0; ; attempt++ {
 		c, err := connect(w.programHost.ctx, w.programHost.settings,
 			&programhost.Hello{Connection: programhost.WorkConnection})
 		if err == nil || w.programHost.ctx.Err() != nil {
 			return c, err
 		}
 
-		if pause == 10*time.Millisecond {
+		if attempt == 0 {
 			w.programHost.worker.logger.Warn("program failed to open another connection to its worker; retrying",
 				"error", err)
 		}
-		_ = wait.Sleep(w.programHost.ctx, pause) // the next attempt detects cancellation
+		_ = connectBackoff.Wait(w.programHost.ctx, attempt) // the next attempt detects cancellation
 	}
 }
 

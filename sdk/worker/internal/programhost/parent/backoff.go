@@ -1,14 +1,19 @@
 package parent
 
-import "time"
+import (
+	"time"
 
-// Delays before restarting a failed program. The delay doubles with each failure.
-const (
-	firstDelay   = 100 * time.Millisecond
-	maxDelay     = 200 * time.Millisecond // cap after a crash, since the program's other tasks are waiting
-	maxStartWait = 10 * time.Second       // cap after a failed start, during which tasks fail immediately
-	healthyAfter = time.Minute            // uptime that resets the delay
+	"github.com/gdask/gdask/sdk/helper/retry"
 )
+
+// healthyAfter is the uptime that resets the delay before a restart.
+const healthyAfter = time.Minute
+
+// crashBackoff is the delay after a crash. It is short, since the program's other tasks are waiting.
+var crashBackoff = retry.Policy{Initial: 100 * time.Millisecond, Max: 200 * time.Millisecond}
+
+// startBackoff is the delay after a failed start, during which tasks fail immediately.
+var startBackoff = retry.Policy{Initial: 100 * time.Millisecond, Max: 10 * time.Second}
 
 // backoff tracks when a program may be restarted.
 type backoff struct {
@@ -28,14 +33,12 @@ func (b *backoff) exited(now time.Time, uptime time.Duration, startErr error) {
 
 	b.startErr = startErr
 
-	delay := firstDelay << min(b.failures, 10)
+	var delay time.Duration
 	switch {
 	case startErr != nil:
-		delay = min(delay, maxStartWait)
-	case b.failures == 0:
-		delay = 0
-	default:
-		delay = min(delay, maxDelay)
+		delay = startBackoff.Delay(b.failures)
+	case b.failures > 0:
+		delay = crashBackoff.Delay(b.failures)
 	}
 
 	b.next = now.Add(delay)

@@ -30,7 +30,7 @@ func TestDelaysBeforeTheNextStart(t *testing.T) {
 		for range 20 {
 			b.exited(start, tt.uptime, tt.startErr)
 		}
-		if got := b.next.Sub(start); got > maxStartWait {
+		if got := b.next.Sub(start); got > startBackoff.Max {
 			t.Errorf("%s: the delay grows to %v", name, got)
 		}
 	}
