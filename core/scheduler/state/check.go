@@ -3,7 +3,6 @@ package state
 import (
 	"math"
 
-	"github.com/gdask/gdask/core/scheduler/state/usage"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -235,10 +234,10 @@ func (ix *shareIndex) check(m *Machine, report reportFunc) {
 
 // checkTotals compares the counts with those that check found.
 func (ix *shareIndex) checkTotals(lanes map[*lane]lane, tasks map[*share]int, report reportFunc) {
-	var all usage.Account
+	var all usageAccount
 	queued, active := 0, 0
 	for _, s := range ix.list {
-		own, inQueues := usage.Account{Recent: s.Recent}, 0
+		own, inQueues := usageAccount{Recent: s.Recent}, 0
 		for i, q := range s.queues {
 			if inQueues += q.length; q.shareIndex != i || q.lane.share != s {
 				report("incorrect queue index for "+s.client, "")
@@ -250,12 +249,12 @@ func (ix *shareIndex) checkTotals(lanes map[*lane]lane, tasks map[*share]int, re
 			if want.Recent, want.share, want.index = l.Recent, s, i; want != *l {
 				report("incorrect counts for a lane of "+s.client, "")
 			}
-			for _, a := range []*usage.Account{&own, &all} {
+			for _, a := range []*usageAccount{&own, &all} {
 				a.Assigned, a.Overtaking, a.Claimed = a.Assigned+l.Assigned, a.Overtaking+l.Overtaking, a.Claimed+l.Claimed
 			}
 			queued, active = queued+l.queued, active+l.active()
 		}
-		if own != s.Account || tasks[s] != s.tasks || inQueues != s.queued() || ix.byClient[s.client] != s || !(s.Recent >= 0) {
+		if own != s.usageAccount || tasks[s] != s.tasks || inQueues != s.queued() || ix.byClient[s.client] != s || !(s.Recent >= 0) {
 			report("incorrect counts for "+s.client, "")
 		}
 	}

@@ -3,8 +3,6 @@ package state
 import (
 	"math"
 	"time"
-
-	"github.com/gdask/gdask/core/scheduler/state/memoryuse"
 )
 
 // Config holds the settings of a Machine. Fields use Dask's names where an equivalent
@@ -103,13 +101,13 @@ func (c Config) withDefaults() Config {
 	if c.MemoryManager.Interval <= 0 {
 		c.MemoryManager.Interval = d.MemoryManager.Interval
 	}
-	if !memoryuse.IsMeasure(c.MemoryManager.Measure) {
+	if !isMemoryMeasure(c.MemoryManager.Measure) {
 		c.MemoryManager.Measure = d.MemoryManager.Measure
 	}
 	if c.Rebalance == (RebalanceConfig{}) {
 		c.Rebalance = d.Rebalance
 	}
-	if !memoryuse.IsMeasure(c.Rebalance.Measure) {
+	if !isMemoryMeasure(c.Rebalance.Measure) {
 		c.Rebalance.Measure = d.Rebalance.Measure
 	}
 	if c.RecentToOldTime <= 0 {

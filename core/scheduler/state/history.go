@@ -11,8 +11,6 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/history"
-	"github.com/gdask/gdask/sdk/helper/units"
-	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -145,33 +143,6 @@ func (m *Machine) addKilledRun(t *task, w *worker, cause *failure.Cause) {
 	w.forgetExecuting(t)
 }
 
-// addFailure records a failed attempt and its cause.
-func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
-	x := t.rareFields()
-	a := status.Attempt{Number: x.retried + len(x.deaths), Retried: retried}
-	switch {
-	case len(f.Deaths) > 0:
-		last := f.Deaths[len(f.Deaths)-1]
-		a.Worker, a.Address = last.Name, last.Address
-	case len(f.ErredOn) > 0:
-		a.Address = f.ErredOn[len(f.ErredOn)-1]
-		a.Worker = a.Address
-		if w := m.workers.byAddress[a.Address]; w != nil {
-			a.Worker = w.registration.Name
-		}
-		fallthrough
-	default:
-		a.Number++
-	}
-	if c := m.clients.byID[f.Client]; c != nil {
-		a.Program = c.program
-	}
-	if x.batch != "" {
-		a.Program, a.Retried = BatchProgramPrefix+x.batch, retried || x.batchRetries
-	}
-	m.records.history.AddFailure(t.prefix.name, f, a)
-}
-
 // programDeath deduplicates program host deaths, which a worker reports once for each
 // task that the process had started.
 type programDeath struct {
@@ -274,140 +245,6 @@ func (m *Machine) Timeline(since, now time.Time) []history.Step {
 		history.Spread(steps, start, end-start, func(s *history.Step, seconds float64) { s.Of(r.Kind).Compute += seconds })
 	}
 	return steps
-}
-
-func (m *Machine) addWorkerEvent(w *worker, t status.EventType, text string) *history.Event {
-	return m.records.history.AddEvent(status.Event{Time: m.event.now, Type: t, Worker: w.registration.Name, Address: w.address, Text: text})
-}
-
-func (m *Machine) addJoinEvent(w *worker) {
-	text := fmt.Sprintf("worker %s joined with %s", w.registration.Name, units.Count(w.nthreads, "thread"))
-	if limit := w.registration.MemoryLimit; limit > 0 {
-		text += " and " + digits.Bytes(limit)
-	}
-	m.addWorkerEvent(w, status.WorkerJoined, text)
-}
-
-// addStatusEvent records a pause or resume event. It must be called before the worker's
-// status changes.
-func (m *Machine) addStatusEvent(w *worker, next string) {
-	switch {
-	case next == statusPaused:
-		why := "memory usage is " + digits.Bytes(w.memory().Process)
-		if w.silentPython {
-			why = "a task is holding the GIL"
-		}
-		m.addWorkerEvent(w, status.WorkerPaused, fmt.Sprintf("worker %s paused: %s", w.registration.Name, why))
-	case w.status == statusPaused && next == statusRunning:
-		m.addWorkerEvent(w, status.WorkerResumed, fmt.Sprintf("worker %s resumed", w.registration.Name))
-	}
-}
-
-// addEndEvent records that a worker left or was lost. correctEndEvent adds the cause
-// later if the supervisor reports one.
-func (m *Machine) addEndEvent(w *worker, expected bool) {
-	if expected && !w.death.TakenAway() {
-		m.addWorkerEvent(w, status.WorkerLeft, fmt.Sprintf("worker %s left: %s", w.registration.Name, cmp.Or(w.death.Disconnected, "it shut down")))
-		return
-	}
-	w.death.tasks = w.kindsOfTasks()
-	w.death.event = m.addWorkerEvent(w, status.WorkerLost, "")
-	m.correctEndEvent(w, false)
-}
-
-// maxNamedKinds is the maximum number of task prefixes listed in a worker death event.
-const maxNamedKinds = 3
-
-// kindsOfTasks lists the prefixes of the assigned tasks that may have caused the worker's death.
-func (w *worker) kindsOfTasks() string {
-	var kinds []string
-	for _, t := range w.processing {
-		if len(kinds) < maxNamedKinds && w.death.mayBeCausedBy(t.key) && !slices.Contains(kinds, t.prefix.name) {
-			kinds = append(kinds, t.prefix.name)
-		}
-	}
-	return strings.Join(kinds, ", ")
-}
-
-// correctEndEvent updates the worker's departure event with the latest information. sure
-// indicates that the worker will not reconnect.
-func (m *Machine) correctEndEvent(w *worker, sure bool) {
-	d, t := w.death, status.WorkerLost
-	if d.event == nil {
-		return
-	}
-	what := "was lost"
-	switch {
-	case d.Reported && d.expected && !d.OutOfMemory && !d.TakenAway():
-		m.records.history.Correct(d.event, status.WorkerLeft, fmt.Sprintf("worker %s left: it was stopped", w.registration.Name))
-		m.records.history.SetCause(d.event, "")
-		return
-	case sure || d.Reported || d.Cause != "":
-		t, what = status.WorkerDied, "died"
-	}
-	if d.tasks != "" {
-		what += " while processing " + d.tasks
-	}
-	m.records.history.Correct(d.event, t, fmt.Sprintf("worker %s %s: %s", w.registration.Name, what, d.Summary()))
-	m.records.history.SetCause(d.event, d.Kind())
-}
-
-// cameBack updates the departure event of a lost worker that has reconnected.
-func (m *Machine) cameBack(w *worker) {
-	if e := w.death.event; e != nil {
-		m.records.history.Correct(e, status.WorkerLeft, fmt.Sprintf("worker %s was temporarily disconnected: %s", w.registration.Name, w.death.Summary()))
-		m.records.history.SetCause(e, "")
-	}
-}
-
-// cancellation tracks the event for a client's recent cancellations, so that a burst is
-// reported as one event.
-type cancellation struct {
-	event *history.Event
-	tasks int
-}
-
-// cancellationTime is the window in which a client's cancellations are merged into one event.
-const cancellationTime = 10 * time.Second
-
-// addCancellation records that a client cancelled n unfinished tasks. example is one of
-// them; the event mentions its prefix.
-func (m *Machine) addCancellation(c *client, example *task, n int) {
-	if c == nil || n == 0 {
-		return
-	}
-	if e := c.cancelled.event; e == nil || m.event.now.Sub(e.Time) > cancellationTime {
-		c.cancelled = cancellation{event: m.records.history.AddEvent(status.Event{Time: m.event.now, Type: status.Cancelled, By: cmp.Or(c.program, c.id)})}
-	}
-	c.cancelled.tasks += n
-	m.records.history.Correct(c.cancelled.event, status.Cancelled,
-		fmt.Sprintf("cancelled %s (e.g. %s)", units.Count(c.cancelled.tasks, "task"), example.prefix.name))
-}
-
-// Changed records an external change to the cluster, such as a new worker count.
-type Changed struct {
-	Type     status.EventType
-	By, Text string
-}
-
-func (e Changed) apply(m *Machine) {
-	m.records.history.AddEvent(status.Event{Time: m.event.now, Type: e.Type, By: cmp.Or(e.By, "unknown"), Text: e.Text})
-}
-
-// ReadingGraph reports that the graph reader started on a graph or, with the same Start, is done with it.
-type ReadingGraph struct {
-	Start time.Time
-	Done  bool
-}
-
-func (e ReadingGraph) apply(m *Machine) { m.records.history.SetReading(m.event.now, e.Start, e.Done) }
-
-// Happened records an event that nobody requested. The machine sets its time.
-type Happened status.Event
-
-func (e Happened) apply(m *Machine) {
-	e.Time = m.event.now
-	m.records.history.AddEvent(status.Event(e))
 }
 
 // ReportBegins marks the start of a report, separating earlier runs from the runs that

@@ -3,9 +3,6 @@ package state
 import (
 	"slices"
 	"time"
-
-	"github.com/gdask/gdask/core/scheduler/state/history"
-	"github.com/gdask/gdask/core/scheduler/state/memoryuse"
 )
 
 // MemoryManagerConfig configures the active memory manager. The field names match Dask's
@@ -141,73 +138,4 @@ func (t *task) usefulReplicas() int {
 		n++
 	}
 	return max(t.replicaTarget(), n)
-}
-
-// MemoryUse is a worker's memory usage in bytes, broken down into Dask's categories.
-type MemoryUse = memoryuse.Use
-
-// MemoryMeasures lists the names accepted by MemoryUse.Measure.
-var MemoryMeasures = memoryuse.Measures
-
-// memory returns the worker's memory usage. The process size comes from heartbeats, and
-// is treated as stale if it is smaller than the managed memory.
-func (w *worker) memory() MemoryUse {
-	managed := max(w.nbytes-clampBytes(w.metrics.SpilledMem), 0)
-	r := MemoryUse{Managed: managed, Process: max(clampBytes(w.metrics.Memory), managed), Spilled: clampBytes(w.metrics.SpilledDisk)}
-	unmanaged := r.Process - managed
-	r.UnmanagedOld = min(w.unmanagedMemory.Value(), unmanaged)
-	r.UnmanagedRecent = unmanaged - r.UnmanagedOld
-	return r
-}
-
-// Memory returns the total memory usage of all workers.
-func (m *Machine) Memory() (sum MemoryUse) {
-	for _, w := range m.workers.list {
-		r := w.memory()
-		sum.Process += r.Process
-		sum.Managed += r.Managed
-		sum.UnmanagedOld += r.UnmanagedOld
-		sum.UnmanagedRecent += r.UnmanagedRecent
-		sum.Spilled += r.Spilled
-	}
-	return sum
-}
-
-// sampleMemory adds the workers' last heartbeats to the history. It does not use the sizes
-// that the scheduler knows, since they are newer than the sizes of what was spilled.
-func (m *Machine) sampleMemory() {
-	sum, unlimited := history.Memory{}, false
-	for _, w := range m.workers.list {
-		process, spilled, limit := clampBytes(w.metrics.Memory), clampBytes(w.metrics.SpilledMem), clampBytes(w.registration.MemoryLimit)
-		sum.Process += process
-		sum.Managed += min(max(clampBytes(w.metrics.Managed)-spilled, 0), process)
-		sum.Spilled += spilled
-		sum.Limit += limit
-		if limit == 0 {
-			unlimited = true
-		} else if used := float64(process) / float64(limit); used > sum.Fullest {
-			sum.Fullest, sum.Worker = used, w.registration.Name
-		}
-	}
-	if unlimited {
-		sum.Limit = 0
-	}
-	m.records.history.SampleMemory(m.event.now, &sum)
-}
-
-// clampBytes clamps a reported size so that sums cannot overflow.
-func clampBytes(n int64) int64 { return min(max(n, 0), maxNbytes) }
-
-// recordUnmanagedMemory samples the part of the worker's memory that is not accounted for
-// by results.
-func (s *shared) recordUnmanagedMemory(w *worker) {
-	n := clampBytes(w.metrics.Memory) - w.nbytes + clampBytes(w.metrics.SpilledMem)
-	w.unmanagedMemory.Add(s.event.now, max(n, 0), s.config.RecentToOldTime)
-	w.growth.Sample(max(n, 0))
-}
-
-// measure returns the value of the named memory measure.
-func (w *worker) measure(name string) int64 {
-	n, _ := w.memory().Measure(name)
-	return n
 }

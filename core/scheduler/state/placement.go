@@ -1,7 +1,6 @@
 package state
 
 import (
-	"math"
 	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -378,51 +377,4 @@ func (p *placement) listInputsForGDask(t *task, w *worker, c *wire.ComputeTask) 
 		}
 		c.InputSizes[i] = p.sizeOf(d)
 	}
-}
-
-// maxPipelinedSeconds returns the longest mean duration for which tasks are pipelined.
-func (p *placement) maxPipelinedSeconds(t *task) float64 {
-	return p.config.PipelineDuration.Seconds() / 2 * t.pipelineScale()
-}
-
-// transfersInAdvance is the allowed ratio of transfer time to compute time in a worker's
-// pipeline. Transfers overlap with other tasks, and the more inputs a worker knows about,
-// the more it can fetch in one request.
-const transfersInAdvance = 32
-
-// pipelineCost returns a task's contribution to a worker's pipeline, in seconds. The cost
-// is capped at PipelineDuration for each of its threads.
-func (p *placement) pipelineCost(t *task, e expectedTime) float64 {
-	return math.Min(float64(e.compute)/t.pipelineScale()+float64(e.transfer)/transfersInAdvance, t.work(p.config.PipelineDuration.Seconds()))
-}
-
-// canPipeline reports whether t can be sent ahead of time because tasks with its prefix
-// are known to be short.
-func (p *placement) canPipeline(t *task) bool {
-	stats := t.prefix
-	return p.config.PipelineDuration > 0 && stats.samples > 0 && stats.meanDuration <= p.maxPipelinedSeconds(t)
-}
-
-// hasPipelineRoom reports whether a worker with no free slot can accept pipelined tasks.
-func (p *placement) hasPipelineRoom(w *worker) bool {
-	n := float64(w.nthreads)
-	return p.config.PipelineDuration > 0 && w.usedSlots() < w.nthreads*p.config.PipelineTasks &&
-		w.pipelinedSeconds < n*p.config.PipelineDuration.Seconds()
-}
-
-// fitsPipeline reports whether t can be pipelined to w. The pipeline is limited by total
-// work, by expected result size, and by the number of short runs observed so far, so a
-// new task prefix ramps up slowly.
-//
-// Users of Dask workers expect worker-saturation to bound the number of intermediate
-// results in memory, so tasks with dependents are never pipelined to those workers. The
-// same applies to Python tasks on other workers when worker-saturation is 1 or less.
-func (p *placement) fitsPipeline(w *worker, t *task, n, slots int) bool {
-	stats := t.prefix
-	isStrict := func() bool {
-		return w.isDasks() || p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime
-	}
-	return (len(t.dependents) == 0 || !isStrict()) && p.hasPipelineRoom(w) && n < slots+stats.samples &&
-		float64(n+1)*stats.meanBytes <= float64(p.config.PipelineBytes) &&
-		w.pipelinedSeconds+stats.meanDuration/t.pipelineScale() <= float64(w.nthreads)*p.config.PipelineDuration.Seconds()
 }

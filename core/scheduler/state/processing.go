@@ -1,12 +1,6 @@
 package state
 
-import (
-	"slices"
-	"time"
-
-	"github.com/gdask/gdask/core/scheduler/state/usage"
-	"github.com/gdask/gdask/sdk/wire"
-)
+import "github.com/gdask/gdask/sdk/wire"
 
 // A task is in the processing state from the time it is assigned to a worker until the
 // worker reports the outcome. During that time it counts toward the worker's occupancy.
@@ -79,7 +73,7 @@ func (p *placement) setExpected(t *task, e expectedTime) {
 	w.occupancy += e.seconds() - t.expected.seconds()
 	w.pipelinedSeconds += p.pipelineCost(t, e) - p.pipelineCost(t, t.expected)
 	t.expected = e
-	if c := usage.ClaimOf(float64(e.compute) / t.work(1)); c > t.claim {
+	if c := claimFor(float64(e.compute) / t.work(1)); c > t.claim {
 		p.countAssigned(t, -1)
 		t.claim = c
 		p.countAssigned(t, 1)
@@ -101,106 +95,6 @@ func (p *placement) updateExpectedTime(t *task) {
 	corrected.compute = max(corrected.compute+float32(a.correction), 0)
 	p.setExpected(t, corrected)
 	p.updateAvailability(w)
-}
-
-// A worker starts its tasks in the order of the priorities that it was sent. The scheduler
-// replaces the generation in them with a position in the worker's line, so that lanes are served
-// in the order in which they were given slots. A line can be long: short tasks are pipelined,
-// tasks wait at their inputs, shuffle outputs are never queued, and worker-saturation may be
-// infinite. A lane that uses less than the one in line therefore overtakes: it sends a few tasks
-// to the front, whether or not the worker has a free slot. The line advances whenever it does not.
-
-// line describes the order of the tasks on a worker.
-type line struct {
-	lane           *lane   // of the task that last joined the line
-	offset         float64 // added to the generations of that lane's tasks
-	last           float64 // highest position in the line
-	lowestPriority float64 // lowest user priority since the line was last empty, negated
-	long, short    int     // number of overtaking tasks; short ones can be pipelined
-}
-
-// frontOfLine plus a run ID's low bits is an exact position before every generation.
-const frontOfLine = -(1 << 52)
-
-func (l *line) overtakers(short bool) *int {
-	if short {
-		return &l.short
-	}
-	return &l.long
-}
-
-// joinLine returns the position of a task that is about to be assigned to w. It is the task's
-// generation unless tasks of other lanes have been waiting there.
-func (p *placement) joinLine(t *task, w *worker) float64 {
-	overtakes := p.mayOvertake(t, w)
-	if overtakes {
-		if t.set(flagOvertaking); p.overtakesInBulk(t) {
-			t.set(flagOvertakingShort)
-		}
-	}
-	if overtakes || t.restrictions.threads > 1 { // later tasks must not take the threads that were set aside for t
-		return float64(frontOfLine + t.runID&(1<<50-1))
-	}
-	l := &w.line
-	if w.usedSlots() < w.nthreads && l.long+l.short == 0 { // nothing is waiting for a thread
-		l.offset, l.last, l.lowestPriority = 0, 0, t.priority[0]
-	} else if l.lane != t.lane {
-		l.offset = l.last + 2 // the generations of nested graphs are slightly negative
-	}
-	position := l.offset + t.priority[1]
-	l.lane, l.last, l.lowestPriority = t.lane, max(l.last, position), max(l.lowestPriority, t.priority[0])
-	return position
-}
-
-// lastInLine returns a recently assigned task that is not overtaking, or nil. If w has a
-// backlog, the task is usually part of it.
-func (w *worker) lastInLine() *task {
-	for _, t := range slices.Backward(w.processing) {
-		if !t.is(flagOvertaking | flagSeceded) {
-			return t
-		}
-	}
-	return nil
-}
-
-// mayOvertake reports whether t can be sent to the front of the line of a busy worker.
-func (p *placement) mayOvertake(t *task, w *worker) bool {
-	if !p.hasRivals(t) || !w.running() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
-		return false
-	}
-	short, limit := p.overtakesInBulk(t), w.sharedSlots
-	if w.usedSlots()-w.line.long-w.line.short > w.sharedSlots {
-		limit += w.nthreads // a thread takes from the backlog unless its next task is already there
-	}
-	if short {
-		perThread := min(p.config.PipelineDuration.Seconds()/t.prefix.meanDuration, float64(p.config.PipelineTasks))
-		limit += min(int(perThread)*w.nthreads, t.prefix.samples)
-	}
-	if *w.line.overtakers(short) >= limit {
-		return false
-	}
-	last := w.lastInLine()
-	return last != nil && (t.priority[0] < last.priority[0] || t.lane != last.lane && p.runsBefore(t, last))
-}
-
-// overtakesInBulk reports whether t is so short that a thread needs many such tasks to stay busy.
-func (p *placement) overtakesInBulk(t *task) bool { return len(t.dependents) == 0 && p.canPipeline(t) }
-
-// maxSharedLine is the length, as a multiple of a worker's slots, up to which a line does not count
-// as a backlog. It leaves room for the tasks that wait at their inputs while programs take turns.
-const maxSharedLine = 3
-
-// mayJoinLine reports whether t can wait on w instead of in its queue without ending up behind
-// another lane's backlog.
-func (p *placement) mayJoinLine(t *task, w *worker) bool {
-	if !w.accepts(t) {
-		return false
-	}
-	if !p.rivalsWait(t) || w.usedSlots() < maxSharedLine*w.sharedSlots || p.mayOvertake(t, w) {
-		return true
-	}
-	last := w.lastInLine()
-	return last != nil && last.lane == t.lane
 }
 
 // work converts a run time of t to thread-seconds.
@@ -334,60 +228,4 @@ func (e Reschedule) apply(m *Machine) {
 		}
 		m.transitions.recommend(t, next)
 	}
-}
-
-// A Python process cannot serve results while one of its tasks holds the GIL. Tasks on
-// other workers that wait for those results would quickly fill every slot, so they do not
-// count against slots while they are stalled.
-
-// minPythonSilence is longer than typical pandas calls hold the GIL. A lower value would
-// assign extra tasks too eagerly, which costs memory.
-const minPythonSilence = 3 * time.Second
-
-func isPythonSilent(metrics *wire.Metrics) bool {
-	text := metrics.ExtraText(wire.SilentPython)
-	if text == "" {
-		return false
-	}
-	silence, err := time.ParseDuration(text)
-	return err == nil && silence >= minPythonSilence
-}
-
-// findStalledTasks recomputes worker.stalled for every worker.
-func (p *placement) findStalledTasks() {
-	anySilent := false
-	for _, w := range p.workers.list {
-		anySilent = anySilent || w.silentPython
-	}
-	for _, w := range p.workers.list {
-		if !anySilent && w.stalled == nil {
-			continue
-		}
-		w.stalled = nil
-		if anySilent && !w.silentPython {
-			w.stalled = map[*task]bool{}
-			for _, t := range w.processing {
-				if !t.is(flagSeceded) && t.silentHolder() != nil {
-					w.stalled[t] = true
-				}
-			}
-		}
-		p.updateAvailability(w)
-	}
-}
-
-// silentHolder looks for an input of t that is held only by unresponsive Python
-// processes. It returns one of the holders, or nil if there is no such input.
-func (t *task) silentHolder() *worker {
-	for i := range t.dependencies {
-		holders := &t.dependencies[i].task.whoHas
-		silent := 0
-		for silent < holders.len() && holders.at(silent).silentPython {
-			silent++
-		}
-		if silent > 0 && silent == holders.len() {
-			return holders.at(0)
-		}
-	}
-	return nil
 }

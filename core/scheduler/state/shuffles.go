@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
-	"github.com/gdask/gdask/core/scheduler/state/partitions"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -190,7 +189,7 @@ func (e StartShuffle) apply(m *Machine) {
 func (ix *shuffleIndex) activate(s *shuffle) {
 	ix.active[s.id] = s
 	s.barrier.set(flagShuffleBarrier)
-	s.barrier.rareFields().outputWorkers = partitions.Parse(s.partitionWorkers)
+	s.barrier.rareFields().outputWorkers = parsePartitionWorkers(s.partitionWorkers)
 	for _, output := range s.barrier.dependents {
 		output.task.set(flagShuffleOutput)
 	}
@@ -386,109 +385,40 @@ func (ix *shuffleIndex) recordFailure(t *task) {
 	}
 }
 
-// A run continues after a scheduler restart if all of its participants reconnect with their
-// shards. The journal can lag behind what the workers saw, so a recovered run may turn out
-// to be unusable. Its tasks then fail, and the first failure restarts the shuffle.
+// isBarrier reports whether t is the barrier task of a P2P shuffle.
+func (t *task) isBarrier() bool { return strings.Contains(string(t.key), barrierPrefix) }
 
-func (ix *shuffleIndex) recordWorker(s *shuffle, w *worker) {
-	ix.journal.add(record.ShuffleWorkers.Put(s.id+" "+w.address, record.ShuffleWorker{Shuffle: s.id, Address: w.address, ServerID: w.registration.ServerID}))
-}
-
-func (ix *shuffleIndex) recordEnd(s *shuffle) {
-	ix.journal.add(record.Shuffles.Delete(s.id))
-	for _, address := range slices.Concat(s.workerAddresses(), slices.Sorted(maps.Keys(s.away))) {
-		ix.journal.add(record.ShuffleWorkers.Delete(s.id + " " + address))
+// fedBarriers appends the barriers of the shuffles whose run ID t returns. Only barrier and
+// transfer tasks have any.
+func (t *task) fedBarriers(barriers []*task) []*task {
+	if t.isBarrier() {
+		return append(barriers, t)
 	}
-}
-
-// recover loads the journal's runs, which wait for their participants.
-func (ix *shuffleIndex) recover(saved *record.State) {
-	runs := map[string]*shuffle{}
-	for _, e := range record.Shuffles.All(saved) {
-		runs[e.Key] = &shuffle{
-			id: e.Key, runID: e.Value.RunID, barrier: ix.tasks.Get(barrierKey(e.Key)), runSpec: e.Value.RunSpec.Opaque(),
-			partitionWorkers: e.Value.PartitionWorkers, workers: map[*worker]bool{}, recovered: true, away: map[string]string{},
+	for _, e := range t.dependents {
+		if e.task.isBarrier() || e.task.fusedTask() == t {
+			barriers = e.task.fedBarriers(barriers)
 		}
 	}
-	for _, e := range record.ShuffleWorkers.All(saved) {
-		if s := runs[e.Value.Shuffle]; s != nil {
-			s.away[e.Value.Address] = e.Value.ServerID
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(runs)) {
-		if s := runs[id]; s.barrier != nil && len(s.away) > 0 {
-			ix.activate(s)
-		} else {
-			ix.recordEnd(s)
-		}
-	}
+	return barriers
 }
 
-// AwaitsShuffleWorkers reports whether a shuffle has a recovered run whose fate is undecided.
-func (m *Machine) AwaitsShuffleWorkers(id string) bool {
-	s := m.shuffles.active[id]
-	return s != nil && s.away != nil
-}
-
-// ContinuingShuffles returns the recovered runs that a reconnecting worker must keep, and
-// the latest run ID. The worker must drop all other runs up to that ID.
-func (m *Machine) ContinuingShuffles(address, serverID string) (runs []int64, last int64) {
-	for _, s := range m.shuffles.active {
-		if id, away := s.away[address]; away && id == serverID {
-			runs = append(runs, s.runID)
+// barriers returns the barriers of the shuffles in which t is a transfer, barrier or output task.
+func (t *task) barriers() []*task {
+	barriers := t.fedBarriers(nil)
+	for _, e := range t.dependencies {
+		if e.task.isBarrier() {
+			barriers = append(barriers, e.task)
 		}
 	}
-	slices.Sort(runs)
-	return runs, m.shuffles.lastRunID
+	return barriers
 }
 
-// workerReturned adds a reconnecting worker to the recovered runs whose shards it has kept.
-func (ix *shuffleIndex) workerReturned(w *worker) {
-	for _, s := range ix.active {
-		if id, away := s.away[w.address]; away && id == w.registration.ServerID && w.registration.KeptShuffles {
-			delete(s.away, w.address)
-			s.workers[w] = true
-		}
+// fusedTask returns the fused task that t is an alias of, or nil if there is none. When
+// Dask fuses a chain of tasks, the last one becomes an alias of a new task whose name has
+// the original name as a suffix.
+func (t *task) fusedTask() *task {
+	if len(t.dependencies) == 1 && strings.HasSuffix(t.dependencies[0].task.group.name, "-"+t.group.name) {
+		return t.dependencies[0].task
 	}
-}
-
-// continueOn reports whether each of the barriers has a recovered run in which w
-// participates. Otherwise, what w holds or runs for them belongs to a run that is over.
-func (ix *shuffleIndex) continueOn(w *worker, barriers []*task) bool {
-	return !slices.ContainsFunc(barriers, func(b *task) bool {
-		s := ix.shuffleOf(b)
-		return s == nil || s.away == nil || !s.workers[w]
-	})
-}
-
-// finishRecovery decides which recovered runs continue.
-func (ix *shuffleIndex) finishRecovery() {
-	used := func(t *task) bool { return t != nil && (t.state == Memory || t.state == Processing) }
-	transferred := func(e edge) bool { return used(e.task) || used(e.task.fusedTask()) }
-	for _, id := range slices.Sorted(maps.Keys(ix.active)) {
-		switch s := ix.active[id]; {
-		case s == nil: // restarted with another one
-		case !used(s.barrier) && !slices.ContainsFunc(s.barrier.dependencies, transferred):
-			ix.end(s, "none of its results survived the scheduler's restart")
-		case len(s.away) > 0:
-			ix.restart(s, "a worker did not reconnect with its shards after the scheduler restarted")
-		default:
-			s.away = nil
-		}
-	}
-}
-
-// RestartRecoveredShuffles precedes a TaskErred. It restarts the recovered runs that the task
-// belongs to, since the outage may have caused the failure. Other failures recur in the new run.
-type RestartRecoveredShuffles TaskErred
-
-func (e RestartRecoveredShuffles) apply(m *Machine) {
-	if w := m.workers.byAddress[e.Worker]; w == nil || len(m.shuffles.active) == 0 || m.assignedTask(w, e.Key, e.RunID) == nil {
-		return
-	}
-	for _, barrier := range m.tasks.Get(e.Key).barriers() {
-		if s := m.shuffles.shuffleOf(barrier); s != nil && s.recovered {
-			m.shuffles.restart(s, "task "+e.Key.Short()+" failed after the scheduler restarted")
-		}
-	}
+	return nil
 }

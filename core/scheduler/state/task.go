@@ -1,14 +1,11 @@
 package state
 
 import (
-	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
-	"github.com/gdask/gdask/core/scheduler/state/partitions"
 	"github.com/gdask/gdask/core/scheduler/state/progress"
-	"github.com/gdask/gdask/core/scheduler/state/usage"
 	"github.com/gdask/gdask/sdk/helper/keytable"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -77,7 +74,7 @@ type task struct {
 	stamp              uint32
 	state, recommended State
 	flags              taskFlags
-	claim              usage.Claim // valid in the processing state
+	claim              usageClaim // valid in the processing state
 	suspicious         uint8
 	era                uint8 // workerIndex.era when the task was created
 	countedIn          uint8 // number of the work that counts its outcome; 0 if none
@@ -105,7 +102,7 @@ type rareFields struct {
 	lostReason      string             // why the task can never run, reported to its clients
 	actorHome       *worker            // worker that hosts the actor
 	unbound         *workerRestriction // original restriction of an output task that a shuffle bound to a worker
-	outputWorkers   partitions.Workers // of a barrier task's latest run
+	outputWorkers   partitionWorkers   // of a barrier task's latest run
 }
 
 // workerRestriction is the subset of restrictions that names workers.
@@ -224,80 +221,6 @@ func (s *shared) newTask(k wire.Key) *task {
 	return t
 }
 
-// A node is a worker that holds a task's result or a client that wants it. Each node
-// keeps a list of its tasks.
-type node interface{ *worker | *client }
-
-// link connects a task to a node. index is the task's position in the node's list.
-type link[T node] struct {
-	node  T
-	index int32
-}
-
-// links is the set of nodes linked to a task. The common case of a single node requires
-// no allocation.
-type links[T node] struct {
-	first link[T]
-	rest  *[]link[T]
-}
-
-func (l *links[T]) len() int {
-	if l.first.node == nil {
-		return 0
-	}
-	if l.rest == nil {
-		return 1
-	}
-	return 1 + len(*l.rest)
-}
-
-func (l *links[T]) at(i int) T { return l.ref(i).node }
-
-func (l *links[T]) ref(i int) *link[T] {
-	if i == 0 {
-		return &l.first
-	}
-	return &(*l.rest)[i-1]
-}
-
-// find returns the link to x, or nil.
-func (l *links[T]) find(x T) *link[T] {
-	for i := range l.len() {
-		if r := l.ref(i); r.node == x {
-			return r
-		}
-	}
-	return nil
-}
-
-func (l *links[T]) add(x T, pos int) {
-	n := link[T]{x, int32(pos)}
-	switch {
-	case l.first.node == nil:
-		l.first = n
-	case l.rest == nil:
-		l.rest = &[]link[T]{n}
-	default:
-		*l.rest = append(*l.rest, n)
-	}
-}
-
-// remove removes a link returned by find or ref.
-func (l *links[T]) remove(r *link[T]) {
-	if l.rest == nil {
-		l.first = link[T]{}
-		return
-	}
-	end := len(*l.rest) - 1
-	*r = (*l.rest)[end]
-	(*l.rest)[end] = link[T]{}
-	if end == 0 {
-		l.rest = nil
-		return
-	}
-	*l.rest = (*l.rest)[:end]
-}
-
 // edge is one direction of a dependency. It holds the task at the other end and the index
 // of the reverse edge in that task.
 type edge struct {
@@ -332,84 +255,4 @@ func (t *task) removeDependency(i int) {
 	if len(d.dependents) == 0 {
 		d.dependents = nil
 	}
-}
-
-// An actor is a task whose result is an object that stays on the worker that created it,
-// called its home. Other workers hold only handles. Handles look like replicas, but only
-// the home keeps the actor alive.
-
-// actorHome returns the worker that hosts the actor, or nil.
-func (t *task) actorHome() *worker {
-	if t.rare == nil {
-		return nil
-	}
-	return t.rare.actorHome
-}
-
-// setActorHome makes w the actor's home, unless it already has one.
-func (t *task) setActorHome(w *worker) {
-	if t.actorHome() == nil {
-		t.rareFields().actorHome = w
-		w.actors++
-	}
-}
-
-// clearActorHome clears the actor's home if it is w.
-func (t *task) clearActorHome(w *worker) {
-	if t.actorHome() == w {
-		t.rare.actorHome = nil
-		w.actors--
-	}
-}
-
-// hasNoHolder reports whether the result is lost. An actor is lost with its home, even if
-// other workers have handles.
-func (t *task) hasNoHolder() bool {
-	return t.whoHas.len() == 0 || t.is(flagActor) && t.actorHome() == nil
-}
-
-// Actors returns the number of actors on a worker, including those still being created.
-func (m *Machine) Actors(address string) int {
-	if w := m.workers.byAddress[address]; w != nil {
-		return w.actors
-	}
-	return 0
-}
-
-// isBarrier reports whether t is the barrier task of a P2P shuffle.
-func (t *task) isBarrier() bool { return strings.Contains(string(t.key), barrierPrefix) }
-
-// fedBarriers appends the barriers of the shuffles whose run ID t returns. Only barrier and
-// transfer tasks have any.
-func (t *task) fedBarriers(barriers []*task) []*task {
-	if t.isBarrier() {
-		return append(barriers, t)
-	}
-	for _, e := range t.dependents {
-		if e.task.isBarrier() || e.task.fusedTask() == t {
-			barriers = e.task.fedBarriers(barriers)
-		}
-	}
-	return barriers
-}
-
-// barriers returns the barriers of the shuffles in which t is a transfer, barrier or output task.
-func (t *task) barriers() []*task {
-	barriers := t.fedBarriers(nil)
-	for _, e := range t.dependencies {
-		if e.task.isBarrier() {
-			barriers = append(barriers, e.task)
-		}
-	}
-	return barriers
-}
-
-// fusedTask returns the fused task that t is an alias of, or nil if there is none. When
-// Dask fuses a chain of tasks, the last one becomes an alias of a new task whose name has
-// the original name as a suffix.
-func (t *task) fusedTask() *task {
-	if len(t.dependencies) == 1 && strings.HasSuffix(t.dependencies[0].task.group.name, "-"+t.group.name) {
-		return t.dependencies[0].task
-	}
-	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/history"
-	"github.com/gdask/gdask/core/scheduler/state/memoryuse"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -80,10 +79,10 @@ type worker struct {
 	retirement retirementStatus
 
 	metrics         wire.Metrics
-	lastHeartbeat   time.Time               // initially the registration time
-	executing       []KeyDuration           // tasks that were running at the last heartbeat
-	unmanagedMemory memoryuse.RecentMinimum // memory not accounted for by results, in bytes
-	growth          memoryuse.Growth
+	lastHeartbeat   time.Time     // initially the registration time
+	executing       []KeyDuration // tasks that were running at the last heartbeat
+	unmanagedMemory recentMinimum // memory not accounted for by results, in bytes
+	growth          memoryGrowth
 
 	failedInputs failedInputs
 

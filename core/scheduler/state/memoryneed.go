@@ -1,7 +1,8 @@
-// Package memoryneed estimates how much memory the tasks of a prefix need, from the
+package state
+
+// The scheduler estimates how much memory the tasks of a prefix need, from the
 // out-of-memory deaths that they were involved in. Workers measure this more precisely,
 // but what a worker has measured dies with it.
-package memoryneed
 
 const (
 	// firstPatience is the number of tasks per worker that must finish before an estimate is halved.
@@ -12,11 +13,11 @@ const (
 	maxHalvings = 4
 )
 
-// Estimate is the memory need of a task prefix. A death does not show which task caused
+// memoryNeed is the memory need of a task prefix. A death does not show which task caused
 // it, so the estimate starts high and falls as tasks finish. It falls more slowly each
 // time that this proves wrong, which keeps the number of deaths logarithmic in the number
 // of tasks. The zero value means that nothing is known.
-type Estimate struct {
+type memoryNeed struct {
 	Bytes    int64 // memory to reserve for each task
 	TooSmall int64 // largest memory limit under which a task died alone; 0 if none did
 
@@ -26,8 +27,8 @@ type Estimate struct {
 	halvings    int
 }
 
-// Death describes an out-of-memory death during a run.
-type Death struct {
+// oomDeath describes an out-of-memory death during a run.
+type oomDeath struct {
 	Limit   int64 // the worker's memory limit
 	Alone   bool  // no other task was running
 	Run     int64 // ID of the run
@@ -35,7 +36,7 @@ type Death struct {
 }
 
 // Raise updates the estimate after a death.
-func (e *Estimate) Raise(d Death) {
+func (e *memoryNeed) Raise(d oomDeath) {
 	if e.halvings > 0 {
 		e.patience *= 4
 	}
@@ -54,7 +55,7 @@ func (e *Estimate) Raise(d Death) {
 }
 
 // Finished updates the estimate after a task finished in a cluster with the given number of workers.
-func (e *Estimate) Finished(workers int) {
+func (e *memoryNeed) Finished(workers int) {
 	if e.Bytes == 0 {
 		return
 	}

@@ -1,19 +1,19 @@
-package memoryneed
+package state
 
 import "testing"
 
 func TestOnlyRunsThatHadTheEstimateRaiseItFurther(t *testing.T) {
-	var e Estimate
+	var e memoryNeed
 	for _, step := range []struct{ run, want int64 }{{1, 600}, {10, 600}, {11, 900}, {12, 900}} {
-		if e.Raise(Death{Limit: 900, Run: step.run, LastRun: max(step.run, 10)}); e.Bytes != step.want || e.TooSmall != 0 {
+		if e.Raise(oomDeath{Limit: 900, Run: step.run, LastRun: max(step.run, 10)}); e.Bytes != step.want || e.TooSmall != 0 {
 			t.Errorf("after a death of run %d: %+v, want %d bytes", step.run, e, step.want)
 		}
 	}
 }
 
 func TestOneDeathIsForgotten(t *testing.T) {
-	var e Estimate
-	e.Raise(Death{Limit: 900, Alone: true})
+	var e memoryNeed
+	e.Raise(oomDeath{Limit: 900, Alone: true})
 	for range 2 * firstPatience * maxHalvings {
 		if e.Bytes == 0 {
 			t.Fatal("forgotten too early")
@@ -27,12 +27,12 @@ func TestOneDeathIsForgotten(t *testing.T) {
 
 // The workers in this test learn nothing themselves, and die whenever two tasks run together.
 func TestDeathsBecomeRare(t *testing.T) {
-	var e Estimate
+	var e memoryNeed
 	deaths := 0
 	for run := range int64(20_000) {
 		if e.Bytes <= 450 {
 			deaths++
-			e.Raise(Death{Limit: 900, Run: run, LastRun: run})
+			e.Raise(oomDeath{Limit: 900, Run: run, LastRun: run})
 		}
 		e.Finished(2)
 	}

@@ -1,7 +1,4 @@
-// Package partitions predicts which worker holds the data for an output task of a P2P
-// shuffle. The scheduler cannot see which partition a task reads, but Dask's keys usually
-// end with its index. A wrong prediction is harmless: the task asks to be moved.
-package partitions
+package state
 
 import (
 	"encoding/json"
@@ -13,13 +10,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Workers maps the names of a run's output partitions to worker addresses. A name is the
-// partition's index in JSON, such as "3" or "[0, 1]".
-type Workers map[string]string
+// The scheduler predicts which worker holds the data for an output task of a P2P
+// shuffle. It cannot see which partition a task reads, but Dask's keys usually
+// end with its index. A wrong prediction is harmless: the task asks to be moved.
 
-// Parse decodes the assignment that a shuffle planner returned. It returns nil if the
+// partitionWorkers maps the names of a run's output partitions to worker addresses. A name is the
+// partition's index in JSON, such as "3" or "[0, 1]".
+type partitionWorkers map[string]string
+
+// parsePartitionWorkers decodes the assignment that a shuffle planner returned. It returns nil if the
 // planner uses another format than the built-in ones.
-func Parse(encoded []byte) (w Workers) {
+func parsePartitionWorkers(encoded []byte) (w partitionWorkers) {
 	if json.Unmarshal(encoded, &w) != nil {
 		return nil
 	}
@@ -27,7 +28,7 @@ func Parse(encoded []byte) (w Workers) {
 }
 
 // Of returns the address of the worker with the partition that key refers to, or "".
-func (w Workers) Of(key wire.Key) string {
+func (w partitionWorkers) Of(key wire.Key) string {
 	n, rest, err := msgp.ReadArrayHeaderBytes([]byte(key))
 	if err != nil || n < 2 || len(w) == 0 {
 		return ""

@@ -1,4 +1,4 @@
-package memoryuse
+package state
 
 import (
 	"fmt"
@@ -23,7 +23,7 @@ func TestGrowthIsAttributedToWhatRan(t *testing.T) {
 		"growth while idle":     {[]step{{"a", 1}, {"", 0}, {"", 0}, {"", 50}}, ""},
 		"no growth":             {[]step{{"a", 0}}, ""},
 	} {
-		var g Growth
+		var g memoryGrowth
 		level := int64(100)
 		g.Sample(level)
 		for i := range 100 {
@@ -37,7 +37,7 @@ func TestGrowthIsAttributedToWhatRan(t *testing.T) {
 				g.Sample(level)
 			}
 		}
-		if got := strings.Join(g.Suspects(), " "); got != c.want || len(g.byPrefix) > maxAttributed {
+		if got := strings.Join(g.Suspects(), " "); got != c.want || len(g.byPrefix) > maxAttributedPrefixes {
 			t.Errorf("%s: got %q of %d prefixes, want %q", name, got, len(g.byPrefix), c.want)
 		}
 	}

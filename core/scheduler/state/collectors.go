@@ -1,0 +1,77 @@
+package state
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// FinishedTask describes the outcome of a task.
+type FinishedTask struct {
+	Key      wire.Key
+	State    State       // Memory or Erred
+	Metadata wire.Opaque // task metadata set by worker plugins, or nil
+}
+
+// taskCollector records the outcomes of the tasks that clients request while it is active.
+type taskCollector struct {
+	name       string
+	unfinished map[wire.Key]struct{}
+	finished   []FinishedTask
+}
+
+const (
+	// maxCollectors is the maximum number of active collectors. Starting another evicts
+	// the oldest, whose client has probably exited without stopping it.
+	maxCollectors = 100
+	// maxCollectedTasks is the maximum number of tasks per collector. Additional tasks
+	// are ignored.
+	maxCollectedTasks = 1 << 20
+)
+
+// CollectTasks starts recording the outcomes of the tasks that clients request, until
+// StopCollectingTasks is called with the same name.
+func (m *Machine) CollectTasks(name string) {
+	m.StopCollectingTasks(name)
+	if len(m.records.collectors) == maxCollectors {
+		m.records.collectors = slices.Delete(m.records.collectors, 0, 1)
+	}
+	m.records.collectors = append(m.records.collectors, &taskCollector{name: name, unfinished: map[wire.Key]struct{}{}})
+}
+
+// StopCollectingTasks returns the tasks recorded since CollectTasks, in completion order.
+// It returns false if there is no collector with that name.
+func (m *Machine) StopCollectingTasks(name string) ([]FinishedTask, bool) {
+	i := slices.IndexFunc(m.records.collectors, func(c *taskCollector) bool { return c.name == name })
+	if i < 0 {
+		return nil, false
+	}
+	finished := m.records.collectors[i].finished
+	m.records.collectors = slices.Delete(m.records.collectors, i, i+1)
+	return finished, true
+}
+
+func (c *taskCollector) add(keys []wire.Key) {
+	for _, k := range keys {
+		if len(c.unfinished)+len(c.finished) >= maxCollectedTasks {
+			return
+		}
+		c.unfinished[k] = struct{}{}
+	}
+}
+
+// collectFinished records the outcome of t, taking its metadata from the current event.
+func (m *Machine) collectFinished(t *task) {
+	f := FinishedTask{Key: t.key, State: t.state}
+	if e, ok := m.event.value.(TaskFinished); ok && e.Key == t.key {
+		f.Metadata = e.Metadata
+		f.Metadata.Raw = bytes.Clone(e.Metadata.Raw) // avoid retaining the whole message
+	}
+	for _, c := range m.records.collectors {
+		if _, ok := c.unfinished[t.key]; ok {
+			delete(c.unfinished, t.key)
+			c.finished = append(c.finished, f)
+		}
+	}
+}

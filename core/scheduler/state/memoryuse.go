@@ -1,0 +1,152 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state/history"
+)
+
+// MemoryUse is a worker's memory usage in bytes, broken down as in Dask. Process is the sum of
+// Managed, UnmanagedOld and UnmanagedRecent.
+type MemoryUse struct {
+	// Process is the worker's process memory, as reported by the operating system.
+	Process int64
+	// Managed is the size of the results in memory.
+	Managed int64
+	// UnmanagedOld is the minimum unmanaged memory over the last 30 seconds.
+	// UnmanagedRecent is the excess over that minimum, which may be temporary.
+	UnmanagedOld, UnmanagedRecent int64
+	// Spilled is the size of the results spilled to disk.
+	Spilled int64
+}
+
+// Unmanaged returns the memory that is not accounted for by results.
+func (u MemoryUse) Unmanaged() int64 { return u.UnmanagedOld + u.UnmanagedRecent }
+
+// Optimistic returns the process memory excluding UnmanagedRecent, which may be released soon.
+func (u MemoryUse) Optimistic() int64 { return u.Managed + u.UnmanagedOld }
+
+// ManagedTotal returns the size of all results, in memory and on disk.
+func (u MemoryUse) ManagedTotal() int64 { return u.Managed + u.Spilled }
+
+// MemoryMeasures lists the names accepted by MemoryUse.Measure.
+var MemoryMeasures = []string{
+	"process", "managed", "managed_total", "spilled", "unmanaged", "unmanaged_old", "unmanaged_recent", "optimistic",
+}
+
+// Measure returns the measure with the given Dask name, such as "optimistic". It returns
+// false if the name is unknown.
+func (u MemoryUse) Measure(name string) (int64, bool) {
+	switch name {
+	case "optimistic":
+		return u.Optimistic(), true
+	case "process":
+		return u.Process, true
+	case "managed":
+		return u.Managed, true
+	case "managed_total":
+		return u.ManagedTotal(), true
+	case "unmanaged":
+		return u.Unmanaged(), true
+	case "unmanaged_old":
+		return u.UnmanagedOld, true
+	case "unmanaged_recent":
+		return u.UnmanagedRecent, true
+	case "spilled":
+		return u.Spilled, true
+	}
+	return 0, false
+}
+
+// isMemoryMeasure reports whether MemoryUse.Measure accepts name.
+func isMemoryMeasure(name string) bool {
+	_, ok := MemoryUse{}.Measure(name)
+	return ok
+}
+
+// recentMinimum tracks the minimum over a sliding time window. It discards any sample
+// that is followed by a smaller one, since that sample can never be the minimum again.
+type recentMinimum struct{ samples []memorySample }
+
+type memorySample struct {
+	at time.Time
+	n  int64
+}
+
+// Add adds a sample and discards samples older than keep.
+func (s *recentMinimum) Add(at time.Time, n int64, keep time.Duration) {
+	s.samples = slices.DeleteFunc(s.samples, func(x memorySample) bool { return x.n >= n || at.Sub(x.at) > keep })
+	s.samples = append(s.samples, memorySample{at, n})
+}
+
+// Value returns the current minimum, or 0 if there are no samples.
+func (s *recentMinimum) Value() int64 {
+	if len(s.samples) == 0 {
+		return 0
+	}
+	return s.samples[0].n
+}
+
+// memory returns the worker's memory usage. The process size comes from heartbeats, and
+// is treated as stale if it is smaller than the managed memory.
+func (w *worker) memory() MemoryUse {
+	managed := max(w.nbytes-clampBytes(w.metrics.SpilledMem), 0)
+	r := MemoryUse{Managed: managed, Process: max(clampBytes(w.metrics.Memory), managed), Spilled: clampBytes(w.metrics.SpilledDisk)}
+	unmanaged := r.Process - managed
+	r.UnmanagedOld = min(w.unmanagedMemory.Value(), unmanaged)
+	r.UnmanagedRecent = unmanaged - r.UnmanagedOld
+	return r
+}
+
+// Memory returns the total memory usage of all workers.
+func (m *Machine) Memory() (sum MemoryUse) {
+	for _, w := range m.workers.list {
+		r := w.memory()
+		sum.Process += r.Process
+		sum.Managed += r.Managed
+		sum.UnmanagedOld += r.UnmanagedOld
+		sum.UnmanagedRecent += r.UnmanagedRecent
+		sum.Spilled += r.Spilled
+	}
+	return sum
+}
+
+// sampleMemory adds the workers' last heartbeats to the history. It does not use the sizes
+// that the scheduler knows, since they are newer than the sizes of what was spilled.
+func (m *Machine) sampleMemory() {
+	sum, unlimited := history.Memory{}, false
+	for _, w := range m.workers.list {
+		process, spilled, limit := clampBytes(w.metrics.Memory), clampBytes(w.metrics.SpilledMem), clampBytes(w.registration.MemoryLimit)
+		sum.Process += process
+		sum.Managed += min(max(clampBytes(w.metrics.Managed)-spilled, 0), process)
+		sum.Spilled += spilled
+		sum.Limit += limit
+		if limit == 0 {
+			unlimited = true
+		} else if used := float64(process) / float64(limit); used > sum.Fullest {
+			sum.Fullest, sum.Worker = used, w.registration.Name
+		}
+	}
+	if unlimited {
+		sum.Limit = 0
+	}
+	m.records.history.SampleMemory(m.event.now, &sum)
+}
+
+// clampBytes clamps a reported size so that sums cannot overflow.
+func clampBytes(n int64) int64 { return min(max(n, 0), maxNbytes) }
+
+// recordUnmanagedMemory samples the part of the worker's memory that is not accounted for
+// by results.
+func (s *shared) recordUnmanagedMemory(w *worker) {
+	n := clampBytes(w.metrics.Memory) - w.nbytes + clampBytes(w.metrics.SpilledMem)
+	w.unmanagedMemory.Add(s.event.now, max(n, 0), s.config.RecentToOldTime)
+	w.growth.Sample(max(n, 0))
+}
+
+// measure returns the value of the named memory measure.
+func (w *worker) measure(name string) int64 {
+	n, _ := w.memory().Measure(name)
+	return n
+}

@@ -1,0 +1,187 @@
+package state
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// An out-of-memory death does not show which task is too large, or whether any is. The
+// tasks become suspects, which run alone from then on, and only their deaths alone count
+// toward allowed-failures.
+
+const (
+	// maxExcused is the number of deaths that are excused per task. It ends jobs in which
+	// memory runs out for another reason, such as a leak or a seceded task.
+	maxExcused = 10
+	// maxOversize is the multiple of a worker's memory limit up to which inputs are worth
+	// fetching. Spilled inputs are memory-mapped, so a task that only reads them may succeed.
+	maxOversize = 4
+)
+
+// runsAlone reports whether w can be asked to run a task alone.
+func (w *worker) runsAlone() bool { return w.registration.RunsAlone && w.registration.MemoryLimit > 0 }
+
+// capacity returns the worker's memory limit, or the maximum if it has none.
+func (w *worker) capacity() int64 {
+	if w.registration.MemoryLimit <= 0 {
+		return math.MaxInt64
+	}
+	return w.registration.MemoryLimit
+}
+
+// StartedAlone reports that a worker started a run for which it reserved all of its memory.
+type StartedAlone struct {
+	Worker string
+	RunID  int64
+}
+
+func (e StartedAlone) apply(m *Machine) {
+	if w := m.reportingWorker(e.Worker); w != nil {
+		w.aloneRun = e.RunID
+	}
+}
+
+// isAlone reports whether a processing task is running by itself.
+func (t *task) isAlone() bool {
+	return t.runID == t.processingOn.aloneRun && t.runID != 0 && !t.is(flagSeceded)
+}
+
+// noteRuns records what a lost worker is known to have been running.
+func (d *workerDeath) noteRuns(w *worker) {
+	for _, t := range w.processing {
+		if t.isAlone() {
+			d.alone = t.key
+		} else if t.is(flagSeceded) {
+			d.seceded = append(d.seceded, t.key)
+		}
+	}
+}
+
+// makeSuspect makes t run alone, and returns its record.
+func (t *task) makeSuspect() *record.Suspect {
+	x := t.rareFields()
+	if x.suspect == nil {
+		x.suspect = &record.Suspect{}
+	}
+	return x.suspect
+}
+
+// clearSuspect undoes makeSuspect.
+func (m *Machine) clearSuspect(t *task) {
+	if t.rare != nil && t.rare.suspect != nil {
+		t.rare.suspect = nil
+		m.journal.add(record.Suspects.Delete(string(t.key)))
+	}
+}
+
+// recoverSuspects restores the suspects from the journal.
+func (m *Machine) recoverSuspects(saved *record.State) {
+	for _, s := range record.Suspects.All(saved) {
+		if t := m.tasks.Get(wire.Key(s.Key)); t != nil {
+			*t.makeSuspect() = s.Value
+		} else {
+			m.journal.add(record.Suspects.Delete(s.Key))
+		}
+	}
+}
+
+// excuse learns from an out-of-memory death, and reports whether the task deserves
+// another attempt that does not count: it was not alone, or a larger worker can try it.
+func (m *Machine) excuse(t *task, w *worker, run int64, alone bool) bool {
+	s, limit, most := t.makeSuspect(), w.capacity(), maxExcused
+	t.prefix.need.Raise(oomDeath{Limit: limit, Alone: alone, Run: run, LastRun: m.placement.lastRunID})
+	if alone {
+		s.TooSmall = max(s.TooSmall, limit)
+	}
+	hasLarger := m.placement.largestWorker(t, w) != w
+	if !hasLarger && m.shortageOf(t, w).InputBytes > limit {
+		most = 1 // fetching the inputs can be enough to kill the worker
+	}
+	excused := (!alone || hasLarger) && s.Excused < most
+	if excused {
+		s.Excused++
+	}
+	m.journal.add(record.Suspects.Put(string(t.key), *s))
+	return excused
+}
+
+func (s *shared) shortageOf(t *task, w *worker) failure.Shortage {
+	limit := w.registration.MemoryLimit
+	r := failure.Shortage{
+		Limit: limit, Threshold: int64(s.config.Terminate * float64(limit)), Used: clampBytes(w.metrics.Memory),
+		Python: t.restrictions.runtime == pythonRuntime, Inputs: len(t.dependencies),
+	}
+	for _, e := range t.dependencies {
+		r.InputBytes += s.sizeOf(e.task)
+		r.LargestInput = max(r.LargestInput, s.sizeOf(e.task))
+	}
+	return r
+}
+
+// tooSmall returns the largest memory limit under which t, or recently another task with
+// its prefix, died alone. It is 0 if none did.
+func (t *task) tooSmall() int64 {
+	if t.rare != nil && t.rare.suspect != nil {
+		return max(t.rare.suspect.TooSmall, t.prefix.need.TooSmall)
+	}
+	return t.prefix.need.TooSmall
+}
+
+// memoryOn returns the memory that w must reserve for t; see wire.ComputeTask.Memory.
+func (t *task) memoryOn(w *worker) int64 {
+	switch {
+	case !w.runsAlone():
+		return 0
+	case t.rare != nil && t.rare.suspect != nil:
+		return w.registration.MemoryLimit
+	}
+	return min(t.prefix.need.Bytes, w.registration.MemoryLimit)
+}
+
+// largestWorker returns the least busy of the workers with the highest memory limit that
+// can run t, or w if none has a higher limit than w.
+func (p *placement) largestWorker(t *task, w *worker) *worker {
+	best := w
+	for _, c := range p.workers.list {
+		if c.capacity() <= w.capacity() || !c.isStaying() || !t.restrictions.allows(c) || p.tasks.unreadable > 0 && t.unsafeInputs(c) > 0 {
+			continue
+		}
+		if cmp.Or(cmp.Compare(best.capacity(), c.capacity()), cmp.Compare(c.usedSlots()*best.nthreads, best.usedSlots()*c.nthreads)) < 0 {
+			best = c
+		}
+	}
+	return best
+}
+
+// findRoom returns the worker for a task that may not fit in w. It returns nil and sets
+// the task's cause if the inputs are too large to try.
+func (p *placement) findRoom(t *task, w *worker, inputBytes int64) *worker {
+	if w = p.largestWorker(t, w); inputBytes <= w.capacity() || p.config.Terminate <= 0 {
+		return w
+	}
+	copiesInputs := strings.HasPrefix(t.prefix.name, "finalize") // Dask's task that concatenates a collection for compute
+	if !w.runsAlone() || copiesInputs || inputBytes/maxOversize > w.capacity() {
+		t.setCause(failure.InputsTooLarge(t.key, w.address, p.shortageOf(t, w), len(t.dependents) == 0))
+		return nil
+	}
+	t.makeSuspect()
+	return w
+}
+
+// checkSuspects verifies that excuses are bounded and that every held task has a deadline.
+func checkSuspects(m *Machine, report reportFunc) {
+	for t := range m.tasks.All() {
+		if t.rare != nil && t.rare.suspect != nil && t.rare.suspect.Excused > maxExcused {
+			report("too many deaths were excused", t.key)
+		}
+		if t.isHeld() && (!slices.Contains(m.records.exits.awaited, t.rare.heldFor) || t.state == Queued) {
+			report("held, but queued or not waiting for a report", t.key)
+		}
+	}
+}

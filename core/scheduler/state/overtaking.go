@@ -1,0 +1,103 @@
+package state
+
+import "slices"
+
+// A worker starts its tasks in the order of the priorities that it was sent. The scheduler
+// replaces the generation in them with a position in the worker's line, so that lanes are served
+// in the order in which they were given slots. A line can be long: short tasks are pipelined,
+// tasks wait at their inputs, shuffle outputs are never queued, and worker-saturation may be
+// infinite. A lane that uses less than the one in line therefore overtakes: it sends a few tasks
+// to the front, whether or not the worker has a free slot. The line advances whenever it does not.
+
+// line describes the order of the tasks on a worker.
+type line struct {
+	lane           *lane   // of the task that last joined the line
+	offset         float64 // added to the generations of that lane's tasks
+	last           float64 // highest position in the line
+	lowestPriority float64 // lowest user priority since the line was last empty, negated
+	long, short    int     // number of overtaking tasks; short ones can be pipelined
+}
+
+// frontOfLine plus a run ID's low bits is an exact position before every generation.
+const frontOfLine = -(1 << 52)
+
+func (l *line) overtakers(short bool) *int {
+	if short {
+		return &l.short
+	}
+	return &l.long
+}
+
+// joinLine returns the position of a task that is about to be assigned to w. It is the task's
+// generation unless tasks of other lanes have been waiting there.
+func (p *placement) joinLine(t *task, w *worker) float64 {
+	overtakes := p.mayOvertake(t, w)
+	if overtakes {
+		if t.set(flagOvertaking); p.overtakesInBulk(t) {
+			t.set(flagOvertakingShort)
+		}
+	}
+	if overtakes || t.restrictions.threads > 1 { // later tasks must not take the threads that were set aside for t
+		return float64(frontOfLine + t.runID&(1<<50-1))
+	}
+	l := &w.line
+	if w.usedSlots() < w.nthreads && l.long+l.short == 0 { // nothing is waiting for a thread
+		l.offset, l.last, l.lowestPriority = 0, 0, t.priority[0]
+	} else if l.lane != t.lane {
+		l.offset = l.last + 2 // the generations of nested graphs are slightly negative
+	}
+	position := l.offset + t.priority[1]
+	l.lane, l.last, l.lowestPriority = t.lane, max(l.last, position), max(l.lowestPriority, t.priority[0])
+	return position
+}
+
+// lastInLine returns a recently assigned task that is not overtaking, or nil. If w has a
+// backlog, the task is usually part of it.
+func (w *worker) lastInLine() *task {
+	for _, t := range slices.Backward(w.processing) {
+		if !t.is(flagOvertaking | flagSeceded) {
+			return t
+		}
+	}
+	return nil
+}
+
+// mayOvertake reports whether t can be sent to the front of the line of a busy worker.
+func (p *placement) mayOvertake(t *task, w *worker) bool {
+	if !p.hasRivals(t) || !w.running() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
+		return false
+	}
+	short, limit := p.overtakesInBulk(t), w.sharedSlots
+	if w.usedSlots()-w.line.long-w.line.short > w.sharedSlots {
+		limit += w.nthreads // a thread takes from the backlog unless its next task is already there
+	}
+	if short {
+		perThread := min(p.config.PipelineDuration.Seconds()/t.prefix.meanDuration, float64(p.config.PipelineTasks))
+		limit += min(int(perThread)*w.nthreads, t.prefix.samples)
+	}
+	if *w.line.overtakers(short) >= limit {
+		return false
+	}
+	last := w.lastInLine()
+	return last != nil && (t.priority[0] < last.priority[0] || t.lane != last.lane && p.runsBefore(t, last))
+}
+
+// overtakesInBulk reports whether t is so short that a thread needs many such tasks to stay busy.
+func (p *placement) overtakesInBulk(t *task) bool { return len(t.dependents) == 0 && p.canPipeline(t) }
+
+// maxSharedLine is the length, as a multiple of a worker's slots, up to which a line does not count
+// as a backlog. It leaves room for the tasks that wait at their inputs while programs take turns.
+const maxSharedLine = 3
+
+// mayJoinLine reports whether t can wait on w instead of in its queue without ending up behind
+// another lane's backlog.
+func (p *placement) mayJoinLine(t *task, w *worker) bool {
+	if !w.accepts(t) {
+		return false
+	}
+	if !p.rivalsWait(t) || w.usedSlots() < maxSharedLine*w.sharedSlots || p.mayOvertake(t, w) {
+		return true
+	}
+	last := w.lastInLine()
+	return last != nil && last.lane == t.lane
+}

@@ -1,0 +1,276 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// PoolLoad is the workload attributed to a pool. A task that several pools could run is
+// attributed to only one: preferably a pool whose existing workers have capacity for it,
+// otherwise the first pool that can still grow.
+type PoolLoad struct {
+	// Workers is the number of workers needed to finish the workload within the target duration.
+	Workers float64
+	// Waiting is the number of tasks waiting for a worker, and Running the number
+	// assigned to the pool's workers.
+	Waiting, Running int
+	// Seconds is the time that a single worker would need to run all of the tasks.
+	Seconds float64
+	// Joined is the number of workers that have joined and are not being retired.
+	Joined int
+	// Nbytes is the total size of the results on workers that have a memory limit, and
+	// MemoryLimit is the sum of those limits.
+	Nbytes, MemoryLimit int64
+	// Idle is the number of workers without tasks.
+	Idle int
+	// Closable holds the names of the idle workers whose results fit elsewhere, ordered
+	// by ascending bytes held.
+	Closable []string
+	// Expiring holds the closable workers that will stop too soon, or are too small, for waiting
+	// tasks that a new worker could run.
+	Expiring []string
+	// Others holds the names of the remaining joined workers, ordered by how soon they
+	// will be free.
+	Others []string
+	// Unsuited describes the waiting tasks that no pool can run. It is empty if there are none.
+	Unsuited string
+}
+
+// PoolLoads returns the load of each pool, in the order of the latest SetWorkerPools
+// event. If mayClose is not nil, only workers with those addresses are reported as
+// closable.
+func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
+	loads := make([]PoolLoad, len(m.workers.pools))
+	for i, p := range m.workers.pools {
+		loads[i] = m.scaling.runningLoad(p, mayClose)
+	}
+	m.countBacklogs()
+	kinds := m.scaling.waitingKinds()
+	for i, p := range m.workers.pools {
+		m.scaling.discountExpiring(p, kinds, &loads[i])
+	}
+	for i := range kinds {
+		if k := &kinds[i]; len(k.pools) > 0 {
+			m.scaling.divideWaiting(k, loads)
+		}
+	}
+	if text := m.scaling.describeUnsuited(kinds); text != "" {
+		for i := range loads {
+			loads[i].Unsuited = text
+		}
+	}
+	return loads
+}
+
+// discountExpiring finds the pool's workers that lack only the time for waiting tasks, or were
+// adopted and are too small for them. Such a worker is replaced if it is idle, and otherwise
+// counts as fully used.
+func (s *scaling) discountExpiring(p *workerPool, kinds []waitingKind, load *PoolLoad) {
+	for _, name := range p.Workers {
+		w := s.workers.byName[name]
+		needsNew := func(k waitingKind) bool {
+			l := k.restrictions
+			return (l.seconds > w.secondsLeft || !l.hasResources(w) && slices.Contains(p.Adopted, name)) && p.mayRun(l)
+		}
+		if w == nil || !w.isStaying() || !slices.ContainsFunc(kinds, needsNew) {
+			continue
+		}
+		if slices.Contains(load.Closable, name) {
+			load.Expiring = append(load.Expiring, name)
+		} else {
+			load.Workers += max(1-w.load(p.targetSeconds()), 0)
+		}
+	}
+}
+
+// runningLoad returns the load of a pool, excluding waiting tasks.
+func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) {
+	var all, idle []*worker
+	for _, name := range p.Workers {
+		w := s.workers.byName[name]
+		if w == nil || !w.isStaying() && w.status != statusInit {
+			continue
+		}
+		all = append(all, w)
+		load.Running += len(w.processing)
+		load.Seconds += w.occupancy / float64(w.nthreads)
+		load.Workers += w.load(p.targetSeconds())
+		if limit := w.registration.MemoryLimit; limit > 0 {
+			load.MemoryLimit += limit
+			load.Nbytes += w.nbytes
+		}
+		if w.isStaying() && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 &&
+			!s.shuffles.includes(w) && (mayClose == nil || slices.Contains(mayClose, w.address)) {
+			idle = append(idle, w)
+		}
+	}
+	load.Joined, load.Idle = len(all), len(idle)
+	load.Closable = s.closable(all, idle)
+	slices.SortStableFunc(all, func(a, b *worker) int {
+		return cmp.Or(cmp.Compare(a.seceded+a.actors, b.seceded+b.actors), cmp.Compare(a.occupancy/float64(a.nthreads), b.occupancy/float64(b.nthreads)))
+	})
+	for _, w := range all {
+		if !slices.Contains(load.Closable, w.registration.Name) {
+			load.Others = append(load.Others, w.registration.Name)
+		}
+	}
+	return load
+}
+
+// load returns the fraction of w needed to finish its tasks within duration seconds. A
+// value above 1 means that the tasks need more than one worker.
+func (w *worker) load(duration float64) float64 {
+	threads := min(w.occupancy/duration, float64(w.usedSlots()))
+	part := threads / float64(w.nthreads)
+	for r, used := range w.usedResources {
+		if total := w.offers(r); total > 0 && r != wire.ThreadsResource {
+			part = max(part, min(threads, 1)*used/total)
+		}
+	}
+	return part
+}
+
+// closable returns the names of the idle workers that can be closed, in order, while
+// leaving the pool with twice the memory that its results need. The last worker can be
+// closed only if other pools provide that memory.
+func (s *scaling) closable(all, idle []*worker) (names []string) {
+	slices.SortStableFunc(idle, func(a, b *worker) int {
+		return cmp.Or(cmp.Compare(min(len(a.hasWhat), 1), min(len(b.hasWhat), 1)), cmp.Compare(a.nbytes, b.nbytes))
+	})
+	pool, cluster := memoryBudgetOf(all), memoryBudgetOf(s.remaining())
+	results := 0
+	for _, w := range s.workers.list {
+		cluster.needed += 2 * float64(w.nbytes)
+	}
+	for _, w := range all {
+		pool.needed += 2 * float64(w.nbytes)
+		results += len(w.hasWhat)
+	}
+	for _, w := range idle {
+		one := memoryBudgetOf([]*worker{w})
+		pool.subtract(one)
+		cluster.subtract(one)
+		switch {
+		case results == 0:
+		case pool.workers > 0 && len(w.hasWhat) > 0 && !pool.isSufficient(), pool.workers == 0 && (cluster.workers == 0 || !cluster.isSufficient()):
+			return names
+		}
+		names = append(names, w.registration.Name)
+	}
+	return names
+}
+
+// remaining returns the workers that are not being stopped and can therefore take over results.
+func (s *scaling) remaining() []*worker {
+	ending := map[string]bool{}
+	for _, p := range s.workers.pools {
+		for _, name := range p.Ending {
+			ending[name] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(s.workers.list), func(w *worker) bool { return !w.isStaying() || ending[w.registration.Name] })
+}
+
+// waitingKind is a set of waiting tasks with the same restrictions.
+type waitingKind struct {
+	*restrictions
+	tasks   int
+	seconds float64 // expected duration per task
+	pools   []int   // indexes of the pools that could run the tasks
+}
+
+// waitingKinds groups the tasks that are waiting for a worker by their restrictions.
+// Groups with the fewest eligible pools come first, because the rest have more
+// alternatives.
+func (s *scaling) waitingKinds() (kinds []waitingKind) {
+	byRestrictions := map[*restrictions]*meanSeconds{}
+	sample := func(t *task) bool {
+		mean := byRestrictions[t.restrictions]
+		if mean == nil {
+			mean = &meanSeconds{}
+			byRestrictions[t.restrictions] = mean
+		}
+		mean.sum += s.placement.estimateSeconds(t)
+		mean.count++
+		return mean.count < maxSampledTasks
+	}
+	for _, l := range s.placement.queues {
+		l.queue.eachWhile(sample)
+	}
+	looked := 0
+	s.placement.unrunnable.eachWhile(func(t *task) bool {
+		sample(t)
+		looked++
+		return looked < 100*maxSampledTasks
+	})
+	for l, mean := range byRestrictions {
+		k := waitingKind{restrictions: l, tasks: l.queue.length + l.unrunnable + l.backlog, seconds: mean.sum / float64(mean.count)}
+		for i, p := range s.workers.pools {
+			if p.mayRun(l) {
+				k.pools = append(k.pools, i)
+			}
+		}
+		kinds = append(kinds, k)
+	}
+	slices.SortFunc(kinds, func(a, b waitingKind) int {
+		return cmp.Or(cmp.Compare(len(a.pools), len(b.pools)), strings.Compare(a.id, b.id))
+	})
+	return kinds
+}
+
+type meanSeconds struct {
+	sum   float64
+	count int
+}
+
+// divideWaiting distributes waiting tasks among their eligible pools. Any overflow is
+// attributed to the first pool.
+func (s *scaling) divideWaiting(k *waitingKind, loads []PoolLoad) {
+	for _, mayGrow := range []bool{false, true} {
+		for _, i := range k.pools {
+			p := s.workers.pools[i]
+			room := len(p.Workers)
+			if mayGrow {
+				room = p.Maximum
+			}
+			if free := float64(room) - loads[i].Workers; free > 0 {
+				k.countFor(p, &loads[i], int(min(free/k.partOfWorker(p)+1e-9, float64(k.tasks))))
+			}
+		}
+	}
+	k.countFor(s.workers.pools[k.pools[0]], &loads[k.pools[0]], k.tasks)
+}
+
+// partOfWorker returns the fraction of a worker needed to finish one task within the
+// target duration.
+func (k *waitingKind) partOfWorker(p *workerPool) float64 {
+	return max(min(k.seconds/p.targetSeconds(), 1), 1e-9) / p.tasksAtATime(k.restrictions)
+}
+
+// countFor moves n tasks from k to the load of pool p.
+func (k *waitingKind) countFor(p *workerPool, load *PoolLoad, n int) {
+	k.tasks -= n
+	load.Waiting += n
+	load.Workers += float64(n) * k.partOfWorker(p)
+	load.Seconds += float64(n) * k.seconds / p.tasksAtATime(k.restrictions)
+}
+
+// describeUnsuited describes the first group of tasks that no pool can run.
+func (s *scaling) describeUnsuited(kinds []waitingKind) string {
+	for _, k := range kinds {
+		if len(k.pools) == 0 && k.tasks > 0 {
+			var next []*worker
+			for _, p := range s.workers.pools {
+				next = append(next, p.next)
+			}
+			if shortage := k.describeShortage(next); shortage != "" {
+				return k.needs() + ", but " + shortage
+			}
+			return k.needs()
+		}
+	}
+	return ""
+}

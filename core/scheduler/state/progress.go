@@ -1,0 +1,84 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/gdask/gdask/core/scheduler/state/progress"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// maxInputKinds is the maximum number of input prefixes recorded per task prefix.
+const maxInputKinds = 32
+
+// addInput records that a task with prefix p depends on a task with prefix input.
+func (p *prefix) addInput(input *prefix) {
+	if input != p && len(p.inputs) < maxInputKinds && !slices.Contains(p.inputs, input.name) {
+		p.inputs = append(p.inputs, input.name)
+	}
+}
+
+// countProgress updates the current work after t has left the state old.
+func (m *Machine) countProgress(t *task, old State) {
+	w, g := &m.tasks.work, &t.group.node.groupProgress
+	switch was, is := old.active(), t.state.active(); {
+	case is && !was:
+		if w.Begin(m.event.now) {
+			m.tasks.listed.others.work = progress.Tally{}
+			for _, p := range m.tasks.listed.all {
+				p.work = progress.Tally{}
+			}
+		}
+		g.Update(w.Start(), m.event.now)
+		g.Unfinished++
+		t.uncount(w.Number)
+	case was && !is:
+		g.Update(w.Start(), m.event.now)
+		g.Unfinished--
+		w.End(m.event.now)
+	}
+	if t.state == Memory && old.active() {
+		t.countedIn = w.Number
+		t.prefix.work.Done++
+		g.Done++
+	} else if t.state == Erred && (t.rare == nil || !t.rare.batchRetries) {
+		g.Update(w.Start(), m.event.now)
+		t.uncount(w.Number)
+		t.countedIn = w.Number
+		t.set(flagCountedErred)
+		t.prefix.work.Erred++
+		g.Erred++
+	}
+}
+
+// uncount takes back t's outcome if it is part of the given work.
+func (t *task) uncount(work uint8) {
+	if tally, g := &t.prefix.work, &t.group.node; t.countedIn == work && t.is(flagCountedErred) {
+		tally.Erred, g.Erred = max(tally.Erred-1, 0), max(g.Erred-1, 0)
+	} else if t.countedIn == work {
+		tally.Done, g.Done = max(tally.Done-1, 0), max(g.Done-1, 0)
+	}
+	t.countedIn = 0
+	t.clear(flagCountedErred)
+}
+
+// Work returns the tracker of the current work.
+func (m *Machine) Work() progress.Tracker { return m.tasks.work }
+
+// ProgramLoads returns the programs that have unfinished tasks.
+func (m *Machine) ProgramLoads() []status.Program {
+	ix, loads := &m.placement.shares, []status.Program{}
+	for _, s := range ix.list {
+		threads := s.Assigned
+		if all := ix.all.Assigned; all > m.workers.threads {
+			threads = (threads*m.workers.threads + all/2) / all
+		}
+		n := s.lanes[tinyLane].unfinished + s.lanes[smallLane].unfinished + s.lanes[mainLane].unfinished
+		if c := m.clients.byID[s.client]; c != nil {
+			n += c.backlog
+		}
+		if n > 0 {
+			loads = append(loads, status.Program{ID: s.client, Name: s.name(), Threads: threads, Queued: max(n-threads, 0)})
+		}
+	}
+	return loads
+}

@@ -1,0 +1,62 @@
+package state
+
+import (
+	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/units/digits"
+)
+
+// CancelReplacement returns a worker to service after a Retire with Replaced set.
+type CancelReplacement struct{ Address string }
+
+func (e CancelReplacement) apply(m *Machine) {
+	if w := m.workers.byAddress[e.Address]; w != nil {
+		w.retirement.replaced = ""
+		m.endReplacement(w)
+		m.placement.workersChanged()
+	}
+}
+
+// beginReplacement stops giving w tasks and results, and frees its name for a successor.
+func (q *operationQueue) beginReplacement(w *worker) {
+	if w.retirement.replaced != "" {
+		return
+	}
+	w.retirement.replaced = digits.Bytes(w.memory().Unmanaged()) + " of its memory were not results"
+	if suspects := w.growth.Suspects(); suspects != nil {
+		w.retirement.replaced += "; that memory grew mostly while it ran " + strings.Join(suspects, ", ")
+	}
+	if w.retirement.sharesName = true; q.workers.byName[w.registration.Name] == w {
+		delete(q.workers.byName, w.registration.Name)
+	}
+	q.placement.updateAvailability(w)
+	q.placement.workersChanged()
+}
+
+// findPredecessor links a new worker to the one that it replaces, if that is still connected.
+func (ix *workerIndex) findPredecessor(w *worker) {
+	for _, old := range ix.list {
+		if r := &old.retirement; r.replaced != "" && r.successor == nil && old.registration.Nanny == w.registration.Nanny {
+			r.successor, w.retirement.predecessor = w, old
+			return
+		}
+	}
+}
+
+// endReplacement unlinks w from its successor or predecessor, and gives their name to the
+// one that stays.
+func (m *Machine) endReplacement(w *worker) {
+	for _, o := range []*worker{w, w.retirement.successor, w.retirement.predecessor} {
+		if o == nil {
+			continue
+		}
+		o.retirement.successor, o.retirement.predecessor = nil, nil
+		m.placement.updateAvailability(o)
+	}
+	name := w.registration.Name
+	for _, o := range m.workers.list {
+		if o.registration.Name == name && o.retirement.replaced == "" && m.workers.byName[name] == nil {
+			m.workers.byName[name] = o
+		}
+	}
+}
