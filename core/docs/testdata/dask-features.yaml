@@ -555,7 +555,7 @@ sections:
     - name: '`diagnostics.erred-tasks.max-history`'
       status: same
       note: The history is also limited by size in bytes.
-      tests: core/scheduler/state.TestNumberOfRememberedFailuresCanBeSet core/scheduler/state/failure.TestHistoryIsBoundedInBytes
+      tests: core/scheduler/state.TestNumberOfRememberedFailuresCanBeSet core/scheduler/state/history.TestHistoryIsBoundedInBytes
     - name: Task failures in the scheduler log
       status: differs
       note: Repeated identical failures are logged together.

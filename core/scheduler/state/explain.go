@@ -345,7 +345,7 @@ func (x *explainer) function(name string) bool {
 		return false
 	}
 	if p.counts.Total() == 0 {
-		for _, f := range x.m.records.failures.Newest() {
+		for _, f := range x.m.records.history.FailedTasks() {
 			if history.KindName(f.Key.Prefix()) == name {
 				return x.failed(f.Key)
 			}

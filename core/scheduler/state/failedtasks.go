@@ -24,7 +24,6 @@ func (m *Machine) recordFailure(t *task, c *failure.Cause) {
 	case c == nil:
 	case c.Key == t.key:
 		c.Failed = failure.NewTask(c, m.event.now, submitterOf(t), t.rareFields().erredOn)
-		m.records.failures.Add(c.Failed)
 		m.addFailure(t, c.Failed, false)
 		m.output.FailedTasks = append(m.output.FailedTasks, c.Failed)
 	case c.Failed != nil && t.whoWants.len() > 0:
@@ -57,7 +56,7 @@ func submitterOf(t *task) string {
 
 // Failures returns the most recent failed tasks, newest first.
 func (m *Machine) Failures() []FailedTask {
-	tasks := m.records.failures.Newest()
+	tasks := m.records.history.FailedTasks()
 	described := make([]FailedTask, len(tasks))
 	for i, t := range tasks {
 		described[i] = m.describeFailed(t)
@@ -68,7 +67,7 @@ func (m *Machine) Failures() []FailedTask {
 // Failure returns the recorded failure of the task with key k, or of the dependency that
 // caused it to fail. It also finds tasks that have since been forgotten.
 func (m *Machine) Failure(k wire.Key) (FailedTask, bool) {
-	t := m.records.failures.Find(k)
+	t := m.records.history.FindFailedTask(k)
 	if t == nil {
 		return FailedTask{}, false
 	}
@@ -148,5 +147,5 @@ func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
 	if x.batch != "" {
 		a.Program, a.Retried = BatchProgramPrefix+x.batch, retried || x.batchRetries
 	}
-	m.records.history.AddFailure(t.prefix.name, f, a)
+	m.records.history.AddFailure(t.prefix.name, f, a, !retried)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -235,17 +236,19 @@ func (e TaskErred) apply(m *Machine) {
 		Key: t.key, Exception: e.Exception, Traceback: e.Traceback,
 		ExceptionText: e.ExceptionText, TracebackText: e.TracebackText, KnownErrors: e.KnownErrors,
 	}
-	m.addRun(t, w, e.StartStops, 0, cause)
+	run := history.Run{Phases: e.StartStops}
+	if t.rareFields().retries <= 0 {
+		run.FinalError = e.TaskErred
+	}
+	m.addRun(t, w, &run, cause)
+
 	m.placement.charge(t, e.StartStops)
 	w.forgetExecuting(t)
-	if m.taskFailed(t, w, cause) && m.records.taskStream != nil {
-		m.records.taskStream.erred(e.TaskErred, w.address, m.event.now)
-	}
+	m.taskFailed(t, w, cause)
 }
 
-// taskFailed handles a failure of t on w. It returns false if the task has retries left
-// and will run again.
-func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) bool {
+// taskFailed handles a failure of t on w. The task runs again if it has retries left.
+func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) {
 	x := t.rareFields()
 	if x.retries > 0 {
 		m.addFailure(t, failure.NewTask(c, m.event.now, submitterOf(t), w.addressList), true)
@@ -253,12 +256,12 @@ func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) bool {
 		x.retried++
 		m.journal.amend(t)
 		m.transitions.recommend(t, Released)
-		return false
+		return
 	}
+
 	x.erredOn = append(x.erredOn, w.address)
 	t.setCause(c)
 	m.transitions.recommend(t, Erred)
-	return true
 }
 
 // RetryKeys reruns tasks, starting from the dependencies that originally failed.

@@ -60,16 +60,19 @@ func (m *Machine) recoverFailures(tasks []*task, hadHistory bool) {
 		if f.At.IsZero() { // converted from a state file
 			f.At = m.records.history.Start()
 		}
-		m.records.failures.Add(f)
 		if isNew {
 			m.addFailure(t, f, false)
+		} else {
+			m.records.history.RestoreFailedTask(f)
 		}
 	}
 }
 
-// addRun records a task run reported by a worker. cause is nil if the run succeeded.
-func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int64, cause *failure.Cause) {
-	r := history.Run{Key: t.key, Kind: t.prefix.name, Phases: phases, Bytes: clampBytes(nbytes), Failed: cause != nil}
+// addRun adds what is known about t to a run that w reported, and records it. cause is nil if the run succeeded.
+func (m *Machine) addRun(t *task, w *worker, r *history.Run, cause *failure.Cause) {
+	r.Key = t.key
+	r.Kind = t.prefix.name
+	r.Failed = cause != nil
 	r.Pinned = t.restrictions != nil && len(t.restrictions.workers) > 0
 	if t.lane != nil {
 		r.Client = t.lane.share.client
@@ -81,12 +84,12 @@ func (m *Machine) addRun(t *task, w *worker, phases []wire.StartStop, nbytes int
 		t.prefix.failedRuns++
 	}
 	w.growth.Ran(t.prefix.name)
-	if len(phases) > 1 {
-		r.Fetched = t.fetchedKind(phases)
+	if len(r.Phases) > 1 {
+		r.Fetched = t.fetchedKind(r.Phases)
 	}
-	m.records.history.AddRun(m.event.now, w.history, &r)
+	m.records.history.AddRun(m.event.now, w.history, r)
 	if t.rare != nil && t.rare.graph != nil {
-		m.traceRun(t, w, &r, cause)
+		m.traceRun(t, w, r, cause)
 	}
 }
 
@@ -139,7 +142,8 @@ func (m *Machine) addAbandonedRun(t *task, w *worker) {
 // addKilledRun records a run that was cut short because its process died.
 func (m *Machine) addKilledRun(t *task, w *worker, cause *failure.Cause) {
 	now := float64(m.event.now.UnixMicro()) / 1e6
-	m.addRun(t, w, []wire.StartStop{{Action: "compute", Start: now - m.runningFor(t, w), Stop: now}}, 0, cause)
+	phases := []wire.StartStop{{Action: "compute", Start: now - m.runningFor(t, w), Stop: now}}
+	m.addRun(t, w, &history.Run{Phases: phases}, cause)
 	w.forgetExecuting(t)
 }
 

@@ -115,7 +115,7 @@ func New(c Config) *Machine {
 	m.shuffles = shuffleIndex{shared: s, machine: m, active: map[string]*shuffle{}}
 	m.scaling = scaling{shared: s, placement: &m.placement, shuffles: &m.shuffles}
 	m.records = records{
-		transitions: ring.New[Transition](c.TransitionLogLength), failures: failure.NewHistory(c.FailedTasksLength), history: history.New(c.FailedTasksLength),
+		transitions: ring.New[Transition](c.TransitionLogLength), history: history.New(c.FailedTasksLength),
 	}
 	m.watchdog = watchdog{shared: s, placement: &m.placement, machine: m}
 	return m

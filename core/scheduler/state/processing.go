@@ -1,6 +1,9 @@
 package state
 
-import "github.com/gdask/gdask/sdk/wire"
+import (
+	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/wire"
+)
 
 // A task is in the processing state from the time it is assigned to a worker until the
 // worker reports the outcome. During that time it counts toward the worker's occupancy.
@@ -164,10 +167,7 @@ func (e TaskFinished) apply(m *Machine) {
 	}
 	m.recordRun(t, e.TaskFinished)
 	m.placement.charge(t, e.StartStops)
-	m.addRun(t, w, e.StartStops, e.Nbytes, nil)
-	if m.records.taskStream != nil {
-		m.records.taskStream.finished(e.TaskFinished, w.address, m.event.now)
-	}
+	m.addRun(t, w, &history.Run{Phases: e.StartStops, Bytes: clampBytes(e.Nbytes), Result: e.TaskFinished}, nil)
 	m.setNbytes(t, e.Nbytes)
 	m.toMemory(t, w, e.Value)
 }

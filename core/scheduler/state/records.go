@@ -3,7 +3,6 @@ package state
 import (
 	"time"
 
-	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/ring"
 	"github.com/gdask/gdask/sdk/wire"
@@ -12,11 +11,9 @@ import (
 // records holds the machine's historical data. Every part of it is bounded in size.
 type records struct {
 	transitions ring.Ring[Transition]
-	failures    failure.History
 	exits       workerExits
 	history     *history.History
 	traces      traces
-	taskStream  *taskStream // nil until StartTaskStream is called
 	collectors  []*taskCollector
 	reported    map[wire.Key]struct{} // keys to report in Output.ForgottenKeys
 }
@@ -77,7 +74,7 @@ func (m *Machine) TransitionsSince(n uint64) (ts []Transition, total uint64) {
 
 // check verifies that the records stay within their size limits.
 func (r *records) check(m *Machine, report reportFunc) {
-	if r.failures.Len() > m.config.FailedTasksLength {
+	if r.history.CountFailedTasks() > m.config.FailedTasksLength {
 		report("too many failures retained", "")
 	}
 }

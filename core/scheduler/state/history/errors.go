@@ -9,6 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 const (
@@ -21,7 +22,31 @@ const (
 	maxCauses = 10
 	// maxAttempts is the maximum number of individual failures kept per group.
 	maxAttempts = 20
+	// maxFailedBytes is the maximum total size of the tasks in failedTasks.
+	maxFailedBytes = 8 << 20
 )
+
+// A failure has one record, a failure.Task, and two indexes: failedTasks by time and errorGroups by cause. Each has
+// its own limits, so that a flood of one error does not evict the last example of another.
+
+// failedTasks lists the most recent tasks that failed with no retries left.
+type failedTasks struct {
+	limit int
+	tasks []*failure.Task // oldest first
+	bytes int             // total size of tasks
+}
+
+// add appends a task, evicting the oldest tasks if a limit is exceeded.
+func (f *failedTasks) add(t *failure.Task) {
+	f.tasks = append(f.tasks, t)
+	f.bytes += t.Size()
+
+	for len(f.tasks) > f.limit || f.bytes > maxFailedBytes {
+		f.bytes -= f.tasks[0].Size()
+		f.tasks[0] = nil
+		f.tasks = f.tasks[1:]
+	}
+}
 
 type errorGroups struct {
 	kept   int
@@ -37,12 +62,18 @@ type errorGroup struct {
 	entry
 }
 
-// AddFailure records a failed attempt. The attempt's key and message are taken from t.
-func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt) {
+// AddFailure records a failed attempt. The attempt's key and message are taken from t. final indicates
+// that the task is now erred. A batch may still retry it under another key, in which case a.Retried is set too.
+func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt, final bool) {
 	h.changes++
 	if h.errors.kept == 0 {
 		return
 	}
+
+	if final {
+		h.failed.add(t)
+	}
+
 	a.Time, a.Key, a.Client, a.Message = t.At, strings.Clone(t.Name()), t.Client, strings.Clone(t.Summary())
 	g := h.errors.take(kind, causeOf(a.Message), &h.journal)
 	if g.count++; g.count == 1 {
@@ -116,4 +147,28 @@ func (h *History) Errors(since time.Time) []status.ErrorGroup {
 		all = append(all, group)
 	}
 	return all
+}
+
+// RestoreFailedTask lists a recovered task whose failure the restored error groups already count.
+func (h *History) RestoreFailedTask(t *failure.Task) { h.failed.add(t) }
+
+// CountFailedTasks returns the number of retained failed tasks.
+func (h *History) CountFailedTasks() int { return len(h.failed.tasks) }
+
+// FailedTasks returns the retained failed tasks, newest first.
+func (h *History) FailedTasks() []*failure.Task {
+	tasks := slices.Clone(h.failed.tasks)
+	slices.Reverse(tasks)
+	return tasks
+}
+
+// FindFailedTask returns the most recent failure of the task with key k, or of a dependency that caused it to fail.
+// It returns nil if none is retained.
+func (h *History) FindFailedTask(k wire.Key) *failure.Task {
+	for _, t := range slices.Backward(h.failed.tasks) {
+		if t.Key == k || slices.Contains(t.Dependents, k) {
+			return t
+		}
+	}
+	return nil
 }

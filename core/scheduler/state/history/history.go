@@ -19,24 +19,29 @@ type History struct {
 	minutes  minutes
 	timeline timeline
 	memory   memorySeries
-	stream   ring.Ring[streamRun]
+	runs     runStore
 	events   events
 	errors   errorGroups
+	failed   failedTasks
 	changes  uint64
 	journal  journal
 }
 
-// New returns an empty History that keeps up to the given number of failures per error
-// group. If failures is 0, no errors are recorded.
+// New returns an empty History that keeps up to the given number of failed tasks, and of failures per error group.
+// If failures is 0, no errors are recorded.
 func New(failures int) *History {
 	return &History{
-		kinds: kinds{byName: map[string]*kind{}}, minutes: newMinutes(), stream: ring.New[streamRun](StreamLength),
-		events: newEvents(), errors: errorGroups{kept: min(failures, maxAttempts)},
+		kinds:   kinds{byName: map[string]*kind{}},
+		minutes: newMinutes(),
+		runs:    runStore{summaries: ring.New[streamRun](StreamLength)},
+		events:  newEvents(),
+		errors:  errorGroups{kept: min(failures, maxAttempts)},
+		failed:  failedTasks{limit: max(failures, 0)},
 	}
 }
 
 // Changes returns a counter that increases whenever the history changes.
-func (h *History) Changes() uint64 { return h.changes + h.stream.Total() }
+func (h *History) Changes() uint64 { return h.changes + h.runs.summaries.Total() }
 
 // Worker identifies a worker that runs tasks.
 type Worker struct {
@@ -58,6 +63,11 @@ type Run struct {
 	InputBytes int64
 	// Fetched is the task prefix of the inputs fetched from other workers, if any.
 	Fetched string
+
+	// Result is the worker's report of a success, and FinalError its report of a failure with no retries left.
+	// Both are nil for other runs.
+	Result     *wire.TaskFinished
+	FinalError *wire.TaskErred
 }
 
 // phases holds the timings of a run, aggregated by activity.
@@ -108,8 +118,9 @@ func (p *phases) toSchedulerClock(now float64) {
 
 // AddRun records a run that has just completed.
 func (h *History) AddRun(now time.Time, w *Worker, r *Run) {
-	at, s := seconds(now), h.stream.Next()
-	s.set(w, r, at)
+	s := h.runs.add(now, w, r)
+	at := s.arrived
+
 	h.advance(now)
 	c := h.cellOf(w, r.Kind, at)
 	c.add(r, &s.phases)

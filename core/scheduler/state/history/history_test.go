@@ -168,7 +168,7 @@ func TestManyEventsOfOneSortPushOutNoOthers(t *testing.T) {
 
 func fail(h *History, kind, text string, second int) {
 	h.AddFailure(kind, &failure.Task{Key: wire.StrKey(fmt.Sprint(kind, "-", second)), At: at(float64(second)), ExceptionText: text},
-		status.Attempt{Retried: second%2 == 0})
+		status.Attempt{Retried: second%2 == 0}, true)
 }
 
 func TestEqualFailuresAreOneGroup(t *testing.T) {

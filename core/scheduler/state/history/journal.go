@@ -73,7 +73,7 @@ func (h *History) TakeRecords() []record.Record {
 		j.add(record.HistoryStart.Put("", j.start))
 	}
 	taken := j.records
-	j.records, j.changes, j.runs, j.totalsChanged, j.startSaved = nil, h.Changes(), h.stream.Total(), false, true
+	j.records, j.changes, j.runs, j.totalsChanged, j.startSaved = nil, h.Changes(), h.runs.summaries.Total(), false, true
 	return taken
 }
 
@@ -96,7 +96,7 @@ func (h *History) saveRuns() {
 			j.saveMinute(x)
 		}
 	}
-	if len(m.open.cells) > 0 && (m.open.needsSaving() || j.runs != h.stream.Total()) {
+	if len(m.open.cells) > 0 && (m.open.needsSaving() || j.runs != h.runs.summaries.Total()) {
 		j.saveMinute(&m.open)
 	}
 }

@@ -33,7 +33,7 @@ func TestRestoredHistoryIsTheSameAndTheJournalIsBounded(t *testing.T) {
 			now += float64(random.IntN(24))
 			kind := []string{"common", fmt.Sprint("rare", round, "x", i)}[min(random.IntN(3), 1)]
 			ran(h, workers[random.IntN(2)], kind, now, 1)
-			h.AddFailure(kind, &failure.Task{Key: wire.StrKey(kind), At: at(now + float64(i)/1e4), ExceptionText: "failed"}, status.Attempt{Number: 1})
+			h.AddFailure(kind, &failure.Task{Key: wire.StrKey(kind), At: at(now + float64(i)/1e4), ExceptionText: "failed"}, status.Attempt{Number: 1}, true)
 			e := h.AddEvent(status.Event{Time: at(now), Type: status.WorkerLost})
 			if random.IntN(50) == 0 {
 				saved.Apply(h.TakeRecords()...)

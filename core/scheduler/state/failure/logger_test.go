@@ -5,33 +5,9 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf8"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
-
-func TestHistoryIsBoundedInBytes(t *testing.T) {
-	h := NewHistory(1 << 20)
-	text, traceback := "no"+strings.Repeat("ä", 1<<20), strings.Repeat("x", 1<<20)+"the end"
-	for i := range 1000 {
-		k := wire.StrKey(fmt.Sprint("k", i))
-		h.Add(NewTask(&Cause{Key: k, ExceptionText: text, TracebackText: traceback}, time.Now(), "c", nil))
-	}
-	tasks, bytes := h.Newest(), 0
-	for _, task := range tasks {
-		bytes += len(task.ExceptionText) + len(task.TracebackText)
-	}
-	if len(tasks) < 100 || bytes > maxHistoryBytes || tasks[0].Key != wire.StrKey("k999") {
-		t.Fatalf("%d tasks with %d bytes, the newest is %v", len(tasks), bytes, tasks[0].Key)
-	}
-	newest := tasks[0]
-	if !strings.HasPrefix(newest.ExceptionText, "noä") || !utf8.ValidString(newest.ExceptionText) || !strings.HasSuffix(newest.TracebackText, "the end") {
-		t.Errorf("a text is cut wrongly: %.20q, %.20q", newest.ExceptionText, newest.TracebackText)
-	}
-	if s := newest.Summary(); len(s) > 310 || !utf8.ValidString(s) || !strings.HasSuffix(s, "…") {
-		t.Errorf("summary %q", s)
-	}
-}
 
 // failing returns a task that failed at the given Unix second.
 func failing(key, client, text string, second int) *Task {

@@ -12,11 +12,9 @@ import (
 )
 
 const (
-	// maxText is the maximum number of bytes that a History keeps per string. Longer
+	// maxText is the maximum number of bytes that a Task keeps per string. Longer
 	// strings have their middle elided.
 	maxText = 32 << 10
-	// maxHistoryBytes is the maximum total size of the tasks in a History.
-	maxHistoryBytes = 8 << 20
 	// maxDependents is the maximum number of failed dependents recorded per task.
 	maxDependents = 10
 	// maxDependentKey is the maximum key length of a recorded dependent. Dependents with
@@ -103,8 +101,8 @@ func oneLine(text string) string {
 	return line
 }
 
-// size returns the total size in bytes of the immutable fields that can be large.
-func (t *Task) size() int {
+// Size returns the total size in bytes of the immutable fields that can be large.
+func (t *Task) Size() int {
 	return len(t.Key) + len(t.Client) + len(t.ExceptionText) + len(t.TracebackText)
 }
 
@@ -114,46 +112,4 @@ func beginning(text string, n int) string {
 		n--
 	}
 	return strings.Clone(text[:n])
-}
-
-// History holds the most recent failed tasks. It is bounded by both count and total size.
-type History struct {
-	limit int
-	tasks []*Task // oldest first
-	bytes int     // total size of tasks
-}
-
-// NewHistory returns a History that holds up to limit tasks.
-func NewHistory(limit int) History { return History{limit: max(limit, 0)} }
-
-// Add records a task, evicting the oldest tasks if a limit is exceeded.
-func (h *History) Add(t *Task) {
-	h.tasks = append(h.tasks, t)
-	h.bytes += t.size()
-	for len(h.tasks) > h.limit || h.bytes > maxHistoryBytes {
-		h.bytes -= h.tasks[0].size()
-		h.tasks[0] = nil
-		h.tasks = h.tasks[1:]
-	}
-}
-
-// Len returns the number of recorded tasks.
-func (h *History) Len() int { return len(h.tasks) }
-
-// Newest returns all recorded tasks, newest first.
-func (h *History) Newest() []*Task {
-	tasks := slices.Clone(h.tasks)
-	slices.Reverse(tasks)
-	return tasks
-}
-
-// Find returns the most recent failure of the task with key k, or of a dependency that
-// caused it to fail. It returns nil if none is recorded.
-func (h *History) Find(k wire.Key) *Task {
-	for _, t := range slices.Backward(h.tasks) {
-		if t.Key == k || slices.Contains(t.Dependents, k) {
-			return t
-		}
-	}
-	return nil
 }
