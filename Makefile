@@ -36,7 +36,7 @@ SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/sta
   ./core/scheduler/batch ./core/scheduler/diagnosis ./core/scheduler/uploads ./core/scheduler/journal/record \
   ./core/scheduler/message ./core/scheduler/options ./core/scheduler/statefile ./core/config ./plugins/configjson ./plugins/lockfile \
   ./cmd/gdask/batches/define ./cmd/gdask/pages ./cmd/gdask/skeleton ./sdk/internal/configstruct ./sdk/status \
-  $(addprefix ./sdk/helper/,dump field heap keytable pickle placeholder ring safetext shorten suggest units/...) \
+  $(addprefix ./sdk/helper/,dump field heap keytable pickle placeholder ring textutil units/...) \
   ./core ./core/compatibility ./cmd/gdask-vet/...
 MODULES := examples/worker-minimal examples/comm-quic
 # Without cgo, an executable runs on any Linux distribution, starts faster and uses 1 MiB

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/gdask/gdask/sdk/helper/pluginprocess"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/internal/attach"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
@@ -27,7 +27,7 @@ import (
 func Serve(p Plugin) {
 	code, err := Main(p, os.Args[1:])
 	if err != nil {
-		_, _ = fmt.Fprintln(os.Stderr, safetext.Error(err))
+		_, _ = fmt.Fprintln(os.Stderr, textutil.EscapeError(err))
 	}
 	os.Exit(code) //nolint:forbidigo // Serve acts as main; this is the SDK's only exit
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/chaos"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // systemCommands returns the commands that are specific to this operating system.
@@ -34,7 +34,7 @@ func (a *app) chaosCommand() *cobra.Command {
 
 			o.Out = a.err
 			if verbose {
-				o.WorkerLog = safetext.Raw(a.err)
+				o.WorkerLog = textutil.RawWriter(a.err)
 			}
 
 			report, err := chaos.Run(cmd.Context(), o)

@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/security"
@@ -164,7 +164,7 @@ func (a *app) warnOfRemainingJobs(lc *cluster.LocalCluster, s *settings.Settings
 		if cluster.StartsHere(p.Manager) || p.Manager == "ssh" || len(p.Workers) == 0 { // SSH workers exit with their connection
 			continue
 		}
-		_, _ = safetext.Fprintf(a.err, "gdask: warning: not cancelling %s on %s, because scheduler.state-directory is set; workers keep their "+
+		_, _ = textutil.SafeFprintf(a.err, "gdask: warning: not cancelling %s on %s, because scheduler.state-directory is set; workers keep their "+
 			"results for %v (cluster.death-timeout) and then exit. To have signals cancel jobs, set scheduler.journal to false\n",
 			units.Count(len(p.Workers), "job"), p.Manager, timeout)
 	}
@@ -226,13 +226,13 @@ func closeInTime(ctx context.Context, closePart func(context.Context) error) err
 
 // banner prints the cluster's components and connection instructions.
 func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
-	_, _ = safetext.Fprintf(a.out, "%s\n\n  Scheduler at:  %s\n", c, c.SchedulerAddress())
+	_, _ = textutil.SafeFprintf(a.out, "%s\n\n  Scheduler at:  %s\n", c, c.SchedulerAddress())
 	if link := c.DashboardLink(); link != "" {
-		_, _ = safetext.Fprintf(a.out, "  Dashboard at:  %s\n", link)
+		_, _ = textutil.SafeFprintf(a.out, "  Dashboard at:  %s\n", link)
 	}
 
 	for _, w := range c.Workers() {
-		_, _ = safetext.Fprintf(a.out, "  Worker %-7s %s (process %d)\n", w.Name+":", w.Address, w.Pid)
+		_, _ = textutil.SafeFprintf(a.out, "  Worker %-7s %s (process %d)\n", w.Name+":", w.Address, w.Pid)
 	}
 
 	for _, p := range c.Pools() {
@@ -246,11 +246,11 @@ func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 		}
 
 		if queued > 0 {
-			_, _ = safetext.Fprintf(a.out, "  Queued:        %d, waiting for %s to start them; see `gdask status`\n",
+			_, _ = textutil.SafeFprintf(a.out, "  Queued:        %d, waiting for %s to start them; see `gdask status`\n",
 				queued, p.Manager)
 		}
 		if reason != "" {
-			_, _ = safetext.Fprintf(a.out, "                 %s\n", reason)
+			_, _ = textutil.SafeFprintf(a.out, "                 %s\n", reason)
 		}
 	}
 

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -37,7 +37,7 @@ func (a *app) envCommand() *cobra.Command {
 			}
 
 			for _, name := range slices.Sorted(maps.Keys(variables)) { // a shell evaluates these, so paths must be exact
-				_, _ = fmt.Fprintf(safetext.Raw(a.out), "export %s='%s'\n", name,
+				_, _ = fmt.Fprintf(textutil.RawWriter(a.out), "export %s='%s'\n", name,
 					strings.ReplaceAll(variables[name], "'", `'\''`))
 			}
 			return nil

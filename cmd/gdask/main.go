@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Exit codes; see `gdask help exit-codes`.
@@ -37,8 +37,8 @@ func main() {
 // run executes one command line and returns its exit code.
 func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
 	gdask.SilenceInterrupts()
-	stdout = safetext.NewWriter(stdout)
-	stderr = safetext.NewWriter(stderr)
+	stdout = textutil.NewSafeWriter(stdout)
+	stderr = textutil.NewSafeWriter(stderr)
 
 	a := &app{environ: environ, out: stdout, err: stderr}
 	root := a.root() //nolint:contextcheck // commands get the context from ExecuteContextC
@@ -70,7 +70,7 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 		err = a.settings.Explain(err)
 	}
 
-	_, _ = fmt.Fprintf(stderr, "Error: %s\n", redactArguments(packagePrefix().ReplaceAllString(safetext.Error(err), ""), args))
+	_, _ = fmt.Fprintf(stderr, "Error: %s\n", redactArguments(packagePrefix().ReplaceAllString(textutil.EscapeError(err), ""), args))
 	if code == exitUsage {
 		_, _ = fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", cmd.CommandPath())
 	}

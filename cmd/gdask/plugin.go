@@ -24,8 +24,7 @@ import (
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/safetext"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	"github.com/gdask/gdask/sdk/worker"
@@ -369,7 +368,7 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 		}
 	}
 
-	return catalog.Entry{}, fmt.Errorf("plugin %q not found%s", name, cmp.Or(suggest.DidYouMean(name, names),
+	return catalog.Entry{}, fmt.Errorf("plugin %q not found%s", name, cmp.Or(textutil.DidYouMean(name, names),
 		"; run `gdask plugin list` to see available plugins, or use --plugin-dir to add a directory to search for gdask-plugin-KIND-"+name))
 }
 
@@ -438,7 +437,7 @@ func (a *app) printInspected(asJSON bool, p inspectedPlugin) error {
 		return err
 	}
 
-	_, err = fmt.Fprintf(a.out, "%s\n%s\n", safetext.Line(cmp.Or(p.Path, p.Class)), b)
+	_, err = fmt.Fprintf(a.out, "%s\n%s\n", textutil.EscapeLine(cmp.Or(p.Path, p.Class)), b)
 	return err
 }
 
@@ -510,7 +509,7 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 		return operate.WriteJSON(a.out, p)
 	}
 
-	_, err = safetext.Fprintf(a.out, "# %s\nplugins:\n  %s:\n    %s:\n      checksum: %s\n",
+	_, err = textutil.SafeFprintf(a.out, "# %s\nplugins:\n  %s:\n    %s:\n      checksum: %s\n",
 		e.Path, e.Kind, e.Name, p.Checksum)
 	return err
 }

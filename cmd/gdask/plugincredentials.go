@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/install"
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // This file handles plugin URLs with credentials, which stay out of the output and the lock file.
@@ -148,10 +148,10 @@ func redactArguments(message string, args []string) string {
 
 		isURL := strings.HasPrefix(arg, "http://") || strings.HasPrefix(arg, "https://")
 		if source := lockfile.Source(arg); (isURL || isPluginCommand) && source.HasSecret() {
-			shown := safetext.Line(source.String())
+			shown := textutil.EscapeLine(source.String())
 			for _, form := range []string{arg, path.Clean(arg)} { // it may have been taken for a path
 				quoted := strconv.Quote(form)
-				message = strings.NewReplacer(quoted[1:len(quoted)-1], shown, safetext.Line(form), shown, safetext.Lines(form, "  "), shown).Replace(message)
+				message = strings.NewReplacer(quoted[1:len(quoted)-1], shown, textutil.EscapeLine(form), shown, textutil.EscapeLines(form, "  "), shown).Replace(message)
 			}
 		}
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -211,12 +211,12 @@ func (in *installation) tell(p installedPlugin) error {
 	}
 
 	if p.Platform != "" {
-		_, err := safetext.Fprintf(in.out, "%s %s %s for %s\n  file       %s\n",
+		_, err := textutil.SafeFprintf(in.out, "%s %s %s for %s\n  file       %s\n",
 			done, lockfile.Key(p.Kind, p.Name), p.Version, p.Platform, p.Path)
 		return err
 	}
 
-	_, err := safetext.Fprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", done,
+	_, err := textutil.SafeFprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", done,
 		lockfile.Key(p.Kind, p.Name), p.Version, p.Path, p.LockFile,
 		in.commandLine(skeleton.Flag(p.Kind, p.Name)))
 	return err
@@ -395,14 +395,14 @@ func (in *installation) warn(p installedPlugin) error {
 	option := "plugins." + p.Kind + "." + p.Name
 	switch {
 	case err != nil:
-		_, err = safetext.Fprintf(in.err, "gdask: %s is installed but cannot be used yet: %v\n", p.Name, err)
+		_, err = textutil.SafeFprintf(in.err, "gdask: %s is installed but cannot be used yet: %v\n", p.Name, err)
 	case e.Path != path:
-		_, err = safetext.Fprintf(in.err, "gdask: %s is installed, but %s takes precedence\n", p.Name, e.Path)
+		_, err = textutil.SafeFprintf(in.err, "gdask: %s is installed, but %s takes precedence\n", p.Name, e.Path)
 	case pinned.Checksum != "" && !strings.EqualFold(pinned.Checksum, p.Checksum):
 		_, err = fmt.Fprintf(in.err, "gdask: %s is installed but does not match %s.checksum; remove that key, since the lock "+
 			"file records the checksum\n", p.Name, option)
 	case !catalog.HasVersion(p.Version, pinned.Version):
-		_, err = safetext.Fprintf(in.err, "gdask: %s %s is installed, but %s.version requires %s\n",
+		_, err = textutil.SafeFprintf(in.err, "gdask: %s %s is installed, but %s.version requires %s\n",
 			p.Name, p.Version, option, pinned.Version)
 	}
 

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/plugins/lockfile"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -48,7 +48,7 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 				removed = append(removed, p)
 
 				if !asJSON {
-					_, err = safetext.Fprintf(a.out, "removed %s%s\n", lockfile.Key(p.Kind, p.Name),
+					_, err = textutil.SafeFprintf(a.out, "removed %s%s\n", lockfile.Key(p.Kind, p.Name),
 						strings.TrimSuffix(": "+p.Path, ": "))
 					errs = append(errs, err)
 				}

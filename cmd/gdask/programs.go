@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/sdk/conformance/suite"
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -87,7 +87,7 @@ func (a *app) programRemoveCommand() *cobra.Command {
 					if err != nil {
 						return err
 					}
-					_, _ = safetext.Fprintf(a.out, "removed %s (%.12s)\n", p.Name, p.ID)
+					_, _ = textutil.SafeFprintf(a.out, "removed %s (%.12s)\n", p.Name, p.ID)
 				}
 				return nil
 			})

@@ -19,9 +19,8 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/helper/logs"
-	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/security"
 )
@@ -32,7 +31,7 @@ type app struct {
 	files   []string // --config
 
 	// out receives command output, and err diagnostics. Both escape everything unsafe but
-	// newlines and tabs, so print names with [safetext.Fprintf] or [operate.Table].
+	// newlines and tabs, so print names with [textutil.SafeFprintf] or [operate.Table].
 	out, err io.Writer
 
 	settings *settings.Settings             // nil until the command loads them
@@ -74,7 +73,7 @@ func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.
 	}
 
 	for _, advice := range s.Deprecated {
-		_, _ = safetext.Fprintf(a.err, "gdask: %s\n", advice)
+		_, _ = textutil.SafeFprintf(a.err, "gdask: %s\n", advice)
 	}
 	return s, nil
 }
@@ -91,7 +90,7 @@ func (a *app) use(s *settings.Settings) error {
 	}
 	if s.Unused != nil {
 		_, _ = fmt.Fprintf(a.err, "gdask: ignoring values in Dask's configuration: %s\n",
-			safetext.Lines(s.Unused.Error(), "  "))
+			textutil.EscapeLines(s.Unused.Error(), "  "))
 	}
 
 	if a.complete == nil {
@@ -281,7 +280,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	if other := otherFlags[strings.ReplaceAll(word, "_", "-")]; slices.Contains(names, other) {
 		return usagef("unknown flag %s; did you mean %q?", word, other)
 	}
-	return usagef("unknown flag %s%s", word, suggest.DidYouMean(word, names))
+	return usagef("unknown flag %s%s", word, textutil.DidYouMean(word, names))
 }
 
 // otherFlags maps flag names used by Dask or by other commands to their equivalents.
@@ -329,7 +328,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 		}
 	}
 
-	if hint := suggest.DidYouMean(name, names); hint != "" {
+	if hint := textutil.DidYouMean(name, names); hint != "" {
 		return usagef("unknown command %q for %s%s", name, cmd.CommandPath(), hint)
 	}
 	return usagef("unknown command %q for %s; available commands: %s", name, cmd.CommandPath(), strings.Join(names, ", "))

@@ -20,8 +20,8 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/progress"
-	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -60,7 +60,7 @@ func (a *app) runCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path, err := exec.LookPath(args[0])
 			if err != nil {
-				_, _ = safetext.Fprintf(a.err, "gdask: %v\n", err)
+				_, _ = textutil.SafeFprintf(a.err, "gdask: %v\n", err)
 				if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 					return &programEnd{exitNotFound}
 				}
@@ -123,8 +123,8 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 		Path:      r.path,
 		Args:      r.args,
 		Stdin:     os.Stdin,
-		Stdout:    safetext.Raw(r.app.out),
-		Stderr:    safetext.Raw(r.app.err),
+		Stdout:    textutil.RawWriter(r.app.out),
+		Stderr:    textutil.RawWriter(r.app.err),
 		WaitDelay: outputDelay,
 	}
 
@@ -149,11 +149,11 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	signals.release()
 
 	if err := end(); err != nil {
-		_, _ = safetext.Fprintf(r.app.err, "gdask: %v\n", err)
+		_, _ = textutil.SafeFprintf(r.app.err, "gdask: %v\n", err)
 	}
 
 	if started != nil {
-		_, _ = safetext.Fprintf(r.app.err, "gdask: %v\n", started)
+		_, _ = textutil.SafeFprintf(r.app.err, "gdask: %v\n", started)
 		return &programEnd{exitNotExecutable}
 	}
 	if code := exitCode(cmd.ProcessState); code != exitOK {

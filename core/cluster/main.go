@@ -28,7 +28,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // mainCalled records whether Main was called. Worker processes depend on it: they
@@ -65,7 +65,7 @@ func Main(run func(ctx context.Context) error) {
 
 	code := 0
 	if err != nil {
-		_, _ = fmt.Fprintln(os.Stderr, safetext.Error(err))
+		_, _ = fmt.Fprintln(os.Stderr, textutil.EscapeError(err))
 		code = 1
 	}
 	os.Exit(code) //nolint:forbidigo // Main acts as the program's main function

@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/field"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -145,7 +145,7 @@ func (s *PoolOptions) checkRuntimes(d worker.Description, inherited []string) er
 			continue
 		}
 
-		advice := suggest.DidYouMean(name, d.Runtimes)
+		advice := textutil.DidYouMean(name, d.Runtimes)
 		if name == pythonRuntime || name == command.Runtime {
 			advice = `; rebuild the plugin with the current SDK, and if it implements ProgramCommand or calls worker.Runtimes, ` +
 				`list "` + name + `" in worker.Runtimes`

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Default sets the default as users would write it, for keys whose variables use another
@@ -107,7 +107,7 @@ func (k *Key) OneOf(words ...string) *Key {
 
 	return k.Check(func(v any) string {
 		if text, _ := v.(string); text != "" && !slices.Contains(words, text) {
-			return "must be one of " + strings.Join(words, ", ") + suggest.DidYouMean(text, words)
+			return "must be one of " + strings.Join(words, ", ") + textutil.DidYouMean(text, words)
 		}
 		return ""
 	})

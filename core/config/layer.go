@@ -9,8 +9,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/secrets"
-	"github.com/gdask/gdask/sdk/helper/shorten"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
@@ -89,9 +88,9 @@ func shown(key string, v any) string {
 
 	v = secrets.Redact(v)
 	if text, ok := v.(string); ok {
-		return fmt.Sprintf("%q", shorten.Text(text, maxShown))
+		return fmt.Sprintf("%q", textutil.Shorten(text, maxShown))
 	}
-	return shorten.Text(valueText(v), maxShown)
+	return textutil.Shorten(valueText(v), maxShown)
 }
 
 // maxShown is the number of bytes of a value that an error quotes.
@@ -337,14 +336,14 @@ func (l *layer) unknown(path string, n *node) {
 }
 
 // isLike reports whether the last element of path resembles a key under n.
-func (n *node) isLike(path string) bool { return suggest.Closest(lastName(path), n.names()) != "" }
+func (n *node) isLike(path string) bool { return textutil.Closest(lastName(path), n.names()) != "" }
 
 // similar returns the key that an unknown path under n was probably meant to be: one with
 // a similar spelling, or one with the same name elsewhere. It returns "" if there is
 // none.
 func (k *Keys) similar(path string, n *node) string {
 	name := lastName(path)
-	if near := suggest.Closest(name, n.names()); near != "" {
+	if near := textutil.Closest(name, n.names()); near != "" {
 		return join(parent(path), near)
 	}
 

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/secrets"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Mistake is a configuration error.
@@ -181,6 +181,6 @@ func Shorten(err error) error {
 		return err
 	}
 	short := *m
-	short.text = shorten.Text(secrets.RedactText(m.text), maxErrorText)
+	short.text = textutil.Shorten(secrets.RedactText(m.text), maxErrorText)
 	return &short
 }

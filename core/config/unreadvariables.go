@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // otherVariables lists the GDASK_* variables that are not configuration, without the
@@ -54,7 +54,7 @@ func (l *loader) misnamedVariables(environ []string) []error {
 			continue
 		}
 
-		if near := suggest.Closest(word, words); near != "" {
+		if near := textutil.Closest(word, words); near != "" {
 			errs = append(errs, &Mistake{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?",
 				name, variableName(meant[near]))})
 		}

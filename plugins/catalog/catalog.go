@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -215,7 +215,7 @@ func (c *Catalog) hint(name string, others []string) string {
 		}
 	}
 
-	if near := suggest.Closest(name, names); near != "" {
+	if near := textutil.Closest(name, names); near != "" {
 		return fmt.Sprintf(", did you mean %q?", near)
 	}
 	return ""

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // JobLogger returns a logger for a worker job's log entries. out is the writer passed to
@@ -20,11 +20,11 @@ func JobLogger(out io.Writer, worker string) hclog.Logger {
 // prefixes each line with the worker's name, unless the worker's process has already done
 // so. Control characters other than tabs and colors are escaped.
 func JobPrinter(out io.Writer, worker string) func(lines []string) {
-	prefix := "worker " + safetext.Line(worker) + ": "
+	prefix := "worker " + textutil.EscapeLine(worker) + ": "
 	return func(lines []string) {
 		var text []byte
 		for _, line := range lines {
-			text = safetext.AppendPrinted(text, prefix, strings.TrimPrefix(line, prefix)+"\n")
+			text = textutil.AppendPrinted(text, prefix, strings.TrimPrefix(line, prefix)+"\n")
 		}
 		_, _ = out.Write(text) // as with fmt.Print, there is nowhere to report an error
 	}

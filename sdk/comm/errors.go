@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // AddressError describes an invalid address and how to fix it.
@@ -87,7 +87,7 @@ func (e *DialError) Temporary() bool { return true }
 // unknownScheme returns an error that lists the known schemes and suggests the closest match.
 func unknownScheme(address, scheme string, known []string) *AddressError {
 	fix := "known schemes: " + strings.Join(known, ", ")
-	if near := suggest.Closest(scheme, known); near != "" {
+	if near := textutil.Closest(scheme, known); near != "" {
 		fix = fmt.Sprintf("did you mean %q? %s", near, fix)
 	}
 	return &AddressError{Address: address, Problem: fmt.Sprintf("unknown scheme %q", scheme), Fix: fix}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/net/idna"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/typed"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // ReadAddress normalizes an address that a user typed or pasted from a link, log or
@@ -78,7 +78,7 @@ var (
 // is the original input, for error messages.
 func readHostPort(text, s string) (string, error) {
 	hasHost := !strings.HasPrefix(s, ":")
-	if cleaned := strings.TrimRight(typed.Clean(s), ">),;. "); cleaned != "" {
+	if cleaned := strings.TrimRight(textutil.CleanInput(s), ">),;. "); cleaned != "" {
 		s = cleaned
 	}
 

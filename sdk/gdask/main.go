@@ -12,7 +12,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/worker"
@@ -67,7 +67,7 @@ func Main(run func(ctx context.Context) error) {
 	}
 
 	if err != nil {
-		_, _ = fmt.Fprintln(os.Stderr, safetext.Error(err))
+		_, _ = fmt.Fprintln(os.Stderr, textutil.EscapeError(err))
 		os.Exit(1) //nolint:forbidigo // Main acts as the program's main function
 	}
 }

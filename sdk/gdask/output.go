@@ -12,7 +12,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/pickle"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/internal/client"
 	"github.com/gdask/gdask/sdk/internal/stdstreams"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -87,7 +87,7 @@ func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) er
 	for topic, w := range map[string]io.Writer{topicPrint: stdout, topicWarn: stderr} {
 		err := c.printing.show(topic, func(e client.TopicEvent) (io.Writer, string) {
 			forStderr, text := formatPrinted(e)
-			text = string(safetext.AppendPrinted(nil, "", text))
+			text = string(textutil.AppendPrinted(nil, "", text))
 
 			switch {
 			case c.printing.isShown(e):
@@ -178,7 +178,7 @@ func formatOutput(e client.TopicEvent) string {
 	prefix := fmt.Sprintf("worker %v: ", m["worker"])
 	var text []byte
 	for _, l := range lines {
-		text = safetext.AppendPrinted(text, prefix, fmt.Sprintln(l))
+		text = textutil.AppendPrinted(text, prefix, fmt.Sprintln(l))
 	}
 	return string(text)
 }
@@ -355,5 +355,5 @@ func forwardRecord(to hclog.Logger, e client.TopicEvent) {
 	if w := stringOr(record["worker"], ""); w != "" {
 		args = append(args, "worker", w)
 	}
-	to.Log(level, safetext.Lines(stringOr(record["msg"], ""), logs.Continued), args...) // hclog writes messages verbatim
+	to.Log(level, textutil.EscapeLines(stringOr(record["msg"], ""), logs.Continued), args...) // hclog writes messages verbatim
 }

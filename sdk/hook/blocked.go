@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/pickle"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // A BlockedError is returned for an operation that is blocked by the configuration.
@@ -72,7 +72,7 @@ func CheckBlocked(role string, blocked []string) error {
 	for _, op := range blocked {
 		if !slices.Contains(known, op) {
 			return fmt.Errorf("cannot block %q: a %s has no such operation%s",
-				op, strings.ToLower(role), suggest.DidYouMean(op, known))
+				op, strings.ToLower(role), textutil.DidYouMean(op, known))
 		}
 	}
 	return nil

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/field"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // ciphers returns the TLS 1.2 cipher suites that Go considers secure, keyed by OpenSSL name.
@@ -41,7 +41,7 @@ func parseCiphers(text string) ([]uint16, error) {
 		if !ok {
 			names := slices.Sorted(maps.Keys(known))
 			return nil, field.Errorf("%s: unknown cipher %q%s; supported ciphers are %s",
-				field.Name("Security.Ciphers"), name, suggest.DidYouMean(name, names), strings.Join(names, ", "))
+				field.Name("Security.Ciphers"), name, textutil.DidYouMean(name, names), strings.Join(names, ", "))
 		}
 		ids = append(ids, id)
 	}

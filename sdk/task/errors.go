@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // ErrReschedule can be returned by a function, directly or wrapped, to return its task to
@@ -69,7 +69,7 @@ func (e *UnknownFunctionError) Error() string {
 		return fmt.Sprintf("task: function %q is %s in program %s, but the caller uses a different signature; build both from "+
 			"the same source", e.Name, e.Have.Signature(), executable())
 	}
-	if similar := suggest.DidYouMean(e.Name, e.Known); similar != "" {
+	if similar := textutil.DidYouMean(e.Name, e.Known); similar != "" {
 		return fmt.Sprintf("task: program %s has no function %q%s", executable(), e.Name, similar)
 	}
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Registry holds the functions that a process can run, by name. Create one with
@@ -274,5 +274,5 @@ func noMethod(t reflect.Type, name string) error {
 	for m := range t.Methods() {
 		names = append(names, m.Name)
 	}
-	return fmt.Errorf("task: %s has no method %s%s", t, name, suggest.DidYouMean(name, names))
+	return fmt.Errorf("task: %s has no method %s%s", t, name, textutil.DidYouMean(name, names))
 }

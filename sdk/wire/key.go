@@ -8,7 +8,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Key identifies a task. It holds the canonical msgpack encoding of a Dask key (a str,
@@ -155,7 +155,7 @@ const maxShortKey = 1000
 
 // Short is like [Key.String], but for display: a key of more than 1,000 bytes is truncated
 // and ends with a hash of the whole key.
-func (k Key) Short() string { return shorten.Name(k.String(), maxShortKey) }
+func (k Key) Short() string { return textutil.ShortenName(k.String(), maxShortKey) }
 
 // Format implements [fmt.Formatter]. It prints [Key.Short], so that a huge key cannot flood
 // an error message or a log.

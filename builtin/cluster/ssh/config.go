@@ -9,7 +9,7 @@ import (
 
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/typed"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // config is the schema of plugins.cluster.ssh.config.
@@ -92,7 +92,7 @@ var hostWithPort = lazyregexp.New(`^([^-@:/\s][^@:/\s]*@)?([^-@:/\s\[\]][^@:/\s\
 // readHosts normalizes typed or pasted host names to forms that ssh accepts.
 func (s *jobSettings) readHosts() {
 	for i, h := range s.Hosts {
-		h = strings.TrimRight(typed.Clean(h), ",;/'\"")
+		h = strings.TrimRight(textutil.CleanInput(h), ",;/'\"")
 		if len(h) > len("ssh://") && strings.EqualFold(h[:len("ssh://")], "ssh://") {
 			h = "ssh://" + h[len("ssh://"):]
 		} else if hostWithPort().MatchString(h) {

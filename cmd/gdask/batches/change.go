@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/batches/define"
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 func retryCommand(p *operate.Program) *cobra.Command {
@@ -52,7 +52,7 @@ func retryCommand(p *operate.Program) *cobra.Command {
 			return operate.WriteJSON(c.Out, changeOf(&r))
 		}
 
-		_, err = safetext.Fprintf(c.Out, "%s\n", message)
+		_, err = textutil.SafeFprintf(c.Out, "%s\n", message)
 		c.noteObstacle(&r.Batch)
 		return err
 	})
@@ -82,9 +82,9 @@ func cancelCommand(p *operate.Program) *cobra.Command {
 			c.warn(&r)
 			changes = append(changes, changeOf(&r))
 			if r.Changed > 0 {
-				lines = append(lines, safetext.Sprintf("%s: %s cancelled\n", title(&r.Batch), tasks(r.Changed))...)
+				lines = append(lines, textutil.SafeSprintf("%s: %s cancelled\n", title(&r.Batch), tasks(r.Changed))...)
 			} else {
-				lines = append(lines, safetext.Sprintf("%s has no unfinished tasks\n", title(&r.Batch))...)
+				lines = append(lines, textutil.SafeSprintf("%s has no unfinished tasks\n", title(&r.Batch))...)
 			}
 		}
 

@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Commands returns all commands in this package. Submitted tasks inherit environ.
@@ -144,7 +144,7 @@ func (c *command) run(ctx context.Context, f func(context.Context) error) error 
 
 // notef prints a line on stderr, with the arguments escaped.
 func (c *command) notef(format string, args ...any) {
-	_, _ = safetext.Fprintf(c.Err, format+"\n", args...)
+	_, _ = textutil.SafeFprintf(c.Err, format+"\n", args...)
 }
 
 // suggest returns the command line that applies a gdask command to b.

@@ -12,8 +12,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/safetext"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 const (
@@ -134,7 +133,7 @@ func formatCauses(list []*cause) string {
 		if c.varies {
 			similar = " (or similar)"
 		}
-		b.WriteString(safetext.Sprintf("  %s × %s%s\n", thousands(c.Count),
+		b.WriteString(textutil.SafeSprintf("  %s × %s%s\n", thousands(c.Count),
 			failure(string(c.Status), string(c.Detail)), similar))
 
 		var examples []string
@@ -152,7 +151,7 @@ func formatCauses(list []*cause) string {
 			examples = append(examples, "and "+thousands(c.Count-len(c.Examples))+" more")
 		}
 		if len(examples) > 0 {
-			b.WriteString(safetext.Sprintf("      %s\n", strings.Join(examples, ", ")))
+			b.WriteString(textutil.SafeSprintf("      %s\n", strings.Join(examples, ", ")))
 		}
 	}
 
@@ -171,7 +170,7 @@ func formatCauses(list []*cause) string {
 func taskName(index int, fields []string) string {
 	name := fmt.Sprint(index)
 	if item := strings.Join(fields, ", "); item != "" && item != name {
-		name += " (" + shorten.Text(item, 120) + ")"
+		name += " (" + textutil.Shorten(item, 120) + ")"
 	}
 	return "task " + name
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/batches/connect"
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -113,7 +113,7 @@ func TestLiveOutputContinuesWithTheFinalOutput(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var out, notes bytes.Buffer
 			cmd := &command{
-				Program: &operate.Program{Out: safetext.NewWriter(&out), Err: safetext.NewWriter(&notes)},
+				Program: &operate.Program{Out: textutil.NewSafeWriter(&out), Err: textutil.NewSafeWriter(&notes)},
 				session: &connect.Session{Batches: c.task.serve},
 			}
 

@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/progress"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // screen shares stdout and stderr between the tasks' output, notes and a progress bar.
@@ -37,7 +37,7 @@ type sink struct {
 }
 
 func newSink(w io.Writer) sink {
-	s := sink{w: safetext.Raw(w)}
+	s := sink{w: textutil.RawWriter(w)}
 	if f, ok := s.w.(*os.File); ok {
 		info, err := f.Stat()
 		s.terminal = term.IsTerminal(int(f.Fd()))
@@ -99,10 +99,10 @@ func forTerminal(data []byte) (safe, rest []byte) {
 
 	from := 0
 	for _, match := range harmless().FindAllIndex(data[:end], -1) {
-		safe = append(append(safe, safetext.Text(string(data[from:match[0]]))...), data[match[0]:match[1]]...)
+		safe = append(append(safe, textutil.Escape(string(data[from:match[0]]))...), data[match[0]:match[1]]...)
 		from = match[1]
 	}
-	return append(safe, safetext.Text(string(data[from:end]))...), data[end:]
+	return append(safe, textutil.Escape(string(data[from:end]))...), data[end:]
 }
 
 // notef prints a message on a separate line on stderr.
@@ -112,7 +112,7 @@ func (s *screen) notef(format string, args ...any) {
 		format = "\n" + format
 		s.midLine = false
 	}
-	_, _ = safetext.Fprintf(s.stderr.w, format+"\n", args...)
+	_, _ = textutil.SafeFprintf(s.stderr.w, format+"\n", args...)
 }
 
 func (s *screen) eraseBar() {
@@ -128,7 +128,7 @@ func (s *screen) finish() {
 
 	for _, to := range []*sink{&s.stdout, &s.stderr} {
 		if len(to.held) > 0 {
-			_, _ = io.WriteString(to.w, safetext.Text(string(to.held)))
+			_, _ = io.WriteString(to.w, textutil.Escape(string(to.held)))
 			to.held = nil
 			s.midLine = true
 		}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -215,12 +215,12 @@ func (c *command) result(ctx context.Context, b *batch.Summary, withFailures boo
 
 // summary describes a settled batch.
 func (c *command) summary(b *batch.Summary, failures []*cause) string {
-	lines := safetext.Sprintf("%s: %s\n", title(b), counts(b)) + formatCauses(failures)
+	lines := textutil.SafeSprintf("%s: %s\n", title(b), counts(b)) + formatCauses(failures)
 	if o := obstacle(b); o != "" {
-		lines += safetext.Sprintf("%s\n", o)
+		lines += textutil.SafeSprintf("%s\n", o)
 	}
 	if b.Failed+b.Cancelled > 0 {
-		lines += safetext.Sprintf("to retry %s: %s\n", tasks(b.Failed+b.Cancelled), c.suggest("retry", b))
+		lines += textutil.SafeSprintf("to retry %s: %s\n", tasks(b.Failed+b.Cancelled), c.suggest("retry", b))
 	}
 	return lines
 }

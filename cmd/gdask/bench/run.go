@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -137,7 +137,7 @@ func Run(ctx context.Context, o Options, emit func(Record) error) error {
 	for _, name := range o.Workloads {
 		if !slices.Contains(Names(), name) {
 			return fmt.Errorf("unknown workload %q; available workloads: %s%s",
-				name, strings.Join(Names(), ", "), suggest.DidYouMean(name, Names()))
+				name, strings.Join(Names(), ", "), textutil.DidYouMean(name, Names()))
 		}
 	}
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/progress"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Intervals between progress messages.
@@ -37,14 +37,14 @@ func (g *Getter) report(what string, howFar func() string) (end func()) {
 			select {
 			case <-stop:
 				if terminal {
-					_, _ = fmt.Fprint(safetext.Raw(g.Messages), "\r\x1b[K")
+					_, _ = fmt.Fprint(textutil.RawWriter(g.Messages), "\r\x1b[K")
 				}
 				return
 			case <-ticker.C:
 			}
 
 			if terminal {
-				_, _ = safetext.Fprintf(safetext.Raw(g.Messages), "\r\x1b[K  %s", howFar())
+				_, _ = textutil.SafeFprintf(textutil.RawWriter(g.Messages), "\r\x1b[K  %s", howFar())
 			} else {
 				_, _ = fmt.Fprintf(g.Messages, "  %s\n", howFar())
 			}

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
@@ -52,7 +52,7 @@ func completeCluster(_ *cobra.Command, args []string, _ string) ([]string, cobra
 // with escapes, which the shell would insert literally.
 func completions(names, given []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool {
-		return name == "" || safetext.Line(name) != name || slices.Contains(given, name)
+		return name == "" || textutil.EscapeLine(name) != name || slices.Contains(given, name)
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/logs"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -50,7 +50,7 @@ func errorsText(groups []status.ErrorGroup, long bool, cluster ...string) string
 	var parts []string
 	for i := range groups {
 		g := &groups[i]
-		text := safetext.Line(g.Kind) + ": " + units.Count(int(g.Count), "failure")
+		text := textutil.EscapeLine(g.Kind) + ": " + units.Count(int(g.Count), "failure")
 		if g.Retried > 0 {
 			text += fmt.Sprintf(" (%d retried)", g.Retried)
 		}
@@ -62,7 +62,7 @@ func errorsText(groups []status.ErrorGroup, long bool, cluster ...string) string
 			attempts = g.Latest
 			lines = strings.TrimSpace(g.Error + "\n" + g.Traceback)
 		}
-		text += "  " + safetext.Lines(lines, logs.Continued) + "\n"
+		text += "  " + textutil.EscapeLines(lines, logs.Continued) + "\n"
 
 		rows := [][]string{{"  TIME", "TASK", "ATTEMPT", "WORKER", "PROGRAM"}}
 		for j := range attempts {
@@ -74,7 +74,7 @@ func errorsText(groups []status.ErrorGroup, long bool, cluster ...string) string
 
 		text += Table(rows)
 		if task := batch.OutputArguments(g.Latest[0]); task != "" {
-			text += "  to see its output: gdask output " + safetext.Line(strings.Join(append(slices.Clip(cluster), task), " ")) + "\n"
+			text += "  to see its output: gdask output " + textutil.EscapeLine(strings.Join(append(slices.Clip(cluster), task), " ")) + "\n"
 		}
 		parts = append(parts, text)
 	}

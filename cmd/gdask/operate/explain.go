@@ -9,7 +9,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/logs"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -100,7 +100,7 @@ func (e *explanation) text(width int) string {
 	for _, t := range e.Tasks {
 		indent := ""
 		for _, sentence := range t.Sentences {
-			b.WriteString(indent + safetext.Lines(sentence, logs.Continued) + "\n")
+			b.WriteString(indent + textutil.EscapeLines(sentence, logs.Continued) + "\n")
 			indent = "  "
 		}
 	}

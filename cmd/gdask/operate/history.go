@@ -13,8 +13,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/safetext"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
@@ -74,7 +73,7 @@ func keepKinds(h *status.History, names []string) error {
 
 		if !found {
 			return fmt.Errorf("no %q tasks ran in that period%s; run `gdask history` to list the task prefixes",
-				name, suggest.DidYouMean(name, known))
+				name, textutil.DidYouMean(name, known))
 		}
 	}
 
@@ -157,7 +156,7 @@ func eventText(events []status.Event) string {
 			left++
 			continue
 		}
-		_, _ = safetext.Fprintf(&b, "  %s  %s\n", localTime(e.Time), describeEvent(&e))
+		_, _ = textutil.SafeFprintf(&b, "  %s  %s\n", localTime(e.Time), describeEvent(&e))
 	}
 	return "\nEvents:\n" + b.String() + earlier(left+maxListed, "event")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/logs"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Log sources other than individual workers.
@@ -206,7 +206,7 @@ func (l *logReader) print(read []namedLog) error {
 
 		if len(lines) > 0 && len(read) > 1 && l.heading != log.source {
 			l.heading = log.source
-			_, _ = safetext.Fprintf(&text, "==> %s <==\n", log.source)
+			_, _ = textutil.SafeFprintf(&text, "==> %s <==\n", log.source)
 		}
 
 		for _, line := range lines {
@@ -214,7 +214,7 @@ func (l *logReader) print(read []namedLog) error {
 			if strings.HasPrefix(line.Text, "==> ") { // a task's output must not pass for a heading
 				text.WriteString(logs.Continued)
 			}
-			text.WriteString(safetext.Lines(line.Text, logs.Continued) + "\n")
+			text.WriteString(textutil.EscapeLines(line.Text, logs.Continued) + "\n")
 		}
 	}
 

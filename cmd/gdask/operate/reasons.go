@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -28,7 +28,7 @@ func section(heading string, sentences []string, width int) string {
 
 	var b strings.Builder
 	for _, s := range sentences {
-		b.WriteString(wrap(safetext.Line(s), width))
+		b.WriteString(wrap(textutil.EscapeLine(s), width))
 	}
 	return "\n" + heading + ":\n" + b.String()
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // closeReserve is the part of --timeout reserved for the response after the workers' own
@@ -39,7 +39,7 @@ func (p *Program) retireCommand() *cobra.Command {
 
 		var text strings.Builder
 		for _, address := range r.Retired {
-			_, _ = safetext.Fprintf(&text, "retired %s\n", address)
+			_, _ = textutil.SafeFprintf(&text, "retired %s\n", address)
 		}
 
 		err = q.print(struct {

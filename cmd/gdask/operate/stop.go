@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -34,7 +34,7 @@ func (p *Program) stopCommand() *cobra.Command {
 			Address string `json:"address"`
 			Workers int    `json:"workers"`
 		}{s.Name, s.Address, len(s.Workers)},
-			safetext.Sprintf("stopped %s with %s\n",
+			textutil.SafeSprintf("stopped %s with %s\n",
 				strings.TrimSpace(s.Name+" "+s.Address), units.Count(len(s.Workers), "worker")))
 	})
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 )
 
@@ -22,7 +22,7 @@ func Table(rows [][]string) string {
 	for _, r := range rows {
 		cells := make([]string, len(r))
 		for i := range r {
-			cells[i] = safetext.Line(r[i])
+			cells[i] = textutil.EscapeLine(r[i])
 		}
 		_, _ = fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
@@ -50,7 +50,7 @@ func cut(text string, width int) string {
 
 // widthOf returns the width of w in columns, or 0 if w is not a terminal.
 func widthOf(w io.Writer) int {
-	f, ok := safetext.Raw(w).(*os.File)
+	f, ok := textutil.RawWriter(w).(*os.File)
 	if !ok {
 		return 0
 	}

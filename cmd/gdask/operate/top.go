@@ -12,7 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -39,7 +39,7 @@ func (p *Program) topCommand() *cobra.Command {
 			defer cancel()
 			return a.Status(ctx)
 		}
-		if screen, ok := safetext.Raw(p.Out).(*os.File); ok && term.IsTerminal(int(screen.Fd())) {
+		if screen, ok := textutil.RawWriter(p.Out).(*os.File); ok && term.IsTerminal(int(screen.Fd())) {
 			return follow(ctx, screen, ask)
 		}
 

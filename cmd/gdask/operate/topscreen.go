@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
@@ -85,7 +85,7 @@ func topText(s *status.Cluster, width, height int) string {
 	findings := &block{noun: "findings", weight: 4}
 	for _, level := range []status.Level{status.Problem, status.Slow, status.Note} {
 		for _, text := range sentences(s.Reasons, level) {
-			findings.items = append(findings.items, wrap(string(level)+": "+safetext.Line(text), width)[2:])
+			findings.items = append(findings.items, wrap(string(level)+": "+textutil.EscapeLine(text), width)[2:])
 		}
 	}
 
@@ -112,7 +112,7 @@ func topText(s *status.Cluster, width, height int) string {
 
 func topHeader(s *status.Cluster) string {
 	v := clusterView{Cluster: s}
-	text := safetext.Sprintf("%s  %s, %s, %.0f tasks/s, scheduler load %.0f%%\n",
+	text := textutil.SafeSprintf("%s  %s, %s, %.0f tasks/s, scheduler load %.0f%%\n",
 		s.Address, units.Count(len(s.Workers), "worker"), units.Count(s.Threads, "thread"),
 		s.TasksPerSecond, 100*s.Saturation)
 	if w := s.Work; w.Tasks > 0 {
@@ -127,7 +127,7 @@ func topHeader(s *status.Cluster) string {
 // not fit, because a number that is cut off would be misread.
 func tableBlock(rows [][]string, noun string, weight, width int) *block {
 	for _, row := range rows {
-		name := []rune(safetext.Line(row[0]))
+		name := []rune(textutil.EscapeLine(row[0]))
 		limit := max(width/4, width-100, 8)
 		if width > 0 && len(row) > 3 && len(name) > limit {
 			row[0] = string(name[:limit/2]) + "…" + string(name[len(name)-(limit-1)/2:]) // numbered names differ at the end

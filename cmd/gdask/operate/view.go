@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/scaling"
@@ -56,7 +56,7 @@ func problemsOf(s *status.Cluster) []string {
 func (v *clusterView) text(width int) string {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
-		_, _ = safetext.Fprintf(&b, "%-11s"+format+"\n", append([]any{name + ":"}, args...)...)
+		_, _ = textutil.SafeFprintf(&b, "%-11s"+format+"\n", append([]any{name + ":"}, args...)...)
 	}
 	if v.Name != "" {
 		line("Cluster", "%s", v.Name)
@@ -272,7 +272,7 @@ func reasonText(workers []workerView) string {
 
 	var b strings.Builder
 	for _, r := range reasons {
-		_, _ = safetext.Fprintf(&b, "\n%s:\n  %s\n", strings.Join(names[r], ", "), r)
+		_, _ = textutil.SafeFprintf(&b, "\n%s:\n  %s\n", strings.Join(names[r], ", "), r)
 	}
 	return b.String()
 }
@@ -280,11 +280,11 @@ func reasonText(workers []workerView) string {
 // decisionText formats a pool's latest scaling decisions.
 func decisionText(p *status.Pool) string {
 	var b strings.Builder
-	_, _ = safetext.Fprintf(&b, "%s: %d of %d workers running; scaling is %s\n",
+	_, _ = textutil.SafeFprintf(&b, "%s: %d of %d workers running; scaling is %s\n",
 		strings.TrimSpace("pool "+p.Name), p.Running, p.Desired, p.Scaling())
 
 	if p.Reason != "" {
-		_, _ = safetext.Fprintf(&b, "  now: %s\n", p.Reason)
+		_, _ = textutil.SafeFprintf(&b, "  now: %s\n", p.Reason)
 	}
 
 	for _, d := range p.Decisions {
@@ -292,7 +292,7 @@ func decisionText(p *status.Pool) string {
 		if d.From == d.To {
 			change = fmt.Sprintf("stay at %d", d.To)
 		}
-		_, _ = safetext.Fprintf(&b, "  %s  %s: %s\n", d.Time.Local().Format(time.TimeOnly), change, d.Reason)
+		_, _ = textutil.SafeFprintf(&b, "  %s  %s: %s\n", d.Time.Local().Format(time.TimeOnly), change, d.Reason)
 	}
 	return b.String()
 }

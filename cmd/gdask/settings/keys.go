@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/core/machine"
 	dashboard "github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/plugins/catalog"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	worker "github.com/gdask/gdask/sdk/worker/options"
 )
 
@@ -232,7 +232,7 @@ func failFast(v any) (bool, error) {
 	text, err := config.Text(v)
 	words := []string{"fail", "wait"}
 	if err == nil && !slices.Contains(words, text) {
-		err = config.Advicef("must be fail or wait%s", suggest.DidYouMean(text, words))
+		err = config.Advicef("must be fail or wait%s", textutil.DidYouMean(text, words))
 	}
 	return text == "fail", err
 }

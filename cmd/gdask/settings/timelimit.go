@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/typed"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -31,7 +31,7 @@ func (p *poolSettings) readTimeLimit(v any) (time.Duration, error) {
 		return config.Duration(v)
 	}
 
-	p.typedLimit = typed.Clean(text)
+	p.typedLimit = textutil.CleanInput(text)
 	isSlurms := minutesSeconds().MatchString(p.typedLimit) || strings.EqualFold(p.typedLimit, "unlimited") ||
 		strings.EqualFold(p.typedLimit, "infinite")
 	if limit, ok := units.ParseSlurmTime(p.typedLimit); ok && isSlurms {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -186,7 +186,7 @@ func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
 	missed := min(max(o.Task.Serial-current, 0), maxRetries) // failures that were lost with a scheduler
 	a := record.BatchAttempt{
 		Index: index, State: done, Attempts: t.attempts + uint32(missed) + 1, Failures: t.failures, Worker: worker,
-		ExitCode: int16(o.ExitCode), Status: shorten.Text(o.Status, maxDetail), Detail: shorten.Text(o.Detail, maxDetail),
+		ExitCode: int16(o.ExitCode), Status: textutil.Shorten(o.Status, maxDetail), Detail: textutil.Shorten(o.Detail, maxDetail),
 	}
 	if seconds := o.Stop - o.Start; seconds >= 0 && seconds < math.MaxInt32 {
 		a.Start, a.Seconds = o.Start, float32(seconds)

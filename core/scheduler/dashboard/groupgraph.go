@@ -10,7 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -105,7 +105,7 @@ func newTaskGroup(n *state.GroupNode, threads int) taskGroup {
 	tasks := byState(&n.Counts)
 	tasks["erred"], tasks["cancelled"] = p.Erred, p.Tasks-p.Done-p.Erred-n.Unfinished
 	return taskGroup{
-		ID: n.ID, Name: shorten.Name(n.Name, maxTooltip), Prefix: n.Prefix, Colour: n.Colour,
+		ID: n.ID, Name: textutil.ShortenName(n.Name, maxTooltip), Prefix: n.Prefix, Colour: n.Colour,
 		Progress: p, Tasks: tasks, Inputs: []uint64{}, MoreInputs: n.MoreInputs,
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/usermetrics"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -186,7 +186,7 @@ func (e emitter) counter(name string, value float64, labels ...string) {
 func (e emitter) emit(name string, kind prometheus.ValueType, value float64, labels []string) {
 	values := make([]string, len(labels))
 	for i, label := range labels {
-		values[i] = safetext.Label(label)
+		values[i] = textutil.MetricLabel(label)
 	}
 	e.out <- prometheus.MustNewConstMetric(e.descriptions[name], kind, value, values...)
 }

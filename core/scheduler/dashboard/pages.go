@@ -14,8 +14,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/diagnosis"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
@@ -157,7 +157,7 @@ func (d *Dashboard) render(name string, data any) ([]byte, error) {
 	// html/template passes bidirectional controls, which reorder the text around a name.
 	// Attributes are left alone, because forms send them back.
 	return textNode().ReplaceAllFunc(b.Bytes(), func(text []byte) []byte {
-		return []byte(safetext.Text(strings.ReplaceAll(string(text), "\r\n", "\n")))
+		return []byte(textutil.Escape(strings.ReplaceAll(string(text), "\r\n", "\n")))
 	}), err
 }
 

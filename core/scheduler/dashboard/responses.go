@@ -11,7 +11,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // web holds the templates and, in assets, the files that `make dashboard` builds from the
@@ -60,7 +60,7 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 			return
 		}
 	}
-	write(w, status, "application/json", []byte(safetext.Text(string(body)))) // curl prints it to a terminal
+	write(w, status, "application/json", []byte(textutil.Escape(string(body)))) // curl prints it to a terminal
 }
 
 // writeUnavailable responds with 503 when the scheduler did not provide the data in time.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/helper/secrets"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -54,7 +54,7 @@ func streamMarks(events []status.Event, now time.Time) []streamMark {
 		if name != "" && counts[name] < maxMarks {
 			counts[name]++
 			period := [2]float64{unixSeconds(e.Time), unixSeconds(stop)}
-			marks = append(marks, streamMark{name, e.Worker, period, shorten.Text(secrets.RedactText(e.Text), maxTooltip)})
+			marks = append(marks, streamMark{name, e.Worker, period, textutil.Shorten(secrets.RedactText(e.Text), maxTooltip)})
 		}
 	}
 	return marks

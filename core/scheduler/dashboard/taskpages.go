@@ -8,7 +8,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -127,7 +127,7 @@ func (p *taskPage) setTask(t *state.TaskInfo) {
 	}
 	p.Facts = []fact{
 		{"State", t.State.String()},
-		{"Group", shorten.Name(t.Group, history.MaxName)},
+		{"Group", textutil.ShortenName(t.Group, history.MaxName)},
 		{"Runtime", t.Runtime},
 		{"Program", t.Program},
 		{"Result type", t.Typename},

@@ -24,8 +24,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
 	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 const (
@@ -215,7 +215,7 @@ func retryAfter(h http.Header, now time.Time) time.Duration {
 
 // printable returns external text as one short line without secrets or control characters.
 func printable(s string) string {
-	return safetext.Line(secrets.RedactText(strings.TrimSpace(truncate(s, maxMessage))))
+	return textutil.EscapeLine(secrets.RedactText(strings.TrimSpace(truncate(s, maxMessage))))
 }
 
 // truncate returns s as valid UTF-8 of at most limit bytes.

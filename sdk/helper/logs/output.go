@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Continued starts the further lines of a log entry. hclog uses it for multi-line values.
@@ -16,7 +16,7 @@ const Continued = "  | "
 // names and field names verbatim, but here they cannot alter a terminal or forge an entry.
 // o.Output must be set.
 func NewOutput(o hclog.LoggerOptions) hclog.Logger {
-	o.Output = entryWriter{safetext.NewWriter(o.Output)}
+	o.Output = entryWriter{textutil.NewSafeWriter(o.Output)}
 	return hclog.New(&o)
 }
 

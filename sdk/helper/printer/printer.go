@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -33,10 +33,10 @@ type Printer struct {
 }
 
 // New returns a Printer that writes to out.
-func New(out io.Writer) *Printer { return &Printer{out: safetext.Raw(out)} }
+func New(out io.Writer) *Printer { return &Printer{out: textutil.RawWriter(out)} }
 
 // Print queues lines for writing, each prefixed with the worker's name unless name is empty.
-// They are escaped by [safetext.AppendPrinted].
+// They are escaped by [textutil.AppendPrinted].
 func (p *Printer) Print(name string, lines []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,7 +51,7 @@ func (p *Printer) Print(name string, lines []string) {
 	}
 
 	for _, line := range lines {
-		p.lines = safetext.AppendPrinted(p.lines, name, line+"\n")
+		p.lines = textutil.AppendPrinted(p.lines, name, line+"\n")
 	}
 
 	if p.idle == nil {

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 const (
@@ -37,7 +37,7 @@ type Display struct {
 
 // New returns a display that draws bars if w is a terminal, and otherwise writes a line every few seconds.
 func New(w io.Writer, now time.Time) *Display {
-	w = safetext.Raw(w) // Bars and Line escape the names
+	w = textutil.RawWriter(w) // Bars and Line escape the names
 
 	d := &Display{w: w, started: now}
 	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb" {

@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Kind holds the task counts for one task prefix.
@@ -36,7 +36,7 @@ func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
 	nameWidth := 0
 	numberWidth := 0
 	for i, k := range kinds {
-		names[i] = shorten(safetext.Line(k.Name), max(8, width/3))
+		names[i] = shorten(textutil.EscapeLine(k.Name), max(8, width/3))
 		numbers[i] = k.numbers()
 		if i == len(kinds)-1 {
 			numbers[i] += "  " + round(elapsed).String()
@@ -99,7 +99,7 @@ func (k *Kind) numbers() string {
 func Line(kinds []Kind, elapsed time.Duration) string {
 	parts := make([]string, len(kinds))
 	for i, k := range kinds {
-		parts[i] = safetext.Line(k.Name) + " " + k.numbers()
+		parts[i] = textutil.EscapeLine(k.Name) + " " + k.numbers()
 	}
 	return strings.Join(parts, "; ") + " after " + round(elapsed).String()
 }

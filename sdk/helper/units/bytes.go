@@ -7,7 +7,7 @@ import (
 	"math/big"
 	"strings"
 
-	"github.com/gdask/gdask/sdk/helper/typed"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // ParseBytes parses a byte size: a number with an optional unit. Valid units are B; k, M,
@@ -15,7 +15,7 @@ import (
 // trailing B or spelled out. Case and whitespace are ignored, and a unit without a number
 // means one of that unit. Negative sizes and empty strings are errors.
 func ParseBytes(text string) (int64, error) {
-	number, unit := split(strings.ReplaceAll(typed.Clean(text), " ", ""))
+	number, unit := split(strings.ReplaceAll(textutil.CleanInput(text), " ", ""))
 	n, err := exact(text, number)
 	if errors.Is(err, errNoNumber) {
 		return 0, fmt.Errorf("invalid size %q: must be a number with a unit, such as 1GiB", text)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/typed"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // durations maps every singular spelling of a time unit to its value.
@@ -34,7 +34,7 @@ var durations = map[string]time.Duration{
 // It also accepts 01:30:00, Python's "1 day, 2:03:04", Slurm's 1-12:00:00 and ISO 8601's
 // PT1H30M. Negative durations and empty strings are errors.
 func ParseDuration(text string) (time.Duration, error) {
-	s, err := withUnits(text, typed.Clean(text))
+	s, err := withUnits(text, textutil.CleanInput(text))
 	if err != nil {
 		return 0, err
 	}

@@ -9,14 +9,14 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/typed"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // ParseInt parses an integer in the formats used by people and spreadsheets, such as
 // 1000, 1 000, 1'000, 1_000, 1e3, 1000.0 and 0x3E8. For ambiguous input such as 1,000 or
 // 010, it returns an error that gives both interpretations.
 func ParseInt(text string) (int64, error) {
-	s := typed.Clean(text)
+	s := textutil.CleanInput(text)
 	if err := octal(text, s); err != nil {
 		return 0, err
 	}
@@ -40,7 +40,7 @@ func ParseInt(text string) (int64, error) {
 // ParseNumber parses a number in the formats of [ParseInt], with a period or comma as the
 // decimal separator. It also accepts inf, .inf and infinity.
 func ParseNumber(text string) (float64, error) {
-	s := typed.Clean(text)
+	s := textutil.CleanInput(text)
 	if err := octal(text, s); err != nil {
 		return 0, err
 	}
@@ -66,7 +66,7 @@ func ParseNumber(text string) (float64, error) {
 // ParseFraction parses either a number, as [ParseNumber] does, or a percentage. For
 // example, 50% yields 0.5.
 func ParseFraction(text string) (float64, error) {
-	number, percent := strings.CutSuffix(typed.Clean(text), "%")
+	number, percent := strings.CutSuffix(textutil.CleanInput(text), "%")
 	if !percent {
 		return ParseNumber(text)
 	}
@@ -105,7 +105,7 @@ var errNoNumber = errors.New("not a number")
 
 // plain normalizes a number for package strconv, with a decimal point and no thousands
 // separators. text is the original input, for error messages, and s is the result of
-// typed.Clean.
+// textutil.CleanInput.
 func plain(text, s string) (string, error) {
 	if len(s) > maxNumber {
 		return "", fmt.Errorf("invalid number: it has %d bytes, but the limit is %d", len(s), maxNumber)

@@ -12,7 +12,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -169,16 +169,16 @@ func OnPage(byWorker map[string][]Metric) []Metric {
 	for worker, metrics := range byWorker {
 		for _, m := range metrics {
 			if _, ok := help[m.Name]; !ok {
-				help[m.Name] = safetext.Text(m.Help)
+				help[m.Name] = textutil.Escape(m.Help)
 			}
 
 			labels := map[string]string{}
 			if worker != "" {
-				labels[workerLabel] = safetext.Label(worker)
+				labels[workerLabel] = textutil.MetricLabel(worker)
 			}
 
 			for name, value := range m.Labels {
-				labels[name] = safetext.Label(value)
+				labels[name] = textutil.MetricLabel(value)
 			}
 			all = append(all, Metric{Name: m.Name, Help: help[m.Name], Value: m.Value, Labels: labels})
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/internal/runtimespec"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -82,7 +82,7 @@ func (t *runtimeTable) check(name string, spec *runtimespec.Spec) error {
 	}
 
 	names := slices.Sorted(maps.Keys(t.schemas))
-	hint := suggest.DidYouMean(name, names)
+	hint := textutil.DidYouMean(name, names)
 	if hint == "" {
 		hint = "; start workers of a class that defines it"
 	}

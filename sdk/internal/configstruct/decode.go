@@ -15,7 +15,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/secrets"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -197,7 +197,7 @@ func (known fields) unknown(name string) error {
 		names = append(names, f.name)
 	}
 
-	switch similar := suggest.DidYouMean(name, names); {
+	switch similar := textutil.DidYouMean(name, names); {
 	case len(names) == 0:
 		return errors.New("unknown key; no keys are accepted here, so remove it")
 	case similar != "":

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Errors in this package lack a subject, as in "is a string, expected an integer", until
@@ -41,7 +41,7 @@ func describe(subject string, err error) error {
 }
 
 func unknownField(name string, known []string) error {
-	hint := suggest.DidYouMean(name, known)
+	hint := textutil.DidYouMean(name, known)
 	switch {
 	case len(known) == 0:
 		hint = "; it takes no fields"

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -237,9 +237,9 @@ func Ask(ctx context.Context, named, key string, env []string, script string, ar
 func problem(stderr string) string {
 	const most = 2000
 	if strings.Contains(stderr, "Traceback (most recent call last)") || strings.Contains(stderr, "Error: ") {
-		return shorten.Text(lastLine(stderr), most)
+		return textutil.Shorten(lastLine(stderr), most)
 	}
-	return shorten.Text(strings.Join(strings.Fields(stderr), " "), most)
+	return textutil.Shorten(strings.Join(strings.Fields(stderr), " "), most)
 }
 
 func lastLine(s string) string {

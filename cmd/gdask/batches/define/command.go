@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // commandSpec defines a template of a command.Spec.
@@ -203,7 +203,7 @@ func quote(text string) string {
 		switch {
 		case char == "'":
 			b.WriteString(`'\''`)
-		case char == "\n" || safetext.Line(char) == char:
+		case char == "\n" || textutil.EscapeLine(char) == char:
 			b.WriteString(char)
 		default:
 			for _, c := range []byte(char) {

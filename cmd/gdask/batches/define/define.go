@@ -19,7 +19,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Input is what a definition depends on, apart from flags and arguments.
@@ -155,7 +155,7 @@ func (d *Definition) identify(part string, values ...string) {
 // asJSON, it prints a JSON object on a line for each task.
 func (d *Definition) DryRun(w io.Writer, asJSON bool) error {
 	out := bufio.NewWriter(w)
-	encoder := json.NewEncoder(safetext.NewWriter(out))
+	encoder := json.NewEncoder(textutil.NewSafeWriter(out))
 	encoder.SetEscapeHTML(false)
 
 	for index := 1; index <= d.Tasks; index++ {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // parser finds placeholders, and collects the first error and the warnings.
@@ -80,7 +80,7 @@ func (p *parser) variable(text string) {
 // finish reports likely misspellings of columns, and returns the first error.
 func (p *parser) finish() error {
 	for _, name := range p.unknown {
-		closest := suggest.Closest(name, p.names)
+		closest := textutil.Closest(name, p.names)
 		switch {
 		case name == "print" || name == "next" || name == "exit": // awk
 		case closest != "" && !p.used[slices.Index(p.names, closest)+1]:

@@ -15,7 +15,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 const (
@@ -230,7 +230,7 @@ func RuntimeHelp(name string, schemaJSON []byte) string {
 
 	properties := s.sub("properties")
 	if len(properties) == 0 {
-		return safetext.Text(b.String() + "The runtime does not describe any fields.\n")
+		return textutil.Escape(b.String() + "The runtime does not describe any fields.\n")
 	}
 
 	b.WriteString("Fields:\n")
@@ -249,7 +249,7 @@ func RuntimeHelp(name string, schemaJSON []byte) string {
 	}
 
 	_ = w.Flush() // writing to a buffer cannot fail
-	return safetext.Text(b.String())
+	return textutil.Escape(b.String())
 }
 
 func (s schema) describe() string {

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/status"
@@ -183,5 +183,5 @@ func findPool(c *request.Call, o any) (pools options.Pools, name string, err err
 	case len(names) == 1 && names[0] == "":
 		return nil, "", message.PythonError("ValueError", "no pool %q: this cluster has a single unnamed pool", name)
 	}
-	return nil, "", message.PythonError("ValueError", "no pool %q; available pools: %s%s", name, strings.Join(names, ", "), suggest.DidYouMean(name, names))
+	return nil, "", message.PythonError("ValueError", "no pool %q; available pools: %s%s", name, strings.Join(names, ", "), textutil.DidYouMean(name, names))
 }

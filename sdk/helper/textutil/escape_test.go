@@ -1,4 +1,4 @@
-package safetext
+package textutil
 
 import (
 	"bytes"
@@ -16,15 +16,15 @@ const ordinary = "C:\\data \"数据\" 👩\u200d👧 بيانات می\u200cخو
 
 func TestEscapes(t *testing.T) {
 	for _, c := range []struct{ got, want string }{
-		{Line(ordinary), ordinary},
-		{Line("a\x1b[2J\x00\a\t\r\n\x7f\u009b\u2028\u2029\u202e\u2066\u061c\xff\xe2\x80"),
+		{EscapeLine(ordinary), ordinary},
+		{EscapeLine("a\x1b[2J\x00\a\t\r\n\x7f\u009b\u2028\u2029\u202e\u2066\u061c\xff\xe2\x80"),
 			`a\x1b[2J\x00\a\t\r\n\u007f\u009b\u2028\u2029\u202e\u2066\u061c\xff\xe2\x80`},
-		{Lines("a\r\n\tb\rc\n", "  | "), "a\n  | \tb\\rc"},
-		{Sprintf("%-4s|%3d|%v|%q\n", "a", 7, errors.New("x\ny"), "\n"), `a   |  7|x\ny|"\n"` + "\n"},
-		{Error(fmt.Errorf("%w", errors.Join(errors.New("a\nb\r\x1b"), errors.New("c:\n  d")))), "a\n  b\\r\\x1b\nc:\n  d"},
-		{Label(ordinary), ordinary},
-		{Label(`"a"`), `"a"`},
-		{Label("a\xff"), `"a\xff"`},
+		{EscapeLines("a\r\n\tb\rc\n", "  | "), "a\n  | \tb\\rc"},
+		{SafeSprintf("%-4s|%3d|%v|%q\n", "a", 7, errors.New("x\ny"), "\n"), `a   |  7|x\ny|"\n"` + "\n"},
+		{EscapeError(fmt.Errorf("%w", errors.Join(errors.New("a\nb\r\x1b"), errors.New("c:\n  d")))), "a\n  b\\r\\x1b\nc:\n  d"},
+		{MetricLabel(ordinary), ordinary},
+		{MetricLabel(`"a"`), `"a"`},
+		{MetricLabel("a\xff"), `"a\xff"`},
 		{string(AppendPrinted(nil, "w\n: ", "\n\x1b[1;31mred\n\r10%\r20%\r\n\x1b[2J\x1b]0;t\a\tend")),
 			`w\n: ` + "\n" + `w\n: ` + "\x1b[1;31mred\x1b[0m\n" + `w\n: 10%` + "\n" + `w\n: 20%` + "\n" + `w\n: \x1b[2J\x1b]0;t\a` + "\tend"},
 	} {
@@ -46,12 +46,12 @@ func FuzzEscaping(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		if line := Line(s); !isSafe(line) || (isSafe(s) && line != s) {
-			t.Errorf("Line = %q", line)
+		if line := EscapeLine(s); !isSafe(line) || (isSafe(s) && line != s) {
+			t.Errorf("EscapeLine = %q", line)
 		}
-		for line := range strings.Lines("| " + Lines(s, "| ")) {
+		for line := range strings.Lines("| " + EscapeLines(s, "| ")) {
 			if !strings.HasPrefix(line, "| ") || !isSafe(strings.ReplaceAll(strings.TrimSuffix(line, "\n"), "\t", "")) {
-				t.Errorf("Lines has %q", line)
+				t.Errorf("EscapeLines has %q", line)
 			}
 		}
 
@@ -65,14 +65,14 @@ func FuzzEscaping(f *testing.F) {
 			t.Errorf("AppendPrinted changed %q to %q", printed, again)
 		}
 
-		label := Label(s)
-		if !isSafe(label) || (label != s && (label != strconv.Quote(s) || Label(label) == label)) {
-			t.Errorf("Label = %q, and its label is %q", label, Label(label))
+		label := MetricLabel(s)
+		if !isSafe(label) || (label != s && (label != strconv.Quote(s) || MetricLabel(label) == label)) {
+			t.Errorf("MetricLabel = %q, and its label is %q", label, MetricLabel(label))
 		}
 
 		var encoded bytes.Buffer
 		var decoded string
-		err := errors.Join(json.NewEncoder(NewWriter(&encoded)).Encode(s), json.Unmarshal(encoded.Bytes(), &decoded))
+		err := errors.Join(json.NewEncoder(NewSafeWriter(&encoded)).Encode(s), json.Unmarshal(encoded.Bytes(), &decoded))
 		if err != nil || decoded != string([]rune(s)) || !isSafe(strings.TrimSuffix(encoded.String(), "\n")) {
 			t.Errorf("JSON %q decodes to %q, %v", &encoded, decoded, err)
 		}

@@ -1,15 +1,14 @@
-// Package typed normalizes values that users have typed or pasted from spreadsheets, web
-// pages and documents.
-package typed
+package textutil
 
 import (
 	"strings"
 	"unicode"
 )
 
-// Clean replaces typographic and full-width characters with their plain equivalents,
+// CleanInput normalizes a value that was typed, or pasted from a spreadsheet or document.
+// It replaces typographic and full-width characters with their plain equivalents,
 // removes invisible characters, and trims surrounding quotes and whitespace.
-func Clean(text string) string {
+func CleanInput(text string) string {
 	text = strings.Map(func(r rune) rune {
 		switch {
 		case unicode.IsSpace(r): // includes narrow and non-breaking spaces

@@ -1,4 +1,4 @@
-package shorten
+package textutil
 
 import (
 	"strconv"
@@ -15,13 +15,13 @@ func FuzzShorten(f *testing.F) {
 	f.Fuzz(func(t *testing.T, part string, count uint16, more uint8) {
 		text := strings.Repeat(part[:min(len(part), 50)], int(count))
 		limit := 64 + int(more)
-		name := Name(text, limit)
-		if len(name) > limit || (len(text) <= limit && name != text) || (len(text) > limit && !IsName(name)) ||
-			name == Name(text+"x", limit) {
-			t.Errorf("Name(%q, %d) = %q", text, limit, name)
+		name := ShortenName(text, limit)
+		if len(name) > limit || (len(text) <= limit && name != text) || (len(text) > limit && !IsShortenedName(name)) ||
+			name == ShortenName(text+"x", limit) {
+			t.Errorf("ShortenName(%q, %d) = %q", text, limit, name)
 		}
 
-		once := Text(text, limit)
+		once := Shorten(text, limit)
 		if utf8.ValidString(text) && !utf8.ValidString(name+once) {
 			t.Errorf("a rune was split: %q, %q", name, once)
 		}
@@ -31,9 +31,9 @@ func FuzzShorten(f *testing.F) {
 		}
 
 		for short, size := range map[string]int{
-			once:                          len(text),
-			Text(once, limit):             len(text),
-			Text(once+" and more", limit): len(text) + 9,
+			once:                             len(text),
+			Shorten(once, limit):             len(text),
+			Shorten(once+" and more", limit): len(text) + 9,
 		} {
 			mark := omission().FindStringSubmatch(short)
 			if omitted, _ := strconv.Atoi(mark[1]); len(short)-len(mark[0])+omitted != size || len(short) > limit+maxMark {
