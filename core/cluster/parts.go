@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"os"
 	"slices"
 	"sync"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/gdask/gdask/builtin/all"
 	"github.com/gdask/gdask/builtin/worker/python"
-	"github.com/gdask/gdask/core/memorywatch"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
@@ -130,10 +128,7 @@ func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 	}
 
 	if s.Memory == nil {
-		monitor := memorywatch.New(s.Logger.Named("nanny"))
-		s.Memory = func(ctx context.Context, p plugins.WatchedProcess, terminate func(kill bool)) {
-			monitor.Watch(ctx, memorywatch.Process(p), terminate)
-		}
+		s.Memory = newMemoryMonitor(s.Logger.Named("nanny")).Watch
 	}
 
 	return s, nil

@@ -446,7 +446,7 @@ sections:
       tests: sdk/worker/state.TestPausesWhenACollectionDoesNotHelp sdk/worker/internal/engine.TestWorkerPausesWhileMemoryIsShort sdk/worker/state.TestRoomIsMadeForAPeakBetweenSamples
     - name: '`terminate` threshold'
       status: same
-      tests: TestWorkerOverItsMemoryLimitIsReplaced TestMemoryPolicy core/memorywatch.TestAProcessOverItsLimitIsAskedToEndAndThenKilled
+      tests: TestWorkerOverItsMemoryLimitIsReplaced TestMemoryPolicy core/cluster.TestAProcessOverItsLimitIsAskedToEndAndThenKilled
     - name: '`transfer` limit'
       status: same
       tests: sdk/worker/internal/engine.TestCopiesTakeATenthOfTheMemory
@@ -762,7 +762,7 @@ sections:
     - name: Program host crashes
       status: only in gdask
       note: A crash counts as a worker death.
-      tests: core/scheduler/state.TestTasksAreBlamedForTheDeathOfTheirProgram sdk/worker/internal/programhost/parent.TestAFrozenProgramHostIsKilled sdk/worker/internal/programhost/parent.TestTheLargestProgramHostIsEndedForMemory sdk/worker/internal/engine.TestGarbageIsCollectedBeforeAProgramIsEndedForMemory core/memorywatch.TestChildrenCountAfterSomeSeconds sdk/worker/internal/programhost/parent.TestManyRunsWhileProgramHostsAreKilled
+      tests: core/scheduler/state.TestTasksAreBlamedForTheDeathOfTheirProgram sdk/worker/internal/programhost/parent.TestAFrozenProgramHostIsKilled sdk/worker/internal/programhost/parent.TestTheLargestProgramHostIsEndedForMemory sdk/worker/internal/engine.TestGarbageIsCollectedBeforeAProgramIsEndedForMemory core/cluster.TestChildrenCountAfterSomeSeconds sdk/worker/internal/programhost/parent.TestManyRunsWhileProgramHostsAreKilled
     - name: Calling Python functions from Go
       status: only in gdask
       note: The functions can use libraries such as NumPy, pandas and scikit-learn.

@@ -25,7 +25,6 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
-	"github.com/gdask/gdask/sdk/worker/internal/inbox"
 	"github.com/gdask/gdask/sdk/worker/internal/localdir"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/calls"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
@@ -43,7 +42,7 @@ type Worker struct {
 	directory *lockeddir.Dir
 	logs      *logs.Logger
 
-	inbox       *inbox.Inbox[taskState]
+	inbox       *inbox[taskState]
 	stats       atomic.Pointer[state.Stats] // state machine statistics as of the last batch
 	executor    *exec.Executor
 	profile     *taskprofile.Recorder
@@ -271,7 +270,7 @@ func (w *Worker) openTasks(directory string) {
 	w.profile = taskprofile.NewRecorder(s.NThreads, w.executor.RunningTasks)
 	w.actors = actors.New(w.ctx, actors.Settings{Address: w.address, Executor: w.executor, Logger: w.logs})
 
-	w.inbox = inbox.New(tasks, inbox.Handler[taskState]{
+	w.inbox = newInbox(tasks, inboxHandler[taskState]{
 		BeforeBatch: w.beforeBatch,
 		Handle:      w.handle,
 		AfterBatch:  w.afterBatch,

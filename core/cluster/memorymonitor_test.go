@@ -1,4 +1,4 @@
-package memorywatch
+package cluster
 
 import (
 	"bytes"
@@ -12,17 +12,16 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"go.uber.org/goleak"
+
+	"github.com/gdask/gdask/plugins"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// watch runs Watch for ten intervals, feeding it the given memory readings or errors. It
+// watchMemory runs Watch for ten intervals, feeding it the given memory readings or errors. It
 // returns the termination requests and their times.
-func watch(t *testing.T, p Process, l hclog.Logger, amounts ...any) (asked []string) {
+func watchMemory(t *testing.T, p plugins.WatchedProcess, l hclog.Logger, amounts ...any) (asked []string) {
 	t.Helper()
 
-	m := New(l)
+	m := newMemoryMonitor(l)
 	m.descendants = func(int) []int { return nil }
 
 	next := 0
@@ -42,7 +41,7 @@ func watch(t *testing.T, p Process, l hclog.Logger, amounts ...any) (asked []str
 		return int64(amounts[next-1].(int)), nil
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), 10*max(p.Interval, defaultInterval))
+	ctx, cancel := context.WithTimeout(t.Context(), 10*max(p.Interval, defaultMonitorInterval))
 	defer cancel()
 
 	start := time.Now()
@@ -57,50 +56,52 @@ func watch(t *testing.T, p Process, l hclog.Logger, amounts ...any) (asked []str
 }
 
 func TestAProcessOverItsLimitIsAskedToEndAndThenKilled(t *testing.T) {
+	type process = plugins.WatchedProcess
+
 	ended := errors.New("no such process")
 	for name, tt := range map[string]struct {
-		process Process
+		process process
 		amounts []any
 		want    []string
 	}{
-		"just within its limit": {Process{Limit: 1000, Terminate: 0.95}, []any{0, 500, 950}, nil},
+		"just within its limit": {process{Limit: 1000, Terminate: 0.95}, []any{0, 500, 950}, nil},
 		"grows": {
-			Process{Limit: 1000, Terminate: 0.95},
+			process{Limit: 1000, Terminate: 0.95},
 			[]any{900, 951, 951},
 			[]string{"200ms kill=false", "300ms kill=true"},
 		},
-		"recovers": {Process{Limit: 1000, Terminate: 0.95}, []any{990, 10, 10}, []string{"100ms kill=false"}},
+		"recovers": {process{Limit: 1000, Terminate: 0.95}, []any{990, 10, 10}, []string{"100ms kill=false"}},
 		"recovers and grows again": {
-			Process{Limit: 1000, Terminate: 0.5},
+			process{Limit: 1000, Terminate: 0.5},
 			[]any{501, 400, 500, 600},
 			[]string{"100ms kill=false", "400ms kill=true"},
 		},
 		"cannot be read for a moment": {
-			Process{Limit: 1000, Terminate: 0.95},
+			process{Limit: 1000, Terminate: 0.95},
 			[]any{ended, 990, ended, 990},
 			[]string{"200ms kill=false", "400ms kill=true"},
 		},
 		"killed only once": {
-			Process{Limit: 1000, Terminate: 0.5},
+			process{Limit: 1000, Terminate: 0.5},
 			[]any{600, 600, 600, 600},
 			[]string{"100ms kill=false", "200ms kill=true"},
 		},
 		"another interval": {
-			Process{Limit: 1000, Terminate: 0.95, Interval: time.Minute},
+			process{Limit: 1000, Terminate: 0.95, Interval: time.Minute},
 			[]any{1000},
 			[]string{"1m0s kill=false"},
 		},
-		"switched off": {Process{Limit: 1000}, []any{5000, 5000}, nil},
-		"no limit":     {Process{Terminate: 0.95}, []any{5000, 5000}, nil},
+		"switched off": {process{Limit: 1000}, []any{5000, 5000}, nil},
+		"no limit":     {process{Terminate: 0.95}, []any{5000, 5000}, nil},
 		"large": {
-			Process{Limit: 1 << 50, Terminate: 0.95},
+			process{Limit: 1 << 50, Terminate: 0.95},
 			[]any{1 << 49, 1 << 50},
 			[]string{"200ms kill=false"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				if got := watch(t, tt.process, hclog.NewNullLogger(), tt.amounts...); !slices.Equal(got, tt.want) {
+				if got := watchMemory(t, tt.process, hclog.NewNullLogger(), tt.amounts...); !slices.Equal(got, tt.want) {
 					t.Errorf("asked %q, want %q", got, tt.want)
 				}
 			})
@@ -111,7 +112,7 @@ func TestAProcessOverItsLimitIsAskedToEndAndThenKilled(t *testing.T) {
 // A worker kills its own children when they use too much memory, unless it is hung.
 func TestChildrenCountAfterSomeSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := New(hclog.NewNullLogger())
+		m := newMemoryMonitor(hclog.NewNullLogger())
 		start := time.Now()
 		m.descendants = func(int) []int { return []int{43, 44} }
 
@@ -126,7 +127,7 @@ func TestChildrenCountAfterSomeSeconds(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 
-		m.Watch(ctx, Process{Pid: 42, Limit: 1000, Terminate: 0.95}, func(kill bool) {
+		m.Watch(ctx, plugins.WatchedProcess{Pid: 42, Limit: 1000, Terminate: 0.95}, func(kill bool) {
 			asked = append(asked, fmt.Sprintf("%v kill=%v", time.Since(start).Truncate(time.Second), kill))
 		})
 		if want := []string{"8s kill=false", "9s kill=true"}; !slices.Equal(asked, want) {
@@ -138,7 +139,7 @@ func TestChildrenCountAfterSomeSeconds(t *testing.T) {
 func TestTheLogSaysWhichProcessHadHowMuch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		watch(t, Process{Limit: 1 << 30, Terminate: 0.95}, hclog.New(&hclog.LoggerOptions{Output: &log}), 1020<<20, 1022<<20)
+		watchMemory(t, plugins.WatchedProcess{Limit: 1 << 30, Terminate: 0.95}, hclog.New(&hclog.LoggerOptions{Output: &log}), 1020<<20, 1022<<20)
 		for _, want := range []string{"[WARN]", "worker=w-7", "pid=42", `limit="1.00 GiB"`, `resident="1.00 GiB"`,
 			`used="100%"`, `allowed="95%"`, "terminating it", "killing it"} {
 			if !strings.Contains(log.String(), want) {

@@ -1,29 +1,25 @@
-package inbox
+package engine
 
 import (
 	"sync"
 	"testing"
 	"time"
-
-	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// counter counts events. It is deliberately unsynchronized, so that the race detector
+// eventCounter counts events. It is deliberately unsynchronized, so that the race detector
 // catches an inbox that admits two goroutines.
-type counter struct{ events int }
+type eventCounter struct{ events int }
 
-func counting(afterBatch func()) Handler[counter] {
-	return Handler[counter]{
-		BeforeBatch: func(*counter) {},
-		Handle:      func(c *counter, _ any) { c.events++ },
-		AfterBatch:  func(*counter) { afterBatch() },
+func countingHandler(afterBatch func()) inboxHandler[eventCounter] {
+	return inboxHandler[eventCounter]{
+		BeforeBatch: func(*eventCounter) {},
+		Handle:      func(c *eventCounter, _ any) { c.events++ },
+		AfterBatch:  func(*eventCounter) { afterBatch() },
 	}
 }
 
 func TestEveryEventIsHandledByOneGoroutineAtATime(t *testing.T) {
-	b := New(counter{}, counting(func() {}))
+	b := newInbox(eventCounter{}, countingHandler(func() {}))
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
@@ -34,7 +30,7 @@ func TestEveryEventIsHandledByOneGoroutineAtATime(t *testing.T) {
 	}
 
 	wg.Wait()
-	b.Do(func(c *counter) {
+	b.Do(func(c *eventCounter) {
 		if c.events != 8000 {
 			t.Errorf("%d of 8000 events were handled", c.events)
 		}
@@ -50,7 +46,7 @@ func TestEventPostedAtTheEndOfABatchIsHandled(t *testing.T) {
 	for round := range 20 {
 		ending := make(chan struct{})
 		locked := make(chan struct{})
-		b := New(counter{}, counting(sync.OnceFunc(func() {
+		b := newInbox(eventCounter{}, countingHandler(sync.OnceFunc(func() {
 			close(ending)
 			<-locked
 		})))

@@ -1,7 +1,4 @@
-// Package memorywatch terminates worker processes that exceed their memory limit, before
-// the system runs out of memory and kills an unrelated process. The worker's supervisor
-// then restarts it.
-package memorywatch
+package cluster
 
 import (
 	"context"
@@ -10,12 +7,13 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/helper/sysusage"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// defaultInterval matches Dask's distributed.worker.memory.monitor-interval.
-const defaultInterval = 100 * time.Millisecond
+// defaultMonitorInterval matches Dask's distributed.worker.memory.monitor-interval.
+const defaultMonitorInterval = 100 * time.Millisecond
 
 const (
 	// descendantsInterval is how often a worker's descendants are measured, which is
@@ -27,25 +25,18 @@ const (
 	descendantsPatience = 3 * time.Second
 )
 
-// Process is a process with a memory limit.
-type Process struct {
-	Worker    string // worker name, for logging
-	Pid       int
-	Limit     int64         // in bytes; 0 means no limit
-	Terminate float64       // fraction of Limit above which the process is terminated; 0 means never
-	Interval  time.Duration // time between checks; 0 means 100ms
-}
-
-// Monitor watches the memory use of processes. It is safe for concurrent use.
-type Monitor struct {
+// memoryMonitor terminates worker processes that exceed their memory limit, before the
+// system runs out of memory and kills an unrelated process. The worker's supervisor then
+// restarts it. It is safe for concurrent use.
+type memoryMonitor struct {
 	log         hclog.Logger
 	sample      func(pid int) (int64, error)
 	descendants func(pid int) []int // lists a process's children, recursively
 }
 
-// New returns a Monitor that logs the processes it terminates to l.
-func New(l hclog.Logger) *Monitor {
-	return &Monitor{log: l, sample: sysusage.Memory, descendants: sysusage.DescendantsWithoutCommands}
+// newMemoryMonitor returns a memoryMonitor that logs the processes it terminates to l.
+func newMemoryMonitor(l hclog.Logger) *memoryMonitor {
+	return &memoryMonitor{log: l, sample: sysusage.Memory, descendants: sysusage.DescendantsWithoutCommands}
 }
 
 // Watch polls a process's memory until ctx is done. The first time the limit is
@@ -54,13 +45,13 @@ func New(l hclog.Logger) *Monitor {
 // continuing to allocate. Descendant processes also count toward the limit, but may
 // exceed it for a few seconds. Command tasks do not count, since terminating the worker
 // would also kill its other commands.
-func (m *Monitor) Watch(ctx context.Context, p Process, end func(kill bool)) {
+func (m *memoryMonitor) Watch(ctx context.Context, p plugins.WatchedProcess, end func(kill bool)) {
 	if p.Limit <= 0 || !(p.Terminate > 0) {
 		return
 	}
 
 	if p.Interval <= 0 {
-		p.Interval = defaultInterval
+		p.Interval = defaultMonitorInterval
 	}
 
 	tick := time.NewTicker(p.Interval)
@@ -108,7 +99,7 @@ type descendantsWatch struct {
 // exceeded returns the combined memory of the worker and its descendants if it has been
 // over the limit for too long, and 0 otherwise. The own argument is the memory of the
 // worker process alone.
-func (d *descendantsWatch) exceeded(m *Monitor, p Process, own int64) int64 {
+func (d *descendantsWatch) exceeded(m *memoryMonitor, p plugins.WatchedProcess, own int64) int64 {
 	now := time.Now()
 	if now.Before(d.next) {
 		return 0
@@ -134,7 +125,7 @@ func (d *descendantsWatch) exceeded(m *Monitor, p Process, own int64) int64 {
 	return 0
 }
 
-func (m *Monitor) warn(message string, p Process, used int64) {
+func (m *memoryMonitor) warn(message string, p plugins.WatchedProcess, used int64) {
 	m.log.Warn(message, "worker", p.Worker, "pid", p.Pid, "resident", units.FormatBytes(used),
 		"limit", units.FormatBytes(p.Limit),
 		"used", percent(float64(used)/float64(p.Limit)), "allowed", percent(p.Terminate))

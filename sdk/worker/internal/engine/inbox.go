@@ -1,17 +1,16 @@
-// Package inbox serializes the events of a state machine without using a dedicated goroutine.
-package inbox
+package engine
 
 import "sync"
 
-// An Inbox queues events for state that only one goroutine may access at a time. A
+// An inbox queues events for state that only one goroutine may access at a time. A
 // goroutine that posts an event while the state is idle handles that event and any that
 // arrive in the meantime. Other goroutines enqueue their events and return. As a result,
 // no event has to wait for a goroutine to wake up.
 //
-// To prevent unsynchronized access, the state is reachable only through callbacks.
-type Inbox[S any] struct {
+// To prevent unsynchronized access, the state must be used only through callbacks.
+type inbox[S any] struct {
 	state   S
-	handler Handler[S]
+	handler inboxHandler[S]
 
 	mu    sync.Mutex
 	queue []any
@@ -19,15 +18,17 @@ type Inbox[S any] struct {
 	inUse bool
 }
 
-// A Handler holds the callbacks that process events. They are never called concurrently.
-type Handler[S any] struct {
+// An inboxHandler holds the callbacks that process events. They are never called concurrently.
+type inboxHandler[S any] struct {
 	BeforeBatch func(s *S)
 	Handle      func(s *S, event any)
 	AfterBatch  func(s *S)
 }
 
-// New returns an inbox that takes ownership of state.
-func New[S any](state S, h Handler[S]) *Inbox[S] { return &Inbox[S]{state: state, handler: h} }
+// newInbox returns an inbox that takes ownership of state.
+func newInbox[S any](state S, h inboxHandler[S]) *inbox[S] {
+	return &inbox[S]{state: state, handler: h}
+}
 
 // maxSpareEvents is the largest queue capacity kept for reuse, so that a burst of events
 // does not pin memory forever.
@@ -36,7 +37,7 @@ const maxSpareEvents = 1 << 16
 // Post submits an event, which is handled by the calling goroutine or by the one
 // currently using the state. An event of type func(*S) is called instead of being passed
 // to the handler.
-func (b *Inbox[S]) Post(event any) {
+func (b *inbox[S]) Post(event any) {
 	b.mu.Lock()
 	b.queue = append(b.queue, event)
 	if b.inUse {
@@ -65,7 +66,7 @@ func (b *Inbox[S]) Post(event any) {
 	b.mu.Unlock()
 }
 
-func (b *Inbox[S]) handleBatch(batch []any) {
+func (b *inbox[S]) handleBatch(batch []any) {
 	b.handler.BeforeBatch(&b.state)
 
 	for _, e := range batch {
@@ -80,7 +81,7 @@ func (b *Inbox[S]) handleBatch(batch []any) {
 
 // Do calls f with the state and waits for it to return. The rest of its batch may still
 // be in progress afterward.
-func (b *Inbox[S]) Do(f func(s *S)) {
+func (b *inbox[S]) Do(f func(s *S)) {
 	done := make(chan struct{})
 	b.Post(func(s *S) {
 		defer close(done)
