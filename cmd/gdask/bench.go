@@ -64,7 +64,8 @@ func (a *app) benchCommand() *cobra.Command {
 	f.StringVar(&o.WorkerClass, "worker-class", "", "also run the hosts workload on workers of this `class`")
 	f.StringVar(&o.Peer, "peer", "", "compare large transfers with this `system`: "+strings.Join(bench.PeerNames(), " or "))
 	f.StringVar(&o.Python, "python", "python3", "Python `command` that has the peer's packages installed")
-	f.BoolVar(&reference, "reference", false, "print a final table comparing the results with Dask's")
+	f.BoolVar(&reference, "reference", false,
+		"print a final table comparing the results with Dask's, which were recorded on another machine")
 	return cmd
 }
 
@@ -85,6 +86,8 @@ func checkTargetFlags(cmd *cobra.Command, workloads []string, scale float64, thr
 
 func hasTarget(workload string) bool { return slices.Contains(bench.Targets(), workload) }
 
+func hasReference(r bench.Record) bool { return r.Reference > 0 }
+
 func (a *app) runBench(cmd *cobra.Command, o bench.Options, reference bool) error {
 	lines := json.NewEncoder(a.out)
 	var all []bench.Record
@@ -92,12 +95,14 @@ func (a *app) runBench(cmd *cobra.Command, o bench.Options, reference bool) erro
 		all = append(all, r)
 		return lines.Encode(r)
 	})
-	if !reference && o.Peer == "" && !slices.ContainsFunc(o.Workloads, hasTarget) {
-		return err
+
+	// The JSON lines have ratios even without --reference, which could be mistaken for a comparison on this machine.
+	if reference || slices.ContainsFunc(all, hasReference) {
+		_, _ = fmt.Fprintf(a.err, "\nReference: %s.\n", bench.ReferenceLabel)
 	}
 
-	if reference {
-		_, _ = fmt.Fprintf(a.err, "\nReference: %s.\n", bench.ReferenceLabel)
+	if !reference && o.Peer == "" && !slices.ContainsFunc(o.Workloads, hasTarget) {
+		return err
 	}
 
 	for _, r := range all {

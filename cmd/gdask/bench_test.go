@@ -37,3 +37,12 @@ func TestEachTargetIsMeasured(t *testing.T) {
 		})
 	}
 }
+
+func TestBench_SaysWhereReferenceWasRecorded(t *testing.T) {
+	c := spawn(t, "bench", "--threads", "--repeats=1", "startup")
+	c.ends(t, exitOK)
+
+	if !strings.Contains(c.err.String(), "recorded on another machine") {
+		t.Errorf("stderr does not say where Dask's results come from:\n%s", c.err)
+	}
+}

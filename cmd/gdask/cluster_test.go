@@ -344,6 +344,9 @@ func TestHowToConnectIsPossible(t *testing.T) {
 		if !strings.Contains(got, "\n"+shell) || strings.Contains(got, "Client(") != c.python {
 			t.Errorf("%s: %s", c.address, got)
 		}
+		if c.python && !strings.Contains(got, "from gdask import Client") {
+			t.Errorf("%s: the instructions do not import gdask's client: %s", c.address, got)
+		}
 	}
 }
 

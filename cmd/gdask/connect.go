@@ -9,7 +9,6 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/comm"
-	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -41,7 +40,6 @@ type connection struct {
 	Address, Scheme string
 	Token           string // token assignment plus a trailing space; empty if no token is needed
 	Class           string // --worker-class flag plus a trailing space; empty for the default class
-	NeedsPackage    bool   // Python needs the gdask package, which presents the token
 }
 
 // IsDasks reports whether Dask clients can connect. They need certificates for tls and
@@ -52,7 +50,7 @@ func (c connection) IsDasks() bool { return c.Scheme == "tcp" || c.Scheme == "ws
 func (c connection) IsEncrypted() bool { return c.Scheme == "tls" || c.Scheme == "wss" }
 
 var connectTexts = template.Must(template.New("").Parse(`
-{{- define "python"}}  from {{if .NeedsPackage}}gdask{{else}}dask.distributed{{end}} import Client; client = Client({{printf "%q" .Address}}){{end}}
+{{- define "python"}}  from gdask import Client; client = Client({{printf "%q" .Address}}){{end}}
 
 {{- if and .IsDasks .Token}}from a shell on any machine:
 
@@ -97,7 +95,6 @@ func howToConnect(protocols *comm.Set, address string, o security.Options, class
 		c.Token = security.TokenEnv + "=" + o.Token + " "
 	}
 
-	c.NeedsPackage = c.Token != "" || (!peeruid.IdentifiesTCP() && !o.AllowUnauthenticated)
 	var text strings.Builder
 	_ = connectTexts.Execute(&text, c) // writes to a Builder cannot fail
 	return text.String()

@@ -111,7 +111,8 @@ func (r Record) String() string {
 }
 
 // ReferenceLabel describes how the reference numbers were measured.
-const ReferenceLabel = "Dask 2026.11.0 (tree, fan and memory: 2026.7.1), two worker processes with one thread each, defaults, on a machine with two cores"
+const ReferenceLabel = "Dask 2026.11.0 (tree, fan and memory: 2026.7.1), recorded on another machine " +
+	"with two cores, using default settings and two single-threaded worker processes"
 
 type figureKey struct {
 	workload, figure string
