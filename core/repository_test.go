@@ -206,14 +206,17 @@ func TestTopLevel(t *testing.T) {
 var architecturePath = regexp.MustCompile("`((?:core|plugins|sdk|builtin|cmd|examples)(?:/[\\w.*-]+)+)`")
 
 // TestArchitectureNamesWhatExists checks that every path mentioned in
-// core/ARCHITECTURE.md exists.
+// core/ARCHITECTURE.md and its companion pages exists.
 func TestArchitectureNamesWhatExists(t *testing.T) {
-	text, err := os.ReadFile("core/ARCHITECTURE.md")
-	if err != nil {
-		t.Fatal(err)
+	var paths [][]string
+	for _, page := range []string{"core/ARCHITECTURE.md", "core/DESIGN.md", "core/docs/protocol-extensions.md"} {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		paths = append(paths, architecturePath.FindAllStringSubmatch(string(text), -1)...)
 	}
 
-	paths := architecturePath.FindAllStringSubmatch(string(text), -1)
 	if len(paths) < 20 {
 		t.Errorf("found only %d paths", len(paths))
 	}

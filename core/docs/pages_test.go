@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -77,7 +78,7 @@ func TestEveryPageHasOneTitle(t *testing.T) {
 }
 
 func TestLinksLeadSomewhere(t *testing.T) {
-	pages := readPages(t, root+"/CHANGELOG.md", root+"/core/ARCHITECTURE.md", root+"/sdk/README.md")
+	pages := readPages(t, root+"/CHANGELOG.md", root+"/core/ARCHITECTURE.md", root+"/core/DESIGN.md", root+"/sdk/README.md")
 	complete := leadsToManual(t)
 	for file, page := range pages {
 		for _, l := range page.Links {
@@ -123,6 +124,19 @@ func TestReadmeNamesEveryPage(t *testing.T) {
 	for file := range pages {
 		if file != readme && !named[file] {
 			t.Errorf("README.md has no link to core/docs/%s", file)
+		}
+	}
+}
+
+// The name gdask is not ours on any package index, so pip would install someone else's code.
+func TestPages_DoNotInstallFromPackageIndex(t *testing.T) {
+	installByName := regexp.MustCompile(`pip3?\s+install\s+(-\S+\s+)*["']?gdask\b`)
+	pages := readPages(t, root+"/CHANGELOG.md", root+"/sdk/README.md", root+"/sdk/python/README.md",
+		root+"/.tools/dist-README.md")
+
+	for file := range pages {
+		if command := installByName.FindString(read(t, file)); command != "" {
+			t.Errorf("%s says %q; install from a path, or link to install.md", file, command)
 		}
 	}
 }
