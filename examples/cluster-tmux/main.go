@@ -35,8 +35,8 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	for _, job := range jobs {
 		args := []string{"start-server", ";", "set-option", "-g", "remain-on-exit", "on", ";"}
 		args = append(args, "new-session", "-d", "-s", job.ID, "env")
-		cmd := tmux(ctx, pool.ID, slices.Concat(args, variables(job.Env), pool.Command)...)
-		cmd.Env = append(os.Environ(), variables(pool.Env)...)
+		cmd := tmux(ctx, pool.ID, slices.Concat(args, environ(job.Env), pool.Command)...)
+		cmd.Env = append(os.Environ(), environ(pool.Env)...)
 
 		out, err := cmd.CombinedOutput()
 		switch {
@@ -56,7 +56,7 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 func (m *manager) List(ctx context.Context, pool string) (jobs []clustermanager.JobStatus, err error) {
 	const format = "#{session_name} #{pane_pid} #{pane_dead} #{pane_dead_signal}-#{pane_dead_status}"
 	out, err := tmux(ctx, pool, "list-panes", "-a", "-F", format).Output()
-	if failed, ok := errors.AsType[*exec.ExitError](err); ok && isGone(failed.Stderr) {
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && isServerDown(failed.Stderr) {
 		return nil, nil // no server means no running jobs
 	}
 
@@ -64,12 +64,12 @@ func (m *manager) List(ctx context.Context, pool string) (jobs []clustermanager.
 		fields := strings.Split(strings.TrimSpace(line), " ")
 		job := clustermanager.JobStatus{ID: fields[0], State: clustermanager.Running}
 		job.Pid, _ = strconv.Atoi(fields[1])
-
 		if fields[2] == "1" {
 			job.State = clustermanager.Ended
 		}
 
-		switch signal, code, _ := strings.Cut(fields[3], "-"); {
+		signal, code, _ := strings.Cut(fields[3], "-")
+		switch {
 		case signal == "" && code == "": // exit status unknown
 		case signal == "" && code == "0":
 			job.Cause = clustermanager.Succeeded
@@ -84,8 +84,8 @@ func (m *manager) List(ctx context.Context, pool string) (jobs []clustermanager.
 	return jobs, err
 }
 
-// isGone reports whether a tmux error message means that the server is not running.
-func isGone(message []byte) bool {
+// isServerDown reports whether a tmux error message means that the server is not running.
+func isServerDown(message []byte) bool {
 	return strings.Contains(string(message), "no server running") || strings.Contains(string(message), "No such file")
 }
 
@@ -121,7 +121,7 @@ func (m *manager) Logs(ctx context.Context, pool, id string, lines int) ([]strin
 func (m *manager) Close(ctx context.Context) error {
 	var errs []error
 	for pool := range m.pools.Range {
-		if out, err := tmux(ctx, pool.(string), "kill-server").CombinedOutput(); err != nil && !isGone(out) {
+		if out, err := tmux(ctx, pool.(string), "kill-server").CombinedOutput(); err != nil && !isServerDown(out) {
 			errs = append(errs, fmt.Errorf("%w: %s", err, out))
 		}
 	}
@@ -132,7 +132,7 @@ func tmux(ctx context.Context, server string, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, "tmux", append([]string{"-L", server, "-f", "/dev/null"}, args...)...)
 }
 
-func variables(env map[string]string) (list []string) {
+func environ(env map[string]string) (list []string) {
 	for name, value := range env {
 		list = append(list, name+"="+value)
 	}
@@ -140,6 +140,6 @@ func variables(env map[string]string) (list []string) {
 }
 
 func main() {
-	sdk.Serve(clustermanager.New("tmux", func(*struct{}) (*manager, error) { return new(manager), nil },
-		clustermanager.Version("0.1.0")))
+	build := func(*struct{}) (*manager, error) { return new(manager), nil }
+	sdk.Serve(clustermanager.New("tmux", build, clustermanager.Version("0.1.0")))
 }

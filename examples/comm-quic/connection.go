@@ -21,13 +21,14 @@ type connection struct {
 	quic   *quic.Conn
 	closed atomic.Bool
 
-	reading, writing sync.Mutex // held during Read and Write, respectively
+	readMu  sync.Mutex
+	writeMu sync.Mutex
 }
 
 // Read implements net.Conn.
 func (c *connection) Read(p []byte) (int, error) {
-	c.reading.Lock()
-	defer c.reading.Unlock()
+	c.readMu.Lock()
+	defer c.readMu.Unlock()
 
 	if c.closed.Load() {
 		return 0, net.ErrClosed
@@ -42,8 +43,8 @@ func (c *connection) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *connection) Write(p []byte) (int, error) {
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
 
 	if c.closed.Load() {
 		return 0, net.ErrClosed
@@ -58,8 +59,8 @@ func (c *connection) Write(p []byte) (int, error) {
 
 // CloseWrite shuts down the writing side of the connection.
 func (c *connection) CloseWrite() error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
 	return c.stream.Close()
 }
 
@@ -68,6 +69,7 @@ func (c *connection) Close() error {
 	if c.closed.Swap(true) {
 		return net.ErrClosed
 	}
+
 	_ = c.stream.SetDeadline(time.Unix(1, 0)) // unblock pending Read and Write calls
 	err := c.CloseWrite()
 	go c.linger()
@@ -78,12 +80,13 @@ func (c *connection) Close() error {
 // acknowledges this by opening a unidirectional stream. Closing earlier would drop data
 // in flight.
 func (c *connection) linger() {
-	c.reading.Lock()
-	defer c.reading.Unlock()
+	c.readMu.Lock()
+	defer c.readMu.Unlock()
 
 	ctx, cancel := context.WithTimeout(c.quic.Context(), lingerTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { _ = c.stream.SetReadDeadline(time.Unix(1, 0)) })()
+	stop := context.AfterFunc(ctx, func() { _ = c.stream.SetReadDeadline(time.Unix(1, 0)) })
+	defer stop()
 
 	_ = c.stream.SetReadDeadline(time.Time{})
 	if _, err := io.Copy(io.Discard, c.stream); err == nil {

@@ -40,27 +40,36 @@ func (l *listener) acceptConnections() {
 	}
 }
 
-// open waits for the peer to open a stream on q. The peer sends an initial byte, because
-// QUIC does not announce a stream until it carries data.
+// open passes q to Accept once its stream is open.
 func (l *listener) open(q *quic.Conn) {
-	ctx, cancel := context.WithTimeout(l.ctx, openTimeout)
+	stream, err := acceptStream(l.ctx, q)
+	if err != nil {
+		_ = q.CloseWithError(0, "")
+		return
+	}
+
+	select {
+	case l.ready <- &connection{stream: stream, quic: q}:
+	case <-l.ctx.Done():
+		_ = q.CloseWithError(0, "")
+	}
+}
+
+// acceptStream waits for the peer to open a stream on q. The peer sends an initial byte,
+// because QUIC does not announce a stream until it carries data.
+func acceptStream(ctx context.Context, q *quic.Conn) (*quic.Stream, error) {
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 
 	stream, err := q.AcceptStream(ctx)
-	if err == nil {
-		_ = stream.SetReadDeadline(time.Now().Add(openTimeout))
-		_, err = io.ReadFull(stream, make([]byte, 1))
-		_ = stream.SetReadDeadline(time.Time{})
+	if err != nil {
+		return nil, err
 	}
 
-	if err == nil {
-		select {
-		case l.ready <- &connection{stream: stream, quic: q}:
-			return
-		case <-l.ctx.Done():
-		}
-	}
-	_ = q.CloseWithError(0, "")
+	_ = stream.SetReadDeadline(time.Now().Add(openTimeout))
+	_, err = io.ReadFull(stream, make([]byte, 1))
+	_ = stream.SetReadDeadline(time.Time{})
+	return stream, err
 }
 
 // Accept implements net.Listener.

@@ -27,7 +27,7 @@ func (p *protocol) Encrypted() bool { return true }
 
 // Listen implements comm.Protocol.
 func (p *protocol) Listen(ctx context.Context, address string) (net.Listener, error) {
-	certificates, err := certificatesOf(ctx)
+	certificates, err := tlsConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (p *protocol) Listen(ctx context.Context, address string) (net.Listener, er
 
 // Dial implements comm.Protocol.
 func (p *protocol) Dial(ctx context.Context, address string) (net.Conn, error) {
-	certificates, err := certificatesOf(ctx)
+	certificates, err := tlsConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (p *protocol) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 	stream, err := q.OpenStreamSync(ctx)
 	if err == nil {
-		_, err = stream.Write([]byte{0}) // see listener.open
+		_, err = stream.Write([]byte{0}) // see acceptStream
 	}
 	if err != nil {
 		_ = q.CloseWithError(0, "")

@@ -59,7 +59,10 @@ func coordinate(ctx context.Context) (err error) {
 			return err
 		}
 
-		if err := errors.Join(squares.Put(ctx, n*n), count(ctx, c)); err != nil {
+		if err := squares.Put(ctx, n*n); err != nil {
+			return err
+		}
+		if err := count(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -69,12 +72,12 @@ func coordinate(ctx context.Context) (err error) {
 // the variable concurrently.
 func count(ctx context.Context, c *gdask.Client) (err error) {
 	lock := gdask.NewLock(c, "counter")
-	done := gdask.NewVariable[int](c, "done")
 	if err := lock.Lock(ctx); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Unlock(ctx)) }()
 
+	done := gdask.NewVariable[int](c, "done")
 	n, err := done.Get(ctx)
 	if err != nil {
 		return err

@@ -35,11 +35,11 @@ var (
 func main() { cluster.Main(tour) }
 
 func tour(ctx context.Context) error {
-	for _, step := range []struct {
+	steps := []struct {
 		title string
 		show  func(ctx context.Context) error
 	}{
-		{"A client with no arguments starts a cluster of worker processes", clientAlone},
+		{"A client with no arguments starts a cluster of worker processes", defaultClient},
 		{"Run workers as threads in this process", threads},
 		{"Create the cluster explicitly, then connect a client", clusterThenClient},
 		{"Run the scheduler and each worker in a separate process", subprocesses},
@@ -48,8 +48,11 @@ func tour(ctx context.Context) error {
 		{"Serve the dashboard under a URL prefix", prefix},
 		{"Encrypt connections with TLS", encryption},
 		{"Limit the memory of each worker", memoryLimits},
-	} {
+	}
+
+	for _, step := range steps {
 		fmt.Printf("\n%s\n", step.title)
+
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 		err := step.show(ctx)
 		cancel()
@@ -61,8 +64,8 @@ func tour(ctx context.Context) error {
 	return nil
 }
 
-// clientAlone corresponds to Dask's Client().
-func clientAlone(ctx context.Context) (err error) {
+// defaultClient corresponds to Dask's Client().
+func defaultClient(ctx context.Context) (err error) {
 	client, err := gdask.NewClient(ctx)
 	if err != nil {
 		return err
@@ -70,9 +73,13 @@ func clientAlone(ctx context.Context) (err error) {
 	defer closeAfter(&err, client) // also closes the cluster that the client started
 
 	pid, err := process.Submit(client).Result(ctx)
+	if err != nil {
+		return err
+	}
+
 	fmt.Printf("  %s\n  client PID: %d, task PID: %d\n  dashboard: %s\n",
 		client, os.Getpid(), pid, client.DashboardLink())
-	return errors.Join(err, check(pid != os.Getpid(), "task ran in the client process, want a worker process"))
+	return check(pid != os.Getpid(), "task ran in the client process, want a worker process")
 }
 
 // threads corresponds to Dask's Client(processes=False).
@@ -84,8 +91,12 @@ func threads(ctx context.Context) (err error) {
 	defer closeAfter(&err, client)
 
 	pid, err := process.Submit(client).Result(ctx)
+	if err != nil {
+		return err
+	}
+
 	fmt.Printf("  %s\n", client)
-	return errors.Join(err, check(pid == os.Getpid(), "task ran in process %d, want the client process", pid))
+	return check(pid == os.Getpid(), "task ran in process %d, want the client process", pid)
 }
 
 // clusterThenClient corresponds to Dask's Client(LocalCluster()), cluster.dashboard_link
@@ -128,6 +139,7 @@ func subprocesses(ctx context.Context) (err error) {
 		return err
 	}
 	defer closeAfter(&err, c)
+
 	fmt.Printf("  %s\n", c)
 	return check(len(c.Workers()) == 2, "got %d workers, want 2", len(c.Workers()))
 }
@@ -148,15 +160,22 @@ func scale(ctx context.Context) (err error) {
 
 	results := square.Map(client, []int{1, 2, 3, 4, 5, 6})
 	for _, n := range []int{4, 2} {
-		if err := errors.Join(c.Scale(n), c.Settled(ctx)); err != nil {
+		if err := c.Scale(n); err != nil {
+			return err
+		}
+		if err := c.Settled(ctx); err != nil {
 			return err
 		}
 		fmt.Printf("  %s\n", c)
 	}
 
 	squares, err := gdask.Gather(ctx, results)
+	if err != nil {
+		return err
+	}
+
 	fmt.Printf("  results are preserved after scaling down: %v\n", squares)
-	return errors.Join(err, check(len(c.Workers()) == 2, "got %d workers, want 2", len(c.Workers())))
+	return check(len(c.Workers()) == 2, "got %d workers, want 2", len(c.Workers()))
 }
 
 // adapt corresponds to Dask's cluster.adapt(minimum=1, maximum=3).
@@ -197,7 +216,10 @@ func prefix(ctx context.Context) (err error) {
 	defer closeAfter(&err, c)
 
 	fmt.Printf("  dashboard: %s\n", c.DashboardLink())
-	return errors.Join(check(strings.HasSuffix(c.DashboardLink(), "/foo/status"), "dashboard URL is missing the prefix"), checkPage(ctx, c.DashboardLink()))
+	if !strings.HasSuffix(c.DashboardLink(), "/foo/status") {
+		return errors.New("dashboard URL is missing the prefix")
+	}
+	return checkPage(ctx, c.DashboardLink())
 }
 
 // encryption corresponds to Dask's LocalCluster(security=True).
@@ -239,10 +261,13 @@ func memoryLimits(ctx context.Context) error {
 
 		text := c.String()
 		fmt.Printf("  %-7s %s\n", limit, text)
-
-		ok := strings.Contains(text, "memory=") == (limit != "0")
-		if err := errors.Join(c.Close(), check(ok, "unexpected cluster for memory limit %s: %s", limit, text)); err != nil {
+		if err := c.Close(); err != nil {
 			return err
+		}
+
+		hasLimit := strings.Contains(text, "memory=")
+		if hasLimit != (limit != "0") {
+			return fmt.Errorf("unexpected cluster for memory limit %s: %s", limit, text)
 		}
 	}
 
@@ -267,13 +292,15 @@ func checkPage(ctx context.Context, address string) (err error) {
 		return err
 	}
 
-	answer, err := http.DefaultClient.Do(request)
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
-	defer closeAfter(&err, answer.Body)
+	defer closeAfter(&err, response.Body)
 
-	_, err = io.Copy(io.Discard, answer.Body)
-	return errors.Join(err, check(answer.StatusCode == http.StatusOK, "GET %s: unexpected status %s",
-		address, answer.Status))
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: unexpected status %s", address, response.Status)
+	}
+	_, err = io.Copy(io.Discard, response.Body)
+	return err
 }

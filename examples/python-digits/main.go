@@ -56,49 +56,52 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	model := train.Submit(client, best.penalty, best.gamma) // the model stays on the worker
-	found, err := read.Submit(client, model, images()).Result(ctx)
+	predictions, err := read.Submit(client, model, images()).Result(ctx)
 	if err != nil {
 		return err
 	}
-	fmt.Println("\nPredictions for the digits below:", found)
+
+	fmt.Println("\nPredictions for the digits below:", predictions)
 	fmt.Println(drawings)
 	return nil
 }
 
 // search runs a grid search and returns the most accurate settings.
 func search(ctx context.Context, client *gdask.Client) (settings, error) {
-	var tried []settings
+	var candidates []settings
 	var penalties, gammas []float64
 	for _, penalty := range []float64{1, 10, 100} {
 		for _, gamma := range []float64{1e-5, 1e-4, 1e-3, 2e-3} {
-			tried = append(tried, settings{penalty, gamma})
-			penalties, gammas = append(penalties, penalty), append(gammas, gamma)
+			candidates = append(candidates, settings{penalty, gamma})
+			penalties = append(penalties, penalty)
+			gammas = append(gammas, gamma)
 		}
 	}
 
-	began := time.Now()
+	start := time.Now()
 	verdicts, err := gdask.Gather(ctx, judge.Map(client, penalties, gammas))
 	if err != nil {
 		return settings{}, err
 	}
+	elapsed := time.Since(start)
 
-	took := time.Since(began)
 	work := 0.0
-	order := make([]int, len(tried))
-	for i := range tried {
+	order := make([]int, len(candidates))
+	for i := range candidates {
 		order[i] = i
 		work += verdicts[i].Seconds
 	}
-
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(verdicts[b].Right, verdicts[a].Right) })
+
 	fmt.Println("penalty   gamma   accuracy")
 	for _, i := range order[:5] {
-		fmt.Printf("%7g %7g   %.1f%%\n", tried[i].penalty, tried[i].gamma, 100*verdicts[i].Right)
+		fmt.Printf("%7g %7g   %.1f%%\n", candidates[i].penalty, candidates[i].gamma, 100*verdicts[i].Right)
 	}
 
-	fmt.Printf("Evaluated %d models: %.1f s of task time, %.1f s elapsed\n", len(tried), work, took.Seconds())
-	return tried[order[0]], nil
+	fmt.Printf("Evaluated %d models: %.1f s of task time, %.1f s elapsed\n", len(candidates), work, elapsed.Seconds())
+	return candidates[order[0]], nil
 }
 
 // drawings holds 8x8-pixel digits, side by side.
@@ -114,6 +117,8 @@ const drawings = `
 
 // images returns each drawing as a row of 64 pixel values, from 0 (white) to 16 (black).
 func images() [][]float64 {
+	intensity := map[rune]float64{'+': 8, '#': 16}
+
 	var all [][]float64
 	for line := range strings.Lines(drawings) {
 		for i, pixels := range strings.Fields(line) {
@@ -121,7 +126,7 @@ func images() [][]float64 {
 				all = append(all, nil)
 			}
 			for _, p := range pixels {
-				all[i] = append(all[i], map[rune]float64{'+': 8, '#': 16}[p])
+				all[i] = append(all[i], intensity[p])
 			}
 		}
 	}

@@ -70,11 +70,13 @@ func run(ctx context.Context) error {
 	snapshots := flag.Int("snapshots", 48, "number of 16 MiB results to create")
 	training := flag.Duration("training", 20*time.Second, "duration of the final task")
 	flag.Parse()
+
 	client, err := gdask.NewClient(ctx)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
+
 	crashed := crash.Submit(client)
 	_, err = crashed.Result(ctx)
 	fmt.Println("crash:", strings.SplitN(fmt.Sprint(err), "\n", 2)[0])
@@ -89,11 +91,13 @@ func run(ctx context.Context) error {
 			kept = append(kept, snapshot.Submit(client, f))
 		}
 	}
+
 	n, err := train.Submit(client, all, *training).Result(ctx)
 	if err != nil {
 		return err
 	}
 	fmt.Printf("trained on %d days; open %s to view the dashboard, or press Ctrl-C to exit\n", n, client.DashboardLink())
+
 	<-ctx.Done()
 	gdask.Release(kept...)
 	return nil

@@ -44,6 +44,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	return compare(ctx, client, dir, 64, 15_000)
 }
 
@@ -67,6 +68,7 @@ func connect(ctx context.Context, files []string) (*gdask.Client, error) {
 func compare(ctx context.Context, client *gdask.Client, dir string, files, rides int) error {
 	fmt.Println("Connected to", client)
 	fmt.Printf("Generating %d compressed CSV files with %d taxi rides each\n", files, rides)
+
 	var written []*gdask.Future[string]
 	for i := range files {
 		written = append(written, writeTask.Submit(client, dir, i, rides))
@@ -81,20 +83,21 @@ func compare(ctx context.Context, client *gdask.Client, dir string, files, rides
 	if err != nil {
 		return err
 	}
-	loop := time.Since(start)
-	fmt.Printf("Plain loop: %5.1f s\n", loop.Seconds())
+	loopTime := time.Since(start)
+	fmt.Printf("Plain loop: %5.1f s\n", loopTime.Seconds())
 
 	start = time.Now()
 	week, err := countOnCluster(ctx, client, paths)
 	if err != nil {
 		return err
 	}
-	took := time.Since(start)
-	fmt.Printf("Cluster:    %5.1f s\n", took.Seconds())
+	clusterTime := time.Since(start)
+	fmt.Printf("Cluster:    %5.1f s\n", clusterTime.Seconds())
+
 	if week != inLoop {
 		return errors.New("cluster result does not match loop result")
 	}
-	fmt.Printf("Results match. Speedup: %.1fx\n\n%v", loop.Seconds()/took.Seconds(), week)
+	fmt.Printf("Results match. Speedup: %.1fx\n\n%v", loopTime.Seconds()/clusterTime.Seconds(), week)
 	return nil
 }
 
@@ -116,8 +119,8 @@ func countOnCluster(ctx context.Context, client *gdask.Client, paths []string) (
 	weeks := countTask.Map(client, paths)
 	for len(weeks) > 1 {
 		var merged []*gdask.Future[Week]
-		for some := range slices.Chunk(weeks, 8) {
-			merged = append(merged, mergeTask.Submit(client, some))
+		for chunk := range slices.Chunk(weeks, 8) {
+			merged = append(merged, mergeTask.Submit(client, chunk))
 		}
 		weeks = merged
 	}

@@ -28,7 +28,7 @@ func TestRidesAreGroupedByTheDayOfTheirPickup(t *testing.T) {
 	rides := 0
 	for _, day := range week {
 		rides += day.Rides
-		median, most := day.within(0.5), day.within(0.95)
+		median, most := day.quantile(0.5), day.quantile(0.95)
 		if mean := day.Cents / day.Rides; median < 8 || median > 18 || most < 2*median || mean < 1000 || mean > 2500 {
 			t.Errorf("half of %d rides take %d minutes, 95 %% take %d, and their mean fare is %d cents",
 				day.Rides, median, most, mean)
@@ -48,7 +48,7 @@ func TestQuantilesAreThoseOfAllRides(t *testing.T) {
 	b[1].Minutes[9] = 40
 
 	day := merge([]Week{a, b})[1]
-	if day.Rides != 100 || day.within(0.5) != 5 || day.within(0.6) != 5 || day.within(0.61) != 10 || day.within(1) != 10 {
+	if day.Rides != 100 || day.quantile(0.5) != 5 || day.quantile(0.6) != 5 || day.quantile(0.61) != 10 || day.quantile(1) != 10 {
 		t.Errorf("%+v", day)
 	}
 }

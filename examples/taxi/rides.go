@@ -30,11 +30,15 @@ func write(dir string, number, rides int) (path string, err error) {
 	out, _ := gzip.NewWriterLevel(file, gzip.BestSpeed) // fails only for an invalid level
 	random := rand.New(rand.NewPCG(uint64(number), 0))
 	typical := [...]float64{8, 12, 12, 13, 13, 15, 11} // minutes, indexed by time.Weekday
+
 	for range rides {
 		pickup := time.Date(2026, 1, 1, 0, 0, random.IntN(365*24*3600), 0, time.UTC)
 		minutes := 3 + random.ExpFloat64()*typical[pickup.Weekday()]
 		dropoff := pickup.Add(time.Duration(minutes * float64(time.Minute)))
-		if _, err := fmt.Fprintf(out, "%s,%s,%.2f\n", pickup.Format(layout), dropoff.Format(layout), 3+minutes); err != nil {
+		fare := 3 + minutes
+
+		_, err := fmt.Fprintf(out, "%s,%s,%.2f\n", pickup.Format(layout), dropoff.Format(layout), fare)
+		if err != nil {
 			return "", err
 		}
 	}
@@ -88,7 +92,9 @@ func count(path string) (week Week, err error) {
 		day := &week[pickup.Weekday()]
 		day.Rides++
 		day.Cents += int(math.Round(fare * 100))
-		day.Minutes[min(int(dropoff.Sub(pickup).Minutes()), len(day.Minutes)-1)]++
+
+		minutes := int(dropoff.Sub(pickup).Minutes())
+		day.Minutes[min(minutes, len(day.Minutes)-1)]++
 	}
 }
 
@@ -106,12 +112,12 @@ func merge(weeks []Week) (sum Week) {
 	return sum
 }
 
-// within returns the given quantile (0 to 1) of the ride duration, in minutes.
-func (d Day) within(part float64) int {
+// quantile returns the given quantile (0 to 1) of the ride duration, in minutes.
+func (d Day) quantile(q float64) int {
 	rides := 0
 	for minutes, n := range d.Minutes {
 		rides += n
-		if float64(rides) >= part*float64(d.Rides) {
+		if float64(rides) >= q*float64(d.Rides) {
 			return minutes + 1
 		}
 	}
@@ -124,7 +130,7 @@ func (w Week) String() string {
 	for i, day := range w {
 		fare := fmt.Sprintf("$%.2f", float64(day.Cents)/100/float64(day.Rides))
 		fmt.Fprintf(&table, "%-9s %7d %10s %8d min %12d min\n",
-			time.Weekday(i), day.Rides, fare, day.within(0.5), day.within(0.95))
+			time.Weekday(i), day.Rides, fare, day.quantile(0.5), day.quantile(0.95))
 	}
 	return table.String()
 }

@@ -96,9 +96,10 @@ func (c *cache) Execute(ctx context.Context, t worker.Task) (worker.Result, erro
 	if errors.Is(err, worker.ErrCalledLater) { // not a miss yet: Execute receives the task again later
 		return result, err
 	}
-
 	c.misses.Add(1)
-	if err == nil && ctx.Err() == nil && time.Since(start) >= c.MinDuration { // a cancelled function may return a partial result
+
+	// A cancelled function may return a partial result.
+	if err == nil && ctx.Err() == nil && time.Since(start) >= c.MinDuration {
 		c.save(t, name, result)
 	}
 
@@ -145,7 +146,11 @@ func (c *cache) save(t worker.Task, name string, result worker.Result) {
 // /metrics endpoints.
 func (c *cache) Metrics(context.Context) []worker.Metric {
 	return []worker.Metric{
-		{Name: "cache_hits_total", Help: "Total number of results read from the cache.", Value: float64(c.hits.Load())},
+		{
+			Name:  "cache_hits_total",
+			Help:  "Total number of results read from the cache.",
+			Value: float64(c.hits.Load()),
+		},
 		{
 			Name:  "cache_misses_total",
 			Help:  "Total number of pure tasks that had to run.",

@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// checkPrivate returns an error unless only this user can access the directory. Whoever
+// checkPrivate returns an error unless only this user can access the directory. Anyone who
 // can write an entry can make workers and clients unpickle it, which runs code.
 func checkPrivate(directory string) error {
 	info, err := os.Stat(directory)

@@ -76,17 +76,22 @@ func (s *store) put(name string, data []byte) error {
 	}
 
 	_, err = f.Write(data)
-	if err = errors.Join(err, f.Close()); err == nil {
+	err = errors.Join(err, f.Close())
+	if err == nil {
 		err = os.Rename(f.Name(), filepath.Join(s.directory, name+entrySuffix))
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
 
-	if s.written.Add(size) < s.headroom() || !s.scanning.CompareAndSwap(false, true) {
+	written := s.written.Add(size)
+	if written < s.headroom() {
 		return nil
 	}
 
+	if !s.scanning.CompareAndSwap(false, true) {
+		return nil
+	}
 	defer s.scanning.Store(false)
 	return s.evict()
 }
@@ -103,7 +108,8 @@ func (s *store) evict() error {
 	files, err := os.ReadDir(s.directory)
 	var entries []fs.FileInfo
 	for _, f := range files {
-		switch info, statErr := f.Info(); {
+		info, statErr := f.Info()
+		switch {
 		case statErr != nil: // another worker removed it
 		case filepath.Ext(f.Name()) == entrySuffix:
 			entries = append(entries, info)

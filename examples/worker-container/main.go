@@ -45,8 +45,9 @@ func (c *container) ProgramCommand(cmd *exec.Cmd) error {
 	} else {
 		args = append(args, commandOptions(cmd)...)
 	}
+	args = append(args, c.Options...)
+	args = append(args, c.Image)
 
-	args = append(append(args, c.Options...), c.Image)
 	cmd.Path = docker
 	cmd.Args = append(args, cmd.Args...)
 	return nil
@@ -77,8 +78,8 @@ var hostVariable = regexp.MustCompile(`^(PATH|HOME|TMPDIR|(LD|DYLD|DOCKER|XDG)_\
 // environment. The container's init process forwards SIGTERM to the command.
 func commandOptions(cmd *exec.Cmd) []string {
 	options := []string{"--init", "--interactive", "--volume=" + cmd.Dir + ":" + cmd.Dir, "--workdir=" + cmd.Dir}
-	cmd.Env = slices.DeleteFunc(cmd.Env, hostVariable.MatchString)
 
+	cmd.Env = slices.DeleteFunc(cmd.Env, hostVariable.MatchString)
 	for _, variable := range cmd.Env {
 		name, _, _ := strings.Cut(variable, "=")
 		options = append(options, "--env="+name)

@@ -41,7 +41,7 @@ var inUse atomic.Bool
 
 func build(g *gpu) (worker.Executor, error) {
 	for i, device := range g.Devices {
-		if isEnd(device) || strings.ContainsAny(device, ", ") {
+		if endsDeviceList(device) || strings.ContainsAny(device, ", ") {
 			return nil, sdk.FieldErrorf("devices", "each entry must be one GPU index or UUID, got %q", device)
 		}
 		if slices.Contains(g.Devices[:i], device) {
@@ -65,7 +65,9 @@ func (g *gpu) Setup(ctx context.Context) error {
 		return fmt.Errorf("no GPU is left for worker %d on this host: %s lists only %s; start at most %d per host, or set "+
 			"plugins.worker.gpu.config.share if workers may share GPUs or each is a batch job with its own",
 			info.Index, source, strings.Join(devices, ","), len(devices))
-	case !inUse.CompareAndSwap(false, true):
+	}
+
+	if !inUse.CompareAndSwap(false, true) {
 		return errors.New("this process already has a worker, and can select only one GPU; use --n-workers=1 while debugging")
 	}
 
@@ -88,7 +90,7 @@ func (g *gpu) available(ctx context.Context, info worker.Info) (devices []string
 	if list, ok := info.LookupEnv(visibleDevices); ok { // if it is empty, all GPUs are off limits
 		for device := range strings.SplitSeq(list, ",") {
 			device = strings.TrimSpace(device)
-			if isEnd(device) {
+			if endsDeviceList(device) {
 				break
 			}
 			devices = append(devices, device)
@@ -110,9 +112,9 @@ func (g *gpu) available(ctx context.Context, info worker.Info) (devices []string
 	return strings.Fields(string(out)), "nvidia-smi", nil
 }
 
-// isEnd reports whether an entry names no GPU, which makes CUDA ignore the rest of the
+// endsDeviceList reports whether an entry names no GPU, which makes CUDA ignore the rest of the
 // list. Slurm uses NoDevFiles for jobs without GPUs.
-func isEnd(device string) bool {
+func endsDeviceList(device string) bool {
 	return device == "" || strings.HasPrefix(device, "-") || device == "NoDevFiles"
 }
 

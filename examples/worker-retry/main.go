@@ -23,7 +23,7 @@ type retry struct {
 	Attempts int           `json:"attempts" default:"3" doc:"maximum number of attempts per task"`
 	Wait     time.Duration `json:"wait" default:"1s" doc:"delay between attempts"`
 
-	again atomic.Int64
+	retries atomic.Int64
 }
 
 func build(r *retry) (worker.Executor, error) {
@@ -37,24 +37,27 @@ func build(r *retry) (worker.Executor, error) {
 func (r *retry) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
 	for attempt := 1; ; attempt++ {
 		result, err := t.RunWith(ctx, map[string]string{"attempt": strconv.Itoa(attempt)})
-		if err == nil || attempt == r.Attempts || !r.mayPass(err) {
+		if err == nil || attempt == r.Attempts || !r.isTransient(err) {
 			return result, err
 		}
 
 		select {
 		case <-time.After(r.Wait):
-			r.again.Add(1)
+			r.retries.Add(1)
 		case <-ctx.Done():
 			return result, err
 		}
 	}
 }
 
-func (r *retry) mayPass(err error) bool {
-	if errors.Is(err, worker.ErrCalledLater) || errors.Is(err, task.ErrReschedule) { // not failures: the task runs again later
+func (r *retry) isTransient(err error) bool {
+	// These are not failures: the task runs again later.
+	if errors.Is(err, worker.ErrCalledLater) || errors.Is(err, task.ErrReschedule) {
 		return false
 	}
-	message := strings.ToLower(err.Error()) // Python capitalizes the messages of system errors, and Go does not
+
+	// Python capitalizes the messages of system errors, and Go does not.
+	message := strings.ToLower(err.Error())
 	return slices.ContainsFunc(r.Errors, func(text string) bool {
 		return strings.Contains(message, strings.ToLower(text))
 	})
@@ -63,14 +66,14 @@ func (r *retry) mayPass(err error) bool {
 // Metrics returns the retry count, which is served at the worker's and the scheduler's
 // /metrics endpoints.
 func (r *retry) Metrics(context.Context) []worker.Metric {
-	return []worker.Metric{{Name: "retries_total", Help: "Total number of task retries.", Value: float64(r.again.Load())}}
+	return []worker.Metric{{Name: "retries_total", Help: "Total number of task retries.", Value: float64(r.retries.Load())}}
 }
 
 var _ worker.Page = (*retry)(nil)
 
 // Page returns the HTML that the scheduler's dashboard shows under the class name.
 func (r *retry) Page(context.Context) (string, error) {
-	return fmt.Sprintf("<p>Retried %d times, with up to %d attempts per task.</p>", r.again.Load(), r.Attempts), nil
+	return fmt.Sprintf("<p>Retried %d times, with up to %d attempts per task.</p>", r.retries.Load(), r.Attempts), nil
 }
 
 var class = worker.New("retry", build, worker.Version("0.1.0"))

@@ -42,7 +42,9 @@ func (d *database) run(ctx context.Context, _ worker.Task, q query) (rows []map[
 	if err := bind(stmt, q.Args); err != nil {
 		return nil, err
 	}
-	if rows, err = d.readRows(stmt); err == nil && !conn.GetAutocommit() {
+
+	rows, err = d.readRows(stmt)
+	if err == nil && !conn.GetAutocommit() {
 		return nil, errors.New("a transaction cannot span tasks; each statement commits on its own")
 	}
 	return rows, err
@@ -127,11 +129,11 @@ func (d *database) readRows(stmt *sqlite3.Stmt) (rows []map[string]any, err erro
 		}
 
 		values := make([]any, len(names))
-		row := make(map[string]any, len(names))
 		if err := stmt.Columns(values...); err != nil {
 			return nil, err
 		}
 
+		row := make(map[string]any, len(names))
 		for i, name := range names {
 			if text, ok := values[i].(string); ok && !utf8.ValidString(text) {
 				return nil, fmt.Errorf("column %q holds text that is not valid UTF-8; CAST it AS BLOB", name)
