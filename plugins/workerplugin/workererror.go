@@ -20,8 +20,7 @@ func errorOf(info *workerv1.WorkerInfo) error {
 		return nil
 	}
 
-	// Plugins built with older SDKs do not set scheduler_lost.
-	lost := info.GetSchedulerLost() || strings.Contains(info.GetError(), options.GaveUp)
+	lost := info.GetSchedulerLost() || isLegacySchedulerLoss(info.GetError())
 	return &workerError{info.GetError(), lost}
 }
 
@@ -30,3 +29,6 @@ func (e *workerError) Error() string { return e.message }
 func (e *workerError) Is(target error) bool {
 	return e.schedulerLost && target == knownerrors.ErrSchedulerLost
 }
+
+// isLegacySchedulerLoss recognizes the error of a plugin built with an older SDK, which does not set scheduler_lost.
+func isLegacySchedulerLoss(message string) bool { return strings.Contains(message, options.GaveUp) }

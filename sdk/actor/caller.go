@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -184,7 +184,7 @@ func (c *Caller) explainFailure(ctx context.Context, call *Call, err error) erro
 		return context.Cause(ctx)
 	case errors.Is(err, wire.ErrPoolClosed):
 		return err
-	case answered && !strings.Contains(remote.ExceptionText, StoppingText):
+	case answered && !errors.Is(remote, knownerrors.ErrWorkerStopping):
 		return c.explainRefusal(ctx, call, remote)
 	}
 

@@ -40,6 +40,8 @@ type KilledWorkerError = client.KilledWorkerError
 //	LastLog     []string // last lines of output, oldest first
 //	ProgramName string   // program whose process died; "" for the worker itself
 //	Cause       string   // why the worker killed that process; "" if it did not
+//	UsedBytes   int64    // the worker's total memory use when it killed that process; 0 if unknown
+//	Inferred    bool     // whether OutOfMemory is only concluded from the worker's last memory use
 type WorkerDeath = client.WorkerDeath
 
 // CancelledError reports that a future was cancelled, by this client or another. Its

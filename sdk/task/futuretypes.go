@@ -1,8 +1,6 @@
 package task
 
 import (
-	"errors"
-	"fmt"
 	"reflect"
 
 	"github.com/gdask/gdask/sdk/task/conversion"
@@ -12,10 +10,10 @@ import (
 // checkFuture returns an error if the future's result can never be converted to type t.
 func checkFuture(r Reference, t reflect.Type) error {
 	if v := reflect.ValueOf(r); v.Kind() == reflect.Pointer && v.IsNil() {
-		return errors.New("is a nil future")
+		return valueErrorf("is a nil future")
 	}
 	if r.TaskKey() == "" {
-		return fmt.Errorf("is a zero %T, which does not refer to a task", r)
+		return valueErrorf("is a zero %T, which does not refer to a task", r)
 	}
 	return checkFutureType(r.TaskType(), t)
 }
@@ -25,7 +23,7 @@ func checkFutureType(result, t reflect.Type) error {
 	if result == nil || result == t || conversion.Between(result, t) != conversion.None {
 		return nil
 	}
-	return fmt.Errorf("is a future of %s, expected %s", result, t)
+	return valueErrorf("is a future of %s, expected %s", result, t)
 }
 
 // checkIfEmpty applies checkFuture to the element type of an empty container, so that a

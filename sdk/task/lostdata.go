@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
-	"strings"
 	"sync"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -50,7 +49,7 @@ func checkValue(v any, t reflect.Type, types bool) error {
 		why = unknownType(rv.Type())
 	}
 	if why == "" {
-		why = (&lossFinder{types}).inValue(rv, maxDepth)
+		why = (&lossFinder{types: types}).inValue(rv, maxDepth)
 	}
 	if why != "" {
 		return &LostDataError{Type: rv.Type().String(), Why: why}
@@ -73,7 +72,8 @@ func CheckType(t reflect.Type) error {
 
 // losses is the result of analyzing a type for data loss.
 type losses struct {
-	why string // what every value would lose; "" if nothing
+	why        string // what every value would lose; "" if nothing
+	namesField bool   // why names the struct field at fault
 
 	// byValue is set if the type is recursive or contains interfaces, tables or arrays,
 	// so each value must be inspected.
@@ -124,7 +124,7 @@ func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
 		if key.why != "" {
 			return key
 		}
-		return losses{why: elem.why, byValue: key.byValue || elem.byValue}
+		return losses{why: elem.why, namesField: elem.namesField, byValue: key.byValue || elem.byValue}
 	case reflect.Struct:
 		return findLostFields(t, open)
 	}
@@ -152,12 +152,14 @@ func findLostFields(t reflect.Type, open map[reflect.Type]bool) losses {
 			continue
 		}
 		if !f.IsExported() && !(f.Anonymous && f.Type.Kind() == reflect.Struct) {
-			return losses{why: fmt.Sprintf("field %s of %s is not exported; export it, tag it `msgpack:\"-\"` to omit it, or "+
-				"implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, t)}
+			why := fmt.Sprintf("field %s of %s is not exported; export it, tag it `msgpack:\"-\"` to omit it, or "+
+				"implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, t)
+			return losses{why: why, namesField: true}
 		}
 		if hasNoEncoding(f.Type.Kind()) {
-			return losses{why: fmt.Sprintf("field %s of %s is %s, which cannot be serialized; tag it `msgpack:\"-\"` to omit "+
-				"it, or implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, withArticle(f.Type), t)}
+			why := fmt.Sprintf("field %s of %s is %s, which cannot be serialized; tag it `msgpack:\"-\"` to omit "+
+				"it, or implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, withArticle(f.Type), t)
+			return losses{why: why, namesField: true}
 		}
 
 		l := findLosses(f.Type, open)
@@ -258,13 +260,15 @@ func declares(t reflect.Type, method string) bool {
 
 // lossFinder inspects values for data loss.
 type lossFinder struct {
-	types bool // the receiver needs the types of interface values
+	types      bool // the receiver needs the types of interface values
+	namesField bool // the loss that was found names a struct field
 }
 
 // inValue describes what v would lose, or returns "". It descends at most depth levels.
 func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 	known := lossesOf(v.Type())
 	if known.why != "" || !known.byValue {
+		l.namesField = l.namesField || known.namesField
 		return known.why
 	}
 
@@ -310,7 +314,8 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 			}
 
 			if why := l.inValue(field, depth-1); why != "" {
-				if !strings.HasPrefix(why, "field ") { // only name the innermost field
+				if !l.namesField { // only name the innermost field
+					l.namesField = true
 					why = fmt.Sprintf("field %s of %s: %s", f.Name, v.Type(), why)
 				}
 				return why

@@ -142,7 +142,7 @@ func buildNil(t reflect.Type) (Arg, error) {
 	case reflect.Interface, reflect.Pointer, reflect.Slice, reflect.Map:
 		return Arg{}, nil
 	}
-	return Arg{}, fmt.Errorf("is nil, expected %s", t)
+	return Arg{}, valueErrorf("is nil, expected %s", t)
 }
 
 func buildList(rv reflect.Value, t reflect.Type) (Arg, error) {
@@ -153,11 +153,11 @@ func buildList(rv reflect.Value, t reflect.Type) (Arg, error) {
 	case reflect.Array:
 		elem = t.Elem()
 		if t.Len() != rv.Len() {
-			return Arg{}, fmt.Errorf("has %d elements, expected %s", rv.Len(), t)
+			return Arg{}, valueErrorf("has %d elements, expected %s", rv.Len(), t)
 		}
 	case reflect.Interface:
 	default:
-		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)
+		return Arg{}, valueErrorf("has type %s, expected %s", rv.Type(), t)
 	}
 
 	if err := checkIfEmpty(rv, elem); err != nil {
@@ -184,7 +184,7 @@ func buildMap(rv reflect.Value, t reflect.Type) (Arg, error) {
 		elem = t.Elem()
 	case reflect.Interface:
 	default:
-		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)
+		return Arg{}, valueErrorf("has type %s, expected %s", rv.Type(), t)
 	}
 
 	if err := checkIfEmpty(rv, elem); err != nil {
@@ -212,10 +212,10 @@ func buildMap(rv reflect.Value, t reflect.Type) (Arg, error) {
 // are zeroed, and those fields by name.
 func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 	if t.Kind() != reflect.Interface && rv.Type() != t {
-		return Arg{}, fmt.Errorf("has type %s, expected %s", rv.Type(), t)
+		return Arg{}, valueErrorf("has type %s, expected %s", rv.Type(), t)
 	}
 	if t.Kind() == reflect.Interface {
-		return Arg{}, fmt.Errorf("is a %s that contains futures; declare the parameter as %s instead of %s",
+		return Arg{}, valueErrorf("is a %s that contains futures; declare the parameter as %s instead of %s",
 			rv.Type(), rv.Type(), t)
 	}
 
@@ -229,7 +229,7 @@ func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 			continue
 		}
 		if !f.IsExported() {
-			return Arg{}, fmt.Errorf("has a future in unexported field %s", f.Name)
+			return Arg{}, valueErrorf("has a future in unexported field %s", f.Name)
 		}
 
 		a, err := buildArg(rv.Field(i).Interface(), f.Type)

@@ -1,7 +1,6 @@
 package task
 
 import (
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -80,7 +79,7 @@ func (e *encoder) fromNumPy(header any, data []byte) error {
 	h, _ := header.(map[string]any)
 	dtype := asList(h["dtype"])
 	if len(dtype) != 2 {
-		return errors.New("it is or contains an array with NumPy's type |O (Python objects)")
+		return unsupportedDType("|O (Python objects)")
 	}
 
 	name, isName := dtype[1].(string)
@@ -119,7 +118,7 @@ func numPyType(name string) (typ string, size int) {
 func (e *encoder) numbers(name string, shape, steps []int, data []byte) error {
 	typ, size := numPyType(name)
 	if size == 0 {
-		return fmt.Errorf("it is or contains an array with NumPy's type %s", pickle.TypeName(name))
+		return unsupportedDType(pickle.TypeName(name))
 	}
 
 	if len(shape) != len(steps) || len(shape) > maxDimensions {
@@ -194,4 +193,8 @@ func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
 	}
 
 	return rows, nil
+}
+
+func unsupportedDType(name string) error {
+	return &pickle.TypeError{Problem: "it is or contains an array", Name: name, DType: true}
 }

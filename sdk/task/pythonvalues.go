@@ -45,21 +45,25 @@ func fromPython(frames [][]byte, i int) (o wire.Opaque, ok bool, err error) {
 
 // adviceFor suggests what a Python task could return instead of the type named in err.
 func adviceFor(err error) string {
-	switch text := err.Error(); {
-	case strings.Contains(text, " pandas."):
+	unsupported, isType := errors.AsType[*pickle.TypeError](err)
+	switch {
+	case isType && strings.HasPrefix(unsupported.Name, "pandas."):
 		return "return pyarrow.Table.from_pandas(df) from the Python task, or call to_numpy() on a Series"
-	case strings.Contains(text, " pyarrow."):
+	case isType && strings.HasPrefix(unsupported.Name, "pyarrow."):
 		return `return a top-level pyarrow.Table from the Python task, such as pyarrow.table({"values": array})`
-	case strings.Contains(text, "NumPy's type"):
+	case isType && unsupported.DType:
 		return "use astype in the Python task to convert it to bool, an integer type, float32 or float64, or return a " +
 			"pyarrow.Table, which supports times and strings"
-	case strings.Contains(text, "compressed"):
+	case errors.Is(err, errCompressed):
 		return "set distributed.comm.compression to false in the process that creates the value"
 	}
 	return "return plain numbers, strings, bytes, lists, dicts, numeric arrays or a pyarrow.Table from the Python task"
 }
 
-var errPythonHeader = errors.New("its serialization header is invalid")
+var (
+	errPythonHeader = errors.New("its serialization header is invalid")
+	errCompressed   = errors.New("it is compressed")
+)
 
 // joinParts returns the parts of a value, rejoining the large parts that Dask splits.
 func joinParts(h map[string]any, frames [][]byte) (parts [][]byte, err error) {
@@ -71,7 +75,7 @@ func joinParts(h map[string]any, frames [][]byte) (parts [][]byte, err error) {
 
 	for _, c := range asList(h["compression"]) {
 		if c != nil {
-			return nil, fmt.Errorf("it is compressed with %v", c)
+			return nil, fmt.Errorf("%w with %v", errCompressed, c)
 		}
 	}
 
@@ -123,7 +127,7 @@ func (e *encoder) fromPython(h map[string]any, parts [][]byte, depth int) (err e
 		e.pythonFrame(tableFrame, nil, parts[0])
 		return nil
 	case name != "":
-		return fmt.Errorf("it is or contains a %s", name)
+		return &pickle.TypeError{Problem: "it is or contains a", Name: name}
 	default:
 		return fmt.Errorf("it uses the unsupported serializer %q", s)
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"reflect"
-	"strings"
 	"time"
 
 	"github.com/gdask/gdask/sdk/task/conversion"
@@ -151,20 +150,26 @@ func convert(v reflect.Value, t reflect.Type) (any, error) {
 		if out := v.Convert(t); sameNumber(v, out) {
 			return out.Interface(), nil
 		}
-		return nil, fmt.Errorf("is %v, which does not fit in %s", v, t)
+		return nil, valueErrorf("is %v, which does not fit in %s", v, t)
 	}
 
 	if v.Kind() == reflect.Slice && t.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Interface {
 		return convertSlice(v, t)
 	}
 
-	return nil, fmt.Errorf("has type %s, expected %s", v.Type(), t)
+	return nil, valueErrorf("has type %s, expected %s", v.Type(), t)
 }
 
-// withSubject completes an error from convert or buildArg. Those errors omit the subject,
-// as in "is nil", unless they refer to an element, key or field.
+// valueError describes a value without naming it, as in "is nil". The caller adds the subject, such as "element 3".
+type valueError string
+
+func (e valueError) Error() string { return string(e) }
+
+func valueErrorf(format string, args ...any) error { return valueError(fmt.Sprintf(format, args...)) }
+
+// withSubject completes an error from convert or buildArg, unless it already names an element, key or field.
 func withSubject(err error) error {
-	if text := err.Error(); strings.HasPrefix(text, "is ") || strings.HasPrefix(text, "has ") {
+	if _, ok := err.(valueError); ok { //nolint:errorlint // a wrapped one has a subject
 		return fmt.Errorf("value %w", err)
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -28,7 +29,13 @@ func (e *RemoteError) Error() string {
 }
 
 // Unwrap returns the known errors, for use with errors.Is and errors.As.
-func (e *RemoteError) Unwrap() []error { return knownerrors.Decode(e.KnownErrors) }
+func (e *RemoteError) Unwrap() []error {
+	errs := knownerrors.Decode(e.KnownErrors)
+	if legacy := knownerrors.FromLegacyText(e.ExceptionText); legacy != nil && !slices.Contains(errs, legacy) {
+		errs = append(errs, legacy)
+	}
+	return errs
+}
 
 // Call sends a request on c and decodes the response into reply.
 func (c *Conn) Call(req Msg, reply Body) error {

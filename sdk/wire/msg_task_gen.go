@@ -2798,8 +2798,8 @@ func (z *TaskFinished) Msgsize() (s int) {
 func (z *WorkerDeath) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.ProgramName == "" {
 		zb0001Len--
@@ -2808,6 +2808,14 @@ func (z *WorkerDeath) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Cause == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.UsedBytes == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Inferred == false {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2854,6 +2862,16 @@ func (z *WorkerDeath) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "cause"
 			o = append(o, 0xa5, 0x63, 0x61, 0x75, 0x73, 0x65)
 			o = msgp.AppendString(o, z.Cause)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "used_bytes"
+			o = append(o, 0xaa, 0x75, 0x73, 0x65, 0x64, 0x5f, 0x62, 0x79, 0x74, 0x65, 0x73)
+			o = msgp.AppendInt64(o, z.UsedBytes)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "inferred"
+			o = append(o, 0xa8, 0x69, 0x6e, 0x66, 0x65, 0x72, 0x72, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Inferred)
 		}
 	}
 	return
@@ -2955,6 +2973,18 @@ func (z *WorkerDeath) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Cause")
 				return
 			}
+		case "used_bytes":
+			z.UsedBytes, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "UsedBytes")
+				return
+			}
+		case "inferred":
+			z.Inferred, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Inferred")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -2973,6 +3003,6 @@ func (z *WorkerDeath) Msgsize() (s int) {
 	for za0001 := range z.LastLog {
 		s += msgp.StringPrefixSize + len(z.LastLog[za0001])
 	}
-	s += 13 + msgp.StringPrefixSize + len(z.ProgramName) + 6 + msgp.StringPrefixSize + len(z.Cause)
+	s += 13 + msgp.StringPrefixSize + len(z.ProgramName) + 6 + msgp.StringPrefixSize + len(z.Cause) + 11 + msgp.Int64Size + 9 + msgp.BoolSize
 	return
 }

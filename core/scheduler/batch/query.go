@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
@@ -26,11 +27,13 @@ func (m *Machine) find(reference string) (*batch, error) {
 	if n, err := strconv.ParseInt(reference, 10, 64); err == nil {
 		b = m.batches[n]
 		if b == nil && n > 0 && n <= m.last {
-			return nil, fmt.Errorf("no batch %d: it finished more than %d days ago and was deleted", n, MaxAge/(24*time.Hour))
+			err := fmt.Errorf("no batch %d: it finished more than %d days ago and was deleted", n, MaxAge/(24*time.Hour))
+			return nil, knownerrors.Mark(err, knownerrors.ErrBatchNotFound)
 		}
 	}
 	if b == nil {
-		return nil, fmt.Errorf("no batch %.100q%s", reference, suggest.DidYouMean(reference, slices.Sorted(maps.Keys(m.byName))))
+		err := fmt.Errorf("no batch %.100q%s", reference, suggest.DidYouMean(reference, slices.Sorted(maps.Keys(m.byName))))
+		return nil, knownerrors.Mark(err, knownerrors.ErrBatchNotFound)
 	}
 	return b, nil
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/usercode"
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
 	"github.com/gdask/gdask/core/scheduler/uploads"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/suggest"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
@@ -149,7 +150,8 @@ func (s *Server) HandleOnStream(role, sender string, m *wire.UnknownMsg) {
 }
 
 func (s *Server) unknownOp(op string) error {
-	return fmt.Errorf("no operation %q on this scheduler%s", op, suggest.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
+	err := fmt.Errorf("no operation %q on this scheduler%s", op, suggest.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
+	return knownerrors.Mark(err, knownerrors.ErrUnknownOperation)
 }
 
 // ServeConn performs the handshake, then serves requests until the peer disconnects or

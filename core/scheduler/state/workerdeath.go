@@ -50,11 +50,12 @@ func (w *worker) newDeath() *workerDeath {
 // blame.
 func (w *worker) setReport(e WorkerExit) {
 	d := w.death
-	if d.Cause != "" && !d.IsInferred() {
+	if d.Cause != "" && !d.Inferred {
 		return
 	}
 	d.pid, d.expected, d.Reported, d.running = e.Pid, e.Expected, true, e.Running
 	d.ExitCode, d.Signal, d.OutOfMemory, d.LastLog, d.Cause, d.Reason = e.ExitCode, e.Signal, e.OOM, e.LastLog, e.Cause, e.Reason
+	d.Inferred = false
 	if !e.Expected {
 		d.InferOutOfMemory(w.metrics.Memory, w.registration.MemoryLimit)
 	}

@@ -25,6 +25,47 @@ var ErrNotHandled = errors.New("scheduler stopped before handling the request")
 // did not return within the death timeout, and by the error of a task that could not reach it.
 var ErrSchedulerLost = errors.New("lost connection to scheduler")
 
+// These errors classify failed requests for callers in other processes.
+var (
+	// ErrUnknownOperation indicates that the scheduler has no handler for a request.
+	ErrUnknownOperation = errors.New("unknown operation")
+	// ErrBatchNotFound indicates that a batch does not exist or was deleted.
+	ErrBatchNotFound = errors.New("batch not found")
+	// ErrWorkerStopping indicates that a worker is shutting down.
+	ErrWorkerStopping = errors.New("worker is stopping")
+	// ErrWorkerDisconnected indicates that a worker refused values because it is reconnecting to its scheduler.
+	ErrWorkerDisconnected = errors.New("worker is disconnected from its scheduler")
+	// ErrProcessExited indicates that a supervisor's last process has exited.
+	ErrProcessExited = errors.New("process has exited and will not be restarted")
+)
+
+// TaskTimeout is wrapped by an error whose message reports that a task exceeded its timeout. The key tells a task's
+// own timeout from that of a task that it waited for.
+type TaskTimeout struct {
+	Key string // encoded as in wire.Key
+}
+
+// Error implements error.
+func (TaskTimeout) Error() string { return "task exceeded its timeout" }
+
+var taskTimeoutKind = kind{
+	name: "gdask.TaskTimeout",
+	encode: func(err error) ([]byte, bool) {
+		timeout, ok := errors.AsType[TaskTimeout](err)
+		return []byte(timeout.Key), ok && len(timeout.Key) <= maxData
+	},
+	decode: func(data []byte) (error, error) { return TaskTimeout{Key: string(data)}, nil },
+}
+
+// Mark returns an error that has the message of err and wraps both err and known.
+func Mark(err, known error) error { return &markedError{err, known} }
+
+type markedError struct{ err, known error }
+
+func (e *markedError) Error() string { return e.err.Error() }
+
+func (e *markedError) Unwrap() []error { return []error{e.err, e.known} }
+
 // maxData limits the encoded size of an error's fields. Above it, only the message is sent.
 const maxData = 64 << 10
 
@@ -45,6 +86,12 @@ var (
 		value("io.EOF", io.EOF), value("io.ErrUnexpectedEOF", io.ErrUnexpectedEOF),
 		value("gdask.ErrUnreadable", sharedmemory.ErrUnreadable), // lets a worker detect why a function failed in a program host
 		value("gdask.ErrNotHandled", ErrNotHandled), value("gdask.ErrSchedulerLost", ErrSchedulerLost),
+		value("gdask.ErrUnknownOperation", ErrUnknownOperation),
+		value("gdask.ErrBatchNotFound", ErrBatchNotFound),
+		value("gdask.ErrWorkerStopping", ErrWorkerStopping),
+		value("gdask.ErrWorkerDisconnected", ErrWorkerDisconnected),
+		value("gdask.ErrProcessExited", ErrProcessExited),
+		taskTimeoutKind,
 	}
 )
 

@@ -66,10 +66,25 @@ var classesOf = map[class]class{
 	"numpy.ma.core._mareconstruct":          "numpy.ma.MaskedArray",
 }
 
+// TypeError reports a Python value whose type Go cannot read.
+type TypeError struct {
+	Problem string // start of the message, which ends with the type
+	Name    string // qualified name of the class, or name of the dtype
+	DType   bool   // the type is a NumPy dtype
+}
+
+// Error implements error.
+func (e *TypeError) Error() string {
+	if e.DType {
+		return e.Problem + " with NumPy's type " + e.Name
+	}
+	return e.Problem + " " + e.Name
+}
+
 func unreadableObject(v any) error {
 	switch v := v.(type) {
 	case class:
-		return fmt.Errorf("unsupported Python type %s", cmp.Or(classesOf[v], v))
+		return &TypeError{Problem: "unsupported Python type", Name: string(cmp.Or(classesOf[v], v))}
 	case *dtype:
 		return unreadableObject(makeType)
 	case method:
@@ -207,7 +222,7 @@ func (t *dtype) number(content any) (any, error) {
 		}
 	}
 
-	return nil, fmt.Errorf("unsupported scalar with NumPy's type %s", TypeName(t.order+t.kind))
+	return nil, &TypeError{Problem: "unsupported scalar", Name: TypeName(t.order + t.kind), DType: true}
 }
 
 // TypeName returns a human-readable form of a NumPy type string such as <c16.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 )
 
 // restartRequest asks the supervisor to stop the process and start a new one. Requested
@@ -16,7 +18,7 @@ type restartRequest struct {
 }
 
 // ErrEnded is returned for requests made after the supervisor's last process has exited.
-var ErrEnded = errors.New("process has exited and will not be restarted")
+var ErrEnded = knownerrors.ErrProcessExited
 
 // errStopped indicates that a start was aborted by Stop.
 var errStopped = errors.New("stopped")

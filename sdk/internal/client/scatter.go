@@ -7,9 +7,9 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -51,7 +51,8 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 			err = c.placeItems(ctx, items, c.assignWorkers(items, targets, min(max(copies, 1), len(targets))))
 		}
 
-		if isWorkerReconnecting(err) && wait.Sleep(ctx, 100*time.Millisecond) == nil {
+		// The scheduler will soon have a disconnected worker back, or stop listing it.
+		if errors.Is(err, knownerrors.ErrWorkerDisconnected) && wait.Sleep(ctx, 100*time.Millisecond) == nil {
 			continue
 		}
 		if err != nil {
@@ -75,12 +76,6 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 	}
 
 	return futures, nil
-}
-
-// isWorkerReconnecting reports whether a worker refused values because it has lost its
-// scheduler. The scheduler will soon have it back or stop listing it. Workers only send a message.
-func isWorkerReconnecting(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "cannot accept values while disconnected")
 }
 
 // epoch returns the epoch of the current or latest session.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -79,9 +78,12 @@ func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error
 
 		reply, err := pool.CallRaw(ctx, f.Address, request)
 		if remote, ok := errors.AsType[*wire.RemoteError](err); ok && !errors.Is(err, knownerrors.ErrNotHandled) {
-			if strings.HasPrefix(remote.ExceptionText, "no operation ") {
+			if errors.Is(remote, knownerrors.ErrUnknownOperation) {
 				return nil, fmt.Errorf("the scheduler at %s does not support batches; upgrade it to this release of gdask",
 					f.Address)
+			}
+			if errors.Is(remote, knownerrors.ErrBatchNotFound) {
+				return nil, knownerrors.Mark(operate.WithoutRoute(err), knownerrors.ErrBatchNotFound)
 			}
 			return nil, operate.WithoutRoute(err)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/suggest"
@@ -161,7 +162,7 @@ func (s *Session) explain(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if err == nil || s.looked == "" || !strings.HasPrefix(err.Error(), "no batch ") {
+	if s.looked == "" || !errors.Is(err, knownerrors.ErrBatchNotFound) {
 		return err
 	}
 	return fmt.Errorf("%w (looked in %s%s)", err, s.looked, s.otherHosts())

@@ -68,7 +68,8 @@ type Failure struct {
 	ExceptionText string   `msgpack:"exception_text"`
 	TracebackText string   `msgpack:"traceback_text"`
 	KnownErrors   []byte   `msgpack:"known_errors"`
-	Deaths        [][]byte `msgpack:"deaths"` // each is a wire.WorkerDeath, encoded as in the protocol
+	Deaths        [][]byte `msgpack:"deaths"`                // each is a wire.WorkerDeath, encoded as in the protocol
+	MemoryNote    string   `msgpack:"memory_note,omitempty"` // how much memory the task needs
 	// These describe the failure for the history, if known.
 	Time    time.Time `msgpack:"time,omitempty"`
 	Client  string    `msgpack:"client,omitempty"`

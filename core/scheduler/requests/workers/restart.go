@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/status"
@@ -242,7 +242,7 @@ func (r *workerRestart) watchNanny(ctx context.Context, w *loop.Worker, givenUp 
 		switch {
 		case errs[0] == nil:
 			return
-		case answered && strings.Contains(remote.ExceptionText, supervise.ErrEnded.Error()):
+		case answered && errors.Is(remote, knownerrors.ErrProcessExited):
 			givenUp <- fmt.Errorf("worker %s did not come back: %s", w.Name, remote.ExceptionText)
 			return
 		case errors.Is(errs[0], syscall.ECONNREFUSED), errors.Is(errs[0], fs.ErrNotExist):

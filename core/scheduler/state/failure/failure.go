@@ -20,6 +20,9 @@ type Cause struct {
 	Deaths                       []*Death // worker deaths blamed on the task
 	KnownErrors                  []byte   // see package knownerrors
 	Failed                       *Task    // history record of the task; nil until the task is erred
+
+	memoryNote string // the part of ExceptionText that states how much memory the task needs, if any
+	message    string // ExceptionText without the class, for built-in exceptions; not journaled
 }
 
 // IsComplete reports whether no further information about the failure is expected.
@@ -68,8 +71,8 @@ func (c *Cause) exceptionWithDeaths() wire.Opaque {
 	for _, d := range c.Deaths {
 		notes = append(notes, d.processName()+": "+d.describe())
 	}
-	if _, need, found := strings.Cut(c.ExceptionText, "\n"+needLine); found {
-		notes = append(notes, needLine+need)
+	if c.memoryNote != "" {
+		notes = append(notes, c.memoryNote)
 	}
 	return wire.BytesOpaque(pickle.Value(exception).WithNotes(notes...).Bytes())
 }
@@ -83,7 +86,9 @@ func pickled(k wire.Key, exception pickle.Value, text string) *Cause {
 
 // builtin returns a cause that carries a built-in Python exception.
 func builtin(class string, k wire.Key, text string) *Cause {
-	return pickled(k, pickle.Call("builtins", class, pickle.Text(text)), class+": "+text)
+	c := pickled(k, pickle.Call("builtins", class, pickle.Text(text)), class+": "+text)
+	c.message = text
+	return c
 }
 
 // KilledWorker returns the cause for a task that was running when too many workers or
@@ -139,7 +144,7 @@ func NoWorkerTimeout(unrunnable *Cause, waited time.Duration, named []string, re
 		arguments = append(arguments, pickle.Set(hosts), pickle.Set(workers), pickle.Dict(amounts))
 	}
 	arguments = append(arguments, pickle.Float(waited.Seconds()))
-	text := fmt.Sprintf("%s: waited for %v: %s", class, waited, strings.TrimPrefix(unrunnable.ExceptionText, "RuntimeError: "))
+	text := fmt.Sprintf("%s: waited for %v: %s", class, waited, unrunnable.message)
 	return pickled(unrunnable.Key, pickle.Call("distributed.scheduler", class, arguments...), text)
 }
 

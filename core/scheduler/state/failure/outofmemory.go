@@ -5,7 +5,6 @@ import (
 	"math/bits"
 	"strings"
 
-	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -24,24 +23,19 @@ type Shortage struct {
 // killedForMemory is the Death.Reason of a process that gdask killed for exceeding its threshold.
 const killedForMemory = "oom"
 
-// totalInCause matches the measurement in the Death.Cause of a program host that its worker killed.
-var totalInCause = lazyregexp.New(`used ([0-9.]+ \w+) in total`)
-
 // usedAt returns a lower bound for the worker's memory use when the process died.
 func (s Shortage) usedAt(d *Death) int64 {
-	if match := totalInCause().FindStringSubmatch(d.Cause); match != nil {
-		if n, err := units.ParseBytes(match[1]); err == nil {
-			return n
-		}
+	if d.UsedBytes > 0 {
+		return d.UsedBytes
+	}
+	if used, ok := legacyUsedBytes(d.Cause); ok {
+		return used
 	}
 	if d.Reason == killedForMemory {
 		return max(s.Used, s.Threshold)
 	}
 	return s.Used
 }
-
-// needLine starts the line of an error message that states the task's need.
-const needLine = "The task needs "
 
 // OutOfMemory returns the KilledWorker cause for a task that does not fit in a worker's
 // memory. The last of the deaths is the one that s describes.
@@ -50,13 +44,14 @@ func OutOfMemory(k wire.Key, deaths []*Death, allowed int, s Shortage) *Cause {
 	used := s.usedAt(last)
 	c := KilledWorker(k, deaths, len(deaths), allowed, last.Address)
 	verdict := "does not fit"
-	if last.IsInferred() {
+	if last.Inferred {
 		verdict = "probably does not fit"
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "KilledWorker: %s died while processing task %s, which %s in a worker's memory; the last one was %s\n",
+	summary := fmt.Sprintf("KilledWorker: %s died while processing task %s, which %s in a worker's memory; the last one was %s",
 		countProcesses(len(deaths), deaths), k, verdict, last.Address)
-	fmt.Fprintf(&b, needLine+"at least %s, and the memory limit is %s", units.FormatBytes(max(used, s.InputBytes)), units.FormatBytes(s.Limit))
+
+	var b strings.Builder
+	fmt.Fprintf(&b, "The task needs at least %s, and the memory limit is %s", units.FormatBytes(max(used, s.InputBytes)), units.FormatBytes(s.Limit))
 	if s.Threshold > 0 && s.Threshold < s.Limit {
 		fmt.Fprintf(&b, ", of which a worker may use %s", units.FormatBytes(s.Threshold))
 	}
@@ -65,12 +60,14 @@ func OutOfMemory(k wire.Key, deaths []*Death, allowed int, s Shortage) *Cause {
 		fmt.Fprintf(&b, ", and the task has %s in %s", units.FormatBytes(s.InputBytes), units.Count(s.Inputs, "input"))
 	}
 	b.WriteString(". " + s.advice(used))
-	if last.Reason != killedForMemory && last.Cause == "" && used < s.Threshold || last.IsInferred() {
+	if last.Reason != killedForMemory && last.Cause == "" && used < s.Threshold || last.Inferred {
 		b.WriteString(" It was not gdask that killed the task, so also check that the machine or container has enough memory for all of its workers.")
 	} else {
 		b.WriteString(" A higher memory limit (--memory-limit) also helps, but fewer threads do not.")
 	}
-	c.ExceptionText = b.String()
+
+	c.memoryNote = b.String()
+	c.ExceptionText = summary + "\n" + c.memoryNote
 	return c
 }
 

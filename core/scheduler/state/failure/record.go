@@ -9,6 +9,7 @@ func (c *Cause) Record() *record.Failure {
 	f := &record.Failure{
 		Origin: c.Key, Exception: record.ValueOf(c.Exception), Traceback: record.ValueOf(c.Traceback),
 		ExceptionText: c.ExceptionText, TracebackText: c.TracebackText, KnownErrors: c.KnownErrors,
+		MemoryNote: c.memoryNote,
 	}
 	if t := c.Failed; t != nil {
 		f.Time, f.Client, f.Workers = t.At, t.Client, t.ErredOn
@@ -25,6 +26,7 @@ func FromRecord(f *record.Failure) *Cause {
 	c := &Cause{
 		Key: f.Origin, Exception: f.Exception.Opaque(), Traceback: f.Traceback.Opaque(),
 		ExceptionText: f.ExceptionText, TracebackText: f.TracebackText, KnownErrors: f.KnownErrors,
+		memoryNote: f.MemoryNote,
 	}
 	for _, b := range f.Deaths {
 		d := new(Death)
@@ -32,6 +34,8 @@ func FromRecord(f *record.Failure) *Cause {
 			c.Deaths = append(c.Deaths, d)
 		}
 	}
+	c.fillFromLegacyText()
+
 	c.Failed = NewTask(c, f.Time, f.Client, f.Workers)
 	return c
 }

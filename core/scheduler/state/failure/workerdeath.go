@@ -30,19 +30,16 @@ const (
 // task is to blame.
 func (d *Death) TakenAway() bool { return d.Reason == HostLost || d.Reason == Preempted }
 
-// probably begins the Cause of a death that is only inferred to be from lack of memory.
-const probably = "probably out of memory"
-
 // InferOutOfMemory treats an unexplained SIGKILL as a probable lack of memory if the last
 // measurement was at least 90% of the limit. Not every system counts its OOM kills.
 func (d *Death) InferOutOfMemory(used, limit int64) {
 	if d.Signal == "killed" && !d.OutOfMemory && d.Cause == "" && d.Reason != Frozen && limit > 0 && used >= limit/10*9 {
-		d.OutOfMemory, d.Cause = true, fmt.Sprintf("%s: the worker last used %s of %s", probably, digits.Bytes(used), digits.Bytes(limit))
+		d.OutOfMemory = true
+		d.Inferred = true
+		d.Cause = fmt.Sprintf("probably out of memory: the worker last used %s of %s",
+			digits.Bytes(used), digits.Bytes(limit))
 	}
 }
-
-// IsInferred reports whether OutOfMemory was set by InferOutOfMemory.
-func (d *Death) IsInferred() bool { return strings.HasPrefix(d.Cause, probably) }
 
 // Kinds returns all possible values of Death.Kind.
 func Kinds() []string {
@@ -59,7 +56,7 @@ func (d *Death) Kind() string {
 		return "given-up"
 	case !d.Reported:
 		return "connection-lost"
-	case d.OutOfMemory && !d.IsInferred():
+	case d.OutOfMemory && !d.Inferred:
 		return "out-of-memory"
 	case d.Reason == Frozen, d.Reason == Preempted, d.Reason == Replaced:
 		return d.Reason
@@ -99,7 +96,7 @@ func (d *Death) ending() string {
 		return "it was preempted"
 	case d.Reason == Replaced:
 		return "replaced because " + d.Cause
-	case d.IsInferred():
+	case d.Inferred:
 		return "terminated by signal SIGKILL, " + d.Cause
 	case d.Signal == "killed" && d.Cause != "" && !d.OutOfMemory:
 		return "killed by its supervisor: " + d.Cause

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/actor"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -20,7 +21,7 @@ import (
 )
 
 // ErrStopping is returned for calls that cannot complete because the worker is shutting down.
-var ErrStopping = errors.New(actor.StoppingText)
+var ErrStopping = knownerrors.Mark(errors.New(actor.StoppingText), knownerrors.ErrWorkerStopping)
 
 var errActorEnded = errors.New("worker: actor was released: no future refers to it anymore")
 

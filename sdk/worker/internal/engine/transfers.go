@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/task"
@@ -243,8 +244,10 @@ func (w *Worker) updateData(data wire.DataMap) any {
 	}
 
 	if !w.storeItems(items) {
-		return wire.FailureOf(fmt.Errorf("worker %s cannot accept values while disconnected from its scheduler; try again",
-			w.address))
+		// Clients of older releases match this wording.
+		err := fmt.Errorf("worker %s cannot accept values while disconnected from its scheduler; try again",
+			w.address)
+		return wire.FailureOf(knownerrors.Mark(err, knownerrors.ErrWorkerDisconnected))
 	}
 	return reply
 }

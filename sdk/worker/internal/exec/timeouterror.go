@@ -15,41 +15,46 @@ var errStillRuns = errors.New("the function ignored cancellation and is still ru
 
 // timeoutError is the error for a run that exceeded its timeout.
 type timeoutError struct {
+	key     wire.Key
 	timeout float64 // in seconds
 	cause   error   // error returned by the function, or nil
 }
 
-// reportedTimeout matches the start of a program host's error that already reports the
-// timeout. Such errors arrive as strings, and programs built with older releases write
-// "passed".
-var reportedTimeout = lazyregexp.New(`^(timeout of \S+ s (exceeded|passed)(: |$)|context deadline exceeded$)`)
+// legacyTimeoutText matches the start of a timeout error from a program host that sends no knownerrors.TaskTimeout:
+// one built with an older release or with gdask_program.
+var legacyTimeoutText = lazyregexp.New(`^timeout of \S+ s (exceeded|passed)(: |$)`)
 
 // TimeoutError returns the error for a run that exceeded its timeout. The cause is the
 // function's own error, or nil. Its methods are user code that may panic, so they are not
 // called until setResult can recover.
-func (r *Run) TimeoutError(cause error) error { return &timeoutError{r.msg.Timeout, cause} }
+func (r *Run) TimeoutError(cause error) error {
+	return &timeoutError{key: r.key, timeout: r.msg.Timeout, cause: cause}
+}
 
 func (e *timeoutError) Error() string {
-	if _, nested := errors.AsType[*timeoutError](e.cause); nested {
-		return e.cause.Error()
-	}
-
 	message := fmt.Sprintf("timeout of %v s exceeded", e.timeout)
 	if e.cause == nil {
 		return message
 	}
 
-	if detail := reportedTimeout().ReplaceAllString(e.cause.Error(), ""); detail != "" {
-		return message + ": " + detail
+	detail := e.cause.Error()
+	if errors.Is(e.cause, knownerrors.TaskTimeout{Key: string(e.key)}) {
+		return detail // it already reports this timeout
 	}
-	return message
+
+	detail = legacyTimeoutText().ReplaceAllString(detail, "")
+	if detail == "" || detail == context.DeadlineExceeded.Error() {
+		return message
+	}
+	return message + ": " + detail
 }
 
 func (e *timeoutError) Unwrap() []error {
-	if e.cause == nil {
-		return []error{context.DeadlineExceeded}
+	errs := []error{context.DeadlineExceeded, knownerrors.TaskTimeout{Key: string(e.key)}}
+	if e.cause != nil {
+		errs = append(errs, e.cause)
 	}
-	return []error{context.DeadlineExceeded, e.cause}
+	return errs
 }
 
 // failureOf converts a run's error to a Failure. After a timeout, Python clients see the

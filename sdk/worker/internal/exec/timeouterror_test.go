@@ -45,3 +45,16 @@ func TestAnErrorThatPanicsAfterATimeoutFailsOnlyItsTask(t *testing.T) {
 		t.Errorf("got failure %+v, want one that reports the panic", f)
 	}
 }
+
+func TestTimeoutError_CauseFromAnotherProcess(t *testing.T) {
+	run := &Run{key: "own", msg: &wire.ComputeTask{Timeout: 1}}
+	for key, want := range map[wire.Key]string{"own": "too slow", "other": "timeout of 1 s exceeded: too slow"} {
+		hosted := &Run{key: key, msg: run.msg}
+		sent := failureOf(hosted.TimeoutError(nil)).KnownErrors
+		cause := knownerrors.Mark(errors.New("too slow"), errors.Join(knownerrors.Decode(sent)...))
+
+		if got := run.TimeoutError(cause).Error(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

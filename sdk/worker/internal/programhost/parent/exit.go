@@ -50,6 +50,9 @@ func (e *ExitError) Death() *wire.WorkerDeath {
 	if e.Err != nil {
 		d.Cause = e.Err.Error()
 	}
+	if exceeded, ok := errors.AsType[*memoryLimitError](e.Err); ok {
+		d.UsedBytes = exceeded.total
+	}
 	return d
 }
 

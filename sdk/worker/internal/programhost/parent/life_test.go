@@ -138,7 +138,10 @@ func TestTheLargestProgramHostIsEndedForMemory(t *testing.T) {
 	<-s.programHost.gone
 	exit, ok := errors.AsType[*ExitError](s.programHost.exit)
 	if !ok || !exit.OOM || exit.Program != "large" || !strings.Contains(exit.Error(), "give workers more memory") {
-		t.Errorf("got %v", s.programHost.exit)
+		t.Fatalf("got %v", s.programHost.exit)
+	}
+	if used := exit.Death().UsedBytes; used < 200<<20 {
+		t.Errorf("the report has %d used bytes, want more than 200 MiB", used)
 	}
 	if after := call(t, p, "small", "return 1"); len(small) != 1 || after[0] != 1 {
 		t.Error("the small program host has ended too")

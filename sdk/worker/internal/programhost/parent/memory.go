@@ -169,6 +169,16 @@ func (h *programHost) limitHeap(limit int64) {
 	}
 }
 
+// memoryLimitError is the reason for killing a program host that used too much memory. Sizes are in bytes.
+type memoryLimitError struct{ program, total, limit int64 }
+
+// Error implements error. Schedulers of older releases read the total from this wording.
+func (e *memoryLimitError) Error() string {
+	return fmt.Sprintf("the program used %s, and the worker and its programs used %s in total "+
+		"(memory limit %s); give workers more memory, or split the data into smaller chunks",
+		units.FormatBytes(e.program), units.FormatBytes(e.total), units.FormatBytes(e.limit))
+}
+
 // EndLargest kills the program host that uses the most memory if the combined usage of
 // the program hosts and the worker process exceeds limit. It does nothing if own, the
 // usage of the worker process, exceeds limit by itself. It reports whether it killed a
@@ -188,9 +198,7 @@ func (p *Programs) EndLargest(own, limit int64) bool {
 		return false
 	}
 
-	largest.kill(process.ReasonOOM, fmt.Errorf("the program used %s, and the worker and its programs used %s in total "+
-		"(memory limit %s); give workers more memory, or split the data into smaller chunks",
-		units.FormatBytes(programHosts[largest].Memory), units.FormatBytes(total), units.FormatBytes(limit)))
+	largest.kill(process.ReasonOOM, &memoryLimitError{program: programHosts[largest].Memory, total: total, limit: limit})
 
 	p.meter.mu.Lock()
 	defer p.meter.mu.Unlock()

@@ -1,0 +1,40 @@
+package failure
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func TestOutOfMemory_UsedBytes(t *testing.T) {
+	for name, death := range map[string]wire.WorkerDeath{
+		"field":        {UsedBytes: 1280 << 20, Cause: "reworded"},
+		"older worker": {Cause: "the program used 1.10 GiB, and the worker and its programs used 1.25 GiB in total"},
+	} {
+		cause := OutOfMemory(wire.StrKey("x"), []*Death{{WorkerDeath: death}}, 0, Shortage{Limit: 1 << 30})
+		if got := cause.Message(cause.Key).Exception.Text(); !strings.Contains(got, "needs at least 1.25 GiB") {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}
+
+func TestFromRecord_InferredOutOfMemory(t *testing.T) {
+	const note = "The task needs at least 1.00 GiB"
+	for name, saved := range map[string]*Cause{
+		"fields": {
+			ExceptionText: "reworded",
+			memoryNote:    note,
+			Deaths:        []*Death{{WorkerDeath: wire.WorkerDeath{Inferred: true}}},
+		},
+		"older journal": {
+			ExceptionText: "KilledWorker: 1 worker died\n" + note,
+			Deaths:        []*Death{{WorkerDeath: wire.WorkerDeath{Cause: "probably out of memory: the worker last used"}}},
+		},
+	} {
+		got := FromRecord(saved.Record())
+		if got.memoryNote != note || !got.Deaths[0].Inferred {
+			t.Errorf("%s: got note %q and death %+v", name, got.memoryNote, got.Deaths[0])
+		}
+	}
+}
