@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/statefile"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
-	"github.com/gdask/gdask/sdk/helper/privatefile"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // identity holds what a cluster with a journal chose for itself and must choose again
@@ -66,7 +66,7 @@ func (o *LocalOptions) keepIdentity(givenName string) error {
 		return nil
 	}
 
-	if err := privatefile.Write(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(now) }); err != nil {
+	if err := fsutil.WritePrivate(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(now) }); err != nil {
 		o.Logger.Warn("failed to save the cluster's name and port; to continue after a restart, set the port",
 			"address", now.Address, "error", err)
 	}

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/gdask/gdask/sdk/helper/smallfile"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // document is a parsed YAML or JSON file. Its values are strings, [unquoted.Value],
@@ -25,7 +25,7 @@ type document struct {
 
 // readDocument reads and parses a file.
 func readDocument(path string, lastWins bool) (*document, error) {
-	text, err := smallfile.Read(path, maxFileSize>>20)
+	text, err := fsutil.ReadSmall(path, maxFileSize>>20)
 	if err != nil {
 		if inner, ok := errors.AsType[*os.PathError](err); ok { // PathError repeats the path
 			err = inner.Err

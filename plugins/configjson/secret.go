@@ -13,8 +13,8 @@ import (
 	"sync"
 
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/secrets"
-	"github.com/gdask/gdask/sdk/helper/smallfile"
 )
 
 // Secret is a configuration value that only the plugin may see. It prints and marshals as
@@ -50,8 +50,8 @@ func ReadEnv(name string, environ []string) (string, error) {
 
 // ReadFile returns the contents of a file without the line ending that editors append.
 func ReadFile(path string) (string, error) {
-	data, err := smallfile.Read(path, 1)
-	if errors.Is(err, smallfile.ErrTooLarge) {
+	data, err := fsutil.ReadSmall(path, 1)
+	if errors.Is(err, fsutil.ErrTooLarge) {
 		return "", fmt.Errorf("%s exceeds the limit of 1 MiB for a secret; pass its path in the plugin's configuration instead", path)
 	} else if err != nil {
 		return "", fmt.Errorf("cannot read %s: %w", path, errors.Unwrap(err))

@@ -17,6 +17,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -142,26 +143,13 @@ func (f *File) Write(path string, place func() error) error {
 		return err
 	}
 
-	next, err := os.CreateTemp(dir, "."+Name+"-*")
-	if err != nil {
+	options := fsutil.WriteOptions{Mode: 0o644, BeforeCommit: place}
+	if err := fsutil.WriteAtomic(path, options, fsutil.Content(text.Bytes())); err != nil {
 		return fmt.Errorf("writing plugin lock file: %w", err)
 	}
-	defer func() { _ = os.Remove(next.Name()) }() // fails harmlessly after the rename
 
-	_, err = next.Write(text.Bytes())
-	if err = errors.Join(err, next.Chmod(0o644), next.Close()); err != nil {
-		return err
+	if len(f.Plugins) == 0 {
+		return os.Remove(path)
 	}
-	if err := place(); err != nil {
-		return err
-	}
-
-	if len(f.Plugins) > 0 {
-		return os.Rename(next.Name(), path)
-	}
-	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/internal/stdstreams"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -245,11 +246,8 @@ func (f *uploadedFile) Setup(_ context.Context, w hook.Worker) error {
 	}
 
 	path := filepath.Join(w.LocalDirectory(), f.name)
-	if err := os.WriteFile(path+".new", f.data, 0o600); err != nil {
-		return errors.Join(err, os.RemoveAll(path+".new"))
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		return errors.Join(err, os.Remove(path+".new"))
+	if err := fsutil.WriteAtomic(path, fsutil.WriteOptions{}, fsutil.Content(f.data)); err != nil {
+		return err
 	}
 
 	f.data = nil // free the memory

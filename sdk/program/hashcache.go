@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/gdask/gdask/sdk/helper/lockeddir"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/userdirs"
 )
 
@@ -22,7 +22,7 @@ func cachedHash(f *os.File) (string, error) {
 	if version == "" || err != nil {
 		return Hash(f)
 	}
-	if lockeddir.MakePrivate(dir) != nil { // owned by another user, or cannot be created
+	if fsutil.MakePrivateDir(dir) != nil { // owned by another user, or cannot be created
 		return Hash(f)
 	}
 
@@ -59,14 +59,6 @@ func readHashCache(dir string) []string {
 // writeHashCache replaces the cache entries. If several processes write concurrently, the
 // last one wins.
 func writeHashCache(dir string, lines []string) {
-	f, err := os.CreateTemp(dir, "new-*")
-	if err != nil {
-		return
-	}
-
-	_, err = f.WriteString(strings.Join(lines, "\n") + "\n")
-	if closeErr := f.Close(); err == nil && closeErr == nil && os.Rename(f.Name(), filepath.Join(dir, "files")) == nil {
-		return
-	}
-	_ = os.Remove(f.Name())
+	content := fsutil.Content(strings.Join(lines, "\n") + "\n")
+	_ = fsutil.WriteAtomic(filepath.Join(dir, "files"), fsutil.WriteOptions{}, content) // the cache is optional
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -22,7 +23,8 @@ import (
 // Store is a private directory of programs, named by ID and shared by all of a user's
 // processes. Adding a program evicts programs that have been unused for a week, and then
 // the least recently used ones until the store is within its size limit. Programs that
-// are in use are never evicted.
+// are in use are never evicted. On a file system without locks, any program may be in
+// use, so none is evicted and the total size is not limited.
 type Store struct {
 	dir   string
 	limit int64 // total size limit in bytes
@@ -35,6 +37,9 @@ const DefaultStoreSize = 4 << 30
 // DirectoryEnv is the environment variable that sets a client's store directory. It
 // matches the corresponding configuration key for schedulers and workers.
 const DirectoryEnv = "GDASK_PROGRAMS__DIRECTORY"
+
+// idFile is the name of the file that holds a store's ID.
+const idFile = "id"
 
 // ErrNotStored is returned for a program that is not in the store.
 var ErrNotStored = errors.New("program not found in the store")
@@ -86,13 +91,13 @@ func OpenStore(o StoreOptions) (*Store, error) {
 
 // openDirectory creates a store's directory if necessary and returns the store's ID.
 func openDirectory(dir string) (id string, err error) {
-	if err := lockeddir.MakePrivate(dir); err != nil {
+	if err := fsutil.MakePrivateDir(dir); err != nil {
 		return "", err
 	}
 	if forbidsPrograms(dir) {
 		return "", fmt.Errorf("cannot execute programs in %s: the file system is mounted with noexec", dir)
 	}
-	return secrets.ReadOrCreateFile(filepath.Join(dir, "id"))
+	return secrets.ReadOrCreateFile(filepath.Join(dir, idFile))
 }
 
 // ID returns the random string that was generated when the store was created. Processes
@@ -172,7 +177,9 @@ func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 		if err != nil {
 			return nil, err
 		}
-		if lockShared(f) && isAt(f, f.Name()) {
+
+		err = fsutil.TryLock(f, fsutil.Shared) // without locks, nothing is evicted
+		if !errors.Is(err, fsutil.ErrLocked) && fsutil.IsAt(f, f.Name()) {
 			return f, nil
 		}
 
@@ -186,13 +193,6 @@ func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 
 // lockPause is the interval between attempts to lock a file.
 const lockPause = 10 * time.Millisecond
-
-// isAt reports whether path still refers to the open file f.
-func isAt(f *os.File, path string) bool {
-	open, err1 := f.Stat()
-	now, err2 := os.Lstat(path)
-	return err1 == nil && err2 == nil && os.SameFile(open, now)
-}
 
 // storedFile is a program, or the partial file of a program that is being written.
 type storedFile struct {
@@ -230,7 +230,7 @@ func (s *Store) files() ([]storedFile, error) {
 // ErrInUse is returned when removing a program that is in use.
 var ErrInUse = errors.New("program is in use")
 
-// Remove removes a program. It returns ErrInUse if any process is using it.
+// Remove removes a program. It returns ErrInUse if any process may be using it.
 func (s *Store) Remove(id string) error {
 	if !ValidID(id) {
 		return fmt.Errorf("invalid program ID %q: %w", id, ErrNotStored)
@@ -239,19 +239,37 @@ func (s *Store) Remove(id string) error {
 }
 
 func (s *Store) remove(name string) error {
-	f, err := os.Open(s.path(name))
-	if errors.Is(err, fs.ErrNotExist) {
+	f, err := fsutil.OpenForLock(s.path(name))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		return ErrNotStored
-	}
-	if err != nil {
+	case errors.Is(err, fsutil.ErrLocked):
+		return ErrInUse
+	case err != nil:
 		return err
 	}
 	defer func() { _ = f.Close() }()
 
-	if !lockExclusive(f) || !isAt(f, f.Name()) {
+	err = fsutil.TryLock(f, fsutil.Exclusive)
+	if errors.Is(err, fsutil.ErrLockUnsupported) {
+		return fmt.Errorf("cannot tell whether the %w: %w; delete %s if it is not", ErrInUse, err, f.Name())
+	}
+	if err != nil || !fsutil.IsAt(f, f.Name()) {
 		return ErrInUse
 	}
+
 	return os.Remove(f.Name())
+}
+
+// lacksLocks reports whether the store's file system is known to have no locks.
+func (s *Store) lacksLocks() bool {
+	f, err := os.Open(s.path(idFile))
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }()
+
+	return errors.Is(fsutil.TryLock(f, fsutil.Shared), fsutil.ErrLockUnsupported)
 }
 
 // maxUnused is how long unused programs are kept. A developer can produce many builds in a day.

@@ -12,12 +12,16 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
 const (
 	// partSuffix is the file name suffix of programs that are being written.
 	partSuffix = ".part"
+	// unlockedSuffix replaces partSuffix on a file system without locks. Hosts that do have
+	// locks would take an unlocked partial file for abandoned.
+	unlockedSuffix = ".unlocked"
 
 	// writerStalled is how long a writer may make no progress before other processes
 	// write the program themselves.
@@ -33,6 +37,8 @@ type Writer struct {
 	written int64
 	hash    hash.Hash
 	closed  bool
+
+	unlocked bool // the file system has no locks, so other writers may be adding the same program
 }
 
 // Create starts writing a program of the given size in bytes, evicting other programs if
@@ -47,13 +53,17 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 	}
 
 	f, err := s.createPart(ctx, id)
+	unlocked := errors.Is(err, fsutil.ErrLockUnsupported)
+	if unlocked {
+		f, err = os.CreateTemp(s.dir, id+".*"+unlockedSuffix)
+	}
 	if f == nil || err != nil {
 		return nil, err
 	}
 
-	w := &Writer{store: s, file: f, id: id, size: size, hash: sha256.New()}
+	w := &Writer{store: s, file: f, id: id, size: size, hash: sha256.New(), unlocked: unlocked}
 	err = errors.Join(f.Truncate(0), f.Truncate(size)) // let other processes see the full size immediately
-	if err == nil {
+	if err == nil && !unlocked {
 		err = s.makeRoom(size)
 	}
 	if err != nil {
@@ -66,13 +76,21 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 // program is already in the store.
 func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 	for n := 0; !s.Has(id); {
+		if s.lacksLocks() { // find out first, because a partial file could not be removed safely
+			return nil, fsutil.ErrLockUnsupported
+		}
+
 		path := s.path(id) + "." + strconv.Itoa(n) + partSuffix
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o700)
 		if err != nil {
 			return nil, fmt.Errorf("write program: %w", err)
 		}
 
-		if lockExclusive(f) && isAt(f, path) {
+		err = fsutil.TryLock(f, fsutil.Exclusive)
+		if errors.Is(err, fsutil.ErrLockUnsupported) {
+			return nil, errors.Join(err, f.Close())
+		}
+		if err == nil && fsutil.IsAt(f, path) {
 			if !s.Has(id) { // another writer may have finished before we got the lock
 				return f, nil
 			}
@@ -122,6 +140,10 @@ func (w *Writer) Commit(ctx context.Context) error {
 func (w *Writer) commit(ctx context.Context) error {
 	if _, _, err := Platform(w.file); err != nil {
 		return errors.Join(fmt.Errorf("program %s: %w", w.id, err), w.Close())
+	}
+
+	if w.unlocked && w.store.Has(w.id) { // another writer was first, and its file may be in use
+		return w.Close()
 	}
 
 	err := w.file.Chmod(0o500)

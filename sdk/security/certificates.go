@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/helper/field"
-	"github.com/gdask/gdask/sdk/helper/smallfile"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // certificates holds one cluster component's certificates and reloads them when their
@@ -207,7 +207,7 @@ func readPEM(name field.Name, source string) ([]byte, error) {
 		return []byte(source), nil
 	}
 
-	b, err := smallfile.Read(source, maxPEMMebibytes)
+	b, err := fsutil.ReadSmall(source, maxPEMMebibytes)
 	if errors.Is(err, fs.ErrNotExist) && !filepath.IsAbs(source) {
 		dir, _ := os.Getwd() // best effort, for the message only
 		return nil, field.Errorf("%s: file %q not found in working directory %s; use an absolute path", name, source, dir)

@@ -10,7 +10,7 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/privatefile"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // keptVersion is the format version of the files written by KeptTemporary. Later releases
@@ -53,7 +53,7 @@ func KeptTemporary(path string) (o Options, renewed, err error) {
 }
 
 func readKept(path string) (Options, error) {
-	f, _, err := privatefile.Open(path)
+	f, _, err := fsutil.OpenPrivate(path)
 	if err != nil {
 		return Options{}, err
 	}
@@ -91,5 +91,5 @@ func (o Options) checkKept(now time.Time) error {
 }
 
 func writeKept(path string, o Options) error {
-	return privatefile.Write(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(kept{keptVersion, o}) })
+	return fsutil.WritePrivate(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(kept{keptVersion, o}) })
 }

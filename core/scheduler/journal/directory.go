@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -106,12 +107,12 @@ func (d *directory) lock() error {
 	} else if err != nil {
 		return err
 	}
-	if !tryLock(self, true) || !isAt(self, d.path) {
+	if !tryLock(self, fsutil.Exclusive) || !fsutil.IsAt(self, d.path) {
 		unlockAndClose(self)
 		return errLocked
 	}
 	lockFile, err := d.openFile(lockName, os.O_RDWR)
-	if err == nil && !tryLock(lockFile, true) {
+	if err == nil && !tryLock(lockFile, fsutil.Exclusive) {
 		unlockAndClose(self, lockFile)
 		return errLocked
 	}
@@ -119,10 +120,29 @@ func (d *directory) lock() error {
 	return nil
 }
 
-func isAt(f *os.File, path string) bool {
-	opened, err1 := f.Stat()
-	named, err2 := os.Lstat(path)
-	return err1 == nil && err2 == nil && os.SameFile(opened, named)
+// IsLocked reports whether a process has the journal in directory open.
+func IsLocked(directory string) bool {
+	f, err := os.Open(filepath.Clean(directory) + string(filepath.Separator)) // fails for anything but a directory
+	if err != nil {
+		return false
+	}
+	defer unlockAndClose(f)
+	return !tryLock(f, fsutil.Shared)
+}
+
+// tryLock reports false if another process has locked f. It reports true on a file system
+// without locks, where the exclusive creation of logs keeps schedulers apart.
+func tryLock(f *os.File, mode fsutil.LockMode) bool {
+	return !errors.Is(fsutil.TryLock(f, mode), fsutil.ErrLocked)
+}
+
+func unlockAndClose(files ...*os.File) {
+	for _, f := range files {
+		if f != nil {
+			fsutil.Unlock(f)
+			_ = f.Close()
+		}
+	}
 }
 
 func (d *directory) locks() (self, lockFile *os.File) {
@@ -145,7 +165,7 @@ func (d *directory) Unlock() {
 
 // checkOwned returns an error unless the directory is still the one that was locked.
 func (d *directory) checkOwned() error {
-	if self, _ := d.locks(); self != nil && isAt(self, d.path) {
+	if self, _ := d.locks(); self != nil && fsutil.IsAt(self, d.path) {
 		return nil
 	}
 	return errNotLocked
@@ -160,7 +180,7 @@ func (d *directory) Claim() (isNew bool, err error) {
 	}
 	self, lockFile := d.locks()
 	if lockFile == nil { // if it cannot be created, neither can a log
-		if lockFile, err = d.openFile(lockName, os.O_RDWR|os.O_CREATE); err == nil && !tryLock(lockFile, true) {
+		if lockFile, err = d.openFile(lockName, os.O_RDWR|os.O_CREATE); err == nil && !tryLock(lockFile, fsutil.Exclusive) {
 			unlockAndClose(lockFile)
 			return isNew, errLocked
 		}
@@ -170,8 +190,8 @@ func (d *directory) Claim() (isNew bool, err error) {
 		host, _ := os.Hostname() // for messages only
 		_, _ = lockFile.WriteAt(fmt.Appendf(nil, "process %d on %s\n", os.Getpid(), host), 0)
 	}
-	_ = syncPath(filepath.Dir(d.path)) // it need not be readable
-	_ = os.RemoveAll(d.removedPath())  // left by a crash in Destroy
+	_ = fsutil.SyncDir(filepath.Dir(d.path)) // it need not be readable
+	_ = os.RemoveAll(d.removedPath())        // left by a crash in Destroy
 	return isNew, nil
 }
 
@@ -263,7 +283,7 @@ func (d *directory) Remove(name string) error {
 	return d.change(func() error { return os.Remove(d.join(name)) })
 }
 
-func (d *directory) Sync() error { return syncPath(d.path) }
+func (d *directory) Sync() error { return fsutil.SyncDir(d.path) }
 
 func (d *directory) removedPath() string { return d.path + ".removed" }
 
@@ -274,8 +294,8 @@ func (d *directory) Destroy() error {
 	if err := os.Rename(d.path, d.removedPath()); err != nil {
 		return err
 	}
-	_ = syncPath(filepath.Dir(d.path)) // it need not be readable
-	d.Unlock()                         // NFS cannot delete open files
-	_ = os.RemoveAll(d.removedPath())  // the next scheduler tries again
+	_ = fsutil.SyncDir(filepath.Dir(d.path)) // it need not be readable
+	d.Unlock()                               // NFS cannot delete open files
+	_ = os.RemoveAll(d.removedPath())        // the next scheduler tries again
 	return nil
 }

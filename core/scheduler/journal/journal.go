@@ -11,7 +11,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -115,16 +114,6 @@ func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered,
 	j.due.Stop()
 	j.writer = writer{ctx: ctx, journal: j, disk: d, log: o.Log, used: r.Found, suspect: r.Incomplete != ""}
 	return j, r, nil
-}
-
-// IsLocked reports whether a process has the journal in directory open.
-func IsLocked(directory string) bool {
-	f, err := os.Open(filepath.Clean(directory) + string(filepath.Separator)) // fails for anything but a directory
-	if err != nil {
-		return false
-	}
-	defer unlockAndClose(f)
-	return !tryLock(f, false)
 }
 
 // Begin starts the next epoch. It must be called once, before Append.

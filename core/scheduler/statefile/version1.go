@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
-	"github.com/gdask/gdask/sdk/helper/privatefile"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // Old is the content of a state file, which releases without a journal wrote when they
@@ -71,7 +71,7 @@ func ReadOld(given string, journal *record.State, addresses ...string) (*Old, er
 }
 
 func read(path string) (s *savedState, sum uint64, err error) {
-	f, size, err := privatefile.Open(path)
+	f, size, err := fsutil.OpenPrivate(path)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/comm"
-	"github.com/gdask/gdask/sdk/helper/lockeddir"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
@@ -184,7 +184,7 @@ func (r *Running) sockets(name string) []string {
 	for _, dir := range r.dirs {
 		// Another user could have created the directory and filled it with links to our
 		// other processes' sockets.
-		if lockeddir.CheckPrivate(filepath.Dir(dir)) != nil || lockeddir.CheckPrivate(dir) != nil {
+		if fsutil.CheckPrivateDir(filepath.Dir(dir)) != nil || fsutil.CheckPrivateDir(dir) != nil {
 			continue
 		}
 

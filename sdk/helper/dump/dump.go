@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // suffixes maps each format to the file extension that Dask uses for it.
@@ -71,18 +73,8 @@ func Write(w io.Writer, format string, raw []byte) error {
 }
 
 // Create atomically writes a dump to the named file in dir.
-func Create(dir *os.Root, name, format string, raw []byte) (err error) {
-	f, err := dir.OpenFile(name+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-
-	err = errors.Join(Write(f, format, raw), f.Close())
-	if err == nil {
-		err = dir.Rename(name+".new", name)
-	}
-	if err != nil {
-		err = errors.Join(err, dir.Remove(name+".new"))
-	}
-	return err
+func Create(dir *os.Root, name, format string, raw []byte) error {
+	return fsutil.WriteAtomic(name, fsutil.WriteOptions{Root: dir}, func(w io.Writer) error {
+		return Write(w, format, raw)
+	})
 }

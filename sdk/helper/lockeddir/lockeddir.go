@@ -5,51 +5,60 @@
 package lockeddir
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // Dir is a directory owned by this process.
 type Dir struct {
 	path string
-	lock *os.File // nil after Close
+	lock *os.File // nil if the file system has no locks
 	held *os.File // the directory itself; nil if it could not be locked
-}
 
-// errLocked is returned when another process holds the lock on a file.
-var errLocked = errors.New("file is locked by a running process")
+	open bool // false after Close
+}
 
 // Make creates a directory in parent, named prefix followed by six random characters. Its
 // lock file has the same name plus lockSuffix. The lock file is created first and removed
 // last, so that RemoveAbandoned can find every directory. The directory itself is locked
 // too, which keeps systemd-tmpfiles from removing old files in it.
+//
+// If the file system has no locks, the directory gets no lock file, since hosts that do have
+// locks would take it for abandoned. It then stays behind if this process is killed.
 func Make(parent, prefix, lockSuffix string) (*Dir, error) {
+	useLock := true
 	for range 100 {
-		path := filepath.Join(parent, prefix+randomLetters())
-		lock, err := lockFile(path+lockSuffix, os.O_CREATE)
-		if errors.Is(err, errLocked) { // the name is in use, or RemoveAbandoned holds the lock
-			continue
+		d := &Dir{path: filepath.Join(parent, prefix+randomLetters()), open: true}
+
+		var err error
+		if useLock {
+			d.lock, err = lockFile(d.path+lockSuffix, os.O_CREATE)
 		}
-		if err != nil {
+		switch {
+		case errors.Is(err, fsutil.ErrLocked): // the name is in use, or RemoveAbandoned holds the lock
+			continue
+		case errors.Is(err, fsutil.ErrLockUnsupported):
+			// Use another name, because RemoveAbandoned on another host may have seen this one.
+			_ = os.Remove(d.path + lockSuffix)
+			useLock = false
+			continue
+		case err != nil:
 			return nil, err
 		}
 
-		d := &Dir{path: path, lock: lock}
-		if err := os.Mkdir(path, 0o700); err != nil {
-			return nil, errors.Join(err, d.Close())
+		// An existing directory is left alone: its owner may have no lock.
+		if err := os.Mkdir(d.path, 0o700); err != nil {
+			return nil, errors.Join(err, d.removeLockFile(), d.unlock())
 		}
 
-		d.held = holdDir(path)
+		d.held = holdDir(d.path)
 		return d, nil
 	}
 
@@ -62,56 +71,38 @@ func (d *Dir) Path() string { return d.path }
 // Close removes the directory and its contents. If that fails, it leaves the lock file so
 // that RemoveAbandoned can retry. It is safe to call Close more than once.
 func (d *Dir) Close() error {
-	if d.lock == nil {
+	if !d.open {
 		return nil
 	}
+	d.open = false
 
 	err := os.RemoveAll(d.path)
 	if err == nil {
-		err = os.RemoveAll(d.lock.Name()) // a cleaner of old files may have removed it
+		err = d.removeLockFile()
 	}
-
-	err = errors.Join(err, d.lock.Close())
-	if d.held != nil {
-		err = errors.Join(err, d.held.Close())
-	}
-
-	d.lock = nil
-	d.held = nil
-	return err
+	return errors.Join(err, d.unlock())
 }
 
-// lockPause is the retry interval for Lock.
-const lockPause = 20 * time.Millisecond
+func (d *Dir) removeLockFile() error {
+	if d.lock == nil {
+		return nil
+	}
+	return os.RemoveAll(d.lock.Name()) // a cleaner of old files may have removed it
+}
 
-// Lock blocks until it acquires the lock at path, creating the private parent directory
-// if necessary. The lock is released when unlock is called or the process exits.
-func Lock(ctx context.Context, path string) (unlock func(), err error) {
-	for {
-		if err := MakePrivate(filepath.Dir(path)); err != nil {
-			return nil, err
-		}
-
-		f, err := lockFile(path, os.O_CREATE)
-		if err == nil {
-			return func() {
-				_ = os.Remove(path) // remove while still holding the lock
-				_ = f.Close()
-			}, nil
-		}
-
-		if !errors.Is(err, errLocked) && !errors.Is(err, fs.ErrNotExist) { // the directory may have just been removed
-			return nil, err
-		}
-		if wait.Sleep(ctx, lockPause) != nil {
-			return nil, fmt.Errorf("%s: %w: %w", path, err, ctx.Err())
+func (d *Dir) unlock() error {
+	var err error
+	for _, f := range []*os.File{d.lock, d.held} {
+		if f != nil {
+			err = errors.Join(err, f.Close())
 		}
 	}
+	return err
 }
 
 // UserPaths returns candidate paths for a per-user directory in a shared parent such as
 // /tmp: name followed by the UID, then a few numbered alternatives in case another user
-// has taken that path. Callers should use the first path that [MakePrivate] accepts.
+// has taken that path. Callers should use the first path that [fsutil.MakePrivateDir] accepts.
 func UserPaths(parent, name string) []string {
 	first := filepath.Join(parent, name+"-"+strconv.Itoa(os.Getuid()))
 	return []string{first, first + "-2", first + "-3"}
@@ -134,9 +125,10 @@ func RemoveAbandoned(parent, prefix, lockSuffix string) error {
 
 		lock, err := lockFile(filepath.Join(parent, e.Name()), 0)
 		if err != nil {
-			continue // still in use, or owned by another user
+			continue // possibly still in use, or owned by another user
 		}
-		errs = append(errs, (&Dir{path: filepath.Join(parent, name), lock: lock}).Close())
+		abandoned := &Dir{path: filepath.Join(parent, name), lock: lock, open: true}
+		errs = append(errs, abandoned.Close())
 	}
 
 	return errors.Join(errs...)

@@ -8,8 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // ErrChecksum indicates that a file does not match its configured checksum.
@@ -95,3 +98,6 @@ func digest(f io.Reader) (string, error) {
 	}
 	return "sha256:" + hex.EncodeToString(h.Sum(nil)), nil
 }
+
+// OwnerUID returns the UID of a file's owner, or -1 if the platform has none.
+func OwnerUID(st fs.FileInfo) int { return fsutil.OwnerUID(st) }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/userdirs"
 )
@@ -76,7 +77,7 @@ func machineID() string {
 func existingFirst(bases []string) []string {
 	var existing, others []string
 	for _, base := range bases {
-		if lockeddir.CheckPrivate(base) == nil {
+		if fsutil.CheckPrivateDir(base) == nil {
 			existing = append(existing, base)
 		} else {
 			others = append(others, base)
@@ -133,7 +134,7 @@ func makeBase(base string) error {
 	if err := checkBase(base); err != nil {
 		return err
 	}
-	return lockeddir.MakePrivate(base)
+	return fsutil.MakePrivateDir(base)
 }
 
 func newRunDir(base string) (*RunDir, error) {

@@ -5,7 +5,6 @@ package process
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"os"
 	"os/exec"
 )
@@ -21,9 +20,6 @@ func Start(c Command) (*Process, error) {
 
 // Output always fails on this platform.
 func Output(context.Context, *exec.Cmd) ([]byte, error) { return nil, errUnix }
-
-// OwnerUID returns -1, since file ownership is not available on this platform.
-func OwnerUID(fs.FileInfo) int { return -1 }
 
 func signalGroup(int, os.Signal) {}
 

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -222,14 +221,6 @@ func exitFrom(st *os.ProcessState) Exit {
 		}
 	}
 	return e
-}
-
-// OwnerUID returns the UID of a file's owner, or -1 if it is unknown.
-func OwnerUID(st fs.FileInfo) int {
-	if sys, ok := st.Sys().(*syscall.Stat_t); ok {
-		return int(sys.Uid)
-	}
-	return -1
 }
 
 // CanMake reports whether the current user can write to dir, or create it if it does not exist.

@@ -5,8 +5,9 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // ReadOrCreateFile returns the contents of a file. If the file does not exist, it is
@@ -18,17 +19,8 @@ func ReadOrCreateFile(path string) (string, error) {
 		return strings.TrimSpace(string(b)), err
 	}
 
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-") // 0600
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = os.Remove(f.Name()) }()
-
-	_, err = f.WriteString(rand.Text() + "\n")
-	if err = errors.Join(err, f.Close()); err != nil {
-		return "", err
-	}
-	if err := os.Link(f.Name(), path); err != nil && !errors.Is(err, fs.ErrExist) { // publish the file atomically
+	content := fsutil.Content(rand.Text() + "\n")
+	if err := fsutil.WriteAtomic(path, fsutil.WriteOptions{KeepExisting: true}, content); err != nil {
 		return "", err
 	}
 

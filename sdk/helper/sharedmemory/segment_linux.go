@@ -13,6 +13,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 // segment is an in-memory file and its mappings in this process.
@@ -136,10 +138,10 @@ func (s *segment) own() bool { return s.window != nil }
 
 // hasReaders reports whether another process can read the segment.
 func (s *segment) hasReaders() bool {
-	if unix.Flock(s.file, unix.LOCK_EX|unix.LOCK_NB) != nil {
+	if fsutil.TryLockFD(s.file, fsutil.Exclusive) != nil {
 		return true
 	}
-	_ = unix.Flock(s.file, unix.LOCK_UN) // cannot fail for a lock we hold
+	fsutil.UnlockFD(s.file)
 	return false
 }
 
@@ -184,7 +186,12 @@ func (s *segment) openLocked() (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	if err := unix.Flock(file, unix.LOCK_SH|unix.LOCK_NB); err != nil {
+
+	err = fsutil.TryLockFD(file, fsutil.Shared)
+	if s.freeDisk != nil && errors.Is(err, fsutil.ErrLockUnsupported) {
+		return file, nil // a segment on disk is never reused
+	}
+	if err != nil {
 		return -1, errors.Join(err, unix.Close(file))
 	}
 	return file, nil

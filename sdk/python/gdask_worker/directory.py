@@ -44,6 +44,11 @@ class LocalDirectory:
         except BlockingIOError:
             os.close(self.file)
             return False
+        except OSError:
+            # The file system has no locks. Hosts that have them would take an unlocked file for abandoned.
+            with suppress(FileNotFoundError):
+                os.unlink(self.path + ".lock")
+            return True
         return os.fstat(self.file).st_nlink > 0
 
     def remove(self) -> None:

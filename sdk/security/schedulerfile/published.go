@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/security"
@@ -38,7 +39,7 @@ func Publish(addresses []string, identity []byte, s security.Options) (remove fu
 	}
 
 	parent := filepath.Join(user, directory)
-	if err := lockeddir.MakePrivate(parent); err != nil {
+	if err := fsutil.MakePrivateDir(parent); err != nil {
 		return nil, fmt.Errorf("publish scheduler address: %w", err)
 	}
 
@@ -89,7 +90,7 @@ func RemoveAbandoned() {
 func parents() (all []string) {
 	for _, base := range bases() {
 		parent := filepath.Join(base, directory)
-		if lockeddir.CheckPrivate(base) == nil && lockeddir.CheckPrivate(parent) == nil { // may be missing or owned by another user
+		if fsutil.CheckPrivateDir(base) == nil && fsutil.CheckPrivateDir(parent) == nil { // may be missing or owned by another user
 			all = append(all, parent)
 		}
 	}

@@ -14,11 +14,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"time"
 
 	"github.com/gdask/gdask/sdk/comm"
-	"github.com/gdask/gdask/sdk/helper/smallfile"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -68,7 +67,7 @@ const maxMebibytes = 16
 
 // Read reads a scheduler file.
 func Read(path string) (*File, error) {
-	b, err := smallfile.Read(path, maxMebibytes)
+	b, err := fsutil.ReadSmall(path, maxMebibytes)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +161,7 @@ func Write(path string, identity []byte, s security.Options) (err error) {
 		b, err = json.MarshalIndent(content, "", "  ")
 	}
 	if err == nil {
-		err = replace(path, b)
+		err = fsutil.WriteAtomic(path, fsutil.WriteOptions{}, fsutil.Content(b))
 	}
 
 	if err != nil {
@@ -182,26 +181,4 @@ func forPeers(o security.Options) security.Options {
 	o.TokenFile = ""
 	o.Scheduler = security.Certificate{}
 	return o.WithAbsolutePaths()
-}
-
-// replace writes a file atomically, by way of a temporary name.
-func replace(path string, b []byte) error {
-	next := path + ".new"
-	if err := os.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) { // a leftover file may be readable by others
-		return err
-	}
-
-	f, err := os.OpenFile(next, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(next, path)
-	}
-	if err != nil {
-		return errors.Join(err, os.RemoveAll(next))
-	}
-	return nil
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
-	"github.com/gdask/gdask/sdk/helper/privatefile"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
 const (
@@ -54,7 +54,7 @@ type configFile struct {
 func readLaunch(dir string) (*launch, error) {
 	path := filepath.Join(dir, launchFile)
 	l := new(launch)
-	f, _, err := privatefile.Open(path)
+	f, _, err := fsutil.OpenPrivate(path)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func readLaunch(dir string) (*launch, error) {
 
 func (l *launch) save(dir string) error {
 	l.Version = launchVersion
-	return privatefile.Write(filepath.Join(dir, launchFile), func(w io.Writer) error {
+	return fsutil.WritePrivate(filepath.Join(dir, launchFile), func(w io.Writer) error {
 		return msgpack.NewEncoder(w).Encode(l)
 	})
 }
@@ -86,10 +86,7 @@ func (l *launch) readFiles(dir string) error {
 		switch {
 		case os.IsNotExist(err) && f.Content != nil:
 			l.Files[i].Path = filepath.Join(dir, "config", strconv.Itoa(i)+"-"+filepath.Base(f.Path))
-			err = privatefile.Write(l.Files[i].Path, func(w io.Writer) error {
-				_, err := w.Write(f.Content)
-				return err
-			})
+			err = fsutil.WritePrivate(l.Files[i].Path, fsutil.Content(f.Content))
 		case err == nil && !info.Mode().IsRegular():
 			err = fmt.Errorf("the background cluster cannot read its configuration from %s; use a regular file", f.Path)
 		case err == nil:

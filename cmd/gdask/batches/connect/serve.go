@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
-	"github.com/gdask/gdask/sdk/helper/privatefile"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/scaling"
@@ -79,7 +79,7 @@ func ServeInBackground(ctx context.Context, dir string, run func(defaults []stri
 
 		content := started{*f, os.Getpid(), describe(c.Pools(), idle)}
 		err := l.save(dir) // a file may have changed since the last launch
-		return errors.Join(err, privatefile.Write(path, func(w io.Writer) error {
+		return errors.Join(err, fsutil.WritePrivate(path, func(w io.Writer) error {
 			return json.NewEncoder(w).Encode(content)
 		}))
 	})

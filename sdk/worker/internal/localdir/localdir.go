@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 )
 
@@ -26,7 +27,7 @@ const (
 // user, it uses <parent>-<uid> instead.
 func Open(parent string) (*lockeddir.Dir, error) {
 	if parent == "" {
-		if err := lockeddir.MakePrivate(parentsFor("")[0]); err != nil {
+		if err := fsutil.MakePrivateDir(parentsFor("")[0]); err != nil {
 			return openInTemp(err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
@@ -20,7 +21,7 @@ func (f *file) mapped() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = unix.Flock(number, unix.LOCK_SH|unix.LOCK_NB) // see hasReaders; not all file systems support locks
+	_ = fsutil.TryLockFD(number, fsutil.Shared) // see hasReaders; not all file systems support locks
 
 	unchanged := isCached(number, f.size)
 	content, err := sharedmemory.Map(number)
@@ -49,7 +50,7 @@ func isCached(file int, size int64) bool {
 // hasReaders reports whether any process has the file mapped. The lock taken by mapped is
 // held until the last mapping is gone, however the processes exit.
 func hasReaders(file *os.File) bool {
-	return errors.Is(unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK)
+	return errors.Is(fsutil.TryLock(file, fsutil.Exclusive), fsutil.ErrLocked)
 }
 
 // isScarce reports whether the file system of dir is in memory, or has less than free

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/testing/testlocks"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -157,6 +158,14 @@ func TestLargeFramesAreUsedInTheirFile(t *testing.T) {
 
 // A removed file occupies disk space while any process is still reading it.
 func TestRemovedFilesCountWhileTheyAreRead(t *testing.T) {
+	t.Run("local disk", testRemovedFilesCount)
+	t.Run("NFS", func(t *testing.T) {
+		testlocks.NFS(t)
+		testRemovedFilesCount(t)
+	})
+}
+
+func testRemovedFilesCount(t *testing.T) {
 	value := largeValue()
 	s := newStore(t.TempDir(), 2*int64(wire.MinShared), Never)
 	f, err := s.write(value)

@@ -14,6 +14,7 @@ import (
 	"unsafe"
 	"weak"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -137,7 +138,7 @@ func (s *store) freeUnmapped() {
 			return false
 		}
 		s.bytes -= r.size
-		_ = r.file.Close() // opened read-only
+		_ = r.file.Close() // nothing was written
 		return true
 	})
 }
@@ -227,7 +228,7 @@ func copyFrom(content, part []byte) []byte {
 func (f *file) remove() error {
 	var opened *os.File
 	if f.mappable && f.store.maxBytes > 0 {
-		opened, _ = os.Open(f.path) // os.Remove reports any problem with the file
+		opened, _ = fsutil.OpenForLock(f.path) // os.Remove reports any problem with the file
 	}
 
 	if opened == nil {

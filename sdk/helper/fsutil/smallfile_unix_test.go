@@ -1,6 +1,6 @@
 //go:build unix
 
-package smallfile
+package fsutil
 
 import (
 	"os"
@@ -12,7 +12,7 @@ import (
 )
 
 func TestEndlessFilesAreRefused(t *testing.T) {
-	if _, err := Read("/dev/zero", 1); err == nil ||
+	if _, err := ReadSmall("/dev/zero", 1); err == nil ||
 		!strings.Contains(err.Error(), "/dev/zero: file is larger than the limit of 1 MiB") {
 		t.Errorf("got %v", err)
 	}

@@ -1,6 +1,6 @@
 //go:build unix
 
-package privatefile
+package fsutil
 
 import (
 	"errors"
@@ -11,27 +11,20 @@ import (
 	"testing"
 )
 
-func text(s string) func(io.Writer) error {
-	return func(w io.Writer) error {
-		_, err := io.WriteString(w, s)
-		return err
-	}
-}
-
 func TestAFileIsReplacedAsAWhole(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "private", "x.txt")
 	for _, content := range []string{"old, and longer", "new"} {
-		if err := Write(path, text(content)); err != nil {
+		if err := WritePrivate(path, Content(content)); err != nil {
 			t.Fatal(err)
 		}
 	}
 
 	errFull := errors.New("the disk is full")
-	if err := Write(path, func(w io.Writer) error { return errors.Join(text("half")(w), errFull) }); !errors.Is(err, errFull) {
+	if err := WritePrivate(path, func(w io.Writer) error { return errors.Join(Content("half")(w), errFull) }); !errors.Is(err, errFull) {
 		t.Errorf("got %v", err)
 	}
 
-	f, size, err := Open(path)
+	f, size, err := OpenPrivate(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,14 +47,14 @@ func TestAFileThatOthersMayHaveChangedIsRefused(t *testing.T) {
 		},
 	} {
 		path := filepath.Join(t.TempDir(), "private", "x.txt")
-		if err := Write(path, text("x")); err != nil {
+		if err := WritePrivate(path, Content("x")); err != nil {
 			t.Fatal(err)
 		}
 
 		if err := spoil(path); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := Open(path); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := OpenPrivate(path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)
 		}
 	}
@@ -70,13 +63,13 @@ func TestAFileThatOthersMayHaveChangedIsRefused(t *testing.T) {
 func TestTheGroupsAccessIsRevoked(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "private", "x.txt")
 	for _, use := range []func() error{
-		func() error { return Write(path, text("x")) },
+		func() error { return WritePrivate(path, Content("x")) },
 		func() error {
-			f, _, err := Open(path)
+			f, _, err := OpenPrivate(path)
 			return errors.Join(err, f.Close())
 		},
 	} {
-		if err := errors.Join(Write(path, text("x")), os.Chmod(path, 0o660), os.Chmod(filepath.Dir(path), 0o770|os.ModeSetgid), use()); err != nil {
+		if err := errors.Join(WritePrivate(path, Content("x")), os.Chmod(path, 0o660), os.Chmod(filepath.Dir(path), 0o770|os.ModeSetgid), use()); err != nil {
 			t.Fatal(err)
 		}
 

@@ -1,5 +1,4 @@
-// Package privatefile writes and opens files that only the current user can access.
-package privatefile
+package fsutil
 
 import (
 	"errors"
@@ -7,37 +6,22 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-
-	"github.com/gdask/gdask/sdk/helper/lockeddir"
-	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// Write atomically and durably creates or replaces a file. The parent directory is created
-// if necessary and must also be private.
-func Write(path string, write func(io.Writer) error) error {
+// WritePrivate atomically and durably writes a file that only the current user can access.
+// The parent directory is created if necessary and must also be private.
+func WritePrivate(path string, write func(io.Writer) error) error {
 	directory := filepath.Dir(path)
 	revokeGroup(directory)
-	if err := lockeddir.MakePrivate(directory); err != nil {
+	if err := MakePrivateDir(directory); err != nil {
 		return err
 	}
 
-	f, err := os.CreateTemp(directory, "new-*"+filepath.Ext(path)) // mode 0600
-	if err != nil {
-		return err
+	if err := WriteAtomic(path, WriteOptions{Sync: true}, write); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
 	}
 
-	if err = errors.Join(write(f), f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-
-	if err != nil {
-		return errors.Join(fmt.Errorf("%s: %w", path, err), os.Remove(f.Name()))
-	}
-
-	if d, err := os.Open(directory); err == nil {
-		_ = d.Sync() // not every file system can sync a directory
-		_ = d.Close()
-	}
+	_ = SyncDir(directory) // the file has been replaced either way
 	return nil
 }
 
@@ -45,7 +29,7 @@ func Write(path string, write func(io.Writer) error) error {
 // has gained access. Kubernetes does that to all files whenever it mounts a volume with fsGroup.
 func revokeGroup(path string) {
 	st, err := os.Lstat(path)
-	if err != nil || process.OwnerUID(st) != os.Getuid() || (!st.IsDir() && !st.Mode().IsRegular()) {
+	if err != nil || OwnerUID(st) != os.Getuid() || (!st.IsDir() && !st.Mode().IsRegular()) {
 		return
 	}
 	if mode := st.Mode().Perm(); mode&0o070 != 0 && mode&0o007 == 0 {
@@ -53,11 +37,11 @@ func revokeGroup(path string) {
 	}
 }
 
-// Open opens a file. It returns an error if a user outside the file's group could have read
+// OpenPrivate opens a file. It returns an error if a user outside the file's group could have read
 // or modified it. It takes away the group's access to the file and its directory.
-func Open(path string) (f *os.File, size int64, err error) {
+func OpenPrivate(path string) (f *os.File, size int64, err error) {
 	revokeGroup(filepath.Dir(path))
-	if err := lockeddir.CheckPrivate(filepath.Dir(path)); err != nil {
+	if err := CheckPrivateDir(filepath.Dir(path)); err != nil {
 		return nil, 0, err
 	}
 
@@ -68,7 +52,7 @@ func Open(path string) (f *os.File, size int64, err error) {
 
 	st, err := f.Stat()
 	if err == nil {
-		err = check(st)
+		err = checkPrivateFile(st)
 	}
 	if err != nil {
 		return nil, 0, errors.Join(err, f.Close())
@@ -76,8 +60,8 @@ func Open(path string) (f *os.File, size int64, err error) {
 	return f, st.Size(), nil
 }
 
-func check(st os.FileInfo) error {
-	owner := process.OwnerUID(st)
+func checkPrivateFile(st os.FileInfo) error {
+	owner := OwnerUID(st)
 	switch {
 	case !st.Mode().IsRegular():
 		return fmt.Errorf("not a regular file (%s)", st.Mode().Type())

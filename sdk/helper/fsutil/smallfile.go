@@ -1,7 +1,4 @@
-// Package smallfile reads files that users name and that are expected to be small, such as
-// configuration and certificates. A wrong path, such as /dev/zero or a FIFO without a
-// writer, causes an error instead of exhausting memory or blocking forever.
-package smallfile
+package fsutil
 
 import (
 	"errors"
@@ -18,22 +15,25 @@ var ErrTooLarge = errors.New("file is larger than the limit")
 // pipeTimeout is how long a pipe or device has to deliver a whole file.
 const pipeTimeout = 10 * time.Second
 
-// Read is like [os.ReadFile], but fails if the file has more than mebibytes MiB. Pipes are
+// ReadSmall is like [os.ReadFile], but fails if the file has more than mebibytes MiB. Pipes are
 // allowed, as in --config <(command). Errors are of type [*fs.PathError].
-func Read(path string, mebibytes int) ([]byte, error) {
+//
+// It is for files that users name. A wrong path, such as /dev/zero or a FIFO without a
+// writer, causes an error instead of exhausting memory or blocking forever.
+func ReadSmall(path string, mebibytes int) ([]byte, error) {
 	return readWithin(path, mebibytes, pipeTimeout)
 }
 
 func readWithin(path string, mebibytes int, timeout time.Duration) ([]byte, error) {
 	if info, err := os.Stat(path); err != nil || info.Mode().IsRegular() {
-		return read(path, mebibytes)
+		return readLimited(path, mebibytes)
 	}
 
 	var data []byte
 	done := make(chan error, 1)
 	go func() { // opening a FIFO cannot be interrupted, so after a timeout this lasts until a writer appears or the process exits
 		var err error
-		data, err = read(path, mebibytes)
+		data, err = readLimited(path, mebibytes)
 		done <- err
 	}()
 
@@ -49,7 +49,7 @@ func readWithin(path string, mebibytes int, timeout time.Duration) ([]byte, erro
 	}
 }
 
-func read(path string, mebibytes int) ([]byte, error) {
+func readLimited(path string, mebibytes int) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
