@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
+	"github.com/gdask/gdask/sdk/helper/procfs"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -75,14 +76,13 @@ func (r *resources) openFiles() error {
 // openFiles counts the open file descriptors of this process.
 func openFiles() (int, error) {
 	runtime.GC() // let finalizers close unreferenced files
-	entries, err := os.ReadDir("/proc/self/fd")
+	fds, err := procfs.Self.FDs()
 
 	// Shared memory's ledger is opened on first use and stays open for the life of the process.
-	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
-		target, _ := os.Readlink("/proc/self/fd/" + e.Name()) // fails for the descriptor that read the directory
-		return strings.HasPrefix(target, "/memfd:ledger-gdask ")
+	fds = slices.DeleteFunc(fds, func(fd int) bool {
+		return strings.HasPrefix(procfs.Self.FDTarget(fd), "/memfd:ledger-gdask ")
 	})
-	return len(entries) - 1, err // exclude the descriptor that reads the directory
+	return len(fds) - 1, err // exclude the descriptor that reads the directory
 }
 
 // leftoverFiles returns an error for every file under dir. Directories are allowed.

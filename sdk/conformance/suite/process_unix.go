@@ -5,14 +5,12 @@ package suite
 import (
 	"errors"
 	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/gdask/gdask/sdk/helper/lifeline"
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // spawn starts the process in its own process group, with the lifeline as file descriptor 3.
@@ -64,15 +62,14 @@ func (p *process) groupAlive() bool {
 		return false
 	}
 
-	stats, err := filepath.Glob("/proc/[0-9]*/stat")
-	if err != nil || len(stats) == 0 {
+	pids := procfs.PIDs()
+	if len(pids) == 0 {
 		return true
 	}
 
-	for _, name := range stats {
-		text, _ := os.ReadFile(name) // fails if the process just exited
-		_, rest, ok := strings.Cut(string(text), ") ")
-		if f := strings.Fields(rest); ok && len(f) > 2 && f[0] != "Z" && f[2] == strconv.Itoa(group) {
+	for _, pid := range pids {
+		stat, err := procfs.Process(pid).Stat()
+		if err == nil && stat.Group == group && !stat.Exited() {
 			return true
 		}
 	}

@@ -1,13 +1,13 @@
 package command
 
 import (
-	"bytes"
 	"os"
-	"strconv"
 	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // processAttributes covers the moment before the guard knows about the command.
@@ -39,23 +39,15 @@ func anonymousFile() (*os.File, error) {
 // remain forever in a container without an init process. It searches /proc, but is called
 // only for commands that were cancelled or left processes behind.
 func hasLiveMember(group int) bool {
-	entries, _ := os.ReadDir("/proc") // use partial results on error
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
+	for _, pid := range procfs.PIDs() {
 		if id, err := unix.Getpgid(pid); err != nil || id != group || unix.Kill(pid, 0) != nil {
 			continue
 		}
 
-		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
-		const state, threads = 0, 17 // fields 3 and 20 in proc(5), counted from the end of the name
-		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) > threads && (string(fields[state]) != "Z" || string(fields[threads]) != "1") {
+		stat, err := procfs.Process(pid).Stat()
+		if err == nil && !stat.Exited() {
 			return true
 		}
 	}
-
 	return false
 }

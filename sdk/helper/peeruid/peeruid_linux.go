@@ -1,13 +1,12 @@
 package peeruid
 
 import (
-	"bytes"
 	"net"
 	"os"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // Of returns the UID that the peer process had when it called connect or listen.
@@ -29,9 +28,8 @@ func IsRelative(c net.Conn) bool {
 		return true
 	}
 
-	stat, err := os.ReadFile("/proc/" + strconv.Itoa(int(peer.Pid)) + "/stat")
-	afterName := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // state, then parent PID
-	return err == nil && len(afterName) > 1 && afterName[1] == strconv.Itoa(os.Getpid())
+	stat, err := procfs.Process(int(peer.Pid)).Stat()
+	return err == nil && stat.Parent == os.Getpid()
 }
 
 func credentials(c net.Conn) (peer *unix.Ucred, err error) {

@@ -1,13 +1,14 @@
 package process
 
 import (
-	"bytes"
 	"crypto/rand"
 	"os"
-	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // A descendant that starts a new session leaves the child's process group and is
@@ -40,12 +41,10 @@ func killGroupMembers() {
 		return
 	}
 
-	entries, _ := os.ReadDir("/proc") // use partial results on error
-	for _, e := range entries {
-		if pid, err := strconv.Atoi(e.Name()); err == nil && pid != self {
-			if group, err := syscall.Getpgid(pid); err == nil && group == self {
-				_ = syscall.Kill(pid, syscall.SIGKILL)
-			}
+	for _, pid := range procfs.PIDs() {
+		group, err := syscall.Getpgid(pid)
+		if err == nil && group == self && pid != self {
+			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
 }
@@ -109,16 +108,8 @@ const startingPause = 5 * time.Millisecond
 // killAll scans all processes once. It reports whether it killed any, and whether any
 // could not be classified yet.
 func (s *descendantSearch) killAll() (found, starting bool) {
-	proc, err := os.Open("/proc")
-	if err != nil {
-		return false, false
-	}
-	defer func() { _ = proc.Close() }()
-
-	names, _ := proc.Readdirnames(-1) // use partial results on error
-	for _, name := range names {
-		pid, err := strconv.Atoi(name)
-		if err != nil || pid == os.Getpid() {
+	for _, pid := range procfs.PIDs() {
+		if pid == os.Getpid() {
 			continue
 		}
 		if id, empty := descendantID(pid); !s.ids[id] {
@@ -147,17 +138,11 @@ func (s *descendantSearch) killAll() (found, starting bool) {
 // environment and reports env_end as 0. The same is true of kernel threads, but they have
 // no memory.
 func isStarting(pid int) bool {
-	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	if err != nil {
+	stat, err := procfs.Process(pid).Stat()
+	if err != nil || !stat.HasMemory {
 		return false
 	}
-
-	const memory, endOfEnvironment = 23 - 3, 51 - 3 // proc(5) field numbers; field 3 is the first after the name
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) <= endOfEnvironment || string(fields[memory]) == "0" {
-		return false
-	}
-	if string(fields[endOfEnvironment]) == "0" {
+	if stat.InExec {
 		return true
 	}
 
@@ -169,14 +154,14 @@ func isStarting(pid int) bool {
 // exited or belongs to another user. empty reports whether the whole environment is
 // empty.
 func descendantID(pid int) (id string, empty bool) {
-	environ, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
+	environ, err := procfs.Process(pid).Environ()
 	if err != nil {
 		return "", false
 	}
 
-	for variable := range bytes.SplitSeq(environ, []byte{0}) {
-		if id, ok := bytes.CutPrefix(variable, []byte(DescendantEnv+"=")); ok {
-			return string(id), false
+	for _, variable := range environ {
+		if id, ok := strings.CutPrefix(variable, DescendantEnv+"="); ok {
+			return id, false
 		}
 	}
 	return "", len(environ) == 0

@@ -3,7 +3,8 @@ package process
 import (
 	"fmt"
 	"os"
-	"strconv"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // executesOpenFiles is true because Linux can execute the same open file that was checked.
@@ -13,7 +14,7 @@ const executesOpenFiles = true
 // replaced. The process inherits f as descriptor 4, because a script's interpreter needs
 // to reopen it.
 func executableFromFile(f *os.File, path string, closeFile func()) executable {
-	return executable{path: "/proc/self/fd/" + strconv.Itoa(execFD), name: path, file: f, close: closeFile}
+	return executable{path: procfs.Self.FDPath(execFD), name: path, file: f, close: closeFile}
 }
 
 // ownExecutable returns the running program, even if its file has been replaced since it

@@ -1,18 +1,18 @@
 package process
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // LeaveFirstProcess should be called first thing by programs that may run as PID 1 in a
@@ -71,14 +71,13 @@ const noFile = ^uintptr(0)
 // reports whether the program has since opened something that only one process can hold.
 func inheritedFiles() (files []uintptr, unique bool) {
 	files = []uintptr{0, 1, 2}
-	entries, err := os.ReadDir("/proc/self/fd")
+	fds, err := procfs.Self.FDs()
 	if err != nil {
 		return files, false
 	}
 
-	for _, e := range entries {
-		fd, err := strconv.Atoi(e.Name())
-		if err != nil || fd <= 2 {
+	for _, fd := range fds {
+		if fd <= 2 {
 			continue
 		}
 
@@ -86,7 +85,7 @@ func inheritedFiles() (files []uintptr, unique bool) {
 		switch {
 		case err != nil: // the descriptor used to read the directory
 		case flags&unix.FD_CLOEXEC != 0: // opened by Go, which always sets this flag
-			unique = unique || isUnique(e.Name())
+			unique = unique || isUnique(fd)
 		default:
 			for len(files) <= fd {
 				files = append(files, noFile)
@@ -99,10 +98,8 @@ func inheritedFiles() (files []uintptr, unique bool) {
 }
 
 // isUnique reports whether a descriptor is a socket or a locked file.
-func isUnique(fd string) bool {
-	target, _ := os.Readlink("/proc/self/fd/" + fd) // both reads fail if it has just been closed
-	info, _ := os.ReadFile("/proc/self/fdinfo/" + fd)
-	return strings.HasPrefix(target, "socket:") || bytes.Contains(info, []byte("\nlock:"))
+func isUnique(fd int) bool {
+	return strings.HasPrefix(procfs.Self.FDTarget(fd), "socket:") || procfs.Self.FDHasLock(fd)
 }
 
 // catchAllSignals returns a channel of the signals to forward to the child. Signals that

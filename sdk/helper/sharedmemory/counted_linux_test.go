@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // A worker's memory monitor would kill it if a value were counted twice during a move,
@@ -21,11 +23,11 @@ func TestAMovingValueCountsOnce(t *testing.T) {
 
 	charged := func() int64 {
 		elsewhere := CountedElsewhere(os.Getpid()) // read first, so it is never overestimated
-		status, err := os.ReadFile("/proc/self/status")
+		status, err := procfs.Self.Status()
 		if err != nil {
 			t.Error(err)
 		}
-		return bytesOf(status, "VmRSS:") - elsewhere
+		return status.Bytes("VmRSS") - elsewhere
 	}
 
 	allowNoMore(t)

@@ -6,12 +6,13 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"os"
 	"runtime"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // newMemory returns shared memory that has never been used.
@@ -75,11 +76,11 @@ func TestFillTakesFewPageFaultsAndItsMemoryCounts(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		status, err := os.ReadFile("/proc/self/status")
+		status, err := procfs.Self.Status()
 		if err != nil {
 			t.Fatal(err)
 		}
-		return u.Minflt, bytesOf(status, "RssShmem:")
+		return u.Minflt, status.Bytes("RssShmem")
 	}
 
 	const size = 64 << 20

@@ -2,15 +2,15 @@ package sharedmemory
 
 import (
 	"encoding/binary"
-	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // A ledger is an in-memory file in which a process reports its use of shared memory, so
@@ -56,8 +56,10 @@ var ownLedger = sync.OnceValue(func() *[ledgerFields]atomic.Int64 {
 
 // findLedger returns the path under /proc of a process's ledger, or "" if it has none.
 func findLedger(pid int) string {
-	paths, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // fails only for invalid patterns
-	for _, path := range paths {
+	p := procfs.Process(pid)
+	fds, _ := p.FDs() // fails if the process has exited
+	for _, fd := range fds {
+		path := p.FDPath(fd)
 		if _, ok := readLedger(pid, path); ok {
 			return path
 		}

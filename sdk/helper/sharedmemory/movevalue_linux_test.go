@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // allowNoMore leaves no room for copies for the duration of the test.
@@ -50,20 +52,20 @@ func peak(t *testing.T, f func()) int64 {
 	t.Helper()
 
 	read := func(field string) int64 {
-		status, err := os.ReadFile("/proc/self/status")
+		status, err := procfs.Self.Status()
 		if err != nil {
 			t.Fatal(err)
 		}
-		return bytesOf(status, field)
+		return status.Bytes(field)
 	}
 
 	if err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0); err != nil { // reset the peak RSS
 		t.Fatal(err)
 	}
 
-	before := read("VmRSS:")
+	before := read("VmRSS")
 	f()
-	return read("VmHWM:") - before
+	return read("VmHWM") - before
 }
 
 func TestWithoutRoomForACopyTheValueMoves(t *testing.T) {

@@ -2,13 +2,14 @@ package sharedmemory
 
 import (
 	"bufio"
-	"bytes"
 	"fmt"
 	"maps"
 	"os"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // CountedElsewhere returns the number of resident bytes that should not be charged to a
@@ -17,13 +18,13 @@ import (
 // evicted under memory pressure. Shared memory that the process has filled without mapping
 // it is subtracted, so the result can be negative. It returns 0 if the process has exited.
 func CountedElsewhere(pid int) int64 {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	status, err := procfs.Process(pid).Status()
 	if err != nil {
 		return 0
 	}
 
-	ofFiles := bytesOf(status, "RssFile:")
-	shared := bytesOf(status, "RssShmem:")
+	ofFiles := status.Bytes("RssFile")
+	shared := status.Bytes("RssShmem")
 	if shared == 0 { // a ledger would count
 		return ofFiles
 	}
@@ -93,18 +94,10 @@ func (c *measurements) usageOf(pid int, resident int64) usage {
 	return m.usage
 }
 
-// bytesOf returns a field of a /proc status file, converted from kilobytes to bytes.
-func bytesOf(status []byte, field string) (n int64) {
-	if _, line, found := bytes.Cut(status, []byte(field)); found {
-		_, _ = fmt.Sscan(string(line), &n)
-	}
-	return n << 10
-}
-
 // listMappings measures a process that may not keep a ledger, such as a program from an
 // older release. The segments that it created are the only writable ones.
 func listMappings(pid int) (u usage, hasLedger bool) {
-	list, err := os.Open(fmt.Sprintf("/proc/%d/maps", pid))
+	list, err := os.Open(procfs.Process(pid).Path("maps"))
 	if err != nil {
 		return u, false
 	}

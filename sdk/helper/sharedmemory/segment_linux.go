@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gdask/gdask/sdk/helper/fsutil"
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // segment is an in-memory file and its mappings in this process.
@@ -182,7 +183,7 @@ func (s *segment) openForReader() (int, error) {
 // openLocked reopens the file with a shared lock, which is held until the last mapping of
 // the new descriptor is removed.
 func (s *segment) openLocked() (int, error) {
-	file, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", s.file), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	file, err := unix.Open(procfs.Self.FDPath(s.file), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return -1, err
 	}

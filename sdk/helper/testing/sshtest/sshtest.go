@@ -21,6 +21,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // startTimeout limits how long a server may take to start, and how long a host's
@@ -56,7 +58,7 @@ func Start(t testing.TB, n int) *Hosts {
 	missing := ""
 	if _, err := os.Stat(server); err != nil {
 		missing = "test requires " + server + "; install openssh-server"
-	} else if _, err := os.Stat("/proc/self/environ"); err != nil {
+	} else if _, err := procfs.Self.Environ(); err != nil {
 		missing = "test requires Linux"
 	}
 
@@ -233,7 +235,7 @@ func (h *Hosts) SwitchOff(i int) {
 
 	if cmd := h.servers[i]; cmd != nil {
 		_ = cmd.Process.Signal(syscall.SIGSTOP) // block new logins
-		for _, pid := range childrenOf(cmd.Process.Pid) {
+		for _, pid := range procfs.Process(cmd.Process.Pid).Descendants() {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		_ = cmd.Process.Kill()
@@ -257,20 +259,6 @@ func (h *Hosts) SwitchOff(i int) {
 	}
 }
 
-// childrenOf returns all descendants of a process.
-func childrenOf(parent int) (pids []int) {
-	files, _ := filepath.Glob("/proc/[0-9]*/stat")
-	for _, path := range files {
-		text, _ := os.ReadFile(path) // e.g. 17 (name) S 1
-		_, rest, _ := strings.Cut(string(text), ") ")
-		if fields := strings.Fields(rest); len(fields) > 1 && fields[1] == strconv.Itoa(parent) {
-			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(path)))
-			pids = append(append(pids, pid), childrenOf(pid)...)
-		}
-	}
-	return pids
-}
-
 // Freeze makes a host ignore new logins until SwitchOff is called.
 func (h *Hosts) Freeze(i int) {
 	h.t.Helper()
@@ -282,8 +270,8 @@ func (h *Hosts) Freeze(i int) {
 // Processes returns the command lines of all processes started on a host through SSH.
 func (h *Hosts) Processes(i int) (lines []string) {
 	for _, pid := range h.pids(i) {
-		text, _ := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "cmdline"))
-		if line := strings.TrimSpace(strings.ReplaceAll(string(text), "\x00", " ")); line != "" {
+		args, _ := procfs.Process(pid).Cmdline()
+		if line := strings.TrimSpace(strings.Join(args, " ")); line != "" {
 			lines = append(lines, line)
 		}
 	}
@@ -292,13 +280,10 @@ func (h *Hosts) Processes(i int) (lines []string) {
 
 // pids returns a host's processes, including orphans but not the server's own.
 func (h *Hosts) pids(i int) (pids []int) {
-	environments, _ := filepath.Glob("/proc/[0-9]*/environ")
-	for _, path := range environments {
-		text, err := os.ReadFile(path)
-		if err != nil || !slices.Contains(strings.Split(string(text), "\x00"), mark+"="+h.path("host"+strconv.Itoa(i))) {
-			continue // exited, owned by another user, or on another host
-		}
-		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil {
+	variable := mark + "=" + h.path("host"+strconv.Itoa(i))
+	for _, pid := range procfs.PIDs() {
+		environ, _ := procfs.Process(pid).Environ() // fails if it has exited or is another user's
+		if slices.Contains(environ, variable) {
 			pids = append(pids, pid)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gdask/gdask/sdk/helper/fsutil"
+	"github.com/gdask/gdask/sdk/helper/procfs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
@@ -85,8 +86,7 @@ func pathOfPipe(pipe *os.File) (path string, err error) {
 }
 
 // waitedForCPU returns how long the calling thread has been runnable without running.
-func waitedForCPU() (waited time.Duration) {
-	stats, _ := os.ReadFile("/proc/thread-self/schedstat") // not all kernels have it
-	_, _ = fmt.Sscan(string(stats), new(int64), &waited)
+func waitedForCPU() time.Duration {
+	_, waited := procfs.ThreadSelf.SchedStat()
 	return waited
 }

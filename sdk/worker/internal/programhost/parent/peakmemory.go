@@ -1,11 +1,10 @@
 package parent
 
 import (
-	"bytes"
-	"os"
-	"strconv"
 	"sync"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // minPeak is the smallest peak in bytes that is worth resetting the high-water mark for.
@@ -21,15 +20,15 @@ type peakMeter struct {
 
 // take returns how far the process's memory was above its current level since the previous call.
 func (m *peakMeter) take(pid int) int64 {
-	dir := "/proc/" + strconv.Itoa(pid)
-	status, err := os.ReadFile(dir + "/status")
+	proc := procfs.Process(pid)
+	status, err := proc.Status()
 	if err != nil {
 		return 0
 	}
 
-	above := statusBytes(status, "VmHWM:") - statusBytes(status, "VmRSS:")
-	mapped := statusBytes(status, "RssFile:") + statusBytes(status, "RssShmem:")
-	stuck := above >= minPeak && os.WriteFile(dir+"/clear_refs", []byte("5"), 0) != nil
+	above := status.Bytes("VmHWM") - status.Bytes("VmRSS")
+	mapped := status.Bytes("RssFile") + status.Bytes("RssShmem")
+	stuck := above >= minPeak && proc.ResetPeakMemory() != nil
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -42,14 +41,6 @@ func (m *peakMeter) take(pid int) int64 {
 		return 0
 	}
 	return max(above-unmapped, 0)
-}
-
-// statusBytes returns a field of a /proc status file in bytes, or 0 if it is missing.
-func statusBytes(status []byte, field string) int64 {
-	_, rest, _ := bytes.Cut(status, []byte(field))
-	number, _, _ := bytes.Cut(rest, []byte("kB"))
-	kilobytes, _ := strconv.ParseInt(string(bytes.TrimSpace(number)), 10, 64)
-	return kilobytes << 10
 }
 
 // TakePeak returns how far the memory of the program hosts was above its current level
