@@ -4,11 +4,10 @@ package command
 
 import (
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"sync"
-	"syscall"
+
+	"github.com/gdask/gdask/sdk/helper/lifeline"
 )
 
 // A guard is a shell that kills the groups of running commands when this process exits, even
@@ -19,18 +18,16 @@ import (
 // without /bin/sh, only the parent-death signal of Linux applies, which does not reach the
 // command's children. Closing that gap would take a second exec for every command.
 type guard struct {
-	once  sync.Once
-	table *os.File // nil if the shell did not start
-	shell *exec.Cmd
-	pipe  io.Closer // the shell waits for it to close
+	once    sync.Once
+	table   *os.File // nil if the shell did not start
+	cleanup func()   // wakes the shell and waits for it
 
 	mu    sync.Mutex
 	lines int
 	free  []int
 }
 
-// The shell ignores the signals that a service manager sends to all of a worker's processes.
-const guardScript = `trap '' HUP INT TERM; read -r _; while read -r group; do [ -z "$group" ] || kill -s KILL -- "-$group"; done <&3`
+const guardScript = `while read -r group; do [ -z "$group" ] || kill -s KILL -- "-$group"; done <&3`
 
 const blankLine = "           \n"
 
@@ -40,21 +37,12 @@ func (g *guard) start() {
 		return
 	}
 
-	shell := exec.Command("/bin/sh", "-c", guardScript, "gdask-command-guard") //nolint:noctx // must outlive this process
-
-	// A separate process group and a bare environment keep it from being killed along with the worker's descendants.
-	shell.Env = []string{"PATH=/usr/bin:/bin"}
-	shell.Dir = "/"
-	shell.ExtraFiles = []*os.File{table}
-	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-
-	if g.pipe, err = shell.StdinPipe(); err != nil || shell.Start() != nil {
+	g.cleanup, err = lifeline.StartCleanup("gdask-command-guard", guardScript, []*os.File{table})
+	if err != nil {
 		_ = table.Close()
 		return
 	}
-
 	g.table = table
-	g.shell = shell
 }
 
 // reserve returns an unused line of the table.
@@ -93,9 +81,8 @@ func (g *guard) write(line int, text []byte) {
 // close has the shell kill any remaining groups, and waits for it to exit.
 func (g *guard) close() {
 	g.once.Do(func() {})
-	if g.shell != nil {
-		_ = g.pipe.Close()
-		_ = g.shell.Wait()
+	if g.cleanup != nil {
+		g.cleanup()
 		_ = g.table.Close()
 	}
 }

@@ -1,10 +1,10 @@
 package spill
 
 import (
-	"io"
-	"os"
-	"os/exec"
+	"path/filepath"
 	"sync"
+
+	"github.com/gdask/gdask/sdk/helper/lifeline"
 )
 
 // A janitor is a shell that removes the spill directory when this process exits, even if
@@ -12,10 +12,9 @@ import (
 // pay for it. If it cannot start, the next worker on the machine removes the directory.
 type janitor struct {
 	mu      sync.Mutex
-	enabled bool      // close will be called
-	dir     string    // "" until the directory exists
-	shell   *exec.Cmd // nil unless it is running
-	pipe    io.Closer // the shell waits for it to close
+	enabled bool   // close will be called
+	dir     string // "" until the directory exists
+	cleanup func() // nil unless the shell is running
 }
 
 // enable allows the janitor to start. The caller must call close.
@@ -39,29 +38,22 @@ func (j *janitor) startLocked() {
 		return
 	}
 
-	shell := exec.Command("/bin/sh", "-c", `read -r _; exec rm -rf -- "$1"`, "gdask-spill-janitor", j.dir) //nolint:noctx // must outlive this process
-
-	// A separate process group and a bare environment keep it from being killed along with the worker's descendants.
-	shell.Env = []string{"PATH=/usr/bin:/bin:" + os.Getenv("PATH")}
-	shell.SysProcAttr = ownProcessGroup()
-
-	if pipe, err := shell.StdinPipe(); err == nil && shell.Start() == nil {
-		j.shell = shell
-		j.pipe = pipe
+	dir, err := filepath.Abs(j.dir) // the shell has another working directory
+	if err != nil {
+		return
 	}
+	j.cleanup, _ = lifeline.StartCleanup("gdask-spill-janitor", `exec rm -rf -- "$1"`, nil, dir)
 }
 
 // close has the janitor remove the directory, and waits for it to exit.
 func (j *janitor) close() {
 	j.mu.Lock()
-	shell := j.shell
-	pipe := j.pipe
+	cleanup := j.cleanup
+	j.cleanup = nil
 	j.enabled = false
-	j.shell = nil
 	j.mu.Unlock()
 
-	if shell != nil {
-		_ = pipe.Close()
-		_ = shell.Wait() // anything left is removed with the worker's directory
+	if cleanup != nil {
+		cleanup() // anything left is removed with the worker's directory
 	}
 }
