@@ -29,16 +29,22 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
+
+	"golang.org/x/tools/go/analysis"
+	"golang.org/x/tools/go/analysis/unitchecker"
 )
 
 func main() {
-	if done, err := answerGoVet(os.Args[1:]); done {
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
+	// go vet calls this program back with one of these arguments. Both unitchecker functions exit.
+	switch last := os.Args[len(os.Args)-1]; {
+	case last == "-V=full", last == "-flags":
+		unitchecker.Main(analyzer)
+	case strings.HasSuffix(last, ".cfg"):
+		// Unlike Main, Run ignores the -json flag that go vet adds, so reports appear under their package's name.
+		unitchecker.Run(last, []*analysis.Analyzer{analyzer})
 	}
+
 	if err := runGoVet(os.Args[1:]); err != nil {
 		if failed, ok := errors.AsType[*exec.ExitError](err); ok { // go vet already printed the reason
 			os.Exit(failed.ExitCode())

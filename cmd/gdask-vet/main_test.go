@@ -38,3 +38,14 @@ func TestGoVetFindsWhatTheCommentsSay(t *testing.T) {
 		}
 	}
 }
+
+// Users start the tool with "go run" in their own module, whose go.sum must therefore cover its dependencies.
+func TestDependencies_ResolveInUserModule(t *testing.T) {
+	list := exec.Command("go", "list", "-deps", "github.com/gdask/gdask/cmd/gdask-vet")
+	list.Dir = "../../examples/worker-minimal"
+
+	out, err := list.CombinedOutput()
+	if err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
