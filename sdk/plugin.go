@@ -86,7 +86,8 @@ func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 	case *comm.Class:
 		d := c.Describe()
 		protocol := service.NewCommServer(c)
-		return describe(pluginhandshake.CommV1, d.Version, d.Capabilities, d.ConfigSchema), &pluginprocess.Service{
+		description := describe(pluginhandshake.CommV1, d.Version, d.Capabilities, d.ConfigSchema)
+		return description, &pluginprocess.Service{
 			Config:      c,
 			Stop:        protocol.StopAll,
 			AwaitUnused: protocol.AwaitUnused,
@@ -98,7 +99,8 @@ func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 	case *clustermanager.Class:
 		d := c.Describe()
 		manager := service.NewClusterServer(c)
-		return describe(pluginhandshake.ClusterV1, d.Version, d.Capabilities, d.ConfigSchema), &pluginprocess.Service{
+		description := describe(pluginhandshake.ClusterV1, d.Version, d.Capabilities, d.ConfigSchema)
+		return description, &pluginprocess.Service{
 			Config:   c,
 			Stop:     manager.StopAll,
 			Register: func(s *grpc.Server, _ hclog.Logger) { clusterv1.RegisterClusterServer(s, manager) },

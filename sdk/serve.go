@@ -42,14 +42,16 @@ func Main(p Plugin, args []string) (code int, err error) {
 
 	_, _, child := ChildRequested()
 	switch {
-	case child: // ignore the arguments, which are the parent's
+	case child:
+		// Ignore the arguments, which are the parent's.
 	case len(args) == 1 && args[0] == "describe":
 		return exitCode(printDescription(os.Stdout, description))
 	case len(args) == 1 && args[0] == "debug":
-		return exitCode(attach.Serve(os.Stdout, func() (*pluginprocess.Service, error) {
+		create := func() (*pluginprocess.Service, error) {
 			_, service, err := newService(p)
 			return service, err
-		}))
+		}
+		return exitCode(attach.Serve(os.Stdout, create))
 	}
 
 	switch kind := os.Getenv(pluginhandshake.CookieEnv); kind {

@@ -36,8 +36,8 @@ type Actor[T any] struct {
 //	counter, err := openCounter.Submit(c, 10).Result(ctx)
 //	n, err := gdask.Call[int](ctx, counter, "Add", 1).Result(ctx)
 func ActorFunc[T any](name string, fn any) *Function[Actor[T]] {
-	made := newFunction[T](name, fn) // any type is allowed: the object is never serialized
-	return &Function[Actor[T]]{name: made.name, program: made.program, fn: made.fn, err: made.err, actor: true}
+	f := newFunction[T](name, fn) // any type is allowed: the object is never serialized
+	return &Function[Actor[T]]{name: f.name, program: f.program, fn: f.fn, err: f.err, actor: true}
 }
 
 // Key returns the key of the task that created the actor.
@@ -109,15 +109,15 @@ func (a Actor[T]) encode(method string, args []any) (*actor.Call, *task.Function
 		return nil, nil, err
 	}
 
-	made, err := f.NewCall(args...)
+	taskCall, err := f.NewCall(args...)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	call := &actor.Call{Ref: a.ref, Method: method, Sig: f.Sig(), Args: make([]wire.Opaque, len(args))}
-	for i := range made.Args {
-		v := made.Args[i].Value
-		if made.Args[i].Key != "" || made.Args[i].Nest != nil {
+	for i := range taskCall.Args {
+		v := taskCall.Args[i].Value
+		if taskCall.Args[i].Key != "" || taskCall.Args[i].Nest != nil {
 			if _, ok := args[i].(interface{ actorRef() actor.Ref }); !ok {
 				return nil, nil, fmt.Errorf("gdask: argument %d of %s contains a future, but actor methods only accept "+
 					"values; pass the future's result instead", i+1, method)
@@ -204,15 +204,16 @@ func Call[R, T any](ctx context.Context, a Actor[T], method string, args ...any)
 	if err == nil {
 		want := reflect.TypeFor[R]()
 		have := f.Result()
-		if have != nil && have != want && !(want.Kind() == reflect.Interface && have.Implements(want)) {
+		compatible := have == nil || have == want || (want.Kind() == reflect.Interface && have.Implements(want))
+		if !compatible {
 			err = fmt.Errorf("gdask: method %s returns %s, not %s", method, have, want)
 		}
 	}
 
 	if err != nil {
-		f := &ActorFuture[R]{done: make(chan struct{}), err: err}
-		close(f.done)
-		return f
+		failed := &ActorFuture[R]{done: make(chan struct{}), err: err}
+		close(failed.done)
+		return failed
 	}
 	return startCall[R](ctx, a, call)
 }
@@ -220,7 +221,8 @@ func Call[R, T any](ctx context.Context, a Actor[T], method string, args ...any)
 // Attribute returns the value of an actor's exported field, after any earlier calls have
 // finished.
 func Attribute[R, T any](ctx context.Context, a Actor[T], field string) (R, error) {
-	return startCall[R](ctx, a, &actor.Call{Ref: a.ref, Method: field, Attribute: true}).Result(ctx)
+	call := &actor.Call{Ref: a.ref, Method: field, Attribute: true}
+	return startCall[R](ctx, a, call).Result(ctx)
 }
 
 // startCall performs the call in a new goroutine, which exits when the call returns or

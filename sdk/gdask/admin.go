@@ -40,18 +40,23 @@ type Versions struct {
 // Incompatible components never appear, because they refuse to connect. Unresponsive
 // workers are omitted.
 func (a Admin) Versions(ctx context.Context) (Versions, error) {
-	v := Versions{Workers: map[string]map[string]any{}, Client: map[string]any{
-		"host":     map[string]any{"OS": runtime.GOOS, "machine": runtime.GOARCH},
-		"packages": map[string]any{"gdask": Version(), "go": runtime.Version()},
-	}}
+	v := Versions{
+		Client: map[string]any{
+			"host":     map[string]any{"OS": runtime.GOOS, "machine": runtime.GOARCH},
+			"packages": map[string]any{"gdask": Version(), "go": runtime.Version()},
+		},
+		Workers: map[string]map[string]any{},
+	}
 
 	answer, err := a.c.client.Call(ctx, "versions")
 	if err != nil {
 		return v, err
 	}
-
 	v.Scheduler = mapOf(answer.Raw)
-	err = a.c.callWorkers(ctx, "versions", nil, func(worker string, answer []byte) { v.Workers[worker] = mapOf(answer) })
+
+	err = a.c.callWorkers(ctx, "versions", nil, func(worker string, answer []byte) {
+		v.Workers[worker] = mapOf(answer)
+	})
 	return v, err
 }
 

@@ -27,8 +27,8 @@ func bindValue(c *Client, v reflect.Value, depth int) {
 	}
 
 	if v.CanAddr() {
-		if h, ok := reflect.TypeAssert[bindable](v.Addr()); ok {
-			h.bind(c)
+		if b, ok := reflect.TypeAssert[bindable](v.Addr()); ok {
+			b.bind(c)
 			return
 		}
 	}
@@ -44,10 +44,11 @@ func bindValue(c *Client, v reflect.Value, depth int) {
 		}
 	case reflect.Map:
 		for it := v.MapRange(); it.Next(); {
-			e := reflect.New(v.Type().Elem()).Elem()
-			e.Set(it.Value())
-			bindValue(c, e, depth-1)
-			v.SetMapIndex(it.Key(), e)
+			// Map values are not addressable, so bind a copy and store it.
+			elem := reflect.New(v.Type().Elem()).Elem()
+			elem.Set(it.Value())
+			bindValue(c, elem, depth-1)
+			v.SetMapIndex(it.Key(), elem)
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
@@ -85,7 +86,6 @@ func searchBindable(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return false
 	}
-
 	seen[t] = true
 
 	switch t.Kind() {
@@ -111,16 +111,21 @@ func (f *Future[R]) MarshalBinary() ([]byte, error) { return []byte(f.TaskKey())
 // decoded future.
 func (f *Future[R]) UnmarshalBinary(b []byte) error {
 	k, _, err := wire.ParseKey(b)
-	if err == nil {
-		*f = Future[R]{untypedFuture: client.FutureWithoutClient(k)}
+	if err != nil {
+		return err
 	}
-	return err
+
+	*f = Future[R]{untypedFuture: client.FutureWithoutClient(k)}
+	return nil
 }
 
 // bind associates a decoded future with c.
 func (f *Future[R]) bind(c *Client) {
-	if !f.untypedFuture.HasClient() {
-		original := newFutures[R](c, c.client.FuturesOf([]wire.Key{f.untypedFuture.Key()}))[0]
-		*f = Future[R]{c: c, untypedFuture: original.untypedFuture, original: original}
+	if f.untypedFuture.HasClient() {
+		return
 	}
+
+	untyped := c.client.FuturesOf([]wire.Key{f.untypedFuture.Key()})
+	original := newFutures[R](c, untyped)[0]
+	*f = Future[R]{c: c, untypedFuture: original.untypedFuture, original: original}
 }

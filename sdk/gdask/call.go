@@ -25,27 +25,27 @@ import (
 // Call cannot run functions from other programs or create actors. To test an actor, call
 // its methods directly.
 func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
-	var none R
+	var zero R
 	if f.err != nil {
-		return none, f.err
+		return zero, f.err
 	}
 
 	if f.actor {
-		return none, fmt.Errorf("gdask: function %q creates an actor, which requires a worker; call the constructor directly "+
+		return zero, fmt.Errorf("gdask: function %q creates an actor, which requires a worker; call the constructor directly "+
 			"to test the object", f.name)
 	}
 	if f.program != thisProgram {
-		return none, fmt.Errorf("gdask: function %q belongs to another program and cannot run in this process", f.name)
+		return zero, fmt.Errorf("gdask: function %q belongs to another program and cannot run in this process", f.name)
 	}
 
-	sent, err := f.encodedCall(args)
+	encoded, err := f.encodedCall(args)
 	if err != nil {
-		return none, err
+		return zero, err
 	}
 
-	v, err := f.invokeReceived(ctx, sent)
+	v, err := f.invokeReceived(ctx, encoded)
 	if err != nil || v == nil {
-		return none, err
+		return zero, err
 	}
 
 	if staysInProcess(reflect.TypeFor[R]()) {
@@ -53,12 +53,12 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 		return r, nil
 	}
 	if err := f.fn.CheckResult(v); err != nil {
-		return none, err
+		return zero, err
 	}
 
 	result, err := task.EncodeLarge(v)
 	if err != nil {
-		return none, fmt.Errorf("gdask: result of %q: %w", f.name, err)
+		return zero, fmt.Errorf("gdask: result of %q: %w", f.name, err)
 	}
 	return decodeAs[R](result, func() string { return fmt.Sprintf("the result of %q", f.name) })
 }
@@ -74,7 +74,8 @@ func (f *Function[R]) encodedCall(args []any) (wire.Opaque, error) {
 			f.name, deps[0])
 	}
 
-	if f.options.Key == "" && !f.options.Impure { // Submit derives the key from the arguments
+	// Submit would derive the key from the arguments, so they must be hashable.
+	if f.options.Key == "" && !f.options.Impure {
 		if _, err := call.Hash(""); err != nil {
 			return wire.Opaque{}, fmt.Errorf("gdask: %w; or set Impure", err)
 		}
@@ -84,13 +85,13 @@ func (f *Function[R]) encodedCall(args []any) (wire.Opaque, error) {
 
 // invokeReceived decodes and runs an encoded call. Workers keep large arguments in shared
 // memory, where a function that modifies them fails, so it fails here too.
-func (f *Function[R]) invokeReceived(ctx context.Context, sent wire.Opaque) (any, error) {
-	frames := slices.Clone(sent.Frames)
+func (f *Function[R]) invokeReceived(ctx context.Context, encoded wire.Opaque) (any, error) {
+	frames := slices.Clone(encoded.Frames)
 	for i := range frames {
 		frames[i] = wire.CopyFrame(frames[i])
 	}
 
-	call, err := task.DecodeCall(wire.Opaque{Raw: sent.Raw, Frames: frames})
+	call, err := task.DecodeCall(wire.Opaque{Raw: encoded.Raw, Frames: frames})
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +102,7 @@ func (f *Function[R]) invokeReceived(ctx context.Context, sent wire.Opaque) (any
 	}
 
 	v, err := f.fn.Invoke(ctx, args)
-	if err == nil && !slices.EqualFunc(frames, sent.Frames, bytes.Equal) {
+	if err == nil && !slices.EqualFunc(frames, encoded.Frames, bytes.Equal) {
 		err = &task.PanicError{SharedMemory: true}
 	}
 	return v, err

@@ -154,23 +154,23 @@ func NewClient(ctx context.Context, args ...any) (*Client, error) {
 		return nil, err
 	}
 
-	t, err := parseTarget(args)
+	target, err := parseTarget(args)
 	if err != nil {
 		return nil, err
 	}
 
-	c := newClient(t.options)
-	c.cluster = t.cluster
+	c := newClient(target.options)
+	c.cluster = target.cluster
 
-	address := t.address
-	if address == "" && t.cluster == nil && t.options.SchedulerFile == "" {
-		if t.starter == nil {
-			if t.starter, err = localClusters.getStarter(); err != nil {
+	address := target.address
+	if address == "" && target.cluster == nil && target.options.SchedulerFile == "" {
+		if target.starter == nil {
+			if target.starter, err = localClusters.getStarter(); err != nil {
 				return nil, err
 			}
 		}
 
-		if c.ownCluster, err = t.starter.StartCluster(ctx); err != nil {
+		if c.ownCluster, err = target.starter.StartCluster(ctx); err != nil {
 			return nil, err
 		}
 		c.cluster = c.ownCluster
@@ -183,14 +183,14 @@ func NewClient(ctx context.Context, args ...any) (*Client, error) {
 		}
 	}
 
-	if err := c.dial(ctx, address, t.options); err != nil {
+	if err := c.dial(ctx, address, target.options); err != nil {
 		if c.ownCluster != nil {
 			err = errors.Join(err, c.ownCluster.Close())
 		}
 		return nil, err
 	}
 
-	if !t.options.NotDefault {
+	if !target.options.NotDefault {
 		openClients.add(c)
 	}
 
@@ -198,31 +198,30 @@ func NewClient(ctx context.Context, args ...any) (*Client, error) {
 }
 
 func (c *Client) dial(ctx context.Context, address string, o ClientOptions) error {
-	set, err := localClusters.getTransports()
+	transports, err := localClusters.getTransports()
 	if err != nil {
 		return err
 	}
 
-	if with, ok := c.cluster.(ClusterWithTransports); ok && with.Transports() != nil {
-		set = with.Transports()
+	if cluster, ok := c.cluster.(ClusterWithTransports); ok && cluster.Transports() != nil {
+		transports = cluster.Transports()
 	}
-
-	if set, err = set.With(o.Transports...); err != nil {
+	if transports, err = transports.With(o.Transports...); err != nil {
 		return fmt.Errorf("gdask: ClientOptions.Transports: %w", err)
 	}
 
 	if o.Timeout == 0 {
 		o.Timeout = 30 * time.Second
 	}
-
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
 
 	target := cmp.Or(o.SchedulerFile, address)
-	defer logs.WhenSlow(min(3*time.Second, o.Timeout/10), func() {
+	stopWarning := logs.WhenSlow(min(3*time.Second, o.Timeout/10), func() {
 		c.logger.Warn("still waiting for the scheduler; check that it is running and the address is correct",
 			"address", target, "trying-for", o.Timeout)
-	})()
+	})
+	defer stopWarning()
 
 	for _, path := range o.Executables {
 		if err := program.ProvideOtherBuild(path); err != nil {
@@ -231,7 +230,7 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 	}
 
 	for {
-		err := c.connect(ctx, set, address, o)
+		err := c.connect(ctx, transports, address, o)
 		if err == nil {
 			break
 		}
@@ -240,11 +239,15 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 		}
 	}
 
-	if c.isReadOnly() { // it has no tasks whose output it could print
+	// A read-only client has no tasks whose output it could print.
+	if c.isReadOnly() {
 		c.client.WatchCluster(ctx)
 		return nil
 	}
-	if err := c.startPrinting(ctx, cmp.Or(o.Stdout, io.Writer(os.Stdout)), cmp.Or(o.Stderr, io.Writer(os.Stderr))); err != nil {
+
+	stdout := cmp.Or(o.Stdout, io.Writer(os.Stdout))
+	stderr := cmp.Or(o.Stderr, io.Writer(os.Stderr))
+	if err := c.startPrinting(ctx, stdout, stderr); err != nil {
 		return errors.Join(err, c.client.Close(ctx))
 	}
 
@@ -254,29 +257,29 @@ func (c *Client) dial(ctx context.Context, address string, o ClientOptions) erro
 
 // connect locates the scheduler and connects to it. It returns schedulerfile.ErrReplaced
 // if a new scheduler takes over in the meantime.
-func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o ClientOptions) error {
+func (c *Client) connect(ctx context.Context, transports *comm.Set, address string, o ClientOptions) error {
 	scheduler, err := c.findScheduler(ctx, address, o)
 	if err != nil {
 		return fmt.Errorf("gdask: %w", err)
 	}
-	if set, err = set.WithSecurity(scheduler.Security, security.Client); err != nil {
+	if transports, err = transports.WithSecurity(scheduler.Security, security.Client); err != nil {
 		return fmt.Errorf("gdask: ClientOptions.Security: %w", err)
 	}
 
-	inProcess := ""
-	if with, ok := c.cluster.(ClusterInProcess); ok {
-		inProcess = with.InProcessAddress()
+	inProcessAddress := ""
+	if cluster, ok := c.cluster.(ClusterInProcess); ok {
+		inProcessAddress = cluster.InProcessAddress()
 	}
 
 	dial := client.Dial
-	if set.Access().ReadOnly() {
+	if transports.Access().ReadOnly() {
 		dial = client.DialReadOnly
 	}
 
-	connecting, stop := scheduler.UntilReplaced(ctx)
-	c.client, err = dial(connecting, scheduler.Address, client.Settings{
-		Transports:       set,
-		InProcessAddress: inProcess,
+	dialCtx, stop := scheduler.UntilReplaced(ctx)
+	c.client, err = dial(dialCtx, scheduler.Address, client.Settings{
+		Transports:       transports,
+		InProcessAddress: inProcessAddress,
 		Name:             cmp.Or(o.Name, filepath.Base(os.Args[0])),
 		ReconnectTimeout: o.ReconnectTimeout,
 		SchedulerFile:    o.SchedulerFile,
@@ -285,13 +288,12 @@ func (c *Client) connect(ctx context.Context, set *comm.Set, address string, o C
 		Report:           func(text string) { c.logger.Warn(text) },
 		CallsRefused:     c.logRefusedCalls,
 	})
-
 	stop()
 
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(context.Cause(connecting), schedulerfile.ErrReplaced):
+	case errors.Is(context.Cause(dialCtx), schedulerfile.ErrReplaced):
 		return schedulerfile.ErrReplaced
 	case errors.Is(err, context.DeadlineExceeded):
 		return schedulerfile.Unreachable(scheduler.Path, err)
@@ -315,47 +317,47 @@ type connectionTarget struct {
 }
 
 func parseTarget(args []any) (connectionTarget, error) {
-	var t connectionTarget
-	given := 0
-	for _, a := range args {
-		switch a := a.(type) {
+	var target connectionTarget
+	sources := 0 // arguments that identify a cluster
+	for _, arg := range args {
+		switch arg := arg.(type) {
 		case string:
-			t.address = strings.TrimSpace(a)
-			if t.address == "" {
-				return t, errors.New("gdask: empty address passed to NewClient; omit it to start a local cluster")
+			target.address = strings.TrimSpace(arg)
+			if target.address == "" {
+				return target, errors.New("gdask: empty address passed to NewClient; omit it to start a local cluster")
 			}
-			given++
+			sources++
 		case ClusterStarter:
-			t.starter = a
-			given++
+			target.starter = arg
+			sources++
 		case ClientOptions:
-			t.options = a
-			if !(a.Weight >= 0) || math.IsInf(a.Weight, 1) {
-				return t, fmt.Errorf("gdask: ClientOptions.Weight is %v: must be a positive, finite number, or 0 for the default of 1",
-					a.Weight)
+			target.options = arg
+			if !(arg.Weight >= 0) || math.IsInf(arg.Weight, 1) {
+				return target, fmt.Errorf("gdask: ClientOptions.Weight is %v: must be a positive, finite number, or 0 for the default of 1",
+					arg.Weight)
 			}
 		case Cluster:
-			t.cluster = a
-			given++
+			target.cluster = arg
+			sources++
 		default:
-			return t, fmt.Errorf("gdask: invalid NewClient argument of type %T: must be an address, a cluster, "+
-				"cluster.LocalOptions or ClientOptions", a)
+			return target, fmt.Errorf("gdask: invalid NewClient argument of type %T: must be an address, a cluster, "+
+				"cluster.LocalOptions or ClientOptions", arg)
 		}
 	}
 
-	if t.options.SchedulerFile != "" {
-		given++
+	if target.options.SchedulerFile != "" {
+		sources++
 	}
 
-	if given > 1 {
-		return t, errors.New("gdask: NewClient accepts only one of an address, a cluster, cluster options or a scheduler file")
+	if sources > 1 {
+		return target, errors.New("gdask: NewClient accepts only one of an address, a cluster, cluster options or a scheduler file")
 	}
 
-	if given == 0 {
-		t.address, t.options.SchedulerFile = schedulerfile.FromEnvironment(os.Getenv)
+	if sources == 0 {
+		target.address, target.options.SchedulerFile = schedulerfile.FromEnvironment(os.Getenv)
 	}
 
-	return t, nil
+	return target, nil
 }
 
 // Close closes the client, and also the cluster if NewClient started it. Pending futures
@@ -367,6 +369,7 @@ func (c *Client) Close() error {
 	var err error
 	c.closeOnce.Do(func() {
 		openClients.remove(c)
+
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 
@@ -418,10 +421,10 @@ func (c *Client) WaitForWorkers(ctx context.Context, n int) error {
 //
 // The numbers may be a few seconds out of date.
 func (c *Client) String() string {
-	i := c.client.Info()
-	text := fmt.Sprintf("<Client: '%s' processes=%d threads=%d", c.client.Address(), i.Workers, i.Threads)
-	if i.Memory > 0 {
-		text += ", memory=" + units.FormatBytes(i.Memory)
+	info := c.client.Info()
+	text := fmt.Sprintf("<Client: '%s' processes=%d threads=%d", c.client.Address(), info.Workers, info.Threads)
+	if info.Memory > 0 {
+		text += ", memory=" + units.FormatBytes(info.Memory)
 	}
 	return text + ">"
 }

@@ -105,7 +105,7 @@ type Queue[T any] struct {
 // generated. If maxsize is positive, the queue holds at most that many items. The first
 // client to use a queue determines its maxsize.
 func NewQueue[T any](c *Client, name string, maxsize int) *Queue[T] {
-	return &Queue[T]{c, c.client.Queue(name, maxsize)}
+	return &Queue[T]{c: c, q: c.client.Queue(name, maxsize)}
 }
 
 // Name returns the name of the queue.
@@ -147,18 +147,18 @@ func (q *Queue[T]) Get(ctx context.Context) (T, error) {
 // GetBatch removes and returns n items, blocking until that many are available. If n is
 // 0, it returns all queued items without waiting.
 func (q *Queue[T]) GetBatch(ctx context.Context, n int) ([]T, error) {
-	es, err := q.q.GetBatch(ctx, n)
+	entries, err := q.q.GetBatch(ctx, n)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: get %d items from queue %s: %w", n, q.Name(), err)
 	}
 
-	vs := make([]T, len(es))
-	for i := range es {
-		if vs[i], err = decodeEntry[T](ctx, q.c, es[i], "item of queue "+q.Name()); err != nil {
+	values := make([]T, len(entries))
+	for i := range entries {
+		if values[i], err = decodeEntry[T](ctx, q.c, entries[i], "item of queue "+q.Name()); err != nil {
 			return nil, err
 		}
 	}
-	return vs, nil
+	return values, nil
 }
 
 // Len returns the number of items in the queue.
@@ -204,7 +204,7 @@ type Variable[T any] struct {
 // NewVariable returns the variable with the given name. If name is empty, a unique name
 // is generated.
 func NewVariable[T any](c *Client, name string) *Variable[T] {
-	return &Variable[T]{c, c.client.Variable(name)}
+	return &Variable[T]{c: c, v: c.client.Variable(name)}
 }
 
 // Name returns the name of the variable.
@@ -276,14 +276,14 @@ func encodeEntry[T any](v T) (client.Entry, error) {
 // type, it waits for the result.
 func decodeEntry[T any](ctx context.Context, c *Client, e client.Entry, what string) (T, error) {
 	var zero T
-	b, wantsFuture := any(zero).(anyTypedFuture)
+	typed, wantsFuture := any(zero).(anyTypedFuture)
 	switch {
 	case e.Future == nil && wantsFuture:
 		return zero, fmt.Errorf("gdask: %s is a value, not a future; use the value's type for T", what)
 	case e.Future == nil:
 		return decodeBound[T](c, e.Value, func() string { return what })
 	case wantsFuture:
-		f, _ := b.newFuture(c, e.Future).(T)
+		f, _ := typed.newFuture(c, e.Future).(T)
 		return f, nil
 	}
 

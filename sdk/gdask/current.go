@@ -44,18 +44,19 @@ func TaskClient(ctx context.Context) (*Client, error) {
 		return nil, errors.New("gdask: TaskClient requires the context passed to a task; use NewClient outside tasks")
 	}
 
-	dial, cancel := context.WithTimeout(ctx, 30*time.Second)
+	dialCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 
 	c := newClient(ClientOptions{})
-	connection, err := client.Dial(dial, scope.Scheduler(), client.Settings{
+	connection, err := client.Dial(dialCtx, scope.Scheduler(), client.Settings{
 		Transports:       scope.Transports(),
 		Name:             "task",
 		Worker:           scope.Worker(),
 		CallsRefused:     c.logRefusedCalls,
 		ReconnectTimeout: taskReconnectTimeout,
 	})
-	if err != nil { // the worker reruns the task if the cause is an outage
+	if err != nil {
+		// ErrSchedulerLost makes the worker rerun the task if the cause is an outage.
 		return nil, fmt.Errorf("gdask: create client for task %s: %w: %w", scope.Key(), knownerrors.ErrSchedulerLost, err)
 	}
 
@@ -156,10 +157,12 @@ func CurrentTask(ctx context.Context) (TaskInfo, error) {
 // be the context passed to the task's function.
 func Secede(ctx context.Context) error {
 	s, err := currentScope(ctx, "Secede")
-	if err == nil {
-		s.Secede()
+	if err != nil {
+		return err
 	}
-	return err
+
+	s.Secede()
+	return nil
 }
 
 // Rejoin undoes [Secede], blocking until the worker has a free slot.
@@ -193,7 +196,9 @@ const minSharedSlice = 256 << 10
 // accumulates into the slice would start from data left by earlier tasks.
 func MakeSlice[T Number](ctx context.Context, n int) []T {
 	size := int(unsafe.Sizeof(T(0)))
-	if n < minSharedSlice/size || n > math.MaxInt/size || worker.FromContext(ctx) == nil { // let make report an n that is too large
+	tooSmall := n < minSharedSlice/size
+	overflows := n > math.MaxInt/size // left for make to report
+	if tooSmall || overflows || worker.FromContext(ctx) == nil {
 		return make([]T, n)
 	}
 
@@ -203,7 +208,9 @@ func MakeSlice[T Number](ctx context.Context, n int) []T {
 	}
 
 	numbers := unsafe.Slice((*T)(unsafe.Pointer(unsafe.SliceData(memory))), n)
-	for part := range slices.Chunk(numbers, 1<<13) { // clear is not preemptible, and touching new memory is slow
+
+	// Clear in chunks, because clear is not preemptible and touching new memory is slow.
+	for part := range slices.Chunk(numbers, 1<<13) {
 		clear(part)
 	}
 	return numbers

@@ -21,21 +21,24 @@ const Override PublishOption = 1
 // even after this client closes. If the name is already in use, Publish returns
 // [ErrExists] unless [Override] is given.
 func Publish[F AnyFuture](ctx context.Context, c *Client, name string, fs []F, options ...PublishOption) error {
-	d := client.Dataset{Keys: make([]wire.Key, len(fs))}
-	texts := make([]string, len(fs))
+	dataset := client.Dataset{Keys: make([]wire.Key, len(fs))}
+	keyStrings := make([]string, len(fs))
 	for i, f := range fs {
 		if err := f.untyped().SubmitError(); err != nil {
 			return err
 		}
-		d.Keys[i] = f.TaskKey()
-		texts[i] = f.Key()
+		dataset.Keys[i] = f.TaskKey()
+		keyStrings[i] = f.Key()
 	}
 
-	var err error
-	if d.Data, err = task.EncodeValue(texts); err != nil { // Python clients read the keys as strings
+	// Python clients read the keys as strings.
+	data, err := task.EncodeValue(keyStrings)
+	if err != nil {
 		return err
 	}
-	if err := c.client.Publish(ctx, name, d, slices.Contains(options, Override)); err != nil {
+	dataset.Data = data
+
+	if err := c.client.Publish(ctx, name, dataset, slices.Contains(options, Override)); err != nil {
 		return fmt.Errorf("gdask: publish %s: %w", name, err)
 	}
 	return nil

@@ -23,9 +23,9 @@ func (f *Future[R]) decode(o wire.Opaque) (R, error) {
 
 	r, err := runtimespec.DecodeResult[R](o)
 	if err != nil {
-		err = fmt.Errorf("gdask: result of %s: %w", f.Key(), err)
+		return r, fmt.Errorf("gdask: result of %s: %w", f.Key(), err)
 	}
-	return r, err
+	return r, nil
 }
 
 // decode decodes a task's result and binds any futures and actors in it to c.
@@ -50,10 +50,12 @@ func decodeBound[T any](c *Client, o wire.Opaque, what func() string) (T, error)
 	}
 
 	v, err := decodeAs[T](o, what)
-	if err == nil {
-		Bind(c, &v)
+	if err != nil {
+		return v, err
 	}
-	return v, err
+
+	Bind(c, &v)
+	return v, nil
 }
 
 // decodeAs decodes o as a T. The what function describes the value for error messages.
@@ -119,8 +121,11 @@ func (c *Client) callWorkers(ctx context.Context, op string, fields []any, f fun
 	if err != nil {
 		return err
 	}
-	return c.callForMap(ctx, "broadcast", []any{"msg", m.Map, "on_error", "ignore"},
-		func(worker wire.Key, answer []byte) { f(worker.String(), answer) })
+
+	broadcast := []any{"msg", m.Map, "on_error", "ignore"}
+	return c.callForMap(ctx, "broadcast", broadcast, func(worker wire.Key, answer []byte) {
+		f(worker.String(), answer)
+	})
 }
 
 // optionalField returns the request field for list, or no field if list is nil.
@@ -138,7 +143,11 @@ func eachEntry(raw []byte, f func(key wire.Key, value []byte)) error {
 	}
 
 	n, b, err := msgp.ReadMapHeaderBytes(raw)
-	for i := uint32(0); i < n && err == nil; i++ {
+	if err != nil {
+		return err
+	}
+
+	for range n {
 		var k wire.Key
 		if k, b, err = wire.ParseKey(b); err != nil {
 			return err
@@ -153,7 +162,7 @@ func eachEntry(raw []byte, f func(key wire.Key, value []byte)) error {
 		b = rest
 	}
 
-	return err
+	return nil
 }
 
 // items returns the elements of a msgpack array, or nil for any other value.
@@ -163,11 +172,16 @@ func items(raw []byte) (list [][]byte) {
 	}
 
 	n, b, err := msgp.ReadArrayHeaderBytes(raw)
-	for i := uint32(0); i < n && err == nil; i++ {
-		var rest []byte
-		if rest, err = msgp.Skip(b); err == nil {
-			list = append(list, b[:len(b)-len(rest)])
+	if err != nil {
+		return nil
+	}
+
+	for range n {
+		rest, err := msgp.Skip(b)
+		if err != nil {
+			break
 		}
+		list = append(list, b[:len(b)-len(rest)])
 		b = rest
 	}
 	return list
@@ -198,9 +212,11 @@ func numberOf(raw []byte) float64 {
 // timeOf decodes a Unix timestamp in seconds. It returns the zero time for 0.
 func timeOf(raw []byte) time.Time {
 	seconds := numberOf(raw)
-	if !(math.Abs(seconds) < 1e11) || seconds == 0 {
+	inRange := math.Abs(seconds) < 1e11 // false for NaN
+	if !inRange || seconds == 0 {
 		return time.Time{}
 	}
+
 	whole, part := math.Modf(seconds)
 	return time.Unix(int64(whole), int64(part*1e9))
 }

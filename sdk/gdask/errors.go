@@ -166,17 +166,20 @@ type actorCall struct {
 // uses a client or an actor.
 func registerOwnErrors() error {
 	return errors.Join(
-		knownerrors.Register("gdask.ErrNotFound", ErrNotFound), knownerrors.Register("gdask.ErrExists", ErrExists),
-		knownerrors.Register("gdask.ErrNotHeld", ErrNotHeld), knownerrors.Register("gdask.ErrReleased", ErrReleased),
-		knownerrors.Register("gdask.ErrNoneLeft", ErrNoneLeft), knownerrors.Register("gdask.ErrReschedule", ErrReschedule),
+		knownerrors.Register("gdask.ErrNotFound", ErrNotFound),
+		knownerrors.Register("gdask.ErrExists", ErrExists),
+		knownerrors.Register("gdask.ErrNotHeld", ErrNotHeld),
+		knownerrors.Register("gdask.ErrReleased", ErrReleased),
+		knownerrors.Register("gdask.ErrNoneLeft", ErrNoneLeft),
+		knownerrors.Register("gdask.ErrReschedule", ErrReschedule),
 		task.RegisterErrorType[*CancelledError]("gdask.CancelledError"),
 		task.RegisterErrorType[*ActorLostError]("gdask.ActorLostError"),
 		task.RegisterErrorType[*task.LostDataError]("gdask.LostDataError"),
 		task.RegisterErrorFields("gdask.TaskError",
-			func(e *TaskError) failedTask { return failedTask{e.Key, e.Message, e.Stack} },
+			func(e *TaskError) failedTask { return failedTask{Key: e.Key, Message: e.Message, Stack: e.Stack} },
 			func(f failedTask) *TaskError { return &TaskError{Key: f.Key, Message: f.Message, Stack: f.Stack} }),
 		task.RegisterErrorFields("gdask.KilledWorkerError", func(e *KilledWorkerError) killedWorker {
-			return killedWorker{e.Task.Key, e.Task.Message, e.Task.Stack, e.Attempts}
+			return killedWorker{Key: e.Task.Key, Message: e.Task.Message, Stack: e.Task.Stack, Attempts: e.Attempts}
 		}, func(k killedWorker) *KilledWorkerError {
 			return &KilledWorkerError{
 				Task:     &TaskError{Key: k.Key, Message: k.Message, Stack: k.Stack},
@@ -184,7 +187,7 @@ func registerOwnErrors() error {
 			}
 		}),
 		task.RegisterErrorFields("gdask.ActorCallError", func(e *ActorCallError) actorCall {
-			return actorCall{e.Key, e.Method, e.Message, e.Stack}
+			return actorCall{Key: e.Key, Method: e.Method, Message: e.Message, Stack: e.Stack}
 		}, func(c actorCall) *ActorCallError {
 			return &ActorCallError{Key: c.Key, Method: c.Method, Message: c.Message, Stack: c.Stack}
 		}),

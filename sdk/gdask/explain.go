@@ -114,13 +114,14 @@ func (a Admin) CallStack(ctx context.Context, tasks ...any) ([]CallStack, error)
 	}
 
 	var stacks []CallStack
-	var broken error
+	var decodeErr error
 	err = a.c.callForMap(ctx, "call_stack", optionalField("keys", keys), func(worker wire.Key, raw []byte) {
-		broken = errors.Join(broken, eachEntry(raw, func(k wire.Key, lines []byte) {
-			stacks = append(stacks, CallStack{k.String(), worker.String(), textsOf(lines)})
-		}))
+		err := eachEntry(raw, func(k wire.Key, lines []byte) {
+			stacks = append(stacks, CallStack{Key: k.String(), Worker: worker.String(), Stack: textsOf(lines)})
+		})
+		decodeErr = errors.Join(decodeErr, err)
 	})
-	return stacks, errors.Join(err, broken)
+	return stacks, errors.Join(err, decodeErr)
 }
 
 // ProfileOptions filters the samples returned by [Admin.Profile]. The zero value selects
@@ -186,11 +187,11 @@ func (a Admin) Explain(ctx context.Context, tasks ...any) (map[string][]string, 
 		return nil, err
 	}
 
-	sentences := make(map[string][]string, len(keys))
+	explanations := make(map[string][]string, len(keys))
 	err = a.c.callForMap(ctx, "explain", []any{"keys", keys}, func(k wire.Key, lines []byte) {
-		sentences[k.String()] = textsOf(lines)
+		explanations[k.String()] = textsOf(lines)
 	})
-	return sentences, err
+	return explanations, err
 }
 
 // parseKeys converts the arguments of the named method, which are futures or keys, to keys.

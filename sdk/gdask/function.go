@@ -84,7 +84,8 @@ func newFunction[R any](name string, fn any) *Function[R] {
 	if f.err == nil {
 		want := reflect.TypeFor[R]()
 		have := f.fn.Result()
-		if have != nil && have != want && !(want.Kind() == reflect.Interface && have.Implements(want)) {
+		compatible := have == nil || have == want || (want.Kind() == reflect.Interface && have.Implements(want))
+		if !compatible {
 			f.err = fmt.Errorf("gdask: function %q returns %s but is declared as Func[%s]; the types must match",
 				name, have, want)
 		}
@@ -101,9 +102,9 @@ func (f *Function[R]) Name() string { return f.name }
 
 // With returns a copy of f that uses the given options.
 func (f *Function[R]) With(o Options) *Function[R] {
-	g := *f
-	g.options = o
-	return &g
+	clone := *f
+	clone.options = o
+	return &clone
 }
 
 // runtimeGo is the runtime name for tasks that call Go functions.
@@ -151,7 +152,8 @@ func checkNotRunning(what string) error {
 // callerOfThisPackage returns the file and line of the nearest caller outside this package.
 func callerOfThisPackage() string {
 	callers := make([]uintptr, 16)
-	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers)])
+	n := runtime.Callers(2, callers)
+	frames := runtime.CallersFrames(callers[:n])
 	for {
 		f, more := frames.Next()
 		if !more || !strings.HasPrefix(f.Function, "github.com/gdask/gdask/sdk/gdask.") {

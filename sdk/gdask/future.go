@@ -44,6 +44,7 @@ type AnyFuture interface {
 
 	// Release signals that the result is no longer needed.
 	Release()
+
 	untyped() *client.Future
 }
 
@@ -147,8 +148,8 @@ func (f *Future[R]) Client() *Client { return f.c }
 // traceback, or "" if there is none. It returns an error only if ctx is done.
 func (f *Future[R]) Traceback(ctx context.Context) (string, error) {
 	err := f.Exception(ctx)
-	if te, ok := errors.AsType[*TaskError](err); ok {
-		return te.Stack, nil
+	if taskErr, ok := errors.AsType[*TaskError](err); ok {
+		return taskErr.Stack, nil
 	}
 
 	if ctx.Err() != nil {

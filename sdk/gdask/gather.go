@@ -22,35 +22,35 @@ const SkipErrors GatherOption = 1
 // future fails, Gather returns its error without waiting for the rest, unless
 // [SkipErrors] is given.
 func Gather[R any](ctx context.Context, fs []*Future[R], options ...GatherOption) ([]R, error) {
-	c, all, err := untypedFutures(fs)
+	c, untyped, err := untypedFutures(fs)
 	if err != nil {
 		return nil, err
 	}
-	if len(all) == 0 {
+	if len(untyped) == 0 {
 		return []R{}, nil
 	}
 
 	defer runtime.KeepAlive(fs)
 
-	outcomes, err := c.Gather(ctx, all, !slices.Contains(options, SkipErrors))
+	outcomes, err := c.Gather(ctx, untyped, !slices.Contains(options, SkipErrors))
 	if err != nil {
 		return nil, err
 	}
 
-	rs := make([]R, 0, len(outcomes))
-	for i, o := range outcomes {
-		if o.Err != nil {
+	results := make([]R, 0, len(outcomes))
+	for i, outcome := range outcomes {
+		if outcome.Err != nil {
 			continue
 		}
 
-		r, err := fs[i].decode(o.Value)
+		r, err := fs[i].decode(outcome.Value)
 		if err != nil {
 			return nil, err
 		}
-		rs = append(rs, r)
+		results = append(results, r)
 	}
 
-	return rs, nil
+	return results, nil
 }
 
 // gatherAndRelease returns the futures' results or the first error, and releases the futures.
@@ -118,8 +118,9 @@ func scatterItem[T any](c *Client, v T, noHash bool) (client.Item, error) {
 	item := client.Item{Nbytes: task.Sizeof(v), Typename: reflect.TypeFor[T]().String()}
 	suffix := randomText()
 	if !noHash {
+		call := &task.Call{Name: item.Typename, Args: []task.Arg{{Value: v}}}
 		var err error
-		if suffix, err = (&task.Call{Name: item.Typename, Args: []task.Arg{{Value: v}}}).Hash(""); err != nil {
+		if suffix, err = call.Hash(""); err != nil {
 			return item, fmt.Errorf("%w; or set NoHash", err)
 		}
 	}

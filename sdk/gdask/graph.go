@@ -50,8 +50,9 @@ type graphTask struct {
 
 	// Futures and actors among the arguments. Referencing them here keeps their results
 	// alive in the cluster.
-	futures    []AnyFuture
-	actors     []actorArgument
+	futures []AnyFuture
+	actors  []actorArgument
+
 	mismatches []task.Mismatch
 	err        error
 }
@@ -112,12 +113,12 @@ func (d *Delayed[R]) graphTask() *graphTask { return d.task }
 
 // Compute runs the call and its dependencies and returns the result.
 func (d *Delayed[R]) Compute(ctx context.Context, c *Client) (R, error) {
-	rs, err := Compute(ctx, c, d)
+	results, err := Compute(ctx, c, d)
 	if err != nil {
 		var zero R
 		return zero, err
 	}
-	return rs[0], nil
+	return results[0], nil
 }
 
 // Persist submits the call and its dependencies and returns a future for the result,
@@ -128,7 +129,9 @@ func (d *Delayed[R]) Persist(c *Client) *Future[R] { return Persist(c, d)[0] }
 // first error. When called from a task, it gives up the task's slot on the worker while
 // waiting.
 func Compute[R any](ctx context.Context, c *Client, ds ...*Delayed[R]) ([]R, error) {
-	defer releaseSlot(ctx, c)()
+	rejoin := releaseSlot(ctx, c)
+	defer rejoin()
+
 	fs := Persist(c, ds...)
 	defer Release(fs...)
 	return Gather(ctx, fs)
@@ -156,10 +159,10 @@ func Persist[R any](c *Client, ds ...*Delayed[R]) []*Future[R] {
 	}
 
 	futures, err := c.persist(tasks, keys)
-	if err == nil || len(ds) == 0 {
-		return newFutures[R](c, futures)
+	if err != nil && len(ds) > 0 {
+		futures = c.client.RefuseCalls(keys[0].Prefix(), err, keys...)
 	}
-	return newFutures[R](c, c.client.RefuseCalls(keys[0].Prefix(), err, keys...))
+	return newFutures[R](c, futures)
 }
 
 // persist submits the tasks needed to compute the wanted keys and returns futures for
@@ -204,9 +207,10 @@ func (c *Client) graphTasks(roots []*graphTask) (all []*graphTask, known map[wir
 	seen := map[wire.Key]bool{}
 	known = map[wire.Key]bool{}
 
-	for todo := slices.Clone(roots); len(todo) > 0; {
-		t := todo[len(todo)-1]
-		todo = todo[:len(todo)-1]
+	stack := slices.Clone(roots)
+	for len(stack) > 0 {
+		t := stack[len(stack)-1]
+		stack = stack[:len(stack)-1]
 		if seen[t.key] {
 			continue
 		}
@@ -228,7 +232,7 @@ func (c *Client) graphTasks(roots []*graphTask) (all []*graphTask, known map[wir
 		}
 
 		all = append(all, t)
-		todo = append(todo, t.inputs...)
+		stack = append(stack, t.inputs...)
 	}
 
 	return all, known, nil
@@ -288,6 +292,7 @@ func (g *Graph) Set(key string, d AnyDelayed) {
 	if g.tasks[k] != nil && g.err == nil {
 		g.err = fmt.Errorf("gdask: duplicate key %s in graph; each task needs a unique key", key)
 	}
+
 	t := *d.graphTask()
 	t.key = k
 	g.tasks[k] = &t
@@ -324,25 +329,26 @@ func (g *Graph) persist(c *Client, keys []string) ([]client.Future, []wire.Key, 
 // Get runs the tasks with the given keys, along with their dependencies, and returns
 // their results. Each result has the return type of its task's function.
 func (g *Graph) Get(ctx context.Context, c *Client, keys ...string) ([]any, error) {
-	defer releaseSlot(ctx, c)()
+	rejoin := releaseSlot(ctx, c)
+	defer rejoin()
 
 	futures, wanted, err := g.persist(c, keys)
 	if err != nil {
 		return nil, err
 	}
 
-	out, err := c.gatherAndRelease(ctx, futures)
+	outcomes, err := c.gatherAndRelease(ctx, futures)
 	if err != nil {
 		return nil, err
 	}
 
-	rs := make([]any, len(wanted))
+	results := make([]any, len(wanted))
 	for i, k := range wanted {
-		if rs[i], err = task.DecodeValue(out[i].Value, g.tasks[k].function.Result()); err != nil {
+		if results[i], err = task.DecodeValue(outcomes[i].Value, g.tasks[k].function.Result()); err != nil {
 			return nil, fmt.Errorf("gdask: result of %s: %w", k, err)
 		}
 	}
-	return rs, nil
+	return results, nil
 }
 
 const (
@@ -356,9 +362,10 @@ const (
 
 // graphSize tracks a graph's total size and its largest task.
 type graphSize struct {
-	tasks               int64
-	bytes, largestBytes int64
-	largestTask         wire.TaskDef
+	tasks        int64
+	bytes        int64
+	largestBytes int64
+	largestTask  wire.TaskDef
 }
 
 func (s *graphSize) add(defs []wire.TaskDef) {
@@ -386,13 +393,13 @@ func (c *Client) warnIfLarge(s *graphSize) {
 		return
 	}
 
-	what := "several arguments"
+	largest := "several arguments"
 	if call, err := task.DecodeCall(s.largestTask.RunSpec); err == nil {
 		i, typ, n := call.LargestArgument()
-		what = units.FormatBytes(n) + " in argument " + strconv.Itoa(i+1) + " of " + call.Name + typ
+		largest = units.FormatBytes(n) + " in argument " + strconv.Itoa(i+1) + " of " + call.Name + typ
 	}
 
 	c.logger.Warn("sending a large graph; scatter large values first and pass their futures",
 		"size", units.FormatBytes(s.bytes), "threshold", units.FormatBytes(c.largeGraphBytes),
-		"largest task", s.largestTask.Key.Short(), "largest argument", what)
+		"largest task", s.largestTask.Key.Short(), "largest argument", largest)
 }

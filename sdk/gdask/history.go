@@ -12,7 +12,8 @@ import (
 // cluster, with who made them. If last is 0, it covers the scheduler's entire uptime.
 func (a Admin) History(ctx context.Context, last time.Duration) (*status.History, error) {
 	h := new(status.History)
-	return h, a.c.callForJSON(ctx, "history", h, "last", last.Seconds())
+	err := a.c.callForJSON(ctx, "history", h, "last", last.Seconds())
+	return h, err
 }
 
 // Errors returns task failures grouped by cause, even if the task was later retried or
@@ -20,5 +21,6 @@ func (a Admin) History(ctx context.Context, last time.Duration) (*status.History
 // are returned.
 func (a Admin) Errors(ctx context.Context, last time.Duration) (*status.Errors, error) {
 	e := new(status.Errors)
-	return e, a.c.callForJSON(ctx, "errors", e, "last", last.Seconds())
+	err := a.c.callForJSON(ctx, "errors", e, "last", last.Seconds())
+	return e, err
 }

@@ -49,6 +49,7 @@ func Main(run func(ctx context.Context) error) {
 	_, isPlugin := pluginhandshake.Requested()
 	switch {
 	case err != nil:
+		// A registration failed, which is reported below.
 	case worker.ProgramHostRequested():
 		err = serveFunctions()
 		process.KillDaemons() // normally the worker's job, but it may have been killed
@@ -82,6 +83,7 @@ func serveFunctions() error {
 
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	process.LeaveHangUpsToParent()
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	return worker.ServeProgram(ctx, functions, transports)
@@ -142,7 +144,11 @@ func announceClosing() {
 	if interruptsAreSilent.Load() {
 		return
 	}
-	defer lifeline.IgnoreBrokenPipes()() // in a pipeline, the interrupt may also have killed the reader
+
+	// In a pipeline, the interrupt may also have killed the reader.
+	restore := lifeline.IgnoreBrokenPipes()
+	defer restore()
+
 	_, _ = fmt.Fprintln(os.Stderr, "gdask: shutting down; interrupt again to kill")
 }
 
@@ -152,26 +158,26 @@ func announceClosing() {
 // is closed. A repeated SIGHUP is ignored, because the shell and the terminal each send
 // one.
 func awaitSecondInterrupt(signals <-chan os.Signal, cancel func()) (message string, status int) {
-	var first time.Time
-	var hungUp <-chan time.Time
+	var firstSignalAt time.Time
+	var hangUpExpired <-chan time.Time
 	for {
 		select {
-		case s, ok := <-signals:
+		case sig, ok := <-signals:
 			switch {
 			case !ok:
 				return "", 0
-			case s == syscall.SIGHUP && hungUp == nil:
-				hungUp = time.After(hangUpTimeout)
-			case s != syscall.SIGHUP && !first.IsZero() && time.Since(first) >= secondInterrupt:
+			case sig == syscall.SIGHUP && hangUpExpired == nil:
+				hangUpExpired = time.After(hangUpTimeout)
+			case sig != syscall.SIGHUP && !firstSignalAt.IsZero() && time.Since(firstSignalAt) >= secondInterrupt:
 				return "killed by a second interrupt", exitInterrupted
 			}
 
-			if first.IsZero() {
-				first = time.Now()
+			if firstSignalAt.IsZero() {
+				firstSignalAt = time.Now()
 				cancel()
 			}
 
-		case <-hungUp:
+		case <-hangUpExpired:
 			return fmt.Sprintf("killed: did not exit within %v of SIGHUP", hangUpTimeout), exitHungUp
 		}
 	}

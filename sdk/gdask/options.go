@@ -88,7 +88,6 @@ type Options struct {
 //	urgent := c.Annotate(gdask.Options{Priority: 10})
 //	f := Work.Submit(urgent, 1)
 func (c *Client) Annotate(o Options) *Client {
-	view := *c
 	o.Key = ""
 	o.Keys = nil
 	o.BatchSize = 0
@@ -98,6 +97,7 @@ func (c *Client) Annotate(o Options) *Client {
 		merged = c.options.merge(o)
 	}
 
+	view := *c
 	view.options = &merged
 	return &view
 }
@@ -182,15 +182,15 @@ func (o *Options) annotations(key string) (wire.Opaque, error) {
 
 	values := make(map[string]any, len(o.Annotations))
 	for name, v := range o.Annotations {
-		if of, ok := v.(func(key string) any); ok {
-			v = of(key)
+		if compute, ok := v.(func(key string) any); ok {
+			v = compute(key)
 		}
 		values[name] = v
 	}
 
-	a, err := task.EncodeValue(values)
+	encoded, err := task.EncodeValue(values)
 	if err != nil {
-		return a, fmt.Errorf("gdask: annotations of %s: %w", key, err)
+		return encoded, fmt.Errorf("gdask: annotations of %s: %w", key, err)
 	}
-	return a, nil
+	return encoded, nil
 }

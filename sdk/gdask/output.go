@@ -78,6 +78,7 @@ func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) er
 	inWorker := worker.IsProgramHost() || os.Getenv(pluginhandshake.CookieEnv) != ""
 	switch {
 	case c.cluster != nil || inWorker:
+		// Leave stderr nil.
 	case os.Getenv(wire.OutputShownEnv) == c.client.Address():
 		c.printing.stderr = io.Discard
 	default:
@@ -125,7 +126,7 @@ func (p *printing) show(topic string, format func(client.TopicEvent) (to io.Writ
 			to, text := format(e)
 
 			p.writing.Lock()
-			_, _ = io.WriteString(stdstreams.Original(to), text) // like fmt.Print, there is nowhere to report an error
+			_, _ = io.WriteString(stdstreams.Original(to), text) // there is nowhere to report an error
 			p.writing.Unlock()
 		}
 	})
@@ -140,11 +141,14 @@ func (p *printing) showOutput(program string) {
 		return
 	}
 
-	if _, known := p.programs.LoadOrStore(program, true); !known {
-		_ = p.show(wire.OutputTopic(program), func(e client.TopicEvent) (io.Writer, string) { // fails if the client is closed
-			return p.stderr, formatOutput(e)
-		})
+	if _, known := p.programs.LoadOrStore(program, true); known {
+		return
 	}
+
+	// Subscribing fails only if the client is closed.
+	_ = p.show(wire.OutputTopic(program), func(e client.TopicEvent) (io.Writer, string) {
+		return p.stderr, formatOutput(e)
+	})
 }
 
 // isShown reports whether e is a duplicate, sent by ForwardOutput, of output that is
@@ -208,15 +212,18 @@ func formatPrinted(e client.TopicEvent) (forStderr bool, text string) {
 	for i := range args {
 		words[i] = fmt.Sprint(args[i])
 	}
-	return m["file"] == 2, strings.Join(words, stringOr(m["sep"], " ")) + stringOr(m["end"], "\n")
+
+	sep := stringOr(m["sep"], " ")
+	end := stringOr(m["end"], "\n")
+	return m["file"] == 2, strings.Join(words, sep) + end
 }
 
-// stringOr returns v if it is a string, and absent otherwise.
-func stringOr(v any, absent string) string {
+// stringOr returns v if it is a string, and fallback otherwise.
+func stringOr(v any, fallback string) string {
 	if s, ok := v.(string); ok {
 		return s
 	}
-	return absent
+	return fallback
 }
 
 // Logger returns the logger of the worker that is running the task. ctx is the context
@@ -238,7 +245,7 @@ func logLines(raw []byte) []LogLine {
 	lines := make([]LogLine, 0, len(rows))
 	for _, r := range rows {
 		if pair := textsOf(r); len(pair) >= 2 {
-			lines = append(lines, LogLine{pair[len(pair)-2], pair[len(pair)-1]})
+			lines = append(lines, LogLine{Level: pair[len(pair)-2], Text: pair[len(pair)-1]})
 		}
 	}
 	return lines
@@ -298,7 +305,7 @@ const (
 // ForwardLogging forwards the logs of all current and future workers to the given logger,
 // filtered by the logger's level. The returned function stops forwarding for all clients.
 func (a Admin) ForwardLogging(ctx context.Context, to hclog.Logger) (stop func(ctx context.Context) error, err error) {
-	s, err := a.c.client.Subscribe(logTopic)
+	subscription, err := a.c.client.Subscribe(logTopic)
 	if err != nil {
 		return nil, err
 	}
@@ -308,15 +315,15 @@ func (a Admin) ForwardLogging(ctx context.Context, to hclog.Logger) (stop func(c
 	_, err = a.c.client.Call(ctx, "register_worker_plugin", "plugin", wire.BytesOpaque(plugin.Bytes()),
 		"name", logPlugin, "idempotent", false)
 	if err != nil {
-		s.Close()
+		subscription.Close()
 		return nil, fmt.Errorf("gdask: forward logs: %w", err)
 	}
 
 	var reader sync.WaitGroup
-	untilClosed := context.WithoutCancel(ctx)
+	readCtx := context.WithoutCancel(ctx)
 	reader.Go(func() {
 		for {
-			e, err := s.Next(untilClosed)
+			e, err := subscription.Next(readCtx)
 			if err != nil {
 				return
 			}
@@ -324,14 +331,16 @@ func (a Admin) ForwardLogging(ctx context.Context, to hclog.Logger) (stop func(c
 		}
 	})
 
-	return func(ctx context.Context) (err error) {
-		s.Close()
+	stop = func(ctx context.Context) (err error) {
+		subscription.Close()
 		reader.Wait()
+
 		if a.c.client.Err() == nil {
 			_, err = a.c.client.Call(ctx, "unregister_worker_plugin", "name", logPlugin)
 		}
 		return err
-	}, nil
+	}
+	return stop, nil
 }
 
 // forwardRecord logs one record received from a worker.
@@ -355,5 +364,8 @@ func forwardRecord(to hclog.Logger, e client.TopicEvent) {
 	if w := stringOr(record["worker"], ""); w != "" {
 		args = append(args, "worker", w)
 	}
-	to.Log(level, textutil.EscapeLines(stringOr(record["msg"], ""), logs.Continued), args...) // hclog writes messages verbatim
+
+	// Escape the message, because hclog writes it verbatim.
+	message := textutil.EscapeLines(stringOr(record["msg"], ""), logs.Continued)
+	to.Log(level, message, args...)
 }

@@ -148,9 +148,9 @@ func PythonProgram(file string, o PythonOptions) *Program {
 
 // executable bundles the program into the single file that workers run.
 func (o *PythonOptions) executable(file string) ([]byte, error) {
-	from := o.Files
-	if from == nil {
-		from = os.DirFS(".")
+	fsys := o.Files
+	if fsys == nil {
+		fsys = os.DirFS(".")
 	}
 
 	name, isPython := strings.CutSuffix(path.Base(file), ".py")
@@ -158,18 +158,18 @@ func (o *PythonOptions) executable(file string) ([]byte, error) {
 		return nil, fmt.Errorf("file name must end in .py")
 	}
 
-	text, err := fs.ReadFile(from, file)
+	source, err := fs.ReadFile(fsys, file)
 	if err != nil {
 		return nil, err
 	}
 
-	files := map[string][]byte{name + ".py": text}
+	files := map[string][]byte{name + ".py": source}
 	for _, root := range o.Include {
-		err := fs.WalkDir(from, root, func(at string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() || path.Ext(at) == ".pyc" {
+		err := fs.WalkDir(fsys, root, func(entryPath string, d fs.DirEntry, err error) error {
+			if err != nil || d.IsDir() || path.Ext(entryPath) == ".pyc" {
 				return err
 			}
-			files[at], err = fs.ReadFile(from, at)
+			files[entryPath], err = fs.ReadFile(fsys, entryPath)
 			return err
 		})
 		if err != nil {
@@ -216,15 +216,15 @@ func (a Admin) RemoveProgram(ctx context.Context, name string) (ProgramInfo, err
 	return newProgramInfo(&answer), err
 }
 
-func newProgramInfo(i *delivery.Info) ProgramInfo {
+func newProgramInfo(info *delivery.Info) ProgramInfo {
 	return ProgramInfo{
-		ID:        i.ID,
-		Name:      i.Name,
-		Platforms: i.Platforms,
-		Size:      i.Size,
-		Stored:    i.Stored,
-		Since:     time.UnixMilli(int64(i.Since * 1000)),
-		Clients:   i.Clients,
-		Workers:   i.Workers,
+		ID:        info.ID,
+		Name:      info.Name,
+		Platforms: info.Platforms,
+		Size:      info.Size,
+		Stored:    info.Stored,
+		Since:     time.UnixMilli(int64(info.Since * 1000)),
+		Clients:   info.Clients,
+		Workers:   info.Workers,
 	}
 }

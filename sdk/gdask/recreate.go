@@ -85,7 +85,9 @@ func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
 		return nil, fmt.Errorf("gdask: fetch inputs of %s: %w", k, err)
 	}
 
-	args, err := f.Bind(call, func(k wire.Key, t reflect.Type) (any, error) { return task.DecodeValue(inputs[k], t) })
+	args, err := f.Bind(call, func(k wire.Key, t reflect.Type) (any, error) {
+		return task.DecodeValue(inputs[k], t)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -95,14 +97,14 @@ func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
 // inputs fetches the results that call depends on. Lost results are recomputed.
 func (c *Client) inputs(ctx context.Context, call *task.Call) (map[wire.Key]wire.Opaque, error) {
 	keys := call.Dependencies()
-	out, err := c.gatherAndRelease(ctx, c.client.FuturesOf(keys))
+	outcomes, err := c.gatherAndRelease(ctx, c.client.FuturesOf(keys))
 	if err != nil {
 		return nil, err
 	}
 
-	values := make(map[wire.Key]wire.Opaque, len(out))
-	for i := range out {
-		values[keys[i]] = out[i].Value
+	values := make(map[wire.Key]wire.Opaque, len(outcomes))
+	for i := range outcomes {
+		values[keys[i]] = outcomes[i].Value
 	}
 	return values, nil
 }

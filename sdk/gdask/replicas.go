@@ -146,11 +146,11 @@ func (c *Client) keysByWorker(ctx context.Context, op string, workers []string) 
 	keys := map[string][]string{}
 	err := c.callForMap(ctx, op, optionalField("workers", workers), func(worker wire.Key, raw []byte) {
 		list := items(raw)
-		texts := make([]string, len(list))
+		names := make([]string, len(list))
 		for i := range list {
-			texts[i] = wire.Key(list[i]).String()
+			names[i] = wire.Key(list[i]).String()
 		}
-		keys[worker.String()] = texts
+		keys[worker.String()] = names
 	})
 	return keys, err
 }
@@ -182,6 +182,8 @@ func (a Admin) NBytesByPrefix(ctx context.Context) (map[string]int64, error) {
 
 func (c *Client) sizes(ctx context.Context, fields ...any) (map[string]int64, error) {
 	sizes := map[string]int64{}
-	err := c.callForMap(ctx, "nbytes", fields, func(k wire.Key, n []byte) { sizes[k.String()] = int64(numberOf(n)) })
+	err := c.callForMap(ctx, "nbytes", fields, func(k wire.Key, n []byte) {
+		sizes[k.String()] = int64(numberOf(n))
+	})
 	return sizes, err
 }

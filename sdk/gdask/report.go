@@ -42,7 +42,7 @@ type TaskStream struct {
 // the most recent runs, up to its TaskStreamLength option.
 func (a Admin) StartTaskStream(ctx context.Context) (*TaskStream, error) {
 	first, err := a.c.client.Call(ctx, "get_task_stream_index")
-	return &TaskStream{a.c, int64(numberOf(first.Raw))}, err
+	return &TaskStream{c: a.c, first: int64(numberOf(first.Raw))}, err
 }
 
 // Runs returns the runs that have finished since the stream was started, oldest first.
@@ -77,8 +77,12 @@ func decodeRun(raw []byte) (TaskRun, error) {
 		Type:   textOf(field(raw, "typename")),
 	}
 	for _, p := range items(field(raw, "startstops")) {
-		r.Phases = append(r.Phases,
-			TaskPhase{textOf(field(p, "action")), textOf(field(p, "source")), timeOf(field(p, "start")), timeOf(field(p, "stop"))})
+		r.Phases = append(r.Phases, TaskPhase{
+			Action: textOf(field(p, "action")),
+			Source: textOf(field(p, "source")),
+			Start:  timeOf(field(p, "start")),
+			Stop:   timeOf(field(p, "stop")),
+		})
 	}
 	return r, err
 }
@@ -98,7 +102,8 @@ func (a Admin) PerformanceReport(ctx context.Context, file string, do func(ctx c
 	}
 
 	start := time.Now()
-	failed := do(ctx)
+	runErr := do(ctx)
+
 	page, err := a.PerformancePage(context.WithoutCancel(ctx), start, code)
 	if err == nil {
 		err = os.WriteFile(file, []byte(page), 0o644)
@@ -106,7 +111,7 @@ func (a Admin) PerformanceReport(ctx context.Context, file string, do func(ctx c
 	if err != nil {
 		err = fmt.Errorf("gdask: performance report: %w", err)
 	}
-	return errors.Join(failed, err)
+	return errors.Join(runErr, err)
 }
 
 // PerformancePage returns the same HTML report as [Admin.PerformanceReport], covering
@@ -135,7 +140,10 @@ func callingCode(path string, line int) string {
 	if line < 1 || line > len(lines) {
 		return code
 	}
-	return code + "\n\n" + strings.Join(lines[line-1:min(len(lines), line-1+maxCodeLines)], "\n")
+
+	start := line - 1
+	end := min(len(lines), start+maxCodeLines)
+	return code + "\n\n" + strings.Join(lines[start:end], "\n")
 }
 
 // DumpOptions configures [Admin.DumpClusterState].
@@ -177,10 +185,13 @@ func (a Admin) DumpClusterState(ctx context.Context, path string, o DumpOptions)
 	}
 
 	dir, err := os.OpenRoot(filepath.Dir(name))
-	if err == nil {
-		err = errors.Join(dump.Create(dir, filepath.Base(name), format, state.Raw), dir.Close())
-	}
 	if err != nil {
+		return "", fmt.Errorf("gdask: dump cluster state: %w", err)
+	}
+
+	writeErr := dump.Create(dir, filepath.Base(name), format, state.Raw)
+	closeErr := dir.Close()
+	if err := errors.Join(writeErr, closeErr); err != nil {
 		return "", fmt.Errorf("gdask: dump cluster state: %w", err)
 	}
 

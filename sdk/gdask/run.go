@@ -47,11 +47,11 @@ type RunErrors struct{ Errors map[string]error }
 
 // Error lists the errors, sorted by address.
 func (e *RunErrors) Error() string {
-	var texts []string
-	for _, a := range slices.Sorted(maps.Keys(e.Errors)) {
-		texts = append(texts, e.Errors[a].Error())
+	var messages []string
+	for _, address := range slices.Sorted(maps.Keys(e.Errors)) {
+		messages = append(messages, e.Errors[address].Error())
 	}
-	return fmt.Sprintf("gdask: run failed on %s: %s", units.Count(len(texts), "worker"), strings.Join(texts, "; "))
+	return fmt.Sprintf("gdask: run failed on %s: %s", units.Count(len(messages), "worker"), strings.Join(messages, "; "))
 }
 
 // Unwrap returns the individual errors.
@@ -85,7 +85,7 @@ func Run[R any](ctx context.Context, c *Client, f *Function[R], o RunOptions, ar
 	}
 
 	results := map[string]R{}
-	failed := &RunErrors{map[string]error{}}
+	failed := &RunErrors{Errors: map[string]error{}}
 	err = answers.Each(func(address string, answer wire.Opaque) {
 		err := runError(address, answer)
 		if err == nil && !o.NoWait {
@@ -96,10 +96,14 @@ func Run[R any](ctx context.Context, c *Client, f *Function[R], o RunOptions, ar
 			delete(results, address)
 		}
 	})
-	if err == nil && len(failed.Errors) > 0 {
-		err = failed
+	if err != nil {
+		return results, err
 	}
-	return results, err
+
+	if len(failed.Errors) > 0 {
+		return results, failed
+	}
+	return results, nil
 }
 
 // runRequest returns the fields of the broadcast request that calls f on the workers.
@@ -116,18 +120,18 @@ func (f *Function[R]) runRequest(o RunOptions, args []any) ([]any, error) {
 // same executable as the caller, which is the case for clusters that the program started
 // itself. The function can use [CurrentScheduler].
 func RunOnScheduler[R any](ctx context.Context, c *Client, f *Function[R], args ...any) (R, error) {
-	var none R
+	var zero R
 	fields, err := f.encodeCall(hook.CallField, args)
 	if err != nil {
-		return none, err
+		return zero, err
 	}
 
 	answer, err := c.client.Call(ctx, "run_function", append(fields, "wait", true)...)
 	if err != nil {
-		return none, fmt.Errorf("gdask: run %q on the scheduler: %w", f.name, err)
+		return zero, fmt.Errorf("gdask: run %q on the scheduler: %w", f.name, err)
 	}
 	if err := runError(c.SchedulerAddress(), answer); err != nil {
-		return none, err
+		return zero, err
 	}
 	return runResult[R](c.SchedulerAddress(), answer)
 }

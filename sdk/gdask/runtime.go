@@ -36,18 +36,18 @@ func (r *TaskRuntime[R]) Name() string { return r.name }
 
 // With returns a copy of r that uses the given options.
 func (r *TaskRuntime[R]) With(o Options) *TaskRuntime[R] {
-	other := *r
-	other.options = o
-	return &other
+	clone := *r
+	clone.options = o
+	return &clone
 }
 
 // Pure returns a copy of r whose tasks are shared by calls with equal specs, like calls to
 // a function, unless [Options.Impure] is set. By default every call has its own task,
 // because a runtime may have side effects.
 func (r *TaskRuntime[R]) Pure() *TaskRuntime[R] {
-	other := *r
-	other.pure = true
-	return &other
+	clone := *r
+	clone.pure = true
+	return &clone
 }
 
 // Submit schedules a task and returns a future for its result. The spec is usually a map,
@@ -79,7 +79,8 @@ func (r *TaskRuntime[R]) Submit(c *Client, spec any, options ...Options) *Future
 	}
 
 	defer runtime.KeepAlive(spec)
-	return newRuntimeFutures[R](c, c.submitGraph(client.Graph{Tasks: []wire.TaskDef{def}}))[0]
+	submitted := c.submitGraph(client.Graph{Tasks: []wire.TaskDef{def}})
+	return newRuntimeFutures[R](c, submitted)[0]
 }
 
 // Map is like [TaskRuntime.Submit], for each element of the slice specs.
@@ -90,8 +91,10 @@ func (r *TaskRuntime[R]) Map(c *Client, specs any, options ...Options) []*Future
 		return []*Future[R]{s.refused(fmt.Errorf("gdask: Map of %q requires a slice of specs, got %T", r.name, specs))}
 	}
 
+	// Keys follow the same rules as in a function's Map.
 	keyOptions := Options{Key: s.options.Key, Keys: s.options.Keys, BatchSize: s.options.BatchSize}
-	nextKey, err := (&Function[R]{name: r.name, options: keyOptions}).mapKeys(list.Len())
+	function := &Function[R]{name: r.name, options: keyOptions}
+	nextKey, err := function.mapKeys(list.Len())
 	if err != nil {
 		return []*Future[R]{s.refused(err)}
 	}
@@ -101,7 +104,8 @@ func (r *TaskRuntime[R]) Map(c *Client, specs any, options ...Options) []*Future
 	var size graphSize
 	flush := func() {
 		size.add(batch)
-		futures = append(futures, newRuntimeFutures[R](c, c.submitPart(client.Graph{Tasks: batch}))...)
+		submitted := c.submitPart(client.Graph{Tasks: batch})
+		futures = append(futures, newRuntimeFutures[R](c, submitted)...)
 		batch = nil
 	}
 
@@ -139,7 +143,7 @@ type runtimeSubmission[R any] struct {
 }
 
 func (r *TaskRuntime[R]) submission(c *Client, options []Options) *runtimeSubmission[R] {
-	s := &runtimeSubmission[R]{*r, c, c.client.RuntimeChecker(r.name)}
+	s := &runtimeSubmission[R]{TaskRuntime: *r, c: c, check: c.client.RuntimeChecker(r.name)}
 	for _, o := range options {
 		if o.Key == "" && o.Keys == nil {
 			o.Key = s.options.Key
@@ -177,7 +181,6 @@ func (s *runtimeSubmission[R]) taskDef(value any, key wire.Key) (def wire.TaskDe
 	if err == nil {
 		err = s.check(spec)
 	}
-
 	if err != nil {
 		return def, fmt.Errorf("gdask: runtime %s: %w", s.name, err)
 	}
@@ -209,7 +212,9 @@ func (s *runtimeSubmission[R]) key(spec *runtimespec.Spec) wire.Key {
 	if !s.pure || s.options.Impure {
 		h.Write([]byte(rand.Text()))
 	}
-	return wire.StrKey(fmt.Sprintf("%s-%x", cmp.Or(s.keyPrefix, s.name), h.Sum(nil)[:16]))
+
+	prefix := cmp.Or(s.keyPrefix, s.name)
+	return wire.StrKey(fmt.Sprintf("%s-%x", prefix, h.Sum(nil)[:16]))
 }
 
 // newRuntimeFutures is like newFutures, for tasks whose results are plain values.

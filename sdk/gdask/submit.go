@@ -36,7 +36,9 @@ func (f *Function[R]) Submit(c *Client, args ...any) *Future[R] {
 	if err != nil {
 		return f.refused(c, def.Key, err)
 	}
-	return newFutures[R](c, c.submitGraph(client.Graph{Tasks: []wire.TaskDef{def}}))[0]
+
+	submitted := c.submitGraph(client.Graph{Tasks: []wire.TaskDef{def}})
+	return newFutures[R](c, submitted)[0]
 }
 
 // Map submits one call to f for each element of a slice:
@@ -52,31 +54,34 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 		return []*Future[R]{f.refused(c, wire.StrKey(f.name), err)}
 	}
 
-	keys, err := f.withClientOptions(c).mapKeys(n)
+	nextKey, err := f.withClientOptions(c).mapKeys(n)
 	if err != nil {
 		return []*Future[R]{f.refused(c, wire.StrKey(f.name), err)}
 	}
 
 	futures := make([]*Future[R], 0, n)
-	batch := cmp.Or(f.options.BatchSize, firstBatchSize)
+	batchSize := cmp.Or(f.options.BatchSize, firstBatchSize)
 	args := make([]any, len(cols))
+
 	var size graphSize
-	submit := func(defs []wire.TaskDef) []client.Future {
+	submit := func(defs []wire.TaskDef) {
 		size.add(defs)
-		return c.submitPart(client.Graph{Tasks: defs})
+		submitted := c.submitPart(client.Graph{Tasks: defs})
+		futures = append(futures, newFutures[R](c, submitted)...)
 	}
 
 	for start := 0; start < n; {
-		end := min(start+batch, n)
+		end := min(start+batchSize, n)
 		defs := make([]wire.TaskDef, 0, end-start)
 		for i := start; i < end; i++ {
 			for j, col := range cols {
 				args[j] = col(i)
 			}
 
-			def, err := f.taskDef(c, args, keys)
+			def, err := f.taskDef(c, args, nextKey)
 			if err != nil {
-				futures = append(futures, newFutures[R](c, submit(defs))...)
+				// Submit the preceding calls first, to keep the futures in order.
+				submit(defs)
 				futures = append(futures, f.refused(c, def.Key, err))
 				defs = defs[len(defs):]
 				continue
@@ -85,11 +90,11 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 			def.Order = int64(i)
 			defs = append(defs, def)
 		}
+		submit(defs)
 
-		futures = append(futures, newFutures[R](c, submit(defs))...)
 		start = end
 		if f.options.BatchSize == 0 {
-			batch = min(2*batch, defaultBatchSize)
+			batchSize = min(2*batchSize, defaultBatchSize)
 		}
 	}
 
@@ -239,10 +244,12 @@ func (f *Function[R]) call(c *Client, args []any) (*task.Call, error) {
 	}
 
 	call, err := f.fn.NewCall(args...)
-	if err == nil {
-		c.warnOfMismatches(f.fn, f.fn.Mismatches(args))
+	if err != nil {
+		return call, err
 	}
-	return call, err
+
+	c.warnOfMismatches(f.fn, f.fn.Mismatches(args))
+	return call, nil
 }
 
 // warnedMismatches records the function parameters that warnOfMismatches has already reported.
@@ -253,10 +260,13 @@ var warnedMismatches sync.Map
 func (c *Client) warnOfMismatches(f *task.Function, found []task.Mismatch) {
 	for _, m := range found {
 		parameter := min(m.Argument, f.NumIn()-1) // variadic arguments share the last parameter
-		if _, known := warnedMismatches.LoadOrStore(fmt.Sprint(parameter, f.Name()), true); !known {
-			c.logger.Warn("future type differs from parameter type; the task will fail unless the result converts exactly",
-				"function", f.Name(), "parameter", parameter+1, "type", m.Want, "future", m.Have)
+		id := fmt.Sprint(parameter, f.Name())
+		if _, warned := warnedMismatches.LoadOrStore(id, true); warned {
+			continue
 		}
+
+		c.logger.Warn("future type differs from parameter type; the task will fail unless the result converts exactly",
+			"function", f.Name(), "parameter", parameter+1, "type", m.Want, "future", m.Have)
 	}
 }
 
@@ -278,8 +288,10 @@ func (f *Function[R]) key(call *task.Call) (wire.Key, error) {
 		return wire.StrKey(f.name), err
 	}
 
-	var space [96]byte
-	text, err := call.AppendHash(append(append(space[:0], f.name...), '-'), program)
+	var buf [96]byte
+	text := append(buf[:0], f.name...)
+	text = append(text, '-')
+	text, err = call.AppendHash(text, program)
 	if err != nil {
 		return wire.StrKey(f.name), fmt.Errorf("gdask: %w; or set Impure", err)
 	}
@@ -301,8 +313,8 @@ func (f *Function[R]) columns(slices []any) ([]func(int) any, int, error) {
 			cols[j] = func(int) any { return s }
 			continue
 		}
-		cols[j] = column(s, rv)
 
+		cols[j] = column(s, rv)
 		if n < 0 || rv.Len() < n {
 			n = rv.Len()
 		}
@@ -340,8 +352,8 @@ func (c *Client) submitGraph(g client.Graph) []client.Future {
 func (c *Client) submitPart(g client.Graph) []client.Future {
 	g.SubmittingTask = c.parentTask
 	g.Program = commonProgram(g.Tasks)
-	c.printing.showOutput(g.Program)
 
+	c.printing.showOutput(g.Program)
 	if g.Program == "" {
 		for i := range g.Tasks {
 			c.printing.showOutput(g.Tasks[i].Program)
@@ -359,20 +371,20 @@ func copyLargeArguments(tasks []wire.TaskDef) {
 	var copies map[*byte][]byte
 	for i := range tasks {
 		frames := tasks[i].RunSpec.Frames
-		for j, f := range frames {
-			if len(f) < task.FrameSize { // header for the next frame
+		for j, frame := range frames {
+			if len(frame) < task.FrameSize { // header for the next frame
 				continue
 			}
 
-			same := copies[&f[0]]
-			if len(same) != len(f) {
+			copied := copies[&frame[0]]
+			if len(copied) != len(frame) {
 				if copies == nil {
 					copies = make(map[*byte][]byte)
 				}
-				same = wire.CopyFrame(f)
-				copies[&f[0]] = same
+				copied = wire.CopyFrame(frame)
+				copies[&frame[0]] = copied
 			}
-			frames[j] = same
+			frames[j] = copied
 		}
 	}
 }
@@ -383,7 +395,8 @@ func (c *Client) checkArgs(args []any) error {
 	for _, a := range args {
 		var err error
 		switch a := a.(type) {
-		case nil, bool, int, float64, string, []byte, []int, []float64: // common types that cannot contain futures
+		case nil, bool, int, float64, string, []byte, []int, []float64:
+			// These common types cannot contain futures.
 		case AnyFuture:
 			err = c.checkFuture(a.untyped())
 		default:

@@ -36,17 +36,17 @@ func untypedFutures[F AnyFuture](fs []F) (*client.Client, []*client.Future, erro
 // error if ctx is done, a future was cancelled, or the connection to the scheduler is
 // lost. Wait does not report task failures; use [Future.Exception] for those.
 func Wait[F AnyFuture](ctx context.Context, fs ...F) error {
-	c, all, err := untypedFutures(fs)
-	if err != nil || len(all) == 0 {
+	c, untyped, err := untypedFutures(fs)
+	if err != nil || len(untyped) == 0 {
 		return err
 	}
 
 	defer runtime.KeepAlive(fs)
 
-	if err := c.Wait(ctx, all, false); err != nil {
+	if err := c.Wait(ctx, untyped, false); err != nil {
 		return fmt.Errorf("gdask: wait for %d futures: %w", len(fs), err)
 	}
-	return c.CancelledOrLost(all)
+	return c.CancelledOrLost(untyped)
 }
 
 // Completed yields futures in the order in which they complete. Create one with
@@ -75,8 +75,8 @@ func AsCompleted[F AnyFuture](fs ...F) *Completed[F] {
 
 // Add adds futures to d. It returns an error if they belong to a different client.
 func (d *Completed[F]) Add(fs ...F) error {
-	c, all, err := untypedFutures(fs)
-	if err != nil || len(all) == 0 {
+	c, untyped, err := untypedFutures(fs)
+	if err != nil || len(untyped) == 0 {
 		return err
 	}
 
@@ -92,7 +92,7 @@ func (d *Completed[F]) Add(fs ...F) error {
 		return errDifferentClients
 	}
 
-	d.untyped.Add(all, slices.Clone(fs))
+	d.untyped.Add(untyped, slices.Clone(fs))
 	return nil
 }
 
@@ -120,13 +120,13 @@ func (d *Completed[F]) Clear() {
 // futures remain, or the context's error if ctx is done first. A future that has already
 // completed is returned even if ctx is done.
 func (d *Completed[F]) Next(ctx context.Context) (F, error) {
+	var zero F
 	fs, err := d.next(ctx, 1)
-	if err == nil && len(fs) == 0 {
-		err = ErrNoneLeft
-	}
 	if err != nil {
-		var none F
-		return none, err
+		return zero, err
+	}
+	if len(fs) == 0 {
+		return zero, ErrNoneLeft
 	}
 	return fs[0], nil
 }
@@ -137,7 +137,10 @@ func (d *Completed[F]) All(ctx context.Context) iter.Seq2[F, error] {
 	return func(yield func(F, error) bool) {
 		for {
 			f, err := d.Next(ctx)
-			if err == ErrNoneLeft || !yield(f, err) || err != nil { //nolint:errorlint // Next does not wrap it
+			if err == ErrNoneLeft { //nolint:errorlint // Next does not wrap it
+				return
+			}
+			if !yield(f, err) || err != nil {
 				return
 			}
 		}
@@ -150,7 +153,10 @@ func (d *Completed[F]) Batches(ctx context.Context) iter.Seq2[[]F, error] {
 	return func(yield func([]F, error) bool) {
 		for {
 			fs, err := d.next(ctx, 0)
-			if (err == nil && len(fs) == 0) || !yield(fs, err) || err != nil {
+			if err == nil && len(fs) == 0 {
+				return
+			}
+			if !yield(fs, err) || err != nil {
 				return
 			}
 		}
@@ -198,8 +204,11 @@ func Cancel[F AnyFuture](fs ...F) { cancelFutures(fs, false) }
 func cancelFutures[F AnyFuture](fs []F, force bool) {
 	byClient := map[*client.Client][]*client.Future{}
 	for _, f := range fs {
-		byClient[f.untyped().Client()] = append(byClient[f.untyped().Client()], f.untyped())
+		untyped := f.untyped()
+		c := untyped.Client()
+		byClient[c] = append(byClient[c], untyped)
 	}
+
 	for c, all := range byClient {
 		c.Cancel(all, force)
 	}
@@ -251,10 +260,10 @@ func Progress[F AnyFuture](ctx context.Context, w io.Writer, fs ...F) error {
 
 // progressBatch waits up to progressInterval for futures to complete.
 func progressBatch[F AnyFuture](ctx context.Context, done *Completed[F]) ([]F, error) {
-	tick, cancel := context.WithTimeout(ctx, progressInterval)
+	tickCtx, cancel := context.WithTimeout(ctx, progressInterval)
 	defer cancel()
 
-	batch, err := done.next(tick, 0)
+	batch, err := done.next(tickCtx, 0)
 	if err != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
 		return nil, nil
 	}

@@ -48,9 +48,11 @@ func (a Admin) Adapt(ctx context.Context, pool string, o *scaling.Adaptive) erro
 
 func (a Admin) changePool(ctx context.Context, op, pool string, o any) error {
 	b, err := json.Marshal(o)
-	if err == nil {
-		_, err = a.c.client.Call(ctx, op, "pool", pool, "options", string(b), "client", a.c.ID())
+	if err != nil {
+		return err
 	}
+
+	_, err = a.c.client.Call(ctx, op, "pool", pool, "options", string(b), "client", a.c.ID())
 	return err
 }
 
@@ -110,12 +112,12 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 		return nil, err
 	}
 
-	out := make(map[string]RestartOutcome, len(workers))
+	outcomes := make(map[string]RestartOutcome, len(workers))
 	var timedOut []string
 	for i, name := range workers {
 		outcome, _ := answer.Field(addresses[i])
-		out[name] = RestartOutcome(outcome.Text())
-		if out[name] == RestartTimedOut {
+		outcomes[name] = RestartOutcome(outcome.Text())
+		if outcomes[name] == RestartTimedOut {
 			timedOut = append(timedOut, name)
 		}
 	}
@@ -123,10 +125,10 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 	if len(timedOut) > 0 {
 		slices.Sort(timedOut)
 		err = fmt.Errorf("gdask: %d of %d workers did not restart within %v: %q; check their nannies' logs",
-			len(timedOut), len(out), timeout, timedOut)
+			len(timedOut), len(outcomes), timeout, timedOut)
 	}
 
-	return out, err
+	return outcomes, err
 }
 
 // addressesOf resolves worker names or addresses to addresses.
@@ -189,8 +191,8 @@ func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport
 			len(o.Workers), o.N)
 	}
 
-	fields := append([]any{"close_workers", o.Close, "report", true, "stimulus_id", a.c.ID()},
-		optionalField("workers", o.Workers)...)
+	fields := []any{"close_workers", o.Close, "report", true, "stimulus_id", a.c.ID()}
+	fields = append(fields, optionalField("workers", o.Workers)...)
 	if o.Workers == nil {
 		fields = append(fields, "n", o.N)
 	}
@@ -203,14 +205,18 @@ func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport
 		return RetireReport{}, err
 	}
 
-	r := RetireReport{Kept: map[string]string{}}
-	retired, _ := answer.Field("retired")
-	kept, _ := answer.Field("kept")
-	err = errors.Join(
-		eachEntry(retired.Raw, func(address wire.Key, _ []byte) { r.Retired = append(r.Retired, address.String()) }),
-		eachEntry(kept.Raw, func(address wire.Key, reason []byte) { r.Kept[address.String()] = textOf(reason) }),
-	)
+	report := RetireReport{Kept: map[string]string{}}
 
-	slices.Sort(r.Retired)
-	return r, err
+	retired, _ := answer.Field("retired")
+	retiredErr := eachEntry(retired.Raw, func(address wire.Key, _ []byte) {
+		report.Retired = append(report.Retired, address.String())
+	})
+	slices.Sort(report.Retired)
+
+	kept, _ := answer.Field("kept")
+	keptErr := eachEntry(kept.Raw, func(address wire.Key, reason []byte) {
+		report.Kept[address.String()] = textOf(reason)
+	})
+
+	return report, errors.Join(retiredErr, keptErr)
 }
