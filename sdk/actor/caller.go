@@ -64,37 +64,37 @@ type Call struct {
 // After any other error, including a context error, the method may or may not have run.
 func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
 	m := call.message()
-	watched, cancel := context.WithCancelCause(ctx)
+	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
-	stop := c.watch(watched, cancel, &call.Ref)
+	stop := c.watch(callCtx, cancel, &call.Ref)
 	defer stop()
 
 	address := call.Ref.Address
-	if !c.canReach(watched, address) {
+	if !c.canReach(callCtx, address) {
 		address = c.Scheduler
 		m = call.proxyMessage(m)
 	}
 
-	err := context.Cause(watched) // the actor may already have been reported lost
-	var o wire.Opaque
+	err := context.Cause(callCtx) // the actor may already have been reported lost
+	var reply wire.Opaque
 	if err == nil {
-		o, err = c.Pool.CallOnce(watched, address, m)
+		reply, err = c.Pool.CallOnce(callCtx, address, m)
 	}
 
 	if err != nil {
-		if lost, ok := errors.AsType[*LostError](context.Cause(watched)); ok {
-			return o, lost
+		if lost, ok := errors.AsType[*LostError](context.Cause(callCtx)); ok {
+			return reply, lost
 		}
-		return o, c.explainFailure(ctx, call, err)
+		return reply, c.explainFailure(ctx, call, err)
 	}
 
-	o, err = call.result(o)
+	reply, err = call.result(reply)
 	// A worker that the scheduler has given up on drops its actors, which cancels their methods.
 	if errors.Is(err, context.Canceled) && !c.isAlive(ctx, &call.Ref) {
-		return o, &LostError{Key: call.Ref.Key, Address: call.Ref.Address, Err: err}
+		return reply, &LostError{Key: call.Ref.Key, Address: call.Ref.Address, Err: err}
 	}
-	return o, err
+	return reply, err
 }
 
 // canReach reports whether this process can connect to a worker. It probes each worker
@@ -104,13 +104,14 @@ func (c *Caller) canReach(ctx context.Context, address string) bool {
 		return known == true
 	}
 
-	first, cancel := context.WithTimeout(ctx, reachTimeout)
+	probeCtx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 
-	_, err := c.Pool.CallRaw(first, address, &wire.UnknownMsg{Name: "identity"})
+	_, err := c.Pool.CallRaw(probeCtx, address, &wire.UnknownMsg{Name: "identity"})
 	_, refused := errors.AsType[*wire.RemoteError](err)
 	reached := err == nil || refused
-	if reached || (first.Err() != nil && ctx.Err() == nil) || isAddressError(err) {
+	timedOut := !reached && probeCtx.Err() != nil && ctx.Err() == nil
+	if reached || timedOut || isAddressError(err) {
 		c.reachable.Store(address, reached)
 	}
 	return reached
@@ -132,7 +133,7 @@ func (c *Caller) watch(ctx context.Context, cancel context.CancelCauseFunc, r *R
 	}
 
 	done := make(chan struct{})
-	t := time.AfterFunc(interval, func() {
+	timer := time.AfterFunc(interval, func() {
 		defer close(done)
 
 		for ctx.Err() == nil {
@@ -145,7 +146,7 @@ func (c *Caller) watch(ctx context.Context, cancel context.CancelCauseFunc, r *R
 	})
 
 	return func() bool {
-		if t.Stop() {
+		if timer.Stop() {
 			return true
 		}
 		cancel(nil)
@@ -157,34 +158,39 @@ func (c *Caller) watch(ctx context.Context, cancel context.CancelCauseFunc, r *R
 // isAlive asks the scheduler whether the actor is still on the worker named by r. It
 // returns true if the scheduler does not respond.
 func (c *Caller) isAlive(ctx context.Context, r *Ref) bool {
-	var holders wire.KeyAddresses
-	var o wire.Opaque
 	m, err := wire.NewRequest("who_has", "keys", []wire.Key{r.Key})
-	if err == nil {
-		o, err = c.Pool.CallRaw(ctx, c.Scheduler, m)
-	}
-	if err == nil {
-		o, err = encodeReply(o)
-	}
-	if err == nil {
-		_, err = holders.UnmarshalMsg(o.Raw)
-	}
 	if err != nil {
 		return true
 	}
-	return slices.ContainsFunc(holders, func(h wire.KeyAddress) bool { return slices.Contains(h.Addresses, r.Address) })
+
+	reply, err := c.Pool.CallRaw(ctx, c.Scheduler, m)
+	if err != nil {
+		return true
+	}
+	reply, err = encodeReply(reply)
+	if err != nil {
+		return true
+	}
+
+	var holders wire.KeyAddresses
+	if _, err := holders.UnmarshalMsg(reply.Raw); err != nil {
+		return true
+	}
+	return slices.ContainsFunc(holders, func(h wire.KeyAddress) bool {
+		return slices.Contains(h.Addresses, r.Address)
+	})
 }
 
 // explainFailure determines whether a call failed because the actor is gone, and returns
 // the error to report.
 func (c *Caller) explainFailure(ctx context.Context, call *Call, err error) error {
-	remote, answered := errors.AsType[*wire.RemoteError](err)
+	remote, isRemote := errors.AsType[*wire.RemoteError](err)
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case errors.Is(err, wire.ErrPoolClosed):
 		return err
-	case answered && !errors.Is(remote, knownerrors.ErrWorkerStopping):
+	case isRemote && !errors.Is(remote, knownerrors.ErrWorkerStopping):
 		return c.explainRefusal(ctx, call, remote)
 	}
 

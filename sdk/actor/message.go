@@ -12,9 +12,11 @@ import (
 // add fields prefixed with "gdask".
 func (c *Call) message() *wire.UnknownMsg {
 	if c.Attribute {
-		m, _ := wire.NewRequest("actor_attribute", "actor", c.Ref.Key, "attribute", c.Method) // keys and strings always encode
+		// Keys and strings always encode.
+		m, _ := wire.NewRequest("actor_attribute", "actor", c.Ref.Key, "attribute", c.Method)
 		return m
 	}
+
 	body := &executeMessage{c}
 	o, _ := wire.BodyOpaque(body) // cannot fail: its parts are already encoded
 	return &wire.UnknownMsg{Name: "actor_execute", Map: o}
@@ -44,12 +46,21 @@ func (e *executeMessage) MarshalMsg(b []byte) ([]byte, error) {
 	}
 
 	b = msgp.AppendMapHeader(b, fields)
-	b = msgp.AppendString(msgp.AppendString(b, "op"), "actor_execute")
-	b = append(msgp.AppendString(b, "actor"), e.Ref.Key...)
-	b = msgp.AppendString(msgp.AppendString(b, "function"), e.Method)
-	b = msgp.AppendMapHeader(msgp.AppendString(b, "kwargs"), 0)
-	b = msgp.AppendArrayHeader(msgp.AppendString(b, "args"), uint32(len(e.Args)))
 
+	b = msgp.AppendString(b, "op")
+	b = msgp.AppendString(b, "actor_execute")
+
+	b = msgp.AppendString(b, "actor")
+	b = append(b, e.Ref.Key...)
+
+	b = msgp.AppendString(b, "function")
+	b = msgp.AppendString(b, e.Method)
+
+	b = msgp.AppendString(b, "kwargs")
+	b = msgp.AppendMapHeader(b, 0)
+
+	b = msgp.AppendString(b, "args")
+	b = msgp.AppendArrayHeader(b, uint32(len(e.Args)))
 	for i := range e.Args {
 		var err error
 		if b, err = e.Args[i].MarshalMsg(b); err != nil {
@@ -61,8 +72,11 @@ func (e *executeMessage) MarshalMsg(b []byte) ([]byte, error) {
 		return b, nil
 	}
 
-	b = msgp.AppendUint64(msgp.AppendString(b, "gdask_sig"), e.Sig)
-	b = msgp.AppendArrayHeader(msgp.AppendString(b, "gdask_chain"), uint32(len(e.Chain)))
+	b = msgp.AppendString(b, "gdask_sig")
+	b = msgp.AppendUint64(b, e.Sig)
+
+	b = msgp.AppendString(b, "gdask_chain")
+	b = msgp.AppendArrayHeader(b, uint32(len(e.Chain)))
 	for _, k := range e.Chain {
 		b = append(b, k...)
 	}
@@ -70,36 +84,36 @@ func (e *executeMessage) MarshalMsg(b []byte) ([]byte, error) {
 }
 
 // result decodes the response to a call.
-func (c *Call) result(o wire.Opaque) (wire.Opaque, error) {
-	o, err := encodeReply(o)
+func (c *Call) result(reply wire.Opaque) (wire.Opaque, error) {
+	reply, err := encodeReply(reply)
 	if err != nil {
-		return o, fmt.Errorf("actor: invalid response from %s to %s: %w", c.Ref.Address, c.Method, err)
+		return reply, fmt.Errorf("actor: invalid response from %s to %s: %w", c.Ref.Address, c.Method, err)
 	}
 
-	status, _ := o.Field("status")
+	status, _ := reply.Field("status")
 	if status.Text() == "OK" {
-		value, _ := o.Field("result")
+		value, _ := reply.Field("result")
 		return value, nil
 	}
 
-	e := &CallError{Key: c.Ref.Key, Method: c.Method}
-	e.Exception, _ = o.Field("exception")
-	if text, ok := o.Field("exception_text"); ok {
-		e.Message = text.Text()
+	callErr := &CallError{Key: c.Ref.Key, Method: c.Method}
+	callErr.Exception, _ = reply.Field("exception")
+	if text, ok := reply.Field("exception_text"); ok {
+		callErr.Message = text.Text()
 	}
-	if text, ok := o.Field("traceback_text"); ok {
-		e.Stack = text.Text()
+	if text, ok := reply.Field("traceback_text"); ok {
+		callErr.Stack = text.Text()
 	}
-	e.known = wire.KnownErrors(o)
+	callErr.known = wire.KnownErrors(reply)
 
-	if e.Message == "" {
-		e.Message, _ = e.Exception.AsString()
-		if e.Message == "" {
-			e.Message = fmt.Sprintf("undecodable error from another language (%d bytes)", len(e.Exception.Raw))
+	if callErr.Message == "" {
+		callErr.Message, _ = callErr.Exception.AsString()
+		if callErr.Message == "" {
+			callErr.Message = fmt.Sprintf("undecodable error from another language (%d bytes)", len(callErr.Exception.Raw))
 		}
 	}
 
-	return o, e
+	return reply, callErr
 }
 
 // encodeReply encodes a response that was passed by reference within this process.

@@ -217,6 +217,6 @@ func timeOf(raw []byte) time.Time {
 		return time.Time{}
 	}
 
-	whole, part := math.Modf(seconds)
-	return time.Unix(int64(whole), int64(part*1e9))
+	whole, fraction := math.Modf(seconds)
+	return time.Unix(int64(whole), int64(fraction*1e9))
 }

@@ -209,8 +209,8 @@ func cancelFutures[F AnyFuture](fs []F, force bool) {
 		byClient[c] = append(byClient[c], untyped)
 	}
 
-	for c, all := range byClient {
-		c.Cancel(all, force)
+	for c, futures := range byClient {
+		c.Cancel(futures, force)
 	}
 }
 

@@ -28,7 +28,7 @@ func (e *BlockedError) Pickle() []byte { return pickle.Error("ValueError", e.Err
 // Blocked returns a *BlockedError if op is in blocked, and nil otherwise.
 func Blocked(op, role string, blocked []string) error {
 	if slices.Contains(blocked, op) {
-		return &BlockedError{op, role}
+		return &BlockedError{Op: op, Role: role}
 	}
 	return nil
 }

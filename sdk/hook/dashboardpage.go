@@ -31,17 +31,17 @@ func CallPage(ctx context.Context, page func(context.Context) (string, error)) (
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
 
-	made := make(chan string, 1)
+	rendered := make(chan string, 1)
 	err := Guard(ctx, "Page", func(ctx context.Context) error {
 		html, err := page(ctx)
-		made <- html
+		rendered <- html
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
 
-	html := <-made
+	html := <-rendered
 	if len(html) > maxPageSize {
 		return "", fmt.Errorf("page is %d bytes, over the limit of %d; reduce its content", len(html), maxPageSize)
 	}

@@ -14,26 +14,27 @@ var errGoexit = errors.New("runtime.Goexit was called; return an error instead")
 // before f returns, Guard returns an error and leaves f running. The what argument
 // identifies the code in errors.
 func Guard(ctx context.Context, what string, f func(ctx context.Context) error) error {
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
-		err := errGoexit
+		err := errGoexit // remains if f neither returns nor panics
 		defer func() {
 			if r := recover(); r != nil {
 				err = task.NewPanicError(r)
 			}
-			ended <- err
+			done <- err
 		}()
 		err = f(ctx)
 	}()
 
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return withName(what, err)
 	case <-ctx.Done():
 	}
 
-	select { // f may have returned at the same time
-	case err := <-ended:
+	// Prefer f's result if it returned at the same time.
+	select {
+	case err := <-done:
 		return withName(what, err)
 	default:
 		return fmt.Errorf("%s did not return in time: %w", what, context.Cause(ctx))

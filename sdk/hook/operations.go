@@ -104,8 +104,11 @@ func isFalse(o wire.Opaque) bool {
 }
 
 func answer(status string, result wire.Opaque) wire.Opaque {
-	raw := msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(nil, 2), "status"), status)
-	raw = append(msgp.AppendString(raw, "result"), result.Raw...)
+	raw := msgp.AppendMapHeader(nil, 2)
+	raw = msgp.AppendString(raw, "status")
+	raw = msgp.AppendString(raw, status)
+	raw = msgp.AppendString(raw, "result")
+	raw = append(raw, result.Raw...)
 	return wire.Opaque{Raw: raw, Frames: result.Frames}
 }
 
@@ -144,9 +147,9 @@ func AddPlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) (Plugin[H]
 
 // RemovePlugin handles Dask's plugin_remove operation.
 func RemovePlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) any {
-	o, _ := m.Field("name")
-	if err := s.Remove(ctx, o.Text()); err != nil {
-		s.server.Logger().Warn("failed to remove plugin", "plugin", o.Text(), "error", err)
+	name, _ := m.Field("name")
+	if err := s.Remove(ctx, name.Text()); err != nil {
+		s.server.Logger().Warn("failed to remove plugin", "plugin", name.Text(), "error", err)
 		return errorAnswer(err)
 	}
 	return statusOK()
@@ -186,14 +189,16 @@ func DecodePlugins(o wire.Opaque) (names []string, constructors [][]byte, err er
 	for range n {
 		var name string
 		var call []byte
-		if name, b, err = msgp.ReadStringBytes(b); err == nil {
+		name, b, err = msgp.ReadStringBytes(b)
+		if err == nil {
 			call, b, err = msgp.ReadBytesBytes(b, nil)
 		}
-
 		if err != nil {
 			return nil, nil, fmt.Errorf("decode plugins from the scheduler: %w", err)
 		}
-		names, constructors = append(names, name), append(constructors, call)
+
+		names = append(names, name)
+		constructors = append(constructors, call)
 	}
 
 	return names, constructors, nil

@@ -41,7 +41,8 @@ const (
 // Setup runs all preloads in order.
 func (p Preload) Setup(ctx context.Context, role string, h Host, reg *task.Registry) {
 	for _, name := range p.Names {
-		p.runOne(ctx, preloadRun{name, "setup", role, h, reg}, p.SetupLimit())
+		run := preloadRun{name: name, phase: "setup", role: role, server: h, reg: reg}
+		p.runOne(ctx, run, p.SetupLimit())
 	}
 }
 
@@ -57,16 +58,20 @@ func (p Preload) SetupLimit() time.Duration {
 func (p Preload) Teardown(role string, h Host, reg *task.Registry) {
 	ctx, cancel := context.WithTimeout(context.Background(), teardownLimit)
 	defer cancel()
+
 	for _, name := range slices.Backward(p.Names) {
-		p.runOne(ctx, preloadRun{name, "teardown", role, h, reg}, teardownLimit)
+		run := preloadRun{name: name, phase: "teardown", role: role, server: h, reg: reg}
+		p.runOne(ctx, run, teardownLimit)
 	}
 }
 
 // preloadRun is a single invocation of a preload function or executable.
 type preloadRun struct {
-	name, phase, role string
-	server            Host
-	reg               *task.Registry
+	name   string
+	phase  string
+	role   string
+	server Host
+	reg    *task.Registry
 }
 
 // pythonToken is the module that the gdask Python package adds to the preloads in Dask's
@@ -87,8 +92,9 @@ func (p Preload) runOne(ctx context.Context, r preloadRun, limit time.Duration) 
 		run = r.function
 	}
 
-	err := Guard(WithHost(ctx, r.server), "preload "+r.name+": "+r.phase,
-		func(ctx context.Context) error { return run(ctx, p.Args) })
+	err := Guard(WithHost(ctx, r.server), "preload "+r.name+": "+r.phase, func(ctx context.Context) error {
+		return run(ctx, p.Args)
+	})
 	if err != nil {
 		r.server.Logger().Error("preload failed", "preload", r.name, "phase", r.phase, "error", err)
 	}
@@ -97,18 +103,18 @@ func (p Preload) runOne(ctx context.Context, r preloadRun, limit time.Duration) 
 // function calls a registered preload function with as many arguments as it accepts.
 func (r preloadRun) function(ctx context.Context, argv []string) error {
 	f := r.reg.Lookup(r.name)
-	given := []any{r.phase, argv}
-	fits := f.NumIn() <= len(given) && !f.Variadic()
-	for i := 0; fits && i < f.NumIn(); i++ {
-		fits = f.In(i) == reflect.TypeOf(given[i])
+	args := []any{r.phase, argv}
+	matches := f.NumIn() <= len(args) && !f.Variadic()
+	for i := 0; matches && i < f.NumIn(); i++ {
+		matches = f.In(i) == reflect.TypeOf(args[i])
 	}
 
-	if !fits {
+	if !matches {
 		return fmt.Errorf("invalid preload signature %s: must be func([context.Context][, phase string][, args []string]) [error]",
 			f.Signature())
 	}
 
-	_, err := f.Invoke(ctx, given[:f.NumIn()])
+	_, err := f.Invoke(ctx, args[:f.NumIn()])
 	return err
 }
 
@@ -181,7 +187,8 @@ func (t *tail) Write(p []byte) (int, error) {
 
 // text returns the retained output, dropping the first line if it was truncated.
 func (t *tail) text() string {
-	if i := bytes.IndexByte(t.last, '\n'); t.cut && i >= 0 {
+	i := bytes.IndexByte(t.last, '\n')
+	if t.cut && i >= 0 {
 		return string(t.last[i+1:])
 	}
 	return string(t.last)

@@ -59,11 +59,13 @@ func (s *Set[H]) Add(ctx context.Context, name string, constructor []byte) (Plug
 		s.server.Logger().Warn("failed to tear down replaced plugin", "plugin", name, "error", err)
 	}
 
-	err = Guard(WithHost(ctx, s.server), "plugin "+name+": setup",
-		func(ctx context.Context) error { return p.Setup(ctx, s.server) })
+	err = Guard(WithHost(ctx, s.server), "plugin "+name+": setup", func(ctx context.Context) error {
+		return p.Setup(ctx, s.server)
+	})
 	if err != nil {
 		return nil, err
 	}
+
 	if err := s.lock.acquire(ctx); err != nil {
 		return nil, fmt.Errorf("plugin %s: %w", name, err)
 	}
@@ -76,25 +78,25 @@ func (s *Set[H]) Add(ctx context.Context, name string, constructor []byte) (Plug
 
 // NewPlugin creates a plugin by running constructor, a call encoded by [task.Call.Pack].
 func NewPlugin[P any](ctx context.Context, reg *task.Registry, name string, constructor []byte) (P, error) {
-	var none P
+	var zero P
 	call, err := task.Unpack(constructor)
 	if err != nil {
-		return none, fmt.Errorf("plugin %s: %w", name, err)
+		return zero, fmt.Errorf("plugin %s: %w", name, err)
 	}
 
-	var made any
+	var result any
 	err = Guard(ctx, "plugin "+name, func(ctx context.Context) (err error) {
-		made, err = callFunction(ctx, reg, call)
+		result, err = callFunction(ctx, reg, call)
 		return err
 	})
 	if err != nil {
-		return none, err
+		return zero, err
 	}
 
-	p, ok := made.(P)
+	p, ok := result.(P)
 	if !ok {
-		return none, fmt.Errorf("plugin %s: function %s returned a %T, which is not a %T; see package hook",
-			name, call.Name, made, &none)
+		return zero, fmt.Errorf("plugin %s: function %s returned a %T, which is not a %T; see package hook",
+			name, call.Name, result, &zero)
 	}
 	return p, nil
 }
@@ -128,8 +130,10 @@ func (s *Set[H]) remove(ctx context.Context, name string) (found bool, err error
 		return false, nil
 	}
 
-	return true, Guard(WithHost(ctx, s.server), "plugin "+name+": teardown",
-		func(ctx context.Context) error { return p.Teardown(ctx, s.server) })
+	err = Guard(WithHost(ctx, s.server), "plugin "+name+": teardown", func(ctx context.Context) error {
+		return p.Teardown(ctx, s.server)
+	})
+	return true, err
 }
 
 // Close tears down all plugins in reverse order of installation.

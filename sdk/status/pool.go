@@ -55,7 +55,7 @@ func NewPools(pools []scaling.Pool) []Pool {
 
 // NewPool converts a pool to its status representation.
 func NewPool(p scaling.Pool) Pool {
-	v := Pool{
+	pool := Pool{
 		Name:        p.Name,
 		Manager:     p.Manager,
 		WorkerClass: p.WorkerClass,
@@ -67,16 +67,16 @@ func NewPool(p scaling.Pool) Pool {
 
 	for _, w := range p.Workers {
 		if w.State == scaling.Running {
-			v.Running++
+			pool.Running++
 		}
 	}
 
-	if v.Running != v.Desired {
-		v.Reason = cmp.Or(p.Problem, gap(p.Workers))
+	if pool.Running != pool.Desired {
+		pool.Reason = cmp.Or(p.Problem, gap(p.Workers))
 	}
 
 	if a := p.Adaptive; a != nil {
-		v.Adaptive = &Adaptive{
+		pool.Adaptive = &Adaptive{
 			Minimum:        a.Minimum,
 			Maximum:        a.Maximum,
 			MinimumCores:   a.MinimumCores,
@@ -90,10 +90,10 @@ func NewPool(p scaling.Pool) Pool {
 	}
 
 	for _, d := range p.Decisions {
-		v.Decisions = append(v.Decisions, Decision(d))
+		pool.Decisions = append(pool.Decisions, Decision(d))
 	}
 
-	return v
+	return pool
 }
 
 // gap summarizes the workers that are not running, such as "2 queued (the partition is

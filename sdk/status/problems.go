@@ -12,16 +12,15 @@ import (
 
 // WorkerPart returns a Part that links a worker's name to its page.
 func WorkerPart(name, address string) Part {
-	return Part{name, "info/worker/" + url.PathEscape(address) + ".html"}
+	return Part{Text: name, Page: "info/worker/" + url.PathEscape(address) + ".html"}
 }
 
 // Problems derives a list of problems from the other fields. They also appear in Reasons,
 // unless the scheduler predates that field.
 func (s *Cluster) Problems() (problems []Reason) {
 	if n := s.Tasks.Unfinished(); len(s.Workers) == 0 && n > 0 {
-		problems = append(problems, NewReason("no-workers", Problem, "%v cannot run because there are no workers",
-			units.Count(n, "task")).
-			WithAdvice("Start workers, for example with `gdask scale 2`."))
+		reason := NewReason("no-workers", Problem, "%v cannot run because there are no workers", units.Count(n, "task"))
+		problems = append(problems, reason.WithAdvice("Start workers, for example with `gdask scale 2`."))
 	}
 
 	if s.Journal != nil {
@@ -33,16 +32,19 @@ func (s *Cluster) Problems() (problems []Reason) {
 	}
 
 	if s.Saturation > 0.9 {
-		problems = append(problems, NewReason("busy-scheduler", Problem, "%v is busy %v% of the time",
-			Part{"the scheduler itself", "profile?worker=scheduler"}, fmt.Sprintf("%.0f", 100*s.Saturation)).WithAdvice("Use fewer, longer tasks."))
+		scheduler := Part{Text: "the scheduler itself", Page: "profile?worker=scheduler"}
+		percent := fmt.Sprintf("%.0f", 100*s.Saturation)
+		reason := NewReason("busy-scheduler", Problem, "%v is busy %v% of the time", scheduler, percent)
+		problems = append(problems, reason.WithAdvice("Use fewer, longer tasks."))
 	}
 	return problems
 }
 
 func (j *Journal) problems() (problems []Reason) {
 	if j.Problem != "" {
-		problems = append(problems, NewReason("journal-problem", Problem, "%v", j.Problem).
-			WithAdvice("Do not restart the scheduler until this is resolved, or the unsaved changes are lost."))
+		reason := NewReason("journal-problem", Problem, "%v", j.Problem)
+		reason.Advice = "Do not restart the scheduler until this is resolved, or the unsaved changes are lost."
+		problems = append(problems, reason)
 	}
 
 	if n := len(j.AbsentWorkers); n > 0 {
@@ -52,9 +54,11 @@ func (j *Journal) problems() (problems []Reason) {
 			names += ", ..."
 		}
 
-		problems = append(problems, NewReason("absent-workers", Problem,
+		reason := NewReason("absent-workers", Problem,
 			"the scheduler restarted, and its tasks are waiting up to 30 seconds for %v to reconnect (%v)",
-			units.Count(n, "worker"), names).WithAdvice("Wait, or start the workers again if they have exited. Missing results are then recomputed."))
+			units.Count(n, "worker"), names)
+		reason.Advice = "Wait, or start the workers again if they have exited. Missing results are then recomputed."
+		problems = append(problems, reason)
 	}
 
 	return problems
@@ -62,12 +66,13 @@ func (j *Journal) problems() (problems []Reason) {
 
 func (w *Worker) problems() (problems []Reason) {
 	add := func(code, advice, format string, value any) {
-		problems = append(problems,
-			NewReason(code, Problem, "worker %v "+format, WorkerPart(w.Name, w.Address), value).WithAdvice(advice))
+		reason := NewReason(code, Problem, "worker %v "+format, WorkerPart(w.Name, w.Address), value)
+		problems = append(problems, reason.WithAdvice(advice))
 	}
 
 	const freeDisk = "Free up disk space, or set a different `--local-directory`."
-	switch paused := w.Status == "paused"; {
+	paused := w.Status == "paused"
+	switch {
 	case w.Unresponsive:
 		add("silent-worker", "It may just be busy; if not, it is removed after `worker-ttl`.",
 			"has been unresponsive for %v", units.FormatDuration(time.Duration(w.Silent*float64(time.Second))))
@@ -88,7 +93,8 @@ func (w *Worker) problems() (problems []Reason) {
 	}
 
 	if w.RuntimeProblem != "" {
-		add("runtime-problem", "Fix the problem on that machine and run `gdask restart`, or limit the worker's runtimes with `--runtimes`.",
+		add("runtime-problem",
+			"Fix the problem on that machine and run `gdask restart`, or limit the worker's runtimes with `--runtimes`.",
 			"could not start the runtime %v", w.RuntimeProblem)
 	}
 	if w.OverdueFunctions != "" {

@@ -61,8 +61,11 @@ func (r Reason) And(format string, values ...any) Reason {
 
 func (r *Reason) add(p Part) {
 	r.Text += p.Text
-	switch last := len(r.Parts) - 1; {
+
+	last := len(r.Parts) - 1
+	switch {
 	case p.Text == "":
+	// Empty parts are omitted.
 	case p.Page == "" && last >= 0 && r.Parts[last].Page == "":
 		r.Parts[last].Text += p.Text
 	default:

@@ -14,6 +14,9 @@ type Exit struct {
 	Address    string    `json:"address"`
 	Time       time.Time `json:"time"`
 	SecondsAgo float64   `json:"seconds_ago"`
-	Reason     string    `json:"reason"` // killed, out-of-memory, frozen, exited, replaced, host-lost, preempted, connection-lost or given-up
-	Cause      string    `json:"cause"`  // human-readable description
+
+	// Reason is killed, out-of-memory, frozen, exited, replaced, host-lost, preempted,
+	// connection-lost or given-up.
+	Reason string `json:"reason"`
+	Cause  string `json:"cause"` // human-readable description
 }

@@ -98,11 +98,11 @@ func (s Settings) withDefaults() Settings {
 	if s.FetchCheckInterval <= 0 {
 		s.FetchCheckInterval = 2 * time.Second
 	}
-
-	s.Wire.Access = s.Transports.Access()
 	if s.Report == nil {
 		s.Report = func(string) {}
 	}
+
+	s.Wire.Access = s.Transports.Access()
 	return s
 }
 
@@ -159,16 +159,22 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 		refused:  refusedCalls{report: s.CallsRefused},
 	}
 
-	first, err := c.connect(ctx)
+	conn, err := c.connect(ctx)
 
 	// If the scheduler exits during the handshake, dialing again waits for its successor.
-	for retries := 0; retries < 2 && isLost(err) && !isNotSent(err) &&
-		wait.Sleep(ctx, 50*time.Millisecond) == nil; retries++ {
-		first, err = c.connect(ctx)
+	for range 2 {
+		if !isLost(err) || isNotSent(err) {
+			break
+		}
+		if wait.Sleep(ctx, 50*time.Millisecond) != nil {
+			break
+		}
+		conn, err = c.connect(ctx)
 	}
 
 	if err != nil {
-		if h, ok := errors.AsType[*wire.HandshakeError](err); ok { // its message would repeat the address
+		// Unwrap a handshake error, whose message would repeat the address.
+		if h, ok := errors.AsType[*wire.HandshakeError](err); ok {
 			err = h.Err
 		}
 		return nil, fmt.Errorf("client: cannot connect to the scheduler at %s: %w", address, err)
@@ -178,17 +184,18 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	c.pool = wire.NewPool(c.dial, c.settings.Wire, c.settings.ConnectionLimit)
 	c.actors = &actor.Caller{Pool: c.pool, Scheduler: c.dialled, WatchInterval: c.settings.FetchCheckInterval}
 	c.programs = c.newProgramSender()
-	c.link.current = first
-	c.link.peer = first.conn.Peer()
-	c.link.epoch = first.epoch
-	c.byReference = first.conn.ByReference() && c.settings.InProcessAddress == ""
 
-	if first.confirms() {
+	c.link.current = conn
+	c.link.peer = conn.conn.Peer()
+	c.link.epoch = conn.epoch
+	c.byReference = conn.conn.ByReference() && c.settings.InProcessAddress == ""
+
+	if conn.confirms() {
 		c.link.outbox.mode = undecided
-		first.stream.Send(&wire.ResumeClient{})
+		conn.stream.Send(&wire.ResumeClient{})
 	}
 
-	c.background.Go(func() { c.run(first) }) //nolint:contextcheck // the client outlives ctx
+	c.background.Go(func() { c.run(conn) }) //nolint:contextcheck // the client outlives ctx
 	c.background.Go(c.heartbeats)
 	c.background.Go(c.sendReleases)
 	return c, nil
@@ -206,7 +213,12 @@ func (c *Client) ID() string { return c.id }
 
 // Address returns the scheduler's address. It changes if the client reconnects to another
 // one that it read from its scheduler file.
-func (c *Client) Address() string { return *cmp.Or(c.relocated.Load(), &c.address) }
+func (c *Client) Address() string {
+	if relocated := c.relocated.Load(); relocated != nil {
+		return *relocated
+	}
+	return c.address
+}
 
 // ByReference reports whether the whole cluster runs in this process, in which case
 // values are passed by reference instead of being encoded.
@@ -255,14 +267,14 @@ func (c *Client) Close(ctx context.Context) error {
 		return nil
 	}
 
-	last := c.link.current
+	conn := c.link.current
 	c.failLocked(ErrClosed)
 	c.mu.Unlock()
 
 	err := leaveErr
-	if last != nil {
-		last.stream.Send(&wire.CloseClient{})
-		err = errors.Join(err, last.stream.Close(ctx, true))
+	if conn != nil {
+		conn.stream.Send(&wire.CloseClient{})
+		err = errors.Join(err, conn.stream.Close(ctx, true))
 	}
 
 	c.cancel()

@@ -39,7 +39,10 @@ const lateAnswerTimeout = time.Second
 const releaseTimeout = 10 * time.Second
 
 // errorsByClass maps Python exception classes to the equivalent Go errors.
-var errorsByClass = map[string]error{"builtins.KeyError": ErrNotFound, "builtins.TimeoutError": context.DeadlineExceeded}
+var errorsByClass = map[string]error{
+	"builtins.KeyError":     ErrNotFound,
+	"builtins.TimeoutError": context.DeadlineExceeded,
+}
 
 // withKnownError wraps a remote exception so that it matches the Go equivalent of its
 // class, if there is one.
@@ -48,7 +51,9 @@ func withKnownError(err error) error {
 	if !ok {
 		return err
 	}
-	if known := errorsByClass[pickle.Inspect([]byte(remote.Exception.Text())).Class]; known != nil {
+
+	exception := pickle.Inspect([]byte(remote.Exception.Text()))
+	if known := errorsByClass[exception.Class]; known != nil {
 		return fmt.Errorf("%w: %w", known, err)
 	}
 	return err

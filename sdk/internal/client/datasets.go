@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,12 +22,15 @@ type Dataset struct {
 func (c *Client) flushStream() (uid string, done func(), err error) {
 	uid = randomName("flush")
 	m, err := wire.NewRequest("publish_flush_batched_send", "uid", uid)
+	if err != nil {
+		return "", nil, err
+	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if err = cmp.Or(err, c.err); err != nil {
-		return "", nil, err
+	if c.err != nil {
+		return "", nil, c.err
 	}
 
 	if c.link.markers == nil {
@@ -38,11 +40,12 @@ func (c *Client) flushStream() (uid string, done func(), err error) {
 	c.link.markers[uid] = m
 	c.send(m)
 
-	return uid, func() {
+	done = func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.link.markers, uid)
-	}, nil
+	}
+	return uid, done, nil
 }
 
 // Publish stores a dataset on the scheduler until Unpublish is called, even after this
@@ -57,7 +60,9 @@ func (c *Client) Publish(ctx context.Context, name string, d Dataset, override b
 
 	_, err = c.Call(ctx, "publish_put", "name", name, "keys", d.Keys, "data", d.Data,
 		"override", override, "client", c.id, "uid", uid)
-	if err = withKnownError(err); errors.Is(err, ErrNotFound) { // like Dask, the scheduler reports this as a KeyError
+	err = withKnownError(err)
+	if errors.Is(err, ErrNotFound) {
+		// Like Dask, the scheduler reports a name that is in use as a KeyError.
 		return fmt.Errorf("client: dataset %s: %w; override it or unpublish it first", name, ErrExists)
 	}
 	return err
@@ -70,6 +75,7 @@ func (c *Client) Unpublish(ctx context.Context, name string) error {
 		return err
 	}
 	defer done()
+
 	_, err = c.Call(ctx, "publish_delete", "name", name, "client", c.id, "uid", uid)
 	return err
 }
@@ -120,7 +126,8 @@ func (c *Client) SetMetadata(ctx context.Context, value wire.Opaque, path ...str
 // Metadata returns the value at path, or [ErrNotFound]. A subtree is returned as a map.
 func (c *Client) Metadata(ctx context.Context, path ...string) (wire.Opaque, error) {
 	o, err := c.Call(ctx, "get_metadata", "keys", path)
-	if err = withKnownError(err); errors.Is(err, ErrNotFound) {
+	err = withKnownError(err)
+	if errors.Is(err, ErrNotFound) {
 		return o, fmt.Errorf("client: metadata at %s: %w", strings.Join(path, "/"), err)
 	}
 	return o, err

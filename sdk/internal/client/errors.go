@@ -40,14 +40,14 @@ type TaskError struct {
 // failed is named.
 func (e *TaskError) Error() string {
 	for _, known := range e.known {
-		if _, ofTask := errors.AsType[*TaskError](known); ofTask && known.Error() == e.Message {
+		if _, isTaskErr := errors.AsType[*TaskError](known); isTaskErr && known.Error() == e.Message {
 			return e.Message
 		}
 	}
 
 	message := strings.TrimPrefix(e.Message, "task: ") // the package prefix is redundant here
-	if place := panicPlace(e.Stack); place != "" {
-		return fmt.Sprintf("task %s: %s (%s)", e.Key, message, place)
+	if location := panicPlace(e.Stack); location != "" {
+		return fmt.Sprintf("task %s: %s (%s)", e.Key, message, location)
 	}
 	return fmt.Sprintf("task %s: %s", e.Key, message)
 }
@@ -66,10 +66,11 @@ func panicPlace(stack string) string {
 		}
 		frames = rest
 
-		if !strings.HasPrefix(function, "runtime.") { // skip runtime frames, such as bounds checks
-			place, _, _ := strings.Cut(rest, "\n")
-			place, _, _ = strings.Cut(place, " +0x")
-			return place
+		// Skip runtime frames, such as bounds checks.
+		if !strings.HasPrefix(function, "runtime.") {
+			location, _, _ := strings.Cut(rest, "\n")
+			location, _, _ = strings.Cut(location, " +0x")
+			return location
 		}
 	}
 }

@@ -63,12 +63,12 @@ func (l *lanes) take() requestID {
 
 	n := len(l.free)
 	if n == 0 {
-		return requestID{rand.Text(), 1}
+		return requestID{lane: rand.Text(), number: 1}
 	}
 
 	last := l.free[n-1]
 	l.free = l.free[:n-1]
-	return requestID{last.lane, last.number + 1}
+	return requestID{lane: last.lane, number: last.number + 1}
 }
 
 func (l *lanes) put(id requestID) {
@@ -105,15 +105,18 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 		o, err := c.sendUntilAnswered(ctx, r)
 		switch {
 		case !needsID[r.op]:
+		// There is no lane to free.
 		case err != nil && !isAnswer(err) && r.session != 0:
+			// The request was sent, and its outcome is unknown.
 			c.abandon(ctx, r.id)
 			if r.op == "queue_put" {
 				err = fmt.Errorf("the item may or may not have been added: %w", err)
 			}
 		case err == nil && r.op == "queue_get":
 			var kept bool
-			if kept, err = c.confirm(ctx, r.id); err == nil && !kept {
-				continue
+			kept, err = c.confirm(ctx, r.id)
+			if err == nil && !kept {
+				continue // the items went back to the queue
 			}
 		default:
 			c.lanes.put(r.id)
@@ -150,7 +153,10 @@ func (c *Client) sendWithoutJournal(ctx context.Context, r *request) (wire.Opaqu
 		call = c.pool.CallConfirmed
 		r.fields = append(r.fields, "confirm", true)
 	}
-	return c.repeat(ctx, onlyOnce[r.op], func() (wire.Opaque, error) { return c.sendOnce(ctx, r, call) })
+
+	return c.repeat(ctx, onlyOnce[r.op], func() (wire.Opaque, error) {
+		return c.sendOnce(ctx, r, call)
+	})
 }
 
 // maxDrops is how often a request's connection may break within one session. The pauses
@@ -173,8 +179,10 @@ func (c *Client) sendUntilAnswered(ctx context.Context, r *request) (wire.Opaque
 		}
 
 		o, err := c.sendOnce(ctx, r, c.pool.CallOnce)
-		if err == nil || ctx.Err() != nil || drops == maxDrops ||
-			(!isLost(err) && !errors.Is(err, knownerrors.ErrNotHandled)) {
+		if err == nil || ctx.Err() != nil || drops == maxDrops {
+			return o, err
+		}
+		if !isLost(err) && !errors.Is(err, knownerrors.ErrNotHandled) {
 			return o, err
 		}
 
@@ -209,18 +217,20 @@ func (c *Client) awaitSession(ctx context.Context, after int) (session int, err 
 }
 
 // sendOnce sends r with the time that remains on ctx. The scheduler enforces the deadline
-// of a waiting request, so that is given up only slightly later, or when ctx is cancelled.
+// of a waiting request, so the client waits slightly longer for one, unless ctx is cancelled.
 func (c *Client) sendOnce(ctx context.Context, r *request, call func(context.Context, string, wire.Msg) (wire.Opaque, error)) (wire.Opaque, error) {
 	fields := append(slices.Clip(r.fields), "client", c.id)
 	if r.id.lane != "" {
 		fields = append(fields, "gdask_lane", r.id.lane, "gdask_number", r.id.number)
 	}
 
-	inner := ctx
+	callCtx := ctx
 	if deadline, ok := ctx.Deadline(); ok && r.waits {
-		fields = append(fields, "timeout", max(time.Until(deadline), time.Millisecond).Seconds())
+		timeout := max(time.Until(deadline), time.Millisecond)
+		fields = append(fields, "timeout", timeout.Seconds())
+
 		var cancel context.CancelFunc
-		inner, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(lateAnswerTimeout))
+		callCtx, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(lateAnswerTimeout))
 		defer cancel()
 
 		stop := context.AfterFunc(ctx, func() {
@@ -235,21 +245,22 @@ func (c *Client) sendOnce(ctx context.Context, r *request, call func(context.Con
 	if err != nil {
 		return wire.Opaque{}, err
 	}
-	return call(inner, c.dialled, m)
+	return call(callCtx, c.dialled, m)
 }
 
-// confirm takes the items of a get for good, and reports false if they went back to the
+// confirm acknowledges the items of a get, and reports false if they went back to the
 // queue first. If the scheduler does not respond before ctx ends, the items are still
 // reserved for this client, so the caller keeps them and the confirmation follows later.
 func (c *Client) confirm(ctx context.Context, id requestID) (kept bool, err error) {
 	result := make(chan bool, 1)
-	if _, started := c.inBackground(ctx, func(ctx context.Context) {
+	_, started := c.inBackground(ctx, func(ctx context.Context) {
 		r := &request{op: "coordination_confirm", id: id}
 		o, err := c.sendUntilAnswered(ctx, r)
 		kept, err := readBool(r.result(ctx, o, err))
 		c.lanes.put(id) // the lane's next request also confirms this one
 		result <- kept || err != nil
-	}); !started {
+	})
+	if !started {
 		return false, ErrClosed
 	}
 
@@ -259,13 +270,13 @@ func (c *Client) confirm(ctx context.Context, id requestID) (kept bool, err erro
 	case <-ctx.Done():
 	}
 
-	late := time.NewTimer(lateAnswerTimeout)
-	defer late.Stop()
+	timer := time.NewTimer(lateAnswerTimeout)
+	defer timer.Stop()
 
 	select {
 	case kept = <-result:
 		return kept, nil
-	case <-late.C:
+	case <-timer.C:
 		return true, nil
 	}
 }
@@ -273,7 +284,8 @@ func (c *Client) confirm(ctx context.Context, id requestID) (kept bool, err erro
 // abandon tells the scheduler, in the background, that a request has no caller anymore.
 func (c *Client) abandon(ctx context.Context, id requestID) {
 	c.inBackground(ctx, func(ctx context.Context) {
-		if _, err := c.sendUntilAnswered(ctx, &request{op: "coordination_abandon", id: id}); err == nil {
+		r := &request{op: "coordination_abandon", id: id}
+		if _, err := c.sendUntilAnswered(ctx, r); err == nil {
 			c.lanes.put(id)
 		}
 	})
@@ -283,9 +295,13 @@ func (c *Client) abandon(ctx context.Context, id requestID) {
 // or stop is called. It does nothing if the client is closed.
 func (c *Client) inBackground(ctx context.Context, f func(context.Context)) (stop func(), started bool) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	return cancel, c.Go(func() {
+	started = c.Go(func() {
 		defer cancel()
-		defer c.onClose(cancel)()
+
+		unregister := c.onClose(cancel)
+		defer unregister()
+
 		f(ctx)
 	})
+	return cancel, started
 }

@@ -153,7 +153,8 @@ func (c *Client) releaseLocked(s *keyState) {
 		return
 	}
 
-	if s.status != Erred && s.status != Cancelled { // the scheduler may now drop the result
+	// The scheduler may now drop the result, so it can no longer be read.
+	if s.status != Erred && s.status != Cancelled {
 		s.value = nil
 		c.complete(s, Cancelled, ErrReleased)
 	}
@@ -236,18 +237,18 @@ func (cb *callbacks) run(idle chan struct{}) {
 
 	for {
 		cb.mu.Lock()
-		todo := cb.queue
+		queued := cb.queue
 		cb.queue = nil
-		if len(todo) == 0 {
+		if len(queued) == 0 {
 			cb.idle = nil
 		}
 		cb.mu.Unlock()
 
-		if len(todo) == 0 {
+		if len(queued) == 0 {
 			return
 		}
 
-		for _, f := range todo {
+		for _, f := range queued {
 			f()
 		}
 	}

@@ -26,11 +26,11 @@ func (f *Future) Result(ctx context.Context) (wire.Opaque, error) {
 		return o, err
 	}
 
-	out, err := f.c.Gather(ctx, []*Future{f}, false)
+	outcomes, err := f.c.Gather(ctx, []*Future{f}, false)
 	if err != nil {
 		return wire.Opaque{}, err
 	}
-	return out[0].Value, knownToCaller(out[0].Err)
+	return outcomes[0].Value, knownToCaller(outcomes[0].Err)
 }
 
 // cached returns the result or error if the client already has it.
@@ -38,7 +38,8 @@ func (f *Future) cached() (_ wire.Opaque, known bool, _ error) {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
 
-	switch s := f.state; {
+	s := f.state
+	switch {
 	case s.status == Finished && s.value != nil:
 		return *s.value, true, nil
 	case s.status == Erred || s.status == Cancelled:
@@ -92,6 +93,7 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 		if len(g.missing) == 0 {
 			continue
 		}
+
 		if err := g.fetchByScheduler(ctx); err != nil {
 			return nil, err
 		}
@@ -110,11 +112,12 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 
 // gathering holds the state of one call to Gather.
 type gathering struct {
-	c          *Client
-	futures    []*Future
-	outcomes   []Outcome
-	fetched    []bool // parallel to futures
-	remaining  []int  // indexes of futures that have no outcome yet
+	c         *Client
+	futures   []*Future
+	outcomes  []Outcome
+	fetched   []bool // parallel to futures
+	remaining []int  // indexes of futures that have no outcome yet
+
 	mu         sync.Mutex
 	missing    []int         // indexes of futures whose workers did not return the result
 	refused    map[int]error // why a worker refused to send a result, by index
@@ -224,7 +227,8 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 	}
 
 	if refusal, ok := errors.AsType[*wire.RemoteError](err); ok {
-		if len(b.indexes) > 1 { // retry individually to find the result that cannot be sent
+		// Retry individually to find the result that cannot be sent.
+		if len(b.indexes) > 1 {
 			for i := range b.indexes {
 				g.fetch(ctx, &fetchBatch{address: b.address, indexes: b.indexes[i : i+1]})
 			}
@@ -237,8 +241,9 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 		g.c.forgetWorker(b.address)
 	}
 
+	// Results usually arrive in the requested order, so the map is built only on demand.
+	var byKey map[wire.Key]wire.Opaque
 	var missing []int
-	byKey := map[wire.Key]wire.Opaque(nil)
 	for i, j := range b.indexes {
 		if i < len(data) && data[i].Key == keys[i] {
 			g.outcomes[j] = Outcome{Value: data[i].Value}
@@ -263,14 +268,14 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 	g.mu.Unlock()
 }
 
-func (g *gathering) refuse(index int, why error) {
+func (g *gathering) refuse(index int, reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
 	if g.refused == nil {
 		g.refused = map[int]error{}
 	}
-	g.refused[index] = why
+	g.refused[index] = reason
 }
 
 func valuesByKey(data wire.DataMap) map[wire.Key]wire.Opaque {
@@ -308,23 +313,30 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 	g.c.mu.Lock()
 	defer g.c.mu.Unlock()
 
-	var questions []wire.Msg
+	var queries []wire.Msg
 	for i, j := range g.missing {
 		s := g.futures[j].state
-		if v, ok := values[keys[i]]; ok {
-			g.outcomes[j] = Outcome{Value: v}
+		value, received := values[keys[i]]
+		refusal := g.refused[j]
+
+		switch {
+		case received:
+			g.outcomes[j] = Outcome{Value: value}
 			g.fetched[j] = true
-		} else if why := g.refused[j]; why != nil && s.version == versions[i] { // the scheduler already retried, including other workers
-			g.unreadable = fmt.Errorf("client: cannot read the result of %s: %w", s.key, why)
+		case s.version != versions[i]:
+		// The key changed during the request, so the next round tries again.
+		case refusal != nil:
+			// The scheduler has already retried, including on other workers.
+			g.unreadable = fmt.Errorf("client: cannot read the result of %s: %w", s.key, refusal)
 			g.outcomes[j] = Outcome{Err: g.unreadable}
 			g.fetched[j] = true
-		} else if s.version == versions[i] && s.status == Finished && s.inTable {
+		case s.status == Finished && s.inTable:
 			s.reset(Lost)
-			questions = append(questions, &wire.ReportKey{Key: s.key})
+			queries = append(queries, &wire.ReportKey{Key: s.key})
 		}
 	}
 
-	g.c.send(questions...)
+	g.c.send(queries...)
 	g.remaining = slices.DeleteFunc(g.remaining, func(i int) bool { return g.fetched[i] })
 	return nil
 }

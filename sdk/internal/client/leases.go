@@ -35,7 +35,8 @@ func (l *leases) acquire(ctx context.Context, wait bool, id string, fields ...an
 
 	o, err := l.c.perform(ctx, r)
 	if err != nil {
-		if r.id.lane == "" { // otherwise the request has been abandoned
+		// If the request has an ID, perform has already abandoned it.
+		if r.id.lane == "" {
 			l.c.releaseInBackground(ctx, l.kind+"_release", l.release(id)...)
 		}
 		return false, err
@@ -47,7 +48,7 @@ func (l *leases) acquire(ctx context.Context, wait bool, id string, fields ...an
 		return false, err
 	}
 
-	lease := heldLease{id, func() {}}
+	lease := heldLease{id: id, stopClaiming: func() {}}
 	if r.id.lane != "" {
 		claim := &request{op: l.kind + "_claim", fields: fields, id: r.id, session: r.session}
 		lease.stopClaiming, _ = l.c.inBackground(ctx, func(ctx context.Context) { l.keepClaiming(ctx, claim) })
@@ -68,7 +69,8 @@ func (l *leases) keepClaiming(ctx context.Context, claim *request) {
 		}
 
 		o, err := l.c.sendUntilAnswered(ctx, claim)
-		if held, err := readBool(claim.result(ctx, o, err)); err == nil && !held && ctx.Err() == nil {
+		held, err := readBool(claim.result(ctx, o, err))
+		if err == nil && !held && ctx.Err() == nil {
 			l.c.settings.Logger.Warn("a lock is no longer held after reconnecting to the scheduler; others can acquire it",
 				"lock", l.name)
 			return

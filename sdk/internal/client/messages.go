@@ -44,7 +44,7 @@ func (c *Client) readBatch(n *connection) (current bool, err error) {
 	return c.link.current == n, err
 }
 
-func (c *Client) handle(n *connection, m wire.Msg) error {
+func (c *Client) handle(conn *connection, m wire.Msg) error {
 	switch m := m.(type) {
 	case *wire.KeyInMemory:
 		c.keyInMemory(m)
@@ -65,20 +65,20 @@ func (c *Client) handle(n *connection, m wire.Msg) error {
 			c.cancelKey(s.key, "restart", "the cluster was restarted")
 		}
 	case *wire.ClientResumed:
-		if c.link.current == n { // the first connection does not wait for this
+		if c.link.current == conn { // the first connection does not wait for this
 			c.messagesConfirmed(m.Received)
 		} else {
-			c.resume(n, byCount, m)
+			c.resume(conn, byCount, m)
 		}
 	case *wire.MessagesConfirmed:
-		if c.link.current == n {
+		if c.link.current == conn {
 			c.messagesConfirmed(m.Received)
 		}
 	case *wire.AdjustHeartbeatInterval:
-		if c.link.current == n {
+		if c.link.current == conn {
 			c.heartbeatAnswered()
 		} else {
-			c.resume(n, byHeartbeat, nil)
+			c.resume(conn, byHeartbeat, nil)
 		}
 
 		select {
@@ -91,12 +91,13 @@ func (c *Client) handle(n *connection, m wire.Msg) error {
 		return fmt.Errorf("scheduler error: %s", m.Message)
 	case *wire.CloseStream:
 		return errSessionEnded
-	default: // ignore unknown messages from newer schedulers
+	default:
+		// Other messages, which may come from newer schedulers, are ignored.
 		switch m.Op() {
 		case wantedOp:
 			return c.sendProgram(m)
 		case wire.RestartsOp:
-			if c.link.current == n {
+			if c.link.current == conn {
 				c.link.restarted = c.link.sessions
 			}
 		}
@@ -133,11 +134,13 @@ func (c *Client) cancelKey(k wire.Key, reason, msg string) {
 		return
 	}
 
-	if s.resumed && c.link.loss != "" && (reason == "unknown" || reason == "lost dependencies") {
-		if reason == "unknown" {
+	// If the key was lost during a reconnect, say why.
+	if s.resumed && c.link.loss != "" {
+		switch reason {
+		case "unknown":
 			reason = "lost-data"
 			msg = c.link.loss + "; submit or scatter it again"
-		} else {
+		case "lost dependencies":
 			msg += "; " + c.link.loss
 		}
 	}

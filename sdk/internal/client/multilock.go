@@ -13,7 +13,10 @@ type MultiLock struct {
 
 // MultiLock returns a MultiLock for the given names.
 func (c *Client) MultiLock(names ...string) *MultiLock {
-	return &MultiLock{names: names, held: leases{c: c, name: fmt.Sprint(names), kind: "multi_lock", fields: []any{"id"}}}
+	return &MultiLock{
+		names: names,
+		held:  leases{c: c, name: fmt.Sprint(names), kind: "multi_lock", fields: []any{"id"}},
+	}
 }
 
 // Lock acquires n of the locks, or all of them if n is 0, blocking until they are available.

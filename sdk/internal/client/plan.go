@@ -22,7 +22,7 @@ func Plan(tasks []wire.TaskDef, wanted []wire.Key, isKnown func(wire.Key) bool) 
 		state:       make([]uint8, len(tasks)),
 	}
 	for i := range tasks {
-		if _, twice := p.index[tasks[i].Key]; !twice {
+		if _, duplicate := p.index[tasks[i].Key]; !duplicate {
 			p.index[tasks[i].Key] = i
 		}
 	}
@@ -31,18 +31,20 @@ func Plan(tasks []wire.TaskDef, wanted []wire.Key, isKnown func(wire.Key) bool) 
 	if err != nil {
 		return nil, err
 	}
+
+	// The first walk estimates memory use, by which the second one orders each task's inputs.
 	if err := p.walk(roots, p.estimateMemory); err != nil {
 		return nil, err
 	}
 
 	clear(p.state)
-	out := make([]wire.TaskDef, 0, len(tasks))
+	ordered := make([]wire.TaskDef, 0, len(tasks))
 	err = p.walk(roots, func(i int, _ []int) {
-		d := tasks[i]
-		d.Order = int64(len(out))
-		out = append(out, d)
+		def := tasks[i]
+		def.Order = int64(len(ordered))
+		ordered = append(ordered, def)
 	})
-	return out, err
+	return ordered, err
 }
 
 // Task states during walk.
@@ -132,16 +134,16 @@ func (p *planner) indexesOf(keys []wire.Key, dependent wire.Key) ([]int, error) 
 // sequentially, in decreasing order of memory use.
 func (p *planner) estimateMemory(task int, inputs []int) {
 	needs := make([]int, len(inputs))
-	for i, d := range inputs {
-		needs[i] = p.heldResults[d]
+	for i, input := range inputs {
+		needs[i] = p.heldResults[input]
 	}
 	slices.SortFunc(needs, func(a, b int) int { return b - a })
 
-	most := 1
+	peak := 1
 	for i, n := range needs {
-		most = max(most, n+i)
+		peak = max(peak, n+i)
 	}
-	p.heldResults[task] = most
+	p.heldResults[task] = peak
 }
 
 // cycleError returns an error that lists the keys in the cycle containing task i.

@@ -28,10 +28,10 @@ func (c *Client) newProgramSender() *delivery.Sender {
 // sendProgram responds in the background to the scheduler's request for a program. The
 // caller must hold c.mu.
 func (c *Client) sendProgram(m wire.Msg) error {
-	whole, err := wire.MapOf(m)
+	body, err := wire.MapOf(m)
 	wanted := new(delivery.Wanted)
 	if err == nil {
-		err = wire.DecodeBody(whole, wanted)
+		err = wire.DecodeBody(body, wanted)
 	}
 	if err != nil {
 		return fmt.Errorf("invalid program request from the scheduler: %w", err)
@@ -70,7 +70,10 @@ func (c *Client) leavePrograms(ctx context.Context) error {
 	c.mu.Unlock()
 
 	for _, id := range programs {
-		if _, err := c.repeat(ctx, false, func() (wire.Opaque, error) { return wire.Opaque{}, c.programs.Leave(ctx, id) }); err != nil {
+		_, err := c.repeat(ctx, false, func() (wire.Opaque, error) {
+			return wire.Opaque{}, c.programs.Leave(ctx, id)
+		})
+		if err != nil {
 			return fmt.Errorf("tasks that outlive this client may fail: %w", err)
 		}
 	}

@@ -69,7 +69,8 @@ func (q *Queue) create(ctx context.Context) error {
 
 	q.created = true
 	if q.closed { // Close was called while the queue was being created
-		return errors.Join(errQueueClosed, q.c.sendOp("queue_release", "name", q.name))
+		err := q.c.sendOp("queue_release", "name", q.name)
+		return errors.Join(errQueueClosed, err)
 	}
 	return nil
 }
@@ -137,13 +138,13 @@ func (q *Queue) GetBatch(ctx context.Context, n int) ([]Entry, error) {
 		return nil, fmt.Errorf("client: items of queue %s: %w", q.name, err)
 	}
 
-	es := make([]Entry, len(parts))
+	entries := make([]Entry, len(parts))
 	for i := range parts {
-		if es[i], err = q.receive(parts[i]); err != nil {
+		if entries[i], err = q.receive(parts[i]); err != nil {
 			return nil, err
 		}
 	}
-	return es, nil
+	return entries, nil
 }
 
 // receive decodes an item. If it is a future, receive acknowledges it; the scheduler
@@ -173,12 +174,14 @@ func (q *Queue) Close() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	if q.closed || !q.created {
-		q.closed = true
+	if q.closed {
 		return nil
 	}
-
 	q.closed = true
+
+	if !q.created {
+		return nil
+	}
 	return q.c.sendOp("queue_release", "name", q.name)
 }
 
@@ -214,8 +217,8 @@ func listElements(o wire.Opaque) ([]wire.Opaque, error) {
 		if err != nil {
 			return nil, err
 		}
-		cut := len(b) - len(rest)
-		parts = append(parts, wire.Opaque{Raw: b[:cut:cut], Frames: o.Frames})
+		size := len(b) - len(rest)
+		parts = append(parts, wire.Opaque{Raw: b[:size:size], Frames: o.Frames})
 		b = rest
 	}
 

@@ -33,7 +33,8 @@ func DialReadOnly(ctx context.Context, address string, s Settings) (*Client, err
 	}
 
 	if err != nil {
-		if h, ok := errors.AsType[*wire.HandshakeError](err); ok { // its message would repeat the address
+		// Unwrap a handshake error, whose message would repeat the address.
+		if h, ok := errors.AsType[*wire.HandshakeError](err); ok {
 			err = h.Err
 		}
 		return nil, fmt.Errorf("client: cannot connect to the scheduler at %s: %w", address, err)
@@ -41,6 +42,7 @@ func DialReadOnly(ctx context.Context, address string, s Settings) (*Client, err
 
 	c.link.peer = conn.Peer()
 	_ = conn.Close() // it only verified the token; requests use the pool
+
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	c.pool = wire.NewPool(s.Transports.Dial, c.settings.Wire, s.ConnectionLimit)
 	c.actors = &actor.Caller{Pool: c.pool, Scheduler: address, WatchInterval: c.settings.FetchCheckInterval}

@@ -95,6 +95,7 @@ func (r *refusedCalls) reportFunction(function string) {
 	calls := f.calls
 	reason := f.reason
 	known := f.known
+
 	f.calls = 0
 	f.reason = nil
 	f.known = nil
@@ -102,13 +103,13 @@ func (r *refusedCalls) reportFunction(function string) {
 		f.timer.Stop()
 	}
 
-	say := calls > 0 && !known.Load()
-	if say {
+	shouldReport := calls > 0 && !known.Load()
+	if shouldReport {
 		f.reports++
 	}
 	r.mu.Unlock()
 
-	if say {
+	if shouldReport {
 		r.report(function, calls, reason)
 	}
 }

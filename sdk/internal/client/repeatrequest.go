@@ -20,19 +20,22 @@ const noticeTimeout = 2 * time.Second
 // repeat sends a request, and retries it if the scheduler exits and a new one resumes the
 // session. If once is set, it retries only if the old scheduler definitely did not handle
 // the request.
-func (c *Client) repeat(ctx context.Context, once bool, ask func() (wire.Opaque, error)) (wire.Opaque, error) {
+func (c *Client) repeat(ctx context.Context, once bool, send func() (wire.Opaque, error)) (wire.Opaque, error) {
 	for {
 		c.mu.Lock()
 		session := c.link.sessions
 		c.mu.Unlock()
 
-		o, err := ask()
+		o, err := send()
 		if err == nil || ctx.Err() != nil {
 			return o, err
 		}
 
 		notHandled := errors.Is(err, knownerrors.ErrNotHandled)
-		if (!notHandled && !isLost(err)) || !c.awaitNextSession(ctx, session) {
+		if !notHandled && !isLost(err) {
+			return o, err
+		}
+		if !c.awaitNextSession(ctx, session) {
 			return o, err
 		}
 		if once && !notHandled && !isNotSent(err) && !c.endedOnPurpose(session) {
@@ -44,22 +47,21 @@ func (c *Client) repeat(ctx context.Context, once bool, ask func() (wire.Opaque,
 // isLost reports whether err means that the request's connection broke or could not be
 // established.
 func isLost(err error) bool {
-	if _, answered := errors.AsType[*wire.RemoteError](err); answered {
+	if _, isRemote := errors.AsType[*wire.RemoteError](err); isRemote {
 		return false
 	}
-	if _, failed := errors.AsType[*net.OpError](err); failed {
+	if _, isNetwork := errors.AsType[*net.OpError](err); isNetwork {
 		return true
 	}
 
-	return slices.ContainsFunc([]error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, net.ErrClosed, syscall.ECONNRESET, syscall.EPIPE}, func(lost error) bool {
-		return errors.Is(err, lost)
-	})
+	lost := []error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, net.ErrClosed, syscall.ECONNRESET, syscall.EPIPE}
+	return slices.ContainsFunc(lost, func(target error) bool { return errors.Is(err, target) })
 }
 
 // isNotSent reports whether err means that the request was never sent because dialing failed.
 func isNotSent(err error) bool {
-	failed, ok := errors.AsType[*net.OpError](err)
-	return ok && failed.Op == "dial"
+	opErr, ok := errors.AsType[*net.OpError](err)
+	return ok && opErr.Op == "dial"
 }
 
 // endedOnPurpose reports whether the scheduler closed the session with a restart notice,
@@ -74,30 +76,34 @@ func (c *Client) endedOnPurpose(session int) bool {
 // whether it did. It returns false if that session is still alive, or if no new one
 // starts before ctx is done.
 func (c *Client) awaitNextSession(ctx context.Context, session int) bool {
-	noticed := time.NewTimer(noticeTimeout)
-	defer noticed.Stop()
+	timer := time.NewTimer(noticeTimeout)
+	defer timer.Stop()
 
 	for {
 		c.mu.Lock()
 		changed := c.link.changed.Next()
 		link := &c.link
 		failed := c.err != nil
-		ended := link.current == nil || link.sessions != session
-		next := link.current != nil && link.sessions != session
+		disconnected := link.current == nil || link.sessions != session
+		reconnected := link.current != nil && link.sessions != session
 		c.mu.Unlock()
 
-		if failed || next {
-			return next && !failed
+		if failed {
+			return false
+		}
+		if reconnected {
+			return true
 		}
 
-		over := noticed.C
-		if ended {
-			over = nil
+		// The timeout applies only to detecting the disconnect, not to reconnecting.
+		timeout := timer.C
+		if disconnected {
+			timeout = nil
 		}
 
 		select {
 		case <-changed:
-		case <-over:
+		case <-timeout:
 			return false
 		case <-ctx.Done():
 			return false

@@ -92,9 +92,10 @@ func (o *outbox) restart(mode confirmation, count int64, exact bool) []wire.Msg 
 	missing := o.messages
 	if !exact {
 		sent := len(missing) - o.unsent
-		missing = append(slices.DeleteFunc(slices.Clone(missing[:sent]), func(m wire.Msg) bool {
+		repeatable := slices.DeleteFunc(slices.Clone(missing[:sent]), func(m wire.Msg) bool {
 			return m.Op() == "log-event" || m.Op() == "queue_release"
-		}), missing[sent:]...)
+		})
+		missing = append(repeatable, missing[sent:]...)
 	}
 
 	*o = outbox{mode: mode, confirmed: count}
@@ -121,19 +122,20 @@ func (o *outbox) lasting() (n int) {
 
 // send sends messages immediately, or after the next reconnect if disconnected. The
 // caller must hold c.mu, which keeps the messages in order.
-func (c *Client) send(ms ...wire.Msg) {
+func (c *Client) send(msgs ...wire.Msg) {
 	o := &c.link.outbox
-	n := c.link.current
+	conn := c.link.current
 	switch {
 	case c.err != nil:
-	case n == nil:
-		o.add(ms)
-		o.unsent += len(ms)
+	// The client has failed or closed, so the messages are dropped.
+	case conn == nil:
+		o.add(msgs)
+		o.unsent += len(msgs)
 	case o.mode == never:
-		n.stream.Send(ms...)
+		conn.stream.Send(msgs...)
 	default:
-		o.add(ms)
-		n.stream.Send(ms...)
+		o.add(msgs)
+		conn.stream.Send(msgs...)
 		if o.backlog >= confirmEvery {
 			c.requestConfirmation()
 		}
@@ -143,8 +145,10 @@ func (c *Client) send(ms ...wire.Msg) {
 // requestConfirmation asks the scheduler which messages it has. The client must be
 // connected and the caller must hold c.mu.
 func (c *Client) requestConfirmation() {
-	switch o := &c.link.outbox; {
+	o := &c.link.outbox
+	switch {
 	case o.asked || len(o.messages) == 0:
+	// A request is already pending, or there is nothing to confirm.
 	case o.mode == byCount:
 		o.asked = true
 		o.backlog = 0
@@ -165,12 +169,15 @@ func (c *Client) sendHeartbeat() {
 
 // heartbeatAnswered handles the reply to a heartbeat on the current connection.
 func (c *Client) heartbeatAnswered() {
-	if o := &c.link.outbox; len(o.heartbeats) > 0 {
-		o.mode = byHeartbeat // the reply to resume-client would have come first
-		o.confirm(o.heartbeats[0])
-		o.heartbeats = slices.Delete(o.heartbeats, 0, 1)
-		c.link.confirmed.Notify()
+	o := &c.link.outbox
+	if len(o.heartbeats) == 0 {
+		return
 	}
+
+	o.mode = byHeartbeat // the reply to resume-client would have come first
+	o.confirm(o.heartbeats[0])
+	o.heartbeats = slices.Delete(o.heartbeats, 0, 1)
+	c.link.confirmed.Notify()
 }
 
 // messagesConfirmed handles the scheduler's count on the current connection.
@@ -192,9 +199,9 @@ func (c *Client) messagesConfirmed(count int64) {
 func (c *Client) awaitLasting(ctx context.Context) error {
 	for {
 		c.mu.Lock()
-		left := c.link.outbox.lasting()
+		unconfirmed := c.link.outbox.lasting()
 		confirmed := c.link.confirmed.Next()
-		if left > 0 && c.link.current != nil {
+		if unconfirmed > 0 && c.link.current != nil {
 			c.requestConfirmation()
 		}
 
@@ -202,14 +209,14 @@ func (c *Client) awaitLasting(ctx context.Context) error {
 		c.link.abandoned = nil
 		c.mu.Unlock()
 
-		if left == 0 {
+		if unconfirmed == 0 {
 			return err
 		}
 
 		select {
 		case <-confirmed:
 		case <-ctx.Done():
-			return unconfirmedError(left, context.Cause(ctx))
+			return unconfirmedError(unconfirmed, context.Cause(ctx))
 		}
 	}
 }

@@ -62,25 +62,27 @@ func (c *Client) tryReconnect(ctx context.Context) (*connection, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 
-	connecting, stop := c.locate().UntilReplaced(ctx)
-	n, err := c.connect(connecting)
+	dialCtx, stop := c.locate().UntilReplaced(ctx)
+	conn, err := c.connect(dialCtx)
 	stop()
 
 	if err != nil {
 		return nil, err
 	}
 
-	keepOpen := context.AfterFunc(ctx, func() { _ = n.conn.Close() })
+	keepOpen := context.AfterFunc(ctx, func() { _ = conn.conn.Close() })
 	defer keepOpen()
 
-	for resumed := c.requestResume(n); !resumed; {
-		if resumed, err = c.readBatch(n); err != nil && !resumed {
-			n.close() //nolint:contextcheck // it does not wait
+	resumed := c.requestResume(conn)
+	for !resumed {
+		resumed, err = c.readBatch(conn)
+		if err != nil && !resumed {
+			conn.close() //nolint:contextcheck // it does not wait
 			return nil, errors.Join(err, ctx.Err())
 		}
-		n.failure = err
+		conn.failure = err
 	}
-	return n, nil
+	return conn, nil
 }
 
 // locate reads the scheduler file again, because the next scheduler may have another address.
@@ -101,7 +103,7 @@ func (c *Client) locate() *schedulerfile.File {
 }
 
 // requestResume asks the scheduler what it knows about this client, and in particular
-// about the results that the client takes for finished. If the scheduler cannot be asked,
+// about the results that the client considers finished. If the scheduler cannot be asked,
 // it resumes immediately and returns true.
 func (c *Client) requestResume(n *connection) (resumed bool) {
 	c.mu.Lock()
@@ -120,7 +122,8 @@ func (c *Client) requestResume(n *connection) (resumed bool) {
 	}
 	n.stream.Send(m)
 
-	if n.epoch.IsZero() { // an older scheduler replies only to this
+	// An older scheduler ignores resume-client, but replies to a heartbeat.
+	if n.epoch.IsZero() {
 		n.stream.Send(&wire.HeartbeatClient{})
 	}
 	return false
@@ -144,16 +147,19 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	}
 
 	missing := link.outbox.restart(mode, count, exact)
+
 	link.current = n
 	link.peer = n.conn.Peer()
 	link.epoch = n.epoch
 	link.sessions++
 	link.changed.Notify()
 	link.confirmed.Notify()
+
 	c.resubscribe()
 	c.send(missing...)
 
-	for _, m := range link.markers { // the previous scheduler may have counted them
+	// Markers that the previous scheduler counted are not among the missing messages.
+	for _, m := range link.markers {
 		c.send(m)
 	}
 
@@ -200,9 +206,11 @@ func (c *Client) unfinishedKeys(reply *wire.ClientResumed) (keys []wire.Key) {
 // reason for the errors of the affected futures.
 func (c *Client) noteLoss(n *connection, reply *wire.ClientResumed, exact bool) {
 	link := &c.link
-	if why := explainLoss(link.epoch, n.epoch, n.lost, reply.Known, exact, link.outbox.confirmed > 0); why != "" {
-		link.loss = why
-		c.settings.Logger.Warn(why+"; futures, scattered data, datasets, queues, variables and locks may be lost", "address", c.Address())
+	reason := explainLoss(link.epoch, n.epoch, n.lost, reply.Known, exact, link.outbox.confirmed > 0)
+	if reason != "" {
+		link.loss = reason
+		c.settings.Logger.Warn(reason+"; futures, scattered data, datasets, queues, variables and locks may be lost",
+			"address", c.Address())
 	} else if n.epoch != link.epoch {
 		link.loss = "the scheduler restarted, and the task was cancelled or its data was lost before this client reconnected"
 	}
@@ -244,7 +252,7 @@ func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
 
 	for {
 		c.mu.Lock()
-		n := c.link.current
+		current := c.link.current
 		changed := c.link.changed.Next()
 		err := c.err
 		c.mu.Unlock()
@@ -253,8 +261,9 @@ func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
 			return nil, err
 		}
 
-		if n != nil {
-			if nc, err := c.dialWhileOpen(ctx, n); err == nil || n.ctx.Err() == nil {
+		if current != nil {
+			nc, err := c.dialWhileOpen(ctx, current)
+			if err == nil || current.ctx.Err() == nil {
 				return nc, err
 			}
 		}
@@ -271,6 +280,9 @@ func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
 func (c *Client) dialWhileOpen(ctx context.Context, n *connection) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)() //nolint:contextcheck // the dial ends with either context
+
+	stop := context.AfterFunc(n.ctx, cancel) //nolint:contextcheck // the dial ends with either context
+	defer stop()
+
 	return c.settings.Transports.Dial(ctx, n.address)
 }

@@ -55,7 +55,7 @@ func (c *Client) noteSharedTasks(op string) {
 }
 
 func (c *Client) callUsing(
-	ctx context.Context, once bool, ask func(context.Context, string, wire.Msg) (wire.Opaque, error),
+	ctx context.Context, once bool, call func(context.Context, string, wire.Msg) (wire.Opaque, error),
 	op string, fields ...any,
 ) (wire.Opaque, error) {
 	m, err := wire.NewRequest(op, fields...)
@@ -64,7 +64,7 @@ func (c *Client) callUsing(
 	}
 
 	c.noteSharedTasks(op)
-	o, err := c.repeat(ctx, once, func() (wire.Opaque, error) { return ask(ctx, c.dialled, m) })
+	o, err := c.repeat(ctx, once, func() (wire.Opaque, error) { return call(ctx, c.dialled, m) })
 	if err != nil {
 		return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
 	}

@@ -38,14 +38,18 @@ type runtimeTable struct {
 func (c *Client) RuntimeChecker(name string) func(*runtimespec.Spec) error {
 	var fresh *runtimeTable
 	return func(spec *runtimespec.Spec) error {
-		if fresh == nil {
-			t := c.runtimes.Load()
-			if t != nil && (t.schemas[name] != nil || time.Now().Before(t.expires)) && t.check(name, spec) == nil {
-				return nil
-			}
-			fresh = c.fetchRuntimes()
-			c.runtimes.Store(fresh)
+		if fresh != nil {
+			return fresh.check(name, spec)
 		}
+
+		cached := c.runtimes.Load()
+		usable := cached != nil && (cached.schemas[name] != nil || time.Now().Before(cached.expires))
+		if usable && cached.check(name, spec) == nil {
+			return nil
+		}
+
+		fresh = c.fetchRuntimes()
+		c.runtimes.Store(fresh)
 		return fresh.check(name, spec)
 	}
 }
@@ -54,7 +58,7 @@ func (c *Client) fetchRuntimes() *runtimeTable {
 	ctx, cancel := context.WithTimeout(c.ctx, runtimesTimeout)
 	defer cancel()
 
-	t := &runtimeTable{schemas: map[string]runtimespec.Schema{}}
+	table := &runtimeTable{schemas: map[string]runtimespec.Schema{}}
 	reply, err := c.Call(ctx, "runtimes")
 	if err == nil {
 		list, _ := reply.Field("runtimes")
@@ -62,7 +66,7 @@ func (c *Client) fetchRuntimes() *runtimeTable {
 			text, _ := entry.Field("schema")
 			var schema runtimespec.Schema
 			_ = json.Unmarshal([]byte(text.Text()), &schema) // stays nil if there is none
-			t.schemas[name] = schema
+			table.schemas[name] = schema
 		})
 	}
 
@@ -71,9 +75,9 @@ func (c *Client) fetchRuntimes() *runtimeTable {
 	}
 
 	complete, _ := reply.Field("complete")
-	t.complete, _, _ = msgp.ReadBoolBytes(complete.Raw)
-	t.expires = time.Now().Add(runtimesInterval)
-	return t
+	table.complete, _, _ = msgp.ReadBoolBytes(complete.Raw)
+	table.expires = time.Now().Add(runtimesInterval)
+	return table
 }
 
 func (t *runtimeTable) check(name string, spec *runtimespec.Spec) error {

@@ -42,13 +42,15 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 	}
 
 	var targets []string
-	for placed := false; !placed; {
+	for {
 		var err error
 		targets, err = c.waitForTargets(ctx, workers)
 		epoch := c.epoch()
 
 		if err == nil {
-			err = c.placeItems(ctx, items, c.assignWorkers(items, targets, min(max(copies, 1), len(targets))))
+			replicas := min(max(copies, 1), len(targets))
+			holders := c.assignWorkers(items, targets, replicas)
+			err = c.placeItems(ctx, items, holders)
 		}
 
 		// The scheduler will soon have a disconnected worker back, or stop listing it.
@@ -59,7 +61,11 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 			c.releaseUnconfirmed(keys)
 			return nil, err
 		}
-		placed = c.epoch() == epoch // a new scheduler makes workers drop the values that it does not know
+
+		// A new scheduler makes workers drop the values that it does not know, so they must be sent again.
+		if c.epoch() == epoch {
+			break
+		}
 	}
 
 	copies = min(max(copies, 1), len(targets))
@@ -142,8 +148,8 @@ func (c *Client) assignWorkers(items []Item, targets []string, copies int) map[s
 	holders := map[string][]int{}
 	for i := range items {
 		for n := range copies {
-			a := targets[(next+i+n)%len(targets)]
-			holders[a] = append(holders[a], i)
+			address := targets[(next+i+n)%len(targets)]
+			holders[address] = append(holders[address], i)
 		}
 	}
 	return holders
@@ -152,10 +158,10 @@ func (c *Client) assignWorkers(items []Item, targets []string, copies int) map[s
 // sendItems sends the items to their workers concurrently.
 func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string][]int) error {
 	errs := make(chan error, len(holders))
-	for address, index := range holders {
+	for address, indexes := range holders {
 		go func() { // awaited below
-			m := &wire.UpdateData{Data: make(wire.DataMap, len(index))}
-			for i, j := range index {
+			m := &wire.UpdateData{Data: make(wire.DataMap, len(indexes))}
+			for i, j := range indexes {
 				m.Data[i] = wire.DataItem{Key: items[j].Key, Value: items[j].Value}
 			}
 
@@ -176,19 +182,19 @@ func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string
 
 // reportHolders reports to the scheduler which workers hold each item.
 func (c *Client) reportHolders(ctx context.Context, items []Item, holders map[string][]int) error {
-	who := make(wire.KeyAddresses, len(items))
+	whoHas := make(wire.KeyAddresses, len(items))
 	sizes := make(wire.KeySizes, len(items))
-	for i, it := range items {
-		who[i].Key = it.Key
-		sizes[i] = wire.KeySize{Key: it.Key, Nbytes: it.Nbytes}
+	for i, item := range items {
+		whoHas[i].Key = item.Key
+		sizes[i] = wire.KeySize{Key: item.Key, Nbytes: item.Nbytes}
 	}
 
-	for address, index := range holders {
-		for _, i := range index {
-			who[i].Addresses = append(who[i].Addresses, address)
+	for address, indexes := range holders {
+		for _, i := range indexes {
+			whoHas[i].Addresses = append(whoHas[i].Addresses, address)
 		}
 	}
 
-	_, err := c.Call(ctx, "update_data", "who_has", who, "nbytes", sizes, "client", c.id)
+	_, err := c.Call(ctx, "update_data", "who_has", whoHas, "nbytes", sizes, "client", c.id)
 	return err
 }

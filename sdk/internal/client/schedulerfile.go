@@ -12,11 +12,11 @@ import (
 // can read its address. A client can have only one scheduler file.
 func (c *Client) WriteSchedulerFile(ctx context.Context, path string) error {
 	c.mu.Lock()
-	was := c.cluster.file
+	existing := c.cluster.file
 	c.mu.Unlock()
 
-	if was != "" {
-		return fmt.Errorf("client: already using scheduler file %s; cannot also write %s", was, path)
+	if existing != "" {
+		return fmt.Errorf("client: already using scheduler file %s; cannot also write %s", existing, path)
 	}
 
 	identity, err := c.SchedulerInfo(ctx)

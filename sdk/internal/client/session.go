@@ -124,14 +124,14 @@ func (c *Client) register(n *connection) error {
 	return nil
 }
 
-// run reads from n, reconnecting as needed, until the client closes or cannot reconnect.
-func (c *Client) run(n *connection) {
+// run reads from conn, reconnecting as needed, until the client closes or cannot reconnect.
+func (c *Client) run(conn *connection) {
 	for {
 		// Close only closes the connection that was current when it was called.
-		stop := context.AfterFunc(c.ctx, func() { _ = n.conn.Close() })
-		cause := c.read(n)
+		stop := context.AfterFunc(c.ctx, func() { _ = conn.conn.Close() })
+		cause := c.read(conn)
 		stop()
-		n.close()
+		conn.close()
 
 		if c.ctx.Err() != nil || c.Err() != nil {
 			return
@@ -145,7 +145,7 @@ func (c *Client) run(n *connection) {
 		timeout := c.settings.ReconnectTimeout
 		if timeout == 0 {
 			timeout = lostTimeout
-			if !n.epoch.IsZero() || c.link.restarted == c.link.sessions {
+			if !conn.epoch.IsZero() || c.link.restarted == c.link.sessions {
 				timeout = restartTimeout
 			}
 		}
@@ -163,7 +163,7 @@ func (c *Client) run(n *connection) {
 			c.fail(errors.Join(cause, err))
 			return
 		}
-		n = next
+		conn = next
 	}
 }
 
@@ -187,8 +187,8 @@ func (c *Client) fail(cause error) {
 // It counts missed replies instead of elapsed time, so that suspending this process does
 // not look like a scheduler failure.
 func (c *Client) heartbeats() {
-	t := time.NewTicker(c.settings.Heartbeat)
-	defer t.Stop()
+	ticker := time.NewTicker(c.settings.Heartbeat)
+	defer ticker.Stop()
 
 	missed := 0
 	interval := 0.0
@@ -196,12 +196,14 @@ func (c *Client) heartbeats() {
 		select {
 		case <-c.ctx.Done():
 			return
-		case s := <-c.link.newInterval:
-			if s != interval { // the scheduler also repeats it unasked, which must not postpone heartbeats
-				interval = s
-				t.Reset(max(time.Duration(s*float64(time.Second)), time.Millisecond))
+		case seconds := <-c.link.newInterval:
+			// The scheduler also repeats an unchanged interval, which must not postpone heartbeats.
+			if seconds != interval {
+				interval = seconds
+				period := time.Duration(seconds * float64(time.Second))
+				ticker.Reset(max(period, time.Millisecond))
 			}
-		case <-t.C:
+		case <-ticker.C:
 			missed = c.heartbeat(missed)
 		}
 	}
@@ -211,8 +213,8 @@ func (c *Client) heartbeats() {
 // closes the connection if there are too many.
 func (c *Client) heartbeat(missed int) int {
 	c.mu.Lock()
-	n := c.link.current
-	if n != nil && c.err == nil {
+	current := c.link.current
+	if current != nil && c.err == nil {
 		c.sendHeartbeat()
 		if c.link.outbox.mode == byCount {
 			c.requestConfirmation()
@@ -220,12 +222,12 @@ func (c *Client) heartbeat(missed int) int {
 	}
 	c.mu.Unlock()
 
-	if n == nil {
+	if current == nil {
 		return 0
 	}
 
 	select {
-	case <-n.received:
+	case <-current.received:
 		return 0
 	default:
 	}
@@ -234,7 +236,7 @@ func (c *Client) heartbeat(missed int) int {
 	if missed > c.settings.MissedHeartbeats {
 		c.settings.Logger.Warn("scheduler is unresponsive; closing the connection",
 			"address", c.Address(), "missed heartbeats", missed)
-		_ = n.conn.Close()
+		_ = current.conn.Close()
 		return 0
 	}
 	return missed

@@ -90,9 +90,9 @@ func (c *Client) complete(s *keyState, to Status, err error) {
 		s.doneSignal = nil
 	}
 
-	e := s.waiters
+	waiters := s.waiters
 	s.waiters = nil
-	for ; e != nil; e = e.next {
+	for e := waiters; e != nil; e = e.next {
 		c.notify(e, to)
 	}
 }

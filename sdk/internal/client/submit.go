@@ -69,13 +69,13 @@ func (c *Client) Submit(g Graph) []Future {
 
 // refuseGraph returns n failed futures for a graph submitted to a Dask scheduler.
 func (c *Client) refuseGraph(g *Graph, n int) []Future {
+	if n == 0 {
+		return nil
+	}
+
 	keys := make([]wire.Key, n)
 	for i := range keys {
 		keys[i] = g.key(i)
-	}
-
-	if n == 0 {
-		return nil
 	}
 
 	reason := errPythonScheduler
@@ -150,12 +150,12 @@ func (c *Client) FuturesOf(keys []wire.Key) []Future {
 
 	c.flushReleases()
 
-	var questions []wire.Msg
+	var queries []wire.Msg
 	for i, k := range keys {
 		s := c.keys.table.Get(k)
 		if s == nil || s.status == Cancelled {
 			s = c.newState(k)
-			questions = append(questions, &wire.ReportKey{Key: k})
+			queries = append(queries, &wire.ReportKey{Key: k})
 		} else {
 			s.futures++
 		}
@@ -164,9 +164,9 @@ func (c *Client) FuturesOf(keys []wire.Key) []Future {
 		futures[i].state = s
 	}
 
-	if len(questions) > 0 {
+	if len(queries) > 0 {
 		c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})
-		c.send(questions...)
+		c.send(queries...)
 	}
 	return futures
 }

@@ -74,9 +74,9 @@ func (s *Subscription) Close() {
 	s.queue = nil
 	signal(s.wake)
 
-	left := slices.DeleteFunc(c.topics[s.topic], func(x *Subscription) bool { return x == s })
-	if len(left) > 0 {
-		c.topics[s.topic] = left
+	remaining := slices.DeleteFunc(c.topics[s.topic], func(other *Subscription) bool { return other == s })
+	if len(remaining) > 0 {
+		c.topics[s.topic] = remaining
 		return
 	}
 
@@ -106,7 +106,7 @@ func (s *Subscription) pop() (e TopicEvent, ok bool, err error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 
-	ended := s.closed || s.c.err != nil
+	closed := s.closed || s.c.err != nil
 	switch {
 	case len(s.queue) > 0:
 		e = s.queue[0]
@@ -115,11 +115,11 @@ func (s *Subscription) pop() (e TopicEvent, ok bool, err error) {
 		s.queue = s.queue[1:]
 	case s.c.err != nil:
 		err = s.c.err
-	case ended:
+	case closed:
 		err = ErrUnsubscribed
 	}
 
-	if ended || len(s.queue) > 0 {
+	if closed || len(s.queue) > 0 {
 		signal(s.wake)
 	}
 	return e, ok, err
@@ -168,8 +168,8 @@ func decodeEvent(topic string, o wire.Opaque) (TopicEvent, error) {
 	}
 
 	seconds, _, err := msgp.ReadFloat64Bytes(parts[0].Raw)
-	whole, part := math.Modf(seconds)
-	return TopicEvent{Topic: topic, Time: time.Unix(int64(whole), int64(part*1e9)), Msg: parts[1]}, err
+	whole, fraction := math.Modf(seconds)
+	return TopicEvent{Topic: topic, Time: time.Unix(int64(whole), int64(fraction*1e9)), Msg: parts[1]}, err
 }
 
 // LogEvent publishes msg to the given topics. The scheduler handles it after this
@@ -203,13 +203,13 @@ func (c *Client) Events(ctx context.Context, topic string) ([]TopicEvent, error)
 		return nil, fmt.Errorf("client: events of topic %s: %w", topic, err)
 	}
 
-	out := make([]TopicEvent, len(parts))
+	events := make([]TopicEvent, len(parts))
 	for i := range parts {
-		if out[i], err = decodeEvent(topic, parts[i]); err != nil {
+		if events[i], err = decodeEvent(topic, parts[i]); err != nil {
 			return nil, fmt.Errorf("client: %w", err)
 		}
 	}
-	return out, nil
+	return events, nil
 }
 
 // resubscribe renews all subscriptions after a reconnect, since the scheduler may have

@@ -16,6 +16,7 @@ func (c *Client) addWaiter(fs []*Future, w *waiter) {
 		}
 	}
 
+	// Allocate all list entries at once.
 	entries := make([]waiterEntry, w.pending)
 	for i, f := range fs {
 		s := f.state
@@ -86,7 +87,7 @@ func (c *Client) CancelledOrLost(fs []*Future) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	all := &FuturesCancelledError{ByReason: map[string][]wire.Key{}}
+	cancelled := &FuturesCancelledError{ByReason: map[string][]wire.Key{}}
 	for _, f := range fs {
 		if f.state.status == Erred && errors.Is(f.state.err, c.err) {
 			return knownToCaller(f.state.err)
@@ -100,12 +101,12 @@ func (c *Client) CancelledOrLost(fs []*Future) error {
 			reason = e.Reason
 		}
 
-		all.ByReason[reason] = append(all.ByReason[reason], f.state.key)
-		all.errs = append(all.errs, f.state.err)
+		cancelled.ByReason[reason] = append(cancelled.ByReason[reason], f.state.key)
+		cancelled.errs = append(cancelled.errs, f.state.err)
 	}
 
-	if len(all.errs) > 0 {
-		return all
+	if len(cancelled.errs) > 0 {
+		return cancelled
 	}
 	return nil
 }
@@ -140,7 +141,7 @@ type doneFuture struct {
 }
 
 func (q *doneQueue) add(w *waiter, index int) {
-	q.futures = append(q.futures, doneFuture{w, index})
+	q.futures = append(q.futures, doneFuture{waiter: w, index: index})
 	signal(q.wake)
 }
 
@@ -191,10 +192,10 @@ func (d *Completed) Take(limit int) []CompletedFuture {
 
 	taken := make([]CompletedFuture, n)
 	for i, f := range d.queue.futures[:n] {
-		a := d.added[f.waiter]
-		taken[i] = CompletedFuture{Owner: a.owner, Index: f.index}
-		a.left--
-		if a.left == 0 {
+		added := d.added[f.waiter]
+		taken[i] = CompletedFuture{Owner: added.owner, Index: f.index}
+		added.left--
+		if added.left == 0 {
 			delete(d.added, f.waiter)
 		}
 	}
