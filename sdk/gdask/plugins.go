@@ -77,8 +77,8 @@ func register[P any](ctx context.Context, c *Client, kind string, f *Function[P]
 		o.Name = f.name
 	}
 
-	answer, err := c.client.Call(ctx, "register_"+kind+"_plugin",
-		append(fields, "name", o.Name, "idempotent", o.Idempotent)...)
+	fields = append(fields, "name", o.Name, "idempotent", o.Idempotent)
+	answer, err := c.client.Call(ctx, "register_"+kind+"_plugin", fields...)
 	if err == nil {
 		err = runErrorsOf(answer)
 	}
@@ -102,8 +102,11 @@ func runErrorsOf(answers wire.Opaque) error {
 	if msgp.NextType(answers.Raw) != msgp.MapType {
 		return nil
 	}
+
 	var errs []error
-	err := answers.Each(func(address string, answer wire.Opaque) { errs = append(errs, runError(address, answer)) })
+	err := answers.Each(func(address string, answer wire.Opaque) {
+		errs = append(errs, runError(address, answer))
+	})
 	return errors.Join(append(errs, err)...)
 }
 
@@ -207,7 +210,7 @@ const maxUpload = 256 << 20
 
 // uploadPlugin writes a file to the worker's local directory.
 var uploadPlugin = Func[WorkerPlugin]("gdask.upload-file", func(name string, data []byte) WorkerPlugin {
-	return &uploadedFile{name, data}
+	return &uploadedFile{name: name, data: data}
 })
 
 // UploadFile sends a file of up to 256 MiB to all current and future workers. Before
@@ -293,7 +296,8 @@ func forwardStream(w hook.Worker, stream **os.File, number int) (*stdstreams.Red
 	}
 
 	return stdstreams.Redirect(stream, func(line string) {
-		_ = w.LogEvent(topicPrint, map[string]any{ // without a scheduler, the line is only printed locally
+		// Without a scheduler, the line is only printed locally.
+		_ = w.LogEvent(topicPrint, map[string]any{
 			"args":           []any{line},
 			"sep":            " ",
 			"end":            "",

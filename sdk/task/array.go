@@ -21,7 +21,8 @@ func readShape(b []byte) ([]int, []byte, error) {
 	shape := []int{}
 	for i := uint32(0); i < n && err == nil; i++ {
 		var length int
-		if length, b, err = msgp.ReadIntBytes(b); err == nil && length < 0 {
+		length, b, err = msgp.ReadIntBytes(b)
+		if err == nil && length < 0 {
 			err = fmt.Errorf("invalid dimension length %d", length)
 		}
 		shape = append(shape, length)
@@ -48,6 +49,7 @@ func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
 		return nil, fmt.Errorf("task: unknown frame type %q; the peer runs a newer release than this process", h.typ)
 	}
 
+	// Decode to the innermost slice type first, and split that into rows at the end.
 	want := t
 	for want.Kind() == reflect.Slice && want.Elem().Kind() == reflect.Slice {
 		want = want.Elem()
@@ -85,7 +87,7 @@ func decodeArray(h header, data []byte, t reflect.Type) (any, error) {
 
 // sameMemory reports whether two numeric kinds have the same memory layout.
 func sameMemory(a, b reflect.Kind) bool {
-	word := func(k reflect.Kind) reflect.Kind {
+	normalize := func(k reflect.Kind) reflect.Kind {
 		switch k {
 		case reflect.Int64:
 			return reflect.Int
@@ -94,7 +96,7 @@ func sameMemory(a, b reflect.Kind) bool {
 		}
 		return k
 	}
-	return a == b || (reflect.TypeFor[int]().Size() == 8 && word(a) == word(b))
+	return a == b || (reflect.TypeFor[int]().Size() == 8 && normalize(a) == normalize(b))
 }
 
 func asBools(data []byte) []bool {
@@ -120,16 +122,17 @@ func convertNumbers(from reflect.Value, t reflect.Type) (reflect.Value, error) {
 
 // splitRows returns an array as nested slices, one level per dimension. The rows alias numbers.
 func splitRows(numbers reflect.Value, shape []int) (reflect.Value, error) {
-	left := numbers.Len()
+	// Check the shape by division, because the product of its lengths could overflow.
+	remaining := numbers.Len()
 	for _, length := range shape {
-		if left > 0 && (length == 0 || left%length != 0) {
-			left = 0
+		if remaining > 0 && (length == 0 || remaining%length != 0) {
+			remaining = 0
 			break
 		}
-		left /= max(length, 1)
+		remaining /= max(length, 1)
 	}
 
-	if numbers.Len() > 0 && left != 1 {
+	if numbers.Len() > 0 && remaining != 1 {
 		return numbers, fmt.Errorf("task: array shape %v does not match its %d elements", shape, numbers.Len())
 	}
 
@@ -141,7 +144,9 @@ func splitRows(numbers reflect.Value, shape []int) (reflect.Value, error) {
 
 		out := reflect.MakeSlice(reflect.SliceOf(numbers.Type()), rows, rows)
 		for j := range rows {
-			out.Index(j).Set(numbers.Slice3(j*shape[i], (j+1)*shape[i], (j+1)*shape[i]))
+			start := j * shape[i]
+			end := start + shape[i]
+			out.Index(j).Set(numbers.Slice3(start, end, end))
 		}
 		numbers = out
 	}

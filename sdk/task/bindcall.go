@@ -22,7 +22,7 @@ func (f *Function) Bind(c *Call, fetch Fetch) ([]any, error) {
 
 	args := make([]any, len(c.Args))
 	for i := range c.Args {
-		v, err := bindArg(&c.Args[i], f.Accepts(i), source{fetch, false})
+		v, err := bindArg(&c.Args[i], f.Accepts(i), source{fetch: fetch})
 		if err != nil {
 			return nil, fmt.Errorf("task: argument %d of %q, %s: %w", i+1, f.name, f.Signature(), nestedError{err})
 		}
@@ -41,7 +41,7 @@ func (c *Call) Values(fetch Fetch) ([]any, error) {
 
 	args := make([]any, len(c.Args))
 	for i := range c.Args {
-		v, err := bindArg(&c.Args[i], anyType, source{fetch, true})
+		v, err := bindArg(&c.Args[i], anyType, source{fetch: fetch, plain: true})
 		if err != nil {
 			return nil, fmt.Errorf("task: argument %d of %q: %w", i+1, c.Name, nestedError{err})
 		}
@@ -78,7 +78,8 @@ func bindNest(n *Nest, t reflect.Type, from source) (any, error) {
 	switch {
 	case n.Kind == NestList && t.Kind() == reflect.Slice:
 		s := reflect.MakeSlice(t, len(n.Items), len(n.Items))
-		return s.Interface(), bindElems(n.Items, s, from)
+		err := bindElems(n.Items, s, from)
+		return s.Interface(), err
 	case n.Kind == NestList && t.Kind() == reflect.Array && t.Len() == len(n.Items):
 		s := reflect.New(t).Elem()
 		err := bindElems(n.Items, s, from)
@@ -146,16 +147,16 @@ func bindMap(n *Nest, t reflect.Type, from source) (any, error) {
 			return nil, fmt.Errorf("value of %v: %w", k, nestedError{err})
 		}
 
-		kv := reflect.ValueOf(k)
-		if k == nil || !kv.Comparable() {
+		key := reflect.ValueOf(k)
+		if k == nil || !key.Comparable() {
 			return nil, fmt.Errorf("%v of type %T is not a valid map key", k, k)
 		}
 
-		vv := reflect.Zero(t.Elem())
+		elem := reflect.Zero(t.Elem())
 		if v != nil {
-			vv = reflect.ValueOf(v)
+			elem = reflect.ValueOf(v)
 		}
-		m.SetMapIndex(kv, vv)
+		m.SetMapIndex(key, elem)
 	}
 
 	return m.Interface(), nil

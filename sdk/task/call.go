@@ -84,7 +84,9 @@ func appendKeys(keys []wire.Key, args []Arg) []wire.Key {
 		case args[i].Key != "":
 			keys = append(keys, args[i].Key)
 		case args[i].Nest != nil:
-			keys = appendKeys(slices.Grow(keys, len(args[i].Nest.Items)), args[i].Nest.Items)
+			items := args[i].Nest.Items
+			keys = slices.Grow(keys, len(items))
+			keys = appendKeys(keys, items)
 		}
 	}
 	return keys
@@ -95,7 +97,6 @@ func appendKeys(keys []wire.Key, args []Arg) []wire.Key {
 // " ([]float64)", and the size in bytes.
 func (c *Call) LargestArgument() (index int, kind string, bytes int64) {
 	index = -1
-
 	for i := range c.Args {
 		n, k := c.Args[i].encodedSize()
 		if index < 0 || n > bytes {
@@ -139,7 +140,9 @@ func (l literal) encodedSize() (n int64, kind string) {
 	}
 
 	_, isFrame := readPlaceholder(l.o.Raw)
-	_ = checkDepth(l.o.Raw, func(_ []byte, frame int) { // errors are reported when the value is decoded
+
+	// Errors are reported when the value is decoded.
+	_ = checkDepth(l.o.Raw, func(_ []byte, frame int) {
 		h, data, err := fieldInFrame(l.o.Frames, frame)
 		n += int64(len(data))
 		if isFrame && err == nil {
@@ -152,9 +155,10 @@ func (l literal) encodedSize() (n int64, kind string) {
 // Pack encodes the call into a single byte slice, as an array of the run spec and its frames.
 func (c *Call) Pack() ([]byte, error) {
 	o, err := c.Encode()
-	if err == nil {
-		o, err = o.Plain()
+	if err != nil {
+		return nil, err
 	}
+	o, err = o.Plain()
 	if err != nil {
 		return nil, err
 	}

@@ -46,11 +46,11 @@ func (c *codec) read(d *decoder, v reflect.Value) error {
 	}
 
 	switch d.b[0] {
-	case 0xc0:
+	case 0xc0: // nil
 		d.b = d.b[1:]
 		v.SetZero()
 		return nil
-	case 0x81:
+	case 0x81: // a map with one entry, which may be a placeholder or a note
 		if i, ok := readPlaceholder(d.b); ok && len(d.frames) > 0 {
 			return c.readFrame(d, i, v)
 		}
@@ -105,11 +105,11 @@ func (c *codec) buildByKind() {
 			return
 		}
 
-		l := list{t, codecOf(t.Elem())}
+		l := list{typ: t, elem: codecOf(t.Elem())}
 		c.encode = l.encode
 		c.decode = l.decode
 	case reflect.Map:
-		m := mapping{t, codecOf(t.Key()), codecOf(t.Elem())}
+		m := mapping{typ: t, key: codecOf(t.Key()), elem: codecOf(t.Elem())}
 		c.encode = m.encode
 		c.decode = m.decode
 	case reflect.Pointer:
@@ -124,7 +124,9 @@ func (c *codec) buildByKind() {
 		c.encode = l.encode
 		c.decode = l.decode
 	default:
-		c.encode = func(*encoder, reflect.Value) error { return fmt.Errorf("%s cannot be serialized", withArticle(t)) }
+		c.encode = func(*encoder, reflect.Value) error {
+			return fmt.Errorf("%s cannot be serialized", withArticle(t))
+		}
 		c.decode = func(*decoder, reflect.Value) error {
 			return fmt.Errorf("%s cannot be deserialized", withArticle(t))
 		}
@@ -138,11 +140,13 @@ func encodeBool(e *encoder, v reflect.Value) error {
 
 func decodeBool(d *decoder, v reflect.Value) error {
 	b, rest, err := msgp.ReadBoolBytes(d.b)
-	if err == nil {
-		d.b = rest
-		v.SetBool(b)
+	if err != nil {
+		return err
 	}
-	return err
+
+	d.b = rest
+	v.SetBool(b)
+	return nil
 }
 
 func encodeInt(e *encoder, v reflect.Value) error {
@@ -226,10 +230,12 @@ func encodeString(e *encoder, v reflect.Value) error { return e.text(v.String())
 
 func decodeString(d *decoder, v reflect.Value) error {
 	b, err := d.content()
-	if err == nil {
-		v.SetString(string(b))
+	if err != nil {
+		return err
 	}
-	return err
+
+	v.SetString(string(b))
+	return nil
 }
 
 // pointer is the codec for a pointer type.
@@ -255,9 +261,11 @@ func (p *pointer) encode(e *encoder, v reflect.Value) error {
 		return err
 	}
 
-	if _, again := isPointerNote(e.b[start:]); e.notes && (again || e.b[start] == 0xc0) {
+	_, hasNote := isPointerNote(e.b[start:])
+	if e.notes && (hasNote || e.b[start] == 0xc0) { // 0xc0 is nil
 		inner := bytes.Clone(e.b[start:])
-		e.b = append(wire.AppendNote(e.b[:start], pointerNote), inner...)
+		e.b = wire.AppendNote(e.b[:start], pointerNote)
+		e.b = append(e.b, inner...)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func encodeBytes(e *encoder, v reflect.Value) error {
 
 func decodeBytes(d *decoder, v reflect.Value) error {
 	if msgp.NextType(d.b) == msgp.ArrayType { // Python programs may send a list of numbers
-		l := list{v.Type(), codecOf(v.Type().Elem())}
+		l := list{typ: v.Type(), elem: codecOf(v.Type().Elem())}
 		return l.decode(d, v)
 	}
 
@@ -61,7 +61,9 @@ func (l *list) encode(e *encoder, v reflect.Value) error {
 			e.b = msgp.AppendNil(e.b)
 			return nil
 		}
-		if name := sliceFrameType(l.typ); name != "" && v.Len()*int(l.elem.typ.Size()) >= FrameSize && e.usesFrames() {
+
+		name := sliceFrameType(l.typ)
+		if name != "" && v.Len()*int(l.elem.typ.Size()) >= FrameSize && e.usesFrames() {
 			e.frame(name, sliceBytes(v))
 			return nil
 		}
@@ -146,8 +148,8 @@ func (m *mapping) encode(e *encoder, v reflect.Value) error {
 func (m *mapping) encodeSorted(e *encoder, v reflect.Value) error {
 	keys := v.MapKeys()
 	if len(keys) == 1 && wire.IsReserved(keys[0].String()) {
-		return &LostDataError{m.typ.String(), fmt.Sprintf("its only key, %q, is reserved by the message format; add another key",
-			keys[0])}
+		reason := fmt.Sprintf("its only key, %q, is reserved by the message format; add another key", keys[0])
+		return &LostDataError{Type: m.typ.String(), Why: reason}
 	}
 	slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
 
@@ -208,9 +210,9 @@ func (e *partError) Unwrap() error { return e.err }
 // inPart prepends part to the location of err.
 func inPart(part string, err error) error {
 	if inner, ok := err.(*partError); ok { //nolint:errorlint // must not match wrapped errors
-		return &partError{part + ", " + inner.path, inner.err}
+		return &partError{path: part + ", " + inner.path, err: inner.err}
 	}
-	return &partError{part, err}
+	return &partError{path: part, err: err}
 }
 
 // decoder reads msgpack and its out-of-band frames.
@@ -221,16 +223,18 @@ type decoder struct {
 }
 
 // length reads a container's length. It rejects a length that the remaining input cannot
-// hold at least bytes per element.
-func (d *decoder) length(read func([]byte) (uint32, []byte, error), least int) (int, error) {
+// hold, given that each element takes at least minSize bytes.
+func (d *decoder) length(read func([]byte) (uint32, []byte, error), minSize int) (int, error) {
 	n, rest, err := read(d.b)
-	if err == nil && int(n)*least > len(rest) {
-		err = msgp.ErrShortBytes
+	if err != nil {
+		return int(n), err
 	}
-	if err == nil {
-		d.b = rest
+	if int(n)*minSize > len(rest) {
+		return int(n), msgp.ErrShortBytes
 	}
-	return int(n), err
+
+	d.b = rest
+	return int(n), nil
 }
 
 // content returns the contents of a str or bin. The result aliases the message.
@@ -241,10 +245,12 @@ func (d *decoder) content() ([]byte, error) {
 	}
 
 	b, rest, err := read(d.b)
-	if err == nil {
-		d.b = rest
+	if err != nil {
+		return b, err
 	}
-	return b, err
+
+	d.b = rest
+	return b, nil
 }
 
 // next returns the next value as msgpack, with any frames inlined.

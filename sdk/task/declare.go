@@ -14,10 +14,13 @@ const AnySignature = 0
 // DeclareName is like [Declare], for callers that only know the function's name and
 // result type. It accepts any arguments; the process that runs the function checks them.
 func DeclareName(name string, result reflect.Type) (*Function, error) {
-	f, err := Declare(name, reflect.FuncOf([]reflect.Type{reflect.TypeFor[[]any]()}, []reflect.Type{result}, true))
+	in := []reflect.Type{reflect.TypeFor[[]any]()}
+	out := []reflect.Type{result}
+	f, err := Declare(name, reflect.FuncOf(in, out, true))
 	if err != nil {
 		return nil, err
 	}
+
 	f.sig = AnySignature
 	f.byName = true
 	return f, nil

@@ -205,11 +205,11 @@ func (c *codec) readFrame(d *decoder, i int, v reflect.Value) error {
 		return err
 	}
 
-	if o, is, err := fromPython(d.frames, i); is {
-		if err == nil {
-			err = c.read(&decoder{b: o.Raw, frames: o.Frames, plain: d.plain}, v)
+	if o, isPython, err := fromPython(d.frames, i); isPython {
+		if err != nil {
+			return err
 		}
-		return err
+		return c.read(&decoder{b: o.Raw, frames: o.Frames, plain: d.plain}, v)
 	}
 
 	h, data, err := fieldInFrame(d.frames, i)
@@ -249,15 +249,16 @@ func (c *codec) setFrame(h header, data []byte, v reflect.Value) error {
 	}
 
 	list, err := decodeArray(h, data, c.typ)
-	if err == nil {
-		v.Set(reflect.ValueOf(list))
+	if err != nil {
+		return err
 	}
-	return err
+
+	v.Set(reflect.ValueOf(list))
+	return nil
 }
 
 // setCopy implements setFrame for types that can only be decoded from msgpack.
 func (c *codec) setCopy(h header, data []byte, v reflect.Value) error {
-	e := encoder{}
 	var content any = data
 	switch h.typ {
 	case "string":
@@ -268,11 +269,15 @@ func (c *codec) setCopy(h header, data []byte, v reflect.Value) error {
 		if content, err = decodeArray(h, data, anyType); err != nil {
 			return err
 		}
-		if numbers := reflect.ValueOf(content); h.shape != nil && len(h.shape) == 0 && numbers.Len() == 1 {
+
+		numbers := reflect.ValueOf(content)
+		zeroDimensional := h.shape != nil && len(h.shape) == 0
+		if zeroDimensional && numbers.Len() == 1 {
 			content = numbers.Index(0).Interface()
 		}
 	}
 
+	e := encoder{}
 	if err := e.valueAs(content, reflect.TypeOf(content)); err != nil {
 		return err
 	}
@@ -286,7 +291,7 @@ func (c *codec) setCopy(h header, data []byte, v reflect.Value) error {
 // decodeFrames decodes the value whose header is frames[i] when its type is not known in
 // advance.
 func decodeFrames(frames [][]byte, i int, t reflect.Type) (any, error) {
-	if o, is, err := fromPython(frames, i); is {
+	if o, isPython, err := fromPython(frames, i); isPython {
 		if err != nil {
 			return nil, err
 		}
@@ -340,11 +345,15 @@ func frameType(typ string) reflect.Type {
 		return reflect.TypeFor[[]byte]()
 	}
 
-	for _, t := range []reflect.Type{
-		reflect.TypeFor[[]int](), reflect.TypeFor[[]int8](), reflect.TypeFor[[]int16](), reflect.TypeFor[[]int32](),
-		reflect.TypeFor[[]int64](), reflect.TypeFor[[]uint](), reflect.TypeFor[[]uint8](), reflect.TypeFor[[]uint16](),
-		reflect.TypeFor[[]uint32](), reflect.TypeFor[[]uint64](), reflect.TypeFor[[]float32](), reflect.TypeFor[[]float64](),
-	} {
+	sliceTypes := []reflect.Type{
+		reflect.TypeFor[[]int](), reflect.TypeFor[[]uint](),
+		reflect.TypeFor[[]int8](), reflect.TypeFor[[]uint8](),
+		reflect.TypeFor[[]int16](), reflect.TypeFor[[]uint16](),
+		reflect.TypeFor[[]int32](), reflect.TypeFor[[]uint32](),
+		reflect.TypeFor[[]int64](), reflect.TypeFor[[]uint64](),
+		reflect.TypeFor[[]float32](), reflect.TypeFor[[]float64](),
+	}
+	for _, t := range sliceTypes {
 		if typ == "[]"+t.Elem().Kind().String() {
 			return t
 		}

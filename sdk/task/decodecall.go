@@ -111,7 +111,8 @@ func (d *callDecoder) arg(depth int) (Arg, error) {
 		return d.literal()
 	case tag == tagKey && n == 2:
 		raw, err := d.raw()
-		return Arg{Key: wire.Key(unsafe.String(unsafe.SliceData(raw), len(raw)))}, err // Opaque.Raw is never modified
+		key := unsafe.String(unsafe.SliceData(raw), len(raw)) // Opaque.Raw is never modified
+		return Arg{Key: wire.Key(key)}, err
 	case tag == int(NestList):
 		return d.nest(NestList, n-1, depth)
 	case tag == int(NestMap) && n%2 == 1:
@@ -135,7 +136,6 @@ func (d *callDecoder) nest(kind NestKind, items, depth int) (Arg, error) {
 	}
 
 	n.Items = make([]Arg, items)
-
 	for i := range n.Items {
 		if kind == NestStruct {
 			name, b, err := msgp.ReadStringBytes(d.b)
@@ -162,7 +162,7 @@ func (d *callDecoder) literal() (Arg, error) {
 	if err != nil {
 		return Arg{}, err
 	}
-	if len(raw) == 1 && raw[0] == 0xc0 {
+	if len(raw) == 1 && raw[0] == 0xc0 { // nil
 		return Arg{}, nil
 	}
 	return Arg{Value: literal{wire.Opaque{Raw: raw, Frames: d.frames}}}, nil
@@ -174,7 +174,9 @@ func (d *callDecoder) raw() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	raw := d.b[: len(d.b)-len(rest) : len(d.b)-len(rest)]
+
+	size := len(d.b) - len(rest)
+	raw := d.b[:size:size]
 	d.b = rest
 	return raw, nil
 }

@@ -101,10 +101,10 @@ func (d *decoder) error(v reflect.Value) error {
 	note, value, _ := wire.ReadNote(d.b)
 	if msgp.NextType(value) != msgp.StrType {
 		x, err := d.any()
-		if err == nil {
-			err = fmt.Errorf("value has type %T, expected error", x)
+		if err != nil {
+			return err
 		}
-		return err
+		return fmt.Errorf("value has type %T, expected error", x)
 	}
 	d.b = value
 
@@ -119,7 +119,7 @@ func (d *decoder) error(v reflect.Value) error {
 		if len(known) == 1 && known[0].Error() == string(text) {
 			result = known[0]
 		} else if len(known) > 0 {
-			result = &receivedError{string(text), known}
+			result = &receivedError{text: string(text), known: known}
 		}
 	}
 
@@ -133,12 +133,15 @@ func (d *decoder) error(v reflect.Value) error {
 func (d *decoder) skipTypeNote(t reflect.Type) bool {
 	note, value, _ := wire.ReadNote(d.b)
 	name, ok := strings.CutPrefix(string(note), typeNote)
+	if !ok {
+		return false
+	}
+
 	inner := t
 	for inner.Kind() == reflect.Pointer {
 		inner = inner.Elem()
 	}
-
-	if !ok || (inner.Kind() == reflect.Interface && (t == inner || name != nameOf(t))) {
+	if inner.Kind() == reflect.Interface && (t == inner || name != nameOf(t)) {
 		return false
 	}
 
@@ -265,7 +268,7 @@ func (d *decoder) anyMap() (any, error) {
 		return nil, err
 	}
 
-	texts := make(map[string]any, n)
+	byString := make(map[string]any, n)
 	var mixed map[any]any
 	for range n {
 		k, err := d.any()
@@ -278,9 +281,9 @@ func (d *decoder) anyMap() (any, error) {
 			return nil, err
 		}
 
-		s, text := k.(string)
-		if text && mixed == nil {
-			texts[s] = v
+		s, isString := k.(string)
+		if isString && mixed == nil {
+			byString[s] = v
 			continue
 		}
 
@@ -289,8 +292,8 @@ func (d *decoder) anyMap() (any, error) {
 		}
 
 		if mixed == nil {
-			mixed = make(map[any]any, len(texts)+1)
-			for s, v := range texts {
+			mixed = make(map[any]any, len(byString)+1)
+			for s, v := range byString {
 				mixed[s] = v
 			}
 		}
@@ -301,5 +304,5 @@ func (d *decoder) anyMap() (any, error) {
 		return mixed, nil
 	}
 
-	return texts, nil
+	return byString, nil
 }

@@ -110,6 +110,7 @@ func (e *encoder) literal(v any, t reflect.Type) error {
 		return nil
 	}
 
+	// Insert the start of the array [tagLiteral, value] before the value.
 	e.b = append(e.b, 0, 0)
 	copy(e.b[start+2:], e.b[start:])
 	e.b[start] = 0x92
@@ -170,8 +171,10 @@ func (e *encoder) valueAs(v any, t reflect.Type) error {
 		return fmt.Errorf("task: cannot nest an encoded value in another value; decode it first")
 	default:
 		rv := reflect.ValueOf(v)
+		failure, _ := v.(error)
+
 		var err error
-		switch failure, _ := v.(error); {
+		switch {
 		case t == errType && failure != nil:
 			err = e.error(failure)
 		case t == nil || t.Kind() == reflect.Interface:

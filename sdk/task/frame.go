@@ -35,6 +35,7 @@ func (e *encoder) bytes(typ string, data []byte) error {
 // frame writes a placeholder and appends a header and data to the frames.
 func (e *encoder) frame(typ string, data []byte) {
 	e.placeholder(len(e.frames))
+
 	h := msgp.AppendMapHeader(nil, 7)
 	h = msgp.AppendString(h, "serializer")
 	h = msgp.AppendString(h, serializer)
@@ -42,21 +43,31 @@ func (e *encoder) frame(typ string, data []byte) {
 	h = msgp.AppendString(h, typ)
 	h = msgp.AppendString(h, "num-sub-frames")
 	h = msgp.AppendInt(h, 1)
+
 	h = msgp.AppendString(h, "writeable")
 	h = msgp.AppendArrayHeader(h, 0)
+
 	h = msgp.AppendString(h, "split-num-sub-frames")
-	h = msgp.AppendInt(msgp.AppendArrayHeader(h, 1), 1)
+	h = msgp.AppendArrayHeader(h, 1)
+	h = msgp.AppendInt(h, 1)
+
 	h = msgp.AppendString(h, "split-offsets")
-	h = msgp.AppendInt(msgp.AppendArrayHeader(h, 1), 0)
+	h = msgp.AppendArrayHeader(h, 1)
+	h = msgp.AppendInt(h, 0)
+
 	h = msgp.AppendString(h, "compression")
-	h = msgp.AppendNil(msgp.AppendArrayHeader(h, 1))
+	h = msgp.AppendArrayHeader(h, 1)
+	h = msgp.AppendNil(h)
+
 	e.frames = append(e.frames, h, data)
 }
 
 func (e *encoder) placeholder(i int) { e.b = appendPlaceholder(e.b, i) }
 
 func appendPlaceholder(b []byte, i int) []byte {
-	return msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(b, 1), placeholder), i)
+	b = msgp.AppendMapHeader(b, 1)
+	b = msgp.AppendString(b, placeholder)
+	return msgp.AppendInt(b, i)
 }
 
 // splice writes an already encoded literal.
@@ -66,18 +77,19 @@ func (e *encoder) splice(o wire.Opaque) error {
 		return nil
 	}
 
-	left := o.Raw
+	// Copy the value, renumbering its placeholders to refer to e.frames.
+	rest := o.Raw
 	err := checkDepth(o.Raw, func(b []byte, frame int) {
 		if frame+1 >= len(o.Frames) {
 			return // the decoder will report the error
 		}
-		e.b = append(e.b, left[:len(left)-len(b)]...)
+		e.b = append(e.b, rest[:len(rest)-len(b)]...)
 		e.placeholder(len(e.frames))
 		e.frames = append(e.frames, o.Frames[frame], o.Frames[frame+1])
-		left, _ = msgp.Skip(b) // already validated
+		rest, _ = msgp.Skip(b) // already validated
 	})
 
-	e.b = append(e.b, left...)
+	e.b = append(e.b, rest...)
 	return err
 }
 
@@ -93,9 +105,10 @@ func readPlaceholder(b []byte) (int, bool) {
 
 // header is a parsed header frame, which describes its sub-frames.
 type header struct {
-	serializer, typ string
-	frames          int
-	shape           []int // NumPy array shape; empty for a scalar, nil for other types
+	serializer string
+	typ        string
+	frames     int
+	shape      []int // NumPy array shape; empty for a scalar, nil for other types
 }
 
 func readHeader(b []byte) (h header, err error) {

@@ -76,11 +76,13 @@ func mismatch(v any, t reflect.Type) (have, want reflect.Type) {
 	}
 
 	rv := reflect.ValueOf(v)
-	switch k := rv.Kind(); {
-	case k != reflect.Slice && k != reflect.Array &&
-		k != reflect.Map, t.Kind() != reflect.Slice && t.Kind() != reflect.Array && t.Kind() != reflect.Map:
+	if k := rv.Kind(); k != reflect.Slice && k != reflect.Array && k != reflect.Map {
 		return nil, nil
-	case !mayHoldReference(rv.Type().Elem(), nil):
+	}
+	if k := t.Kind(); k != reflect.Slice && k != reflect.Array && k != reflect.Map {
+		return nil, nil
+	}
+	if !mayHoldReference(rv.Type().Elem(), nil) {
 		return nil, nil
 	}
 	return mismatchInside(rv, t.Elem())

@@ -37,10 +37,10 @@ func (c *Call) AppendHash(dst []byte, program string) ([]byte, error) {
 
 	h.buf = h.buf[:0]
 	h.h = nil
+
 	if program != "" {
 		h.text(program)
 	}
-
 	h.text(c.Name)
 	h.number(c.Sig)
 
@@ -170,11 +170,11 @@ func (h *hasher) nest(n *Nest) error {
 func (h *hasher) entries(n int, entry func(h *hasher, i int) error) error {
 	sums := make([][sha256.Size]byte, n)
 	for i := range sums {
-		var one hasher
-		if err := entry(&one, i); err != nil {
+		var entryHasher hasher
+		if err := entry(&entryHasher, i); err != nil {
 			return err
 		}
-		sums[i] = one.sum()
+		sums[i] = entryHasher.sum()
 	}
 	slices.SortFunc(sums, func(a, b [sha256.Size]byte) int { return slices.Compare(a[:], b[:]) })
 
@@ -256,7 +256,8 @@ func (h *hasher) reflectValue(v reflect.Value, depth int) error {
 // first release.
 func (h *hasher) time(t time.Time) {
 	data, err := t.MarshalBinary()
-	if zone := zoneOf(t); err != nil || zone != "UTC" {
+	zone := zoneOf(t)
+	if err != nil || zone != "UTC" {
 		data = fmt.Appendf(nil, "%d %d %s", t.Unix(), t.Nanosecond(), zone)
 	}
 	h.bytes(data)
@@ -282,7 +283,11 @@ func marshalBinary(m encoding.BinaryMarshaler) (data []byte, err error) {
 func (h *hasher) composite(v reflect.Value, depth int) error {
 	switch v.Kind() {
 	case reflect.Bool:
-		h.buf = append(h.buf, map[bool]byte{false: 0, true: 1}[v.Bool()])
+		var b byte
+		if v.Bool() {
+			b = 1
+		}
+		h.buf = append(h.buf, b)
 		return nil
 	case reflect.String:
 		h.text(v.String())

@@ -19,7 +19,9 @@ type invoker func(ctx context.Context, args []any) (any, error)
 // as returned by [Function.Bind]. A panic is returned as a *PanicError. If the function
 // has no result, v is nil.
 func (f *Function) Invoke(ctx context.Context, args []any) (v any, err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // see NewPanicError
+	previous := debug.SetPanicOnFault(true) // see NewPanicError
+	defer debug.SetPanicOnFault(previous)
+
 	defer func() {
 		if r := recover(); r != nil {
 			v = nil
@@ -73,8 +75,10 @@ func NewPanicError(r any) *PanicError {
 // repeatFault crashes the process with the stack of the fault being recovered. After an
 // access to unmapped memory, the process state cannot be trusted.
 func repeatFault(address uintptr) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(false))
-	address &^= 3
+	previous := debug.SetPanicOnFault(false)
+	defer debug.SetPanicOnFault(previous)
+
+	address &^= 3                                              // atomic operations need an aligned address
 	atomic.AddUint32(*(**uint32)(unsafe.Pointer(&address)), 0) // both reads and writes
 }
 

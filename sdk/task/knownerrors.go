@@ -12,8 +12,8 @@ import (
 // provided that they also registered E. The error's fields are encoded like any other
 // value, up to 64 KiB. For larger errors, only the message is sent.
 func RegisterErrorType[E error](name string) error {
-	same := func(e E) E { return e }
-	return RegisterErrorFields(name, same, same)
+	identity := func(e E) E { return e }
+	return RegisterErrorFields(name, identity, identity)
 }
 
 // RegisterErrorFields is like RegisterErrorType, for errors that cannot be serialized
@@ -24,19 +24,23 @@ func RegisterErrorFields[E error, F any](name string, fields func(E) F, build fu
 		return err
 	}
 
-	return knownerrors.RegisterType(name, func(e E) ([]byte, error) {
+	encode := func(e E) ([]byte, error) {
 		o, err := EncodeValue(fields(e))
 		if err == nil && len(o.Frames) > 0 {
 			err = errors.New("error is too large")
 		}
 		return o.Raw, err
-	}, func(data []byte) (E, error) {
-		var none E
+	}
+
+	decode := func(data []byte) (E, error) {
 		v, err := DecodeValue(wire.Opaque{Raw: data}, t)
 		if err != nil {
-			return none, err
+			var zero E
+			return zero, err
 		}
 		f, _ := v.(F)
 		return build(f), nil
-	})
+	}
+
+	return knownerrors.RegisterType(name, encode, decode)
 }

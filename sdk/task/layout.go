@@ -68,16 +68,20 @@ func jsonNameOf(f *reflect.StructField) string {
 // similar returns the position of the field for a key that names none exactly, or -1. Values
 // from other languages use a field's json name, or its name in another case.
 func (l *layout) similar(key string) int {
-	if i := slices.IndexFunc(l.fields, func(f structField) bool {
-		return f.jsonName == key && key != "" &&
-			key != "-"
-	}); i >= 0 {
+	i := slices.IndexFunc(l.fields, func(f structField) bool {
+		return f.jsonName == key && key != "" && key != "-"
+	})
+	if i >= 0 {
 		return i
 	}
 
 	key = withoutSeparators.Replace(key)
 	return slices.IndexFunc(l.fields, func(f structField) bool {
-		return f.jsonName != "-" && strings.EqualFold(withoutSeparators.Replace(cmp.Or(f.jsonName, f.name)), key)
+		if f.jsonName == "-" {
+			return false
+		}
+		name := cmp.Or(f.jsonName, f.name)
+		return strings.EqualFold(withoutSeparators.Replace(name), key)
 	})
 }
 
@@ -86,7 +90,7 @@ var withoutSeparators = strings.NewReplacer("-", "", "_", "")
 // add adds the fields of the last type in types.
 func (l *layout) add(types []reflect.Type) {
 	t := l.typ
-	own := map[string]bool{} // names of non-embedded fields, which take precedence
+	declared := map[string]bool{} // names of non-embedded fields, which take precedence
 	omitAll := false
 	for f := range t.Fields() {
 		_, options := tagOf(&f)
@@ -96,7 +100,7 @@ func (l *layout) add(types []reflect.Type) {
 		}
 
 		if !f.Anonymous && f.IsExported() {
-			own[encodedName(f)] = true
+			declared[encodedName(f)] = true
 		}
 	}
 
@@ -106,7 +110,7 @@ func (l *layout) add(types []reflect.Type) {
 		}
 
 		_, options := tagOf(&f)
-		if f.Anonymous && !slices.Contains(options, "noinline") && l.inline(&f, own, types) {
+		if f.Anonymous && !slices.Contains(options, "noinline") && l.inline(&f, declared, types) {
 			continue
 		}
 
@@ -118,8 +122,8 @@ func (l *layout) add(types []reflect.Type) {
 			omitZero: omitAll || slices.Contains(options, "omitempty"),
 		})
 
-		for _, o := range options {
-			if alias, ok := strings.CutPrefix(o, "alias:"); ok {
+		for _, option := range options {
+			if alias, ok := strings.CutPrefix(option, "alias:"); ok {
 				l.byName[alias] = len(l.fields) - 1
 			}
 		}
@@ -131,6 +135,7 @@ func (l *layout) addField(f structField) {
 		l.clash = fmt.Sprintf("fields %s and %s have the same encoded name %q; rename one with a `msgpack:\"...\"` tag",
 			l.typ.FieldByIndex(l.fields[other].index).Name, l.typ.FieldByIndex(f.index).Name, f.name)
 	}
+
 	f.head = msgp.AppendString(nil, f.name)
 	l.byName[f.name] = len(l.fields)
 	l.fields = append(l.fields, f)
@@ -139,7 +144,7 @@ func (l *layout) addField(f structField) {
 // inline adds the fields of an embedded struct. It adds nothing and returns false if the
 // struct has a custom encoding, has no fields, or has a conflicting field name. The
 // struct is then treated as a regular field.
-func (l *layout) inline(f *reflect.StructField, own map[string]bool, outer []reflect.Type) bool {
+func (l *layout) inline(f *reflect.StructField, declared map[string]bool, outer []reflect.Type) bool {
 	t := f.Type
 	isPointer := f.Type.Kind() == reflect.Pointer
 	if isPointer {
@@ -150,19 +155,19 @@ func (l *layout) inline(f *reflect.StructField, own map[string]bool, outer []ref
 	}
 
 	inner := newLayout(t, outer)
-	taken := slices.ContainsFunc(inner.fields, func(f structField) bool {
+	conflicts := slices.ContainsFunc(inner.fields, func(f structField) bool {
 		_, ok := l.byName[f.name]
-		return ok || own[f.name]
+		return ok || declared[f.name]
 	})
-	if taken || len(inner.fields) == 0 || inner.asArray || inner.clash != "" {
+	if conflicts || len(inner.fields) == 0 || inner.asArray || inner.clash != "" {
 		return false
 	}
 
-	for _, g := range inner.fields {
-		g.index = append(slices.Clone(f.Index), g.index...)
-		g.embedded = g.embedded || isPointer
-		g.omitZero = g.omitZero && !isPointer
-		l.addField(g)
+	for _, field := range inner.fields {
+		field.index = append(slices.Clone(f.Index), field.index...)
+		field.embedded = field.embedded || isPointer
+		field.omitZero = field.omitZero && !isPointer
+		l.addField(field)
 	}
 
 	return true
@@ -290,8 +295,11 @@ func (l *layout) decodeArray(d *decoder, v reflect.Value) error {
 
 func (l *layout) decodeField(d *decoder, i int, v reflect.Value) error {
 	f := &l.fields[i]
-	for _, at := range f.index[:len(f.index)-1] {
-		v = v.Field(at)
+	last := len(f.index) - 1
+
+	// Descend through the embedded structs, allocating those behind nil pointers.
+	for _, index := range f.index[:last] {
+		v = v.Field(index)
 		if v.Kind() == reflect.Pointer {
 			if v.IsNil() {
 				v.Set(reflect.New(v.Type().Elem()))
@@ -300,7 +308,7 @@ func (l *layout) decodeField(d *decoder, i int, v reflect.Value) error {
 		}
 	}
 
-	if err := f.codec.read(d, v.Field(f.index[len(f.index)-1])); err != nil {
+	if err := f.codec.read(d, v.Field(f.index[last])); err != nil {
 		return l.inField(f, err)
 	}
 	return nil

@@ -96,15 +96,26 @@ func withExact[T any](
 
 // urlFields mirrors the fields of url.URL.
 type urlFields struct {
-	Scheme, Opaque, Host, Path, RawPath, RawQuery, Fragment, RawFragment string
-	OmitHost, ForceQuery, HasUser, HasPassword                           bool
-	User, Password                                                       string
+	Scheme      string
+	Opaque      string
+	Host        string
+	Path        string
+	RawPath     string
+	RawQuery    string
+	Fragment    string
+	RawFragment string
+	OmitHost    bool
+	ForceQuery  bool
+	HasUser     bool
+	HasPassword bool
+	User        string
+	Password    string
 }
 
 // encodeURL returns nil if u survives a round trip through its string form, as all parsed
 // URLs do.
 func encodeURL(u *url.URL) ([]byte, error) {
-	if again, err := url.Parse(u.String()); err == nil && reflect.DeepEqual(again, u) {
+	if parsed, err := url.Parse(u.String()); err == nil && reflect.DeepEqual(parsed, u) {
 		return nil, nil
 	}
 

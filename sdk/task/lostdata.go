@@ -49,7 +49,8 @@ func checkValue(v any, t reflect.Type, types bool) error {
 		why = unknownType(rv.Type())
 	}
 	if why == "" {
-		why = (&lossFinder{types: types}).inValue(rv, maxDepth)
+		finder := lossFinder{types: types}
+		why = finder.inValue(rv, maxDepth)
 	}
 	if why != "" {
 		return &LostDataError{Type: rv.Type().String(), Why: why}
@@ -62,7 +63,8 @@ func checkValue(v any, t reflect.Type, types bool) error {
 func CheckType(t reflect.Type) error {
 	why := lossesOf(t).why
 	if t.Kind() == reflect.Interface && t.NumMethod() > 0 && t != errType && !t.Implements(refType) {
-		why = "it is an interface, so the receiver cannot determine the concrete type; use the concrete type, or any for plain values"
+		why = "it is an interface, so the receiver cannot determine the concrete type; " +
+			"use the concrete type, or any for plain values"
 	}
 	if why != "" {
 		return &LostDataError{Type: t.String(), Why: why}
@@ -116,7 +118,8 @@ func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
 	case reflect.Slice, reflect.Array, reflect.Pointer:
 		return findLosses(t.Elem(), open)
 	case reflect.Map:
-		key, elem := findLosses(t.Key(), open), findLosses(t.Elem(), open)
+		key := findLosses(t.Key(), open)
+		elem := findLosses(t.Elem(), open)
 		if key.why == "" && holdsPointer(t.Key()) {
 			key.why = fmt.Sprintf("the keys of %s contain pointers, which lose their identity in another process; use the "+
 				"values themselves as keys", withArticle(t))
@@ -151,7 +154,9 @@ func findLostFields(t reflect.Type, open map[reflect.Type]bool) losses {
 		if leftOutOnPurpose(&f) {
 			continue
 		}
-		if !f.IsExported() && !(f.Anonymous && f.Type.Kind() == reflect.Struct) {
+
+		embeddedStruct := f.Anonymous && f.Type.Kind() == reflect.Struct
+		if !f.IsExported() && !embeddedStruct {
 			why := fmt.Sprintf("field %s of %s is not exported; export it, tag it `msgpack:\"-\"` to omit it, or "+
 				"implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, t)
 			return losses{why: why, namesField: true}
@@ -215,7 +220,7 @@ func leftOutByEmbedded(t reflect.Type) string {
 		return ""
 	}
 
-	var from, other string
+	var embedded, omitted string
 	for f := range t.Fields() {
 		inner := f.Type
 		if inner.Kind() == reflect.Pointer {
@@ -223,19 +228,19 @@ func leftOutByEmbedded(t reflect.Type) string {
 		}
 
 		switch {
-		case f.Anonymous && from == "" && findMethods(inner) != nil:
-			from = f.Name
+		case f.Anonymous && embedded == "" && findMethods(inner) != nil:
+			embedded = f.Name
 		case !leftOutOnPurpose(&f):
-			other = f.Name
+			omitted = f.Name
 		}
 	}
 
-	if from == "" || other == "" {
+	if embedded == "" || omitted == "" {
 		return ""
 	}
 
 	return fmt.Sprintf("%s inherits %s from its embedded %s, which omits field %s; make %s a named field, or give %s its own %s",
-		t, m.encoderName, from, other, from, t, m.encoderName)
+		t, m.encoderName, embedded, omitted, embedded, t, m.encoderName)
 }
 
 // declares reports whether t declares the method itself. Promoted methods are generated

@@ -21,18 +21,54 @@ type methods struct {
 // allMethods returns the supported pairs in order of precedence.
 func allMethods() []*methods {
 	return []*methods{
-		{reflect.TypeFor[msgpack.CustomEncoder](), reflect.TypeFor[msgpack.CustomDecoder](), "EncodeMsgpack", "DecodeMsgpack",
-			func(e *encoder, v any) error { return e.msgpack(v) },
-			func(b []byte, v any) error { return v.(msgpack.CustomDecoder).DecodeMsgpack(newMsgpackDecoder(b)) }},
-		{reflect.TypeFor[msgpack.Marshaler](), reflect.TypeFor[msgpack.Unmarshaler](), "MarshalMsgpack", "UnmarshalMsgpack",
-			func(e *encoder, v any) error { return e.msgpack(v) },
-			func(b []byte, v any) error { return v.(msgpack.Unmarshaler).UnmarshalMsgpack(b) }},
-		{reflect.TypeFor[encoding.BinaryMarshaler](), reflect.TypeFor[encoding.BinaryUnmarshaler](), "MarshalBinary", "UnmarshalBinary",
-			func(e *encoder, v any) error { return e.marshaled(v.(encoding.BinaryMarshaler).MarshalBinary()) },
-			func(b []byte, v any) error { return v.(encoding.BinaryUnmarshaler).UnmarshalBinary(bytes.Clone(b)) }},
-		{reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[encoding.TextUnmarshaler](), "MarshalText", "UnmarshalText",
-			func(e *encoder, v any) error { return e.marshaled(v.(encoding.TextMarshaler).MarshalText()) },
-			func(b []byte, v any) error { return v.(encoding.TextUnmarshaler).UnmarshalText(bytes.Clone(b)) }},
+		{
+			encoder:     reflect.TypeFor[msgpack.CustomEncoder](),
+			decoder:     reflect.TypeFor[msgpack.CustomDecoder](),
+			encoderName: "EncodeMsgpack",
+			decoderName: "DecodeMsgpack",
+			write: func(e *encoder, v any) error {
+				return e.msgpack(v)
+			},
+			read: func(b []byte, v any) error {
+				return v.(msgpack.CustomDecoder).DecodeMsgpack(newMsgpackDecoder(b))
+			},
+		},
+		{
+			encoder:     reflect.TypeFor[msgpack.Marshaler](),
+			decoder:     reflect.TypeFor[msgpack.Unmarshaler](),
+			encoderName: "MarshalMsgpack",
+			decoderName: "UnmarshalMsgpack",
+			write: func(e *encoder, v any) error {
+				return e.msgpack(v)
+			},
+			read: func(b []byte, v any) error {
+				return v.(msgpack.Unmarshaler).UnmarshalMsgpack(b)
+			},
+		},
+		{
+			encoder:     reflect.TypeFor[encoding.BinaryMarshaler](),
+			decoder:     reflect.TypeFor[encoding.BinaryUnmarshaler](),
+			encoderName: "MarshalBinary",
+			decoderName: "UnmarshalBinary",
+			write: func(e *encoder, v any) error {
+				return e.marshaled(v.(encoding.BinaryMarshaler).MarshalBinary())
+			},
+			read: func(b []byte, v any) error {
+				return v.(encoding.BinaryUnmarshaler).UnmarshalBinary(bytes.Clone(b))
+			},
+		},
+		{
+			encoder:     reflect.TypeFor[encoding.TextMarshaler](),
+			decoder:     reflect.TypeFor[encoding.TextUnmarshaler](),
+			encoderName: "MarshalText",
+			decoderName: "UnmarshalText",
+			write: func(e *encoder, v any) error {
+				return e.marshaled(v.(encoding.TextMarshaler).MarshalText())
+			},
+			read: func(b []byte, v any) error {
+				return v.(encoding.TextUnmarshaler).UnmarshalText(bytes.Clone(b))
+			},
+		},
 	}
 }
 
@@ -54,7 +90,13 @@ func findMethods(t reflect.Type) *methods {
 
 	p := reflect.PointerTo(t)
 	for i, m := range allMethods() {
-		if p.Implements(m.encoder) && (p.Implements(m.decoder) || i < 2 || hidesFields(t)) { // a type may be encode-only, for other programs
+		if !p.Implements(m.encoder) {
+			continue
+		}
+
+		// A type that only other programs read may lack the decoding method.
+		isMsgpack := i < 2
+		if p.Implements(m.decoder) || isMsgpack || hidesFields(t) {
 			return m
 		}
 	}
@@ -68,7 +110,10 @@ func hidesFields(t reflect.Type) bool {
 	}
 
 	for f := range t.Fields() {
-		if !leftOutOnPurpose(&f) && ((!f.IsExported() && !f.Anonymous) || hasNoEncoding(f.Type.Kind())) {
+		if leftOutOnPurpose(&f) {
+			continue
+		}
+		if (!f.IsExported() && !f.Anonymous) || hasNoEncoding(f.Type.Kind()) {
 			return true
 		}
 	}
@@ -104,10 +149,16 @@ func (m *methods) encode(e *encoder, v reflect.Value) (err error) {
 	}
 
 	start := len(e.b)
-	if err = m.write(e, v.Addr().Interface()); err == nil && bytes.Equal(e.b[start:], []byte{0xc4, 0}) && v.IsZero() {
-		e.b = msgp.AppendNil(e.b[:start]) // some types cannot decode empty input
+	if err := m.write(e, v.Addr().Interface()); err != nil {
+		return err
 	}
-	return err
+
+	// Some types cannot decode empty input, so send such a zero value as nil.
+	emptyBin := []byte{0xc4, 0}
+	if bytes.Equal(e.b[start:], emptyBin) && v.IsZero() {
+		e.b = msgp.AppendNil(e.b[:start])
+	}
+	return nil
 }
 
 func (m *methods) decode(d *decoder, v reflect.Value) error {

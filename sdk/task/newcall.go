@@ -71,7 +71,6 @@ func (f *Function) newCall(args []any) (*Call, error) {
 	}
 
 	c.Args = make([]Arg, len(args))
-
 	for i, v := range args {
 		p := f.param(i)
 		if reflect.TypeOf(v) == p.typ && !p.mayHoldReference {
@@ -79,7 +78,8 @@ func (f *Function) newCall(args []any) (*Call, error) {
 			continue
 		}
 
-		if _, isReference := v.(Reference); f.byName && v != nil && !isReference {
+		_, isReference := v.(Reference)
+		if f.byName && v != nil && !isReference {
 			p.typ = likelyParameter(reflect.TypeOf(v))
 		}
 

@@ -37,18 +37,28 @@ func (e *encoder) toNumPy(shape []int, data reflect.Value) {
 
 	// Go and NumPy names both start with b, i, u or f.
 	kind := elem.Kind().String()[:1]
-	order := "<"
 	size := int(elem.Size())
-
+	order := "<"
 	if !littleEndian() {
 		order = ">"
 	}
 
-	h := msgp.AppendArrayHeader(msgp.AppendString(msgp.AppendMapHeader(nil, 4), "dtype"), 2)
-	h = msgp.AppendString(msgp.AppendInt(h, 0), order+kind+strconv.Itoa(size))
-	h = appendInts(msgp.AppendString(h, "shape"), shape)
-	h = appendInts(msgp.AppendString(h, "strides"), stepsOf(shape, nil, size))
-	h = msgp.AppendBool(msgp.AppendArrayHeader(msgp.AppendString(h, "writeable"), 1), true)
+	h := msgp.AppendMapHeader(nil, 4)
+	h = msgp.AppendString(h, "dtype")
+	h = msgp.AppendArrayHeader(h, 2)
+	h = msgp.AppendInt(h, 0)
+	h = msgp.AppendString(h, order+kind+strconv.Itoa(size))
+
+	h = msgp.AppendString(h, "shape")
+	h = appendInts(h, shape)
+
+	h = msgp.AppendString(h, "strides")
+	h = appendInts(h, stepsOf(shape, nil, size))
+
+	h = msgp.AppendString(h, "writeable")
+	h = msgp.AppendArrayHeader(h, 1)
+	h = msgp.AppendBool(h, true)
+
 	e.daskFrame(numPyArray, h, sliceBytes(data))
 }
 
@@ -63,15 +73,15 @@ func appendInts(b []byte, ns []int) []byte {
 // stepsOf returns the strides in bytes of a contiguous array. The last dimension in order
 // varies fastest; a nil order means row-major.
 func stepsOf(shape, order []int, size int) []int {
-	steps := make([]int, len(shape))
+	strides := make([]int, len(shape))
 	for i := range slices.Backward(shape) {
 		if order != nil {
 			i = order[i]
 		}
-		steps[i] = size
+		strides[i] = size
 		size *= max(shape[i], 1)
 	}
-	return steps
+	return strides
 }
 
 // fromNumPy re-encodes an array from Dask's serializer.
@@ -87,15 +97,15 @@ func (e *encoder) fromNumPy(header any, data []byte) error {
 		name = "|V" // structured dtypes are described by a pickle or a list
 	}
 
-	shape, ok := integers(h["shape"])
-	steps, ok2 := integers(h["strides"])
-	if whole, broadcast := integers(h["broadcast_to"]); broadcast && len(whole) > 0 {
-		shape = whole
+	shape, hasShape := integers(h["shape"])
+	strides, hasStrides := integers(h["strides"])
+	if expanded, broadcast := integers(h["broadcast_to"]); broadcast && len(expanded) > 0 {
+		shape = expanded
 	}
-	if !ok || !ok2 {
+	if !hasShape || !hasStrides {
 		return errPythonHeader
 	}
-	return e.numbers(name, shape, steps, data)
+	return e.numbers(name, shape, strides, data)
 }
 
 // fromPickledArray re-encodes an array from a pickle.
@@ -115,17 +125,17 @@ func numPyType(name string) (typ string, size int) {
 }
 
 // numbers writes an array in row-major, little-endian order.
-func (e *encoder) numbers(name string, shape, steps []int, data []byte) error {
+func (e *encoder) numbers(name string, shape, strides []int, data []byte) error {
 	typ, size := numPyType(name)
 	if size == 0 {
 		return unsupportedDType(pickle.TypeName(name))
 	}
 
-	if len(shape) != len(steps) || len(shape) > maxDimensions {
+	if len(shape) != len(strides) || len(shape) > maxDimensions {
 		return errPythonHeader
 	}
 
-	rows, err := inRows(data, shape, steps, size)
+	rows, err := inRows(data, shape, strides, size)
 	if err != nil {
 		return err
 	}
@@ -144,51 +154,52 @@ func (e *encoder) numbers(name string, shape, steps []int, data []byte) error {
 // maxRepeated limits the expanded size in bytes of a broadcast array.
 const maxRepeated = 1 << 32
 
-// inRows returns an array's data in row-major order. steps holds the stride of each
+// inRows returns an array's data in row-major order. strides holds the stride of each
 // dimension in bytes.
-func inRows(data []byte, shape, steps []int, size int) ([]byte, error) {
+func inRows(data []byte, shape, strides []int, size int) ([]byte, error) {
 	if slices.Contains(shape, 0) {
 		return nil, nil
 	}
 
 	total := size
-	last := 0
-	inOrder := true
+	lastOffset := 0
+	contiguous := true
 	for i, length := range slices.Backward(shape) {
 		switch {
 		case length == 1: // the stride is irrelevant
 			continue
-		case length < 0 || steps[i] < 0 || steps[i] > len(data)/(length-1):
+		case length < 0 || strides[i] < 0 || strides[i] > len(data)/(length-1):
 			return nil, errPythonHeader
 		case total > max(maxRepeated, len(data))/length:
 			return nil, fmt.Errorf("it is or contains a broadcast array of shape %v that expands to more than 4 GiB", shape)
 		}
 
-		inOrder = inOrder && steps[i] == total
-		total = total * length
-		last = last + (length-1)*steps[i]
+		contiguous = contiguous && strides[i] == total
+		total *= length
+		lastOffset += (length - 1) * strides[i]
 	}
 
-	if last+size > len(data) {
+	if lastOffset+size > len(data) {
 		return nil, errPythonHeader
 	}
-	if inOrder {
+	if contiguous {
 		return data[:total], nil
 	}
 
 	rows := make([]byte, 0, total)
-	at := make([]int, len(shape))
-	for from := 0; len(rows) < total; {
-		rows = append(rows, data[from:from+size]...)
+	position := make([]int, len(shape))
+	offset := 0
+	for len(rows) < total {
+		rows = append(rows, data[offset:offset+size]...)
 
 		for i := len(shape) - 1; i >= 0; i-- { // advance to the next element
-			at[i]++
-			if at[i] < shape[i] {
-				from += steps[i]
+			position[i]++
+			if position[i] < shape[i] {
+				offset += strides[i]
 				break
 			}
-			from -= (at[i] - 1) * steps[i]
-			at[i] = 0
+			offset -= (position[i] - 1) * strides[i]
+			position[i] = 0
 		}
 	}
 

@@ -114,22 +114,23 @@ func (e *encoder) fromPython(h map[string]any, parts [][]byte, depth int) (err e
 	}
 
 	name, _ := h["type"].(string)
-	switch s, _ := h["serializer"].(string); {
-	case s == "pickle":
+	format, _ := h["serializer"].(string)
+	switch {
+	case format == "pickle":
 		e.b, err = pickle.AppendMsgpack(e.b, parts[0], parts[1:], e.fromPickle)
 		return err
-	case s == "dask" && (name == "bytes" || name == "bytearray" || name == "memoryview"):
+	case format == "dask" && (name == "bytes" || name == "bytearray" || name == "memoryview"):
 		e.pythonFrame("bytes", nil, bytes.Join(parts, nil))
 		return nil
-	case s == "dask" && name == numPyArray:
+	case format == "dask" && name == numPyArray:
 		return e.fromNumPy(h["sub-header"], parts[0])
-	case s == "dask" && (name == arrowTable || name == "pyarrow.lib.RecordBatch"):
+	case format == "dask" && (name == arrowTable || name == "pyarrow.lib.RecordBatch"):
 		e.pythonFrame(tableFrame, nil, parts[0])
 		return nil
 	case name != "":
 		return &pickle.TypeError{Problem: "it is or contains a", Name: name}
 	default:
-		return fmt.Errorf("it uses the unsupported serializer %q", s)
+		return fmt.Errorf("it uses the unsupported serializer %q", format)
 	}
 }
 
@@ -191,24 +192,41 @@ func (e *encoder) fromCollection(h map[string]any, parts [][]byte, depth int) er
 // pythonFrame writes a placeholder and appends a header and data to the frames.
 func (e *encoder) pythonFrame(typ string, shape []int, data []byte) {
 	e.placeholder(len(e.frames))
-	h := msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(nil, 4), "serializer"), serializer)
-	h = msgp.AppendString(msgp.AppendString(h, "type"), typ)
-	h = msgp.AppendInt(msgp.AppendString(h, "num-sub-frames"), 1)
-	h = appendInts(msgp.AppendString(h, "shape"), shape)
+
+	h := msgp.AppendMapHeader(nil, 4)
+	h = msgp.AppendString(h, "serializer")
+	h = msgp.AppendString(h, serializer)
+	h = msgp.AppendString(h, "type")
+	h = msgp.AppendString(h, typ)
+	h = msgp.AppendString(h, "num-sub-frames")
+	h = msgp.AppendInt(h, 1)
+	h = msgp.AppendString(h, "shape")
+	h = appendInts(h, shape)
+
 	e.frames = append(e.frames, h, data)
 }
 
 // daskFrame writes a value in the format of Dask's serializer for class, so that Dask
-// workers and clients can read it without gdask. more is the serializer's sub-header, a
+// workers and clients can read it without gdask. subHeader is the serializer's own header, a
 // msgpack map.
-func (e *encoder) daskFrame(class string, more, data []byte) {
+func (e *encoder) daskFrame(class string, subHeader, data []byte) {
 	e.placeholder(len(e.frames))
+
 	dot := strings.LastIndexByte(class, '.')
-	h := msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(nil, 5), "serializer"), "dask")
-	h = msgp.AppendString(msgp.AppendString(h, "type"), class)
-	h = msgp.AppendBytes(msgp.AppendString(h, "type-serialized"), pickle.Class(class[:dot], class[dot+1:]).Bytes())
-	h = append(msgp.AppendString(h, "sub-header"), more...)
-	h = msgp.AppendInt(msgp.AppendString(h, "num-sub-frames"), 1)
+	pickledClass := pickle.Class(class[:dot], class[dot+1:]).Bytes()
+
+	h := msgp.AppendMapHeader(nil, 5)
+	h = msgp.AppendString(h, "serializer")
+	h = msgp.AppendString(h, "dask")
+	h = msgp.AppendString(h, "type")
+	h = msgp.AppendString(h, class)
+	h = msgp.AppendString(h, "type-serialized")
+	h = msgp.AppendBytes(h, pickledClass)
+	h = msgp.AppendString(h, "sub-header")
+	h = append(h, subHeader...)
+	h = msgp.AppendString(h, "num-sub-frames")
+	h = msgp.AppendInt(h, 1)
+
 	e.frames = append(e.frames, h, data)
 }
 

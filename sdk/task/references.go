@@ -108,8 +108,8 @@ func mayHoldReference(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen == nil {
 		seen = make(map[reflect.Type]bool)
 	}
-
 	seen[t] = true
+
 	if t.Kind() != reflect.Struct {
 		return mayHoldReference(t.Elem(), seen)
 	}

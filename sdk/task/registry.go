@@ -75,10 +75,8 @@ func (r *Registry) Functions() []*Function {
 // Resolve returns the function that c calls. It returns an *UnknownFunctionError if the
 // name is unknown or the signature does not match.
 func (r *Registry) Resolve(c *Call) (*Function, error) {
-	if f := c.fn; f != nil {
-		if r.Lookup(c.Name) == f {
-			return f, nil
-		}
+	if c.fn != nil && r.Lookup(c.Name) == c.fn {
+		return c.fn, nil
 	}
 
 	f := r.Lookup(c.Name)

@@ -29,14 +29,14 @@ func CheckRoundTrip(v any) error {
 		return nil
 	case []any, map[string]any:
 		if why := dynamicProblem(v, 0); why != "" {
-			return &CodecError{fmt.Sprintf("%T", v), why}
+			return &CodecError{Type: fmt.Sprintf("%T", v), Why: why}
 		}
 		return nil
 	}
 
 	t := reflect.TypeOf(v)
 	if why := roundTripProblem(t, nil); why != "" {
-		return &CodecError{t.String(), why}
+		return &CodecError{Type: t.String(), Why: why}
 	}
 	return nil
 }
@@ -102,7 +102,8 @@ func roundTripProblem(t reflect.Type, open []reflect.Type) string {
 		return roundTripProblem(t.Elem(), open)
 	case reflect.Struct:
 		return fieldProblem(t, open)
-	case reflect.Interface, reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr, reflect.Complex64, reflect.Complex128:
+	case reflect.Interface, reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr,
+		reflect.Complex64, reflect.Complex128:
 		return "it holds " + withArticle(t)
 	}
 

@@ -29,8 +29,10 @@ func isArray(t reflect.Type) bool {
 }
 
 func partsOfArray(v reflect.Value) (shape []int, data reflect.Value) {
-	for i := range v.Field(0).Len() { // use reflection, since v may be an embedded field
-		shape = append(shape, int(v.Field(0).Index(i).Int()))
+	// Read the shape by reflection, since v may be an embedded field.
+	shapeField := v.Field(0)
+	for i := range shapeField.Len() {
+		shape = append(shape, int(shapeField.Index(i).Int()))
 	}
 	return shape, v.Field(1)
 }
@@ -79,8 +81,11 @@ func encodeArray(e *encoder, v reflect.Value) error {
 // decodeSmallArray decodes an inline Array, encoded either as a struct or as a list of numbers.
 func decodeSmallArray(d *decoder, v reflect.Value) error {
 	if msgp.NextType(d.b) != msgp.MapType {
-		err := codecOf(v.Field(1).Type()).read(d, v.Field(1))
-		v.Field(0).Set(reflect.ValueOf([]int{v.Field(1).Len()}))
+		shapeField := v.Field(0)
+		dataField := v.Field(1)
+
+		err := codecOf(dataField.Type()).read(d, dataField)
+		shapeField.Set(reflect.ValueOf([]int{dataField.Len()}))
 		return err
 	}
 
@@ -99,30 +104,33 @@ func setArray(h header, data []byte, v reflect.Value) error {
 		return fmt.Errorf("value has type %s, expected %s", h.typ, v.Type())
 	}
 
-	t := v.Field(1).Type()
+	shapeField := v.Field(0)
+	dataField := v.Field(1)
+
+	t := dataField.Type()
 	if h.typ == "[]bool" && t.Elem().Kind() == reflect.Bool { // the element may be a named bool type
 		bools := reflect.MakeSlice(t, len(data), len(data))
 		for i, b := range data {
 			bools.Index(i).SetBool(b != 0)
 		}
-		v.Field(1).Set(bools)
+		dataField.Set(bools)
 	} else {
 		numbers, err := decodeArray(h, data, t)
 		if err != nil {
 			return err
 		}
-		v.Field(1).Set(reflect.ValueOf(numbers))
+		dataField.Set(reflect.ValueOf(numbers))
 	}
 
 	shape := slices.Clone(h.shape)
 	if shape == nil || h.typ == "bytes" {
-		shape = []int{v.Field(1).Len()}
+		shape = []int{dataField.Len()}
 	}
 	if len(shape) > 0 {
-		v.Field(0).Set(reflect.ValueOf(shape))
+		shapeField.Set(reflect.ValueOf(shape))
 	}
 
-	if why := shapeProblem(shape, v.Field(1)); why != "" {
+	if why := shapeProblem(shape, dataField); why != "" {
 		return errors.New(why)
 	}
 

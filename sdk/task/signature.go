@@ -35,10 +35,13 @@ func funcText(t reflect.Type, name func(reflect.Type) string) string {
 		}
 		b.WriteString(name(t.In(i)))
 	}
-
 	b.WriteString(")")
+
 	for i := range t.NumOut() {
-		b.WriteString([]string{" ", ", "}[min(i, 1)] + name(t.Out(i)))
+		if i > 0 {
+			b.WriteString(",")
+		}
+		b.WriteString(" " + name(t.Out(i)))
 	}
 	return b.String()
 }

@@ -50,8 +50,8 @@ func indirectSize(v reflect.Value, depth int) int64 {
 	case reflect.String:
 		return int64(v.Len())
 	case reflect.Slice:
-		own := int64(v.Cap()) * int64(v.Type().Elem().Size())
-		return own + indirectElemsSize(v, depth)
+		direct := int64(v.Cap()) * int64(v.Type().Elem().Size())
+		return direct + indirectElemsSize(v, depth)
 	case reflect.Array:
 		return indirectElemsSize(v, depth)
 	case reflect.Pointer, reflect.Interface:
@@ -79,27 +79,27 @@ func indirectElemsSize(v reflect.Value, depth int) int64 {
 	}
 
 	step := max(1, n/sizeSample)
-	var sum, seen int64
+	var sum, sampled int64
 	for i := 0; i < n; i += step {
 		sum += indirectSize(v.Index(i), depth-1)
-		seen++
+		sampled++
 	}
-	return sum * int64(n) / seen
+	return sum * int64(n) / sampled
 }
 
 func indirectMapSize(v reflect.Value, depth int) int64 {
 	n := int64(v.Len())
 	t := v.Type()
-	own := n * int64(t.Key().Size()+t.Elem().Size()+8)
+	direct := n * int64(t.Key().Size()+t.Elem().Size()+8)
 	if n == 0 || (isSelfContained(t.Key()) && isSelfContained(t.Elem())) {
-		return own
+		return direct
 	}
 
-	var sum, seen int64
-	for it := v.MapRange(); it.Next() && seen < sizeSample; seen++ {
+	var sum, sampled int64
+	for it := v.MapRange(); it.Next() && sampled < sizeSample; sampled++ {
 		sum += indirectSize(it.Key(), depth-1) + indirectSize(it.Value(), depth-1)
 	}
-	return own + sum*n/seen
+	return direct + sum*n/sampled
 }
 
 // isSelfContained reports whether values of type t refer to no other memory.

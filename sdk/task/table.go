@@ -33,7 +33,8 @@ const (
 // them without copying.
 func (t Table) Messages() ([]TableMessage, error) {
 	var messages []TableMessage
-	for b := []byte(t); ; {
+	b := []byte(t)
+	for {
 		if len(b) == 0 { // valid in Arrow, but rows may be missing
 			return nil, fmt.Errorf("the Arrow IPC stream of %d bytes has no end-of-stream marker", len(t))
 		}
@@ -47,14 +48,15 @@ func (t Table) Messages() ([]TableMessage, error) {
 			break
 		}
 
-		body, ok := bodyLength(rest[:min(size, uint64(len(rest)))])
-		if !ok || size > uint64(len(rest)) || body > uint64(len(rest))-size {
+		available := uint64(len(rest))
+		bodySize, ok := bodyLength(rest[:min(size, available)])
+		if !ok || size > available || bodySize > available-size {
 			return nil, fmt.Errorf("the Arrow IPC message at byte %d of %d is corrupt or truncated",
 				len(t)-len(b), len(t))
 		}
 
-		messages = append(messages, TableMessage{rest[:size:size], rest[size:][:body:body]})
-		b = rest[size+body:]
+		messages = append(messages, TableMessage{Metadata: rest[:size:size], Body: rest[size:][:bodySize:bodySize]})
+		b = rest[size+bodySize:]
 	}
 
 	if len(messages) == 0 {
@@ -69,21 +71,26 @@ func (t Table) Messages() ([]TableMessage, error) {
 // each field. Fields that are 0 may be omitted.
 func bodyLength(metadata []byte) (n uint64, ok bool) {
 	const entry = 4 + 2*3 // vtable offset of the fourth field
-	ok = true
 
-	read := func(at int64, size int) uint64 {
+	// After a read that is out of bounds, ok stays false and all reads return 0.
+	ok = true
+	read := func(offset int64, size int) uint64 {
+		if offset < 0 || offset+int64(size) > int64(len(metadata)) {
+			ok = false
+		}
+
 		var number [8]byte
-		if ok = ok && at >= 0 && at+int64(size) <= int64(len(metadata)); ok {
-			copy(number[:size], metadata[at:])
+		if ok {
+			copy(number[:size], metadata[offset:])
 		}
 		return binary.LittleEndian.Uint64(number[:])
 	}
 
-	object := int64(read(0, 4))
-	fields := object - int64(int32(read(object, 4)))
-	if read(fields, 2) > entry {
-		if at := int64(read(fields+entry, 2)); at != 0 {
-			n = read(object+at, 8)
+	table := int64(read(0, 4))
+	vtable := table - int64(int32(read(table, 4)))
+	if read(vtable, 2) > entry {
+		if offset := int64(read(vtable+entry, 2)); offset != 0 {
+			n = read(table+offset, 8)
 		}
 	}
 	return n, ok

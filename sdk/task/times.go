@@ -28,9 +28,11 @@ func encodeTime(e *encoder, v reflect.Value) error {
 	seconds := t.Unix()
 	nanoseconds := uint64(t.Nanosecond())
 	if seconds>>34 == 0 {
-		e.b = binary.BigEndian.AppendUint64(append(e.b, 0xd7, 0xff), nanoseconds<<34|uint64(seconds))
+		e.b = append(e.b, 0xd7, 0xff) // 64-bit timestamp
+		e.b = binary.BigEndian.AppendUint64(e.b, nanoseconds<<34|uint64(seconds))
 	} else {
-		e.b = binary.BigEndian.AppendUint32(append(e.b, 0xc7, 12, 0xff), uint32(nanoseconds))
+		e.b = append(e.b, 0xc7, 12, 0xff) // 96-bit timestamp
+		e.b = binary.BigEndian.AppendUint32(e.b, uint32(nanoseconds))
 		e.b = binary.BigEndian.AppendUint64(e.b, uint64(seconds))
 	}
 	return nil
@@ -38,10 +40,12 @@ func encodeTime(e *encoder, v reflect.Value) error {
 
 func decodeTime(d *decoder, v reflect.Value) error {
 	t, err := d.time()
-	if err == nil {
-		v.Set(reflect.ValueOf(t))
+	if err != nil {
+		return err
 	}
-	return err
+
+	v.Set(reflect.ValueOf(t))
+	return nil
 }
 
 // time decodes a time.
@@ -81,12 +85,17 @@ func readTimestamp(b []byte) (time.Time, []byte, error) {
 	data := b[:len(b)-len(rest)]
 	switch {
 	case len(data) == 6 && data[0] == 0xd6 && data[1] == 0xff:
-		return time.Unix(int64(binary.BigEndian.Uint32(data[2:])), 0), rest, nil
+		seconds := binary.BigEndian.Uint32(data[2:])
+		return time.Unix(int64(seconds), 0), rest, nil
 	case len(data) == 10 && data[0] == 0xd7 && data[1] == 0xff:
-		both := binary.BigEndian.Uint64(data[2:])
-		return time.Unix(int64(both&(1<<34-1)), int64(both>>34)), rest, nil
+		packed := binary.BigEndian.Uint64(data[2:])
+		nanoseconds := packed >> 34
+		seconds := packed & (1<<34 - 1)
+		return time.Unix(int64(seconds), int64(nanoseconds)), rest, nil
 	case len(data) == 15 && data[0] == 0xc7 && data[2] == 0xff:
-		return time.Unix(int64(binary.BigEndian.Uint64(data[7:])), int64(binary.BigEndian.Uint32(data[3:]))), rest, nil
+		nanoseconds := binary.BigEndian.Uint32(data[3:])
+		seconds := binary.BigEndian.Uint64(data[7:])
+		return time.Unix(int64(seconds), int64(nanoseconds)), rest, nil
 	}
 
 	return time.Time{}, b, fmt.Errorf("%s is not a valid time", describe(b))

@@ -81,7 +81,8 @@ func typeNamed(name string) (reflect.Type, bool) {
 
 	length, inner, _ := strings.Cut(name[1:], "]")
 	t, ok := typeNamed(inner)
-	switch n, err := strconv.Atoi(length); {
+	n, err := strconv.Atoi(length)
+	switch {
 	case !ok:
 		return nil, false
 	case length == "":
@@ -95,22 +96,22 @@ func typeNamed(name string) (reflect.Type, bool) {
 
 // mapNamed returns the map type whose name is "map[" followed by text.
 func mapNamed(text string) (reflect.Type, bool) {
-	open := 1
+	depth := 1
 	for i, c := range text {
 		switch c {
 		case '[':
-			open++
+			depth++
 		case ']':
-			open--
+			depth--
 		}
 
-		if open > 0 {
+		if depth > 0 {
 			continue
 		}
 
-		key, ok1 := typeNamed(text[:i])
-		elem, ok2 := typeNamed(text[i+1:])
-		if !ok1 || !ok2 || !key.Comparable() {
+		key, keyFound := typeNamed(text[:i])
+		elem, elemFound := typeNamed(text[i+1:])
+		if !keyFound || !elemFound || !key.Comparable() {
 			return nil, false
 		}
 		return reflect.MapOf(key, elem), true
@@ -122,9 +123,13 @@ func mapNamed(text string) (reflect.Type, bool) {
 var predeclared = func() map[string]reflect.Type {
 	types := map[string]reflect.Type{}
 	for _, t := range []reflect.Type{
-		anyType, errType, reflect.TypeFor[bool](), reflect.TypeFor[string](), reflect.TypeFor[float32](), reflect.TypeFor[float64](),
-		reflect.TypeFor[int](), reflect.TypeFor[int8](), reflect.TypeFor[int16](), reflect.TypeFor[int32](), reflect.TypeFor[int64](),
-		reflect.TypeFor[uint](), reflect.TypeFor[uint8](), reflect.TypeFor[uint16](), reflect.TypeFor[uint32](), reflect.TypeFor[uint64](),
+		anyType, errType, reflect.TypeFor[bool](), reflect.TypeFor[string](),
+		reflect.TypeFor[float32](), reflect.TypeFor[float64](),
+		reflect.TypeFor[int](), reflect.TypeFor[uint](),
+		reflect.TypeFor[int8](), reflect.TypeFor[uint8](),
+		reflect.TypeFor[int16](), reflect.TypeFor[uint16](),
+		reflect.TypeFor[int32](), reflect.TypeFor[uint32](),
+		reflect.TypeFor[int64](), reflect.TypeFor[uint64](),
 	} {
 		types[nameOf(t)] = t
 	}
@@ -173,9 +178,9 @@ func declaredType(name string) (reflect.Type, bool) {
 }
 
 // typeAt returns the type for a runtime type descriptor.
-func typeAt(description unsafe.Pointer) reflect.Type {
+func typeAt(descriptor unsafe.Pointer) reflect.Type {
 	var v any
-	*(*unsafe.Pointer)(unsafe.Pointer(&v)) = description // the first word of an any is its type
+	*(*unsafe.Pointer)(unsafe.Pointer(&v)) = descriptor // the first word of an any is its type
 	return reflect.TypeOf(v)
 }
 

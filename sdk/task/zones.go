@@ -46,13 +46,13 @@ const maxZones = 10_000
 
 // rememberZone caches l and returns the canonical location for the description.
 func rememberZone(text string, l *time.Location) *time.Location {
-	first, known := zones.byText.LoadOrStore(text, l)
+	canonical, known := zones.byText.LoadOrStore(text, l)
 	if !known && zones.count.Add(1) > maxZones {
 		zones.byText.Clear()
 		zones.texts.Clear()
 		zones.count.Store(0)
 	}
-	return first.(*time.Location)
+	return canonical.(*time.Location)
 }
 
 // zoneOf returns the description of t's zone.
@@ -65,7 +65,8 @@ func zoneOf(t time.Time) string {
 		return text.(string)
 	}
 
-	if name, offset := t.Zone(); l != time.Local && name == l.String() && !changes(t) {
+	name, offset := t.Zone()
+	if l != time.Local && name == l.String() && !changes(t) {
 		text := strconv.Itoa(offset) + " " + name
 		rememberZone(text, l)
 		return text
@@ -92,7 +93,8 @@ func describeLocation(l *time.Location) string {
 	}
 
 	hash := hashRules(l)
-	if known, err := time.LoadLocation(name); err == nil && name != "" && name != "Local" && hashRules(known) == hash {
+	known, err := time.LoadLocation(name)
+	if err == nil && name != "" && name != "Local" && hashRules(known) == hash {
 		return fmt.Sprintf("%s%s %08x", prefix, name, hash)
 	}
 	return fmt.Sprintf("%s%s%s %08x %s", prefix, ownRules, url.PathEscape(l.String()), hash, zoneData(l))
@@ -122,7 +124,10 @@ func localName() string {
 
 // Zone rules are compared from 1970, since systems disagree about earlier dates, up to
 // the point where they repeat.
-var rulesBegin, rulesEnd = time.Unix(0, 0), time.Date(2050, 1, 1, 0, 0, 0, 0, time.UTC)
+var (
+	rulesBegin = time.Unix(0, 0)
+	rulesEnd   = time.Date(2050, 1, 1, 0, 0, 0, 0, time.UTC)
+)
 
 // hashRules returns a hash of a location's rules.
 func hashRules(l *time.Location) uint32 {
@@ -165,12 +170,12 @@ func inZone(t time.Time, text string) (time.Time, error) {
 	known, ok := zones.byText.Load(text)
 	l, _ := known.(*time.Location)
 	if !ok {
-		made, err := makeLocation(text)
+		created, err := makeLocation(text)
 		if err != nil {
 			return t, err
 		}
 
-		l = rememberZone(text, made)
+		l = rememberZone(text, created)
 		if changes(t.In(l)) || strings.HasPrefix(text, localZone) {
 			zones.texts.Store(l, text)
 		}
@@ -218,27 +223,35 @@ func makeLocation(text string) (*time.Location, error) {
 
 // zoneData returns a location's rules in TZif version 2 format.
 func zoneData(l *time.Location) []byte {
-	var times, indexes, kinds, names []byte
+	var times, indexes, types, names []byte
 	known := map[string]byte{}
 	count := uint32(0)
 
-	later := reflect.ValueOf(l).Elem().FieldByName("extend") // Location has no accessor for its rule for future times
+	// Location has no accessor for its rule for future times.
+	futureRule := reflect.ValueOf(l).Elem().FieldByName("extend")
 	end := rulesEnd
-	if later.Kind() != reflect.String || later.Len() == 0 {
+	if futureRule.Kind() != reflect.String || futureRule.Len() == 0 {
 		end = end.AddDate(100, 0, 0)
 	}
 
 	first := true
 	for t := time.Unix(-1<<40, 0).In(l); !t.IsZero(); t = nextChange(t, end) {
 		name, offset := t.Zone()
-		kind := fmt.Sprintln(name, offset, t.IsDST(), first) // the first type applies to all earlier times
-		index, ok := known[kind]
+		zoneType := fmt.Sprintln(name, offset, t.IsDST(), first) // the first type applies to all earlier times
+		index, ok := known[zoneType]
 		if !ok {
 			index = byte(len(known))
-			known[kind] = index
-			kinds = binary.BigEndian.AppendUint32(kinds, uint32(int32(offset)))
-			kinds = append(kinds, map[bool]byte{true: 1}[t.IsDST()], byte(len(names)))
-			names = append(append(names, name...), 0)
+			known[zoneType] = index
+
+			var isDST byte
+			if t.IsDST() {
+				isDST = 1
+			}
+			types = binary.BigEndian.AppendUint32(types, uint32(int32(offset)))
+			types = append(types, isDST, byte(len(names)))
+
+			names = append(names, name...)
+			names = append(names, 0)
 		}
 
 		if !first {
@@ -249,18 +262,22 @@ func zoneData(l *time.Location) []byte {
 		first = false
 	}
 
-	header := func(n, kinds, names uint32) []byte {
+	header := func(n, types, names uint32) []byte {
 		b := append([]byte("TZif2"), make([]byte, 15+3*4)...)
-		return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, n), kinds), names)
+		b = binary.BigEndian.AppendUint32(b, n)
+		b = binary.BigEndian.AppendUint32(b, types)
+		return binary.BigEndian.AppendUint32(b, names)
 	}
 
-	data := append(header(0, 0, 0), header(count, uint32(len(known)), uint32(len(names)))...)
-	for _, part := range [][]byte{times, indexes, kinds, names} {
+	// An empty version 1 block precedes the version 2 block.
+	data := header(0, 0, 0)
+	data = append(data, header(count, uint32(len(known)), uint32(len(names)))...)
+	for _, part := range [][]byte{times, indexes, types, names} {
 		data = append(data, part...)
 	}
 
-	if later.Kind() == reflect.String {
-		data = append(data, "\n"+later.String()+"\n"...)
+	if futureRule.Kind() == reflect.String {
+		data = append(data, "\n"+futureRule.String()+"\n"...)
 	}
 
 	return data

@@ -48,13 +48,15 @@ func Between[T Type[T]](from, to T) Values {
 
 // inInterface implements Between for an interface, which may hold any type that implements it.
 func inInterface[T Type[T]](from, to T) Values {
-	switch kind := to.Kind(); {
+	kind := to.Kind()
+	isComposite := kind == reflect.Slice || kind == reflect.Map || kind == reflect.Array || kind == reflect.Struct
+
+	switch {
 	case kind == reflect.Interface, to.Implements(from):
 		return Unknown
 	case IsNumber(kind):
 		return Unknown // it may hold a named numeric type with methods
-	case to.Name() == "" && (kind == reflect.Slice || kind == reflect.Map || kind == reflect.Array ||
-		kind == reflect.Struct):
+	case to.Name() == "" && isComposite:
 		return Unknown // it may hold a named type that is assignable to this one
 	}
 	return None
@@ -83,7 +85,9 @@ func betweenNumbers(from, to reflect.Kind) Values {
 
 	signed := func(k reflect.Kind) bool { return k <= reflect.Int64 }
 	switch {
-	case signed(from) == signed(to) && bits(from) <= bits(to), !signed(from) && bits(from) < bits(to):
+	case signed(from) == signed(to) && bits(from) <= bits(to):
+		return All
+	case !signed(from) && bits(from) < bits(to):
 		return All
 	}
 	return Some
