@@ -63,8 +63,8 @@ func Main(p Plugin, args []string) (code int, err error) {
 	case "":
 		return 2, errStartedByHand(p)
 	default:
-		return 2, fmt.Errorf("plugin %s is a %s plugin, but gdask started it as a %s plugin; list it under plugins.%s in the "+
-			"configuration", p.Name(), p.Kind(), kind, p.Kind())
+		return 2, fmt.Errorf("plugin %s is a %s plugin, but gdask started it as a %s plugin; "+
+			"list it under plugins.%s in the configuration", p.Name(), p.Kind(), kind, p.Kind())
 	}
 }
 

@@ -81,7 +81,6 @@ func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
 	if err == nil {
 		reply, err = c.Pool.CallOnce(callCtx, address, m)
 	}
-
 	if err != nil {
 		if lost, ok := errors.AsType[*LostError](context.Cause(callCtx)); ok {
 			return reply, lost

@@ -35,7 +35,8 @@ func (r *Ref) UnmarshalBinary(b []byte) error {
 		marker, rest, err = msgp.ReadStringBytes(rest)
 	}
 	if err != nil || n != 4 || marker != refMarker {
-		return fmt.Errorf("actor: value of %d bytes is not an actor handle; check that the argument is an actor's future", len(b))
+		return fmt.Errorf("actor: value of %d bytes is not an actor handle; "+
+			"check that the argument is an actor's future", len(b))
 	}
 
 	key, rest, err := msgp.ReadBytesZC(rest)

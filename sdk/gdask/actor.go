@@ -84,7 +84,8 @@ func (a Actor[T]) caller(ctx context.Context) (*actor.Caller, []wire.Key, error)
 		return scope.Actors(), scope.CallChain(), nil
 	}
 	if a.c == nil {
-		return nil, nil, fmt.Errorf("gdask: decoded actor %s is not bound to a client; use Bind, or call it with a task's context", a.Key())
+		return nil, nil, fmt.Errorf("gdask: decoded actor %s is not bound to a client; "+
+			"use Bind, or call it with a task's context", a.Key())
 	}
 	if a.keepAlive != nil && a.keepAlive.Status() == Erred {
 		return nil, nil, a.keepAlive.Exception(ctx)
@@ -257,7 +258,9 @@ func startCall[R, T any](ctx context.Context, a Actor[T], call *actor.Call) *Act
 	return f
 }
 
-func doCall[R any](ctx context.Context, c *Client, caller *actor.Caller, call *actor.Call, previous chan struct{}) (R, error) {
+func doCall[R any](
+	ctx context.Context, c *Client, caller *actor.Caller, call *actor.Call, previous chan struct{},
+) (R, error) {
 	var zero R
 	if previous != nil {
 		select {

@@ -48,14 +48,14 @@ func (a Admin) Versions(ctx context.Context) (Versions, error) {
 		Workers: map[string]map[string]any{},
 	}
 
-	answer, err := a.c.client.Call(ctx, "versions")
+	reply, err := a.c.client.Call(ctx, "versions")
 	if err != nil {
 		return v, err
 	}
-	v.Scheduler = mapOf(answer.Raw)
+	v.Scheduler = mapOf(reply.Raw)
 
-	err = a.c.callWorkers(ctx, "versions", nil, func(worker string, answer []byte) {
-		v.Workers[worker] = mapOf(answer)
+	err = a.c.callWorkers(ctx, "versions", nil, func(worker string, reply []byte) {
+		v.Workers[worker] = mapOf(reply)
 	})
 	return v, err
 }

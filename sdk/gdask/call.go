@@ -31,8 +31,8 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 	}
 
 	if f.actor {
-		return zero, fmt.Errorf("gdask: function %q creates an actor, which requires a worker; call the constructor directly "+
-			"to test the object", f.name)
+		return zero, fmt.Errorf("gdask: function %q creates an actor, which requires a worker; "+
+			"call the constructor directly to test the object", f.name)
 	}
 	if f.program != thisProgram {
 		return zero, fmt.Errorf("gdask: function %q belongs to another program and cannot run in this process", f.name)
@@ -70,8 +70,8 @@ func (f *Function[R]) encodedCall(args []any) (wire.Opaque, error) {
 		return wire.Opaque{}, err
 	}
 	if deps := call.Dependencies(); len(deps) > 0 {
-		return wire.Opaque{}, fmt.Errorf("gdask: Call of %q received future %s, but Call runs without a cluster; pass the value instead",
-			f.name, deps[0])
+		return wire.Opaque{}, fmt.Errorf("gdask: Call of %q received future %s, but Call runs without a cluster; "+
+			"pass the value instead", f.name, deps[0])
 	}
 
 	// Submit would derive the key from the arguments, so they must be hashable.

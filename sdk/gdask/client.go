@@ -147,8 +147,9 @@ func newClient(o ClientOptions) *Client {
 // open until Close is called.
 func NewClient(ctx context.Context, args ...any) (*Client, error) {
 	if worker.ProgramHostRequested() {
-		return nil, errors.New("gdask: NewClient called before Main in a process that a worker started to run this program's " +
-			"functions; call gdask.Main or cluster.Main first in main, and create clients in the function passed to it")
+		return nil, errors.New("gdask: NewClient called before Main in a process that a worker started to run this " +
+			"program's functions; call gdask.Main or cluster.Main first in main, and create clients in the " +
+			"function passed to it")
 	}
 	if err := CheckFunctions(); err != nil {
 		return nil, err
@@ -333,8 +334,8 @@ func parseTarget(args []any) (connectionTarget, error) {
 		case ClientOptions:
 			target.options = arg
 			if !(arg.Weight >= 0) || math.IsInf(arg.Weight, 1) {
-				return target, fmt.Errorf("gdask: ClientOptions.Weight is %v: must be a positive, finite number, or 0 for the default of 1",
-					arg.Weight)
+				return target, fmt.Errorf("gdask: ClientOptions.Weight is %v: must be a positive, finite number, or 0 "+
+					"for the default of 1", arg.Weight)
 			}
 		case Cluster:
 			target.cluster = arg
@@ -350,7 +351,8 @@ func parseTarget(args []any) (connectionTarget, error) {
 	}
 
 	if sources > 1 {
-		return target, errors.New("gdask: NewClient accepts only one of an address, a cluster, cluster options or a scheduler file")
+		return target, errors.New("gdask: NewClient accepts only one of an address, a cluster, cluster options or " +
+			"a scheduler file")
 	}
 
 	if sources == 0 {

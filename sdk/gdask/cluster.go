@@ -80,8 +80,8 @@ func UseLocalClusters(starter ClusterStarter, transports *comm.Set) {
 
 func (l *localClusterSupport) getStarter() (ClusterStarter, error) {
 	if worker.IsProgramHost() {
-		return nil, errors.New("gdask: NewClient called without an address, but a function running on a worker cannot start a " +
-			"cluster; use TaskClient with the function's context, or pass a scheduler address")
+		return nil, errors.New("gdask: NewClient called without an address, but a function running on a worker cannot " +
+			"start a cluster; use TaskClient with the function's context, or pass a scheduler address")
 	}
 
 	l.mu.Lock()
@@ -89,8 +89,8 @@ func (l *localClusterSupport) getStarter() (ClusterStarter, error) {
 
 	if l.starter == nil {
 		return nil, errors.New("gdask: NewClient called without an address; pass a scheduler address, set " +
-			"GDASK_SCHEDULER_ADDRESS, or call cluster.Main (package core/cluster) first in main to enable local clusters; " +
-			"in tests, use func TestMain(m *testing.M) { cluster.RunTests(m) }")
+			"GDASK_SCHEDULER_ADDRESS, or call cluster.Main (package core/cluster) first in main to enable local " +
+			"clusters; in tests, use func TestMain(m *testing.M) { cluster.RunTests(m) }")
 	}
 	return l.starter, nil
 }

@@ -79,11 +79,11 @@ func decodeAs[T any](o wire.Opaque, what func() string) (T, error) {
 
 // callForBody sends a request to the scheduler and decodes the response as a message.
 func (c *Client) callForBody(ctx context.Context, into wire.Body, op string, fields ...any) error {
-	answer, err := c.client.Call(ctx, op, fields...)
+	reply, err := c.client.Call(ctx, op, fields...)
 	if err != nil {
 		return err
 	}
-	if err := wire.DecodeBody(answer, into); err != nil {
+	if err := wire.DecodeBody(reply, into); err != nil {
 		return fmt.Errorf("gdask: invalid scheduler response to %s: %w", op, err)
 	}
 	return nil
@@ -91,11 +91,11 @@ func (c *Client) callForBody(ctx context.Context, into wire.Body, op string, fie
 
 // callForJSON sends a request to the scheduler and decodes the response as JSON.
 func (c *Client) callForJSON(ctx context.Context, op string, into any, fields ...any) error {
-	answer, err := c.client.Call(ctx, op, fields...)
+	reply, err := c.client.Call(ctx, op, fields...)
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal([]byte(answer.Text()), into); err != nil {
+	if err := json.Unmarshal([]byte(reply.Text()), into); err != nil {
 		return fmt.Errorf("gdask: invalid scheduler response to %s: %w", op, err)
 	}
 	return nil
@@ -104,11 +104,11 @@ func (c *Client) callForJSON(ctx context.Context, op string, into any, fields ..
 // callForMap sends a request to the scheduler and calls f for each entry of the map it
 // returns. Keys are addresses, names or task keys; values are raw msgpack.
 func (c *Client) callForMap(ctx context.Context, op string, fields []any, f func(key wire.Key, value []byte)) error {
-	answer, err := c.client.Call(ctx, op, fields...)
+	reply, err := c.client.Call(ctx, op, fields...)
 	if err != nil {
 		return err
 	}
-	if err := eachEntry(answer.Raw, f); err != nil {
+	if err := eachEntry(reply.Raw, f); err != nil {
 		return fmt.Errorf("gdask: invalid scheduler response to %s: %w", op, err)
 	}
 	return nil
@@ -116,15 +116,15 @@ func (c *Client) callForMap(ctx context.Context, op string, fields []any, f func
 
 // callWorkers broadcasts a request to all workers and calls f for each response.
 // Unresponsive workers are skipped.
-func (c *Client) callWorkers(ctx context.Context, op string, fields []any, f func(worker string, answer []byte)) error {
+func (c *Client) callWorkers(ctx context.Context, op string, fields []any, f func(worker string, reply []byte)) error {
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
 		return err
 	}
 
 	broadcast := []any{"msg", m.Map, "on_error", "ignore"}
-	return c.callForMap(ctx, "broadcast", broadcast, func(worker wire.Key, answer []byte) {
-		f(worker.String(), answer)
+	return c.callForMap(ctx, "broadcast", broadcast, func(worker wire.Key, reply []byte) {
+		f(worker.String(), reply)
 	})
 }
 

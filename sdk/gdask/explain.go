@@ -48,14 +48,14 @@ func (a Admin) Story(ctx context.Context, tasks ...any) ([]StoryRow, error) {
 	}
 
 	request := []any{"keys_or_stimuli", keys}
-	answer, err := a.c.client.Call(ctx, "get_story", request...)
+	reply, err := a.c.client.Call(ctx, "get_story", request...)
 	if err != nil {
 		return nil, err
 	}
 
-	rows := storyRows("scheduler", answer.Raw)
-	err = a.c.callWorkers(ctx, "get_story", request, func(worker string, answer []byte) {
-		rows = append(rows, storyRows(worker, answer)...)
+	rows := storyRows("scheduler", reply.Raw)
+	err = a.c.callWorkers(ctx, "get_story", request, func(worker string, reply []byte) {
+		rows = append(rows, storyRows(worker, reply)...)
 	})
 
 	slices.SortStableFunc(rows, func(a, b StoryRow) int { return a.Time.Compare(b.Time) })
@@ -162,12 +162,12 @@ func (a Admin) Profile(ctx context.Context, o ProfileOptions) (*Profile, error) 
 		}
 	}
 
-	answer, err := a.c.client.Call(ctx, "profile", fields...)
+	reply, err := a.c.client.Call(ctx, "profile", fields...)
 	if err != nil {
 		return nil, err
 	}
 
-	tree, err := profile.Decode(answer)
+	tree, err := profile.Decode(reply)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: invalid scheduler response to profile: %w", err)
 	}

@@ -145,8 +145,8 @@ func checkNotRunning(what string) error {
 	if !mainBegan.Load() {
 		return nil
 	}
-	return fmt.Errorf("gdask: %s was registered at %s after the program started, so workers cannot see it; register it in a "+
-		"package-level variable declaration or an init function", what, callerOfThisPackage())
+	return fmt.Errorf("gdask: %s was registered at %s after the program started, so workers cannot see it; "+
+		"register it in a package-level variable declaration or an init function", what, callerOfThisPackage())
 }
 
 // callerOfThisPackage returns the file and line of the nearest caller outside this package.

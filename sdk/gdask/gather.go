@@ -95,8 +95,8 @@ func Scatter[T any](ctx context.Context, c *Client, values []T, o ScatterOptions
 	}
 
 	if o.Copies < 0 {
-		return nil, fmt.Errorf("gdask: scatter: invalid Copies %d: must not be negative; use Broadcast to copy to all workers",
-			o.Copies)
+		return nil, fmt.Errorf("gdask: scatter: invalid Copies %d: must not be negative; "+
+			"use Broadcast to copy to all workers", o.Copies)
 	}
 
 	if o.Broadcast {

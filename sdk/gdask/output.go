@@ -254,24 +254,24 @@ func logLines(raw []byte) []LogLine {
 // SchedulerLogs returns the last n lines of the scheduler's log, newest first. If n is 0,
 // it returns all retained lines.
 func (a Admin) SchedulerLogs(ctx context.Context, n int) ([]LogLine, error) {
-	answer, err := a.c.client.Call(ctx, "get_logs", "n", n)
-	return logLines(answer.Raw), err
+	reply, err := a.c.client.Call(ctx, "get_logs", "n", n)
+	return logLines(reply.Raw), err
 }
 
 // JobLogs returns the last n lines of output from a worker's process, oldest first. If n
 // is 0, it returns all retained lines. The worker is identified by its name in its pool,
 // so JobLogs works even if it never joined the scheduler.
 func (a Admin) JobLogs(ctx context.Context, worker string, n int) ([]string, error) {
-	answer, err := a.c.client.Call(ctx, "job_logs", "worker", worker, "n", n)
-	return textsOf(answer.Raw), err
+	reply, err := a.c.client.Call(ctx, "job_logs", "worker", worker, "n", n)
+	return textsOf(reply.Raw), err
 }
 
 // ClusterLogs returns the last n lines of the cluster's own log, which records events
 // such as why workers were started, oldest first. If n is 0, it returns all retained
 // lines. A standalone scheduler has no cluster log.
 func (a Admin) ClusterLogs(ctx context.Context, n int) ([]string, error) {
-	answer, err := a.c.client.Call(ctx, "cluster_logs", "n", n)
-	return textsOf(answer.Raw), err
+	reply, err := a.c.client.Call(ctx, "cluster_logs", "n", n)
+	return textsOf(reply.Raw), err
 }
 
 // LogQuery selects the lines returned by [Admin.WorkerLogs].

@@ -63,7 +63,9 @@ func (a Admin) RegisterNannyPlugin(ctx context.Context, f *Function[NannyPlugin]
 
 // RegisterSchedulerPlugin starts a plugin in the scheduler, which must be running the
 // same executable as the caller.
-func (a Admin) RegisterSchedulerPlugin(ctx context.Context, f *Function[SchedulerPlugin], o PluginOptions, args ...any) error {
+func (a Admin) RegisterSchedulerPlugin(
+	ctx context.Context, f *Function[SchedulerPlugin], o PluginOptions, args ...any,
+) error {
 	return register(ctx, a.c, "scheduler", f, o, args)
 }
 
@@ -78,9 +80,9 @@ func register[P any](ctx context.Context, c *Client, kind string, f *Function[P]
 	}
 
 	fields = append(fields, "name", o.Name, "idempotent", o.Idempotent)
-	answer, err := c.client.Call(ctx, "register_"+kind+"_plugin", fields...)
+	reply, err := c.client.Call(ctx, "register_"+kind+"_plugin", fields...)
 	if err == nil {
-		err = runErrorsOf(answer)
+		err = runErrorsOf(reply)
 	}
 	if err != nil {
 		return fmt.Errorf("gdask: %s plugin %q: %w", kind, o.Name, err)
@@ -89,23 +91,23 @@ func register[P any](ctx context.Context, c *Client, kind string, f *Function[P]
 }
 
 func (a Admin) unregister(ctx context.Context, kind, name string) error {
-	answer, err := a.c.client.Call(ctx, "unregister_"+kind+"_plugin", "name", name, "gdask", true)
+	reply, err := a.c.client.Call(ctx, "unregister_"+kind+"_plugin", "name", name, "gdask", true)
 	if err != nil {
 		return err
 	}
-	return runErrorsOf(answer)
+	return runErrorsOf(reply)
 }
 
 // runErrorsOf joins the errors in a map of worker or nanny responses keyed by address. It
 // returns nil for the scheduler's own response, which is not a map.
-func runErrorsOf(answers wire.Opaque) error {
-	if msgp.NextType(answers.Raw) != msgp.MapType {
+func runErrorsOf(replies wire.Opaque) error {
+	if msgp.NextType(replies.Raw) != msgp.MapType {
 		return nil
 	}
 
 	var errs []error
-	err := answers.Each(func(address string, answer wire.Opaque) {
-		errs = append(errs, runError(address, answer))
+	err := replies.Each(func(address string, reply wire.Opaque) {
+		errs = append(errs, runError(address, reply))
 	})
 	return errors.Join(append(errs, err)...)
 }
@@ -146,8 +148,8 @@ func InfoFunc(name string, fn any) { registerTelemetry(hook.StartupPrefix, name,
 func registerTelemetry(prefix, name string, fn any) {
 	f, err := addFunction(prefix+name, fn)
 	if err == nil && (f.NumIn() > 0 || f.Result() == nil) {
-		err = fmt.Errorf("gdask: %q has invalid signature %s: metric and info functions must take no parameters other than a "+
-			"context and must return a value", prefix+name, f.Signature())
+		err = fmt.Errorf("gdask: %q has invalid signature %s: metric and info functions must take no parameters other "+
+			"than a context and must return a value", prefix+name, f.Signature())
 	}
 	if err != nil {
 		registrationErrors.add(err)
@@ -270,7 +272,8 @@ func (f *outputForwarder) Setup(ctx context.Context, w hook.Worker) error {
 	// Only redirect output in dedicated worker or scheduler processes, never in the
 	// user's own program.
 	if os.Getenv(pluginhandshake.CookieEnv) == "" && !worker.IsProgramHost() {
-		return errors.New("cannot forward output: the worker shares its process with other parts of the program; use worker processes")
+		return errors.New("cannot forward output: the worker shares its process with other parts of the program; " +
+			"use worker processes")
 	}
 
 	for i, stream := range []**os.File{&os.Stdout, &os.Stderr} {

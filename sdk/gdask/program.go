@@ -195,14 +195,14 @@ type ProgramInfo struct {
 // Programs returns the client programs that workers have requested, newest first. A
 // program is not listed if every worker already runs it as its own executable.
 func (a Admin) Programs(ctx context.Context) ([]ProgramInfo, error) {
-	var answer delivery.InfoList
-	if err := a.c.callForBody(ctx, &answer, "programs"); err != nil {
+	var reply delivery.InfoList
+	if err := a.c.callForBody(ctx, &reply, "programs"); err != nil {
 		return nil, err
 	}
 
-	list := make([]ProgramInfo, len(answer.Programs))
+	list := make([]ProgramInfo, len(reply.Programs))
 	for i := range list {
-		list[i] = newProgramInfo(&answer.Programs[i])
+		list[i] = newProgramInfo(&reply.Programs[i])
 	}
 	return list, nil
 }
@@ -211,9 +211,9 @@ func (a Admin) Programs(ctx context.Context) ([]ProgramInfo, error) {
 // ID, a prefix of its ID, or its name. Workers that are already running it are
 // unaffected, and any client that is allowed to send programs can send it again.
 func (a Admin) RemoveProgram(ctx context.Context, name string) (ProgramInfo, error) {
-	var answer delivery.Info
-	err := a.c.callForBody(ctx, &answer, "program_remove", "program", name)
-	return newProgramInfo(&answer), err
+	var reply delivery.Info
+	err := a.c.callForBody(ctx, &reply, "program_remove", "program", name)
+	return newProgramInfo(&reply), err
 }
 
 func newProgramInfo(info *delivery.Info) ProgramInfo {

@@ -37,15 +37,15 @@ func (f *Future[R]) RecreateError(ctx context.Context) (key string, err error) {
 		return "", fmt.Errorf("gdask: %s failed before it was submitted: %w", f.Key(), err)
 	}
 
-	answer, err := f.c.client.Call(ctx, "get_error_cause", "keys", []wire.Key{f.TaskKey()})
+	reply, err := f.c.client.Call(ctx, "get_error_cause", "keys", []wire.Key{f.TaskKey()})
 	if err != nil {
 		return "", err
 	}
-	if answer.IsNil() {
+	if reply.IsNil() {
 		return "", fmt.Errorf("gdask: the scheduler has no record of %s failing; it may have been released", f.Key())
 	}
 
-	k, _, err := wire.ParseKey(answer.Raw)
+	k, _, err := wire.ParseKey(reply.Raw)
 	if err != nil {
 		return "", fmt.Errorf("gdask: find the task that caused %s to fail: %w", f.Key(), err)
 	}

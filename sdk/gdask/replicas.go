@@ -101,11 +101,11 @@ func (m MemoryManager) RunOnce(ctx context.Context) error { return m.call(ctx, "
 
 // Running reports whether the memory manager is running periodically.
 func (m MemoryManager) Running(ctx context.Context) (bool, error) {
-	answer, err := m.c.client.Call(ctx, "amm_handler", "method", "running")
+	reply, err := m.c.client.Call(ctx, "amm_handler", "method", "running")
 	if err != nil {
 		return false, err
 	}
-	running, _, err := msgp.ReadBoolBytes(answer.Raw)
+	running, _, err := msgp.ReadBoolBytes(reply.Raw)
 	return running, err
 }
 

@@ -47,12 +47,12 @@ func (a Admin) StartTaskStream(ctx context.Context) (*TaskStream, error) {
 
 // Runs returns the runs that have finished since the stream was started, oldest first.
 func (s *TaskStream) Runs(ctx context.Context) ([]TaskRun, error) {
-	answer, err := s.c.client.Call(ctx, "get_task_stream", "start_index", s.first)
+	reply, err := s.c.client.Call(ctx, "get_task_stream", "start_index", s.first)
 	if err != nil {
 		return nil, err
 	}
 
-	rows := items(answer.Raw)
+	rows := items(reply.Raw)
 	runs := make([]TaskRun, len(rows))
 	for i, row := range rows {
 		if runs[i], err = decodeRun(row); err != nil {

@@ -79,17 +79,17 @@ func Run[R any](ctx context.Context, c *Client, f *Function[R], o RunOptions, ar
 		fields = append(fields, "workers", addresses)
 	}
 
-	answers, err := c.client.CallOnce(ctx, "broadcast", fields...)
+	replies, err := c.client.CallOnce(ctx, "broadcast", fields...)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: run %q: %w", f.name, err)
 	}
 
 	results := map[string]R{}
 	failed := &RunErrors{Errors: map[string]error{}}
-	err = answers.Each(func(address string, answer wire.Opaque) {
-		err := runError(address, answer)
+	err = replies.Each(func(address string, reply wire.Opaque) {
+		err := runError(address, reply)
 		if err == nil && !o.NoWait {
-			results[address], err = runResult[R](address, answer)
+			results[address], err = runResult[R](address, reply)
 		}
 		if err != nil {
 			failed.Errors[address] = err
@@ -126,35 +126,35 @@ func RunOnScheduler[R any](ctx context.Context, c *Client, f *Function[R], args 
 		return zero, err
 	}
 
-	answer, err := c.client.Call(ctx, "run_function", append(fields, "wait", true)...)
+	reply, err := c.client.Call(ctx, "run_function", append(fields, "wait", true)...)
 	if err != nil {
 		return zero, fmt.Errorf("gdask: run %q on the scheduler: %w", f.name, err)
 	}
-	if err := runError(c.SchedulerAddress(), answer); err != nil {
+	if err := runError(c.SchedulerAddress(), reply); err != nil {
 		return zero, err
 	}
-	return runResult[R](c.SchedulerAddress(), answer)
+	return runResult[R](c.SchedulerAddress(), reply)
 }
 
 // runResult extracts the function's result from a worker, nanny or scheduler response.
-func runResult[R any](address string, answer wire.Opaque) (R, error) {
-	result, _ := answer.Field("result")
+func runResult[R any](address string, reply wire.Opaque) (R, error) {
+	result, _ := reply.Field("result")
 	return decodeAs[R](result, func() string { return "result from " + address })
 }
 
 // runError extracts the function's error, if any, from a worker, nanny or scheduler response.
-func runError(address string, answer wire.Opaque) error {
-	if status, _ := answer.Field("status"); status.Text() == "OK" {
+func runError(address string, reply wire.Opaque) error {
+	if status, _ := reply.Field("status"); status.Text() == "OK" {
 		return nil
 	}
 
-	text, _ := answer.Field("exception_text")
-	stack, _ := answer.Field("traceback_text")
+	text, _ := reply.Field("exception_text")
+	stack, _ := reply.Field("traceback_text")
 	return &RunError{
 		Where: address,
 		Text:  cmp.Or(text.Text(), "response contains neither a result nor an error"),
 		Stack: stack.Text(),
-		known: wire.KnownErrors(answer),
+		known: wire.KnownErrors(reply),
 	}
 }
 
@@ -170,8 +170,8 @@ func (f *Function[R]) encodeCall(field string, args []any) ([]any, error) {
 		return nil, err
 	}
 	if deps := call.Dependencies(); len(deps) > 0 {
-		return nil, fmt.Errorf("gdask: function %q cannot take futures here because it does not run as a task; gather them "+
-			"and pass their values", f.name)
+		return nil, fmt.Errorf("gdask: function %q cannot take futures here because it does not run as a task; "+
+			"gather them and pass their values", f.name)
 	}
 
 	packed, err := call.Pack()

@@ -166,7 +166,8 @@ func (s *runtimeSubmission[R]) refused(err error) *Future[R] {
 // taskDef returns the definition of one task. If key is empty, it generates one.
 func (s *runtimeSubmission[R]) taskDef(value any, key wire.Key) (def wire.TaskDef, err error) {
 	if s.name == "" || s.name == runtimeGo || s.name == "python" {
-		return def, fmt.Errorf("gdask: runtime %q does not take specs; name one that a worker class defines, or call a function with Func or FuncOf", s.name)
+		return def, fmt.Errorf("gdask: runtime %q does not take specs; "+
+			"name one that a worker class defines, or call a function with Func or FuncOf", s.name)
 	}
 	if err := s.options.check(); err != nil {
 		return def, err

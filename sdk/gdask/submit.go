@@ -180,7 +180,6 @@ func (f *Function[R]) taskDef(c *Client, args []any, nextKey func() wire.Key) (w
 	if err == nil && nextKey == nil {
 		def.Key, err = f.key(call)
 	}
-
 	if err != nil {
 		if def.Key == "" {
 			def.Key = wire.StrKey(f.name)
@@ -273,8 +272,8 @@ func (c *Client) warnOfMismatches(f *task.Function, found []task.Mismatch) {
 // key returns the key of a call that is not part of a Map.
 func (f *Function[R]) key(call *task.Call) (wire.Key, error) {
 	if f.options.Keys != nil {
-		return wire.StrKey(f.name), fmt.Errorf("gdask: single call to %q has %d Keys, but Keys is only for Map; use Key instead",
-			f.name, len(f.options.Keys))
+		return wire.StrKey(f.name), fmt.Errorf("gdask: single call to %q has %d Keys, but Keys is only for Map; "+
+			"use Key instead", f.name, len(f.options.Keys))
 	}
 	if f.options.Key != "" {
 		return wire.StrKey(f.options.Key), nil
@@ -402,7 +401,6 @@ func (c *Client) checkArgs(args []any) error {
 		default:
 			err = c.checkNested(a)
 		}
-
 		if err != nil {
 			return err
 		}

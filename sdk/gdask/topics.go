@@ -39,7 +39,8 @@ func (c *Client) LogEvent(msg any, topics ...string) error {
 func LogEvent(ctx context.Context, msg any, topics ...string) error {
 	scope := worker.FromContext(ctx)
 	if scope == nil {
-		return fmt.Errorf("gdask: LogEvent to %q requires the context passed to a task; use Client.LogEvent outside tasks", topics)
+		return fmt.Errorf("gdask: LogEvent to %q requires the context passed to a task; "+
+			"use Client.LogEvent outside tasks", topics)
 	}
 
 	o, err := task.EncodeValue(msg)

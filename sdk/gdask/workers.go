@@ -95,7 +95,9 @@ const (
 // nannies. Their results are first copied to other workers, and their tasks are
 // rescheduled. A zero timeout means two minutes. The returned map is keyed by the strings
 // in workers, and is complete even if the error reports a timeout.
-func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout time.Duration) (map[string]RestartOutcome, error) {
+func (a Admin) RestartWorkers(
+	ctx context.Context, workers []string, timeout time.Duration,
+) (map[string]RestartOutcome, error) {
 	if timeout <= 0 {
 		timeout = defaultRestartTimeout
 	}
@@ -105,7 +107,7 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 		return nil, err
 	}
 
-	answer, err := a.c.client.Call(ctx, "restart_workers", "workers", addresses,
+	reply, err := a.c.client.Call(ctx, "restart_workers", "workers", addresses,
 		"timeout", timeout.Seconds(), "on_error", "return",
 		"client", a.c.ID(), "stimulus_id", "client-restart-workers")
 	if err != nil {
@@ -115,7 +117,7 @@ func (a Admin) RestartWorkers(ctx context.Context, workers []string, timeout tim
 	outcomes := make(map[string]RestartOutcome, len(workers))
 	var timedOut []string
 	for i, name := range workers {
-		outcome, _ := answer.Field(addresses[i])
+		outcome, _ := reply.Field(addresses[i])
 		outcomes[name] = RestartOutcome(outcome.Text())
 		if outcomes[name] == RestartTimedOut {
 			timedOut = append(timedOut, name)
@@ -200,20 +202,20 @@ func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport
 		fields = append(fields, "timeout", fmt.Sprintf("%.3f s", o.Timeout.Seconds()))
 	}
 
-	answer, err := a.c.client.Call(ctx, "retire_workers", fields...)
+	reply, err := a.c.client.Call(ctx, "retire_workers", fields...)
 	if err != nil {
 		return RetireReport{}, err
 	}
 
 	report := RetireReport{Kept: map[string]string{}}
 
-	retired, _ := answer.Field("retired")
+	retired, _ := reply.Field("retired")
 	retiredErr := eachEntry(retired.Raw, func(address wire.Key, _ []byte) {
 		report.Retired = append(report.Retired, address.String())
 	})
 	slices.Sort(report.Retired)
 
-	kept, _ := answer.Field("kept")
+	kept, _ := reply.Field("kept")
 	keptErr := eachEntry(kept.Raw, func(address wire.Key, reason []byte) {
 		report.Kept[address.String()] = textOf(reason)
 	})

@@ -82,8 +82,9 @@ func callFunction(ctx context.Context, reg *task.Registry, call *task.Call) (any
 		return v, err
 	}
 
-	return nil, fmt.Errorf("this %s's program has no function %q, and only workers can run functions from other programs; "+
-		"start the cluster from the program that defines it, for example by calling gdask.NewClient without an address", process, call.Name)
+	return nil, fmt.Errorf("this %s's program has no function %q, and only workers can run functions from other "+
+		"programs; start the cluster from the program that defines it, for example by calling gdask.NewClient "+
+		"without an address", process, call.Name)
 }
 
 func readCall(o wire.Opaque) (*task.Call, error) {

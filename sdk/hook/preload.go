@@ -110,8 +110,8 @@ func (r preloadRun) function(ctx context.Context, argv []string) error {
 	}
 
 	if !matches {
-		return fmt.Errorf("invalid preload signature %s: must be func([context.Context][, phase string][, args []string]) [error]",
-			f.Signature())
+		return fmt.Errorf("invalid preload signature %s: "+
+			"must be func([context.Context][, phase string][, args []string]) [error]", f.Signature())
 	}
 
 	_, err := f.Invoke(ctx, args[:f.NumIn()])
@@ -133,8 +133,8 @@ func (p Preload) Check(reg *task.Registry) error {
 
 func findProgram(name string) (path string, err error) {
 	if path, err = exec.LookPath(name); err != nil {
-		err = fmt.Errorf("%q is neither a registered function nor an executable (Python modules are supported only on Python "+
-			"workers and the scheduler): %w", name, errors.Unwrap(err))
+		err = fmt.Errorf("%q is neither a registered function nor an executable (Python modules are supported only on "+
+			"Python workers and the scheduler): %w", name, errors.Unwrap(err))
 	}
 	return path, err
 }

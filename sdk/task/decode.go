@@ -176,7 +176,6 @@ func checkDepth(b []byte, inFrame func(b []byte, frame int)) error {
 		default:
 			b, err = msgp.Skip(b)
 		}
-
 		if err != nil {
 			return fmt.Errorf("invalid value: %w", err)
 		}

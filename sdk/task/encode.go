@@ -182,7 +182,6 @@ func (e *encoder) valueAs(v any, t reflect.Type) error {
 		default:
 			err = codecOf(rv.Type()).write(e, rv)
 		}
-
 		if err != nil {
 			return fmt.Errorf("task: encoding %s: %w", withArticle(rv.Type()), err)
 		}

@@ -43,8 +43,8 @@ func (e *PanicError) Error() string {
 		return "failed to read a function argument: " + e.ReadError.Error()
 	}
 	if e.SharedMemory {
-		return "function modified an argument or another value that is shared with other processes; copy the value first, for " +
-			"example with slices.Clone, and modify the copy"
+		return "function modified an argument or another value that is shared with other processes; " +
+			"copy the value first, for example with slices.Clone, and modify the copy"
 	}
 	return "panic: " + e.Value
 }
@@ -66,15 +66,16 @@ type UnknownFunctionError struct {
 // Error returns a message that identifies the program and suggests a fix.
 func (e *UnknownFunctionError) Error() string {
 	if e.Have != nil {
-		return fmt.Sprintf("task: function %q is %s in program %s, but the caller uses a different signature; build both from "+
-			"the same source", e.Name, e.Have.Signature(), executable())
+		return fmt.Sprintf("task: function %q is %s in program %s, but the caller uses a different signature; "+
+			"build both from the same source", e.Name, e.Have.Signature(), executable())
 	}
 	if similar := textutil.DidYouMean(e.Name, e.Known); similar != "" {
 		return fmt.Sprintf("task: program %s has no function %q%s", executable(), e.Name, similar)
 	}
 
-	return fmt.Sprintf("task: program %s has no function %q; register it in a package-level variable declaration, and call "+
-		"cluster.Main or gdask.Main at the start of main so that any worker can run your program's functions", executable(), e.Name)
+	return fmt.Sprintf("task: program %s has no function %q; register it in a package-level variable declaration, and "+
+		"call cluster.Main or gdask.Main at the start of main so that any worker can run your program's functions",
+		executable(), e.Name)
 }
 
 // executable returns this program's path and build version.

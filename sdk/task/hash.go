@@ -215,8 +215,8 @@ func (h *hasher) value(v any) error {
 
 func (h *hasher) reflectValue(v reflect.Value, depth int) error {
 	if depth == 0 {
-		return fmt.Errorf("task: cannot hash %s: it is cyclic or nested deeper than %d levels; give the task an explicit key",
-			v.Type(), maxDepth)
+		return fmt.Errorf("task: cannot hash %s: it is cyclic or nested deeper than %d levels; "+
+			"give the task an explicit key", v.Type(), maxDepth)
 	}
 
 	if v.CanInterface() {

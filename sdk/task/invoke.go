@@ -78,7 +78,8 @@ func repeatFault(address uintptr) {
 	previous := debug.SetPanicOnFault(false)
 	defer debug.SetPanicOnFault(previous)
 
-	address &^= 3                                              // atomic operations need an aligned address
+	address &^= 3 // atomic operations need an aligned address
+
 	atomic.AddUint32(*(**uint32)(unsafe.Pointer(&address)), 0) // both reads and writes
 }
 

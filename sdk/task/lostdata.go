@@ -44,16 +44,16 @@ func checkValue(v any, t reflect.Type, types bool) error {
 	}
 
 	rv := reflect.ValueOf(v)
-	why := ""
+	reason := ""
 	if types && t != nil && t.Kind() == reflect.Interface {
-		why = unknownType(rv.Type())
+		reason = unknownType(rv.Type())
 	}
-	if why == "" {
+	if reason == "" {
 		finder := lossFinder{types: types}
-		why = finder.inValue(rv, maxDepth)
+		reason = finder.inValue(rv, maxDepth)
 	}
-	if why != "" {
-		return &LostDataError{Type: rv.Type().String(), Why: why}
+	if reason != "" {
+		return &LostDataError{Type: rv.Type().String(), Why: reason}
 	}
 	return nil
 }
@@ -61,13 +61,13 @@ func checkValue(v any, t reflect.Type, types bool) error {
 // CheckType returns a *LostDataError if no value of type t can be sent to another process
 // intact.
 func CheckType(t reflect.Type) error {
-	why := lossesOf(t).why
+	reason := lossesOf(t).why
 	if t.Kind() == reflect.Interface && t.NumMethod() > 0 && t != errType && !t.Implements(refType) {
-		why = "it is an interface, so the receiver cannot determine the concrete type; " +
+		reason = "it is an interface, so the receiver cannot determine the concrete type; " +
 			"use the concrete type, or any for plain values"
 	}
-	if why != "" {
-		return &LostDataError{Type: t.String(), Why: why}
+	if reason != "" {
+		return &LostDataError{Type: t.String(), Why: reason}
 	}
 	return nil
 }
@@ -102,8 +102,8 @@ func lossesOf(t reflect.Type) losses {
 
 // findLosses analyzes t recursively. open holds the enclosing types.
 func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
-	if why := leftOutByEmbedded(t); why != "" || encodesItself(t) {
-		return losses{why: why}
+	if reason := leftOutByEmbedded(t); reason != "" || encodesItself(t) {
+		return losses{why: reason}
 	}
 	if open[t] || t == tableType || isArray(t) {
 		return losses{byValue: true}
@@ -157,14 +157,14 @@ func findLostFields(t reflect.Type, open map[reflect.Type]bool) losses {
 
 		embeddedStruct := f.Anonymous && f.Type.Kind() == reflect.Struct
 		if !f.IsExported() && !embeddedStruct {
-			why := fmt.Sprintf("field %s of %s is not exported; export it, tag it `msgpack:\"-\"` to omit it, or "+
+			reason := fmt.Sprintf("field %s of %s is not exported; export it, tag it `msgpack:\"-\"` to omit it, or "+
 				"implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, t)
-			return losses{why: why, namesField: true}
+			return losses{why: reason, namesField: true}
 		}
 		if hasNoEncoding(f.Type.Kind()) {
-			why := fmt.Sprintf("field %s of %s is %s, which cannot be serialized; tag it `msgpack:\"-\"` to omit "+
+			reason := fmt.Sprintf("field %s of %s is %s, which cannot be serialized; tag it `msgpack:\"-\"` to omit "+
 				"it, or implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, withArticle(f.Type), t)
-			return losses{why: why, namesField: true}
+			return losses{why: reason, namesField: true}
 		}
 
 		l := findLosses(f.Type, open)
@@ -239,8 +239,8 @@ func leftOutByEmbedded(t reflect.Type) string {
 		return ""
 	}
 
-	return fmt.Sprintf("%s inherits %s from its embedded %s, which omits field %s; make %s a named field, or give %s its own %s",
-		t, m.encoderName, embedded, omitted, embedded, t, m.encoderName)
+	return fmt.Sprintf("%s inherits %s from its embedded %s, which omits field %s; "+
+		"make %s a named field, or give %s its own %s", t, m.encoderName, embedded, omitted, embedded, t, m.encoderName)
 }
 
 // declares reports whether t declares the method itself. Promoted methods are generated
@@ -298,8 +298,8 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 		}
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
-			if why := l.inValue(v.Index(i), depth-1); why != "" {
-				return why
+			if reason := l.inValue(v.Index(i), depth-1); reason != "" {
+				return reason
 			}
 		}
 	case reflect.Map:
@@ -308,8 +308,8 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 				return fmt.Sprintf("a key of %s contains a pointer, which loses its identity in another process",
 					withArticle(v.Type()))
 			}
-			if why := l.inValue(it.Key(), depth-1) + l.inValue(it.Value(), depth-1); why != "" {
-				return why
+			if reason := l.inValue(it.Key(), depth-1) + l.inValue(it.Value(), depth-1); reason != "" {
+				return reason
 			}
 		}
 	case reflect.Struct:
@@ -318,12 +318,12 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 				continue
 			}
 
-			if why := l.inValue(field, depth-1); why != "" {
+			if reason := l.inValue(field, depth-1); reason != "" {
 				if !l.namesField { // only name the innermost field
 					l.namesField = true
-					why = fmt.Sprintf("field %s of %s: %s", f.Name, v.Type(), why)
+					reason = fmt.Sprintf("field %s of %s: %s", f.Name, v.Type(), reason)
 				}
-				return why
+				return reason
 			}
 		}
 	}
@@ -344,8 +344,8 @@ func (l *lossFinder) inInterface(v reflect.Value, depth int) string {
 			"concrete type instead of the interface", withArticle(t), v.Type())
 	}
 
-	if why := l.inValue(v.Elem(), depth-1); why != "" || !l.types {
-		return why
+	if reason := l.inValue(v.Elem(), depth-1); reason != "" || !l.types {
+		return reason
 	}
 	return unknownType(t)
 }
@@ -355,6 +355,6 @@ func unknownType(t reflect.Type) string {
 	if _, ok := nameForReceiver(t); ok || t.Implements(refType) {
 		return ""
 	}
-	return fmt.Sprintf("it holds %s in an any, and the receiver cannot look up that type by name; declare it at package level "+
-		"with a unique name", withArticle(t))
+	return fmt.Sprintf("it holds %s in an any, and the receiver cannot look up that type by name; "+
+		"declare it at package level with a unique name", withArticle(t))
 }

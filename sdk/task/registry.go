@@ -178,9 +178,9 @@ func newFunction(name string, fn any) (*Function, error) {
 			continue
 		}
 
-		if why := unusableReason(in); why != "" {
+		if reason := unusableReason(in); reason != "" {
 			return nil, fmt.Errorf("task: parameter %d of %q has type %s, but %s cannot be sent to a worker",
-				i+1, name, in, why)
+				i+1, name, in, reason)
 		}
 
 		f.params = append(f.params, param{
@@ -210,9 +210,9 @@ func (f *Function) setResults(t reflect.Type) error {
 	}
 
 	if n == 1 {
-		if why := unusableReason(t.Out(0)); why != "" {
+		if reason := unusableReason(t.Out(0)); reason != "" {
 			return fmt.Errorf("task: result of %q has type %s, but %s cannot be returned from a worker",
-				f.name, t.Out(0), why)
+				f.name, t.Out(0), reason)
 		}
 		f.result = t.Out(0)
 		f.resultMayLoseData = mayLoseData(f.result)

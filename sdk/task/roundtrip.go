@@ -16,8 +16,8 @@ type CodecError struct {
 
 // Error implements error.
 func (e *CodecError) Error() string {
-	return fmt.Sprintf("task: %s%s cannot be encoded and decoded without loss: %s; export its fields, or implement MarshalBinary and UnmarshalBinary",
-		articleFor(e.Type), e.Type, e.Why)
+	return fmt.Sprintf("task: %s%s cannot be encoded and decoded without loss: %s; "+
+		"export its fields, or implement MarshalBinary and UnmarshalBinary", articleFor(e.Type), e.Type, e.Why)
 }
 
 // CheckRoundTrip returns a *CodecError if v would change when encoded with [EncodeValue]
@@ -28,15 +28,15 @@ func CheckRoundTrip(v any) error {
 	case nil, wire.Opaque:
 		return nil
 	case []any, map[string]any:
-		if why := dynamicProblem(v, 0); why != "" {
-			return &CodecError{Type: fmt.Sprintf("%T", v), Why: why}
+		if reason := dynamicProblem(v, 0); reason != "" {
+			return &CodecError{Type: fmt.Sprintf("%T", v), Why: reason}
 		}
 		return nil
 	}
 
 	t := reflect.TypeOf(v)
-	if why := roundTripProblem(t, nil); why != "" {
-		return &CodecError{Type: t.String(), Why: why}
+	if reason := roundTripProblem(t, nil); reason != "" {
+		return &CodecError{Type: t.String(), Why: reason}
 	}
 	return nil
 }
@@ -61,15 +61,15 @@ func dynamicProblem(v any, depth int) string {
 		return ""
 	case []any:
 		for _, x := range v {
-			if why := dynamicProblem(x, depth+1); why != "" {
-				return why
+			if reason := dynamicProblem(x, depth+1); reason != "" {
+				return reason
 			}
 		}
 		return ""
 	case map[string]any:
 		for _, x := range v {
-			if why := dynamicProblem(x, depth+1); why != "" {
-				return why
+			if reason := dynamicProblem(x, depth+1); reason != "" {
+				return reason
 			}
 		}
 		return ""
@@ -96,8 +96,8 @@ func roundTripProblem(t reflect.Type, open []reflect.Type) string {
 	case reflect.Slice, reflect.Array:
 		return roundTripProblem(t.Elem(), open)
 	case reflect.Map:
-		if why := roundTripProblem(t.Key(), open); why != "" {
-			return why
+		if reason := roundTripProblem(t.Key(), open); reason != "" {
+			return reason
 		}
 		return roundTripProblem(t.Elem(), open)
 	case reflect.Struct:
@@ -129,8 +129,8 @@ func fieldProblem(t reflect.Type, open []reflect.Type) string {
 			return fmt.Sprintf("field %s of %s is omitted by its tag", f.Name, t)
 		}
 
-		if why := roundTripProblem(f.Type, open); why != "" {
-			return why
+		if reason := roundTripProblem(f.Type, open); reason != "" {
+			return reason
 		}
 	}
 	return ""

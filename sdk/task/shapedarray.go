@@ -63,8 +63,8 @@ func shapeProblem(shape []int, data reflect.Value) string {
 
 func encodeArray(e *encoder, v reflect.Value) error {
 	shape, data := partsOfArray(v)
-	if why := shapeProblem(shape, data); why != "" {
-		return errors.New(why)
+	if reason := shapeProblem(shape, data); reason != "" {
+		return errors.New(reason)
 	}
 
 	switch {
@@ -130,8 +130,8 @@ func setArray(h header, data []byte, v reflect.Value) error {
 		shapeField.Set(reflect.ValueOf(shape))
 	}
 
-	if why := shapeProblem(shape, dataField); why != "" {
-		return errors.New(why)
+	if reason := shapeProblem(shape, dataField); reason != "" {
+		return errors.New(reason)
 	}
 
 	return nil

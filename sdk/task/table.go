@@ -109,8 +109,8 @@ func tableProblem(t Table) string {
 }
 
 func encodeTable(e *encoder, v reflect.Value) error {
-	if why := tableProblem(v.Bytes()); why != "" {
-		return errors.New(why)
+	if reason := tableProblem(v.Bytes()); reason != "" {
+		return errors.New(reason)
 	}
 	if v.IsNil() || !e.usesFrames() {
 		return encodeBytes(e, v)
@@ -152,6 +152,6 @@ func setTable(h header, data []byte, v reflect.Value) error {
 }
 
 func errNoTable(typ string) error {
-	return fmt.Errorf("value has type %s, expected an Arrow table; return a pyarrow.Table from the Python task, or receive "+
-		"the value as another type", typ)
+	return fmt.Errorf("value has type %s, expected an Arrow table; "+
+		"return a pyarrow.Table from the Python task, or receive the value as another type", typ)
 }

@@ -212,8 +212,8 @@ func makeLocation(text string) (*time.Location, error) {
 		return nil, fmt.Errorf("unknown time zone: %w; install the system's zone data (tzdata)", err)
 	}
 	if rest != "" && rest != fmt.Sprintf("%08x", hashRules(l)) { // Python programs do not send a hash
-		return nil, fmt.Errorf("time zone %s has different rules on this host than on the sender; install the same version of "+
-			"the zone data (tzdata) on both, or send the time in UTC", first)
+		return nil, fmt.Errorf("time zone %s has different rules on this host than on the sender; "+
+			"install the same version of the zone data (tzdata) on both, or send the time in UTC", first)
 	}
 	if l == time.UTC { // the local zone of a process without zone data
 		return time.FixedZone(first, 0), nil

@@ -218,7 +218,9 @@ func (c *Client) awaitSession(ctx context.Context, after int) (session int, err 
 
 // sendOnce sends r with the time that remains on ctx. The scheduler enforces the deadline
 // of a waiting request, so the client waits slightly longer for one, unless ctx is cancelled.
-func (c *Client) sendOnce(ctx context.Context, r *request, call func(context.Context, string, wire.Msg) (wire.Opaque, error)) (wire.Opaque, error) {
+func (c *Client) sendOnce(
+	ctx context.Context, r *request, call func(context.Context, string, wire.Msg) (wire.Opaque, error),
+) (wire.Opaque, error) {
 	fields := append(slices.Clip(r.fields), "client", c.id)
 	if r.id.lane != "" {
 		fields = append(fields, "gdask_lane", r.id.lane, "gdask_number", r.id.number)

@@ -123,8 +123,8 @@ func (p *planner) indexesOf(keys []wire.Key, dependent wire.Key) ([]int, error) 
 			return nil, fmt.Errorf("client: graph of %d tasks has no key %s; add a task for it", len(p.tasks), k)
 		}
 
-		return nil, fmt.Errorf("client: task %s depends on %s, which is neither in the graph nor a future; add a task for it",
-			dependent, k)
+		return nil, fmt.Errorf("client: task %s depends on %s, which is neither in the graph nor a future; "+
+			"add a task for it", dependent, k)
 	}
 
 	return out, nil

@@ -31,7 +31,6 @@ func DialReadOnly(ctx context.Context, address string, s Settings) (*Client, err
 	if err == nil {
 		conn, err = wire.NewConn(ctx, nc, c.settings.Wire)
 	}
-
 	if err != nil {
 		// Unwrap a handshake error, whose message would repeat the address.
 		if h, ok := errors.AsType[*wire.HandshakeError](err); ok {

@@ -222,6 +222,6 @@ func (c *Client) awaitLasting(ctx context.Context) error {
 }
 
 func unconfirmedError(n int, cause error) error {
-	return fmt.Errorf("the scheduler did not confirm %d of the changes that outlive this client, such as fire-and-forget tasks, "+
-		"so they may be lost: %w", n, cause)
+	return fmt.Errorf("the scheduler did not confirm %d of the changes that outlive this client, such as "+
+		"fire-and-forget tasks, so they may be lost: %w", n, cause)
 }

@@ -50,7 +50,8 @@ func (n *connection) close() {
 	n.stream.Abort()
 }
 
-var errOutdated = errors.New("the scheduler has been replaced by a later one; stop it, or start it with the current state directory")
+var errOutdated = errors.New("the scheduler has been replaced by a later one; " +
+	"stop it, or start it with the current state directory")
 
 // connect dials the scheduler and registers the client.
 func (c *Client) connect(ctx context.Context) (*connection, error) {
@@ -96,8 +97,8 @@ func (c *Client) register(n *connection) error {
 		return err
 	}
 	if len(in.Msgs) != 1 {
-		return fmt.Errorf("handshake returned %d messages, want a single stream-start; check that the address is a scheduler's",
-			len(in.Msgs))
+		return fmt.Errorf("handshake returned %d messages, want a single stream-start; "+
+			"check that the address is a scheduler's", len(in.Msgs))
 	}
 
 	start, ok := in.Msgs[0].(*wire.StreamStart)
