@@ -24,12 +24,12 @@ const loadTimeout = 10 * time.Second
 // Workers are added as soon as the load requires them, but removed only after they have
 // been idle for some time. Workers with the fewest results to transfer are removed first.
 func (c *LocalCluster) Adapt(name string, o *scaling.Adaptive) error {
-	err := c.adapt(name, o)
-	if err == nil {
-		c.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: ownProgram, Text: workers.DescribeAdapt(name, o)})
-		err = c.journal.sync(c.ctx)
+	if err := c.adapt(name, o); err != nil {
+		return err
 	}
-	return err
+
+	c.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: ownProgram, Text: workers.DescribeAdapt(name, o)})
+	return c.journal.sync(c.ctx)
 }
 
 func (c *LocalCluster) adapt(name string, o *scaling.Adaptive) error {
@@ -137,7 +137,9 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 		if err == nil {
 			load = &loads[i]
 		}
-		if at := p.decide(load); next.IsZero() || (!at.IsZero() && at.Before(next)) {
+
+		at := p.decide(load)
+		if next.IsZero() || (!at.IsZero() && at.Before(next)) {
 			next = at
 		}
 	}
@@ -147,10 +149,9 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 
 // describe returns the pool's current and potential workers for the scheduler.
 func (p *workerPool) describe() state.WorkerPool {
-	s := p.snapshot()
-	d := p.settings.described(p.settings.worker.Scheduler)
-	d.Maximum = s.Target
-	joined := 0
+	snapshot := p.snapshot()
+	description := p.settings.described(p.settings.worker.Scheduler)
+	description.Maximum = snapshot.Target
 
 	adopted := map[string]bool{}
 	if p.settings.adopts() {
@@ -159,17 +160,17 @@ func (p *workerPool) describe() state.WorkerPool {
 		}
 	}
 
-	for _, w := range s.Workers {
+	joined := 0
+	for _, w := range snapshot.Workers {
 		if w.State == scaling.Retiring || w.State == scaling.Closing {
-			d.Ending = append(d.Ending, w.Name)
+			description.Ending = append(description.Ending, w.Name)
 			continue
 		}
 
-		d.Workers = append(d.Workers, w.Name)
+		description.Workers = append(description.Workers, w.Name)
 		if adopted[w.Job] {
-			d.Adopted = append(d.Adopted, w.Name)
+			description.Adopted = append(description.Adopted, w.Name)
 		}
-
 		if w.Address != "" {
 			joined++
 		}
@@ -179,14 +180,14 @@ func (p *workerPool) describe() state.WorkerPool {
 	defer p.scaling.Unlock()
 
 	if o := p.controller.Options(); o != nil {
-		d.Maximum = p.controller.Maximum()
-		d.TargetDuration = o.TargetDuration
+		description.Maximum = p.controller.Maximum()
+		description.TargetDuration = o.TargetDuration
 	}
-	if s.Paused {
-		d.Maximum = joined // no new workers start until the pool is scaled again
+	if snapshot.Paused {
+		description.Maximum = joined // no new workers start until the pool is scaled again
 	}
 
-	return d
+	return description
 }
 
 // decide makes a scaling decision if one is due and load is not nil. It returns the time
@@ -206,42 +207,45 @@ func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 	}
 	p.nextDecision = now.Add(o.Interval)
 
-	s := p.snapshot()
-	if load == nil || s.Recovering { // recovered tasks are not part of the load yet
+	current := p.snapshot()
+	if load == nil || current.Recovering { // recovered tasks are not part of the load yet
 		return p.nextDecision
 	}
 
-	seen := adaptive.Observation{Load: *load, Target: s.Target}
-	for _, w := range s.Workers {
+	observed := adaptive.Observation{Load: *load, Target: current.Target}
+	for _, w := range current.Workers {
 		switch w.State {
 		case scaling.Queued:
-			seen.Queued = append(seen.Queued, w.Name)
+			observed.Queued = append(observed.Queued, w.Name)
 		case scaling.Starting:
-			seen.Starting = append(seen.Starting, w.Name)
+			observed.Starting = append(observed.Starting, w.Name)
 		case scaling.Running:
-			seen.Running = append(seen.Running, w.Name)
+			observed.Running = append(observed.Running, w.Name)
 		case scaling.Retiring, scaling.Closing:
 		}
 	}
 
-	if step := p.controller.Decide(seen); step.Reason != "" {
-		p.apply(pool.Scale{
-			Target:    scaling.Target{Workers: step.Target},
-			EndFirst:  step.Close,
-			Reason:    step.Reason,
-			Automatic: true,
-		})
-
-		if step.Target != s.Target {
-			text := workers.DescribeScale(p.settings.Name, scaling.Target{Workers: step.Target}) + ": " + step.Reason
-			p.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: "adaptive scaling", Text: text})
-		}
-
-		p.logMessage(pool.Log{
-			Level:   pool.Info,
-			Message: fmt.Sprintf("adaptive scaling from %d to %d workers: %s", s.Target, step.Target, step.Reason),
-		})
+	step := p.controller.Decide(observed)
+	if step.Reason == "" {
+		return p.nextDecision
 	}
+
+	p.apply(pool.Scale{
+		Target:    scaling.Target{Workers: step.Target},
+		EndFirst:  step.Close,
+		Reason:    step.Reason,
+		Automatic: true,
+	})
+
+	if step.Target != current.Target {
+		text := workers.DescribeScale(p.settings.Name, scaling.Target{Workers: step.Target}) + ": " + step.Reason
+		p.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: "adaptive scaling", Text: text})
+	}
+
+	p.logMessage(pool.Log{
+		Level:   pool.Info,
+		Message: fmt.Sprintf("adaptive scaling from %d to %d workers: %s", current.Target, step.Target, step.Reason),
+	})
 
 	return p.nextDecision
 }

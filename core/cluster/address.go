@@ -19,9 +19,9 @@ func (o *LocalOptions) setAddress(inThisProcess bool) error {
 		return err
 	}
 
-	letsOthersConnect := o.Host != "" || o.Interface != "" || o.Protocol != "" || o.SchedulerPort != 0
+	hasListenOptions := o.Host != "" || o.Interface != "" || o.Protocol != "" || o.SchedulerPort != 0
 	switch {
-	case len(o.Scheduler.Listen) > 0 && letsOthersConnect:
+	case len(o.Scheduler.Listen) > 0 && hasListenOptions:
 		return errors.New("cluster: Scheduler.Listen cannot be combined with Host, Interface, Protocol or SchedulerPort")
 	case len(o.Scheduler.Listen) > 0:
 		return nil
@@ -37,11 +37,12 @@ func (o *LocalOptions) setAddress(inThisProcess bool) error {
 		DefaultPort: o.SchedulerPort,
 		Encryption:  o.Security.RequireEncryption || o.Security.HasCertificates(),
 	}
-	if inThisProcess && !letsOthersConnect && !args.Encryption {
+	if inThisProcess && !hasListenOptions && !args.Encryption {
 		args.Protocol = "inproc"
 	}
-	if scheme := comm.SchemeName(args.Protocol); o.Host == "" && o.Interface == "" && scheme != "unix" &&
-		scheme != "inproc" {
+
+	scheme := comm.SchemeName(args.Protocol)
+	if o.Host == "" && o.Interface == "" && scheme != "unix" && scheme != "inproc" {
 		args.Host = "127.0.0.1"
 	}
 
@@ -117,7 +118,8 @@ func (o *LocalOptions) checkReach(inThisProcess bool) error {
 	if inThisProcess || !strings.HasPrefix(o.Scheduler.Listen[0], "inproc:") {
 		return nil
 	}
-	return field.Errorf("cluster: %s uses inproc, which worker processes cannot connect to; use tcp or unix, or the %s class in %s",
+	return field.Errorf("cluster: %s uses inproc, which worker processes cannot connect to; "+
+		"use tcp or unix, or the %s class in %s",
 		field.Name("Scheduler.Listen"), worker.Threadpool, field.Name("WorkerClass"))
 }
 

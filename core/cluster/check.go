@@ -32,13 +32,14 @@ func Check(ctx context.Context, o LocalOptions) error {
 
 	classes := c.classes.(*plugins.WorkerClasses) // set by prepare
 	managers := c.managers.(*plugins.ClusterManagers)
+
 	var errs []error
 	check := func(option field.Name, err error) { errs = append(errs, mistakesOf(option, err)...) }
 	errs = append(errs, c.checkAddresses()...)
 	errs = append(errs, c.checkMachine(ctx)...)
 	errs = append(errs, c.checkPreloads(ctx)...)
 
-	p := c.options.Plugins
+	settings := c.options.Plugins
 	inUse := map[string]bool{}
 	for i, err := range c.resolveClasses(ctx) {
 		s := &c.settings[i]
@@ -48,33 +49,36 @@ func Check(ctx context.Context, o LocalOptions) error {
 
 		errs = append(errs, err)
 		inUse[s.WorkerClass] = true
-		if _, configured := p.Managers[s.Manager]; !configured && !s.isLocal() {
+		if _, configured := settings.Managers[s.Manager]; !configured && !s.isLocal() {
 			check(s.field("Manager"), managers.Validate(ctx, s.Manager))
 		}
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(p.Classes)) {
+	for _, name := range slices.Sorted(maps.Keys(settings.Classes)) {
 		if !inUse[name] { // otherwise the settings may be complete only with a pool's
 			check(field.Name("Plugins.Classes["+name+"]"), classes.Validate(ctx, name))
 		}
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(p.Protocols)) {
+	for _, name := range slices.Sorted(maps.Keys(settings.Protocols)) {
 		check(field.Name("Plugins.Protocols["+name+"]"), classes.CommPlugins().Validate(ctx, name))
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(p.Managers)) {
+	for _, name := range slices.Sorted(maps.Keys(settings.Managers)) {
 		check(field.Name("Plugins.Managers["+name+"]"), managers.Validate(ctx, name))
 	}
 
+	// Pools may share a class, so the same error can occur more than once.
 	reported := map[string]bool{}
-	errs = slices.DeleteFunc(errs, func(err error) bool { // pools may share a class
+	errs = slices.DeleteFunc(errs, func(err error) bool {
 		text := fmt.Sprint(err)
 		repeated := reported[text]
 		reported[text] = true
 		return repeated
 	})
-	return errors.Join(append(errs, c.closeClasses(ctx), managers.Close(ctx))...)
+
+	errs = append(errs, c.closeClasses(ctx), managers.Close(ctx))
+	return errors.Join(errs...)
 }
 
 // checkClass asks a pool's class to validate the configuration that its workers get.
@@ -89,7 +93,9 @@ func (c *LocalCluster) checkClass(ctx context.Context, s *poolSettings) error {
 		option = s.runtimesOption(c.options.Worker.Runtimes)
 		_, err = c.options.askPython(ctx, "")
 	}
-	return errors.Join(mistakesOf(option, s.attribute(err, c.options.Plugins))...)
+
+	err = s.attribute(err, c.options.Plugins)
+	return errors.Join(mistakesOf(option, err)...)
 }
 
 // mistakesOf splits a plugin's validation error and attributes each part to the option
@@ -167,15 +173,17 @@ func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 	}
 
 	checkHost("Worker.DashboardAddress", o.Worker.DashboardAddress)
+
 	workers := 0
 	for _, s := range c.settings {
 		workers += s.Workers
 	}
-
 	if _, port, err := net.SplitHostPort(o.Worker.DashboardAddress); err == nil && port != "0" && workers > 1 {
-		errs = append(errs, field.Errorf("%s uses port %s, which %d workers cannot share; use port 0 to give each worker a free port",
+		errs = append(errs, field.Errorf("%s uses port %s, which %d workers cannot share; "+
+			"use port 0 to give each worker a free port",
 			field.Name("Worker.DashboardAddress"), port, workers))
 	}
+
 	if err := checkDirectory(o.Worker.LocalDirectory); err != nil {
 		errs = append(errs, field.Errorf("%s: %w", field.Name("Worker.LocalDirectory"), err))
 	}
@@ -190,10 +198,15 @@ func checkDirectory(path string) error {
 		return nil
 	}
 
+	// Find the closest ancestor that exists.
 	existing := filepath.Clean(path)
-	for _, err := os.Stat(existing); errors.Is(err, fs.ErrNotExist) &&
-		existing != filepath.Dir(existing); _, err = os.Stat(existing) {
-		existing = filepath.Dir(existing)
+	for {
+		_, err := os.Stat(existing)
+		parent := filepath.Dir(existing)
+		if !errors.Is(err, fs.ErrNotExist) || parent == existing {
+			break
+		}
+		existing = parent
 	}
 
 	probe, err := os.MkdirTemp(existing, "gdask-check-")
@@ -226,7 +239,6 @@ func (c *LocalCluster) checkAddresses() []error {
 			if err == nil {
 				err = certificates.Check()
 			}
-
 			if err != nil {
 				if certificates == nil { // the error does not name the option that requires them
 					err = field.Errorf("%s: %w", field.Name("Scheduler.Listen"), err)

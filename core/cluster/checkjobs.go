@@ -32,7 +32,6 @@ func CheckJobs(ctx context.Context, o LocalOptions) (notes []error, err error) {
 
 		_, isWarning := errors.AsType[clustermanager.Warning](err)
 		err = field.Errorf("%s: %w", s.field("Manager"), err)
-
 		if isWarning {
 			notes = append(notes, err)
 		} else {
@@ -40,8 +39,9 @@ func CheckJobs(ctx context.Context, o LocalOptions) (notes []error, err error) {
 		}
 	}
 
-	return notes, errors.Join(append(errs, c.classes.(*plugins.WorkerClasses).Close(ctx),
-		c.managers.(*plugins.ClusterManagers).Close(ctx))...)
+	errs = append(errs, c.classes.(*plugins.WorkerClasses).Close(ctx))
+	errs = append(errs, c.managers.(*plugins.ClusterManagers).Close(ctx))
+	return notes, errors.Join(errs...)
 }
 
 func (c *LocalCluster) checkJobs(ctx context.Context, s *poolSettings) error {
@@ -65,7 +65,8 @@ func (c *LocalCluster) checkJobs(ctx context.Context, s *poolSettings) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
 	defer cancel()
 
-	if err = within(ctx, func() error { return checker.Check(ctx, jobs) }); errors.Is(err, errors.ErrUnsupported) {
+	err = within(ctx, func() error { return checker.Check(ctx, jobs) })
+	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
 	return err

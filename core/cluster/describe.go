@@ -30,36 +30,36 @@ func joinedWorkers(pools []scaling.Pool) (workers []scaling.Worker) {
 // keep their larger limits.
 func describe(kind, name, address string, pools []scaling.Pool, available int64) string {
 	var workers, threads int
-	var here, elsewhere int64 // bytes
-	known := true
-	limited := true
+	var localMemory, remoteMemory int64 // bytes
+	threadsKnown := true
+	memoryLimited := true
 	for i, p := range pools {
 		joined := joinedWorkers(pools[i : i+1])
-		memory := &elsewhere
+		memory := &remoteMemory
 		if StartsHere(p.Manager) {
-			memory = &here
+			memory = &localMemory
 		}
 
 		for _, w := range joined {
 			*memory += cmp.Or(w.MemoryLimit, p.MemoryLimit)
 		}
 
-		workers = workers + len(joined)
-		threads = threads + len(joined)*p.Threads
-		known = known && p.Threads > 0
-		limited = limited && p.MemoryLimit > 0
+		workers += len(joined)
+		threads += len(joined) * p.Threads
+		threadsKnown = threadsKnown && p.Threads > 0
+		memoryLimited = memoryLimited && p.MemoryLimit > 0
 	}
 
 	if available > 0 {
-		here = min(here, available)
+		localMemory = min(localMemory, available)
 	}
 
 	text := fmt.Sprintf("%s(%s, '%s', workers=%d", kind, name, address, workers)
-	if known {
+	if threadsKnown {
 		text += fmt.Sprintf(", threads=%d", threads)
 	}
-	if limited {
-		text += ", memory=" + units.FormatBytes(here+elsewhere)
+	if memoryLimited {
+		text += ", memory=" + units.FormatBytes(localMemory+remoteMemory)
 	}
 	return text + ")"
 }

@@ -94,9 +94,13 @@ func (o jobOptions) pool(id, name string, timeLimit time.Duration) (clustermanag
 	}
 
 	return clustermanager.Pool{
-		ID: id, Name: name, Command: []string{exe, "worker", o.Worker.Scheduler}, // the arguments are only for display in ps
-		Env:     map[string]string{jobOptionsEnv: string(text)},
-		Threads: o.Worker.NThreads, Memory: o.Worker.MemoryLimit, TimeLimit: timeLimit,
+		ID:        id,
+		Name:      name,
+		Command:   []string{exe, "worker", o.Worker.Scheduler}, // the arguments are only for display in ps
+		Env:       map[string]string{jobOptionsEnv: string(text)},
+		Threads:   o.Worker.NThreads,
+		Memory:    o.Worker.MemoryLimit,
+		TimeLimit: timeLimit,
 	}, nil
 }
 
@@ -114,11 +118,13 @@ func jobRequested() bool {
 // runJob runs the job's worker until it exits.
 func runJob() error {
 	run, err := takeJob()
-	if err == nil {
-		gdask.SilenceInterrupts() // the cluster already prints the hint about a second Ctrl-C
-		gdask.Main(run)
+	if err != nil {
+		return err
 	}
-	return err
+
+	gdask.SilenceInterrupts() // the cluster already prints the hint about a second Ctrl-C
+	gdask.Main(run)
+	return nil
 }
 
 // takeJob returns the function that a job process runs. It unsets the job's environment
@@ -135,11 +141,12 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 	}
 
 	o, parseErr := parseJobOptions(text)
-	if err = errors.Join(err, parseErr); err != nil {
+	err = errors.Join(err, parseErr)
+	if err != nil {
 		return nil, fmt.Errorf("worker %s: invalid job options in %s: %w", name, jobOptionsEnv, err)
 	}
-	o.Worker.Name = name
 
+	o.Worker.Name = name
 	o.Plugins.Logger = logs.NewOutput(hclog.LoggerOptions{
 		Name:       "gdask",
 		Level:      hclog.LevelFromString(cmp.Or(o.LogLevel, "warn")),
@@ -221,11 +228,10 @@ var _ workers.PluginSource = clientPools{}
 
 // FindPlugin tells a job which file to run for its worker class.
 func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Reader) {
+	runsClassInJobs := func(s poolSettings) bool { return !s.isLocal() && s.WorkerClass == m.Class }
+
 	classes, ok := c.classes.(*plugins.WorkerClasses)
-	if !ok || !slices.ContainsFunc(c.settings, func(s poolSettings) bool {
-		return !s.isLocal() &&
-			s.WorkerClass == m.Class
-	}) {
+	if !ok || !slices.ContainsFunc(c.settings, runsClassInJobs) {
 		return nil, nil
 	}
 	return classes.PluginForJob(m)

@@ -49,6 +49,7 @@ func (c clientPools) ExpectedPools() []state.WorkerPool { return c.describedPool
 // Recover implements loop.Cluster.
 func (c clientPools) Recover(j *journal.Journal, r journal.Recovered, apply func(state.Event)) {
 	c.journal = &poolJournal{journal: j, apply: apply, resumed: r.Found, contact: c.contactAddress()}
+
 	jobs := map[string][]record.Job{}
 	for _, e := range record.Jobs.All(r.State) {
 		id, _, _ := strings.Cut(e.Key, "/")
@@ -85,24 +86,24 @@ func (j *poolJournal) sync(ctx context.Context) error {
 	}
 }
 
-// write records how a pool has changed. now is nil if the pool no longer exists.
-func (j *poolJournal) write(before, now *savedPool) {
-	var records []record.Record
+// write records how a pool has changed. after is nil if the pool no longer exists.
+func (j *poolJournal) write(before, after *savedPool) {
 	old := make(map[string]record.Job, len(before.jobs))
 	for _, job := range before.jobs {
 		old[job.ID] = job
 	}
 
-	if now == nil {
+	var records []record.Record
+	if after == nil {
 		records = append(records, record.Pools.Delete(before.id))
-		now = &savedPool{}
-	} else if now.Pool != before.Pool {
-		records = append(records, record.Pools.Put(now.id, now.Pool))
+		after = &savedPool{}
+	} else if after.Pool != before.Pool {
+		records = append(records, record.Pools.Put(after.id, after.Pool))
 	}
 
-	for _, job := range now.jobs {
+	for _, job := range after.jobs {
 		if old[job.ID] != job {
-			records = append(records, record.Jobs.Put(now.id+"/"+job.ID, job))
+			records = append(records, record.Jobs.Put(after.id+"/"+job.ID, job))
 		}
 		delete(old, job.ID)
 	}
@@ -123,16 +124,17 @@ func (p *workerPool) save() {
 	}
 
 	s := &p.settings
-	now := savedPool{id: s.id, Pool: record.Pool{
+	current := savedPool{id: s.id, Pool: record.Pool{
 		Name:       s.Name,
 		Manager:    s.Manager,
 		Scheduler:  s.worker.Scheduler,
 		Size:       sizeOf(p.state.Target, p.adapting),
 		Configured: sizeOf(s.Workers, s.Adapt),
 	}}
-	now.LastJob, now.jobs = p.machine.Jobs()
-	p.journal.write(&p.saved, &now)
-	p.saved = now
+	current.LastJob, current.jobs = p.machine.Jobs()
+
+	p.journal.write(&p.saved, &current)
+	p.saved = current
 }
 
 func sizeOf(workers int, o *scaling.Adaptive) record.PoolSize {
@@ -244,10 +246,14 @@ func (c *LocalCluster) removeEarlierPools() {
 
 	for _, old := range c.journal.earlier {
 		c.wg.Go(func() {
-			if err := c.cancelEarlierJobs(&old); err == nil {
+			err := c.cancelEarlierJobs(&old)
+			if err == nil {
 				c.journal.write(&old, nil)
-			} else if c.ctx.Err() == nil {
-				c.log.Warn("failed to cancel the jobs of a pool from before the restart; cancel the jobs with this ID in their names",
+				return
+			}
+			if c.ctx.Err() == nil {
+				c.log.Warn("failed to cancel the jobs of a pool from before the restart; "+
+					"cancel the jobs with this ID in their names",
 					"pool", old.Name, "manager", old.Manager, "id", old.id, "error", err)
 			}
 		})
@@ -259,8 +265,10 @@ func (c *LocalCluster) cancelEarlierJobs(old *savedPool) error {
 		return nil
 	}
 
-	c.log.Warn("cancelling the jobs of a pool from before the restart, because its name, its manager or the scheduler's address has changed",
+	c.log.Warn("cancelling the jobs of a pool from before the restart, "+
+		"because its name, its manager or the scheduler's address has changed",
 		"pool", old.Name, "manager", old.Manager, "jobs", len(old.jobs))
+
 	ctx, cancel := context.WithTimeoutCause(c.ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
 	defer cancel()
 
@@ -271,6 +279,10 @@ func (c *LocalCluster) cancelEarlierJobs(old *savedPool) error {
 
 	cancelJobs := func(states ...clustermanager.JobState) error {
 		jobs, err := m.List(ctx, old.id)
+		if err != nil {
+			return err
+		}
+
 		var ids []string
 		for _, j := range jobs {
 			if slices.Contains(states, j.State) {
@@ -278,8 +290,8 @@ func (c *LocalCluster) cancelEarlierJobs(old *savedPool) error {
 			}
 		}
 
-		if err != nil || len(ids) == 0 {
-			return err
+		if len(ids) == 0 {
+			return nil
 		}
 		return m.Cancel(ctx, old.id, ids, closeTimeout)
 	}
@@ -290,7 +302,9 @@ func (c *LocalCluster) cancelEarlierJobs(old *savedPool) error {
 		if err := cancelJobs(clustermanager.Queued, clustermanager.Starting); err != nil {
 			return err
 		}
-		if err := wait.Sleep(ctx, pool.ReconnectTime); err != nil { // only a connected worker can hand over its results
+
+		// Only a connected worker can hand over its results.
+		if err := wait.Sleep(ctx, pool.ReconnectTime); err != nil {
 			return err
 		}
 		return cancelJobs(clustermanager.Queued, clustermanager.Starting, clustermanager.Running)

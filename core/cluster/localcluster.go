@@ -55,7 +55,8 @@ type LocalCluster struct {
 	journal   *poolJournal // set while the scheduler starts
 	log       *logs.Logger
 
-	newClasses func(p *PoolOptions) (workerClasses, error) // for a pool with its own settings for its class
+	// newClasses creates the worker classes of a pool that overrides its class's settings.
+	newClasses func(p *PoolOptions) (workerClasses, error)
 
 	ctx      context.Context // cancelled when the cluster closes
 	cancel   context.CancelFunc
@@ -129,10 +130,12 @@ func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.endTurn = endTurn
 	if mainCalled.Load() { // Main cancels the program's context on hangup
 		c.releaseOutput = process.HangUpWithoutReader()
 	}
+
 	if err := c.start(ctx); err != nil {
 		return nil, err
 	}
@@ -151,14 +154,16 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(pools, func(p poolSettings) bool { return !p.inThisProcess() }) && !mainCalled.Load() {
-		return nil, errors.New("cluster: worker processes re-execute this program, so main must call cluster.Main first; add " +
-			"the call (in tests, call cluster.RunTests from TestMain), or run workers in-process with WorkerClass: worker.Threadpool")
+
+	needsProcesses := slices.ContainsFunc(pools, func(p poolSettings) bool { return !p.inThisProcess() })
+	if needsProcesses && !mainCalled.Load() {
+		return nil, errors.New("cluster: worker processes re-execute this program, so main must call cluster.Main first; " +
+			"add the call (in tests, call cluster.RunTests from TestMain), " +
+			"or run workers in-process with WorkerClass: worker.Threadpool")
 	}
 
 	if toStart {
-		err = o.chooseStateDirectory(givenName)
-		if err != nil {
+		if err := o.chooseStateDirectory(givenName); err != nil {
 			return nil, err
 		}
 		if err := o.keepIdentity(givenName); err != nil {
@@ -174,7 +179,6 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 	if settings.Logger == nil {
 		settings.Logger = o.Logger.Named("plugins")
 	}
-
 	if settings, err = completeSettings(settings); err != nil {
 		return nil, err
 	}
@@ -182,16 +186,15 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 	if o.Scheduler.Transports == nil {
 		o.Scheduler.Transports = settings.Transports
 	}
-
 	o.Scheduler.DisableJournal = !o.hasJournal()
-	s, err := NewScheduler(o.Scheduler)
+	server, err := NewScheduler(o.Scheduler)
 	if err != nil {
 		return nil, field.Within("Scheduler", err)
 	}
 
 	onExit := settings.OnExit
 	settings.OnExit = func(e worker.ExitReport) {
-		s.WorkerExited(workerExit(e))
+		server.WorkerExited(workerExit(e))
 		if onExit != nil {
 			onExit(e)
 		}
@@ -207,13 +210,12 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 		return nil, err
 	}
 
-	c := newCluster(o, pools, s, classes)
+	c := newCluster(o, pools, server, classes)
 	c.managers = managers
-
 	c.newClasses = func(p *PoolOptions) (workerClasses, error) {
-		own := p.withOverrides(settings)
-		own.Scripts = o.Plugins.Scripts // the defaults depend on the configuration
-		classes, err := NewHost(own)
+		overridden := p.withOverrides(settings)
+		overridden.Scripts = o.Plugins.Scripts // the defaults depend on the configuration
+		classes, err := NewHost(overridden)
 		if err != nil {
 			return nil, err // avoid a typed nil in the interface
 		}
@@ -224,9 +226,7 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 }
 
 // newCluster assembles a cluster from its components without starting it.
-func newCluster(
-	o LocalOptions, pools []poolSettings, s schedulerServer, classes workerClasses,
-) *LocalCluster {
+func newCluster(o LocalOptions, pools []poolSettings, s schedulerServer, classes workerClasses) *LocalCluster {
 	c := &LocalCluster{
 		options:      o,
 		settings:     pools,
@@ -263,8 +263,8 @@ func (c *LocalCluster) watchWorkers() {
 		for _, p := range c.allPools() {
 			p.joined(workers)
 		}
-
 		c.lookAtLoad()
+
 		select {
 		case <-changed:
 		case <-c.ctx.Done():
@@ -307,8 +307,8 @@ func (c *LocalCluster) stop(suspend bool) error {
 	return c.closeErr
 }
 
-// shutDown stops all components within closeTimeout and then sets the cluster's status to last.
-func (c *LocalCluster) shutDown(ctx context.Context, last string, suspend bool) error {
+// shutDown stops all components within closeTimeout and then sets the cluster's status.
+func (c *LocalCluster) shutDown(ctx context.Context, finalStatus string, suspend bool) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 
@@ -324,21 +324,24 @@ func (c *LocalCluster) shutDown(ctx context.Context, last string, suspend bool) 
 		c.journal.stopped.Store(true)
 	}
 
-	end := c.endSession
+	stopComponents := c.endSession
 	if suspend {
-		end = c.keepSession
+		stopComponents = c.keepSession
 	}
 
-	err := errors.Join(withdrawErr, end(ctx), c.closeClasses(ctx))
+	stopErr := stopComponents(ctx)
+	classesErr := c.closeClasses(ctx)
+	err := errors.Join(withdrawErr, stopErr, classesErr)
 	if c.managers != nil {
-		err = errors.Join(err, within(ctx, func() error { return c.managers.Close(ctx) }))
+		managersErr := within(ctx, func() error { return c.managers.Close(ctx) })
+		err = errors.Join(err, managersErr)
 	}
 	if err != nil {
 		err = fmt.Errorf("cluster %s: close: %w", c.options.Name, err)
 	}
 
 	c.mu.Lock()
-	c.status = last
+	c.status = finalStatus
 	c.closeErr = err
 	c.mu.Unlock()
 

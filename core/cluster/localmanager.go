@@ -106,11 +106,11 @@ func (m *localManager) run(ctx context.Context, j *localJob) {
 	j.worker = w
 	j.status.State = clustermanager.Running
 	j.status.Pid = w.Pid()
-	wanted := j.stopping
+	stopping := j.stopping
 	m.Notify()
 	m.mu.Unlock()
 
-	if wanted { // the job was cancelled during startup
+	if stopping { // the job was cancelled during startup
 		m.stop(ctx, j)
 		return
 	}
@@ -128,7 +128,7 @@ func (m *localManager) run(ctx context.Context, j *localJob) {
 	m.ended(j, clustermanager.Succeeded, nil)
 }
 
-func (m *localManager) ended(j *localJob, why clustermanager.Cause, err error) {
+func (m *localManager) ended(j *localJob, cause clustermanager.Cause, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -137,7 +137,7 @@ func (m *localManager) ended(j *localJob, why clustermanager.Cause, err error) {
 	}
 
 	j.status.State = clustermanager.Ended
-	j.status.Cause = why
+	j.status.Cause = cause
 	if err != nil {
 		j.status.Reason = err.Error()
 	}
@@ -203,7 +203,8 @@ func (m *localManager) stop(ctx context.Context, j *localJob) {
 	err := j.worker.Stop(ctx, "no longer needed by the cluster")
 	if err != nil {
 		m.mu.Lock()
-		m.errs = append(m.errs[max(0, len(m.errs)-keptErrors+1):], fmt.Errorf("worker %s: %w", j.worker.Name(), err))
+		excess := max(0, len(m.errs)-keptErrors+1)
+		m.errs = append(m.errs[excess:], fmt.Errorf("worker %s: %w", j.worker.Name(), err))
 		m.mu.Unlock()
 	}
 	m.ended(j, clustermanager.Cancelled, err)

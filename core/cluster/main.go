@@ -55,7 +55,7 @@ func Main(run func(ctx context.Context) error) {
 	}
 
 	switch {
-	case err != nil:
+	case err != nil: // reported below
 	case r.main == nil:
 		gdask.Main(run)
 		return // code after Main runs only in the process the user started

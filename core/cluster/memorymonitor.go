@@ -57,8 +57,8 @@ func (m *memoryMonitor) Watch(ctx context.Context, p plugins.WatchedProcess, end
 	tick := time.NewTicker(p.Interval)
 	defer tick.Stop()
 
-	asked := false
-	var d descendantsWatch
+	terminating := false
+	var descendants descendantsWatch
 	for {
 		select {
 		case <-tick.C:
@@ -72,19 +72,19 @@ func (m *memoryMonitor) Watch(ctx context.Context, p plugins.WatchedProcess, end
 		}
 
 		if float64(used) <= p.Terminate*float64(p.Limit) {
-			used = d.exceeded(m, p, used)
+			used = descendants.exceeded(m, p, used)
 			if used == 0 {
 				continue
 			}
 		}
 
-		if asked {
+		if terminating {
 			m.warn("worker process still exceeds its memory limit, killing it", p, used)
 			end(true)
 			return
 		}
 
-		asked = true
+		terminating = true
 		m.warn("worker process exceeded its memory limit, terminating it", p, used)
 		end(false)
 	}
@@ -97,16 +97,16 @@ type descendantsWatch struct {
 }
 
 // exceeded returns the combined memory of the worker and its descendants if it has been
-// over the limit for too long, and 0 otherwise. The own argument is the memory of the
+// over the limit for too long, and 0 otherwise. workerMemory is the memory of the
 // worker process alone.
-func (d *descendantsWatch) exceeded(m *memoryMonitor, p plugins.WatchedProcess, own int64) int64 {
+func (d *descendantsWatch) exceeded(m *memoryMonitor, p plugins.WatchedProcess, workerMemory int64) int64 {
 	now := time.Now()
 	if now.Before(d.next) {
 		return 0
 	}
 	d.next = now.Add(descendantsInterval)
 
-	total := own
+	total := workerMemory
 	for _, pid := range m.descendants(p.Pid) {
 		if used, err := m.sample(pid); err == nil {
 			total += used
@@ -126,8 +126,8 @@ func (d *descendantsWatch) exceeded(m *memoryMonitor, p plugins.WatchedProcess, 
 }
 
 func (m *memoryMonitor) warn(message string, p plugins.WatchedProcess, used int64) {
-	m.log.Warn(message, "worker", p.Worker, "pid", p.Pid, "resident", units.FormatBytes(used),
-		"limit", units.FormatBytes(p.Limit),
+	m.log.Warn(message, "worker", p.Worker, "pid", p.Pid,
+		"resident", units.FormatBytes(used), "limit", units.FormatBytes(p.Limit),
 		"used", percent(float64(used)/float64(p.Limit)), "allowed", percent(p.Terminate))
 }
 

@@ -126,7 +126,6 @@ func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 	if s.Scripts == nil {
 		s.Scripts = scripts(&s)
 	}
-
 	if s.Memory == nil {
 		s.Memory = newMemoryMonitor(s.Logger.Named("nanny")).Watch
 	}
@@ -139,12 +138,13 @@ func completeSettings(s plugins.Settings) (plugins.Settings, error) {
 // subclass or its arguments.
 func scripts(s *plugins.Settings) map[string]func(string) launch.Script {
 	dask := func(interpreter string) launch.Script { return python.Program{Python: interpreter}.Script }
-	all := map[string]func(string) launch.Script{worker.Dask: dask}
-	if len(s.Classes[worker.Python].Config) > 0 ||
-		!slices.ContainsFunc(s.Builtins, func(c *worker.Class) bool { return c.Name() == worker.Python }) {
-		all[worker.Python] = dask
+	classes := map[string]func(string) launch.Script{worker.Dask: dask}
+
+	isPython := func(c *worker.Class) bool { return c.Name() == worker.Python }
+	if len(s.Classes[worker.Python].Config) > 0 || !slices.ContainsFunc(s.Builtins, isPython) {
+		classes[worker.Python] = dask
 	}
-	return all
+	return classes
 }
 
 // NewClusterManagers returns the available cluster managers, both built-in and plugins.

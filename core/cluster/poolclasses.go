@@ -38,25 +38,28 @@ func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
 
 	// Python tasks carry their code, so they must not get around a ban on programs.
 	pythonIsOptIn := hasPythonPool || c.options.Scheduler.Programs.Senders == options.Nobody
+
 	var resolving sync.WaitGroup
 	for i := range c.settings {
 		resolving.Go(func() { errs[i] = c.resolveClass(ctx, &c.settings[i], pythonIsOptIn) })
 	}
-
 	resolving.Wait()
+
 	c.dividePreloads()
 	return errs
 }
 
 func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, pythonIsOptIn bool) error {
-	all := c.options.Plugins
-	config := s.withOverrides(all).Classes[s.WorkerClass].Config
-	managerConfig := all.Managers[s.Manager].Config
-	err := errors.Join(
-		cmp.Or(checkSecrets(field.Name("Pools["+s.Name+"]"), s.Config), checkSecrets(s.classOption(), config)),
-		checkSecrets(field.Name("Plugins.Managers["+s.Manager+"]"), managerConfig),
-		s.checkLockedVersion(all),
-	)
+	settings := c.options.Plugins
+	config := s.withOverrides(settings).Classes[s.WorkerClass].Config
+	managerConfig := settings.Managers[s.Manager].Config
+
+	// The class's configuration includes the pool's, so only the first of their errors is reported.
+	poolErr := checkSecrets(field.Name("Pools["+s.Name+"]"), s.Config)
+	classErr := checkSecrets(s.classOption(), config)
+	managerErr := checkSecrets(field.Name("Plugins.Managers["+s.Manager+"]"), managerConfig)
+	versionErr := s.checkLockedVersion(settings)
+	err := errors.Join(cmp.Or(poolErr, classErr), managerErr, versionErr)
 	if err != nil {
 		return err
 	}
@@ -68,31 +71,31 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 		}
 	}
 
-	d, err := c.classesOf(s).DescribeClass(ctx, s.WorkerClass)
+	description, err := c.classesOf(s).DescribeClass(ctx, s.WorkerClass)
 	leavesPython := pythonIsOptIn && len(s.Runtimes) == 0 && !c.hasPythonClass(s)
 	switch {
 	case err != nil && (ctx.Err() != nil || (s.Version != "" && s.onThisMachine())):
-		return errors.Join(mistakesOf(s.field("WorkerClass"), s.attribute(err, all))...)
+		return errors.Join(mistakesOf(s.field("WorkerClass"), s.attribute(err, settings))...)
 	case err != nil: // its workers report the error, unless their hosts have the class
 		c.log.Debug("cannot describe worker class", "class", s.WorkerClass, "error", err)
 		if leavesPython && !s.onThisMachine() {
 			s.worker.Runtimes = []string{goRuntime}
-			c.log.Warn("worker class cannot be described on this machine, so the pool runs only Go functions; set the pool's runtimes to "+
-				"choose others", "pool", s.Name, "class", s.WorkerClass)
+			c.log.Warn("worker class cannot be described on this machine, so the pool runs only Go functions; "+
+				"set the pool's runtimes to choose others", "pool", s.Name, "class", s.WorkerClass)
 		}
 		return nil
-	case !catalog.HasVersion(d.Version, s.Version): // plugins are checked when they are described
+	case !catalog.HasVersion(description.Version, s.Version): // plugins are checked when they are described
 		return field.Errorf("%s is %s, but the built-in class %s is part of gdask and has no other versions; remove it",
 			s.field("Version"), s.Version, s.WorkerClass)
-	case len(d.Runtimes) == 0: // optional for plugins that do not use the SDK
+	case len(description.Runtimes) == 0: // optional for plugins that do not use the SDK
 		return nil
 	}
 
-	if err := s.checkRuntimes(d, c.options.Worker.Runtimes); err != nil {
+	if err := s.checkRuntimes(description, c.options.Worker.Runtimes); err != nil {
 		return err
 	}
 
-	s.chooseRuntimes(d, leavesPython)
+	s.chooseRuntimes(description, leavesPython)
 	return nil
 }
 
@@ -107,12 +110,12 @@ func (c *LocalCluster) hasPythonClass(s *poolSettings) bool {
 
 // checkLockedVersion rejects a version that the lock file rules out. Otherwise the user
 // would be advised to reinstall the plugin, which breaks the other pools.
-func (s *PoolOptions) checkLockedVersion(all plugins.Settings) error {
-	if s.Version == "" || all.Classes[s.WorkerClass].Checksum != "" {
+func (s *PoolOptions) checkLockedVersion(settings plugins.Settings) error {
+	if s.Version == "" || settings.Classes[s.WorkerClass].Checksum != "" {
 		return nil
 	}
 
-	f, err := lockfile.Read(all.LockFile)
+	f, err := lockfile.Read(settings.LockFile)
 	if err != nil {
 		return err
 	}
@@ -122,9 +125,9 @@ func (s *PoolOptions) checkLockedVersion(all plugins.Settings) error {
 		return nil
 	}
 
-	return field.Errorf("%s is %s, but %s pins %s at version %s and allows one version per name; to run both, give version %s "+
-		"another name with plugins.worker.NAME.cmd and checksum, and use that name as %s",
-		s.field("Version"), s.Version, all.LockFile, s.WorkerClass, locked, s.Version, s.field("WorkerClass"))
+	return field.Errorf("%s is %s, but %s pins %s at version %s and allows one version per name; "+
+		"to run both, give version %s another name with plugins.worker.NAME.cmd and checksum, and use that name as %s",
+		s.field("Version"), s.Version, settings.LockFile, s.WorkerClass, locked, s.Version, s.field("WorkerClass"))
 }
 
 // runtimesOption returns the option that limits the pool's runtimes. inherited is the
@@ -147,8 +150,8 @@ func (s *PoolOptions) checkRuntimes(d worker.Description, inherited []string) er
 
 		advice := textutil.DidYouMean(name, d.Runtimes)
 		if name == pythonRuntime || name == command.Runtime {
-			advice = `; rebuild the plugin with the current SDK, and if it implements ProgramCommand or calls worker.Runtimes, ` +
-				`list "` + name + `" in worker.Runtimes`
+			advice = `; rebuild the plugin with the current SDK, and if it implements ProgramCommand ` +
+				`or calls worker.Runtimes, list "` + name + `" in worker.Runtimes`
 		} else if advice == "" {
 			advice = "; remove it, or use another class"
 		}
@@ -195,10 +198,10 @@ func (s *poolSettings) described(address string) state.WorkerPool {
 			NThreads:    s.worker.NThreads,
 			MemoryLimit: s.worker.MemoryLimit,
 			Resources:   s.worker.Resources,
+			Lifetime:    s.lifetime,
 		},
+		AllCores: s.allCores,
 	}
-	d.Next.Lifetime = s.lifetime
-	d.AllCores = s.allCores
 
 	if s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask {
 		d.Next.PythonStart = wire.PythonDedicated

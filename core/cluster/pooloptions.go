@@ -123,15 +123,16 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 		if names[p.Name] {
 			return nil, fmt.Errorf("cluster: duplicate pool name %q", p.Name)
 		}
-
 		names[p.Name] = true
+
 		p.Manager = cmp.Or(p.Manager, o.Manager, localManagerName)
 		var err error
 		p.WorkerClass, err = o.chooseClass(p)
 		errs = append(errs, err)
 
 		if p.inThisProcess() && len(p.Config) > 0 {
-			errs = append(errs, field.Errorf("cluster: %s has no effect, because class %s takes no configuration; remove it or set %s",
+			errs = append(errs, field.Errorf("cluster: %s has no effect, because class %s takes no configuration; "+
+				"remove it or set %s",
 				p.field("Config"), p.WorkerClass, p.field("WorkerClass")))
 		}
 
@@ -155,9 +156,12 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 
 // poolSettings returns the settings for each pool. start holds the options common to all
 // workers.
-func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptions, m machine.Capacity) ([]poolSettings, error) {
-	all := make([]poolSettings, len(pools))
-	here := 0
+func (o *LocalOptions) poolSettings(
+	pools []PoolOptions, start worker.StartOptions, m machine.Capacity,
+) ([]poolSettings, error) {
+	// Resolve all counts first, since memory limits depend on the number of workers on this machine.
+	settings := make([]poolSettings, len(pools))
+	localWorkers := 0
 	for i, p := range pools {
 		allCores := p.Threads == 0 && !p.onThisMachine()
 		if err := p.setCounts(m); err != nil {
@@ -165,41 +169,42 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 		}
 
 		if p.onThisMachine() {
-			here += max(p.Workers, 1)
+			localWorkers += max(p.Workers, 1)
 			if p.Adapt != nil {
-				here += max(p.Adapt.Maximum-max(p.Workers, 1), 0)
+				localWorkers += max(p.Adapt.Maximum-max(p.Workers, 1), 0)
 			}
 		}
 
 		if pools[i].Workers == 0 && p.Adapt != nil {
 			p.Workers = p.Adapt.Minimum // more start when there is work
 		}
-		all[i] = poolSettings{PoolOptions: p, worker: start, allCores: allCores}
+		settings[i] = poolSettings{PoolOptions: p, worker: start, allCores: allCores}
 	}
 
-	for i := range all {
-		p := &all[i]
+	for i := range settings {
+		p := &settings[i]
 		p.worker.Pool = p.Name
 		p.worker.NThreads = p.Threads
 		p.worker.Resources = p.Resources
 		p.worker.Runtimes = p.Runtimes
-		p.worker.Lifetime, p.lifetime = p.TimeLimit, o.Plugins.Lifetime.Within(p.TimeLimit)
+		p.worker.Lifetime = p.TimeLimit
+		p.lifetime = o.Plugins.Lifetime.Within(p.TimeLimit)
 
 		capacity := m
 		if !p.onThisMachine() {
 			capacity.Memory = 0 // unknown
 		}
 
-		limit, lowered, err := machine.MemoryLimit(p.MemoryLimit, here, capacity)
+		limit, lowered, err := machine.MemoryLimit(p.MemoryLimit, localWorkers, capacity)
 		if err != nil {
 			return nil, field.Errorf("cluster: %s: %w", p.field("MemoryLimit"), err)
 		}
 		if lowered {
 			machine.WarnOfLowered(o.Logger, p.MemoryLimit, limit)
 		}
-
 		p.worker.MemoryLimit = limit
 		p.shareMemory(m)
+
 		if _, err := p.size().Workers(scaling.Target{Workers: p.Workers}); err != nil {
 			return nil, field.Errorf("cluster: %s: %w", p.field("Workers"), err)
 		}
@@ -211,15 +216,15 @@ func (o *LocalOptions) poolSettings(pools []PoolOptions, start worker.StartOptio
 
 			// Named pools may inherit the cluster's worker count, which need not fit
 			// their own limits.
-			if most := p.Adapt.Maximum; most > 0 && o.Workers > most && len(o.Pools) == 0 {
+			if maximum := p.Adapt.Maximum; maximum > 0 && o.Workers > maximum && len(o.Pools) == 0 {
 				return nil, field.Errorf("cluster: %s (%d) exceeds %s (%d); lower the worker count or raise the maximum",
-					field.Name("Workers"), o.Workers, field.Name("Adapt.Maximum"), most)
+					field.Name("Workers"), o.Workers, field.Name("Adapt.Maximum"), maximum)
 			}
 		}
 	}
 
-	m.WarnOfTotal(o.Logger, totalMemoryLimit(all))
-	return all, nil
+	m.WarnOfTotal(o.Logger, totalMemoryLimit(settings))
+	return settings, nil
 }
 
 // setCounts resolves the worker and thread counts. An empty pool gets the thread count of

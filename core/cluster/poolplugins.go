@@ -15,21 +15,22 @@ import (
 func (s *PoolOptions) overridesClass() bool { return len(s.Config) > 0 || s.Version != "" }
 
 // withOverrides returns the cluster's plugin settings with the pool's applied.
-func (s *PoolOptions) withOverrides(all plugins.Settings) plugins.Settings {
+func (s *PoolOptions) withOverrides(settings plugins.Settings) plugins.Settings {
 	if !s.overridesClass() {
-		return all
+		return settings
 	}
 
-	class := all.Classes[s.WorkerClass]
+	class := settings.Classes[s.WorkerClass]
 	class.Config = configjson.Merge(class.Config, s.Config)
 	if s.Version != "" {
 		class.Version = s.Version
 	}
 
 	classes := map[string]plugins.ClassSettings{}
-	maps.Copy(classes, all.Classes)
-	classes[s.WorkerClass], all.Classes = class, classes
-	return all
+	maps.Copy(classes, settings.Classes)
+	classes[s.WorkerClass] = class
+	settings.Classes = classes
+	return settings
 }
 
 // forJobs returns the options for the pool's jobs. They exclude the secrets of plugins
@@ -75,20 +76,23 @@ func (s *PoolOptions) classOption() field.Name {
 
 // attribute rewrites errors from the pool's class, which knows only the merged settings,
 // so that they name the pool's options unless the value came from the cluster's.
-func (s *PoolOptions) attribute(err error, all plugins.Settings) error {
+func (s *PoolOptions) attribute(err error, settings plugins.Settings) error {
 	if err == nil || !s.overridesClass() {
 		return err
 	}
 
-	inherited := all.Classes[s.WorkerClass].Config
+	inherited := settings.Classes[s.WorkerClass].Config
 	rename := func(n field.Name) field.Name {
-		below, ok := strings.CutPrefix(string(n), string(s.classOption())+".Config")
-		path := strings.FieldsFunc(below, func(r rune) bool { return r == '.' || r == '[' })
-		if !ok || len(s.Config) == 0 ||
-			(len(path) > 0 && !configjson.Has(s.Config, path) && configjson.Has(inherited, path)) {
+		suffix, ok := strings.CutPrefix(string(n), string(s.classOption())+".Config")
+		if !ok || len(s.Config) == 0 {
 			return n
 		}
-		return s.field(field.Name("Config" + below))
+
+		path := strings.FieldsFunc(suffix, func(r rune) bool { return r == '.' || r == '[' })
+		if len(path) > 0 && !configjson.Has(s.Config, path) && configjson.Has(inherited, path) {
+			return n
+		}
+		return s.field(field.Name("Config" + suffix))
 	}
 
 	var errs []error
@@ -100,6 +104,7 @@ func (s *PoolOptions) attribute(err error, all plugins.Settings) error {
 
 // renameFields returns err with other field names.
 func (s *PoolOptions) renameFields(err error, rename func(field.Name) field.Name) error {
+	// Each name is enclosed in marks, so that splitting the text puts the names at odd indexes.
 	const mark = "\x00"
 	var last field.Name
 	text := field.Text(err, func(n field.Name) string {
@@ -128,11 +133,17 @@ func (s *PoolOptions) renameFields(err error, rename func(field.Name) field.Name
 // splitErrors returns the errors that errors.Join combined.
 func splitErrors(err error) (errs []error) {
 	joined, ok := err.(interface{ Unwrap() []error })
-	if !ok || len(joined.Unwrap()) == 0 || errors.Join(joined.Unwrap()...).Error() != err.Error() {
+	if !ok {
 		return []error{err}
 	}
 
-	for _, e := range joined.Unwrap() {
+	// An error that adds its own text to those that it wraps must stay whole.
+	parts := joined.Unwrap()
+	if len(parts) == 0 || errors.Join(parts...).Error() != err.Error() {
+		return []error{err}
+	}
+
+	for _, e := range parts {
 		errs = append(errs, splitErrors(e)...)
 	}
 	return errs

@@ -105,7 +105,8 @@ func (o *LocalOptions) askPython(ctx context.Context, script string, args ...str
 	if env == nil {
 		env = os.Environ()
 	}
-	env = process.WithDefaults(process.WithOverrides(env, p.Nanny.Env), p.Nanny.PreSpawn, p.Nanny.Environ)
+	env = process.WithOverrides(env, p.Nanny.Env)
+	env = process.WithDefaults(env, p.Nanny.PreSpawn, p.Nanny.Environ)
 	return interpreter.Ask(ctx, p.Classes[worker.Python].Command, interpreter.WorkerKey, env, script, args...)
 }
 
@@ -121,10 +122,10 @@ func (c *LocalCluster) dividePreloads() {
 	}
 
 	for i := range c.settings {
-		if s := &c.settings[i]; s.onThisMachine() && s.hasDefaultClass() && !offersPython(*s) {
-			s.worker.Preload.Names = slices.DeleteFunc(slices.Clone(s.worker.Preload.Names), func(name string) bool {
-				return !isGoPreload(name)
-			})
+		s := &c.settings[i]
+		if s.onThisMachine() && s.hasDefaultClass() && !offersPython(*s) {
+			names := slices.Clone(s.worker.Preload.Names)
+			s.worker.Preload.Names = slices.DeleteFunc(names, func(name string) bool { return !isGoPreload(name) })
 		}
 	}
 }

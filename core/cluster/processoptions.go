@@ -21,7 +21,8 @@ type optionsJSON struct {
 // valid only in this process.
 func encodeOptions(o LocalOptions) ([]byte, error) {
 	if name := partOfProgram("LocalOptions", reflect.ValueOf(o)); name != "" {
-		return nil, fmt.Errorf("cluster: %s cannot be serialized for the scheduler process; leave it unset, or use cluster.Local", name)
+		return nil, fmt.Errorf("cluster: %s cannot be serialized for the scheduler process; "+
+			"leave it unset, or use cluster.Local", name)
 	}
 
 	if s := o.Scheduler.State; s != nil && math.IsInf(s.WorkerSaturation, 1) {
@@ -46,7 +47,6 @@ func decodeOptions(text []byte) (LocalOptions, error) {
 	var o optionsJSON
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber() // plugin configurations may contain large integers
-
 	if err := d.Decode(&o); err != nil {
 		return LocalOptions{}, fmt.Errorf("cluster: decoding options: %w", err)
 	}
@@ -65,7 +65,8 @@ func decodeOptions(text []byte) (LocalOptions, error) {
 func partOfProgram(name string, v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Func, reflect.Chan, reflect.Interface:
-		if isData := v.Kind() == reflect.Interface && v.Type().NumMethod() == 0; !isData && !v.IsNil() {
+		isData := v.Kind() == reflect.Interface && v.Type().NumMethod() == 0
+		if !isData && !v.IsNil() {
 			return name
 		}
 	case reflect.Pointer:

@@ -33,11 +33,12 @@ func collectRaceReports(detector bool) (*raceReports, error) {
 	}
 
 	file := "'" + filepath.Join(dir, "process") + "'" // the detector splits options on spaces, commas and colons
-	return &raceReports{dir}, os.Setenv(raceOptions, strings.TrimSpace(options+" "+raceLogPath+"="+file))
+	err = os.Setenv(raceOptions, strings.TrimSpace(options+" "+raceLogPath+"="+file))
+	return &raceReports{dir: dir}, err
 }
 
 // print prints and deletes all reports. It returns the number of processes that had races.
-func (r *raceReports) print(to io.Writer) (processes int, err error) {
+func (r *raceReports) print(w io.Writer) (processes int, err error) {
 	if r.dir == "" {
 		return 0, nil
 	}
@@ -54,7 +55,7 @@ func (r *raceReports) print(to io.Writer) (processes int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		_, _ = fmt.Fprintf(to, "in a worker process:\n%s", report)
+		_, _ = fmt.Fprintf(w, "in a worker process:\n%s", report)
 	}
 	return len(files), nil
 }

@@ -14,39 +14,42 @@ import (
 // logs and `gdask status`. It uses the plugin's own field names, because the reader may
 // not be the person who wrote the options.
 func (m *localManager) startFailed(err error) error {
-	if start, ok := errors.AsType[*process.StartError](err); ok && start.Reason == process.ReasonConfig {
+	if startErr, ok := errors.AsType[*process.StartError](err); ok && startErr.Reason == process.ReasonConfig {
 		m.mu.Lock()
 		m.refusedConfig = err
 		m.mu.Unlock()
 	}
 
-	return fmt.Errorf("class %s: %s", m.class, field.Text(err, func(n field.Name) string {
-		_, below, isConfig := strings.Cut(string(n), "].Config")
+	text := field.Text(err, func(n field.Name) string {
+		_, suffix, isConfig := strings.Cut(string(n), "].Config")
 		if !isConfig {
 			return string(n)
 		}
-		return cmp.Or(strings.TrimPrefix(below, "."), "configuration")
-	}))
+		return cmp.Or(strings.TrimPrefix(suffix, "."), "configuration")
+	})
+	return fmt.Errorf("class %s: %s", m.class, text)
 }
 
 // refusedConfig returns the error from a plugin that rejected its configuration, or nil.
 // The error names the invalid options.
 func (c *LocalCluster) refusedConfig() error {
 	for _, p := range c.allPools() {
-		if m, ok := p.manager.(*localManager); ok {
-			m.mu.Lock()
-			err := m.refusedConfig
-			m.mu.Unlock()
+		m, ok := p.manager.(*localManager)
+		if !ok {
+			continue
+		}
 
-			if start, ok := errors.AsType[*process.StartError](err); ok && p.settings.overridesClass() {
-				ofPool := *start
-				ofPool.Err = p.settings.attribute(mistakesIn(start), c.options.Plugins)
-				return &ofPool
-			}
+		m.mu.Lock()
+		err := m.refusedConfig
+		m.mu.Unlock()
 
-			if err != nil {
-				return err
-			}
+		if startErr, ok := errors.AsType[*process.StartError](err); ok && p.settings.overridesClass() {
+			attributed := *startErr
+			attributed.Err = p.settings.attribute(mistakesIn(startErr), c.options.Plugins)
+			return &attributed
+		}
+		if err != nil {
+			return err
 		}
 	}
 

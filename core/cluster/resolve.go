@@ -28,12 +28,14 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 		o.Logger = logs.NewOutput(hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
 	}
 
-	err := o.ReplaceDeprecated(func(_ field.Name, advice error) { o.Logger.Warn("option " + advice.Error()) })
+	deprecatedErr := o.ReplaceDeprecated(func(_ field.Name, advice error) { o.Logger.Warn("option " + advice.Error()) })
 	o.shareSecurity()
 
 	pools, poolsErr := o.pools()
 	inThisProcess := !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.inThisProcess() })
-	if err = errors.Join(err, o.checkBlocked(), poolsErr, o.setAddress(inThisProcess)); err != nil {
+	blockedErr := o.checkBlocked()
+	addressErr := o.setAddress(inThisProcess)
+	if err := errors.Join(deprecatedErr, blockedErr, poolsErr, addressErr); err != nil {
 		return o, nil, err
 	}
 	if err := errors.Join(o.checkReach(inThisProcess), o.checkContact(pools)); err != nil {
@@ -68,7 +70,8 @@ func (o LocalOptions) SchedulerOptions() (scheduler.Options, error) {
 // shareSecurity copies Security to the scheduler and worker options.
 func (o *LocalOptions) shareSecurity() {
 	o.Security = o.Security.WithEnvironment(os.Getenv) // worker processes do not inherit the environment variable
-	o.Scheduler.Security, o.Worker.Security = o.Security, o.Security.ForWorkers()
+	o.Scheduler.Security = o.Security
+	o.Worker.Security = o.Security.ForWorkers()
 }
 
 // WorkerClass returns the canonical name of a worker class, resolving Dask aliases such
@@ -81,7 +84,9 @@ func WorkerClass(name string) string {
 // chooseClass returns the worker class for a pool.
 func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 	class := WorkerClass(cmp.Or(p.WorkerClass, o.WorkerClass))
-	if manager := ManagerOf(class); manager != "" { // Dask's documentation lists cluster types and worker classes together
+
+	// Dask's documentation lists cluster types and worker classes together.
+	if manager := ManagerOf(class); manager != "" {
 		return "", field.Errorf("cluster: %s is %s, which is a cluster type, not a worker class; set %s to %q",
 			p.field("WorkerClass"), class, p.field("Manager"), manager)
 	}
@@ -97,7 +102,8 @@ func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 		return worker.Threadpool, nil
 	}
 
-	return "", field.Errorf("cluster: %s conflicts with worker class %q, which requires separate processes; remove it, or set %s to %q",
+	return "", field.Errorf("cluster: %s conflicts with worker class %q, which requires separate processes; "+
+		"remove it, or set %s to %q",
 		field.Name("Processes"), class, p.field("WorkerClass"), worker.Threadpool)
 }
 
@@ -135,14 +141,20 @@ func (o *LocalOptions) checkBlocked() error {
 // [Local] does. For each one, it calls warn with the option's name and a message for the
 // user.
 func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice error)) error {
-	both := func(old, other field.Name) error {
-		return field.Errorf("cluster: deprecated option %s conflicts with %s; remove the deprecated option", old, other)
+	conflict := func(old, replacement field.Name) error {
+		return field.Errorf("cluster: deprecated option %s conflicts with %s; remove the deprecated option", old, replacement)
 	}
 
-	const ip, port, start, dashboard field.Name = "IP", "DiagnosticsPort", "Start", "Dashboard"
+	const (
+		ip        field.Name = "IP"
+		port      field.Name = "DiagnosticsPort"
+		start     field.Name = "Start"
+		dashboard field.Name = "Dashboard"
+	)
+
 	if o.IP != "" {
 		if o.Host != "" && o.Host != o.IP {
-			return both(ip, "Host")
+			return conflict(ip, "Host")
 		}
 		warn(ip, field.Errorf("%s is deprecated; use %s", ip, field.Name("Host")))
 		o.Host = o.IP
@@ -151,7 +163,7 @@ func (o *LocalOptions) ReplaceDeprecated(warn func(option field.Name, advice err
 
 	if o.DiagnosticsPort != 0 {
 		if o.Scheduler.DashboardAddress != "" {
-			return both(port, "Scheduler.DashboardAddress")
+			return conflict(port, "Scheduler.DashboardAddress")
 		}
 		warn(port, field.Errorf("%s is deprecated; use %s", port, field.Name("Scheduler.DashboardAddress")))
 		o.Scheduler.DashboardAddress = ":" + strconv.Itoa(o.DiagnosticsPort)

@@ -136,8 +136,10 @@ func servePlugin() error {
 
 	kind, name, _ := requestedClass()
 	class, err := all.FindClass(kind, name, gdask.Functions(), set)
-	if err == nil {
-		sdk.Serve(class)
+	if err != nil {
+		return err
 	}
-	return err
+
+	sdk.Serve(class)
+	return nil
 }

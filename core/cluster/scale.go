@@ -42,16 +42,16 @@ func (c *LocalCluster) Scale(n int) error {
 // ScaleTo is like Scale but sets the target of the named pool. In a cluster without named
 // pools, name is "". It disables adaptive scaling for the pool.
 func (c *LocalCluster) ScaleTo(name string, target scaling.Target) error {
-	err := c.scaleTo(name, target)
-	if err == nil {
-		c.scheduler.RecordChange(state.Changed{
-			Type: status.Scaled,
-			By:   ownProgram,
-			Text: workers.DescribeScale(name, target),
-		})
-		err = c.journal.sync(c.ctx)
+	if err := c.scaleTo(name, target); err != nil {
+		return err
 	}
-	return err
+
+	c.scheduler.RecordChange(state.Changed{
+		Type: status.Scaled,
+		By:   ownProgram,
+		Text: workers.DescribeScale(name, target),
+	})
+	return c.journal.sync(c.ctx)
 }
 
 // ownProgram identifies direct callers of the cluster's methods in the history.
@@ -96,39 +96,40 @@ func (c *LocalCluster) Settled(ctx context.Context) error {
 
 // progress compares a cluster's workers with its target.
 type progress struct {
-	target, running int
-	queued          int   // workers waiting in a batch system's queue
-	ending          int   // workers that are retiring or closing
-	other           int   // all workers that are not running
-	err             error // why the target cannot be reached
+	target  int
+	running int
+	queued  int   // workers waiting in a batch system's queue
+	ending  int   // workers that are retiring or closing
+	other   int   // all workers that are not running
+	err     error // why the target cannot be reached
 }
 
 func (c *LocalCluster) progress() progress { return progressOf(c.allPools()) }
 
-func progressOf(pools []*workerPool) (s progress) {
+func progressOf(pools []*workerPool) (total progress) {
 	for _, p := range pools {
-		state := p.snapshot()
-		s.target += state.Target
-		s.queued += state.InQueue
+		snapshot := p.snapshot()
+		total.target += snapshot.Target
+		total.queued += snapshot.InQueue
 
-		for _, w := range state.Workers {
+		for _, w := range snapshot.Workers {
 			switch w.State {
 			case scaling.Running:
-				s.running++
+				total.running++
 				continue
 			case scaling.Retiring, scaling.Closing:
-				s.ending++
+				total.ending++
 			case scaling.Queued, scaling.Starting:
 			}
-			s.other++
+			total.other++
 		}
 
-		if s.err == nil {
-			s.err = p.failure(&state)
+		if total.err == nil {
+			total.err = p.failure(&snapshot)
 		}
 	}
 
-	return s
+	return total
 }
 
 // failure returns the reason the pool cannot reach its target, or nil if it still can.

@@ -100,7 +100,6 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-
 	defer func() { s.free <- struct{}{} }()
 
 	s.mu.Lock()
@@ -110,23 +109,25 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 	o.Logger = s.logger
 
 	c, err := Local(ctx, o)
-	switch {
-	case err == nil:
-	case s.asked.Err() != nil:
-		return status.Error(codes.Unavailable, "scheduler process is shutting down")
-	default:
+	if err != nil {
+		if s.asked.Err() != nil {
+			return status.Error(codes.Unavailable, "scheduler process is shutting down")
+		}
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 
-	if out.SendMsg(wrapperspb.String(c.SchedulerAddress())) == nil { // fails if the parent has exited
+	// Sending fails if the parent has exited, in which case the cluster stops immediately.
+	if err := out.SendMsg(wrapperspb.String(c.SchedulerAddress())); err == nil {
 		select {
 		case <-c.Done():
 		case <-ctx.Done():
 		}
 	}
 
+	suspend := o.hasJournal() && !s.closed.Load()
+	s.err = c.stop(suspend)
+
 	text := ""
-	s.err = c.stop(o.hasJournal() && !s.closed.Load())
 	if s.err != nil {
 		text = s.err.Error()
 	}
@@ -160,13 +161,13 @@ type runningScheduler struct {
 // ctx applies only to startup.
 func runScheduler(ctx context.Context, p *launch.Process) (*runningScheduler, error) {
 	s := &runningScheduler{Process: p, called: make(chan struct{}), done: make(chan struct{})}
-	calling, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	callCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	s.cancel = cancel
 	detach := context.AfterFunc(ctx, cancel)
 
 	address := new(wrapperspb.StringValue)
-	call, err := p.Conn().NewStream(calling, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true},
-		"/"+schedulerService+"/"+runMethod)
+	desc := &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
+	call, err := p.Conn().NewStream(callCtx, desc, "/"+schedulerService+"/"+runMethod)
 	if err == nil {
 		err = call.RecvMsg(address)
 	}
@@ -189,7 +190,7 @@ func (s *runningScheduler) awaitEnd(call grpc.ClientStream) {
 	defer close(s.called)
 
 	problem := new(wrapperspb.StringValue)
-	if call.RecvMsg(problem) != nil {
+	if err := call.RecvMsg(problem); err != nil {
 		return
 	}
 	if problem.Value != "" {

@@ -51,7 +51,8 @@ func (c *LocalCluster) start(ctx context.Context) error {
 		return nil
 	}
 
-	if causes := append(c.checkMachine(ctx), c.checkPreloads(ctx)...); len(causes) > 0 && ctx.Err() == nil {
+	causes := append(c.checkMachine(ctx), c.checkPreloads(ctx)...)
+	if len(causes) > 0 && ctx.Err() == nil {
 		err = causes[0] // unlike the component's error, this one names the option
 	} else if refused := c.refusedConfig(); refused != nil {
 		err = refused
@@ -60,7 +61,8 @@ func (c *LocalCluster) start(ctx context.Context) error {
 	err = fmt.Errorf("cluster %s failed to start: %w", c.options.Name, err)
 	if c.beginClosing() {
 		// Keep what an earlier process left for the next attempt, and report the original error.
-		_ = c.shutDown(context.WithoutCancel(ctx), failed, c.journal != nil && c.journal.resumed)
+		suspend := c.journal != nil && c.journal.resumed
+		_ = c.shutDown(context.WithoutCancel(ctx), failed, suspend)
 	}
 	return err
 }
@@ -75,12 +77,13 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 		return err
 	}
 
-	c.scheduler.SetPools(clientPools{c}) // first, since the pools are recovered and jobs may connect immediately
+	// Set the pools first: the scheduler recovers them as it starts, and jobs may connect immediately.
+	c.scheduler.SetPools(clientPools{c})
 	if err := c.scheduler.Start(ctx); err != nil {
 		return field.Within("Scheduler", err)
 	}
-
 	c.endTurn()
+
 	if err := c.declarePools(ctx); err != nil {
 		return err
 	}
@@ -92,7 +95,8 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 
 	c.wg.Go(c.watchWorkers)
 	c.wg.Go(c.followLoad)
-	defer logs.WhenSlow(slowStart, func() {
+
+	cancelWarning := logs.WhenSlow(slowStart, func() {
 		if slices.ContainsFunc(c.allPools(), func(p *workerPool) bool { return p.snapshot().StartProblem != "" }) {
 			return // already logged
 		}
@@ -101,9 +105,9 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 			return
 		}
 
-		c.log.Warn("waiting for workers to start; worker class setup may be slow",
-			"class", c.classNames())
-	})()
+		c.log.Warn("waiting for workers to start; worker class setup may be slow", "class", c.classNames())
+	})
+	defer cancelWarning()
 
 	if err := c.awaitStart(ctx); err != nil {
 		return err
@@ -129,7 +133,9 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 		changed := c.changed.Next()
 		pools := c.allPools()
 		recovering := slices.ContainsFunc(pools, func(p *workerPool) bool { return p.snapshot().Recovering })
-		s := progressOf(slices.DeleteFunc(slices.Clone(pools), func(p *workerPool) bool { return p.settings.adopts() }))
+		newPools := slices.DeleteFunc(slices.Clone(pools), func(p *workerPool) bool { return p.settings.adopts() })
+
+		s := progressOf(newPools)
 		switch {
 		case s.err != nil:
 			return s.err
@@ -231,9 +237,10 @@ func (c *LocalCluster) contactAddress() string {
 // managerOf returns a pool's cluster manager and a function that describes the pool's jobs.
 func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clustermanager.Manager, describeJobs, error) {
 	if s.isLocal() {
-		return newLocalManager(c.classesOf(s), s.WorkerClass, s.worker), func(memoryLimit int64) (clustermanager.Pool, error) {
+		describe := func(memoryLimit int64) (clustermanager.Pool, error) {
 			return clustermanager.Pool{Name: s.Name, Memory: memoryLimit}, nil
-		}, nil
+		}
+		return newLocalManager(c.classesOf(s), s.WorkerClass, s.worker), describe, nil
 	}
 
 	m, err := c.managers.Manager(ctx, s.Manager)
@@ -254,11 +261,12 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 	}
 	o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, jobDeathTimeout)
 
-	return m, func(memoryLimit int64) (clustermanager.Pool, error) {
+	describe := func(memoryLimit int64) (clustermanager.Pool, error) {
 		o := o
 		o.Worker.MemoryLimit = memoryLimit
 		return o.pool(id, s.Name, s.TimeLimit)
-	}, nil
+	}
+	return m, describe, nil
 }
 
 // admitOtherMachines adds the token to a pool's jobs, because remote machines may not
@@ -267,8 +275,8 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 func (c *LocalCluster) admitOtherMachines(s *poolSettings) (err error) {
 	address := c.scheduler.Address()
 	if comm.IsLoopback(address) {
-		c.log.Warn("only workers on this machine can connect to the scheduler; to allow remote workers, set the scheduler's "+
-			"host, for example to 0.0.0.0",
+		c.log.Warn("only workers on this machine can connect to the scheduler; "+
+			"to allow remote workers, set the scheduler's host, for example to 0.0.0.0",
 			"manager", s.Manager, "scheduler", address)
 		return nil
 	}

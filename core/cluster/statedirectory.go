@@ -34,6 +34,7 @@ func (o *LocalOptions) awaitTurn(ctx context.Context) (end func()) {
 
 	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
+
 	directory, _ := statefile.Directory(o.Scheduler.StateDirectory) // fails only for the default directory
 	unlock, err := lockeddir.Lock(ctx, filepath.Join(directory, "starting.lock"))
 	if err != nil { // the journal has its own lock, and reports an unusable directory
@@ -53,9 +54,10 @@ func (o *LocalOptions) chooseStateDirectory(givenName string) error {
 	}
 
 	configured := o.Scheduler.StateDirectory
-	handover, cancel := context.WithTimeout(context.Background(), handoverTimeout)
+	handoverCtx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
 	defer cancel()
 
+	// Choose the first directory with a journal that is not in use, or else the first without a journal.
 	chosen := ""
 	for n := 1; ; n++ {
 		candidate := configured
@@ -63,23 +65,25 @@ func (o *LocalOptions) chooseStateDirectory(givenName string) error {
 			candidate = filepath.Join(configured, "cluster-"+strconv.Itoa(n))
 		}
 
-		kept, _, err := readIdentity(candidate, givenName, listen)
+		saved, _, err := readIdentity(candidate, givenName, listen)
 		if err != nil {
 			return err
 		}
-		address := cmp.Or(kept.Address, listen)
+
+		address := cmp.Or(saved.Address, listen)
 		directory, err := statefile.JournalDirectory(candidate, address)
 		if err != nil {
 			return err
 		}
 
-		if keepsRunning(handover, directory, address) {
+		if keepsRunning(handoverCtx, directory, address) {
 			continue
 		}
 		if pathExists(directory) {
 			chosen = candidate
 			break
 		}
+
 		chosen = cmp.Or(chosen, candidate)
 		if !pathExists(candidate) {
 			break
@@ -88,7 +92,8 @@ func (o *LocalOptions) chooseStateDirectory(givenName string) error {
 
 	if chosen != configured {
 		o.Logger.Warn("several clusters share scheduler.state-directory, so this one keeps its journal in a subdirectory; "+
-			"to control which cluster a restart continues, give each its own --name or --state-directory", "directory", chosen)
+			"to control which cluster a restart continues, give each its own --name or --state-directory",
+			"directory", chosen)
 	}
 	o.Scheduler.StateDirectory = chosen
 	return nil

@@ -25,7 +25,9 @@ const (
 // endSession stops all workers and then the scheduler.
 func (c *LocalCluster) endSession(ctx context.Context) error {
 	c.scheduler.SkipRetirement()
-	return errors.Join(c.endWorkers(ctx, c.allPools()), c.scheduler.Close(ctx))
+	workersErr := c.endWorkers(ctx, c.allPools())
+	schedulerErr := c.scheduler.Close(ctx)
+	return errors.Join(workersErr, schedulerErr)
 }
 
 // keepSession leaves the journal and the jobs on other machines to the next process. The
@@ -33,23 +35,25 @@ func (c *LocalCluster) endSession(ctx context.Context) error {
 func (c *LocalCluster) keepSession(ctx context.Context) error {
 	select {
 	case <-c.scheduler.Done(): // a client's request to shut down came first
-		if c.scheduler.Close(ctx) == nil {
+		if err := c.scheduler.Close(ctx); err == nil {
 			return c.endSession(ctx)
 		}
 	default:
 	}
 
-	var here []*workerPool
+	var localPools []*workerPool
 	for _, p := range c.allPools() {
 		if p.settings.onThisMachine() {
-			here = append(here, p)
+			localPools = append(localPools, p)
 		} else {
 			p.close()
 		}
 	}
 
-	err := c.scheduler.Suspend(ctx, cmp.Or(c.options.Worker.DeathTimeout, worker.DefaultDeathTimeout))
-	return errors.Join(err, c.endWorkers(ctx, here))
+	deathTimeout := cmp.Or(c.options.Worker.DeathTimeout, worker.DefaultDeathTimeout)
+	schedulerErr := c.scheduler.Suspend(ctx, deathTimeout)
+	workersErr := c.endWorkers(ctx, localPools)
+	return errors.Join(schedulerErr, workersErr)
 }
 
 // endWorkers stops the workers of the pools concurrently, and waits for them and for the
@@ -63,21 +67,22 @@ func (c *LocalCluster) endWorkers(ctx context.Context, pools []*workerPool) erro
 	slow := time.NewTimer(slowStop)
 	defer slow.Stop()
 
-	waiting, cancel := context.WithTimeout(ctx, closeTimeout-2*abandonAfter) // leave time to abandon unresponsive managers
+	// Leave time to abandon unresponsive managers.
+	waitCtx, cancel := context.WithTimeout(ctx, closeTimeout-2*abandonAfter)
 	defer cancel()
 
-	for waiting.Err() == nil {
+	for waitCtx.Err() == nil {
 		changed := c.changed.Next()
-		left := unendedWorkers(pools)
-		if len(left) == 0 {
+		remaining := unendedWorkers(pools)
+		if len(remaining) == 0 {
 			break
 		}
 
 		select {
 		case <-changed:
 		case <-slow.C:
-			c.logSlowWorkers(ctx, left, tasks)
-		case <-waiting.Done():
+			c.logSlowWorkers(ctx, remaining, tasks)
+		case <-waitCtx.Done():
 		}
 	}
 
@@ -91,11 +96,11 @@ func (c *LocalCluster) endWorkers(ctx context.Context, pools []*workerPool) erro
 	return errors.Join(errs...)
 }
 
-func unendedWorkers(pools []*workerPool) (left []scaling.Worker) {
+func unendedWorkers(pools []*workerPool) (remaining []scaling.Worker) {
 	for _, p := range pools {
-		left = append(left, p.snapshot().Workers...)
+		remaining = append(remaining, p.snapshot().Workers...)
 	}
-	return left
+	return remaining
 }
 
 // reportUnended returns an error listing the jobs that did not stop in time. It omits

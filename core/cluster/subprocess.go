@@ -66,7 +66,8 @@ func Subprocess(ctx context.Context, o LocalOptions) (*SubprocessCluster, error)
 // startSubprocess implements Subprocess. frozenAfter is passed to the scheduler's supervisor.
 func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Duration) (*SubprocessCluster, error) {
 	if runtime.GOOS == "windows" {
-		return nil, errors.New("cluster: worker processes are not yet supported on Windows; use cluster.Local with WorkerClass: worker.Threadpool")
+		return nil, errors.New("cluster: worker processes are not yet supported on Windows; " +
+			"use cluster.Local with WorkerClass: worker.Threadpool")
 	}
 	if !mainCalled.Load() {
 		return nil, errors.New("cluster: the scheduler and worker processes re-execute this program, so main must call " +
@@ -79,17 +80,17 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 	}
 
 	o.Manager = cmp.Or(o.Manager, subprocessManagerName)
-	complete, _, err := o.withDefaults(machine.LocalCapacity())
+	resolved, _, err := o.withDefaults(machine.LocalCapacity())
 	if err != nil {
 		return nil, err
 	}
-	if err := complete.keepIdentity(o.Name); err != nil {
+	if err := resolved.keepIdentity(o.Name); err != nil {
 		return nil, err
 	}
-	o.Name = complete.Name
+	o.Name = resolved.Name
 
 	c := &SubprocessCluster{
-		options:     complete,
+		options:     resolved,
 		frozenAfter: frozenAfter,
 		transports:  set,
 		status:      starting,
@@ -98,9 +99,9 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 
 	if err := c.start(ctx, o); err != nil {
-		refused, ok := errors.AsType[*process.StartError](err)
-		if ok && refused.Reason == process.ReasonStart && refused.Exit == nil {
-			err = refused.Err // already names the cluster and the cause
+		startErr, ok := errors.AsType[*process.StartError](err)
+		if ok && startErr.Reason == process.ReasonStart && startErr.Exit == nil {
+			err = startErr.Err // already names the cluster and the cause
 		} else {
 			err = fmt.Errorf("cluster %s failed to start: %w", o.Name, err)
 		}
@@ -122,7 +123,7 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 		c.printer = printer.New(output)
 	}
 
-	// The child creates its own and forwards to these.
+	// The child creates its own logger and output, and forwards both to this process.
 	o.Logger = nil
 	o.Plugins.Output = nil
 
@@ -130,7 +131,10 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	if err != nil {
 		return err
 	}
-	if c.dir, err = process.NewRunDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...); err != nil {
+
+	bases := process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))
+	c.dir, err = process.NewRunDir(bases...)
+	if err != nil {
 		return err
 	}
 
@@ -150,7 +154,8 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 		c.cancel(cmp.Or(c.supervisor.Err(), errEnded))
 	}()
 
-	c.client, err = gdask.NewClient(ctx, connection{c.supervisor.Snapshot().Address, c.Security(), c.transports}, gdask.ClientOptions{
+	conn := connection{address: c.supervisor.Snapshot().Address, security: c.Security(), transports: c.transports}
+	c.client, err = gdask.NewClient(ctx, conn, gdask.ClientOptions{
 		Name:             "cluster-" + o.Name,
 		NotDefault:       true,
 		ReconnectTimeout: -1,
@@ -189,9 +194,12 @@ func (c *SubprocessCluster) launch(ctx context.Context, config []byte) (supervis
 	}
 
 	spec := launch.Spec{
-		Kind: schedulerKind, Name: schedulerKind, Args: []string{schedulerKind}, // only for display in ps
-		Env: process.FullEnvironment(environ, map[string]string{process.PluginNameEnv: schedulerKind}),
-		Dir: c.dir, Logger: c.options.Logger,
+		Kind:   schedulerKind,
+		Name:   schedulerKind,
+		Args:   []string{schedulerKind}, // only for display in ps
+		Env:    process.FullEnvironment(environ, map[string]string{process.PluginNameEnv: schedulerKind}),
+		Dir:    c.dir,
+		Logger: c.options.Logger,
 	}
 	if c.printer != nil {
 		spec.Print = func(lines []string) { c.printer.Print("", lines) }
@@ -205,6 +213,7 @@ func (c *SubprocessCluster) launch(ctx context.Context, config []byte) (supervis
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
+	// The supervisor checks only processes that have started, so detect a freeze during startup here.
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
@@ -213,12 +222,11 @@ func (c *SubprocessCluster) launch(ctx context.Context, config []byte) (supervis
 		}
 	}()
 
-	err = p.Configure(ctx, config, c.options.Logger.GetLevel().String())
 	var s *runningScheduler
+	err = p.Configure(ctx, config, c.options.Logger.GetLevel().String())
 	if err == nil {
 		s, err = runScheduler(ctx, p)
 	}
-
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
@@ -254,7 +262,7 @@ func (c *SubprocessCluster) Close() error {
 	return c.closeErr
 }
 
-func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
+func (c *SubprocessCluster) shutDown(ctx context.Context, finalStatus string) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 
@@ -286,7 +294,7 @@ func (c *SubprocessCluster) shutDown(ctx context.Context, last string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.status = last
+	c.status = finalStatus
 	c.closeErr = err
 	close(c.ended)
 	return err

@@ -93,13 +93,11 @@ func (c *SubprocessCluster) WaitForWorkers(ctx context.Context, n int) error {
 // Settled blocks until every pool has reached its target size. It returns the same errors
 // as WaitForWorkers.
 func (c *SubprocessCluster) Settled(ctx context.Context) error {
-	return c.waitUntil(ctx, func(pools []scaling.Pool) bool {
-		return !slices.ContainsFunc(pools, func(p scaling.Pool) bool {
-			return len(p.Workers) != p.Target || slices.ContainsFunc(p.Workers, func(w scaling.Worker) bool {
-				return w.State != scaling.Running
-			})
-		})
-	})
+	isNotRunning := func(w scaling.Worker) bool { return w.State != scaling.Running }
+	isUnsettled := func(p scaling.Pool) bool {
+		return len(p.Workers) != p.Target || slices.ContainsFunc(p.Workers, isNotRunning)
+	}
+	return c.waitUntil(ctx, func(pools []scaling.Pool) bool { return !slices.ContainsFunc(pools, isUnsettled) })
 }
 
 // waitUntil polls the state of the pools until done returns true.
@@ -117,7 +115,7 @@ func (c *SubprocessCluster) waitUntil(ctx context.Context, done func([]scaling.P
 				}
 			}
 
-			if wait.Sleep(ctx, askInterval) != nil {
+			if err := wait.Sleep(ctx, askInterval); err != nil {
 				return ctx.Err()
 			}
 		}
@@ -129,17 +127,18 @@ func (c *SubprocessCluster) waitUntil(ctx context.Context, done func([]scaling.P
 func (c *SubprocessCluster) Logs() map[string][]string {
 	all := map[string][]string{}
 	_ = c.request(func(ctx context.Context, a gdask.Admin) error { // unresponsive components contribute no lines
-		own, err := a.ClusterLogs(ctx, 0)
-		slices.Reverse(own)
-		ofScheduler, schedulerErr := a.SchedulerLogs(ctx, 0)
-		all["Cluster"] = own
-		all["Scheduler"] = textOf(ofScheduler)
+		clusterLines, clusterErr := a.ClusterLogs(ctx, 0)
+		slices.Reverse(clusterLines)
+		all["Cluster"] = clusterLines
 
-		ofWorkers, workersErr := a.WorkerLogs(ctx, gdask.LogQuery{})
-		for address, lines := range ofWorkers {
+		schedulerLines, schedulerErr := a.SchedulerLogs(ctx, 0)
+		all["Scheduler"] = textOf(schedulerLines)
+
+		workerLines, workersErr := a.WorkerLogs(ctx, gdask.LogQuery{})
+		for address, lines := range workerLines {
 			all[address] = textOf(lines)
 		}
-		return errors.Join(err, schedulerErr, workersErr)
+		return errors.Join(clusterErr, schedulerErr, workersErr)
 	})
 
 	return all

@@ -69,7 +69,9 @@ type workerPool struct {
 	closed       bool // no further actions are started
 }
 
-func (c *LocalCluster) newWorkerPool(s poolSettings, m clustermanager.Manager, jobs clustermanager.Pool, describe describeJobs) *workerPool {
+func (c *LocalCluster) newWorkerPool(
+	s poolSettings, m clustermanager.Manager, jobs clustermanager.Pool, describe describeJobs,
+) *workerPool {
 	settings := s.size()
 	settings.TimeLimit = s.TimeLimit
 	settings.Supervised = s.isLocal()
@@ -122,7 +124,8 @@ func (p *workerPool) start() error {
 
 	if w, ok := p.manager.(clustermanager.Watcher); ok {
 		p.wg.Go(func() {
-			err := within(p.ctx, func() error { return w.Watch(p.ctx, func() { p.apply(pool.JobsChanged{}) }) })
+			onChange := func() { p.apply(pool.JobsChanged{}) }
+			err := within(p.ctx, func() error { return w.Watch(p.ctx, onChange) })
 			if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
 				err = p.settings.redactor.Error(err)
 				p.log.Warn("cluster manager watch failed, falling back to polling",
@@ -155,10 +158,11 @@ func (p *workerPool) checkJobs() {
 	if m, ok := p.manager.(clustermanager.Renderer); ok && p.log.IsDebug() {
 		err := within(ctx, func() error {
 			text, err := m.Render(ctx, p.jobs, newJob("job-1", "NAME"))
-			if err == nil {
-				p.log.Debug("rendered worker job", "pool", p.settings.Name, "text", p.settings.redactor.Text(text))
+			if err != nil {
+				return err
 			}
-			return err
+			p.log.Debug("rendered worker job", "pool", p.settings.Name, "text", p.settings.redactor.Text(text))
+			return nil
 		})
 		if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
 			p.log.Debug("failed to render worker job", "pool", p.settings.Name, "error", p.settings.redactor.Error(err))
@@ -179,7 +183,6 @@ func (p *workerPool) keepTime() {
 		if wake.IsZero() {
 			wake = time.Now().Add(time.Hour)
 		}
-
 		timer.Reset(time.Until(wake))
 
 		select {
@@ -315,14 +318,15 @@ func (p *workerPool) beginAtScheduler(a pool.Action) {
 			}
 			return pool.Chosen{Names: names}
 		})
+
 	case pool.Retire:
 		ctx, cancel := context.WithCancel(p.ctx)
 		p.stopRetiring = cancel
 
 		var kept map[string]string
-		p.call(maxRetirement, func(limit context.Context) (err error) {
+		p.call(maxRetirement, func(callCtx context.Context) (err error) {
 			defer cancel()
-			defer context.AfterFunc(limit, cancel)()
+			defer context.AfterFunc(callCtx, cancel)()
 			kept, err = p.scheduler.RetireWorkers(ctx, a.Names, a.Timeout)
 			return err
 		}, func(err error) pool.Event {
@@ -331,10 +335,13 @@ func (p *workerPool) beginAtScheduler(a pool.Action) {
 			}
 			return pool.Retired{Kept: kept}
 		})
+
 	case pool.StopRetiring:
 		p.stopRetiring()
+
 	case pool.Report:
 		p.report(a)
+
 	case pool.Gone:
 		p.journal.apply(state.WorkersGone{Names: []string{a.Worker}})
 	}
@@ -342,11 +349,14 @@ func (p *workerPool) beginAtScheduler(a pool.Action) {
 
 // call runs a function with a timeout and feeds its result to the state machine. A
 // function that ignores its context is abandoned.
-func (p *workerPool) call(limit time.Duration, call func(ctx context.Context) error, result func(error) pool.Event) {
+func (p *workerPool) call(timeout time.Duration, call func(ctx context.Context) error, result func(error) pool.Event) {
 	p.wg.Go(func() {
-		ctx, cancel := context.WithTimeoutCause(p.ctx, limit, fmt.Errorf("no response within %v", limit))
+		ctx, cancel := context.WithTimeoutCause(p.ctx, timeout, fmt.Errorf("no response within %v", timeout))
 		defer cancel()
-		p.apply(result(p.settings.redactor.Error(within(ctx, func() error { return call(ctx) }))))
+
+		err := within(ctx, func() error { return call(ctx) })
+		err = p.settings.redactor.Error(err)
+		p.apply(result(err))
 	})
 }
 
@@ -431,6 +441,7 @@ func (p *workerPool) close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
+
 	p.cancel()
 	p.wg.Wait()
 }

@@ -98,8 +98,9 @@ func (c *Controller) Decide(o Observation) Step {
 		return !slices.Contains(o.Running, name)
 	})
 	if len(expiring) > 0 && have <= o.Target { // the next decision starts their replacements
-		text := "replacing " + units.Count(len(expiring), "idle worker") + " with too little time left or too few resources for the waiting tasks"
-		return c.step(o.Target, o.Target-len(expiring), expiring, reason{tooLittleTime, text})
+		text := "replacing " + units.Count(len(expiring), "idle worker") +
+			" with too little time left or too few resources for the waiting tasks"
+		return c.step(o.Target, o.Target-len(expiring), expiring, reason{cause: tooLittleTime, text: text})
 	}
 
 	if want >= o.Target {
@@ -114,6 +115,8 @@ func (c *Controller) Decide(o Observation) Step {
 	missing := min(surplus, max(o.Target-have, 0)) // workers that have not been started yet
 	candidates := unnecessary(&o, surplus-missing)
 	closing := c.mayEnd(candidates)
+
+	// Workers above the maximum are removed immediately, even busy ones.
 	if excess := o.Target - missing - c.maximum; len(closing) < excess {
 		closing = slices.Concat(candidates, o.Load.Others)
 		closing = closing[:min(excess, len(closing))]
@@ -125,8 +128,9 @@ func (c *Controller) Decide(o Observation) Step {
 		c.waitCount.workersEnd()
 	}
 
-	return c.step(o.Target, o.Target-missing-len(closing), closing,
-		c.explainSurplus(&o, missing, len(candidates), closing))
+	target := o.Target - missing - len(closing)
+	explanation := c.explainSurplus(&o, missing, len(candidates), closing)
+	return c.step(o.Target, target, closing, explanation)
 }
 
 // mayEnd updates the count of consecutive decisions in which each worker was unneeded,

@@ -49,10 +49,9 @@ func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 	}
 
 	threads := max(w.Threads, 1)
-	minimum = o.Minimum
-	maximum = noMaximum
-	minimum = max(minimum, divideUp(int64(o.MinimumCores), int64(threads)))
+	minimum = max(o.Minimum, divideUp(int64(o.MinimumCores), int64(threads)))
 
+	maximum = noMaximum
 	if o.Maximum > 0 {
 		maximum = o.Maximum
 	}
@@ -85,14 +84,22 @@ func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 }
 
 func checkNumbers(o scaling.Adaptive) error {
-	for _, f := range []struct {
+	fields := []struct {
 		name  string
 		value int64
 	}{
-		{"minimum", int64(o.Minimum)}, {"maximum", int64(o.Maximum)}, {"minimum_cores", int64(o.MinimumCores)}, {"maximum_cores", int64(o.MaximumCores)},
-		{"minimum_memory", o.MinimumMemory}, {"maximum_memory", o.MaximumMemory},
-		{"interval", int64(o.Interval)}, {"target_duration", int64(o.TargetDuration)}, {"wait_count", int64(o.WaitCount)},
-	} {
+		{"minimum", int64(o.Minimum)},
+		{"maximum", int64(o.Maximum)},
+		{"minimum_cores", int64(o.MinimumCores)},
+		{"maximum_cores", int64(o.MaximumCores)},
+		{"minimum_memory", o.MinimumMemory},
+		{"maximum_memory", o.MaximumMemory},
+		{"interval", int64(o.Interval)},
+		{"target_duration", int64(o.TargetDuration)},
+		{"wait_count", int64(o.WaitCount)},
+	}
+
+	for _, f := range fields {
 		if f.value < 0 {
 			return fmt.Errorf("%s must not be negative; omit it to use the default", f.name)
 		}
@@ -102,7 +109,8 @@ func checkNumbers(o scaling.Adaptive) error {
 
 func checkMemory(o scaling.Adaptive, w Worker) error {
 	if w.Memory == 0 && (o.MinimumMemory > 0 || o.MaximumMemory > 0) {
-		return errors.New("cannot scale by memory because the workers have no memory limit; set a limit or specify worker counts")
+		return errors.New("cannot scale by memory because the workers have no memory limit; " +
+			"set a limit or specify worker counts")
 	}
 	return nil
 }

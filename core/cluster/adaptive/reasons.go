@@ -39,21 +39,22 @@ func (c *Controller) explainEnough(l *state.PoolLoad, have, want int) reason {
 	case have == want && l.Unsuited != "" && l.Waiting == 0:
 		return reason{unsuited, "no pool can run the waiting tasks: they need " + l.Unsuited}
 	case needed > want:
-		return reason{atMaximum, fmt.Sprintf("%s; %s would finish it in %s, but the maximum is %d", describeWork(l, have),
-			units.Count(needed, "worker"), timeOn(l, needed), c.maximum)}
+		text := fmt.Sprintf("%s; %s would finish it in %s, but the maximum is %d",
+			describeWork(l, have), units.Count(needed, "worker"), timeOn(l, needed), c.maximum)
+		return reason{atMaximum, text}
 	case needed < want:
 		return reason{forMinimum, "the minimum is " + units.Count(want, "worker")}
 	case want == 0:
 		return reason{noWork, "no pending work"}
 	case memoryIsFull(l) && want == 2*l.Joined:
-		return reason{forMemory, fmt.Sprintf("results use %d%% of worker memory; doubling the worker count",
-			100*l.Nbytes/l.MemoryLimit)}
+		percent := 100 * l.Nbytes / l.MemoryLimit
+		return reason{forMemory, fmt.Sprintf("results use %d%% of worker memory; doubling the worker count", percent)}
 	case want == have:
 		return reason{forWork, fmt.Sprintf("%s; no more workers needed", describeWork(l, have))}
 	}
 
-	return reason{forWork, fmt.Sprintf("%s; %s can finish it in %s",
-		describeWork(l, have), units.Count(want, "worker"), timeOn(l, want))}
+	text := fmt.Sprintf("%s; %s can finish it in %s", describeWork(l, have), units.Count(want, "worker"), timeOn(l, want))
+	return reason{forWork, text}
 }
 
 // describeWork returns a summary such as "12 tasks waiting, estimated 40s of work on 2 workers".
@@ -86,13 +87,13 @@ func (c *Controller) explainSurplus(o *Observation, missing, unnecessary int, cl
 	case len(closing) > 0 && o.Target > c.maximum:
 		return reason{atMaximum, "the maximum is " + units.Count(c.maximum, "worker")}
 	case len(closing) > 0:
-		return reason{idleForLong, fmt.Sprintf("%s; unneeded for %v: %s",
-			need, time.Duration(c.waitCount.current)*c.options.Interval, strings.Join(closing, ", "))}
+		idleTime := time.Duration(c.waitCount.current) * c.options.Interval
+		return reason{idleForLong, fmt.Sprintf("%s; unneeded for %v: %s", need, idleTime, strings.Join(closing, ", "))}
 	case missing > 0:
 		return reason{idleForLong, fmt.Sprintf("%s; no longer trying to start %s", need, units.Count(missing, "worker"))}
 	case unnecessary > 0:
-		return reason{idleForNow, fmt.Sprintf("%s; %s will be stopped unless the load increases",
-			need, units.Count(unnecessary, "worker"))}
+		text := fmt.Sprintf("%s; %s will be stopped unless the load increases", need, units.Count(unnecessary, "worker"))
+		return reason{idleForNow, text}
 	case o.Load.Idle > len(o.Load.Closable):
 		return reason{holdData, need + ", but the idle workers hold results that do not fit on other workers"}
 	}

@@ -8,9 +8,10 @@ const maxRaise = 32
 // workers are needed again soon after a scale-down. It halves after a long period without
 // that happening.
 type waitCount struct {
-	minimum, current int // minimum is the configured value
-	sinceEnd         int // decisions since the last scale-down; 0 if none
-	sinceChange      int // decisions since the count last changed
+	minimum     int // the configured value
+	current     int
+	sinceEnd    int // decisions since the last scale-down; 0 if none
+	sinceChange int // decisions since the count last changed
 }
 
 // countDecision must be called for each decision, before the other methods.

@@ -31,8 +31,8 @@ func (p *Pool) deadline(w *worker) (end time.Time, lead time.Duration) {
 
 	// Stagger the retirement of workers that started together. Multiples of the golden
 	// ratio are evenly distributed.
-	_, part := math.Modf(float64(w.number) * math.Phi)
-	return end, lead + time.Duration(part*float64(lead))
+	_, fraction := math.Modf(float64(w.number) * math.Phi)
+	return end, lead + time.Duration(fraction*float64(lead))
 }
 
 // isExpiring reports whether a worker is close enough to its deadline to need a replacement.
@@ -85,6 +85,7 @@ func (p *Pool) warnOfShortTime(length time.Duration) {
 		return
 	}
 	p.warnedOfTime = true
-	p.log(Warn, "workers reach their time limit and are replaced after about %s; if this is unintended, increase the time limit",
+	p.log(Warn, "workers reach their time limit and are replaced after about %s; "+
+		"if this is unintended, increase the time limit",
 		units.FormatDuration(length.Round(10*time.Second)))
 }

@@ -34,11 +34,12 @@ type Connected struct{ Workers []Member }
 
 // Member is a worker that is connected to the scheduler.
 type Member struct {
-	Name, Address string
-	Pid           int
-	Ready         bool // accepts tasks and data
-	Preparing     bool // not connected yet: its nanny is setting up plugins, which can be slow
-	MemoryLimit   int64
+	Name        string
+	Address     string
+	Pid         int
+	Ready       bool // accepts tasks and data
+	Preparing   bool // not connected yet: its nanny is setting up plugins, which can be slow
+	MemoryLimit int64
 }
 
 // RetiredByClient names workers that the scheduler retired at a client's request. They

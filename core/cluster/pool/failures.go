@@ -24,31 +24,31 @@ type failures struct {
 
 // countFailure records a worker's unexpected exit. w is nil if the manager rejected the job.
 func (p *Pool) countFailure(w *worker, reason string) {
-	f := &p.failure
-	if f.paused || (w != nil && f.count > 0 && w.attempt <= f.attempt) {
+	failure := &p.failure
+	if failure.paused || (w != nil && failure.count > 0 && w.attempt <= failure.attempt) {
 		return
 	}
 
 	if p.hasStableWorker(w) {
-		f.count = 0
+		failure.count = 0
 	}
 
-	f.count++
-	f.attempt = p.attempt
-	f.text = reason
+	failure.count++
+	failure.attempt = p.attempt
+	failure.text = reason
 
-	delay := replaceBackoff.Delay(f.count - 1)
-	if f.count == 1 && w != nil && !w.joined.IsZero() {
+	delay := replaceBackoff.Delay(failure.count - 1)
+	if failure.count == 1 && w != nil && !w.joined.IsZero() {
 		delay = 0 // the worker had joined, so its replacement should too
 	}
-	f.retry = p.now.Add(delay)
+	failure.retry = p.now.Add(delay)
 
-	if f.count < maxFailures {
+	if failure.count < maxFailures {
 		p.log(Warn, "%s", reason)
 		return
 	}
 
-	f.paused = true
+	failure.paused = true
 	for _, w := range p.workers {
 		if !w.submitted && w.stage == needed {
 			p.end(w, "pool is paused")
@@ -73,8 +73,8 @@ func (p *Pool) hasStableWorker(w *worker) bool {
 	stable := func(w *worker) bool {
 		return w.attempt > p.failure.attempt && !w.joined.IsZero() && p.now.Sub(w.joined) >= stableTime
 	}
-	for _, x := range p.workers {
-		if x.connected() && stable(x) {
+	for _, other := range p.workers {
+		if other.connected() && stable(other) {
 			return true
 		}
 	}
@@ -94,8 +94,8 @@ func (e LogRead) apply(p *Pool) {
 }
 
 func (p *Pool) reportPause() {
-	p.failure.text = fmt.Sprintf("stopped starting workers after %d consecutive failures; scale the pool to retry; last failure: %s",
-		maxFailures, p.failure.text)
+	p.failure.text = fmt.Sprintf("stopped starting workers after %d consecutive failures; "+
+		"scale the pool to retry; last failure: %s", maxFailures, p.failure.text)
 	p.log(Error, "%s", p.failure.text)
 }
 

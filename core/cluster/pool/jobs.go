@@ -10,8 +10,9 @@ import (
 
 // listJobs requests the state of all jobs, both periodically and whenever it may have changed.
 func (p *Pool) listJobs() {
-	if (len(p.workers) == 0 && len(p.unknownJobs) == 0 && !p.list.wanted) ||
-		(!p.list.wanted && p.settings.ListInterval == 0) {
+	hasJobs := len(p.workers) > 0 || len(p.unknownJobs) > 0
+	polling := hasJobs && p.settings.ListInterval != 0
+	if !polling && !p.list.wanted {
 		return
 	}
 	if !p.list.ready(p) {
@@ -36,7 +37,9 @@ const (
 )
 
 func (p *Pool) listInterval() time.Duration {
-	isEnding := func(w *worker) bool { return w.stage == ending || (!w.lost.IsZero() && p.now.Sub(w.lost) < endingTime) }
+	isEnding := func(w *worker) bool {
+		return w.stage == ending || (!w.lost.IsZero() && p.now.Sub(w.lost) < endingTime)
+	}
 	if slices.ContainsFunc(p.workers, isEnding) {
 		return min(endingInterval, p.settings.ListInterval)
 	}
@@ -91,6 +94,7 @@ func (e Listed) apply(p *Pool) {
 		}
 	}
 
+	// The remaining jobs belong to no worker.
 	p.unknownJobs = p.unknownJobs[:0]
 	for id, j := range jobs {
 		if j.State != clustermanager.Ended {
@@ -115,7 +119,7 @@ func (p *Pool) jobLives(w *worker, j clustermanager.JobStatus) {
 // jobEnded removes a worker whose job has finished. The worker is replaced unless its
 // exit was requested.
 func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
-	wanted := w.stage == ending
+	requested := w.stage == ending
 	staying := w.stage == needed && !p.isExpiring(w)
 	w.stage = ended
 	w.endedAt = p.now
@@ -127,14 +131,14 @@ func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
 		j.Cause = clustermanager.TimeLimit
 	}
 	if !w.joined.IsZero() {
-		p.do(Report{Worker: w.member, Job: j, Expected: wanted || isExpected(j.Cause)})
+		p.do(Report{Worker: w.member, Job: j, Expected: requested || isExpected(j.Cause)})
 	}
 	if w.isAway() {
 		p.do(Gone{Worker: w.name})
 	}
 
 	switch {
-	case wanted:
+	case requested:
 		p.log(Info, "worker %s exited: %s", w.name, w.reason)
 	case w.isAway():
 		p.log(Info, "worker %s did not survive the restart: %s", w.name, describeEnd(j))
@@ -164,7 +168,8 @@ func (p *Pool) forgetEnded() {
 // isExpected reports whether a job finished for a reason unrelated to its worker's tasks.
 func isExpected(c clustermanager.Cause) bool {
 	switch c {
-	case clustermanager.Succeeded, clustermanager.Cancelled, clustermanager.TimeLimit, clustermanager.NodeLost, clustermanager.Preempted:
+	case clustermanager.Succeeded, clustermanager.Cancelled, clustermanager.TimeLimit,
+		clustermanager.NodeLost, clustermanager.Preempted:
 		return true
 	case clustermanager.Failed, clustermanager.OutOfMemory:
 	}
@@ -199,12 +204,15 @@ func (p *Pool) replaceUnconnected() {
 
 func (e RetiredByClient) apply(p *Pool) {
 	for _, name := range e.Names {
-		if w := p.find(name); w != nil && w.stage == needed {
-			if !p.isExpiring(w) {
-				p.setTarget(max(0, p.target-1), fmt.Sprintf("a client retired worker %s", name))
-			}
-			p.end(w, "retired by a client")
+		w := p.find(name)
+		if w == nil || w.stage != needed {
+			continue
 		}
+
+		if !p.isExpiring(w) {
+			p.setTarget(max(0, p.target-1), fmt.Sprintf("a client retired worker %s", name))
+		}
+		p.end(w, "retired by a client")
 	}
 }
 
@@ -226,8 +234,12 @@ func (p *Pool) cancelJobs() {
 
 	var ids []string
 	for _, w := range p.workers {
-		unknown := !w.submitted && p.submit.busy // the submission could arrive after the cancellation
-		if w.stage == ending && !unknown && (w.cancelled.IsZero() || p.reached(w.cancelled.Add(p.grace+repeatDelay))) {
+		submitting := !w.submitted && p.submit.busy // the submission could arrive after the cancellation
+		if w.stage != ending || submitting {
+			continue
+		}
+
+		if w.cancelled.IsZero() || p.reached(w.cancelled.Add(p.grace+repeatDelay)) {
 			w.cancelled = p.now
 			ids = append(ids, w.job.ID)
 		}
@@ -275,7 +287,8 @@ func (e Cancelled) apply(p *Pool) {
 // succeeded, since the backend is probably unavailable. Any job that started despite the
 // errors exits when its worker cannot reach the scheduler.
 func (p *Pool) giveUp() {
-	if !p.closing || p.answered || slices.ContainsFunc(p.workers, func(w *worker) bool { return !w.joined.IsZero() }) {
+	hasJoined := func(w *worker) bool { return !w.joined.IsZero() }
+	if !p.closing || p.answered || slices.ContainsFunc(p.workers, hasJoined) {
 		return
 	}
 

@@ -102,7 +102,8 @@ func (s Settings) Workers(t scaling.Target) (int, error) {
 
 	if t.Memory > 0 {
 		if s.Memory <= 0 {
-			return 0, errors.New("cannot scale by memory because the workers have no memory limit; set a limit, or scale by workers or cores")
+			return 0, errors.New("cannot scale by memory because the workers have no memory limit; " +
+				"set a limit, or scale by workers or cores")
 		}
 		n = max(n, divideUp(t.Memory, s.Memory))
 	}
@@ -189,6 +190,7 @@ func (p *Pool) Apply(now time.Time, e Event) []Action {
 	p.now = now
 	p.wake = time.Time{}
 	p.actions = nil
+
 	e.apply(p)
 	p.awaiting = p.awaitsWorkers()
 

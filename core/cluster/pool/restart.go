@@ -68,14 +68,14 @@ func (e Restore) apply(p *Pool) {
 	}
 
 	for _, j := range e.Jobs {
+		if e.Exited && j.Ending {
+			continue
+		}
+
 		w := &worker{
 			name:   WorkerName(p.settings.Name, j.Worker),
 			number: j.Worker,
 			job:    clustermanager.JobStatus{ID: j.ID},
-		}
-
-		if e.Exited && j.Ending {
-			continue
 		}
 
 		if !e.Exited {

@@ -83,13 +83,14 @@ func (e Submitted) apply(p *Pool) {
 	}
 
 	p.answered = true
+
 	accepted := make(map[string]bool, len(p.submitting))
 	for _, j := range p.submitting {
 		accepted[j.ID] = true
 	}
-
 	for _, w := range p.workers {
 		w.submitted = w.submitted || accepted[w.job.ID]
 	}
+
 	p.list.next = p.now // fetch their state right away
 }

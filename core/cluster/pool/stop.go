@@ -25,8 +25,8 @@ func (p *Pool) endSurplus() {
 		}
 		return
 	}
-	slices.SortStableFunc(staying, compareProgress)
 
+	slices.SortStableFunc(staying, compareProgress)
 	for _, w := range staying {
 		if surplus == 0 || w.connected() {
 			break
@@ -51,6 +51,7 @@ func (p *Pool) endSurplus() {
 
 func (p *Pool) endAll() {
 	p.stopRetiring()
+
 	reason := "stopping all workers"
 	if p.closing {
 		reason = "cluster is closing"

@@ -49,10 +49,10 @@ func (w *worker) connected() bool { return !w.joined.IsZero() && w.lost.IsZero()
 // scheduler are skipped.
 func (p *Pool) addWorker() {
 	n := 0
-	for at, w := range p.workers {
+	for i, w := range p.workers {
 		for ; n < w.number; n++ {
 			if p.isFree(n) {
-				p.insertWorker(at, n)
+				p.insertWorker(i, n)
 				return
 			}
 		}
@@ -74,14 +74,14 @@ func (p *Pool) isFree(number int) bool {
 // jobPrefix precedes the number in a job's ID.
 const jobPrefix = "job-"
 
-func (p *Pool) insertWorker(at, number int) {
+func (p *Pool) insertWorker(index, number int) {
 	p.jobs++
 	w := &worker{
 		name:   WorkerName(p.settings.Name, number),
 		number: number,
 		job:    clustermanager.JobStatus{ID: jobPrefix + strconv.Itoa(p.jobs)},
 	}
-	p.workers = slices.Insert(p.workers, at, w)
+	p.workers = slices.Insert(p.workers, index, w)
 	p.latest[w.name] = w.job.ID
 }
 
