@@ -25,9 +25,11 @@ const checksumPrefix = "sha256:"
 // file and the plugin directories, so that jobs follow upgrades. read returns parts of
 // the file, and is nil if this machine cannot send it. See [WorkerClasses.JoinCluster]
 // for the job's side.
-func (c *WorkerClasses) PluginForJob(m *delivery.Find) (plugin *delivery.Plugin, read func(offset int64, size int) ([]byte, error)) {
+func (c *WorkerClasses) PluginForJob(
+	request *delivery.Find,
+) (plugin *delivery.Plugin, read func(offset int64, size int) ([]byte, error)) {
 	plugin = &delivery.Plugin{Pinned: true}
-	b, err := c.chooseBuild(m, plugin)
+	b, err := c.chooseBuild(request, plugin)
 	if err != nil {
 		plugin.Problem = err.Error()
 	}
@@ -36,68 +38,69 @@ func (c *WorkerClasses) PluginForJob(m *delivery.Find) (plugin *delivery.Plugin,
 	}
 
 	plugin.Executable = b.Executable
-	plugin.Executable.Name = pluginhandshake.BinaryName(pluginhandshake.KindWorker, m.Class)
+	plugin.Executable.Name = pluginhandshake.BinaryName(pluginhandshake.KindWorker, request.Class)
 	return plugin, b.read
 }
 
 // chooseBuild returns the file for a job, or nil if there is none. In either case, it
 // records in plugin what the job is allowed to run.
-func (c *WorkerClasses) chooseBuild(m *delivery.Find, plugin *delivery.Plugin) (*build, error) {
+func (c *WorkerClasses) chooseBuild(request *delivery.Find, plugin *delivery.Plugin) (*build, error) {
 	lock, err := c.settings.readLock()
 	if err != nil {
 		return nil, err
 	}
 
-	platform := m.OS + "/" + m.Arch
-	locked := lock.Plugins[lockfile.Key(pluginhandshake.KindWorker, m.Class)].Files
-	own, ownErr := c.ownBuild(m)
-	if own == nil && ownErr == nil {
+	platform := request.OS + "/" + request.Arch
+	locked := lock.Plugins[lockfile.Key(pluginhandshake.KindWorker, request.Class)].Files
+	local, localErr := c.ownBuild(request)
+	if local == nil && localErr == nil {
 		plugin.Pinned = false
 		return nil, nil
 	}
 
-	if checksum := c.classes[m.Class].Checksum; checksum != "" {
+	// A checksum in the settings takes precedence over the lock file.
+	if checksum := c.classes[request.Class].Checksum; checksum != "" {
 		plugin.Executable.ID = idOf(checksum)
-		return c.configuredBuild(m, plugin.Executable.ID, own, ownErr)
+		return c.configuredBuild(request, plugin.Executable.ID, local, localErr)
 	}
 
 	entry, ok := locked[platform]
-	if !ok && own != nil && own.runsOn(platform) { // a script is locked only for the platform that installed it
+	if !ok && local != nil && local.runsOn(platform) { // a script is locked only for the platform that installed it
 		entry, ok = locked[lockfile.Platform()]
 	}
 
 	switch {
 	case ok:
 		plugin.Executable.ID = idOf(entry.Checksum)
-		return c.lockedBuild(m, entry, own, ownErr)
-	case len(locked) > 0 && (own == nil || !own.runsOn(platform)):
+		return c.lockedBuild(request, entry, local, localErr)
+	case len(locked) > 0 && (local == nil || !local.runsOn(platform)):
 		return nil, errors.New(c.settings.noBuild(platform, slices.Sorted(maps.Keys(locked))))
-	case own != nil && c.settings.Strict:
-		return nil, strictError(catalog.Entry{Kind: pluginhandshake.KindWorker, Name: m.Class, Path: own.path})
+	case local != nil && c.settings.Strict:
+		return nil, strictError(catalog.Entry{Kind: pluginhandshake.KindWorker, Name: request.Class, Path: local.path})
 	}
 
+	// Nothing pins the class, so offer this machine's file if the job can run it.
 	plugin.Pinned = false
-
 	switch {
-	case errors.Is(ownErr, catalog.ErrNotFound):
+	case errors.Is(localErr, catalog.ErrNotFound):
 		return nil, nil
-	case own == nil:
-		return nil, fmt.Errorf("on the cluster's machine: %w", ownErr)
-	case !own.runsOn(platform):
+	case local == nil:
+		return nil, fmt.Errorf("on the cluster's machine: %w", localErr)
+	case !local.runsOn(platform):
 		return nil, fmt.Errorf("this machine is %s, but the cluster's %s is built for %s/%s; on the cluster's machine, run "+
 			"\"%s %[2]s\" and then \"%[5]s --platform %[1]s FILE\" with a build for this machine",
-			platform, own.path, own.OS, own.Arch, c.settings.installCommand())
+			platform, local.path, local.OS, local.Arch, c.settings.installCommand())
 	}
 
-	return own, nil
+	return local, nil
 }
 
 // ownBuild returns the file that this machine would run for a job's class. Both results
 // are nil if the class is built in.
-func (c *WorkerClasses) ownBuild(m *delivery.Find) (*build, error) {
+func (c *WorkerClasses) ownBuild(request *delivery.Find) (*build, error) {
 	search := c.catalog
-	search.Versions = map[string]string{m.Class: m.Version} // pools may differ
-	e, err := search.Resolve(m.Class)
+	search.Versions = map[string]string{request.Class: request.Version} // pools may differ
+	e, err := search.Resolve(request.Class)
 	if err != nil || e.Builtin {
 		return nil, err
 	}
@@ -105,41 +108,46 @@ func (c *WorkerClasses) ownBuild(m *delivery.Find) (*build, error) {
 }
 
 // configuredBuild returns the file that matches the checksum in a class's settings.
-func (c *WorkerClasses) configuredBuild(m *delivery.Find, id string, own *build, ownErr error) (*build, error) {
-	platform := m.OS + "/" + m.Arch
-	key := "plugins.worker." + m.Class + ".checksum"
+func (c *WorkerClasses) configuredBuild(
+	request *delivery.Find, id string, local *build, localErr error,
+) (*build, error) {
+	platform := request.OS + "/" + request.Arch
+	key := "plugins.worker." + request.Class + ".checksum"
 	switch {
-	case own == nil:
-		return nil, fmt.Errorf("no file matches %s, and on the cluster's machine: %w", key, ownErr)
-	case own.ID != id:
+	case local == nil:
+		return nil, fmt.Errorf("no file matches %s, and on the cluster's machine: %w", key, localErr)
+	case local.ID != id:
 		return nil, fmt.Errorf("no file matches %s, not even the cluster's %s; restore that file or change the key",
-			key, own.path)
-	case !own.runsOn(platform):
-		return nil, fmt.Errorf("this machine is %s, but %s pins a build for %s/%s; on the cluster's machine, remove that key, and run "+
+			key, local.path)
+	case !local.runsOn(platform):
+		return nil, fmt.Errorf("this machine is %s, but %s pins a build for %s/%s; "+
+			"on the cluster's machine, remove that key, and run "+
 			"\"%s %s\" and then \"%[5]s --platform %[1]s FILE\" with a build for this machine",
-			platform, key, own.OS, own.Arch, c.settings.installCommand(), own.path)
+			platform, key, local.OS, local.Arch, c.settings.installCommand(), local.path)
 	}
 
-	return own, nil
+	return local, nil
 }
 
 // lockedBuild returns the file that matches a lock file entry. It is this machine's own,
 // one that was installed for the job's platform, or the entry's source.
-func (c *WorkerClasses) lockedBuild(m *delivery.Find, entry lockfile.Binary, own *build, ownErr error) (*build, error) {
-	platform := m.OS + "/" + m.Arch
+func (c *WorkerClasses) lockedBuild(
+	request *delivery.Find, entry lockfile.Binary, local *build, localErr error,
+) (*build, error) {
+	platform := request.OS + "/" + request.Arch
 	id := idOf(entry.Checksum)
 	switch {
-	case own != nil && own.ID == id:
-		return own, nil
-	case own != nil && platform == lockfile.Platform():
-		return nil, fmt.Errorf("on the cluster's machine: %s", c.settings.Mismatch(own.path))
+	case local != nil && local.ID == id:
+		return local, nil
+	case local != nil && platform == lockfile.Platform():
+		return nil, fmt.Errorf("on the cluster's machine: %s", c.settings.Mismatch(local.path))
 	case platform == lockfile.Platform():
-		return nil, fmt.Errorf("on the cluster's machine: %w", ownErr)
+		return nil, fmt.Errorf("on the cluster's machine: %w", localErr)
 	}
 
 	var paths []string
 	for _, dir := range c.Directories() {
-		paths = append(paths, lockfile.BuildPath(dir, platform, pluginhandshake.KindWorker, m.Class))
+		paths = append(paths, lockfile.BuildPath(dir, platform, pluginhandshake.KindWorker, request.Class))
 	}
 
 	source := string(entry.Source)
@@ -153,8 +161,9 @@ func (c *WorkerClasses) lockedBuild(m *delivery.Find, entry lockfile.Binary, own
 		}
 	}
 
-	return nil, fmt.Errorf("this machine is %s, and the cluster's machine (%s) has not installed the build that %s locks for it; "+
-		"run \"%s --platform %[1]s\" there", platform, lockfile.Platform(), c.settings.LockFile, c.settings.installCommand())
+	return nil, fmt.Errorf("this machine is %s, and the cluster's machine (%s) has not installed the build "+
+		"that %s locks for it; run \"%s --platform %[1]s\" there",
+		platform, lockfile.Platform(), c.settings.LockFile, c.settings.installCommand())
 }
 
 // idOf returns the program ID of a file with the given checksum.
@@ -205,19 +214,19 @@ type builds struct {
 }
 
 // at returns the executable at path.
-func (all *builds) at(path string) (*build, error) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
+func (c *builds) at(path string) (*build, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-	file, err := os.Stat(path)
+	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
 
-	if b := all.byPath[path]; b != nil && b.is(file) {
+	if b := c.byPath[path]; b != nil && b.is(info) {
 		return b, nil
 	}
-	if !file.Mode().IsRegular() {
+	if !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
 
@@ -228,22 +237,23 @@ func (all *builds) at(path string) (*build, error) {
 	defer func() { _ = f.Close() }()
 
 	b := &build{path: path}
-	if b.file, err = f.Stat(); err == nil { // the file may have been replaced since the first call
-		b.OS, b.Arch, err = program.Platform(f)
-	}
-	if err == nil {
-		b.ID, err = program.Hash(f)
-	}
-
+	b.file, err = f.Stat() // the file may have been replaced since the first call
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-
-	b.Size = b.file.Size()
-	if all.byPath == nil {
-		all.byPath = map[string]*build{}
+	b.OS, b.Arch, err = program.Platform(f)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+	b.ID, err = program.Hash(f)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	b.Size = b.file.Size()
 
-	all.byPath[path] = b
+	if c.byPath == nil {
+		c.byPath = map[string]*build{}
+	}
+	c.byPath[path] = b
 	return b, nil
 }

@@ -13,7 +13,9 @@ import (
 // RuntimesWithoutClientCode returns the value for o.Runtimes that turns off Python and commands,
 // whose tasks carry their code, unless the class or the options ask for them. Such a limit also
 // binds the nanny, and plugins of earlier releases.
-func (c *WorkerClasses) RuntimesWithoutClientCode(ctx context.Context, class string, o worker.StartOptions) ([]string, error) {
+func (c *WorkerClasses) RuntimesWithoutClientCode(
+	ctx context.Context, class string, o worker.StartOptions,
+) ([]string, error) {
 	plugin, err := c.catalog.Resolve(class)
 	if err != nil {
 		return nil, err
@@ -28,6 +30,7 @@ func (c *WorkerClasses) RuntimesWithoutClientCode(ctx context.Context, class str
 	if err != nil {
 		return nil, err
 	}
+
 	kept := slices.DeleteFunc(slices.Clone(d.Runtimes), func(name string) bool {
 		return name == pythonRuntime || name == command.Runtime
 	})

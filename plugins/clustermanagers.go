@@ -69,43 +69,45 @@ func (c *ClusterManagers) Validate(ctx context.Context, name string) error {
 // A plugin is restarted if its process exits. Calls wait for the restart until their
 // context is done.
 func (c *ClusterManagers) Manager(ctx context.Context, name string) (clustermanager.Manager, error) {
-	e, err := c.catalog.Resolve(name)
+	plugin, err := c.catalog.Resolve(name)
 	if err != nil {
 		return nil, err
 	}
 
 	for {
-		s, first, err := c.begin(e.Name)
+		startup, first, err := c.begin(plugin.Name)
 		if err != nil {
 			return nil, err
 		}
 
 		if first {
-			starting, cancel := context.WithCancel(ctx)
+			startCtx, cancel := context.WithCancel(ctx)
 			stop := context.AfterFunc(c.closing, cancel) //nolint:contextcheck // Close also aborts startup
-			s.manager, s.err = c.start(starting, e)
+			startup.manager, startup.err = c.start(startCtx, plugin)
 			stop()
 			cancel()
 
-			if s.err != nil { // let the next caller retry
+			if startup.err != nil { // let the next caller retry
 				c.mu.Lock()
-				delete(c.starts, e.Name)
+				delete(c.starts, plugin.Name)
 				c.mu.Unlock()
 			}
 
-			close(s.done)
-			return s.manager, s.err
+			close(startup.done)
+			return startup.manager, startup.err
 		}
 
 		select {
-		case <-s.done:
+		case <-startup.done:
 		case <-ctx.Done():
 			return nil, fmt.Errorf("cluster manager %s has not started yet: %w", name, context.Cause(ctx))
 		}
 
-		if s.err == nil || (!errors.Is(s.err, context.Canceled) && !errors.Is(s.err, context.DeadlineExceeded)) {
-			return s.manager, s.err
-		} // the first caller gave up, so retry
+		// Retry only if the caller that was starting the manager gave up.
+		abandoned := errors.Is(startup.err, context.Canceled) || errors.Is(startup.err, context.DeadlineExceeded)
+		if !abandoned {
+			return startup.manager, startup.err
+		}
 	}
 }
 
@@ -231,5 +233,6 @@ func (c *ClusterManagers) Close(ctx context.Context) error {
 	c.mu.Unlock()
 
 	c.readers.Wait()
-	return errors.Join(append(all, c.close(ctx))...)
+	all = append(all, c.close(ctx))
+	return errors.Join(all...)
 }

@@ -169,7 +169,7 @@ func (c *CommPlugins) transport(e catalog.Entry) (comm.Transport, error) {
 	}
 
 	plugin := commplugin.New(s)
-	f := foundProtocol{plugin, pluginsocket.NewTransport(e.Name, plugin.Connect)}
+	f := foundProtocol{plugin: plugin, transport: pluginsocket.NewTransport(e.Name, plugin.Connect)}
 	c.found[e.Name] = f
 	return f.transport, nil
 }
@@ -270,7 +270,8 @@ func (c *CommPlugins) Close(ctx context.Context) error {
 	for i, p := range plugins {
 		closing.Go(func() { errs[i] = p.Close(ctx) })
 	}
-
 	closing.Wait()
-	return errors.Join(append(errs, c.close(ctx))...)
+
+	errs = append(errs, c.close(ctx))
+	return errors.Join(errs...)
 }

@@ -25,6 +25,7 @@ func (l *launcher[C]) Describe(ctx context.Context, e catalog.Entry) (*pluginv1.
 	if err != nil {
 		return nil, err
 	}
+
 	if spec.StartTimeout <= 0 {
 		spec.StartTimeout = describeTimeout
 	}
@@ -124,18 +125,22 @@ type knownDescription struct {
 }
 
 // of returns the description of the named plugin at path, calling query if it is not cached.
-func (v *descriptions) of(path, name string, query func() (*pluginv1.DescribeResponse, error)) (*pluginv1.DescribeResponse, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (c *descriptions) of(
+	path, name string, query func() (*pluginv1.DescribeResponse, error),
+) (*pluginv1.DescribeResponse, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-	file, err := os.Stat(path)
+	info, err := os.Stat(path)
 	if err != nil {
 		return query() // its error explains a missing file better
 	}
 
-	k, ok := v.known[[2]string{path, name}]
-	if ok && os.SameFile(k.file, file) && k.file.ModTime().Equal(file.ModTime()) && k.file.Size() == file.Size() {
-		return k.description, nil
+	key := [2]string{path, name}
+	cached, ok := c.known[key]
+	if ok && os.SameFile(cached.file, info) &&
+		cached.file.ModTime().Equal(info.ModTime()) && cached.file.Size() == info.Size() {
+		return cached.description, nil
 	}
 
 	d, err := query()
@@ -143,10 +148,9 @@ func (v *descriptions) of(path, name string, query func() (*pluginv1.DescribeRes
 		return nil, err
 	}
 
-	if v.known == nil {
-		v.known = map[[2]string]knownDescription{}
+	if c.known == nil {
+		c.known = map[[2]string]knownDescription{}
 	}
-
-	v.known[[2]string{path, name}] = knownDescription{file, d}
+	c.known[key] = knownDescription{file: info, description: d}
 	return d, nil
 }

@@ -41,7 +41,8 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 		return fmt.Errorf("%w; jobs need this plugin to reach the scheduler, so it must be installed on each machine", err)
 	}
 
-	if !pluginhandshake.ValidName(class) || (slices.Contains(c.catalog.Builtins, class) && !c.catalog.Override[class]) {
+	isBuiltin := slices.Contains(c.catalog.Builtins, class) && !c.catalog.Override[class]
+	if isBuiltin || !pluginhandshake.ValidName(class) {
 		return nil
 	}
 
@@ -49,9 +50,9 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 	if command := c.catalog.Commands[class]; command != "" {
 		f.installed = []string{command}
 	} else {
+		binary := pluginhandshake.BinaryName(pluginhandshake.KindWorker, class)
 		for _, dir := range c.Directories() {
-			f.installed = append(f.installed,
-				filepath.Join(dir, pluginhandshake.BinaryName(pluginhandshake.KindWorker, class)))
+			f.installed = append(f.installed, filepath.Join(dir, binary))
 		}
 	}
 
@@ -102,12 +103,19 @@ func (c *CommPlugins) verify(scheme string) error {
 	}
 
 	got, err := process.Checksum(e.Path)
-	if err == nil && idOf(got) != idOf(spec.Checksum) {
-		err = fmt.Errorf("comm plugin %q: %w: got %s, expected %s: %s", scheme, process.ErrChecksum, got, spec.Checksum,
-			cmp.Or(spec.Mismatch, fmt.Sprintf("replace %s with the file that plugins.comm.%s.checksum pins",
-				e.Path, scheme)))
+	if err != nil {
+		return err
 	}
-	return err
+	if idOf(got) == idOf(spec.Checksum) {
+		return nil
+	}
+
+	advice := spec.Mismatch
+	if advice == "" {
+		advice = fmt.Sprintf("replace %s with the file that plugins.comm.%s.checksum pins", e.Path, scheme)
+	}
+	return fmt.Errorf("comm plugin %q: %w: got %s, expected %s: %s",
+		scheme, process.ErrChecksum, got, spec.Checksum, advice)
 }
 
 // fetchedClass tracks the file that the cluster has chosen for a job's worker class. A nil
@@ -181,9 +189,9 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 		},
 	}
 
+	timeout := cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout)
 	for try := 1; ; try++ {
-		plugin, err := fetcher.FindPlugin(ctx, name, f.settings.Classes[name].Version,
-			cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout))
+		plugin, err := fetcher.FindPlugin(ctx, name, f.settings.Classes[name].Version, timeout)
 		if err != nil {
 			return err
 		}
@@ -197,7 +205,6 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 		if err == nil {
 			return f.use(file)
 		}
-
 		if try == fetchTries || plugin.Executable.Size == 0 || ctx.Err() != nil {
 			return err
 		}
@@ -214,46 +221,51 @@ func (f *fetchedClass) remember(plugin *delivery.Plugin) *delivery.Plugin {
 }
 
 // obtain returns a file on this machine that matches the cluster's choice.
-func (f *fetchedClass) obtain(ctx context.Context, fetcher *delivery.Fetcher, plugin *delivery.Plugin) (fetchedFile, error) {
-	x := plugin.Executable
-	file := fetchedFile{checksum: checksumPrefix + x.ID}
-	isScript := x.Size > 0 && x.OS == ""
+func (f *fetchedClass) obtain(
+	ctx context.Context, fetcher *delivery.Fetcher, plugin *delivery.Plugin,
+) (fetchedFile, error) {
+	executable := plugin.Executable
+	file := fetchedFile{checksum: checksumPrefix + executable.ID}
+	isScript := executable.Size > 0 && executable.OS == ""
 	if isScript && !plugin.Pinned { // as on the cluster's machine, it can find the files next to it
 		file.checksum = ""
 	}
 
-	hasOwn := false
+	// Avoid the download if this machine has an identical copy.
+	hasInstalled := false
 	for _, path := range f.installed {
-		opened, err := process.OpenExecutable(path, x.ID != "" && file.checksum != "")
+		opened, err := process.OpenExecutable(path, executable.ID != "" && file.checksum != "")
 		if err != nil {
 			continue
 		}
 
 		id, err := program.Hash(opened)
 		_ = opened.Close()
-		hasOwn = true
+		hasInstalled = true
 
-		if err == nil && id == x.ID && process.ExecutableProblem(path, nil) == "" {
+		if err == nil && id == executable.ID && process.ExecutableProblem(path, nil) == "" {
 			file.path, err = filepath.EvalSymlinks(path)
 			return file, err
 		}
 	}
 
-	mayUseOwn := hasOwn && !plugin.Pinned
+	// A size of 0 means that the cluster has no file to send.
+	mayUseInstalled := hasInstalled && !plugin.Pinned
 	switch {
-	case x.Size == 0 && (plugin.Problem == "" || mayUseOwn):
+	case executable.Size == 0 && (plugin.Problem == "" || mayUseInstalled):
 		return fetchedFile{}, nil
-	case x.Size == 0:
+	case executable.Size == 0:
 		return file, errors.New(plugin.Problem)
 	}
 
 	var err error
-	if file.stored, err = fetcher.OpenFound(ctx, x); err != nil {
-		return file, fmt.Errorf("fetch %s: %w", x.Name, err)
+	if file.stored, err = fetcher.OpenFound(ctx, executable); err != nil {
+		return file, fmt.Errorf("fetch %s: %w", executable.Name, err)
 	}
-
 	file.path = file.stored.Path
-	if mayUseOwn && process.ExecutableProblem(file.path, environmentOf(*f.settings)) != "" { // it needs another interpreter or C library
+
+	// The downloaded file may need an interpreter or C library that this machine lacks.
+	if mayUseInstalled && process.ExecutableProblem(file.path, environmentOf(*f.settings)) != "" {
 		return fetchedFile{}, file.stored.Close()
 	}
 
@@ -294,6 +306,6 @@ func (f *fetchedClass) hint(err error) string {
 		return ""
 	}
 
-	return fmt.Sprintf("; only the script itself was copied from the cluster's machine, so if it needs other files, install "+
-		"the same script with them at %s", strings.Join(f.installed, " or "))
+	return fmt.Sprintf("; only the script itself was copied from the cluster's machine, "+
+		"so if it needs other files, install the same script with them at %s", strings.Join(f.installed, " or "))
 }

@@ -18,13 +18,12 @@ func lockOnHost(name string) (unlock func(), err error) {
 	}
 
 	unlock = func() { _ = unix.Close(fd) }
-	if err = unix.Bind(fd, &unix.SockaddrUnix{Name: "@gdask/" + name}); err == nil {
-		return unlock, nil
+	if err := unix.Bind(fd, &unix.SockaddrUnix{Name: "@gdask/" + name}); err != nil {
+		unlock()
+		if errors.Is(err, unix.EADDRINUSE) {
+			return nil, errLocked
+		}
+		return nil, os.NewSyscallError("bind", err)
 	}
-	unlock()
-
-	if errors.Is(err, unix.EADDRINUSE) {
-		return nil, errLocked
-	}
-	return nil, os.NewSyscallError("bind", err)
+	return unlock, nil
 }

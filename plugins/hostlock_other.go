@@ -14,9 +14,12 @@ import (
 // lockOnHost takes the named lock until unlock is called or the process exits, or returns
 // errLocked. The lock is a file in the user's temporary directory.
 func lockOnHost(name string) (unlock func(), err error) {
-	once, cancel := context.WithCancel(context.Background())
+	// With a cancelled context, Lock tries only once.
+	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	unlock, err = lockeddir.Lock(once, filepath.Join(lockeddir.UserPaths(os.TempDir(), "gdask")[0], name+".index"))
+
+	dir := lockeddir.UserPaths(os.TempDir(), "gdask")[0]
+	unlock, err = lockeddir.Lock(ctx, filepath.Join(dir, name+".index"))
 	if errors.Is(err, context.Canceled) {
 		return nil, errLocked
 	}

@@ -72,13 +72,14 @@ func (s *Settings) lockedElsewhere(plugin catalog.Entry) (string, error) {
 		return checksum, err
 	}
 
-	return "", fmt.Errorf("%s plugin %q: %s", plugin.Kind, plugin.Name,
-		s.noBuild(lockfile.Platform(), slices.Sorted(maps.Keys(checksums))))
+	platforms := slices.Sorted(maps.Keys(checksums))
+	return "", fmt.Errorf("%s plugin %q: %s", plugin.Kind, plugin.Name, s.noBuild(lockfile.Platform(), platforms))
 }
 
 // noBuild explains that a plugin is locked only for other platforms than a job's.
 func (s *Settings) noBuild(platform string, locked []string) string {
-	return fmt.Sprintf("this machine is %s, but %s has builds only for %s; on the cluster's machine, run \"%s --platform %[1]s\", "+
+	return fmt.Sprintf("this machine is %s, but %s has builds only for %s; "+
+		"on the cluster's machine, run \"%s --platform %[1]s\", "+
 		"adding the file or URL of that build unless the plugin was installed from Go source",
 		platform, s.LockFile, strings.Join(locked, ", "), s.installCommand())
 }

@@ -75,20 +75,22 @@ func withRun[S ProtocolSettings | ManagerSettings](settings map[string]S) map[st
 }
 
 // newLauncher returns a launcher for the given plugin kind.
-func newLauncher[C builtinClass](kind string, s Settings, classes map[string]classSettings, builtins []C) (launcher[C], error) {
+func newLauncher[C builtinClass](
+	kind string, s Settings, classes map[string]classSettings, builtins []C,
+) (launcher[C], error) {
 	if s.Logger == nil {
 		return launcher[C]{}, errors.New("plugins: Settings.Logger is required")
 	}
 
 	l := launcher[C]{
-		settings: s,
-		environ:  environmentOf(s),
-		classes:  classes,
-		builtins: map[string]C{},
-		runDir:   &runDirectory{},
+		settings:  s,
+		environ:   environmentOf(s),
+		classes:   classes,
+		builtins:  map[string]C{},
+		runDir:    &runDirectory{},
+		described: &descriptions{},
+		builds:    &builds{},
 	}
-	l.described = &descriptions{}
-	l.builds = &builds{}
 
 	if s.Output != nil && !s.HideOutput {
 		l.printer = printer.New(s.Output)
@@ -189,12 +191,21 @@ func (l *launcher[C]) checkRun(option, noun string, takesConfig bool) error {
 func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	class := l.classes[plugin.Name].ClassSettings
 	spec := launch.Spec{
-		Kind: plugin.Kind, Name: plugin.Name, AnyName: class.Command != "", // the user chose both the file and its name
-		Path: plugin.Path, Args: class.Args, Checksum: class.Checksum, Version: class.Version,
-		MTLS: class.MTLS == "on" ||
-			(class.MTLS != "off" && !plugin.Builtin), TLSOptional: class.MTLS != "on", StartTimeout: class.StartTimeout,
-		Env: l.environment(plugin, class.Env), Config: class.Config, ConfigName: configName(plugin), Dirs: process.RunDirBases(l.environ.get("XDG_RUNTIME_DIR")),
-		Logger: l.settings.Logger.Named(plugin.Name),
+		Kind:         plugin.Kind,
+		Name:         plugin.Name,
+		AnyName:      class.Command != "", // the user chose both the file and its name
+		Path:         plugin.Path,
+		Args:         class.Args,
+		Checksum:     class.Checksum,
+		Version:      class.Version,
+		MTLS:         class.MTLS == "on" || (class.MTLS != "off" && !plugin.Builtin),
+		TLSOptional:  class.MTLS != "on",
+		StartTimeout: class.StartTimeout,
+		Env:          l.environment(plugin, class.Env),
+		Config:       class.Config,
+		ConfigName:   configName(plugin),
+		Dirs:         process.RunDirBases(l.environ.get("XDG_RUNTIME_DIR")),
+		Logger:       l.settings.Logger.Named(plugin.Name),
 	}
 	if plugin.Builtin {
 		return spec, nil
@@ -208,7 +219,9 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 		}
 		return l.relocate(ctx, plugin, s)
 	}
-	return spec, l.pin(plugin, &spec)
+
+	err := l.pin(plugin, &spec)
+	return spec, err
 }
 
 // relocate updates spec with the file that now provides a plugin.
@@ -219,8 +232,8 @@ func (l *launcher[C]) relocate(ctx context.Context, plugin catalog.Entry, spec *
 
 	if !l.fetched.provides(plugin.Name) {
 		// After an error, the previous path is still worth trying, and is verified as usual.
-		if now, err := l.catalog.Resolve(plugin.Name); err == nil && !now.Builtin {
-			plugin = now
+		if current, err := l.catalog.Resolve(plugin.Name); err == nil && !current.Builtin {
+			plugin = current
 		}
 	}
 	return l.pin(plugin, spec)
@@ -236,7 +249,6 @@ func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
 	spec.Path = plugin.Path
 	spec.Checksum = l.classes[plugin.Name].Checksum
 	spec.Mismatch = ""
-
 	if spec.Checksum != "" {
 		return nil
 	}
@@ -268,22 +280,23 @@ func strictError(plugin catalog.Entry) error {
 		plugin.Kind, plugin.Name, plugin.Path, plugin.Name)
 }
 
-// environment returns a plugin's environment, including the variables in own. A built-in
+// environment returns a plugin's environment, including the variables in extra. A built-in
 // plugin re-executes this program, with an environment variable selecting the class to
 // serve.
-func (l *launcher[C]) environment(plugin catalog.Entry, own map[string]string) []string {
+func (l *launcher[C]) environment(plugin catalog.Entry, extra map[string]string) []string {
 	if !plugin.Builtin {
-		return process.Environment(l.environ, l.classes[plugin.Name].EnvPassthrough, own)
+		return process.Environment(l.environ, l.classes[plugin.Name].EnvPassthrough, extra)
 	}
 
-	served := map[string]string{}
-	maps.Copy(served, own)
-	served[pluginhandshake.NameEnv] = plugin.Name
+	variables := map[string]string{}
+	maps.Copy(variables, extra)
+	variables[pluginhandshake.NameEnv] = plugin.Name
 
-	if class, ok := l.builtins[plugin.Name]; ok { // the names can differ: subprocess is threadpool in a separate process
-		served[pluginhandshake.NameEnv] = class.Name()
+	// The names can differ: subprocess is threadpool in a separate process.
+	if class, ok := l.builtins[plugin.Name]; ok {
+		variables[pluginhandshake.NameEnv] = class.Name()
 	}
-	return process.FullEnvironment(l.environ, served)
+	return process.FullEnvironment(l.environ, variables)
 }
 
 // printAs returns a function that prints plugin output prefixed with title, or nil if
@@ -321,7 +334,9 @@ func (l *launcher[C]) applyConfig(plugin catalog.Entry, schema []byte, apply fun
 	if err != nil {
 		return field.Errorf("%s: %w", option, err)
 	}
-	return launch.ConfigError(option, config, apply(text))
+
+	err = apply(text)
+	return launch.ConfigError(option, config, err)
 }
 
 // configName returns the name of the option that holds a plugin's configuration.

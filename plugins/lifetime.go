@@ -67,8 +67,8 @@ func (e *workerEnd) renew(l Lifetime) {
 func (e *workerEnd) addTo(o worker.StartOptions) worker.StartOptions {
 	o.Lifetime = e.total
 	o.StopsAt = e.job
-	if at := e.expiry.Load(); at != nil && (e.job.IsZero() || at.Before(e.job)) {
-		o.StopsAt = *at
+	if expiry := e.expiry.Load(); expiry != nil && (e.job.IsZero() || expiry.Before(e.job)) {
+		o.StopsAt = *expiry
 	}
 	return o
 }
@@ -118,10 +118,10 @@ func (c *WorkerClasses) endLifetime(w worker.Handle, restart bool) (running bool
 
 	if r, ok := w.(worker.Restarter); ok && restart {
 		err := r.Restart(ctx, "worker-lifetime-reached")
-		switch {
-		case err == nil:
+		if err == nil {
 			return true
-		case c.closing.Err() != nil:
+		}
+		if c.closing.Err() != nil {
 			return false
 		}
 

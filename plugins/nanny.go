@@ -34,14 +34,17 @@ type workerNanny struct {
 
 // startNanny starts a worker's nanny and stores its address in the worker's options. A
 // nanny that may run Python code gets a directory, which contains the worker's directory.
-func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, spec *launch.Spec, o *worker.StartOptions) (*workerNanny, error) {
+func (c *WorkerClasses) startNanny(
+	ctx context.Context, plugin catalog.Entry, spec *launch.Spec, o *worker.StartOptions,
+) (*workerNanny, error) {
 	if c.settings.Transports == nil || o.Nanny != "" {
 		return nil, nil
 	}
 
 	started := &workerNanny{}
 	var python *nanny.PythonSettings
-	switch runsPython, refusal := c.pythonOnNanny(ctx, plugin, *spec, *o); {
+	runsPython, refusal := c.pythonOnNanny(ctx, plugin, *spec, *o)
+	switch {
 	case refusal != nil: // clients must not be left to assume that their plugins took effect
 		python = &nanny.PythonSettings{Launch: func(context.Context) (*launch.Process, error) { return nil, refusal }}
 	case runsPython:
@@ -49,8 +52,11 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 		if started.remove, err = makeNannyDirectory(spec, o); err != nil {
 			return nil, err
 		}
-		python = &nanny.PythonSettings{Worker: *o, Launch: started.pythonLauncher(c.nannyProgram(plugin, *spec))}
-		python.Start = c.pythonStart(ctx, plugin, *o)
+		python = &nanny.PythonSettings{
+			Worker: *o,
+			Launch: started.pythonLauncher(c.nannyProgram(plugin, *spec)),
+			Start:  c.pythonStart(ctx, plugin, *o),
+		}
 	}
 
 	var err error
@@ -76,11 +82,15 @@ func (c *WorkerClasses) startNanny(ctx context.Context, plugin catalog.Entry, sp
 
 // pythonOnNanny reports whether a worker's nanny runs Python code. If the worker may run
 // Python tasks but its nanny must not, refusal says why.
-func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry, spec launch.Spec, o worker.StartOptions) (runs bool, refusal error) {
+func (c *WorkerClasses) pythonOnNanny(
+	ctx context.Context, plugin catalog.Entry, spec launch.Spec, o worker.StartOptions,
+) (runs bool, refusal error) {
 	if spec.Script != nil { // Dask's worker
 		return true, nil
 	}
-	if c.settings.Scripts[worker.Dask] == nil || (len(o.Runtimes) > 0 && !slices.Contains(o.Runtimes, pythonRuntime)) {
+
+	allowsPython := len(o.Runtimes) == 0 || slices.Contains(o.Runtimes, pythonRuntime)
+	if c.settings.Scripts[worker.Dask] == nil || !allowsPython {
 		return false, nil
 	}
 
@@ -92,8 +102,9 @@ func (c *WorkerClasses) pythonOnNanny(ctx context.Context, plugin catalog.Entry,
 	case slices.Contains(d.Capabilities, worker.CapabilityPythonNanny):
 		return true, nil
 	case slices.Contains(d.Runtimes, pythonRuntime):
-		return false, fmt.Errorf("worker class %q may isolate its tasks, so its nannies run no Python code; use a WorkerPlugin "+
-			"instead, or rebuild the class with the capability %q", plugin.Name, worker.CapabilityPythonNanny)
+		return false, fmt.Errorf("worker class %q may isolate its tasks, so its nannies run no Python code; "+
+			"use a WorkerPlugin instead, or rebuild the class with the capability %q",
+			plugin.Name, worker.CapabilityPythonNanny)
 	}
 
 	return false, nil
@@ -119,8 +130,12 @@ func (c *WorkerClasses) nannyProgram(plugin catalog.Entry, spec launch.Spec) lau
 
 const (
 	pythonRuntime = "python"
-	scratchSpace  = "dask-scratch-space"      // Dask's directory for worker files and nanny plugin uploads
-	fixedClassEnv = "GDASK_NANNY_FIXED_CLASS" // names a class that Dask's worker must not replace; see sdk/python/gdask_worker/nanny.py
+
+	// scratchSpace is Dask's directory for worker files and nanny plugin uploads.
+	scratchSpace = "dask-scratch-space"
+
+	// fixedClassEnv names a class that Dask's worker must not replace; see sdk/python/gdask_worker/nanny.py.
+	fixedClassEnv = "GDASK_NANNY_FIXED_CLASS"
 )
 
 // makeNannyDirectory creates a nanny's directory, with the worker's directory inside it.
@@ -167,7 +182,9 @@ func (n *workerNanny) pythonLauncher(spec launch.Spec) func(ctx context.Context)
 // scheduler does not respond within the death timeout, it returns a
 // *supervise.PermanentError, which prevents further restarts. schedulerLost is true if
 // the previous worker exited for that same reason.
-func (n *workerNanny) prepare(ctx context.Context, spec launch.Spec, o worker.StartOptions, schedulerLost bool) (launch.Spec, error) {
+func (n *workerNanny) prepare(
+	ctx context.Context, spec launch.Spec, o worker.StartOptions, schedulerLost bool,
+) (launch.Spec, error) {
 	if n == nil {
 		return spec, nil
 	}
@@ -176,13 +193,13 @@ func (n *workerNanny) prepare(ctx context.Context, spec launch.Spec, o worker.St
 		worker.PurgeLeftovers(o.LocalDirectory) // in case the previous process was killed
 	}
 
-	timeout := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)
-	left := timeout
+	deathTimeout := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)
+	registerTimeout := deathTimeout
 	if schedulerLost {
-		left = min(left, lastTry)
+		registerTimeout = min(registerTimeout, lastTry)
 	}
 
-	err := n.installPlugins(ctx, left)
+	err := n.installPlugins(ctx, registerTimeout)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
@@ -190,8 +207,10 @@ func (n *workerNanny) prepare(ctx context.Context, spec launch.Spec, o worker.St
 	case wire.IsFinal(err):
 		return spec, &supervise.PermanentError{Err: err}
 	case errors.Is(err, context.DeadlineExceeded):
-		return spec, &supervise.PermanentError{Err: fmt.Errorf("scheduler %s did not respond within the death timeout of %v: "+
-			"%w; start the scheduler and then restart its workers, or increase their death timeout", o.Scheduler, timeout, err)}
+		err = fmt.Errorf("scheduler %s did not respond within the death timeout of %v: %w; "+
+			"start the scheduler and then restart its workers, or increase their death timeout",
+			o.Scheduler, deathTimeout, err)
+		return spec, &supervise.PermanentError{Err: err}
 	default:
 		n.Logger().Warn("starting worker without the scheduler's nanny plugins", "error", err)
 	}
@@ -223,26 +242,25 @@ const longInstall = 20 * time.Second
 // timeout applies only to registration.
 func (n *workerNanny) installPlugins(ctx context.Context, timeout time.Duration) error {
 	for {
-		registering, cancel := context.WithTimeout(ctx, timeout)
-		plugins, err := n.Register(registering)
+		registerCtx, cancel := context.WithTimeout(ctx, timeout)
+		plugins, err := n.Register(registerCtx)
 		cancel()
-
 		if err != nil {
 			return err
 		}
 
-		began := time.Now()
+		start := time.Now()
 		n.Install(ctx, plugins)
-		if time.Since(began) < longInstall {
+		if time.Since(start) < longInstall {
 			return nil
 		}
 	}
 }
 
-// logger returns the nanny's logger, which get_logs reads, or otherwise if there is no nanny.
-func (n *workerNanny) logger(otherwise hclog.Logger) hclog.Logger {
+// logger returns the nanny's logger, which get_logs reads, or fallback if there is no nanny.
+func (n *workerNanny) logger(fallback hclog.Logger) hclog.Logger {
 	if n == nil {
-		return otherwise
+		return fallback
 	}
 	return n.Logger()
 }
@@ -254,7 +272,7 @@ func (c *WorkerClasses) connectNanny(n *workerNanny, w *supervisedWorker, next *
 		return
 	}
 
-	n.Supervise(nannyControl{w.supervisor, n.Nanny, c.turns, next})
+	n.Supervise(nannyControl{Supervisor: w.supervisor, nanny: n.Nanny, turns: c.turns, successors: next})
 	c.background.Go(func() {
 		<-w.Done()
 		next.close()

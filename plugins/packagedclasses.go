@@ -84,9 +84,11 @@ func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config
 
 	python := cmp.Or(c.interpreter(), environment(env).get(interpreter.PythonEnv))
 	out, err := interpreter.Ask(ctx, python, interpreter.WorkerKey, env, probeScript, name)
-	if err == nil {
-		err = json.Unmarshal([]byte(out), &p)
+	if err != nil {
+		return p, err
 	}
+
+	err = json.Unmarshal([]byte(out), &p)
 	return p, err
 }
 
@@ -104,10 +106,12 @@ func (c *WorkerClasses) findInPython(name string) (catalog.Entry, error) {
 	}
 
 	e, err := c.describeInPython(c.closing, name)
-	if err == nil {
-		c.packaged.found[name] = e
+	if err != nil {
+		return e, err
 	}
-	return e, err
+
+	c.packaged.found[name] = e
+	return e, nil
 }
 
 func pythonEntry(name string, class catalog.PythonClass) catalog.Entry {
@@ -116,44 +120,48 @@ func pythonEntry(name string, class catalog.PythonClass) catalog.Entry {
 
 // describeInPython imports a class and checks that its settings apply to it.
 func (c *WorkerClasses) describeInPython(ctx context.Context, name string) (catalog.Entry, error) {
-	p, err := c.probe(ctx, name, name, nil)
+	result, err := c.probe(ctx, name, name, nil)
 	host, _ := os.Hostname() // only for messages
 	_, noPython := errors.AsType[*interpreter.MissingError](err)
 	switch {
 	case noPython && !catalog.IsDotted(name):
-		return catalog.Entry{}, &catalog.NotInPythonError{Searched: "no Python interpreter with Dask was found to search for entry points"}
+		return catalog.Entry{}, &catalog.NotInPythonError{
+			Searched: "no Python interpreter with Dask was found to search for entry points",
+		}
 	case err != nil:
 		return catalog.Entry{}, fmt.Errorf("worker class %s on %s: %w", name, host, err)
-	case p.Error != "":
+	case result.Error != "":
 		return catalog.Entry{}, fmt.Errorf("worker class %s cannot be loaded by %s on %s: %s",
-			name, p.Python, host, p.Error)
+			name, result.Python, host, result.Error)
 	}
 
-	missing := &catalog.NotInPythonError{Searched: fmt.Sprintf("%s on %s has no such entry point in %s",
-		p.Python, host, entryPointGroup)}
+	missing := &catalog.NotInPythonError{
+		Searched: fmt.Sprintf("%s on %s has no such entry point in %s", result.Python, host, entryPointGroup),
+	}
 	target := name
-	for _, installed := range p.Installed {
+	for _, installed := range result.Installed {
 		missing.Names = append(missing.Names, installed.Name)
 		if installed.Name == name {
 			target = installed.Target
 		}
 	}
 
-	if p.Class == nil {
+	if result.Class == nil {
 		return catalog.Entry{}, missing
 	}
 
-	p.Class.Target = target
+	result.Class.Target = target
 
 	switch s := c.classes[name]; {
 	case s.Checksum != "" || len(s.Args) > 0:
 		err = fmt.Errorf("worker class %s is a Python class, so checksum and args do not apply to it; remove them", name)
-	case !catalog.HasVersion(p.Class.Version, s.Version):
-		err = fmt.Errorf("worker class %s is version %s for %s on %s, but the configuration requires %s; install that version or change the requirement",
-			name, p.Class.Version, p.Python, host, s.Version)
+	case !catalog.HasVersion(result.Class.Version, s.Version):
+		err = fmt.Errorf("worker class %s is version %s for %s on %s, but the configuration requires %s; "+
+			"install that version or change the requirement",
+			name, result.Class.Version, result.Python, host, s.Version)
 	}
 
-	return pythonEntry(name, p.Class.PythonClass), err
+	return pythonEntry(name, result.Class.PythonClass), err
 }
 
 // ListPythonClasses returns the worker classes that installed Python packages provide,
@@ -178,11 +186,12 @@ func (c *WorkerClasses) ListPythonClasses(ctx context.Context) ([]catalog.Entry,
 			e.Problem = "not used: a built-in class or an executable of the same name takes precedence"
 		default:
 			importing.Go(func() {
-				if described, err := c.describeInPython(ctx, e.Name); err != nil {
+				described, err := c.describeInPython(ctx, e.Name)
+				if err != nil {
 					e.Problem, _, _ = strings.Cut(err.Error(), "\n")
-				} else {
-					*e = described
+					return
 				}
+				*e = described
 			})
 		}
 	}
@@ -202,7 +211,8 @@ func (c *WorkerClasses) withPythonClass(plugin catalog.Entry, spec launch.Spec) 
 			spec.Config = c.packaged.checkedConfig
 		}
 
-		described, _ := json.Marshal(interpreter.Class{Name: plugin.Name, Version: class.Version, Schema: class.Schema}) // the schema is valid JSON
+		// Encoding cannot fail, because the schema is valid JSON.
+		described, _ := json.Marshal(interpreter.Class{Name: plugin.Name, Version: class.Version, Schema: class.Schema})
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{
 			pluginhandshake.NameEnv: interpreter.ClassPlugin,
 			interpreter.ClassEnv:    string(described),
@@ -218,7 +228,9 @@ func (c *WorkerClasses) withPythonClass(plugin catalog.Entry, spec launch.Spec) 
 
 	if class.Directory != "" {
 		const pathEnv = "PYTHONPATH"
-		path := strings.TrimPrefix(environment(spec.Env).get(pathEnv)+string(os.PathListSeparator)+class.Directory, string(os.PathListSeparator))
+		const separator = string(os.PathListSeparator)
+		inherited := environment(spec.Env).get(pathEnv)
+		path := strings.TrimPrefix(inherited+separator+class.Directory, separator)
 		spec.Env = process.WithOverrides(spec.Env, map[string]string{pathEnv: path})
 	}
 
@@ -238,8 +250,11 @@ func (c *WorkerClasses) validatePythonClass(ctx context.Context, plugin catalog.
 		}
 
 		p, err := c.probe(ctx, plugin.Name, plugin.Name, config)
-		if err != nil || p.Class == nil {
-			return cmp.Or(err, errors.New(p.Error))
+		if err != nil {
+			return err
+		}
+		if p.Class == nil {
+			return errors.New(p.Error)
 		}
 
 		var errs []error
@@ -270,8 +285,8 @@ func (c *WorkerClasses) checkDaskSubclass(ctx context.Context, plugin catalog.En
 			err = fmt.Errorf("%s cannot be loaded by %s: %s",
 				config.Class, p.Python, cmp.Or(p.Error, "expected a dotted name, such as package.Worker"))
 		case p.Class.Dask == "" || p.Class.Directory != "" || !catalog.IsDotted(config.Class):
-			err = fmt.Errorf("must name a subclass of distributed.Worker on the module path; select this class with worker-class: %s",
-				config.Class)
+			err = fmt.Errorf("must name a subclass of distributed.Worker on the module path; "+
+				"select this class with worker-class: %s", config.Class)
 		default:
 			return nil
 		}

@@ -110,7 +110,9 @@ func (c *WorkerClasses) daskIfNeeded(plugin catalog.Entry, spec launch.Spec, n *
 
 // checkPython returns an error if a class's workers need Python and cannot find it. spec
 // returns their launch spec.
-func (c *WorkerClasses) checkPython(ctx context.Context, plugin catalog.Entry, spec func(catalog.Entry) (launch.Spec, error)) error {
+func (c *WorkerClasses) checkPython(
+	ctx context.Context, plugin catalog.Entry, spec func(catalog.Entry) (launch.Spec, error),
+) error {
 	if !c.hasPythonProcess(plugin) {
 		return c.checkDaskSubclass(ctx, plugin)
 	}

@@ -29,7 +29,9 @@ const (
 // the results are lost, unless keepData is set, in which case the worker is kept.
 func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 	old := c.Snapshot()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), replaceTimeout) // the caller allows time only for the exit
+
+	// The caller's deadline allows time only for the exit, not for moving results.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), replaceTimeout)
 	defer cancel()
 
 	go func() { // exits with ctx
@@ -43,7 +45,6 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 	if !c.successors.replacing.TryLock() {
 		return nil // workers of older releases repeat the request
 	}
-
 	defer c.successors.replacing.Unlock()
 
 	endTurn, err := c.turns.await(ctx, memoryPatience)
@@ -53,8 +54,8 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 	defer endTurn()
 
 	isCurrent := func() bool {
-		now := c.Snapshot()
-		return now.State == supervise.Ready && now.Pid == old.Pid
+		current := c.Snapshot()
+		return current.State == supervise.Ready && current.Pid == old.Pid
 	}
 	if !isCurrent() {
 		return nil
@@ -65,34 +66,43 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 		return err
 	}
 
-	stopping, stop := context.WithTimeout(ctx, replacedStopTimeout)
-	defer stop()
-	return c.Restart(stopping, reason)
+	stopCtx, cancelStop := context.WithTimeout(ctx, replacedStopTimeout)
+	defer cancelStop()
+	return c.Restart(stopCtx, reason)
 }
 
 // moveResults moves a worker's results elsewhere, and returns the reason to stop it with.
-func (c nannyControl) moveResults(ctx context.Context, worker string, keepData bool, isCurrent func() bool) (reason string, err error) {
+func (c nannyControl) moveResults(
+	ctx context.Context, worker string, keepData bool, isCurrent func() bool,
+) (reason string, err error) {
 	err = c.nanny.HandOver(ctx, worker, nanny.Move)
+	if err == nil {
+		return replacedReason, nil
+	}
 	if !errors.Is(err, nanny.ErrResultsRemain) {
-		switch {
-		case err == nil:
-			return replacedReason, nil
-		case keepData:
+		if keepData {
 			return "", err
 		}
 		return nanny.MemoryReason, nil // the worker retires in the usual way
 	}
 
-	if err = c.successors.prepare(ctx, isCurrent); err != nil {
+	// The running workers cannot take all results, so start the new process early and try again.
+	err = c.successors.prepare(ctx, isCurrent)
+	if err != nil {
 		err = fmt.Errorf("failed to start a second process to take over the results: %w", err)
 		if keepData {
-			return "", errors.Join(err, c.nanny.HandOver(ctx, worker, nanny.Cancel))
+			cancelErr := c.nanny.HandOver(ctx, worker, nanny.Cancel)
+			return "", errors.Join(err, cancelErr)
 		}
-	} else if err = c.nanny.HandOver(ctx, worker, nanny.Move); err == nil {
-		return replacedReason, nil
+	} else {
+		err = c.nanny.HandOver(ctx, worker, nanny.Move)
+		if err == nil {
+			return replacedReason, nil
+		}
 	}
 
-	if c.nanny.HandOver(ctx, worker, nanny.Rescue) != nil && ctx.Err() == nil {
+	rescueErr := c.nanny.HandOver(ctx, worker, nanny.Rescue)
+	if rescueErr != nil && ctx.Err() == nil {
 		c.nanny.Logger().Warn("replacing worker although some of its results will have to be recomputed",
 			"worker", worker, "error", err)
 	}
@@ -144,10 +154,11 @@ func (s *successors) prepare(ctx context.Context, needed func() bool) error {
 		}
 
 		started, err := s.launch(ctx)
-		if err == nil {
-			p = started
+		if err != nil {
+			return err
 		}
-		return err
+		p = started
+		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

@@ -24,20 +24,20 @@ type turns struct{ taken chan struct{} } // semaphore with capacity 1
 
 func newTurns() turns { return turns{make(chan struct{}, 1)} }
 
-// await blocks until it is the caller's turn or patience has elapsed; zero means no
+// await blocks until it is the caller's turn or timeout has elapsed; zero means no
 // limit. The turn lasts until end is called, or at most maxTurn. await returns an error
 // only if ctx is done.
-func (t turns) await(ctx context.Context, patience time.Duration) (end func(), err error) {
-	var late <-chan time.Time
-	if patience > 0 {
-		timer := time.NewTimer(patience)
+func (t turns) await(ctx context.Context, timeout time.Duration) (end func(), err error) {
+	var expired <-chan time.Time
+	if timeout > 0 {
+		timer := time.NewTimer(timeout)
 		defer timer.Stop()
-		late = timer.C
+		expired = timer.C
 	}
 
 	select {
 	case t.taken <- struct{}{}:
-	case <-late:
+	case <-expired:
 		return func() {}, nil
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)

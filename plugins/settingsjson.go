@@ -23,15 +23,18 @@ type plainSettings Settings
 
 // MarshalJSON encodes the settings for another process.
 func (s Settings) MarshalJSON() ([]byte, error) {
-	all := settingsJSON{plainSettings(s), map[string]map[string]any{}}
+	all := settingsJSON{plainSettings: plainSettings(s), Written: map[string]map[string]any{}}
 	for kind, configs := range s.configs() {
 		for name, config := range configs {
-			if written := configjson.Written(config); written != nil {
-				if all.Written[kind] == nil {
-					all.Written[kind] = map[string]any{}
-				}
-				all.Written[kind][name] = written
+			written := configjson.Written(config)
+			if written == nil {
+				continue
 			}
+
+			if all.Written[kind] == nil {
+				all.Written[kind] = map[string]any{}
+			}
+			all.Written[kind][name] = written
 		}
 	}
 	return json.Marshal(all)
@@ -42,11 +45,9 @@ func (s *Settings) UnmarshalJSON(data []byte) error {
 	all := settingsJSON{plainSettings: plainSettings(*s)}
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber() // configurations may contain large integers
-
 	if err := d.Decode(&all); err != nil {
 		return err
 	}
-
 	*s = Settings(all.plainSettings)
 
 	for kind, configs := range s.configs() {

@@ -29,7 +29,9 @@ const joinTimeout = 5 * time.Minute
 // process, which only built-in classes support. Otherwise it runs in a separate process
 // that is restarted if it exits unexpectedly. StartWorker sets o.Index, and adds to
 // o.Environment the variables that the worker's own process does not get.
-func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess bool, o worker.StartOptions) (worker.Handle, error) {
+func (c *WorkerClasses) StartWorker(
+	ctx context.Context, class string, inProcess bool, o worker.StartOptions,
+) (worker.Handle, error) {
 	plugin, err := c.catalog.Resolve(class)
 	if err != nil {
 		return nil, err
@@ -68,7 +70,9 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 		if !inProcess {
 			return nil, err
 		}
-		c.settings.Logger.Warn("starting worker with index 0", "error", err) // it needs no sockets or files otherwise
+
+		// An in-process worker needs no other sockets or files, so it can run where the lock fails.
+		c.settings.Logger.Warn("starting worker with index 0", "error", err)
 		index = &workerIndex{release: func() {}}
 	}
 	o.Index = index.number
@@ -88,7 +92,8 @@ func (c *WorkerClasses) StartWorker(ctx context.Context, class string, inProcess
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.workers = append(slices.DeleteFunc(c.workers, hasEnded), w)
+	c.workers = slices.DeleteFunc(c.workers, hasEnded)
+	c.workers = append(c.workers, w)
 	c.enforceLifetime(w, end) //nolint:contextcheck // bound to the worker's lifetime
 	return w, nil
 }
@@ -114,10 +119,15 @@ func (c *WorkerClasses) beginStart() error {
 	return nil
 }
 
-func (c *WorkerClasses) startInProcess(ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerEnd) (worker.Handle, error) {
+func (c *WorkerClasses) startInProcess(
+	ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerEnd,
+) (worker.Handle, error) {
 	class := c.builtins[plugin.Name]
 	class.SetDefaultLogger(c.settings.Logger.Named(plugin.Name))
-	o.Environment = withEntries(o.Environment, c.withInterpreter(plugin, launch.Spec{Env: withHashSeed(nil)}).Env)
+
+	spec := c.withInterpreter(plugin, launch.Spec{Env: withHashSeed(nil)})
+	o.Environment = withEntries(o.Environment, spec.Env)
+
 	w, err := class.Start(ctx, end.addTo(o))
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
@@ -127,19 +137,26 @@ func (c *WorkerClasses) startInProcess(ctx context.Context, plugin catalog.Entry
 
 // startProcess starts a supervised plugin process that runs one worker. See the package
 // comment for the steps.
-func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerEnd) (worker.Handle, error) {
+func (c *WorkerClasses) startProcess(
+	ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerEnd,
+) (worker.Handle, error) {
 	spec, err := c.launchSpec(plugin)
 	if err != nil {
 		return nil, err
 	}
 
+	// Nanny plugins see and change the tasks' whole environment. The variables that the plugin's
+	// process must not inherit are split off again before each launch.
 	withheld := c.withheldFrom(plugin, spec.Env)
-	spec.Env = withHashSeed(process.WithDefaults(spec.Env, withheld)) // the tasks' environment, which nanny plugins see and change
+	spec.Env = process.WithDefaults(spec.Env, withheld)
+	spec.Env = withHashSeed(spec.Env)
+
 	output := c.workerOutput(plugin.Name, o.Name)
 	spec.Print = output.print()
 
+	// Record the directory first: a process killed during startup leaves files behind.
 	c.mu.Lock()
-	c.localDirectories[o.LocalDirectory] = true // record it first: a process killed during startup leaves files behind
+	c.localDirectories[o.LocalDirectory] = true
 	c.mu.Unlock()
 
 	nanny, err := c.startNanny(ctx, plugin, &spec, &o)
@@ -150,6 +167,7 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 	// Once a worker has given up on its scheduler, the nanny makes only one short attempt
 	// before it exits too.
 	var schedulerLost atomic.Bool
+
 	report := func(e *supervise.ExitError, ending bool) { c.reportExit(nanny, plugin.Name, e, ending) } //nolint:contextcheck // reports are sent in the background
 
 	next := newSuccessors(func(ctx context.Context) (supervise.Instance, error) {
@@ -163,9 +181,9 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 		}
 
 		o := end.addTo(o)
-		own, forTasks := withheld.split(spec.Env)
-		spec.Env = own
-		o.Environment = withEntries(o.Environment, forTasks)
+		pluginEnv, taskEnv := withheld.split(spec.Env)
+		spec.Env = pluginEnv
+		o.Environment = withEntries(o.Environment, taskEnv)
 
 		w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)
 		if err == nil && o.Name == "" {
@@ -189,13 +207,14 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 		},
 	})
 	if err != nil {
-		if failed, ok := errors.AsType[*process.StartError](err); ok && failed.Exit != nil { // the worker may have started a task
+		// Report an exit during startup too, since the worker may have started a task.
+		if startErr, ok := errors.AsType[*process.StartError](err); ok && startErr.Exit != nil {
 			report(&supervise.ExitError{
-				Pid:    failed.Pid,
-				Code:   failed.Exit.Code,
-				Signal: failed.Exit.Signal,
-				OOM:    failed.Exit.OutOfMemory(0),
-				Stderr: failed.Stderr,
+				Pid:    startErr.Pid,
+				Code:   startErr.Exit.Code,
+				Signal: startErr.Exit.Signal,
+				OOM:    startErr.Exit.OutOfMemory(0),
+				Stderr: startErr.Stderr,
 			}, false)
 		}
 
@@ -213,7 +232,8 @@ func (c *WorkerClasses) startProcess(ctx context.Context, plugin catalog.Entry, 
 // whether the worker has registered with the scheduler, in which case it may be waiting
 // for its plugins.
 func (c *WorkerClasses) launchWorker(
-	ctx context.Context, plugin catalog.Entry, spec launch.Spec, o worker.StartOptions, registered func(context.Context) bool,
+	ctx context.Context, plugin catalog.Entry, spec launch.Spec, o worker.StartOptions,
+	registered func(context.Context) bool,
 ) (supervise.Instance, error) {
 	p, err := launch.StartConfigured(ctx, spec)
 	if err != nil {
@@ -256,7 +276,9 @@ func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 
 // memoryWatcher returns the function that monitors the memory of a worker's processes, or
 // nil if the worker has no limit.
-func (c *WorkerClasses) memoryWatcher(plugin catalog.Entry, o worker.StartOptions) func(ctx context.Context, pid int, terminate func(kill bool)) {
+func (c *WorkerClasses) memoryWatcher(
+	plugin catalog.Entry, o worker.StartOptions,
+) func(ctx context.Context, pid int, terminate func(kill bool)) {
 	if c.settings.Memory == nil || o.MemoryLimit <= 0 {
 		return nil
 	}

@@ -140,8 +140,8 @@ func (c *WorkerClasses) Close(ctx context.Context) error {
 			stopping.Go(func() { errs[i] = w.Stop(ctx, "cluster is closing") })
 		}
 	}
-
 	stopping.Wait()
+
 	errs = append(errs, c.waitForBackground(ctx), c.close(ctx))
 	for _, dir := range localDirectories {
 		worker.PurgeLeftovers(dir)

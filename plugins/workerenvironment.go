@@ -14,16 +14,18 @@ import (
 // Nanny.Environ. An external plugin inherits only a few from this process.
 func (c *WorkerClasses) processEnvironment(plugin catalog.Entry) []string {
 	nanny := c.settings.Nanny
-	own := map[string]string{}
+	configured := map[string]string{}
 	if protocols := c.settings.CommPlugins; protocols != nil {
-		own[pluginsocket.SocketsEnv] = protocols.Sockets()
+		configured[pluginsocket.SocketsEnv] = protocols.Sockets()
 	}
+	maps.Copy(configured, c.classes[plugin.Name].Env)
+	maps.Copy(configured, nanny.Env)
 
-	maps.Copy(own, c.classes[plugin.Name].Env)
-	maps.Copy(own, nanny.Env)
+	env := c.environment(plugin, configured)
 
-	env := c.environment(plugin, own)
-	overridden := c.withheldFrom(plugin, env) // otherwise a default in the plugin's process would hide the user's value from tasks
+	// A withheld variable that has a default is passed on after all. Otherwise the default in the
+	// plugin's process would hide the user's value from tasks.
+	overridden := c.withheldFrom(plugin, env)
 	maps.DeleteFunc(overridden, func(name, _ string) bool {
 		_, inPreSpawn := nanny.PreSpawn[name]
 		_, inEnviron := nanny.Environ[name]
@@ -51,16 +53,16 @@ func (c *WorkerClasses) withheldFrom(plugin catalog.Entry, env []string) withhel
 
 // split divides the tasks' environment into the plugin's own and the rest. A variable
 // that a nanny plugin has changed is meant for the worker, so the plugin gets it too.
-func (w withheldVariables) split(env []string) (own, forTasks []string) {
+func (w withheldVariables) split(env []string) (pluginEnv, taskEnv []string) {
 	for _, entry := range env {
 		name, value, _ := strings.Cut(entry, "=")
 		if inherited, ok := w[name]; ok && inherited == value {
-			forTasks = append(forTasks, entry)
+			taskEnv = append(taskEnv, entry)
 		} else {
-			own = append(own, entry)
+			pluginEnv = append(pluginEnv, entry)
 		}
 	}
-	return own, forTasks
+	return pluginEnv, taskEnv
 }
 
 // withEntries returns the variables in env, a list of NAME=VALUE, overlaid with variables.

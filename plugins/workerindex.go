@@ -34,8 +34,9 @@ var errLocked = errors.New("lock is held")
 
 // take locks the lowest free index for a worker of the given class.
 func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOptions) (*workerIndex, error) {
-	group := sha256.Sum256(fmt.Appendf(nil, "%d %q %q %q", os.Getuid(),
-		schedulerIdentity(ctx, o.Scheduler), o.Pool, class))
+	scheduler := schedulerIdentity(ctx, o.Scheduler)
+	key := fmt.Appendf(nil, "%d %q %q %q", os.Getuid(), scheduler, o.Pool, class)
+	group := sha256.Sum256(key)
 
 	x.mu.Lock()
 	for w, index := range x.held {
@@ -48,7 +49,7 @@ func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOp
 	for number := 0; ; number++ {
 		unlock, err := lockOnHost(fmt.Sprintf("worker-%x-%d", group[:12], number))
 		if err == nil {
-			return &workerIndex{number, sync.OnceFunc(unlock)}, nil
+			return &workerIndex{number: number, release: sync.OnceFunc(unlock)}, nil
 		}
 		if !errors.Is(err, errLocked) {
 			return nil, fmt.Errorf("failed to reserve an index for the worker on this host: %w", err)
@@ -64,12 +65,12 @@ func (x *workerIndexes) holdFor(w worker.Handle, index *workerIndex, owner *sync
 	if x.held == nil {
 		x.held = map[worker.Handle]*workerIndex{}
 	}
-
 	x.held[w] = index
 
 	owner.Go(func() {
 		<-w.Done()
 		index.release()
+
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		delete(x.held, w)
@@ -103,7 +104,9 @@ func schedulerIdentity(ctx context.Context, address string) string {
 	if slices.ContainsFunc(ips, isOfThisHost) {
 		return ":" + port
 	}
-	return net.JoinHostPort(slices.MinFunc(ips, netip.Addr.Compare).String(), port)
+
+	lowest := slices.MinFunc(ips, netip.Addr.Compare)
+	return net.JoinHostPort(lowest.String(), port)
 }
 
 func isOfThisHost(ip netip.Addr) bool {
@@ -111,8 +114,8 @@ func isOfThisHost(ip netip.Addr) bool {
 		return true
 	}
 
-	own, _ := net.InterfaceAddrs() // without them, the host is identified by its address like any other
-	return slices.ContainsFunc(own, func(a net.Addr) bool {
+	addresses, _ := net.InterfaceAddrs() // without them, the host is identified by its address like any other
+	return slices.ContainsFunc(addresses, func(a net.Addr) bool {
 		network, ok := a.(*net.IPNet)
 		return ok && network.IP.Equal(ip.AsSlice())
 	})

@@ -66,8 +66,8 @@ func (c *WorkerClasses) workerOutput(class, name string) *workerOutput {
 		c.printed[name] = o.last
 		c.mu.Unlock()
 	}
-	o.setName(name)
 
+	o.setName(name)
 	if name == "" {
 		o.title.Store("worker class " + class)
 	}

@@ -108,8 +108,8 @@ func (c *Catalog) find(name string) (Entry, error) {
 	builtin := slices.Contains(c.Builtins, name)
 	if cmd := c.Commands[name]; cmd != "" {
 		if builtin && !c.Override[name] {
-			return Entry{}, fmt.Errorf("%s plugin %q: %s would replace the built-in plugin of the same name; set "+
-				"plugins.%s.%s.override: true to allow this",
+			return Entry{}, fmt.Errorf("%s plugin %q: %s would replace the built-in plugin of the same name; "+
+				"set plugins.%s.%s.override: true to allow this",
 				c.Kind, name, cmd, c.Kind, name)
 		}
 		return c.externalEntry(name, cmd)
@@ -120,12 +120,12 @@ func (c *Catalog) find(name string) (Entry, error) {
 	case err != nil:
 		return Entry{}, err
 	case len(files) > 1:
-		return Entry{}, fmt.Errorf("%s plugin %q is ambiguous: found both %s and %s; remove one, set plugins.%s.%s.cmd, or "+
-			"select a directory with --plugin-dir",
+		return Entry{}, fmt.Errorf("%s plugin %q is ambiguous: found both %s and %s; "+
+			"remove one, set plugins.%s.%s.cmd, or select a directory with --plugin-dir",
 			c.Kind, name, files[0], files[1], c.Kind, name)
 	case len(files) == 1 && builtin && !c.Override[name]:
-		return Entry{}, fmt.Errorf("%s plugin %q: %s would replace the built-in plugin of the same name; rename it or set "+
-			"plugins.%s.%s.override: true",
+		return Entry{}, fmt.Errorf("%s plugin %q: %s would replace the built-in plugin of the same name; "+
+			"rename it or set plugins.%s.%s.override: true",
 			c.Kind, name, files[0], c.Kind, name)
 	case len(files) == 1:
 		return c.externalEntry(name, files[0])
@@ -165,11 +165,12 @@ func (c *Catalog) invalidName(name string) error {
 	case name == "":
 		return fmt.Errorf("%s plugin name is empty; available plugins: %s", c.Kind, c.known())
 	case strings.Contains(name, "/"):
-		return fmt.Errorf("%s plugin %q: expected a name, not a path; available plugins: %s; external plugins are executables named %s<name>",
+		return fmt.Errorf("%s plugin %q: expected a name, not a path; available plugins: %s; "+
+			"external plugins are executables named %s<name>",
 			c.Kind, name, c.known(), pluginhandshake.BinaryPrefix(c.Kind))
 	case strings.Contains(name, ".") && c.FindInPython == nil:
-		return fmt.Errorf("%s plugin %q: Python import paths are not supported; available plugins: %s; external plugins are "+
-			"executables named %s<name>",
+		return fmt.Errorf("%s plugin %q: Python import paths are not supported; available plugins: %s; "+
+			"external plugins are executables named %s<name>",
 			c.Kind, name, c.known(), pluginhandshake.BinaryPrefix(c.Kind))
 	}
 	return fmt.Errorf("%s plugin %q: %s%s", c.Kind, name, nameRule, c.hint(name, nil))

@@ -13,12 +13,18 @@ import (
 // files returns the named plugin's executables in a place.
 func (c *Catalog) files(name string, p Place) []string {
 	var files []string
-	var known []os.FileInfo
+	var seen []os.FileInfo
 	for _, dir := range p {
 		path := filepath.Join(dir, pluginhandshake.BinaryName(c.Kind, name))
-		st, err := os.Stat(path)
-		if err == nil && !slices.ContainsFunc(known, func(k os.FileInfo) bool { return os.SameFile(k, st) }) {
-			files, known = append(files, path), append(known, st)
+		info, err := os.Stat(path)
+		if err != nil {
+			continue
+		}
+
+		isDuplicate := slices.ContainsFunc(seen, func(other os.FileInfo) bool { return os.SameFile(other, info) })
+		if !isDuplicate {
+			files = append(files, path)
+			seen = append(seen, info)
 		}
 	}
 	return files
@@ -44,7 +50,8 @@ func (c *Catalog) choose(name string, builtin bool) ([]string, error) {
 		}
 
 		if len(usable) > 0 {
-			places, all = append(places, usable), append(all, usable...)
+			places = append(places, usable)
+			all = append(all, usable...)
 		}
 	}
 
@@ -65,25 +72,26 @@ func (c *Catalog) choose(name string, builtin bool) ([]string, error) {
 func (c *Catalog) chooseVersion(name string, places [][]string) ([]string, error) {
 	var others []string
 	for _, files := range places {
-		var fit []string
+		var matching []string
 		for _, path := range files {
 			version, err := c.VersionOf(name, path)
 			switch {
 			case err != nil:
 				others = append(others, fmt.Sprintf("%s (failed to start: %v)", path, err))
 			case HasVersion(version, c.Versions[name]):
-				fit = append(fit, path)
+				matching = append(matching, path)
 			default:
 				others = append(others, fmt.Sprintf("%s (version %s)", path, version))
 			}
 		}
 
-		if len(fit) > 0 {
-			return fit, nil
+		if len(matching) > 0 {
+			return matching, nil
 		}
 	}
 
-	return nil, fmt.Errorf("%s plugin %q: version %s is required, but found only %s; install that version or change plugins.%s.%s.version",
+	return nil, fmt.Errorf("%s plugin %q: version %s is required, but found only %s; "+
+		"install that version or change plugins.%s.%s.version",
 		c.Kind, name, c.Versions[name], strings.Join(others, " and "), c.Kind, name)
 }
 

@@ -42,7 +42,8 @@ func (c *Catalog) checkFile(name, path string) error {
 		return f.Close()
 	}
 
-	if f, withChecksum := process.OpenExecutable(path, true); withChecksum == nil { // only the directory is writable by others
+	// A checksum helps if only the directory is writable by others.
+	if f, checksumErr := process.OpenExecutable(path, true); checksumErr == nil {
 		_ = f.Close()
 		return fmt.Errorf("%w, or set plugins.%s.%s.checksum to sha256: followed by the file's sha256sum",
 			err, c.Kind, name)
@@ -50,11 +51,11 @@ func (c *Catalog) checkFile(name, path string) error {
 	return err
 }
 
-// DefaultPlaces returns this machine's plugin directories in order of precedence: given,
+// DefaultPlaces returns this machine's plugin directories in order of precedence: dirs,
 // then GDASK_PLUGIN_PATH, then the install locations. Those are gdask/plugins in the
 // user's data directory and the plugins directory next to the running executable. Last
 // comes that executable's own directory, where package managers such as pip put commands.
-func DefaultPlaces(given []string, pluginPath, dataHome, home string) []Place {
+func DefaultPlaces(dirs []string, pluginPath, dataHome, home string) []Place {
 	var installed Place
 	switch {
 	case filepath.IsAbs(dataHome):
@@ -63,9 +64,11 @@ func DefaultPlaces(given []string, pluginPath, dataHome, home string) []Place {
 		installed = append(installed, filepath.Join(home, ".local/share/gdask/plugins"))
 	}
 
-	own := executableDir()
-	if own == "" {
-		return []Place{given, absoluteDirs(pluginPath), installed}
+	exeDir := executableDir()
+	if exeDir == "" {
+		return []Place{dirs, absoluteDirs(pluginPath), installed}
 	}
-	return []Place{given, absoluteDirs(pluginPath), append(installed, filepath.Join(own, "plugins")), {own}}
+
+	installed = append(installed, filepath.Join(exeDir, "plugins"))
+	return []Place{dirs, absoluteDirs(pluginPath), installed, {exeDir}}
 }

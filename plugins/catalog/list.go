@@ -105,9 +105,12 @@ func validNameFor(name string) string {
 	versionInName := regexp.MustCompile(`[-_. ]?v?\d+(\.\d+)+.*$`)
 	extension := regexp.MustCompile(`(~|\.[a-z0-9]+)$`)
 	notInNames := regexp.MustCompile(`[^a-z0-9]+`)
-	name = versionInName.ReplaceAllString(strings.ToLower(name), "")
 
-	name = strings.Trim(notInNames.ReplaceAllString(extension.ReplaceAllString(name, ""), "-"), "-")
+	name = strings.ToLower(name)
+	name = versionInName.ReplaceAllString(name, "")
+	name = extension.ReplaceAllString(name, "")
+	name = notInNames.ReplaceAllString(name, "-")
+	name = strings.Trim(name, "-")
 	if !pluginhandshake.ValidName(name) {
 		return ""
 	}
@@ -133,9 +136,9 @@ func (c *Catalog) UnknownKinds() []Entry {
 				name = rest
 			}
 
-			out = append(out, Entry{Kind: kind, Name: name, Path: path, Problem: fmt.Sprintf(
-				"unknown plugin kind; valid kinds are %s; rename the file to gdask-plugin-KIND-NAME",
-				strings.Join(kinds, ", "))})
+			problem := fmt.Sprintf("unknown plugin kind; valid kinds are %s; rename the file to gdask-plugin-KIND-NAME",
+				strings.Join(kinds, ", "))
+			out = append(out, Entry{Kind: kind, Name: name, Path: path, Problem: problem})
 		}
 	}
 

@@ -64,7 +64,6 @@ func Start(ctx context.Context, s Settings) (*Manager, error) {
 	if s.Policy.Mode == "" {
 		s.Policy.Mode = supervise.Always
 	}
-
 	if s.Policy.MaxRestarts == 0 { // jobs cannot be cancelled without the manager
 		s.Policy.MaxRestarts = math.MaxInt
 	}
@@ -112,7 +111,9 @@ func processHasEnded(ctx context.Context, err error) bool {
 }
 
 // call invokes f on the current process, and retries on the next one if the process exits.
-func call[T any](ctx context.Context, m *Manager, what string, f func(ctx context.Context, c clusterv1.ClusterClient) (T, error)) (T, error) {
+func call[T any](
+	ctx context.Context, m *Manager, op string, f func(ctx context.Context, c clusterv1.ClusterClient) (T, error),
+) (T, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)
@@ -122,17 +123,17 @@ func call[T any](ctx context.Context, m *Manager, what string, f func(ctx contex
 	for {
 		p, err := m.ready(ctx)
 		if err != nil {
-			var none T
-			return none, m.failure(what, err)
+			var zero T
+			return zero, m.failure(op, err)
 		}
 
-		answer, err := f(ctx, clusterv1.NewClusterClient(p.Conn()))
+		resp, err := f(ctx, clusterv1.NewClusterClient(p.Conn()))
 		if !processHasEnded(ctx, err) {
-			return answer, m.failure(what, err)
+			return resp, m.failure(op, err)
 		}
 
-		if m.supervisor.AwaitUnready(ctx, p.Pid(), exitTimeout) != nil {
-			return answer, m.failure(what, errors.Join(err, ctx.Err()))
+		if waitErr := m.supervisor.AwaitUnready(ctx, p.Pid(), exitTimeout); waitErr != nil {
+			return resp, m.failure(op, errors.Join(err, ctx.Err()))
 		}
 	}
 }
@@ -151,7 +152,7 @@ func (m *Manager) ready(ctx context.Context) (*launch.Process, error) {
 }
 
 // failure converts a call's error to a message without gRPC details.
-func (m *Manager) failure(what string, err error) error {
+func (m *Manager) failure(op string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -159,43 +160,43 @@ func (m *Manager) failure(what string, err error) error {
 	s, ok := status.FromError(err)
 	switch {
 	case !ok:
-		return fmt.Errorf("cluster manager %s: %s: %w", m.name, what, err)
+		return fmt.Errorf("cluster manager %s: %s: %w", m.name, op, err)
 	case s.Code() == codes.Unimplemented:
-		return fmt.Errorf("cluster manager %s: %s: %w", m.name, what, errors.ErrUnsupported)
+		return fmt.Errorf("cluster manager %s: %s: %w", m.name, op, errors.ErrUnsupported)
 	case s.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("cluster manager %s: %s: process %d did not respond in time: %w",
-			m.name, what, m.Pid(), context.DeadlineExceeded)
+			m.name, op, m.Pid(), context.DeadlineExceeded)
 	case s.Code() == codes.Canceled:
-		return fmt.Errorf("cluster manager %s: %s: %w", m.name, what, context.Canceled)
+		return fmt.Errorf("cluster manager %s: %s: %w", m.name, op, context.Canceled)
 	}
 
-	return fmt.Errorf("cluster manager %s: %s: %s", m.name, what, s.Message())
+	return fmt.Errorf("cluster manager %s: %s: %s", m.name, op, s.Message())
 }
 
 // Submit implements clustermanager.Manager.
 func (m *Manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
-	r := &clusterv1.SubmitRequest{Pool: clusterv1.NewPool(pool)}
+	req := &clusterv1.SubmitRequest{Pool: clusterv1.NewPool(pool)}
 	for _, j := range jobs {
-		r.Jobs = append(r.Jobs, clusterv1.NewJob(j))
+		req.Jobs = append(req.Jobs, clusterv1.NewJob(j))
 	}
 
 	_, err := call(ctx, m, "submit", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.SubmitResponse, error) {
-		return c.Submit(ctx, r)
+		return c.Submit(ctx, req)
 	})
 	return err
 }
 
 // List implements clustermanager.Manager.
 func (m *Manager) List(ctx context.Context, pool string) ([]clustermanager.JobStatus, error) {
-	answer, err := call(ctx, m, "list jobs", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.ListResponse, error) {
+	resp, err := call(ctx, m, "list jobs", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.ListResponse, error) {
 		return c.List(ctx, &clusterv1.ListRequest{Pool: pool})
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	jobs := make([]clustermanager.JobStatus, len(answer.Jobs))
-	for i, j := range answer.Jobs {
+	jobs := make([]clustermanager.JobStatus, len(resp.Jobs))
+	for i, j := range resp.Jobs {
 		jobs[i] = j.Value()
 		jobs[i].Reason = oneLine(jobs[i].Reason)
 		jobs[i].Host = oneLine(jobs[i].Host)
@@ -248,18 +249,18 @@ func (m *Manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 
 // Render implements clustermanager.Renderer.
 func (m *Manager) Render(ctx context.Context, pool clustermanager.Pool, job clustermanager.Job) (string, error) {
-	answer, err := call(ctx, m, "render", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.RenderResponse, error) {
+	resp, err := call(ctx, m, "render", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.RenderResponse, error) {
 		return c.Render(ctx, &clusterv1.RenderRequest{Pool: clusterv1.NewPool(pool), Job: clusterv1.NewJob(job)})
 	})
-	return answer.GetText(), err
+	return resp.GetText(), err
 }
 
 // Logs implements clustermanager.LogReader.
 func (m *Manager) Logs(ctx context.Context, pool, id string, lines int) ([]string, error) {
-	answer, err := call(ctx, m, "read logs", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.LogsResponse, error) {
+	resp, err := call(ctx, m, "read logs", func(ctx context.Context, c clusterv1.ClusterClient) (*clusterv1.LogsResponse, error) {
 		return c.Logs(ctx, &clusterv1.LogsRequest{Pool: pool, Job: id, Lines: int32(min(lines, math.MaxInt32))})
 	})
-	return answer.GetLines(), err
+	return resp.GetLines(), err
 }
 
 // Watch implements clustermanager.Watcher. It also calls changed when the process exits.
@@ -285,7 +286,7 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 		}
 
 		changed()
-		if m.supervisor.AwaitUnready(ctx, p.Pid(), exitTimeout) != nil {
+		if err := m.supervisor.AwaitUnready(ctx, p.Pid(), exitTimeout); err != nil {
 			return ctx.Err()
 		}
 	}

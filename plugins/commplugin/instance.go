@@ -81,14 +81,13 @@ func (p *Plugin) joinAt(ctx context.Context, path string) (*instance, error) {
 	}
 
 	i := &instance{socket: path, use: use, ended: make(chan struct{})}
-	frozen, err := i.check(ctx, p.settings.FrozenAfter)
-	if frozen != nil {
-		err = frozen
+	frozenErr, err := i.check(ctx, p.settings.FrozenAfter)
+	if frozenErr != nil {
+		err = frozenErr
 		if killErr := killServer(ctx, path); killErr == nil || isNotServed(killErr) { // it may have just exited
 			err = io.EOF
 		}
 	}
-
 	if err != nil {
 		return nil, errors.Join(err, use.Close())
 	}
@@ -97,9 +96,9 @@ func (p *Plugin) joinAt(ctx context.Context, path string) (*instance, error) {
 	return i, nil
 }
 
-// check queries the process's identity. frozen is non-nil if the process is frozen; err
+// check queries the process's identity. frozenErr is non-nil if the process is frozen; err
 // is the query's error.
-func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen, err error) {
+func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozenErr, err error) {
 	if c, ok := i.use.(*net.UnixConn); ok {
 		i.info.Pid, _ = serverPid(c) // without a PID, only ctx limits the wait
 	}
@@ -109,8 +108,8 @@ func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen
 
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		frozen = supervise.WaitFrozen(ctx, i, frozenAfter)
-		if frozen != nil {
+		frozenErr = supervise.WaitFrozen(ctx, i, frozenAfter)
+		if frozenErr != nil {
 			cancel()
 		}
 	})
@@ -119,7 +118,7 @@ func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen
 	cancel()
 	watcher.Wait()
 	i.info = info
-	return frozen, err
+	return frozenErr, err
 }
 
 // startProcess starts a process. The caller must hold the lock.
@@ -137,7 +136,8 @@ func (p *Plugin) startProcess(ctx context.Context) (_ supervise.Instance, err er
 	ctx, cancel := supervise.WithIdleTimeout(ctx, startTimeout, child.Pid)
 	defer cancel()
 
-	if _, err := commv1.NewCommClient(child.Conn()).Serve(ctx, &commv1.ServeRequest{Socket: p.settings.Socket}); err != nil {
+	client := commv1.NewCommClient(child.Conn())
+	if _, err := client.Serve(ctx, &commv1.ServeRequest{Socket: p.settings.Socket}); err != nil {
 		return nil, child.StartFailed(ctx, process.ReasonStart, err)
 	}
 

@@ -168,9 +168,8 @@ func (p *Plugin) begin() (*start, error) {
 		}
 	}
 
-	s := &start{done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
-	s.cancel = cancel
+	s := &start{done: make(chan struct{}), cancel: cancel}
 	p.start = s
 
 	p.started.Go(func() {

@@ -20,8 +20,7 @@ func serverPid(c *net.UnixConn) (int, error) {
 	err = raw.Control(func(fd uintptr) {
 		peer, peerErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	})
-
-	if err = errors.Join(err, peerErr); err != nil {
+	if err := errors.Join(err, peerErr); err != nil {
 		return 0, err
 	}
 	if peer.Pid <= 1 {

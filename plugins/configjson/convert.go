@@ -94,10 +94,11 @@ func convertScalar(v any, s schema, isItem bool) any {
 		}
 	}
 
-	switch u, _ := v.(unquoted.Value); {
+	raw, _ := v.(unquoted.Value)
+	switch {
 	case similar != nil:
 		return similar
-	case strings.EqualFold(u.Text, "none"): // Python's spelling of null
+	case strings.EqualFold(raw.Text, "none"): // Python's spelling of null
 		return nil
 	case slices.Contains(types, "array"):
 		return convertList(elements(v), s)
@@ -128,9 +129,9 @@ func forms(v any) []any {
 		}
 		return append(number(x.Text), x.Text) // not x, because YAML reads 010 as 8
 	case string:
-		return append(append([]any{x}, number(x)...), truth(x)...)
+		return slices.Concat([]any{x}, number(x), truth(x))
 	case json.Number:
-		return append([]any{x}, append(number(x.String()), x.String())...)
+		return slices.Concat([]any{x}, number(x.String()), []any{x.String()})
 	}
 	return []any{v, fmt.Sprint(v)}
 }
@@ -171,10 +172,11 @@ func elements(v any) []any {
 	}
 
 	list := []any{}
+	if text == "" {
+		return list
+	}
 	for part := range strings.SplitSeq(text, ",") {
-		if text != "" {
-			list = append(list, strings.TrimSpace(part))
-		}
+		list = append(list, strings.TrimSpace(part))
 	}
 	return list
 }

@@ -27,7 +27,9 @@ func Encode(config map[string]any, schema []byte) ([]byte, error) {
 	if value, _, err = reveal(value); err != nil {
 		return nil, err
 	}
-	return json.Marshal(convert(value, parseSchema(schema), false))
+
+	value = convert(value, parseSchema(schema), false)
+	return json.Marshal(value)
 }
 
 // plain converts v, which can be any Go value, to maps, lists, strings, numbers,
@@ -52,35 +54,35 @@ func plain(v any) (any, error) {
 		return viaJSON(v)
 	}
 
-	r := reflect.ValueOf(v)
-	switch r.Kind() {
+	rv := reflect.ValueOf(v)
+	switch rv.Kind() {
 	case reflect.Pointer:
-		if r.IsNil() {
+		if rv.IsNil() {
 			return nil, nil
 		}
-		return plain(r.Elem().Interface())
+		return plain(rv.Elem().Interface())
 
 	case reflect.Slice, reflect.Array:
-		if r.Type().Elem().Kind() == reflect.Uint8 {
+		if rv.Type().Elem().Kind() == reflect.Uint8 {
 			return viaJSON(v) // as base64
 		}
 
-		list := make([]any, r.Len())
+		list := make([]any, rv.Len())
 		for i := range list {
 			var err error
-			if list[i], err = plain(r.Index(i).Interface()); err != nil {
+			if list[i], err = plain(rv.Index(i).Interface()); err != nil {
 				return nil, err
 			}
 		}
 		return list, nil
 
 	case reflect.Map:
-		if r.Type().Key().Kind() != reflect.String {
+		if rv.Type().Key().Kind() != reflect.String {
 			return viaJSON(v)
 		}
 
-		object := make(map[string]any, r.Len())
-		for name, item := range r.Seq2() {
+		object := make(map[string]any, rv.Len())
+		for name, item := range rv.Seq2() {
 			value, err := plain(item.Interface())
 			if err != nil {
 				return nil, err
@@ -91,7 +93,8 @@ func plain(v any) (any, error) {
 
 	case reflect.Struct:
 		object := map[string]any{}
-		return object, addFields(object, r)
+		err := addFields(object, rv)
+		return object, err
 	}
 
 	return viaJSON(v)

@@ -16,18 +16,19 @@ func Merge(base, over map[string]any) map[string]any {
 	out := make(map[string]any, len(base)+len(over))
 	maps.Copy(out, base)
 
-	spelled := byFoldedKey(base)
+	baseKeys := byFoldedKey(base)
 	for name, v := range over {
+		// Keep base's spelling of a key, unless over uses both spellings as separate keys.
 		if _, exact := base[name]; !exact {
-			old, ok := spelled[foldKey(name)]
+			old, ok := baseKeys[foldKey(name)]
 			if _, distinct := over[old]; ok && !distinct {
 				name = old
 			}
 		}
 
-		below, above := mappingOf(base[name]), mappingOf(v)
-		if below != nil && above != nil {
-			v = Merge(below, above)
+		baseMap, overMap := mappingOf(base[name]), mappingOf(v)
+		if baseMap != nil && overMap != nil {
+			v = Merge(baseMap, overMap)
 		}
 		out[name] = v
 	}
@@ -39,8 +40,9 @@ func Merge(base, over map[string]any) map[string]any {
 // other than a mapping.
 func Has(config map[string]any, path []string) bool {
 	name, ok := keyIn(config, path[0])
-	if below := mappingOf(config[name]); ok && below != nil && len(path) > 1 {
-		return Has(below, path[1:])
+	child := mappingOf(config[name])
+	if ok && child != nil && len(path) > 1 {
+		return Has(child, path[1:])
 	}
 	return ok
 }
@@ -59,8 +61,9 @@ func keyIn(m map[string]any, name string) (string, bool) {
 func byFoldedKey(m map[string]any) map[string]string {
 	out := make(map[string]string, len(m))
 	for name := range m {
-		if other, ok := out[foldKey(name)]; !ok || name < other {
-			out[foldKey(name)] = name
+		folded := foldKey(name)
+		if other, ok := out[folded]; !ok || name < other {
+			out[folded] = name
 		}
 	}
 	return out

@@ -89,7 +89,7 @@ func (s schema) spelling(name string, object map[string]any) string {
 
 	found := name
 	for property := range properties {
-		if _, there := object[property]; there || !SameKey(property, name) {
+		if _, present := object[property]; present || !SameKey(property, name) {
 			continue
 		}
 		if found != name { // ambiguous
@@ -168,10 +168,15 @@ func (s schema) accepts(v any) bool {
 		}
 	}
 
+	for _, part := range s.all("allOf") {
+		if !part.accepts(v) {
+			return false
+		}
+	}
+
 	accepted := func(part schema) bool { return part.accepts(v) }
 	alternatives := append(s.all("anyOf"), s.all("oneOf")...)
-	return !slices.ContainsFunc(s.all("allOf"), func(part schema) bool { return !part.accepts(v) }) &&
-		(len(alternatives) == 0 || slices.ContainsFunc(alternatives, accepted))
+	return len(alternatives) == 0 || slices.ContainsFunc(alternatives, accepted)
 }
 
 // acceptsNames reports whether object has all required properties and no disallowed ones.

@@ -52,8 +52,10 @@ func ReadEnv(name string, environ []string) (string, error) {
 func ReadFile(path string) (string, error) {
 	data, err := fsutil.ReadSmall(path, 1)
 	if errors.Is(err, fsutil.ErrTooLarge) {
-		return "", fmt.Errorf("%s exceeds the limit of 1 MiB for a secret; pass its path in the plugin's configuration instead", path)
-	} else if err != nil {
+		return "", fmt.Errorf("%s exceeds the limit of 1 MiB for a secret; "+
+			"pass its path in the plugin's configuration instead", path)
+	}
+	if err != nil {
 		return "", fmt.Errorf("cannot read %s: %w", path, errors.Unwrap(err))
 	}
 
@@ -105,7 +107,7 @@ func CheckSecrets(config map[string]any) error {
 // WithoutSecrets returns config for a process that has no use for its secrets. Reading
 // them there fails.
 func WithoutSecrets(config map[string]any) map[string]any {
-	v, _ := plain(config) // as above
+	v, _ := plain(config) // Encode reports values that are not JSON
 	found := false
 	out, _ := replaceSecrets("", v, func(string, Secret) any {
 		found = true
@@ -127,8 +129,9 @@ type Redactor struct{ replacer *strings.Replacer }
 
 // NewRedactor returns a Redactor for the secrets in the given configurations.
 func NewRedactor(configs ...map[string]any) Redactor {
-	v, _ := plain(configs)    // as above
+	v, _ := plain(configs)    // Encode reports values that are not JSON
 	_, values, _ := reveal(v) // an unreadable secret cannot leak
+
 	var forms []string
 	for _, value := range values {
 		forms = append(forms, spellings(value)...)
@@ -140,7 +143,8 @@ func NewRedactor(configs ...map[string]any) Redactor {
 		}
 	}
 
-	slices.SortFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // one secret may start with another
+	// Replace the longest first, since one secret may start with another.
+	slices.SortFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
 	var pairs []string
 	for _, form := range forms {
 		if strings.TrimSpace(form) != "" {
@@ -152,7 +156,9 @@ func NewRedactor(configs ...map[string]any) Redactor {
 		return Redactor{}
 	}
 
-	return Redactor{strings.NewReplacer(append([]string{secrets.Redacted, secrets.Redacted}, pairs...)...)} // text may pass through twice
+	// Text may be redacted twice, so the placeholder itself must stay intact.
+	pairs = append([]string{secrets.Redacted, secrets.Redacted}, pairs...)
+	return Redactor{replacer: strings.NewReplacer(pairs...)}
 }
 
 // spellings returns the ways in which Go, Python, JSON, URLs and shells write a value.
@@ -160,8 +166,15 @@ func spellings(value string) []string {
 	inGo := strconv.Quote(value)
 	inJSON, _ := json.Marshal(value) // never fails for a string
 	return []string{
-		value, strings.TrimSpace(value), inGo[1 : len(inGo)-1], string(inJSON[1 : len(inJSON)-1]), url.QueryEscape(value), url.PathEscape(value),
-		strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value), strings.ReplaceAll(value, `\`, `\\`), strings.ReplaceAll(value, `'`, `'\''`),
+		value,
+		strings.TrimSpace(value),
+		inGo[1 : len(inGo)-1],
+		string(inJSON[1 : len(inJSON)-1]),
+		url.QueryEscape(value),
+		url.PathEscape(value),
+		strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value),
+		strings.ReplaceAll(value, `\`, `\\`),
+		strings.ReplaceAll(value, `'`, `'\''`),
 	}
 }
 
@@ -195,7 +208,7 @@ func (r Redactor) Error(err error) error {
 		return err
 	}
 	if text := r.Text(err.Error()); text != err.Error() {
-		return &redactedError{text, err}
+		return &redactedError{text: text, err: err}
 	}
 	return err
 }

@@ -50,10 +50,10 @@ func (r *Reader) callProcess(ctx context.Context, p *readerProcess, op string, f
 		return wire.Opaque{}, err
 	}
 
-	answer, err := calls.call(ctx, frames)
+	resp, err := calls.call(ctx, frames)
 	switch {
 	case err == nil:
-		return wire.DecodeAnswer(answer, op, "the scheduler's Python process")
+		return wire.DecodeAnswer(resp, op, "the scheduler's Python process")
 	case ctx.Err() != nil:
 		r.killIfBlocked(p) //nolint:contextcheck // ctx is done, and Close also stops the process
 		return wire.Opaque{}, fmt.Errorf("%s in the scheduler's Python process: %w", op, context.Cause(ctx))
@@ -88,7 +88,8 @@ func (r *Reader) awaitPing(p *readerProcess, calls *callStream) {
 		return
 	}
 
-	if _, err = calls.call(ctx, frames); err != nil && ctx.Err() != nil && r.ctx.Err() == nil {
+	_, err = calls.call(ctx, frames)
+	if err != nil && ctx.Err() != nil && r.ctx.Err() == nil {
 		r.settings.Logger.Warn("restarting the scheduler's Python process because abandoned client code is blocking it",
 			"pid", p.Pid(), "blocked for", r.settings.BlockedTimeout)
 		p.kill(fmt.Errorf("blocked for %v by abandoned client code", r.settings.BlockedTimeout))
@@ -126,8 +127,10 @@ func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 
 	err = r.runInBackground(func() {
 		defer cancel()
+
 		var guard sync.WaitGroup
 		guard.Go(func() { p.killWhenFrozen(ctx, r.settings.FrozenAfter) })
+
 		calls.receive()
 		cancel()
 		guard.Wait()
@@ -160,12 +163,12 @@ var errNoScheduler = errors.New("this process has no scheduler")
 
 // call sends a call and waits for its response.
 func (s *callStream) call(ctx context.Context, frames [][]byte) ([][]byte, error) {
-	answer := make(chan [][]byte, 1)
+	respCh := make(chan [][]byte, 1)
 
 	s.mu.Lock()
 	s.last++
 	number := s.last
-	s.waiting[number] = answer
+	s.waiting[number] = respCh
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
@@ -178,8 +181,8 @@ func (s *callStream) call(ctx context.Context, frames [][]byte) ([][]byte, error
 	}
 
 	select { // after io.EOF, receive reports the cause
-	case got := <-answer:
-		return got, nil
+	case resp := <-respCh:
+		return resp, nil
 	case <-s.done:
 		return nil, s.err
 	case <-ctx.Done():
@@ -188,9 +191,10 @@ func (s *callStream) call(ctx context.Context, frames [][]byte) ([][]byte, error
 }
 
 // send sends a message in parts, which may be interleaved with other messages.
-func (s *callStream) send(call int64, answer bool, frames [][]byte) error {
+func (s *callStream) send(call int64, isResponse bool, frames [][]byte) error {
 	for part, rest := range cut(frames) {
-		if err := s.sendPart(&graphv1.SchedulerMessage{Call: call, Answer: answer, Frames: part, Rest: rest}); err != nil {
+		m := &graphv1.SchedulerMessage{Call: call, Answer: isResponse, Frames: part, Rest: rest}
+		if err := s.sendPart(m); err != nil {
 			return err
 		}
 	}
@@ -205,13 +209,12 @@ func (s *callStream) sendPart(m *graphv1.SchedulerMessage) error {
 
 // receive handles messages from the process until the stream terminates.
 func (s *callStream) receive() {
-	var begun partsByCall
+	var partial partsByCall
 	for {
 		m, err := s.stream.Recv()
 		if err == nil {
-			m, err = begun.add(m)
+			m, err = partial.add(m)
 		}
-
 		if err != nil {
 			if errors.Is(err, io.EOF) {
 				err = errors.New("process is shutting down")
@@ -231,12 +234,12 @@ func (s *callStream) receive() {
 		}
 
 		s.mu.Lock()
-		answer := s.waiting[m.Call]
+		respCh := s.waiting[m.Call]
 		delete(s.waiting, m.Call)
 		s.mu.Unlock()
 
-		if answer != nil { // nil if the caller gave up
-			answer <- m.Frames
+		if respCh != nil { // nil if the caller gave up
+			respCh <- m.Frames
 		}
 	}
 }

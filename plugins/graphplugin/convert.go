@@ -61,7 +61,6 @@ func (c *converter) task(def *wire.TaskDef, t *graphv1.Task) (err error) {
 	if len(t.Dependencies) > 0 {
 		def.Dependencies = make([]wire.Key, len(t.Dependencies))
 	}
-
 	for i, d := range t.Dependencies {
 		if def.Dependencies[i], err = c.key(d); err != nil {
 			return err

@@ -68,10 +68,12 @@ func (j *joiner) add(part [][]byte, rest uint64) error {
 		j.rest -= uint64(len(f))
 	}
 
-	if j.rest == 0 && 0 < rest && rest <= maxRest && len(j.frames) > 0 {
+	// Allocate an incomplete frame at its final size, since it may take up most of the memory.
+	if j.rest == 0 && rest > 0 && rest <= maxRest && len(j.frames) > 0 {
 		j.rest = rest
-		last := &j.frames[len(j.frames)-1] // allocate once, since the frame may take up most of the memory
-		*last = append(make([]byte, 0, uint64(len(*last))+rest), *last...)
+		last := &j.frames[len(j.frames)-1]
+		frame := make([]byte, 0, uint64(len(*last))+rest)
+		*last = append(frame, *last...)
 	}
 
 	if j.rest != rest {
@@ -123,9 +125,9 @@ type callID struct {
 
 // add returns the complete message if m is its last part, and nil otherwise.
 func (p *partsByCall) add(m *graphv1.SchedulerMessage) (*graphv1.SchedulerMessage, error) {
-	id := callID{m.Call, m.Answer}
-	begun := (*p)[id]
-	if begun == nil {
+	id := callID{number: m.Call, answer: m.Answer}
+	partial := (*p)[id]
+	if partial == nil {
 		if m.Rest == 0 {
 			return m, nil
 		}
@@ -133,16 +135,15 @@ func (p *partsByCall) add(m *graphv1.SchedulerMessage) (*graphv1.SchedulerMessag
 		if *p == nil {
 			*p = partsByCall{}
 		}
-
-		begun = new(joiner)
-		(*p)[id] = begun
+		partial = new(joiner)
+		(*p)[id] = partial
 	}
 
-	if err := begun.add(m.Frames, m.Rest); err != nil || m.Rest > 0 {
+	if err := partial.add(m.Frames, m.Rest); err != nil || m.Rest > 0 {
 		return nil, err
 	}
 
 	delete(*p, id)
-	m.Frames = begun.frames
+	m.Frames = partial.frames
 	return m, nil
 }

@@ -37,7 +37,8 @@ type readerProcess struct {
 
 func startProcess(ctx context.Context, s Settings) (*readerProcess, error) {
 	script := func(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
-		if path, args, err = s.Script(ctx, dir, env); err == nil {
+		path, args, err = s.Script(ctx, dir, env)
+		if err == nil {
 			warnOfAccess(path, s.Logger)
 		}
 		return path, args, err

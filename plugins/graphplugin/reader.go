@@ -152,14 +152,15 @@ func (r *Reader) Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef,
 		return nil, err
 	}
 
-	answer, err := callReader(ctx, r, r.explainReadError, func(ctx context.Context, c *grpc.ClientConn) (*graphv1.ReadResponse, error) {
+	read := func(ctx context.Context, c *grpc.ClientConn) (*graphv1.ReadResponse, error) {
 		return readParts(ctx, graphv1.NewLargeGraphClient(c), frames)
-	})
+	}
+	resp, err := callReader(ctx, r, r.explainReadError, read)
 	if err != nil {
 		return nil, err
 	}
 
-	if e := answer.Error; e != nil {
+	if e := resp.Error; e != nil {
 		return nil, &sdkgraph.Error{
 			Text:          e.Text,
 			Exception:     e.Exception,
@@ -168,7 +169,7 @@ func (r *Reader) Read(ctx context.Context, g *wire.UpdateGraph) ([]wire.TaskDef,
 		}
 	}
 
-	return taskDefs(answer.Tasks)
+	return taskDefs(resp.Tasks)
 }
 
 // readParts sends a graph and returns the reassembled response.
@@ -183,7 +184,6 @@ func readParts(ctx context.Context, c graphv1.LargeGraphClient, frames [][]byte)
 			break // Recv reports the cause
 		}
 	}
-
 	_ = stream.CloseSend() // Recv reports this error too
 
 	var tasks taskJoiner
@@ -207,23 +207,22 @@ func readParts(ctx context.Context, c graphv1.LargeGraphClient, frames [][]byte)
 // caused the crash. explain converts the call's error to a user-facing one.
 func callReader[T any](
 	ctx context.Context, r *Reader, explain func(error) error, call func(context.Context, *grpc.ClientConn) (T, error),
-) (answer T, err error) {
+) (resp T, err error) {
 	for attempt := 1; ; attempt++ {
 		p, err := r.process(ctx)
 		if err != nil {
-			return answer, err
+			return resp, err
 		}
 
 		err = r.guardCall(ctx, p, func(ctx context.Context) (err error) {
-			answer, err = call(ctx, p.Conn())
+			resp, err = call(ctx, p.Conn())
 			return err
 		})
-
 		switch {
 		case err == nil:
-			return answer, nil
+			return resp, nil
 		case attempt == 2 || !p.HasEnded():
-			return answer, explain(p.explain(err))
+			return resp, explain(p.explain(err))
 		}
 		r.settings.Logger.Warn("restarting graph reader and retrying", "reason", p.explain(err))
 	}
@@ -325,23 +324,23 @@ func (r *Reader) startWithPlugins(ctx context.Context) (*readerProcess, error) {
 		}
 
 		r.mu.Lock()
-		before := len(r.plugins)
+		pluginCount := len(r.plugins)
 		r.mu.Unlock()
 
-		if before == 0 {
+		if pluginCount == 0 {
 			return p, nil
 		}
 
 		r.startPlugins(p) //nolint:contextcheck // restore them even if the caller of Read gives up
 
 		r.mu.Lock()
-		again := p.HasEnded() && len(r.plugins) < before
-		if !again {
+		crashedByPlugin := p.HasEnded() && len(r.plugins) < pluginCount
+		if !crashedByPlugin {
 			r.restartAfterExit(p)
 		}
 		r.mu.Unlock()
 
-		if !again {
+		if !crashedByPlugin {
 			return p, nil
 		}
 		p.Close()

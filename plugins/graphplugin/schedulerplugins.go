@@ -25,7 +25,8 @@ const (
 
 	// Bounds on the delay before restarting a process that has plugins. The delay grows
 	// if the process keeps dying.
-	minRestartDelay, maxRestartDelay = time.Second, time.Minute
+	minRestartDelay = time.Second
+	maxRestartDelay = time.Minute
 )
 
 // keptPlugin is a scheduler plugin that is restored in every new process.
@@ -55,11 +56,13 @@ func (r *Reader) StartPlugin(ctx context.Context, name string, m wire.Msg) error
 		return err
 	}
 
-	answer, err := r.callProcess(ctx, p, m.Op(), plugin.frames)
+	resp, err := r.callProcess(ctx, p, m.Op(), plugin.frames)
 	if err != nil {
 		return err
 	}
-	if exists, _, err := msgp.ReadBoolBytes(answer.Raw); err == nil && exists { // already registered, and the new plugin is idempotent
+
+	// The response is true if the plugin is idempotent and was already registered.
+	if exists, _, err := msgp.ReadBoolBytes(resp.Raw); err == nil && exists {
 		return nil
 	}
 
@@ -100,7 +103,8 @@ func (r *Reader) newPlugin(name string, m wire.Msg) (keptPlugin, error) {
 	if err != nil {
 		return keptPlugin{}, fmt.Errorf("scheduler plugin %s: %w", name, err)
 	}
-	plugin := keptPlugin{name, frames}
+
+	plugin := keptPlugin{name: name, frames: frames}
 	return plugin, r.checkPluginSize(&plugin)
 }
 
@@ -141,9 +145,9 @@ func (r *Reader) startPlugins(p *readerProcess) {
 	plugins := slices.Clone(r.plugins)
 	r.mu.Unlock()
 
-	for _, k := range plugins {
+	for _, plugin := range plugins {
 		ctx, cancel := context.WithTimeout(r.ctx, pluginStartTimeout)
-		_, err := r.callProcess(ctx, p, "register_scheduler_plugin", k.frames)
+		_, err := r.callProcess(ctx, p, "register_scheduler_plugin", plugin.frames)
 		cancel()
 
 		switch {
@@ -153,13 +157,13 @@ func (r *Reader) startPlugins(p *readerProcess) {
 			return
 		case errors.Is(err, context.DeadlineExceeded) && !p.HasEnded():
 			r.settings.Logger.Warn("scheduler plugin is slow to start in the new Python process, reading graphs in the meantime",
-				"plugin", k.name, "after", pluginStartTimeout)
+				"plugin", plugin.name, "after", pluginStartTimeout)
 			continue
 		}
 
 		r.settings.Logger.Error("scheduler plugin failed to start in the new Python process and was removed; register it again",
-			"plugin", k.name, "error", err)
-		r.ForgetPlugin(k.name)
+			"plugin", plugin.name, "error", err)
+		r.ForgetPlugin(plugin.name)
 
 		if p.HasEnded() {
 			return
@@ -176,7 +180,6 @@ func (r *Reader) restartAfterExit(p *readerProcess) {
 	if p.restarted || r.closed {
 		return
 	}
-
 	p.restarted = true
 
 	r.background.Go(func() {
@@ -190,14 +193,13 @@ func (r *Reader) restartAfterExit(p *readerProcess) {
 		if time.Since(p.started) > maxRestartDelay {
 			r.restarts = 0
 		}
-
 		delay := restartBackoff.Delay(r.restarts)
 		r.restarts++
 		r.mu.Unlock()
 
 		r.settings.Logger.Warn("scheduler's Python process exited, restarting it with its plugins",
 			"exit", p.Exit().String(), "delay", delay)
-		if wait.Sleep(r.ctx, delay) != nil {
+		if err := wait.Sleep(r.ctx, delay); err != nil {
 			return
 		}
 

@@ -23,20 +23,22 @@ func (r *Reader) NewShuffleRun(ctx context.Context, q *sdkgraph.ShuffleRequest) 
 	}
 
 	explain := func(err error) error { return fmt.Errorf("graph reader: preparing shuffle: %w", err) }
-	answer, err := callReader(ctx, r, explain, func(ctx context.Context, c *grpc.ClientConn) (*graphv1.NewRunResponse, error) {
-		return graphv1.NewShuffleClient(c).NewRun(ctx, req, grpc.MaxCallRecvMsgSize(maxPart),
-			grpc.MaxCallSendMsgSize(maxPart))
-	})
+	newRun := func(ctx context.Context, c *grpc.ClientConn) (*graphv1.NewRunResponse, error) {
+		client := graphv1.NewShuffleClient(c)
+		return client.NewRun(ctx, req, grpc.MaxCallRecvMsgSize(maxPart), grpc.MaxCallSendMsgSize(maxPart))
+	}
+
+	resp, err := callReader(ctx, r, explain, newRun)
 	if err != nil {
 		return nil, err
 	}
-	if answer.Error != nil {
-		return nil, fmt.Errorf("graph reader: preparing shuffle: %s", answer.Error.Text)
+	if resp.Error != nil {
+		return nil, fmt.Errorf("graph reader: preparing shuffle: %s", resp.Error.Text)
 	}
 
 	return &sdkgraph.ShuffleRun{
-		RunSpec:          wire.Opaque{Raw: pickledPlaceholder(), Frames: answer.RunSpec},
-		PartitionWorkers: answer.PartitionWorkers,
-		OutputWorkers:    answer.OutputWorkers,
+		RunSpec:          wire.Opaque{Raw: pickledPlaceholder(), Frames: resp.RunSpec},
+		PartitionWorkers: resp.PartitionWorkers,
+		OutputWorkers:    resp.OutputWorkers,
 	}, nil
 }

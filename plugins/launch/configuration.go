@@ -39,13 +39,13 @@ func (p *Process) Validate(ctx context.Context, config []byte) error {
 		return err
 	}
 
-	answer, err := pluginv1.NewPluginClient(p.conn).Validate(ctx, &pluginv1.ValidateRequest{ConfigJson: config})
+	resp, err := pluginv1.NewPluginClient(p.conn).Validate(ctx, &pluginv1.ValidateRequest{ConfigJson: config})
 	if err != nil {
 		return p.StartFailed(ctx, process.ReasonConfig, fmt.Errorf("validating configuration: %w", err))
 	}
 
 	var errs []error
-	for _, e := range answer.Errors {
+	for _, e := range resp.Errors {
 		errs = append(errs, &field.Error{Field: e.Field, Err: errors.New(e.Message)})
 	}
 	return ConfigError(p.spec.ConfigName, p.spec.Config, errors.Join(errs...))
@@ -66,14 +66,15 @@ func ConfigError(option field.Name, config map[string]any, err error) error {
 		if e.Field != "" {
 			name += field.Name("." + written(config, e.Field))
 		}
-		errs = append(errs, field.At(option, field.Errorf("%s: %w", name, redactor.Error(e.Err))))
+		named := field.Errorf("%s: %w", name, redactor.Error(e.Err))
+		errs = append(errs, field.At(option, named))
 	}
 	return errors.Join(errs...)
 }
 
 // written returns a field's path as spelled in the configuration.
 func written(config map[string]any, path string) string {
-	name, below, more := strings.Cut(path, ".")
+	name, rest, nested := strings.Cut(path, ".")
 	if _, exact := config[name]; !exact {
 		for other := range config {
 			if configjson.SameKey(other, name) {
@@ -82,10 +83,10 @@ func written(config map[string]any, path string) string {
 		}
 	}
 
-	if !more {
+	if !nested {
 		return name
 	}
 
 	inner, _ := config[name].(map[string]any)
-	return name + "." + written(inner, below)
+	return name + "." + written(inner, rest)
 }

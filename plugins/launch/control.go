@@ -28,10 +28,11 @@ func StartConfigured(ctx context.Context, spec Spec) (*Process, error) {
 	defer cancel()
 
 	config, err := p.encodeConfig(ctx)
-	if err == nil {
-		err = p.Configure(ctx, config, spec.Logger.GetLevel().String())
-	}
 	if err != nil {
+		p.Close()
+		return nil, err
+	}
+	if err := p.Configure(ctx, config, spec.Logger.GetLevel().String()); err != nil {
 		p.Close()
 		return nil, err
 	}
@@ -53,11 +54,10 @@ func (p *Process) Configure(ctx context.Context, config []byte, logLevel string)
 		RunDir:     p.dir.path,
 		Services:   services,
 	})
-
 	switch {
 	case status.Code(err) == codes.InvalidArgument && p.spec.ConfigName != "":
-		if wrong := p.Validate(ctx, config); wrong != nil { // Validate names the invalid fields
-			err = wrong
+		if validateErr := p.Validate(ctx, config); validateErr != nil { // Validate names the invalid fields
+			err = validateErr
 		}
 		return p.StartFailed(ctx, process.ReasonConfig, err)
 	case err != nil:
@@ -125,10 +125,10 @@ const configureTimeout = time.Minute
 // exitDelay is how long to wait for the process to exit after losing the connection.
 const exitDelay = time.Second
 
-// StartFailed describes a failure after the handshake. refused is the reason to report if
+// StartFailed describes a failure after the handshake. It reports the given reason if
 // the plugin rejected the call; if the process exited instead, the reason is derived from
 // its exit status. ctx is the failed call's context.
-func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err error) *process.StartError {
+func (p *Process) StartFailed(ctx context.Context, reason process.Reason, err error) *process.StartError {
 	// The plugin also enforces the call's deadline, and may do so slightly before ctx expires.
 	interrupted := status.Code(err) == codes.Canceled || status.Code(err) == codes.DeadlineExceeded
 	if deadline, ok := ctx.Deadline(); ok && interrupted && time.Until(deadline) < exitDelay {
@@ -139,54 +139,61 @@ func (p *Process) StartFailed(ctx context.Context, refused process.Reason, err e
 		err = cause
 	}
 
-	text := strings.Replace(err.Error(), fmt.Sprintf("rpc error: code = %s desc = ", status.Code(err)), "", 1)
+	grpcPrefix := fmt.Sprintf("rpc error: code = %s desc = ", status.Code(err))
+	text := strings.Replace(err.Error(), grpcPrefix, "", 1)
 	text = p.Redactor().Text(p.withoutStack(text))
 	if errors.Is(err, context.DeadlineExceeded) || text == context.DeadlineExceeded.Error() {
-		text = lateText(refused, text)
+		text = lateText(reason, text)
 	}
 
-	out := &process.StartError{Name: p.spec.title(), Reason: refused, Err: &callError{err, text}, Pid: p.Pid()}
+	startErr := &process.StartError{
+		Name:   p.spec.title(),
+		Reason: reason,
+		Err:    &callError{err: err, text: text},
+		Pid:    p.Pid(),
+	}
 	if status.Code(err) != codes.Unavailable {
-		return out
+		return startErr
 	}
 
+	// The connection broke. If the process is exiting, its exit status is the better explanation.
 	timeout := time.NewTimer(exitDelay)
 	defer timeout.Stop()
 
 	select {
 	case <-p.Done():
 		exit := p.Exit()
-		out.Exit = &exit
-		out.Reason = exit.Reason()
-		out.Stderr = exit.Stderr
-		out.Err = &callError{err, fmt.Sprintf("exited during startup (%s)", exit)}
+		startErr.Exit = &exit
+		startErr.Reason = exit.Reason()
+		startErr.Stderr = exit.Stderr
+		startErr.Err = &callError{err: err, text: fmt.Sprintf("exited during startup (%s)", exit)}
 	case <-timeout.C:
 	}
 
-	return out
+	return startErr
 }
 
-// lateText describes which step timed out. seen is what was observed, or the plain
+// lateText describes which step timed out. observed is the timeout's cause, or the plain
 // deadline error.
-func lateText(refused process.Reason, seen string) string {
-	unfinished := "worker did not start in time"
-	perhaps := "worker class setup may be too slow"
-	switch refused {
+func lateText(reason process.Reason, observed string) string {
+	problem := "worker did not start in time"
+	hint := "worker class setup may be too slow"
+	switch reason {
 	case process.ReasonConfig:
-		unfinished = "did not accept its configuration in time"
-		perhaps = "the function that builds the class from its configuration may be blocked"
+		problem = "did not accept its configuration in time"
+		hint = "the function that builds the class from its configuration may be blocked"
 	case process.ReasonHandshake:
-		unfinished = "did not identify itself in time"
-		perhaps = "it may not be responding to calls while it initializes"
+		problem = "did not identify itself in time"
+		hint = "it may not be responding to calls while it initializes"
 	}
 
-	if seen == context.DeadlineExceeded.Error() {
-		return unfinished + "; " + perhaps
+	if observed == context.DeadlineExceeded.Error() {
+		return problem + "; " + hint
 	}
-	if refused == process.ReasonStart { // it may be waiting for the scheduler or for plugins
-		return seen
+	if reason == process.ReasonStart { // it may be waiting for the scheduler or for plugins
+		return observed
 	}
-	return unfinished + ": " + seen + "; " + perhaps
+	return problem + ": " + observed + "; " + hint
 }
 
 // withoutStack removes a panic's stack trace from an error message and logs it at debug
@@ -198,17 +205,22 @@ func (p *Process) withoutStack(text string) string {
 	}
 	p.spec.Logger.Debug("plugin panicked", "stack", "goroutine "+stack)
 
-	if _, after, ok := strings.Cut(stack, "\npanic("); ok {
-		// Each frame is two lines: function, then location. Runtime frames are identified
-		// by function name, because file paths depend on GOROOT and -trimpath.
-		lines := strings.Split(after, "\n")
-		for i := 2; i+1 < len(lines); i += 2 {
-			function := lines[i]
-			if !strings.HasPrefix(function, "runtime.") && !strings.HasPrefix(function, "internal/runtime/") &&
-				!strings.HasPrefix(function, "panic(") {
-				place, _, _ := strings.Cut(strings.TrimSpace(lines[i+1]), " +0x")
-				return fmt.Sprintf("%s (%s)", message, place)
-			}
+	_, after, ok := strings.Cut(stack, "\npanic(")
+	if !ok {
+		return message
+	}
+
+	// Each frame is two lines: function, then location. Runtime frames are identified
+	// by function name, because file paths depend on GOROOT and -trimpath.
+	lines := strings.Split(after, "\n")
+	for i := 2; i+1 < len(lines); i += 2 {
+		function := lines[i]
+		inRuntime := strings.HasPrefix(function, "runtime.") ||
+			strings.HasPrefix(function, "internal/runtime/") ||
+			strings.HasPrefix(function, "panic(")
+		if !inRuntime {
+			location, _, _ := strings.Cut(strings.TrimSpace(lines[i+1]), " +0x")
+			return fmt.Sprintf("%s (%s)", message, location)
 		}
 	}
 

@@ -25,15 +25,17 @@ func (c handshakeCredentials) chosen() credentials.TransportCredentials {
 		return peercred.Credentials{}
 	}
 
-	theirs, err := line.PeerCertificate()
+	peerCert, err := line.PeerCertificate()
 	if err != nil {
 		return invalidCertificate{err: err}
 	}
-	return credentials.NewTLS(c.p.identity.ClientTLS(theirs))
+	return credentials.NewTLS(c.p.identity.ClientTLS(peerCert))
 }
 
 // ClientHandshake authenticates the listener.
-func (c handshakeCredentials) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (c handshakeCredentials) ClientHandshake(
+	ctx context.Context, authority string, conn net.Conn,
+) (net.Conn, credentials.AuthInfo, error) {
 	socketbuffer.Enlarge(conn) // graphs go through this connection
 	return c.chosen().ClientHandshake(ctx, authority, conn)
 }

@@ -71,13 +71,13 @@ func (o *firstOutput) forward(in io.Reader, out *io.PipeWriter) {
 // For external plugins, the first line is always treated as the handshake, and go-plugin
 // reports any problem with it.
 func (o *firstOutput) split(line []byte) (before, handshake []byte) {
-	at := ownHandshake().FindIndex(line)
+	match := ownHandshake().FindIndex(line)
 	switch {
-	case at != nil && o.mayPrint:
-		return line[:at[0]], line[at[0]:]
+	case match != nil && o.mayPrint:
+		return line[:match[0]], line[match[0]:]
 	case o.mayPrint:
 		return line, nil
-	case at == nil:
+	case match == nil:
 		return line, line
 	}
 	return nil, line
@@ -144,21 +144,28 @@ type handshakeLine pluginhandshake.Line
 // checkVersion returns an error if the handshake uses a version that this gdask does not
 // support.
 func (l handshakeLine) checkVersion() error {
-	for _, v := range []struct {
-		what, has string
-		known     int
-	}{{"the go-plugin protocol", l.Core, plugin.CoreProtocolVersion}, {"the handshake", l.Version, pluginhandshake.Bootstrap}} {
-		if v.has == "" || v.has == strconv.Itoa(v.known) {
+	versions := []struct {
+		name string
+		got  string
+		want int
+	}{
+		{name: "the go-plugin protocol", got: l.Core, want: plugin.CoreProtocolVersion},
+		{name: "the handshake", got: l.Version, want: pluginhandshake.Bootstrap},
+	}
+
+	for _, v := range versions {
+		if v.got == "" || v.got == strconv.Itoa(v.want) {
 			continue
 		}
 
 		update := "the plugin"
-		if isNewer(v.has, strconv.Itoa(v.known)) {
+		if isNewer(v.got, strconv.Itoa(v.want)) {
 			update = "gdask or use an older version of the plugin"
 		}
 
-		return &versionError{fmt.Sprintf("plugin supports only version %s of %s, but this gdask (%s) requires version %d; update %s",
-			v.has, v.what, sdk.Version, v.known, update)}
+		text := fmt.Sprintf("plugin supports only version %s of %s, but this gdask (%s) requires version %d; update %s",
+			v.got, v.name, sdk.Version, v.want, update)
+		return &versionError{text}
 	}
 
 	return nil

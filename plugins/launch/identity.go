@@ -29,17 +29,17 @@ func (p *Process) describe(ctx context.Context) (*pluginv1.DescribeResponse, err
 		return p.about.answer, nil
 	}
 
-	answer, err := pluginv1.NewPluginClient(p.conn).Describe(ctx, &pluginv1.DescribeRequest{})
+	resp, err := pluginv1.NewPluginClient(p.conn).Describe(ctx, &pluginv1.DescribeRequest{})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return nil, &versionError{fmt.Sprintf("plugin does not serve %s, which this gdask (%s) requires; update whichever of the two is older",
-			pluginhandshake.PluginV1, sdk.Version)}
+		return nil, &versionError{fmt.Sprintf("plugin does not serve %s, which this gdask (%s) requires; "+
+			"update whichever of the two is older", pluginhandshake.PluginV1, sdk.Version)}
 	case err != nil:
 		return nil, fmt.Errorf("describe: %w", err)
 	}
 
-	p.about.answer = answer
-	return answer, nil
+	p.about.answer = resp
+	return resp, nil
 }
 
 // Version returns the version that the plugin reported, or "" if the plugin is this program.
@@ -57,22 +57,27 @@ func (p *Process) identify(ctx context.Context) (services []string, err error) {
 		return nil, nil
 	}
 
-	d, err := p.describe(ctx)
-	if err == nil {
-		err = p.spec.checkIdentity(d.Kind, d.Name, d.Version)
-	}
-	if err == nil {
-		services, err = p.chooseServices(ctx, d)
-	}
-	if err == nil {
-		return services, nil
+	startFailed := func(err error) error {
+		reason := process.ReasonHandshake
+		if isVersionError(err) {
+			reason = process.ReasonVersion
+		}
+		return p.StartFailed(ctx, reason, err)
 	}
 
-	reason := process.ReasonHandshake
-	if isVersionError(err) {
-		reason = process.ReasonVersion
+	d, err := p.describe(ctx)
+	if err != nil {
+		return nil, startFailed(err)
 	}
-	return nil, p.StartFailed(ctx, reason, err)
+	if err := p.spec.checkIdentity(d.Kind, d.Name, d.Version); err != nil {
+		return nil, startFailed(err)
+	}
+
+	services, err = p.chooseServices(ctx, d)
+	if err != nil {
+		return nil, startFailed(err)
+	}
+	return services, nil
 }
 
 // isMadeWithSDK reports whether the plugin is known to shut down gracefully when its
@@ -93,7 +98,8 @@ func (s Spec) checkIdentity(kind, name, version string) error {
 		return err
 	}
 	if !catalog.HasVersion(version, s.Version) {
-		return fmt.Errorf("%s is version %s, but the configuration requires %s; install that version or change plugins.%s.%s.version",
+		return fmt.Errorf("%s is version %s, but the configuration requires %s; "+
+			"install that version or change plugins.%s.%s.version",
 			s.Path, version, s.Version, s.Kind, s.Name)
 	}
 	return nil
@@ -101,13 +107,13 @@ func (s Spec) checkIdentity(kind, name, version string) error {
 
 // CheckIdentity returns an error if the file at path, found under the given kind and
 // name, identifies as a different plugin.
-func CheckIdentity(path, kind, name, saysKind, saysName string) error {
+func CheckIdentity(path, kind, name, reportedKind, reportedName string) error {
 	switch {
-	case saysKind != kind:
-		return fmt.Errorf("%s identifies as a plugin of kind %q, not %q", path, saysKind, kind)
-	case saysName != name:
+	case reportedKind != kind:
+		return fmt.Errorf("%s identifies as a plugin of kind %q, not %q", path, reportedKind, kind)
+	case reportedName != name:
 		return fmt.Errorf("%s identifies as the %s plugin %q, not %q; rename the file to %s, or set it as plugins.%s.%s.cmd",
-			path, kind, saysName, name, pluginhandshake.BinaryName(kind, saysName), kind, name)
+			path, kind, reportedName, name, pluginhandshake.BinaryName(kind, reportedName), kind, name)
 	}
 	return nil
 }

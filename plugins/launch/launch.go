@@ -100,16 +100,13 @@ func Start(ctx context.Context, spec Spec) (*Process, error) {
 	var identity *pluginhandshake.Identity
 	if spec.MTLS {
 		if identity, err = pluginhandshake.NewIdentity(); err != nil {
-			return nil, errors.Join(&process.StartError{
-				Name:   spec.title(),
-				Reason: process.ReasonSpawn,
-				Err:    err,
-			}, dir.remove())
+			startErr := &process.StartError{Name: spec.title(), Reason: process.ReasonSpawn, Err: err}
+			return nil, errors.Join(startErr, dir.remove())
 		}
 		env = append(env, pluginhandshake.ClientCertEnv+"="+identity.PEM())
 	}
 
-	p := &Process{spec: spec, dir: dir, identity: identity, runner: newRunner(process.Command{
+	command := process.Command{
 		Name:        spec.title(),
 		Path:        spec.Path,
 		Checksum:    spec.Checksum,
@@ -120,8 +117,9 @@ func Start(ctx context.Context, spec Spec) (*Process, error) {
 		Env:         env,
 		EndDaemons:  spec.Kind != "cluster" && spec.Kind != "scheduler", // jobs outlive their manager's process
 		LogsText:    spec.Kind != pluginhandshake.KindWorker,
-	})}
+	}
 
+	p := &Process{spec: spec, dir: dir, identity: identity, runner: newRunner(command)}
 	p.client = plugin.NewClient(p.config())
 	if err := p.connect(ctx); err != nil {
 		err = p.handshakeError(err)
@@ -146,14 +144,14 @@ func (s Spec) makeDir() (d processDir, err error) {
 		return d, err
 	}
 
-	own, err := process.NewRunDir(s.Dirs...)
+	runDir, err := process.NewRunDir(s.Dirs...)
 	if err != nil {
 		return d, err
 	}
-	d.remove = own.Close
+	d.remove = runDir.Close
 
-	if d.path, err = own.MakeProcessDir(); err != nil {
-		return d, errors.Join(err, own.Close())
+	if d.path, err = runDir.MakeProcessDir(); err != nil {
+		return d, errors.Join(err, runDir.Close())
 	}
 	return d, nil
 }
@@ -187,23 +185,23 @@ func (p *Process) connect(ctx context.Context) error {
 	ctx, cancel := supervise.WithIdleTimeout(ctx, p.spec.StartTimeout, p.runner.pid)
 	defer cancel()
 
-	type answer struct {
+	type result struct {
 		client plugin.ClientProtocol
 		err    error
 	}
 
-	got := make(chan answer, 1)
+	done := make(chan result, 1)
 	go func() {
 		c, err := p.client.Client()
-		got <- answer{c, err}
+		done <- result{client: c, err: err}
 	}()
 
-	var a answer
+	var res result
 	select {
-	case a = <-got:
+	case res = <-done:
 	case <-ctx.Done():
 		p.runner.kill()
-		<-got
+		<-done
 		return context.Cause(ctx)
 	}
 
@@ -211,9 +209,8 @@ func (p *Process) connect(ctx context.Context) error {
 	if err := line.checkVersion(); err != nil {
 		return err
 	}
-
-	if a.err != nil {
-		return a.err
+	if res.err != nil {
+		return res.err
 	}
 
 	if p.identity != nil && !p.spec.TLSOptional && len(line.Certificate) == 0 {
@@ -222,12 +219,12 @@ func (p *Process) connect(ctx context.Context) error {
 			pluginhandshake.ClientCertEnv, p.spec.Kind, p.spec.Name)
 	}
 
-	g, ok := a.client.(*plugin.GRPCClient)
+	grpcClient, ok := res.client.(*plugin.GRPCClient)
 	if !ok {
-		return fmt.Errorf("plugin uses %T, not gRPC", a.client)
+		return fmt.Errorf("plugin uses %T, not gRPC", res.client)
 	}
 
-	p.conn = g.Conn
+	p.conn = grpcClient.Conn
 	return nil
 }
 
@@ -241,51 +238,58 @@ func (p *Process) handshakeError(err error) error {
 		return failed
 	}
 
-	out := &process.StartError{Name: p.spec.title(), Reason: process.ReasonHandshake, Err: err}
-	started := p.runner.started()
+	startErr := &process.StartError{Name: p.spec.title(), Reason: process.ReasonHandshake, Err: err}
+	child := p.runner.started()
 	p.runner.kill()
 
 	var exit process.Exit
-	if started != nil {
-		<-started.Done()
-		exit = started.Exit()
-		out.Stderr = append(p.runner.output.early(), exit.Stderr...)
+	if child != nil {
+		<-child.Done()
+		exit = child.Exit()
+		startErr.Stderr = append(p.runner.output.early(), exit.Stderr...)
 	}
 
 	msg := err.Error()
-	ended := strings.Contains(msg, "exited before") || strings.Contains(msg, "Failed to read any lines")
+	exited := strings.Contains(msg, "exited before") || strings.Contains(msg, "Failed to read any lines")
 	switch {
 	case errors.Is(err, context.Canceled):
-		out.Reason = process.ReasonShutdown
+		startErr.Reason = process.ReasonShutdown
 	case errors.Is(err, context.DeadlineExceeded), strings.Contains(msg, "timeout while waiting"):
-		out.Reason = process.ReasonTimeout
-		out.Err = fmt.Errorf("no handshake (start-timeout is %v): %w%s", p.spec.StartTimeout, err, p.spec.mainHint())
-	case started == nil:
-		out.Reason = process.ReasonSpawn
+		startErr.Reason = process.ReasonTimeout
+		startErr.Err = fmt.Errorf("no handshake (start-timeout is %v): %w%s", p.spec.StartTimeout, err, p.spec.mainHint())
+	case child == nil:
+		startErr.Reason = process.ReasonSpawn
 	case isVersionError(err):
-		out.Reason = process.ReasonVersion
-		out.Stderr = nil // the output is just the handshake
+		startErr.Reason = process.ReasonVersion
+		startErr.Stderr = nil // the output is just the handshake
 	case p.spec.Path == "":
-		out.Err = fmt.Errorf("exited before the handshake (%s)%s", exit, p.spec.mainHint())
-	case ended && p.fileProblem(exit) != "":
-		out.Reason = process.ReasonSpawn
-		out.Err = errors.New(p.fileProblem(exit))
-	case ended:
-		out.Err = fmt.Errorf("exited before the handshake (%s); check that it is a gdask %s plugin whose main calls sdk.Serve "+
-			"or cluster.Main", exit, p.spec.Kind)
+		startErr.Err = fmt.Errorf("exited before the handshake (%s)%s", exit, p.spec.mainHint())
+	case exited && p.fileProblem(exit) != "":
+		startErr.Reason = process.ReasonSpawn
+		startErr.Err = errors.New(p.fileProblem(exit))
+	case exited:
+		startErr.Err = fmt.Errorf("exited before the handshake (%s); "+
+			"check that it is a gdask %s plugin whose main calls sdk.Serve or cluster.Main", exit, p.spec.Kind)
 	case strings.Contains(msg, "Unrecognized remote plugin message"):
-		out.Err = fmt.Errorf("first line of stdout is not a handshake; check that it is a gdask %s plugin whose main calls "+
+		startErr.Err = fmt.Errorf("first line of stdout is not a handshake; check that it is a gdask %s plugin whose main calls "+
 			"sdk.Serve or cluster.Main before writing to stdout", p.spec.Kind)
 	}
 
-	return out
+	return startErr
 }
 
 // fileProblem diagnoses the executable if the exit status suggests that an interpreter
 // could not run it, or that it was built for another platform.
 func (p *Process) fileProblem(exit process.Exit) string {
-	const usage, notExecutable, notFound = 2, 126, 127
-	if p.spec.Script != nil || (exit.Signal == "" && !slices.Contains([]int{usage, notExecutable, notFound}, exit.Code)) {
+	// Exit codes of shells and interpreters.
+	const (
+		usage         = 2
+		notExecutable = 126
+		notFound      = 127
+	)
+
+	failedToRun := exit.Signal != "" || slices.Contains([]int{usage, notExecutable, notFound}, exit.Code)
+	if p.spec.Script != nil || !failedToRun {
 		return ""
 	}
 	return process.ExecutableProblem(p.spec.Path, p.spec.Env)
@@ -297,7 +301,8 @@ func (s Spec) mainHint() string {
 	if s.Path != "" {
 		return ""
 	}
-	return "; worker processes re-execute this program, so main must call cluster.Main before doing anything that is slow or exits"
+	return "; worker processes re-execute this program, " +
+		"so main must call cluster.Main before doing anything that is slow or exits"
 }
 
 // Conn returns the control connection, for calling kind-specific services.

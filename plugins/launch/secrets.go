@@ -17,8 +17,8 @@ func (s Spec) redacted() Spec {
 	if r.IsZero() {
 		return s
 	}
-	s.Logger = redactingLogger{s.Logger, r}
 
+	s.Logger = redactingLogger{Logger: s.Logger, redactor: r}
 	if printLines := s.Print; printLines != nil {
 		s.Print = func(lines []string) { printLines(r.Lines(lines)) }
 	}

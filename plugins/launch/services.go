@@ -27,14 +27,14 @@ type service struct {
 
 // servicesOf returns the services that gdask uses for a plugin kind.
 func servicesOf(kind string) []service {
-	base := service{[]string{pluginhandshake.PluginV1}, "Configure"}
+	base := service{versions: []string{pluginhandshake.PluginV1}, method: "Configure"}
 	switch kind {
 	case pluginhandshake.KindWorker:
-		return []service{base, {[]string{pluginhandshake.WorkerV1}, "Start"}}
+		return []service{base, {versions: []string{pluginhandshake.WorkerV1}, method: "Start"}}
 	case pluginhandshake.KindComm:
-		return []service{base, {[]string{pluginhandshake.CommV1}, "Serve"}}
+		return []service{base, {versions: []string{pluginhandshake.CommV1}, method: "Serve"}}
 	case pluginhandshake.KindCluster:
-		return []service{base, {[]string{pluginhandshake.ClusterV1}, "Submit"}}
+		return []service{base, {versions: []string{pluginhandshake.ClusterV1}, method: "Submit"}}
 	}
 	return []service{base}
 }
@@ -44,7 +44,7 @@ func servicesOf(kind string) []service {
 // Up to 0.1, gdask ignored the plugin's service list, so the list may be missing or
 // inaccurate. An unlisted service is treated as missing only if probing for it also
 // fails.
-func (p *Process) chooseServices(ctx context.Context, d *pluginv1.DescribeResponse) (use []string, err error) {
+func (p *Process) chooseServices(ctx context.Context, d *pluginv1.DescribeResponse) (chosen []string, err error) {
 	for _, s := range servicesOf(p.spec.Kind) {
 		best := slices.IndexFunc(s.versions, func(name string) bool { return slices.Contains(d.Services, name) })
 		if best < 0 {
@@ -53,9 +53,9 @@ func (p *Process) chooseServices(ctx context.Context, d *pluginv1.DescribeRespon
 		if best < 0 {
 			return nil, s.missing(d)
 		}
-		use = append(use, s.versions[best])
+		chosen = append(chosen, s.versions[best])
 	}
-	return use, nil
+	return chosen, nil
 }
 
 // serves reports whether the plugin implements a method. It sends a malformed message, so
@@ -78,21 +78,23 @@ func isVersionError(err error) bool {
 	return ok
 }
 
+// serviceName splits a service's name into the text before its version, the version, and the rest.
 var serviceName = lazyregexp.New(`^(.+\.)v([0-9]+)(\..+)$`)
 
 // missing returns the error for a plugin that has no supported version of the service.
 func (s service) missing(d *pluginv1.DescribeResponse) error {
-	known := serviceName().FindStringSubmatch(s.versions[0])
+	want := serviceName().FindStringSubmatch(s.versions[0])
 	var others []string
 	newer := false
 	for _, name := range d.Services {
-		if has := serviceName().FindStringSubmatch(name); has != nil && has[1] == known[1] && has[3] == known[3] {
+		got := serviceName().FindStringSubmatch(name)
+		if got != nil && got[1] == want[1] && got[3] == want[3] {
 			others = append(others, name)
-			newer = newer || isNewer(has[2], known[2])
+			newer = newer || isNewer(got[2], want[2])
 		}
 	}
 
-	knows := fmt.Sprintf("this gdask (%s) supports %s", sdk.Version, strings.Join(s.versions, " and "))
+	supported := fmt.Sprintf("this gdask (%s) supports %s", sdk.Version, strings.Join(s.versions, " and "))
 	switch {
 	case len(others) == 0:
 		return &versionError{fmt.Sprintf("plugin version %s does not serve %s; update the plugin",
@@ -103,11 +105,11 @@ func (s service) missing(d *pluginv1.DescribeResponse) error {
 			update += " to " + d.SdkVersion + " or newer"
 		}
 		return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; %s, or use an older version of the plugin",
-			d.Version, strings.Join(others, " and "), knows, update)}
+			d.Version, strings.Join(others, " and "), supported, update)}
 	}
 
 	return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; update the plugin",
-		d.Version, strings.Join(others, " and "), knows)}
+		d.Version, strings.Join(others, " and "), supported)}
 }
 
 // isNewer compares two version numbers. A non-numeric version counts as newer, since all

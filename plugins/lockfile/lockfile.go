@@ -87,7 +87,8 @@ func Read(path string) (*File, error) {
 	f, err = parse(text)
 	if _, newer := errors.AsType[newerFormat](err); newer {
 		return nil, fmt.Errorf("%s: %w", path, err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, fmt.Errorf("invalid lock file %s: %w; fix it, or delete it and reinstall the plugins", path, err)
 	}
 	return f, nil
@@ -119,7 +120,8 @@ func (f *File) Set(key, version string, b Binary) {
 }
 
 // comment is the file's header.
-const comment = "# Pins the plugins used by the configuration next to this file. Keep it under version control, and change it only with\n" +
+const comment = "# Pins the plugins used by the configuration next to this file. " +
+	"Keep it under version control, and change it only with\n" +
 	"# `gdask plugin install` and `gdask plugin remove`.\n"
 
 // Write replaces the file at path, or removes it if there are no plugins. It calls place
@@ -138,8 +140,9 @@ func (f *File) Write(path string, place func() error) error {
 	text := bytes.NewBufferString(comment)
 	encoder := yaml.NewEncoder(text)
 	encoder.SetIndent(2)
-
-	if err := errors.Join(encoder.Encode(f), encoder.Close()); err != nil {
+	encodeErr := encoder.Encode(f)
+	closeErr := encoder.Close()
+	if err := errors.Join(encodeErr, closeErr); err != nil {
 		return err
 	}
 

@@ -49,7 +49,6 @@ func parse(text []byte) (*File, error) {
 	if err := checkFormat(top); err != nil { // first, since a later format may have another structure
 		return nil, err
 	}
-
 	if err := eachEntry(top, "the file", only("plugins", checkPlugin)); err != nil {
 		return nil, err
 	}
@@ -110,34 +109,40 @@ func checkLimits(n *yaml.Node, depth int, budget *int) error {
 func checkFormat(top *yaml.Node) error {
 	format := 0
 	err := eachEntry(top, "the file", func(key, value *yaml.Node) error {
-		if key.Value == "format" && (value.ShortTag() != "!!int" || value.Decode(&format) != nil || format < 1) {
+		if key.Value != "format" {
+			return nil
+		}
+		if value.ShortTag() != "!!int" || value.Decode(&format) != nil || format < 1 {
 			return wrongType(value, "format", "a positive integer without quotes, such as 1")
 		}
 		return nil
 	})
 	switch {
-	case err == nil && format == 0:
+	case err != nil:
+		return err
+	case format == 0:
 		return errNoFormat
-	case err == nil && format > Format:
+	case format > Format:
 		return newerFormat(format)
 	}
-	return err
+	return nil
 }
 
 func checkPlugin(key, plugin *yaml.Node) error {
-	if kind, name, _ := strings.Cut(key.Value, "/"); !pluginhandshake.ValidName(kind) ||
-		!pluginhandshake.ValidName(name) {
+	kind, name, _ := strings.Cut(key.Value, "/")
+	if !pluginhandshake.ValidName(kind) || !pluginhandshake.ValidName(name) {
 		return fmt.Errorf("line %d: invalid plugin key %q: expected KIND/NAME, such as worker/mine",
 			key.Line, shorten(key.Value))
 	}
 
+	checkFiles := only("files", func(platform, binary *yaml.Node) error {
+		return checkBinary(key.Value+" for "+shorten(platform.Value), binary)
+	})
 	return eachEntry(plugin, key.Value, func(field, value *yaml.Node) error {
 		if field.Value == "version" {
 			return checkString(field, value)
 		}
-		return only("files", func(platform, binary *yaml.Node) error {
-			return checkBinary(key.Value+" for "+shorten(platform.Value), binary)
-		})(field, value)
+		return checkFiles(field, value)
 	})
 }
 
@@ -153,11 +158,15 @@ func checkBinary(name string, binary *yaml.Node) error {
 		}
 		return checkString(field, value)
 	})
-	if err == nil && !checksum().MatchString(sum.Value) {
+	if err != nil {
+		return err
+	}
+
+	if !checksum().MatchString(sum.Value) {
 		return fmt.Errorf("line %d: %s has invalid checksum %q: expected sha256: followed by 64 hexadecimal digits",
 			sum.Line, name, shorten(sum.Value))
 	}
-	return err
+	return nil
 }
 
 func checkString(field, value *yaml.Node) error {

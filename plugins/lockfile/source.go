@@ -45,11 +45,13 @@ func (s Source) URL() (u *url.URL, ok bool) {
 		return nil, false
 	}
 
-	// An unescaped /, ? or # in a login ends the host early: https://me:12/34@example.org/x is a valid URL for the host "me".
+	// An unescaped /, ? or # in a login ends the host early:
+	// https://me:12/34@example.org/x is a valid URL for the host "me".
 	host := u.Hostname()
 	isHost := host == "localhost" || net.ParseIP(host) != nil ||
 		(strings.Contains(host, ".") && host == u.Host && u.User == nil)
-	if !isHost && laterHost().MatchString(string(s)[len(part[1])+len(part[2]):]) {
+	afterLogin := string(s)[len(part[1])+len(part[2]):]
+	if !isHost && laterHost().MatchString(afterLogin) {
 		return nil, false
 	}
 	return u, true
@@ -141,13 +143,15 @@ func (s Source) String() string {
 		return text
 	}
 
+	// This may be a URL without a scheme, so redact what would be its login, query and fragment.
 	at := strings.LastIndexByte(text, '@')
-	if end := strings.IndexAny(text, "?#"); end >= 0 && end < at {
+	end := strings.IndexAny(text, "?#")
+	if end >= 0 && end < at {
 		return secrets.Redacted
-	} else if end >= 0 {
+	}
+	if end >= 0 {
 		text = text[:end+1] + secrets.Redacted
 	}
-
 	if at >= 0 {
 		text = secrets.Redacted + text[at:]
 	}

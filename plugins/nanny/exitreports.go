@@ -67,9 +67,17 @@ func (n *Nanny) sendReport(ctx context.Context, e worker.ExitReport) error {
 		return nil // Dask's scheduler does not support this operation
 	}
 
-	m, err := wire.NewRequest("worker_exited", "address", e.Address, "pid", e.Pid, "code", e.Code,
-		"signal", e.Signal, "out_of_memory", e.OOM,
-		"last_log", e.LastLog, "expected", e.Expected, "cause", e.Cause, "reason", e.Reason)
+	m, err := wire.NewRequest("worker_exited",
+		"address", e.Address,
+		"pid", e.Pid,
+		"code", e.Code,
+		"signal", e.Signal,
+		"out_of_memory", e.OOM,
+		"last_log", e.LastLog,
+		"expected", e.Expected,
+		"cause", e.Cause,
+		"reason", e.Reason,
+	)
 	if err != nil {
 		return err
 	}

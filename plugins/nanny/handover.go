@@ -35,12 +35,19 @@ var ErrResultsRemain = errors.New("results remain on the worker")
 // address. If the scheduler is unreachable, it retries until ctx is done.
 func (n *Nanny) HandOver(ctx context.Context, worker string, step HandOverStep) error {
 	for {
-		answer, err := n.requestHandOver(ctx, worker, step)
+		resp, err := n.requestHandOver(ctx, worker, step)
+		if err == nil {
+			if step == Cancel {
+				return nil
+			}
+			return handOverOutcome(resp)
+		}
+
 		_, refused := errors.AsType[*wire.RemoteError](err)
-		switch {
-		case err == nil && step != Cancel:
-			return handOverOutcome(answer)
-		case err == nil, refused, wire.IsFinal(err), errors.Is(err, errors.ErrUnsupported), wait.Sleep(ctx, retryPause) != nil:
+		if refused || wire.IsFinal(err) || errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+		if waitErr := wait.Sleep(ctx, retryPause); waitErr != nil {
 			return err
 		}
 	}
@@ -66,9 +73,9 @@ func (n *Nanny) requestHandOver(ctx context.Context, worker string, step HandOve
 	return c.CallRaw(m)
 }
 
-func handOverOutcome(answer wire.Opaque) error {
-	outcome, _ := answer.Field("outcome")
-	reason, _ := answer.Field("reason")
+func handOverOutcome(resp wire.Opaque) error {
+	outcome, _ := resp.Field("outcome")
+	reason, _ := resp.Field("reason")
 	switch outcome.Text() {
 	case "OK":
 		return nil

@@ -224,14 +224,14 @@ func (n *Nanny) shutDown() error {
 	if n.python != nil {
 		python.Go(func() { n.python.close(ctx) })
 	}
-
 	err := n.plugins.Close(ctx)
 	python.Wait()
+
 	n.settings.Preload.Teardown("nanny", n, n.settings.Registry)
 	n.awaitReports()
+
 	n.cancel()
 	err = errors.Join(err, n.listener.Close())
-
 	n.server.Close()
 	n.wg.Wait()
 	return err

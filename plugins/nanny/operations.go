@@ -22,27 +22,33 @@ const (
 // serveRequest handles one request and reports whether the connection should be closed.
 func (n *Nanny) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	request := in.Msgs[0]
-	if op := request.Op(); op == "close" || op == "close-stream" {
+	op := request.Op()
+	if op == "close" || op == "close-stream" {
 		return true
 	}
 
-	var answer any
-	if err := hook.Blocked(request.Op(), "Nanny", n.settings.Blocked); err != nil {
-		answer = wire.FailureOf(err)
+	var resp any
+	if err := hook.Blocked(op, "Nanny", n.settings.Blocked); err != nil {
+		resp = wire.FailureOf(err)
 	} else {
 		ctx := n.ctx
 		stop := func() {}
-		if op := request.Op(); in.Reply && (op == "run" || op == "plugin_add" || op == "plugin_remove") { // these can be slow
+		mayBeSlow := op == "run" || op == "plugin_add" || op == "plugin_remove"
+		if in.Reply && mayBeSlow {
 			ctx, stop = c.EndWithPeer(ctx)
 		}
 		defer stop()
 
-		answer = wire.AnswerOperation(request, func(op string, m wire.Opaque) (any, error) {
+		resp = wire.AnswerOperation(request, func(op string, m wire.Opaque) (any, error) {
 			return n.execute(ctx, op, m)
 		})
 	}
 
-	return in.Reply && c.SendValue(answer) != nil
+	if !in.Reply {
+		return false
+	}
+	err := c.SendValue(resp)
+	return err != nil
 }
 
 // execute runs an operation. ctx is cancelled when the nanny closes or, for slow
@@ -86,7 +92,7 @@ func (n *Nanny) identity() map[string]any {
 
 // controlWorker forwards an operation to the supervisor.
 func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
-	c, err := n.currentControl()
+	control, err := n.currentControl()
 	if err != nil {
 		return nil, err
 	}
@@ -96,34 +102,36 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 		reason = o.Text()
 	}
 
-	limit := killTimeout
+	defaultTimeout := killTimeout
 	if op == "restart" || op == "instantiate" {
-		limit = restartTimeout
+		defaultTimeout = restartTimeout
 	}
 
-	ctx, cancel := context.WithTimeout(n.ctx, timeoutField(m, limit))
+	ctx, cancel := context.WithTimeout(n.ctx, timeoutField(m, defaultTimeout))
 	defer cancel()
 
-	n.log.Info("received request to "+op, "reason", reason, "worker", c.Worker(), "pid", c.Pid())
+	n.log.Info("received request to "+op, "reason", reason, "worker", control.Worker(), "pid", control.Pid())
 
 	switch op {
 	case "kill":
-		return nil, c.Kill(ctx, reason)
+		return nil, control.Kill(ctx, reason)
 	case "replace":
-		return nil, c.Kill(ctx, MemoryWithDataReason)
+		return nil, control.Kill(ctx, MemoryWithDataReason)
 	case "restart":
-		return restartReply(ctx, c.Restart(ctx, reason))
+		err := control.Restart(ctx, reason)
+		return restartReply(ctx, err)
 	case "instantiate":
-		return "running", c.AwaitReady(ctx)
+		return "running", control.AwaitReady(ctx)
 	case "close_gracefully":
-		c.ExpectExit()
+		control.ExpectExit()
 		return nil, nil
 	}
 
-	n.wg.Go(func() { // respond first: the nanny closes once its worker exits
+	// The operation is terminate. Respond first, because the nanny closes once its worker exits.
+	n.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), timeoutField(m, killTimeout))
 		defer cancel()
-		if err := c.Stop(ctx, reason); err != nil {
+		if err := control.Stop(ctx, reason); err != nil {
 			n.log.Warn("failed to stop worker", "error", err)
 		}
 	})
@@ -142,16 +150,16 @@ func restartReply(ctx context.Context, err error) (any, error) {
 	return nil, err
 }
 
-// timeoutField returns the request's timeout, or otherwise if it is missing or invalid.
-func timeoutField(m wire.Opaque, otherwise time.Duration) time.Duration {
+// timeoutField returns the request's timeout, or fallback if it is missing or invalid.
+func timeoutField(m wire.Opaque, fallback time.Duration) time.Duration {
 	o, ok := m.Field("timeout")
 	if !ok || o.IsNil() {
-		return otherwise
+		return fallback
 	}
 
 	var d wire.Duration
 	if _, err := d.UnmarshalMsg(o.Raw); err != nil || d <= 0 || d > 1e6 {
-		return otherwise
+		return fallback
 	}
 	return time.Duration(float64(d) * float64(time.Second))
 }
@@ -178,18 +186,18 @@ func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 		return reply, nil
 	}
 
-	c, err := n.currentControl()
+	control, err := n.currentControl()
 	if err != nil {
 		return reply, nil // the first process is still starting and will see the plugin's changes
 	}
 
-	killing, cancel := context.WithTimeout(ctx, restartTimeout)
+	killCtx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 
-	if err = c.Kill(killing, "nanny-plugin-restart"); err == nil {
-		err = c.AwaitReady(ctx) // the worker's own plugins may be slow
+	err = control.Kill(killCtx, "nanny-plugin-restart")
+	if err == nil {
+		err = control.AwaitReady(ctx) // the worker's own plugins may be slow
 	}
-
 	if err != nil {
 		return nil, fmt.Errorf("nanny: plugin was installed, but the worker failed to restart: %w", err)
 	}

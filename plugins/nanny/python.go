@@ -66,7 +66,7 @@ type pythonPlugin struct {
 
 // newPythonPlugin copies pickle so that the plugin can outlive the message it came in.
 func newPythonPlugin(name string, pickle []byte) pythonPlugin {
-	return pythonPlugin{name, wire.Opaque{Raw: slices.Clone(pickle)}}
+	return pythonPlugin{name: name, pickle: wire.Opaque{Raw: slices.Clone(pickle)}}
 }
 
 // pythonProcess is a process on which Begin has been called.
@@ -98,6 +98,7 @@ func (p *python) running(ctx context.Context) (*pythonProcess, error) {
 		defer p.mu.Unlock()
 		return p.process, nil
 	}
+
 	s := p.starting
 	if s == nil {
 		s = &pythonStart{done: make(chan struct{})}
@@ -105,6 +106,7 @@ func (p *python) running(ctx context.Context) (*pythonProcess, error) {
 		p.nanny.wg.Go(func() { p.start(s) }) // other callers may still be waiting after ctx is done
 	}
 	p.mu.Unlock()
+
 	select {
 	case <-s.done:
 		return s.process, s.err
@@ -123,9 +125,15 @@ func (p *python) start(s *pythonStart) {
 		last.Close()
 	}
 
+	// Each plugin that crashes the process is dropped, so this loop terminates.
 	for {
 		s.process, s.err = p.launch(p.nanny.ctx)
-		if s.err != nil || p.installAgain(s.process) {
+		if s.err != nil {
+			break
+		}
+
+		alive := p.installAgain(s.process)
+		if alive {
 			break
 		}
 	}
@@ -154,16 +162,19 @@ func (p *python) launch(ctx context.Context) (*pythonProcess, error) {
 	}
 
 	request, err := workerv1.NewStartRequest(p.settings.Worker)
-	if err == nil {
-		client := workerv1.NewNannyClient(process.Conn())
-		if _, err = client.Begin(ctx, request); err == nil {
-			p.nanny.wg.Go(func() { p.killWhenFrozen(process) }) // not tied to ctx, which may belong to a single caller
-			return &pythonProcess{process, client}, nil
-		}
+	if err != nil {
+		process.Close()
+		return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
 	}
 
-	process.Close()
-	return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
+	client := workerv1.NewNannyClient(process.Conn())
+	if _, err := client.Begin(ctx, request); err != nil {
+		process.Close()
+		return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
+	}
+
+	p.nanny.wg.Go(func() { p.killWhenFrozen(process) }) // not tied to ctx, which may belong to a single caller
+	return &pythonProcess{Process: process, client: client}, nil
 }
 
 // killWhenFrozen kills a process that stays suspended, since calls to it would hang. The
@@ -218,31 +229,31 @@ func (p *python) addPlugin(ctx context.Context, plugin pythonPlugin, starting bo
 	process, err := p.running(ctx)
 	if err != nil {
 		p.skipped.Store(plugin.name, true)
-	}
 
-	if _, missing := errors.AsType[*interpreter.MissingError](err); missing {
-		// The worker cannot run Python tasks either, and must not keep the plugin from those that can.
-		p.nanny.log.Warn("skipping Python plugin", "plugin", plugin.name, "error", err)
-		return wire.OpaqueOf(map[string]any{"status": "OK"})
-	}
-
-	if err != nil {
+		if _, missing := errors.AsType[*interpreter.MissingError](err); missing {
+			// The worker cannot run Python tasks either, and must not keep the plugin from those that can.
+			p.nanny.log.Warn("skipping Python plugin", "plugin", plugin.name, "error", err)
+			return wire.OpaqueOf(map[string]any{"status": "OK"})
+		}
 		return wire.Opaque{}, err
 	}
 
-	p.mu.Lock() // record it first: the plugin may restart the worker, which installs missing plugins
+	// Record the plugin first: it may restart the worker, which installs missing plugins.
+	p.mu.Lock()
 	p.plugins = slices.DeleteFunc(p.plugins, func(other pythonPlugin) bool { return other.name == plugin.name })
 	p.plugins = append(p.plugins, plugin)
 	p.mu.Unlock()
 
-	answer, err := p.install(ctx, process, plugin, starting)
+	resp, err := p.install(ctx, process, plugin, starting)
 	if err != nil && process.HasEnded() { // keep it from crashing the next process
 		p.forget(plugin.name)
 	}
-	return answer, err
+	return resp, err
 }
 
-func (p *python) install(ctx context.Context, process *pythonProcess, plugin pythonPlugin, starting bool) (wire.Opaque, error) {
+func (p *python) install(
+	ctx context.Context, process *pythonProcess, plugin pythonPlugin, starting bool,
+) (wire.Opaque, error) {
 	m, err := wire.NewRequest("plugin_add", "name", plugin.name, "plugin", plugin.pickle)
 	if err != nil {
 		return wire.Opaque{}, fmt.Errorf("nanny: plugin %s: %w", plugin.name, err)
@@ -263,21 +274,23 @@ func (p *python) call(ctx context.Context, m wire.Msg) (wire.Opaque, error) {
 // this machine.
 var anySize = []grpc.CallOption{grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)}
 
-func (p *python) callProcess(ctx context.Context, process *pythonProcess, m wire.Msg, starting bool) (wire.Opaque, error) {
+func (p *python) callProcess(
+	ctx context.Context, process *pythonProcess, m wire.Msg, starting bool,
+) (wire.Opaque, error) {
 	op := m.Op()
 	frames, err := wire.EncodeFrames(m)
 	if err != nil {
 		return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, err)
 	}
 
-	answer, err := process.client.Call(ctx, &workerv1.CallRequest{
+	resp, err := process.client.Call(ctx, &workerv1.CallRequest{
 		Frames:   frames,
 		Worker:   p.nanny.Worker(),
 		Pid:      int64(p.nanny.Pid()),
 		Starting: starting,
 	}, anySize...)
 	if err == nil {
-		return wire.DecodeAnswer(answer.Frames, op, "the nanny's Python process")
+		return wire.DecodeAnswer(resp.Frames, op, "the nanny's Python process")
 	}
 	if ctx.Err() != nil {
 		return wire.Opaque{}, fmt.Errorf("nanny: %s: %w", op, context.Cause(ctx))
@@ -304,9 +317,9 @@ func (p *python) prepare(ctx context.Context) *workerv1.ChangesResponse {
 	var changes *workerv1.ChangesResponse
 	process, err := p.running(ctx)
 	if err == nil {
-		asking, cancel := context.WithTimeout(ctx, changesTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, changesTimeout)
 		defer cancel()
-		changes, err = process.client.Changes(asking, &workerv1.ChangesRequest{}, anySize...)
+		changes, err = process.client.Changes(callCtx, &workerv1.ChangesRequest{}, anySize...)
 	}
 
 	p.mu.Lock()
@@ -338,7 +351,9 @@ func (p *python) close(ctx context.Context) {
 
 // errNoPython is returned when Python code is sent to the nanny of a worker without the
 // Python runtime.
-var errNoPython = errors.New("this worker does not run Python tasks, so its nanny runs no Python code; use a worker class and pool with the python runtime")
+var errNoPython = errors.New("this worker does not run Python tasks, so its nanny runs no Python code; " +
+	"use a worker class and pool with the python runtime")
 
-var errPythonRefused = errors.New("nanny: this nanny runs no Python code, because the scheduler has programs.senders: nobody or is of " +
-	"an earlier release; to allow it, start the worker with --runtimes=go,python")
+var errPythonRefused = errors.New("nanny: this nanny runs no Python code, " +
+	"because the scheduler has programs.senders: nobody or is of an earlier release; " +
+	"to allow it, start the worker with --runtimes=go,python")

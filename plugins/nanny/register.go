@@ -40,8 +40,8 @@ func (n *Nanny) Register(ctx context.Context) (*Plugins, error) {
 		}
 
 		n.log.Debug("failed to reach scheduler, retrying", "scheduler", n.settings.Scheduler, "error", err)
-		if ended := wait.Sleep(ctx, retryPause); ended != nil {
-			return nil, fmt.Errorf("nanny: register with %s: %w (%w)", n.settings.Scheduler, err, ended)
+		if waitErr := wait.Sleep(ctx, retryPause); waitErr != nil {
+			return nil, fmt.Errorf("nanny: register with %s: %w (%w)", n.settings.Scheduler, err, waitErr)
 		}
 	}
 }
@@ -62,51 +62,59 @@ func (n *Nanny) connect(ctx context.Context) (*wire.Conn, error) {
 
 // registerOnce sends the request and acknowledges the response.
 func (n *Nanny) registerOnce(ctx context.Context) (*Plugins, error) {
-	c, err := n.connect(ctx)
+	conn, err := n.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = c.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	defer func() { _ = conn.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
-	var start string
+	var startMode string
 	if n.python != nil {
-		start = n.python.settings.Start
-		n.python.allowed.Store(c.TakesRuntimeUpdates() || c.Peer().GDask == 0)
+		startMode = n.python.settings.Start
+		n.python.allowed.Store(conn.TakesRuntimeUpdates() || conn.Peer().GDask == 0)
 	}
 	runsPython := n.python != nil && !n.python.isRefused()
 
 	fields := []any{"address", n.Address()}
-	if c.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
+	if conn.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
 		fields = append(fields, hook.WorkerField, n.settings.Name, hook.PythonField, runsPython,
-			wire.WorkerPythonStart, start)
+			wire.WorkerPythonStart, startMode)
 	}
-	m, err := wire.NewRequest("register_nanny", fields...)
+	req, err := wire.NewRequest("register_nanny", fields...)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := c.CallRaw(m)
+
+	resp, err := conn.CallRaw(req)
 	if err != nil {
 		return nil, err
 	}
+
+	goPlugins, _ := resp.Field("nanny-plugins")
+	pythonPlugins, knowsPython := resp.Field(hook.PythonField)
+	n.olderScheduler.Store(runsPython && conn.Peer().GDask > 0 && !knowsPython)
+	if conn.Peer().GDask == 0 {
+		// Dask's scheduler has only Python plugins, and sends them as nanny-plugins.
+		pythonPlugins = goPlugins
+		goPlugins = wire.Opaque{}
+	}
+
 	plugins := &Plugins{}
-	ofGo, _ := answer.Field("nanny-plugins")
-	ofPython, knowsPython := answer.Field(hook.PythonField)
-	n.olderScheduler.Store(runsPython && c.Peer().GDask > 0 && !knowsPython)
-	if c.Peer().GDask == 0 {
-		ofGo, ofPython = wire.Opaque{}, ofGo
-	}
-	if plugins.names, plugins.constructors, err = hook.DecodePlugins(ofGo); err != nil {
+	if plugins.names, plugins.constructors, err = hook.DecodePlugins(goPlugins); err != nil {
 		return nil, err
 	}
-	names, pickles, err := hook.DecodePlugins(ofPython)
+
+	names, pickles, err := hook.DecodePlugins(pythonPlugins)
 	if err != nil {
 		return nil, err
 	}
 	for i, name := range names {
 		plugins.python = append(plugins.python, newPythonPlugin(name, msgp.AppendBytes(nil, pickles[i])))
 	}
-	return plugins, c.SendValue(map[string]any{"status": "ok"})
+
+	err = conn.SendValue(map[string]any{"status": "ok"})
+	return plugins, err
 }
 
 // registerInterval is how often a nanny re-registers while it sets up plugins, so that
@@ -127,15 +135,15 @@ func (n *Nanny) Install(ctx context.Context, plugins *Plugins) {
 	var registering sync.WaitGroup
 	defer registering.Wait()
 
-	installing, cancel := context.WithCancel(ctx)
+	installCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	registering.Go(func() { n.keepRegistered(installCtx) })
 
-	registering.Go(func() { n.keepRegistered(installing) })
-	here := map[string]bool{}
-	_ = n.plugins.Each(ctx, func(name string, _ hook.Plugin[hook.Nanny]) { here[name] = true })
+	installed := map[string]bool{}
+	_ = n.plugins.Each(ctx, func(name string, _ hook.Plugin[hook.Nanny]) { installed[name] = true })
 
 	for i, name := range plugins.names {
-		if here[name] {
+		if installed[name] {
 			continue
 		}
 		if _, err := n.plugins.Add(ctx, name, plugins.constructors[i]); err != nil {

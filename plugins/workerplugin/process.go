@@ -14,11 +14,12 @@ import (
 // Process is a plugin process that runs one worker. It implements supervise.Instance.
 type Process struct {
 	*launch.Process
-	id, address string // the worker's ID and address
-	stopWatch   context.CancelFunc
-	watcher     sync.WaitGroup
-	workerDone  chan struct{}
-	workerErr   error // set before workerDone is closed
+	id         string // the worker's ID
+	address    string // the worker's contact address
+	stopWatch  context.CancelFunc
+	watcher    sync.WaitGroup
+	workerDone chan struct{}
+	workerErr  error // set before workerDone is closed
 }
 
 // StartWorker asks a configured plugin to start a worker, and waits until the worker has
@@ -37,10 +38,11 @@ func StartWorker(ctx context.Context, p *launch.Process, o worker.StartOptions) 
 	}
 
 	w := &Process{Process: p, id: started.Id, address: started.Address, workerDone: make(chan struct{})}
-	watching, cancel := context.WithCancel(context.Background())
+	watchCtx, cancel := context.WithCancel(context.Background())
 	w.stopWatch = cancel
+
 	watched := make(chan struct{})
-	w.watcher.Go(func() { w.watch(watching, client, watched) })
+	w.watcher.Go(func() { w.watch(watchCtx, client, watched) })
 
 	select { // the plugin delays its exit only for watches already established
 	case <-watched:
@@ -53,28 +55,30 @@ func StartWorker(ctx context.Context, p *launch.Process, o worker.StartOptions) 
 // response. If the stream breaks, the process has exited or is frozen, and the supervisor
 // detects that itself.
 func (w *Process) watch(ctx context.Context, client workerv1.WorkerClient, watched chan struct{}) {
-	first := sync.OnceFunc(func() { close(watched) })
-	defer first()
+	markWatched := sync.OnceFunc(func() { close(watched) })
+	defer markWatched()
 
 	stream, err := client.Watch(ctx, &workerv1.WatchRequest{})
 	if err != nil {
 		return
 	}
 
-	for present := false; ; {
+	present := false
+	for {
 		event, err := stream.Recv()
-		first()
+		markWatched()
 		if err != nil {
 			return
 		}
 
 		info := event.GetWorker()
-		ofOurs := info.GetId() == w.id
-		present = present || ofOurs
+		isThisWorker := info.GetId() == w.id
+		present = present || isThisWorker
 
 		// A worker that is missing from the snapshot exited before the watch started.
-		if (ofOurs && info.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED) ||
-			(event.GetSnapshotEnd() && !present) {
+		missing := event.GetSnapshotEnd() && !present
+		exited := isThisWorker && info.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED
+		if exited || missing {
 			w.workerErr = w.Redactor().Error(errorOf(info))
 			close(w.workerDone)
 			return

@@ -104,9 +104,11 @@ func (c *class) StartWorker(ctx context.Context, o worker.StartOptions) (sdk.Run
 		w.err = ErrFailed
 		close(w.done)
 	case Tells:
-		var told bytes.Buffer
-		err := gob.NewEncoder(&told).Encode(Start{o.Index, os.Environ(), o.Environment})
-		return w, errors.Join(err, os.WriteFile(filepath.Join(o.LocalDirectory, strconv.Itoa(os.Getpid())), told.Bytes(), 0o600))
+		var buf bytes.Buffer
+		encodeErr := gob.NewEncoder(&buf).Encode(Start{Index: o.Index, Own: os.Environ(), ForTasks: o.Environment})
+		path := filepath.Join(o.LocalDirectory, strconv.Itoa(os.Getpid()))
+		writeErr := os.WriteFile(path, buf.Bytes(), 0o600)
+		return w, errors.Join(encodeErr, writeErr)
 	case Deaf:
 		signal.Ignore(syscall.SIGTERM)
 	}
