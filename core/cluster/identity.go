@@ -48,53 +48,55 @@ func (o *LocalOptions) keepIdentity(givenName string) error {
 		return nil
 	}
 
-	kept, path, err := readIdentity(o.Scheduler.StateDirectory, givenName, listen)
+	saved, path, err := readIdentity(o.Scheduler.StateDirectory, givenName, listen)
 	if err != nil {
 		return err
 	}
 
-	now := identity{Version: identityVersion, Name: cmp.Or(kept.Name, o.Name), Address: listen}
+	current := identity{Version: identityVersion, Name: cmp.Or(saved.Name, o.Name), Address: listen}
 	if anyPort {
-		if now.Address, err = o.chooseAddress(prefix, kept.Address); err != nil {
+		if current.Address, err = o.chooseAddress(prefix, saved.Address); err != nil {
 			return field.Errorf("cluster: %s: %w", field.Name("Scheduler.Listen"), err)
 		}
 	}
 
-	o.Name = now.Name
-	o.Scheduler.Listen[0] = now.Address
-	if now == kept {
+	o.Name = current.Name
+	o.Scheduler.Listen[0] = current.Address
+	if current == saved {
 		return nil
 	}
 
-	if err := fsutil.WritePrivate(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(now) }); err != nil {
+	if err := fsutil.WritePrivate(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(current) }); err != nil {
 		o.Logger.Warn("failed to save the cluster's name and port; to continue after a restart, set the port",
-			"address", now.Address, "error", err)
+			"address", current.Address, "error", err)
 	}
 
 	return nil
 }
 
 // readIdentity returns the zero identity if its file does not exist.
-func readIdentity(stateDirectory, givenName, listen string) (kept identity, path string, err error) {
+func readIdentity(stateDirectory, givenName, listen string) (saved identity, path string, err error) {
 	directory, err := statefile.Directory(stateDirectory)
 	if err != nil {
-		return kept, "", err
+		return saved, "", err
 	}
 	path = filepath.Join(directory, url.PathEscape(givenName+"@"+listen)+".cluster.json")
 
 	text, err := os.ReadFile(path)
 	if err == nil {
-		err = json.Unmarshal(text, &kept)
+		err = json.Unmarshal(text, &saved)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return kept, "", field.Errorf("cluster: %s: read the cluster's name and port from %s: %w; repair the file, or remove it and set the port "+
-			"that the cluster had", field.Name("Scheduler.StateDirectory"), path, err)
+		return saved, "", field.Errorf("cluster: %s: read the cluster's name and port from %s: %w; "+
+			"repair the file, or remove it and set the port that the cluster had",
+			field.Name("Scheduler.StateDirectory"), path, err)
 	}
-	if kept.Version > identityVersion {
-		return kept, "", field.Errorf("cluster: %s: %s has format version %d, but this release supports up to %d; use the release that wrote it",
-			field.Name("Scheduler.StateDirectory"), path, kept.Version, identityVersion)
+	if saved.Version > identityVersion {
+		return saved, "", field.Errorf("cluster: %s: %s has format version %d, but this release supports up to %d; "+
+			"use the release that wrote it",
+			field.Name("Scheduler.StateDirectory"), path, saved.Version, identityVersion)
 	}
-	return kept, path, nil
+	return saved, path, nil
 }
 
 // chooseAddress returns the previous address if it has a journal or is free, and
@@ -130,5 +132,6 @@ func tryPort(address string) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("listen on %q: %w", address, err)
 	}
-	return int(netip.MustParseAddrPort(l.Addr().String()).Port()), l.Close()
+	port := netip.MustParseAddrPort(l.Addr().String()).Port()
+	return int(port), l.Close()
 }
