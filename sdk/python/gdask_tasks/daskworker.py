@@ -32,20 +32,20 @@ from distributed.worker_state_machine import SecedeEvent
 from tornado.ioloop import IOLoop, PeriodicCallback
 
 from gdask_program import forks
-from gdask_tasks import mainthread, outages, taskworker
+from gdask_tasks import mainthread, outages
 from gdask_tasks.coordination import wait_through_restarts
 from gdask_tasks.shuffles import ShufflePlugin
-from gdask_tasks.startup import options_of
+from gdask_tasks.credentials import options_of
 from gdask_tasks.transitions import Transitions, wants_transitions
 from gdask_tasks.views import Data, ExecutorThreads, FreeResources, Running, TaskStates, Transformed
 
 if TYPE_CHECKING:
-    from gdask_tasks.host import Process
+    from gdask_tasks.processapi import ProcessAPI
 
 METRICS_INTERVAL = 1000  # milliseconds
 
 
-def start_worker(process: Process, preload: list[str], preload_argv: list[Any]) -> Worker:
+def start_worker(process: ProcessAPI, preload: list[str], preload_argv: list[Any]) -> Worker:
     """Create and start a Worker on the main thread's event loop."""
 
     async def start() -> Worker:
@@ -62,7 +62,7 @@ class Worker(distributed.Worker):
     watched_client: distributed.Client | None = None
     follows_tasks = False  # a plugin subscribes to task transitions
 
-    def __init__(self, process: Process, preload: list[str], preload_argv: list[Any]) -> None:
+    def __init__(self, process: ProcessAPI, preload: list[str], preload_argv: list[Any]) -> None:
         self.process = process
         worker = process.request("identity")
         directory = process.welcome["local_directory"]
@@ -117,7 +117,7 @@ class Worker(distributed.Worker):
         self.handler_context = contextvars.copy_context()
         await self.preloads.start()
         self.preloaded_context = contextvars.copy_context()
-        await self.plugin_add(ShufflePlugin(), name="shuffle")
+        await self.plugin_add(ShufflePlugin(self.process), name="shuffle")
         self.start_periodic_callbacks()
         return self
 
@@ -159,7 +159,7 @@ class Worker(distributed.Worker):
         client = super()._get_client(timeout)
         if client is not self.watched_client:
             self.watched_client = client
-            outages.watch(client, self.process, taskworker.calling_run)
+            outages.watch(client, self.process.running)
         return client
 
     def use_scheduler(self, address: str) -> None:

@@ -15,7 +15,7 @@ from distributed.protocol.core import dumps, loads
 from distributed.versions import get_versions
 
 from gdask_program import forks
-from gdask_tasks import mainthread, outages, startup
+from gdask_tasks import credentials, mainthread, outages, startup
 
 UNCOMPRESSED = {"compression": None}  # replies only go to the local Go worker, which sends them on
 
@@ -74,7 +74,13 @@ class PassedOn(Comm):
         return self.peer
 
 
-def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
+def handle(worker: Any, frames: list[bytes]) -> list[bytes]:
+    """Handle an operation that the Go worker does not implement. `worker` is the process's LazyWorker.
+
+    Both lists are frames as used by distributed.protocol.loads and dumps. The argument is the message as received from
+    a client, scheduler or other worker, including the frames of its large values. An exception is converted to the
+    error response that a Dask worker would send.
+    """
     try:
         message = mainthread.decode(loads, frames) if len(frames) > 1 else loads(frames)  # pickles are in the later frames
     except Exception as e:
@@ -82,7 +88,7 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
     if message["op"] == "gdask-start":
         return encode(startup.start(worker, list(message["preload"] or ()), list(message["preload_argv"] or ())))
     if message["op"] == "gdask-load-class":
-        return encode(startup.load_class(worker, message))
+        return encode(startup.load_class(worker.process, worker, message))
     if message["op"] in ("gdask-execute", "gdask-resume", "gdask-abandon"):
         return encode(worker.process.user_class.step(message))
     if message["op"] == "gdask-teardown":
@@ -99,7 +105,7 @@ def answer(worker: Any, frames: list[bytes]) -> list[bytes]:
         return encode(None)
     if message["op"] == "gdask-connected":
         outages.end(message["outage"])
-        startup.use_scheduler(worker.process.welcome, message["scheduler"])
+        credentials.use_scheduler(worker.process.welcome, message["scheduler"])
     if message["op"] in NOTICES:
         if worker.made is not None:
             worker.made.loop.add_callback(NOTICES[message.pop("op")], worker.made, message)

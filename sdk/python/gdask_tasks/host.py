@@ -30,7 +30,8 @@ from gdask_program.sharedmemory import AVAILABLE, pool
 from . import mainthread, memory, messages, shardstore, spilling, taskworker
 from .localprogram import LocalProgram
 from .profiles import Profile, call_stacks
-from .runs import Run, TaskThread
+from .run import Run
+from .taskthread import TaskThread
 from .values import Actors, Values
 
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ class Process:
             "call_stack": lambda request: call_stacks(self.work(), request or {}),
             "profile": lambda request: self.profile.answer(request or {}),
             "collect-garbage": self.release_memory,
-            "write-value": lambda request: spilling.write_value(self, request),
+            "write-value": lambda request: spilling.write_value(self.encode_values, request),
             "transitions": lambda changes: taskworker.transitions(self, changes),
         }
         self.own_handles = itertools.count(1 << 62)  # far above any handle that the worker assigns
@@ -74,7 +75,7 @@ class Process:
         self.answers: dict[int, concurrent.futures.Future[Any]] = {}
         self.pid = os.getpid()
 
-    # API for tasks and taskworker.py, documented in the package docstring
+    # API for tasks, documented in processapi.py
 
     def current_run(self) -> Run | None:
         return self.running.get(threading.get_ident())
@@ -239,8 +240,10 @@ class Process:
 
     def answer_forwarded(self, message: messages.Message, request: Request, frames: list[Any]) -> Any:
         """Return the reply to a Dask protocol message, either as frames or as a map that the worker can read."""
+        from . import forwarding
+
         place = request["body"][messages.SERIALIZED]
-        answer = taskworker.forward(self, frames[place + 1 :])
+        answer = forwarding.handle(taskworker.lazy_worker(), frames[place + 1 :])
         if request["op"] == "forward":
             return message.framed({"serializer": "frames"}, answer)
         message.frames += answer[1:]

@@ -11,17 +11,15 @@ import math
 import threading
 import time
 import traceback
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import CancelledError
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from distributed.client import ClosedClientError
 from distributed.comm.core import CommClosedError
 from distributed.utils_comm import unpack_remotedata
 
-if TYPE_CHECKING:
-    from gdask_tasks.host import Process
-    from gdask_tasks.runs import Run
+from gdask_tasks.run import Run, context_run
 
 NOTICE_DELAY = 2  # seconds by which a broken connection may precede the worker's notice
 PATIENCE = 60  # seconds for which a request is repeated
@@ -81,24 +79,24 @@ def raised_by_dask(error: BaseException) -> bool:
     return bool(frames) and str(frames[-1].f_globals.get("__name__")).startswith("distributed.")
 
 
-def watch(client: Any, process: Process, calling_run: Callable[[], Run | None]) -> None:
+def watch(client: Any, running: Mapping[int, Run]) -> None:
     """Make a client mark the runs whose futures it cancels before they have been gathered."""
     inc_ref, gather, reconnect = client._inc_ref, client._gather, client._reconnect
 
     def note_future(key: Any) -> None:
         inc_ref(key)
-        if run := calling_run():
+        if run := context_run.get():
             run.futures = run.futures or set()
             run.futures.add(key)
 
     async def note_gathered(futures: Any, *args: Any, **kwargs: Any) -> Any:
         values = await gather(futures, *args, **kwargs)
-        if (run := calling_run()) and run.futures:
+        if (run := context_run.get()) and run.futures:
             run.futures.difference_update(future.key for future in unpack_remotedata(futures)[1])
         return values
 
     async def note_loss() -> None:
-        for run in list(process.running.values()):
+        for run in list(running.values()):
             if any(key in client.futures for key in list(run.futures or ())):
                 run.lost_futures = True
         await reconnect()

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from .contract import Failure, Result
-    from .runs import Run
+    from .run import Run
 
 _classes: dict[type, tuple[str, bytes]] = {}  # cached names and pickles of result types
 

@@ -7,7 +7,7 @@ from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from gdask_tasks.host import Process
+    from gdask_tasks.processapi import ProcessAPI
 
 
 class ThreadState(threading.local):
@@ -16,7 +16,7 @@ class ThreadState(threading.local):
     Threads of Dask's executors set `executor` themselves. In task threads, it is a Slots.
     """
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: ProcessAPI) -> None:
         self.slots = Slots(process)
 
     def __getattr__(self, name: str) -> Any:
@@ -28,7 +28,7 @@ class ThreadState(threading.local):
 class Slots:
     """The Go worker's threads, exposed through the executor internals that `secede` and `rejoin` use."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: ProcessAPI) -> None:
         self.process = process
         self._threads = self._rejoin_list = self
         self._rejoin_lock = nullcontext()

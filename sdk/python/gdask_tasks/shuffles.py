@@ -18,7 +18,7 @@ from gdask_tasks import outages
 from gdask_tasks.shardstore import Budget
 
 if TYPE_CHECKING:
-    from gdask_tasks.daskworker import Worker
+    from gdask_tasks.processapi import ProcessAPI
 
 COMM_BUFFER, STORAGE_BUFFER = 1 << 30, 100 << 20  # Dask's defaults in distributed.p2p
 BUFFER_SHARE = 16  # each buffer may use at most 1/BUFFER_SHARE of the memory limit
@@ -29,7 +29,9 @@ SHORT = 0.5  # fraction of it above which the process gives them up, before the 
 class ShufflePlugin(ShuffleWorkerPlugin):
     """Dask's shuffle plugin, adapted for a process that receives scheduler messages indirectly."""
 
-    worker: Worker
+    def __init__(self, process: ProcessAPI) -> None:
+        super().__init__()
+        self.process = process
 
     def setup(self, worker: Any) -> None:
         super().setup(worker)
@@ -58,7 +60,7 @@ class ShufflePlugin(ShuffleWorkerPlugin):
         The same shuffle may have run before. The message that closed that run was sent before this
         task, but on a different connection. A round trip to the worker ensures that it has arrived.
         """
-        self.worker.process.request("identity")
+        self.process.request("identity")
         return super().get_or_create_shuffle(*args, **kwargs)
 
 

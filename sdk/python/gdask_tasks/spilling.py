@@ -19,15 +19,17 @@ from gdask_program.sharedmemory import pool
 from . import messages
 
 if TYPE_CHECKING:
-    from .host import Process
+    from collections.abc import Callable
+
+    from .contract import ToHost
 
 ALIGNMENT = 8  # of the parts of a file, in bytes
 
 
-def write_value(process: Process, request: dict[str, Any]) -> dict[str, int]:
+def write_value(encode_values: Callable[[ToHost], messages.Message], request: dict[str, Any]) -> dict[str, int]:
     """Handle write-value. If this raises an exception, the worker fetches the value instead."""
     pool.trim(0)
-    message = process.encode_values({"get": (request["handle"],), "exact": True})
+    message = encode_values({"get": (request["handle"],), "exact": True})
     [encoded] = messages.unpack(message.out)["values"]
     if encoded != {"value": {messages.SERIALIZED: 1}}:
         raise ValueError(encoded.get("error", "the value has no frames"))

@@ -14,12 +14,12 @@ from distributed.core import error_message
 
 import gdask_token
 from gdask_program.failures import sendable
-from gdask_tasks import findclass, mainthread
-from gdask_worker.options import NUMBERED, StartRequest
+from gdask_tasks import credentials, findclass, mainthread
+from gdask_worker.options import NUMBERED
 
 if TYPE_CHECKING:
-    from gdask_tasks.contract import Welcome
     from gdask_tasks.taskworker import LazyWorker
+    from gdask_tasks.userclass import ClassHost
 
 
 def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> dict[str, Any]:
@@ -27,7 +27,7 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
     welcome = worker.process.welcome
     if os.environ.pop(NUMBERED, "") and welcome["name"].isdecimal():
         welcome["name"] = int(welcome["name"])
-    use_scheduler(welcome, welcome["scheduler"])
+    credentials.use_scheduler(welcome, welcome["scheduler"])
     answer = {"status": "OK", "name": welcome["name"]}
     preload = preload or dask.config.get("distributed.worker.preload")
     worker.preloads = preload, preload_argv
@@ -41,14 +41,7 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
     return answer | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
 
 
-def use_scheduler(welcome: Welcome, address: str) -> None:
-    """Record the scheduler's address, which a restart can change."""
-    welcome["scheduler"] = address
-    if token := options_of(welcome).token():
-        gdask_token.remember(address, token)
-
-
-def load_class(worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:
+def load_class(process: ClassHost, worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:
     """Set up the user's gdask.WorkerClass, and return its version and its effects on the worker."""
     before, stage = dict(os.environ), f"cannot be loaded by {sys.executable} on {socket.gethostname()}"
     try:
@@ -58,17 +51,12 @@ def load_class(worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:
         from gdask_tasks.userclass import UserClass
 
         stage = "setup failed"
-        resources = mainthread.call(UserClass(worker.process).setup, cls, request)
+        resources = mainthread.call(UserClass(process).setup, cls, request)
     except BaseException as e:  # includes SystemExit
         text = str(e) if hasattr(e, "problems") else f"{stage}: {findclass.explain(e)}"  # a ConfigError says it all
         return {"status": "error", "exception_text": sendable(text)}
-    resources |= worker.process.request("identity")["resources"] or {}  # as for classes in Go, options take precedence
+    resources |= process.request("identity")["resources"] or {}  # as for classes in Go, options take precedence
     if worker.made is not None:
         worker.made.state.total_resources.update(resources)
     changed = {name: os.environ.get(name) for name in {*before, *os.environ} if before.get(name) != os.environ.get(name)}
     return {"status": "OK", "version": version, "resources": resources, "environment": changed}
-
-
-def options_of(welcome: Welcome) -> StartRequest:
-    """Return the options that hold the worker's certificates and token."""
-    return StartRequest(options={"security": json.loads(welcome.get("security") or "{}")})

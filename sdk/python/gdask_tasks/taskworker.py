@@ -23,20 +23,20 @@ from distributed.utils import set_thread_state
 
 import gdask_program
 from gdask_tasks import mainthread
+from gdask_tasks.run import Run, context_run
 from gdask_tasks.seceding import ThreadState
 from gdask_worker import changes
 
 if TYPE_CHECKING:
     from gdask_tasks.contract import Result
     from gdask_tasks.daskworker import Worker
-    from gdask_tasks.host import Process
-    from gdask_tasks.runs import Run
+    from gdask_tasks.processapi import ProcessAPI
 
 
 class LazyWorker:
     """Holds this process's distributed.Worker, and creates it on first use."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: ProcessAPI) -> None:
         self.process = process
         self.lock = threading.Lock()
         self.made: Worker | None = None
@@ -67,7 +67,7 @@ class WorkerVariable:
     def get(self) -> Any:
         if (worker := self.variable.get(None)) is not None:  # set by an in-process cluster that a task started
             return worker
-        if _run.get() is None:
+        if context_run.get() is None:
             raise LookupError("not running in a task")
         return self.worker.get()
 
@@ -93,13 +93,12 @@ class ExecutionState(Mapping[str, Any]):
 
 _execution_state = ExecutionState()
 
-_run: ContextVar[Run | None] = ContextVar("_run", default=None)  # propagates to other threads when a task copies its context
 _assigned: ContextVar[dict[str, str] | None] = ContextVar("_assigned", default=None)  # by a class in Python
 
 _worker: LazyWorker
 
 
-def started(process: Process) -> None:
+def started(process: ProcessAPI) -> None:
     """Set up Dask to run tasks in this process. Called once, before the first task."""
     global _worker
     changes.apply()
@@ -110,16 +109,16 @@ def started(process: Process) -> None:
     gdask_program._dask_task = current_task
 
 
-def stop(process: Process, timeout: float) -> None:
+def stop(process: ProcessAPI, timeout: float) -> None:
     """Tear down plugins and the client used by tasks. Called before the process exits."""
     if _worker.made is not None:
         _worker.made.end(timeout)
 
 
-def begin(process: Process, run: Run) -> None:
-    """Prepare the calling thread for a task."""
+def begin(process: ProcessAPI, run: Run) -> None:
+    """Prepare the calling thread for a task. Called before each one, so it must be fast."""
     thread_state.key, thread_state.start_time, thread_state.execution_state = run.key, run.start, _execution_state
-    _run.set(run)
+    context_run.set(run)
     if _worker.made is not None and _worker.made.follows_tasks:
         _worker.made.transitions.await_beginning(run)
 
@@ -127,39 +126,34 @@ def begin(process: Process, run: Run) -> None:
 def new_context(run: Run) -> Context:
     """Return the context variables for one task. As in Dask, its changes are invisible to other tasks."""
     context = mainthread.task_context.copy()
-    context.run(_run.set, run)
+    context.run(context_run.set, run)
     return context
 
 
 def current_task() -> gdask_program.Task | None:
     """Return the task that the caller is running in, if any."""
-    run, assigned = _run.get(), _assigned.get()
+    run, assigned = context_run.get(), _assigned.get()
     if run is None:
         return None
     return gdask_program.Task(run.key, run.priority, run.annotations, dict(run.assigned if assigned is None else assigned))
 
 
-def calling_run() -> Run | None:
-    """Return the run whose context the caller has, in any thread."""
-    return _run.get()
-
-
 def is_current(run: Run) -> bool:
     """Return whether the caller has the thread and the context of a run."""
-    return _run.get() is run and _worker.process.current_run() is run
+    return context_run.get() is run and _worker.process.current_run() is run
 
 
 def call_as(run: Run, assigned: dict[str, str], function: Callable[..., Any], *args: Any) -> Any:
     """Call a run's function with assigned values. A worker class may do this from any thread."""
-    context = copy_context() if _run.get() is run else new_context(run)
+    context = copy_context() if context_run.get() is run else new_context(run)
     context.run(_assigned.set, assigned)
     with set_thread_state(key=run.key, start_time=run.start, execution_state=_execution_state):
         return context.run(function, *args)
 
 
-def end(process: Process, run: Run) -> None:
-    """Undo the effects of `begin`."""
-    _run.set(None)
+def end(process: ProcessAPI, run: Run) -> None:
+    """Undo the effects of `begin`, in the same thread."""
+    context_run.set(None)
     del thread_state.key, thread_state.start_time, thread_state.execution_state
 
 
@@ -181,21 +175,19 @@ def execute(executor: str, task: Any, inputs: dict[Any, Any]) -> Any:
     return _worker.get().execute_in(executor, thread_state.key, task, inputs)
 
 
-def forward(process: Process, frames: list[bytes]) -> list[bytes]:
-    """Handle a forwarded Dask protocol message."""
-    from gdask_tasks.forwarding import answer
-
-    return answer(_worker, frames)
+def lazy_worker() -> LazyWorker:
+    """Return the holder of this process's distributed.Worker."""
+    return _worker
 
 
-def actor(process: Process, key: Any, value: Any) -> Any:
+def actor(process: ProcessAPI, key: Any, value: Any) -> Any:
     """Return the Dask Actor proxy through which other tasks and clients call an actor's methods."""
     from distributed.actor import Actor
 
     return Actor(type(value), process.welcome["worker"], key, _worker.get())
 
 
-def transitions(process: Process, transitions: list[Any]) -> None:
+def transitions(process: ProcessAPI, transitions: list[Any]) -> None:
     """Pass the worker's task transitions to user plugins."""
     if _worker.made is not None:
         _worker.made.loop.add_callback(_worker.made.transitions.tell, transitions)

@@ -15,7 +15,7 @@ from gdask_tasks.views import state_of
 
 if TYPE_CHECKING:
     from gdask_tasks.contract import Result
-    from gdask_tasks.runs import Run
+    from gdask_tasks.run import Run
 
 PATIENCE = 1.0  # Seconds that a task waits for its transition to executing. A task that started before the plugin was added never gets one.
 

@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from numbers import Real
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from distributed.exceptions import Reschedule
 
@@ -30,12 +30,20 @@ from gdask_program.host import Cancelled
 from gdask_program.logs import WorkerFormat, level_number
 
 from . import findclass, mainthread, messages, taskworker
+from .processapi import ProcessAPI
 
 if TYPE_CHECKING:
-    from .host import Process
-    from .runs import Run
+    from .localprogram import LocalProgram
+    from .run import Run
 
 TASK_PATIENCE = 1.0  # seconds that teardown waits for running tasks, which cannot be interrupted
+
+
+class ClassHost(ProcessAPI, Protocol):
+    """What a worker class needs from its process."""
+
+    program: LocalProgram | None
+    user_class: UserClass | None
 
 
 class PythonTask(Task):
@@ -132,7 +140,7 @@ class UserClass:
 
     instance: WorkerClass
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: ClassHost) -> None:
         self.process = process
         self.tasks: dict[int, WorkerTask] = {}  # by the worker's ID, until execute returns
         # Threads are reused so that a class can keep thread-local state. The worker limits their number.

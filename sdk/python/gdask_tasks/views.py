@@ -15,11 +15,11 @@ from distributed.worker import get_data_from_worker
 from distributed.worker_state_machine import TaskState
 
 if TYPE_CHECKING:
-    from gdask_tasks.host import Process
-    from gdask_tasks.runs import Run
+    from gdask_tasks.processapi import ProcessAPI
+    from gdask_tasks.run import Run
 
 
-def rows_of(process: Process, key: Any) -> list[Any]:
+def rows_of(process: ProcessAPI, key: Any) -> list[Any]:
     """Return the Go worker's (key, state, size, priority, resources) row for a task, in a list that may be empty."""
     try:
         return list(process.request("tasks", {"key": key}))
@@ -46,7 +46,7 @@ class Transformed(Mapping[Any, Any]):
 class Data(MutableMapping[Any, Any]):
     """All of the worker's results, whether they are in this process or elsewhere, such as on disk."""
 
-    def __init__(self, process: Process, connection_args: dict[str, Any], ending: dict[Any, Any]) -> None:
+    def __init__(self, process: ProcessAPI, connection_args: dict[str, Any], ending: dict[Any, Any]) -> None:
         self.process, self.connection_args = process, connection_args
         self.set_here = ChainMap({}, ending)  # set by user code, or results being reported to plugins
 
@@ -100,7 +100,7 @@ def state_of(run: Run) -> TaskState:
 class TaskStates(Mapping[Any, TaskState]):
     """The worker's tasks. Tasks that plugins follow are in the state last reported to the plugins."""
 
-    def __init__(self, process: Process, followed: Mapping[Any, TaskState]) -> None:
+    def __init__(self, process: ProcessAPI, followed: Mapping[Any, TaskState]) -> None:
         self.process, self.followed = process, followed
 
     def __getitem__(self, key: Any) -> TaskState:
@@ -130,7 +130,7 @@ class TaskStates(Mapping[Any, TaskState]):
 class Running(Set[TaskState]):
     """The set of executing tasks, or of seceded tasks."""
 
-    def __init__(self, process: Process, seceded: bool) -> None:
+    def __init__(self, process: ProcessAPI, seceded: bool) -> None:
         self.process, self.seceded = process, seceded
 
     def __iter__(self) -> Iterator[TaskState]:
@@ -150,7 +150,7 @@ class Running(Set[TaskState]):
 class ExecutorThreads(set[threading.Thread]):
     """The threads of Dask's default executor. Task threads count as members until they secede."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: ProcessAPI) -> None:
         super().__init__()
         self.process = process
 
@@ -162,7 +162,7 @@ class ExecutorThreads(set[threading.Thread]):
 class FreeResources(Mapping[str, float]):
     """The amount of each worker resource that is not in use by a task."""
 
-    def __init__(self, process: Process, total: Mapping[str, float]) -> None:
+    def __init__(self, process: ProcessAPI, total: Mapping[str, float]) -> None:
         self.process, self.total = process, total
 
     def __getitem__(self, name: str) -> float:

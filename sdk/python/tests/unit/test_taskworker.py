@@ -17,7 +17,7 @@ from distributed.protocol.core import dumps, loads
 from distributed.protocol.pickle import dumps as pickle
 
 from gdask_program.allocators import IdleRelease
-from gdask_tasks import taskworker
+from gdask_tasks import forwarding, taskworker
 
 
 @dataclass
@@ -98,7 +98,8 @@ class Process:
 
     def send(self, op, **fields):
         """Forward a Dask protocol message that the worker does not handle itself."""
-        return loads(taskworker.forward(self, [bytes(f) for f in dumps({"op": op, **fields}, context={"compression": None})]))
+        frames = [bytes(f) for f in dumps({"op": op, **fields}, context={"compression": None})]
+        return loads(forwarding.handle(taskworker.lazy_worker(), frames))
 
 
 @pytest.fixture(scope="module")

@@ -7,7 +7,7 @@ import math
 import threading
 import time
 from collections import deque
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 import msgpack
 from distributed.exceptions import Reschedule
@@ -16,11 +16,17 @@ from gdask_program import forks
 from gdask_program.frames import FILES_LOST
 
 from . import messages, outages, results, taskworker
+from .processapi import ProcessAPI
 from .progressfile import ProgressFile
+from .run import Run
 
 if TYPE_CHECKING:
-    from .contract import Result, RunSpec
-    from .host import Process
+    from queue import SimpleQueue
+
+    from gdask_program.allocators import IdleRelease
+
+    from .contract import Result, RunSpec, ToHost
+    from .memory import Heap
 
 SHORT = 0.002  # maximum seconds that a task may take for others to be queued behind it
 GIVE_BACK = 0.01  # seconds before unstarted runs are returned, since other threads or workers may be idle
@@ -33,42 +39,27 @@ ARRAY = b"\xdd"  # msgpack array32 marker, followed by a four-byte length
 MOST_KINDS = 10_000  # limit on the short task prefixes that a thread remembers
 
 
-class Run:
-    """One execution of a task."""
+class ThreadHost(ProcessAPI, Protocol):
+    """What a task thread needs from its process. host.Process implements and documents it."""
 
-    __slots__ = ("id", "key", "start", "seceded", "thread", "unreadable", "futures", "lost_futures", "_message", "_frames")
+    heap: Heap
+    idle: IdleRelease
+    groups: SimpleQueue[tuple[TaskThread, int, float]]
+    cancelled: dict[int, None]
 
-    unreadable: Any  # the key of an input that could not be decoded; otherwise unset
-
-    def __init__(self, message: RunSpec, frames: list[Any], thread: TaskThread) -> None:
-        self.id, self.key, self.thread = message["id"], message["key"], thread
-        self.start = 0.0  # Unix time
-        self.seceded = False
-        self.futures: set[Any] | None = None  # keys of the futures that the task has created but not gathered
-        self.lost_futures = False  # its client disconnected and cancelled one of them
-        self._message, self._frames = message, frames
-
-    @property
-    def is_actor(self) -> bool:
-        return bool(self._message.get("actor"))
-
-    @property
-    def priority(self) -> list[Any]:  # floats, although Dask annotates priorities as ints
-        return list(self._message.get("priority") or ())
-
-    @property
-    def annotations(self) -> dict[str, Any]:
-        return messages.load_value(self._message.get("annotations"), self._frames) or {}
-
-    @property
-    def assigned(self) -> dict[str, str]:
-        return self._message.get("assigned") or {}
+    def connect(self, hello: dict[str, Any]) -> messages.Connection: ...
+    def handle(self, connection: messages.Connection, message: ToHost) -> None: ...
+    def take_cancellation(self, run: int) -> bool: ...
+    def call(self, run: Run) -> Any: ...
+    def keep(self, run: Run, value: Any) -> None: ...
+    def keep_inputs(self, runs: tuple[RunSpec, ...], frames: list[Any]) -> None: ...
+    def encode_values(self, get: ToHost) -> messages.Message: ...
 
 
 class TaskThread:
     """A thread that reads tasks from a work connection and runs them sequentially."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: ThreadHost) -> None:
         self.process = process
         self.group = 0  # sequence number of the current batch
         self.waiting: deque[RunSpec] = deque()  # runs in the batch that have not started

@@ -1,0 +1,53 @@
+"""One execution of a task."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Protocol
+
+from . import messages
+
+if TYPE_CHECKING:
+    from .contract import RunSpec
+
+# The run whose context the caller has. It propagates to other threads when a task copies its context.
+context_run: ContextVar[Run | None] = ContextVar("context_run", default=None)
+
+
+class RunThread(Protocol):
+    """The thread that executes a run. taskthread.TaskThread implements and documents it."""
+
+    def report(self, run: int, outcome: str) -> None: ...
+    def give_back(self) -> None: ...
+
+
+class Run:
+    """One execution of a task."""
+
+    __slots__ = ("id", "key", "start", "seceded", "thread", "unreadable", "futures", "lost_futures", "_message", "_frames")
+
+    unreadable: Any  # the key of an input that could not be decoded; otherwise unset
+
+    def __init__(self, message: RunSpec, frames: list[Any], thread: RunThread) -> None:
+        self.id, self.key, self.thread = message["id"], message["key"], thread
+        self.start = 0.0  # Unix time
+        self.seceded = False
+        self.futures: set[Any] | None = None  # keys of the futures that the task has created but not gathered
+        self.lost_futures = False  # its client disconnected and cancelled one of them
+        self._message, self._frames = message, frames
+
+    @property
+    def is_actor(self) -> bool:
+        return bool(self._message.get("actor"))
+
+    @property
+    def priority(self) -> list[Any]:  # floats, although Dask annotates priorities as ints
+        return list(self._message.get("priority") or ())
+
+    @property
+    def annotations(self) -> dict[str, Any]:
+        return messages.load_value(self._message.get("annotations"), self._frames) or {}
+
+    @property
+    def assigned(self) -> dict[str, str]:
+        return self._message.get("assigned") or {}
