@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from gdask.sshcluster import SSHCluster as SSHCluster
     from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
     from distributed import *  # type: ignore[assignment, has-type]
-    from gdask.classes import Task as Task, WorkerClass as WorkerClass, WorkerInfo as WorkerInfo, current_task as current_task
+    from gdask.customclass import Task as Task, WorkerClass as WorkerClass, WorkerInfo as WorkerInfo, current_task as current_task
     from gdask.client import Client as Client
     from gdask.commandtasks import CommandError as CommandError
     from gdask.localcluster import LocalCluster as LocalCluster
@@ -46,10 +46,10 @@ _MODULES = {
     "SSHCluster": "gdask.sshcluster",
     "Scheduler": "gdask.scheduler",
     "SubprocessCluster": "gdask.subprocesscluster",
-    "Task": "gdask.classes",
-    "WorkerClass": "gdask.classes",
-    "WorkerInfo": "gdask.classes",
-    "current_task": "gdask.classes",
+    "Task": "gdask.customclass",
+    "WorkerClass": "gdask.customclass",
+    "WorkerInfo": "gdask.customclass",
+    "current_task": "gdask.customclass",
     "patch_dask": "gdask.patch",
     "unpatch_dask": "gdask.patch",
 }

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import distributed
 
 import gdask_compat
-from gdask import commandtasks, dashboardlink, findscheduler, thisprogram, versions, workershere
+from gdask import commandtasks, dashboardlink, findscheduler, inprocess, programinfo, versions
 from gdask import weight as weights
 
 
@@ -38,7 +38,7 @@ class InProcessWorkers(distributed.Client):
         return await super()._scatter(data, direct=self._bypass_scheduler() or direct, **options)
 
     def _bypass_scheduler(self) -> bool:
-        return self.scheduler is not None and workershere.belong_to(self.scheduler.address)
+        return self.scheduler is not None and inprocess.belong_to(self.scheduler.address)
 
 
 # The base classes of Client, by the part of gdask_compat's table that they need. The module of a
@@ -84,7 +84,7 @@ class Client(_Base, metaclass=abc.ABCMeta):
         self._weight = weights.resolve(weight)
         try:
             super().__init__(*args, **options)
-        except thisprogram.MissingGuardError as error:
+        except programinfo.MissingGuardError as error:
             raise error.with_traceback(None) from None  # only the script's own line is of interest
 
     async def _ensure_connected(self, timeout: float | None = None) -> None:

@@ -66,7 +66,7 @@ class Handover:
     `variable` is the value of VARIABLE, which the command and Dask both read. It has the JSON values
     that differ from the defaults, as many as fit, or all of them if `complete` is set. The keys in
     `emptied` are empty lists there. If `with_python` is set, `pickled` has the whole configuration,
-    for `thisprogram.described`.
+    for `programinfo.described`.
     """
 
     def __init__(self, config: Mapping[str, Any], with_python: bool, emptied: Sequence[str] = (), complete: bool = False) -> None:

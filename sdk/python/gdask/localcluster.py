@@ -16,7 +16,7 @@ from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import command, commandline, dashboardlink, pythonoptions, security, thisprogram, workerchoice, workershere
+from gdask import command, commandline, dashboardlink, inprocess, programinfo, pythonoptions, security, workerchoice
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
@@ -97,7 +97,7 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
         given = inspect.signature(distributed.LocalCluster).bind(*arguments, **keywords).arguments
         try:
             super().__init__(**_for_dask(given | given.pop("worker_kwargs", {})))
-        except thisprogram.MissingGuardError as error:
+        except programinfo.MissingGuardError as error:
             raise error.with_traceback(None) from None  # only the script's own line is of interest
 
 
@@ -133,9 +133,9 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
         given["processes"] = True
     in_threads = not given.get("processes") and issubclass(given["worker_class"], distributed.Worker)
     if inproc and in_threads and gdask_compat.usable("in-process workers"):
-        given["plugins"] = (*(given.get("plugins") or ()), workershere.ShareObjects())
+        given["plugins"] = (*(given.get("plugins") or ()), inprocess.ShareObjects())
     if issubclass(given["worker_class"], PythonWorker) and given["worker_class"].imports_main and given.get("n_workers") != 0:
-        thisprogram.main_module()  # in a worker that imports a script without a guard, fail before starting anything
+        programinfo.main_module()  # in a worker that imports a script without a guard, fail before starting anything
     return given
 
 

@@ -14,7 +14,7 @@ import distributed
 from dask.utils import parse_timedelta
 from distributed.security import Security
 
-from gdask import daskconfig, thisprogram
+from gdask import daskconfig, programinfo
 
 # Keywords that are passed unchanged to the `gdask worker` flag of the same name. Some
 # exist only in gdask.
@@ -70,7 +70,7 @@ def values_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
 
 def settings_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
     """Yield the settings that gdask's workers cannot apply to Python tasks."""
-    if thisprogram.is_frozen():
+    if programinfo.is_frozen():
         yield "a frozen program"  # multiprocessing can start it again, but the command cannot
     settings = config(options)
     preloads = _as_list(dask.config.get("distributed.nanny.preload", config=settings))

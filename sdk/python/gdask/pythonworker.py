@@ -18,9 +18,9 @@ from distributed.core import Status, rpc
 from distributed.deploy.spec import SpecCluster
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import command, commandline, daskconfig, pythonoptions, security, thisprogram
+from gdask import command, commandline, daskconfig, programinfo, pythonoptions, security
 from gdask.childprocess import ChildProcess
-from gdask.workerclass import ProcessWorker
+from gdask.subprocessworker import ProcessWorker
 
 logger = logging.getLogger("distributed.nanny.memory")  # the logger Dask uses to warn about an excessive limit
 
@@ -90,7 +90,7 @@ class PythonWorker(ProcessWorker):
         self._first_address: str | None = None
         # Each new task process writes its identity to this file before the worker
         # registers, so the file is never staler than the scheduler.
-        self._report = thisprogram.unnamed_file()
+        self._report = programinfo.unnamed_file()
         weakref.finalize(self, os.close, self._report).atexit = False  # needed by clusters that close at exit
 
     def __repr__(self) -> str:
@@ -104,7 +104,7 @@ class PythonWorker(ProcessWorker):
             "runtimes": ",".join(self.runtimes) if self.runs_python() else "",  # listing python starts it before the worker joins
         }
         variables = self.env | self._config_variable(self.options) | security.scheduler_environment(self.security)
-        variables |= thisprogram.interpreter() | {
+        variables |= programinfo.interpreter() | {
             "GDASK_PYTHON_WORKER_NUMBERED": "1" if isinstance(self.name, int) else "",
         }
         return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], variables
@@ -114,7 +114,7 @@ class PythonWorker(ProcessWorker):
         config = daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON if self.runs_python() else ())
         config.warn(self._owner())
         passed = {"stdout": 1, "stderr": 2, "report": self._report}
-        with thisprogram.described(config.pickled, passed, self.imports_main, for_worker=True) as (description, files):
+        with programinfo.described(config.pickled, passed, self.imports_main, for_worker=True) as (description, files):
             return ChildProcess(arguments, config.environment() | variables | description, on_line, on_end, files)
 
     async def _own_address(self, worker_address: str) -> str:
@@ -126,7 +126,7 @@ class PythonWorker(ProcessWorker):
 
     def _failure(self, status: int) -> Exception:
         if script := self._read_report().get("unguarded"):
-            return thisprogram.MissingGuardError(
+            return programinfo.MissingGuardError(
                 f'each worker imports {script}, so move the code that starts the cluster under `if __name__ == "__main__":`')
         message = str(super()._failure(status))
         for variable in self._config_variable(self.options):  # the user has never seen its name

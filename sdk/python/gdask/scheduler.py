@@ -21,7 +21,7 @@ from distributed.protocol.pickle import dumps
 from distributed.security import Security
 
 import gdask_token  # noqa: F401  # for the Dask workers and nannies that cluster managers create in this process
-from gdask import command, daskconfig, jobqueue, scheduleroptions, security, thisprogram
+from gdask import command, daskconfig, jobqueue, programinfo, scheduleroptions, security
 from gdask.childprocess import ChildProcess
 from gdask.commandoutput import MESSAGE, NOTE
 from gdask.serverprocess import ServerProcess
@@ -104,7 +104,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         environment = config.environment() | _interpreter() | scheduleroptions.environment(self.options)
         arguments = [command.find(), "scheduler", *scheduleroptions.arguments(self.options)]
         read = self._in_loop(lambda output: self._read(*output))
-        with thisprogram.described(config.pickled, {"stdout": 1}) as (variables, files):
+        with programinfo.described(config.pickled, {"stdout": 1}) as (variables, files):
             return ChildProcess(arguments, environment | variables, lambda *output: read(output), self._in_loop(self._end), files)
 
     async def _announce_workers(self) -> None:
@@ -217,10 +217,10 @@ class Scheduler(ClosesWithCluster, ServerProcess):
 
 def _interpreter() -> dict[str, str]:
     """Return environment variables that make the scheduler use this Python and report its package versions."""
-    if os.environ.get("GDASK_PYTHON") or thisprogram.is_frozen():
+    if os.environ.get("GDASK_PYTHON") or programinfo.is_frozen():
         return {}
     has_packages = importlib.util.find_spec("grpc") is not None  # otherwise the command explains what is missing
-    return thisprogram.interpreter(has_packages) | {"GDASK_PYTHON_PACKAGES": json.dumps(versions.get_versions()["packages"])}
+    return programinfo.interpreter(has_packages) | {"GDASK_PYTHON_PACKAGES": json.dumps(versions.get_versions()["packages"])}
 
 
 def _worker(address: str, info: Mapping[str, Any]) -> SimpleNamespace:

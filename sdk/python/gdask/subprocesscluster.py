@@ -11,7 +11,7 @@ from dask.utils import parse_bytes
 from distributed.deploy.utils import nprocesses_nthreads
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import command, workerchoice, workerclass
+from gdask import command, subprocessworker, workerchoice
 from gdask.localcluster import ClusterWithScheduler
 from gdask.pythonworker import PythonWorker, PythonWorkerWithoutMain
 
@@ -101,7 +101,7 @@ def _worker(worker_class: str | type | None, options: dict[str, Any]) -> dict[st
         found = workerchoice.choose(worker_class, options, PythonWorkerWithoutMain)
     if isinstance(found, type) and issubclass(found, PythonWorker):
         return {"cls": found, "options": options}
-    return {"cls": workerclass.DaskWorker, "options": {"worker_class": found, "worker_kwargs": options}}
+    return {"cls": subprocessworker.DaskWorker, "options": {"worker_class": found, "worker_kwargs": options}}
 
 
 def _counts(n_workers: int | None, threads: int | None) -> tuple[int, int]:

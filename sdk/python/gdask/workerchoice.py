@@ -13,8 +13,8 @@ from typing import Any
 import distributed
 
 import gdask_compat
-from gdask import command, commandline, pythonoptions, thisprogram
-from gdask.classes import WorkerClass
+from gdask import command, commandline, programinfo, pythonoptions
+from gdask.customclass import WorkerClass
 from gdask.pythonworker import PythonWorker
 
 LIST_TIMEOUT = 60  # seconds to wait for `gdask plugin list`
@@ -91,10 +91,10 @@ def _import(name: str) -> type:
 def _worker_of(python: type[PythonWorker], name: str, runtimes: tuple[str, ...]) -> type[PythonWorker]:
     """Return the subclass of `python` for the named worker class."""
     imports_main = python.imports_main and (not runtimes or "python" in runtimes)
-    if not _is_dotted(name) and thisprogram.lacks_main_guard():  # scripts that select a plugin need no guard
+    if not _is_dotted(name) and programinfo.lacks_main_guard():  # scripts that select a plugin need no guard
         imports_main = False
     if name.startswith("__main__."):
-        if not thisprogram.main_module().keys() & {"init_main_from_name", "init_main_from_path"}:
+        if not programinfo.main_module().keys() & {"init_main_from_name", "init_main_from_path"}:
             raise TypeError(f"workers cannot import worker class {name} from a notebook or interactive session; move it to a module")
         imports_main = True
     attributes = {"worker_class": name, "runtimes": runtimes, "imports_main": imports_main, "__module__": python.__module__}
@@ -108,7 +108,7 @@ def _listed(name: str, options: dict[str, Any]) -> dict[str, Any]:
     """
     file = None if isinstance(options.get("config"), Mapping) else options.get("config")  # a mapping is Dask configuration
     where = commandline.flags({"plugin-dir": options.get("plugin_dir"), "config": file})
-    environment = os.environ | {variable: str(value) for variable, value in (options.get("env") or {}).items()} | thisprogram.interpreter()
+    environment = os.environ | {variable: str(value) for variable, value in (options.get("env") or {}).items()} | programinfo.interpreter()
     arguments = [command.find(), "plugin", "list", "--json", *where]
     listed = subprocess.run(arguments, env=environment, stdin=subprocess.DEVNULL, capture_output=True, check=False, timeout=LIST_TIMEOUT)
     entries = [one for one in json.loads(listed.stdout or "[]") if (one["kind"], one["name"]) == ("worker", name)]

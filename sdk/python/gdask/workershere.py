@@ -1,75 +1,7 @@
-"""Share objects with the workers that run as threads in this process.
+"""An alias of gdask.inprocess, for imports and pickles that use this released name."""
 
-Dask does this by giving the whole cluster inproc:// addresses. gdask's scheduler is in another
-process, so these workers keep their network addresses. Each also listens on an inproc:// address,
-and connections from this process are redirected to it.
-"""
+import sys
 
-from __future__ import annotations
+from gdask import inprocess
 
-import os
-from collections.abc import Hashable
-from typing import Any, NamedTuple
-
-import distributed
-import distributed.comm
-
-
-class _Shortcut(NamedTuple):
-    location: str  # the inproc:// address without its scheme
-    scheduler: str
-
-
-_shortcuts: dict[str, _Shortcut] = {}  # by the worker's network address
-if hasattr(os, "register_at_fork"):  # not on Windows
-    os.register_at_fork(after_in_child=_shortcuts.clear)
-
-
-def belong_to(scheduler: str | None) -> bool:
-    """Return whether any worker of a scheduler shares objects with this process."""
-    return any(shortcut.scheduler == scheduler for shortcut in list(_shortcuts.values()))
-
-
-class ShareObjects(distributed.WorkerPlugin):
-    """Make a worker exchange objects by reference with the clients and workers of its process."""
-
-    name = "gdask-share-objects"
-
-    async def setup(self, worker: distributed.Worker) -> None:
-        """Start the inproc:// listener, before the worker registers with the scheduler."""
-        address = worker.contact_address or worker.address
-        await worker.listen("inproc://")
-        _redirect(address.partition("://")[0])
-        _shortcuts[address] = _Shortcut(worker.listeners[-1].contact_address.removeprefix("inproc://"), worker.scheduler.address)
-        send = worker.batched_send
-
-        def send_without_copy(message: dict[str, Any]) -> None:
-            # A small result is pickled into its report. That copy can replace the object only if the object is immutable.
-            if "gdask_value" in message and not isinstance(worker.data[message["key"]], Hashable):
-                del message["gdask_value"]
-            send(message)
-
-        worker.batched_send = send_without_copy  # type: ignore[method-assign, assignment]
-
-    def teardown(self, worker: distributed.Worker) -> None:
-        """Stop redirecting, because another process may get the worker's port."""
-        _shortcuts.pop(worker.contact_address or worker.address, None)
-
-
-def _redirect(scheme: str) -> None:
-    """Make new connections with this scheme use the shortcuts. Those to other addresses are unchanged."""
-    backend: Any = distributed.comm.registry.get_backend(scheme)
-    if not isinstance(backend.get_connector(), _Connector):
-        get_connector = backend.get_connector
-        backend.get_connector = lambda: _Connector(scheme, get_connector())
-
-
-class _Connector:
-    def __init__(self, scheme: str, network: Any) -> None:
-        self.scheme, self.network = scheme, network
-
-    async def connect(self, address: str, deserialize: bool = True, **options: Any) -> Any:
-        shortcut = _shortcuts.get(f"{self.scheme}://{address}")
-        if shortcut is None:
-            return await self.network.connect(address, deserialize=deserialize, **options)
-        return await distributed.comm.registry.get_backend("inproc").get_connector().connect(shortcut.location, deserialize=deserialize)
+sys.modules[__name__] = inprocess

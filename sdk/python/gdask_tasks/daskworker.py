@@ -33,9 +33,9 @@ from tornado.ioloop import IOLoop, PeriodicCallback
 
 from gdask_program import forks
 from gdask_tasks import mainthread, outages
-from gdask_tasks.coordination import wait_through_restarts
-from gdask_tasks.shuffles import ShufflePlugin
+from gdask_tasks.crashsafequeues import wait_through_restarts
 from gdask_tasks.credentials import options_of
+from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.transitions import Transitions, wants_transitions
 from gdask_tasks.views import Data, ExecutorThreads, FreeResources, Running, TaskStates, Transformed
 

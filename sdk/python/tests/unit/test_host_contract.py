@@ -11,7 +11,7 @@ import pytest
 from dask._task_spec import Task
 
 import gdask_program
-from gdask import thisprogram
+from gdask import programinfo
 from gdask.pythonworker import PythonWorker
 from gdask_pickle.runspecs import RunSpecs
 from gdask_plugin import parentprogram
@@ -48,7 +48,7 @@ def test_a_worker_gets_the_variables_and_the_fields_of_version_1(monkeypatch):
 
 def test_a_large_description_is_version_2():
     config = [("large", pickle.dumps({"large": "x" * 100_000}))]
-    with thisprogram.described(config, {}, for_worker=True) as (variables, _):
+    with programinfo.described(config, {}, for_worker=True) as (variables, _):
         passed = json.loads(variables[VARIABLE])
         assert passed.keys() == {"description"}
         description = read(passed["description"])
@@ -59,7 +59,7 @@ def test_a_large_description_is_version_2():
 def test_the_host_reads_every_version(version, monkeypatch):
     passed = INLINE
     if version > 1:
-        number = thisprogram.unnamed_file()
+        number = programinfo.unnamed_file()
         os.write(number, pickle.dumps({"path": ["/project"], "main": None, "config": [("team", SECTION)]}))
         passed = {"description": [number, os.fstat(number).st_dev, os.fstat(number).st_ino]}
     if version > 2:

@@ -4,6 +4,13 @@ import ast
 import graphlib
 import importlib.util
 import pathlib
+import pickle
+import subprocess
+import sys
+
+import pytest
+
+import gdask
 
 ROOT = pathlib.Path(__file__).parents[2]
 
@@ -35,3 +42,29 @@ def test_gdask_tasks_has_no_import_cycle():
     assert {"taskthread", "forwarding", "userclass"} <= graph["host"]  # top-level, function-level and typing imports
 
     graphlib.TopologicalSorter(graph).prepare()  # raises a CycleError that lists the modules
+
+
+@pytest.mark.parametrize(
+    ("alias", "name"),
+    [("classes", "customclass"), ("workerclass", "subprocessworker"), ("workershere", "inprocess"), ("thisprogram", "programinfo")],
+)
+def test_module_alias(alias, name):
+    assert importlib.import_module(f"gdask.{alias}") is importlib.import_module(f"gdask.{name}")
+
+
+@pytest.mark.parametrize("module", ["gdask", "gdask.classes", "gdask.customclass"])
+def test_worker_class_visible_to_hosts(module):
+    script = f"""
+import sys, gdask
+from {module} import WorkerClass
+assert sys.modules["gdask.classes"].WorkerClass is gdask.classes.WorkerClass is WorkerClass
+"""
+    subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=True, timeout=60)
+
+
+def test_worker_class_pickles_use_released_module():
+    values = [gdask.WorkerClass, gdask.Task, gdask.WorkerInfo(), gdask.current_task, gdask.Task.of(gdask.current_task).run()]
+    pickled = pickle.dumps(values)
+
+    assert b"customclass" not in pickled
+    assert pickle.loads(pickled) == values

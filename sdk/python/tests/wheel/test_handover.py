@@ -16,7 +16,7 @@ import pytest
 
 import gdask
 from conftest import TEST
-from gdask import command, daskconfig, scheduleroptions, thisprogram, workerclass
+from gdask import command, daskconfig, programinfo, scheduleroptions, subprocessworker
 
 PROGRAM = """
 import gc, os, pathlib, sys, warnings
@@ -123,9 +123,9 @@ def test_a_frozen_program_gets_dask_workers_or_one_sentence(monkeypatch: pytest.
     from gdask import workerchoice
 
     monkeypatch.setattr(sys, "frozen", True, raising=False)
-    assert workerchoice.choose(None, {}) is gdask.Nanny and not thisprogram.interpreter()
+    assert workerchoice.choose(None, {}) is gdask.Nanny and not programinfo.interpreter()
     with pytest.raises(RuntimeError, match="frozen program"):
-        thisprogram.python()
+        programinfo.python()
 
 
 @pytest.mark.parametrize("name", ["LocalCluster", "SubprocessCluster", "SSHCluster", "Scheduler", "patch_dask"])
@@ -141,7 +141,7 @@ def test_port_zero_still_gets_a_dashboard() -> None:
 
 
 def test_lines_of_preloads_are_shown_whatever_they_look_like(capfd: pytest.CaptureFixture[str]) -> None:
-    worker: Any = workerclass.ProcessWorker.__new__(workerclass.ProcessWorker)
+    worker: Any = subprocessworker.ProcessWorker.__new__(subprocessworker.ProcessWorker)
     worker.__dict__.update(_reading=threading.Lock(), _has_joined=False, _in_note=False, _held=[], _in_loop=lambda _: joined.append)
     joined: list[str] = []
     lines = ["Worker at: home", "gdask: a note", "[WARN]  gdask: careful", "Error: not fatal", "still running"]

@@ -16,7 +16,7 @@ def wait_through_restarts(worker: Any) -> None:
     """Change the worker's scheduler RPC, which Lock and Semaphore use, and which its client passes to the other objects."""
     if gdask_compat.problem("reconnection"):
         return
-    from gdask_compat.coordination import WaitingScheduler
+    from gdask_compat.crashsafequeues import WaitingScheduler
 
     worker.scheduler = WaitingScheduler(worker.scheduler)
     get_client = worker._get_client

@@ -1,0 +1,290 @@
+"""Requests of Dask's Queue, Variable, Event, Lock, Semaphore and MultiLock that survive a scheduler crash.
+
+Both gdask.Client and the process that runs tasks use this module, so it is in a package that both
+can import. The protocol is described in core/scheduler/coord/receipts.go and claims.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import logging
+import math
+import time
+import uuid
+import weakref
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+import distributed
+from dask.utils import parse_timedelta
+from distributed.comm.core import Comm, CommClosedError
+from distributed.core import PooledRPCCall, send_recv
+
+logger = logging.getLogger("distributed.client")
+
+Fields = dict[str, Any]
+Method = Callable[..., Awaitable[Any]]
+
+CLAIMS = {"semaphore_acquire": "semaphore_claim", "multi_lock_acquire": "multi_lock_claim"}
+RELEASES = frozenset(["semaphore_release", "multi_lock_release"])
+REFRESH = "semaphore_refresh_leases"
+CHANGES = frozenset(["queue_create", "queue_put", "queue_get", "variable_set", "event_set", "event_clear", "semaphore_close"])
+NUMBERED = frozenset([*CHANGES, *CLAIMS, *RELEASES])
+OPERATIONS = NUMBERED | {REFRESH, "queue_qsize", "variable_get", "event_wait", "event_is_set", "semaphore_register", "semaphore_value"}
+FALSE_ON_TIMEOUT = frozenset([*CLAIMS, "event_wait"])
+TIMED = FALSE_ON_TIMEOUT | {"queue_put", "queue_get", "variable_get"}  # the timeout of variable_set applies only to its future
+
+WATCH_INTERVAL = 2  # seconds between checks for a new scheduler while locks are held
+LONGEST_CONNECT = 16  # seconds after which a scheduler that does not accept a connection counts as unreachable
+LONGEST_OUTAGE = 3600  # seconds; normally the client or worker gives up first
+MAX_DROPS = 5  # times in a row that one scheduler may drop a request's connection
+KEPT_LIMITS = 10_000  # semaphores whose limits are remembered
+
+
+class _Unreachable(Exception):
+    """The scheduler was unreachable at a request's deadline."""
+
+
+class _NoJournal(Exception):
+    """The scheduler cannot recognize a repeated request."""
+
+
+@dataclass
+class _Request:
+    operation: str
+    fields: Fields
+    deadline: float = math.inf
+    sent: bool = False  # a scheduler may have applied it
+    epoch: str = ""  # the scheduler that it was last sent to
+
+    def current_fields(self) -> Fields:
+        """Return the fields, with the time that is left as the timeout."""
+        if self.deadline == math.inf:
+            return self.fields
+        return {**self.fields, "timeout": max(self.deadline - time.monotonic(), 0)}
+
+    def is_overdue(self) -> bool:
+        if self.sent and self.operation == "queue_put":  # TimeoutError means that the item was not added, which is not known yet
+            return False
+        return time.monotonic() >= self.deadline or self.sent and self.operation == REFRESH  # its list of leases goes stale
+
+
+class Coordinator:
+    """Send coordination requests, waiting out scheduler restarts. Must be used on the event loop of `rpc`.
+
+    `is_open` reports whether the scheduler may still come back. `is_connected` returns False while
+    requests must be held back.
+    """
+
+    def __init__(
+        self, rpc: PooledRPCCall, is_open: Callable[[], bool] = lambda: True, is_connected: Callable[[], bool] = lambda: True
+    ) -> None:
+        self._rpc, self._is_open, self._is_connected = rpc, is_open, is_connected
+        self._epochs: weakref.WeakKeyDictionary[Comm, str] = weakref.WeakKeyDictionary()  # empty for a scheduler without a journal
+        self._free: list[Fields] = []  # the latest request ID of each lane that is not in use
+        self._abandoned: list[Fields] = []  # request IDs that the scheduler has yet to be told about
+        self._held: dict[str, _Request] = {}  # the claim for each lock that is held, by lease or multi-lock ID
+        self._limits: dict[str, Fields] = {}  # by semaphore, in case the scheduler loses its registration
+        self._watcher: asyncio.Future[None] | None = None
+        _send_while_reconnecting()
+
+    def method(self, operation: str, plain: Method) -> Method:
+        """Return the RPC method for one of OPERATIONS. It falls back on `plain` if the scheduler has no journal."""
+
+        async def send(**fields: Any) -> Any:
+            return await self._request(operation, plain, fields)
+
+        return send
+
+    async def _request(self, operation: str, plain: Method, fields: Fields) -> Any:
+        if not self._is_open():
+            return await plain(**fields)
+        request = _Request(operation, fields | self._prepare(operation, fields))
+        if operation in TIMED and (timeout := parse_timedelta(fields.get("timeout"))) is not None:
+            request.deadline = time.monotonic() + timeout
+        try:
+            return await (self._send_numbered(request) if operation in NUMBERED else self._send(request))
+        except _Unreachable as unreachable:
+            if operation == REFRESH:  # the next one follows soon, and the outage does not count against leases
+                return None
+            if operation in FALSE_ON_TIMEOUT:
+                return False
+            text = f"{operation} for {fields['name']!r} timed out after {fields['timeout']} s: scheduler {self._rpc.addr} is unreachable"
+            raise TimeoutError(text) from unreachable.__cause__
+        except _NoJournal:
+            fields = {name: value for name, value in request.current_fields().items() if name in fields}
+        return await plain(**fields)
+
+    def _prepare(self, operation: str, fields: Fields) -> Fields:
+        """Update what is known about locks, and return additional fields for the request."""
+        if operation == "semaphore_register":
+            self._limits[repr(fields["name"])] = {name: fields.get(name) for name in ("max_leases", "lease_timeout")}
+            if len(self._limits) > KEPT_LIMITS:
+                del self._limits[next(iter(self._limits))]
+        elif operation == "semaphore_acquire":
+            return self._limits.get(repr(fields["name"]), {})
+        elif operation == "semaphore_close":
+            self._held = {key: claim for key, claim in self._held.items() if claim.fields.get("name") != fields["name"]}
+        elif operation in RELEASES:
+            self._held.pop(_lock_id(fields), None)
+        return {}
+
+    async def _send_numbered(self, request: _Request) -> Any:
+        last: Fields = self._free.pop() if self._free else {"gdask_lane": uuid.uuid4().hex, "gdask_number": 0}
+        number = {**last, "gdask_number": last["gdask_number"] + 1}
+        request.fields |= number
+        lanes = self._free
+        try:
+            answer = await self._send(request)
+            while request.operation == "queue_get" and answer and not await self._confirm(number):
+                answer = await self._send(request)
+        except (_Unreachable, CommClosedError, asyncio.CancelledError):
+            if request.sent:
+                lanes = self._abandoned
+                self._start_watching()
+            raise
+        finally:
+            lanes.append(number)
+        if request.operation not in CLAIMS or not answer:
+            return answer
+        fields = request.fields | {"locks": answer} if "locks" in request.fields else request.fields
+        self._held[_lock_id(fields)] = _Request(CLAIMS[request.operation], fields, epoch=request.epoch)
+        self._start_watching()
+        return True
+
+    async def _confirm(self, number: Fields) -> bool:
+        """Take the items of a get for good. Return False if they have gone back to the queue."""
+        try:
+            return bool(await self._send(_Request("coordination_confirm", number)))
+        except _NoJournal:
+            return True
+
+    async def _send(self, request: _Request) -> Any:
+        """Repeat a request until a scheduler answers it."""
+        patience, drops, reached = 1.0, 0, time.monotonic()
+        failure: BaseException = CommClosedError("the client lost its connection and did not reconnect")
+        while True:
+            slow = False
+            if self._is_connected():
+                comm, is_new, epoch, started = None, False, request.epoch, time.monotonic()
+                try:
+                    comm = await self._rpc.pool.connect(self._rpc.addr, timeout=patience)
+                    is_new = comm not in self._epochs
+                    return await self._send_on(comm, request)
+                except (OSError, asyncio.TimeoutError) as error:
+                    if comm is not None and not _is_lost(comm, error):
+                        raise
+                    failure = error
+                    if comm is None:
+                        slow = isinstance(error.__cause__, asyncio.TimeoutError) and patience < LONGEST_CONNECT
+                        patience *= 2 if slow else 1
+                    else:
+                        comm.abort()
+                        reached = time.monotonic()
+                        if is_new and comm in self._epochs:  # unlike a pooled connection, it led to a live scheduler
+                            drops = drops + 1 if request.epoch == epoch and reached - started < LONGEST_CONNECT else 0
+                finally:
+                    if comm is not None:
+                        self._rpc.pool.reuse(self._rpc.addr, comm)
+            if not self._is_open() or drops >= MAX_DROPS or time.monotonic() - reached > LONGEST_OUTAGE:
+                raise CommClosedError(f"Scheduler {self._rpc.addr} did not answer {request.operation}: {failure}") from failure
+            if not slow and request.is_overdue():
+                raise _Unreachable from failure
+            await asyncio.sleep(0.05)
+
+    async def _send_on(self, comm: Comm, request: _Request) -> Any:
+        if comm not in self._epochs:
+            self._epochs[comm] = await self._ask_epoch(comm)
+        if not self._epochs[comm]:
+            self._held.clear()
+            self._abandoned.clear()
+            raise _NoJournal
+        for number in list(self._abandoned):  # first, because they may give back the items or locks that this request wants
+            await self._call(comm, "coordination_abandon", number)
+            if number in self._abandoned:
+                self._abandoned.remove(number)
+                self._free.append(number)
+        request.sent, request.epoch = True, self._epochs[comm]
+        return await self._call(comm, request.operation, request.current_fields())
+
+    async def _ask_epoch(self, comm: Comm) -> str:
+        if "gdask" not in comm.remote_info:
+            return ""
+        try:
+            return str(await self._call(comm, "coordination_epoch", {}))
+        except Exception as error:
+            if _is_lost(comm, error):
+                raise
+            return ""  # an older scheduler
+
+    async def _call(self, comm: Comm, operation: str, fields: Fields) -> Any:
+        message = {"serializers": self._rpc.serializers, "deserializers": self._rpc.deserializers, **fields}
+        return await send_recv(comm=comm, op=operation, **message)
+
+    def _start_watching(self) -> None:
+        if self._watcher is None or self._watcher.done():
+            self._watcher = asyncio.ensure_future(self._watch())
+
+    async def _watch(self) -> None:
+        """Report abandoned requests, and claim the held locks from each new scheduler."""
+        while self._held or self._abandoned:
+            await asyncio.sleep(0 if self._abandoned else WATCH_INTERVAL)
+            if not self._is_open():
+                return
+            try:
+                with suppress(_NoJournal):
+                    await self._claim(await self._send(_Request("coordination_epoch", {})))
+            except Exception:
+                logger.debug("Failed to claim locks from scheduler %s", self._rpc.addr, exc_info=True)
+                await asyncio.sleep(WATCH_INTERVAL)
+
+    async def _claim(self, epoch: str) -> None:
+        for key, claim in list(self._held.items()):
+            if claim.epoch != epoch and self._held.get(key) is claim and not await self._send(claim) and self._held.get(key) is claim:
+                del self._held[key]
+                name = claim.fields.get("name", claim.fields.get("locks"))
+                logger.warning("Lock %r is no longer held after scheduler %s restarted; others can acquire it", name, self._rpc.addr)
+
+
+class WaitingScheduler(PooledRPCCall):
+    """A scheduler RPC proxy for tasks, whose coordination requests survive a scheduler restart."""
+
+    def __init__(self, scheduler: PooledRPCCall) -> None:
+        super().__init__(scheduler.addr, scheduler.pool, scheduler.serializers, scheduler.deserializers)
+        self._coordinator = Coordinator(self)
+
+    def __getattr__(self, operation: str) -> Any:
+        plain = super().__getattr__(operation)
+        return self._coordinator.method(operation, plain) if operation in OPERATIONS else plain
+
+
+def _lock_id(fields: Fields) -> str:
+    return str(fields.get("lease_id", fields.get("id")))
+
+
+def _is_lost(comm: Comm, error: BaseException) -> bool:
+    """Return whether the scheduler has gone or is stopping, as opposed to having answered with an error."""
+    return comm.closed() or isinstance(error, (CommClosedError, ConnectionError))
+
+
+@functools.cache
+def _send_while_reconnecting() -> None:
+    """Make Queue.close and Variable.delete queue their message while the client reconnects. Dask drops it silently."""
+
+    def patch(cls: type, name: str, operation: str) -> None:
+        original = getattr(cls, name)
+
+        @functools.wraps(original)
+        def method(self: Any) -> None:
+            if self.client and self.client.status == "connecting":
+                self.client._send_to_scheduler({"op": operation, "name": self.name})
+            else:
+                original(self)
+
+        setattr(cls, name, method)
+
+    patch(distributed.Queue, "close", "queue_release")
+    patch(distributed.Variable, "delete", "variable_delete")
